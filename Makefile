@@ -5,7 +5,7 @@
 #   make test    everything, with real servers; what CI runs
 #   make scenarios  each scenario of docs/scenarios.md by name, with its result
 #   make mutants    each guard taken out, one at a time, and the test that turns red
-#   make soak    the cluster in simulation: new seeds for SECONDS=600; then up to 100,000 messages through each broker in a storm
+#   make soak    the cluster in simulation: new seeds for SECONDS=600; then 100,000 messages through each broker in a storm
 #   make bench   throughput, failover and fence cost, with their spread; BENCH=-peers beside other programs
 #   make release try goreleaser: archives in dist/, nothing is published
 #   make build   bin/mqbd and bin/mqbctl

@@ -192,12 +192,11 @@ func TestNothingIsLostInAStorm(t *testing.T) {
 	server := harness.StartSQS(t)
 	in, out := newQueue(t, server, nil), newQueue(t, server, nil)
 	storm.Run(t, storm.Storm{
-		Input:        in.keys(server.Addr),
-		Output:       out.keys(server.Addr),
-		Messages:     2000,
-		MostMessages: 10_000, // ElasticMQ writes to its disk six times for each, so it moves about 100 per second.
-		Publish:      func(payloads []string) { in.send(payloads...) },
-		Collect:      func() []string { return bodies(out.take()) },
+		Input:    in.keys(server.Addr),
+		Output:   out.keys(server.Addr),
+		Messages: 2000,
+		Publish:  func(payloads []string) { in.send(payloads...) },
+		Collect:  func() []string { return bodies(out.take()) },
 		Restart: func() {
 			server.Process().Kill()
 			server.Restart(t)
@@ -213,13 +212,12 @@ func TestAFIFOQueueAndATableGetEachMessageOnceInAStorm(t *testing.T) {
 	server := harness.SQS(t)
 	in, out, proxy := newQueue(t, server, nil), newQueue(t, server, fifo), harness.NewProxy(t, server.Addr)
 	setup := storm.Storm{
-		Input:        in.keys(proxy.Addr),
-		Output:       out.keys(proxy.Addr),
-		Messages:     2000,
-		MostMessages: 20_000, // In memory, ElasticMQ moves about 200 per second.
-		Publish:      func(payloads []string) { in.send(payloads...) },
-		Collect:      func() []string { return bodies(out.take()) },
-		Restart:      func() { proxy.Sever() },
+		Input:    in.keys(proxy.Addr),
+		Output:   out.keys(proxy.Addr),
+		Messages: 2000,
+		Publish:  func(payloads []string) { in.send(payloads...) },
+		Collect:  func() []string { return bodies(out.take()) },
+		Restart:  func() { proxy.Sever() },
 	}
 	storm.Run(t, setup)
 	storm.RunIntoPostgres(t, setup)

@@ -32,9 +32,6 @@ type Storm struct {
 	Input, Output string
 	// Messages is how many messages pass.
 	Messages int
-	// MostMessages limits MQB_STORM_MESSAGES for a server that would take more than three minutes. 0 is
-	// no limit.
-	MostMessages int
 	// Publish sends messages to the input.
 	Publish func(payloads []string)
 	// Collect returns what has arrived in the output since the last call.
@@ -233,10 +230,6 @@ func newTrial(t *testing.T, s Storm, name string) *trial {
 	if text := os.Getenv(messagesVariable); text != "" {
 		if s.Messages, err = strconv.Atoi(text); err != nil {
 			t.Fatalf("%s: %v", messagesVariable, err)
-		}
-
-		if s.MostMessages > 0 {
-			s.Messages = min(s.Messages, s.MostMessages)
 		}
 	}
 
