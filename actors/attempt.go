@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -73,12 +74,7 @@ type outcome struct {
 func (a *attempt) softStop() { a.drainOnce.Do(func() { close(a.drain) }) }
 
 func (a *attempt) draining() bool {
-	select {
-	case <-a.drain:
-		return true
-	default:
-		return false
-	}
+	return wait.IsClosed(a.drain)
 }
 
 // runToEnd runs the attempt, settles the ownership and returns the outcome.
@@ -151,9 +147,7 @@ func (a *attempt) watchGate(ctx context.Context, gate func() error, cancel conte
 			return
 		}
 
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if wait.For(ctx, changed) != nil {
 			return
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 )
@@ -99,17 +100,11 @@ func (n *Node) Idle() []lease.PartitionStatus {
 
 // measureLoop measures all routes at an interval, until ctx ends.
 func (l *lagMeters) measureLoop(ctx context.Context, every time.Duration) {
-	tick := time.NewTicker(every)
-	defer tick.Stop()
-	for {
+	for range wait.Poll(ctx, every) {
 		l.measureRoutes(ctx, l.collectTargets())
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			l.measureRoutes(ctx, nil)
-			return
-		}
 	}
+
+	l.measureRoutes(ctx, nil)
 }
 
 // collectTargets returns the partitions to measure, by route.

@@ -262,10 +262,8 @@ func (n *Node) waitUntilEmpty(ctx context.Context) error {
 			return nil
 		}
 
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := wait.For(ctx, changed); err != nil {
+			return err
 		}
 	}
 }

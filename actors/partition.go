@@ -230,9 +230,7 @@ func (a *partitionActor) watchLease() {
 				return
 			}
 
-			select {
-			case <-changed:
-			case <-ctx.Done():
+			if wait.For(ctx, changed) != nil {
 				return
 			}
 		}

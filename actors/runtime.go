@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -108,11 +109,9 @@ func (rs *runtimes) acquire(ctx context.Context, uid string, generation uint64, 
 			entry.rt.close()
 		}
 	}
-	select {
-	case entry.buildTurn <- struct{}{}:
-	case <-ctx.Done():
+	if err := wait.Send(ctx, entry.buildTurn, struct{}{}); err != nil {
 		release()
-		return nil, nil, ctx.Err()
+		return nil, nil, err
 	}
 
 	defer func() { <-entry.buildTurn }()

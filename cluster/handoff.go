@@ -122,9 +122,7 @@ func (s *wedgedRuns) run(ctx context.Context) {
 		}
 
 		s.mu.Unlock()
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if wait.For(ctx, changed) != nil {
 			return
 		}
 	}

@@ -53,13 +53,12 @@ func (m *mirrors) run(ctx context.Context) {
 // missed.
 func (m *mirrors) relayChanges(ctx context.Context, mirror *lease.Mirror, changed <-chan struct{}) {
 	for {
-		select {
-		case <-changed:
-			changed = mirror.Changed()
-			m.Notify()
-		case <-ctx.Done():
+		if wait.For(ctx, changed) != nil {
 			return
 		}
+
+		changed = mirror.Changed()
+		m.Notify()
 	}
 }
 

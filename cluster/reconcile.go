@@ -39,12 +39,11 @@ func (n *Node) reconcile(ctx context.Context, runner Runner) {
 		}
 
 		took := time.Since(looked)
-		select {
-		case <-changed:
-			_ = wait.Sleep(ctx, max(debounceTime, min(took, retryInterval)))
-		case <-ctx.Done():
+		if wait.For(ctx, changed) != nil {
 			return
 		}
+
+		_ = wait.Sleep(ctx, max(debounceTime, min(took, retryInterval)))
 	}
 }
 

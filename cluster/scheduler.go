@@ -106,10 +106,8 @@ func (s *scheduler) run(ctx context.Context) {
 // resignLeadership gives up leadership for good.
 func (s *scheduler) resignLeadership(ctx context.Context) error {
 	done := make(chan error, 1)
-	select {
-	case s.resignRequests <- done:
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := wait.Send(ctx, s.resignRequests, done); err != nil {
+		return err
 	}
 
 	select {

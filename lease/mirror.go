@@ -77,10 +77,8 @@ func (m *Mirror) Wait(ctx context.Context, rev int64) (Snapshot, error) {
 			return snapshot, nil
 		}
 
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return Snapshot{}, ctx.Err()
+		if err := wait.For(ctx, changed); err != nil {
+			return Snapshot{}, err
 		}
 	}
 }

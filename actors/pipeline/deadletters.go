@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -202,9 +203,7 @@ func (c *checkpointState) writeDeadLetters(ctx context.Context, p *pendingLetter
 
 			if _, known := c.verdicts[letter.ordinal]; !known {
 				c.verdicts[letter.ordinal] = false
-				if reason == "" {
-					reason = letter.cause
-				}
+				reason = cmp.Or(reason, letter.cause)
 			}
 		}
 	}

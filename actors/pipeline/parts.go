@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -306,14 +307,13 @@ func (c *partCommitter) sealPart(ctx context.Context, flushed chan struct{}) err
 	// The time that this loop waits for commits, not for the part itself, is the cost
 	// of the fence.
 	before := c.commitTime()
-	select {
-	case c.sealedParts <- part:
-		c.run.Stats.FenceWait.Add(c.commitTime() - before)
-		return nil
-	case <-ctx.Done():
+	if err := wait.Send(ctx, c.sealedParts, part); err != nil {
 		c.run.Stats.countReturned(part.tally)
-		return ctx.Err()
+		return err
 	}
+
+	c.run.Stats.FenceWait.Add(c.commitTime() - before)
+	return nil
 }
 
 func (c *partCommitter) commitTime() int64 {
@@ -347,13 +347,12 @@ func (c *partCommitter) flush(ctx context.Context) error {
 		return err
 	}
 
-	select {
-	case <-done:
-		c.run.Stats.FenceWait.Add(c.commitTime() - before)
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := wait.For(ctx, done); err != nil {
+		return err
 	}
+
+	c.run.Stats.FenceWait.Add(c.commitTime() - before)
+	return nil
 }
 
 func (c *partCommitter) finish() { close(c.sealedParts) }

@@ -260,13 +260,12 @@ func (r *run) stopOnDrain(ctx context.Context) (context.Context, context.CancelF
 // sendItem passes an item to the next loop. If the run ends first, it returns the batch
 // to the source.
 func (r *run) sendItem(ctx context.Context, out chan<- item, it item) error {
-	select {
-	case out <- it:
-		return nil
-	case <-ctx.Done():
+	if err := wait.Send(ctx, out, it); err != nil {
 		r.returnBatch(it.batch)
-		return ctx.Err()
+		return err
 	}
+
+	return nil
 }
 
 // readLoop reads batches and passes them on. A read error follows the batches read

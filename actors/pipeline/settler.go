@@ -57,10 +57,7 @@ func (s *settler) markDurable(position message.Position) {
 	s.mu.Lock()
 	s.position, s.pending = position, true
 	s.mu.Unlock()
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	wait.Wake(s.wake)
 }
 
 func (s *settler) takePending() (message.Position, bool) {
@@ -82,17 +79,12 @@ func (s *settler) restorePending(position message.Position) {
 
 func (s *settler) settleLoop(ctx context.Context, log *slog.Logger) {
 	for {
-		select {
-		case <-s.wake:
-		case <-ctx.Done():
+		if wait.For(ctx, s.wake) != nil {
 			return
 		}
 
 		if !s.settlePending(ctx, log) {
-			select {
-			case s.wake <- struct{}{}:
-			default:
-			}
+			wait.Wake(s.wake)
 		} else if s.isPrompt {
 			continue
 		}

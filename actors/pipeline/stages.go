@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -98,11 +99,9 @@ func (r *run) dispatchItems(ctx context.Context, in <-chan item, line, work chan
 	defer close(work)
 	for it := range in {
 		queued := &queuedItem{item: it, done: make(chan struct{})}
-		select {
-		case line <- queued:
-		case <-ctx.Done():
+		if err := wait.Send(ctx, line, queued); err != nil {
 			r.returnBatch(it.batch)
-			return ctx.Err()
+			return err
 		}
 
 		if it.batch == nil {
@@ -111,13 +110,11 @@ func (r *run) dispatchItems(ctx context.Context, in <-chan item, line, work chan
 			continue
 		}
 
-		select {
-		case work <- queued:
-		case <-ctx.Done():
+		if err := wait.Send(ctx, work, queued); err != nil {
 			// sequenceItems waits for this item and returns the batch to the source.
-			queued.processed, queued.err = true, ctx.Err()
+			queued.processed, queued.err = true, err
 			close(queued.done)
-			return ctx.Err()
+			return err
 		}
 	}
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -197,13 +198,12 @@ func (c *txCommitter) startCommit(ctx context.Context) error {
 		return nil
 	}
 
-	select {
-	case c.commits <- c.current:
-		c.current, c.inFlight = nil, true
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := wait.Send(ctx, c.commits, c.current); err != nil {
+		return err
 	}
+
+	c.current, c.inFlight = nil, true
+	return nil
 }
 
 // waitForCommit returns when no commit is in flight.

@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/api/client"
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/route"
 )
@@ -223,10 +224,8 @@ const drainInterval = 100 * time.Millisecond
 
 // waitDrained waits until the node holds no partition, and prints the progress.
 func (c *cli) waitDrained(ctx context.Context, cl *client.Client, node string, timeout time.Duration) error {
-	ticker := time.NewTicker(drainInterval)
-	defer ticker.Stop()
 	left := -1
-	for {
+	for range wait.Poll(ctx, drainInterval) {
 		v, err := cl.Nodes(ctx)
 		if err == nil {
 			held, draining := 0, false
@@ -246,15 +245,11 @@ func (c *cli) waitDrained(ctx context.Context, cl *client.Client, node string, t
 
 			left = held
 		}
+	}
 
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return &api.Error{
-				Message: fmt.Sprintf("node %s is not empty after %s: %s left", node, timeout, wording.Count(max(left, 0), "partition")), Code: api.CodeFailed,
-				Hint: "mqbctl leases shows what the partitions wait for; the node keeps draining until mqbctl undrain",
-			}
-		}
+	return &api.Error{
+		Message: fmt.Sprintf("node %s is not empty after %s: %s left", node, timeout, wording.Count(max(left, 0), "partition")), Code: api.CodeFailed,
+		Hint: "mqbctl leases shows what the partitions wait for; the node keeps draining until mqbctl undrain",
 	}
 }
 

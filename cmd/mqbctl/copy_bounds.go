@@ -68,12 +68,8 @@ func (b *copyBounds) takeRecords(n int64) int64 {
 
 	n = min(n, b.left)
 	b.left -= n
-	if b.left == 0 {
-		select {
-		case <-b.spent:
-		default:
-			close(b.spent)
-		}
+	if b.left == 0 && !wait.IsClosed(b.spent) {
+		close(b.spent)
 	}
 
 	return n
@@ -177,10 +173,8 @@ func (r *boundedReader) Read(ctx context.Context) (*message.Batch, error) {
 
 	go cancelOn(reading, spent, stop)
 	for {
-		select {
-		case <-spent:
+		if wait.IsClosed(spent) {
 			return nil, connectors.ErrEndOfInput
-		default:
 		}
 
 		b, err := r.Reader.Read(reading)

@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/api/client"
 	"github.com/mqbridge/mqb/cluster/events"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/internal/wording"
 )
 
@@ -136,11 +137,9 @@ func (c *cli) printUnreachable(list []api.Unreachable, before map[string]bool) m
 
 // followEvents polls for new events, so that it survives a restart of the node.
 func (c *cli) followEvents(ctx context.Context, cl *client.Client, route string) error {
-	ticker := time.NewTicker(watchInterval)
-	defer ticker.Stop()
 	cursor, printed := "", map[string]bool{}
 	silent := map[string]bool{}
-	for {
+	for range wait.Poll(ctx, watchInterval) {
 		v, err := cl.Events(ctx, route, cursor)
 		switch {
 		case ctx.Err() != nil:
@@ -169,13 +168,9 @@ func (c *cli) followEvents(ctx context.Context, cl *client.Client, route string)
 				}
 			}
 		}
-
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return nil
-		}
 	}
+
+	return nil
 }
 
 func (c *cli) printEvent(e events.Event) error {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/api/client"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
 )
@@ -143,10 +144,8 @@ func checkMoved(ctx context.Context, cl *client.Client, route, partition, to str
 func (c *cli) waitUntil(ctx context.Context, timeout time.Duration, what func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	ticker := time.NewTicker(drainInterval)
-	defer ticker.Stop()
 	last := errors.New("no answer yet")
-	for {
+	for range wait.Poll(ctx, drainInterval) {
 		err := what(ctx)
 		if err == nil {
 			return nil
@@ -155,15 +154,11 @@ func (c *cli) waitUntil(ctx context.Context, timeout time.Duration, what func(co
 		if ctx.Err() == nil {
 			last = err
 		}
+	}
 
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return &api.Error{
-				Message: fmt.Sprintf("not done after %s: %v", timeout, last), Code: api.CodeFailed,
-				Hint: "it continues without this command; mqbctl leases shows what it waits for",
-			}
-		}
+	return &api.Error{
+		Message: fmt.Sprintf("not done after %s: %v", timeout, last), Code: api.CodeFailed,
+		Hint: "it continues without this command; mqbctl leases shows what it waits for",
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/mattn/go-isatty"
 
 	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/internal/wording"
 )
 
@@ -210,11 +211,9 @@ func showOrWatch[T any](ctx context.Context, c *cli, watch bool, fetch func(cont
 		return c.print(v, func(w io.Writer) { table(w, v) })
 	}
 
-	ticker := time.NewTicker(watchInterval)
-	defer ticker.Stop()
 	screen := c.format == "table" && isTerminal(c.out)
 	var last []byte
-	for {
+	for range wait.Poll(ctx, watchInterval) {
 		v, err := fetch(ctx)
 		if ctx.Err() != nil {
 			return nil // an interrupt ends a watch
@@ -258,12 +257,9 @@ func showOrWatch[T any](ctx context.Context, c *cli, watch bool, fetch func(cont
 		}
 
 		last = now
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return nil
-		}
 	}
+
+	return nil
 }
 
 // clearScreen clears the terminal and moves the cursor to the top left.

@@ -127,10 +127,8 @@ func (c *cli) topLive(ctx context.Context, cl *client.Client) error {
 
 	fmt.Fprint(c.out, "\x1b[?25l") // hide the cursor
 	defer fmt.Fprint(c.out, "\x1b[?25h")
-	ticker := time.NewTicker(time.Second)
-	defer ticker.Stop()
 	var m rateMeter
-	for {
+	for range wait.Poll(ctx, time.Second) {
 		v, err := cl.Leases(ctx, "")
 		if ctx.Err() != nil {
 			return nil
@@ -146,13 +144,10 @@ func (c *cli) topLive(ctx context.Context, cl *client.Client) error {
 		}
 
 		fmt.Fprint(c.out, clearScreen, strings.TrimSuffix(screen.String(), "\n"))
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			fmt.Fprintln(c.out)
-			return nil
-		}
 	}
+
+	fmt.Fprintln(c.out)
+	return nil
 }
 
 // topTable writes broken partitions first, then the busiest. limit is the maximum number of

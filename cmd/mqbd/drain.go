@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/api/client"
+	"github.com/mqbridge/mqb/internal/wait"
 )
 
 // drainCommand is for hooks that run before a stop, such as preStop of a pod, and don't
@@ -53,9 +54,7 @@ func leaveCluster(ctx context.Context, c *client.Client) error {
 		return err
 	}
 
-	ticker := time.NewTicker(leaveInterval)
-	defer ticker.Stop()
-	for {
+	for range wait.Poll(ctx, leaveInterval) {
 		v, err := c.Nodes(ctx)
 		if err == nil {
 			left, others := 0, false
@@ -71,11 +70,7 @@ func leaveCluster(ctx context.Context, c *client.Client) error {
 				return nil
 			}
 		}
-
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return fmt.Errorf("node %s is not empty yet: %w", self.Node, ctx.Err())
-		}
 	}
+
+	return fmt.Errorf("node %s is not empty yet: %w", self.Node, ctx.Err())
 }

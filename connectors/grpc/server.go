@@ -200,10 +200,8 @@ func (s *server) hand(ctx context.Context, c *call) error {
 
 // await waits until a message is done.
 func (c *call) await(ctx context.Context) error {
-	select {
-	case <-c.done:
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := wait.For(ctx, c.done); err != nil {
+		return err
 	}
 
 	if c.returned {
@@ -372,10 +370,8 @@ func (s *server) receiveAll(ctx context.Context, x *exchange, pending chan<- *ca
 			return data, err
 		}
 
-		select {
-		case pending <- c:
-		case <-ctx.Done():
-			return nil, ctx.Err()
+		if err := wait.Send(ctx, pending, c); err != nil {
+			return nil, err
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/delivery"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -213,10 +214,8 @@ func (s *stream) next(ctx context.Context, wait bool) ([]byte, error) {
 
 // awaitEnd waits until the call has ended without an error.
 func (s *stream) awaitEnd(ctx context.Context) error {
-	select {
-	case <-s.ended:
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := wait.For(ctx, s.ended); err != nil {
+		return err
 	}
 
 	if errors.Is(s.err, connectors.ErrEndOfInput) {
@@ -228,12 +227,7 @@ func (s *stream) awaitEnd(ctx context.Context) error {
 
 // IsEmpty implements delivery.Ender.
 func (s *stream) IsEmpty() bool {
-	select {
-	case <-s.ended:
-		return len(s.arrived) == 0 && errors.Is(s.err, connectors.ErrEndOfInput)
-	default:
-		return false
-	}
+	return wait.IsClosed(s.ended) && len(s.arrived) == 0 && errors.Is(s.err, connectors.ErrEndOfInput)
 }
 
 // Waiting implements delivery.Queue.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"strconv"
 	"strings"
@@ -210,9 +211,7 @@ func (s *source) answer(ctx context.Context, w http.ResponseWriter, req *http.Re
 	}
 
 	header, replies := w.Header(), c.replies
-	for name, values := range s.headers {
-		header[name] = values
-	}
+	maps.Copy(header, s.headers)
 
 	switch refused, isRefused := errors.AsType[*connectors.RowsError](err); {
 	case isRefused:
@@ -238,9 +237,7 @@ func (s *source) answer(ctx context.Context, w http.ResponseWriter, req *http.Re
 
 	c.headers.begin(header)
 	c.headers.setMetadata(replies, 0, true)
-	for name, values := range s.headers {
-		header[name] = values
-	}
+	maps.Copy(header, s.headers)
 
 	body := replies.Payload(0)
 	if header["Content-Type"] == nil && len(body) > 0 {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -137,9 +138,7 @@ func (w *writer) fillRequest(r *request, batch *message.Batch, i int) (err error
 		r.headers.set("Idempotency-Key", key[:])
 	}
 
-	for name, values := range w.headers {
-		req.Header[name] = values
-	}
+	maps.Copy(req.Header, w.headers)
 
 	if req.Header["User-Agent"] == nil {
 		req.Header["User-Agent"] = userAgent

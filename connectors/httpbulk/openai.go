@@ -2,6 +2,7 @@ package httpbulk
 
 import (
 	"encoding/json"
+	"maps"
 	"net/url"
 	"strconv"
 	"strings"
@@ -123,9 +124,7 @@ func (c *Chat) resolve() *Config {
 		options["response_format"] = map[string]string{"type": "json_object"}
 	}
 
-	for name, value := range c.Options {
-		options[name] = value
-	}
+	maps.Copy(options, c.Options)
 
 	request := `{"model":` + quoteJSON(c.Model) + `,"messages":` + messages
 	if len(options) > 0 {

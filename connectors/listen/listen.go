@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
+	"github.com/mqbridge/mqb/internal/wait"
 )
 
 // Settings belong to an address. All routes that share it must have the same ones.
@@ -72,12 +73,7 @@ var ports = struct {
 
 // isDraining returns a channel that is closed when the process is about to end, and whether it is.
 func isDraining() (<-chan struct{}, bool) {
-	select {
-	case <-ports.draining:
-		return ports.draining, true
-	default:
-		return ports.draining, false
-	}
+	return ports.draining, wait.IsClosed(ports.draining)
 }
 
 // Open opens the address of an endpoint, if it isn't open yet. A route does this before its

@@ -166,9 +166,7 @@ func (q *socketQueue) receiveLoop(conn net.Conn) {
 		}
 
 		m.Tag = socketTag{conn, number}
-		select {
-		case q.arrived <- m:
-		case <-q.life.Done():
+		if wait.Send(q.life, q.arrived, m) != nil {
 			return
 		}
 	}

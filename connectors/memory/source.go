@@ -8,6 +8,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/delivery"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -108,12 +109,12 @@ type tag struct {
 }
 
 // Receive implements delivery.Queue.
-func (c *consumer) Receive(ctx context.Context, wait bool) (*delivery.Message[tag], error) {
+func (c *consumer) Receive(ctx context.Context, mayWait bool) (*delivery.Message[tag], error) {
 	for {
 		c.log.mu.Lock()
 		found := c.log.readNext(&c.message, c.keep)
 		var changed <-chan struct{}
-		if !found && wait {
+		if !found && mayWait {
 			changed = c.log.changed.Changed()
 		}
 
@@ -121,14 +122,12 @@ func (c *consumer) Receive(ctx context.Context, wait bool) (*delivery.Message[ta
 		switch {
 		case found:
 			return &c.message, nil
-		case !wait:
+		case !mayWait:
 			return nil, nil
 		}
 
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return nil, ctx.Err()
+		if err := wait.For(ctx, changed); err != nil {
+			return nil, err
 		}
 	}
 }

@@ -201,12 +201,11 @@ func (l *log) append(ctx context.Context, batch *message.Batch, rows []int, requ
 		if room <= 0 || l.bytes >= maxTopicBytes {
 			changed := l.changed.Changed()
 			l.mu.Unlock()
-			select {
-			case <-changed:
-				continue
-			case <-ctx.Done():
-				return rows, ctx.Err()
+			if err := wait.For(ctx, changed); err != nil {
+				return rows, err
 			}
+
+			continue
 		}
 
 		n := min(int(room), len(rows))

@@ -12,6 +12,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/wait"
 )
 
 const (
@@ -62,12 +63,7 @@ func (f *fetcher) run(ctx context.Context, from position) {
 }
 
 func (f *fetcher) send(ctx context.Context, c *chunk) error {
-	select {
-	case f.chunks <- c:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return wait.Send(ctx, f.chunks, c)
 }
 
 // Codes of a cursor that the server has given up, and of a state that it no longer has.

@@ -69,16 +69,9 @@ func (q *queue) own() bson.D {
 }
 
 func (q *queue) renewLocks() {
-	ticker := time.NewTicker(lockTime / 4)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-q.life.Done():
-			return
-		case <-ticker.C:
-			// After an error, the next renewal comes in time.
-			_, _ = q.coll.UpdateMany(q.life, q.own(), mongo.Pipeline{{{Key: "$set", Value: bson.D{{Key: fieldLock, Value: lockUntil}}}}})
-		}
+	for range wait.Ticks(q.life, lockTime/4) {
+		// After an error, the next renewal comes in time.
+		_, _ = q.coll.UpdateMany(q.life, q.own(), mongo.Pipeline{{{Key: "$set", Value: bson.D{{Key: fieldLock, Value: lockUntil}}}}})
 	}
 }
 

@@ -1,6 +1,7 @@
 package mysqlcdc
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -177,9 +178,7 @@ func (s *server) describeColumns(ctx context.Context, schema, table string) (col
 		case gomysql.MYSQL_TYPE_ENUM, gomysql.MYSQL_TYPE_SET:
 			column.Labels, column.Charset = parseLabels(fullType), ""
 		case gomysql.MYSQL_TYPE_VARCHAR, gomysql.MYSQL_TYPE_STRING, gomysql.MYSQL_TYPE_BLOB, gomysql.MYSQL_TYPE_GEOMETRY, gomysql.MYSQL_TYPE_VECTOR:
-			if column.Charset == "" {
-				column.Charset = "binary"
-			}
+			column.Charset = cmp.Or(column.Charset, "binary")
 		}
 
 		columns = append(columns, column)

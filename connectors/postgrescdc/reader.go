@@ -384,17 +384,9 @@ func (r *reader) report(requestAnswer bool) error {
 // reportPeriodically keeps the connection alive while the output is slow, and learns how far
 // the log is while the tables are idle.
 func (r *reader) reportPeriodically() {
-	ticker := time.NewTicker(r.config.StatusInterval)
-	defer ticker.Stop()
-	for {
+	for range wait.Poll(r.life, r.config.StatusInterval) {
 		if err := r.report(true); err != nil {
 			return // Read fails, too
-		}
-
-		select {
-		case <-ticker.C:
-		case <-r.life.Done():
-			return
 		}
 	}
 }

@@ -189,10 +189,7 @@ func (w *writer) readAgain() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, f := range w.readers {
-		select {
-		case f.again <- struct{}{}:
-		default:
-		}
+		wait.Wake(f.again)
 	}
 
 	return len(w.readers)
@@ -298,9 +295,7 @@ func (w *writer) readAhead(f *feed) {
 			return
 		}
 
-		select {
-		case <-f.again:
-		case <-w.life.Done():
+		if wait.For(w.life, f.again) != nil {
 			return
 		}
 	}

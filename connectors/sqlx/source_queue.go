@@ -326,15 +326,8 @@ func (q *tableQueue) Acknowledge(ctx context.Context, tags []*claimedRow) error 
 
 // extendClaims keeps the rows hidden while the output is slow.
 func (q *tableQueue) extendClaims() {
-	ticker := time.NewTicker(claimTime / 3)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-			_ = q.extendAll(q.life) // a claim lasts for three tries
-		case <-q.life.Done():
-			return
-		}
+	for range wait.Ticks(q.life, claimTime/3) {
+		_ = q.extendAll(q.life) // a claim lasts for three tries
 	}
 }
 

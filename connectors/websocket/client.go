@@ -12,6 +12,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/mqbridge/mqb/connectors/listen"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -80,10 +81,7 @@ func (c *client) answer(payload []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.answers = append(c.answers, bytes.Clone(payload))
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
+	wait.Wake(c.wake)
 }
 
 // answerLoop sends answers until the connection ends. At the end of the run, it sends the last ones
@@ -134,24 +132,16 @@ func (c *client) sendAnswers(ctx context.Context) error {
 // pingLoop closes the connection if the client doesn't answer. While the client waits for the route,
 // nobody reads its answers to pings.
 func (c *client) pingLoop(ctx context.Context) {
-	ticker := time.NewTicker(c.interval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
-		}
-
-		wait := c.waits.Load()
-		if wait%2 == 0 {
+	for range wait.Ticks(ctx, c.interval) {
+		waits := c.waits.Load()
+		if waits%2 == 0 {
 			continue
 		}
 
 		limited, cancel := context.WithTimeout(ctx, c.patience)
 		err := c.conn.Ping(limited)
 		cancel()
-		if err != nil && c.waits.Load() == wait {
+		if err != nil && c.waits.Load() == waits {
 			_ = c.conn.CloseNow()
 			return
 		}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/kv"
 )
@@ -176,12 +177,11 @@ func (c *confirmer) confirm(ctx context.Context) (uint64, error) {
 
 	leadershipRound := c.next
 	c.mu.Unlock()
-	select {
-	case <-leadershipRound.done:
-		return leadershipRound.term, leadershipRound.err
-	case <-ctx.Done():
-		return 0, ctx.Err()
+	if err := wait.For(ctx, leadershipRound.done); err != nil {
+		return 0, err
 	}
+
+	return leadershipRound.term, leadershipRound.err
 }
 
 func (c *confirmer) runRounds() {

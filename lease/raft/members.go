@@ -290,10 +290,7 @@ func (e *Engine) fetchStatus(ctx context.Context, address string) (memberStatus,
 
 // wakeMaintenance makes maintainMembers run now.
 func (e *Engine) wakeMaintenance() {
-	select {
-	case e.maintenance <- struct{}{}:
-	default:
-	}
+	wait.Wake(e.maintenance)
 }
 
 // maintainMembers saves new addresses and promotes voters while this member leads.

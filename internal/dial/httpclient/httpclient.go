@@ -3,6 +3,7 @@
 package httpclient
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -48,9 +49,7 @@ func New(s Settings) (*Client, error) {
 	}
 
 	c := &Client{target: s.Target, timeout: s.ConnectTimeout}
-	if c.timeout == 0 {
-		c.timeout = defaultConnectTimeout
-	}
+	c.timeout = cmp.Or(c.timeout, defaultConnectTimeout)
 
 	dialer := &access.Dialer{Dialer: net.Dialer{Timeout: c.timeout, KeepAlive: s.KeepAlive}, Rules: s.Rules}
 	c.Transport = &http.Transport{
