@@ -9,6 +9,7 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 )
 
 // Table implements checkpoint.Store. It owns DB.
@@ -154,24 +155,14 @@ const highestRune = "\U0010FFFF"
 
 // List implements checkpoint.Store. It returns committed records and does not lock.
 func (t *Table) List(ctx context.Context, prefix string) (entries []checkpoint.Entry, err error) {
-	rows, err := t.DB.QueryContext(ctx, "SELECT `key`, record FROM "+t.Name+" WHERE `key` >= ? AND `key` < ? ORDER BY `key`", prefix, prefix+highestRune)
-	if err != nil {
-		return nil, t.wrapError("list", prefix, err)
-	}
-	defer rows.Close()
-
-	for rows.Next() {
-		var entry checkpoint.Entry
-		var body []byte
-		if err := rows.Scan(&entry.Key, &body); err != nil {
-			return nil, t.wrapError("list", prefix, err)
-		}
-
+	var entry checkpoint.Entry
+	var body []byte
+	rows := sqlrows.Query(ctx, t.DB, "SELECT `key`, record FROM "+t.Name+" WHERE `key` >= ? AND `key` < ? ORDER BY `key`", prefix, prefix+highestRune)
+	err = rows.Each([]any{&entry.Key, &body}, func() {
 		entry.Record, entry.Err = checkpoint.Decode(body)
 		entries = append(entries, entry)
-	}
-
-	if err := rows.Err(); err != nil {
+	})
+	if err != nil {
 		return nil, t.wrapError("list", prefix, err)
 	}
 

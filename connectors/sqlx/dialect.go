@@ -2,6 +2,8 @@ package sqlx
 
 import (
 	"strings"
+
+	"github.com/mqbridge/mqb/internal/lists"
 )
 
 // dialect is the SQL of a database.
@@ -37,16 +39,8 @@ func (d dialect) quoteNames(names ...string) string {
 		quote = "`"
 	}
 
-	var b strings.Builder
-	for i, name := range names {
-		if i > 0 {
-			b.WriteString(", ")
-		}
-
-		b.WriteString(quote + strings.ReplaceAll(name, quote, quote+quote) + quote)
-	}
-
-	return b.String()
+	quoted := lists.Map(names, func(name string) string { return quote + strings.ReplaceAll(name, quote, quote+quote) + quote })
+	return strings.Join(quoted, ", ")
 }
 
 func (d dialect) quoteTable(name tableName) string {

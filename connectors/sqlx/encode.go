@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/tidwall/gjson"
@@ -73,12 +74,7 @@ func newStatementEncoder(stmt *statement, types []columnType, copy bool, identit
 		column.token = &stmt.tokens[i]
 		column.name = column.token.Namespace + ":" + column.token.Selector
 		if column.token.Namespace == "payload" && !strings.Contains(column.token.Selector, ".") {
-			column.field = -1
-			for j, n := range names {
-				if n == column.token.Selector {
-					column.field = j
-				}
-			}
+			column.field = slices.Index(names, column.token.Selector)
 
 			if column.field < 0 {
 				column.field = len(names)

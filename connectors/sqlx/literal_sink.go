@@ -12,6 +12,8 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/dial/sqlrows"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -376,13 +378,7 @@ func hasKey(keys []uniqueKey, columns []string) bool {
 // sameColumns compares names in any order. Columns of MySQL and SQLite ignore case.
 func sameColumns(a, b []string) bool {
 	lower := func(names []string) []string {
-		out := make([]string, len(names))
-		for i, name := range names {
-			out[i] = strings.ToLower(name)
-		}
-
-		slices.Sort(out)
-		return out
+		return slices.Sorted(slices.Values(lists.Map(names, strings.ToLower)))
 	}
 
 	return slices.Equal(lower(a), lower(b))
@@ -417,28 +413,18 @@ func (s *literalSink) letterTableError(err error) error {
 
 // readTable reads the columns of a table. Their digest notices a later change.
 func (s *literalSink) readTable(ctx context.Context, conn *sql.Conn, name tableName) (*table, error) {
-	rows, err := conn.QueryContext(ctx, s.db.columnsSQL(), name.schema, name.table)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-
 	t := &table{name: s.dialect.quoteTable(name)}
 	digest := fnv.New64a()
-	for rows.Next() {
-		var column, typ, properties string
-		var standard sql.NullString
-		if err := rows.Scan(&column, &typ, &standard, &properties); err != nil {
-			return nil, err
-		}
-
+	var column, typ, properties string
+	var standard sql.NullString
+	rows := sqlrows.Query(ctx, conn, s.db.columnsSQL(), name.schema, name.table)
+	err := rows.Each([]any{&column, &typ, &standard, &properties}, func() {
 		fmt.Fprintf(digest, "%q %q %q %q\n", column, typ, standard.String, properties)
 		if c, ok := s.db.newColumn(column, strings.ToLower(typ), strings.ToLower(properties), standard.Valid && standard.String != "NULL"); ok {
 			t.columns = append(t.columns, c)
 		}
-	}
-
-	if err := rows.Err(); err != nil {
+	})
+	if err != nil {
 		return nil, err
 	}
 

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/wait"
 )
@@ -468,9 +470,8 @@ func (w *literalWriter) InsertIDs(ctx context.Context, ids []string) (added int,
 	}
 
 	scope := "(" + string(appendQuoted(nil, []byte(w.claim.Inbox), w.sink.dialect)) + ","
-	for len(ids) > 0 {
-		n := min(len(ids), idsPerStatement)
-		statement := appendIDs([]byte("INSERT "+ignore+" INTO "+tx.InboxTable+" (scope, id) VALUES "), scope, ids[:n], ")", w.sink.dialect)
+	for chunk := range slices.Chunk(ids, idsPerStatement) {
+		statement := appendIDs([]byte("INSERT "+ignore+" INTO "+tx.InboxTable+" (scope, id) VALUES "), scope, chunk, ")", w.sink.dialect)
 		result, err := w.conn.ExecContext(ctx, viewString(statement))
 		if err != nil {
 			return added, err
@@ -482,7 +483,6 @@ func (w *literalWriter) InsertIDs(ctx context.Context, ids []string) (added int,
 		}
 
 		added += int(rows)
-		ids = ids[n:]
 	}
 
 	return added, nil
@@ -491,34 +491,13 @@ func (w *literalWriter) InsertIDs(ctx context.Context, ids []string) (added int,
 // FindIDs implements tx.Inbox.
 func (w *literalWriter) FindIDs(ctx context.Context, ids []string) (known []string, err error) {
 	scope := string(appendQuoted(nil, []byte(w.claim.Inbox), w.sink.dialect))
-	for len(ids) > 0 {
-		n := min(len(ids), idsPerStatement)
-		query := append(appendIDs([]byte("SELECT id FROM "+tx.InboxTable+" WHERE scope = "+scope+" AND id IN ("), "", ids[:n], "", w.sink.dialect), ')')
-		if known, err = w.scanIDs(ctx, viewString(query), known); err != nil {
+	for chunk := range slices.Chunk(ids, idsPerStatement) {
+		query := append(appendIDs([]byte("SELECT id FROM "+tx.InboxTable+" WHERE scope = "+scope+" AND id IN ("), "", chunk, "", w.sink.dialect), ')')
+		var id string
+		if err := sqlrows.Query(ctx, w.conn, viewString(query)).Each([]any{&id}, func() { known = append(known, id) }); err != nil {
 			return nil, err
 		}
-
-		ids = ids[n:]
 	}
 
 	return known, nil
-}
-
-func (w *literalWriter) scanIDs(ctx context.Context, query string, ids []string) ([]string, error) {
-	rows, err := w.conn.QueryContext(ctx, query)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-
-	for rows.Next() {
-		var id string
-		if err := rows.Scan(&id); err != nil {
-			return nil, err
-		}
-
-		ids = append(ids, id)
-	}
-
-	return ids, rows.Err()
 }

@@ -145,7 +145,7 @@ func (w *writer) CommitLoad(ctx context.Context, swap connectors.Swap) error {
 
 	w.isOpen = false // from now on, a rollback undoes the whole load
 	if err != nil {
-		return w.abandon(ctx, swap, op, err)
+		return w.abandon(ctx, &swap, op, err)
 	}
 
 	if err := w.claim.Gate(); err != nil {
@@ -160,16 +160,16 @@ func (w *writer) CommitLoad(ctx context.Context, swap connectors.Swap) error {
 		return w.fencedError(ctx, swap)
 	}
 
-	return w.abandon(ctx, swap, opCommit, err)
+	return w.abandon(ctx, &swap, opCommit, err)
 }
 
 // abandon rolls the load back.
-func (w *writer) abandon(ctx context.Context, swap connectors.Swap, op string, err error) error {
+func (w *writer) abandon(ctx context.Context, swap *connectors.Swap, op string, err error) error {
 	if rollback := w.rollback(ctx); rollback != nil {
 		return rollback
 	}
 
-	return w.checkTakeover(ctx, &swap, op, err)
+	return w.checkTakeover(ctx, swap, op, err)
 }
 
 // openLoad begins the transaction of the load, unless it has begun. The caller holds connLock.

@@ -14,6 +14,7 @@ import (
 	ckpt "github.com/mqbridge/mqb/checkpoint/mysql"
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -121,7 +122,7 @@ func (db *mysqlDatabase) checkTable(ctx context.Context, conn *sql.Conn, name ta
 }
 
 func (db *mysqlDatabase) uniqueKeys(ctx context.Context, conn *sql.Conn, name tableName) ([]uniqueKey, error) {
-	return scanKeys(conn.QueryContext(ctx, `SELECT s.index_name, COALESCE(s.column_name, ''), s.sub_part IS NOT NULL, COALESCE(c.extra LIKE '%auto_increment%', 0)
+	return scanKeys(sqlrows.Query(ctx, conn, `SELECT s.index_name, COALESCE(s.column_name, ''), s.sub_part IS NOT NULL, COALESCE(c.extra LIKE '%auto_increment%', 0)
 		FROM information_schema.statistics s LEFT JOIN information_schema.columns c
 			ON c.table_schema = s.table_schema AND c.table_name = s.table_name AND c.column_name = s.column_name
 		WHERE s.table_schema = COALESCE(NULLIF(?, ''), DATABASE()) AND s.table_name = ? AND s.non_unique = 0 ORDER BY s.index_name, s.seq_in_index`, name.schema, name.table))
@@ -129,20 +130,10 @@ func (db *mysqlDatabase) uniqueKeys(ctx context.Context, conn *sql.Conn, name ta
 
 // scanKeys reads the columns of unique indexes, sorted by index. A column is "" if the index
 // has only a part of it.
-func scanKeys(rows *sql.Rows, err error) (keys []uniqueKey, _ error) {
-	if err != nil {
-		return nil, err
-	}
-
-	defer rows.Close()
-
-	for rows.Next() {
-		var index, column string
-		var partial, generated bool
-		if err := rows.Scan(&index, &column, &partial, &generated); err != nil {
-			return nil, err
-		}
-
+func scanKeys(rows sqlrows.Result) (keys []uniqueKey, err error) {
+	var index, column string
+	var partial, generated bool
+	err = rows.Each([]any{&index, &column, &partial, &generated}, func() {
 		if len(keys) == 0 || keys[len(keys)-1].name != index {
 			keys = append(keys, uniqueKey{name: index})
 		}
@@ -153,21 +144,20 @@ func scanKeys(rows *sql.Rows, err error) (keys []uniqueKey, _ error) {
 		}
 
 		key.columns, key.generated = append(key.columns, column), key.generated || generated
-	}
+	})
 
-	return keys, rows.Err()
+	return keys, err
 }
 
 func (db *mysqlDatabase) classify(err error) connectors.Class {
 	code, state := dial.Code(err), dial.State(err)
 	switch code {
 	case 0:
-		switch class := connectors.Classify(err); {
-		case dial.IsLost(err):
+		if dial.IsLost(err) {
 			return connectors.ClassConnection
-		default:
-			return class
 		}
+
+		return connectors.Classify(err)
 
 	case 1927, 1317, 3169: // the connection was killed, the query was interrupted
 		return connectors.ClassSuspect

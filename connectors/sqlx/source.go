@@ -192,8 +192,7 @@ func (s *source) Close() error { return nil }
 
 // wrapError adds the class, the route and the operation to an error.
 func (s *source) wrapError(operation string, err error) error {
-	var classified *connectors.Error
-	if err == nil || errors.As(err, &classified) || errors.Is(err, context.Canceled) {
+	if _, ok := errors.AsType[*connectors.Error](err); err == nil || ok || errors.Is(err, context.Canceled) {
 		return err
 	}
 

@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"fmt"
 	"hash/crc32"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/internal/dial/mysql"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/dial/sqlite"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -247,10 +250,7 @@ func (q *tableQueue) claimRows(ctx context.Context) error {
 		return err
 	}
 
-	claimed := make([]*claimedRow, len(fetched))
-	for i := range fetched {
-		claimed[i] = fetched[i].Tag
-	}
+	claimed := lists.Map(fetched, func(m delivery.Message[*claimedRow]) *claimedRow { return m.Tag })
 
 	where, args := q.rowsOf(claimed)
 	if _, err := txn.ExecContext(ctx, q.bind("UPDATE "+q.table+" SET locked_until = ? WHERE "+where), append([]any{claimed[0].until}, args...)...); err != nil {
@@ -273,9 +273,7 @@ func (q *tableQueue) claimRows(ctx context.Context) error {
 
 // rowsOf returns a condition for rows by their ids.
 func (q *tableQueue) rowsOf(rows []*claimedRow) (where string, args []any) {
-	for _, row := range rows {
-		args = append(args, row.id)
-	}
+	args = lists.Map(rows, func(row *claimedRow) any { return row.id })
 
 	return "id IN (?" + strings.Repeat(", ?", len(rows)-1) + ")", args
 }
@@ -308,8 +306,7 @@ func (q *tableQueue) Acknowledge(ctx context.Context, tags []*claimedRow) error 
 		change = "UPDATE " + q.table + " SET locked_until = '9999-12-31 00:00:00'"
 	}
 
-	for len(tags) > 0 {
-		done := tags[:min(len(tags), claimRows)]
+	for done := range slices.Chunk(tags, claimRows) {
 		if err := q.update(ctx, change, done); err != nil {
 			return q.wrapError("acknowledge rows of "+q.cfg.Table, err)
 		}
@@ -317,8 +314,6 @@ func (q *tableQueue) Acknowledge(ctx context.Context, tags []*claimedRow) error 
 		for _, row := range done {
 			delete(q.pending, row)
 		}
-
-		tags = tags[len(done):]
 	}
 
 	return nil
@@ -341,9 +336,7 @@ func (q *tableQueue) extendAll(ctx context.Context) error {
 	}
 
 	until = strings.TrimSpace(until)
-	rows := q.pendingRows()
-	for len(rows) > 0 {
-		some := rows[:min(len(rows), claimRows)]
+	for some := range slices.Chunk(slices.Collect(maps.Keys(q.pending)), claimRows) {
 		if err := q.update(ctx, "UPDATE "+q.table+" SET locked_until = ?", some, until); err != nil {
 			return err
 		}
@@ -351,20 +344,9 @@ func (q *tableQueue) extendAll(ctx context.Context) error {
 		for _, row := range some {
 			row.until = until
 		}
-
-		rows = rows[len(some):]
 	}
 
 	return nil
-}
-
-func (q *tableQueue) pendingRows() []*claimedRow {
-	rows := make([]*claimedRow, 0, len(q.pending))
-	for row := range q.pending {
-		rows = append(rows, row)
-	}
-
-	return rows
 }
 
 // Waiting is unknown, since counting the rows would read them.
@@ -379,13 +361,10 @@ func (q *tableQueue) Close() error {
 	defer q.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	for rows := q.pendingRows(); len(rows) > 0; {
-		some := rows[:min(len(rows), claimRows)]
+	for some := range slices.Chunk(slices.Collect(maps.Keys(q.pending)), claimRows) {
 		if err := q.update(ctx, "UPDATE "+q.table+" SET locked_until = NULL", some); err != nil {
 			break // their claims end within a minute
 		}
-
-		rows = rows[len(some):]
 	}
 
 	return q.db.Close()

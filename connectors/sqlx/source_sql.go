@@ -16,6 +16,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/wait"
 )
@@ -80,22 +81,8 @@ func (t *sqlTable) describe(ctx context.Context) error {
 		args = append(args, t.cfg.table.schema)
 	}
 
-	keys, err := t.db.QueryContext(ctx, keyQuery, args...)
-	if err != nil {
-		return err
-	}
-	defer keys.Close()
-
-	for keys.Next() {
-		var name string
-		if err := keys.Scan(&name); err != nil {
-			return err
-		}
-
-		t.key = append(t.key, name)
-	}
-
-	if err := keys.Err(); err != nil {
+	var keyColumn string
+	if err := sqlrows.Query(ctx, t.db, keyQuery, args...).Each([]any{&keyColumn}, func() { t.key = append(t.key, keyColumn) }); err != nil {
 		return err
 	}
 
@@ -263,33 +250,22 @@ var errStaleWriters = errors.New("the server doesn't update information_schema.i
 // listWriters returns the transactions of MySQL that may write. hasOwn means that the list also has
 // the one of this connection.
 func listWriters(ctx context.Context, conn *sql.Conn) (writers []string, hasOwn bool, err error) {
-	rows, err := conn.QueryContext(ctx, `SELECT trx_id, trx_mysql_thread_id = connection_id() FROM information_schema.innodb_trx WHERE NOT trx_autocommit_non_locking
+	var id string
+	var isOwn bool
+	rows := sqlrows.Query(ctx, conn, `SELECT trx_id, trx_mysql_thread_id = connection_id() FROM information_schema.innodb_trx WHERE NOT trx_autocommit_non_locking
 		AND (trx_mysql_thread_id = connection_id() OR NOT trx_is_read_only AND (trx_rows_modified > 0 OR trx_query NOT LIKE 'SELECT trx_id,%'))`)
-	if mysql.Code(err) == codeNoProcessPrivilege {
-		err = connectors.Permanent(fmt.Errorf("see which transactions are writing: %w", err), "GRANT PROCESS ON *.* to the user")
-	}
-
-	if err != nil {
-		return nil, false, err
-	}
-
-	defer rows.Close()
-
-	for rows.Next() {
-		var id string
-		var isOwn bool
-		if err := rows.Scan(&id, &isOwn); err != nil {
-			return nil, false, err
-		}
-
+	err = rows.Each([]any{&id, &isOwn}, func() {
 		if isOwn {
 			hasOwn = true
 		} else {
 			writers = append(writers, id)
 		}
+	})
+	if mysql.Code(err) == codeNoProcessPrivilege {
+		err = connectors.Permanent(fmt.Errorf("see which transactions are writing: %w", err), "GRANT PROCESS ON *.* to the user")
 	}
 
-	return writers, hasOwn, rows.Err()
+	return writers, hasOwn, err
 }
 
 const codeNoProcessPrivilege = 1227

@@ -3,6 +3,7 @@ package sqlx
 import (
 	"context"
 	"database/sql"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	ckpt "github.com/mqbridge/mqb/checkpoint/sqlite"
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/dial/sqlite"
+	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -52,13 +54,7 @@ func (db *sqliteDatabase) columnsSQL() string {
 func (db *sqliteDatabase) newColumn(name, typ, properties string, hasDefault bool) (tableColumn, bool) {
 	column := tableColumn{name: name, noDefault: !hasDefault}
 	contains := func(words ...string) bool {
-		for _, word := range words {
-			if strings.Contains(typ, word) {
-				return true
-			}
-		}
-
-		return false
+		return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(typ, word) })
 	}
 	switch {
 	case contains("bool"):
@@ -78,7 +74,7 @@ func (db *sqliteDatabase) checkTable(context.Context, *sql.Conn, tableName) erro
 
 func (db *sqliteDatabase) uniqueKeys(ctx context.Context, conn *sql.Conn, name tableName) ([]uniqueKey, error) {
 	// An INTEGER PRIMARY KEY has no index.
-	return scanKeys(conn.QueryContext(ctx, `SELECT l.name, coalesce(i.name, ''), 0, 0 FROM pragma_index_list(?2, coalesce(nullif(?1, ''), 'main')) l, pragma_index_info(l.name, coalesce(nullif(?1, ''), 'main')) i
+	return scanKeys(sqlrows.Query(ctx, conn, `SELECT l.name, coalesce(i.name, ''), 0, 0 FROM pragma_index_list(?2, coalesce(nullif(?1, ''), 'main')) l, pragma_index_info(l.name, coalesce(nullif(?1, ''), 'main')) i
 			WHERE l."unique" AND NOT l.partial
 		UNION ALL SELECT ' primary key', name, 0, 0 FROM pragma_table_xinfo(?2, coalesce(nullif(?1, ''), 'main')) WHERE pk > 0
 		ORDER BY 1`, name.schema, name.table))

@@ -57,23 +57,10 @@ func parseTableName(s string) (tableName, error) {
 	return tableName{schema: parts[0], table: parts[1]}, nil
 }
 
-func (n tableName) quotedName() string {
-	if n.schema == "" {
-		return quoteNames(n.table)
-	}
-
-	return quoteNames(n.schema) + "." + quoteNames(n.table)
-}
+func (n tableName) quotedName() string { return dialectPostgres.quoteTable(n) }
 
 // quoted quotes one name; a list of them is joined by commas.
-func quoteNames(names ...string) string {
-	q := make([]string, len(names))
-	for i, n := range names {
-		q[i] = pgx.Identifier{n}.Sanitize()
-	}
-
-	return strings.Join(q, ", ")
-}
+func quoteNames(names ...string) string { return dialectPostgres.quoteNames(names...) }
 
 // tableColumn is a writable column.
 type tableColumn struct {

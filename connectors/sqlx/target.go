@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/lists"
 )
 
 // target is a table whose columns get the fields of messages with the same name
@@ -107,11 +108,7 @@ func newTarget(name string, t *table, cfg *Config) (*target, error) {
 		return nil, fmt.Errorf("table %s has %d columns with a default, but at most %d are supported", t.name, len(x.defaults), maxDefaults)
 	}
 
-	types := make([]columnType, len(x.columns))
-	for i, column := range x.columns {
-		types[i] = column.typ
-	}
-
+	types := lists.Map(x.columns, func(column tableColumn) columnType { return column.typ })
 	x.codecs = codecsOf(types)
 	return x, nil
 }
@@ -122,12 +119,7 @@ func (x *target) fieldError(column int, err error) error {
 }
 
 func (x *target) columnNames(columns []int) []string {
-	names := make([]string, len(columns))
-	for i, c := range columns {
-		names[i] = x.columns[c].name
-	}
-
-	return names
+	return lists.Map(columns, func(c int) string { return x.columns[c].name })
 }
 
 // columnsOf returns the columns of rows of a kind.
@@ -201,10 +193,7 @@ func (x *target) prepareStage(ctx context.Context, conn *pgx.Conn) error {
 		return nil
 	}
 
-	var all []string
-	for _, column := range x.columns {
-		all = append(all, column.name)
-	}
+	all := lists.Map(x.columns, func(column tableColumn) string { return column.name })
 
 	_, err := conn.PgConn().Exec(ctx, "DROP TABLE IF EXISTS "+x.stageTable()+", "+x.numberedTable()+
 		"; CREATE TEMPORARY TABLE "+quoteNames(x.name)+" ON COMMIT DELETE ROWS AS SELECT "+quoteNames(all...)+" FROM "+x.table.name+" WITH NO DATA"+

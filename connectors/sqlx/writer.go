@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -18,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/tx"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/lists"
 )
 
 // writer is the tx.Session of a PostgreSQL connection.
@@ -224,11 +226,7 @@ func (w *writer) Commit(ctx context.Context, txn *tx.Txn, swap *connectors.Swap)
 	}
 
 	// If the reply was lost, the outcome is unknown. The next claim reads it.
-	if rollback := w.rollback(ctx); rollback != nil {
-		return rollback
-	}
-
-	return w.checkTakeover(ctx, swap, opCommit, err)
+	return w.abandon(ctx, swap, opCommit, err)
 }
 
 // end checks the shapes of the tables and the fence, if there is one, and commits. In a load
@@ -465,12 +463,7 @@ func (w *writer) prepareRows(ctx context.Context, n int) error {
 	for n > 0 {
 		k := w.nextRowCount(n)
 		if !w.rowsPrepared[k] {
-			var types []uint32
-			for range k {
-				for _, typ := range w.types {
-					types = append(types, typ.oid)
-				}
-			}
+			types := slices.Repeat(lists.Map(w.types, func(typ columnType) uint32 { return typ.oid }), k)
 
 			if _, err := w.pg.Prepare(ctx, statementName(w.name, k), w.stmt.sqlForRows(k), types); err != nil {
 				return err

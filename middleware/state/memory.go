@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
@@ -35,9 +36,7 @@ type memoryValue struct {
 // openMemory opens memory://name?max_keys=N. All routes that use the name share the store.
 func openMemory(rest, name string) (Store, error) {
 	own, query, _ := strings.Cut(rest, "?")
-	if own != "" {
-		name = own
-	}
+	name = cmp.Or(own, name)
 
 	most := defaultMemoryKeys
 	parameters, err := url.ParseQuery(query)

@@ -88,8 +88,7 @@ func (s *mongoStore) Save(ctx context.Context, values map[string]Value, ttl time
 
 	var expires *time.Time
 	if ttl > 0 {
-		at := time.Now().Add(s.ahead + ttl)
-		expires = &at
+		expires = new(time.Now().Add(s.ahead + ttl))
 	}
 
 	writes := make([]mongo.WriteModel, 0, len(values))

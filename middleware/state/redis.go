@@ -11,6 +11,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/mqbridge/mqb/internal/dial/redis"
+	"github.com/mqbridge/mqb/internal/lists"
 )
 
 // redisStore keeps each value in a string: its version, a space and its data.
@@ -51,11 +52,7 @@ func (s *redisStore) Load(ctx context.Context, keys []string) (map[string]Value,
 		return out, nil
 	}
 
-	names := make([]string, len(keys))
-	for i, key := range keys {
-		names[i] = s.prefix + key
-	}
-
+	names := lists.Map(keys, func(key string) string { return s.prefix + key })
 	texts, err := s.client.Do(ctx, s.client.B().Mget().Key(names...).Build()).AsStrSlice()
 	if err != nil {
 		return nil, fmt.Errorf("load the state: %w", err)

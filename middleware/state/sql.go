@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -20,6 +21,7 @@ import (
 	"github.com/mqbridge/mqb/internal/dial/mysql"
 	"github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/dial/sqlite"
+	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 )
 
 const (
@@ -179,9 +181,8 @@ func newSQLStore(ctx context.Context, d dialect, db *sql.DB, table string, close
 
 	var err error
 	for _, statement := range d.create {
-		if _, createErr := db.ExecContext(ctx, fmt.Sprintf(statement, s.table, quote(table+"_expires_at"))); createErr != nil {
-			err = errors.Join(err, createErr)
-		}
+		_, createErr := db.ExecContext(ctx, fmt.Sprintf(statement, s.table, quote(table+"_expires_at")))
+		err = errors.Join(err, createErr)
 	}
 
 	if err != nil && exists() != nil {
@@ -211,7 +212,7 @@ func (s *sqlStore) parameter(n int) string {
 }
 
 // selectRows runs a query over keys.
-func (s *sqlStore) selectRows(ctx context.Context, columns, after string, keys []string, query func(context.Context, string, ...any) (*sql.Rows, error), scan func(*sql.Rows) error) error {
+func (s *sqlStore) selectRows(ctx context.Context, db sqlrows.Querier, columns, after string, keys []string) sqlrows.Result {
 	var text strings.Builder
 	text.WriteString(`SELECT ` + columns + ` FROM ` + s.table + ` WHERE id IN (`)
 	args := make([]any, len(keys))
@@ -224,40 +225,23 @@ func (s *sqlStore) selectRows(ctx context.Context, columns, after string, keys [
 		args[i] = key
 	}
 
-	text.WriteString(`)` + after)
-	rows, err := query(ctx, text.String(), args...)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-
-	for rows.Next() {
-		if err := scan(rows); err != nil {
-			return err
-		}
-	}
-
-	return rows.Err()
+	return sqlrows.Query(ctx, db, text.String()+`)`+after, args...)
 }
 
 // Load implements Store.
 func (s *sqlStore) Load(ctx context.Context, keys []string) (map[string]Value, error) {
 	out := make(map[string]Value, len(keys))
 	for chunk := range slices.Chunk(keys, chunkRows) {
-		err := s.selectRows(ctx, `id, data, version, expires_at > 0 AND expires_at <= `+s.now, "", chunk, s.db.QueryContext, func(rows *sql.Rows) error {
-			var key string
-			var value Value
-			var expired bool
-			if err := rows.Scan(&key, &value.Data, &value.Version, &expired); err != nil {
-				return err
-			}
-
+		var key string
+		var value Value
+		var expired bool
+		rows := s.selectRows(ctx, s.db, `id, data, version, expires_at > 0 AND expires_at <= `+s.now, "", chunk)
+		err := rows.Each([]any{&key, &value.Data, &value.Version, &expired}, func() {
 			if expired {
 				value.Data = nil
 			}
 
 			out[key] = value
-			return nil
 		})
 		if err != nil {
 			return nil, fmt.Errorf("load the state: %w", err)
@@ -301,17 +285,15 @@ func (s *sqlStore) saveAll(ctx context.Context, values map[string]Value, ttl tim
 	for chunk := range slices.Chunk(slices.Sorted(maps.Keys(values)), chunkRows) {
 		known := slices.DeleteFunc(slices.Clone(chunk), func(key string) bool { return values[key].Version == 0 })
 		if len(known) > 0 {
-			err := s.selectRows(ctx, `id, version`, s.lock, known, tx.QueryContext, func(rows *sql.Rows) error {
-				var key string
-				var version int64
-				err := rows.Scan(&key, &version)
-				if err == nil && version != values[key].Version {
-					err = ErrConflict
+			var key string
+			var version int64
+			var conflict error
+			err := s.selectRows(ctx, tx, `id, version`, s.lock, known).Each([]any{&key, &version}, func() {
+				if version != values[key].Version {
+					conflict = ErrConflict
 				}
-
-				return err
 			})
-			if err != nil {
+			if err := cmp.Or(conflict, err); err != nil {
 				return err
 			}
 		}
