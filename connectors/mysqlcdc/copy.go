@@ -1,7 +1,6 @@
 package mysqlcdc
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
@@ -19,6 +18,8 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/sqlrows"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -41,25 +42,15 @@ type copiedTable struct {
 
 // copiedTables lists the tables in a stable order.
 func (s *server) copiedTables(ctx context.Context) (tables []copiedTable, err error) {
-	rows, err := s.db.QueryContext(ctx, "SELECT table_schema, table_name FROM information_schema.tables WHERE table_type = 'BASE TABLE'")
-	if err != nil {
-		return nil, s.wrapError("list the tables", err)
-	}
-	defer rows.Close()
-
-	for rows.Next() {
-		var t copiedTable
-		if err := rows.Scan(&t.schema, &t.table); err != nil {
-			return nil, s.wrapError("list the tables", err)
-		}
-
+	var t copiedTable
+	rows := sqlrows.Query(ctx, s.db, "SELECT table_schema, table_name FROM information_schema.tables WHERE table_type = 'BASE TABLE'")
+	err = rows.Each([]any{&t.schema, &t.table}, func() {
 		if s.has([]byte(t.schema), []byte(t.table)) {
 			t.name = quoteName(t.schema) + "." + quoteName(t.table)
 			tables = append(tables, t)
 		}
-	}
-
-	if err := rows.Err(); err != nil {
+	})
+	if err != nil {
 		return nil, s.wrapError("list the tables", err)
 	}
 
@@ -102,14 +93,13 @@ func (s *server) describeCopied(ctx context.Context, t *copiedTable) (err error)
 
 func quoteName(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
 
+func (t copiedTable) nameAndKey() changes.Table {
+	return changes.Table{Name: t.name, Key: lists.Map(t.key, func(column int) string { return t.columns[column].Name })}
+}
+
 // keyNames returns the quoted columns of the key.
 func (t *copiedTable) keyNames() string {
-	names := make([]string, len(t.key))
-	for i, column := range t.key {
-		names[i] = quoteName(t.columns[column].Name)
-	}
-
-	return strings.Join(names, ", ")
+	return strings.Join(lists.Map(t.nameAndKey().Key, quoteName), ", ")
 }
 
 // pageQuery reads the rows after a key, or the first ones. The values have the form that they
@@ -140,11 +130,7 @@ func (t *copiedTable) pageQuery(after changes.RowKey) string {
 }
 
 func (t *copiedTable) literals(key changes.RowKey) string {
-	literals := make([]string, len(t.key))
-	for i, column := range t.key {
-		literals[i] = t.literal(column, key)
-	}
-
+	literals := lists.Map(t.key, func(column int) string { return t.literal(column, key) })
 	return strings.Join(literals, ", ")
 }
 
@@ -178,13 +164,13 @@ func (t *copiedTable) literal(i int, key changes.RowKey) string {
 
 // copier reads the rows of the first copy, in one transaction.
 type copier struct {
-	life   wait.Lifetime // of its queries
-	conn   *sql.Conn
-	tables []copiedTable // that are not finished; the first one is being read
+	life    wait.Lifetime // of its queries
+	conn    *sql.Conn
+	tables  []copiedTable // that were not finished when it began
+	batches changes.Copy
 
-	page    *sql.Rows // nil between two pages
-	rows    int       // of the page, so far
-	held    bool      // the last row is in no batch yet
+	page    *sql.Rows // the latest one
+	key     []byte    // scratch
 	table   *table
 	values  []any
 	targets []any
@@ -220,6 +206,16 @@ func (r *reader) openCopier(ctx context.Context) error {
 
 	r.next.backfill = r.next.backfill.Resume(seen.String(), "")
 	r.copier.tables = slices.DeleteFunc(tables, func(t copiedTable) bool { return t.name < r.next.backfill.Table })
+	start := r.next.history.clone() // the reader adds to its own while batches are in flight
+	r.copier.batches = changes.Copy{
+		Pages: r.copier, PageRows: pageRows, Pool: r.pool, Adder: r.adder, WrapError: r.wrapError,
+		State: r.next.backfill, Number: r.next.number,
+		Tables: lists.Map(r.copier.tables, copiedTable.nameAndKey),
+		At: func(state *changes.Backfill, number int64) message.Position {
+			return r.encodePosition(position{history: start, number: number, backfill: state})
+		},
+	}
+
 	return nil
 }
 
@@ -241,11 +237,7 @@ func (r *reader) beginKnownSnapshot(ctx context.Context, conn *sql.Conn, tables 
 	}
 	defer locker.Close()
 
-	locks := make([]string, len(tables))
-	for i, table := range tables {
-		locks[i] = table.name + " READ"
-	}
-
+	locks := lists.Map(tables, func(table copiedTable) string { return table.name + " READ" })
 	if len(locks) > 0 {
 		if _, err := locker.ExecContext(ctx, fmt.Sprintf("SET SESSION lock_wait_timeout = %d", tableLockTimeout/time.Second)); err != nil {
 			return seen, err
@@ -305,98 +297,46 @@ func (r *reader) copyRows(ctx context.Context) (*message.Batch, error) {
 		}
 	}()
 	defer context.AfterFunc(ctx, c.life.End)()
-	for !c.held {
-		if len(c.tables) == 0 {
-			r.closeCopier()
-			r.next.backfill = r.next.backfill.Finish()
-			return nil, nil
-		}
-
-		if err := r.nextRow(); err != nil {
-			return nil, r.wrapError("copy "+c.tables[0].name, cmp.Or(ctx.Err(), err))
-		}
+	batch, err := c.batches.Read(ctx)
+	r.next.backfill, r.next.number = c.batches.State, c.batches.Number
+	if c.batches.State.Done {
+		r.closeCopier()
 	}
 
-	batch, err := r.pool.Get(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	start, table := r.next, &c.tables[0]
-	positions := &changes.RowPositions{
-		Start: start.backfill, Number: start.number, Table: table.name,
-		At: func(state *changes.Backfill, number int64) message.Position {
-			return r.encodePosition(position{history: start.history, number: number, backfill: state})
-		},
-	}
-	for _, column := range table.key {
-		positions.Columns = append(positions.Columns, table.columns[column].Name)
-	}
-
-	batch.From, batch.Positions = r.encodePosition(r.next), positions
-	for c.held && !r.adder.IsFull(batch) {
-		added, err := r.addRow(ctx, batch, positions)
-		if err != nil {
-			batch.Release()
-			return nil, err
-		}
-
-		if !added {
-			break
-		}
-
-		if c.held, err = c.scanRow(); err != nil {
-			batch.Release()
-			return nil, r.wrapError("copy "+table.name, cmp.Or(ctx.Err(), err))
-		}
-	}
-
-	r.next.number, r.next.backfill = positions.Next(), positions.End()
-	batch.End = r.encodePosition(r.next)
-	return batch, nil
+	return batch, err
 }
 
-// nextRow takes the next row of the table. After the last one, it moves to the next page or
-// table, without a row.
-func (r *reader) nextRow() (err error) {
-	c := r.copier
-	copied := &c.tables[0]
-	if c.page == nil {
-		var after changes.RowKey
-		if r.next.backfill.Table == copied.name {
-			after = r.next.backfill.Key
-		}
-
-		if err := c.describe(copied); err != nil {
-			return err
-		}
-
-		c.rows = 0
-		if c.page, err = c.conn.QueryContext(c.life, copied.pageQuery(after)); err != nil { //nolint:sqlclosecheck // closed below, or by closeCopier
-			c.page = nil
-			return err
-		}
-	}
-
-	if c.held, err = c.scanRow(); err != nil || c.held {
+func (c *copier) OpenPage(table int, after changes.RowKey) (err error) {
+	if err := c.describe(&c.tables[table]); err != nil {
 		return err
 	}
 
-	err = errors.Join(c.page.Err(), c.page.Close())
-	if c.page = nil; c.rows < pageRows {
-		c.tables = c.tables[1:]
-	}
-
+	c.page, err = c.conn.QueryContext(c.life, c.tables[table].pageQuery(after))
 	return err
 }
 
-func (c *copier) scanRow() (bool, error) {
+func (c *copier) NextRow() (bool, error) {
 	if !c.page.Next() {
 		return false, c.page.Err()
 	}
 
-	c.rows++
 	return true, c.page.Scan(c.targets...)
+}
+
+func (c *copier) ClosePage() error { return errors.Join(c.page.Err(), c.page.Close()) }
+
+func (c *copier) AppendRow(dst []byte) []byte { return c.table.appendRow(dst, c.values, nil) }
+
+func (c *copier) AddKey(to *changes.RowPositions) {
+	for _, i := range c.table.key {
+		c.key = c.table.encoder.AppendValue(c.key[:0], i, c.values[i])
+		to.AddValue(c.key)
+	}
+}
+
+func (c *copier) Change() changes.Change {
+	c.key = c.table.appendKey(c.key[:0], c.values)
+	return changes.Change{Schema: c.table.schema, Table: c.table.name, Key: c.key}
 }
 
 // describe prepares the encoding of a page. The server converts texts to UTF-8.
@@ -414,33 +354,6 @@ func (c *copier) describe(copied *copiedTable) (err error) {
 
 	c.table.encoder, err = dial.NewRowEncoder(columns)
 	return err
-}
-
-// addRow adds the held row to the batch. It returns false if the row has to wait for the next
-// batch.
-func (r *reader) addRow(ctx context.Context, batch *message.Batch, positions *changes.RowPositions) (added bool, err error) {
-	c := r.copier
-	start := len(batch.Arena)
-	batch.Arena = c.table.appendRow(batch.Arena, c.values, nil)
-	added, isMessage, err := r.adder.AddPayload(ctx, batch, start, positions.Next(), func() string {
-		return fmt.Sprintf("%s.%s, the row after %v", c.table.schema, c.table.name, r.next.backfill.Key)
-	})
-	if err != nil || !added {
-		return added, err
-	}
-
-	for _, i := range c.table.key {
-		r.scratch.key = c.table.encoder.AppendValue(r.scratch.key[:0], i, c.values[i])
-		positions.AddValue(r.scratch.key)
-	}
-
-	positions.EndRow()
-	if isMessage {
-		r.scratch.key = c.table.appendKey(r.scratch.key[:0], c.values)
-		r.adder.AddMetadata(batch, changes.Change{Schema: c.table.schema, Table: c.table.name, Key: r.scratch.key})
-	}
-
-	return true, nil
 }
 
 // skipCopied decides what the next transaction means for the rows that were copied.

@@ -196,3 +196,25 @@ func TestSnapshotEndsAfterTheRows(t *testing.T) {
 		}
 	})
 }
+
+// An output may ask for a position inside a batch of the copy while the reader is at the changes.
+func TestPositionOfACopiedRowOmitsLaterChanges(t *testing.T) {
+	onBoth(t, func(t *testing.T, server server) {
+		db := newDatabase(t, server, "CREATE TABLE t (n int PRIMARY KEY, filler text)")
+		db.insertRows(t, 0, 2)
+		source := db.newSource(t, ", consume: capture_all")
+		reader := mustOpen(t, source, startPosition(t, source))
+		batch, err := reader.Read(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer batch.Release()
+
+		want := string(batch.Positions.After(batch.Msg(0)).Token)
+		db.insertRows(t, 2, 1)
+		readChanges(t, reader, 1)
+		if got := string(batch.Positions.After(batch.Msg(0)).Token); got != want {
+			t.Errorf("the position changed from %s to %s", want, got)
+		}
+	})
+}

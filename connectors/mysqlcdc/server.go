@@ -15,25 +15,17 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 )
 
 // readSettings reads the settings that concern the binary log. Old servers lack some of them.
 func (s *server) readSettings(ctx context.Context) error {
-	rows, err := s.db.QueryContext(ctx, `SHOW GLOBAL VARIABLES WHERE variable_name IN ('version', 'log_bin', 'gtid_mode',
-		'binlog_format', 'binlog_row_image', 'binlog_row_metadata', 'binlog_row_value_options', 'lower_case_table_names')`)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-
+	var name, value string
 	s.settings = map[string]string{}
-	for rows.Next() {
-		var name, value string
-		if err := rows.Scan(&name, &value); err != nil {
-			return err
-		}
-
-		s.settings[name] = value
+	rows := sqlrows.Query(ctx, s.db, `SHOW GLOBAL VARIABLES WHERE variable_name IN ('version', 'log_bin', 'gtid_mode',
+		'binlog_format', 'binlog_row_image', 'binlog_row_metadata', 'binlog_row_value_options', 'lower_case_table_names')`)
+	if err := rows.Each([]any{&name, &value}, func() { s.settings[name] = value }); err != nil {
+		return err
 	}
 
 	s.isMariaDB = strings.Contains(s.settings["version"], "MariaDB")
@@ -41,7 +33,7 @@ func (s *server) readSettings(ctx context.Context) error {
 		s.tables = s.tables.lower()
 	}
 
-	return rows.Err()
+	return nil
 }
 
 // has reports whether a table is one of ours.

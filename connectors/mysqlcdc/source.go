@@ -240,8 +240,7 @@ var remedies = map[uint16]string{
 
 // wrapError says where an error happened, and gives it its class and remedy.
 func (s *source) wrapError(operation string, err error) error {
-	var classified *connectors.Error
-	if err == nil || errors.As(err, &classified) || errors.Is(err, context.Canceled) {
+	if _, ok := errors.AsType[*connectors.Error](err); err == nil || ok || errors.Is(err, context.Canceled) {
 		return err
 	}
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 	"github.com/mqbridge/mqb/internal/jsontext"
 )
 
@@ -154,20 +155,12 @@ type presentColumn struct {
 
 // describeColumns returns no columns if the table doesn't exist.
 func (s *server) describeColumns(ctx context.Context, schema, table string) (columns []presentColumn, err error) {
-	rows, err := s.db.QueryContext(ctx, `SELECT column_name, data_type, column_type, coalesce(character_set_name, ''), coalesce(collation_name, ''), column_key = 'PRI'
+	var scanned presentColumn
+	var dataType, fullType string
+	rows := sqlrows.Query(ctx, s.db, `SELECT column_name, data_type, column_type, coalesce(character_set_name, ''), coalesce(collation_name, ''), column_key = 'PRI'
 		FROM information_schema.columns WHERE table_schema = ? AND table_name = ? ORDER BY ordinal_position`, schema, table)
-	if err != nil {
-		return nil, s.wrapError("find table "+schema+"."+table, err)
-	}
-	defer rows.Close()
-
-	for rows.Next() {
-		var column presentColumn
-		var dataType, fullType string
-		if err := rows.Scan(&column.Name, &dataType, &fullType, &column.Charset, &column.collation, &column.isKey); err != nil {
-			return nil, s.wrapError("find table "+schema+"."+table, err)
-		}
-
+	err = rows.Each([]any{&scanned.Name, &dataType, &fullType, &scanned.Charset, &scanned.collation, &scanned.isKey}, func() {
+		column := scanned
 		var known bool
 		if column.Type, known = binlogTypes[dataType]; !known {
 			column.Type = gomysql.MYSQL_TYPE_GEOMETRY
@@ -182,9 +175,9 @@ func (s *server) describeColumns(ctx context.Context, schema, table string) (col
 		}
 
 		columns = append(columns, column)
-	}
+	})
 
-	return columns, s.wrapError("find table "+schema+"."+table, rows.Err())
+	return columns, s.wrapError("find table "+schema+"."+table, err)
 }
 
 // parseLabels reads enum('a','it”s').
@@ -211,24 +204,11 @@ func (s *server) readCharsets(ctx context.Context) (charsets map[uint64]string, 
 }
 
 func (s *server) readCollations(ctx context.Context, view string) (map[uint64]string, error) {
-	rows, err := s.db.QueryContext(ctx, "SELECT id, character_set_name FROM information_schema."+view+" WHERE id IS NOT NULL AND character_set_name IS NOT NULL")
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-
+	var id uint64
+	var name string
 	charsets := map[uint64]string{}
-	for rows.Next() {
-		var id uint64
-		var name string
-		if err := rows.Scan(&id, &name); err != nil {
-			return nil, err
-		}
-
-		charsets[id] = name
-	}
-
-	return charsets, rows.Err()
+	rows := sqlrows.Query(ctx, s.db, "SELECT id, character_set_name FROM information_schema."+view+" WHERE id IS NOT NULL AND character_set_name IS NOT NULL")
+	return charsets, rows.Each([]any{&id, &name}, func() { charsets[id] = name })
 }
 
 // appendRow appends a row as a JSON object, without the columns that the log left out.

@@ -1,7 +1,6 @@
 package postgrescdc
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -99,22 +99,20 @@ func (t *copiedTable) pageQuery(after changes.RowKey) (sql string, args [][]byte
 }
 
 func quoteNames(names []string) string {
-	quoted := make([]string, len(names))
-	for i, name := range names {
-		quoted[i] = pgx.Identifier{name}.Sanitize()
-	}
-
-	return strings.Join(quoted, ", ")
+	return strings.Join(lists.Map(names, quoteName), ", ")
 }
+
+func quoteName(name string) string { return pgx.Identifier{name}.Sanitize() }
 
 // copier reads the rows of the first copy, in one transaction.
 type copier struct {
-	conn   *pgx.Conn
-	tables []copiedTable // that are not finished; the first one is being read
+	conn    *pgx.Conn
+	tables  []copiedTable   // that were not finished when it began
+	life    context.Context // of its queries
+	batches changes.Copy
 
-	page     *pgconn.ResultReader // nil between two pages
-	rows     int                  // of the page, so far
-	held     bool                 // the last row is in no batch yet
+	page     *pgconn.ResultReader // the latest one
+	scratch  changeRows
 	relation *relation
 	key      []int // columns of copiedTable.key
 }
@@ -126,7 +124,7 @@ func (r *reader) openCopier(ctx context.Context) error {
 		return r.wrapError("connect", err)
 	}
 
-	r.copier = &copier{conn: conn}
+	r.copier = &copier{conn: conn, life: r.life}
 	if _, err := conn.Exec(ctx, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"); err != nil {
 		return r.wrapError("copy the tables", err)
 	}
@@ -141,6 +139,16 @@ func (r *reader) openCopier(ctx context.Context) error {
 	r.next.backfill = r.next.backfill.Resume(snapshot, until)
 	tables, err := r.copiedTables(ctx, conn)
 	r.copier.tables = slices.DeleteFunc(tables, func(t copiedTable) bool { return t.name < r.next.backfill.Table })
+	start := r.next.lsn
+	r.copier.batches = changes.Copy{
+		Pages: r.copier, PageRows: pageRows, Pool: r.pool, Adder: r.adder, WrapError: r.wrapError,
+		State: r.next.backfill, Number: r.next.number,
+		Tables: lists.Map(r.copier.tables, func(t copiedTable) changes.Table { return changes.Table{Name: t.name, Key: t.key} }),
+		At: func(state *changes.Backfill, number int64) message.Position {
+			return position{lsn: start, number: number, backfill: state}.encode()
+		},
+	}
+
 	return err
 }
 
@@ -163,82 +171,52 @@ func (r *reader) copyRows(ctx context.Context) (*message.Batch, error) {
 
 	c := r.copier
 	defer context.AfterFunc(ctx, func() { _ = c.conn.PgConn().Conn().Close() })()
-	for !c.held {
-		if len(c.tables) == 0 {
-			r.closeCopier()
-			r.next.backfill = r.next.backfill.Finish()
-			return nil, nil
-		}
-
-		if err := r.nextRow(); err != nil {
-			return nil, r.wrapError("copy "+c.tables[0].name, cmp.Or(ctx.Err(), err))
-		}
+	batch, err := c.batches.Read(ctx)
+	r.next.backfill, r.next.number = c.batches.State, c.batches.Number
+	if c.batches.State.Done {
+		r.closeCopier()
 	}
 
-	batch, err := r.pool.Get(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	start := r.next
-	positions := &changes.RowPositions{
-		Start: start.backfill, Number: start.number, Table: c.tables[0].name, Columns: c.tables[0].key,
-		At: func(state *changes.Backfill, number int64) message.Position {
-			return position{lsn: start.lsn, number: number, backfill: state}.encode()
-		},
-	}
-	batch.From, batch.Positions = r.next.encode(), positions
-	for c.held && !r.adder.IsFull(batch) {
-		added, err := r.addRow(ctx, batch, positions)
-		if err != nil {
-			batch.Release()
-			return nil, err
-		}
-
-		if !added {
-			break
-		}
-
-		c.held = c.page.NextRow()
-		c.rows++
-	}
-
-	r.next = position{lsn: start.lsn, number: positions.Next(), backfill: positions.End()}
-	batch.End = r.next.encode()
-	return batch, nil
+	return batch, err
 }
 
-// nextRow takes the next row of the table. After the last one, it moves to the next page or
-// table, without a row.
-func (r *reader) nextRow() error {
-	c := r.copier
-	table := &c.tables[0]
-	if c.page == nil {
-		var after changes.RowKey
-		if r.next.backfill.Table == table.name {
-			after = r.next.backfill.Key
-		}
+func (c *copier) OpenPage(table int, after changes.RowKey) error {
+	sql, args := c.tables[table].pageQuery(after)
+	c.page = c.conn.PgConn().ExecParams(c.life, sql, args, nil, nil, nil)
+	c.describeRows(&c.tables[table])
+	return nil
+}
 
-		sql, args := table.pageQuery(after)
-		c.page, c.rows = c.conn.PgConn().ExecParams(r.life, sql, args, nil, nil, nil), 0
-		c.describeRows()
-	}
+func (c *copier) NextRow() (bool, error) { return c.page.NextRow(), nil }
 
-	if c.held = c.page.NextRow(); c.held {
-		return nil
-	}
-
+func (c *copier) ClosePage() error {
 	_, err := c.page.Close()
-	if c.page = nil; c.rows < pageRows {
-		c.tables = c.tables[1:]
-	}
-
 	return err
 }
 
+func (c *copier) AppendRow(dst []byte) []byte {
+	return c.relation.encoder.AppendRow(dst, c.page.Values())
+}
+
+func (c *copier) AddKey(to *changes.RowPositions) {
+	for _, i := range c.key {
+		to.AddValue(c.page.Values()[i])
+	}
+}
+
+func (c *copier) Change() changes.Change {
+	rows := &c.scratch
+	rows.after = rows.after[:0]
+	for _, text := range c.page.Values() {
+		rows.after = append(rows.after, value{kind: pglogrepl.TupleDataTypeText, text: text})
+	}
+
+	rows.key = c.relation.appendKey(rows.key[:0], rows.after)
+	return changes.Change{Schema: c.relation.schema, Table: c.relation.table, Key: rows.key}
+}
+
 // describeRows prepares the encoding of a page.
-func (c *copier) describeRows() {
-	table := &c.tables[0]
+func (c *copier) describeRows(table *copiedTable) {
 	c.relation = &relation{schema: []byte(table.schema), table: []byte(table.table), names: table.columns}
 	columns := make([]dial.Column, len(table.columns))
 	for i, field := range c.page.FieldDescriptions() {
@@ -248,45 +226,9 @@ func (c *copier) describeRows() {
 		}
 	}
 
-	c.key = c.key[:0]
-	for _, name := range table.key {
-		c.key = append(c.key, slices.Index(table.columns, name))
-	}
+	c.key = lists.Map(table.key, func(name string) int { return slices.Index(table.columns, name) })
 
 	c.relation.encoder = dial.NewRowEncoder(columns, rowFormat)
-}
-
-// addRow adds the held row to the batch. It returns false if the row has to wait for the next
-// batch.
-func (r *reader) addRow(ctx context.Context, batch *message.Batch, positions *changes.RowPositions) (added bool, err error) {
-	c := r.copier
-	values := c.page.Values()
-	start := len(batch.Arena)
-	batch.Arena = c.relation.encoder.AppendRow(batch.Arena, values)
-	added, isMessage, err := r.adder.AddPayload(ctx, batch, start, positions.Next(), func() string {
-		return fmt.Sprintf("%s.%s, the row after %v", c.relation.schema, c.relation.table, r.next.backfill.Key)
-	})
-	if err != nil || !added {
-		return added, err
-	}
-
-	for _, i := range c.key {
-		positions.AddValue(values[i])
-	}
-
-	positions.EndRow()
-	if isMessage {
-		rows := &r.scratch
-		rows.after = rows.after[:0]
-		for _, text := range values {
-			rows.after = append(rows.after, value{kind: pglogrepl.TupleDataTypeText, text: text})
-		}
-
-		rows.key = c.relation.appendKey(rows.key[:0], rows.after)
-		r.adder.AddMetadata(batch, changes.Change{Schema: c.relation.schema, Table: c.relation.table, Key: rows.key})
-	}
-
-	return true, nil
 }
 
 // skipCopied decides what a transaction means for the rows that were copied.
@@ -382,16 +324,9 @@ func (r *reader) isAfter(ctx context.Context, table pgx.Identifier, key changes.
 
 	row, _ := json.Marshal(key)
 	start, _ := json.Marshal(view.Key)
-	columns := make([]string, 0, 4)
-	for _, name := range r.tables[i].key {
-		columns = append(columns, pgx.Identifier{name}.Sanitize())
-	}
+	columns := lists.Map(r.tables[i].key, quoteName)
 
 	err = r.lookups.QueryRow(ctx, fmt.Sprintf("SELECT (a.%s) > (b.%s) FROM json_populate_record(NULL::%s, $1) a, json_populate_record(NULL::%[3]s, $2) b",
 		strings.Join(columns, ", a."), strings.Join(columns, ", b."), r.tables[i].name), string(row), string(start)).Scan(&isAfter)
-	if err != nil {
-		return false, r.wrapError("compare a change with the copied rows", err)
-	}
-
-	return isAfter, nil
+	return isAfter, r.wrapError("compare a change with the copied rows", err)
 }

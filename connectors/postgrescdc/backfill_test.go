@@ -185,3 +185,17 @@ func TestCopyNeedsAPrimaryKey(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestErrorInTheLastTableOfACopyIsReported(t *testing.T) {
+	db := newDatabase(t, "CREATE TABLE t (n int PRIMARY KEY); INSERT INTO t VALUES (0)")
+	db.exec(t, "DROP PUBLICATION p; CREATE PUBLICATION p FOR TABLE t WHERE (1 / n > 0)")
+	reader := mustOpen(t, db.newSource(t, ", consume: snapshot"), message.Position{})
+	var err error
+	for err == nil {
+		_, err = reader.Read(t.Context())
+	}
+
+	if !strings.Contains(err.Error(), "copy public.t") || !strings.Contains(err.Error(), "22012") {
+		t.Error(err)
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/jackc/pglogrepl"
@@ -75,10 +76,8 @@ func (r *reader) lookUpKey(ctx context.Context, relation *relation) error {
 	}
 
 	for i, name := range relation.names {
-		for _, key := range names {
-			if name == key {
-				relation.key = append(relation.key, i)
-			}
+		if slices.Contains(names, name) {
+			relation.key = append(relation.key, i)
 		}
 	}
 

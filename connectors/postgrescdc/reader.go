@@ -374,11 +374,7 @@ func (r *reader) report(requestAnswer bool) error {
 	err := pglogrepl.SendStandbyStatusUpdate(r.life, r.conn.PgConn(), pglogrepl.StandbyStatusUpdate{
 		WALWritePosition: pglogrepl.LSN(r.confirmed.Load()), ReplyRequested: requestAnswer,
 	})
-	if err != nil {
-		return r.wrapError("report to slot "+r.config.SlotName, err)
-	}
-
-	return nil
+	return r.wrapError("report to slot "+r.config.SlotName, err)
 }
 
 // reportPeriodically keeps the connection alive while the output is slow, and learns how far

@@ -94,11 +94,7 @@ func (s *session) stream(ctx context.Context, from pglogrepl.LSN) (end pglogrepl
 
 		return struct{}{}, err
 	}, backoff.WithBackOff(pace), backoff.WithMaxElapsedTime(setupTimeout))
-	if err != nil {
-		return 0, s.wrapError("start reading slot "+s.config.SlotName, err)
-	}
-
-	return end, nil
+	return end, s.wrapError("start reading slot "+s.config.SlotName, err)
 }
 
 // codeInUse means that another session has the slot.
@@ -205,11 +201,7 @@ func (s *session) tablesWithoutIdentity(ctx context.Context) (tables string, err
 		FROM pg_publication p JOIN pg_publication_tables t USING (pubname)
 		JOIN pg_class c ON c.oid = format('%I.%I', t.schemaname, t.tablename)::regclass
 		WHERE p.pubname = $1 AND (p.pubupdate OR p.pubdelete) AND `+lacksIdentity, s.config.Publication).Scan(&tables)
-	if err != nil {
-		return "", s.wrapError("read publication "+s.config.Publication, err)
-	}
-
-	return tables, nil
+	return tables, s.wrapError("read publication "+s.config.Publication, err)
 }
 
 // slotState is the slot as the server shows it.
@@ -299,11 +291,7 @@ func (s *session) checkLogLevel(ctx context.Context) error {
 func (s *session) logEnd(ctx context.Context) (pglogrepl.LSN, error) {
 	var end string
 	err := s.conn.QueryRow(ctx, "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END::text").Scan(&end)
-	if err != nil {
-		return 0, s.wrapError("read the end of the log", err)
-	}
-
-	return parseLSN(end), nil
+	return parseLSN(end), s.wrapError("read the end of the log", err)
 }
 
 // check finds what would stop a run or lose changes. It changes nothing.

@@ -174,11 +174,7 @@ var remedies = map[string]string{
 
 // wrapError says where an error happened, and gives it its class and remedy.
 func (s *source) wrapError(operation string, err error) error {
-	if err == nil {
-		return nil
-	}
-
-	if _, ok := errors.AsType[*connectors.Error](err); ok || errors.Is(err, context.Canceled) {
+	if _, ok := errors.AsType[*connectors.Error](err); err == nil || ok || errors.Is(err, context.Canceled) {
 		return err
 	}
 
