@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"maps"
 	"runtime/debug"
@@ -17,6 +18,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
@@ -137,16 +139,7 @@ func (d *discovery) stopListers() {
 // for example if a file server does not answer.
 func (d *discovery) close() {
 	d.stopListers()
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		d.running.Wait()
-	}()
-	patience := time.NewTimer(stopTimeout)
-	defer patience.Stop()
-	select {
-	case <-ended:
-	case <-patience.C:
+	if !wait.Finished(d.running.Wait, stopTimeout) {
 		d.log.Warn("a source is still listing partitions after the node has stopped it")
 	}
 }
@@ -354,17 +347,7 @@ func (t target) newPartition(partition connectors.Partition) lease.Partition {
 }
 
 // opBatches yields the operations in key order, in batches that fit into a transaction.
-func opBatches(ops map[string]lease.Op) func(yield func([]lease.Op) bool) {
-	return func(yield func([]lease.Op) bool) {
-		for keys := range slices.Chunk(slices.Sorted(maps.Keys(ops)), maxTxnOps) {
-			batch := make([]lease.Op, len(keys))
-			for i, key := range keys {
-				batch[i] = ops[key]
-			}
-
-			if !yield(batch) {
-				return
-			}
-		}
-	}
+func opBatches(ops map[string]lease.Op) iter.Seq[[]lease.Op] {
+	sorted := lists.Map(slices.Sorted(maps.Keys(ops)), func(key string) lease.Op { return ops[key] })
+	return slices.Chunk(sorted, maxTxnOps)
 }

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 
 	"github.com/mqbridge/mqb/cluster/plan"
@@ -52,11 +53,7 @@ func (m *mirrors) run(ctx context.Context) {
 // mirror's next channel before it announces a change, so that no later change is
 // missed.
 func (m *mirrors) relayChanges(ctx context.Context, mirror *lease.Mirror, changed <-chan struct{}) {
-	for {
-		if wait.For(ctx, changed) != nil {
-			return
-		}
-
+	for wait.For(ctx, changed) == nil {
 		changed = mirror.Changed()
 		m.Notify()
 	}
@@ -64,13 +61,7 @@ func (m *mirrors) relayChanges(ctx context.Context, mirror *lease.Mirror, change
 
 // isSynced reports whether all mirrors have received their first list.
 func (m *mirrors) isSynced() bool {
-	for _, mirror := range m.list() {
-		if !mirror.Snapshot().Synced {
-			return false
-		}
-	}
-
-	return true
+	return !slices.ContainsFunc(m.list(), func(mirror *lease.Mirror) bool { return !mirror.Snapshot().Synced })
 }
 
 // row is one key with its decoded value.

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/events"
@@ -231,16 +230,16 @@ func (n *Node) Run(ctx context.Context) error {
 
 	n.mu.Unlock()
 
-	var group errgroup.Group
-	group.Go(func() error { _ = n.session.Run(ctx); return nil })
-	group.Go(func() error { n.mirrors.run(ctx); return nil })
-	group.Go(func() error { n.watchMembers(ctx); return nil })
-	group.Go(func() error { n.scheduler.run(ctx); return nil })
-	group.Go(func() error { n.reconcile(steering, runner); return nil })
-	group.Go(func() error { n.reportStatus(ctx, runner); return nil })
+	var group sync.WaitGroup
+	group.Go(func() { _ = n.session.Run(ctx) })
+	group.Go(func() { n.mirrors.run(ctx) })
+	group.Go(func() { n.watchMembers(ctx) })
+	group.Go(func() { n.scheduler.run(ctx) })
+	group.Go(func() { n.reconcile(steering, runner) })
+	group.Go(func() { n.reportStatus(ctx, runner) })
 	<-ctx.Done()
 	n.stopHard(ctx, runner)
-	_ = group.Wait()
+	group.Wait()
 	return outer.Err()
 }
 

@@ -402,10 +402,7 @@ func (s *Session) Close(ctx context.Context) error {
 	s.mu.Unlock()
 	if done != nil {
 		stop()
-		select {
-		case <-done:
-		case <-ctx.Done():
-		}
+		_ = wait.For(ctx, done)
 	}
 
 	if held.id == 0 {

@@ -46,12 +46,7 @@ type AdoptResult struct {
 	DryRun    bool       `json:"dry_run,omitempty"`
 }
 
-func (s *Server) setCheckpoint(r *http.Request) (any, error) {
-	var req SetRequest
-	if err := readJSON(r, &req); err != nil {
-		return nil, err
-	}
-
+func (s *Server) setCheckpoint(r *http.Request, req SetRequest) (any, error) {
 	if req.Partition == "" || req.Value == "" {
 		return nil, &Error{Message: "partition and value are required", Code: CodeUsage}
 	}
@@ -65,12 +60,7 @@ func (s *Server) setCheckpoint(r *http.Request) (any, error) {
 	return SetResult{Before: CheckpointsView(name, "", before).Checkpoints, Position: PositionText(at), DryRun: req.DryRun}, nil
 }
 
-func (s *Server) adoptCheckpoints(r *http.Request) (any, error) {
-	var req AdoptRequest
-	if err := readJSON(r, &req); err != nil {
-		return nil, err
-	}
-
+func (s *Server) adoptCheckpoints(r *http.Request, req AdoptRequest) (any, error) {
 	list, err := s.cfg.Catalog.Adopt(r.Context(), r.PathValue("route"), catalog.AdoptOptions{Store: req.Store, DryRun: req.DryRun})
 	if err != nil {
 		return nil, err

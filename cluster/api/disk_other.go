@@ -2,4 +2,4 @@
 
 package api
 
-func disk(string) (free, total uint64) { return 0, 0 }
+func diskSpace(string) (free, total uint64) { return 0, 0 }

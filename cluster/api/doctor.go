@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
@@ -106,21 +108,17 @@ func (s *Server) runDoctor(r *http.Request) (any, error) {
 		return s.cfg.Vitals(ctx), nil
 	}
 
-	var report Report
-	var mu sync.Mutex
-	add := func(c ...Check) {
-		mu.Lock()
-		defer mu.Unlock()
-		report.Checks = append(report.Checks, c...)
-	}
+	var members, nodes, stores, routes []Check
 	var wg sync.WaitGroup
-	wg.Go(func() { add(s.checkMembers(ctx)...) })
-	wg.Go(func() { add(s.checkNodes(ctx)...) })
-	wg.Go(func() { add(s.checkStores(ctx)...) })
-	wg.Go(func() { add(s.checkRoutes(ctx)...) })
+	wg.Go(func() { members = s.checkMembers(ctx) })
+	wg.Go(func() { nodes = s.checkNodes(ctx) })
+	wg.Go(func() { stores = s.checkStores(ctx) })
+	wg.Go(func() { routes = s.checkRoutes(ctx) })
 	wg.Wait()
+
+	report := Report{Checks: slices.Concat(members, nodes, stores, routes)}
 	slices.SortStableFunc(report.Checks, func(a, b Check) int {
-		return cmp.Or(cmp.Compare(checkOrder[a.Check], checkOrder[b.Check]), cmp.Compare(a.Subject, b.Subject))
+		return cmp.Or(cmp.Compare(slices.Index(checkOrder, a.Check), slices.Index(checkOrder, b.Check)), cmp.Compare(a.Subject, b.Subject))
 	})
 	for _, c := range report.Checks {
 		switch c.Verdict {
@@ -149,14 +147,7 @@ const (
 	checkRoute     = "route"
 )
 
-var checkOrder = func() map[string]int {
-	m := map[string]int{}
-	for i, name := range []string{checkQuorum, checkWrite, checkScheduler, checkNode, checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkRoute} {
-		m[name] = i
-	}
-
-	return m
-}()
+var checkOrder = []string{checkQuorum, checkWrite, checkScheduler, checkNode, checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkRoute}
 
 // checkMembers checks the quorum of the embedded raft.
 func (s *Server) checkMembers(ctx context.Context) []Check {
@@ -360,24 +351,19 @@ func (s *Server) checkStores(ctx context.Context) []Check {
 		return []Check{{VerdictFail, checkStore, "", "cannot read the routes: " + err.Error(), ""}}
 	}
 
-	var mu sync.Mutex
-	var out []Check
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, 8)
-	for _, e := range list {
-		wg.Go(func() {
-			slots <- struct{}{}
-			defer func() { <-slots }()
+	out := make([]Check, len(list))
+	var group errgroup.Group
+	group.SetLimit(8)
+	for i, e := range list {
+		group.Go(func() error {
 			probing, cancel := context.WithTimeout(ctx, storeTimeout)
 			defer cancel()
-			c := s.checkStore(probing, e)
-			mu.Lock()
-			out = append(out, c)
-			mu.Unlock()
+			out[i] = s.checkStore(probing, e)
+			return nil
 		})
 	}
 
-	wg.Wait()
+	_ = group.Wait()
 	return out
 }
 

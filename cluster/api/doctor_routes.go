@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
 )
@@ -105,11 +106,7 @@ func partitionNames(list []Lease) string {
 		return wording.Count(len(list), "partition")
 	}
 
-	names := make([]string, len(list))
-	for i, l := range list {
-		names[i] = l.Partition
-	}
-
+	names := lists.Map(list, func(l Lease) string { return l.Partition })
 	return strings.Join(names, ", ")
 }
 

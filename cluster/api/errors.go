@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -37,19 +38,12 @@ type Error struct {
 }
 
 func (e *Error) Error() string {
-	var b strings.Builder
-	b.WriteString(e.Message)
-	for _, d := range e.Details {
-		b.WriteString("\n  ")
-		b.WriteString(d)
-	}
-
+	text := strings.Join(append([]string{e.Message}, e.Details...), "\n  ")
 	if e.Hint != "" {
-		b.WriteString("\nhint: ")
-		b.WriteString(e.Hint)
+		text += "\nhint: " + e.Hint
 	}
 
-	return b.String()
+	return text
 }
 
 // ExitCode is the exit code of a command that failed with this error: 1 failed,
@@ -105,15 +99,7 @@ func AsError(err error) *Error {
 			return &Error{Message: invalid.Problems[0].Error(), Code: CodeInvalid}
 		}
 
-		out := &Error{
-			Message: fmt.Sprintf("%d errors in the configuration", len(invalid.Problems)),
-			Code:    CodeInvalid,
-		}
-		for _, p := range invalid.Problems {
-			out.Details = append(out.Details, p.Error())
-		}
-
-		return out
+		return &Error{Message: fmt.Sprintf("%d errors in the configuration", len(invalid.Problems)), Code: CodeInvalid, Details: lists.Map(invalid.Problems, error.Error)}
 	case errors.As(err, &refusal):
 		plain := *refusal
 		plain.Hint = ""

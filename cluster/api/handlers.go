@@ -9,9 +9,9 @@ import (
 	"mime"
 	"net/http"
 	"slices"
-	"strconv"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -106,12 +106,7 @@ func (s *Server) listCheckpoints(r *http.Request) (any, error) {
 	return CheckpointsView(name, store, list), nil
 }
 
-func (s *Server) resetCheckpoints(r *http.Request) (any, error) {
-	var req ResetRequest
-	if err := readJSON(r, &req); err != nil {
-		return nil, err
-	}
-
+func (s *Server) resetCheckpoints(r *http.Request, req ResetRequest) (any, error) {
 	name := r.PathValue("route")
 	before, err := s.cfg.Catalog.Reset(r.Context(), name, req.Partition)
 	if err != nil {
@@ -189,11 +184,9 @@ func (s *Server) applyFile(r *http.Request) (any, error) {
 	}
 
 	q := r.URL.Query()
-	dry := false
-	if v := q.Get("dry_run"); v != "" {
-		if dry, err = strconv.ParseBool(v); err != nil {
-			return nil, &Error{Message: "dry_run must be true or false", Code: CodeUsage}
-		}
+	dry, err := parseBool(q, "dry_run")
+	if err != nil {
+		return nil, err
 	}
 
 	results, err := s.cfg.Catalog.Apply(r.Context(), []byte(f.Text), catalog.ApplyOptions{
@@ -203,12 +196,7 @@ func (s *Server) applyFile(r *http.Request) (any, error) {
 		return nil, err
 	}
 
-	var routes []string
-	for _, res := range results {
-		routes = append(routes, res.Route)
-	}
-
-	addAuditAttrs(r, "routes", routes)
+	addAuditAttrs(r, "routes", lists.Map(results, func(res catalog.Result) string { return res.Route }))
 	return applyView(results, dry), nil
 }
 

@@ -23,17 +23,6 @@ import (
 // peerTimeout limits a call to another node.
 const peerTimeout = 2 * time.Second
 
-// inspectionHandlers returns the handlers of calls for diagnosis.
-func (s *Server) inspectionHandlers() map[string]func(*http.Request) (any, error) {
-	return map[string]func(*http.Request) (any, error){
-		"GET /v1/routes/{route}/history":            s.listHistory,
-		"GET /v1/events":                            s.listEvents,
-		"GET /v1/doctor":                            s.runDoctor,
-		"POST /v1/routes/{route}/checkpoints/set":   s.setCheckpoint,
-		"POST /v1/routes/{route}/checkpoints/adopt": s.adoptCheckpoints,
-	}
-}
-
 // Run is one epoch of a partition, with its owner and the reason why it ended.
 type Run struct {
 	Route     string `json:"route"`

@@ -78,6 +78,14 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
+func counter(desc *prometheus.Desc, value float64, labels ...string) prometheus.Metric {
+	return prometheus.MustNewConstMetric(desc, prometheus.CounterValue, value, labels...)
+}
+
+func gauge(desc *prometheus.Desc, value float64, labels ...string) prometheus.Metric {
+	return prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labels...)
+}
+
 // collectRecords sends the counters of a partition or a leg, by result.
 func collectRecords(ch chan<- prometheus.Metric, desc *prometheus.Desc, n lease.Counters, labels ...string) {
 	for _, v := range []struct {
@@ -93,7 +101,7 @@ func collectRecords(ch chan<- prometheus.Metric, desc *prometheus.Desc, n lease.
 		{"dropped", n.Dropped},
 		{"returned", n.Returned},
 	} {
-		ch <- prometheus.MustNewConstMetric(desc, prometheus.CounterValue, float64(v.n), append(slices.Clip(labels), v.result)...)
+		ch <- counter(desc, float64(v.n), append(slices.Clip(labels), v.result)...)
 	}
 }
 
@@ -104,36 +112,29 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		held[partitionKey{p.Route, p.Partition}] = true
 		collectRecords(ch, descRecords, n, p.Route, p.Partition)
 		if len(p.Legs) > 0 {
-			ch <- prometheus.MustNewConstMetric(descUnmatched, prometheus.CounterValue, float64(n.Unmatched), p.Route, p.Partition)
+			ch <- counter(descUnmatched, float64(n.Unmatched), p.Route, p.Partition)
 		}
 
 		for _, leg := range p.Legs {
 			collectRecords(ch, descLegRecords, leg.Counters, p.Route, p.Partition, leg.Name)
 		}
 
-		ch <- prometheus.MustNewConstMetric(descState, prometheus.GaugeValue, 1, p.Route, p.Partition, string(p.State))
-		ch <- prometheus.MustNewConstMetric(descEpoch, prometheus.GaugeValue, float64(p.Epoch), p.Route, p.Partition)
-		for _, v := range []struct {
-			desc *prometheus.Desc
-			n    float64
-		}{
-			{descBytes, float64(r.Bytes)},
-			{descCommits, float64(r.Commits)},
-			{descFenceWait, r.FenceWait.Seconds()},
-			{descRunTime, r.RunTime.Seconds()},
-		} {
-			ch <- prometheus.MustNewConstMetric(v.desc, prometheus.CounterValue, v.n, p.Route, p.Partition)
-		}
+		ch <- gauge(descState, 1, p.Route, p.Partition, string(p.State))
+		ch <- gauge(descEpoch, float64(p.Epoch), p.Route, p.Partition)
+		ch <- counter(descBytes, float64(r.Bytes), p.Route, p.Partition)
+		ch <- counter(descCommits, float64(r.Commits), p.Route, p.Partition)
+		ch <- counter(descFenceWait, r.FenceWait.Seconds(), p.Route, p.Partition)
+		ch <- counter(descRunTime, r.RunTime.Seconds(), p.Route, p.Partition)
 
 		for field, n := range r.DroppedFields {
-			ch <- prometheus.MustNewConstMetric(descDroppedFields, prometheus.CounterValue, float64(n), p.Route, p.Partition, field)
+			ch <- counter(descDroppedFields, float64(n), p.Route, p.Partition, field)
 		}
 
 		collectCalls(ch, p.Route, p.Partition, "input", r.Input)
 		collectCalls(ch, p.Route, p.Partition, "output", r.Output)
 		collectLag(ch, p)
 		if p.Error != "" {
-			ch <- prometheus.MustNewConstMetric(descProblem, prometheus.GaugeValue, 1, p.Route, p.Partition, string(p.State), reasonLabel(p.Error))
+			ch <- gauge(descProblem, 1, p.Route, p.Partition, string(p.State), reasonLabel(p.Error))
 		}
 	}
 
@@ -142,18 +143,18 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 			continue // this node has taken it since, and a metric must be unique
 		}
 
-		ch <- prometheus.MustNewConstMetric(descState, prometheus.GaugeValue, 1, p.Route, p.Partition, string(p.State))
+		ch <- gauge(descState, 1, p.Route, p.Partition, string(p.State))
 		collectLag(ch, p)
 	}
 }
 
 func collectLag(ch chan<- prometheus.Metric, p lease.PartitionStatus) {
 	if p.Lag >= 0 {
-		ch <- prometheus.MustNewConstMetric(descLag, prometheus.GaugeValue, float64(p.Lag), p.Route, p.Partition)
+		ch <- gauge(descLag, float64(p.Lag), p.Route, p.Partition)
 	}
 
 	if s := lagSeconds(p); s >= 0 {
-		ch <- prometheus.MustNewConstMetric(descLagSeconds, prometheus.GaugeValue, float64(s), p.Route, p.Partition)
+		ch <- gauge(descLagSeconds, float64(s), p.Route, p.Partition)
 	}
 }
 
@@ -175,9 +176,9 @@ func collectCalls(ch chan<- prometheus.Metric, route, partition, side string, c 
 		return
 	}
 
-	ch <- prometheus.MustNewConstMetric(descMessages, prometheus.CounterValue, float64(c.Messages), route, partition, side, "ok")
-	ch <- prometheus.MustNewConstMetric(descMessages, prometheus.CounterValue, float64(c.Failed), route, partition, side, "failed")
-	ch <- prometheus.MustNewConstMetric(descErrors, prometheus.CounterValue, float64(c.Errors), route, partition, side)
+	ch <- counter(descMessages, float64(c.Messages), route, partition, side, "ok")
+	ch <- counter(descMessages, float64(c.Failed), route, partition, side, "failed")
+	ch <- counter(descErrors, float64(c.Errors), route, partition, side)
 	ch <- prometheus.MustNewConstHistogram(descCalls, c.Calls, c.Took.Seconds(), c.Within, route, partition, side)
 }
 

@@ -7,21 +7,6 @@ import (
 	"github.com/mqbridge/mqb/cluster/catalog"
 )
 
-// orderHandlers returns the handlers of calls that control the scheduler.
-func (s *Server) orderHandlers() map[string]func(*http.Request) (any, error) {
-	return map[string]func(*http.Request) (any, error){
-		"POST /v1/nodes/{node}/drain":     s.drainNode,
-		"POST /v1/nodes/{node}/undrain":   s.undrainNode,
-		"POST /v1/nodes/{node}/exclude":   s.excludeNode,
-		"POST /v1/nodes/{node}/include":   s.includeNode,
-		"DELETE /v1/nodes/{node}":         s.removeNode,
-		"POST /v1/routes/{route}/move":    s.movePartition,
-		"POST /v1/routes/{route}/release": s.releasePartition,
-		"POST /v1/routes/{route}/pause":   s.pauseRoute,
-		"POST /v1/routes/{route}/resume":  s.resumeRoute,
-	}
-}
-
 // ExcludeRequest is the body of an exclude or include call.
 type ExcludeRequest struct {
 	// Route is empty for all routes.
@@ -52,30 +37,15 @@ func (s *Server) undrainNode(r *http.Request) (any, error) {
 	return empty{}, s.cfg.Catalog.Undrain(r.Context(), r.PathValue("node"))
 }
 
-func (s *Server) excludeNode(r *http.Request) (any, error) {
-	var req ExcludeRequest
-	if err := readJSON(r, &req); err != nil {
-		return nil, err
-	}
-
+func (s *Server) excludeNode(r *http.Request, req ExcludeRequest) (any, error) {
 	return empty{}, s.cfg.Catalog.Exclude(r.Context(), r.PathValue("node"), req.Route)
 }
 
-func (s *Server) includeNode(r *http.Request) (any, error) {
-	var req ExcludeRequest
-	if err := readJSON(r, &req); err != nil {
-		return nil, err
-	}
-
+func (s *Server) includeNode(r *http.Request, req ExcludeRequest) (any, error) {
 	return empty{}, s.cfg.Catalog.Include(r.Context(), r.PathValue("node"), req.Route)
 }
 
-func (s *Server) movePartition(r *http.Request) (any, error) {
-	var req MoveRequest
-	if err := readJSON(r, &req); err != nil {
-		return nil, err
-	}
-
+func (s *Server) movePartition(r *http.Request, req MoveRequest) (any, error) {
 	if req.Partition == "" || req.To == "" {
 		return nil, &Error{Message: "partition and to are required", Code: CodeUsage}
 	}
@@ -83,12 +53,7 @@ func (s *Server) movePartition(r *http.Request) (any, error) {
 	return empty{}, s.cfg.Catalog.Move(r.Context(), r.PathValue("route"), req.Partition, req.To)
 }
 
-func (s *Server) releasePartition(r *http.Request) (any, error) {
-	var req MoveRequest
-	if err := readJSON(r, &req); err != nil {
-		return nil, err
-	}
-
+func (s *Server) releasePartition(r *http.Request, req MoveRequest) (any, error) {
 	return empty{}, s.cfg.Catalog.Release(r.Context(), r.PathValue("route"), req.Partition)
 }
 

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -100,26 +101,20 @@ func New(cfg Config) *Server {
 // and stops it.
 func (s *Server) HTTP() *http.Server {
 	var open atomic.Int64
-	return &http.Server{
-		Handler:           s.Handler(),
-		MaxHeaderBytes:    maxHeaderBytes,
-		ReadHeaderTimeout: headerTimeout,
-		ReadTimeout:       readTimeout,
-		WriteTimeout:      writeTimeout,
-		IdleTimeout:       idleTimeout,
-		ConnContext:       withConn,
-		ErrorLog:          slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug),
-		ConnState: func(c net.Conn, state http.ConnState) {
-			switch state {
-			case http.StateNew:
-				if open.Add(1) > maxConnections {
-					_ = c.Close()
-				}
-			case http.StateClosed, http.StateHijacked:
-				open.Add(-1)
+	server := s.newHTTPServer(s.Handler())
+	server.ConnContext = withConn
+	server.ConnState = func(c net.Conn, state http.ConnState) {
+		switch state {
+		case http.StateNew:
+			if open.Add(1) > maxConnections {
+				_ = c.Close()
 			}
-		},
+		case http.StateClosed, http.StateHijacked:
+			open.Add(-1)
+		}
 	}
+
+	return server
 }
 
 // MetricsHTTP returns an HTTP server that serves only metrics and health checks, without
@@ -127,8 +122,12 @@ func (s *Server) HTTP() *http.Server {
 func (s *Server) MetricsHTTP() *http.Server {
 	mux := http.NewServeMux()
 	s.handleMonitoring(mux)
+	return s.newHTTPServer(mux)
+}
+
+func (s *Server) newHTTPServer(handler http.Handler) *http.Server {
 	return &http.Server{
-		Handler: mux, MaxHeaderBytes: maxHeaderBytes, ReadHeaderTimeout: headerTimeout, ReadTimeout: readTimeout,
+		Handler: handler, MaxHeaderBytes: maxHeaderBytes, ReadHeaderTimeout: headerTimeout, ReadTimeout: readTimeout,
 		WriteTimeout: writeTimeout, IdleTimeout: idleTimeout, ErrorLog: slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug),
 	}
 }
@@ -155,19 +154,27 @@ func (s *Server) Handler() http.Handler {
 		"GET /v1/routes/{route}":                    s.getRoute,
 		"DELETE /v1/routes/{route}":                 s.deleteRoute,
 		"GET /v1/routes/{route}/checkpoints":        s.listCheckpoints,
-		"POST /v1/routes/{route}/checkpoints/reset": s.resetCheckpoints,
+		"POST /v1/routes/{route}/checkpoints/reset": withBody(s.resetCheckpoints),
 		"POST /v1/apply":                            s.applyFile,
 		"POST /v1/validate":                         s.validateFile,
 		"POST /v1/explain":                          s.explainFile,
+
+		"POST /v1/nodes/{node}/drain":     s.drainNode,
+		"POST /v1/nodes/{node}/undrain":   s.undrainNode,
+		"POST /v1/nodes/{node}/exclude":   withBody(s.excludeNode),
+		"POST /v1/nodes/{node}/include":   withBody(s.includeNode),
+		"DELETE /v1/nodes/{node}":         s.removeNode,
+		"POST /v1/routes/{route}/move":    withBody(s.movePartition),
+		"POST /v1/routes/{route}/release": withBody(s.releasePartition),
+		"POST /v1/routes/{route}/pause":   s.pauseRoute,
+		"POST /v1/routes/{route}/resume":  s.resumeRoute,
+
+		"GET /v1/routes/{route}/history":            s.listHistory,
+		"GET /v1/events":                            s.listEvents,
+		"GET /v1/doctor":                            s.runDoctor,
+		"POST /v1/routes/{route}/checkpoints/set":   withBody(s.setCheckpoint),
+		"POST /v1/routes/{route}/checkpoints/adopt": withBody(s.adoptCheckpoints),
 	} {
-		mux.HandleFunc(pattern, s.handleJSON(f))
-	}
-
-	for pattern, f := range s.orderHandlers() {
-		mux.HandleFunc(pattern, s.handleJSON(f))
-	}
-
-	for pattern, f := range s.inspectionHandlers() {
 		mux.HandleFunc(pattern, s.handleJSON(f))
 	}
 
@@ -203,16 +210,10 @@ func (s *Server) checkHost(next http.Handler) http.Handler {
 		}
 
 		host = strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
-		if _, err := netip.ParseAddr(host); err == nil || strings.EqualFold(host, "localhost") {
+		isHost := func(name string) bool { return strings.EqualFold(host, name) }
+		if _, err := netip.ParseAddr(host); err == nil || isHost("localhost") || slices.ContainsFunc(s.cfg.Hosts, isHost) {
 			next.ServeHTTP(w, r)
 			return
-		}
-
-		for _, own := range s.cfg.Hosts {
-			if strings.EqualFold(host, own) {
-				next.ServeHTTP(w, r)
-				return
-			}
 		}
 
 		writeError(w, &Error{
@@ -250,6 +251,18 @@ func (s *Server) handleJSON(f func(*http.Request) (any, error)) http.HandlerFunc
 		}
 
 		writeJSON(w, http.StatusOK, v)
+	}
+}
+
+// withBody decodes the JSON body of a request for its handler.
+func withBody[T any](handle func(*http.Request, T) (any, error)) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) {
+		var body T
+		if err := readJSON(r, &body); err != nil {
+			return nil, err
+		}
+
+		return handle(r, body)
 	}
 }
 

@@ -66,33 +66,27 @@ func Read(ctx context.Context, c lease.Coordinator, k lease.Keys) (*Snapshot, er
 }
 
 func listByName[T any](ctx context.Context, c lease.Coordinator, k lease.Keys, prefix string) (map[string]T, error) {
-	kvs, _, err := c.List(ctx, prefix)
-	if err != nil {
-		return nil, err
-	}
-
-	out := make(map[string]T, len(kvs))
-	for _, kv := range kvs {
-		name, ok := k.SplitName(kv.Key)
-		if v, err := lease.Decode[T](kv.Value); ok && err == nil {
-			out[name] = v
-		}
-	}
-
-	return out, nil
+	return listDecoded[T](ctx, c, prefix, k.SplitName)
 }
 
 func listByPartition[T any](ctx context.Context, c lease.Coordinator, k lease.Keys, prefix string) (map[partitionKey]T, error) {
+	return listDecoded[T](ctx, c, prefix, func(key string) (partitionKey, bool) {
+		route, partition, ok := k.SplitPartition(key)
+		return partitionKey{route, partition}, ok
+	})
+}
+
+func listDecoded[T any, K comparable](ctx context.Context, c lease.Coordinator, prefix string, split func(key string) (K, bool)) (map[K]T, error) {
 	kvs, _, err := c.List(ctx, prefix)
 	if err != nil {
 		return nil, err
 	}
 
-	out := make(map[partitionKey]T, len(kvs))
+	out := make(map[K]T, len(kvs))
 	for _, kv := range kvs {
-		r, p, ok := k.SplitPartition(kv.Key)
+		key, ok := split(kv.Key)
 		if v, err := lease.Decode[T](kv.Value); ok && err == nil {
-			out[partitionKey{r, p}] = v
+			out[key] = v
 		}
 	}
 

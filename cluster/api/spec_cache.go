@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"strings"
 	"sync"
 
@@ -55,11 +56,7 @@ func describeRoute(cat *catalog.Catalog, name, text string) About {
 // PositionText formats a position for display, if possible as a plain number.
 func PositionText(p message.Position) string {
 	if _, ok := p.Number(); ok {
-		if s := strings.TrimLeft(p.Sort, "0"); s != "" {
-			return s
-		}
-
-		return "0"
+		return cmp.Or(strings.TrimLeft(p.Sort, "0"), "0")
 	}
 
 	return p.Sort

@@ -139,8 +139,7 @@ func (s *Snapshot) leaseRow(p partitionKey, reports map[string]map[partitionKey]
 		row.Since, row.Reason, row.NextTry = st.Since, st.Error, st.NextTry
 		row.Broken = st.Error != "" || Severity(st.State) >= Severity(lease.StateSuspended)
 		row.Guarantee = cmp.Or(st.Guarantee, row.Guarantee)
-		counters := st.Counters
-		row.Counters, row.Legs = &counters, st.Legs
+		row.Counters, row.Legs = new(st.Counters), st.Legs
 		return st, true
 	}
 	if owner, held := s.Owners[p]; held {

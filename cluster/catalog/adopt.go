@@ -292,7 +292,7 @@ func (c *Catalog) moveStore(ctx context.Context, entry Entry, def definition, op
 
 	paused := entry.Route.Paused
 	if !opts.DryRun && !paused {
-		if entry, err = c.updateRoute(ctx, entry.Name, func(route *lease.Route) error { route.Paused = true; return nil }); err != nil {
+		if entry, err = c.updateRoute(ctx, entry.Name, func(route *lease.Route) { route.Paused = true }); err != nil {
 			return nil, err
 		}
 	}

@@ -161,10 +161,7 @@ func (c *Catalog) Resume(ctx context.Context, name string) error {
 }
 
 func (c *Catalog) setPaused(ctx context.Context, name string, paused bool) error {
-	_, err := c.updateRoute(ctx, name, func(route *lease.Route) error {
-		route.Paused = paused
-		return nil
-	})
+	_, err := c.updateRoute(ctx, name, func(route *lease.Route) { route.Paused = paused })
 	return err
 }
 
@@ -174,16 +171,14 @@ const maxTries = 10
 
 // updateRoute changes an existing route and returns it. It retries if another writer
 // was faster.
-func (c *Catalog) updateRoute(ctx context.Context, name string, change func(*lease.Route) error) (Entry, error) {
+func (c *Catalog) updateRoute(ctx context.Context, name string, change func(*lease.Route)) (Entry, error) {
 	for range maxTries {
 		entry, err := c.Get(ctx, name)
 		if err != nil {
 			return Entry{}, err
 		}
 
-		if err := change(&entry.Route); err != nil {
-			return Entry{}, err
-		}
+		change(&entry.Route)
 
 		ok, rev, err := c.writeRoute(ctx, name, entry.Revision, entry.Route)
 		if err != nil {

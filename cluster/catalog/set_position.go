@@ -99,7 +99,7 @@ func checkPosition(entry Entry, def definition, old checkpoint.Record, at messag
 // wakePartitions makes waiting partitions retry at once. It writes the route unchanged,
 // because they react to its revision. Running partitions continue.
 func (c *Catalog) wakePartitions(ctx context.Context, name string) error {
-	_, err := c.updateRoute(ctx, name, func(*lease.Route) error { return nil })
+	_, err := c.updateRoute(ctx, name, func(*lease.Route) {})
 	return err
 }
 

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/mqbridge/mqb/internal/lists"
 )
 
 // candidateSet has the nodes that a rule allows. Routes with equal rules share one.
@@ -58,12 +60,7 @@ func (r Rule) cacheKey() string {
 
 // labelPairs returns the labels as sorted key=value pairs.
 func (r Rule) labelPairs() []string {
-	out := make([]string, 0, len(r.Labels))
-	for _, key := range slices.Sorted(maps.Keys(r.Labels)) {
-		out = append(out, key+"="+r.Labels[key])
-	}
-
-	return out
+	return lists.Map(slices.Sorted(maps.Keys(r.Labels)), func(key string) string { return key + "=" + r.Labels[key] })
 }
 
 // Violation says why the rule forbids a node, for example "has no label zone=a". It

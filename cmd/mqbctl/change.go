@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/api/client"
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/route"
@@ -94,10 +95,7 @@ until --position says where to start.`,
 				return catalog.AsInvalid(err)
 			}
 
-			for _, w := range decoded.Warnings {
-				fmt.Fprintln(c.err, "warning:", w)
-			}
-
+			c.warn(decoded.Warnings)
 			cl, err := c.connect()
 			if err != nil {
 				return err
@@ -133,9 +131,7 @@ func appliedTable(w io.Writer, res api.ApplyResult) {
 	}
 
 	writeTable(w, "ROUTE OUTCOME GENERATION GUARANTEE POSITION", rows)
-	if res.DryRun {
-		fmt.Fprintln(w, "\nnothing was changed (dry run)")
-	}
+	printDryRun(w, res.DryRun)
 }
 
 // appliedError prints the errors of refused routes and returns the first one, which
@@ -376,11 +372,7 @@ output has existing_parts: skip.`,
 
 			return c.print(v, func(w io.Writer) {
 				fmt.Fprintln(w, "reset; earlier positions:")
-				rows := make([][]string, 0, len(v.Checkpoints))
-				for _, r := range v.Checkpoints {
-					rows = append(rows, []string{r.Partition, r.Leg, r.Position, r.Series})
-				}
-
+				rows := lists.Map(v.Checkpoints, func(r api.Checkpoint) []string { return []string{r.Partition, r.Leg, r.Position, r.Series} })
 				writeTable(w, "PARTITION LEG POSITION SERIES", rows)
 			})
 		}),
@@ -394,10 +386,6 @@ output has existing_parts: skip.`,
 func (c *cli) confirm(question string) bool {
 	fmt.Fprintf(c.err, "%s [y/N] ", safeText(question))
 	line, _ := bufio.NewReader(io.LimitReader(c.in, 100)).ReadString('\n')
-	switch strings.ToLower(strings.TrimSpace(line)) {
-	case "y", "yes":
-		return true
-	}
-
-	return false
+	answer := strings.ToLower(strings.TrimSpace(line))
+	return answer == "y" || answer == "yes"
 }

@@ -8,7 +8,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/api/client"
+	"github.com/mqbridge/mqb/internal/lists"
 )
 
 // completionTimeout is how long a user waits after pressing the tab key.
@@ -27,43 +29,23 @@ var nameListers = map[string]nameLister{
 	},
 	"ROUTE/PARTITION": func(ctx context.Context, cl *client.Client, _ []string) ([]string, error) {
 		v, err := cl.Leases(ctx, "")
-		out := make([]string, 0, len(v.Leases))
-		for _, l := range v.Leases {
-			out = append(out, l.Route+"/"+l.Partition)
-		}
-
-		return out, err
+		return lists.Map(v.Leases, func(l api.Lease) string { return l.Route + "/" + l.Partition }), err
 	},
 }
 
 func routeNames(ctx context.Context, cl *client.Client, _ []string) ([]string, error) {
 	v, err := cl.Routes(ctx)
-	out := make([]string, 0, len(v.Routes))
-	for _, r := range v.Routes {
-		out = append(out, r.Name)
-	}
-
-	return out, err
+	return lists.Map(v.Routes, func(r api.Route) string { return r.Name }), err
 }
 
 func nodeNames(ctx context.Context, cl *client.Client, _ []string) ([]string, error) {
 	v, err := cl.Nodes(ctx)
-	out := make([]string, 0, len(v.Nodes))
-	for _, n := range v.Nodes {
-		out = append(out, n.Name)
-	}
-
-	return out, err
+	return lists.Map(v.Nodes, func(n api.Node) string { return n.Name }), err
 }
 
 func partitionNames(ctx context.Context, cl *client.Client, route string) ([]string, error) {
 	v, err := cl.Leases(ctx, route)
-	out := make([]string, 0, len(v.Leases))
-	for _, l := range v.Leases {
-		out = append(out, l.Partition)
-	}
-
-	return out, err
+	return lists.Map(v.Leases, func(l api.Lease) string { return l.Partition }), err
 }
 
 // addCompletions adds completions to the commands, based on their usage lines. Without an

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -20,8 +19,10 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/connectors/file"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -214,22 +215,6 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 		return err
 	}
 
-	j := job{name: id, text: []byte(spec.Normalized()), options: o.runOptions, registry: registry, fresh: !o.resume, hidden: "route " + id + " "}
-	if why == "" {
-		j.resume = "run the same command with --resume to continue; the state of this copy is in " + o.dataDir
-	}
-
-	if !o.follow {
-		b := newCopyBounds(o.limit, o.wait, o.drain)
-		j.registry = registry.WithSources(b.wrapSource)
-	}
-
-	for _, leg := range spec.Outputs() {
-		if f, ok := leg.Endpoint.Config.(*file.Config); ok && f.Stdout() {
-			j.summary = c.err
-		}
-	}
-
 	began, finished := hasState(o.dataDir), isFinished(o.dataDir)
 	switch {
 	case o.resume && !began:
@@ -243,19 +228,11 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 		fmt.Fprintln(c.err, "the state of this copy is in", o.dataDir)
 	}
 
-	if o.resume {
-		// Source and destination are the same, so the position is valid after any change.
-		j.options.position = string(catalog.PositionKeep)
-	}
-
-	if spec.Input.Type == "file" && o.filter != "" {
-		j.sample = fmt.Sprintf("mqbctl copy '%s' - --limit 1", route.MaskURL(o.from))
-	}
-
 	if err := os.Remove(filepath.Join(o.dataDir, finishedFile)); err != nil && finished {
 		return err
 	}
 
+	j := c.copyJob(o, spec, registry, why == "")
 	moved, err := c.runJob(ctx, j)
 	if e := api.AsError(err); err != nil && o.resume && began && e.Hint == "" {
 		e.Hint = j.resume // this attempt read nothing, and the position is still there
@@ -284,6 +261,36 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 	}
 
 	return hideRouteName(err, id)
+}
+
+func (c *cli) copyJob(o copyOptions, spec *route.Spec, registry *connectors.Registry, canResume bool) job {
+	id := o.copyID()
+	j := job{name: id, text: []byte(spec.Normalized()), options: o.runOptions, registry: registry, fresh: !o.resume, hidden: "route " + id + " "}
+	if canResume {
+		j.resume = "run the same command with --resume to continue; the state of this copy is in " + o.dataDir
+	}
+
+	if !o.follow {
+		b := newCopyBounds(o.limit, o.wait, o.drain)
+		j.registry = registry.WithSources(b.wrapSource)
+	}
+
+	for _, leg := range spec.Outputs() {
+		if f, ok := leg.Endpoint.Config.(*file.Config); ok && f.Stdout() {
+			j.summary = c.err
+		}
+	}
+
+	if o.resume {
+		// Source and destination are the same, so the position is valid after any change.
+		j.options.position = string(catalog.PositionKeep)
+	}
+
+	if spec.Input.Type == "file" && o.filter != "" {
+		j.sample = fmt.Sprintf("mqbctl copy '%s' - --limit 1", route.MaskURL(o.from))
+	}
+
+	return j
 }
 
 // fitToSource decides whether the copy ends or follows its source. why is the reason that it can't
@@ -386,10 +393,7 @@ func hideRouteName(err error, id string) error {
 	e := *api.AsError(err)
 	r := strings.NewReplacer("route "+id+": ", "", "route "+id+" ", "", id+" ", "")
 	e.Message = r.Replace(e.Message)
-	e.Details = slices.Clone(e.Details)
-	for i, d := range e.Details {
-		e.Details[i] = r.Replace(d)
-	}
+	e.Details = lists.Map(e.Details, r.Replace)
 
 	return &e
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/file"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -45,11 +46,7 @@ func (l *localRun) checkEndpoints(ctx context.Context, list []catalog.Explanatio
 
 		partitions, err := retryUnreachable(ctx, l, e.Spec.Name, "input", within, func(ctx context.Context) (ids []string, err error) {
 			listed, err := source.Partitions(ctx)
-			for _, p := range listed {
-				ids = append(ids, p.ID)
-			}
-
-			return ids, err
+			return lists.Map(listed, func(p connectors.Partition) string { return p.ID }), err
 		})
 		_ = source.Close()
 		if err != nil {

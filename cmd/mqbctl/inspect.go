@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -16,24 +17,6 @@ import (
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/internal/wording"
 )
-
-// filterByNode returns the leases that a node holds.
-func filterByNode(v api.Leases, node string) api.Leases {
-	if node != "" {
-		v.Leases = slices.DeleteFunc(v.Leases, func(l api.Lease) bool { return l.Owner != node })
-	}
-
-	return v
-}
-
-// filterByPartition returns the leases of the partitions with this name.
-func filterByPartition(v api.Leases, partition string) api.Leases {
-	if partition != "" {
-		v.Leases = slices.DeleteFunc(v.Leases, func(l api.Lease) bool { return l.Partition != partition })
-	}
-
-	return v
-}
 
 // fetchHistory fetches the last runs of a route's partitions, filtered by node.
 func fetchHistory(ctx context.Context, cl *client.Client, route, partition, node string) (api.History, error) {
@@ -52,7 +35,7 @@ func fetchHistory(ctx context.Context, cl *client.Client, route, partition, node
 func historyTable(w io.Writer, v api.History, now time.Time) {
 	rows := make([][]string, 0, len(v.Runs))
 	for _, r := range v.Runs {
-		until, held, end := formatTime(r.Until), formatAge(r.From, timeOr(r.Until, now)), r.End
+		until, held, end := formatTime(r.Until), formatAge(r.From, cmp.Or(r.Until, now)), r.End
 		if end == "" {
 			until, end = "", "(running)"
 		} else if r.Until.IsZero() {
@@ -63,14 +46,6 @@ func historyTable(w io.Writer, v api.History, now time.Time) {
 	}
 
 	writeTable(w, "ROUTE PARTITION EPOCH NODE FROM UNTIL HELD ENDED", rows)
-}
-
-func timeOr(t, otherwise time.Time) time.Time {
-	if t.IsZero() {
-		return otherwise
-	}
-
-	return t
 }
 
 // formatTime formats a time for tables; "" if there is none.

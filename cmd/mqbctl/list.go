@@ -36,7 +36,11 @@ of each partition of a route, and why they stopped.`,
 
 			return showOrWatch(cmd.Context(), c, watch, func(ctx context.Context) (api.Leases, error) {
 				v, err := cl.Leases(ctx, name)
-				return filterByPartition(filterByNode(v, node), partition), err
+				v.Leases = slices.DeleteFunc(v.Leases, func(l api.Lease) bool {
+					return node != "" && l.Owner != node || partition != "" && l.Partition != partition
+				})
+
+				return v, err
 			}, func(w io.Writer, v api.Leases) { leasesTable(w, v, time.Now()) })
 		}),
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/api/client"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wording"
 )
 
@@ -55,11 +56,7 @@ mqbctl checkpoint reset.`,
 
 			return c.print(v, func(w io.Writer) {
 				fmt.Fprintf(w, "position %s; earlier position:\n", safeText(v.Position))
-				rows := make([][]string, 0, len(v.Before))
-				for _, r := range v.Before {
-					rows = append(rows, []string{r.Partition, r.Leg, r.Position, fmt.Sprint(r.Epoch)})
-				}
-
+				rows := lists.Map(v.Before, func(r api.Checkpoint) []string { return []string{r.Partition, r.Leg, r.Position, fmt.Sprint(r.Epoch)} })
 				writeTable(w, "PARTITION LEG POSITION EPOCH", rows)
 				printDryRun(w, v.DryRun)
 			})

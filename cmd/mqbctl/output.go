@@ -31,27 +31,28 @@ func checkFormat(f string) error {
 
 // print writes v in the format of -o; table writes the human-readable form.
 func (c *cli) print(v any, table func(io.Writer)) error {
+	encode := asJSON
 	switch c.format {
 	case "json":
-		text, err := asJSON(v)
-		if err != nil {
-			return err
-		}
-
-		_, err = c.out.Write(text)
-		return err
 	case "yaml":
-		text, err := asYAML(v)
-		if err != nil {
-			return err
-		}
-
-		_, err = c.out.Write(text)
-		return err
+		encode = asYAML
+	default:
+		table(c.out)
+		return nil
 	}
 
-	table(c.out)
-	return nil
+	text, err := encode(v)
+	if err == nil {
+		_, err = c.out.Write(text)
+	}
+
+	return err
+}
+
+func (c *cli) warn(warnings []string) {
+	for _, warning := range warnings {
+		fmt.Fprintln(c.err, "warning:", warning)
+	}
 }
 
 // asJSON escapes control characters, for example as \u001b.

@@ -144,10 +144,7 @@ func (c *cli) runJob(ctx context.Context, j job) (moved bool, err error) {
 		return false, err
 	}
 
-	for _, w := range warnings {
-		fmt.Fprintln(c.err, "warning:", w)
-	}
-
+	c.warn(warnings)
 	dir := j.options.dataDir
 	engine, err := raft.Open(raft.Options{
 		Cluster: localNode, Node: localNode, DataDir: filepath.Join(dir, "raft"),

@@ -28,10 +28,7 @@ func (c *cli) explainFile(path string) ([]catalog.Explanation, error) {
 	}
 
 	list, warnings, err := catalog.Explain(builtin.Registry(), text, name, os.LookupEnv, route.OverridesFrom(os.Environ()))
-	for _, w := range warnings {
-		fmt.Fprintln(c.err, "warning:", w)
-	}
-
+	c.warn(warnings)
 	return list, err
 }
 
@@ -103,10 +100,7 @@ func (c *cli) checkFiles(list []catalog.Explanation) error {
 	var errs []error
 	for _, e := range list {
 		missing, err := e.Spec.CheckFiles()
-		for _, m := range missing {
-			fmt.Fprintln(c.err, "warning:", m)
-		}
-
+		c.warn(missing)
 		if err != nil {
 			errs = append(errs, err)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/etcd"
 	"github.com/mqbridge/mqb/lease/raft"
@@ -56,12 +57,7 @@ func openCoordinator(ctx context.Context, o options, a *nodeAccess, l net.Listen
 		Coordinator: engine, web: engine.Mux(l),
 		voters: func(ctx context.Context) map[string]bool { return listVoters(ctx, engine) },
 		members: func(ctx context.Context) []api.Member {
-			var out []api.Member
-			for _, m := range engine.Members(ctx) {
-				out = append(out, api.Member(m))
-			}
-
-			return out
+			return lists.Map(engine.Members(ctx), func(m raft.Member) api.Member { return api.Member(m) })
 		},
 		backup: engine.Backup,
 		remove: engine.Remove,

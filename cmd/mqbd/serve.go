@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -131,21 +132,18 @@ type nodeService struct {
 
 // run runs the node until soft ends or ended receives an error, and then stops it.
 func (s *nodeService) run(soft, hard context.Context, ended chan error) (err error) {
-	running := make(chan struct{})
-	go func() {
-		defer close(running)
+	var tasks sync.WaitGroup
+	tasks.Go(func() {
 		if err := s.node.Run(hard); err != nil && hard.Err() == nil {
 			ended <- err
 		}
-	}()
+	})
 	go func() {
 		if err := s.server.Serve(s.web); !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
 			ended <- fmt.Errorf("serve the API: %w", err)
 		}
 	}()
-	applied := make(chan struct{})
-	go func() {
-		defer close(applied)
+	tasks.Go(func() {
 		if s.Routes == "" {
 			return
 		}
@@ -153,7 +151,7 @@ func (s *nodeService) run(soft, hard context.Context, ended chan error) (err err
 		if err := applyFile(soft, s.catalog, s.Routes, s.log); err != nil && soft.Err() == nil {
 			ended <- err
 		}
-	}()
+	})
 
 	select {
 	case err = <-ended:
@@ -169,8 +167,7 @@ func (s *nodeService) run(soft, hard context.Context, ended chan error) (err err
 		s.log.Warn("not everything was handed over", "error", stopErr)
 	}
 
-	<-running
-	<-applied
+	tasks.Wait()
 	closing, cancel := context.WithTimeout(hard, 2*time.Second)
 	defer cancel()
 	listen.Shutdown(closing)

@@ -62,3 +62,17 @@ func Poll(ctx context.Context, interval time.Duration) func(yield func() bool) {
 		}
 	}
 }
+
+// Finished reports whether a blocking call, such as WaitGroup.Wait, returns within the timeout.
+// If not, the call continues in the background.
+func Finished(call func(), timeout time.Duration) bool {
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		call()
+	}()
+
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	return For(ctx, ended) == nil
+}

@@ -38,6 +38,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/kv"
 )
@@ -82,11 +83,7 @@ func Open(ctx context.Context, o Options) (*Coordinator, error) {
 		scheme = "https://"
 	}
 
-	endpoints := make([]string, len(o.Endpoints))
-	for i, e := range o.Endpoints {
-		endpoints[i] = scheme + e
-	}
-
+	endpoints := lists.Map(o.Endpoints, func(e string) string { return scheme + e })
 	dial := []grpc.DialOption{
 		grpc.WithConnectParams(grpc.ConnectParams{
 			// gRPC's own back-off grows to two minutes. The node would stay
@@ -174,8 +171,7 @@ func (c *Coordinator) Get(ctx context.Context, key string) (*lease.KV, int64, er
 		return nil, response.Header.Revision, nil
 	}
 
-	kv := c.toKV(response.Kvs[0])
-	return &kv, response.Header.Revision, nil
+	return new(c.toKV(response.Kvs[0])), response.Header.Revision, nil
 }
 
 // List reads a prefix at one revision.
@@ -189,11 +185,7 @@ func (c *Coordinator) List(ctx context.Context, prefix string) ([]lease.KV, int6
 		return nil, 0, c.callError("list", err)
 	}
 
-	kvs := make([]lease.KV, len(response.Kvs))
-	for i, p := range response.Kvs {
-		kvs[i] = c.toKV(p)
-	}
-
+	kvs := lists.Map(response.Kvs, c.toKV)
 	return kvs, response.Header.Revision, nil
 }
 
@@ -208,15 +200,7 @@ func (c *Coordinator) Txn(ctx context.Context, compares []lease.Compare, ops []l
 		return lease.Result{}, err
 	}
 
-	ifs := make([]clientv3.Cmp, len(compares))
-	for i := range compares {
-		ifs[i] = c.toCompare(&compares[i])
-	}
-
-	thens := make([]clientv3.Op, len(ops))
-	for i := range ops {
-		thens[i] = c.toOp(&ops[i])
-	}
+	ifs, thens := lists.Map(compares, c.toCompare), lists.Map(ops, c.toOp)
 
 	response, err := c.client.Txn(ctx).If(ifs...).Then(thens...).Commit()
 	if err != nil {
@@ -226,7 +210,7 @@ func (c *Coordinator) Txn(ctx context.Context, compares []lease.Compare, ops []l
 	return lease.Result{Succeeded: response.Succeeded, Revision: response.Header.Revision}, nil
 }
 
-func (c *Coordinator) toCompare(x *lease.Compare) clientv3.Cmp {
+func (c *Coordinator) toCompare(x lease.Compare) clientv3.Cmp {
 	key := c.fullKey(x.Key)
 	switch x.Field {
 	case lease.FieldVersion:
@@ -241,7 +225,7 @@ func (c *Coordinator) toCompare(x *lease.Compare) clientv3.Cmp {
 	}
 }
 
-func (c *Coordinator) toOp(x *lease.Op) clientv3.Op {
+func (c *Coordinator) toOp(x lease.Op) clientv3.Op {
 	key := c.fullKey(x.Key)
 	switch x.Kind {
 	case lease.OpPut:

@@ -184,11 +184,7 @@ func (d *decoder) readCount(size int) int {
 }
 
 func (d *decoder) readBytes() []byte {
-	n := d.readUvarint()
-	if n > uint64(len(d.b)) {
-		d.fail()
-		return nil
-	}
+	n := d.readCount(1)
 
 	x := d.b[:n]
 	d.b = d.b[n:]

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"maps"
 	"slices"
 	"time"
 
@@ -62,12 +63,7 @@ func (n *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	buffer = binary.AppendVarint(buffer, n.rev)
 	buffer = binary.AppendVarint(buffer, int64(n.nextLease))
 	buffer = binary.AppendUvarint(buffer, uint64(len(n.leases)))
-	ids := make([]lease.LeaseID, 0, len(n.leases))
-	for id := range n.leases {
-		ids = append(ids, id)
-	}
-
-	slices.Sort(ids)
+	ids := slices.Sorted(maps.Keys(n.leases))
 	for _, id := range ids {
 		buffer = binary.AppendVarint(buffer, int64(id))
 		buffer = binary.AppendVarint(buffer, int64(n.leases[id]))

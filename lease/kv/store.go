@@ -7,7 +7,8 @@ package kv
 import (
 	"errors"
 	"fmt"
-	"sort"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -82,8 +83,7 @@ func (s *Store) Get(key string) (*lease.KV, int64) {
 		return nil, rev
 	}
 
-	found := *kv
-	return &found, rev
+	return new(*kv), rev
 }
 
 // List returns the keys with the prefix in byte order, and the store's revision.
@@ -227,12 +227,7 @@ func (s *Store) Revoke(id lease.LeaseID) bool {
 		return false
 	}
 
-	keys := make([]string, 0, len(state.keys))
-	for key := range state.keys {
-		keys = append(keys, key)
-	}
-
-	sort.Strings(keys) // the order of events must be deterministic
+	keys := slices.Sorted(maps.Keys(state.keys)) // the order of events must be deterministic
 	txn := s.beginWrite()
 	for _, key := range keys {
 		txn.delete(key)

@@ -2,6 +2,7 @@ package kv
 
 import (
 	"context"
+	"slices"
 	"sort"
 	"strings"
 
@@ -56,11 +57,8 @@ func (h *history) reset(rev int64) {
 func (h *history) changesSince(from int64) []revisionChange {
 	i := sort.Search(len(h.revisions), func(i int) bool { return h.revisions[i].rev >= from })
 	rest := h.revisions[i:]
-	if len(rest) > maxWatchBatch {
-		rest = rest[:maxWatchBatch]
-	}
 
-	return append([]revisionChange(nil), rest...)
+	return slices.Clone(rest[:min(len(rest), maxWatchBatch)])
 }
 
 // maxWatchBatch is how many revisions a watch takes from the history at once. A slow

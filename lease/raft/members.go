@@ -13,6 +13,7 @@ import (
 	hraft "github.com/hashicorp/raft"
 
 	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/lease"
 )
 
 // Member is one node of the group.
@@ -129,7 +130,7 @@ func (e *Engine) Remove(ctx context.Context, node string) error {
 func (e *Engine) handleMembership(ctx context.Context, verb verb, body []byte) reply {
 	switch verb {
 	case verbStatus:
-		return reply{body: encodeJSON(memberStatus{Node: e.options.Node, Instance: e.instance, LastIndex: e.raft.Load().LastIndex()})}
+		return reply{body: lease.Encode(memberStatus{Node: e.options.Node, Instance: e.instance, LastIndex: e.raft.Load().LastIndex()})}
 	case verbRemove:
 		return e.changeMembers(func() error { return e.removeMember(string(body)) })
 	}
@@ -173,15 +174,6 @@ func (e *Engine) handleMembership(ctx context.Context, verb verb, body []byte) r
 	default:
 		return refusedReply(fmt.Errorf("unknown verb %d", verb))
 	}
-}
-
-func encodeJSON(value any) []byte {
-	data, err := json.Marshal(value)
-	if err != nil {
-		panic("raft: " + err.Error()) // plain structs only
-	}
-
-	return data
 }
 
 // changeMembers runs one membership change on the leader, after all earlier ones.
@@ -397,7 +389,7 @@ func (e *Engine) promoteVoters() error {
 
 // joinGroup asks the members of Options.Join until one of them admits this node.
 func (e *Engine) joinGroup() {
-	body := encodeJSON(candidate{Node: e.options.Node, Address: e.options.Advertise, Instance: e.instance})
+	body := lease.Encode(candidate{Node: e.options.Node, Address: e.options.Advertise, Instance: e.instance})
 	pause := backoff.NewExponentialBackOff()
 	pause.InitialInterval, pause.MaxInterval = 100*time.Millisecond, 2*time.Second
 	for tries := 0; ; tries++ {
@@ -426,7 +418,7 @@ func (e *Engine) joinGroup() {
 // announceAddress sends this member's address to the others. It ends when one of them
 // has answered and the configuration has the address.
 func (e *Engine) announceAddress() {
-	body := encodeJSON(candidate{Node: e.options.Node, Address: e.options.Advertise, Instance: e.instance})
+	body := lease.Encode(candidate{Node: e.options.Node, Address: e.options.Advertise, Instance: e.instance})
 	pause := backoff.NewExponentialBackOff()
 	pause.InitialInterval, pause.MaxInterval = 100*time.Millisecond, 2*time.Second
 	for {

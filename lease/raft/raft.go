@@ -412,17 +412,7 @@ func (e *Engine) awaitFutures() {
 		return
 	}
 
-	answered := make(chan struct{})
-	go func() {
-		defer close(answered)
-		e.pendingFutures.Wait()
-	}()
-	timer := time.NewTimer(drainTimeout)
-	defer timer.Stop()
-	select {
-	case <-answered:
-	case <-timer.C:
-	}
+	wait.Finished(e.pendingFutures.Wait, drainTimeout)
 }
 
 // awaitShutdown waits until the library has stopped. It cannot stop while the disk
