@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/lists"
 )
 
 // Normalized returns the route as YAML, with variables and aliases resolved, keys in
@@ -48,7 +49,7 @@ func (e *emitter) writeNode(n *node, depth int) {
 		}
 
 		for _, x := range n.entries {
-			e.indent(depth)
+			e.b.WriteString(strings.Repeat("  ", depth))
 			e.b.WriteString(scalarText(x.key, true))
 			e.b.WriteByte(':')
 			e.quotes = literalQuotes[x.key]
@@ -57,7 +58,7 @@ func (e *emitter) writeNode(n *node, depth int) {
 	case n.kind == sequenceNode && len(n.items) > 0:
 		e.b.WriteByte('\n')
 		for _, x := range n.items {
-			e.indent(depth)
+			e.b.WriteString(strings.Repeat("  ", depth))
 			e.b.WriteByte('-')
 			e.writeNode(x, depth+1)
 		}
@@ -74,12 +75,6 @@ func (e *emitter) writeNode(n *node, depth int) {
 		}
 
 		e.b.WriteString(" " + scalarText(text, n.quoted || text != n.text) + "\n")
-	}
-}
-
-func (e *emitter) indent(depth int) {
-	for range depth {
-		e.b.WriteString("  ")
 	}
 }
 
@@ -119,12 +114,7 @@ func (n *node) plainValue() any {
 
 		return m
 	case sequenceNode:
-		l := make([]any, len(n.items))
-		for i, x := range n.items {
-			l[i] = x.plainValue()
-		}
-
-		return l
+		return lists.Map(n.items, (*node).plainValue)
 	case nullNode:
 		return nil
 	}

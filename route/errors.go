@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/mqbridge/mqb/internal/lists"
 )
 
 // ConfigError is an error in a configuration, with its location. Validate methods set
@@ -75,22 +77,13 @@ func NewTextRefuser(errs *[]error) func(isWrong bool, message string) {
 type Errors []*ConfigError
 
 func (e Errors) Error() string {
-	s := make([]string, len(e))
-	for i, err := range e {
-		s[i] = err.Error()
-	}
-
+	s := lists.Map(e, (*ConfigError).Error)
 	return strings.Join(s, "\n")
 }
 
 // Unwrap lets errors.As find the first *ConfigError.
 func (e Errors) Unwrap() []error {
-	out := make([]error, len(e))
-	for i, err := range e {
-		out[i] = err
-	}
-
-	return out
+	return lists.Map(e, func(err *ConfigError) error { return err })
 }
 
 func (e Errors) sort() {

@@ -269,12 +269,13 @@ func (d *decoder) decodeValue(n *node, v reflect.Value, path, key string) {
 		d.parseStructured(n)
 	}
 
-	if v.Type() == orderedType {
-		if n.kind != mappingNode {
-			d.fail(n, path, "must be a mapping, not "+n.kind.String(), "")
-			return
-		}
+	needsMapping := v.Type() == orderedType || v.Kind() == reflect.Struct || v.Kind() == reflect.Map
+	if needsMapping && n.kind != mappingNode {
+		d.fail(n, path, "must be a mapping, not "+n.kind.String(), "")
+		return
+	}
 
+	if v.Type() == orderedType {
 		d.checkPlain(n, path)
 		hideSecrets(n)
 		v.Set(reflect.ValueOf(n.orderedValue()))
@@ -291,18 +292,8 @@ func (d *decoder) decodeValue(n *node, v reflect.Value, path, key string) {
 		d.decodeValue(n, p.Elem(), path, key)
 		v.Set(p)
 	case reflect.Struct:
-		if n.kind != mappingNode {
-			d.fail(n, path, "must be a mapping, not "+n.kind.String(), "")
-			return
-		}
-
 		d.decodeStruct(n, v, path, nil, nil)
 	case reflect.Map:
-		if n.kind != mappingNode {
-			d.fail(n, path, "must be a mapping, not "+n.kind.String(), "")
-			return
-		}
-
 		m := reflect.MakeMapWithSize(v.Type(), len(n.entries))
 		for i := range n.entries {
 			e := &n.entries[i]

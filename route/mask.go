@@ -3,6 +3,7 @@ package route
 import (
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -99,26 +100,14 @@ func beginsWithPort(s string) bool {
 // secretParameter reports whether a query parameter is likely to hold a secret.
 func secretParameter(name string) bool {
 	name = strings.ToLower(name)
-	for _, s := range []string{"pass", "pwd", "secret", "token", "key", "signature", "credential", "authorization"} {
-		if strings.Contains(name, s) {
-			return true
-		}
-	}
-
-	return name == "sig"
+	return name == "sig" || containsAny(name, "pass", "pwd", "secret", "token", "key", "signature", "credential", "authorization")
 }
 
 // secretName reports whether a user-defined key probably contains a secret, such as
 // sasl.password, X-Api-Key or Authorization.
 func secretName(key string) bool {
 	key = strings.ToLower(strings.NewReplacer("-", "", "_", "", ".", "").Replace(key))
-	for _, s := range []string{"password", "passwd", "passphrase", "secret", "token", "apikey", "authorization", "credential", "privatekey", "accesskey", "cookie"} {
-		if strings.Contains(key, s) {
-			return true
-		}
-	}
-
-	return false
+	return containsAny(key, "password", "passwd", "passphrase", "secret", "token", "apikey", "authorization", "credential", "privatekey", "accesskey", "cookie")
 }
 
 // literalQuotes are the keys whose values are expressions or SQL, with the quotes that
@@ -183,4 +172,8 @@ func hideSecrets(n *node) {
 		item.secret = item.secret || n.secret
 		hideSecrets(item)
 	}
+}
+
+func containsAny(text string, words ...string) bool {
+	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(text, word) })
 }

@@ -1,6 +1,10 @@
 package route
 
-import "reflect"
+import (
+	"reflect"
+
+	"github.com/mqbridge/mqb/internal/lists"
+)
 
 // Ordered is a field of a config that takes a mapping of anything and keeps the
 // order in which it was written.
@@ -25,12 +29,7 @@ func (n *node) orderedValue() any {
 
 		return o
 	case sequenceNode:
-		l := make([]any, len(n.items))
-		for i, x := range n.items {
-			l[i] = x.orderedValue()
-		}
-
-		return l
+		return lists.Map(n.items, (*node).orderedValue)
 	}
 
 	return n.plainValue()

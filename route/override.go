@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/mqbridge/mqb/internal/lists"
 )
 
 // OverridePrefix is the prefix of variables that override a configuration:
@@ -132,11 +134,7 @@ func (d *decoder) routesOf(root *node) (routes []*entry, bare bool) {
 }
 
 func overrideHint(part string, entries []*entry) string {
-	names := make([]string, len(entries))
-	for i, e := range entries {
-		names[i] = strings.ToLower(variableName(e.key))
-	}
-
+	names := lists.Map(entries, func(e *entry) string { return strings.ToLower(variableName(e.key)) })
 	if n := nearestWord(strings.ToLower(part), names); n != "" {
 		return fmt.Sprintf("did you mean %s%s?", OverridePrefix, strings.ToUpper(n))
 	}
@@ -188,10 +186,8 @@ func (d *decoder) setPath(n *node, path []string, value *node, field string) {
 	}
 
 	part := path[0]
-	index, numeric := -1, false
-	if i, err := strconv.Atoi(part); err == nil && i >= 0 {
-		index, numeric = i, true
-	}
+	index, err := strconv.Atoi(part)
+	numeric := err == nil && index >= 0
 
 	d.parseStructured(n)
 	switch n.kind {

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/mqbridge/mqb/internal/lists"
 )
 
 // SchemaDialect is the version of JSON schema that Schema uses.
@@ -73,20 +75,13 @@ func withUnderscores(words []string) []string {
 }
 
 func anyList(words []string) []any {
-	out := make([]any, len(words))
-	for i, w := range words {
-		out[i] = w
-	}
-
-	return out
+	return lists.Map(words, func(w string) any { return w })
 }
 
 func mergeSchemas(a, b object) object {
 	out := make(object, len(a)+len(b))
-	for _, m := range []object{a, b} {
-		maps.Copy(out, m)
-	}
-
+	maps.Copy(out, a)
+	maps.Copy(out, b)
 	return out
 }
 

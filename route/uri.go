@@ -53,19 +53,10 @@ func (c Copy) Spec(types Types) (*Spec, error) {
 	d := &decoder{file: "copy", types: types, opts: Options{LookupEnv: c.LookupEnv}, strict: c.Strict}
 	source, destination := d.addOrigin(sourceName), d.addOrigin(destinationName)
 	flags := d.addOrigin("copy")
-	text := func(s string) *node { return &node{kind: scalarNode, text: s, replaced: true, line: flags} }
 	input, output := d.parseURI(c.Source, Input, source), d.parseURI(c.Destination, Output, destination)
 	d.strict = false // not for the dlq
 	if c.Filter != "" {
-		f := &node{kind: mappingNode, line: d.addOrigin("--filter")}
-		f.entries = []entry{{key: "filter", line: f.line, value: &node{kind: scalarNode, text: c.Filter, replaced: true, line: f.line}}}
-		list := input.findEntry("middlewares")
-		if list == nil {
-			input.entries = append(input.entries, entry{key: "middlewares", line: f.line, value: &node{kind: sequenceNode, line: f.line}})
-			list = input.findEntry("middlewares")
-		}
-
-		list.value.items = append([]*node{f}, list.value.items...)
+		prependMiddleware(input, mappingOf("filter", textNode(c.Filter, d.addOrigin("--filter"))))
 	}
 
 	if c.DeadLetters != "" {
@@ -77,7 +68,7 @@ func (c Copy) Spec(types Types) (*Spec, error) {
 			{key: "input", line: source, value: input}, {key: "output", line: destination, value: output},
 		}}
 		for k, v := range c.Keys {
-			root.entries = append(root.entries, entry{key: k, line: flags, value: text(v)})
+			root.entries = append(root.entries, entry{key: k, line: flags, value: textNode(v, flags)})
 		}
 
 		d.decodeRoute(c.Name, root)
@@ -128,14 +119,31 @@ func (d *decoder) deadLetters(output *node, uri string) {
 		}
 	}
 
-	dlq := &node{kind: mappingNode, line: line, entries: []entry{{key: "endpoint", line: line, value: endpoint}}}
-	stage := &node{kind: mappingNode, line: line, entries: []entry{{key: "dlq", line: line, value: dlq}}}
-	if list := output.findEntry("middlewares"); list != nil {
-		list.value.items = append([]*node{stage}, list.value.items...)
-		return
+	prependMiddleware(output, mappingOf("dlq", mappingOf("endpoint", endpoint)))
+}
+
+// textNode returns text from a URI or a flag, which has no quotes to tell its type.
+func textNode(text string, line int) *node {
+	return &node{kind: scalarNode, text: text, replaced: true, line: line}
+}
+
+// mappingOf returns a mapping with one key.
+func mappingOf(key string, value *node) *node {
+	return &node{kind: mappingNode, line: value.line, entries: []entry{{key: key, line: value.line, value: value}}}
+}
+
+// child returns the value of a key. If the key is missing, it adds an empty value of this kind.
+func (n *node) child(key string, kind nodeKind, line int) *node {
+	if n.findEntry(key) == nil {
+		n.entries = append(n.entries, entry{key: key, line: line, value: &node{kind: kind, line: line}})
 	}
 
-	output.entries = append(output.entries, entry{key: "middlewares", line: line, value: &node{kind: sequenceNode, line: line, items: []*node{stage}}})
+	return n.findEntry(key).value
+}
+
+func prependMiddleware(endpoint, middleware *node) {
+	list := endpoint.child("middlewares", sequenceNode, middleware.line)
+	list.items = slices.Insert(list.items, 0, middleware)
 }
 
 // plannedSchemes are the schemes of endpoints that aren't built yet, where they differ
@@ -208,24 +216,13 @@ func (d *decoder) parseURI(text string, side Side, line int) *node {
 }
 
 func splitMiddlewares(text string) (endpoint string, stages []string) {
-	for {
-		m := middlewarePattern.FindStringIndex(text)
-		if m == nil {
-			return text, nil
-		}
-
-		rest := text[m[0]+1:]
-		text = text[:m[0]]
-		for {
-			m := middlewarePattern.FindStringIndex(rest)
-			if m == nil {
-				return text, append(stages, rest)
-			}
-
-			stages = append(stages, rest[:m[0]])
-			rest = rest[m[0]+1:]
-		}
+	var parts []string
+	for m := middlewarePattern.FindStringIndex(text); m != nil; m = middlewarePattern.FindStringIndex(text) {
+		parts, text = append(parts, text[:m[0]]), text[m[0]+1:]
 	}
+
+	parts = append(parts, text)
+	return parts[0], parts[1:]
 }
 
 func (d *decoder) uriMiddleware(text string, line int) *node {
@@ -242,7 +239,7 @@ func (d *decoder) uriMiddleware(text string, line int) *node {
 		}
 	}
 
-	return &node{kind: mappingNode, line: line, entries: []entry{{key: name, line: line, value: config}}}
+	return mappingOf(name, config)
 }
 
 // takesText reports whether the text after the name of a middleware is an expression or
@@ -299,7 +296,7 @@ func (d *decoder) uriEndpoint(text string, side Side, line int) (entry, bool) {
 			d.setParameter(config, key, value, line)
 		}
 
-		config.entries = append(config.entries, entry{key: "path", line: line, value: &node{kind: scalarNode, text: d.expandVariables(path, line), replaced: true, line: line}})
+		config.entries = append(config.entries, entry{key: "path", line: line, value: textNode(d.expandVariables(path, line), line)})
 		d.guessFormat(config, side, line)
 		return entry{key: "file", line: line, value: config}, true
 	}
@@ -380,7 +377,7 @@ func (d *decoder) driverURL(config *node, t EndpointType, base, query string, li
 		base += "?" + strings.Join(theirs, "&")
 	}
 
-	config.entries = append(config.entries, entry{key: "url", line: line, value: &node{kind: scalarNode, text: d.expandVariables(base, line), replaced: true, line: line}})
+	config.entries = append(config.entries, entry{key: "url", line: line, value: textNode(d.expandVariables(base, line), line)})
 	return strings.Join(mine, "&")
 }
 
@@ -406,16 +403,12 @@ func queryParameters(query string) func(yield func(key, value string) bool) {
 
 // setParameter sets one key of a config; dots lead into mappings.
 func (d *decoder) setParameter(config *node, key, value string, line int) {
-	v := &node{kind: scalarNode, text: d.uriValue(value, line), replaced: true, line: line}
+	v := textNode(d.uriValue(value, line), line)
 	if first, rest, dotted := strings.Cut(key, "."); dotted {
-		if config.findEntry(first) == nil {
-			config.entries = append(config.entries, entry{key: first, line: line, value: &node{kind: mappingNode, line: line}})
-		}
-
-		e := config.findEntry(first)
-		d.parseStructured(e.value)
-		if e.value.kind == mappingNode {
-			config, key = e.value, rest
+		inner := config.child(first, mappingNode, line)
+		d.parseStructured(inner)
+		if inner.kind == mappingNode {
+			config, key = inner, rest
 		}
 	}
 

@@ -79,16 +79,10 @@ func (d *decoder) setBranch(name string, config *node, key, value string, line i
 	case "request to", "request forward_to", "switch default":
 		return set(config, key, output())
 	case "switch metadata_key":
-		return set(config, key, &node{kind: scalarNode, text: d.uriValue(value, line), replaced: true, line: line})
+		return set(config, key, textNode(d.uriValue(value, line), line))
 	case "switch when":
-		list := config.findEntry("when")
-		if list == nil {
-			config.entries = append(config.entries, entry{key: "when", line: line, value: &node{kind: sequenceNode, line: line}})
-			list = config.findEntry("when")
-		}
-
-		condition := &node{kind: scalarNode, text: d.uriValue(value, line), replaced: true, line: line}
-		list.value.items = append(list.value.items, &node{kind: mappingNode, line: line, entries: []entry{{key: "if", line: line, value: condition}}})
+		list := config.child("when", sequenceNode, line)
+		list.items = append(list.items, mappingOf("if", textNode(d.uriValue(value, line), line)))
 		return ""
 	case "switch to":
 		list := config.findEntry("when")
@@ -103,26 +97,13 @@ func (d *decoder) setBranch(name string, config *node, key, value string, line i
 		return fmt.Sprintf("unknown key %q", key)
 	}
 
-	cases := config.findEntry("cases")
-	if cases == nil {
-		config.entries = append(config.entries, entry{key: "cases", line: line, value: &node{kind: mappingNode, line: line}})
-		cases = config.findEntry("cases")
-	}
-
-	return set(cases.value, d.uriValue(word, line), output())
+	return set(config.child("cases", mappingNode, line), d.uriValue(word, line), output())
 }
 
 // makeMirror gives an output a dlq that discards, because a mirror must not stop the others
 // with a record that it refuses.
 func makeMirror(output *node, line int) *node {
-	discard := &node{kind: mappingNode, line: line, entries: []entry{{key: "endpoint", line: line, value: &node{line: line}}}}
-	dlq := &node{kind: mappingNode, line: line, entries: []entry{{key: "dlq", line: line, value: discard}}}
-	list := output.findEntry("middlewares")
-	if list == nil {
-		output.entries = append(output.entries, entry{key: "middlewares", line: line, value: &node{kind: sequenceNode, line: line}})
-		list = output.findEntry("middlewares")
-	}
-
-	list.value.items = append(list.value.items, dlq)
+	list := output.child("middlewares", sequenceNode, line)
+	list.items = append(list.items, mappingOf("dlq", mappingOf("endpoint", &node{line: line})))
 	return output
 }
