@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -185,12 +186,7 @@ func (r *Registry) WithStores(stores ...checkpoint.Type) *Registry {
 
 // StoreTypes implements route.Stores.
 func (r *Registry) StoreTypes() []route.StoreType {
-	out := make([]route.StoreType, len(r.stores))
-	for i, t := range r.stores {
-		out[i] = t.StoreType
-	}
-
-	return out
+	return lists.Map(r.stores, func(t checkpoint.Type) route.StoreType { return t.StoreType })
 }
 
 // OpenStore opens a checkpoint store by its URL.

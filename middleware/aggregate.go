@@ -505,12 +505,7 @@ func (m *aggregate) writeResults(b *message.Batch, results [][]folded) error {
 	case bad.Rows == nil:
 		return nil
 	case m.config.OnError == aggregateDrop && m.onError != route.OnErrorDLQ:
-		rows := make([]int, len(bad.Rows))
-		for k, row := range bad.Rows {
-			rows[k] = row.Index
-		}
-
-		b.DropRows(rows)
+		dropRefused(b, bad.Rows)
 		return nil
 	}
 

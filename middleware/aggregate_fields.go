@@ -73,11 +73,8 @@ func parseAggregateField(name, text string) (f aggregateField, err error) {
 		return f, nil
 	}
 
-	if f.halfLife, err = parseHalfLife(decay); err != nil {
-		return f, err
-	}
-
-	return f, nil
+	f.halfLife, err = parseHalfLife(decay)
+	return f, err
 }
 
 // parseHalfLife reads 500ms, 5m or 30d.
@@ -229,8 +226,7 @@ func (s *aggregateState) clone() *aggregateState {
 	out := *s
 	out.Fields = make(map[string]*accumulator, len(s.Fields))
 	for name, a := range s.Fields {
-		copied := *a
-		out.Fields[name] = &copied
+		out.Fields[name] = new(*a)
 	}
 
 	return &out

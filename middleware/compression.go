@@ -6,6 +6,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -124,13 +125,12 @@ func (m *compression) Process(_ context.Context, b *message.Batch) error {
 		return &bad
 	}
 
-	rows := make([]int, len(bad.Rows))
-	for i, r := range bad.Rows {
-		rows[i] = r.Index
-	}
-
-	b.DropRows(rows)
+	dropRefused(b, bad.Rows)
 	return nil
+}
+
+func dropRefused(b *message.Batch, refused []connectors.RowError) {
+	b.DropRows(lists.Map(refused, func(row connectors.RowError) int { return row.Index }))
 }
 
 // tombstoneKey marks a Kafka tombstone, which deletes its key. Its payload must stay

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -199,15 +200,9 @@ const holderPatience = 30 * time.Second
 
 // begin adds this run to the history of the partition.
 func (m *deduplication) begin(ctx context.Context, start string) error {
-	key := state.Key("partition", m.partition)
 	for {
-		loaded, err := m.store.Load(ctx, []string{key})
-		if err != nil {
-			return err
-		}
-
-		m.stored = loaded[key]
-		if m.history, err = decodeHistory(m.stored.Data); err != nil {
+		var err error
+		if m.history, m.stored, err = m.loadHistory(ctx, m.partition); err != nil {
 			return err
 		}
 
@@ -219,6 +214,16 @@ func (m *deduplication) begin(ctx context.Context, start string) error {
 			return err
 		}
 	}
+}
+
+func (m *deduplication) loadHistory(ctx context.Context, partition string) (h history, stored state.Value, err error) {
+	key := state.Key("partition", partition)
+	loaded, err := m.store.Load(ctx, []string{key})
+	if err == nil {
+		h, err = decodeHistory(loaded[key].Data)
+	}
+
+	return h, loaded[key], err
 }
 
 func (m *deduplication) saveHistory(ctx context.Context) error {
@@ -256,13 +261,7 @@ func (m *deduplication) Settle(ctx context.Context, position message.Position) e
 // saveOverOwnHistory handles a conflict. This run may have caused it, with a write whose reply
 // was lost.
 func (m *deduplication) saveOverOwnHistory(ctx context.Context) error {
-	key := state.Key("partition", m.partition)
-	loaded, err := m.store.Load(ctx, []string{key})
-	if err != nil {
-		return err
-	}
-
-	stored, err := decodeHistory(loaded[key].Data)
+	stored, value, err := m.loadHistory(ctx, m.partition)
 	if err != nil {
 		return err
 	}
@@ -271,7 +270,7 @@ func (m *deduplication) saveOverOwnHistory(ctx context.Context) error {
 		return fmt.Errorf("deduplication: %w: a newer run of the partition has started", connectors.ErrSuspect)
 	}
 
-	m.stored = loaded[key]
+	m.stored = value
 	return m.saveHistory(ctx)
 }
 
@@ -352,12 +351,7 @@ func (m *deduplication) takeKeys(ctx context.Context, b *message.Batch, keys []s
 // judgeKeys decides about the messages without changing anything. waitsFor is a partition that
 // has to make a message durable first, or "".
 func (m *deduplication) judgeKeys(ctx context.Context, b *message.Batch, keys []string) (duplicate []bool, taken map[string]state.Value, waitsFor string, err error) {
-	wanted := make([]string, 0, len(keys))
-	for _, key := range keys {
-		if key != "" {
-			wanted = append(wanted, key)
-		}
-	}
+	wanted := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return key == "" })
 
 	held, err := m.store.Load(ctx, wanted)
 	if err != nil {
@@ -427,13 +421,8 @@ func (m *deduplication) fateOf(ctx context.Context, by, own holder, others map[s
 
 	known, ok := others[by.Partition]
 	if !ok {
-		key := state.Key("partition", by.Partition)
-		loaded, err := m.store.Load(ctx, []string{key})
-		if err != nil {
-			return 0, err
-		}
-
-		if known, err = decodeHistory(loaded[key].Data); err != nil {
+		var err error
+		if known, _, err = m.loadHistory(ctx, by.Partition); err != nil {
 			return 0, err
 		}
 

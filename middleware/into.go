@@ -52,18 +52,18 @@ func (p payloadPath) put(dst, src, value []byte) ([]byte, error) {
 
 // putMember is put for a valid object without white space around it.
 func (p payloadPath) putMember(dst, object, value []byte) ([]byte, error) {
-	found, isEmpty := findMember(object, p[0])
-	if found.end == 0 {
+	start, end := jsontext.FindMember(object, p[0])
+	if end == 0 {
 		dst = append(dst, object[:len(object)-1]...)
-		if !isEmpty {
+		if object[jsontext.SkipSpace(object, 1)] != '}' {
 			dst = append(dst, ',')
 		}
 
 		return append(p.appendNew(dst, value), '}'), nil
 	}
 
-	old := object[found.start:found.end]
-	dst = append(dst, object[:found.start]...)
+	old := object[start:end]
+	dst = append(dst, object[:start]...)
 	switch {
 	case len(p) == 1:
 		dst = append(dst, value...)
@@ -77,7 +77,7 @@ func (p payloadPath) putMember(dst, object, value []byte) ([]byte, error) {
 		return dst, fmt.Errorf("%s is %s, not an object, so it can't contain %s", p[0], describeValue(old), p[1])
 	}
 
-	return append(dst, object[found.end:]...), nil
+	return append(dst, object[end:]...), nil
 }
 
 // appendNew appends a member, with the objects that the path needs.
@@ -96,32 +96,6 @@ func (p payloadPath) appendNew(dst, value []byte) []byte {
 	}
 
 	return dst
-}
-
-// findMember returns the place of a member's value in a valid object. If the member
-// appears twice, the last one counts, as for most readers of JSON.
-func findMember(object []byte, name string) (found byteRange, isEmpty bool) {
-	i := jsontext.SkipSpace(object, 1)
-	isEmpty = object[i] == '}'
-	for object[i] != '}' {
-		end, _ := jsontext.SkipString(object, i)
-		key := object[i+1 : end-1]
-		if bytes.IndexByte(key, '\\') >= 0 {
-			key = jsontext.AppendUnescaped(nil, key)
-		}
-
-		start := jsontext.SkipSpace(object, jsontext.SkipSpace(object, end)+1) // after the colon
-		i, _ = skipValue(object, start)
-		if string(key) == name {
-			found = byteRange{start, i}
-		}
-
-		if i = jsontext.SkipSpace(object, i); object[i] == ',' {
-			i = jsontext.SkipSpace(object, i+1)
-		}
-	}
-
-	return found, isEmpty
 }
 
 // appendAnswer appends the answer of a service as JSON on one line: any other text becomes

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -216,11 +217,7 @@ func (m *weakJoin) finish(b *message.Batch, group *joinGroup, isComplete bool) {
 	m.out.PutMeta(at, m.config.GroupBy, []byte(group.name))
 	if m.config.BranchBy != "" {
 		slices.SortFunc(group.members, func(a, b joinMember) int { return strings.Compare(a.branch, b.branch) })
-		branches := make([]string, len(group.members))
-		for i, member := range group.members {
-			branches[i] = member.branch
-		}
-
+		branches := lists.Map(group.members, func(member joinMember) string { return member.branch })
 		m.out.PutMeta(at, "join_branches", []byte(strings.Join(branches, ",")))
 		m.out.PutMeta(at, "join_complete", strconv.AppendBool(nil, isComplete))
 	}

@@ -78,11 +78,7 @@ func (s *settler) restorePending(position message.Position) {
 }
 
 func (s *settler) settleLoop(ctx context.Context, log *slog.Logger) {
-	for {
-		if wait.For(ctx, s.wake) != nil {
-			return
-		}
-
+	for wait.For(ctx, s.wake) == nil {
 		if !s.settlePending(ctx, log) {
 			wait.Wake(s.wake)
 		} else if s.isPrompt {

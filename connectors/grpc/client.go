@@ -20,6 +20,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -102,12 +103,7 @@ func (c *Config) header() metadata.MD {
 }
 
 func bytesOf(numbers []int) []byte {
-	out := make([]byte, len(numbers))
-	for i, n := range numbers {
-		out[i] = byte(n)
-	}
-
-	return out
+	return lists.Map(numbers, func(n int) byte { return byte(n) })
 }
 
 // withHeader adds the metadata of the configuration to the calls of a context.

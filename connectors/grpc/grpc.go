@@ -151,17 +151,7 @@ func (c *Config) hasCredentials() bool {
 
 // target returns the URL of a server, with its port. Its errors quote the URL, so don't show them.
 func (c *Config) target() (*url.URL, error) {
-	text := c.URL
-	if !strings.Contains(text, "://") {
-		scheme := "http://"
-		if c.TLS.Given() {
-			scheme = "https://"
-		}
-
-		text = scheme + text
-	}
-
-	u, err := url.Parse(text)
+	u, err := url.Parse(c.TLS.WithScheme("http", c.URL))
 	if err != nil {
 		return nil, err
 	}

@@ -2,13 +2,14 @@ package grpc
 
 import (
 	"bytes"
-	"encoding/hex"
 	"errors"
 	"unicode/utf8"
 
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/google/uuid"
 
 	"github.com/mqbridge/mqb/connectors/delivery"
 	"github.com/mqbridge/mqb/message"
@@ -229,15 +230,5 @@ func decodeResponse(data []byte) (r publishResponse, err error) {
 
 // formatID writes a message id as mq-bridge does, which reads only UUIDs.
 func formatID(id [16]byte) string {
-	text := make([]byte, 0, 36)
-	for i, end := range []int{4, 6, 8, 10, 16} {
-		start := []int{0, 4, 6, 8, 10}[i]
-		if i > 0 {
-			text = append(text, '-')
-		}
-
-		text = hex.AppendEncode(text, id[start:end])
-	}
-
-	return string(text)
+	return uuid.UUID(id).String()
 }

@@ -65,11 +65,7 @@ func (c *Config) AnswerLookups(concurrency int) {
 
 // Validate reports every mistake in the endpoint.
 func (c *Config) Validate(side route.Side) (errs []error) {
-	refuse := func(wrong bool, field, message, hint string) {
-		if wrong {
-			errs = append(errs, &route.ConfigError{Field: field, Msg: message, Hint: hint})
-		}
-	}
+	refuse := route.NewRefuser(&errs)
 
 	refuse(len(c.BasicAuth) != 0 && len(c.BasicAuth) != 2, "basic_auth", "is not a user and a password", "[user, password]")
 	refuse(c.Method != "" && !httpguts.ValidHeaderFieldName(c.Method), "method", "is not a method", "such as POST")

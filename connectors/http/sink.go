@@ -90,7 +90,7 @@ func (s *sink) wrapError(operation string, err error) error {
 
 // Prepare implements connectors.Sink.
 func (s *sink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.Prepared, error) {
-	return prepared{s}, s.Check(ctx)
+	return connectors.OpenFunc(s.openWriter), s.Check(ctx)
 }
 
 // Close implements connectors.Sink.
@@ -99,19 +99,7 @@ func (s *sink) Close() error {
 	return nil
 }
 
-type prepared struct{ *sink }
-
-// Session implements connectors.Prepared: a client holds no locks.
-func (prepared) Session() string { return "" }
-
-// Close implements connectors.Prepared. The connections belong to the sink.
-func (prepared) Close() error { return nil }
-
-// Open implements connectors.Prepared.
-func (p prepared) Open(_ context.Context, claim connectors.Claim) (connectors.Writer, error) {
-	if p.config.TLS.AcceptInvalidCerts {
-		claim.Log.Warn("http: certificates are not checked, so anybody on the way can read and change everything (remove tls.accept_invalid_certs)")
-	}
-
-	return newWriter(p.sink, claim), nil
+func (s *sink) openWriter(_ context.Context, claim connectors.Claim) (connectors.Writer, error) {
+	s.config.TLS.WarnInsecure(claim.Log, "http")
+	return newWriter(s, claim), nil
 }

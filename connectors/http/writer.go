@@ -34,13 +34,12 @@ type writer struct {
 	answers      listen.BodyReader
 	requests     sync.Pool // of *request
 
-	life context.Context // ends with Close
-	stop context.CancelFunc
+	life wait.Lifetime
 }
 
 func newWriter(s *sink, claim connectors.Claim) *writer {
 	w := &writer{sink: s, claim: claim, answers: listen.BodyReader{Budget: claim.Budget, Limit: int64(claim.Spec.MaxRecordBytes)}}
-	w.life, w.stop = context.WithCancel(context.Background())
+	w.life = wait.NewLifetime()
 	// Two requests for one record may go to different URLs of a service, which must not take the
 	// second one for a repeat. A queue may deliver a message to another partition.
 	at := route.MaskURL(s.target.String()) + " "
@@ -62,10 +61,7 @@ type request struct {
 func (*writer) WritesConcurrently() {}
 
 // Close implements connectors.Writer.
-func (w *writer) Close() error {
-	w.stop()
-	return nil
-}
+func (w *writer) Close() error { return w.life.Close() }
 
 // Write implements connectors.PlainWriter.
 func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) error {
@@ -85,7 +81,7 @@ func (w *writer) send(ctx context.Context, batch *message.Batch, i int, replies 
 		return err
 	}
 
-	limited := wait.WithDeadline(ctx, w.life, time.Now().Add(w.config.RequestTimeout))
+	limited := wait.WithDeadline(ctx, w.life.Context, time.Now().Add(w.config.RequestTimeout))
 	defer limited.Stop()
 
 	r := w.requests.Get().(*request)

@@ -147,11 +147,14 @@ func (c *Config) Validate(route.Side) (errs []error) {
 		c.Delete.validate(refuse)
 	}
 
-	if _, err := route.CompileTemplate(c.Operation); err != nil {
-		refuse(true, "operation", err.Error(), "")
-	}
+	validateTemplate(refuse, "operation", c.Operation)
 
 	return append(errs, c.TLS.Validate()...)
+}
+
+func validateTemplate(refuse route.Refuser, field, text string) {
+	_, err := route.CompileTemplate(text)
+	refuse(err != nil, field, fmt.Sprint(err), "")
 }
 
 // Remarks lists settings that have no effect.
@@ -172,11 +175,8 @@ func (u *Upsert) validate(refuse route.Refuser) {
 	refuse(u.Envelope != "" && strings.Count(u.Envelope, "{documents}") != 1, "upsert.envelope", "must have {documents} once", `{"items": {documents}}`)
 	refuse(u.Document != "" && strings.Count(u.Document, "{document}") != 1, "upsert.document", "must have {document} once", `{"doc": {document}}`)
 	refuse(u.SplitOnReject && u.Result.isSet(), "upsert.split_on_reject", "has no effect with result, which names the refused documents", "remove one of them")
-	for field, text := range map[string]string{"upsert.action": u.Action, "upsert.document": u.Document} {
-		if _, err := route.CompileTemplate(text); err != nil {
-			refuse(true, field, err.Error(), "")
-		}
-	}
+	validateTemplate(refuse, "upsert.action", u.Action)
+	validateTemplate(refuse, "upsert.document", u.Document)
 
 	u.Result.validate("upsert.result", refuse)
 }

@@ -1,6 +1,7 @@
 package httpbulk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,9 +40,7 @@ func (q *Query) validate(refuse route.Refuser) {
 	refuse(!isArray && q.Envelope != "", "query.envelope", "needs an array", "format: json_array")
 	refuse(q.Envelope != "" && strings.Count(q.Envelope, "{requests}") != 1, "query.envelope", "must have {requests} once", `{"docs": {requests}}`)
 	refuse(q.PerMessage && (q.Envelope != "" || q.Responses != ""), "query.per_message", "sends single questions", "remove envelope and responses")
-	if _, err := route.CompileTemplate(q.Request); err != nil {
-		refuse(true, "query.request", err.Error(), "")
-	}
+	validateTemplate(refuse, "query.request", q.Request)
 }
 
 // AnswerLookups makes answers JSON values, since the middleware lookup adds them to a payload.
@@ -173,11 +172,9 @@ func (a *asker) askAll(ctx context.Context, body []byte, batch *message.Batch, i
 }
 
 func (a *asker) post(ctx context.Context, body []byte) ([]byte, error) {
-	contentType := a.query.ContentType
-	if contentType == "" && a.query.Format == "ndjson" && !a.query.PerMessage {
+	contentType := "application/json"
+	if a.query.Format == "ndjson" && !a.query.PerMessage {
 		contentType = "application/x-ndjson"
-	} else if contentType == "" {
-		contentType = "application/json"
 	}
 
 	body, err := a.compress(body)
@@ -185,7 +182,7 @@ func (a *asker) post(ctx context.Context, body []byte) ([]byte, error) {
 		return nil, err
 	}
 
-	return a.call(ctx, a.query.Method, a.query.Path, contentType, body)
+	return a.call(ctx, a.query.Method, a.query.Path, cmp.Or(a.query.ContentType, contentType), body)
 }
 
 // addReply adds the answer to one question.

@@ -66,9 +66,7 @@ func newSink(name string, c *Config, spec *route.Spec) (*sink, error) {
 
 	ctx := context.WithValue(context.Background(), oauth2.HTTPClient, &http.Client{Transport: s.login, Timeout: c.ConnectTimeout + 20*time.Second})
 	credentials := clientcredentials.Config{ClientID: client.ClientID, ClientSecret: client.Secret, TokenURL: address, AuthStyle: oauth2.AuthStyleInParams}
-	if client.Scope != "" {
-		credentials.Scopes = strings.Fields(client.Scope)
-	}
+	credentials.Scopes = strings.Fields(client.Scope)
 
 	s.tokens = credentials.TokenSource(ctx)
 	return s, nil

@@ -2,6 +2,7 @@ package httpbulk
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -255,14 +256,12 @@ func (w *writer) sendDocuments(ctx context.Context, batch *message.Batch, first 
 	}
 
 	upsert := w.config.Upsert
-	contentType := upsert.ContentType
-	if contentType == "" && upsert.Format == "json_array" {
+	contentType := "application/x-ndjson"
+	if upsert.Format == "json_array" {
 		contentType = "application/json"
-	} else if contentType == "" {
-		contentType = "application/x-ndjson"
 	}
 
-	err := w.send(ctx, request{upsert.Method, upsert.Path, contentType, upsert.Result}, append(w.body, tail...), w.rows)
+	err := w.send(ctx, request{upsert.Method, upsert.Path, cmp.Or(upsert.ContentType, contentType), upsert.Result}, append(w.body, tail...), w.rows)
 	var answer *statusError
 	if !upsert.SplitOnReject || len(w.rows) == 1 || !errors.As(err, &answer) || !isAboutContent(answer.status) {
 		return w.settle(err, w.rows)

@@ -186,6 +186,18 @@ func (e *endpoint) describeTopic(ctx context.Context) (*kadm.Client, topicInfo, 
 	return kadm.NewClient(c), t, nil
 }
 
+// checkBrokers asks the brokers for the topic, which need not exist.
+func (e *endpoint) checkBrokers(ctx context.Context) error {
+	ctx, cancel := e.withQueryTimeout(ctx)
+	defer cancel()
+	_, _, err := e.describeTopic(ctx)
+	if errors.Is(err, kerr.UnknownTopicOrPartition) {
+		return nil
+	}
+
+	return err
+}
+
 func (e *endpoint) Close() error {
 	e.mu.Lock()
 	c := e.client

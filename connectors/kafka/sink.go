@@ -49,16 +49,7 @@ func newSink(config *Config, spec *route.Spec) (*sink, error) {
 }
 
 // Check connects and describes the topic. The first run creates a missing topic.
-func (s *sink) Check(ctx context.Context) error {
-	ctx, cancel := s.withQueryTimeout(ctx)
-	defer cancel()
-	_, _, err := s.describeTopic(ctx)
-	if errors.Is(err, kerr.UnknownTopicOrPartition) {
-		return nil
-	}
-
-	return err
-}
+func (s *sink) Check(ctx context.Context) error { return s.checkBrokers(ctx) }
 
 // Prepare checks the connection and the login.
 func (s *sink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.Prepared, error) {

@@ -58,16 +58,7 @@ func (s *source) Partitions(ctx context.Context) ([]connectors.Partition, error)
 }
 
 // Connect implements connectors.Connector.
-func (s *source) Connect(ctx context.Context) error {
-	ctx, cancel := s.withQueryTimeout(ctx)
-	defer cancel()
-	_, _, err := s.describeTopic(ctx)
-	if errors.Is(err, kerr.UnknownTopicOrPartition) {
-		return nil // Identify knows whether it was there
-	}
-
-	return err
-}
+func (s *source) Connect(ctx context.Context) error { return s.checkBrokers(ctx) }
 
 // Identify returns "kafka:<cluster id>/<topic id>". A topic that was deleted and
 // created again has a new id.

@@ -238,11 +238,12 @@ func (e *encoder) findID(id *element, batch *message.Batch, i int, isJSON bool) 
 func (e *encoder) findIDField(id *element, payload []byte, isJSON bool) error {
 	var value []byte
 	if isJSON {
-		value = findField(payload, e.idField)
+		start, end := jsontext.FindMember(payload, e.idField)
+		value = payload[start:end]
 	}
 
 	switch {
-	case value == nil || value[0] == 'n':
+	case len(value) == 0 || value[0] == 'n':
 		return fmt.Errorf("id_field: the payload has no field %s", e.idField)
 	case value[0] == '[':
 		return fmt.Errorf("id_field: %s is an array, which can't be an _id", e.idField)
@@ -251,36 +252,6 @@ func (e *encoder) findIDField(id *element, payload []byte, isJSON bool) error {
 	out, _, typ, err := appendValue(id.value, value, 0, 1)
 	id.typ, id.value = typ, out
 	return err
-}
-
-// findField returns the JSON text of a top-level field, or nil. p must be valid JSON.
-func findField(p []byte, name string) (value []byte) {
-	i := jsontext.SkipSpace(p, 0)
-	if p[i] != '{' {
-		return nil
-	}
-
-	for i = jsontext.SkipSpace(p, i+1); p[i] != '}'; i = jsontext.SkipSpace(p, i) {
-		if p[i] == ',' {
-			i = jsontext.SkipSpace(p, i+1)
-		}
-
-		end, _ := jsontext.SkipString(p, i)
-		key := p[i+1 : end-1]
-		if bytes.IndexByte(key, '\\') >= 0 {
-			key = jsontext.AppendUnescaped(nil, key)
-		}
-
-		i = jsontext.SkipSpace(p, jsontext.SkipSpace(p, end)+1) // after the colon
-		end, _ = jsontext.Skip(p, i)
-		if string(key) == name {
-			value = p[i:end]
-		}
-
-		i = end
-	}
-
-	return value
 }
 
 // recordID is a UUID that names the record, and stays the same if it is read again. The

@@ -62,10 +62,6 @@ func (f *fetcher) run(ctx context.Context, from position) {
 	f.err = f.follow(ctx, from)
 }
 
-func (f *fetcher) send(ctx context.Context, c *chunk) error {
-	return wait.Send(ctx, f.chunks, c)
-}
-
 // Codes of a cursor that the server has given up, and of a state that it no longer has.
 const (
 	codeCursorNotFound = 43
@@ -134,7 +130,7 @@ func (f *fetcher) scanView(ctx context.Context, last *bson.RawValue) (*bson.RawV
 		if isAnswerEnd := cursor.RemainingBatchLength() == 0; isAnswerEnd && cursor.ID() == 0 {
 			break
 		} else if isAnswerEnd || len(c.buf) >= chunkBytes {
-			if err := f.send(ctx, c); err != nil {
+			if err := wait.Send(ctx, f.chunks, c); err != nil {
 				return last, err
 			}
 
@@ -144,7 +140,7 @@ func (f *fetcher) scanView(ctx context.Context, last *bson.RawValue) (*bson.RawV
 
 	c.isLast = cursor.Err() == nil
 	if c.isLast || len(c.rows) > 0 {
-		if err := f.send(ctx, c); err != nil {
+		if err := wait.Send(ctx, f.chunks, c); err != nil {
 			return last, err
 		}
 	}
@@ -220,7 +216,7 @@ func (f *fetcher) follow(ctx context.Context, from position) error {
 			}
 		}
 
-		if err := f.send(ctx, c); err != nil {
+		if err := wait.Send(ctx, f.chunks, c); err != nil {
 			return err
 		}
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -35,7 +36,6 @@ var valuePattern = regexp.MustCompile(`"\$\{[^}"]*\}"`)
 
 func compileQuery(text string) (*query, error) {
 	q := &query{hasExpressions: hasTokenInExpression(text)}
-	compile := func(text string) (*route.Template, error) { return route.CompileTemplate(text) }
 	for {
 		at := valuePattern.FindStringIndex(text)
 		end := len(text)
@@ -43,7 +43,7 @@ func compileQuery(text string) (*query, error) {
 			end = at[0]
 		}
 
-		part, err := compile(text[:end])
+		part, err := route.CompileTemplate(text[:end])
 		if err != nil {
 			return nil, err
 		}
@@ -53,7 +53,7 @@ func compileQuery(text string) (*query, error) {
 			return q, nil
 		}
 
-		value, err := compile(text[at[0]+1 : at[1]-1])
+		value, err := route.CompileTemplate(text[at[0]+1 : at[1]-1])
 		if err != nil {
 			return nil, err
 		}
@@ -247,11 +247,7 @@ func (f *finder) findFirst(ctx context.Context, q bson.RawValue) (doc bson.Raw, 
 		return nil, err
 	}
 
-	stages := make([]bson.Raw, len(values))
-	for i, v := range values {
-		stages[i] = bson.Raw(v.Value)
-	}
-
+	stages := lists.Map(values, func(v bson.RawValue) bson.Raw { return bson.Raw(v.Value) })
 	cursor, err := f.coll.Aggregate(ctx, stages)
 	if err != nil {
 		return nil, err

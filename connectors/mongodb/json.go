@@ -99,9 +99,7 @@ func appendObject(dst, p []byte, i, depth int, id *element) (out []byte, end int
 		}
 	}
 
-	dst = append(dst, 0)
-	binary.LittleEndian.PutUint32(dst[start:], uint32(len(dst)-start))
-	return dst, i + 1, nil
+	return endDocument(dst, start), i + 1, nil
 }
 
 func appendArray(dst, p []byte, i, depth int) (out []byte, end int, err error) {
@@ -129,9 +127,7 @@ func appendArray(dst, p []byte, i, depth int) (out []byte, end int, err error) {
 		i = jsontext.SkipSpace(p, i)
 	}
 
-	dst = append(dst, 0)
-	binary.LittleEndian.PutUint32(dst[start:], uint32(len(dst)-start))
-	return dst, i + 1, nil
+	return endDocument(dst, start), i + 1, nil
 }
 
 func appendNumber(dst, text []byte) ([]byte, bson.Type, error) {

@@ -12,6 +12,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"github.com/mqbridge/mqb/connectors/delivery"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -145,10 +146,7 @@ func (q *queue) claimDocuments(ctx context.Context, filter bson.Raw) error {
 		return err
 	}
 
-	ids := make(bson.A, len(found))
-	for i, doc := range found {
-		ids[i] = doc.Lookup("_id")
-	}
+	ids := lists.Map(found, func(doc bson.Raw) bson.RawValue { return doc.Lookup("_id") })
 
 	these := bson.D{{Key: "_id", Value: bson.D{{Key: "$in", Value: ids}}}}
 	q.claim = bson.NewObjectID()

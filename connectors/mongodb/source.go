@@ -2,9 +2,11 @@ package mongodb
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
+	"sync"
 	"time"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
@@ -122,10 +124,7 @@ func (s *source) start(ctx context.Context, coll *mongo.Collection, isNew bool) 
 
 // receiveQuery returns the documents that receive_query selects.
 func (s *source) receiveQuery() (bson.Raw, error) {
-	text := []byte(s.config.ReceiveQuery)
-	if len(text) == 0 {
-		text = []byte("{}")
-	}
+	text := []byte(cmp.Or(s.config.ReceiveQuery, "{}"))
 
 	query, _, err := appendObject(nil, text, jsontext.SkipSpace(text, 0), 0, nil)
 	return query, err
@@ -166,11 +165,8 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 		return r, nil
 	}
 
-	r.done = make(chan struct{})
-	go func(from position) {
-		defer close(r.done)
-		r.fetcher.run(r.life, from)
-	}(r.at)
+	from := r.at
+	r.fetching.Go(func() { r.fetcher.run(r.life, from) })
 	return r, nil
 }
 
@@ -204,8 +200,8 @@ type reader struct {
 	chunk *chunk // nil if all of it was read
 	row   int
 
-	life wait.Lifetime
-	done chan struct{} // closed when the fetcher has ended; nil without one
+	life     wait.Lifetime
+	fetching sync.WaitGroup
 }
 
 // Read implements connectors.Reader.
@@ -480,9 +476,7 @@ func (r *reader) Lag() int64 { return -1 }
 // Close implements connectors.Reader.
 func (r *reader) Close() error {
 	r.life.End()
-	if r.done != nil {
-		<-r.done
-	}
+	r.fetching.Wait()
 
 	return nil
 }

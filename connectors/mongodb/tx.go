@@ -18,6 +18,7 @@ import (
 	ckpt "github.com/mqbridge/mqb/checkpoint/mongodb"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -270,10 +271,7 @@ func (w *txWriter) commit(ctx context.Context, t *txn, rows *[]int, swap connect
 
 // skipExisting removes rows whose _id exists, or is that of an earlier row.
 func (w *txWriter) skipExisting(ctx context.Context, t *txn, rows *[]int) error {
-	ids := make(bson.A, len(*rows))
-	for i, row := range *rows {
-		ids[i] = idOf(t.docs.at(row))
-	}
+	ids := lists.Map(*rows, func(row int) bson.RawValue { return idOf(t.docs.at(row)) })
 
 	known := map[string]bool{}
 	for chunk := range slices.Chunk(ids, 10_000) {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
@@ -148,13 +149,7 @@ func (w *writer) checkParts(ctx context.Context) error {
 }
 
 func (w *writer) isCovered(r connectors.Range) bool {
-	for _, c := range w.covered {
-		if c.First <= r.First && r.Last <= c.Last {
-			return true
-		}
-	}
-
-	return false
+	return slices.ContainsFunc(w.covered, func(c connectors.Range) bool { return c.First <= r.First && r.Last <= c.Last })
 }
 
 // wrapError adds the route, the partition and the place to an error.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -156,11 +157,7 @@ func (s *source) describe(phase int, err error) error {
 // Identify implements connectors.Source. The identity has the types of the inputs, since a position
 // in one of them means nothing in another list.
 func (s *source) Identify(_ context.Context, _ connectors.Partition, recorded string) (string, error) {
-	types := make([]string, len(s.config.Endpoints))
-	for i, e := range s.config.Endpoints {
-		types[i] = e.Type
-	}
-
+	types := lists.Map(s.config.Endpoints, func(e route.InputEndpoint) string { return e.Type })
 	identity := strings.Join(types, ",")
 	if recorded != "" && recorded != identity {
 		return "", fmt.Errorf("sequence: the position belongs to the endpoints %s, and the route has %s: %w", recorded, identity, checkpoint.ErrForeign)

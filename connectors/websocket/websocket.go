@@ -7,7 +7,6 @@ package websocket
 import (
 	"errors"
 	"net/url"
-	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/listen"
@@ -50,17 +49,7 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 
 // target returns the URL of an output. Its errors quote the URL, so don't show them.
 func (c *Config) target() (*url.URL, error) {
-	text := c.URL
-	if !strings.Contains(text, "://") {
-		scheme := "ws://"
-		if c.TLS.Given() {
-			scheme = "wss://"
-		}
-
-		text = scheme + text
-	}
-
-	u, err := url.Parse(text)
+	u, err := url.Parse(c.TLS.WithScheme("ws", c.URL))
 	if err != nil || u.Scheme != "ws" && u.Scheme != "wss" || u.Hostname() == "" {
 		return nil, errors.New("not a websocket URL")
 	}

@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/mqbridge/mqb/internal/access"
@@ -48,8 +47,7 @@ func New(s Settings) (*Client, error) {
 		return nil, err
 	}
 
-	c := &Client{target: s.Target, timeout: s.ConnectTimeout}
-	c.timeout = cmp.Or(c.timeout, defaultConnectTimeout)
+	c := &Client{target: s.Target, timeout: cmp.Or(s.ConnectTimeout, defaultConnectTimeout)}
 
 	dialer := &access.Dialer{Dialer: net.Dialer{Timeout: c.timeout, KeepAlive: s.KeepAlive}, Rules: s.Rules}
 	c.Transport = &http.Transport{
@@ -78,16 +76,12 @@ func (c *Client) CloseIdleConnections() {
 
 // address returns host and port of the target.
 func (c *Client) address() string {
-	port := c.target.Port()
-	switch {
-	case port != "":
-	case c.target.Scheme == "https":
+	port := "80"
+	if c.target.Scheme == "https" {
 		port = "443"
-	default:
-		port = "80"
 	}
 
-	return net.JoinHostPort(c.target.Hostname(), port)
+	return net.JoinHostPort(c.target.Hostname(), cmp.Or(c.target.Port(), port))
 }
 
 // Check connects, and sends no request.
@@ -112,16 +106,7 @@ func (c *Client) Check(ctx context.Context) error {
 // ParseTarget reads the URL of a service. host:port gets the scheme that tls asks for. Its errors
 // quote the URL, so don't show them.
 func ParseTarget(text string, tls tlsconfig.Config) (*url.URL, error) {
-	if !strings.Contains(text, "://") {
-		scheme := "http://"
-		if tls.Given() {
-			scheme = "https://"
-		}
-
-		text = scheme + text
-	}
-
-	target, err := url.Parse(text)
+	target, err := url.Parse(tls.WithScheme("http", text))
 	if err != nil {
 		return nil, err
 	}

@@ -40,6 +40,18 @@ func (c *Config) Given() bool {
 	return c.Required || c.CAFile != "" || c.CertFile != "" || c.KeyFile != "" || c.AcceptInvalidCerts
 }
 
+// WithScheme adds a scheme such as http to an address without one. With TLS, that is https.
+func (c *Config) WithScheme(scheme, address string) string {
+	switch {
+	case strings.Contains(address, "://"):
+		return address
+	case c.Given():
+		return scheme + "s://" + address
+	}
+
+	return scheme + "://" + address
+}
+
 // WarnInsecure is for the log of each run.
 func (c *Config) WarnInsecure(log *slog.Logger, endpoint string) {
 	if c.AcceptInvalidCerts {
