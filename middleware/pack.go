@@ -172,8 +172,8 @@ func (m *pack) idOf(b *message.Batch, i int) (id [16]byte) {
 		return id
 	}
 
-	if n, err := hex.Decode(id[:], []byte(strings.ReplaceAll(string(own[:min(len(own), 36)]), "-", ""))); err == nil && n == len(id) && len(own) <= 36 {
-		return id
+	if decoded, err := hex.AppendDecode(id[:0], []byte(strings.ReplaceAll(string(own[:min(len(own), 36)]), "-", ""))); err == nil && len(decoded) == len(id) && len(own) <= 36 {
+		return [16]byte(decoded)
 	}
 
 	return m.identity.MessageID(b.Msg(i).Ordinal)

@@ -96,3 +96,14 @@ func TestWhatIsNotPackedIsRefused(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestPackAcceptsALongHexadecimalID(t *testing.T) {
+	t.Parallel()
+	b := records(0, "a")
+	b.PutMeta(0, route.MessageIDKey, []byte(strings.Repeat("ab", 20)))
+	if err := buildOn(t, "output", "pack: {}", "stop").Process(t.Context(), b); err != nil {
+		t.Fatal(err)
+	}
+
+	pass(t, build(t, "unpack: {}", "stop"), b, "a")
+}
