@@ -92,6 +92,17 @@ func Partitions(spec *route.Spec, queue string) []connectors.Partition {
 	return out
 }
 
+// CheckReplay returns an error if the route must not replace a deleted consumer with one that delivers
+// acknowledged messages again. Outputs remember ids only for a while, so they may not recognize them.
+func CheckReplay(spec *route.Spec, consumer string) error {
+	if spec.RequiredDelivery != route.EffectivelyOnce && spec.RequiredDelivery != route.ExactlyOnce {
+		return nil
+	}
+
+	err := fmt.Errorf("route %s: %s was deleted: a new one may repeat old messages, but required_delivery is %s", spec.Name, consumer, spec.RequiredDelivery)
+	return connectors.Permanent(err, "create it on the server, at the message where reading should resume")
+}
+
 var errNumbersUsed = &connectors.Error{Class: connectors.ClassRetryable, Err: errors.New("this run has used all of its record numbers; the next run continues")}
 
 // Reader is a connectors.Reader of a queue.

@@ -119,6 +119,16 @@ func (c *client) Close() error {
 	return nil
 }
 
+// findNewest returns the id of the newest entry in a range, or firstID if there is none.
+func (c *client) findNewest(ctx context.Context, redis rueidis.Client, from, to string) (string, error) {
+	entries, err := redis.Do(ctx, redis.B().Xrevrange().Key(c.stream).End(to).Start(from).Count(1).Build()).AsXRangeSlices()
+	if len(entries) == 0 {
+		return firstID, err
+	}
+
+	return entries[0].ID, err
+}
+
 // checkDurability reads whether the server syncs what it acknowledges. Settings that can't be read
 // count as missing.
 func (c *client) checkDurability(ctx context.Context, redis rueidis.Client, log *slog.Logger) error {
@@ -151,7 +161,7 @@ var remedies = []struct{ prefix, hint string }{
 // wrapError says where an error happened, and gives it its class and remedy.
 func (c *client) wrapError(operation string, err error) error {
 	wrapped := fmt.Errorf("route %s: redis: %s: %w", c.spec.Name, operation, err)
-	if errors.Is(err, context.Canceled) || errors.Is(err, connectors.ErrGap) {
+	if errors.Is(err, context.Canceled) {
 		return wrapped
 	}
 

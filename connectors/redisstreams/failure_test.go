@@ -29,13 +29,7 @@ func command(t *testing.T, client rueidis.Client, words ...string) {
 func openReader(p *runs.Partition, address, stream, keys string) connectors.Reader {
 	p.Helper()
 	source := runs.Source(p.TB, fmt.Sprintf(`redis_streams: {url: "redis://%s", stream: %s, %s}`, address, stream, keys))
-	if _, err := source.Identify(p.Timeout(), p.Claim.Partition, ""); err != nil {
-		p.Fatal(err)
-	}
-
-	reader := p.Open(source)
-	p.Cleanup(func() { _ = reader.Close() })
-	return reader
+	return nextRun(p, source)
 }
 
 // wantRead reads these payloads, and settles none.
@@ -108,7 +102,7 @@ func TestADrainTakesOverAllEntriesOfADeadConsumer(t *testing.T) {
 		command(t, client, "XCLAIM", stream, "g", "dead", "0", id, "IDLE", "3600000", "FORCE")
 	}
 
-	p.Claim.Spec.ExitOnEmpty = true
+	p.Claim.Spec.ExitOnEmpty, p.Claim.Spec.BatchSize = true, 1
 	reader := openReader(p, server.Addr, stream, "group: g, internal_buffer_size: 1")
 	wantRead(p, reader, "1", "2", "3")
 	if _, err := p.Read(reader, 1, 0); !errors.Is(err, connectors.ErrEndOfInput) {
@@ -211,4 +205,37 @@ func TestAnAddressWithTLSIsEncrypted(t *testing.T) {
 	}
 
 	runs.WantRetry(t, runs.Source(t, fmt.Sprintf("redis_streams: {url: %q}", "rediss://"+secured)).Check(t.Context()), "unknown authority")
+}
+
+// Hazard: a route that moved here from mq-bridge got a new group, which skipped the backlog.
+func TestTheDefaultGroupIsThatOfMQBridge(t *testing.T) {
+	t.Parallel()
+	server, stream, p := harness.Redis(t), newStream(), runs.NewPartition(t)
+	client := server.Client(t)
+	command(t, client, "XGROUP", "CREATE", stream, "mq-bridge-"+stream, "$", "MKSTREAM")
+	add(t, client, stream, "a")
+	wantRead(p, openReader(p, server.Addr, stream, ""), "a")
+}
+
+func TestRequestsFillABatchUnlessEntriesAreLarge(t *testing.T) {
+	t.Parallel()
+	server := harness.Redis(t)
+	client := server.Client(t)
+	for size, want := range map[int]int64{10: 8, 1_000_000: 5} {
+		stream, p := newStream(), runs.NewPartition(t)
+		add(t, client, stream, slices.Repeat([]string{strings.Repeat("x", size)}, 8)...)
+		reader := openReader(p, server.Addr, stream, "group: g, read_from_start: true, internal_buffer_size: 1")
+		if _, err := p.Read(reader, 2, 0); err != nil {
+			t.Fatal(err)
+		}
+
+		pending, err := client.Do(t.Context(), client.B().Xpending().Key(stream).Group("g").Build()).ToArray()
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		if got, _ := pending[0].AsInt64(); got != want {
+			t.Errorf("two requests got %d entries of %d bytes, want %d", got, size, want)
+		}
+	}
 }

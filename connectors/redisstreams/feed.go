@@ -18,6 +18,9 @@ import (
 // firstID comes before all entries.
 const firstID = "0-0"
 
+// requestBytes is about the most that one request should return.
+const requestBytes = 4 << 20
+
 // requestFunc returns the next entries of a stream, or none.
 type requestFunc func(ctx context.Context) ([]rueidis.XRangeSlice, error)
 
@@ -29,6 +32,8 @@ type feed struct {
 	request   requestFunc
 	blockTime time.Duration
 	drains    bool // the route ends when the stream is empty
+
+	requestSize, maxRequestSize int64 // in entries
 
 	entries []rueidis.XRangeSlice
 	message delivery.Message[string]
@@ -42,6 +47,7 @@ type feed struct {
 func (c *client) newFeed(redis rueidis.Client, claim connectors.Claim, request requestFunc) *feed {
 	c.config.TLS.WarnInsecure(claim.Log, "redis")
 	f := &feed{client: c, redis: redis, log: claim.Log, request: request, blockTime: c.config.BlockTime, drains: claim.Spec.ExitOnEmpty, life: wait.NewLifetime()}
+	f.requestSize, f.maxRequestSize = int64(c.config.BufferSize), int64(max(c.config.BufferSize, claim.Spec.BatchSize))
 	if f.drains {
 		f.blockTime = min(f.blockTime, time.Second)
 	}
@@ -108,7 +114,23 @@ func (f *feed) refill(ctx context.Context) (err error) {
 		f.failed = err
 	}
 
+	f.resizeRequests()
 	return err
+}
+
+// resizeRequests lets the next request fill a batch, because each one costs a sync of the server and of
+// the output. Redis can't limit an answer in bytes, so the last entries serve as an estimate.
+func (f *feed) resizeRequests() {
+	var size int64
+	for _, entry := range f.entries {
+		for _, field := range entry.FieldValues {
+			size += int64(len(field.Field) + len(field.Value))
+		}
+	}
+
+	if size > 0 {
+		f.requestSize = max(1, min(f.maxRequestSize, requestBytes*int64(len(f.entries))/size))
+	}
 }
 
 // readStream sends XREAD or XREADGROUP.

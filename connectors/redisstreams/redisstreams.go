@@ -24,12 +24,12 @@ type Config struct {
 
 	Stream string `yaml:"stream" doc:"The stream. The default is the name of the route."`
 
-	Group             string        `yaml:"group" doc:"Input: the consumer group, which is created if it doesn't exist. The default is mqb- and the name of the stream."`
+	Group             string        `yaml:"group" doc:"Input: the consumer group, which is created if it doesn't exist. The default is mq-bridge- and the name of the stream."`
 	ConsumerName      string        `yaml:"consumer_name" doc:"Accepted for compatibility, without effect: each partition is a consumer of its own."`
 	SubscriberMode    bool          `yaml:"subscriber_mode" default:"false" doc:"Input: read a copy of all entries that are added while the route runs, without a group."`
 	ReadFromStart     bool          `yaml:"read_from_start" default:"false" doc:"Input: a new group begins with the oldest entry, and not after the newest."`
 	RedeliveryTimeout time.Duration `yaml:"redelivery_timeout_ms" default:"60000" min:"0s" doc:"Input: take over entries that another consumer of the group has held for so long. 0 leaves them."`
-	BufferSize        int           `yaml:"internal_buffer_size" default:"1000" min:"1" max:"100000" doc:"Input: the most entries to request at once."`
+	BufferSize        int           `yaml:"internal_buffer_size" default:"128" min:"1" max:"100000" doc:"Input: how many entries to request at first. Later requests grow to batch_size of the route, and shrink to about 4 MiB if entries are large."`
 	BlockTime         time.Duration `yaml:"block_ms" default:"5000" min:"1ms" max:"10s" doc:"Input: how long one request waits for entries."`
 
 	MaxLen     int64 `yaml:"maxlen" min:"1" doc:"Output: delete the oldest entries beyond this number. The default keeps all."`
@@ -80,7 +80,7 @@ func Type() connectors.Type {
 					Resume:         route.ResumeByRedelivery,
 					StableIdentity: true,
 					Locality:       route.Shared,
-					Condition:      "the stream isn't trimmed before its entries are read",
+					Condition:      "the stream isn't trimmed or deleted before its entries are read",
 					Why:            "a consumer group has no position: it delivers unacknowledged entries again",
 				}
 			},

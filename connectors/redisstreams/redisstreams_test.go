@@ -3,7 +3,6 @@ package redisstreams_test
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -159,7 +158,7 @@ func TestNothingIsLostInAStorm(t *testing.T) {
 	server := harness.StartRedis(t)
 	client := server.Client(t)
 	in, out, last := newStream(), newStream(), "0"
-	if err := client.Do(t.Context(), client.B().XgroupCreate().Key(in).Group("mqb-"+in).Id("0").Mkstream().Build()).Error(); err != nil {
+	if err := client.Do(t.Context(), client.B().XgroupCreate().Key(in).Group("mq-bridge-"+in).Id("0").Mkstream().Build()).Error(); err != nil {
 		t.Fatal(err)
 	}
 
@@ -190,30 +189,56 @@ func claimOf(epoch uint64, recorded string) connectors.Claim {
 	}
 }
 
-// Hazard: a deleted group takes its unread entries with it, and the route continues with new ones as
-// if nothing had happened.
-func TestADeletedGroupIsAGap(t *testing.T) {
-	t.Parallel()
-	server := harness.Redis(t)
-	client, stream := server.Client(t), newStream()
-	source := newSource(t, "url: %q, stream: %s, group: g", server.URL(), stream)
-	defer source.Close()
-	recorded, err := source.Identify(t.Context(), connectors.Partition{}, "")
-	if err != nil {
-		t.Fatal(err)
+// nextRun claims the partition again, as a node does.
+func nextRun(p *runs.Partition, source connectors.Source) connectors.Reader {
+	p.Helper()
+	var err error
+	if p.Claim.Record.Source, err = source.Identify(p.Timeout(), p.Claim.Partition, p.Claim.Record.Source); err != nil {
+		p.Fatal(err)
 	}
 
+	reader := p.Open(source)
+	p.Cleanup(func() { _ = reader.Close() })
+	return reader
+}
+
+// Hazard: a new group skips the unacknowledged entries of the deleted one, or reads the whole stream.
+func TestADeletedGroupIsCreatedAgainAndSkipsNothing(t *testing.T) {
+	t.Parallel()
+	server, stream, p := harness.Redis(t), newStream(), runs.NewPartition(t)
+	client := server.Client(t)
+	source := runs.Source(t, fmt.Sprintf("redis_streams: {url: %q, stream: %s, group: g}", server.URL(), stream))
+	add(t, client, stream, "before the route")
+	reader := nextRun(p, source)
 	add(t, client, stream, "a", "b")
 	if backlog, err := source.(connectors.Backlogger).Backlogs(t.Context(), make([]connectors.Committed, 1)); err != nil || backlog[0].Count != 2 {
 		t.Errorf("backlog %+v, %v", backlog, err)
 	}
 
-	if err := client.Do(t.Context(), client.B().XgroupDestroy().Key(stream).Group("g").Build()).Error(); err != nil {
-		t.Fatal(err)
+	command(t, client, "XGROUP", "DESTROY", stream, "g")
+	_, err := p.Read(reader, 1, 0)
+	runs.WantRetry(t, err, "was deleted")
+	if got, err := p.Read(nextRun(p, source), 2, 1); err != nil || !slices.Equal(got, []string{"a", "b"}) {
+		t.Fatalf("%q, %v", got, err)
 	}
 
-	if _, err := source.Identify(t.Context(), connectors.Partition{}, recorded); !errors.Is(err, connectors.ErrGap) || !strings.Contains(err.Error(), "checkpoint reset") {
-		t.Errorf("a deleted group: %v", err)
+	nextRun(p, source) // It begins while b is unacknowledged.
+	command(t, client, "XGROUP", "DESTROY", stream, "g")
+	add(t, client, stream, "c")
+	wantRead(p, nextRun(p, source), "b", "c")
+
+	command(t, client, "DEL", stream)
+	reader = nextRun(p, source)
+	command(t, client, "XADD", stream, "1", "payload", "lower id")
+	wantRead(p, reader, "lower id")
+	if log := p.Log.String(); strings.Count(log, "created again") != 3 || strings.Count(log, "loss=true") != 3 {
+		t.Errorf("the log has %q", log)
+	}
+
+	command(t, client, "XGROUP", "DESTROY", stream, "g")
+	p.Claim.Spec.RequiredDelivery = route.ExactlyOnce
+	if _, err := source.Open(p.Timeout(), p.Claim); connectors.Classify(err) != connectors.ClassPermanent {
+		t.Errorf("a route that must not repeat entries: %v", err)
 	}
 }
 

@@ -1,7 +1,6 @@
 package redisstreams
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -35,69 +34,6 @@ func (s *source) Partitions(context.Context) ([]connectors.Partition, error) {
 	return delivery.Partitions(s.spec, s.stream), nil
 }
 
-func (s *source) group() string { return cmp.Or(s.config.Group, "mqb-"+s.stream) }
-
-// Identify implements connectors.Source. It creates the group at the first claim. A group that is
-// missing later has taken its unread entries with it.
-func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded string) (string, error) {
-	identity := "redis:" + s.stream + "/" + s.group()
-	redis, err := s.connect()
-	if err != nil {
-		return "", err
-	}
-
-	start := "$"
-	if s.config.ReadFromStart {
-		start = "0"
-	}
-
-	if recorded == identity {
-		if _, err := s.countUnread(ctx, redis); err != nil {
-			return "", s.wrapError("find group "+s.group(), err)
-		}
-
-		return identity, nil
-	}
-
-	err = redis.Do(ctx, redis.B().XgroupCreate().Key(s.stream).Group(s.group()).Id(start).Mkstream().Build()).Error()
-	if err != nil && !strings.HasPrefix(err.Error(), "BUSYGROUP") {
-		return "", s.wrapError("create group "+s.group(), err)
-	}
-
-	return identity, nil
-}
-
-// countUnread returns how many entries the group has not acknowledged.
-func (s *source) countUnread(ctx context.Context, redis rueidis.Client) (int64, error) {
-	groups, err := redis.Do(ctx, redis.B().XinfoGroups().Key(s.stream).Build()).ToArray()
-	if err != nil && !strings.Contains(err.Error(), "no such key") {
-		return 0, err
-	}
-
-	for _, group := range groups {
-		fields, err := group.AsMap()
-		if err != nil {
-			return 0, err
-		}
-
-		name := fields["name"]
-		if text, _ := name.ToString(); text != s.group() {
-			continue
-		}
-
-		held, lag := fields["pending"], fields["lag"]
-		pending, _ := held.AsInt64()
-		unread, err := lag.AsInt64()
-		if err != nil {
-			return -1, nil // servers before 7.0, and after a deletion in the middle
-		}
-
-		return pending + unread, nil
-	}
-
-	return 0, fmt.Errorf("it was deleted, or the server has lost its data: %w (mqbctl checkpoint reset creates it again)", connectors.ErrGap)
-}
-
 // Backlogs implements connectors.Backlogger. The partitions share the group.
 func (s *source) Backlogs(ctx context.Context, from []connectors.Committed) ([]connectors.Backlog, error) {
 	redis, err := s.connect()
@@ -105,23 +41,27 @@ func (s *source) Backlogs(ctx context.Context, from []connectors.Committed) ([]c
 		return nil, err
 	}
 
-	unread, err := s.countUnread(ctx, redis)
+	group, err := s.findGroup(ctx, redis)
 	if err != nil {
 		return nil, s.wrapError("count entries", err)
 	}
 
 	out := make([]connectors.Backlog, len(from))
 	for i := range out {
-		out[i].Count = unread
+		out[i].Count = group.backlog
 	}
 
 	return out, nil
 }
 
 // Open implements connectors.Source.
-func (s *source) Open(_ context.Context, claim connectors.Claim) (connectors.Reader, error) {
+func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
 	redis, err := s.connect()
 	if err != nil {
+		return nil, err
+	}
+
+	if err := s.restoreGroup(ctx, redis, claim); err != nil {
 		return nil, err
 	}
 
@@ -171,7 +111,7 @@ func (c *consumer) requestEntries(ctx context.Context) (entries []rueidis.XRange
 }
 
 func (c *consumer) readGroup(ctx context.Context, from string) ([]rueidis.XRangeSlice, error) {
-	return c.readStream(ctx, c.redis.B().Xreadgroup().Group(c.group, c.name).Count(int64(c.config.BufferSize)).Block(c.blockTime.Milliseconds()).Streams().Key(c.stream).Id(from).Build())
+	return c.readStream(ctx, c.redis.B().Xreadgroup().Group(c.group, c.name).Count(c.requestSize).Block(c.blockTime.Milliseconds()).Streams().Key(c.stream).Id(from).Build())
 }
 
 // readHeld gets entries of the previous run. Those that were deleted meanwhile come without fields.
@@ -214,7 +154,7 @@ func (c *consumer) takeOver(ctx context.Context, idle time.Duration) ([]rueidis.
 	own := slices.Sorted(slices.Values(c.unacked))
 	c.mu.Unlock()
 
-	request := c.redis.B().Xautoclaim().Key(c.stream).Group(c.group).Consumer(c.name).MinIdleTime(fmt.Sprint(idle.Milliseconds())).Start(c.takeoverFrom).Count(int64(c.config.BufferSize)).Build()
+	request := c.redis.B().Xautoclaim().Key(c.stream).Group(c.group).Consumer(c.name).MinIdleTime(fmt.Sprint(idle.Milliseconds())).Start(c.takeoverFrom).Count(c.requestSize).Build()
 	answer, err := c.redis.Do(ctx, request).ToArray()
 	if err != nil || len(answer) < 2 {
 		return nil, err

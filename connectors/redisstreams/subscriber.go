@@ -31,16 +31,12 @@ func (s *subscriberSource) Open(ctx context.Context, claim connectors.Claim) (co
 		return nil, err
 	}
 
-	newest, err := redis.Do(ctx, redis.B().Xrevrange().Key(s.stream).End("+").Start("-").Count(1).Build()).AsXRangeSlices()
+	newest, err := s.findNewest(ctx, redis, "-", "+")
 	if err != nil {
 		return nil, s.wrapError("read stream "+s.stream, err)
 	}
 
-	queue := &subscriber{last: firstID}
-	if len(newest) > 0 {
-		queue.last = newest[0].ID
-	}
-
+	queue := &subscriber{last: newest}
 	queue.feed = s.newFeed(redis, claim, queue.requestEntries)
 	return delivery.NewReader(claim, queue)
 }
@@ -52,7 +48,7 @@ type subscriber struct {
 }
 
 func (s *subscriber) requestEntries(ctx context.Context) ([]rueidis.XRangeSlice, error) {
-	entries, err := s.readStream(ctx, s.redis.B().Xread().Count(int64(s.config.BufferSize)).Block(s.blockTime.Milliseconds()).Streams().Key(s.stream).Id(s.last).Build())
+	entries, err := s.readStream(ctx, s.redis.B().Xread().Count(s.requestSize).Block(s.blockTime.Milliseconds()).Streams().Key(s.stream).Id(s.last).Build())
 	if len(entries) > 0 {
 		s.last = entries[len(entries)-1].ID
 	}
