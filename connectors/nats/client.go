@@ -157,6 +157,7 @@ var (
 	errRetention       = errors.New("the stream deletes messages that others have read")
 	errAckPolicy       = errors.New("it does not acknowledge each message")
 	errConsumerGone    = errors.New("the consumer is gone")
+	errCustomConsumer  = errors.New("it was deleted, and had other subjects than the route names")
 	errMissed          = errors.New("messages were lost on the way from the server")
 	errNoService       = errors.New("nobody answers requests")
 	errNoAnswer        = errors.New("no answer within request_timeout_ms")
@@ -185,6 +186,7 @@ var remedies = []connectors.Remedy{
 	{Cause: errRetention, Class: connectors.ClassRetryable, Hint: "read it like a queue with consumer: NAME, or read a mirror with retention limits"},
 	{Cause: errAckPolicy, Class: connectors.ClassRetryable, Hint: "use another name for consumer, or create it with ack policy explicit"},
 	{Cause: errConsumerGone, Class: connectors.ClassRetryable, Hint: "the next run checks whether it was deleted"},
+	{Cause: errCustomConsumer, Class: connectors.ClassRetryable, Hint: "create it again on the server"},
 	{Cause: errMissed, Class: connectors.ClassRetryable, Hint: "the next run reads them again"},
 	{Cause: errNumbersUsed, Class: connectors.ClassRetryable, Hint: "the next run continues"},
 	{Cause: nats.ErrMaxPayload, Class: connectors.ClassData, Hint: "the limit is max_payload of the server"},

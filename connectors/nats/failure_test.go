@@ -509,7 +509,7 @@ func TestAnOutputCreatesItsStreamWithinTheLimits(t *testing.T) {
 
 func TestWithoutAStreamTheSubjectFindsOrCreatesIt(t *testing.T) {
 	t.Parallel()
-	server := harness.NATS(t)
+	server := harness.StartNATS(t)
 	existing := newStream(t, server)
 	if err := newRun(t, message.Position{}).write(newSink(t, "url: %q, subject: %s", server.URL(), existing.subject("a")), "1"); err != nil {
 		t.Fatal(err)

@@ -3,7 +3,6 @@ package nats
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -60,47 +59,6 @@ func (s *queueSource) Check(ctx context.Context) error {
 	return err
 }
 
-// Identify implements connectors.Source. It creates the consumer at the first claim. One that is
-// missing later was deleted, and a stream may have dropped its messages.
-func (s *queueSource) Identify(ctx context.Context, _ connectors.Partition, recorded string) (string, error) {
-	conn, stream, err := s.findStream(ctx)
-	if err != nil {
-		return "", err
-	}
-
-	identity := fmt.Sprintf("nats:%s/%s", stream.CachedInfo().Config.Name, s.config.Consumer)
-	consumer, err := stream.Consumer(ctx, s.config.Consumer)
-	switch {
-	case errors.Is(err, jetstream.ErrConsumerNotFound) && recorded == identity:
-		err = fmt.Errorf("it was deleted: %w (mqbctl checkpoint reset creates it again)", connectors.ErrGap)
-	case errors.Is(err, jetstream.ErrConsumerNotFound):
-		_, err = stream.CreateConsumer(ctx, s.newConsumer())
-	case err == nil && consumer.CachedInfo().Config.AckPolicy != jetstream.AckExplicitPolicy:
-		err = errAckPolicy
-	}
-
-	if err != nil {
-		return "", conn.wrapError("find "+s.describeConsumer(), err)
-	}
-
-	return identity, nil
-}
-
-func (s *queueSource) newConsumer() jetstream.ConsumerConfig {
-	config := jetstream.ConsumerConfig{
-		Durable:       s.config.Consumer,
-		FilterSubject: s.config.Subject,
-		AckPolicy:     jetstream.AckExplicitPolicy,
-		AckWait:       ackWait,
-		MaxAckPending: -1, // Each reader limits what it holds.
-	}
-	if s.config.DeliverPolicy == "new" {
-		config.DeliverPolicy = jetstream.DeliverNewPolicy
-	}
-
-	return config
-}
-
 func (s *queueSource) describeConsumer() string {
 	return "consumer " + s.config.Consumer + " of " + s.describeStream()
 }
@@ -143,6 +101,10 @@ func (s *queueSource) Open(ctx context.Context, claim connectors.Claim) (connect
 func (s *queueSource) consume(ctx context.Context, claim connectors.Claim) (delivery.Queue[string], error) {
 	s.config.TLS.WarnInsecure(claim.Log, "nats")
 	conn, consumer, err := s.findConsumer(ctx)
+	if errors.Is(err, jetstream.ErrConsumerNotFound) {
+		conn, consumer, err = s.restoreConsumer(ctx, claim)
+	}
+
 	if err != nil {
 		return nil, err
 	}
@@ -205,7 +167,9 @@ func (q *queue) request() {
 			continue
 		}
 
-		if err := q.requestMessages(min(room, queueRequest)); err != nil {
+		if err := q.requestMessages(min(room, queueRequest)); errors.Is(err, jetstream.ErrConsumerDeleted) || errors.Is(err, nats.ErrNoResponders) {
+			q.stop(errConsumerGone)
+		} else if err != nil {
 			q.stop(err)
 		}
 	}

@@ -1,8 +1,8 @@
 package nats_test
 
 import (
-	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -105,30 +105,131 @@ func jetStream(t *testing.T, conn *natsgo.Conn) jetstream.JetStream {
 	return js
 }
 
-// Hazard: a stream with retention interest drops what no consumer needs. If somebody deletes the
-// consumer, the route would continue with what is left as if nothing had happened.
-func TestADeletedConsumerIsAGap(t *testing.T) {
+// nextRun claims the partition again, as a node does.
+func nextRun(p *runs.Partition, source connectors.Source) connectors.Reader {
+	p.Helper()
+	var err error
+	if p.Claim.Record.Source, err = source.Identify(p.Timeout(), p.Claim.Partition, p.Claim.Record.Source); err != nil {
+		p.Fatal(err)
+	}
+
+	return p.Open(source)
+}
+
+// wantPayloads reads the payloads [from, from+n), and settles none.
+func wantPayloads(p *runs.Partition, reader connectors.Reader, from, n int) {
+	p.Helper()
+	if got, err := p.Read(reader, n, 0); err != nil || len(got) != n || got[0] != string(payload(from)) {
+		p.Fatalf("got %.8q, %v; want %d from %d", got, err, n, from)
+	}
+}
+
+func (s *testStream) deleteConsumer(t *testing.T) {
+	t.Helper()
+	if err := s.DeleteConsumer(t.Context(), "c"); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Hazard: a new consumer skips the unacknowledged messages of the deleted one, or hides their loss.
+func TestADeletedConsumerIsCreatedAgain(t *testing.T) {
 	t.Parallel()
 	server := harness.NATS(t)
-	stream := newStream(t, server, workQueue)
-	stream.publish(t, "a", 0, 10)
-	source := newSource(t, "url: %s, stream: %s, consumer: c", server.URL(), stream.config.Name)
-	run := newRun(t, message.Position{})
-	reader, err := run.open(source)
-	if err != nil {
+	for _, c := range []struct {
+		retention jetstream.RetentionPolicy
+		policy    string
+		required  route.Guarantee
+		first     int // of the first consumer
+	}{
+		{jetstream.WorkQueuePolicy, "all", route.ExactlyOnce, 0},
+		{jetstream.LimitsPolicy, "new", route.AtLeastOnce, 1},
+		{jetstream.InterestPolicy, "all", "", 1},
+	} {
+		t.Run(c.retention.String(), func(t *testing.T) {
+			t.Parallel()
+			stream, p := newStream(t, server, func(s *jetstream.StreamConfig) { s.Retention = c.retention }), runs.NewPartition(t)
+			source := newSource(t, "url: %s, stream: %s, consumer: c, deliver_policy: %s", server.URL(), stream.config.Name, c.policy)
+			p.Claim.Spec.RequiredDelivery = c.required
+			stream.publish(t, "a", 0, 1)
+			reader := nextRun(p, source)
+			stream.publish(t, "a", 1, 2)
+			wantPayloads(p, reader, c.first, 3-c.first)
+			_ = nextRun(p, source).Close() // It begins while the messages are unacknowledged.
+
+			stream.deleteConsumer(t)
+			_, err := p.Read(reader, 1, 0)
+			runs.WantRetry(t, err, "consumer is gone")
+			_ = reader.Close()
+			stream.publish(t, "a", 3, 1)
+
+			first, isLost := c.first, c.retention == jetstream.InterestPolicy
+			if isLost {
+				first = 4
+				if err := stream.Purge(t.Context()); err != nil { // The server would do it in the background.
+					t.Fatal(err)
+				}
+			}
+
+			reader = nextRun(p, source)
+			defer reader.Close()
+			stream.publish(t, "a", 4, 1)
+			wantPayloads(p, reader, first, 5-first)
+			if log := p.Log.String(); !strings.Contains(log, "created again") || strings.Contains(log, "loss=true") != isLost {
+				t.Errorf("the log has %q", log)
+			}
+		})
+	}
+}
+
+func TestADeletedStreamIsWrittenAndConsumedAgain(t *testing.T) {
+	t.Parallel()
+	server, p := harness.NATS(t), runs.NewPartition(t)
+	stream := newStream(t, server)
+	stream.publish(t, "a", 0, 1)
+	source := newSource(t, "url: %s, stream: %s, consumer: c, deliver_policy: new", server.URL(), stream.config.Name)
+	sink := newSink(t, "url: %s, subject: %s, stream_max_bytes: 1MB", server.URL(), stream.subject("a"))
+	_ = nextRun(p, source).Close()
+	writer := p.Writer(sink)
+	if err := stream.js.DeleteStream(t.Context(), stream.config.Name); err != nil {
 		t.Fatal(err)
 	}
 
-	if _, err := run.read(reader, 10); err != nil {
+	runs.WantRetry(t, source.Check(p.Timeout()), "(create the stream")
+	runs.WantRetry(t, writer.Write(p.Timeout(), runs.Batch("a"), 0, 1), "(check that the stream still exists")
+	if err := p.Write(sink, string(payload(1)), string(payload(2))); err != nil {
 		t.Fatal(err)
 	}
 
-	if err := stream.DeleteConsumer(t.Context(), "c"); err != nil {
-		t.Fatal(err)
+	reader := nextRun(p, source)
+	defer reader.Close()
+	wantPayloads(p, reader, 1, 2)
+	if log := p.Log.String(); !strings.Contains(log, "loss=true") {
+		t.Errorf("the log has %q", log)
 	}
+}
 
-	if _, err := run.open(source); !errors.Is(err, connectors.ErrGap) {
-		t.Errorf("the next run reports %v", err)
+// Hazard: a new consumer takes the subjects of others, or repeats what the output has forgotten.
+func TestADeletedConsumerIsNotReplacedIfThatCouldDoHarm(t *testing.T) {
+	t.Parallel()
+	server := harness.NATS(t)
+	for filter, says := range map[string]string{"a": "required_delivery", "b": "other subjects"} {
+		stream, r := newStream(t, server), newRun(t, message.Position{})
+		r.claim.Spec.RequiredDelivery = route.ExactlyOnce
+		source := newSource(t, "url: %s, subject: %s, consumer: c", server.URL(), stream.subject("a"))
+		for range 2 {
+			if _, err := stream.CreateConsumer(t.Context(), jetstream.ConsumerConfig{Durable: "c", FilterSubject: stream.subject(filter)}); err != nil {
+				t.Fatal(err)
+			}
+
+			if _, err := r.open(source); err != nil {
+				t.Fatal(err)
+			}
+
+			stream.deleteConsumer(t)
+			if _, err := r.open(source); err == nil || !strings.Contains(err.Error(), says) {
+				t.Fatalf("%v does not say %q", err, says)
+			}
+		}
 	}
 }
 
@@ -172,11 +273,7 @@ func TestMessagesOfASlowRunAreNotDeliveredAgain(t *testing.T) {
 func openQueue(t *testing.T, p *runs.Partition, address string, stream *testStream, prefetch int) connectors.Reader {
 	t.Helper()
 	source := newSource(t, "url: %q, stream: %s, consumer: c, prefetch_count: %d", address, stream.config.Name, prefetch)
-	if _, err := source.Identify(p.Timeout(), p.Claim.Partition, ""); err != nil {
-		t.Fatal(err)
-	}
-
-	return p.Open(source)
+	return nextRun(p, source)
 }
 
 // Hazard: a copy succeeded with a part of the messages, because nothing came for a second.

@@ -1,0 +1,127 @@
+package nats
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/delivery"
+	"github.com/mqbridge/mqb/internal/logging"
+)
+
+// progressFormat ends the identity of a consumer that the route can restore. It has the creation time of
+// the stream, and the sequence up to which the consumer has acknowledged everything.
+const progressFormat = "%d/%d"
+
+func (s *queueSource) identityPrefix(stream *jetstream.StreamInfo) string {
+	return "nats:" + stream.Config.Name + "/" + s.config.Consumer + "/"
+}
+
+// parseProgress returns the acknowledged sequence of an identity, or 0 if the stream was replaced or
+// has lost its end.
+func (s *queueSource) parseProgress(stream *jetstream.StreamInfo, identity string) (floor uint64, isSameStream bool) {
+	var created int64
+	_, err := fmt.Sscanf(strings.TrimPrefix(identity, s.identityPrefix(stream)), progressFormat, &created, &floor)
+	if err != nil || created != stream.Created.UnixNano() || floor > stream.State.LastSeq {
+		return 0, false
+	}
+
+	return floor, true
+}
+
+// Identify implements connectors.Source. It creates the consumer at the first claim. Open restores one
+// that is missing later.
+func (s *queueSource) Identify(ctx context.Context, _ connectors.Partition, recorded string) (string, error) {
+	conn, stream, err := s.findStream(ctx)
+	if err != nil {
+		return "", err
+	}
+
+	prefix := s.identityPrefix(stream.CachedInfo())
+	consumer, err := stream.Consumer(ctx, s.config.Consumer)
+	switch {
+	case errors.Is(err, jetstream.ErrConsumerNotFound) && strings.HasPrefix(recorded, prefix):
+		return recorded, nil
+	case errors.Is(err, jetstream.ErrConsumerNotFound):
+		consumer, err = stream.CreateConsumer(ctx, s.newConsumer())
+	case err == nil && consumer.CachedInfo().Config.AckPolicy != jetstream.AckExplicitPolicy:
+		err = errAckPolicy
+	}
+
+	if err != nil {
+		return "", conn.wrapError("find "+s.describeConsumer(), err)
+	}
+
+	info := consumer.CachedInfo()
+	if info.Config.FilterSubject != s.config.Subject || len(info.Config.FilterSubjects) > 0 {
+		return prefix, nil // A replacement would take messages that are meant for others.
+	}
+
+	floor := info.Delivered.Stream
+	if info.NumAckPending > 0 {
+		floor, _ = s.parseProgress(stream.CachedInfo(), recorded)
+		floor = max(floor, info.AckFloor.Stream) // The server reports 0 until the first acknowledgement.
+	}
+
+	return prefix + fmt.Sprintf(progressFormat, stream.CachedInfo().Created.UnixNano(), floor), nil
+}
+
+// restoreConsumer creates a deleted consumer again, where it was at the last claim.
+func (s *queueSource) restoreConsumer(ctx context.Context, claim connectors.Claim) (*connection, jetstream.Consumer, error) {
+	conn, stream, err := s.findStream(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	info := stream.CachedInfo()
+	if claim.Record.Source == s.identityPrefix(info) {
+		return nil, nil, s.wrapError("find "+s.describeConsumer(), errCustomConsumer)
+	}
+
+	floor, isSameStream := s.parseProgress(info, claim.Record.Source)
+	config := s.newConsumer()
+	config.DeliverPolicy = jetstream.DeliverAllPolicy
+	warning := "nats: the consumer was deleted and is created again"
+	if info.Config.Retention != jetstream.WorkQueuePolicy { // A work queue keeps no acknowledged messages.
+		if err := delivery.CheckReplay(claim.Spec, "nats: "+s.describeConsumer()); err != nil {
+			return nil, nil, err
+		}
+
+		config.DeliverPolicy, config.OptStartSeq = jetstream.DeliverByStartSequencePolicy, floor+1
+		warning += ", so messages may be repeated"
+	}
+
+	attributes := []any{"stream", info.Config.Name, "consumer", s.config.Consumer, "resume_after", floor}
+	if !isSameStream || info.Config.Retention == jetstream.InterestPolicy {
+		warning += "; unread messages were deleted with it"
+		attributes = append(attributes, logging.Loss)
+	}
+
+	// Warn first: if the answer is lost, the next run finds a consumer and notices nothing.
+	claim.Log.Warn(warning, attributes...)
+	consumer, err := stream.CreateConsumer(ctx, config)
+	if err != nil {
+		return nil, nil, conn.wrapError("create "+s.describeConsumer(), err)
+	}
+
+	return conn, consumer, nil
+}
+
+func (s *queueSource) newConsumer() jetstream.ConsumerConfig {
+	config := jetstream.ConsumerConfig{
+		Durable:       s.config.Consumer,
+		FilterSubject: s.config.Subject,
+		AckPolicy:     jetstream.AckExplicitPolicy,
+		AckWait:       ackWait,
+		MaxAckPending: -1, // Each reader limits what it holds.
+	}
+	if s.config.DeliverPolicy == "new" {
+		config.DeliverPolicy = jetstream.DeliverNewPolicy
+	}
+
+	return config
+}
