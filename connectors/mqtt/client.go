@@ -40,7 +40,7 @@ type refusal struct {
 }
 
 func (e *refusal) Error() string {
-	text := cmp.Or(e.text, remedies[e.code].text)
+	text := cmp.Or(e.text, remedies[e.code].text, "no reason given")
 	return fmt.Sprintf("the broker refused: %s (reason code 0x%02X)", text, e.code)
 }
 

@@ -43,7 +43,7 @@ func runStorms(t *testing.T, protocol string) {
 			return got
 		},
 		Restart: func() {
-			broker.Process().Stop() // Mosquitto has no messages on disk before it stops.
+			broker.Process().Stop() // A kill would lose messages: Mosquitto acknowledges them before it saves them.
 			before = payloadsOf(out.Rest())
 			broker.Restart(t)
 			in, out = broker.Client(t, "", "in/a"), broker.Client(t, "reader", "out")
@@ -444,4 +444,36 @@ func TestQoS0IsDroppedOnlyWhileTheOutputStalls(t *testing.T) {
 
 		return nil
 	})
+}
+
+func TestAFullBrokerIsNamedAndTakesTheRestLater(t *testing.T) {
+	t.Parallel()
+	for _, protocol := range []string{"v5", "v3"} {
+		broker, p := harness.StartMosquitto(t, "allow_anonymous true", "memory_limit 4000000"), runs.NewPartition(t)
+		source := newSource(t, "url: %q, topic: a", broker.URL())
+		reader, writer := p.Open(source), p.Writer(newSink(t, "url: %q, topic: a, protocol: %s", broker.URL(), protocol))
+		write := func(size int) error { return writer.Write(p.Timeout(), runs.Batch(strings.Repeat("x", size)), 0, 1) }
+		transfer := func(size, settled int) {
+			t.Helper()
+			if err := write(size); err != nil {
+				t.Fatalf("%s: %v", protocol, err)
+			}
+
+			if got, err := p.Read(reader, 1, settled); err != nil || len(got[0]) != size {
+				t.Fatalf("%s: %.8q, %v", protocol, got, err)
+			}
+		}
+
+		for range 31 {
+			transfer(100_000, 0)
+		}
+
+		runs.WantRetry(t, write(1_000_000), "publish to a", "it may be out of memory")
+
+		transfer(1, 1)
+		_ = reader.Close() // It waits until the broker has the acknowledgements.
+		reader = p.Open(source)
+		transfer(1_000_000, 1)
+		_ = reader.Close()
+	}
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/hex"
+	"errors"
+	"fmt"
 	"math/bits"
 	"slices"
 	"sync"
@@ -205,7 +207,13 @@ func (w *writer) lostError(ctx context.Context, watchdog *time.Timer) error {
 	}
 
 	w.conn.abort()
-	return w.conn.reason()
+	err := w.conn.reason()
+	if refused, ok := errors.AsType[*refusal](err); ok && refused.code != packets.DisconnectUnspecifiedError {
+		return err
+	}
+
+	// A full Mosquitto disconnects publishers without a reason.
+	return fmt.Errorf("%w (if this repeats, check the log of the broker: it may be out of memory)", err)
 }
 
 // Properties of a message.
