@@ -5,11 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -39,6 +43,9 @@ const (
 type client struct {
 	config *Config
 	spec   *route.Spec
+
+	// wasRefused is set when AWS refuses the credentials.
+	wasRefused atomic.Bool
 
 	mu      sync.Mutex
 	service *aws.Config
@@ -76,6 +83,7 @@ func (c *client) load(ctx context.Context) (aws.Config, error) {
 		service.BaseEndpoint = &settings.Endpoint
 	}
 
+	service.Credentials = c.reloadCredentials(settings, service.Credentials)
 	service.Retryer = func() aws.Retryer {
 		return retry.NewStandard(func(o *retry.StandardOptions) {
 			o.MaxAttempts, o.MaxBackoff, o.RateLimiter = 5, time.Second, ratelimit.None
@@ -83,6 +91,28 @@ func (c *client) load(ctx context.Context) (aws.Config, error) {
 	}
 	c.service, c.http = &service, connections
 	return service, nil
+}
+
+// reloadCredentials returns a provider that looks for credentials again after AWS has refused them. The SDK
+// reads the credentials file only once, so it would miss a rotated key.
+func (c *client) reloadCredentials(settings awsclient.Settings, provider aws.CredentialsProvider) aws.CredentialsProviderFunc {
+	var current atomic.Pointer[aws.CredentialsProvider]
+	current.Store(&provider)
+
+	return func(ctx context.Context) (aws.Credentials, error) {
+		if c.wasRefused.Swap(false) {
+			service, _, err := settings.Load(ctx, c.spec.Access)
+			if err == nil {
+				_, err = service.Credentials.Retrieve(ctx) // The file may be half written.
+			}
+
+			if err == nil {
+				current.Store(&service.Credentials)
+			}
+		}
+
+		return (*current.Load()).Retrieve(ctx)
+	}
 }
 
 // Close implements connectors.Source and connectors.Sink. Requests are still possible.
@@ -138,14 +168,20 @@ func codeOf(err error) string {
 	return ""
 }
 
+const (
+	wrongKeyCodes   = "InvalidClientTokenId UnrecognizedClient InvalidAccessKeyId SignatureDoesNotMatch InvalidSignature IncompleteSignature AuthFailure"
+	expiredKeyCodes = "ExpiredToken RequestExpired"
+)
+
 // remedies say what an answer means for the route and what to do about it. The route tries again, so
 // that a remedy in AWS is enough.
 var remedies = []struct{ codes, hint string }{
 	{"NonExistentQueue QueueDoesNotExist NotFound", "create it, or correct its address and region"},
-	{"InvalidClientTokenId UnrecognizedClient InvalidAccessKeyId SignatureDoesNotMatch InvalidSignature IncompleteSignature AuthFailure", "check access_key, secret_key and the clock of the node"},
+	{wrongKeyCodes, "check access_key, secret_key and the clock of the node"},
 	{"NoCredentials", "set access_key and secret_key, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY on the node"},
-	{"ExpiredToken RequestExpired", "renew session_token, and check the clock of the node"},
+	{expiredKeyCodes, "renew session_token, and check the clock of the node"},
 	{"AccessDenied AuthorizationError KmsAccessDenied KMSAccessDenied", "allow the identity of the route this action"},
+	{"Throttl", "too many requests: add a limiter to the route, or raise the quota in AWS"},
 	{"OverLimit", "too many messages of the queue are being processed: read it with fewer routes"},
 }
 
@@ -160,6 +196,10 @@ func (c *client) wrapError(operation string, err error) error {
 	for _, remedy := range remedies {
 		for name := range strings.FieldsSeq(remedy.codes) {
 			if strings.Contains(code, name) {
+				if remedy.codes == wrongKeyCodes || remedy.codes == expiredKeyCodes {
+					c.wasRefused.Store(true)
+				}
+
 				return &connectors.Error{Class: connectors.ClassRetryable, Err: wrapped, Hint: remedy.hint}
 			}
 		}
@@ -184,6 +224,10 @@ func shorten(err error) error {
 
 	if errors.Is(err, context.DeadlineExceeded) {
 		return shortError{fmt.Sprintf("no answer after %v", answerTimeout), err}
+	}
+
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, net.ErrClosed) {
+		return shortError{"connection lost", err}
 	}
 
 	if request, ok := errors.AsType[*url.Error](err); ok {

@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -313,6 +314,13 @@ func TestATopicPassesMessagesToItsQueues(t *testing.T) {
 	t.Parallel()
 	server := harness.SNS(t)
 	topics := server.Topics()
+
+	// Moto can give one message to two concurrent requests, so it gets one request at a time.
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: server.Addr})
+	proxy.Transport, proxy.ErrorLog = &http.Transport{MaxConnsPerHost: 1, DisableKeepAlives: true}, log.New(io.Discard, "", 0)
+	front := httptest.NewServer(proxy)
+	defer front.Close()
+
 	for name, attributes := range map[string]map[string]string{"events": nil, "events.fifo": {"FifoTopic": "true"}} {
 		topic, err := topics.CreateTopic(t.Context(), &sns.CreateTopicInput{Name: &name, Attributes: attributes})
 		if err != nil {
@@ -332,7 +340,7 @@ func TestATopicPassesMessagesToItsQueues(t *testing.T) {
 		}
 
 		p := runs.NewPartition(t)
-		sink := runs.Sink(t, fmt.Sprintf("aws: {topic_arn: %q, endpoint_url: %q, access_key: test, secret_key: hunter2%s}", *topic.TopicArn, server.URL(), keys))
+		sink := runs.Sink(t, fmt.Sprintf("aws: {topic_arn: %q, endpoint_url: %q, access_key: test, secret_key: hunter2%s}", *topic.TopicArn, front.URL, keys))
 		var payloads []string
 		for i := range 25 {
 			payloads = append(payloads, fmt.Sprintf(`{"n":"%02d"}`, i))
@@ -345,7 +353,7 @@ func TestATopicPassesMessagesToItsQueues(t *testing.T) {
 			}
 		}
 
-		reader := p.Open(runs.Source(t, queue.keys(server.Addr)))
+		reader := p.Open(runs.Source(t, queue.keys(front.Listener.Addr().String())))
 		got, err := p.Read(reader, len(payloads), len(payloads))
 		if slices.Sort(got); err != nil || !slices.Equal(got, payloads) {
 			t.Errorf("%s: %q, %v", name, got, err)
@@ -579,4 +587,78 @@ func TestAnIdentityThatDoesNotWorkSaysWhy(t *testing.T) {
 	t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", "/missing/token")
 	err := runs.Source(t, `aws: {queue_url: "`+account+`a"}`).Check(t.Context())
 	runs.WantRetry(t, err, "the node has no AWS identity: ", "/missing/token")
+}
+
+// ElasticMQ has no limits and no users, so a proxy gives the answers of AWS.
+func TestTroubleWithAWSIsNamedAndPasses(t *testing.T) {
+	t.Parallel()
+	server := harness.SQS(t)
+	for code, says := range map[string]string{
+		"Disconnect": "connection lost", "InvalidClientTokenId": "(check access_key", "OverLimit": "(too many messages", "RequestThrottled": "raise the quota",
+	} {
+		t.Run(code, func(t *testing.T) {
+			t.Parallel()
+			var isOver atomic.Bool
+			front := newFront(t, server, func(operation string, w http.ResponseWriter) bool {
+				if isOver.Load() || operation == "GetQueueAttributes" {
+					return false
+				}
+
+				if code == "Disconnect" {
+					panic(http.ErrAbortHandler)
+				}
+
+				http.Error(w, `{"__type":"`+code+`","message":"No."}`, http.StatusBadRequest)
+				return true
+			})
+			keys, p := newQueue(t, server, nil).keys(front), runs.NewPartition(t)
+			source := runs.Source(t, keys)
+			reader, writer := p.Open(source), p.Writer(runs.Sink(t, keys))
+			runs.WantRetry(t, writer.Write(p.Timeout(), runs.Batch("a"), 0, 1), "write to queue", says)
+			_, err := p.Read(reader, 1, 0)
+			runs.WantRetry(t, err, says)
+			_ = reader.Close()
+
+			isOver.Store(true)
+			if err := writer.Write(p.Timeout(), runs.Batch("a"), 0, 1); err != nil {
+				t.Fatal(err)
+			}
+
+			reader = p.Open(source)
+			defer reader.Close()
+			if _, err := p.Read(reader, 1, 1); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+// Hazard: the SDK reads the credentials file once, so the route kept using a key that had expired.
+func TestARotatedKeyOfTheNodeIsReadAgain(t *testing.T) {
+	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_PROFILE"} {
+		t.Setenv(name, "")
+	}
+
+	file := t.TempDir() + "/credentials"
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", file)
+	setKey := func(id string) {
+		if err := os.WriteFile(file, []byte("[default]\naws_secret_access_key=hunter2\naws_access_key_id="+id+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.Contains(r.Header.Get("Authorization"), "Credential=new/") {
+			http.Error(w, `{"__type":"ExpiredToken","message":"No."}`, http.StatusForbidden)
+		}
+	}))
+	defer server.Close()
+
+	setKey("old")
+	source := runs.Source(t, fmt.Sprintf("aws: {queue_url: %q}", server.URL+"/123456789012/orders"))
+	runs.WantRetry(t, source.Check(t.Context()), "ExpiredToken")
+
+	setKey("new")
+	if err := source.Check(t.Context()); err != nil {
+		t.Error(err)
+	}
 }
