@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/test/runs"
 	"github.com/mqbridge/mqb/test/storm"
 )
 
@@ -100,5 +102,27 @@ func TestSentMessagesAreNotRepeatedAfterALostConnection(t *testing.T) {
 	err := writer.Write(testContext(t), newBatch("a", strings.Repeat("x", 16<<20), "b"), 0, 3)
 	if failed, ok := errors.AsType[*connectors.RowsError](err); !ok || len(failed.Rows) != 2 || failed.Rows[0].Index != 1 {
 		t.Errorf("want messages 1 and 2 to fail: %v", err)
+	}
+}
+
+// Hazard: the route waited for a full peer, and nothing said why it stood still.
+func TestAFullPeerIsNamedAndTakesTheRestLater(t *testing.T) {
+	t.Parallel()
+	url, p := freeURL(t), runs.NewPartition(t)
+	writer := p.Writer(newSink(t, "url: %q, bind: true", url))
+	conn := dialAs(t, "PULL", url, "")
+	ctx, written := testContext(t), make(chan error, 1)
+	go func() { written <- writer.Write(ctx, newBatch(strings.Repeat("x", 16<<20)), 0, 1) }()
+	harness.Eventually(t, patience, func() error {
+		if log := p.Log.String(); !strings.Contains(log, "its queue is full") {
+			return fmt.Errorf("the log has %q", log)
+		}
+
+		return nil
+	})
+
+	go func() { _, _ = io.Copy(io.Discard, conn) }()
+	if err := <-written; err != nil {
+		t.Error(err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/logging"
@@ -169,6 +170,11 @@ func (w *writer) push(ctx context.Context, batch *message.Batch, i, j int) (next
 // sendTo waits until the peer has room, unless the context ends. It returns how many bytes it has sent.
 func (w *writer) sendTo(ctx context.Context, to *peer) (sent int, err error) {
 	defer context.AfterFunc(ctx, func() { _ = to.Close() })()
+	warning := time.AfterFunc(stallTimeout, func() {
+		w.socket.log.Warn("zeromq: waiting for the peer: its queue is full, or the network is slow (check that the peer reads its messages)", "url", w.socket.config.URL, "peer", to.RemoteAddr())
+	})
+	defer warning.Stop()
+
 	sent, err = to.sendWithin(w.frames, 0)
 	switch {
 	case err == nil:

@@ -25,6 +25,8 @@ import (
 const (
 	// answerTimeout is how long a peer may take for the handshake, and how long an output waits for one.
 	answerTimeout = 10 * time.Second
+	// stallTimeout is how long an output waits for a full peer before it logs a warning.
+	stallTimeout = 5 * time.Second
 	// maxPeers, maxTopics and maxSubscription (in bytes) limit the memory that others can take.
 	maxPeers        = 1000
 	maxTopics       = 1000
