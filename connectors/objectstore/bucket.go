@@ -136,7 +136,15 @@ func (b *bucket) put(ctx context.Context, name string, content io.ReadSeeker, on
 // Remove has nothing to do: the bucket has no unfinished parts.
 func (*bucket) Remove(string) error { return nil }
 
-func (*bucket) NewSpool(string) (*os.File, error) { return os.CreateTemp("", "mqb-part-") }
+// NewSpool returns a file without a name, so that a killed process leaves nothing on the disk.
+func (*bucket) NewSpool(string) (*os.File, error) {
+	spool, err := os.CreateTemp("", "mqb-part-")
+	if err == nil {
+		_ = os.Remove(spool.Name()) // the caller tries again when the part ends
+	}
+
+	return spool, err
+}
 
 func (*bucket) Complete(*os.File) error { return nil }
 

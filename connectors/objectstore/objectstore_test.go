@@ -2,6 +2,7 @@ package objectstore
 
 import (
 	"io"
+	"os"
 	"path/filepath"
 	"sort"
 	"strings"
@@ -62,20 +63,31 @@ func TestObjectStoreConformance(t *testing.T) {
 				}
 				if nameBy == "source_position" {
 					subject.Objects = func(t *testing.T) map[string]string { return storedObjects(t, server, bucket) }
-					subject.Spools = func(t *testing.T) int {
-						left, err := filepath.Glob(filepath.Join(spools, "mqb-part-*"))
-						if err != nil {
-							t.Fatal(err)
-						}
-
-						return len(left)
-					}
+					subject.Spools = func(t *testing.T) int { return countOpenFiles(t, spools) }
 				}
 
 				return subject
 			}})
 		})
 	}
+}
+
+// countOpenFiles counts the open files of a directory. None may have a name, which would outlive
+// a killed process.
+func countOpenFiles(t *testing.T, dir string) (n int) {
+	t.Helper()
+	if named, err := os.ReadDir(dir); err != nil || len(named) > 0 {
+		t.Errorf("a kill would leave %v (%v)", named, err)
+	}
+
+	descriptors, _ := filepath.Glob("/proc/self/fd/*")
+	for _, descriptor := range descriptors {
+		if target, _ := os.Readlink(descriptor); filepath.Dir(target) == dir {
+			n++
+		}
+	}
+
+	return n
 }
 
 // storedObjects returns the content of each object without the manifest, by the name after the
