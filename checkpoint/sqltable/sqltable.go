@@ -153,6 +153,15 @@ func (t *Table) Swap(ctx context.Context, key string, expected uint64, rec check
 // highestRune is the highest Unicode character, which no key contains.
 const highestRune = "\U0010FFFF"
 
+// Remove implements checkpoint.Remover.
+func (t *Table) Remove(ctx context.Context, prefix string) error {
+	if _, err := t.DB.ExecContext(ctx, "DELETE FROM "+t.Name+" WHERE `key` >= ? AND `key` < ?", prefix, prefix+highestRune); err != nil {
+		return t.wrapError("remove", prefix, err)
+	}
+
+	return nil
+}
+
 // List implements checkpoint.Store. It returns committed records and does not lock.
 func (t *Table) List(ctx context.Context, prefix string) (entries []checkpoint.Entry, err error) {
 	var entry checkpoint.Entry

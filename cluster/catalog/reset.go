@@ -132,7 +132,7 @@ func (c *Catalog) listRecords(ctx context.Context, store checkpoint.Store, uid s
 	return out, nil
 }
 
-// RemoveCheckpoints deletes the records of a route from a store in the user's database.
+// RemoveCheckpoints deletes the records of a route from the stores in the user's databases.
 // The route must not run again.
 func (c *Catalog) RemoveCheckpoints(ctx context.Context, name string) error {
 	entry, def, err := c.getDefinition(ctx, name)
@@ -140,13 +140,15 @@ func (c *Catalog) RemoveCheckpoints(ctx context.Context, name string) error {
 		return err
 	}
 
-	return c.withStore(ctx, def.Spec, func(store checkpoint.Store) error {
-		remover, ok := store.(checkpoint.Remover)
-		if !ok {
-			return nil
+	prefix := checkpoint.Key{Cluster: c.cfg.Cluster, RouteUID: entry.Route.UID}.Prefix()
+	return c.withAllStores(ctx, def.Spec, func(stores []checkpoint.Store) (err error) {
+		for _, store := range stores {
+			if remover, ok := store.(checkpoint.Remover); ok {
+				err = errors.Join(err, remover.Remove(ctx, prefix))
+			}
 		}
 
-		return remover.Remove(ctx, checkpoint.Key{Cluster: c.cfg.Cluster, RouteUID: entry.Route.UID}.Prefix())
+		return err
 	})
 }
 
