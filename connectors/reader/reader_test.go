@@ -69,6 +69,17 @@ func TestTheNextRunResumesAfterTheLastCommittedRecord(t *testing.T) {
 	}
 }
 
+func TestAReaderOwnsOnlyTheStateOfItsInput(t *testing.T) {
+	t.Parallel()
+	p, own := runs.NewPartition(t), runs.Sink(t, "reader: {file: {path: a}}")
+	commit(p, p.Writer(own))
+	for _, sink := range []connectors.Sink{own, runs.Sink(t, "reader: {file: {path: b}}")} {
+		if owns := sink.(connectors.StateOwner).OwnsState(p.Claim.Partition, p.Claim.Record.SinkState); owns != (sink == own) {
+			t.Errorf("OwnsState = %v", owns)
+		}
+	}
+}
+
 // flakyQueue delivers one message and loses its connection. Later connections deliver nothing.
 type flakyQueue struct {
 	connectors.Source

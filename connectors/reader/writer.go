@@ -26,8 +26,15 @@ const (
 
 // state is where reading resumes. It is stored with the position of the route.
 type state struct {
-	Type       string              `json:"type"` // of the input, so that another one starts anew
+	Type       string              `json:"type"`  // of the input, so that another one starts anew
+	Input      string              `json:"input"` // its fingerprint, to tell the readers of a route apart
 	Partitions map[string]progress `json:"partitions,omitempty"`
+}
+
+// OwnsState implements connectors.StateOwner.
+func (s *sink) OwnsState(_ connectors.Partition, raw []byte) bool {
+	var stored state
+	return json.Unmarshal(raw, &stored) == nil && stored.Input == s.input.Fingerprint()
 }
 
 type progress struct {
@@ -85,7 +92,7 @@ func newWriter(s *sink, claim connectors.Claim) (*writer, error) {
 		}
 	}
 
-	w.state.Type = s.input.Type
+	w.state.Type, w.state.Input = s.input.Type, s.input.Fingerprint()
 	if w.state.Partitions == nil {
 		w.state.Partitions = map[string]progress{}
 	}
