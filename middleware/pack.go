@@ -110,6 +110,7 @@ func (m *pack) Process(_ context.Context, b *message.Batch) error {
 			m.packed = append(m.appendHead(m.packed[:0], count), m.body...)
 			m.out.Append(m.packed, b.Msg(i).Ordinal, b.Msg(i).Next)
 			m.out.AddMeta("mqb.pack.count", strconv.AppendInt(nil, int64(count), 10))
+			m.markSplitRecord(b, i)
 			m.body, first = m.body[:0], i+1
 		}
 	}
@@ -120,6 +121,21 @@ func (m *pack) Process(_ context.Context, b *message.Batch) error {
 	}
 
 	return nil
+}
+
+// markSplitRecord handles a packed message that ends at message i, if further messages of that
+// record follow. It needs its own id, and writing it must not move the position past the record.
+func (m *pack) markSplitRecord(b *message.Batch, i int) {
+	if i+1 == b.Len() || b.Msg(i+1).Ordinal != b.Msg(i).Ordinal {
+		return
+	}
+
+	part, _ := b.Meta(i, route.PartKey)
+	m.out.AddMeta(route.PartKey, part)
+	if b.Limit == nil {
+		before := b.PositionAfter(i)
+		b.Limit = &before
+	}
 }
 
 func (m *pack) appendHead(dst []byte, count int) []byte {

@@ -107,3 +107,32 @@ func TestPackAcceptsALongHexadecimalID(t *testing.T) {
 
 	pass(t, build(t, "unpack: {}", "stop"), b, "a")
 }
+
+// Hazard: the output takes only the first packed message, and the position passes a record
+// whose other part is in the second one.
+func TestThePositionStaysBeforeARecordThatIsInTwoPackedMessages(t *testing.T) {
+	t.Parallel()
+	b := records(0, "0", "1a", "1b", "2")
+	b.Msg(2).Ordinal, b.Msg(2).Next = 1, 2
+	if err := buildOn(t, "output", "pack: {max_messages: 2}", "stop").Process(t.Context(), b); err != nil {
+		t.Fatal(err)
+	}
+
+	if b.CutBefore(1); b.End.Compare(after(1)) != 0 {
+		t.Errorf("reading resumes at %s", b.End.Sort)
+	}
+}
+
+// Hazard: an output that drops repeated ids keeps only the first one.
+func TestPackedMessagesOfOneRecordHaveDifferentIDs(t *testing.T) {
+	t.Parallel()
+	b := records(0, "0a", "0b")
+	b.Msg(1).Ordinal, b.Msg(1).Next = 0, 1
+	if err := buildOn(t, "output", "pack: {max_messages: 1}", "stop").Process(t.Context(), b); err != nil {
+		t.Fatal(err)
+	}
+
+	if route.MessageID(b, 0, "r") == route.MessageID(b, 1, "r") {
+		t.Error("both have the same id")
+	}
+}

@@ -174,7 +174,7 @@ func (r *run) split(ctx context.Context, branch *Branch, batch *message.Batch, c
 			part, err = message.NewBatch(), getErr
 		}
 
-		part.From, part.End, part.Positions = batch.From, batch.End, batch.Positions
+		part.From, part.End, part.Positions, part.Limit = batch.From, batch.End, batch.Positions, batch.Limit
 		for m := range batch.Len() {
 			if isFor(m, i) {
 				part.AppendFrom(batch, m)
@@ -288,7 +288,7 @@ func (r *run) request(ctx context.Context, branch *Branch, batch *message.Batch,
 // place of its answer. It releases answers, unless they are the result.
 func orderReplies(batch, answers *message.Batch, refused *connectors.RowsError) *message.Batch {
 	if refused == nil && isOrdered(batch, answers) {
-		answers.From, answers.End, answers.Positions = batch.From, batch.End, batch.Positions
+		answers.From, answers.End, answers.Positions, answers.Limit = batch.From, batch.End, batch.Positions, batch.Limit
 		return answers
 	}
 
@@ -309,7 +309,7 @@ func orderReplies(batch, answers *message.Batch, refused *connectors.RowsError) 
 	}
 
 	out := message.NewBatch()
-	out.From, out.End, out.Positions = batch.From, batch.End, batch.Positions
+	out.From, out.End, out.Positions, out.Limit = batch.From, batch.End, batch.Positions, batch.Limit
 	for m := range batch.Len() {
 		record := batch.Msg(m)
 		for len(order) > 0 && answers.Msg(order[0]).Ordinal < record.Ordinal {
