@@ -138,6 +138,7 @@ func sourceCapabilities(config any) route.SourceCapabilities {
 		Resume: route.ResumeAtPosition, EndsItself: c.Consume == consumeSnapshot, Locality: route.Shared,
 		// Documents have no numbers, so a document that is read again gets another one.
 		StableIdentity: c.Consume == consumeNew,
+		CountsRows:     c.Consume == consumeAll,
 	}
 }
 

@@ -84,6 +84,13 @@ func decodePosition(encoded message.Position) (p position, err error) {
 	return p, nil
 }
 
+// CountsRows implements connectors.RowCounter. A resumed first pass reads a newer state, and leaves
+// out the changes up to it. An output that skipped these documents would miss the changes.
+func (*source) CountsRows(start, _ message.Position) bool {
+	p, err := decodePosition(start)
+	return err != nil || p.Scanning
+}
+
 // sortKey appends a key whose byte order is the server's order of the ids. Decimals count as
 // doubles. JSON can hold it.
 func sortKey(dst []byte, id bson.RawValue) []byte {
