@@ -245,8 +245,8 @@ type openLeg struct {
 	prepared connectors.Prepared // nil once the writer owns the connection
 	claim    connectors.Claim
 	writer   connectors.Writer
-	// isRenumbered: other records may now be before its position, so it must not skip them.
-	isRenumbered bool
+	// rereads: other records may now be before its position, so it must not skip them.
+	rereads bool
 }
 
 func closeLegs(legs []*openLeg) {
@@ -482,9 +482,9 @@ func (a *attempt) openWriters(ctx context.Context, rt *runtime, legs []*openLeg,
 
 	if rt.output == nil {
 		claim.Record = legs[0].claim.Record
-		a.view.stats.Stored(claim.Record)
 	}
 
+	a.view.stats.Stored(claim.Record)
 	return nil
 }
 

@@ -1,11 +1,13 @@
 package actors
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/checkpoint"
@@ -17,24 +19,28 @@ import (
 // maxRemovedLegs is how many removed outputs the route's record remembers.
 const maxRemovedLegs = 32
 
-// claimLegs claims the records of a composed output. A new leg starts where the slowest one
-// continues. That choice is committed before anything is read.
+// legRecords has the claimed records of legs, by checkpoint.Leg.Record.
+type legRecords map[string]checkpoint.Record
+
+const untilCaughtUp = " until all outputs have caught up; you may fix their endpoints or add a dlq"
+
+var errSwitchChanged = connectors.Permanent(errors.New("the switch or a middleware before it changed while this output is ahead of another one, so it would skip records"),
+	"restore the previous conditions and middlewares"+untilCaughtUp)
+
+// claimLegs claims the records of a composed output. Reading, and each new leg, starts where the
+// slowest leg of the previous run stopped. That choice is committed before anything is read.
 func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, claim *connectors.Claim) error {
 	if err := checkPartsFinished(claim.Record); err != nil {
 		return err
 	}
 
-	current := make([]checkpoint.Leg, len(legs))
-	for i, leg := range legs {
-		// A switch with another key no longer finds its stored choices.
-		conditions := append(leg.Conditions(rt.spec, a.node.cfg.Registry), leg.choiceKeys...)
-		current[i] = checkpoint.Leg{Name: leg.Name, Endpoint: leg.Endpoint.Fingerprint(), Conditions: conditions}
-		if _, transactional := leg.sink.(connectors.TxSink); transactional {
-			current[i].Store = leg.store.Identity()
-		}
+	current := a.describeLegs(rt, legs)
+	stored, records, err := a.claimFormerLegs(ctx, rt, *claim, current)
+	if err != nil {
+		return err
 	}
 
-	previous, removed := assignRecords(current, claim.Record.Legs)
+	previous, removed := assignRecords(current, stored)
 	for i, leg := range legs {
 		leg.claim = *claim
 		leg.claim.Leg, leg.claim.Key = current[i].Record, a.recordKey(current[i].Record)
@@ -42,27 +48,40 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 		if err := a.claimRecord(ctx, leg.store, &leg.claim, leg.prepared.Session(), nil); err != nil {
 			return leg.describeError(err)
 		}
+
+		records[leg.claim.Leg] = leg.claim.Record
 	}
 
-	start := slowestPosition(claim.Record.Position, legs, previous, removed)
-	input, _ := a.node.cfg.Registry.Endpoint(rt.spec.Input.Type)
-	capabilities := input.Source(rt.spec.Input.Config)
-	if capabilities.Resume != route.ResumeAtPosition {
-		start = message.Position{}
-	} else if err := checkConditions(start, legs, current, previous); err != nil {
-		return err
+	var start message.Position
+	next := claim.Record
+	switch source := a.sourceCapabilities(rt); source.Resume {
+	case route.ResumeAtPosition:
+		start = slowestPosition(claim.Record, records)
+		counter, knows := rt.source.(connectors.RowCounter)
+		for i, leg := range legs {
+			leg.rereads = leg.skipsNothing || source.CountsRows && (!knows || counter.CountsRows(start, leg.claim.Record.Position))
+			if err := cmp.Or(leg.checkSkipping(start, current[i], previous[i]), leg.checkReplacing(start, previous[i], removed, records)); err != nil {
+				return leg.describeError(err)
+			}
+		}
+
+		next.Position = start
+		if len(stored) > 0 && stored[0].Input != current[0].Input || !slices.ContainsFunc(legs, func(leg *openLeg) bool { return !leg.rereads }) {
+			next.Choices = nil // other records may have their numbers now
+		}
+	case route.ResumeNever:
+		// A pipe must learn that it was read. It would number its records from 0 again, and the legs would skip them.
+		for _, leg := range legs {
+			next.Position = laterPosition(next.Position, leg.claim.Record.Position)
+		}
 	}
 
 	for i, leg := range legs {
-		if err := leg.startAt(ctx, start, previous[i].Record == "", claim.Record.SinkState); err != nil {
+		if err := leg.startAt(ctx, start, previous[i].Record == "" || previous[i].Merged, claim.Record.SinkState); err != nil {
 			return leg.describeError(fmt.Errorf("start at the position of the route: %w", err))
 		}
-
-		counter, knows := rt.source.(connectors.RowCounter)
-		leg.isRenumbered = capabilities.CountsRows && (!knows || counter.CountsRows(claim.Record.Position, leg.claim.Record.Position))
 	}
 
-	next := claim.Record
 	next.Legs, next.SinkState = current, nil // the state of a former single output has moved to its leg
 	for _, leg := range removed[:min(len(removed), maxRemovedLegs)] {
 		leg.Removed = true
@@ -70,6 +89,63 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 	}
 
 	return commitRecord(ctx, rt.store, claim, next)
+}
+
+func (a *attempt) sourceCapabilities(rt *runtime) route.SourceCapabilities {
+	input, _ := a.node.cfg.Registry.Endpoint(rt.spec.Input.Type)
+	return input.Source(rt.spec.Input.Config)
+}
+
+// describeLegs returns the legs as the route's record lists them, without their Record.
+func (a *attempt) describeLegs(rt *runtime, legs []*openLeg) []checkpoint.Leg {
+	input := rt.spec.Input.ContentFingerprint()
+	current := make([]checkpoint.Leg, len(legs))
+	for i, leg := range legs {
+		// A switch with another key no longer finds its stored choices.
+		conditions := append(leg.Conditions(rt.spec, a.node.cfg.Registry), leg.choiceKeys...)
+		current[i] = checkpoint.Leg{Name: leg.Name, Endpoint: leg.Endpoint.Fingerprint(), Input: input, Conditions: conditions}
+		if _, transactional := leg.sink.(connectors.TxSink); transactional {
+			current[i].Store = leg.store.Identity()
+		}
+	}
+
+	return current
+}
+
+// claimFormerLegs claims the records of the stored legs whose endpoint is gone, if the route still has
+// their store. In the list that it returns, a file with other settings has its new endpoint. A file must
+// never have two records, because the older one would cut it.
+func (a *attempt) claimFormerLegs(ctx context.Context, rt *runtime, claim connectors.Claim, current []checkpoint.Leg) ([]checkpoint.Leg, legRecords, error) {
+	stored, records := slices.Clone(claim.Record.Legs), legRecords{}
+	isNew := func(leg checkpoint.Leg) bool { return !hasEndpoint(stored, leg.Endpoint) }
+	stores := map[string]checkpoint.Store{"": rt.store}
+	for i, leg := range current {
+		stores[leg.Store] = rt.legs[i].store
+	}
+
+	for at, old := range stored {
+		if hasEndpoint(current, old.Endpoint) || stores[old.Store] == nil || old.Removed && (old.Store != "" || !slices.ContainsFunc(current, isNew)) {
+			continue
+		}
+
+		claim.Leg, claim.Key = old.Record, a.recordKey(old.Record)
+		if err := a.claimRecord(ctx, stores[old.Store], &claim, "", nil); err != nil {
+			return nil, nil, fmt.Errorf("previous output %s: %w", old.Name, err)
+		}
+
+		records[old.Record] = claim.Record
+		for i, leg := range current {
+			if isNew(leg) && rt.legs[i].ownsState(claim.Partition, claim.Record.SinkState) {
+				stored[at].Name, stored[at].Endpoint = leg.Name, leg.Endpoint
+			}
+		}
+	}
+
+	return stored, records, nil
+}
+
+func hasEndpoint(legs []checkpoint.Leg, endpoint string) bool {
+	return slices.ContainsFunc(legs, func(leg checkpoint.Leg) bool { return leg.Endpoint == endpoint && !leg.Removed })
 }
 
 func checkPartsFinished(record checkpoint.Record) error {
@@ -83,32 +159,32 @@ func checkPartsFinished(record checkpoint.Record) error {
 // mergeLegs prepares the record of a route that had several outputs, and has one now. If that
 // was one of them, it continues from the record of its leg.
 func (a *attempt) mergeLegs(ctx context.Context, rt *runtime, claim *connectors.Claim) error {
+	stored, records, err := a.claimFormerLegs(ctx, rt, *claim, nil)
+	if err != nil {
+		return err
+	}
+
 	output, next := rt.legs[0], claim.Record
-	next.Legs, next.Choices = nil, nil // their states are obsolete if the route gets them back
-	for _, leg := range claim.Record.Legs {
-		if leg.Removed || leg.Store != "" {
+	next.Position, next.Legs, next.Choices = slowestPosition(claim.Record, records), stored, nil
+	for i := range stored {
+		stored[i].Removed, stored[i].Merged = true, true
+	}
+
+	for _, leg := range stored {
+		old, claimed := records[leg.Record]
+		if !claimed || leg.Endpoint != output.Endpoint.Fingerprint() && !output.ownsState(claim.Partition, old.SinkState) {
 			continue
 		}
 
-		old := *claim
-		old.Leg, old.Key = leg.Record, a.recordKey(leg.Record)
-		if err := a.claimRecord(ctx, rt.store, &old, "", nil); err != nil {
-			return fmt.Errorf("previous output %s: %w", leg.Name, err)
-		}
-
-		if leg.Endpoint != output.Endpoint.Fingerprint() && !output.ownsState(claim.Partition, old.Record.SinkState) {
-			continue
-		}
-
-		if err := checkPartsFinished(old.Record); err != nil {
+		if err := checkPartsFinished(old); err != nil {
 			return err
 		}
 
-		next.SinkState = old.Record.SinkState
-		if len(leg.Conditions) == 0 { // after a switch, it has passed records that it now needs
-			next.Position, next.Verdicts = laterPosition(next.Position, old.Record.Position), old.Record.Verdicts
+		if len(leg.Conditions) > 0 && old.Position.Compare(next.Position) > 0 && a.sourceCapabilities(rt).Resume == route.ResumeAtPosition {
+			return errSwitchChanged
 		}
 
+		next.Position, next.SinkState, next.Verdicts = laterPosition(next.Position, old.Position), old.SinkState, old.Verdicts
 		break
 	}
 
@@ -147,19 +223,19 @@ func assignRecords(current, stored []checkpoint.Leg) (previous, left []checkpoin
 
 // slowestPosition returns a position that all legs of the previous run have passed. The route's own
 // is one, but it may be older than theirs.
-func slowestPosition(ofRoute message.Position, legs []*openLeg, previous, removed []checkpoint.Leg) message.Position {
+func slowestPosition(ofRoute checkpoint.Record, records legRecords) message.Position {
 	var positions []message.Position
-	for i, leg := range legs {
-		if previous[i].Record != "" && !previous[i].Removed {
-			positions = append(positions, leg.claim.Record.Position)
+	for _, leg := range ofRoute.Legs {
+		if !leg.Removed {
+			positions = append(positions, records[leg.Record].Position) // zero if its store is gone
 		}
 	}
 
-	if positions == nil || slices.ContainsFunc(removed, func(leg checkpoint.Leg) bool { return !leg.Removed }) {
-		return ofRoute
+	if positions == nil {
+		return ofRoute.Position
 	}
 
-	return laterPosition(ofRoute, slices.MinFunc(positions, message.Position.Compare))
+	return laterPosition(ofRoute.Position, slices.MinFunc(positions, message.Position.Compare))
 }
 
 func laterPosition(a, b message.Position) message.Position {
@@ -170,24 +246,46 @@ func laterPosition(a, b message.Position) message.Position {
 	return a
 }
 
-// checkConditions refuses a changed switch that would lose records: a leg that is ahead would skip
-// those that a slower one was meant to write.
-func checkConditions(slowest message.Position, legs []*openLeg, current, previous []checkpoint.Leg) error {
-	for i, leg := range legs {
-		getsMore := slices.ContainsFunc(previous[i].Conditions, func(c string) bool { return !slices.Contains(current[i].Conditions, c) })
-		if getsMore && !leg.skipsNothing && leg.promisedEnd().Compare(slowest) > 0 {
-			return leg.describeError(connectors.Permanent(errors.New("the switch or a middleware before it changed while this output is ahead of another one, so it would skip records"),
-				"restore the previous conditions and middlewares until all outputs have caught up; you may fix their endpoints or add a dlq"))
+// checkSkipping refuses a change after which a leg that is ahead would skip records that nobody has written.
+func (l *openLeg) checkSkipping(start message.Position, current, previous checkpoint.Leg) error {
+	if l.rereads || promisedEnd(l.claim.Record).Compare(start) <= 0 {
+		return nil
+	}
+
+	if previous.Input != "" && previous.Input != current.Input {
+		return connectors.Permanent(errors.New("the input changed while this output is ahead of another one, so it might skip records"), "restore the previous input"+untilCaughtUp)
+	}
+
+	getsMore := slices.ContainsFunc(previous.Conditions, func(c string) bool { return !slices.Contains(current.Conditions, c) })
+	if lostChoices := previous.Removed && len(l.choiceKeys) > 0; getsMore || lostChoices {
+		return errSwitchChanged
+	}
+
+	return nil
+}
+
+// checkReplacing refuses a new leg without a name that may be a removed one with other settings. If that
+// one is ahead, its records would be written twice.
+func (l *openLeg) checkReplacing(start message.Position, previous checkpoint.Leg, removed []checkpoint.Leg, records legRecords) error {
+	if previous.Record != "" || l.Endpoint.Name != "" {
+		return nil
+	}
+
+	for _, old := range removed {
+		name := l.Endpoint.Type + "-" + old.Endpoint
+		if !old.Removed && strings.HasSuffix(old.Name, name) && promisedEnd(records[old.Record]).Compare(start) > 0 {
+			return connectors.Permanent(errors.New("it replaces an output that is ahead of another one, so it might write records twice"),
+				"set name: "+name+" to resume after that output, or another name to start with the slowest one")
 		}
 	}
 
 	return nil
 }
 
-// promisedEnd returns the position of the leg after the parts that it has promised.
-func (l *openLeg) promisedEnd() message.Position {
-	end := l.claim.Record.Position
-	for _, intent := range l.claim.Record.Intents {
+// promisedEnd returns the position of a record after the parts that it has promised.
+func promisedEnd(record checkpoint.Record) message.Position {
+	end := record.Position
+	for _, intent := range record.Intents {
 		end = laterPosition(end, intent.End)
 	}
 
@@ -206,8 +304,13 @@ func (l *openLeg) startAt(ctx context.Context, start message.Position, isNew boo
 		next.Position, next.SinkState = start, singleState
 	}
 
+	if l.rereads && len(next.Intents) == 0 && next.Position.Compare(start) > 0 {
+		// This run may give it records before its old position. If the run fails, that position must not count.
+		next.Position = start
+	}
+
 	if next.Position.Compare(start) < 0 {
-		next.Position, next.Intents, next.Verdicts = laterPosition(start, l.promisedEnd()), nil, nil
+		next.Position, next.Intents, next.Verdicts = laterPosition(start, promisedEnd(next)), nil, nil
 		next.Generation = l.claim.Generation
 	}
 
@@ -246,7 +349,7 @@ func (a *attempt) openBranch(ctx context.Context, b *branchRuntime, legs []*open
 		if leg.legRuntime == b.leg {
 			branch.Leg = &pipeline.Leg{Name: leg.Name, Claim: leg.claim, Writer: leg.writer, WritePolicy: leg.writePolicy,
 				DeadLetters: leg.deadLetters.newLetters(leg.claim), Store: leg.store, Stats: a.view.legStats(leg.Name),
-				SkipsNothing: leg.skipsNothing || leg.isRenumbered}
+				SkipsNothing: leg.skipsNothing || leg.rereads}
 			branch.Leg.Stats.Stored(leg.claim.Record)
 		}
 	}

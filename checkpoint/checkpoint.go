@@ -145,12 +145,15 @@ type Leg struct {
 	// Record is the Key.Leg of its record. Store is the identity of its own store, if it has one.
 	Record string `json:"record"`
 	Store  string `json:"store,omitempty"`
-	// Endpoint and Conditions are hashes: of its settings, and of what a message must satisfy
-	// to reach it.
+	// Endpoint, Input and Conditions are hashes: of its settings, of those of the input, and of
+	// what a message must satisfy to reach it.
 	Endpoint   string   `json:"endpoint"`
+	Input      string   `json:"input,omitempty"`
 	Conditions []string `json:"conditions,omitempty"`
 	// Removed means that the route no longer has the output.
 	Removed bool `json:"removed,omitempty"`
+	// Merged means that the route has had a single output since, so the leg's SinkState is obsolete.
+	Merged bool `json:"merged,omitempty"`
 }
 
 // Entry is one result of Store.List.

@@ -106,6 +106,28 @@ func nameBranch(branches []Branch, i int) string {
 // Fingerprint is a hash of the endpoint without its secrets, middlewares and name.
 func (e *Endpoint) Fingerprint() string { return shortHash(e.masked()) }
 
+// ContentFingerprint is Fingerprint without the keys that only say how to connect.
+func (e *Endpoint) ContentFingerprint() string {
+	return (&Endpoint{source: withoutConnection(e.source)}).Fingerprint()
+}
+
+func withoutConnection(n *node) *node {
+	if n == nil {
+		return nil
+	}
+
+	out := *n
+	out.entries = nil
+	for _, e := range n.entries {
+		if !slices.Contains([]string{"url", "brokers", "tls", "username", "password"}, e.key) {
+			e.value = withoutConnection(e.value)
+			out.entries = append(out.entries, e)
+		}
+	}
+
+	return &out
+}
+
 func shortHash(text string) string {
 	sum := fnv.New32a()
 	_, _ = sum.Write([]byte(text))

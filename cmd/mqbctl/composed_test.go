@@ -63,9 +63,9 @@ func (c *composedRoute) run(more int, output string, args ...string) summary {
 	return s
 }
 
-func (c *composedRoute) wantError(more int, output, says string) {
+func (c *composedRoute) wantError(more int, output, says string, args ...string) {
 	c.Helper()
-	if _, r := c.try(more, output); r.code == 0 || !strings.Contains(r.err, says) {
+	if _, r := c.try(more, output, args...); r.code == 0 || !strings.Contains(r.err, says) {
 		c.Errorf("exit code %d and %q, want %q", r.code, r.err, says)
 	}
 }
