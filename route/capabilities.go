@@ -40,6 +40,7 @@ type SourceCapabilities struct {
 	Mutable bool
 	// CountsRows: positions may be ordered by the number of rows before them. If rows are deleted
 	// before they are read again, later ones take their numbers.
+	// It is also set if rows that are read again may include changes that never arrive separately.
 	CountsRows bool
 	// NumberedPosition: sort keys are numbers (message.SortKey), so parts can be
 	// named by them.
