@@ -94,3 +94,20 @@ func TestAFileThatNeverEndsIsNotReadForAURL(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+// Rules for networks accept any name in a URL, so only the dialer can refuse its address.
+func TestANameOutsideOfTheAllowedNetworksIsNotDialed(t *testing.T) {
+	rules, err := access.New(access.Options{Egress: []string{"192.0.2.0/24"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	cfg, err := postgres.Parse("postgres://u@localhost:1/db", postgres.Options{Access: rules})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := cfg.Connect(t.Context()); !access.IsDenied(err) {
+		t.Errorf("the address was dialed: %v", err)
+	}
+}

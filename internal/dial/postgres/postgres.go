@@ -127,9 +127,8 @@ func Parse(rawURL string, opt Options) (*Config, error) {
 	set("tcp_keepalives_count", "3")
 	cfg.ConnectTimeout = cmp.Or(cfg.ConnectTimeout, opt.ConnectTimeout, 10*time.Second)
 
-	dialer := &net.Dialer{
-		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 3},
-	}
+	keepAlive := net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 3}
+	dialer := access.Dialer{Dialer: net.Dialer{KeepAliveConfig: keepAlive}, Rules: opt.Access}
 	cfg.DialFunc = dialer.DialContext
 	if opt.MaxConns > 0 {
 		pool.MaxConns = opt.MaxConns
@@ -170,8 +169,6 @@ func checkFiles(rawURL string) error {
 // removes the password and certificate that the driver found in the node's environment
 // or home directory.
 func limitAccess(cfg *pgx.ConnConfig, rules *access.Rules, rawURL string) {
-	dialer := access.Dialer{Dialer: net.Dialer{Timeout: cfg.ConnectTimeout, KeepAlive: 5 * time.Minute}, Rules: rules}
-	cfg.DialFunc = dialer.DialContext
 	// The dialer resolves names itself, since rules may contain names.
 	cfg.LookupFunc = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil }
 
