@@ -270,17 +270,14 @@ func (s *Store) List(ctx context.Context, prefix string) ([]checkpoint.Entry, er
 	}
 
 	entries := make([]checkpoint.Entry, len(keys))
-	gone := make([]bool, len(keys))
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(listWorkers)
 	for i, key := range keys {
 		group.Go(func() error {
 			entries[i].Key = key
 			entries[i].Record, entries[i].Err = s.Load(ctx, key)
-			switch err := entries[i].Err; {
-			case errors.Is(err, checkpoint.ErrNotFound):
-				gone[i] = true
-			case err != nil && !errors.Is(err, checkpoint.ErrRegressed) && !errors.Is(err, checkpoint.ErrForeign):
+			err := entries[i].Err
+			if err != nil && !errors.Is(err, checkpoint.ErrNotFound) && !errors.Is(err, checkpoint.ErrRegressed) && !errors.Is(err, checkpoint.ErrForeign) {
 				return err
 			}
 
@@ -292,14 +289,7 @@ func (s *Store) List(ctx context.Context, prefix string) ([]checkpoint.Entry, er
 		return nil, fmt.Errorf("list %s: %w", prefix, err)
 	}
 
-	kept := entries[:0]
-	for i, e := range entries {
-		if !gone[i] {
-			kept = append(kept, e)
-		}
-	}
-
-	return kept, nil
+	return slices.DeleteFunc(entries, func(e checkpoint.Entry) bool { return errors.Is(e.Err, checkpoint.ErrNotFound) }), nil
 }
 
 func (s *Store) listKeys(ctx context.Context, prefix string) ([]string, error) {

@@ -4,6 +4,7 @@
 package listen
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,11 +72,6 @@ var ports = struct {
 	draining chan struct{}
 }{open: map[string]*port{}, draining: make(chan struct{})}
 
-// isDraining returns a channel that is closed when the process is about to end, and whether it is.
-func isDraining() (<-chan struct{}, bool) {
-	return ports.draining, wait.IsClosed(ports.draining)
-}
-
 // Open opens the address of an endpoint, if it isn't open yet. A route does this before its
 // claim, so that a port in use doesn't end the previous run.
 func Open(e Endpoint) error {
@@ -115,7 +111,7 @@ func Attach(e Endpoint, handler Handler) (*Attachment, error) {
 		p.mounts[at] = m
 		p.publishMounts()
 	case m.state.Load().handler != nil && m.endpoint.Route != e.Route:
-		return nil, conflict(fmt.Errorf("route %s: listen on %s: route %s has the path %s already", e.Route, e.Address, m.endpoint.Route, describePath(e.Path)),
+		return nil, conflict(fmt.Errorf("route %s: listen on %s: route %s has the path %s already", e.Route, e.Address, m.endpoint.Route, cmp.Or(e.Path, "/ and below")),
 			"choose another path or method")
 	}
 
@@ -174,7 +170,7 @@ func Drain() {
 	ports.Lock()
 	defer ports.Unlock()
 
-	if _, already := isDraining(); already {
+	if wait.IsClosed(ports.draining) {
 		return
 	}
 
@@ -220,14 +216,6 @@ func shutdownServers(ctx context.Context, servers []*server) {
 
 func conflict(err error, hint string) error {
 	return &connectors.Error{Class: connectors.ClassRetryable, Err: err, Hint: hint}
-}
-
-func describePath(path string) string {
-	if path == "" {
-		return "/ and below"
-	}
-
-	return path
 }
 
 // Calls counts the calls in progress of a run, so that it can finish them.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/auth"
+	"github.com/mqbridge/mqb/internal/wait"
 )
 
 // port is an open address.
@@ -70,7 +71,7 @@ type mountState struct {
 // openPort returns the open port of an endpoint with its settings.
 func openPort(e *Endpoint) (*port, error) {
 	wrap := func(err error) error { return fmt.Errorf("route %s: listen on %s: %w", e.Route, e.Address, err) }
-	if _, draining := isDraining(); draining {
+	if wait.IsClosed(ports.draining) {
 		return nil, wrap(http.ErrServerClosed)
 	}
 
@@ -246,8 +247,7 @@ func (p *port) close() {
 }
 
 func (p *port) publishMounts() {
-	table := maps.Clone(p.mounts)
-	p.table.Store(&table)
+	p.table.Store(new(maps.Clone(p.mounts)))
 }
 
 // findMount returns the most specific mount for a request.
@@ -309,7 +309,7 @@ func (m *mount) serve(w http.ResponseWriter, r *http.Request) {
 	}
 
 	ports.Lock()
-	draining, _ := isDraining()
+	draining := ports.draining
 	ports.Unlock()
 	patience := time.NewTimer(state.wait)
 	defer patience.Stop()

@@ -58,12 +58,11 @@ const maxPartitions = 1024
 func (c *Config) topicName() (string, error) {
 	fromURL := c.URL
 	if scheme, rest, ok := strings.Cut(c.URL, "://"); ok {
-		switch scheme {
-		case "memory":
-			fromURL = rest
-		default:
+		if scheme != "memory" {
 			return "", fmt.Errorf("url: unknown scheme %s:// (use memory://)", scheme)
 		}
+
+		fromURL = rest
 	}
 
 	switch {

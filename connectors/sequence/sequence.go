@@ -3,6 +3,7 @@
 package sequence
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -74,9 +75,7 @@ func (c *Config) capabilities() route.SourceCapabilities {
 			out.Locality = e.Capabilities.Locality
 		}
 
-		if e.Capabilities.Condition != "" {
-			out.Condition = e.Capabilities.Condition
-		}
+		out.Condition = cmp.Or(e.Capabilities.Condition, out.Condition)
 	}
 
 	return out
@@ -192,12 +191,7 @@ func (s *source) Check(ctx context.Context) error {
 
 // Close implements connectors.Source.
 func (s *source) Close() error {
-	var errs []error
-	for _, input := range s.inputs {
-		errs = append(errs, input.Close())
-	}
-
-	return errors.Join(errs...)
+	return errors.Join(lists.Map(s.inputs, connectors.Source.Close)...)
 }
 
 // position is a position in one of the inputs.

@@ -4,6 +4,7 @@
 package memory
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -212,7 +213,7 @@ func (c *Client) startCall(ctx context.Context, call string) (after, err error) 
 
 func (c *Client) Get(ctx context.Context, key string) (*lease.KV, int64, error) {
 	after, err := c.startCall(ctx, "get")
-	if err = firstError(err, after); err != nil {
+	if err = cmp.Or(err, after); err != nil {
 		return nil, 0, err
 	}
 
@@ -222,7 +223,7 @@ func (c *Client) Get(ctx context.Context, key string) (*lease.KV, int64, error) 
 
 func (c *Client) List(ctx context.Context, prefix string) ([]lease.KV, int64, error) {
 	after, err := c.startCall(ctx, "list")
-	if err = firstError(err, after); err != nil {
+	if err = cmp.Or(err, after); err != nil {
 		return nil, 0, err
 	}
 
@@ -237,7 +238,7 @@ func (c *Client) Txn(ctx context.Context, compares []lease.Compare, ops []lease.
 	}
 
 	r, err := c.store.kv.Txn(compares, ops)
-	if err = firstError(after, err); err != nil {
+	if err = cmp.Or(after, err); err != nil {
 		return lease.Result{}, err
 	}
 
@@ -251,7 +252,7 @@ func (c *Client) Grant(ctx context.Context, ttl time.Duration) (lease.LeaseID, e
 	}
 
 	id, err := c.store.grantLease(ttl)
-	if err = firstError(after, err); err != nil {
+	if err = cmp.Or(after, err); err != nil {
 		return 0, err
 	}
 
@@ -265,7 +266,7 @@ func (c *Client) KeepAlive(ctx context.Context, id lease.LeaseID) (time.Duration
 	}
 
 	ttl, err := c.store.keepAlive(id)
-	if err = firstError(after, err); err != nil {
+	if err = cmp.Or(after, err); err != nil {
 		return 0, err
 	}
 
@@ -338,16 +339,6 @@ func (c *Client) Close() error {
 	close(c.closed)
 	if c.ownsStore {
 		return c.store.Close()
-	}
-
-	return nil
-}
-
-func firstError(errs ...error) error {
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
 	}
 
 	return nil

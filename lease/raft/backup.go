@@ -2,7 +2,6 @@ package raft
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -115,14 +114,6 @@ func writeSnapshot(dir, node, address string, store *kv.Store) error {
 		return err
 	}
 
-	if _, err = sink.Write(binary.BigEndian.AppendUint64(nil, first)); err == nil {
-		_, err = store.Snapshot().WriteTo(sink)
-	}
-
-	if err != nil {
-		_ = sink.Cancel()
-		return err
-	}
-
-	return sink.Close()
+	snapshot := fsmSnapshot{applied: first, Snapshot: store.Snapshot()}
+	return snapshot.Persist(sink)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 	hraft "github.com/hashicorp/raft"
 
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/kv"
 )
@@ -492,7 +493,7 @@ func (e *Engine) prepareLeadership() {
 				if err == nil && library.CurrentTerm() == term {
 					e.lessor.start(term)
 					e.readyTerm.Store(term)
-					e.wakeMaintenance()
+					wait.Wake(e.maintenance)
 				}
 			}
 		} else if e.readyTerm.Swap(0) != 0 {

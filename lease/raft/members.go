@@ -188,7 +188,7 @@ func (e *Engine) changeMembers(change func() error) reply {
 	var refused *refusedError
 	switch {
 	case err == nil:
-		e.wakeMaintenance()
+		wait.Wake(e.maintenance)
 		return reply{}
 	case errors.As(err, &refused):
 		return refusedReply(errors.New(refused.reason))
@@ -265,7 +265,7 @@ func (e *Engine) recordAddress(candidate candidate) {
 	}
 
 	e.mu.Unlock()
-	e.wakeMaintenance()
+	wait.Wake(e.maintenance)
 }
 
 func (e *Engine) fetchStatus(ctx context.Context, address string) (memberStatus, error) {
@@ -278,11 +278,6 @@ func (e *Engine) fetchStatus(ctx context.Context, address string) (memberStatus,
 	}
 
 	return st, err
-}
-
-// wakeMaintenance makes maintainMembers run now.
-func (e *Engine) wakeMaintenance() {
-	wait.Wake(e.maintenance)
 }
 
 // maintainMembers saves new addresses and promotes voters while this member leads.

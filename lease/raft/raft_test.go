@@ -313,7 +313,7 @@ func TestANameOfALiveNodeIsNotGivenAway(t *testing.T) {
 	_, rest := waitForLeader(t, nodes)
 	thief := newNode(t, rest[0].options.Node, t.TempDir(), Options{Join: []string{rest[1].options.Advertise}})
 	reply, err := thief.peers.callMember(t.Context(), rest[1].options.Advertise, verbJoin,
-		encodeJSON(candidate{Node: thief.options.Node, Address: thief.options.Advertise, Instance: thief.instance}))
+		lease.Encode(candidate{Node: thief.options.Node, Address: thief.options.Advertise, Instance: thief.instance}))
 	if err != nil || reply.status != statusRefused {
 		t.Fatalf("status %d, %v", reply.status, err)
 	}

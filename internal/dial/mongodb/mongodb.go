@@ -177,8 +177,7 @@ func ParseWith(rawURL string, o Options) (*Config, error) {
 
 	// Whatever the URL says, a majority must acknowledge writes, so that no failover
 	// undoes them, and reads must see them.
-	journal := true
-	c.client.SetWriteConcern(&writeconcern.WriteConcern{W: writeconcern.WCMajority, Journal: &journal})
+	c.client.SetWriteConcern(&writeconcern.WriteConcern{W: writeconcern.WCMajority, Journal: new(true)})
 	c.client.SetReadPreference(readpref.Primary())
 	return c, nil
 }
