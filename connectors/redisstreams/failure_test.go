@@ -239,3 +239,12 @@ func TestRequestsFillABatchUnlessEntriesAreLarge(t *testing.T) {
 		}
 	}
 }
+
+func TestARouteWithTheFormerDefaultGroupSkipsNothing(t *testing.T) {
+	t.Parallel()
+	source := runs.Source(t, fmt.Sprintf(`redis_streams: {url: "redis://%s", stream: orders}`, harness.Redis(t).Addr))
+	_, err := source.Identify(t.Context(), connectors.Partition{}, "redis:orders/mqb-orders")
+	if err == nil || !strings.Contains(err.Error(), "has read with mqb-orders") {
+		t.Errorf("got %v, want an error that names the former group", err)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/redis/rueidis"
@@ -22,6 +23,11 @@ func (s *source) identityPrefix() string { return "redis:" + s.stream + "/" + s.
 // Identify implements connectors.Source. It creates the group at the first claim. The identity ends with
 // the entry up to which the group has acknowledged everything, so that Open can restore a deleted group.
 func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded string) (string, error) {
+	// A new group would skip the entries that wait in the former default group.
+	if former := "mqb-" + s.stream; s.config.Group == "" && recorded == "redis:"+s.stream+"/"+former {
+		return "", connectors.Permanent(fmt.Errorf("redis: the default group is now %s, but this route has read with %s", s.group(), former), "set group: "+former)
+	}
+
 	redis, err := s.connect()
 	if err != nil {
 		return "", err
