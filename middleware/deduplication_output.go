@@ -15,7 +15,7 @@ const storeOutput = "output"
 // keysByContent reports whether a message has the same key in each delivery, whatever its id is.
 func (c *DeduplicationConfig) keysByContent() bool {
 	return c.key != nil && c.OnMissingKey != "message_id" && !slices.ContainsFunc(c.key.Tokens(), func(token route.Token) bool {
-		return token.Namespace != "payload" && token.Namespace != "metadata"
+		return token.IsMessageID()
 	})
 }
 

@@ -46,7 +46,7 @@ func (c *IDConfig) FromScalar(s string) error {
 	}
 
 	for _, token := range t.Tokens() {
-		if token.Namespace == "message" {
+		if token.IsMessageID() {
 			return errors.New("the template cannot contain ${message:id}: it sets this id")
 		}
 	}

@@ -36,6 +36,12 @@ func transformType() connectors.MiddlewareType {
 				return nil, err
 			}
 
+			if writesCSV(site.Spec) {
+				if c, err = c.compileForRows(schema != nil); err != nil {
+					return nil, err
+				}
+			}
+
 			stop := site.OnError == route.OnErrorStop
 			return connectors.StageFunc(func() connectors.Middleware { return newTransform(c, schema, stop) }), nil
 		},
@@ -62,8 +68,9 @@ type TransformConfig struct {
 	EmptyNull  bool           `yaml:"coerce_empty_as_null" default:"false" doc:"Treat empty strings in fields of the schema as null."`
 	OnError    string         `yaml:"on_error" default:"reject" enum:"reject|pass_through" doc:"If a message cannot be transformed. reject: the route's on_error applies. pass_through: keep the original payload, and put the error into the metadata mqb.transform_error."`
 
-	mapping    *mapping
-	expression *route.Expression
+	mapping      *mapping
+	expression   *route.Expression
+	appendNumber func(dst, number []byte) []byte // see compileForRows
 }
 
 // mayVary reports whether the result may depend on more than the message and the route.
@@ -76,7 +83,7 @@ func (*TransformConfig) Summary() string {
 	return "Creates a new payload from a JSON payload. There are three optional steps: `mapping`, then `expression`, then `schema`. Numbers keep all their digits. If a step fails, the error names the field and never shows its value.\n\n" +
 		"`mapping` sets each field of the new payload to one of these:\n\n" +
 		"| | |\n|---|---|\n| The path of a field | `city: customer.city` or `qty: $.items[0].qty` |\n| A path with a default | `city: {path: customer.city, default: none}` or `{path: customer.city, required: true}` |\n| A template | `key: \"${payload:id}-${metadata:kind}\"` |\n| A constant | `version: 2` or `source: {default: shop}` |\n| An object or a list | `address: {city: customer.city}` or `address.city: customer.city` |\n\n" +
-		"Missing fields are left out. `expression` has the same syntax as in `filter`.\n\n" +
+		"Missing fields are left out. `expression` has the same syntax as in `filter`. If the route writes csv, the columns are in the order of mq-bridge: those of `mapping` are sorted, and those of `{…}` are reversed. Set `csv.columns` to choose the order.\n\n" +
 		"`schema` checks the payload and converts values to the types of the schema. It supports all of JSON schema, and `nullable: true`. The fastest schemas describe one object with only `type`, `contentMediaType` and `default` for its fields, and `required` and `additionalProperties: true|false` for the object. Other schemas take about ten times as long."
 }
 
@@ -209,18 +216,19 @@ func (s *schemaStage) newApplier() applier {
 }
 
 type transform struct {
-	mapping     *mappingState // nil without one
-	expression  *route.Expression
-	schema      applier // nil without one
-	passThrough bool
-	stop        bool // of the route, as in filter
+	mapping      *mappingState // nil without one
+	expression   *route.Expression
+	schema       applier                         // nil without one
+	appendNumber func(dst, number []byte) []byte // nil keeps numbers as they are
+	passThrough  bool
+	stop         bool // of the route, as in filter
 
 	spare        []byte // the second arena, see message.Batch.Rewrite
 	mapped, made []byte // results of mapping and expression
 }
 
 func newTransform(c *TransformConfig, schema *schemaStage, stop bool) *transform {
-	t := &transform{expression: c.expression, passThrough: c.OnError == transformPassThrough, stop: stop}
+	t := &transform{expression: c.expression, appendNumber: c.appendNumber, passThrough: c.OnError == transformPassThrough, stop: stop}
 	if c.mapping != nil {
 		t.mapping = newMappingState(c.mapping)
 	}
@@ -245,6 +253,10 @@ func (t *transform) Process(_ context.Context, b *message.Batch) error {
 		if bad == nil || !t.stop {
 			out, err := t.transformRecord(dst, b, i)
 			if err == nil {
+				if t.appendNumber != nil {
+					return jsontext.RespellNumbers(out, mark, t.appendNumber)
+				}
+
 				return oneLine(out, mark)
 			}
 
@@ -334,7 +346,14 @@ func (t *transform) transformRecord(dst []byte, b *message.Batch, i int) (out []
 		src = t.made
 	}
 
-	return t.schema.apply(dst, src)
+	// A record with a name twice is rare, so look for one only after an error.
+	if out, err = t.schema.apply(dst, src); err != nil && jsontext.Valid(src) {
+		if root, _ := parseTree(src, jsontext.SkipSpace(src, 0)); root.keepLastValues() {
+			return t.schema.apply(dst, root.appendJSON(nil))
+		}
+	}
+
+	return out, err
 }
 
 func (*transform) Close() error { return nil }

@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"math"
 	"strconv"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
@@ -113,34 +111,13 @@ func describeValue(value []byte) string {
 	}
 
 	switch {
-	case isWhole(value):
+	case jsontext.IsWhole(value):
 		return "an integer"
 	case bytes.ContainsAny(value, ".eE"):
 		return "a number with a fraction or an exponent"
 	}
 
 	return "an integer of more than 64 bits"
-}
-
-// isWhole reports whether a JSON number is a 64-bit integer without a fraction or an
-// exponent. As in mq-bridge, 1.0 is not an integer.
-func isWhole(number []byte) bool {
-	for _, c := range number {
-		if c == '.' || c|0x20 == 'e' {
-			return false
-		}
-	}
-
-	if len(number) < 19 {
-		return true
-	}
-
-	_, err := strconv.ParseInt(string(number), 10, 64)
-	if err != nil {
-		_, err = strconv.ParseUint(string(number), 10, 64)
-	}
-
-	return err == nil
 }
 
 // coerceString converts the content of a string to a number or a boolean. It ignores
@@ -153,9 +130,9 @@ func coerceString(content []byte, want jsonTypes) (value []byte, ok bool) {
 			number = plainNumber(number)
 		}
 
-		if number != nil && (want&kindNumber != 0 || isWhole(number) && bytes.IndexByte(content, '.') < 0) {
+		if number != nil && (want&kindNumber != 0 || jsontext.IsWhole(number) && bytes.IndexByte(content, '.') < 0) {
 			if longer := number[len(number)-1] == '0' && bytes.IndexByte(number, '.') >= 0; longer || bytes.ContainsAny(number, "eE") {
-				number = appendNumberText(nil, number) // 2.50 is 2.5
+				number = jsontext.AppendNumber(nil, number) // 2.50 is 2.5
 			}
 
 			return number, true
@@ -208,33 +185,6 @@ func plainNumber(text []byte) []byte {
 	return number
 }
 
-// maxFloatDigits bounds the numbers that appendNumberText rewrites. Longer ones could
-// lose digits.
-const maxFloatDigits = 17
-
-// appendNumberText appends a JSON number as mq-bridge writes it into a string:
-// 1.50 is 1.5, and 1e2 is 100.0.
-func appendNumberText(dst, number []byte) []byte {
-	f, err := strconv.ParseFloat(string(number), 64)
-	tooSmall := f == 0 && bytes.ContainsAny(number, "eE")
-	if len(number) > maxFloatDigits || err != nil || tooSmall || isWhole(number) {
-		return append(dst, number...)
-	}
-
-	if a := math.Abs(f); a != 0 && (a < 1e-5 || a >= 1e16) {
-		text := strconv.FormatFloat(f, 'e', -1, 64)
-		return append(dst, strings.Replace(text, "e-0", "e-", 1)...)
-	}
-
-	mark := len(dst)
-	dst = strconv.AppendFloat(dst, f, 'f', -1, 64)
-	if bytes.IndexByte(dst[mark:], '.') < 0 {
-		dst = append(dst, ".0"...)
-	}
-
-	return dst
-}
-
 // kindOfValue returns the type of a JSON value. Integers are also numbers.
 func kindOfValue(value []byte) jsonTypes {
 	switch value[0] {
@@ -250,7 +200,7 @@ func kindOfValue(value []byte) jsonTypes {
 		return kindNull
 	}
 
-	if isWhole(value) {
+	if jsontext.IsWhole(value) {
 		return kindInteger | kindNumber
 	}
 

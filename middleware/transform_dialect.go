@@ -22,7 +22,12 @@ func dialectSchema(schema any, final bool) any {
 			m = maps.Clone(m)
 			m["contentMediaType"] = jsonContent
 		} else if content, ok := m["contentSchema"]; ok {
-			return dialectSchema(content, final)
+			content = dialectSchema(content, final)
+			if keywords, ok := content.(map[string]any); ok && (isNullable(m) || m["type"] == nil) {
+				allowNull(keywords)
+			}
+
+			return content
 		} else {
 			return true
 		}
@@ -53,7 +58,7 @@ func dialectSchema(schema any, final bool) any {
 		}
 	}
 
-	if out["nullable"] == true {
+	if isNullable(out) {
 		allowNull(out)
 	}
 
@@ -70,8 +75,15 @@ func eachSchema(schemas map[string]any, final bool) map[string]any {
 	return out
 }
 
+func isNullable(schema map[string]any) bool {
+	types, _ := schema["type"].([]any)
+	return schema["nullable"] == true || slices.Contains(types, any("null"))
+}
+
 func allowNull(schema map[string]any) {
 	switch types := schema["type"].(type) {
+	case nil: // so that a default doesn't replace null
+		schema["type"] = []any{"null", "boolean", "number", "string", "array", "object"}
 	case string:
 		if types != "null" {
 			schema["type"] = []any{types, "null"}

@@ -258,8 +258,8 @@ func (s *flatState) apply(dst, src []byte) ([]byte, error) {
 
 // skipSpace leaves out the white space at src[i]. src[from:i] is not copied to dst yet.
 func skipSpace(dst, src []byte, from, i int) (out []byte, newFrom, next int) {
-	if next = jsontext.SkipSpace(src, i); next > i {
-		return append(dst, src[from:i]...), next, next
+	for ; i < len(src) && jsontext.IsSpace(src[i]); i++ {
+		dst, from = append(dst, src[from:i]...), i+1
 	}
 
 	return dst, from, i
@@ -291,11 +291,11 @@ func (s *flatState) appendValue(dst, src []byte, from, i int, f *flatField) (end
 	case s.options.coerce && f.want&kindString != 0 && kind&kindNumber != 0:
 		dst = append(dst, src[from:i]...)
 		if f.content { // a string that holds this very JSON
-			return end, end, appendNumberText(dst, src[i:end]), nil
+			return end, end, jsontext.AppendNumber(dst, src[i:end]), nil
 		}
 
 		dst = append(dst, '"')
-		return end, end, append(appendNumberText(dst, src[i:end]), '"'), nil
+		return end, end, append(jsontext.AppendNumber(dst, src[i:end]), '"'), nil
 	}
 
 	return end, from, dst, wrongTypeError(f.name, src[i:end], f.want)

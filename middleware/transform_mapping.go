@@ -19,8 +19,8 @@ type mapping struct {
 	payload bool
 	// fields contains the top-level fields that are copied unchanged, and their index.
 	fields map[string]int
-	// compact: a path leads into a value. As in mq-bridge, all copies then lose their white
-	// space. Otherwise they keep their text.
+	// compact: a path has dots, or a field has a default. As in mq-bridge, all copies then lose
+	// their white space. Otherwise they keep their text.
 	compact bool
 	// additions are set within values that other names copied.
 	additions []addition
@@ -93,6 +93,7 @@ func compileMapping(fields route.Ordered) (*mapping, error) {
 	}
 
 	m.root = root
+	m.compact = m.compact || slices.ContainsFunc(root.members, func(x mapMember) bool { return x.value.implied || x.value.fallback != nil })
 	for _, e := range fields {
 		if !isAddition(e) {
 			continue
@@ -148,22 +149,20 @@ func (m *mapping) compileValue(v any, path string) (n mapNode, err error) {
 		}
 
 		for _, token := range t.Tokens() {
-			switch token.Namespace {
-			case "payload":
-				m.payload = true
-			case "message":
+			m.payload = m.payload || token.Namespace == "payload"
+			if token.IsMessageID() {
 				return n, &route.ConfigError{Field: path, Msg: "${message:id} is not available in middlewares", Hint: "use ${metadata:mqb.id} after the middleware id"}
 			}
 		}
 
 		if len(t.Tokens()) > 0 {
-			namespace, selector, single := t.Single()
+			namespace, _, single := t.Single()
 			n.template, n.bare, n.field = t, single && namespace == "payload", -1
-			if n.bare && selector != "" && !strings.ContainsAny(selector, `.\`) {
-				at, known := m.fields[selector]
+			if name, ok := t.Tokens()[0].Member(); ok && n.bare {
+				at, known := m.fields[name]
 				if !known {
 					at = len(m.fields)
-					m.fields[selector] = at
+					m.fields[name] = at
 				}
 
 				n.field = at

@@ -85,7 +85,7 @@ func skipValue(src []byte, i int) (end int, p jsontext.Problem) {
 type byteRange struct{ start, end int }
 
 // findMembers checks that src is one object. It sets found to the values of the members
-// in the table. If a member appears twice, the first one counts.
+// in the table. If a member appears twice, the last one counts.
 func (s *memberNames) findMembers(src []byte, found []byteRange) error {
 	clear(found)
 	i := jsontext.SkipSpace(src, 0)
@@ -108,7 +108,7 @@ func (s *memberNames) findMembers(src []byte, found []byteRange) error {
 				return notJSONError(p)
 			}
 
-			if at >= 0 && found[at].end == 0 {
+			if at >= 0 {
 				found[at] = byteRange{value, i}
 			}
 

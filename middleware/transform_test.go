@@ -141,7 +141,7 @@ func TestTransformRefusesWhatLosesSomethingAndShowsNoValue(t *testing.T) {
 			`{"r":1,"x":""}`:        "field x",
 			`{"i":1}`:               "field r is missing",
 			`{"r":1,"more":1}`:      "field more is not part",
-			`{"r":1,"i":1,"i":2}`:   "field i appears twice",
+			`{"r":1,"i":1,"i":[]}`:  "field i",
 			`{"r":1,"i":1`:          "is not JSON",
 			`{"r":1,"i":1,}`:        "is not JSON",
 			`{"r":1 "i":1}`:         "is not JSON",
@@ -216,7 +216,7 @@ func TestTransformSchema(t *testing.T) {
 		{`schema: {type: object, properties: {a: {type: integer}}}, coerce: false`, `{"a":100}`, `{"a":100}`},
 		{`schema: {type: object, properties: {a: {type: integer}}}`, "{\n  \"a\": \"1\",\r\n\t\"b\": \"\\n\"\n}\n", `{"a":1,"b":"\n"}`},
 		{`schema: {$schema: "http://json-schema.org/draft-07/schema#", type: object, properties: {a: {contentMediaType: application/json}}}`, `{"a":"[]"}`, `{"a":[]}`},
-		{`schema: {$schema: "http://json-schema.org/draft-06/schema#", type: object, properties: {a: {contentMediaType: application/json}}}`, `{"a":"[]"}`, `{"a":"[]"}`},
+		{`schema: {$schema: "http://json-schema.org/draft-06/schema#", type: object, properties: {a: {contentMediaType: application/json}}}`, `{"a":"[]"}`, `{"a":[]}`},
 		{`mapping: {a: "${payload:a}"}`, "{\"a\": [\n1,\n2]}", `{"a":[1,2]}`},
 		{`schema: {type: object, properties: {a: {contentMediaType: application/json}}}, coerce: false`, `{"a":"[]"}`, `{"a":[]}`},
 		// What needs the record in memory.

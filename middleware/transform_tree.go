@@ -49,9 +49,18 @@ func (noLoader) Load(url string) (any, error) {
 
 // compileTree compiles a decoded schema with json.Number for its numbers.
 func compileTree(schema any, o coercion) (*treeSchema, error) {
-	types, err := compileSchema(dialectSchema(schema, false))
+	standard := dialectSchema(schema, false)
+	types, err := compileSchema(standard)
 	if err != nil {
 		return nil, err
+	}
+
+	// Older drafts don't know contentSchema, but mq-bridge applies it to them too.
+	if keywords, ok := standard.(map[string]any); ok && types.DraftVersion < 2019 {
+		delete(keywords, "$schema")
+		if newest, err := compileSchema(keywords); err == nil {
+			types = newest
+		}
 	}
 
 	final, err := compileSchema(dialectSchema(schema, true))
@@ -104,6 +113,7 @@ func (s *treeSchema) apply(dst, src []byte) ([]byte, error) {
 // tree is a JSON value. Scalars are kept as text.
 type tree struct {
 	raw     []byte // of a scalar, as written; '{' or '[' otherwise
+	source  []byte // of an object or a list, as written; nil if it may have changed
 	members []member
 	items   []*tree
 }
@@ -115,7 +125,7 @@ type member struct {
 
 // parseTree reads the value at b[i]; b has been checked.
 func parseTree(b []byte, i int) (t *tree, end int) {
-	t = &tree{raw: b[i : i+1]}
+	t, start := &tree{raw: b[i : i+1]}, i
 	switch b[i] {
 	case '{':
 		i = jsontext.SkipSpace(b, i+1)
@@ -131,6 +141,7 @@ func parseTree(b []byte, i int) (t *tree, end int) {
 			}
 		}
 
+		t.source = b[start : i+1]
 		return t, i + 1
 	case '[':
 		i = jsontext.SkipSpace(b, i+1)
@@ -143,6 +154,7 @@ func parseTree(b []byte, i int) (t *tree, end int) {
 			}
 		}
 
+		t.source = b[start : i+1]
 		return t, i + 1
 	}
 
@@ -151,7 +163,35 @@ func parseTree(b []byte, i int) (t *tree, end int) {
 	return t, end
 }
 
+// keepLastValues leaves one member for each name, with its last value. It reports whether any name
+// occurred twice.
+func (t *tree) keepLastValues() (changed bool) {
+	t.source = nil
+	values := map[string]*tree{}
+	t.members = slices.DeleteFunc(t.members, func(m member) bool {
+		changed = m.value.keepLastValues() || changed
+		earlier, isRepeated := values[m.name]
+		if isRepeated {
+			*earlier, changed = *m.value, true
+		} else {
+			values[m.name] = m.value
+		}
+
+		return isRepeated
+	})
+
+	for _, item := range t.items {
+		changed = item.keepLastValues() || changed
+	}
+
+	return changed
+}
+
 func (t *tree) appendJSON(dst []byte) []byte {
+	if t.source != nil {
+		return append(dst, t.source...)
+	}
+
 	switch t.raw[0] {
 	case '{':
 		dst = append(dst, '{')
@@ -270,6 +310,10 @@ func (s *treeSchema) convertTree(schema *jsonschema.Schema, t *tree, path string
 		}
 
 		text := t.unquoted()
+		if p.Enum != nil && !slices.Contains(p.Enum.Values, any(string(text))) {
+			return &fieldError{path, "does not meet the schema's enum"}
+		}
+
 		if !jsontext.Valid(text) {
 			return badContentError(path)
 		}
@@ -284,11 +328,13 @@ func (s *treeSchema) convertTree(schema *jsonschema.Schema, t *tree, path string
 
 	switch t.raw[0] {
 	case '{':
+		t.source = nil
 		return s.convertObject(all, t, path)
 	case '[':
 		for i, item := range t.items {
 			for _, p := range all {
 				if next := itemSchema(p, i); next != nil {
+					t.source = nil
 					if err := s.convertTree(next, item, joinPath(path, strconv.Itoa(i))); err != nil {
 						return err
 					}
@@ -411,7 +457,7 @@ func (s *treeSchema) coerceValue(p *jsonschema.Schema, t *tree, path string) err
 			t.raw = value
 		}
 	case s.options.coerce && want&kindString != 0 && have&kindNumber != 0:
-		t.raw = append(appendNumberText([]byte{'"'}, t.raw), '"')
+		t.raw = append(jsontext.AppendNumber([]byte{'"'}, t.raw), '"')
 	case have&kindNumber != 0:
 		return wrongTypeError(path, t.raw, want) // 1.0 is an integer to the library
 	}

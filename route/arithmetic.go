@@ -139,13 +139,13 @@ func compileSmall(n ast.Node) smallFunc {
 
 // smallField reads a field that contains a number, or a text if other is gjson.String.
 func smallField(n ast.Node, other gjson.Type) smallFunc {
-	f, ok, err := fieldOf(n)
-	if !ok || err != nil || f.meta {
+	f, ok := fieldOf(n)
+	if !ok || f.meta {
 		return nil
 	}
 
 	return func(in evalInput) (smallNumber, bool) {
-		r := gjson.Get(in.payload, f.path)
+		r := f.path.find(in.payload)
 		switch {
 		case r.Type == gjson.Number:
 			return parseSmall(r.Raw)

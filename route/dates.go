@@ -1,18 +1,18 @@
 package route
 
 import (
+	"cmp"
 	"errors"
-	"fmt"
-	"strconv"
+	"math"
+	"regexp"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/shopspring/decimal"
 )
 
 // moment is the result of d("2024-02-29"). A date that cannot be parsed gives an
-// invalid moment, not an error.
+// invalid moment, not an error. Its time is zero, so it comes before valid ones.
 type moment struct {
 	time.Time
 	valid bool
@@ -30,7 +30,7 @@ func (m moment) String() string {
 var dateFunctions = map[string]function{
 	"d":             {0, 2, newMoment},
 	"date":          {1, 1, unixSeconds},
-	"dateString":    {1, 1, ofDate(func(t time.Time) any { return t.Format(time.DateTime) })},
+	"dateString":    {1, 1, ofDate(func(t time.Time) any { return t.Format(time.DateTime) + formatPart(t, ".f") })},
 	"dayOfMonth":    {1, 1, ofDate(func(t time.Time) any { return t.Day() })},
 	"dayOfWeek":     {1, 1, ofDate(func(t time.Time) any { return weekday(t) })},
 	"dayOfYear":     {1, 1, ofDate(func(t time.Time) any { return t.YearDay() })},
@@ -53,33 +53,28 @@ func week(t time.Time) int {
 	return n
 }
 
-var errNoDate = errors.New("needs a date such as 2024-02-29 or 2024-02-29T10:00:00Z")
-
-func parseDate(text string, zone *time.Location) (time.Time, error) {
-	if text == "now" {
-		return time.Now().In(zone), nil
-	}
-
-	for _, layout := range []string{time.DateOnly, time.RFC3339, time.DateTime, "2006-01-02T15:04:05"} {
-		if t, err := time.ParseInLocation(layout, text, zone); err == nil {
-			return t, nil
-		}
-	}
-
-	return time.Time{}, errNoDate
-}
+func quarterOf(t time.Time) int { return (int(t.Month())-1)/3 + 1 }
 
 // maxSeconds is about 262,000 years.
 const maxSeconds = 262_000 * 31_557_600
 
-// dateArgument reads a text, or seconds since 1970.
+// dateArgument reads a text, or seconds since 1970. As in mq-bridge, it knows fewer forms than d().
 func dateArgument(v any) (time.Time, error) {
 	switch v := v.(type) {
 	case string:
-		t, err := parseDate(v, time.UTC)
-		return t.UTC(), err
+		if v == "now" {
+			return time.Now().UTC(), nil
+		}
+
+		for _, layout := range []string{time.RFC3339, "2006-1-2", "2006-1-2 15:4:5", "2006-01-02 15:04:05Z07:00", "2006-01-02T15:04:05"} {
+			if t, err := time.Parse(layout, v); err == nil {
+				return t.UTC(), nil
+			}
+		}
+
+		return time.Time{}, errNoDate
 	case moment:
-		return v.Time, nil
+		return dateArgument(v.String())
 	}
 
 	d, ok, err := toDecimal(v)
@@ -114,24 +109,30 @@ func unixSeconds(a []any) (any, error) {
 // timeOfDay is the seconds since midnight.
 func timeOfDay(a []any) (any, error) {
 	if s, ok := a[0].(string); ok {
-		for _, layout := range []string{"15:04:05", "15:04"} {
+		for _, layout := range []string{"15:4:5", "15:4"} {
 			if t, err := time.Parse(layout, s); err == nil {
 				return t.Hour()*3600 + t.Minute()*60 + t.Second(), nil
 			}
 		}
 	}
 
-	t, err := dateArgument(a[0])
-	if err == nil && t.Unix() < 0 {
-		err = errors.New("needs a time such as 10:30")
+	if d, ok, err := toDecimal(a[0]); ok {
+		if d.Sign() < 0 || d.Cmp(decimal.NewFromInt(math.MaxUint32)) > 0 {
+			err = errors.New("needs a time such as 10:30")
+		}
+
+		return d.Truncate(0), err
 	}
 
+	t, err := dateArgument(a[0])
 	return t.Hour()*3600 + t.Minute()*60 + t.Second(), err
 }
 
 // unitNames are the ways to write a unit.
 var unitNames = map[string]string{
-	"s": "second", "sec": "second", "m": "minute", "min": "minute", "h": "hour", "hr": "hour", "d": "day", "w": "week", "M": "month", "q": "quarter", "y": "year",
+	"s": "second", "sec": "second", "secs": "second", "m": "minute", "min": "minute", "mins": "minute",
+	"h": "hour", "hr": "hour", "hrs": "hour", "d": "day", "w": "week", "wk": "week", "wks": "week",
+	"M": "month", "mo": "month", "q": "quarter", "qtr": "quarter", "y": "year", "yr": "year", "yrs": "year",
 }
 
 // unitSeconds is the average length of a unit.
@@ -152,24 +153,41 @@ func unitOf(v any) (string, error) {
 	return "", errors.New("needs a unit: second, minute, hour, day, week, month, quarter or year")
 }
 
-type span struct {
-	count int
+// unitMonths has the units whose length depends on the date.
+var unitMonths = map[string]int{"month": 1, "quarter": 3, "year": 12}
+
+// secondFractions are the units below a second, as powers of ten.
+var secondFractions = map[string]int32{"ms": -3, "msec": -3, "millis": -3, "us": -6, "usec": -6, "ns": -9, "nsec": -9, "nanos": -9}
+
+type timeSpan struct {
+	count decimal.Decimal
 	unit  string
 }
 
+func (s timeSpan) inSeconds() decimal.Decimal {
+	return s.count.Mul(decimal.NewFromInt(int64(unitSeconds[s.unit])))
+}
+
+var spanPattern = regexp.MustCompile(`^\s*(\d{1,18}(?:\.\d{1,9})?)\s*([a-zA-Z]+)\s*`)
+
+var errNoDuration = errors.New("needs a duration such as 1d 2h")
+
 // parseSpans reads a duration such as "1d 2h".
-func parseSpans(text string) (spans []span, err error) {
-	for text = strings.TrimSpace(text); text != ""; text = strings.TrimSpace(text) {
-		number := strings.TrimLeftFunc(text, unicode.IsDigit)
-		count, countErr := strconv.Atoi(text[:len(text)-len(number)])
-		rest := strings.TrimLeftFunc(strings.TrimSpace(number), unicode.IsLetter)
-		unit, unitErr := unitOf(strings.TrimSpace(number[:len(number)-len(rest)]))
-		if countErr != nil || unitErr != nil || count > 1e9 {
-			return nil, errors.New("needs a duration such as 1d 2h")
+func parseSpans(text string) (spans []timeSpan, err error) {
+	for text != "" || spans == nil {
+		match := spanPattern.FindStringSubmatch(text)
+		if match == nil {
+			return nil, errNoDuration
 		}
 
-		spans = append(spans, span{count, unit})
-		text = rest
+		span := timeSpan{decimal.RequireFromString(match[1]), "second"}
+		if power, ok := secondFractions[match[2]]; ok {
+			span.count = span.count.Shift(power)
+		} else if span.unit, err = unitOf(match[2]); err != nil {
+			return nil, errNoDuration
+		}
+
+		spans, text = append(spans, span), text[len(match[0]):]
 	}
 
 	return spans, nil
@@ -187,16 +205,12 @@ func parseDuration(a []any) (any, error) {
 	}
 
 	spans, err := parseSpans(text)
-	if err == nil && spans == nil {
-		err = errors.New("needs a duration such as 1d 2h")
+	seconds := decimal.Zero
+	for _, span := range spans {
+		seconds = seconds.Add(span.inSeconds())
 	}
 
-	seconds := 0
-	for _, s := range spans {
-		seconds += s.count * unitSeconds[s.unit]
-	}
-
-	return seconds, err
+	return seconds.Truncate(0), err
 }
 
 func startOf(t time.Time, unit string) time.Time {
@@ -213,35 +227,29 @@ func startOf(t time.Time, unit string) time.Time {
 		day, hour, minute, second = day-weekday(t)+1, 0, 0, 0
 	case "day":
 		hour, minute, second = 0, 0, 0
-	case "hour":
-		minute, second = 0, 0
-	case "minute":
-		second = 0
+	default: // An hour may repeat when clocks change, so don't look it up by its number.
+		return time.Unix(t.Unix()-int64((minute*60+second)%unitSeconds[unit]), 0).In(t.Location())
 	}
 
 	return time.Date(year, month, day, hour, minute, second, 0, t.Location())
 }
 
 func endOf(t time.Time, unit string) time.Time {
-	return addSpan(startOf(t, unit), span{1, unit}).Add(-time.Nanosecond)
+	start, seconds := startOf(t, unit), unitSeconds[unit]
+	switch days := seconds / unitSeconds["day"]; {
+	case unitMonths[unit] > 0:
+		return start.AddDate(0, unitMonths[unit], 0).Add(-1)
+	case days > 0:
+		return start.AddDate(0, 0, days).Add(-1)
+	}
+
+	return start.Add(time.Duration(seconds)*time.Second - 1)
 }
 
-// addSpan keeps the day of the month, or uses the last day of a shorter month.
-func addSpan(t time.Time, s span) time.Time {
-	months := 0
-	switch s.unit {
-	case "year":
-		months = 12 * s.count
-	case "quarter":
-		months = 3 * s.count
-	case "month":
-		months = s.count
-	case "week":
-		return t.AddDate(0, 0, 7*s.count)
-	case "day":
-		return t.AddDate(0, 0, s.count)
-	default:
-		return t.Add(time.Duration(s.count*unitSeconds[s.unit]) * time.Second)
+// addMonths keeps the day of the month, or uses the last day of a shorter month.
+func addMonths(t time.Time, months int) time.Time {
+	if months == 0 {
+		return t
 	}
 
 	to := t.AddDate(0, months, 0)
@@ -260,43 +268,83 @@ func edgeFunction(f func(time.Time, string) time.Time) func([]any) (any, error) 
 		}
 
 		unit, err := unitOf(a[1])
-		return int(f(t, unit).Unix()), err
+		if err != nil {
+			return nil, err
+		}
+
+		return int(f(t, unit).Unix()), nil
 	}
 }
 
-// newMoment is d(date, zone). A number is in milliseconds.
+// newMoment is d(date, zone). d() and d(zone) are the current time.
 func newMoment(a []any) (any, error) {
-	zone := time.UTC
-	if len(a) > 1 {
-		name, _ := a[1].(string)
-		location, err := time.LoadLocation(name)
+	switch len(a) {
+	case 0:
+		return moment{time.Now().UTC(), true}, nil
+	case 2:
+		zone, err := zoneArgument(a[1])
 		if err != nil {
-			return nil, errors.New("needs a time zone such as Europe/Berlin")
+			return nil, err
 		}
 
-		zone = location
+		m := momentOf(a[0], zone)
+		return moment{m.In(zone), m.valid}, nil
 	}
 
-	if len(a) == 0 {
-		return moment{time.Now().In(zone), true}, nil
+	m := momentOf(a[0], time.UTC)
+	if !m.valid {
+		if zone, err := zoneArgument(a[0]); err == nil {
+			m = moment{time.Now().In(zone), true}
+		}
 	}
 
-	switch v := a[0].(type) {
+	return m, nil
+}
+
+// momentOf converts a text, or milliseconds since 1970.
+func momentOf(v any, zone *time.Location) moment {
+	switch v := v.(type) {
 	case moment:
-		return v, nil
+		return v
 	case string:
 		t, err := parseDate(v, zone)
-		return moment{t.In(zone), err == nil}, nil
+		return moment{t, err == nil}
 	}
 
-	d, ok, err := toDecimal(a[0])
-	return moment{time.UnixMilli(d.IntPart()).In(zone), ok}, err
+	d, ok, err := toDecimal(v)
+	if !ok || err != nil || d.Abs().Cmp(decimal.NewFromInt(maxSeconds*1000)) > 0 {
+		return moment{}
+	}
+
+	return moment{time.UnixMilli(d.IntPart()).In(zone), true}
+}
+
+// orderOfDates compares a date with a date or with its text. ok is false for other values.
+func orderOfDates(a, b any) (order int, ok bool) {
+	m, isDate := a.(moment)
+	if !isDate {
+		if _, isDate = b.(moment); isDate {
+			order, ok = orderOfDates(b, a)
+		}
+
+		return -order, ok
+	}
+
+	switch b := b.(type) {
+	case moment:
+		return m.Compare(b.Time), true
+	case string:
+		other, err := parseDate(b, time.UTC)
+		return m.Compare(other), m.valid && err == nil
+	}
+
+	return 0, false
 }
 
 // dateMethods are the methods of moments.
 var dateMethods = map[string]func(m moment, a []any) (any, error){
 	"year":           datePart(time.Time.Year),
-	"quarter":        datePart(func(t time.Time) int { return (int(t.Month())-1)/3 + 1 }),
+	"quarter":        datePart(quarterOf),
 	"month":          datePart(func(t time.Time) int { return int(t.Month()) }),
 	"week":           datePart(week),
 	"weekday":        datePart(weekday),
@@ -307,7 +355,7 @@ var dateMethods = map[string]func(m moment, a []any) (any, error){
 	"second":         datePart(time.Time.Second),
 	"timestamp":      datePart(func(t time.Time) int { return int(t.UnixMilli()) }),
 	"isValid":        func(m moment, _ []any) (any, error) { return m.valid, nil },
-	"isLeapYear":     func(m moment, _ []any) (any, error) { return endOf(m.Time, "year").YearDay() == 366, nil },
+	"isLeapYear":     datePart(func(t time.Time) bool { return endOf(t, "year").YearDay() == 366 }),
 	"isYesterday":    isDaysFromNow(-1),
 	"isToday":        isDaysFromNow(0),
 	"isTomorrow":     isDaysFromNow(1),
@@ -317,8 +365,8 @@ var dateMethods = map[string]func(m moment, a []any) (any, error){
 	"startOf":        unitEdge(startOf),
 	"endOf":          unitEdge(endOf),
 	"format":         formatMoment,
-	"offsetName":     zoneName,
-	"tz":             func(m moment, a []any) (any, error) { return inZone(m, a) },
+	"offsetName":     datePart(zoneName),
+	"tz":             func(m moment, a []any) (any, error) { return newMoment([]any{m, firstArgument(a)}) },
 	"diff":           dateDifference,
 	"isSame":         compareDates(func(order int) bool { return order == 0 }),
 	"isBefore":       compareDates(func(order int) bool { return order < 0 }),
@@ -337,10 +385,11 @@ func callMethod(a []any) (any, error) {
 	return dateMethods[a[1].(string)](m, a[2:])
 }
 
-func datePart(f func(time.Time) int) func(moment, []any) (any, error) {
+// datePart returns a method that gives null for an invalid date.
+func datePart[T any](f func(time.Time) T) func(moment, []any) (any, error) {
 	return func(m moment, _ []any) (any, error) {
 		if !m.valid {
-			return nil, errNoDate
+			return nil, nil
 		}
 
 		return f(m.Time), nil
@@ -349,40 +398,49 @@ func datePart(f func(time.Time) int) func(moment, []any) (any, error) {
 
 // isDaysFromNow compares calendar days in the zone of the date.
 func isDaysFromNow(days int) func(moment, []any) (any, error) {
-	return func(m moment, _ []any) (any, error) {
-		if !m.valid {
-			return nil, nil
-		}
-
-		day := time.Now().In(m.Location()).AddDate(0, 0, days)
-		return m.Year() == day.Year() && m.YearDay() == day.YearDay(), nil
-	}
+	return datePart(func(t time.Time) bool {
+		day := time.Now().In(t.Location()).AddDate(0, 0, days)
+		return t.Year() == day.Year() && t.YearDay() == day.YearDay()
+	})
 }
 
-// moveDate adds a text such as "1d 2h", or a number and a unit.
-func moveDate(sign int) func(moment, []any) (any, error) {
+// spanArguments reads a text such as "1d 2h", or a number and a unit.
+func spanArguments(a []any) ([]timeSpan, error) {
+	if text, ok := firstArgument(a).(string); ok {
+		return parseSpans(text)
+	}
+
+	if len(a) == 2 {
+		count, countErr := numberArgument(a[0])
+		if unit, err := unitOf(a[1]); err == nil && countErr == nil {
+			return []timeSpan{{count, unit}}, nil
+		}
+	}
+
+	return nil, errors.New(`needs a duration, or a number and a unit: add("1d 2h") or add(1, "day")`)
+}
+
+// moveDate is add or sub. As in mq-bridge, a day has 24 hours, and months are added last.
+func moveDate(sign int64) func(moment, []any) (any, error) {
 	return func(m moment, a []any) (any, error) {
-		var spans []span
-		var err error
-		if len(a) == 2 {
-			d, isNumber, _ := toDecimal(a[0])
-			unit, unitErr := unitOf(a[1])
-			if !isNumber || unitErr != nil {
-				return nil, errors.New(`needs a number and a unit: add(1, "day")`)
+		spans, err := spanArguments(a)
+		if err != nil || !m.valid {
+			return m, err
+		}
+
+		seconds, months := m.Unix(), 0
+		for _, span := range spans {
+			switch {
+			case span.inSeconds().Abs().Cmp(decimal.NewFromInt(maxSeconds)) > 0:
+				return moment{}, nil
+			case unitMonths[span.unit] > 0:
+				months += int(sign*span.count.IntPart()) * unitMonths[span.unit]
+			default:
+				seconds += sign * span.inSeconds().IntPart()
 			}
-
-			spans = []span{{int(d.IntPart()), unit}}
-		} else if text, ok := firstArgument(a).(string); !ok {
-			return nil, errors.New(`needs a duration: add("1d 2h")`)
-		} else if spans, err = parseSpans(text); err != nil {
-			return nil, err
 		}
 
-		for _, s := range spans {
-			m.Time = addSpan(m.Time, span{sign * s.count, s.unit})
-		}
-
-		return m, nil
+		return moment{addMonths(time.Unix(seconds, int64(m.Nanosecond())).In(m.Location()), months), true}, nil
 	}
 }
 
@@ -397,7 +455,11 @@ func firstArgument(a []any) any {
 func unitEdge(f func(time.Time, string) time.Time) func(moment, []any) (any, error) {
 	return func(m moment, a []any) (any, error) {
 		unit, err := unitOf(firstArgument(a))
-		return moment{f(m.Time, unit), m.valid}, err
+		if err != nil || !m.valid {
+			return m, err
+		}
+
+		return moment{f(m.Time, unit), true}, nil
 	}
 }
 
@@ -409,113 +471,91 @@ func setDatePart(m moment, a []any) (any, error) {
 	}
 
 	value, err := numberArgument(a[1])
-	if err != nil {
-		return nil, err
+	if err != nil || value.Sign() < 0 {
+		return nil, cmp.Or(err, errors.New("needs a number that is not negative"))
 	}
 
 	year, month, day := m.Date()
 	hour, minute, second := m.Clock()
 	part, n := map[string]*int{"year": &year, "month": (*int)(&month), "day": &day, "hour": &hour, "minute": &minute, "second": &second}[unit], int(value.IntPart())
 	if part == nil {
-		return nil, errors.New("can set the year, month, day, hour, minute or second")
+		return m, nil // as in mq-bridge, weeks and quarters can't be set
 	}
 
 	*part = n
 	to := time.Date(year, month, day, hour, minute, second, m.Nanosecond(), m.Location())
-	return moment{to, m.valid && to.Day() == day && to.Month() == month && to.Hour() == hour && to.Minute() == minute && to.Second() == second}, nil
-}
-
-func zoneName(m moment, _ []any) (any, error) {
-	if m.Location() == time.UTC {
-		return "Etc/UTC", nil
+	if !m.valid || to.Day() != day || to.Month() != month || to.Hour() != hour || to.Minute() != minute || to.Second() != second {
+		return moment{}, nil
 	}
 
-	return m.Location().String(), nil
+	return moment{to, true}, nil
 }
 
-func inZone(m moment, a []any) (any, error) {
-	name, _ := firstArgument(a).(string)
-	zone, err := time.LoadLocation(name)
-	if err != nil {
-		return nil, errors.New("needs a time zone such as Europe/Berlin")
+// zoneName calls the default zone Etc/UTC, as mq-bridge does.
+func zoneName(t time.Time) string {
+	if t.Location() == time.UTC {
+		return "Etc/UTC"
 	}
 
-	return moment{m.In(zone), m.valid}, nil
+	return t.Location().String()
+}
+
+// dateAndUnit reads the arguments of a method that takes another date, and maybe a unit.
+func dateAndUnit(a []any) (other moment, unit string, err error) {
+	if len(a) > 1 {
+		unit, err = unitOf(a[1])
+	}
+
+	return momentOf(firstArgument(a), time.UTC), unit, err
 }
 
 // compareDates compares with another date, as a whole or down to a unit.
 func compareDates(holds func(order int) bool) func(moment, []any) (any, error) {
 	return func(m moment, a []any) (any, error) {
-		other, err := dateArgument(firstArgument(a))
-		if err != nil || len(a) < 2 {
-			return holds(m.Compare(other)), err
+		other, unit, err := dateAndUnit(a)
+		switch {
+		case err != nil || !m.valid || !other.valid:
+			return false, err
+		case unit == "":
+			return holds(m.Compare(other.Time)), nil
 		}
 
-		unit, err := unitOf(a[1])
-		return holds(startOf(m.Time, unit).Compare(startOf(other, unit))), err
+		return holds(startOf(m.Time, unit).Compare(startOf(other.In(m.Location()), unit))), nil
 	}
 }
 
 // dateDifference is in milliseconds, or in whole units.
 func dateDifference(m moment, a []any) (any, error) {
-	other, err := dateArgument(firstArgument(a))
-	if err != nil || len(a) < 2 {
-		return int(m.Sub(other).Milliseconds()), err
-	}
-
-	unit, err := unitOf(a[1])
-	if err != nil {
+	other, unit, err := dateAndUnit(a)
+	if err != nil || !m.valid || !other.valid {
 		return nil, err
 	}
 
-	months := map[string]int{"month": 1, "quarter": 3, "year": 12}[unit]
-	if months == 0 {
-		return int(m.Sub(other).Seconds()) / unitSeconds[unit], nil
+	millis := int(m.UnixMilli() - other.UnixMilli())
+	switch unit {
+	case "":
+		return millis, nil
+	case "month", "quarter", "year":
+		return wholeMonths(other.Time, m.Time) / unitMonths[unit], nil
+	case "day", "week": // by the clocks of both dates
+		_, offset := m.Zone()
+		_, otherOffset := other.Zone()
+		millis += (offset - otherOffset) * 1000
 	}
 
-	n := (m.Year()-other.Year())*12 + int(m.Month()) - int(other.Month())
-	if addSpan(other, span{n, "month"}).After(m.Time) {
-		n--
-	}
-
-	return n / months, nil
+	return millis / 1000 / unitSeconds[unit], nil
 }
 
-// layouts are the letters of format("%Y-%m-%d").
-var layouts = map[byte]string{
-	'Y': "2006", 'y': "06", 'm': "01", 'd': "02", 'e': "_2", 'H': "15", 'I': "03", 'M': "04", 'S': "05", 'p': "PM", 'f': "000000000",
-	'b': "Jan", 'B': "January", 'a': "Mon", 'A': "Monday", 'j': "002", 'z': "-0700", 'Z': "MST", 'F': time.DateOnly, 'T': time.TimeOnly, 'D': "01/02/06", 'R': "15:04",
-}
-
-func formatMoment(m moment, a []any) (any, error) {
-	if !m.valid {
-		return m.String(), nil
+// wholeMonths counts from the date with the higher day, so 31 January to 29 February is a month.
+func wholeMonths(from, to time.Time) int {
+	if from.Day() < to.Day() {
+		return -wholeMonths(to, from)
 	}
 
-	text, ok := firstArgument(a).(string)
-	if !ok {
-		text = "%Y-%m-%d %H:%M:%S %Z"
+	months := (to.Year()-from.Year())*12 + int(to.Month()-from.Month())
+	if direction := cmp.Compare(months, 0); addMonths(from, months).Compare(to) == direction {
+		months -= direction
 	}
 
-	var out []byte
-	for i := 0; i < len(text); i++ {
-		if text[i] != '%' || i+1 == len(text) {
-			out = append(out, text[i])
-			continue
-		}
-
-		i++
-		switch layout, known := layouts[text[i]]; {
-		case known:
-			out = m.AppendFormat(out, layout)
-		case text[i] == 's':
-			out = strconv.AppendInt(out, m.Unix(), 10)
-		case text[i] == '%':
-			out = append(out, '%')
-		default:
-			return nil, fmt.Errorf("needs a format with letters such as %%Y: %%%c is unknown", text[i])
-		}
-	}
-
-	return string(out), nil
+	return months
 }

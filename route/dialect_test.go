@@ -37,11 +37,9 @@ var otherwise = map[string]string{
 	`startOf(d, "quarter")`: "an error there",
 	`endOf(d, "year")`:      "two days early there in a leap year",
 	`d("2024-02-29").sub(1, "year").format("%Y-%m-%d")`: "an invalid date there",
-	`d("2024-02-29").set("week", 2)`:                    "it changes nothing there",
-	`d("2024-02-29").set("quarter", 2)`:                 "the same",
-	"string(2^0.5)":                                     "its last two digits are wrong there",
-	"string(-0)":                                        "0 has no sign",
-	`meta.mq_bridge.original_format == "raw"`:           "names of metadata may hold dots here",
+	"string(2^0.5)": "its last two digits are wrong there",
+	"string(-0)":    "0 has no sign",
+	`meta.mq_bridge.original_format == "raw"`: "names of metadata may hold dots here",
 }
 
 // REFUSED is an expression that mq-bridge does not start with. Some of them work here.
@@ -83,6 +81,7 @@ func TestExpressionsGiveWhatMQBridgeGives(t *testing.T) {
 
 	recorded(t, "expressions.tsv", test)
 	recorded(t, "combinations.tsv", test) // each function and operator with values of each kind
+	recorded(t, "generated.tsv", test)    // testdata/generate.py 2 1500
 }
 
 func TestFiltersKeepWhatMQBridgeKeeps(t *testing.T) {

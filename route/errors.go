@@ -114,7 +114,8 @@ func didYouMean(word string, candidates []string) string {
 }
 
 // editDistance counts insertions, deletions, substitutions and swaps of neighbours.
-func editDistance(a, b string) int {
+func editDistance(first, second string) int {
+	a, b := []rune(first), []rune(second)
 	var before []int
 	last := make([]int, len(b)+1)
 	for j := range last {

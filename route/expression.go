@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/expr-lang/expr/ast"
-	"github.com/tidwall/gjson"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
@@ -27,12 +26,22 @@ type emitFunc func(dst []byte, in evalInput) ([]byte, error)
 
 // CompileExpression compiles an expression.
 func CompileExpression(expression string) (*Expression, error) {
-	root, err := parseExpression(expression, true)
+	return compileExpression(&expressionParser{source: expression, mayAssign: true})
+}
+
+// CompileRowExpression compiles an expression whose fields become columns. They are in the order of
+// mq-bridge, which builds an object from its last field to its first.
+func CompileRowExpression(expression string) (*Expression, error) {
+	return compileExpression(&expressionParser{source: expression, mayAssign: true, reversesFields: true})
+}
+
+func compileExpression(parser *expressionParser) (*Expression, error) {
+	root, err := parser.parseAll()
 	if err != nil {
 		return nil, err
 	}
 
-	c := expressionCompiler{source: expression}
+	c := expressionCompiler{source: parser.source}
 	emit := c.compileEmit(root)
 	if c.err != nil {
 		return nil, c.err
@@ -87,10 +96,10 @@ func (c *expressionCompiler) compileEmit(n ast.Node) emitFunc {
 			return c.emitCoalesce(n)
 		}
 	case *ast.IdentifierNode, *ast.MemberNode:
-		if f, ok, _ := fieldOf(n); ok && !f.meta {
+		if f, ok := fieldOf(n); ok && !f.meta {
 			c.fields = append(c.fields, f)
 			return func(dst []byte, in evalInput) ([]byte, error) {
-				if r := gjson.Get(in.payload, f.path); r.Exists() {
+				if r := f.path.find(in.payload); r.Exists() {
 					return jsontext.AppendCompact(dst, bytesOf(r.Raw)), nil
 				}
 

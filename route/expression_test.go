@@ -32,7 +32,7 @@ func TestExpression(t *testing.T) {
 		`{n: not ok, e: f == 1.1, m: meta.none}`:                                      `{"n":false,"e":true,"m":null}`,
 		`{}`:                                                                          `{}`,
 		`upper(a.b)`:                                                                  `"X"`,
-		`{a: l[1], b: map(l, {n: #, k: meta.kind})}`:                                  `{"a":2,"b":[{"k":"test","n":1},{"k":"test","n":2}]}`,
+		`{a: l[1], b: map(l, {n: #, k: meta.kind})}`:                                  `{"a":2,"b":[{"n":1,"k":"test"},{"n":2,"k":"test"}]}`,
 		`{[a.b]: meta}`:                                                               `{"x":{"kind":"test"}}`,
 	} {
 		x, err := route.CompileExpression(expression)

@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/expr-lang/expr/ast"
 	"github.com/tidwall/gjson"
 
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -32,7 +34,7 @@ type Filter struct {
 
 // CompileFilter compiles an expression.
 func CompileFilter(expression string) (*Filter, error) {
-	root, err := parseExpression(expression, false)
+	root, err := (&expressionParser{source: expression}).parseAll()
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +44,8 @@ func CompileFilter(expression string) (*Filter, error) {
 		return nil, errors.New("expression: is not true or false: add a comparison such as amount > 100")
 	}
 
-	c := expressionCompiler{source: expression, numeric: true}
+	c := expressionCompiler{source: expression, numeric: numericFields{}}
+	ast.Walk(&root, c.numeric)
 	eval := c.compileValue(root)
 	if c.err != nil {
 		return nil, fmt.Errorf("expression: %w", c.err)
@@ -50,6 +53,26 @@ func CompileFilter(expression string) (*Filter, error) {
 
 	return &Filter{eval: eval, payload: c.usesPayload(), fields: c.fields}, nil
 }
+
+// numericFields are the fields that a filter compares with a number literal. Their strings count as
+// numbers in the whole filter, so "price > 0 and price * 2 < 10" works for csv.
+type numericFields map[string]bool
+
+// Visit implements ast.Visitor.
+func (fields numericFields) Visit(node *ast.Node) {
+	n, ok := (*node).(*ast.BinaryNode)
+	if !ok || !isComparison(n.Operator) || !hasOperand[*ast.ConstantNode](n) {
+		return
+	}
+
+	for _, side := range []ast.Node{n.Left, n.Right} {
+		if f, ok := fieldOf(side); ok {
+			fields[f.identity()] = true
+		}
+	}
+}
+
+func (f programField) identity() string { return strconv.Quote(f.key) + f.path.String() }
 
 // UsesPayload reports whether the expression reads fields of the payload.
 func (f *Filter) UsesPayload() bool { return f.payload }
@@ -61,7 +84,7 @@ func (f *Filter) Match(b *message.Batch, i int) (bool, error) {
 	in := evalInput{b: b, i: i}
 	if f.payload {
 		in.payload = strings.TrimSpace(stringView(b.Payload(i)))
-		if n := len(in.payload); n < 2 || in.payload[0] != '{' || in.payload[n-1] != '}' {
+		if !strings.HasPrefix(in.payload, "{") || !jsontext.Valid(bytesOf(in.payload)) {
 			return false, errNotObject
 		}
 	}
@@ -86,8 +109,8 @@ func (f programField) isUnusable(in evalInput) bool {
 		return !ok && f.key != ""
 	}
 
-	r := gjson.Get(in.payload, f.path)
-	return f.path != "" && (r.Type == gjson.Null || r.Type == gjson.JSON)
+	r := f.path.find(in.payload)
+	return f.path != nil && (r.Type == gjson.Null || r.Type == gjson.JSON)
 }
 
 type evalInput struct {
@@ -101,7 +124,7 @@ type evalFunc func(evalInput) (operand, error)
 // expressionCompiler compiles a tree to functions. err is the first error.
 type expressionCompiler struct {
 	source  string
-	numeric bool // as in programCompiler
+	numeric numericFields
 	fields  []programField
 	err     error
 }
@@ -246,6 +269,11 @@ func (c *expressionCompiler) compileBinary(n *ast.BinaryNode) evalFunc {
 		return nil
 	}
 
+	if hasOperand[*ast.StringNode](n) { // compares text, even with a numeric field
+		defer func(numeric numericFields) { c.numeric = numeric }(c.numeric)
+		c.numeric = nil
+	}
+
 	left := c.compileLeaf(n.Left)
 	if left == nil {
 		return nil
@@ -323,8 +351,8 @@ func memberNames(n ast.Node) (names []string, root string) {
 			return names, root
 		case *ast.MemberNode:
 			name, ok := m.Property.(*ast.StringNode)
-			if !ok || strings.Trim(name.Value, "0123456789") == "" {
-				return nil, "" // a path takes "0" for a place in a list
+			if !ok || name.Value == "" {
+				return nil, ""
 			}
 
 			names = append(names, name.Value)
@@ -335,39 +363,30 @@ func memberNames(n ast.Node) (names []string, root string) {
 	}
 }
 
-// selectorOf returns the selector for payloadPath.
-func selectorOf(names []string) string {
-	escape := strings.NewReplacer(`.`, `\.`, `\`, `\\`)
-	parts := make([]string, len(names))
-	for i, name := range names {
-		parts[i] = escape.Replace(name)
-	}
-
-	return strings.Join(parts, ".")
-}
-
 // fieldOf returns the field that a node refers to. ok is false for other nodes.
-func fieldOf(n ast.Node) (f programField, ok bool, err error) {
+func fieldOf(n ast.Node) (f programField, ok bool) {
 	names, root := memberNames(n)
-	switch {
-	case names == nil:
-		return f, false, nil
-	case root == "meta":
+	if root == "meta" {
 		// The names of metadata may hold dots: kafka.key is one name.
-		return programField{meta: true, key: strings.Join(names[1:], ".")}, true, nil
+		return programField{meta: true, key: strings.Join(names[1:], ".")}, true
 	}
 
-	f.path, err = payloadPath(selectorOf(names))
-	return f, true, err
+	for _, name := range names {
+		f.path = append(f.path, memberStep(name))
+	}
+
+	return f, names != nil
 }
 
 func (c *expressionCompiler) compileField(n ast.Node) evalFunc {
-	f, ok, err := fieldOf(n)
-	switch {
-	case err != nil && c.err == nil:
-		c.err = err
-	case !ok || f.meta && f.key == "":
+	f, ok := fieldOf(n)
+	if !ok || f.meta && f.key == "" {
 		return nil
+	}
+
+	convert := func(v operand) operand { return v }
+	if c.numeric[f.identity()] {
+		convert = operand.asNumber
 	}
 
 	c.fields = append(c.fields, f)
@@ -378,19 +397,19 @@ func (c *expressionCompiler) compileField(n ast.Node) evalFunc {
 				return operand{}, nil
 			}
 
-			return operand{kind: isText, text: stringView(v)}, nil
+			return convert(operand{kind: isText, text: stringView(v)}), nil
 		}
 	}
 
 	unreadable := fmt.Errorf("%s: contains a number that is too large to compare", c.sourceText(n))
 	return func(in evalInput) (operand, error) {
-		r := gjson.Get(in.payload, f.path)
+		r := f.path.find(in.payload)
 		v := operandOf(r)
 		if r.Type == gjson.Number && v.kind == isNull {
 			return v, unreadable
 		}
 
-		return v, nil
+		return convert(v), nil
 	}
 }
 
@@ -403,10 +422,11 @@ func isComparison(operator string) bool {
 	return false
 }
 
-// isNumeric reports whether n is a number literal.
-func isNumeric(n ast.Node) bool {
-	_, ok := n.(*ast.ConstantNode)
-	return ok
+// hasOperand reports whether either side of n is a node of type N.
+func hasOperand[N ast.Node](n *ast.BinaryNode) bool {
+	_, left := n.Left.(N)
+	_, right := n.Right.(N)
+	return left || right
 }
 
 func isField(n ast.Node) bool {
@@ -416,8 +436,6 @@ func isField(n ast.Node) bool {
 
 func (c *expressionCompiler) compileComparison(n *ast.BinaryNode, left, right evalFunc) evalFunc {
 	operator, errs := n.Operator, c.wrongKinds(n, "a number")
-	numericLeft := c.numeric && isField(n.Left) && isNumeric(n.Right)
-	numericRight := c.numeric && isField(n.Right) && isNumeric(n.Left)
 	return func(in evalInput) (operand, error) {
 		v, err := left(in)
 		if err != nil {
@@ -427,12 +445,6 @@ func (c *expressionCompiler) compileComparison(n *ast.BinaryNode, left, right ev
 		w, err := right(in)
 		if err != nil {
 			return w, err
-		}
-
-		if numericLeft {
-			v = v.asNumber()
-		} else if numericRight {
-			w = w.asNumber()
 		}
 
 		var truth bool
@@ -502,8 +514,13 @@ func (c *expressionCompiler) compileIn(n *ast.BinaryNode) evalFunc {
 		return nil
 	}
 
+	errs := c.wrongKinds(n, "a single value before in")
 	return func(in evalInput) (operand, error) {
 		v, err := left(in)
+		if v.kind == isOther {
+			err = errs[isOther]
+		}
+
 		return operand{kind: isBool, truth: slices.ContainsFunc(items, v.equal)}, err
 	}
 }

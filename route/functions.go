@@ -1,7 +1,6 @@
 package route
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -55,13 +54,13 @@ var functions = map[string]function{
 	"number":     {1, 1, toNumber},
 	"rand":       {1, 1, randomNumber},
 	"replace":    {3, 3, replaceText},
-	"round":      {1, 2, roundingFunction(decimal.Decimal.Round)},
+	"round":      {1, 2, roundingFunction(roundNumber)},
 	"split":      ofTexts(func(s, separator string) any { return splitText(s, separator) }),
 	"startsWith": ofTexts(func(s, part string) any { return strings.HasPrefix(s, part) }),
 	"string":     {1, 1, func(a []any) (any, error) { return textOf(a[0]) }},
 	"sum":        {1, 1, sumNumbers},
 	"trim":       ofText("trim"),
-	"trunc":      {1, 2, roundingFunction(decimal.Decimal.Truncate)},
+	"trunc":      {1, 2, roundingFunction(truncateNumber)},
 	"type":       {1, 1, typeName},
 	"upper":      ofText("upper"),
 	"values":     {1, 1, valuesOfObject},
@@ -97,6 +96,16 @@ func wrongArgument(wanted string, got any) error {
 	return err
 }
 
+// textArgument returns a string, or the text of a valid date.
+func textArgument(v any) (text string, ok bool) {
+	if m, isDate := v.(moment); isDate {
+		return m.String(), m.valid
+	}
+
+	text, ok = v.(string)
+	return text, ok
+}
+
 func numberArgument(v any) (decimal.Decimal, error) {
 	d, ok, err := toDecimal(v)
 	if !ok {
@@ -118,7 +127,7 @@ func listArgument(v any) ([]any, error) {
 func ofText(name string) function {
 	f := textFunctions[name]
 	return function{1, 1, func(a []any) (any, error) {
-		s, ok := a[0].(string)
+		s, ok := textArgument(a[0])
 		if !ok {
 			return nil, wrongArgument("a text", a[0])
 		}
@@ -140,7 +149,7 @@ func ofTexts(f func(s, t string) any) function {
 
 func twoTexts(a []any) (s, t string, err error) {
 	for i, to := range []*string{&s, &t} {
-		text, ok := a[i].(string)
+		text, ok := textArgument(a[i])
 		if !ok {
 			return "", "", wrongArgument("two texts", a[i])
 		}
@@ -173,16 +182,21 @@ func roundingFunction(f func(decimal.Decimal, int32) decimal.Decimal) func([]any
 			}
 		}
 
-		if places.Sign() < 0 || places.Cmp(decimal.NewFromInt(maxPlaces)) > 0 {
-			return nil, fmt.Errorf("needs a number of places between 0 and %d", maxPlaces)
+		if places.Sign() < 0 {
+			return nil, errors.New("needs a number of places that is not negative")
 		}
 
-		if n := int32(places.IntPart()); -d.Exponent() > n {
-			d = f(d, n)
-		}
-
-		return d, nil
+		return f(d, int32(decimal.Min(places, decimal.NewFromInt(maxPlaces)).IntPart())), nil
 	}
+}
+
+func roundNumber(d decimal.Decimal, places int32) decimal.Decimal {
+	return d.Round(min(places, max(0, -d.Exponent())))
+}
+
+// truncateNumber also fills missing places with zeros, as in mq-bridge.
+func truncateNumber(d decimal.Decimal, places int32) decimal.Decimal {
+	return d.Truncate(places).Round(places)
 }
 
 func toNumber(a []any) (any, error) {
@@ -199,7 +213,7 @@ func toNumber(a []any) (any, error) {
 			return nil, errors.New("needs a text that is a number")
 		}
 
-		return parseDecimal(strings.TrimSpace(v))
+		return parseDecimal(n.text)
 	case moment:
 		return nil, wrongArgument("a number or a text", v)
 	}
@@ -225,7 +239,7 @@ func toBool(a []any) (any, error) {
 	case bool:
 		return v, nil
 	case string:
-		return v == "true" || v == "", nil
+		return strings.TrimSpace(v) == "true" || v == "", nil
 	}
 
 	d, isNumber, err := toDecimal(a[0])
@@ -242,7 +256,7 @@ func typeName(a []any) (any, error) {
 		return "string", nil
 	case []any:
 		return "array", nil
-	case map[string]any:
+	case *objectValue:
 		return "object", nil
 	case interval:
 		return "interval", nil
@@ -255,11 +269,12 @@ func typeName(a []any) (any, error) {
 
 // lengthOf counts the bytes of a string, like mq-bridge.
 func lengthOf(a []any) (any, error) {
-	switch v := a[0].(type) {
-	case string:
-		return len(v), nil
-	case []any:
-		return len(v), nil
+	if list, ok := a[0].([]any); ok {
+		return len(list), nil
+	}
+
+	if text, ok := textArgument(a[0]); ok {
+		return len(text), nil
 	}
 
 	return nil, wrongArgument("a text or a list", a[0])
@@ -267,7 +282,7 @@ func lengthOf(a []any) (any, error) {
 
 func contains(a []any) (any, error) {
 	switch v := a[0].(type) {
-	case string:
+	case string, moment:
 		s, part, err := twoTexts(a)
 		return strings.Contains(s, part), err
 	case []any:
@@ -294,6 +309,7 @@ func compilePattern(text string) (*regexp.Regexp, error) {
 		return re, nil
 	}
 
+	text = strings.Clone(text) // it may be a view of a batch
 	re, err := CompilePattern(text)
 	if err != nil {
 		return nil, errors.New("needs a valid pattern: " + strings.TrimPrefix(err.Error(), "error parsing regexp: "))
@@ -393,24 +409,15 @@ func parseJSON(a []any) (any, error) {
 		return nil, errors.New("needs a text with valid JSON")
 	}
 
-	return decodeValue(s)
-}
-
-func decodeValue(text string) (v any, err error) {
-	d := json.NewDecoder(strings.NewReader(text))
-	d.UseNumber()
-	if err = d.Decode(&v); err != nil {
-		return nil, errors.New("the value is nested too deeply")
-	}
-
-	return v, nil
+	value, _ := decodeValue(bytesOf(s), 0)
+	return value, nil
 }
 
 func keysOfObject(a []any) (any, error) {
 	list := []any{}
 	switch v := a[0].(type) {
-	case map[string]any:
-		for _, name := range slices.Sorted(maps.Keys(v)) {
+	case *objectValue:
+		for _, name := range v.names {
 			list = append(list, name)
 		}
 
@@ -427,14 +434,14 @@ func keysOfObject(a []any) (any, error) {
 }
 
 func valuesOfObject(a []any) (any, error) {
-	m, ok := a[0].(map[string]any)
+	m, ok := a[0].(*objectValue)
 	if !ok {
 		return nil, wrongArgument("an object", a[0])
 	}
 
 	list := []any{}
-	for _, name := range slices.Sorted(maps.Keys(m)) {
-		list = append(list, m[name])
+	for _, name := range m.names {
+		list = append(list, m.values[name])
 	}
 
 	return list, nil
@@ -462,7 +469,7 @@ func mergeValues(a []any) (any, error) {
 		return flattenList([]any{list})
 	}
 
-	return mergeObjects(a[0], maps.Copy)
+	return mergeObjects(a[0], (*objectValue).setFields)
 }
 
 // hasOnly reports whether a list has items, and all of them are of one type.
@@ -477,43 +484,33 @@ func hasOnly[T any](list []any) bool {
 }
 
 // mergeObjects merges a list of objects into a new one. It skips null.
-func mergeObjects(objects any, merge func(dst, src map[string]any)) (any, error) {
+func mergeObjects(objects any, merge func(dst, src *objectValue)) (any, error) {
 	list, err := listArgument(objects)
-	merged := map[string]any{}
+	merged := newObject()
 	for _, item := range list {
-		object, ok := item.(map[string]any)
-		if !ok && item != nil {
+		if object, ok := item.(*objectValue); ok {
+			merge(merged, object)
+		} else if item != nil {
 			return nil, wrongArgument("a list of objects", item)
 		}
-
-		merge(merged, object)
 	}
 
 	return merged, err
 }
 
-// mergeDeep also merges the objects and joins the lists inside. It copies them, since the
-// expression may read the originals again.
-func mergeDeep(dst, src map[string]any) {
-	for name, value := range src {
-		switch value := value.(type) {
-		case map[string]any:
-			inner, ok := dst[name].(map[string]any)
-			if !ok {
-				inner = map[string]any{}
-			}
-
+// mergeDeep also merges the objects and joins the lists inside.
+func mergeDeep(dst, src *objectValue) {
+	for _, name := range src.names {
+		switch value := src.values[name].(type) {
+		case *objectValue:
+			inner := copyObject(dst.values[name])
 			mergeDeep(inner, value)
-			dst[name] = inner
+			dst.setField(name, inner)
 		case []any:
-			inner, ok := dst[name].([]any)
-			if !ok {
-				inner = []any{}
-			}
-
-			dst[name] = append(inner, value...)
+			inner, _ := dst.values[name].([]any)
+			dst.setField(name, append(append([]any{}, inner...), value...))
 		default:
-			dst[name] = value
+			dst.setField(name, value)
 		}
 	}
 }
@@ -630,11 +627,11 @@ func modeNumber(a []any) (any, error) {
 
 func randomNumber(a []any) (any, error) {
 	d, err := numberArgument(a[0])
-	if err != nil || d.Sign() <= 0 {
-		return nil, errors.Join(err, errors.New("needs a number above 0"))
+	if err != nil || d.Sign() < 0 {
+		return nil, errors.Join(err, errors.New("needs a number that is not negative"))
 	}
 
-	return rand.IntN(int(min(d.IntPart(), math.MaxInt32))) + 1, nil // #nosec G404 -- random() is for samples, not for secrets
+	return rand.IntN(int(decimal.Min(d.Round(0), decimal.NewFromInt(math.MaxInt-1)).IntPart()) + 1), nil // #nosec G404 -- random() is for samples, not for secrets
 }
 
 const maxAlike = 10_000
@@ -665,10 +662,16 @@ func fuzzyMatch(a []any) (any, error) {
 		return nil, fmt.Errorf("needs texts of at most %d characters", maxAlike)
 	}
 
-	longest := max(len(s), len(t))
+	longest := max(utf8.RuneCountInString(s), utf8.RuneCountInString(t))
 	if longest == 0 {
 		return 1, nil
 	}
 
-	return decimal.NewFromFloat(1 - float64(editDistance(s, t))/float64(longest)), nil
+	// As in mq-bridge, the result has as many digits as fit into the 52 bits of a float.
+	similarity := decimal.NewFromFloat(1 - float64(editDistance(s, t))/float64(longest)).Round(16)
+	if similarity.Coefficient().BitLen() > 52 {
+		similarity = similarity.Round(15)
+	}
+
+	return withoutZeros(similarity), nil
 }

@@ -51,6 +51,8 @@ func numberOf(text string) operand {
 		case c >= '0' && c <= '9', i == 0 && len(text) > 1 && (c == '-' || c == '+'):
 		case c == '.', c == 'e', c == 'E', c == '-', c == '+':
 			whole = false
+		case c == '_' && i > 0: // 1_000
+			return numberOf(strings.ReplaceAll(text, "_", ""))
 		default:
 			return operand{}
 		}

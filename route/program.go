@@ -3,7 +3,7 @@ package route
 import (
 	"errors"
 	"fmt"
-	"maps"
+	"math"
 	"strings"
 	"sync"
 	"unicode/utf8"
@@ -39,24 +39,24 @@ type programMachine struct {
 // programField is a field that a program reads. Other fields are not decoded.
 type programField struct {
 	name string // in the program
-	path string // gjson's, of a payload field; "" for the whole payload
+	path fieldPath
 	meta bool
 	key  string // of metadata; "" for all of it
+	// numeric means that a string with a number counts as that number.
+	numeric bool
 }
 
 // programCompiler rewrites a tree for the machine.
 type programCompiler struct {
-	source string
-	// numeric is true for filters: in a comparison with a number literal, strings that
-	// contain a number count as numbers.
-	numeric bool
+	source  string
+	numeric numericFields
 	fields  []programField
 	// variables has the names in the machine of the variables in scope.
 	variables map[string]string
 	err       error
 }
 
-func compileProgram(source string, root ast.Node, numeric bool) (*program, error) {
+func compileProgram(source string, root ast.Node, numeric numericFields) (*program, error) {
 	c := &programCompiler{source: source, numeric: numeric, variables: map[string]string{}}
 	tree := &parser.Tree{Node: c.rewrite(root), Source: file.NewSource(source)}
 	if c.err != nil {
@@ -121,7 +121,7 @@ func (c *programCompiler) rewrite(n ast.Node) ast.Node {
 
 		return c.addField(n)
 	case *ast.MemberNode:
-		if names, root := memberNames(n); names != nil && c.variables[root] == "" {
+		if names, root := memberNames(n); names != nil && (root == "$env" || c.variables[root] == "") {
 			return c.addField(n)
 		}
 
@@ -135,14 +135,6 @@ func (c *programCompiler) rewrite(n ast.Node) ast.Node {
 			return &ast.BinaryNode{Operator: n.Operator, Left: callNode("truth", n.Left, left), Right: callNode("value", n.Right, right)}
 		case "??":
 			return &ast.BinaryNode{Operator: n.Operator, Left: left, Right: right}
-		}
-
-		if c.numeric && isComparison(n.Operator) {
-			if isNumeric(n.Right) && isField(n.Left) {
-				left = callNode("numeric", n.Left, left)
-			} else if isNumeric(n.Left) && isField(n.Right) {
-				right = callNode("numeric", n.Right, right)
-			}
 		}
 
 		return callNode(n.Operator, n, left, right)
@@ -163,9 +155,12 @@ func (c *programCompiler) rewrite(n ast.Node) ast.Node {
 	case *ast.ArrayNode:
 		return &ast.ArrayNode{Nodes: c.rewriteAll(n.Nodes)}
 	case *ast.MapNode:
-		return &ast.MapNode{Pairs: c.rewriteAll(n.Pairs)}
-	case *ast.PairNode:
-		return &ast.PairNode{Key: callNode("name", n.Key, c.rewrite(n.Key)), Value: c.rewrite(n.Value)}
+		var members []ast.Node
+		for _, pair := range n.Pairs {
+			members = append(members, pair.(*ast.PairNode).Key, pair.(*ast.PairNode).Value)
+		}
+
+		return callNode("object", n, c.rewriteAll(members)...)
 	case *ast.VariableDeclaratorNode:
 		// The machine refuses a variable that hides another one, so each gets its own name.
 		value, hidden := c.rewrite(n.Value), c.variables[n.Name]
@@ -190,11 +185,8 @@ func (c *programCompiler) rewriteAll(nodes []ast.Node) []ast.Node {
 
 // addField adds a field to the environment of the program.
 func (c *programCompiler) addField(n ast.Node) ast.Node {
-	f, _, err := fieldOf(n)
-	if err != nil && c.err == nil {
-		c.err = err
-	}
-
+	f, _ := fieldOf(n)
+	f.numeric = c.numeric[f.identity()]
 	f.name = "." + c.source[n.Location().From:n.Location().To]
 	c.fields = append(c.fields, f)
 	node := &ast.IdentifierNode{Value: f.name}
@@ -212,6 +204,10 @@ func (p *program) run(in evalInput) (any, error) {
 	defer p.machines.Put(machine)
 	for _, f := range p.fields {
 		v, err := f.value(in)
+		if text, ok := v.(string); ok && f.numeric && numberOf(text).kind == isNumber {
+			v, err = toNumber([]any{v})
+		}
+
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", f.name[1:], err)
 		}
@@ -243,11 +239,7 @@ func describeError(source string, err error) error {
 
 func (f programField) value(in evalInput) (any, error) {
 	if !f.meta {
-		if f.path == "" {
-			return decodeValue(in.payload)
-		}
-
-		r := gjson.Get(in.payload, f.path)
+		r := f.path.find(in.payload)
 		if r.Type == gjson.String {
 			return r.Str, nil
 		}
@@ -256,7 +248,7 @@ func (f programField) value(in evalInput) (any, error) {
 			return nil, nil
 		}
 
-		return decodeValue(r.Raw)
+		return parseJSON([]any{r.Raw})
 	}
 
 	if f.key != "" {
@@ -268,10 +260,10 @@ func (f programField) value(in evalInput) (any, error) {
 		return string(v), nil
 	}
 
-	all := map[string]any{}
+	all := newObject()
 	for i := range in.b.MetaLen(in.i) {
 		key, value := in.b.MetaAt(in.i, i)
-		all[string(key)] = string(value)
+		all.setField(string(key), string(value))
 	}
 
 	return all, nil
@@ -283,8 +275,8 @@ var operators = map[string]function{
 	"unary +":   {1, 1, func(a []any) (any, error) { return a[0], nil }},
 	"unary not": {1, 1, func(a []any) (any, error) { v, err := requireBool(a); return v != true, err }},
 	"+":         {2, 2, addValues},
-	"-":         numberOperator(func(v, w decimal.Decimal) (any, error) { return boundDecimal(v.Sub(w)) }),
-	"*":         numberOperator(func(v, w decimal.Decimal) (any, error) { return boundDecimal(v.Mul(w)) }),
+	"-":         numberOperator(func(v, w decimal.Decimal) (any, error) { return addNumbers(v, w.Neg()) }),
+	"*":         numberOperator(multiplyNumbers),
 	"/":         numberOperator(divideNumbers),
 	"%":         numberOperator(remainderOf),
 	"^":         numberOperator(powerOf),
@@ -298,14 +290,13 @@ var operators = map[string]function{
 	"interval":  {3, 3, newInterval},
 	"assign":    {3, 3, func(a []any) (any, error) { return withField(a[0], a[1].(string), a[2]), nil }},
 	"get":       {2, 2, memberOf},
-	"slice":     {3, 3, sliceOf},
+	"slice":     {2, 3, sliceOf},
 	"text":      {0, 0, concatTexts},
 	"method":    {0, 0, callMethod},
 	"truth":     {1, 1, requireBool},
 	"value":     {1, 1, func(a []any) (any, error) { return a[0], nil }},
 	"items":     {1, 1, listItems},
-	"numeric":   {1, 1, numberFromText},
-	"name":      {1, 1, memberName},
+	"object":    {0, 0, buildObject},
 }
 
 func requireBool(a []any) (any, error) {
@@ -314,24 +305,6 @@ func requireBool(a []any) (any, error) {
 	}
 
 	return a[0], nil
-}
-
-// numberFromText makes a number of a text that is one.
-func numberFromText(a []any) (any, error) {
-	if s, ok := a[0].(string); ok && numberOf(s).kind == isNumber {
-		return parseDecimal(strings.TrimSpace(s))
-	}
-
-	return a[0], nil
-}
-
-func memberName(a []any) (any, error) {
-	s, ok := a[0].(string)
-	if !ok {
-		return nil, wrongArgument("a text as a name", a[0])
-	}
-
-	return s, nil
 }
 
 func listItems(a []any) (any, error) {
@@ -343,16 +316,14 @@ func listItems(a []any) (any, error) {
 }
 
 // withField returns a copy of an object with a value at a path such as a.b.
-func withField(object any, path string, value any) map[string]any {
-	old, _ := object.(map[string]any)
+func withField(object any, path string, value any) *objectValue {
+	changed := copyObject(object)
 	name, rest, isNested := strings.Cut(path, ".")
 	if isNested {
-		value = withField(old[name], rest, value)
+		value = withField(changed.values[name], rest, value)
 	}
 
-	changed := make(map[string]any, len(old)+1)
-	maps.Copy(changed, old)
-	changed[name] = value
+	changed.setField(name, value)
 	return changed
 }
 
@@ -374,16 +345,16 @@ func orderKey(v any, wantDate bool) (decimal.Decimal, error) {
 	}
 
 	m, ok := v.(moment)
-	if !ok || !m.valid {
-		return decimal.Zero, wrongArgument("a valid date", v)
+	if !ok {
+		return decimal.Zero, wrongArgument("a date", v)
 	}
 
 	return decimal.NewFromInt(m.UnixMicro()), nil
 }
 
 func addValues(a []any) (any, error) {
-	s, left := a[0].(string)
-	t, right := a[1].(string)
+	s, left := textArgument(a[0])
+	t, right := textArgument(a[1])
 	if left && right {
 		return s + t, nil
 	}
@@ -398,7 +369,27 @@ func addValues(a []any) (any, error) {
 		return nil, err
 	}
 
+	return addNumbers(v, w)
+}
+
+// addNumbers ignores the places of a zero, as mq-bridge does: string(0.00 + 1) is 1.
+func addNumbers(v, w decimal.Decimal) (any, error) {
+	switch {
+	case v.IsZero():
+		return w, nil
+	case w.IsZero():
+		return v, nil
+	}
+
 	return boundDecimal(v.Add(w))
+}
+
+func multiplyNumbers(v, w decimal.Decimal) (any, error) {
+	if v.IsZero() || w.IsZero() {
+		return 0, nil
+	}
+
+	return boundDecimal(v.Mul(w))
 }
 
 func numberOperator(f func(v, w decimal.Decimal) (any, error)) function {
@@ -449,10 +440,8 @@ func remainderOf(v, w decimal.Decimal) (any, error) {
 
 func orderOperator(holds func(order int) bool) function {
 	return function{2, 2, func(a []any) (any, error) {
-		if m, ok := a[0].(moment); ok {
-			if n, ok := a[1].(moment); ok {
-				return holds(m.Compare(n.Time)), nil
-			}
+		if order, ok := orderOfDates(a[0], a[1]); ok {
+			return holds(order), nil
 		}
 
 		v, err := numberArgument(a[0])
@@ -468,7 +457,7 @@ func orderOperator(holds func(order int) bool) function {
 // containsValue is a in b.
 func containsValue(a []any) (any, error) {
 	switch a[0].(type) {
-	case []any, map[string]any:
+	case []any, *objectValue:
 		return nil, wrongArgument("a single value before in", a[0])
 	}
 
@@ -479,9 +468,9 @@ func containsValue(a []any) (any, error) {
 		_, isDate := a[0].(moment)
 		d, err := orderKey(a[0], isDate)
 		return isDate == v.ofDates && v.contains(d), err
-	case map[string]any:
+	case *objectValue:
 		if name, ok := a[0].(string); ok {
-			_, found := v[name]
+			_, found := v.values[name]
 			return found, nil
 		}
 
@@ -494,9 +483,9 @@ func containsValue(a []any) (any, error) {
 // memberOf is a[b]. It returns null if there is no such member.
 func memberOf(a []any) (any, error) {
 	switch v := a[0].(type) {
-	case map[string]any:
+	case *objectValue:
 		if name, ok := a[1].(string); ok {
-			return v[name], nil
+			return v.values[name], nil
 		}
 	case []any:
 		i, ok, err := indexOf(a[1])
@@ -507,8 +496,8 @@ func memberOf(a []any) (any, error) {
 		return nil, err
 	case string:
 		i, ok, err := indexOf(a[1])
-		if letters := []rune(v); ok && i < len(letters) {
-			return string(letters[i]), err
+		if ok && i < len(v) && v[i] < utf8.RuneSelf { // a byte, as in sliceOf
+			return v[i : i+1], err
 		}
 
 		return nil, err
@@ -523,14 +512,14 @@ func indexOf(v any) (i int, ok bool, err error) {
 		return 0, false, errors.New("needs an index that is not negative")
 	}
 
-	return int(min(d.IntPart(), 1<<31)), ok, err
+	return int(decimal.Min(d, decimal.NewFromInt(math.MaxInt32)).IntPart()), ok, err
 }
 
 // sliceOf is a[first:last], including last. As in mq-bridge, the places in a text are those of
 // its bytes.
 func sliceOf(a []any) (any, error) {
 	list, isList := a[0].([]any)
-	text, isText := a[0].(string)
+	text, isText := textArgument(a[0])
 	if !isList && !isText {
 		return nil, wrongArgument("a list or a text", a[0])
 	}
@@ -541,13 +530,9 @@ func sliceOf(a []any) (any, error) {
 	}
 
 	first, last := 0, length-1
-	for i, to := range []*int{&first, &last} {
-		if a[i+1] == nil {
-			continue
-		}
-
+	for i, to := range []*int{&first, &last}[:len(a)-1] {
 		at, ok, err := indexOf(a[i+1])
-		if err != nil || !ok || at >= length {
+		if err != nil || !ok || at+i > length {
 			return nil, errors.Join(err, fmt.Errorf("needs an index below %d", length))
 		}
 

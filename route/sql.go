@@ -75,6 +75,8 @@ func ParseSQLEnv(query string, env LookupEnv) (*SQL, error) {
 			return nil, fmt.Errorf("sql: character %d: %s names no payload, metadata, message or env", utf8.RuneCountInString(query[:i])+1, query[i:i+n+1])
 		case err != nil:
 			return nil, fmt.Errorf("sql: character %d: %w", utf8.RuneCountInString(query[:i])+1, err)
+		case token.Base64:
+			return nil, fmt.Errorf("sql: character %d: base64 isn't available in queries (use the function of the database)", utf8.RuneCountInString(query[:i])+1)
 		case token.Raw:
 			return nil, fmt.Errorf("sql: character %d: raw would put a message's text into the query", utf8.RuneCountInString(query[:i])+1)
 		}

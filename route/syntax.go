@@ -33,6 +33,8 @@ type expressionParser struct {
 	base int
 	// mayAssign: assignments may be the result. That is so at the top of a transform.
 	mayAssign bool
+	// reversesFields puts the fields of {a: 1, b: 2} in the order of mq-bridge: b, a.
+	reversesFields bool
 }
 
 type exprTokenKind uint8
@@ -60,13 +62,13 @@ type syntaxError struct {
 
 func (e *syntaxError) Error() string { return e.msg }
 
-// parseExpression reads a whole expression.
-func parseExpression(source string, mayAssign bool) (root ast.Node, err error) {
+// parseAll reads a whole expression.
+func (p *expressionParser) parseAll() (root ast.Node, err error) {
+	source := p.source
 	if len(source) > maxExpression {
 		return nil, fmt.Errorf("expression: longer than %d bytes", maxExpression)
 	}
 
-	p := &expressionParser{source: source, mayAssign: mayAssign}
 	defer func() {
 		switch e := recover().(type) {
 		case nil:
@@ -122,7 +124,7 @@ func (p *expressionParser) next() {
 	case first == '_' || first == '$' || unicode.IsLetter(first):
 		p.token.kind = nameToken
 		n = size + len(rest[size:]) - len(strings.TrimLeftFunc(rest[size:], func(r rune) bool {
-			return r == '_' || unicode.IsLetter(r) || unicode.IsDigit(r)
+			return r == '_' || r == '$' || r == '#' || unicode.IsLetter(r) || unicode.IsDigit(r)
 		}))
 	default:
 		p.token.kind, n = symbolToken, size
@@ -154,7 +156,7 @@ func numberLength(text string) int {
 	case len(next) == len(text[n:]):
 	case next == "" || strings.IndexByte(" ,;)]}", next[0]) >= 0:
 		return n + 1 // 5. is 5
-	case next[0] >= '0' && next[0] <= '9':
+	case next[0] >= '0' && next[0] <= '9', next[0] == 'e':
 		n = digits(n + 1)
 	}
 
@@ -292,6 +294,11 @@ func (p *expressionParser) parseAssignments(assigned ast.Node) ast.Node {
 		p.fail(name.from, "nothing uses %s after =: use == to compare", name.text)
 	}
 
+	if strings.Contains(p.source[name.from:], "$root") { // which includes the assignments before it
+		root := newCall("assign", &ast.IdentifierNode{Value: "$env"}, &ast.StringNode{Value: name.text + path}, saved)
+		variable.Expr = &ast.VariableDeclaratorNode{Name: "$env", Value: root, Expr: variable.Expr}
+	}
+
 	return withLocation(p, &ast.VariableDeclaratorNode{Name: saved.Value, Value: value, Expr: variable}, name.from)
 }
 
@@ -379,15 +386,18 @@ func (p *expressionParser) parseUnary() ast.Node {
 			p.fail(from, "nested too deeply: at most %d levels are allowed", maxNesting)
 		}
 
-		node := p.parseUnary()
-		p.depth--
-		if operator == "!" {
-			operator = "not"
+		var node ast.Node
+		if operator == "-" || operator == "+" {
+			node = p.parseUnary()
+		} else {
+			operator, node = "not", p.parseBinary(precedence["??"]) // not (a ?? false)
 		}
 
+		p.depth--
 		return withLocation(p, &ast.UnaryNode{Operator: operator, Node: node}, from)
 	}
 
+	isNumber := p.token.kind == numberToken
 	node := p.parsePrimary()
 	for {
 		switch {
@@ -402,7 +412,7 @@ func (p *expressionParser) parseUnary() ast.Node {
 			if p.accept("(") {
 				node = p.parseMethod(node.(*ast.MemberNode), from)
 			}
-		case p.accept("["):
+		case !isNumber && p.accept("["): // after a number, it ends an interval
 			node = p.parseIndex(node, from)
 		default:
 			return node
@@ -423,7 +433,7 @@ func (p *expressionParser) parseMethod(member *ast.MemberNode, from int) ast.Nod
 
 // parseIndex parses the brackets after a value: an index, a name or a range.
 func (p *expressionParser) parseIndex(node ast.Node, from int) ast.Node {
-	var first, last ast.Node = &ast.NilNode{}, &ast.NilNode{}
+	var first ast.Node = &ast.ConstantNode{Value: json.Number("0")}
 	if !p.is(":") {
 		first = p.parseTernary()
 		if p.accept("]") {
@@ -432,22 +442,22 @@ func (p *expressionParser) parseIndex(node ast.Node, from int) ast.Node {
 	}
 
 	p.expect(":")
+	arguments := []ast.Node{node, first}
 	if !p.is("]") {
-		last = p.parseTernary()
+		arguments = append(arguments, p.parseTernary())
 	}
 
 	p.expect("]")
-	return withLocation(p, newCall("slice", node, first, last), from)
+	return withLocation(p, newCall("slice", arguments...), from)
 }
 
 // parseList reads values up to a closing bracket.
 func (p *expressionParser) parseList(closing string) (nodes []ast.Node) {
 	for !p.accept(closing) {
-		if len(nodes) > 0 {
+		nodes = append(nodes, p.parseTernary())
+		if !p.is(closing) {
 			p.expect(",")
 		}
-
-		nodes = append(nodes, p.parseTernary())
 	}
 
 	return nodes
@@ -472,6 +482,12 @@ func (p *expressionParser) parsePrimary() ast.Node {
 		return withLocation(p, &ast.PointerNode{}, token.from)
 	case "{":
 		return p.parseObject(token.from)
+	case ")", "]":
+		if strings.Contains(p.source[token.from:], "..") {
+			first := p.parseTernary()
+			p.expect("..")
+			return p.parseInterval(token, first)
+		}
 	case "(", "[":
 		if token.text == "[" && p.accept("]") {
 			return withLocation(p, &ast.ArrayNode{}, token.from)
@@ -479,12 +495,7 @@ func (p *expressionParser) parsePrimary() ast.Node {
 
 		first := p.parseTernary()
 		if p.accept("..") {
-			last, closing := p.parseTernary(), p.token.text
-			if !p.accept("]") {
-				p.expect(")")
-			}
-
-			return withLocation(p, newCall("interval", &ast.StringNode{Value: token.text + closing}, first, last), token.from)
+			return p.parseInterval(token, first)
 		}
 
 		if token.text == "(" {
@@ -504,6 +515,17 @@ func (p *expressionParser) parsePrimary() ast.Node {
 	p.token, p.at = token, max(token.from+len(token.text), token.from)
 	p.unexpected("write a value here")
 	return nil
+}
+
+// parseInterval parses the rest of an interval, after its dots.
+func (p *expressionParser) parseInterval(opening exprToken, first ast.Node) ast.Node {
+	last := p.parseTernary()
+	brackets := opening.text + p.token.text
+	if !p.accept("]") && !p.accept("[") && !p.accept("(") {
+		p.expect(")")
+	}
+
+	return withLocation(p, newCall("interval", &ast.StringNode{Value: brackets}, first, last), opening.from)
 }
 
 // parseName is a constant, a call or a field.
@@ -533,6 +555,11 @@ var predicates = map[string]string{
 }
 
 func (p *expressionParser) parseFunction(name exprToken) ast.Node {
+	if (name.text == "keys" || name.text == "values") && !p.reversesFields {
+		p.reversesFields = true
+		defer func() { p.reversesFields = false }()
+	}
+
 	p.next()
 	builtin, ok := predicates[name.text]
 	if !ok {
@@ -632,6 +659,10 @@ func (p *expressionParser) parseObject(from int) ast.Node {
 		}
 	}
 
+	if p.reversesFields {
+		slices.Reverse(pairs)
+	}
+
 	return withLocation(p, &ast.MapNode{Pairs: pairs}, from)
 }
 
@@ -671,8 +702,10 @@ func (p *expressionParser) parseTemplate(token exprToken) ast.Node {
 // with the brace. The length is -1 if there is no closing brace.
 func cutExpression(text string) (expression string, length int) {
 	open := 0
-	for i := range len(text) {
+	for i := 0; i < len(text); i++ {
 		switch text[i] {
+		case '"', '\'':
+			i += 1 + strings.IndexByte(text[i+1:], text[i])
 		case '{':
 			open++
 		case '}':

@@ -3,7 +3,6 @@ package route
 import (
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/tidwall/gjson"
@@ -13,13 +12,14 @@ import (
 
 // Template is a text with ${namespace:selector} tokens, compiled once:
 //
-//	${payload:a.b.0}  a field of a JSON payload; a number indexes an array
-//	${metadata:key}   a metadata value
-//	${message:id}     the business id (metadata mqb.id), else the one that mqb makes
-//	${env:NAME}       a variable of this process, read when the template is compiled
+//	${payload:a.b.0}    a field of a JSON payload; a number indexes an array
+//	${metadata:key}     a metadata value
+//	${message:id}       the business id (metadata mqb.id), else the one that mqb makes
+//	${message:payload}  the whole payload, which needn't be JSON
+//	${env:NAME}         a variable of this process, read when the template is compiled
 //
-// "| raw" before the brace splices a value into a JSON body without escapes,
-// $${…} stands for ${…}, and an unknown namespace is left as it is written.
+// "| raw" before the brace puts a value into a JSON body without escapes, and "| base64" encodes
+// it. $${ is the text ${. An unknown namespace stays as it is written.
 // A Template is immutable and safe for concurrent use.
 type Template struct {
 	parts  []templatePart
@@ -39,6 +39,8 @@ type RenderOptions struct {
 	JSON bool
 	// Quoted: the whole template is inside a string of a JSON body.
 	Quoted bool
+	// ShortNumbers writes 1.50 as 1.5, like mq-bridge. Keys and ids keep the text of their numbers.
+	ShortNumbers bool
 	// Identity is used for messages without an id.
 	Identity message.Identity
 }
@@ -65,6 +67,12 @@ func CompileTemplateEnv(s string, env LookupEnv) (*Template, error) {
 			return t, nil
 		}
 
+		if i > 0 && s[i-1] == '$' {
+			literal(s[:i] + "{")
+			s = s[i+2:]
+			continue
+		}
+
 		end := strings.IndexByte(s[i:], '}')
 		if end < 0 {
 			if inner, _, _ := strings.Cut(s[i+2:], ":"); isNamespace(inner) {
@@ -76,13 +84,6 @@ func CompileTemplateEnv(s string, env LookupEnv) (*Template, error) {
 		}
 
 		end += i
-		if i > 0 && s[i-1] == '$' {
-			literal(s[:i-1])
-			literal(s[i : end+1])
-			s = s[end+1:]
-			continue
-		}
-
 		literal(s[:i])
 		token, err := compileToken(s[i+2:end], env)
 		switch {
@@ -93,7 +94,8 @@ func CompileTemplateEnv(s string, env LookupEnv) (*Template, error) {
 		case err != nil:
 			return nil, fmt.Errorf("template: %w", err)
 		case token.Namespace == "env":
-			literal(token.constant)
+			text, _ := token.appendText(nil, nil, 0, RenderOptions{})
+			literal(string(text))
 		default:
 			token.quoted = quoted
 			t.parts = append(t.parts, templatePart{token: len(t.tokens)})
@@ -123,48 +125,17 @@ func EndsInString(text string, inside bool) bool {
 // $ is the whole payload.
 func CompilePath(path string) (*Template, error) {
 	rest := strings.TrimPrefix(strings.TrimPrefix(strings.TrimSpace(path), "$"), ".")
-	token := Token{Namespace: "payload", Selector: rest, path: wholePayload}
+	token := Token{Namespace: "payload"}
 	if rest != "" {
-		names, parts, err := splitPath(rest)
+		steps, err := parsePath(rest)
 		if err != nil {
 			return nil, fmt.Errorf("path %s: %w", path, err)
 		}
 
-		token.Selector, token.path = selectorOf(names), strings.Join(parts, ".")
+		token.Selector, token.path = steps.String(), steps
 	}
 
 	return &Template{parts: []templatePart{{token: 0}}, tokens: []Token{token}}, nil
-}
-
-// splitPath splits a.b[0] into its names, and into the parts of a path for gjson.
-func splitPath(path string) (names, parts []string, err error) {
-	for part := range strings.SplitSeq(path, ".") {
-		name, places, indexed := strings.Cut(part, "[")
-		if name == "" && (!indexed || names != nil) {
-			return nil, nil, errors.New("a part of the path is empty")
-		}
-
-		if name != "" {
-			escaped := gjson.Escape(name)
-			if name[0] >= '0' && name[0] <= '9' {
-				escaped = `\` + escaped // a name, and no place in a list
-			}
-
-			names, parts = append(names, name), append(parts, escaped)
-		}
-
-		for indexed {
-			place, rest, closed := strings.Cut(places, "]")
-			if _, err := strconv.ParseUint(place, 10, 31); err != nil || !closed || rest != "" && rest[0] != '[' {
-				return nil, nil, errors.New("write places in a list as [0]")
-			}
-
-			names, parts = append(names, place), append(parts, place)
-			places, indexed = strings.CutPrefix(rest, "[")
-		}
-	}
-
-	return names, parts, nil
 }
 
 // Tokens are the template's tokens in order; env tokens are text by now.
@@ -173,7 +144,7 @@ func (t *Template) Tokens() []Token { return t.tokens }
 // Single returns the token of a template with exactly one token and no text. Its value
 // can keep its type.
 func (t *Template) Single() (ns, selector string, ok bool) {
-	if len(t.parts) != 1 || len(t.tokens) != 1 {
+	if len(t.parts) != 1 || len(t.tokens) != 1 || t.tokens[0].Base64 {
 		return "", "", false
 	}
 

@@ -88,7 +88,7 @@ func TestTemplateRefuses(t *testing.T) {
 	for text, want := range map[string]string{
 		"${metadata:}":        "the name is empty",
 		"${payload:a..b}":     "part of the path is empty",
-		"${payload:a | x}":    "only raw is allowed after |",
+		"${payload:a | x}":    "only raw or base64 is allowed after |",
 		"${message:seq}":      "only an id",
 		"${gen:uuid}":         "not supported yet",
 		"${env:NOPE}":         "not set",

@@ -1,10 +1,12 @@
 package route
 
 import (
+	"encoding/base64"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"unsafe"
@@ -51,52 +53,55 @@ type Token struct {
 	Selector  string
 	// Raw: "| raw" was given, so a JSON body gets the value without escapes.
 	Raw bool
+	// Base64: "| base64" was given, so the value is encoded.
+	Base64 bool
 	// quoted: the token is inside a string of a JSON body.
 	quoted bool
 
-	path     string // gjson's form of a payload selector
+	path     fieldPath
 	constant string // what an env token was resolved to
 }
 
 // errNotToken: a namespace that is not ours; templates leave such text alone.
 var errNotToken = errors.New("not a token")
 
+// ParseToken splits the text between "${" and "}". It checks only the part after "|".
+func ParseToken(text string) (Token, error) {
+	name, filter, piped := strings.Cut(text, "|")
+	namespace, selector, _ := strings.Cut(name, ":")
+	filter = strings.TrimSpace(filter)
+	t := Token{Namespace: strings.TrimSpace(namespace), Selector: strings.TrimSpace(selector), Raw: filter == "raw", Base64: filter == "base64"}
+	if piped && !t.Raw && !t.Base64 && isNamespace(t.Namespace) {
+		return t, fmt.Errorf("${%s}: only raw or base64 is allowed after |", text)
+	}
+
+	return t, nil
+}
+
 // compileToken compiles the text between "${" and "}".
 func compileToken(s string, env LookupEnv) (Token, error) {
-	ns, selector, ok := strings.Cut(s, ":")
-	ns = strings.TrimSpace(ns)
-	if !ok && ns != "payload" || !isNamespace(ns) {
-		return Token{}, errNotToken
-	}
-
-	t := Token{Namespace: ns, Selector: strings.TrimSpace(selector)}
-	if name, filter, piped := strings.Cut(selector, "|"); piped {
-		if strings.TrimSpace(filter) != "raw" {
-			return Token{}, fmt.Errorf("${%s}: only raw is allowed after |", s)
-		}
-
-		t.Selector, t.Raw = strings.TrimSpace(name), true
-	}
-
+	t, err := ParseToken(s)
+	ns := t.Namespace
 	switch {
-	case t.Selector == "" && ns == "payload":
-		t.path = wholePayload
-		return t, nil
+	case !isNamespace(ns), ns != "payload" && !strings.Contains(s, ":"):
+		return Token{}, errNotToken
+	case err != nil, t.Selector == "" && ns == "payload":
+		return t, err
 	case t.Selector == "":
 		return Token{}, fmt.Errorf("${%s}: the name is empty", s)
 	}
 
 	switch ns {
 	case "payload":
-		path, err := payloadPath(t.Selector)
+		path, err := parseSelector(t.Selector)
 		if err != nil {
 			return Token{}, fmt.Errorf("${%s}: %w", s, err)
 		}
 
 		t.path = path
 	case "message":
-		if t.Selector != "id" {
-			return Token{}, fmt.Errorf("${%s}: a message has only an id", s)
+		if t.Selector != "id" && t.Selector != "payload" {
+			return Token{}, fmt.Errorf("${%s}: a message has only an id and a payload", s)
 		}
 	case "env":
 		value, ok := env(t.Selector)
@@ -112,46 +117,17 @@ func compileToken(s string, env LookupEnv) (Token, error) {
 	return t, nil
 }
 
-// wholePayload is the path of the payload itself.
-const wholePayload = "@this"
-
-// payloadPath converts a.b.0 to a path for gjson. A backslash escapes the next
-// character: a\.b is one key.
-func payloadPath(selector string) (string, error) {
-	var parts []string
-	var part strings.Builder
-	end := func() error {
-		if part.Len() == 0 {
-			return errors.New("a part of the path is empty")
-		}
-
-		parts = append(parts, gjson.Escape(part.String()))
-		part.Reset()
-		return nil
-	}
-	for i := 0; i < len(selector); i++ {
-		switch c := selector[i]; {
-		case c == '.':
-			if err := end(); err != nil {
-				return "", err
-			}
-		case c == '\\':
-			if i++; i == len(selector) {
-				return "", errors.New("the path ends in a backslash")
-			}
-
-			part.WriteByte(selector[i])
-		default:
-			part.WriteByte(c)
-		}
+// Member returns the name of the top-level field that the token copies unchanged, if it does.
+func (t *Token) Member() (name string, ok bool) {
+	if len(t.path) != 1 || !t.path[0].inObject || t.Base64 {
+		return "", false
 	}
 
-	if err := end(); err != nil {
-		return "", err
-	}
-
-	return strings.Join(parts, "."), nil
+	return t.path[0].name, true
 }
+
+// IsMessageID reports whether the token is ${message:id}.
+func (t *Token) IsMessageID() bool { return t.Namespace == "message" && t.Selector == "id" }
 
 // Value looks the token up in message i of b. ok is false where nothing is
 // there: no such field, no such metadata, no JSON, or a JSON null. The result is
@@ -160,18 +136,31 @@ func payloadPath(selector string) (string, error) {
 //
 // identity goes into the ids of messages that have none of their own.
 func (t *Token) Value(b *message.Batch, i int, identity message.Identity) (v gjson.Result, ok bool) {
+	if !t.Base64 {
+		return t.plainValue(b, i, identity)
+	}
+
+	text, ok := t.appendText(nil, b, i, RenderOptions{Identity: identity})
+	return gjson.Result{Type: gjson.String, Str: stringView(text)}, ok
+}
+
+func (t *Token) plainValue(b *message.Batch, i int, identity message.Identity) (v gjson.Result, ok bool) {
 	switch t.Namespace {
 	case "payload":
-		if t.path == wholePayload && !jsontext.Valid(b.Payload(i)) {
+		if t.path == nil && !jsontext.Valid(b.Payload(i)) {
 			return v, false // gjson doesn't check it
 		}
 
-		v = gjson.Get(stringView(b.Payload(i)), t.path)
+		v = t.path.find(stringView(b.Payload(i)))
 		return v, v.Type != gjson.Null
 	case "metadata":
 		m, ok := b.Meta(i, t.Selector)
 		return gjson.Result{Type: gjson.String, Str: stringView(m)}, ok
 	case "message":
+		if !t.IsMessageID() {
+			return gjson.Result{Type: gjson.String, Str: stringView(b.Payload(i))}, true
+		}
+
 		if m, ok := b.Meta(i, IDKey); ok {
 			return gjson.Result{Type: gjson.String, Str: stringView(m)}, true
 		}
@@ -186,31 +175,51 @@ func (t *Token) Value(b *message.Batch, i int, identity message.Identity) (v gjs
 // appendText appends the value as text; ok as in Value. It does not allocate,
 // save for JSON strings that hold escapes.
 func (t *Token) appendText(dst []byte, b *message.Batch, i int, o RenderOptions) ([]byte, bool) {
-	if t.Namespace == "message" {
+	if !t.Base64 {
+		return t.appendPlain(dst, b, i, o)
+	}
+
+	o.JSON = false
+	out, ok := t.appendPlain(dst, b, i, o)
+	return EncodeBase64(out, len(dst)), ok
+}
+
+// EncodeBase64 replaces text[from:] with its base64 form.
+func EncodeBase64(text []byte, from int) []byte {
+	return slices.Delete(base64.StdEncoding.AppendEncode(text, text[from:]), from, len(text))
+}
+
+func (t *Token) appendPlain(dst []byte, b *message.Batch, i int, o RenderOptions) ([]byte, bool) {
+	if t.IsMessageID() {
 		if _, own := b.Meta(i, IDKey); !own {
 			id := MessageID(b, i, o.Identity)
 			return hex.AppendEncode(dst, id[:]), true
 		}
 	}
 
-	v, ok := t.Value(b, i, o.Identity)
+	v, ok := t.plainValue(b, i, o.Identity)
 	if !ok {
 		return dst, false
 	}
 
 	escape := o.JSON && !t.Raw
 	switch {
-	case v.Type == gjson.JSON && escape && (t.quoted || o.Quoted):
-		return appendEscaped(dst, string(jsontext.AppendCompact(nil, bytesOf(v.Raw)))), true
-	case v.Type == gjson.JSON:
-		return jsontext.AppendCompact(dst, bytesOf(v.Raw)), true
-	case v.Type != gjson.String:
-		return append(dst, v.Raw...), true
-	case escape:
+	case v.Type == gjson.String && escape:
 		return appendEscaped(dst, v.Str), true
+	case v.Type == gjson.String:
+		return append(dst, v.Str...), true
 	}
 
-	return append(dst, v.Str...), true
+	out := jsontext.AppendCompact(dst, bytesOf(v.Raw))
+	if o.ShortNumbers && jsontext.Valid(out[len(dst):]) {
+		out = jsontext.RespellNumbers(out, len(dst), jsontext.AppendNumber)
+	}
+
+	if escape && (t.quoted || o.Quoted) {
+		out = slices.Delete(jsontext.AppendEscaped(out, out[len(dst):]), len(dst), len(out))
+	}
+
+	return out, true
 }
 
 // stringView returns b as a string without a copy. It changes when b changes.

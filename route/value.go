@@ -4,9 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
-	"slices"
 	"strconv"
 
 	"github.com/shopspring/decimal"
@@ -14,11 +12,11 @@ import (
 	"github.com/mqbridge/mqb/internal/jsontext"
 )
 
-// The values of programs are what encoding/json makes, with json.Number for the
-// numbers of the payload, and decimal.Decimal for what was calculated, int for
-// what was counted, interval and moment.
+// The values of programs are nil, bool, string, []any, *objectValue, interval and moment. A number is
+// a json.Number from the payload, a decimal.Decimal from a calculation, or an int from counting.
 
-// interval is a range such as [1..10] or (1..10]. A round bracket excludes the end.
+// interval is a range such as [1..10] or (1..10]. A round bracket excludes the end. Reversed
+// brackets select the outside: ]1..10[ is up to 1, and from 10.
 type interval struct {
 	first, last decimal.Decimal
 	brackets    string
@@ -29,9 +27,16 @@ func (i interval) String() string {
 	return i.brackets[:1] + i.first.String() + ".." + i.last.String() + i.brackets[1:]
 }
 
+// bracketOperators say how a value in an interval compares with the end at each bracket.
+var bracketOperators = map[byte]string{'[': ">=", '(': ">", ']': "<=", ')': "<"}
+
 func (i interval) contains(d decimal.Decimal) bool {
-	low, high := d.Cmp(i.first), d.Cmp(i.last)
-	return (low > 0 || low == 0 && i.brackets[0] == '[') && (high < 0 || high == 0 && i.brackets[1] == ']')
+	fitsFirst, fitsLast := orderHolds(bracketOperators[i.brackets[0]], d.Cmp(i.first)), orderHolds(bracketOperators[i.brackets[1]], d.Cmp(i.last))
+	if i.brackets[0] == ']' || i.brackets[0] == ')' {
+		return fitsFirst || fitsLast
+	}
+
+	return fitsFirst && fitsLast
 }
 
 // maxItems bounds the list that an interval becomes.
@@ -42,6 +47,7 @@ func (i interval) items() ([]any, error) {
 		return nil, fmt.Errorf("the interval has more than %d numbers", maxItems)
 	}
 
+	i.first, i.last = i.first.Truncate(0), i.last.Truncate(0)
 	list := []any{}
 	for d := i.first; d.Cmp(i.last) <= 0; d = d.Add(decimal.NewFromInt(1)) {
 		if i.contains(d) {
@@ -162,9 +168,8 @@ func textOf(v any) (string, error) {
 
 // equalValues compares two values. Lists and objects are never equal.
 func equalValues(a, b any) bool {
-	if m, ok := a.(moment); ok {
-		n, ok := b.(moment)
-		return ok && m.valid == n.valid && m.Equal(n.Time)
+	if order, ok := orderOfDates(a, b); ok {
+		return order == 0
 	}
 
 	switch a.(type) {
@@ -208,15 +213,15 @@ func appendValue(dst []byte, v any) []byte {
 		}
 
 		return append(dst, ']')
-	case map[string]any:
+	case *objectValue:
 		dst = append(dst, '{')
-		for i, name := range slices.Sorted(maps.Keys(v)) {
+		for i, name := range v.names {
 			if i > 0 {
 				dst = append(dst, ',')
 			}
 
 			dst = append(jsontext.AppendString(dst, bytesOf(name)), ':')
-			dst = appendValue(dst, v[name])
+			dst = appendValue(dst, v.values[name])
 		}
 
 		return append(dst, '}')
@@ -242,7 +247,11 @@ func appendDecimal(dst []byte, d decimal.Decimal) []byte {
 
 		digit := uint64(text[i] - '0')
 		if digits > (math.MaxUint64-digit)/10 {
-			break // there are at most 29 digits, so the ones left out are decimals
+			if !fraction {
+				return append(dst, d.String()...) // too large for this conversion
+			}
+
+			break
 		}
 
 		digits = digits*10 + digit

@@ -2,6 +2,7 @@ package static
 
 import (
 	"crypto/rand"
+	"encoding/base64"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -38,66 +39,70 @@ type bodyPart struct {
 }
 
 // compileBody compiles the tokens of a body. Tokens of a message, such as ${payload:id}, are
-// empty in an input. Unknown tokens stay as they are. $${…} is the text ${…}.
-func compileBody(text string, side route.Side) (*body, error) {
-	isJSON := strings.HasPrefix(strings.TrimSpace(text), "{") || strings.HasPrefix(strings.TrimSpace(text), "[")
+// empty in an input. Unknown tokens stay as they are. $${ is the text ${.
+func compileBody(text string, isJSON bool, side route.Side) (*body, error) {
 	b := &body{isJSON: isJSON}
 	quoted := false
 	for {
 		before, rest, found := strings.Cut(text, "${")
 		inner, after, closed := strings.Cut(rest, "}")
-		if !found || !closed {
+		quoted = route.EndsInString(before, quoted)
+		switch {
+		case found && strings.HasSuffix(before, "$"):
+			b.parts, text = append(b.parts, bodyPart{text: before + "{"}), rest
+			continue
+		case !closed:
 			b.parts = append(b.parts, bodyPart{text: text})
 			return b, nil
 		}
 
-		if literal, escaped := strings.CutSuffix(before, "$"); escaped {
-			b.parts = append(b.parts, bodyPart{text: literal + "${" + inner + "}"})
-			text = after
-			continue
+		part, err := b.compileToken(inner, side)
+		if err != nil {
+			return nil, fmt.Errorf("body: %w", err)
 		}
 
-		b.parts = append(b.parts, bodyPart{text: before})
-		text = after
-		quoted = route.EndsInString(before, quoted)
-		namespace, selector, _ := strings.Cut(inner, ":")
-		namespace = strings.TrimSpace(namespace)
-		selector, raw := strings.CutSuffix(strings.TrimSpace(selector), "raw")
-		selector = strings.TrimSpace(strings.TrimSuffix(strings.TrimSpace(selector), "|"))
-		switch namespace {
-		case "payload", "metadata", "message":
-			if side == route.Input || selector == "" && namespace != "payload" {
-				continue
-			}
-
-			value, err := route.CompileTemplate("${" + inner + "}")
-			if err != nil {
-				return nil, fmt.Errorf("body: %w", err)
-			}
-
-			b.parts = append(b.parts, bodyPart{value: value, quoted: quoted})
-		case "env":
-			value, ok := os.LookupEnv(selector)
-			if !ok {
-				return nil, fmt.Errorf("body: ${%s}: the environment variable is not set", inner)
-			}
-
-			if isJSON && !raw {
-				value = string(jsontext.AppendEscaped(nil, []byte(value)))
-			}
-
-			b.parts = append(b.parts, bodyPart{text: value})
-		case "gen":
-			made, err := b.newGenerator(selector)
-			if err != nil {
-				return nil, fmt.Errorf("body: ${%s}: %w", inner, err)
-			}
-
-			b.parts = append(b.parts, bodyPart{generate: made})
-		default:
-			b.parts = append(b.parts, bodyPart{text: "${" + inner + "}"})
-		}
+		part.quoted = quoted
+		b.parts, text = append(b.parts, bodyPart{text: before}, part), after
 	}
+}
+
+// compileToken compiles the text between "${" and "}".
+func (b *body) compileToken(inner string, side route.Side) (part bodyPart, err error) {
+	token, err := route.ParseToken(inner)
+	if err != nil {
+		return part, err
+	}
+
+	switch token.Namespace {
+	case "payload", "metadata", "message":
+		if side != route.Input && (token.Selector != "" || token.Namespace == "payload") {
+			part.value, err = route.CompileTemplate("${" + inner + "}")
+		}
+	case "env":
+		value, ok := os.LookupEnv(token.Selector)
+		switch {
+		case !ok:
+			err = fmt.Errorf("${%s}: the environment variable is not set", inner)
+		case token.Base64:
+			value = base64.StdEncoding.EncodeToString([]byte(value))
+		case b.isJSON && !token.Raw:
+			value = string(jsontext.AppendEscaped(nil, []byte(value)))
+		}
+
+		part.text = value
+	case "gen":
+		if part.generate, err = b.newGenerator(token.Selector); err != nil {
+			return part, fmt.Errorf("${%s}: %w", inner, err)
+		}
+
+		if plain := part.generate; token.Base64 {
+			part.generate = func(dst []byte, record int64) []byte { return route.EncodeBase64(plain(dst, record), len(dst)) }
+		}
+	default:
+		part.text = "${" + inner + "}"
+	}
+
+	return part, err
 }
 
 func (b *body) newGenerator(name string) (func(dst []byte, record int64) []byte, error) {
@@ -153,7 +158,7 @@ func (b *body) appendReply(dst []byte, batch *message.Batch, i int, identity mes
 	for _, part := range b.parts {
 		switch {
 		case part.value != nil:
-			dst, _ = part.value.Append(dst, batch, i, route.RenderOptions{JSON: b.isJSON, Quoted: part.quoted, Identity: identity})
+			dst, _ = part.value.Append(dst, batch, i, route.RenderOptions{JSON: b.isJSON, Quoted: part.quoted, ShortNumbers: true, Identity: identity})
 		case part.generate != nil:
 			dst = part.generate(dst, batch.Msg(i).Ordinal)
 		default:

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -19,7 +20,7 @@ import (
 
 // Config is the configuration of the endpoint. A plain string is the body.
 type Config struct {
-	Body string `yaml:"body" doc:"payload of every record. ${gen:counter}, ${gen:uuid}, ${gen:now}, ${gen:timestamp} (milliseconds) and ${gen:random(1,100)} are new in each record. ${env:NAME} is an environment variable. An output also has the values of the message: ${payload:id} and ${metadata:key}. Write $${…} for the text ${…}."`
+	Body string `yaml:"body" doc:"payload of every record. ${gen:counter}, ${gen:uuid}, ${gen:now}, ${gen:timestamp} (milliseconds) and ${gen:random(1,100)} are new in each record. ${env:NAME} is an environment variable. An output also has the values of the message: ${payload:id}, ${metadata:key} and ${message:payload}. ${… | base64} encodes a value. Write $${…} for the text ${…}."`
 	// Raw only affects replies, where any other body becomes a JSON string.
 	Raw      bool              `yaml:"raw" doc:"in a reply: send the body unchanged instead of as a JSON string; inputs ignore it"`
 	Metadata map[string]string `yaml:"metadata" doc:"metadata of every record"`
@@ -46,11 +47,23 @@ func (*Config) TakesLetters(any) *route.ConfigError {
 // Validate compiles the body.
 func (c *Config) Validate(side route.Side) (errs []error) {
 	var err error
-	if c.body, err = compileBody(c.Body, side); err != nil {
+	if c.body, err = compileBody(c.Body, c.isJSON() && (c.Raw || side == route.Input), side); err != nil {
 		errs = append(errs, err)
 	}
 
 	return errs
+}
+
+// isJSON reports whether values in the body need escapes. Without a content type, a body that looks
+// like JSON gets them too, so that a caller can't add fields to it.
+func (c *Config) isJSON() bool {
+	for name, value := range c.Metadata {
+		if strings.EqualFold(name, "content-type") {
+			return strings.Contains(strings.ToLower(value), "json")
+		}
+	}
+
+	return strings.IndexAny(strings.TrimSpace(c.Body), "{[") == 0
 }
 
 // Type is the endpoint type.

@@ -66,7 +66,7 @@ func SkipString(b []byte, i int) (end int, p Problem) {
 // SkipSpace returns the position of the first byte at or after i that is not white
 // space.
 func SkipSpace(b []byte, i int) int {
-	for i < len(b) && isSpace(b[i]) {
+	for i < len(b) && IsSpace(b[i]) {
 		i++
 	}
 

@@ -118,14 +118,14 @@ var escapes = func() (t [256]escape) {
 // doesn't need. Numbers keep their text. Text that is not JSON stays as it is. The result is
 // never longer, so value may be the bytes after dst: AppendCompact(b[:n], b[n:]).
 func AppendCompact(dst, value []byte) []byte {
-	if len(value) > 0 && value[0] != '{' && value[0] != '[' && !isSpace(value[0]) && bytes.IndexByte(value, '\\') < 0 {
+	if len(value) > 0 && value[0] != '{' && value[0] != '[' && !IsSpace(value[0]) && bytes.IndexByte(value, '\\') < 0 {
 		return append(dst, value...)
 	}
 
 	start := 0
 	for i := 0; i < len(value); {
 		switch {
-		case isSpace(value[i]):
+		case IsSpace(value[i]):
 			dst = append(dst, value[start:i]...)
 			i = SkipSpace(value, i)
 			start = i
@@ -180,4 +180,20 @@ func CloseObject(dst []byte, start int) []byte {
 
 	dst[start] = '{'
 	return append(dst, '}')
+}
+
+// InvalidUTF8 returns the position of the first byte of text that is not UTF-8, or -1.
+func InvalidUTF8(text []byte) int {
+	if utf8.Valid(text) {
+		return -1
+	}
+
+	for at := 0; ; {
+		r, size := utf8.DecodeRune(text[at:])
+		if r == utf8.RuneError && size == 1 {
+			return at
+		}
+
+		at += size
+	}
 }

@@ -86,12 +86,13 @@ func (c *checker) pop() {
 }
 
 func (c *checker) skipSpace() {
-	for c.i < len(c.b) && isSpace(c.b[c.i]) {
+	for c.i < len(c.b) && IsSpace(c.b[c.i]) {
 		c.i++
 	}
 }
 
-func isSpace(x byte) bool { return x == ' ' || x == '\t' || x == '\r' || x == '\n' }
+// IsSpace reports whether x is white space in JSON. For most bytes, one comparison decides.
+func IsSpace(x byte) bool { return x <= ' ' && (x == ' ' || x == '\t' || x == '\r' || x == '\n') }
 
 func (c *checker) checkValue() Problem {
 	for {
