@@ -36,11 +36,11 @@ func object(i int) string { return fmt.Sprintf(`{"n":"%d","text":"row, %d"}`, i,
 
 var formats = map[string]suiteFormat{
 	"json": {
-		cfg:  Config{Format: "json"},
+		cfg:  Config{Format: "strict_json"},
 		line: func(i int) string { return object(i) + "\n" }, payload: object, bad: "{\"n\":\n",
 	},
 	"json crlf with blank lines": {
-		cfg:  Config{Format: "json"},
+		cfg:  Config{Format: "strict_json"},
 		line: func(i int) string { return object(i) + "\r\n" + strings.Repeat("\r\n", i%3) }, payload: object, bad: "nul\r\n",
 	},
 	"text": {

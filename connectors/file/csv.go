@@ -3,7 +3,6 @@ package file
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
 	"unicode/utf8"
@@ -24,6 +23,7 @@ type csvRecords struct {
 	*reader
 	cfg            *CSVConfig
 	scanner        *csvjson.Scanner // nil until the header was read
+	delimiter      []byte
 	buffer         []byte
 	bufferOffset   int64 // of buffer in the file
 	start, end     int   // the unread part of buffer
@@ -33,15 +33,10 @@ type csvRecords struct {
 	mismatchLogged atomic.Bool
 }
 
-func newCSVRecords(r *reader) (*csvRecords, error) {
+func newCSVRecords(r *reader) *csvRecords {
 	c := &csvRecords{reader: r, cfg: &r.source.cfg.CSV, buffer: make([]byte, blockBytes), largestObject: 1 << 10}
-	if sep, err := c.cfg.SeparatorByte(); err != nil {
-		return nil, connectors.Permanent(err, "")
-	} else if sep == format.AutoSeparator && !c.cfg.Header {
-		return nil, connectors.Permanent(errors.New("csv.separator: auto needs a header"), "")
-	}
-
-	return c, nil
+	c.delimiter = r.source.cfg.contentFormat().DelimiterBytes()
+	return c
 }
 
 func (c *csvRecords) setColumns(sep byte, names []string) error {
@@ -55,6 +50,7 @@ func (c *csvRecords) setColumns(sep byte, names []string) error {
 		return err
 	}
 
+	scan.SetDelimiter(c.delimiter)
 	scan.SetColumns(names)
 	c.scanner = scan
 	return nil
@@ -99,7 +95,7 @@ func (c *csvRecords) detectColumns(ctx context.Context, final bool) (ok bool, er
 			return false, nil
 		}
 
-		if !c.cfg.Header {
+		if !c.cfg.Header && sep != format.AutoSeparator {
 			if size > 0 {
 				c.position.Offset = max(c.position.Offset, int64(start))
 			}
@@ -107,23 +103,22 @@ func (c *csvRecords) detectColumns(ctx context.Context, final bool) (ok bool, er
 			return true, c.setColumns(sep, c.cfg.Columns)
 		}
 
-		for start < n && (head[start] == '\n' || head[start] == '\r') {
-			start++
-		}
-
+		start = n - len(format.SkipBlankRows(head[start:n], c.delimiter))
 		if start == n && ended {
 			return false, nil
 		}
 
 		if sep == format.AutoSeparator {
 			// An incomplete line may still turn out to have another separator.
-			detected, ok := format.DetectSeparator(head[start:n], quote, final && ended || n > maxSniffed)
+			detected, ok := format.DetectSeparator(bytes.ReplaceAll(head[start:n], c.delimiter, []byte("\n")), quote, final && ended || n > maxSniffed)
 			switch {
 			case ok:
 				sep = detected
 				if sep != ',' && c.position.Record == 0 {
 					c.logAssumption(fmt.Sprintf("fields are separated by %q (csv.separator sets it)", sep))
 				}
+
+				continue
 			case ended:
 				return false, nil
 			default:
@@ -140,6 +135,7 @@ func (c *csvRecords) detectColumns(ctx context.Context, final bool) (ok bool, er
 			return false, connectors.Permanent(err, "")
 		}
 
+		s.SetDelimiter(c.delimiter)
 		names, res := s.Fields(head[start:n], final && ended)
 		switch res.Status {
 		case csvjson.Record:
@@ -171,7 +167,7 @@ func (c *csvRecords) startAfterHeader(head []byte, sep byte, names []string) err
 
 	if end := int64(len(head)); c.position.Offset < end {
 		c.position.Offset = end
-		c.position.Unterminated = head[end-1] != '\n'
+		c.position.Unterminated = !bytes.HasSuffix(head, c.delimiter)
 	}
 
 	return c.setColumns(sep, names)
@@ -298,7 +294,7 @@ func (c *csvRecords) fillBatch(ctx context.Context, b *message.Batch, final bool
 			b.Read++
 		}
 
-		c.position.Unterminated = raw[res.N-1] != '\n'
+		c.position.Unterminated = !bytes.HasSuffix(raw, c.delimiter)
 		c.skipTo(c.position.Offset+int64(res.N), 1)
 	}
 
@@ -351,11 +347,11 @@ func (c *csvRecords) handleMismatch(res csvjson.Result, beyond []byte) error {
 func (c *csvRecords) rejectLine(ctx context.Context, b *message.Batch, at int, cause error, final bool) (whole bool, err error) {
 	var end int64
 	open := false
-	if k := bytes.IndexByte(c.buffer[c.start:c.end], '\n'); k >= 0 {
-		end = c.position.Offset + int64(k+1)
+	if k := bytes.Index(c.buffer[c.start:c.end], c.delimiter); k >= 0 {
+		end = c.position.Offset + int64(k+len(c.delimiter))
 	} else {
 		var found bool
-		end, found, err = c.findLineEnd(ctx, c.bufferOffset+int64(c.end), []byte{'\n'})
+		end, found, err = c.findLineEnd(ctx, c.bufferOffset+int64(max(c.start, c.end-len(c.delimiter)+1)), c.delimiter)
 		if err != nil || !found && !final {
 			return false, err
 		}
@@ -432,7 +428,7 @@ func (c *csvRecords) resizeBuffer(size int) {
 
 // newBlockDecoder implements recordReader.
 func (c *csvRecords) newBlockDecoder() blockDecoder {
-	if c.scanner == nil {
+	if c.scanner == nil || string(c.delimiter) != "\n" {
 		return nil
 	}
 

@@ -1,6 +1,7 @@
 package file
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -38,6 +39,7 @@ func FuzzCSVIsTheSameHoweverItIsRead(f *testing.F) {
 	dir := f.TempDir()
 	f.Fuzz(func(t *testing.T, in []byte, block uint8, end bool) {
 		readTwice(t, dir, Config{Format: "csv", CSV: CSVConfig{Header: true, OnMismatch: "fail"}}, in, block, end)
+		readTwice(t, dir, Config{Format: "csv", Delimiter: "|~", CSV: CSVConfig{Header: true}}, bytes.ReplaceAll(in, []byte("\n"), []byte("|~")), block, end)
 	})
 }
 
@@ -45,7 +47,7 @@ func FuzzCSVIsTheSameHoweverItIsRead(f *testing.F) {
 // must be detected.
 func FuzzTextIsTheSameHoweverItIsRead(f *testing.F) {
 	configs := []Config{
-		{Format: "auto"}, {Format: "json"}, {Format: "auto", Encoding: "utf-16le"}, {Format: "raw", Encoding: "shift_jis"}, {Format: "normal", Encoding: "utf-8"},
+		{Format: "auto"}, {Format: "strict_json"}, {Format: "auto", Encoding: "utf-16le"}, {Format: "raw", Encoding: "shift_jis"}, {Format: "normal", Encoding: "utf-8"},
 		{Format: "csv", CSV: CSVConfig{Header: true, Separator: "auto"}}, {Format: "csv", CSV: CSVConfig{Columns: []string{"a", "b"}}},
 	}
 	for _, s := range []string{

@@ -104,7 +104,7 @@ func TestTextInTheWrongEncodingIsABadRecordThatNamesTheOption(t *testing.T) {
 		good          []string
 	}{
 		"csv":  {Config{Format: "csv", CSV: CSVConfig{Header: true}}, "n\na\nM\xfcller\nb\n", "for example windows-1252", []string{`{"n":"a"}`, `{"n":"b"}`}},
-		"json": {Config{Format: "json"}, "\"a\"\n\"M\xfcller\"\n\"b\"\n", "for example windows-1252", []string{`"a"`, `"b"`}},
+		"json": {Config{Format: "strict_json"}, "\"a\"\n\"M\xfcller\"\n\"b\"\n", "for example windows-1252", []string{`"a"`, `"b"`}},
 		"raw that is declared to be text": {
 			Config{Format: "raw", Encoding: "utf-8"}, "a\nM\xfcller\nb\n", "for example windows-1252", []string{"a", "b"},
 		},

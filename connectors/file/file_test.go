@@ -150,7 +150,7 @@ func TestConfigErrors(t *testing.T) {
 		{route.Output, Config{Path: "x", Format: "json", NameBy: "write_time"}, "use source_position for parts"},
 		{route.Output, Config{Path: "x", Format: "csv", NameBy: "source_position", CSV: CSVConfig{Header: true, Separator: "auto"}}, "csv.separator: auto is for sources"},
 		{route.Output, Config{Path: "x", Format: "csv", CSV: CSVConfig{Header: true, Columns: []string{"a", "b", "a"}}}, `csv.columns: "a" occurs twice`},
-		{route.Output, Config{Path: "x", Delimiter: ";"}, "delimiter: \";\" may occur in the JSON"},
+		{route.Output, Config{Path: "x", Delimiter: ","}, "delimiter: \",\" may occur in the JSON"},
 		{route.Output, Config{Path: "x", Format: "json", Delimiter: " "}, "delimiter: \" \" may occur in the JSON"},
 	} {
 		if got := errors.Join(c.cfg.Validate(c.side)...); got == nil || !strings.Contains(got.Error(), c.want) {

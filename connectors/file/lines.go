@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/internal/jsontext"
@@ -15,13 +14,14 @@ import (
 // lineFormat says how to read formats with one record per line.
 //
 // The envelope formats normal and json ignore blank lines and a carriage return before the line
-// feed. In raw, whose lines may be binary, both are data. In json, a line that is not one valid
-// value is a bad record.
+// feed. In raw, whose lines may be binary, both are data. In strict_json, a line that is not one
+// valid value is a bad record.
 type lineFormat struct {
 	delimiter  []byte
 	trimCR     bool
 	skipBlank  bool
 	asJSON     bool  // json
+	isStrict   bool  // strict_json
 	envelope   bool  // normal, json
 	isText     bool  // a line must be valid in its encoding
 	isValue    bool  // a line must be a JSON value
@@ -85,20 +85,11 @@ func (f *lineFormat) checkLine(line []byte) (at int, problem jsontext.Problem) {
 		return jsontext.Check(line)
 	}
 
-	if utf8.Valid(line) {
-		return 0, jsontext.OK
+	if at = jsontext.InvalidUTF8(line); at >= 0 {
+		return at, jsontext.NotUTF8
 	}
 
-	for at < len(line) {
-		r, n := utf8.DecodeRune(line[at:])
-		if r == utf8.RuneError && n == 1 {
-			break
-		}
-
-		at += n
-	}
-
-	return at, jsontext.NotUTF8
+	return 0, jsontext.OK
 }
 
 // appendLine appends the next line. It ends before end, and the following line begins at next.
@@ -118,7 +109,7 @@ func (f *lineFormat) appendLine(b *message.Batch, p *lineBlock, end, next int) (
 	if f.envelope {
 		// envelope.Unwrap has checked the lines that it unwraps.
 		was := envelope.Unwrap(b, line, p.ordinal, p.offset+int64(next), f.asJSON)
-		if was != envelope.Unwrapped && f.asJSON {
+		if was != envelope.Unwrapped && f.isStrict {
 			if at, problem := jsontext.Check(line); problem != jsontext.OK {
 				return at, problem
 			}
@@ -168,7 +159,7 @@ func newLineRecords(r *reader) *lineRecords {
 	// Filters and transforms read lines as JSON, so blank lines are skipped as in envelopes.
 	skipBlank := enveloped || r.claim.Spec != nil && r.claim.Spec.HasMiddleware("filter", "transform")
 	return &lineRecords{reader: r, lineFormat: lineFormat{
-		delimiter: d, trimCR: enveloped && string(d) == "\n", skipBlank: skipBlank,
+		delimiter: d, trimCR: enveloped && string(d) == "\n", skipBlank: skipBlank, isStrict: r.source.cfg.Format == format.StrictJSON,
 		asJSON: f == format.JSON, envelope: enveloped, maxRecords: r.batchSize, maxBytes: r.maxRecordBytes,
 	}}
 }

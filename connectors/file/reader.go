@@ -122,17 +122,13 @@ func (s *source) newReader(f *os.File, claim connectors.Claim, at filePosition) 
 
 	r.lag.Store(r.content.bytesLeft(at.Offset))
 	if s.cfg.contentFormat().Name() == format.CSV {
-		r.records, err = newCSVRecords(r)
+		r.records = newCSVRecords(r)
 	} else {
 		r.records = newLineRecords(r)
 		r.content.release(at.Offset - 1)
 	}
 
-	if err != nil {
-		r.content.close()
-	}
-
-	return r, err
+	return r, nil
 }
 
 // newContent returns the content of an open file.

@@ -135,7 +135,7 @@ func (r *rig) expect(want ...string) {
 	}
 }
 
-var jsonLines = Config{Format: "json"}
+var jsonLines = Config{Format: "strict_json"}
 var rawLines = Config{Format: "raw"}
 var csvFile = Config{Format: "csv", CSV: CSVConfig{Header: true}}
 

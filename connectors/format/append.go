@@ -33,7 +33,7 @@ func (e *Encoder) Columns() Columns {
 func (e *Encoder) InspectEnd(text io.Reader) (inRecord, inQuotes bool, err error) {
 	var quotes quoteTracker
 	if e.csv != nil {
-		quotes = quoteTracker{quote: e.csv.quote, separators: string(rune(e.csv.separator))}
+		quotes = quoteTracker{quote: e.csv.quote, separators: string([]byte{e.csv.separator, e.delimiter[len(e.delimiter)-1]})}
 	}
 
 	var last []byte // as many bytes as a delimiter has
@@ -66,7 +66,7 @@ func (e *Encoder) ContinueFile(path string, text io.Reader, last Columns) error 
 	}
 
 	if c.header {
-		names, err := c.readHeader(text)
+		names, err := c.readHeader(text, e.delimiter)
 		if err != nil {
 			return connectors.Permanent(fmt.Errorf("the header of %s cannot be read: %w", path, err),
 				"set csv.separator and csv.quote as in the file, or write to another file")
@@ -97,7 +97,7 @@ func (e *Encoder) ContinueFile(path string, text io.Reader, last Columns) error 
 // MaxHeader is the most bytes in the header of a csv file.
 const MaxHeader = 1 << 20
 
-func (e *csvEncoder) readHeader(r io.Reader) ([]string, error) {
+func (e *csvEncoder) readHeader(r io.Reader, delimiter []byte) ([]string, error) {
 	head, err := io.ReadAll(io.LimitReader(r, MaxHeader))
 	if err != nil {
 		return nil, err
@@ -108,12 +108,13 @@ func (e *csvEncoder) readHeader(r io.Reader) ([]string, error) {
 	}
 
 	ended := len(head) < MaxHeader
-	head = bytes.TrimLeft(bytes.TrimPrefix(head, BOM), "\r\n")
+	head = SkipBlankRows(bytes.TrimPrefix(head, BOM), delimiter)
 	s, err := csvjson.New(e.separator, e.quote)
 	if err != nil {
 		return nil, err
 	}
 
+	s.SetDelimiter(delimiter)
 	names, res := s.Fields(head, ended)
 	switch {
 	case len(head) == 0:

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -14,7 +15,7 @@ import (
 
 // CSVConfig says how to read and write csv.
 type CSVConfig struct {
-	Separator  string   `yaml:"separator" default:"," doc:"One byte: the character itself, tab, space, hex (0x1f), or auto to detect it from the first two records (sources). A first line such as sep=; overrides it."`
+	Separator  string   `yaml:"separator" default:"," doc:"One byte: the character itself, comma, semicolon, pipe, tab, space, hex (0x1f), or auto to detect it from the first two records (sources). A first line such as sep=; overrides it."`
 	Quote      string   `yaml:"quote" default:"\"" doc:"One byte: the character itself, or hex. none: quotes are characters like any other, and a sink refuses records that would need them."`
 	Header     bool     `yaml:"header" default:"true" doc:"The first record names the columns."`
 	Columns    []string `yaml:"columns" doc:"The names of the columns. A source uses them instead of the header, a sink instead of the fields of the first record. A sink that continues a file keeps the file's header."`
@@ -69,8 +70,12 @@ const AutoSeparator byte = 0
 // SeparatorByte returns the separator, or AutoSeparator.
 func (c *CSVConfig) SeparatorByte() (byte, error) {
 	switch c.Separator {
-	case "":
+	case "", "comma":
 		return ',', nil
+	case "semicolon":
+		return ';', nil
+	case "pipe":
+		return '|', nil
 	case "auto":
 		return AutoSeparator, nil
 	case "tab", `\t`:
@@ -92,6 +97,26 @@ func (c *CSVConfig) QuoteByte() (byte, error) {
 	}
 
 	return parseByte(c.Quote)
+}
+
+// usesAnyOf reports whether text contains the separator or the quote.
+func (c *CSVConfig) usesAnyOf(text []byte) bool {
+	separator, _ := c.SeparatorByte()
+	quote, _ := c.QuoteByte()
+	if separator == AutoSeparator {
+		return bytes.ContainsAny(text, candidateSeparators) || slices.Contains(text, quote)
+	}
+
+	return slices.Contains(text, separator) || slices.Contains(text, quote)
+}
+
+// SkipBlankRows returns text without the empty rows at its beginning.
+func SkipBlankRows(text, delimiter []byte) []byte {
+	for bytes.HasPrefix(text, delimiter) {
+		text = text[len(delimiter):]
+	}
+
+	return bytes.TrimLeft(text, "\r\n")
 }
 
 func parseByte(s string) (byte, error) {
@@ -192,7 +217,7 @@ func DetectSeparator(text []byte, quote byte, final bool) (sep byte, ok bool) {
 	best, bestFits := candidateSeparators[0], false
 	for _, b := range []byte(candidateSeparators) {
 		n := counts[0][b]
-		if b == '|' && counts[0][best] > 0 {
+		if b == '|' && counts[0][best] > 0 && (bestFits || n != counts[1][b]) {
 			break // more often, it separates the items of a list
 		}
 

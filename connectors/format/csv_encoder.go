@@ -7,7 +7,6 @@ import (
 	"hash/fnv"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync/atomic"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -23,7 +22,8 @@ type csvEncoder struct {
 	// special marks the bytes that cannot simply be copied from a JSON string.
 	special       [256]bool
 	flatten       bool
-	useCRLF       bool
+	rowEnd        []byte
+	customEnd     bool // rowEnd is neither LF nor CRLF
 	strict        bool // on_mismatch: fail
 	header        bool // a header is written
 	configured    []string
@@ -80,7 +80,7 @@ func newCSVEncoder(cfg *CSVConfig, claim connectors.Claim) (*csvEncoder, error) 
 
 	e := &csvEncoder{
 		separator: sep, quote: quote, flatten: cfg.Nested != "json", strict: cfg.OnMismatch == "fail",
-		header: cfg.Header, configured: cfg.Columns, log: claim.Log,
+		rowEnd: []byte("\n"), header: cfg.Header, configured: cfg.Columns, log: claim.Log,
 		droppedFields: claim.Dropped, dropCounters: map[string]*atomic.Int64{},
 	}
 	e.special['\\'], e.special[sep], e.special[quote] = true, true, true
@@ -181,11 +181,6 @@ func (e *csvEncoder) appendRecord(dst, p []byte) ([]byte, error) {
 				e.output = append(e.output, e.separator)
 			}
 
-			if i == 0 && strings.HasPrefix(c, string(BOM)) {
-				e.output = e.appendQuoted(e.output, []byte(c)) // without quotes it would be the mark of the file
-				continue
-			}
-
 			e.output = e.appendField(e.output, []byte(c))
 		}
 
@@ -240,11 +235,7 @@ func (e *csvEncoder) endRow(from int) {
 		e.output = append(e.output, e.quote, e.quote)
 	}
 
-	if e.useCRLF {
-		e.output = append(e.output, '\r')
-	}
-
-	e.output = append(e.output, '\n')
+	e.output = append(e.output, e.rowEnd...)
 }
 
 // appendByName writes a record whose fields are not in the order of the columns.
@@ -438,7 +429,7 @@ func (e *csvEncoder) dropField(name, v []byte) error {
 	switch {
 	case e.inColumn, e.emptyObject(v):
 		return nil
-	case e.strict:
+	case e.strict && len(e.configured) == 0: // csv.columns leaves out other fields on purpose
 		return fmt.Errorf("field %q has no column in the file (csv.on_mismatch: fail)", name)
 	}
 
@@ -464,11 +455,15 @@ func (e *csvEncoder) dropField(name, v []byte) error {
 // appendValue appends a valid JSON value as a csv field. Strings lose their escapes. Other values
 // stay as they are.
 func (e *csvEncoder) appendValue(dst, v []byte) []byte {
-	if v[0] == '"' {
-		return e.appendString(dst, v[1:len(v)-1])
+	switch {
+	case v[0] != '"':
+		return e.appendField(dst, v)
+	case e.customEnd || v[1] == BOM[0]:
+		e.scratch = jsontext.AppendUnescaped(e.scratch[:0], v[1:len(v)-1])
+		return e.appendField(dst, e.scratch)
 	}
 
-	return e.appendField(dst, v)
+	return e.appendString(dst, v[1:len(v)-1])
 }
 
 // appendString appends the content of a JSON string. It resolves escapes and doubles quotes in one
@@ -564,6 +559,10 @@ func isSurrogate(s []byte, low, high byte) bool {
 
 // appendField appends a field, in quotes if it needs them.
 func (e *csvEncoder) appendField(dst, s []byte) []byte {
+	if bytes.HasPrefix(s, BOM) || e.customEnd && overlapsDelimiter(s, e.rowEnd) {
+		return e.appendQuoted(dst, s)
+	}
+
 	for _, c := range s {
 		if c == e.separator || c == e.quote || c == '\n' || c == '\r' {
 			return e.appendQuoted(dst, s)

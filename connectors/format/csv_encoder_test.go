@@ -95,11 +95,18 @@ func TestCSVRefusesWhatHasNoFields(t *testing.T) {
 
 	// With on_mismatch: fail, a refused record also removes its header.
 	e := csvEnc(t, CSVConfig{Header: true, Columns: []string{"a"}, OnMismatch: "fail"})
-	if got, err := e.appendRecord(nil, []byte(`{"a":1,"b":2}`)); err == nil || len(got) > 0 || !strings.Contains(err.Error(), `"b"`) {
+	if got, err := e.appendRecord(nil, []byte(`{"b":2}`)); err == nil || len(got) > 0 || !strings.Contains(err.Error(), `"a"`) {
 		t.Errorf("%q %v", got, err)
 	}
 
 	if got, err := e.appendRecord(nil, []byte(`{"a":1}`)); err != nil || string(got) != "a\n1\n" {
+		t.Errorf("%q %v", got, err)
+	}
+
+	// Only csv.columns may leave out a field.
+	e = csvEnc(t, CSVConfig{Header: true, OnMismatch: "fail"})
+	e.continueFile([]string{"a"})
+	if got, err := e.appendRecord(nil, []byte(`{"a":1,"b":2}`)); err == nil || len(got) > 0 || !strings.Contains(err.Error(), `"b"`) {
 		t.Errorf("%q %v", got, err)
 	}
 }

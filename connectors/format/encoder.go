@@ -2,6 +2,7 @@ package format
 
 import (
 	"encoding/hex"
+	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
@@ -18,19 +19,22 @@ type Encoder struct {
 	idText    []byte
 	// keepsID: the route sets ids with the middleware id. As in mq-bridge, they are metadata.
 	keepsID bool
+	// listsBytes: a payload that isn't text becomes an array of bytes, not base64.
+	listsBytes bool
 }
 
 // NewEncoder returns the Encoder of a run.
 func NewEncoder(cfg Config, claim connectors.Claim) (*Encoder, error) {
 	e := &Encoder{format: cfg.Name(), delimiter: cfg.DelimiterBytes(), identity: claim.Identity()}
 	e.keepsID = claim.Spec != nil && claim.Spec.HasMiddleware("id")
+	e.listsBytes = cfg.Format == "text" || cfg.Format == "envelope_text"
 	if e.format == CSV {
 		var err error
 		if e.csv, err = newCSVEncoder(cfg.CSV, claim); err != nil {
 			return nil, err
 		}
 
-		e.csv.useCRLF = cfg.Delimiter == "\r\n"
+		e.csv.rowEnd, e.csv.customEnd = cfg.configuredDelimiter(), string(e.delimiter) != "\n"
 	}
 
 	return e, nil
@@ -89,7 +93,9 @@ func (e *Encoder) Delimiter() []byte { return e.delimiter }
 func (e *Encoder) appendMessage(dst []byte, b *message.Batch, m int) ([]byte, error) {
 	switch e.format {
 	case Normal, JSON:
-		return append(envelope.Append(dst, b, m, e.messageID(b.Msg(m).Ordinal), e.format == JSON, e.keepsID), e.delimiter...), nil
+		asJSON := e.format == JSON || e.listsBytes && !utf8.Valid(b.Payload(m))
+		out := envelope.Append(dst, b, m, e.messageID(b.Msg(m).Ordinal), asJSON, e.keepsID)
+		return endEnvelope(out, len(dst), e.delimiter)
 	case CSV:
 		return e.csv.appendRecord(dst, b.Payload(m))
 	}

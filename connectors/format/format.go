@@ -3,8 +3,8 @@
 package format
 
 import (
+	"bytes"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -26,12 +26,15 @@ const (
 	Auto   = "auto" // sources only: raw lines, or JSON values that are not on lines
 )
 
+// StrictJSON is JSON whose sources refuse a line that is not JSON.
+const StrictJSON = "strict_json"
+
 // Name returns the format, with aliases resolved.
 func (c Config) Name() string {
 	switch c.Format {
 	case "", "text", "envelope", "envelope_text":
 		return Normal
-	case "envelope_json":
+	case "envelope_json", StrictJSON:
 		return JSON
 	case "payload":
 		return Raw
@@ -40,9 +43,9 @@ func (c Config) Name() string {
 	return c.Format
 }
 
-// DelimiterBytes returns the bytes that end a record. In csv, a carriage return may precede them.
+// DelimiterBytes returns the bytes that end a record. Rows of csv may mix LF and CRLF.
 func (c Config) DelimiterBytes() []byte {
-	if c.Name() == CSV {
+	if c.Name() == CSV && c.Delimiter == "\r\n" {
 		return []byte{'\n'}
 	}
 
@@ -116,13 +119,12 @@ func (c Config) Validate(side route.Side) []error {
 		bad("delimiter", "%q is not one byte in hex (write it like 0x1e)", c.Delimiter)
 	case len(c.Delimiter) > maxDelimiter:
 		bad("delimiter", "is longer than %d bytes", maxDelimiter)
-	case c.Name() == CSV && strings.TrimPrefix(string(c.configuredDelimiter()), "\r") != "\n":
-		bad("delimiter", `rows of csv end with "\n" or "\r\n" (to separate fields, set csv.separator)`)
+	case c.Name() == CSV && c.CSV.usesAnyOf(c.DelimiterBytes()):
+		bad("delimiter", "ends a row, so it can't contain the separator or the quote (to separate fields, set csv.separator)")
 	}
 
-	isControl := func(c byte) bool { return c < ' ' }
-	if f := c.Name(); side == route.Output && (f == Normal || f == JSON) && !slices.ContainsFunc(c.DelimiterBytes(), isControl) {
-		// An envelope that contains the delimiter would be read as two records.
+	f := c.Name()
+	if side == route.Output && (f == Normal || f == JSON) && len(c.DelimiterBytes()) == 1 && bytes.ContainsAny(c.DelimiterBytes(), `{}",: `) {
 		bad("delimiter", "%q may occur in the JSON that format: %s writes (use a control character such as \"\\n\" or \"\\0\")", c.Delimiter, f)
 	}
 

@@ -30,6 +30,9 @@ func (*Config) Summary() string {
 		"and each record is in one part. Until its end, a part waits in the directory for temporary files of the node."
 }
 
+// IsCSV tells transform that the order of fields matters.
+func (c *Config) IsCSV() bool { return c.Format == format.CSV }
+
 // partOptions returns the keys that describe the content of objects.
 func (c *Config) partOptions() parts.Options {
 	return parts.Options{Sink: "object_store", Format: format.Config{Format: c.Format, CSV: &c.CSV}, Codec: cmp.Or(codec.Codec(c.Compression), codec.None)}

@@ -21,10 +21,10 @@ import (
 // is compact JSON. In json, the payload is a JSON value, unless the metadata marks it as bytes. Both
 // formats also read bytes from PayloadBase64.
 type envelope struct {
-	MessageID     json.RawMessage   `json:"message_id"` // a string, or a number of 128 bits
-	Payload       json.RawMessage   `json:"payload"`
-	PayloadBase64 *string           `json:"payload_base64"`
-	Metadata      map[string]string `json:"metadata"`
+	MessageID     json.RawMessage // a string, or a number of 128 bits
+	Payload       json.RawMessage
+	PayloadBase64 *string
+	Metadata      map[string]string
 }
 
 // IDKey is the metadata key of a message's business id.
@@ -34,14 +34,13 @@ const IDKey = "mqb.id"
 // changes. So does a line that is not UTF-8, because decoding would lose bytes.
 func Add(b *message.Batch, line []byte, ordinal, next int64, asJSON bool) {
 	var e envelope
-	d := json.NewDecoder(bytes.NewReader(line))
-	d.DisallowUnknownFields()
-	if err := d.Decode(&e); err == nil && utf8.Valid(line) && d.InputOffset() == int64(len(bytes.TrimRight(line, " \t\r"))) {
+	if e.decodeFields(line) {
 		payload, ok := []byte(nil), false
 		switch {
 		case e.Payload != nil && e.PayloadBase64 == nil:
 			payload, ok = e.decodePayload(asJSON)
 		case e.Payload == nil && e.PayloadBase64 != nil:
+			var err error
 			payload, err = base64.StdEncoding.DecodeString(*e.PayloadBase64)
 			ok = err == nil
 		}
@@ -65,6 +64,24 @@ func Add(b *message.Batch, line []byte, ordinal, next int64, asJSON bool) {
 	}
 
 	b.Append(line, ordinal, next)
+}
+
+// decodeFields reports whether line is an object with only the fields of an envelope. Unwrapping
+// one with other fields would lose them.
+func (e *envelope) decodeFields(line []byte) bool {
+	var fields map[string]json.RawMessage // a struct would also match other capitals
+	if !utf8.Valid(line) || json.Unmarshal(line, &fields) != nil {
+		return false
+	}
+
+	targets := map[string]any{"message_id": &e.MessageID, "payload": &e.Payload, "payload_base64": &e.PayloadBase64, "metadata": &e.Metadata}
+	for name, value := range fields {
+		if targets[name] == nil || json.Unmarshal(value, targets[name]) != nil {
+			return false
+		}
+	}
+
+	return true
 }
 
 // decodeID returns the id of the message. Without one, ok is false, and the line is not an

@@ -3,8 +3,6 @@ package envelope
 import (
 	"bytes"
 	"encoding/base64"
-	"strings"
-	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
@@ -102,7 +100,7 @@ func (w *envelopeScanner) readObject(b *message.Batch) bool {
 
 			w.hasMetadata = true
 		default:
-			w.notEnvelope = !isEnvelopeKey(key.of(w.line))
+			w.notEnvelope = true
 			return false
 		}
 
@@ -242,23 +240,6 @@ func (w *envelopeScanner) readMetadata() bool {
 func (w *envelopeScanner) isByteArray() bool {
 	for _, p := range w.pairs[:w.pairCount] {
 		if string(p.key.of(w.line)) == BytesKey {
-			return true
-		}
-	}
-
-	return false
-}
-
-// isEnvelopeKey reports whether encoding/json may take key for a key of an envelope.
-func isEnvelopeKey(key []byte) bool {
-	for _, c := range key {
-		if c >= utf8.RuneSelf {
-			return true // may be the same in another case
-		}
-	}
-
-	for _, known := range []string{"message_id", "payload", "payload_base64", "metadata"} {
-		if len(key) == len(known) && strings.EqualFold(string(key), known) {
 			return true
 		}
 	}

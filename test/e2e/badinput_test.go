@@ -269,7 +269,7 @@ func TestRecordOverMaxRecordBytesCostsThatRecordAlone(t *testing.T) {
 	dir := t.TempDir()
 	in := fleettest.Write(t, dir, "in.jsonl", `{"id":1}`+"\n"+`{"id":2,"pad":"`+strings.Repeat("x", 5000)+`"}`+"\n"+`{"id":3}`+"\n")
 	spec := func(extra ...string) string {
-		return strings.Replace(fleettest.Parts("r", in, filepath.Join(dir, "out"), append(extra, "max_record_bytes: 4096")...), "format: csv", "format: json", 1)
+		return strings.Replace(fleettest.Parts("r", in, filepath.Join(dir, "out"), append(extra, "max_record_bytes: 4096")...), "format: csv", "format: strict_json", 1)
 	}
 	code, text := runCtl(t, "run", fleettest.Write(t, dir, "stop.yaml", spec()), "--data-dir", filepath.Join(dir, "state"))
 	if code != 1 {

@@ -38,7 +38,7 @@ var mistakes = []struct {
 	{`mqbctl copy orders.csv postgre://127.0.0.1/shop`, []string{"unknown scheme … (did you mean …"}},
 	{`mqbctl apply one.yaml && mqbctl apply other.yaml`, []string{"its position may have another meaning now: …"}},
 
-	{`mqbctl copy 'file:bad.jsonl?format=json' -`, []string{"… not a JSON value: …"}},
+	{`mqbctl copy 'file:bad.jsonl?format=strict_json' -`, []string{"… not a JSON value: …"}},
 	{`mqbctl copy quote.csv -`, []string{"… a quote opens here and is never closed…"}},
 	{`mqbctl copy text.csv "$DB?table=typed&columns=auto"`, []string{"… invalid input syntax for type …"}},
 	{`mqbctl copy twice.csv "$DB?table=typed&columns=auto"`, []string{"… duplicate key value violates unique constraint …"}},

@@ -9,9 +9,9 @@
 package csvjson
 
 import (
-	"encoding/binary"
+	"bytes"
 	"fmt"
-	"math/bits"
+	"slices"
 	"strconv"
 	"unicode/utf8"
 
@@ -53,23 +53,13 @@ type Result struct {
 	At int
 }
 
-const (
-	ones = 0x0101010101010101
-	tops = 0x8080808080808080
-	lows = tops - ones // all bits but the top ones
-	word = 8
-	// quoteToBackslash turns a quote into a backslash by XOR.
-	quoteToBackslash = '"' ^ '\\'
-)
-
 // Scanner converts the records of one file. Once it has its columns, Next may be
 // called by several goroutines at a time.
 type Scanner struct {
 	sep, quote byte
-	// sepWord and quoteWord hold the byte in each lane.
-	sepWord, quoteWord uint64
-	keys               [][]byte // `{"id":"`, `","name":"`, …
-	keyBytes           int
+	delimiter  []byte   // ends a record
+	inLines    bool     // delimiter is a line feed, which may follow a carriage return
+	keys       [][]byte // `{"id":"`, `","name":"`, …
 }
 
 // NoQuote is the quote of files without one. UTF-8 never contains this byte.
@@ -88,13 +78,17 @@ func New(sep, quote byte) (*Scanner, error) {
 		return nil, fmt.Errorf("csv: separator and quote are both %q", sep)
 	}
 
-	return &Scanner{sep: sep, quote: quote, sepWord: ones * uint64(sep), quoteWord: ones * uint64(quote)}, nil
+	return &Scanner{sep: sep, quote: quote, delimiter: []byte("\n"), inLines: true}, nil
+}
+
+// SetDelimiter sets the bytes that end a record. They must not contain the separator or the quote.
+func (s *Scanner) SetDelimiter(delimiter []byte) {
+	s.delimiter, s.inLines = delimiter, string(delimiter) == "\n"
 }
 
 // SetColumns sets the names of the columns. A repeated name gets the suffix _2, then _3.
 func (s *Scanner) SetColumns(names []string) {
 	s.keys = make([][]byte, len(names))
-	s.keyBytes = 0
 	// seen is false for a name in names, and true once a column has it.
 	seen := make(map[string]bool, len(names))
 	for _, n := range names {
@@ -115,8 +109,7 @@ func (s *Scanner) SetColumns(names []string) {
 		}
 
 		key = jsontext.AppendEscaped(key, []byte(name))
-		s.keys[i] = append(key, `":"`...)
-		s.keyBytes += len(s.keys[i])
+		s.keys[i] = slices.Grow(append(key, `":"`...), shortKey)
 	}
 }
 
@@ -125,7 +118,7 @@ func (s *Scanner) Columns() int { return len(s.keys) }
 
 // Empty reports whether all fields in text, the end of a record, are empty.
 func (s *Scanner) Empty(text []byte) bool {
-	for _, c := range text {
+	for _, c := range bytes.TrimSuffix(text, s.delimiter) {
 		if c != s.sep && c != '\r' && c != '\n' {
 			return false
 		}
@@ -137,323 +130,133 @@ func (s *Scanner) Empty(text []byte) bool {
 // Next reads the record at the beginning of src, which must not be empty. It appends the record's
 // object and a '\n' to dst. final means that nothing follows src, so its end also ends a record. If
 // nothing is appended, dst keeps its content but may have grown.
-//
-// Its loop stays in one long function, because calls for each field made it slower.
 func (s *Scanner) Next(dst, src []byte, final bool) ([]byte, Result) {
-	if src[0] == '\n' || src[0] == '\r' {
-		if res := blankLine(src, final); res.Status != Record {
-			return dst, res
+	if s.inLines && src[0] != '\n' && src[0] != '\r' {
+		if n, end := s.convertFast(dst[:cap(dst)], len(dst), src); n > 0 {
+			return dst[:end], Result{N: n, Fields: len(s.keys)}
 		}
 	}
 
-	var (
-		out    = dst[:cap(dst)]
-		o      = len(dst)
-		i      = 0
-		kept   = -1 // end of the output when extra fields began
-		extra  = 0  // where they began
-		bad    = -1 // the first byte that is not UTF-8
-		fields = 0
-		quoted bool
-		end    bool
-		std    = s.quote == '"'
-	)
-	for !end {
-		if fields < len(s.keys) {
-			key := s.keys[fields]
-			if o+len(key)+word > len(out) {
-				out = growBuffer(out, o, len(key)+word)
-			}
-
-			o += copy(out[o:], key)
-		} else if kept < 0 {
-			kept, extra = o, i
-		}
-
-		fields++
-
-		quoted = i < len(src) && src[i] == s.quote
-		start := i
-		if quoted {
-			i++
-		}
-
-		// Only an unquoted field ends at the separator. In a quoted one, look for the quote.
-		stop := s.sepWord
-		if quoted {
-			stop = s.quoteWord
-		}
-
-	field:
-		for {
-			// Inside double quotes, a doubled quote becomes an escaped one of the same length.
-			// So the whole word can be patched at once.
-			for std && quoted && i+word <= len(src) {
-				if o+word > len(out) {
-					out = growBuffer(out, o, word)
-				}
-
-				w := binary.LittleEndian.Uint64(src[i:])
-				// This is exact, unlike Special: a hit never marks the lane above it.
-				x := w ^ ones*'"'
-				q := ^((x&lows + lows) | x | lows)
-				b := w ^ ones*'\\'
-				if m := ((w-ones*0x20)&^w | (b-ones)&^b | w) & tops; m != 0 {
-					binary.LittleEndian.PutUint64(out[o:], w)
-					k := bits.TrailingZeros64(m|q) >> 3
-					i, o = i+k, o+k
-					break
-				}
-
-				k := 64
-				for q != 0 {
-					k = bits.TrailingZeros64(q) &^ 7
-					if q>>k&0x8000 == 0 {
-						break
-					}
-
-					w ^= quoteToBackslash << k
-					q &^= 0x8080 << k
-					k = 64
-				}
-
-				binary.LittleEndian.PutUint64(out[o:], w)
-				i, o = i+(k>>3), o+(k>>3)
-				if k < 56 {
-					break // the closing quote
-				}
-			}
-
-			// An unquoted field usually ends at the separator.
-			for std && !quoted && i+word <= len(src) {
-				if o+word > len(out) {
-					out = growBuffer(out, o, word)
-				}
-
-				w := binary.LittleEndian.Uint64(src[i:])
-				binary.LittleEndian.PutUint64(out[o:], w)
-				a := w ^ stop
-				m := jsontext.Special(w) | (a-ones)&^a&tops
-				if m == 0 {
-					i, o = i+word, o+word
-					continue
-				}
-
-				k := bits.TrailingZeros64(m) >> 3
-				i, o = i+k, o+k
-				if src[i] == s.sep {
-					i++
-					break field
-				}
-
-				break
-			}
-
-			for !std && i+word <= len(src) {
-				if o+word > len(out) {
-					out = growBuffer(out, o, word)
-				}
-
-				w := binary.LittleEndian.Uint64(src[i:])
-				binary.LittleEndian.PutUint64(out[o:], w)
-				a, q := w^stop, w^s.quoteWord
-				m := jsontext.Special(w) | ((a-ones)&^a|(q-ones)&^q)&tops
-				if m != 0 {
-					k := bits.TrailingZeros64(m) >> 3
-					i, o = i+k, o+k
-					break
-				}
-
-				i, o = i+word, o+word
-			}
-
-			if i >= len(src) {
-				switch {
-				case !final:
-					return out[:len(dst)], Result{Status: Incomplete}
-				case quoted:
-					return out[:len(dst)], Result{Status: OpenQuote, N: start}
-				}
-
-				end = true
-				break field
-			}
-
-			if o+word > len(out) {
-				out = growBuffer(out, o, word)
-			}
-
-			c := src[i]
-			switch {
-			case quoted && c == s.quote:
-				if i+1 < len(src) && src[i+1] == s.quote {
-					if c == '"' {
-						out[o], out[o+1] = '\\', '"'
-						o += 2
-					} else {
-						out[o] = c
-						o++
-					}
-
-					i += 2
-					continue
-				}
-
-				// What follows is the end of the field, or more text without quotes.
-				i, quoted, stop = i+1, false, s.sepWord
-			case !quoted && c == s.sep:
-				i++
-				break field
-			case !quoted && c == '\n':
-				i, end = i+1, true
-				break field
-			case !quoted && c == '\r' && i+1 == len(src):
-				if !final {
-					return out[:len(dst)], Result{Status: Incomplete}
-				}
-
-				i, end = i+1, true
-				break field
-			case !quoted && c == '\r' && src[i+1] == '\n':
-				i, end = i+2, true
-				break field
-			case c >= utf8.RuneSelf:
-				r, n := utf8.DecodeRune(src[i:])
-				if r == utf8.RuneError && n == 1 && bad < 0 {
-					bad = i
-				}
-
-				o += copy(out[o:], src[i:i+n])
-				i += n
-			case c < 0x20 || c == '"' || c == '\\':
-				w, n := jsontext.Escape(c)
-				binary.LittleEndian.PutUint64(out[o:], w)
-				i, o = i+1, o+n
-			default:
-				out[o] = c
-				i, o = i+1, o+1
-			}
-		}
+	if n := s.delimiterSize(src, final); n > 0 {
+		return dst, Result{Status: Blank, N: n}
 	}
 
-	if bad >= 0 {
-		return out[:len(dst)], Result{Status: NotUTF8, N: i, Fields: fields, At: bad}
-	}
-
-	if kept >= 0 {
-		o = kept
-	}
-
-	status := Record
-	if fields != len(s.keys) {
-		status = WrongFieldCount
-	}
-
-	return s.endObject(out, o, fields), Result{Status: status, N: i, Fields: fields, At: extra}
+	return s.convertRecord(dst, src, final)
 }
 
-// blankLine reads an empty line. If src begins with another one, Status is Record.
-func blankLine(src []byte, final bool) Result {
-	switch {
-	case src[0] == '\n', len(src) == 1 && final:
-		return Result{Status: Blank, N: 1}
-	case len(src) == 1:
-		return Result{Status: Incomplete}
-	case src[1] == '\n':
-		return Result{Status: Blank, N: 2}
-	}
-
-	return Result{}
-}
-
-// endObject completes an object with empty values for missing fields.
-func (s *Scanner) endObject(out []byte, o, fields int) []byte {
-	for _, key := range s.keys[min(fields, len(s.keys)):] {
-		if o+len(key) > len(out) {
-			out = growBuffer(out, o, len(key))
+// convertRecord is Next for any record.
+func (s *Scanner) convertRecord(dst, src []byte, final bool) ([]byte, Result) {
+	out, res := dst, Result{}
+	for more := true; more; res.Fields++ {
+		field, status := s.readField(src[res.N:], final)
+		switch {
+		case status == Incomplete:
+			return out[:len(dst)], Result{Status: status}
+		case status == OpenQuote:
+			return out[:len(dst)], Result{Status: status, N: res.N}
+		case res.Fields < len(s.keys):
+			out = s.appendContent(append(out, s.keys[res.Fields]...), field, jsontext.AppendEscaped)
+		case res.Fields == len(s.keys):
+			res.At = res.N
 		}
 
-		o += copy(out[o:], key)
+		res.N, more = res.N+field.size, !field.isLast
 	}
 
-	if o+3 > len(out) {
-		out = growBuffer(out, o, 3)
+	if at := jsontext.InvalidUTF8(bytes.TrimSuffix(src[:res.N], s.delimiter)); at >= 0 {
+		res.Status, res.At = NotUTF8, at
+		return out[:len(dst)], res
 	}
 
-	o += copy(out[o:], "\"}\n")
-	return out[:o]
-}
+	if res.Fields != len(s.keys) {
+		res.Status = WrongFieldCount
+	}
 
-// growBuffer makes room for n bytes after out[:o].
-func growBuffer(out []byte, o, n int) []byte {
-	bigger := make([]byte, max(len(out)+len(out)/4, o+n+256))
-	copy(bigger, out[:o])
-	return bigger
+	for _, key := range s.keys[min(res.Fields, len(s.keys)):] {
+		out = append(out, key...)
+	}
+
+	return append(out, "\"}\n"...), res
 }
 
 // Fields returns the fields of the record at the beginning of src, for the header.
-func (s *Scanner) Fields(src []byte, final bool) ([]string, Result) {
-	var names []string
-	var value []byte
-	for i := 0; ; {
-		value = value[:0]
-		quoted := i < len(src) && src[i] == s.quote
-		start := i
-		if quoted {
-			i++
+func (s *Scanner) Fields(src []byte, final bool) (names []string, res Result) {
+	for more := true; more; res.Fields++ {
+		field, status := s.readField(src[res.N:], final)
+		if status != Record {
+			return nil, Result{Status: status, N: res.N}
 		}
 
-		for {
-			if i == len(src) {
-				switch {
-				case !final:
-					return nil, Result{Status: Incomplete}
-				case quoted:
-					return nil, Result{Status: OpenQuote, N: start}
-				}
-
-				return append(names, validText(value)), Result{N: i, Fields: len(names) + 1}
-			}
-
-			c := src[i]
-			i++
-			if quoted && c == s.quote {
-				if quoted = i < len(src) && src[i] == c; !quoted {
-					continue
-				}
-
-				i++ // of two quotes one remains
-			}
-
-			if quoted {
-				value = append(value, c)
-				continue
-			}
-
-			if c == '\r' && (i == len(src) || src[i] == '\n') {
-				if i == len(src) && !final {
-					return nil, Result{Status: Incomplete}
-				}
-
-				if i < len(src) {
-					i++
-				}
-
-				c = '\n'
-			}
-
-			if c == '\n' {
-				return append(names, validText(value)), Result{N: i, Fields: len(names) + 1}
-			}
-
-			if c == s.sep {
-				names = append(names, validText(value))
-				break
-			}
-
-			value = append(value, c)
-		}
+		name := s.appendContent(nil, field, func(dst, text []byte) []byte { return append(dst, text...) })
+		names = append(names, string(bytes.Runes(name)))
+		res.N, more = res.N+field.size, !field.isLast
 	}
+
+	return names, res
 }
 
-func validText(b []byte) string { return string([]rune(string(b))) }
+// rawField is a field as it is written.
+type rawField struct {
+	quoted []byte // the text between the quotes, if the field begins with one
+	plain  []byte // the text after that
+	size   int    // with the separator or the delimiter
+	isLast bool
+}
+
+// readField reads the field at the beginning of src. The status is Record, Incomplete or OpenQuote.
+func (s *Scanner) readField(src []byte, final bool) (field rawField, _ Status) {
+	start := 0
+	for start < len(src) && src[start] == s.quote && s.quote != NoQuote { // a doubled one closes and opens
+		length := bytes.IndexByte(src[start+1:], s.quote)
+		switch {
+		case length < 0 && final:
+			return field, OpenQuote
+		case length < 0:
+			return field, Incomplete
+		}
+
+		start += length + 2
+		field.quoted = src[1 : start-1]
+	}
+
+	for i := start; i < len(src); i++ {
+		switch src[i] {
+		case s.sep:
+			return rawField{field.quoted, src[start:i], i + 1, false}, Record
+		case '\r', s.delimiter[0]:
+			if n := s.delimiterSize(src[i:], final); n > 0 {
+				return rawField{field.quoted, src[start:i], i + n, true}, Record
+			}
+		}
+	}
+
+	if !final {
+		return field, Incomplete
+	}
+
+	return rawField{field.quoted, src[start:], len(src), true}, Record
+}
+
+// delimiterSize returns the size of the end of a record at the beginning of src, or 0.
+func (s *Scanner) delimiterSize(src []byte, final bool) int {
+	switch {
+	case bytes.HasPrefix(src, s.delimiter):
+		return len(s.delimiter)
+	case s.inLines && bytes.HasPrefix(src, []byte("\r\n")):
+		return 2
+	case s.inLines && final && string(src) == "\r":
+		return 1
+	}
+
+	return 0
+}
+
+// appendContent appends a field with one quote for each doubled one.
+func (s *Scanner) appendContent(dst []byte, field rawField, appendText func(dst, text []byte) []byte) []byte {
+	text := field.quoted
+	for at := bytes.IndexByte(text, s.quote); at >= 0; at = bytes.IndexByte(text, s.quote) {
+		dst, text = appendText(dst, text[:at+1]), text[at+2:]
+	}
+
+	return appendText(appendText(dst, text), field.plain)
+}

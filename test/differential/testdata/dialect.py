@@ -153,5 +153,57 @@ run("csv input: CRLF as the delimiter", 'file: {path: DIR/in, format: csv, delim
 run("csv output: columns for an object and its field", LINES, "file: {path: DIR/out, format: csv}", {"in": '{"a":{},"a.x":1}\n{"a":{"x":2}}\n'})
 for text in ["a = id", "a = id; a = a + '!'; b = a;", "out.x = n; out.y.z = id; c = out.x", "nested.z = 1; nested", "nested.z = 1"]:
     run("assignments: " + text, LINES, OUT, TWO, outside="- transform: {expression: %s}" % json.dumps(text))
+# Names that occur twice, and broken JSON.
+TWICE = {"in": '{"a":"x","o":{"k":1,"k":"2"},"a":"3"}\n{"o":{"k":1},"a":5,"o":{"j":1},"\\u0061":0}\n'}
+for text in ["filter: a > 2", "filter: o.k == 2", "transform: {mapping: {x: a, y: o.k}}", "transform: {expression: '{x: a, y: o.k, z: values(o)}'}",
+             "transform: {schema: {type: object, properties: {a: {type: integer}}}}", "transform: {schema: {properties: {o: {properties: {k: {type: integer}}}}}}"]:
+    run("a name twice: " + text, LINES, OUT, TWICE, outside="- " + text)
+run("filter: broken JSON", LINES, OUT, {"in": '{"a":1,b}\n{"a":1}{"a":1}\n{"a":1}\n'}, outside="- filter: {expression: a == 1, on_error: drop}")
+run("mapping: places are not names", LINES, OUT, {"in": '{"0":1,"o":{"0":2},"l":[3],"a\\\\b":4,"*":5}\n[6]\n'}, outside="- transform: {mapping: {a: '$[0]', b: 'o[0]', c: 'l.[0]', d: 'a\\b', e: '*', f: '0'}}")
+# Schemas.
+ODD = {"in": "".join('{"x":%s}\n' % v for v in ['null', '""', '"a"', '"1"', '1', '1.5', '"-2"', '" 7 "', '"1e3"', '"1.10"', 'true', '"{\\"q\\":\\"1\\"}"', '["1",null]', '{}']) + "{}\n"}
+JSON = "contentMediaType: application/json"
+for text in ["type: [string, 'null'], enum: [a]", "nullable: true, default: 5", "default: 5", "type: integer, default: '5'", "type: integer, default: null", "type: number", "type: integer",
+             "type: string, nullable: true, " + JSON + ", contentSchema: {type: object, properties: {q: {type: integer}}}",
+             "type: string, format: email", "type: array, items: {type: integer, default: 0}",
+             "type: object, default: {}, properties: {y: {default: 1}}", "type: string, default: ''"]:
+    for keys in ["", ", coerce_empty_as_null: true"]:
+        run("schema of x: " + text + keys, LINES, OUT, ODD, outside="- transform: {schema: {type: object, properties: {x: {" + text + "}}}" + keys + "}")
+for draft in ["http://json-schema.org/draft-07/schema#", "http://json-schema.org/draft-04/schema#"]:
+    run("schema: content in " + draft, LINES, OUT, ODD, outside="- transform: {schema: {$schema: '" + draft + "', properties: {x: {type: string, " + JSON + ", contentSchema: {properties: {q: {type: integer}}}}}}}")
+# The order of fields and the form of numbers show in the columns of csv.
+TABLE = "file: {path: DIR/out, format: csv}"
+ORDER = {"in": '{"z":"1.50","a":1.0,"o":{"y":2.50,"b":1e2},"l":[{"y": 1, "b": 2}],"j":"{\\"y\\":1,\\"b\\":2}"}\n'}
+for text in ["mapping: {y: z, b: a, o: o}", "mapping: {y: z, b.z: a, b.a: z, b-c: z, o: o, l: l}", "expression: '{y: z, b: a, o: o, l: l, n: number(z), c: 2.0}'", "expression: 'y = z; b = a'", "expression: $root",
+             "schema: {type: object, properties: {z: {type: number}, c: {default: 1}, j: {" + JSON + "}}}", "schema: {properties: {o: {properties: {y: {type: string}}}}}", "mapping: {y: z, b: o}, schema: {type: object}"]:
+    run("columns after " + text, LINES, TABLE, ORDER, outside="- transform: {" + text + "}")
+# Formats.
+for name in ["comma", "semicolon", "pipe"]:
+    run("csv separator " + name, "file: {path: DIR/in, format: csv, csv: {separator: %s}}" % name, OUT, {"in": "a,b;c|d\n1,2;3|4\n"})
+run("csv: auto without a header", "file: {path: DIR/in, format: csv, csv: {separator: auto, header: false, columns: [a, b]}}", OUT, {"in": "1;2\n3;4\n"})
+run("csv: auto with pipes", "file: {path: DIR/in, format: csv, csv: {separator: auto}}", OUT, {"in": "a|b|c,d\n1|2|3\n"})
+run("csv: chosen columns never mismatch", LINES, "file: {path: DIR/out, format: csv, csv: {columns: [b], on_mismatch: fail}}", {"in": '{"a":1,"b":2}\n{"a":1}\n'})
+run("csv: a backslash as the quote", "file: {path: DIR/in, format: csv, csv: {quote: '\\'}}", OUT, {"in": "a\n\\x\\\\y\\\n"})
+run("csv: a mark in a value", LINES, TABLE, {"in": '{"a":"\ufeffx"}\n'})
+for end in ["||", "\r", "\x1e", ";\n"]:
+    keys = "delimiter: " + json.dumps(end)
+    run("csv input: " + keys, "file: {path: DIR/in, format: csv, " + keys + "}", OUT, {"in": 'a,b~1,"x~y"~~2\n3,"z"~4,5'.replace("~", end)})
+    run("csv output: " + keys, LINES, "file: {path: DIR/out, format: csv, " + keys + "}", {"in": '{"a":"x||y","b":"z|"}\n{"a":"\\u001e;","b":1}\n', "out": "b,a" + end})
+ID = '{"message_id":"0190a1b2-c3d4-7e5f-8a9b-0c1d2e3f4a5b",'
+for name in ["normal", "json", "text"]:
+    source = "file: {path: DIR/in, format: %s}" % name
+    run(name + ": other lines", source, OUT, {"in": 'plain\n{"a":\n{"message_id":"k","payload":1}\n{"Message_ID":1,"Payload":1}\n' + ID + '"payload":null}\n' + ID + '"payload":1,"metadata":{"a":1}}\n{"payload":2}\n{"message_id":null,"payload":3}\n'})
+    run(name + ": a printable delimiter", source, "file: {path: DIR/out, format: %s, delimiter: '||'}" % name, {"in": ID + '"payload":"a||b|","metadata":{"k":"v"}}\n' + ID + '"payload":"a|b","metadata":{"k":"v"}}\n'})
+    run(name + ": bytes", source, "file: {path: DIR/out, format: %s}" % name, {"in": ID + '"payload_base64":"/wA="}\n'})
+# Tokens.
+QUOTES = {"in": '{"a":"x\\"y","o":{"z":1,"a":1.50},"n":1.50}\n'}
+for body in ["${message:payload}", "${message:payload | base64} ${payload:a|base64} ${payload|raw} ${gen:counter | base64}", "${payload:o} ${payload:n}", "$${a ${payload:a}}"]:
+    run("answer: " + body, LINES, ASK % body, QUOTES)
+for keys in ["raw: true, metadata: {Content-Type: application/json}", "raw: true, metadata: {content-type: text/plain}", "raw: false"]:
+    for body in ['"${payload:a}"', '{"a":"${payload:a}","m":"${message:payload}"}']:
+        run("answer " + body + " with " + keys, LINES, ASK.replace("raw: true", keys) % body, QUOTES)
+run("deduplication by the payload", LINES, OUT, {"in": 'a\nb\na\n'}, inside="deduplication: {store: 'memory://whole', ttl_seconds: 60, key: '${message:payload}'}")
+run("filter: a field that is compared with a number is one everywhere", LINES, OUT, TWO, outside="- filter: price > 1 and price * 2 < 10")
+run("filter: a field as a number and as text", LINES, OUT, TWO, outside="- filter: price == 250 or price == '1.50'")
 json.dump(cases, sys.stdout, indent=1, ensure_ascii=False)
 print()
