@@ -101,10 +101,11 @@ func (b *Batch) Add(off, n int, ordinal, next int64) {
 		panic(fmt.Sprintf("message: payload [%d,%d) outside an arena of %d bytes", off, off+n, len(b.Arena)))
 	}
 
-	b.msgs = append(b.msgs, Message{
-		Ordinal: ordinal, Next: next,
-		payloadOff: uint32(off), payloadLen: uint32(n), keyLen: noKey, metaOff: uint32(len(b.pairs)),
-	})
+	// Fill it in place. A literal is built on the stack, and copying it at once stalls the processor.
+	b.msgs = append(b.msgs, Message{})
+	msg := &b.msgs[len(b.msgs)-1]
+	msg.Ordinal, msg.Next = ordinal, next
+	msg.payloadOff, msg.payloadLen, msg.keyLen, msg.metaOff = uint32(off), uint32(n), noKey, uint32(len(b.pairs))
 }
 
 // Append copies payload into the arena and adds a message for it.

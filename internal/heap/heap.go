@@ -13,11 +13,11 @@ const (
 
 // ballast is never touched, so it takes no memory. But the collector believes that it does, and
 // waits until there is as much garbage. A route for HTTP requests has few objects that live, so
-// there would be dozens of collections a second.
-var ballast []byte
+// there would be dozens of collections a second. It is allocated before main, which also saves
+// the collections of the start.
+var ballast = make([]byte, spare)
 
 // Limit reserves memory for messages, and limits that of the process.
 func Limit(messages int64) {
-	ballast = make([]byte, spare)
 	debug.SetMemoryLimit(messages + headroom + int64(len(ballast)))
 }

@@ -117,13 +117,13 @@ func AppendUnescaped(dst, s []byte) []byte {
 // AppendContent checks the string whose opening quote is b[i] and appends its content,
 // in one pass. If p is not OK, ignore the appended bytes.
 func AppendContent(dst, b []byte, i int) (out []byte, end int, p Problem) {
-	i++
-	start := i
-	for {
+	for i++; ; {
+		// Copy whole words, and take back what follows a special byte.
 		for i+8 <= len(b) {
-			m := Special(binary.LittleEndian.Uint64(b[i:]))
-			if m != 0 {
-				i += bits.TrailingZeros64(m) >> 3
+			w := binary.LittleEndian.Uint64(b[i : i+8])
+			plain := bits.TrailingZeros64(Special(w)) >> 3
+			if dst = binary.LittleEndian.AppendUint64(dst, w); plain < 8 {
+				dst, i = dst[:len(dst)-8+plain], i+plain
 				break
 			}
 
@@ -136,16 +136,10 @@ func AppendContent(dst, b []byte, i int) (out []byte, end int, p Problem) {
 
 		switch x := b[i]; {
 		case x == '"':
-			return append(dst, b[start:i]...), i + 1, OK
+			return dst, i + 1, OK
+		case x == '\\' && i+1 < len(b) && b[i+1] == '"':
+			dst, i = append(dst, '"'), i+2
 		case x == '\\':
-			dst = append(dst, b[start:i]...)
-			if i+1 < len(b) && (b[i+1] == '"' || b[i+1] == '\\') {
-				// The escaped character is the character itself.
-				start = i + 1
-				i += 2
-				continue
-			}
-
 			if escapeLen(b[i:]) == 0 {
 				return dst, i, BadEscape
 			}
@@ -153,18 +147,15 @@ func AppendContent(dst, b []byte, i int) (out []byte, end int, p Problem) {
 			var n int
 			dst, n = appendEscaped(dst, b[i:])
 			i += n
-			start = i
 		case x < 0x20:
 			return dst, i, ControlInString
-		case x >= utf8.RuneSelf:
+		default:
 			r, n := utf8.DecodeRune(b[i:])
 			if r == utf8.RuneError && n == 1 {
 				return dst, i, NotUTF8
 			}
 
-			i += n
-		default:
-			i++
+			dst, i = append(dst, b[i:i+n]...), i+n
 		}
 	}
 }
