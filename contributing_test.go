@@ -35,7 +35,7 @@ func TestContributingNamesPlacesThatExist(t *testing.T) {
 			continue
 		}
 
-		declaration := regexp.MustCompile(`(?m)^(func (\([^)]*\) )?|type )` + name + `\b`)
+		declaration := regexp.MustCompile(`(?m)^(func (\([^)]*\) )?|type |var )` + name + `\b`)
 		if !declaration.Match(code) {
 			t.Errorf("%s declares no %s", file, name)
 		}
