@@ -75,7 +75,7 @@ func zoneArgument(v any) (*time.Location, error) {
 		return zone.(*time.Location), nil
 	}
 
-	if name == "Local" || name != path.Clean(name) {
+	if name == "Local" || name == "localtime" || name != path.Clean(name) {
 		return nil, errNoZone
 	}
 

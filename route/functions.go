@@ -498,17 +498,22 @@ func mergeObjects(objects any, merge func(dst, src *objectValue)) (any, error) {
 	return merged, err
 }
 
-// mergeDeep also merges the objects and joins the lists inside.
+// mergeDeep also merges the objects and joins the lists inside. It has copied those of dst before,
+// so it changes them in place.
 func mergeDeep(dst, src *objectValue) {
 	for _, name := range src.names {
 		switch value := src.values[name].(type) {
 		case *objectValue:
-			inner := copyObject(dst.values[name])
+			inner, ok := dst.values[name].(*objectValue)
+			if !ok {
+				inner = newObject()
+			}
+
 			mergeDeep(inner, value)
 			dst.setField(name, inner)
 		case []any:
 			inner, _ := dst.values[name].([]any)
-			dst.setField(name, append(append([]any{}, inner...), value...))
+			dst.setField(name, append(inner, value...))
 		default:
 			dst.setField(name, value)
 		}

@@ -128,8 +128,15 @@ func toDecimal(v any) (d decimal.Decimal, ok bool, err error) {
 	return d, false, nil
 }
 
+// maxNumberBytes bounds the time for parsing a number, which is quadratic in its length.
+const maxNumberBytes = 4096
+
 // parseDecimal reads a number that may be as long as a record.
 func parseDecimal(text string) (decimal.Decimal, error) {
+	if len(text) > maxNumberBytes {
+		return decimal.Zero, errNumberRange
+	}
+
 	d, err := decimal.NewFromString(text)
 	if err != nil {
 		return d, errNumberRange

@@ -196,7 +196,7 @@ func TestDeletionsHaveTheFormOfTheService(t *testing.T) {
 	} {
 		service := serve(t, func(*http.Request, string) (int, string) { return http.StatusOK, "" })
 		w := openWriter(t, newTestSink(t, "http_bulk", fmt.Sprintf(`{url: %q, operation: "${metadata:op}", upsert: {path: /u}, delete: {%s}}`, service.URL, config)))
-		batch := changes("delete", `{"id":1}`, "D", `{"id":"a,b"}`)
+		batch := changes("delete", `{"id":0,"id":1}`, "D", `{"id":"a,b"}`)
 		if err := w.Write(t.Context(), batch, 0, 2); err != nil {
 			t.Errorf("%s: %v", config, err)
 		}

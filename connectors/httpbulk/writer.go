@@ -331,7 +331,12 @@ func (w *writer) deleteDocuments(ctx context.Context, batch *message.Batch, r ru
 
 	w.startBody("")
 	for n := r.from; n < r.to; n++ {
-		id := gjson.GetBytes(batch.Payload(n), gjson.Escape(remove.IDField))
+		var id gjson.Result
+		if payload := batch.Payload(n); jsontext.Valid(payload) {
+			start, end := jsontext.FindMember(payload, remove.IDField)
+			id = gjson.ParseBytes(payload[start:end])
+		}
+
 		switch {
 		case id.Type != gjson.String && id.Type != gjson.Number:
 			w.results[n-r.first] = w.dataError(fmt.Errorf("the field %s has no id to delete", remove.IDField))

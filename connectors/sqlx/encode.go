@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/tidwall/gjson"
 
@@ -73,12 +72,12 @@ func newStatementEncoder(stmt *statement, types []columnType, copy bool, identit
 
 		column.token = &stmt.tokens[i]
 		column.name = column.token.Namespace + ":" + column.token.Selector
-		if column.token.Namespace == "payload" && !strings.Contains(column.token.Selector, ".") {
-			column.field = slices.Index(names, column.token.Selector)
+		if name, ok := column.token.Member(); ok {
+			column.field = slices.Index(names, name)
 
 			if column.field < 0 {
 				column.field = len(names)
-				names = append(names, column.token.Selector)
+				names = append(names, name)
 			}
 		}
 	}

@@ -299,3 +299,13 @@ func TestMessageIDsOfTwoMemoryTopicsDiffer(t *testing.T) {
 		t.Errorf("records of two routes have the id %q", first)
 	}
 }
+
+func TestATokenWithoutANameIsTheWholePayload(t *testing.T) {
+	batch := message.NewBatch()
+	batch.Append([]byte(`{"a":1}`), 0, 1)
+	stmt := mustStatement(t, "INSERT INTO t (a, b) VALUES (${payload:a}, ${payload:})")
+	row, _, err := newStatementEncoder(stmt, typed(pgtype.Int8OID, pgtype.TextOID), true, "").AppendRow(nil, batch, 0)
+	if string(row) != "1\t{\"a\":1}\n" || err != nil {
+		t.Errorf("got %q, %v", row, err)
+	}
+}

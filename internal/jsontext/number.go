@@ -30,22 +30,27 @@ func IsWhole(number []byte) bool {
 }
 
 // maxFloatDigits bounds the numbers that AppendNumber rewrites. Longer ones could
-// lose digits.
+// lose digits, and so could one of this length without a sign or a zero at its ends.
 const maxFloatDigits = 17
 
 // AppendNumber appends a JSON number as mq-bridge writes it into a string:
 // 1.50 is 1.5, and 1e2 is 100.0.
 func AppendNumber(dst, number []byte) []byte {
-	if len(number) > maxFloatDigits || IsWhole(number) {
+	if len(number) > maxFloatDigits || IsWhole(number) || len(bytes.Trim(number, "-0")) == maxFloatDigits {
 		return append(dst, number...)
 	}
 
 	f, err := strconv.ParseFloat(string(number), 64)
-	tooSmall := f == 0 && bytes.ContainsAny(number, "eE")
+	tooSmall := math.Abs(f) < 1e-307 && bytes.ContainsAny(number, "eE")
 	if err != nil || tooSmall {
 		return append(dst, number...)
 	}
 
+	return AppendFloat(dst, f)
+}
+
+// AppendFloat appends a finite number, always with a fraction or an exponent.
+func AppendFloat(dst []byte, f float64) []byte {
 	if a := math.Abs(f); a != 0 && (a < 1e-5 || a >= 1e16) {
 		text := strconv.FormatFloat(f, 'e', -1, 64)
 		return append(dst, strings.Replace(text, "e-0", "e-", 1)...)
