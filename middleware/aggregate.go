@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/state"
@@ -43,6 +44,10 @@ func aggregateType() connectors.MiddlewareType {
 		},
 		New: func(config any, site connectors.Site) (connectors.Stage, error) {
 			c := config.(*AggregateConfig)
+			if writesCSV(site.Spec) {
+				c = c.compileForRows()
+			}
+
 			url := c.Store
 			if url == "" {
 				most := cmp.Or(c.MaxKeys, math.MaxInt32)
@@ -88,6 +93,7 @@ type AggregateEntry struct {
 	path               payloadPath
 	fields             []aggregateField
 	expression, output *route.Expression
+	inRows             bool // see compileForRows
 }
 
 // Summary implements route.Summarizer.
@@ -210,7 +216,8 @@ func (s *aggregateStage) Open(ctx context.Context, claim connectors.Claim) (conn
 		return nil, fmt.Errorf("aggregate: %w", err)
 	}
 
-	return &aggregate{config: s.config, onError: s.site.OnError, store: store, partition: string(claim.Identity())}, nil
+	return &aggregate{config: s.config, onError: s.site.OnError, store: store, partition: string(claim.Identity()),
+		drafts: make([]aggregateState, len(s.config.entries))}, nil
 }
 
 // aggregate folds messages into the states of their keys.
@@ -219,6 +226,7 @@ type aggregate struct {
 	onError   route.OnError // of the route
 	store     state.Store
 	partition string
+	drafts    []aggregateState // of each entry, until the message is accepted
 	scratch   []byte
 	input     []byte // of an expression
 	spare     []byte
@@ -230,7 +238,7 @@ type aggregateState struct {
 	// Value is the result of an expression.
 	Value json.RawMessage `json:"value,omitempty"`
 	// Fields are the accumulators of each field.
-	Fields map[string]*accumulator `json:"fields,omitempty"`
+	Fields map[string]accumulator `json:"fields,omitempty"`
 	// Time is the newest time of a message, in milliseconds.
 	Time float64 `json:"time,omitempty"`
 	// Read is the sort key of the position up to which messages are counted, for each
@@ -307,20 +315,38 @@ func (m *aggregate) foldAll(ctx context.Context, b *message.Batch) (results [][]
 		}
 	}
 
-	stopped := false
 	for i := range b.Len() {
-		for k, entry := range m.config.entries {
-			result := &results[i][k]
-			if result.err == nil && !stopped {
-				*result = m.fold(b, i, entry, states[keys[i][k]])
-			}
-
-			// What comes after a message that stops the route is read again.
-			stopped = stopped || result.err != nil && m.config.OnError == "fail" && m.onError == route.OnErrorStop
+		accepted := m.foldMessage(b, i, keys[i], states, results[i])
+		if !accepted && m.config.OnError == "fail" && m.onError == route.OnErrorStop {
+			break // the messages after it are read again
 		}
 	}
 
 	return results, states, nil
+}
+
+// foldMessage computes all entries for message i. A refused message changes no state.
+func (m *aggregate) foldMessage(b *message.Batch, i int, keys []string, states map[string]*aggregateState, results []folded) (accepted bool) {
+	end := recordEnd(b, i)
+	for k, entry := range m.config.entries {
+		if s := states[keys[k]]; s != nil {
+			m.drafts[k].copyValues(s)
+			results[k] = m.fold(b, i, entry, &m.drafts[k], s.hasCounted(end))
+		}
+
+		if results[k].err != nil && m.config.OnError != aggregateSkip {
+			return false
+		}
+	}
+
+	for k, key := range keys {
+		if s := states[key]; results[k].err == nil && !m.config.ReadOnly && !s.hasCounted(end) {
+			s.copyValues(&m.drafts[k])
+			s.markCounted(m.partition, end)
+		}
+	}
+
+	return true
 }
 
 func (m *aggregate) decodeState(value state.Value) (*aggregateState, error) {
@@ -335,43 +361,44 @@ func (m *aggregate) decodeState(value state.Value) (*aggregateState, error) {
 	return s, nil
 }
 
-// fold computes the result of an entry, and changes its state unless that is read-only.
-func (m *aggregate) fold(b *message.Batch, i int, entry *AggregateEntry, s *aggregateState) (f folded) {
+// fold computes the result of an entry, and changes the draft of its state.
+func (m *aggregate) fold(b *message.Batch, i int, entry *AggregateEntry, s *aggregateState, wasCounted bool) (f folded) {
 	at, timed, err := m.timeOf(b, i)
 	if err != nil {
 		return folded{err: err}
 	}
 
-	end := recordEnd(b, i)
-	wasCounted := end != "" && end <= s.counted
-	overwrite, _ := b.Meta(i, "mqb.aggregate.overwrite")
-	next := s
-	if m.config.ReadOnly {
-		next = s.clone()
+	// The payload must have room for the result.
+	if m.input, err = entry.path.put(m.input[:0], b.Payload(i), answerNull.text); err != nil {
+		return folded{err: err}
 	}
+
+	overwrite, _ := b.Meta(i, "mqb.aggregate.overwrite")
 
 	if entry.expression != nil {
-		f.result, f.err = m.foldExpression(b, i, entry, next, wasCounted)
+		f.result, f.err = m.foldExpression(b, i, entry, s, wasCounted)
 	} else {
 		f.late = timed && at < s.Time && string(overwrite) != "true"
-		f.result, f.err = next.foldFields(b, i, entry, at, string(overwrite) == "true", wasCounted)
+		f.result, f.err = s.foldFields(b, i, entry, at, string(overwrite) == "true", wasCounted)
 	}
 
-	if f.err != nil || wasCounted || m.config.ReadOnly {
-		return f
-	}
+	return f
+}
 
+// hasCounted reports whether an earlier run has counted the record with this end.
+func (s *aggregateState) hasCounted(end string) bool { return end != "" && end <= s.counted }
+
+func (s *aggregateState) markCounted(partition, end string) {
 	s.changed = true
 	if end == "" {
-		return f
+		return
 	}
 
-	if s.Read == nil || len(s.Read) >= maxReaders && s.Read[m.partition] == "" {
+	if s.Read == nil || len(s.Read) >= maxReaders && s.Read[partition] == "" {
 		s.Read = map[string]string{}
 	}
 
-	s.Read[m.partition] = end
-	return f
+	s.Read[partition] = end
 }
 
 // timeOf returns the time of a message in milliseconds. timed is false for the clock.
@@ -381,7 +408,7 @@ func (m *aggregate) timeOf(b *message.Batch, i int) (at float64, timed bool, err
 	}
 
 	value, ok := m.config.time.Value(b, i, "")
-	if number, isNumber := numberOf(value); ok && isNumber {
+	if number, isNumber := numberOf(value); ok && isNumber && isFinite(number*1000) {
 		if number < 1e11 {
 			number *= 1000
 		}
@@ -414,7 +441,6 @@ func (m *aggregate) foldExpression(b *message.Batch, i int, entry *AggregateEntr
 	before := s.Value
 	if !wasCounted {
 		if s.Value, err = evaluate(entry.expression, before); err != nil {
-			s.Value = before
 			return nil, err
 		}
 	}
@@ -460,6 +486,8 @@ func (m *aggregate) writeResults(b *message.Batch, results [][]folded) error {
 			f := results[i][k]
 			if f.result == nil {
 				f.result = []byte("null")
+			} else if entry.inRows && entry.expression != nil {
+				f.result = jsontext.RespellNumbers(slices.Clip(f.result), 0, appendCalculated)
 			}
 
 			var out []byte

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"strconv"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -100,14 +102,16 @@ func parseHalfLife(text string) (time.Duration, error) {
 func numberOf(v gjson.Result) (float64, bool) {
 	switch v.Type {
 	case gjson.Number:
-		return v.Num, true
+		return v.Num, isFinite(v.Num)
 	case gjson.String:
 		n, err := strconv.ParseFloat(strings.TrimSpace(v.Str), 64)
-		return n, err == nil && !math.IsNaN(n) && !math.IsInf(n, 0)
+		return n, err == nil && isFinite(n)
 	}
 
 	return 0, false
 }
+
+func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
 
 // accumulator holds weighted moments of the values of a field: the sum of their weights and of
 // the squares of these, the mean, the sum of squared deviations, and the sum of the values. Total
@@ -222,18 +226,18 @@ func (f *aggregateField) result(a *accumulator) any {
 	return a.Mean
 }
 
-func (s *aggregateState) clone() *aggregateState {
-	out := *s
-	out.Fields = make(map[string]*accumulator, len(s.Fields))
-	for name, a := range s.Fields {
-		out.Fields[name] = new(*a)
+// copyValues copies the aggregates of another state, without its positions.
+func (s *aggregateState) copyValues(from *aggregateState) {
+	if s.Fields == nil {
+		s.Fields = map[string]accumulator{}
 	}
 
-	return &out
+	clear(s.Fields)
+	maps.Copy(s.Fields, from.Fields)
+	s.Value, s.Time = from.Value, from.Time
 }
 
-// foldFields computes the fields of an entry. It changes nothing if one of them can't be
-// computed.
+// foldFields computes the fields of an entry. After an error, the state must not be used.
 func (s *aggregateState) foldFields(b *message.Batch, i int, entry *AggregateEntry, at float64, overwrite, wasCounted bool) ([]byte, error) {
 	values := make([]float64, len(entry.fields))
 	for k, f := range entry.fields {
@@ -255,21 +259,13 @@ func (s *aggregateState) foldFields(b *message.Batch, i int, entry *AggregateEnt
 		elapsed = max(0, elapsed)
 	}
 
-	isFirst := s.Fields == nil
-	if isFirst {
-		s.Fields = map[string]*accumulator{}
-	}
-
+	isFirst := len(s.Fields) == 0
 	out := make(map[string]any, len(entry.fields))
 	for k, f := range entry.fields {
 		a := s.Fields[f.name]
-		if a == nil {
-			a = &accumulator{}
-			s.Fields[f.name] = a
-		}
 
 		if entry.Emit == "previous" {
-			before := *a
+			before := a
 			if f.alpha == 0 && elapsed > 0 {
 				f.fade(&before, elapsed)
 			}
@@ -278,11 +274,21 @@ func (s *aggregateState) foldFields(b *message.Batch, i int, entry *AggregateEnt
 		}
 
 		if !wasCounted {
-			f.fold(a, values[k], elapsed)
+			f.fold(&a, values[k], elapsed)
 		}
 
+		if !isFinite(a.Mean) || !isFinite(a.Squares) || !isFinite(a.Total) {
+			return nil, fmt.Errorf("%s is too large to calculate with", f.path) // the state could never be stored
+		}
+
+		s.Fields[f.name] = a
+
 		if entry.Emit != "previous" {
-			out[f.name] = f.result(a)
+			out[f.name] = f.result(&a)
+		}
+
+		if x, ok := out[f.name].(float64); ok && entry.inRows {
+			out[f.name] = json.Number(jsontext.AppendFloat(nil, x))
 		}
 	}
 

@@ -132,3 +132,10 @@ func TestReadOnlyChangesNothing(t *testing.T) {
 	pass(t, reader.open(t, 0), records(0, `{"k":1}`, `{"k":1}`), `{"k":1,"s":{"n":2}} {"k":1,"s":{"n":2}}`)
 	pass(t, writer.open(t, 1), records(1, `{"k":1}`), `{"k":1,"s":{"n":2}}`)
 }
+
+func TestHugeNumbersDoNotBlockAnAggregate(t *testing.T) {
+	b, err := aggregated(t, "fields: {m: mean(x)}", `{"k":1,"x":1}`, `{"k":1,"x":1e200}`, `{"k":1,"x":1e999}`, `{"k":1,"x":3}`)
+	if got := payloads(b); err != nil || got != `{"k":1,"x":1,"s":{"m":1}} {"k":1,"x":3,"s":{"m":2}}` {
+		t.Errorf("got %s, %v", got, err)
+	}
+}

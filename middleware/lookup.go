@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -151,10 +152,11 @@ type lookupStage struct {
 	config *LookupConfig
 	sinks  []connectors.Sink // of each entry
 	stop   bool
+	inRows bool // see writesCSV
 }
 
 func newLookupStage(config any, site connectors.Site) (connectors.Stage, error) {
-	stage := &lookupStage{config: config.(*LookupConfig), stop: site.OnError == route.OnErrorStop}
+	stage := &lookupStage{config: config.(*LookupConfig), stop: site.OnError == route.OnErrorStop, inRows: writesCSV(site.Spec)}
 	for _, entry := range stage.config.entries {
 		sink, err := site.NewSink(*entry.From)
 		if err != nil {
@@ -178,7 +180,7 @@ func (s *lookupStage) Close() (err error) {
 
 // Open implements connectors.Stage.
 func (s *lookupStage) Open(ctx context.Context, claim connectors.Claim) (connectors.Middleware, error) {
-	m := &lookup{stop: s.stop}
+	m := &lookup{stop: s.stop, inRows: s.inRows}
 	for i, entry := range s.config.entries {
 		// The answers depend on this use of the service, so its requests have their own ids.
 		own := claim
@@ -197,6 +199,7 @@ func (s *lookupStage) Open(ctx context.Context, claim connectors.Claim) (connect
 
 type lookup struct {
 	questions []*question
+	inRows    bool
 	stop      bool // of the route, as in filter
 	spare     []byte
 	texts     [2][]byte // payloads between two answers
@@ -222,6 +225,8 @@ func (m *lookup) Process(ctx context.Context, b *message.Batch) error {
 		if err != nil {
 			bad.Add(i, fmt.Errorf("lookup: %w", err))
 			text = b.Payload(i)
+		} else if m.inRows {
+			return jsontext.RespellNumbers(append(dst, text...), len(dst), jsontext.AppendNumber)
 		}
 
 		return append(dst, text...)
@@ -378,7 +383,7 @@ func (q *question) buildRequest(b *message.Batch) {
 		}
 
 		if q.entry.payload != nil {
-			q.scratch, _ = q.entry.payload.Append(q.scratch[:0], b, i, route.RenderOptions{JSON: q.entry.isJSON, Identity: q.identity})
+			q.scratch, _ = q.entry.payload.Append(q.scratch[:0], b, i, route.RenderOptions{JSON: q.entry.isJSON, ShortNumbers: true, Identity: q.identity})
 			payload = q.scratch
 		}
 
@@ -391,7 +396,7 @@ func (q *question) buildRequest(b *message.Batch) {
 		}
 
 		for _, field := range q.entry.metadata {
-			q.scratch, _ = field.value.Append(q.scratch[:0], b, i, route.RenderOptions{Identity: q.identity})
+			q.scratch, _ = field.value.Append(q.scratch[:0], b, i, route.RenderOptions{ShortNumbers: true, Identity: q.identity})
 			q.request.PutMeta(i, field.name, q.scratch)
 		}
 	}

@@ -53,7 +53,7 @@ const formatBenthos = "benthos_binary"
 type PackConfig struct {
 	Format        string      `yaml:"format" default:"mqb" enum:"mqb|benthos_binary" doc:"mqb: with metadata and ids, as in mq-bridge. benthos_binary: only payloads, as in the archive of Redpanda Connect."`
 	MaxMessages   int         `yaml:"max_messages" default:"1000" min:"1" max:"1000000" doc:"Maximum number of messages in one."`
-	MaxBytes      route.Bytes `yaml:"max_bytes" default:"4194304" min:"1" max:"1GiB" doc:"A packed message is closed when it reaches this size."`
+	MaxBytes      route.Bytes `yaml:"max_bytes" default:"4194304" min:"1" max:"1GiB" doc:"Maximum size of the messages in one. A larger message is packed alone."`
 	DropMessageID bool        `yaml:"drop_message_id" default:"false" doc:"Leave out the ids, which take 16 bytes each."`
 }
 
@@ -98,21 +98,29 @@ type pack struct {
 	out      *message.Batch
 	body     []byte // of the message that is being packed
 	packed   []byte
+
+	hasMetadata bool // in this batch
 }
 
 // Process replaces the messages by packed ones. Each of them has the number of its last message,
 // so that the position moves past all of them together.
 func (m *pack) Process(_ context.Context, b *message.Batch) error {
 	m.out.Clear()
-	for i, first := 0, 0; i < b.Len(); i++ {
+	m.hasMetadata = anyPackedMetadata(b)
+	count := 0
+	for i := range b.Len() {
+		size := len(m.body)
 		m.appendMessage(b, i)
-		if count := i + 1 - first; i+1 == b.Len() || count >= m.config.MaxMessages || len(m.body) >= int(m.config.MaxBytes) {
-			m.packed = append(m.appendHead(m.packed[:0], count), m.body...)
-			m.out.Append(m.packed, b.Msg(i).Ordinal, b.Msg(i).Next)
-			m.out.AddMeta("mqb.pack.count", strconv.AppendInt(nil, int64(count), 10))
-			m.markSplitRecord(b, i)
-			m.body, first = m.body[:0], i+1
+		if count == m.config.MaxMessages || count > 0 && len(m.body) > int(m.config.MaxBytes) {
+			m.closePacked(b, i-1, count, size)
+			count = 0
 		}
+
+		count++
+	}
+
+	if count > 0 {
+		m.closePacked(b, b.Len()-1, count, len(m.body))
 	}
 
 	b.Exchange(m.out)
@@ -138,6 +146,31 @@ func (m *pack) markSplitRecord(b *message.Batch, i int) {
 	}
 }
 
+// closePacked turns the first size bytes of the body into a packed message that ends at message i.
+func (m *pack) closePacked(b *message.Batch, i, count, size int) {
+	m.packed = append(m.appendHead(m.packed[:0], count), m.body[:size]...)
+	m.out.Append(m.packed, b.Msg(i).Ordinal, b.Msg(i).Next)
+	m.out.AddMeta("mqb.pack.count", strconv.AppendInt(nil, int64(count), 10))
+	m.markSplitRecord(b, i)
+	m.body = slices.Delete(m.body, 0, size)
+}
+
+func isPackedMetadata(name []byte) bool {
+	return !strings.HasPrefix(string(name), route.SourcePrefix) && string(name) != route.MessageIDKey
+}
+
+func anyPackedMetadata(b *message.Batch) bool {
+	for i := range b.Len() {
+		for j := range b.MetaLen(i) {
+			if name, _ := b.MetaAt(i, j); isPackedMetadata(name) {
+				return true
+			}
+		}
+	}
+
+	return false
+}
+
 func (m *pack) appendHead(dst []byte, count int) []byte {
 	if m.config.Format == formatBenthos {
 		return binary.BigEndian.AppendUint32(dst, uint32(count))
@@ -146,6 +179,10 @@ func (m *pack) appendHead(dst []byte, count int) []byte {
 	flags := byte(packMetadata | packIDs)
 	if m.config.DropMessageID {
 		flags = packMetadata
+	}
+
+	if !m.hasMetadata {
+		flags &^= packMetadata
 	}
 
 	return binary.AppendUvarint(append(append(dst, packMagic...), flags, 0), uint64(count))
@@ -165,10 +202,14 @@ func (m *pack) appendMessage(b *message.Batch, i int) {
 	}
 
 	m.body = appendBytes(m.body, payload)
+	if !m.hasMetadata {
+		return
+	}
+
 	own := make([][2][]byte, 0, b.MetaLen(i))
 	for j := range b.MetaLen(i) {
 		name, value := b.MetaAt(i, j)
-		if !strings.HasPrefix(string(name), route.SourcePrefix) && string(name) != route.MessageIDKey {
+		if isPackedMetadata(name) {
 			own = append(own, [2][]byte{name, value})
 		}
 	}

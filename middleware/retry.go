@@ -24,8 +24,8 @@ func retryType() connectors.MiddlewareType {
 // RetryConfig configures retry.
 type RetryConfig struct {
 	MaxAttempts     int           `yaml:"max_attempts" default:"3" min:"1" max:"1000" doc:"Maximum number of attempts, including the first."`
-	InitialInterval time.Duration `yaml:"initial_interval_ms" default:"100" min:"1ms" max:"1h" doc:"Pause before the second attempt."`
-	MaxInterval     time.Duration `yaml:"max_interval_ms" default:"5000" min:"1ms" max:"1h" doc:"Maximum pause."`
+	InitialInterval time.Duration `yaml:"initial_interval_ms" default:"100" min:"0ms" max:"1h" doc:"Pause before the second attempt."`
+	MaxInterval     time.Duration `yaml:"max_interval_ms" default:"5000" min:"0ms" max:"1h" doc:"Maximum pause."`
 	Multiplier      float64       `yaml:"multiplier" default:"2.0" min:"1" max:"100" doc:"Factor between one pause and the next. Each pause varies by up to half at random."`
 }
 

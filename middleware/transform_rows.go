@@ -37,10 +37,32 @@ func (c TransformConfig) compileForRows(hasSchema bool) (_ *TransformConfig, err
 
 	if c.expression != nil {
 		c.expression, err = route.CompileRowExpression(c.Expression)
-		c.appendNumber = func(dst, number []byte) []byte {
-			return bytes.TrimSuffix(jsontext.AppendNumber(dst, number), []byte(".0"))
-		}
+		c.appendNumber = appendCalculated
 	}
 
 	return &c, err
+}
+
+// appendCalculated appends a number in the result of an expression.
+func appendCalculated(dst, number []byte) []byte {
+	return bytes.TrimSuffix(jsontext.AppendNumber(dst, number), []byte(".0"))
+}
+
+// compileForRows returns a copy of the validated configuration for a route that writes csv.
+func (c AggregateConfig) compileForRows() *AggregateConfig {
+	c.entries = slices.Clone(c.entries)
+	for i := range c.entries {
+		entry := *c.entries[i]
+		if entry.expression != nil {
+			entry.expression, _ = route.CompileRowExpression(entry.Expression)
+		}
+
+		if entry.output != nil {
+			entry.output, _ = route.CompileRowExpression(entry.Output)
+		}
+
+		entry.inRows, c.entries[i] = true, &entry
+	}
+
+	return &c
 }

@@ -1,6 +1,7 @@
 package middleware
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"strconv"
@@ -36,12 +37,12 @@ func weakJoinType() connectors.MiddlewareType {
 // WeakJoinConfig configures weak_join.
 type WeakJoinConfig struct {
 	GroupBy       string        `yaml:"group_by" required:"true" doc:"The metadata that messages of a group have in common. Messages without it form a group of their own."`
-	ExpectedCount int           `yaml:"expected_count" required:"true" min:"1" max:"100000" doc:"Number of messages in a group."`
+	ExpectedCount int           `yaml:"expected_count" required:"true" min:"0" max:"100000" doc:"Number of messages in a group."`
 	Timeout       time.Duration `yaml:"timeout_ms" required:"true" min:"1ms" max:"24h" doc:"Maximum time that a group waits for its messages."`
 	BranchBy      string        `yaml:"branch_by" doc:"The metadata that names the field of each message in the result. Without it, the result is a list."`
 	Required      []string      `yaml:"required" doc:"With branch_by: the fields that a group needs, instead of expected_count."`
 	OnTimeout     string        `yaml:"on_timeout" default:"fire" enum:"fire|discard" doc:"What to do with an incomplete group. fire: pass on what there is. discard: skip and count it."`
-	Ack           string        `yaml:"ack" default:"on_join" enum:"on_join" later:"on_receive" doc:"The source keeps the messages until the result is durable."`
+	Ack           string        `yaml:"ack" default:"on_join" enum:"on_join|on_receive" doc:"With either value, the source keeps the messages until the result is durable."`
 }
 
 // Summary implements route.Summarizer.
@@ -53,6 +54,10 @@ func (*WeakJoinConfig) Summary() string {
 
 // Validate implements the decoder's check.
 func (c *WeakJoinConfig) Validate(route.Side) []error {
+	if len(c.Required) == 0 && c.ExpectedCount == 0 {
+		return []error{&route.ConfigError{Field: "expected_count", Msg: "must be at least 1", Hint: "or list the required branches"}}
+	}
+
 	if len(c.Required) > 0 && c.BranchBy == "" {
 		return []error{&route.ConfigError{Field: "required", Msg: "needs branch_by", Hint: "the metadata that names the branch of a message"}}
 	}
@@ -182,7 +187,12 @@ func (m *weakJoin) add(b *message.Batch, i int, now time.Time) *joinGroup {
 		}
 	}
 
-	member.value, _ = appendAnswer(nil, b.Payload(i))
+	if payload := b.Payload(i); jsontext.Valid(payload) {
+		member.value = jsontext.AppendCompact(nil, bytes.TrimSpace(payload))
+	} else {
+		member.value = jsontext.AppendString(nil, payload)
+	}
+
 	group.members = append(group.members, member)
 	group.bytes += len(member.value)
 	m.bytes += len(member.value)

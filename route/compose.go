@@ -326,8 +326,8 @@ func (c *SwitchConfig) Branches() []Branch {
 // Choose implements Chooser.
 func (c *SwitchConfig) Choose(batch *message.Batch, i int) (int, error) {
 	if len(c.Cases) > 0 {
-		value, _ := batch.Meta(i, c.MetadataKey)
-		if at, found := slices.BinarySearchFunc(c.cases, value, func(name string, value []byte) int { return strings.Compare(name, string(value)) }); found {
+		value, ok := batch.Meta(i, c.MetadataKey)
+		if at, found := slices.BinarySearchFunc(c.cases, value, func(name string, value []byte) int { return strings.Compare(name, string(value)) }); found && ok {
 			return at, nil
 		}
 	}

@@ -323,7 +323,9 @@ func (c *converter) convertNode(a ast.Node, depth int) *node {
 		return c.convertAlias(n, a, depth)
 	case *ast.TagNode:
 		return c.convertTag(n, a, depth)
-	case ast.ScalarNode: // numbers, booleans, .inf, .nan, as they are written
+	case *ast.BoolNode: // also True and TRUE
+		n.kind, n.text = scalarNode, strings.ToLower(strings.TrimSpace(a.Token.Value))
+	case ast.ScalarNode: // numbers, .inf, .nan, as they are written
 		n.kind = scalarNode
 		n.text = strings.TrimSpace(a.GetToken().Value)
 	default:
@@ -392,6 +394,10 @@ func (c *converter) convertMapping(n *node, values []*ast.MappingValueNode, dept
 		}
 
 		e.key = key.text
+		if name, ok := written.(*ast.BoolNode); ok {
+			e.key = strings.TrimSpace(name.Token.Value) // a name keeps its capitals
+		}
+
 		if first, twice := seen[e.key]; twice {
 			c.d.failAt(e.line, e.col, e.key, fmt.Sprintf("the key appears twice, first in line %d", first), "remove one of them")
 			continue

@@ -22,18 +22,20 @@ import (
 
 // Config is the endpoint's configuration, as source or as sink.
 type Config struct {
-	Path          string        `yaml:"path" names:"file" doc:"Source: a file, or a pattern such as logs/*.csv, where each file is a partition; ** matches directories, but follows no links. A named pipe, or - for standard input, is read once. Sink: the file to append to, a pipe, or - for standard output; ${partition} becomes the name of the partition. With name_by: source_position: the directory of the parts."`
-	Format        string        `yaml:"format" default:"normal" doc:"normal: JSON envelopes with id, metadata and the payload as text or base64 (also called text, envelope or envelope_text). json: envelopes with the payload as a JSON value (also envelope_json). raw: payloads only (also payload). csv: one record per row. Sources read a line that is not an envelope as a payload. strict_json: like json, but a line that is not JSON is a bad record. With normal and json, they also read arrays of records, and objects that span lines. auto (sources) does that too, and reads any other text like raw."`
-	Encoding      string        `yaml:"encoding" doc:"Sources: the encoding of the text, for example windows-1252, utf-16le or shift_jis. A byte order mark overrides it. The default is UTF-8, but raw lines may hold any bytes. A record that is not valid in its encoding is a bad record (on_error)."`
-	Delimiter     string        `yaml:"delimiter" doc:"What ends a record: one or more characters, or one byte in hex (0x1e). The default is a newline. Sinks with normal and json need a control character in it, because others may occur in an envelope. Rows of csv end with LF or CRLF."`
-	Compression   string        `yaml:"compression" enum:"none|gzip|zstd|lz4" doc:"How the files are compressed. The default depends on the extension of the path (.gz, .zst, .lz4)."`
-	Mode          string        `yaml:"mode" default:"consume" doc:"Sources: consume reads each file from its beginning, and resumes where it stopped."`
-	NameBy        string        `yaml:"name_by" default:"auto" doc:"Sinks: auto appends to the file at path. source_position writes immutable parts into the directory at path, and names them after their records."`
-	Fsync         string        `yaml:"fsync" default:"batch" enum:"off|batch|periodic" doc:"Sinks that append: batch waits for the disk before each commit of the position. periodic does so too, but commits at most once per fsync_interval_ms. off doesn't wait, so a crash of the machine may lose records. Parts always wait for the disk."`
-	FsyncInterval time.Duration `yaml:"fsync_interval_ms" default:"1000" min:"1ms" doc:"The shortest time between commits with fsync: periodic."`
-	Delete        bool          `yaml:"delete" doc:"Sources: delete each file once all of its records are durable, unless it has grown since. Never use a file name twice. Complete each file before its name matches the path, for example by moving it into place."`
-	Permissions   string        `yaml:"permissions" default:"0600" doc:"Sinks: the permissions of new files, in octal and in quotes, such as \"0640\" for a group that reads them. Those who can read the files can also enter new directories."`
-	CSV           CSVConfig     `yaml:"csv" doc:"How to read and write csv."`
+	Path           string        `yaml:"path" names:"file" doc:"Source: a file, or a pattern such as logs/*.csv, where each file is a partition; ** matches directories, but follows no links. A named pipe, or - for standard input, is read once. Sink: the file to append to, a pipe, or - for standard output; ${partition} becomes the name of the partition. With name_by: source_position: the directory of the parts."`
+	Format         string        `yaml:"format" default:"normal" doc:"normal: JSON envelopes with id, metadata and the payload as text or base64 (also called text, envelope or envelope_text). json: envelopes with the payload as a JSON value (also envelope_json). raw: payloads only (also payload). csv: one record per row. Sources read a line that is not an envelope as a payload. strict_json: like json, but a line that is not JSON is a bad record. With normal and json, they also read arrays of records, and objects that span lines. auto (sources) does that too, and reads any other text like raw."`
+	Encoding       string        `yaml:"encoding" doc:"Sources: the encoding of the text, for example windows-1252, utf-16le or shift_jis. A byte order mark overrides it. The default is UTF-8, but raw lines may hold any bytes. A record that is not valid in its encoding is a bad record (on_error)."`
+	Delimiter      string        `yaml:"delimiter" doc:"What ends a record: one or more characters, or one byte in hex (0x1e). The default is a newline. Sinks with normal and json need a control character in it, because others may occur in an envelope. Rows of csv end with LF or CRLF."`
+	Compression    string        `yaml:"compression" enum:"none|gzip|zstd|lz4" doc:"How the files are compressed. The default depends on the extension of the path (.gz, .zst, .lz4)."`
+	Mode           string        `yaml:"mode" default:"consume" doc:"Sources: consume reads each file from its beginning, and resumes where it stopped. group_subscribe does the same, and adds the metadata file_offset: the byte after the record."`
+	GroupID        string        `yaml:"group_id" doc:"Has no effect, because each route has its own position."`
+	SourceMetadata bool          `yaml:"source_metadata" doc:"Sources: add the metadata mqb.src.file_path and mqb.src.file_record, which counts from 0."`
+	NameBy         string        `yaml:"name_by" default:"auto" doc:"Sinks: auto appends to the file at path. source_position writes immutable parts into the directory at path, and names them after their records."`
+	Fsync          string        `yaml:"fsync" default:"batch" enum:"off|batch|periodic" doc:"Sinks that append: batch waits for the disk before each commit of the position. periodic does so too, but commits at most once per fsync_interval_ms. off doesn't wait, so a crash of the machine may lose records. Parts always wait for the disk."`
+	FsyncInterval  time.Duration `yaml:"fsync_interval_ms" default:"1000" min:"1ms" doc:"The shortest time between commits with fsync: periodic."`
+	Delete         bool          `yaml:"delete" doc:"Sources: delete each file once all of its records are durable, unless it has grown since. Never use a file name twice. Complete each file before its name matches the path, for example by moving it into place."`
+	Permissions    string        `yaml:"permissions" default:"0600" doc:"Sinks: the permissions of new files, in octal and in quotes, such as \"0640\" for a group that reads them. Those who can read the files can also enter new directories."`
+	CSV            CSVConfig     `yaml:"csv" doc:"How to read and write csv."`
 }
 
 // CSVConfig says how to read and write csv.
@@ -86,7 +88,9 @@ func (c *Config) Validate(side route.Side) []error {
 		bad("permissions", "%v", err)
 	}
 
-	if c.Delete && side == route.Output {
+	if c.Delete && c.Mode == "group_subscribe" {
+		bad("delete", "would take the file away from other groups (use mode: consume)")
+	} else if c.Delete && side == route.Output {
 		bad("delete", "is for sources")
 	} else if c.Delete && isPipe(c.Path) {
 		bad("delete", "is for files, not for a pipe")
@@ -109,8 +113,8 @@ func (c *Config) Validate(side route.Side) []error {
 	}
 
 	switch c.Mode {
-	case "", "consume":
-	case "subscribe", "group_subscribe":
+	case "", "consume", "group_subscribe":
+	case "subscribe":
 		bad("mode", "%s is not supported yet (use consume)", c.Mode)
 	default:
 		bad("mode", "unknown mode %q (use consume)", c.Mode)
@@ -214,7 +218,7 @@ func Type() connectors.Type {
 			Sink:   func(config any) route.SinkCapabilities { return config.(*Config).sinkCapabilities() },
 			URIs:   []route.URI{{Scheme: "file", Host: "path", Path: "path"}},
 			Reserved: []string{
-				"encryption", "group_id", "read_from_tail=false", "source_metadata=false",
+				"encryption", "idempotency=false", "read_from_tail=false",
 			},
 		},
 		NewSource: newSource,

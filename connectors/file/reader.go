@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strconv"
 	"sync/atomic"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -208,6 +209,34 @@ func (r *reader) shouldDeliver(b *message.Batch, offset int64) bool {
 
 // Read implements connectors.Reader.
 func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
+	b, err := r.nextBatch(ctx)
+	if b != nil {
+		r.addMetadata(b)
+	}
+
+	return b, err
+}
+
+// addMetadata says where each record is, if the configuration asks for it.
+func (r *reader) addMetadata(b *message.Batch) {
+	var number [20]byte
+	if r.source.cfg.Mode == "group_subscribe" {
+		for i := range b.Len() {
+			b.PutMeta(i, "file_offset", strconv.AppendInt(number[:0], b.Msg(i).Next, 10))
+		}
+	}
+
+	if r.source.cfg.SourceMetadata {
+		name, _ := r.source.filePath(r.claim.Partition) // Open has checked it
+		path := []byte(name)
+		for i := range b.Len() {
+			b.PutMeta(i, "mqb.src.file_path", path)
+			b.PutMeta(i, "mqb.src.file_record", strconv.AppendInt(number[:0], b.Msg(i).Ordinal, 10))
+		}
+	}
+}
+
+func (r *reader) nextBatch(ctx context.Context) (*message.Batch, error) {
 	if err := r.heldError; err != nil {
 		// Return the error once. If the caller reads on, it meets the record again.
 		r.heldError = nil

@@ -1,7 +1,6 @@
 package format
 
 import (
-	"encoding/hex"
 	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -106,17 +105,7 @@ func (e *Encoder) appendMessage(dst []byte, b *message.Batch, m int) ([]byte, er
 // messageID returns the id for a message that has none, in the form of a UUID.
 func (e *Encoder) messageID(number int64) []byte {
 	raw := e.identity.MessageID(number)
-	e.idText = e.idText[:0]
-	for i, from := 0, 0; i < 5; i++ {
-		n := [...]int{4, 2, 2, 2, 6}[i]
-		if i > 0 {
-			e.idText = append(e.idText, '-')
-		}
-
-		e.idText = hex.AppendEncode(e.idText, raw[from:from+n])
-		from += n
-	}
-
+	e.idText = envelope.AppendUUID(e.idText[:0], raw[:])
 	return e.idText
 }
 

@@ -5,6 +5,7 @@ package envelope
 import (
 	"bytes"
 	"encoding/base64"
+	"encoding/hex"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -138,6 +139,27 @@ func (e *envelope) decodePayload(asJSON bool) ([]byte, bool) {
 	return out, true
 }
 
+const messageIDKey, partKey = "mq_bridge.message_id", "mqb.src.part" // see package route
+
+// partID returns the 16 bytes that identify a packed or unpacked message, or nil for other messages.
+func partID(b *message.Batch, i int) []byte {
+	id, _ := b.Meta(i, messageIDKey)
+	if _, isPart := b.Meta(i, partKey); !isPart || len(id) != 16 {
+		return nil
+	}
+
+	return id
+}
+
+// AppendUUID appends an id of 16 bytes in the form of a UUID.
+func AppendUUID(dst, id []byte) []byte {
+	for _, size := range [...]int{4, 2, 2, 2} {
+		dst, id = append(hex.AppendEncode(dst, id[:size]), '-'), id[size:]
+	}
+
+	return hex.AppendEncode(dst, id)
+}
+
 // Append writes message i of b as an envelope. A message without its own id gets id. With
 // asJSON, a JSON payload is written as that value, and any other payload as an array of bytes.
 // Without asJSON, the payload is written as text if possible, and otherwise as base64.
@@ -146,6 +168,8 @@ func Append(dst []byte, b *message.Batch, i int, id []byte, asJSON, keepsID bool
 	dst = append(dst, `{"message_id":`...)
 	if own, ok := b.Meta(i, IDKey); ok {
 		dst = jsontext.AppendString(dst, own)
+	} else if part := partID(b, i); part != nil {
+		dst = append(AppendUUID(append(dst, '"'), part), '"')
 	} else {
 		dst = jsontext.AppendString(dst, id)
 	}
@@ -167,6 +191,10 @@ func Append(dst []byte, b *message.Batch, i int, id []byte, asJSON, keepsID bool
 		k, v := b.MetaAt(i, j)
 		if string(k) == IDKey && !keepsID || string(k) == BytesKey || bytes.HasPrefix(k, []byte("mqb.src.")) {
 			continue
+		}
+
+		if string(k) == messageIDKey && partID(b, i) != nil {
+			continue // these bytes aren't text
 		}
 
 		if first {

@@ -205,5 +205,20 @@ for keys in ["raw: true, metadata: {Content-Type: application/json}", "raw: true
 run("deduplication by the payload", LINES, OUT, {"in": 'a\nb\na\n'}, inside="deduplication: {store: 'memory://whole', ttl_seconds: 60, key: '${message:payload}'}")
 run("filter: a field that is compared with a number is one everywhere", LINES, OUT, TWO, outside="- filter: price > 1 and price * 2 < 10")
 run("filter: a field as a number and as text", LINES, OUT, TWO, outside="- filter: price == 250 or price == '1.50'")
+# Other keys of files, and middlewares with a state.
+READINGS = {"in": '{"k":"a","v":1.50}\n{"k":"a"}\n{"k":"b","v":2}\n{"k":"a","v":2,"s":1}\n{"k":"a","v":4}\n'}
+run("file: offsets of a group", "file: {path: DIR/in, format: raw, mode: group_subscribe, group_id: g}", OUT, READINGS, inside="transform: {expression: '[k, meta.file_offset]'}")
+run("file: numbers of records", "file: {path: DIR/in, format: raw, source_metadata: True}", "file: {path: DIR/out, format: raw, idempotency: FALSE}", READINGS,
+    inside="""transform: {expression: "[k, meta['mqb.src.file_record'], meta['mqb.src.file_path'] == 'DIR/in']"}""")
+KEY = "key: '${payload:k}', "
+for keys in [KEY + "into: s.x, fields: {n: count}", KEY + "into: y, fields: {n: count}, entries: [{" + KEY + "into: z, fields: {t: sum(v)}}]", KEY + "into: z, expression: '{a: (state.a ?? 0) + v, b: v}'"]:
+    run("aggregate into csv: " + keys, LINES, TABLE, READINGS, inside="aggregate: {consistency: single_writer, " + keys + "}")
+run("lookup: numbers", LINES, TABLE, READINGS, inside="lookup: {from: {static: '${message:payload}'}, payload: 'x${payload:v}', into: a}")
+run("weak_join: text", LINES, OUT, {"in": 'a \n {"b":1}\nnull\n'}, inside="weak_join: {group_by: g, expected_count: 3, timeout_ms: 60000, ack: on_receive}")
+run("switch: missing is not empty", "file: {path: DIR/in, format: json}", "switch: {metadata_key: c, cases: {'': {" + OUT + "}}}", {"in": ID + '"payload":1,"metadata":{"c":""}}\n' + ID + '"payload":2}\n'})
+step("retry without a pause", "retry: {initial_interval_ms: 0, max_interval_ms: 0}")
+for keys in ["format: benthos_binary, max_bytes: 30", "drop_message_id: true", "drop_message_id: true, max_bytes: 20"]:
+    run("pack: " + keys, CSV, OUT, {"in": "a\n1\n2\n3\n"}, outside="- pack: {" + keys + "}")
+run("unpack: ids", LINES, "file: {path: DIR/out, format: json}", {"in": "MQB1\1\0\3\0\2" + "".join(c * 15 + "z\1" + "7\1\1k\1v" for c in "ab")}, inside="unpack: {}")
 json.dump(cases, sys.stdout, indent=1, ensure_ascii=False)
 print()
