@@ -2,6 +2,7 @@ package middleware
 
 import (
 	"context"
+	"encoding/base64"
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
@@ -9,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/zeebo/xxh3"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
@@ -59,7 +62,7 @@ type PackConfig struct {
 
 // Summary implements route.Summarizer.
 func (*PackConfig) Summary() string {
-	return "Puts the messages of a batch into one, for brokers that charge or work per message. `unpack` takes them apart again. The packed message has no metadata but `mqb.pack.count`. To compress it, list `compression` before `pack`."
+	return "Puts the messages of a batch into one, for brokers that charge or work per message. `unpack` takes them apart again. The packed message has no metadata but `mqb.pack.count` and its own id. To compress it, list `compression` before `pack`."
 }
 
 // UnpackConfig configures unpack.
@@ -131,16 +134,22 @@ func (m *pack) Process(_ context.Context, b *message.Batch) error {
 	return nil
 }
 
-// markSplitRecord handles a packed message that ends at message i, if further messages of that
-// record follow. It needs its own id, and writing it must not move the position past the record.
-func (m *pack) markSplitRecord(b *message.Batch, i int) {
-	if i+1 == b.Len() || b.Msg(i+1).Ordinal != b.Msg(i).Ordinal {
-		return
-	}
-
+// addID gives the packed message that ends at message i an id that depends on its content. After a
+// failure, one with more records may end there, and an output must not drop it as a repeat.
+// Some outputs take the id from the metadata, and others derive it from the number of the part.
+func (m *pack) addID(b *message.Batch, i int) {
+	var text [20]byte
 	part, _ := b.Meta(i, route.PartKey)
-	m.out.AddMeta(route.PartKey, part)
-	if b.Limit == nil {
+	m.out.AddMeta(route.PartKey, strconv.AppendUint(text[:0], xxh3.HashSeed(m.packed, xxh3.Hash(part))>>1, 10))
+
+	id := route.MessageID(m.out, m.out.Len()-1, m.identity)
+	m.out.AddMeta(route.MessageIDKey, base64.URLEncoding.AppendEncode(text[:0], id[:12])) // Kafka needs 16 bytes, others text
+}
+
+// markSplitRecord handles a packed message that ends at message i, if further messages of that
+// record follow. Writing it must not move the position past the record.
+func markSplitRecord(b *message.Batch, i int) {
+	if b.Limit == nil && i+1 < b.Len() && b.Msg(i+1).Ordinal == b.Msg(i).Ordinal {
 		before := b.PositionAfter(i)
 		b.Limit = &before
 	}
@@ -151,7 +160,8 @@ func (m *pack) closePacked(b *message.Batch, i, count, size int) {
 	m.packed = append(m.appendHead(m.packed[:0], count), m.body[:size]...)
 	m.out.Append(m.packed, b.Msg(i).Ordinal, b.Msg(i).Next)
 	m.out.AddMeta("mqb.pack.count", strconv.AppendInt(nil, int64(count), 10))
-	m.markSplitRecord(b, i)
+	m.addID(b, i)
+	markSplitRecord(b, i)
 	m.body = slices.Delete(m.body, 0, size)
 }
 

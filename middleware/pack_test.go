@@ -136,3 +136,29 @@ func TestPackedMessagesOfOneRecordHaveDifferentIDs(t *testing.T) {
 		t.Error("both have the same id")
 	}
 }
+
+// Hazard: only the second packed message is written. The next run packs both records into one
+// message, which the output drops as a repeat.
+func TestRecordsThatArePackedDifferentlyGetAnotherID(t *testing.T) {
+	t.Parallel()
+	idsOfLast := func(size string, from int64) (derived [16]byte, own string) {
+		b := records(from, "x", "x")
+		if err := buildOn(t, "output", "pack: {format: benthos_binary, max_messages: "+size+"}", "stop").Process(t.Context(), b); err != nil {
+			t.Fatal(err)
+		}
+
+		id, _ := b.Meta(b.Len()-1, route.MessageIDKey)
+		return route.MessageID(b, b.Len()-1, "r"), string(id)
+	}
+
+	derived, own := idsOfLast("1", 0)
+	for _, next := range []struct {
+		size   string
+		from   int64
+		isSame bool
+	}{{"1", 0, true}, {"2", 0, false}, {"1", 2, false}} {
+		if d, o := idsOfLast(next.size, next.from); (d == derived) != next.isSame || (o == own) != next.isSame {
+			t.Errorf("%+v: ids %x and %q after %x and %q", next, d, o, derived, own)
+		}
+	}
+}
