@@ -80,3 +80,25 @@ func lockRecord(t *testing.T, conn *sql.Conn) (string, func(string)) {
 		harness.MariaDBExec(t, conn, "SELECT 1 FROM mqb_checkpoints WHERE `key` = ? FOR UPDATE", key)
 	}
 }
+
+func TestRemoveDeletesOnlyTheRecordsWithThePrefix(t *testing.T) {
+	server := harness.MariaDB(t)
+	store := openStore(t, server.URL(server.NewDatabase(t)))
+	defer store.Close()
+
+	others := []string{"c/R_/1", "c/r_0/1", "c/rx/1"}
+	for _, key := range append([]string{"c/r_/1", "c/r_/ü"}, others...) {
+		if _, err := checkpoint.Claim(t.Context(), store, checkpoint.ClaimRequest{Key: key, ClusterUID: "c", RouteUID: "r", Epoch: 1, Run: "run"}); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	if err := store.Remove(t.Context(), "c/r_/"); err != nil {
+		t.Fatal(err)
+	}
+
+	left, err := store.List(t.Context(), "c/")
+	if !slices.EqualFunc(left, others, func(entry checkpoint.Entry, key string) bool { return entry.Key == key }) {
+		t.Errorf("left: %+v (%v)", left, err)
+	}
+}
