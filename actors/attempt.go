@@ -545,6 +545,9 @@ func (a *attempt) claimRecord(ctx context.Context, store checkpoint.Store, claim
 	}
 	if mark != nil {
 		req.Floor = &checkpoint.Floor{Store: mark.Store, Epoch: mark.Epoch, Version: mark.Version}
+		if claim.Leg != connectors.LegOut {
+			req.Floor.Store = store.Identity() // its address may change; epoch and version still expose an old copy
+		}
 	}
 
 	claimed, err := checkpoint.Claim(ctx, store, req)

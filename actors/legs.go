@@ -66,7 +66,7 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 		}
 
 		next.Position = start
-		if len(stored) > 0 && stored[0].Input != current[0].Input || !slices.ContainsFunc(legs, func(leg *openLeg) bool { return !leg.rereads }) {
+		if len(stored) > 0 && inputChanged(stored[0], current[0]) || !slices.ContainsFunc(legs, func(leg *openLeg) bool { return !leg.rereads }) {
 			next.Choices = nil // other records may have their numbers now
 		}
 	case route.ResumeNever:
@@ -123,7 +123,15 @@ func (a *attempt) claimFormerLegs(ctx context.Context, rt *runtime, claim connec
 		stores[leg.Store] = rt.legs[i].store
 	}
 
-	for at, old := range stored {
+	added := slices.DeleteFunc(slices.Clone(current), func(leg checkpoint.Leg) bool { return !isNew(leg) })
+	for at := range stored {
+		old := &stored[at]
+		if old.Store != "" && !old.Removed && !hasEndpoint(current, old.Endpoint) {
+			if err := a.followMovedStore(ctx, old, added, stores); err != nil {
+				return nil, nil, fmt.Errorf("previous output %s: %w", old.Name, err)
+			}
+		}
+
 		if hasEndpoint(current, old.Endpoint) || stores[old.Store] == nil || old.Removed && (old.Store != "" || !slices.ContainsFunc(current, isNew)) {
 			continue
 		}
@@ -136,12 +144,36 @@ func (a *attempt) claimFormerLegs(ctx context.Context, rt *runtime, claim connec
 		records[old.Record] = claim.Record
 		for i, leg := range current {
 			if isNew(leg) && rt.legs[i].ownsState(claim.Partition, claim.Record.SinkState) {
-				stored[at].Name, stored[at].Endpoint = leg.Name, leg.Endpoint
+				old.Name, old.Endpoint = leg.Name, leg.Endpoint
 			}
 		}
 	}
 
 	return stored, records, nil
+}
+
+// followMovedStore updates old.Store if the store of an added leg has the record of old. That is
+// the same database at another address.
+func (a *attempt) followMovedStore(ctx context.Context, old *checkpoint.Leg, added []checkpoint.Leg, stores map[string]checkpoint.Store) error {
+	if slices.ContainsFunc(added, func(leg checkpoint.Leg) bool { return leg.Store == old.Store }) {
+		return nil
+	}
+
+	for _, leg := range added {
+		if leg.Store == "" {
+			continue
+		}
+
+		switch _, err := stores[leg.Store].Load(ctx, a.recordKey(old.Record)); {
+		case err == nil, errors.Is(err, checkpoint.ErrLocked):
+			old.Store = leg.Store
+			return nil
+		case !errors.Is(err, checkpoint.ErrNotFound):
+			return err
+		}
+	}
+
+	return nil
 }
 
 func hasEndpoint(legs []checkpoint.Leg, endpoint string) bool {
@@ -222,11 +254,12 @@ func assignRecords(current, stored []checkpoint.Leg) (previous, left []checkpoin
 }
 
 // slowestPosition returns a position that all legs of the previous run have passed. The route's own
-// is one, but it may be older than theirs.
+// is one, but it may be older than theirs. Legs without Input don't count: their older build didn't
+// move back those that skip nothing.
 func slowestPosition(ofRoute checkpoint.Record, records legRecords) message.Position {
 	var positions []message.Position
 	for _, leg := range ofRoute.Legs {
-		if !leg.Removed {
+		if !leg.Removed && leg.Input != "" {
 			positions = append(positions, records[leg.Record].Position) // zero if its store is gone
 		}
 	}
@@ -246,13 +279,18 @@ func laterPosition(a, b message.Position) message.Position {
 	return a
 }
 
+// inputChanged is false for the legs of older builds, which didn't store the input.
+func inputChanged(previous, current checkpoint.Leg) bool {
+	return previous.Input != "" && previous.Input != current.Input
+}
+
 // checkSkipping refuses a change after which a leg that is ahead would skip records that nobody has written.
 func (l *openLeg) checkSkipping(start message.Position, current, previous checkpoint.Leg) error {
 	if l.rereads || promisedEnd(l.claim.Record).Compare(start) <= 0 {
 		return nil
 	}
 
-	if previous.Input != "" && previous.Input != current.Input {
+	if inputChanged(previous, current) {
 		return connectors.Permanent(errors.New("the input changed while this output is ahead of another one, so it might skip records"), "restore the previous input"+untilCaughtUp)
 	}
 
@@ -310,7 +348,13 @@ func (l *openLeg) startAt(ctx context.Context, start message.Position, isNew boo
 	}
 
 	if next.Position.Compare(start) < 0 {
-		next.Position, next.Intents, next.Verdicts = laterPosition(start, promisedEnd(next)), nil, nil
+		if promisedEnd(next).Compare(start) > 0 {
+			// The part can't be made again without its first records, but a former owner may still publish it.
+			return connectors.Permanent(fmt.Errorf("the output returns inside its unfinished part %s, so it might skip or repeat records", next.Intents[0].Name),
+				"leave it out until the other outputs have passed that part")
+		}
+
+		next.Position, next.Intents, next.Verdicts = start, nil, nil
 		next.Generation = l.claim.Generation
 	}
 

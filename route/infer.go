@@ -334,6 +334,16 @@ func (j *legJudge) checkWay(types Types) {
 		}
 	case j.output.HasChoice(ChoiceStored, j.spec, types):
 		j.addReason(question, "yes", "the choice of the switch is committed first")
+		if j.source.CountsRows && j.source.Mutable {
+			j.conditions = append(j.conditions, "an integer cursor_column has no negative values (otherwise deleting a row after a failure may lose the next one)")
+		}
+	}
+
+	// A restart frees the keys after the slowest leg, and another partition may take them.
+	for _, s := range j.stages {
+		if s.Shape == ShapeDrop && s.Serial {
+			j.conditions = append(j.conditions, "messages with the same key of "+s.name+" are in the same partition (otherwise a crash may let a key pass twice)")
+		}
 	}
 
 	for _, m := range (OutputLeg{Endpoint: &j.spec.Input, Through: j.output.Through}).Middlewares() {

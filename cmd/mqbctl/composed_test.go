@@ -22,6 +22,7 @@ type composedRoute struct {
 	*testing.T
 	dir     string
 	input   string
+	setting string // a further key of the route
 	records int
 }
 
@@ -49,7 +50,7 @@ func (c *composedRoute) try(more int, output string, args ...string) (summary, r
 		c.Fatal(err)
 	}
 
-	text := "r:\n  input: {" + c.input + "}\n  checkpoint_interval: 1h\n  output: {" + output + "}\n"
+	text := "r:\n  input: {" + c.input + "}\n  checkpoint_interval: 1h\n  " + c.setting + "\n  output: {" + output + "}\n"
 	return runFile(c.T, writeFile(c.T, "r.yaml", strings.ReplaceAll(text, "DIR", c.dir)), c.dir, args...)
 }
 
