@@ -94,6 +94,8 @@ type Holder interface {
 	Due() time.Time
 	// Held returns the number of messages that are held.
 	Held() int
+	// Expire makes all held messages due, because no others will arrive.
+	Expire()
 }
 
 // Stage is a configured middleware. All runs of a route on a node share it, with its

@@ -68,7 +68,7 @@ const (
 // AggregateConfig configures aggregate. Its own entry and those of the list are equal.
 type AggregateConfig struct {
 	AggregateEntry
-	Entries     []AggregateEntry `yaml:"entries" min:"1" doc:"A list of {key, fields, expression, into, output, emit}, for several aggregates."`
+	Entries     []AggregateEntry `yaml:"entries" doc:"A list of {key, fields, expression, into, output, emit}, for several aggregates."`
 	Store       string           `yaml:"store" names:"url" doc:"Where the states are kept: postgres://…/database[/table], mysql://…, mongodb://…, sqlite:///file.db or sled:///directory."`
 	Consistency string           `yaml:"consistency" default:"shared" enum:"shared|single_writer" doc:"single_writer allows states in memory, without a store. With a store, any number of nodes can change it."`
 	MaxKeys     int              `yaml:"max_keys" default:"1000000" min:"0" doc:"Maximum number of states in memory. The oldest are forgotten first. 0 means no limit."`

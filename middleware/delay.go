@@ -29,7 +29,7 @@ func delayType() connectors.MiddlewareType {
 
 // DelayConfig configures delay.
 type DelayConfig struct {
-	Delay time.Duration `yaml:"delay_ms" required:"true" min:"1ms" max:"1h" doc:"Time per message."`
+	Delay time.Duration `yaml:"delay_ms" required:"true" min:"0ms" max:"1h" doc:"Time per message."`
 }
 
 // Summary implements route.Summarizer.

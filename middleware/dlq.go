@@ -32,5 +32,5 @@ func (c *DLQConfig) Validate(route.Side) []error {
 // Summary implements route.Summarizer.
 func (*DLQConfig) Summary() string {
 	return "Sends records that cannot be read, transformed or written to another output, and sets `on_error: dlq`. The position moves past a record only after its dead letter is stored. Connection errors do not create dead letters: the route retries until the system is back.\n\n" +
-		"A dead letter has the payload and metadata of the record, and the reason in `mqb.dlq.error`. `mqb.dlq.route`, `.partition`, `.ordinal` and `.place` say where it came from. Its `mqb.id` stays the same if it is sent again, so you can remove duplicates."
+		"A dead letter has the payload and metadata of the record, and the reason in `mqb.dlq.error`. `mqb.dlq.route`, `.partition`, `.ordinal` and `.place` say where it came from, and `.timestamp_ms` when it was written. Its `mqb.id` stays the same if it is sent again, so you can remove duplicates."
 }

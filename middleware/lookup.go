@@ -35,7 +35,7 @@ func lookupType() connectors.MiddlewareType {
 // LookupConfig configures lookup. Its own entry and those of the list are equal.
 type LookupConfig struct {
 	LookupEntry
-	Entries     []LookupEntry `yaml:"entries" min:"1" doc:"A list of {from, into, metadata, payload}, to ask several services at the same time."`
+	Entries     []LookupEntry `yaml:"entries" doc:"A list of {from, into, metadata, payload}, to ask several services at the same time."`
 	Concurrency int           `yaml:"concurrency" default:"16" min:"1" max:"1000" doc:"Requests in flight, if the service answers one message at a time."`
 
 	entries []*LookupEntry

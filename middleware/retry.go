@@ -23,10 +23,10 @@ func retryType() connectors.MiddlewareType {
 
 // RetryConfig configures retry.
 type RetryConfig struct {
-	MaxAttempts     int           `yaml:"max_attempts" default:"3" min:"1" max:"1000" doc:"Maximum number of attempts, including the first."`
+	MaxAttempts     int           `yaml:"max_attempts" default:"3" min:"0" max:"1000" doc:"Maximum number of attempts, including the first. 0 is the same as 1."`
 	InitialInterval time.Duration `yaml:"initial_interval_ms" default:"100" min:"0ms" max:"1h" doc:"Pause before the second attempt."`
 	MaxInterval     time.Duration `yaml:"max_interval_ms" default:"5000" min:"0ms" max:"1h" doc:"Maximum pause."`
-	Multiplier      float64       `yaml:"multiplier" default:"2.0" min:"1" max:"100" doc:"Factor between one pause and the next. Each pause varies by up to half at random."`
+	Multiplier      float64       `yaml:"multiplier" default:"2.0" min:"0" max:"100" doc:"Factor between one pause and the next. Each pause varies by up to half at random."`
 }
 
 // Summary implements route.Summarizer.

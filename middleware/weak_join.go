@@ -38,7 +38,7 @@ func weakJoinType() connectors.MiddlewareType {
 type WeakJoinConfig struct {
 	GroupBy       string        `yaml:"group_by" required:"true" doc:"The metadata that messages of a group have in common. Messages without it form a group of their own."`
 	ExpectedCount int           `yaml:"expected_count" required:"true" min:"0" max:"100000" doc:"Number of messages in a group."`
-	Timeout       time.Duration `yaml:"timeout_ms" required:"true" min:"1ms" max:"24h" doc:"Maximum time that a group waits for its messages."`
+	Timeout       time.Duration `yaml:"timeout_ms" required:"true" min:"1ms" max:"24h" doc:"Maximum time that a group waits for its messages. With exit_on_empty, the end of the input also ends the wait."`
 	BranchBy      string        `yaml:"branch_by" doc:"The metadata that names the field of each message in the result. Without it, the result is a list."`
 	Required      []string      `yaml:"required" doc:"With branch_by: the fields that a group needs, instead of expected_count."`
 	OnTimeout     string        `yaml:"on_timeout" default:"fire" enum:"fire|discard" doc:"What to do with an incomplete group. fire: pass on what there is. discard: skip and count it."`
@@ -108,6 +108,14 @@ func (m *weakJoin) Due() time.Time {
 
 // Held implements connectors.Holder.
 func (m *weakJoin) Held() int { return m.held }
+
+// Expire implements connectors.Holder.
+func (m *weakJoin) Expire() {
+	now := time.Now()
+	for _, group := range m.order {
+		group.due = now
+	}
+}
 
 // Process takes all messages and returns the groups that are complete or due.
 func (m *weakJoin) Process(_ context.Context, b *message.Batch) error {

@@ -174,6 +174,12 @@ func (d *decoder) resolveReference(n *node, side Side, path string) bool {
 		*copied = node{kind: mappingNode, line: copied.line, col: copied.col, entries: []entry{{key: copied.text, line: copied.line, col: copied.col, value: &node{}}}}
 	}
 
+	for _, endpoint := range []*node{n, copied} {
+		if e := endpoint.findEntry("middlewares"); e != nil {
+			e.value.numberedToList()
+		}
+	}
+
 	if outer := n.findEntry("middlewares"); outer != nil && outer.value.kind == sequenceNode {
 		inner := copied.takeEntry("middlewares")
 		if inner != nil && side == Output {

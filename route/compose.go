@@ -100,7 +100,17 @@ func nameBranch(branches []Branch, i int) string {
 		return e.Type
 	}
 
-	return e.Type + "-" + e.Fingerprint()
+	name := e.Type + "-" + e.Fingerprint()
+	if branches[i].onlyDiscards() && slices.ContainsFunc(branches[:i], Branch.onlyDiscards) {
+		return fmt.Sprintf("%s-%d", name, i) // it has no effect, so its position doesn't matter
+	}
+
+	return name
+}
+
+// onlyDiscards reports whether the branch is a null without a name and middlewares.
+func (b Branch) onlyDiscards() bool {
+	return b.Endpoint.Type == "null" && b.Name == "" && b.Endpoint.Name == "" && len(b.Endpoint.Middlewares) == 0
 }
 
 // Fingerprint is a hash of the endpoint without its secrets, middlewares and name.
@@ -257,7 +267,7 @@ func (c *FanoutConfig) Validate(Side) []error {
 type SwitchConfig struct {
 	MetadataKey string              `yaml:"metadata_key" doc:"The metadata to compare with the names of cases."`
 	Cases       map[string]Endpoint `yaml:"cases" doc:"An output for each value of metadata_key."`
-	When        []SwitchCase        `yaml:"when" min:"1" doc:"A list of {if: expression, to: output}, instead of cases. The first true expression decides."`
+	When        []SwitchCase        `yaml:"when" doc:"A list of {if: expression, to: output}, instead of cases. The first true expression decides."`
 	Default     *Endpoint           `yaml:"default" doc:"The output for all other messages. Without it they are skipped, and counted as filtered and unmatched."`
 
 	cases    []string // the names of Cases, sorted

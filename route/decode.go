@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/access"
@@ -259,6 +260,12 @@ func (d *decoder) decodeRoute(name string, n *node) {
 	}
 
 	out = d.decodeEndpoint(output.value, Output, "output")
+
+	for _, key := range reservedNames(tuningRouteKeys) {
+		if e := n.takeEntry(key); e != nil && !isHarmless(e, tuningRouteKeys) {
+			d.warnAt(e, "tunes mq-bridge and has no effect")
+		}
+	}
 
 	var keys routeKeys
 	SetDefaults(&keys)
@@ -584,6 +591,7 @@ func (d *decoder) endpointConfig(e *entry, side Side, path string) Endpoint {
 
 func (d *decoder) decodeMiddlewares(n *node, side Side, path string) []Middleware {
 	d.parseStructured(n)
+	n.numberedToList()
 	if n.kind == nullNode {
 		return nil
 	}
@@ -618,6 +626,27 @@ func (d *decoder) decodeMiddlewares(n *node, side Side, path string) []Middlewar
 	}
 
 	return out
+}
+
+// numberedToList turns a mapping such as {0: a, 1: b} into a list. It leaves other nodes as they are.
+func (n *node) numberedToList() {
+	number := func(key string) int {
+		if i, err := strconv.Atoi(key); err == nil {
+			return i
+		}
+
+		return -1
+	}
+	if n.kind != mappingNode || slices.ContainsFunc(n.entries, func(e entry) bool { return number(e.key) < 0 }) {
+		return
+	}
+
+	sortEntries(n, number)
+	for _, e := range n.entries {
+		n.items = append(n.items, e.value)
+	}
+
+	n.kind, n.entries = sequenceNode, nil
 }
 
 func (d *decoder) middlewareConfig(e *entry, side Side, path string) (Middleware, bool) {

@@ -281,7 +281,7 @@ func TestDecodeRefuses(t *testing.T) {
 		"middleware on wrong side":   {"input: {static: x}\noutput:\n  null:\n  middlewares:\n    - id: a\n", "5:7", "cannot stand on an output"},
 		"two names in a middleware":  {"input:\n  static: x\n  middlewares:\n    - filter: a\n      id: b\n", "5:7", "one level deeper"},
 		"reserved key":               {broker + "    delayed_ack: true\n", "6:5", "not supported yet"},
-		"key that would be ignored":  {broker + "commit_concurrency_limit: 5\n", "6:1", "not supported yet"},
+		"key that would be ignored":  {broker + "delivery_mode: shared_outbox\n", "6:1", "not supported yet"},
 		"duplicate key":              {broker + "    topic: u\n", "6:5", "twice, first in line 5"},
 		"duplicate route":            {"routes:\n  a: {input: {static: x}}\n  a: {input: {static: x}}\n", "3:3", "twice"},
 		"Validate names a field":     {"input:\n  broker:\n    url: u\n    topic: t\n    format: json\n", "5:13", "json is for outputs"},
@@ -661,8 +661,13 @@ startup_timeout_ms:
 		t.Errorf("%v\n%s", err, r.Normalized())
 	}
 
-	_, err = route.Decode("f.yaml", []byte("input: {static: x}\ncommit_concurrency_limit: 5\n"), testTypes{}, route.Options{})
-	if err == nil || !strings.Contains(err.Error(), "not supported yet (remove the key, or set it to 4096)") {
+	f, err = route.Decode("f.yaml", []byte("input: {static: x}\ncommit_concurrency_limit: 5\n"), testTypes{}, route.Options{})
+	if err != nil || len(f.Warnings) != 1 {
+		t.Errorf("a tuning key: %+v, %v", f, err)
+	}
+
+	_, err = route.Decode("f.yaml", []byte("input: {static: x}\ndelivery_mode: shared_outbox\n"), testTypes{}, route.Options{})
+	if err == nil || !strings.Contains(err.Error(), "not supported yet (remove the key, or set it to direct_hold)") {
 		t.Errorf("another value: %v", err)
 	}
 }

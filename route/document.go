@@ -43,6 +43,7 @@ func routePage(types Types) string {
 	p.row("`output`", "an endpoint", "`null`", "Where records go. Without an output they are discarded.")
 	p.writeFields(reflect.TypeFor[routeKeys](), "")
 	p.writeUnsupported("Keys", reservedNames(unsupportedRouteKeys))
+	p.text("\nKeys without an effect: `" + strings.Join(reservedNames(tuningRouteKeys), "`, `") + "`.")
 	p.text("\n" + storesDocument(types))
 
 	p.text("\n## Endpoints\n\n| Endpoint | Use |\n|---|---|")

@@ -52,10 +52,11 @@ type rollKeys struct {
 
 // unsupportedRouteKeys are keys of mq-bridge that are not supported yet. See
 // reservedKey.
-var unsupportedRouteKeys = []string{
-	"commit_concurrency_limit=4096", "delivery_mode=direct_hold",
-	"empty_batch_delay_ms=10", "startup_timeout_ms=5000",
-}
+var unsupportedRouteKeys = []string{"delivery_mode=direct_hold"}
+
+// tuningRouteKeys tune parts of mq-bridge that mqb doesn't have. Other values than these
+// defaults cause a warning.
+var tuningRouteKeys = []string{"commit_concurrency_limit=4096", "empty_batch_delay_ms=10", "startup_timeout_ms=5000"}
 
 // applicationKeys configure the process of mq-bridge. They only cause a warning, so
 // files of mq-bridge work unchanged.

@@ -28,6 +28,10 @@ func Schema(types Types) map[string]any {
 	route := s.fieldsSchema(reflect.TypeFor[routeKeys]())
 	allowHarmless(route, unsupportedRouteKeys)
 	properties := route["properties"].(object)
+	for _, key := range reservedNames(tuningRouteKeys) {
+		properties[key] = object{"description": "Has no effect."}
+	}
+
 	properties["input"] = object{"$ref": "#/$defs/input", "description": "Where records come from."}
 	properties["output"] = object{"$ref": "#/$defs/output", "description": "Where they go. Without one they are discarded."}
 	route["required"] = []any{"input"}
@@ -198,7 +202,8 @@ func (s schemaMaker) middlewaresSchema(side Side) object {
 		forms = append(forms, object{"enum": bare})
 	}
 
-	return object{"type": []any{"array", "null"}, "items": object{"anyOf": forms}}
+	item := object{"anyOf": forms}
+	return object{"type": []any{"array", "object", "null"}, "items": item, "propertyNames": object{"pattern": "^[0-9]+$"}, "additionalProperties": item}
 }
 
 // configSchema describes the value of an endpoint or a middleware. empty is true if

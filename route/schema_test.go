@@ -71,6 +71,7 @@ func TestSchemaAndDecoderAgreeOnEveryKey(t *testing.T) {
 		"input: {static: x}\noutput: {}", "input: {static: x}\noutput: memory", "input: {static: x}\noutput: \"null\"", "input: {static: x}\noutput: [memory]", "input: {static: x}\noutput: []",
 		"input: {memory: {}}", "input: {static: x, broker: {url: u, topic: t}}", "input: {static: x, middlewares: null}", "input: {static: x, middlewares: []}",
 		"input: {static: x, middlewares: [{filter: x}]}", "input: {static: x, middlewares: [{filter: x, other: y}]}", "input: {static: x, middlewares: [{fliter: x}]}", "input: {static: x, middlewares: {filter: x}}",
+		"input: {static: x, middlewares: {'0': {filter: x}}}", "input: {static: x, middlewares: {a: {filter: x}}}", "input: {static: x}\nstartup_timeout_ms: 1",
 		"input: {middlewares: [{filter: x}]}", "input: {static: {body: x}}", "input: {static: {}}", "input: {static: 5}", "input: {static: [x]}", "input: {static: {body: x, x: y}}",
 		"routes: {a: {input: {static: x}}}\nlog_level: info", "routes: {a: {input: {static: x}}}\nb: {input: {static: x}}", "routes: {a: {input: {static: x}}}\nx-anchors: {a: 1}",
 		"a: {input: {static: x}}", "a: {input: {static: x}}\nb: {output: memory}", "log_level: info", "log_level: info\na: {input: {static: x}}", "a: 5",

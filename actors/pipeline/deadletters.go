@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/hook"
@@ -21,6 +22,7 @@ const (
 	metaLetterPartition = "mqb.dlq.partition"
 	metaLetterOrdinal   = "mqb.dlq.ordinal"
 	metaLetterPlace     = "mqb.dlq.place"
+	metaLetterTime      = "mqb.dlq.timestamp_ms"
 	metaLetterID        = "mqb.dlq.message_id" // the record's own mqb.id, if it has one
 )
 
@@ -110,6 +112,7 @@ func (d *DeadLetters) buildMessages(claim *connectors.Claim, letters []deadLette
 	batch := d.batch
 	batch.Clear()
 	identity := claim.Identity()
+	now := strconv.AppendInt(nil, time.Now().UnixMilli(), 10)
 	for i := range letters {
 		letter := &letters[i]
 		batch.AppendFrom(letter.record, 0)
@@ -129,6 +132,7 @@ func (d *DeadLetters) buildMessages(claim *connectors.Claim, letters []deadLette
 		batch.PutMeta(at, metaLetterPartition, []byte(claim.Partition.ID))
 		batch.PutMeta(at, metaLetterOrdinal, strconv.AppendInt(nil, letter.ordinal, 10))
 		batch.PutMeta(at, metaLetterPlace, []byte(letter.place))
+		batch.PutMeta(at, metaLetterTime, now)
 	}
 
 	return batch

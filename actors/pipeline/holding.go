@@ -15,13 +15,15 @@ type heldItems struct {
 	in      <-chan item
 	holders []connectors.Holder
 	end     item // an end of the input that waits, if its endNumber isn't 0
+	// exitOnEmpty: nothing follows an end of the input.
+	exitOnEmpty bool
 	// position is the end of the last batch.
 	position   message.Position
 	positioner message.Positioner
 }
 
-func newHeldItems(chain []connectors.Middleware, in <-chan item) *heldItems {
-	h := &heldItems{in: in}
+func newHeldItems(chain []connectors.Middleware, in <-chan item, exitOnEmpty bool) *heldItems {
+	h := &heldItems{in: in, exitOnEmpty: exitOnEmpty}
 	for _, middleware := range chain {
 		if holder, ok := middleware.(connectors.Holder); ok {
 			h.holders = append(h.holders, holder)
@@ -46,6 +48,12 @@ func (h *heldItems) due() (first time.Time) {
 // nothing that is held.
 func (h *heldItems) next(working context.Context) (it item, ok bool) {
 	for {
+		if h.exitOnEmpty && h.end.endNumber > 0 {
+			for _, holder := range h.holders {
+				holder.Expire()
+			}
+		}
+
 		due := h.due()
 		if due.IsZero() || working.Err() != nil {
 			if h.end.endNumber > 0 && due.IsZero() {

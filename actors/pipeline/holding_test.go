@@ -124,6 +124,7 @@ func (settling) Settle(context.Context, message.Position) error { return nil }
 type waiting struct{ each }
 
 func (waiting) Due() time.Time { return time.Time{} }
+func (waiting) Expire()        {}
 func (waiting) Held() int      { return 0 }
 
 // Hazard: a caller is told that its message is written, while it waits in memory for others.

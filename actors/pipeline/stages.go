@@ -55,7 +55,7 @@ func (r *run) stageLoop(ctx context.Context, chain []connectors.Middleware, in <
 	defer close(out)
 	working, stop := r.stopOnDrain(ctx)
 	defer stop()
-	items := newHeldItems(chain, in)
+	items := newHeldItems(chain, in, r.Claim.Spec.ExitOnEmpty)
 	for {
 		it, ok := items.next(working)
 		if !ok {

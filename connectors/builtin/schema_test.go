@@ -108,7 +108,6 @@ func TestMistakesAreRefusedByDecoderAndSchema(t *testing.T) {
 		"no topic":                          "input: {kafka: {url: u}}",
 		"a list for an output":              in + "output: []",
 		"no destination in a fanout":        in + "output: {fanout: []}",
-		"a switch without a target":         in + "output: {switch: {when: []}}",
 		"middlewares and no endpoint":       in + "output: {middlewares: [metrics]}",
 		"a number in quotes":                in + `batch_size: "5"`,
 		"a batch of nothing":                in + "batch_size: 0",
@@ -139,7 +138,7 @@ func TestMistakesAreRefusedByDecoderAndSchema(t *testing.T) {
 // deliver none.
 func TestAnOutputThatDeliversNowhereIsRefusedAndDoesNotTakeEverything(t *testing.T) {
 	t.Parallel()
-	for _, output := range []string{"{fanout: []}", "{fanout: }", "{switch: {}}", "{switch: {when: [], default: null}}", "[]", "{middlewares: []}", "[{memory: {topic: t}}]"} {
+	for _, output := range []string{"{fanout: []}", "{fanout: }", "{switch: {}}", "{switch: {when: []}}", "{switch: {when: [], default: null}}", "[]", "{middlewares: []}", "[{memory: {topic: t}}]"} {
 		if err := decode("input: {static: x}\noutput: " + output); err == nil {
 			t.Errorf("output: %s decodes", output)
 		}

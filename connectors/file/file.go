@@ -30,7 +30,8 @@ type Config struct {
 	Mode           string        `yaml:"mode" default:"consume" doc:"Sources: consume reads each file from its beginning, and resumes where it stopped. group_subscribe does the same, and adds the metadata file_offset: the byte after the record."`
 	GroupID        string        `yaml:"group_id" doc:"Has no effect, because each route has its own position."`
 	SourceMetadata bool          `yaml:"source_metadata" doc:"Sources: add the metadata mqb.src.file_path and mqb.src.file_record, which counts from 0."`
-	NameBy         string        `yaml:"name_by" default:"auto" doc:"Sinks: auto appends to the file at path. source_position writes immutable parts into the directory at path, and names them after their records."`
+	NameBy         string        `yaml:"name_by" default:"auto" doc:"Sinks: auto (or write_time) appends to the file at path. source_position writes immutable parts into the directory at path, and names them after their records."`
+	Idempotency    bool          `yaml:"idempotency" doc:"Sinks: true turns name_by: auto into source_position."`
 	Fsync          string        `yaml:"fsync" default:"batch" enum:"off|batch|periodic" doc:"Sinks that append: batch waits for the disk before each commit of the position. periodic does so too, but commits at most once per fsync_interval_ms. off doesn't wait, so a crash of the machine may lose records. Parts always wait for the disk."`
 	FsyncInterval  time.Duration `yaml:"fsync_interval_ms" default:"1000" min:"1ms" doc:"The shortest time between commits with fsync: periodic."`
 	Delete         bool          `yaml:"delete" doc:"Sources: delete each file once all of its records are durable, unless it has grown since. Never use a file name twice. Complete each file before its name matches the path, for example by moving it into place."`
@@ -62,8 +63,12 @@ func (c *Config) Remarks(side route.Side) []string {
 	return []string{c.Path + " is read line by line, not as CSV (set format: csv, or raw for plain lines)"}
 }
 
-// Validate reports wrong values. The decoder has already checked keys and types.
+// Validate reports wrong values and applies Idempotency. The decoder has checked keys and types.
 func (c *Config) Validate(side route.Side) []error {
+	if c.Idempotency && c.NameBy == "auto" {
+		c.NameBy = "source_position"
+	}
+
 	var errs []error
 	bad := func(key, format string, args ...any) {
 		errs = append(errs, fmt.Errorf(key+": "+format, args...))
@@ -102,9 +107,7 @@ func (c *Config) Validate(side route.Side) []error {
 			if strings.Contains(c.Path, partitionToken) {
 				bad("path", "%s is for files that are appended to (remove it: parts have the partition in their names)", partitionToken)
 			}
-		case "", "auto":
-		case "write_time":
-			bad("name_by", "write_time is for object stores (use source_position for parts, or auto to append to one file)")
+		case "", "auto", "write_time":
 		default:
 			bad("name_by", "unknown value %q (use auto or source_position)", c.NameBy)
 		}
@@ -218,7 +221,7 @@ func Type() connectors.Type {
 			Sink:   func(config any) route.SinkCapabilities { return config.(*Config).sinkCapabilities() },
 			URIs:   []route.URI{{Scheme: "file", Host: "path", Path: "path"}},
 			Reserved: []string{
-				"encryption", "idempotency=false", "read_from_tail=false",
+				"encryption", "read_from_tail=false",
 			},
 		},
 		NewSource: newSource,

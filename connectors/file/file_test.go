@@ -147,7 +147,7 @@ func TestConfigErrors(t *testing.T) {
 		{route.Input, Config{Path: "x", Format: "csv", CSV: CSVConfig{Header: true, Separator: "::"}}, "csv.separator: must be one ASCII byte"},
 		{route.Input, Config{Path: "x", Format: "csv", CSV: CSVConfig{Header: true, Separator: "\""}}, "csv.separator"},
 		{route.Input, Config{Path: "x", Format: "csv", CSV: CSVConfig{Header: true, OnMismatch: "drop"}}, "csv.on_mismatch"},
-		{route.Output, Config{Path: "x", Format: "json", NameBy: "write_time"}, "use source_position for parts"},
+		{route.Output, Config{Path: "x", Format: "json", NameBy: "time"}, "use auto or source_position"},
 		{route.Output, Config{Path: "x", Format: "csv", NameBy: "source_position", CSV: CSVConfig{Header: true, Separator: "auto"}}, "csv.separator: auto is for sources"},
 		{route.Output, Config{Path: "x", Format: "csv", CSV: CSVConfig{Header: true, Columns: []string{"a", "b", "a"}}}, `csv.columns: "a" occurs twice`},
 		{route.Output, Config{Path: "x", Delimiter: ","}, "delimiter: \",\" may occur in the JSON"},
@@ -209,6 +209,16 @@ func TestLettersMayGoToTheStandardOutputOfTheRoute(t *testing.T) {
 		c := Config{Path: path}
 		if err := c.TakesLetters(&Config{Path: path}); (err == nil) != ok {
 			t.Errorf("%s: %v", path, err)
+		}
+	}
+}
+
+func TestIdempotencyWritesPartsUnlessNameByIsSet(t *testing.T) {
+	t.Parallel()
+	for nameBy, want := range map[string]route.Repeat{"auto": route.RepeatByName, "write_time": route.RepeatByTruncation} {
+		config := Config{Path: "x", Format: "raw", NameBy: nameBy, Idempotency: true}
+		if errs := config.Validate(route.Output); len(errs) > 0 || config.sinkCapabilities().Repeat != want {
+			t.Errorf("%s: %v, %+v", nameBy, errs, config.sinkCapabilities())
 		}
 	}
 }

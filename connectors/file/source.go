@@ -63,7 +63,7 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 		return s, nil
 	}
 
-	if strings.ContainsAny(p, "*?[{") {
+	if isPattern(p) {
 		if !doublestar.ValidatePattern(p) {
 			return nil, connectors.Permanent(fmt.Errorf("file source: %q is not a valid pattern", cfg.Path), "")
 		}
@@ -74,6 +74,17 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 	}
 
 	return s, nil
+}
+
+// isPattern reports whether a path is a pattern. Brackets and braces may be part of the name of an
+// existing file. * and ? never are, so that a stray file named *.csv doesn't hide all others.
+func isPattern(name string) bool {
+	if strings.ContainsAny(name, "*?") {
+		return true
+	}
+
+	_, err := os.Stat(name)
+	return err != nil && strings.ContainsAny(name, "[{")
 }
 
 // Partitions implements connectors.Source. It skips hidden files, as shells do, and the manifests

@@ -26,8 +26,8 @@ OUT = "file: {path: DIR/out, format: raw}"
 cases = []
 
 
-def run(name, source, sink, files, inside="", outside="", batch=100):
-    route = f"exit_on_empty: true\nbatch_size: {batch}\ninput:\n" + textwrap.indent(source, "  ") + "\n"
+def run(name, source, sink, files, inside="", outside="", batch=100, keys=""):
+    route = f"{keys}exit_on_empty: true\nbatch_size: {batch}\ninput:\n" + textwrap.indent(source, "  ") + "\n"
     if inside:
         route += "  middlewares:\n    - " + inside + "\n"
     route += "output:\n" + textwrap.indent(sink, "  ") + "\n"
@@ -220,5 +220,17 @@ step("retry without a pause", "retry: {initial_interval_ms: 0, max_interval_ms: 
 for keys in ["format: benthos_binary, max_bytes: 30", "drop_message_id: true", "drop_message_id: true, max_bytes: 20"]:
     run("pack: " + keys, CSV, OUT, {"in": "a\n1\n2\n3\n"}, outside="- pack: {" + keys + "}")
 run("unpack: ids", LINES, "file: {path: DIR/out, format: json}", {"in": "MQB1\1\0\3\0\2" + "".join(c * 15 + "z\1" + "7\1\1k\1v" for c in "ab")}, inside="unpack: {}")
+# Unusual spellings and values.
+run("file: write_time", LINES, "file: {path: DIR/out, format: raw, name_by: write_time, idempotency: true}", READINGS)
+run("file: brackets in a name", "file: {path: 'DIR/i[1]', format: raw}", OUT, {"i[1]": "a\n", "i1": "b\n"})
+run("tuning keys", LINES, OUT, READINGS, keys="commit_concurrency_limit: 2\nstartup_timeout_ms: 60000\nempty_batch_delay_ms: 0\n")
+for text in ["delay: {delay_ms: 0}", "retry: {max_attempts: 0, multiplier: 0.5}", "lookup: {from: {static: x}, into: a, entries: []}"]:
+    run(text, LINES, OUT, READINGS, outside="- " + text)
+run("aggregate: no entries", LINES, OUT, READINGS, inside="aggregate: {consistency: single_writer, " + KEY + "into: y, fields: {n: count}, entries: []}")
+run("weak_join: the input ends", LINES, OUT, {"in": "1\n2\n3\n"}, inside="weak_join: {group_by: g, expected_count: 2, timeout_ms: 3600000, on_timeout: discard}")
+run("fanout: two nulls", LINES, "fanout: [{'null': null}, {'null': null}, {" + OUT + "}]", READINGS)
+run("switch: two nulls", LINES, "switch: {when: [{if: k == 'b', to: {'null': null}}, {if: k == 'c', to: {'null': null}}], default: {" + OUT + "}}", READINGS)
+run("switch: no conditions", LINES, "switch: {metadata_key: c, cases: {x: {'null': null}}, when: [], default: {" + OUT + "}}", READINGS)
+run("numbered middlewares", LINES, OUT, READINGS, outside="'10': {transform: {expression: '{k: k + \"x\"}'}}\n'2': {transform: {expression: '{k: k + \"y\"}'}}")
 json.dump(cases, sys.stdout, indent=1, ensure_ascii=False)
 print()
