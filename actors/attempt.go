@@ -36,11 +36,11 @@ type attempt struct {
 	want  Desired
 	log   *slog.Logger
 	runID string // identifies this run in the record
-	// failingSince is the time of the first failure in a row of attempts without progress.
-	// It is zero if the previous attempt made progress.
+	// failingSince is the time of the first failure in a series of attempts without progress. It is zero
+	// if the previous attempt made progress.
 	failingSince time.Time
 	carryover    *connectors.Carryover
-	// maybeOwned means that an earlier attempt may have left the owner key to this node.
+	// maybeOwned means that an earlier attempt may have left this node holding the owner key.
 	maybeOwned bool
 	// previousEnd says how the previous run ended, for the history.
 	previousEnd string
@@ -59,7 +59,7 @@ type outcome struct {
 	err   error
 	// keyKept means that this node holds the owner key, or may hold it.
 	keyKept bool
-	// inputEnded means that the input ended, and that the route exits then.
+	// inputEnded means that the input ended and the route is set to exit at that point.
 	inputEnded bool
 	// promisesKept means that the parts promised by an older generation are finished. The
 	// current generation starts at once.
@@ -239,7 +239,7 @@ func (a *attempt) waitForRelease(ctx context.Context) error {
 	}
 }
 
-// openLeg is an output of a route on its way from the connection to the writer.
+// openLeg is an output that is being opened: it has a connection first, then a writer.
 type openLeg struct {
 	*legRuntime
 	prepared connectors.Prepared // nil once the writer owns the connection

@@ -77,7 +77,7 @@ func (r *failingReader) Close() error {
 	return nil
 }
 
-// Hazard: each failed run returns its messages to the queue, which deletes them after some returns.
+// Hazard: each failed run returns its messages to the queue, which deletes them after a few redeliveries.
 func TestWhatAFailedRunLeavesStaysUntilThePartitionLeavesTheNode(t *testing.T) {
 	c := new(consumer)
 	b := setup(t, Timing{Backoff: time.Millisecond, BackoffMax: 2 * time.Millisecond}, func(types []connectors.Type) []connectors.Type {

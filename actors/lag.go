@@ -212,8 +212,8 @@ func (m *lagMeter) closeSource() {
 	}
 }
 
-// measureLag measures once. On failure, the last value remains. Since nobody reads the
-// partition meanwhile, its lag isn't smaller.
+// measureLag measures once. On failure, the last value remains. It is still a lower bound as long as
+// nothing reads the partition.
 func (m *lagMeter) measureLag(ctx context.Context, list []lagTarget) {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()

@@ -59,7 +59,7 @@ func TestLagGrowsWhileNobodyRunsThePartition(t *testing.T) {
 			}
 
 			select {
-			case <-tick.C: // measured at a pace, without a signal
+			case <-tick.C: // lag is measured periodically, with no signal
 			case <-deadline:
 				t.Fatalf("not %s: %+v", what, list)
 			}

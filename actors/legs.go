@@ -101,7 +101,7 @@ func (a *attempt) describeLegs(rt *runtime, legs []*openLeg) []checkpoint.Leg {
 	input := rt.spec.Input.ContentFingerprint()
 	current := make([]checkpoint.Leg, len(legs))
 	for i, leg := range legs {
-		// A switch with another key no longer finds its stored choices.
+		// A switch whose key has changed can't find its stored choices.
 		conditions := append(leg.Conditions(rt.spec, a.node.cfg.Registry), leg.choiceKeys...)
 		current[i] = checkpoint.Leg{Name: leg.Name, Endpoint: leg.Endpoint.Fingerprint(), Input: input, Conditions: conditions}
 		if _, transactional := leg.sink.(connectors.TxSink); transactional {
@@ -188,8 +188,8 @@ func checkPartsFinished(record checkpoint.Record) error {
 	return connectors.Permanent(fmt.Errorf("the previous output has not finished part %s", record.Intents[0].Name), "run the previous version of the route first")
 }
 
-// mergeLegs prepares the record of a route that had several outputs, and has one now. If that
-// was one of them, it continues from the record of its leg.
+// mergeLegs prepares the record of a route that had several outputs, and has one now. If the remaining
+// output was one of the legs, it resumes from that leg's record.
 func (a *attempt) mergeLegs(ctx context.Context, rt *runtime, claim *connectors.Claim) error {
 	stored, records, err := a.claimFormerLegs(ctx, rt, *claim, nil)
 	if err != nil {
@@ -223,8 +223,9 @@ func (a *attempt) mergeLegs(ctx context.Context, rt *runtime, claim *connectors.
 	return commitRecord(ctx, rt.store, claim, next)
 }
 
-// assignRecords gives each leg the record of the stored leg with its endpoint, or else with its name.
-// It returns that stored leg for each one, zero for a new leg, and the stored legs that are left.
+// assignRecords matches each leg to a stored leg, by endpoint or else by name, and gives it that leg's
+// record. previous has the match of each leg, or zero for a new one. left has the unmatched stored
+// legs.
 func assignRecords(current, stored []checkpoint.Leg) (previous, left []checkpoint.Leg) {
 	previous, left = make([]checkpoint.Leg, len(current)), slices.Clone(stored)
 	for _, matches := range []func(leg, old checkpoint.Leg) bool{
@@ -330,12 +331,12 @@ func promisedEnd(record checkpoint.Record) message.Position {
 	return end
 }
 
-// startAt moves a leg forward that the route has passed, because it is new or was removed for a while.
+// startAt advances a leg that lags behind the route, because it is new or was removed for a while.
 // singleState is the state of the route's output, if it had only one until now.
 func (l *openLeg) startAt(ctx context.Context, start message.Position, isNew bool, singleState []byte) error {
 	next := l.claim.Record
 	if isNew {
-		next.SinkState = nil // of an older leg with this name; it would cut off what others have appended since
+		next.SinkState = nil // left by an older leg with this name; it would truncate what others have appended since
 	}
 
 	if l.ownsState(l.claim.Partition, singleState) {

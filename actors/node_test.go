@@ -363,7 +363,7 @@ func TestFencedByAnOperatorTheOwnerStartsOver(t *testing.T) {
 	}
 }
 
-// While the coordinator is away, the gate suspends runs. A new run with a new epoch follows.
+// While the coordinator is unavailable, the gate suspends runs. A new run with a new epoch follows.
 func TestCoordinatorOutageSuspendsAndANewRunFollows(t *testing.T) {
 	b := setup(t, Timing{})
 	hold := make(chan struct{})
@@ -516,7 +516,7 @@ func TestDrainGivesBackWhatWaitsInAMiddleware(t *testing.T) {
 	}
 }
 
-// If the coordinator is away for less than the lease's margin, for example during an election,
+// If the coordinator is unavailable for less than the lease's margin, for example during an election,
 // no run ends. The commit is retried under the same epoch.
 func TestCommitOutlivesACoordinatorThatElectsALeader(t *testing.T) {
 	b := setup(t, Timing{})

@@ -216,8 +216,8 @@ func (a *partitionActor) handleEnd(out outcome) {
 }
 
 // watchLease restarts a partition at the end of its input if the node's lease is lost. The
-// lease takes the owner key with it, and no other node was asked to take the partition. The
-// new run reaches the end again at once.
+// owner key is deleted with the lease, and no other node was asked to take the partition. The new run
+// reaches the end again at once.
 func (a *partitionActor) watchLease() {
 	a.wakeup++
 	ctx, session, wakeup, e, self := a.newContext(), a.node.cfg.Session, a.wakeup, a.node.engine, a.self

@@ -237,7 +237,7 @@ func (b *runtimeBuilder) openStores(ctx context.Context) (err error) {
 	return nil
 }
 
-// openBranch opens a part of a composed output, below the outputs through.
+// openBranch opens a part of a composed output. through lists the outputs above it.
 func (b *runtimeBuilder) openBranch(e *route.Endpoint, through []*route.Endpoint) (branch *branchRuntime, err error) {
 	spec, registry := b.rt.spec, b.cfg.Registry
 	branch = &branchRuntime{}
@@ -306,7 +306,7 @@ func (b *runtimeBuilder) openRequest(branch *branchRuntime, service route.Output
 	}
 
 	if len(service.Through) > 1 {
-		// A service must not take the second request for a record for a repeat of the first.
+		// A service must not mistake a record's second request for a retry of the first.
 		branch.requestLeg = b.uniqueName("request-" + service.Endpoint.Fingerprint())
 	}
 
@@ -410,7 +410,7 @@ type deadLetterSink struct {
 	name string
 }
 
-// newLetters returns the dead letters of a run, which open the dlq for the first one.
+// newLetters returns the DeadLetters of a run. They open the dlq when the first letter arrives.
 func (d deadLetterSink) newLetters(claim connectors.Claim) *pipeline.DeadLetters {
 	if d.Sink == nil {
 		return nil

@@ -139,7 +139,7 @@ type Record struct {
 	Choices map[string][]byte `json:"choices,omitempty"`
 }
 
-// Leg says which record an output has. It keeps the record when its name or its endpoint changes.
+// Leg maps an output to its checkpoint record. The output keeps that record if its name or its endpoint changes.
 type Leg struct {
 	Name string `json:"name"`
 	// Record is the Key.Leg of its record. Store is the identity of its own store, if it has one.

@@ -118,7 +118,7 @@ func Claim(ctx context.Context, store Store, req ClaimRequest) (Claimed, error) 
 		case errors.Is(err, ErrTooLarge), errors.Is(err, ErrRegressed):
 			return fail(err)
 		default:
-			// The write may have succeeded without a reply. The record tells.
+			// The write may have succeeded without a reply. Read the record to find out.
 			stored, loadErr := store.Load(ctx, req.Key)
 			if loadErr != nil || stored.Epoch != req.Epoch || stored.Run != req.Run || stored.Version != next.Version {
 				return fail(err)
@@ -277,9 +277,9 @@ const maxCommitTries = 8
 
 var errNotWritten = errors.New("not written")
 
-// Resolve reads the record to find out how a Swap over held ended, after a conflict or
-// a lost reply. It returns nil if this run wrote the record, ErrFenced or ErrRegressed.
-// Any other error means that nothing was written or that the store did not answer.
+// Resolve reads the record to find out how a Swap that replaces held ended, after a conflict or a lost
+// reply. It returns nil if this run wrote the record, ErrFenced or ErrRegressed. Any other error means
+// that nothing was written or that the store did not answer.
 func Resolve(ctx context.Context, store Store, key string, held Record) error {
 	_, err := loadOutcome(ctx, store, key, held)
 	return err

@@ -39,7 +39,7 @@ func Encode(rec Record) ([]byte, error) {
 }
 
 // EncodeSwap is Encode for the record of Store.Swap, whose version has to follow the expected one.
-// Databases store the numbers with a sign.
+// Databases store the numbers as signed integers.
 func EncodeSwap(key string, expected uint64, rec Record) ([]byte, error) {
 	if rec.Version != expected+1 || rec.Version > math.MaxInt64 || rec.Epoch > math.MaxInt64 {
 		return nil, fmt.Errorf("swap %s: version %d, epoch %d cannot follow version %d", key, rec.Version, rec.Epoch, expected)

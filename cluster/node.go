@@ -339,10 +339,10 @@ func (n *Node) putNode(ctx context.Context, id lease.LeaseID) error {
 	return nil
 }
 
-// Stop stops the node in order. It resigns as scheduler, then drains, commits and
-// releases all partitions, and finally revokes the lease. Other nodes take over each
-// partition as soon as it is released. If ctx ends first, Stop cancels the remaining
-// runs and returns an error. It returns after Run.
+// Stop stops the node gracefully. It resigns as scheduler, then drains, commits and releases all
+// partitions, and finally revokes the lease. Other nodes take over each partition as soon as it is
+// released. If ctx ends first, Stop cancels the remaining runs and returns an error. It returns after
+// Run.
 func (n *Node) Stop(ctx context.Context) error {
 	n.mu.Lock()
 	running, again := n.running, n.stopping

@@ -6,8 +6,8 @@ import (
 )
 
 // Carryover holds what a run leaves for the next run of its partition on this node, such as
-// messages that a queue has delivered and that aren't written yet. What nobody takes is closed
-// when the partition leaves the node. A nil Carryover holds nothing.
+// messages that a queue has delivered and that aren't written yet. Anything left over is closed when
+// the partition leaves the node. A nil Carryover holds nothing.
 type Carryover struct {
 	mu     sync.Mutex
 	left   io.Closer

@@ -121,14 +121,15 @@ type Source interface {
 
 // Connector is implemented by a source that has to connect to a server. Connect is called
 // before the claim, because the claim ends the previous run, and would leave the partition
-// without a reader if the server is unreachable. Other owners must not notice the call.
+// without a reader if the server is unreachable. The call must not disturb the current owner.
 type Connector interface {
 	Connect(ctx context.Context) error
 }
 
-// RowCounter is a Source with SourceCapabilities.CountsRows that knows when it doesn't count.
+// RowCounter is a Source with SourceCapabilities.CountsRows that can tell when its row numbers are stable.
 type RowCounter interface {
-	// CountsRows returns false if, reading from start again, no row after end gets a position up to end.
+	// CountsRows reports whether rows may be renumbered when they are read again from start. false means
+	// that every row after end still gets a position after end.
 	CountsRows(start, end message.Position) bool
 }
 
@@ -151,8 +152,8 @@ type Reader interface {
 	Close() error
 }
 
-// AnswerReader is a Reader some of whose records come from callers who wait for an answer.
-// Settle tells it which records are done.
+// AnswerReader is a Reader whose records may come from callers that wait for an answer. Settle tells
+// it which records are done.
 type AnswerReader interface {
 	Reader
 	// Answer passes on the replies of an output, before Settle covers their records. A reply
@@ -160,7 +161,7 @@ type AnswerReader interface {
 	Answer(replies *message.Batch)
 }
 
-// CallReader is an AnswerReader of which every record has a caller, such as HTTP requests.
+// CallReader is an AnswerReader whose records all have a caller, such as an HTTP client.
 type CallReader interface {
 	AnswerReader
 	// Refuse says that a record was refused. The run continues after it.
@@ -184,8 +185,8 @@ type CallHandler func(ctx context.Context, batch, replies *message.Batch) error
 
 // Sink is the configured output of a route. It is safe for concurrent use.
 type Sink interface {
-	// Prepare connects for one run, before the claim. Other owners must not notice the
-	// call: it takes no locks and no client id.
+	// Prepare connects for one run, before the claim. The call must not disturb the current owner: it
+	// takes no locks and no client id.
 	Prepare(ctx context.Context, partition Partition) (Prepared, error)
 	// Check connects and changes nothing (validate --connect).
 	Check(ctx context.Context) error
@@ -359,8 +360,8 @@ type PartWriter interface {
 	// OpenPart returns the records and bytes of the open part, or 0, 0.
 	OpenPart() (records, bytes int64)
 	// Seal ends the open part and returns its intent for the numbered positions [from, end),
-	// complete except for the generation. A promised part passes its name. The part isn't
-	// visible yet, and need not be durable until Publish returns.
+	// complete except for the generation. For a part that is already promised, the caller passes the name.
+	// The part isn't visible yet, and need not be durable until Publish returns.
 	Seal(ctx context.Context, from, end message.Position, name string) (checkpoint.Intent, error)
 	// Publish checks the gate, then makes the sealed part durable and visible under its
 	// name. It succeeds if the name already exists. Parts are published in the order in

@@ -88,8 +88,8 @@ type Remedy struct {
 	Hint  string
 }
 
-// Explain gives an error the class and the hint of its first remedy. Errors without a remedy count as a
-// lost connection.
+// Explain gives an error the class and the hint of the first matching remedy. Errors without a remedy
+// count as a lost connection.
 func Explain(err error, remedies []Remedy) error {
 	if errors.Is(err, context.Canceled) || errors.Is(err, ErrGap) {
 		return err
@@ -145,8 +145,8 @@ func (e *RowsError) AsError() error {
 	return &RowsError{Rows: e.Rows}
 }
 
-// Result is the error of a write of n messages. If they all failed for a reason outside of them, that
-// reason is the result.
+// Result is the error of a write of n messages. If they all failed through no fault of their own, it
+// returns that cause.
 func (e *RowsError) Result(n int) error {
 	if len(e.Rows) == 0 {
 		return nil
@@ -162,7 +162,7 @@ func (e *RowsError) Result(n int) error {
 }
 
 // Classify decides how to handle an error; no other code does. An *Error has its own class.
-// Unknown errors are retried, since a permanent stop would need a person at night.
+// Unknown errors are retried, since a permanent stop would need an operator to step in.
 func Classify(err error) Class {
 	var e *Error
 	var rows *RowsError

@@ -49,7 +49,7 @@ type Site struct {
 }
 
 // NewSink builds an endpoint that a component uses, such as the service that a middleware
-// asks.
+// calls.
 func (s Site) NewSink(e route.Endpoint) (Sink, error) {
 	return s.registry.RequestSink(e, s.Spec, s.Env)
 }
@@ -62,8 +62,8 @@ func (s Site) NewSource(e route.Endpoint) (Source, error) {
 	return s.registry.Source(&spec, s.Env)
 }
 
-// Middleware changes batches in place. Each partition run has its own instance, which one
-// goroutine at a time uses.
+// Middleware changes batches in place. Each partition run has its own instance, which is used by one
+// goroutine at a time.
 type Middleware interface {
 	// Process may drop messages (Batch.Keep) and change their payloads and metadata. A
 	// *RowsError names bad messages. Any other error ends the run. Process may wait, for
@@ -89,8 +89,8 @@ type Settler interface {
 // run with a Holder never serves callers concurrently.
 type Holder interface {
 	Middleware
-	// Due returns when Process has to be called at the latest, with an empty batch if there is
-	// no other. It is zero if nothing is held.
+	// Due returns the deadline for the next call to Process. If no batch arrives by then, Process gets an
+	// empty one. Due is zero if nothing is held.
 	Due() time.Time
 	// Held returns the number of messages that are held.
 	Held() int
@@ -292,10 +292,9 @@ func (r *Registry) Workers(spec *route.Spec) int {
 // maxWorkers bounds how many batches of a partition are in its middlewares.
 const maxWorkers = 256
 
-// Stages returns the stages of middlewares in the order in which a message passes them. As
-// in mq-bridge, it passes the one that is listed last first, on both sides. dlq is where the
-// records go that they refuse, or nil. The caller closes what was returned, also after an
-// error.
+// Stages returns the stages of middlewares in the order in which they run. As in mq-bridge, the last
+// one listed runs first, on both sides. dlq receives the records that they refuse, and may be nil. The
+// caller closes what was returned, even after an error.
 func (r *Registry) Stages(spec *route.Spec, middlewares []route.Middleware, dlq *route.Endpoint, env Env) (out []Stage, err error) {
 	site := Site{Spec: spec, OnError: spec.OnError, Env: env, registry: r}
 	switch input := r.endpoints[spec.Input.Type]; {

@@ -10,9 +10,8 @@ import (
 )
 
 // SendRequests is the Write of a system that gets one request for each message. It calls send for
-// messages [i, j), of which up to limit are on their way at once, and collects the answers in
-// replies, which may be nil. A *RowsError names the messages that failed. After a lost connection,
-// it begins no other requests.
+// messages [i, j), with up to limit in flight, and collects the answers in replies, which may be nil.
+// A *RowsError names the messages that failed. After a lost connection, it starts no more requests.
 func SendRequests(i, j, limit int, replies *message.Batch, send func(n int, replies *message.Batch) error) error {
 	if j == i+1 {
 		err := send(i, replies)

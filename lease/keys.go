@@ -331,8 +331,7 @@ type NodeStatus struct {
 	// Idle lists partitions that no node runs, with the lag that this node measured.
 	Idle []PartitionStatus `json:"idle,omitempty"`
 	// Settling lists nodes that just joined or restart often, and until when. The
-	// scheduler moves nothing to them without need. The scheduler's leader fills it, by
-	// its own clock.
+	// scheduler moves nothing to them unless it has to. The scheduler's leader fills it, by its own clock.
 	Settling map[string]time.Time `json:"settling,omitempty"`
 	// Omitted counts partitions that were left out because the status grew too large.
 	Omitted int `json:"omitted,omitempty"`

@@ -176,6 +176,6 @@ type Coordinator interface {
 	KeepAlive(ctx context.Context, id LeaseID) (time.Duration, error)
 	// Revoke ends a lease and deletes its keys; an unknown lease is not an error.
 	Revoke(ctx context.Context, id LeaseID) error
-	// Close releases this process's end. It revokes nothing.
+	// Close releases this process's connection. It revokes nothing.
 	Close() error
 }

@@ -33,7 +33,7 @@ func (e *OwnedError) Is(target error) bool { return target == ErrOwned }
 
 // Owners manages the ownership records and epoch counters of one node. Safe for
 // concurrent use. Calls for the same partition must not overlap: after a lost reply,
-// one call would take the epoch of another for its own.
+// one call would mistake another's epoch for its own.
 type Owners struct {
 	coordinator    Coordinator
 	keys           Keys

@@ -213,8 +213,7 @@ func (s *Session) grantLease(ctx context.Context) (id LeaseID, sent time.Duratio
 	return 0, 0, false
 }
 
-// registerNode calls Register until it succeeds. It returns false if the time is over
-// or the lease has ended.
+// registerNode calls Register until it succeeds. It returns false if time runs out or the lease has ended.
 func (s *Session) registerNode(ctx context.Context, id LeaseID) bool {
 	if s.options.Register == nil {
 		return true

@@ -83,15 +83,15 @@ func (g *Budget) releaseBytes(n int64) {
 func (g *Budget) Size() int64 { return g.size }
 
 // Acquire waits until n bytes are free. It reduces requests beyond the budget to the
-// whole budget, so that a huge record can pass alone. It returns the context's error,
-// or context.Canceled if the share was closed.
+// whole budget, so that a huge record can be processed on its own. It returns the context's error, or
+// context.Canceled if the share was closed.
 func (g *Budget) Acquire(ctx context.Context, n int64) (Lease, error) {
 	n = min(n, g.size)
 	if err := ctx.Err(); err != nil {
 		return Lease{}, err
 	}
 
-	// Acquire asks for ctx.Done, which can cost a timer.
+	// Acquire calls ctx.Done, which may start a timer.
 	if !g.sem.TryAcquire(n) {
 		if err := g.sem.Acquire(ctx, n); err != nil {
 			return Lease{}, err

@@ -32,7 +32,7 @@ func (id Identity) MessageID(number int64) [16]byte {
 	return xxh3.Hash128(id.AppendRecord(buf[:0], number)).Bytes()
 }
 
-// HashText returns an id for a message that has a text of its own, such as the id of its producer.
+// HashText derives a message id from a text, such as the id that the producer gave the message.
 func (id Identity) HashText(text []byte) [16]byte {
 	var buf [256]byte
 	return xxh3.Hash128(append(append(append(buf[:0], id...), "/id/"...), text...)).Bytes()

@@ -65,7 +65,7 @@ func (p Position) Number() (n int64, ok bool) {
 	return n, true
 }
 
-// joinedPositions are the Positioners of joined batches, each from its first ordinal on.
+// joinedPositions are the Positioners of joined batches, each starting at its first ordinal.
 type joinedPositions []struct {
 	first int64
 	Positioner

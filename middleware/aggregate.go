@@ -65,7 +65,7 @@ const (
 	aggregateSkip = "skip"
 )
 
-// AggregateConfig configures aggregate. Its own entry and those of the list are equal.
+// AggregateConfig configures aggregate. Its top-level keys form one entry, which works like those in the list.
 type AggregateConfig struct {
 	AggregateEntry
 	Entries     []AggregateEntry `yaml:"entries" doc:"A list of {key, fields, expression, into, output, emit}, for several aggregates."`
@@ -86,8 +86,8 @@ type AggregateEntry struct {
 	Fields     map[string]string `yaml:"fields" doc:"What to compute, see above."`
 	Expression string            `yaml:"expression" doc:"An expression that returns the new state, instead of fields. state is the old one, or null."`
 	Into       string            `yaml:"into" doc:"The field for the result."`
-	Output     string            `yaml:"output" doc:"An expression for the result, if it isn't the state of the expression itself."`
-	Emit       string            `yaml:"emit" default:"updated" enum:"updated|previous" doc:"The result with this message, or the one before it."`
+	Output     string            `yaml:"output" doc:"An expression for the result. The default is the state itself."`
+	Emit       string            `yaml:"emit" default:"updated" enum:"updated|previous" doc:"updated: the result includes this message. previous: it doesn't."`
 
 	key                *route.Template
 	path               payloadPath
@@ -104,16 +104,16 @@ func (*AggregateConfig) Summary() string {
 		"| `count` | Number of messages |\n" +
 		"| `sum(f)`, `min(f)`, `max(f)`, `last(f)`, `mean(f)` | Of the field `f` |\n" +
 		"| `variance(f)`, `stddev(f)` | Of a sample; `null` for the first message |\n" +
-		"| `ema(f, 0.01)`, `ema(f, 5m)` | Moving average. A new value has a weight of 0.01, or old values count half after 5 minutes |\n" +
+		"| `ema(f, 0.01)`, `ema(f, 5m)` | Moving average. A new value has a weight of 0.01, or a value's weight halves every 5 minutes |\n" +
 		"| `ema_variance`, `ema_stddev` | The same for the variance and the standard deviation |\n" +
-		"| `decayed_count(5m)`, `decayed_sum(f, 5m)` | Counts each message half after 5 minutes |\n\n" +
+		"| `decayed_count(5m)`, `decayed_sum(f, 5m)` | A message's weight halves every 5 minutes |\n\n" +
 		"For anything else, use an `expression`, for example `{sum: (state.sum ?? 0) + value}`.\n\n" +
 		"A message that is read again after a crash isn't counted twice, unless it comes from a queue. It may then show a newer state. " +
 		"A message that is older than the newest one has the metadata `mqb.aggregate.late`, and counts with the weight that it would have by then. " +
 		"The states never expire. If you change `fields`, new ones start from the next message."
 }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *AggregateConfig) Validate(route.Side) (errs []error) {
 	if c.Key != "" || c.Into != "" || c.Expression != "" || c.Fields != nil {
 		c.entries = append(c.entries, &c.AggregateEntry)

@@ -115,8 +115,8 @@ func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
 
 // accumulator holds weighted moments of the values of a field: the sum of their weights and of
 // the squares of these, the mean, the sum of squared deviations, and the sum of the values. Total
-// and Mean say the same, but round as in mq-bridge. For sum, min, max and last, Mean is the value
-// itself.
+// and Mean are redundant, but both are needed to round as mq-bridge does. For sum, min, max and last,
+// Mean is the value itself.
 type accumulator struct {
 	Weight   float64 `json:"w"`
 	Weights2 float64 `json:"w2,omitempty"`

@@ -57,7 +57,7 @@ func (*CompressionConfig) Summary() string {
 	return "Decompresses payloads on an input and compresses them on an output. Each payload is compressed separately, and standard tools can read it. Kafka tombstones do not change."
 }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *CompressionConfig) Validate(side route.Side) []error {
 	c.side = side
 	return nil

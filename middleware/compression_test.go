@@ -57,8 +57,7 @@ func TestCompressionComesBack(t *testing.T) {
 	}
 }
 
-// The frames are those of the formats: these were made by zstd 1.5.4, lz4 1.9.4 and
-// gzip 1.12, and what we make begins as theirs do.
+// The frames are standard. These come from zstd 1.5.4, lz4 1.9.4 and gzip 1.12, and ours start with the same bytes.
 func TestCompressionReadsTheFramesOfOtherTools(t *testing.T) {
 	t.Parallel()
 	for a, theirs := range map[string]struct{ frame, magic string }{
@@ -116,12 +115,12 @@ func TestDecompressionBombIsRefusedBeforeItsBytesAreThere(t *testing.T) {
 				t.Errorf("%s bomb %d: %v %s", a, n, bad, said)
 			}
 
-			if grown := after.TotalAlloc - before.TotalAlloc; grown > 24<<20 { // a window of 8 MiB is among it
+			if grown := after.TotalAlloc - before.TotalAlloc; grown > 24<<20 { // this includes an 8 MiB window
 				t.Errorf("%s bomb %d took %d bytes", a, n, grown)
 			}
 		}
 
-		// Exactly at the limit is no bomb.
+		// A payload exactly at the limit is accepted.
 		b = batch(big[:1<<20])
 		if err := onOutput(t, "compression: {algorithm: "+a+"}").Process(t.Context(), b); err != nil {
 			t.Fatal(err)
@@ -133,9 +132,8 @@ func TestDecompressionBombIsRefusedBeforeItsBytesAreThere(t *testing.T) {
 	}
 }
 
-// Regression (bug 4), here too.
-// Regression: an encoder that is not told how long a payload is, as any that is piped,
-// declares the window of its level, and a payload of a few bytes was taken for a bomb.
+// Regression: a streaming encoder doesn't know the length of the payload, so it declares the full
+// window of its level. A tiny payload was then mistaken for a decompression bomb.
 func TestASmallPayloadInAWideWindowIsNoBomb(t *testing.T) {
 	t.Parallel()
 	const text = `{"id":1}`
@@ -279,8 +277,8 @@ func BenchmarkCompression(b *testing.B) {
 	}
 }
 
-// Each payload is below its limit, and all of them together are the node's memory:
-// the route stops with a word on what to do, and no other route is touched.
+// Each payload is within its limit, but together they would exhaust the node's memory. The route stops
+// with a hint, and other routes are unaffected.
 func TestABatchOfBombsBelowTheLimitStopsItsRouteAndNotTheNode(t *testing.T) {
 	one := batch(strings.Repeat("\x00", 15<<20))
 	if err := onOutput(t, "compression: {algorithm: zstd}").Process(t.Context(), one); err != nil {

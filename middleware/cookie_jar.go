@@ -33,12 +33,12 @@ func cookieJarType() connectors.MiddlewareType {
 
 // CookieJarConfig configures cookie_jar.
 type CookieJarConfig struct {
-	SharedScope string            `yaml:"shared_scope" doc:"Cookie jars with the same name are one session, also those of other routes on the node."`
+	SharedScope string            `yaml:"shared_scope" doc:"Cookie jars with the same name share a session, even across routes on a node."`
 	Cookie      string            `yaml:"cookie_metadata_key" default:"cookie" doc:"The metadata with the cookies of a request."`
 	SetCookie   string            `yaml:"set_cookie_metadata_key" default:"set-cookie" doc:"The metadata with the cookies that a server sets, one on each line."`
 	Capture     []string          `yaml:"capture_metadata_keys" doc:"Other metadata to remember, such as x-csrf-token."`
-	Export      string            `yaml:"export_metadata_prefix" doc:"Write what is remembered into the metadata of each message, as <prefix>cookie.<name> and <prefix>value.<name>."`
-	Inject      map[string]string `yaml:"inject_metadata" doc:"Output: metadata to set from what is remembered, for example {x-token: value.x-csrf-token, x-session: cookie.sid}."`
+	Export      string            `yaml:"export_metadata_prefix" doc:"Copy the stored cookies and values into the metadata of each message, as <prefix>cookie.<name> and <prefix>value.<name>."`
+	Inject      map[string]string `yaml:"inject_metadata" doc:"Output: metadata to set from the stored cookies and values, for example {x-token: value.x-csrf-token, x-session: cookie.sid}."`
 	MaxCookies  int               `yaml:"max_cookies" default:"256" min:"1" max:"100000" doc:"Maximum number of cookies in a session. The oldest are forgotten first."`
 
 	side route.Side
@@ -50,7 +50,7 @@ func (*CookieJarConfig) Summary() string {
 		"A restart forgets the session. `Max-Age` ends a cookie, `Expires` doesn't."
 }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *CookieJarConfig) Validate(side route.Side) []error {
 	c.side = side
 	return nil
@@ -98,7 +98,7 @@ func (s *cookieSession) remove(name string) {
 	s.cookies = slices.DeleteFunc(s.cookies, func(c savedCookie) bool { return c.name == name })
 }
 
-// find returns what is remembered as value.name, as cookie.name, or as one of them.
+// find returns the stored entry for value.name or cookie.name. A bare name matches either.
 func (s *cookieSession) find(text string) (value string, ok bool) {
 	name, onlyCookies := strings.CutPrefix(text, "cookie.")
 	name, onlyValues := strings.CutPrefix(name, "value.")

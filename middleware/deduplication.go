@@ -66,7 +66,7 @@ func (*DeduplicationConfig) Summary() string {
 		"Nodes share the keys in PostgreSQL, MySQL, MongoDB and Redis. Duplicates pass if Redis loses keys, so set `appendonly yes`, `appendfsync always` and `maxmemory-policy noeviction`. With `sqlite` and `sled` one node holds all partitions of the route, because the keys are on its disk. Files of mq-bridge's sled store aren't read. `memory` forgets the keys when the process ends."
 }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *DeduplicationConfig) Validate(route.Side) (errs []error) {
 	switch {
 	case c.Store == "" && c.SledPath == "":
@@ -185,7 +185,7 @@ type deduplication struct {
 	identity  message.Identity
 	partition string
 	epoch     uint64
-	stop      bool // of the route, as in filter
+	stop      bool // the route stops at a bad record; see filter
 	patience  time.Duration
 	scratch   []byte
 

@@ -20,7 +20,7 @@ type DLQConfig struct {
 // DeadLetters implements route.DeadLetterer.
 func (c *DLQConfig) DeadLetters() *route.Endpoint { return &c.Endpoint }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *DLQConfig) Validate(route.Side) []error {
 	if len(c.Endpoint.Middlewares) > 0 {
 		return []error{&route.ConfigError{Field: "endpoint", Msg: "middlewares of a dlq's endpoint are not supported yet", Hint: "a dead letter is written as its record was"}}

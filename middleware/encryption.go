@@ -52,7 +52,7 @@ type EncryptionConfig struct {
 	KeyID                string            `yaml:"key_id" default:"default" doc:"Name of the key. Readers find the key by it."`
 	Cipher               string            `yaml:"cipher" default:"xchacha20poly1305" enum:"xchacha20poly1305|aes256gcm" doc:"Cipher of an output. Inputs read both."`
 	DecryptKeys          map[string]string `yaml:"decrypt_keys" secret:"true" doc:"Older keys by name, for messages that were encrypted before the key changed."`
-	AuthenticateMetadata []string          `yaml:"authenticate_metadata" doc:"Metadata that nobody can change without notice. Inputs and outputs need the same list."`
+	AuthenticateMetadata []string          `yaml:"authenticate_metadata" doc:"Metadata keys to protect against tampering. Inputs and outputs need the same list."`
 	OnError              string            `yaml:"on_error" default:"drop" enum:"drop|fail" doc:"If an input can't decrypt a message. drop: skip and count it. fail: the route's on_error applies."`
 
 	side route.Side
@@ -66,7 +66,7 @@ func (*EncryptionConfig) Summary() string {
 		"With a wrong key, `on_error: drop` skips all messages, so use `fail` until you have seen it work. To compress as well, list `compression` after `encryption` on an output, and before it on an input."
 }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *EncryptionConfig) Validate(side route.Side) (errs []error) {
 	c.side, c.keys = side, map[string][]byte{}
 	if len(c.KeyID) == 0 || len(c.KeyID) > 255 {
@@ -81,7 +81,7 @@ func (c *EncryptionConfig) Validate(side route.Side) (errs []error) {
 	return errs
 }
 
-// decodeKey returns nil if the text is no key.
+// decodeKey returns nil if the text is not a valid key.
 func decodeKey(text string) []byte {
 	key, err := base64.StdEncoding.DecodeString(text)
 	if err != nil || len(key) != chacha20poly1305.KeySize {
@@ -91,8 +91,8 @@ func decodeKey(text string) []byte {
 	return key
 }
 
-// checkKeys is called when the route starts. Where its configuration is written, the keys may be
-// unknown.
+// checkKeys is called when the route starts. The keys may not be available on the machine where the
+// configuration is written.
 func (c *EncryptionConfig) checkKeys() error {
 	for id, key := range c.keys {
 		if key == nil {
@@ -138,7 +138,7 @@ var ciphers = []struct {
 // encryption is used by one worker.
 type encryption struct {
 	config *EncryptionConfig
-	stop   bool // of the route, as in filter
+	stop   bool // the route stops at a bad record; see filter
 	open   map[string]cipher.AEAD
 	spare  []byte
 	extra  []byte // authenticated data
@@ -219,8 +219,8 @@ func (m *encryption) Process(_ context.Context, b *message.Batch) error {
 	return bad.AsError()
 }
 
-// authenticated returns the data that can't be changed without notice. start is the beginning of
-// the envelope, with the nonce.
+// authenticated returns the data that is protected against tampering. start is the beginning of the
+// envelope, with the nonce.
 func (m *encryption) authenticated(b *message.Batch, i int, start []byte) []byte {
 	if len(m.config.AuthenticateMetadata) == 0 {
 		return nil

@@ -61,7 +61,7 @@ func (c *FilterConfig) FromScalar(s string) (err error) {
 	return err
 }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *FilterConfig) Validate(route.Side) []error {
 	if c.Expression != "" && c.filter == nil {
 		if err := c.FromScalar(c.Expression); err != nil {

@@ -34,7 +34,7 @@ const (
 	isDurable fate = iota
 	// inFlight: it will become durable, unless its run ends.
 	inFlight
-	// isLost: its run has ended before. The record is read again.
+	// isLost: its run ended before it became durable. The record is read again.
 	isLost
 )
 
@@ -50,8 +50,8 @@ func decodeHistory(data []byte) (h history, err error) {
 	return h, nil
 }
 
-// begin adds a run that starts at a position, "" for a queue. What the run before it has
-// committed is durable, even if it didn't say so.
+// begin adds a run that starts at a position, "" for a queue. Everything that the previous run
+// committed is durable, even if that run never recorded it here.
 func (h *history) begin(epoch uint64, start string) error {
 	durable := ""
 	if n := len(h.Runs); n > 0 {

@@ -55,7 +55,7 @@ func (c *IDConfig) FromScalar(s string) error {
 	return nil
 }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *IDConfig) Validate(route.Side) []error {
 	if c.template == nil {
 		return []error{&route.ConfigError{Msg: "needs a template", Hint: `id: "${payload:order.id}"`}}

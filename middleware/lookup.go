@@ -32,7 +32,7 @@ func lookupType() connectors.MiddlewareType {
 	}
 }
 
-// LookupConfig configures lookup. Its own entry and those of the list are equal.
+// LookupConfig configures lookup. Its top-level keys form one entry, which works like those in the list.
 type LookupConfig struct {
 	LookupEntry
 	Entries     []LookupEntry `yaml:"entries" doc:"A list of {from, into, metadata, payload}, to ask several services at the same time."`
@@ -70,12 +70,12 @@ func (*LookupConfig) Summary() string {
 
 // lookupService is the config of an output that works differently for a lookup.
 type lookupService interface {
-	// AnswerLookups makes every status an answer, since the lookup judges it. concurrency is the
-	// number of requests to send at once.
+	// AnswerLookups makes every status an answer, since lookup interprets the status itself. concurrency
+	// is the number of requests to send at once.
 	AnswerLookups(concurrency int)
 }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *LookupConfig) Validate(route.Side) (errs []error) {
 	if c.From != nil || c.Into != "" {
 		c.entries = append(c.entries, &c.LookupEntry)
@@ -200,7 +200,7 @@ func (s *lookupStage) Open(ctx context.Context, claim connectors.Claim) (connect
 type lookup struct {
 	questions []*question
 	inRows    bool
-	stop      bool // of the route, as in filter
+	stop      bool // the route stops at a bad record; see filter
 	spare     []byte
 	texts     [2][]byte // payloads between two answers
 }
@@ -402,8 +402,8 @@ func (q *question) buildRequest(b *message.Batch) {
 	}
 }
 
-// isRequestTarget reports whether metadata says what a caller of this route asked for. It
-// must not select what the route asks for.
+// isRequestTarget reports whether metadata describes the target of the incoming request. Such metadata
+// must not choose the target of the lookup.
 func isRequestTarget(name []byte) bool {
 	return string(name) == "http_path" || string(name) == "http_method" || string(name) == "http_query"
 }

@@ -29,7 +29,7 @@ func (*MetricsConfig) Summary() string {
 		"A call on an input is one read, with the time that it waits for data. A call on an output is one attempt to write, commit or publish. You do not need this middleware to count records: see `mqb_records_total`."
 }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *MetricsConfig) Validate(side route.Side) []error {
 	c.side = side
 	return nil

@@ -173,8 +173,7 @@ func TestMiddlewaresRefuseAtLoad(t *testing.T) {
 	}
 }
 
-// Regression (bug 46): a key that nobody knows was ignored, and what it should have
-// said with it.
+// Regression (bug 46): an unknown key was silently ignored.
 func TestUnknownKeyOfAnyMiddlewareIsRefused(t *testing.T) {
 	t.Parallel()
 	for _, m := range middleware.Types() {
@@ -214,7 +213,7 @@ func TestFilterNamesBadRecordsByTheirPlaceInWhatIsLeft(t *testing.T) {
 		filtered int
 	}{
 		"drop": {`bad1 {"n":2} bad2`, []int{0, 2}, 3},
-		// What stands behind the first bad record is read again: not filtered.
+		// Everything after the first bad record is read again: not filtered.
 		"stop": {`bad1 {"n":0} {"n":2} bad2 {"n":0}`, []int{0}, 1},
 	} {
 		m := build(t, `filter: n > 1`, onError)
@@ -291,7 +290,7 @@ func TestDelayPacesByMessages(t *testing.T) {
 					t.Fatal(err)
 				}
 
-				time.Sleep(10 * time.Millisecond) // what stands behind it takes its time, too
+				time.Sleep(10 * time.Millisecond) // later stages take time, too
 			}
 
 			if took := time.Since(start); took < 10*time.Second || took > 10*time.Second+20*time.Millisecond {

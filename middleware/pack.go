@@ -24,7 +24,7 @@ func packType() connectors.MiddlewareType {
 			Name:      "pack",
 			NewConfig: func() any { return new(PackConfig) },
 			Capabilities: func(any) route.MiddlewareCapabilities {
-				return route.MiddlewareCapabilities{Shape: route.ShapeMap, Packs: true} // other messages may be together the next time
+				return route.MiddlewareCapabilities{Shape: route.ShapeMap, Packs: true} // a replay may group messages differently
 			},
 			Output: true,
 		},
@@ -55,8 +55,8 @@ const formatBenthos = "benthos_binary"
 // PackConfig configures pack.
 type PackConfig struct {
 	Format        string      `yaml:"format" default:"mqb" enum:"mqb|benthos_binary" doc:"mqb: with metadata and ids, as in mq-bridge. benthos_binary: only payloads, as in the archive of Redpanda Connect."`
-	MaxMessages   int         `yaml:"max_messages" default:"1000" min:"1" max:"1000000" doc:"Maximum number of messages in one."`
-	MaxBytes      route.Bytes `yaml:"max_bytes" default:"4194304" min:"1" max:"1GiB" doc:"Maximum size of the messages in one. A larger message is packed alone."`
+	MaxMessages   int         `yaml:"max_messages" default:"1000" min:"1" max:"1000000" doc:"Maximum number of messages in a packed message."`
+	MaxBytes      route.Bytes `yaml:"max_bytes" default:"4194304" min:"1" max:"1GiB" doc:"Maximum total size of the messages in a packed message. A larger message is packed alone."`
 	DropMessageID bool        `yaml:"drop_message_id" default:"false" doc:"Leave out the ids, which take 16 bytes each."`
 }
 
@@ -267,7 +267,7 @@ func (unpackStage) Close() error { return nil }
 // unpack is used by one worker.
 type unpack struct {
 	config   *UnpackConfig
-	stop     bool // of the route, as in filter
+	stop     bool // the route stops at a bad record; see filter
 	identity message.Identity
 	out      *message.Batch
 }

@@ -20,10 +20,10 @@ func parallelType() connectors.MiddlewareType {
 
 // ParallelConfig configures parallel.
 type ParallelConfig struct {
-	MaxInFlight int `yaml:"max_in_flight" default:"0" min:"0" max:"256" doc:"Batches of a partition at the same time. 0 means the route's concurrency."`
+	MaxInFlight int `yaml:"max_in_flight" default:"0" min:"0" max:"256" doc:"Number of batches to process at once, per partition. 0 means the route's concurrency."`
 }
 
 // Summary implements route.Summarizer.
 func (*ParallelConfig) Summary() string {
-	return "Runs the middlewares of the route for several batches at the same time, for example while a `lookup` waits for answers. Messages keep their order. The route's `concurrency` does the same, and the larger number counts. Routes with a `deduplication`, an `aggregate`, a `delay` or a `limiter` work on one batch at a time."
+	return "Runs the middlewares of the route for several batches at the same time, for example while a `lookup` waits for answers. Messages keep their order. The route's `concurrency` does the same, and the larger number applies. Routes with a `deduplication`, an `aggregate`, a `delay` or a `limiter` work on one batch at a time."
 }

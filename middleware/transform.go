@@ -87,7 +87,7 @@ func (*TransformConfig) Summary() string {
 		"`schema` checks the payload and converts values to the types of the schema. It supports all of JSON schema, and `nullable: true`. The fastest schemas describe one object with only `type`, `contentMediaType` and `default` for its fields, and `required` and `additionalProperties: true|false` for the object. Other schemas take about ten times as long."
 }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *TransformConfig) Validate(route.Side) (errs []error) {
 	fail := func(field string, err error) {
 		if err == nil {
@@ -221,7 +221,7 @@ type transform struct {
 	schema       applier                         // nil without one
 	appendNumber func(dst, number []byte) []byte // nil keeps numbers as they are
 	passThrough  bool
-	stop         bool // of the route, as in filter
+	stop         bool // the route stops at a bad record; see filter
 
 	spare        []byte // the second arena, see message.Batch.Rewrite
 	mapped, made []byte // results of mapping and expression

@@ -41,9 +41,9 @@ func both(t testing.TB, text string, o coercion) (*flatState, *treeSchema) {
 	return newFlatState(flat), tree
 }
 
-// agree applies both forms to a record and fails unless they say the same.
+// agree applies both forms to a record and fails unless the results are equal.
 func agree(t interface{ Fatalf(string, ...any) }, schema string, flat *flatState, tree *treeSchema, record []byte) (out []byte, err error) {
-	// What stands before it in the arena, and neighbours, must not matter.
+	// Earlier bytes in the arena, and neighbours, must not matter.
 	got, err := flat.apply([]byte("#"), record)
 	want, wantErr := tree.apply([]byte("#"), record)
 	if (err == nil) != (wantErr == nil) {
@@ -158,8 +158,7 @@ func drawRecord(t *rapid.T, names []string) []byte {
 	return b
 }
 
-// The pass over the text gives what the record in memory gives, for any flat
-// schema and any record.
+// The single-pass and tree implementations agree for any flat schema and any record.
 func TestOnePassAgreesWithTheRecordInMemory(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

@@ -109,8 +109,7 @@ func TestNumbersKeepTheirDigits(t *testing.T) {
 	}
 }
 
-// What would lose something is refused instead, and the error names the field and
-// the kind of value, not the value.
+// A lossy conversion is refused, and the error names the field and the kind of value, not the value.
 func TestTransformRefusesWhatLosesSomethingAndShowsNoValue(t *testing.T) {
 	t.Parallel()
 	const schema = `{type: object, properties: {i: {type: integer}, n: {type: number}, b: {type: boolean}, s: {type: string}, o: {type: object}, j: {type: string, contentMediaType: application/json}, x: {type: [integer, "null"]}, r: {}}, required: [r], additionalProperties: false`
@@ -168,13 +167,13 @@ func TestTransformRefusesWhatLosesSomethingAndShowsNoValue(t *testing.T) {
 	}
 }
 
-// Regression (bug 4): healthy messages were lost behind one bad one.
+// Regression (bug 4): healthy messages after a bad one were lost.
 func TestOneBadMessageDoesNotLoseItsHealthyNeighbours(t *testing.T) {
 	t.Parallel()
 	texts := []string{`{"n":"1"}`, `bad`, `{"n":"2"}`, `{"n":"x"}`, `{"n":"3"}`}
 	for _, c := range []struct{ onError, own, bad, left string }{
 		{"drop", "reject", "[1 3]", `{"n":1} bad {"n":2} {"n":"x"} {"n":3}`},
-		// What stands behind the first bad record is read again.
+		// Everything after the first bad record is read again.
 		{"stop", "reject", "[1]", `{"n":1} bad {"n":"2"} {"n":"x"} {"n":"3"}`},
 		{"stop", "pass_through", "[]", `{"n":1} bad {"n":2} {"n":"x"} {"n":3}`},
 	} {
@@ -219,7 +218,7 @@ func TestTransformSchema(t *testing.T) {
 		{`schema: {$schema: "http://json-schema.org/draft-06/schema#", type: object, properties: {a: {contentMediaType: application/json}}}`, `{"a":"[]"}`, `{"a":[]}`},
 		{`mapping: {a: "${payload:a}"}`, "{\"a\": [\n1,\n2]}", `{"a":[1,2]}`},
 		{`schema: {type: object, properties: {a: {contentMediaType: application/json}}}, coerce: false`, `{"a":"[]"}`, `{"a":[]}`},
-		// What needs the record in memory.
+		// These schemas need the tree implementation.
 		{`schema: {type: object, properties: {l: {type: array, items: {type: integer}}, o: {$ref: "#/$defs/o"}}, $defs: {o: {type: object, properties: {x: {type: number, default: 1}}}}}`,
 			`{"l":["1",2],"o":{"y":"z"},"p":null}`, `{"l":[1,2],"o":{"y":"z","x":1},"p":null}`},
 		{`schema: {type: object, properties: {o: {type: object, properties: {n: {type: integer, minimum: 3}}}}}`, `{"o":{"n":"5"}}`, `{"o":{"n":5}}`},
@@ -304,9 +303,8 @@ func TestANumberOfAMillionDigitsIsRefusedWhereItWouldBeCompared(t *testing.T) {
 	}
 }
 
-// Regression: a number in the configuration went through a float, so that a constant,
-// a default or a bound of a schema was another one than was written, and one with a
-// leading zero was read as octal.
+// Regression: numbers in the configuration went through a float, which changed constants, defaults and
+// schema bounds. A number with a leading zero was read as octal.
 func TestNumbersOfTheConfigurationKeepTheirDigits(t *testing.T) {
 	t.Parallel()
 	const big, long, huge = "18446744073709551615", "0.1000000000000000055511151231257827", "1e400"
@@ -440,8 +438,7 @@ func TestWorkersOfOneMiddlewareShareNothing(t *testing.T) {
 	}
 }
 
-// Hazard: what a node reads back from the coordinator is another transform than
-// the one that was written.
+// Hazard: the transform that a node reads back from the coordinator differs from the one that was written.
 func TestTransformSurvivesNormalization(t *testing.T) {
 	t.Parallel()
 	registry := connectors.NewRegistry([]connectors.Type{static.Type(), null.Type()}, middleware.Types())

@@ -463,7 +463,7 @@ func (s *treeSchema) coerceValue(p *jsonschema.Schema, t *tree, path string) err
 	}
 
 	if holdsJSON(p) && !want.allows(kindOfValue(t.raw)) {
-		return wrongTypeError(path, t.raw, want) // the final schema is about what it holds
+		return wrongTypeError(path, t.raw, want) // the final schema describes the decoded content
 	}
 
 	return nil

@@ -41,7 +41,7 @@ type WeakJoinConfig struct {
 	Timeout       time.Duration `yaml:"timeout_ms" required:"true" min:"1ms" max:"24h" doc:"Maximum time that a group waits for its messages. With exit_on_empty, the end of the input also ends the wait."`
 	BranchBy      string        `yaml:"branch_by" doc:"The metadata that names the field of each message in the result. Without it, the result is a list."`
 	Required      []string      `yaml:"required" doc:"With branch_by: the fields that a group needs, instead of expected_count."`
-	OnTimeout     string        `yaml:"on_timeout" default:"fire" enum:"fire|discard" doc:"What to do with an incomplete group. fire: pass on what there is. discard: skip and count it."`
+	OnTimeout     string        `yaml:"on_timeout" default:"fire" enum:"fire|discard" doc:"What to do with an incomplete group. fire: pass on the messages that have arrived. discard: skip and count it."`
 	Ack           string        `yaml:"ack" default:"on_join" enum:"on_join|on_receive" doc:"With either value, the source keeps the messages until the result is durable."`
 }
 
@@ -52,7 +52,7 @@ func (*WeakJoinConfig) Summary() string {
 		"A queue must deliver enough messages at once, or groups end only by `timeout_ms`. If the waiting messages take more than 64 MiB, the oldest groups end early."
 }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *WeakJoinConfig) Validate(route.Side) []error {
 	if len(c.Required) == 0 && c.ExpectedCount == 0 {
 		return []error{&route.ConfigError{Field: "expected_count", Msg: "must be at least 1", Hint: "or list the required branches"}}

@@ -10,7 +10,7 @@ import (
 )
 
 // Limited is implemented by Types whose routes run under access rules, as those of a
-// node do. Where there are none, routes may use whatever the process may.
+// node do. Without rules, routes can access everything that the process can.
 type Limited interface{ Access() *access.Rules }
 
 // What a field may name, see the tag of field.
@@ -19,7 +19,7 @@ const (
 	namesURL     = "url"     // of a database or a store
 	namesAddress = "address" // host or host:port, maybe after a scheme, comma separated
 	namesOptions = "options" // pairs of librdkafka's names and values
-	namesNothing = "nothing" // although the key sounds like it
+	namesNothing = "nothing" // the key only looks like a file or an address
 )
 
 func accessOf(types Types) *access.Rules {
@@ -100,8 +100,7 @@ func fixedPart(path string) string {
 }
 
 // checkVariables refuses ${env:NAME} in a route, wherever it is, unless the rules
-// allow the variable. It takes more for a token than templates do, which leave
-// $${env:NAME} as it is.
+// allow the variable. It is stricter than templates: it also refuses the escaped form $${env:NAME}.
 func (d *decoder) checkVariables(n *node) {
 	if d.access == nil || n == nil {
 		return

@@ -30,7 +30,7 @@ const (
 	ResumeAtPosition
 )
 
-// SourceCapabilities is what a source, as configured, declares.
+// SourceCapabilities describes what a source can do with its configuration.
 type SourceCapabilities struct {
 	Resume Resume
 	// StableIdentity: a record read again has the same identity. If the source delivers
@@ -50,8 +50,8 @@ type SourceCapabilities struct {
 	// Callers: the records come from callers who wait for an answer, and learn that a record
 	// was refused.
 	Callers bool
-	// Windowed: the source delivers only so many records until they are settled, although it may
-	// not deliver them again. ResumeByRedelivery implies it.
+	// Windowed: the source delivers only a limited number of unsettled records, even if it can't redeliver
+	// them. ResumeByRedelivery implies it.
 	Windowed bool
 	// LagInBytes: the distance to the end is known in bytes, not in records.
 	LagInBytes bool
@@ -59,8 +59,7 @@ type SourceCapabilities struct {
 	// SettlesEarly is the setting that makes the source forget a record before it is written,
 	// such as "delayed_ack: true", or "".
 	SettlesEarly string
-	// Condition is what the source needs to deliver a record again, and that we can't ensure.
-	// "" means nothing.
+	// Condition is a requirement for redelivery that mqb can't enforce, or "".
 	Condition string
 	// Why describes a missing capability, for example "mqtt has no replay position".
 	Why string
@@ -84,7 +83,7 @@ const (
 	RepeatByTransaction
 )
 
-// SinkCapabilities is what a sink, as configured, declares.
+// SinkCapabilities describes what a sink can do with its configuration.
 type SinkCapabilities struct {
 	Repeat Repeat
 	// System is the system that a transaction covers, "" if there is none. A dlq in the
@@ -109,20 +108,19 @@ type SinkCapabilities struct {
 	// Window limits the time in which duplicates are detected, "" if there is no limit.
 	Window   string
 	Locality Locality
-	// Condition is what Durable needs and we can't ensure. "" means nothing.
+	// Condition is a requirement for Durable that mqb can't enforce, or "".
 	Condition string
 	// Why explains Repeat. Raise is the simplest change that would improve it.
 	Why, Raise string
 }
 
-// MiddlewareCapabilities is what a middleware, as configured, declares.
+// MiddlewareCapabilities describes what a middleware can do with its configuration.
 type MiddlewareCapabilities struct {
 	// Shape: map, drop, split or hold.
 	Shape Shape
 	// Stateful: the result depends on earlier messages.
 	Stateful bool
-	// Serial: the middleware needs a single worker because it limits the rate. The
-	// results do not change.
+	// Serial: the middleware needs a single worker because it limits the rate, or must see messages in order.
 	Serial bool
 	// PlainWrites: it changes only single writes. The route repeats transactions and
 	// parts as a whole.
@@ -133,7 +131,7 @@ type MiddlewareCapabilities struct {
 	SetsID bool
 	// InboxTTL: it sets InboxKey, and the output must remember each key for this time.
 	InboxTTL time.Duration
-	// Condition is what it needs and we can't ensure. "" means nothing.
+	// Condition is a requirement of the middleware that mqb can't enforce, or "".
 	Condition string
 	// WriteRule: it controls writes, such as retry, and does not process messages.
 	WriteRule bool
@@ -144,7 +142,7 @@ type MiddlewareCapabilities struct {
 	Varies bool
 	// Workers: the middlewares of the route may process this many batches at the same time.
 	Workers int
-	// Local: it keeps what it knows on the disk of a node, which alone can hold the partitions.
+	// Local: it keeps its state on the disk of a node, which alone can hold the partitions.
 	Local bool
 }
 
@@ -176,9 +174,8 @@ type EndpointType struct {
 	// Source and Sink are nil for an endpoint that cannot be one.
 	Source func(config any) SourceCapabilities
 	Sink   func(config any) SinkCapabilities
-	// Inputs and Outputs are examples of the endpoint, one for each form that promises
-	// something else. The page of the endpoint starts with them, and docs/guarantees.md rates
-	// all pairs.
+	// Inputs and Outputs are examples of the endpoint, one for each form with a different guarantee. The
+	// page of the endpoint starts with them, and docs/guarantees.md rates all pairs.
 	Inputs, Outputs []Example
 	// URIs are the schemes of the endpoint on a command line. Without a scheme, the
 	// endpoint is written name:?key=value.

@@ -13,18 +13,18 @@ const maxChoiceBatch = 16384
 
 var varyingExpression = regexp.MustCompile(`\b(rand|now|isToday|isYesterday|isTomorrow)\b|\bd\s*\(`)
 
-// ExpressionMayVary reports whether an expression may use random numbers or the clock. In doubt, it does.
+// ExpressionMayVary reports whether an expression may use random numbers or the clock. If in doubt, it returns true.
 func ExpressionMayVary(text string) bool { return varyingExpression.MatchString(text) }
 
 // ChoiceKind says how a switch decides when a record is read again.
 type ChoiceKind int
 
 const (
-	// ChoiceFixed means that it decides like the first time.
+	// ChoiceFixed means that it always makes the same choice.
 	ChoiceFixed ChoiceKind = iota
-	// ChoiceStored means that it might decide otherwise, so it follows its committed first choice.
+	// ChoiceStored means that it might decide differently, so it follows its committed first choice.
 	ChoiceStored
-	// ChoiceUnstable means that it may decide otherwise, and messages have no number to store a choice by.
+	// ChoiceUnstable means that it may decide differently, and messages have no number to store a choice by.
 	ChoiceUnstable
 )
 
@@ -106,8 +106,7 @@ func (l OutputLeg) Conditions(spec *Spec, types Types) (hashes []string) {
 			continue
 		}
 
-		// A condition means something else if the messages are edited otherwise. Stored choices
-		// don't depend on that.
+		// A condition means something else if the messages are edited differently. Stored choices don't depend on that.
 		kind := ChoiceKindOf(spec, path[:i+1], types)
 		meaning := fmt.Sprintln(kind, config.MetadataKey)
 		if kind != ChoiceStored {

@@ -30,7 +30,7 @@ type Branch struct {
 	// Name is the case of a switch. It is "" if the endpoint names the branch.
 	Name     string
 	Endpoint *Endpoint
-	// Condition says to people which messages take the branch, "" for all.
+	// Condition describes which messages take the branch, "" for all.
 	Condition string
 }
 
@@ -218,8 +218,7 @@ func OutputCapabilities(spec *Spec, types Types) SinkCapabilities {
 	return out
 }
 
-// ComposedTypes returns the endpoint types that are grammar of the route: they pass
-// messages on to other outputs.
+// ComposedTypes returns the endpoint types that are part of the route syntax: they pass messages on to other outputs.
 func ComposedTypes() []EndpointType {
 	compose := func(name string, config func() any, example string) EndpointType {
 		return EndpointType{
@@ -240,7 +239,7 @@ type FanoutConfig []Endpoint
 
 // Summary implements Summarizer.
 func (*FanoutConfig) Summary() string {
-	return "Sends each message to every output of a list. Each of them has its own position, dlq and guarantee, so a crash repeats only what its own output needs. The slowest one sets the pace.\n\n" +
+	return "Sends each message to every output of a list. Each of them has its own position, dlq and guarantee, so after a crash each output repeats only its own uncommitted records. The slowest one sets the pace.\n\n" +
 		"```yaml\noutput:\n  fanout:\n    - kafka: {url: \"broker:9092\", topic: audit}\n    - name: archive            # optional; keeps the position when you change the endpoint\n      file: {path: audit.jsonl}\n```"
 }
 
@@ -254,7 +253,7 @@ func (c *FanoutConfig) Branches() []Branch {
 	return out
 }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *FanoutConfig) Validate(Side) []error {
 	if len(*c) == 0 {
 		return []error{&ConfigError{Msg: "needs at least one output", Hint: "fanout: [{kafka: …}, {file: …}]"}}
@@ -369,10 +368,10 @@ type RequestConfig struct {
 
 // Summary implements Summarizer.
 func (*RequestConfig) Summary() string {
-	return "Sends each message to an output that answers, and the answer to another output. A crash between the two repeats the request. An http request has an `Idempotency-Key` that stays the same, so a service can answer the repeat like the first time."
+	return "Sends each message to an output that answers, and the answer to another output. A crash between the two repeats the request. An http request has an `Idempotency-Key` that stays the same, so a service can give the same answer again."
 }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *RequestConfig) Validate(Side) []error {
 	if _, composed := c.To.Config.(Composed); composed {
 		return []error{&ConfigError{Field: "to", Msg: c.To.Type + " cannot answer a request", Hint: "put the request inside of the " + c.To.Type}}

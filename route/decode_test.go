@@ -60,7 +60,7 @@ func (c *exprConfig) FromScalar(s string) error {
 	return nil
 }
 
-// dlqConfig holds an endpoint inside of a middleware.
+// dlqConfig holds an endpoint inside a middleware.
 type dlqConfig struct {
 	Endpoint route.Endpoint `yaml:"endpoint" required:"true"`
 }
@@ -553,7 +553,7 @@ func TestAThousandRoutesDecode(t *testing.T) {
 }
 
 // Regression (bug 46): a misspelt key was ignored, and the route ran with the
-// default. Every place of a route where a key can stand refuses one it does not know.
+// default. Unknown keys are refused everywhere in a route.
 func TestUnknownKeysAreNeverIgnored(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{
@@ -577,7 +577,7 @@ func TestUnknownKeysAreNeverIgnored(t *testing.T) {
 	}
 }
 
-// Places are right after tabs of comments, CRLF and letters of several bytes.
+// Error locations are correct after tabs in comments, CRLF and multi-byte characters.
 func TestPlacesInUnusualFiles(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ text, at string }{
@@ -635,7 +635,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// A configuration of mq-bridge runs unchanged, also if it names what is done anyway.
+// A configuration of mq-bridge runs unchanged, even if it sets keys that have no effect here.
 func TestSpellingsAndDefaultsOfMQBridgeAreAccepted(t *testing.T) {
 	t.Parallel()
 	f, err := route.Decode("f.yaml", []byte(`

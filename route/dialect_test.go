@@ -31,9 +31,9 @@ func recorded(t *testing.T, name string, test func(payload, expression, want str
 	}
 }
 
-// otherwise are expressions that have another result here, and why.
+// otherwise lists the expressions whose result differs from mq-bridge's, with the reason.
 var otherwise = map[string]string{
-	// Results that are wrong there are right here.
+	// mq-bridge gets these results wrong.
 	`startOf(d, "quarter")`: "an error there",
 	`endOf(d, "year")`:      "two days early there in a leap year",
 	`d("2024-02-29").sub(1, "year").format("%Y-%m-%d")`: "an invalid date there",
@@ -97,7 +97,7 @@ func TestFiltersKeepWhatMQBridgeKeeps(t *testing.T) {
 			keep, err = f.Match(one(payload, "mq_bridge.original_format", "raw"), 0)
 		}
 
-		// An error is one there as well: the message goes nowhere.
+		// An error here is also an error in mq-bridge, where the message goes nowhere.
 		if keep != (want == "keep") {
 			t.Errorf("%s: got %v, %v, want %s", expression, keep, err, want)
 		}

@@ -112,8 +112,7 @@ func FuzzExpression(f *testing.F) {
 	})
 }
 
-// The value of a header may be any bytes; a payload that holds them as they are is no
-// JSON to anybody.
+// A header value may contain any bytes. Copying them into a payload unchanged would produce invalid JSON.
 func TestBinaryMetadataDoesNotMakeJSONThatNobodyReads(t *testing.T) {
 	t.Parallel()
 	b := one(`{}`, "bin", "\xffa\xc3", "nul", "\x00\b")
@@ -143,8 +142,7 @@ func TestBinaryMetadataDoesNotMakeJSONThatNobodyReads(t *testing.T) {
 	}
 }
 
-// Regression: the check behind json() recursed, and the stack of a process has an end
-// that nothing recovers from.
+// Regression: the check in json() was recursive, and a stack overflow can't be recovered.
 func TestATextOfNothingButBracketsDoesNotEndTheProcess(t *testing.T) {
 	t.Parallel()
 	x, err := route.CompileExpression(`{k: json(x)}`)

@@ -162,7 +162,7 @@ func (d *decoder) decodeStruct(n *node, v reflect.Value, path string, reserved, 
 		given[at] = e
 		f := fields[at]
 		if e.value.kind == nullNode && !f.required {
-			continue // "key:" with nothing behind it: the default
+			continue // "key:" without a value means the default
 		}
 
 		if f.scalar && e.value.kind == scalarNode && e.value.line >= 0 {

@@ -292,8 +292,7 @@ func contains(a []any) (any, error) {
 	return nil, wrongArgument("a text or a list", a[0])
 }
 
-// compiled patterns, for those that are written in an expression. The number is
-// bounded, because a pattern may also be a field.
+// A cache of compiled patterns. Its size is bounded, because a pattern may also come from a field.
 var patterns struct {
 	sync.RWMutex
 	byText map[string]*regexp.Regexp

@@ -30,9 +30,10 @@ type LegPromise struct {
 	Guarantee Guarantee
 	// Reasons in the order of the path of a record.
 	Reasons []Reason
-	// Window within which a repeat is absorbed; "" if unbounded, or if none is.
+	// Window is the time within which repeats are dropped. It is "" if there is no limit, or if repeats
+	// are never dropped.
 	Window string
-	// Conditions that the guarantee needs and that are not ours to keep.
+	// Conditions are requirements of the guarantee that mqb can't enforce.
 	Conditions []string
 	Raise      string
 }
@@ -230,7 +231,7 @@ type legJudge struct {
 	stages []stage
 
 	guarantee  Guarantee
-	raise      []string // what lifts the caps that are lowest
+	raise      []string // changes that would remove the lowest limits
 	reasons    []Reason
 	window     string
 	conditions []string
@@ -354,7 +355,7 @@ func (j *legJudge) checkWay(types Types) {
 	}
 }
 
-// position: does reading go on where it ended?
+// checkPosition checks whether reading resumes where it stopped.
 func (j *legJudge) checkPosition() {
 	if j.source.Condition != "" && j.source.Resume != ResumeNever {
 		j.conditions = append(j.conditions, j.source.Condition)
@@ -412,7 +413,7 @@ func (j *legJudge) checkLoad() {
 	j.addReason("When do readers see the rows?", "all at once", "at the end of the input; after a crash, the load starts again and nothing of it was visible")
 }
 
-// checkEgress refuses a source that forgets messages which only the memory of the output has.
+// checkEgress refuses a source that forgets messages while the output holds them only in memory.
 func (j *legJudge) checkEgress() {
 	if j.source.SettlesEarly == "" || !j.sink.NonDurableEgress {
 		return
@@ -428,7 +429,7 @@ func (j *legJudge) inSink() bool {
 	return j.sink.Repeat == RepeatByTransaction && j.spec.Commit != CommitSeparate && j.spec.CheckpointStore == ""
 }
 
-// store: does the position survive a crash?
+// checkStore checks whether the position survives a crash.
 func (j *legJudge) checkStore() {
 	if j.source.Resume != ResumeAtPosition || j.inSink() {
 		return
@@ -451,7 +452,7 @@ func (j *legJudge) checkStore() {
 	j.addReason(question, "yes", where+", under the epoch of the partition")
 }
 
-// stagesReplay: is a batch that is made again the same batch?
+// checkStages checks whether the middlewares produce the same batch after a restart.
 func (j *legJudge) checkStages() {
 	const question = "Do the middlewares give the same result after a restart?"
 	if len(j.stages) == 0 {
@@ -474,8 +475,7 @@ func (j *legJudge) checkStages() {
 				j.conflicts = append(j.conflicts, fmt.Sprintf("%s depends on earlier messages, so a part could not be made again: it cannot be used with name_by: source_position", s.name))
 			}
 		case !s.ReplaySame && j.sink.Repeat != RepeatByTransaction && j.sink.Repeat != RepeatByTruncation:
-			// In one transaction with the position, what was made differently the
-			// first time was never seen by anybody; what was appended is cut.
+			// Transactions and appended files are exempt, because they roll back or truncate the first result.
 			same = false
 			j.addReason(question, "no", s.name+" may give another result the second time")
 			j.limitGuarantee(AtLeastOnce, "no "+s.name)
@@ -559,8 +559,8 @@ func (j *legJudge) checkKey() {
 	j.limitGuarantee(EffectivelyOnce, raise)
 }
 
-// durable: an acknowledged write that a crash can undo is lost once the position
-// has moved over it.
+// checkDurability checks whether acknowledged writes survive a crash. If not, records that the
+// position has passed can be lost.
 func (j *legJudge) checkDurability() {
 	const question = "Does an acknowledged write survive a crash of the output?"
 	if j.sink.Durable {

@@ -207,8 +207,7 @@ type letters struct{ to route.Endpoint }
 
 func (l letters) DeadLetters() *route.Endpoint { return &l.to }
 
-// A dead letter that may stand in the dlq twice is a record whose effect may land
-// twice: the leg says so, and the route with it (invariant 9).
+// If a dead letter may be written twice, that lowers the guarantee of its leg, and so of the route (invariant 9).
 func TestADLQThatForgetsLowersTheRouteAndSaysSo(t *testing.T) {
 	t.Parallel()
 	for to, want := range map[string]route.Guarantee{

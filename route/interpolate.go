@@ -86,7 +86,7 @@ func (in *interpolation) replaceRange(from, to, depth int) error {
 		case !ok:
 			return fmt.Errorf("variable %s is not set and has no default", name)
 		case !utf8.ValidString(value):
-			// It would come out as another text on its way to the nodes.
+			// The text would be corrupted on its way to the nodes.
 			return fmt.Errorf("variable %s %w", name, errNotUTF8)
 		default:
 			in.out.WriteString(value)

@@ -18,10 +18,10 @@ import "time"
 //   - reconnect_interval_ms 5000: the cap of the back-off. It keeps the load of
 //     retries off a system that is coming back, and finds it soon enough.
 type routeKeys struct {
-	Description        string        `yaml:"description" doc:"A note for people."`
+	Description        string        `yaml:"description" doc:"A free-form description."`
 	Enabled            bool          `yaml:"enabled" default:"true" doc:"Set to false to stop the route and keep its definition and position."`
-	Concurrency        int           `yaml:"concurrency" default:"1" min:"1" max:"1000000" doc:"Middleware workers per partition. Messages keep their order. Routes with a delay or a limiter use one worker."`
-	Partitions         int           `yaml:"partitions" default:"1" min:"1" max:"1000" doc:"Consumers of a queue, which the nodes share. Other inputs have partitions of their own."`
+	Concurrency        int           `yaml:"concurrency" default:"1" min:"1" max:"1000000" doc:"Middleware workers per partition. Messages keep their order. Routes with a delay, a limiter or a stateful middleware use one worker."`
+	Partitions         int           `yaml:"partitions" default:"1" min:"1" max:"1000" doc:"Number of consumers of a queue, spread over the nodes. Other inputs have partitions of their own."`
 	BatchSize          int           `yaml:"batch_size" default:"1024" min:"1" max:"1000000" doc:"Maximum number of messages in a batch."`
 	ExitOnEmpty        bool          `yaml:"exit_on_empty" default:"false" doc:"Finish the route when its input ends, instead of waiting for more."`
 	RequiredDelivery   Guarantee     `yaml:"required_delivery" enum:"at-most-once|at-least-once|effectively-once|exactly-once" doc:"Refuse to start the route if its delivery guarantee is weaker than this."`
@@ -81,8 +81,7 @@ var (
 	}
 )
 
-// oneSided are the endpoints of the dialect that stand on one side only; each of
-// the others is both an input and an output there.
+// oneSided lists the endpoints of mq-bridge that are only an input or only an output. All others are both.
 var oneSided = map[string]Side{
 	"fanout": Output, "null": Output, "reader": Output, "request": Output, "response": Output, "switch": Output,
 	"elasticsearch": Output, "meilisearch": Output, "openai_chat": Output, "openai_embeddings": Output, "qdrant": Output, "typesense": Output,

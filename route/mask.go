@@ -11,10 +11,9 @@ import (
 // Mask replaces secrets.
 const Mask = "***"
 
-// Patterns instead of net/url: lists of hosts and passwords with reserved
-// characters are no valid URLs and must be masked all the same. In a text, a
-// password ends at a space; in a value that is a URL from its beginning it does
-// not.
+// These use patterns instead of net/url, because invalid URLs must be masked too, such as host lists
+// or passwords with reserved characters. In running text, a password ends at a space. In a value that
+// starts with a URL, it doesn't.
 var (
 	wholeURL   = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+.-]*:(//|\?)`)
 	userOfText = regexp.MustCompile(`(://[^/?#\s:@]*):(\S*)@`)
@@ -35,7 +34,7 @@ func MaskURL(s string) string {
 	if strings.Contains(s, "://") {
 		s = replaceGroups(user, s, func(g []string) string {
 			if beginsWithPort(g[2]) {
-				// A port: what has the @ stands behind it, maybe with a URL in it.
+				// This is a port, not a password. The @ comes later, possibly in another URL.
 				at := strings.IndexAny(g[2], ",/?#")
 				return g[1] + ":" + g[2][:at] + MaskURL(g[2][at:]+"@")
 			}

@@ -24,7 +24,7 @@ func TestSecretsOfURLsAreMaskedHoweverTheyAreWritten(t *testing.T) {
 		}
 	}
 
-	// A password of digits is none the less one; nothing behind it makes it a port.
+	// An all-digit password is still a password, not a port.
 	if got := route.MaskURL("postgres://u:1234@h/d"); got != "postgres://u:***@h/d" {
 		t.Error(got)
 	}
@@ -38,7 +38,7 @@ func TestSecretsOfURLsAreMaskedHoweverTheyAreWritten(t *testing.T) {
 	}
 }
 
-// A secret never shows, whatever stands around it.
+// A secret never shows, whatever surrounds it.
 func FuzzMaskURL(f *testing.F) {
 	for _, s := range [][2]string{{"", ""}, {"a@", ":b"}, {"1/", ""}, {"#?", "&"}, {" ", "\n"}, {"%", "%4"}, {"99999/", "@"}, {"'", "\\"}, {"://", "://x:y@"}} {
 		f.Add("u", s[0], s[1])

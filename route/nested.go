@@ -2,7 +2,7 @@ package route
 
 import "reflect"
 
-// InputEndpoint is an input inside of another endpoint, such as those of sequence.
+// InputEndpoint is an input inside another endpoint, such as those of sequence.
 type InputEndpoint struct {
 	Endpoint
 	// Capabilities is what the input, as configured, declares.

@@ -70,8 +70,8 @@ func decimalText(t *rapid.T) string {
 	return rapid.StringMatching(`-?(0|[1-9][0-9]{0,24})(\.[0-9]{1,20})?([eE][-+]?[0-9]{1,2})?`).Draw(t, "number")
 }
 
-// Regression: whole numbers beyond 64 bits came out of abs, floor and - as what is
-// left of them in floating point, and 9007199254740993 / 1 was another number.
+// Regression: abs, floor and - rounded integers beyond 64 bits to floating point, and 9007199254740993
+// / 1 gave a different number.
 func TestNumbersDoNotLoseDigitsInFunctionsThatOnlyLookAtThem(t *testing.T) {
 	t.Parallel()
 	payload := `{"u":18446744073709551615,"n":-18446744073709551615,"i":9007199254740993,"min":-9223372036854775808,"d":-0.1000000000000000055}`

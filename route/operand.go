@@ -245,7 +245,7 @@ func splitDecimal(text []byte) (d splitNumber) {
 
 	text = bytes.TrimLeft(text, "+-")
 	if i := bytes.IndexAny(text, "eE"); i >= 0 {
-		e, _ := strconv.ParseInt(stringView(text[i+1:]), 10, 64) // the nearest there is, if it is out of range
+		e, _ := strconv.ParseInt(stringView(text[i+1:]), 10, 64) // clamped if it is out of range
 		d.exponent, text = max(min(e, most), -most), text[:i]
 	}
 

@@ -71,7 +71,7 @@ func TestOverridesReachFilesOfEveryShape(t *testing.T) {
 	}
 }
 
-// A setting that somebody believes in must not be ignored.
+// A setting that somebody relies on must not be ignored.
 func TestAnOverrideThatHitsNothingIsAnErrorWithItsNameAndTheNearestOne(t *testing.T) {
 	t.Parallel()
 	for variable, want := range map[string]string{
@@ -121,8 +121,7 @@ func TestAnOverriddenSecretStaysMasked(t *testing.T) {
 	}
 }
 
-// A text that is no UTF-8 cannot be passed on to the nodes as it is: a file of such a
-// name would be looked for under another one.
+// Invalid UTF-8 can't be sent to the nodes unchanged, so they would look for a file under the wrong name.
 func TestWhatIsNoUTF8IsRefusedAndDoesNotBecomeAnotherText(t *testing.T) {
 	t.Parallel()
 	const text = "routes:\n  r:\n    input: {broker: {url: ü, topic: \"${T}\"}}\n"

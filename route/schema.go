@@ -94,7 +94,7 @@ type schemaMaker struct {
 	defs  object
 }
 
-// text is what a config that is a single value may be.
+// text is the schema of a config that is a single value.
 var text = object{"type": []any{"string", "number", "boolean"}}
 
 // endpointSchema describes one side of a route.
@@ -322,7 +322,7 @@ func orNull(schema object) object {
 	return object{"anyOf": []any{schema, object{"type": "null"}}}
 }
 
-// Texts with a unit, as far as a pattern goes.
+// Values with a unit, as far as a pattern can check them.
 const (
 	durationPattern = `^[-+]?(0|([0-9]+(\.[0-9]*)?|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h))+$`
 	bytesPattern    = `^[0-9][0-9.,]* ?([kKmMgGtTpPeE]?[iI]?[bB]?)$`

@@ -23,11 +23,11 @@ func TestSchemaAndDecoderAgreeOnEveryKey(t *testing.T) {
 		cases++
 		_, err := route.Decode("f.yaml", []byte(text), testTypes{}, route.Options{LookupEnv: func(string) (string, bool) { return "", false }})
 		if err != nil && (strings.Contains(err.Error(), "variable X is not set") || strings.Contains(err.Error(), "this value")) {
-			return // what a variable holds is not for a schema to say
+			return // a schema can't know the value of a variable
 		}
 
 		if err != nil && strings.Contains(err.Error(), "must be at ") && strings.Contains(text, `"`) {
-			return // nor are the bounds of texts
+			return // nor can it check the bounds of text values
 		}
 
 		if valid := bySchema(text); (valid == nil) != (err == nil) {
@@ -37,7 +37,7 @@ func TestSchemaAndDecoderAgreeOnEveryKey(t *testing.T) {
 	for _, key := range []string{"url", "topic", "password", "polling_interval_ms", "linger", "max_bytes", "format", "consumer_options", "tls", "columns", "qos", "ratio", "delayed_ack", "topc", "checkpoint_store"} {
 		for _, v := range values {
 			if key == "linger" && (v == "0" || v == "-1") || key == "checkpoint_store" && strings.Trim(v, "nul") != "" && v != "1" {
-				continue // 0 needs no unit; what a store's URL is the decoder knows
+				continue // 0 needs no unit, and only the decoder checks store URLs
 			}
 
 			config := map[string]string{"url": "u", "topic": "t"}

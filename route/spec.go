@@ -19,7 +19,7 @@ type Spec struct {
 	Concurrency int
 	// Partitions is the number of consumers of a queue.
 	Partitions int
-	// BatchSize is the most messages a batch holds.
+	// BatchSize is the maximum number of messages a batch holds.
 	BatchSize int
 	// ExitOnEmpty ends the route at the end of its input.
 	ExitOnEmpty bool

@@ -82,7 +82,7 @@ func (s *Spec) StoreLocality() Locality {
 // storesDocument lists what checkpoint_store takes.
 func storesDocument(types Types) string {
 	var b strings.Builder
-	b.WriteString("### Stores for positions\n\n`checkpoint_store` accepts:\n\n- `coordinator`\n- `memory`, for tests: positions are lost when the process ends\n")
+	b.WriteString("### Stores for positions\n\n`checkpoint_store` accepts:\n\n- `coordinator`\n")
 	var local strings.Builder
 	for _, s := range storeTypesOf(types) {
 		fmt.Fprintf(&b, "- `%s`\n", s.Example)
@@ -96,8 +96,8 @@ func storesDocument(types Types) string {
 	return b.String()
 }
 
-// MiddlewareLocality returns NodeLocal if a middleware keeps what it knows on a local disk
-// without shared_storage, else Shared.
+// MiddlewareLocality returns NodeLocal if a middleware keeps its state on a local disk without
+// shared_storage, else Shared.
 func MiddlewareLocality(spec *Spec, types Types) Locality {
 	list := slices.Clone(spec.Input.Middlewares)
 	for _, leg := range spec.Outputs() {

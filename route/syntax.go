@@ -372,7 +372,7 @@ func isMisread(not *ast.UnaryNode, operator string, right ast.Node) bool {
 		return true
 	}
 
-	return operator != "==" && operator != "!=" // of truths both mean the same
+	return operator != "==" && operator != "!=" // for booleans, both readings are the same
 }
 
 func (p *expressionParser) parseUnary() ast.Node {

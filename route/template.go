@@ -34,8 +34,7 @@ type templatePart struct {
 
 // RenderOptions say how a template is rendered.
 type RenderOptions struct {
-	// JSON: the template is a JSON body, so values are escaped as the inside of
-	// a JSON string unless their token says raw.
+	// JSON: the template is a JSON body, so values are escaped as the inside a JSON string unless their token says raw.
 	JSON bool
 	// Quoted: the whole template is inside a string of a JSON body.
 	Quoted bool

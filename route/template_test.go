@@ -277,7 +277,7 @@ func FuzzParseSQL(f *testing.F) {
 			t.Errorf("a query without tokens changed: %q → %q", s, q.Text())
 		}
 
-		// Each token stands between its neighbours, in order.
+		// Each token is between its neighbours, in order.
 		rest := s
 		for i, seg := range q.Segments {
 			if !strings.HasPrefix(rest, seg) {

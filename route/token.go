@@ -129,10 +129,9 @@ func (t *Token) Member() (name string, ok bool) {
 // IsMessageID reports whether the token is ${message:id}.
 func (t *Token) IsMessageID() bool { return t.Namespace == "message" && t.Selector == "id" }
 
-// Value looks the token up in message i of b. ok is false where nothing is
-// there: no such field, no such metadata, no JSON, or a JSON null. The result is
-// typed as the JSON is; metadata and ids are strings. It shares the batch's
-// memory and is valid as long as the batch is.
+// Value looks the token up in message i of b. ok is false if there is no value: no such field, no such
+// metadata, no JSON, or a JSON null. The result is typed as the JSON is; metadata and ids are strings.
+// It shares the batch's memory and is valid as long as the batch is.
 //
 // identity goes into the ids of messages that have none of their own.
 func (t *Token) Value(b *message.Batch, i int, identity message.Identity) (v gjson.Result, ok bool) {

@@ -21,10 +21,9 @@ import (
 //	sqlx:?url=postgres://…                  a whole driver URL
 //	….csv|filter?a > 1|limiter?messages_per_second=10   filter runs first
 //
-// Keys of the query that the endpoint has go to its configuration, "a.b=x" reaches
-// into a mapping, lists and mappings may be JSON. What is left stays in the URL
-// where that is a driver's own, and is an error elsewhere. Values are
-// percent-decoded ("+" is a plus), then ${VAR} is replaced.
+// Query parameters that are keys of the endpoint go to its configuration. "a.b=x" sets a nested key,
+// and lists and mappings may be JSON. Other parameters stay in a driver's URL, and are an error in any
+// other. Values are percent-decoded ("+" is a plus), then ${VAR} is replaced.
 type Copy struct {
 	Name                string
 	Source, Destination string
@@ -41,7 +40,7 @@ type Copy struct {
 	LookupEnv LookupEnv
 }
 
-// The names that errors of a Copy begin with instead of a file's.
+// Errors of a Copy start with one of these names instead of a file name.
 const (
 	sourceName      = "source"
 	destinationName = "destination"
@@ -182,8 +181,7 @@ var nested = []string{"fanout", "reader", "request", "sequence", "switch"}
 
 var (
 	schemePattern = regexp.MustCompile(`^([A-Za-z][A-Za-z0-9+._-]*):`)
-	// A bar begins a middleware only where a name and its end follow, so that
-	// expressions may have bars.
+	// A bar starts a middleware only if a complete name follows, so that expressions can contain bars.
 	middlewarePattern = regexp.MustCompile(`\|([a-z_]+)(\?|\||$)`)
 )
 
@@ -206,7 +204,7 @@ func (d *decoder) parseURI(text string, side Side, line int) *node {
 	if len(stages) > 0 {
 		list := &node{kind: sequenceNode, line: line}
 		for _, s := range slices.Backward(stages) {
-			list.items = append(list.items, d.uriMiddleware(s, line)) // of a list the last one runs first
+			list.items = append(list.items, d.uriMiddleware(s, line)) // the last one in the list runs first
 		}
 
 		out.entries = append(out.entries, entry{key: "middlewares", line: line, value: list})

@@ -136,8 +136,7 @@ func TestWrongURIsAreRefusedWithTheNearestName(t *testing.T) {
 	}
 }
 
-// The filter stands behind the input's own middlewares, so each sees what a URI says
-// it sees.
+// The filter runs after the input's own middlewares, so each sees the messages that the URI implies.
 func TestCopyFilterAndKeys(t *testing.T) {
 	t.Parallel()
 	s, err := route.Copy{Name: "c", Source: "a.csv|filter?x", Destination: "null:", Filter: "a > 1", Keys: map[string]string{"batch_size": "7"}}.Spec(uriTypes{})

@@ -98,7 +98,7 @@ func boundDecimal(d decimal.Decimal) (decimal.Decimal, error) {
 		d = d.RoundBank(maxPlaces)
 	}
 
-	// All digits together have 96 bits, or the last places go.
+	// Drop decimal places until the digits fit into 96 bits.
 	for d.Exponent() < 0 && d.Coefficient().BitLen() > 96 {
 		d = d.RoundBank(-d.Exponent() - 1)
 	}

@@ -108,7 +108,7 @@ func (d *decoder) parseYAML(data []byte) (root *node) {
 		}
 	}()
 	if !utf8.Valid(data) {
-		// It would come out as another text on its way to the nodes.
+		// The text would be corrupted on its way to the nodes.
 		e := &ConfigError{File: d.file, Msg: "the file is not UTF-8"}
 		for at := data; len(at) > 0; {
 			r, n := utf8.DecodeRune(at)
@@ -125,7 +125,7 @@ func (d *decoder) parseYAML(data []byte) (root *node) {
 		return nil
 	}
 
-	// YAML reads CRLF as one line end; the lexer counts two behind a comment.
+	// YAML reads CRLF as one line end; the lexer counts two after a comment.
 	data = bytes.ReplaceAll(bytes.TrimPrefix(data, []byte("\ufeff")), []byte("\r\n"), []byte("\n"))
 	if tooBusy(data) {
 		d.errs = append(d.errs, &ConfigError{File: d.file, Msg: fmt.Sprintf("more than %d lines and signs", 2*maxTokens)})
@@ -194,7 +194,7 @@ func tokenizeYAML(text string) (token.Tokens, *ConfigError) {
 	keys := map[int]int{} // keys so far of the open mappings, by level
 	for done := false; !done; {
 		more, err := s.Scan()
-		done = err != nil // io.EOF, or behind a token that the parser will refuse
+		done = err != nil // io.EOF, or after a token that the parser will refuse
 		tokens.Add(more...)
 		for _, tk := range more {
 			switch tk.Type {
@@ -255,7 +255,7 @@ func tooBusy(data []byte) bool {
 type converter struct {
 	d       *decoder
 	anchors map[string]ast.Node
-	open    []string // aliases being expanded: one of them again is a cycle
+	open    []string // aliases being expanded, to detect cycles
 	nodes   int
 	stopped bool
 }

@@ -26,8 +26,9 @@ type Leg struct {
 	Stats       *Stats
 	// Name is for errors.
 	Name string
-	// SkipsNothing means that a record may take another way when it is read again, and has no
-	// stable number to store the choice by. The leg then also takes records that it has passed.
+	// SkipsNothing means that the leg also accepts records that it has already passed. It is set if a
+	// record that is read again may go to a different leg, and has no stable number under which to store
+	// the choice.
 	SkipsNothing bool
 }
 
@@ -44,7 +45,7 @@ func (l *Leg) countCall(read, written int64, err error) {
 	}
 }
 
-// Branch is a part of a composed output: a leg, or a way to other branches.
+// Branch is a part of a composed output: a leg, or a node that leads to other branches.
 type Branch struct {
 	// Middlewares process messages before the branch.
 	Middlewares []connectors.Middleware
@@ -60,8 +61,8 @@ type Branch struct {
 	DeadLetters *DeadLetters
 	// Choose selects one of To, or -1. If it is nil, each of To gets every message.
 	Choose func(batch *message.Batch, i int) (int, error)
-	// ChoiceKey is set if Choose may decide otherwise after a crash. The route's record keeps
-	// the choices under this name.
+	// ChoiceKey is set if Choose may decide differently after a crash. The route's record keeps the
+	// choices under this name.
 	ChoiceKey string
 	To        []*Branch
 
@@ -123,8 +124,7 @@ func (b *Branch) closeRest() {
 	})
 }
 
-// answeringLegs returns the legs whose replies go to callers: of a fanout, only the first
-// branch that can reply.
+// answeringLegs returns the legs whose replies go to callers. In a fanout, that is the first branch that can reply.
 func (b *Branch) answeringLegs() (legs []*Leg) {
 	if b.Leg != nil {
 		if _, ok := b.Leg.Writer.(connectors.ReplyWriter); ok {
@@ -191,7 +191,7 @@ func (r *run) split(ctx context.Context, branch *Branch, batch *message.Batch, c
 	return out, err
 }
 
-// countUnmatched counts the messages that no case takes. It logs the first and each thousandth.
+// countUnmatched counts the messages that match no case. It logs the first and every thousandth one.
 func (r *run) countUnmatched(branch *Branch, choices []int) {
 	var n int64
 	for _, choice := range choices {
@@ -352,5 +352,6 @@ func isOrdered(batch, answers *message.Batch) bool {
 	return true
 }
 
-// metaRequestError is why a message is forwarded instead of the answer to it.
+// metaRequestError is the metadata key for the error of a refused request, whose message is forwarded
+// in place of an answer.
 const metaRequestError = "mqb.request.error"

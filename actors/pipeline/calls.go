@@ -17,9 +17,9 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// directCalls serves callers concurrently: each call passes the middlewares and the
-// outputs in its own goroutine. It needs no order, no positions and no commits, because a
-// caller that gets no answer tries again.
+// directCalls serves callers concurrently: each call passes through the middlewares and the outputs in
+// its own goroutine. It needs no order, no positions and no commits, because a caller that gets no
+// answer tries again.
 type directCalls struct {
 	run    *run
 	output *Branch
@@ -36,12 +36,12 @@ type directCalls struct {
 // idleCopies is how many batches of 4 KiB are kept for further calls.
 const idleCopies = 100
 
-// call is what one caller gets.
+// call holds the result for one caller.
 type call struct {
 	mu      sync.Mutex
 	replies *message.Batch
 	refused connectors.RowsError
-	// What became of its messages, summed over all branches.
+	// The outcomes of its messages, summed over all branches.
 	arrived, deadLettered, dropped atomic.Int64
 }
 
@@ -156,7 +156,7 @@ func (d *directCalls) handle(ctx context.Context, batch, replies *message.Batch)
 	return d.deliver(ctx, d.output, batch, c)
 }
 
-// processInput runs the middlewares of the route. Other calls get them next, also after a panic.
+// processInput runs the middlewares of the route. It frees them for other calls afterwards, even if one panics.
 func (d *directCalls) processInput(ctx context.Context, batch *message.Batch, c *call) error {
 	chain := <-d.chains
 	defer func() { d.chains <- chain }()

@@ -12,8 +12,8 @@ import (
 // maxPendingChoices is how many choices the route's record keeps before it waits for the legs.
 const maxPendingChoices = 16384
 
-// choiceLog has the choices of a switch that may decide otherwise after a crash, for example
-// by the answer of a service. They are committed before a leg gets their records, and later runs
+// choiceLog has the choices of a switch that may decide differently after a crash, for example because
+// it depends on a service's answer. They are committed before a leg gets their records, and later runs
 // follow them. Otherwise a record could go to a leg that has passed it, and be lost.
 type choiceLog struct {
 	key     string
@@ -55,7 +55,7 @@ func (l *choiceLog) decide(batch *message.Batch, i int, choose func(*message.Bat
 	return branch, err
 }
 
-// endBatch notes from which position on the choices of a batch aren't needed. l may be nil.
+// endBatch records the position after which the batch's choices can be dropped. l may be nil.
 func (l *choiceLog) endBatch(batch *message.Batch) {
 	if l != nil && batch.Len() > 0 {
 		l.batches = append(l.batches, chosenBatch{batch.Msg(batch.Len() - 1).Ordinal, batch.End})

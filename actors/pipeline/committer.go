@@ -72,8 +72,8 @@ type checkpointState struct {
 	// verdicts holds the ordinals of refused records that the position has not passed.
 	// The value is true once the dead letter is written.
 	verdicts map[int64]bool
-	// inheritedVerdicts are verdicts of an earlier run whose records were not read yet.
-	// Only the writer loop uses them. verdictReason is the error of the first one.
+	// inheritedVerdicts are an earlier run's verdicts on records that this run hasn't read yet. Only the
+	// writer loop uses them. verdictReason is the error of the first one.
 	inheritedVerdicts map[int64]bool
 	verdictReason     string
 	// isVolatile means that the record stays in memory, because no later run needs it.

@@ -296,7 +296,7 @@ func TestLettersOfNothingButBadRecordsAreWrittenAsTheyCome(t *testing.T) {
 		x := &dlqWriter{}
 		l := w.claim(kind)
 		l.dlq(x)
-		const n = 6000 // with what is said of each, more than is kept
+		const n = 6000 // with their metadata, more than the memory limit
 		for i := range n {
 			w.refuse[fmt.Sprint(i)] = true
 		}

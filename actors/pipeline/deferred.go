@@ -27,7 +27,7 @@ type deferredCommitter struct {
 	end         message.Position
 	// commitInterval is the time between two commits.
 	commitInterval time.Duration
-	// written counts records that are written but not yet committed. deadLetters are theirs.
+	// written counts records that are written but not yet committed. deadLetters are the dead letters among them.
 	written     tally
 	deadLetters pendingLetters
 
@@ -170,8 +170,8 @@ func (c *deferredCommitter) writeBatch(ctx context.Context, batch *message.Batch
 }
 
 // commitFirstState commits the sink's state before the first write of a run, unless
-// the record already holds it. Without it, a successor would take this run's bytes
-// for older content and keep them.
+// the record already holds it. Without it, a successor would mistake this run's bytes for older
+// content and keep them.
 func (c *deferredCommitter) commitFirstState(ctx context.Context) error {
 	if c.statefulWriter == nil || c.hasWritten {
 		return nil

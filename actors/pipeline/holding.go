@@ -9,12 +9,12 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// heldItems are the items for a chain of middlewares. If one of them holds messages, it gets an
-// empty batch when they are due, and an end of the input waits until nothing is held.
+// heldItems feeds items to a chain of middlewares. If a middleware holds messages back, heldItems
+// sends an empty batch when they are due. It also delays the end of the input until nothing is held.
 type heldItems struct {
 	in      <-chan item
 	holders []connectors.Holder
-	end     item // an end of the input that waits, if its endNumber isn't 0
+	end     item // a delayed end of the input, if its endNumber isn't 0
 	// exitOnEmpty: nothing follows an end of the input.
 	exitOnEmpty bool
 	// position is the end of the last batch.
@@ -44,8 +44,7 @@ func (h *heldItems) due() (first time.Time) {
 	return first
 }
 
-// next returns the next item. ok is false after the last one. When working ends, it waits for
-// nothing that is held.
+// next returns the next item. ok is false after the last one. When working ends, it stops waiting for held messages.
 func (h *heldItems) next(working context.Context) (it item, ok bool) {
 	for {
 		if h.exitOnEmpty && h.end.endNumber > 0 {

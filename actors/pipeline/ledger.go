@@ -17,7 +17,7 @@ type ledger struct {
 	missing []int64
 
 	mu   sync.Mutex
-	sent []sentBatch // in order, those that some leg has not made durable
+	sent []sentBatch // batches that aren't durable in every leg yet, in order
 }
 
 // sentBatch is a batch that went to the legs.

@@ -54,7 +54,7 @@ type legItem struct {
 
 func newLegsCommitter(r *run, rec checkpointState) (*legsCommitter, error) {
 	rec.isVolatile = r.Unpositioned
-	// The copies for the legs are few: two or three batches each (invariant 8).
+	// Each leg holds copies of only two or three batches (invariant 8).
 	c := &legsCommitter{run: r, record: rec, copies: message.NewPool(message.NewBudget(math.MaxInt64), 64<<10)}
 	c.ledger.stats = r.Stats
 
@@ -123,7 +123,7 @@ func (c *legsCommitter) takeBatch(ctx context.Context, batch *message.Batch, let
 		return err
 	}
 
-	// Letters come before any leg can pass their records. The next run might accept such a record,
+	// Write dead letters before any leg can pass their records. The next run might accept such a record,
 	// and the leg would skip it.
 	if err := c.record.writeDeadLetters(ctx, &pendingLetters{letters: letters}); err != nil {
 		c.run.returnBatch(batch)

@@ -8,8 +8,7 @@ import (
 )
 
 // load is what a run has written for a LoadWriter. The position stays at the beginning of the
-// load until all rows are committed with it. If the run ends before, the next one starts the
-// load again.
+// load until all rows are committed with it. If the run ends earlier, the next one starts the load again.
 type load struct {
 	writer connectors.LoadWriter
 	end    message.Position

@@ -389,7 +389,7 @@ func Recover(ctx context.Context, claim connectors.Claim, writer connectors.Writ
 // runBackground publishes sealed parts. A crash after step 1 leaves a promise; the
 // successor writes the part under the same name. After a crash between steps 2 and 3,
 // the successor finds the part and only moves the position. A stale owner in step 2
-// meets the existing name and changes nothing (invariant 1).
+// finds the name taken and changes nothing (invariant 1).
 func (c *partCommitter) runBackground(ctx context.Context) error {
 	var last *sealedPart // published, but its position is not committed
 	for {
@@ -476,8 +476,8 @@ func (c *partCommitter) runBackground(ctx context.Context) error {
 	}
 }
 
-// commitPosition commits the position after done together with the next promise in.
-// If done is nil, the position stays. If in is nil, there is no next promise.
+// commitPosition commits two things together: the position after the part done, and the next promise,
+// in. If done is nil, the position stays. If in is nil, nothing is promised.
 func (c *partCommitter) commitPosition(ctx context.Context, done *sealedPart, in *checkpoint.Intent) error {
 	if done != nil {
 		if err := c.record.writeDeadLetters(ctx, &done.deadLetters); err != nil {

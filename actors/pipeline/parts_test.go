@@ -124,8 +124,8 @@ func TestCrashAtAnyStepOfThePartProtocol(t *testing.T) {
 	}
 }
 
-// promise leaves the record as after a crash behind step 1. [0, 10) is written, and the part
-// [10, 20) is promised with the records that keep accepts.
+// promise leaves the record as after a crash after step 1. [0, 10) is written, and the part [10, 20)
+// is promised with the records that keep accepts.
 func promise(t *testing.T, w *world, keep func(int64) bool) checkpoint.Intent {
 	t.Helper()
 	w.spec.Roll.Records = 10

@@ -365,8 +365,8 @@ func (e *endTracker) reportEnd(ended bool) {
 	}
 }
 
-// writeLoop passes batches to the committer. When its channel is closed or brings an
-// error, it first makes durable what it has taken.
+// writeLoop passes batches to the committer. When its channel is closed or delivers an error, it first
+// makes durable what it has taken.
 func (r *run) writeLoop(ctx context.Context, in <-chan item) error {
 	for {
 		select {

@@ -239,7 +239,7 @@ func TestSuccessorTellsTheSourceWhatIsDurableAlready(t *testing.T) {
 	})
 }
 
-// Hazard: a queue delivers what was written again, each time that the route tries a bad record.
+// Hazard: a queue redelivers records that were already written, each time the route retries a bad record.
 func TestAFailedRunStillSettlesWhatItHasWritten(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		w.refuse["7"] = true

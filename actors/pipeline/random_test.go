@@ -19,8 +19,8 @@ import (
 )
 
 // A partition survives runs that are killed, drained, fail in a middleware or panic. Its sink, store
-// and dlq are away at times, and the sink refuses other records each time. In the end each record is
-// where it belongs, and only once if that is guaranteed.
+// and dlq are unavailable at times, and the sink refuses other records each time. In the end each
+// record is where it belongs, and only once if that is guaranteed.
 func TestEachRecordEndsInOnePlaceWhateverFailsOnTheWay(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{tx, enclosed, part, plain, state} {
@@ -54,7 +54,7 @@ type randomRuns struct {
 	mu      sync.Mutex
 	r       *rand.Rand
 	dropped map[string]bool
-	calm    bool // nothing fails any more, so that there is an end
+	calm    bool // no more failures, so that the test can end
 }
 
 func newRandomRuns(w *world, kind string, seed uint64) *randomRuns {
@@ -148,7 +148,7 @@ func (o *randomRuns) run() bool {
 	}
 
 	l.retry(1 + o.below(3))
-	if o.kind != plain { // a message that is spent is a letter
+	if o.kind != plain { // a message that runs out of retries becomes a dead letter
 		l.cfg.WritePolicy.Retry = nil
 	}
 

@@ -166,8 +166,7 @@ func (c *deferredCommitter) giveUpOnRows(failed, refused []connectors.RowError, 
 	return newRowsError(append(failed, refused...))
 }
 
-// unwrittenError ends a run at a message that the output doesn't take now. All messages before it
-// were written.
+// unwrittenError ends a run at a message that the output can't accept right now. All messages before it were written.
 type unwrittenError struct {
 	first int // index of the message
 	err   error
@@ -177,7 +176,7 @@ func (e *unwrittenError) Error() string { return e.err.Error() }
 
 func (e *unwrittenError) Unwrap() error { return e.err }
 
-// isRetryable reports whether the cause of err is outside of the message.
+// isRetryable reports whether err was caused by something other than the message.
 func isRetryable(err error) bool {
 	var classed *connectors.Error
 	return errors.As(err, &classed) && (classed.Class == connectors.ClassConnection || classed.Class == connectors.ClassRetryable)

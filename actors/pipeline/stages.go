@@ -27,8 +27,8 @@ func (r *run) startStages(ctx context.Context, g *errgroup.Group, read <-chan it
 		return
 	}
 
-	// An item enters the line before a worker gets it. The line has one slot per worker,
-	// so that a slow batch or a slow writer stops the reader (invariant 8).
+	// An item is queued before a worker gets it. The queue has one slot per worker, so that a slow batch
+	// or a slow writer stops the reader (invariant 8).
 	line, work := make(chan *queuedItem, len(r.Middlewares)), make(chan *queuedItem)
 	working, stop := r.stopOnDrain(ctx)
 	g.Go(r.recoverPanic(func() error { return r.dispatchItems(ctx, read, line, work) }))
@@ -85,7 +85,7 @@ func (r *run) stageLoop(ctx context.Context, chain []connectors.Middleware, in <
 	}
 }
 
-// queuedItem is an item in the line of the sequencer.
+// queuedItem is an item in the sequencer's queue.
 type queuedItem struct {
 	item      item
 	err       error // of runMiddlewares
@@ -93,7 +93,7 @@ type queuedItem struct {
 	done      chan struct{}
 }
 
-// dispatchItems puts each item into the line, then passes it to a worker.
+// dispatchItems queues each item, then passes it to a worker.
 func (r *run) dispatchItems(ctx context.Context, in <-chan item, line, work chan<- *queuedItem) error {
 	defer close(line)
 	defer close(work)
@@ -153,9 +153,9 @@ func (r *run) sequenceItems(ctx, working context.Context, line <-chan *queuedIte
 	return err
 }
 
-// runMiddlewares runs a chain over the batch of it, in place. After an error, the batch
-// holds only the messages before the one that failed. They are written, so they pass the
-// rest of the chain, too.
+// runMiddlewares runs a chain over the item's batch, in place. After an error, the batch holds only
+// the messages before the one that failed. They are written, so they pass through the rest of the
+// chain, too.
 func (r *run) runMiddlewares(ctx context.Context, chain []connectors.Middleware, it *item) (stop error) {
 	for _, middleware := range chain {
 		err := middleware.Process(ctx, it.batch)
@@ -183,8 +183,7 @@ func (r *run) runMiddlewares(ctx context.Context, chain []connectors.Middleware,
 	return stop
 }
 
-// countParts counts a record that a middleware has split as that many records, so that the
-// counters add up.
+// countParts counts each message of a split record as one record, so that the counters add up.
 func (r *run) countParts(batch *message.Batch) {
 	if more := batch.Len() + batch.Dropped + batch.Filtered - batch.Read; more > 0 {
 		batch.Read += more
@@ -237,7 +236,7 @@ func (r *run) rejectRecord(ordinal int64, payload []byte, err error) error {
 	return stop
 }
 
-// recordPlace describes where to find a record of which only the number is known.
+// recordPlace describes where to find a record, given only its number.
 func (r *run) recordPlace(ordinal int64) string {
 	return fmt.Sprintf("%s record %d (the first is 0)", r.Claim.Partition.ID, ordinal)
 }

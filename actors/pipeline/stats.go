@@ -92,8 +92,8 @@ func (s *Stats) countDurable(counts tally) {
 // countReturned counts the records of a tally as returned: they will be read again.
 func (s *Stats) countReturned(counts tally) { s.Returned.Add(counts.read) }
 
-// countLost counts records as returned that a panic lost: all records read since before
-// that no other counter contains.
+// countLost counts the records that a panic lost as returned. These are the records that were read
+// since the given snapshot, and that appear in no other counter.
 func (s *Stats) countLost(before lease.Counters) {
 	missing := func(c lease.Counters) int64 {
 		return c.Read - c.Written - c.Covered - c.Filtered - c.DeadLettered - c.Dropped - c.Returned

@@ -78,8 +78,8 @@ func (g *openTxn) reserveMemory(budget *message.Budget) bool {
 	return ok
 }
 
-// batchRows is the rows [from, from of the next one) that came in one batch. positions
-// makes their positions.
+// batchRows describes the rows that came in one batch. They start at from and end where the next
+// batchRows starts. positions computes their positions.
 type batchRows struct {
 	from      int
 	positions message.Positioner
@@ -340,7 +340,7 @@ func (c *txCommitter) dropRefused(open *openTxn, rows *connectors.RowsError) boo
 		open.tally.dropped += n
 	}
 
-	// Go backwards, so that a sink which refuses all rows moves none.
+	// Go backwards, so that no rows have to be shifted if the sink refused all of them.
 	for _, row := range slices.Backward(drop) {
 		open.txn.Drop(row.Index)
 	}
@@ -378,7 +378,7 @@ func (c *txCommitter) dropRefused(open *openTxn, rows *connectors.RowsError) boo
 	return true
 }
 
-// returnRows removes the rows from at on and counts them as returned.
+// returnRows removes the rows starting at index at, and counts them as returned.
 func (c *txCommitter) returnRows(open *openTxn, at int) {
 	cut := tally{read: int64(len(open.rows) - at), rows: int64(len(open.rows) - at)}
 	for _, row := range open.rows[at:] {

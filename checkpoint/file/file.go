@@ -92,7 +92,7 @@ func probeFileSystem(root string) (err error) {
 }
 
 // loadTries bounds how often a read starts again because writers removed the version
-// that it was about to open. Each time three newer versions were written.
+// that it was about to open. Each retry means that three newer versions were written.
 const loadTries = 64
 
 // Load implements checkpoint.Store.

@@ -77,7 +77,7 @@ func tamper(t *testing.T, dir string, change func([]byte) []byte) {
 	}
 
 	rec, err := checkpoint.Decode(body)
-	if err != nil { // torn: the name beside it is whole
+	if err != nil { // only the content is torn, not the file name
 		rec, _ = checkpoint.Decode(old)
 	}
 

@@ -1,11 +1,10 @@
 // Package kafka stores checkpoint records in a topic of a Kafka cluster, for outputs that
 // write messages and their position in one transaction of Kafka.
 //
-// Kafka has no write with a condition. Instead, each Swap takes the transactional id of its
-// record, which makes the transactions of all earlier Swaps fail. Then it reads the record,
-// compares the version, and writes. A run has a transactional id of its own, the session in
-// its record. Whoever replaces the record of another run takes that id first.
-// docs/spec/kafka.pml is a model of these rules.
+// Kafka has no conditional write. Instead, each Swap takes the transactional id of its record, which
+// makes the transactions of all earlier Swaps fail. Then it reads the record, compares the version,
+// and writes. A run has a transactional id of its own, the session in its record. A Swap that replaces
+// the record of another run takes that id first. docs/spec/kafka.pml is a model of these rules.
 package kafka
 
 import (
@@ -33,7 +32,7 @@ import (
 )
 
 const (
-	// Topic is the topic of the records. Kafka's own topics begin like this, too.
+	// Topic is the topic of the records. Like Kafka's internal topics, it starts with two underscores.
 	Topic = "__mqb_positions"
 	// partitions is fixed, since the key of a record selects its partition.
 	partitions = 16
@@ -148,8 +147,8 @@ func (s *Store) List(ctx context.Context, prefix string) ([]checkpoint.Entry, er
 	return entries, nil
 }
 
-// errTaken means that another Swap took the transactional id. Nothing was written, or the
-// record has it.
+// errTaken means that another Swap took the transactional id. Only the stored record shows whether the
+// write succeeded.
 var errTaken = errors.New("another writer was faster")
 
 // Swap implements checkpoint.Store.

@@ -22,9 +22,8 @@ import (
 // within milliseconds.
 const markerWait = time.Second
 
-// errEndLost is the outcome of KAFKA-20734. Brokers that restart while a transaction ends can
-// forget to write its end into the partitions. They believe that it has ended, so no time-out
-// helps.
+// errEndLost is the outcome of KAFKA-20734. Brokers that restart while a transaction ends may never
+// write its marker to the partitions. They believe that it has ended, so no time-out helps.
 var errEndLost = errors.New("the brokers lost the end of a transaction, as Kafka 4.3 and 4.4.0 can (KAFKA-20734): find it with kafka-transactions.sh find-hanging, and abort it in each partition")
 
 // partitionLog knows the records in one partition of the topic. Each call reads what was added
@@ -50,7 +49,7 @@ func (l *partitionLog) load(ctx context.Context, key string) ([]byte, error) {
 	}
 
 	if _, ended := l.store.ended.Load(l.writerOf(key)); ended {
-		// Its end was written before EndSession returned, so it must be there now.
+		// Its marker was written before EndSession returned, so it must be there now.
 		if err := l.update(ctx, key); err != nil {
 			return nil, err
 		}
@@ -119,7 +118,7 @@ func (l *partitionLog) update(ctx context.Context, key string) error {
 	}
 
 	if end < l.next || l.committed == nil {
-		// The first call, or the log was cut.
+		// This is the first call, or the log was truncated.
 		l.next, l.committed, l.open = 0, map[string][]byte{}, map[int64]map[string][]byte{}
 	}
 

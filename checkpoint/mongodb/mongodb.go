@@ -28,8 +28,7 @@ const DefaultCollection = "mqb_checkpoints"
 const callTimeout = 10 * time.Second
 
 // Store implements checkpoint.Store. Each of its own calls writes a single document, so it
-// leaves no locks. An output may call Swap inside of a transaction, whose session the
-// record names (EndSession).
+// leaves no locks. An output may call Swap inside a transaction, whose session the record names (EndSession).
 //
 // The driver may repeat a write after a lost reply (retryWrites). The server recognizes
 // the repetition.

@@ -70,7 +70,8 @@ func (p *pair) stored(t *testing.T) checkpoint.Record {
 	return rec
 }
 
-// The driver repeats an update if it may, and the server recognizes that. Otherwise the record tells.
+// The driver repeats an update if it may, and the server recognizes that. Otherwise the stored record
+// shows the outcome.
 func TestLostReplyOfAnUpdateIsSuccess(t *testing.T) {
 	t.Parallel()
 	for _, parameter := range []string{"retryWrites=false", "retryWrites=true"} {

@@ -66,7 +66,7 @@ func tamper(t *testing.T, records *mongo.Collection, key string, change func([]b
 	}
 
 	rec, err := checkpoint.Decode(body)
-	if err != nil { // torn: the fields beside it are whole
+	if err != nil { // only the record field is torn
 		rec, _ = checkpoint.Decode([]byte(doc.Record))
 	}
 

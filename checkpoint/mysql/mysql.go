@@ -101,8 +101,7 @@ func prepareTable(ctx context.Context, db *sql.DB, table string) error {
 		return err
 	}
 
-	// Look before CREATE: if an administrator made the table, the user may not have
-	// that privilege.
+	// Check for the table before CREATE: if an administrator made the table, the user may not have that privilege.
 	_, err := db.ExecContext(ctx, "SELECT 1 FROM "+quoteName(table)+" LIMIT 0")
 	if dial.Code(err) == dial.CodeNoSuchTable {
 		// Keys are binary, because a collation would treat "a", "A" and "a " as equal.
@@ -143,7 +142,7 @@ func (s *Store) Load(ctx context.Context, key string) (checkpoint.Record, error)
 	return rec, err
 }
 
-// lockedError adds the record as last committed, whose session is the one to blame.
+// lockedError adds the record as last committed, which names the session that holds the lock.
 func (s *Store) lockedError(ctx context.Context, key string) error {
 	var body []byte
 	if s.DB.QueryRowContext(ctx, "SELECT record FROM "+s.Name+" WHERE `key` = ?", key).Scan(&body) == nil {

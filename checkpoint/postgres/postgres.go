@@ -167,8 +167,7 @@ const createTableLock = 0x6d71625f636b7074
 
 func createTable(ctx context.Context, pool *pgxpool.Pool, table string) error {
 	name := quoteTable(table)
-	// Look before CREATE: if an administrator made the table, the role may not have
-	// that privilege.
+	// Check for the table before CREATE: if an administrator made the table, the role may not have that privilege.
 	_, err := pool.Exec(ctx, `SELECT FROM `+name+` LIMIT 0`)
 	if dial.Code(err) != dial.CodeUndefinedTable {
 		return err
@@ -230,7 +229,7 @@ func (s *Store) Load(ctx context.Context, key string) (checkpoint.Record, error)
 	}
 }
 
-// lockedError adds the record as last committed, whose session is the one to blame.
+// lockedError adds the record as last committed, which names the session that holds the lock.
 func (s *Store) lockedError(ctx context.Context, key string, err error) error {
 	var body []byte
 	if s.pool.QueryRow(ctx, s.loadCommitted, key).Scan(&body) == nil {

@@ -195,8 +195,7 @@ func (s *Store) Swap(ctx context.Context, key string, expected uint64, rec check
 	_, err = backoff.Retry(ctx, func() (struct{}, error) {
 		err := s.putRecord(ctx, key, expected, rec.Version, body)
 		if dial.Status(err) == http.StatusConflict {
-			// The request met another one and had no effect. Read the record again and
-			// retry.
+			// The request collided with another one and had no effect. Read the record again and retry.
 			return struct{}{}, err
 		}
 

@@ -379,7 +379,7 @@ func staleRun(r *storeTest) {
 	_, err := r.tryClaim(r.store, 1, func(q *checkpoint.ClaimRequest) { q.Run = "other" })
 	r.wantError(err, checkpoint.ErrFenced, "claim of another run with the same epoch (invariant 6)")
 	r.wantStored(held)
-	// A commit of that other run, at the very version.
+	// The other run tries to commit with the same version.
 	stale := held
 	stale.Run = "other"
 	r.commit(held, 5)

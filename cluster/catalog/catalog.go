@@ -46,7 +46,7 @@ func New(cfg Config) *Catalog {
 	return &Catalog{cfg: cfg, epochs: lease.NewOwners(cfg.Coordinator, cfg.Keys, "", "", nil)}
 }
 
-// randomID returns 80 random bits, which is short enough to read and never repeats.
+// randomID returns 80 random bits, which is short enough to read and long enough to be unique.
 func randomID() string { return strings.ToLower(rand.Text()[:16]) }
 
 // Entry is a route of the catalog.

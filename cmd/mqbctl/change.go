@@ -162,7 +162,7 @@ func (c *cli) resumeCommand() *cobra.Command {
 	return c.orderCommand("resume", "route", "Resume a paused route", (*client.Client).Resume)
 }
 
-// orderCommand is a command for one route or node, which verb names in the output.
+// orderCommand is a command for one route or node. verb describes the action in its output.
 func (c *cli) orderCommand(verb, subject, short string, do func(*client.Client, context.Context, string) error) *cobra.Command {
 	return &cobra.Command{
 		Use:   verb + " " + strings.ToUpper(subject),

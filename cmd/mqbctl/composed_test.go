@@ -98,7 +98,7 @@ func TestRecordsBeforeABadOnePassAllMiddlewares(t *testing.T) {
 	c.wantFile("a", numbered(1, 3))
 }
 
-// Hazard: a file gets back a record that it had earlier, and is cut to the length of that time.
+// Hazard: a file gets back an old checkpoint record, and is truncated to the length in it.
 func TestAFileKeepsItsRecordsWhenOtherOutputsComeAndGo(t *testing.T) {
 	c := newComposedRoute(t)
 	one, two := "fanout: ["+toFile("a")+"]", "fanout: ["+toFile("a")+", "+toFile("b")+"]"

@@ -115,7 +115,7 @@ other messages go to standard error. The exit code is 1 if a record was not deli
 	f := cmd.Flags()
 	f.StringVar(&o.from, "from", "", "SRC")
 	f.StringVar(&o.to, "to", "", "DST")
-	f.BoolVar(&o.drain, "drain", false, "end at the current end of the input; the default for files, which --drain=false follows")
+	f.BoolVar(&o.drain, "drain", false, "end at the current end of the input; the default for files (use --drain=false to follow them)")
 	f.DurationVar(&o.wait, "wait", 0, "end when no record arrives for this long")
 	f.Int64Var(&o.limit, "limit", 0, "end after `n` records; 0 is no limit")
 	f.StringVar(&o.filter, "filter", "", "copy only records that match this `expression`")

@@ -23,9 +23,8 @@ import (
 )
 
 func main() {
-	// The first signal ends the command in order, the second one kills the process.
-	// timeout(1) signals the process and then its group, so a second signal that follows
-	// at once is ignored.
+	// The first signal ends the command gracefully, the second one kills the process. timeout(1) signals
+	// the process and then its group, so a second signal that follows at once is ignored.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, func() { time.AfterFunc(signalGap, stop) })
 	os.Exit(execute(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))

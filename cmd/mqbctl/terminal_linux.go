@@ -8,7 +8,7 @@ import (
 )
 
 // readKeys calls pressed for each key on a terminal, without waiting for the end of a
-// line. restore resets the terminal. If in is not a terminal, keys does nothing.
+// line. restore resets the terminal. If in is not a terminal, readKeys does nothing.
 func readKeys(in *os.File, pressed func(byte)) (restore func()) {
 	fd := int(in.Fd())
 	before, err := unix.IoctlGetTermios(fd, unix.TCGETS)

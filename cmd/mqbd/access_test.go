@@ -361,7 +361,7 @@ func TestThreeNodesOverTLS(t *testing.T) {
 	}
 }
 
-// --tls-server-name is for certificates with another name than the address.
+// --tls-server-name is for certificates whose name differs from the address.
 func TestCertificateInsteadOfToken(t *testing.T) {
 	t.Parallel()
 	a, dir := newAuthority(t), t.TempDir()

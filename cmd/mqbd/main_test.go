@@ -65,7 +65,7 @@ func startNode(t *testing.T, dir string, env []string, args ...string) *process 
 	return startNodeWith(t, dir, client.Access{}, env, args...)
 }
 
-// startNodeWith is start with credentials for the client.
+// startNodeWith is startNode with credentials for the client.
 func startNodeWith(t *testing.T, dir string, access client.Access, env []string, args ...string) *process {
 	t.Helper()
 	p := launchProcess(t, dir, env, args...)

@@ -264,7 +264,7 @@ func applyFile(ctx context.Context, cat *catalog.Catalog, path string, log *slog
 
 func newLogger(o options, w io.Writer) *slog.Logger {
 	var level slog.Level
-	_ = level.UnmarshalText([]byte(o.LogLevel)) // check has validated it
+	_ = level.UnmarshalText([]byte(o.LogLevel)) // validate has checked it
 	opts := &slog.HandlerOptions{Level: level}
 	var h slog.Handler = slog.NewTextHandler(w, opts)
 	if o.LogFormat == "json" {

@@ -19,15 +19,15 @@ type Config struct {
 	URL      string           `yaml:"url" names:"address" required:"true" doc:"The server and its virtual host: amqp://host:5672/%2f, or amqps:// for TLS. %2f is the virtual host /."`
 	Username string           `yaml:"username" doc:"The user to log in as, instead of the one in url."`
 	Password string           `yaml:"password" secret:"true" doc:"The password of username."`
-	TLS      tlsconfig.Config `yaml:"tls" doc:"How to speak TLS."`
+	TLS      tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
 
 	Queue          string `yaml:"queue" doc:"The queue to read or write. It is created if it doesn't exist. With exchange, an output uses the name as the routing key."`
 	Exchange       string `yaml:"exchange" doc:"Output: the exchange to publish to. It must exist, with a binding. Input: the exchange of subscribe_mode."`
-	NoPersistence  bool   `yaml:"no_persistence" default:"false" doc:"Keep messages in the memory of the server, so that its restart loses them."`
+	NoPersistence  bool   `yaml:"no_persistence" default:"false" doc:"Keep messages only in the server's memory. They are lost when it restarts."`
 	NoDeclareQueue bool   `yaml:"no_declare_queue" default:"false" doc:"Output: don't create a missing queue."`
 	DelayedAck     bool   `yaml:"delayed_ack" default:"false" doc:"Output: accepted for compatibility, without effect. The input always waits for the server to confirm the messages."`
 
-	PrefetchCount  int  `yaml:"prefetch_count" default:"500" min:"1" max:"65535" doc:"Input: the most unacknowledged messages. They are in the memory of the node, so lower it for huge messages."`
+	PrefetchCount  int  `yaml:"prefetch_count" default:"500" min:"1" max:"65535" doc:"Input: maximum number of unacknowledged messages. They are in the memory of the node, so lower it for huge messages."`
 	SubscribeMode  bool `yaml:"subscribe_mode" default:"false" doc:"Input: read a copy of everything that is published to a fanout exchange while the route runs."`
 	SourceMetadata bool `yaml:"source_metadata" default:"false" doc:"Input: add the metadata mqb.src.amqp_exchange and mqb.src.amqp_routing_key."`
 }

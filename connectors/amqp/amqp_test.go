@@ -21,7 +21,7 @@ func TestMain(m *testing.M) {
 // queues numbers the queues of all tests, which share a server.
 var queues atomic.Int64
 
-// testQueue is a queue that one test has for itself.
+// testQueue is a queue that belongs to a single test.
 type testQueue struct {
 	*amqp091.Channel
 	name string

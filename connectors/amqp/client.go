@@ -21,7 +21,7 @@ import (
 const (
 	// answerTimeout is how long we wait for an answer from the server.
 	answerTimeout = 10 * time.Second
-	// closeTimeout limits an orderly end of a connection.
+	// closeTimeout limits how long a graceful close may take.
 	closeTimeout = time.Second
 	// maxShortString is the longest name, id or property in the protocol.
 	maxShortString = 255
@@ -113,7 +113,7 @@ func (c *connection) watchBlocked(changes <-chan amqp091.Blocking) {
 // abort ends the connection at once. All blocked calls return.
 func (c *connection) abort() { _ = c.socket.Close() }
 
-// close ends the connection in order, if the server answers soon.
+// close closes the connection gracefully, if the server answers soon.
 func (c *connection) close() {
 	_ = c.socket.SetWriteDeadline(time.Now().Add(closeTimeout))
 	_ = c.CloseDeadline(time.Now().Add(closeTimeout))
@@ -159,8 +159,8 @@ var (
 	errMetadata     = errors.New("the metadata do not fit into a message")
 )
 
-// remedies say what to do about an error. The route tries again, so that a remedy on the server is
-// enough.
+// remedies say what to do about an error. The route keeps retrying, so it recovers once the problem is
+// fixed on the server.
 var remedies = []connectors.Remedy{
 	{Cause: errNoRoute, Class: connectors.ClassRetryable, Hint: "bind a queue to the exchange, with this routing key"},
 	{Cause: errQueueFull, Class: connectors.ClassRetryable, Hint: "it is probably full: read it, or raise its limits"},
@@ -200,7 +200,7 @@ func (e serverError) Error() string {
 	return e.answer.Reason
 }
 
-// wrapError says where an error happened, and gives it its class and remedy.
+// wrapError adds the operation, the class and a hint to an error.
 func (c *client) wrapError(operation string, err error) error {
 	if answer, ok := errors.AsType[*amqp091.Error](err); ok {
 		err = serverError{answer}

@@ -101,8 +101,7 @@ func TestRunsThatFailDoNotUseUpTheDeliveryLimit(t *testing.T) {
 	}
 }
 
-// Hazard: what the process knows of each consumer grows forever. This test runs alone, since it counts
-// goroutines.
+// Hazard: the process leaks state for each consumer. This test runs alone, since it counts goroutines.
 func TestEndedRunsLeaveNothingBehind(t *testing.T) {
 	server := harness.RabbitMQ(t)
 	queue := newQueue(t, server, nil)
@@ -235,7 +234,7 @@ func TestAFullQueueSaysSoAndTakesTheRestLater(t *testing.T) {
 	}
 }
 
-// Hazard: one message that no queue takes made the others of its batch come again with each try.
+// Hazard: one message that no queue takes caused the rest of its batch to be resent with each retry.
 func TestOnlyMessagesWithoutAQueueAreTriedAgain(t *testing.T) {
 	t.Parallel()
 	server := harness.RabbitMQ(t)
@@ -300,7 +299,7 @@ func TestAMessageWhoseConfirmationIsLostIsWrittenAgainWithItsID(t *testing.T) {
 	}
 }
 
-// Hazard: a connection that ends in the middle of a batch made all of it come again.
+// Hazard: a connection that ends in the middle of a batch caused the whole batch to be resent.
 func TestConfirmedMessagesAreNotWrittenAgainAfterALostConnection(t *testing.T) {
 	t.Parallel()
 	server := harness.RabbitMQ(t)
@@ -308,7 +307,7 @@ func TestConfirmedMessagesAreNotWrittenAgainAfterALostConnection(t *testing.T) {
 	p := runs.NewPartition(t)
 	writer := p.Writer(newSink(t, "url: %q, queue: %s", "amqp://"+proxy.Addr+"/%2f", queue.name))
 
-	// A larger message than all before goes alone, after the others were confirmed.
+	// A message that is larger than any before it is sent alone, after the others are confirmed.
 	large := strings.Repeat("precious", 10_000)
 	proxy.LoseReply(func(chunk []byte) bool { return bytes.Contains(chunk, []byte("precious")) })
 	batch := runs.Batch("a", "b", large, "c")
@@ -411,7 +410,7 @@ func TestSubscribersGetACopyOfWhatIsPublishedMeanwhile(t *testing.T) {
 	}
 }
 
-// Hazard: an address that asks for TLS was connected to without it.
+// Hazard: the client connected to a TLS address without TLS.
 func TestAnAddressWithTLSIsEncrypted(t *testing.T) {
 	t.Parallel()
 	server := harness.RabbitMQ(t)
@@ -427,7 +426,7 @@ func TestAnAddressWithTLSIsEncrypted(t *testing.T) {
 	runs.WantRetry(t, newSource(t, "url: %q, queue: a, tls: {required: true}", server.URL()).Check(t.Context()), "connect to")
 }
 
-// Hazard: a copy succeeded with a part of the messages, because nothing came for a second.
+// Hazard: a copy reported success with messages missing, because the broker was silent for a second.
 func TestADrainOutlastsASlowOutputAndASilentServer(t *testing.T) {
 	t.Parallel()
 	server := harness.RabbitMQ(t)

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// confirmWindow is how many messages are on the way at once.
+	// confirmWindow is how many messages are in flight at once.
 	confirmWindow = 4096
 	// smallMessage is a size that every server accepts.
 	smallMessage = 64 << 10
@@ -84,7 +84,7 @@ type writer struct {
 
 	mu       sync.Mutex            // held by Write
 	conn     *connection           // nil after an error
-	returned <-chan amqp091.Return // has room for all messages on the way
+	returned <-chan amqp091.Return // has room for all messages in flight
 	noRoute  map[string]bool       // ids of the returned messages
 	sent     []sentMessage
 	largest  int // size of the largest message that the server took
@@ -92,7 +92,7 @@ type writer struct {
 	life wait.Lifetime
 }
 
-// sentMessage is a message on its way, or why it was not sent.
+// sentMessage is a message in flight, or why it was not sent.
 type sentMessage struct {
 	id           string
 	confirmation *amqp091.DeferredConfirmation
@@ -165,8 +165,8 @@ func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) erro
 	return failed.Result(j - i)
 }
 
-// windowEnd returns the end of the messages that are sent together. A message that is larger than all
-// before goes alone: if the server refuses it, the confirmations of others on the way are lost.
+// windowEnd returns the end of the messages that are sent together. A message that is larger than any
+// before it is sent alone: if the server refuses it, the confirmations of others in flight are lost.
 func (w *writer) windowEnd(batch *message.Batch, i, j int) int {
 	end := min(i+confirmWindow, j)
 	for m := i; m < end; m++ {
@@ -195,7 +195,7 @@ func (w *writer) reconnect(ctx context.Context) error {
 // publish sends messages [i, end) and waits for the confirmations. After an error, next is the first
 // message that may be missing.
 func (w *writer) publish(ctx context.Context, batch *message.Batch, i, end int, failed *connectors.RowsError) (next int, err error) {
-	defer context.AfterFunc(ctx, w.conn.abort)() // The library doesn't heed a context.
+	defer context.AfterFunc(ctx, w.conn.abort)() // The library ignores contexts.
 	watchdog := time.AfterFunc(answerTimeout, w.conn.abort)
 	defer watchdog.Stop()
 	w.sendAll(batch, i, end, watchdog)
@@ -331,8 +331,8 @@ func (w *writer) newPublishing(batch *message.Batch, m int) (amqp091.Publishing,
 	return p, nil
 }
 
-// isOrder reports whether RabbitMQ would take a header for an order, such as to send copies to other
-// queues. Such a header was meant for the server that the message came from.
+// isOrder reports whether RabbitMQ would treat a header as an instruction, such as to send copies to
+// other queues. Such a header was meant for the server that the message came from.
 func isOrder(name string) bool {
 	switch name {
 	case "CC", "BCC", "x-death", "x-delivery-count", "x-acquired-count":

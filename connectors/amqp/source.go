@@ -18,14 +18,15 @@ import (
 
 const consumerTag = "mqb"
 
-// manyReturns is half of what RabbitMQ 4 allows by default.
+// manyReturns is half of the default delivery limit of RabbitMQ 4.
 const manyReturns = 10
 
 type source struct{ client }
 
 var _ connectors.Connector = (*source)(nil)
 
-// Partitions implements connectors.Source. Each consumer of subscribe_mode would get all messages.
+// Partitions implements connectors.Source. Subscriptions aren't split, because each subscriber would
+// get all messages.
 func (s *source) Partitions(context.Context) ([]connectors.Partition, error) {
 	if s.config.SubscribeMode {
 		return delivery.Partitions(&route.Spec{}, s.config.exchange()), nil
@@ -142,8 +143,8 @@ var (
 	_ delivery.Prober = (*consumer)(nil)
 )
 
-// collect takes messages out of the library, which hands over one at a time. There is room for all
-// that the server sends.
+// collect takes messages out of the library, which hands over one at a time. The buffer has room for
+// everything that the server sends.
 func (c *consumer) collect(deliveries <-chan amqp091.Delivery) {
 	defer close(c.arrived)
 	for message := range deliveries {
@@ -154,7 +155,7 @@ func (c *consumer) collect(deliveries <-chan amqp091.Delivery) {
 // Receive implements delivery.Queue.
 func (c *consumer) Receive(ctx context.Context, wait bool) (*delivery.Message[uint64], error) {
 	if !c.Holding() {
-		return nil, c.lostError() // What has arrived can't be acknowledged any more.
+		return nil, c.lostError() // Buffered messages can no longer be acknowledged.
 	}
 
 	if !wait && len(c.arrived) == 0 {
@@ -232,7 +233,7 @@ func headerText(value any) string {
 	return fmt.Sprint(value)
 }
 
-// Acknowledge implements delivery.Queue. The tags are all up to the last one.
+// Acknowledge implements delivery.Queue. Acknowledging the last tag covers all earlier ones.
 func (c *consumer) Acknowledge(_ context.Context, tags []uint64) error {
 	if err := c.conn.channel.Ack(tags[len(tags)-1], true); err != nil {
 		return c.client.wrapError("acknowledge messages of "+c.queue, err)
@@ -255,11 +256,11 @@ func (c *consumer) ProbeEnd(ctx context.Context) (bool, error) {
 // Holding implements delivery.Holder.
 func (c *consumer) Holding() bool { return !c.deleted && !c.conn.channel.IsClosed() }
 
-// Waiting implements delivery.Queue. The server tells it only when asked.
+// Waiting implements delivery.Queue. The server reports the count only on request.
 func (c *consumer) Waiting() int64 { return -1 }
 
-// Close implements delivery.Queue. Newer servers count the returns of a closed channel as failures
-// of the messages, but not those of a nack.
+// Close implements delivery.Queue. Newer servers count a failed delivery if a channel closes with
+// unacknowledged messages, but not after a nack.
 func (c *consumer) Close() error {
 	_ = c.conn.socket.SetWriteDeadline(time.Now().Add(closeTimeout))
 	if c.conn.channel.Cancel(consumerTag, true) == nil {

@@ -25,7 +25,7 @@ type Config struct {
 	SecretKey    string `yaml:"secret_key" secret:"true" doc:"The secret of access_key."`
 	SessionToken string `yaml:"session_token" secret:"true" doc:"The session token of temporary credentials."`
 
-	MaxMessages     int32 `yaml:"max_messages" default:"10" min:"1" max:"10" doc:"Input: the most messages to request at once."`
+	MaxMessages     int32 `yaml:"max_messages" default:"10" min:"1" max:"10" doc:"Input: maximum number of messages to request at once."`
 	WaitTimeSeconds int32 `yaml:"wait_time_seconds" default:"20" min:"0" max:"20" doc:"Input: how long one request waits for messages. Short waits cost more requests."`
 
 	BinaryPayload  bool   `yaml:"binary_payload_mode" default:"false" doc:"Output: encode payloads as base64, because messages can only contain text. The attribute aws_binary_encoded tells readers, and the input decodes them."`
@@ -34,8 +34,8 @@ type Config struct {
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "Metadata becomes message attributes. What AWS doesn't accept as an attribute, and more than ten of them, is in the attribute `mqb_metadata` as JSON.\n\n" +
-		"The visibility timeout of the queue says how soon the messages of a node that died come again. While a node works on messages, it extends the time. More `partitions` read faster.\n\n" +
+	return "Metadata becomes message attributes. Entries that AWS doesn't accept, or that exceed its limit of ten, go into the attribute `mqb_metadata` as JSON.\n\n" +
+		"The visibility timeout of the queue says how soon the messages of a dead node are redelivered. While a node works on messages, it extends the time. More `partitions` read faster.\n\n" +
 		"An input needs the permissions `sqs:ReceiveMessage`, `sqs:DeleteMessage` and `sqs:ChangeMessageVisibility`; an output needs `sqs:SendMessage` or `sns:Publish`."
 }
 
@@ -51,7 +51,7 @@ func (c *Config) queueURL() string {
 	return "https://" + c.QueueURL
 }
 
-// endpoint is the address of a server that isn't that of AWS, or "".
+// endpoint is the address of a server other than AWS, or "".
 func (c *Config) endpoint() string {
 	if c.EndpointURL != "" || c.QueueURL == "" {
 		return c.EndpointURL

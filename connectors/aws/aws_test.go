@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	harness.Main(m)
 }
 
-// queue is a queue that one test has for itself.
+// queue is a queue that belongs to a single test.
 type queue struct {
 	*testing.T
 	client *sqs.Client
@@ -106,7 +106,7 @@ func (q *queue) take() (out []types.Message) {
 	}
 }
 
-// awaitLoading waits until a server that was restarted has the queue. It answers earlier.
+// awaitLoading waits until a server that was restarted has the queue. The server starts answering before that.
 func (q *queue) awaitLoading() {
 	q.Helper()
 	harness.Eventually(q, time.Minute, func() error {

@@ -126,8 +126,8 @@ func (c *client) Close() error {
 	return nil
 }
 
-// findQueue returns a client of SQS and the attributes of the queue. They are empty if we may not
-// read them, which isn't needed to read or write messages.
+// findQueue returns a client of SQS and the attributes of the queue. The attributes are empty if we
+// lack the permission to read them. Sending and receiving work without it.
 func (c *client) findQueue(ctx context.Context, names ...types.QueueAttributeName) (*sqs.Client, map[string]string, error) {
 	service, err := c.load(ctx)
 	if err != nil {
@@ -173,8 +173,8 @@ const (
 	expiredKeyCodes = "ExpiredToken RequestExpired"
 )
 
-// remedies say what an answer means for the route and what to do about it. The route tries again, so
-// that a remedy in AWS is enough.
+// remedies say what an answer means for the route and what to do about it. The route keeps retrying,
+// so it recovers once the problem is fixed in AWS.
 var remedies = []struct{ codes, hint string }{
 	{"NonExistentQueue QueueDoesNotExist NotFound", "create it, or correct its address and region"},
 	{wrongKeyCodes, "check access_key, secret_key and the clock of the node"},
@@ -185,7 +185,7 @@ var remedies = []struct{ codes, hint string }{
 	{"OverLimit", "too many messages of the queue are being processed: read it with fewer routes"},
 }
 
-// wrapError says where an error happened, and gives it its class and remedy.
+// wrapError adds the operation, the class and a hint to an error.
 func (c *client) wrapError(operation string, err error) error {
 	wrapped := fmt.Errorf("route %s: aws: %s: %w", c.spec.Name, operation, shorten(err))
 	if errors.Is(err, context.Canceled) {
@@ -208,7 +208,7 @@ func (c *client) wrapError(operation string, err error) error {
 	return connectors.Connection(wrapped)
 }
 
-// shortError has a text without the steps of the SDK.
+// shortError is an error whose text leaves out the SDK's chain of operations.
 type shortError struct {
 	text string
 	err  error

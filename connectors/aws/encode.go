@@ -50,7 +50,7 @@ type encoder struct {
 	defaultGroup string
 	identity     message.Identity
 	isLetters    bool
-	// leg names an output of several. They may have the same target, which must keep a message of each.
+	// leg names one of several outputs. Two outputs may share a target, which must then keep the messages of both.
 	leg string
 }
 

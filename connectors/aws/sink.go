@@ -16,8 +16,8 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// requestBytes is how large the messages of one request are together. Every server accepts that. A
-// larger message goes alone, since some accept it.
+// requestBytes limits the total size of the messages in a request to what every server accepts. A
+// larger message is sent alone, since some servers accept it.
 const requestBytes = 256 << 10
 
 type sink struct{ client }

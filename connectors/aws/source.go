@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// defaultVisibility is that of a new queue, in seconds.
+	// defaultVisibility is the visibility timeout of a new queue, in seconds.
 	defaultVisibility = 30
 	// maxHeld and maxHeldBytes limit the messages of a consumer, received and not deleted. An answer may
 	// exceed them.
@@ -74,7 +74,8 @@ func (s *source) Backlogs(ctx context.Context, from []connectors.Committed) ([]c
 	return slices.Repeat([]connectors.Backlog{{Count: count}}, len(from)), nil
 }
 
-// countMessages returns about how many messages the queue has, hidden ones too, or -1 if we may not know.
+// countMessages returns about how many messages the queue has, including hidden ones, or -1 if we lack
+// the permission.
 func (c *client) countMessages(ctx context.Context) (count int64, err error) {
 	names := []types.QueueAttributeName{
 		types.QueueAttributeNameApproximateNumberOfMessages, types.QueueAttributeNameApproximateNumberOfMessagesNotVisible, types.QueueAttributeNameApproximateNumberOfMessagesDelayed,
@@ -140,7 +141,7 @@ type consumer struct {
 	wait    int32 // how long a request waits for messages, in seconds
 
 	drains       bool      // the route ends when the queue is empty
-	lastMessages time.Time // when there were some, for receiveForever
+	lastMessages time.Time // when messages last arrived, for receiveForever
 	empty        atomic.Bool
 
 	arrived  chan []*delivery.Message[*receipt]
@@ -153,7 +154,7 @@ type consumer struct {
 	heldBytes int
 	freed     chan struct{} // gets a value when held becomes smaller
 
-	running  context.Context // no more requests for messages after it
+	running  context.Context // once it ends, no more messages are requested
 	end      context.CancelFunc
 	extender sync.WaitGroup
 	ended    chan struct{}   // closed after the last request for messages
@@ -196,7 +197,7 @@ func (c *consumer) receiveForever() {
 }
 
 // receiveAtOnce sends concurrent requests and hands over their messages. It returns how many there were,
-// and their size. Several requests don't wait for messages: the next ones would be late.
+// and their size. Only a single request uses long polling, because one that waits would delay the next round.
 func (c *consumer) receiveAtOnce(requests int) (messages, size int, err error) {
 	wait := c.wait
 	if requests > 1 {
@@ -248,7 +249,7 @@ func (c *consumer) nextRequests(requests, messages, size int) int {
 }
 
 // looksEmpty reports whether a route that drains the queue is done. The messages of a consumer that died
-// come again after the visibility timeout, so it waits that long if it can't count them.
+// are redelivered after the visibility timeout, so it waits that long if it can't count them.
 func (c *consumer) looksEmpty() (bool, error) {
 	if time.Since(c.lastMessages) > c.visibility() {
 		return true, nil
@@ -404,7 +405,7 @@ func (c *consumer) release(r *receipt) {
 	}
 }
 
-// extendForever keeps messages hidden that take long.
+// extendForever keeps messages hidden while they are being processed.
 func (c *consumer) extendForever() {
 	ticker := time.NewTicker(c.visibility() / 4)
 	defer ticker.Stop()
@@ -425,7 +426,7 @@ func (c *consumer) extendForever() {
 	}
 }
 
-// expiring returns the messages of which half the time is over.
+// expiring returns the messages that are halfway through their visibility timeout.
 func (c *consumer) expiring() (due []*receipt) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -504,8 +505,7 @@ func (c *consumer) stillHeld(receipts []*receipt) (held []*receipt) {
 	return held
 }
 
-// forget removes deleted messages. A message whose receipt is no longer valid comes again, whatever we
-// do.
+// forget removes deleted messages. A message whose receipt is no longer valid is redelivered, whatever we do.
 func (c *consumer) forget(deleted []*receipt, failed []types.BatchResultErrorEntry) (err error) {
 	again := map[string]bool{}
 	for _, failure := range failed {
@@ -555,7 +555,7 @@ func (c *consumer) Close() error {
 	return c.client.Close()
 }
 
-// returnMessages reports whether there were any. If it fails, they come again later.
+// returnMessages reports whether there were any. If it fails, they are redelivered later.
 func (c *consumer) returnMessages() bool {
 	c.mu.Lock()
 	receipts := slices.Collect(maps.Keys(c.held))

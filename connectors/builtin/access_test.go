@@ -81,8 +81,7 @@ func TestEveryKeyThatNamesAFileOrAnAddressSaysSo(t *testing.T) {
 	}
 }
 
-// Hazard: who may apply a route reads and writes files as the account of the node,
-// reads its environment, and connects to where only the node should.
+// Hazard: anyone who may apply a route can use the node's files, environment and network access.
 func TestRoutesThatLeaveTheAccessRulesAreRefused(t *testing.T) {
 	root := t.TempDir()
 	t.Setenv("NODE_SECRET", "hunter2-of-the-node")
@@ -140,7 +139,7 @@ func TestRoutesThatLeaveTheAccessRulesAreRefused(t *testing.T) {
 			t.Errorf("%s: the error shows the variable: %v", name, err)
 		}
 
-		// A person's own mqbctl has no rules; a device is refused there as well.
+		// mqbctl runs without access rules, but still refuses a device.
 		if _, err := route.DecodeRoute("r", c.text, builtin.Registry()); err != nil && name != "a file in a URL" {
 			t.Errorf("%s: without rules: %v", name, err)
 		}

@@ -88,7 +88,7 @@ func with(middlewares ...string) string {
 	return ", middlewares: [" + strings.Join(middlewares, ", ") + "]"
 }
 
-// The tables of the page are what Infer says of each pair, and no middleware changes it.
+// The page's tables match what Infer returns for each pair. The middlewares tested here don't change the result.
 func TestThePageOfGuaranteesPromisesNoMoreThanEachCombination(t *testing.T) {
 	t.Parallel()
 	page := filepath.Join("..", "..", "docs", "guarantees.md")

@@ -8,8 +8,8 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// A crash takes the records of a memory topic. A part that was promised before it
-// could never be finished, and stopped its partition for good.
+// A crash loses the records of a memory topic. A part that was promised before it could never be
+// finished, and stopped its partition for good.
 func TestPartsOfAMemoryTopicAreRefused(t *testing.T) {
 	t.Parallel()
 	_, err := route.Decode("r.yaml", []byte("input: {memory: {topic: a, enable_nack: true}}\noutput: {file: {path: /out, name_by: source_position}}\n"), builtin.Registry(), route.Options{})

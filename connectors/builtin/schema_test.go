@@ -29,8 +29,7 @@ func decode(text string) error {
 // fenced are blocks of YAML in a page; a configuration is one that names an input.
 var fenced = regexp.MustCompile("(?s)```yaml\n(.*?)```")
 
-// Every example that is shown or shipped decodes, and the schema takes it: an
-// editor must not mark what runs.
+// Every example that is shown or shipped decodes, and the schema accepts it: an editor must not flag a valid file.
 func TestEveryExampleIsValidByDecoderAndSchema(t *testing.T) {
 	t.Parallel()
 	valid := schematest.Validator(t, builtin.Registry())
@@ -92,8 +91,7 @@ func TestEveryExampleIsValidByDecoderAndSchema(t *testing.T) {
 	}
 }
 
-// What is wrong by its keys, types or names is so for both; among it what would
-// take records and deliver them nowhere.
+// The schema and the decoder both reject wrong keys, types and names, including outputs that would deliver nowhere.
 func TestMistakesAreRefusedByDecoderAndSchema(t *testing.T) {
 	t.Parallel()
 	valid := schematest.Validator(t, builtin.Registry())

@@ -8,7 +8,7 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// Of a list of middlewares the last one runs first. On a command line it is the first.
+// In a list of middlewares, the last one runs first. On a command line, the first one does.
 func TestStepsAreShownInTheOrderInWhichTheyRun(t *testing.T) {
 	t.Parallel()
 	f, err := route.Decode("r.yaml", []byte(`

@@ -11,8 +11,8 @@ import (
 
 // Backfill is the state of the first copy of the tables. It is part of a position and immutable.
 //
-// Each run reads its rows in one transaction, and remembers what that could see. The changes are
-// read from before all of them. A change is left out if the run that read its row saw it already.
+// Each run reads its rows in one transaction, and remembers its snapshot. Changes are read from a
+// point before the first snapshot. A change is left out if the run that read its row saw it already.
 // So the copy can resume at any row, and joins the changes without a gap or a repeat.
 type Backfill struct {
 	// Table and Key are those of the last row that was read.
@@ -32,7 +32,7 @@ type RowKey map[string]string
 type View struct {
 	Table    string `json:"table,omitempty"`
 	Key      RowKey `json:"key,omitempty"`
-	Snapshot string `json:"snapshot"` // in the form of the server
+	Snapshot string `json:"snapshot"` // in the server's format
 }
 
 // IsCopying reports whether rows have to be copied before changes are read.
@@ -84,8 +84,8 @@ func Remaining(operation string, hasOld, hasNew bool) string {
 	return operation
 }
 
-// FirstNumber returns the least number for the next copied row. Rows may have changed since an
-// earlier run. Its verdicts on some of them must not apply to others.
+// FirstNumber returns the lowest possible number for the next copied row. Rows may have changed since
+// an earlier run. That run's verdicts must not be applied to different rows.
 func FirstNumber(record checkpoint.Record, number int64) int64 {
 	refused, err := record.Verdicts.Decode()
 	if err != nil || len(refused) == 0 {

@@ -13,10 +13,10 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// BatchBytes is what one batch takes of the memory budget.
+// BatchBytes is how much of the memory budget one batch uses.
 const BatchBytes = 256 << 10
 
-// Capabilities returns those of a source with this value of its key consume.
+// Capabilities returns the capabilities of a source with the given consume setting.
 func Capabilities(consume string) route.SourceCapabilities {
 	capabilities := route.SourceCapabilities{
 		Resume: route.ResumeAtPosition, StableIdentity: true, NumberedPosition: true,
@@ -53,7 +53,7 @@ func (a *Adder) IsFull(batch *message.Batch) bool {
 }
 
 // AddPayload makes a message of the bytes since start in the arena, or rejects them if they
-// are too many. It returns false if they have to wait for the next batch.
+// exceed the size limit. It returns false if they have to wait for the next batch.
 func (a *Adder) AddPayload(ctx context.Context, batch *message.Batch, start int, number int64, place func() string) (added, isMessage bool, err error) {
 	size := len(batch.Arena) - start
 	switch {

@@ -37,7 +37,7 @@ type Copy struct {
 	Tables   []Table // that are not finished, sorted by name
 	Pool     *message.Pool
 	Adder    *Adder
-	// At returns the position of a state. Other goroutines call it, also after the copy.
+	// At returns the position of a state. Other goroutines call it, even after the copy.
 	At        func(state *Backfill, number int64) message.Position
 	WrapError func(operation string, err error) error
 
@@ -48,7 +48,7 @@ type Copy struct {
 	table   int // that is being read
 	rows    int // of the page, so far
 	hasPage bool
-	held    bool // the last row is in no batch yet
+	held    bool // the last row is not in a batch yet
 }
 
 // Read returns the next rows, or nil after the last one.

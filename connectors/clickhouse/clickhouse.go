@@ -33,14 +33,14 @@ type Config struct {
 	Columns        map[string]string `yaml:"columns" min:"1" doc:"Output: a value for each column, such as {id: \"${payload:order.id}\", topic: \"${metadata:topic}\"}. A value that is only a token keeps its type; a missing one gets the column's default. Without columns, the fields of a JSON payload go to the columns with their names."`
 	Compression    string            `yaml:"compression" default:"gzip" enum:"none|gzip" later:"lz4|zstd" doc:"How to compress what is sent and received."`
 	AsyncInsert    bool              `yaml:"async_insert" default:"false" doc:"Output: let the server collect small inserts before it writes them."`
-	WaitForAsync   bool              `yaml:"wait_for_async_insert" default:"true" doc:"Output, with async_insert: wait until the server has written the rows. Without it, a crash of the server loses rows, and nobody hears about bad ones."`
+	WaitForAsync   bool              `yaml:"wait_for_async_insert" default:"true" doc:"Output, with async_insert: wait until the server has written the rows. Without it, a crash of the server loses rows, and bad rows aren't reported."`
 	ConnectTimeout time.Duration     `yaml:"connect_timeout_ms" default:"10000" min:"1ms" doc:"Timeout of one attempt to connect."`
 	RequestTimeout time.Duration     `yaml:"request_timeout_ms" min:"1ms" doc:"Timeout of one request. The default is none, which suits large inserts."`
 }
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "Rows are inserted in batches; the middleware `buffer` makes larger ones. Each insert has an `insert_deduplication_token`, so a retry after a lost reply changes nothing if the table keeps tokens: replicated tables do, others need `non_replicated_deduplication_window`. A crash may cut the batches differently, which repeats rows. A ReplacingMergeTree merges rows with the same key."
+	return "Rows are inserted in batches; the middleware `buffer` makes larger ones. Each insert has an `insert_deduplication_token`, so a retry after a lost reply changes nothing if the table keeps tokens: replicated tables do, others need `non_replicated_deduplication_window`. A crash may change the batch boundaries, which repeats rows. A ReplacingMergeTree merges rows with the same key."
 }
 
 // tablePattern allows names that need no quotes.
@@ -54,7 +54,7 @@ func (c *Config) Reads(output any) bool {
 	return ok && other.LookupQuery == "" && c.URL == other.URL && c.Database == other.Database && c.Table == other.Table
 }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *Config) Validate(side route.Side) (errs []error) {
 	refuse := route.NewRefuser(&errs)
 	u, err := url.Parse(c.URL)

@@ -128,7 +128,7 @@ func (a *answer) Close() error {
 	return a.ReadCloser.Close()
 }
 
-// compressor is used again, since it has large tables.
+// compressor is reused, since it has large tables.
 type compressor struct {
 	gzip codec.Converter
 	out  []byte

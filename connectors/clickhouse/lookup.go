@@ -44,10 +44,10 @@ func (f *finder) WritesConcurrently() {}
 // Write has nothing to do.
 func (f *finder) Write(context.Context, *message.Batch, int, int) error { return nil }
 
-// finderQueries is how many questions a batch asks at a time.
+// finderQueries is how many queries a batch runs at a time.
 const finderQueries = 16
 
-// WriteReply implements connectors.ReplyWriter. A question without a result has no answer.
+// WriteReply implements connectors.ReplyWriter. A query without a result has no answer.
 func (f *finder) WriteReply(ctx context.Context, batch *message.Batch, i, j int, replies *message.Batch) error {
 	ctx, cancel := f.life.Limit(ctx)
 	defer cancel()

@@ -21,7 +21,7 @@ type keyedQuery struct{ head, column, tail string }
 
 var (
 	keyedForm = regexp.MustCompile(`(?is)^\s*SELECT\s(.*\sWHERE\s(?:.*\sAND\s)?)\s*([\w.]+)(?:\s*=\s*\$1|\s+IN\s*\(\s*\$1\s*\))(\s+(?:AND|GROUP|ORDER)\s.*?)??(?:\s+LIMIT\s+1)?[\s;]*$`)
-	// mixesKeys finds words with which the rows of one value could change the answer for another.
+	// mixesKeys matches keywords that would let the rows of one value affect the answer for another.
 	mixesKeys = regexp.MustCompile(`(?i)\b(SELECT|OR|CASE|OVER|LIMIT|OFFSET|FETCH|TOP|WITH|ALL|ROLLUP|CUBE|GROUPING|DISTINCT|SETTINGS|ANY\s|rowNumber\w*)\b|--|/\*|[#?]`)
 )
 

@@ -176,8 +176,8 @@ func (w *writer) appendRow(dst []byte, batch *message.Batch, i int) ([]byte, err
 	return append(dst, '}'), nil
 }
 
-// insert inserts rows [i, j). The server refuses an insert as a whole, so it is cut in halves
-// until the bad rows are found.
+// insert inserts rows [i, j). The server refuses an insert as a whole, so it is bisected until the bad
+// rows are found.
 func (w *writer) insert(ctx context.Context, batch *message.Batch, r *rows, i, j int, refused *connectors.RowsError) error {
 	if i == j {
 		return nil

@@ -83,7 +83,7 @@ func (c *client) query(ctx context.Context, query string, parameters url.Values)
 }
 
 // cursor is how the values of a column are written and compared. Their text must sort like they
-// do. Times are in UTC, so that a change of the clocks does not turn them back.
+// do. Times are in UTC, so that daylight saving time can't make them go backwards.
 type cursor struct {
 	text, typ string
 	isInteger bool
@@ -163,7 +163,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 }
 
 const (
-	// batchBytes is what one batch takes of the memory budget.
+	// batchBytes is how much of the memory budget one batch uses.
 	batchBytes = 256 << 10
 	// pageRows is how many rows one query reads.
 	pageRows = 5000
@@ -183,7 +183,7 @@ type reader struct {
 	value string           // cursor of the last row
 	count int              // rows with this value so far
 	end   message.Position // of the last batch
-	pause time.Duration    // until the next look at a table without new rows
+	pause time.Duration    // until the next poll of a table without new rows
 
 	life wait.Lifetime
 }
@@ -243,7 +243,7 @@ func (r *reader) readPage(ctx context.Context) error {
 		return r.wrapError("read table "+r.config.Table, err)
 	}
 
-	// The rows may be those of another table that has the name now.
+	// The table may have been replaced by another one with the same name.
 	if recorded := r.claim.Record.Source; len(page) > 0 && recorded != "" {
 		if _, err := r.Identify(ctx, r.claim.Partition, recorded); err != nil {
 			return err

@@ -13,8 +13,8 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// CallQueue is a Caller of which every message is a request. Its methods are safe for concurrent
-// use, except Receive and Close.
+// CallQueue is a Caller whose messages are all requests. Its methods are safe for concurrent use,
+// except Receive and Close.
 type CallQueue[Tag any] interface {
 	Caller[Tag]
 	// Refuse says that a message was refused. It is called before the message is acknowledged.

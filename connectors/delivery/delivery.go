@@ -25,8 +25,7 @@ type Queue[Tag any] interface {
 	// one. One goroutine calls it. The message is valid until the next call.
 	Receive(ctx context.Context, wait bool) (*Message[Tag], error)
 	// Acknowledge tells the system that messages are done, in the order of their delivery.
-	// After an error, the same tags come again. Another goroutine than that of Receive
-	// calls it.
+	// After an error, it is called again with the same tags. It runs on a different goroutine from Receive.
 	Acknowledge(ctx context.Context, tags []Tag) error
 	// Waiting returns how many messages wait in the system, or -1. It must not block.
 	Waiting() int64
@@ -36,14 +35,13 @@ type Queue[Tag any] interface {
 
 // Holder is a Queue that can outlive a run. When a run fails, the next run on this node gets the
 // unacknowledged messages from memory, and the system doesn't have to deliver them again. Some
-// systems delete a message that came back too often. The messages stay valid until they are
-// acknowledged.
+// systems delete a message that is redelivered too often. The messages stay valid until they are acknowledged.
 type Holder interface {
 	// Holding reports whether the messages can still be acknowledged.
 	Holding() bool
 }
 
-// Caller is a Queue some of whose messages come from callers who wait for an answer.
+// Caller is a Queue whose messages may come from callers that wait for an answer.
 type Caller[Tag any] interface {
 	Queue[Tag]
 	// Answer sends message i of replies to the caller of a message. It is called before the
@@ -70,11 +68,11 @@ type Message[Tag any] struct {
 type Pair struct{ Name, Value string }
 
 const (
-	// batchBytes is what one batch takes of the memory budget.
+	// batchBytes is how much of the memory budget one batch uses.
 	batchBytes = 256 << 10
 	// drainIdle is how long a queue must stay empty until a route with exit_on_empty ends.
 	drainIdle = time.Second
-	// drainGrace is for messages that were on their way while a Prober asked its server.
+	// drainGrace is how long to wait for messages that were in flight while a Prober asked its server.
 	drainGrace = 100 * time.Millisecond
 )
 
@@ -118,8 +116,8 @@ type Reader[Tag any] struct {
 	carried   []*Message[Tag]
 
 	mu        sync.Mutex
-	pending   []Tag           // of the numbers from first on
-	messages  []*Message[Tag] // of the same numbers, if there is a holder
+	pending   []Tag           // tags of the unacknowledged messages, starting at number first
+	messages  []*Message[Tag] // the messages of pending, if there is a holder
 	first     int64
 	settledAt time.Time // of the last acknowledgement
 
@@ -172,7 +170,7 @@ func NewReader[Tag any](claim connectors.Claim, queue Queue[Tag]) (*Reader[Tag],
 	return r, nil
 }
 
-// Read implements connectors.Reader. It takes no memory of the budget while it waits.
+// Read implements connectors.Reader. It holds none of the memory budget while it waits.
 func (r *Reader[Tag]) Read(ctx context.Context) (*message.Batch, error) {
 	r.reading.Lock()
 	defer r.reading.Unlock()
@@ -204,7 +202,7 @@ func (r *Reader[Tag]) Read(ctx context.Context) (*message.Batch, error) {
 	return batch, nil
 }
 
-// Ender is a Queue that knows its end. A route with exit_on_empty ends there at once, and not before.
+// Ender is a Queue that can tell when it is empty. A route with exit_on_empty ends there at once, and not before.
 type Ender interface{ IsEmpty() bool }
 
 // Prober is a Queue whose silence doesn't prove that it is empty. Its server may be frozen, or may send
@@ -228,7 +226,7 @@ func (r *Reader[Tag]) awaitMessage(ctx context.Context) (err error) {
 		return connectors.ErrEndOfInput
 	}
 
-	// Without a message and an error, Read calls again.
+	// If this returns neither a message nor an error, Read calls it again.
 	if isSilent, err := r.receiveWithin(ctx, drainIdle); !isSilent || knowsEnd {
 		return err
 	}
@@ -272,7 +270,7 @@ func (r *Reader[Tag]) receiveWithin(ctx context.Context, limit time.Duration) (i
 	return false, err
 }
 
-// receive returns the next message, first those of the previous run.
+// receive returns the next message. Messages left by the previous run come first.
 func (r *Reader[Tag]) receive(ctx context.Context, wait bool) (*Message[Tag], error) {
 	if len(r.carried) == 0 {
 		return r.queue.Receive(ctx, wait)
@@ -314,7 +312,7 @@ func (r *Reader[Tag]) fillBatch(ctx context.Context, batch *message.Batch) error
 		}
 
 		r.mu.Unlock()
-		r.head, _ = r.receive(ctx, false) // the next Read meets the same error
+		r.head, _ = r.receive(ctx, false) // the next Read gets the same error
 	}
 
 	return nil

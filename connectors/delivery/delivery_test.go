@@ -316,7 +316,7 @@ func (p *polled) Receive(ctx context.Context, wait bool) (*delivery.Message[tag]
 	return m, err
 }
 
-// Hazard: a route that drains a queue takes a slow answer for the end.
+// Hazard: a route that drains a queue mistakes a slow answer for the end.
 func TestAQueueThatKnowsItsEndIsDrainedToThatEnd(t *testing.T) {
 	t.Parallel()
 	b := newBroker()

@@ -27,8 +27,7 @@ const writeBytes = 256 << 10
 // after Length were not committed, and the next run cuts them off.
 type appendState struct {
 	V int `json:"v"`
-	// Path is a hash of the path. Another hash means that the state is from an earlier output
-	// of the route.
+	// Path is a hash of the path. A different hash means that the state is from an earlier output of the route.
 	Path   string      `json:"path"`
 	Device uint64      `json:"device"`
 	Inode  uint64      `json:"inode"`
@@ -89,7 +88,7 @@ func (w *appender) Write(ctx context.Context, b *message.Batch, i, j int) error 
 	}
 
 	// Check the gate before a reader can see the bytes (invariant 1). The next owner would cut
-	// off a late write, but it need not be made.
+	// off a late write, but it is better avoided.
 	if err := w.claim.Gate(); err != nil {
 		return fmt.Errorf("file sink: %s: %w", w.path, err)
 	}
@@ -304,8 +303,8 @@ func (w *appender) markBroken(err error) error {
 	return err
 }
 
-// checkLength checks that the file is as long as we made it. If another program cut it, writing at
-// the old end would leave a hole of NULs. If another program appended to it, we would overwrite its
+// checkLength checks that the file is as long as we made it. If another program truncated it, writing
+// at the old end would leave a hole of NULs. If another program appended to it, we would overwrite its
 // records.
 func (w *appender) checkLength() error {
 	st, err := w.file.Stat()

@@ -185,7 +185,7 @@ func (w *appender) openFile(exists bool) error {
 }
 
 // awaitLock waits for the lock. If another partition of this route holds it, awaitLock fails,
-// because that one keeps it.
+// because that partition won't release it.
 func (w *appender) awaitLock(ctx context.Context, own ownership) error {
 	began, said := time.Now(), false
 	for {
@@ -286,7 +286,7 @@ func (w *appender) restoreFile(state *appendState, own ownership, skip bool) err
 
 // inspectFile reads a file that no run of this series has written to. If the file ends inside a
 // record, the next write ends that record. A compressed file must end with a whole member. A csv
-// file must not end inside quotes, because the open field would take in what we append.
+// file must not end inside quotes, because the open field would swallow what we append.
 func (w *appender) inspectFile(size int64) error {
 	w.writtenBack = size
 	if size == 0 {

@@ -12,7 +12,7 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// Hazard: a delimiter of which a block of the file has only the first bytes.
+// Hazard: a delimiter is split across two blocks of the file.
 func TestADelimiterAcrossTheEndOfABlockEndsARecord(t *testing.T) {
 	t.Parallel()
 	for _, delimiter := range []string{"||", "\r\n", "--- end ---\n"} {

@@ -17,9 +17,9 @@ const minReadAhead = 1 << 20
 // readAhead decodes the blocks of one file on several goroutines and returns their batches in file
 // order.
 //
-// It guesses where records begin, and the reader proves it. A block is cut after what looks like
-// the end of a record. A worker decodes the regular records at its beginning. The batch counts only
-// if the reader arrives exactly at the beginning of the block.
+// It guesses where records begin, and the reader verifies the guess. A block is cut after what looks
+// like the end of a record. A worker decodes the regular records at its beginning. The batch counts
+// only if the reader arrives exactly at the beginning of the block.
 //
 // Everything irregular is left to the recordReader, such as a bad record, a huge one, or a block
 // that was cut in the wrong place. So records, numbers and errors are the same as without reading
@@ -137,7 +137,7 @@ func (a *readAhead) decodeJob(j *blockJob, block []byte) {
 }
 
 // nextJob cuts a block. It returns nil if there is no memory, no other whole block, or an error.
-// The reader meets that error itself.
+// The reader runs into that error itself.
 func (a *readAhead) nextJob(own *[]byte) (*blockJob, []byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -297,8 +297,8 @@ func (r *reader) startReadAhead() bool {
 	return true
 }
 
-// updateEstimate learns from a batch, which began at from, how large a block makes one batch. It
-// aims a little lower, because the slower recordReader decodes what doesn't fit.
+// updateEstimate estimates the block size that fills one batch, using a batch that began at from. It
+// aims a little low, because any excess is left to the slower recordReader.
 func (r *reader) updateEstimate(b *message.Batch, from int64) {
 	in, n, out := float64(r.position.Offset-from), float64(b.Read), float64(len(b.Arena)+1)
 	if r.estimate.recordBytes == 0 {

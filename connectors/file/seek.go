@@ -34,7 +34,7 @@ func (s *source) Seek(ctx context.Context, p connectors.Partition, value string)
 	}
 
 	spec := *s.spec
-	spec.ExitOnEmpty = true // the end of the file is the end
+	spec.ExitOnEmpty = true // stop at the end of the file
 	budget := message.NewBudget(message.DefaultBudget)
 	r, err := s.Open(ctx, connectors.Claim{
 		Partition: p, Spec: &spec, Budget: budget, Gate: func() error { return nil },

@@ -15,7 +15,7 @@ import (
 type Columns struct {
 	// Fingerprint identifies the columns, the separator and the quote.
 	Fingerprint string `json:"columns,omitempty"`
-	// Names are the columns, if neither the configuration nor a header says them.
+	// Names are the columns, if neither the configuration nor a header provides them.
 	Names []string `json:"names,omitempty"`
 }
 
@@ -94,7 +94,7 @@ func (e *Encoder) ContinueFile(path string, text io.Reader, last Columns) error 
 	return nil
 }
 
-// MaxHeader is the most bytes in the header of a csv file.
+// MaxHeader is the maximum number of bytes in the header of a csv file.
 const MaxHeader = 1 << 20
 
 func (e *csvEncoder) readHeader(r io.Reader, delimiter []byte) ([]string, error) {

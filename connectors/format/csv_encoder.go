@@ -405,7 +405,7 @@ func (e *csvEncoder) addField(name, v []byte) error {
 		e.matched++
 		from := len(e.values)
 		e.values = e.appendValue(e.values, v)
-		e.spans[i] = span{from, len(e.values)} // the last field of a name counts
+		e.spans[i] = span{from, len(e.values)} // if a name is repeated, the last field wins
 	case discoverColumns:
 		if _, twice := e.index[string(name)]; !twice {
 			e.index[string(name)] = len(e.columns)
@@ -421,7 +421,7 @@ func (e *csvEncoder) emptyObject(v []byte) bool {
 	return e.flatten && v[0] == '{' && v[jsontext.SkipSpace(v, 1)] == '}'
 }
 
-// maxDropCounters is the most counters that an encoder caches.
+// maxDropCounters is the maximum number of counters that an encoder caches.
 const maxDropCounters = 1000
 
 // dropField decides about a field without a column.

@@ -174,8 +174,8 @@ func (s *valueSplitter) detectFraming() error {
 	}
 }
 
-// maxSplitGrowth is the most bytes that splitValues writes for one byte: a space, the byte and a
-// line end.
+// maxSplitGrowth is the maximum number of bytes that splitValues writes for one byte: a space, the
+// byte and a line end.
 const maxSplitGrowth = 3
 
 // splitValues writes the values in text to dst. It returns how many bytes it wrote and took.

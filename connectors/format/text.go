@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 )
 
-// chunkBytes is the size of a read, and the most text that decides how the rest is read.
+// chunkBytes is the size of a read, and the maximum amount of text that format detection looks at.
 const chunkBytes = 64 << 10
 
 // ErrTorn means that the content is incomplete, unless more is written.

@@ -19,8 +19,8 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// exchange is a call that a client makes, as a request of HTTP/2. The server of grpc-go can't pass a
-// call on to the next run of a route, and needs a port of its own.
+// exchange is an incoming gRPC call, handled as an HTTP/2 request. We don't use grpc-go's server,
+// because it can't pass a call on to the next run of a route, and needs a port of its own.
 type exchange struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
@@ -34,7 +34,7 @@ type exchange struct {
 // frameHeader is the size of what comes before each message: a flag for compression, and the length.
 const frameHeader = 5
 
-// accept returns the exchange of a request, or false if it isn't a call of gRPC.
+// accept returns the exchange of a request, or false if it isn't a gRPC call.
 func (s *serverSource) accept(w http.ResponseWriter, r *http.Request) (*exchange, bool) {
 	kind := r.Header.Get("Content-Type")
 	if r.ProtoMajor < 2 || kind != "application/grpc" && kind != "application/grpc+proto" {
@@ -64,7 +64,7 @@ func (x *exchange) receive(lease *message.Lease) ([]byte, error) {
 	case size == 0:
 		return []byte{}, nil
 	case size > listen.FreeBytes:
-		// A message that is never completed would keep memory from others.
+		// A message that is never completed would tie up memory.
 		_ = x.control.SetReadDeadline(time.Now().Add(x.timeout))
 		defer func() { _ = x.control.SetReadDeadline(time.Time{}) }()
 	}
@@ -77,7 +77,7 @@ func (x *exchange) receive(lease *message.Lease) ([]byte, error) {
 	return data, err
 }
 
-// unread makes a message the next one of the request again.
+// unread puts a message back, so that it is read next.
 func (x *exchange) unread(data []byte) {
 	frame := frameOf(data)
 	x.r.Body = struct {
@@ -92,13 +92,13 @@ func frameOf(data []byte) []byte {
 	return append(frame, data...)
 }
 
-// send sends a message. A client that has gone doesn't matter.
+// send sends a message. It ignores a client that has disconnected.
 func (x *exchange) send(data []byte) {
 	x.limitWrites()
 	_, _ = x.w.Write(frameOf(data)) // #nosec G705 -- clients of gRPC, and no browsers, read it
 }
 
-// flush sends what waits for more.
+// flush sends the buffered answers.
 func (x *exchange) flush() {
 	x.limitWrites()
 	_ = x.control.Flush()

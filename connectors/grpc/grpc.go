@@ -25,9 +25,9 @@ import (
 type Config struct {
 	URL        string           `yaml:"url" names:"nothing" required:"true" doc:"The server: http://host:50051, or https:// for TLS. With server_mode: the address to listen on, such as 0.0.0.0:50051."`
 	ServerMode bool             `yaml:"server_mode" default:"false" doc:"Input: be the server, instead of calling one."`
-	Topic      string           `yaml:"topic" doc:"The topic of the Bridge protocol. The default is default. With server_mode, the default is every topic."`
-	ConsumerID string           `yaml:"consumer_id" doc:"Input: the name of a subscription of the Bridge protocol. The default belongs to the route."`
-	TLS        tlsconfig.Config `yaml:"tls" doc:"How to speak TLS."`
+	Topic      string           `yaml:"topic" doc:"The topic of the Bridge protocol. The default is the topic named default. With server_mode, the default is every topic."`
+	ConsumerID string           `yaml:"consumer_id" doc:"Input: the name of a subscription of the Bridge protocol. By default, it is derived from the route."`
+	TLS        tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
 
 	ServiceName        string            `yaml:"service_name" doc:"The service of the method, with its package: shop.v1.Catalog."`
 	MethodName         string            `yaml:"method_name" doc:"The method to call. With server_mode: the unary method to serve."`
@@ -39,13 +39,13 @@ type Config struct {
 	BinaryMetadata     map[string][]int  `yaml:"binary_metadata" doc:"Metadata whose values are lists of bytes. The names end in -bin."`
 	BearerToken        string            `yaml:"bearer_token" secret:"true" doc:"A token for the service. Needs TLS."`
 	APIKey             string            `yaml:"api_key" secret:"true" doc:"A key for the service. Needs TLS."`
-	APIKeyName         string            `yaml:"api_key_name" default:"x-api-key" doc:"The metadata that has the api_key."`
+	APIKeyName         string            `yaml:"api_key_name" default:"x-api-key" doc:"The metadata key that carries api_key."`
 
 	Timeout        time.Duration `yaml:"timeout_ms" default:"0" min:"0s" doc:"The default of connect_timeout_ms and request_timeout_ms."`
-	ConnectTimeout time.Duration `yaml:"connect_timeout_ms" default:"0" min:"0s" doc:"The longest time to connect. 0 means 20 seconds."`
-	RequestTimeout time.Duration `yaml:"request_timeout_ms" default:"0" min:"0s" doc:"The longest time for a call, or until the first answer of a stream. 0 means no limit, and 30 seconds with server_mode."`
+	ConnectTimeout time.Duration `yaml:"connect_timeout_ms" default:"0" min:"0s" doc:"Maximum time to connect. 0 means 20 seconds."`
+	RequestTimeout time.Duration `yaml:"request_timeout_ms" default:"0" min:"0s" doc:"Maximum time for a call, or until the first answer of a stream. 0 means no limit, and 30 seconds with server_mode."`
 	IdleTimeout    time.Duration `yaml:"idle_stream_timeout_ms" default:"0" min:"0s" doc:"Input: call again if a stream sends nothing for this time. 0 means never."`
-	OverallTimeout time.Duration `yaml:"overall_timeout_ms" default:"0" min:"0s" doc:"The longest time for a stream of an input, which then stops with an error, or for a batch of the Bridge protocol. 0 means no limit."`
+	OverallTimeout time.Duration `yaml:"overall_timeout_ms" default:"0" min:"0s" doc:"Maximum time for a stream of an input, which then stops with an error, or for a batch of the Bridge protocol. 0 means no limit."`
 
 	MaxDecoding       route.Bytes   `yaml:"max_decoding_message_size" default:"4MiB" min:"1" doc:"The largest message to receive."`
 	MaxEncoding       route.Bytes   `yaml:"max_encoding_message_size" default:"0" min:"0" doc:"The largest message to send. 0 means no limit."`
@@ -59,11 +59,10 @@ func (*Config) Summary() string {
 		"An output calls a unary method for each message, or a client-streaming one for each batch. With `server_mode`, an input serves a unary method, and its callers get the answer of the route (see `response`). " +
 		"Payloads are the JSON form of the messages. The status of a call decides what becomes of a message: `INVALID_ARGUMENT`, `NOT_FOUND`, `ALREADY_EXISTS`, `FAILED_PRECONDITION` and `OUT_OF_RANGE` refuse it, others are retried.\n\n" +
 		"**Without them**, it speaks the protocol `mqbridge.Bridge`, which mq-bridge speaks, too. An output publishes messages to a `topic`, and they are acknowledged when the other route has written them. " +
-		"An input subscribes to a topic, or receives what others publish (`server_mode`). The server of mqb takes no subscribers."
+		"An input subscribes to a topic, or receives what others publish (`server_mode`). mqb's own server doesn't accept subscribers."
 }
 
-// callsMethod reports whether the endpoint is about a method of a service, and not the Bridge
-// protocol.
+// callsMethod reports whether the endpoint uses a service's method instead of the Bridge protocol.
 func (c *Config) callsMethod() bool {
 	return c.MethodName != "" || c.ServiceName != "" || c.DescriptorSetPath != "" || c.DescriptorSetBytes != nil || c.Reflection
 }

@@ -151,7 +151,7 @@ func (m *method) decode(kind protoreflect.MessageDescriptor, encoded []byte) ([]
 	return compact.Bytes(), err
 }
 
-// reflectionConn is a connection for generated code, which needs another codec than our calls.
+// reflectionConn is a connection for generated code, which needs a different codec from our calls.
 type reflectionConn struct{ grpc.ClientConnInterface }
 
 // NewStream implements grpc.ClientConnInterface.

@@ -18,7 +18,7 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// Values for which the endpoint has no keys.
+// Settings that aren't configurable.
 const (
 	answerTimeout  = 30 * time.Second
 	headerTimeout  = 10 * time.Second
@@ -276,7 +276,7 @@ func (s *server) serveUnary(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// refuseTopic reports whether a message has another topic than the route.
+// refuseTopic reports whether a message's topic differs from the route's.
 func (s *server) refuseTopic(c *call) bool {
 	topic := defaultTopic
 	for _, pair := range c.Metadata {
@@ -463,7 +463,7 @@ func (s *server) finish(c *call) {
 	close(c.done)
 }
 
-// Waiting implements delivery.Queue. Messages that wait were never read.
+// Waiting implements delivery.Queue. Waiting clients don't count, because nothing has been read from them.
 func (s *server) Waiting() int64 { return 0 }
 
 // Close implements delivery.Queue.

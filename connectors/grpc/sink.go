@@ -17,7 +17,7 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// concurrentCalls is how many messages of a batch are on their way at once.
+// concurrentCalls is how many messages of a batch are in flight at once.
 const concurrentCalls = 64
 
 type sink struct{ *client }

@@ -25,7 +25,7 @@ import (
 // clientSource reads what a server sends.
 type clientSource struct{ *client }
 
-// Partitions implements connectors.Source. A server sends the same to everybody who asks.
+// Partitions implements connectors.Source. A server sends the same messages to every client.
 func (s *clientSource) Partitions(context.Context) ([]connectors.Partition, error) {
 	name := s.config.Topic
 	if s.config.callsMethod() {
@@ -72,7 +72,7 @@ func (s *clientSource) Open(ctx context.Context, claim connectors.Claim) (connec
 	q := &responses{method: method, identity: message.Identity(method.path)}
 	q.stream = s.openStream(method.path, request)
 	if !method.IsStreamingServer() {
-		// With exit_on_empty, a slow response must not pass for the end.
+		// With exit_on_empty, a slow response must not be mistaken for the end of the input.
 		if err := q.awaitEnd(ctx); err != nil {
 			_ = q.Close()
 			return nil, err
@@ -273,7 +273,7 @@ type responses struct {
 	identity message.Identity
 	index    int
 	message  delivery.Message[struct{}]
-	failed   error // a response that can't be read stays the next one
+	failed   error // sticky, so that an unreadable response is never skipped
 }
 
 // Receive implements delivery.Queue.
@@ -304,7 +304,7 @@ func (r *responses) Receive(ctx context.Context, wait bool) (*delivery.Message[s
 	return &r.message, nil
 }
 
-// Acknowledge implements delivery.Queue. A method has nothing for it.
+// Acknowledge implements delivery.Queue. A method has no acknowledgements.
 func (*responses) Acknowledge(context.Context, []struct{}) error { return nil }
 
 // subscription is a delivery.Queue of the messages of a topic. The tag of a message is its id.
@@ -313,7 +313,7 @@ type subscription struct {
 	claim      connectors.Claim
 	consumerID string
 	message    delivery.Message[string]
-	failed     error // a message that can't be read stays the next one
+	failed     error // sticky, so that an unreadable message is never skipped
 	hasWarned  atomic.Bool
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
 )
 
-// freeBytes is the size of a body that takes nothing of the memory budget.
+// freeBytes is the largest body that doesn't count against the memory budget.
 const freeBytes = listen.FreeBytes
 
 // bodyStatus returns the status for a request whose body could not be read.

@@ -93,7 +93,7 @@ func addAnswerMetadata(batch *message.Batch, header http.Header) {
 	}
 }
 
-// addOtherHeader adds a header without a rule. Nobody can forge what describes this hop.
+// addOtherHeader adds a header without a rule. Clients can't forge the metadata that describes this hop.
 func addOtherHeader(batch *message.Batch, name string, values []string) {
 	if name = strings.ToLower(name); !strings.HasPrefix(name, route.SourcePrefix) && name != route.MessageIDKey {
 		addHeader(batch, name, values)
@@ -112,8 +112,8 @@ func addHeader(batch *message.Batch, name string, values []string) {
 	}
 }
 
-// headerBuilder sets the headers of one message after the other. Most values are those of the
-// previous message, and such values take no new memory.
+// headerBuilder sets the headers of successive messages. Most values are those of the previous
+// message, and such values take no new memory.
 type headerBuilder struct {
 	header http.Header
 	values []string // all are valid

@@ -24,29 +24,29 @@ type Config struct {
 	Path   string `yaml:"path" names:"nothing" doc:"Input: the exact path of the requests. Without it, the route gets all requests that no other route gets."`
 	Method string `yaml:"method" doc:"Input: the only method to accept. Output: the method for messages without http_method (default POST)."`
 
-	RequestTimeout time.Duration     `yaml:"request_timeout_ms" default:"30000" min:"1ms" doc:"The longest time for a request, with its answer."`
+	RequestTimeout time.Duration     `yaml:"request_timeout_ms" default:"30000" min:"1ms" doc:"The timeout for a request and its response."`
 	BasicAuth      []string          `yaml:"basic_auth" secret:"true" doc:"[user, password]. Input: what clients must send. Output: what to send."`
 	CustomHeaders  map[string]string `yaml:"custom_headers" secret:"true" doc:"Headers to add to each answer (input) or request (output)."`
-	TLS            tlsconfig.Config  `yaml:"tls" doc:"How to speak TLS."`
+	TLS            tlsconfig.Config  `yaml:"tls" doc:"TLS settings."`
 	Threshold      route.Bytes       `yaml:"compression_threshold_bytes" default:"1024" min:"0" doc:"Smaller bodies are not compressed."`
 
 	MaxBodyBytes       route.Bytes   `yaml:"max_body_bytes" default:"256MiB" min:"1" doc:"Input: the largest body, also after decompression. max_record_bytes of the route is a limit, too."`
 	ConcurrencyLimit   int           `yaml:"concurrency_limit" default:"100" min:"1" doc:"Input: how many requests the route processes at once. Others wait."`
-	MaxConnections     int           `yaml:"max_connections" default:"10000" min:"1" doc:"Input: the most open connections to the address. New ones replace idle ones."`
+	MaxConnections     int           `yaml:"max_connections" default:"10000" min:"1" doc:"Input: maximum number of open connections to the address. New ones replace idle ones."`
 	HeaderTimeout      time.Duration `yaml:"header_read_timeout_ms" default:"10000" min:"0s" doc:"Input: how long a client may take to send its headers. 0 means no limit."`
 	MessageIDHeader    string        `yaml:"message_id_header" default:"message-id" doc:"Input: the header with the id of the message."`
 	FireAndForget      bool          `yaml:"fire_and_forget" default:"false" doc:"Input: answer 202 before the message is processed. A crash then loses it."`
 	CompressionEnabled bool          `yaml:"compression_enabled" default:"false" doc:"Input: compress answers for clients that accept gzip."`
 
 	BatchConcurrency  int           `yaml:"batch_concurrency" default:"20" min:"1" doc:"Output: how many requests of a batch to send at once. 1 keeps their order."`
-	PassThroughStatus bool          `yaml:"pass_through_status" default:"false" doc:"Output: accept every status as an answer, also 404 and 500. The status is in the metadata http_status_code."`
+	PassThroughStatus bool          `yaml:"pass_through_status" default:"false" doc:"Output: accept every status as an answer, including 404 and 500. The status is in the metadata http_status_code."`
 	Compression       string        `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"Output: how to compress bodies."`
 	PoolIdleTimeout   time.Duration `yaml:"pool_idle_timeout_ms" default:"90000" min:"0s" doc:"Output: how long to keep unused connections."`
 	TCPKeepalive      time.Duration `yaml:"tcp_keepalive_ms" default:"60000" min:"1ms" doc:"Output: the time between two TCP keepalive probes."`
 
 	// InternalBufferSize and InlineResponse have no effect: requests wait in their connections.
-	InternalBufferSize int  `yaml:"internal_buffer_size" default:"100" min:"1" doc:"Accepted, but without an effect: requests wait in their connections."`
-	InlineResponse     bool `yaml:"inline_response_fast_path" default:"true" doc:"Accepted, but without an effect: the fastest way is always used."`
+	InternalBufferSize int  `yaml:"internal_buffer_size" default:"100" min:"1" doc:"Accepted for compatibility, without effect: requests wait in their connections."`
+	InlineResponse     bool `yaml:"inline_response_fast_path" default:"true" doc:"Accepted for compatibility, without effect: the fastest way is always used."`
 }
 
 // Summary implements route.Summarizer.
@@ -58,7 +58,7 @@ func (*Config) Summary() string {
 		"A status of 408, 429 or 5xx is retried, except 501 and 505. Others refuse the message."
 }
 
-// AnswerLookups makes every status an answer, since the middleware lookup judges it.
+// AnswerLookups makes every status an answer, since lookup interprets the status itself.
 func (c *Config) AnswerLookups(concurrency int) {
 	c.PassThroughStatus, c.BatchConcurrency = true, concurrency
 }

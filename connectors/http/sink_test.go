@@ -159,7 +159,7 @@ func TestAStatusDecidesWhetherAMessageIsSentAgain(t *testing.T) {
 	}
 }
 
-// Hazard: a service takes a repeated message for another one, or another one for a repeat.
+// Hazard: a service treats a retry as a new message, or a new message as a retry.
 func TestTheIdempotencyKeyBelongsToTheMessage(t *testing.T) {
 	t.Parallel()
 	s := newService(t, nil)
@@ -224,7 +224,7 @@ func TestErrorsShowNoToken(t *testing.T) {
 	}
 }
 
-// Hazard: with a service that is away, each message waits for its own time-out.
+// Hazard: with a service that is unavailable, each message waits for its own time-out.
 func TestALostServiceEndsTheBatch(t *testing.T) {
 	t.Parallel()
 	s := newService(t, nil)

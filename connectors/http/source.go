@@ -15,7 +15,7 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// batchBytes is what one batch takes of the memory budget.
+// batchBytes is how much of the memory budget one batch uses.
 const batchBytes = 256 << 10
 
 type source struct {
@@ -126,20 +126,20 @@ type reader struct {
 	ended      chan struct{} // closed by Close
 	endOnce    sync.Once
 
-	// Of Serve.
+	// Used by Serve.
 	handle     connectors.CallHandler
 	calls      *listen.Calls
 	direct     atomic.Int64 // the next record number
 	usedUp     chan struct{}
 	usedUpOnce sync.Once
 
-	// Of Read. A request is passed on only when Read wants it, so an ending run loses none.
+	// Used by Read. A request is passed on only when Read wants it, so an ending run loses none.
 	arrivals  chan *call
 	pool      *message.Pool
 	next, end int64
 
 	mu      sync.Mutex
-	pending []*call // of the numbers from first on
+	pending []*call // unsettled calls, starting at number first
 	first   int64
 }
 
@@ -295,7 +295,7 @@ func (r *reader) Settle(_ context.Context, position message.Position) error {
 	return nil
 }
 
-// Lag implements connectors.Reader. Requests that wait were never read.
+// Lag implements connectors.Reader. Waiting clients don't count, because nothing has been read from them.
 func (r *reader) Lag() int64 { return 0 }
 
 // Close implements connectors.Reader.

@@ -40,8 +40,8 @@ type writer struct {
 func newWriter(s *sink, claim connectors.Claim) *writer {
 	w := &writer{sink: s, claim: claim, answers: listen.BodyReader{Budget: claim.Budget, Limit: int64(claim.Spec.MaxRecordBytes)}}
 	w.life = wait.NewLifetime()
-	// Two requests for one record may go to different URLs of a service, which must not take the
-	// second one for a repeat. A queue may deliver a message to another partition.
+	// Two requests for one record may go to different URLs of a service, which must not mistake the second
+	// one for a repeat. A queue may deliver a message to another partition.
 	at := route.MaskURL(s.target.String()) + " "
 	w.records = message.Identity(at) + claim.Identity()
 	claim.Partition.ID = ""
@@ -50,7 +50,7 @@ func newWriter(s *sink, claim connectors.Claim) *writer {
 	return w
 }
 
-// request is the memory for one request after the other.
+// request holds memory that successive requests reuse.
 type request struct {
 	httpclient.Exchange
 	headers headerBuilder

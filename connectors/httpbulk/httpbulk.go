@@ -1,5 +1,5 @@
 // Package httpbulk is the "http_bulk" endpoint: services that take many JSON documents in one HTTP
-// request, above all search engines. The endpoints "elasticsearch", "meilisearch", "qdrant" and
+// request, mainly search engines. The endpoints "elasticsearch", "meilisearch", "qdrant" and
 // "typesense" are the same with the requests filled in.
 package httpbulk
 
@@ -18,44 +18,44 @@ import (
 
 // Config is the endpoint as written in a spec.
 type Config struct {
-	URL     string            `yaml:"url" names:"nothing" required:"true" doc:"The URL of the service. The paths of the requests follow it."`
+	URL     string            `yaml:"url" names:"nothing" required:"true" doc:"The URL of the service. Request paths are appended to it."`
 	Headers map[string]string `yaml:"headers" secret:"true" doc:"Headers of each request, for example Authorization."`
 	Auth    Auth              `yaml:"auth" doc:"Credentials that headers can't express."`
 
 	Upsert       *Upsert     `yaml:"upsert" doc:"The request that writes documents."`
 	Delete       *Delete     `yaml:"delete" doc:"The request that deletes documents."`
-	Query        *Query      `yaml:"query" doc:"The request that answers questions of the middleware lookup. It replaces the others."`
+	Query        *Query      `yaml:"query" doc:"The request for the lookup middleware. Use it instead of upsert and delete."`
 	Operation    string      `yaml:"operation" doc:"A template that says what to do with a message, such as ${metadata:postgres.operation}. Without it, each message is a document to write."`
 	DeleteValues []string    `yaml:"delete_values" default:"delete,d" doc:"The operations that delete."`
 	MaxBytes     route.Bytes `yaml:"max_request_bytes" default:"10MiB" min:"1" doc:"The largest body. A larger batch is sent as several requests."`
 	Compression  string      `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"How to compress bodies. Meilisearch and Elasticsearch accept gzip only."`
 
-	RequestTimeout time.Duration    `yaml:"request_timeout_ms" default:"300000" min:"0s" doc:"The longest time for a request, with its answer. 0 means no limit."`
-	ConnectTimeout time.Duration    `yaml:"connect_timeout_ms" default:"10000" min:"1ms" doc:"The longest time for an attempt to connect."`
+	RequestTimeout time.Duration    `yaml:"request_timeout_ms" default:"300000" min:"0s" doc:"The timeout for a request and its response. 0 means no limit."`
+	ConnectTimeout time.Duration    `yaml:"connect_timeout_ms" default:"10000" min:"1ms" doc:"Timeout of one attempt to connect."`
 	TLS            tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
 
 	answersAreJSON bool // else JSON strings become plain text
 }
 
-// Auth is how the service recognizes us.
+// Auth configures authentication with the service.
 type Auth struct {
-	OAuth2 *OAuth2 `yaml:"oauth2" doc:"An OAuth2 client (client credentials). Its token is renewed in time."`
-	SigV4  *SigV4  `yaml:"aws_sigv4" doc:"Signatures of AWS, for example for Amazon OpenSearch."`
+	OAuth2 *OAuth2 `yaml:"oauth2" doc:"An OAuth2 client (client credentials). Its token is renewed before it expires."`
+	SigV4  *SigV4  `yaml:"aws_sigv4" doc:"AWS Signature Version 4, for example for Amazon OpenSearch."`
 }
 
 // OAuth2 describes a client of an OAuth2 server.
 type OAuth2 struct {
-	TokenURL string `yaml:"token_url" names:"nothing" required:"true" doc:"The URL that gives tokens."`
+	TokenURL string `yaml:"token_url" names:"nothing" required:"true" doc:"The URL of the token endpoint."`
 	ClientID string `yaml:"client_id" required:"true" doc:"The id of the client."`
 	Secret   string `yaml:"client_secret" secret:"true" doc:"Its secret."`
-	Scope    string `yaml:"scope" doc:"What to ask permission for, separated by spaces."`
+	Scope    string `yaml:"scope" doc:"The scopes to request, separated by spaces."`
 }
 
 // SigV4 describes credentials of AWS.
 type SigV4 struct {
 	Region    string `yaml:"region" required:"true" doc:"The region of the service."`
 	Service   string `yaml:"service" required:"true" doc:"The name of the service, such as es, or aoss for OpenSearch Serverless."`
-	AccessKey string `yaml:"access_key" doc:"The id of an access key. The default are the credentials of the environment."`
+	AccessKey string `yaml:"access_key" doc:"The id of an access key. By default, credentials come from the environment."`
 	SecretKey string `yaml:"secret_key" secret:"true" doc:"Its secret."`
 	Token     string `yaml:"session_token" secret:"true" doc:"The token of temporary credentials."`
 }
@@ -67,10 +67,10 @@ type Upsert struct {
 	Format        string `yaml:"format" default:"ndjson" enum:"ndjson|json_array" doc:"One document per line, or one JSON array."`
 	ContentType   string `yaml:"content_type" doc:"The default is application/x-ndjson or application/json."`
 	Action        string `yaml:"action" doc:"A template for a line before each document. It needs format: ndjson."`
-	Envelope      string `yaml:"envelope" doc:"The body around the array, which replaces {documents}. It needs format: json_array."`
-	Document      string `yaml:"document" doc:"A template around each document, which replaces {document}."`
-	Result        Result `yaml:"result" doc:"How the service says what became of each document. Without it, the HTTP status applies to all."`
-	SplitOnReject bool   `yaml:"split_on_reject" default:"false" doc:"Send the halves of a request that was refused with 400, 409, 413 or 422, until the refused documents are alone. For services that write nothing of a refused request."`
+	Envelope      string `yaml:"envelope" doc:"A template for the body. {documents} is replaced by the array. It needs format: json_array."`
+	Document      string `yaml:"document" doc:"A template that wraps each document. {document} is replaced by the document."`
+	Result        Result `yaml:"result" doc:"How to read the result for each document. Without it, the HTTP status applies to all."`
+	SplitOnReject bool   `yaml:"split_on_reject" default:"false" doc:"If a request is refused with 400, 409, 413 or 422, split it in half and retry until the bad documents are isolated. Use it for services that reject a request as a whole."`
 }
 
 // Delete is the request that deletes documents.
@@ -78,9 +78,9 @@ type Delete struct {
 	Path     string `yaml:"path" names:"nothing" required:"true" doc:"Path and query. The ids, separated by commas, replace {ids}. Otherwise they are in the body."`
 	Method   string `yaml:"method" default:"POST" doc:"The HTTP method."`
 	IDField  string `yaml:"id_field" default:"id" doc:"The field with the id."`
-	MaxIDs   int    `yaml:"max_ids" default:"1000" min:"1" doc:"The most ids in one request."`
-	Envelope string `yaml:"envelope" doc:"The body around the array of ids, which replaces {ids}."`
-	Line     string `yaml:"line" doc:"A line for each id, which replaces {id} as JSON, instead of an array. With {ids} in the path, the form of each id there."`
+	MaxIDs   int    `yaml:"max_ids" default:"1000" min:"1" doc:"Maximum number of ids in one request."`
+	Envelope string `yaml:"envelope" doc:"A template for the body. {ids} is replaced by the array of ids."`
+	Line     string `yaml:"line" doc:"Send this line for each id instead of an array. {id} is replaced by the id as JSON. If the path has {ids}, this formats each id there."`
 	Result   Result `yaml:"result" doc:"As for upsert."`
 }
 
@@ -100,16 +100,16 @@ type LineResults struct {
 // ItemResults are JSON pointers.
 type ItemResults struct {
 	Path  string `yaml:"path" names:"nothing" doc:"JSON pointer to the array. The default is the whole answer."`
-	Error string `yaml:"error" required:"true" doc:"JSON pointer in an entry to the reason. Entries without it succeeded."`
+	Error string `yaml:"error" required:"true" doc:"JSON pointer to the error within an entry. Entries without it succeeded."`
 }
 
 // JobResult describes a job of the service.
 type JobResult struct {
 	ID        string        `yaml:"id" required:"true" doc:"JSON pointer to the id of the job."`
-	Poll      string        `yaml:"poll" required:"true" doc:"The path that tells about the job. Its id replaces {id}."`
+	Poll      string        `yaml:"poll" required:"true" doc:"The path to poll for the job's status. The job's id replaces {id}."`
 	Status    string        `yaml:"status" required:"true" doc:"JSON pointer to the state."`
-	Succeeded []string      `yaml:"succeeded" required:"true" doc:"The states of success."`
-	Failed    []string      `yaml:"failed" required:"true" doc:"The states of failure. In others, the job still runs."`
+	Succeeded []string      `yaml:"succeeded" required:"true" doc:"The states that mean success."`
+	Failed    []string      `yaml:"failed" required:"true" doc:"The states that mean failure. Any other state means that the job is still running."`
 	Error     string        `yaml:"error" doc:"JSON pointer to the reason."`
 	Timeout   time.Duration `yaml:"timeout_ms" default:"300000" min:"1ms" doc:"How long to wait for a job."`
 }

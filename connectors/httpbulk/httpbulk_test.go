@@ -248,7 +248,7 @@ func TestOnlyRefusedDocumentsFail(t *testing.T) {
 	}
 }
 
-// After an error that may pass, the later documents wait, so that they aren't overtaken.
+// After a transient error, the later documents wait, so that they aren't overtaken.
 func TestNothingOvertakesADocumentThatIsSentAgain(t *testing.T) {
 	t.Parallel()
 	service := serve(t, func(_ *http.Request, body string) (int, string) {

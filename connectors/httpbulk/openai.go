@@ -17,10 +17,10 @@ import (
 type model struct {
 	URL            string           `yaml:"url" names:"nothing" default:"https://api.openai.com/v1" doc:"The URL of the server. One without a path gets /v1."`
 	APIKey         string           `yaml:"api_key" secret:"true" doc:"The key to send with each request."`
-	Auth           Auth             `yaml:"auth" doc:"Other credentials than api_key."`
+	Auth           Auth             `yaml:"auth" doc:"Credentials other than api_key."`
 	Model          string           `yaml:"model" required:"true" doc:"The name of the model."`
 	MaxBytes       route.Bytes      `yaml:"max_request_bytes" default:"10MiB" min:"1" doc:"The largest body."`
-	RequestTimeout time.Duration    `yaml:"request_timeout_ms" default:"300000" min:"0s" doc:"The longest time for a request, with its answer. 0 means no limit."`
+	RequestTimeout time.Duration    `yaml:"request_timeout_ms" default:"300000" min:"0s" doc:"The timeout for a request and its response. 0 means no limit."`
 	TLS            tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
 }
 
@@ -47,10 +47,10 @@ type Embeddings struct {
 
 // Summary implements route.Summarizer.
 func (*Embeddings) Summary() string {
-	return "Answers with the vector of a text, for the middleware `lookup` or for `request`. It asks once for a whole batch. Any server with OpenAI's interface will do, such as Ollama, vLLM or llama.cpp."
+	return "Returns the embedding of a text, for the middleware `lookup` or for `request`. It asks once for a whole batch. Any server with OpenAI's interface will do, such as Ollama, vLLM or llama.cpp."
 }
 
-// AnswerLookups implements what the middleware lookup asks for.
+// AnswerLookups prepares the endpoint for the lookup middleware.
 func (c *Embeddings) AnswerLookups(int) { c.forLookup = true }
 
 func (*Embeddings) names() map[string]string { return nil }
@@ -74,10 +74,10 @@ func (c *Embeddings) resolve() *Config {
 // Chat is the endpoint "openai_chat".
 type Chat struct {
 	model
-	Prompt       string         `yaml:"prompt" doc:"A template for what the user says."`
-	System       string         `yaml:"system" doc:"A template for what the model is told before."`
-	Conversation bool           `yaml:"messages_from_payload" default:"false" doc:"The payload is a whole conversation: the array messages of the interface. It replaces prompt and system."`
-	JSON         bool           `yaml:"json" default:"false" doc:"Ask for a JSON object, and refuse a message that gets something else."`
+	Prompt       string         `yaml:"prompt" doc:"A template for the user message."`
+	System       string         `yaml:"system" doc:"A template for the system prompt."`
+	Conversation bool           `yaml:"messages_from_payload" default:"false" doc:"The payload is a whole conversation: the API's messages array. It replaces prompt and system."`
+	JSON         bool           `yaml:"json" default:"false" doc:"Ask for a JSON object, and refuse the message if the reply isn't one."`
 	Options      map[string]any `yaml:"options" names:"nothing" doc:"Other fields of the request, such as temperature and max_tokens."`
 	Concurrency  int            `yaml:"concurrency" default:"8" min:"1" doc:"How many requests to send at once. A lookup uses its own concurrency."`
 
@@ -86,10 +86,10 @@ type Chat struct {
 
 // Summary implements route.Summarizer.
 func (*Chat) Summary() string {
-	return "Answers with what a language model says, for the middleware `lookup` or for `request`. Any server with OpenAI's interface will do, such as Ollama, vLLM or llama.cpp."
+	return "Returns a language model's reply, for the middleware `lookup` or for `request`. Any server with OpenAI's interface will do, such as Ollama, vLLM or llama.cpp."
 }
 
-// AnswerLookups implements what the middleware lookup asks for.
+// AnswerLookups prepares the endpoint for the lookup middleware.
 func (c *Chat) AnswerLookups(concurrency int) { c.forLookup, c.Concurrency = true, concurrency }
 
 func (*Chat) names() map[string]string { return nil }
@@ -140,5 +140,5 @@ func (c *Chat) resolve() *Config {
 	return bulk
 }
 
-// quoteJSON returns a template as a JSON string. The places for values stay as they are.
+// quoteJSON returns a template as a JSON string. Its tokens stay as they are.
 func quoteJSON(text string) string { return string(jsontext.AppendString(nil, []byte(text))) }

@@ -15,7 +15,7 @@ type service struct {
 	APIKey         string           `yaml:"api_key" secret:"true" doc:"The key to send with each request."`
 	Operation      string           `yaml:"operation" doc:"A template that says what to do with a message, such as ${metadata:postgres.operation}. delete and d delete the document."`
 	Compression    string           `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"How to compress bodies."`
-	RequestTimeout time.Duration    `yaml:"request_timeout_ms" default:"300000" min:"0s" doc:"The longest time for a request, with its answer. 0 means no limit."`
+	RequestTimeout time.Duration    `yaml:"request_timeout_ms" default:"300000" min:"0s" doc:"The timeout for a request and its response. 0 means no limit."`
 	TLS            tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
 }
 
@@ -62,7 +62,7 @@ type Elasticsearch struct {
 	Index   string `yaml:"index" required:"true" doc:"The index."`
 	IDField string `yaml:"id_field" default:"id" doc:"The field that becomes the _id."`
 	Mode    string `yaml:"mode" default:"index" enum:"index|update" doc:"index replaces a document. update changes the fields that the message has."`
-	Auth    Auth   `yaml:"auth" doc:"Other credentials than api_key."`
+	Auth    Auth   `yaml:"auth" doc:"Credentials other than api_key."`
 }
 
 func (c *Elasticsearch) names() map[string]string {

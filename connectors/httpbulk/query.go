@@ -16,22 +16,22 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// Query is the request that answers questions.
+// Query is the request that answers lookups.
 type Query struct {
 	Path        string `yaml:"path" names:"nothing" required:"true" doc:"Path and query."`
 	Method      string `yaml:"method" default:"POST" doc:"The HTTP method."`
-	Format      string `yaml:"format" default:"ndjson" enum:"ndjson|json_array" doc:"Each question is one or more lines, or an entry of an array."`
+	Format      string `yaml:"format" default:"ndjson" enum:"ndjson|json_array" doc:"Each query is one or more lines, or an entry of an array."`
 	ContentType string `yaml:"content_type" doc:"The default is application/x-ndjson or application/json."`
-	Request     string `yaml:"request" required:"true" doc:"A template for the question of a message."`
-	Envelope    string `yaml:"envelope" doc:"The body around the array, which replaces {requests}. It needs format: json_array."`
-	Responses   string `yaml:"responses" doc:"JSON pointer to the array with an answer to each question. The default is the whole answer."`
-	Value       string `yaml:"value" doc:"JSON pointer in an answer to what the message gets. The default is the whole answer."`
-	Found       string `yaml:"found" doc:"JSON pointer in an answer to true, if something was found."`
-	Error       string `yaml:"error" doc:"JSON pointer in an answer to a reason why the question was refused."`
-	ParseValue  bool   `yaml:"parse_value" default:"false" doc:"The value is text that has JSON."`
-	PerMessage  bool   `yaml:"per_message" default:"false" doc:"Send a request for each message. Its answer is that to the question."`
+	Request     string `yaml:"request" required:"true" doc:"A template for each message's query."`
+	Envelope    string `yaml:"envelope" doc:"A template for the body. {requests} is replaced by the array. It needs format: json_array."`
+	Responses   string `yaml:"responses" doc:"JSON pointer to the array with one answer per query. The default is the whole answer."`
+	Value       string `yaml:"value" doc:"JSON pointer to the result within an answer. The default is the whole answer."`
+	Found       string `yaml:"found" doc:"JSON pointer to a field of an answer that is true if something was found."`
+	Error       string `yaml:"error" doc:"JSON pointer to the error within an answer."`
+	ParseValue  bool   `yaml:"parse_value" default:"false" doc:"The value is a string: parse it as JSON."`
+	PerMessage  bool   `yaml:"per_message" default:"false" doc:"Send a request for each message. The whole response is that message's answer."`
 	Concurrency int    `yaml:"concurrency" default:"8" min:"1" doc:"With per_message: how many requests to send at once."`
-	MaxMessages int    `yaml:"max_messages" min:"1" doc:"The most questions in one request. The default is the whole batch."`
+	MaxMessages int    `yaml:"max_messages" min:"1" doc:"Maximum number of queries in one request. The default is the whole batch."`
 }
 
 func (q *Query) validate(refuse route.Refuser) {
@@ -51,7 +51,7 @@ func (c *Config) AnswerLookups(concurrency int) {
 	}
 }
 
-// asker is a connectors.ReplyWriter that answers with what the service says.
+// asker is a connectors.ReplyWriter that answers with the service's response.
 type asker struct {
 	*writer
 	query    *Query
@@ -68,10 +68,10 @@ func newAsker(s *sink, claim connectors.Claim) (connectors.Writer, error) {
 	return &asker{writer: w, query: s.config.Query, question: question}, nil
 }
 
-// Write has nothing to do: questions change nothing.
+// Write has nothing to do: queries change nothing.
 func (*asker) Write(context.Context, *message.Batch, int, int) error { return nil }
 
-// WriteReply implements connectors.ReplyWriter. A question that found nothing has no answer.
+// WriteReply implements connectors.ReplyWriter. A query that found nothing has no answer.
 func (a *asker) WriteReply(ctx context.Context, batch *message.Batch, i, j int, replies *message.Batch) error {
 	ctx, cancel := a.life.Limit(ctx)
 	defer cancel()

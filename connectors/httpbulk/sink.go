@@ -207,7 +207,7 @@ func (s *sink) authorize(ctx context.Context, request *http.Request, body []byte
 	return v4.NewSigner().SignHTTP(ctx, credentials, request, hex.EncodeToString(sum[:]), sign.Service, sign.Region, time.Now())
 }
 
-// credentials returns those of AWS. They are kept until they expire.
+// credentials returns the AWS credentials. They are cached until they expire.
 func (s *sink) credentials(ctx context.Context, sign *SigV4) (aws.Credentials, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -267,7 +267,7 @@ func (w *writer) sendDocuments(ctx context.Context, batch *message.Batch, first 
 		return w.settle(err, w.rows)
 	}
 
-	// One of the documents is at fault. Send the halves, until it is alone.
+	// One of the documents is at fault. Bisect the request to find it.
 	rows := slices.Clone(w.rows)
 	for _, half := range [][]int{rows[:len(rows)/2], rows[len(rows)/2:]} {
 		if err := w.resend(ctx, batch, first, half, tail); err != nil {
@@ -283,7 +283,7 @@ func (w *writer) resend(ctx context.Context, batch *message.Batch, first int, ro
 	w.startBody(head)
 	for _, row := range rows {
 		if err := w.appendDocument(batch, first+row, len(w.rows) > 0); err != nil {
-			return err // it was fine before
+			return err // unexpected: the same document was encoded before
 		}
 
 		w.rows = append(w.rows, row)
@@ -393,8 +393,8 @@ type request struct {
 	result                    Result
 }
 
-// send sends a request and reads its result. The error is that of all rows. Those that the service
-// refused one by one have their own in results.
+// send sends a request and reads its result. The returned error applies to all rows. Errors of
+// individual rows are in results.
 func (w *writer) send(ctx context.Context, r request, body []byte, rows []int) error {
 	if err := w.claim.Gate(); err != nil {
 		return err

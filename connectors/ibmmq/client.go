@@ -20,9 +20,9 @@ import (
 const (
 	// answerTimeout is how long we wait for an answer from the queue manager.
 	answerTimeout = 10 * time.Second
-	// idleTimeout is after how long without a sign of life a connection counts as lost.
+	// idleTimeout is how long a connection may be silent before it counts as lost.
 	idleTimeout = 20 * time.Second
-	// closeTimeout limits an orderly end of a connection.
+	// closeTimeout limits how long a graceful close may take.
 	closeTimeout = time.Second
 	// linkName is the name of the only link of a connection.
 	linkName = "mqb"
@@ -130,7 +130,7 @@ func (c *client) newClientID() string {
 // abort ends the connection at once. All blocked calls return.
 func (c *connection) abort() { _ = c.socket.Close() }
 
-// close ends the connection in order, if the queue manager answers soon. It returns unacknowledged
+// close closes the connection gracefully, if the queue manager answers soon. It returns unacknowledged
 // messages to their queue.
 func (c *connection) close() {
 	defer time.AfterFunc(closeTimeout, c.abort).Stop()
@@ -147,8 +147,8 @@ func (c *connection) isClosed() bool {
 	}
 }
 
-// target is the name of the queue or topic, and capabilities says which of both it is. IBM MQ takes
-// every other name for a topic.
+// target is the name of the queue or topic, and capabilities says which of the two it is. By default,
+// IBM MQ treats a name as a topic.
 func (c *client) target() (name string, capabilities []string) {
 	if c.config.Topic != "" {
 		return c.config.Topic, []string{"topic"}
@@ -169,8 +169,8 @@ var (
 	errRefused  = errors.New("the queue manager refused the message")
 )
 
-// remedies say what to do about an error. The route tries again, so that a remedy on the queue
-// manager is enough.
+// remedies say what to do about an error. The route keeps retrying, so it recovers once the problem is
+// fixed on the queue manager.
 var remedies = []connectors.Remedy{
 	{Cause: errLogin, Class: connectors.ClassRetryable, Hint: "check username and password, and that the port is that of an AMQP channel"},
 	{Cause: errNoCredit, Class: connectors.ClassRetryable, Hint: "the queue or the disk is probably full: read the queue, or raise its MAXDEPTH"},
@@ -201,7 +201,7 @@ func (e answerError) Error() string {
 	return strings.TrimSpace(e.answer.Description + " [" + strings.TrimPrefix(string(e.answer.Condition), "amqp:") + "]")
 }
 
-// wrapError says where an error happened, and gives it its class and remedy.
+// wrapError adds the operation, the class and a hint to an error.
 func (c *client) wrapError(operation string, err error) error {
 	if answer, ok := errors.AsType[*amqp.Error](err); ok && answer != nil {
 		err = answerError{err, answer}

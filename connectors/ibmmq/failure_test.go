@@ -266,7 +266,7 @@ func TestSubscribersOfATopicGetWhatIsPublishedMeanwhile(t *testing.T) {
 	}
 }
 
-// Hazard: an address that asks for TLS was connected to without it.
+// Hazard: the client connected to a TLS address without TLS.
 func TestAnAddressWithTLSIsEncrypted(t *testing.T) {
 	t.Parallel()
 	queue := newQueue(t, harness.Artemis(t))
@@ -284,7 +284,7 @@ func TestAnAddressWithTLSIsEncrypted(t *testing.T) {
 	}
 }
 
-// Hazard: a copy succeeded with a part of the messages, because nothing came for a second.
+// Hazard: a copy reported success with messages missing, because the broker was silent for a second.
 func TestADrainOutlastsASlowOutputAndASilentServer(t *testing.T) {
 	t.Parallel()
 	server := harness.Artemis(t)

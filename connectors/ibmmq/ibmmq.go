@@ -19,15 +19,15 @@ import (
 
 // Config is the endpoint as written in a spec.
 type Config struct {
-	URL      string    `yaml:"url" names:"nothing" required:"true" doc:"The AMQP channel: host:5672, or amqps://host:5672 for TLS. host(5672) works too. Of several addresses with commas between them, the first that answers is used."`
+	URL      string    `yaml:"url" names:"nothing" required:"true" doc:"The AMQP channel: host:5672, or amqps://host:5672 for TLS. host(5672) works too. Separate several addresses with commas; the first one that answers is used."`
 	Username string    `yaml:"username" doc:"The user to log in as."`
 	Password string    `yaml:"password" secret:"true" doc:"The password of username."`
-	TLS      tlsConfig `yaml:"tls" doc:"How to speak TLS."`
+	TLS      tlsConfig `yaml:"tls" doc:"TLS settings."`
 
 	Queue string `yaml:"queue" doc:"The queue to read or write. It must exist."`
 	Topic string `yaml:"topic" doc:"The topic to read or write, instead of a queue. An input gets only what is published while the route runs. To get everything, let a subscription of the queue manager fill a queue, and read that."`
 
-	BufferSize int `yaml:"internal_buffer_size" default:"100" min:"1" max:"65535" doc:"Input: the most unacknowledged messages. They are in the memory of the node."`
+	BufferSize int `yaml:"internal_buffer_size" default:"100" min:"1" max:"65535" doc:"Input: maximum number of unacknowledged messages. They are in the memory of the node."`
 
 	QueueManager    string `yaml:"queue_manager" doc:"Accepted for compatibility, without effect: an AMQP channel belongs to one queue manager."`
 	Channel         string `yaml:"channel" doc:"Accepted for compatibility, without effect: the port in url decides which AMQP channel is used."`
@@ -48,10 +48,10 @@ func (*Config) Summary() string {
 		"To start one: `START SERVICE(SYSTEM.AMQP.SERVICE)`, `ALTER CHANNEL(SYSTEM.DEF.AMQP) CHLTYPE(AMQP) MCAUSER('app')`, `START CHANNEL(SYSTEM.DEF.AMQP)`. " +
 		"Its port is usually 5672, while 1414 is for IBM's client.\n\n" +
 		"The tests run on Apache Artemis, which speaks the same protocol. **Nobody has tested this endpoint on IBM MQ yet.**\n\n" +
-		"A payload that is UTF-8 travels as text, and others as bytes. Metadata becomes message properties. What IBM MQ doesn't accept as the name of a property is in the property `mqb_metadata` as JSON."
+		"A payload that is UTF-8 travels as text, and others as bytes. Metadata becomes message properties. Entries whose names IBM MQ doesn't accept go into the property `mqb_metadata` as JSON."
 }
 
-// defaultPort is that of a new AMQP channel, with TLS too.
+// defaultPort is the port of a new AMQP channel, with or without TLS.
 const defaultPort = "5672"
 
 var errAddress = errors.New("url: not an address such as mq.example.com:5672 (username and password have their own keys)")

@@ -29,7 +29,7 @@ const blocked = 200 * time.Millisecond
 // queues numbers the queues of all tests, which share a broker.
 var queues atomic.Int64
 
-// queue is a queue that one test has for itself.
+// queue is a queue that belongs to a single test.
 type queue struct {
 	testing.TB
 	server   *harness.ArtemisServer

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// maxUnconfirmed is how many messages are on the way at once.
+	// maxUnconfirmed is how many messages are in flight at once.
 	maxUnconfirmed = 1024
 	// defaultPriority is that of AMQP.
 	defaultPriority = 4
@@ -74,7 +74,7 @@ type writer struct {
 	life wait.Lifetime
 }
 
-// sentMessage is a message on its way, or why it was not sent.
+// sentMessage is a message in flight, or why it was not sent.
 type sentMessage struct {
 	receipt amqp.SendReceipt
 	err     error
@@ -116,7 +116,7 @@ func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) erro
 
 		end := min(i+maxUnconfirmed, j)
 		if err := w.send(ctx, batch, i, end, &refused); err != nil {
-			w.out.abort() // What is still on its way must not arrive after later messages.
+			w.out.abort() // Messages in flight must not arrive after later ones.
 			w.out = nil
 			return w.wrapError("write to "+w.describeTarget(), err)
 		}
@@ -215,8 +215,8 @@ func (p *patience) stop() {
 	p.end(nil)
 }
 
-// plainName and reservedName say which names IBM MQ accepts for properties. It would take a dot for a
-// hierarchy.
+// plainName and reservedName say which names IBM MQ accepts for properties. It would read a dot as a
+// hierarchy separator.
 var (
 	plainName    = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 	reservedName = regexp.MustCompile(`(?i)^(?:(?:jms|body|root).*|null|true|false|not|and|or|between|like|in|is|escape)$`)
@@ -270,8 +270,8 @@ func (w *writer) newMessage(batch *message.Batch, m int) *amqp.Message {
 	return out
 }
 
-// setProperty creates the map only when it is needed. Artemis counts messages with an empty one as in
-// the queue after they were read.
+// setProperty creates the map only when it is needed. Artemis keeps counting a message with an empty
+// map as queued, even after it was read.
 func setProperty(m *amqp.Message, name, value string) {
 	if m.ApplicationProperties == nil {
 		m.ApplicationProperties = map[string]any{}

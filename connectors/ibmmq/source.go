@@ -22,7 +22,8 @@ type source struct{ client }
 
 var _ connectors.Connector = (*source)(nil)
 
-// Partitions implements connectors.Source. Each subscriber of a topic would get all messages.
+// Partitions implements connectors.Source. Subscriptions aren't split, because each subscriber would
+// get all messages.
 func (s *source) Partitions(context.Context) ([]connectors.Partition, error) {
 	if s.config.Topic != "" {
 		return delivery.Partitions(&route.Spec{}, s.config.Topic), nil
@@ -105,7 +106,7 @@ var (
 
 // Receive implements delivery.Queue.
 func (c *consumer) Receive(ctx context.Context, wait bool) (*delivery.Message[*amqp.Message], error) {
-	if c.conn.isClosed() { // What has arrived can't be acknowledged any more.
+	if c.conn.isClosed() { // Buffered messages can no longer be acknowledged.
 		return nil, c.client.wrapError("read "+c.client.describeTarget(), c.conn.Err())
 	}
 
@@ -224,7 +225,7 @@ func (c *consumer) ProbeEnd(ctx context.Context) (bool, error) {
 // Holding implements delivery.Holder.
 func (c *consumer) Holding() bool { return !c.detached && !c.conn.isClosed() }
 
-// Waiting implements delivery.Queue. The protocol doesn't tell it.
+// Waiting implements delivery.Queue. The protocol doesn't report the count.
 func (c *consumer) Waiting() int64 { return -1 }
 
 // Close implements delivery.Queue. It waits for the end of the link, because then the queue manager has

@@ -17,8 +17,8 @@ import (
 
 var _ connectors.Backlogger = (*source)(nil)
 
-// timestampAge is how old the timestamp of a partition that moves may be. Each one
-// costs the batch that it is read from.
+// timestampAge is how long the timestamp of an advancing partition is cached. Each refresh fetches a
+// whole record batch.
 const timestampAge = 10 * time.Second
 
 // observation is the last known state of a partition.
@@ -31,8 +31,8 @@ type observation struct {
 	readAt time.Time
 }
 
-// Backlogs implements connectors.Backlogger: two questions for the whole topic, and
-// one for the timestamp of each partition that does not keep up.
+// Backlogs implements connectors.Backlogger. It sends two requests for the whole topic, and one for
+// the timestamp of each partition that does not keep up.
 func (s *source) Backlogs(ctx context.Context, from []connectors.Committed) ([]connectors.Backlog, error) {
 	ctx, cancel := s.withQueryTimeout(ctx)
 	defer cancel()
@@ -111,7 +111,7 @@ func (s *source) waitingSince(ctx context.Context, t topicInfo, partition int32,
 	case offset >= end:
 		return time.Time{}
 	case seen && offset >= last.end:
-		return last.at // all that waits came after the last look
+		return last.at // all waiting records arrived after the last measurement
 	case !last.since.IsZero() && (offset == last.offset || now.Sub(last.readAt) < timestampAge):
 		return last.since
 	}

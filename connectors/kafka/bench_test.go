@@ -17,8 +17,8 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// BenchmarkDrain reads a topic of 190-byte records to its end and throws them
-// away, all partitions at once, with the broker on the same cores.
+// BenchmarkDrain reads and discards a topic of 190-byte records, all partitions at once. The broker
+// runs on the same cores.
 func BenchmarkDrain(b *testing.B) {
 	const records = 2_000_000
 	for _, partitions := range []int{4, 8} {

@@ -17,7 +17,7 @@ import (
 func TestSource(t *testing.T) {
 	b := harness.Kafka(t)
 	adm := b.Admin(t)
-	// A new broker makes its groups topic at the first question.
+	// A new broker creates its offsets topic on the first group request.
 	harness.Eventually(t, 60*time.Second, func() error {
 		_, err := adm.DescribeGroups(t.Context(), "first")
 		return err

@@ -86,14 +86,14 @@ func TestDrainReadsEveryRecordThatWasThere(t *testing.T) {
 	}
 }
 
-// A broker that says nothing for a while has not said that there is nothing more.
+// A silent broker doesn't prove that the topic has no more records.
 func TestADrainNeverTakesASilentBrokerForTheEnd(t *testing.T) {
 	t.Parallel()
 	b := harness.StartKafka(t, harness.KafkaOptions{})
 	topic := b.Topic(t, 1)
 	filler := make([]byte, 1000)
 	var records []*kgo.Record
-	for range 5000 { // more than two fetches bring
+	for range 5000 { // more than fit into two fetches
 		records = append(records, &kgo.Record{Topic: topic, Value: filler})
 	}
 

@@ -32,8 +32,8 @@ func TestUnreachableBrokerIsAConnectionErrorSoon(t *testing.T) {
 	}
 }
 
-// A name that is wrong looks different from a network that is down, and is said at
-// once; the topic may still be created.
+// A wrong topic name is reported at once, and not as a network failure. It is retried, since the topic
+// may still be created.
 func TestAnUnknownTopicIsNotTakenForANetworkThatIsDown(t *testing.T) {
 	t.Parallel()
 	b := harness.Kafka(t)
@@ -66,7 +66,7 @@ func TestBrokerKilledAndStartedAgainWhileReading(t *testing.T) {
 
 	b.Restart(t)
 	b.ProduceN(t, topic, 0, 100, 100)
-	// As the partition does: the run is over, another one goes on.
+	// Do what a partition does: end the run and start a new one.
 	_ = r.Close()
 	wantOrder(t, readN(t, openAt(t, s, 0, g.end), 100), 100, 100)
 }
@@ -87,8 +87,8 @@ func TestFrozenBrokerIsNoticed(t *testing.T) {
 	b.Process().Thaw()
 	b.ProduceN(t, topic, 0, 10, 10)
 	_ = r.Close()
-	// The broker lost its session while it slept: for a while after it woke it leads
-	// the topic, then nobody does. As the partition does: another run, until one goes on.
+	// The broker lost its session while it was frozen. After it wakes up, it leads the topic briefly, and
+	// then the topic has no leader for a while. Like a partition, start new runs until one makes progress.
 	var next got
 	harness.Eventually(t, time.Minute, func() error {
 		rd, err := s.Open(t.Context(), s.testClaim(t, 0, g.end))

@@ -72,7 +72,7 @@ func TestTopicCreatedAnewIsRefused(t *testing.T) {
 	running := openAt(t, s, 0, message.Position{})
 	p := readN(t, running, 10).end
 	b.DeleteTopic(t, topic)
-	// To create it is no way out for who was reading it.
+	// Re-creating the topic doesn't help a route that was reading the old one.
 	if _, err := s.Identify(t.Context(), part, identity); connectors.Classify(err) != connectors.ClassRetryable || !strings.Contains(err.Error(), "any more") || !strings.Contains(err.Error(), "checkpoint reset") {
 		t.Fatalf("identify: %v", err)
 	}
@@ -128,7 +128,7 @@ func TestPositionsCoverTheGapsOfCompaction(t *testing.T) {
 
 	put("keep", "kept")
 	s := newTestSource(t, b, topic, drain)
-	// A new segment is rolled by an append; the cleaner leaves the active one alone.
+	// Append a record to roll a new segment, because the cleaner skips the active one.
 	harness.Eventually(t, 60*time.Second, func() error {
 		put("other", "o")
 		r, err := s.Open(t.Context(), s.testClaim(t, 0, message.Position{}))
@@ -143,7 +143,7 @@ func TestPositionsCoverTheGapsOfCompaction(t *testing.T) {
 
 		return nil
 	})
-	// Offsets 0 to 3 are gone, and more inside.
+	// Compaction has removed offsets 0 to 3, and some later ones.
 	r := openAt(t, s, 0, message.Position{})
 	first := read(t, r)
 	defer first.Release()

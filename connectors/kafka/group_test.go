@@ -67,8 +67,8 @@ func TestAGroupThatIsBehindRetentionOrBeyondTheEndIsNamed(t *testing.T) {
 	}
 }
 
-// What came after a record that was not committed must not be committed for it: the
-// group's offset is the durable position, however far the reader is.
+// The group's offset is the durable position, however far the reader is ahead. It must not move past a
+// record that wasn't committed.
 func TestWhatFailedIsReadAgainAlthoughLaterRecordsWereRead(t *testing.T) {
 	t.Parallel()
 	b := harness.Kafka(t)
@@ -102,7 +102,7 @@ func TestWhatFailedIsReadAgainAlthoughLaterRecordsWereRead(t *testing.T) {
 	}
 
 	wantOrder(t, readN(t, openAt(t, s, 0, durable), 2500), 500, 2500)
-	// Whoever comes without our record goes on there, too.
+	// A reader without a checkpoint record resumes at the same offset.
 	wantOrder(t, readN(t, openAt(t, s, 0, message.Position{}), 2500), 500, 2500)
 }
 
@@ -113,7 +113,7 @@ func TestGroupWithLiveMembersIsRefused(t *testing.T) {
 	b.ProduceN(t, topic, 0, 0, 1)
 	id := "g-" + topic
 	s := newTestSource(t, b, topic, group(id))
-	// The first question about a group makes a new broker create a topic.
+	// A new broker creates its offsets topic on the first group request.
 	harness.Eventually(t, 60*time.Second, func() error { return s.Check(t.Context()) })
 	running := openAt(t, s, 0, message.Position{})
 	end := readN(t, running, 1).end

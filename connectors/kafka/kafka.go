@@ -43,7 +43,7 @@ type Config struct {
 
 	PartitionKey    string      `yaml:"partition_key" doc:"Outputs: the metadata field to use as the record key. The default is the original key of the message, else its id."`
 	Partitions      *int32      `yaml:"partitions" min:"1" doc:"Outputs: number of partitions if the topic is created. The default is 6."`
-	Transactions    bool        `yaml:"transactions" default:"false" doc:"Outputs: write records and position in one transaction, exactly once. Consumers need isolation.level: read_committed. The user needs access to the topic __mqb_positions, and to transactional ids that begin with mqb-. Kafka 4.3 and 4.4.0 can lose the end of a transaction when a broker restarts (KAFKA-20734), so use 4.2 or a version with the correction."`
+	Transactions    bool        `yaml:"transactions" default:"false" doc:"Outputs: write records and position in one transaction, exactly once. Consumers need isolation.level: read_committed. The user needs access to the topic __mqb_positions, and to transactional ids that begin with mqb-. Kafka 4.3 and 4.4.0 can lose the end of a transaction when a broker restarts (KAFKA-20734), so use 4.2 or a version with the fix."`
 	DelayedAck      bool        `yaml:"delayed_ack" default:"false" doc:"Outputs: accepted for compatibility, without effect. The position always waits for the brokers to confirm the records."`
 	ProducerOptions [][2]string `yaml:"producer_options" names:"options" doc:"Outputs: a list of [name, value] pairs with the names of librdkafka: acks, enable.idempotence, compression.type, compression.level, message.max.bytes, max.in.flight, retries, request.timeout.ms, delivery.timeout.ms, partitioner, security.protocol, sasl.*, ssl.*. The route is at-most-once unless acks is all."`
 }

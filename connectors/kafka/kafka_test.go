@@ -76,7 +76,7 @@ func openClaim(t testing.TB, s *source, claim connectors.Claim) *reader {
 	return r.(*reader)
 }
 
-// got is what was read: values with their offsets, and where that ended.
+// got holds the values that were read, their offsets, and the end position.
 type got struct {
 	values  []string
 	offsets []int64
@@ -336,7 +336,8 @@ func TestRecordBeyondTheLimitIsRejectedAlone(t *testing.T) {
 	}
 }
 
-// Headers count: a thousand records with a megabyte of them each are no batch.
+// Headers count towards the batch size. Otherwise a thousand records with a megabyte of headers each
+// would form one batch.
 func TestLongHeadersDoNotOutgrowABatch(t *testing.T) {
 	t.Parallel()
 	b := harness.Kafka(t)
@@ -369,8 +370,7 @@ func TestLongHeadersDoNotOutgrowABatch(t *testing.T) {
 	}
 }
 
-// A few hundred bytes must not become gigabytes here, and nobody must take that for a
-// network that is down.
+// A small compressed batch must not expand to gigabytes, and the error must not look like a network failure.
 func TestABatchThatUnpacksToTooMuchIsNamedAndNotTriedForEver(t *testing.T) {
 	t.Parallel()
 	b := harness.Kafka(t)
@@ -394,14 +394,14 @@ func TestABatchThatUnpacksToTooMuchIsNamedAndNotTriedForEver(t *testing.T) {
 		t.Fatalf("%s: %v", connectors.Classify(err), err)
 	}
 
-	// What it says helps.
+	// Following the error's advice fixes the problem.
 	s = newTestSource(t, b, topic, func(_ *Config, spec *route.Spec) { spec.MaxRecordBytes = 64 << 20 })
 	if n := len(readN(t, openAt(t, s, 0, g.end), 9).values); n != 9 {
 		t.Fatalf("%d records", n)
 	}
 }
 
-// A slow pipeline finds the next fetch there already, and nothing beyond it.
+// While the pipeline is slow, the reader prefetches exactly one fetch.
 func TestASlowPipelineFindsTheNextFetchThereAndNoMore(t *testing.T) {
 	t.Parallel()
 	b := harness.Kafka(t)
@@ -424,7 +424,7 @@ func TestASlowPipelineFindsTheNextFetchThereAndNoMore(t *testing.T) {
 
 		return nil
 	})
-	// The producer made record batches of up to 1 MB, and a fetch brings at least one.
+	// The producer made record batches of up to 1 MB, and a fetch returns at least one.
 	if n := r.client.BufferedFetchBytes(); n > fetchBytes+1_000_000 {
 		t.Fatalf("%d bytes are buffered", n)
 	}

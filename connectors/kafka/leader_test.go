@@ -16,8 +16,8 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// The leader dies while both sides are at work: nothing that was acknowledged is
-// lost, nothing is read twice or passed over, and what is written again stays in order.
+// The leader dies during reads and writes. No acknowledged record is lost, none is read twice or
+// skipped, and retried writes stay in order.
 func TestALeaderThatDiesLosesNothingAndKeepsTheOrder(t *testing.T) {
 	t.Parallel()
 	quick := map[string]string{"broker.session.timeout.ms": "3000", "broker.heartbeat.interval.ms": "500"}
@@ -50,14 +50,13 @@ func TestALeaderThatDiesLosesNothingAndKeepsTheOrder(t *testing.T) {
 	}
 }
 
-// goesOn reports whether a partition would try again, in another run.
+// goesOn reports whether a partition would retry with a new run.
 func goesOn(ctx context.Context, err error) bool {
 	c := connectors.Classify(err)
 	return ctx.Err() == nil && (c == connectors.ClassConnection || c == connectors.ClassRetryable)
 }
 
-// writeNumbers writes batches of size numbers, in order and under one key. What fails
-// is written again by another writer.
+// writeNumbers writes batches of size numbers, in order and under one key. A new writer retries failed batches.
 func writeNumbers(ctx context.Context, t *testing.T, s *sink, batches, size int, before func(n int)) error {
 	var w *writer
 	for n := range batches {
@@ -93,7 +92,7 @@ func writeNumbers(ctx context.Context, t *testing.T, s *sink, batches, size int,
 	return nil
 }
 
-// readNumbers reads the numbers below n, each behind the one before it or again.
+// readNumbers reads the numbers below n. Each must be the next number or a repeat.
 func readNumbers(ctx context.Context, t *testing.T, s *source, n int) error {
 	next := 0
 	var end message.Position
@@ -132,8 +131,7 @@ func readNumbers(ctx context.Context, t *testing.T, s *source, n int) error {
 	}
 }
 
-// onBoth creates a topic of one partition that nodes 2 and 1 have, led by the first
-// named.
+// onBoth creates a topic with one partition, which has replicas on nodes 2 and 1. Node 2 is the leader.
 func onBoth(t *testing.T, b *harness.KafkaBroker, topic string) {
 	t.Helper()
 	c := b.Client(t)

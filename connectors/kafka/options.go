@@ -26,19 +26,19 @@ import (
 type settings struct {
 	dial dial.Config
 
-	// Of a producer.
+	// Producer settings.
 	acks        kgo.Acks
 	idempotence string // "", "true", "false"
 	codec       string
 	level       *int
-	batchBytes  int32 // 0: as the topic allows
-	inFlight    int   // 0: as many as order allows
-	retries     int   // -1: until delivery ends it
+	batchBytes  int32 // 0: the topic's limit
+	inFlight    int   // 0: the maximum that preserves order
+	retries     int   // -1: until the delivery timeout
 	request     time.Duration
 	delivery    time.Duration
 	partitioner string
 
-	// Of a consumer.
+	// Consumer settings.
 	first     string // "", "earliest", "latest"
 	isolation kgo.IsolationLevel
 
@@ -57,7 +57,7 @@ const (
 // setter reads the value of one option.
 type setter func(s *settings, value string) error
 
-// Options of both sides: how to get in.
+// Security options, for both producers and consumers.
 var connectionOptions = map[string]setter{
 	"client.id":             textOption(func(s *settings) *string { return &s.dial.ClientID }),
 	"security.protocol":     lowerOption(func(s *settings) *dial.Protocol { return &s.dial.Protocol }),
@@ -236,7 +236,7 @@ func oneOf(field func(*settings) *string, values ...string) setter {
 	}
 }
 
-// millisOption reads a number of milliseconds that is at least least.
+// millisOption reads a number of milliseconds and checks its lower bound.
 func millisOption(least int64, field func(*settings) *time.Duration) setter {
 	return func(s *settings, v string) error {
 		n, err := strconv.ParseInt(v, 10, 32)
@@ -334,12 +334,12 @@ func (s *settings) producerOptions(topicMax int32) []kgo.Opt {
 }
 
 const (
-	// maxBatchBytes is what a request has room for; topics may name any limit.
+	// maxBatchBytes is the largest batch that fits into a request, even if the topic allows more.
 	maxBatchBytes = 64 << 20
-	// minBatchBytes is the least that a client sends at once. A topic may take less:
-	// what is too large for it is then refused by the broker.
+	// minBatchBytes is the lowest batch limit that the client supports. If a topic's limit is lower, the
+	// broker refuses oversized batches.
 	minBatchBytes = 512
-	// defaultBatchBytes is what topics take by default (message.max.bytes).
+	// defaultBatchBytes is the default limit of a topic (message.max.bytes).
 	defaultBatchBytes = 1_048_588
 	// unknownTopicRetries gives a topic that was just created time to be known by
 	// all brokers.

@@ -90,7 +90,7 @@ func TestCiphersHaveTheNamesOfOpenSSL(t *testing.T) {
 	}
 }
 
-// What validation lets through must not be refused by the client when the route runs.
+// The client must accept every configuration that passes validation.
 func TestTheLeastThatAnOptionTakesMakesAProducer(t *testing.T) {
 	t.Parallel()
 	for _, o := range [][2]string{
@@ -114,7 +114,7 @@ func TestTheLeastThatAnOptionTakesMakesAProducer(t *testing.T) {
 	}
 }
 
-// The client's libraries take their default instead of a level that they do not know.
+// The compression libraries silently replace an unknown level with their default.
 func TestEveryCompressionLevelIsOneThatItsLibraryKnows(t *testing.T) {
 	t.Parallel()
 	for codec, apply := range map[string]func(int) error{
@@ -170,7 +170,7 @@ func TestOptionsThatMeanNothingHereAreSaidInTheLog(t *testing.T) {
 	}
 }
 
-// To librdkafka it is a size of batches: a message beyond it goes alone.
+// In librdkafka this limits batches, not messages: a larger message is sent alone.
 func TestABatchSizeIsNoLimitOfAMessage(t *testing.T) {
 	t.Parallel()
 	b := harness.Kafka(t)
@@ -201,8 +201,8 @@ func TestATopicThatTakesLessThanAnyClientSendsStillTakesWhatFits(t *testing.T) {
 	}
 }
 
-// In the dialect delayed_ack lets the input go on before the brokers have answered, and
-// lost messages. Whoever relies on it for speed is told that it does nothing here.
+// In mq-bridge, delayed_ack lets the input continue before the brokers answer, which can lose
+// messages. It has no effect here, so users get a warning.
 func TestAnEarlyAckIsNotTakenOverSilently(t *testing.T) {
 	t.Parallel()
 	types := connectors.NewRegistry([]connectors.Type{Type(), static.Type()}, nil)
@@ -232,7 +232,7 @@ func TestATopicWithoutALimitOfItsOwnCanBeWrittenTo(t *testing.T) {
 	b := harness.Kafka(t)
 	topic := b.Topic(t, 1, "max.message.bytes", fmt.Sprint(math.MaxInt32))
 	w := mustOpenSink(t, newTestSink(t, b.Addr, topic))
-	large := strings.Repeat("x", 3<<20) // more than topics take by default
+	large := strings.Repeat("x", 3<<20) // above a topic's default limit
 	if err := w.Write(t.Context(), payloads("a", large), 0, 2); err != nil {
 		t.Fatal(err)
 	}
@@ -260,7 +260,7 @@ func TestWhereAFirstStartBeginsCanBeSaid(t *testing.T) {
 		{nil, 3},
 	} {
 		s := newTestSource(t, b, topic, c.opts...)
-		// The first question about a group makes a new broker create a topic.
+		// A new broker creates its offsets topic on the first group request.
 		harness.Eventually(t, 60*time.Second, func() error { return s.Check(t.Context()) })
 		claim := s.testClaim(t, 0, message.Position{})
 		claim.Late = false
@@ -270,7 +270,7 @@ func TestWhereAFirstStartBeginsCanBeSaid(t *testing.T) {
 	}
 }
 
-// What a person sees of a route never holds the password, wherever it was written.
+// A displayed route never shows the password, wherever it was configured.
 func TestPasswordsOfARouteAreMasked(t *testing.T) {
 	t.Parallel()
 	types := connectors.NewRegistry([]connectors.Type{Type(), static.Type()}, nil)

@@ -60,7 +60,7 @@ type reader struct {
 
 	asked   int64         // bytes that a fetch asks for
 	fetched []*kgo.Record // of the last fetch
-	at      int           // those before it were handed on
+	at      int           // index of the next record in fetched
 	failed  error         // returned when fetched is used up
 	scratch []byte
 
@@ -113,7 +113,7 @@ func (r *reader) pollFetch(ctx context.Context) error {
 	wait, cancel := context.WithTimeout(ctx, idleWait)
 	defer cancel()
 	if len(r.fetched) > 0 {
-		// Nobody asked for more until now.
+		// The reader wasn't waiting for the broker until now.
 		r.health.startWaiting()
 	}
 
@@ -133,7 +133,7 @@ func (r *reader) pollFetch(ctx context.Context) error {
 		return nil
 	}
 
-	// That was no failure of a fetch but the end of the wait.
+	// The wait timed out; the fetch didn't fail.
 	r.failed = nil
 	if err := ctx.Err(); err != nil {
 		return err

@@ -32,7 +32,7 @@ func TestTLSAndLogin(t *testing.T) {
 		Properties: map[string]string{
 			"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 			"super.users":           "User:ANONYMOUS;User:alice;User:bob;User:dave;User:CN=client",
-			// Clients have to log in again that often.
+			// Clients must reauthenticate at this interval.
 			"connections.max.reauth.ms": "2000",
 		},
 	})
@@ -45,8 +45,7 @@ func TestTLSAndLogin(t *testing.T) {
 	t.Run("TheWrongListenerIsNamedAsSuch", func(t *testing.T) { testWrongListener(t, b, a) })
 }
 
-// through writes to a topic and reads it with the same settings, and returns the
-// first error; all that is logged goes to log.
+// through writes to a topic and reads it back with the same settings. It logs to log and returns the first error.
 func through(t *testing.T, addr, topic string, log *bytes.Buffer, set func(*Config)) error {
 	t.Helper()
 	out := &Config{URL: addr, Topic: topic, ConnectTimeout: 2 * time.Second}
@@ -168,8 +167,8 @@ func bundle(t *testing.T, id *harness.Identity, path string) {
 	}
 }
 
-// Each of these would try again for ever, if it were taken for a network that is
-// down; none of them may say the password.
+// These errors would be retried forever if they were classified as network failures. None of them may
+// contain the password.
 func testWrongLogins(t *testing.T, b *harness.KafkaBroker, a *harness.Authority) {
 	stranger := harness.NewAuthority(t)
 	strange := stranger.Issue(t, "client")
@@ -258,8 +257,7 @@ func TestNoPasswordGoesInTheClearAndTLSIsNotLeftOutSilently(t *testing.T) {
 	}
 }
 
-// The broker answers every question up to the login, so it does not look like one
-// that is down, and the client tries for ever.
+// The broker answers every request before the login, so it looks healthy, and the client retries forever.
 func testLoginTakenBack(t *testing.T, b *harness.KafkaBroker, a *harness.Authority) {
 	topic := b.Topic(t, 1)
 	b.ProduceN(t, topic, 0, 0, 10)
@@ -283,7 +281,7 @@ func testLoginTakenBack(t *testing.T, b *harness.KafkaBroker, a *harness.Authori
 		t.Errorf("noticed after %v", d)
 	}
 
-	// What the partition does next says why.
+	// The partition's next run reports the cause.
 	if _, err := s.Open(t.Context(), s.testClaim(t, 0, end)); connectors.Classify(err) != connectors.ClassPermanent || !strings.Contains(err.Error(), "username") {
 		t.Errorf("%v", err)
 	}
@@ -339,7 +337,7 @@ func testRights(t *testing.T, b *harness.KafkaBroker, a *harness.Authority) {
 	allow("hers", kadm.OpDescribe, kadm.OpWrite)
 	allow("to-look-at", kadm.OpDescribe)
 	allow("to-create", kadm.OpDescribe, kadm.OpWrite)
-	// Her rights reach the broker a moment later.
+	// The user's permissions take a moment to reach the broker.
 	harness.Eventually(t, 20*time.Second, func() error { return write("hers") })
 	for topic, hint := range map[string]string{"foreign": "give the user this permission", "to-look-at": "give the user this permission", "to-create": "create the topic, or let the user create topics"} {
 		if err := write(topic); connectors.Classify(err) != connectors.ClassPermanent || !strings.Contains(err.Error(), hint) {

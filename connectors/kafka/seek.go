@@ -11,7 +11,7 @@ import (
 
 var _ connectors.Seeker = (*source)(nil)
 
-// Seek implements connectors.Seeker: offsets that the partition has.
+// Seek implements connectors.Seeker. It accepts only offsets that the partition has.
 func (s *source) Seek(ctx context.Context, p connectors.Partition, value string) (message.Position, error) {
 	fail := func(err error) (message.Position, error) {
 		return message.Position{}, s.wrapError("seek in "+p.ID, err)

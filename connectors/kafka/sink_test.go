@@ -144,7 +144,7 @@ func TestSinkConformance(t *testing.T) {
 	b := harness.Kafka(t)
 	private := harness.StartKafka(t, harness.KafkaOptions{})
 	sinktest.Run(t, sinktest.Harness{Blocked: 300 * time.Millisecond, New: func(t *testing.T) *sinktest.Subject {
-		// Where a broker may be frozen it is not the one of other tests.
+		// Tests that freeze a broker use a private one.
 		at := b
 		if strings.Contains(t.Name(), "blocked") {
 			at = private
@@ -211,7 +211,7 @@ func TestKeysHeadersAndIdsOfWhatIsWritten(t *testing.T) {
 		t.Errorf("headers %v, %v", got[0].Headers, got[2].Headers)
 	}
 
-	// The same message again: readers can tell.
+	// A repeated message has the same id, so readers can detect it.
 	if err := w.Write(t.Context(), in, 3, 4); err != nil {
 		t.Fatal(err)
 	}
@@ -221,8 +221,8 @@ func TestKeysHeadersAndIdsOfWhatIsWritten(t *testing.T) {
 	}
 }
 
-// An empty id would be the key of all that came with one, in one partition, and a
-// repeat of each other to who reads them.
+// If empty ids were passed on, all such messages would share a key and a partition, and readers would
+// treat them as duplicates.
 func TestWhatIsNoIdIsNotPassedOnAsOne(t *testing.T) {
 	t.Parallel()
 	b := harness.Kafka(t)
@@ -259,7 +259,7 @@ func TestWhatIsNoIdIsNotPassedOnAsOne(t *testing.T) {
 	}
 }
 
-// Source → sink → source: nothing of a record is lost on the way.
+// A record survives source → sink → source unchanged.
 func TestTombstonesAndRepeatedHeadersSurviveFromTopicToTopic(t *testing.T) {
 	t.Parallel()
 	b := harness.Kafka(t)
@@ -299,9 +299,9 @@ func TestHealthyMessagesAreNotLostBehindOneThatIsRefused(t *testing.T) {
 		name, limit string
 		opts        []option
 	}{
-		// Found out before it is sent, by the topic's own limit.
+		// The client refuses it before sending, based on the topic's limit.
 		{"before", "5000", nil},
-		// Refused by the broker together with what is in its batch and behind it.
+		// The broker refuses it, along with the rest of its batch and later records.
 		{"by the broker", "5000", []option{produce("message.max.bytes", "1000000")}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -408,7 +408,7 @@ func TestAKeyStaysInThePartitionWhereLibrdkafkaPutIt(t *testing.T) {
 		opts []option
 		want map[string]int32 // of 6 partitions
 	}{
-		// Of Java's own tests: murmur2("21") = -973932308, murmur2("abc") = 479470107.
+		// From the Java client's tests: murmur2("21") = -973932308, murmur2("abc") = 479470107.
 		{nil, map[string]int32{"order-1": crcOf6("order-1"), "order-2": crcOf6("order-2")}},
 		{[]option{produce("partitioner", "murmur2_random")}, map[string]int32{"21": (-973932308 & 0x7fffffff) % 6, "abc": 479470107 % 6}},
 	} {
@@ -449,7 +449,7 @@ func TestAWriteThatIsGivenUpLeavesTheWriterUsable(t *testing.T) {
 		t.Fatalf("%v", err)
 	}
 
-	// Nobody may hold the batch's memory now.
+	// The writer must no longer refer to the batch's memory.
 	for i := range in.Arena {
 		in.Arena[i] = 'x'
 	}
@@ -497,8 +497,7 @@ func TestBrokerThatIsGoneIsAConnectionErrorAndNotTheMessagesFault(t *testing.T) 
 	}
 }
 
-// The brokers answer and do not take it: that is for the route to decide, soon, and
-// no message is to blame.
+// The brokers answer but don't accept the write. The error must reach the route soon, and must not blame a message.
 func TestATopicDeletedUnderTheWriterBlamesNoMessageAndTheNextRunMakesItAnew(t *testing.T) {
 	t.Parallel()
 	b := harness.Kafka(t)
@@ -543,7 +542,7 @@ func TestATopicCreatedAnewIsWrittenToByTheNextTry(t *testing.T) {
 
 	b.DeleteTopic(t, topic)
 	b.CreateTopic(t, topic, 1)
-	// As the middleware retry does, which keeps the writer.
+	// Reuse the writer, as the retry middleware does.
 	err := w.Write(t.Context(), in, 1, 3)
 	if c := connectors.Classify(err); err != nil && c != connectors.ClassConnection {
 		t.Fatalf("%s: %v", c, err)
@@ -558,8 +557,8 @@ func TestATopicCreatedAnewIsWrittenToByTheNextTry(t *testing.T) {
 	}
 }
 
-// What of a failed try is still on its way to a broker is refused there as long as the
-// producer is the same one; from another one it would be taken, behind newer records.
+// Brokers refuse late requests of a failed attempt only if the producer id stays the same. With a new
+// producer, they would accept them after newer records.
 func TestAFailedTryThatIsNotAboutTheTopicKeepsTheProducer(t *testing.T) {
 	t.Parallel()
 	b := harness.Kafka(t)
@@ -585,7 +584,7 @@ func TestAFailedTryThatIsNotAboutTheTopicKeepsTheProducer(t *testing.T) {
 	}
 }
 
-// More partitions move keys. What was written stays, and nothing is lost or refused.
+// Adding partitions changes where keys go. Existing records stay, and nothing is lost or refused.
 func TestPartitionsThatAreAddedWhileItWritesAreUsed(t *testing.T) {
 	t.Parallel()
 	b := harness.Kafka(t)
@@ -608,8 +607,7 @@ func TestPartitionsThatAreAddedWhileItWritesAreUsed(t *testing.T) {
 	}
 	write()
 	b.AddPartitions(t, topic, 3)
-	// The client asks again what partitions there are when it is told to, or some
-	// minutes later; here it is told.
+	// Force a metadata refresh. Otherwise the client would take minutes to see the new partitions.
 	w.client.ForceMetadataRefresh()
 	used := map[int32]bool{}
 	harness.Eventually(t, 30*time.Second, func() error {

@@ -67,8 +67,8 @@ func (s *source) Identify(ctx context.Context, p connectors.Partition, recorded 
 	defer cancel()
 	_, t, err := s.describeTopic(ctx)
 	if errors.Is(err, kerr.UnknownTopicOrPartition) && recorded != "" {
-		// One created anew would be another one (ErrGap, below). Whether it is gone is
-		// known for sure only then: a broker that just started may not know it yet.
+		// Retry, because a broker that has just started may not know the topic yet. The loss is certain only
+		// once the topic is re-created with a new id (ErrGap, below).
 		return "", s.wrapError("identify "+p.ID, &connectors.Error{
 			Class: connectors.ClassRetryable,
 			Err:   fmt.Errorf("the topic does not exist any more: %w", kerr.UnknownTopicOrPartition),

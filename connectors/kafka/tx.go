@@ -94,8 +94,7 @@ func transactionBackoff(tries int) time.Duration {
 	return min(2*time.Millisecond<<min(tries, 10), time.Second)
 }
 
-// partitioner lets the writer choose the partition of a position. That of other records follows
-// from their key.
+// partitioner lets the writer choose the partition of a position. Other records are partitioned by key.
 type partitioner struct{ byKey kgo.Partitioner }
 
 // ForTopic implements kgo.Partitioner.

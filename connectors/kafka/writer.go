@@ -32,7 +32,7 @@ type writer struct {
 	sink     *sink
 	gate     func() error
 	log      *slog.Logger
-	warned   bool // of batches that are refused
+	warned   bool // about refused batches
 	identity message.Identity
 	opts     []kgo.Opt
 	// isTransactional: the client has the transactional id of the run, which no other client
@@ -204,7 +204,7 @@ func (w *writer) classifyFailures(i int) error {
 		err = w.sink.wrapError("produce", err)
 		switch connectors.Classify(err) {
 		case connectors.ClassPermanent:
-			return err // nothing that another message could cure
+			return err // every other message would fail too
 		case connectors.ClassData:
 		default:
 			// The cluster has a problem with its leaders or replicas. A dlq would not
@@ -228,7 +228,7 @@ func (w *writer) classifyFailures(i int) error {
 	case len(rows.Rows) == 0:
 		return nil
 	case transient == len(w.records):
-		return rows.Rows[0].Err // it is not about messages
+		return rows.Rows[0].Err // the error isn't caused by the messages
 	}
 
 	return &rows
@@ -262,10 +262,10 @@ func (w *writer) makeRecord(r *kgo.Record, b *message.Batch, m int) {
 			tombstone = true
 			continue
 		case bytes.HasPrefix(name, []byte(metaSource)):
-			continue // a position of this hop, which another one must not take for its own
+			continue // it describes this hop, and would mislead the next one
 		case string(name) == headerID:
 			if len(value) != idBytes {
-				continue // no reader could tell a repeat by it
+				continue // not a valid id, so readers couldn't deduplicate by it
 			}
 
 			id = value

@@ -6,8 +6,8 @@ import (
 	"net/http"
 )
 
-// Authorize checks the user and the password of a request, in constant time. It answers a request
-// with others, and returns false. An empty basicAuth accepts everybody.
+// Authorize checks the user and the password of a request, in constant time. If they are wrong, it
+// rejects the request and returns false. An empty basicAuth accepts everybody.
 func Authorize(w http.ResponseWriter, r *http.Request, basicAuth []string) bool {
 	if len(basicAuth) != 2 {
 		return true

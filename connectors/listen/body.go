@@ -7,7 +7,7 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// FreeBytes is the size of a body that takes nothing of the memory budget. The connection has
+// FreeBytes is the largest body that doesn't count against the memory budget. The connection has
 // buffers of the same size.
 const FreeBytes = 4 << 10
 

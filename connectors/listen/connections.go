@@ -33,7 +33,7 @@ type conn struct {
 	// complete request waits for its answer.
 	idleSince atomic.Int64
 
-	// Of http1Conn.
+	// Used by http1Conn.
 	isIdle atomic.Bool // no request has begun
 	watch  func()      // called when a request is complete; nil on connections of net/http
 	unread []byte      // was read, but not used
@@ -41,8 +41,8 @@ type conn struct {
 
 type connKey struct{}
 
-// Received protects the connection of a request until its answer. A handler calls it when it has
-// read the whole request, so that clients which send slowly give way to others.
+// Received keeps a request's connection from being replaced until the request is answered. A handler
+// calls it when it has read the whole request, so that clients which send slowly give way to others.
 func Received(r *http.Request) {
 	if c, ok := r.Context().Value(connKey{}).(*conn); ok {
 		c.idleSince.Store(0)
@@ -88,8 +88,8 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 	return c, nil
 }
 
-// findIdle returns the connection that has been idle the longest, of a random sample. Looking at
-// all of them would make it cheap to keep the server busy with new connections.
+// findIdle returns the longest-idle connection in a random sample. Looking at all of them would make
+// it cheap to keep the server busy with new connections.
 func (l *limitedListener) findIdle() (oldest *conn) {
 	const sample = 100
 	var since int64

@@ -67,7 +67,7 @@ type http1Conn struct {
 	renewal       time.Time
 	writeDeadline time.Time
 
-	// Of watch.
+	// Used by watch.
 	cancel     context.CancelFunc // of the current and all later requests
 	peeker     *http1.Peeker
 	isWatching atomic.Bool

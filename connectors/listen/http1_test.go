@@ -86,7 +86,7 @@ func TestRequestsOfAllKindsShareAConnection(t *testing.T) {
 	}
 }
 
-// Hazard: a proxy before us sees one request, and we see two.
+// Hazard: a proxy in front of us sees one request, and we see two.
 func TestAmbiguousRequestsAreRefused(t *testing.T) {
 	t.Parallel()
 	e := endpoint(t, "a", "")

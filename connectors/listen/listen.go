@@ -141,7 +141,7 @@ func (a *Attachment) Detach() {
 	m.removal = time.AfterFunc(linger, func() { m.removeIdle(a.state.next) })
 }
 
-// removeIdle removes a mount that has had no run since next was made.
+// removeIdle removes a mount, unless a run has attached since the channel next was created.
 func (m *mount) removeIdle(next chan struct{}) {
 	ports.Lock()
 	defer ports.Unlock()
@@ -164,8 +164,8 @@ func refuse(w http.ResponseWriter, _ *http.Request) bool {
 	return true
 }
 
-// Drain prepares the end of the process: it accepts no more connections, and requests no longer
-// wait for a run that will not come.
+// Drain prepares for shutdown: it accepts no more connections, and requests no longer wait for a run
+// that will not come.
 func Drain() {
 	ports.Lock()
 	defer ports.Unlock()
@@ -181,7 +181,7 @@ func Drain() {
 	}
 }
 
-// Shutdown closes all addresses, after the answers that are on their way.
+// Shutdown closes all addresses, after the answers that are in flight.
 func Shutdown(ctx context.Context) {
 	Drain()
 	ports.Lock()
@@ -197,7 +197,7 @@ func Shutdown(ctx context.Context) {
 	ports.open, ports.draining = map[string]*port{}, make(chan struct{})
 }
 
-// shutdownServers ends servers after the answers that are on their way.
+// shutdownServers ends servers after the answers that are in flight.
 func shutdownServers(ctx context.Context, servers []*server) {
 	ctx, cancel := context.WithTimeout(ctx, linger)
 	defer cancel()

@@ -42,10 +42,10 @@ type server struct {
 	listener net.Listener // on top of limited
 	// isRetired asks clients to close their connections.
 	isRetired atomic.Bool
-	// http1Conns counts the connections that net/http doesn't have.
+	// http1Conns counts the connections that net/http doesn't manage.
 	http1Conns *Calls
 	isEnding   atomic.Bool
-	// streams counts the requests by HTTP/2, of which a connection has many at once.
+	// streams counts HTTP/2 requests. One connection can carry many at once.
 	streams    atomic.Int64
 	maxStreams int
 }
@@ -220,7 +220,7 @@ func (p *port) stopAccepting() {
 	}
 }
 
-// closeLater closes a port that no run uses soon.
+// closeLater closes a port unless a run starts to use it soon.
 func (p *port) closeLater() {
 	if p.closing != nil {
 		p.closing.Stop()

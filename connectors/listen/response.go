@@ -16,7 +16,7 @@ type responseWriter struct {
 	conn       *http1Conn
 	header     http.Header
 	status     int
-	length     int64 // of the body; -1 if the handler doesn't say it
+	length     int64 // of the body; -1 if the handler doesn't set it
 	isHeadSent bool
 	isLast     bool // the handler asks to close the connection
 	deadline   time.Time

@@ -15,13 +15,13 @@ import (
 
 // Config is the configuration of the endpoint.
 type Config struct {
-	Topic    string `yaml:"topic" doc:"name of the topic in this process"`
-	URL      string `yaml:"url" names:"url" doc:"the topic as a URL, memory://name, or only its name. ipc://name or ipc:///path connects two processes on one machine."`
-	Capacity int    `yaml:"capacity" default:"100" doc:"unread records in the topic; writers wait when it is full"`
+	Topic    string `yaml:"topic" doc:"Name of the topic in this process"`
+	URL      string `yaml:"url" names:"url" doc:"The topic as a URL, memory://name, or only its name. ipc://name or ipc:///path connects two processes on one machine."`
+	Capacity int    `yaml:"capacity" default:"100" doc:"Maximum number of unread records in the topic; writers wait when it is full"`
 	// EnableNack keeps records in the topic until they are settled.
-	EnableNack    bool `yaml:"enable_nack" doc:"keep records until they are written, so that the next run reads them again after a failure"`
-	Partitions    int  `yaml:"partitions" default:"1" doc:"partitions of the topic on each node; records with the same key go to the same partition"`
-	SubscribeMode bool `yaml:"subscribe_mode" doc:"every route that reads the topic gets each record that is written while it runs; set it on the inputs and the outputs"`
+	EnableNack    bool `yaml:"enable_nack" doc:"Keep records until they are written, so that the next run reads them again after a failure"`
+	Partitions    int  `yaml:"partitions" default:"1" doc:"Partitions of the topic on each node; records with the same key go to the same partition"`
+	SubscribeMode bool `yaml:"subscribe_mode" doc:"Every route that reads the topic gets each record that is written while it runs; set it on the inputs and the outputs"`
 
 	RequestReply   bool          `yaml:"request_reply" default:"false" doc:"Output: wait for the answers of the route that reads the topic."`
 	RequestTimeout time.Duration `yaml:"request_timeout_ms" default:"30000" min:"1ms" doc:"Output: how long to wait for an answer."`

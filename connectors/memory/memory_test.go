@@ -159,7 +159,7 @@ func TestTwoRoutesCannotReadOneTopic(t *testing.T) {
 	numbersOf(t, src, other, 5)
 }
 
-// Hazard: a request that was given up blocks its id for ever, or its answer goes to a later one.
+// Hazard: a request that was given up blocks its id forever, or its answer goes to a later one.
 func TestARequestThatWasGivenUpLeavesNothingBehind(t *testing.T) {
 	tp := mustOpen(t, t.Name(), 100)
 	s := &sink{topic: tp, answerTimeout: time.Minute}

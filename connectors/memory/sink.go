@@ -96,7 +96,7 @@ func (w *writer) append(ctx context.Context, batch *message.Batch, i, j int, req
 func (w *writer) Close() error { return w.life.Close() }
 
 // request is a message whose sender waits for an answer. Only the message refers to it, so
-// nothing is left of a request that was given up.
+// an abandoned request leaves nothing behind.
 type request struct {
 	once  sync.Once
 	done  chan struct{}

@@ -156,7 +156,7 @@ func (q *socketQueue) forget(conn net.Conn) {
 	_ = conn.Close()
 }
 
-// receiveLoop ends with the connection. Its sender repeats what was not done.
+// receiveLoop ends with the connection. Its sender resends unacknowledged messages.
 func (q *socketQueue) receiveLoop(conn net.Conn) {
 	in := bufio.NewReaderSize(conn, 64<<10)
 	for number := uint64(1); ; number++ {
@@ -191,7 +191,7 @@ func (q *socketQueue) Receive(ctx context.Context, wait bool) (*delivery.Message
 	}
 }
 
-// Acknowledge implements delivery.Queue. A sender that has gone doesn't matter.
+// Acknowledge implements delivery.Queue. It ignores a sender that has disconnected.
 func (q *socketQueue) Acknowledge(_ context.Context, tags []socketTag) error {
 	last := map[net.Conn]uint64{}
 	for _, tag := range tags {

@@ -17,7 +17,7 @@ import (
 type StreamConfig struct {
 	Topic         string        `yaml:"topic" names:"nothing" required:"true" doc:"The name of the streams in this process."`
 	CorrelationID string        `yaml:"correlation_id" doc:"Input: the stream to read. An output takes it from the metadata correlation_id of each message."`
-	Capacity      int           `yaml:"capacity" default:"100" min:"1" doc:"The most unread messages of a stream. Writers wait when it is full."`
+	Capacity      int           `yaml:"capacity" default:"100" min:"1" doc:"Maximum number of unread messages of a stream. Writers wait when it is full."`
 	IdleTTL       time.Duration `yaml:"idle_ttl_secs" default:"3600" min:"0s" doc:"How long to keep a stream that nobody reads or writes. 0 means forever."`
 }
 
@@ -26,7 +26,7 @@ func (*StreamConfig) Summary() string {
 	return "Many streams in the memory of one process, such as the answers to requests. The output appends each message to the stream that its metadata `correlation_id` names. An input reads one stream."
 }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *StreamConfig) Validate(side route.Side) []error {
 	switch {
 	case side == route.Input && c.CorrelationID == "":
@@ -127,7 +127,7 @@ func (c *StreamConfig) openWriter(_ context.Context, claim connectors.Claim) (co
 type streamWriter struct {
 	config   *StreamConfig
 	gate     func() error
-	patience time.Duration // with full streams, for each Write
+	patience time.Duration // how long each Write waits for full streams
 	life     wait.Lifetime
 }
 

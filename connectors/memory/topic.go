@@ -96,7 +96,7 @@ type topic struct {
 	broadcasts  bool
 	subscribers sync.Map // of *log
 
-	// Of a stream, guarded by registry.mu. An idleTTL of 0 means forever.
+	// Used by streams only, and guarded by registry.mu. An idleTTL of 0 means forever.
 	lastUsed time.Time
 	idleTTL  time.Duration
 }
@@ -121,7 +121,7 @@ func (t *topic) subscribe() *log {
 	return own
 }
 
-// unsubscribe discards a log, and lets writers continue that wait for room in it.
+// unsubscribe discards a log, and unblocks writers that wait for room in it.
 func (t *topic) unsubscribe(own *log) {
 	t.subscribers.Delete(own)
 	own.mu.Lock()

@@ -130,8 +130,8 @@ var remedies = map[int]string{
 	codeIndexNameTaken:      "drop the index on created_at, or set ttl_seconds as before",
 }
 
-// wrapError says where an error happened, and what to do. The route tries again after all of
-// them, so that a remedy on the server is enough.
+// wrapError says where an error happened, and what to do. The route keeps retrying, so it recovers
+// once the problem is fixed on the server.
 func (c *client) wrapError(operation string, err error) error {
 	err = fmt.Errorf("route %s: mongodb: %s: %w", c.spec.Name, operation, err)
 	if errors.Is(err, context.Canceled) || connectors.Classify(err) != connectors.ClassRetryable {

@@ -49,8 +49,8 @@ func idOf(doc bson.Raw) bson.RawValue { return doc.Index(0).Value() }
 // encoder makes documents of messages. It is immutable and safe for concurrent use.
 type encoder struct {
 	format string
-	// idField is the payload field of the _id, or idTemplate renders it. Without both, the
-	// record's identity becomes the _id.
+	// idField is the payload field of the _id, or idTemplate renders it. If neither is set, the record's
+	// identity becomes the _id.
 	idField    string
 	idTemplate *route.Template
 	// isLetters: the messages are dead letters, which have an id of their own.

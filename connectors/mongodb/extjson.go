@@ -32,7 +32,7 @@ func appendJSON(dst []byte, v bson.RawValue) []byte {
 			start := len(dst)
 			dst = strconv.AppendFloat(dst, f, 'g', -1, 64)
 			if _, err := strconv.ParseInt(string(dst[start:]), 10, 64); err == nil {
-				dst = append(dst, ".0"...) // it stays a double when it is read
+				dst = append(dst, ".0"...) // it stays a double when it is read back
 			}
 
 			return dst

@@ -132,7 +132,7 @@ func TestReadingContinuesAfterTheServerWasKilled(t *testing.T) {
 }
 
 // Hazard: an event has the changed fields and the whole document. Together they can be larger than
-// any answer of the server, and the route would stop there for ever.
+// any answer of the server, and the route would stop there forever.
 func TestAChangeOfAHugeDocumentIsRead(t *testing.T) {
 	t.Parallel()
 	server := harness.Mongo(t)
@@ -156,7 +156,7 @@ func TestAChangeOfAHugeDocumentIsRead(t *testing.T) {
 }
 
 // The server forgets the state that the first pass reads. The pass continues with a newer one, and
-// the changes complete it: who applies all records has the collection.
+// the changes complete it: applying all records reproduces the collection.
 func TestAFirstPassThatTakesTooLongContinuesWithANewerState(t *testing.T) {
 	t.Parallel()
 	const count = 3000

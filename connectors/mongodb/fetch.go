@@ -32,7 +32,7 @@ type chunk struct {
 	view bson.Timestamp
 	// isLast: the first pass ends here.
 	isLast bool
-	// idle is the server's token if there were no changes.
+	// idle is the server's resume token if there were no changes.
 	idle bson.Raw
 }
 
@@ -69,8 +69,8 @@ const (
 	codeSnapshotTooOld = 239
 )
 
-// scan reads the documents after from.Last. When the server has forgotten their state, it goes
-// on with a newer one.
+// scan reads the documents after from.Last. If the server no longer has the snapshot, scan continues
+// with a newer one.
 func (f *fetcher) scan(ctx context.Context, from position) error {
 	last := from.Last
 	for {
@@ -85,7 +85,7 @@ func (f *fetcher) scan(ctx context.Context, from position) error {
 	}
 }
 
-// scanView reads the documents after last in one state. It returns the last _id that it read.
+// scanView reads the documents after last from one snapshot. It returns the last _id that it read.
 func (f *fetcher) scanView(ctx context.Context, last *bson.RawValue) (*bson.RawValue, error) {
 	filter, err := f.source.receiveQuery()
 	if err != nil {

@@ -29,13 +29,13 @@ type Config struct {
 	Password   string           `yaml:"password" secret:"true" doc:"The password of username."`
 	TLS        tlsconfig.Config `yaml:"tls" doc:"TLS settings. They replace those of url."`
 
-	Consume         string        `yaml:"consume" default:"capture_all" enum:"capture_all|capture_new|snapshot|consumer|delete" doc:"Input: what to read. capture_all: all documents, then their changes. capture_new: only changes. snapshot: all documents once, also without a replica set. consumer or delete: a queue; each document goes to one reader, who deletes it when it is written."`
+	Consume         string        `yaml:"consume" default:"capture_all" enum:"capture_all|capture_new|snapshot|consumer|delete" doc:"Input: what to read. capture_all: all documents, then their changes. capture_new: only changes. snapshot: all documents once, even without a replica set. consumer or delete: a queue; each document goes to one reader, which deletes it when it is written."`
 	ReceiveQuery    string        `yaml:"receive_query" doc:"Input, with snapshot and consumer: read only documents that match this query, such as {\"type\": \"mail\"}."`
 	PollingInterval time.Duration `yaml:"polling_interval_ms" default:"100" min:"1ms" doc:"Input, with consumer: how often to look for new documents."`
 	CursorID        string        `yaml:"cursor_id" doc:"Accepted for compatibility, without effect: the route keeps the position."`
 
 	Format        string        `yaml:"format" default:"normal" enum:"normal|json|text|raw" doc:"Output: what a document looks like. raw: the payload itself, which must be a JSON object. json, text and normal: {_id, payload, metadata, created_at}, where the payload is a JSON value, text or binary. A payload that does not fit is stored like normal."`
-	IDField       string        `yaml:"id_field" doc:"Output: the top-level field of the payload that becomes the _id, with its type; or a template such as ${metadata:mqb.id}, which gives text. The default names the record, or is the payload's own _id with format: raw."`
+	IDField       string        `yaml:"id_field" doc:"Output: the top-level field of the payload that becomes the _id, with its type; or a template such as ${metadata:mqb.id}, which gives text. By default, the _id is derived from the record's identity, or is the payload's own _id with format: raw."`
 	ReportOutcome bool          `yaml:"report_outcome" default:"false" doc:"Output: answer with the message and the metadata mongodb.outcome: inserted or existed. Use it in request. A record that is read again after a crash counts as inserted, because the document names it in the field record. With format: raw and id_field, it counts as existed."`
 	Find          string        `yaml:"find" doc:"In request or lookup: answer with the first document that matches this query, such as {\"_id\": \"${payload:customer_id}\"}. A value that is only a token keeps its type. If one field equals the only token, a batch needs one query."`
 	Aggregate     string        `yaml:"aggregate_query" doc:"In request or lookup: answer with the first result of this list of aggregation stages, written like find."`
@@ -45,10 +45,10 @@ type Config struct {
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "An input copies a collection and follows its changes, or works it off as a queue. Changes need a replica set, of one member at least, and MongoDB 5.0. An output inserts documents. A document whose `_id` exists stays as it is and counts as written."
+	return "An input copies a collection and follows its changes, or consumes it as a queue. Changes need a replica set (one member is enough) and MongoDB 5.0. An output inserts documents. A document whose `_id` exists stays as it is and counts as written."
 }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *Config) Validate(side route.Side) (errs []error) {
 	refuse := route.NewRefuser(&errs)
 	_, err := dial.Hosts(c.URL)
@@ -88,7 +88,7 @@ func (c *Config) Reads(output any) bool {
 	return here == there
 }
 
-// answers reports whether the endpoint answers questions instead of writing.
+// answers reports whether the endpoint answers lookups instead of writing.
 func (c *Config) answers() bool { return c.Find != "" || c.Aggregate != "" }
 
 // isTransactional reports whether the output uses transactions. They need a replica set, and

@@ -16,7 +16,7 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// decode reads a route as its file has it: "mongodb: {…}" on either side.
+// decode parses a route from YAML: "mongodb: {…}" on either side.
 func decode(t *testing.T, input, output string) *route.Spec {
 	t.Helper()
 	spec, err := route.DecodeRoute("orders", fmt.Sprintf("input: {%s}\noutput: {%s}\n", input, output), builtin.Registry())

@@ -23,7 +23,7 @@ type position struct {
 	// Resume is the server's token of the last change.
 	Resume bson.Raw `bson:"resume,omitempty"`
 
-	// number is the least number of the next change.
+	// number is the lowest possible number of the next change.
 	number int64
 }
 
@@ -51,9 +51,9 @@ func (p *position) covers(id bson.RawValue, at bson.Timestamp) bool {
 	return false
 }
 
-// changeNumber numbers the changes by the time of the cluster. Those of one transaction have
-// the same time, so they count on. The numbers follow from the changes alone: a change that
-// is read again has the same one.
+// changeNumber numbers the changes by cluster time. Changes in one transaction share a time, so they
+// get consecutive numbers. The numbers follow from the changes alone: a change that is read again has
+// the same one.
 func changeNumber(at bson.Timestamp) int64 { return int64(at.T)<<31 | int64(at.I) }
 
 func (p *position) encode() message.Position {
@@ -66,7 +66,7 @@ func (p *position) encode() message.Position {
 		return message.Position{Token: token, Sort: message.SortKey(p.number)}
 	}
 
-	// This is before all numbers.
+	// This sorts before all numbers.
 	key := []byte("#")
 	if p.Last != nil {
 		key = sortKey(key, *p.Last)
@@ -113,7 +113,7 @@ func sortKey(dst []byte, id bson.RawValue) []byte {
 	case bson.TypeInt32:
 		return number(float64(id.Int32()), 0)
 	case bson.TypeInt64:
-		// A double has 53 bits. The rest is what it lacks.
+		// A double has only 53 bits of precision, so the key also includes the rounding error.
 		n := id.Int64()
 		f := min(float64(n), 1<<63-1024)
 		return number(f, n-int64(f))

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// lockTime is how long a claimed document belongs to its reader. While it is in work, the
-	// reader extends it.
+	// lockTime is how long a claimed document belongs to its reader. The reader extends it while the
+	// document is being processed.
 	lockTime = time.Minute
 	// claimRows is how many documents a reader claims at once.
 	claimRows = 500
@@ -34,11 +34,11 @@ type queue struct {
 	source *source
 	coll   *mongo.Collection
 
-	received []bson.Raw    // with the last claim, and not returned by Receive yet
+	received []bson.Raw    // from the last claim, not yet returned by Receive
 	claim    bson.ObjectID // the last one
 	scratch  *message.Batch
 	drains   bool // exit_on_empty
-	isEmpty  bool // no document was left at the last look
+	isEmpty  bool // no document was left at the last poll
 
 	mu     sync.Mutex
 	claims map[bson.ObjectID]int // how many documents of a claim are not acknowledged
@@ -130,8 +130,8 @@ func (q *queue) IsEmpty() (isEmpty bool) {
 	return isEmpty
 }
 
-// claimDocuments takes documents that nobody has. Another reader may take some of them at the same
-// time. So the update changes only those that are still free, and the claim says which we got.
+// claimDocuments takes unclaimed documents. Another reader may take some of them at the same time. So
+// the update changes only those that are still free, and the claim says which we got.
 func (q *queue) claimDocuments(ctx context.Context, filter bson.Raw) error {
 	// A missing field is less than any time.
 	free := bson.D{{Key: "$expr", Value: bson.D{{Key: "$lt", Value: bson.A{"$" + fieldLock, "$$NOW"}}}}}

@@ -152,8 +152,8 @@ func (c *client) dataError(err error) error {
 	return &connectors.Error{Class: connectors.ClassData, Err: err}
 }
 
-// passing are codes of errors that say nothing about a document, such as the loss of the
-// primary in the middle of a write.
+// passing lists the codes of transient errors that say nothing about a document, such as the loss of
+// the primary in the middle of a write.
 var passing = []int{6, 7, 24, 50, 89, 91, 112, 189, 262, 9001, 10107, 11600, 11601, 11602, 13435, 13436}
 
 // rowError is the error of a document that the server refused.

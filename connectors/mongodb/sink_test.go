@@ -211,7 +211,7 @@ func TestACommitWhoseReplyIsLostCounts(t *testing.T) {
 	}
 }
 
-// Hazard: a record that was inserted before a crash takes the way of the duplicates.
+// Hazard: a record that was inserted before a crash is routed as a duplicate.
 func TestOutcomeOfARecordThatIsReadAgain(t *testing.T) {
 	t.Parallel()
 	for keys, want := range map[string][3]string{

@@ -174,7 +174,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 func (p *position) isEnd() bool { return !p.Scanning && p.Views == nil && p.Resume == nil }
 
 const (
-	// batchBytes is what one batch takes of the memory budget.
+	// batchBytes is how much of the memory budget one batch uses.
 	batchBytes = 256 << 10
 	// idleInterval is how often the position moves while nothing changes. Otherwise the
 	// oplog would overtake it.
@@ -191,7 +191,7 @@ type reader struct {
 
 	at      position
 	end     message.Position // of the last batch
-	moved   time.Time        // when end was
+	moved   time.Time        // when end last moved
 	scanned int64            // number of the next document of the first pass
 	// isUnsaved: the first position of new changes isn't durable. A crash would choose a
 	// later one, and lose what came in between.
@@ -268,7 +268,7 @@ func (r *reader) idle(token bson.Raw) error {
 	}
 
 	if time.Since(r.moved) >= idleInterval && !bytes.Equal(token, r.at.Resume) {
-		// The next change is later by seconds, so its number is larger.
+		// The next change is seconds later, so its number is larger.
 		r.at.Resume, r.at.Views = token, nil
 		r.at.number++
 		r.isUnsaved = true
@@ -377,7 +377,7 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, positions 
 
 	number := max(r.at.number, changeNumber(at))
 	if doc == nil {
-		// The document was deleted since. The change that did it follows.
+		// The document has since been deleted. Its delete event follows.
 		batch.Read++
 		batch.Filtered++
 	} else if err := r.addMessage(ctx, batch, doc, id, operation, number); err != nil {

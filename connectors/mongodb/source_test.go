@@ -199,7 +199,7 @@ func TestChangesFollowTheDocumentsWithoutGapOrRepeat(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// While nobody reads, the read part changes and the other one, too.
+	// Between runs, change documents that were read and others that were not.
 	do(coll.InsertOne(t.Context(), byID(2)))
 	do(coll.InsertOne(t.Context(), byID(4)))
 	do(coll.UpdateOne(t.Context(), byID(1), set))

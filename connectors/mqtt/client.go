@@ -23,7 +23,7 @@ import (
 const (
 	// answerTimeout is how long we wait for an answer from the broker.
 	answerTimeout = 10 * time.Second
-	// closeTimeout limits an orderly end of a connection.
+	// closeTimeout limits how long a graceful close may take.
 	closeTimeout = time.Second
 )
 
@@ -44,8 +44,8 @@ func (e *refusal) Error() string {
 	return fmt.Sprintf("the broker refused: %s (reason code 0x%02X)", text, e.code)
 }
 
-// remedies say what a reason code means for the route, and what to do about it. The route tries again,
-// so that a remedy at the broker is enough.
+// remedies say what a reason code means for the route, and what to do about it. The route keeps
+// retrying, so it recovers once the problem is fixed at the broker.
 var remedies = map[byte]struct {
 	text  string
 	class connectors.Class
@@ -114,7 +114,7 @@ func (c *client) connect(ctx context.Context, id string, receive func(*packets.P
 	ended := make(chan error, 1)
 	report := func(err error) {
 		if errors.Is(err, net.ErrClosed) {
-			return // That follows from another error.
+			return // This is only a consequence of another error.
 		}
 
 		select {
@@ -125,7 +125,7 @@ func (c *client) connect(ctx context.Context, id string, receive func(*packets.P
 	conn.Client = paho.NewClient(paho.ClientConfig{
 		Conn:               conn.conn,
 		Session:            conn.session,
-		PacketTimeout:      time.Hour, // We have our own.
+		PacketTimeout:      time.Hour, // We apply our own timeouts.
 		OnClientError:      report,
 		OnServerDisconnect: func(d *paho.Disconnect) { report(&refusal{code: d.ReasonCode}) },
 		OnPublishReceived: []func(paho.PublishReceived) (bool, error){func(m paho.PublishReceived) (bool, error) {
@@ -230,8 +230,8 @@ func (c *client) randomID() string {
 // abort ends the connection at once. All blocked calls return.
 func (c *connection) abort() { _ = c.socket.Close() }
 
-// close ends the connection in order, if the broker takes that soon. It waits until the broker has ended
-// it: a client that takes over the session at once would overtake our last acknowledgements.
+// close closes the connection gracefully, if the broker responds in time. It waits until the broker
+// has ended it: a client that takes over the session at once would overtake our last acknowledgements.
 func (c *connection) close() {
 	_ = c.socket.SetWriteDeadline(time.Now().Add(closeTimeout))
 	if _, err := new(packets.Disconnect).WriteTo(c.conn); err == nil {

@@ -53,8 +53,7 @@ func runStorms(t *testing.T, protocol string) {
 	storm.RunIntoPostgres(t, setup)
 }
 
-// Hazard: what the process knows of each subscriber grows forever. This test runs alone, since it
-// counts goroutines.
+// Hazard: the process leaks state for each subscriber. This test runs alone, since it counts goroutines.
 func TestEndedRunsLeaveNothingBehind(t *testing.T) {
 	broker, topic := harness.Mosquitto(t), newTopic()
 	source, sink := newSource(t, "url: %q, topic: %s", broker.URL(), topic), newSink(t, "url: %q, topic: %s, protocol: v3", broker.URL(), topic)
@@ -208,7 +207,7 @@ func wantFailed(t *testing.T, err error, indexes ...int) (rows []connectors.RowE
 	return failed.Rows
 }
 
-// Hazard: a connection that ends in the middle of a batch made all of it come again.
+// Hazard: a connection that ends in the middle of a batch caused the whole batch to be resent.
 func TestAcknowledgedMessagesAreNotPublishedAgainAfterALostConnection(t *testing.T) {
 	t.Parallel()
 	broker, topic := harness.StartMosquitto(t, "allow_anonymous true", "max_inflight_messages 1"), newTopic()
@@ -380,7 +379,7 @@ func TestPropertiesAndTopicSurvive(t *testing.T) {
 	}
 }
 
-// Hazard: a copy succeeded with a part of the messages, because nothing came for a second.
+// Hazard: a copy reported success with messages missing, because the broker was silent for a second.
 func TestADrainOutlastsASlowOutputAndASilentServer(t *testing.T) {
 	t.Parallel()
 	server := harness.StartMosquitto(t)

@@ -24,17 +24,17 @@ type Config struct {
 	URL      string           `yaml:"url" names:"address" required:"true" doc:"The broker: mqtt://host:1883, or mqtts://host:8883 for TLS."`
 	Username string           `yaml:"username" doc:"The user to log in as, instead of the one in url."`
 	Password string           `yaml:"password" secret:"true" doc:"The password of username."`
-	TLS      tlsconfig.Config `yaml:"tls" doc:"How to speak TLS."`
+	TLS      tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
 	Protocol string           `yaml:"protocol" default:"v5" enum:"v5|v3|V5|V3" doc:"MQTT 5 or 3.1.1. Messages of 3.1.1 have no metadata."`
 
 	Topic            string `yaml:"topic" required:"true" doc:"The topic. An input may use the wildcards + and #."`
 	QoS              int    `yaml:"qos" default:"1" min:"0" max:"2" doc:"0: messages may get lost. 1 and 2: they are acknowledged."`
-	ClientID         string `yaml:"client_id" doc:"Input: the name of the session, which no other client may use. Choose a new one with a new topic. The default follows from route and topic. Output: the beginning of the name."`
+	ClientID         string `yaml:"client_id" doc:"Input: the name of the session, which no other client may use. Change it when you change the topic. The default is derived from the route and the topic. Output: a prefix for the client id."`
 	KeepAliveSeconds int    `yaml:"keep_alive_seconds" default:"20" min:"1" max:"65535" doc:"How often to check an idle connection."`
 
 	CleanSession   bool `yaml:"clean_session" default:"false" doc:"Input: read only what is published while the route runs."`
-	SessionExpiry  int  `yaml:"session_expiry_interval" default:"86400" min:"0" max:"4294967295" doc:"Input: for how many seconds the broker keeps the session, with its messages, while the route doesn't run. Brokers of MQTT 3.1.1 decide themselves."`
-	MaxInflight    int  `yaml:"max_inflight" default:"100" min:"1" max:"65535" doc:"Input: the most unacknowledged messages."`
+	SessionExpiry  int  `yaml:"session_expiry_interval" default:"86400" min:"0" max:"4294967295" doc:"Input: for how many seconds the broker keeps the session, with its messages, while the route doesn't run. With MQTT 3.1.1, the broker decides."`
+	MaxInflight    int  `yaml:"max_inflight" default:"100" min:"1" max:"65535" doc:"Input: maximum number of unacknowledged messages."`
 	QueueCapacity  int  `yaml:"queue_capacity" default:"100" min:"1" max:"1000000" doc:"Input: how many messages with QoS 0 wait in memory. More are dropped if the route reads nothing for 2 s."`
 	DelayedAck     bool `yaml:"delayed_ack" default:"false" doc:"Input: acknowledge messages when they arrive, so that a crash loses them."`
 	SourceMetadata bool `yaml:"source_metadata" default:"false" doc:"Input: add the topic of each message as metadata mqb.src.mqtt_topic."`
@@ -43,10 +43,10 @@ type Config struct {
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
 	return "With `partitions`, the consumers share a subscription. The broker keeps messages for each of them, so let the route read everything before you lower the number. " +
-		"Mosquitto 2.0 forgets shared subscriptions when it restarts, and drops what is published before a consumer is back. Without `partitions`, it keeps the messages. Metadata becomes user properties, `correlation_id` and `reply_to` the properties for them."
+		"Mosquitto 2.0 forgets shared subscriptions when it restarts, and drops what is published before a consumer is back. Without `partitions`, it keeps the messages. Metadata becomes user properties, except for `correlation_id` and `reply_to`, which have MQTT properties of their own."
 }
 
-// schemes are those of url, with whether they ask for TLS.
+// schemes maps each URL scheme to whether it uses TLS.
 var schemes = map[string]bool{"mqtt": false, "tcp": false, "mqtts": true, "ssl": true, "tls": true}
 
 // server is the broker that a configuration names.
@@ -176,7 +176,7 @@ func sinkCapabilities(config any) route.SinkCapabilities {
 	}
 }
 
-// wrapError says where an error happened, and gives it its class and remedy.
+// wrapError adds the operation, the class and a hint to an error.
 func (c *client) wrapError(operation string, err error) error {
 	err = fmt.Errorf("route %s: mqtt: %s: %w", c.spec.Name, operation, err)
 	if refused, ok := errors.AsType[*refusal](err); ok {

@@ -8,13 +8,13 @@ import (
 )
 
 const (
-	// maxUnanswered bounds the messages on the way to a broker that has no limit.
+	// maxUnanswered bounds the messages in flight to a broker that has no limit.
 	maxUnanswered = 1 << 10
 	// maxPacket is the limit of the protocol.
 	maxPacket = 1<<28 - 1
 )
 
-// session takes over what happens for each message, since the library copies messages and starts
+// session handles the per-message packets itself, since the library copies messages and starts
 // goroutines for them. The library does the rest.
 type session struct {
 	*state.State
@@ -71,7 +71,7 @@ func (s *session) PacketReceived(packet *packets.ControlPacket, messages chan<- 
 
 	select {
 	case s.answers <- result:
-	default: // The broker answers what was not asked.
+	default: // An unsolicited answer.
 	}
 
 	return nil

@@ -51,7 +51,7 @@ type writer struct {
 
 	mu         sync.Mutex  // held by Write
 	conn       *connection // nil after an error
-	free       []uint16    // packet ids that no message on the way has
+	free       []uint16    // packet ids that no message in flight has
 	unanswered []int       // the message of each packet id, or -1
 	packets    []byte      // encoded, but not sent yet
 	properties []byte      // scratch
@@ -95,7 +95,7 @@ func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) erro
 	w.failed.Rows = nil
 	if next, err := w.publish(batch, i, j, watchdog); err != nil {
 		if w.config.QoS == 0 {
-			next, w.failed.Rows = i, nil // The broker answers nothing.
+			next, w.failed.Rows = i, nil // The broker sends no acknowledgements.
 		}
 
 		w.failUnanswered(next, j, w.wrapError("publish to "+w.config.Topic, w.lostError(ctx, watchdog)))
@@ -179,7 +179,7 @@ func (w *writer) awaitAnswer(watchdog *time.Timer) error {
 		select {
 		case answer := <-w.conn.session.answers:
 			if int(answer.id) >= len(w.unanswered) || w.unanswered[answer.id] < 0 {
-				continue // no message on the way has this id
+				continue // no message in flight has this id
 			}
 
 			if answer.code >= packets.PubackUnspecifiedError {
@@ -296,7 +296,7 @@ func appendString(dst, text []byte) []byte {
 
 func uvarintLen(n int) int { return max(1, (bits.Len(uint(n))+6)/7) }
 
-// isString reports whether the broker accepts a text. It ends the connection after any other one.
+// isString reports whether the broker accepts a text. An invalid one makes it close the connection.
 func isString(text []byte) bool {
 	return len(text) <= maxString && utf8.Valid(text) && !bytes.ContainsFunc(text, func(r rune) bool {
 		return unicode.IsControl(r) || r >= utf8.RuneSelf && unicode.Is(unicode.Noncharacter_Code_Point, r)

@@ -43,7 +43,8 @@ func (s *source) Identify(context.Context, connectors.Partition, string) (string
 // Check implements connectors.Source.
 func (s *source) Check(ctx context.Context) error { return s.Connect(ctx) }
 
-// Connect implements connectors.Connector. Another name leaves the session to its present owner.
+// Connect implements connectors.Connector. It uses a different client id, so that the current owner
+// keeps its session.
 func (s *source) Connect(ctx context.Context) error {
 	conn, err := s.connectOutput(ctx)
 	if err == nil {
@@ -210,8 +211,9 @@ func (c *consumer) takeSlot() bool {
 	return false
 }
 
-// awaitSubscription waits for the answer of the broker. Some brokers first send everything that the
-// session has, although we acknowledge nothing. Then the answer comes when the run has read that.
+// awaitSubscription waits for the answer of the broker. Some brokers first send all of the session's
+// messages, without waiting for acknowledgements. The answer then arrives only after the run has read
+// them.
 func (c *consumer) awaitSubscription(ctx context.Context) error {
 	timeout := time.NewTimer(answerTimeout)
 	defer timeout.Stop()
@@ -320,7 +322,7 @@ func (c *consumer) ProbeEnd(ctx context.Context) (bool, error) {
 // Holding implements delivery.Holder.
 func (c *consumer) Holding() bool { return !c.conn.isLost() }
 
-// Waiting implements delivery.Queue. MQTT doesn't tell it.
+// Waiting implements delivery.Queue. MQTT doesn't report the count.
 func (c *consumer) Waiting() int64 { return -1 }
 
 // Close implements delivery.Queue.

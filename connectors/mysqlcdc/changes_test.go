@@ -205,7 +205,7 @@ func TestFormsOfStatementsThatChangeWholeTables(t *testing.T) {
 	})
 }
 
-// Servers with lower_case_table_names log the names in another case than the route has.
+// Servers with lower_case_table_names log the names in a different case from the route.
 func TestTablesAreFoundInAnyCaseIfTheServerIgnoresIt(t *testing.T) {
 	db := newDatabase(t, harness.StartMariaDB(t, "--lower-case-table-names=1"), "CREATE TABLE Orders (n int PRIMARY KEY)")
 	source := db.newSource(t, ", tables: Orders")

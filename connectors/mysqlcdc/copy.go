@@ -32,7 +32,7 @@ const (
 	tableLockTimeout = 5 * time.Second
 )
 
-// copiedTable is a table whose present rows are read.
+// copiedTable is a table whose existing rows are read.
 type copiedTable struct {
 	schema, table string
 	name          string // quoted, with its schema
@@ -201,7 +201,7 @@ func (r *reader) openCopier(ctx context.Context) error {
 	}
 
 	if len(r.next.backfill.Views) == 0 {
-		r.next.history = seen.clone() // the rows have everything before
+		r.next.history = seen.clone() // the copied rows include all earlier changes
 	}
 
 	r.next.backfill = r.next.backfill.Resume(seen.String(), "")
@@ -228,8 +228,9 @@ func beginSnapshot(ctx context.Context, conn *sql.Conn) error {
 	return err
 }
 
-// beginKnownSnapshot begins a transaction, and returns which others it sees. For a moment, it
-// locks the tables against changes. Then no transaction that has changed them is about to commit.
+// beginKnownSnapshot begins a transaction, and returns the transactions that are visible to it. For a
+// moment, it locks the tables against changes. Then no transaction that has changed them is about to
+// commit.
 func (r *reader) beginKnownSnapshot(ctx context.Context, conn *sql.Conn, tables []copiedTable) (seen history, err error) {
 	locker, err := r.db.Conn(ctx)
 	if err != nil {
@@ -400,7 +401,7 @@ func (r *reader) remaining(ctx context.Context, row, before []any) (operation st
 	return changes.Remaining(operation, hasOld, hasNew), err
 }
 
-// isSeen reports whether the view that covers a row sees the present transaction.
+// isSeen reports whether the view that covers a row sees the current transaction.
 func (r *reader) isSeen(ctx context.Context, row []any) (bool, error) {
 	table := r.pending.table
 	name := quoteName(string(table.schema)) + "." + quoteName(string(table.name))

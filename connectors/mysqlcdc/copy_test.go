@@ -34,9 +34,8 @@ func TestSourceThatCopiesFirst(t *testing.T) {
 	})
 }
 
-// Tables change all the time while runs copy them and end at random rows. Whoever applies the
-// messages in order must get the tables, without an insert of a row that is there, and without a
-// change of a row that isn't.
+// Tables change all the time while runs copy them and end at random rows. Applying the messages in
+// order must reproduce the tables, and must never insert an existing row or change a missing one.
 func TestCopyJoinsTheChangesWhileTheTablesAreBusy(t *testing.T) {
 	onBoth(t, func(t *testing.T, server server) {
 		rows := make([]string, 300)

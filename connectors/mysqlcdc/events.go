@@ -20,7 +20,7 @@ func (r *reader) handleEvent(ctx context.Context, event *replication.BinlogEvent
 	switch sent := event.Event.(type) {
 	case *replication.FormatDescriptionEvent:
 		r.format, r.parser = event.RawData, nil
-		clear(r.described) // the server has restarted, and numbers its tables anew
+		clear(r.described) // the server has restarted, and renumbered its tables
 	case *replication.GTIDEvent:
 		if event.Header.EventType == replication.ANONYMOUS_GTID_EVENT {
 			return connectors.Permanent(r.describe("read the binary log", errors.New("a transaction has no GTID")), "set gtid_mode = ON")
@@ -89,8 +89,8 @@ var (
 	truncated = regexp.MustCompile("(?i)^\\s*TRUNCATE\\s+(?:TABLE\\s+)?(?:(?:[`\"]([^`\"]+)[`\"]|([^`\"\\s.;]+))\\s*\\.\\s*)?(?:[`\"]([^`\"]+)[`\"]|([^`\"\\s.;]+))")
 )
 
-// changedSchema returns the one of our databases that a statement may have changed, or "". The
-// statement ran in a database, and may name others.
+// changedSchema returns which of our databases a statement may have changed, or "". The statement ran
+// in a database, and may name others.
 func (r *reader) changedSchema(sent *replication.QueryEvent) string {
 	if r.hasSchema(sent.Schema) {
 		return string(sent.Schema)
@@ -196,7 +196,7 @@ func (r *reader) handleRows(ctx context.Context, kind replication.EventType, sen
 }
 
 // lacksValues reports whether a new row has columns that are neither logged with it nor with
-// the old one. Consumers would take them for NULL. A deleted row needs only its key.
+// the old one. Consumers would mistake them for NULL. A deleted row needs only its key.
 func lacksValues(sent *replication.RowsEvent) bool {
 	isUpdate := sent.Type() == replication.EnumRowsEventTypeUpdate
 	if sent.Type() == replication.EnumRowsEventTypeDelete {

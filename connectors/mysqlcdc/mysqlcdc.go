@@ -23,9 +23,9 @@ type Config struct {
 	URL    string   `yaml:"url" names:"url" required:"true" doc:"mysql://user:password@host:3306/database or mariadb://…. Connect to the server itself, not to a proxy. The user needs REPLICATION SLAVE, and SELECT on the tables."`
 	Tables []string `yaml:"tables" scalar:"true" doc:"The tables, such as orders or sales.orders. Without them, all tables of the database in url."`
 
-	ServerID       int64         `yaml:"server_id" min:"0" max:"4294967295" doc:"How the reader identifies itself. It must differ from the server_id of all servers and replicas. By default, it follows from the route."`
-	Consume        string        `yaml:"consume" default:"capture_new" enum:"capture_new|capture_all|snapshot" doc:"capture_new: all changes since the first start. capture_all: first the present rows, then all changes. snapshot: only the present rows."`
-	StatusInterval time.Duration `yaml:"status_interval_ms" default:"10000" min:"10ms" doc:"How often an idle server reports. The position then follows the changes of other tables."`
+	ServerID       int64         `yaml:"server_id" min:"0" max:"4294967295" doc:"How the reader identifies itself. It must differ from the server_id of all servers and replicas. By default, it is derived from the route."`
+	Consume        string        `yaml:"consume" default:"capture_new" enum:"capture_new|capture_all|snapshot" doc:"capture_new: all changes since the first start. capture_all: first the existing rows, then all changes. snapshot: only the existing rows."`
+	StatusInterval time.Duration `yaml:"status_interval_ms" default:"10000" min:"10ms" doc:"How often an idle server sends a heartbeat. The position then advances past changes to other tables."`
 	SourceMetadata bool          `yaml:"source_metadata" default:"false" doc:"Add the metadata mqb.src.mysql_gtid and mqb.src.mysql_ordinal."`
 
 	TLS tlsconfig.Config `yaml:"tls" doc:"TLS settings. They replace ssl-mode and ssl-ca of url."`
@@ -33,7 +33,7 @@ type Config struct {
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "Each change is the row as a JSON object. The metadata mysql.operation is insert, update, delete or truncate; mysql.schema, mysql.table, mysql.gtid, mysql.key and mysql.old_key say more. See docs/mysql-cdc.md."
+	return "Each change is the row as a JSON object. The metadata mysql.operation is insert, update, delete or truncate; mysql.schema, mysql.table, mysql.gtid, mysql.key and mysql.old_key give the details. See docs/mysql-cdc.md."
 }
 
 // Validate reports every mistake in the endpoint.

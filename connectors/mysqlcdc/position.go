@@ -10,12 +10,12 @@ import (
 )
 
 // position is where to read next: after all transactions in history and, unless changes = 0,
-// after that many changes of the transaction inside.
+// after that many changes of the partly read transaction (inside).
 //
-// number is the least number of the next change. The first change of a transaction gets
-// max(number, firstNumber(history)), and each other one the next number. So the numbers follow
-// from the log alone, and a change has the same one whenever it is read. They also leave room for
-// positions that move while the tables are idle.
+// number is the lowest possible number of the next change. The first change of a transaction gets
+// max(number, firstNumber(history)), and each other one the next number. So the numbers follow from
+// the log alone, and a change has the same one whenever it is read. They also leave room for positions
+// that move while the tables are idle.
 type position struct {
 	history history
 	inside  string
@@ -25,13 +25,13 @@ type position struct {
 	backfill *changes.Backfill
 }
 
-// firstNumber returns the least number of a change after some transactions.
+// firstNumber returns the lowest possible number of a change after some transactions.
 func firstNumber(before history) int64 {
 	const room = 20 // bits
 	return max(1, min(before.count(), 1<<(62-room))<<room)
 }
 
-// token is the part of a position that its number doesn't have.
+// token holds everything in a position except its number.
 type token struct {
 	Server string `json:"server"` // mysql or mariadb
 	GTIDs  string `json:"gtids"`
@@ -56,7 +56,7 @@ func (s *source) encodePosition(p position) message.Position {
 
 	data, err := json.Marshal(t)
 	if err != nil {
-		panic(err) // only texts and numbers
+		panic(err) // cannot fail: only strings and numbers
 	}
 
 	return message.Position{Token: data, Sort: message.SortKey(p.number)}

@@ -17,8 +17,7 @@ import (
 )
 
 const (
-	// eventsAhead is how many events are received in advance. The server makes them of 8 KiB, if
-	// the rows aren't larger.
+	// eventsAhead is how many events are received in advance. The server limits each to 8 KiB, unless a row is larger.
 	eventsAhead = 64
 	// farewell bounds the attempt to end the session on the server.
 	farewell = 500 * time.Millisecond
@@ -57,21 +56,21 @@ type reader struct {
 	life wait.Lifetime
 }
 
-// transaction is the one whose changes arrive.
+// transaction is the transaction whose changes are being received.
 type transaction struct {
 	isOpen  bool
 	isBlock bool // it ends with a COMMIT, not with its first statement
 	isXA    bool
 	gtid    gtid
 	text    string // of gtid, once it is needed
-	number  int64  // the least one of its changes
+	number  int64  // lowest number of its changes
 	changes int64  // received so far
 	skip    int64  // the changes that an earlier run has read
-	// isPartlyCopied: some runs of the first copy saw it, and others didn't.
+	// isPartlyCopied means that only some runs of the initial copy saw this transaction.
 	isPartlyCopied bool
 }
 
-// pendingRows are changes that are in no batch yet.
+// pendingRows are changes that are not in a batch yet.
 type pendingRows struct {
 	table     *table
 	operation string
@@ -88,7 +87,7 @@ func newReader(server *server, claim connectors.Claim, from position) *reader {
 	}
 }
 
-// start finds out where to begin, and makes sure that everything after is there.
+// start finds out where to begin, and makes sure that the server still has everything after that point.
 func (r *reader) start(ctx context.Context) error {
 	isSnapshot := r.config.Consume == "snapshot"
 	if !isSnapshot {
@@ -140,7 +139,7 @@ func (r *reader) startStreaming(ctx context.Context) (err error) {
 	return err
 }
 
-// Read implements connectors.Reader. It takes no memory of the budget while it waits.
+// Read implements connectors.Reader. It holds none of the memory budget while it waits.
 func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 	r.reading.Lock()
 	defer r.reading.Unlock()
@@ -248,7 +247,7 @@ func (r *reader) isIdle() bool {
 }
 
 // moveIdlePosition returns an empty batch, which moves the position to the end of the log. So the
-// server may delete old logs of which no change was for us.
+// server may delete old logs that have no changes to our tables.
 func (r *reader) moveIdlePosition(ctx context.Context) (*message.Batch, error) {
 	end := r.next
 	end.number = firstNumber(end.history)

@@ -179,8 +179,8 @@ func (s *server) check(ctx context.Context) error {
 		}
 	}
 
-	// Only a reader finds out whether it may read. This one has a number of its own, so that no
-	// other reader has to end.
+	// The only way to check the replication privilege is to start a reader. This one has its own server
+	// id, so that it doesn't disconnect another reader.
 	syncer, _, err := s.openStream(ctx, 1<<31|rand.Uint32(), present) // #nosec G404 -- the number only has to be rare
 	if err != nil {
 		return err

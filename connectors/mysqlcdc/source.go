@@ -114,8 +114,8 @@ func (s *source) Connect(ctx context.Context) error {
 	return server.db.Close()
 }
 
-// Identify tells MySQL from MariaDB. Their GTIDs say the rest: all servers of a replication group
-// have the same ones, and Open compares them.
+// Identify tells MySQL from MariaDB. GTIDs identify the data itself: all servers of a replication
+// group have the same ones, and Open compares them.
 func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded string) (string, error) {
 	server, err := s.connect(ctx)
 	if err != nil {
@@ -203,7 +203,7 @@ func (s *source) Backlogs(ctx context.Context, from []connectors.Committed) ([]c
 	return backlogs, nil
 }
 
-// serverID identifies the reader of a route. Servers have small numbers as a rule.
+// serverID identifies the reader of a route. Real servers usually have small ids.
 func (s *source) serverID(claim connectors.Claim) uint32 {
 	if s.config.ServerID > 0 {
 		return uint32(s.config.ServerID)
@@ -238,7 +238,7 @@ var remedies = map[uint16]string{
 	1227:             "GRANT REPLICATION SLAVE ON *.* to the user",
 }
 
-// wrapError says where an error happened, and gives it its class and remedy.
+// wrapError adds the operation, the class and a hint to an error.
 func (s *source) wrapError(operation string, err error) error {
 	if _, ok := errors.AsType[*connectors.Error](err); err == nil || ok || errors.Is(err, context.Canceled) {
 		return err

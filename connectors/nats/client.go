@@ -67,7 +67,7 @@ func (c *client) connect() (*connection, error) {
 		nats.UserInfo(c.config.Username, c.config.Password),
 		nats.Token(c.config.Token),
 		nats.SetCustomDialer(&dialer{access.Dialer{Dialer: net.Dialer{Timeout: nats.DefaultTimeout}, Rules: c.spec.Access}}),
-		nats.SkipHostLookup(), // The rules may be about names.
+		nats.SkipHostLookup(), // Access rules may refer to host names.
 		nats.NoReconnect(),
 		nats.PingInterval(answerTimeout / 2),
 		nats.MaxPingsOutstanding(1),
@@ -129,7 +129,7 @@ func (c *client) findStream(ctx context.Context) (*connection, jetstream.Stream,
 	return conn, stream, nil
 }
 
-// describeStream is for messages.
+// describeStream names the stream in error messages.
 func (c *client) describeStream() string {
 	if c.config.Stream == "" {
 		return "the stream of " + c.config.Subject
@@ -168,8 +168,8 @@ var (
 )
 
 // remedies say what an error means for the route and what to do about it. All other
-// errors count as a lost connection. The route tries again, so that a remedy on the
-// server is enough.
+// errors count as a lost connection. The route keeps retrying, so it recovers once the problem is
+// fixed on the server.
 var remedies = []connectors.Remedy{
 	{Cause: nats.ErrAuthorization, Class: connectors.ClassRetryable, Hint: "check username, password, token and tls.cert_file"},
 	{Cause: nats.ErrPermissionViolation, Class: connectors.ClassRetryable, Hint: "give the user this permission"},
@@ -194,7 +194,7 @@ var remedies = []connectors.Remedy{
 	{Cause: nats.ErrBadHeaderMsg, Class: connectors.ClassData, Hint: "rename the metadata: a header name has only letters, digits and some signs"},
 }
 
-// wrapError says where an error happened, and gives it its class and remedy.
+// wrapError adds the operation, the class and a hint to an error.
 func (c *client) wrapError(operation string, err error) error {
 	err = fmt.Errorf("route %s: nats: %s: %w", c.spec.Name, operation, err)
 	if known, ok := errors.AsType[*connectors.Error](err); ok && !errors.Is(err, context.Canceled) && !errors.Is(err, connectors.ErrGap) {
@@ -204,7 +204,7 @@ func (c *client) wrapError(operation string, err error) error {
 	return connectors.Explain(err, remedies)
 }
 
-// wrapError prefers the reason why the connection ended to what followed from it.
+// wrapError prefers the reason why the connection ended to the errors that this caused.
 func (c *connection) wrapError(operation string, err error) error {
 	if c.IsClosed() {
 		err = fmt.Errorf("connection closed: %w", cmp.Or(c.LastError(), err))

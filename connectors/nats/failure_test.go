@@ -101,7 +101,7 @@ func (r *run) write(sink connectors.Sink, payloads ...string) error {
 	return writer.(connectors.PlainWriter).Write(r.context(), batch, 0, batch.Len())
 }
 
-// wantRetry fails unless the route tries again after the error, which says what we want.
+// wantRetry fails unless the error is retryable and has the expected text.
 func wantRetry(t *testing.T, err error, says ...string) {
 	t.Helper()
 	class := connectors.Classify(err)
@@ -196,7 +196,7 @@ func wantFailed(t *testing.T, err error, says string, indexes ...int) {
 	}
 }
 
-// Hazard: the messages that still fitted into a full stream came again with each try.
+// Hazard: the messages that still fitted into a full stream were resent with each retry.
 func TestAFullStreamSaysSoAndTakesTheRestLater(t *testing.T) {
 	t.Parallel()
 	server := harness.NATS(t)
@@ -415,7 +415,7 @@ func TestARetentionThatOvertakesAQuietSubjectIsNotAGap(t *testing.T) {
 	}
 }
 
-// Headers that begin with Nats- are orders to the server that stores the message.
+// Headers that begin with Nats- are instructions to the server that stores the message.
 func TestACopyNeitherDeletesNorDropsMessagesOfTheOtherStream(t *testing.T) {
 	t.Parallel()
 	server := harness.NATS(t)

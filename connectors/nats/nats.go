@@ -26,22 +26,22 @@ type Config struct {
 	Username string           `yaml:"username" doc:"The user to log in as."`
 	Password string           `yaml:"password" secret:"true" doc:"The password of username."`
 	Token    string           `yaml:"token" secret:"true" doc:"A token to log in with, instead of username and password."`
-	TLS      tlsconfig.Config `yaml:"tls" doc:"How to speak TLS."`
+	TLS      tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
 
-	RequestReply   bool          `yaml:"request_reply" default:"false" doc:"Output: send each message as a request; its answer goes to the caller of the route. Input: answer those who send requests. Needs no_jetstream."`
-	RequestTimeout time.Duration `yaml:"request_timeout_ms" default:"30000" min:"1ms" doc:"With request_reply: the longest time for a request, with its answer."`
+	RequestReply   bool          `yaml:"request_reply" default:"false" doc:"Output: send each message as a request; its answer goes to the caller of the route. Input: reply to requests. Needs no_jetstream."`
+	RequestTimeout time.Duration `yaml:"request_timeout_ms" default:"30000" min:"1ms" doc:"With request_reply: the timeout for a request and its response."`
 
-	Consumer       string `yaml:"consumer" doc:"Input: read the stream like a queue, through a durable consumer of this name, which the first run creates. All who use the name share the messages, and so do the partitions of the route. Needed for a stream with the retention workqueue or interest."`
+	Consumer       string `yaml:"consumer" doc:"Input: read the stream like a queue, through a durable consumer of this name, which the first run creates. All clients that use the name share the messages, and so do the partitions of the route. Needed for a stream with the retention workqueue or interest."`
 	SubscriberMode bool   `yaml:"subscriber_mode" default:"false" doc:"Input: get all messages, and share them with no other reader. Every route without consumer does that."`
 	DeliverPolicy  string `yaml:"deliver_policy" default:"all" enum:"all|new" later:"last|last_per_subject" doc:"Input: where the first start begins, at the oldest message of the stream or after the newest."`
-	PrefetchCount  int    `yaml:"prefetch_count" default:"10000" min:"1" doc:"Input: the most messages of a stream to request at once, or to hold unacknowledged with consumer. Large messages are limited to about 20 MiB."`
+	PrefetchCount  int    `yaml:"prefetch_count" default:"10000" min:"1" doc:"Input: maximum number of messages of a stream to request at once, or to hold unacknowledged with consumer. Large messages are limited to about 20 MiB."`
 	SourceMetadata bool   `yaml:"source_metadata" default:"false" doc:"Input: add the metadata mqb.src.nats_subject and mqb.src.nats_stream_sequence."`
 
 	Deduplicate       bool          `yaml:"deduplicate" default:"false" doc:"Output: send message ids, so that the stream drops repeats. This makes the route effectively-once."`
 	DelayedAck        bool          `yaml:"delayed_ack" default:"false" doc:"Output: accepted for compatibility, without effect. The input always waits for the server to confirm the messages."`
 	DuplicateWindow   time.Duration `yaml:"duplicate_window" default:"2m" min:"100ms" doc:"Output: how long the stream must remember message ids. Choose more than your longest outage."`
-	StreamMaxMessages int64         `yaml:"stream_max_messages" default:"1000000" min:"1" doc:"Output: the most messages in a stream that the route creates. The oldest are deleted first."`
-	StreamMaxBytes    route.Bytes   `yaml:"stream_max_bytes" default:"1GB" min:"1" doc:"Output: the most bytes in a stream that the route creates. The oldest messages are deleted first."`
+	StreamMaxMessages int64         `yaml:"stream_max_messages" default:"1000000" min:"1" doc:"Output: maximum number of messages in a stream that the route creates. The oldest are deleted first."`
+	StreamMaxBytes    route.Bytes   `yaml:"stream_max_bytes" default:"1GB" min:"1" doc:"Output: maximum number of bytes in a stream that the route creates. The oldest messages are deleted first."`
 }
 
 // Summary implements route.Summarizer.

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 // streams numbers the streams of all tests, which share a server.
 var streams atomic.Int64
 
-// testStream is a stream that one test has for itself.
+// testStream is a stream that belongs to a single test.
 type testStream struct {
 	jetstream.Stream
 	js     jetstream.JetStream
@@ -99,7 +99,7 @@ func payload(i int) []byte {
 	return fmt.Appendf(nil, `{"n":%d,"filler":"%s"}`, i, strings.Repeat("x", 500))
 }
 
-// decode reads a route as its file has it: "nats: {…}" on either side.
+// decode parses a route from YAML: "nats: {…}" on either side.
 func decode(t *testing.T, input, output string) *route.Spec {
 	t.Helper()
 	spec, err := route.DecodeRoute("orders", fmt.Sprintf("input: {%s}\noutput: {%s}\n", input, output), builtin.Registry())

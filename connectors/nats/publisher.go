@@ -19,12 +19,12 @@ type publisher struct {
 	conn         *connection
 	subscription *nats.Subscription // to the answers
 	prefix       string             // of their subjects; the number of the message follows
-	complete     chan struct{}      // gets a value when nothing is missing
+	complete     chan struct{}      // signalled when all answers have arrived
 
 	mu      sync.Mutex
-	first   uint64 // number of the first message on the way
+	first   uint64 // number of the first message in flight
 	results []result
-	missing int // answers
+	missing int // number of outstanding answers
 }
 
 // result is the answer of the server to a message, or why it was not sent.
@@ -40,7 +40,7 @@ func newPublisher(conn *connection) (*publisher, error) {
 		return nil, err
 	}
 
-	return p, p.subscription.SetPendingLimits(-1, -1) // The messages on the way are the limit.
+	return p, p.subscription.SetPendingLimits(-1, -1) // The number of messages in flight already bounds it.
 }
 
 // publish sends n messages. The results are valid until the next call. It gives up if no answer comes
@@ -51,7 +51,7 @@ func (p *publisher) publish(ctx context.Context, n int, newMessage func(k int) *
 	}
 
 	p.mu.Lock()
-	p.first += uint64(len(p.results)) // Answers that come too late are for nobody.
+	p.first += uint64(len(p.results)) // Late answers are ignored.
 	p.results = slices.Grow(p.results[:0], n)[:n]
 	clear(p.results)
 	p.missing = n

@@ -22,7 +22,7 @@ const (
 	// ackWait is how long the server waits for an acknowledgement before it delivers a message
 	// again.
 	ackWait = 10 * time.Second
-	// queueRequest is the most messages of one request.
+	// queueRequest is the maximum number of messages of one request.
 	queueRequest = 1000
 	// maxHeldBytes limits the unacknowledged messages of a run. One request may exceed it.
 	maxHeldBytes = 16 << 20
@@ -125,7 +125,7 @@ type queue struct {
 	conn     *connection
 	consumer jetstream.Consumer
 	wait     time.Duration
-	arrived  chan jetstream.Msg // has room for all that is requested
+	arrived  chan jetstream.Msg // has room for all requested messages
 	waiting  atomic.Int64
 
 	mu        sync.Mutex
@@ -199,7 +199,7 @@ func (q *queue) requestMessages(n int) error {
 }
 
 // keepMessages tells the server which messages are still being worked on. Otherwise it would deliver
-// them to another consumer. Those that came since the last time can wait.
+// them to another consumer. Messages that arrived since the last tick can wait for the next one.
 func (q *queue) keepMessages() {
 	ticker := time.NewTicker(q.wait / 3)
 	defer ticker.Stop()
@@ -322,7 +322,7 @@ func (q *queue) Holding() bool { return q.life.Err() == nil }
 func (q *queue) Waiting() int64 { return q.waiting.Load() }
 
 // Close implements delivery.Queue. Other consumers get the messages at once. The last request must
-// have ended, or the server would send them there.
+// have ended, or the server would redeliver them to that request.
 func (q *queue) Close() error {
 	q.stop(nil)
 	<-q.ended

@@ -276,7 +276,7 @@ func openQueue(t *testing.T, p *runs.Partition, address string, stream *testStre
 	return nextRun(p, source)
 }
 
-// Hazard: a copy succeeded with a part of the messages, because nothing came for a second.
+// Hazard: a copy reported success with messages missing, because the broker was silent for a second.
 func TestADrainOutlastsASlowOutputAndASilentServer(t *testing.T) {
 	t.Parallel()
 	server := harness.NATS(t)

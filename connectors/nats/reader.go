@@ -17,7 +17,7 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// batchBytes is what one batch takes of the memory budget.
+// batchBytes is how much of the memory budget one batch uses.
 const batchBytes = 256 << 10
 
 // feed is where a reader's messages come from: a stream or a subscription.
@@ -125,7 +125,7 @@ func (r *reader) fillBatch(ctx context.Context, batch *message.Batch) error {
 		}
 
 		r.end = positionAt(r.head.end)
-		_ = r.advanceHead(ctx, false) // The next Read meets the same error.
+		_ = r.advanceHead(ctx, false) // The next Read gets the same error.
 	}
 
 	return nil

@@ -101,7 +101,7 @@ func (s *service) Return(r *request) {
 	s.respond(r, newServiceError(503, "the route is not running, try again"))
 }
 
-// respond sends an answer. A caller that has gone doesn't matter.
+// respond sends an answer. It ignores a caller that has disconnected.
 func (s *service) respond(r *request, answer *nats.Msg) {
 	if r.Reply == "" || s.conn.IsClosed() {
 		return

@@ -202,8 +202,8 @@ func newHeader(batch *message.Batch, m int) nats.Header {
 	header := nats.Header{}
 	for pair := range batch.MetaLen(m) {
 		name, value := batch.MetaAt(m, pair)
-		// A header "Nats-…" is an order to the server, such as to delete older messages.
-		// One that came with the message was meant for another stream.
+		// A "Nats-…" header is an instruction to the server, such as to delete older messages. One that came
+		// with the message was meant for another stream.
 		if !bytes.HasPrefix(name, []byte("Nats-")) && !bytes.HasPrefix(name, []byte(route.SourcePrefix)) {
 			header[string(name)] = append(header[string(name)], string(value))
 		}

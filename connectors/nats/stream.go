@@ -16,7 +16,7 @@ import (
 const (
 	// requestLife is how long one request waits for messages.
 	requestLife = 5 * time.Second
-	// requestBytes bounds what one request brings, on top of the largest message.
+	// requestBytes bounds the bytes that one request returns, on top of the largest message.
 	requestBytes = 4 << 20
 	// consumerLife is how long the server keeps a consumer that requests nothing.
 	consumerLife = 5 * time.Minute
@@ -119,8 +119,8 @@ func (f *streamFeed) nextMessage(ctx context.Context, wait bool) (received, erro
 }
 
 // catchUp runs between two requests. It finds messages that were deleted before we read
-// them. And it moves the position over those that are not for us: on a quiet subject, the
-// retention of the stream would overtake it, which looks the same.
+// them. It also moves the position past messages on other subjects. Otherwise retention would overtake
+// the position on a quiet subject, which would look like a gap.
 func (f *streamFeed) catchUp(ctx context.Context) (received, error) {
 	info, err := f.stream.Info(ctx)
 	if err != nil {

@@ -174,7 +174,7 @@ func (b *bucket) Size(ctx context.Context, name string) (int64, error) {
 	return aws.ToInt64(out.ContentLength), nil
 }
 
-// remedies are errors of an object store that need a person.
+// remedies are errors of an object store that an operator has to fix.
 var remedies = map[string]string{
 	"NoSuchBucket":          "create the bucket, or correct its name",
 	"AccessDenied":          "allow PutObject, GetObject and ListBucket",

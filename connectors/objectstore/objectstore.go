@@ -1,4 +1,4 @@
-// Package objectstore writes objects into S3 or a store with its interface.
+// Package objectstore writes objects to S3 or a compatible store.
 package objectstore
 
 import (
@@ -15,19 +15,19 @@ import (
 
 // Config is the configuration of the endpoint "object_store".
 type Config struct {
-	URL           string           `yaml:"url" names:"url" required:"true" doc:"s3://bucket/prefix. Name another store than AWS with ?endpoint=https://host:port. Credentials can be in the URL, or in the environment."`
+	URL           string           `yaml:"url" names:"url" required:"true" doc:"s3://bucket/prefix. For a store other than AWS, add ?endpoint=https://host:port. Credentials can be in the URL, or in the environment."`
 	Format        string           `yaml:"format" default:"normal" doc:"As for file: normal, json, raw or csv."`
 	Compression   string           `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"How the objects are compressed."`
 	NameBy        string           `yaml:"name_by" default:"auto" enum:"auto|write_time|source_position" doc:"write_time (auto): each batch becomes an object with a name of its own. source_position: objects are named after their records and created only if absent, so each record is in one of them."`
-	DatePartition bool             `yaml:"date_partition" default:"true" doc:"With write_time: put objects below the day, such as 2026/12/31/."`
+	DatePartition bool             `yaml:"date_partition" default:"true" doc:"With write_time: put objects under a date prefix, such as 2026/12/31/."`
 	DateStyle     string           `yaml:"date_partition_style" default:"nested" enum:"nested|hive" doc:"hive writes year=2026/month=12/day=31/."`
 	CSV           format.CSVConfig `yaml:"csv" doc:"How to write csv."`
 }
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "Writes objects into S3 or a store with its interface. With `name_by: source_position`, a part ends as for `file` (`parts` of the route), " +
-		"and each record is in one part. Until its end, a part waits in the directory for temporary files of the node."
+	return "Writes objects to S3 or a compatible store. With `name_by: source_position`, a part ends as for `file` (see the route's `roll`), " +
+		"and each record is in one part. An unfinished part is kept in the node's temporary directory."
 }
 
 // IsCSV tells transform that the order of fields matters.

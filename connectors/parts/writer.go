@@ -290,7 +290,7 @@ func (w *writer) Publish(ctx context.Context, in checkpoint.Intent) error {
 	}
 
 	// Check the gate before the step that cannot be undone (invariant 1). A late part would
-	// change nothing, but it need not be created.
+	// change nothing, but it is better avoided.
 	if err := w.claim.Gate(); err != nil {
 		return fmt.Errorf("%s: part %s: %w", w.options.Sink, in.Name, err)
 	}
@@ -389,8 +389,8 @@ func (w *writer) dropSpool(name string, sp *spool) {
 	removeSpool(sp)
 }
 
-// removeSpool removes a spool. If that fails, the next owner removes it, as all spools of earlier
-// epochs.
+// removeSpool removes a spool. If that fails, the next owner removes it, along with all other spools
+// of earlier epochs.
 func removeSpool(sp *spool) {
 	_ = os.Remove(sp.file.Name())
 	_ = sp.file.Close()

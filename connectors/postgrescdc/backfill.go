@@ -22,7 +22,7 @@ import (
 )
 
 // sees reports whether a transaction had been committed when a view began. The snapshot is that
-// of pg_current_snapshot. The log has only the lower half of the number.
+// of pg_current_snapshot. The log has only the lower 32 bits of the transaction id.
 func sees(view *changes.View, transaction uint32) bool {
 	parts := strings.SplitN(view.Snapshot, ":", 3)
 	oldest, _ := strconv.ParseInt(parts[0], 10, 64)
@@ -278,7 +278,7 @@ func (r *reader) wasCopied(ctx context.Context, relation *relation, operation *s
 	return remaining == "", nil
 }
 
-// isSeen reports whether the view that covers a row sees the present transaction.
+// isSeen reports whether the view that covers a row sees the current transaction.
 func (r *reader) isSeen(ctx context.Context, relation *relation, row []value) (bool, error) {
 	key := changes.RowKey{}
 	for _, i := range relation.key {

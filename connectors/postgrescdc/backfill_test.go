@@ -16,9 +16,8 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// A table changes all the time while runs copy it and end at random rows. Whoever applies the
-// messages in order must get the table, without an insert of a row that is there, and without a
-// change of a row that isn't.
+// A table changes all the time while runs copy it and end at random rows. Applying the messages in
+// order must reproduce the table, and must never insert an existing row or change a missing one.
 func TestCopyJoinsTheChangesWhileTheTableIsBusy(t *testing.T) {
 	db := newDatabase(t, `CREATE TABLE a (k text, n int, v int, PRIMARY KEY (n, k)); CREATE TABLE b (id int PRIMARY KEY, v int);
 		INSERT INTO a SELECT 'K' || i % 7, i, 0 FROM generate_series(1, 300) i; INSERT INTO b SELECT i, 0 FROM generate_series(1, 300) i`)

@@ -19,7 +19,7 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// rowFormat is that of mq-bridge.
+// rowFormat encodes values as mq-bridge does.
 var rowFormat = dial.RowFormat{Base64: true}
 
 // relation describes a table as the server sent it before the changes.

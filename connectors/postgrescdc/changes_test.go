@@ -247,7 +247,7 @@ func TestSlotFollowsWhileTheTablesAreIdle(t *testing.T) {
 	wantChanges(t, mustOpen(t, source, end), `insert public t [1] {"n":1}`)
 }
 
-// The last transaction must not come again after a run that ended in order.
+// The last transaction must not come again after a run that ended gracefully.
 func TestSettledTransactionsAreNotSentAgain(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (n int PRIMARY KEY, filler text)")
 	db.insert(t, 0, 10)

@@ -15,10 +15,10 @@ import (
 // is where the log continues. Otherwise it is after that many changes of the transaction
 // whose commit is at lsn. Transactions are read in the order of their commits.
 //
-// number is the least number of the next change. The first change of a transaction gets
-// max(number, lsn of the commit), and each other one the next number. So the numbers follow
-// from the log alone, and a change has the same one whenever it is read. They also leave
-// room for positions that move while the tables are idle.
+// number is the lowest possible number of the next change. The first change of a transaction gets
+// max(number, lsn of the commit), and each other one the next number. So the numbers follow from the
+// log alone, and a change has the same one whenever it is read. They also leave room for positions
+// that move while the tables are idle.
 type position struct {
 	lsn     pglogrepl.LSN
 	changes int64
@@ -27,7 +27,7 @@ type position struct {
 	backfill *changes.Backfill
 }
 
-// token is the part of a position that its number doesn't have.
+// token holds everything in a position except its number.
 type token struct {
 	LSN     string `json:"lsn"`
 	Changes int64  `json:"changes,omitempty"`
@@ -38,7 +38,7 @@ type token struct {
 func (p position) encode() message.Position {
 	data, err := json.Marshal(token{LSN: p.lsn.String(), Changes: p.changes, Backfill: p.backfill})
 	if err != nil {
-		panic(err) // only texts and numbers
+		panic(err) // cannot fail: only strings and numbers
 	}
 
 	return message.Position{Token: data, Sort: message.SortKey(p.number)}

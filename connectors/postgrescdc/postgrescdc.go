@@ -29,7 +29,7 @@ type Config struct {
 	SlotName   string `yaml:"slot_name" default:"mq_bridge_slot" doc:"The replication slot. Each route needs its own. Drop it when you delete the route, because the server keeps its log for it."`
 	CreateSlot bool   `yaml:"create_slot" default:"true" doc:"Create the slot at the first start if it is missing."`
 
-	Consume        string        `yaml:"consume" default:"capture_new" enum:"capture_new|capture_all|snapshot" doc:"capture_new: all changes since the slot was created. capture_all: first the present rows, then all changes. snapshot: only the present rows."`
+	Consume        string        `yaml:"consume" default:"capture_new" enum:"capture_new|capture_all|snapshot" doc:"capture_new: all changes since the slot was created. capture_all: first the existing rows, then all changes. snapshot: only the existing rows."`
 	StatusInterval time.Duration `yaml:"status_interval_ms" default:"10000" min:"10ms" doc:"How often to report to the server. It must be shorter than wal_sender_timeout of the server."`
 	SourceMetadata bool          `yaml:"source_metadata" default:"false" doc:"Add the metadata mqb.src.postgres_slot, mqb.src.postgres_lsn and mqb.src.postgres_ordinal."`
 	CursorID       string        `yaml:"cursor_id" doc:"Accepted for compatibility, without effect: each route has its own position."`
@@ -39,7 +39,7 @@ type Config struct {
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "Each change is the row as a JSON object. The metadata postgres.operation is insert, update, delete or truncate; postgres.schema, postgres.table, postgres.lsn, postgres.key and postgres.old_key say more. See docs/postgres-cdc.md."
+	return "Each change is the row as a JSON object. The metadata postgres.operation is insert, update, delete or truncate; postgres.schema, postgres.table, postgres.lsn, postgres.key and postgres.old_key give the details. See docs/postgres-cdc.md."
 }
 
 // slotName is what the server accepts.

@@ -42,7 +42,7 @@ type reader struct {
 	next        position          // of the next change
 	begun       bool              // the first batch was returned
 	transaction transaction
-	pending     []byte // a change that is in no batch yet; valid until the next message
+	pending     []byte // a change that is not in a batch yet; valid until the next message
 	scratch     changeRows
 	failed      error
 	received    pglogrepl.LSN // everything before was received
@@ -52,7 +52,7 @@ type reader struct {
 
 	copier  *copier       // while the tables are copied
 	lookups *pgx.Conn     // for comparisons with copied rows
-	tables  []copiedTable // for the same
+	tables  []copiedTable // also for those comparisons
 
 	isStreaming atomic.Bool
 	writing     sync.Mutex
@@ -62,7 +62,7 @@ type reader struct {
 	background sync.WaitGroup
 }
 
-// transaction is the one whose changes arrive.
+// transaction is the transaction whose changes are being received.
 type transaction struct {
 	isOpen  bool
 	lsn     pglogrepl.LSN // of its commit
@@ -70,8 +70,8 @@ type transaction struct {
 	changes int64 // received so far
 	skip    int64 // the changes that an earlier run has read
 
-	number uint32 // of the server
-	// isPartlyCopied: some runs of the first copy saw it, and others didn't.
+	number uint32 // the server's transaction id
+	// isPartlyCopied means that only some runs of the initial copy saw this transaction.
 	isPartlyCopied bool
 }
 
@@ -97,7 +97,7 @@ func (r *reader) startStreaming(ctx context.Context) (err error) {
 	return nil
 }
 
-// Read implements connectors.Reader. It takes no memory of the budget while it waits.
+// Read implements connectors.Reader. It holds none of the memory budget while it waits.
 func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 	r.reading.Lock()
 	defer r.reading.Unlock()
@@ -222,8 +222,8 @@ func (r *reader) moveIdlePosition(ctx context.Context) (*message.Batch, error) {
 	return batch, err
 }
 
-// interruptWith makes a blocked receive return when ctx ends. Call the result before the next
-// one.
+// interruptWith makes a blocked receive return when ctx ends. Call the returned function before
+// calling interruptWith again.
 func (r *reader) interruptWith(ctx context.Context) (restore func()) {
 	conn := r.conn.PgConn().Conn()
 	interrupted := make(chan struct{})
@@ -377,8 +377,8 @@ func (r *reader) report(requestAnswer bool) error {
 	return r.wrapError("report to slot "+r.config.SlotName, err)
 }
 
-// reportPeriodically keeps the connection alive while the output is slow, and learns how far
-// the log is while the tables are idle.
+// reportPeriodically keeps the connection alive while the output is slow, and learns where the log
+// ends while the tables are idle.
 func (r *reader) reportPeriodically() {
 	for range wait.Poll(r.life, r.config.StatusInterval) {
 		if err := r.report(true); err != nil {

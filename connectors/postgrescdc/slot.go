@@ -191,7 +191,7 @@ func (s *session) checkPublication(ctx context.Context) (exists bool, missing []
 	return exists, missing, nil
 }
 
-// lacksIdentity is true for a table c whose old rows the log can't name.
+// lacksIdentity is true for a table c whose old rows the log can't identify.
 const lacksIdentity = `(c.relreplident = 'n' OR c.relreplident = 'd' AND NOT EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisprimary))`
 
 // tablesWithoutIdentity lists the tables in which the server refuses updates and deletes

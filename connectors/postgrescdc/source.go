@@ -172,7 +172,7 @@ var remedies = map[string]string{
 	"53400": "drop unused replication slots, or raise max_replication_slots of the server",
 }
 
-// wrapError says where an error happened, and gives it its class and remedy.
+// wrapError adds the operation, the class and a hint to an error.
 func (s *source) wrapError(operation string, err error) error {
 	if _, ok := errors.AsType[*connectors.Error](err); err == nil || ok || errors.Is(err, context.Canceled) {
 		return err

@@ -20,7 +20,7 @@ func (c *Config) WrappedInput() *route.InputEndpoint { return &c.input }
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
 	return "For each message, it takes the next record of another input, and answers the caller with it. Without a record, the answer is empty: an `http` client gets 202. " +
-		"A record that was taken is not read again, even if its caller has gone. A crash before the answer is sent can lose it. If the route also appends to the file that it reads, the file keeps all records, also with `delete`.\n\n" +
+		"A record that was taken is not read again, even if its caller has gone. A crash before the answer is sent can lose it. If the route also appends to the file that it reads, the file keeps all records, even with `delete`.\n\n" +
 		"```yaml\ninput: {http: {url: \"0.0.0.0:8080\", method: GET}}\noutput:\n  reader:\n    kafka: {url: \"broker:9092\", topic: queue}\n```"
 }
 
@@ -29,7 +29,7 @@ func (*Config) TakesLetters(any) *route.ConfigError {
 	return &route.ConfigError{Msg: "reader keeps nothing, so dead letters would be lost", Hint: "use a file or a topic"}
 }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *Config) Validate(route.Side) []error {
 	if c.input.Capabilities.Callers {
 		return []error{&route.ConfigError{Msg: c.input.Type + " has clients who wait for an answer, which reader can't give", Hint: "read a file, a topic or a queue"}}

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// patience is how long an input may be silent after it was opened, or after its last record,
-	// until it counts as empty. It is shortPatience if that time has passed. A message that finds
-	// it empty gets no answer, since other callers wait behind it. An input that knows its end,
+	// patience is how long an input may be silent, after it was opened or after its last record, before it
+	// counts as empty. After that, each message waits only for shortPatience. A message that finds the
+	// input empty gets no answer, because other callers are waiting. An input that can report its end,
 	// such as a file, is asked instead.
 	patience      = time.Second
 	shortPatience = 100 * time.Millisecond
@@ -26,7 +26,7 @@ const (
 
 // state is where reading resumes. It is stored with the position of the route.
 type state struct {
-	Type       string              `json:"type"`  // of the input, so that another one starts anew
+	Type       string              `json:"type"`  // of the input; a different type starts from the beginning
 	Input      string              `json:"input"` // its fingerprint, to tell the readers of a route apart
 	Partitions map[string]progress `json:"partitions,omitempty"`
 }
@@ -86,7 +86,7 @@ func newWriter(s *sink, claim connectors.Claim) (*writer, error) {
 		readers: map[string]*feed{}, taken: map[string]message.Position{},
 	}
 	if raw := claim.Record.SinkState; len(raw) > 0 {
-		// The state of another output under this name is not JSON of this form.
+		// A different output that had this name may have left state in another format.
 		if err := json.Unmarshal(raw, &w.state); err != nil || w.state.Type != s.input.Type {
 			w.state = state{}
 		}

@@ -146,8 +146,8 @@ func (c *client) checkDurability(ctx context.Context, redis rueidis.Client, log 
 	return nil
 }
 
-// remedies say what an answer of the server means and what to do about it. The route tries again,
-// so a remedy on the server is enough.
+// remedies say what an answer of the server means and what to do about it. The route keeps retrying,
+// so it recovers once the problem is fixed on the server.
 var remedies = []struct{ prefix, hint string }{
 	{"NOAUTH", "set username and password"},
 	{"WRONGPASS", "check username and password"},
@@ -158,7 +158,7 @@ var remedies = []struct{ prefix, hint string }{
 	{"NOGROUP", "the consumer group was deleted while the route ran"},
 }
 
-// wrapError says where an error happened, and gives it its class and remedy.
+// wrapError adds the operation, the class and a hint to an error.
 func (c *client) wrapError(operation string, err error) error {
 	wrapped := fmt.Errorf("route %s: redis: %s: %w", c.spec.Name, operation, err)
 	if errors.Is(err, context.Canceled) {

@@ -38,8 +38,8 @@ type feed struct {
 	entries []rueidis.XRangeSlice
 	message delivery.Message[string]
 	isEmpty bool  // the last request for new entries got none
-	failed  error // of a drain, whose reader ignores an error that comes late
-	warned  bool  // of an entry without a payload
+	failed  error // kept during a drain, because the reader ignores late errors
+	warned  bool  // about an entry without a payload
 
 	life wait.Lifetime
 }

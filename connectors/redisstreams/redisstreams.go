@@ -20,7 +20,7 @@ type Config struct {
 	URL      string           `yaml:"url" names:"address" required:"true" doc:"The server and its database: redis://host:6379/0, or rediss:// for TLS."`
 	Username string           `yaml:"username" doc:"The user to log in as, instead of the one in url."`
 	Password string           `yaml:"password" secret:"true" doc:"The password."`
-	TLS      tlsconfig.Config `yaml:"tls" doc:"How to speak TLS."`
+	TLS      tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
 
 	Stream string `yaml:"stream" doc:"The stream. The default is the name of the route."`
 
@@ -28,12 +28,12 @@ type Config struct {
 	ConsumerName      string        `yaml:"consumer_name" doc:"Accepted for compatibility, without effect: each partition is a consumer of its own."`
 	SubscriberMode    bool          `yaml:"subscriber_mode" default:"false" doc:"Input: read a copy of all entries that are added while the route runs, without a group."`
 	ReadFromStart     bool          `yaml:"read_from_start" default:"false" doc:"Input: a new group begins with the oldest entry, and not after the newest."`
-	RedeliveryTimeout time.Duration `yaml:"redelivery_timeout_ms" default:"60000" min:"0s" doc:"Input: take over entries that another consumer of the group has held for so long. 0 leaves them."`
+	RedeliveryTimeout time.Duration `yaml:"redelivery_timeout_ms" default:"60000" min:"0s" doc:"Input: take over entries that another consumer of the group has held for this long. 0 turns this off."`
 	BufferSize        int           `yaml:"internal_buffer_size" default:"128" min:"1" max:"100000" doc:"Input: how many entries to request at first. Later requests grow to batch_size of the route, and shrink to about 4 MiB if entries are large."`
 	BlockTime         time.Duration `yaml:"block_ms" default:"5000" min:"1ms" max:"10s" doc:"Input: how long one request waits for entries."`
 
 	MaxLen     int64 `yaml:"maxlen" min:"1" doc:"Output: delete the oldest entries beyond this number. The default keeps all."`
-	ApproxTrim bool  `yaml:"approx_trim" default:"true" doc:"Output: let the server keep some more than maxlen, which is much faster."`
+	ApproxTrim bool  `yaml:"approx_trim" default:"true" doc:"Output: let the server keep slightly more than maxlen, which is much faster."`
 }
 
 // Summary implements route.Summarizer.

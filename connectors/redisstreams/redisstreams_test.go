@@ -284,7 +284,7 @@ func write(t *testing.T, sink connectors.Sink) error {
 	return w.(connectors.PlainWriter).Write(ctx, batch, 0, 1)
 }
 
-// Hazard: the entries that still fitted into a full server came again with each try.
+// Hazard: the entries that still fitted into a full server were resent with each retry.
 func TestAFullServerTakesNothingOfABatch(t *testing.T) {
 	t.Parallel()
 	server := harness.StartRedis(t)

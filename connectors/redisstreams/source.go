@@ -79,7 +79,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 type consumer struct {
 	*feed
 	group, name string
-	// held is the last entry of the previous run that was received, or "" after all.
+	// held is the last entry of the previous run that was received, or "" once all of them were received.
 	held         string
 	takeoverFrom string // where the search for idle entries continues
 	lastTakeover time.Time

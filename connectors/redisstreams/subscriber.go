@@ -13,7 +13,7 @@ import (
 // subscriberSource reads new entries without a group.
 type subscriberSource struct{ *client }
 
-// Partitions implements connectors.Source. Each subscriber would get all entries.
+// Partitions implements connectors.Source. Subscriptions aren't split, because each subscriber would get all entries.
 func (s *subscriberSource) Partitions(context.Context) ([]connectors.Partition, error) {
 	return delivery.Partitions(&route.Spec{}, s.stream), nil
 }

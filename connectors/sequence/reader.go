@@ -24,7 +24,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 
 	r := &reader{source: s, claim: claim}
 	if claim.Record.Position.IsZero() {
-		// Later inputs must keep what happens while earlier ones are read.
+		// Later inputs must retain the records that arrive while earlier ones are read.
 		for i := 1; i < len(s.inputs); i++ {
 			pinned, err := r.openPhase(ctx, position{phase: i})
 			if err == nil {

@@ -20,24 +20,24 @@ import (
 // Config is the configuration of the endpoint.
 type Config struct {
 	Endpoints []route.InputEndpoint `yaml:"endpoints" names:"nothing" required:"true" min:"1" doc:"The inputs, in the order in which to read them. Each needs a single partition, such as one file or a topic with one partition."`
-	CursorID  string                `yaml:"cursor_id" doc:"Accepted, but without an effect: the route stores the position under its own name."`
+	CursorID  string                `yaml:"cursor_id" doc:"Accepted for compatibility, without effect: the route stores the position under its own name."`
 }
 
-// maxPhases bounds the endpoints, since the numbers of records contain that of their endpoint.
+// maxPhases limits the number of endpoints, since each record number includes the index of its endpoint.
 const (
 	maxPhases = 1000
-	phaseBits = 52 // of a record number are left to the endpoint
+	phaseBits = 52 // bits of a record number that the endpoint may use
 )
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
 	return "Reads several inputs one after the other: each to its end, and the last one for as long as the route runs. " +
 		"Later inputs are opened once before the first one is read. So a replication slot exists from then on, and no change is missed in between. A topic is read from its beginning.\n\n" +
-		"A row that changes while its table is read comes twice: as a row, and as a change. Write it by its key.\n\n" +
+		"A row that changes while its table is read arrives twice: as a row, and as a change. Write it by its key.\n\n" +
 		"```yaml\ninput:\n  sequence:\n    endpoints:\n      - sqlx: {url: \"postgres://mqb@db/shop\", table: orders, cursor_column: id}\n      - postgres_cdc: {url: \"postgres://mqb@db/shop\", publication: orders, create_publication: true}\n```"
 }
 
-// Validate implements the decoder's check.
+// Validate checks the configuration.
 func (c *Config) Validate(route.Side) (errs []error) {
 	if len(c.Endpoints) > maxPhases {
 		errs = append(errs, &route.ConfigError{Field: "endpoints", Msg: fmt.Sprintf("has more than %d entries", maxPhases)})

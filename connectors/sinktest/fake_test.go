@@ -14,8 +14,8 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// place is what sinks of all kinds write to in memory, with each fault on
-// demand. It exists to see the suite pass and turn red.
+// place is the in-memory target of all kinds of sinks, with faults on demand. It shows that the suite
+// can both pass and fail.
 type place struct {
 	fault string
 	kind  string // plain, stateful, tx, parts

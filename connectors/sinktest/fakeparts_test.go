@@ -38,7 +38,7 @@ type partWriter struct {
 
 func (w *partWriter) lineage() string { return w.claim.RouteUID + "/" + w.claim.Series }
 
-// adopt holds what is there already against the claim.
+// adopt checks the existing parts against the claim.
 func (w *partWriter) adopt() error {
 	w.sealed = map[string]part{}
 	p := w.p

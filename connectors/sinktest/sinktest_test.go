@@ -113,7 +113,7 @@ var faults = []struct{ kind, fault, behaviour string }{
 
 const faultEnv = "SINKTEST_FAULT"
 
-// TestFault is the child of TestBrokenSinkTurnsRed; alone it has nothing to do.
+// TestFault is the child of TestBrokenSinkTurnsRed. On its own it does nothing.
 func TestFault(t *testing.T) {
 	if kind, fault, ok := strings.Cut(os.Getenv(faultEnv), "/"); ok {
 		sinktest.Run(t, harness(fault, kind))

@@ -14,8 +14,7 @@ import (
 )
 
 // data is a source of numbered records in memory that can do everything the
-// suite asks for, and each of its faults on demand. It exists to see the suite
-// pass and turn red.
+// suite asks for, and each of its faults on demand. It shows that the suite can both pass and fail.
 type data struct {
 	fault string
 	ends  bool

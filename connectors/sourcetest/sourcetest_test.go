@@ -75,7 +75,7 @@ var faults = []struct{ fault, behaviour string }{
 
 const faultEnv = "SOURCETEST_FAULT"
 
-// TestFault is the child of TestBrokenSourceTurnsRed; alone it has nothing to do.
+// TestFault is the child of TestBrokenSourceTurnsRed. On its own it does nothing.
 func TestFault(t *testing.T) {
 	fault, ends, ok := strings.Cut(os.Getenv(faultEnv), "/")
 	if ok {

@@ -302,7 +302,7 @@ func TestLettersElsewhereAreNoPartOfTheTransaction(t *testing.T) {
 	}
 
 	expect(t, other, "SELECT count(*) FROM dead", "3")
-	// In the database of the output its table is looked at with the output's.
+	// A dlq in the output's database has its table checked together with the output's.
 	same := &sqlx.Config{URL: url, Table: "nowhere"}
 	route.SetDefaults(same)
 	both, err := sqlx.Type().NewSink(cfg, siteOf(specWithDLQ(same)))

@@ -36,7 +36,7 @@ func newInsertion(stmt *statement, d dialect) (out insertion, around []string) {
 	from := 0
 	for _, word := range splitWords(row, d) {
 		if word.kind == wordParam {
-			// The space keeps "-" and "x" apart from the value. "--5" would be a comment, and
+			// The space separates the value from a preceding "-" or "x". Otherwise "--5" would be a comment, and
 			// x'5' would be binary.
 			around = append(around, row[from:word.from]+" ")
 			from = word.to

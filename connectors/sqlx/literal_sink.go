@@ -52,7 +52,7 @@ type recordStore interface {
 type uniqueKey struct {
 	name    string
 	columns []string
-	// generated means that the server numbers a column of the key.
+	// generated means that a column of the key is auto-incremented.
 	generated bool
 }
 
@@ -411,7 +411,7 @@ func (s *literalSink) letterTableError(err error) error {
 		"create a table for dead letters: "+s.dialect.letterTable(s.cfg.table))
 }
 
-// readTable reads the columns of a table. Their digest notices a later change.
+// readTable reads the columns of a table. Their digest reveals a later change.
 func (s *literalSink) readTable(ctx context.Context, conn *sql.Conn, name tableName) (*table, error) {
 	t := &table{name: s.dialect.quoteTable(name)}
 	digest := fnv.New64a()

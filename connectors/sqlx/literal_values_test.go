@@ -71,7 +71,7 @@ func TestHostileTextComesBackAsItWas(t *testing.T) {
 	}
 }
 
-// The values have the same types by name and by token, also if all are text, as in CSV.
+// The values have the same types by name and by token, even if all are text, as in CSV.
 func TestLiteralsGetTheTypesOfTheirColumns(t *testing.T) {
 	t.Parallel()
 	const typed = `{"i":-7,"big":9223372036854775807,"f":1.5,"d":1.10,"s":1.10,"yes":true,"no":false,"at":"2020-02-03T04:05:06.5+02:00","o":{"a":[1,"x"]},"b":"\u00e4\\","n":null}`

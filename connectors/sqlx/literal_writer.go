@@ -89,7 +89,7 @@ func (w *literalWriter) Close() error {
 }
 
 // deadlockTries is how often a transaction is written if the server ends it because of a
-// deadlock. Partitions that write the same keys can meet again.
+// deadlock. Partitions that write the same keys can deadlock again.
 const deadlockTries = 10
 
 // Commit implements tx.Session.

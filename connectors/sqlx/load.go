@@ -17,8 +17,8 @@ import (
 
 // A load (load_mode) is a single transaction. Its rows go to the table itself, so that
 // constraints, defaults and upserts work as always. Each tx.Txn is written after a savepoint,
-// which is where a refused row leads back to. Until the load is committed, other sessions see
-// the earlier rows, and don't wait.
+// which a refused row rolls back to. Until the load is committed, other sessions see the earlier rows,
+// and don't wait.
 
 var _, _ tx.LoadSession = (*writer)(nil), (*literalWriter)(nil)
 

@@ -64,7 +64,7 @@ func TestEqualValuesWithoutAKeyStopTheReader(t *testing.T) {
 	}
 }
 
-// Regression: a binary key, such as a UUID, was compared as text. Rows were lost or came forever.
+// Regression: a binary key, such as a UUID, was compared as text. Rows were lost or repeated forever.
 func TestBinaryKeysTellEqualValuesApart(t *testing.T) {
 	t.Parallel()
 	for typ, db := range map[string]*sourceDatabase{"binary(2)": newMariaDB(t), "varbinary(2)": newMySQL(t), "blob": newSQLite(t)} {

@@ -25,7 +25,7 @@ import (
 
 const (
 	// claimTime is how long a claimed row is hidden from other consumers. The owner extends it
-	// three times as often.
+	// three times per period.
 	claimTime = time.Minute
 	// claimRows is how many rows are claimed at once.
 	claimRows = 256
@@ -125,7 +125,7 @@ type tableQueue struct {
 
 	fetched []delivery.Message[*claimedRow] // claimed, but not delivered yet
 	drains  bool                            // exit_on_empty
-	isEmpty bool                            // no row was left at the last look
+	isEmpty bool                            // no row was left at the last poll
 
 	mu      sync.Mutex // guards pending and the claims in it
 	pending map[*claimedRow]bool
@@ -322,7 +322,7 @@ func (q *tableQueue) Acknowledge(ctx context.Context, tags []*claimedRow) error 
 // extendClaims keeps the rows hidden while the output is slow.
 func (q *tableQueue) extendClaims() {
 	for range wait.Ticks(q.life, claimTime/3) {
-		_ = q.extendAll(q.life) // a claim lasts for three tries
+		_ = q.extendAll(q.life) // a claim outlasts a failed attempt or two
 	}
 }
 

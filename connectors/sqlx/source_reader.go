@@ -18,7 +18,7 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// readBytes is what one batch takes of the memory budget.
+// readBytes is how much of the memory budget one batch uses.
 const readBytes = 256 << 10
 
 // cursorTable is a table that is read in the order of a column.
@@ -56,7 +56,7 @@ type rowPlace []string
 func encodeRowPosition(place rowPlace, next int64) message.Position {
 	token, err := json.Marshal(place)
 	if err != nil {
-		panic(err) // only texts
+		panic(err) // cannot fail: only strings
 	}
 
 	return message.Position{Token: token, Sort: message.SortKey(next)}
@@ -119,11 +119,11 @@ type cursorReader struct {
 	batchRows int
 
 	last      rowPlace
-	number    int64  // the least number of the next row
+	number    int64  // the lowest possible number of the next row
 	until     string // rows up to this value can be read
 	hasUntil  bool
 	isOpen    bool // a query is running
-	held      bool // its row is in no batch yet
+	held      bool // its row is not in a batch yet
 	failed    error
 	nextPlace []byte // scratch
 	pause     time.Duration
@@ -142,7 +142,7 @@ func newCursorReader(s *source, claim connectors.Claim, table cursorTable, last 
 	return r
 }
 
-// Read implements connectors.Reader. It takes no memory of the budget while it waits for rows.
+// Read implements connectors.Reader. It holds none of the memory budget while it waits for rows.
 func (r *cursorReader) Read(ctx context.Context) (*message.Batch, error) {
 	r.reading.Lock()
 	defer r.reading.Unlock()
@@ -238,7 +238,7 @@ func (r *cursorReader) nextRow() {
 	}
 }
 
-// awaitRows waits between two looks at a table without new rows.
+// awaitRows waits between two polls of a table without new rows.
 func (r *cursorReader) awaitRows(ctx context.Context) error {
 	r.pause = min(max(2*r.pause, r.cfg.PollingInterval), max(r.cfg.PollingInterval, r.cfg.MaxPollingInterval))
 	return wait.Sleep(ctx, r.pause)

@@ -25,7 +25,7 @@ const (
 	// pageRows is how many rows one query returns. An open query of SQLite blocks writers, and
 	// one of MySQL can only be ended by reading the rest.
 	pageRows = 1024
-	// writerPoll is longer than MySQL keeps its list of transactions in a cache.
+	// writerPoll exceeds the time for which MySQL caches its list of transactions.
 	writerPoll = 120 * time.Millisecond
 )
 

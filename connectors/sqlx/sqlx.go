@@ -37,7 +37,7 @@ type Config struct {
 
 	TLS tlsconfig.Config `yaml:"tls" doc:"TLS settings. They replace sslmode and similar parameters of url."`
 
-	MaxConnections    int32         `yaml:"max_connections" default:"10" min:"1" max:"1000" doc:"Most connections for checkpoint records. Each running partition has one more."`
+	MaxConnections    int32         `yaml:"max_connections" default:"10" min:"1" max:"1000" doc:"Maximum number of connections for checkpoint records. Each running partition has one more."`
 	MinConnections    int32         `yaml:"min_connections" default:"0" min:"0" max:"1000" doc:"Connections for checkpoint records to keep open."`
 	AcquireTimeout    time.Duration `yaml:"acquire_timeout_ms" default:"30000" min:"1ms" doc:"Timeout of one attempt to connect."`
 	IdleTimeout       time.Duration `yaml:"idle_timeout_ms" default:"600000" min:"1ms" doc:"Close a pooled connection when it has been idle for this time."`
@@ -98,7 +98,7 @@ func (c *Config) capabilities() route.SinkCapabilities {
 
 	out := route.SinkCapabilities{
 		Repeat: route.RepeatByTransaction, Durable: true, Locality: locality, System: c.systemName(), Inbox: true, Load: c.loads(),
-		// Their table has a unique id, or the user's key finds the row.
+		// A dead-letter table has a unique id. With columns, the configured key prevents duplicates.
 		LettersOnce: c.InsertQuery == "" && (c.Columns == "" || c.Key != nil),
 		Why:         "rows, position and fence are one PostgreSQL transaction with synchronous_commit on",
 	}
@@ -132,7 +132,7 @@ func (c *Config) systemName() string {
 	return ""
 }
 
-// Validate implements the decoder's validation.
+// Validate checks the configuration.
 func (c *Config) Validate(side route.Side) []error {
 	if side == route.Input {
 		return c.validateInput()

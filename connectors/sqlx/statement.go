@@ -138,7 +138,7 @@ func (s *statement) findValues(words []word) {
 		case depth == 0:
 			end = i
 		case words[i].isKeyword("SELECT"):
-			return // with several rows it would not see the earlier ones
+			return // in a multi-row statement, the subquery wouldn't see the earlier rows
 		case words[i].kind == wordParam:
 			params = append(params, [2]int{words[i].from - words[open].from, words[i].to - words[open].from})
 			plain = plain && inner%2 == 1

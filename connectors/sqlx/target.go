@@ -211,7 +211,7 @@ const maxCopyStatements = 1000
 const maxStaged = 1024
 
 // copyRows writes rows [i, j) of a transaction with one COPY for each run of equal kinds. It sends the
-// statement first together with the first COPY.
+// statement in the argument first together with the first COPY.
 func (w *writer) copyRows(ctx context.Context, x *target, txn *tx.Txn, i, j int, first string) error {
 	if first != savepoint && !w.isOpen { // a new transaction
 		w.stagedRows = 0

@@ -17,7 +17,7 @@ type values struct {
 	// literals is set if values are SQL literals of this dialect.
 	literals dialect
 
-	text   []byte // scratch: the inside of a string
+	text   []byte // scratch: the inside a string
 	array  []byte // scratch: an array's literal
 	object []byte // scratch of the encoders
 }

@@ -352,8 +352,8 @@ func (w *writer) writeRows(ctx context.Context, txn *tx.Txn) error {
 	return w.sendRows(ctx, txn, 0, txn.Rows(), begin)
 }
 
-// sendRows writes rows [i, j) of a transaction. It sends the statement first (BEGIN, SAVEPOINT) in the
-// same round trip.
+// sendRows writes rows [i, j) of a transaction. It sends the statement in the argument first (BEGIN,
+// SAVEPOINT) in the same round trip.
 func (w *writer) sendRows(ctx context.Context, txn *tx.Txn, i, j int, first string) error {
 	switch target := w.target.Load(); {
 	case i == j: // only the position moves

@@ -103,8 +103,7 @@ const maxIDBytes = 200
 var errNoID = errors.New("has no id (mqb.id or " + route.MessageIDKey + " in its metadata), so the output can't recognize it when it is delivered again")
 
 // inboxID returns the id of a message, or "" if it has none. The key of deduplication comes
-// first, then the id of the middleware id, then that of the broker. Ids that a text column can't
-// hold are hashed.
+// first, then the id that the id middleware set, then the broker's id. Ids that a text column can't hold are hashed.
 func inboxID(batch *message.Batch, i int) string {
 	var id []byte
 	for _, name := range [...]string{route.InboxKey, route.IDKey, route.MessageIDKey} {

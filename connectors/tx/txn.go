@@ -95,7 +95,7 @@ func (t *Txn) Encoded(i, j int) []byte {
 // Kind returns the kind of a row, like Encoded.
 func (t *Txn) Kind(row int) Kind { return t.kinds[row] }
 
-// SameKind returns the end of the rows from i on that have the kind of row i, at most j.
+// SameKind returns where the run of rows with the same kind as row i ends, at most j.
 func (t *Txn) SameKind(i, j int) int {
 	end := i + 1
 	for end < j && t.kinds[end] == t.kinds[i] {
@@ -105,8 +105,7 @@ func (t *Txn) SameKind(i, j int) int {
 	return end
 }
 
-// Fit returns the end of the rows from i on that have at most size bytes together, at most j.
-// There is at least one row.
+// Fit returns the largest end, at most j, for which rows [i, end) fit into size bytes. It always includes row i.
 func (t *Txn) Fit(i, j, size int) int {
 	limit := len(t.Encoded(0, i)) + size
 	return max(i+1, i+sort.Search(j-i, func(n int) bool { return t.ends[i+n] > limit }))

@@ -14,7 +14,7 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// Hazard: while the route is busy, nobody reads the answers to pings, and the client is taken for gone.
+// Hazard: while the route is busy, nobody reads the answers to pings, and the client is considered dead.
 func TestAClientSurvivesABusyRoute(t *testing.T) {
 	const interval = 10 * time.Millisecond
 	busy, ended := make(chan struct{}), make(chan error, 1)
@@ -67,7 +67,7 @@ func TestAClientSurvivesABusyRoute(t *testing.T) {
 	}
 }
 
-// Hazard: a batch that takes a server longer than one message may take is sent again and again.
+// Hazard: the timeout for one message is applied to a whole batch, which is then resent forever.
 func TestASlowServerGetsAWholeBatch(t *testing.T) {
 	const messages, size = 40, 1 << 20
 	received := make(chan int, 1)

@@ -112,8 +112,7 @@ func newWriter(s *sink, conn *websocket.Conn, gate func() error) *writer {
 	return w
 }
 
-// discardAnswers reads what the server sends, which nobody wants. Pings and the end of the connection
-// need a reader.
+// discardAnswers reads and drops the server's messages. Without a reader, pings and close frames wouldn't be handled.
 func (w *writer) discardAnswers() {
 	defer close(w.lost)
 	w.conn.SetReadLimit(-1)
@@ -159,7 +158,7 @@ func (w *writer) Close() error {
 	return err
 }
 
-// frameType returns text for what a text frame may contain.
+// frameType returns the text type if the payload is valid in a text frame, and the binary type otherwise.
 func frameType(payload []byte) websocket.MessageType {
 	if utf8.Valid(payload) {
 		return websocket.MessageText

@@ -172,10 +172,10 @@ func (c *clients) Receive(ctx context.Context, wait bool) (*delivery.Message[*cl
 	}
 }
 
-// Acknowledge implements delivery.Queue. The protocol has nothing for it.
+// Acknowledge implements delivery.Queue. The protocol has no acknowledgements.
 func (c *clients) Acknowledge(context.Context, []*client) error { return nil }
 
-// Answer implements delivery.Caller. A client that has gone doesn't matter.
+// Answer implements delivery.Caller. It ignores a client that has disconnected.
 func (c *clients) Answer(to *client, replies *message.Batch, i int) { to.answer(replies.Payload(i)) }
 
 // Waiting implements delivery.Queue.

@@ -1,7 +1,7 @@
 // Package websocket is the "websocket" endpoint. As an input it is a server, whose clients send
 // messages and get the answers of the route. As an output it is a client.
 //
-// The protocol has no acknowledgements, so neither side can repeat what a lost connection took.
+// The protocol has no acknowledgements, so messages in flight don't survive a lost connection.
 package websocket
 
 import (
@@ -19,15 +19,15 @@ type Config struct {
 	URL       string           `yaml:"url" names:"nothing" required:"true" doc:"Input: the address to listen on, such as 0.0.0.0:9000. Output: the server, such as wss://host/events."`
 	Path      string           `yaml:"path" names:"nothing" doc:"Input: the exact path of the clients. Without it, the route gets all clients that no other route gets."`
 	BasicAuth []string         `yaml:"basic_auth" secret:"true" doc:"[user, password]. Input: what clients must send. Output: what to send."`
-	TLS       tlsconfig.Config `yaml:"tls" doc:"How to speak TLS."`
+	TLS       tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
 
-	MaxConnections int `yaml:"max_connections" default:"10000" min:"1" doc:"Input: the most open connections to the address."`
-	QueueCapacity  int `yaml:"routed_queue_capacity" default:"100" min:"1" doc:"Input: the most messages that wait for the route. Then clients have to wait."`
+	MaxConnections int `yaml:"max_connections" default:"10000" min:"1" doc:"Input: maximum number of open connections to the address."`
+	QueueCapacity  int `yaml:"routed_queue_capacity" default:"100" min:"1" doc:"Input: maximum number of messages that wait for the route. Then clients have to wait."`
 }
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "A message is a text or binary frame. A client of an input gets the answers of the route (see `response`). The protocol has no acknowledgements: a message that is on its way when a connection is lost is lost, too. " +
+	return "A message is a text or binary frame. A client of an input gets the answers of the route (see `response`). The protocol has no acknowledgements: if a connection breaks, messages in flight are lost. " +
 		"A route that ends closes its connections, and the clients have to connect again."
 }
 

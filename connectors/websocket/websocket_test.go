@@ -106,7 +106,7 @@ func exchange(t *testing.T, conn *client.Conn, text string) string {
 	return string(answer)
 }
 
-// Hazard: a client gets the answer of another one, or waits for ever when the route ends.
+// Hazard: a client gets the answer of another one, or waits forever when the route ends.
 func TestEachClientGetsItsOwnAnswers(t *testing.T) {
 	address := fmt.Sprint("127.0.0.1:", harness.FreePort(t))
 	stop := run(t, 1, fmt.Sprintf("input: {websocket: {url: %q, path: /events}}\noutput: {response: {}}\n", address))

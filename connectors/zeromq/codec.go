@@ -50,7 +50,7 @@ func (e *encoder) appendMessage(dst []byte, batch *message.Batch, i int) []byte 
 }
 
 // hasTopic reports whether messages begin with a frame for the topic. With raw_framed they always do,
-// or a subscriber would take the metadata for it.
+// or a subscriber would mistake the metadata for the topic.
 func (e *encoder) hasTopic() bool {
 	return e.kind == kindPub && (e.config.Topic != "" || e.config.Format == formatFramed)
 }

@@ -127,7 +127,7 @@ func (p *part) finish() {
 	}
 }
 
-// respond sends the answers. A caller that has gone doesn't matter.
+// respond sends the answers. It ignores a caller that has disconnected.
 func (r *request) respond() {
 	answers := slices.DeleteFunc(r.answers, func(answer []byte) bool { return answer == nil })
 	var frames []byte

@@ -58,7 +58,7 @@ func (s *sink) open(log *slog.Logger) (*socket, error) {
 		receive = func(_ context.Context, from *peer, frames [][]byte) {
 			select {
 			case from.answers <- frames:
-			default: // nobody has asked
+			default: // no request is waiting
 			}
 		}
 	}
@@ -115,7 +115,7 @@ type writer struct {
 // Close implements connectors.Writer.
 func (w *writer) Close() error { return w.life.Close() }
 
-// Write sends messages [i, j). After nil, the system has them to send, or the peer.
+// Write sends messages [i, j). Success means only that they were handed to the operating system.
 func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) error {
 	if err := w.gate(); err != nil {
 		return err
@@ -289,7 +289,7 @@ func (w *requester) exchange(ctx context.Context, request []byte) ([][]byte, err
 
 		return frames, nil
 	case <-ctx.Done():
-		_ = to.Close() // so that a late answer is not that of the next request
+		_ = to.Close() // so that a late answer isn't matched to the next request
 		return nil, context.Cause(ctx)
 	}
 }

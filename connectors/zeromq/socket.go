@@ -33,7 +33,7 @@ const (
 	maxSubscription = 512
 )
 
-// socket connects to a peer, or lets peers connect. It finds a lost peer again by itself.
+// socket connects to a peer, or lets peers connect. It reconnects automatically.
 type socket struct {
 	config  *Config
 	spec    *route.Spec
@@ -47,7 +47,7 @@ type socket struct {
 	life     wait.Lifetime
 	running  sync.WaitGroup
 
-	changed wait.Signal // of what follows
+	changed wait.Signal // a field below has changed
 	mu      sync.Mutex
 	peers   []*peer
 	turn    int   // of the next peer to get a message
@@ -168,7 +168,7 @@ func (s *socket) acceptLoop() {
 	for s.life.Err() == nil {
 		conn, err := s.listener.Accept()
 		if err != nil {
-			_ = wait.Sleep(s.life, 100*time.Millisecond) // too many open files, or the end
+			_ = wait.Sleep(s.life, 100*time.Millisecond) // too many open files, or the socket was closed
 			continue
 		}
 
@@ -334,7 +334,7 @@ func (p *peer) send(frames []byte) error {
 }
 
 // sendWithin returns how many bytes it has written. timeout is how long the peer may read nothing; 0
-// means any time. After an error the connection is useless, so it is closed.
+// means no limit. After an error the connection is useless, so it is closed.
 func (p *peer) sendWithin(frames []byte, timeout time.Duration) (sent int, err error) {
 	p.sending.Lock()
 	defer p.sending.Unlock()

@@ -23,7 +23,8 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 	return &source{config: c, spec: site.Spec, node: site.Env.Node, kind: c.kind(route.Input)}, nil
 }
 
-// Partitions implements connectors.Source. Each node listens. Each subscriber would get all messages.
+// Partitions implements connectors.Source. Each node listens. Subscriptions aren't split, because each
+// subscriber would get all messages.
 func (s *source) Partitions(context.Context) ([]connectors.Partition, error) {
 	switch {
 	case s.config.Bind:
@@ -133,7 +134,7 @@ var _ delivery.Holder = (*inbox)(nil)
 // Holding implements delivery.Holder.
 func (*inbox) Holding() bool { return true }
 
-// Acknowledge implements delivery.Queue. The protocol has nothing for it.
+// Acknowledge implements delivery.Queue. The protocol has no acknowledgements.
 func (i *inbox) Acknowledge(_ context.Context, written []struct{}) error {
 	i.unwritten.Add(-int64(len(written)))
 	return nil

@@ -1,6 +1,6 @@
 // Package zeromq is the "zeromq" endpoint. It speaks ZMTP 3.0, the protocol of ZeroMQ, over TCP.
 //
-// ZeroMQ has no acknowledgements, so neither side can repeat what a lost connection or a crash took.
+// ZeroMQ has no acknowledgements, so messages in flight don't survive a lost connection or a crash.
 package zeromq
 
 import (
@@ -21,16 +21,16 @@ type Config struct {
 	SocketType string `yaml:"socket_type" names:"nothing" enum:"pull|sub|rep|push|pub|req" doc:"Input: pull (the default), sub or rep, which answers requests. Output: push (the default), pub or req, which sends requests."`
 	Bind       bool   `yaml:"bind" default:"false" doc:"Listen on url instead of connecting to it."`
 	Topic      string `yaml:"topic" doc:"With sub: read only topics that begin with this text. With pub: the topic to publish to."`
-	Format     string `yaml:"format" default:"raw_framed" enum:"raw_framed|raw|json" doc:"How a message travels. raw_framed: a frame of JSON with the metadata, and a frame with the payload. raw: only the payload. json: an array with one JSON object, which has both."`
+	Format     string `yaml:"format" default:"raw_framed" enum:"raw_framed|raw|json" doc:"The wire format. raw_framed: a frame of JSON with the metadata, and a frame with the payload. raw: only the payload. json: an array with one JSON object, which has both."`
 
-	RequestTimeout time.Duration `yaml:"request_timeout_ms" default:"30000" min:"1ms" doc:"With req and rep: the longest time for a request, with its answer."`
-	BufferSize     int           `yaml:"internal_buffer_size" default:"128" min:"1" max:"1000000" doc:"Input: the most messages that wait for the route. Then senders have to wait."`
+	RequestTimeout time.Duration `yaml:"request_timeout_ms" default:"30000" min:"1ms" doc:"With req and rep: the timeout for a request and its response."`
+	BufferSize     int           `yaml:"internal_buffer_size" default:"128" min:"1" max:"1000000" doc:"Input: maximum number of messages that wait for the route. Then senders have to wait."`
 	SourceMetadata bool          `yaml:"source_metadata" default:"false" doc:"Input: with sub, add the metadata mqb.src.zeromq_topic."`
 }
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "ZeroMQ has no acknowledgements: what is on its way when a connection or a process ends is lost, so a route is at-most-once. " +
+	return "ZeroMQ has no acknowledgements: messages in flight are lost when a connection or a process ends, so a route is at-most-once. " +
 		"It has no security either: **everybody who reaches the address can read or send messages**. Use it on loopback or in a private network.\n\n" +
 		"- `push` spreads messages over all connected peers, and waits for one. A peer that stops reading stops the route.\n" +
 		"- `pub` reaches only current subscribers. It disconnects one that reads nothing for 10 s.\n" +

@@ -48,7 +48,7 @@ const (
 
 var errTooLarge = errors.New("the peer sends a message that is too large")
 
-// handshake greets the peer and checks that the sockets fit together.
+// handshake greets the peer and checks that the socket types are compatible.
 func handshake(conn net.Conn, reader *bufio.Reader, kind string) error {
 	_ = conn.SetDeadline(time.Now().Add(answerTimeout))
 	var greeting [greetingSize]byte

@@ -1,6 +1,6 @@
 // Package access limits what the routes of a node may touch: files, variables of
 // its environment, and network addresses. Routes run with the rights of the node's
-// account, and who may apply a route is not always who owns that account.
+// account, but the person who applies a route may not own that account.
 package access
 
 import (

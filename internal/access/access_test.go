@@ -84,7 +84,7 @@ func TestFilesOutsideTheRootsAreRefused(t *testing.T) {
 	}
 }
 
-// Hazard: ca_file: /dev/zero is read without end, and a pipe blocks for ever.
+// Hazard: ca_file: /dev/zero is read without end, and a pipe blocks forever.
 func TestSettingsThatNeverEndAreNotRead(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -150,8 +150,7 @@ func TestAddressesThatRoutesMayConnectTo(t *testing.T) {
 	}
 }
 
-// Hazard: a name is allowed or not by what it is called, and then means another
-// address when it is connected to.
+// Hazard: a host is allowed by name, but resolves to a different address when it is dialed.
 func TestDialLooksAtTheAddressBehindAName(t *testing.T) {
 	t.Parallel()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

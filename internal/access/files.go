@@ -58,7 +58,7 @@ func (r *Rules) locate(name string) (root, rel string, err error) {
 	return "", "", &Denied{Reason: name + ": " + where, Hint: "move the file, or start mqbd with --file-root DIRECTORY"}
 }
 
-// below returns the path of target relative to dir, if it is dir or inside of it.
+// below returns the path of target relative to dir, if it is dir or inside it.
 func below(dir, target string) (rel string, ok bool) {
 	rel, err := filepath.Rel(dir, target)
 	return rel, err == nil && filepath.IsLocal(rel)
@@ -67,8 +67,8 @@ func below(dir, target string) (rel string, ok bool) {
 // maxLinks is how many dangling links are followed, as in the kernel.
 const maxLinks = 40
 
-// resolve returns the absolute path of name without symbolic links. What does not
-// exist yet stays as it is written: it is created there.
+// resolve returns the absolute path of name without symbolic links. Path elements that don't exist yet
+// are kept as written.
 func resolve(name string, links int) (string, error) {
 	name, err := filepath.Abs(name)
 	if err != nil {
@@ -92,7 +92,7 @@ func resolve(name string, links int) (string, error) {
 	real = filepath.Join(dir, filepath.Base(name))
 	target, err := os.Readlink(real)
 	if err != nil {
-		return real, nil // there is nothing, so it is not a link either
+		return real, nil // it doesn't exist, so it can't be a link
 	}
 
 	if links == maxLinks {
@@ -108,9 +108,9 @@ func resolve(name string, links int) (string, error) {
 
 // OpenFile is os.OpenFile for a file that a route names.
 //
-// Another user of the machine may exchange a directory for a symbolic link after the
-// check. So a file is created through an os.Root, which cannot be left, and a file
-// that was opened by its name has to be the one that the root has there.
+// Another user of the machine may replace a directory with a symbolic link after the check. So files
+// are created through an os.Root, which paths can't escape. A file that was opened by name must be the
+// same file that the root has at that path.
 func (r *Rules) OpenFile(name string, flag int, perm fs.FileMode) (*os.File, error) {
 	if r == nil {
 		return os.OpenFile(name, flag, perm)

@@ -43,8 +43,8 @@ func parseDestination(text string) (destination, error) {
 	return destination{host: strings.ToLower(host), port: port}, nil
 }
 
-// cloud is where machines of AWS get their credentials over IPv6. Its IPv4 address,
-// and those of the other clouds, are link-local.
+// cloud is where AWS instances get their credentials over IPv6. Its IPv4 address, and those of the
+// other clouds, are link-local.
 var cloud = netip.MustParseAddr("fd00:ec2::254")
 
 // allowsIP reports whether routes may connect to an address.
@@ -73,8 +73,7 @@ func deniedAddress(address string) error {
 }
 
 // CheckAddress reports whether routes may connect to a host and port; port may be "".
-// A name that no rule has is accepted if there are rules for networks: only Dial
-// knows its address.
+// A name that matches no rule is accepted if there are rules for networks: only Dial knows its address.
 func (r *Rules) CheckAddress(host, port string) error {
 	if r == nil || r.allowsName(host, port) {
 		return nil
@@ -104,8 +103,8 @@ type Dialer struct {
 	Rules *Rules
 }
 
-// DialContext is net.Dialer's, within the rules. What counts is the address that is
-// connected to, and not what a name meant when somebody looked.
+// DialContext is like net.Dialer.DialContext, but enforces the rules. It checks the address that it
+// actually connects to, not the result of an earlier DNS lookup.
 func (d *Dialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	if d.Rules == nil {
 		return d.Dialer.DialContext(ctx, network, address)
@@ -144,7 +143,7 @@ func (d *Dialer) DialContext(ctx context.Context, network, address string) (net.
 
 	conn, err := guarded.DialContext(ctx, network, address)
 	if denied, ok := errors.AsType[*Denied](err); ok {
-		err = denied // without the words of the dialer around it
+		err = denied // drop the dialer's prefix
 	}
 
 	return conn, err

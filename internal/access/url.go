@@ -61,7 +61,7 @@ func (r *Rules) CheckURL(rawURL string) error {
 	}
 
 	if scheme == "s3" {
-		return nil // what stands there is a bucket
+		return nil // the host part is a bucket name
 	}
 
 	for address := range strings.SplitSeq(authority[at+1:], ",") {

@@ -59,7 +59,7 @@ func newZstdEncoder() zstdEncoder {
 	// twice as long and saves nothing.
 	e, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithZeroFrames(true), zstd.WithWindowSize(1<<20), zstd.WithEncoderLevel(zstd.SpeedFastest))
 	if err != nil {
-		panic("codec: zstd: " + err.Error()) // of the options above
+		panic("codec: zstd: " + err.Error()) // only if the options above are invalid
 	}
 
 	return zstdEncoder{e}

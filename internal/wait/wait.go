@@ -42,7 +42,7 @@ func (s *Signal) Changed() <-chan struct{} {
 	return s.changed
 }
 
-// Notify wakes all who wait for a change.
+// Notify wakes all goroutines that wait for a change.
 func (s *Signal) Notify() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

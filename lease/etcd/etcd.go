@@ -98,7 +98,7 @@ func Open(ctx context.Context, o Options) (*Coordinator, error) {
 	}
 
 	life, cancel := context.WithCancel(context.Background())
-	// The client logs in with the context of its whole life. ctx may end that context
+	// The client logs in with a context that lasts as long as the client does. ctx may end that context
 	// only during the login.
 	stop := context.AfterFunc(ctx, cancel)
 	client, err := clientv3.New(clientv3.Config{

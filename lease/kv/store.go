@@ -35,8 +35,8 @@ type Options struct {
 	HistoryBytes  int // default 16 MiB
 }
 
-// Store is the state machine. Reads use an immutable tree and run beside one writer.
-// Store keeps values that are passed in without copying them.
+// Store is the state machine. Reads use an immutable tree and run concurrently with one writer. Store
+// keeps values that are passed in without copying them.
 type Store struct {
 	mu        sync.RWMutex
 	tree      *iradix.Tree[*lease.KV]

@@ -179,8 +179,8 @@ func (c *Client) SetFault(f func(call string) Fault) {
 	c.fault = f
 }
 
-// startCall returns err if the call must fail without an effect, and after if it must
-// fail afterwards.
+// startCall returns the injected errors of a call. err fails it before it has an effect, and after
+// fails it afterwards.
 func (c *Client) startCall(ctx context.Context, call string) (after, err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("%s: %w: %w", call, lease.ErrUnavailable, err)

@@ -44,7 +44,7 @@ type addressChange struct{ from, to hraft.ServerAddress }
 const (
 	// memberTimeout limits a status request to one member.
 	memberTimeout = 300 * time.Millisecond
-	// maxVoterLag is how many entries a member may lack when it becomes a voter.
+	// maxVoterLag is how many entries a member may lag behind when it becomes a voter.
 	maxVoterLag = 64
 )
 

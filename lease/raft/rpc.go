@@ -91,8 +91,7 @@ func writeFrame(conn net.Conn, id uint64, kind byte, extra, body []byte) error {
 	return err
 }
 
-// readFrame reads one frame. Only the first byte may take any time; the rest has a
-// deadline.
+// readFrame reads one frame. Only the first byte may take indefinitely long; the rest has a deadline.
 func readFrame(conn net.Conn, reader *bufio.Reader) (id uint64, kind byte, rest []byte, err error) {
 	_ = conn.SetReadDeadline(time.Time{})
 	if _, err = reader.Peek(1); err != nil {

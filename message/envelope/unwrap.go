@@ -8,7 +8,7 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// maxPairs is the most metadata pairs that Unwrap handles.
+// maxPairs is the maximum number of metadata pairs that Unwrap handles.
 const maxPairs = 16
 
 type span struct{ from, to int }

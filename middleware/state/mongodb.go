@@ -17,7 +17,7 @@ import (
 type mongoStore struct {
 	client *mongo.Client
 	values *mongo.Collection
-	ahead  time.Duration // of the server's clock before ours
+	ahead  time.Duration // how far the server's clock is ahead of ours
 }
 
 type mongoValue struct {

@@ -86,7 +86,7 @@ type sqlStore struct {
 	dialect
 	db    *sql.DB
 	table string // quoted
-	close func() // what is below db
+	close func() // closes the pool underneath db
 	swept atomic.Int64
 }
 
@@ -169,7 +169,7 @@ func newSQLStore(ctx context.Context, d dialect, db *sql.DB, table string, close
 		return d.quote + strings.ReplaceAll(name, d.quote, d.quote+d.quote) + d.quote
 	}
 	s := &sqlStore{dialect: d, db: db, table: quote(table), close: closePool}
-	// Look before CREATE: the user may not have that privilege, and another process may
+	// Check for the table before CREATE: the user may not have that privilege, and another process may
 	// create the table at the same time.
 	exists := func() error {
 		_, err := db.ExecContext(ctx, `SELECT 1 FROM `+s.table+` WHERE 1 = 0`)

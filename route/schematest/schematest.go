@@ -12,8 +12,8 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// Validator returns the schema of types, compiled by a validator of another's making:
-// what it gives says what is wrong with a text of YAML. Safe for concurrent use.
+// Validator compiles the schema of types with a third-party validator. The returned function reports
+// the errors in a YAML text. Safe for concurrent use.
 func Validator(t testing.TB, types route.Types) func(text string) error {
 	t.Helper()
 	text, err := json.Marshal(route.Schema(types))

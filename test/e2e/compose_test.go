@@ -129,7 +129,7 @@ func TestAQueueBehindHTTPGivesEachRecordToOneClient(t *testing.T) {
 }
 
 // Hazard: a crash at the change from one input to the next skips the end of the first one, or reads
-// it again (mq-bridge's sequence went on after a failed batch).
+// it again (mq-bridge's sequence continued after a failed batch).
 func TestKillInASequenceLosesAndDoublesNothing(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -256,7 +256,7 @@ func TestWedgedPartitionIsTakenAwayAndFinishedElsewhere(t *testing.T) {
 		t.Error("nobody took the ownership away")
 	}
 
-	f.Kill("n1") // it could not stop in order
+	f.Kill("n1") // it could not stop gracefully
 	fleettest.CheckParts(t, out, rows)
 }
 

@@ -170,7 +170,7 @@ func TestALoadThatIsKilledLeavesTheOldRowsOrAllNewOnes(t *testing.T) {
 	}
 }
 
-// The server dies three times while a route writes. The route goes on by itself, and each row is there once.
+// The server dies three times while a route writes. The route recovers by itself, and each row is there once.
 func TestADatabaseThatIsKilledHasEachRowOnceWhenItIsBack(t *testing.T) {
 	t.Parallel()
 	ctl := filepath.Join(fleettest.Build(t, fleettest.Hooks), "mqbctl")

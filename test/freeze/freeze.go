@@ -1,5 +1,5 @@
-// Package freeze stops a process in the way that the product's promises are about:
-// it keeps its memory and its connections, and does nothing.
+// Package freeze suspends a process: it keeps its memory and its connections, but does nothing. This
+// is the failure that fencing protects against.
 package freeze
 
 import (
@@ -11,15 +11,15 @@ import (
 )
 
 // Process stops a child of this process (SIGSTOP) and returns when all its threads
-// have stopped. That comes a moment after the signal, on a busy machine later than
-// an answer to the next question. An error when the process ends instead.
+// have stopped. On a busy machine, the child could otherwise still answer a request after the signal.
+// It returns an error if the process exits instead.
 func Process(pid int) error {
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		return fmt.Errorf("freeze process %d: %w", pid, err)
 	}
 
 	for {
-		// Its end, of which this does not ask, is left to whoever waits for it.
+		// Don't reap the process if it has exited: its owner waits for it.
 		err := unix.Waitid(unix.P_PID, pid, nil, unix.WSTOPPED|unix.WNOWAIT, nil)
 		switch {
 		case errors.Is(err, unix.EINTR):

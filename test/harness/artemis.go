@@ -49,7 +49,7 @@ func secureArtemis(s *Server, secure bool) error {
 	return os.WriteFile(file, fmt.Appendf(nil, artemisConfig, secure, s.Addr), 0o600)
 }
 
-// Artemis returns the broker that the tests of this binary share. Use StartArtemis to harm one.
+// Artemis returns the broker that the tests of this binary share. Use StartArtemis to kill or freeze one.
 func Artemis(t testing.TB) *ArtemisServer { return &ArtemisServer{artemisKind.Shared(t)} }
 
 // StartArtemis starts a broker that ends with the test.
@@ -94,7 +94,7 @@ func (s *ArtemisServer) Manage(t testing.TB, operation string, arguments ...any)
 	s.ask(t, string(body), map[string]any{"_AMQ_ResourceName": "broker", "_AMQ_OperationName": operation})
 }
 
-// Count returns how many messages a queue has, also those that were delivered but not acknowledged.
+// Count returns how many messages a queue has, including those that were delivered but not acknowledged.
 func (s *ArtemisServer) Count(t testing.TB, queue string) (count int) {
 	t.Helper()
 	answer := s.ask(t, "[]", map[string]any{"_AMQ_ResourceName": "queue." + queue, "_AMQ_Attribute": "messageCount"})

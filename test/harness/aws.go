@@ -58,7 +58,7 @@ var motoKind = ServerKind{
 	},
 }
 
-// SQS returns the server that the tests of this binary share. Use StartSQS to harm one.
+// SQS returns the server that the tests of this binary share. Use StartSQS to kill or freeze one.
 func SQS(t testing.TB) *AWSServer { return &AWSServer{sharedElasticMQ.Shared(t)} }
 
 // StartSQS starts a server that ends with the test.

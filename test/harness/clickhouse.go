@@ -32,7 +32,7 @@ var clickHouseKind = ServerKind{
 	},
 }
 
-// ClickHouse returns the server that the tests of this binary share. Use StartClickHouse to harm one.
+// ClickHouse returns the server that the tests of this binary share. Use StartClickHouse to kill or freeze one.
 func ClickHouse(t testing.TB) *ClickHouseServer {
 	t.Helper()
 	return &ClickHouseServer{clickHouseKind.Shared(t)}

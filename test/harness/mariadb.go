@@ -180,7 +180,7 @@ func (s *MariaDBServer) Process() *Process {
 	return s.proc
 }
 
-// Stop stops the server in order, without waiting for its sessions.
+// Stop stops the server gracefully, without waiting for its sessions.
 func (s *MariaDBServer) Stop() { s.Process().Stop() }
 
 // Kill kills the server. Unlike a power failure, this does not lose the disk's cache.

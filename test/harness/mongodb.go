@@ -85,7 +85,7 @@ func awaitPrimary(ctx context.Context, addr string) error {
 }
 
 // Mongo returns the replica set that the tests of this binary share. Each test uses its own
-// database (see NewDatabase). Use StartMongo to harm a server.
+// database (see NewDatabase). Use StartMongo to kill or freeze one.
 func Mongo(t testing.TB) *MongoServer {
 	t.Helper()
 	return &MongoServer{mongoKind.Shared(t), replicaSetParameters}

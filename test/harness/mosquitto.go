@@ -44,7 +44,7 @@ const anonymous = "allow_anonymous true"
 var sharedMosquitto = mosquittoKind([]string{anonymous, "max_inflight_messages 0"})
 
 // Mosquitto returns the broker that the tests of this binary share. It sends any number of messages
-// without an acknowledgement. Use StartMosquitto to harm one.
+// without an acknowledgement. Use StartMosquitto to kill or freeze one.
 func Mosquitto(t testing.TB) *MosquittoServer { return &MosquittoServer{sharedMosquitto.Shared(t)} }
 
 // StartMosquitto starts a broker that ends with the test. Without lines for its configuration, it

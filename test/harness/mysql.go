@@ -70,7 +70,7 @@ func mysqlOptions(base, data string) []string {
 	return options
 }
 
-// MySQL returns the server that the tests of this binary share. Use StartMySQL to harm one.
+// MySQL returns the server that the tests of this binary share. Use StartMySQL to kill or freeze one.
 func MySQL(t testing.TB) *MySQLServer {
 	server := mysqlKind.Shared(t)
 	return &MySQLServer{MySQLAccess: MySQLAccess{Port: server.Port}, Server: server}

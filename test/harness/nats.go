@@ -21,7 +21,7 @@ var natsKind = ServerKind{
 	},
 }
 
-// NATS returns the server that the tests of this binary share. Use StartNATS to harm one.
+// NATS returns the server that the tests of this binary share. Use StartNATS to kill or freeze one.
 func NATS(t testing.TB) *NATSServer { return &NATSServer{natsKind.Shared(t)} }
 
 // StartNATS starts a server that ends with the test. It gets args on its command line.

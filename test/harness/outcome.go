@@ -12,8 +12,8 @@ type Outcome struct {
 	Records, Lost, Doubled int
 }
 
-// ReportOutcome fails the test if rows has not each of so many records once. ids is the number of different
-// records in rows.
+// ReportOutcome fails the test unless each record was written exactly once. ids is the number of
+// different records in rows.
 func ReportOutcome(t testing.TB, output, faults string, records, rows, ids int) {
 	t.Helper()
 	o := Outcome{Output: output, Faults: faults, Records: records, Lost: max(0, records-ids), Doubled: rows - min(ids, records)}

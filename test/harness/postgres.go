@@ -205,7 +205,7 @@ func (s *PostgresServer) Process() *Process {
 	return s.proc
 }
 
-// Stop stops the server in order, without waiting for its sessions.
+// Stop stops the server gracefully, without waiting for its sessions.
 func (s *PostgresServer) Stop() { s.Process().Stop() }
 
 // Kill kills the postmaster and all its children. Unlike a power failure, this does not lose

@@ -241,7 +241,7 @@ func (p *Process) Kill() {
 	<-p.done
 }
 
-// Stop stops the server in order, even if it is frozen, and kills it after StopTimeout. It then
+// Stop stops the server gracefully, even if it is frozen, and kills it after StopTimeout. It then
 // kills the rest of the process group. Calling it again does nothing.
 func (p *Process) Stop() {
 	select {

@@ -60,7 +60,7 @@ var rabbitKind = ServerKind{
 	},
 }
 
-// RabbitMQ returns the server that the tests of this binary share. Use StartRabbitMQ to harm one.
+// RabbitMQ returns the server that the tests of this binary share. Use StartRabbitMQ to kill or freeze one.
 func RabbitMQ(t testing.TB) *RabbitMQServer { return &RabbitMQServer{rabbitKind.Shared(t)} }
 
 // StartRabbitMQ starts a server that ends with the test.

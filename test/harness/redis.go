@@ -22,7 +22,7 @@ var redisKind = ServerKind{
 	},
 }
 
-// Redis returns the server that the tests of this binary share. Use StartRedis to harm one.
+// Redis returns the server that the tests of this binary share. Use StartRedis to kill or freeze one.
 func Redis(t testing.TB) *RedisServer { return &RedisServer{redisKind.Shared(t)} }
 
 // StartRedis starts a server that ends with the test. It gets args on its command line.

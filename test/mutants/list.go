@@ -55,7 +55,7 @@ var mutants = []mutant{
 		`if err := s.probeOnce(ctx); err != nil {`, `if err := error(nil); err != nil {`,
 		"checkpoint/s3", "TestStoreThatComparesWhenThePutBeginsIsRefused"},
 
-	// Claim and commit, above all stores.
+	// Claim and commit, which all stores share.
 	{"claim: refused below the stored epoch", "checkpoint/claim.go",
 		`case FenceEnabled && fencesClaim(old, req):`, `case false && fencesClaim(old, req):`,
 		"checkpoint/memory", suite},
@@ -165,7 +165,7 @@ var mutants = []mutant{
 		`maxConcurrentApplies = 32`, `maxConcurrentApplies = 1`,
 		"cluster/catalog", "TestApplyOf500RoutesEndsInTimeOnSlowDisks"},
 
-	// Who may speak to a node.
+	// Access to a node.
 	{"access: nodes prove themselves", "cmd/mqbd/access.go",
 		`err := a.isMember(c)`, `err := error(nil)`,
 		"cmd/mqbd", "TestThreeNodesOverTLS"},

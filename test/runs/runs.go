@@ -158,7 +158,7 @@ func (p *Partition) DrainSlowly(reader connectors.Reader, n int) {
 	}
 }
 
-// WantNoEnd fails if a reader with exit_on_empty takes a server that doesn't answer for an empty one.
+// WantNoEnd fails if a reader with exit_on_empty mistakes a silent server for an empty one.
 func (p *Partition) WantNoEnd(reader connectors.Reader) {
 	p.Helper()
 	ctx, cancel := context.WithTimeout(p.Context(), 2*time.Second)
@@ -203,8 +203,8 @@ func Batch(payloads ...string) *message.Batch {
 	return batch
 }
 
-// WantRetry fails unless the route tries again after the error, which says what we want. Passwords
-// in tests are hunter2, and no error may show them.
+// WantRetry fails unless the error is retryable and has the expected text. Passwords in tests are
+// hunter2, and no error may show them.
 func WantRetry(t testing.TB, err error, says ...string) {
 	t.Helper()
 	class := connectors.Classify(err)

@@ -27,8 +27,7 @@ func await(t *testing.T, duration time.Duration) {
 	}
 }
 
-// spreadOut writes n CSV files of so many rows, with ids that follow each other,
-// and returns their pattern.
+// spreadOut writes n CSV files with the given number of rows and consecutive ids, and returns their pattern.
 func spreadOut(t *testing.T, dir string, size, rows int) string {
 	t.Helper()
 	for i := range size {
@@ -253,7 +252,7 @@ func TestCoordinatorRestoredFromAnOlderBackup(t *testing.T) {
 	})
 }
 
-// stop stops a node in order.
+// stop stops a node gracefully.
 func stop(t *testing.T, cluster *fleet.Fleet, name string) {
 	t.Helper()
 	cluster.Terminate(name)

@@ -378,7 +378,7 @@ func (w *world) hasStatus(what string) bool {
 	return slices.ContainsFunc(w.story, func(text string) bool { return strings.Contains(text, what) })
 }
 
-// stopAll stops all nodes, in order or hard, and checks that nothing is left.
+// stopAll stops all nodes, gracefully or not, and checks that nothing is left.
 func (w *world) stopAll() {
 	for _, name := range w.nodeNames() {
 		if w.rng.IntN(2) == 0 && !w.alive[name].isDoomed() {

@@ -207,7 +207,7 @@ func (l *ledger) checkSettled(key string, position int64) {
 }
 
 // checkPromised checks that the record promises a part before it is created. Only then
-// any node may create it (invariant 1).
+// may a node create it (invariant 1).
 func (l *ledger) checkPromised(key string, epoch uint64, name string) {
 	rec := l.readRecord(key)
 	if !slices.ContainsFunc(rec.Intents, func(in checkpoint.Intent) bool { return in.Name == name }) {

@@ -99,7 +99,7 @@ func (w *world) crashNode(name string) {
 	process.cancel()
 }
 
-// stopNode stops a process in order, which includes a drain.
+// stopNode stops a process gracefully, which includes a drain.
 func (w *world) stopNode(name string) {
 	process := w.alive[name]
 	delete(w.alive, name)
@@ -149,7 +149,7 @@ func (p *process) thaw() {
 }
 
 // isDoomed reports whether the process is or will be frozen for good, so that it cannot
-// stop in order.
+// stop gracefully.
 func (p *process) isDoomed() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

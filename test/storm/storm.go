@@ -47,7 +47,7 @@ const (
 	messagesVariable = "MQB_STORM_MESSAGES"
 	// consumers is how many processes compete for the messages.
 	consumers = 3
-	// steps is how many times somebody is killed or frozen.
+	// steps is how many times a consumer is killed or frozen.
 	steps = 20
 	// runsOfProcess separates the epochs of two processes.
 	runsOfProcess = 10_000

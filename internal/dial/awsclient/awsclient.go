@@ -22,8 +22,8 @@ const connectTimeout = 5 * time.Second
 // environment, the shared configuration and the role of the machine.
 type Settings struct {
 	Region string
-	// Endpoint is the address of another server than that of AWS. With access rules, it only
-	// gets credentials of the route, never those of the node.
+	// Endpoint is the address of a server other than AWS. With access rules, it only gets credentials of
+	// the route, never those of the node.
 	Endpoint             string
 	KeyID, Secret, Token string
 	// Remedy says how to write credentials into the route.

@@ -49,7 +49,7 @@ func (c *Conn) Write(b []byte) (int, error) {
 	return len(b), c.flush()
 }
 
-// Hold collects all writes until Release, also those of other goroutines.
+// Hold collects all writes until Release, including those of other goroutines.
 func (c *Conn) Hold() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

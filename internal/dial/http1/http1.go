@@ -1,6 +1,5 @@
 // Package http1 reads ordinary HTTP/1.1 messages with little garbage and without goroutines. It
-// accepts less than net/http, and whatever it accepts means the same there. Leave all other
-// messages to net/http.
+// accepts a subset of what net/http accepts, and parses it the same way. Leave all other messages to net/http.
 package http1
 
 import (
@@ -31,7 +30,7 @@ type Parser struct {
 // headerLine is a valid line of a head.
 type headerLine struct{ text, name, value string }
 
-// parseLine returns false if the line is invalid, or makes its message more than ordinary.
+// parseLine returns false if the line is invalid, or needs a feature that only net/http has.
 func parseLine(text string) (_ headerLine, ok bool) {
 	name, value, ok := strings.Cut(text, ":")
 	value = strings.Trim(value, " \t")

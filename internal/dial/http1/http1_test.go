@@ -13,7 +13,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// ordinary has requests that must take the fast way, and odd has those that net/http must judge.
+// ordinary has requests that must take the fast path, and odd has those that net/http must judge.
 var (
 	ordinary = []string{
 		"GET / HTTP/1.1\r\nHost: h\r\n\r\n",

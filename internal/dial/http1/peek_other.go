@@ -4,7 +4,7 @@ package http1
 
 type peekState struct{}
 
-// Peek knows nothing on this system.
+// Peek is not supported on this system, and reports nothing.
 func (*Peeker) Peek() (hasData bool, err error) { return false, nil }
 
 func (*peekState) receive(uintptr) {}

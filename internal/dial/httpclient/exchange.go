@@ -26,7 +26,7 @@ type Exchange struct {
 }
 
 // Send sends a request to the service of the client. For small requests it takes far less CPU time
-// than RoundTrip. Close the body of the response, then call Finish, also after an error.
+// than RoundTrip. Close the body of the response, then call Finish, even after an error.
 func (c *Client) Send(ctx context.Context, x *Exchange) (*http.Response, error) {
 	x.Request.ContentLength = int64(len(x.Payload))
 	if response, err := c.http1.send(ctx, x); !errors.Is(err, errNotOrdinary) {
@@ -38,7 +38,7 @@ func (c *Client) Send(ctx context.Context, x *Exchange) (*http.Response, error) 
 	case len(x.Payload) > alwaysSent:
 		req.GetBody = x.openPayload
 	case len(x.Payload) > 0:
-		// net/http sends a reader that it knows in one piece with the headers.
+		// net/http sends the body together with the headers if it recognizes the reader's type.
 		payload := bytes.Clone(x.Payload)
 		req.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(payload)), nil }
 	}

@@ -22,7 +22,7 @@ const (
 	// maxResponseHeader limits the headers of a response.
 	maxResponseHeader = 256 << 10
 	maxIdle           = 1 << 10
-	// recentUse is shorter than any time after which services close idle connections.
+	// recentUse is shorter than the idle timeout of any service.
 	recentUse = 100 * time.Millisecond
 	// alwaysSent is the size of requests that an idle connection takes without waiting.
 	alwaysSent = 4 << 10
@@ -40,7 +40,7 @@ type http1Transport struct {
 	idleTimeout time.Duration
 
 	mu      sync.Mutex
-	idle    []*http1Conn // the last one was used last
+	idle    []*http1Conn // the most recently used one is last
 	cleanup *time.Timer  // runs while there are idle connections
 	// isClosing: connections that become idle are closed, until the next request.
 	isClosing bool
@@ -213,7 +213,7 @@ func (c *http1Conn) receive(x *Exchange) (*http.Response, error) {
 	return response, nil
 }
 
-// receiveSlowly reads the head of any answer, and skips those that only inform.
+// receiveSlowly reads the head of any answer, and skips informational (1xx) responses.
 func (c *http1Conn) receiveSlowly(req *http.Request) (*http.Response, error) {
 	for {
 		response, err := http.ReadResponse(c.in, req)
@@ -283,7 +283,7 @@ func (t *http1Transport) takeIdle(isReplayable bool) *http1Conn {
 			return c
 		}
 
-		// Some services announce that they close an idle connection. That is no answer.
+		// Some services announce that they close an idle connection. Don't mistake that for a response.
 		if hasData, err := c.peeker.Peek(); !hasData && err == nil {
 			return c
 		}
@@ -307,7 +307,7 @@ func (t *http1Transport) keep(c *http1Conn) {
 	}
 }
 
-// closeOld closes the connections that nobody has used for long.
+// closeOld closes the connections that have been idle for too long.
 func (t *http1Transport) closeOld() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

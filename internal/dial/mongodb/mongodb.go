@@ -41,7 +41,7 @@ const (
 	connectTimeout   = 5 * time.Second
 )
 
-// Options complete a URL with settings that stand beside it.
+// Options are settings that are configured outside the URL.
 type Options struct {
 	// Database replaces that of the URL, which then only authenticates.
 	Database string

@@ -174,7 +174,7 @@ func TestTheTLSBlockReplacesTheSettingsOfTheURL(t *testing.T) {
 		t.Errorf("both: %v", err)
 	}
 
-	// The server has no TLS, and the connection must not go on without it.
+	// The server has no TLS, and the connection must not continue without it.
 	server := harness.MariaDB(t)
 	c, err := mysql.Parse(server.URL("mysql"), opt)
 	if err != nil {

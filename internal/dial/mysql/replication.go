@@ -20,7 +20,7 @@ type ReplicationOptions struct {
 	// ServerID identifies the reader. The server ends an older reader with the same id.
 	ServerID  uint32
 	IsMariaDB bool
-	// Heartbeat is how often an idle server reports.
+	// Heartbeat is how often an idle server sends a heartbeat.
 	Heartbeat time.Duration
 	// Events is how many events are received in advance.
 	Events int

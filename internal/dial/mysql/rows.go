@@ -21,7 +21,7 @@ type Column struct {
 	// Type is that of the binary log (MYSQL_TYPE_…).
 	Type       byte
 	IsUnsigned bool
-	// Charset is the character set of a text. "binary" means that the value is no text.
+	// Charset is the character set of a text. "binary" means that the value is not text.
 	Charset string
 	// Labels are the values of an ENUM or SET.
 	Labels []string

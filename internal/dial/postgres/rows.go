@@ -169,7 +169,7 @@ func appendScalar(dst, value []byte, kind valueKind) []byte {
 }
 
 // appendTime turns "2026-10-04 09:15:23.9+00" into "2026-10-04T09:15:23.9Z". Other forms,
-// such as infinity and years before Christ, stay as they are.
+// such as infinity and BC dates, stay as they are.
 func appendTime(dst, value []byte) []byte {
 	if len(value) < len("2006-01-02 15:04:05") || value[4] != '-' || value[10] != ' ' || value[len(value)-1] == 'C' {
 		return jsontext.AppendString(dst, value)
@@ -190,7 +190,7 @@ func appendTime(dst, value []byte) []byte {
 // appendArray turns {1,NULL,"a \"b\""} into a JSON array. Arrays with several dimensions are
 // nested.
 func appendArray(dst, value []byte, kind valueKind) []byte {
-	if len(value) > 0 && value[0] == '[' { // other bounds than usual: [0:1]={1,2}
+	if len(value) > 0 && value[0] == '[' { // explicit bounds: [0:1]={1,2}
 		value = value[bytes.IndexByte(value, '=')+1:]
 	}
 

@@ -24,13 +24,13 @@ import (
 // the endpoint's address asks for it.
 type Config struct {
 	Required           bool   `yaml:"required" default:"false" doc:"Refuse connections without TLS."`
-	CAFile             string `yaml:"ca_file" names:"file" doc:"PEM file with the certificate authorities to trust. The default is those of the system. On a listening input, clients then need a certificate."`
+	CAFile             string `yaml:"ca_file" names:"file" doc:"PEM file with the certificate authorities to trust. The default is the system's trust store. On a listening input, clients then need a certificate."`
 	CertFile           string `yaml:"cert_file" names:"file" doc:"Certificate of this side with its chain: PEM, or PKCS#12 (.p12, .pfx) with the key."`
 	KeyFile            string `yaml:"key_file" names:"file" doc:"PEM file with the private key. Not needed if cert_file contains the key."`
 	CertPassword       string `yaml:"cert_password" secret:"true" doc:"Password of the private key, or of a PKCS#12 cert_file."`
 	AcceptInvalidCerts bool   `yaml:"accept_invalid_certs" default:"false" doc:"Do not verify the server certificate. Only for tests: an attacker on the network can read and change all data."`
 
-	// Ciphers limits those of TLS 1.2, see ParseCiphers.
+	// Ciphers limits the TLS 1.2 cipher suites, see ParseCiphers.
 	Ciphers string
 }
 
@@ -52,7 +52,7 @@ func (c *Config) WithScheme(scheme, address string) string {
 	return scheme + "://" + address
 }
 
-// WarnInsecure is for the log of each run.
+// WarnInsecure logs a warning if certificates aren't verified. Each run calls it.
 func (c *Config) WarnInsecure(log *slog.Logger, endpoint string) {
 	if c.AcceptInvalidCerts {
 		log.Warn(endpoint + ": certificates are not checked, so anybody on the way can read and change everything (remove tls.accept_invalid_certs)")
@@ -156,8 +156,8 @@ func (c *Config) Server(rules *access.Rules) (*tls.Config, error) {
 	return out, nil
 }
 
-// ParseCiphers reads names of OpenSSL, such as ECDHE-RSA-AES256-GCM-SHA384, with colons
-// between them. "" are the defaults.
+// ParseCiphers parses a colon-separated list of OpenSSL cipher names, such as
+// ECDHE-RSA-AES256-GCM-SHA384. "" selects the defaults.
 func ParseCiphers(list string) (ids []uint16, err error) {
 	if list == "" {
 		return nil, nil
@@ -166,7 +166,7 @@ func ParseCiphers(list string) (ids []uint16, err error) {
 	known := map[string]uint16{}
 	for _, suite := range tls.CipherSuites() {
 		name := strings.NewReplacer("TLS_", "", "_WITH_AES_", "_AES", "_WITH", "", "POLY1305_SHA256", "POLY1305").Replace(suite.Name)
-		if strings.HasPrefix(name, "ECDHE") { // the others are those of TLS 1.3, which needs no choice
+		if strings.HasPrefix(name, "ECDHE") { // the others are TLS 1.3 suites, which aren't configurable
 			known[strings.ReplaceAll(name, "_", "-")] = suite.ID
 		}
 	}
@@ -223,7 +223,7 @@ func (c *Config) loadCertificate(rules *access.Rules) (tls.Certificate, error) {
 	return out, nil
 }
 
-// decryptKey returns the text of a PEM file with its private key in plain.
+// decryptKey returns the text of a PEM file with its private key decrypted.
 func (c *Config) decryptKey(text []byte) ([]byte, error) {
 	for rest := text; ; {
 		var block *pem.Block

@@ -1,6 +1,5 @@
-// Package fleettest is what tests of whole clusters share: binaries built once,
-// fleets that end with their test, routes from CSV to parts, and what a log has
-// to say about a node that lost its partitions.
+// Package fleettest has helpers for tests of whole clusters: binaries that are built once, fleets that
+// end with their test, routes from CSV to parts, and checks of node logs.
 package fleettest
 
 import (
@@ -106,7 +105,7 @@ func Start(t testing.TB, f *fleet.Fleet, names ...string) {
 	Members(t, f, len(names))
 }
 
-// Members waits until n nodes are active, and voters where the nodes vote.
+// Members waits until n nodes are active. With the embedded raft, they must also be voters.
 func Members(t testing.TB, f *fleet.Fleet, n int) {
 	t.Helper()
 	if f.Coordinator == "" {
@@ -239,7 +238,7 @@ func CheckParts(t testing.TB, dir string, n int64) {
 	NoSpools(t, dir)
 }
 
-// NoSpools checks that nothing half-made is left beside the parts.
+// NoSpools checks that no unfinished files are left beside the parts.
 func NoSpools(t testing.TB, dir string) {
 	t.Helper()
 	left, err := filepath.Glob(filepath.Join(dir, ".spool*"))
