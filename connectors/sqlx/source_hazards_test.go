@@ -208,3 +208,26 @@ func TestAQueueWhoseServerIsDownIsRetried(t *testing.T) {
 		}
 	}
 }
+
+// An output that drops repeated ids would lose a row that took over the id of a deleted one.
+func TestRowsWithEqualCursorValuesKeepTheirIDs(t *testing.T) {
+	t.Parallel()
+	db := newSQLite(t)
+	db.exec(t, "CREATE TABLE events (id integer PRIMARY KEY, day integer NOT NULL)")
+	db.exec(t, "INSERT INTO events VALUES (1, 5), (2, 5)")
+	lastID := func() string {
+		batch, err := openDraining(t, db.url, "table: events, cursor_column: day").Read(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		id, _ := batch.Meta(batch.Len()-1, route.MessageIDKey)
+		return string(id)
+	}
+
+	before := lastID()
+	db.exec(t, "DELETE FROM events WHERE id = 1")
+	if after := lastID(); after != before || after == "" {
+		t.Errorf("row 2 had the id %q, and now has %q", before, after)
+	}
+}

@@ -280,7 +280,7 @@ func (r *cursorReader) fillBatch(ctx context.Context, batch *message.Batch) erro
 		} else {
 			batch.Arena = append(batch.Arena, '\n')
 			batch.Add(start, size, r.number, r.number+1)
-			if !isNumber {
+			if hasKey := bytes.Count(places[placeStart:], []byte{0}) > 1; hasKey || !isNumber || r.number != value {
 				// The number of such a row changes when others are deleted. Its id must not.
 				hasIDs = true
 				batch.AddMeta(route.MessageIDKey, slices.Concat([]byte(r.claim.Identity()+"/"), bytes.ReplaceAll(places[placeStart:len(places)-1], []byte{0}, []byte{'/'})))
