@@ -456,7 +456,7 @@ func (d *decoder) checkRoute(n *node, k *routeKeys) {
 		if _, err := checkStore(k.CheckpointStore, storeTypesOf(d.types)); err != nil {
 			d.fail(place("checkpoint_store"), "checkpoint_store", err.Msg, err.Hint)
 		} else if k.Commit == CommitTransactional {
-			d.fail(place("checkpoint_store"), "checkpoint_store", "commit: transactional stores the position in the output", "remove checkpoint_store, or use commit: separate")
+			d.fail(place("checkpoint_store"), "checkpoint_store", "commit: transactional stores the position in the output", "remove checkpoint_store")
 		}
 	}
 }

@@ -34,11 +34,15 @@ var unsupportedStores = []string{"abfs", "az", "etcd", "gs", "kafka"}
 // checkStore validates a checkpoint_store. Errors contain only the scheme of the URL,
 // because the rest may contain a password.
 func checkStore(rawURL string, types []StoreType) (StoreType, *ConfigError) {
-	if rawURL == "coordinator" || rawURL == "memory" {
+	if rawURL == "coordinator" {
 		return StoreType{}, nil
 	}
 
 	const hint = "coordinator or postgres://host/db"
+	if rawURL == "memory" {
+		return StoreType{}, &ConfigError{Msg: "memory would lose the position at each restart", Hint: hint}
+	}
+
 	scheme, rest, isURL := strings.Cut(rawURL, "://")
 	if !isURL {
 		return StoreType{}, &ConfigError{Msg: "a store in the source database (a bare name) is not supported yet", Hint: hint}

@@ -54,7 +54,6 @@ func TestGuaranteesOfRealEndpoints(t *testing.T) {
 		{file, parts, "shared_storage: true", route.ExactlyOnce},
 		{kafka, parts, "", route.ExactlyOnce},
 		{static, parts, "", route.ExactlyOnce},
-		{file, parts, "checkpoint_store: memory", route.AtLeastOnce},
 
 		{kafka, sqlx, "", route.ExactlyOnce},
 		{kafka + stages, sqlx, "", route.ExactlyOnce},
