@@ -215,23 +215,21 @@ func parseDuration(a []any) (any, error) {
 
 func startOf(t time.Time, unit string) time.Time {
 	year, month, day := t.Date()
-	hour, minute, second := t.Clock()
 	switch unit {
 	case "year":
-		month, day, hour, minute, second = 1, 1, 0, 0, 0
+		month, day = 1, 1
 	case "quarter":
-		month, day, hour, minute, second = (month-1)/3*3+1, 1, 0, 0, 0
+		month, day = (month-1)/3*3+1, 1
 	case "month":
-		day, hour, minute, second = 1, 0, 0, 0
+		day = 1
 	case "week":
-		day, hour, minute, second = day-weekday(t)+1, 0, 0, 0
+		day = day - weekday(t) + 1
 	case "day":
-		hour, minute, second = 0, 0, 0
 	default: // An hour may repeat when clocks change, so don't look it up by its number.
-		return time.Unix(t.Unix()-int64((minute*60+second)%unitSeconds[unit]), 0).In(t.Location())
+		return time.Unix(t.Unix()-int64((t.Minute()*60+t.Second())%unitSeconds[unit]), 0).In(t.Location())
 	}
 
-	return time.Date(year, month, day, hour, minute, second, 0, t.Location())
+	return time.Date(year, month, day, 0, 0, 0, 0, t.Location())
 }
 
 func endOf(t time.Time, unit string) time.Time {

@@ -126,7 +126,7 @@ func Infer(spec *Spec, types Types) Inference {
 
 		j := newLegJudge(spec, leg, input, output, types)
 		j.judgeLeg()
-		j.checkWay(types)
+		j.checkSkipping(types)
 		name, letters := "output", "dlq"
 		if leg.Through != nil {
 			name, letters = leg.Name, leg.Name+" dlq"
@@ -274,7 +274,7 @@ func (j *legJudge) limitGuarantee(g Guarantee, raise string) {
 
 func (j *legJudge) judgeLeg() {
 	if j.spec.Commit == CommitTransactional && j.sink.Repeat != RepeatByTransaction {
-		j.conflicts = append(j.conflicts, fmt.Sprintf("commit: transactional needs a transactional output, %s is none", j.output.Endpoint.Type))
+		j.conflicts = append(j.conflicts, fmt.Sprintf("commit: transactional needs a transactional output, and %s is not one", j.output.Endpoint.Type))
 	}
 
 	if j.sink.Discards {
@@ -292,7 +292,7 @@ func (j *legJudge) judgeLeg() {
 		j.addReason("Is a repeated request answered like the first one?", "unknown", "the service decides; http sends an Idempotency-Key")
 		j.limitGuarantee(AtLeastOnce, "an output without request")
 		if j.sink.Repeat == RepeatByName {
-			j.conflicts = append(j.conflicts, "an answer may change when a request is repeated, so a part could not be made again: name_by: source_position cannot be used after a request")
+			j.conflicts = append(j.conflicts, "an answer may change when a request is repeated, so a part could not be rebuilt: name_by: source_position cannot be used after a request")
 		}
 	}
 
@@ -314,8 +314,8 @@ func (j *legJudge) judgeLeg() {
 	j.checkBadRecords()
 }
 
-// checkWay asks whether a leg can skip the records that it has passed, when a slower one reads them again.
-func (j *legJudge) checkWay(types Types) {
+// checkSkipping asks whether a leg can skip the records that it has passed, when a slower one reads them again.
+func (j *legJudge) checkSkipping(types Types) {
 	if j.output.Through == nil || j.sink.Discards || j.source.Resume == ResumeNever {
 		return
 	}
@@ -331,7 +331,7 @@ func (j *legJudge) checkWay(types Types) {
 		j.addReason(question, "no", "the switch may choose another output")
 		j.limitGuarantee(AtLeastOnce, "an input with numbered records, such as kafka or file, without pack or unpack before the switch")
 		if j.sink.Repeat == RepeatByName {
-			j.conflicts = append(j.conflicts, "the switch may choose another output after a crash, so a part could not be made again (leave out name_by: source_position)")
+			j.conflicts = append(j.conflicts, "the switch may choose another output after a crash, so a part could not be rebuilt (leave out name_by: source_position)")
 		}
 	case j.output.HasChoice(ChoiceStored, j.spec, types):
 		j.addReason(question, "yes", "the choice of the switch is committed first")
@@ -437,7 +437,7 @@ func (j *legJudge) checkStore() {
 
 	const question = "Does the stored position survive a crash?"
 	scheme, _, _ := strings.Cut(j.spec.CheckpointStore, "://")
-	if scheme == "memory" {
+	if scheme == "memory" { // only in a Spec that wasn't decoded
 		j.addReason(question, "no", "checkpoint_store: memory loses positions when the process ends")
 		j.limitGuarantee(AtLeastOnce, "checkpoint_store: coordinator")
 		return
@@ -472,7 +472,7 @@ func (j *legJudge) checkStages() {
 			j.addReason(question, "no", s.name+why)
 			j.limitGuarantee(AtLeastOnce, "no "+s.name)
 			if j.sink.Repeat == RepeatByName {
-				j.conflicts = append(j.conflicts, fmt.Sprintf("%s depends on earlier messages, so a part could not be made again: it cannot be used with name_by: source_position", s.name))
+				j.conflicts = append(j.conflicts, fmt.Sprintf("%s depends on earlier messages, so a part could not be rebuilt: it cannot be used with name_by: source_position", s.name))
 			}
 		case !s.ReplaySame && j.sink.Repeat != RepeatByTransaction && j.sink.Repeat != RepeatByTruncation:
 			// Transactions and appended files are exempt, because they roll back or truncate the first result.
@@ -480,7 +480,7 @@ func (j *legJudge) checkStages() {
 			j.addReason(question, "no", s.name+" may give another result the second time")
 			j.limitGuarantee(AtLeastOnce, "no "+s.name)
 			if j.sink.Repeat == RepeatByName {
-				j.conflicts = append(j.conflicts, fmt.Sprintf("%s may give another result the second time, so a part could not be made again: it cannot be used with name_by: source_position", s.name))
+				j.conflicts = append(j.conflicts, fmt.Sprintf("%s may give another result the second time, so a part could not be rebuilt: it cannot be used with name_by: source_position", s.name))
 			}
 		}
 	}
@@ -491,7 +491,7 @@ func (j *legJudge) checkStages() {
 
 	for _, s := range j.stages {
 		if s.Shape == ShapeHold && j.output.Through != nil {
-			j.conflicts = append(j.conflicts, s.name+" cannot be used with an output that leads to others yet")
+			j.conflicts = append(j.conflicts, s.name+" cannot be used with fanout, switch or request yet")
 		}
 
 		if s.Shape == ShapeSplit && j.sink.Repeat == RepeatByName {

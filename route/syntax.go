@@ -397,7 +397,7 @@ func (p *expressionParser) parseUnary() ast.Node {
 		return withLocation(p, &ast.UnaryNode{Operator: operator, Node: node}, from)
 	}
 
-	isNumber := p.token.kind == numberToken
+	isNumber := p.token.kind == numberToken // a bracket after it ends an interval
 	node := p.parsePrimary()
 	for {
 		switch {
@@ -412,7 +412,7 @@ func (p *expressionParser) parseUnary() ast.Node {
 			if p.accept("(") {
 				node = p.parseMethod(node.(*ast.MemberNode), from)
 			}
-		case !isNumber && p.accept("["): // after a number, it ends an interval
+		case !isNumber && p.accept("["):
 			node = p.parseIndex(node, from)
 		default:
 			return node

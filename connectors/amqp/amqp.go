@@ -138,5 +138,5 @@ func sinkCapabilities(config any) route.SinkCapabilities {
 		return route.SinkCapabilities{Locality: route.Shared, Why: "no_persistence: a restart of the server loses messages", Raise: "no_persistence: false"}
 	}
 
-	return route.SinkCapabilities{Durable: true, Locality: route.Shared, Why: "RabbitMQ keeps a repeated message as another one", Raise: "an output that recognizes a repeated write"}
+	return route.SinkCapabilities{Durable: true, Locality: route.Shared, Why: "RabbitMQ stores a repeated message twice", Raise: "an output that recognizes a repeated write"}
 }

@@ -163,5 +163,5 @@ func sinkCapabilities(config any) route.SinkCapabilities {
 		return route.SinkCapabilities{Repeat: route.RepeatByKey, Window: "5m0s", Durable: true, Locality: route.Shared, Why: "AWS drops a message whose deduplication id it remembers"}
 	}
 
-	return route.SinkCapabilities{Durable: true, Locality: route.Shared, Why: "AWS keeps a repeated message as another one", Raise: "a FIFO queue or topic"}
+	return route.SinkCapabilities{Durable: true, Locality: route.Shared, Why: "AWS stores a repeated message twice", Raise: "a FIFO queue or topic"}
 }

@@ -67,7 +67,7 @@ func TestEveryEndpointHasAnExampleOfEachSide(t *testing.T) {
 	}
 }
 
-// refused are pairs that cannot run: a part that was promised could not be made again.
+// refused are pairs that cannot run: a part that was promised could not be rebuilt.
 func refused(in, out endpoint) bool {
 	_, err := route.DecodeRoute("r", "input: {"+in.yaml+"}\noutput: {"+out.yaml+"}\n", builtin.Registry())
 	return err != nil && strings.Contains(err.Error(), "cannot be used") || err != nil && strings.Contains(err.Error(), "needs an input")

@@ -26,7 +26,7 @@ func newSink(config any, site connectors.Site) (connectors.Sink, error) {
 	}
 
 	if client.config.LookupQuery != "" && site.Leg != "" {
-		return nil, connectors.Permanent(client.wrapError("lookup_query", errors.New("it answers questions, and writes nothing")), "use this output in request.to")
+		return nil, connectors.Permanent(client.wrapError("lookup_query", errors.New("it only answers requests and writes nothing")), "use this output in request.to")
 	}
 
 	return &sink{client}, nil

@@ -330,7 +330,7 @@ func TestATakeoverWaitsForTheLock(t *testing.T) {
 // An existing file is continued unchanged. If another program left its last record without a
 // delimiter, our first record doesn't join it. The delimiter is written only after the length of
 // the file is known.
-func TestAFoundFileIsGoneOnWith(t *testing.T) {
+func TestAnExistingFileIsContinued(t *testing.T) {
 	t.Parallel()
 	for _, compression := range []string{"none", "gzip", "zstd", "lz4"} {
 		for before, want := range map[string]string{"": "a\nb\n", "x\n": "x\na\nb\n", "x\ny": "x\ny\na\nb\n"} {

@@ -5,11 +5,10 @@ import (
 	"errors"
 	"unicode/utf8"
 
+	"github.com/google/uuid"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
-
-	"github.com/google/uuid"
 
 	"github.com/mqbridge/mqb/connectors/delivery"
 	"github.com/mqbridge/mqb/message"

@@ -115,7 +115,7 @@ func (w *writer) fillRequest(r *request, batch *message.Batch, i int) (err error
 	req := &r.Request
 	r.url = *w.target
 	req.Method, req.URL, req.Host, req.Header = cmp.Or(w.config.Method, http.MethodPost), &r.url, w.target.Host, r.headers.header
-	if err := w.steer(req, batch, i); err != nil {
+	if err := w.applyOverrides(req, batch, i); err != nil {
 		return err
 	}
 
@@ -157,8 +157,8 @@ var (
 	acceptEncoding = []string{"gzip, zstd, lz4"}
 )
 
-// steer applies the metadata that chooses method and path.
-func (w *writer) steer(req *http.Request, batch *message.Batch, i int) error {
+// applyOverrides applies the metadata that chooses method and path.
+func (w *writer) applyOverrides(req *http.Request, batch *message.Batch, i int) error {
 	if method, ok := batch.Meta(i, metaMethod); ok && string(method) != req.Method {
 		if !httpguts.ValidHeaderFieldName(string(method)) {
 			return w.dataError(fmt.Errorf("the metadata %s is not a method", metaMethod))

@@ -134,7 +134,7 @@ func (c *Config) Validate(route.Side) (errs []error) {
 
 	refuse(c.Auth.OAuth2 != nil && c.Auth.SigV4 != nil, "auth", "has two kinds of credentials", "keep oauth2 or aws_sigv4")
 	refuse(c.Upsert == nil && c.Query == nil, "upsert", "is missing", "upsert: {path: /documents}")
-	refuse(c.Query != nil && (c.Upsert != nil || c.Delete != nil || c.Operation != ""), "query", "answers questions, and writes nothing", "remove upsert, delete and operation, or use two endpoints")
+	refuse(c.Query != nil && (c.Upsert != nil || c.Delete != nil || c.Operation != ""), "query", "only answers requests and writes nothing", "remove upsert, delete and operation, or use two endpoints")
 	if c.Query != nil {
 		c.Query.validate(refuse)
 	}
@@ -208,7 +208,7 @@ func (r *Result) validate(field string, refuse route.Refuser) {
 
 func (c *Config) capabilities() route.SinkCapabilities {
 	if c.Query != nil {
-		return route.SinkCapabilities{Answers: true, Durable: true, Locality: route.Shared, Why: "it answers questions, and stores nothing"}
+		return route.SinkCapabilities{Answers: true, Durable: true, Locality: route.Shared, Why: "it only answers requests and stores nothing"}
 	}
 
 	return route.SinkCapabilities{Durable: true, Locality: route.Shared, Why: "a repeated document replaces itself only if it has an id"}

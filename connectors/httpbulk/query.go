@@ -51,8 +51,8 @@ func (c *Config) AnswerLookups(concurrency int) {
 	}
 }
 
-// asker is a connectors.ReplyWriter that answers with the service's response.
-type asker struct {
+// queryWriter is a connectors.ReplyWriter that answers with the service's response.
+type queryWriter struct {
 	*writer
 	query    *Query
 	question *route.Template
@@ -65,14 +65,14 @@ func newAsker(s *sink, claim connectors.Claim) (connectors.Writer, error) {
 	}
 
 	w := &writer{sink: s, claim: claim, render: route.RenderOptions{JSON: true, Identity: claim.Identity()}, life: wait.NewLifetime()}
-	return &asker{writer: w, query: s.config.Query, question: question}, nil
+	return &queryWriter{writer: w, query: s.config.Query, question: question}, nil
 }
 
 // Write has nothing to do: queries change nothing.
-func (*asker) Write(context.Context, *message.Batch, int, int) error { return nil }
+func (*queryWriter) Write(context.Context, *message.Batch, int, int) error { return nil }
 
 // WriteReply implements connectors.ReplyWriter. A query that found nothing has no answer.
-func (a *asker) WriteReply(ctx context.Context, batch *message.Batch, i, j int, replies *message.Batch) error {
+func (a *queryWriter) WriteReply(ctx context.Context, batch *message.Batch, i, j int, replies *message.Batch) error {
 	ctx, cancel := a.life.Limit(ctx)
 	defer cancel()
 
@@ -99,7 +99,7 @@ func (a *asker) WriteReply(ctx context.Context, batch *message.Batch, i, j int, 
 	return refused.AsError()
 }
 
-func (a *asker) askOne(ctx context.Context, batch *message.Batch, i int, replies *message.Batch) error {
+func (a *queryWriter) askOne(ctx context.Context, batch *message.Batch, i int, replies *message.Batch) error {
 	body, isComplete := a.question.Append(nil, batch, i, a.render)
 	if !isComplete {
 		return a.dataError(errMissingValue)
@@ -116,7 +116,7 @@ func (a *asker) askOne(ctx context.Context, batch *message.Batch, i int, replies
 var errMissingValue = errors.New("a value of the question is missing in the message")
 
 // appendQuestions returns a body with the questions of messages [i, end).
-func (a *asker) appendQuestions(batch *message.Batch, i, j int) (body []byte, end int, err error) {
+func (a *queryWriter) appendQuestions(batch *message.Batch, i, j int) (body []byte, end int, err error) {
 	before, after, _ := strings.Cut(a.query.Envelope, "{requests}")
 	isArray := a.query.Format == "json_array"
 	if isArray {
@@ -151,7 +151,7 @@ func (a *asker) appendQuestions(batch *message.Batch, i, j int) (body []byte, en
 	return body, end, nil
 }
 
-func (a *asker) askAll(ctx context.Context, body []byte, batch *message.Batch, i, j int, replies *message.Batch, refused *connectors.RowsError) error {
+func (a *queryWriter) askAll(ctx context.Context, body []byte, batch *message.Batch, i, j int, replies *message.Batch, refused *connectors.RowsError) error {
 	answer, err := a.post(ctx, body)
 	if err != nil {
 		return err
@@ -171,7 +171,7 @@ func (a *asker) askAll(ctx context.Context, body []byte, batch *message.Batch, i
 	return nil
 }
 
-func (a *asker) post(ctx context.Context, body []byte) ([]byte, error) {
+func (a *queryWriter) post(ctx context.Context, body []byte) ([]byte, error) {
 	contentType := "application/json"
 	if a.query.Format == "ndjson" && !a.query.PerMessage {
 		contentType = "application/x-ndjson"
@@ -186,7 +186,7 @@ func (a *asker) post(ctx context.Context, body []byte) ([]byte, error) {
 }
 
 // addReply adds the answer to one question.
-func (a *asker) addReply(entry gjson.Result, question *message.Message, replies *message.Batch) error {
+func (a *queryWriter) addReply(entry gjson.Result, question *message.Message, replies *message.Batch) error {
 	if a.query.Error != "" {
 		if reason := at(entry, a.query.Error); reason.Exists() && reason.Type != gjson.Null {
 			return a.dataError(fmt.Errorf("the service refused the question: %s", reason))

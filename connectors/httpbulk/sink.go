@@ -38,9 +38,9 @@ type sink struct {
 	tokens  oauth2.TokenSource // nil without OAuth2
 	login   *httpclient.Client // of the OAuth2 server, or nil
 
-	mu       sync.Mutex
-	identity aws.CredentialsProvider // with AWS signatures, loaded on first use
-	asker    *http.Client            // of identity
+	mu             sync.Mutex
+	identity       aws.CredentialsProvider // with AWS signatures, loaded on first use
+	identityClient *http.Client            // of identity
 }
 
 func newSink(name string, c *Config, spec *route.Spec) (*sink, error) {
@@ -105,8 +105,8 @@ func (s *sink) Close() error {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.asker != nil {
-		s.asker.CloseIdleConnections()
+	if s.identityClient != nil {
+		s.identityClient.CloseIdleConnections()
 	}
 
 	return nil
@@ -221,7 +221,7 @@ func (s *sink) credentials(ctx context.Context, sign *SigV4) (aws.Credentials, e
 			return aws.Credentials{}, err
 		}
 
-		s.identity, s.asker = aws.NewCredentialsCache(config.Credentials), client
+		s.identity, s.identityClient = aws.NewCredentialsCache(config.Credentials), client
 	}
 
 	return s.identity.Retrieve(ctx)

@@ -141,7 +141,7 @@ func Type() connectors.Type {
 			Outputs: []route.Example{{YAML: `ibmmq: {url: "h:5672", queue: B}`}},
 			Source:  sourceCapabilities,
 			Sink: func(any) route.SinkCapabilities {
-				return route.SinkCapabilities{Durable: true, Locality: route.Shared, Why: "IBM MQ keeps a repeated message as another one", Raise: "an output that recognizes a repeated write"}
+				return route.SinkCapabilities{Durable: true, Locality: route.Shared, Why: "IBM MQ stores a repeated message twice", Raise: "an output that recognizes a repeated write"}
 			},
 			URIs: []route.URI{{Scheme: "ibmmq", Host: "url", Path: "queue"}},
 		},

@@ -50,8 +50,8 @@ func TestALeaderThatDiesLosesNothingAndKeepsTheOrder(t *testing.T) {
 	}
 }
 
-// goesOn reports whether a partition would retry with a new run.
-func goesOn(ctx context.Context, err error) bool {
+// isRetryable reports whether a partition would retry with a new run.
+func isRetryable(ctx context.Context, err error) bool {
 	c := connectors.Classify(err)
 	return ctx.Err() == nil && (c == connectors.ClassConnection || c == connectors.ClassRetryable)
 }
@@ -81,7 +81,7 @@ func writeNumbers(ctx context.Context, t *testing.T, s *sink, batches, size int,
 				break
 			}
 
-			if !goesOn(ctx, err) {
+			if !isRetryable(ctx, err) {
 				return err
 			}
 
@@ -125,7 +125,7 @@ func readNumbers(ctx context.Context, t *testing.T, s *source, n int) error {
 		return nil
 	}
 	for {
-		if err := run(); err == nil || !goesOn(ctx, err) {
+		if err := run(); err == nil || !isRetryable(ctx, err) {
 			return err
 		}
 	}

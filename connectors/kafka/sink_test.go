@@ -223,7 +223,7 @@ func TestKeysHeadersAndIdsOfWhatIsWritten(t *testing.T) {
 
 // If empty ids were passed on, all such messages would share a key and a partition, and readers would
 // treat them as duplicates.
-func TestWhatIsNoIdIsNotPassedOnAsOne(t *testing.T) {
+func TestInvalidIDsAreNotPassedOn(t *testing.T) {
 	t.Parallel()
 	b := harness.Kafka(t)
 	from, to := b.Topic(t, 1), b.Topic(t, 1)

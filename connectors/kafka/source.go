@@ -72,7 +72,7 @@ func (s *source) Identify(ctx context.Context, p connectors.Partition, recorded 
 		return "", s.wrapError("identify "+p.ID, &connectors.Error{
 			Class: connectors.ClassRetryable,
 			Err:   fmt.Errorf("the topic does not exist any more: %w", kerr.UnknownTopicOrPartition),
-			Hint:  "the position is in the one that was there; if it is gone for good, create it and give the route the position of the new one (mqbctl checkpoint reset)",
+			Hint:  "the stored position belongs to this topic; if it was deleted, create it again and reset the position (mqbctl checkpoint reset)",
 		})
 	}
 

@@ -19,8 +19,8 @@ import (
 const (
 	// eventsAhead is how many events are received in advance. The server limits each to 8 KiB, unless a row is larger.
 	eventsAhead = 64
-	// farewell bounds the attempt to end the session on the server.
-	farewell = 500 * time.Millisecond
+	// closeTimeout bounds the attempt to end the session on the server.
+	closeTimeout = 500 * time.Millisecond
 )
 
 // reader makes batches of what the server streams.

@@ -224,7 +224,7 @@ func (s *server) openStream(ctx context.Context, serverID uint32, after history)
 // event.
 func (s *server) closeStream(syncer *replication.BinlogSyncer) {
 	if session := syncer.LastConnectionID(); session > 0 {
-		ctx, cancel := context.WithTimeout(context.Background(), farewell)
+		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
 		_, _ = s.db.ExecContext(ctx, fmt.Sprintf("KILL %d", session))
 	}

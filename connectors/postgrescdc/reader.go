@@ -22,8 +22,8 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// farewell is how long a closing reader waits for the server to take its last report.
-const farewell = 500 * time.Millisecond
+// closeTimeout is how long a closing reader waits for the server to take its last report.
+const closeTimeout = 500 * time.Millisecond
 
 // A reader that is more than backlogAge behind lets changes gather for backlogPause. Otherwise the
 // server would spend most of its time on waking the reader for each small transaction.
@@ -407,7 +407,7 @@ func (r *reader) Close() error {
 	}
 
 	conn := r.conn.PgConn().Conn()
-	_ = conn.SetDeadline(time.Now().Add(farewell))
+	_ = conn.SetDeadline(time.Now().Add(closeTimeout))
 	r.conn.PgConn().Frontend().Send(&pgproto3.Terminate{})
 	if err := r.conn.PgConn().Frontend().Flush(); err == nil {
 		_, _ = io.Copy(io.Discard, conn)

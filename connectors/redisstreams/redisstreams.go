@@ -85,7 +85,7 @@ func Type() connectors.Type {
 				}
 			},
 			Sink: func(any) route.SinkCapabilities {
-				return route.SinkCapabilities{Durable: true, Locality: route.Shared, Why: "a stream keeps a repeated entry as another one", Raise: "an output that recognizes a repeated write"}
+				return route.SinkCapabilities{Durable: true, Locality: route.Shared, Why: "a stream stores a repeated entry twice", Raise: "an output that recognizes a repeated write"}
 			},
 			URIs: []route.URI{{Scheme: "redis", Driver: true}, {Scheme: "rediss", Driver: true}},
 			// More connections to one stream don't make it faster: use partitions of the route.

@@ -27,7 +27,7 @@ import (
 )
 
 // These are errors of the connection and of the server, at the start and later.
-func TestThePasswordStandsInNoError(t *testing.T) {
+func TestErrorsHideThePassword(t *testing.T) {
 	t.Parallel()
 	good := strings.Replace(harness.Postgres(t).NewDatabase(t), "postgres@", "postgres:hunter2@", 1)
 	harness.PostgresExec(t, good, "CREATE TABLE t (a int CHECK (a < 5))")

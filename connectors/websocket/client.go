@@ -24,9 +24,9 @@ const (
 	// pingInterval is how often a client is asked whether it is still there, even if it was
 	// silent. Without an answer within answerTimeout, its connection is closed.
 	pingInterval = 30 * time.Second
-	// farewell is how long a client of an ending run may take to accept its answers and to
+	// closeTimeout is how long a client of an ending run may take to accept its answers and to
 	// close its connection.
-	farewell = 2 * time.Second
+	closeTimeout = 2 * time.Second
 )
 
 // client is a connection to a listening route.

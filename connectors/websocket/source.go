@@ -119,7 +119,7 @@ func (c *clients) serveHTTP(w http.ResponseWriter, r *http.Request) bool {
 
 	conn.SetReadLimit(-1) // bodies has the limit
 	hangUp := func() { listen.HangUp(r) }
-	defer context.AfterFunc(c.life, func() { time.AfterFunc(farewell, hangUp) })()
+	defer context.AfterFunc(c.life, func() { time.AfterFunc(closeTimeout, hangUp) })()
 	connected := newClient(conn, hangUp)
 	ctx, cancel := context.WithCancel(context.Background())
 	var tasks sync.WaitGroup

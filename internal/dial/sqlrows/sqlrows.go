@@ -28,6 +28,7 @@ func (r Result) Each(targets []any, use func()) error {
 	if r.err != nil {
 		return r.err
 	}
+
 	defer r.rows.Close()
 
 	for r.rows.Next() {

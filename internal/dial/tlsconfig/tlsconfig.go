@@ -55,7 +55,7 @@ func (c *Config) WithScheme(scheme, address string) string {
 // WarnInsecure logs a warning if certificates aren't verified. Each run calls it.
 func (c *Config) WarnInsecure(log *slog.Logger, endpoint string) {
 	if c.AcceptInvalidCerts {
-		log.Warn(endpoint + ": certificates are not checked, so anybody on the way can read and change everything (remove tls.accept_invalid_certs)")
+		log.Warn(endpoint + ": certificates are not checked, so an attacker on the network can read and change all data (remove tls.accept_invalid_certs)")
 	}
 }
 
