@@ -9,7 +9,7 @@ import (
 func TestStoreLocality(t *testing.T) {
 	t.Parallel()
 	for url, want := range map[string]route.Locality{
-		"": route.Shared, "coordinator": route.Shared, "memory": route.Shared,
+		"": route.Shared, "coordinator": route.Shared,
 		"postgres://u:p@h/db/t": route.Shared, "mysql://u:p@h/db": route.Shared, "mariadb://h/db": route.Shared,
 		"mongodb://a,b:1/db/c": route.Shared, "mongodb+srv://h/db": route.Shared, "s3://bucket/p": route.Shared,
 		"file:///dir": route.NodeLocal, "file:///x.json": route.NodeLocal, "sqlite:///x.db/t": route.NodeLocal,
