@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"unicode/utf8"
 
@@ -123,6 +124,10 @@ func describeValue(value []byte) string {
 // coerceString converts the content of a string to a number or a boolean. It ignores
 // white space around the content.
 func coerceString(content []byte, want jsonTypes) (value []byte, ok bool) {
+	if want&kindInteger != 0 && isPlainInteger(content) {
+		return content, true
+	}
+
 	content = bytes.TrimSpace(content)
 	if want&(kindInteger|kindNumber) != 0 {
 		number := content
@@ -131,7 +136,7 @@ func coerceString(content []byte, want jsonTypes) (value []byte, ok bool) {
 		}
 
 		if number != nil && (want&kindNumber != 0 || jsontext.IsWhole(number) && bytes.IndexByte(content, '.') < 0) {
-			if longer := number[len(number)-1] == '0' && bytes.IndexByte(number, '.') >= 0; longer || bytes.ContainsAny(number, "eE") {
+			if longer := number[len(number)-1] == '0' && bytes.IndexByte(number, '.') >= 0; longer || slices.Contains(number, 'e') || slices.Contains(number, 'E') {
 				number = jsontext.AppendNumber(nil, number) // 2.50 is 2.5
 			}
 
@@ -149,6 +154,17 @@ func coerceString(content []byte, want jsonTypes) (value []byte, ok bool) {
 	}
 
 	return nil, false
+}
+
+// isPlainInteger recognizes the common case quickly: up to 18 digits without a leading zero.
+func isPlainInteger(text []byte) bool {
+	for _, c := range text {
+		if c < '0' || c > '9' {
+			return false
+		}
+	}
+
+	return len(text) > 0 && len(text) <= 18 && text[0] != '0'
 }
 
 // plainNumber converts numbers such as +5, 007, .5 and 5. to JSON. It returns nil for
