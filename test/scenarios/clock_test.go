@@ -68,15 +68,16 @@ var wallClock = map[string]bool{"Unix": true, "UnixMilli": true, "UnixMicro": tr
 
 // told has the files that use the wall clock only for display, or as data.
 var told = map[string]string{
-	"actors/pipeline/parts.go":  "a counter of the time that commits took",
-	"cluster/api":               "answers to people",
-	"cluster/catalog/orders.go": "when an order was given, for people",
-	"cluster/events":            "when something happened, for people",
-	"lease/owners.go":           "a partition's history, for people",
-	"lease/raft/mux.go":         "a deadline that has passed, whatever the clock says",
-	"middleware/aggregate.go":   "the time of messages that have none",
-	"lease/leasetest":           "a suite",
-	"checkpoint/storetest":      "a suite",
+	"actors/pipeline/letter_meta.go": "when a record became a dead letter, for people",
+	"actors/pipeline/parts.go":       "a counter of the time that commits took",
+	"cluster/api":                    "answers to people",
+	"cluster/catalog/orders.go":      "when an order was given, for people",
+	"cluster/events":                 "when something happened, for people",
+	"lease/owners.go":                "a partition's history, for people",
+	"lease/raft/mux.go":              "a deadline that has passed, whatever the clock says",
+	"middleware/aggregate.go":        "the time of messages that have none",
+	"lease/leasetest":                "a suite",
+	"checkpoint/storetest":           "a suite",
 }
 
 // No decision about leases, owners or records depends on the wall clock (invariant 7).
