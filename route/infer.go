@@ -335,9 +335,6 @@ func (j *legJudge) checkSkipping(types Types) {
 		}
 	case j.output.HasChoice(ChoiceStored, j.spec, types):
 		j.addReason(question, "yes", "the choice of the switch is committed first")
-		if j.source.CountsRows && j.source.Mutable {
-			j.conditions = append(j.conditions, "an integer cursor_column has no negative values (otherwise deleting a row after a failure may lose the next one)")
-		}
 	}
 
 	// A restart frees the keys after the slowest leg, and another partition may take them.

@@ -108,6 +108,17 @@ func TestASwitchLosesNoRowIfAnotherWithItsCursorValueIsDeleted(t *testing.T) {
 	c.wantFile("b", `{"n":3,"at":1}`+"\n"+`{"n":6,"at":1}`+"\n"+`{"n":7,"at":9}`+"\n")
 }
 
+// Hazard: rows with negative values are numbered by counting, but a later position looks as if none were.
+func TestASwitchLosesNoRowIfOneWithANegativeCursorIsDeleted(t *testing.T) {
+	c := newComposedRoute(t)
+	c.input = `sqlx: {url: "sqlite://DIR/in.db", table: t, cursor_column: n}`
+	c.changeTable("CREATE TABLE t (n INTEGER PRIMARY KEY); INSERT INTO t VALUES (-2), (-1), (3), (9)")
+	c.wantError(0, either("n == -2", "", ", middlewares: [transform: {schema: {required: [absent]}}]"), "record")
+	c.changeTable("DELETE FROM t WHERE n = -2")
+	c.run(0, either("n == -2", "", ""))
+	c.wantFile("b", `{"n":-1}`+"\n"+`{"n":3}`+"\n"+`{"n":9}`+"\n")
+}
+
 func TestATableThatIsAheadGetsNoRowTwiceAtAnotherAddress(t *testing.T) {
 	for name, slow := range map[string]string{"only table": toFile("b"), "one of two": toTable("b", "")} {
 		t.Run(name, func(t *testing.T) {
@@ -134,15 +145,11 @@ func TestATableThatIsAheadGetsNoRowTwiceAtAnotherAddress(t *testing.T) {
 
 func TestExplainNamesTheConditionsOfSeveralOutputs(t *testing.T) {
 	t.Parallel()
-	for input, condition := range map[string]string{
-		toFile("in") + `, middlewares: [deduplication: {sled_path: keys, ttl_seconds: 60}]`: "in the same partition",
-		`sqlx: {url: "sqlite:///in.db", table: t, cursor_column: n}`:                        "no negative values",
-	} {
-		for output, want := range map[string]bool{toFile("a"): false, either("n > 4", "", ""): true} {
-			r := mqbctl(t, "", "explain", writeFile(t, "r.yaml", "r: {input: {"+input+"}, output: {"+output+"}}"))
-			if r.code != 0 || strings.Contains(r.out, condition) != want {
-				t.Errorf("%s to %s: %+v", input, output, r)
-			}
+	input := toFile("in") + `, middlewares: [deduplication: {sled_path: keys, ttl_seconds: 60}]`
+	for output, want := range map[string]bool{toFile("a"): false, either("n > 4", "", ""): true} {
+		r := mqbctl(t, "", "explain", writeFile(t, "r.yaml", "r: {input: {"+input+"}, output: {"+output+"}}"))
+		if r.code != 0 || strings.Contains(r.out, "in the same partition") != want {
+			t.Errorf("%s: %+v", output, r)
 		}
 	}
 }

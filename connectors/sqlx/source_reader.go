@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -53,6 +52,11 @@ type cursorTable interface {
 // that tells rows with equal values apart. It is nil before the first row.
 type rowPlace []string
 
+// isNumber reports whether the place is a unique value that equals number.
+func (p rowPlace) isNumber(number int64) bool {
+	return len(p) == 1 && p[0] == strconv.FormatInt(number, 10)
+}
+
 func encodeRowPosition(place rowPlace, next int64) message.Position {
 	token, err := json.Marshal(place)
 	if err != nil {
@@ -75,11 +79,11 @@ func decodeRowPosition(position message.Position) (place rowPlace, next int64, e
 	return place, next, nil
 }
 
-// CountsRows implements connectors.RowCounter. The number of a row is at least its integer value. So
-// if a unique value was the number at end, all later rows have higher ones.
+// CountsRows implements connectors.RowCounter. If the row before end has its unique value as its
+// number, all earlier rows have too (see cursorReader.isCounting), and all later rows have higher ones.
 func (s *source) CountsRows(_, end message.Position) bool {
 	place, next, _ := decodeRowPosition(end)
-	return !s.isInteger.Load() || len(place) != 1 || place[0] != strconv.FormatInt(next-1, 10)
+	return !s.isInteger.Load() || !place.isNumber(next-1)
 }
 
 // tablePositions makes the positions of a batch.
@@ -118,6 +122,10 @@ type cursorReader struct {
 	// can end there.
 	batchRows int
 
+	// isCounting: a unique value was negative, so its row was numbered by counting. Numbers then stay
+	// above the values, so that every later position shows it.
+	isCounting bool
+
 	last      rowPlace
 	number    int64  // the lowest possible number of the next row
 	until     string // rows up to this value can be read
@@ -126,6 +134,7 @@ type cursorReader struct {
 	held      bool // its row is not in a batch yet
 	failed    error
 	nextPlace []byte // scratch
+	rowID     []byte // scratch
 	pause     time.Duration
 
 	reading sync.Mutex // held by Read and Close
@@ -135,6 +144,7 @@ type cursorReader struct {
 func newCursorReader(s *source, claim connectors.Claim, table cursorTable, last rowPlace, next int64) *cursorReader {
 	r := &cursorReader{source: s, claim: claim, table: table, pool: message.NewPool(claim.Budget, readBytes), last: last, number: next}
 	r.life, r.batchRows = wait.NewLifetime(), claim.Spec.BatchSize
+	r.isCounting = len(last) == 1 && !last.isNumber(next-1)
 	if s.cfg.dialect() != dialectPostgres {
 		r.batchRows = min(r.batchRows, pageRows)
 	}
@@ -249,7 +259,7 @@ func (r *cursorReader) fillBatch(ctx context.Context, batch *message.Batch) erro
 	defer context.AfterFunc(ctx, r.table.interrupt)()
 	positions := &tablePositions{}
 	batch.Positions = positions
-	hasIDs := false
+	identity, hasIDs := r.claim.Identity(), false
 	for r.held && batch.Read < r.batchRows && batch.Bytes() < readBytes {
 		start, placeStart := len(batch.Arena), len(positions.places)
 		batch.Arena = r.table.appendRow(batch.Arena)
@@ -259,11 +269,11 @@ func (r *cursorReader) fillBatch(ctx context.Context, batch *message.Batch) erro
 			break // the next batch begins with it
 		}
 
-		// A row keeps its number when it is read again, even if others were deleted.
 		places, value, isNumber := r.table.appendPlace(positions.places)
 		positions.places = places
+		hasKey := bytes.Count(places[placeStart:], []byte{0}) > 1
 		if isNumber {
-			r.number = max(r.number, value)
+			r.advanceNumber(value, hasKey)
 		}
 
 		if int64(size) > r.claim.Spec.MaxRecordBytes {
@@ -280,10 +290,11 @@ func (r *cursorReader) fillBatch(ctx context.Context, batch *message.Batch) erro
 		} else {
 			batch.Arena = append(batch.Arena, '\n')
 			batch.Add(start, size, r.number, r.number+1)
-			if hasKey := bytes.Count(places[placeStart:], []byte{0}) > 1; hasKey || !isNumber || r.number != value {
+			if hasKey || !isNumber || r.number != value {
 				// The number of such a row changes when others are deleted. Its id must not.
 				hasIDs = true
-				batch.AddMeta(route.MessageIDKey, slices.Concat([]byte(r.claim.Identity()+"/"), bytes.ReplaceAll(places[placeStart:len(places)-1], []byte{0}, []byte{'/'})))
+				r.rowID = appendRowID(r.rowID[:0], identity, places[placeStart:])
+				batch.AddMeta(route.MessageIDKey, r.rowID)
 			}
 		}
 
@@ -303,6 +314,29 @@ func (r *cursorReader) fillBatch(ctx context.Context, batch *message.Batch) erro
 
 	r.last = positions.placeOf(len(positions.ends) - 1)
 	return nil
+}
+
+// advanceNumber numbers a row by its integer value. So it keeps its number when it is read again,
+// even if others were deleted.
+func (r *cursorReader) advanceNumber(value int64, hasKey bool) {
+	r.isCounting = r.isCounting || value < 0 && !hasKey
+	if r.isCounting {
+		value++
+	}
+
+	r.number = max(r.number, value)
+}
+
+// appendRowID appends the id of the row at place.
+func appendRowID(dst []byte, identity message.Identity, place []byte) []byte {
+	dst = append(dst, identity...)
+	for len(place) > 0 {
+		var text []byte
+		text, place, _ = bytes.Cut(place, []byte{0})
+		dst = append(append(dst, '/'), text...)
+	}
+
+	return dst
 }
 
 // checkNextPlace refuses a row that has the place of the previous one. A position between them
