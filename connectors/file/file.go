@@ -27,7 +27,8 @@ type Config struct {
 	Encoding       string        `yaml:"encoding" doc:"Sources: the encoding of the text, for example windows-1252, utf-16le or shift_jis. A byte order mark overrides it. The default is UTF-8, but raw lines may hold any bytes. A record that is not valid in its encoding is a bad record (on_error)."`
 	Delimiter      string        `yaml:"delimiter" doc:"What ends a record: one or more characters, or one byte in hex (0x1e). The default is a newline. Sinks with normal and json need a control character in it, because others may occur in an envelope. Rows of csv end with LF or CRLF."`
 	Compression    string        `yaml:"compression" enum:"none|gzip|zstd|lz4" doc:"How the files are compressed. The default depends on the extension of the path (.gz, .zst, .lz4)."`
-	Mode           string        `yaml:"mode" default:"consume" doc:"Sources: consume reads each file from its beginning, and resumes where it stopped. group_subscribe does the same, and adds the metadata file_offset: the byte after the record."`
+	Mode           string        `yaml:"mode" default:"consume" doc:"Sources: consume reads each file from its beginning, and resumes where it stopped. group_subscribe does the same, and adds the metadata file_offset: the byte after the record. subscribe skips the records that a single file has when the route first opens it, and later resumes where it stopped."`
+	ReadFromTail   bool          `yaml:"read_from_tail" doc:"Sources with group_subscribe: begin at the end of the file, as subscribe does."`
 	GroupID        string        `yaml:"group_id" doc:"Has no effect, because each route has its own position."`
 	SourceMetadata bool          `yaml:"source_metadata" doc:"Sources: add the metadata mqb.src.file_path and mqb.src.file_record, which counts from 0."`
 	NameBy         string        `yaml:"name_by" default:"auto" doc:"Sinks: auto (or write_time) appends to the file at path. source_position writes immutable parts into the directory at path, and names them after their records."`
@@ -47,6 +48,11 @@ func (c *Config) IsCSV() bool { return c.Format == format.CSV }
 
 func (c *Config) contentFormat() format.Config {
 	return format.Config{Format: c.Format, Encoding: c.Encoding, Delimiter: c.Delimiter, CSV: &c.CSV}
+}
+
+// startsAtEnd reports whether the first run skips the existing records. A pipe has none.
+func (c *Config) startsAtEnd() bool {
+	return (c.Mode == "subscribe" || c.Mode == "group_subscribe" && c.ReadFromTail) && !isPipe(c.Path)
 }
 
 // Remarks warns about CSV files that are not read or written as CSV. An explicit format
@@ -93,8 +99,8 @@ func (c *Config) Validate(side route.Side) []error {
 		bad("permissions", "%v", err)
 	}
 
-	if c.Delete && c.Mode == "group_subscribe" {
-		bad("delete", "would take the file away from other groups (use mode: consume)")
+	if c.Delete && (c.Mode == "subscribe" || c.Mode == "group_subscribe") {
+		bad("delete", "would take the file away from other subscribers (use mode: consume)")
 	} else if c.Delete && side == route.Output {
 		bad("delete", "is for sources")
 	} else if c.Delete && isPipe(c.Path) {
@@ -116,11 +122,17 @@ func (c *Config) Validate(side route.Side) []error {
 	}
 
 	switch c.Mode {
-	case "", "consume", "group_subscribe":
-	case "subscribe":
-		bad("mode", "%s is not supported yet (use consume)", c.Mode)
+	case "", "consume", "subscribe", "group_subscribe":
 	default:
-		bad("mode", "unknown mode %q (use consume)", c.Mode)
+		bad("mode", "unknown mode %q (use consume, subscribe or group_subscribe)", c.Mode)
+	}
+
+	if c.ReadFromTail && c.Mode == "consume" {
+		bad("read_from_tail", "doesn't apply to mode: consume (use mode: subscribe)")
+	}
+
+	if c.startsAtEnd() && isPattern(c.Path) {
+		bad("path", "with a pattern, starting at the end would skip the records of each new file (name one file, or use mode: consume)")
 	}
 
 	return errs
@@ -217,12 +229,10 @@ func Type() connectors.Type {
 				{Title: "parts", YAML: `file: {path: /out, name_by: source_position, format: raw}`},
 				{Title: "one file", YAML: `file: {path: /out/all.jsonl, format: raw}`},
 			},
-			Source: func(config any) route.SourceCapabilities { return config.(*Config).sourceCapabilities() },
-			Sink:   func(config any) route.SinkCapabilities { return config.(*Config).sinkCapabilities() },
-			URIs:   []route.URI{{Scheme: "file", Host: "path", Path: "path"}},
-			Reserved: []string{
-				"encryption", "read_from_tail=false",
-			},
+			Source:   func(config any) route.SourceCapabilities { return config.(*Config).sourceCapabilities() },
+			Sink:     func(config any) route.SinkCapabilities { return config.(*Config).sinkCapabilities() },
+			URIs:     []route.URI{{Scheme: "file", Host: "path", Path: "path"}},
+			Reserved: []string{"encryption"},
 		},
 		NewSource: newSource,
 		NewSink:   newSink,

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"strconv"
 
+	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
 )
@@ -17,7 +18,7 @@ var _ connectors.Seeker = (*source)(nil)
 // Seek reads the file up to there.
 func (s *source) Seek(ctx context.Context, p connectors.Partition, value string) (message.Position, error) {
 	if value == "earliest" {
-		return message.Position{}, nil
+		return s.earliestPosition(), nil
 	}
 
 	want, err := strconv.ParseInt(value, 10, 64)
@@ -26,18 +27,17 @@ func (s *source) Seek(ctx context.Context, p connectors.Partition, value string)
 	}
 
 	if err == nil && want == 0 {
-		return message.Position{}, nil
+		return s.earliestPosition(), nil
 	}
 
 	if s.isPipe {
 		return message.Position{}, connectors.Permanent(fmt.Errorf("%s cannot be searched: counting the records of a pipe consumes them", s.cfg.Path), "use earliest")
 	}
 
-	spec := *s.spec
-	spec.ExitOnEmpty = true // stop at the end of the file
+	last := s.earliestPosition()
 	budget := message.NewBudget(message.DefaultBudget)
 	r, err := s.Open(ctx, connectors.Claim{
-		Partition: p, Spec: &spec, Budget: budget, Gate: func() error { return nil },
+		Partition: p, Record: checkpoint.Record{Position: last}, Spec: s.spec, Budget: budget, Gate: func() error { return nil },
 		Reject: func(context.Context, connectors.BadRecord) error { return nil }, Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
@@ -45,7 +45,6 @@ func (s *source) Seek(ctx context.Context, p connectors.Partition, value string)
 	}
 
 	defer func() { _ = r.Close() }()
-	var last message.Position
 	for {
 		b, err := r.Read(ctx)
 		if errors.Is(err, connectors.ErrEndOfInput) {
@@ -85,4 +84,14 @@ func (s *source) Seek(ctx context.Context, p connectors.Partition, value string)
 
 		return at, nil
 	}
+}
+
+// earliestPosition returns the position of the first record. For a source that starts at the end, it
+// must differ from having no position.
+func (s *source) earliestPosition() message.Position {
+	if s.cfg.startsAtEnd() {
+		return filePosition{}.toPosition()
+	}
+
+	return message.Position{}
 }

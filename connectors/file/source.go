@@ -272,7 +272,11 @@ func openRegular(rules *access.Rules, name string) (*os.File, error) {
 }
 
 // Open implements connectors.Source.
-func (s *source) Open(_ context.Context, claim connectors.Claim) (connectors.Reader, error) {
+func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
+	if claim.Record.Position.IsZero() && s.cfg.startsAtEnd() {
+		return s.openAtEnd(ctx, claim)
+	}
+
 	name, err := s.filePath(claim.Partition)
 	if err != nil {
 		return nil, err
