@@ -344,7 +344,8 @@ func (b *runtimeBuilder) openDeadLetters(e *route.Endpoint) (deadLetterSink, err
 		return deadLetterSink{}, fmt.Errorf("dlq: %w", err)
 	}
 
-	return deadLetterSink{Sink: sink, name: e.Type}, nil
+	stages, err := b.openStages(e.Middlewares, nil)
+	return deadLetterSink{Sink: sink, name: e.Type, stages: stages}, err
 }
 
 // close closes runtimes that are still in use by attempts that never ended.
@@ -407,7 +408,8 @@ func closeChains(chains [][]connectors.Middleware) {
 // deadLetterSink is a dlq. Its zero value is a route without one.
 type deadLetterSink struct {
 	connectors.Sink
-	name string
+	name   string
+	stages []connectors.Stage
 }
 
 // newLetters returns the DeadLetters of a run. They open the dlq when the first letter arrives.
@@ -416,7 +418,7 @@ func (d deadLetterSink) newLetters(claim connectors.Claim) *pipeline.DeadLetters
 		return nil
 	}
 
-	return &pipeline.DeadLetters{Open: func(ctx context.Context) (connectors.PlainWriter, error) {
+	return &pipeline.DeadLetters{Stages: d.stages, Open: func(ctx context.Context) (connectors.PlainWriter, error) {
 		claim.Leg, claim.Record = connectors.LegDeadLetters, checkpoint.Record{}
 		return connectors.OpenPlain[connectors.PlainWriter](ctx, d.Sink, claim, d.name+" cannot take dead letters", "use another endpoint for the dlq")
 	}}

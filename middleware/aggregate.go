@@ -44,7 +44,7 @@ func aggregateType() connectors.MiddlewareType {
 		},
 		New: func(config any, site connectors.Site) (connectors.Stage, error) {
 			c := config.(*AggregateConfig)
-			if writesCSV(site.Spec) {
+			if site.Spec.WritesCSV() {
 				c = c.compileForRows()
 			}
 

@@ -1,6 +1,9 @@
 package middleware
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/route"
 )
@@ -20,17 +23,37 @@ type DLQConfig struct {
 // DeadLetters implements route.DeadLetterer.
 func (c *DLQConfig) DeadLetters() *route.Endpoint { return &c.Endpoint }
 
+// Middlewares of a dlq's endpoint. Those with a state are missing, since a letter may be written twice.
+var (
+	letterSteps      = []string{"compression", "delay", "encryption", "filter", "limiter", "transform"}
+	letterWriteRules = []string{"buffer", "metrics", "retry", "timeout"}
+)
+
 // Validate checks the configuration.
-func (c *DLQConfig) Validate(route.Side) []error {
-	if len(c.Endpoint.Middlewares) > 0 {
-		return []error{&route.ConfigError{Field: "endpoint", Msg: "middlewares of a dlq's endpoint are not supported yet", Hint: "a dead letter is written as its record was"}}
+func (c *DLQConfig) Validate(route.Side) (errs []error) {
+	for _, m := range c.Endpoint.Middlewares {
+		if !slices.Contains(letterSteps, m.Type) && !slices.Contains(letterWriteRules, m.Type) {
+			errs = append(errs, &route.ConfigError{Field: "endpoint", Msg: m.Type + " cannot process dead letters", Hint: "use one of " + strings.Join(letterSteps, ", ")})
+		}
 	}
 
-	return nil
+	return errs
+}
+
+// Remarks warns about middlewares without an effect.
+func (c *DLQConfig) Remarks(route.Side) (remarks []string) {
+	for _, m := range c.Endpoint.Middlewares {
+		if slices.Contains(letterWriteRules, m.Type) {
+			remarks = append(remarks, m.Type+" has no effect on a dlq: the route retries until its dead letters are stored")
+		}
+	}
+
+	return remarks
 }
 
 // Summary implements route.Summarizer.
 func (*DLQConfig) Summary() string {
 	return "Sends records that cannot be read, transformed or written to another output, and sets `on_error: dlq`. The position moves past a record only after its dead letter is stored. Connection errors do not create dead letters: the route retries until the system is back.\n\n" +
-		"A dead letter has the payload and metadata of the record, and the reason in `mqb.dlq.error`. `mqb.dlq.route`, `.partition`, `.ordinal` and `.place` say where it came from, and `.timestamp_ms` when it was written. Its `mqb.id` stays the same if it is sent again, so you can remove duplicates."
+		"A dead letter has the payload and metadata of the record, and the reason in `mqb.dlq.error`. `mqb.dlq.route`, `.partition`, `.ordinal` and `.place` say where it came from. Its `mqb.id` stays the same if it is sent again, so you can remove duplicates. As in mq-bridge, it also has `mq_bridge.dlq.error`, `.route` and `.timestamp_ms`.\n\n" +
+		"The endpoint may have its own middlewares: `" + strings.Join(letterSteps, "`, `") + "`. If one of them refuses a dead letter, the route stops before that record."
 }

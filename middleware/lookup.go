@@ -156,7 +156,7 @@ type lookupStage struct {
 }
 
 func newLookupStage(config any, site connectors.Site) (connectors.Stage, error) {
-	stage := &lookupStage{config: config.(*LookupConfig), stop: site.OnError == route.OnErrorStop, inRows: writesCSV(site.Spec)}
+	stage := &lookupStage{config: config.(*LookupConfig), stop: site.OnError == route.OnErrorStop, inRows: site.Spec.WritesCSV()}
 	for _, entry := range stage.config.entries {
 		sink, err := site.NewSink(*entry.From)
 		if err != nil {

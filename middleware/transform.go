@@ -36,7 +36,7 @@ func transformType() connectors.MiddlewareType {
 				return nil, err
 			}
 
-			if writesCSV(site.Spec) {
+			if site.Spec.WritesCSV() {
 				if c, err = c.compileForRows(schema != nil); err != nil {
 					return nil, err
 				}

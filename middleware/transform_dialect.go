@@ -11,6 +11,14 @@ import (
 // If final is set, the result describes the converted record: strings with JSON content
 // have the schema of their content.
 func dialectSchema(schema any, final bool) any {
+	root, _ := schema.(map[string]any)
+	draft, _ := root["$schema"].(string)
+	return schemaConverter{final: final, isDraft4: strings.Contains(draft, "draft-04")}.convertSchema(schema)
+}
+
+type schemaConverter struct{ final, isDraft4 bool }
+
+func (c schemaConverter) convertSchema(schema any) any {
 	m, ok := schema.(map[string]any)
 	if !ok {
 		return schema
@@ -18,11 +26,11 @@ func dialectSchema(schema any, final bool) any {
 
 	media, _ := m["contentMediaType"].(string)
 	if _, encoded := m["contentEncoding"]; isJSONMedia(media) && !encoded {
-		if !final {
+		if !c.final {
 			m = maps.Clone(m)
 			m["contentMediaType"] = jsonContent
 		} else if content, ok := m["contentSchema"]; ok {
-			content = dialectSchema(content, final)
+			content = c.convertSchema(content)
 			if keywords, ok := content.(map[string]any); ok && (isNullable(m) || m["type"] == nil) {
 				allowNull(keywords)
 			}
@@ -36,25 +44,26 @@ func dialectSchema(schema any, final bool) any {
 	out := make(map[string]any, len(m))
 	for keyword, v := range m {
 		switch keyword {
-		case "enum", "const", "default", "examples", "nullable":
+		case "examples": // no effect, and often not the list that it must be
+		case "enum", "const", "default", "nullable":
 			out[keyword] = v
 		case "properties", "patternProperties", "$defs", "definitions", "dependentSchemas", "dependencies":
 			out[keyword] = v
 			if schemas, ok := v.(map[string]any); ok {
-				out[keyword] = eachSchema(schemas, final)
+				out[keyword] = c.convertEach(schemas)
 			}
 		default:
 			if list, ok := v.([]any); ok {
 				schemas := make([]any, len(list))
 				for i, x := range list {
-					schemas[i] = dialectSchema(x, final)
+					schemas[i] = c.convertSchema(x)
 				}
 
 				out[keyword] = schemas
 				continue
 			}
 
-			out[keyword] = dialectSchema(v, final)
+			out[keyword] = c.convertSchema(v)
 		}
 	}
 
@@ -62,14 +71,28 @@ func dialectSchema(schema any, final bool) any {
 		allowNull(out)
 	}
 
+	if !c.isDraft4 {
+		convertLimit(out, "minimum", "exclusiveMinimum")
+		convertLimit(out, "maximum", "exclusiveMaximum")
+	}
+
 	delete(out, "nullable")
 	return out
 }
 
-func eachSchema(schemas map[string]any, final bool) map[string]any {
+// convertLimit turns {minimum: 0, exclusiveMinimum: true} of OpenAPI 3.0 into {exclusiveMinimum: 0}.
+func convertLimit(schema map[string]any, limit, exclusive string) {
+	if schema[exclusive] == true && schema[limit] != nil {
+		schema[exclusive] = schema[limit]
+	} else if schema[exclusive] == false {
+		delete(schema, exclusive)
+	}
+}
+
+func (c schemaConverter) convertEach(schemas map[string]any) map[string]any {
 	out := make(map[string]any, len(schemas))
 	for name, x := range schemas {
-		out[name] = dialectSchema(x, final)
+		out[name] = c.convertSchema(x)
 	}
 
 	return out

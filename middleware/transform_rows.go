@@ -13,13 +13,6 @@ import (
 // both as they are written. In csv they are the columns and the cells. A route that writes csv
 // therefore gets the order and the spelling of mq-bridge.
 
-func writesCSV(spec *route.Spec) bool {
-	return slices.ContainsFunc(spec.Outputs(), func(leg route.OutputLeg) bool {
-		config, ok := leg.Endpoint.Config.(interface{ IsCSV() bool })
-		return ok && config.IsCSV()
-	})
-}
-
 // compileForRows returns a copy of the configuration for a route that writes csv.
 func (c TransformConfig) compileForRows(hasSchema bool) (_ *TransformConfig, err error) {
 	if c.mapping != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -196,6 +197,22 @@ func TestOneBadMessageDoesNotLoseItsHealthyNeighbours(t *testing.T) {
 	}
 }
 
+func TestOtherSpellingsOfLimitsAndPatternsAreEnforced(t *testing.T) {
+	t.Parallel()
+	const draft4 = `$schema: "http://json-schema.org/draft-04/schema#", `
+	for _, c := range []struct{ schema, good, bad string }{
+		{`minimum: 0, exclusiveMinimum: true`, `1`, `0`},
+		{draft4 + `minimum: 0, exclusiveMinimum: true`, `1`, `0`},
+		{`maximum: 1, exclusiveMaximum: false`, `1`, `2`},
+		{`pattern: '^\u0041\\u0041$'`, `"A\\u0041"`, `"AA"`},
+	} {
+		bad, _ := transformed(t, build(t, "transform: {schema: {"+c.schema+"}}", "drop"), batch(c.good, c.bad))
+		if !slices.Equal(bad, []int{1}) {
+			t.Errorf("%s refused the records %v, want only the second", c.schema, bad)
+		}
+	}
+}
+
 func TestTransformSchema(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ keys, in, want string }{
@@ -329,7 +346,7 @@ func TestNumbersOfTheConfigurationKeepTheirDigits(t *testing.T) {
 		}
 	}
 
-	for _, text := range []string{"01234", "1_000", "-0x1F", "0b11", "0o17", "nan", "Infinity", "[01]", "{x: 007}"} {
+	for _, text := range []string{"1_000", "-0x1F", "0b11", "0o17", "nan", "Infinity", "[0o1]", "{x: 0o7}"} {
 		for _, config := range []string{"mapping: {a: " + text + "}", "schema: {type: object, default: " + text + "}"} {
 			if said := refused(t, "input", "transform: {"+config+"}"); !strings.Contains(said, "put it in quotes") {
 				t.Errorf("%s: %s", config, said)

@@ -115,21 +115,28 @@ func (l OutputLeg) Conditions(spec *Spec, types Types) (hashes []string) {
 			}
 		}
 
-		taken := path[i+1]
-		for _, branch := range config.Branches() {
-			condition := meaning + branch.Condition
-			if branch.Endpoint == taken {
-				hashes = append(hashes, shortHash(condition))
-				break
-			}
-
-			if len(config.When) > 0 || taken == config.Default { // cases exclude each other
-				hashes = append(hashes, shortHash("not\n"+condition))
-			}
-		}
+		hashes = append(hashes, config.hashConditions(meaning, path[i+1])...)
 	}
 
 	return hashes
+}
+
+// hashConditions returns a hash of each condition on the way to the output taken.
+func (c *SwitchConfig) hashConditions(meaning string, taken *Endpoint) (hashes []string) {
+	branch := slices.IndexFunc(c.Branches(), func(b Branch) bool { return b.Endpoint == taken })
+	first := slices.Index(c.branchOf, branch)
+	if slices.Contains(c.branchOf[first+1:], branch) {
+		// Several rules lead to the output, so any change may send it more messages.
+		return []string{shortHash(fmt.Sprintln(meaning, c.ConditionsKey(), c.branchOf, branch))}
+	}
+
+	if len(c.When) > 0 || taken == c.Default { // cases exclude each other
+		for _, rule := range c.rules[:first] {
+			hashes = append(hashes, shortHash("not\n"+meaning+rule.Condition))
+		}
+	}
+
+	return append(hashes, shortHash(meaning+c.rules[first].Condition))
 }
 
 // checkChoices refuses batches whose choices could not be committed.

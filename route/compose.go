@@ -270,7 +270,9 @@ type SwitchConfig struct {
 	Default     *Endpoint           `yaml:"default" doc:"The output for all other messages. Without it they are skipped, and counted as filtered and unmatched."`
 
 	cases    []string // the names of Cases, sorted
-	branches []Branch // cases, then When, then Default
+	rules    []Branch // cases, then When, then Default
+	branches []Branch // rules, joined if they share an output
+	branchOf []int    // for each of rules
 }
 
 // SwitchCase is one condition of a switch.
@@ -283,7 +285,7 @@ type SwitchCase struct {
 
 // Summary implements Summarizer.
 func (*SwitchConfig) Summary() string {
-	return "Sends each message to one of several outputs, by its metadata (`metadata_key` and `cases`) or by expressions (`when`)."
+	return "Sends each message to one of several outputs, by its metadata (`metadata_key` and `cases`) or by expressions (`when`). Several of them may name the same output, with the same settings."
 }
 
 // Validate compiles the conditions.
@@ -318,18 +320,37 @@ func (c *SwitchConfig) Branches() []Branch {
 	c.cases = slices.Sorted(maps.Keys(c.Cases))
 	for _, name := range c.cases {
 		e := c.Cases[name]
-		c.branches = append(c.branches, Branch{Name: name, Endpoint: &e, Condition: name})
+		c.rules = append(c.rules, Branch{Name: name, Endpoint: &e, Condition: name})
 	}
 
 	for i := range c.When {
-		c.branches = append(c.branches, Branch{Endpoint: &c.When[i].To, Condition: c.When[i].If})
+		c.rules = append(c.rules, Branch{Endpoint: &c.When[i].To, Condition: c.When[i].If})
 	}
 
 	if c.Default != nil {
-		c.branches = append(c.branches, Branch{Name: "default", Endpoint: c.Default, Condition: "default"})
+		c.rules = append(c.rules, Branch{Name: "default", Endpoint: c.Default, Condition: "default"})
+	}
+
+	for _, rule := range c.rules {
+		at := slices.IndexFunc(c.branches, rule.sharesOutput)
+		if at < 0 {
+			at, c.branches = len(c.branches), append(c.branches, rule)
+		} else {
+			c.branches[at].Condition += " | " + rule.Condition
+		}
+
+		c.branchOf = append(c.branchOf, at)
 	}
 
 	return c.branches
+}
+
+// sharesOutput reports whether two rules of a switch have equal outputs that cannot be separate
+// legs. A path has only one writer, and legs without a name are named after their settings.
+func (b Branch) sharesOutput(other Branch) bool {
+	hasPath := b.Endpoint.Type == "file" || b.Endpoint.Type == "object_store"
+	isUnnamed := b.Name == "" && other.Name == "" && !b.onlyDiscards()
+	return (hasPath || isUnnamed) && b.Endpoint.source != nil && b.Endpoint.source.equals(other.Endpoint.source)
 }
 
 // Choose implements Chooser.
@@ -337,7 +358,7 @@ func (c *SwitchConfig) Choose(batch *message.Batch, i int) (int, error) {
 	if len(c.Cases) > 0 {
 		value, ok := batch.Meta(i, c.MetadataKey)
 		if at, found := slices.BinarySearchFunc(c.cases, value, func(name string, value []byte) int { return strings.Compare(name, string(value)) }); found && ok {
-			return at, nil
+			return c.branchOf[at], nil
 		}
 	}
 
@@ -348,7 +369,7 @@ func (c *SwitchConfig) Choose(batch *message.Batch, i int) (int, error) {
 		}
 
 		if matches {
-			return at, nil
+			return c.branchOf[at], nil
 		}
 	}
 
@@ -356,7 +377,7 @@ func (c *SwitchConfig) Choose(batch *message.Batch, i int) (int, error) {
 		return -1, nil
 	}
 
-	return len(c.branches) - 1, nil
+	return c.branchOf[len(c.rules)-1], nil
 }
 
 // RequestConfig configures request, which sends each message to an output that answers,

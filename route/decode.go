@@ -337,7 +337,7 @@ func (d *decoder) refuseSharedFiles(leg OutputLeg, others []OutputLeg, output *e
 	for _, other := range others {
 		if other.Name != leg.Name && (leg.Endpoint.Same(other.Endpoint) || isFile && file.Reads(other.Endpoint.Config)) {
 			d.failAt(output.line, output.col, "output", fmt.Sprintf("the outputs %s and %s write to the same path", other.Name, leg.Name),
-				`give each its own path, or use one condition for both: when: [{if: "a or b", to: …}]`)
+				"give each its own path; in one switch, outputs with exactly the same settings may share it")
 			return
 		}
 	}

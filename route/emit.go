@@ -165,7 +165,8 @@ func numberText(text string) (number string, ok bool) {
 	return number, jsontext.IsNumber([]byte(number))
 }
 
-// checkPlain refuses values that YAML parsers read differently: 0123, 1_000, 0o17, nan.
+// checkPlain refuses values that YAML parsers read differently: 1_000, 0o17, nan. As in
+// mq-bridge, digits with a leading zero are text.
 func (d *decoder) checkPlain(n *node, path string) {
 	for _, e := range n.entries {
 		d.checkPlain(e.value, joinPath(path, e.key))
@@ -176,7 +177,7 @@ func (d *decoder) checkPlain(n *node, path string) {
 	}
 
 	if n.kind == scalarNode && !n.quoted && !n.replaced && n.text != "true" && n.text != "false" && looksTyped(n.text) {
-		if _, ok := numberText(n.text); ok {
+		if _, ok := numberText(n.text); ok || strings.Trim(n.text, "0123456789") == "" {
 			return
 		}
 

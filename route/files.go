@@ -19,7 +19,7 @@ type FileChecker interface {
 // files that this machine lacks, which is not an error. err contains all other errors.
 func (s *Spec) CheckFiles() (missing []string, err error) {
 	var errs []error
-	for _, m := range slices.Concat(s.Input.Middlewares, s.Output.Middlewares) {
+	for _, m := range slices.Concat(s.Input.Middlewares, s.Output.nestedMiddlewares()) {
 		c, ok := m.Config.(FileChecker)
 		if !ok {
 			continue
@@ -34,6 +34,26 @@ func (s *Spec) CheckFiles() (missing []string, err error) {
 	}
 
 	return missing, errors.Join(errs...)
+}
+
+// nestedMiddlewares returns the middlewares of an output, and of all branches and dlqs in it.
+func (e *Endpoint) nestedMiddlewares() []Middleware {
+	all := slices.Clone(e.Middlewares)
+	if dlq := (OutputLeg{Endpoint: e}).DeadLetters(); dlq != nil {
+		all = append(all, dlq.Middlewares...)
+	}
+
+	if request, ok := e.Config.(Requester); ok {
+		all = append(all, request.Request().nestedMiddlewares()...)
+	}
+
+	if composed, ok := e.Config.(Composed); ok {
+		for _, branch := range composed.Branches() {
+			all = append(all, branch.Endpoint.nestedMiddlewares()...)
+		}
+	}
+
+	return all
 }
 
 // ReadYAML parses any YAML text with the rules for configurations, but does not resolve

@@ -3,6 +3,7 @@ package route
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -15,11 +16,20 @@ type LookupEnv func(name string) (value string, ok bool)
 // ${payload:…} and the escape $${…} do not change. used reports whether anything was
 // replaced.
 func expandText(s string, env LookupEnv) (out string, used bool, err error) {
+	return expandValue("", s, env)
+}
+
+// expressionKeys are the keys whose values are expressions.
+var expressionKeys = []string{"expression", "filter", "if", "output"}
+
+// expandValue is expandText for the value of a key. Between the backticks of an expression, ${name}
+// is a field of the message, even if a variable has that name.
+func expandValue(key, s string, env LookupEnv) (out string, used bool, err error) {
 	if env == nil || !strings.Contains(s, "${") {
 		return s, false, nil
 	}
 
-	in := interpolation{text: s, closing: closingBraces(s), env: env}
+	in := interpolation{text: s, closing: closingBraces(s), env: env, isExpression: slices.Contains(expressionKeys, key)}
 	if err := in.replaceRange(0, len(s), 0); err != nil {
 		return "", in.used, err
 	}
@@ -29,11 +39,12 @@ func expandText(s string, env LookupEnv) (out string, used bool, err error) {
 
 // interpolation is the state of expandText.
 type interpolation struct {
-	text    string
-	closing []int32 // see closingBraces
-	env     LookupEnv
-	out     strings.Builder
-	used    bool
+	text         string
+	closing      []int32 // see closingBraces
+	env          LookupEnv
+	out          strings.Builder
+	used         bool
+	isExpression bool
 }
 
 // replaceRange appends text[from:to] with its variables replaced. depth counts nested
@@ -81,7 +92,7 @@ func (in *interpolation) replaceRange(from, to, depth int) error {
 			if err := in.replaceRange(to-len(rest)+len(":-"), end, depth+1); err != nil {
 				return err
 			}
-		case !ok && in.out.Len() <= maxExpression && strings.Count(in.out.String(), "`")%2 == 1:
+		case (!ok || in.isExpression && !hasDefault) && in.out.Len() <= maxExpression && strings.Count(in.out.String(), "`")%2 == 1:
 			in.out.WriteString("${" + name + "}") // of an expression: `order ${id}`
 		case !ok:
 			return fmt.Errorf("variable %s is not set and has no default", name)

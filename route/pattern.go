@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"regexp/syntax"
+	"strings"
 )
 
 // Bounds of a regular expression. Go compiles x{1000} to a thousand copies of x, so a few
@@ -20,6 +21,7 @@ func CompilePattern(pattern string) (*regexp.Regexp, error) {
 		return nil, fmt.Errorf("the pattern has %d bytes, more than %d", len(pattern), maxPatternBytes)
 	}
 
+	pattern = patternEscape.ReplaceAllStringFunc(pattern, convertEscape)
 	tree, err := syntax.Parse(pattern, syntax.Perl)
 	if err != nil {
 		return nil, err
@@ -30,6 +32,18 @@ func CompilePattern(pattern string) (*regexp.Regexp, error) {
 	}
 
 	return regexp.Compile(pattern)
+}
+
+// patternEscape also matches an escaped backslash, so that the u after it stays a letter.
+var patternEscape = regexp.MustCompile(`\\(\\|u[[:xdigit:]]{4})`)
+
+// convertEscape turns \u00e9, which JSON schema and mq-bridge allow, into Go's \x{00e9}.
+func convertEscape(escape string) string {
+	if digits, ok := strings.CutPrefix(escape, `\u`); ok {
+		return `\x{` + digits + "}"
+	}
+
+	return escape
 }
 
 // patternSize estimates the number of instructions of a pattern. It cannot overflow,

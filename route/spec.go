@@ -128,10 +128,32 @@ func (s *Spec) DeadLetters() *Endpoint {
 	return nil
 }
 
-// HasMiddleware reports whether either side has a middleware of one of the types.
+// HasMiddleware reports whether the input or any output has a middleware of one of the types.
 func (s *Spec) HasMiddleware(types ...string) bool {
 	has := func(m Middleware) bool { return slices.Contains(types, m.Type) }
-	return slices.ContainsFunc(s.Input.Middlewares, has) || slices.ContainsFunc(s.Output.Middlewares, has)
+	return slices.ContainsFunc(s.Input.Middlewares, has) ||
+		slices.ContainsFunc(s.Outputs(), func(leg OutputLeg) bool { return slices.ContainsFunc(leg.Middlewares(), has) })
+}
+
+// WritesCSV reports whether any output writes CSV.
+func (s *Spec) WritesCSV() bool {
+	return slices.ContainsFunc(s.Outputs(), func(leg OutputLeg) bool {
+		config, ok := leg.Endpoint.Config.(interface{ IsCSV() bool })
+		return ok && config.IsCSV()
+	})
+}
+
+// ReadsFields reports whether a filter, a transform, a switch or a CSV output needs payloads to be JSON.
+func (s *Spec) ReadsFields() bool {
+	for _, leg := range s.Outputs() {
+		for _, e := range leg.Through {
+			if config, ok := e.Config.(*SwitchConfig); ok && len(config.When) > 0 {
+				return true
+			}
+		}
+	}
+
+	return s.HasMiddleware("filter", "transform") || s.WritesCSV()
 }
 
 // Guarantee of a route, weakest first.

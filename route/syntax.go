@@ -537,7 +537,7 @@ func (p *expressionParser) parseName(token exprToken) ast.Node {
 	switch token.text {
 	case "true", "false":
 		return withLocation(p, &ast.BoolNode{Value: token.text == "true"}, token.from)
-	case "null", "nil", "undefined", "$": // as in mq-bridge; $root is the payload
+	case "null", "undefined", "$": // as in mq-bridge; $root is the payload
 		return withLocation(p, &ast.NilNode{}, token.from)
 	case "$root":
 		token.text = "$env"

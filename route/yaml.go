@@ -68,6 +68,13 @@ type entry struct {
 	value     *node
 }
 
+// equals reports whether other has the same content. other may be nil.
+func (n *node) equals(other *node) bool {
+	return other != nil && n.kind == other.kind && n.text == other.text && slices.EqualFunc(n.items, other.items, (*node).equals) &&
+		(n.quoted == other.quoted || !looksTyped(n.text)) &&
+		slices.EqualFunc(n.entries, other.entries, func(a, b entry) bool { return a.key == b.key && a.value.equals(b.value) })
+}
+
 func (n *node) findEntry(key string) *entry {
 	for i := range n.entries {
 		if n.entries[i].key == key {
@@ -256,6 +263,7 @@ type converter struct {
 	d       *decoder
 	anchors map[string]ast.Node
 	open    []string // aliases being expanded, to detect cycles
+	key     string   // of the value that is being converted
 	nodes   int
 	stopped bool
 }
@@ -336,7 +344,7 @@ func (c *converter) convertNode(a ast.Node, depth int) *node {
 }
 
 func (c *converter) convertText(n *node, s string) {
-	out, used, err := expandText(s, c.d.opts.LookupEnv)
+	out, used, err := expandValue(c.key, s, c.d.opts.LookupEnv)
 	if err != nil {
 		c.d.fail(n, "", err.Error(), interpolationHint(err))
 		if n.line > 0 {
@@ -404,7 +412,9 @@ func (c *converter) convertMapping(n *node, values []*ast.MappingValueNode, dept
 		}
 
 		seen[e.key] = e.line
+		c.key = e.key
 		e.value = c.convertNode(v.Value, depth+1)
+		c.key = ""
 		n.entries = append(n.entries, e)
 	}
 

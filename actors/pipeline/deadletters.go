@@ -3,6 +3,7 @@ package pipeline
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 
@@ -33,10 +34,13 @@ type DeadLetters struct {
 	// Open creates the writer at the first dead letter, so that a route without bad
 	// records doesn't depend on the dlq.
 	Open func(ctx context.Context) (connectors.PlainWriter, error)
+	// Stages process the letters before they are written.
+	Stages []connectors.Stage
 
 	mu       sync.Mutex
 	rejected []deadLetter // by the reader, since the last takeRejected
 	writer   connectors.PlainWriter
+	chain    []connectors.Middleware // of the Stages that were opened
 	batch    *message.Batch
 }
 
@@ -87,6 +91,34 @@ func (r *run) copyDeadLetter(batch *message.Batch, i int, err error, verdict boo
 	return letter
 }
 
+// processLetters returns the messages of letters, after the middlewares of the dlq.
+func (d *DeadLetters) processLetters(ctx context.Context, claim *connectors.Claim, letters []deadLetter) (*message.Batch, error) {
+	for _, stage := range d.Stages[len(d.chain):] {
+		middleware, err := stage.Open(ctx, *claim)
+		if err != nil {
+			return nil, fmt.Errorf("open middleware of the dlq: %w", err)
+		}
+
+		d.chain = append(d.chain, middleware)
+	}
+
+	batch := d.buildMessages(claim, letters)
+	for _, middleware := range d.chain {
+		err := middleware.Process(ctx, batch)
+		if refused, ok := errors.AsType[*connectors.RowsError](err); ok {
+			place, _ := batch.Meta(refused.Rows[0].Index, metaLetterPlace)
+			return nil, connectors.Permanent(fmt.Errorf("a middleware of the dlq refused %s: %w", place, refused.Rows[0].Err),
+				"fix or remove it; a transform accepts any record with on_error: pass_through")
+		}
+
+		if err != nil {
+			return nil, fmt.Errorf("middleware of the dlq: %w", err)
+		}
+	}
+
+	return batch, nil
+}
+
 // write returns when the letters are as durable as the dlq makes them.
 func (d *DeadLetters) write(ctx context.Context, claim *connectors.Claim, letters []deadLetter) error {
 	if d.writer == nil {
@@ -98,7 +130,11 @@ func (d *DeadLetters) write(ctx context.Context, claim *connectors.Claim, letter
 		d.writer = writer
 	}
 
-	batch := d.buildMessages(claim, letters)
+	batch, err := d.processLetters(ctx, claim, letters)
+	if err != nil || batch.Len() == 0 {
+		return err
+	}
+
 	if err := d.writer.Write(ctx, batch, 0, batch.Len()); err != nil {
 		return dlqError(err)
 	}
@@ -117,7 +153,15 @@ func dlqError(err error) error {
 }
 
 func (d *DeadLetters) close() {
-	if d != nil && d.writer != nil {
+	if d == nil {
+		return
+	}
+
+	for _, middleware := range d.chain {
+		_ = middleware.Close()
+	}
+
+	if d.writer != nil {
 		_ = d.writer.Close()
 	}
 }
@@ -197,14 +241,20 @@ func (c *checkpointState) markWritten(p *pendingLetters) {
 
 // addLettersToTxn adds letters to the transaction of their rows, if the dlq is in the
 // same system. They become durable with the position and need no verdict.
-func (c *checkpointState) addLettersToTxn(txn connectors.DeadLetterTxn, p *pendingLetters) error {
+func (c *checkpointState) addLettersToTxn(ctx context.Context, txn connectors.DeadLetterTxn, p *pendingLetters) error {
 	if len(p.letters) == 0 {
 		return nil
 	}
 
-	batch := c.run.DeadLetters.buildMessages(&c.run.Claim, p.letters)
-	if err := txn.AddDeadLetters(batch, 0, batch.Len()); err != nil {
-		return dlqError(err)
+	batch, err := c.run.DeadLetters.processLetters(ctx, &c.run.Claim, p.letters)
+	if err != nil {
+		return err
+	}
+
+	if batch.Len() > 0 {
+		if err := txn.AddDeadLetters(batch, 0, batch.Len()); err != nil {
+			return dlqError(err)
+		}
 	}
 
 	c.markWritten(p)

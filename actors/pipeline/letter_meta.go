@@ -17,8 +17,12 @@ const (
 	metaLetterPartition = "mqb.dlq.partition"
 	metaLetterOrdinal   = "mqb.dlq.ordinal"
 	metaLetterPlace     = "mqb.dlq.place"
-	metaLetterTime      = "mqb.dlq.timestamp_ms"
 	metaLetterID        = "mqb.dlq.message_id" // the record's own mqb.id, if it has one
+
+	// Templates and programs that were written for mq-bridge read these.
+	metaDialectError = "mq_bridge.dlq.error"
+	metaDialectRoute = "mq_bridge.dlq.route"
+	metaDialectTime  = "mq_bridge.dlq.timestamp_ms"
 )
 
 // buildMessages converts letters to messages for the dlq. The batch is valid until the
@@ -51,7 +55,9 @@ func (d *DeadLetters) buildMessages(claim *connectors.Claim, letters []deadLette
 		batch.PutMeta(at, metaLetterPartition, []byte(claim.Partition.ID))
 		batch.PutMeta(at, metaLetterOrdinal, strconv.AppendInt(nil, letter.ordinal, 10))
 		batch.PutMeta(at, metaLetterPlace, []byte(letter.place))
-		batch.PutMeta(at, metaLetterTime, now)
+		batch.PutMeta(at, metaDialectError, []byte(letter.cause))
+		batch.PutMeta(at, metaDialectRoute, []byte(claim.Route))
+		batch.PutMeta(at, metaDialectTime, now)
 	}
 
 	return batch

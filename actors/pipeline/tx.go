@@ -262,7 +262,7 @@ func (c *txCommitter) commit(ctx context.Context, open *openTxn) error {
 
 		var err error
 		if txn, ok := open.txn.(connectors.DeadLetterTxn); ok && txn.AcceptsDeadLetters() {
-			err = c.record.addLettersToTxn(txn, &open.deadLetters)
+			err = c.record.addLettersToTxn(ctx, txn, &open.deadLetters)
 		} else {
 			err = c.record.writeDeadLetters(ctx, &open.deadLetters)
 		}

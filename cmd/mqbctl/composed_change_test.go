@@ -177,3 +177,45 @@ func TestAFanoutLosesNoRowIfOthersAreDeletedAfterAFailure(t *testing.T) {
 		})
 	}
 }
+
+// Hazard: a new filter makes the reader skip blank lines, so records get numbers that an output has passed.
+func TestANewFilterDoesNotRenumberTheRecordsAfterBlankLines(t *testing.T) {
+	c := newComposedRoute(t)
+	path := writeFile(t, "gaps", "\n\n"+numbered(0, 2))
+	c.input = "file: {format: raw, path: " + path + "}"
+	c.setting = "allow_fault_injection: true"
+	c.wantError(0, pair(", middlewares: [random_panic: {mode: json_format_error}]"), "record 0")
+	c.wantFile("a", "\n\n"+numbered(0, 2))
+	if err := os.WriteFile(path, []byte("\n\n"+numbered(0, 5)), 0o644); err != nil {
+		t.Fatal(err)
+	}
+
+	c.run(0, pair("")+", middlewares: [filter: n >= 0]")
+	c.wantFile("a", "\n\n"+numbered(0, 5))
+}
+
+func TestAFileOfTwoConditionsGetsNoMoreRecordsWhileItIsAhead(t *testing.T) {
+	c := newComposedRoute(t)
+	version := func(second, more string) string {
+		return "switch: {when: [{if: n == 0, to: {" + toFile("a") + "}}, {if: " + second + ", to: {" + toFile("a") + "}}], default: {" + toFile("b") + more + "}}"
+	}
+
+	c.wantError(6, version("n == 5", ", "+failsAt3), "record 3")
+	c.wantError(0, version("n >= 4", ""), "ahead")
+	c.run(0, version("n == 5", ""))
+	c.wantFile("a", numbered(0, 1)+numbered(5, 6))
+	c.wantFile("b", numbered(1, 5))
+}
+
+func TestADeadLetterThatItsMiddlewareRefusesIsNotLost(t *testing.T) {
+	c := newComposedRoute(t)
+	version := func(transform string) string {
+		return toFile("a") + ", middlewares: [transform: {schema: {properties: {n: {maximum: 1}}}}, " +
+			"dlq: {endpoint: {" + toFile("dead") + ", middlewares: [transform: {" + transform + "}]}}]"
+	}
+
+	c.wantError(3, version("schema: {required: [absent]}"), "pass_through")
+	c.run(0, version("mapping: {bad: n}"))
+	c.wantFile("a", numbered(0, 2))
+	c.wantFile("dead", `{"bad":2}`+"\n")
+}

@@ -282,3 +282,14 @@ func TestTheSummaryOfACopyStaysOutOfAFanoutToStandardOutput(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestValidateReadsTheSchemaFilesOfBranchesAndDLQs(t *testing.T) {
+	t.Parallel()
+	broken := toFile("b") + ", middlewares: [transform: {schema_file: " + writeFile(t, "schema.json", `{"type":7}`) + "}]"
+	for _, output := range []string{"fanout: [{" + broken + "}]", toFile("a") + ", middlewares: [dlq: {endpoint: {" + broken + "}}]"} {
+		r := mqbctl(t, "", "validate", writeFile(t, "r.yaml", "r: {input: {static: x}, output: {"+output+"}}"))
+		if r.code == 0 || !strings.Contains(r.err, "schema.json") {
+			t.Errorf("%s: %+v", output, r)
+		}
+	}
+}

@@ -23,9 +23,9 @@ routes:
 	}
 
 	for text, says := range map[string]string{
-		"type: object\nproperties:\n  a: {type: [integer\n":  schema + ":3:13: ",
-		"{\"type\": \"object\",\n \"properties\":\n":         schema + ":2:",
-		"type: object\nproperties:\n  a: {default: 01234}\n": schema + ":3:16: properties.a.default: ",
+		"type: object\nproperties:\n  a: {type: [integer\n":   schema + ":3:13: ",
+		"{\"type\": \"object\",\n \"properties\":\n":          schema + ":2:",
+		"type: object\nproperties:\n  a: {default: 0o1234}\n": schema + ":3:16: properties.a.default: ",
 		"type: objekt\n": "/type",
 		"type: object\nproperties: {a: {$ref: \"file:///x\"}}": "outside of the schema",
 	} {

@@ -165,6 +165,7 @@ func TestComposedOutputsThatCannotRunAreRefused(t *testing.T) {
 		`fanout: []`:                "needs at least one output",
 		`switch: {metadata_key: k}`: "needs cases, when or default",
 		`switch: {metadata_key: k, cases: {a: {file: {path: x}}, b: {file: {path: ./x}}}}`: "a and b write to the same path",
+		`static: x, middlewares: [dlq: {endpoint: {static: y, middlewares: [pack: {}]}}]`:  "cannot process dead letters",
 		`request: {to: {fanout: [static: x]}, forward_to: {}}`:                             "fanout cannot answer",
 	} {
 		_, err := route.DecodeRoute("r", "input: {static: x}\noutput: {"+output+"}", builtin.Registry())

@@ -19,7 +19,6 @@ import (
 type lineFormat struct {
 	delimiter  []byte
 	trimCR     bool
-	skipBlank  bool
 	asJSON     bool  // json
 	isStrict   bool  // strict_json
 	envelope   bool  // normal, json
@@ -95,7 +94,7 @@ func (f *lineFormat) checkLine(line []byte) (at int, problem jsontext.Problem) {
 // appendLine appends the next line. It ends before end, and the following line begins at next.
 func (f *lineFormat) appendLine(b *message.Batch, p *lineBlock, end, next int) (at int, problem jsontext.Problem) {
 	line := f.trimLine(p, end)
-	if f.skipBlank && isBlank(line) {
+	if f.envelope && isBlank(line) {
 		p.next = next
 		return 0, jsontext.OK
 	}
@@ -156,10 +155,8 @@ func newLineRecords(r *reader) *lineRecords {
 	f := r.source.cfg.contentFormat().Name()
 	enveloped := f == format.Normal || f == format.JSON
 	d := r.source.cfg.contentFormat().DelimiterBytes()
-	// Filters and transforms read lines as JSON, so blank lines are skipped as in envelopes.
-	skipBlank := enveloped || r.claim.Spec != nil && r.claim.Spec.HasMiddleware("filter", "transform")
 	return &lineRecords{reader: r, lineFormat: lineFormat{
-		delimiter: d, trimCR: enveloped && string(d) == "\n", skipBlank: skipBlank, isStrict: r.source.cfg.Format == format.StrictJSON,
+		delimiter: d, trimCR: enveloped && string(d) == "\n", isStrict: r.source.cfg.Format == format.StrictJSON,
 		asJSON: f == format.JSON, envelope: enveloped, maxRecords: r.batchSize, maxBytes: r.maxRecordBytes,
 	}}
 }

@@ -51,6 +51,7 @@ type reader struct {
 
 	isPipe         bool  // the content arrives over time, and only once
 	exitOnEmpty    bool  // the end of the file is the end of the input
+	filtersBlank   bool  // the lines are raw, but the route needs their fields
 	batchSize      int   // most messages in a batch
 	maxRecordBytes int64 // most bytes in a record
 
@@ -87,6 +88,7 @@ func (s *source) newReader(f *os.File, claim connectors.Claim, at filePosition) 
 		batchSize:      max(spec.BatchSize, 1),
 		maxRecordBytes: spec.MaxRecordBytes,
 		exitOnEmpty:    spec.ExitOnEmpty,
+		filtersBlank:   s.cfg.contentFormat().Name() == format.Raw && spec.ReadsFields(),
 		life:           wait.NewLifetime(),
 	}
 	if r.maxRecordBytes <= 0 {
@@ -207,16 +209,6 @@ func (r *reader) shouldDeliver(b *message.Batch, offset int64) bool {
 	return size <= offset && !exact
 }
 
-// Read implements connectors.Reader.
-func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
-	b, err := r.nextBatch(ctx)
-	if b != nil {
-		r.addMetadata(b)
-	}
-
-	return b, err
-}
-
 // addMetadata says where each record is, if the configuration asks for it.
 func (r *reader) addMetadata(b *message.Batch) {
 	var number [20]byte
@@ -236,7 +228,8 @@ func (r *reader) addMetadata(b *message.Batch) {
 	}
 }
 
-func (r *reader) nextBatch(ctx context.Context) (*message.Batch, error) {
+// Read implements connectors.Reader.
+func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 	if err := r.heldError; err != nil {
 		// Return the error once. If the caller reads on, it meets the record again.
 		r.heldError = nil
@@ -427,6 +420,12 @@ func (r *reader) completeBatch(b *message.Batch, from filePosition) (*message.Ba
 	end := r.position
 	from.File, end.File = r.head.text, r.head.text
 	b.From, b.End, b.Positions = from.toPosition(), end.toPosition(), positioner{r.head.text}
+	if r.filtersBlank {
+		// Blank lines keep their numbers, so that a change of the route doesn't renumber other records.
+		b.Keep(func(i int) bool { return !isBlank(b.Payload(i)) })
+	}
+
+	r.addMetadata(b)
 	return b, nil
 }
 

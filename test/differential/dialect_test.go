@@ -42,7 +42,11 @@ func TestRoutesDoWhatTheyDoInMQBridge(t *testing.T) {
 			}
 
 			text := strings.NewReplacer("DIR", dir, "deduplication: {", "deduplication: {on_missing_key: message_id, ").Replace(c.Route)
-			spec := writeTemp(t, []byte(text+"on_error: drop\n"))
+			if !strings.Contains(text, "- dlq:") {
+				text += "on_error: drop\n"
+			}
+
+			spec := writeTemp(t, []byte(text))
 			cmd := exec.CommandContext(t.Context(), filepath.Join(fleettest.Build(t, ""), "mqbctl"), "run", spec, "--data-dir", filepath.Join(dir, "state"))
 			if out, err := cmd.CombinedOutput(); err != nil {
 				t.Fatalf("%s\n%v\n%s", c.Route, err, out)

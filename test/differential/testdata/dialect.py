@@ -232,5 +232,18 @@ run("fanout: two nulls", LINES, "fanout: [{'null': null}, {'null': null}, {" + O
 run("switch: two nulls", LINES, "switch: {when: [{if: k == 'b', to: {'null': null}}, {if: k == 'c', to: {'null': null}}], default: {" + OUT + "}}", READINGS)
 run("switch: no conditions", LINES, "switch: {metadata_key: c, cases: {x: {'null': null}}, when: [], default: {" + OUT + "}}", READINGS)
 run("numbered middlewares", LINES, OUT, READINGS, outside="'10': {transform: {expression: '{k: k + \"x\"}'}}\n'2': {transform: {expression: '{k: k + \"y\"}'}}")
+# Blank lines, shared outputs of a switch, and dead letters.
+GAPS = {"in": '{"k":"a","v":1}\n\n{"k":"b","v":2}\r\n\r\n{"k":"c","v":3}\n'}
+PICK = "middlewares: [transform: {mapping: {k: k}}]"
+run("blank lines: csv", LINES, TABLE, GAPS)
+run("blank lines: a branch", LINES, "fanout: [{" + OUT + ", " + PICK + "}]", GAPS)
+run("switch: two conditions share a file", LINES, "switch: {when: [{if: v == 3, to: {%s}}, {if: v == 2, to: {'null': null}}, {if: v < 3, to: {%s}}]}" % (OUT, OUT), GAPS)
+run("switch: a case and the default share a file", LINES, "switch: {metadata_key: mqb.id, cases: {a: {%s}, b: {'null': null}}, default: {%s}}" % (TABLE, TABLE), GAPS, inside="id: '${payload:k}'")
+for text in ["filter: v > 1", "retry: {}", """transform: {expression: "[k, len(meta['mq_bridge.dlq.error']) > 0, len(meta['mq_bridge.dlq.route']) > 0, len(meta['mq_bridge.dlq.timestamp_ms'])]"}"""]:
+    run("dlq with " + text, LINES, "file: {path: DIR/good}", GAPS, outside="- transform: {schema: {required: [z]}}\n- dlq: {endpoint: {%s, middlewares: [{%s}]}}" % (OUT, text))
+run("expression: fields with special names", LINES, OUT, {"in": '{"PATH":"p","nil":3}\n'}, outside="- transform: {expression: '[`in ${PATH}`, nil]'}")
+step("mapping: a default with a leading zero", "transform: {mapping: {zip: {path: none, default: 01234}}}")
+schema("schema: spellings of OpenAPI", r"f: {type: number, minimum: 0, exclusiveMinimum: true, examples: x}, id: {type: string, pattern: '^[\u0030-\u007a]$'}")
+run("file: subscribe", "file: {path: DIR/in, format: raw, mode: subscribe}", OUT, READINGS)
 json.dump(cases, sys.stdout, indent=1, ensure_ascii=False)
 print()
