@@ -4,6 +4,7 @@ import (
 	"errors"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/access"
@@ -59,6 +60,16 @@ func (d *decoder) checkAccess(n *node, v reflect.Value, f field, path string) {
 	}
 
 	d.fail(n, path, err.Error(), "")
+}
+
+// bareLogin matches a password in an address without a scheme, also in a list.
+var bareLogin = regexp.MustCompile(`(^|,)[^/,:@]*:([^/]|/[^/])*@`)
+
+// checkLogin refuses an address in which MaskURL would not find the password.
+func (d *decoder) checkLogin(n *node, f field, path string) {
+	if f.names == namesAddress && bareLogin.MatchString(MaskURL(n.text)) {
+		d.fail(n, path, "has a password but no scheme", "write scheme://user:password@host, or use the keys username and password")
+	}
 }
 
 func checkNamed(rules *access.Rules, names, value string) error {

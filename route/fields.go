@@ -174,6 +174,7 @@ func (d *decoder) decodeStruct(n *node, v reflect.Value, path string, reserved, 
 		d.decodeValue(e.value, v.FieldByIndex(f.index), joinPath(path, e.key), e.key)
 		if len(d.errs) == before {
 			d.checkField(e.value, v.FieldByIndex(f.index), f, joinPath(path, e.key))
+			d.checkLogin(e.value, f, joinPath(path, e.key))
 			d.checkAccess(e.value, v.FieldByIndex(f.index), f, joinPath(path, e.key))
 		}
 	}

@@ -330,6 +330,10 @@ func (d *decoder) uriEndpoint(text string, side Side, line int) (entry, bool) {
 	case u.Host != "" && u.Host == u.Path:
 		set(u.Host, authority+path)
 	case u.Host != "":
+		if strings.Contains(authority, "@") {
+			authority = u.Scheme + "://" + authority // MaskURL finds a password only after a scheme
+		}
+
 		set(u.Host, authority)
 		set(u.Path, strings.TrimPrefix(path, "/"))
 	case !u.Driver && rest != "":

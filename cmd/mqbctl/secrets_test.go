@@ -48,3 +48,22 @@ func TestNoCommandPrintsAPassword(t *testing.T) {
 		t.Error("the schema has a URL with a password")
 	}
 }
+
+func TestNoCommandPrintsThePasswordOfABroker(t *testing.T) {
+	t.Parallel()
+	address := "u:geheim@" + closedPort(t)
+	for name, key := range map[string]string{"nats": "subject", "kafka": "topic", "mqtt": "topic", "amqp": "queue", "ibmmq": "queue", "zeromq": "topic", "redis_streams": "stream"} {
+		uri := strings.TrimSuffix(name, "_streams") + "://" + address + "?" + key + "=x"
+		commands := [][]string{{"copy", uri, "null:", "--print-config"}, {"copy", uri, "null:", "--drain", "-v", "--connect-timeout", "100ms", "--data-dir", t.TempDir()}}
+		for _, url := range []string{address, name + "://" + closedPort(t) + "," + address} {
+			file := writeFile(t, "r.yaml", fmt.Sprintf("r: {input: {%s: {url: %q, %s: x}}, output: {}}", name, url, key))
+			commands = append(commands, []string{"validate", file, "--connect"})
+		}
+
+		for _, args := range commands {
+			if r := mqbctl(t, "", args...); strings.Contains(r.out+r.err, "geheim") {
+				t.Errorf("%v: %+v", args, r)
+			}
+		}
+	}
+}

@@ -86,7 +86,7 @@ func TestACopyNamesServerAndSubjectInItsURI(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if c := spec.Input.Config.(*nats.Config); c.URL != "mqb:x@h:4222" || c.Subject != "orders.new" || c.Stream != "orders" {
+	if c := spec.Input.Config.(*nats.Config); c.URL != "nats://mqb:x@h:4222" || c.Subject != "orders.new" || c.Stream != "orders" {
 		t.Errorf("%+v", c)
 	}
 }
