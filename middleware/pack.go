@@ -337,6 +337,10 @@ func (m *unpack) takeApart(b *message.Batch, i int) error {
 
 	record := b.Msg(i)
 	own := message.Identity(m.identity.AppendRecord(nil, record.Ordinal))
+	if id, _ := b.Meta(i, route.MessageIDKey); len(id) > 0 {
+		own = message.Identity(id) // a queue delivers the message again with another number
+	}
+
 	for part := range int64(count) {
 		id := own.MessageID(part)
 		if flags&packIDs != 0 {

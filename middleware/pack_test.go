@@ -162,3 +162,22 @@ func TestRecordsThatArePackedDifferentlyGetAnotherID(t *testing.T) {
 		}
 	}
 }
+
+func TestUnpackedMessagesKeepTheirIDsWhenAQueueDeliversThemAgain(t *testing.T) {
+	t.Parallel()
+	ids := map[string]bool{}
+	for delivery, id := range []string{"first", "second", "first"} {
+		b := records(0, "\x00\x00\x00\x02\x00\x00\x00\x01a\x00\x00\x00\x01b")
+		b.Msg(0).Ordinal = int64(delivery)
+		b.AddText(route.MessageIDKey, id)
+		pass(t, build(t, "unpack: {format: benthos_binary}", "stop"), b, "a b")
+		for i := range b.Len() {
+			own, _ := b.Meta(i, route.MessageIDKey)
+			ids[string(own)] = true
+		}
+	}
+
+	if len(ids) != 4 {
+		t.Errorf("4 different messages have %d ids", len(ids))
+	}
+}

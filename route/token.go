@@ -1,6 +1,7 @@
 package route
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
@@ -9,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 	"unsafe"
 
 	"github.com/tidwall/gjson"
@@ -45,6 +48,16 @@ func MessageID(b *message.Batch, i int, identity message.Identity) [16]byte {
 
 	number, _ := strconv.ParseInt(string(part), 10, 64)
 	return message.Identity(identity.AppendRecord(nil, ordinal)).MessageID(number)
+}
+
+// IDText returns a value of MessageIDKey for a system whose ids are text. Kafka and packed messages
+// have 16 random bytes, which it writes to buffer in hex.
+func IDText(buffer *[32]byte, id []byte) []byte {
+	if len(id) != 16 || utf8.Valid(id) && !bytes.ContainsFunc(id, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return id
+	}
+
+	return hex.AppendEncode(buffer[:0], id)
 }
 
 // Token is one compiled ${namespace:selector}.

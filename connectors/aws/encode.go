@@ -127,6 +127,10 @@ func (e *encoder) addMetadata(out *outgoing, batch *message.Batch, m int) {
 
 		left--
 		name := viewString(key)
+		if name == route.MessageIDKey {
+			value = route.IDText(new([32]byte), value)
+		}
+
 		room := maxAttributes - len(out.attributes)
 		if isAttributeName(name) && len(value) > 0 && isText(value) && (room > 1 || room == 1 && left == 0 && rest == nil) {
 			out.attributes = append(out.attributes, attribute{name, viewString(value)})

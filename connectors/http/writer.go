@@ -126,7 +126,7 @@ func (w *writer) fillRequest(r *request, batch *message.Batch, i int) (err error
 	}
 
 	if id, ok := batch.Meta(i, route.MessageIDKey); ok {
-		r.headers.set("Message-Id", id)
+		r.headers.set("Message-Id", route.IDText(new([32]byte), id))
 	}
 
 	if req.Header["Idempotency-Key"] == nil {

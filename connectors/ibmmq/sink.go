@@ -241,7 +241,7 @@ func (w *writer) newMessage(batch *message.Batch, m int) *amqp.Message {
 		switch {
 		case strings.HasPrefix(name, route.SourcePrefix):
 		case name == route.MessageIDKey:
-			properties.MessageID = text
+			properties.MessageID = string(route.IDText(new([32]byte), value))
 		case name == correlationKey:
 			properties.CorrelationID = text
 		case name == replyKey:

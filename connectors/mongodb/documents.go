@@ -224,12 +224,17 @@ func (e *encoder) findID(id *element, batch *message.Batch, i int, isJSON bool) 
 		return e.findIDField(id, batch.Payload(i), isJSON)
 	}
 
-	if own, ok := batch.Meta(i, route.MessageIDKey); ok && utf8.Valid(own) {
+	own, ok := batch.Meta(i, route.MessageIDKey)
+	if ok && utf8.Valid(own) {
 		id.set(bson.TypeString, appendText(nil, own))
 		return nil
 	}
 
 	record := e.recordID(batch, i)
+	if _, isPart := batch.Meta(i, route.PartKey); isPart && len(own) == len(record) {
+		copy(record[:], own) // of unpack: it doesn't change if a queue delivers the message again
+	}
+
 	id.typ, id.value = bson.TypeBinary, append(id.value[:0], byte(len(record)), 0, 0, 0, bson.TypeBinaryUUID)
 	id.value = append(id.value, record[:]...)
 	return nil

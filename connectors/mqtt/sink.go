@@ -56,6 +56,7 @@ type writer struct {
 	packets    []byte      // encoded, but not sent yet
 	properties []byte      // scratch
 	failed     connectors.RowsError
+	idText     [32]byte
 
 	life wait.Lifetime
 }
@@ -240,6 +241,10 @@ func (w *writer) appendPublish(batch *message.Batch, m int, id uint16) error {
 			continue
 		}
 
+		if string(name) == route.MessageIDKey {
+			hasID, value = true, route.IDText(&w.idText, value)
+		}
+
 		if !isProperty(name, value) {
 			return errMetadata
 		}
@@ -250,7 +255,6 @@ func (w *writer) appendPublish(batch *message.Batch, m int, id uint16) error {
 		case replyKey:
 			reply = value
 		default:
-			hasID = hasID || string(name) == route.MessageIDKey
 			w.properties = appendString(appendString(append(w.properties, userProperty), name), value)
 		}
 	}

@@ -111,7 +111,7 @@ func (w *writer) newCommand(copies *textBlock, batch *message.Batch, i int) ruei
 
 	build = build.Args("*", payloadField, copies.add(batch.Payload(i)))
 	if id, ok := batch.Meta(i, route.MessageIDKey); ok {
-		build = build.Args(idField, copies.add(id))
+		build = build.Args(idField, copies.add(route.IDText(new([32]byte), id)))
 	} else {
 		id := w.identity.MessageID(batch.Msg(i).Ordinal)
 		build = build.Args(idField, hex.EncodeToString(id[:]))
