@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/buffered"
+	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -39,8 +40,9 @@ type connection struct {
 	*amqp091.Connection
 	channel *amqp091.Channel
 	socket  net.Conn
-	stream  *buffered.Conn         // above the socket, below TLS
-	blocked atomic.Pointer[string] // why the server accepts no messages
+	stream  *buffered.Conn              // above the socket, below TLS
+	blocked atomic.Pointer[string]      // why the server accepts no messages
+	log     atomic.Pointer[slog.Logger] // of the writer, if there is one
 	// reason returns why the channel was closed.
 	reason func() error
 }
@@ -104,6 +106,9 @@ func (c *connection) watchBlocked(changes <-chan amqp091.Blocking) {
 	for change := range changes {
 		if change.Active {
 			c.blocked.Store(&change.Reason)
+			if log := c.log.Load(); log != nil {
+				log.Warn("amqp: "+errBlocked.Error()+": "+change.Reason+" (free memory or disk space on the server)", logging.Stall)
+			}
 		} else {
 			c.blocked.Store(nil)
 		}

@@ -58,6 +58,9 @@ func TestNothingIsLostInAStorm(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		runs.WantRetry(t, writer.Write(ctx, runs.Batch("a", "b"), 0, 2), "the server accepts no messages: low on memory", "(free memory")
+		if log := p.Log.String(); !strings.Contains(log, "low on memory") {
+			t.Errorf("the log has %q", log)
+		}
 
 		server.Control(t, "set_vm_memory_high_watermark", "0.9")
 		if err := writer.Write(p.Timeout(), runs.Batch("a", "b"), 0, 2); err != nil {

@@ -102,6 +102,7 @@ type sentMessage struct {
 // use makes a connection ready for writing.
 func (w *writer) use(ctx context.Context, conn *connection) (err error) {
 	defer context.AfterFunc(ctx, conn.abort)()
+	conn.log.Store(w.log)
 	if w.config.Queue != "" && !w.config.NoDeclareQueue {
 		err = w.ensureQueue(conn, w.log)
 	}
@@ -301,7 +302,7 @@ func (w *writer) newPublishing(batch *message.Batch, m int) (amqp091.Publishing,
 		case isOrder(name):
 			continue
 		case name == route.MessageIDKey:
-			p.MessageId = text
+			p.MessageId = string(route.IDText(new([32]byte), value))
 		case name == correlationKey:
 			p.CorrelationId = text
 		case name == replyKey:

@@ -156,6 +156,7 @@ var (
 	errShortWindow     = errors.New("the stream forgets message ids earlier than duplicate_window says")
 	errRetention       = errors.New("the stream deletes messages that others have read")
 	errAckPolicy       = errors.New("it does not acknowledge each message")
+	errOtherSubject    = errors.New("it delivers another subject")
 	errConsumerGone    = errors.New("the consumer is gone")
 	errCustomConsumer  = errors.New("it was deleted, and had other subjects than the route names")
 	errMissed          = errors.New("messages were lost on the way from the server")
@@ -185,6 +186,7 @@ var remedies = []connectors.Remedy{
 	{Cause: errShortWindow, Class: connectors.ClassRetryable, Hint: "raise the duplicate window of the stream, or lower duplicate_window"},
 	{Cause: errRetention, Class: connectors.ClassRetryable, Hint: "read it like a queue with consumer: NAME, or read a mirror with retention limits"},
 	{Cause: errAckPolicy, Class: connectors.ClassRetryable, Hint: "use another name for consumer, or create it with ack policy explicit"},
+	{Cause: errOtherSubject, Class: connectors.ClassRetryable, Hint: "use another name for consumer, or set stream instead of subject"},
 	{Cause: errConsumerGone, Class: connectors.ClassRetryable, Hint: "the next run checks whether it was deleted"},
 	{Cause: errCustomConsumer, Class: connectors.ClassRetryable, Hint: "create it again on the server"},
 	{Cause: errMissed, Class: connectors.ClassRetryable, Hint: "the next run reads them again"},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -50,6 +51,8 @@ func (s *queueSource) Identify(ctx context.Context, _ connectors.Partition, reco
 		consumer, err = stream.CreateConsumer(ctx, s.newConsumer())
 	case err == nil && consumer.CachedInfo().Config.AckPolicy != jetstream.AckExplicitPolicy:
 		err = errAckPolicy
+	case err == nil:
+		err = s.checkSubjects(stream.CachedInfo(), consumer.CachedInfo())
 	}
 
 	if err != nil {
@@ -68,6 +71,34 @@ func (s *queueSource) Identify(ctx context.Context, _ connectors.Partition, reco
 	}
 
 	return prefix + fmt.Sprintf(progressFormat, stream.CachedInfo().Created.UnixNano(), floor), nil
+}
+
+// checkSubjects refuses a consumer that delivers messages which the route didn't ask for.
+func (s *queueSource) checkSubjects(stream *jetstream.StreamInfo, consumer *jetstream.ConsumerInfo) error {
+	delivered := consumer.Config.FilterSubjects
+	if consumer.Config.FilterSubject != "" {
+		delivered = []string{consumer.Config.FilterSubject}
+	} else if len(delivered) == 0 {
+		delivered = stream.Config.Subjects
+	}
+
+	for _, subject := range delivered {
+		if s.config.Subject != "" && !coversSubject(s.config.Subject, subject) {
+			return fmt.Errorf("%w: %s instead of %s", errOtherSubject, subject, s.config.Subject)
+		}
+	}
+
+	return nil
+}
+
+// coversSubject reports whether pattern matches everything that subject does. Both may have wildcards.
+func coversSubject(pattern, subject string) bool {
+	wanted, words := strings.Split(pattern, "."), strings.Split(subject, ".")
+	if last := len(wanted) - 1; wanted[last] == ">" && len(words) > last {
+		wanted, words = wanted[:last], words[:last]
+	}
+
+	return slices.EqualFunc(wanted, words, func(want, word string) bool { return want == word || want == "*" && word != ">" })
 }
 
 // restoreConsumer creates a deleted consumer again, where it was at the last claim.

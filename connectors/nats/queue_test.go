@@ -212,10 +212,10 @@ func TestADeletedStreamIsWrittenAndConsumedAgain(t *testing.T) {
 func TestADeletedConsumerIsNotReplacedIfThatCouldDoHarm(t *testing.T) {
 	t.Parallel()
 	server := harness.NATS(t)
-	for filter, says := range map[string]string{"a": "required_delivery", "b": "other subjects"} {
+	for filter, says := range map[string]string{"*": "required_delivery", "b": "other subjects"} {
 		stream, r := newStream(t, server), newRun(t, message.Position{})
 		r.claim.Spec.RequiredDelivery = route.ExactlyOnce
-		source := newSource(t, "url: %s, subject: %s, consumer: c", server.URL(), stream.subject("a"))
+		source := newSource(t, "url: %s, subject: %s, consumer: c", server.URL(), stream.subject("*"))
 		for range 2 {
 			if _, err := stream.CreateConsumer(t.Context(), jetstream.ConsumerConfig{Durable: "c", FilterSubject: stream.subject(filter)}); err != nil {
 				t.Fatal(err)
@@ -384,4 +384,36 @@ func TestTheMessagesThatWaitForTheOutputAreLimitedInBytes(t *testing.T) {
 	reader := openQueue(t, p, server.Addr, stream, 10_000)
 	defer reader.Close()
 	p.DrainSlowly(reader, messages)
+}
+
+func TestAConsumerOfAnotherSubjectIsRefused(t *testing.T) {
+	t.Parallel()
+	server := harness.NATS(t)
+	stream := newStream(t, server)
+	if _, err := stream.CreateConsumer(t.Context(), jetstream.ConsumerConfig{Durable: "c", FilterSubject: stream.subject("a.*")}); err != nil {
+		t.Fatal(err)
+	}
+
+	for subject, fits := range map[string]bool{"a.*": true, ">": true, "*.*": true, "b.*": false, "a.x": false, "*": false, "a.*.>": false} {
+		source := newSource(t, "url: %s, subject: %q, consumer: c", server.URL(), stream.subject(subject))
+		if _, err := source.Identify(t.Context(), connectors.Partition{}, ""); !fits {
+			runs.WantRetry(t, err, "another subject", "use another name")
+		} else if err != nil {
+			t.Errorf("%s: %v", subject, err)
+		}
+	}
+}
+
+func TestAFullStreamThatDeletesOldMessagesIsReported(t *testing.T) {
+	t.Parallel()
+	for _, limit := range []string{"stream_max_messages: 2", "stream_max_bytes: 1400"} {
+		p := runs.NewPartition(t)
+		writer := p.Writer(newSink(t, "url: %s, subject: s%d.a, %s", harness.NATS(t).URL(), streams.Add(1), limit))
+		for i, want := range []int{0, 0, 1, 1} {
+			err := writer.Write(p.Timeout(), runs.Batch(string(payload(i))), 0, 1)
+			if log := p.Log.String(); err != nil || strings.Count(log, "loss=true") != want {
+				t.Fatalf("%s, message %d: %v, and the log has %q", limit, i, err, log)
+			}
+		}
+	}
 }

@@ -41,10 +41,14 @@ func (s *sink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.
 
 func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connectors.Writer, error) {
 	s.config.TLS.WarnInsecure(claim.Log, "nats")
+	var limits *limitWatch
 	if !s.config.NoJetStream {
-		if err := s.ensureStream(ctx, claim.Log); err != nil {
+		stream, err := s.ensureStream(ctx, claim.Log)
+		if err != nil {
 			return nil, err
 		}
+
+		limits = newLimitWatch(stream, claim.Log)
 	}
 
 	conn, err := s.connect()
@@ -52,7 +56,7 @@ func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connecto
 		return nil, err
 	}
 
-	w := &writer{config: s.config, conn: conn, gate: claim.Gate, identity: claim.Identity()}
+	w := &writer{config: s.config, conn: conn, gate: claim.Gate, identity: claim.Identity(), limits: limits}
 	if !s.config.NoJetStream {
 		if w.publisher, err = newPublisher(conn); err != nil {
 			return nil, conn.wrapError("publish to "+s.config.Subject, err)
@@ -69,29 +73,29 @@ func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connecto
 
 // ensureStream creates the stream if it does not exist, and checks that it takes our
 // messages and remembers their ids for long enough.
-func (s *sink) ensureStream(ctx context.Context, log *slog.Logger) error {
+func (s *sink) ensureStream(ctx context.Context, log *slog.Logger) (jetstream.Stream, error) {
 	conn, stream, err := s.findStream(ctx)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		stream, err = s.createStream(ctx, conn)
 	}
 
 	if err != nil {
-		return err
+		return nil, err
 	}
 
 	name, err := conn.js.StreamNameBySubject(ctx, s.config.Subject)
 	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
-		return conn.wrapError("find the stream of "+s.config.Subject, err)
+		return nil, conn.wrapError("find the stream of "+s.config.Subject, err)
 	}
 
 	operation := "publish " + s.config.Subject + " to " + s.describeStream()
 	if name != stream.CachedInfo().Config.Name {
-		return s.wrapError(operation, errSubjectNotTaken)
+		return nil, s.wrapError(operation, errSubjectNotTaken)
 	}
 
 	config := stream.CachedInfo().Config
 	if s.config.Deduplicate && config.Duplicates < s.config.DuplicateWindow {
-		return s.wrapError(operation, errShortWindow)
+		return nil, s.wrapError(operation, errShortWindow)
 	}
 
 	if config.Replicas < 3 {
@@ -99,7 +103,7 @@ func (s *sink) ensureStream(ctx context.Context, log *slog.Logger) error {
 			"stream", name, "replicas", config.Replicas, "storage", config.Storage)
 	}
 
-	return nil
+	return stream, nil
 }
 
 func (s *sink) createStream(ctx context.Context, conn *connection) (jetstream.Stream, error) {
@@ -133,7 +137,8 @@ type writer struct {
 	conn      *connection
 	gate      func() error
 	identity  message.Identity
-	publisher *publisher // nil for core NATS
+	publisher *publisher  // nil for core NATS
+	limits    *limitWatch // likewise
 
 	life wait.Lifetime
 }
@@ -153,6 +158,10 @@ func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) erro
 			if result.err != nil {
 				failed.Add(i+k, w.wrapError(result.err))
 			}
+		}
+
+		if failed.Rows == nil {
+			w.limits.noteWritten(ctx, j-i, batch.Bytes())
 		}
 	} else {
 		for m := i; m < j; m++ {
@@ -190,7 +199,7 @@ func (w *writer) newMessage(batch *message.Batch, m int) *nats.Msg {
 		id := route.MessageID(batch, m, w.identity)
 		header[jetstream.MsgIDHeader] = []string{hex.EncodeToString(id[:])}
 		if own, ok := batch.Meta(m, route.MessageIDKey); ok {
-			header[jetstream.MsgIDHeader] = []string{string(own)} // a queue delivers it again with another number
+			header[jetstream.MsgIDHeader] = []string{string(route.IDText(new([32]byte), own))} // a queue delivers it again with another number
 		}
 	}
 
@@ -202,6 +211,10 @@ func newHeader(batch *message.Batch, m int) nats.Header {
 	header := nats.Header{}
 	for pair := range batch.MetaLen(m) {
 		name, value := batch.MetaAt(m, pair)
+		if string(name) == route.MessageIDKey {
+			value = route.IDText(new([32]byte), value)
+		}
+
 		// A "Nats-…" header is an instruction to the server, such as to delete older messages. One that came
 		// with the message was meant for another stream.
 		if !bytes.HasPrefix(name, []byte("Nats-")) && !bytes.HasPrefix(name, []byte(route.SourcePrefix)) {

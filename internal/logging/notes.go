@@ -15,6 +15,9 @@ const Assumed = "assumed"
 // Loss is the attribute of warnings about lost messages. Users see them even if the log is off.
 var Loss = slog.Bool("loss", true)
 
+// Stall is the attribute of warnings that say why nothing moves. Users see them like Loss.
+var Stall = slog.Bool("stall", true)
+
 // Notes returns a handler that writes records with the attribute Assumed to out, as
 // notes for the user. It writes equal notes only once and passes all other records to
 // next. Safe for concurrent use if next is.
@@ -41,13 +44,13 @@ func (n *notes) Enabled(ctx context.Context, level slog.Level) bool {
 // Handle implements slog.Handler.
 func (n *notes) Handle(ctx context.Context, r slog.Record) error {
 	var file, assumed string
-	var isLoss bool
+	var isUrgent bool
 	r.Attrs(func(a slog.Attr) bool {
 		switch a.Key {
 		case "file", "stream":
 			file = a.Value.String()
-		case Loss.Key:
-			isLoss = true
+		case Loss.Key, Stall.Key:
+			isUrgent = true
 		case Assumed:
 			assumed = a.Value.String()
 		}
@@ -60,7 +63,7 @@ func (n *notes) Handle(ctx context.Context, r slog.Record) error {
 		return n.writeOnce("note: "+file, assumed)
 	case n.Handler.Enabled(ctx, r.Level):
 		return n.Handler.Handle(ctx, r)
-	case isLoss:
+	case isUrgent:
 		return n.writeOnce("warning", r.Message)
 	}
 
