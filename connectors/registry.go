@@ -23,6 +23,9 @@ type Env struct {
 	// DataDir is the data directory of this node, "" for tools without one.
 	DataDir string
 	Budget  *message.Budget
+	// ConsumerID replaces the uid of the route in the names by which a broker knows its consumers.
+	// Repeated copies set it, because each of them is a new route.
+	ConsumerID string
 }
 
 // Type is an endpoint type with its constructors. They get the decoded configuration, a

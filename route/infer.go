@@ -368,7 +368,8 @@ func (j *legJudge) checkPosition() {
 		switch {
 		case j.recognizesRedelivery():
 			j.addReason("Does the output recognize a message that is delivered again?", "yes", "its transactions store the ids of messages in the table __mqb_inbox")
-			j.conditions = append(j.conditions, "an id stays in __mqb_inbox for longer than its message can be delivered again")
+			j.conditions = append(j.conditions, "an id stays in __mqb_inbox for longer than its message can be delivered again",
+				"the route is not created again, for example in a new data directory: a new route has an empty inbox")
 		case len(j.inboxKeyStages()) > 0:
 			j.limitGuarantee(AtLeastOnce, "a key of deduplication that each message has, such as ${payload:order_id}")
 		case j.sink.Inbox && !j.source.StableIdentity:

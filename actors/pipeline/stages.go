@@ -238,5 +238,9 @@ func (r *run) rejectRecord(ordinal int64, payload []byte, err error) error {
 
 // recordPlace describes where to find a record, given only its number.
 func (r *run) recordPlace(ordinal int64) string {
+	if first, end, _ := message.RunNumbers(r.Claim.Epoch); r.Prompt && first > 0 && first <= ordinal && ordinal < end {
+		return fmt.Sprintf("%s message %d of this run", r.Claim.Partition.ID, ordinal-first+1) // a queue has no numbers
+	}
+
 	return fmt.Sprintf("%s record %d (the first is 0)", r.Claim.Partition.ID, ordinal)
 }

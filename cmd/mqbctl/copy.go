@@ -45,6 +45,7 @@ type copyOptions struct {
 	onError     string
 	deadLetters string
 	strict      bool
+	readsQueue  bool // the source keeps the messages that were not acknowledged
 }
 
 func (c *cli) copyCommand() *cobra.Command {
@@ -88,6 +89,9 @@ A copy of files ends at the end of the input. Other inputs, such as Kafka, are f
 until you interrupt the copy. With --drain, it ends after the records that exist now. A
 copy that ends by itself starts at the beginning, or at the committed offsets of a Kafka
 group_id. A copy that follows its input starts where the endpoint does by default.
+
+A copy from a queue, a Redis group or an MQTT session gets the messages that wait there.
+If you repeat it with the same --data-dir, it continues as the same consumer.
 
 To continue an interrupted copy, run it again with --resume. That also copies what was
 added since. To start at the beginning, use --no-resume. SRC, DST and --filter must be the
@@ -216,7 +220,14 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 	}
 
 	began, finished := hasState(o.dataDir), isFinished(o.dataDir)
+	keepsState := o.resume
 	switch {
+	case o.readsQueue:
+		// A queue can't start again. The output needs the state to recognize repeated messages.
+		o.resume = o.resume || began && !finished && !o.noResume
+		if registry, err = withConsumerID(registry, o.dataDir, o.noResume); err != nil {
+			return fmt.Errorf("--data-dir: %w", err)
+		}
 	case o.resume && !began:
 		fmt.Fprintln(c.err, "nothing to resume: no interrupted copy has the same SRC, DST and --filter, so this one starts at the beginning; the state of this copy is in", o.dataDir)
 	case began && !finished && !o.resume && !o.noResume && why == "" && keepsRecords(spec.Output):
@@ -251,7 +262,7 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 		if err := markFinished(o.dataDir); err != nil {
 			fmt.Fprintln(c.err, "warning:", err)
 		}
-	case !moved && !began || !o.resume && (!moved || complete):
+	case !moved && !(began && o.resume) || complete && !keepsState:
 		// A copy that is complete or never started needs no state.
 		if err := removeState(ctx, o.dataDir, id, inDestination && (moved || complete)); err != nil {
 			fmt.Fprintln(c.err, "warning:", err)
@@ -296,7 +307,8 @@ func (c *cli) copyJob(o copyOptions, spec *route.Spec, registry *connectors.Regi
 // fitToSource decides whether the copy ends or follows its source. why is the reason that it can't
 // be resumed, or "".
 func (o *copyOptions) fitToSource(spec *route.Spec, source route.SourceCapabilities) (why string, err error) {
-	if source.Resume != route.ResumeAtPosition {
+	o.readsQueue = source.Resume == route.ResumeByRedelivery && !source.Callers
+	if source.Resume != route.ResumeAtPosition && !o.readsQueue {
 		why = cmp.Or(source.Why, spec.Input.Type+" has no position to resume from")
 	}
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -35,6 +37,28 @@ func isFinished(dir string) bool {
 
 func markFinished(dir string) error {
 	return os.WriteFile(filepath.Join(dir, finishedFile), nil, 0o600)
+}
+
+// withConsumerID makes the source use the consumer name of earlier copies, since a broker keeps
+// messages for that name. The id is stored beside dir, so that it outlives a complete copy.
+func withConsumerID(registry *connectors.Registry, dir string, forget bool) (*connectors.Registry, error) {
+	path := dir + ".consumer"
+	if forget {
+		return registry, os.RemoveAll(path)
+	}
+
+	id, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && len(id) == 0 {
+		id = []byte(rand.Text())
+		err = errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, id, 0o600))
+	}
+
+	return registry.WithSources(func(build connectors.NewSource) connectors.NewSource {
+		return func(config any, site connectors.Site) (connectors.Source, error) {
+			site.Env.ConsumerID = string(id)
+			return build(config, site)
+		}
+	}), err
 }
 
 // forgetCopy removes the position of a copy from its destination, then its local state.

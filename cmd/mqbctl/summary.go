@@ -217,9 +217,14 @@ func (s summary) droppedFields() string {
 
 // unwrittenCounts lists the records that were not written, so that the counts add up (invariant 4).
 func (s summary) unwrittenCounts() string {
+	returned := "not committed"
+	if s.Done == s.Partitions {
+		returned = "read again after a failure"
+	}
+
 	n := map[string]int64{
 		"already covered": s.Counters.Covered, "filtered": s.Counters.Filtered, "deduplicated": s.Counters.Deduplicated,
-		"dead-lettered": s.Counters.DeadLettered, "dropped": s.Counters.Dropped, "not committed": s.Counters.Returned,
+		"dead-lettered": s.Counters.DeadLettered, "dropped": s.Counters.Dropped, returned: s.Counters.Returned,
 	}
 	var out []string
 	for _, k := range slices.Sorted(maps.Keys(n)) {

@@ -159,6 +159,10 @@ func (c *client) connect(ctx context.Context, id string, receive func(*packets.P
 			conn.maxUnanswered = min(maxUnanswered, int(*limits.ReceiveMaximum))
 		}
 
+		if c.config.isVersion3() && c.config.QoS == 2 {
+			conn.maxUnanswered = maxUnansweredQoS2
+		}
+
 		return conn, nil
 	}
 

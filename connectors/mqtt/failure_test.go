@@ -476,3 +476,11 @@ func TestAFullBrokerIsNamedAndTakesTheRestLater(t *testing.T) {
 		_ = reader.Close()
 	}
 }
+
+func TestQoS2OfVersion3StaysWithinTheDefaultLimitOfTheBroker(t *testing.T) {
+	t.Parallel()
+	sink := newSink(t, "url: %q, topic: t, protocol: v3, qos: 2", harness.StartMosquitto(t, "allow_anonymous true").URL())
+	if err := runs.NewPartition(t).Write(sink, slices.Repeat([]string{"x"}, 200)...); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -134,7 +134,7 @@ func Type() connectors.Type {
 			URIs:   []route.URI{{Scheme: "mqtt", Driver: true}, {Scheme: "mqtts", Driver: true}},
 		},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
-			return &source{client{config: config.(*Config), spec: site.Spec}}, nil
+			return &source{client{config: config.(*Config), spec: site.Spec}, site.Env.ConsumerID}, nil
 		},
 		NewSink: func(config any, site connectors.Site) (connectors.Sink, error) {
 			c := &client{config: config.(*Config), spec: site.Spec}

@@ -10,6 +10,9 @@ import (
 const (
 	// maxUnanswered bounds the messages in flight to a broker that has no limit.
 	maxUnanswered = 1 << 10
+	// maxUnansweredQoS2 applies to MQTT 3.1.1, whose brokers can't announce their limit. It is the
+	// default of Mosquitto, which disconnects a client that exceeds it.
+	maxUnansweredQoS2 = 20
 	// maxPacket is the limit of the protocol.
 	maxPacket = 1<<28 - 1
 )

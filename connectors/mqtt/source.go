@@ -26,7 +26,10 @@ const (
 	stallTimeout = 2 * time.Second
 )
 
-type source struct{ client }
+type source struct {
+	client
+	consumerID string
+}
 
 var _ connectors.Connector = (*source)(nil)
 
@@ -72,7 +75,7 @@ func (s *source) sessionID(claim *connectors.Claim) string {
 	}
 
 	name = cmp.Or(name, "mqb-"+s.spec.Name)
-	return name + "-" + shortHash(claim.RouteUID, s.config.Topic, claim.Partition.ID)
+	return name + "-" + shortHash(cmp.Or(s.consumerID, claim.RouteUID), s.config.Topic, claim.Partition.ID)
 }
 
 func shortHash(parts ...string) string {

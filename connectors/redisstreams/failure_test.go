@@ -248,3 +248,19 @@ func TestARouteWithTheFormerDefaultGroupSkipsNothing(t *testing.T) {
 		t.Errorf("got %v, want an error that names the former group", err)
 	}
 }
+
+func TestADrainWaitsForTheEntriesOfAConsumerThatHasJustDied(t *testing.T) {
+	t.Parallel()
+	server, stream, p := harness.Redis(t), newStream(), runs.NewPartition(t)
+	client := server.Client(t)
+	command(t, client, "XGROUP", "CREATE", stream, "g", "0", "MKSTREAM")
+	add(t, client, stream, "a")
+	command(t, client, "XREADGROUP", "GROUP", "g", "dead", "STREAMS", stream, ">")
+
+	p.Claim.Spec.ExitOnEmpty = true
+	reader := openReader(p, server.Addr, stream, "group: g, block_ms: 10, redelivery_timeout_ms: 1500")
+	wantRead(p, reader, "a")
+	if _, err := p.Read(reader, 1, 0); !errors.Is(err, connectors.ErrEndOfInput) {
+		t.Error(err)
+	}
+}

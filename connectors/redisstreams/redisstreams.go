@@ -96,7 +96,7 @@ func Type() connectors.Type {
 				return &subscriberSource{newClient(c, site.Spec)}, nil
 			}
 
-			return &source{newClient(config.(*Config), site.Spec)}, nil
+			return &source{newClient(config.(*Config), site.Spec), site.Env.ConsumerID}, nil
 		},
 		NewSink: func(config any, site connectors.Site) (connectors.Sink, error) {
 			return &sink{newClient(config.(*Config), site.Spec)}, nil

@@ -1,6 +1,7 @@
 package redisstreams
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -22,7 +23,10 @@ const (
 	idField      = "mqb_message_id"
 )
 
-type source struct{ *client }
+type source struct {
+	*client
+	consumerID string
+}
 
 var (
 	_ connectors.Connector  = (*source)(nil)
@@ -69,7 +73,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 		claim.Log.Info("redis: reading new entries", "stream", s.stream, logging.Assumed, "a new group skips the entries that the stream already has (to read them, set read_from_start: true and name another group)")
 	}
 
-	c := &consumer{group: s.group(), name: fmt.Sprintf("mqb-%s-%d", claim.RouteUID, claim.Partition.PartNumber), held: firstID, takeoverFrom: firstID}
+	c := &consumer{group: s.group(), name: fmt.Sprintf("mqb-%s-%d", cmp.Or(s.consumerID, claim.RouteUID), claim.Partition.PartNumber), held: firstID, takeoverFrom: firstID}
 	c.feed = s.newFeed(redis, claim, c.requestEntries)
 	return delivery.NewReader(claim, c)
 }
@@ -83,6 +87,7 @@ type consumer struct {
 	held         string
 	takeoverFrom string // where the search for idle entries continues
 	lastTakeover time.Time
+	notedOthers  bool // the log says that other consumers hold entries
 
 	mu      sync.Mutex
 	unacked []string // entries of this run, in the order of their delivery
@@ -98,7 +103,9 @@ func (c *consumer) requestEntries(ctx context.Context) (entries []rueidis.XRange
 		entries, err = c.takeOver(ctx, limit)
 	default:
 		entries, err = c.readGroup(ctx, ">")
-		c.isEmpty = err == nil && len(entries) == 0
+		if c.isEmpty = false; c.drains && err == nil && len(entries) == 0 {
+			c.isEmpty, err = c.mayEnd(ctx)
+		}
 	}
 
 	c.mu.Lock()
@@ -108,6 +115,39 @@ func (c *consumer) requestEntries(ctx context.Context) (entries []rueidis.XRange
 	}
 
 	return entries, err
+}
+
+// mayEnd reports whether a drain can end, now that the stream has no new entries. It waits for
+// entries that others hold, since their consumer may have died.
+func (c *consumer) mayEnd(ctx context.Context) (bool, error) {
+	summary, err := c.redis.Do(ctx, c.redis.B().Xpending().Key(c.stream).Group(c.group).Build()).ToArray()
+	if err != nil || len(summary) < 4 {
+		return false, err
+	}
+
+	holders, _ := summary[3].ToArray() // nil if nothing is pending
+	if !slices.ContainsFunc(holders, c.isOtherHolder) {
+		return true, nil
+	}
+
+	takesOver := c.config.RedeliveryTimeout > 0
+	if !c.notedOthers {
+		note := "other consumers hold unacknowledged entries, which are not read (set redelivery_timeout_ms to take them over)"
+		if takesOver {
+			note = fmt.Sprintf("waiting for entries that other consumers hold; they are taken over after %v (redelivery_timeout_ms)", c.config.RedeliveryTimeout)
+		}
+
+		c.notedOthers = true
+		c.log.Info("redis: other consumers hold entries", "stream", c.stream, logging.Assumed, note)
+	}
+
+	c.lastTakeover = time.Time{}
+	return !takesOver, nil
+}
+
+func (c *consumer) isOtherHolder(holder rueidis.RedisMessage) bool {
+	nameAndCount, _ := holder.AsStrSlice()
+	return len(nameAndCount) > 0 && nameAndCount[0] != c.name
 }
 
 func (c *consumer) readGroup(ctx context.Context, from string) ([]rueidis.XRangeSlice, error) {

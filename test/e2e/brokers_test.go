@@ -2,12 +2,17 @@ package e2e
 
 import (
 	"context"
+	"encoding/hex"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -24,5 +29,59 @@ func TestAQueueWithoutPersistenceIsAcknowledgedPromptly(t *testing.T) {
 	printed, err := runWith(ctx, nil, filepath.Join(fleettest.Build(t, ""), "mqbctl"), "copy", queue+"&prefetch_count=1", out, "--drain", "--data-dir", filepath.Join(dir, "state"))
 	if got, _ := os.ReadFile(out); err != nil || string(got) != lines {
 		t.Errorf("%d of 100 messages, %v\n%s", strings.Count(string(got), "\n"), err, printed)
+	}
+}
+
+// Hazard: each copy is a new route, and gets a new session without the messages that waited for it.
+func TestARepeatedCopyGetsWhatMQTTKeptForIt(t *testing.T) {
+	t.Parallel()
+	dir, topic := t.TempDir(), harness.Mosquitto(t).URL()+"?topic=repeated"
+	runCopy(t, dir, topic, "-", "--drain")
+	runCopy(t, dir, fleettest.Write(t, dir, "in.jsonl", "1\n2\n"), topic)
+	if got := runCopy(t, dir, topic, "-", "--drain"); got != "1\n2\n" {
+		t.Errorf("got %q", got)
+	}
+}
+
+// Hazard: the next copy is another consumer, and the entries after the bad one stay pending.
+func TestACopyFromRedisContinuesAfterABadRecord(t *testing.T) {
+	t.Parallel()
+	dir, stream := t.TempDir(), harness.Redis(t).URL()+"?stream=continued"
+	runCopy(t, dir, fleettest.Write(t, dir, "in.jsonl", `{"n":1}`+"\nbad\n"+`{"n":3}`+"\n"), stream)
+
+	from, out := stream+"&read_from_start=true&redelivery_timeout_ms=0", filepath.Join(dir, "out.csv")
+	printed, err := runWith(t.Context(), nil, filepath.Join(fleettest.Build(t, ""), "mqbctl"), "copy", from, out, "--drain", "--data-dir", filepath.Join(dir, "state"))
+	if err == nil || !strings.Contains(fmt.Sprintf("%s %v", printed, err), "message 2 of this run") {
+		t.Errorf("%v: %s", err, printed)
+	}
+
+	runCopy(t, dir, from, out, "--drain", "--dlq", filepath.Join(dir, "dead.jsonl"))
+	if got, _ := os.ReadFile(out); string(got) != "n\n1\n3\n" {
+		t.Errorf("got %q", got)
+	}
+}
+
+// Hazard: the ids in Kafka are random bytes, which other brokers refuse or damage.
+func TestRecordsFromKafkaKeepTheirIDsInOtherBrokers(t *testing.T) {
+	t.Parallel()
+	const id = "ff000d0a80818283848586878889fefd"
+	raw, _ := hex.DecodeString(id)
+	kafka := harness.Kafka(t)
+	topic := kafka.Topic(t, 1)
+	kafka.Produce(t, &kgo.Record{Topic: topic, Value: []byte("{}"), Headers: []kgo.RecordHeader{{Key: route.MessageIDKey, Value: raw}}})
+
+	for _, queue := range []string{
+		harness.Mosquitto(t).URL() + "?topic=ids", harness.Redis(t).URL() + "?stream=ids",
+		harness.RabbitMQ(t).URL() + "?queue=ids", harness.NATS(t).URL() + "/ids.a",
+	} {
+		dir := t.TempDir()
+		if !strings.HasPrefix(queue, "nats") {
+			runCopy(t, dir, queue, "file:-?format=json", "--drain") // subscribes
+		}
+
+		runCopy(t, dir, "kafka://"+kafka.Addr+"/"+topic, queue, "--drain")
+		if got := runCopy(t, dir, queue, "file:-?format=json", "--drain"); !strings.Contains(got, id) {
+			t.Errorf("%s: got %q", queue, got)
+		}
 	}
 }
