@@ -63,7 +63,7 @@ func (d *decoder) checkAccess(n *node, v reflect.Value, f field, path string) {
 }
 
 // bareLogin matches a password in an address without a scheme, also in a list.
-var bareLogin = regexp.MustCompile(`(^|,)[^/,:@]*:([^/]|/[^/])*@`)
+var bareLogin = regexp.MustCompile(`(^|,)[^/,:]*:([^/]|/[^/])*@`)
 
 // checkLogin refuses an address in which MaskURL would not find the password.
 func (d *decoder) checkLogin(n *node, f field, path string) {

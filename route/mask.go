@@ -16,8 +16,8 @@ const Mask = "***"
 // starts with a URL, it doesn't.
 var (
 	wholeURL   = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+.-]*:(//|\?)`)
-	userOfText = regexp.MustCompile(`(://[^/?#\s:@]*):(\S*)@`)
-	userOfURL  = regexp.MustCompile(`(?s)(://[^/?#:@]*):(.*)@`)
+	userOfText = regexp.MustCompile(`(://[^/?#\s:]*):(\S*)@`)
+	userOfURL  = regexp.MustCompile(`(?s)(://[^/?#:]*):(.*)@`)
 	keyOfText  = regexp.MustCompile(`([?&;])([^=&;#\s?]*)=([^&;#\s]*)`)
 	keyOfURL   = regexp.MustCompile(`([?&;])([^=&;#?]*)=([^&;#]*)`)
 	dsnSecret  = regexp.MustCompile(`(?i)\b((?:ssl)?pass(?:word|wd)?|pwd)(\s*=\s*)('(?:[^'\\]|\\.)*'|[^\s'&;]\S*)`)

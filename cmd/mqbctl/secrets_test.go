@@ -51,7 +51,7 @@ func TestNoCommandPrintsAPassword(t *testing.T) {
 
 func TestNoCommandPrintsThePasswordOfABroker(t *testing.T) {
 	t.Parallel()
-	address := "u:geheim@" + closedPort(t)
+	address := "me@example.com:geheim@" + closedPort(t)
 	for name, key := range map[string]string{"nats": "subject", "kafka": "topic", "mqtt": "topic", "amqp": "queue", "ibmmq": "queue", "zeromq": "topic", "redis_streams": "stream"} {
 		uri := strings.TrimSuffix(name, "_streams") + "://" + address + "?" + key + "=x"
 		commands := [][]string{{"copy", uri, "null:", "--print-config"}, {"copy", uri, "null:", "--drain", "-v", "--connect-timeout", "100ms", "--data-dir", t.TempDir()}}
