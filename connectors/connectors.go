@@ -6,6 +6,7 @@ package connectors
 
 import (
 	"context"
+	"encoding/hex"
 	"log/slog"
 	"net/url"
 	"time"
@@ -57,8 +58,8 @@ type Claim struct {
 	Inbox string
 	// InboxTTL is how long the output keeps an id at least. 0 means forever.
 	InboxTTL time.Duration
-	// Late means that the partition was found after the route had started. Its first run
-	// begins at the earliest position, whatever the input's configuration says.
+	// Late means that the partition was found after the route had started, or that the route was reset.
+	// Its first run begins at the earliest position, whatever the input's configuration says.
 	Late bool
 
 	Spec   *route.Spec
@@ -87,6 +88,36 @@ func (c *Claim) Identity() message.Identity {
 	}
 
 	return message.NewIdentity(c.RouteUID, series, c.Partition.ID)
+}
+
+// RepeatKeys makes the keys by which a broker drops repeated writes. The id of a message can't be
+// that key: the broker may know it from another route or leg, and would drop the first write.
+type RepeatKeys struct {
+	records message.Identity
+	ids     message.Identity // without the partition, since a queue may redeliver to another one
+	idName  string
+}
+
+// RepeatKeys returns the keys of the claim's leg.
+func (c *Claim) RepeatKeys() RepeatKeys {
+	keys := RepeatKeys{records: c.Identity(), ids: message.NewIdentity(c.RouteUID, c.Series, c.Leg), idName: route.MessageIDKey}
+	if c.Leg == LegDeadLetters {
+		keys.idName = route.IDKey
+	}
+
+	return keys
+}
+
+// Of returns the key of message i. It is the same whenever this leg writes the message.
+func (k RepeatKeys) Of(batch *message.Batch, i int) string {
+	var key [16]byte
+	if id, _ := batch.Meta(i, k.idName); len(id) > 0 {
+		key = k.ids.HashText(id)
+	} else {
+		key = route.MessageID(batch, i, k.records)
+	}
+
+	return hex.EncodeToString(key[:])
 }
 
 // BadRecord is a record that can't be read or written.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
@@ -206,7 +205,7 @@ func (m *pack) appendMessage(b *message.Batch, i int) {
 	}
 
 	if !m.config.DropMessageID {
-		id := m.idOf(b, i)
+		id := route.StableID(b, i, m.identity)
 		slices.Reverse(id[:])
 		m.body = append(m.body, id[:]...)
 	}
@@ -228,22 +227,6 @@ func (m *pack) appendMessage(b *message.Batch, i int) {
 	for _, pair := range own {
 		m.body = appendBytes(appendBytes(m.body, pair[0]), pair[1])
 	}
-}
-
-// idOf returns the id of a message: the one that came with it, if it has 16 bytes, or one that
-// stays the same when the record is read again.
-func (m *pack) idOf(b *message.Batch, i int) (id [16]byte) {
-	own, _ := b.Meta(i, route.MessageIDKey)
-	if len(own) == len(id) {
-		copy(id[:], own)
-		return id
-	}
-
-	if decoded, err := hex.AppendDecode(id[:0], []byte(strings.ReplaceAll(string(own[:min(len(own), 36)]), "-", ""))); err == nil && len(decoded) == len(id) && len(own) <= 36 {
-		return [16]byte(decoded)
-	}
-
-	return m.identity.MessageID(b.Msg(i).Ordinal)
 }
 
 func appendBytes(dst, text []byte) []byte {

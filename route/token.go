@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 	"unsafe"
 
+	"github.com/google/uuid"
 	"github.com/tidwall/gjson"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
@@ -50,10 +51,28 @@ func MessageID(b *message.Batch, i int, identity message.Identity) [16]byte {
 	return message.Identity(identity.AppendRecord(nil, ordinal)).MessageID(number)
 }
 
+// StableID is MessageID, unless the message came with an id: a queue delivers it again with another
+// number. An id that doesn't have 128 bits, as bytes, hex or a UUID, is hashed.
+func StableID(b *message.Batch, i int, identity message.Identity) [16]byte {
+	own, _ := b.Meta(i, MessageIDKey)
+	switch len(own) {
+	case 0:
+		return MessageID(b, i, identity)
+	case 16:
+		return [16]byte(own)
+	case 32, 36:
+		if id, err := uuid.ParseBytes(own); err == nil {
+			return id
+		}
+	}
+
+	return message.Identity("").HashText(own)
+}
+
 // IDText returns a value of MessageIDKey for a system whose ids are text. Kafka and packed messages
 // have 16 random bytes, which it writes to buffer in hex.
 func IDText(buffer *[32]byte, id []byte) []byte {
-	if len(id) != 16 || utf8.Valid(id) && !bytes.ContainsFunc(id, func(r rune) bool { return !unicode.IsPrint(r) }) {
+	if utf8.Valid(id) && (len(id) != 16 || !bytes.ContainsFunc(id, func(r rune) bool { return !unicode.IsPrint(r) })) {
 		return id
 	}
 
@@ -177,7 +196,7 @@ func (t *Token) plainValue(b *message.Batch, i int, identity message.Identity) (
 			return gjson.Result{Type: gjson.String, Str: stringView(m)}, true
 		}
 
-		id := MessageID(b, i, identity)
+		id := StableID(b, i, identity)
 		return gjson.Result{Type: gjson.String, Str: hex.EncodeToString(id[:])}, true
 	}
 
@@ -204,7 +223,7 @@ func EncodeBase64(text []byte, from int) []byte {
 func (t *Token) appendPlain(dst []byte, b *message.Batch, i int, o RenderOptions) ([]byte, bool) {
 	if t.IsMessageID() {
 		if _, own := b.Meta(i, IDKey); !own {
-			id := MessageID(b, i, o.Identity)
+			id := StableID(b, i, o.Identity)
 			return hex.AppendEncode(dst, id[:]), true
 		}
 	}

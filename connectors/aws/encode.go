@@ -49,17 +49,12 @@ type encoder struct {
 	group        *route.Template
 	defaultGroup string
 	identity     message.Identity
-	isLetters    bool
-	// leg names one of several outputs. Two outputs may share a target, which must then keep the messages of both.
-	leg string
+	repeatKeys   connectors.RepeatKeys
+	dropped      *connectors.DroppedFields
 }
 
 func newEncoder(config *Config, claim connectors.Claim) (*encoder, error) {
-	e := &encoder{config: config, defaultGroup: cleanID(claim.Route), identity: claim.Identity(), isLetters: claim.Leg == connectors.LegDeadLetters}
-	if !e.isLetters && claim.Leg != connectors.LegOut {
-		e.leg = claim.Leg
-	}
-
+	e := &encoder{config: config, defaultGroup: cleanID(claim.Route), identity: claim.Identity(), repeatKeys: claim.RepeatKeys(), dropped: claim.Dropped}
 	var err error
 	if config.MessageGroupID != "" {
 		e.group, err = route.CompileTemplate(config.MessageGroupID)
@@ -91,7 +86,7 @@ func (e *encoder) encode(batch *message.Batch, m int) (outgoing, error) {
 	}
 
 	if e.config.isFIFO() {
-		id := e.deduplicationID(batch, m)
+		id := e.repeatKeys.Of(batch, m)
 		out.deduplicationID = &id
 	}
 
@@ -131,6 +126,11 @@ func (e *encoder) addMetadata(out *outgoing, batch *message.Batch, m int) {
 			value = route.IDText(new([32]byte), value)
 		}
 
+		if !utf8.Valid(value) {
+			e.dropped.Counter("metadata " + name).Add(1)
+			continue
+		}
+
 		room := maxAttributes - len(out.attributes)
 		if isAttributeName(name) && len(value) > 0 && isText(value) && (room > 1 || room == 1 && left == 0 && rest == nil) {
 			out.attributes = append(out.attributes, attribute{name, viewString(value)})
@@ -154,27 +154,6 @@ func (e *encoder) addMetadata(out *outgoing, batch *message.Batch, m int) {
 func isInternal(name []byte) bool {
 	text := viewString(name)
 	return strings.HasPrefix(text, route.SourcePrefix) || text == binaryAttribute || text == metadataAttribute
-}
-
-// deduplicationID returns the same id whenever a record is written again.
-func (e *encoder) deduplicationID(batch *message.Batch, m int) string {
-	key := route.MessageIDKey
-	if e.isLetters {
-		key = route.IDKey
-	}
-
-	own, ok := batch.Meta(m, key)
-	if !ok || len(own) == 0 {
-		id := route.MessageID(batch, m, e.identity)
-		return hex.EncodeToString(id[:])
-	}
-
-	if e.leg == "" {
-		return cleanID(string(own))
-	}
-
-	id := message.Identity(e.leg).HashText(own)
-	return hex.EncodeToString(id[:])
 }
 
 // groupOf returns the group of a message.

@@ -192,6 +192,7 @@ func TestBinaryPayloadsAndAllMetadataArrive(t *testing.T) {
 	}
 
 	batch.AddMeta(route.SourcePrefix+"kafka_topic", []byte("an earlier hop"))
+	batch.AddText("binary", "\xff") // left out instead of damaged
 	for name, value := range want {
 		batch.AddMeta(name, []byte(value))
 	}
@@ -660,5 +661,26 @@ func TestARotatedKeyOfTheNodeIsReadAgain(t *testing.T) {
 	setKey("new")
 	if err := source.Check(t.Context()); err != nil {
 		t.Error(err)
+	}
+}
+
+// Hazard: unacknowledged messages block their group, and the silent queue seems to be empty.
+func TestADrainOfAFIFOQueueOutlastsASlowOutput(t *testing.T) {
+	t.Parallel()
+	server, p := harness.SQS(t), runs.NewPartition(t)
+	queue := newQueue(t, server, map[string]string{"FifoQueue": "true", "VisibilityTimeout": "3"})
+	if err := p.Write(runs.Sink(t, queue.keys(server.Addr)), slices.Repeat([]string{"x"}, 11)...); err != nil {
+		t.Fatal(err)
+	}
+
+	p.Claim.Spec.ExitOnEmpty = true
+	reader := p.Open(runs.Source(t, queue.keys(server.Addr)))
+	defer reader.Close()
+	stalled, cancel := context.WithTimeout(t.Context(), 7*time.Second)
+	defer cancel()
+	for stalled.Err() == nil {
+		if _, err := reader.Read(stalled); errors.Is(err, connectors.ErrEndOfInput) {
+			t.Fatal("the drain ended before the last message")
+		}
 	}
 }

@@ -251,7 +251,13 @@ func (c *consumer) nextRequests(requests, messages, size int) int {
 // looksEmpty reports whether a route that drains the queue is done. The messages of a consumer that died
 // are redelivered after the visibility timeout, so it waits that long if it can't count them.
 func (c *consumer) looksEmpty() (bool, error) {
-	if time.Since(c.lastMessages) > c.visibility() {
+	c.mu.Lock()
+	if c.client.config.isFIFO() && len(c.held) > 0 {
+		c.lastMessages = time.Now() // the queue is silent while our own messages block their groups
+	}
+
+	c.mu.Unlock()
+	if time.Since(c.lastMessages) > c.visibility()+time.Duration(c.wait)*time.Second {
 		return true, nil
 	}
 

@@ -330,6 +330,10 @@ func (r *Reader[Tag]) addHead(batch *message.Batch) {
 			continue // it describes an earlier hop
 		}
 
+		if pair.Name == route.MessageIDKey && pair.Value == "" {
+			continue // it would hide the id that the broker gave
+		}
+
 		hasID = hasID || pair.Name == route.MessageIDKey
 		batch.AddText(pair.Name, pair.Value)
 	}

@@ -203,6 +203,7 @@ func TestOnlyNamesThatIBMMQAcceptsBecomeProperties(t *testing.T) {
 		batch.PutMeta(0, name, []byte("x"))
 	}
 
+	batch.PutMeta(0, "correlation_id", []byte("\xff")) // left out, since it isn't text
 	p := runs.NewPartition(t)
 	if err := p.Writer(runs.Sink(t, queue.keys())).Write(p.Timeout(), batch, 0, 1); err != nil {
 		t.Fatal(err)

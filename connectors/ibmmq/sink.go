@@ -58,7 +58,7 @@ func (c *client) connectOutput(ctx context.Context) (*output, error) {
 
 func (c *client) openWriter(_ context.Context, out *output, claim connectors.Claim) (connectors.Writer, error) {
 	c.config.TLS.WarnInsecure(claim.Log, "ibmmq")
-	return &writer{client: c, out: out, gate: claim.Gate, identity: claim.Identity(), life: wait.NewLifetime()}, nil
+	return &writer{client: c, out: out, gate: claim.Gate, identity: claim.Identity(), dropped: claim.Dropped, life: wait.NewLifetime()}, nil
 }
 
 // writer is a connectors.PlainWriter.
@@ -66,6 +66,7 @@ type writer struct {
 	*client
 	gate     func() error
 	identity message.Identity
+	dropped  *connectors.DroppedFields
 
 	mu   sync.Mutex // held by Write
 	out  *output    // nil after an error
@@ -242,11 +243,13 @@ func (w *writer) newMessage(batch *message.Batch, m int) *amqp.Message {
 		case strings.HasPrefix(name, route.SourcePrefix):
 		case name == route.MessageIDKey:
 			properties.MessageID = string(route.IDText(new([32]byte), value))
+		case !utf8.Valid(value):
+			w.dropped.Counter("metadata " + name).Add(1)
 		case name == correlationKey:
 			properties.CorrelationID = text
 		case name == replyKey:
 			properties.ReplyTo = &text
-		case plainName.MatchString(name) && !reservedName.MatchString(name) && utf8.ValidString(text):
+		case plainName.MatchString(name) && !reservedName.MatchString(name):
 			setProperty(out, name, text)
 		default:
 			if rest == nil {

@@ -224,8 +224,8 @@ func (e *encoder) findID(id *element, batch *message.Batch, i int, isJSON bool) 
 		return e.findIDField(id, batch.Payload(i), isJSON)
 	}
 
-	own, ok := batch.Meta(i, route.MessageIDKey)
-	if ok && utf8.Valid(own) {
+	own, _ := batch.Meta(i, route.MessageIDKey)
+	if len(own) > 0 && utf8.Valid(own) {
 		id.set(bson.TypeString, appendText(nil, own))
 		return nil
 	}

@@ -164,6 +164,8 @@ var (
 	errNoAnswer        = errors.New("no answer within request_timeout_ms")
 	errNoConfirmation  = fmt.Errorf("no answer after %v", answerTimeout)
 	errStreamFull      = &jetstream.APIError{ErrorCode: 10077}
+	errLargeHeader     = &jetstream.APIError{ErrorCode: 10097}
+	errLooksLikeStatus = errors.New("readers would mistake an empty message with the metadata Status for a signal of the server")
 	errStreamAnswers   = errors.New("a stream takes the subject and answers before any service")
 	errNumbersUsed     = errors.New("this run has used all of its record numbers")
 )
@@ -193,6 +195,8 @@ var remedies = []connectors.Remedy{
 	{Cause: errNumbersUsed, Class: connectors.ClassRetryable, Hint: "the next run continues"},
 	{Cause: nats.ErrMaxPayload, Class: connectors.ClassData, Hint: "the limit is max_payload of the server"},
 	{Cause: jetstream.ErrStreamMessageExceedsMaximum, Class: connectors.ClassData, Hint: "the limit is max_msg_size of the stream"},
+	{Cause: errLargeHeader, Class: connectors.ClassData, Hint: "all metadata together may have 64 KiB"},
+	{Cause: errLooksLikeStatus, Class: connectors.ClassData, Hint: "rename the metadata"},
 	{Cause: nats.ErrBadHeaderMsg, Class: connectors.ClassData, Hint: "rename the metadata: a header name has only letters, digits and some signs"},
 }
 

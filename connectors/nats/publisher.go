@@ -65,7 +65,9 @@ func (p *publisher) publish(ctx context.Context, n int, newMessage func(k int) *
 	for k := range n {
 		msg, number := newMessage(k), first+uint64(k)
 		msg.Reply = p.prefix + strconv.FormatUint(number, 10)
-		if err := p.conn.PublishMsg(msg); err != nil {
+		if len(msg.Data) == 0 && msg.Header.Get("Status") != "" {
+			p.settle(number, errLooksLikeStatus)
+		} else if err := p.conn.PublishMsg(msg); err != nil {
 			p.settle(number, err)
 		}
 	}

@@ -1,6 +1,8 @@
 package nats_test
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -414,6 +416,47 @@ func TestAFullStreamThatDeletesOldMessagesIsReported(t *testing.T) {
 			if log := p.Log.String(); err != nil || strings.Count(log, "loss=true") != want {
 				t.Fatalf("%s, message %d: %v, and the log has %q", limit, i, err, log)
 			}
+		}
+	}
+}
+
+// Hazard: the stream knows the id from the message's first subject, and drops it on the second one.
+func TestAStreamDropsOnlyTheRepeatsOfTheSameOutput(t *testing.T) {
+	t.Parallel()
+	server := harness.NATS(t)
+	stream, p := newStream(t, server), runs.NewPartition(t)
+	sink := newSink(t, "url: %s, subject: %s, deduplicate: true", server.URL(), stream.subject("a"))
+	for i, output := range []struct{ route, leg string }{{"r", "out"}, {"r", "dlq"}, {"r", "archive"}, {"next", "out"}} {
+		for delivery := range int64(2) {
+			p.Claim.RouteUID, p.Claim.Leg, p.Claim.Partition.ID = output.route, output.leg, fmt.Sprint(delivery)
+			batch := runs.Batch("x")
+			batch.Msg(0).Ordinal = delivery
+			batch.AddText(route.MessageIDKey, "same")
+			batch.AddText(route.IDKey, "same")
+			if err := p.Writer(sink).Write(p.Timeout(), batch, 0, 1); err != nil || len(stream.payloads(t)) != i+1 {
+				t.Fatalf("%v, delivery %d: %d messages, %v", output, delivery, len(stream.payloads(t)), err)
+			}
+		}
+	}
+}
+
+func TestMetadataThatAStreamCannotHoldConcernsOnlyItsMessage(t *testing.T) {
+	t.Parallel()
+	server := harness.NATS(t)
+	stream, p := newStream(t, server), runs.NewPartition(t)
+	batch := runs.Batch("", "b", "c")
+	batch.PutMeta(0, "Status", []byte("404"))
+	batch.PutMeta(1, "large", bytes.Repeat([]byte("x"), 1<<17))
+
+	err := p.Writer(newSink(t, "url: %s, subject: %s", server.URL(), stream.subject("a"))).Write(p.Timeout(), batch, 0, 3)
+	refused, ok := errors.AsType[*connectors.RowsError](err)
+	if !ok || len(refused.Rows) != 2 || len(stream.payloads(t)) != 1 {
+		t.Fatal(err)
+	}
+
+	for _, row := range refused.Rows {
+		if connectors.Classify(row.Err) != connectors.ClassData {
+			t.Errorf("the route would retry: %v", row.Err)
 		}
 	}
 }

@@ -3,7 +3,6 @@ package nats
 import (
 	"bytes"
 	"context"
-	"encoding/hex"
 	"errors"
 	"log/slog"
 	"strings"
@@ -56,7 +55,7 @@ func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connecto
 		return nil, err
 	}
 
-	w := &writer{config: s.config, conn: conn, gate: claim.Gate, identity: claim.Identity(), limits: limits}
+	w := &writer{config: s.config, conn: conn, gate: claim.Gate, repeatKeys: claim.RepeatKeys(), limits: limits}
 	if !s.config.NoJetStream {
 		if w.publisher, err = newPublisher(conn); err != nil {
 			return nil, conn.wrapError("publish to "+s.config.Subject, err)
@@ -133,12 +132,12 @@ func (s *sink) createStream(ctx context.Context, conn *connection) (jetstream.St
 
 // writer is a connectors.PlainWriter.
 type writer struct {
-	config    *Config
-	conn      *connection
-	gate      func() error
-	identity  message.Identity
-	publisher *publisher  // nil for core NATS
-	limits    *limitWatch // likewise
+	config     *Config
+	conn       *connection
+	gate       func() error
+	repeatKeys connectors.RepeatKeys
+	publisher  *publisher  // nil for core NATS
+	limits     *limitWatch // likewise
 
 	life wait.Lifetime
 }
@@ -196,11 +195,7 @@ func (w *writer) newMessage(batch *message.Batch, m int) *nats.Msg {
 	}
 
 	if w.config.Deduplicate || w.config.RequestReply {
-		id := route.MessageID(batch, m, w.identity)
-		header[jetstream.MsgIDHeader] = []string{hex.EncodeToString(id[:])}
-		if own, ok := batch.Meta(m, route.MessageIDKey); ok {
-			header[jetstream.MsgIDHeader] = []string{string(route.IDText(new([32]byte), own))} // a queue delivers it again with another number
-		}
+		header[jetstream.MsgIDHeader] = []string{w.repeatKeys.Of(batch, m)}
 	}
 
 	return &nats.Msg{Subject: w.config.Subject, Header: header, Data: batch.Payload(m)}
