@@ -91,7 +91,8 @@ copy that ends by itself starts at the beginning, or at the committed offsets of
 group_id. A copy that follows its input starts where the endpoint does by default.
 
 A copy from a queue, a Redis group or an MQTT session gets the messages that wait there.
-If you repeat it with the same --data-dir, it continues as the same consumer.
+With the same SRC, DST, --filter and --data-dir, the next copy is the same consumer. It
+resumes an interrupted copy by itself. After a complete one, a file needs --append.
 
 To continue an interrupted copy, run it again with --resume. That also copies what was
 added since. To start at the beginning, use --no-resume. SRC, DST and --filter must be the
@@ -250,7 +251,9 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 		err = e
 	}
 
-	complete := err == nil && !o.follow
+	// After --limit or --wait, a queue may still deliver messages that an earlier run has written.
+	mayRepeat := o.readsQueue && (o.limit > 0 || o.wait > 0) && !o.noResume
+	complete := err == nil && !o.follow && !mayRepeat
 	if complete {
 		forgetOldCopies(context.WithoutCancel(ctx), root, time.Now())
 	}
@@ -262,8 +265,9 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 		if err := markFinished(o.dataDir); err != nil {
 			fmt.Fprintln(c.err, "warning:", err)
 		}
-	case !moved && !(began && o.resume) || complete && !keepsState:
-		// A copy that is complete or never started needs no state.
+	case !moved && !(o.resume && (began || err == nil)) || complete && !keepsState:
+		// A copy that is complete or never started needs no state. One that waited for records
+		// may have stored where it began.
 		if err := removeState(ctx, o.dataDir, id, inDestination && (moved || complete)); err != nil {
 			fmt.Fprintln(c.err, "warning:", err)
 		} else if os.Remove(filepath.Join(root, copiesDir)) == nil && !keepRoot {
@@ -277,7 +281,9 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 func (c *cli) copyJob(o copyOptions, spec *route.Spec, registry *connectors.Registry, canResume bool) job {
 	id := o.copyID()
 	j := job{name: id, text: []byte(spec.Normalized()), options: o.runOptions, registry: registry, fresh: !o.resume, hidden: "route " + id + " "}
-	if canResume {
+	if o.readsQueue {
+		j.resume = "run the same command to continue, or add --no-resume if DST was replaced; the state of this copy is in " + o.dataDir
+	} else if canResume {
 		j.resume = "run the same command with --resume to continue; the state of this copy is in " + o.dataDir
 	}
 

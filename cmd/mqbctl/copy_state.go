@@ -41,13 +41,13 @@ func markFinished(dir string) error {
 
 // withConsumerID makes the source use the consumer name of earlier copies, since a broker keeps
 // messages for that name. The id is stored beside dir, so that it outlives a complete copy.
-func withConsumerID(registry *connectors.Registry, dir string, forget bool) (*connectors.Registry, error) {
+func withConsumerID(registry *connectors.Registry, dir string, leaveNothing bool) (*connectors.Registry, error) {
 	path := dir + ".consumer"
-	if forget {
-		return registry, os.RemoveAll(path)
+	id, err := os.ReadFile(path)
+	if leaveNothing && errors.Is(err, fs.ErrNotExist) {
+		return registry, nil
 	}
 
-	id, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && len(id) == 0 {
 		id = []byte(rand.Text())
 		err = errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, id, 0o600))

@@ -38,7 +38,7 @@ func TestARepeatedCopyGetsWhatMQTTKeptForIt(t *testing.T) {
 	dir, topic := t.TempDir(), harness.Mosquitto(t).URL()+"?topic=repeated"
 	runCopy(t, dir, topic, "-", "--drain")
 	runCopy(t, dir, fleettest.Write(t, dir, "in.jsonl", "1\n2\n"), topic)
-	if got := runCopy(t, dir, topic, "-", "--drain"); got != "1\n2\n" {
+	if got := runCopy(t, dir, topic, "-", "--drain", "--no-resume"); got != "1\n2\n" {
 		t.Errorf("got %q", got)
 	}
 }
@@ -83,5 +83,21 @@ func TestRecordsFromKafkaKeepTheirIDsInOtherBrokers(t *testing.T) {
 		if got := runCopy(t, dir, queue, "file:-?format=json", "--drain"); !strings.Contains(got, id) {
 			t.Errorf("%s: got %q", queue, got)
 		}
+	}
+}
+
+// Hazard: a copy with --limit counts as complete, and the next one has forgotten what it wrote.
+func TestACopyAfterALimitRecognizesRepeatedMessages(t *testing.T) {
+	t.Parallel()
+	server, dir := harness.Redis(t), t.TempDir()
+	client := server.Client(t)
+	for _, id := range []string{"a", "a", "b"} {
+		fleettest.Must(t, client.Do(t.Context(), client.B().Xadd().Key("limited").Id("*").FieldValue().FieldValue("payload", "{}").FieldValue("mqb_message_id", id).Build()).Error())
+	}
+
+	from, to := server.URL()+"?stream=limited&read_from_start=true", "sqlite://"+dir+"/out.db?mode=rwc&table=t&auto_create_table=true"
+	runCopy(t, dir, from, to, "--limit", "1")
+	if got := runCopy(t, dir, from, to, "--drain"); !strings.HasPrefix(got, "1 record,") {
+		t.Error(got)
 	}
 }
