@@ -253,6 +253,10 @@ func (b *runtimeBuilder) openBranch(e *route.Endpoint, through []*route.Endpoint
 		if branch.stages, err = b.openStages(e.Middlewares, dlq); err != nil {
 			return nil, err
 		}
+
+		if needsBlankFilter(spec, e, through) {
+			branch.stages = slices.Insert(branch.stages, 0, blankFilterStage)
+		}
 	}
 
 	if branch.leg != nil {

@@ -190,6 +190,9 @@ type Route struct {
 	// Older holds the specs of earlier generations that an intent may still refer to.
 	Older  map[uint64]string `json:"older,omitempty"`
 	Paused bool              `json:"paused,omitempty"`
+	// Rewound means that the route was reset. Partitions without a position are then read from
+	// their beginning, even if the input would start at its end.
+	Rewound bool `json:"rewound,omitempty"`
 }
 
 // Partition is a part of a route's input that one node reads.

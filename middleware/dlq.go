@@ -55,5 +55,5 @@ func (c *DLQConfig) Remarks(route.Side) (remarks []string) {
 func (*DLQConfig) Summary() string {
 	return "Sends records that cannot be read, transformed or written to another output, and sets `on_error: dlq`. The position moves past a record only after its dead letter is stored. Connection errors do not create dead letters: the route retries until the system is back.\n\n" +
 		"A dead letter has the payload and metadata of the record, and the reason in `mqb.dlq.error`. `mqb.dlq.route`, `.partition`, `.ordinal` and `.place` say where it came from. Its `mqb.id` stays the same if it is sent again, so you can remove duplicates. As in mq-bridge, it also has `mq_bridge.dlq.error`, `.route` and `.timestamp_ms`.\n\n" +
-		"The endpoint may have its own middlewares: `" + strings.Join(letterSteps, "`, `") + "`. If one of them refuses a dead letter, the route stops before that record."
+		"The endpoint may have its own middlewares: `" + strings.Join(letterSteps, "`, `") + "`. If one of them refuses a dead letter, the route stops before that record. Letters that a `filter` removes still count as dead-lettered."
 }

@@ -285,7 +285,7 @@ type SwitchCase struct {
 
 // Summary implements Summarizer.
 func (*SwitchConfig) Summary() string {
-	return "Sends each message to one of several outputs, by its metadata (`metadata_key` and `cases`) or by expressions (`when`). Several of them may name the same output, with the same settings."
+	return "Sends each message to one of several outputs, by its metadata (`metadata_key` and `cases`) or by expressions (`when`). Several of them may write to one file, if its keys and middlewares are written identically."
 }
 
 // Validate compiles the conditions.

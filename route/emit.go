@@ -177,7 +177,7 @@ func (d *decoder) checkPlain(n *node, path string) {
 	}
 
 	if n.kind == scalarNode && !n.quoted && !n.replaced && n.text != "true" && n.text != "false" && looksTyped(n.text) {
-		if _, ok := numberText(n.text); ok || strings.Trim(n.text, "0123456789") == "" {
+		if _, ok := numberText(n.text); ok || strings.Trim(n.text, "+-0123456789") == "" {
 			return
 		}
 

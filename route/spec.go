@@ -128,32 +128,31 @@ func (s *Spec) DeadLetters() *Endpoint {
 	return nil
 }
 
-// HasMiddleware reports whether the input or any output has a middleware of one of the types.
+// HasMiddleware reports whether either side has a middleware of one of the types.
 func (s *Spec) HasMiddleware(types ...string) bool {
-	has := func(m Middleware) bool { return slices.Contains(types, m.Type) }
-	return slices.ContainsFunc(s.Input.Middlewares, has) ||
-		slices.ContainsFunc(s.Outputs(), func(leg OutputLeg) bool { return slices.ContainsFunc(leg.Middlewares(), has) })
+	return s.Input.hasMiddleware(types...) || s.Output.hasMiddleware(types...)
+}
+
+func (e *Endpoint) hasMiddleware(types ...string) bool {
+	return slices.ContainsFunc(e.Middlewares, func(m Middleware) bool { return slices.Contains(types, m.Type) })
 }
 
 // WritesCSV reports whether any output writes CSV.
 func (s *Spec) WritesCSV() bool {
-	return slices.ContainsFunc(s.Outputs(), func(leg OutputLeg) bool {
-		config, ok := leg.Endpoint.Config.(interface{ IsCSV() bool })
-		return ok && config.IsCSV()
-	})
+	return slices.ContainsFunc(s.Outputs(), func(leg OutputLeg) bool { return leg.Endpoint.isCSV() })
 }
 
-// ReadsFields reports whether a filter, a transform, a switch or a CSV output needs payloads to be JSON.
-func (s *Spec) ReadsFields() bool {
-	for _, leg := range s.Outputs() {
-		for _, e := range leg.Through {
-			if config, ok := e.Config.(*SwitchConfig); ok && len(config.When) > 0 {
-				return true
-			}
-		}
-	}
+func (e *Endpoint) isCSV() bool {
+	config, ok := e.Config.(interface{ IsCSV() bool })
+	return ok && config.IsCSV()
+}
 
-	return s.HasMiddleware("filter", "transform") || s.WritesCSV()
+// ReadsFields reports whether the endpoint or its middlewares look at the fields of payloads, and
+// so have no use for the blank lines of a file. Its branches don't count.
+func (e *Endpoint) ReadsFields(side Side) bool {
+	config, isSwitch := e.Config.(*SwitchConfig)
+	return isSwitch && len(config.When) > 0 || side == Output && e.isCSV() ||
+		e.hasMiddleware("aggregate", "deduplication", "filter", "lookup", "transform", "weak_join")
 }
 
 // Guarantee of a route, weakest first.

@@ -188,7 +188,7 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 
 	if opts.Position == PositionEarliest {
 		res.Position = "starts again at the beginning"
-		next.Series = c.cfg.NewID()
+		next.Series, next.Rewound = c.cfg.NewID(), true
 		if opts.DryRun {
 			return res, true, nil
 		}

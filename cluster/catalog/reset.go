@@ -175,7 +175,7 @@ func (c *Catalog) Reset(ctx context.Context, name, partition string) ([]Checkpoi
 
 		next := entry.Route
 		next.Generation++
-		next.Series = c.cfg.NewID()
+		next.Series, next.Rewound = c.cfg.NewID(), true
 		next.Older = nil // a new series has no intents
 		return c.startSeries(ctx, store, entry, next)
 	})

@@ -293,3 +293,19 @@ func TestValidateReadsTheSchemaFilesOfBranchesAndDLQs(t *testing.T) {
 		}
 	}
 }
+
+func TestBlankLinesReachOnlyTheOutputsThatReadNoFields(t *testing.T) {
+	const lines = `{"n":1}` + "\n\n" + `{"n":2}` + "\n"
+	for name, test := range map[string]struct{ format, output, raw string }{
+		"branch": {"raw", "fanout: [" + toFile("a") + ", file: {path: DIR/b, format: csv}]", lines},
+		"auto":   {"auto", "file: {path: DIR/b, format: csv}", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newComposedRoute(t)
+			c.input = "file: {format: " + test.format + ", path: " + writeFile(t, "gaps", lines) + "}"
+			c.run(0, test.output)
+			c.wantFile("a", test.raw)
+			c.wantFile("b", "n\n1\n2\n")
+		})
+	}
+}

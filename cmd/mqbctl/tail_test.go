@@ -27,3 +27,11 @@ func TestOnlyTheFirstRunBeginsAtTheEndOfAFile(t *testing.T) {
 		}
 	}
 }
+
+func TestPositionEarliestOverridesAStartAtTheEnd(t *testing.T) {
+	c := newComposedRoute(t)
+	c.input = "file: {path: DIR/in, format: raw, mode: subscribe}"
+	c.run(2, toFile("a"))
+	c.run(1, toFile("b"), "--position", "earliest")
+	c.wantFile("b", numbered(0, 3))
+}

@@ -27,7 +27,7 @@ type Config struct {
 	Encoding       string        `yaml:"encoding" doc:"Sources: the encoding of the text, for example windows-1252, utf-16le or shift_jis. A byte order mark overrides it. The default is UTF-8, but raw lines may hold any bytes. A record that is not valid in its encoding is a bad record (on_error)."`
 	Delimiter      string        `yaml:"delimiter" doc:"What ends a record: one or more characters, or one byte in hex (0x1e). The default is a newline. Sinks with normal and json need a control character in it, because others may occur in an envelope. Rows of csv end with LF or CRLF."`
 	Compression    string        `yaml:"compression" enum:"none|gzip|zstd|lz4" doc:"How the files are compressed. The default depends on the extension of the path (.gz, .zst, .lz4)."`
-	Mode           string        `yaml:"mode" default:"consume" doc:"Sources: consume reads each file from its beginning, and resumes where it stopped. group_subscribe does the same, and adds the metadata file_offset: the byte after the record. subscribe skips the records that a single file has when the route first opens it, and later resumes where it stopped."`
+	Mode           string        `yaml:"mode" default:"consume" doc:"Sources: consume reads each file from its beginning, and resumes where it stopped. group_subscribe does the same, and adds the metadata file_offset: the byte after the record. subscribe skips the records that a single file has when the route first opens it, and later resumes where it stopped. A copy that ends, and later inputs of a sequence, skip nothing."`
 	ReadFromTail   bool          `yaml:"read_from_tail" doc:"Sources with group_subscribe: begin at the end of the file, as subscribe does."`
 	GroupID        string        `yaml:"group_id" doc:"Has no effect, because each route has its own position."`
 	SourceMetadata bool          `yaml:"source_metadata" doc:"Sources: add the metadata mqb.src.file_path and mqb.src.file_record, which counts from 0."`
@@ -46,6 +46,12 @@ type CSVConfig = format.CSVConfig
 // IsCSV tells transform that the order of fields matters.
 func (c *Config) IsCSV() bool { return c.Format == format.CSV }
 
+// HasBlankLines reports whether a source treats blank lines as records.
+func (c *Config) HasBlankLines() bool {
+	name := c.contentFormat().Name()
+	return name == format.Raw || name == format.Auto
+}
+
 func (c *Config) contentFormat() format.Config {
 	return format.Config{Format: c.Format, Encoding: c.Encoding, Delimiter: c.Delimiter, CSV: &c.CSV}
 }
@@ -55,9 +61,13 @@ func (c *Config) startsAtEnd() bool {
 	return (c.Mode == "subscribe" || c.Mode == "group_subscribe" && c.ReadFromTail) && !isPipe(c.Path)
 }
 
-// Remarks warns about CSV files that are not read or written as CSV. An explicit format
-// other than the default shows that this is intended.
+// Remarks warns about read_from_tail without an effect, and about CSV files that are not read or
+// written as CSV. An explicit format other than the default shows that this is intended.
 func (c *Config) Remarks(side route.Side) []string {
+	if c.ReadFromTail && c.Mode == "consume" {
+		return []string{"read_from_tail has no effect with mode: consume (use mode: subscribe)"}
+	}
+
 	if ext := contentExtension(c.Path); c.contentFormat().Name() != format.Normal || ext != ".csv" && ext != ".tsv" {
 		return nil
 	}
@@ -125,10 +135,6 @@ func (c *Config) Validate(side route.Side) []error {
 	case "", "consume", "subscribe", "group_subscribe":
 	default:
 		bad("mode", "unknown mode %q (use consume, subscribe or group_subscribe)", c.Mode)
-	}
-
-	if c.ReadFromTail && c.Mode == "consume" {
-		bad("read_from_tail", "doesn't apply to mode: consume (use mode: subscribe)")
 	}
 
 	if c.startsAtEnd() && isPattern(c.Path) {

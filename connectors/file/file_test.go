@@ -143,7 +143,6 @@ func TestConfigErrors(t *testing.T) {
 		{route.Input, Config{Path: "x", Format: "jsonl"}, `unknown format "jsonl"`},
 		{route.Input, Config{Path: "*.log", Mode: "subscribe"}, "each new file"},
 		{route.Input, Config{Path: "x", Mode: "subscribe", Delete: true}, "other subscribers"},
-		{route.Input, Config{Path: "x", Mode: "consume", ReadFromTail: true}, "use mode: subscribe"},
 		{route.Input, Config{Path: "x", Delimiter: "0xzz"}, "not one byte in hex"},
 		{route.Input, Config{Path: "x", Format: "csv"}, "csv.columns: is required"},
 		{route.Input, Config{Path: "x", Format: "csv", CSV: CSVConfig{Header: true, Separator: "::"}}, "csv.separator: must be one ASCII byte"},

@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 // blockBytes is the size of a read and of a batch's arena. It is large enough to make system calls
@@ -88,7 +89,7 @@ func (s *source) newReader(f *os.File, claim connectors.Claim, at filePosition) 
 		batchSize:      max(spec.BatchSize, 1),
 		maxRecordBytes: spec.MaxRecordBytes,
 		exitOnEmpty:    spec.ExitOnEmpty,
-		filtersBlank:   s.cfg.contentFormat().Name() == format.Raw && spec.ReadsFields(),
+		filtersBlank:   s.cfg.HasBlankLines() && (spec.Input.ReadsFields(route.Input) || spec.Output.ReadsFields(route.Output)),
 		life:           wait.NewLifetime(),
 	}
 	if r.maxRecordBytes <= 0 {

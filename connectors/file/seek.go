@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 var _ connectors.Seeker = (*source)(nil)
@@ -34,10 +35,12 @@ func (s *source) Seek(ctx context.Context, p connectors.Partition, value string)
 		return message.Position{}, connectors.Permanent(fmt.Errorf("%s cannot be searched: counting the records of a pipe consumes them", s.cfg.Path), "use earliest")
 	}
 
+	spec := *s.spec
+	spec.Input.Middlewares, spec.Output = nil, route.Endpoint{} // so that no blank line is filtered
 	last := s.earliestPosition()
 	budget := message.NewBudget(message.DefaultBudget)
 	r, err := s.Open(ctx, connectors.Claim{
-		Partition: p, Record: checkpoint.Record{Position: last}, Spec: s.spec, Budget: budget, Gate: func() error { return nil },
+		Partition: p, Record: checkpoint.Record{Position: last}, Spec: &spec, Budget: budget, Gate: func() error { return nil },
 		Reject: func(context.Context, connectors.BadRecord) error { return nil }, Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {

@@ -122,8 +122,8 @@ type cursorReader struct {
 	// can end there.
 	batchRows int
 
-	// isCounting: a unique value was negative, so its row was numbered by counting. Numbers then stay
-	// above the values, so that every later position shows it.
+	// isCounting: a unique value was negative, so its row was numbered by counting. Numbers then never
+	// equal the values, so that every later position shows it.
 	isCounting bool
 
 	last      rowPlace
@@ -320,11 +320,11 @@ func (r *cursorReader) fillBatch(ctx context.Context, batch *message.Batch) erro
 // even if others were deleted.
 func (r *cursorReader) advanceNumber(value int64, hasKey bool) {
 	r.isCounting = r.isCounting || value < 0 && !hasKey
-	if r.isCounting {
-		value++
+	if !r.isCounting {
+		r.number = max(r.number, value)
+	} else if r.number == value {
+		r.number++
 	}
-
-	r.number = max(r.number, value)
 }
 
 // appendRowID appends the id of the row at place.
