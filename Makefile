@@ -1,6 +1,6 @@
 # mqb. The targets that people use:
 #   make demo    three nodes, a kill and a freeze, and a checker that counts every row
-#   make check   build, golangci-lint and the short tests: the loop while working
+#   make check   golangci-lint for changed packages, and the short tests: the loop while working
 #   make lint    golangci-lint, gosec and govulncheck
 #   make test    everything, with real servers; what CI runs
 #   make scenarios  each scenario of docs/scenarios.md by name, with its result
@@ -42,8 +42,13 @@ GORELEASER := github.com/goreleaser/goreleaser/v2@v2.18.2
 build:
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/mqbd ./cmd/mqbctl
 
-check: build lint-code
-	$(GO) test -short $$($(GO) list ./... | grep -vE "/test/|$(NEED_SERVERS)")
+# Packages with uncommitted changes. Linting all that depend on them would take minutes.
+CHANGED = $(filter-out ./test/deploy/schema/,$(sort $(dir $(wildcard $(addprefix ./,$(shell git diff --name-only HEAD -- '*.go'; git ls-files -o --exclude-standard '*.go'))))))
+
+# The tests mostly wait, so more of them run at once than there are cores.
+check:
+	$(if $(CHANGED),$(GOLANGCI) run $(CHANGED))
+	$(GO) test -short -p 4 $$($(GO) list ./... | grep -vE "/test/|$(NEED_SERVERS)")
 
 lint: lint-code lint-security
 

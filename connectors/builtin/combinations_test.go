@@ -110,7 +110,7 @@ func TestThePageOfGuaranteesPromisesNoMoreThanEachCombination(t *testing.T) {
 		}
 	}
 
-	for _, in := range inputs {
+	for _, in := range inputsToCombine() {
 		for _, out := range outputs {
 			if refused(in, out) {
 				continue
@@ -233,7 +233,7 @@ func endpointTables(t *testing.T) string {
 // A route with a dlq is as good as its weaker leg, and drops nothing that it promises.
 func TestARouteWithADLQIsAsGoodAsItsWeakerLeg(t *testing.T) {
 	t.Parallel()
-	for _, in := range inputs {
+	for _, in := range inputsToCombine() {
 		for _, out := range outputs {
 			if refused(in, out) {
 				continue
@@ -292,4 +292,13 @@ func TestADLQThatCannotHoldALetterIsRefusedBeforeTheFirstBadRecord(t *testing.T)
 			t.Errorf("%s: %v", letters, err)
 		}
 	}
+}
+
+// inputsToCombine returns all inputs, or only a few for make check.
+func inputsToCombine() []endpoint {
+	if testing.Short() {
+		return inputs[:3]
+	}
+
+	return inputs
 }
