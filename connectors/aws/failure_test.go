@@ -377,9 +377,10 @@ func TestATopicPassesMessagesToItsQueues(t *testing.T) {
 func TestADrainWaitsForTheMessagesOfADeadConsumer(t *testing.T) {
 	t.Parallel()
 	server := harness.SQS(t)
-	queue, p := newQueue(t, server, nil), runs.NewPartition(t)
+	queue, p := newQueue(t, server, map[string]string{"VisibilityTimeout": "4"}), runs.NewPartition(t)
 	queue.send("a", "b")
-	if _, err := queue.client.ReceiveMessage(t.Context(), &sqs.ReceiveMessageInput{QueueUrl: &queue.url, VisibilityTimeout: 4}); err != nil {
+	// Longer than the queue's timeout, as if the last request of that consumer had hidden it again.
+	if _, err := queue.client.ReceiveMessage(t.Context(), &sqs.ReceiveMessageInput{QueueUrl: &queue.url, VisibilityTimeout: 9}); err != nil {
 		t.Fatal(err)
 	}
 

@@ -248,23 +248,30 @@ func (c *consumer) nextRequests(requests, messages, size int) int {
 	return max(1, min(2*requests, concurrentRequests, room))
 }
 
+// longestPoll is how long a request for messages may wait on the server, even after its sender died.
+const longestPoll = 20 * time.Second
+
 // looksEmpty reports whether a route that drains the queue is done. The messages of a consumer that died
-// are redelivered after the visibility timeout, so it waits that long if it can't count them.
+// are redelivered after the visibility timeout, so it waits that long if it can't count them. If it
+// counts some, it also outlasts that consumer's last request, which may hide them again.
 func (c *consumer) looksEmpty() (bool, error) {
+	left, err := c.client.countMessages(c.running)
+	if err != nil {
+		return false, err
+	}
+
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	if c.client.config.isFIFO() && len(c.held) > 0 {
 		c.lastMessages = time.Now() // the queue is silent while our own messages block their groups
 	}
 
-	c.mu.Unlock()
-	if time.Since(c.lastMessages) > c.visibility()+time.Duration(c.wait)*time.Second {
-		return true, nil
+	overdue := time.Since(c.lastMessages) - c.visibility() - time.Duration(c.wait)*time.Second
+	if left < 0 {
+		return overdue > 0, nil
 	}
 
-	left, err := c.client.countMessages(c.running)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return err == nil && left >= 0 && left <= int64(len(c.held)), err
+	return left <= int64(len(c.held)) || overdue > longestPoll, nil
 }
 
 // IsEmpty implements delivery.Ender.
