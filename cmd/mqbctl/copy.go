@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -46,6 +47,9 @@ type copyOptions struct {
 	deadLetters string
 	strict      bool
 	readsQueue  bool // the source keeps the messages that were not acknowledged
+	// resumesItself: the output needs the state of the last copy to recognize what a queue repeats.
+	// Files are excluded, because resuming cuts off what others have appended.
+	resumesItself bool
 }
 
 func (c *cli) copyCommand() *cobra.Command {
@@ -92,7 +96,7 @@ group_id. A copy that follows its input starts where the endpoint does by defaul
 
 A copy from a queue, a Redis group or an MQTT session gets the messages that wait there.
 With the same SRC, DST, --filter and --data-dir, the next copy is the same consumer. It
-resumes an interrupted copy by itself. After a complete one, a file needs --append.
+resumes an interrupted copy by itself, unless DST is a file.
 
 To continue an interrupted copy, run it again with --resume. That also copies what was
 added since. To start at the beginning, use --no-resume. SRC, DST and --filter must be the
@@ -222,13 +226,15 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 
 	began, finished := hasState(o.dataDir), isFinished(o.dataDir)
 	keepsState := o.resume
-	switch {
-	case o.readsQueue:
-		// A queue can't start again. The output needs the state to recognize repeated messages.
-		o.resume = o.resume || began && !finished && !o.noResume
+	if o.readsQueue {
 		if registry, err = withConsumerID(registry, o.dataDir, o.noResume); err != nil {
 			return fmt.Errorf("--data-dir: %w", err)
 		}
+	}
+
+	switch {
+	case o.resumesItself:
+		o.resume = o.resume || began && !finished
 	case o.resume && !began:
 		fmt.Fprintln(c.err, "nothing to resume: no interrupted copy has the same SRC, DST and --filter, so this one starts at the beginning; the state of this copy is in", o.dataDir)
 	case began && !finished && !o.resume && !o.noResume && why == "" && keepsRecords(spec.Output):
@@ -252,7 +258,7 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 	}
 
 	// After --limit or --wait, a queue may still deliver messages that an earlier run has written.
-	mayRepeat := o.readsQueue && (o.limit > 0 || o.wait > 0) && !o.noResume
+	mayRepeat := o.resumesItself && (o.limit > 0 || o.wait > 0)
 	complete := err == nil && !o.follow && !mayRepeat
 	if complete {
 		forgetOldCopies(context.WithoutCancel(ctx), root, time.Now())
@@ -281,7 +287,7 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 func (c *cli) copyJob(o copyOptions, spec *route.Spec, registry *connectors.Registry, canResume bool) job {
 	id := o.copyID()
 	j := job{name: id, text: []byte(spec.Normalized()), options: o.runOptions, registry: registry, fresh: !o.resume, hidden: "route " + id + " "}
-	if o.readsQueue {
+	if o.resumesItself {
 		j.resume = "run the same command to continue, or add --no-resume if DST was replaced; the state of this copy is in " + o.dataDir
 	} else if canResume {
 		j.resume = "run the same command with --resume to continue; the state of this copy is in " + o.dataDir
@@ -314,6 +320,7 @@ func (c *cli) copyJob(o copyOptions, spec *route.Spec, registry *connectors.Regi
 // be resumed, or "".
 func (o *copyOptions) fitToSource(spec *route.Spec, source route.SourceCapabilities) (why string, err error) {
 	o.readsQueue = source.Resume == route.ResumeByRedelivery && !source.Callers
+	o.resumesItself = o.readsQueue && !o.noResume && !slices.ContainsFunc(spec.Outputs(), func(leg route.OutputLeg) bool { return leg.Endpoint.Type == "file" })
 	if source.Resume != route.ResumeAtPosition && !o.readsQueue {
 		why = cmp.Or(source.Why, spec.Input.Type+" has no position to resume from")
 	}
