@@ -519,7 +519,7 @@ func (a *attempt) newClaim(leg string, partition connectors.Partition, spec *rou
 	return connectors.Claim{
 		Route: a.route.Name, RouteUID: a.route.UID, Series: a.route.Series, Generation: a.route.Generation,
 		Leg: leg, Node: cfg.Name, Partition: partition, Epoch: a.owned.Epoch, Run: a.runID, Key: a.recordKey(leg),
-		Late: a.want.Partition.Late || a.route.Rewound, Spec: spec, Budget: cfg.Budget.Share(),
+		Late: a.want.Partition.Late, Rewound: a.route.IsRewound(a.want.Partition.ID), Spec: spec, Budget: cfg.Budget.Share(),
 		Gate: gate, Reject: a.newRejecter(spec), Dropped: &a.view.stats.DroppedFields, Carryover: a.carryover, Log: a.log,
 	}
 }

@@ -3,6 +3,7 @@ package lease
 import (
 	"encoding/json"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 )
@@ -193,6 +194,13 @@ type Route struct {
 	// Rewound means that the route was reset. Partitions without a position are then read from
 	// their beginning, even if the input would start at its end.
 	Rewound bool `json:"rewound,omitempty"`
+	// RewoundPartitions were reset one by one.
+	RewoundPartitions []string `json:"rewound_partitions,omitempty"`
+}
+
+// IsRewound reports whether the partition was reset, alone or with the route.
+func (r *Route) IsRewound(partition string) bool {
+	return r.Rewound || slices.Contains(r.RewoundPartitions, partition)
 }
 
 // Partition is a part of a route's input that one node reads.

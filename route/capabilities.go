@@ -47,6 +47,9 @@ type SourceCapabilities struct {
 	NumberedPosition bool
 	// EndsItself: the source has an end (files, static); exit_on_empty ends there.
 	EndsItself bool
+	// Sessions: the broker keeps messages for each partition, also after it is removed. A single
+	// partition has another session than the first of several.
+	Sessions bool
 	// Callers: the records come from callers who wait for an answer, and learn that a record
 	// was refused.
 	Callers bool

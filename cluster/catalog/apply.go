@@ -182,6 +182,12 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 	if err != nil {
 		// It was written by a newer version of mqb.
 		res.Changes = []string{"the old spec cannot be read"}
+	} else if c.abandonsSessions(old.Spec, def.Spec) {
+		return res, false, &Refusal{
+			Route:  entry.Name,
+			Reason: "this change of partitions would lose messages: " + old.Spec.Input.Type + " would keep them for sessions that nobody reads",
+			Hint:   "apply it under another name, and delete this route when both have caught up; messages in between arrive twice",
+		}
 	} else {
 		res.Changes = old.positionChanges(def)
 	}
@@ -225,6 +231,13 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 
 	ok, _, err = c.writeRoute(ctx, entry.Name, entry.Revision, next)
 	return res, ok, err
+}
+
+// abandonsSessions reports whether the broker would keep messages for partitions that no longer exist.
+func (c *Catalog) abandonsSessions(old, next *route.Spec) bool {
+	input, _ := c.cfg.Registry.Endpoint(old.Input.Type)
+	before, after := max(1, old.Partitions), max(1, next.Partitions)
+	return old.Input.Type == next.Input.Type && input.Source(old.Input.Config).Sessions && (after < before || before == 1 && after > 1)
 }
 
 // checkSameStore refuses to keep a position if the new generation would not find its

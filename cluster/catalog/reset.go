@@ -196,6 +196,15 @@ func (c *Catalog) resetPartition(ctx context.Context, store checkpoint.Store, en
 		return nil, err
 	}
 
+	// Mark it first, or a run that finds no position might start at the end of the input.
+	if _, err := c.updateRoute(ctx, entry.Name, func(r *lease.Route) {
+		if !r.IsRewound(partition) {
+			r.RewoundPartitions = append(r.RewoundPartitions, partition)
+		}
+	}); err != nil {
+		return nil, err
+	}
+
 	for _, cp := range reset {
 		err := c.rewindRecord(ctx, store, entry, cp, func(checkpoint.Record) bool { return false })
 		if err != nil {

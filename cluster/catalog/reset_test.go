@@ -138,7 +138,7 @@ func TestResetOfOnePartitionLeavesTheOthers(t *testing.T) {
 		t.Errorf("p1 %+v", rec)
 	}
 
-	if now := fixture.readRoute(t, "r"); now.Series != stored.Series || now.Generation != stored.Generation {
+	if now := fixture.readRoute(t, "r"); now.Series != stored.Series || now.Generation != stored.Generation || !now.IsRewound("p0") || now.IsRewound("p1") {
 		t.Errorf("route %+v", now)
 	}
 

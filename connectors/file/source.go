@@ -273,7 +273,7 @@ func openRegular(rules *access.Rules, name string) (*os.File, error) {
 
 // Open implements connectors.Source.
 func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
-	if claim.Record.Position.IsZero() && s.cfg.startsAtEnd() && !claim.Late {
+	if claim.Record.Position.IsZero() && s.cfg.startsAtEnd() && !claim.Late && !claim.Rewound {
 		return s.openAtEnd(ctx, claim)
 	}
 

@@ -45,6 +45,11 @@ func TestGroupOffsetsStartAndMirror(t *testing.T) {
 	if o, _ := after.Lookup(topic, 0); o.At != 20 {
 		t.Fatalf("mirrored offset %d, want 20", o.At)
 	}
+
+	// A reset must not resume at the offset that the route has mirrored.
+	claim = s.testClaim(t, 0, message.Position{})
+	claim.Late, claim.Rewound = false, true
+	wantOrder(t, readN(t, openClaim(t, s, claim), 20), 0, 20)
 }
 
 func TestAGroupThatIsBehindRetentionOrBeyondTheEndIsNamed(t *testing.T) {

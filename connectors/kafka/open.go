@@ -101,12 +101,12 @@ func (r *reader) startPosition(ctx context.Context, adm *kadm.Client, topic kadm
 	start := position{topic: topic, offset: log.start, epoch: -1}
 	first := r.source.settings.first
 	if first == "latest" || first == "" && r.source.config.GroupID == "" {
-		if !r.claim.Late {
+		if !r.claim.Late && !r.claim.Rewound {
 			start.offset = log.end
 		}
 	}
 
-	if r.source.config.GroupID != "" {
+	if r.source.config.GroupID != "" && !r.claim.Rewound {
 		offset, epoch, ok, err := r.source.committedOffset(ctx, adm, r.partition)
 		if err != nil {
 			return position{}, err

@@ -42,7 +42,7 @@ type Config struct {
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "With `partitions`, the consumers share a subscription. The broker keeps messages for each of them, so let the route read everything before you lower the number. " +
+	return "With `partitions`, the consumers share a subscription. The broker keeps messages for each of them, so the number can only be raised, and only from 2 or more. For other changes, start a second route and then delete the first. " +
 		"Mosquitto 2.0 forgets shared subscriptions when it restarts, and drops what is published before a consumer is back. Without `partitions`, it keeps the messages. Metadata becomes user properties, except for `correlation_id` and `reply_to`, which have MQTT properties of their own."
 }
 
@@ -156,7 +156,7 @@ func sourceCapabilities(config any) route.SourceCapabilities {
 	case c.SessionExpiry == 0 && !c.isVersion3():
 		capabilities.Why = "session_expiry_interval: 0 makes the broker forget the messages when the route stops"
 	default:
-		capabilities.Resume = route.ResumeByRedelivery
+		capabilities.Resume, capabilities.Sessions = route.ResumeByRedelivery, true
 		capabilities.Why = "MQTT has no positions: the broker delivers unacknowledged messages again"
 		capabilities.Condition = "the broker keeps all messages while the route doesn't run: see session_expiry_interval, and the limit of its queues (1000 messages in Mosquitto)"
 	}

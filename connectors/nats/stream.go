@@ -59,7 +59,7 @@ func (s *source) openStream(ctx context.Context, claim connectors.Claim) (connec
 		return nil, s.wrapError("read "+s.describeStream(), fmt.Errorf("it ends before sequence %d, which was read already: %w", next-1, connectors.ErrGap))
 	case resumed:
 		feed.begun = true
-	case s.config.DeliverPolicy == "new":
+	case s.config.DeliverPolicy == "new" && !claim.Rewound:
 		// An empty batch makes the choice durable. Otherwise a crash before the first
 		// message would choose again, and skip what came in between.
 		next = end

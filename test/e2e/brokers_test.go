@@ -55,7 +55,7 @@ func TestACopyFromRedisContinuesAfterABadRecord(t *testing.T) {
 		t.Errorf("%v: %s", err, printed)
 	}
 
-	runCopy(t, dir, from, out, "--drain", "--dlq", filepath.Join(dir, "dead.jsonl"))
+	runCopy(t, dir, from, out, "--drain", "--resume", "--dlq", filepath.Join(dir, "dead.jsonl"))
 	if got, _ := os.ReadFile(out); string(got) != "n\n1\n3\n" {
 		t.Errorf("got %q", got)
 	}
@@ -99,5 +99,34 @@ func TestACopyAfterALimitRecognizesRepeatedMessages(t *testing.T) {
 	runCopy(t, dir, from, to, "--limit", "1")
 	if got := runCopy(t, dir, from, to, "--drain"); !strings.HasPrefix(got, "1 record,") {
 		t.Error(got)
+	}
+}
+
+func TestARepeatedCopyFromAQueueKeepsWhatOthersAppended(t *testing.T) {
+	t.Parallel()
+	dir, stream := t.TempDir(), harness.Redis(t).URL()+"?stream=appended"
+	runCopy(t, dir, fleettest.Write(t, dir, "in.jsonl", "1\n2\n"), stream)
+
+	args := []string{stream + "&read_from_start=true", filepath.Join(dir, "out.jsonl"), "--limit", "1", "--append"}
+	runCopy(t, dir, args...)
+	fleettest.Must(t, os.WriteFile(args[1], []byte("1\nother\n"), 0o600))
+	runCopy(t, dir, args...)
+	if got, _ := os.ReadFile(args[1]); string(got) != "1\nother\n2\n" {
+		t.Errorf("got %q", got)
+	}
+}
+
+// Hazard: the session of a removed partition stays subscribed, and takes its share of all messages.
+func TestAChangeOfPartitionsThatAbandonsMQTTSessionsIsRefused(t *testing.T) {
+	t.Parallel()
+	for change, isRefused := range map[[2]int]bool{{1, 2}: true, {3, 2}: true, {2, 3}: false} {
+		dir := t.TempDir()
+		for i, partitions := range change {
+			text := fmt.Sprintf("r: {partitions: %d, input: {mqtt: {url: %q, topic: sessions}}, output: {}}", partitions, harness.Mosquitto(t).URL())
+			printed, err := runWith(t.Context(), nil, filepath.Join(fleettest.Build(t, ""), "mqbctl"), "run", fleettest.Write(t, dir, "r.yaml", text), "--data-dir", filepath.Join(dir, "state"))
+			if want := i == 1 && isRefused; (err != nil) != want || strings.Contains(fmt.Sprintf("%s %v", printed, err), "sessions that nobody reads") != want {
+				t.Errorf("%v, run %d: %v: %s", change, i, err, printed)
+			}
+		}
 	}
 }
