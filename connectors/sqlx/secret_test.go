@@ -145,7 +145,11 @@ func selfSigned(t *testing.T) (certFile, keyFile string) {
 		t.Fatal(err)
 	}
 
-	uid, _ := strconv.Atoi(owner.Uid)
+	uid := os.Geteuid()
+	if uid == 0 { // only root starts the server as another user
+		uid, _ = strconv.Atoi(owner.Uid)
+	}
+
 	certFile, keyFile = filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
 	for file, block := range map[string]*pem.Block{certFile: {Type: "CERTIFICATE", Bytes: der}, keyFile: {Type: "PRIVATE KEY", Bytes: keyDER}} {
 		err = errors.Join(err, os.WriteFile(file, pem.EncodeToMemory(block), 0o600), os.Chown(file, uid, -1))
