@@ -14,6 +14,7 @@ import (
 type ArtemisServer struct{ *Server }
 
 const artemisConfig = `<configuration xmlns="urn:activemq"><core xmlns="urn:activemq:core">
+<max-disk-usage>-1</max-disk-usage> <!-- by default, a disk that is nine tenths full stops it -->
 <security-enabled>%t</security-enabled>
 <journal-type>NIO</journal-type>
 <journal-pool-files>10</journal-pool-files>
