@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -48,9 +49,8 @@ func withConsumerID(registry *connectors.Registry, dir string, leaveNothing bool
 		return registry, nil
 	}
 
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(id) == 0 {
-		id = []byte(rand.Text())
-		err = errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, id, 0o600))
+	if errors.Is(err, fs.ErrNotExist) {
+		id, err = createConsumerID(path)
 	}
 
 	return registry.WithSources(func(build connectors.NewSource) connectors.NewSource {
@@ -59,6 +59,22 @@ func withConsumerID(registry *connectors.Registry, dir string, leaveNothing bool
 			return build(config, site)
 		}
 	}), err
+}
+
+// createConsumerID makes a new id durable before a broker keeps messages for it.
+func createConsumerID(path string) ([]byte, error) {
+	dir := filepath.Dir(path)
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+
+	id := []byte(rand.Text())
+	temporary, err := durable.WriteTemp(dir, ".consumer-*", id, 0o600)
+	if err != nil {
+		return nil, err
+	}
+
+	return id, errors.Join(os.Rename(temporary, path), durable.SyncDir(dir))
 }
 
 // forgetCopy removes the position of a copy from its destination, then its local state.
