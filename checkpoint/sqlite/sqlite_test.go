@@ -8,6 +8,7 @@ import (
 	"os"
 	osexec "os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -31,7 +32,9 @@ func TestMain(m *testing.M) {
 		}
 
 		fmt.Println("locked", err)
-		_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP)
+		// Signal this thread. Otherwise it may exit and free the lock before the process stops.
+		runtime.LockOSThread()
+		_ = syscall.Tgkill(os.Getpid(), syscall.Gettid(), syscall.SIGSTOP)
 		os.Exit(0)
 	}
 
