@@ -1,10 +1,10 @@
 package actors
 
 import (
-	"bytes"
 	"context"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -21,7 +21,7 @@ func needsBlankFilter(spec *route.Spec, branch *route.Endpoint, through []*route
 }
 
 func (blankFilter) Process(_ context.Context, batch *message.Batch) error {
-	batch.Keep(func(i int) bool { return len(bytes.Trim(batch.Payload(i), " \t\r")) > 0 })
+	batch.Keep(func(i int) bool { return !format.IsBlank(batch.Payload(i)) })
 	return nil
 }
 

@@ -94,7 +94,7 @@ func (f *lineFormat) checkLine(line []byte) (at int, problem jsontext.Problem) {
 // appendLine appends the next line. It ends before end, and the following line begins at next.
 func (f *lineFormat) appendLine(b *message.Batch, p *lineBlock, end, next int) (at int, problem jsontext.Problem) {
 	line := f.trimLine(p, end)
-	if f.envelope && isBlank(line) {
+	if f.envelope && format.IsBlank(line) {
 		p.next = next
 		return 0, jsontext.OK
 	}
@@ -291,16 +291,6 @@ func (l *lineRecords) skipTooLarge(ctx context.Context, b *message.Batch, seen [
 
 	l.position = filePosition{Offset: end, Record: l.position.Record + 1, Unterminated: !found}
 	return nil
-}
-
-func isBlank(line []byte) bool {
-	for _, c := range line {
-		if c != ' ' && c != '\t' && c != '\r' {
-			return false
-		}
-	}
-
-	return true
 }
 
 // newBlockDecoder implements recordReader.

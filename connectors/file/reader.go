@@ -423,7 +423,7 @@ func (r *reader) completeBatch(b *message.Batch, from filePosition) (*message.Ba
 	b.From, b.End, b.Positions = from.toPosition(), end.toPosition(), positioner{r.head.text}
 	if r.filtersBlank {
 		// Blank lines keep their numbers, so that a change of the route doesn't renumber other records.
-		b.Keep(func(i int) bool { return !isBlank(b.Payload(i)) })
+		b.Keep(func(i int) bool { return !format.IsBlank(b.Payload(i)) })
 	}
 
 	r.addMetadata(b)

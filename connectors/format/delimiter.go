@@ -60,3 +60,14 @@ func appendWithEscapes(dst, text, delimiter []byte) []byte {
 
 	return dst
 }
+
+// IsBlank reports whether a line has only spaces, tabs and carriage returns.
+func IsBlank(line []byte) bool {
+	for _, c := range line {
+		if c != ' ' && c != '\t' && c != '\r' {
+			return false
+		}
+	}
+
+	return true
+}
