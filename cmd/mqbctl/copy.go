@@ -264,6 +264,8 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 		forgetOldCopies(context.WithoutCancel(ctx), root, time.Now())
 	}
 
+	// Even without records, a resumable copy has an earlier position, or has stored where it began.
+	hasPosition := moved || o.resume && (began || err == nil)
 	inDestination := keepsPosition(spec, registry)
 	switch {
 	case complete && inDestination && why == "" && !o.noResume:
@@ -271,9 +273,8 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 		if err := markFinished(o.dataDir); err != nil {
 			fmt.Fprintln(c.err, "warning:", err)
 		}
-	case !moved && !(o.resume && (began || err == nil)) || complete && !keepsState:
-		// A copy that is complete or never started needs no state. One that waited for records
-		// may have stored where it began.
+	case !hasPosition || complete && !keepsState:
+		// A copy that is complete or never started needs no state.
 		if err := removeState(ctx, o.dataDir, id, inDestination && (moved || complete)); err != nil {
 			fmt.Fprintln(c.err, "warning:", err)
 		} else if os.Remove(filepath.Join(root, copiesDir)) == nil && !keepRoot {

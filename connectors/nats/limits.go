@@ -51,7 +51,9 @@ func (w *limitWatch) noteWritten(ctx context.Context, messages, bytes int) {
 	}
 
 	w.askedAt, w.messages, w.bytes = time.Now(), 0, 0
-	if w.isDone = after.State.FirstSeq > max(1, before.State.FirstSeq) && !hasRoom(after, 1, size); w.isDone {
+	hasDeleted := after.State.FirstSeq > max(1, before.State.FirstSeq)
+	if hasDeleted && !hasRoom(after, 1, size) {
+		w.isDone = true
 		w.log.Warn("nats: stream "+after.Config.Name+" is full and deletes its oldest messages, even unread ones (raise its limits on the server, or set its discard policy to new)",
 			logging.Loss, "max_messages", after.Config.MaxMsgs, "max_bytes", after.Config.MaxBytes)
 	}

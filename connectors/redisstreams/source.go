@@ -103,7 +103,8 @@ func (c *consumer) requestEntries(ctx context.Context) (entries []rueidis.XRange
 		entries, err = c.takeOver(ctx, limit)
 	default:
 		entries, err = c.readGroup(ctx, ">")
-		if c.isEmpty = false; c.drains && err == nil && len(entries) == 0 {
+		c.isEmpty = false
+		if c.drains && err == nil && len(entries) == 0 {
 			c.isEmpty, err = c.mayEnd(ctx)
 		}
 	}
