@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -220,12 +219,7 @@ func TestCopyOfABadRecordExitsWithOneAndResumesBehindWhatWasGood(t *testing.T) {
 // closedPort returns an address without a listener.
 func closedPort(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
+	return fmt.Sprintf("127.0.0.1:%d", harness.FreePort(t))
 }
 
 // If nothing was delivered, an unreachable system ends the copy soon. The message shows the

@@ -7,7 +7,6 @@ import (
 	"flag"
 	"io"
 	"log/slog"
-	"net"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -197,13 +196,7 @@ func TestExitCodes(t *testing.T) {
 		t.Fatalf("%+v", r)
 	}
 
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	nobody := l.Addr().String()
-	_ = l.Close()
+	nobody := closedPort(t)
 	bad := writeFile(t, "bad.yaml", "routes:\n  a: {input: {statik: x}}\n  b: {inptu: {static: x}}\n")
 	weak := writeFile(t, "weak.yaml", "routes:\n  a: {input: {static: x}, output: {memory: t}, required_delivery: exactly-once}\n")
 	other := writeFile(t, "other.yaml", strings.Replace(plain, "hello", "bye", 1))

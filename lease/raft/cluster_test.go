@@ -17,6 +17,7 @@ import (
 
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/kv"
+	"github.com/mqbridge/mqb/test/harness"
 )
 
 func TestMain(m *testing.M) {
@@ -44,7 +45,7 @@ type node struct {
 func newNode(t *testing.T, name, dir string, options Options) *node {
 	t.Helper()
 	node := &node{t: t, options: options, open: map[net.Conn]struct{}{}}
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", harness.FreePort(t)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +100,7 @@ func (n *node) reopen(moved bool) {
 	n.t.Helper()
 	at := n.options.Advertise
 	if moved {
-		at = "127.0.0.1:0"
+		at = fmt.Sprintf("127.0.0.1:%d", harness.FreePort(n.t))
 	}
 
 	listener, err := net.Listen("tcp", at)

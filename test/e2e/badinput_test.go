@@ -3,7 +3,6 @@ package e2e
 import (
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -164,7 +163,7 @@ func TestMissingFileIsFoundByValidateConnectAndByRun(t *testing.T) {
 func TestUnreachableSystemsAreNamedByValidateConnect(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	addr := closedPort(t)
+	addr := freeAddress(t)
 	spec := fleettest.Write(t, dir, "spec.yaml", fmt.Sprintf(`routes:
   r:
     input:
@@ -181,14 +180,6 @@ func TestUnreachableSystemsAreNamedByValidateConnect(t *testing.T) {
 	if strings.Contains(text, "secret") {
 		t.Errorf("the password is printed:\n%s", text)
 	}
-}
-
-func closedPort(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	fleettest.Must(t, err)
-	defer l.Close()
-	return l.Addr().String()
 }
 
 // If the broker is down when a route starts, the route retries with back-off and shows the reason.

@@ -32,6 +32,9 @@ type Fleet struct {
 	Coordinator string
 	// Args and Env are passed to all nodes.
 	Args, Env []string
+	// NewPort reserves the port of a node. Without it, the kernel chooses one, which another
+	// program may take while the node is down.
+	NewPort func() int
 
 	mu    sync.Mutex
 	nodes map[string]*node
@@ -70,6 +73,8 @@ func (f *Fleet) StartAt(name, coordinator string, env ...string) error {
 	addr := ""
 	if old := f.nodes[name]; old != nil {
 		addr = old.addr
+	} else if f.NewPort != nil {
+		addr = fmt.Sprintf("127.0.0.1:%d", f.NewPort())
 	} else {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {

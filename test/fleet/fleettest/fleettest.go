@@ -71,7 +71,7 @@ func Build(t testing.TB, tags string) string {
 // shown when it fails.
 func New(t testing.TB, tags string) *fleet.Fleet {
 	t.Helper()
-	f := &fleet.Fleet{Bin: Build(t, tags), Dir: t.TempDir(), TTL: TTL}
+	f := &fleet.Fleet{Bin: Build(t, tags), Dir: t.TempDir(), TTL: TTL, NewPort: func() int { return harness.FreePort(t) }}
 	t.Cleanup(func() {
 		f.StopAll()
 		if t.Failed() {
