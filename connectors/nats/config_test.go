@@ -60,6 +60,7 @@ func TestMistakesAreFoundBeforeTheRouteRuns(t *testing.T) {
 		`{url: h, subject: a}`:                                            "",
 		`{url: h, stream: a.b, subject: a}`:                               "stream: a name has no spaces",
 		`{url: h, subject: a, consumer: c, subscriber_mode: true}`:        "subscriber_mode: the readers of a consumer",
+		`{url: h, subject: a, deliver_policy: last_per_subject}`:          "set consumer and subject",
 		`{url: h, stream: s}`:                                             "subject: missing",
 		`{url: h, stream: s, subject: "a.*"}`:                             "subject: an output cannot publish to a wildcard",
 		`{url: h, subject: a, no_jetstream: true, deduplicate: true}`:     "deduplicate: only JetStream",

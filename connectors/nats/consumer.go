@@ -142,17 +142,20 @@ func (s *queueSource) restoreConsumer(ctx context.Context, claim connectors.Clai
 	return conn, consumer, nil
 }
 
+var deliverPolicies = map[string]jetstream.DeliverPolicy{
+	"all":              jetstream.DeliverAllPolicy,
+	"new":              jetstream.DeliverNewPolicy,
+	"last":             jetstream.DeliverLastPolicy,
+	"last_per_subject": jetstream.DeliverLastPerSubjectPolicy,
+}
+
 func (s *queueSource) newConsumer() jetstream.ConsumerConfig {
-	config := jetstream.ConsumerConfig{
+	return jetstream.ConsumerConfig{
 		Durable:       s.config.Consumer,
 		FilterSubject: s.config.Subject,
+		DeliverPolicy: deliverPolicies[s.config.DeliverPolicy],
 		AckPolicy:     jetstream.AckExplicitPolicy,
 		AckWait:       ackWait,
 		MaxAckPending: -1, // Each reader limits what it holds.
 	}
-	if s.config.DeliverPolicy == "new" {
-		config.DeliverPolicy = jetstream.DeliverNewPolicy
-	}
-
-	return config
 }

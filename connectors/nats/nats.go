@@ -33,7 +33,7 @@ type Config struct {
 
 	Consumer       string `yaml:"consumer" doc:"Input: read the stream like a queue, through a durable consumer of this name, which the first run creates. All clients that use the name share the messages, and so do the partitions of the route. Needed for a stream with the retention workqueue or interest."`
 	SubscriberMode bool   `yaml:"subscriber_mode" default:"false" doc:"Input: get all messages, and share them with no other reader. Every route without consumer does that."`
-	DeliverPolicy  string `yaml:"deliver_policy" default:"all" enum:"all|new" later:"last|last_per_subject" doc:"Input: where the first start begins, at the oldest message of the stream or after the newest."`
+	DeliverPolicy  string `yaml:"deliver_policy" default:"all" enum:"all|new|last|last_per_subject" doc:"Input: where the first start begins: at the oldest message, after the newest, at the newest, or at the newest of each subject. last_per_subject needs consumer and subject."`
 	PrefetchCount  int    `yaml:"prefetch_count" default:"10000" min:"1" doc:"Input: maximum number of messages of a stream to request at once, or to hold unacknowledged with consumer. Large messages are limited to about 20 MiB."`
 	SourceMetadata bool   `yaml:"source_metadata" default:"false" doc:"Input: add the metadata mqb.src.nats_subject and mqb.src.nats_stream_sequence."`
 
@@ -72,6 +72,7 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 	refuse(strings.ContainsAny(c.Subject, " \t\r\n"), "subject: contains a space")
 	refuse(strings.ContainsAny(c.Subject, "*>") && side == route.Output, "subject: an output cannot publish to a wildcard")
 	refuse(c.Consumer != "" && c.SubscriberMode, "subscriber_mode: the readers of a consumer share its messages (remove one of the two keys)")
+	refuse(c.DeliverPolicy == "last_per_subject" && (c.Consumer == "" || c.Subject == ""), "deliver_policy: only the server can track the last message of each subject (set consumer and subject)")
 	refuse(c.Deduplicate && c.NoJetStream, "deduplicate: only JetStream drops repeats (remove no_jetstream)")
 	refuse(c.RequestReply && !c.NoJetStream, "request_reply: a stream does not pass on answers (set no_jetstream: true)")
 	refuse(c.Token != "" && c.Username != "", "token: there is a username too (keep one of them)")

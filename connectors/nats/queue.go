@@ -110,7 +110,7 @@ func (s *queueSource) consume(ctx context.Context, claim connectors.Claim) (deli
 	}
 
 	q := &queue{source: s, conn: conn, consumer: consumer, wait: consumer.CachedInfo().Config.AckWait, room: make(chan struct{}, 1)}
-	q.arrived = make(chan jetstream.Msg, s.config.PrefetchCount)
+	q.arrived = make(chan *nats.Msg, s.config.PrefetchCount)
 	q.life, q.stop = context.WithCancelCause(conn.ended)
 	q.ended = make(chan struct{})
 	go q.request()
@@ -125,7 +125,7 @@ type queue struct {
 	conn     *connection
 	consumer jetstream.Consumer
 	wait     time.Duration
-	arrived  chan jetstream.Msg // has room for all requested messages
+	arrived  chan *nats.Msg // has room for all requested messages
 	waiting  atomic.Int64
 
 	mu        sync.Mutex
@@ -167,35 +167,31 @@ func (q *queue) request() {
 			continue
 		}
 
-		if err := q.requestMessages(min(room, queueRequest)); errors.Is(err, jetstream.ErrConsumerDeleted) || errors.Is(err, nats.ErrNoResponders) {
-			q.stop(errConsumerGone)
-		} else if err != nil {
+		if err := q.requestMessages(min(room, queueRequest)); err != nil {
 			q.stop(err)
 		}
 	}
 }
 
 func (q *queue) requestMessages(n int) error {
-	ctx, cancel := context.WithTimeout(q.life, requestLife)
-	defer cancel()
-	batch, err := q.consumer.Fetch(n, jetstream.FetchContext(ctx), jetstream.FetchMaxBytes(requestBytes+int(q.conn.MaxPayload())))
+	request, err := q.conn.pullMessages(q.consumer, n)
 	if err != nil {
 		return err
 	}
+	defer request.close()
 
-	for msg := range batch.Messages() {
+	for {
+		msg, err := request.nextMessage(q.life)
+		if msg == nil {
+			return err
+		}
+
 		q.mu.Lock()
-		q.unacked = append(q.unacked, heldMessage{msg.Reply(), len(msg.Data())})
-		q.heldBytes += len(msg.Data())
+		q.unacked = append(q.unacked, heldMessage{msg.Reply, len(msg.Data)})
+		q.heldBytes += len(msg.Data)
 		q.mu.Unlock()
 		q.arrived <- msg
 	}
-
-	if err := batch.Error(); err != nil && ctx.Err() == nil {
-		return err
-	}
-
-	return nil
 }
 
 // keepMessages tells the server which messages are still being worked on. Otherwise it would deliver
@@ -236,7 +232,7 @@ func (q *queue) Receive(ctx context.Context, wait bool) (*delivery.Message[strin
 	}
 }
 
-func (q *queue) newMessage(msg jetstream.Msg) (*delivery.Message[string], error) {
+func (q *queue) newMessage(msg *nats.Msg) (*delivery.Message[string], error) {
 	info, err := msg.Metadata()
 	if err != nil {
 		return nil, q.source.wrapError("read "+q.source.describeConsumer(), err)
@@ -246,9 +242,9 @@ func (q *queue) newMessage(msg jetstream.Msg) (*delivery.Message[string], error)
 	sequence := strconv.FormatUint(info.Sequence.Stream, 10)
 	// A stream that is created again repeats its sequences, so the id has the time of the message too.
 	var digits [20]byte
-	m := &delivery.Message[string]{Tag: msg.Reply(), Payload: msg.Data()}
+	m := &delivery.Message[string]{Tag: msg.Reply, Payload: msg.Data}
 	m.ID = info.Stream + "/" + sequence + "/" + string(strconv.AppendInt(digits[:0], info.Timestamp.UnixNano(), 10))
-	header := msg.Headers()
+	header := msg.Header
 	if id := header.Get(jetstream.MsgIDHeader); id != "" {
 		m.ID = id
 	}
@@ -260,7 +256,7 @@ func (q *queue) newMessage(msg jetstream.Msg) (*delivery.Message[string], error)
 	}
 
 	if q.source.config.SourceMetadata {
-		m.Source = []delivery.Pair{{Name: route.SourcePrefix + "nats_subject", Value: msg.Subject()}, {Name: route.SourcePrefix + "nats_stream_sequence", Value: sequence}}
+		m.Source = []delivery.Pair{{Name: route.SourcePrefix + "nats_subject", Value: msg.Subject}, {Name: route.SourcePrefix + "nats_stream_sequence", Value: sequence}}
 	}
 
 	return m, nil

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	natsgo "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -458,5 +460,60 @@ func TestMetadataThatAStreamCannotHoldConcernsOnlyItsMessage(t *testing.T) {
 		if connectors.Classify(row.Err) != connectors.ClassData {
 			t.Errorf("the route would retry: %v", row.Err)
 		}
+	}
+}
+
+// Hazard: a message that looks like a signal of the server is skipped, or blocks all later ones.
+func TestEmptyMessagesWithAStatusAreRead(t *testing.T) {
+	t.Parallel()
+	server := harness.NATS(t)
+	stream := newStream(t, server)
+	statuses := []string{"shipped", "100", "404", "409", "503"}
+	for _, status := range statuses {
+		if _, err := stream.js.PublishMsg(t.Context(), &nats.Msg{Subject: stream.subject("a"), Header: nats.Header{"Status": {status}}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	for _, consumer := range []string{"", "c"} {
+		p := runs.NewPartition(t)
+		reader := nextRun(p, newSource(t, "url: %s, stream: %s, consumer: %q", server.URL(), stream.config.Name, consumer))
+		if got, err := p.Read(reader, len(statuses), 0); err != nil || len(got) != len(statuses) {
+			t.Errorf("consumer %q: got %q, %v", consumer, got, err)
+		}
+
+		_ = reader.Close()
+	}
+}
+
+func TestTheDeliverPolicyChoosesTheFirstMessage(t *testing.T) {
+	t.Parallel()
+	server := harness.NATS(t)
+	for _, c := range []struct {
+		subject, keys string
+		isRewound     bool
+		want          []int
+	}{
+		{">", "deliver_policy: last", false, []int{3, 4}},
+		{"*.a", "deliver_policy: last", false, []int{1}},
+		{"x.c", "deliver_policy: last", false, []int{4}},
+		{">", "deliver_policy: last", true, []int{0, 1, 2, 3, 4}},
+		{">", "deliver_policy: new", true, []int{0, 1, 2, 3, 4}},
+		{">", "deliver_policy: last, consumer: c", false, []int{3, 4}},
+		{">", "deliver_policy: last_per_subject, consumer: c", false, []int{1, 3, 4}},
+	} {
+		stream, p := newStream(t, server), runs.NewPartition(t)
+		stream.publish(t, "x.a", 0, 2)
+		stream.publish(t, "x.b", 2, 2)
+		p.Claim.Rewound = c.isRewound
+		reader := nextRun(p, newSource(t, "url: %s, subject: %q, %s", server.URL(), stream.subject(c.subject), c.keys))
+		stream.publish(t, "x.c", 4, 1)
+
+		got, err := p.Read(reader, len(c.want), 0)
+		if err != nil || !slices.EqualFunc(got, c.want, func(text string, n int) bool { return text == string(payload(n)) }) {
+			t.Errorf("%+v: got %.8q, %v", c, got, err)
+		}
+
+		_ = reader.Close()
 	}
 }

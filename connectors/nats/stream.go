@@ -6,21 +6,17 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/mqbridge/mqb/connectors"
 )
 
-const (
-	// requestLife is how long one request waits for messages.
-	requestLife = 5 * time.Second
-	// requestBytes bounds the bytes that one request returns, on top of the largest message.
-	requestBytes = 4 << 20
-	// consumerLife is how long the server keeps a consumer that requests nothing.
-	consumerLife = 5 * time.Minute
-)
+// consumerLife is how long the server keeps a consumer that requests nothing.
+const consumerLife = 5 * time.Minute
 
 // streamFeed reads a stream through a consumer that lives as long as the run.
 type streamFeed struct {
@@ -30,12 +26,14 @@ type streamFeed struct {
 	subject  string
 	prefetch int
 
-	request  jetstream.MessageBatch // nil if none is running
-	received uint64                 // messages that we got from the consumer
-	seen     uint64                 // stream sequence up to which we have everything
-	left     uint64                 // messages for us after seen
-	last     uint64                 // newest sequence when the run began
-	begun    bool                   // something was read, now or by an earlier run
+	latest atomic.Pointer[pullRequest] // for closeFeed, which may run beside a read
+
+	request  *pullRequest // nil if none is running
+	received uint64       // messages that we got from the consumer
+	seen     uint64       // stream sequence up to which we have everything
+	left     uint64       // messages for us after seen
+	last     uint64       // newest sequence when the run began
+	begun    bool         // something was read, now or by an earlier run
 }
 
 // openStream starts at the position of the claim, or where deliver_policy says.
@@ -59,11 +57,14 @@ func (s *source) openStream(ctx context.Context, claim connectors.Claim) (connec
 		return nil, s.wrapError("read "+s.describeStream(), fmt.Errorf("it ends before sequence %d, which was read already: %w", next-1, connectors.ErrGap))
 	case resumed:
 		feed.begun = true
-	case s.config.DeliverPolicy == "new" && !claim.Rewound:
+	case s.config.DeliverPolicy != "all" && !claim.Rewound:
+		if next, err = feed.lateStart(ctx, s.config.DeliverPolicy); err != nil {
+			return nil, conn.wrapError("find the last message of "+s.describeStream(), err)
+		}
+
 		// An empty batch makes the choice durable. Otherwise a crash before the first
 		// message would choose again, and skip what came in between.
-		next = end
-		reader.head = received{end: end, skipped: true}
+		reader.head = received{end: next, skipped: true}
 	default:
 		next = first
 		reader.end = positionAt(first)
@@ -86,36 +87,46 @@ func (s *source) openStream(ctx context.Context, claim connectors.Claim) (connec
 	return reader, nil
 }
 
+// lateStart returns the first sequence for the policies new and last.
+func (f *streamFeed) lateStart(ctx context.Context, policy string) (_ int64, err error) {
+	var newest uint64
+	if policy == "last" {
+		newest, err = f.findSequence(ctx, map[string]any{"last_by_subj": cmp.Or(f.subject, ">")})
+	}
+
+	return int64(cmp.Or(newest, f.last+1)), err
+}
+
 func (f *streamFeed) nextMessage(ctx context.Context, wait bool) (received, error) {
 	if f.request == nil && wait {
 		if skipped, err := f.catchUp(ctx); err != nil || skipped.end > 0 {
 			return skipped, err
 		}
 
-		request, err := f.consumer.Fetch(f.prefetch, jetstream.FetchMaxWait(requestLife), jetstream.FetchMaxBytes(requestBytes+int(f.conn.MaxPayload())))
+		request, err := f.conn.pullMessages(f.consumer, f.prefetch)
 		if err != nil {
 			return received{}, err
 		}
 
 		f.request = request
+		f.latest.Store(request)
 	}
 
-	if !wait && (f.request == nil || len(f.request.Messages()) == 0) {
+	if !wait && (f.request == nil || len(f.request.arrived) == 0) {
 		return received{}, nil
 	}
 
-	select {
-	case msg, ok := <-f.request.Messages():
-		if ok {
-			return f.acceptMessage(msg)
-		}
-
-		err := f.request.Error()
-		f.request = nil
-		return received{}, err
-	case <-ctx.Done():
-		return received{}, ctx.Err()
+	msg, err := f.request.nextMessage(ctx)
+	if msg != nil {
+		return f.acceptMessage(msg)
 	}
+
+	if err == nil || ctx.Err() == nil { // Otherwise the next read continues the request.
+		f.request.close()
+		f.request = nil
+	}
+
+	return received{}, err
 }
 
 // catchUp runs between two requests. It finds messages that were deleted before we read
@@ -136,7 +147,8 @@ func (f *streamFeed) catchUp(ctx context.Context) (received, error) {
 		return received{}, nil
 	}
 
-	if quiet, err := f.isQuiet(ctx); err != nil || !quiet {
+	following, err := f.findSequence(ctx, map[string]any{"seq": f.seen + 1, "next_by_subj": cmp.Or(f.subject, ">")})
+	if err != nil || following > 0 {
 		return received{}, err
 	}
 
@@ -144,32 +156,35 @@ func (f *streamFeed) catchUp(ctx context.Context) (received, error) {
 	return received{end: int64(last) + 1, skipped: true}, nil
 }
 
-// isQuiet reports whether no message for us follows the last one. It asks the leader of the
+// findSequence returns the sequence of a message, or 0 if there is none. It asks the leader of the
 // stream: the consumer may be on a replica that has not got the newest messages yet.
-func (f *streamFeed) isQuiet(ctx context.Context) (bool, error) {
-	request, err := json.Marshal(map[string]any{"seq": f.seen + 1, "next_by_subj": cmp.Or(f.subject, ">")})
+func (f *streamFeed) findSequence(ctx context.Context, query map[string]any) (uint64, error) {
+	request, err := json.Marshal(query)
 	if err != nil {
-		return false, err
+		return 0, err
 	}
 
 	answer, err := f.conn.RequestWithContext(ctx, "$JS.API.STREAM.MSG.GET."+f.stream.CachedInfo().Config.Name, request)
 	if err != nil {
-		return false, err
+		return 0, err
 	}
 
-	var result struct{ Error *jetstream.APIError }
+	var result struct {
+		Message struct{ Seq uint64 }
+		Error   *jetstream.APIError
+	}
 	if err := json.Unmarshal(answer.Data, &result); err != nil || result.Error == nil {
-		return false, err
+		return result.Message.Seq, err
 	}
 
 	if errors.Is(result.Error, jetstream.ErrMsgNotFound) {
-		return true, nil
+		return 0, nil
 	}
 
-	return false, result.Error
+	return 0, result.Error
 }
 
-func (f *streamFeed) acceptMessage(msg jetstream.Msg) (received, error) {
+func (f *streamFeed) acceptMessage(msg *nats.Msg) (received, error) {
 	meta, err := msg.Metadata()
 	if err != nil {
 		return received{}, err
@@ -181,7 +196,7 @@ func (f *streamFeed) acceptMessage(msg jetstream.Msg) (received, error) {
 	}
 
 	f.seen, f.left, f.begun = meta.Sequence.Stream, meta.NumPending, true
-	return received{end: int64(f.seen) + 1, subject: msg.Subject(), header: msg.Headers(), data: msg.Data()}, nil
+	return received{end: int64(f.seen) + 1, subject: msg.Subject, header: msg.Header, data: msg.Data}, nil
 }
 
 func (f *streamFeed) pendingMessages() int64 { return int64(f.left) }
@@ -189,6 +204,10 @@ func (f *streamFeed) pendingMessages() int64 { return int64(f.left) }
 func (f *streamFeed) isDrained() bool { return f.left == 0 || f.seen >= f.last }
 
 func (f *streamFeed) closeFeed() {
+	if request := f.latest.Load(); request != nil {
+		request.close()
+	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	_ = f.stream.DeleteConsumer(ctx, f.consumer.CachedInfo().Name) // The server deletes it after consumerLife.
