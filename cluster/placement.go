@@ -25,12 +25,7 @@ const (
 // placementOf derives the placement from the locality of input, output and store. With
 // shared_storage, all nodes share their disks.
 func placementOf(spec *route.Spec, types route.Types) placement {
-	var source route.Locality
-	if endpoint, ok := types.Endpoint(spec.Input.Type); ok && endpoint.Source != nil {
-		source = endpoint.Source(spec.Input.Config).Locality
-	}
-
-	sink := route.OutputCapabilities(spec, types).Locality
+	source, sink := sourceLocality(spec, types), route.OutputCapabilities(spec, types).Locality
 	switch {
 	case source == route.EveryNode, source == route.NodeLocal && !spec.SharedStorage:
 		return perNode
@@ -39,6 +34,14 @@ func placementOf(spec *route.Spec, types route.Types) placement {
 	}
 
 	return anywhere
+}
+
+func sourceLocality(spec *route.Spec, types route.Types) (locality route.Locality) {
+	if endpoint, ok := types.Endpoint(spec.Input.Type); ok && endpoint.Source != nil {
+		locality = endpoint.Source(spec.Input.Config).Locality
+	}
+
+	return locality
 }
 
 // specCache decodes each revision of a route only once. Safe for concurrent use.

@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/plan"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
+	"github.com/mqbridge/mqb/route"
 )
 
 // reconcile passes the assigned partitions to the runner after each change, and lists
@@ -143,7 +144,12 @@ func (n *Node) localTargets(tables *tables) map[string]target {
 	out := map[string]target{}
 	for name, row := range tables.routes.rows {
 		decoded := n.specs.decodeRoute(name, row)
-		if decoded.err != nil || decoded.placement != perNode || row.value.Paused || !decoded.spec.Enabled {
+		if decoded.err != nil || decoded.placement != perNode || !decoded.spec.Enabled {
+			continue
+		}
+
+		// The source of a paused listener stays open, so that no other route gets its requests.
+		if row.value.Paused && sourceLocality(decoded.spec, n.specs.types) != route.EveryNode {
 			continue
 		}
 

@@ -119,8 +119,10 @@ func (c *Config) findMethod(files *protoregistry.Files) (*method, error) {
 		return nil, connectors.Permanent(fmt.Errorf("the service %s has no method %s", c.ServiceName, c.MethodName), "check method_name")
 	}
 
-	return &method{descriptor, "/" + c.ServiceName + "/" + c.MethodName, dynamicpb.NewTypes(files)}, nil
+	return &method{descriptor, c.methodPath(), dynamicpb.NewTypes(files)}, nil
 }
+
+func (c *Config) methodPath() string { return "/" + c.ServiceName + "/" + c.MethodName }
 
 // encode returns the protobuf form of JSON.
 func (m *method) encode(kind protoreflect.MessageDescriptor, text []byte) ([]byte, error) {

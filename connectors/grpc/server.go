@@ -29,10 +29,11 @@ const (
 
 // serverSource gets messages from clients.
 type serverSource struct {
-	config   *Config
-	node     string
-	endpoint listen.Endpoint // without path and log
-	bodies   listen.BodyReader
+	config       *Config
+	node         string
+	endpoint     listen.Endpoint // without path and log
+	releasePaths func()
+	bodies       listen.BodyReader
 }
 
 func newServerSource(c *Config, site connectors.Site) (connectors.Source, error) {
@@ -46,14 +47,23 @@ func newServerSource(c *Config, site connectors.Site) (connectors.Source, error)
 		budget = message.NewBudget(message.DefaultBudget)
 	}
 
+	endpoint := listen.Endpoint{
+		Address: address, Method: http.MethodPost, Route: site.Spec.Name, Access: site.Spec.Access, Wait: c.answerTimeout(),
+		Settings: listen.Settings{TLS: c.TLS, HeaderTimeout: headerTimeout, MaxConnections: maxConnections},
+	}
 	return &serverSource{
-		config: c, node: site.Env.Node,
-		endpoint: listen.Endpoint{
-			Address: address, Method: http.MethodPost, Route: site.Spec.Name, Access: site.Spec.Access, Wait: c.answerTimeout(),
-			Settings: listen.Settings{TLS: c.TLS, HeaderTimeout: headerTimeout, MaxConnections: maxConnections},
-		},
+		config: c, node: site.Env.Node, endpoint: endpoint, releasePaths: listen.Reserve(endpoint, c.servedPaths()...),
 		bodies: listen.BodyReader{Budget: budget, Limit: int64(c.MaxDecoding)},
 	}, nil
+}
+
+// servedPaths returns the paths that clients call.
+func (c *Config) servedPaths() []string {
+	if c.callsMethod() {
+		return []string{c.methodPath()}
+	}
+
+	return []string{publishPath, publishBatchPath}
 }
 
 // answerTimeout returns the longest time for a message of a client.
@@ -107,7 +117,10 @@ func (s *serverSource) servedMethod() (*method, error) {
 }
 
 // Close implements connectors.Source. The address stays open for the next run.
-func (s *serverSource) Close() error { return nil }
+func (s *serverSource) Close() error {
+	s.releasePaths()
+	return nil
+}
 
 // Open implements connectors.Source.
 func (s *serverSource) Open(_ context.Context, claim connectors.Claim) (connectors.Reader, error) {

@@ -19,13 +19,14 @@ import (
 const batchBytes = 256 << 10
 
 type source struct {
-	config   *Config
-	node     string
-	endpoint listen.Endpoint // without its log
-	headers  http.Header
-	idHeader string
-	bodies   listen.BodyReader
-	slots    chan struct{} // one for each request that is processed directly
+	config       *Config
+	node         string
+	endpoint     listen.Endpoint // without its log
+	releasePaths func()
+	headers      http.Header
+	idHeader     string
+	bodies       listen.BodyReader
+	slots        chan struct{} // one for each request that is processed directly
 }
 
 func newSource(c *Config, site connectors.Site) (connectors.Source, error) {
@@ -47,12 +48,12 @@ func newSource(c *Config, site connectors.Site) (connectors.Source, error) {
 		budget = message.NewBudget(message.DefaultBudget)
 	}
 
+	endpoint := listen.Endpoint{
+		Address: address, Path: path, Method: c.Method, Route: site.Spec.Name, Access: site.Spec.Access, Wait: c.RequestTimeout,
+		Settings: listen.Settings{TLS: c.TLS, HeaderTimeout: c.HeaderTimeout, MaxConnections: c.MaxConnections},
+	}
 	return &source{
-		config: c, node: site.Env.Node,
-		endpoint: listen.Endpoint{
-			Address: address, Path: path, Method: c.Method, Route: site.Spec.Name, Access: site.Spec.Access, Wait: c.RequestTimeout,
-			Settings: listen.Settings{TLS: c.TLS, HeaderTimeout: c.HeaderTimeout, MaxConnections: c.MaxConnections},
-		},
+		config: c, node: site.Env.Node, endpoint: endpoint, releasePaths: listen.Reserve(endpoint, path),
 		headers:  c.headers(),
 		idHeader: textproto.CanonicalMIMEHeaderKey(c.MessageIDHeader),
 		bodies:   listen.BodyReader{Budget: budget, Limit: min(int64(c.MaxBodyBytes), int64(site.Spec.MaxRecordBytes))},
@@ -84,7 +85,10 @@ func (s *source) Check(context.Context) error {
 }
 
 // Close implements connectors.Source. The address stays open for the next run.
-func (s *source) Close() error { return nil }
+func (s *source) Close() error {
+	s.releasePaths()
+	return nil
+}
 
 // Open implements connectors.Source. Clients wait until the first Read or Serve.
 func (s *source) Open(_ context.Context, claim connectors.Claim) (connectors.Reader, error) {

@@ -234,8 +234,10 @@ func TestBatchedCallersWaitForTheirOwnOutcome(t *testing.T) {
 
 	replies := message.NewBatch()
 	var end message.Position
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
 	for read := 0; read < 10; {
-		batch, err := reader.Read(t.Context())
+		batch, err := reader.Read(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -68,21 +68,53 @@ const (
 var ports = struct {
 	sync.Mutex
 	open map[string]*port
+	// reserved holds the paths of all routes, also of those that don't run.
+	reserved map[*reservation]struct{}
 	// draining is closed when the process is about to end.
 	draining chan struct{}
-}{open: map[string]*port{}, draining: make(chan struct{})}
+}{open: map[string]*port{}, reserved: map[*reservation]struct{}{}, draining: make(chan struct{})}
 
-// Open opens the address of an endpoint, if it isn't open yet. A route does this before its
-// claim, so that a port in use doesn't end the previous run.
+// reservation holds the paths of a route at one address.
+type reservation struct {
+	address, method string
+	paths           []string
+}
+
+// Reserve keeps paths for a route until release, without opening its address. While the route
+// doesn't run, its clients get 503. On a shared address they would otherwise get 404, which
+// nobody retries, or reach the route that takes all other paths.
+func Reserve(e Endpoint, paths ...string) (release func()) {
+	address, err := net.ResolveTCPAddr("tcp", e.Address)
+	if err != nil {
+		return func() {} // the run reports it
+	}
+
+	r := &reservation{address: address.String(), method: e.Method, paths: paths}
+	ports.Lock()
+	defer ports.Unlock()
+	ports.reserved[r] = struct{}{}
+	r.publish()
+
+	return func() {
+		ports.Lock()
+		defer ports.Unlock()
+		delete(ports.reserved, r)
+		r.publish()
+	}
+}
+
+func (r *reservation) publish() {
+	if p := ports.open[r.address]; p != nil {
+		p.publishMounts()
+	}
+}
+
+// Open opens the address of an endpoint, if it isn't open yet. Its requests wait for Attach.
 func Open(e Endpoint) error {
 	ports.Lock()
 	defer ports.Unlock()
 
-	p, err := openPort(&e)
-	if err == nil && len(p.mounts) == 0 {
-		p.closeLater()
-	}
-
+	_, err := openMount(&e)
 	return err
 }
 
@@ -97,28 +129,17 @@ func Attach(e Endpoint, handler Handler) (*Attachment, error) {
 	ports.Lock()
 	defer ports.Unlock()
 
-	p, err := openPort(&e)
+	m, err := openMount(&e)
 	if err != nil {
 		return nil, err
 	}
 
-	at := pattern{method: e.Method, path: e.Path}
-	m := p.mounts[at]
-	switch {
-	case m == nil:
-		m = &mount{port: p, at: at}
-		m.state.Store(&mountState{next: make(chan struct{})})
-		p.mounts[at] = m
-		p.publishMounts()
-	case m.state.Load().handler != nil && m.endpoint.Route != e.Route:
+	if m.state.Load().handler != nil && m.endpoint.Route != e.Route {
 		return nil, conflict(fmt.Errorf("route %s: listen on %s: route %s has the path %s already", e.Route, e.Address, m.endpoint.Route, cmp.Or(e.Path, "/ and below")),
 			"choose another path or method")
 	}
 
-	if m.removal != nil {
-		m.removal.Stop()
-	}
-
+	m.removal.Stop()
 	m.endpoint = e
 	previous := m.state.Load()
 	state := &mountState{handler: handler, wait: e.Wait, next: make(chan struct{})}
@@ -137,8 +158,13 @@ func (a *Attachment) Detach() {
 		return // the next run has replaced it
 	}
 
-	m.state.Store(&mountState{wait: a.state.wait, next: a.state.next})
-	m.removal = time.AfterFunc(linger, func() { m.removeIdle(a.state.next) })
+	m.awaitRun(a.state.wait, a.state.next)
+}
+
+// awaitRun lets requests wait until next is closed. The mount is removed if no run comes.
+func (m *mount) awaitRun(patience time.Duration, next chan struct{}) {
+	m.state.Store(&mountState{wait: patience, next: next})
+	m.removal = time.AfterFunc(linger, func() { m.removeIdle(next) })
 }
 
 // removeIdle removes a mount, unless a run has attached since the channel next was created.

@@ -129,6 +129,25 @@ func TestARouteThatChangesUnderLoadAnswersEveryRequest(t *testing.T) {
 	clients.Wait()
 }
 
+// Hazard: a route that is starting answers 404, and senders don't retry that.
+func TestAStartingRouteHasItsPath(t *testing.T) {
+	t.Parallel()
+	e := endpoint(t, "r", "/a")
+	e.Wait = time.Millisecond
+	if err := Open(e); err != nil {
+		t.Fatal(err)
+	}
+
+	if got := get(http.DefaultClient, "http://"+e.Address+"/a"); !strings.HasPrefix(got, "503") {
+		t.Errorf("before the first run: got %s, want 503", got)
+	}
+
+	attach(t, e, answer("ok"))
+	if got := get(http.DefaultClient, "http://"+e.Address+"/a"); got != "200 ok" {
+		t.Errorf("got %s", got)
+	}
+}
+
 func TestRoutesShareAnAddressByPathAndMethod(t *testing.T) {
 	t.Parallel()
 	e := endpoint(t, "a", "/a")

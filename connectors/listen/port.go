@@ -29,9 +29,8 @@ type port struct {
 	// another one, and the connections of the others continue.
 	servers []*server
 	mounts  map[pattern]*mount
-	// table is a copy of mounts for requests.
-	table   atomic.Pointer[map[pattern]*mount]
-	closing *time.Timer
+	// table is a copy of mounts for requests, with the reserved paths added.
+	table atomic.Pointer[map[pattern]*mount]
 }
 
 // server is an http.Server with unchanging settings.
@@ -68,8 +67,8 @@ type mountState struct {
 	next    chan struct{}
 }
 
-// openPort returns the open port of an endpoint with its settings.
-func openPort(e *Endpoint) (*port, error) {
+// openMount returns the mount of an endpoint, at an open port with its settings.
+func openMount(e *Endpoint) (*mount, error) {
 	wrap := func(err error) error { return fmt.Errorf("route %s: listen on %s: %w", e.Route, e.Address, err) }
 	if wait.IsClosed(ports.draining) {
 		return nil, wrap(http.ErrServerClosed)
@@ -81,12 +80,8 @@ func openPort(e *Endpoint) (*port, error) {
 	}
 
 	p := ports.open[address.String()]
-	if p != nil && p.closing != nil {
-		p.closing.Stop()
-	}
-
 	if p != nil && p.settings == e.Settings {
-		return p, nil
+		return p.ensureMount(e), nil
 	}
 
 	if p != nil {
@@ -110,17 +105,28 @@ func openPort(e *Endpoint) (*port, error) {
 		}
 
 		p = &port{address: address.String(), socket: socket, mounts: map[pattern]*mount{}}
-		p.publishMounts()
 		ports.open[p.address] = p
 	}
 
+	m := p.ensureMount(e) // before the first request is accepted
 	p.stopAccepting()
 	p.settings = e.Settings
 	if err := p.startServer(config, e.Log); err != nil {
 		return nil, conflict(wrap(err), "")
 	}
 
-	return p, nil
+	return m, nil
+}
+
+func (p *port) ensureMount(e *Endpoint) *mount {
+	at := pattern{method: e.Method, path: e.Path}
+	if p.mounts[at] == nil {
+		p.mounts[at] = &mount{port: p, at: at}
+		p.mounts[at].awaitRun(e.Wait, make(chan struct{}))
+		p.publishMounts()
+	}
+
+	return p.mounts[at]
 }
 
 func describeListenError(err error) error {
@@ -220,21 +226,6 @@ func (p *port) stopAccepting() {
 	}
 }
 
-// closeLater closes a port unless a run starts to use it soon.
-func (p *port) closeLater() {
-	if p.closing != nil {
-		p.closing.Stop()
-	}
-
-	p.closing = time.AfterFunc(linger, func() {
-		ports.Lock()
-		defer ports.Unlock()
-		if len(p.mounts) == 0 {
-			p.close()
-		}
-	})
-}
-
 func (p *port) close() {
 	if ports.open[p.address] != p {
 		return
@@ -247,7 +238,18 @@ func (p *port) close() {
 }
 
 func (p *port) publishMounts() {
-	p.table.Store(new(maps.Clone(p.mounts)))
+	table, stopped := map[pattern]*mount{}, &mount{}
+	stopped.state.Store(&mountState{handler: refuse})
+	for r := range ports.reserved {
+		if r.address == p.address {
+			for _, path := range r.paths {
+				table[pattern{method: r.method, path: path}] = stopped
+			}
+		}
+	}
+
+	maps.Copy(table, p.mounts)
+	p.table.Store(&table)
 }
 
 // findMount returns the most specific mount for a request.

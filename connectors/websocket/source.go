@@ -18,9 +18,10 @@ import (
 )
 
 type source struct {
-	config   *Config
-	node     string
-	endpoint listen.Endpoint
+	config       *Config
+	node         string
+	endpoint     listen.Endpoint
+	releasePaths func()
 }
 
 func newSource(config any, site connectors.Site) (connectors.Source, error) {
@@ -34,12 +35,12 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 		path = "/" + strings.TrimPrefix(c.Path, "/")
 	}
 
+	endpoint := listen.Endpoint{
+		Address: address, Path: path, Method: http.MethodGet, Route: site.Spec.Name, Access: site.Spec.Access, Wait: answerTimeout,
+		Settings: listen.Settings{TLS: c.TLS, HeaderTimeout: answerTimeout, MaxConnections: c.MaxConnections},
+	}
 	return &source{
-		config: c, node: site.Env.Node,
-		endpoint: listen.Endpoint{
-			Address: address, Path: path, Method: http.MethodGet, Route: site.Spec.Name, Access: site.Spec.Access, Wait: answerTimeout,
-			Settings: listen.Settings{TLS: c.TLS, HeaderTimeout: answerTimeout, MaxConnections: c.MaxConnections},
-		},
+		config: c, node: site.Env.Node, endpoint: endpoint, releasePaths: listen.Reserve(endpoint, path),
 	}, nil
 }
 
@@ -57,7 +58,10 @@ func (s *source) Identify(context.Context, connectors.Partition, string) (string
 func (s *source) Check(context.Context) error { return nil }
 
 // Close implements connectors.Source.
-func (s *source) Close() error { return nil }
+func (s *source) Close() error {
+	s.releasePaths()
+	return nil
+}
 
 // Open implements connectors.Source.
 func (s *source) Open(_ context.Context, claim connectors.Claim) (connectors.Reader, error) {

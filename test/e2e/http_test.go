@@ -103,6 +103,41 @@ func TestHTTPRoutes(t *testing.T) {
 	}
 }
 
+// Hazard: while a route doesn't run, another route of its address takes its requests.
+func TestARouteThatDoesNotRunKeepsItsPath(t *testing.T) {
+	t.Parallel()
+	f := fleettest.New(t, "")
+	fleettest.Start(t, f, "n1")
+	address := freeAddress(t)
+	fleettest.Apply(t, f, fmt.Sprintf(`routes:
+  failing:
+    input: {http: {url: %[1]q, path: /failing}}
+    output: {sqlx: {url: "postgres://u@%[2]s/db", table: orders}}
+  paused:
+    input: {http: {url: %[1]q, path: /paused}}
+    output: {"null": {}}
+  rest:
+    input: {http: {url: %[1]q}}
+    output: {response: {}}
+`, address, freeAddress(t)))
+	const unavailable = "503 the route is not running, try again"
+	url := "http://" + address
+	awaitAnswer(t, url+"/other", "x", "200 x")
+	awaitAnswer(t, url+"/failing", "x", unavailable)
+	awaitAnswer(t, url+"/paused", "x", "202")
+
+	_, err := f.Ctl(t.Context(), "pause", "paused")
+	fleettest.Must(t, err)
+	awaitAnswer(t, url+"/paused", "x", unavailable) // after it has waited for a next run
+	if got := post(url+"/paused", "x"); got != unavailable {
+		t.Errorf("the paused route: got %s", got)
+	}
+
+	_, err = f.Ctl(t.Context(), "delete", "paused")
+	fleettest.Must(t, err)
+	awaitAnswer(t, url+"/paused", "x", "200 x")
+}
+
 // Hazard: a route that is changed refuses requests, or answers some with half of each version.
 func TestARouteChangedUnderLoadAnswersEveryRequest(t *testing.T) {
 	t.Parallel()
