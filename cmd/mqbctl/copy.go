@@ -246,7 +246,7 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 		fmt.Fprintln(c.err, "the state of this copy is in", o.dataDir)
 	}
 
-	if err := os.Remove(filepath.Join(o.dataDir, finishedFile)); err != nil && finished {
+	if err := cancelExpiry(o.dataDir); err != nil && began {
 		return err
 	}
 
@@ -259,8 +259,9 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 
 	// After --limit or --wait, a queue may still deliver messages that an earlier run has written.
 	mayRepeat := o.resumesItself && (o.limit > 0 || o.wait > 0)
-	complete := err == nil && !o.follow && !mayRepeat
-	if complete {
+	ended := err == nil && !o.follow
+	complete := ended && !mayRepeat
+	if ended {
 		forgetOldCopies(context.WithoutCancel(ctx), root, time.Now())
 	}
 
@@ -268,9 +269,9 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 	hasPosition := moved || o.resume && (began || err == nil)
 	inDestination := keepsPosition(spec, registry)
 	switch {
-	case complete && inDestination && why == "" && !o.noResume:
+	case ended && inDestination && why == "" && !o.noResume:
 		// For a week, --resume can copy what was added since.
-		if err := markFinished(o.dataDir); err != nil {
+		if err := startExpiry(o.dataDir, complete); err != nil {
 			fmt.Fprintln(c.err, "warning:", err)
 		}
 	case !hasPosition || complete && !keepsState:

@@ -19,6 +19,9 @@ import (
 const (
 	// finishedFile marks the state of a complete copy.
 	finishedFile = "finished"
+	// limitedFile marks the state of a copy from a queue that ended by --limit or --wait. It
+	// expires like a complete one, but until then the next copy continues it.
+	limitedFile = "limited"
 	// keepFinished is how long --resume can continue a complete copy, if its position is
 	// in the destination.
 	keepFinished = 7 * 24 * time.Hour
@@ -36,8 +39,18 @@ func isFinished(dir string) bool {
 	return err == nil
 }
 
-func markFinished(dir string) error {
-	return os.WriteFile(filepath.Join(dir, finishedFile), nil, 0o600)
+// startExpiry lets the state of a copy expire after keepFinished.
+func startExpiry(dir string, isComplete bool) error {
+	mark := limitedFile
+	if isComplete {
+		mark = finishedFile
+	}
+
+	return os.WriteFile(filepath.Join(dir, mark), nil, 0o600)
+}
+
+func cancelExpiry(dir string) error {
+	return errors.Join(os.RemoveAll(filepath.Join(dir, finishedFile)), os.RemoveAll(filepath.Join(dir, limitedFile)))
 }
 
 // withConsumerID makes the source use the consumer name of earlier copies, since a broker keeps
@@ -104,11 +117,12 @@ func forgetPosition(ctx context.Context, dir, id string) error {
 	return nil
 }
 
-// forgetOldCopies removes the state of complete copies older than keepFinished. If that
+// forgetOldCopies removes the state of copies that ended more than keepFinished ago. If that
 // fails, the next copy tries again.
 func forgetOldCopies(ctx context.Context, root string, now time.Time) {
-	marks, _ := filepath.Glob(filepath.Join(root, copiesDir, "*", finishedFile))
-	for _, mark := range marks {
+	finished, _ := filepath.Glob(filepath.Join(root, copiesDir, "*", finishedFile))
+	limited, _ := filepath.Glob(filepath.Join(root, copiesDir, "*", limitedFile))
+	for _, mark := range append(finished, limited...) {
 		info, err := os.Stat(mark)
 		if errors.Is(err, fs.ErrNotExist) || err == nil && now.Sub(info.ModTime()) < keepFinished {
 			continue

@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/format/csvjson"
+	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -315,7 +316,7 @@ func (c *csvRecords) seenBytes(res csvjson.Result) int {
 func (c *csvRecords) handleMismatch(res csvjson.Result, beyond []byte) error {
 	fields, columns := res.Fields, c.scanner.Columns()
 	if c.cfg.OnMismatch == "fail" {
-		return fmt.Errorf("the record has %d fields, but there are %d columns", fields, columns)
+		return fmt.Errorf("the record has %s, but there are %d columns", wording.Count(fields, "field"), columns)
 	}
 
 	if fields > columns && !c.scanner.Empty(beyond) {

@@ -102,6 +102,26 @@ func TestACopyAfterALimitRecognizesRepeatedMessages(t *testing.T) {
 	}
 }
 
+func TestALimitedCopyFromAQueueIsForgottenAfterAWeek(t *testing.T) {
+	t.Parallel()
+	dir, stream, db := t.TempDir(), harness.Redis(t).URL()+"?stream=forgotten", harness.Postgres(t).NewDatabase(t)
+	in := fleettest.Write(t, dir, "in.jsonl", "{}\n")
+	runCopy(t, dir, in, stream)
+	runCopy(t, dir, stream+"&read_from_start=true", db+"?table=t&auto_create_table=true", "--limit", "1")
+
+	for _, step := range []struct{ days, positions int }{{6, 1}, {8, 0}} {
+		files, _ := filepath.Glob(filepath.Join(dir, "state", "copies", "*", "*"))
+		for _, file := range files {
+			fleettest.Must(t, os.Chtimes(file, time.Time{}, time.Now().AddDate(0, 0, -step.days)))
+		}
+
+		runCopy(t, dir, in, "-")
+		if n := harness.PostgresValue[int](t, db, `SELECT count(*) FROM mqb_checkpoints`); n != step.positions {
+			t.Errorf("%d positions after %d days, want %d", n, step.days, step.positions)
+		}
+	}
+}
+
 func TestARepeatedCopyFromAQueueKeepsWhatOthersAppended(t *testing.T) {
 	t.Parallel()
 	dir, stream := t.TempDir(), harness.Redis(t).URL()+"?stream=appended"
