@@ -23,7 +23,7 @@ func packType() connectors.MiddlewareType {
 			Name:      "pack",
 			NewConfig: func() any { return new(PackConfig) },
 			Capabilities: func(any) route.MiddlewareCapabilities {
-				return route.MiddlewareCapabilities{Shape: route.ShapeMap, Packs: true} // a replay may group messages differently
+				return route.MiddlewareCapabilities{Shape: route.ShapeMap, Packs: true, Binary: true} // a replay may group messages differently
 			},
 			Output: true,
 		},

@@ -130,6 +130,8 @@ type MiddlewareCapabilities struct {
 	PlainWrites bool
 	// Packs: it makes one message of several records of a batch.
 	Packs bool
+	// Binary: on an output, its payloads may contain any byte.
+	Binary bool
 	// SetsID: it sets the id of each message (IDKey or InboxKey) from its content.
 	SetsID bool
 	// InboxTTL: it sets InboxKey, and the output must remember each key for this time.

@@ -317,6 +317,7 @@ func (d *decoder) checkOutputs(spec *Spec, output *entry) {
 			d.warnUnusedMiddlewares(leg)
 		}
 
+		d.warnBinaryLines(leg)
 		if sink.Repeat == RepeatByTruncation || sink.Repeat == RepeatByName {
 			d.refuseSharedFiles(leg, legs[:i], output)
 		}
@@ -410,6 +411,20 @@ func (d *decoder) warnUnusedMiddlewares(leg OutputLeg) {
 	for _, m := range leg.Middlewares() {
 		if t, ok := d.types.Middleware(m.Type); ok && t.Capabilities(m.Config).PlainWrites {
 			d.warnings = append(d.warnings, fmt.Sprintf("%s: route %s: %s has no effect on this output, whose transactions or parts the route begins again as a whole", m.Where, d.route, m.Type))
+		}
+	}
+}
+
+// warnBinaryLines warns about binary payloads in an output that doesn't escape its delimiter.
+func (d *decoder) warnBinaryLines(leg OutputLeg) {
+	if output, ok := leg.Endpoint.Config.(interface{ IsRaw() bool }); !ok || !output.IsRaw() || leg.HasRequest() {
+		return
+	}
+
+	for _, m := range leg.Middlewares() {
+		if t, ok := d.types.Middleware(m.Type); ok && t.Capabilities(m.Config).Binary {
+			d.warnings = append(d.warnings, fmt.Sprintf("%s: route %s: records may be unreadable with format: raw, because the result of %s can contain the delimiter (use format: normal)", m.Where, d.route, m.Type))
+			return
 		}
 	}
 }

@@ -33,3 +33,21 @@ output: {file: {path: out}, middlewares: [{retry: {}}, {delay: {delay_ms: 1}}, {
 		t.Errorf("of a copy: %s", got)
 	}
 }
+
+// Hazard: an archive turns out to be unreadable only when it is needed.
+func TestBinaryPayloadsInRawFilesGetAWarning(t *testing.T) {
+	t.Parallel()
+	for _, step := range []string{"compression: {}", "pack: {}", "encryption: {key: " + strings.Repeat("A", 43) + "=}"} {
+		for _, format := range []string{"raw", "normal"} {
+			text := "r: {input: {static: x}, output: {file: {path: out, format: " + format + "}, middlewares: [{" + step + "}]}}"
+			file, err := route.Decode("r.yaml", []byte(text), builtin.Registry(), route.Options{})
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			if strings.Contains(strings.Join(file.Warnings, ""), "unreadable") != (format == "raw") {
+				t.Errorf("%s into %s: warnings %q", step, format, file.Warnings)
+			}
+		}
+	}
+}

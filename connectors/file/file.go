@@ -43,6 +43,9 @@ type Config struct {
 // CSVConfig says how to read and write csv.
 type CSVConfig = format.CSVConfig
 
+// IsRaw tells the decoder that payloads are written without escapes.
+func (c *Config) IsRaw() bool { return c.Format == format.Raw }
+
 // IsCSV tells transform that the order of fields matters.
 func (c *Config) IsCSV() bool { return c.Format == format.CSV }
 

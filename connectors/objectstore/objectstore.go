@@ -30,6 +30,9 @@ func (*Config) Summary() string {
 		"and each record is in one part. An unfinished part is kept in the node's temporary directory."
 }
 
+// IsRaw tells the decoder that payloads are written without escapes.
+func (c *Config) IsRaw() bool { return c.Format == format.Raw }
+
 // IsCSV tells transform that the order of fields matters.
 func (c *Config) IsCSV() bool { return c.Format == format.CSV }
 
