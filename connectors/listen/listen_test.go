@@ -197,11 +197,16 @@ func TestAPortInUseIsExplained(t *testing.T) {
 func TestAPathWithoutRunsIsGivenUp(t *testing.T) {
 	t.Parallel()
 	e := endpoint(t, "a", "")
-	a := attach(t, e, answer("a"))
-	a.Detach()
+	arrived := make(chan struct{})
+	a := attach(t, e, func(http.ResponseWriter, *http.Request) bool {
+		close(arrived)
+		return false
+	})
 	next := a.state.next
 	response := make(chan string)
 	go func() { response <- get(http.DefaultClient, "http://"+e.Address) }()
+	<-arrived
+	a.Detach()
 	select {
 	case got := <-response:
 		t.Errorf("a request did not wait for the next run: %s", got)
