@@ -1,6 +1,7 @@
 package ibmmq
 
 import (
+	"bufio"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -96,7 +97,7 @@ func (c *client) login(ctx context.Context, socket net.Conn, address string) (*c
 		options.SASLType = amqp.SASLTypePlain(c.config.Username, c.config.Password)
 	}
 
-	conn, err := amqp.NewConn(ctx, stream, options)
+	conn, err := amqp.NewConn(ctx, &opaqueConn{Conn: stream, reader: bufio.NewReader(stream)}, options)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = errNoAnswer
 	}

@@ -1,15 +1,11 @@
 package ibmmq
 
 import (
-	"bytes"
 	"context"
-	"encoding/hex"
 	"encoding/json"
-	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
-	"time"
-	"unicode/utf8"
 
 	"github.com/Azure/go-amqp"
 
@@ -49,7 +45,7 @@ func (s *source) Connect(ctx context.Context) error {
 
 // Check implements connectors.Source.
 func (s *source) Check(ctx context.Context) error {
-	c, err := s.receive(ctx, 0)
+	c, err := s.receive(ctx, 0, nil)
 	if err == nil {
 		c.conn.close()
 	}
@@ -61,7 +57,7 @@ func (s *source) Check(ctx context.Context) error {
 func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
 	s.config.TLS.WarnInsecure(claim.Log, "ibmmq")
 	return delivery.Open(ctx, claim, func(ctx context.Context, _ connectors.Claim) (delivery.Queue[*amqp.Message], error) {
-		return s.receive(ctx, int32(s.config.BufferSize))
+		return s.receive(ctx, int32(s.config.BufferSize), claim.Log)
 	})
 }
 
@@ -69,7 +65,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 func (s *source) Close() error { return nil }
 
 // receive opens a consumer with at most credit unacknowledged messages.
-func (s *source) receive(ctx context.Context, credit int32) (*consumer, error) {
+func (s *source) receive(ctx context.Context, credit int32, log *slog.Logger) (*consumer, error) {
 	conn, err := s.connect(ctx)
 	if err != nil {
 		return nil, err
@@ -88,7 +84,7 @@ func (s *source) receive(ctx context.Context, credit int32) (*consumer, error) {
 		return nil, s.wrapError("read "+s.describeTarget(), err)
 	}
 
-	return &consumer{client: &s.client, conn: conn, receiver: receiver}, nil
+	return &consumer{client: &s.client, conn: conn, receiver: receiver, log: log}, nil
 }
 
 // consumer is a delivery.Queue.
@@ -96,6 +92,7 @@ type consumer struct {
 	client   *client
 	conn     *connection
 	receiver *amqp.Receiver
+	log      *slog.Logger
 	detached bool // the queue manager has ended the link
 }
 
@@ -125,6 +122,11 @@ func (c *consumer) Receive(ctx context.Context, wait bool) (*delivery.Message[*a
 
 	if received == nil {
 		return nil, nil
+	}
+
+	if encoded, err := decodeMessage(received); err != nil {
+		c.log.Warn("ibmmq: a message can't be decoded, so its AMQP encoding is the payload (let its sender use other types)", "error", err)
+		return &delivery.Message[*amqp.Message]{Tag: received, Payload: encoded}, nil
 	}
 
 	return newMessage(received), nil
@@ -157,45 +159,6 @@ func newMessage(received *amqp.Message) *delivery.Message[*amqp.Message] {
 	}
 
 	return m
-}
-
-func payloadOf(received *amqp.Message) []byte {
-	if value, isBytes := received.Value.([]byte); isBytes {
-		return value
-	}
-
-	switch {
-	case received.Value != nil:
-		return []byte(textOf(received.Value))
-	case len(received.Sequence) > 0:
-		return []byte(textOf(slices.Concat(received.Sequence...)))
-	}
-
-	return bytes.Join(received.Data, nil)
-}
-
-// textOf returns a value as text: maps and lists as JSON, and bytes that aren't text in hexadecimal.
-func textOf(value any) string {
-	switch value := value.(type) {
-	case nil:
-		return ""
-	case string:
-		return value
-	case []byte:
-		if !utf8.Valid(value) {
-			return hex.EncodeToString(value)
-		}
-
-		return string(value)
-	case time.Time:
-		return value.UTC().Format(time.RFC3339Nano)
-	case map[string]any, []any:
-		if text, err := json.Marshal(value); err == nil {
-			return string(text)
-		}
-	}
-
-	return fmt.Sprint(value)
 }
 
 // Acknowledge implements delivery.Queue.
