@@ -142,6 +142,12 @@ func (c *connection) findQueue(name string) error {
 	})
 }
 
+func (c *connection) findExchange(name string) error {
+	return c.ask(func(channel *amqp091.Channel) error {
+		return channel.ExchangeDeclarePassive(name, amqp091.ExchangeDirect, true, false, false, false, nil)
+	})
+}
+
 // ensureQueue creates a missing queue. An existing one may have any type and settings.
 func (c *client) ensureQueue(conn *connection, log *slog.Logger) error {
 	err := conn.findQueue(c.config.Queue)

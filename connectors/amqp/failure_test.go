@@ -461,3 +461,45 @@ func TestAnOutputCreatesItsDeletedQueueAgain(t *testing.T) {
 		t.Errorf("the second attempt: %v", err)
 	}
 }
+
+// Hazard: the binding ends with its exchange, and the server doesn't tell the consumer.
+func TestASubscriberOutlastsItsExchange(t *testing.T) {
+	t.Parallel()
+	for kind, warning := range map[string]string{"fanout": "", "missing": "the exchange was deleted", "direct": "inequivalent arg 'type'"} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			server := harness.RabbitMQ(t)
+			queue, p := newQueue(t, server, nil), runs.NewPartition(t)
+			reader := p.Open(newSource(t, "url: %q, exchange: %s, subscribe_mode: true", server.URL(), queue.name))
+			defer reader.Close()
+			err := queue.ExchangeDelete(queue.name, false, false)
+			if err == nil && kind != "missing" {
+				err = queue.ExchangeDeclare(queue.name, kind, true, false, false, false, nil)
+			}
+
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			harness.Eventually(t, 20*time.Second, func() error {
+				if log := p.Log.String(); !strings.Contains(log, warning) {
+					return fmt.Errorf("the log has %q", log)
+				}
+
+				if kind == "direct" {
+					return nil
+				}
+
+				// The server closes the channel if the exchange is still missing.
+				if err := server.Channel(t).Publish(queue.name, "", false, false, texts("a")[0]); err != nil {
+					return err
+				}
+
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				_, err := reader.Read(ctx)
+				return err
+			})
+		})
+	}
+}

@@ -41,9 +41,7 @@ func (c *client) connectOutput(ctx context.Context) (*connection, error) {
 
 	defer context.AfterFunc(ctx, conn.abort)()
 	if c.config.Exchange != "" {
-		err = conn.ask(func(channel *amqp091.Channel) error {
-			return channel.ExchangeDeclarePassive(c.config.Exchange, amqp091.ExchangeDirect, true, false, false, false, nil)
-		})
+		err = conn.findExchange(c.config.Exchange)
 	} else if c.config.NoDeclareQueue {
 		err = conn.findQueue(c.config.Queue)
 	}

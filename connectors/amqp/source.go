@@ -3,6 +3,7 @@ package amqp
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/delivery"
+	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -20,6 +22,9 @@ const consumerTag = "mqb"
 
 // manyReturns is half of the default delivery limit of RabbitMQ 4.
 const manyReturns = 10
+
+// renewInterval is how often a subscriber binds its queue again.
+const renewInterval = 5 * time.Second
 
 type source struct{ client }
 
@@ -108,22 +113,35 @@ func (s *source) consume(ctx context.Context, claim connectors.Claim) (delivery.
 
 	c := &consumer{client: &s.client, conn: conn, queue: queue, cancelled: cancelled, arrived: make(chan amqp091.Delivery, s.config.PrefetchCount), log: claim.Log}
 	go c.collect(deliveries)
+	if s.config.SubscribeMode {
+		go c.keepBound()
+	}
+
 	return c, nil
 }
 
 // subscribe creates a queue that ends with the connection.
 func (s *source) subscribe(conn *connection) (name string, err error) {
 	exchange := s.config.exchange()
-	if err := conn.channel.ExchangeDeclare(exchange, amqp091.ExchangeFanout, true, false, false, false, nil); err != nil {
-		return exchange, err
+	queue, err := conn.channel.QueueDeclare("", false, true, true, false, nil)
+	if err == nil {
+		err = bindQueue(conn.channel, queue.Name, exchange)
 	}
 
-	queue, err := conn.channel.QueueDeclare("", false, true, true, false, nil)
 	if err != nil {
 		return exchange, err
 	}
 
-	return queue.Name, conn.channel.QueueBind(queue.Name, "", exchange, false, nil)
+	return queue.Name, nil
+}
+
+// bindQueue binds a queue to a fanout exchange, which it creates if it is missing.
+func bindQueue(channel *amqp091.Channel, queue, exchange string) error {
+	if err := channel.ExchangeDeclare(exchange, amqp091.ExchangeFanout, true, false, false, false, nil); err != nil {
+		return err
+	}
+
+	return channel.QueueBind(queue, "", exchange, false, nil)
 }
 
 // consumer is a delivery.Queue.
@@ -149,6 +167,31 @@ func (c *consumer) collect(deliveries <-chan amqp091.Delivery) {
 	defer close(c.arrived)
 	for message := range deliveries {
 		c.arrived <- message
+	}
+}
+
+// keepBound renews the binding until the connection ends. The server deletes a binding with its
+// exchange, and doesn't tell the consumer.
+func (c *consumer) keepBound() {
+	exchange, closed := c.client.config.exchange(), c.conn.NotifyClose(make(chan *amqp091.Error, 1))
+	for failing := false; ; {
+		select {
+		case <-closed:
+			return
+		case <-time.After(renewInterval):
+		}
+
+		if !failing && hasCode(c.conn.findExchange(exchange), amqp091.NotFound) {
+			c.log.Warn("amqp: the exchange was deleted, creating it again (messages published meanwhile are lost)", logging.Loss, "exchange", exchange)
+		}
+
+		err := c.conn.ask(func(channel *amqp091.Channel) error { return bindQueue(channel, c.queue, exchange) })
+		if answer, ok := errors.AsType[*amqp091.Error](err); ok && answer.Recover && !failing {
+			c.log.Warn("amqp: the subscription can't be renewed, so messages may be lost (check that the exchange is a durable fanout, and the permissions of the user)",
+				logging.Loss, "exchange", exchange, "error", answer.Reason)
+		}
+
+		failing = err != nil
 	}
 }
 
