@@ -88,31 +88,31 @@ type received struct {
 	metadata []delivery.Pair
 }
 
-// decode returns the messages in the frames.
-func decode(frames [][]byte, format string) []received {
-	last := frames[len(frames)-1]
-	switch format {
-	case formatFramed:
+// decode returns the messages in the frames. They are valid even with an error, which says why
+// the first frame isn't metadata.
+func decode(frames [][]byte, format string) (out []received, err error) {
+	var pairs []delivery.Pair
+	if format == formatFramed && len(frames) > 1 {
 		var metadata map[string]string
-		if len(frames) > 1 {
-			_ = json.Unmarshal(frames[0], &metadata) // others send frames without metadata
+		if len(frames[0]) > 0 {
+			err = json.Unmarshal(frames[0], &metadata)
 		}
 
-		return []received{{last, sortedPairs(metadata)}}
-	case formatJSON:
-		if messages, ok := decodeEnvelopes(last); ok {
-			return messages
+		pairs, frames = sortedPairs(metadata), frames[1:]
+	}
+
+	for _, frame := range frames {
+		if format == formatJSON {
+			if messages, ok := decodeEnvelopes(frame); ok {
+				out = append(out, messages...)
+				continue
+			}
 		}
 
-		return []received{{payload: last}}
+		out = append(out, received{frame, pairs})
 	}
 
-	out := make([]received, len(frames))
-	for i, frame := range frames {
-		out[i].payload = frame
-	}
-
-	return out
+	return out, err
 }
 
 func sortedPairs(metadata map[string]string) (out []delivery.Pair) {

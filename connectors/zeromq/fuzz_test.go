@@ -43,7 +43,7 @@ func FuzzBytesOfAPeer(f *testing.F) {
 
 			_, _ = decodeAnswer(frames[len(frames)-1])
 			for _, format := range formats {
-				decode(frames, format)
+				_, _ = decode(frames, format)
 			}
 		}
 	})
@@ -64,7 +64,7 @@ func FuzzSentFramesReadBack(f *testing.F) {
 				t.Fatal(err)
 			}
 
-			if got := decode(frames, format); len(got) != 1 || !bytes.Equal(got[0].payload, payload) || format != "raw" && got[0].metadata[0].Value != kind {
+			if got, err := decode(frames, format); err != nil || len(got) != 1 || !bytes.Equal(got[0].payload, payload) || format != "raw" && got[0].metadata[0].Value != kind {
 				t.Errorf("%s: %q", format, got)
 			}
 		}

@@ -108,6 +108,8 @@ func TestInputsReadWhatLibzmqAndMQBridgeSend(t *testing.T) {
 		{"raw_framed", []string{`{"b":"2","a":"1","mqb.src.zeromq_topic":"forged"}`, "x"}, []string{"x a=1 b=2"}},
 		{"raw_framed", []string{large}, []string{large}},
 		{"raw_framed", []string{"not metadata", "x"}, []string{"x"}},
+		{"raw_framed", []string{`{"a":"1"}`, "x", "y"}, []string{"x a=1", "y a=1"}},
+		{"json", []string{`{"message_id":"1","payload":"x"}`, "y"}, []string{"x mqb.id=1", "y"}},
 		{"raw", []string{"x", "", "{}"}, []string{"x", "", "{}"}},
 		{"json", []string{`[{"message_id":"1","payload":"x","metadata":{"a":"1"}},{"message_id":2,"payload":[121]}]`}, []string{"x a=1 mqb.id=1", "y mqb.id=2"}},
 		{"json", []string{`{"id":1}`}, []string{`{"id":1}`}},
@@ -120,6 +122,19 @@ func TestInputsReadWhatLibzmqAndMQBridgeSend(t *testing.T) {
 		}
 
 		_ = reader.Close()
+	}
+}
+
+func TestAFirstFrameThatIsNotMetadataIsReportedOnce(t *testing.T) {
+	t.Parallel()
+	url, p := freeURL(t), runs.NewPartition(t)
+	reader := p.Open(newSource(t, "url: %q, bind: true", url))
+	defer reader.Close()
+	pusher := newPeer(t, "PUSH", "connect", url)
+	pusher.send("a", "b")
+	pusher.send("c", "d")
+	if _, err := p.Read(reader, 2, 2); err != nil || strings.Count(p.Log.String(), "format: raw") != 1 {
+		t.Errorf("%v, the log has %q", err, p.Log.String())
 	}
 }
 

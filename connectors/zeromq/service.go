@@ -50,7 +50,7 @@ func (s *source) openService(claim connectors.Claim) (connectors.Reader, error) 
 			return // not a request
 		}
 
-		messages := decode(frames[delimiter+1:], s.config.Format)
+		messages := s.decodeFrames(frames[delimiter+1:], claim.Log)
 		r := &request{from: from, envelope: frames[:delimiter+1], waiting: len(messages), answers: make([][]byte, len(messages))}
 		if len(messages) == 0 {
 			r.respond()

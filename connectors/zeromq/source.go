@@ -16,6 +16,7 @@ type source struct {
 	spec   *route.Spec
 	node   string
 	kind   string
+	warned atomic.Bool // about invalid metadata
 }
 
 func newSource(config any, site connectors.Site) (connectors.Source, error) {
@@ -72,7 +73,7 @@ func (s *source) listen(_ context.Context, claim connectors.Claim) (delivery.Que
 			frames = frames[1:]
 		}
 
-		for _, m := range decode(frames, s.config.Format) {
+		for _, m := range s.decodeFrames(frames, claim.Log) {
 			i.unwritten.Add(1)
 			i.put(ctx, &delivery.Message[struct{}]{Payload: m.payload, Metadata: m.metadata, Source: origin})
 		}
@@ -82,6 +83,15 @@ func (s *source) listen(_ context.Context, claim connectors.Claim) (delivery.Que
 	}
 
 	return i, nil
+}
+
+func (s *source) decodeFrames(frames [][]byte, log *slog.Logger) []received {
+	messages, err := decode(frames, s.config.Format)
+	if err != nil && !s.warned.Swap(true) {
+		log.Warn("zeromq: data in the first frame of a message is lost: it is not a JSON object of strings (if it is a payload, set format: raw)", logging.Loss, "url", s.config.URL, "error", err)
+	}
+
+	return messages
 }
 
 // inboxOf holds messages that have arrived.

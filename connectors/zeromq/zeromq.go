@@ -21,7 +21,7 @@ type Config struct {
 	SocketType string `yaml:"socket_type" names:"nothing" enum:"pull|sub|rep|push|pub|req" doc:"Input: pull (the default), sub or rep, which answers requests. Output: push (the default), pub or req, which sends requests."`
 	Bind       bool   `yaml:"bind" default:"false" doc:"Listen on url instead of connecting to it."`
 	Topic      string `yaml:"topic" doc:"With sub: read only topics that begin with this text. With pub: the topic to publish to."`
-	Format     string `yaml:"format" default:"raw_framed" enum:"raw_framed|raw|json" doc:"The wire format. raw_framed: a frame of JSON with the metadata, and a frame with the payload. raw: only the payload. json: an array with one JSON object, which has both."`
+	Format     string `yaml:"format" default:"raw_framed" enum:"raw_framed|raw|json" doc:"The wire format. raw_framed: a frame of JSON with the metadata, and a frame with the payload. raw: only the payload. json: an array with one JSON object, which has both. An input reads additional payload frames as messages of their own."`
 
 	RequestTimeout time.Duration `yaml:"request_timeout_ms" default:"30000" min:"1ms" doc:"With req and rep: the timeout for a request and its response."`
 	BufferSize     int           `yaml:"internal_buffer_size" default:"128" min:"1" max:"1000000" doc:"Input: maximum number of messages that wait for the route. Then senders have to wait."`
@@ -32,6 +32,7 @@ type Config struct {
 func (*Config) Summary() string {
 	return "ZeroMQ has no acknowledgements: messages in flight are lost when a connection or a process ends, so a route is at-most-once. " +
 		"It has no security either: **everybody who reaches the address can read or send messages**. Use it on loopback or in a private network.\n\n" +
+		"mqb answers heartbeats but sends none, because a peer with a full queue can't answer them. TCP keep-alive detects a dead peer after about 150 s on an idle connection. With data in flight, Linux needs about 15 minutes. A frozen peer or proxy looks like an idle one until its buffers are full.\n\n" +
 		"- `push` spreads messages over all connected peers, and waits for one. A peer that stops reading stops the route.\n" +
 		"- `pub` reaches only current subscribers. It disconnects one that reads nothing for 10 s.\n" +
 		"- `rep` always answers with a JSON array, as in mq-bridge: the reply of the route (see `response`), or nothing. " +
