@@ -34,7 +34,7 @@ var mysqlKind = ServerKind{
 		return Spec{
 			Path: program,
 			Args: append(mysqlOptions(filepath.Join(program, "../.."), filepath.Join(s.Dir, "data")),
-				"--port="+strconv.Itoa(s.Port), "--bind-address=127.0.0.1", "--skip-name-resolve", "--mysqlx=OFF", "--socket=", "--pid-file="+filepath.Join(s.Dir, "pid"),
+				"--port="+strconv.Itoa(s.Port), "--bind-address=127.0.0.1", "--skip-name-resolve", "--mysqlx=OFF", "--tmpdir="+s.Dir, "--socket=", "--pid-file="+filepath.Join(s.Dir, "pid"),
 				"--init-file="+filepath.Join(s.Dir, "init.sql"), "--server-id=1", "--gtid-mode=ON", "--enforce-gtid-consistency=ON",
 				"--innodb-buffer-pool-size=32M", "--performance-schema=OFF", "--max-connections=100"),
 			Ready: (&MySQLAccess{Port: s.Port}).ping,
