@@ -36,6 +36,7 @@ type Queue[Tag any] interface {
 // Holder is a Queue that can outlive a run. When a run fails, the next run on this node gets the
 // unacknowledged messages from memory, and the system doesn't have to deliver them again. Some
 // systems delete a message that is redelivered too often. The messages stay valid until they are acknowledged.
+// The source may be closed between two runs, so a Holder needs its own connection.
 type Holder interface {
 	// Holding reports whether the messages can still be acknowledged.
 	Holding() bool

@@ -661,3 +661,18 @@ func TestClientAndServerKnowEachOtherByCertificate(t *testing.T) {
 }
 
 func dataDir(server *harness.NATSServer) string { return filepath.Join(server.Dir, "data") }
+
+// Hazard: core NATS refuses a message only in an error that belongs to no call.
+func TestAForbiddenSubjectIsNotWritten(t *testing.T) {
+	t.Parallel()
+	config := filepath.Join(t.TempDir(), "nats.conf")
+	if err := os.WriteFile(config, []byte(`authorization { users = [{user: mqb, password: x, permissions: {publish: allowed}}] }`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	server, p := harness.StartNATS(t, "--config", config), runs.NewPartition(t)
+	for range 20 {
+		sink := newSink(t, "url: %s, subject: forbidden, no_jetstream: true, username: mqb, password: x", server.URL())
+		runs.WantRetry(t, p.Write(sink, "a"), "(give the user this permission)")
+	}
+}

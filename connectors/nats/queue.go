@@ -95,7 +95,16 @@ func (s *queueSource) findConsumer(ctx context.Context) (*connection, jetstream.
 
 // Open implements connectors.Source.
 func (s *queueSource) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
-	return delivery.Open(ctx, claim, s.consume)
+	return delivery.Open(ctx, claim, func(ctx context.Context, claim connectors.Claim) (delivery.Queue[string], error) {
+		// A queue needs its own connection: it outlives a failed run, and the source doesn't.
+		private := &queueSource{client{config: s.config, spec: s.spec}}
+		q, err := private.consume(ctx, claim)
+		if err != nil {
+			_ = private.Close()
+		}
+
+		return q, err
+	})
 }
 
 func (s *queueSource) consume(ctx context.Context, claim connectors.Claim) (delivery.Queue[string], error) {
@@ -107,6 +116,11 @@ func (s *queueSource) consume(ctx context.Context, claim connectors.Claim) (deli
 
 	if err != nil {
 		return nil, err
+	}
+
+	if limit := consumer.CachedInfo().Config.MaxDeliver; limit > 0 {
+		claim.Log.Warn("nats: the consumer drops a message after max_deliver deliveries, and each restart or lost connection uses one (remove that limit)",
+			"consumer", s.config.Consumer, "max_deliver", limit)
 	}
 
 	q := &queue{source: s, conn: conn, consumer: consumer, wait: consumer.CachedInfo().Config.AckWait, room: make(chan struct{}, 1)}
@@ -329,5 +343,6 @@ func (q *queue) Close() error {
 	}
 
 	q.unacked = nil
-	return nil
+	_ = q.conn.FlushTimeout(time.Second) // Closing with unread data could reset the connection first.
+	return q.source.Close()
 }

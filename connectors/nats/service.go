@@ -98,7 +98,7 @@ func (s *service) Acknowledge(_ context.Context, requests []*request) error {
 
 // Return implements delivery.CallQueue.
 func (s *service) Return(r *request) {
-	s.respond(r, newServiceError(503, "the route is not running, try again"))
+	s.respond(r, newServiceError(503, "the request was not completed, try again"))
 }
 
 // respond sends an answer. It ignores a caller that has disconnected.

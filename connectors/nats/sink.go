@@ -181,7 +181,16 @@ func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) erro
 func (w *writer) flush(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	return w.conn.FlushWithContext(ctx)
+	if err := w.conn.FlushWithContext(ctx); err != nil {
+		return err
+	}
+
+	// A refusal arrives before the answer to the flush, but its handler may run later.
+	if err := w.conn.LastError(); errors.Is(err, nats.ErrPermissionViolation) {
+		return err
+	}
+
+	return nil
 }
 
 func (w *writer) wrapError(err error) error {
