@@ -491,7 +491,7 @@ func (a *attempt) openWriters(ctx context.Context, rt *runtime, legs []*openLeg,
 // runPipeline runs an opened partition and completes the outcome.
 func (a *attempt) runPipeline(ctx context.Context, rt *runtime, cfg pipeline.Config, out *outcome) error {
 	out.ran = true
-	began, commits := time.Now(), a.view.stats.Commits.Load()
+	began, progress := time.Now(), measureProgress(&cfg)
 	cfg.OnEnd = func(ended bool) {
 		switch {
 		case a.draining():
@@ -503,7 +503,7 @@ func (a *attempt) runPipeline(ctx context.Context, rt *runtime, cfg pipeline.Con
 	}
 
 	err := pipeline.Run(ctx, cfg)
-	out.progressed = a.view.stats.Commits.Load() > commits || time.Since(began) >= cfg.Claim.Spec.GiveUpAfter
+	out.progressed = measureProgress(&cfg) > progress || time.Since(began) >= cfg.Claim.Spec.GiveUpAfter
 	if err == nil {
 		a.raiseClaimedMark(ctx, rt)
 		out.promisesKept = cfg.FinishOnly
@@ -511,6 +511,17 @@ func (a *attempt) runPipeline(ctx context.Context, rt *runtime, cfg pipeline.Con
 	}
 
 	return err
+}
+
+// measureProgress returns a number that grows while a partition makes progress. Each run of a queue
+// starts at a higher position, so it commits even if its first write fails. There, only records count.
+func measureProgress(cfg *pipeline.Config) int64 {
+	if !cfg.Unpositioned {
+		return cfg.Stats.Commits.Load()
+	}
+
+	counts := cfg.Stats.Counters()
+	return counts.Written + counts.Covered + counts.Filtered + counts.DeadLettered + counts.Dropped
 }
 
 // newClaim returns the claim that the connectors get, without its record.

@@ -74,6 +74,7 @@ func (c *deferredCommitter) writeWithRetries(ctx context.Context, batch *message
 		}
 
 		if policy.Retry == nil || attempt >= policy.Retry.Attempts {
+			c.suggestRetry(j - failed[0].Index - len(failed) - len(refused))
 			return c.giveUpOnRows(failed, refused, attempt)
 		}
 
@@ -142,6 +143,14 @@ func (r *run) withTimeout(ctx context.Context) (context.Context, context.CancelF
 	}
 
 	return context.WithTimeout(ctx, limit)
+}
+
+// suggestRetry warns if the next run repeats messages that were written after a failed one. That
+// keeps their order, but a service that fails now and then gets each message many times.
+func (c *deferredCommitter) suggestRetry(repeated int) {
+	if repeated > 0 && c.run.WritePolicy.Retry == nil && c.statefulWriter == nil {
+		c.run.Claim.Log.Warn("messages after a failed one are sent again (add the middleware retry, which repeats only failed ones)", "messages", repeated)
+	}
 }
 
 // giveUpOnRows decides about messages whose last attempt failed. With retries and a dlq

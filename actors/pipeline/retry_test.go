@@ -3,6 +3,7 @@ package pipeline
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -101,6 +102,8 @@ func TestARetryableFailureIsNoBadRecord(t *testing.T) {
 	for _, withLetters := range []bool{false, true} {
 		bubbleOf(t, func(t *testing.T, w *world) {
 			l := w.claim(plain)
+			var log strings.Builder
+			l.cfg.Claim.Log = slog.New(slog.NewTextHandler(&log, nil))
 			b := &dlqWriter{}
 			if withLetters {
 				l.dlq(b)
@@ -122,6 +125,9 @@ func TestARetryableFailureIsNoBadRecord(t *testing.T) {
 			}
 
 			w.at(3)
+			if !strings.Contains(log.String(), "messages=16") {
+				t.Errorf("no warning about the repeats: %s", &log)
+			}
 		})
 	}
 }

@@ -3,13 +3,18 @@ package e2e
 import (
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/route"
@@ -148,5 +153,57 @@ func TestAChangeOfPartitionsThatAbandonsMQTTSessionsIsRefused(t *testing.T) {
 				t.Errorf("%v, run %d: %v: %s", change, i, err, printed)
 			}
 		}
+	}
+}
+
+// Hazard: while the output refuses writes, runs restart without a pause, and each one uses up a
+// delivery that the broker allows.
+func TestAQueueWaitsForAnOutputThatRefusesWrites(t *testing.T) {
+	t.Parallel()
+	server := harness.NATS(t)
+	js, err := jetstream.New(server.Client(t))
+	fleettest.Must(t, err)
+	stream, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "refused"})
+	fleettest.Must(t, err)
+	_, err = js.Publish(t.Context(), "refused", []byte("x"))
+	fleettest.Must(t, err)
+
+	for name, output := range map[string]string{"single": "http: {url: %q}", "fanout": "fanout: [{http: {url: %q}}, {file: {path: out}}]"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			_, err := stream.CreateConsumer(t.Context(), jetstream.ConsumerConfig{Durable: name, MaxDeliver: 1})
+			fleettest.Must(t, err)
+
+			var isUp, hasArrived atomic.Bool
+			service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				if isUp.Load() {
+					hasArrived.Store(true)
+				} else {
+					w.WriteHeader(http.StatusServiceUnavailable)
+				}
+			}))
+			t.Cleanup(service.Close)
+
+			f := fleettest.New(t, "")
+			fleettest.Start(t, f, "n1")
+			fleettest.Apply(t, f, fmt.Sprintf("r: {give_up_after: 1s, input: {nats: {url: %q, stream: refused, consumer: %s}}, output: {"+output+"}}", server.URL(), name, service.URL))
+			harness.Eventually(t, 30*time.Second, func() error {
+				if leases, _ := f.Ctl(t.Context(), "leases"); !strings.Contains(string(leases), "quarantined") {
+					return errors.New(string(leases))
+				}
+
+				return nil
+			})
+			fleettest.AwaitLog(t, f, "n1", "max_deliver", time.Second)
+
+			isUp.Store(true)
+			harness.Eventually(t, 30*time.Second, func() error {
+				if !hasArrived.Load() {
+					return errors.New("the message is lost")
+				}
+
+				return nil
+			})
+		})
 	}
 }
