@@ -157,9 +157,13 @@ func TestFirstFailureOfALongRunKeepsTheOwnership(t *testing.T) {
 // give_up_after, the node releases the partition.
 func TestRunsThatGetNowhereBackOffAndGiveUp(t *testing.T) {
 	b := setup(t, Timing{Backoff: 20 * time.Millisecond, BackoffMax: 400 * time.Millisecond, Quarantine: time.Hour})
-	b.setFault(func(context.Context, *message.Batch) error { return connectors.Connection(errors.New("full")) })
+	var hasRun atomic.Bool // each run is too short for a poll to see its state
+	b.setFault(func(context.Context, *message.Batch) error {
+		hasRun.Store(true)
+		return connectors.Connection(errors.New("full"))
+	})
 	b.route("r", 100, "give_up_after: 1s")
-	b.state("r", lease.StateRunning)
+	b.await("r", "started", func(lease.PartitionStatus) bool { return hasRun.Load() })
 	b.ownerBecomes("r", false)
 	status := b.state("r", lease.StateQuarantined)
 	if status.Epoch > 12 {

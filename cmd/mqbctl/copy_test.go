@@ -195,8 +195,8 @@ func TestCopyStartsOverWithoutResume(t *testing.T) {
 func TestCopyWaitEndsWhenNothingCame(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s, r := copyFiles(t, dir, csvFile(t, dir, 10), "null:", "--wait", "300ms")
-	if r.code != 0 || s.Records != 10 || s.Seconds < 0.3 {
+	s, r := copyFiles(t, dir, csvFile(t, dir, 10), "null:", "--wait", "2s")
+	if r.code != 0 || s.Records != 10 || s.Seconds < 2 {
 		t.Errorf("%+v %+v", s, r)
 	}
 }

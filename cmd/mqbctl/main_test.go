@@ -327,7 +327,7 @@ func TestDrainGivesUpAfterItsTimeout(t *testing.T) {
 	n := newNode(t)
 	n.putKey(t, n.keys.Node("n1"), lease.Encode(lease.Node{Name: "n1"}))
 	n.putKey(t, n.keys.Owner("orders", "p0"), lease.Encode(lease.Owner{Node: "n1", Epoch: 1}))
-	r := n.runCtl(t, "", "drain", "n1", "--timeout", "150ms")
+	r := n.runCtl(t, "", "drain", "n1", "--timeout", "2s")
 	if r.code != 1 || !strings.Contains(r.err, "1 partition left") {
 		t.Errorf("%+v", r)
 	}

@@ -8,10 +8,13 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -257,14 +260,21 @@ func TestDefaultsMakeAWorkingNodeThatDrainsOnSIGTERM(t *testing.T) {
 func TestSecondSignalStopsAtOnce(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	// The limiter holds a batch for almost a minute, and the drain waits for that batch.
+	// The service never answers, and the drain waits for that write.
+	var isWriting atomic.Bool
+	service := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		isWriting.Store(true)
+		<-t.Context().Done()
+	}))
+	t.Cleanup(service.Close)
+
 	path := filepath.Join(dir, "routes.yaml")
-	if err := os.WriteFile(path, []byte("routes:\n  slow:\n    batch_size: 5\n    input: {static: x, middlewares: [limiter: {messages_per_second: 0.1}]}\n    output: null\n"), 0o644); err != nil {
+	if err := os.WriteFile(path, fmt.Appendf(nil, "routes:\n  slow:\n    batch_size: 5\n    input: {static: x}\n    output: {http: {url: %q}}\n", service.URL), 0o644); err != nil {
 		t.Fatal(err)
 	}
 
 	p := startNode(t, dir, nil, "--listen", "127.0.0.1:0", "--routes", path)
-	p.waitForLine(t, "msg=running")
+	eventually(t, "writing", func(context.Context) (bool, error) { return isWriting.Load(), nil }, func(ok bool) bool { return ok })
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}

@@ -55,12 +55,20 @@ func TestNothingIsLostInAStorm(t *testing.T) {
 		writer := p.Writer(sink)
 
 		server.Control(t, "set_vm_memory_high_watermark", "absolute", "1000000")
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		runs.WantRetry(t, writer.Write(ctx, runs.Batch("a", "b"), 0, 2), "the server accepts no messages: low on memory", "(free memory")
-		if log := p.Log.String(); !strings.Contains(log, "low on memory") {
-			t.Errorf("the log has %q", log)
-		}
+		written := make(chan error, 1)
+		go func() { written <- writer.Write(ctx, runs.Batch("a", "b"), 0, 2) }()
+		harness.Eventually(t, 20*time.Second, func() error {
+			if log := p.Log.String(); !strings.Contains(log, "low on memory") {
+				return fmt.Errorf("the log has %q", log)
+			}
+
+			return nil
+		})
+
+		cancel()
+		runs.WantRetry(t, <-written, "the server accepts no messages: low on memory", "(free memory")
 
 		server.Control(t, "set_vm_memory_high_watermark", "0.9")
 		if err := writer.Write(p.Timeout(), runs.Batch("a", "b"), 0, 2); err != nil {

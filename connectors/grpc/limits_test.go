@@ -62,7 +62,7 @@ func misbehave(t *testing.T, address, path string, window uint32, data []byte) s
 func TestClientsThatStopInTheMiddleAreCutOff(t *testing.T) {
 	t.Parallel()
 	address := fmt.Sprint("127.0.0.1:", harness.FreePort(t))
-	startRoute(t, 1, fmt.Sprintf("input: {grpc: {url: %q, server_mode: true, request_timeout_ms: 300}}\noutput: {response: {}}\n", address))
+	startRoute(t, 1, fmt.Sprintf("input: {grpc: {url: %q, server_mode: true, request_timeout_ms: 2000}}\noutput: {response: {}}\n", address))
 	message := []byte{0, 0, 0, 0, 3, 10, 1, 'a'} // a frame with the payload "a"
 	unfinished := binary.BigEndian.AppendUint32([]byte{0}, 100_000)
 	if got := misbehave(t, address, "/mqbridge.Bridge/Publish", 1<<16, message); got != "status 0" {

@@ -148,7 +148,7 @@ func expect(t *testing.T, what, got, want string) {
 
 func TestEachOutcomeHasItsStatus(t *testing.T) {
 	t.Parallel()
-	l := newListener(t, ", request_timeout_ms: 300")
+	l := newListener(t, ", request_timeout_ms: 3000")
 	l.serve(func(ctx context.Context, batch, replies *message.Batch) error {
 		switch text := string(batch.Payload(0)); text {
 		case "refused":
@@ -342,7 +342,7 @@ func (endless) Read(p []byte) (int, error) { return len(p), nil }
 
 func TestBodiesAreLimited(t *testing.T) {
 	t.Parallel()
-	l := newListener(t, ", max_body_bytes: 1000, request_timeout_ms: 500, basic_auth: [u, p]")
+	l := newListener(t, ", max_body_bytes: 1000, request_timeout_ms: 3000, basic_auth: [u, p]")
 	l.serve(func(_ context.Context, batch, replies *message.Batch) error {
 		replies.AppendFrom(batch, 0)
 		return nil

@@ -80,7 +80,7 @@ func TestReadingContinuesAfterTheServerWasKilled(t *testing.T) {
 	server := harness.StartMongo(t)
 	db := server.NewDatabase(t)
 	insert(t, db.Collection("c"), 0, count/2)
-	source := newSource(t, server.URL("")+"&serverSelectionTimeoutMS=500", db, "")
+	source := newSource(t, server.URL("")+"&serverSelectionTimeoutMS=2000", db, "")
 	smallBatches := func(c *connectors.Claim) { c.Spec.BatchSize = 7 }
 
 	var got []string

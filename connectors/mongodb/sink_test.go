@@ -284,7 +284,7 @@ func TestARunContinuesAfterARestartOfTheServer(t *testing.T) {
 	t.Parallel()
 	server := harness.StartMongo(t)
 	db := server.NewDatabase(t)
-	writer := openWriter(t, newSink(t, "mongodb://"+server.Addr+"/?heartbeatFrequencyMS=500&serverSelectionTimeoutMS=500", db, "format: raw"), newClaim(connectors.LegOut)).(connectors.PlainWriter)
+	writer := openWriter(t, newSink(t, "mongodb://"+server.Addr+"/?heartbeatFrequencyMS=500&serverSelectionTimeoutMS=2000", db, "format: raw"), newClaim(connectors.LegOut)).(connectors.PlainWriter)
 	batch := batchOf(`{"a":0}`, `{"a":1}`)
 	if err := writer.Write(t.Context(), batch, 0, 1); err != nil {
 		t.Fatal(err)

@@ -168,6 +168,12 @@ func TestABrokerThatStopsIsNamedAndItsMessagesComeLater(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// Settle only sends the acknowledgement. Mosquitto has one thread, so it reads the
+	// acknowledgement before it answers a later connection.
+	if err := sink.Check(p.Timeout()); err != nil {
+		t.Fatal(err)
+	}
+
 	broker.Process().Stop()
 	_, err := p.Read(reader, 1, 0)
 	runs.WantRetry(t, err, "route orders: mqtt: read "+topic+": connection lost")

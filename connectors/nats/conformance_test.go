@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"testing"
@@ -167,7 +168,7 @@ func TestCoreSink(t *testing.T) {
 		New: func(t *testing.T) *sinktest.Subject {
 			conn, subject := server.Client(t), natsgo.NewInbox()
 			subscription, err := conn.SubscribeSync(subject)
-			if err != nil {
+			if err = errors.Join(err, conn.Flush()); err != nil {
 				t.Fatal(err)
 			}
 

@@ -147,6 +147,15 @@ func TestCallersOfARunThatEndsShouldTryAgain(t *testing.T) {
 		}
 	}
 
+	// Close returns only the requests that have arrived.
+	harness.Eventually(t, 20*time.Second, func() error {
+		if waiting := reader.Lag(); waiting < 5 {
+			return fmt.Errorf("%d of 5 requests have arrived", waiting)
+		}
+
+		return nil
+	})
+
 	var position message.Position
 	for read := int64(0); read < 3; {
 		batch, err := reader.Read(r.context())

@@ -17,7 +17,7 @@ import (
 // Hazard: while the route is busy, nobody reads the answers to pings, and the client is considered dead.
 func TestAClientSurvivesABusyRoute(t *testing.T) {
 	const interval = 10 * time.Millisecond
-	busy, ended := make(chan struct{}), make(chan error, 1)
+	ended := make(chan error, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		conn, err := websocket.Accept(w, r, nil)
 		if err != nil {
@@ -26,16 +26,17 @@ func TestAClientSurvivesABusyRoute(t *testing.T) {
 		defer conn.CloseNow()
 		c := newClient(conn, func() {})
 		c.interval, c.patience = interval, 2*interval
-		ctx, cancel := context.WithCancel(r.Context())
-		defer cancel()
-		go c.pingLoop(ctx)
 		bodies := listen.BodyReader{Budget: message.NewBudget(1 << 20), Limit: 1 << 20}
 		for range 2 {
-			if _, err = c.receive(ctx, bodies, new(message.Lease)); err != nil {
+			if _, err = c.receive(r.Context(), bodies, new(message.Lease)); err != nil {
 				break
 			}
 
-			<-busy
+			// Ping only while the route is busy. During a receive, a pong that is late would
+			// rightly close the connection.
+			busy, cancel := context.WithTimeout(r.Context(), 20*interval)
+			c.pingLoop(busy)
+			cancel()
 		}
 
 		ended <- err
@@ -46,18 +47,11 @@ func TestAClientSurvivesABusyRoute(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.CloseNow()
-	closed := conn.CloseRead(t.Context())
+	conn.CloseRead(t.Context())
 	if err := conn.Write(t.Context(), websocket.MessageText, []byte("a")); err != nil {
 		t.Fatal(err)
 	}
 
-	select {
-	case <-closed.Done():
-		t.Error("the server closed the connection")
-	case <-time.After(20 * interval):
-	}
-
-	close(busy)
 	if err := conn.Write(t.Context(), websocket.MessageText, []byte("b")); err != nil {
 		t.Error(err)
 	}

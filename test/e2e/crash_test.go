@@ -26,6 +26,10 @@ import (
 // crashRounds is how often a run is killed at each step before one may finish.
 const crashRounds = 10
 
+// minKills is how many kills a test needs. They come at the first pass, because slow commits are
+// large: two runs with four of them may finish the input.
+const minKills = 3
+
 // runWithKills runs a route many times and kills it at step each time. The last run may finish. A
 // random pass makes the kill come early or late. between is called after each kill. It returns the
 // number of kills.
@@ -35,8 +39,8 @@ func runWithKills(t *testing.T, step string, run []string, between func(round in
 	fires := 0
 	for round := range crashRounds {
 		pass := 1 + rand.IntN(4)
-		if step == "run.claimed" {
-			pass = 1 // once a run
+		if round < minKills || step == "run.claimed" { // a run claims once
+			pass = 1
 		}
 
 		env, fired := fleettest.Hooked(t, fmt.Sprintf("%s@%d=kill", step, pass))
@@ -52,7 +56,7 @@ func runWithKills(t *testing.T, step string, run []string, between func(round in
 		}
 	}
 
-	if fires < 3 {
+	if fires < minKills {
 		t.Errorf("the run was killed at %s %d times only", step, fires)
 	}
 

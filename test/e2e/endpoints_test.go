@@ -114,8 +114,20 @@ var bridgeConfigurations = []bridgeConfiguration{
 	},
 	{
 		endpoints: "meilisearch",
-		more: answeringService("batch_size: 10000", `meilisearch: {url: "http://127.0.0.1:PORT", api_key: k, index: movies, primary_key: id}`, "/indexes/movies/documents", `{"taskUid":1}`) +
-			"tasks:\n  input: {http: {url: \"0.0.0.0:PORT\", path: /tasks/1}}\n  output: {static: {raw: true, body: '{\"status\":\"succeeded\"}'}}\n",
+		// One route serves both paths. A second one could start after the first poll for the task.
+		more: `send:
+  batch_size: 10000
+  input: {file: {path: IN, format: normal}}
+  output: {meilisearch: {url: "http://127.0.0.1:PORT", api_key: k, index: movies, primary_key: id}}
+service:
+  input: {http: {url: "0.0.0.0:PORT"}}
+  output:
+    switch:
+      metadata_key: http_path
+      cases:
+        /indexes/movies/documents: {fanout: [{file: {path: OUT, format: raw}}, {static: {raw: true, body: '{"taskUid":1}'}}]}
+        /tasks/1: {static: {raw: true, body: '{"status":"succeeded"}'}}
+`,
 		replace: freePort,
 	},
 	{

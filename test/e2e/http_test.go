@@ -191,18 +191,27 @@ func TestARouteChangedUnderLoadAnswersEveryRequest(t *testing.T) {
 		})
 	}
 
+	defer clients.Wait()
+	defer ended.Store(true)
+	awaitClient := func(version int) {
+		harness.Eventually(t, 30*time.Second, func() error {
+			if _, ok := versions.Load(fmt.Sprint(version)); !ok {
+				return fmt.Errorf("version %d answered nothing", version)
+			}
+
+			return nil
+		})
+	}
+
+	awaitClient(1)
 	for version := 2; version <= 5; version++ {
 		apply(version)
 		awaitAnswer(t, "http://"+address+"/direct", "{}", fmt.Sprintf(`200 {"version":%d}`, version))
+		awaitClient(version)
 	}
 
 	ended.Store(true)
 	clients.Wait()
-	for version := 1; version <= 5; version++ {
-		if _, ok := versions.Load(fmt.Sprint(version)); !ok {
-			t.Errorf("version %d answered nothing", version)
-		}
-	}
 
 	ids := jsonIDs(t, readFile(t, filepath.Join(f.Dir, "out.jsonl")))
 	if want := sent.Load() - direct.Load(); int64(len(ids)) < want {
