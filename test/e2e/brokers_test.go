@@ -168,7 +168,7 @@ func TestAQueueWaitsForAnOutputThatRefusesWrites(t *testing.T) {
 	_, err = js.Publish(t.Context(), "refused", []byte("x"))
 	fleettest.Must(t, err)
 
-	for name, output := range map[string]string{"single": "http: {url: %q}", "fanout": "fanout: [{http: {url: %q}}, {file: {path: out}}]"} {
+	for name, output := range map[string]string{"single": "http: {url: %q}", "fanout": "fanout: [{http: {url: %q}}, {file: {path: " + t.TempDir() + "/out}}]"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			_, err := stream.CreateConsumer(t.Context(), jetstream.ConsumerConfig{Durable: name, MaxDeliver: 1})
