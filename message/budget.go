@@ -3,6 +3,7 @@ package message
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sync/semaphore"
 )
@@ -13,6 +14,8 @@ import (
 type Budget struct {
 	size int64
 	sem  *semaphore.Weighted
+
+	waitsBegun, waitsEnded atomic.Int64
 
 	// Only used by shares.
 	isShare bool
@@ -93,6 +96,8 @@ func (g *Budget) Acquire(ctx context.Context, n int64) (Lease, error) {
 
 	// Acquire calls ctx.Done, which may start a timer.
 	if !g.sem.TryAcquire(n) {
+		g.waitsBegun.Add(1)
+		defer g.waitsEnded.Add(1)
 		if err := g.sem.Acquire(ctx, n); err != nil {
 			return Lease{}, err
 		}
@@ -105,6 +110,9 @@ func (g *Budget) Acquire(ctx context.Context, n int64) (Lease, error) {
 
 	return Lease{budget: g, size: n}, nil
 }
+
+// Waits counts the calls of Acquire that had to wait. Each share counts its own.
+func (g *Budget) Waits() (begun, ended int64) { return g.waitsBegun.Load(), g.waitsEnded.Load() }
 
 // TryAcquire is Acquire without waiting. ok is false if there is not enough memory now.
 func (g *Budget) TryAcquire(n int64) (l Lease, ok bool) {

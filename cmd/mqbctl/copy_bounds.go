@@ -146,13 +146,14 @@ func (s *boundedSource) Open(ctx context.Context, claim connectors.Claim) (conne
 		return r, err
 	}
 
-	return &boundedReader{Reader: r, bounds: s.bounds, partition: claim.Partition.ID}, nil
+	return &boundedReader{Reader: r, bounds: s.bounds, partition: claim.Partition.ID, budget: claim.Budget}, nil
 }
 
 type boundedReader struct {
 	connectors.Reader
 	bounds    *copyBounds
 	partition string
+	budget    *message.Budget // of this run
 	// cut is set after the limit has dropped records. Later records must not follow.
 	cut bool
 }
@@ -166,12 +167,11 @@ func (r *boundedReader) Read(ctx context.Context) (*message.Batch, error) {
 	spent := r.bounds.limitReached()
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
-	if r.bounds.wait > 0 {
-		reading, stop = context.WithTimeout(reading, r.bounds.wait)
-		defer stop()
-	}
+	go func() {
+		r.awaitBound(reading, spent)
+		stop()
+	}()
 
-	go cancelOn(reading, spent, stop)
 	for {
 		if wait.IsClosed(spent) {
 			return nil, connectors.ErrEndOfInput
@@ -193,12 +193,26 @@ func (r *boundedReader) Read(ctx context.Context) (*message.Batch, error) {
 	}
 }
 
-// cancelOn calls stop if spent is closed before ctx ends.
-func cancelOn(ctx context.Context, spent <-chan struct{}, stop context.CancelFunc) {
-	select {
-	case <-spent:
-		stop()
-	case <-ctx.Done():
+// awaitBound returns when the limit is spent, the input is silent, or ctx ends. A reader that waits
+// for memory isn't silent: a slow output holds it up.
+func (r *boundedReader) awaitBound(ctx context.Context, spent <-chan struct{}) {
+	for {
+		var silent <-chan time.Time
+		if r.bounds.wait > 0 {
+			silent = time.After(r.bounds.wait)
+		}
+
+		_, before := r.budget.Waits()
+		select {
+		case <-silent:
+			if begun, _ := r.budget.Waits(); begun > before {
+				continue
+			}
+		case <-spent:
+		case <-ctx.Done():
+		}
+
+		return
 	}
 }
 

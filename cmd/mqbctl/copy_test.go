@@ -2,14 +2,18 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -190,6 +194,29 @@ func TestCopyStartsOverWithoutResume(t *testing.T) {
 	if s, r := copyFiles(t, dir, in, "null:", "--resume", "--filter", "id > 3"); r.code != 0 || s.Records != 6 {
 		t.Errorf("%+v %+v", s, r)
 	}
+}
+
+// poolReader always has records, but needs memory for them.
+type poolReader struct {
+	connectors.Reader
+	pool *message.Pool
+}
+
+func (r poolReader) Read(ctx context.Context) (*message.Batch, error) { return r.pool.Get(ctx) }
+
+// Hazard: a slow output holds all memory, and the copy ends with success before its input does.
+func TestCopyWaitDoesNotCountTheWaitForMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		budget := message.NewBudget(1024)
+		held, _ := budget.TryAcquire(1024)
+		time.AfterFunc(time.Minute, held.Release)
+
+		share := budget.Share()
+		r := boundedReader{Reader: poolReader{pool: message.NewPool(share, 1024)}, bounds: newCopyBounds(0, time.Second, false), budget: share}
+		if _, err := r.Read(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestCopyWaitEndsWhenNothingCame(t *testing.T) {
