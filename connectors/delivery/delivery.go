@@ -4,6 +4,7 @@
 package delivery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,6 +64,8 @@ type Message[Tag any] struct {
 	Metadata []Pair
 	// Source describes this delivery. Its names begin with route.SourcePrefix.
 	Source []Pair
+	// Err makes the message a bad record. It says why the message can't be read.
+	Err error
 }
 
 // Pair is a metadata entry.
@@ -286,7 +289,7 @@ func (r *Reader[Tag]) receive(ctx context.Context, wait bool) (*Message[Tag], er
 func (r *Reader[Tag]) fillBatch(ctx context.Context, batch *message.Batch) error {
 	for r.head != nil && batch.Read < r.claim.Spec.BatchSize && batch.Bytes() < batchBytes && r.next < r.end {
 		switch size := r.head.size(); {
-		case size <= r.claim.Spec.MaxRecordBytes:
+		case r.head.Err == nil && size <= r.claim.Spec.MaxRecordBytes:
 			r.addHead(batch)
 		case batch.Read > 0:
 			return nil // the next batch begins with it
@@ -294,7 +297,7 @@ func (r *Reader[Tag]) fillBatch(ctx context.Context, batch *message.Batch) error
 			err := r.claim.Reject(ctx, connectors.BadRecord{
 				Ordinal: r.next,
 				Place:   r.claim.Partition.ID,
-				Err:     r.tooLarge(size),
+				Err:     cmp.Or(r.head.Err, r.tooLarge(size)),
 				Payload: r.head.Payload,
 			})
 			if err != nil {

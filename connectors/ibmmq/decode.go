@@ -64,7 +64,7 @@ func (c *opaqueConn) beginFrame() error {
 		c.rest = frameHeaderSize
 	}
 
-	if string(start[4:6]) != "\x02\x00" { // part of the login, or another protocol
+	if start[4] < frameHeaderSize/4 || start[5] != 0 { // part of the login, or another protocol
 		return nil
 	}
 
@@ -92,7 +92,8 @@ func (c *opaqueConn) beginFrame() error {
 
 // payloadOffset returns where the payload of a transfer frame begins, and 0 for other frames.
 func payloadOffset(frame []byte) int64 {
-	fields, isTransfer := bytes.CutPrefix(frame[frameHeaderSize:], []byte(shortTransfer))
+	body := frame[min(4*int(frame[4]), len(frame)):] // after an extended header, if there is one
+	fields, isTransfer := bytes.CutPrefix(body, []byte(shortTransfer))
 	if !isTransfer {
 		fields, isTransfer = bytes.CutPrefix(fields, []byte(longTransfer))
 	}

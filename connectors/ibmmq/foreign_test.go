@@ -1,6 +1,7 @@
 package ibmmq_test
 
 import (
+	"context"
 	"math"
 	"net"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/Azure/go-amqp"
 
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/test/harness"
 	"github.com/mqbridge/mqb/test/runs"
 )
@@ -89,14 +91,22 @@ func TestUndecodableMessagesDoNotBlockTheQueue(t *testing.T) {
 		&amqp.Message{Value: large},
 	)
 	reader := p.Open(runs.Source(t, queue.keys()))
-	got, err := p.Read(reader, 6, 6)
+	got, err := p.Read(reader, 2, 1)
 	_ = reader.Close()
-	if err != nil || got[0] != "first" || got[5] != large || strings.Count(strings.Join(got, ""), "precious") != 4 {
-		t.Fatalf("%.80q, %v", got, err)
+	if len(got) != 1 || err == nil || !strings.Contains(err.Error(), "char not implemented") {
+		t.Fatalf("without a dlq: %.80q, %v", got, err)
 	}
 
-	if log := p.Log.String(); !strings.Contains(log, "char not implemented") {
-		t.Errorf("the log has %q", log)
+	rejected := 0
+	p.Claim.Reject = func(_ context.Context, bad connectors.BadRecord) error {
+		rejected += strings.Count(string(bad.Payload), "precious")
+		return nil
+	}
+	reader = p.Open(runs.Source(t, queue.keys()))
+	got, err = p.Read(reader, 1, 1)
+	_ = reader.Close()
+	if err != nil || got[0] != large || rejected != 4 {
+		t.Fatalf("%.80q, %d rejected, %v", got, rejected, err)
 	}
 
 	if left := queue.takeAll(); len(left) > 0 {

@@ -50,7 +50,7 @@ func (*Config) Summary() string {
 		"The tests run on Apache Artemis, which speaks the same protocol. **Nobody has tested this endpoint on IBM MQ yet.**\n\n" +
 		"A payload that is UTF-8 travels as text, and others as bytes. Metadata becomes message properties. Entries whose names IBM MQ doesn't accept go into the property `mqb_metadata` as JSON.\n\n" +
 		"An input reads maps, lists and arrays as JSON. In them, bytes are base64, and keys, UUIDs, times, NaN and infinity are strings. A described type is an object with `descriptor` and `value`.\n\n" +
-		"An input can't decode a few AMQP types, such as `char`, decimals and binary map keys. It warns about such a message. The payload is then the whole message in its AMQP encoding."
+		"An input can't decode a few AMQP types, such as `char`, decimals and binary map keys. Such a message is a bad record. A dlq gets the whole message in its AMQP encoding."
 }
 
 // defaultPort is the port of a new AMQP channel, with or without TLS.

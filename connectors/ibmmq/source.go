@@ -3,7 +3,7 @@ package ibmmq
 import (
 	"context"
 	"encoding/json"
-	"log/slog"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -45,7 +45,7 @@ func (s *source) Connect(ctx context.Context) error {
 
 // Check implements connectors.Source.
 func (s *source) Check(ctx context.Context) error {
-	c, err := s.receive(ctx, 0, nil)
+	c, err := s.receive(ctx, 0)
 	if err == nil {
 		c.conn.close()
 	}
@@ -57,7 +57,7 @@ func (s *source) Check(ctx context.Context) error {
 func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
 	s.config.TLS.WarnInsecure(claim.Log, "ibmmq")
 	return delivery.Open(ctx, claim, func(ctx context.Context, _ connectors.Claim) (delivery.Queue[*amqp.Message], error) {
-		return s.receive(ctx, int32(s.config.BufferSize), claim.Log)
+		return s.receive(ctx, int32(s.config.BufferSize))
 	})
 }
 
@@ -65,7 +65,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 func (s *source) Close() error { return nil }
 
 // receive opens a consumer with at most credit unacknowledged messages.
-func (s *source) receive(ctx context.Context, credit int32, log *slog.Logger) (*consumer, error) {
+func (s *source) receive(ctx context.Context, credit int32) (*consumer, error) {
 	conn, err := s.connect(ctx)
 	if err != nil {
 		return nil, err
@@ -84,7 +84,7 @@ func (s *source) receive(ctx context.Context, credit int32, log *slog.Logger) (*
 		return nil, s.wrapError("read "+s.describeTarget(), err)
 	}
 
-	return &consumer{client: &s.client, conn: conn, receiver: receiver, log: log}, nil
+	return &consumer{client: &s.client, conn: conn, receiver: receiver}, nil
 }
 
 // consumer is a delivery.Queue.
@@ -92,7 +92,6 @@ type consumer struct {
 	client   *client
 	conn     *connection
 	receiver *amqp.Receiver
-	log      *slog.Logger
 	detached bool // the queue manager has ended the link
 }
 
@@ -125,8 +124,8 @@ func (c *consumer) Receive(ctx context.Context, wait bool) (*delivery.Message[*a
 	}
 
 	if encoded, err := decodeMessage(received); err != nil {
-		c.log.Warn("ibmmq: a message can't be decoded, so its AMQP encoding is the payload (let its sender use other types)", "error", err)
-		return &delivery.Message[*amqp.Message]{Tag: received, Payload: encoded}, nil
+		err = fmt.Errorf("ibmmq: the message is malformed or has an unsupported AMQP type: %w", err)
+		return &delivery.Message[*amqp.Message]{Tag: received, Payload: encoded, Err: err}, nil
 	}
 
 	return newMessage(received), nil
