@@ -49,7 +49,7 @@ func TestALimitIsNotUsedUpByRecordsThatAreReadAgain(t *testing.T) {
 	s := &boundedSource{Source: tensSource{}, bounds: b}
 	open := func(at int64) connectors.Reader {
 		t.Helper()
-		claim := connectors.Claim{Partition: connectors.Partition{ID: "p"}, Spec: &route.Spec{}}
+		claim := connectors.Claim{Budget: message.NewBudget(1), Partition: connectors.Partition{ID: "p"}, Spec: &route.Spec{}}
 		if at > 0 {
 			claim.Record.Position = message.Position{Sort: message.SortKey(at)}
 		}
@@ -103,7 +103,7 @@ func TestAReaderThatWasCutByTheLimitDoesNotGoOnBehindTheCut(t *testing.T) {
 	s := &boundedSource{Source: tensSource{}, bounds: newCopyBounds(15, 0, true)}
 	open := func(partition string) connectors.Reader {
 		t.Helper()
-		r, err := s.Open(t.Context(), connectors.Claim{Partition: connectors.Partition{ID: partition}, Spec: &route.Spec{}})
+		r, err := s.Open(t.Context(), connectors.Claim{Budget: message.NewBudget(1), Partition: connectors.Partition{ID: partition}, Spec: &route.Spec{}})
 		if err != nil {
 			t.Fatal(err)
 		}

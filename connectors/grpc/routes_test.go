@@ -180,7 +180,9 @@ func TestConfigurationsOfClients(t *testing.T) {
 			replace := strings.NewReplacer("ADDR", s.addr, "SET", fmt.Sprintf("%q", s.set), "TLS", tlsKeys)
 			startRoute(t, 1, "concurrency: 1\nbatch_size: 1\ninput: {grpc: "+replace.Replace(c.input)+"}\noutput: {grpc: "+replace.Replace(c.output)+"}\n")
 			s.wantReceived(t, c.want...)
-			if got := s.header.Get("authorization"); strings.Contains(c.output, "bearer") && fmt.Sprint(got) != "[Bearer secret]" {
+			var got []string
+			s.change(func() { got = s.header.Get("authorization") })
+			if strings.Contains(c.output, "bearer") && fmt.Sprint(got) != "[Bearer secret]" {
 				t.Errorf("authorization: %q", got)
 			}
 		})

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	natsgo "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -470,7 +469,7 @@ func TestEmptyMessagesWithAStatusAreRead(t *testing.T) {
 	stream := newStream(t, server)
 	statuses := []string{"shipped", "100", "404", "409", "503"}
 	for _, status := range statuses {
-		if _, err := stream.js.PublishMsg(t.Context(), &nats.Msg{Subject: stream.subject("a"), Header: nats.Header{"Status": {status}}}); err != nil {
+		if _, err := stream.js.PublishMsg(t.Context(), &natsgo.Msg{Subject: stream.subject("a"), Header: natsgo.Header{"Status": {status}}}); err != nil {
 			t.Fatal(err)
 		}
 	}
