@@ -46,7 +46,7 @@ type LookupEntry struct {
 	From     *route.Endpoint   `yaml:"from" doc:"An output that answers, such as http, or sqlx with a lookup_query."`
 	Into     string            `yaml:"into" doc:"The field for the answer, such as customer or features.user. $ replaces the whole payload."`
 	Metadata map[string]string `yaml:"metadata" doc:"Templates for the metadata of the request, for example {http_path: \"/users/${payload:user_id}\"}."`
-	Payload  string            `yaml:"payload" doc:"A template for the payload of the request. By default it is the payload of the message."`
+	Payload  string            `yaml:"payload" doc:"A template for the payload of the request. By default it is the payload of the message. It may have generated values such as ${gen:uuid}, and so may metadata."`
 
 	path     payloadPath
 	metadata []metadataTemplate
@@ -127,7 +127,7 @@ func (e *LookupEntry) compile() (err error) {
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(e.Metadata)) {
-		value, err := route.CompileTemplate(e.Metadata[name])
+		value, err := route.CompileBody(e.Metadata[name], false)
 		if err != nil {
 			return fail("metadata."+name, err.Error(), "")
 		}
@@ -136,12 +136,10 @@ func (e *LookupEntry) compile() (err error) {
 	}
 
 	if e.Payload != "" {
-		if e.payload, err = route.CompileTemplate(e.Payload); err != nil {
+		e.isJSON = strings.IndexAny(strings.TrimSpace(e.Payload), "{[") == 0
+		if e.payload, err = route.CompileBody(e.Payload, e.isJSON); err != nil {
 			return fail("payload", err.Error(), "")
 		}
-
-		start := strings.TrimSpace(e.Payload)
-		e.isJSON = start[:min(1, len(start))] == "{" || start[:min(1, len(start))] == "["
 	}
 
 	return nil

@@ -31,6 +31,7 @@ func TestLookupAddsTheAnswer(t *testing.T) {
 		{`{from: {static: {body: text, raw: true}}, into: $}`, `no json`, `"text"`, "true"},
 		{`{from: {static: {body: "${metadata:q}", raw: true}}, metadata: {q: "id-${payload:id}"}, into: q}`, `{"id":7}`, `{"id":7,"q":"id-7"}`, "true"},
 		{`{from: {response: {}}, payload: '{"k": "${payload:s}"}', into: r}`, `{"s":"a\"b"}`, `{"s":"a\"b","r":{"k":"a\"b"}}`, "true"},
+		{`{from: {response: {}}, payload: '[${gen:random(4,4)},"${gen:counter | base64}"]', into: r}`, `{}`, `{"r":[4,"MA=="]}`, "true"},
 		{`{entries: [{from: {static: {body: "1", raw: true}}, into: x.y}, {from: {static: {body: "", raw: true}}, into: z}]}`, `{}`, `{"x":{"y":1},"z":null}`, "false"},
 	} {
 		b := batch(c.payload)

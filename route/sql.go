@@ -69,9 +69,9 @@ func ParseSQLEnv(query string, env LookupEnv) (*SQL, error) {
 			return nil, fmt.Errorf("sql: character %d: ${ is never closed", utf8.RuneCountInString(query[:i])+1)
 		}
 
-		token, err := compileToken(query[i+2:i+n], env)
+		token, err := new(Template).compileToken(query[i+2:i+n], env)
 		switch {
-		case errors.Is(err, errNotToken):
+		case errors.Is(err, errNotToken), token.generate != nil:
 			return nil, fmt.Errorf("sql: character %d: %s names no payload, metadata, message or env", utf8.RuneCountInString(query[:i])+1, query[i:i+n+1])
 		case err != nil:
 			return nil, fmt.Errorf("sql: character %d: %w", utf8.RuneCountInString(query[:i])+1, err)

@@ -17,6 +17,7 @@ import (
 //	${message:id}       the business id (metadata mqb.id), else the one that mqb makes
 //	${message:payload}  the whole payload, which needn't be JSON
 //	${env:NAME}         a variable of this process, read when the template is compiled
+//	${gen:uuid}         a generated value, only with CompileBody
 //
 // "| raw" before the brace puts a value into a JSON body without escapes, and "| base64" encodes
 // it. $${ is the text ${. An unknown namespace stays as it is written.
@@ -24,6 +25,9 @@ import (
 type Template struct {
 	parts  []templatePart
 	tokens []Token
+
+	counters int64 // number of ${gen:counter} tokens
+	isRandom bool
 }
 
 // templatePart is a literal, or the token at index token.
@@ -36,23 +40,34 @@ type templatePart struct {
 type RenderOptions struct {
 	// JSON: the template is a JSON body, so values are escaped as the inside a JSON string unless their token says raw.
 	JSON bool
-	// Quoted: the whole template is inside a string of a JSON body.
-	Quoted bool
 	// ShortNumbers writes 1.50 as 1.5, like mq-bridge. Keys and ids keep the text of their numbers.
 	ShortNumbers bool
 	// Identity is used for messages without an id.
 	Identity message.Identity
 }
 
-// CompileTemplate compiles a template.
+// CompileTemplate compiles a template whose result depends only on the message.
 func CompileTemplate(s string) (*Template, error) { return CompileTemplateEnv(s, osEnv) }
 
 // CompileTemplateEnv is CompileTemplate with the environment of ${env:NAME}.
 func CompileTemplateEnv(s string, env LookupEnv) (*Template, error) {
+	t, err := compileTemplate(s, env, false)
+	if err == nil && t.HasGenerated() {
+		return nil, errors.New("template: ${gen:…} is only for static and lookup, because this value must stay the same when a record is read again (use ${message:id} or a field)")
+	}
+
+	return t, err
+}
+
+// CompileBody compiles the template of a request or a reply, which may have generated values.
+// If isJSON is set, variables are escaped as by RenderOptions.JSON.
+func CompileBody(s string, isJSON bool) (*Template, error) { return compileTemplate(s, osEnv, isJSON) }
+
+func compileTemplate(s string, env LookupEnv, isJSON bool) (*Template, error) {
 	t := &Template{}
 	quoted := false
 	literal := func(text string) {
-		quoted = EndsInString(text, quoted)
+		quoted = endsInString(text, quoted)
 		if n := len(t.parts); n > 0 && t.parts[n-1].token < 0 {
 			t.parts[n-1].text += text
 		} else if text != "" {
@@ -84,7 +99,7 @@ func CompileTemplateEnv(s string, env LookupEnv) (*Template, error) {
 
 		end += i
 		literal(s[:i])
-		token, err := compileToken(s[i+2:end], env)
+		token, err := t.compileToken(s[i+2:end], env)
 		switch {
 		case errors.Is(err, errNotToken):
 			literal("${")
@@ -93,7 +108,7 @@ func CompileTemplateEnv(s string, env LookupEnv) (*Template, error) {
 		case err != nil:
 			return nil, fmt.Errorf("template: %w", err)
 		case token.Namespace == "env":
-			text, _ := token.appendText(nil, nil, 0, RenderOptions{})
+			text, _ := token.appendText(nil, nil, 0, RenderOptions{JSON: isJSON})
 			literal(string(text))
 		default:
 			token.quoted = quoted
@@ -105,9 +120,9 @@ func CompileTemplateEnv(s string, env LookupEnv) (*Template, error) {
 	}
 }
 
-// EndsInString reports whether a part of a JSON body ends inside a string. inside says
+// endsInString reports whether a part of a JSON body ends inside a string. inside says
 // whether it begins in one.
-func EndsInString(text string, inside bool) bool {
+func endsInString(text string, inside bool) bool {
 	for i := 0; i < len(text); i++ {
 		switch text[i] {
 		case '"':
@@ -140,6 +155,12 @@ func CompilePath(path string) (*Template, error) {
 // Tokens are the template's tokens in order; env tokens are text by now.
 func (t *Template) Tokens() []Token { return t.tokens }
 
+// HasGenerated reports whether the template has a ${gen:…} token.
+func (t *Template) HasGenerated() bool { return t.counters > 0 || t.isRandom }
+
+// IsRandom reports whether the result changes when it is rendered again for the same record.
+func (t *Template) IsRandom() bool { return t.isRandom }
+
 // Single returns the token of a template with exactly one token and no text. Its value
 // can keep its type.
 func (t *Template) Single() (ns, selector string, ok bool) {
@@ -166,6 +187,20 @@ func (t *Template) Append(dst []byte, b *message.Batch, i int, o RenderOptions) 
 	}
 
 	return dst, ok
+}
+
+// AppendGenerated renders the template for a record that has no message yet. The tokens of a message
+// are empty.
+func (t *Template) AppendGenerated(dst []byte, record int64) []byte {
+	for _, p := range t.parts {
+		if p.token < 0 {
+			dst = append(dst, p.text...)
+		} else if generate := t.tokens[p.token].generate; generate != nil {
+			dst = generate(dst, record)
+		}
+	}
+
+	return dst
 }
 
 // Value returns the typed value of a Single template, and the text of other templates.

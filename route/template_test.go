@@ -90,7 +90,7 @@ func TestTemplateRefuses(t *testing.T) {
 		"${payload:a..b}":     "part of the path is empty",
 		"${payload:a | x}":    "only raw or base64 is allowed after |",
 		"${message:seq}":      "only an id",
-		"${gen:uuid}":         "not supported yet",
+		"${gen:uuid}":         "only for static and lookup",
 		"${env:NOPE}":         "not set",
 		"${payload:a":         "never closed",
 		"x ${metadata: } ok ": "the name is empty",
@@ -227,7 +227,7 @@ func TestParseSQLRefuses(t *testing.T) {
 		"/* /* */":                   "a comment is never closed",
 		"SELECT ${paylod:a}":         "names no payload",
 		"SELECT ${payload:a":         "never closed",
-		"SELECT ${gen:now}":          "not supported yet",
+		"SELECT ${gen:now}":          "names no payload",
 	} {
 		if _, err := route.ParseSQL(query); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", query, err, want)

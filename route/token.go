@@ -81,7 +81,7 @@ func IDText(buffer *[32]byte, id []byte) []byte {
 
 // Token is one compiled ${namespace:selector}.
 type Token struct {
-	Namespace string // payload, metadata, message or env
+	Namespace string // payload, metadata, message, env or gen
 	Selector  string
 	// Raw: "| raw" was given, so a JSON body gets the value without escapes.
 	Raw bool
@@ -92,13 +92,14 @@ type Token struct {
 
 	path     fieldPath
 	constant string // what an env token was resolved to
+	generate generator
 }
 
 // errNotToken: a namespace that is not ours; templates leave such text alone.
 var errNotToken = errors.New("not a token")
 
-// ParseToken splits the text between "${" and "}". It checks only the part after "|".
-func ParseToken(text string) (Token, error) {
+// parseToken splits the text between "${" and "}". It checks only the part after "|".
+func parseToken(text string) (Token, error) {
 	name, filter, piped := strings.Cut(text, "|")
 	namespace, selector, _ := strings.Cut(name, ":")
 	filter = strings.TrimSpace(filter)
@@ -111,42 +112,42 @@ func ParseToken(text string) (Token, error) {
 }
 
 // compileToken compiles the text between "${" and "}".
-func compileToken(s string, env LookupEnv) (Token, error) {
-	t, err := ParseToken(s)
-	ns := t.Namespace
+func (t *Template) compileToken(s string, env LookupEnv) (Token, error) {
+	token, err := parseToken(s)
+	ns := token.Namespace
 	switch {
 	case !isNamespace(ns), ns != "payload" && !strings.Contains(s, ":"):
 		return Token{}, errNotToken
-	case err != nil, t.Selector == "" && ns == "payload":
-		return t, err
-	case t.Selector == "":
+	case err != nil, token.Selector == "" && ns == "payload":
+		return token, err
+	case token.Selector == "":
 		return Token{}, fmt.Errorf("${%s}: the name is empty", s)
 	}
 
 	switch ns {
 	case "payload":
-		path, err := parseSelector(t.Selector)
-		if err != nil {
-			return Token{}, fmt.Errorf("${%s}: %w", s, err)
-		}
-
-		t.path = path
+		token.path, err = parseSelector(token.Selector)
 	case "message":
-		if t.Selector != "id" && t.Selector != "payload" {
-			return Token{}, fmt.Errorf("${%s}: a message has only an id and a payload", s)
+		if token.Selector != "id" && token.Selector != "payload" {
+			err = errors.New("a message has only an id and a payload")
 		}
 	case "env":
-		value, ok := env(t.Selector)
-		if !ok {
-			return Token{}, fmt.Errorf("${%s}: the variable is not set", s)
+		var isSet bool
+		if token.constant, isSet = env(token.Selector); !isSet {
+			err = errors.New("the variable is not set")
 		}
-
-		t.constant = value
 	case "gen":
-		return Token{}, fmt.Errorf("${%s}: generated values are not supported yet", s)
+		token.generate, err = t.newGenerator(token.Selector)
+		if plain := token.generate; token.Base64 {
+			token.generate = func(dst []byte, record int64) []byte { return encodeBase64(plain(dst, record), len(dst)) }
+		}
 	}
 
-	return t, nil
+	if err != nil {
+		return Token{}, fmt.Errorf("${%s}: %w", s, err)
+	}
+
+	return token, nil
 }
 
 // Member returns the name of the top-level field that the token copies unchanged, if it does.
@@ -167,7 +168,7 @@ func (t *Token) IsMessageID() bool { return t.Namespace == "message" && t.Select
 //
 // identity goes into the ids of messages that have none of their own.
 func (t *Token) Value(b *message.Batch, i int, identity message.Identity) (v gjson.Result, ok bool) {
-	if !t.Base64 {
+	if !t.Base64 && t.generate == nil {
 		return t.plainValue(b, i, identity)
 	}
 
@@ -206,17 +207,21 @@ func (t *Token) plainValue(b *message.Batch, i int, identity message.Identity) (
 // appendText appends the value as text; ok as in Value. It does not allocate,
 // save for JSON strings that hold escapes.
 func (t *Token) appendText(dst []byte, b *message.Batch, i int, o RenderOptions) ([]byte, bool) {
+	if t.generate != nil {
+		return t.generate(dst, b.Msg(i).Ordinal), true
+	}
+
 	if !t.Base64 {
 		return t.appendPlain(dst, b, i, o)
 	}
 
 	o.JSON = false
 	out, ok := t.appendPlain(dst, b, i, o)
-	return EncodeBase64(out, len(dst)), ok
+	return encodeBase64(out, len(dst)), ok
 }
 
-// EncodeBase64 replaces text[from:] with its base64 form.
-func EncodeBase64(text []byte, from int) []byte {
+// encodeBase64 replaces text[from:] with its base64 form.
+func encodeBase64(text []byte, from int) []byte {
 	return slices.Delete(base64.StdEncoding.AppendEncode(text, text[from:]), from, len(text))
 }
 
@@ -246,7 +251,7 @@ func (t *Token) appendPlain(dst []byte, b *message.Batch, i int, o RenderOptions
 		out = jsontext.RespellNumbers(out, len(dst), jsontext.AppendNumber)
 	}
 
-	if escape && (t.quoted || o.Quoted) {
+	if escape && t.quoted {
 		out = slices.Delete(jsontext.AppendEscaped(out, out[len(dst):]), len(dst), len(out))
 	}
 

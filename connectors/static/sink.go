@@ -8,17 +8,19 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 func (c *Config) openWriter(_ context.Context, claim connectors.Claim) (connectors.Writer, error) {
-	return &writer{config: c, names: slices.Sorted(maps.Keys(c.Metadata)), identity: claim.Identity()}, nil
+	options := route.RenderOptions{JSON: c.escapes, ShortNumbers: true, Identity: claim.Identity()}
+	return &writer{config: c, names: slices.Sorted(maps.Keys(c.Metadata)), options: options}, nil
 }
 
 // writer is a connectors.ReplyWriter and a connectors.ConcurrentWriter.
 type writer struct {
-	config   *Config
-	names    []string // of the metadata, sorted
-	identity message.Identity
+	config  *Config
+	names   []string // of the metadata, sorted
+	options route.RenderOptions
 }
 
 func (*writer) Write(context.Context, *message.Batch, int, int) error { return nil }
@@ -26,7 +28,7 @@ func (*writer) Write(context.Context, *message.Batch, int, int) error { return n
 func (w *writer) WriteReply(_ context.Context, batch *message.Batch, i, j int, replies *message.Batch) error {
 	var text, quoted []byte
 	for ; i < j; i++ {
-		text = w.config.body.appendReply(text[:0], batch, i, w.identity)
+		text, _ = w.config.body.Append(text[:0], batch, i, w.options) // missing values are empty
 		reply := text
 		if !w.config.Raw {
 			quoted = jsontext.AppendString(quoted[:0], text)

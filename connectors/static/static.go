@@ -25,7 +25,8 @@ type Config struct {
 	Raw      bool              `yaml:"raw" doc:"In a reply: send the body unchanged instead of as a JSON string; inputs ignore it"`
 	Metadata map[string]string `yaml:"metadata" doc:"Metadata of every record"`
 
-	body *body
+	body    *route.Template
+	escapes bool // values in body need JSON escapes
 }
 
 // FromScalar reads `static: body`.
@@ -45,13 +46,15 @@ func (*Config) TakesLetters(any) *route.ConfigError {
 }
 
 // Validate compiles the body.
-func (c *Config) Validate(side route.Side) (errs []error) {
+func (c *Config) Validate(side route.Side) []error {
+	c.escapes = c.isJSON() && (c.Raw || side == route.Input)
+
 	var err error
-	if c.body, err = compileBody(c.Body, c.isJSON() && (c.Raw || side == route.Input), side); err != nil {
-		errs = append(errs, err)
+	if c.body, err = route.CompileBody(c.Body, c.escapes); err != nil {
+		return []error{fmt.Errorf("body: %w", err)}
 	}
 
-	return errs
+	return nil
 }
 
 // isJSON reports whether values in the body need escapes. Without a content type, a body that looks
@@ -79,7 +82,7 @@ func Type() connectors.Type {
 			},
 			Source: func(config any) route.SourceCapabilities {
 				c, _ := config.(*Config)
-				random := c != nil && c.body != nil && c.body.random
+				random := c != nil && c.body != nil && c.body.IsRandom()
 				why := ""
 				if random {
 					why = "the body has generated values, which change when a record is generated again"
@@ -132,26 +135,24 @@ func (s *source) Open(_ context.Context, claim connectors.Claim) (connectors.Rea
 		}
 	}
 
-	text, fixed := s.config.body.constantText()
+	body := s.config.body
+	text := body.AppendGenerated(nil, math.MaxInt32) // a sample, if records differ
 	r := &reader{
 		body:  text,
 		meta:  s.config.Metadata,
 		names: slices.Sorted(maps.Keys(s.config.Metadata)),
 		pool:  message.NewPool(claim.Budget, batchBytes),
-		limit: int64(claim.Spec.BatchSize),
+		limit: int64(min(claim.Spec.BatchSize, max(1, batchBytes/(len(text)+1)))),
 		end:   math.MaxInt64,
 		next:  n,
 	}
-	// A batch has as many records as fit, but at least one. With exit_on_empty the input
-	// has one batch in all. A run that resumes inside it emits the rest.
-	if !fixed {
-		r.generated = s.config.body
-		text = r.generated.append(nil, math.MaxInt32)
+	if body.HasGenerated() {
+		r.generated = body
 	}
 
-	r.limit = min(r.limit, max(1, int64(batchBytes/(len(text)+1))))
+	// As in mq-bridge, a drain has batch_size records, even if they need several batches.
 	if claim.Spec.ExitOnEmpty {
-		r.end = r.limit
+		r.end = int64(claim.Spec.BatchSize)
 	}
 
 	r.framed = len(r.names) == 0 && !bytes.ContainsRune(text, '\n')
@@ -164,7 +165,7 @@ func (s *source) Close() error                { return nil }
 
 type reader struct {
 	body      []byte
-	generated *body // replaces body if records differ
+	generated *route.Template // replaces body if records differ
 	meta      map[string]string
 	names     []string // of meta, sorted
 	framed    bool
@@ -198,7 +199,7 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 	for range min(r.limit, r.end-r.next) {
 		off := len(batch.Arena)
 		if r.generated != nil {
-			batch.Arena = r.generated.append(batch.Arena, r.next)
+			batch.Arena = r.generated.AppendGenerated(batch.Arena, r.next)
 		} else {
 			batch.Arena = append(batch.Arena, r.body...)
 		}

@@ -2,6 +2,7 @@ package static
 
 import (
 	"log/slog"
+	"strings"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -138,5 +139,25 @@ func BenchmarkRead(b *testing.B) {
 		}
 
 		m.Release()
+	}
+}
+
+func TestADrainOfLargeRecordsHasBatchSizeOfThem(t *testing.T) {
+	reader, err := newSource(t, &Config{Body: strings.Repeat("x", batchBytes/2)}).Open(t.Context(), connectors.Claim{
+		Spec: &route.Spec{BatchSize: 5, ExitOnEmpty: true}, Budget: message.NewBudget(1 << 20),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	defer reader.Close()
+	records := 0
+	for batch, err := reader.Read(t.Context()); err == nil; batch, err = reader.Read(t.Context()) {
+		records += batch.Len()
+		batch.Release()
+	}
+
+	if records != 5 {
+		t.Errorf("got %d records, want 5", records)
 	}
 }
