@@ -117,22 +117,16 @@ func (d *decoder) checkVariables(n *node) {
 		return
 	}
 
-	rest := n.text
-	for {
-		_, after, found := strings.Cut(rest, "${env:")
-		if !found {
-			break
+	for _, rest := range strings.Split(n.text, "${")[1:] {
+		inner, _, _ := strings.Cut(rest, "}")
+		token, _ := parseToken(inner) // the template reports mistakes
+		if token.Namespace != "env" || token.Selector == "" {
+			continue
 		}
 
-		name, _, _ := strings.Cut(after, "}")
-		name, _, _ = strings.Cut(name, "|")
-		if err := d.access.CheckVariable(strings.TrimSpace(name)); err != nil {
-			var denied *access.Denied
-			errors.As(err, &denied)
+		if denied, ok := errors.AsType[*access.Denied](d.access.CheckVariable(token.Selector)); ok {
 			d.fail(n, "", denied.Reason, denied.Hint)
 		}
-
-		rest = after
 	}
 
 	for _, item := range n.items {
