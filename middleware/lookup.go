@@ -127,7 +127,7 @@ func (e *LookupEntry) compile() (err error) {
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(e.Metadata)) {
-		value, err := route.CompileBody(e.Metadata[name], false)
+		value, err := route.CompileBody(e.Metadata[name])
 		if err != nil {
 			return fail("metadata."+name, err.Error(), "")
 		}
@@ -137,7 +137,7 @@ func (e *LookupEntry) compile() (err error) {
 
 	if e.Payload != "" {
 		e.isJSON = strings.IndexAny(strings.TrimSpace(e.Payload), "{[") == 0
-		if e.payload, err = route.CompileBody(e.Payload, e.isJSON); err != nil {
+		if e.payload, err = route.CompileBody(e.Payload); err != nil {
 			return fail("payload", err.Error(), "")
 		}
 	}

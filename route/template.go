@@ -59,11 +59,11 @@ func CompileTemplateEnv(s string, env LookupEnv) (*Template, error) {
 	return t, err
 }
 
-// CompileBody compiles the template of a request or a reply, which may have generated values.
-// If isJSON is set, variables are escaped as by RenderOptions.JSON.
-func CompileBody(s string, isJSON bool) (*Template, error) { return compileTemplate(s, osEnv, isJSON) }
+// CompileBody compiles the template of a request or a reply. It may have generated values. As in
+// mq-bridge, a token that is never closed is text, and one without a name is empty.
+func CompileBody(s string) (*Template, error) { return compileTemplate(s, osEnv, true) }
 
-func compileTemplate(s string, env LookupEnv, isJSON bool) (*Template, error) {
+func compileTemplate(s string, env LookupEnv, isBody bool) (*Template, error) {
 	t := &Template{}
 	quoted := false
 	literal := func(text string) {
@@ -89,7 +89,7 @@ func compileTemplate(s string, env LookupEnv, isJSON bool) (*Template, error) {
 
 		end := strings.IndexByte(s[i:], '}')
 		if end < 0 {
-			if inner, _, _ := strings.Cut(s[i+2:], ":"); isNamespace(inner) {
+			if inner, _, _ := strings.Cut(s[i+2:], ":"); isNamespace(inner) && !isBody {
 				return nil, fmt.Errorf("template: %s is never closed", s[i:])
 			}
 
@@ -102,13 +102,12 @@ func compileTemplate(s string, env LookupEnv, isJSON bool) (*Template, error) {
 		token, err := t.compileToken(s[i+2:end], env)
 		switch {
 		case errors.Is(err, errNotToken):
-			literal("${")
-			s = s[i+2:]
-			continue
+			literal(s[i : end+1])
+		case errors.Is(err, errEmptyName) && isBody:
 		case err != nil:
 			return nil, fmt.Errorf("template: %w", err)
 		case token.Namespace == "env":
-			text, _ := token.appendText(nil, nil, 0, RenderOptions{JSON: isJSON})
+			text, _ := token.appendText(nil, nil, 0, RenderOptions{})
 			literal(string(text))
 		default:
 			token.quoted = quoted

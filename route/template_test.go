@@ -50,7 +50,7 @@ func TestTemplateAppend(t *testing.T) {
 		"${other:n} ${X} ${":           {"${other:n} ${X} ${", true},
 		"${env:REGION}":                {"eu", true},
 		"${ payload : n }":             {"1.50", true},
-		"a${other:${payload:n}}":       {"a${other:1.50}", true},
+		"a${other:${payload:n}}":       {"a${other:${payload:n}}", true},
 		"${payload:n}${metadata:kind}": {"1.50k1", true},
 	} {
 		tpl, err := route.CompileTemplateEnv(text, env("REGION", "eu"))

@@ -98,6 +98,8 @@ type Token struct {
 // errNotToken: a namespace that is not ours; templates leave such text alone.
 var errNotToken = errors.New("not a token")
 
+var errEmptyName = errors.New("the name is empty")
+
 // parseToken splits the text between "${" and "}". It checks only the part after "|".
 func parseToken(text string) (Token, error) {
 	name, filter, piped := strings.Cut(text, "|")
@@ -116,12 +118,12 @@ func (t *Template) compileToken(s string, env LookupEnv) (Token, error) {
 	token, err := parseToken(s)
 	ns := token.Namespace
 	switch {
-	case !isNamespace(ns), ns != "payload" && !strings.Contains(s, ":"):
+	case !isNamespace(ns), ns == "partition", ns != "payload" && !strings.Contains(s, ":"):
 		return Token{}, errNotToken
 	case err != nil, token.Selector == "" && ns == "payload":
 		return token, err
-	case token.Selector == "":
-		return Token{}, fmt.Errorf("${%s}: the name is empty", s)
+	case token.Selector == "" && ns != "env" && ns != "gen":
+		return Token{}, fmt.Errorf("${%s}: %w", s, errEmptyName)
 	}
 
 	switch ns {

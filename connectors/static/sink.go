@@ -12,7 +12,7 @@ import (
 )
 
 func (c *Config) openWriter(_ context.Context, claim connectors.Claim) (connectors.Writer, error) {
-	options := route.RenderOptions{JSON: c.escapes, ShortNumbers: true, Identity: claim.Identity()}
+	options := route.RenderOptions{JSON: c.Raw && c.isJSON(), ShortNumbers: true, Identity: claim.Identity()}
 	return &writer{config: c, names: slices.Sorted(maps.Keys(c.Metadata)), options: options}, nil
 }
 

@@ -25,8 +25,7 @@ type Config struct {
 	Raw      bool              `yaml:"raw" doc:"In a reply: send the body unchanged instead of as a JSON string; inputs ignore it"`
 	Metadata map[string]string `yaml:"metadata" doc:"Metadata of every record"`
 
-	body    *route.Template
-	escapes bool // values in body need JSON escapes
+	body *route.Template
 }
 
 // FromScalar reads `static: body`.
@@ -46,11 +45,9 @@ func (*Config) TakesLetters(any) *route.ConfigError {
 }
 
 // Validate compiles the body.
-func (c *Config) Validate(side route.Side) []error {
-	c.escapes = c.isJSON() && (c.Raw || side == route.Input)
-
+func (c *Config) Validate(route.Side) []error {
 	var err error
-	if c.body, err = route.CompileBody(c.Body, c.escapes); err != nil {
+	if c.body, err = route.CompileBody(c.Body); err != nil {
 		return []error{fmt.Errorf("body: %w", err)}
 	}
 
