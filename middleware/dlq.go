@@ -40,8 +40,12 @@ func (c *DLQConfig) Validate(route.Side) (errs []error) {
 	return errs
 }
 
-// Remarks warns about middlewares without an effect.
+// Remarks warns about middlewares without an effect, and about a format that can't keep all letters.
 func (c *DLQConfig) Remarks(route.Side) (remarks []string) {
+	if output, ok := c.Endpoint.Config.(interface{ IsCSV() bool }); ok && output.IsCSV() {
+		remarks = append(remarks, "csv keeps neither the reason of a dead letter nor fields without a column, and a letter that isn't a JSON object stops the route (use format: normal)")
+	}
+
 	for _, m := range c.Endpoint.Middlewares {
 		if slices.Contains(letterWriteRules, m.Type) {
 			remarks = append(remarks, m.Type+" has no effect on a dlq: the route retries until its dead letters are stored")

@@ -273,15 +273,15 @@ func TestARouteWithADLQIsAsGoodAsItsWeakerLeg(t *testing.T) {
 func TestADLQThatCannotHoldALetterIsRefusedBeforeTheFirstBadRecord(t *testing.T) {
 	t.Parallel()
 	for letters, says := range map[string]string{
-		`{path: dead.csv, format: csv}`:                   "output.dlq.file.format: cannot hold dead letters: csv",
-		`{path: parts, name_by: source_position}`:         "output.dlq.file.name_by: cannot hold",
-		`{path: dead.jsonl.gz}`:                           "output.dlq.file.compression: cannot hold",
-		`{path: dead.jsonl, compression: zstd}`:           "output.dlq.file.compression: cannot hold",
-		`{path: ./x/../out.jsonl}`:                        "output.dlq.file.path: cannot hold dead letters: the route appends",
-		`{path: dead.jsonl}`:                              "",
-		`{path: dead.jsonl, format: json}`:                "",
-		`{path: "-"}`:                                     "",
-		`{path: "dead-${partition}.jsonl", fsync: "off"}`: "",
+		`{path: dead.csv, format: csv, csv: {header: false}}`: "output.dlq.file.csv.header: cannot hold dead letters",
+		`{path: parts, name_by: source_position}`:             "output.dlq.file.name_by: cannot hold",
+		`{path: dead.jsonl.gz}`:                               "output.dlq.file.compression: cannot hold",
+		`{path: dead.jsonl, compression: zstd}`:               "output.dlq.file.compression: cannot hold",
+		`{path: ./x/../out.jsonl}`:                            "output.dlq.file.path: cannot hold dead letters: the route appends",
+		`{path: dead.jsonl}`:                                  "",
+		`{path: dead.jsonl, format: json}`:                    "",
+		`{path: "-"}`:                                         "",
+		`{path: "dead-${partition}.jsonl", fsync: "off"}`:     "",
 	} {
 		text := "input: {static: x}\noutput:\n  file: {path: out.jsonl}\n  middlewares: [{dlq: {endpoint: {file: " + letters + "}}}]\n"
 		_, err := route.Decode("r.yaml", []byte(text), builtin.Registry(), route.Options{})

@@ -1,10 +1,11 @@
 package file
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -29,6 +30,8 @@ type deadLetterWriter struct {
 	encoder *format.Encoder
 	buffer  []byte
 	closed  atomic.Bool
+	// inspected is the csv file as it was before the last write, if its records were complete.
+	inspected os.FileInfo
 }
 
 // TakesLetters says why this file cannot hold the dead letters of a route with the given output. It
@@ -43,8 +46,8 @@ func (c *Config) TakesLetters(output any) *route.ConfigError {
 		return refuse("name_by", "parts are named after all records of a range", "leave name_by out")
 	case compression != codec.None:
 		return refuse("compression", "several writers cannot share a compressed file", "leave compression out, and .gz, .zst and .lz4")
-	case c.contentFormat().Name() == format.CSV:
-		return refuse("format", "csv cannot hold the error of a letter", "use format: normal, which keeps metadata")
+	case c.IsCSV() && !c.CSV.Header && len(c.CSV.Columns) == 0:
+		return refuse("csv.header", "several writers cannot agree on the columns without a header", "set csv.columns")
 	case ok && out.NameBy != "source_position" && !isStdout(c.Path) && absolutePath(c.Path) == absolutePath(out.Path):
 		return refuse("path", "the route appends its records to it", "give the dlq its own file")
 	}
@@ -86,17 +89,13 @@ func (w *deadLetterWriter) Write(ctx context.Context, b *message.Batch, i, j int
 		return connectors.Permanent(fmt.Errorf("file sink: %s cannot hold dead letters: a route appends its records to it", w.path), "give the dlq its own file")
 	}
 
-	var refused *connectors.RowsError
-	// appendLocked uses this delimiter only to end an unfinished record of another program.
-	w.buffer = append(w.buffer[:0], w.encoder.Delimiter()...)
-	if w.buffer, refused = w.encoder.Append(w.buffer, b, i, j); len(w.buffer) > len(w.encoder.Delimiter()) {
-		if err := w.appendLocked(ctx, w.buffer); err != nil {
-			return classifyError(fmt.Errorf("file sink: route %s partition %s: append to %s: %w", w.claim.Route, w.claim.Partition.ID, w.path, err))
-		}
-	}
-
+	refused, err := w.appendLetters(ctx, b, i, j)
 	if cap(w.buffer) > 4*writeBytes {
 		w.buffer = nil
+	}
+
+	if err != nil {
+		return classifyError(fmt.Errorf("file sink: route %s partition %s: append to %s: %w", w.claim.Route, w.claim.Partition.ID, w.path, err))
 	}
 
 	if refused != nil {
@@ -106,27 +105,51 @@ func (w *deadLetterWriter) Write(ctx context.Context, b *message.Batch, i, j int
 	return nil
 }
 
-// appendLocked appends p to the file. It skips the delimiter at the beginning of p if the file ends
-// with one.
-func (w *deadLetterWriter) appendLocked(ctx context.Context, p []byte) (err error) {
+// appendLetters encodes messages [i, j) under the lock, because the file decides about the columns of csv.
+func (w *deadLetterWriter) appendLetters(ctx context.Context, b *message.Batch, i, j int) (refused *connectors.RowsError, err error) {
 	f, created, err := w.openFile()
 	if err != nil {
-		return err
+		return nil, err
 	}
 
-	defer func() {
-		if cerr := f.Close(); err == nil {
-			err = cerr
-		}
-	}()
-	for {
-		ok, err := tryLock(f)
-		if err != nil {
-			return err
-		}
+	defer func() { err = cmp.Or(err, f.Close()) }()
+	if err := w.lockFile(ctx, f); err != nil {
+		return nil, err
+	}
 
-		if ok {
-			break
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+
+	inRecord, err := w.continueFile(f, info)
+	if err != nil {
+		return nil, err
+	}
+
+	w.buffer = w.buffer[:0]
+	if inRecord {
+		w.buffer = append(w.buffer, w.encoder.Delimiter()...) // ends the record of another program
+	}
+
+	w.buffer, refused = w.encoder.Append(w.buffer, b, i, j)
+	if _, err := f.Write(w.buffer); err != nil {
+		// The disk may be full. Remove the incomplete record.
+		return nil, errors.Join(err, f.Truncate(info.Size()))
+	}
+
+	hook.At("append.written")
+	if err := datasync(f); err != nil || !created {
+		return refused, err
+	}
+
+	return refused, durable.SyncDir(filepath.Dir(w.path))
+}
+
+func (w *deadLetterWriter) lockFile(ctx context.Context, f *os.File) error {
+	for {
+		if ok, err := tryLock(f); ok || err != nil {
+			return err
 		}
 
 		if err := wait.Sleep(ctx, lockPoll); err != nil {
@@ -137,36 +160,35 @@ func (w *deadLetterWriter) appendLocked(ctx context.Context, p []byte) (err erro
 			return os.ErrClosed
 		}
 	}
+}
 
-	st, err := f.Stat()
-	if err != nil {
-		return err
+// continueFile prepares the encoder for the file, and reports whether the file ends inside a record.
+func (w *deadLetterWriter) continueFile(f *os.File, info os.FileInfo) (inRecord bool, err error) {
+	size := info.Size()
+	if size == 0 {
+		w.encoder.StartFile()
+		return false, nil
 	}
 
-	last := make([]byte, min(st.Size(), int64(len(w.encoder.Delimiter()))))
-	if _, err := f.ReadAt(last, st.Size()-int64(len(last))); err != nil {
-		return err
+	from := max(0, size-int64(len(w.encoder.Delimiter())))
+	if w.sink.cfg.IsCSV() {
+		// A line end may be inside quotes, so csv is read from the last known end of a record.
+		if from = 0; os.SameFile(w.inspected, info) && w.inspected.Size() < size {
+			from = w.inspected.Size()
+		}
 	}
 
-	if len(last) == 0 || bytes.Equal(last, w.encoder.Delimiter()) {
-		p = p[len(w.encoder.Delimiter()):]
+	inRecord, inQuotes, err := w.encoder.InspectEnd(io.NewSectionReader(f, from, size-from))
+	switch {
+	case err != nil:
+		return false, err
+	case inQuotes:
+		return false, connectors.Permanent(errors.New("the file ends inside a quoted field"), "remove its last row, or move the file away")
+	case !inRecord:
+		w.inspected = info
 	}
 
-	if _, err := f.Write(p); err != nil {
-		// The disk may be full. Remove the incomplete record.
-		return errors.Join(err, f.Truncate(st.Size()))
-	}
-
-	hook.At("append.written")
-	if err := datasync(f); err != nil {
-		return err
-	}
-
-	if created {
-		return durable.SyncDir(filepath.Dir(w.path))
-	}
-
-	return nil
+	return inRecord, w.encoder.ContinueFile(w.path, io.NewSectionReader(f, 0, size), format.Columns{})
 }
 
 func (w *deadLetterWriter) openFile() (f *os.File, created bool, err error) {

@@ -2,6 +2,7 @@ package file
 
 import (
 	"context"
+	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -10,13 +11,8 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// The output holds the lock on the file while the route runs. Dead letters that wait for it would
-// wait for their own run.
-func TestDeadLettersIntoTheFileOfTheOutputAreAnErrorAndNoDeadlock(t *testing.T) {
-	t.Parallel()
-	cfg := Config{Path: filepath.Join(t.TempDir(), "out.jsonl")}
-	out := openAppender(t, cfg, ordersClaim(1))
-	put(t, out, "a")
+func openLetterWriter(t *testing.T, cfg Config) connectors.PlainWriter {
+	t.Helper()
 	s, err := newSink(&cfg, connectors.Site{Spec: &route.Spec{}})
 	must(t, err)
 	claim := ordersClaim(1)
@@ -25,10 +21,54 @@ func TestDeadLettersIntoTheFileOfTheOutputAreAnErrorAndNoDeadlock(t *testing.T) 
 	must(t, err)
 	w, err := p.Open(t.Context(), claim)
 	must(t, err)
-	defer w.Close()
+	t.Cleanup(func() { _ = w.Close() })
+	return w.(connectors.PlainWriter)
+}
+
+func TestWritersOfDeadLettersShareTheHeaderOfACSVFile(t *testing.T) {
+	t.Parallel()
+	cfg := Config{Path: filepath.Join(t.TempDir(), "dead.csv"), Format: "csv", CSV: CSVConfig{Header: true}}
+	first, second := openLetterWriter(t, cfg), openLetterWriter(t, cfg)
+	write := func(w connectors.PlainWriter, payload string) error {
+		return w.Write(t.Context(), batchOf(payload), 0, 1)
+	}
+	expect := func(want string) {
+		t.Helper()
+		if got, _ := os.ReadFile(cfg.Path); string(got) != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+
+	must(t, write(first, `{"a":1,"b":"x\ny"}`))
+	must(t, write(second, `{"b":2,"a":3}`))
+	must(t, write(first, `{"b":4}`))
+	expect("a,b\n1,\"x\ny\"\n3,2\n,4\n")
+
+	must(t, os.Rename(cfg.Path, cfg.Path+".1"))
+	must(t, write(second, `{"c":5}`))
+	expect("c\n5\n")
+
+	// A crash cut a row after a line end in its quotes. The next letter would become part of that field.
+	const torn = "c\n5\n\"x\n"
+	must(t, os.WriteFile(cfg.Path, []byte(torn), 0o600))
+	if err := write(first, `{"c":6}`); connectors.Classify(err) != connectors.ClassPermanent {
+		t.Errorf("got %v", err)
+	}
+
+	expect(torn)
+}
+
+// The output holds the lock on the file while the route runs. Dead letters that wait for it would
+// wait for their own run.
+func TestDeadLettersIntoTheFileOfTheOutputAreAnErrorAndNoDeadlock(t *testing.T) {
+	t.Parallel()
+	cfg := Config{Path: filepath.Join(t.TempDir(), "out.jsonl")}
+	out := openAppender(t, cfg, ordersClaim(1))
+	put(t, out, "a")
+	w := openLetterWriter(t, cfg)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
-	if err := w.(connectors.PlainWriter).Write(ctx, batchOf("bad"), 0, 1); connectors.Classify(err) != connectors.ClassPermanent {
+	if err := w.Write(ctx, batchOf("bad"), 0, 1); connectors.Classify(err) != connectors.ClassPermanent {
 		t.Errorf("%v", err)
 	}
 }

@@ -145,7 +145,7 @@ func TestDeadLettersOfSeveralPartitions(t *testing.T) {
 		t.Errorf("left: %q", left)
 	}
 
-	for _, cfg := range []Config{{Path: path, NameBy: "source_position"}, {Path: path + ".gz"}, {Path: path, Format: "csv", CSV: CSVConfig{Header: true}}} {
+	for _, cfg := range []Config{{Path: path, NameBy: "source_position"}, {Path: path + ".gz"}, {Path: path, Format: "csv"}} {
 		s, err := newSink(&cfg, connectors.Site{Spec: &route.Spec{}})
 		must(t, err)
 		p, err := s.Prepare(t.Context(), connectors.Partition{})
