@@ -45,6 +45,10 @@ func (c schemaConverter) convertSchema(schema any) any {
 	for keyword, v := range m {
 		switch keyword {
 		case "examples": // no effect, and often not the list that it must be
+		case "$schema": // other dialects, such as that of OpenAPI, would have to be downloaded
+			if draft, _ := v.(string); strings.Contains(draft, "//json-schema.org/") {
+				out[keyword] = v
+			}
 		case "enum", "const", "default", "nullable":
 			out[keyword] = v
 		case "properties", "patternProperties", "$defs", "definitions", "dependentSchemas", "dependencies":

@@ -384,20 +384,21 @@ func TestTransformSchemaFile(t *testing.T) {
 func TestTransformRefusesAtLoad(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		`transform: {maping: {a: 1}}`:                         `did you mean "mapping"?`,
-		`transform: {mapping: x}`:                             "must be a mapping",
-		`transform: {mapping: {a: {b: "${payload:x..y}"}}}`:   "mapping.a.b: template: ${payload:x..y}",
-		`transform: {mapping: {a: "${message:id}"}}`:          "mqb.id",
-		`transform: {mapping: {a: "$.x[y]"}}`:                 "write places in a list as [0]",
-		`transform: {mapping: {a: "$.x..y"}}`:                 "a part of the path is empty",
-		`transform: {mapping: {a.: id}}`:                      "empty part",
-		`transform: {mapping: {a: {path: x, required: 5}}}`:   "must be true or false",
-		`transform: {expression: "{a: }"}`:                    "expression: character",
-		`transform: {schema: {type: objekt}}`:                 "/type",
-		`transform: {schema: {$ref: "http://x/y"}}`:           "outside of the schema",
-		`transform: {schema: {$ref: "file:///etc/passwd"}}`:   "outside of the schema",
-		`transform: {schema: {type: object}, schema_file: x}`: "cannot be combined with schema",
-		`transform: {schema: {type: object}, on_error: drop}`: "not one of reject, pass_through",
+		`transform: {maping: {a: 1}}`:                                `did you mean "mapping"?`,
+		`transform: {mapping: x}`:                                    "must be a mapping",
+		`transform: {mapping: {a: {b: "${payload:x..y}"}}}`:          "mapping.a.b: template: ${payload:x..y}",
+		`transform: {mapping: {a: "${message:id}"}}`:                 "mqb.id",
+		`transform: {mapping: {a: "$.x[y]"}}`:                        "write places in a list as [0]",
+		`transform: {mapping: {a: "$.x..y"}}`:                        "a part of the path is empty",
+		`transform: {mapping: {a.: id}}`:                             "empty part",
+		`transform: {mapping: {a: {path: x, required: 5}}}`:          "must be true or false",
+		`transform: {expression: "{a: }"}`:                           "expression: character",
+		`transform: {schema: {type: objekt}}`:                        "/type",
+		`transform: {schema: {properties: {k: {pattern: "(?!z)"}}}}`: "not a valid JSON schema: at '/properties/k/pattern'",
+		`transform: {schema: {$ref: "http://x/y"}}`:                  "outside of the schema",
+		`transform: {schema: {$ref: "file:///etc/passwd"}}`:          "outside of the schema",
+		`transform: {schema: {type: object}, schema_file: x}`:        "cannot be combined with schema",
+		`transform: {schema: {type: object}, on_error: drop}`:        "not one of reject, pass_through",
 	} {
 		if got := refused(t, "input", text); !strings.Contains(got, want) {
 			t.Errorf("%s: got %s, want %q", text, got, want)

@@ -80,7 +80,14 @@ func compileSchema(schema any) (*jsonschema.Schema, error) {
 		return nil, err
 	}
 
-	return c.Compile(schemaURL)
+	compiled, err := c.Compile(schemaURL)
+	if invalid, ok := errors.AsType[*jsonschema.SchemaValidationError](err); ok {
+		if v, ok := errors.AsType[*jsonschema.ValidationError](invalid.Err); ok {
+			return nil, fmt.Errorf("not a valid JSON schema: %w", deepestCause(v))
+		}
+	}
+
+	return compiled, err
 }
 
 // apply appends the converted record src to dst.
@@ -482,16 +489,21 @@ func (t *tree) setDefault(p *jsonschema.Schema, path string) error {
 
 func first(t *tree, _ int) *tree { return t }
 
-// describeViolation returns the most specific error of the library. It omits the values
-// that the error texts of the library contain (invariant 11).
-func describeViolation(v *jsonschema.ValidationError) error {
+// deepestCause returns the most specific error of the library.
+func deepestCause(v *jsonschema.ValidationError) *jsonschema.ValidationError {
 	for len(v.Causes) > 0 {
-		// The deepest error is the most specific one.
 		v = slices.MaxFunc(v.Causes, func(a, b *jsonschema.ValidationError) int {
 			return cmp.Compare(len(a.InstanceLocation), len(b.InstanceLocation))
 		})
 	}
 
+	return v
+}
+
+// describeViolation says why a record fails the schema. It omits the values that the error texts of
+// the library contain (invariant 11).
+func describeViolation(v *jsonschema.ValidationError) error {
+	v = deepestCause(v)
 	field := strings.Join(v.InstanceLocation, ".")
 	switch k := v.ErrorKind.(type) {
 	case *kind.Type:
