@@ -186,7 +186,7 @@ type EndpointType struct {
 	// endpoint is written name:?key=value.
 	URIs []URI
 	// Reserved lists keys of mq-bridge that are not supported yet. A value without an
-	// effect is accepted: "shared=true|false".
+	// effect is accepted: "server_protocol=auto". "shared=*" accepts all values.
 	Reserved []string
 }
 

@@ -43,7 +43,7 @@ func routePage(types Types) string {
 	p.row("`output`", "an endpoint", "`null`", "Where records go. Without an output they are discarded.")
 	p.writeFields(reflect.TypeFor[routeKeys](), "")
 	p.writeUnsupported("Keys", reservedNames(unsupportedRouteKeys))
-	p.text("\nKeys without an effect: `" + strings.Join(reservedNames(tuningRouteKeys), "`, `") + "`.")
+	p.writeIgnored(tuningRouteKeys)
 	p.text("\n" + storesDocument(types))
 
 	p.text("\n## Endpoints\n\n| Endpoint | Use |\n|---|---|")
@@ -146,7 +146,14 @@ func (p *page) writeConfig(name string, config any, reserved []string) {
 		p.writeFields(t, "")
 	}
 
-	p.writeUnsupported("Keys", reservedNames(reserved))
+	p.writeUnsupported("Keys", reservedNames(slices.DeleteFunc(slices.Clone(reserved), isIgnored)))
+	p.writeIgnored(slices.DeleteFunc(slices.Clone(reserved), func(key string) bool { return !isIgnored(key) }))
+}
+
+func (p *page) writeIgnored(reserved []string) {
+	if len(reserved) > 0 {
+		p.text("\nKeys without an effect: " + codeList(reservedNames(reserved)) + ".")
+	}
 }
 
 func (p *page) writeUnsupported(what string, names []string) {

@@ -189,8 +189,11 @@ func (d *decoder) decodeStruct(n *node, v reflect.Value, path string, reserved, 
 	sortEntries(n, func(key string) int { return byKey[key] })
 }
 
+// anyValue marks a reserved key that never has an effect: "shared=*".
+const anyValue = "*"
+
 // reservedKey splits an entry of Reserved into the name and the values without an
-// effect: "shared=true|false".
+// effect: "server_protocol=auto".
 func reservedKey(reserved string) (name string, harmless []string) {
 	name, values, found := strings.Cut(reserved, "=")
 	if found {
@@ -199,6 +202,8 @@ func reservedKey(reserved string) (name string, harmless []string) {
 
 	return name, harmless
 }
+
+func isIgnored(reserved string) bool { return strings.HasSuffix(reserved, "="+anyValue) }
 
 func reservedNames(reserved []string) []string {
 	names := make([]string, len(reserved))
@@ -213,7 +218,8 @@ func reservedNames(reserved []string) []string {
 func isHarmless(e *entry, reserved []string) bool {
 	return slices.ContainsFunc(reserved, func(r string) bool {
 		name, values := reservedKey(r)
-		return name == e.key && (e.value.kind == nullNode || e.value.kind == scalarNode && slices.Contains(values, e.value.text))
+		isListed := e.value.kind == scalarNode && slices.Contains(values, e.value.text)
+		return name == e.key && (e.value.kind == nullNode || isListed || isIgnored(r))
 	})
 }
 

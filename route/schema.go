@@ -157,9 +157,14 @@ func allowHarmless(config object, reserved []string) {
 			values = append(values, v)
 		}
 
+		property := object{"enum": values, "description": "Not supported yet."}
+		if isIgnored(r) {
+			property = object{"description": "Has no effect."}
+		}
+
 		for _, f := range forms {
 			if p, ok := f.(object)["properties"].(object); ok {
-				p[name] = object{"enum": values, "description": "Not supported yet."}
+				p[name] = property
 			}
 		}
 	}

@@ -95,7 +95,8 @@ func Type() connectors.Type {
 					Condition: "rows are inserted in the order of cursor_column, and no merge removes rows that share a value while they are read",
 				}
 			},
-			Sink: sinkCapabilities,
+			Sink:     sinkCapabilities,
+			Reserved: []string{"checkpoint_store"},
 		},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			client, err := newClient(config.(*Config), site.Spec)

@@ -64,9 +64,13 @@ func (c *Config) startsAtEnd() bool {
 	return (c.Mode == "subscribe" || c.Mode == "group_subscribe" && c.ReadFromTail) && !isPipe(c.Path)
 }
 
-// Remarks warns about read_from_tail without an effect, and about CSV files that are not read or
+// Remarks warns about keys without an effect, and about CSV files that are not read or
 // written as CSV. An explicit format other than the default shows that this is intended.
 func (c *Config) Remarks(side route.Side) []string {
+	if c.Delete && side == route.Output {
+		return []string{"delete has no effect on an output"}
+	}
+
 	if c.ReadFromTail && c.Mode == "consume" {
 		return []string{"read_from_tail has no effect with mode: consume (use mode: subscribe)"}
 	}
@@ -112,14 +116,6 @@ func (c *Config) Validate(side route.Side) []error {
 		bad("permissions", "%v", err)
 	}
 
-	if c.Delete && (c.Mode == "subscribe" || c.Mode == "group_subscribe") {
-		bad("delete", "would take the file away from other subscribers (use mode: consume)")
-	} else if c.Delete && side == route.Output {
-		bad("delete", "is for sources")
-	} else if c.Delete && isPipe(c.Path) {
-		bad("delete", "is for files, not for a pipe")
-	}
-
 	if side == route.Output {
 		switch c.NameBy {
 		case "source_position":
@@ -132,6 +128,12 @@ func (c *Config) Validate(side route.Side) []error {
 		}
 
 		return errs
+	}
+
+	if c.Delete && (c.Mode == "subscribe" || c.Mode == "group_subscribe") {
+		bad("delete", "would take the file away from other subscribers (use mode: consume)")
+	} else if c.Delete && isPipe(c.Path) {
+		bad("delete", "is for files, not for a pipe")
 	}
 
 	switch c.Mode {

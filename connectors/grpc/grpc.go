@@ -194,7 +194,7 @@ func Type() connectors.Type {
 			Source:   sourceCapabilities,
 			Sink:     sinkCapabilities,
 			URIs:     []route.URI{{Scheme: "grpc", Driver: true}, {Scheme: "grpcs", Driver: true}},
-			Reserved: []string{"concurrency_limit_per_connection", "initial_connection_window_size", "initial_stream_window_size", "server_streaming=true|false", "shared=true|false"},
+			Reserved: []string{"concurrency_limit_per_connection", "initial_connection_window_size", "initial_stream_window_size", "server_streaming=true|false", "shared=*"},
 		},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			c := config.(*Config)

@@ -137,7 +137,7 @@ func Type() connectors.Type {
 				}
 			},
 			URIs:     []route.URI{{Scheme: "http", Driver: true}, {Scheme: "https", Driver: true}},
-			Reserved: []string{"receive_streamable=false", "server_protocol=auto", "shared=true|false", "stream_response_to", "workers=0"},
+			Reserved: []string{"receive_streamable=false", "server_protocol=auto", "shared=*", "stream_response_to", "workers=0"},
 		},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			return newSource(config.(*Config), site)

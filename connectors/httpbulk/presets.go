@@ -164,12 +164,19 @@ func ShortTypes() []connectors.Type {
 	resolve := func(config any) *Config { return config.(resolver).resolve() }
 	chat := newType("openai_chat", func() any { return new(Chat) }, resolve, `openai_chat: {model: m, prompt: "${payload:text}"}`)
 	chat.Reserved = []string{"cancel_from", "messages_per_request", "stream_to"}
+
+	meilisearch := newType("meilisearch", func() any { return new(Meilisearch) }, resolve, `meilisearch: {url: "http://h:7700", index: i}`)
+	meilisearch.Reserved = []string{
+		"checkpoint_store", "connect_timeout_ms=10000", "cursor_id", "delete_values", "fields", "max_polling_interval_ms", "max_request_bytes", "polling_interval_ms=1000",
+	}
+
+	qdrant := newType("qdrant", func() any { return new(Qdrant) }, resolve, `qdrant: {url: "http://h:6333", collection: c}`)
+	qdrant.Reserved = []string{"checkpoint_store", "cursor_id", "wait=true"}
+
 	return []connectors.Type{
-		chat,
+		chat, meilisearch, qdrant,
 		newType("elasticsearch", func() any { return new(Elasticsearch) }, resolve, `elasticsearch: {url: "http://h:9200", index: i}`),
-		newType("meilisearch", func() any { return new(Meilisearch) }, resolve, `meilisearch: {url: "http://h:7700", index: i}`),
 		newType("openai_embeddings", func() any { return new(Embeddings) }, resolve, `openai_embeddings: {model: m, input: "${payload:text}"}`),
-		newType("qdrant", func() any { return new(Qdrant) }, resolve, `qdrant: {url: "http://h:6333", collection: c}`),
 		newType("typesense", func() any { return new(Typesense) }, resolve, `typesense: {url: "http://h:8108", collection: c}`),
 	}
 }

@@ -27,7 +27,7 @@ import (
 // Config is the configuration of the endpoint.
 type Config struct {
 	URL   string `yaml:"url" alias:"brokers" names:"address" required:"true" doc:"Bootstrap brokers: host:port, separated by commas."`
-	Topic string `yaml:"topic" required:"true" doc:"Name of the topic. An output creates it if it does not exist."`
+	Topic string `yaml:"topic" required:"true" doc:"Name of the topic."`
 
 	ClientID       string           `yaml:"client_id" doc:"Client id for the logs and quotas of the brokers. The default is mqb."`
 	ConnectTimeout time.Duration    `yaml:"connect_timeout" doc:"Maximum time for one attempt to connect." default:"5s"`
@@ -42,6 +42,7 @@ type Config struct {
 	ConsumerOptions [][2]string `yaml:"consumer_options" names:"options" doc:"Inputs: a list of [name, value] pairs with the names of librdkafka: auto.offset.reset, isolation.level, security.protocol, sasl.*, ssl.*."`
 
 	PartitionKey    string      `yaml:"partition_key" doc:"Outputs: the metadata field to use as the record key. The default is the original key of the message, else its id."`
+	CreateTopic     *bool       `yaml:"create_topic" default:"true" doc:"Outputs: create the topic if it does not exist. With false, the route waits for it."`
 	Partitions      *int32      `yaml:"partitions" min:"1" doc:"Outputs: number of partitions if the topic is created. The default is 6."`
 	Transactions    bool        `yaml:"transactions" default:"false" doc:"Outputs: write records and position in one transaction, exactly once. Consumers need isolation.level: read_committed. The user needs access to the topic __mqb_positions, and to transactional ids that begin with mqb-. Kafka 4.3 and 4.4.0 can lose the end of a transaction when a broker restarts (KAFKA-20734), so use 4.2 or a version with the fix."`
 	DelayedAck      bool        `yaml:"delayed_ack" default:"false" doc:"Outputs: accepted for compatibility, without effect. The position always waits for the brokers to confirm the records."`
@@ -121,6 +122,8 @@ func (c *Config) keysOfOtherSide(side route.Side) (keys []string) {
 	return keys
 }
 
+func (c *Config) createsTopic() bool { return c.CreateTopic == nil || *c.CreateTopic }
+
 // settings combines keys and options.
 func (c *Config) settings(side route.Side) (settings, []error) {
 	s := settings{
@@ -161,7 +164,7 @@ func Type() connectors.Type {
 			},
 			Sink:     sinkCapabilities,
 			URIs:     []route.URI{{Scheme: "kafka", Host: "url", Path: "topic"}},
-			Reserved: []string{"shared=true|false"},
+			Reserved: []string{"shared=*"},
 		},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			return newSource(config.(*Config), site.Spec)

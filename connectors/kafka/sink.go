@@ -82,7 +82,7 @@ func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connecto
 // do that at the same time, so "already exists" is not an error.
 func (s *sink) ensureTopic(ctx context.Context, claim connectors.Claim) (*kadm.Client, error) {
 	adm, _, err := s.describeTopic(ctx)
-	if !errors.Is(err, kerr.UnknownTopicOrPartition) {
+	if !errors.Is(err, kerr.UnknownTopicOrPartition) || !s.config.createsTopic() {
 		return adm, err
 	}
 

@@ -697,3 +697,21 @@ func TestMessageIDsStayWhenASmallFileGrowsBetweenRuns(t *testing.T) {
 		t.Errorf("records of two routes have the id %x", first)
 	}
 }
+
+func TestAnOutputThatMayNotCreateItsTopicWaitsForIt(t *testing.T) {
+	t.Parallel()
+	broker, topic := harness.Kafka(t), fmt.Sprint("awaited-", time.Now().UnixNano())
+	s := newTestSink(t, broker.Addr, topic, func(c *Config, _ *route.Spec) { c.CreateTopic = new(false) })
+	if _, err := openSink(t, s); err == nil || !strings.Contains(err.Error(), "the topic does not exist") {
+		t.Fatalf("got %v", err)
+	}
+
+	if _, err := broker.Admin(t).CreateTopic(t.Context(), 1, 1, nil, topic); err != nil {
+		t.Fatal(err)
+	}
+
+	harness.Eventually(t, 30*time.Second, func() error {
+		_, err := openSink(t, s)
+		return err
+	})
+}

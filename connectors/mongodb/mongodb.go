@@ -117,7 +117,7 @@ func Type() connectors.Type {
 			Sink:   sinkCapabilities,
 			URIs:   []route.URI{{Scheme: "mongodb", Driver: true}, {Scheme: "mongodb+srv", Driver: true}},
 			Reserved: []string{
-				"change_stream=false", "meta_collection", "reply_polling_ms=50", "request_reply=false", "request_timeout_ms=30000", "shared=true|false", "source_metadata=false",
+				"change_stream=false", "checkpoint_store", "meta_collection", "reply_polling_ms=50", "request_reply=false", "request_timeout_ms=30000", "shared=*", "source_metadata=false",
 				"update", "update_batch_field",
 			},
 		},

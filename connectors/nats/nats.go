@@ -118,7 +118,7 @@ func Type() connectors.Type {
 			Source:   sourceCapabilities,
 			Sink:     sinkCapabilities,
 			URIs:     []route.URI{{Scheme: "nats", Host: "url", Path: "subject"}},
-			Reserved: []string{"shared=true|false"},
+			Reserved: []string{"shared=*"},
 		},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			if c := config.(*Config); c.Consumer != "" {

@@ -19,6 +19,7 @@ type Config struct {
 	Format        string           `yaml:"format" default:"normal" doc:"As for file: normal, json, raw or csv."`
 	Compression   string           `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"How the objects are compressed."`
 	NameBy        string           `yaml:"name_by" default:"auto" enum:"auto|write_time|source_position" doc:"write_time (auto): each batch becomes an object with a name of its own. source_position: objects are named after their records and created only if absent, so each record is in one of them."`
+	Idempotency   bool             `yaml:"idempotency" doc:"true turns name_by: auto into source_position."`
 	DatePartition bool             `yaml:"date_partition" default:"true" doc:"With write_time: put objects under a date prefix, such as 2026/12/31/."`
 	DateStyle     string           `yaml:"date_partition_style" default:"nested" enum:"nested|hive" doc:"hive writes year=2026/month=12/day=31/."`
 	CSV           format.CSVConfig `yaml:"csv" doc:"How to write csv."`
@@ -41,8 +42,12 @@ func (c *Config) partOptions() parts.Options {
 	return parts.Options{Sink: "object_store", Format: format.Config{Format: c.Format, CSV: &c.CSV}, Codec: cmp.Or(codec.Codec(c.Compression), codec.None)}
 }
 
-// Validate reports every mistake in the endpoint.
+// Validate reports every mistake in the endpoint, and applies Idempotency.
 func (c *Config) Validate(side route.Side) []error {
+	if c.Idempotency && c.NameBy == "auto" {
+		c.NameBy = "source_position"
+	}
+
 	errs := c.partOptions().Format.Validate(side)
 	if _, err := dial.Parse(c.URL); err != nil {
 		errs = append(errs, &route.ConfigError{Field: "url", Msg: err.Error(), Hint: "s3://bucket/prefix"})
@@ -71,8 +76,11 @@ func Type() connectors.Type {
 					Why: "a repeated batch becomes another object", Raise: "name_by: source_position",
 				}
 			},
-			URIs:     []route.URI{{Scheme: "s3", Driver: true}},
-			Reserved: []string{"cursor_id", "extension", "max_object_bytes", "polling_interval_ms=1000"},
+			URIs: []route.URI{{Scheme: "s3", Driver: true}},
+			Reserved: []string{
+				"checkpoint_store", "cursor_id", "delimiter", "encryption", "extension", "fsync=*", "fsync_interval_ms=*",
+				"max_object_bytes", "on_decode_error=skip", "polling_interval_ms=1000",
+			},
 		},
 		NewSink: func(config any, site connectors.Site) (connectors.Sink, error) {
 			c := config.(*Config)

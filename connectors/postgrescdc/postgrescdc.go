@@ -58,7 +58,7 @@ func (c *Config) Validate(route.Side) (errs []error) {
 
 	refuse := route.NewTextRefuser(&errs)
 	refuse(!slotName.MatchString(c.SlotName), "slot_name: must have 1 to 63 lower-case letters, digits and underscores")
-	refuse(c.PublicationTables != nil && !c.CreatePublication, "publication_tables: needs create_publication: true")
+	refuse(len(c.PublicationTables) > 0 && !c.CreatePublication, "publication_tables: needs create_publication: true")
 	return append(errs, c.TLS.Validate()...)
 }
 

@@ -89,7 +89,7 @@ func Type() connectors.Type {
 			},
 			URIs: []route.URI{{Scheme: "redis", Driver: true}, {Scheme: "rediss", Driver: true}},
 			// More connections to one stream don't make it faster: use partitions of the route.
-			Reserved: []string{"reader_connections=1|2|4|8", "shared=true|false"},
+			Reserved: []string{"reader_connections=*", "shared=*"},
 		},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			if c := config.(*Config); c.SubscriberMode {

@@ -33,7 +33,7 @@ func newSink(t testing.TB, cfg sqlx.Config) connectors.Sink {
 	c.URL, c.Table, c.InsertQuery, c.BulkCopy = cfg.URL, cfg.Table, cfg.InsertQuery, cfg.BulkCopy
 	c.Columns, c.Key, c.ExtraColumn, c.AutoCreateTable, c.TLS = cfg.Columns, cfg.Key, cfg.ExtraColumn, cfg.AutoCreateTable, cfg.TLS
 	c.OnMismatch, c.LoadMode = cmp.Or(cfg.OnMismatch, c.OnMismatch), cmp.Or(cfg.LoadMode, c.LoadMode)
-	c.BeforeLoad, c.AfterLoad = cfg.BeforeLoad, cfg.AfterLoad
+	c.BeforeLoad, c.AfterLoad, c.Username, c.Password = cfg.BeforeLoad, cfg.AfterLoad, cfg.Username, cfg.Password
 	if v, ok := any(c).(interface{ Validate(route.Side) []error }); ok {
 		if err := errors.Join(v.Validate(route.Output)...); err != nil {
 			t.Fatal(err)

@@ -4,9 +4,11 @@
 package sqlx
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net/url"
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -20,6 +22,8 @@ import (
 // Config is the configuration of the endpoint.
 type Config struct {
 	URL         string `yaml:"url" names:"url" required:"true" doc:"postgres://user:password@host:5432/database, mysql:// or mariadb:// in the same form, or sqlite:///path/file.db (?mode=rwc creates a missing file). Connect to the server itself, not to a pooler."`
+	Username    string `yaml:"username" doc:"The user to log in as, instead of the one in url."`
+	Password    string `yaml:"password" secret:"true" doc:"The password, instead of the one in url. Special characters need no escapes."`
 	Table       string `yaml:"table" doc:"Name of the table, such as orders or sales.orders, in the spelling of the database. Put names that contain a dot in double quotes. Without columns and insert_query, the whole payload is written to the column payload; for a dlq see docs/sql.md."`
 	InsertQuery string `yaml:"insert_query" doc:"An INSERT with the values ${payload:field}, ${metadata:key} or ${message:id}. Each becomes a typed value, or NULL if the message doesn't have it. Casts, functions, ON CONFLICT and ON DUPLICATE KEY are allowed."`
 	LookupQuery string `yaml:"lookup_query" doc:"A query that answers messages, for the middleware lookup: SELECT name, tier FROM customers WHERE id = ${payload:customer_id}. The answer is its first row, as an object."`
@@ -52,9 +56,10 @@ type Config struct {
 
 // reservedKeys are keys of mq-bridge that are not supported yet.
 var reservedKeys = []string{
-	"shared=true|false",
+	"shared=*",
 	"checkpoint_store",
-	"publication", "report_outcome", "source_metadata=false",
+	"create_publication=false", "publication", "slot_name=mq_bridge_slot",
+	"report_outcome", "source_metadata=false",
 }
 
 // Type is the endpoint type "sqlx".
@@ -132,8 +137,22 @@ func (c *Config) systemName() string {
 	return ""
 }
 
-// Validate checks the configuration.
+// applyLogin puts username and password into the URL. It leaves an invalid URL to validateURL.
+func (c *Config) applyLogin() {
+	if c.Username == "" && c.Password == "" || c.dialect() == dialectSQLite {
+		return
+	}
+
+	if address, err := url.Parse(c.URL); err == nil {
+		password, _ := address.User.Password()
+		address.User = url.UserPassword(cmp.Or(c.Username, address.User.Username()), cmp.Or(c.Password, password))
+		c.URL = address.String()
+	}
+}
+
+// Validate checks the configuration, and applies Username and Password.
 func (c *Config) Validate(side route.Side) []error {
+	c.applyLogin()
 	if side == route.Input {
 		return c.validateInput()
 	}

@@ -73,7 +73,7 @@ func Type() connectors.Type {
 				return route.SinkCapabilities{Locality: route.Shared, Why: why, Raise: "an output that acknowledges, such as http"}
 			},
 			URIs:     []route.URI{{Scheme: "ws", Driver: true}, {Scheme: "wss", Driver: true}},
-			Reserved: []string{"backlog=4096", "execution_mode=auto|routed", "message_id_header=message-id", "shared=true|false"},
+			Reserved: []string{"backlog=4096", "execution_mode=auto|routed", "message_id_header=message-id", "shared=*"},
 		},
 		NewSource: newSource,
 		NewSink: func(config any, site connectors.Site) (connectors.Sink, error) {

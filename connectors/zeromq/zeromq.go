@@ -131,7 +131,7 @@ func Type() connectors.Type {
 				return route.SinkCapabilities{Answers: answers, Locality: route.Shared, Why: why, Raise: "an output that acknowledges, such as nats or amqp"}
 			},
 			URIs:     []route.URI{{Scheme: "zeromq", Host: "url", Path: "topic"}},
-			Reserved: []string{"backend=try_omq|zmq|omq"},
+			Reserved: []string{"backend=*"},
 		},
 		NewSource: newSource,
 		NewSink:   newSink,
