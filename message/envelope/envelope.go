@@ -77,6 +77,10 @@ func (e *envelope) decodeFields(line []byte) bool {
 
 	targets := map[string]any{"message_id": &e.MessageID, "payload": &e.Payload, "payload_base64": &e.PayloadBase64, "metadata": &e.Metadata}
 	for name, value := range fields {
+		if name == "metadata" && value[0] != '{' {
+			return false // as in mq-bridge, also for null
+		}
+
 		if targets[name] == nil || json.Unmarshal(value, targets[name]) != nil {
 			return false
 		}

@@ -245,5 +245,13 @@ run("expression: fields with special names", LINES, OUT, {"in": '{"PATH":"p","ni
 step("mapping: a default with a leading zero", "transform: {mapping: {zip: {path: none, default: 01234}}}")
 schema("schema: spellings of OpenAPI", r"f: {type: number, minimum: 0, exclusiveMinimum: true, examples: x}, id: {type: string, pattern: '^[\u0030-\u007a]$'}")
 run("file: subscribe", "file: {path: DIR/in, format: raw, mode: subscribe}", OUT, READINGS)
+run("dlq as csv", CSV, "file: {path: DIR/good}", {"in": 'k,v\na,1\nb,x\n"c\nd",y\n'}, outside="- transform: {schema: {properties: {v: {type: number}}}}\n- dlq: {endpoint: {%s}}" % TABLE, batch=1)
+run("otel", LINES, OUT, READINGS, inside="otel: {}", outside="- otel: {}")
+run("file: delete on an output", LINES, "file: {path: DIR/out, format: raw, delete: true}", READINGS)
+run("lookup: generated values", LINES, OUT, READINGS, inside="lookup: {from: {static: '${message:payload}'}, payload: '${gen:random(4,4)}-${gen:counter}', into: a}", batch=1)
+run("normal: metadata that is null", "file: {path: DIR/in}", OUT, {"in": ID + '"payload":"a","metadata":null}\n'})
+step("schema: an unknown dialect", "transform: {schema: {$schema: 'https://spec.openapis.org/oas/3.1/dialect/base', properties: {n: {type: string}}}}")
+for body in ["${payload:a", "${metadata:}|${partition:x}", "${foo:${payload:a}}"]:
+    run("answer: " + body, LINES, ASK % body, QUOTES)
 json.dump(cases, sys.stdout, indent=1, ensure_ascii=False)
 print()
