@@ -380,3 +380,17 @@ func TestACopyThatReplacesATableCanBeRepeated(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestStepsAfterADashNeedTwoDashesAndTheHintSaysSo(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	source, destination := csvFile(t, dir, 2), "-|filter?id<0|otel"
+	if r := mqbctl(t, "", "copy", source, destination); r.code == 0 || !strings.Contains(r.err, "needs -- before it") {
+		t.Errorf("without --: %+v", r)
+	}
+
+	r := mqbctl(t, "", "copy", "--data-dir", filepath.Join(dir, "state"), "--", source, destination)
+	if r.code != 0 || !strings.Contains(r.err, "warning: otel: has no effect") {
+		t.Errorf("with --: %+v", r)
+	}
+}

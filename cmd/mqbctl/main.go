@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -58,7 +59,7 @@ func execute(ctx context.Context, args []string, in io.Reader, out, errOut io.Wr
 	}
 
 	if !c.began {
-		err = &api.Error{Message: err.Error(), Code: api.CodeUsage, Hint: usageHint(cmd)}
+		err = &api.Error{Message: err.Error(), Code: api.CodeUsage, Hint: usageHint(cmd, args)}
 	}
 
 	e := api.AsError(err)
@@ -70,7 +71,11 @@ func execute(ctx context.Context, args []string, in io.Reader, out, errOut io.Wr
 }
 
 // usageHint shows the usage of a command, or how to list the commands.
-func usageHint(cmd *cobra.Command) string {
+func usageHint(cmd *cobra.Command, args []string) string {
+	if !slices.Contains(args, "--") && slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "-|") }) {
+		return "an argument that begins with - needs -- before it, and flags before that: mqbctl copy -- in.csv '-|filter?…'"
+	}
+
 	if !cmd.HasParent() {
 		return "mqbctl help lists the commands"
 	}

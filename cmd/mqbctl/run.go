@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"sync"
 	"time"
@@ -23,6 +24,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/listen"
 	"github.com/mqbridge/mqb/connectors/memory"
 	"github.com/mqbridge/mqb/internal/heap"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/raft"
@@ -142,6 +144,12 @@ func (c *cli) runJob(ctx context.Context, j job) (moved bool, err error) {
 	list, warnings, err := catalog.Explain(j.registry, j.text, j.name, j.env, j.overrides)
 	if err != nil {
 		return false, err
+	}
+
+	if j.hidden != "" {
+		// The user of a copy has never seen the file and the route that warnings name.
+		place := regexp.MustCompile(`^` + regexp.QuoteMeta(j.name) + `:\d+:\d+: (route \S+: )?`)
+		warnings = lists.Map(warnings, func(warning string) string { return place.ReplaceAllString(warning, "") })
 	}
 
 	c.warn(warnings)
