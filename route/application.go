@@ -18,6 +18,7 @@ func (d *decoder) readApplication(root *node) {
 
 	d.publishers = map[string]*node{}
 	if e := root.takeEntry("publishers"); e != nil {
+		d.checkVariables(e.value)
 		for _, named := range d.namedEntries(e) {
 			d.publishers[named.key] = named.value
 			if endpoint := named.value.findEntry("endpoint"); endpoint != nil {

@@ -146,6 +146,11 @@ func TestRoutesThatLeaveTheAccessRulesAreRefused(t *testing.T) {
 			t.Errorf("%s: without rules: %v", name, err)
 		}
 	}
+
+	const shared = `{publishers: {p: {static: "${env:NODE_SECRET}"}}, routes: {r: {input: {static: x}, output: {ref: p}}}}`
+	if _, err := route.Decode("r.yaml", []byte(shared), registry, route.Options{}); err == nil || !strings.Contains(err.Error(), "may not read") {
+		t.Errorf("a variable in a publisher: %v", err)
+	}
 }
 
 // Hazard: a url has the tag names:"nothing" because the connector checks it when it connects, but
