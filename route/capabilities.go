@@ -50,6 +50,8 @@ type SourceCapabilities struct {
 	// Sessions: the broker keeps messages for each partition, also after it is removed. A single
 	// partition has another session than the first of several.
 	Sessions bool
+	// Subscription says what the sessions receive, and SessionName is the name that the user gave them.
+	Subscription, SessionName string
 	// Callers: the records come from callers who wait for an answer, and learn that a record
 	// was refused.
 	Callers bool

@@ -182,10 +182,10 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 	if err != nil {
 		// It was written by a newer version of mqb.
 		res.Changes = []string{"the old spec cannot be read"}
-	} else if c.abandonsSessions(old.Spec, def.Spec) {
+	} else if change := c.findAbandoningChange(old.Spec, def.Spec); change != "" {
 		return res, false, &Refusal{
 			Route:  entry.Name,
-			Reason: "this change of partitions would lose messages: " + old.Spec.Input.Type + " would keep them for sessions that nobody reads",
+			Reason: "this change of " + change + " would lose messages: " + old.Spec.Input.Type + " would keep them for sessions that nobody reads",
 			Hint:   "apply it under another name, and delete this route when both have caught up; messages in between arrive twice",
 		}
 	} else {
@@ -233,11 +233,27 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 	return res, ok, err
 }
 
-// abandonsSessions reports whether the broker would keep messages for partitions that no longer exist.
-func (c *Catalog) abandonsSessions(old, next *route.Spec) bool {
+// findAbandoningChange names a change after which the broker would keep messages for sessions that
+// the route no longer reads. It returns "" if there is none.
+func (c *Catalog) findAbandoningChange(old, next *route.Spec) string {
+	if old.Input.Type != next.Input.Type {
+		return ""
+	}
+
 	input, _ := c.cfg.Registry.Endpoint(old.Input.Type)
+	oldSource, nextSource := input.Source(old.Input.Config), input.Source(next.Input.Config)
 	before, after := max(1, old.Partitions), max(1, next.Partitions)
-	return old.Input.Type == next.Input.Type && input.Source(old.Input.Config).Sessions && (after < before || before == 1 && after > 1)
+
+	switch {
+	case !oldSource.Sessions:
+		return ""
+	case after < before || before == 1 && after > 1:
+		return "partitions"
+	case oldSource.Subscription == nextSource.Subscription && oldSource.SessionName != nextSource.SessionName:
+		return "the client id"
+	}
+
+	return ""
 }
 
 // checkSameStore refuses to keep a position if the new generation would not find its

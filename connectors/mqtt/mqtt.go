@@ -29,7 +29,7 @@ type Config struct {
 
 	Topic            string `yaml:"topic" required:"true" doc:"The topic. An input may use the wildcards + and #."`
 	QoS              int    `yaml:"qos" default:"1" min:"0" max:"2" doc:"0: messages may get lost. 1 and 2: they are acknowledged."`
-	ClientID         string `yaml:"client_id" doc:"Input: the name of the session, which no other client may use. Change it when you change the topic. The default is derived from the route and the topic. Output: a prefix for the client id."`
+	ClientID         string `yaml:"client_id" doc:"Input: the name of the session, which no other client may use. Change it together with the topic, and only then. The default is derived from the route and the topic. Output: a prefix for the client id."`
 	KeepAliveSeconds int    `yaml:"keep_alive_seconds" default:"20" min:"1" max:"65535" doc:"How often to check an idle connection."`
 
 	CleanSession   bool `yaml:"clean_session" default:"false" doc:"Input: read only what is published while the route runs."`
@@ -146,6 +146,10 @@ func Type() connectors.Type {
 func sourceCapabilities(config any) route.SourceCapabilities {
 	c := config.(*Config)
 	capabilities := route.SourceCapabilities{Windowed: c.QoS > 0 && !c.DelayedAck, Locality: route.Shared}
+	broker, _ := c.server()
+	capabilities.Sessions = !c.CleanSession && (c.SessionExpiry > 0 || c.isVersion3())
+	capabilities.Subscription, capabilities.SessionName = broker.address+"/"+c.Topic, c.ClientID
+
 	switch {
 	case c.DelayedAck:
 		capabilities.SettlesEarly, capabilities.Why = "delayed_ack: true", "delayed_ack acknowledges messages when they arrive"
@@ -156,7 +160,7 @@ func sourceCapabilities(config any) route.SourceCapabilities {
 	case c.SessionExpiry == 0 && !c.isVersion3():
 		capabilities.Why = "session_expiry_interval: 0 makes the broker forget the messages when the route stops"
 	default:
-		capabilities.Resume, capabilities.Sessions = route.ResumeByRedelivery, true
+		capabilities.Resume = route.ResumeByRedelivery
 		capabilities.Why = "MQTT has no positions: the broker delivers unacknowledged messages again"
 		capabilities.Condition = "the broker keeps all messages while the route doesn't run: see session_expiry_interval, and the limit of its queues (1000 messages in Mosquitto)"
 	}

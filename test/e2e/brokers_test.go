@@ -156,6 +156,39 @@ func TestAChangeOfPartitionsThatAbandonsMQTTSessionsIsRefused(t *testing.T) {
 	}
 }
 
+// Hazard: the old session stays in the shared subscription, and takes its share of all messages.
+func TestOtherChangesThatAbandonMQTTSessionsAreRefused(t *testing.T) {
+	t.Parallel()
+	f := fleettest.New(t, "")
+	fleettest.Start(t, f, "n1")
+
+	type version struct {
+		partitions int
+		keys       string
+	}
+	for name, change := range map[string]struct {
+		from, to  version
+		isRefused bool
+	}{
+		"shared":  {version{2, "topic: a"}, version{2, "topic: a, client_id: x"}, true},
+		"single":  {version{1, "topic: b, client_id: y"}, version{1, "topic: b, client_id: z"}, true},
+		"qos0":    {version{3, "topic: c, qos: 0"}, version{2, "topic: c, qos: 0"}, true},
+		"early":   {version{3, "topic: d, delayed_ack: true"}, version{2, "topic: d, delayed_ack: true"}, true},
+		"topic":   {version{1, "topic: e, client_id: v"}, version{1, "topic: f, client_id: w"}, false},
+		"cleaned": {version{3, "topic: g, clean_session: true"}, version{2, "topic: g, clean_session: true, client_id: u"}, false},
+	} {
+		format := func(v version) string {
+			return fmt.Sprintf("%s: {partitions: %d, input: {mqtt: {url: %q, %s}}, output: {}}", name, v.partitions, harness.Mosquitto(t).URL(), v.keys)
+		}
+		fleettest.Apply(t, f, format(change.from))
+
+		printed, err := f.Ctl(t.Context(), "apply", fleettest.Write(t, t.TempDir(), "r.yaml", format(change.to)), "--position", "keep")
+		if (err != nil) != change.isRefused || strings.Contains(fmt.Sprintf("%s %v", printed, err), "sessions that nobody reads") != change.isRefused {
+			t.Errorf("%s: %v: %s", name, err, printed)
+		}
+	}
+}
+
 // Hazard: while the output refuses writes, runs restart without a pause, and each one uses up a
 // delivery that the broker allows.
 func TestAQueueWaitsForAnOutputThatRefusesWrites(t *testing.T) {
