@@ -258,6 +258,43 @@ func TestProbeTellsAStoreThatDoesNotCompare(t *testing.T) {
 	}
 }
 
+// Hazard: doctor probes several routes at once, and reports their conflicts as a broken store.
+func TestProbesOfRoutesWithOneStoreDoNotConflict(t *testing.T) {
+	t.Parallel()
+	fixture := newFixture(t)
+	fixture.applyFile(t, routeSpec(plainA, plainB), ApplyOptions{})
+	entry, err := fixture.Get(t.Context(), "r")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	other, rival := entry, New(fixture.cfg)
+	other.Name = "other"
+	store := overtakenStore{fixture.store, func() {
+		if _, err := rival.Probe(t.Context(), other); err != nil {
+			t.Error(err)
+		}
+	}}
+	fixture.cfg.OpenStore = func(context.Context, *route.Spec) (checkpoint.Store, func() error, error) {
+		return store, func() error { return nil }, nil
+	}
+
+	if _, err := fixture.Probe(t.Context(), entry); err != nil {
+		t.Error(err)
+	}
+}
+
+// overtakenStore calls overtake before each write.
+type overtakenStore struct {
+	checkpoint.Store
+	overtake func()
+}
+
+func (s overtakenStore) Swap(ctx context.Context, key string, expected uint64, rec checkpoint.Record) error {
+	s.overtake()
+	return s.Store.Swap(ctx, key, expected, rec)
+}
+
 // uncheckedStore accepts every write.
 type uncheckedStore struct{ checkpoint.Store }
 

@@ -37,16 +37,17 @@ func (c *Catalog) Probe(ctx context.Context, entry Entry) (store string, err err
 
 	err = c.withStore(ctx, def.Spec, func(opened checkpoint.Store) error {
 		store = opened.Identity()
-		return c.probeStore(ctx, opened)
+		return c.probeStore(ctx, opened, entry.Name)
 	})
 	return store, err
 }
 
 // probeStore replaces the probe record. Then it repeats the same write, and tries to
 // create the record: both must fail with a conflict. The record stays as a tombstone,
-// because stores cannot delete records.
-func (c *Catalog) probeStore(ctx context.Context, store checkpoint.Store) error {
-	key := checkpoint.Key{Cluster: c.cfg.Cluster, RouteUID: "-doctor", Partitioning: "1", Partition: "probe", Leg: "out"}.String()
+// because stores cannot delete records. Each route has its own, because routes that share
+// a store are probed at the same time.
+func (c *Catalog) probeStore(ctx context.Context, store checkpoint.Store, routeName string) error {
+	key := checkpoint.Key{Cluster: c.cfg.Cluster, RouteUID: "-doctor", Partitioning: "1", Partition: "probe-" + routeName, Leg: "out"}.String()
 	unsafe := func(format string, args ...any) error {
 		return &UnsafeStoreError{Store: store.Identity(), What: fmt.Sprintf(format, args...)}
 	}
