@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -156,8 +157,14 @@ func (v *partitionView) status() lease.PartitionStatus {
 	}
 
 	status.Position = positionText(v.stats.Position())
+	writeErr := v.stats.WriteError()
 	for _, leg := range v.legs {
+		writeErr = cmp.Or(writeErr, leg.stats.WriteError())
 		status.Legs = append(status.Legs, lease.LegStatus{Name: leg.name, Guarantee: leg.guarantee, Position: positionText(leg.stats.Position()), Counters: leg.stats.Counters()})
+	}
+
+	if v.state == lease.StateRunning && writeErr != nil {
+		status.Error = writeErr.Error()
 	}
 
 	return status

@@ -1,6 +1,8 @@
 package pipeline
 
 import (
+	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -30,6 +32,49 @@ type Stats struct {
 	Lag           atomic.Int64
 	position      atomic.Pointer[message.Position]
 	record        atomic.Pointer[checkpoint.Record]
+	writeFailure  atomic.Pointer[writeFailure] // nil if the last write succeeded
+}
+
+// writeFailure describes writes that failed in a row.
+type writeFailure struct {
+	since time.Time
+	last  error
+}
+
+// failureGrace is how long writes may fail before WriteError reports it. A retry often succeeds.
+const failureGrace = 2 * time.Second
+
+// noteWrite remembers the result of a write. An output that refuses only bad records works.
+func (s *Stats) noteWrite(err error) {
+	if rows, ok := errors.AsType[*connectors.RowsError](err); ok {
+		err = nil
+		if i := slices.IndexFunc(rows.Rows, func(row connectors.RowError) bool { return isRetryable(row.Err) }); i >= 0 {
+			err = rows.Rows[i].Err
+		}
+	}
+
+	switch class := connectors.Classify(err); {
+	case err == nil:
+		s.writeFailure.Store(nil)
+	case class == connectors.ClassConnection || class == connectors.ClassRetryable:
+		failure := &writeFailure{since: time.Now(), last: err}
+		if earlier := s.writeFailure.Load(); earlier != nil {
+			failure.since = earlier.since
+		}
+
+		s.writeFailure.Store(failure)
+	}
+}
+
+// WriteError returns the error of the last write if records are waiting for the output, or nil.
+// The write may belong to an earlier run.
+func (s *Stats) WriteError() error {
+	failure := s.writeFailure.Load()
+	if failure == nil || time.Since(failure.since) < failureGrace || countInFlight(s.Counters()) <= 0 {
+		return nil
+	}
+
+	return failure.last
 }
 
 // Counters returns a snapshot for a status report.
@@ -95,10 +140,12 @@ func (s *Stats) countReturned(counts tally) { s.Returned.Add(counts.read) }
 // countLost counts the records that a panic lost as returned. These are the records that were read
 // since the given snapshot, and that appear in no other counter.
 func (s *Stats) countLost(before lease.Counters) {
-	missing := func(c lease.Counters) int64 {
-		return c.Read - c.Written - c.Covered - c.Filtered - c.DeadLettered - c.Dropped - c.Returned
-	}
-	s.Returned.Add(missing(s.Counters()) - missing(before))
+	s.Returned.Add(countInFlight(s.Counters()) - countInFlight(before))
+}
+
+// countInFlight returns how many records were read, and appear in no other counter.
+func countInFlight(c lease.Counters) int64 {
+	return c.Read - c.Written - c.Covered - c.Filtered - c.DeadLettered - c.Dropped - c.Returned
 }
 
 // withDeadLetters counts n of the dropped records as dead letters.

@@ -282,6 +282,7 @@ func (c *txCommitter) commit(ctx context.Context, open *openTxn) error {
 		var rows *connectors.RowsError
 		errors.As(err, &rows)
 		c.run.Stats.Output.finishCall(began, len(open.rows), err, true)
+		c.run.Stats.noteWrite(err)
 		if err == nil && c.load != nil {
 			c.load.add(open)
 			return open.stopError

@@ -146,8 +146,8 @@ func (s *Snapshot) leaseRow(p partitionKey, reports map[string]map[partitionKey]
 		st, reported := fill(owner.Node)
 		row.Owner, row.Epoch = owner.Node, owner.Epoch
 		if !reported || st.Epoch < owner.Epoch {
-			// The owner is newer than the last report.
-			row.State, row.Since, row.Reason, row.Broken = lease.StateAcquiring, time.Time{}, "", false
+			// The owner is newer than the last report. Its error is valid until it runs.
+			row.State, row.Since, row.Broken = lease.StateAcquiring, time.Time{}, st.Error != ""
 		}
 
 		return row

@@ -104,6 +104,18 @@ func TestReportOlderThanOwnershipIsNotShownAsRunning(t *testing.T) {
 	}
 }
 
+func TestAnErrorStaysVisibleWhenItsNodeTriesAgain(t *testing.T) {
+	t.Parallel()
+	s := cluster()
+	s.Owners[partitionKey{"orders", "orders-0"}] = lease.Owner{Node: "n2", Epoch: 6}
+	s.Statuses["n2"] = lease.NodeStatus{Partitions: []lease.PartitionStatus{{
+		Route: "orders", Partition: "orders-0", State: lease.StateAcquiring, Epoch: 5, Error: "wrong password",
+	}}}
+	if got := s.Leases(ordersAbout).Leases[0]; !got.Broken || got.Reason != "wrong password" {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func TestSummarySaysWhenNodesOutnumberPartitions(t *testing.T) {
 	t.Parallel()
 	s := cluster()

@@ -96,7 +96,7 @@ func printPins(w io.Writer, leases []api.Lease) {
 	}
 }
 
-// printReasons lists why partitions do not run, with one line for all partitions that have the
+// printReasons lists why partitions make no progress, with one line for all partitions that have the
 // same reason. A zero now leaves out the time of the next try.
 func printReasons(w io.Writer, leases []api.Lease, now time.Time) {
 	type group struct{ route, state, reason string }
@@ -104,7 +104,7 @@ func printReasons(w io.Writer, leases []api.Lease, now time.Time) {
 	members := map[group][]string{}
 	next := map[group]time.Time{}
 	for _, l := range leases {
-		if l.Reason == "" || l.State == lease.StateRunning || l.State == lease.StateDone {
+		if l.Reason == "" || l.State == lease.StateRunning && !l.Broken || l.State == lease.StateDone {
 			continue
 		}
 

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -18,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/route"
+	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -187,6 +189,73 @@ func TestOtherChangesThatAbandonMQTTSessionsAreRefused(t *testing.T) {
 			t.Errorf("%s: %v: %s", name, err, printed)
 		}
 	}
+}
+
+// Hazard: a partition that waits for its output is running, so nothing shows that it is stuck.
+func TestARunningPartitionShowsWhyItsWritesFail(t *testing.T) {
+	t.Parallel()
+	const retried = `nats: {url: %q, stream: %s, subject: %[2]s}, middlewares: [{retry: {max_attempts: 1000, max_interval_ms: 100}}]`
+	for name, output := range map[string]string{"stuck": "{" + retried + "}", "stuckleg": "{fanout: [{" + retried + "}, {null: {}}]}"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := harness.NATS(t)
+			js, err := jetstream.New(server.Client(t))
+			fleettest.Must(t, err)
+			full := jetstream.StreamConfig{Name: name, MaxMsgs: 1, Discard: jetstream.DiscardNew}
+			_, err = js.CreateStream(t.Context(), full)
+			fleettest.Must(t, err)
+
+			f := fleettest.New(t, "")
+			fleettest.Start(t, f, "n1")
+			input := fleettest.Write(t, t.TempDir(), "in.jsonl", "1\n2\n")
+			fleettest.Apply(t, f, fmt.Sprintf("r: {input: {file: {path: %q}}, output: %s}", input, fmt.Sprintf(output, server.URL(), name)))
+			awaitDoctor(t, f, "running: route r: nats: publish to "+name)
+			if leases, err := f.Ctl(t.Context(), "leases"); !strings.Contains(string(leases), "it is probably full") {
+				t.Errorf("leases: %v: %s", err, leases)
+			}
+
+			full.MaxMsgs = -1
+			_, err = js.UpdateStream(t.Context(), full)
+			fleettest.Must(t, err)
+			awaitDoctor(t, f, "route r: partitions: 1 done")
+		})
+	}
+}
+
+// Hazard: each run hides the error of the previous one, until its own write times out.
+func TestTheErrorOfAWriteStaysVisibleDuringTheNextRun(t *testing.T) {
+	t.Parallel()
+	var requests atomic.Int64
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		if requests.Add(1) > 1 {
+			<-r.Context().Done()
+		}
+
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}))
+	t.Cleanup(service.Close)
+
+	f := fleettest.New(t, "")
+	fleettest.Start(t, f, "n1")
+	fleettest.Apply(t, f, fmt.Sprintf("r: {input: {file: {path: %q}}, output: {http: {url: %q}}}", fleettest.Write(t, t.TempDir(), "in.jsonl", "1\n"), service.URL))
+	awaitDoctor(t, f, "running: ", "503")
+}
+
+// awaitDoctor waits until a report has all the texts.
+func awaitDoctor(t *testing.T, f *fleet.Fleet, texts ...string) {
+	t.Helper()
+	harness.Eventually(t, 20*time.Second, func() error {
+		printed, err := f.Ctl(t.Context(), "doctor")
+		report := fmt.Sprintf("%s %v", printed, err)
+		for _, text := range texts {
+			if !strings.Contains(report, text) {
+				return fmt.Errorf("no %q in %s", text, report)
+			}
+		}
+
+		return nil
+	})
 }
 
 // Hazard: while the output refuses writes, runs restart without a pause, and each one uses up a
