@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mqbridge/mqb/connectors/tx"
+	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 )
 
 var _ tx.Inbox = (*writer)(nil)
@@ -31,6 +32,11 @@ func (w *writer) begin(ctx context.Context, txn *tx.Txn) (string, error) {
 // createInbox creates the table of message ids. CREATE TABLE IF NOT EXISTS can fail if another
 // partition does the same.
 func (w *writer) createInbox(ctx context.Context) error {
+	// CREATE needs its privilege even if an administrator has made the table.
+	if _, err := w.pg.Exec(ctx, "SELECT FROM "+tx.InboxTable+" LIMIT 0").ReadAll(); dial.Code(err) != dial.CodeUndefinedTable {
+		return err
+	}
+
 	for try := 1; ; try++ {
 		_, err := w.pg.Exec(ctx, "CREATE TABLE IF NOT EXISTS "+tx.InboxTable+` (scope text, id text COLLATE "C", at timestamptz NOT NULL DEFAULT now(), PRIMARY KEY (scope, id))`).ReadAll()
 		if err == nil || try == maxCreateTries || !lostCreateRace(err) {

@@ -175,3 +175,21 @@ func TestOnlyExpiredKeysOfTheOwnRouteAreForgotten(t *testing.T) {
 		})
 	}
 }
+
+// Hazard: CREATE TABLE IF NOT EXISTS needs the privilege CREATE, even if the table exists.
+func TestARoleThatCannotCreateTablesUsesAnExistingInbox(t *testing.T) {
+	t.Parallel()
+	url := harness.Postgres(t).NewDatabase(t)
+	harness.PostgresExec(t, url, "CREATE TABLE t (id int)")
+	startClaim(t, sqlx.Config{URL: url, Table: "t", Columns: "auto"}, connectors.Claim{Epoch: 1, Key: recordKey + "-admin", Inbox: "uid/out"})
+
+	role := strings.ReplaceAll(url[strings.LastIndex(url, "/")+1:], "-", "_") + "_writer"
+	harness.PostgresExec(t, url, "CREATE ROLE "+role+" LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC; GRANT INSERT ON t TO "+role+
+		"; GRANT SELECT, INSERT, UPDATE ON mqb_checkpoints TO "+role+"; GRANT SELECT, INSERT ON __mqb_inbox TO "+role)
+
+	cfg := sqlx.Config{URL: strings.Replace(url, "postgres@", role+"@", 1), Table: "t", Columns: "auto"}
+	limited := startClaim(t, cfg, connectors.Claim{Epoch: 1, Inbox: "uid/out"})
+	if n, err := limited.commitNew(t.Context(), delivered(1, 2, 1)); n != 1 || err != nil {
+		t.Errorf("%d covered, %v; want 1", n, err)
+	}
+}

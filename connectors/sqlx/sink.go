@@ -515,7 +515,8 @@ func (s *sink) errorHint(err error) string {
 	case "42704":
 		return "url contains a parameter that is neither a key of this output nor a setting of the server; remove it"
 	case "42501":
-		return "grant INSERT on the table (with a key also SELECT and UPDATE, and TEMPORARY on the database), and SELECT, INSERT and UPDATE on " + ckpt.DefaultTable
+		return "grant INSERT on the table (with a key also SELECT and UPDATE, and TEMPORARY on the database), and SELECT, INSERT and UPDATE on " + ckpt.DefaultTable +
+			"; a route from a queue also needs SELECT and INSERT on " + tx.InboxTable + ", or CREATE on the schema"
 	case dial.CodeProtocol:
 		return "url seems to lead to a connection pooler; use the address of the server itself"
 	case "28P01", "28000":
