@@ -462,8 +462,14 @@ func (a *attempt) claimRecords(ctx context.Context, rt *runtime, legs []*openLeg
 // setInbox sets Claim.Inbox. Partitions share it, since a message may be delivered again
 // to another one.
 func (a *attempt) setInbox(rt *runtime, leg *openLeg) {
-	if route.UsesInbox(rt.spec, leg.OutputLeg, a.node.cfg.Registry) {
-		leg.claim.Inbox, leg.claim.InboxTTL = a.route.UID+"/"+leg.claim.Leg, route.InboxTTL(rt.spec, a.node.cfg.Registry)
+	if !route.UsesInbox(rt.spec, leg.OutputLeg, a.node.cfg.Registry) {
+		return
+	}
+
+	leg.claim.Inbox, leg.claim.InboxTTL = a.route.UID+"/"+leg.claim.Leg, route.InboxTTL(rt.spec, a.node.cfg.Registry)
+	// After a reset, messages that are read again must be written again. Keys of deduplication stay valid.
+	if a.route.Rewound && leg.claim.InboxTTL == 0 {
+		leg.claim.Inbox += "/" + a.route.Series
 	}
 }
 

@@ -273,3 +273,27 @@ func TestKillBeforeTheAcknowledgementWritesEachMessageOfAQueueOnce(t *testing.T)
 		})
 	}
 }
+
+// Hazard: the inbox still has the ids, so a route that starts again acknowledges all messages and writes none.
+func TestAQueueThatIsReadAgainAfterAResetIsWrittenAgain(t *testing.T) {
+	t.Parallel()
+	dir, redis, database := t.TempDir(), harness.Redis(t).URL(), harness.Postgres(t).NewDatabase(t)
+	runCopy(t, dir, fleettest.Write(t, dir, "in.jsonl", "{\"id\":1}\n{\"id\":2}\n"), redis+"?stream=backfill")
+
+	f := fleettest.New(t, "")
+	fleettest.Start(t, f, "n1")
+	for _, name := range []string{"first", "second"} {
+		harness.PostgresExec(t, database, "CREATE TABLE "+name+" (id int)")
+		spec := fmt.Sprintf("r: {input: {redis_streams: {url: %q, stream: backfill, group: %s, read_from_start: true}}, output: {sqlx: {url: %q, table: %[2]s, columns: auto}}}", redis, name, database)
+		_, err := f.Ctl(t.Context(), "apply", fleettest.Write(t, dir, "r.yaml", spec), "--position", "earliest")
+		fleettest.Must(t, err)
+
+		harness.Eventually(t, 20*time.Second, func() error {
+			if rows := harness.PostgresValue[int64](t, database, "SELECT count(*) FROM "+name); rows != 2 {
+				return fmt.Errorf("table %s has %d rows, want 2", name, rows)
+			}
+
+			return nil
+		})
+	}
+}
