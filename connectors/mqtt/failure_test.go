@@ -296,6 +296,7 @@ func TestTheNextOwnerEndsTheConnectionOfThePreviousOne(t *testing.T) {
 	defer runs.NewPartition(t).Open(source).Close()
 	_, err := p.Read(reader, 1, 0)
 	runs.WantRetry(t, err, "read "+topic)
+	runs.WantRetry(t, err, "client_id")
 }
 
 // Consumers of one route share the messages, and each has a session of its own.

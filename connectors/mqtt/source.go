@@ -3,8 +3,10 @@ package mqtt
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"hash/fnv"
+	"io"
 	"log/slog"
 	"strings"
 	"time"
@@ -232,10 +234,21 @@ func (c *consumer) awaitSubscription(ctx context.Context) error {
 	}
 }
 
+// lostError says why the connection has ended. Mosquitto gives no reason if another client takes over
+// the session.
+func (c *consumer) lostError() error {
+	err := c.conn.reason()
+	if errors.Is(err, io.EOF) && c.client.config.ClientID != "" {
+		err = fmt.Errorf("%w (if this repeats while the broker runs, check that no other client has this client_id)", err)
+	}
+
+	return c.client.wrapError("read "+c.client.config.Topic, err)
+}
+
 // Receive implements delivery.Queue.
 func (c *consumer) Receive(ctx context.Context, wait bool) (*delivery.Message[*packets.Publish], error) {
 	if c.conn.isLost() {
-		return nil, c.client.wrapError("read "+c.client.config.Topic, c.conn.reason())
+		return nil, c.lostError()
 	}
 
 	if !wait && len(c.arrived) == 0 {
@@ -256,7 +269,7 @@ func (c *consumer) Receive(ctx context.Context, wait bool) (*delivery.Message[*p
 
 		return nil, err
 	case <-c.conn.Done():
-		return nil, c.client.wrapError("read "+c.client.config.Topic, c.conn.reason())
+		return nil, c.lostError()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
