@@ -193,3 +193,20 @@ func TestARoleThatCannotCreateTablesUsesAnExistingInbox(t *testing.T) {
 		t.Errorf("%d covered, %v; want 1", n, err)
 	}
 }
+
+func TestAUserOfMySQLWhoCannotCreateTablesUsesAnExistingInbox(t *testing.T) {
+	t.Parallel()
+	db := databases["MariaDB"](t)
+	db.exec(t, "CREATE TABLE t (id int)")
+	startClaim(t, sqlx.Config{URL: db.url, Table: "t", Columns: "auto"}, connectors.Claim{Epoch: 1, Key: recordKey + "-admin", Inbox: "uid/out"})
+
+	name := db.url[strings.LastIndex(db.url, "/")+1:]
+	db.exec(t, "CREATE USER "+name+" IDENTIFIED BY 'secret'")
+	db.exec(t, "GRANT SELECT, INSERT, UPDATE ON "+name+".* TO "+name)
+
+	cfg := sqlx.Config{URL: db.url, Username: name, Password: "secret", Table: "t", Columns: "auto"}
+	limited := startClaim(t, cfg, connectors.Claim{Epoch: 1, Inbox: "uid/out"})
+	if n, err := limited.commitNew(t.Context(), delivered(1, 2, 1)); n != 1 || err != nil {
+		t.Errorf("%d covered, %v; want 1", n, err)
+	}
+}

@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/dial/mysql"
 	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -451,6 +452,13 @@ func (w *literalWriter) encodePayloads(ctx context.Context, txn *tx.Txn) error {
 
 // createInbox creates the table of message ids.
 func (w *literalWriter) createInbox(ctx context.Context) error {
+	// CREATE needs its privilege even if an administrator has made the table.
+	if w.sink.dialect == dialectMySQL {
+		if err := w.exec(ctx, "SELECT 1 FROM "+tx.InboxTable+" LIMIT 0"); mysql.Code(err) != mysql.CodeNoSuchTable {
+			return err
+		}
+	}
+
 	columns := "scope text NOT NULL, id text NOT NULL, at text NOT NULL DEFAULT current_timestamp, PRIMARY KEY (scope, id)) WITHOUT ROWID"
 	if w.sink.dialect == dialectMySQL {
 		columns = "scope varbinary(255) NOT NULL, id varbinary(255) NOT NULL, at timestamp NOT NULL DEFAULT current_timestamp, PRIMARY KEY (scope, id)) ENGINE = InnoDB"

@@ -13,6 +13,7 @@ import (
 
 	ckpt "github.com/mqbridge/mqb/checkpoint/mysql"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/tx"
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
 	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 	"github.com/mqbridge/mqb/route"
@@ -193,7 +194,8 @@ func (db *mysqlDatabase) hint(err error) string {
 	case 1054:
 		return "add the column, or correct its name"
 	case 1142, 1143:
-		return "grant INSERT on the table (with a key also SELECT and UPDATE), and SELECT, INSERT and UPDATE on " + ckpt.DefaultTable
+		return "grant INSERT on the table (with a key also SELECT and UPDATE), and SELECT, INSERT and UPDATE on " + ckpt.DefaultTable +
+			"; a route from a queue also needs SELECT and INSERT on " + tx.InboxTable
 	case 1044, 1045:
 		return "check the user and the password in url"
 	case 1049:
