@@ -157,14 +157,14 @@ func (v *partitionView) status() lease.PartitionStatus {
 	}
 
 	status.Position = positionText(v.stats.Position())
-	writeErr := v.stats.WriteError()
+	obstacle := v.stats.Obstacle()
 	for _, leg := range v.legs {
-		writeErr = cmp.Or(writeErr, leg.stats.WriteError())
+		obstacle = cmp.Or(obstacle, leg.stats.Obstacle())
 		status.Legs = append(status.Legs, lease.LegStatus{Name: leg.name, Guarantee: leg.guarantee, Position: positionText(leg.stats.Position()), Counters: leg.stats.Counters()})
 	}
 
-	if v.state == lease.StateRunning && writeErr != nil {
-		status.Error = writeErr.Error()
+	if v.state == lease.StateRunning && obstacle != nil {
+		status.Error = obstacle.Error()
 	}
 
 	return status

@@ -115,7 +115,8 @@ type run struct {
 // cause of ctx if that was cancelled, and a *PanicError whenever a loop panicked. When
 // it returns, everything is closed and every record read is counted.
 func Run(ctx context.Context, cfg Config) error {
-	r := &run{Config: cfg, settler: settler{wake: make(chan struct{}, 1), isPrompt: cfg.Prompt}, ends: endTracker{notify: cfg.OnEnd}}
+	r := &run{Config: cfg, settler: settler{wake: make(chan struct{}, 1), isPrompt: cfg.Prompt, failures: &cfg.Stats.settlements}, ends: endTracker{notify: cfg.OnEnd}}
+	defer r.settler.failures.note(nil) // the next run has other messages to acknowledge
 	r.markDurable, r.settler.settle = r.settler.markDurable, r.settle
 	r.caller, _ = cfg.Reader.(connectors.CallReader)
 	if reader, ok := cfg.Reader.(connectors.AnswerReader); ok {

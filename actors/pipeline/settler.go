@@ -18,6 +18,7 @@ import (
 type settler struct {
 	settle   func(ctx context.Context, position message.Position) error
 	isPrompt bool // the source waits for it, so don't pause between two calls
+	failures *failureStreak
 	mu       sync.Mutex
 	position message.Position
 	pending  bool
@@ -103,6 +104,10 @@ func (s *settler) settlePending(ctx context.Context, log *slog.Logger) bool {
 	try, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	err := s.settle(try, position)
+	if s.isPrompt { // other sources keep delivering without it
+		s.failures.note(err)
+	}
+
 	if err == nil {
 		s.failing = false
 		return true

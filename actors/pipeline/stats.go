@@ -32,17 +32,44 @@ type Stats struct {
 	Lag           atomic.Int64
 	position      atomic.Pointer[message.Position]
 	record        atomic.Pointer[checkpoint.Record]
-	writeFailure  atomic.Pointer[writeFailure] // nil if the last write succeeded
+
+	writes, settlements failureStreak
 }
 
-// writeFailure describes writes that failed in a row.
-type writeFailure struct {
+// failureStreak remembers calls that fail in a row.
+type failureStreak struct{ current atomic.Pointer[failure] }
+
+type failure struct {
 	since time.Time
 	last  error
 }
 
-// failureGrace is how long writes may fail before WriteError reports it. A retry often succeeds.
+// failureGrace is how long calls may fail before they are reported. A retry often succeeds.
 const failureGrace = 2 * time.Second
+
+// note records the result of a call. A success ends the streak.
+func (f *failureStreak) note(err error) {
+	if err == nil {
+		f.current.Store(nil)
+		return
+	}
+
+	next := &failure{since: time.Now(), last: err}
+	if earlier := f.current.Load(); earlier != nil {
+		next.since = earlier.since
+	}
+
+	f.current.Store(next)
+}
+
+// lastError returns the last error of a streak that has outlasted failureGrace, or nil.
+func (f *failureStreak) lastError() error {
+	if current := f.current.Load(); current != nil && time.Since(current.since) >= failureGrace {
+		return current.last
+	}
+
+	return nil
+}
 
 // noteWrite remembers the result of a write. An output that refuses only bad records works.
 func (s *Stats) noteWrite(err error) {
@@ -53,28 +80,19 @@ func (s *Stats) noteWrite(err error) {
 		}
 	}
 
-	switch class := connectors.Classify(err); {
-	case err == nil:
-		s.writeFailure.Store(nil)
-	case class == connectors.ClassConnection || class == connectors.ClassRetryable:
-		failure := &writeFailure{since: time.Now(), last: err}
-		if earlier := s.writeFailure.Load(); earlier != nil {
-			failure.since = earlier.since
-		}
-
-		s.writeFailure.Store(failure)
+	if class := connectors.Classify(err); err == nil || class == connectors.ClassConnection || class == connectors.ClassRetryable {
+		s.writes.note(err)
 	}
 }
 
-// WriteError returns the error of the last write if records are waiting for the output, or nil.
-// The write may belong to an earlier run.
-func (s *Stats) WriteError() error {
-	failure := s.writeFailure.Load()
-	if failure == nil || time.Since(failure.since) < failureGrace || countInFlight(s.Counters()) <= 0 {
-		return nil
+// Obstacle returns the error that keeps a running partition from making progress, or nil. It is that of
+// a write, which may belong to an earlier run, or that of an acknowledgement.
+func (s *Stats) Obstacle() error {
+	if err := s.writes.lastError(); err != nil && countInFlight(s.Counters()) > 0 {
+		return err
 	}
 
-	return failure.last
+	return s.settlements.lastError()
 }
 
 // Counters returns a snapshot for a status report.

@@ -309,3 +309,23 @@ func TestAQueueWaitsForAnOutputThatRefusesWrites(t *testing.T) {
 		})
 	}
 }
+
+// Hazard: records are written, so the route looks healthy, but the queue keeps all of them.
+func TestARunningPartitionShowsWhyItsAcknowledgementsFail(t *testing.T) {
+	t.Parallel()
+	server := harness.StartRedis(t)
+	redis := server.Client(t)
+	send := func(words ...string) {
+		fleettest.Must(t, redis.Do(t.Context(), redis.B().Arbitrary(words...).Build()).Error())
+	}
+
+	send("XADD", "s", "*", "payload", "1")
+	send("ACL", "SETUSER", "default", "-xack")
+	f := fleettest.New(t, "")
+	fleettest.Start(t, f, "n1")
+	fleettest.Apply(t, f, fmt.Sprintf("r: {input: {redis_streams: {url: %q, stream: s, read_from_start: true}}}", server.URL()))
+	awaitDoctor(t, f, "running: ", "acknowledge entries of s")
+
+	send("ACL", "SETUSER", "default", "+xack")
+	awaitDoctor(t, f, "route r: partitions: 1 running", " 0 failures")
+}
