@@ -452,9 +452,9 @@ func (c *partCommitter) runBackground(ctx context.Context) error {
 
 		if part.intent != nil {
 			try, cancel := c.run.withTimeout(ctx)
-			began := c.run.Stats.Output.startCall()
+			began := c.run.Stats.startWrite()
 			err := c.writer.Publish(try, *part.intent)
-			c.run.Stats.Output.finishCall(began, int(part.tally.rows), err, true)
+			c.run.Stats.finishWrite(began, int(part.tally.rows), err, true)
 			cancel()
 			if err != nil {
 				c.uncommitted.add(part.tally)

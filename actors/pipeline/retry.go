@@ -98,11 +98,8 @@ func (c *deferredCommitter) writeWithRetries(ctx context.Context, batch *message
 
 // writeOnce makes one attempt to write a range.
 func (c *deferredCommitter) writeOnce(ctx context.Context, batch *message.Batch, s rowRange) (err error) {
-	began := c.run.Stats.Output.startCall()
-	defer func() {
-		c.run.Stats.Output.finishCall(began, s.to-s.from, err, c.statefulWriter != nil)
-		c.run.Stats.noteWrite(err)
-	}()
+	began := c.run.Stats.startWrite()
+	defer func() { c.run.Stats.finishWrite(began, s.to-s.from, err, c.statefulWriter != nil) }()
 
 	limit := c.run.WritePolicy.AttemptTimeout
 	if limit == 0 {

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -379,4 +380,26 @@ func TestATransactionOrAPartThatTakesTooLongEndsTheRunAndIsTriedAgain(t *testing
 			w.once(20)
 		})
 	}
+}
+
+// Hazard: a frozen output or a locked table gives no error, so the partition looks healthy.
+func TestAWriteThatHangsIsAnObstacleUntilItEnds(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		l := w.claim(plain)
+		var early, late error
+		hang := sync.OnceFunc(func() {
+			time.Sleep(hangLimit - time.Second)
+			early = l.stats.Obstacle()
+			time.Sleep(2 * time.Second)
+			late = l.stats.Obstacle()
+		})
+		l.cfg.Writer = &flakyWriter{plainWriter: plainWriter{w}, say: func(context.Context, string) error { hang(); return nil }}
+		if _, err := l.run(t.Context(), reads(0, 20, 20)); err != nil {
+			t.Fatal(err)
+		}
+
+		if after := l.stats.Obstacle(); early != nil || !errors.Is(late, errWriteHangs) || after != nil {
+			t.Errorf("early: %v; late: %v; after the write: %v", early, late, after)
+		}
+	})
 }

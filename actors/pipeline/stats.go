@@ -34,6 +34,7 @@ type Stats struct {
 	record        atomic.Pointer[checkpoint.Record]
 
 	writes, settlements failureStreak
+	writingSince        atomic.Int64 // in Unix nanoseconds, or 0 between writes
 }
 
 // failureStreak remembers calls that fail in a row.
@@ -71,12 +72,25 @@ func (f *failureStreak) lastError() error {
 	return nil
 }
 
-// noteWrite remembers the result of a write. An output that refuses only bad records works.
-func (s *Stats) noteWrite(err error) {
-	if rows, ok := errors.AsType[*connectors.RowsError](err); ok {
+// hangLimit is how long a write may take before it is reported.
+const hangLimit = time.Minute
+
+var errWriteHangs = errors.New("the output has not answered a write for over a minute (check that it runs, and that nothing locks or fills it)")
+
+// startWrite notes a call of the output. Its result is for finishWrite.
+func (s *Stats) startWrite() time.Time {
+	s.writingSince.Store(time.Now().UnixNano())
+	return s.Output.startCall()
+}
+
+// finishWrite notes the result of a write. An output that refuses only bad records works.
+func (s *Stats) finishWrite(began time.Time, rows int, err error, whole bool) {
+	s.writingSince.Store(0)
+	s.Output.finishCall(began, rows, err, whole)
+	if refused, ok := errors.AsType[*connectors.RowsError](err); ok {
 		err = nil
-		if i := slices.IndexFunc(rows.Rows, func(row connectors.RowError) bool { return isRetryable(row.Err) }); i >= 0 {
-			err = rows.Rows[i].Err
+		if i := slices.IndexFunc(refused.Rows, func(row connectors.RowError) bool { return isRetryable(row.Err) }); i >= 0 {
+			err = refused.Rows[i].Err
 		}
 	}
 
@@ -88,7 +102,12 @@ func (s *Stats) noteWrite(err error) {
 // Obstacle returns the error that keeps a running partition from making progress, or nil. It is that of
 // a write, which may belong to an earlier run, or that of an acknowledgement.
 func (s *Stats) Obstacle() error {
-	if err := s.writes.lastError(); err != nil && countInFlight(s.Counters()) > 0 {
+	err := s.writes.lastError()
+	if since := s.writingSince.Load(); err == nil && since != 0 && time.Since(time.Unix(0, since)) > hangLimit {
+		err = errWriteHangs
+	}
+
+	if err != nil && countInFlight(s.Counters()) > 0 {
 		return err
 	}
 

@@ -276,13 +276,12 @@ func (c *txCommitter) commit(ctx context.Context, open *openTxn) error {
 		next.Position, next.Verdicts = open.end, c.record.verdictsAfter(open.end)
 		next.Version++
 		try, cancel := c.run.withTimeout(ctx)
-		began := c.run.Stats.Output.startCall()
+		began := c.run.Stats.startWrite()
 		err = open.txn.Commit(try, connectors.Swap{Key: c.run.Claim.Key, Expected: c.record.stored.Version, Record: next})
 		cancel()
 		var rows *connectors.RowsError
 		errors.As(err, &rows)
-		c.run.Stats.Output.finishCall(began, len(open.rows), err, true)
-		c.run.Stats.noteWrite(err)
+		c.run.Stats.finishWrite(began, len(open.rows), err, true)
 		if err == nil && c.load != nil {
 			c.load.add(open)
 			return open.stopError
