@@ -65,6 +65,7 @@ func (s *sink) openDeadLetters(claim connectors.Claim, spec *route.Spec) (connec
 		return nil, err
 	}
 
+	enc.KeepFields() // a letter is the only copy of its record
 	return &deadLetterWriter{sink: s, claim: claim, path: s.targetPath(claim.Partition), encoder: enc}, nil
 }
 
@@ -107,7 +108,7 @@ func (w *deadLetterWriter) Write(ctx context.Context, b *message.Batch, i, j int
 
 // appendLetters encodes messages [i, j) under the lock, because the file decides about the columns of csv.
 func (w *deadLetterWriter) appendLetters(ctx context.Context, b *message.Batch, i, j int) (refused *connectors.RowsError, err error) {
-	f, created, err := w.openFile()
+	f, err := w.openFile()
 	if err != nil {
 		return nil, err
 	}
@@ -132,18 +133,22 @@ func (w *deadLetterWriter) appendLetters(ctx context.Context, b *message.Batch, 
 		w.buffer = append(w.buffer, w.encoder.Delimiter()...) // ends the record of another program
 	}
 
-	w.buffer, refused = w.encoder.Append(w.buffer, b, i, j)
+	// A refusal stops the run, and the next one would repeat the other letters.
+	if w.buffer, refused = w.encoder.AppendAllOrNone(w.buffer, b, i, j); refused != nil {
+		return refused, nil
+	}
+
 	if _, err := f.Write(w.buffer); err != nil {
 		// The disk may be full. Remove the incomplete record.
 		return nil, errors.Join(err, f.Truncate(info.Size()))
 	}
 
 	hook.At("append.written")
-	if err := datasync(f); err != nil || !created {
-		return refused, err
+	if err := datasync(f); err != nil || info.Size() > 0 {
+		return nil, err
 	}
 
-	return refused, durable.SyncDir(filepath.Dir(w.path))
+	return nil, durable.SyncDir(filepath.Dir(w.path))
 }
 
 func (w *deadLetterWriter) lockFile(ctx context.Context, f *os.File) error {
@@ -182,6 +187,9 @@ func (w *deadLetterWriter) continueFile(f *os.File, info os.FileInfo) (inRecord 
 	switch {
 	case err != nil:
 		return false, err
+	case inQuotes && from > 0: // the file may have been emptied and filled again
+		w.inspected = nil
+		return w.continueFile(f, info)
 	case inQuotes:
 		return false, connectors.Permanent(errors.New("the file ends inside a quoted field"), "remove its last row, or move the file away")
 	case !inRecord:
@@ -191,20 +199,19 @@ func (w *deadLetterWriter) continueFile(f *os.File, info os.FileInfo) (inRecord 
 	return inRecord, w.encoder.ContinueFile(w.path, io.NewSectionReader(f, 0, size), format.Columns{})
 }
 
-func (w *deadLetterWriter) openFile() (f *os.File, created bool, err error) {
+func (w *deadLetterWriter) openFile() (*os.File, error) {
 	const flags = os.O_RDWR | os.O_APPEND
 	rules, cfg := w.sink.spec.Access, w.sink.cfg
-	f, err = rules.OpenFile(w.path, flags, 0)
+	f, err := rules.OpenFile(w.path, flags, 0)
 	if errors.Is(err, os.ErrNotExist) {
 		if err := rules.MkdirAll(filepath.Dir(w.path), cfg.directoryMode()); err != nil {
-			return nil, false, err
+			return nil, err
 		}
 
 		f, err = rules.OpenFile(w.path, flags|os.O_CREATE, cfg.fileMode())
-		created = true
 	}
 
-	return f, created, err
+	return f, err
 }
 
 // Close implements connectors.Writer.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -43,6 +44,19 @@ func TestWritersOfDeadLettersShareTheHeaderOfACSVFile(t *testing.T) {
 	must(t, write(second, `{"b":2,"a":3}`))
 	must(t, write(first, `{"b":4}`))
 	expect("a,b\n1,\"x\ny\"\n3,2\n,4\n")
+
+	// A letter must not lose a field. The route tries the whole batch again, so nothing of it is written.
+	if err := first.Write(t.Context(), batchOf(`{"a":5}`, `{"a":6,"c":7}`), 0, 2); err == nil || !strings.Contains(err.Error(), "set csv.columns") {
+		t.Errorf("got %v", err)
+	}
+
+	expect("a,b\n1,\"x\ny\"\n3,2\n,4\n")
+
+	// Somebody empties the file, and it grows again. The end of the last write is now before a closing quote.
+	const refilled = "a,b\n1,\"some more text,\"\n2,y\n"
+	must(t, os.WriteFile(cfg.Path, []byte(refilled), 0o600))
+	must(t, write(first, `{"a":8}`))
+	expect(refilled + "8,\n")
 
 	must(t, os.Rename(cfg.Path, cfg.Path+".1"))
 	must(t, write(second, `{"c":5}`))

@@ -25,6 +25,7 @@ type csvEncoder struct {
 	rowEnd        []byte
 	customEnd     bool // rowEnd is neither LF nor CRLF
 	strict        bool // on_mismatch: fail
+	keepsFields   bool // refuse a record instead of dropping a field
 	header        bool // a header is written
 	configured    []string
 	log           *slog.Logger
@@ -431,6 +432,8 @@ func (e *csvEncoder) dropField(name, v []byte) error {
 		return nil
 	case e.strict && len(e.configured) == 0: // csv.columns leaves out other fields on purpose
 		return fmt.Errorf("field %q has no column in the file (csv.on_mismatch: fail)", name)
+	case e.keepsFields && len(e.configured) == 0:
+		return fmt.Errorf("field %q has no column in the file (move the file away and set csv.columns, or use format: normal)", name)
 	}
 
 	dropped := e.dropCounters[string(name)]

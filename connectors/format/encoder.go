@@ -81,6 +81,13 @@ func (e *Encoder) AppendAllOrNone(dst []byte, b *message.Batch, i, j int) ([]byt
 	return out[:len(dst)], refused
 }
 
+// KeepFields makes csv refuse a record with a field that has no column, unless csv.columns leaves it out.
+func (e *Encoder) KeepFields() {
+	if e.csv != nil {
+		e.csv.keepsFields = true
+	}
+}
+
 // SetIdentity says whose messages follow, if several partitions share the Encoder.
 func (e *Encoder) SetIdentity(identity message.Identity) { e.identity = identity }
 
