@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -401,5 +402,31 @@ func TestAWriteThatHangsIsAnObstacleUntilItEnds(t *testing.T) {
 		if after := l.stats.Obstacle(); early != nil || !errors.Is(late, errWriteHangs) || after != nil {
 			t.Errorf("early: %v; late: %v; after the write: %v", early, late, after)
 		}
+	})
+}
+
+func TestFailedWritesAreAnObstacleOnlyWhileTheyMatter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var stats Stats
+		expect := func(when string, want error) {
+			t.Helper()
+			if got := stats.Obstacle(); !errors.Is(got, want) {
+				t.Errorf("%s: got %v, want %v", when, got, want)
+			}
+		}
+
+		// Callers get their errors at once, so no record waits.
+		stats.finishWrite(stats.startWrite(), 1, busy, false)
+		time.Sleep(failureGrace)
+		expect("after one call", nil)
+		stats.finishWrite(stats.startWrite(), 1, busy, false)
+		expect("while calls fail", busy)
+		time.Sleep(time.Minute)
+		expect("without calls", nil)
+
+		stats.Read.Add(2)
+		expect("while records wait", busy)
+		stats.countDurable(tally{read: 1, dropped: 1})
+		expect("after the record has been given up", nil)
 	})
 }

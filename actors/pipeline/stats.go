@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"sync/atomic"
@@ -41,12 +42,15 @@ type Stats struct {
 type failureStreak struct{ current atomic.Pointer[failure] }
 
 type failure struct {
-	since time.Time
-	last  error
+	since, until time.Time
+	last         error
 }
 
-// failureGrace is how long calls may fail before they are reported. A retry often succeeds.
-const failureGrace = 2 * time.Second
+const (
+	// failureGrace is how long calls may fail before they are reported. A retry often succeeds.
+	failureGrace  = 2 * time.Second
+	failureMemory = 10 * time.Second
+)
 
 // note records the result of a call. A success ends the streak.
 func (f *failureStreak) note(err error) {
@@ -55,7 +59,8 @@ func (f *failureStreak) note(err error) {
 		return
 	}
 
-	next := &failure{since: time.Now(), last: err}
+	now := time.Now()
+	next := &failure{since: now, until: now, last: err}
 	if earlier := f.current.Load(); earlier != nil {
 		next.since = earlier.since
 	}
@@ -63,9 +68,15 @@ func (f *failureStreak) note(err error) {
 	f.current.Store(next)
 }
 
-// lastError returns the last error of a streak that has outlasted failureGrace, or nil.
-func (f *failureStreak) lastError() error {
-	if current := f.current.Load(); current != nil && time.Since(current.since) >= failureGrace {
+// lastError returns the last error of a streak that has outlasted failureGrace, or nil. If nothing waits
+// for the next call, the streak lasts only until its last failure, and is forgotten after failureMemory.
+func (f *failureStreak) lastError(isWaiting bool) error {
+	current := f.current.Load()
+	switch {
+	case current == nil:
+		return nil
+	case isWaiting && time.Since(current.since) >= failureGrace,
+		current.until.Sub(current.since) >= failureGrace && time.Since(current.until) < failureMemory:
 		return current.last
 	}
 
@@ -102,16 +113,13 @@ func (s *Stats) finishWrite(began time.Time, rows int, err error, whole bool) {
 // Obstacle returns the error that keeps a running partition from making progress, or nil. It is that of
 // a write, which may belong to an earlier run, or that of an acknowledgement.
 func (s *Stats) Obstacle() error {
-	err := s.writes.lastError()
-	if since := s.writingSince.Load(); err == nil && since != 0 && time.Since(time.Unix(0, since)) > hangLimit {
+	isWaiting := countInFlight(s.Counters()) > 0
+	err := s.writes.lastError(isWaiting)
+	if since := s.writingSince.Load(); err == nil && isWaiting && since != 0 && time.Since(time.Unix(0, since)) > hangLimit {
 		err = errWriteHangs
 	}
 
-	if err != nil && countInFlight(s.Counters()) > 0 {
-		return err
-	}
-
-	return s.settlements.lastError()
+	return cmp.Or(err, s.settlements.lastError(true))
 }
 
 // Counters returns a snapshot for a status report.
@@ -163,6 +171,10 @@ func (t *tally) add(other tally) {
 
 // countDurable adds a tally to the counters.
 func (s *Stats) countDurable(counts tally) {
+	if counts.read > 0 {
+		s.writes.note(nil) // also if on_error took the records that the output refused
+	}
+
 	s.Written.Add(counts.rows)
 	s.Filtered.Add(counts.filtered)
 	s.DeadLettered.Add(counts.deadLettered)
