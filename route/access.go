@@ -117,7 +117,19 @@ func (d *decoder) checkVariables(n *node) {
 		return
 	}
 
-	for _, rest := range strings.Split(n.text, "${")[1:] {
+	d.checkTokens(n, n.text)
+	for _, item := range n.items {
+		d.checkVariables(item)
+	}
+
+	for _, e := range n.entries {
+		d.checkTokens(e.value, e.key) // a mapping may become a template as a whole
+		d.checkVariables(e.value)
+	}
+}
+
+func (d *decoder) checkTokens(place *node, text string) {
+	for _, rest := range strings.Split(text, "${")[1:] {
 		inner, _, _ := strings.Cut(rest, "}")
 		token, _ := parseToken(inner) // the template reports mistakes
 		if token.Namespace != "env" || token.Selector == "" {
@@ -125,15 +137,7 @@ func (d *decoder) checkVariables(n *node) {
 		}
 
 		if denied, ok := errors.AsType[*access.Denied](d.access.CheckVariable(token.Selector)); ok {
-			d.fail(n, "", denied.Reason, denied.Hint)
+			d.fail(place, "", denied.Reason, denied.Hint)
 		}
-	}
-
-	for _, item := range n.items {
-		d.checkVariables(item)
-	}
-
-	for _, e := range n.entries {
-		d.checkVariables(e.value)
 	}
 }

@@ -128,6 +128,7 @@ func TestRoutesThatLeaveTheAccessRulesAreRefused(t *testing.T) {
 		"a variable in a template":  {with(`{static: x, middlewares: [{id: "${payload:a}${env:NODE_SECRET}"}]}`, to), ""},
 		"a variable after a space":  {with(`{static: "${ env:NODE_SECRET}"}`, to), ""},
 		"a variable before a space": {with(`{static: "${env\u00a0:NODE_SECRET | base64}"}`, to), ""},
+		"a variable in a key":       {with(from, `{openai_chat: {url: "http://db", model: m, prompt: p, options: {"${env:NODE_SECRET}": 1}}}`), ""},
 		"a variable in SQL":         {with(from, `{sqlx: {url: "postgres://u:p@db/shop", insert_query: "INSERT INTO t (a) VALUES (${env: NODE_SECRET })"}}`), ""},
 	} {
 		_, err := route.DecodeRoute("r", c.text, registry)
