@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/eclipse/paho.golang/packets"
@@ -78,6 +79,7 @@ type connection struct {
 	stream  *buffered.Conn // below conn
 	socket  net.Conn
 	session *session
+	due     atomic.Int64 // see gatheringConn
 	greeting
 	// reason returns why the connection has ended.
 	reason func() error
@@ -108,7 +110,7 @@ func (c *client) connect(ctx context.Context, id string, receive func(*packets.P
 		return nil, c.wrapError(operation, err)
 	}
 
-	conn.session = newSession(conn.conn, receive, c.config.DelayedAck)
+	conn.session = newSession(conn.conn, &conn.due, receive, c.config.DelayedAck)
 
 	defer context.AfterFunc(ctx, conn.abort)()
 	ended := make(chan error, 1)
@@ -178,7 +180,7 @@ func (c *client) dial(ctx context.Context, conn *connection, server server) (err
 	}
 
 	conn.socket = acknowledgePromptly(conn.socket)
-	conn.conn = conn.socket
+	conn.conn = &gatheringConn{Conn: conn.socket, due: &conn.due}
 	if server.secure {
 		settings, err := c.config.TLS.Client(c.spec.Access)
 		if err != nil {
@@ -187,7 +189,7 @@ func (c *client) dial(ctx context.Context, conn *connection, server server) (err
 		}
 
 		settings.ServerName, _, _ = net.SplitHostPort(server.address)
-		secured := tls.Client(conn.socket, settings)
+		secured := tls.Client(conn.conn, settings)
 		if err := secured.HandshakeContext(ctx); err != nil {
 			_ = conn.socket.Close()
 			return err

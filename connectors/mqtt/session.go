@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"net"
+	"sync/atomic"
 
 	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho/session/state"
@@ -24,7 +25,8 @@ type session struct {
 	conn       net.Conn
 	receive    func(*packets.Publish) // nil for a client that only publishes
 	ackArrived bool
-	answers    chan answer // to published messages
+	answers    chan answer   // to published messages
+	due        *atomic.Int64 // see gatheringConn
 }
 
 // answer is the last answer of the broker to a published message.
@@ -33,8 +35,8 @@ type answer struct {
 	code byte
 }
 
-func newSession(conn net.Conn, receive func(*packets.Publish), ackArrived bool) *session {
-	return &session{state.NewInMemory(), conn, receive, ackArrived, make(chan answer, maxUnanswered)}
+func newSession(conn net.Conn, due *atomic.Int64, receive func(*packets.Publish), ackArrived bool) *session {
+	return &session{state.NewInMemory(), conn, receive, ackArrived, make(chan answer, maxUnanswered), due}
 }
 
 // Ack implements session.SessionManager. The library calls it when a message has arrived.
@@ -72,6 +74,7 @@ func (s *session) PacketReceived(packet *packets.ControlPacket, messages chan<- 
 		return s.State.PacketReceived(packet, messages)
 	}
 
+	s.due.Add(-1)
 	select {
 	case s.answers <- result:
 	default: // An unsolicited answer.

@@ -143,6 +143,7 @@ func (w *writer) publish(batch *message.Batch, i, j int, watchdog *time.Timer) (
 			w.refuse(m, err)
 		} else if w.config.QoS > 0 {
 			w.free, w.unanswered[id] = w.free[:len(w.free)-1], m
+			w.conn.due.Add(1)
 		}
 	}
 
