@@ -16,15 +16,23 @@ import (
 func TestTheNodesOwnPasswordIsNotSentToAServerThatARouteNames(t *testing.T) {
 	const secret = "hunter2-of-the-node"
 	t.Setenv("PGPASSWORD", secret)
+	dir := t.TempDir()
 
 	for _, c := range []struct {
-		options access.Options
-		limited bool
-		sent    bool
+		options     access.Options
+		limited     bool
+		sent        bool
+		user, query string
 	}{
-		{access.Options{}, true, false},
-		{access.Options{Variables: []string{"PGPASSWORD"}}, true, true},
-		{access.Options{}, false, true}, // mqbctl copy on a user's machine
+		{access.Options{}, true, false, "u", ""},
+		{access.Options{}, true, false, "u:", ""},
+		{access.Options{}, true, false, "u", "&password="},
+		{access.Options{FileRoots: []string{dir}}, true, false, "u", "&passfile=" + dir + "/pgpass"},
+		{access.Options{}, true, false, "u{", ""}, // only the driver can parse it
+		{access.Options{}, true, true, "u:" + secret, ""},
+		{access.Options{}, true, true, "u", "&password=a+" + secret},
+		{access.Options{Variables: []string{"PGPASSWORD"}}, true, true, "u", ""},
+		{access.Options{}, false, true, "u", ""}, // mqbctl copy on a user's machine
 	} {
 		rules, err := access.New(c.options)
 		if err != nil {
@@ -36,7 +44,7 @@ func TestTheNodesOwnPasswordIsNotSentToAServerThatARouteNames(t *testing.T) {
 		}
 
 		address, answer := askForPassword(t)
-		cfg, err := postgres.Parse("postgres://u@"+address+"/db?sslmode=disable", postgres.Options{Access: rules, ConnectTimeout: 5 * time.Second})
+		cfg, err := postgres.Parse("postgres://"+c.user+"@"+address+"/db?sslmode=disable"+c.query, postgres.Options{Access: rules, ConnectTimeout: 5 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -16,6 +16,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -172,17 +173,18 @@ func limitAccess(cfg *pgx.ConnConfig, rules *access.Rules, rawURL string) {
 	// The dialer resolves names itself, since rules may contain names.
 	cfg.LookupFunc = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil }
 
-	u, err := url.Parse(rawURL)
-	if err != nil || rules.CheckVariable(access.PostgresPassword) == nil {
+	if rules.CheckVariable(access.PostgresPassword) == nil {
 		return
 	}
 
-	query := u.Query()
-	if _, given := u.User.Password(); !given && !query.Has("password") && !query.Has("passfile") {
+	// The driver accepts more than net/url, so the URL is cut by hand. To the driver, + is not a space.
+	address, rawQuery, _ := strings.Cut(rawURL, "?")
+	query, _ := url.ParseQuery(strings.ReplaceAll(rawQuery, "+", "%2B"))
+	if !isOwnPassword(cfg.Password, address, query) {
 		cfg.Password = ""
 	}
 
-	if query.Has("sslcert") {
+	if query.Get("sslcert") != "" {
 		return
 	}
 
@@ -195,6 +197,19 @@ func limitAccess(cfg *pgx.ConnConfig, rules *access.Rules, rawURL string) {
 			fallback.TLSConfig.Certificates = nil
 		}
 	}
+}
+
+// isOwnPassword reports whether the driver has a password from the URL, or from the file that it names.
+// The driver takes the node's password if that of the URL is empty, and prefers it to any file.
+func isOwnPassword(password, address string, query url.Values) bool {
+	_, rest, _ := strings.Cut(address, "://")
+	login := rest[:max(0, strings.IndexByte(rest, '@'))]
+	_, escaped, _ := strings.Cut(login, ":")
+	if own, _ := url.PathUnescape(escaped); own == password || slices.Contains(query["password"], password) {
+		return true
+	}
+
+	return query.Get("passfile") != "" && password != os.Getenv(access.PostgresPassword)
 }
 
 // requireTLS allows only TLS for every host of the URL. By default the driver also
