@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -35,7 +36,9 @@ type Stats struct {
 	record        atomic.Pointer[checkpoint.Record]
 
 	writes, settlements failureStreak
-	writingSince        atomic.Int64 // in Unix nanoseconds, or 0 between writes
+
+	writeMu      sync.Mutex
+	writingSince time.Time // zero between writes
 }
 
 // failureStreak remembers calls that fail in a row.
@@ -88,15 +91,27 @@ const hangLimit = time.Minute
 
 var errWriteHangs = errors.New("the output has not answered a write for over a minute (check that it runs, and that nothing locks or fills it)")
 
+func (s *Stats) setWritingSince(since time.Time) {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	s.writingSince = since
+}
+
+func (s *Stats) isWriteHanging() bool {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	return !s.writingSince.IsZero() && time.Since(s.writingSince) > hangLimit
+}
+
 // startWrite notes a call of the output. Its result is for finishWrite.
 func (s *Stats) startWrite() time.Time {
-	s.writingSince.Store(time.Now().UnixNano())
+	s.setWritingSince(time.Now())
 	return s.Output.startCall()
 }
 
 // finishWrite notes the result of a write. An output that refuses only bad records works.
 func (s *Stats) finishWrite(began time.Time, rows int, err error, whole bool) {
-	s.writingSince.Store(0)
+	s.setWritingSince(time.Time{})
 	s.Output.finishCall(began, rows, err, whole)
 	if refused, ok := errors.AsType[*connectors.RowsError](err); ok {
 		err = nil
@@ -115,7 +130,7 @@ func (s *Stats) finishWrite(began time.Time, rows int, err error, whole bool) {
 func (s *Stats) Obstacle() error {
 	isWaiting := countInFlight(s.Counters()) > 0
 	err := s.writes.lastError(isWaiting)
-	if since := s.writingSince.Load(); err == nil && isWaiting && since != 0 && time.Since(time.Unix(0, since)) > hangLimit {
+	if err == nil && isWaiting && s.isWriteHanging() {
 		err = errWriteHangs
 	}
 
