@@ -42,7 +42,7 @@ func (t *Template) newGenerator(name string) (generator, error) {
 	}
 
 	return func(dst []byte, _ int64) []byte {
-		return strconv.AppendInt(dst, from+int64(rand.Uint64N(uint64(to-from)+1)), 10) // #nosec G404 -- test data
+		return strconv.AppendInt(dst, from+int64(rand.Uint64N(uint64(to-from)+1)), 10) // #nosec G404 -- not for secrets
 	}, nil
 }
 

@@ -51,7 +51,8 @@ type failure struct {
 
 const (
 	// failureGrace is how long calls may fail before they are reported. A retry often succeeds.
-	failureGrace  = 2 * time.Second
+	failureGrace = 2 * time.Second
+	// failureMemory is how long failures are reported after the last one, if no record waits.
 	failureMemory = 10 * time.Second
 )
 
@@ -71,8 +72,8 @@ func (f *failureStreak) note(err error) {
 	f.current.Store(next)
 }
 
-// lastError returns the last error of a streak that has outlasted failureGrace, or nil. If nothing waits
-// for the next call, the streak lasts only until its last failure, and is forgotten after failureMemory.
+// lastError returns the last error of a streak that has outlasted failureGrace, or nil. If no record
+// waits, the streak ends at its last failure.
 func (f *failureStreak) lastError(isWaiting bool) error {
 	current := f.current.Load()
 	switch {

@@ -73,7 +73,7 @@ func execute(ctx context.Context, args []string, in io.Reader, out, errOut io.Wr
 // usageHint shows the usage of a command, or how to list the commands.
 func usageHint(cmd *cobra.Command, args []string) string {
 	if !slices.Contains(args, "--") && slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "-|") }) {
-		return "an argument that begins with - needs -- before it, and flags before that: mqbctl copy -- in.csv '-|filter?…'"
+		return "an argument that begins with - needs -- before it; put all flags first: mqbctl copy -- in.csv '-|filter?…'"
 	}
 
 	if !cmd.HasParent() {

@@ -148,6 +148,7 @@ func (w *deadLetterWriter) appendLetters(ctx context.Context, b *message.Batch, 
 		return nil, err
 	}
 
+	// The file was empty, so its name may not be durable yet.
 	return nil, durable.SyncDir(filepath.Dir(w.path))
 }
 
@@ -178,7 +179,8 @@ func (w *deadLetterWriter) continueFile(f *os.File, info os.FileInfo) (inRecord 
 	from := max(0, size-int64(len(w.encoder.Delimiter())))
 	if w.sink.cfg.IsCSV() {
 		// A line end may be inside quotes, so csv is read from the last known end of a record.
-		if from = 0; os.SameFile(w.inspected, info) && w.inspected.Size() < size {
+		from = 0
+		if os.SameFile(w.inspected, info) && w.inspected.Size() < size {
 			from = w.inspected.Size()
 		}
 	}
