@@ -207,7 +207,10 @@ func (r *Reader[Tag]) Read(ctx context.Context) (*message.Batch, error) {
 }
 
 // Ender is a Queue that can tell when it is empty. A route with exit_on_empty ends there at once, and not before.
-type Ender interface{ IsEmpty() bool }
+type Ender interface {
+	// IsEmpty is called between two batches. It must be false while Receive has a message ready.
+	IsEmpty() bool
+}
 
 // Prober is a Queue whose silence doesn't prove that it is empty. Its server may be frozen, or may send
 // no more until a slow output lets the reader acknowledge messages.
@@ -285,9 +288,10 @@ func (r *Reader[Tag]) receive(ctx context.Context, wait bool) (*Message[Tag], er
 	return next, nil
 }
 
-// fillBatch moves messages that have arrived into the batch.
+// fillBatch moves messages that have arrived into the batch. It takes no message that doesn't fit,
+// because a run that ends would have to return it to its sender.
 func (r *Reader[Tag]) fillBatch(ctx context.Context, batch *message.Batch) error {
-	for r.head != nil && batch.Read < r.claim.Spec.BatchSize && batch.Bytes() < batchBytes && r.next < r.end {
+	for r.head != nil {
 		switch size := r.head.size(); {
 		case r.head.Err == nil && size <= r.claim.Spec.MaxRecordBytes:
 			r.addHead(batch)
@@ -316,7 +320,10 @@ func (r *Reader[Tag]) fillBatch(ctx context.Context, batch *message.Batch) error
 		}
 
 		r.mu.Unlock()
-		r.head, _ = r.receive(ctx, false) // the next Read gets the same error
+		r.head = nil
+		if batch.Read < r.claim.Spec.BatchSize && batch.Bytes() < batchBytes && r.next < r.end {
+			r.head, _ = r.receive(ctx, false) // the next Read gets the same error
+		}
 	}
 
 	return nil

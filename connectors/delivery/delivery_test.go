@@ -338,3 +338,29 @@ func TestAQueueThatKnowsItsEndIsDrainedToThatEnd(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// Hazard: a run that ends in good order holds one more message, which its sender must send again.
+func TestAFullBatchTakesNoFurtherMessage(t *testing.T) {
+	t.Parallel()
+	b := newBroker()
+	for _, payload := range []string{"a", "b", "c"} {
+		b.publish(payload)
+	}
+
+	claim, queue := newClaim(t, 1), b.connect()
+	claim.Spec.BatchSize = 2
+	reader, err := delivery.NewReader(claim, queue)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	batch, err := reader.Read(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer batch.Release()
+
+	if batch.Len() != 2 || queue.next != 2 {
+		t.Errorf("took %d messages for a batch of %d, want 2 and 2", queue.next, batch.Len())
+	}
+}

@@ -144,7 +144,7 @@ func (f *feed) readStream(ctx context.Context, request rueidis.Completed) ([]rue
 }
 
 // IsEmpty implements delivery.Ender.
-func (f *feed) IsEmpty() bool { return f.isEmpty }
+func (f *feed) IsEmpty() bool { return f.isEmpty && len(f.entries) == 0 }
 
 // Waiting implements delivery.Queue. Backlogs asks the server.
 func (f *feed) Waiting() int64 { return -1 }
