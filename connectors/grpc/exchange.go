@@ -1,7 +1,7 @@
 package grpc
 
 import (
-	"bytes"
+	"bufio"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -31,8 +31,12 @@ type exchange struct {
 	deadline time.Time // for the answers that are being sent
 }
 
-// frameHeader is the size of what comes before each message: a flag for compression, and the length.
-const frameHeader = 5
+const (
+	// frameHeader is the size of what comes before each message: a flag for compression, and the length.
+	frameHeader = 5
+	// bodyBuffer is how far a stream is read ahead, to learn whether another message follows.
+	bodyBuffer = 16 << 10
+)
 
 // accept returns the exchange of a request, or false if it isn't a gRPC call.
 func (s *serverSource) accept(w http.ResponseWriter, r *http.Request) (*exchange, bool) {
@@ -77,14 +81,36 @@ func (x *exchange) receive(lease *message.Lease) ([]byte, error) {
 	return data, err
 }
 
-// unread puts a message back, so that it is read next.
-func (x *exchange) unread(data []byte) {
-	frame := frameOf(data)
-	x.r.Body = struct {
-		io.Reader
-		io.Closer
-	}{io.MultiReader(bytes.NewReader(frame), x.r.Body), x.r.Body}
+// requestBody is the body of a call that may pass through several runs.
+type requestBody struct {
+	io.Closer
+	returned []byte // the frame that the previous run did not take
+	rest     *bufio.Reader
 }
+
+func (b *requestBody) Read(p []byte) (int, error) {
+	if len(b.returned) == 0 {
+		return b.rest.Read(p)
+	}
+
+	n := copy(p, b.returned)
+	b.returned = b.returned[n:]
+	return n, nil
+}
+
+// bufferedBody returns the body of the call. It adds a buffer, unless an earlier run did.
+func (x *exchange) bufferedBody() *requestBody {
+	body, ok := x.r.Body.(*requestBody)
+	if !ok {
+		body = &requestBody{Closer: x.r.Body, rest: bufio.NewReaderSize(x.r.Body, bodyBuffer)}
+		x.r.Body = body
+	}
+
+	return body
+}
+
+// unread puts a message back, so that it is read next.
+func (x *exchange) unread(data []byte) { x.bufferedBody().returned = frameOf(data) }
 
 func frameOf(data []byte) []byte {
 	frame := make([]byte, frameHeader, frameHeader+len(data))

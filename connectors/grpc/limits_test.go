@@ -15,15 +15,18 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// misbehave makes a call by hand, since clients of gRPC behave well. It sends data, accepts window bytes
-// of the answer, and returns how the server ends the call.
-func misbehave(t *testing.T, address, path string, window uint32, data []byte) string {
+// smallFrame is a BridgeMessage with the payload "a".
+var smallFrame = []byte{0, 0, 0, 0, 3, 10, 1, 'a'}
+
+// startCall makes a call by hand. It sends data at once, and accepts window bytes of the answer.
+func startCall(t *testing.T, address, path string, window uint32, data []byte) *http2.Framer {
 	t.Helper()
 	conn, err := net.Dial("tcp", address)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer conn.Close()
+
+	t.Cleanup(func() { _ = conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
 
 	var headers bytes.Buffer
@@ -38,6 +41,13 @@ func misbehave(t *testing.T, address, path string, window uint32, data []byte) s
 	_ = framer.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: window})
 	_ = framer.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: headers.Bytes(), EndHeaders: true})
 	_ = framer.WriteData(1, false, data)
+	return framer
+}
+
+// misbehave makes a call that a client of gRPC wouldn't make, and returns how the server ends it.
+func misbehave(t *testing.T, address, path string, window uint32, data []byte) string {
+	t.Helper()
+	framer := startCall(t, address, path, window, data)
 	for {
 		frame, err := framer.ReadFrame()
 		if err != nil {
@@ -63,14 +73,13 @@ func TestClientsThatStopInTheMiddleAreCutOff(t *testing.T) {
 	t.Parallel()
 	address := fmt.Sprint("127.0.0.1:", harness.FreePort(t))
 	startRoute(t, 1, fmt.Sprintf("input: {grpc: {url: %q, server_mode: true, request_timeout_ms: 2000}}\noutput: {response: {}}\n", address))
-	message := []byte{0, 0, 0, 0, 3, 10, 1, 'a'} // a frame with the payload "a"
 	unfinished := binary.BigEndian.AppendUint32([]byte{0}, 100_000)
-	if got := misbehave(t, address, "/mqbridge.Bridge/Publish", 1<<16, message); got != "status 0" {
+	if got := misbehave(t, address, "/mqbridge.Bridge/Publish", 1<<16, smallFrame); got != "status 0" {
 		t.Errorf("a good client got %s", got)
 	}
 
 	for _, path := range []string{"/mqbridge.Bridge/Publish", "/mqbridge.Bridge/PublishBatch"} {
-		if got := misbehave(t, address, path, 0, message); got != "reset" {
+		if got := misbehave(t, address, path, 0, smallFrame); got != "reset" {
 			t.Errorf("%s: a client that accepts no answer got %s", path, got)
 		}
 

@@ -1,6 +1,7 @@
 package grpc_test
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -273,5 +274,36 @@ func TestMessagesWaitForTheNextRun(t *testing.T) {
 
 	if err := target.await(within(t), func() bool { return len(target.received) == 3 }); err != nil {
 		t.Errorf("received %q", target.rows())
+	}
+}
+
+// Hazard: each message of a stream becomes a batch, and costs the output a commit.
+func TestAStreamIsReadInBatches(t *testing.T) {
+	t.Parallel()
+	const messages, batchSize = 600, 100
+	address := fmt.Sprint("127.0.0.1:", harness.FreePort(t))
+	spec := &route.Spec{Name: "orders", BatchSize: batchSize, MaxRecordBytes: 1 << 20}
+	claim := connectors.Claim{Route: spec.Name, Epoch: 1, Spec: spec, Budget: message.NewBudget(message.DefaultBudget), Log: slog.New(slog.DiscardHandler)}
+	reader, err := newSource(t, "url: %q, server_mode: true", address).Open(within(t), claim)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reader.Close()
+
+	startCall(t, address, "/mqbridge.Bridge/PublishBatch", 1<<16, bytes.Repeat(smallFrame, messages))
+	batches := 0
+	for read := 0; read < messages; batches++ {
+		batch, err := reader.Read(within(t))
+		if err != nil {
+			t.Fatalf("read after %d messages: %v", read, err)
+		}
+
+		read += batch.Len()
+		batch.Release()
+	}
+
+	// A busy machine may end some batches early.
+	if batches > 10*messages/batchSize {
+		t.Errorf("%d messages arrived at once, but were read in %d batches", messages, batches)
 	}
 }

@@ -25,6 +25,8 @@ const (
 	maxConnections = 10000
 	// maxPending is how many messages of a stream may wait for their acknowledgement.
 	maxPending = 1000
+	// gatherTimeout is the total time that a batch waits for messages that have begun to arrive.
+	gatherTimeout = 10 * time.Millisecond
 )
 
 // serverSource gets messages from clients.
@@ -158,12 +160,18 @@ type server struct {
 	attachments []*listen.Attachment
 	arrived     chan *call // a call is passed on only when the run wants it, so an ending run loses none
 	life        wait.Lifetime
+
+	// Only Receive uses these.
+	expectsMore bool             // the last call was followed by another
+	batchDue    <-chan time.Time // nil until the current batch has had to wait
 }
 
 // call is a message whose sender waits for an answer.
 type call struct {
 	delivery.Message[*call]
 	lease message.Lease
+	// isFollowed means that the next message of the same stream has begun to arrive.
+	isFollowed bool
 
 	// The run sets these before done is closed.
 	answer   []byte // encoded; nil if there is none
@@ -332,12 +340,13 @@ func (s *server) serveStream(w http.ResponseWriter, r *http.Request) bool {
 
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
+	body := x.bufferedBody()
 	pending := make(chan *call, maxPending)
 	answered := make(chan error, 1)
 	go func() {
 		answered <- s.answerAll(ctx, pending, x, func() {
 			cancel()
-			_ = r.Body.Close() // ends receiveAll
+			_ = body.Close() // ends receiveAll
 		})
 	}()
 	data, err := s.receiveAll(ctx, x, pending)
@@ -376,6 +385,7 @@ func (s *server) receiveAll(ctx context.Context, x *exchange, pending chan<- *ca
 		}
 
 		c.lease = lease
+		c.isFollowed = x.bufferedBody().rest.Buffered() > 0 && len(pending) < cap(pending)
 		if s.refuseTopic(c) {
 			s.finish(c)
 		} else if err := s.hand(ctx, c); err != nil {
@@ -418,23 +428,40 @@ func (s *server) answerAll(ctx context.Context, pending <-chan *call, x *exchang
 	return failed
 }
 
-// Receive implements delivery.Queue.
+// Receive implements delivery.Queue. A stream decodes its next message only after the run has taken the
+// previous one. Without a short wait for it, each message of a stream would be a batch of its own.
 func (s *server) Receive(ctx context.Context, wait bool) (*delivery.Message[*call], error) {
-	if !wait {
+	var c *call
+	switch {
+	case wait:
 		select {
-		case c := <-s.arrived:
-			return &c.Message, nil
+		case c = <-s.arrived:
+			s.batchDue = nil
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	case s.expectsMore:
+		if s.batchDue == nil {
+			s.batchDue = time.After(gatherTimeout)
+		}
+
+		select {
+		case c = <-s.arrived:
+		case <-s.batchDue:
+		}
+	default:
+		select {
+		case c = <-s.arrived:
 		default:
-			return nil, nil
 		}
 	}
 
-	select {
-	case c := <-s.arrived:
-		return &c.Message, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	s.expectsMore = c != nil && c.isFollowed
+	if c == nil {
+		return nil, nil
 	}
+
+	return &c.Message, nil
 }
 
 // Answer implements delivery.Caller. A caller takes only the first answer.

@@ -136,12 +136,17 @@ func positionAfter(r *rig) {
 			r.appendRecords(r.recordCount())
 		}
 
-		run.readTo(r.appended, func(batch *message.Batch) {
+		end := run.readTo(r.appended, func(batch *message.Batch) {
 			inside = inside || batch.Len() > 1
 			if batch.Len() > 1 && batch.Positions == nil {
 				r.Error("a batch of several messages has no Positions: it could not be cut")
 			}
 		})
+
+		// A queue limits its unacknowledged messages, so the next try would stall.
+		if err := run.reader.Settle(r.timeoutContext(), end); err != nil {
+			r.Fatalf("settle: %v", err)
+		}
 	}
 
 	if !inside {
