@@ -275,13 +275,14 @@ func TestOnlyMessagesWithoutAQueueAreTriedAgain(t *testing.T) {
 func TestCredentialsThatAreCorrectedOnTheServerNeedNoOtherChange(t *testing.T) {
 	t.Parallel()
 	server := harness.RabbitMQ(t)
-	source := newSource(t, "url: %q, queue: secured, username: mqb, password: hunter2", server.URL())
+	user := fmt.Sprint("mqb", queues.Add(1))
+	source := newSource(t, "url: %q, queue: secured, username: %s, password: hunter2", server.URL(), user)
 	runs.WantRetry(t, source.Check(t.Context()), "connect to amqp://"+server.Addr, "(check username, password")
 
-	server.Control(t, "eval", `rabbit_auth_backend_internal:add_user(<<"mqb">>, <<"hunter2">>, <<"test">>).`)
+	server.Control(t, "eval", `rabbit_auth_backend_internal:add_user(<<"`+user+`">>, <<"hunter2">>, <<"test">>).`)
 	runs.WantRetry(t, source.Check(t.Context()), "(check the virtual host")
 
-	server.Control(t, "set_permissions", "mqb", ".*", ".*", ".*")
+	server.Control(t, "set_permissions", user, ".*", ".*", ".*")
 	if err := source.Check(t.Context()); err != nil {
 		t.Error(err)
 	}

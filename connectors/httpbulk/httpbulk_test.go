@@ -1,12 +1,14 @@
 package httpbulk_test
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -56,13 +58,16 @@ func TestMeilisearchHasEachDocumentOnce(t *testing.T) {
 func TestMeilisearchFollowsTheChangesOfATable(t *testing.T) {
 	t.Parallel()
 	server := harness.Meilisearch(t)
-	w := openWriter(t, newTestSink(t, "meilisearch", fmt.Sprintf(`{url: "http://%s", index: books, operation: "${metadata:op}"}`, server.Addr)))
+	index := fmt.Sprint("books", time.Now().UnixNano())
+	w := openWriter(t, newTestSink(t, "meilisearch", fmt.Sprintf(`{url: "http://%s", index: %s, operation: "${metadata:op}"}`, server.Addr, index)))
 	batch := changes("insert", `{"id":1,"title":"a"}`, "insert", `{"id":2,"title":"b"}`, "update", `{"id":1,"title":"c"}`, "delete", `{"id":2}`, "insert", `{"id":3,"title":"d"}`)
 	if err := w.Write(t.Context(), batch, 0, batch.Len()); err != nil {
 		t.Fatal(err)
 	}
 
-	if got := fmt.Sprintf("%s", storedDocuments(t, server, "books")); got != `[{"id":1,"title":"c"} {"id":3,"title":"d"}]` {
+	documents := storedDocuments(t, server, index)
+	slices.SortFunc(documents, bytes.Compare) // the server promises no order
+	if got := fmt.Sprintf("%s", documents); got != `[{"id":1,"title":"c"} {"id":3,"title":"d"}]` {
 		t.Errorf("the index has %s", got)
 	}
 }

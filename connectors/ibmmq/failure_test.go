@@ -250,8 +250,9 @@ func TestMessagesOfOtherClientsBecomeText(t *testing.T) {
 func TestSubscribersOfATopicGetWhatIsPublishedMeanwhile(t *testing.T) {
 	t.Parallel()
 	server := harness.Artemis(t)
-	server.Manage(t, "createAddress", "events", "MULTICAST")
-	keys := fmt.Sprintf("ibmmq: {url: %q, topic: events}", server.Addr)
+	topic := fmt.Sprint("events", queues.Add(1))
+	server.Manage(t, "createAddress", topic, "MULTICAST")
+	keys := fmt.Sprintf("ibmmq: {url: %q, topic: %s}", server.Addr, topic)
 	source, first, second := runs.Source(t, keys), runs.NewPartition(t), runs.NewPartition(t)
 	readers := []connectors.Reader{first.Open(source), second.Open(source)}
 	if err := first.Write(runs.Sink(t, keys), "a"); err != nil {

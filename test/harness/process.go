@@ -36,7 +36,7 @@ type Spec struct {
 	User string
 	// Ready is polled until it returns nil. If Ready is nil, the server is ready at once.
 	Ready func(ctx context.Context) error
-	// ReadyTimeout limits the polling; 0 is 90 s, since test machines are busy.
+	// ReadyTimeout limits the polling; 0 is 3 minutes, since test machines are busy.
 	ReadyTimeout time.Duration
 	// StopSignal requests an orderly stop; 0 is SIGTERM.
 	StopSignal syscall.Signal
@@ -141,7 +141,7 @@ func (p *Process) awaitReady(ctx context.Context) error {
 
 	within := p.spec.ReadyTimeout
 	if within == 0 {
-		within = 90 * time.Second
+		within = 3 * time.Minute
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, within)
