@@ -104,6 +104,12 @@ func (d *decoder) failAt(line, col int, field, msg, hint string) {
 	d.errs = append(d.errs, &ConfigError{File: file, Line: line, Col: col, Route: d.route, Field: field, Msg: msg, Hint: hint})
 }
 
+// lacksVariable reports whether a value, or a part of it, has a variable that is not set.
+func (d *decoder) lacksVariable(n *node) bool {
+	return d.withoutValue[[2]int{n.line, n.col}] || slices.ContainsFunc(n.items, d.lacksVariable) ||
+		slices.ContainsFunc(n.entries, func(e entry) bool { return d.lacksVariable(e.value) })
+}
+
 func (d *decoder) warnAt(e *entry, msg string) {
 	d.warnings = append(d.warnings, fmt.Sprintf("%s:%d:%d: %s: %s", d.file, e.line, e.col, e.key, msg))
 }
@@ -759,7 +765,7 @@ func (d *decoder) decodeConfig(e *entry, config any, side Side, path string, res
 	}
 
 	// Check rules across fields only if each field is valid.
-	if val, ok := config.(validator); ok && len(d.errs) == before {
+	if val, ok := config.(validator); ok && len(d.errs) == before && !d.lacksVariable(e.value) {
 		for _, err := range val.Validate(side) {
 			d.configError(e, path, err)
 		}

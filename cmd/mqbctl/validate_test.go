@@ -47,3 +47,11 @@ routes:
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestAnUnsetVariableIsReportedOnce(t *testing.T) {
+	t.Parallel()
+	r := mqbctl(t, "", "validate", writeFile(t, "r.yaml", `r: {input: {file: {path: "${MQB_TEST_UNSET}"}}, output: {}}`))
+	if !strings.Contains(r.err, "MQB_TEST_UNSET is not set") || strings.Contains(r.err, "is required") {
+		t.Errorf("%+v", r)
+	}
+}
