@@ -50,8 +50,10 @@ type SourceCapabilities struct {
 	// Sessions: the broker keeps messages for each partition, also after it is removed. A single
 	// partition has another session than the first of several.
 	Sessions bool
-	// Subscription says what the sessions receive, and SessionName is the name that the user gave them.
-	Subscription, SessionName string
+	// Subscription says what the sessions receive.
+	Subscription string
+	// SessionName is the broker and the name that the user gave the sessions, or "".
+	SessionName string
 	// Callers: the records come from callers who wait for an answer, and learn that a record
 	// was refused.
 	Callers bool
@@ -208,7 +210,7 @@ type URI struct {
 	// the endpoint go to the driver of the system.
 	Driver bool
 	// Host and Path are the keys for the two parts before the query. If they are the
-	// same, the key gets both parts.
+	// same, the key gets both parts. With Driver, Path takes the path out of the url.
 	Host, Path string
 }
 

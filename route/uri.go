@@ -325,6 +325,9 @@ func (d *decoder) uriEndpoint(text string, side Side, line int) (entry, bool) {
 	}
 
 	switch u := s.uri; {
+	case u.Driver && u.Path != "" && authority != "":
+		query = d.driverURL(config, s.endpoint, text[:len(m[0])]+"//"+authority, query, line)
+		set(u.Path, strings.TrimPrefix(path, "/"))
 	case u.Driver && rest != "":
 		query = d.driverURL(config, s.endpoint, text[:len(m[0])]+rest, query, line)
 	case u.Host != "" && u.Host == u.Path:

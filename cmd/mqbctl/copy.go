@@ -65,7 +65,14 @@ SRC and DST are paths or URIs. The scheme selects the endpoint:
                                          (file:-?format=csv sets its format)
   out/                                   a directory of immutable part files
   kafka://broker:9092/topic?group_id=g   separate brokers with commas
-  postgres://user:pw@host/db?table=t     or sqlx:?url=postgres://…
+  nats://host:4222/subject?stream=s      JetStream
+  amqp://user:pw@host?queue=q            RabbitMQ; amqps:// for TLS
+  mqtt://host:1883/topic                 mqtts:// for TLS
+  redis://host:6379?stream=s             Redis Streams; rediss:// for TLS
+  sqs://HOST/ACCOUNT/QUEUE, sns:ARN      Amazon SQS and SNS
+  ibmmq://host:5672/queue                IBM MQ, through its AMQP channel
+  zeromq://host:5555                     push or pull
+  postgres://user:pw@host/db?table=t     also mysql://, or sqlx:?url=postgres://…
   static:text, memory:topic, null:
 
 Query parameters set keys of the endpoint's configuration, for example format=csv. Use

@@ -394,3 +394,23 @@ func TestStepsAfterADashNeedTwoDashesAndTheHintSaysSo(t *testing.T) {
 		t.Errorf("with --: %+v", r)
 	}
 }
+
+func TestTheURIsInTheHelpOfCopyAreValid(t *testing.T) {
+	t.Parallel()
+	in, found := csvFile(t, t.TempDir(), 1), 0
+	for line := range strings.Lines(mqbctl(t, "", "help", "copy").out) {
+		uri, _, _ := strings.Cut(strings.TrimPrefix(line, "  "), " ")
+		if !strings.HasPrefix(line, "  ") || !strings.Contains(uri, "://") {
+			continue
+		}
+
+		found++
+		if r := mqbctl(t, "", "copy", in, strings.TrimSuffix(uri, ","), "--print-config"); r.code != 0 {
+			t.Errorf("%s: %+v", uri, r)
+		}
+	}
+
+	if found == 0 {
+		t.Error("the help has no URI")
+	}
+}

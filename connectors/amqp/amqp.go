@@ -65,7 +65,7 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 	refuse := route.NewTextRefuser(&errs)
 	_, err := amqp091.ParseURI(c.address())
 	refuse(err != nil, "url: not an address such as amqp://host:5672/%2f (in a user name and a password, write special characters as %XX)")
-	refuse(c.Queue == "" && (c.Exchange == "" || side == route.Input && !c.SubscribeMode), "queue: missing")
+	refuse(c.Queue == "" && (c.Exchange == "" || side == route.Input && !c.SubscribeMode), "queue: missing (set the key queue; the path of url is a virtual host)")
 	refuse(len(c.Queue) > maxShortString, "queue: longer than 255 bytes")
 	refuse(c.SubscribeMode && side == route.Output, "subscribe_mode: is for inputs (name an exchange to publish to)")
 	refuse(c.Password != "" && c.Username == "", "username: missing, but there is a password")

@@ -107,3 +107,17 @@ func TestAWildcardIsAWholeLevel(t *testing.T) {
 		}
 	}
 }
+
+func TestThePathOfAURIIsTheTopic(t *testing.T) {
+	t.Parallel()
+	for _, uri := range []string{"mqtts://u:p@h:1/a/+/#", "mqtts://u:p@h:1?topic=a/+/#", "mqtts://u:p@h:1/?topic=a/+/#"} {
+		spec, err := route.Copy{Name: "c", Source: uri, Destination: "null:"}.Spec(builtin.Registry())
+		if err != nil {
+			t.Fatalf("%s: %v", uri, err)
+		}
+
+		if config := spec.Input.Config.(*mqtt.Config); config.URL != "mqtts://u:p@h:1" || config.Topic != "a/+/#" {
+			t.Errorf("%s: url %q, topic %q", uri, config.URL, config.Topic)
+		}
+	}
+}

@@ -131,7 +131,7 @@ func Type() connectors.Type {
 			},
 			Source: sourceCapabilities,
 			Sink:   sinkCapabilities,
-			URIs:   []route.URI{{Scheme: "mqtt", Driver: true}, {Scheme: "mqtts", Driver: true}},
+			URIs:   []route.URI{{Scheme: "mqtt", Driver: true, Path: "topic"}, {Scheme: "mqtts", Driver: true, Path: "topic"}},
 		},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			return &source{client{config: config.(*Config), spec: site.Spec}, site.Env.ConsumerID}, nil
@@ -148,7 +148,10 @@ func sourceCapabilities(config any) route.SourceCapabilities {
 	capabilities := route.SourceCapabilities{Windowed: c.QoS > 0 && !c.DelayedAck, Locality: route.Shared}
 	broker, _ := c.server()
 	capabilities.Sessions = !c.CleanSession && (c.SessionExpiry > 0 || c.isVersion3())
-	capabilities.Subscription, capabilities.SessionName = broker.address+"/"+c.Topic, c.ClientID
+	capabilities.Subscription = broker.address + "/" + c.Topic
+	if c.ClientID != "" {
+		capabilities.SessionName = broker.address + "/" + c.ClientID
+	}
 
 	switch {
 	case c.DelayedAck:
