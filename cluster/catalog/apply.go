@@ -99,13 +99,18 @@ func (c *Catalog) Apply(ctx context.Context, file []byte, opts ApplyOptions) ([]
 		}
 	}
 
+	holders, err := c.findSessionHolders(ctx, defs)
+	if err != nil {
+		return nil, err
+	}
+
 	// Each route waits for the coordinator's disks. Concurrent writes share that time.
 	out := make([]Result, len(defs))
 	var group errgroup.Group
 	group.SetLimit(maxConcurrentApplies)
 	for i, def := range defs {
 		group.Go(func() error {
-			res, err := c.applyOne(ctx, def, opts)
+			res, err := c.applyOne(ctx, def, holders[def.sessionName], opts)
 			if err != nil {
 				res = Result{Route: def.Spec.Name, Outcome: Refused, Err: asOutOfTime(ctx, def.Spec.Name, err)}
 			}
@@ -132,8 +137,13 @@ func asOutOfTime(ctx context.Context, name string, err error) error {
 	return fmt.Errorf("route %s: %w", name, ErrOutOfTime)
 }
 
-func (c *Catalog) applyOne(ctx context.Context, def definition, opts ApplyOptions) (Result, error) {
+// applyOne writes one route. holder is another route that uses its session, or "".
+func (c *Catalog) applyOne(ctx context.Context, def definition, holder string, opts ApplyOptions) (Result, error) {
 	name := def.Spec.Name
+	if holder != "" {
+		return Result{}, newSharedSessionRefusal(name, holder)
+	}
+
 	for range maxTries {
 		entry, err := c.findRoute(ctx, name)
 		if err != nil {
@@ -231,29 +241,6 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 
 	ok, _, err = c.writeRoute(ctx, entry.Name, entry.Revision, next)
 	return res, ok, err
-}
-
-// findAbandoningChange names a change after which the broker would keep messages for sessions that
-// the route no longer reads. It returns "" if there is none.
-func (c *Catalog) findAbandoningChange(old, next *route.Spec) string {
-	if old.Input.Type != next.Input.Type {
-		return ""
-	}
-
-	input, _ := c.cfg.Registry.Endpoint(old.Input.Type)
-	oldSource, nextSource := input.Source(old.Input.Config), input.Source(next.Input.Config)
-	before, after := max(1, old.Partitions), max(1, next.Partitions)
-
-	switch {
-	case !oldSource.Sessions:
-		return ""
-	case after < before || before == 1 && after > 1:
-		return "partitions"
-	case oldSource.Subscription == nextSource.Subscription && oldSource.SessionName != nextSource.SessionName:
-		return "the client id"
-	}
-
-	return ""
 }
 
 // checkSameStore refuses to keep a position if the new generation would not find its

@@ -22,6 +22,8 @@ type definition struct {
 	sink     route.SinkCapabilities
 	// ordinalMiddlewares are the middlewares that affect the ordinals of records.
 	ordinalMiddlewares []route.Middleware
+	// sessionName is a session at a broker that no other route may use, or "".
+	sessionName string
 }
 
 // decodeFile decodes a file strictly and infers the guarantees of its routes. A route
@@ -34,10 +36,17 @@ func decodeFile(registry *connectors.Registry, file []byte, name string, env rou
 
 	out := make([]definition, 0, len(decoded.Routes))
 	var problems []error
+	holders := map[string]string{}
 	for _, spec := range decoded.Routes {
 		def := newDefinition(registry, spec)
 		if err := def.inferred.Meets(spec.RequiredDelivery); err != nil {
 			problems = append(problems, fmt.Errorf("%s: route %s: %w", spec.Input.Where, spec.Name, err))
+		}
+
+		if holder := holders[def.sessionName]; holder != "" {
+			problems = append(problems, fmt.Errorf("%s: %s", spec.Input.Where, newSharedSessionRefusal(spec.Name, holder).Error()))
+		} else if def.sessionName != "" {
+			holders[def.sessionName] = spec.Name
 		}
 
 		out = append(out, def)
@@ -52,6 +61,8 @@ func decodeFile(registry *connectors.Registry, file []byte, name string, env rou
 
 func newDefinition(registry *connectors.Registry, spec *route.Spec) definition {
 	def := definition{Spec: spec, YAML: spec.Normalized(), inferred: route.Infer(spec, registry), sink: route.OutputCapabilities(spec, registry)}
+	def.sessionName = sessionNameOf(registry, spec)
+
 	for _, middleware := range slices.Concat(spec.Input.Middlewares, spec.Output.Middlewares) {
 		middlewareType, ok := registry.Middleware(middleware.Type)
 		if !ok {

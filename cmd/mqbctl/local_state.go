@@ -107,10 +107,6 @@ func (l *localRun) applyRoutes(ctx context.Context, c lease.Coordinator, list []
 		}
 	}
 
-	if err := l.applyFile(ctx, cat); err != nil {
-		return err
-	}
-
 	here := map[string]bool{}
 	for _, e := range list {
 		here[e.Spec.Name] = true
@@ -134,7 +130,8 @@ func (l *localRun) applyRoutes(ctx context.Context, c lease.Coordinator, list []
 		}
 	}
 
-	return nil
+	// This comes last, so that a route may take over the session of one that is now paused.
+	return l.applyFile(ctx, cat)
 }
 
 // applyFile applies the file. A change that makes a position meaningless is refused. But if

@@ -191,6 +191,45 @@ func TestOtherChangesThatAbandonMQTTSessionsAreRefused(t *testing.T) {
 	}
 }
 
+// Hazard: two routes take turns with one session, and each acknowledges messages of the other's topic.
+func TestTwoRoutesMayNotShareAnMQTTClientID(t *testing.T) {
+	t.Parallel()
+	const refusal = "route second: its input has the client id of route first"
+	f := fleettest.New(t, "")
+	fleettest.Start(t, f, "n1")
+	dir, broker := t.TempDir(), harness.Mosquitto(t).URL()
+	routeOf := func(name, url, id string) string {
+		return fmt.Sprintf("%s: {input: {mqtt: {url: %q, topic: twins/%[1]s, client_id: %[3]s}}, output: {}}\n", name, url, id)
+	}
+	wantRefusal := func(isRefused bool, command, text string) {
+		t.Helper()
+		printed, err := f.Ctl(t.Context(), command, fleettest.Write(t, dir, "r.yaml", text))
+		if (err != nil) != isRefused || strings.Contains(fmt.Sprintf("%s %v", printed, err), refusal) != isRefused {
+			t.Errorf("%s %s: %v: %s", command, text, err, printed)
+		}
+	}
+
+	first, second := routeOf("first", broker, "twin"), routeOf("second", broker, "twin")
+	wantRefusal(true, "validate", first+second)
+	wantRefusal(false, "validate", first+routeOf("second", broker, "other"))
+	wantRefusal(false, "validate", first+routeOf("second", "mqtt://elsewhere", "twin"))
+
+	wantRefusal(false, "apply", first)
+	wantRefusal(false, "apply", first)
+	wantRefusal(true, "apply", second)
+	_, err := f.Ctl(t.Context(), "pause", "first")
+	fleettest.Must(t, err)
+	wantRefusal(false, "apply", second)
+
+	// A route that is renamed in the file of a local run keeps its session.
+	for _, name := range []string{"first", "second"} {
+		file := fleettest.Write(t, dir, "local.yaml", routeOf(name, broker, "renamed"))
+		if printed, err := runWith(t.Context(), nil, filepath.Join(fleettest.Build(t, ""), "mqbctl"), "run", file, "--data-dir", filepath.Join(dir, "state")); err != nil {
+			t.Errorf("run %s: %v: %s", name, err, printed)
+		}
+	}
+}
+
 // Hazard: a partition that waits for its output is running, so nothing shows that it is stuck.
 func TestARunningPartitionShowsWhyItsWritesFail(t *testing.T) {
 	t.Parallel()
