@@ -34,12 +34,29 @@ func workingDirectory() []string {
 	return []string{dir}
 }
 
-// accessRules returns the limits as access rules. They also deny the node's own files, which
-// contain the passwords of all routes.
+// awsFileVariables name files with the node's AWS identity. A configuration file may also name a command.
+var awsFileVariables = []string{"AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"}
+
+// accessRules returns the limits as access rules. They also protect the node's own files. Those hold
+// its credentials and the passwords of all routes, or decide what it trusts and runs.
 func (o *options) accessRules() (*routes.Rules, error) {
+	private := []string{o.DataDir, o.config, o.Routes, o.Access.TokenFile, o.Access.KeyFile}
+	readOnly := []string{o.Access.CAFile, o.Access.CertFile}
+	if o.etcd != nil {
+		private = append(private, o.etcd.Files.KeyFile)
+		readOnly = append(readOnly, o.etcd.Files.CAFile, o.etcd.Files.CertFile)
+	}
+
+	for _, name := range awsFileVariables {
+		private = append(private, os.Getenv(name))
+	}
+
+	home, _ := os.UserHomeDir() // a service may have none
 	return routes.New(routes.Options{
 		FileRoots: o.limits.FileRoots,
-		Private:   []string{o.DataDir, o.config, o.Access.TokenFile, o.Access.KeyFile},
+		Private:   private,
+		ReadOnly:  readOnly,
+		Home:      home,
 		Variables: o.limits.Variables,
 		Egress:    o.limits.Egress,
 	})

@@ -1,13 +1,17 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/lease/etcd"
+	"github.com/mqbridge/mqb/test/harness"
 )
 
 // Hazard: a client that may apply routes can read and write any file of the node's user.
@@ -18,7 +22,12 @@ func TestRoutesOfANodeWithTheDefaultsStayInItsDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	p := startNode(t, dir, []string{"NODE_SECRET=hunter2"}, "--data-dir", "state", "--listen", "127.0.0.1:0")
+	if err := os.WriteFile(filepath.Join(dir, "routes.yaml"), []byte("first: {enabled: false, input: {static: x}}"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	env := []string{"NODE_SECRET=hunter2", "HOME=" + dir, "AWS_CONFIG_FILE=" + dir + "/aws.ini"}
+	p := startNode(t, dir, env, "--data-dir", "state", "--listen", "127.0.0.1:0", "--routes", "routes.yaml")
 	const input, output = `{static: x}`, `{"null": {}}`
 	file := func(path string) string { return fmt.Sprintf(`{file: {path: %q}}`, path) }
 	for name, c := range map[string]struct{ input, output, says string }{
@@ -27,6 +36,9 @@ func TestRoutesOfANodeWithTheDefaultsStayInItsDirectory(t *testing.T) {
 		"write outside":           {input, file(outside + "/new"), "--file-root"},
 		"write through a link":    {input, file(dir + "/link/new"), "--file-root"},
 		"read the node's state":   {file(dir + "/state/raft/*"), output, "belongs to the node itself"},
+		"write its routes":        {input, file("routes.yaml"), "belongs to the node itself"},
+		"write its AWS settings":  {input, file("aws.ini"), "belongs to the node itself"},
+		"write into its home":     {input, file(".aws/config"), "hidden files"},
 		"read the environment":    {`{static: {body: x}, middlewares: [{id: "${payload:a}${env:NODE_SECRET}"}]}`, output, "--allow-env NODE_SECRET"},
 		"connect to the metadata": {input, `{kafka: {url: "169.254.169.254:80", topic: t}}`, "--egress"},
 	} {
@@ -34,6 +46,33 @@ func TestRoutesOfANodeWithTheDefaultsStayInItsDirectory(t *testing.T) {
 		_, err := p.Apply(t.Context(), api.File{Name: "attack.yaml", Text: text}, "", true)
 		if c.says == "" && err != nil || c.says != "" && (err == nil || !strings.Contains(fmt.Sprintf("%+v", err), c.says)) {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestRoutesNeitherReadTheKeysOfANodeNorChangeItsAuthorities(t *testing.T) {
+	t.Parallel()
+	authority := harness.NewAuthority(t)
+	own := authority.Issue(t, "client")
+	coordinator, err := etcd.ParseURL(fmt.Sprintf("etcd://h:2379?ca=%s&cert=%s&key=%s", authority.CA, own.Cert, own.Key))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	o := options{etcd: &coordinator, limits: accessLimits{FileRoots: []string{"/"}}}
+	o.Access.CAFile = filepath.Join(t.TempDir(), "nodes.pem")
+	rules, err := o.accessRules()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := rules.ReadFile(own.Key); !errors.Is(err, fs.ErrPermission) {
+		t.Errorf("read the key: %v", err)
+	}
+
+	for _, name := range []string{authority.CA, own.Cert, o.Access.CAFile} {
+		if _, err := rules.OpenFile(name, os.O_WRONLY|os.O_APPEND, 0); !errors.Is(err, fs.ErrPermission) {
+			t.Errorf("write %s: %v", name, err)
 		}
 	}
 }

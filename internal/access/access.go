@@ -18,6 +18,8 @@ import (
 type Rules struct {
 	roots        []string
 	private      []string
+	readOnly     []string
+	home         string
 	variables    []string
 	destinations []destination
 }
@@ -29,6 +31,11 @@ type Options struct {
 	// Private are files and directories of the node itself. No route may use them,
 	// even below a root.
 	Private []string
+	// ReadOnly are files of the node that routes may read but not write, such as certificates.
+	ReadOnly []string
+	// Home is the home directory of the node's account, or "". Its hidden files hold credentials
+	// and commands, so a root that contains it doesn't include them.
+	Home string
 	// Variables are names that ${env:NAME} may read, with * and ? as in a shell.
 	Variables []string
 	// Egress lists where routes may connect to: HOST, *.DOMAIN, an IP address or a
@@ -42,7 +49,9 @@ type Options struct {
 func New(o Options) (*Rules, error) {
 	r := &Rules{
 		roots:     slices.Clone(o.FileRoots),
-		private:   slices.DeleteFunc(slices.Clone(o.Private), func(s string) bool { return s == "" }),
+		private:   withoutEmpty(o.Private),
+		readOnly:  withoutEmpty(o.ReadOnly),
+		home:      o.Home,
 		variables: slices.Clone(o.Variables),
 	}
 
@@ -62,6 +71,10 @@ func New(o Options) (*Rules, error) {
 	}
 
 	return r, nil
+}
+
+func withoutEmpty(paths []string) []string {
+	return slices.DeleteFunc(slices.Clone(paths), func(path string) bool { return path == "" })
 }
 
 // Denied says what a route may not do, and what would allow it. It is an

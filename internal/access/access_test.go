@@ -84,6 +84,45 @@ func TestFilesOutsideTheRootsAreRefused(t *testing.T) {
 	}
 }
 
+// Hazard: a node is started in its home directory, and a route writes a command into .bashrc or .aws/config.
+func TestHiddenFilesOfTheHomeDirectoryNeedARootOfTheirOwn(t *testing.T) {
+	t.Parallel()
+	home := filepath.Join(t.TempDir(), "home")
+	must(t, os.Mkdir(home, 0o700))
+	must(t, os.Symlink(".ssh", filepath.Join(home, "link")))
+
+	for _, root := range []string{home, filepath.Dir(home)} {
+		r := rules(t, access.Options{FileRoots: []string{root, home + "/.cache/data"}, Home: home})
+		for name, want := range map[string]bool{
+			"": true, "orders.csv": true, "data/.hidden": true, ".spool-1": true, ".cache/data/f": true,
+			".bashrc": false, ".aws/config": false, "link/id_rsa": false, ".spool-1/../.pgpass": false, ".cache/other": false,
+		} {
+			if err := r.CheckFile(home + "/" + name); (err == nil) != want || !want && !strings.Contains(err.Error(), "hidden files") {
+				t.Errorf("root %s, file %q: %v", root, name, err)
+			}
+		}
+	}
+}
+
+// Hazard: a route adds its own authority to those that the node trusts.
+func TestReadOnlyFilesAreNotWritten(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	authority := filepath.Join(root, "ca.pem")
+	must(t, os.WriteFile(authority, []byte("ours"), 0o600))
+
+	r := rules(t, access.Options{FileRoots: []string{root}, ReadOnly: []string{authority, ""}})
+	for _, flag := range []int{os.O_WRONLY | os.O_APPEND, os.O_RDWR | os.O_CREATE | os.O_TRUNC} {
+		if _, err := r.OpenFile(authority, flag, 0o600); !access.IsDenied(err) {
+			t.Errorf("flag %#x: %v", flag, err)
+		}
+	}
+
+	if text, err := r.ReadFile(authority); err != nil || string(text) != "ours" {
+		t.Errorf("read %q: %v", text, err)
+	}
+}
+
 // Hazard: ca_file: /dev/zero is read without end, and a pipe blocks forever.
 func TestSettingsThatNeverEndAreNotRead(t *testing.T) {
 	t.Parallel()

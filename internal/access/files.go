@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -30,20 +31,26 @@ func (r *Rules) locate(name string) (root, rel string, err error) {
 		return "", "", err
 	}
 
-	for _, own := range r.private {
-		if dir, err := resolve(own, 0); err == nil {
-			if _, inside := below(dir, target); inside {
-				return "", "", &Denied{Reason: name + " belongs to the node itself", Hint: "name another file"}
+	if isAmong(r.private, target) {
+		return "", "", newOwnFileDenial(name)
+	}
+
+	isHidden := false
+	for _, dir := range r.roots {
+		dir, err := resolve(dir, 0)
+		if err != nil {
+			continue
+		}
+
+		if rel, inside := below(dir, target); inside {
+			if isHidden = r.isHiddenInHome(dir, target); !isHidden {
+				return dir, rel, nil
 			}
 		}
 	}
 
-	for _, dir := range r.roots {
-		if dir, err := resolve(dir, 0); err == nil {
-			if rel, inside := below(dir, target); inside {
-				return dir, rel, nil
-			}
-		}
+	if isHidden {
+		return "", "", &Denied{Reason: name + ": routes may not use hidden files of the node's home directory", Hint: "move the file, or start mqbd with its directory as a --file-root"}
 	}
 
 	where := "routes may use no files on this node"
@@ -56,6 +63,34 @@ func (r *Rules) locate(name string) (root, rel string, err error) {
 	}
 
 	return "", "", &Denied{Reason: name + ": " + where, Hint: "move the file, or start mqbd with --file-root DIRECTORY"}
+}
+
+func newOwnFileDenial(name string) *Denied {
+	return &Denied{Reason: name + " belongs to the node itself", Hint: "name another file"}
+}
+
+// isAmong reports whether target is one of the paths, or inside one.
+func isAmong(paths []string, target string) bool {
+	return slices.ContainsFunc(paths, func(path string) bool {
+		dir, err := resolve(path, 0)
+		_, inside := below(dir, target)
+		return err == nil && inside
+	})
+}
+
+// spoolPrefix begins the names of unfinished files of outputs. They are hidden too.
+const spoolPrefix = ".spool-"
+
+// isHiddenInHome reports whether root contains the home directory, and target is in a hidden entry of it.
+func (r *Rules) isHiddenInHome(root, target string) bool {
+	home, err := resolve(r.home, 0)
+	if r.home == "" || err != nil {
+		return false
+	}
+
+	_, hasHome := below(root, home)
+	rel, isInHome := below(home, target)
+	return hasHome && isInHome && rel != "." && strings.HasPrefix(rel, ".") && !strings.HasPrefix(rel, spoolPrefix)
 }
 
 // below returns the path of target relative to dir, if it is dir or inside it.
@@ -119,6 +154,10 @@ func (r *Rules) OpenFile(name string, flag int, perm fs.FileMode) (*os.File, err
 	dir, rel, err := r.locate(name)
 	if err != nil {
 		return nil, err
+	}
+
+	if flag&(os.O_WRONLY|os.O_RDWR) != 0 && isAmong(r.readOnly, filepath.Join(dir, rel)) {
+		return nil, newOwnFileDenial(name)
 	}
 
 	root, err := os.OpenRoot(dir)

@@ -27,6 +27,8 @@ type Options struct {
 	Username, Password string
 	// TLS is used for all endpoints; nil means plain text.
 	TLS *tls.Config
+	// Files are those that ParseURL made TLS from.
+	Files struct{ CAFile, CertFile, KeyFile string }
 	// WatchEvents and WatchBytes bound the buffer of a watch with a slow receiver
 	// (invariant 8). Defaults: 32,768 and 16 MiB.
 	WatchEvents, WatchBytes int
@@ -154,6 +156,7 @@ func (o *Options) parseTLS(rawQuery string) error {
 	}
 
 	o.TLS.MinVersion = tls.VersionTLS12
+	o.Files.CAFile, o.Files.CertFile, o.Files.KeyFile = info.TrustedCAFile, info.CertFile, info.KeyFile
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -33,7 +34,8 @@ type Settings struct {
 // Load returns the configuration of a client, and its HTTP client, whose idle connections the
 // caller closes. It sends no request, except to obtain the machine's own credentials.
 func (s Settings) Load(ctx context.Context, rules *access.Rules, options ...func(*config.LoadOptions) error) (aws.Config, *http.Client, error) {
-	if s.Endpoint != "" && s.KeyID == "" {
+	// The region becomes a part of the host name. With dots, it can name a server of another AWS customer.
+	if (s.Endpoint != "" || strings.Contains(s.Region, ".")) && s.KeyID == "" {
 		if err := rules.CheckIdentity(s.Remedy); err != nil {
 			return aws.Config{}, nil, err
 		}
