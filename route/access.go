@@ -62,13 +62,22 @@ func (d *decoder) checkAccess(n *node, v reflect.Value, f field, path string) {
 	d.fail(n, path, err.Error(), "")
 }
 
-// bareLogin matches a password in an address without a scheme, also in a list.
-var bareLogin = regexp.MustCompile(`(^|,)[^/,:]*:([^/]|/[^/])*@`)
+var (
+	// bareLogin matches a password in an address without a scheme, also in a list.
+	bareLogin = regexp.MustCompile(`(^|,)[^/,:]*:([^/]|/[^/])*@`)
+	// loginLikePort matches a password such as 12/ab, which reads as a port and a path.
+	loginLikePort = regexp.MustCompile(`://[^/?#@]*:\d+(,[^/?#@:]*)?[/?#][^=]*@`)
+	// urlLogin matches the user and the password of a URL, which may contain commas.
+	urlLogin = regexp.MustCompile(`://[^/?#]*@`)
+)
 
 // checkLogin refuses an address in which MaskURL would not find the password.
 func (d *decoder) checkLogin(n *node, f field, path string) {
-	if f.names == namesAddress && bareLogin.MatchString(MaskURL(n.text)) {
+	switch masked := MaskURL(n.text); {
+	case f.names == namesAddress && bareLogin.MatchString(masked):
 		d.fail(n, path, "has a password but no scheme", "write scheme://user:password@host, or use the keys username and password")
+	case (f.names == namesAddress || f.names == namesURL) && loginLikePort.MatchString(masked):
+		d.fail(n, path, "has an @ after its host", "in a password, write / as %2F, ? as %3F and # as %23; in a path, write @ as %40")
 	}
 }
 
@@ -83,7 +92,7 @@ func checkNamed(rules *access.Rules, names, value string) error {
 	case namesURL:
 		return rules.CheckURL(value)
 	case namesAddress:
-		for address := range strings.SplitSeq(value, ",") {
+		for address := range strings.SplitSeq(urlLogin.ReplaceAllString(value, "://"), ",") {
 			_, rest, ok := strings.Cut(address, "://")
 			if !ok {
 				rest = strings.TrimSpace(address)

@@ -175,6 +175,9 @@ func (d *decoder) decodeStruct(n *node, v reflect.Value, path string, reserved, 
 		if len(d.errs) == before {
 			d.checkField(e.value, v.FieldByIndex(f.index), f, joinPath(path, e.key))
 			d.checkLogin(e.value, f, joinPath(path, e.key))
+		}
+
+		if len(d.errs) == before { // a denial would show a password that was taken for a host
 			d.checkAccess(e.value, v.FieldByIndex(f.index), f, joinPath(path, e.key))
 		}
 	}

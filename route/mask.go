@@ -85,14 +85,13 @@ func replaceGroups(re *regexp.Regexp, s string, replace func(groups []string) st
 }
 
 // beginsWithPort reports whether the text after a host and its colon starts with a
-// port. Digits directly before an @ are a password.
+// port. If an @ comes before the end of the host, the digits belong to a password.
 func beginsWithPort(s string) bool {
-	at := strings.IndexAny(s, ",/?#")
-	if at < 0 {
+	if end := strings.IndexAny(s, "@/?#"); end < 0 || s[end] == '@' {
 		return false
 	}
 
-	n, err := strconv.ParseUint(s[:at], 10, 16)
+	n, err := strconv.ParseUint(s[:strings.IndexAny(s, ",/?#")], 10, 16)
 	return err == nil && n > 0
 }
 

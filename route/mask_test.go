@@ -18,6 +18,7 @@ func TestSecretsOfURLsAreMaskedHoweverTheyAreWritten(t *testing.T) {
 		"kafka:?url=h:1&password=geheim", "sqlx:?url=postgres://u:geheim@h/d", "a.csv?password=geheim", "host=h password=geheim", "host=h password = 'a geheim' x=y", "Server=h;Pwd=geheim;x=y",
 		"cannot reach postgres://u:geheim@h/d nor mysql://v:geheim@h", "dial http://h:80/?next=amqp://u:geheim@x", "mongodb://u:geheim@a:1,b:2/db?authSource=x",
 		"redis://:geheim@h:6379/0", "postgres://u:\x01geheim@h", "postgres://u:ge\ngeheim@h/d",
+		"redis://:12,geheim@h:6379", "amqp://u:12,geheim@h/a?b=c@d", "nats://a:4222,nats://u:12,geheim@b",
 	} {
 		if got := route.MaskURL(s); strings.Contains(got, "geheim") || !strings.Contains(got, route.Mask) {
 			t.Errorf("%q: %q", s, got)
@@ -50,7 +51,7 @@ func FuzzMaskURL(f *testing.F) {
 			return // no user of a URL
 		}
 
-		if i := strings.IndexAny(before, ",/?#"); i > 0 && strings.Trim(before[:i], "0123456789") == "" {
+		if i := strings.IndexAny(before, ",/?#"); i > 0 && strings.Trim(before[:i], "0123456789") == "" && strings.ContainsAny(before+after, "/?#") {
 			return // reads as a port
 		}
 

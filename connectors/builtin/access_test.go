@@ -154,6 +154,40 @@ func TestRoutesThatLeaveTheAccessRulesAreRefused(t *testing.T) {
 	}
 }
 
+// Hazard: a password that reads as a port, a list or a user name is shown to everybody who may see routes.
+func TestPasswordsOfBrokersAreMaskedOrRefused(t *testing.T) {
+	t.Parallel()
+	rules, err := access.New(access.Options{Egress: []string{"h", "other"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for output, refusal := range map[string]string{
+		`amqp: {url: "amqp://u:12,hunter2@h:1", queue: q}`:                    "",
+		`amqp: {url: "amqp://u:hunter2,b@h:1/%2f", queue: q}`:                 "",
+		`amqp: {url: "amqp://u:hunter2@h:1/a@b", queue: q}`:                   "",
+		`nats: {url: "nats://h:1,nats://u:hunter2@other:1", subject: s}`:      "",
+		`redis_streams: {url: "redis://:12,hunter2@h:1", stream: s}`:          "",
+		`sqlx: {url: "postgres://h:1/d?user=a@b&password=hunter2", table: t}`: "",
+		`amqp: {url: "amqp://u:hunter2,b@forbidden:1", queue: q}`:             "may not connect to forbidden:1",
+		`amqp: {url: "amqp://u:12/hunter2@h:1", queue: q}`:                    "has an @ after its host",
+		`amqp: {url: "amqp://u:12,a/hunter2@h:1", queue: q}`:                  "has an @ after its host",
+		`sqlx: {url: "postgres://u:12#hunter2@h/d", table: t}`:                "has an @ after its host",
+		`nats: {url: "u:hunter2@h:1", subject: s}`:                            "has a password but no scheme",
+		`redis_streams: {url: "redis://hunter2@h:1", stream: s}`:              "has a user but no password",
+	} {
+		spec, err := route.DecodeRoute("r", "input: {static: x}\noutput: {"+output+"}\n", builtin.Registry().WithAccess(rules))
+		shown := fmt.Sprint(err)
+		if err == nil {
+			shown = spec.Masked()
+		}
+
+		if (err == nil) != (refusal == "") || !strings.Contains(shown, refusal) || strings.Contains(shown, "hunter2") {
+			t.Errorf("%s: %s", output, shown)
+		}
+	}
+}
+
 // Hazard: a url has the tag names:"nothing" because the connector checks it when it connects, but
 // the connector doesn't.
 func TestNoOutputConnectsOutsideOfTheAccessRules(t *testing.T) {

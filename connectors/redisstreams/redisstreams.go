@@ -44,8 +44,14 @@ func (*Config) Summary() string {
 
 // Validate reports every mistake in the endpoint.
 func (c *Config) Validate(route.Side) (errs []error) {
-	if _, err := rueidis.ParseURL(c.URL); err != nil {
+	options, err := rueidis.ParseURL(c.URL)
+	if err != nil {
 		errs = append(errs, errors.New("url: not an address such as redis://host:6379/0 (the path is the number of a database; name the stream with the key stream)"))
+	}
+
+	// redis-cli takes a single word as the password. Here it would be a user name, which isn't masked.
+	if options.Username != "" && options.Password == "" && c.Password == "" {
+		errs = append(errs, errors.New("url: has a user but no password (write redis://:PASSWORD@host, or use the key username for a user without one)"))
 	}
 
 	return append(errs, c.TLS.Validate()...)
