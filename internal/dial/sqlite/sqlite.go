@@ -2,7 +2,9 @@
 package sqlite
 
 import (
+	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"net/url"
@@ -106,7 +108,42 @@ func (c *Config) Pool() (*sql.DB, error) {
 	query.Set("_txlock", "immediate")
 	query.Set("mode", c.mode)
 	u := url.URL{Scheme: "file", Path: c.path, RawQuery: query.Encode()}
-	return sql.Open("sqlite", u.String())
+	connector, err := sqlite.NewConnector(u.String())
+	if err != nil {
+		return nil, fmt.Errorf("sqlite: %w", err)
+	}
+
+	if c.opt.Access != nil {
+		connector = confinedConnector{connector}
+	}
+
+	return sql.OpenDB(connector), nil
+}
+
+// confinedConnector makes connections that can use no other file. Routes bring their own SQL, and
+// ATTACH or VACUUM INTO would create a file anywhere.
+type confinedConnector struct{ driver.Connector }
+
+func (c confinedConnector) Connect(ctx context.Context) (driver.Conn, error) {
+	conn, err := c.Connector.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	if err := conn.(sqlite.AuthorizerRegisterer).RegisterAuthorizer(denyOtherFiles); err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+
+	return conn, nil
+}
+
+func denyOtherFiles(action sqlite.AuthorizerActionCode, name, _, _, _ string) sqlite.AuthorizerReturnCode {
+	if action == sqlite.AuthAttach || action == sqlite.AuthPragma && strings.EqualFold(name, "temp_store_directory") {
+		return sqlite.AuthorizerDeny
+	}
+
+	return sqlite.AuthorizerOK
 }
 
 // Code returns the extended result code of SQLite, 0 if the error isn't its own. The

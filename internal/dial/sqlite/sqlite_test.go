@@ -92,3 +92,33 @@ func TestFilesOutsideTheRootsAreNotOpened(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
+
+// Hazard: the SQL of a route creates a file outside the roots.
+func TestStatementsReachNoOtherFile(t *testing.T) {
+	t.Parallel()
+	root, outside := t.TempDir(), t.TempDir()
+	rules, err := access.New(access.Options{FileRoots: []string{root}})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	db, err := sqlite.File(filepath.Join(root, "a.db"), sqlite.Options{Access: rules}).Pool()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+
+	if _, err := db.ExecContext(t.Context(), "CREATE TABLE t (a)"); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, statement := range []string{"VACUUM INTO 'DIR/a'", "ATTACH 'DIR/b' AS b", "ATTACH 'DIR' || '/c' AS c", "PRAGMA Temp_Store_Directory = 'DIR'"} {
+		if _, err := db.ExecContext(t.Context(), strings.ReplaceAll(statement, "DIR", outside)); sqlite.Code(err) != lib.SQLITE_AUTH {
+			t.Errorf("%s: %v", statement, err)
+		}
+	}
+
+	if created, err := os.ReadDir(outside); err != nil || len(created) > 0 {
+		t.Errorf("created %v: %v", created, err)
+	}
+}
