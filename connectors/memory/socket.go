@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -38,7 +39,7 @@ func (c *Config) socketPath() string {
 	case scheme != "ipc" && scheme != "unix" && scheme != "pipe" || rest == "":
 		return ""
 	case strings.HasPrefix(rest, "/"):
-		return rest
+		return filepath.Clean(rest) // the access rules checked this form; the kernel follows links before a ..
 	}
 
 	return filepath.Join(os.TempDir(), fmt.Sprintf("mqb-%d", os.Getuid()), filepath.Base(rest)+".sock")
@@ -86,6 +87,10 @@ func listenSocket(path string) (net.Listener, error) {
 
 	listener, err := net.Listen("unix", path)
 	if errors.Is(err, syscall.EADDRINUSE) {
+		if info, err := os.Lstat(path); err == nil && info.Mode().Type() != fs.ModeSocket {
+			return nil, connectors.Permanent(fmt.Errorf("listen on %s: it exists and is not a socket", path), "use another path")
+		}
+
 		conn, dialErr := net.DialTimeout("unix", path, socketTimeout)
 		if dialErr == nil {
 			_ = conn.Close()

@@ -2,6 +2,7 @@ package memory
 
 import (
 	"bytes"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -71,6 +72,22 @@ func TestAMessageCountsAsSentOnlyWhenTheOtherProcessHasWrittenIt(t *testing.T) {
 	}
 }
 
+// Hazard: a file at the path is taken for a socket that a crash has left, and is deleted.
+func TestOnlyASocketIsReplaced(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "orders.csv")
+	if err := os.WriteFile(path, []byte("data"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := openSocketReader(t, path, 1); err == nil || !strings.Contains(err.Error(), "not a socket") {
+		t.Errorf("open: %v", err)
+	}
+
+	if text, err := os.ReadFile(path); err != nil || string(text) != "data" {
+		t.Errorf("the file has %q: %v", text, err)
+	}
+}
+
 // Hazard: a second process deletes the socket of a live one, and takes its messages.
 func TestTheSocketOfALiveProcessIsNeverTakenAway(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
@@ -85,9 +102,13 @@ func TestTheSocketOfALiveProcessIsNeverTakenAway(t *testing.T) {
 
 	// A crash leaves the file.
 	_ = first.Close()
-	if err := os.WriteFile(path, nil, 0o600); err != nil {
+	crashed, err := net.ListenUnix("unix", &net.UnixAddr{Name: path})
+	if err != nil {
 		t.Fatal(err)
 	}
+
+	crashed.SetUnlinkOnClose(false)
+	_ = crashed.Close()
 
 	next, err := openSocketReader(t, path, 3)
 	if err != nil {
