@@ -4,15 +4,20 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"strings"
 	"testing"
+	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
+	"github.com/mqbridge/mqb/test/harness"
 )
 
 func newClaim() connectors.Claim {
@@ -138,6 +143,48 @@ func TestAStreamThatEndsIsTheEndOfTheInput(t *testing.T) {
 
 	if _, err := reader.Read(within(t)); !errors.Is(err, connectors.ErrEndOfInput) {
 		t.Errorf("at the end: %v", err)
+	}
+}
+
+// Hazard: the last response can't be read, and a drain ends as if it had all of them.
+func TestADrainFailsAtAnUnreadableLastResponse(t *testing.T) {
+	t.Parallel()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+		return errors.Join(stream.SendMsg(wrapperspb.Bytes([]byte("a"))), stream.SendMsg(wrapperspb.Bytes([]byte("not UTF-8: \xff"))))
+	}))
+	go func() { _ = server.Serve(listener) }()
+	defer server.Stop()
+
+	_, set := descriptors(t)
+	claim := newClaim()
+	claim.Spec.ExitOnEmpty = true
+	reader, err := newSource(t, shop, listener.Addr(), set, "Tail").Open(within(t), claim)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reader.Close()
+
+	// The error could be lost only if both responses were there for the first batch.
+	harness.Eventually(t, 30*time.Second, func() error {
+		if arrived := reader.Lag(); arrived != 2 {
+			return fmt.Errorf("%d responses have arrived", arrived)
+		}
+
+		return nil
+	})
+	batch, err := reader.Read(within(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	batch.Release()
+	if _, err := reader.Read(within(t)); err == nil || !strings.Contains(err.Error(), "response 1 of") {
+		t.Errorf("after the first response: %v", err)
 	}
 }
 

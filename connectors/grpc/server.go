@@ -161,7 +161,7 @@ type server struct {
 	arrived     chan *call // a call is passed on only when the run wants it, so an ending run loses none
 	life        wait.Lifetime
 
-	// Only Receive uses these.
+	// Receive owns these. One goroutine calls it, so they need no lock.
 	expectsMore bool             // the last call was followed by another
 	batchDue    <-chan time.Time // nil until the current batch has had to wait
 }

@@ -119,6 +119,7 @@ type stream struct {
 	space   *semaphore.Weighted // of readAhead
 	ended   chan struct{}
 	err     error // why the call ended; valid after ended
+	failed  error // of a message that can't be read; it is sticky, so that the message is never skipped
 	cancel  context.CancelCauseFunc
 }
 
@@ -227,7 +228,7 @@ func (s *stream) awaitEnd(ctx context.Context) error {
 
 // IsEmpty implements delivery.Ender.
 func (s *stream) IsEmpty() bool {
-	return wait.IsClosed(s.ended) && len(s.arrived) == 0 && errors.Is(s.err, connectors.ErrEndOfInput)
+	return s.failed == nil && wait.IsClosed(s.ended) && len(s.arrived) == 0 && errors.Is(s.err, connectors.ErrEndOfInput)
 }
 
 // Waiting implements delivery.Queue.
@@ -273,7 +274,6 @@ type responses struct {
 	identity message.Identity
 	index    int
 	message  delivery.Message[struct{}]
-	failed   error // sticky, so that an unreadable response is never skipped
 }
 
 // Receive implements delivery.Queue.
@@ -313,7 +313,6 @@ type subscription struct {
 	claim      connectors.Claim
 	consumerID string
 	message    delivery.Message[string]
-	failed     error // sticky, so that an unreadable message is never skipped
 	hasWarned  atomic.Bool
 }
 
