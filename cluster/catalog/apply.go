@@ -99,7 +99,7 @@ func (c *Catalog) Apply(ctx context.Context, file []byte, opts ApplyOptions) ([]
 		}
 	}
 
-	holders, err := c.findSessionHolders(ctx, defs)
+	holders, err := c.findSessionHolders(ctx, defs...)
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +110,7 @@ func (c *Catalog) Apply(ctx context.Context, file []byte, opts ApplyOptions) ([]
 	group.SetLimit(maxConcurrentApplies)
 	for i, def := range defs {
 		group.Go(func() error {
-			res, err := c.applyOne(ctx, def, holders[def.sessionName], opts)
+			res, err := c.applyOne(ctx, def, holders, opts)
 			if err != nil {
 				res = Result{Route: def.Spec.Name, Outcome: Refused, Err: asOutOfTime(ctx, def.Spec.Name, err)}
 			}
@@ -137,16 +137,19 @@ func asOutOfTime(ctx context.Context, name string, err error) error {
 	return fmt.Errorf("route %s: %w", name, ErrOutOfTime)
 }
 
-// applyOne writes one route. holder is another route that uses its session, or "".
-func (c *Catalog) applyOne(ctx context.Context, def definition, holder string, opts ApplyOptions) (Result, error) {
+func (c *Catalog) applyOne(ctx context.Context, def definition, holders sessionHolders, opts ApplyOptions) (Result, error) {
 	name := def.Spec.Name
-	if holder != "" {
-		return Result{}, newSharedSessionRefusal(name, holder)
-	}
-
 	for range maxTries {
 		entry, err := c.findRoute(ctx, name)
 		if err != nil {
+			return Result{}, err
+		}
+
+		if entry != nil && entry.Route.Spec == def.YAML {
+			return Result{Route: name, Outcome: Unchanged, Generation: entry.Route.Generation}, nil
+		}
+
+		if err := holders.check(def); err != nil {
 			return Result{}, err
 		}
 
@@ -164,10 +167,6 @@ func (c *Catalog) applyOne(ctx context.Context, def definition, holder string, o
 			}
 
 			continue
-		}
-
-		if entry.Route.Spec == def.YAML {
-			return Result{Route: name, Outcome: Unchanged, Generation: entry.Route.Generation}, nil
 		}
 
 		res, ok, err := c.changeRoute(ctx, *entry, def, opts)

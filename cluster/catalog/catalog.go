@@ -4,6 +4,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -155,8 +156,16 @@ func (c *Catalog) Delete(ctx context.Context, name string) error {
 // Pause stops a route's runs and keeps its positions.
 func (c *Catalog) Pause(ctx context.Context, name string) error { return c.setPaused(ctx, name, true) }
 
-// Resume starts a paused route.
+// Resume starts a paused route, unless another route has taken over its session.
 func (c *Catalog) Resume(ctx context.Context, name string) error {
+	// setPaused reports a missing route, and needs no spec that this node can read.
+	if _, def, err := c.getDefinition(ctx, name); err == nil {
+		holders, err := c.findSessionHolders(ctx, def)
+		if err := cmp.Or(err, holders.check(def)); err != nil {
+			return err
+		}
+	}
+
 	return c.setPaused(ctx, name, false)
 }
 

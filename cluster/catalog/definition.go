@@ -36,19 +36,18 @@ func decodeFile(registry *connectors.Registry, file []byte, name string, env rou
 
 	out := make([]definition, 0, len(decoded.Routes))
 	var problems []error
-	holders := map[string]string{}
+	holders := sessionHolders{}
 	for _, spec := range decoded.Routes {
 		def := newDefinition(registry, spec)
 		if err := def.inferred.Meets(spec.RequiredDelivery); err != nil {
 			problems = append(problems, fmt.Errorf("%s: route %s: %w", spec.Input.Where, spec.Name, err))
 		}
 
-		if holder := holders[def.sessionName]; holder != "" {
-			problems = append(problems, fmt.Errorf("%s: %s", spec.Input.Where, newSharedSessionRefusal(spec.Name, holder).Error()))
-		} else if def.sessionName != "" {
-			holders[def.sessionName] = spec.Name
+		if err := holders.check(def); err != nil {
+			problems = append(problems, fmt.Errorf("%s: %s", spec.Input.Where, err.Error()))
 		}
 
+		holders.add(def)
 		out = append(out, def)
 	}
 

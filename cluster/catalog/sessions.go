@@ -19,18 +19,12 @@ func sessionNameOf(registry *connectors.Registry, spec *route.Spec) string {
 	return input.Source(spec.Input.Config).SessionName
 }
 
-func newSharedSessionRefusal(name, holder string) *Refusal {
-	return &Refusal{
-		Route:  name,
-		Reason: "its input has the client id of route " + holder + ", so they would take each other's messages",
-		Hint:   "give each route its own client_id, or remove the key",
-	}
-}
+// sessionHolders maps session names to the routes that use them. Paused routes use none.
+type sessionHolders map[string][]string
 
-// findSessionHolders maps session names to the stored routes that use them. It leaves out paused routes,
-// and those that defs replace.
-func (c *Catalog) findSessionHolders(ctx context.Context, defs []definition) (map[string]string, error) {
-	holders := map[string]string{}
+// findSessionHolders decodes all stored routes, unless none of defs names a session.
+func (c *Catalog) findSessionHolders(ctx context.Context, defs ...definition) (sessionHolders, error) {
+	holders := sessionHolders{}
 	if !slices.ContainsFunc(defs, func(def definition) bool { return def.sessionName != "" }) {
 		return holders, nil
 	}
@@ -41,17 +35,34 @@ func (c *Catalog) findSessionHolders(ctx context.Context, defs []definition) (ma
 	}
 
 	for _, entry := range entries {
-		if entry.Route.Paused || slices.ContainsFunc(defs, func(def definition) bool { return def.Spec.Name == entry.Name }) {
-			continue
-		}
-
 		// A route that this node can't read must not block all others.
-		if stored, err := c.decodeStored(entry.Name, entry.Route.Spec); err == nil && stored.sessionName != "" {
-			holders[stored.sessionName] = entry.Name
+		if stored, err := c.decodeStored(entry.Name, entry.Route.Spec); err == nil && !entry.Route.Paused {
+			holders.add(stored)
 		}
 	}
 
 	return holders, nil
+}
+
+func (h sessionHolders) add(def definition) {
+	if def.sessionName != "" {
+		h[def.sessionName] = append(h[def.sessionName], def.Spec.Name)
+	}
+}
+
+// check refuses a route whose session another route uses.
+func (h sessionHolders) check(def definition) error {
+	for _, holder := range h[def.sessionName] {
+		if holder != def.Spec.Name {
+			return &Refusal{
+				Route:  def.Spec.Name,
+				Reason: "its input has the client id of route " + holder + ", so they would take each other's messages",
+				Hint:   "give each route its own client_id, or remove the key",
+			}
+		}
+	}
+
+	return nil
 }
 
 // findAbandoningChange names a change after which the broker would keep messages for sessions that

@@ -107,31 +107,35 @@ func (l *localRun) applyRoutes(ctx context.Context, c lease.Coordinator, list []
 		}
 	}
 
-	here := map[string]bool{}
-	for _, e := range list {
-		here[e.Spec.Name] = true
-	}
-
-	all, err := cat.List(ctx)
+	stored, err := cat.List(ctx)
 	if err != nil {
 		return err
 	}
 
-	for _, e := range all {
-		switch {
-		case here[e.Name] && e.Route.Paused:
-			err = cat.Resume(ctx, e.Name)
-		case !here[e.Name] && !e.Route.Paused:
-			err = cat.Pause(ctx, e.Name)
+	// The other routes are paused first, so that a route of this file may take over their sessions.
+	var paused []string
+	for _, entry := range stored {
+		isInFile := slices.ContainsFunc(list, func(e catalog.Explanation) bool { return e.Spec.Name == entry.Name })
+		if isInFile && entry.Route.Paused {
+			paused = append(paused, entry.Name)
+		} else if !isInFile && !entry.Route.Paused {
+			if err := cat.Pause(ctx, entry.Name); err != nil {
+				return err
+			}
 		}
+	}
 
-		if err != nil {
+	if err := l.applyFile(ctx, cat); err != nil {
+		return err
+	}
+
+	for _, name := range paused {
+		if err := cat.Resume(ctx, name); err != nil {
 			return err
 		}
 	}
 
-	// This comes last, so that a route may take over the session of one that is now paused.
-	return l.applyFile(ctx, cat)
+	return nil
 }
 
 // applyFile applies the file. A change that makes a position meaningless is refused. But if

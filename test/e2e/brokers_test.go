@@ -217,12 +217,17 @@ func TestTwoRoutesMayNotShareAnMQTTClientID(t *testing.T) {
 	wantRefusal(false, "apply", first)
 	wantRefusal(false, "apply", first)
 	wantRefusal(true, "apply", second)
+	wantRefusal(true, "apply", routeOf("first", broker, "other")+second) // first keeps its id, since that change is refused
 	_, err := f.Ctl(t.Context(), "pause", "first")
 	fleettest.Must(t, err)
 	wantRefusal(false, "apply", second)
+	wantRefusal(false, "apply", first)
+	if printed, err := f.Ctl(t.Context(), "resume", "first"); err == nil || !strings.Contains(fmt.Sprintf("%s %v", printed, err), "client id of route second") {
+		t.Errorf("resume: %v: %s", err, printed)
+	}
 
 	// A route that is renamed in the file of a local run keeps its session.
-	for _, name := range []string{"first", "second"} {
+	for _, name := range []string{"first", "second", "first"} {
 		file := fleettest.Write(t, dir, "local.yaml", routeOf(name, broker, "renamed"))
 		if printed, err := runWith(t.Context(), nil, filepath.Join(fleettest.Build(t, ""), "mqbctl"), "run", file, "--data-dir", filepath.Join(dir, "state")); err != nil {
 			t.Errorf("run %s: %v: %s", name, err, printed)
