@@ -16,11 +16,12 @@ type Limited interface{ Access() *access.Rules }
 
 // What a field may name, see the tag of field.
 const (
-	namesFile    = "file"    // a path, also a pattern of paths
-	namesURL     = "url"     // of a database or a store
-	namesAddress = "address" // host or host:port, maybe after a scheme, comma separated
-	namesOptions = "options" // pairs of librdkafka's names and values
-	namesNothing = "nothing" // the key only looks like a file or an address
+	namesFile        = "file"        // a path, also a pattern of paths
+	namesCertificate = "certificate" // a file of certificates, which is only read
+	namesURL         = "url"         // of a database or a store
+	namesAddress     = "address"     // host or host:port, maybe after a scheme, comma separated
+	namesOptions     = "options"     // pairs of librdkafka's names and values
+	namesNothing     = "nothing"     // the key only looks like a file or an address
 )
 
 func accessOf(types Types) *access.Rules {
@@ -45,7 +46,7 @@ func (d *decoder) checkAccess(n *node, v reflect.Value, f field, path string) {
 	case [][2]string:
 		for _, option := range value {
 			if strings.HasSuffix(option[0], ".location") {
-				err = errors.Join(err, d.access.CheckFile(option[1]))
+				err = errors.Join(err, d.access.CheckCertificate(option[1]))
 			}
 		}
 	}
@@ -66,9 +67,15 @@ var (
 	// bareLogin matches a password in an address without a scheme, also in a list.
 	bareLogin = regexp.MustCompile(`(^|,)[^/,:]*:([^/]|/[^/])*@`)
 	// loginLikePort matches a password such as 12/ab, which reads as a port and a path.
-	loginLikePort = regexp.MustCompile(`://[^/?#@]*:\d+(,[^/?#@:]*)?[/?#][^=]*@`)
+	loginLikePort = regexp.MustCompile(`://[^/?#@]*:\d+(,[^/?#@:]*)?(/[^?]*|[?#][^=]*)@`)
 	// urlLogin matches the user and the password of a URL, which may contain commas.
 	urlLogin = regexp.MustCompile(`://[^/?#]*@`)
+)
+
+// The error for a match of loginLikePort.
+const (
+	unescapedLogin     = "has an @ after its host"
+	unescapedLoginHint = "in a password, write / as %2F, ? as %3F and # as %23; in a path, write @ as %40"
 )
 
 // checkLogin refuses an address in which MaskURL would not find the password.
@@ -77,7 +84,7 @@ func (d *decoder) checkLogin(n *node, f field, path string) {
 	case f.names == namesAddress && bareLogin.MatchString(masked):
 		d.fail(n, path, "has a password but no scheme", "write scheme://user:password@host, or use the keys username and password")
 	case (f.names == namesAddress || f.names == namesURL) && loginLikePort.MatchString(masked):
-		d.fail(n, path, "has an @ after its host", "in a password, write / as %2F, ? as %3F and # as %23; in a path, write @ as %40")
+		d.fail(n, path, unescapedLogin, unescapedLoginHint)
 	}
 }
 
@@ -89,6 +96,10 @@ func checkNamed(rules *access.Rules, names, value string) error {
 		}
 
 		return rules.CheckFile(fixedPart(value))
+	case namesCertificate:
+		if value != "" {
+			return rules.CheckCertificate(value)
+		}
 	case namesURL:
 		return rules.CheckURL(value)
 	case namesAddress:

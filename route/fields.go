@@ -25,8 +25,8 @@ import (
 //	          it must not be empty
 //	secret    "true": the value is masked wherever a route is shown
 //	scalar    "true": a list that may be written as its only entry
-//	names     what the value names: "file", "url", "address" or "options"; the
-//	          access rules of the node apply to it ("nothing": they don't)
+//	names     what the value names: "file", "certificate", "url", "address" or "options";
+//	          the access rules of the node apply to it ("nothing": they don't)
 type field struct {
 	name, alias string
 	index       []int

@@ -87,11 +87,13 @@ func replaceGroups(re *regexp.Regexp, s string, replace func(groups []string) st
 // beginsWithPort reports whether the text after a host and its colon starts with a
 // port. If an @ comes before the end of the host, the digits belong to a password.
 func beginsWithPort(s string) bool {
-	if end := strings.IndexAny(s, "@/?#"); end < 0 || s[end] == '@' {
+	end := strings.IndexAny(s, "@/?#")
+	if end < 0 || s[end] == '@' {
 		return false
 	}
 
-	n, err := strconv.ParseUint(s[:strings.IndexAny(s, ",/?#")], 10, 16)
+	port, _, _ := strings.Cut(s[:end], ",")
+	n, err := strconv.ParseUint(port, 10, 16)
 	return err == nil && n > 0
 }
 

@@ -325,6 +325,8 @@ func (d *decoder) uriEndpoint(text string, side Side, line int) (entry, bool) {
 	}
 
 	switch u := s.uri; {
+	case u.Path != u.Host && loginLikePort.MatchString(":"+rest):
+		return refuse(unescapedLogin, unescapedLoginHint) // the rest of a password would become a topic
 	case u.Driver && u.Path != "" && authority != "":
 		query = d.driverURL(config, s.endpoint, text[:len(m[0])]+"//"+authority, query, line)
 		set(u.Path, strings.TrimPrefix(path, "/"))

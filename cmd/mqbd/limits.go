@@ -2,11 +2,13 @@ package main
 
 import (
 	"os"
+	"os/user"
 	"path/filepath"
 
 	"github.com/spf13/pflag"
 
 	routes "github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/lists"
 )
 
 // accessLimits restrict what the routes on this node can access.
@@ -34,30 +36,44 @@ func workingDirectory() []string {
 	return []string{dir}
 }
 
-// awsFileVariables name files with the node's AWS identity. A configuration file may also name a command.
-var awsFileVariables = []string{"AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"}
+// Libraries read the files that these variables name. The configuration of AWS may also name a command.
+var (
+	credentialVariables = []string{
+		"AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+		"PGPASSFILE", "PGSERVICEFILE", "PGSSLKEY",
+	}
+	certificateVariables = []string{"AWS_CA_BUNDLE", "PGSSLCERT", "PGSSLROOTCERT", "SSL_CERT_FILE"}
+)
+
+// homeDirectory returns the home of the node's account, or "". Without $HOME, libraries look it up too.
+func homeDirectory() string {
+	if home, err := os.UserHomeDir(); err == nil {
+		return home
+	}
+
+	if account, err := user.Current(); err == nil {
+		return account.HomeDir
+	}
+
+	return ""
+}
 
 // accessRules returns the limits as access rules. They also protect the node's own files. Those hold
 // its credentials and the passwords of all routes, or decide what it trusts and runs.
 func (o *options) accessRules() (*routes.Rules, error) {
-	private := []string{o.DataDir, o.config, o.Routes, o.Access.TokenFile, o.Access.KeyFile}
-	readOnly := []string{o.Access.CAFile, o.Access.CertFile}
+	private := append(lists.Map(credentialVariables, os.Getenv), o.DataDir, o.config, o.Routes, o.Access.TokenFile, o.Access.KeyFile)
+	certificates := append(lists.Map(certificateVariables, os.Getenv), o.Access.CAFile, o.Access.CertFile)
 	if o.etcd != nil {
 		private = append(private, o.etcd.Files.KeyFile)
-		readOnly = append(readOnly, o.etcd.Files.CAFile, o.etcd.Files.CertFile)
+		certificates = append(certificates, o.etcd.Files.CAFile, o.etcd.Files.CertFile)
 	}
 
-	for _, name := range awsFileVariables {
-		private = append(private, os.Getenv(name))
-	}
-
-	home, _ := os.UserHomeDir() // a service may have none
 	return routes.New(routes.Options{
-		FileRoots: o.limits.FileRoots,
-		Private:   private,
-		ReadOnly:  readOnly,
-		Home:      home,
-		Variables: o.limits.Variables,
-		Egress:    o.limits.Egress,
+		FileRoots:    o.limits.FileRoots,
+		Private:      private,
+		Certificates: certificates,
+		Home:         homeDirectory(),
+		Variables:    o.limits.Variables,
+		Egress:       o.limits.Egress,
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/user"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -74,5 +75,17 @@ func TestRoutesNeitherReadTheKeysOfANodeNorChangeItsAuthorities(t *testing.T) {
 		if _, err := rules.OpenFile(name, os.O_WRONLY|os.O_APPEND, 0); !errors.Is(err, fs.ErrPermission) {
 			t.Errorf("write %s: %v", name, err)
 		}
+	}
+}
+
+func TestTheHomeOfANodeIsFoundWithoutItsVariable(t *testing.T) {
+	t.Setenv("HOME", "")
+	account, err := user.Current()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if got := homeDirectory(); got != account.HomeDir {
+		t.Errorf("got %q, want %q", got, account.HomeDir)
 	}
 }

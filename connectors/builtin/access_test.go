@@ -54,7 +54,7 @@ func TestEveryKeyThatNamesAFileOrAnAddressSaysSo(t *testing.T) {
 
 			names := f.Tag.Get("names")
 			switch names {
-			case "file", "url", "address", "options":
+			case "file", "certificate", "url", "address", "options":
 				named++
 				if f.Type != reflect.TypeFor[string]() && f.Type != reflect.TypeFor[[][2]string]() {
 					t.Errorf("%s.%s: the decoder ignores the tag names on a %s: extend checkAccess", path, key, f.Type)
@@ -122,6 +122,7 @@ func TestRoutesThatLeaveTheAccessRulesAreRefused(t *testing.T) {
 		"a file in a URL":           {with(from, `{sqlx: {url: "postgres://u:p@db/shop?sslrootcert=/dev/zero", table: t}}`), "output.sqlx.url"},
 		"another database":          {with(from, `{sqlx: {url: "postgres://u:p@metadata/shop", table: t}}`), "output.sqlx.url"},
 		"another broker":            {with(from, `{kafka: {url: "kafka:9092,other:9092", topic: t}}`), "output.kafka.url"},
+		"a socket that climbs":      {with(`{memory: {url: "ipc://`+root+`/x?/../../s"}}`, to), "input.memory.url"},
 		"a store on disk":           {with(from, in(root+"/out")) + "checkpoint_store: file:///var/lib/x\n", "checkpoint_store"},
 		"a database on disk":        {with(from, in(root+"/out")) + "checkpoint_store: sqlite:///var/lib/x.db\n", "checkpoint_store"},
 		"an endpoint of S3":         {with(from, in(root+"/out")) + "checkpoint_store: s3://b/p?endpoint=http://db\n", "checkpoint_store"},
@@ -171,6 +172,7 @@ func TestPasswordsOfBrokersAreMaskedOrRefused(t *testing.T) {
 		`sqlx: {url: "postgres://h:1/d?user=a@b&password=hunter2", table: t}`: "",
 		`amqp: {url: "amqp://u:hunter2,b@forbidden:1", queue: q}`:             "may not connect to forbidden:1",
 		`amqp: {url: "amqp://u:12/hunter2@h:1", queue: q}`:                    "has an @ after its host",
+		`amqp: {url: "amqp://u:12/hunter2==@h:1", queue: q}`:                  "has an @ after its host",
 		`amqp: {url: "amqp://u:12,a/hunter2@h:1", queue: q}`:                  "has an @ after its host",
 		`sqlx: {url: "postgres://u:12#hunter2@h/d", table: t}`:                "has an @ after its host",
 		`nats: {url: "u:hunter2@h:1", subject: s}`:                            "has a password but no scheme",
@@ -184,6 +186,13 @@ func TestPasswordsOfBrokersAreMaskedOrRefused(t *testing.T) {
 
 		if (err == nil) != (refusal == "") || !strings.Contains(shown, refusal) || strings.Contains(shown, "hunter2") {
 			t.Errorf("%s: %s", output, shown)
+		}
+	}
+
+	for _, uri := range []string{"mqtt://u:12/hunter2@h:1/t", "nats://u:12/hunter2@h:1/s"} {
+		_, err := route.Copy{Name: "c", Source: uri, Destination: "null:"}.Spec(builtin.Registry())
+		if shown := fmt.Sprint(err); !strings.Contains(shown, "has an @ after its host") || strings.Contains(shown, "hunter2") {
+			t.Errorf("%s: %s", uri, shown)
 		}
 	}
 }

@@ -18,7 +18,7 @@ import (
 type Rules struct {
 	roots        []string
 	private      []string
-	readOnly     []string
+	certificates []string
 	home         string
 	variables    []string
 	destinations []destination
@@ -31,8 +31,9 @@ type Options struct {
 	// Private are files and directories of the node itself. No route may use them,
 	// even below a root.
 	Private []string
-	// ReadOnly are files of the node that routes may read but not write, such as certificates.
-	ReadOnly []string
+	// Certificates are those of the node and of the authorities it trusts. They are private,
+	// except that routes may use them as certificates too.
+	Certificates []string
 	// Home is the home directory of the node's account, or "". Its hidden files hold credentials
 	// and commands, so a root that contains it doesn't include them.
 	Home string
@@ -48,11 +49,11 @@ type Options struct {
 // New checks the options.
 func New(o Options) (*Rules, error) {
 	r := &Rules{
-		roots:     slices.Clone(o.FileRoots),
-		private:   withoutEmpty(o.Private),
-		readOnly:  withoutEmpty(o.ReadOnly),
-		home:      o.Home,
-		variables: slices.Clone(o.Variables),
+		roots:        slices.Clone(o.FileRoots),
+		private:      withoutEmpty(o.Private),
+		certificates: withoutEmpty(o.Certificates),
+		home:         o.Home,
+		variables:    slices.Clone(o.Variables),
 	}
 
 	for _, pattern := range r.variables {

@@ -90,12 +90,14 @@ func TestHiddenFilesOfTheHomeDirectoryNeedARootOfTheirOwn(t *testing.T) {
 	home := filepath.Join(t.TempDir(), "home")
 	must(t, os.Mkdir(home, 0o700))
 	must(t, os.Symlink(".ssh", filepath.Join(home, "link")))
+	must(t, os.Symlink("settings/gnupg", filepath.Join(home, ".gnupg")))
 
 	for _, root := range []string{home, filepath.Dir(home)} {
 		r := rules(t, access.Options{FileRoots: []string{root, home + "/.cache/data"}, Home: home})
 		for name, want := range map[string]bool{
 			"": true, "orders.csv": true, "data/.hidden": true, ".spool-1": true, ".cache/data/f": true,
 			".bashrc": false, ".aws/config": false, "link/id_rsa": false, ".spool-1/../.pgpass": false, ".cache/other": false,
+			".gnupg/key": false, "settings/gnupg/key": false, "settings/other": true,
 		} {
 			if err := r.CheckFile(home + "/" + name); (err == nil) != want || !want && !strings.Contains(err.Error(), "hidden files") {
 				t.Errorf("root %s, file %q: %v", root, name, err)
@@ -105,19 +107,24 @@ func TestHiddenFilesOfTheHomeDirectoryNeedARootOfTheirOwn(t *testing.T) {
 }
 
 // Hazard: a route adds its own authority to those that the node trusts.
-func TestReadOnlyFilesAreNotWritten(t *testing.T) {
+func TestCertificatesOfTheNodeAreOnlyUsedAsCertificates(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
 	authority := filepath.Join(root, "ca.pem")
 	must(t, os.WriteFile(authority, []byte("ours"), 0o600))
 
-	r := rules(t, access.Options{FileRoots: []string{root}, ReadOnly: []string{authority, ""}})
-	for _, flag := range []int{os.O_WRONLY | os.O_APPEND, os.O_RDWR | os.O_CREATE | os.O_TRUNC} {
-		if _, err := r.OpenFile(authority, flag, 0o600); !access.IsDenied(err) {
-			t.Errorf("flag %#x: %v", flag, err)
+	r := rules(t, access.Options{FileRoots: []string{root}, Certificates: []string{authority, ""}})
+	_, opened := r.OpenFile(authority, os.O_RDONLY, 0) // an input may delete its file
+	for use, err := range map[string]error{
+		"file": r.CheckFile(authority), "input": opened, "database": r.CheckURL("sqlite://" + authority), "socket": r.CheckURL("ipc://" + authority),
+	} {
+		if !access.IsDenied(err) {
+			t.Errorf("as a %s: %v", use, err)
 		}
 	}
 
+	must(t, r.CheckCertificate(authority))
+	must(t, r.CheckURL("postgres://u:p@h/d?sslrootcert="+authority))
 	if text, err := r.ReadFile(authority); err != nil || string(text) != "ours" {
 		t.Errorf("read %q: %v", text, err)
 	}

@@ -23,6 +23,20 @@ func (r *Rules) CheckFile(name string) error {
 	return err
 }
 
+// CheckCertificate is CheckFile for a file that is only read, as a certificate.
+func (r *Rules) CheckCertificate(name string) error { return r.forReading().CheckFile(name) }
+
+// forReading returns rules that don't protect the node's certificates.
+func (r *Rules) forReading() *Rules {
+	if r == nil {
+		return nil
+	}
+
+	reading := *r
+	reading.certificates = nil
+	return &reading
+}
+
 // locate returns the root that a file is in and its path below it, without symbolic
 // links.
 func (r *Rules) locate(name string) (root, rel string, err error) {
@@ -31,11 +45,11 @@ func (r *Rules) locate(name string) (root, rel string, err error) {
 		return "", "", err
 	}
 
-	if isAmong(r.private, target) {
-		return "", "", newOwnFileDenial(name)
+	if isAmong(r.private, target) || isAmong(r.certificates, target) {
+		return "", "", &Denied{Reason: name + " belongs to the node itself", Hint: "name another file"}
 	}
 
-	isHidden := false
+	isHiddenFile := false
 	for _, dir := range r.roots {
 		dir, err := resolve(dir, 0)
 		if err != nil {
@@ -43,14 +57,14 @@ func (r *Rules) locate(name string) (root, rel string, err error) {
 		}
 
 		if rel, inside := below(dir, target); inside {
-			if isHidden = r.isHiddenInHome(dir, target); !isHidden {
+			if isHiddenFile = r.isHiddenInHome(dir, target); !isHiddenFile {
 				return dir, rel, nil
 			}
 		}
 	}
 
-	if isHidden {
-		return "", "", &Denied{Reason: name + ": routes may not use hidden files of the node's home directory", Hint: "move the file, or start mqbd with its directory as a --file-root"}
+	if isHiddenFile {
+		return "", "", &Denied{Reason: name + ": routes may not use hidden files of the node's home directory", Hint: "move the file, or start mqbd with a --file-root inside the home directory"}
 	}
 
 	where := "routes may use no files on this node"
@@ -63,10 +77,6 @@ func (r *Rules) locate(name string) (root, rel string, err error) {
 	}
 
 	return "", "", &Denied{Reason: name + ": " + where, Hint: "move the file, or start mqbd with --file-root DIRECTORY"}
-}
-
-func newOwnFileDenial(name string) *Denied {
-	return &Denied{Reason: name + " belongs to the node itself", Hint: "name another file"}
 }
 
 // isAmong reports whether target is one of the paths, or inside one.
@@ -82,15 +92,25 @@ func isAmong(paths []string, target string) bool {
 const spoolPrefix = ".spool-"
 
 // isHiddenInHome reports whether root contains the home directory, and target is in a hidden entry of it.
+// Such an entry may be a symbolic link, for example into a repository of settings.
 func (r *Rules) isHiddenInHome(root, target string) bool {
 	home, err := resolve(r.home, 0)
-	if r.home == "" || err != nil {
+	if _, hasHome := below(root, home); r.home == "" || err != nil || !hasHome {
 		return false
 	}
 
-	_, hasHome := below(root, home)
-	rel, isInHome := below(home, target)
-	return hasHome && isInHome && rel != "." && strings.HasPrefix(rel, ".") && !strings.HasPrefix(rel, spoolPrefix)
+	if rel, isInHome := below(home, target); isInHome && rel != "." && isHidden(rel) {
+		return true
+	}
+
+	entries, _ := os.ReadDir(home) // it may not exist
+	return slices.ContainsFunc(entries, func(entry fs.DirEntry) bool {
+		return entry.Type() == fs.ModeSymlink && isHidden(entry.Name()) && isAmong([]string{filepath.Join(home, entry.Name())}, target)
+	})
+}
+
+func isHidden(name string) bool {
+	return strings.HasPrefix(name, ".") && !strings.HasPrefix(name, spoolPrefix)
 }
 
 // below returns the path of target relative to dir, if it is dir or inside it.
@@ -154,10 +174,6 @@ func (r *Rules) OpenFile(name string, flag int, perm fs.FileMode) (*os.File, err
 	dir, rel, err := r.locate(name)
 	if err != nil {
 		return nil, err
-	}
-
-	if flag&(os.O_WRONLY|os.O_RDWR) != 0 && isAmong(r.readOnly, filepath.Join(dir, rel)) {
-		return nil, newOwnFileDenial(name)
 	}
 
 	root, err := os.OpenRoot(dir)
@@ -237,7 +253,7 @@ const maxSettings = 4 << 20
 // schema. It refuses devices and pipes, some of which never end, and large files.
 func (r *Rules) ReadFile(name string) ([]byte, error) {
 	// A pipe without a writer would block the open.
-	f, err := r.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	f, err := r.forReading().OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
 	}

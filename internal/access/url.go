@@ -30,6 +30,14 @@ func (r *Rules) CheckURL(rawURL string) error {
 		return nil
 	}
 
+	if scheme == "ipc" || scheme == "unix" || scheme == "pipe" {
+		if !strings.HasPrefix(rest, "/") {
+			return nil // a name in the directory of the node's account
+		}
+
+		return r.CheckFile(rest) // a socket has no query, so a ? is a part of its path
+	}
+
 	rest, query, _ := strings.Cut(rest, "?")
 	authority, _, _ := strings.Cut(rest, "/")
 	switch scheme {
@@ -40,12 +48,6 @@ func (r *Rules) CheckURL(rawURL string) error {
 		}
 
 		return r.CheckFile(name)
-	case "ipc", "unix", "pipe":
-		if !strings.HasPrefix(rest, "/") {
-			return nil // a name in the directory of the node's account
-		}
-
-		return r.CheckFile(rest)
 	case "memory":
 		return nil
 	}
@@ -87,7 +89,7 @@ func (r *Rules) CheckURL(rawURL string) error {
 func (r *Rules) checkParameter(name, value string, anonymous bool) error {
 	switch {
 	case slices.Contains(fileParameters, name):
-		return r.CheckFile(value)
+		return r.CheckCertificate(value)
 	case name == "service" || name == "servicefile":
 		return &Denied{Reason: "routes may not use a connection service file", Hint: "write its settings into the URL"}
 	case name == "host" && strings.HasPrefix(value, "/"):

@@ -24,8 +24,8 @@ import (
 // the endpoint's address asks for it.
 type Config struct {
 	Required           bool   `yaml:"required" default:"false" doc:"Refuse connections without TLS."`
-	CAFile             string `yaml:"ca_file" names:"file" doc:"PEM file with the certificate authorities to trust. The default is the system's trust store. On a listening input, clients then need a certificate."`
-	CertFile           string `yaml:"cert_file" names:"file" doc:"Certificate of this side with its chain: PEM, or PKCS#12 (.p12, .pfx) with the key."`
+	CAFile             string `yaml:"ca_file" names:"certificate" doc:"PEM file with the certificate authorities to trust. The default is the system's trust store. On a listening input, clients then need a certificate."`
+	CertFile           string `yaml:"cert_file" names:"certificate" doc:"Certificate of this side with its chain: PEM, or PKCS#12 (.p12, .pfx) with the key."`
 	KeyFile            string `yaml:"key_file" names:"file" doc:"PEM file with the private key. Not needed if cert_file contains the key."`
 	CertPassword       string `yaml:"cert_password" secret:"true" doc:"Password of the private key, or of a PKCS#12 cert_file."`
 	AcceptInvalidCerts bool   `yaml:"accept_invalid_certs" default:"false" doc:"Do not verify the server certificate. Only for tests: an attacker on the network can read and change all data."`
