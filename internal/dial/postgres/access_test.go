@@ -2,6 +2,7 @@ package postgres_test
 
 import (
 	"bytes"
+	"crypto/tls"
 	"net"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/postgres"
+	"github.com/mqbridge/mqb/test/harness"
 )
 
 // Hazard: a route names an untrusted server that asks for a clear-text password. The
@@ -57,6 +59,65 @@ func TestTheNodesOwnPasswordIsNotSentToAServerThatARouteNames(t *testing.T) {
 			t.Errorf("%+v: the server got %q", c, got)
 		}
 	}
+}
+
+// Hazard: a route names the node's certificate, which is public, and the driver adds the node's key.
+func TestTheNodesOwnKeyIsNotUsedForARoute(t *testing.T) {
+	own := harness.NewAuthority(t).Issue(t, "client")
+	t.Setenv("PGSSLKEY", own.Key)
+	pair, err := tls.LoadX509KeyPair(own.Cert, own.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	rules, err := access.New(access.Options{FileRoots: []string{"/"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for query, isUsed := range map[string]bool{"": false, "&sslkey=" + own.Key: true} {
+		address, hasCertificate := askForCertificate(t, pair)
+		cfg, err := postgres.Parse("postgres://u@"+address+"/db?sslmode=require&sslcert="+own.Cert+query, postgres.Options{Access: rules})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		if _, err := cfg.Connect(t.Context()); err == nil {
+			t.Error("connected to a fake server")
+		}
+
+		if got := <-hasCertificate; got != isUsed {
+			t.Errorf("query %q: the client had a certificate: %t", query, got)
+		}
+	}
+}
+
+// askForCertificate runs a server that closes the connection after the TLS handshake.
+func askForCertificate(t *testing.T, pair tls.Certificate) (address string, hasCertificate <-chan bool) {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	t.Cleanup(func() { _ = listener.Close() })
+	got := make(chan bool, 1)
+	go func() {
+		defer close(got)
+		conn, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		defer conn.Close()
+
+		_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
+		_, _ = conn.Read(make([]byte, 8)) // SSLRequest
+		_, _ = conn.Write([]byte{'S'})
+		secured := tls.Server(conn, &tls.Config{Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequestClientCert, MinVersion: tls.VersionTLS12})
+		got <- secured.Handshake() == nil && len(secured.ConnectionState().PeerCertificates) > 0
+	}()
+
+	return listener.Addr().String(), got
 }
 
 // askForPassword runs a server that asks for the password and closes the connection.

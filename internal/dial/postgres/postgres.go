@@ -184,7 +184,7 @@ func limitAccess(cfg *pgx.ConnConfig, rules *access.Rules, rawURL string) {
 		cfg.Password = ""
 	}
 
-	if query.Get("sslcert") != "" {
+	if query.Get("sslcert") != "" && query.Get("sslkey") != "" { // the default key is the node's
 		return
 	}
 
