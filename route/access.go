@@ -67,7 +67,8 @@ var (
 	// bareLogin matches a password in an address without a scheme, also in a list.
 	bareLogin = regexp.MustCompile(`(^|,)[^/,:]*:([^/]|/[^/])*@`)
 	// loginLikePort matches a password such as 12/ab, which reads as a port and a path.
-	loginLikePort = regexp.MustCompile(`://[^/?#@]*:\d+(,[^/?#@:]*)?(/[^?]*|[?#][^=]*)@`)
+	// It doesn't match an @ inside the value of a parameter.
+	loginLikePort = regexp.MustCompile(`://[^/?#@]*:\d+(,[^/?#@:]*)?(/[^?]*|[/?][^=]*|[/?].*=|#.*)@`)
 	// urlLogin matches the user and the password of a URL, which may contain commas.
 	urlLogin = regexp.MustCompile(`://[^/?#]*@`)
 )

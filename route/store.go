@@ -57,8 +57,10 @@ func checkStore(rawURL string, types []StoreType) (StoreType, *ConfigError) {
 
 		u, err := url.Parse(rawURL)
 		switch {
-		case t.Local && (err != nil || u.Host != "" || strings.Trim(u.Path, "/") == ""):
+		case t.Local && (err != nil || u.Host != "" || u.User != nil || strings.Trim(u.Path, "/") == ""):
 			return t, &ConfigError{Msg: fmt.Sprintf("a %s store needs an absolute path after three slashes", scheme), Hint: t.Example}
+		case t.Local && u.Fragment != "":
+			return t, &ConfigError{Msg: fmt.Sprintf("the path of a %s store ends at the #", scheme), Hint: "write # as %23"}
 		case !t.Local && (rest == "" || err == nil && u.Host == "" && u.Path == ""):
 			return t, &ConfigError{Msg: fmt.Sprintf("a %s store needs a host and a name", scheme), Hint: t.Example}
 		}

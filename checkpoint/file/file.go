@@ -18,6 +18,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/route"
@@ -48,10 +49,14 @@ func Type() checkpoint.Type {
 
 // Open creates the directory that a file:// URL names, if it is missing. It checks that
 // the file system supports links and flushes.
-func Open(_ context.Context, rawURL string) (*Store, error) {
+func Open(ctx context.Context, rawURL string) (*Store, error) {
 	root, err := directoryOfURL(rawURL)
 	if err != nil {
 		return nil, err
+	}
+
+	if err := access.FromContext(ctx).CheckFile(root); err != nil {
+		return nil, fmt.Errorf("checkpoint store: %w", err)
 	}
 
 	if err := makeDurableDir(root); err != nil {

@@ -25,6 +25,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/sqltable"
+	"github.com/mqbridge/mqb/internal/access"
 	dial "github.com/mqbridge/mqb/internal/dial/sqlite"
 	"github.com/mqbridge/mqb/route"
 )
@@ -54,7 +55,7 @@ func Open(ctx context.Context, rawURL string) (*Store, error) {
 		return nil, err
 	}
 
-	return OpenWith(ctx, dial.File(path, dial.Options{LockTimeout: LockTimeout}), table)
+	return OpenWith(ctx, dial.File(path, dial.Options{LockTimeout: LockTimeout, Access: access.FromContext(ctx)}), table)
 }
 
 // OpenWith is Open for a parsed URL. The lock timeout should be LockTimeout.

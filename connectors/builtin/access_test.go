@@ -155,6 +155,42 @@ func TestRoutesThatLeaveTheAccessRulesAreRefused(t *testing.T) {
 	}
 }
 
+// Hazard: the access rules find one path in the URL of a store, and the store opens another.
+func TestStoresOnDiskStayInsideTheRoots(t *testing.T) {
+	t.Parallel()
+	root, outside := t.TempDir(), t.TempDir()
+	rules, err := access.New(access.Options{FileRoots: []string{root, "."}})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	registry := builtin.Registry().WithAccess(rules)
+	disguised := outside + "/a#/../../" + filepath.Base(root) + "/a"
+	for url, isAllowed := range map[string]bool{
+		"file://" + root + "/positions": true, "sqlite://" + root + "/a.db/table": true,
+		"file://" + disguised: false, "sqlite://" + disguised: false, "file://u@" + outside + "/b": false, "sqlite://@" + outside + "/b.db": false,
+	} {
+		for range 2 { // the second time, the store exists
+			if _, err := route.DecodeRoute("r", fmt.Sprintf("{input: {static: x}, checkpoint_store: %q}", url), registry); (err == nil) != isAllowed {
+				t.Errorf("decode %s: %v", url, err)
+			}
+
+			store, err := registry.OpenStore(access.NewContext(t.Context(), rules), url)
+			if err == nil {
+				_ = store.Close()
+			}
+
+			if (err == nil) != isAllowed {
+				t.Errorf("open %s: %v", url, err)
+			}
+		}
+	}
+
+	if created, err := os.ReadDir(outside); err != nil || len(created) > 0 {
+		t.Errorf("created %v: %v", created, err)
+	}
+}
+
 // Hazard: a password that reads as a port, a list or a user name is shown to everybody who may see routes.
 func TestPasswordsOfBrokersAreMaskedOrRefused(t *testing.T) {
 	t.Parallel()
@@ -173,6 +209,9 @@ func TestPasswordsOfBrokersAreMaskedOrRefused(t *testing.T) {
 		`amqp: {url: "amqp://u:hunter2,b@forbidden:1", queue: q}`:             "may not connect to forbidden:1",
 		`amqp: {url: "amqp://u:12/hunter2@h:1", queue: q}`:                    "has an @ after its host",
 		`amqp: {url: "amqp://u:12/hunter2==@h:1", queue: q}`:                  "has an @ after its host",
+		`amqp: {url: "amqp://u:12/a?hunter2@h:1", queue: q}`:                  "has an @ after its host",
+		`amqp: {url: "amqp://u:12?hunter2==@h:1", queue: q}`:                  "has an @ after its host",
+		`amqp: {url: "amqp://u:12#hunter2=a@h:1", queue: q}`:                  "has an @ after its host",
 		`amqp: {url: "amqp://u:12,a/hunter2@h:1", queue: q}`:                  "has an @ after its host",
 		`sqlx: {url: "postgres://u:12#hunter2@h/d", table: t}`:                "has an @ after its host",
 		`nats: {url: "u:hunter2@h:1", subject: s}`:                            "has a password but no scheme",

@@ -259,3 +259,20 @@ func TestURLsNameFilesAndAddressesToo(t *testing.T) {
 		}
 	}
 }
+
+// Hazard: the rules check one file, and the driver reads another, such as the node's .pgpass.
+func TestFileParametersThatDriversReadDifferentlyAreRefused(t *testing.T) {
+	t.Parallel()
+	r := rules(t, access.Options{FileRoots: []string{"."}})
+	must(t, r.CheckURL("postgres://u:p@db/shop?sslmode=require&passfile=a%20b/c&user=u%40h"))
+	must(t, r.CheckURL("postgres://u:p@db/shop?user=u@h&application_name=a b"))
+
+	for _, query := range []string{
+		"passfile= a", " passfile=a", "passfile=a#/b", "passfile=a;b", "passfile=a+b", "passfile=link/../a", "passfile=link/%2E%2E/a", "passfile=a%",
+		"passfile=a&passfile=", "x@db/shop?sslkey=a", "passfile=a&x@db/shop", "tlsPrivateKeyFile=a#/b",
+	} {
+		if err := r.CheckURL("postgres://u?" + query); !access.IsDenied(err) || !strings.Contains(err.Error(), "ambiguous") {
+			t.Errorf("%s: %v", query, err)
+		}
+	}
+}

@@ -131,7 +131,7 @@ func resolve(name string, links int) (string, error) {
 	}
 
 	real, err := filepath.EvalSymlinks(name)
-	if !errors.Is(err, fs.ErrNotExist) {
+	if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) { // a table may follow a file: a.db/table
 		return real, err
 	}
 

@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"unicode"
 )
 
 // Parameters of the URLs of databases that name a file, in lower case.
@@ -53,11 +54,19 @@ func (r *Rules) CheckURL(rawURL string) error {
 	}
 
 	at := strings.LastIndexByte(authority, '@')
-	for parameter := range strings.FieldsFuncSeq(query, func(c rune) bool { return c == '&' || c == ';' || c == '#' }) {
-		name, value, _ := strings.Cut(parameter, "=")
-		name, _ = url.QueryUnescape(name)
-		value, _ = url.QueryUnescape(value)
-		if err := r.checkParameter(strings.ToLower(name), value, scheme == "s3" && at < 0); err != nil {
+	for parameter := range strings.FieldsFuncSeq(query, func(c rune) bool { return strings.ContainsRune("&;#?", c) }) {
+		escapedName, escapedValue, _ := strings.Cut(parameter, "=")
+		name, _ := url.QueryUnescape(escapedName)
+		name = strings.ToLower(strings.TrimSpace(name))
+		if slices.Contains(fileParameters, name) && isAmbiguous(query, escapedValue) {
+			return &Denied{
+				Reason: "the parameter " + name + " is ambiguous",
+				Hint:   "name a file without .., and write spaces and the characters # ? ; @ + % of the query as %XX",
+			}
+		}
+
+		value, _ := url.QueryUnescape(escapedValue)
+		if err := r.checkParameter(name, value, scheme == "s3" && at < 0); err != nil {
 			return err
 		}
 	}
@@ -82,6 +91,14 @@ func (r *Rules) CheckURL(rawURL string) error {
 	}
 
 	return nil
+}
+
+// isAmbiguous reports whether a driver might open another file than the one that we check. Drivers
+// differ in where a query and its values end, and an empty value selects the node's own file.
+func isAmbiguous(query, escapedPath string) bool {
+	path, err := url.QueryUnescape(escapedPath)
+	return err != nil || path == "" || slices.Contains(strings.Split(path, "/"), "..") ||
+		strings.Contains(escapedPath, "+") || strings.ContainsAny(query, "#?;@") || strings.ContainsFunc(query, unicode.IsSpace)
 }
 
 // checkParameter checks a parameter of a URL. anonymous is set for an S3 URL without
