@@ -18,6 +18,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/memory"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -101,6 +102,25 @@ func (s *scriptedReader) Settle(ctx context.Context, position message.Position) 
 
 	s.settled = append(s.settled, position)
 	return nil
+}
+
+// hangFirstSettle makes the first call of Settle hang until it is cancelled. The last step waits for that
+// call. Otherwise the run could end first, and its final call would be the one that hangs.
+func (s *scriptedReader) hangFirstSettle(lastStep func(context.Context) (*message.Batch, error)) {
+	settling := make(chan struct{})
+	s.settle = func(ctx context.Context, _ message.Position) error {
+		s.settle = nil
+		close(settling)
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	s.steps = append(s.steps, func(ctx context.Context) (*message.Batch, error) {
+		if err := wait.For(ctx, settling); err != nil {
+			return nil, err
+		}
+
+		return lastStep(ctx)
+	})
 }
 
 func (s *scriptedReader) Lag() int64   { return 0 }

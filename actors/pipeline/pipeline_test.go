@@ -18,11 +18,7 @@ import (
 func TestSettlementCutOffByTheEndOfTheRunIsRepeated(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		s := reads(0, 10, 10)
-		s.settle = func(ctx context.Context, _ message.Position) error {
-			s.settle = nil
-			<-ctx.Done()
-			return ctx.Err()
-		}
+		s.hangFirstSettle(fails(connectors.ErrEndOfInput))
 		if _, err := w.claim(tx).run(t.Context(), s); err != nil {
 			t.Fatal(err)
 		}
@@ -243,12 +239,8 @@ func TestSuccessorTellsTheSourceWhatIsDurableAlready(t *testing.T) {
 func TestAFailedRunStillSettlesWhatItHasWritten(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		w.refuse["7"] = true
-		s := reads(0, 10, 10)
-		s.settle = func(ctx context.Context, _ message.Position) error {
-			s.settle = nil
-			<-ctx.Done() // the run ends meanwhile
-			return ctx.Err()
-		}
+		s := reads(0, 5, 5)
+		s.hangFirstSettle(gives(batch(5, 10)))
 		l := w.claim(plain)
 		l.cfg.Unpositioned = true
 		if _, err := l.run(t.Context(), s); err == nil {
