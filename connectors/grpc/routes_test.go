@@ -280,10 +280,8 @@ func TestMessagesWaitForTheNextRun(t *testing.T) {
 // Hazard: each message of a stream becomes a batch, and costs the output a commit.
 func TestAStreamIsReadInBatches(t *testing.T) {
 	t.Parallel()
-	const messages, batchSize = 600, 100
-	address := fmt.Sprint("127.0.0.1:", harness.FreePort(t))
-	spec := &route.Spec{Name: "orders", BatchSize: batchSize, MaxRecordBytes: 1 << 20}
-	claim := connectors.Claim{Route: spec.Name, Epoch: 1, Spec: spec, Budget: message.NewBudget(message.DefaultBudget), Log: slog.New(slog.DiscardHandler)}
+	const messages = 600
+	address, claim := fmt.Sprint("127.0.0.1:", harness.FreePort(t)), newClaim()
 	reader, err := newSource(t, "url: %q, server_mode: true", address).Open(within(t), claim)
 	if err != nil {
 		t.Fatal(err)
@@ -303,7 +301,7 @@ func TestAStreamIsReadInBatches(t *testing.T) {
 	}
 
 	// A busy machine may end some batches early.
-	if batches > 10*messages/batchSize {
+	if batches > 10*messages/claim.Spec.BatchSize {
 		t.Errorf("%d messages arrived at once, but were read in %d batches", messages, batches)
 	}
 }

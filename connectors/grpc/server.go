@@ -370,6 +370,7 @@ func (s *server) serveStream(w http.ResponseWriter, r *http.Request) bool {
 // receiveAll passes on the messages of a stream. With errNextRun, it returns the message that the run
 // did not take.
 func (s *server) receiveAll(ctx context.Context, x *exchange, pending chan<- *call) ([]byte, error) {
+	body := x.bufferedBody()
 	for {
 		var lease message.Lease
 		data, err := x.receive(&lease)
@@ -385,7 +386,7 @@ func (s *server) receiveAll(ctx context.Context, x *exchange, pending chan<- *ca
 		}
 
 		c.lease = lease
-		c.isFollowed = x.bufferedBody().rest.Buffered() > 0 && len(pending) < cap(pending)
+		c.isFollowed = body.rest.Buffered() > 0 && len(pending) < cap(pending)
 		if s.refuseTopic(c) {
 			s.finish(c)
 		} else if err := s.hand(ctx, c); err != nil {
