@@ -4,7 +4,6 @@
 package catalog
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -158,10 +157,14 @@ func (c *Catalog) Pause(ctx context.Context, name string) error { return c.setPa
 
 // Resume starts a paused route, unless another route has taken over its session.
 func (c *Catalog) Resume(ctx context.Context, name string) error {
-	// setPaused reports a missing route, and needs no spec that this node can read.
+	// A route that this node can't decode is resumed without the check. setPaused reports a missing one.
 	if _, def, err := c.getDefinition(ctx, name); err == nil {
 		holders, err := c.findSessionHolders(ctx, def)
-		if err := cmp.Or(err, holders.check(def)); err != nil {
+		if err != nil {
+			return err
+		}
+
+		if err := holders.check(def); err != nil {
 			return err
 		}
 	}

@@ -44,7 +44,7 @@ func decodeFile(registry *connectors.Registry, file []byte, name string, env rou
 		}
 
 		if err := holders.check(def); err != nil {
-			problems = append(problems, fmt.Errorf("%s: %s", spec.Input.Where, err.Error()))
+			problems = append(problems, fmt.Errorf("%s: %w", spec.Input.Where, err))
 		}
 
 		holders.add(def)

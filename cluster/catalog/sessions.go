@@ -35,8 +35,12 @@ func (c *Catalog) findSessionHolders(ctx context.Context, defs ...definition) (s
 	}
 
 	for _, entry := range entries {
+		if entry.Route.Paused {
+			continue
+		}
+
 		// A route that this node can't read must not block all others.
-		if stored, err := c.decodeStored(entry.Name, entry.Route.Spec); err == nil && !entry.Route.Paused {
+		if stored, err := c.decodeStored(entry.Name, entry.Route.Spec); err == nil {
 			holders.add(stored)
 		}
 	}
