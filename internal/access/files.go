@@ -56,15 +56,20 @@ func (r *Rules) locate(name string) (root, rel string, err error) {
 			continue
 		}
 
-		if rel, inside := below(dir, target); inside {
-			if isHiddenFile = r.isHiddenInHome(dir, target); !isHiddenFile {
-				return dir, rel, nil
-			}
+		rel, inside := below(dir, target)
+		if !inside {
+			continue
 		}
+
+		if !r.isHiddenInHome(dir, target) {
+			return dir, rel, nil
+		}
+
+		isHiddenFile = true // another root may still allow it
 	}
 
 	if isHiddenFile {
-		return "", "", &Denied{Reason: name + ": routes may not use hidden files of the node's home directory", Hint: "move the file, or start mqbd with a --file-root inside the home directory"}
+		return "", "", &Denied{Reason: name + ": routes may not use hidden files of the node's home directory", Hint: "move the file, or start mqbd with the hidden directory as a --file-root"}
 	}
 
 	where := "routes may use no files on this node"
@@ -88,14 +93,19 @@ func isAmong(paths []string, target string) bool {
 	})
 }
 
-// spoolPrefix begins the names of unfinished files of outputs. They are hidden too.
+// spoolPrefix is parts.SpoolStem, which this package can't import. An output that writes parts into
+// the home directory needs its unfinished files there.
 const spoolPrefix = ".spool-"
 
 // isHiddenInHome reports whether root contains the home directory, and target is in a hidden entry of it.
 // Such an entry may be a symbolic link, for example into a repository of settings.
 func (r *Rules) isHiddenInHome(root, target string) bool {
+	if r.home == "" {
+		return false
+	}
+
 	home, err := resolve(r.home, 0)
-	if _, hasHome := below(root, home); r.home == "" || err != nil || !hasHome {
+	if _, hasHome := below(root, home); err != nil || !hasHome {
 		return false
 	}
 
