@@ -33,7 +33,7 @@ func aggregateType() connectors.MiddlewareType {
 					place, _ = state.Parse(c.Store)
 				}
 
-				capabilities := route.MiddlewareCapabilities{Shape: route.ShapeMap, Serial: true, Stateful: place == state.Memory, Local: place == state.Local}
+				capabilities := route.MiddlewareCapabilities{Shape: route.ShapeMap, ReadsFields: true, Serial: true, Stateful: place == state.Memory, Local: place == state.Local}
 				if c.OnError == aggregateDrop {
 					capabilities.Shape = route.ShapeDrop
 				}

@@ -17,7 +17,7 @@ func compressionType() connectors.MiddlewareType {
 			Name:      "compression",
 			NewConfig: func() any { return new(CompressionConfig) },
 			Capabilities: func(config any) route.MiddlewareCapabilities {
-				c := route.MiddlewareCapabilities{Shape: route.ShapeMap, ReplaySame: true, Binary: config.(*CompressionConfig).Algorithm != "none"}
+				c := route.MiddlewareCapabilities{Shape: route.ShapeMap, OnDLQ: true, ReplaySame: true, Binary: config.(*CompressionConfig).Algorithm != "none"}
 				if config.(*CompressionConfig).OnError == compressionDrop {
 					c.Shape = route.ShapeDrop
 				}

@@ -25,12 +25,12 @@ func deduplicationType() connectors.MiddlewareType {
 			Capabilities: func(config any) route.MiddlewareCapabilities {
 				c := config.(*DeduplicationConfig)
 				if c.Store == storeOutput {
-					return route.MiddlewareCapabilities{Shape: route.ShapeMap, ReplaySame: true, InboxTTL: c.TTL, SetsID: c.keysByContent()}
+					return route.MiddlewareCapabilities{Shape: route.ShapeMap, ReadsFields: true, ReplaySame: true, InboxTTL: c.TTL, SetsID: c.keysByContent()}
 				}
 
 				place, _ := state.Parse(c.storeURL())
 				// Serial, so that the first message with a key is the one that passes.
-				return route.MiddlewareCapabilities{Shape: route.ShapeDrop, Serial: true, Stateful: place == state.Memory, Local: place == state.Local, Condition: c.storeCondition()}
+				return route.MiddlewareCapabilities{Shape: route.ShapeDrop, ReadsFields: true, Serial: true, Stateful: place == state.Memory, Local: place == state.Local, Condition: c.storeCondition()}
 			},
 			Input:    true, // on the output it would be too late to skip a message
 			Reserved: []string{"replay_response=false"},

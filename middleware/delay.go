@@ -16,7 +16,7 @@ func delayType() connectors.MiddlewareType {
 			Name:      "delay",
 			NewConfig: func() any { return new(DelayConfig) },
 			Capabilities: func(any) route.MiddlewareCapabilities {
-				return route.MiddlewareCapabilities{Shape: route.ShapeMap, ReplaySame: true, Serial: true}
+				return route.MiddlewareCapabilities{Shape: route.ShapeMap, OnDLQ: true, ReplaySame: true, Serial: true}
 			},
 			Input: true, Output: true,
 		},

@@ -29,7 +29,7 @@ func encryptionType() connectors.MiddlewareType {
 				}
 
 				// A payload that is encrypted again has another nonce.
-				return route.MiddlewareCapabilities{Shape: route.ShapeMap, ReplaySame: c.side == route.Input, Binary: true}
+				return route.MiddlewareCapabilities{Shape: route.ShapeMap, OnDLQ: true, ReplaySame: c.side == route.Input, Binary: true}
 			},
 			Input: true, Output: true,
 		},

@@ -13,8 +13,9 @@ func filterType() connectors.MiddlewareType {
 		MiddlewareType: route.MiddlewareType{
 			Name:      "filter",
 			NewConfig: func() any { return new(FilterConfig) },
-			Capabilities: func(any) route.MiddlewareCapabilities {
-				return route.MiddlewareCapabilities{Shape: route.ShapeDrop, ReplaySame: true}
+			Capabilities: func(config any) route.MiddlewareCapabilities {
+				filter := config.(*FilterConfig).filter
+				return route.MiddlewareCapabilities{Shape: route.ShapeDrop, ReadsFields: true, OnDLQ: true, ReplaySame: true, Varies: filter != nil && filter.Varies()}
 			},
 			Input: true, Output: true,
 		},

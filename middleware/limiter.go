@@ -20,7 +20,7 @@ func limiterType() connectors.MiddlewareType {
 			NewConfig: func() any { return new(LimiterConfig) },
 			Capabilities: func(any) route.MiddlewareCapabilities {
 				// Serial, because each worker would have a separate rate.
-				return route.MiddlewareCapabilities{Shape: route.ShapeMap, ReplaySame: true, Serial: true}
+				return route.MiddlewareCapabilities{Shape: route.ShapeMap, OnDLQ: true, ReplaySame: true, Serial: true}
 			},
 			Input: true, Output: true,
 		},

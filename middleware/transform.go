@@ -25,7 +25,7 @@ func transformType() connectors.MiddlewareType {
 			Name:      "transform",
 			NewConfig: func() any { return new(TransformConfig) },
 			Capabilities: func(config any) route.MiddlewareCapabilities {
-				return route.MiddlewareCapabilities{Shape: route.ShapeMap, ReplaySame: true, Varies: config.(*TransformConfig).mayVary()}
+				return route.MiddlewareCapabilities{Shape: route.ShapeMap, ReadsFields: true, OnDLQ: true, ReplaySame: true, Varies: config.(*TransformConfig).varies()}
 			},
 			Input: true, Output: true,
 		},
@@ -73,9 +73,9 @@ type TransformConfig struct {
 	appendNumber func(dst, number []byte) []byte // see compileForRows
 }
 
-// mayVary reports whether the result may depend on more than the message and the route.
-func (c *TransformConfig) mayVary() bool {
-	return route.ExpressionMayVary(c.Expression) || c.SchemaFile != "" || strings.Contains(fmt.Sprint(c.Mapping), "${env:")
+// varies reports whether the result may depend on more than the message and the route.
+func (c *TransformConfig) varies() bool {
+	return c.expression != nil && c.expression.Varies() || c.mapping != nil && c.mapping.varies || c.SchemaFile != ""
 }
 
 // Summary implements route.Summarizer.

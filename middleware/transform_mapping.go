@@ -17,6 +17,8 @@ type mapping struct {
 	root mapNode
 	// payload is true if a template reads the payload, which must then be JSON.
 	payload bool
+	// varies is true if a template does.
+	varies bool
 	// fields contains the top-level fields that are copied unchanged, and their index.
 	fields map[string]int
 	// compact: a path has dots, or a field has a default. As in mq-bridge, all copies then lose
@@ -148,6 +150,7 @@ func (m *mapping) compileValue(v any, path string) (n mapNode, err error) {
 			return n, &route.ConfigError{Field: path, Msg: err.Error()}
 		}
 
+		m.varies = m.varies || t.Varies()
 		for _, token := range t.Tokens() {
 			m.payload = m.payload || token.Namespace == "payload"
 			if token.IsMessageID() {

@@ -110,6 +110,11 @@ type SinkCapabilities struct {
 	NonDurableEgress bool
 	// Answers: it can be the service of a request.
 	Answers bool
+	// Replies: it sends each message to the caller of the input, as the reply.
+	Replies bool
+	// OneWriter: its target, such as a path, takes only one writer. Cases of a switch with
+	// equal settings share it.
+	OneWriter bool
 	// Discards: all records are discarded (null), so every guarantee holds.
 	Discards bool
 	// Window limits the time in which duplicates are detected, "" if there is no limit.
@@ -140,6 +145,11 @@ type MiddlewareCapabilities struct {
 	SetsID bool
 	// InboxTTL: it sets InboxKey, and the output must remember each key for this time.
 	InboxTTL time.Duration
+	// ReadsFields: it looks at the fields of payloads, so it has no use for the blank lines of a file.
+	ReadsFields bool
+	// OnDLQ: it may stand on the endpoint of a dlq, where a letter can pass it twice. A WriteRule
+	// has no effect there.
+	OnDLQ bool
 	// Condition is a requirement of the middleware that mqb can't enforce, or "".
 	Condition string
 	// WriteRule: it controls writes, such as retry, and does not process messages.
@@ -189,6 +199,11 @@ type EndpointType struct {
 	// URIs are the schemes of the endpoint on a command line. Without a scheme, the
 	// endpoint is written name:?key=value.
 	URIs []URI
+	// CompleteURI adds the keys that a URI implies, such as the format of a file. It may be nil.
+	CompleteURI func(*URIConfig)
+	// StoreIsPath: a checkpoint_store of this input that starts with a slash is a file. For other
+	// inputs, it would name a table.
+	StoreIsPath bool
 	// Reserved lists keys of mq-bridge that are not supported yet. A value without an
 	// effect is accepted: "server_protocol=auto". "shared=*" accepts all values.
 	Reserved []string

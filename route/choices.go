@@ -3,18 +3,12 @@ package route
 import (
 	"fmt"
 	"iter"
-	"regexp"
 	"slices"
 	"strings"
 )
 
 // maxChoiceBatch limits batch_size if choices are stored, since they must fit into a checkpoint record.
 const maxChoiceBatch = 16384
-
-var varyingExpression = regexp.MustCompile(`\b(rand|now|isToday|isYesterday|isTomorrow)\b|\bd\s*\(`)
-
-// ExpressionMayVary reports whether an expression may use random numbers or the clock. If in doubt, it returns true.
-func ExpressionMayVary(text string) bool { return varyingExpression.MatchString(text) }
 
 // ChoiceKind says how a switch decides when a record is read again.
 type ChoiceKind int
@@ -40,7 +34,7 @@ func ChoiceKindOf(spec *Spec, path []*Endpoint, types Types) ChoiceKind {
 	isNumbered := source.Resume == ResumeAtPosition && source.StableIdentity
 	recordsMayChange := source.Resume == ResumeAtPosition && (source.Mutable || !source.StableIdentity)
 	mayVary := recordsMayChange || OutputLeg{Through: path}.HasRequest() ||
-		slices.ContainsFunc(config.When, func(c SwitchCase) bool { return ExpressionMayVary(c.If) })
+		slices.ContainsFunc(config.When, SwitchCase.varies)
 	for _, c := range editingMiddlewares(spec, path, types) {
 		mayVary = mayVary || c.Varies || !c.ReplaySame
 		isNumbered = isNumbered && !c.Packs && c.Shape != ShapeSplit

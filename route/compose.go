@@ -283,6 +283,14 @@ type SwitchCase struct {
 	filter *Filter
 }
 
+func (c SwitchCase) varies() bool {
+	if c.filter == nil { // the config wasn't validated
+		return ExpressionMayVary(c.If)
+	}
+
+	return c.filter.Varies()
+}
+
 // Summary implements Summarizer.
 func (*SwitchConfig) Summary() string {
 	return "Sends each message to one of several outputs, by its metadata (`metadata_key` and `cases`) or by expressions (`when`). Several of them may write to one file, if its keys and middlewares are written identically."

@@ -691,7 +691,12 @@ func (d *decoder) middlewareConfig(e *entry, side Side, path string) (Middleware
 	}
 
 	m := Middleware{Type: e.key, Config: t.NewConfig(), Where: d.locationOf(e), source: e.value}
+	before := len(d.errs)
 	d.decodeConfig(e, m.Config, side, path, t.Reserved)
+	if len(d.errs) == before && !d.lacksVariable(e.value) {
+		m.capabilities = t.Capabilities(m.Config)
+	}
+
 	return m, true
 }
 

@@ -19,6 +19,7 @@ import (
 type Expression struct {
 	emit    emitFunc
 	payload bool
+	varies  bool
 }
 
 // emitFunc appends the JSON text of a value.
@@ -47,11 +48,14 @@ func compileExpression(parser *expressionParser) (*Expression, error) {
 		return nil, c.err
 	}
 
-	return &Expression{emit: emit, payload: c.usesPayload()}, nil
+	return &Expression{emit: emit, payload: c.usesPayload(), varies: varies(root)}, nil
 }
 
 // UsesPayload reports whether the expression reads fields of the payload.
 func (x *Expression) UsesPayload() bool { return x.payload }
+
+// Varies reports whether the result may differ for the same message, because it depends on chance or the clock.
+func (x *Expression) Varies() bool { return x.varies }
 
 // Append appends the result for message i of b, with payload as its payload. If
 // UsesPayload, the payload must be valid JSON. After an error, the bytes after the old

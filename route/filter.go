@@ -29,6 +29,7 @@ import (
 type Filter struct {
 	eval    evalFunc
 	payload bool
+	varies  bool
 	fields  []programField
 }
 
@@ -51,7 +52,7 @@ func CompileFilter(expression string) (*Filter, error) {
 		return nil, fmt.Errorf("expression: %w", c.err)
 	}
 
-	return &Filter{eval: eval, payload: c.usesPayload(), fields: c.fields}, nil
+	return &Filter{eval: eval, payload: c.usesPayload(), varies: varies(root), fields: c.fields}, nil
 }
 
 // numericFields are the fields that a filter compares with a number literal. Their strings count as
@@ -76,6 +77,9 @@ func (f programField) identity() string { return strconv.Quote(f.key) + f.path.S
 
 // UsesPayload reports whether the expression reads fields of the payload.
 func (f *Filter) UsesPayload() bool { return f.payload }
+
+// Varies reports whether the result may differ for the same message, because it depends on chance or the clock.
+func (f *Filter) Varies() bool { return f.varies }
 
 var errNotObject = errors.New("the payload is not a JSON object")
 

@@ -141,7 +141,7 @@ func (c *programCompiler) rewrite(n ast.Node) ast.Node {
 	case *ast.ConditionalNode:
 		return &ast.ConditionalNode{Cond: callNode("truth", n.Cond, c.rewrite(n.Cond)), Exp1: c.rewrite(n.Exp1), Exp2: c.rewrite(n.Exp2)}
 	case *ast.CallNode:
-		return callNode(strings.TrimSuffix(n.Callee.(*ast.IdentifierNode).Value, callee), n, c.rewriteAll(n.Arguments)...)
+		return callNode(calleeName(n), n, c.rewriteAll(n.Arguments)...)
 	case *ast.BuiltinNode:
 		predicate := n.Arguments[1].(*ast.PredicateNode).Node
 		body := c.rewrite(predicate)

@@ -76,8 +76,12 @@ type Middleware struct {
 	Config any
 	Where  string
 
-	source *node
+	source       *node
+	capabilities MiddlewareCapabilities
 }
+
+// Capabilities returns what the type declared for this configuration when it was decoded.
+func (m Middleware) Capabilities() MiddlewareCapabilities { return m.capabilities }
 
 // Placement selects the nodes that may run partitions of a route. The zero value
 // selects all.
@@ -152,7 +156,7 @@ func (e *Endpoint) isCSV() bool {
 func (e *Endpoint) ReadsFields(side Side) bool {
 	config, isSwitch := e.Config.(*SwitchConfig)
 	return isSwitch && len(config.When) > 0 || side == Output && e.isCSV() ||
-		e.hasMiddleware("aggregate", "deduplication", "filter", "lookup", "transform", "weak_join")
+		slices.ContainsFunc(e.Middlewares, func(m Middleware) bool { return m.capabilities.ReadsFields })
 }
 
 // Guarantee of a route, weakest first.

@@ -28,6 +28,7 @@ type Template struct {
 
 	counters int64 // number of ${gen:counter} tokens
 	isRandom bool
+	usesEnv  bool
 }
 
 // templatePart is a literal, or the token at index token.
@@ -109,6 +110,7 @@ func compileTemplate(s string, env LookupEnv, isBody bool) (*Template, error) {
 		case token.Namespace == "env":
 			text, _ := token.appendText(nil, nil, 0, RenderOptions{})
 			literal(string(text))
+			t.usesEnv = true
 		default:
 			token.quoted = quoted
 			t.parts = append(t.parts, templatePart{token: len(t.tokens)})
@@ -159,6 +161,10 @@ func (t *Template) HasGenerated() bool { return t.counters > 0 || t.isRandom }
 
 // IsRandom reports whether the result changes when it is rendered again for the same record.
 func (t *Template) IsRandom() bool { return t.isRandom }
+
+// Varies reports whether the result may differ for the same message, because it depends on chance,
+// the clock or a variable of the node.
+func (t *Template) Varies() bool { return t.isRandom || t.usesEnv }
 
 // Single returns the token of a template with exactly one token and no text. Its value
 // can keep its type.

@@ -501,3 +501,15 @@ func (d *decoder) guessFormat(config *node, side Side, line int) {
 		set("name_by", "source_position")
 	}
 }
+
+// URIConfig is the configuration that a URI gives an endpoint. See EndpointType.CompleteURI.
+type URIConfig struct {
+	Side Side
+	// Strict: the endpoint should refuse records with fields that it would omit.
+	Strict bool
+	// DeadLetters: the endpoint is a dlq, so it should keep the reason with each record.
+	DeadLetters bool
+
+	decoder *decoder
+	config  *node
+}

@@ -202,6 +202,8 @@ func TestASwitchStoresItsChoicesAfterATransformThatMayVary(t *testing.T) {
 	t.Parallel()
 	for transform, isStored := range map[string]bool{
 		`expression: "{a: b}"`:             false,
+		`expression: "{now: 'rand(1)'}"`:   false,
+		`mapping: {a: "$${env:PATH}"}`:     false,
 		`mapping: {a: now}`:                false,
 		`expression: "{a: d()}"`:           true,
 		`expression: "{a: date('now')}"`:   true,
@@ -213,6 +215,25 @@ func TestASwitchStoresItsChoicesAfterATransformThatMayVary(t *testing.T) {
 			"output: {switch: {when: [{if: a > 1, to: {file: {path: a}}}]}}", builtin.Registry())
 		if (err != nil) != isStored || isStored && !strings.Contains(err.Error(), "stores its choices") {
 			t.Errorf("%s: %v", transform, err)
+		}
+	}
+}
+
+func TestOnlyACallOfTheClockLowersTheGuaranteeOfASwitch(t *testing.T) {
+	t.Parallel()
+	for condition, want := range map[string]route.Guarantee{
+		`kind == "buy"`:     route.ExactlyOnce,
+		`kind == "buy now"`: route.ExactlyOnce,
+		`due < date("now")`: route.AtLeastOnce,
+	} {
+		spec, err := route.DecodeRoute("r", `input: {redis_streams: {url: "redis://h", stream: a}}
+output: {switch: {when: [{if: '`+condition+`', to: {sqlx: {url: "postgres://h/d", table: a, columns: auto}}}]}}`, builtin.Registry())
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		if got := route.Infer(spec, builtin.Registry()).Guarantee; got != want {
+			t.Errorf("%s: %s, want %s", condition, got, want)
 		}
 	}
 }
