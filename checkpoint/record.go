@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math"
+
+	"github.com/mqbridge/mqb/internal/version"
 )
 
 // recordVersion is the version of the record format.
@@ -67,12 +69,18 @@ func Decode(data []byte) (Record, error) {
 		return rec, fmt.Errorf("%w: torn record (its checksum should be %q)", ErrRegressed, want)
 	}
 
-	if err := json.Unmarshal(data, &rec); err != nil {
+	// The version comes first, since the fields of a newer format may have other types.
+	err := json.Unmarshal(data, &rec)
+	if tooNew := version.Check("it", rec.V, recordVersion); tooNew != nil {
+		return rec, fmt.Errorf("%w release: %w", ErrForeign, tooNew)
+	}
+
+	if err != nil {
 		return rec, fmt.Errorf("%w: the record is not JSON: %w", ErrRegressed, err)
 	}
 
 	if rec.V != recordVersion {
-		return rec, fmt.Errorf("%w: the record has format v%d, this node reads v%d (upgrade the node)", ErrForeign, rec.V, recordVersion)
+		return rec, fmt.Errorf("%w program: it has no format version", ErrForeign)
 	}
 
 	return rec, nil

@@ -74,6 +74,11 @@ func (s *specCache) decodeRoute(name string, row row[lease.Route]) decodedRoute 
 	}
 
 	known := decodedRoute{revision: row.ModRevision, older: map[uint64]*route.Spec{}}
+	if known.err = row.value.CheckFormat(name); known.err != nil {
+		s.routes[name] = known
+		return known
+	}
+
 	if known.spec, known.err = route.DecodeRoute(name, row.value.Spec, s.types); known.err == nil {
 		known.placement = placementOf(known.spec, s.types)
 	}

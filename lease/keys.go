@@ -184,6 +184,11 @@ type Pin struct {
 // Route is a route of the cluster. Spec is its normalized YAML (the value below its
 // name in the routes map).
 type Route struct {
+	// Format is the RouteFormat of Spec and Older, and IDFormat the message.IDFormat of the route's
+	// messages. Both are set when the route is created, and a change keeps them. 0 means 1.
+	Format   int `json:"format,omitempty"`
+	IDFormat int `json:"id_format,omitempty"`
+
 	UID        string `json:"uid"`
 	Series     string `json:"series"`
 	Generation uint64 `json:"generation"`

@@ -7,6 +7,11 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
+// IDFormat is the version of the rules that derive message ids. Outputs use the ids to recognize
+// repeats, so a route keeps the version that it was created with. A release that changes an id
+// must raise it, and keep the old rules for older routes.
+const IDFormat = 1
+
 // Identity names a partition within one series of a route. Together with its number it
 // identifies a record: every read of the record gives the same identity, and no other
 // record has it. All generated ids of messages and dead letters derive from it, so that

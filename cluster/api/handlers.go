@@ -80,9 +80,10 @@ func (s *Server) getRoute(r *http.Request) (any, error) {
 
 	for _, v := range snap.RoutesView(about).Routes {
 		if v.Name == name {
-			spec, _, err := s.cfg.Catalog.Describe(name, snap.Routes[name].Spec)
-			if err == nil {
-				v.Spec = spec.Masked() // an invalid spec cannot be masked, so it is not shown
+			stored := snap.Routes[name]
+			spec, _, err := s.cfg.Catalog.Describe(name, stored.Spec)
+			if err == nil && stored.CheckFormat(name) == nil {
+				v.Spec = spec.Masked() // an invalid or newer spec cannot be masked, so it is not shown
 			}
 
 			return v, nil

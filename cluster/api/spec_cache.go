@@ -29,6 +29,11 @@ func (c *aboutCache) describeRoutes(cat *catalog.Catalog, routes map[string]leas
 	known := make(map[string]aboutEntry, len(routes)) // without deleted routes
 	out := make(map[string]About, len(routes))
 	for name, r := range routes {
+		if err := r.CheckFormat(name); err != nil {
+			out[name] = About{Enabled: true, Error: err.Error()}
+			continue
+		}
+
 		e, ok := c.entries[name]
 		if !ok || e.spec != r.Spec {
 			e = aboutEntry{spec: r.Spec, about: describeRoute(cat, name, r.Spec)}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/lease"
+	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -160,6 +161,7 @@ func (c *Catalog) applyOne(ctx context.Context, def definition, holders sessionH
 			}
 
 			ok, _, err := c.writeRoute(ctx, name, 0, lease.Route{
+				Format: lease.RouteFormat, IDFormat: message.IDFormat,
 				UID: c.cfg.NewID(), Series: c.cfg.NewID(), Generation: 1, Spec: def.YAML,
 			})
 			if err != nil || ok {

@@ -71,7 +71,8 @@ func (c *Catalog) Get(ctx context.Context, name string) (Entry, error) {
 	return *entry, nil
 }
 
-// findRoute returns nil if the route does not exist.
+// findRoute returns nil if the route does not exist. Every change starts here, so it refuses a
+// route of a newer format.
 func (c *Catalog) findRoute(ctx context.Context, name string) (*Entry, error) {
 	kv, _, err := c.cfg.Coordinator.Get(ctx, c.cfg.Keys.Route(name))
 	if err != nil {
@@ -82,7 +83,12 @@ func (c *Catalog) findRoute(ctx context.Context, name string) (*Entry, error) {
 		return nil, nil
 	}
 
-	return decodeEntry(name, *kv)
+	entry, err := decodeEntry(name, *kv)
+	if err != nil {
+		return nil, err
+	}
+
+	return entry, entry.Route.CheckFormat(name)
 }
 
 func decodeEntry(name string, kv lease.KV) (*Entry, error) {
@@ -94,7 +100,7 @@ func decodeEntry(name string, kv lease.KV) (*Entry, error) {
 	return &Entry{Name: name, Route: stored, Revision: kv.ModRevision}, nil
 }
 
-// List returns all routes, sorted by name.
+// List returns all routes, sorted by name. It includes those of a newer format.
 func (c *Catalog) List(ctx context.Context) ([]Entry, error) {
 	kvs, _, err := c.cfg.Coordinator.List(ctx, c.cfg.Keys.Routes())
 	if err != nil {

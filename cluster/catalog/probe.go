@@ -22,6 +22,10 @@ func (e *UnsafeStoreError) Error() string { return e.Store + " " + e.What }
 // separate record and returns the store's name. It returns ErrLocalStore for a store
 // that it cannot test.
 func (c *Catalog) Probe(ctx context.Context, entry Entry) (store string, err error) {
+	if err := entry.Route.CheckFormat(entry.Name); err != nil {
+		return "", err
+	}
+
 	def, err := c.decodeStored(entry.Name, entry.Route.Spec)
 	if err != nil {
 		return "", err

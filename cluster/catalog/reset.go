@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -34,7 +35,7 @@ func (c *Catalog) Checkpoints(ctx context.Context, name string) (list []Checkpoi
 
 	err = c.withStore(ctx, def.Spec, func(opened checkpoint.Store) error {
 		store = opened.Identity()
-		list, err = c.listRecords(ctx, opened, entry.Route.UID)
+		list, err = c.readRecords(ctx, opened, entry.Route.UID)
 		return err
 	})
 	if err != nil {
@@ -49,7 +50,7 @@ func (c *Catalog) Checkpoints(ctx context.Context, name string) (list []Checkpoi
 			}
 
 			listed = append(listed, opened.Identity())
-			records, err := c.listRecords(ctx, opened, entry.Route.UID)
+			records, err := c.readRecords(ctx, opened, entry.Route.UID)
 			for _, cp := range records {
 				cp.Store = opened.Identity()
 				list = append(list, cp)
@@ -112,7 +113,19 @@ func (c *Catalog) withStore(ctx context.Context, spec *route.Spec, use func(chec
 	return errors.Join(use(store), closeStore())
 }
 
+// listRecords returns the records of a route for a change. It refuses if a newer release wrote one.
 func (c *Catalog) listRecords(ctx context.Context, store checkpoint.Store, uid string) ([]Checkpoint, error) {
+	records, err := c.readRecords(ctx, store, uid)
+	for _, cp := range records {
+		if errors.As(cp.Err, new(*version.TooNewError)) {
+			return nil, fmt.Errorf("partition %s in %s: %w", cp.Partition, store.Identity(), cp.Err)
+		}
+	}
+
+	return records, err
+}
+
+func (c *Catalog) readRecords(ctx context.Context, store checkpoint.Store, uid string) ([]Checkpoint, error) {
 	entries, err := store.List(ctx, checkpoint.Key{Cluster: c.cfg.Cluster, RouteUID: uid}.Prefix())
 	if err != nil {
 		return nil, fmt.Errorf("list checkpoints in %s: %w", store.Identity(), err)
@@ -142,6 +155,12 @@ func (c *Catalog) RemoveCheckpoints(ctx context.Context, name string) error {
 
 	prefix := checkpoint.Key{Cluster: c.cfg.Cluster, RouteUID: entry.Route.UID}.Prefix()
 	return c.withAllStores(ctx, def.Spec, func(stores []checkpoint.Store) (err error) {
+		for _, store := range stores {
+			if _, err := c.listRecords(ctx, store, entry.Route.UID); errors.As(err, new(*version.TooNewError)) {
+				return err
+			}
+		}
+
 		for _, store := range stores {
 			if remover, ok := store.(checkpoint.Remover); ok {
 				err = errors.Join(err, remover.Remove(ctx, prefix))

@@ -1,0 +1,35 @@
+package lease
+
+import (
+	"encoding/json"
+
+	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/message"
+)
+
+// RouteFormat is the version of stored routes: of the fields of Route, and of the meaning of its
+// specs. A release that changes a default or the result of a setting must raise it, and keep the
+// old meaning for routes with a lower Route.Format.
+const RouteFormat = 1
+
+// CheckFormat refuses a route that a newer release stored. Such a route must not be run, changed
+// or deleted.
+func (r *Route) CheckFormat(name string) error {
+	if err := version.Check("route "+name, r.Format, RouteFormat); err != nil {
+		return err
+	}
+
+	return version.Check("the message id scheme of route "+name, r.IDFormat, message.IDFormat)
+}
+
+// UnmarshalJSON accepts fields of another type in a route of a newer format. Such a route then
+// fails CheckFormat, instead of looking damaged or deleted.
+func (r *Route) UnmarshalJSON(data []byte) error {
+	type fields Route
+	err := json.Unmarshal(data, (*fields)(r))
+	if r.Format > RouteFormat {
+		return nil
+	}
+
+	return err
+}
