@@ -26,9 +26,16 @@ const markerWait = time.Second
 // write its marker to the partitions. They believe that it has ended, so no time-out helps.
 var errEndLost = errors.New("the brokers lost the end of a transaction, as Kafka 4.3 and 4.4.0 can (KAFKA-20734): find it with kafka-transactions.sh find-hanging, and abort it in each partition")
 
+// errCompacted means that messages were removed before they were read.
+var errCompacted = errors.New("the log was compacted since the previous call")
+
 // partitionLog knows the records in one partition of the topic. Each call reads what was added
 // since the previous one. It reads uncommitted messages and decides itself which of them count:
 // a reader of committed messages would wait for the open transactions of other records.
+//
+// Compaction removes the marker of a transaction delete.retention.ms after its messages. That is
+// longer than a call takes, so a call that reads a message also gets its marker. A later call may
+// miss it, or a tombstone. So if a later call finds a gap in the offsets, it reads the log again.
 type partitionLog struct {
 	store  *Store
 	number int32
@@ -112,6 +119,21 @@ func (l *partitionLog) writerOf(key string) int64 {
 // update reads to the end of the partition. If a transaction with the key is open, it also waits
 // for its end, at most for markerWait.
 func (l *partitionLog) update(ctx context.Context, key string) error {
+	err := l.readNew(ctx, key)
+	if errors.Is(err, errCompacted) {
+		l.rewind()
+		return l.readNew(ctx, key)
+	}
+
+	return err
+}
+
+func (l *partitionLog) rewind() {
+	l.next, l.committed, l.open = 0, map[string][]byte{}, map[int64]map[string][]byte{}
+}
+
+// readNew is update, except that it returns errCompacted if it can't continue the previous call.
+func (l *partitionLog) readNew(ctx context.Context, key string) error {
 	end, err := l.endOffset(ctx)
 	if err != nil {
 		return err
@@ -119,7 +141,7 @@ func (l *partitionLog) update(ctx context.Context, key string) error {
 
 	if end < l.next || l.committed == nil {
 		// This is the first call, or the log was truncated.
-		l.next, l.committed, l.open = 0, map[string][]byte{}, map[int64]map[string][]byte{}
+		l.rewind()
 	}
 
 	if l.next >= end && !l.isOpen(key) {
@@ -138,8 +160,9 @@ func (l *partitionLog) update(ctx context.Context, key string) error {
 	}
 	defer client.Close()
 
+	resumed := l.next > 0
 	for l.next < end {
-		if err := l.poll(ctx, client); err != nil {
+		if err := l.poll(ctx, client, resumed); err != nil {
 			return fmt.Errorf("read partition %d at offset %d of %d: %w", l.number, l.next, end, err)
 		}
 	}
@@ -147,7 +170,7 @@ func (l *partitionLog) update(ctx context.Context, key string) error {
 	waiting, cancel := context.WithTimeout(ctx, markerWait)
 	defer cancel()
 	for l.isOpen(key) {
-		if err := l.poll(waiting, client); err != nil {
+		if err := l.poll(waiting, client, resumed); err != nil {
 			if waiting.Err() != nil && ctx.Err() == nil {
 				return nil // the caller sees that it is still open
 			}
@@ -173,7 +196,7 @@ func (l *partitionLog) endOffset(ctx context.Context) (int64, error) {
 	return offset.Offset, offset.Err
 }
 
-func (l *partitionLog) poll(ctx context.Context, client *kgo.Client) error {
+func (l *partitionLog) poll(ctx context.Context, client *kgo.Client, resumed bool) error {
 	fetches := client.PollFetches(ctx)
 	var err error
 	fetches.EachError(func(_ string, _ int32, e error) { err = errors.Join(err, e) })
@@ -181,7 +204,14 @@ func (l *partitionLog) poll(ctx context.Context, client *kgo.Client) error {
 		return err
 	}
 
-	fetches.EachRecord(l.apply)
+	for record := range fetches.RecordsAll() {
+		if resumed && record.Offset != l.next {
+			return errCompacted
+		}
+
+		l.apply(record)
+	}
+
 	return nil
 }
 
