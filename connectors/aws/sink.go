@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -167,7 +168,10 @@ func (w *writer) refuse(row int, err error) {
 
 // sendMessages sends the messages of one request.
 func (w *writer) sendMessages(ctx context.Context, messages []outgoing) error {
+	hook.At("keyed.before-send")
 	failures, err := w.sendOnce(ctx, messages)
+	hook.At("keyed.answered")
+
 	operation := "write to " + w.describeTarget()
 	if err != nil && !isRefusal(err) {
 		return w.wrapError(operation, err)

@@ -14,6 +14,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -130,7 +131,9 @@ func (w *writer) writeDocuments(ctx context.Context, docs *documents, batch *mes
 		refused.Add(i, w.sink.dataError(err))
 	})
 
+	hook.At("keyed.before-send")
 	faults, err := insertDocuments(ctx, w.coll, docs, docs.all(), false)
+	hook.At("keyed.answered")
 	if err != nil {
 		return nil, w.sink.wrapError("write to "+w.coll.Name(), err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -153,12 +154,14 @@ func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) erro
 
 	var failed connectors.RowsError
 	if w.publisher != nil {
+		hook.At("keyed.before-send")
 		for k, result := range w.publisher.publish(ctx, j-i, func(k int) *nats.Msg { return w.newMessage(batch, i+k) }) {
 			if result.err != nil {
 				failed.Add(i+k, w.wrapError(result.err))
 			}
 		}
 
+		hook.At("keyed.answered")
 		if failed.Rows == nil {
 			w.limits.noteWritten(ctx, j-i, batch.Bytes())
 		}

@@ -18,6 +18,8 @@ import (
 //	MQB_HOOK      point[@n]=action, separated by commas. n is the pass at which the
 //	              action runs (default 1). Actions: kill (SIGKILL), stop (SIGSTOP),
 //	              hang (the goroutine blocks forever, even if its context ends)
+//	MQB_HOOK_DIR  a directory for orders to running processes. The first process that
+//	              passes a point removes the file point=kill or point=stop, and acts
 //	MQB_HOOK_FILE a file that gets the line "point pid" before the action, so that
 //	              a test can wait for it
 //	MQB_HOOK_OFF  names of guards to disable, separated by commas (gate)
@@ -74,6 +76,10 @@ func At(point string) {
 	fire := armed && state.seen[point] == h.pass
 	state.Unlock()
 	if !fire {
+		h, fire = takeOrder(point)
+	}
+
+	if !fire {
 		return
 	}
 
@@ -93,6 +99,22 @@ func At(point string) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	_ = syscall.Tgkill(os.Getpid(), syscall.Gettid(), h.signal)
+}
+
+var orderDir = os.Getenv("MQB_HOOK_DIR")
+
+// takeOrder removes an order for this point. Of several processes, only one succeeds.
+func takeOrder(point string) (h hook, found bool) {
+	switch {
+	case orderDir == "":
+		return hook{}, false
+	case os.Remove(filepath.Join(orderDir, point+"=stop")) == nil:
+		return hook{signal: syscall.SIGSTOP}, true
+	case os.Remove(filepath.Join(orderDir, point+"=kill")) == nil:
+		return hook{signal: syscall.SIGKILL}, true
+	}
+
+	return hook{}, false
 }
 
 // Disabled reports whether MQB_HOOK_OFF names this guard.
