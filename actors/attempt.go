@@ -281,7 +281,7 @@ func (a *attempt) claimAndRun(ctx, opening context.Context, gate func() error, o
 		return err
 	}
 
-	if c, ok := rt.source.(connectors.Connector); ok {
+	if c, ok := connectors.As[connectors.Connector](rt.source); ok {
 		if err := c.Connect(opening); err != nil {
 			return fmt.Errorf("connect source: %w", err)
 		}
@@ -370,7 +370,7 @@ func (a *attempt) openRun(ctx context.Context, rt *runtime, legs []*openLeg, run
 		return err
 	}
 
-	if run.Reader, err = rt.source.Open(ctx, run.Claim); err != nil {
+	if run.Reader, err = a.node.cfg.Registry.OpenReader(ctx, rt.spec, rt.source, run.Claim); err != nil {
 		run.Output.Close()
 		closeChains(run.Middlewares)
 		return fmt.Errorf("open source: %w", err)
@@ -481,6 +481,10 @@ func (a *attempt) openWriters(ctx context.Context, rt *runtime, legs []*openLeg,
 		}
 
 		leg.prepared = nil
+		if err := a.node.cfg.Registry.DeclaredOutput(leg.OutputLeg).Check(connectors.Opened{Writer: leg.writer}); err != nil {
+			return leg.describeError(err)
+		}
+
 		if leg.claim.Record, err = pipeline.Recover(ctx, leg.claim, leg.writer, leg.store); err != nil {
 			return fmt.Errorf("finish the part of the previous owner: %w", err)
 		}

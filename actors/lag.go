@@ -272,7 +272,7 @@ func (m *lagMeter) openSource() (connectors.Backlogger, error) {
 		m.source = source
 	}
 
-	b, ok := m.source.(connectors.Backlogger)
+	b, ok := connectors.As[connectors.Backlogger](m.source)
 	if !ok {
 		m.mu.Lock()
 		m.refused = true

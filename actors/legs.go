@@ -57,7 +57,7 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 	switch source := a.sourceCapabilities(rt); source.Resume {
 	case route.ResumeAtPosition:
 		start = slowestPosition(claim.Record, records)
-		counter, knows := rt.source.(connectors.RowCounter)
+		counter, knows := connectors.As[connectors.RowCounter](rt.source)
 		for i, leg := range legs {
 			leg.rereads = leg.skipsNothing || source.CountsRows && (!knows || counter.CountsRows(start, leg.claim.Record.Position))
 			if err := cmp.Or(leg.checkSkipping(start, current[i], previous[i]), leg.checkReplacing(start, previous[i], removed, records)); err != nil {

@@ -296,7 +296,7 @@ func (b *runtimeBuilder) openBranch(e *route.Endpoint, through []*route.Endpoint
 		}
 
 		branch.to = append(branch.to, to)
-		branch.answersCaller = branch.answersCaller || way.Endpoint.Type == "response" || to.answersCaller
+		branch.answersCaller = branch.answersCaller || way.Endpoint.SinkCapabilities().Replies || to.answersCaller
 	}
 
 	return branch, nil

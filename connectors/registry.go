@@ -147,20 +147,42 @@ func (r *Registry) WithAccess(rules *access.Rules) *Registry {
 // Access implements route.Limited.
 func (r *Registry) Access() *access.Rules { return r.access }
 
-// NewRegistry creates a registry, which also has the composed outputs. It panics if two
-// types have the same name.
+// NewRegistry creates a registry, which also has the composed outputs. It panics like With. But it
+// takes endpoint types without any constructor or without any declaration, for programs that only
+// decode routes or only open them.
 func NewRegistry(endpoints []Type, middlewares []MiddlewareType) *Registry {
 	r := &Registry{endpoints: map[string]Type{}, middlewares: map[string]MiddlewareType{}}
 	for _, t := range route.ComposedTypes() {
 		r.endpoints[t.Name] = Type{EndpointType: t}
 	}
 
-	return r.With(endpoints, middlewares)
+	checkTypes(slices.DeleteFunc(slices.Clone(endpoints), Type.isHalf), middlewares)
+	return r.addTypes(endpoints, middlewares)
 }
 
 // With returns a registry that also has these types, for programs that add their own to the
-// built-in ones. It panics if two types have the same name.
+// built-in ones. It panics if two types have the same name, or if a type contradicts itself:
+// for example, it declares Sink and has no NewSink.
 func (r *Registry) With(endpoints []Type, middlewares []MiddlewareType) *Registry {
+	checkTypes(endpoints, middlewares)
+	return r.addTypes(endpoints, middlewares)
+}
+
+func checkTypes(endpoints []Type, middlewares []MiddlewareType) {
+	for _, t := range endpoints {
+		if err := t.contradiction(); err != nil {
+			panic(fmt.Sprintf("connectors: endpoint %q %v", t.Name, err))
+		}
+	}
+
+	for _, t := range middlewares {
+		if err := t.contradiction(); err != nil {
+			panic(fmt.Sprintf("connectors: middleware %q %v", t.Name, err))
+		}
+	}
+}
+
+func (r *Registry) addTypes(endpoints []Type, middlewares []MiddlewareType) *Registry {
 	out := *r
 	out.endpoints, out.middlewares = maps.Clone(r.endpoints), maps.Clone(r.middlewares)
 	for _, t := range endpoints {
@@ -256,7 +278,17 @@ func (r *Registry) newSink(e route.Endpoint, site Site) (Sink, error) {
 	}
 
 	site.registry = r
-	return t.NewSink(e.Config, site)
+	sink, err := t.NewSink(e.Config, site)
+	if err != nil {
+		return nil, err
+	}
+
+	if err := t.DeclaredOutput(e.Config, site.Leg).Check(Opened{Sink: sink}); err != nil {
+		_ = sink.Close()
+		return nil, err
+	}
+
+	return sink, nil
 }
 
 // WritePolicy collects what the middlewares of a route configure for the writes of a leg.
@@ -313,6 +345,11 @@ func (r *Registry) Stages(spec *route.Spec, middlewares []route.Middleware, dlq 
 			return out, Permanent(fmt.Errorf("route %s: unknown middleware %q", spec.Name, m.Type), "")
 		}
 
+		declared := Declared{Type: m.Type, Middleware: t.Capabilities(m.Config)}
+		if t.New == nil && declared.Middleware.SetsID {
+			return out, Permanent(fmt.Errorf("route %s: %s declares SetsID, but has no New", spec.Name, m.Type), "add the constructor, or remove the declaration")
+		}
+
 		if t.New == nil {
 			continue
 		}
@@ -322,7 +359,7 @@ func (r *Registry) Stages(spec *route.Spec, middlewares []route.Middleware, dlq 
 			return out, Permanent(fmt.Errorf("route %s: %s: %w", spec.Name, m.Type, err), "")
 		}
 
-		out = append(out, stage)
+		out = append(out, checkStage(stage, declared))
 	}
 
 	return out, nil

@@ -5,7 +5,8 @@ import "maps"
 // NewSource is the type of Type.NewSource.
 type NewSource func(config any, site Site) (Source, error)
 
-// WithSources returns a registry in which wrap has replaced the constructor of each source.
+// WithSources returns a registry in which wrap has replaced the constructor of each source. A
+// wrapper of a source or of its readers needs the method Unwrap, see As.
 func (r *Registry) WithSources(wrap func(build NewSource) NewSource) *Registry {
 	out := *r
 	out.endpoints = maps.Clone(r.endpoints)

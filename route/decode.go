@@ -606,7 +606,12 @@ func (d *decoder) endpointConfig(e *entry, side Side, path string) Endpoint {
 	}
 
 	out.Config = t.NewConfig()
+	before := len(d.errs)
 	d.decodeConfig(e, out.Config, side, path, t.Reserved)
+	if side == Output && len(d.errs) == before && !d.lacksVariable(e.value) {
+		out.sink = t.Sink(out.Config)
+	}
+
 	return out
 }
 

@@ -68,7 +68,11 @@ type Endpoint struct {
 	Name string
 
 	source *node
+	sink   SinkCapabilities
 }
+
+// SinkCapabilities returns what the type of an output declared for this configuration when it was decoded.
+func (e *Endpoint) SinkCapabilities() SinkCapabilities { return e.sink }
 
 // Middleware is one decoded middleware.
 type Middleware struct {

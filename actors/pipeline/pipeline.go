@@ -118,8 +118,8 @@ func Run(ctx context.Context, cfg Config) error {
 	r := &run{Config: cfg, settler: settler{wake: make(chan struct{}, 1), isPrompt: cfg.Prompt, failures: &cfg.Stats.settlements}, ends: endTracker{notify: cfg.OnEnd}}
 	defer r.settler.failures.note(nil) // the next run has other messages to acknowledge
 	r.markDurable, r.settler.settle = r.settler.markDurable, r.settle
-	r.caller, _ = cfg.Reader.(connectors.CallReader)
-	if reader, ok := cfg.Reader.(connectors.AnswerReader); ok {
+	r.caller, _ = connectors.As[connectors.CallReader](cfg.Reader)
+	if reader, ok := connectors.As[connectors.AnswerReader](cfg.Reader); ok {
 		r.answer = reader.Answer
 	}
 

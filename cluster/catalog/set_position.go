@@ -121,7 +121,7 @@ func (c *Catalog) resolvePosition(ctx context.Context, entry Entry, def definiti
 	}
 
 	defer func() { err = errors.Join(err, source.Close()) }()
-	seeker, ok := source.(connectors.Seeker)
+	seeker, ok := connectors.As[connectors.Seeker](source)
 	if !ok {
 		return at, &Refusal{Route: entry.Name, Reason: fmt.Sprintf("%s does not support setting a position", def.Spec.Input.Type),
 			Hint: "mqbctl checkpoint reset starts at the beginning"}

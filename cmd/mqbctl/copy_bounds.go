@@ -134,6 +134,9 @@ type boundedSource struct {
 	bounds *copyBounds
 }
 
+// Unwrap is for connectors.As.
+func (s *boundedSource) Unwrap() connectors.Source { return s.Source }
+
 // Open implements connectors.Source.
 func (s *boundedSource) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
 	s.bounds.settleSpans(claim.Partition.ID, claim.Record.Position, true)
@@ -157,6 +160,9 @@ type boundedReader struct {
 	// cut is set after the limit has dropped records. Later records must not follow.
 	cut bool
 }
+
+// Unwrap is for connectors.As.
+func (r *boundedReader) Unwrap() connectors.Reader { return r.Reader }
 
 // Read implements connectors.Reader.
 func (r *boundedReader) Read(ctx context.Context) (*message.Batch, error) {

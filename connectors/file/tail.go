@@ -31,6 +31,9 @@ func (s *source) openAtEnd(ctx context.Context, claim connectors.Claim) (connect
 	return &tailReader{Reader: reader, start: end}, nil
 }
 
+// Unwrap is for connectors.As.
+func (r *tailReader) Unwrap() connectors.Reader { return r.Reader }
+
 // Read implements connectors.Reader.
 func (r *tailReader) Read(ctx context.Context) (*message.Batch, error) {
 	if r.start.IsZero() {

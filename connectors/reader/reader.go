@@ -99,7 +99,7 @@ type sink struct {
 }
 
 func (s *sink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.Prepared, error) {
-	if c, ok := s.source.(connectors.Connector); ok {
+	if c, ok := connectors.As[connectors.Connector](s.source); ok {
 		if err := c.Connect(ctx); err != nil {
 			return nil, err
 		}

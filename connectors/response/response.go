@@ -31,7 +31,7 @@ func Type() connectors.Type {
 			NewConfig: func() any { return new(Config) },
 			Outputs:   []route.Example{{YAML: `response: {}`, OtherSide: `http: {url: "0.0.0.0:8080"}`}},
 			Sink: func(any) route.SinkCapabilities {
-				return route.SinkCapabilities{Answers: true, Durable: true, Locality: route.Shared, Why: "a caller that tries again gets another answer"}
+				return route.SinkCapabilities{Answers: true, Replies: true, Durable: true, Locality: route.Shared, Why: "a caller that tries again gets another answer"}
 			},
 		},
 		NewSink: func(any, connectors.Site) (connectors.Sink, error) {

@@ -168,7 +168,7 @@ func (s *source) Identify(_ context.Context, _ connectors.Partition, recorded st
 // Connect implements connectors.Connector.
 func (s *source) Connect(ctx context.Context) error {
 	for i, input := range s.inputs {
-		if c, ok := input.(connectors.Connector); ok {
+		if c, ok := connectors.As[connectors.Connector](input); ok {
 			if err := c.Connect(ctx); err != nil {
 				return s.describe(i, err)
 			}

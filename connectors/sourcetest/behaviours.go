@@ -660,7 +660,7 @@ func backlogGrows(r *rig) {
 
 	source := r.subject.Open(r.T)
 	defer source.Close()
-	meter, ok := source.(connectors.Backlogger)
+	meter, ok := connectors.As[connectors.Backlogger](source)
 	if !ok {
 		r.Fatalf("%T is not a Backlogger", source)
 	}

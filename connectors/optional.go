@@ -1,0 +1,34 @@
+package connectors
+
+// As returns a Source or a Reader as an optional interface, also from inside of wrappers. A
+// wrapper has the method Unwrap() Source or Unwrap() Reader, which returns what it wraps. It
+// implements an optional interface itself if it has to change the calls.
+//
+// These are all optional interfaces. Those with a capability must agree with it, see Declared.
+//
+//	Source      Connector, RowCounter, Backlogger, Seeker
+//	Reader      AnswerReader, CallReader (Callers), CallServer
+//	Sink        TxSink (RepeatByTransaction), StateOwner
+//	Writer      TxWriter (RepeatByTransaction), LoadWriter (Load), PartWriter (RepeatByName),
+//	            PlainWriter, StatefulWriter (RepeatByTruncation), ReplyWriter (Answers),
+//	            ConcurrentWriter, CommitObserver, CommitPacer
+//	Txn         DeadLetterTxn
+//	Middleware  Holder (ShapeHold), Settler
+//
+// A run never unwraps a CallServer, a sink or a writer, because the records would bypass the wrapper.
+func As[T any](component any) (found T, ok bool) {
+	for {
+		if found, ok = component.(T); ok {
+			return found, true
+		}
+
+		switch wrapper := component.(type) {
+		case interface{ Unwrap() Source }:
+			component = wrapper.Unwrap()
+		case interface{ Unwrap() Reader }:
+			component = wrapper.Unwrap()
+		default:
+			return found, false
+		}
+	}
+}
