@@ -53,7 +53,7 @@ const expressionHelp = "`country` and `customer.name` are fields of the payload.
 	"| Lists and objects | `len contains keys values flatten merge mergeDeep`, and with `#` for the item: `map filter flatMap some all none one count`, for example `some(items, #.qty > 1)` or `some(items as item, item.qty > 1)` |\n" +
 	"| Variables | `total = price * qty; total > 100`. In a transform, `a = id; b.c = qty` gives an object with these fields |\n" +
 	"| Dates | `date time duration year monthOfYear dayOfMonth dayOfWeek startOf endOf` and others, and `d(created).add(\"1d\").format(\"%Y-%m-%d\")` |\n\n" +
-	"Types are not converted automatically: if `amount` is a string, write `number(amount) + 1`."
+	"In arithmetic, a string such as `\"10.50\"` counts as its number. But `+` joins two strings, so add fields of CSV with `number(a) + number(b)`. `<` orders two strings by their bytes, unless one holds a number."
 
 // FromScalar compiles the expression.
 func (c *FilterConfig) FromScalar(s string) (err error) {

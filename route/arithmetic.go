@@ -29,7 +29,7 @@ type smallFunc func(in evalInput) (n smallNumber, ok bool)
 func (c *expressionCompiler) compileArithmetic(n ast.Node) evalFunc {
 	var quick func(in evalInput) (operand, bool)
 	if b, ok := n.(*ast.BinaryNode); ok && isComparison(b.Operator) {
-		left, right := compileSmall(b.Left), compileSmall(b.Right)
+		left, right := compileOperands(b)
 		if left == nil || right == nil {
 			return nil
 		}
@@ -102,7 +102,7 @@ func compileSmall(n ast.Node) smallFunc {
 			return smallField(n.Arguments[0], gjson.String)
 		}
 	case *ast.UnaryNode:
-		inner := compileSmall(n.Node)
+		inner := compileNumeric(n.Node)
 		if inner == nil || n.Operator != "-" {
 			return nil
 		}
@@ -114,7 +114,7 @@ func compileSmall(n ast.Node) smallFunc {
 		}
 	case *ast.BinaryNode:
 		calculate := smallOperators[n.Operator]
-		left, right := compileSmall(n.Left), compileSmall(n.Right)
+		left, right := compileOperands(n)
 		if calculate == nil || left == nil || right == nil {
 			return nil
 		}
@@ -135,6 +135,26 @@ func compileSmall(n ast.Node) smallFunc {
 	}
 
 	return nil
+}
+
+// compileOperands compiles both sides of an operator. Texts count as numbers, except where they
+// have a meaning of their own: in == and !=, and if two fields are added or compared.
+func compileOperands(n *ast.BinaryNode) (left, right smallFunc) {
+	takesTexts := n.Operator == "+" || isComparison(n.Operator)
+	if n.Operator == "==" || n.Operator == "!=" || takesTexts && isField(n.Left) && isField(n.Right) {
+		return compileSmall(n.Left), compileSmall(n.Right)
+	}
+
+	return compileNumeric(n.Left), compileNumeric(n.Right)
+}
+
+// compileNumeric is compileSmall for a place where a text counts as its number.
+func compileNumeric(n ast.Node) smallFunc {
+	if isField(n) {
+		return smallField(n, gjson.String)
+	}
+
+	return compileSmall(n)
 }
 
 // smallField reads a field that contains a number, or a text if other is gjson.String.

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"os"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -40,6 +41,25 @@ var otherwise = map[string]string{
 	"string(2^0.5)": "its last two digits are wrong there",
 	"string(-0)":    "0 has no sign",
 	`meta.mq_bridge.original_format == "raw"`: "names of metadata may hold dots here",
+
+	// mq-bridge refuses these.
+	`s < "B"`: "texts have an order", "s < s": "texts have an order", "s >= s": "texts have an order", `s > "A"`: "texts have an order",
+	"t > -1": "t holds a number", "t + 1 > 3": "t holds a number", "t > n": "t holds a number", "t % 2 == 0": "t holds a number",
+}
+
+// numericTexts finds the fields of record.json that are texts with a number.
+var numericTexts = regexp.MustCompile(`\b(t|id)\b`)
+
+// convertsText reports whether an expression has its result because a text counts as its number.
+func convertsText(payload, expression string, result []byte) bool {
+	converted := numericTexts.ReplaceAllString(expression, "number($1)")
+	x, err := route.CompileExpression("{r: " + converted + "}")
+	if err != nil || converted == expression {
+		return false
+	}
+
+	want, err := x.Append(nil, []byte(payload), one(payload), 0)
+	return err == nil && string(want) == string(result)
 }
 
 // REFUSED is an expression that mq-bridge does not start with. Some of them work here.
@@ -57,7 +77,7 @@ func TestExpressionsGiveWhatMQBridgeGives(t *testing.T) {
 		}
 
 		if err != nil || want == "ERROR" {
-			if err == nil || want != "ERROR" {
+			if want != "ERROR" || err == nil && !convertsText(payload, expression, got) {
 				t.Errorf("%s: got %s, %v, want %s", expression, got, err, want)
 			}
 

@@ -452,12 +452,20 @@ func (c *expressionCompiler) compileComparison(n *ast.BinaryNode, left, right ev
 		}
 
 		var truth bool
-		switch operator {
-		case "==":
+		switch {
+		case operator == "==":
 			truth = v.equal(w)
-		case "!=":
+		case operator == "!=":
 			truth = !v.equal(w)
+		case v.kind == isText && w.kind == isText:
+			order, ok := orderOfTexts(v.text, w.text)
+			if !ok {
+				return operand{}, errs[isText]
+			}
+
+			truth = orderHolds(operator, order)
 		default:
+			v, w = v.asNumber(), w.asNumber()
 			if v.kind != isNumber {
 				return operand{}, errs[v.kind]
 			}

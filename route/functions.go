@@ -115,6 +115,21 @@ func numberArgument(v any) (decimal.Decimal, error) {
 	return d, err
 }
 
+// numericArgument is numberArgument for arithmetic, where a text such as "10.50" counts as its
+// number. All fields of CSV are texts.
+func numericArgument(v any) (decimal.Decimal, error) {
+	if isNumericText(v) {
+		return parseDecimal(numberOf(v.(string)).text)
+	}
+
+	return numberArgument(v)
+}
+
+func isNumericText(v any) bool {
+	text, ok := v.(string)
+	return ok && numberOf(text).kind == isNumber
+}
+
 func listArgument(v any) ([]any, error) {
 	list, ok := v.([]any)
 	if !ok {
@@ -162,7 +177,7 @@ func twoTexts(a []any) (s, t string, err error) {
 
 func ofNumber(f func(decimal.Decimal) decimal.Decimal) function {
 	return function{1, 1, func(a []any) (any, error) {
-		d, err := numberArgument(a[0])
+		d, err := numericArgument(a[0])
 		return f(d), err
 	}}
 }
@@ -170,7 +185,7 @@ func ofNumber(f func(decimal.Decimal) decimal.Decimal) function {
 // roundingFunction takes the number of places as a second argument.
 func roundingFunction(f func(decimal.Decimal, int32) decimal.Decimal) func([]any) (any, error) {
 	return func(a []any) (any, error) {
-		d, err := numberArgument(a[0])
+		d, err := numericArgument(a[0])
 		if err != nil {
 			return nil, err
 		}

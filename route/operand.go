@@ -49,7 +49,7 @@ func numberOf(text string) operand {
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; {
 		case c >= '0' && c <= '9', i == 0 && len(text) > 1 && (c == '-' || c == '+'):
-		case c == '.', c == 'e', c == 'E', c == '-', c == '+':
+		case c == '.', c == 'e', c == 'E', (c == '-' || c == '+') && i > 0 && text[i-1]|0x20 == 'e':
 			whole = false
 		case c == '_' && i > 0: // 1_000
 			return numberOf(strings.ReplaceAll(text, "_", ""))

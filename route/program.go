@@ -271,7 +271,7 @@ func (f programField) value(in evalInput) (any, error) {
 
 // operators are called by programs, in addition to functions.
 var operators = map[string]function{
-	"unary -":   {1, 1, func(a []any) (any, error) { d, err := numberArgument(a[0]); return d.Neg(), err }},
+	"unary -":   {1, 1, func(a []any) (any, error) { d, err := numericArgument(a[0]); return d.Neg(), err }},
 	"unary +":   {1, 1, func(a []any) (any, error) { return a[0], nil }},
 	"unary not": {1, 1, func(a []any) (any, error) { v, err := requireBool(a); return v != true, err }},
 	"+":         {2, 2, addValues},
@@ -359,12 +359,14 @@ func addValues(a []any) (any, error) {
 		return s + t, nil
 	}
 
-	v, isNumber, err := toDecimal(a[0])
-	w, alsoNumber, otherErr := toDecimal(a[1])
-	if !isNumber || !alsoNumber {
-		return nil, fmt.Errorf("needs two numbers or two texts, not %s and %s: convert one with number() or string()", valueKind(a[0]), valueKind(a[1]))
+	for _, summand := range a {
+		if _, isNumber, _ := toDecimal(summand); !isNumber && !isNumericText(summand) {
+			return nil, fmt.Errorf("needs two numbers or two texts, not %s and %s: convert one with number() or string()", valueKind(a[0]), valueKind(a[1]))
+		}
 	}
 
+	v, err := numericArgument(a[0])
+	w, otherErr := numericArgument(a[1])
 	if err = errors.Join(err, otherErr); err != nil {
 		return nil, err
 	}
@@ -394,12 +396,12 @@ func multiplyNumbers(v, w decimal.Decimal) (any, error) {
 
 func numberOperator(f func(v, w decimal.Decimal) (any, error)) function {
 	return function{2, 2, func(a []any) (any, error) {
-		v, err := numberArgument(a[0])
+		v, err := numericArgument(a[0])
 		if err != nil {
 			return nil, err
 		}
 
-		w, err := numberArgument(a[1])
+		w, err := numericArgument(a[1])
 		if err != nil {
 			return nil, err
 		}
@@ -444,14 +446,30 @@ func orderOperator(holds func(order int) bool) function {
 			return holds(order), nil
 		}
 
-		v, err := numberArgument(a[0])
+		s, isText := a[0].(string)
+		if t, alsoText := a[1].(string); isText && alsoText {
+			order, ok := orderOfTexts(s, t)
+			if !ok {
+				return nil, wrongArgument("a number", s)
+			}
+
+			return holds(order), nil
+		}
+
+		v, err := numericArgument(a[0])
 		if err != nil {
 			return nil, err
 		}
 
-		w, err := numberArgument(a[1])
+		w, err := numericArgument(a[1])
 		return holds(v.Cmp(w)), err
 	}}
+}
+
+// orderOfTexts compares two texts, such as names or ISO dates, by their bytes. ok is false if one
+// of them holds a number, since "10" is below "9" as a text.
+func orderOfTexts(s, t string) (order int, ok bool) {
+	return strings.Compare(s, t), numberOf(s).kind != isNumber && numberOf(t).kind != isNumber
 }
 
 // containsValue is a in b.
