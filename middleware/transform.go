@@ -43,7 +43,7 @@ func transformType() connectors.MiddlewareType {
 			}
 
 			stop := site.OnError == route.OnErrorStop
-			return connectors.StageFunc(func() connectors.Middleware { return newTransform(c, schema, stop) }), nil
+			return transformStage(func() *transform { return newTransform(c, schema, stop) }), nil
 		},
 	}
 }

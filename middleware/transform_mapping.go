@@ -3,6 +3,7 @@ package middleware
 import (
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 
@@ -43,6 +44,8 @@ type mappingState struct {
 	// The value of an addition, and the payload with it.
 	added, extended []byte
 
+	log *slog.Logger // may be nil
+
 	// missing is a required field that the current message lacks.
 	missing string
 
@@ -66,6 +69,7 @@ type mapNode struct {
 	field    int         // if bare: its number if it is a member of the payload itself, else -1
 	fallback []byte      // if bare: the default, JSON
 	required string      // if bare: the path, if the field must be there
+	plain    *plainPath  // if bare: nil unless the path looks like a text
 	members  []mapMember // an object, if object
 	object   bool
 	implied  bool      // the object comes from names with dots, and is omitted if empty
@@ -146,6 +150,10 @@ func (m *mapping) compileValue(v any, path string) (n mapNode, err error) {
 		}
 
 		t, err := compile(v)
+		if n.plain = newPlainPath(path, v); err != nil && n.plain != nil {
+			return n, &route.ConfigError{Field: path, Msg: err.Error(), Hint: "for a constant, write {default: TEXT}"}
+		}
+
 		if err != nil {
 			return n, &route.ConfigError{Field: path, Msg: err.Error()}
 		}
@@ -231,6 +239,7 @@ func (m *mapping) compileField(v route.Ordered, path string) (n mapNode, err err
 				return n, err
 			}
 
+			n.plain = nil
 			if !n.bare {
 				return n, &route.ConfigError{Field: path + ".path", Msg: "must be the path of one field", Hint: "$.customer.name"}
 			}
@@ -417,6 +426,7 @@ func (m *mappingState) appendNode(dst []byte, n *mapNode) (_ []byte, ok bool) {
 			dst = jsontext.AppendCompact(dst, m.scratch)
 		}
 
+		n.plain.observe(len(dst) > mark, m.log)
 		if len(dst) > mark {
 			return dst, true
 		}

@@ -65,6 +65,15 @@ func MaskURL(s string) string {
 	return dsnSecret.ReplaceAllString(s, "${1}${2}"+Mask)
 }
 
+// MaskValue returns a configured value for a log. It hides all of it if its key suggests a secret.
+func MaskValue(key, value string) string {
+	if secretName(key) {
+		return Mask
+	}
+
+	return MaskURL(value)
+}
+
 // replaceGroups is ReplaceAllStringFunc with the groups of each match.
 func replaceGroups(re *regexp.Regexp, s string, replace func(groups []string) string) string {
 	var b strings.Builder

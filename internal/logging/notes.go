@@ -18,6 +18,9 @@ var Loss = slog.Bool("loss", true)
 // Stall is the attribute of warnings that say why nothing moves. Users see them like Loss.
 var Stall = slog.Bool("stall", true)
 
+// Surprise is the attribute of warnings about output that the user may not expect. Users see them like Loss.
+var Surprise = slog.Bool("surprise", true)
+
 // Notes returns a handler that writes records with the attribute Assumed to out, as
 // notes for the user. It writes equal notes only once and passes all other records to
 // next. Safe for concurrent use if next is.
@@ -49,7 +52,7 @@ func (n *notes) Handle(ctx context.Context, r slog.Record) error {
 		switch a.Key {
 		case "file", "stream":
 			file = a.Value.String()
-		case Loss.Key, Stall.Key:
+		case Loss.Key, Stall.Key, Surprise.Key:
 			isUrgent = true
 		case Assumed:
 			assumed = a.Value.String()
