@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
 )
@@ -179,7 +180,7 @@ func Classify(err error) Class {
 		return ClassGap
 	case errors.Is(err, checkpoint.ErrRegressed):
 		return ClassRegressed
-	case errors.Is(err, checkpoint.ErrForeign):
+	case errors.Is(err, checkpoint.ErrForeign), errors.As(err, new(*version.TooNewError)):
 		return ClassForeign
 	case errors.Is(err, checkpoint.ErrTooLarge), errors.Is(err, checkpoint.ErrMoved), errors.Is(err, checkpoint.ErrUnsafe), access.IsDenied(err):
 		return ClassPermanent

@@ -23,6 +23,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/parts"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/route"
 )
@@ -87,7 +88,12 @@ func (s *sink) openAppend(ctx context.Context, claim connectors.Claim, spec *rou
 	var state *appendState
 	if raw := claim.Record.SinkState; len(raw) > 0 {
 		state = new(appendState)
-		if err := json.Unmarshal(raw, state); err != nil || state.V != 1 || state.Length < 0 {
+		err := json.Unmarshal(raw, state)
+		if tooNew := version.Check("the state of "+w.path, state.V, 1); tooNew != nil {
+			return nil, fmt.Errorf("file sink: partition %s: %w", claim.Partition.ID, tooNew)
+		}
+
+		if err != nil || state.V != 1 || state.Length < 0 {
 			return nil, connectors.Permanent(fmt.Errorf("file sink: partition %s: the record holds no state of a file: %q", claim.Partition.ID, raw),
 				"the route had another output: apply it with --position, which begins a new series")
 		}
@@ -395,6 +401,10 @@ func (w *appender) readOwner() (*ownership, error) {
 
 	if err != nil {
 		return nil, w.wrapError("read the manifest of", err)
+	}
+
+	if err := parts.CheckManifest(manifestPath(w.path), b); err != nil {
+		return nil, fmt.Errorf("file sink: %w", err)
 	}
 
 	var o ownership

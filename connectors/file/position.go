@@ -1,6 +1,7 @@
 package file
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"strconv"
@@ -62,6 +63,13 @@ func parsePosition(p message.Position) (filePosition, error) {
 	}
 
 	return at, nil
+}
+
+// isPreviewPosition reports whether a build before the first release wrote the position of a file.
+// Those builds didn't store the identity of the file in it.
+func isPreviewPosition(p message.Position) bool {
+	at, err := parsePosition(p)
+	return err == nil && at.File == "" && bytes.Equal(at.toPosition().Token, p.Token)
 }
 
 // positioner returns the position after a message of a batch.

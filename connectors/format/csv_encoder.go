@@ -22,6 +22,7 @@ type csvEncoder struct {
 	// special marks the bytes that cannot simply be copied from a JSON string.
 	special       [256]bool
 	flatten       bool
+	isPreview     bool // see NewPreviewEncoder
 	rowEnd        []byte
 	customEnd     bool // rowEnd is neither LF nor CRLF
 	strict        bool // on_mismatch: fail
@@ -459,6 +460,8 @@ func (e *csvEncoder) dropField(name, v []byte) error {
 // stay as they are.
 func (e *csvEncoder) appendValue(dst, v []byte) []byte {
 	switch {
+	case v[0] != '"' && e.isPreview:
+		return e.appendPreviewValue(dst, v)
 	case v[0] != '"':
 		return e.appendField(dst, v)
 	case e.customEnd || v[1] == BOM[0]:

@@ -20,6 +20,8 @@ type Encoder struct {
 	keepsID bool
 	// listsBytes: a payload that isn't text becomes an array of bytes, not base64.
 	listsBytes bool
+	// previewSeed is set by NewPreviewEncoder.
+	previewSeed []byte
 }
 
 // NewEncoder returns the Encoder of a run.
@@ -99,6 +101,10 @@ func (e *Encoder) Delimiter() []byte { return e.delimiter }
 func (e *Encoder) appendMessage(dst []byte, b *message.Batch, m int) ([]byte, error) {
 	switch e.format {
 	case Normal, JSON:
+		if e.previewSeed != nil {
+			return e.appendPreviewEnvelope(dst, b, m), nil
+		}
+
 		asJSON := e.format == JSON || e.listsBytes && !utf8.Valid(b.Payload(m))
 		out := envelope.Append(dst, b, m, e.messageID(b.Msg(m).Ordinal), asJSON, e.keepsID)
 		return endEnvelope(out, len(dst), e.delimiter)

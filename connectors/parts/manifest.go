@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/version"
 )
 
 // Manifest says which route owns the parts in a directory. The first route that writes there
@@ -23,9 +24,22 @@ type Manifest struct {
 	Cluster  string `json:"cluster_uid,omitempty"`
 }
 
+// manifestFormat is the version of manifests, and of the names of the parts beside them.
+const manifestFormat = 1
+
+// CheckManifest refuses the content of a manifest that a newer release wrote.
+func CheckManifest(name string, content []byte) error {
+	var head struct {
+		V int `json:"v"`
+	}
+
+	_ = json.Unmarshal(content, &head) // the caller reports damage
+	return version.Check("the manifest "+name, head.V, manifestFormat)
+}
+
 // NewManifest returns the manifest of the route that holds the claim.
 func NewManifest(claim connectors.Claim) *Manifest {
-	return &Manifest{V: 1, Route: claim.Route, RouteUID: claim.RouteUID, Series: claim.Series, Cluster: claim.Record.ClusterUID}
+	return &Manifest{V: manifestFormat, Route: claim.Route, RouteUID: claim.RouteUID, Series: claim.Series, Cluster: claim.Record.ClusterUID}
 }
 
 // SameLineage reports whether both name the same route, without a reset in between.
@@ -116,7 +130,7 @@ func describeLineage(there, own *Manifest) string {
 }
 
 func (w *writer) adoptPlace(ctx context.Context, there, own *Manifest) error {
-	a := adoption{V: 1, RouteUID: own.RouteUID, Series: own.Series, Parts: map[string][][2]int64{}}
+	a := adoption{V: manifestFormat, RouteUID: own.RouteUID, Series: own.Series, Parts: map[string][][2]int64{}}
 	if there != nil {
 		a.From = there.Route
 	}
@@ -196,6 +210,10 @@ func (w *writer) readJSON(ctx context.Context, name string, v any) (found bool, 
 
 	if err != nil {
 		return false, w.wrapError("read "+name, err)
+	}
+
+	if err := CheckManifest(name+" in "+w.place.String(), b); err != nil {
+		return false, fmt.Errorf("%s: %w", w.options.Sink, err)
 	}
 
 	if err := json.Unmarshal(b, v); err != nil {

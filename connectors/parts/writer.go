@@ -45,6 +45,9 @@ type writer struct {
 	// number of spools so far.
 	buffer []byte
 	spools int
+	// preview is nil unless the open part may be the one that an earlier run promised.
+	preview   *previewCheck
+	hasSealed bool
 
 	mu     sync.Mutex
 	open   *spool
@@ -95,6 +98,7 @@ func (w *writer) Stage(ctx context.Context, b *message.Batch, i, j int) error {
 	}
 
 	sp.records += int64(j - i)
+	w.preview.addMessages(b, i, j)
 	hook.At("part.staged")
 	return nil
 }
@@ -109,6 +113,10 @@ func (w *writer) currentSpool() (*spool, error) {
 
 	if w.open != nil {
 		return w.open, nil
+	}
+
+	if err := w.startPreviewCheck(); err != nil {
+		return nil, err
 	}
 
 	w.spools++
@@ -244,7 +252,7 @@ func (w *writer) Seal(_ context.Context, from, end message.Position, name string
 	hook.At("part.sealed")
 	return checkpoint.Intent{
 		From: from, End: end, First: first, Last: last, Name: name,
-		Records: sp.records, Bytes: sp.bytes, Digest: fmt.Sprintf("crc32c:%08x", sp.crc),
+		Records: sp.records, Bytes: sp.bytes, Digest: w.digestOf(name, sp),
 	}, nil
 }
 
