@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"path/filepath"
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/internal/auth"
@@ -98,7 +99,7 @@ func (o *options) openAccess(log *slog.Logger) (*nodeAccess, error) {
 	var err error
 
 	if o.Access.TokenFile == "" && o.Access.CAFile == "" {
-		if o.Access.TokenFile, err = auth.CreateUserFile(); err != nil {
+		if o.Access.TokenFile, err = o.createToken(log); err != nil {
 			return nil, usageError(err)
 		}
 	}
@@ -121,6 +122,23 @@ func (o *options) openAccess(log *slog.Logger) (*nodeAccess, error) {
 
 	a.peer = o.Access.Peer()
 	return a, nil
+}
+
+// createToken returns the token file of the user. Services and containers often have no home that
+// they can write. Then the token is in the data directory, where deploy/ puts it too.
+func (o *options) createToken(log *slog.Logger) (string, error) {
+	path, err := auth.CreateUserFile()
+	if err == nil {
+		return path, nil
+	}
+
+	path = filepath.Join(o.DataDir, "mqb", "token")
+	if auth.CreateFile(path) != nil {
+		return "", err
+	}
+
+	log.Warn("this user has no usable home, so the token is in the data directory (give it to mqbctl and other nodes with --token-file)", "file", path)
+	return path, nil
 }
 
 func usageError(err error) error { return &api.Error{Message: err.Error(), Code: api.CodeUsage} }

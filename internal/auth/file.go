@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 )
 
 // maxFileBytes is the maximum size of a token file.
@@ -66,15 +67,20 @@ func CreateUserFile() (string, error) {
 		return "", err
 	}
 
-	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		return path, nil // ReadTokens reports errors
-	}
-
-	if err := createToken(path); err != nil {
+	if err := CreateFile(path); err != nil {
 		return "", fmt.Errorf("create your token: %w (name another file with --token-file, or another directory with XDG_CONFIG_HOME)", err)
 	}
 
 	return path, nil
+}
+
+// CreateFile creates a file with a new token, unless it exists.
+func CreateFile(path string) error {
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
+		return nil // ReadTokens reports errors
+	}
+
+	return createToken(path)
 }
 
 // createToken writes a token to a temporary file and links it to path. If several nodes start
