@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -28,6 +29,28 @@ func TestNodeReportsARouteOfANewerFormatAndRunsTheOthers(t *testing.T) {
 
 		if err := spreadEvenly(2, "n1")(cluster.waitQuiet(10 * time.Second)); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+func TestNodeRefusesAClusterOfANewerFormat(t *testing.T) {
+	inBubble(t, func(cluster *testCluster) {
+		cluster.putKey(cluster.keys.Format(), []byte("2"))
+		client := cluster.store.Client()
+		defer client.Close()
+		node, err := NewNode(Config{Name: "n1", Cluster: "c", Address: "n1:7070", Coordinator: client, Registry: cluster.inventory.registry()})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+		defer cancel()
+		if err := node.Run(ctx); err == nil || !strings.Contains(err.Error(), "the cluster's state in the coordinator has format version 2") {
+			t.Errorf("got %v", err)
+		}
+
+		if kvs, _, err := client.List(context.Background(), cluster.keys.Prefix()); err != nil || len(kvs) != 1 {
+			t.Errorf("the node wrote keys: %v, %v", kvs, err)
 		}
 	})
 }

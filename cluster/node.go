@@ -20,6 +20,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/events"
 	"github.com/mqbridge/mqb/cluster/plan"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
@@ -206,6 +207,10 @@ func (n *Node) Run(ctx context.Context) error {
 	defer close(n.done)
 
 	uid, err := n.clusterUID(ctx)
+	if errors.As(err, new(*version.TooNewError)) {
+		return err
+	}
+
 	if err != nil {
 		return outer.Err()
 	}
@@ -264,13 +269,23 @@ func (n *Node) stopHard(ctx context.Context, runner Runner) {
 }
 
 // clusterUID returns the cluster's random id. The first node of a cluster creates it.
-// It retries until ctx ends, because the coordinator may start later.
+// It retries until ctx ends, because the coordinator may start later. It refuses a cluster of a
+// newer format.
 func (n *Node) clusterUID(ctx context.Context) (string, error) {
 	return backoff.Retry(ctx, func() (string, error) {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
+		err := n.keys.CheckFormat(ctx, n.cfg.Coordinator)
+		if errors.As(err, new(*version.TooNewError)) {
+			return "", backoff.Permanent(err)
+		}
+
 		key := n.keys.ClusterUID()
-		kv, _, err := n.cfg.Coordinator.Get(ctx, key)
+		var kv *lease.KV
+		if err == nil {
+			kv, _, err = n.cfg.Coordinator.Get(ctx, key)
+		}
+
 		if err == nil && kv == nil {
 			if _, err = n.cfg.Coordinator.Txn(ctx, []lease.Compare{lease.Absent(key)}, []lease.Op{lease.Put(key, []byte(rand.Text()))}); err == nil {
 				kv, _, err = n.cfg.Coordinator.Get(ctx, key)

@@ -1,11 +1,33 @@
 package lease
 
 import (
+	"context"
 	"encoding/json"
+	"fmt"
+	"strconv"
 
 	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/message"
 )
+
+// KeysFormat is the version of the keys of a cluster and of their values, except for routes and
+// checkpoint records. A release that changes their meaning must raise it, and store it in Keys.Format.
+const KeysFormat = 1
+
+// CheckFormat refuses a cluster whose keys a newer release has converted.
+func (k Keys) CheckFormat(ctx context.Context, coordinator Coordinator) error {
+	kv, _, err := coordinator.Get(ctx, k.Format())
+	if err != nil || kv == nil {
+		return err
+	}
+
+	stored, err := strconv.Atoi(string(kv.Value))
+	if err != nil {
+		return fmt.Errorf("read %s: %w", k.Format(), err)
+	}
+
+	return version.Check("the cluster's state in the coordinator", stored, KeysFormat)
+}
 
 // RouteFormat is the version of stored routes: of the fields of Route, and of the meaning of its
 // specs. A release that changes a default or the result of a setting must raise it, and keep the

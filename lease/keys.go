@@ -23,6 +23,9 @@ func (k Keys) Prefix() string { return k.prefix }
 // ClusterUID holds the random id of the cluster. It is written once.
 func (k Keys) ClusterUID() string { return k.prefix + "uid" }
 
+// Format holds the KeysFormat of the cluster as a decimal number. Without it, the version is 1.
+func (k Keys) Format() string { return k.prefix + "format" }
+
 // Nodes is the prefix of Node.
 func (k Keys) Nodes() string { return k.prefix + "nodes/" }
 

@@ -1,6 +1,7 @@
 package message
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -38,5 +39,15 @@ func TestNumbersOfRunsRiseAndNeverOverlap(t *testing.T) {
 
 	if _, _, err := RunNumbers(1<<25 - 1); err == nil {
 		t.Error("an epoch whose numbers do not fit is not refused")
+	}
+}
+
+// Outputs recognize repeats by these ids. Other values need a new IDFormat.
+func TestIDsOfFormat1NeverChange(t *testing.T) {
+	t.Parallel()
+	id := NewIdentity("uid", "s1", "n1/orders.csv")
+	got := fmt.Sprintf("%s %x %x", id.AppendRecord(nil, 8812), id.MessageID(8812), id.HashText([]byte("order-7")))
+	if want := "uid/s1/n1/orders.csv/8812 bfdb49494c695146c202508b9840f709 d32b68aeeb9d5d322f59da7b48bee548"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/lease/kv"
 	"github.com/mqbridge/mqb/lease/raft"
 )
@@ -48,9 +49,13 @@ foreign, use mqbctl checkpoint adopt.`,
 			}
 			defer f.Close()
 			err = raft.Restore(filepath.Join(o.DataDir, "raft"), o.Name, o.advertisedAddress(o.Listen), bufio.NewReader(f))
+			var tooNew *version.TooNewError
 			switch {
 			case errors.Is(err, raft.ErrNotEmpty):
 				return &api.Error{Message: err.Error(), Code: api.CodeRefused, Hint: "choose an empty --data-dir, since restore never overwrites the state of a node"}
+			case errors.As(err, &tooNew):
+				tooNew.What = "the backup " + file
+				return tooNew
 			case errors.Is(err, kv.ErrBadSnapshot):
 				return &api.Error{Message: file + " is not a complete backup: " + err.Error(), Code: api.CodeInvalid}
 			case err != nil:

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -91,6 +92,15 @@ func (c *Command) AppendBinary(b []byte) []byte {
 
 func appendBytes[T string | []byte](b []byte, s T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
+}
+
+// CheckCommand refuses an encoded command of a newer release.
+func CheckCommand(b []byte) error {
+	if len(b) == 0 {
+		return nil
+	}
+
+	return version.Check("an entry of the coordinator's log", int(b[0]), commandVersion)
 }
 
 // DecodeCommand decodes a command. The result does not refer to b.

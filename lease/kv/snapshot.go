@@ -13,6 +13,7 @@ import (
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
+	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -41,6 +42,7 @@ func (s *Store) Snapshot() *Snapshot {
 }
 
 const (
+	// The last byte of snapshotMagic is the version of the format.
 	snapshotMagic = "mqbkv\x00\x00\x01"
 	// maxFieldBytes bounds each key or value. A transaction cannot write more.
 	maxFieldBytes = MaxTxnBytes
@@ -115,10 +117,25 @@ func (s *Store) Restore(r io.Reader) error {
 	return nil
 }
 
-func readSnapshot(in *checksumReader) (*Store, error) {
+// CheckSnapshot reads the first bytes of a snapshot or backup. It refuses one of a newer release,
+// and any other file.
+func CheckSnapshot(r io.Reader) error {
 	magic := make([]byte, len(snapshotMagic))
-	if _, err := io.ReadFull(in, magic); err != nil || string(magic) != snapshotMagic {
-		return nil, fmt.Errorf("magic %q: %w", magic, err)
+	if _, err := io.ReadFull(r, magic); err != nil {
+		return fmt.Errorf("magic %q: %w", magic, err)
+	}
+
+	last := len(magic) - 1
+	if string(magic[:last]) != snapshotMagic[:last] || magic[last] == 0 {
+		return fmt.Errorf("it begins with %q", magic)
+	}
+
+	return version.Check("the snapshot of the coordinator", int(magic[last]), int(snapshotMagic[last]))
+}
+
+func readSnapshot(in *checksumReader) (*Store, error) {
+	if err := CheckSnapshot(in); err != nil {
+		return nil, err
 	}
 
 	store := &Store{

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 
@@ -18,6 +19,10 @@ import (
 // such as the end of a lease, are made by the leader and arrive as entries.
 type fsm struct {
 	store *kv.Store
+	log   *slog.Logger
+	// tooNew is set by the first entry of a newer release. Without that entry the store would differ
+	// from those of other members, so it is neither changed nor saved from then on.
+	tooNew error
 	// onGranted and onRevoked inform the lessor after the entry was applied.
 	onGranted func(kv.Outcome)
 	onRevoked func(lease.LeaseID)
@@ -32,6 +37,16 @@ type fsm struct {
 
 // Apply is called for one entry at a time, in log order.
 func (f *fsm) Apply(log *hraft.Log) any {
+	if f.tooNew == nil {
+		if f.tooNew = kv.CheckCommand(log.Data); f.tooNew != nil {
+			f.log.Error("this node no longer follows the coordinator", "error", f.tooNew)
+		}
+	}
+
+	if f.tooNew != nil {
+		return kv.Outcome{Err: f.tooNew}
+	}
+
 	command, err := kv.DecodeCommand(log.Data)
 	var outcome kv.Outcome
 	if err != nil {
@@ -68,6 +83,10 @@ func (f *fsm) lastApplied() (uint64, <-chan struct{}) {
 
 // Snapshot is never called at the same time as Apply.
 func (f *fsm) Snapshot() (hraft.FSMSnapshot, error) {
+	if f.tooNew != nil {
+		return nil, f.tooNew
+	}
+
 	f.unsavedBytes.Store(0)
 	applied, _ := f.lastApplied()
 	return &fsmSnapshot{applied: applied, Snapshot: f.store.Snapshot()}, nil

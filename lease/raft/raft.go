@@ -162,7 +162,7 @@ func Open(options Options) (*Engine, error) {
 	engine.peers.engine = engine
 	engine.confirmer.prove, engine.confirmer.startTask = engine.proveLeadership, engine.startTask
 	engine.lessor = &lessor{store: engine.store, expire: engine.expireLease}
-	engine.fsm = &fsm{store: engine.store}
+	engine.fsm = &fsm{store: engine.store, log: engine.log}
 	engine.fsm.onGranted, engine.fsm.onRevoked = engine.lessor.onGranted, engine.lessor.onRevoked
 	engine.stream = &streamLayer{engine: engine, accepted: make(chan net.Conn), done: make(chan struct{})}
 	if err := engine.startMember(); err != nil {
@@ -216,6 +216,10 @@ func (e *Engine) startMember() error {
 
 	snaps, err := hraft.NewFileSnapshotStoreWithLogger(e.options.DataDir, 2, logger)
 	if err != nil {
+		return err
+	}
+
+	if err := checkFormat(logs, snaps); err != nil {
 		return err
 	}
 

@@ -112,8 +112,22 @@ func Parse(rawURL string) (Place, error) {
 	return Shared, fmt.Errorf("unknown store %q (use %s)", scheme, Schemes)
 }
 
-// Open opens the store of a URL, and creates its table if it is missing. The caller closes it.
+// Open opens the store of a URL, and creates its table if it is missing. It refuses a table that
+// a newer release has written. The caller closes the store.
 func Open(ctx context.Context, rawURL string, opt Options) (Store, error) {
+	store, err := openStore(ctx, rawURL, opt)
+	if err != nil {
+		return nil, err
+	}
+
+	if err := checkFormat(ctx, store); err != nil {
+		return nil, errors.Join(err, store.Close())
+	}
+
+	return store, nil
+}
+
+func openStore(ctx context.Context, rawURL string, opt Options) (Store, error) {
 	scheme, rest, isURL := strings.Cut(rawURL, "://")
 	if !isURL {
 		scheme, rest = "sled", rawURL
