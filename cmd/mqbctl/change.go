@@ -281,8 +281,7 @@ with --resume. Give the same SRC, DST and --filter, in the same directory.`,
 			name := args[0]
 			if len(args) == 2 {
 				copied.from, copied.to = args[0], args[1]
-				name = copied.copyID()
-				dir = copied.stateDir(cmp.Or(dir, defaultDataDir))
+				name, dir = copied.findState(cmp.Or(dir, defaultDataDir))
 				if !hasState(dir) {
 					return &api.Error{
 						Message: "no position of a copy with this SRC, DST and --filter in " + dir, Code: api.CodeNotFound,

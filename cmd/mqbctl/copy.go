@@ -3,8 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -24,6 +23,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/connectors/file"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -186,24 +186,9 @@ func (o *copyOptions) parseArguments(args []string) error {
 	return nil
 }
 
-// copyID names a copy by what it copies, so that --resume finds it again. Passwords are
-// left out, since they may change. The directory is included, since paths may be
-// relative to it.
-func (o *copyOptions) copyID() string {
-	dir, _ := os.Getwd()
-	sum := sha256.Sum256([]byte(strings.Join([]string{dir, route.MaskURL(o.from), route.MaskURL(o.to), o.filter}, "\x00")))
-	return "copy-" + hex.EncodeToString(sum[:6])
-}
-
-// copiesDir is the directory below --data-dir with the state of each copy.
-const copiesDir = "copies"
-
-// stateDir returns the directory with the state of the copy.
-func (o *copyOptions) stateDir(root string) string { return filepath.Join(root, copiesDir, o.copyID()) }
-
 func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 	registry := builtin.Registry()
-	id := o.copyID()
+	id, stateDir := o.findState(o.dataDir)
 	spec, err := o.buildSpec(id, registry)
 	if err != nil {
 		return catalog.AsInvalid(err)
@@ -226,8 +211,12 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 	}
 
 	keepRoot := err == nil && root != defaultDataDir // the user made it
-	o.dataDir = o.stateDir(root)
+	o.dataDir = stateDir
 	if err := checkCopyFile(spec, o.to); err != nil {
+		return err
+	}
+
+	if err := checkCopyFormat(ctx, root, id); err != nil {
 		return err
 	}
 
@@ -259,6 +248,10 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 
 	j := c.copyJob(o, spec, registry, why == "")
 	moved, err := c.runJob(ctx, j)
+	if errors.As(err, new(*version.TooNewError)) && began {
+		return hideRouteName(err, id) // and keep the state
+	}
+
 	if e := api.AsError(err); err != nil && o.resume && began && e.Hint == "" {
 		e.Hint = j.resume // this attempt read nothing, and the position is still there
 		err = e
@@ -294,7 +287,7 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 }
 
 func (c *cli) copyJob(o copyOptions, spec *route.Spec, registry *connectors.Registry, canResume bool) job {
-	id := o.copyID()
+	id := spec.Name
 	j := job{name: id, text: []byte(spec.Normalized()), options: o.runOptions, registry: registry, fresh: !o.resume, hidden: "route " + id + " "}
 	if o.resumesItself {
 		j.resume = "run the same command to continue, or add --no-resume if DST was replaced; the state of this copy is in " + o.dataDir

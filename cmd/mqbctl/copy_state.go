@@ -129,6 +129,8 @@ func forgetOldCopies(ctx context.Context, root string, now time.Time) {
 		}
 
 		dir := filepath.Dir(mark)
-		_ = forgetCopy(ctx, dir, filepath.Base(dir))
+		if idFormatOf(filepath.Base(dir)) <= copyIDFormat {
+			_ = forgetCopy(ctx, dir, filepath.Base(dir))
+		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/raft"
 	"github.com/mqbridge/mqb/route"
@@ -96,11 +97,16 @@ func (l *localRun) applyRoutes(ctx context.Context, c lease.Coordinator, list []
 			// A new route has another uid, so nothing would ever use the old position in the
 			// destination. The destination may have changed, so errors are not fatal.
 			forgetting, cancel := context.WithTimeout(ctx, forgetTimeout)
-			if err := cat.RemoveCheckpoints(forgetting, e.Spec.Name); err != nil {
+			err := cat.RemoveCheckpoints(forgetting, e.Spec.Name)
+			cancel()
+			if errors.As(err, new(*version.TooNewError)) {
+				return err
+			}
+
+			if err != nil {
 				l.log.Debug("could not remove an old position from the destination", "error", err)
 			}
 
-			cancel()
 			if err := cat.Delete(ctx, e.Spec.Name); err != nil && !errors.Is(err, catalog.ErrNotFound) {
 				return err
 			}
