@@ -1,0 +1,98 @@
+// Package release tests that what was released keeps working. Each directory in testdata has
+// what record.sh recorded of one release.
+package release
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"flag"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/mqbridge/mqb/test/fleet/fleettest"
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+var recordInto = flag.String("record", "", "`directory` to record this source in, instead of testing it; see record.sh")
+
+const (
+	moduleRoot = "../.."
+	// deadline is for each process and each wait.
+	deadline = 3 * time.Minute
+)
+
+var must = fleettest.Must
+
+func TestMain(m *testing.M) { harness.Main(m) }
+
+// releases returns the directories of the recorded releases.
+func releases(t *testing.T) []string {
+	t.Helper()
+	dirs, err := filepath.Glob("testdata/*")
+	if err != nil || len(dirs) == 0 {
+		t.Fatalf("testdata has no release: %v", err)
+	}
+
+	// Go reuses the result of a test until a file changes that the test itself has looked at. It
+	// doesn't know what the compilers read that these tests start.
+	must(t, filepath.WalkDir(moduleRoot, func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.IsDir() && entry.Name() == ".git" {
+			return filepath.SkipDir
+		}
+
+		return err
+	}))
+
+	return dirs
+}
+
+func readFile(t *testing.T, path string) string {
+	t.Helper()
+	data, err := os.ReadFile(path)
+	must(t, err)
+	return string(data)
+}
+
+// outcome is how a process ended. The code is -1 after a signal.
+type outcome struct {
+	stdout, stderr string
+	code           int
+}
+
+// runProgram runs mqbd or mqbctl in dir, which is also its home. It inherits no variables.
+func runProgram(t *testing.T, dir string, env []string, program string, args ...string) outcome {
+	t.Helper()
+	path := filepath.Join(fleettest.Build(t, fleettest.Hooks), program)
+	ctx, cancel := context.WithTimeout(t.Context(), deadline)
+	defer cancel()
+
+	var stdout, stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, path, args...)
+	cmd.Dir, cmd.Env = dir, append([]string{"HOME=" + dir}, env...)
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	var exit *exec.ExitError
+	if err := cmd.Run(); ctx.Err() != nil || err != nil && !errors.As(err, &exit) {
+		t.Fatalf("%s %q did not end: %v\n%s", program, args, err, &stderr)
+	}
+
+	return outcome{stdout.String(), stderr.String(), cmd.ProcessState.ExitCode()}
+}
+
+// runGo returns the output of the go command.
+func runGo(t *testing.T, dir string, args ...string) string {
+	t.Helper()
+	var stderr bytes.Buffer
+	cmd := exec.CommandContext(t.Context(), "go", args...)
+	cmd.Dir, cmd.Stderr = dir, &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("go %q: %v\n%s", args, err, &stderr)
+	}
+
+	return string(out)
+}

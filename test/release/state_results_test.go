@@ -1,0 +1,98 @@
+package release
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+// letterTime is the only content of an output that depends on when it was written.
+var letterTime = regexp.MustCompile(`(timestamp_ms":")\d+`)
+
+// results returns the files whose names begin with out, and the outputs in servers.
+func (s *site) results() fixture {
+	results := fixture{}
+	for name, data := range readTree(s.t, s.dir) {
+		switch {
+		case !strings.HasPrefix(name, "out"), strings.HasSuffix(name, "/"), strings.Contains(name, "_mqb-manifest"), strings.Contains(name, ".db-"):
+		case strings.HasSuffix(name, ".db"):
+			const query = `SELECT group_concat(id || ' ' || message_id || ' ' || note, char(10) ORDER BY id) FROM orders`
+			results[name] = []byte(harness.SQLiteValue[string](s.t, s.path(name), query))
+		case strings.Contains(name, "/"):
+			results[name] = data
+		default:
+			// The members of an appended file end with its commits, which depend on time.
+			results[name+".plain"] = letterTime.ReplaceAll(decompress(s.t, name, data), []byte("$1"))
+		}
+	}
+
+	for name, server := range s.servers {
+		results.add(name+"/", server.results(s.t))
+	}
+
+	return results
+}
+
+func decompress(t *testing.T, name string, data []byte) []byte {
+	t.Helper()
+	if codec.OfPath(name) == codec.None {
+		return data
+	}
+
+	reader, err := codec.NewReader(codec.OfPath(name), bytes.NewReader(data), 64<<20)
+	must(t, err)
+	defer reader.Close()
+
+	plain, err := io.ReadAll(reader)
+	must(t, err)
+	return plain
+}
+
+// checkRecords counts the records in all outputs, so that a wrong result can't be recorded.
+func (s *site) checkRecords(results fixture) {
+	counts := map[string]int{}
+	for name, data := range results {
+		for _, match := range regexp.MustCompile(`note-(\d+)\.`).FindAllSubmatch(decompress(s.t, name, data), -1) {
+			counts[string(match[1])]++
+		}
+	}
+
+	var wrong []string
+	for id := 1; id <= allRecords; id++ {
+		want := max(s.copies, 1)
+		if id > distinctKeys && strings.Contains(s.route, "deduplication") {
+			want = 0
+		}
+
+		if got := counts[strconv.Itoa(id)]; got != want {
+			wrong = append(wrong, fmt.Sprintf("%d (%d times)", id, got))
+		}
+	}
+
+	if wrong != nil {
+		s.t.Fatalf("the outputs lack or repeat these records: %s", strings.Join(wrong, ", "))
+	}
+}
+
+func compareResults(t *testing.T, got, want fixture) {
+	t.Helper()
+	gotNames, wantNames := slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(want))
+	if !slices.Equal(gotNames, wantNames) {
+		t.Fatalf("the outputs are\n%q\nbut without the upgrade\n%q", gotNames, wantNames)
+	}
+
+	for _, name := range wantNames {
+		if !bytes.Equal(got[name], want[name]) {
+			t.Errorf("%s is\n%s\nbut without the upgrade\n%s", name, decompress(t, name, got[name]), decompress(t, name, want[name]))
+		}
+	}
+}

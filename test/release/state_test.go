@@ -1,0 +1,297 @@
+package release
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/mqbridge/mqb/test/fleet"
+	"github.com/mqbridge/mqb/test/fleet/fleettest"
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+// stateRoot is the same on every machine, because stored routes and copy ids contain paths.
+const stateRoot = "/tmp/mqb-release"
+
+// The input has firstRecords when the release is killed, and allRecords afterwards.
+const firstRecords, allRecords = 30, 60
+
+// The parts of a fixture.
+const (
+	filesPrefix    = "files/"   // the directory of the scenario after the kill
+	serversPrefix  = "servers/" // a dump of each server
+	resultsPrefix  = "results/" // the outputs after the release has continued to the end
+	identitiesName = "identities.json"
+)
+
+// Hazard: after an upgrade, a route stops at its old state, or writes other bytes or ids.
+func TestStateOfTheReleaseContinuesToTheEnd(t *testing.T) {
+	lockStateRoot(t)
+	addresses := newForwarder(t)
+	if *recordInto != "" {
+		for _, s := range scenarios() {
+			t.Run(s.name, func(t *testing.T) { recordScenario(t, s, addresses) })
+		}
+
+		return
+	}
+
+	for _, release := range releases(t) {
+		t.Run(filepath.Base(release), func(t *testing.T) {
+			for _, s := range scenarios() {
+				t.Run(s.name, func(t *testing.T) {
+					t.Parallel()
+					recorded := readFixture(t, filepath.Join(release, "state", s.name+".tar.gz"))
+					compareResults(t, newSite(t, s, addresses).continueFrom(recorded), recorded.below(resultsPrefix))
+				})
+			}
+		})
+	}
+}
+
+// recordScenario kills the release and saves its state. Then the same release continues from
+// the saved state, which gives the results of a run without an upgrade.
+func recordScenario(t *testing.T, s scenario, addresses *forwarder) {
+	var recorded fixture
+	isSaved := t.Run("kill", func(t *testing.T) { recorded = newSite(t, s, addresses).interrupt() })
+	if !isSaved {
+		return
+	}
+
+	t.Run("continue", func(t *testing.T) {
+		recorded.add(resultsPrefix, newSite(t, s, addresses).continueFrom(recorded))
+		recorded.write(t, filepath.Join(*recordInto, "state", s.name+".tar.gz"))
+	})
+}
+
+// lockStateRoot waits until no other test process uses stateRoot and the fixed addresses.
+func lockStateRoot(t *testing.T) {
+	lock, err := os.Open(stateRoot + ".lock") // it may belong to another user
+	if os.IsNotExist(err) {
+		lock, err = os.OpenFile(stateRoot+".lock", os.O_CREATE|os.O_RDONLY, 0o644)
+	}
+
+	must(t, err)
+	must(t, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX))
+	must(t, os.RemoveAll(stateRoot))
+	must(t, os.Mkdir(stateRoot, 0o700))
+	t.Cleanup(func() {
+		_ = os.RemoveAll(stateRoot)
+		_ = lock.Close()
+	})
+}
+
+// site is the directory and the databases of a scenario. They are empty at first.
+type site struct {
+	scenario
+	t       *testing.T
+	dir     string
+	servers map[string]server
+}
+
+func newSite(t *testing.T, s scenario, addresses *forwarder) *site {
+	at := &site{scenario: s, t: t, dir: filepath.Join(stateRoot, s.name), servers: map[string]server{}}
+	must(t, os.Mkdir(at.dir, 0o700))
+	t.Cleanup(func() { _ = os.RemoveAll(at.dir) })
+
+	for name, open := range serverKinds {
+		if strings.Contains(s.route+s.coordinator+strings.Join(s.copy, " "), "$"+name) {
+			at.servers[name] = open(t, s.name, addresses)
+		}
+	}
+
+	return at
+}
+
+// expand replaces $DIR, $DATABASE, and the names of servers such as $POSTGRES.
+func (s *site) expand(text string) string {
+	pairs := []string{"$DIR", s.dir, "$DATABASE", databaseName(s.name)}
+	for name, server := range s.servers {
+		pairs = append(pairs, "$"+name, server.url())
+	}
+
+	return strings.NewReplacer(pairs...).Replace(text)
+}
+
+func (s *site) path(name string) string { return filepath.Join(s.dir, name) }
+
+// interrupt runs the scenario up to its hook, adds the rest of the input, and returns the state.
+func (s *site) interrupt() fixture {
+	t := s.t
+	for file, statements := range s.sqlBefore {
+		harness.SQLiteExec(t, s.path(file), statements)
+	}
+
+	s.addInput(1, firstRecords)
+	if s.route != "" {
+		fleettest.Write(t, s.dir, "route.yaml", s.expand(s.route))
+	}
+
+	switch {
+	case s.onNode:
+		s.interruptNode()
+	case s.hook == "":
+		s.runCommand(0, nil)
+	default:
+		s.runCommand(-1, []string{"MQB_HOOK=" + s.hook + "=kill"})
+	}
+
+	s.addInput(firstRecords+1, allRecords)
+	for file, statements := range s.sqlAfter {
+		harness.SQLiteExec(t, s.path(file), statements)
+	}
+
+	identities, err := json.Marshal(s.identities())
+	must(t, err)
+
+	recorded := fixture{identitiesName: identities}
+	recorded.add(filesPrefix, readTree(t, s.dir))
+	for name, server := range s.servers {
+		recorded[serversPrefix+name] = server.dump(t)
+	}
+
+	s.checkStored(recorded)
+	return recorded
+}
+
+// checkStored fails if the kill missed the state that the scenario is about.
+func (s *site) checkStored(recorded fixture) {
+	var stored []byte
+	for name, data := range recorded {
+		if strings.HasPrefix(name, serversPrefix) {
+			data = readableDump(data)
+		}
+
+		if !strings.Contains(name, "/raft/") { // its log also has replaced values
+			stored = append(stored, data...)
+		}
+	}
+
+	for _, dir := range s.raftDirs() {
+		stored = append(stored, rewriteRaft(s.t, dir, s.onNode, func(value []byte) []byte { return value })...)
+	}
+
+	for _, pattern := range s.stores {
+		if !regexp.MustCompile(pattern).Match(stored) {
+			s.t.Errorf("the state has no %s; its records are\n%s", pattern, slices.Concat(recordPattern.FindAll(stored, -1)...))
+		}
+	}
+}
+
+// continueFrom restores a state, runs the scenario to its end, and returns its outputs.
+func (s *site) continueFrom(recorded fixture) fixture {
+	t := s.t
+	recorded.below(filesPrefix).writeTree(t, s.dir)
+	var before map[string]string
+	must(t, json.Unmarshal(recorded[identitiesName], &before))
+
+	moved := newRelocator(t, before, s.identities())
+	for name, server := range s.servers {
+		server.restore(t, recorded[serversPrefix+name], moved.apply)
+	}
+
+	if s.viaBackup {
+		if got := runProgram(t, s.dir, nil, "mqbd", "restore", "--name", nodeName, "--data-dir", nodeName, "backup"); got.code != 0 {
+			t.Fatalf("restore: %+v", got)
+		}
+	}
+
+	if len(before) > 0 {
+		s.relocateFiles(moved)
+	}
+
+	if s.onNode {
+		f := s.newFleet()
+		must(t, f.Start(nodeName))
+		fleettest.Done(t, f, 1, deadline)
+		f.StopAll()
+	} else {
+		s.runCommand(0, []string{"SIDE=right"}, "--resume")
+	}
+
+	results := s.results()
+	s.checkRecords(results)
+	return results
+}
+
+// runCommand runs the route or the copy. Only a copy gets copyFlags.
+func (s *site) runCommand(wantCode int, env []string, copyFlags ...string) {
+	args := []string{"run", "route.yaml"}
+	if s.copy != nil {
+		args = append([]string{"copy"}, copyFlags...)
+		for _, arg := range s.copy {
+			args = append(args, s.expand(arg))
+		}
+	}
+
+	if got := runProgram(s.t, s.dir, append([]string{"SIDE=left"}, env...), "mqbctl", args...); got.code != wantCode {
+		s.t.Fatalf("mqbctl %q ended with %d, want %d\n%s%s", args, got.code, wantCode, got.stdout, got.stderr)
+	}
+}
+
+const nodeName = "n1"
+
+func (s *site) newFleet() *fleet.Fleet {
+	f := fleettest.New(s.t, fleettest.Hooks)
+	must(s.t, os.MkdirAll(s.path(nodeName), 0o700))
+	f.Args, f.Coordinator = []string{"--data-dir", s.path(nodeName)}, s.expand(s.coordinator)
+	return f
+}
+
+func (s *site) interruptNode() {
+	t, f := s.t, s.newFleet()
+	env, fired := fleettest.Hooked(t, s.hook+"=hang")
+	must(t, f.Start(nodeName, env...))
+	fleettest.Apply(t, f, s.expand(s.route))
+	fleettest.AwaitFile(t, fired, deadline)
+
+	if s.viaBackup {
+		_, err := f.Ctl(t.Context(), "backup", "-o", s.path("backup"))
+		must(t, err)
+	}
+
+	f.Kill(nodeName)
+	if s.viaBackup {
+		must(t, os.RemoveAll(s.path(nodeName)))
+	}
+}
+
+// addInput appends records to the input. Records 41 to 60 repeat the keys of the first twenty.
+func (s *site) addInput(first, last int) {
+	var text strings.Builder
+	for id := first; id <= last; id++ {
+		key, kind := id%distinctKeys, []string{"even", "odd"}[id%2]
+		payload := fmt.Sprintf(`{"id":%d,"key":%d,"kind":%q,"price":%d.50,"note":"note-%d. \"é\"","to":{"city":"Graz"}}`, id, key, kind, id, id)
+		switch s.input {
+		case "in.db":
+			fmt.Fprintf(&text, "INSERT INTO source (id, payload) VALUES (%d, '%s');", id, payload)
+		case "in.csv":
+			if id == 1 {
+				text.WriteString("id,kind,note\n")
+			}
+
+			fmt.Fprintf(&text, "%d,%s,\"note-%d. \"\"é\"\"\"\n", id, kind, id)
+		default:
+			text.WriteString(payload + "\n")
+		}
+	}
+
+	if s.input == "in.db" {
+		harness.SQLiteExec(s.t, s.path(s.input), "CREATE TABLE IF NOT EXISTS source (id integer PRIMARY KEY, payload text, locked_until text);"+text.String())
+		return
+	}
+
+	file, err := os.OpenFile(s.path(cmp.Or(s.input, "in.jsonl")), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	must(s.t, err)
+	defer file.Close()
+
+	_, err = file.WriteString(text.String())
+	must(s.t, err)
+}
