@@ -15,7 +15,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// letterTime is the only content of an output that depends on when it was written.
+// letterTime matches when a dead letter was written.
 var letterTime = regexp.MustCompile(`(timestamp_ms":")\d+`)
 
 // results returns the files whose names begin with out, and the outputs in servers.
