@@ -1,7 +1,7 @@
 # mqb. The targets that people use:
 #   make demo    three nodes, a kill and a freeze, and a checker that counts every row
 #   make check   golangci-lint for changed packages, and the short tests: the loop while working
-#   make lint    golangci-lint, gosec and govulncheck
+#   make lint    golangci-lint, apidiff against the release, gosec and govulncheck
 #   make test    everything, with real servers; what CI runs
 #   make scenarios  each scenario of docs/scenarios.md by name, with its result
 #   make mutants    each guard taken out, one at a time, and the test that turns red
@@ -37,7 +37,7 @@ NEED_SERVERS = $$(grep -rlE "harness\.($$(sed -nE 's/^func ([A-Z]\w*)\(t testing
 
 GORELEASER := github.com/goreleaser/goreleaser/v2@v2.18.2
 
-.PHONY: release build check test scenarios mutants soak bench demo lint lint-code lint-security image up down clean
+.PHONY: release build check test scenarios mutants soak bench demo lint lint-code lint-api lint-security image up down clean
 
 build:
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/mqbd ./cmd/mqbctl
@@ -50,11 +50,15 @@ check:
 	$(if $(CHANGED),$(GOLANGCI) run $(CHANGED))
 	$(GO) test -short -p 4 $$($(GO) list ./... | grep -vE "/test/|$(NEED_SERVERS)")
 
-lint: lint-code lint-security
+lint: lint-code lint-api lint-security
 
 lint-code:
 	$(GOLANGCI) run
 	$(GO) vet -tags mqbhooks,mqbnofence ./checkpoint/... ./connectors/...
+
+# The test runs test/release/apidiff, and applies the exceptions of the release.
+lint-api:
+	$(GO) test -count 1 -run '^TestGoAPI$$' ./test/release
 
 # What gosec does not look for, and why; single lines have "#nosec RULE -- reason":
 #   G101  the URLs in help texts and examples have passwords on purpose

@@ -175,4 +175,18 @@ var mutants = []mutant{
 	{"access: one key proves a token", "internal/auth/token.go",
 		`!t.key.Equal(state.PeerCertificates[0].PublicKey)`, `false`,
 		"internal/auth", "TestBothEndsProveTheToken"},
+
+	// What was released.
+	{"release: a flag stays", "cmd/mqbd/options.go",
+		`fs.StringVar(&o.Routes, "routes",`, `new(pflag.FlagSet).StringVar(&o.Routes, "routes",`,
+		"test/release", "TestSurface"},
+	{"release: a default stays", "connectors/redisstreams/redisstreams.go",
+		`yaml:"block_ms" default:"5000"`, `yaml:"block_ms" default:"4000"`,
+		"test/release", "TestSurface"},
+	{"release: an exported function keeps its name", "route/schematest/schematest.go",
+		`func Validator(`, `func NewValidator(`,
+		"test/release", "TestGoAPI"},
+	{"release: message ids stay", "message/identity.go",
+		`xxh3.Hash128(id.AppendRecord(buf[:0], number))`, `xxh3.Hash128(id.AppendRecord(buf[:1], number))`,
+		"test/release", "TestStateOfTheReleaseContinuesToTheEnd/ec8e20a/node-raft"},
 }
