@@ -122,7 +122,7 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 // Partitions returns one partition: the column has one order.
 func (s *source) Partitions(context.Context) ([]connectors.Partition, error) {
 	partition := connectors.Partition{ID: s.cfg.Table, PartSource: s.cfg.Table}
-	if s.cfg.dialect() == dialectSQLite {
+	if s.cfg.dialect() == dialectSQLite && !s.spec.SharedStorage {
 		partition.Node = s.node
 	}
 

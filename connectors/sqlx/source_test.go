@@ -340,6 +340,29 @@ func TestValuesOfOtherDatabasesKeepTheirMeaning(t *testing.T) {
 	}
 }
 
+func TestAnyNodeMayReadSQLiteOnSharedStorage(t *testing.T) {
+	t.Parallel()
+	for _, keys := range []string{"cursor_column: id", "delete_after_read: true"} {
+		for shared, want := range map[bool]string{false: "n1", true: ""} {
+			text := fmt.Sprintf("input: {sqlx: {url: \"sqlite:///shared/t.db\", table: t, %s}}\nshared_storage: %t\n", keys, shared)
+			spec, err := route.DecodeRoute("orders", text, builtin.Registry())
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			source, err := builtin.Registry().Source(spec, connectors.Env{Node: "n1"})
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			t.Cleanup(func() { _ = source.Close() })
+			if partitions, err := source.Partitions(t.Context()); err != nil || len(partitions) != 1 || partitions[0].Node != want {
+				t.Errorf("%s%+v, %v; want one partition with the node %q", text, partitions, err, want)
+			}
+		}
+	}
+}
+
 func TestSelectQueryReplacesTheTable(t *testing.T) {
 	url := harness.Postgres(t).NewDatabase(t)
 	harness.PostgresExec(t, url, "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT i, i * i FROM generate_series(1, 9) i")
