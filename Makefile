@@ -6,6 +6,7 @@
 #   make scenarios  each scenario of docs/scenarios.md by name, with its result
 #   make mutants    each guard taken out, one at a time, and the test that turns red
 #   make soak    the cluster in simulation: new seeds for SECONDS=600; then 100,000 messages through each broker in a storm
+#   make pairs   the end of make soak: inputs and outputs in pairs, frozen and killed; writes docs/proven-pairs.md
 #   make bench   throughput, failover and fence cost, with their spread; BENCH=-peers beside other programs
 #   make release try goreleaser: archives in dist/, nothing is published
 #   make build   bin/mqbd and bin/mqbctl
@@ -37,7 +38,7 @@ NEED_SERVERS = $$(grep -rlE "harness\.($$(sed -nE 's/^func ([A-Z]\w*)\(t testing
 
 GORELEASER := github.com/goreleaser/goreleaser/v2@v2.18.2
 
-.PHONY: release build check test scenarios mutants soak bench demo lint lint-code lint-api lint-security image up down clean
+.PHONY: release build check test scenarios mutants soak pairs bench demo lint lint-code lint-api lint-security image up down clean
 
 build:
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/mqbd ./cmd/mqbctl
@@ -91,6 +92,11 @@ SECONDS ?= 600
 soak:
 	MQB_SIM_SECONDS=$(SECONDS) $(GO) test -count 1 -timeout 0 -run TestSeeds -v ./test/simulation
 	MQB_STORM_MESSAGES=100000 $(GO) test -count 1 -timeout 0 -p 1 -run InAStorm -v ./connectors/...
+	$(MAKE) pairs
+
+# The pairs mostly wait, so several run at once.
+pairs:
+	$(GO) test -count 1 -timeout 0 -parallel 6 -run 'TestPairsInAStorm/$(PAIRS)' -v ./test/pairs -all -write
 
 bench:
 	CGO_ENABLED=0 $(GO) run ./test/bench $(BENCH)

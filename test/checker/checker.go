@@ -59,7 +59,31 @@ func Parts(dir string, n int64) (Report, error) {
 		}
 	}
 
-	for id := int64(1); id <= n; id++ {
+	r.count(seen)
+	return r, nil
+}
+
+// IDs checks the ids that were read from an output. It expects 1..n in any order.
+func IDs(ids []int, n int) (Report, error) {
+	r := Report{Records: int64(len(ids))}
+	seen := make([]uint8, n+1)
+	for _, id := range ids {
+		if id < 1 || id > n {
+			return r, fmt.Errorf("id %d is not in 1..%d", id, n)
+		}
+
+		if seen[id] < 255 {
+			seen[id]++
+		}
+	}
+
+	r.count(seen)
+	return r, nil
+}
+
+// count adds the ids that were not seen exactly once.
+func (r *Report) count(seen []uint8) {
+	for id := 1; id < len(seen); id++ {
 		switch {
 		case seen[id] == 0:
 			r.Missing++
@@ -69,8 +93,6 @@ func Parts(dir string, n int64) (Report, error) {
 			r.addExample("id %d %d times", id, seen[id])
 		}
 	}
-
-	return r, nil
 }
 
 func (r *Report) readPart(path string, seen []uint8, partition string, last map[string]int64) error {

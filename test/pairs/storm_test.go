@@ -1,0 +1,314 @@
+package pairs
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/mqbridge/mqb/route"
+	"github.com/mqbridge/mqb/test/checker"
+	"github.com/mqbridge/mqb/test/fleet"
+	"github.com/mqbridge/mqb/test/fleet/fleettest"
+	"github.com/mqbridge/mqb/test/forms"
+)
+
+const (
+	// The input has firstRecords at the start, and gets runningRecords when the route runs. During each
+	// strike it gets strikeRecords.
+	firstRecords, runningRecords, strikeRecords = 400, 1600, 500
+	// pace is the records per second until the last strike. It leaves records for each strike.
+	pace = 40
+	// patience is longer than a queue hides the messages of a dead consumer.
+	patience = 3 * time.Minute
+
+	// coordinator is the node that has the only vote. It runs no route, and is never struck.
+	coordinator = "a"
+)
+
+// action is what a node does to itself at a hook.
+type action string
+
+const freeze, kill action = "stop", "kill"
+
+// strike freezes or kills the owner of the route when it passes a point.
+type strike struct {
+	action action
+	point  string
+	// locks is set if a frozen owner holds a lock that nobody can take away.
+	locks bool
+}
+
+func TestPairsInAStorm(t *testing.T) {
+	pairs := quickPairs
+	if *all {
+		pairs = slices.Concat(quickPairs, otherPairs)
+	}
+
+	for _, p := range pairs {
+		t.Run(p.name(), func(t *testing.T) {
+			t.Parallel()
+			result := newStorm(t, p).run()
+			t.Log(result)
+			if *write {
+				saveResult(t, result)
+			}
+		})
+	}
+}
+
+// storm is one pair under attack.
+type storm struct {
+	t      *testing.T
+	pair   pair
+	source source
+	sink   sink
+	fleet  *fleet.Fleet
+	// workers may own the route. If there is only one, it is its own successor.
+	workers []string
+	// orders is the directory of strikes to come, and struck the file that lists those that happened.
+	orders, struck string
+
+	fed    int // the input has got the ids 1 to fed
+	result result
+}
+
+func newStorm(t *testing.T, p pair) *storm {
+	s := &storm{t: t, pair: p, source: p.input.create(t), sink: p.output.create(t), workers: []string{"b", "c"}, orders: t.TempDir()}
+	s.struck = filepath.Join(s.orders, "struck")
+	if forms.Sink(s.sink.yaml).Repeat == route.RepeatByTruncation {
+		s.workers = s.workers[:1]
+	}
+
+	// The servers must be configured as the forms say.
+	s.result = result{input: p.input.title(), output: p.output.title(), claim: p.claim(t)}
+	if claim := forms.Claim(s.source.yaml, s.sink.yaml); claim != s.result.claim {
+		t.Fatalf("the route is %q, but its forms are %s", claim, s.result.claim)
+	}
+
+	s.fleet = fleettest.New(t, *tags)
+	s.fleet.Args = []string{"--voters", "1"}
+	s.fleet.Env = []string{
+		"MQB_HOOK_DIR=" + s.orders, "MQB_HOOK_FILE=" + s.struck,
+		"AWS_ACCESS_KEY_ID=test", "AWS_SECRET_ACCESS_KEY=test", "AWS_EC2_METADATA_DISABLED=true",
+	}
+	return s
+}
+
+func (s *storm) run() result {
+	strikes := s.pair.output.strikes
+	switch s.source.filling {
+	case atStart:
+		s.feed(firstRecords + runningRecords + len(strikes)*strikeRecords)
+	case always:
+		s.feed(firstRecords)
+	}
+
+	s.start()
+	s.feed(runningRecords)
+	if s.source.filling == whileRunning {
+		s.feed(firstRecords)
+	}
+
+	for i, strike := range strikes {
+		if s.source.twoPhases && i == len(strikes)/2 {
+			s.awaitMoreThan(firstRecords)
+		}
+
+		s.strike(strike)
+	}
+
+	s.finish()
+	return s.result
+}
+
+func (s *storm) start() {
+	for i, name := range append([]string{coordinator}, s.workers...) {
+		fleettest.Must(s.t, s.fleet.Start(name))
+		s.await(name+" is a member", func() error { return s.fleet.Active(s.t.Context(), i+1) })
+	}
+
+	s.apply(limiter(pace), 10)
+	s.awaitLease("the route runs", func(lease fleet.Lease) bool { return lease.State == "running" })
+}
+
+func limiter(perSecond int) string {
+	return fmt.Sprintf(", middlewares: [{limiter: {messages_per_second: %d}}]", perSecond)
+}
+
+func (s *storm) apply(middlewares string, batchSize int) {
+	fleettest.Apply(s.t, s.fleet, fmt.Sprintf(`routes:
+  r:
+    input: {%s%s}
+    output: {%s}
+    required_delivery: %s
+    batch_size: %d
+    shared_storage: %t
+    placement: {exclude: [%s]}
+%s`, s.source.yaml, middlewares, s.sink.yaml, s.result.claim, batchSize, len(s.workers) > 1, coordinator, s.sink.routeKeys))
+}
+
+// feed adds records to the input, if it can still take them.
+func (s *storm) feed(count int) {
+	if s.source.filling == endless || s.source.filling == atStart && s.fed > 0 {
+		return
+	}
+
+	ids := make([]int, count)
+	for i := range ids {
+		ids[i] = s.fed + 1 + i
+	}
+
+	s.source.add(ids)
+	s.fed += count
+}
+
+// strike hits the owner while records flow, and returns when they flow again.
+func (s *storm) strike(strike strike) {
+	s.awaitMoreThan(s.arrived())
+	victim := s.order(strike)
+	arrived := s.arrived()
+	s.t.Logf("%s: %s at %s, after %d of %d records", victim, strike.action, strike.point, arrived, s.fed)
+	if s.source.filling != endless && arrived >= s.fed {
+		s.t.Fatalf("no records were left at %s", strike.point)
+	}
+
+	s.feed(strikeRecords)
+	if strike.action == freeze {
+		s.outliveLease(victim, strike)
+		s.result.freezes++
+		return
+	}
+
+	<-s.fleet.Exited(victim)
+	if len(s.workers) > 1 {
+		s.awaitSuccessor(victim)
+	}
+
+	fleettest.Must(s.t, s.fleet.Start(victim))
+	s.await(victim+" is back", func() error { return s.fleet.Active(s.t.Context(), 1+len(s.workers)) })
+	s.result.kills++
+}
+
+// order returns the node that a strike has hit.
+func (s *storm) order(strike strike) (victim string) {
+	fleettest.Write(s.t, s.orders, strike.point+"="+string(strike.action), "")
+	s.await("the owner passes "+strike.point, func() error {
+		text, err := os.ReadFile(s.struck)
+		for _, name := range s.workers {
+			if string(text) == strike.point+" "+strconv.Itoa(s.fleet.Pid(name))+"\n" {
+				victim = name
+				return os.Remove(s.struck)
+			}
+		}
+
+		return errors.Join(err, fmt.Errorf("struck: %q", text))
+	})
+	return victim
+}
+
+// outliveLease leaves the owner frozen until it has lost the route. Then it wakes it as a zombie.
+func (s *storm) outliveLease(zombie string, strike strike) {
+	if len(s.workers) > 1 && !strike.locks {
+		s.awaitSuccessor(zombie)
+	} else {
+		s.await("the lease of "+zombie+" has ended", func() error { return s.fleet.Active(s.t.Context(), len(s.workers)) })
+	}
+
+	// The zombie continues its write at once. It is a member again when it has a new lease.
+	s.fleet.Thaw(zombie)
+	s.await(zombie+" is back", func() error { return s.fleet.Active(s.t.Context(), 1+len(s.workers)) })
+}
+
+// awaitSuccessor waits until another node has written new records.
+func (s *storm) awaitSuccessor(victim string) {
+	s.awaitLease("the route has left "+victim, func(lease fleet.Lease) bool { return lease.State == "running" && lease.Owner != victim })
+	s.awaitMoreThan(s.arrived())
+}
+
+// finish lets the remaining records pass at full speed, stops the nodes and counts.
+func (s *storm) finish() {
+	s.awaitMoreThan(s.arrived())
+	if s.source.filling == endless {
+		s.fed = s.arrived() + runningRecords
+		s.apply(limiter(20*pace), 100)
+	} else {
+		s.apply("", 100)
+	}
+
+	// If records are lost, this runs out of time, and the count says how many.
+	settled := fleet.Eventually(s.t.Context(), patience, func() error {
+		if arrived := s.arrived(); arrived < s.fed {
+			return fmt.Errorf("%d of %d records have arrived", arrived, s.fed)
+		}
+
+		// A message that is still in its queue would be delivered again.
+		if s.source.unsettled != nil && s.source.unsettled() > 0 {
+			return errors.New("the queue is not empty")
+		}
+
+		return nil
+	})
+
+	// The workers need the coordinator to hand over the route.
+	for _, name := range s.workers {
+		s.fleet.Terminate(name)
+	}
+
+	for _, name := range s.workers {
+		<-s.fleet.Exited(name)
+	}
+
+	ids := s.sink.read()
+	if s.source.filling == endless {
+		for i := range ids {
+			ids[i]++
+			s.fed = max(s.fed, ids[i])
+		}
+	}
+
+	report, err := checker.IDs(ids, s.fed)
+	fleettest.Must(s.t, err)
+	s.result.records, s.result.lost, s.result.doubled = s.fed, int(report.Missing), int(report.Doubled)
+	if !report.OK() {
+		s.t.Error(report)
+	} else if settled != nil {
+		s.t.Fatal(settled)
+	}
+}
+
+// arrived returns how many different records the output has.
+func (s *storm) arrived() int {
+	if s.sink.count != nil {
+		return s.sink.count()
+	}
+
+	return len(slices.Compact(slices.Sorted(slices.Values(s.sink.read()))))
+}
+
+func (s *storm) awaitMoreThan(count int) {
+	s.t.Helper()
+	s.await("records flow", func() error {
+		if arrived := s.arrived(); arrived <= count {
+			return fmt.Errorf("%d of %d have arrived, want more than %d", arrived, s.fed, count)
+		}
+
+		return nil
+	})
+}
+
+func (s *storm) awaitLease(what string, ok func(fleet.Lease) bool) {
+	s.t.Helper()
+	fleettest.Must(s.t, s.fleet.Until(s.t.Context(), patience, what, func(leases fleet.Leases) bool { return slices.ContainsFunc(leases, ok) }))
+}
+
+func (s *storm) await(what string, check func() error) {
+	s.t.Helper()
+	if err := fleet.Eventually(s.t.Context(), patience, check); err != nil {
+		s.t.Fatalf("waiting until %s: %v", what, err)
+	}
+}
