@@ -2,20 +2,19 @@ package builtin_test
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/route"
+	"github.com/mqbridge/mqb/test/forms"
 )
 
 // inputs and outputs are the examples of all endpoints.
 var (
-	inputs  = examplesOf(func(t route.EndpointType) []route.Example { return t.Inputs })
-	outputs = examplesOf(func(t route.EndpointType) []route.Example { return t.Outputs })
+	inputs  = examplesOf(forms.Inputs())
+	outputs = examplesOf(forms.Outputs())
 	letters = []struct {
 		endpoint
 		sameSystem, elsewhere route.Guarantee // of its leg, with an input that resumes
@@ -36,21 +35,9 @@ var (
 
 type endpoint struct{ name, yaml string }
 
-func examplesOf(side func(route.EndpointType) []route.Example) (out []endpoint) {
-	for _, name := range builtin.Registry().EndpointNames() {
-		t, _ := builtin.Registry().Endpoint(name)
-		if _, composed := t.NewConfig().(route.Composed); composed {
-			continue // its legs decide
-		}
-
-		for _, example := range side(t) {
-			title := "`" + name + "`"
-			if example.Title != "" {
-				title += ", " + example.Title
-			}
-
-			out = append(out, endpoint{title, example.YAML})
-		}
+func examplesOf(list []forms.Form) (out []endpoint) {
+	for _, form := range list {
+		out = append(out, endpoint{form.Name(), form.YAML})
 	}
 
 	return out
@@ -88,28 +75,8 @@ func with(middlewares ...string) string {
 	return ", middlewares: [" + strings.Join(middlewares, ", ") + "]"
 }
 
-// The page's tables match what Infer returns for each pair. The middlewares tested here don't change the result.
-func TestThePageOfGuaranteesPromisesNoMoreThanEachCombination(t *testing.T) {
+func TestPlainMiddlewaresChangeNoGuarantee(t *testing.T) {
 	t.Parallel()
-	page := filepath.Join("..", "..", "docs", "guarantees.md")
-	text, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	const begin, end = "<!-- generated from the endpoints -->\n", "<!-- end -->\n"
-	before, rest, _ := strings.Cut(string(text), begin)
-	got, after, found := strings.Cut(rest, end)
-	if want := guaranteeTables(t); got != want {
-		if *update {
-			if err := os.WriteFile(page, []byte(before+begin+want+end+after), 0o644); err != nil {
-				t.Fatal(err)
-			}
-		} else {
-			t.Errorf("%s is not current: run go generate ./connectors/builtin (markers found: %v)", page, found)
-		}
-	}
-
 	for _, in := range inputsToCombine() {
 		for _, out := range outputs {
 			if refused(in, out) {
@@ -134,100 +101,6 @@ func TestThePageOfGuaranteesPromisesNoMoreThanEachCombination(t *testing.T) {
 			}
 		}
 	}
-}
-
-// guaranteeTables rates each pair of examples. Endpoints with the same ratings share a row or a
-// column.
-func guaranteeTables(t *testing.T) string {
-	cells := func(in endpoint) (row []string) {
-		for _, out := range outputs {
-			cell := "refused"
-			if !refused(in, out) {
-				cell = string(inferred(t, in.yaml, out.yaml, "").Guarantee)
-			}
-
-			row = append(row, cell)
-		}
-
-		return row
-	}
-
-	group := func(names *[]string, list *[][]string, name string, ratings []string) {
-		for i := range *list {
-			if slices.Equal((*list)[i], ratings) {
-				(*names)[i] += "; " + name
-				return
-			}
-		}
-
-		*names, *list = append(*names, name), append(*list, ratings)
-	}
-
-	var rowNames, columnNames []string
-	var rows, columns [][]string
-	for _, in := range inputs {
-		group(&rowNames, &rows, in.name, cells(in))
-	}
-
-	for i, out := range outputs {
-		column := make([]string, len(rows))
-		for r := range rows {
-			column[r] = rows[r][i]
-		}
-
-		group(&columnNames, &columns, out.name, column)
-	}
-
-	var b strings.Builder
-	fmt.Fprintf(&b, "| Input | → %s |\n|%s\n", strings.Join(columnNames, " | → "), strings.Repeat("---|", len(columns)+1))
-	for r, name := range rowNames {
-		fmt.Fprintf(&b, "| %s |", name)
-		for _, column := range columns {
-			fmt.Fprintf(&b, " %s |", column[r])
-		}
-
-		b.WriteString("\n")
-	}
-
-	return b.String() + "\n" + endpointTables(t)
-}
-
-// endpointTables says how each endpoint resumes, and what becomes of a repeated write.
-func endpointTables(t *testing.T) string {
-	resumes := map[route.Resume]string{route.ResumeNever: "no", route.ResumeByRedelivery: "it delivers unsettled records again", route.ResumeAtPosition: "at its position"}
-	repeats := map[route.Repeat]string{route.RepeatDuplicates: "a duplicate", route.RepeatByKey: "recognized by a key", route.RepeatByTruncation: "cut off first",
-		route.RepeatByName: "recognized by its name", route.RepeatByTransaction: "never happens: one transaction with the position"}
-	runsOn := map[route.Locality]string{route.Shared: "any node", route.NodeLocal: "the node that has it", route.EveryNode: "every node has its own"}
-	var b strings.Builder
-	b.WriteString("| Input | Resumes after a crash | Runs on |\n|---|---|---|\n")
-	for _, in := range inputs {
-		spec, err := route.DecodeRoute("r", "input: {"+in.yaml+"}\n", builtin.Registry())
-		if err != nil {
-			t.Fatal(err)
-		}
-
-		endpoint, _ := builtin.Registry().Endpoint(spec.Input.Type)
-		source := endpoint.Source(spec.Input.Config)
-		fmt.Fprintf(&b, "| %s | %s | %s |\n", in.name, resumes[source.Resume], runsOn[source.Locality])
-	}
-
-	b.WriteString("\n| Output | A repeated write is | Why |\n|---|---|---|\n")
-	for _, out := range outputs {
-		spec, err := route.DecodeRoute("r", "input: {static: x}\noutput: {"+out.yaml+"}\n", builtin.Registry())
-		if err != nil {
-			t.Fatal(err)
-		}
-
-		sink := route.OutputCapabilities(spec, builtin.Registry())
-		repeat := repeats[sink.Repeat]
-		if sink.Discards {
-			repeat = "discarded"
-		}
-
-		fmt.Fprintf(&b, "| %s | %s | %s |\n", out.name, repeat, sink.Why)
-	}
-
-	return b.String()
 }
 
 // A route with a dlq is as good as its weaker leg, and drops nothing that it promises.
