@@ -118,12 +118,17 @@ func (r *Registry) OpenReader(ctx context.Context, spec *route.Spec, source Sour
 		return nil, err
 	}
 
-	if err := r.endpoints[spec.Input.Type].DeclaredInput(spec.Input.Config).Check(Opened{Reader: reader}); err != nil {
+	if err := r.DeclaredInput(spec).Check(Opened{Reader: reader}); err != nil {
 		_ = reader.Close()
 		return nil, err
 	}
 
 	return reader, nil
+}
+
+// DeclaredInput returns what the input of a route declares.
+func (r *Registry) DeclaredInput(spec *route.Spec) Declared {
+	return r.endpoints[spec.Input.Type].DeclaredInput(spec.Input.Config)
 }
 
 // DeclaredOutput returns what an output of a route declares.

@@ -4,11 +4,12 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/route"
 )
 
 func bufferType() connectors.MiddlewareType {
 	t := connectors.MiddlewareType{
-		MiddlewareType: writeRuleType("buffer", func() any { return new(BufferConfig) }),
+		MiddlewareType: writeRuleType("buffer", route.MiddlewareCapabilities{OnDLQ: true}, func() any { return new(BufferConfig) }),
 		ConfigureWrites: func(config any, s *connectors.WritePolicy) {
 			c := config.(*BufferConfig)
 			s.Buffer = &connectors.Buffer{Messages: c.MaxMessages, Delay: c.MaxDelay}

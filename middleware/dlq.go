@@ -1,7 +1,6 @@
 package middleware
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -10,7 +9,7 @@ import (
 
 func dlqType() connectors.MiddlewareType {
 	return connectors.MiddlewareType{
-		MiddlewareType:  writeRuleType("dlq", func() any { return new(DLQConfig) }),
+		MiddlewareType:  writeRuleType("dlq", route.MiddlewareCapabilities{}, func() any { return new(DLQConfig) }),
 		ConfigureWrites: func(config any, s *connectors.WritePolicy) { s.DeadLetters = config.(*DLQConfig).DeadLetters() },
 	}
 }
@@ -23,17 +22,22 @@ type DLQConfig struct {
 // DeadLetters implements route.DeadLetterer.
 func (c *DLQConfig) DeadLetters() *route.Endpoint { return &c.Endpoint }
 
-// Middlewares of a dlq's endpoint. Those with a state are missing, since a letter may be written twice.
-var (
-	letterSteps      = []string{"compression", "delay", "encryption", "filter", "limiter", "transform"}
-	letterWriteRules = []string{"buffer", "metrics", "retry", "timeout"}
-)
+// letterSteps lists the middlewares of this package that process the letters of a dlq.
+func letterSteps() (names []string) {
+	for _, t := range Types() {
+		if c := t.Capabilities(t.NewConfig()); c.OnDLQ && !c.WriteRule {
+			names = append(names, t.Name)
+		}
+	}
+
+	return names
+}
 
 // Validate checks the configuration.
 func (c *DLQConfig) Validate(route.Side) (errs []error) {
 	for _, m := range c.Endpoint.Middlewares {
-		if !slices.Contains(letterSteps, m.Type) && !slices.Contains(letterWriteRules, m.Type) {
-			errs = append(errs, &route.ConfigError{Field: "endpoint", Msg: m.Type + " cannot process dead letters", Hint: "use one of " + strings.Join(letterSteps, ", ")})
+		if !m.Capabilities().OnDLQ {
+			errs = append(errs, &route.ConfigError{Field: "endpoint", Msg: m.Type + " cannot process dead letters", Hint: "use one of " + strings.Join(letterSteps(), ", ")})
 		}
 	}
 
@@ -47,7 +51,7 @@ func (c *DLQConfig) Remarks(route.Side) (remarks []string) {
 	}
 
 	for _, m := range c.Endpoint.Middlewares {
-		if slices.Contains(letterWriteRules, m.Type) {
+		if m.Capabilities().WriteRule {
 			remarks = append(remarks, m.Type+" has no effect on a dlq: the route retries until its dead letters are stored")
 		}
 	}
@@ -59,5 +63,5 @@ func (c *DLQConfig) Remarks(route.Side) (remarks []string) {
 func (*DLQConfig) Summary() string {
 	return "Sends records that cannot be read, transformed or written to another output, and sets `on_error: dlq`. The position moves past a record only after its dead letter is stored. Connection errors do not create dead letters: the route retries until the system is back.\n\n" +
 		"A dead letter has the payload and metadata of the record, and the reason in `mqb.dlq.error`. `mqb.dlq.route`, `.partition`, `.ordinal` and `.place` say where it came from. Its `mqb.id` stays the same if it is sent again, so you can remove duplicates. As in mq-bridge, it also has `mq_bridge.dlq.error`, `.route` and `.timestamp_ms`.\n\n" +
-		"The endpoint may have its own middlewares: `" + strings.Join(letterSteps, "`, `") + "`. If one of them refuses a dead letter, the route stops before that record. Letters that a `filter` removes still count as dead-lettered."
+		"The endpoint may have its own middlewares: `" + strings.Join(letterSteps(), "`, `") + "`. If one of them refuses a dead letter, the route stops before that record. Letters that a `filter` removes still count as dead-lettered."
 }

@@ -6,7 +6,7 @@ import (
 )
 
 func metricsType() connectors.MiddlewareType {
-	t := writeRuleType("metrics", func() any { return new(MetricsConfig) })
+	t := writeRuleType("metrics", route.MiddlewareCapabilities{OnDLQ: true}, func() any { return new(MetricsConfig) })
 	t.Input = true
 	return connectors.MiddlewareType{
 		MiddlewareType: t,

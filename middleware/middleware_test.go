@@ -68,7 +68,26 @@ func stageOn(t testing.TB, side, text, onError string) connectors.Stage {
 		t.Fatalf("%d middlewares, %v", len(stages), err)
 	}
 
-	return stages[0]
+	m := append(spec.Input.Middlewares, spec.Output.Middlewares...)[0]
+	return declaredStage{stages[0], t, connectors.Declared{Type: m.Type, Middleware: m.Capabilities()}}
+}
+
+// declaredStage checks each middleware against what its type declares.
+type declaredStage struct {
+	connectors.Stage
+	t        testing.TB
+	declared connectors.Declared
+}
+
+func (s declaredStage) Open(ctx context.Context, claim connectors.Claim) (connectors.Middleware, error) {
+	m, err := s.Stage.Open(ctx, claim)
+	if err == nil {
+		if err := s.declared.CheckExactly(connectors.Opened{Middleware: m}); err != nil {
+			s.t.Error(err)
+		}
+	}
+
+	return m, err
 }
 
 func refused(t *testing.T, side, text string) string {

@@ -6,7 +6,7 @@ import (
 )
 
 func otelType() connectors.MiddlewareType {
-	t := writeRuleType("otel", func() any { return new(OtelConfig) })
+	t := writeRuleType("otel", route.MiddlewareCapabilities{}, func() any { return new(OtelConfig) })
 	t.Input = true
 	return connectors.MiddlewareType{MiddlewareType: t, ConfigureWrites: func(any, *connectors.WritePolicy) {}}
 }

@@ -8,12 +8,8 @@ import (
 )
 
 func retryType() connectors.MiddlewareType {
-	t := writeRuleType("retry", func() any { return new(RetryConfig) })
-	t.Capabilities = func(any) route.MiddlewareCapabilities {
-		return route.MiddlewareCapabilities{Shape: route.ShapeMap, ReplaySame: true, PlainWrites: true, WriteRule: true}
-	}
 	return connectors.MiddlewareType{
-		MiddlewareType: t,
+		MiddlewareType: writeRuleType("retry", route.MiddlewareCapabilities{OnDLQ: true, PlainWrites: true}, func() any { return new(RetryConfig) }),
 		ConfigureWrites: func(config any, s *connectors.WritePolicy) {
 			c := config.(*RetryConfig)
 			s.Retry = &connectors.Retry{Attempts: c.MaxAttempts, Initial: c.InitialInterval, Max: c.MaxInterval, Multiplier: c.Multiplier}
@@ -37,11 +33,10 @@ func (*RetryConfig) Summary() string {
 
 // writeRuleType describes a middleware that controls writes and does not process
 // messages.
-func writeRuleType(name string, config func() any) route.MiddlewareType {
+func writeRuleType(name string, capabilities route.MiddlewareCapabilities, config func() any) route.MiddlewareType {
+	capabilities.Shape, capabilities.ReplaySame, capabilities.WriteRule = route.ShapeMap, true, true
 	return route.MiddlewareType{
 		Name: name, NewConfig: config, Output: true,
-		Capabilities: func(any) route.MiddlewareCapabilities {
-			return route.MiddlewareCapabilities{Shape: route.ShapeMap, ReplaySame: true, WriteRule: true}
-		},
+		Capabilities: func(any) route.MiddlewareCapabilities { return capabilities },
 	}
 }

@@ -4,11 +4,12 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/route"
 )
 
 func timeoutType() connectors.MiddlewareType {
 	return connectors.MiddlewareType{
-		MiddlewareType: writeRuleType("timeout", func() any { return new(TimeoutConfig) }),
+		MiddlewareType: writeRuleType("timeout", route.MiddlewareCapabilities{OnDLQ: true}, func() any { return new(TimeoutConfig) }),
 		ConfigureWrites: func(config any, s *connectors.WritePolicy) {
 			d := config.(*TimeoutConfig).Timeout
 			if s.Retry != nil { // listed after retry

@@ -143,7 +143,7 @@ func makeResponse(at, response *entry) *node {
 		}
 	}
 
-	return makeMapping(at, "static", &entry{value: body})
+	return makeMapping(at, responseShorthand, &entry{value: body})
 }
 
 // resolveReference replaces {ref: name} by the publisher of this name. The middlewares of

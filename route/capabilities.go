@@ -115,6 +115,8 @@ type SinkCapabilities struct {
 	// OneWriter: its target, such as a path, takes only one writer. Cases of a switch with
 	// equal settings share it.
 	OneWriter bool
+	// Transient: it stores no records, so a copy may start again from the beginning without asking.
+	Transient bool
 	// Discards: all records are discarded (null), so every guarantee holds.
 	Discards bool
 	// Window limits the time in which duplicates are detected, "" if there is no limit.

@@ -108,9 +108,9 @@ func nameBranch(branches []Branch, i int) string {
 	return name
 }
 
-// onlyDiscards reports whether the branch is a null without a name and middlewares.
+// onlyDiscards reports whether the branch discards all messages, and has no name and no middlewares.
 func (b Branch) onlyDiscards() bool {
-	return b.Endpoint.Type == "null" && b.Name == "" && b.Endpoint.Name == "" && len(b.Endpoint.Middlewares) == 0
+	return b.Endpoint.sink.Discards && b.Name == "" && b.Endpoint.Name == "" && len(b.Endpoint.Middlewares) == 0
 }
 
 // Fingerprint is a hash of the endpoint without its secrets, middlewares and name.
@@ -356,9 +356,8 @@ func (c *SwitchConfig) Branches() []Branch {
 // sharesOutput reports whether two rules of a switch have equal outputs that cannot be separate
 // legs. A path has only one writer, and legs without a name are named after their settings.
 func (b Branch) sharesOutput(other Branch) bool {
-	hasPath := b.Endpoint.Type == "file" || b.Endpoint.Type == "object_store"
 	isUnnamed := b.Name == "" && other.Name == "" && !b.onlyDiscards()
-	return (hasPath || isUnnamed) && b.Endpoint.source != nil && b.Endpoint.source.equals(other.Endpoint.source)
+	return (b.Endpoint.sink.OneWriter || isUnnamed) && b.Endpoint.source != nil && b.Endpoint.source.equals(other.Endpoint.source)
 }
 
 // Choose implements Chooser.

@@ -87,6 +87,8 @@ type decoder struct {
 	copiedNodes int
 	// strict: endpoints of URIs refuse records that don't match their columns.
 	strict bool
+	// inDeadLetters: the URI is that of Copy.DeadLetters.
+	inDeadLetters bool
 	// withoutValue has the places, as line and column, whose variable is not set.
 	withoutValue map[[2]int]bool
 }
@@ -378,11 +380,7 @@ func (d *decoder) refuseLoop(spec *Spec, leg OutputLeg, output *entry) {
 		return
 	}
 
-	hint := "write to another place"
-	if leg.Endpoint.Type == "file" {
-		hint = "write to another file, or change the pattern of the input so that it does not match this one"
-	}
-
+	const hint = "write to another place, or change the input so that it does not match this one"
 	if in.Reads(leg.Endpoint.Config) {
 		d.failAt(output.line, output.col, "output", "the input reads this output, so the route would never end", hint)
 	}
@@ -451,8 +449,8 @@ func (d *decoder) liftCheckpointStore(route, input *node) {
 			continue
 		}
 
-		if (e.key == "sequence" || e.key == "postgres_cdc") && strings.HasPrefix(own.value.text, "/") {
-			own.value.text = "file://" + own.value.text // elsewhere, it would name a table of the source
+		if t, _ := d.types.Endpoint(e.key); t.StoreIsPath && strings.HasPrefix(own.value.text, "/") {
+			own.value.text = "file://" + own.value.text
 		}
 
 		theirs := route.findEntry("checkpoint_store")
@@ -539,7 +537,7 @@ func (d *decoder) decodeEndpoint(n *node, side Side, path string) Endpoint {
 		}
 
 		_, known := d.types.Endpoint(e.key)
-		known = known || slices.Contains(dialectEndpoints, e.key)
+		known = known || slices.Contains(unbuiltEndpoints, e.key)
 		switch {
 		case ep == nil && (known || len(n.entries) == siblings+1):
 			ep = e
@@ -588,20 +586,15 @@ func (d *decoder) endpointConfig(e *entry, side Side, path string) Endpoint {
 	path = joinPath(path, e.key)
 	t, ok := d.types.Endpoint(e.key)
 	switch {
-	case !ok && slices.Contains(dialectEndpoints, e.key):
+	case !ok && slices.Contains(unbuiltEndpoints, e.key):
 		d.failAt(e.line, e.col, path, fmt.Sprintf("endpoint %q is not built yet", e.key), "built are "+strings.Join(d.endpointNames(side), ", "))
 		return out
 	case !ok:
 		names := d.endpointNames(side)
-		d.failAt(e.line, e.col, path, "unknown endpoint", cmp.Or(didYouMean(e.key, append(names, dialectEndpoints...)), "one of "+strings.Join(names, ", ")))
+		d.failAt(e.line, e.col, path, "unknown endpoint", cmp.Or(didYouMean(e.key, append(names, unbuiltEndpoints...)), "one of "+strings.Join(names, ", ")))
 		return out
 	case side == Input && t.Source == nil, side == Output && t.Sink == nil:
-		msg := fmt.Sprintf("%q cannot be an %s", e.key, side)
-		if only, ok := oneSided[e.key]; slices.Contains(dialectEndpoints, e.key) && (!ok || only == side) {
-			msg = fmt.Sprintf("%q as an %s is not built yet", e.key, side)
-		}
-
-		d.failAt(e.line, e.col, path, msg, "one of "+strings.Join(d.endpointNames(side), ", "))
+		d.failAt(e.line, e.col, path, fmt.Sprintf("%q cannot be an %s", e.key, side), "one of "+strings.Join(d.endpointNames(side), ", "))
 		return out
 	}
 
@@ -678,11 +671,8 @@ func (n *node) numberedToList() {
 func (d *decoder) middlewareConfig(e *entry, side Side, path string) (Middleware, bool) {
 	t, ok := d.types.Middleware(e.key)
 	switch {
-	case !ok && slices.Contains(dialectMiddlewares, e.key):
-		d.failAt(e.line, e.col, path, fmt.Sprintf("middleware %q is not built yet", e.key), "built are "+strings.Join(d.types.MiddlewareNames(), ", "))
-		return Middleware{}, false
 	case !ok:
-		d.failAt(e.line, e.col, path, "unknown middleware", cmp.Or(didYouMean(e.key, append(d.types.MiddlewareNames(), dialectMiddlewares...)),
+		d.failAt(e.line, e.col, path, "unknown middleware", cmp.Or(didYouMean(e.key, d.types.MiddlewareNames()),
 			"one of "+strings.Join(d.types.MiddlewareNames(), ", ")))
 		return Middleware{}, false
 	case side == Input && !t.Input, side == Output && !t.Output:

@@ -52,7 +52,7 @@ func routePage(types Types) string {
 		p.row(fmt.Sprintf("[`%s`](connectors/%[1]s.md)", name), sidesText(t.Source != nil, t.Sink != nil))
 	}
 
-	p.writeUnsupported("Endpoints", missingNames(dialectEndpoints, types.EndpointNames()))
+	p.writeUnsupported("Endpoints", missingNames(unbuiltEndpoints, types.EndpointNames()))
 	return p.b.String()
 }
 
@@ -66,7 +66,6 @@ func middlewarePage(types Types) string {
 		p.writeConfig(name, t.NewConfig(), t.Reserved)
 	}
 
-	p.writeUnsupported("Middlewares", missingNames(dialectMiddlewares, types.MiddlewareNames()))
 	return p.b.String()
 }
 

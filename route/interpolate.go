@@ -20,7 +20,7 @@ func expandText(s string, env LookupEnv) (out string, used bool, err error) {
 }
 
 // expressionKeys are the keys whose values are expressions.
-var expressionKeys = []string{"expression", "filter", "if", "output"}
+var expressionKeys = []string{"expression", filterShorthand, "if", "output"}
 
 // expandValue is expandText for the value of a key. Between the backticks of an expression, ${name}
 // is a field of the message, even if a variable has that name.

@@ -65,28 +65,8 @@ var applicationKeys = []string{
 	"metrics_addr", "plugins", "presets", "publishers", "ui_addr",
 }
 
-// dialectEndpoints and dialectMiddlewares are all types of mq-bridge. Types that this
-// binary lacks are reported as not supported yet.
-var (
-	dialectEndpoints = []string{
-		"amqp", "aws", "clickhouse", "custom", "dir_spool", "elasticsearch", "fanout", "file", "grpc", "http",
-		"http_bulk", "ibmmq", "kafka", "meilisearch", "memory", "mongodb", "mqtt", "nats", "null", "object_store",
-		"openai_chat", "openai_embeddings", "postgres_cdc", "pulsar", "qdrant", "reader", "redis_streams", "request", "response", "sequence",
-		"sled", "sqlx", "static", "stream_buffer", "switch", "typesense", "websocket", "zeromq",
-	}
-	dialectMiddlewares = []string{
-		"aggregate", "buffer", "compression", "cookie_jar", "deduplication", "delay", "dlq", "encryption",
-		"filter", "id", "limiter", "lookup", "metrics", "otel", "pack", "parallel", "random_panic", "retry", "timeout",
-		"transform", "unpack", "weak_join",
-	}
-)
-
-// oneSided lists the endpoints of mq-bridge that are only an input or only an output. All others are both.
-var oneSided = map[string]Side{
-	"fanout": Output, "null": Output, "reader": Output, "request": Output, "response": Output, "switch": Output,
-	"elasticsearch": Output, "meilisearch": Output, "openai_chat": Output, "openai_embeddings": Output, "qdrant": Output, "typesense": Output,
-	"postgres_cdc": Input, "sequence": Input,
-}
+// unbuiltEndpoints are the endpoints of mq-bridge that mqb lacks. A program may add its own under such a name.
+var unbuiltEndpoints = []string{"custom", "dir_spool", "pulsar", "sled"}
 
 func (k *routeKeys) toSpec() *Spec {
 	return &Spec{

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
-	"path"
 	"reflect"
 	"regexp"
 	"slices"
@@ -53,9 +52,8 @@ func (c Copy) Spec(types Types) (*Spec, error) {
 	source, destination := d.addOrigin(sourceName), d.addOrigin(destinationName)
 	flags := d.addOrigin("copy")
 	input, output := d.parseURI(c.Source, Input, source), d.parseURI(c.Destination, Output, destination)
-	d.strict = false // not for the dlq
 	if c.Filter != "" {
-		prependMiddleware(input, mappingOf("filter", textNode(c.Filter, d.addOrigin("--filter"))))
+		prependMiddleware(input, mappingOf(filterShorthand, textNode(c.Filter, d.addOrigin("--filter"))))
 	}
 
 	if c.DeadLetters != "" {
@@ -84,41 +82,11 @@ func (c Copy) Spec(types Types) (*Spec, error) {
 	return d.routes[0], nil
 }
 
-// refuseMismatch sets on_mismatch: fail for endpoints with columns, unless the URI sets
-// it.
-func (d *decoder) refuseMismatch(endpoint *node) {
-	set := func(config *node, key string) {
-		if config.kind == mappingNode && config.findEntry("on_mismatch") == nil {
-			d.setParameter(config, key, "fail", config.line)
-		}
-	}
-	if e := endpoint.findEntry("sqlx"); e != nil && e.value.findEntry("columns") != nil {
-		set(e.value, "on_mismatch")
-	}
-
-	e := endpoint.findEntry("file")
-	if e == nil {
-		return
-	}
-
-	if format := e.value.findEntry("format"); format != nil && format.value.text == "csv" {
-		if csv := e.value.findEntry("csv"); csv == nil || csv.value.kind == mappingNode && csv.value.findEntry("on_mismatch") == nil {
-			set(e.value, "csv.on_mismatch")
-		}
-	}
-}
-
 // deadLetters puts a dlq before the other middlewares of an output.
 func (d *decoder) deadLetters(output *node, uri string) {
-	line := d.addOrigin(lettersName)
-	endpoint := d.parseURI(uri, Output, line)
-	if e := endpoint.findEntry("file"); e != nil && !strings.Contains(uri, "format=") {
-		if f := e.value.findEntry("format"); f != nil && f.value.text == "raw" {
-			f.value.text = "json"
-		}
-	}
-
-	prependMiddleware(output, mappingOf("dlq", mappingOf("endpoint", endpoint)))
+	d.strict, d.inDeadLetters = false, true
+	endpoint := d.parseURI(uri, Output, d.addOrigin(lettersName))
+	prependMiddleware(output, mappingOf(dlqShorthand, mappingOf("endpoint", endpoint)))
 }
 
 // textNode returns text from a URI or a flag, which has no quotes to tell its type.
@@ -145,14 +113,6 @@ func prependMiddleware(endpoint, middleware *node) {
 	list.items = slices.Insert(list.items, 0, middleware)
 }
 
-// plannedSchemes are the schemes of endpoints that aren't built yet, where they differ
-// from the endpoint's name.
-var plannedSchemes = map[string]string{
-	"amqps": "amqp", "az": "object_store", "cdc": "postgres_cdc", "gs": "object_store", "https": "http",
-	"mongodb+srv": "mongodb", "mqtts": "mqtt", "postgres-cdc": "postgres_cdc", "redis": "redis_streams",
-	"rediss": "redis_streams", "s3": "object_store", "ws": "websocket", "wss": "websocket",
-}
-
 // schemesOf lists the URI schemes of the built endpoints, with the endpoint of each.
 func schemesOf(types Types) map[string]schemeType {
 	out := map[string]schemeType{}
@@ -176,9 +136,6 @@ type schemeType struct {
 	uri      URI
 }
 
-// nested are endpoints made of other endpoints.
-var nested = []string{"fanout", "reader", "request", "sequence", "switch"}
-
 var (
 	schemePattern = regexp.MustCompile(`^([A-Za-z][A-Za-z0-9+._-]*):`)
 	// A bar starts a middleware only if a complete name follows, so that expressions can contain bars.
@@ -196,9 +153,6 @@ func (d *decoder) parseURI(text string, side Side, line int) *node {
 	text, stages := splitMiddlewares(text)
 	if e, ok := d.uriEndpoint(text, side, line); ok {
 		out.entries = append(out.entries, e)
-		if d.strict {
-			d.refuseMismatch(out)
-		}
 	}
 
 	if len(stages) > 0 {
@@ -285,8 +239,14 @@ func (d *decoder) uriEndpoint(text string, side Side, line int) (entry, bool) {
 			d.setParameter(config, key, value, line)
 		}
 	}
+	schemes := schemesOf(d.types)
 	m := schemePattern.FindStringSubmatch(text)
 	if m == nil {
+		s, ok := schemes[pathScheme]
+		if !ok {
+			return refuse("no endpoint takes a path", "use a URI with one of the schemes "+strings.Join(slices.Sorted(maps.Keys(schemes)), ", "))
+		}
+
 		// A path without decoding, up to the query. Write %3F for a ? in a glob, as in
 		// file: URIs.
 		path, query, _ := strings.Cut(text, "?")
@@ -295,8 +255,7 @@ func (d *decoder) uriEndpoint(text string, side Side, line int) (entry, bool) {
 		}
 
 		config.entries = append(config.entries, entry{key: "path", line: line, value: textNode(d.expandVariables(path, line), line)})
-		d.guessFormat(config, side, line)
-		return entry{key: "file", line: line, value: config}, true
+		return d.completeURI(s.endpoint, config, side), true
 	}
 
 	name := strings.ToLower(m[1])
@@ -311,15 +270,11 @@ func (d *decoder) uriEndpoint(text string, side Side, line int) (entry, bool) {
 		return d.composedURI(name, query, line)
 	}
 
-	schemes := schemesOf(d.types)
 	s, built := schemes[name]
-	planned := cmp.Or(plannedSchemes[name], name)
 	switch {
 	case built:
-	case slices.Contains(nested, name):
-		return refuse(fmt.Sprintf("a nested endpoint (%s) is not built yet", name), "")
-	case slices.Contains(dialectEndpoints, planned):
-		return refuse(fmt.Sprintf("endpoint %q is not built yet", planned), "built are "+strings.Join(d.endpointNames(side), ", "))
+	case slices.Contains(unbuiltEndpoints, name):
+		return refuse(fmt.Sprintf("endpoint %q is not built yet", name), "built are "+strings.Join(d.endpointNames(side), ", "))
 	default:
 		return refuse(fmt.Sprintf("unknown scheme %q", name), cmp.Or(didYouMean(name, slices.Sorted(maps.Keys(schemes))), "a file with a colon in its name is written with ./ before it"))
 	}
@@ -349,11 +304,7 @@ func (d *decoder) uriEndpoint(text string, side Side, line int) (entry, bool) {
 		d.setParameter(config, key, value, line)
 	}
 
-	if s.endpoint.Name == "file" {
-		d.guessFormat(config, side, line)
-	}
-
-	return entry{key: s.endpoint.Name, line: line, value: config}, true
+	return d.completeURI(s.endpoint, config, side), true
 }
 
 // driverURL sets url to the URL for the driver, and returns the parameters that are
@@ -449,67 +400,4 @@ func (d *decoder) expandVariables(s string, line int) string {
 	}
 
 	return out
-}
-
-// compressed are the file extensions of compressed files.
-var compressed = []string{".gz", ".zst", ".lz4"}
-
-// guessFormat sets the format from the file extension, unless the URI sets it: csv for
-// .csv and .tsv, else raw. CSV sources detect the separator. A destination that ends in
-// a slash is a directory of parts.
-func (d *decoder) guessFormat(config *node, side Side, line int) {
-	e := config.findEntry("path")
-	if e == nil {
-		return
-	}
-
-	set := func(key, value string) {
-		if config.findEntry(key) == nil {
-			d.setParameter(config, key, value, line)
-		}
-	}
-	name := strings.ToLower(e.value.text)
-	if slices.Contains(compressed, path.Ext(name)) {
-		name = strings.TrimSuffix(name, path.Ext(name))
-	}
-
-	ext := path.Ext(name)
-	switch {
-	case ext == ".csv" || ext == ".tsv":
-		set("format", "csv")
-	case side == Output || ext == ".jsonl" || ext == ".ndjson":
-		set("format", "raw")
-	default:
-		set("format", "auto")
-	}
-
-	if side == Input && slices.Contains([]string{".json", ".jsonl", ".ndjson"}, ext) {
-		set("encoding", "utf-8") // JSON is text, so its lines are checked
-	}
-
-	csv := config.findEntry("csv")
-	if config.findEntry("format").value.text == "csv" && (csv == nil || csv.value.kind == mappingNode && csv.value.findEntry("separator") == nil) {
-		switch {
-		case ext == ".tsv":
-			d.setParameter(config, "csv.separator", "tab", line)
-		case side == Input && (csv == nil || csv.value.findEntry("header") == nil):
-			d.setParameter(config, "csv.separator", "auto", line)
-		}
-	}
-
-	if side == Output && strings.HasSuffix(name, "/") {
-		set("name_by", "source_position")
-	}
-}
-
-// URIConfig is the configuration that a URI gives an endpoint. See EndpointType.CompleteURI.
-type URIConfig struct {
-	Side Side
-	// Strict: the endpoint should refuse records with fields that it would omit.
-	Strict bool
-	// DeadLetters: the endpoint is a dlq, so it should keep the reason with each record.
-	DeadLetters bool
-
-	decoder *decoder
-	config  *node
 }

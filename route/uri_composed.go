@@ -104,6 +104,6 @@ func (d *decoder) setBranch(name string, config *node, key, value string, line i
 // with a record that it refuses.
 func makeMirror(output *node, line int) *node {
 	list := output.child("middlewares", sequenceNode, line)
-	list.items = append(list.items, mappingOf("dlq", mappingOf("endpoint", &node{line: line})))
+	list.items = append(list.items, mappingOf(dlqShorthand, mappingOf("endpoint", &node{line: line})))
 	return output
 }

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqbridge/mqb/connectors/file"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -33,7 +34,7 @@ func (u uriTypes) Endpoint(name string) (route.EndpointType, bool) {
 	switch name {
 	case "file":
 		t.NewConfig = func() any { return new(pathConfig) }
-		t.URIs = []route.URI{{Scheme: "file", Host: "path", Path: "path"}}
+		t.URIs, t.CompleteURI = file.Type().URIs, file.Type().CompleteURI
 	case "sqlx":
 		t.NewConfig = func() any { return new(sqlConfig) }
 		t.Reserved = []string{"columns"}
@@ -111,10 +112,7 @@ func TestWrongURIsAreRefusedWithTheNearestName(t *testing.T) {
 		"kafka://h:1/t?delayed_ack=true":  "",
 		"postgres://u:geheim@h/d?tabel=x": `unknown key "tabel" (did you mean "table"?)`,
 		"postgres://h/d?columns=auto":     "input.sqlx.columns: is not supported yet",
-		"fanout:?to=x":                    "a nested endpoint (fanout) is not built yet",
-		"switch:?when=x":                  "a nested endpoint (switch) is not built yet",
-		"nats://h/x":                      `endpoint "nats" is not built yet (built are broker, kafka, static`,
-		"s3://bucket/x":                   `endpoint "object_store" is not built yet`,
+		"pulsar://h/x":                    `endpoint "pulsar" is not built yet (built are broker, kafka, static`,
 		"a.csv|fliter?x":                  `unknown middleware (did you mean "filter"?)`,
 		"a.csv?csv.x=1":                   "input.file.csv.x: unknown key",
 		"postgres://h/d?table=${UNSET}":   "variable UNSET is not set and has no default",

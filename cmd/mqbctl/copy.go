@@ -311,7 +311,8 @@ func (c *cli) copyJob(o copyOptions, spec *route.Spec, registry *connectors.Regi
 		j.options.position = string(catalog.PositionKeep)
 	}
 
-	if spec.Input.Type == "file" && o.filter != "" {
+	// Suggest a look at one record only if that takes nothing from a server.
+	if source := registry.DeclaredInput(spec).Source; source.EndsItself && source.Locality == route.NodeLocal && source.Resume == route.ResumeAtPosition && o.filter != "" {
 		j.sample = fmt.Sprintf("mqbctl copy '%s' - --limit 1", route.MaskURL(o.from))
 	}
 
@@ -322,7 +323,7 @@ func (c *cli) copyJob(o copyOptions, spec *route.Spec, registry *connectors.Regi
 // be resumed, or "".
 func (o *copyOptions) fitToSource(spec *route.Spec, source route.SourceCapabilities) (why string, err error) {
 	o.readsQueue = source.Resume == route.ResumeByRedelivery && !source.Callers
-	o.resumesItself = o.readsQueue && !o.noResume && !slices.ContainsFunc(spec.Outputs(), func(leg route.OutputLeg) bool { return leg.Endpoint.Type == "file" })
+	o.resumesItself = o.readsQueue && !o.noResume && !slices.ContainsFunc(spec.Outputs(), writesLocalPath)
 	if source.Resume != route.ResumeAtPosition && !o.readsQueue {
 		why = cmp.Or(source.Why, spec.Input.Type+" has no position to resume from")
 	}
@@ -374,15 +375,17 @@ func checkCopyFile(spec *route.Spec, to string) error {
 	return nil
 }
 
+// writesLocalPath reports whether the output is a path on this machine, which the user may replace between two copies.
+func writesLocalPath(leg route.OutputLeg) bool {
+	sink := leg.Endpoint.SinkCapabilities()
+	return sink.OneWriter && sink.Locality == route.NodeLocal
+}
+
 // keepsRecords reports whether an output still has the records of an earlier copy. A copy
 // must not repeat those unless the user asks for it (invariant 9).
 func keepsRecords(e route.Endpoint) bool {
-	switch c := e.Config.(type) {
-	case *file.Config:
-		return !c.Stdout()
-	default:
-		return e.Type != "null" && e.Type != "memory"
-	}
+	sink := e.SinkCapabilities()
+	return !sink.Discards && !sink.Transient
 }
 
 // buildSpec returns the copy as a route.

@@ -28,6 +28,7 @@ func newSink(t *testing.T, url, table, keys string) connectors.Sink {
 		t.Fatal(err)
 	}
 
+	sinktest.Declare(t, builtin.Registry().DeclaredOutput(spec.Outputs()[0]))
 	sink, err := builtin.Registry().Sink(spec, spec.Outputs()[0], connectors.Env{})
 	if err != nil {
 		t.Fatal(err)

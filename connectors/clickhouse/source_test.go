@@ -24,6 +24,7 @@ func newSource(t *testing.T, url, table, keys string) connectors.Source {
 		t.Fatal(err)
 	}
 
+	sourcetest.Declare(t, builtin.Registry().DeclaredInput(spec))
 	source, err := builtin.Registry().Source(spec, connectors.Env{})
 	if err != nil {
 		t.Fatal(err)

@@ -34,6 +34,7 @@ func TestAppendConformance(t *testing.T) {
 
 				s := &sinktest.Subject{
 					Open: func(t *testing.T) connectors.Sink {
+						sinktest.Declare(t, Type().DeclaredOutput(&cfg, connectors.LegOut))
 						s, err := newSink(&cfg, connectors.Site{Spec: &route.Spec{}})
 						must(t, err)
 						return s

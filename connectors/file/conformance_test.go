@@ -110,6 +110,7 @@ func subject(t *testing.T, f suiteFormat) *sourcetest.Subject {
 	cfg.Path, cfg.Compression = path, string(f.codec)
 	s := &sourcetest.Subject{
 		Open: func(t *testing.T) connectors.Source {
+			sourcetest.Declare(t, Type().DeclaredInput(&cfg))
 			src, err := newSource(&cfg, connectors.Site{Spec: &route.Spec{}, Env: connectors.Env{Node: "n1"}})
 			if err != nil {
 				t.Fatal(err)
@@ -198,9 +199,11 @@ func TestSinkConformance(t *testing.T) {
 				dir := filepath.Join(t.TempDir(), "not", "there", "yet")
 				s := &sinktest.Subject{
 					Open: func(t *testing.T) connectors.Sink {
-						s, err := newSink(&Config{
+						config := &Config{
 							Path: dir, Format: x.format, Compression: x.compression, NameBy: "source_position", CSV: CSVConfig{Header: true},
-						}, connectors.Site{Spec: &route.Spec{}})
+						}
+						sinktest.Declare(t, Type().DeclaredOutput(config, connectors.LegOut))
+						s, err := newSink(config, connectors.Site{Spec: &route.Spec{}})
 						if err != nil {
 							t.Fatal(err)
 						}

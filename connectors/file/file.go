@@ -240,10 +240,15 @@ func Type() connectors.Type {
 				{Title: "parts", YAML: `file: {path: /out, name_by: source_position, format: raw}`},
 				{Title: "one file", YAML: `file: {path: /out/all.jsonl, format: raw}`},
 			},
-			Source:   func(config any) route.SourceCapabilities { return config.(*Config).sourceCapabilities() },
-			Sink:     func(config any) route.SinkCapabilities { return config.(*Config).sinkCapabilities() },
-			URIs:     []route.URI{{Scheme: "file", Host: "path", Path: "path"}},
-			Reserved: []string{"encryption"},
+			Source: func(config any) route.SourceCapabilities { return config.(*Config).sourceCapabilities() },
+			Sink: func(config any) route.SinkCapabilities {
+				capabilities := config.(*Config).sinkCapabilities()
+				capabilities.OneWriter, capabilities.Transient = true, config.(*Config).Stdout()
+				return capabilities
+			},
+			CompleteURI: completeURI,
+			URIs:        []route.URI{{Scheme: "file", Host: "path", Path: "path"}},
+			Reserved:    []string{"encryption"},
 		},
 		NewSource: newSource,
 		NewSink:   newSink,

@@ -49,6 +49,7 @@ func decode(t *testing.T, input, output string) *route.Spec {
 func newSource(t *testing.T, keys string, args ...any) connectors.Source {
 	t.Helper()
 	spec := decode(t, "grpc: {"+fmt.Sprintf(keys, args...)+"}", `"null": {}`)
+	sourcetest.Declare(t, builtin.Registry().DeclaredInput(spec))
 	source, err := builtin.Registry().Source(spec, connectors.Env{Node: "n1", Budget: message.NewBudget(message.DefaultBudget)})
 	if err != nil {
 		t.Fatal(err)
@@ -62,6 +63,7 @@ func newSource(t *testing.T, keys string, args ...any) connectors.Source {
 func newSink(t *testing.T, keys string, args ...any) connectors.Sink {
 	t.Helper()
 	spec := decode(t, "static: x", "grpc: {"+fmt.Sprintf(keys, args...)+"}")
+	sinktest.Declare(t, builtin.Registry().DeclaredOutput(spec.Outputs()[0]))
 	sink, err := builtin.Registry().Sink(spec, spec.Outputs()[0], connectors.Env{})
 	if err != nil {
 		t.Fatal(err)

@@ -64,6 +64,7 @@ func newService(t *testing.T, answer http.HandlerFunc) *service {
 func openSink(t *testing.T, url, keys string) connectors.Sink {
 	t.Helper()
 	spec := decode(t, `static: "x"`, fmt.Sprintf("http: {url: %q%s}", url, keys))
+	sinktest.Declare(t, builtin.Registry().DeclaredOutput(spec.Outputs()[0]))
 	sink, err := builtin.Registry().Sink(spec, spec.Outputs()[0], connectors.Env{})
 	if err != nil {
 		t.Fatal(err)

@@ -99,6 +99,7 @@ func newTestSink(t *testing.T, name, config string) connectors.Sink {
 		t.Fatal(err)
 	}
 
+	sinktest.Declare(t, builtin.Registry().DeclaredOutput(spec.Outputs()[0]))
 	sink, err := builtin.Registry().Sink(spec, spec.Outputs()[0], connectors.Env{})
 	if err != nil {
 		t.Fatal(err)

@@ -34,7 +34,9 @@ func TestSource(t *testing.T) {
 			return &sourcetest.Subject{
 				Spec: spec,
 				Open: func(t *testing.T) connectors.Source {
-					s, err := Type().NewSource(&Config{URL: b.Addr, Topic: topic, GroupID: "g-" + topic, ConnectTimeout: 5 * time.Second}, connectors.Site{Spec: spec})
+					config := &Config{URL: b.Addr, Topic: topic, GroupID: "g-" + topic, ConnectTimeout: 5 * time.Second}
+					sourcetest.Declare(t, Type().DeclaredInput(config))
+					s, err := Type().NewSource(config, connectors.Site{Spec: spec})
 					if err != nil {
 						t.Fatal(err)
 					}

@@ -30,6 +30,7 @@ func newTestSink(t testing.TB, addr, topic string, opts ...option) *sink {
 		o(c, spec)
 	}
 
+	sinktest.Declare(t, Type().DeclaredOutput(c, connectors.LegOut))
 	s, err := Type().NewSink(c, connectors.Site{Spec: spec})
 	if err != nil {
 		t.Fatal(err)

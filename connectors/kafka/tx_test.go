@@ -39,7 +39,9 @@ func TestTransactionalSink(t *testing.T) {
 func newTxSink(t *testing.T, address, topic string) connectors.Sink {
 	t.Helper()
 	spec := &route.Spec{Name: "sinktest"}
-	sink, err := Type().NewSink(&Config{URL: address, Topic: topic, Transactions: true}, connectors.Site{Spec: spec, Leg: connectors.LegOut})
+	config := &Config{URL: address, Topic: topic, Transactions: true}
+	sinktest.Declare(t, Type().DeclaredOutput(config, connectors.LegOut))
+	sink, err := Type().NewSink(config, connectors.Site{Spec: spec, Leg: connectors.LegOut})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -102,10 +102,10 @@ func Type() connectors.Type {
 			},
 			Sink: func(config any) route.SinkCapabilities {
 				if config.(*Config).socketPath() != "" {
-					return route.SinkCapabilities{Durable: true, Locality: route.NodeLocal, Why: "the reading process may get a message again after a crash"}
+					return route.SinkCapabilities{Durable: true, Transient: true, Locality: route.NodeLocal, Why: "the reading process may get a message again after a crash"}
 				}
 
-				return route.SinkCapabilities{Answers: config.(*Config).RequestReply, Locality: route.EveryNode, Why: why}
+				return route.SinkCapabilities{Answers: config.(*Config).RequestReply, Transient: true, Locality: route.EveryNode, Why: why}
 			},
 			URIs: []route.URI{{Scheme: "memory", Host: "topic", Path: "topic"}},
 		},

@@ -66,6 +66,7 @@ func TestSource(t *testing.T) {
 				tp := mustOpen(t, config.Topic, config.Capacity)
 				subject := &sourcetest.Subject{
 					Open: func(t *testing.T) connectors.Source {
+						sourcetest.Declare(t, Type().DeclaredInput(config))
 						src, err := Type().NewSource(config, connectors.Site{Spec: spec, Env: connectors.Env{Node: "n1"}})
 						if err != nil {
 							t.Fatal(err)

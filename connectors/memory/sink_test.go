@@ -16,6 +16,7 @@ func TestSink(t *testing.T) {
 		tp := mustOpen(t, config.Topic, config.Capacity)
 		return &sinktest.Subject{
 			Open: func(t *testing.T) connectors.Sink {
+				sinktest.Declare(t, Type().DeclaredOutput(config, connectors.LegOut))
 				s, err := Type().NewSink(config, connectors.Site{Spec: &route.Spec{}})
 				if err != nil {
 					t.Fatal(err)

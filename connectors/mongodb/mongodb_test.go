@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/connectors/sinktest"
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -31,6 +32,7 @@ func decode(t *testing.T, input, output string) *route.Spec {
 func newSink(t *testing.T, url string, db *mongo.Database, keys string) connectors.Sink {
 	t.Helper()
 	spec := decode(t, "static: x", fmt.Sprintf("mongodb: {url: %q, database: %s, collection: c, %s}", url, db.Name(), keys))
+	sinktest.Declare(t, builtin.Registry().DeclaredOutput(spec.Outputs()[0]))
 	sink, err := builtin.Registry().Sink(spec, spec.Outputs()[0], connectors.Env{})
 	if err != nil {
 		t.Fatal(err)

@@ -25,6 +25,7 @@ import (
 func newSource(t *testing.T, url string, db *mongo.Database, keys string) connectors.Source {
 	t.Helper()
 	spec := decode(t, fmt.Sprintf("mongodb: {url: %q, database: %s, collection: c, %s}", url, db.Name(), keys), `"null": {}`)
+	sourcetest.Declare(t, builtin.Registry().DeclaredInput(spec))
 	source, err := builtin.Registry().Source(spec, connectors.Env{})
 	if err != nil {
 		t.Fatal(err)

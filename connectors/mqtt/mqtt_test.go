@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/connectors/sourcetest"
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
 	"github.com/mqbridge/mqb/test/runs"
@@ -49,6 +50,7 @@ func newSource(t *testing.T, keys string, args ...any) connectors.Source {
 
 func newSourceOf(t *testing.T, spec *route.Spec) connectors.Source {
 	t.Helper()
+	sourcetest.Declare(t, builtin.Registry().DeclaredInput(spec))
 	source, err := builtin.Registry().Source(spec, connectors.Env{})
 	if err != nil {
 		t.Fatal(err)

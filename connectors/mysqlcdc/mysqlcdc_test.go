@@ -62,6 +62,7 @@ func (db *database) newSource(t testing.TB, keys string) connectors.Source {
 		t.Fatal(err)
 	}
 
+	sourcetest.Declare(t, builtin.Registry().DeclaredInput(spec))
 	source, err := builtin.Registry().Source(spec, connectors.Env{})
 	if err != nil {
 		t.Fatal(err)

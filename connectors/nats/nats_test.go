@@ -11,6 +11,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/connectors/sinktest"
+	"github.com/mqbridge/mqb/connectors/sourcetest"
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
 	"github.com/mqbridge/mqb/test/storm"
@@ -114,6 +116,7 @@ func decode(t *testing.T, input, output string) *route.Spec {
 func newSource(t *testing.T, keys string, args ...any) connectors.Source {
 	t.Helper()
 	spec := decode(t, "nats: {"+fmt.Sprintf(keys, args...)+"}", `"null": {}`)
+	sourcetest.Declare(t, builtin.Registry().DeclaredInput(spec))
 	source, err := builtin.Registry().Source(spec, connectors.Env{})
 	if err != nil {
 		t.Fatal(err)
@@ -127,6 +130,7 @@ func newSource(t *testing.T, keys string, args ...any) connectors.Source {
 func newSink(t *testing.T, keys string, args ...any) connectors.Sink {
 	t.Helper()
 	spec := decode(t, "static: x", "nats: {"+fmt.Sprintf(keys, args...)+"}")
+	sinktest.Declare(t, builtin.Registry().DeclaredOutput(spec.Outputs()[0]))
 	sink, err := builtin.Registry().Sink(spec, spec.Outputs()[0], connectors.Env{})
 	if err != nil {
 		t.Fatal(err)

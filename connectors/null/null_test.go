@@ -11,6 +11,7 @@ import (
 func TestSink(t *testing.T) {
 	sinktest.Run(t, sinktest.Harness{New: func(*testing.T) *sinktest.Subject {
 		return &sinktest.Subject{Open: func(t *testing.T) connectors.Sink {
+			sinktest.Declare(t, Type().DeclaredOutput(new(Config), connectors.LegOut))
 			s, err := Type().NewSink(new(Config), connectors.Site{Spec: &route.Spec{}})
 			if err != nil {
 				t.Fatal(err)

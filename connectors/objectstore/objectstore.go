@@ -72,7 +72,7 @@ func Type() connectors.Type {
 				}
 
 				return route.SinkCapabilities{
-					Durable: true, Locality: route.Shared,
+					Durable: true, OneWriter: true, Locality: route.Shared,
 					Why: "a repeated batch becomes another object", Raise: "name_by: source_position",
 				}
 			},

@@ -32,6 +32,7 @@ func TestObjectStoreConformance(t *testing.T) {
 				subject := &sinktest.Subject{
 					Open: func(t *testing.T) connectors.Sink {
 						config := &Config{URL: server.URL(bucket + "/some/where"), Format: "raw", Compression: "none", NameBy: nameBy, DatePartition: true, DateStyle: "hive"}
+						sinktest.Declare(t, Type().DeclaredOutput(config, connectors.LegOut))
 						sink, err := Type().NewSink(config, connectors.Site{Spec: &route.Spec{Name: "r"}})
 						if err != nil {
 							t.Fatal(err)

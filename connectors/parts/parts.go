@@ -61,7 +61,7 @@ func (o Options) SampleName() string { return partName(partStem+"x-", 0, 0, o.Ex
 // Capabilities returns what a sink of parts declares.
 func Capabilities(locality route.Locality) route.SinkCapabilities {
 	return route.SinkCapabilities{
-		Repeat: route.RepeatByName, Durable: true, Locality: locality,
+		Repeat: route.RepeatByName, Durable: true, OneWriter: true, Locality: locality,
 		Why: "parts are named after the records in them and created only if absent",
 	}
 }

@@ -83,9 +83,10 @@ func Type() connectors.Type {
 				{YAML: `postgres_cdc: {url: "postgres://h/d", publication: p}`},
 				{Title: "`capture_all` or `snapshot`", YAML: `postgres_cdc: {url: "postgres://h/d", publication: p, consume: capture_all}`},
 			},
-			Source:   capabilities,
-			URIs:     []route.URI{{Scheme: "postgres-cdc", Driver: true}, {Scheme: "pgcdc", Driver: true}},
-			Reserved: []string{"checkpoint_store", "id_hash=fnv1a|sha256", "split_key_change=false", "temporary_slot=false"},
+			Source:      capabilities,
+			StoreIsPath: true,
+			URIs:        []route.URI{{Scheme: "postgres-cdc", Driver: true}, {Scheme: "pgcdc", Driver: true}},
+			Reserved:    []string{"checkpoint_store", "id_hash=fnv1a|sha256", "split_key_change=false", "temporary_slot=false"},
 		},
 		NewSource: newSource,
 	}

@@ -82,7 +82,9 @@ func decode(t *testing.T, input, output string) *route.Spec {
 
 func newSource(t *testing.T, keys string, args ...any) connectors.Source {
 	t.Helper()
-	source, err := builtin.Registry().Source(decode(t, "redis_streams: {"+fmt.Sprintf(keys, args...)+"}", `"null": {}`), connectors.Env{})
+	spec := decode(t, "redis_streams: {"+fmt.Sprintf(keys, args...)+"}", `"null": {}`)
+	sourcetest.Declare(t, builtin.Registry().DeclaredInput(spec))
+	source, err := builtin.Registry().Source(spec, connectors.Env{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,6 +95,7 @@ func newSource(t *testing.T, keys string, args ...any) connectors.Source {
 func newSink(t *testing.T, keys string, args ...any) connectors.Sink {
 	t.Helper()
 	spec := decode(t, "static: x", "redis_streams: {"+fmt.Sprintf(keys, args...)+"}")
+	sinktest.Declare(t, builtin.Registry().DeclaredOutput(spec.Outputs()[0]))
 	sink, err := builtin.Registry().Sink(spec, spec.Outputs()[0], connectors.Env{})
 	if err != nil {
 		t.Fatal(err)

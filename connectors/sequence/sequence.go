@@ -85,10 +85,11 @@ func (c *Config) capabilities() route.SourceCapabilities {
 func Type() connectors.Type {
 	return connectors.Type{
 		EndpointType: route.EndpointType{
-			Name:      "sequence",
-			NewConfig: func() any { return new(Config) },
-			Inputs:    []route.Example{{YAML: `sequence: {endpoints: [{file: {path: /in/old.jsonl}}, {kafka: {url: "b:9092", topic: new}}]}`}},
-			Source:    func(config any) route.SourceCapabilities { return config.(*Config).capabilities() },
+			Name:        "sequence",
+			NewConfig:   func() any { return new(Config) },
+			StoreIsPath: true,
+			Inputs:      []route.Example{{YAML: `sequence: {endpoints: [{file: {path: /in/old.jsonl}}, {kafka: {url: "b:9092", topic: new}}]}`}},
+			Source:      func(config any) route.SourceCapabilities { return config.(*Config).capabilities() },
 		},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			s := &source{config: config.(*Config), spec: site.Spec, node: site.Env.Node}

@@ -261,6 +261,7 @@ func (r *rig) tryOpen(epoch uint64, opts ...option) (*owner, error) {
 		return fail(err)
 	}
 
+	r.checkDeclared(connectors.Opened{Sink: o.sink, Writer: o.writer})
 	return o, nil
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/sinktest"
+	"github.com/mqbridge/mqb/route"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -25,7 +26,16 @@ func harness(fault, kind string) sinktest.Harness {
 	return sinktest.Harness{Timeout: limit, New: func(*testing.T) *sinktest.Subject {
 		p := newPlace(fault, kind)
 		subject := &sinktest.Subject{
-			Open: func(*testing.T) connectors.Sink {
+			Open: func(t *testing.T) connectors.Sink {
+				repeat := map[string]route.Repeat{"stateful": route.RepeatByTruncation, "tx": route.RepeatByTransaction, "parts": route.RepeatByName}[kind]
+				switch fault {
+				case "declares transactions":
+					repeat = route.RepeatByTransaction
+				case "declares nothing":
+					repeat = route.RepeatDuplicates
+				}
+
+				sinktest.Declare(t, connectors.Declared{Type: kind, Sink: route.SinkCapabilities{Repeat: repeat}})
 				if kind == "tx" {
 					return txSink{sink{p}}
 				}
@@ -62,6 +72,7 @@ func TestParts(t *testing.T)    { sinktest.Run(t, harness("", "parts")) }
 // faults lists the test that must fail for each way to break a sink.
 var faults = []struct{ kind, fault, behaviour string }{
 	{"plain", "check writes", "check_changes_nothing"},
+	{"plain", "declares transactions", "writes_only_the_range"},
 	{"plain", "reversed", "written_messages_are_visible,_in_order"},
 	{"plain", "range ignored", "writes_only_the_range"},
 	{"plain", "stops at a refused row", "refused_rows_leave_the_others"},
@@ -95,6 +106,7 @@ var faults = []struct{ kind, fault, behaviour string }{
 	{"tx", "close does not wake a write", "close_while_blocked"},
 
 	{"parts", "visible when sealed", "a_part_is_visible_once_it_is_published,_in_order"},
+	{"parts", "declares nothing", "the_intent_describes_its_part"},
 	{"parts", "end exclusive in the name", "the_intent_describes_its_part"},
 	{"parts", "visible when sealed", "an_inherited_intent_is_finished_under_its_name"},
 	{"parts", "abort keeps the rows", "an_aborted_part_leaves_nothing"},

@@ -251,6 +251,7 @@ func (r *rig) tryStartRun(position message.Position, identity string, next int, 
 		return nil, err
 	}
 
+	r.checkDeclared(connectors.Opened{Reader: n.reader})
 	n.end = n.claim.Record.Position
 	return n, nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/sourcetest"
+	"github.com/mqbridge/mqb/route"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -24,7 +25,10 @@ func harness(fault string, ends bool) sourcetest.Harness {
 	return sourcetest.Harness{Timeout: limit, New: func(*testing.T) *sourcetest.Subject {
 		d := newData(fault, ends)
 		return &sourcetest.Subject{
-			Open:      func(*testing.T) connectors.Source { return d },
+			Open: func(t *testing.T) connectors.Source {
+				sourcetest.Declare(t, connectors.Declared{Type: "rows", Source: route.SourceCapabilities{Callers: fault == "declares callers"}})
+				return d
+			},
 			Append:    func(_ *testing.T, _, n int) { d.append(n) },
 			Payload:   payload,
 			Ends:      ends,
@@ -46,6 +50,7 @@ func TestEndlessSource(t *testing.T) { sourcetest.Run(t, harness("", false)) }
 var faults = []struct{ fault, behaviour string }{
 	{"partition id changes", "partitions_are_stable"},
 	{"identity changes", "identity_is_stable"},
+	{"declares callers", "order_and_counters"},
 	{"order swapped", "order_and_counters"},
 	{"counters off", "order_and_counters"},
 	{"end is a batch", "order_and_counters"},

@@ -57,7 +57,12 @@ func TestDeadLetterSink(t *testing.T) {
 	sinktest.Run(t, sinktest.Harness{New: func(t *testing.T) *sinktest.Subject {
 		harness.PostgresExec(t, url, "DROP TABLE IF EXISTS t, "+ckpt.DefaultTable+"; "+lettersTable)
 		return &sinktest.Subject{
-			Open:    func(t *testing.T) connectors.Sink { return dlq{newSink(t, sqlx.Config{URL: url, Table: "t"})} },
+			Open: func(t *testing.T) connectors.Sink {
+				config := sqlx.Config{URL: url, Table: "t"}
+				sink := newSink(t, config)
+				sinktest.Declare(t, sqlx.Type().DeclaredOutput(&config, connectors.LegDeadLetters))
+				return dlq{sink}
+			},
 			Absorbs: true,
 			Rows: func(t *testing.T) [][]byte {
 				var out [][]byte

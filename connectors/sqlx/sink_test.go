@@ -40,6 +40,7 @@ func newSink(t testing.TB, cfg sqlx.Config) connectors.Sink {
 		}
 	}
 
+	sinktest.Declare(t, sqlx.Type().DeclaredOutput(c, connectors.LegOut))
 	s, err := sqlx.Type().NewSink(c, connectors.Site{Spec: &route.Spec{Name: "r"}})
 	if err != nil {
 		t.Fatal(err)

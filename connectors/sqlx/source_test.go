@@ -31,6 +31,7 @@ func newSource(t testing.TB, url, keys string) connectors.Source {
 		t.Fatal(err)
 	}
 
+	sourcetest.Declare(t, builtin.Registry().DeclaredInput(spec))
 	source, err := builtin.Registry().Source(spec, connectors.Env{Node: "n1"})
 	if err != nil {
 		t.Fatal(err)

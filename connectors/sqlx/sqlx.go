@@ -80,6 +80,11 @@ func Type() connectors.Type {
 			},
 			Source: func(config any) route.SourceCapabilities { return config.(*Config).sourceCapabilities() },
 			Sink:   func(config any) route.SinkCapabilities { return config.(*Config).capabilities() },
+			CompleteURI: func(uri *route.URIConfig) {
+				if _, hasColumns := uri.Get("columns"); hasColumns && uri.Strict {
+					uri.SetDefault("on_mismatch", "fail")
+				}
+			},
 			URIs: []route.URI{
 				{Scheme: "sqlx", Driver: true}, {Scheme: "postgres", Driver: true}, {Scheme: "postgresql", Driver: true},
 				{Scheme: "mysql", Driver: true}, {Scheme: "mariadb", Driver: true}, {Scheme: "sqlite", Driver: true},

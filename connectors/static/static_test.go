@@ -18,6 +18,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func newSource(t testing.TB, c *Config) connectors.Source {
 	t.Helper()
+	sourcetest.Declare(t, Type().DeclaredInput(c))
 	src, err := Type().NewSource(c, connectors.Site{Spec: &route.Spec{}})
 	if err != nil {
 		t.Fatal(err)

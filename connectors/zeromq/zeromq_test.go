@@ -13,6 +13,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/connectors/sinktest"
+	"github.com/mqbridge/mqb/connectors/sourcetest"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
@@ -123,7 +125,9 @@ func decode(t *testing.T, input, output string) *route.Spec {
 
 func newSource(t *testing.T, keys string, args ...any) connectors.Source {
 	t.Helper()
-	source, err := builtin.Registry().Source(decode(t, "zeromq: {"+fmt.Sprintf(keys, args...)+"}", `"null": {}`), connectors.Env{Node: "n1"})
+	spec := decode(t, "zeromq: {"+fmt.Sprintf(keys, args...)+"}", `"null": {}`)
+	sourcetest.Declare(t, builtin.Registry().DeclaredInput(spec))
+	source, err := builtin.Registry().Source(spec, connectors.Env{Node: "n1"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,6 +139,7 @@ func newSource(t *testing.T, keys string, args ...any) connectors.Source {
 func newSink(t *testing.T, keys string, args ...any) connectors.Sink {
 	t.Helper()
 	spec := decode(t, "static: x", "zeromq: {"+fmt.Sprintf(keys, args...)+"}")
+	sinktest.Declare(t, builtin.Registry().DeclaredOutput(spec.Outputs()[0]))
 	sink, err := builtin.Registry().Sink(spec, spec.Outputs()[0], connectors.Env{Node: "n1"})
 	if err != nil {
 		t.Fatal(err)

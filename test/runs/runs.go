@@ -14,6 +14,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/connectors/sinktest"
+	"github.com/mqbridge/mqb/connectors/sourcetest"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -35,7 +37,9 @@ func Decode(t testing.TB, input, output string) *route.Spec {
 // Source returns a source that is closed after the test.
 func Source(t testing.TB, input string) connectors.Source {
 	t.Helper()
-	source, err := builtin.Registry().Source(Decode(t, input, `"null": {}`), connectors.Env{})
+	spec := Decode(t, input, `"null": {}`)
+	sourcetest.Declare(t, builtin.Registry().DeclaredInput(spec))
+	source, err := builtin.Registry().Source(spec, connectors.Env{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,6 +52,7 @@ func Source(t testing.TB, input string) connectors.Source {
 func Sink(t testing.TB, output string) connectors.Sink {
 	t.Helper()
 	spec := Decode(t, "static: x", output)
+	sinktest.Declare(t, builtin.Registry().DeclaredOutput(spec.Outputs()[0]))
 	sink, err := builtin.Registry().Sink(spec, spec.Outputs()[0], connectors.Env{})
 	if err != nil {
 		t.Fatal(err)
