@@ -215,6 +215,11 @@ func (c *Catalog) updateRoute(ctx context.Context, name string, change func(*lea
 // writeRoute writes the route if its last change was at revision; 0 means that it must
 // not exist.
 func (c *Catalog) writeRoute(ctx context.Context, name string, revision int64, stored lease.Route) (bool, int64, error) {
+	// A node applies its --routes while it is still checking the cluster.
+	if err := c.cfg.Keys.CheckFormat(ctx, c.cfg.Coordinator); err != nil {
+		return false, 0, fmt.Errorf("write route %s: %w", name, err)
+	}
+
 	key := c.cfg.Keys.Route(name)
 	res, err := c.cfg.Coordinator.Txn(ctx,
 		[]lease.Compare{lease.ModRevisionIs(key, revision)},

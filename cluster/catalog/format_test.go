@@ -107,3 +107,10 @@ func TestRecordOfANewerFormatIsNeitherResetNorRemoved(t *testing.T) {
 		t.Errorf("the record is not shown with its error: %+v, %v", list, err)
 	}
 }
+
+func TestNoRouteIsAppliedToAClusterOfANewerFormat(t *testing.T) {
+	t.Parallel()
+	fixture := newFixture(t)
+	putKey(t, fixture.c, fixture.keys.Format(), "2")
+	fixture.wantRefused(t, "apply", "the cluster's state in the coordinator has format version 2")
+}
