@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -51,6 +52,18 @@ var (
 
 // fieldsOf lists the fields of a struct in order, with those of embedded structs.
 func fieldsOf(t reflect.Type) []field {
+	fields, ok := knownFields.Load(t)
+	if !ok {
+		fields, _ = knownFields.LoadOrStore(t, readFields(t))
+	}
+
+	return slices.Clone(fields.([]field))
+}
+
+// knownFields has the result of readFields for each type. Parsing the tags took a third of decoding a route.
+var knownFields sync.Map
+
+func readFields(t reflect.Type) []field {
 	var out []field
 	for i := range t.NumField() {
 		f := t.Field(i)
