@@ -75,6 +75,9 @@ type Claim struct {
 	// After nil, it counts the record in Batch.Read and Batch.Dropped, and continues.
 	// After an error, it stops before the record and returns the error.
 	Reject func(ctx context.Context, bad BadRecord) error
+	// MayResume reports whether this cluster may run a partition again, of this route or another one.
+	// It may be nil.
+	MayResume func(ctx context.Context, routeUID, partition string) (bool, error)
 	// Dropped counts the fields that readers and writers leave out of records.
 	Dropped *DroppedFields
 	// Carryover is for the next run of the partition on this node. It may be nil.

@@ -46,6 +46,8 @@ type Site struct {
 	DeadLetters *route.Endpoint
 	// OnError is what happens to a record that a middleware refuses.
 	OnError route.OnError
+	// Replays is set for a middleware if its input reads records again at the same positions.
+	Replays bool
 	Env     Env
 
 	registry *Registry
@@ -314,7 +316,7 @@ func (r *Registry) Workers(spec *route.Spec) int {
 		}
 
 		c := t.Capabilities(m.Config)
-		if t.New != nil && (c.Stateful || c.Serial || c.Shape == route.ShapeHold) {
+		if t.New != nil && (c.Remembers || c.Stateful || c.Serial || c.Shape == route.ShapeHold) {
 			return 1
 		}
 
@@ -337,6 +339,10 @@ func (r *Registry) Stages(spec *route.Spec, middlewares []route.Middleware, dlq 
 		site.OnError = route.OnErrorDLQ
 	case input.Source != nil && input.Source(spec.Input.Config).Callers:
 		site.OnError = route.OnErrorDrop // the route continues after a refused record
+	}
+
+	if input := r.endpoints[spec.Input.Type]; input.Source != nil {
+		site.Replays = input.Source(spec.Input.Config).Resume == route.ResumeAtPosition
 	}
 
 	for _, m := range slices.Backward(middlewares) {

@@ -96,6 +96,11 @@ type SinkCapabilities struct {
 	// System is the system that a transaction covers, "" if there is none. A dlq in the
 	// same system uses the transactions of the output.
 	System string
+	// Rows names the table that it writes, as "database/table". It ends after the slash if the table is
+	// unknown, and is "" for other systems. Updates: a write may change or delete rows of earlier
+	// messages. Outputs of one route that share such a table write in the order of the input.
+	Rows    string
+	Updates bool
 	// Inbox: the sink's transactions can store the ids of messages, so that a source may
 	// deliver them again.
 	Inbox bool
@@ -130,9 +135,19 @@ type SinkCapabilities struct {
 
 // MiddlewareCapabilities describes what a middleware can do with its configuration.
 type MiddlewareCapabilities struct {
-	// Shape: map, drop, split or hold.
+	// Drops: it may remove messages without an error.
+	Drops bool
+	// Edits: it may change payloads, keys or metadata.
+	Edits bool
+	// Remembers: the result depends on earlier messages.
+	Remembers bool
+	// Varies: the result may depend on chance, the clock, the node or a service. Either result may be
+	// written, but a switch must not decide twice, and a refusal needs a verdict.
+	Varies bool
+	// Shape says whether it splits or holds records. For a type that declares neither Drops nor Edits,
+	// ShapeDrop means Drops, and any other shape Edits.
 	Shape Shape
-	// Stateful: the result depends on earlier messages.
+	// Stateful: it remembers in a place that a restart loses.
 	Stateful bool
 	// Serial: the middleware needs a single worker because it limits the rate, or must see messages in order.
 	Serial bool
@@ -156,15 +171,30 @@ type MiddlewareCapabilities struct {
 	Condition string
 	// WriteRule: it controls writes, such as retry, and does not process messages.
 	WriteRule bool
-	// ReplaySame: the same messages give the same result again.
+	// ReplaySame: the same messages give the same result again, except for what Varies admits.
 	ReplaySame bool
-	// Varies: despite ReplaySame, values in the result may depend on chance, the clock or the node.
-	// Either result may be written, but a switch must not decide twice.
-	Varies bool
 	// Workers: the middlewares of the route may process this many batches at the same time.
 	Workers int
 	// Local: it keeps its state on the disk of a node, which alone can hold the partitions.
 	Local bool
+}
+
+// withEffects fills in Drops, Edits, Remembers and Varies from what the other fields imply.
+func (c MiddlewareCapabilities) withEffects() MiddlewareCapabilities {
+	if !c.Drops && !c.Edits {
+		c.Drops, c.Edits = c.Shape == ShapeDrop, c.shapeEdits()
+	}
+
+	c.Remembers = c.Remembers || c.Stateful || c.Shape == ShapeHold
+	c.Varies = c.Varies || c.Edits && !c.ReplaySame
+	return c
+}
+
+// shapeEdits reports whether the shape alone says that it edits. Others only drop messages, or control
+// their pace or their writes.
+func (c MiddlewareCapabilities) shapeEdits() bool {
+	setsPace := c.ReplaySame && (c.Serial || c.Workers > 0)
+	return c.Shape != ShapeDrop && !c.WriteRule && !setsPace
 }
 
 // Shape is what a middleware does to the number of messages.

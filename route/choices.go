@@ -35,9 +35,9 @@ func ChoiceKindOf(spec *Spec, path []*Endpoint, types Types) ChoiceKind {
 	recordsMayChange := source.Resume == ResumeAtPosition && (source.Mutable || !source.StableIdentity)
 	mayVary := recordsMayChange || OutputLeg{Through: path}.HasRequest() ||
 		slices.ContainsFunc(config.When, SwitchCase.varies)
-	for _, c := range editingMiddlewares(spec, path, types) {
-		mayVary = mayVary || c.Varies || !c.ReplaySame
-		isNumbered = isNumbered && !c.Packs && c.Shape != ShapeSplit
+	for _, s := range stagesBefore(spec, path, types) {
+		mayVary = mayVary || s.Edits && s.Varies
+		isNumbered = isNumbered && !s.Packs && s.Shape != ShapeSplit
 	}
 
 	switch {
@@ -48,25 +48,6 @@ func ChoiceKindOf(spec *Spec, path []*Endpoint, types Types) ChoiceKind {
 	}
 
 	return ChoiceUnstable
-}
-
-// editingMiddlewares yields the middlewares that may change a message before the last of these
-// nested outputs. The others only drop messages, or control their pace or their writes.
-func editingMiddlewares(spec *Spec, path []*Endpoint, types Types) iter.Seq2[Middleware, MiddlewareCapabilities] {
-	return func(yield func(Middleware, MiddlewareCapabilities) bool) {
-		for _, m := range slices.Concat(OutputLeg{Endpoint: &Endpoint{}, Through: path}.Middlewares(), spec.Input.Middlewares) {
-			t, ok := types.Middleware(m.Type)
-			if !ok {
-				continue
-			}
-
-			c := t.Capabilities(m.Config)
-			setsPace := c.ReplaySame && (c.Serial || c.Workers > 0)
-			if c.Shape != ShapeDrop && !c.WriteRule && !setsPace && !yield(m, c) {
-				return
-			}
-		}
-	}
 }
 
 // HasChoice reports whether a switch above the leg is of this kind, other than ChoiceFixed.
@@ -93,26 +74,62 @@ func (c *SwitchConfig) ConditionsKey() string {
 // Conditions returns a hash of each condition that a message must satisfy to reach the leg. If a
 // changed route still has all of them, the leg gets no message that it didn't get before.
 func (l OutputLeg) Conditions(spec *Spec, types Types) (hashes []string) {
-	path := append(slices.Clip(l.Through), l.Endpoint)
-	for i, e := range l.Through {
-		config, ok := e.Config.(*SwitchConfig)
-		if !ok {
-			continue
-		}
-
-		// A condition means something else if the messages are edited differently. Stored choices don't depend on that.
-		kind := ChoiceKindOf(spec, path[:i+1], types)
-		meaning := fmt.Sprintln(kind, config.MetadataKey)
-		if kind != ChoiceStored {
-			for m := range editingMiddlewares(spec, path[:i+1], types) {
-				meaning += fmt.Sprintln(m.Type, (&Spec{source: m.source}).Masked())
-			}
-		}
-
-		hashes = append(hashes, config.hashConditions(meaning, path[i+1])...)
+	for path := range l.switches() {
+		kind := ChoiceKindOf(spec, path, types)
+		hashes = append(hashes, l.conditionsAt(path, kind, stagesBefore(spec, path, types), func(s stage) bool { return s.Edits })...)
 	}
 
 	return hashes
+}
+
+// UpgradeConditions translates what the first release stored as the conditions of the leg. That release
+// judged by other rules whether a middleware edits and whether a switch varies.
+func (l OutputLeg) UpgradeConditions(stored []string, spec *Spec, types Types) []string {
+	upgraded := slices.Clone(stored)
+	for path := range l.switches() {
+		stages := stagesBefore(spec, path, types)
+		current := l.conditionsAt(path, ChoiceKindOf(spec, path, types), stages, func(s stage) bool { return s.Edits })
+		for _, kind := range []ChoiceKind{ChoiceFixed, ChoiceStored, ChoiceUnstable} {
+			for i, old := range l.conditionsAt(path, kind, stages, stage.shapeEdits) {
+				if at := slices.Index(upgraded, old); at >= 0 {
+					upgraded[at] = current[i]
+				}
+			}
+		}
+
+		if ChoiceKindOf(spec, path, types) != ChoiceStored {
+			key := path[len(path)-1].Config.(*SwitchConfig).ConditionsKey()
+			upgraded = slices.DeleteFunc(upgraded, func(condition string) bool { return strings.TrimRight(condition, "+") == key })
+		}
+	}
+
+	return upgraded
+}
+
+// switches yields the path to each switch above the leg.
+func (l OutputLeg) switches() iter.Seq[[]*Endpoint] {
+	return func(yield func([]*Endpoint) bool) {
+		for i, e := range l.Through {
+			if _, ok := e.Config.(*SwitchConfig); ok && !yield(l.Through[:i+1]) {
+				return
+			}
+		}
+	}
+}
+
+// conditionsAt returns the hashes for the switch at the end of path.
+func (l OutputLeg) conditionsAt(path []*Endpoint, kind ChoiceKind, stages []stage, edits func(stage) bool) []string {
+	config := path[len(path)-1].Config.(*SwitchConfig)
+
+	// A condition means something else if the messages are edited differently. Stored choices don't depend on that.
+	meaning := fmt.Sprintln(kind, config.MetadataKey)
+	for _, s := range slices.Backward(stages) {
+		if kind != ChoiceStored && edits(s) {
+			meaning += fmt.Sprintln(s.name, (&Spec{source: s.middleware.source}).Masked())
+		}
+	}
+
+	return config.hashConditions(meaning, append(slices.Clip(l.Through), l.Endpoint)[len(path)])
 }
 
 // hashConditions returns a hash of each condition on the way to the output taken.

@@ -145,10 +145,35 @@ func Infer(spec *Spec, types Types) Inference {
 		}
 	}
 
+	in.judgeSharedLetters(spec, input, types)
 	in.checkRequests(&spec.Output, types)
 	in.checkChoices(spec, types)
+	in.checkStates(spec, types)
 	in.describeSteps(spec, types)
 	return in
+}
+
+// judgeSharedLetters judges a dlq of a composed output that no leg uses, since each has its own.
+func (in *Inference) judgeSharedLetters(spec *Spec, input EndpointType, types Types) {
+	var judged []*Endpoint
+	for _, leg := range spec.Outputs() {
+		judged = append(judged, leg.DeadLetters())
+	}
+
+	for _, leg := range spec.Outputs() {
+		for i, e := range leg.Through {
+			dlq := OutputLeg{Endpoint: e, Through: leg.Through[:i]}.DeadLetters()
+			if dlq == nil || slices.Contains(judged, dlq) {
+				continue
+			}
+
+			judged = append(judged, dlq)
+			if t, ok := types.Endpoint(dlq.Type); ok && t.Sink != nil {
+				j := &legJudge{spec: spec, output: leg, source: input.Source(spec.Input.Config)}
+				in.addLeg(j.judgeDeadLetters(t.Sink(dlq.Config)).promise(e.Type + " dlq"))
+			}
+		}
+	}
 }
 
 // checkRequests refuses the requests in an output whose service gives no answers.
@@ -183,6 +208,11 @@ func (j *legJudge) judgeDeadLetters(sink SinkCapabilities) *legJudge {
 	dlq.checkPosition()
 	if sink.System != "" && sink.System == j.sink.System {
 		dlq.addReason("Are letters, rows, position and fence one transaction?", "yes", "the dlq is in the system of the output")
+		if j.rereads {
+			dlq.addReason("Can the dlq skip the letters that it has?", "no", "the output cannot skip their records")
+			dlq.limitGuarantee(AtLeastOnce, "a route for each output")
+		}
+
 		return dlq
 	}
 
@@ -214,21 +244,16 @@ func (j *legJudge) promise(name string) LegPromise {
 	}
 }
 
-type stage struct {
-	name string
-	MiddlewareCapabilities
-}
-
-// isStateful reports whether a restart loses state that the stage needs.
-func (s stage) isStateful() bool { return s.Stateful || s.Shape == ShapeHold }
-
 // legJudge checks one leg. Each check may lower the guarantee.
 type legJudge struct {
 	spec   *Spec
 	output OutputLeg
 	source SourceCapabilities
 	sink   SinkCapabilities
-	stages []stage
+	stages []stage // in the order in which they run
+
+	// rereads: the leg may get records again that it has written.
+	rereads bool
 
 	guarantee  Guarantee
 	raise      []string // changes that would remove the lowest limits
@@ -242,13 +267,8 @@ func newLegJudge(spec *Spec, leg OutputLeg, input, output EndpointType, types Ty
 	j := &legJudge{
 		spec: spec, output: leg, guarantee: ExactlyOnce,
 		source: input.Source(spec.Input.Config), sink: output.Sink(leg.Endpoint.Config),
+		stages: stagesBefore(spec, append(slices.Clip(leg.Through), leg.Endpoint), types),
 	}
-	for _, m := range slices.Concat(spec.Input.Middlewares, leg.Middlewares()) {
-		if t, ok := types.Middleware(m.Type); ok {
-			j.stages = append(j.stages, stage{m.Type, t.Capabilities(m.Config)})
-		}
-	}
-
 	return j
 }
 
@@ -326,6 +346,7 @@ func (j *legJudge) checkSkipping(types Types) {
 	}
 
 	const question = "Does a record take the same way after a crash?"
+	j.rereads = j.source.CountsRows || j.output.HasChoice(ChoiceUnstable, j.spec, types)
 	switch {
 	case j.output.HasChoice(ChoiceUnstable, j.spec, types):
 		j.addReason(question, "no", "the switch may choose another output")
@@ -337,9 +358,13 @@ func (j *legJudge) checkSkipping(types Types) {
 		j.addReason(question, "yes", "the choice of the switch is committed first")
 	}
 
+	if j.output.IsOrdered(j.spec, types) {
+		j.addReason("Do the changes of a row keep their order?", "yes", "the outputs that share its table take turns, with a commit each time")
+	}
+
 	// A restart frees the keys after the slowest leg, and another partition may take them.
 	for _, s := range j.stages {
-		if s.Shape == ShapeDrop && s.Serial {
+		if s.Drops && s.Remembers && !s.Edits {
 			j.conditions = append(j.conditions, "messages with the same key of "+s.name+" are in the same partition (otherwise a crash may let a key pass twice)")
 		}
 	}
@@ -448,62 +473,6 @@ func (j *legJudge) checkStore() {
 	}
 
 	j.addReason(question, "yes", where+", under the epoch of the partition")
-}
-
-// checkStages checks whether the middlewares produce the same batch after a restart.
-func (j *legJudge) checkStages() {
-	const question = "Do the middlewares give the same result after a restart?"
-	if len(j.stages) == 0 {
-		return
-	}
-
-	same := true
-	for _, s := range j.stages {
-		switch {
-		case s.isStateful():
-			same = false
-			why := " depends on earlier messages, which a restart loses"
-			if s.Shape == ShapeHold {
-				why = " waits for messages, and may put others together the second time"
-			}
-
-			j.addReason(question, "no", s.name+why)
-			j.limitGuarantee(AtLeastOnce, "no "+s.name)
-			if j.sink.Repeat == RepeatByName {
-				j.conflicts = append(j.conflicts, fmt.Sprintf("%s depends on earlier messages, so a part could not be rebuilt: it cannot be used with name_by: source_position", s.name))
-			}
-		case !s.ReplaySame && j.sink.Repeat != RepeatByTransaction && j.sink.Repeat != RepeatByTruncation:
-			// Transactions and appended files are exempt, because they roll back or truncate the first result.
-			same = false
-			j.addReason(question, "no", s.name+" may give another result the second time")
-			j.limitGuarantee(AtLeastOnce, "no "+s.name)
-			if j.sink.Repeat == RepeatByName {
-				j.conflicts = append(j.conflicts, fmt.Sprintf("%s may give another result the second time, so a part could not be rebuilt: it cannot be used with name_by: source_position", s.name))
-			}
-		}
-	}
-
-	if same {
-		j.addReason(question, "yes", "")
-	}
-
-	for _, s := range j.stages {
-		if s.Shape == ShapeHold && j.output.Through != nil {
-			j.conflicts = append(j.conflicts, s.name+" cannot be used with fanout, switch or request yet")
-		}
-
-		if s.Shape == ShapeSplit && j.sink.Repeat == RepeatByName {
-			j.conflicts = append(j.conflicts, fmt.Sprintf("%s makes several messages of a record, and a part could end between them: it cannot be used with name_by: source_position", s.name))
-		}
-
-		if s.Condition != "" {
-			j.conditions = append(j.conditions, s.Condition)
-		}
-
-		if s.Local && !j.spec.SharedStorage {
-			j.conditions = append(j.conditions, "the node that has the state of "+s.name+" on its disk is running: no other node can hold the partitions")
-		}
-	}
 }
 
 func (j *legJudge) checkTransaction() {

@@ -112,6 +112,7 @@ func (c *Config) capabilities() route.SinkCapabilities {
 		LettersOnce: c.InsertQuery == "" && (c.Columns == "" || c.Key != nil),
 		Why:         "rows, position and fence are one PostgreSQL transaction with synchronous_commit on",
 	}
+	out.Rows, out.Updates = c.sharedTable()
 	switch c.dialect() {
 	case dialectMySQL:
 		out.Why = "rows, position and fence are one InnoDB transaction, and the server's logs are flushed at each commit"
