@@ -127,6 +127,9 @@ type Record struct {
 	Source     string           `json:"source,omitempty"`  // source identity
 	Session    string           `json:"session,omitempty"` // writer session of the run
 	SinkState  []byte           `json:"sink_state,omitempty"`
+	// WasSet means that an operator has set the position, and no run has started since. An output that
+	// doesn't match its SinkState is then taken as it is.
+	WasSet bool `json:"was_set,omitempty"`
 	// Verdicts lists records after Position that become dead letters. The decision is
 	// stored before it is carried out, so that it is made only once (docs/protocol.md,
 	// verdicts).
@@ -137,6 +140,11 @@ type Record struct {
 	// about records after Position (docs/protocol.md, several outputs).
 	Legs    []Leg             `json:"legs,omitempty"`
 	Choices map[string][]byte `json:"choices,omitempty"`
+	// BranchVerdicts are Verdicts on the messages that a part of a composed output refused, by its name.
+	BranchVerdicts map[string]*Verdicts `json:"branch_verdicts,omitempty"`
+	// Lettered lists messages that were refused above the legs, and whose letters were committed with
+	// this record. It has the names of BranchVerdicts, and "" for the route itself.
+	Lettered map[string]*Verdicts `json:"lettered,omitempty"`
 }
 
 // Leg maps an output to its checkpoint record. The output keeps that record if its name or its endpoint changes.
@@ -150,6 +158,15 @@ type Leg struct {
 	Endpoint   string   `json:"endpoint"`
 	Input      string   `json:"input,omitempty"`
 	Conditions []string `json:"conditions,omitempty"`
+	// Target is a hash like Endpoint, without the settings that only tune the output.
+	Target string `json:"target,omitempty"`
+	// Generation is that of the route when it last ran with the output. It is 0 in records of the first release.
+	Generation uint64 `json:"generation,omitempty"`
+	// Alias replaces Record in the ids of messages and in the name of the inbox. It is set if the
+	// output once was the only one.
+	Alias string `json:"alias,omitempty"`
+	// Sole means that the output has become the only one, and keeps the ids and the inbox of this leg.
+	Sole bool `json:"sole,omitempty"`
 	// Removed means that the route no longer has the output.
 	Removed bool `json:"removed,omitempty"`
 	// Merged means that the route has had a single output since, so the leg's SinkState is obsolete.

@@ -55,6 +55,8 @@ type Batch struct {
 	// those that the reader dropped by a rule, Filtered those that a middleware
 	// removed. Read - Dropped - Filtered == Len(), unless a middleware packs messages.
 	Read, Dropped, Filtered int
+	// Deduplicated counts those among Filtered that repeat an earlier message.
+	Deduplicated int
 
 	// Arena is the batch's memory. Sources may append to it and then call Add with
 	// offsets. All other code uses the methods.
@@ -351,7 +353,9 @@ func (b *Batch) Join(other *Batch) {
 	b.Read += other.Read
 	b.Dropped += other.Dropped
 	b.Filtered += other.Filtered
-	if other.lease.size > 0 {
+	b.Deduplicated += other.Deduplicated
+	// A leg may get the reader's batch and then copies, which come from another budget. Release frees those.
+	if other.lease.size > 0 && (b.lease.size == 0 || b.lease.budget == other.lease.budget) {
 		b.lease.Join(other.lease)
 		other.lease = Lease{}
 	}

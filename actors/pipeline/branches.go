@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 // Leg is one output of a composed output, opened for a run.
@@ -30,6 +31,9 @@ type Leg struct {
 	// record that is read again may go to a different leg, and has no stable number under which to store
 	// the choice.
 	SkipsNothing bool
+	// Ordered means that the leg changes the same rows as another one. All such legs write their
+	// messages in the order of the input.
+	Ordered bool
 }
 
 // countCall counts the messages of a caller that is served directly.
@@ -64,15 +68,18 @@ type Branch struct {
 	// ChoiceKey is set if Choose may decide differently after a crash. The route's record keeps the
 	// choices under this name.
 	ChoiceKey string
-	To        []*Branch
+	// Varies means that a message may look different here when its record is read again, or that
+	// Request may answer differently.
+	Varies bool
+	To     []*Branch
 
-	// run applies on_error to what the branch refuses. choices is nil without a ChoiceKey.
-	run       *run
+	// refusals is nil for a leg, and choices without a ChoiceKey.
+	refusals  *refusalLog
 	choices   *choiceLog
 	unmatched *atomic.Int64 // of the route
 	leg       *legRun       // of Leg, in a legsCommitter
 	busy      sync.Mutex    // guards Middlewares while callers are served concurrently
-	// writers has idle committers of Request, or of Leg while callers are served concurrently.
+	// writers has idle retriers of Request, or of Leg while callers are served concurrently.
 	writers sync.Pool
 }
 
@@ -153,7 +160,7 @@ type splitBatch struct {
 // split divides a batch between the branches below one. Each gets a batch, even if it is
 // empty, because its position moves too. The last one gets the batch itself, unless there are
 // answers instead. After an error, the batches end before the record that caused it.
-func (r *run) split(ctx context.Context, branch *Branch, batch *message.Batch, copies *message.Pool) (out splitBatch, err error) {
+func (r *refuser) split(ctx context.Context, branch *Branch, batch *message.Batch, copies *message.Pool) (out splitBatch, err error) {
 	var choices []int
 	switch {
 	case branch.Request != nil:
@@ -186,13 +193,18 @@ func (r *run) split(ctx context.Context, branch *Branch, batch *message.Batch, c
 	}
 
 	batch.Keep(func(m int) bool { return isFor(m, last) })
-	batch.Read, batch.Filtered, batch.Dropped = batch.Len(), 0, 0
+	resetCounters(batch)
 	out.batches = append(out.batches, batch)
 	return out, err
 }
 
+// resetCounters makes a batch count only its messages. The ledger has counted the others.
+func resetCounters(batch *message.Batch) {
+	batch.Read, batch.Filtered, batch.Deduplicated, batch.Dropped = batch.Len(), 0, 0, 0
+}
+
 // countUnmatched counts the messages that match no case. It logs the first and every thousandth one.
-func (r *run) countUnmatched(branch *Branch, choices []int) {
+func (r *refuser) countUnmatched(branch *Branch, choices []int) {
 	var n int64
 	for _, choice := range choices {
 		if choice < 0 {
@@ -210,7 +222,7 @@ func (r *run) countUnmatched(branch *Branch, choices []int) {
 }
 
 // choose returns the branch of each message. Messages without a decision are refused.
-func (r *run) choose(branch *Branch, batch *message.Batch, letters *[]deadLetter) ([]int, error) {
+func (r *refuser) choose(branch *Branch, batch *message.Batch, letters *[]deadLetter) ([]int, error) {
 	choices := make([]int, 0, batch.Len())
 	var refused []connectors.RowError
 	for m := range batch.Len() {
@@ -223,7 +235,6 @@ func (r *run) choose(branch *Branch, batch *message.Batch, letters *[]deadLetter
 		choices = append(choices, choice)
 	}
 
-	branch.choices.endBatch(batch)
 	if refused == nil {
 		return choices, nil
 	}
@@ -234,7 +245,7 @@ func (r *run) choose(branch *Branch, batch *message.Batch, letters *[]deadLetter
 
 // request sends a batch to the service of a branch. It returns the answers in the order of
 // the messages.
-func (r *run) request(ctx context.Context, branch *Branch, batch *message.Batch, letters *[]deadLetter, copies *message.Pool) (*message.Batch, error) {
+func (r *refuser) request(ctx context.Context, branch *Branch, batch *message.Batch, letters *[]deadLetter, copies *message.Pool) (*message.Batch, error) {
 	if batch.Len() == 0 {
 		return nil, nil
 	}
@@ -250,10 +261,9 @@ func (r *run) request(ctx context.Context, branch *Branch, batch *message.Batch,
 		return nil, err
 	}
 
-	service, ok := branch.writers.Get().(*deferredCommitter)
+	service, ok := branch.writers.Get().(*retrier)
 	if !ok {
-		service = &deferredCommitter{run: &run{Config: r.Config}, writer: branch.Request}
-		service.run.WritePolicy = branch.RequestPolicy
+		service = r.newRetrier(branch.Request, &branch.RequestPolicy)
 	}
 
 	service.answerWith(answers.AppendAll)
@@ -327,8 +337,7 @@ func orderReplies(batch, answers *message.Batch, refused *connectors.RowsError) 
 			continue
 		}
 
-		answer := out.Msg(out.Len() - 1)
-		answer.Ordinal, answer.Next = record.Ordinal, record.Next
+		placeAnswer(out, out.Len()-1, batch, m)
 	}
 
 	return out
@@ -345,11 +354,23 @@ func isOrdered(batch, answers *message.Batch) bool {
 		if answers.Msg(i).Ordinal != batch.Msg(i).Ordinal {
 			return false
 		}
+	}
 
-		answers.Msg(i).Next = batch.Msg(i).Next
+	for i := range answers.Len() {
+		placeAnswer(answers, i, batch, i)
 	}
 
 	return true
+}
+
+// placeAnswer gives answer i the place of message m. Without its part, all answers for a split record
+// would have one id, and an output that recognizes repeats would keep only the first.
+func placeAnswer(answers *message.Batch, i int, batch *message.Batch, m int) {
+	answer, record := answers.Msg(i), batch.Msg(m)
+	answer.Ordinal, answer.Next = record.Ordinal, record.Next
+	if part, ok := batch.Meta(m, route.PartKey); ok {
+		answers.PutMeta(i, route.PartKey, part)
+	}
 }
 
 // metaRequestError is the metadata key for the error of a refused request, whose message is forwarded

@@ -25,12 +25,12 @@ type directCalls struct {
 	output *Branch
 	// chains holds the idle chains of the route's middlewares.
 	chains  chan []connectors.Middleware
-	legs    map[*Leg]*run
+	legs    map[*Leg]*refuser
 	answers map[*Leg]bool // whose replies go to callers
 	copies  *message.Pool
 	letters sync.Mutex // guards all DeadLetters
-	// splitters has idle runs that distribute a batch.
-	splitters sync.Pool
+	// branchStats takes the counts of branches. A call counts its own outcomes.
+	branchStats Stats
 }
 
 // idleCopies is how many batches of 4 KiB are kept for further calls.
@@ -88,12 +88,12 @@ func (r *run) directOutput() *Branch {
 func (r *run) serveCalls(ctx context.Context, server connectors.CallServer, closeWriter func()) error {
 	stop := context.AfterFunc(ctx, closeWriter)
 	defer stop()
-	d := &directCalls{run: r, output: r.directOutput(), legs: map[*Leg]*run{}, answers: map[*Leg]bool{},
+	d := &directCalls{run: r, output: r.directOutput(), legs: map[*Leg]*refuser{}, answers: map[*Leg]bool{},
 		copies: message.NewPool(message.NewBudget(math.MaxInt64), 4<<10)}
 	d.copies.SetReadAhead(idleCopies)
 	d.output.walk(func(b *Branch) {
 		if leg := b.Leg; leg != nil {
-			d.legs[leg] = &run{Config: Config{Claim: leg.Claim, WritePolicy: leg.WritePolicy, DeadLetters: leg.DeadLetters, Stats: leg.Stats}}
+			d.legs[leg] = &refuser{Claim: &leg.Claim, Stats: leg.Stats, DeadLetters: leg.DeadLetters}
 		}
 	})
 	for _, leg := range d.output.answeringLegs() {
@@ -195,10 +195,10 @@ func (d *directCalls) refuse(ctx context.Context, err error, batch *message.Batc
 		switch {
 		case dlq != nil:
 			c.deadLettered.Add(1)
-			letters = append(letters, d.run.copyDeadLetter(batch, row.Index, row.Err, false))
+			letters = append(letters, d.run.out.copyDeadLetter(batch, row.Index, row.Err, false))
 		case d.run.Claim.Spec.OnError == route.OnErrorDrop:
 			c.dropped.Add(1)
-			if err := d.run.rejectRecord(batch.Msg(row.Index).Ordinal, batch.Payload(row.Index), row.Err); err != nil {
+			if err := d.run.out.rejectRecord(batch.Msg(row.Index).Ordinal, batch.Payload(row.Index), row.Err); err != nil {
 				return err
 			}
 		default:
@@ -220,6 +220,11 @@ func (c *call) refuse(row connectors.RowError) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.refused.Rows = append(c.refused.Rows, row)
+}
+
+// Refuse implements refusedCaller. The records of a call are numbered by their index.
+func (c *call) Refuse(ordinal int64, err error) {
+	c.refuse(connectors.RowError{Index: int(ordinal), Err: err})
 }
 
 func (c *call) answer(replies *message.Batch) {
@@ -246,9 +251,9 @@ func (d *directCalls) deliver(ctx context.Context, branch *Branch, batch *messag
 	}
 
 	if leg := branch.Leg; leg != nil {
-		writer, ok := branch.writers.Get().(*deferredCommitter)
+		writer, ok := branch.writers.Get().(*retrier)
 		if !ok {
-			writer = &deferredCommitter{run: d.legs[leg], writer: leg.Writer.(connectors.PlainWriter)}
+			writer = d.legs[leg].newRetrier(leg.Writer.(connectors.PlainWriter), &leg.WritePolicy)
 		}
 
 		defer branch.writers.Put(writer)
@@ -266,16 +271,8 @@ func (d *directCalls) deliver(ctx context.Context, branch *Branch, batch *messag
 		return err
 	}
 
-	splitter, ok := d.splitters.Get().(*run)
-	if !ok {
-		splitter = &run{Config: d.run.Config}
-		splitter.Stats = &Stats{}
-	}
-
-	splitter.DeadLetters = dlq
-	splitter.caller = callRefuser{CallReader: d.run.caller, call: c}
+	splitter := refuser{Claim: &d.run.Claim, Stats: &d.branchStats, DeadLetters: dlq, caller: c, isQueue: d.run.Prompt}
 	parts, err := splitter.split(ctx, branch, batch, d.copies)
-	d.splitters.Put(splitter)
 	if err != nil {
 		return err
 	}
@@ -309,15 +306,4 @@ func (d *directCalls) deliver(ctx context.Context, branch *Branch, batch *messag
 	}
 
 	return g.Wait()
-}
-
-// callRefuser tells one caller that its record was refused.
-type callRefuser struct {
-	connectors.CallReader
-	call *call
-}
-
-// Refuse implements connectors.CallReader.
-func (r callRefuser) Refuse(ordinal int64, err error) {
-	r.call.refuse(connectors.RowError{Index: int(ordinal), Err: err})
 }

@@ -9,9 +9,6 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// maxPendingChoices is how many choices the route's record keeps before it waits for the legs.
-const maxPendingChoices = 16384
-
 // choiceLog has the choices of a switch that may decide differently after a crash, for example because
 // it depends on a service's answer. They are committed before a leg gets their records, and later runs
 // follow them. Otherwise a record could go to a leg that has passed it, and be lost.
@@ -21,18 +18,11 @@ type choiceLog struct {
 	hasNew  bool     // some are not committed
 	// inherited has the choices of earlier runs for the messages of each record, until it is read.
 	inherited map[int64][]int
-	batches   []chosenBatch
 }
 
 type choice struct {
 	ordinal int64
 	branch  int // -1 for none
-}
-
-// chosenBatch says that the records up to last come before the position end.
-type chosenBatch struct {
-	last int64
-	end  message.Position
 }
 
 // decide returns the branch of message i. l may be nil.
@@ -55,19 +45,8 @@ func (l *choiceLog) decide(batch *message.Batch, i int, choose func(*message.Bat
 	return branch, err
 }
 
-// endBatch records the position after which the batch's choices can be dropped. l may be nil.
-func (l *choiceLog) endBatch(batch *message.Batch) {
-	if l != nil && batch.Len() > 0 {
-		l.batches = append(l.batches, chosenBatch{batch.Msg(batch.Len() - 1).Ordinal, batch.End})
-	}
-}
-
-func (l *choiceLog) dropBefore(position message.Position) {
-	passed := int64(-1)
-	for len(l.batches) > 0 && l.batches[0].end.Compare(position) <= 0 {
-		passed, l.batches = l.batches[0].last, l.batches[1:]
-	}
-
+// dropThrough removes the choices for records up to passed.
+func (l *choiceLog) dropThrough(passed int64) {
 	l.choices = slices.DeleteFunc(l.choices, func(c choice) bool { return c.ordinal <= passed })
 }
 

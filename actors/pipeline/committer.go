@@ -2,8 +2,8 @@ package pipeline
 
 import (
 	"context"
+	"errors"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
@@ -34,25 +34,26 @@ type committer interface {
 	returnUncommitted()
 }
 
-func (r *run) newCommitter() (committer, error) {
-	rec := checkpointState{run: r, stored: r.Claim.Record}
-	judged, err := rec.stored.Verdicts.Decode()
+// outputRun is what a committer knows of its run. A route has one, and so has each of its legs.
+type outputRun struct {
+	refuser
+	WritePolicy connectors.WritePolicy
+	Store       checkpoint.Store
+	// FinishOnly, Unpositioned and Varies are those of Config.
+	FinishOnly, Unpositioned, Varies bool
+	// answer passes replies of the output to the reader. It is nil if nobody wants them.
+	answer func(replies *message.Batch)
+	// markDurable gets each position that the committer has made durable.
+	markDurable func(message.Position)
+}
+
+func (r *outputRun) newCommitter(writer connectors.Writer) (committer, error) {
+	rec, err := r.newCheckpointState()
 	if err != nil {
 		return nil, err
 	}
 
-	if len(judged) > 0 {
-		rec.verdicts, rec.inheritedVerdicts, rec.verdictReason = map[int64]bool{}, map[int64]bool{}, rec.stored.Verdicts.Reason
-		for _, n := range judged {
-			rec.verdicts[n], rec.inheritedVerdicts[n] = false, true
-		}
-	}
-
-	if r.Output != nil {
-		return newLegsCommitter(r, rec)
-	}
-
-	switch w := r.Writer.(type) {
+	switch w := writer.(type) {
 	case connectors.TxWriter:
 		return newTxCommitter(r, w, rec), nil
 	case connectors.PartWriter:
@@ -67,62 +68,67 @@ func (r *run) newCommitter() (committer, error) {
 // checkpointState is the checkpoint record as this run knows it. The next commit
 // succeeds only if the store still holds this version.
 type checkpointState struct {
-	run    *run
+	out    *outputRun
 	stored checkpoint.Record
-	// verdicts holds the ordinals of refused records that the position has not passed.
-	// The value is true once the dead letter is written.
-	verdicts map[int64]bool
-	// inheritedVerdicts are an earlier run's verdicts on records that this run hasn't read yet. Only the
-	// writer loop uses them. verdictReason is the error of the first one.
-	inheritedVerdicts map[int64]bool
-	verdictReason     string
+	// verdicts holds the refused messages that the position has not passed.
+	verdicts verdictSet
+	// inherited are an earlier run's verdicts on messages that this run hasn't read yet. Only the
+	// writer loop uses them.
+	inherited verdictSet
+	// lettered are the messages whose letters were stored while the route had several outputs.
+	lettered verdictSet
 	// isVolatile means that the record stays in memory, because no later run needs it.
 	isVolatile bool
 }
 
-// currentVerdicts returns the verdicts to store while the position stays. They include
-// records whose letters are written, because a crash makes the source send them again.
-// reason is the error of a new verdict, or "".
-func (c *checkpointState) currentVerdicts(reason string) *checkpoint.Verdicts {
-	if c.stored.Verdicts != nil {
-		reason = c.stored.Verdicts.Reason
+func (r *outputRun) newCheckpointState() (c checkpointState, err error) {
+	c = checkpointState{out: r, stored: r.Claim.Record}
+	if err := errors.Join(c.verdicts.load(c.stored.Verdicts), c.inherited.load(c.stored.Verdicts)); err != nil {
+		return c, err
 	}
 
-	return checkpoint.NewVerdicts(slices.Collect(maps.Keys(c.verdicts)), reason)
+	if r.ledger != nil {
+		return c, nil // a leg keeps Lettered for the route
+	}
+
+	err = c.lettered.load(c.stored.Lettered[routeScope])
+	if maps.DeleteFunc(c.lettered.messages, isPassed(c.stored.Position)); len(c.lettered.messages) == 0 {
+		c.stored.Lettered = nil
+	}
+
+	for verdict := range c.lettered.messages {
+		c.inherited.put(verdict, c.lettered.reason)
+	}
+
+	return c, err
 }
 
 // verdictsAfter returns the verdicts to store with position end: those of later
 // records. Call dropPassedVerdicts once the position is committed.
 func (c *checkpointState) verdictsAfter(end message.Position) *checkpoint.Verdicts {
-	if len(c.verdicts) == 0 {
-		return nil
-	}
-
-	left := maps.Clone(c.verdicts)
-	maps.DeleteFunc(left, isPassed(end))
-	if len(left) == 0 {
-		return nil
-	}
-
-	return checkpoint.NewVerdicts(slices.Collect(maps.Keys(left)), c.stored.Verdicts.Reason)
+	left := verdictSet{messages: maps.Clone(c.verdicts.messages), reason: c.verdicts.reason}
+	maps.DeleteFunc(left.messages, isPassed(end))
+	return left.encode()
 }
 
 func (c *checkpointState) dropPassedVerdicts(end message.Position) {
-	maps.DeleteFunc(c.verdicts, isPassed(end))
+	maps.DeleteFunc(c.verdicts.messages, isPassed(end))
 }
 
 // isPassed returns a filter for verdicts that position end makes obsolete. Positions
 // without a number pass a record once its letter is written, since letters are written
 // before the position moves.
-func isPassed(end message.Position) func(ordinal int64, carried bool) bool {
+func isPassed(end message.Position) func(verdict checkpoint.Verdict, carried bool) bool {
 	n, numbered := end.Number()
-	return func(ordinal int64, carried bool) bool { return numbered && ordinal < n || !numbered && carried }
+	return func(verdict checkpoint.Verdict, carried bool) bool {
+		return numbered && verdict.Ordinal < n || !numbered && carried
+	}
 }
 
 // commit replaces the stored record by next and tells the settler. checkpoint.Commit
 // resolves unknown outcomes, so an error here ends the run.
 func (c *checkpointState) commit(ctx context.Context, next checkpoint.Record) error {
-	if err := c.run.Claim.Gate(); err != nil {
+	if err := c.out.Claim.Gate(); err != nil {
 		return err
 	}
 
@@ -135,7 +141,7 @@ func (c *checkpointState) commit(ctx context.Context, next checkpoint.Record) er
 	// The process can be paused for any time between the gate check above and the
 	// write below. Only the comparison inside the write fences a stale owner.
 	hook.At("commit.before-write")
-	rec, err := checkpoint.Commit(ctx, c.run.Store, c.run.Claim.Key, c.stored, next)
+	rec, err := checkpoint.Commit(ctx, c.out.Store, c.out.Claim.Key, c.stored, next)
 	if err != nil && isTransient(err) {
 		rec, err = c.retryCommit(ctx, next, rec, err)
 	}
@@ -163,28 +169,28 @@ func isTransient(err error) bool {
 // give_up_after. Ending the run instead would cost its epoch and its spooled part, and
 // would read the same records again. stored is the record after the last attempt.
 func (c *checkpointState) retryCommit(ctx context.Context, next, held checkpoint.Record, err error) (checkpoint.Record, error) {
-	c.run.Claim.Log.Warn("commit failed, retrying", "error", err)
+	c.out.Claim.Log.Warn("commit failed, retrying", "error", err)
 	pace := backoff.NewExponentialBackOff()
 	pace.InitialInterval, pace.MaxInterval = commitRetry, commitRetryMax
 	return backoff.Retry(ctx, func() (checkpoint.Record, error) {
-		if err := c.run.Claim.Gate(); err != nil {
+		if err := c.out.Claim.Gate(); err != nil {
 			return held, backoff.Permanent(err)
 		}
 
 		var err error
-		held, err = checkpoint.Commit(ctx, c.run.Store, c.run.Claim.Key, held, next)
+		held, err = checkpoint.Commit(ctx, c.out.Store, c.out.Claim.Key, held, next)
 		if err != nil && !isTransient(err) {
 			err = backoff.Permanent(err)
 		}
 
 		return held, err
-	}, backoff.WithBackOff(pace), backoff.WithMaxElapsedTime(c.run.Claim.Spec.GiveUpAfter))
+	}, backoff.WithBackOff(pace), backoff.WithMaxElapsedTime(c.out.Claim.Spec.GiveUpAfter))
 }
 
 func (c *checkpointState) announceCommit(rec checkpoint.Record) {
-	c.run.Stats.Commits.Add(1)
-	c.run.Stats.Stored(rec)
-	c.run.markDurable(rec.Position)
+	c.out.Stats.Commits.Add(1)
+	c.out.Stats.Stored(rec)
+	c.out.markDurable(rec.Position)
 }
 
 // optionalTimer is a timer that may be unset.

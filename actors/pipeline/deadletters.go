@@ -1,15 +1,16 @@
 package pipeline
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
 
+	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 // maxPendingBytes bounds the copies of dead letters in memory. At this size they are
@@ -18,7 +19,7 @@ const maxPendingBytes = 1 << 20
 
 // bufferLimit is how many messages a buffer collects before they are written. With a
 // dlq, each of them may become a dead letter, and one record has to hold their verdicts.
-func (r *run) bufferLimit() int {
+func (r *outputRun) bufferLimit() int {
 	if r.DeadLetters != nil {
 		return min(r.WritePolicy.Buffer.Messages, txnRows)
 	}
@@ -36,6 +37,8 @@ type DeadLetters struct {
 	Open func(ctx context.Context) (connectors.PlainWriter, error)
 	// Stages process the letters before they are written.
 	Stages []connectors.Stage
+	// Endpoint is the same for all parts of a composed output that share the dlq. It may be nil.
+	Endpoint *route.Endpoint
 
 	mu       sync.Mutex
 	rejected []deadLetter // by the reader, since the last takeRejected
@@ -46,9 +49,9 @@ type DeadLetters struct {
 
 // deadLetter is a copy of a record that can't be processed.
 type deadLetter struct {
-	ordinal int64
-	place   string
-	cause   string
+	checkpoint.Verdict // names the message
+	place              string
+	cause              string
 	// needsVerdict: another run might accept the record, so the decision is committed
 	// before the letter is written.
 	needsVerdict bool
@@ -63,7 +66,7 @@ func (l *deadLetter) size() int { return l.record.Bytes() + len(l.cause) + len(l
 func (d *DeadLetters) Reject(_ context.Context, bad connectors.BadRecord) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	letter := deadLetter{ordinal: bad.Ordinal, place: bad.Place, cause: bad.Err.Error(), record: message.NewBatch()}
+	letter := deadLetter{Verdict: checkpoint.Verdict{Ordinal: bad.Ordinal}, place: bad.Place, cause: bad.Err.Error(), record: message.NewBatch()}
 	letter.record.Append(bad.Payload, bad.Ordinal, bad.Ordinal+1)
 	d.rejected = append(d.rejected, letter)
 	return nil
@@ -80,15 +83,6 @@ func (d *DeadLetters) takeRejected() []deadLetter {
 	letters := d.rejected
 	d.rejected = nil
 	return letters
-}
-
-// copyDeadLetter makes a dead letter of message i.
-func (r *run) copyDeadLetter(batch *message.Batch, i int, err error, verdict bool) deadLetter {
-	n := batch.Msg(i).Ordinal
-	letter := deadLetter{ordinal: n, place: r.recordPlace(n), cause: err.Error(), needsVerdict: verdict, record: message.NewBatch()}
-	letter.record.AppendFrom(batch, i)
-	r.ledger.noteRefused(n, true)
-	return letter
 }
 
 // processLetters returns the messages of letters, after the middlewares of the dlq.
@@ -142,6 +136,24 @@ func (d *DeadLetters) write(ctx context.Context, claim *connectors.Claim, letter
 	return nil
 }
 
+// addToTxn makes letters part of a transaction of the output.
+func (d *DeadLetters) addToTxn(ctx context.Context, claim *connectors.Claim, txn connectors.DeadLetterTxn, letters []deadLetter) error {
+	if len(letters) == 0 {
+		return nil
+	}
+
+	batch, err := d.processLetters(ctx, claim, letters)
+	if err != nil || batch.Len() == 0 {
+		return err
+	}
+
+	if err := txn.AddDeadLetters(batch, 0, batch.Len()); err != nil {
+		return dlqError(err)
+	}
+
+	return nil
+}
+
 // dlqError wraps an error of the dlq. A refused letter ends the run, since the record
 // would be lost otherwise.
 func dlqError(err error) error {
@@ -187,27 +199,14 @@ func (p *pendingLetters) isFull() bool { return p.bytes >= maxPendingBytes }
 // verdicts). Otherwise, a crash after the write could leave a record that is in the dlq
 // and also, written by the next owner, in the output.
 func (c *checkpointState) writeDeadLetters(ctx context.Context, p *pendingLetters) error {
-	if len(p.letters) == 0 {
+	if p.letters = c.lettered.without(p.letters); len(p.letters) == 0 {
+		*p = pendingLetters{}
 		return nil
 	}
 
-	reason := ""
-	for _, letter := range p.letters {
-		if letter.needsVerdict {
-			if c.verdicts == nil {
-				c.verdicts = map[int64]bool{}
-			}
-
-			if _, known := c.verdicts[letter.ordinal]; !known {
-				c.verdicts[letter.ordinal] = false
-				reason = cmp.Or(reason, letter.cause)
-			}
-		}
-	}
-
-	if reason != "" {
+	if c.verdicts.add(p.letters, false) {
 		next := c.stored
-		next.Verdicts = c.currentVerdicts(reason)
+		next.Verdicts = c.verdicts.encode()
 		if err := c.commit(ctx, next); err != nil {
 			return err
 		}
@@ -215,11 +214,11 @@ func (c *checkpointState) writeDeadLetters(ctx context.Context, p *pendingLetter
 		hook.At("dlq.verdicts-committed")
 	}
 
-	if err := c.run.Claim.Gate(); err != nil {
+	if err := c.out.Claim.Gate(); err != nil {
 		return err
 	}
 
-	if err := c.run.DeadLetters.write(ctx, &c.run.Claim, p.letters); err != nil {
+	if err := c.out.DeadLetters.write(ctx, c.out.Claim, p.letters); err != nil {
 		return err
 	}
 
@@ -231,8 +230,8 @@ func (c *checkpointState) writeDeadLetters(ctx context.Context, p *pendingLetter
 // markWritten notes that the letters are written, or will be with the position.
 func (c *checkpointState) markWritten(p *pendingLetters) {
 	for _, letter := range p.letters {
-		if _, judged := c.verdicts[letter.ordinal]; judged {
-			c.verdicts[letter.ordinal] = true
+		if c.verdicts.has(letter.Verdict) {
+			c.verdicts.messages[letter.Verdict] = true
 		}
 	}
 
@@ -242,55 +241,10 @@ func (c *checkpointState) markWritten(p *pendingLetters) {
 // addLettersToTxn adds letters to the transaction of their rows, if the dlq is in the
 // same system. They become durable with the position and need no verdict.
 func (c *checkpointState) addLettersToTxn(ctx context.Context, txn connectors.DeadLetterTxn, p *pendingLetters) error {
-	if len(p.letters) == 0 {
-		return nil
-	}
-
-	batch, err := c.run.DeadLetters.processLetters(ctx, &c.run.Claim, p.letters)
-	if err != nil {
+	if err := c.out.DeadLetters.addToTxn(ctx, c.out.Claim, txn, c.lettered.without(p.letters)); err != nil {
 		return err
-	}
-
-	if batch.Len() > 0 {
-		if err := txn.AddDeadLetters(batch, 0, batch.Len()); err != nil {
-			return dlqError(err)
-		}
 	}
 
 	c.markWritten(p)
 	return nil
-}
-
-// applyVerdicts makes dead letters of the records in batch that an earlier owner refused,
-// even if the sink would accept them now.
-func (c *checkpointState) applyVerdicts(batch *message.Batch, letters *[]deadLetter) error {
-	if len(c.inheritedVerdicts) == 0 {
-		return nil
-	}
-
-	var rows []connectors.RowError
-	for i := range batch.Len() {
-		if n := batch.Msg(i).Ordinal; c.inheritedVerdicts[n] {
-			delete(c.inheritedVerdicts, n)
-			rows = append(rows, connectors.RowError{Index: i, Err: verdictError{c.verdictReason}})
-		}
-	}
-
-	if rows == nil {
-		return nil
-	}
-
-	if c.run.DeadLetters == nil {
-		return connectors.Permanent(fmt.Errorf("record %d was sent to the dlq by the previous run, but the route no longer has a dlq", batch.Msg(rows[0].Index).Ordinal),
-			"restore the dlq until the route has passed this record, or reset the checkpoint")
-	}
-
-	return c.run.handleRefused(batch, rows, letters, true)
-}
-
-// verdictError is the cause in a letter that follows a verdict of an earlier run.
-type verdictError struct{ reason string }
-
-func (e verdictError) Error() string {
-	return "refused in an earlier run; the first error was: " + e.reason
 }

@@ -16,15 +16,11 @@ import (
 // T2 sinks whose key absorbs repeats). A StatefulWriter, such as an appended file,
 // commits its state with the position, so that it can truncate those messages.
 type deferredCommitter struct {
-	run            *run
-	writer         connectors.PlainWriter
-	statefulWriter connectors.StatefulWriter // writer, if it has state
-	// replyWriter is writer, if answer wants its replies. replies are those of the last write.
-	replyWriter connectors.ReplyWriter
-	replies     *message.Batch
-	answer      func(replies *message.Batch)
-	record      checkpointState
-	end         message.Position
+	out            *outputRun
+	writer         *retrier
+	statefulWriter connectors.StatefulWriter // nil unless the output has state
+	record         checkpointState
+	end            message.Position
 	// commitInterval is the time between two commits.
 	commitInterval time.Duration
 	// written counts records that are written but not yet committed. deadLetters are the dead letters among them.
@@ -43,8 +39,8 @@ type deferredCommitter struct {
 	hasWritten bool // this run has written a record
 }
 
-func newDeferredCommitter(r *run, writer connectors.PlainWriter, rec checkpointState) *deferredCommitter {
-	committer := &deferredCommitter{run: r, writer: writer, record: rec, commitInterval: r.Claim.Spec.CheckpointInterval}
+func newDeferredCommitter(r *outputRun, writer connectors.PlainWriter, rec checkpointState) *deferredCommitter {
+	committer := &deferredCommitter{out: r, writer: r.newRetrier(writer, &r.WritePolicy), record: rec, commitInterval: r.Claim.Spec.CheckpointInterval}
 	committer.statefulWriter, _ = writer.(connectors.StatefulWriter)
 	if pacer, ok := writer.(connectors.CommitPacer); ok {
 		committer.commitInterval = max(committer.commitInterval, pacer.CommitInterval())
@@ -52,32 +48,19 @@ func newDeferredCommitter(r *run, writer connectors.PlainWriter, rec checkpointS
 
 	committer.record.isVolatile = r.Unpositioned && committer.statefulWriter == nil
 	if r.answer != nil {
-		committer.answerWith(r.answer)
+		committer.writer.answerWith(r.answer)
 	}
 
 	return committer
 }
 
-// answerWith passes the replies of the output to answer, if it has any.
-func (c *deferredCommitter) answerWith(answer func(replies *message.Batch)) {
-	w, ok := c.writer.(connectors.ReplyWriter)
-	if !ok {
-		return
-	}
-
-	c.replyWriter, c.answer = w, answer
-	if c.replies == nil {
-		c.replies = message.NewBatch()
-	}
-}
-
 func (c *deferredCommitter) takeBatch(ctx context.Context, batch *message.Batch, letters []deadLetter) error {
-	if err := c.record.applyVerdicts(batch, &letters); err != nil {
-		c.run.returnBatch(batch)
+	if err := c.record.inherited.apply(&c.out.refuser, batch, &letters); err != nil {
+		c.out.Stats.returnBatch(batch)
 		return err
 	}
 
-	buf := c.run.WritePolicy.Buffer
+	buf := c.out.WritePolicy.Buffer
 	if buf == nil {
 		return c.writeBatch(ctx, batch, letters)
 	}
@@ -91,7 +74,7 @@ func (c *deferredCommitter) takeBatch(ctx context.Context, batch *message.Batch,
 		c.buffered.Join(batch)
 	}
 
-	if c.buffered.Len() < c.run.bufferLimit() && c.hasRoom() {
+	if c.buffered.Len() < c.out.bufferLimit() && c.hasRoom() {
 		return nil
 	}
 
@@ -106,7 +89,7 @@ func (c *deferredCommitter) hasRoom() bool {
 		return false
 	}
 
-	room, ok := c.run.Claim.Budget.TryAcquire(size)
+	room, ok := c.out.Claim.Budget.TryAcquire(size)
 	room.Release()
 	return ok
 }
@@ -126,7 +109,7 @@ func (c *deferredCommitter) writeBatch(ctx context.Context, batch *message.Batch
 	defer batch.Release()
 	var stop error
 	if batch.Len() > 0 {
-		err := c.run.Claim.Gate()
+		err := c.out.Claim.Gate()
 		if err == nil {
 			err = c.commitFirstState(ctx)
 		}
@@ -136,7 +119,7 @@ func (c *deferredCommitter) writeBatch(ctx context.Context, batch *message.Batch
 		}
 
 		if err != nil {
-			c.run.Stats.countReturned(batchTally(batch))
+			c.out.Stats.countReturned(batchTally(batch))
 			return err
 		}
 	}
@@ -185,7 +168,7 @@ func (c *deferredCommitter) commitFirstState(ctx context.Context) error {
 	next := c.record.stored
 	next.SinkState = state
 	started := time.Now()
-	defer c.run.Stats.AddFenceWait(started)
+	defer c.out.Stats.AddFenceWait(started)
 	return c.record.commit(ctx, next)
 }
 
@@ -199,7 +182,7 @@ func (c *deferredCommitter) writeRows(ctx context.Context, batch *message.Batch,
 	rest := 0
 	if !c.hasWritten && c.statefulWriter == nil {
 		n := batch.Len()
-		if stop, err = c.handleRefusals(c.writeWithRetries(ctx, batch, 0, 1), batch, letters); stop != nil || err != nil {
+		if stop, err = c.handleRefusals(c.writer.writeWithRetries(ctx, batch, 0, 1), batch, letters); stop != nil || err != nil {
 			return stop, err
 		}
 
@@ -209,7 +192,7 @@ func (c *deferredCommitter) writeRows(ctx context.Context, batch *message.Batch,
 	c.hasWritten = true
 	for rest < batch.Len() {
 		n := batch.Len()
-		stop, err = c.handleRefusals(c.writeWithRetries(ctx, batch, rest, n), batch, letters)
+		stop, err = c.handleRefusals(c.writer.writeWithRetries(ctx, batch, rest, n), batch, letters)
 		if c.statefulWriter == nil || stop == nil && batch.Len() == n || err != nil {
 			return stop, err
 		}
@@ -221,7 +204,7 @@ func (c *deferredCommitter) writeRows(ctx context.Context, batch *message.Batch,
 				return stop, nil
 			}
 
-			return stop, c.writeWithRetries(ctx, batch, rest, batch.Len())
+			return stop, c.writer.writeWithRetries(ctx, batch, rest, batch.Len())
 		}
 	}
 
@@ -230,13 +213,13 @@ func (c *deferredCommitter) writeRows(ctx context.Context, batch *message.Batch,
 
 func (c *deferredCommitter) handleRefusals(err error, batch *message.Batch, letters *[]deadLetter) (stop, _ error) {
 	if rows, ok := errors.AsType[*connectors.RowsError](err); ok {
-		return c.run.handleRefused(batch, rows.Rows, letters, true), nil
+		return c.out.handleRefused(batch, rows.Rows, letters, true), nil
 	}
 
 	// The next run must not repeat what was written. A queue that has room for less than a batch
 	// would get the first messages again and again.
 	if unwritten, ok := errors.AsType[*unwrittenError](err); ok && c.statefulWriter == nil && len(*letters) == 0 {
-		c.run.Stats.Returned.Add(int64(batch.CutBefore(unwritten.first)))
+		c.out.Stats.Returned.Add(int64(batch.CutBefore(unwritten.first)))
 		return unwritten.err, nil
 	}
 
@@ -314,7 +297,7 @@ func (c *deferredCommitter) commit(ctx context.Context) error {
 
 	started := time.Now()
 	err := c.record.commit(ctx, next)
-	c.run.Stats.AddFenceWait(started)
+	c.out.Stats.AddFenceWait(started)
 	if err != nil {
 		return err
 	}
@@ -325,7 +308,7 @@ func (c *deferredCommitter) commit(ctx context.Context) error {
 
 	c.record.dropPassedVerdicts(c.end)
 	hook.At("after.position-committed")
-	c.run.Stats.countDurable(c.written)
+	c.out.Stats.countDurable(c.written)
 	c.written = tally{}
 	return nil
 }
@@ -337,8 +320,8 @@ func (c *deferredCommitter) runBackground(context.Context) error { return nil }
 func (c *deferredCommitter) returnUncommitted() {
 	c.timer.stop()
 	if c.buffered != nil {
-		c.run.returnBatch(c.buffered)
+		c.out.Stats.returnBatch(c.buffered)
 	}
 
-	c.run.Stats.countReturned(c.written)
+	c.out.Stats.countReturned(c.written)
 }

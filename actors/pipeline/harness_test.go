@@ -493,7 +493,7 @@ func (l *life) run(ctx context.Context, s connectors.Reader) (lease.Counters, er
 func (l *life) count() lease.Counters {
 	l.t.Helper()
 	c := l.stats.Counters()
-	if c.Read != c.Written+c.Covered+c.Filtered+c.DeadLettered+c.Dropped+c.Returned {
+	if c.Read != c.Written+c.Covered+c.Filtered+c.Deduplicated+c.DeadLettered+c.Dropped+c.Returned {
 		l.t.Errorf("counters do not add up (invariant 4): %+v", c)
 	}
 

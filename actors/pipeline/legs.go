@@ -3,10 +3,9 @@ package pipeline
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"math"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -20,119 +19,128 @@ import (
 // slowest leg continues. Reading always starts there, and the other legs skip what they
 // have covered.
 type legsCommitter struct {
-	run         *run
-	record      checkpointState
-	legs        []*legRun
-	ledger      ledger
-	choices     []*choiceLog
-	commitTimer optionalTimer
-	copies      *message.Pool
+	run           *run
+	record        checkpointState
+	legs          []*legRun
+	ledger        ledger
+	choices       []*choiceLog
+	refusals      []*refusalLog // of all branches, and routeRefusals
+	routeRefusals *refusalLog   // of the input and the middlewares before the output
+	batchEnds     []batchEnd
+	ordered       []orderedBatch // what the ordered legs get of the current batch
+	lastOrdered   *legRun        // the ordered leg that may have uncommitted messages
+	commitTimer   optionalTimer
+	copies        *message.Pool
 
 	mu sync.Mutex // guards legRun.durable
 }
 
-// legRun is the run of one leg.
-type legRun struct {
-	name      string
-	run       *run
-	committer committer
-	items     chan legItem
-	covered   message.Position // where the leg continues; it skips earlier records
-	caughtUp  bool
-	isDone    atomic.Bool // all parts promised by earlier runs are finished
-
-	durable message.Position // guarded by legsCommitter.mu
-}
-
-// legItem is a batch with its dead letters. If done is set instead, the leg closes it after
-// all earlier batches, and with flush, when they are durable.
-type legItem struct {
-	item
-	done  chan struct{}
-	flush bool
-}
-
-func newLegsCommitter(r *run, rec checkpointState) (*legsCommitter, error) {
-	rec.isVolatile = r.Unpositioned
+func newLegsCommitter(r *run) (*legsCommitter, error) {
 	// Each leg holds copies of only two or three batches (invariant 8).
-	c := &legsCommitter{run: r, record: rec, copies: message.NewPool(message.NewBudget(math.MaxInt64), 64<<10)}
+	c := &legsCommitter{run: r, copies: message.NewPool(message.NewBudget(math.MaxInt64), 64<<10)}
+	c.record = checkpointState{out: r.out, stored: r.Claim.Record, isVolatile: r.Unpositioned}
 	c.ledger.stats = r.Stats
 
-	answering := map[*Leg]bool{}
-	if r.answer != nil {
-		for _, leg := range r.Output.answeringLegs() {
-			answering[leg] = true
-		}
-	}
-
 	var err error
+	answering := r.Output.answeringLegs()
 	r.Output.walk(func(b *Branch) {
-		if err != nil {
-			return
-		}
-
-		if b.Leg == nil {
-			err = c.openBranch(b)
-			return
-		}
-
-		if b.Leg.SkipsNothing {
-			// The leg may now get records before its old position. The route must wait for them.
-			b.Leg.Claim.Record.Position = rec.stored.Position
-		}
-
-		l := &legRun{name: b.Leg.Name, items: make(chan legItem, 1), durable: b.Leg.Claim.Record.Position, caughtUp: b.Leg.SkipsNothing}
-		if !l.caughtUp {
-			l.covered = l.durable
-		}
-
-		l.run = &run{Config: Config{
-			Claim: b.Leg.Claim, Writer: b.Leg.Writer, WritePolicy: b.Leg.WritePolicy, DeadLetters: b.Leg.DeadLetters,
-			Store: b.Leg.Store, Stats: b.Leg.Stats, FinishOnly: r.FinishOnly, Unpositioned: r.Unpositioned,
-		}}
-		l.run.caller, l.run.ledger = r.caller, &c.ledger
-		if answering[b.Leg] {
-			l.run.answer = r.answer
-		}
-
-		l.run.markDurable = func(position message.Position) { c.legDurable(l, position) }
-		if l.committer, err = l.run.newCommitter(); err == nil {
-			l.isDone.Store(l.committer.inheritedDone())
-			b.leg = l
-			c.legs = append(c.legs, l)
+		if b.Leg != nil && err == nil {
+			b.leg, err = c.openLeg(b, slices.Contains(answering, b.Leg))
+			c.legs = append(c.legs, b.leg)
 		}
 	})
-	return c, err
-}
-
-// openBranch prepares a branch that leads to others.
-func (c *legsCommitter) openBranch(b *Branch) (err error) {
-	b.run, b.unmatched = &run{Config: c.run.Config, caller: c.run.caller, ledger: &c.ledger}, &c.run.Stats.Unmatched
-	b.run.Stats, b.run.DeadLetters = &Stats{}, cmp.Or(b.DeadLetters, c.run.DeadLetters)
-	if b.ChoiceKey != "" {
-		b.choices, err = decodeChoices(b.ChoiceKey, c.record.stored.Choices[b.ChoiceKey], len(b.To))
-		c.choices = append(c.choices, b.choices)
+	if err != nil {
+		return nil, err
 	}
 
-	return err
+	if c.routeRefusals, err = c.openRefusals(routeScope, &r.out.refuser); err != nil {
+		return nil, err
+	}
+
+	return c, c.openBranch(r.Output, 0)
 }
 
-func (c *legsCommitter) takeBatch(ctx context.Context, batch *message.Batch, letters []deadLetter) error {
-	if err := c.record.applyVerdicts(batch, &letters); err != nil {
-		c.run.returnBatch(batch)
+// refuserAt returns the refuser of a part of the output.
+func (c *legsCommitter) refuserAt(b *Branch, claim *connectors.Claim, stats *Stats, dlq *DeadLetters) refuser {
+	route := &c.run.out.refuser
+	return refuser{Claim: claim, Stats: stats, DeadLetters: dlq, caller: route.caller, ledger: &c.ledger,
+		isQueue: route.isQueue, varies: b.Varies && !c.run.Unpositioned}
+}
+
+func (c *legsCommitter) openLeg(b *Branch, answers bool) (l *legRun, err error) {
+	leg := b.Leg
+	if leg.SkipsNothing {
+		// The leg may now get records before its old position. The route must wait for them.
+		leg.Claim.Record.Position = c.record.stored.Position
+	}
+
+	l = &legRun{Leg: leg, items: make(chan legItem, 1), durable: leg.Claim.Record.Position, caughtUp: leg.SkipsNothing}
+	if !l.caughtUp {
+		l.covered = l.durable
+	}
+
+	l.out = &outputRun{
+		refuser:     c.refuserAt(b, &leg.Claim, leg.Stats, leg.DeadLetters),
+		WritePolicy: leg.WritePolicy, Store: leg.Store, FinishOnly: c.run.FinishOnly, Unpositioned: c.run.Unpositioned, Varies: b.Varies,
+		markDurable: func(position message.Position) { c.legDurable(l, position) },
+	}
+	if answers {
+		l.out.answer = c.run.out.answer
+	}
+
+	if l.committer, err = l.out.newCommitter(leg.Writer); err != nil {
+		return nil, err
+	}
+
+	l.isDone.Store(l.committer.inheritedDone())
+	return l, nil
+}
+
+// openBranch prepares a branch that leads to others, and those below it.
+func (c *legsCommitter) openBranch(b *Branch, depth int) (err error) {
+	if len(b.To) == 0 {
+		return nil
+	}
+
+	b.unmatched = &c.run.Stats.Unmatched
+	r := c.refuserAt(b, &c.run.Claim, &Stats{}, cmp.Or(b.DeadLetters, c.run.DeadLetters))
+	if b.refusals, err = c.openRefusals(branchScope(b, depth), &r); err != nil {
 		return err
 	}
 
-	// Write dead letters before any leg can pass their records. The next run might accept such a record,
-	// and the leg would skip it.
-	if err := c.record.writeDeadLetters(ctx, &pendingLetters{letters: letters}); err != nil {
-		c.run.returnBatch(batch)
+	if b.ChoiceKey != "" {
+		if b.choices, err = decodeChoices(b.ChoiceKey, c.record.stored.Choices[b.ChoiceKey], len(b.To)); err != nil {
+			return err
+		}
+
+		c.choices = append(c.choices, b.choices)
+	}
+
+	for _, to := range b.To {
+		if err := c.openBranch(to, depth+1); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+func (c *legsCommitter) takeBatch(ctx context.Context, batch *message.Batch, letters []deadLetter) error {
+	c.noteBatch(batch, letters)
+	err := c.routeRefusals.inherited.apply(c.routeRefusals.refuser, batch, &letters)
+	if err == nil {
+		err = c.storeLetters(ctx, c.routeRefusals, letters)
+	}
+
+	if err != nil {
+		c.run.Stats.returnBatch(batch)
 		return err
 	}
 
 	c.ledger.beginBatch(batch, len(letters))
-	batch.Read, batch.Filtered, batch.Dropped = batch.Len(), 0, 0
-	err := c.send(ctx, c.run.Output, batch)
+	resetCounters(batch)
+	err = c.send(ctx, c.run.Output, batch)
+	err = cmp.Or(c.sendInOrder(ctx), err)
 	c.ledger.endBatch(err == nil)
 	c.ledger.countDurable(c.lowest())
 	if err != nil {
@@ -144,7 +152,7 @@ func (c *legsCommitter) takeBatch(ctx context.Context, batch *message.Batch, let
 		return cmp.Or(c.flush(ctx), err)
 	}
 
-	if c.pendingChoices() >= maxPendingChoices {
+	if c.pendingDecisions() >= maxPendingDecisions {
 		return c.flush(ctx)
 	}
 
@@ -164,7 +172,7 @@ func (c *legsCommitter) takeBatch(ctx context.Context, batch *message.Batch, let
 func (c *legsCommitter) send(ctx context.Context, branch *Branch, batch *message.Batch) error {
 	if branch.leg != nil {
 		c.ledger.noteArrived(batch)
-		return branch.leg.process(ctx, branch.Middlewares, batch)
+		return c.sendToLeg(ctx, branch, batch)
 	}
 
 	if len(branch.To) == 0 { // a leg that this run leaves out
@@ -172,13 +180,18 @@ func (c *legsCommitter) send(ctx context.Context, branch *Branch, batch *message
 		return nil
 	}
 
-	it := item{batch: batch}
+	it, r := item{batch: batch}, branch.refusals.refuser
 	var stop error
 	if batch.Len() > 0 {
-		stop = branch.run.runMiddlewares(ctx, branch.Middlewares, &it)
+		stop = r.runMiddlewares(ctx, branch.Middlewares, &it)
 	}
 
-	parts, err := branch.run.split(ctx, branch, batch, c.copies)
+	if err := branch.refusals.inherited.apply(r, batch, &it.letters); err != nil {
+		batch.Release()
+		return err
+	}
+
+	parts, err := r.split(ctx, branch, batch, c.copies)
 	if parts.batches[len(parts.batches)-1] != batch {
 		batch.Release()
 	}
@@ -198,17 +211,34 @@ func (c *legsCommitter) send(ctx context.Context, branch *Branch, batch *message
 	return cmp.Or(err, stop)
 }
 
+// sendToLeg runs the middlewares of a leg over the records that it needs, and passes them on.
+func (c *legsCommitter) sendToLeg(ctx context.Context, branch *Branch, batch *message.Batch) (stop error) {
+	l := branch.leg
+	if c.run.FinishOnly && l.isDone.Load() {
+		batch.Release() // the new generation reads the records after the promised part
+		return nil
+	}
+
+	l.skipCovered(batch)
+	l.Stats.Read.Add(int64(batch.Read))
+	it := item{batch: batch}
+	if batch.Len() > 0 {
+		stop = l.describeError(l.out.runMiddlewares(ctx, branch.Middlewares, &it))
+	}
+
+	if l.Ordered {
+		c.ordered = append(c.ordered, orderedBatch{leg: l, item: it})
+		return stop
+	}
+
+	return cmp.Or(l.send(ctx, it), stop)
+}
+
 // storeDecisions makes the dead letters and choices of a branch durable, before a leg can pass
 // their records.
 func (c *legsCommitter) storeDecisions(ctx context.Context, branch *Branch, letters []deadLetter) error {
-	if len(letters) > 0 {
-		if err := c.run.Claim.Gate(); err != nil {
-			return err
-		}
-
-		if err := branch.run.DeadLetters.write(ctx, &c.run.Claim, letters); err != nil {
-			return err
-		}
+	if err := c.storeLetters(ctx, branch.refusals, letters); err != nil {
+		return err
 	}
 
 	if branch.choices == nil || !branch.choices.hasNew {
@@ -220,127 +250,19 @@ func (c *legsCommitter) storeDecisions(ctx context.Context, branch *Branch, lett
 	return c.commitAt(ctx, c.resumePosition())
 }
 
-func (c *legsCommitter) pendingChoices() (n int) {
+// maxPendingDecisions is how many choices and verdicts the records keep before the route waits for the legs.
+const maxPendingDecisions = 16384
+
+func (c *legsCommitter) pendingDecisions() (n int) {
 	for _, log := range c.choices {
 		n += len(log.choices)
 	}
 
+	for _, log := range c.refusals {
+		n += len(log.decided.messages) + len(log.lettered.messages)
+	}
+
 	return n
-}
-
-// skipCovered removes the records that the leg has made durable in an earlier run.
-func (l *legRun) skipCovered(batch *message.Batch) {
-	if l.caughtUp {
-		return
-	}
-
-	covered := 0
-	for covered < batch.Len() && positionAfter(batch, covered).Compare(l.covered) <= 0 {
-		covered++
-	}
-
-	batch.Keep(func(i int) bool { return i >= covered })
-	batch.Read, batch.Filtered = batch.Len(), 0
-	l.run.Stats.Covered.Add(int64(covered))
-	l.run.Stats.Read.Add(int64(covered))
-	l.caughtUp = batch.End.Compare(l.covered) >= 0
-	if l.caughtUp && batch.From.Compare(l.covered) < 0 {
-		batch.From = l.covered // the position must not go back if the first record stops the leg
-	}
-}
-
-// positionAfter returns the position after message i. Batch.PositionAfter would return the
-// end of the batch for the last message, although a leg may get only some of its records.
-func positionAfter(batch *message.Batch, i int) message.Position {
-	if batch.Positions == nil {
-		return batch.End
-	}
-
-	return batch.Positions.After(batch.Msg(i))
-}
-
-// process runs the middlewares of the leg over the records that it needs, and passes them on.
-func (l *legRun) process(ctx context.Context, chain []connectors.Middleware, batch *message.Batch) (stop error) {
-	if l.run.FinishOnly && l.isDone.Load() {
-		batch.Release() // the new generation reads the records after the promised part
-		return nil
-	}
-
-	l.skipCovered(batch)
-	l.run.Stats.Read.Add(int64(batch.Read))
-	it := item{batch: batch}
-	if batch.Len() > 0 {
-		stop = l.run.runMiddlewares(ctx, chain, &it)
-	}
-
-	return cmp.Or(l.send(ctx, it), l.describeError(stop))
-}
-
-// describeError adds the name of the leg. err may be nil.
-func (l *legRun) describeError(err error) error {
-	if err == nil {
-		return nil
-	}
-
-	return fmt.Errorf("output %s: %w", l.name, err)
-}
-
-// send passes a batch to the leg, unless it ends before the leg's position.
-func (l *legRun) send(ctx context.Context, it item) error {
-	if it.batch.End.Compare(l.covered) < 0 {
-		it.batch.Release()
-		return nil
-	}
-
-	select {
-	case l.items <- legItem{item: it}:
-		return nil
-	case <-ctx.Done():
-		l.run.returnBatch(it.batch)
-		return ctx.Err()
-	}
-}
-
-// writeLoop passes batches to the committer of the leg. If another leg fails, it commits what it
-// has written, so that the next run doesn't repeat it.
-func (l *legRun) writeLoop(ctx context.Context, otherFailed <-chan struct{}) error {
-	defer l.committer.finish()
-	for {
-		select {
-		case it, ok := <-l.items:
-			switch {
-			case !ok:
-				return nil
-			case it.done != nil:
-				if it.flush {
-					if err := l.committer.flush(ctx); err != nil {
-						return err
-					}
-				}
-
-				l.isDone.Store(l.committer.inheritedDone())
-				close(it.done)
-			default:
-				if err := l.committer.takeBatch(ctx, it.batch, it.letters); err != nil {
-					return err
-				}
-
-				l.isDone.Store(l.committer.inheritedDone())
-			}
-		case <-otherFailed:
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-
-			return l.committer.flush(ctx)
-		case <-l.committer.timerC():
-			if err := l.committer.onTimer(ctx); err != nil {
-				return err
-			}
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
 }
 
 // legDurable notes what a leg has made durable.
@@ -393,22 +315,57 @@ func (c *legsCommitter) commit(ctx context.Context) error {
 // commitAt commits a position with the decisions about the records after it.
 func (c *legsCommitter) commitAt(ctx context.Context, position message.Position) error {
 	next := c.record.stored
-	next.Position, next.Verdicts, next.Choices = position, c.record.verdictsAfter(position), nil
+	next.Position, next.Choices = position, nil
 	if c.choices != nil {
 		next.Choices = map[string][]byte{}
 	}
 
+	passed := c.passedOrdinal(position)
 	for _, log := range c.choices {
-		log.dropBefore(position)
+		log.dropThrough(passed)
 		next.Choices[log.key] = log.encode()
 	}
 
+	next.Verdicts, next.BranchVerdicts = c.verdictsAfter(passed)
 	if err := c.record.commit(ctx, next); err != nil {
 		return err
 	}
 
-	c.record.dropPassedVerdicts(position)
+	for _, log := range c.refusals {
+		log.lettered.dropThrough(passed)
+	}
+
 	return nil
+}
+
+// batchEnd says that the records up to last come before the position end.
+type batchEnd struct {
+	last int64
+	end  message.Position
+}
+
+// noteBatch remembers when the decisions about a batch can be dropped.
+func (c *legsCommitter) noteBatch(batch *message.Batch, letters []deadLetter) {
+	last := int64(-1)
+	if batch.Len() > 0 {
+		last = batch.Msg(batch.Len() - 1).Ordinal
+	}
+
+	for _, letter := range letters {
+		last = max(last, letter.Ordinal)
+	}
+
+	c.batchEnds = append(c.batchEnds, batchEnd{last, batch.End})
+}
+
+// passedOrdinal returns the last record of the batches that position has passed since the previous call, or -1.
+func (c *legsCommitter) passedOrdinal(position message.Position) int64 {
+	passed := int64(-1)
+	for len(c.batchEnds) > 0 && c.batchEnds[0].end.Compare(position) <= 0 {
+		passed, c.batchEnds = max(passed, c.batchEnds[0].last), c.batchEnds[1:]
+	}
+
+	return passed
 }
 
 func (c *legsCommitter) timerC() <-chan time.Time          { return c.commitTimer.channel() }
@@ -425,25 +382,7 @@ func (c *legsCommitter) flush(ctx context.Context) error {
 // await returns when all legs have taken their batches, and with flush, when these are
 // durable.
 func (c *legsCommitter) await(ctx context.Context, flush bool) error {
-	waiting := make([]chan struct{}, len(c.legs))
-	for i, l := range c.legs {
-		waiting[i] = make(chan struct{})
-		select {
-		case l.items <- legItem{done: waiting[i], flush: flush}:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-
-	for _, done := range waiting {
-		select {
-		case <-done:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-
-	return nil
+	return awaitLegs(ctx, legItem{flush: flush}, c.legs...)
 }
 
 func (c *legsCommitter) inheritedDone() bool {
@@ -507,7 +446,7 @@ func (c *legsCommitter) returnUncommitted() {
 	c.commitTimer.stop()
 	for _, l := range c.legs {
 		for it := range l.items {
-			l.run.returnBatch(it.batch)
+			l.Stats.returnBatch(it.batch)
 		}
 
 		l.committer.returnUncommitted()

@@ -44,7 +44,7 @@ func (d *DeadLetters) buildMessages(claim *connectors.Claim, letters []deadLette
 			batch.PutMeta(at, metaLetterID, own)
 		}
 
-		id := identity.AppendRecord(nil, letter.ordinal)
+		id := identity.AppendRecord(nil, letter.Ordinal)
 		if part, ok := batch.Meta(at, route.PartKey); ok {
 			id = append(append(id, '/'), part...)
 		}
@@ -53,7 +53,7 @@ func (d *DeadLetters) buildMessages(claim *connectors.Claim, letters []deadLette
 		batch.PutMeta(at, metaLetterError, []byte(letter.cause))
 		batch.PutMeta(at, metaLetterRoute, []byte(claim.Route))
 		batch.PutMeta(at, metaLetterPartition, []byte(claim.Partition.ID))
-		batch.PutMeta(at, metaLetterOrdinal, strconv.AppendInt(nil, letter.ordinal, 10))
+		batch.PutMeta(at, metaLetterOrdinal, strconv.AppendInt(nil, letter.Ordinal, 10))
 		batch.PutMeta(at, metaLetterPlace, []byte(letter.place))
 		batch.PutMeta(at, metaDialectError, []byte(letter.cause))
 		batch.PutMeta(at, metaDialectRoute, []byte(claim.Route))

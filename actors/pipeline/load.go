@@ -28,20 +28,20 @@ func (c *txCommitter) commitLoad(ctx context.Context) error {
 		return nil
 	}
 
-	if err := c.run.Claim.Gate(); err != nil {
+	if err := c.out.Claim.Gate(); err != nil {
 		return err
 	}
 
 	next := c.record.stored
 	next.Position, next.Verdicts = c.load.end, c.record.verdictsAfter(c.load.end)
 	next.Version++
-	if err := c.load.writer.CommitLoad(ctx, connectors.Swap{Key: c.run.Claim.Key, Expected: c.record.stored.Version, Record: next}); err != nil {
+	if err := c.load.writer.CommitLoad(ctx, connectors.Swap{Key: c.out.Claim.Key, Expected: c.record.stored.Version, Record: next}); err != nil {
 		return err
 	}
 
 	c.record.stored = next
 	c.record.dropPassedVerdicts(c.load.end)
-	c.run.Stats.countDurable(c.load.tally)
+	c.out.Stats.countDurable(c.load.tally)
 	c.record.announceCommit(next)
 	c.load.tally, c.load.end = tally{}, message.Position{}
 	return nil

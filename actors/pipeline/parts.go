@@ -25,7 +25,7 @@ import (
 // one part fills while the previous one is published. There is at most one promise at
 // a time, as in the model in docs/spec.
 type partCommitter struct {
-	run    *run
+	out    *outputRun
 	writer connectors.PartWriter
 	record checkpointState // owned by runBackground once it runs
 
@@ -56,8 +56,8 @@ type sealedPart struct {
 	flushed         chan struct{} // closed when the part is durable; may be nil
 }
 
-func newPartCommitter(r *run, writer connectors.PartWriter, rec checkpointState) *partCommitter {
-	committer := &partCommitter{run: r, writer: writer, record: rec,
+func newPartCommitter(r *outputRun, writer connectors.PartWriter, rec checkpointState) *partCommitter {
+	committer := &partCommitter{out: r, writer: writer, record: rec,
 		from: r.Claim.Record.Position, end: r.Claim.Record.Position,
 		covered: writer.Covered(), sealedParts: make(chan sealedPart)}
 	if len(committer.record.stored.Intents) > 0 {
@@ -73,8 +73,8 @@ func (c *partCommitter) inheritedDone() bool { return c.inherited == nil }
 
 func (c *partCommitter) takeBatch(ctx context.Context, batch *message.Batch, letters []deadLetter) error {
 	defer batch.Release()
-	if err := c.record.applyVerdicts(batch, &letters); err != nil {
-		c.run.Stats.countReturned(batchTally(batch))
+	if err := c.record.inherited.apply(&c.out.refuser, batch, &letters); err != nil {
+		c.out.Stats.countReturned(batchTally(batch))
 		return err
 	}
 
@@ -82,10 +82,10 @@ func (c *partCommitter) takeBatch(ctx context.Context, batch *message.Batch, let
 		c.from, c.end = batch.From, batch.From
 	}
 
-	if c.run.FinishOnly && c.inherited != nil {
+	if c.out.FinishOnly && c.inherited != nil {
 		// The new generation decides about records after the promised range.
 		last := c.inherited.Last
-		letters = slices.DeleteFunc(letters, func(letter deadLetter) bool { return letter.ordinal > last })
+		letters = slices.DeleteFunc(letters, func(letter deadLetter) bool { return letter.Ordinal > last })
 	}
 
 	// All letters go with the next sealed part, even if it ends before some of their
@@ -98,7 +98,7 @@ func (c *partCommitter) takeBatch(ctx context.Context, batch *message.Batch, let
 	returnRest := func(err error) error {
 		left := batchTally(batch)
 		left.read -= used.read
-		c.run.Stats.countReturned(left)
+		c.out.Stats.countReturned(left)
 		return err
 	}
 	var stop error
@@ -112,7 +112,7 @@ func (c *partCommitter) takeBatch(ctx context.Context, batch *message.Batch, let
 				// None of these messages was staged. handleRefused drops the refused ones or
 				// cuts the batch before the first of them. The loop stages the rest.
 				var refused []deadLetter
-				stop = c.run.handleRefused(batch, rows.Rows, &refused, false)
+				stop = c.out.handleRefused(batch, rows.Rows, &refused, false)
 				c.deadLetters.add(refused)
 				dead += len(refused)
 				continue
@@ -130,7 +130,7 @@ func (c *partCommitter) takeBatch(ctx context.Context, batch *message.Batch, let
 				return returnRest(err)
 			}
 
-			if c.run.FinishOnly && c.inherited == nil {
+			if c.out.FinishOnly && c.inherited == nil {
 				// The new generation reads the following records.
 				return returnRest(nil)
 			}
@@ -176,7 +176,7 @@ func (c *partCommitter) sealIfDue(ctx context.Context) error {
 	}
 
 	if c.inherited == nil && !c.sealTimer.isSet() {
-		c.sealTimer.set(c.run.Claim.Spec.CheckpointInterval)
+		c.sealTimer.set(c.out.Claim.Spec.CheckpointInterval)
 	}
 
 	return nil
@@ -185,7 +185,7 @@ func (c *partCommitter) sealIfDue(ctx context.Context) error {
 // countStaged adds messages [i, j) to the counts of the open part.
 func (c *partCommitter) countStaged(batch *message.Batch, i, j int) {
 	if c.openPart.rows == 0 {
-		c.sealTimer.set(c.run.Claim.Spec.Roll.Age)
+		c.sealTimer.set(c.out.Claim.Spec.Roll.Age)
 	}
 
 	n := int64(j - i)
@@ -224,7 +224,7 @@ func (c *partCommitter) findPartEnd(batch *message.Batch, i int) (j int, seal bo
 		}
 	}
 
-	roll := c.run.Claim.Spec.Roll
+	roll := c.out.Claim.Spec.Roll
 	records, bytes := c.writer.OpenPart()
 	limit := n
 	if room := roll.Records - records; int64(limit-i) > room {
@@ -278,7 +278,8 @@ func (c *partCommitter) sealPart(ctx context.Context, flushed chan struct{}) err
 			return err
 		}
 
-		if got.Records != in.Records || in.Digest != "" && got.Digest != in.Digest {
+		// If the middlewares vary, both versions of the part are right. Its name admits only one of them.
+		if isSame := got.Records == in.Records && (in.Digest == "" || got.Digest == in.Digest); !isSame && !c.out.Varies {
 			return fmt.Errorf("%w: part %s was promised with %d records (%s), but the source now has %d (%s): the input was changed",
 				connectors.ErrGap, in.Name, in.Records, in.Digest, got.Records, got.Digest)
 		}
@@ -287,7 +288,7 @@ func (c *partCommitter) sealPart(ctx context.Context, flushed chan struct{}) err
 		// The last staged record can end before the promised end, if the records between
 		// were filtered. It can also end after it: the older generation filtered those
 		// records, and the new generation has to read them again.
-		if c.end.Compare(in.End) < 0 || c.run.FinishOnly {
+		if c.end.Compare(in.End) < 0 || c.out.FinishOnly {
 			c.end = in.End
 		}
 
@@ -298,7 +299,7 @@ func (c *partCommitter) sealPart(ctx context.Context, flushed chan struct{}) err
 			return err
 		}
 
-		in.Generation = c.run.Claim.Generation
+		in.Generation = c.out.Claim.Generation
 		part.intent = &in
 	}
 
@@ -308,11 +309,11 @@ func (c *partCommitter) sealPart(ctx context.Context, flushed chan struct{}) err
 	// of the fence.
 	before := c.commitTime()
 	if err := wait.Send(ctx, c.sealedParts, part); err != nil {
-		c.run.Stats.countReturned(part.tally)
+		c.out.Stats.countReturned(part.tally)
 		return err
 	}
 
-	c.run.Stats.FenceWait.Add(c.commitTime() - before)
+	c.out.Stats.FenceWait.Add(c.commitTime() - before)
 	return nil
 }
 
@@ -351,7 +352,7 @@ func (c *partCommitter) flush(ctx context.Context) error {
 		return err
 	}
 
-	c.run.Stats.FenceWait.Add(c.commitTime() - before)
+	c.out.Stats.FenceWait.Add(c.commitTime() - before)
 	return nil
 }
 
@@ -451,10 +452,10 @@ func (c *partCommitter) runBackground(ctx context.Context) error {
 		}
 
 		if part.intent != nil {
-			try, cancel := c.run.withTimeout(ctx)
-			began := c.run.Stats.startWrite()
+			try, cancel := c.out.withTimeout(ctx)
+			began := c.out.Stats.startWrite()
 			err := c.writer.Publish(try, *part.intent)
-			c.run.Stats.finishWrite(began, int(part.tally.rows), err, true)
+			c.out.Stats.finishWrite(began, int(part.tally.rows), err, true)
 			cancel()
 			if err != nil {
 				c.uncommitted.add(part.tally)
@@ -490,7 +491,7 @@ func (c *partCommitter) commitPosition(ctx context.Context, done *sealedPart, in
 	next.Intents = nil
 	if done != nil {
 		next.Position, next.Verdicts = done.end, c.record.verdictsAfter(done.end)
-		next.Generation = c.run.Claim.Generation
+		next.Generation = c.out.Claim.Generation
 	}
 
 	if in != nil {
@@ -530,7 +531,7 @@ func (c *partCommitter) commitPosition(ctx context.Context, done *sealedPart, in
 }
 
 func (c *partCommitter) confirmDurable(done *sealedPart) {
-	c.run.Stats.countDurable(done.tally)
+	c.out.Stats.countDurable(done.tally)
 	if done.flushed != nil {
 		close(done.flushed)
 	}
@@ -539,5 +540,5 @@ func (c *partCommitter) confirmDurable(done *sealedPart) {
 func (c *partCommitter) returnUncommitted() {
 	c.sealTimer.stop()
 	c.uncommitted.add(c.openPart)
-	c.run.Stats.countReturned(c.uncommitted)
+	c.out.Stats.countReturned(c.uncommitted)
 }

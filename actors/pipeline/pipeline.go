@@ -54,6 +54,10 @@ type Config struct {
 	// FinishOnly ends the run once the promises of the claimed record are kept. It is
 	// set if an older generation of the route made them.
 	FinishOnly bool
+	// Until ends the run once all outputs have passed this position, unless it is zero.
+	Until message.Position
+	// Varies means that Middlewares may give another result for a record that is read again.
+	Varies bool
 	// Drain asks for a soft stop: stop reading, and commit everything read so far.
 	Drain <-chan struct{}
 	// OnEnd is called with true when everything up to the end of the input is durable,
@@ -64,7 +68,7 @@ type Config struct {
 // ErrNoCommitter means that the writer implements none of the known interfaces.
 var ErrNoCommitter = errors.New("pipeline: the writer is not a TxWriter, PartWriter or PlainWriter")
 
-// errFinished ends a FinishOnly run.
+// errFinished ends a run with FinishOnly or Until.
 var errFinished = errors.New("pipeline: promises kept")
 
 // growthPoll is how often a source at its end is read again. Discovery finds new
@@ -94,18 +98,11 @@ type item struct {
 
 type run struct {
 	Config
+	out       *outputRun
 	committer committer
 	settler   settler
 	ends      endTracker
 	panicked  atomic.Pointer[error] // of the first loop that panicked
-	// answer passes replies of the output to the reader. It is nil if nobody wants them.
-	answer func(replies *message.Batch)
-	// caller is the reader, if all of its records come from callers.
-	caller connectors.CallReader
-	// markDurable gets each position that a committer has made durable.
-	markDurable func(message.Position)
-	// ledger has the counters of the route, if this run is a part of a composed output.
-	ledger *ledger
 	// closeWriter also ends blocked writes. It may be called several times.
 	closeWriter func()
 }
@@ -117,11 +114,7 @@ type run struct {
 func Run(ctx context.Context, cfg Config) error {
 	r := &run{Config: cfg, settler: settler{wake: make(chan struct{}, 1), isPrompt: cfg.Prompt, failures: &cfg.Stats.settlements}, ends: endTracker{notify: cfg.OnEnd}}
 	defer r.settler.failures.note(nil) // the next run has other messages to acknowledge
-	r.markDurable, r.settler.settle = r.settler.markDurable, r.settle
-	r.caller, _ = connectors.As[connectors.CallReader](cfg.Reader)
-	if reader, ok := connectors.As[connectors.AnswerReader](cfg.Reader); ok {
-		r.answer = reader.Answer
-	}
+	r.out, r.settler.settle = r.newOutputRun(), r.settle
 
 	closeWriter := sync.OnceFunc(func() {
 		if cfg.Output != nil {
@@ -184,12 +177,15 @@ func Run(ctx context.Context, cfg Config) error {
 	if err == nil || r.Unpositioned {
 		// A source without positions would deliver these records again.
 		r.settler.settlePending(context.WithoutCancel(ctx), r.Claim.Log)
+	} else if len(r.settlers()) > 0 && ctx.Err() == nil {
+		// There may be no next run to tell them, for example if the route is deleted.
+		r.settler.settlePending(ctx, r.Claim.Log)
 	}
 
 	// Batches between the loops return to the source.
 	for _, ch := range []chan item{read, ready} {
 		for it := range ch {
-			r.returnBatch(it.batch)
+			r.Stats.returnBatch(it.batch)
 		}
 	}
 
@@ -206,6 +202,31 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 
 	return err
+}
+
+func (r *run) newOutputRun() *outputRun {
+	out := &outputRun{
+		refuser:     refuser{Claim: &r.Claim, Stats: r.Stats, DeadLetters: r.DeadLetters, isQueue: r.Prompt, varies: r.Varies && !r.Unpositioned},
+		WritePolicy: r.WritePolicy, Store: r.Store, FinishOnly: r.FinishOnly, Unpositioned: r.Unpositioned, Varies: r.Varies,
+		markDurable: r.settler.markDurable,
+	}
+	if reader, ok := connectors.As[connectors.CallReader](r.Reader); ok {
+		out.caller = reader
+	}
+
+	if reader, ok := connectors.As[connectors.AnswerReader](r.Reader); ok {
+		out.answer = reader.Answer
+	}
+
+	return out
+}
+
+func (r *run) newCommitter() (committer, error) {
+	if r.Output != nil {
+		return newLegsCommitter(r)
+	}
+
+	return r.out.newCommitter(r.Writer)
 }
 
 // closeRest closes all parts of a run except its writers.
@@ -236,15 +257,6 @@ func (r *run) recoverPanic(f func() error) func() error {
 	}
 }
 
-func (r *run) returnBatch(batch *message.Batch) {
-	if batch == nil {
-		return
-	}
-
-	r.Stats.countReturned(batchTally(batch))
-	batch.Release()
-}
-
 // stopOnDrain returns a context that also ends when a drain begins.
 func (r *run) stopOnDrain(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, stop := context.WithCancel(ctx)
@@ -262,7 +274,7 @@ func (r *run) stopOnDrain(ctx context.Context) (context.Context, context.CancelF
 // to the source.
 func (r *run) sendItem(ctx context.Context, out chan<- item, it item) error {
 	if err := wait.Send(ctx, out, it); err != nil {
-		r.returnBatch(it.batch)
+		r.Stats.returnBatch(it.batch)
 		return err
 	}
 
@@ -372,6 +384,7 @@ func (r *run) writeLoop(ctx context.Context, in <-chan item) error {
 	for {
 		select {
 		case it, ok := <-in:
+			isLast := false
 			switch {
 			case !ok || it.err != nil:
 				if ctx.Err() != nil {
@@ -398,11 +411,16 @@ func (r *run) writeLoop(ctx context.Context, in <-chan item) error {
 					}
 				}
 
+				if !r.Until.IsZero() {
+					return fmt.Errorf("%w: the input ends before the position of an output", connectors.ErrGap)
+				}
+
 				r.ends.endReached(it.endNumber)
 			default:
 				// The source may have chosen where to begin, for example at the latest record.
 				// It must not choose again if this run ends during its first records.
 				chosen := it.batch.Read == 0 && r.Claim.Record.Position.IsZero()
+				isLast = !r.Until.IsZero() && it.batch.End.Compare(r.Until) >= 0
 				if err := r.committer.takeBatch(ctx, it.batch, it.letters); err != nil {
 					return err
 				}
@@ -414,7 +432,7 @@ func (r *run) writeLoop(ctx context.Context, in <-chan item) error {
 				}
 			}
 
-			if r.FinishOnly && r.committer.inheritedDone() {
+			if (r.FinishOnly || isLast) && r.committer.inheritedDone() {
 				if err := r.committer.flush(ctx); err != nil {
 					return err
 				}

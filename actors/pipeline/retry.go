@@ -14,6 +14,40 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
+// retrier writes to a plain output or to the service of a request. One goroutine uses it at a time.
+type retrier struct {
+	writer connectors.PlainWriter
+	policy *connectors.WritePolicy
+	claim  *connectors.Claim
+	stats  *Stats
+	// hasDLQ means that a message becomes a dead letter when all its attempts have failed.
+	hasDLQ     bool
+	isStateful bool // writer is a StatefulWriter
+	// replyWriter is writer, if answer wants its replies. replies are those of the last write.
+	replyWriter connectors.ReplyWriter
+	replies     *message.Batch
+	answer      func(replies *message.Batch)
+}
+
+// newRetrier returns a retrier whose refusals r will handle.
+func (r *refuser) newRetrier(writer connectors.PlainWriter, policy *connectors.WritePolicy) *retrier {
+	_, isStateful := writer.(connectors.StatefulWriter)
+	return &retrier{writer: writer, policy: policy, claim: r.Claim, stats: r.Stats, hasDLQ: r.DeadLetters != nil, isStateful: isStateful}
+}
+
+// answerWith passes the replies of the output to answer, if it has any.
+func (r *retrier) answerWith(answer func(replies *message.Batch)) {
+	w, ok := r.writer.(connectors.ReplyWriter)
+	if !ok {
+		return
+	}
+
+	r.replyWriter, r.answer = w, answer
+	if r.replies == nil {
+		r.replies = message.NewBatch()
+	}
+}
+
 // writeWithRetries writes messages [i, j) of a batch by the rules of the output's middlewares
 // retry and timeout (middleware/retry.go has the pauses). A *RowsError names the messages that
 // on_error has to decide about; all others are written. Any other error ends the run.
@@ -21,8 +55,8 @@ import (
 // A retry doesn't repeat messages that were written before. An error that isn't the
 // message's fault, such as a lost connection, never makes a dead letter, unless all
 // retries failed.
-func (c *deferredCommitter) writeWithRetries(ctx context.Context, batch *message.Batch, i, j int) error {
-	policy, life := &c.run.WritePolicy, ctx
+func (r *retrier) writeWithRetries(ctx context.Context, batch *message.Batch, i, j int) error {
+	policy, life := r.policy, ctx
 	if policy.Timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, policy.Timeout)
@@ -35,7 +69,7 @@ func (c *deferredCommitter) writeWithRetries(ctx context.Context, batch *message
 	for attempt := 1; ; attempt++ {
 		var failed []connectors.RowError // to be retried
 		for k, sp := range rest {
-			err := c.writeOnce(ctx, batch, sp)
+			err := r.writeOnce(ctx, batch, sp)
 			rows, isRows := errors.AsType[*connectors.RowsError](err)
 			switch {
 			case isRows:
@@ -74,8 +108,8 @@ func (c *deferredCommitter) writeWithRetries(ctx context.Context, batch *message
 		}
 
 		if policy.Retry == nil || attempt >= policy.Retry.Attempts {
-			c.suggestRetry(j - failed[0].Index - len(failed) - len(refused))
-			return c.giveUpOnRows(failed, refused, attempt)
+			r.suggestRetry(j - failed[0].Index - len(failed) - len(refused))
+			return r.giveUpOnRows(failed, refused, attempt)
 		}
 
 		if pace == nil {
@@ -83,12 +117,12 @@ func (c *deferredCommitter) writeWithRetries(ctx context.Context, batch *message
 			pace.Reset()
 		}
 
-		c.run.Claim.Log.Warn("write failed, retrying", "attempt", attempt, "messages", len(failed), "error", cause)
+		r.claim.Log.Warn("write failed, retrying", "attempt", attempt, "messages", len(failed), "error", cause)
 		if wait.Sleep(ctx, pace.NextBackOff()) != nil {
 			return timeoutError(life, policy.Timeout, cause)
 		}
 
-		if err := c.run.Claim.Gate(); err != nil {
+		if err := r.claim.Gate(); err != nil {
 			return err
 		}
 
@@ -97,18 +131,18 @@ func (c *deferredCommitter) writeWithRetries(ctx context.Context, batch *message
 }
 
 // writeOnce makes one attempt to write a range.
-func (c *deferredCommitter) writeOnce(ctx context.Context, batch *message.Batch, s rowRange) (err error) {
-	began := c.run.Stats.startWrite()
-	defer func() { c.run.Stats.finishWrite(began, s.to-s.from, err, c.statefulWriter != nil) }()
+func (r *retrier) writeOnce(ctx context.Context, batch *message.Batch, s rowRange) (err error) {
+	began := r.stats.startWrite()
+	defer func() { r.stats.finishWrite(began, s.to-s.from, err, r.isStateful) }()
 
-	limit := c.run.WritePolicy.AttemptTimeout
+	limit := r.policy.AttemptTimeout
 	if limit == 0 {
-		return c.writeRange(ctx, batch, s)
+		return r.writeRange(ctx, batch, s)
 	}
 
 	try, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	err = c.writeRange(try, batch, s)
+	err = r.writeRange(try, batch, s)
 	if err != nil && try.Err() != nil && ctx.Err() == nil {
 		if _, ok := errors.AsType[*connectors.RowsError](err); ok {
 			return err
@@ -121,19 +155,19 @@ func (c *deferredCommitter) writeOnce(ctx context.Context, batch *message.Batch,
 }
 
 // writeRange writes a range, and passes its replies on.
-func (c *deferredCommitter) writeRange(ctx context.Context, batch *message.Batch, s rowRange) error {
-	if c.replyWriter == nil {
-		return c.writer.Write(ctx, batch, s.from, s.to)
+func (r *retrier) writeRange(ctx context.Context, batch *message.Batch, s rowRange) error {
+	if r.replyWriter == nil {
+		return r.writer.Write(ctx, batch, s.from, s.to)
 	}
 
-	c.replies.Clear()
-	err := c.replyWriter.WriteReply(ctx, batch, s.from, s.to, c.replies)
-	c.answer(c.replies)
+	r.replies.Clear()
+	err := r.replyWriter.WriteReply(ctx, batch, s.from, s.to, r.replies)
+	r.answer(r.replies)
 	return err
 }
 
 // withTimeout returns the context of a transaction or a part, which has one attempt.
-func (r *run) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+func (r *outputRun) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	limit := r.WritePolicy.AttemptTimeout
 	if t := r.WritePolicy.Timeout; t > 0 && (limit == 0 || t < limit) {
 		limit = t
@@ -148,18 +182,18 @@ func (r *run) withTimeout(ctx context.Context) (context.Context, context.CancelF
 
 // suggestRetry warns if the next run repeats messages that were written after a failed one. That
 // keeps their order, but a service that fails now and then gets each message many times.
-func (c *deferredCommitter) suggestRetry(repeated int) {
-	if repeated > 0 && c.run.WritePolicy.Retry == nil && c.statefulWriter == nil {
-		c.run.Claim.Log.Warn("messages after a failed one are sent again (add the middleware retry, which repeats only failed ones)", "messages", repeated)
+func (r *retrier) suggestRetry(repeated int) {
+	if repeated > 0 && r.policy.Retry == nil && !r.isStateful {
+		r.claim.Log.Warn("messages after a failed one are sent again (add the middleware retry, which repeats only failed ones)", "messages", repeated)
 	}
 }
 
 // giveUpOnRows decides about messages whose last attempt failed. With retries and a dlq
 // they become dead letters. A connection error ends the run instead, since it isn't the
 // message's fault.
-func (c *deferredCommitter) giveUpOnRows(failed, refused []connectors.RowError, attempts int) error {
+func (r *retrier) giveUpOnRows(failed, refused []connectors.RowError, attempts int) error {
 	for _, row := range failed {
-		if connectors.Classify(row.Err) == connectors.ClassConnection || c.run.WritePolicy.Retry == nil || c.run.DeadLetters == nil {
+		if connectors.Classify(row.Err) == connectors.ClassConnection || r.policy.Retry == nil || !r.hasDLQ {
 			first := failed[0].Index
 			for _, other := range refused {
 				first = min(first, other.Index)

@@ -1,17 +1,12 @@
 package pipeline
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/wait"
-	"github.com/mqbridge/mqb/message"
-	"github.com/mqbridge/mqb/route"
 )
 
 // startStages starts the middlewares between read and ready: one loop, or several
@@ -64,11 +59,11 @@ func (r *run) stageLoop(ctx context.Context, chain []connectors.Middleware, in <
 
 		var after error
 		if it.batch != nil {
-			after = r.runMiddlewares(working, chain, &it)
+			after = r.out.runMiddlewares(working, chain, &it)
 			if after != nil && working.Err() != nil {
-				r.returnBatch(it.batch)
+				r.Stats.returnBatch(it.batch)
 				for it := range in { // the reader also stops, and closes the channel
-					r.returnBatch(it.batch)
+					r.Stats.returnBatch(it.batch)
 				}
 
 				return ctx.Err() // nil for a drain
@@ -100,7 +95,7 @@ func (r *run) dispatchItems(ctx context.Context, in <-chan item, line, work chan
 	for it := range in {
 		queued := &queuedItem{item: it, done: make(chan struct{})}
 		if err := wait.Send(ctx, line, queued); err != nil {
-			r.returnBatch(it.batch)
+			r.Stats.returnBatch(it.batch)
 			return err
 		}
 
@@ -123,7 +118,7 @@ func (r *run) dispatchItems(ctx context.Context, in <-chan item, line, work chan
 
 func (r *run) processQueued(ctx context.Context, chain []connectors.Middleware, queued *queuedItem) {
 	defer close(queued.done)
-	queued.err = r.runMiddlewares(ctx, chain, &queued.item)
+	queued.err = r.out.runMiddlewares(ctx, chain, &queued.item)
 	queued.processed = true
 }
 
@@ -138,10 +133,10 @@ func (r *run) sequenceItems(ctx, working context.Context, line <-chan *queuedIte
 		case !queued.processed: // the worker panicked; Run counts the batch as returned
 			ended = true
 		case ended || err != nil:
-			r.returnBatch(queued.item.batch)
+			r.Stats.returnBatch(queued.item.batch)
 		case queued.err != nil && working.Err() != nil:
 			// A drain or the end of the run, as in stageLoop.
-			r.returnBatch(queued.item.batch)
+			r.Stats.returnBatch(queued.item.batch)
 			ended, err = true, ctx.Err()
 		default:
 			if err = r.sendItem(ctx, out, queued.item); err == nil && queued.err != nil {
@@ -151,96 +146,4 @@ func (r *run) sequenceItems(ctx, working context.Context, line <-chan *queuedIte
 	}
 
 	return err
-}
-
-// runMiddlewares runs a chain over the item's batch, in place. After an error, the batch holds only
-// the messages before the one that failed. They are written, so they pass through the rest of the
-// chain, too.
-func (r *run) runMiddlewares(ctx context.Context, chain []connectors.Middleware, it *item) (stop error) {
-	for _, middleware := range chain {
-		err := middleware.Process(ctx, it.batch)
-		rows, isRefusal := errors.AsType[*connectors.RowsError](err)
-		if err == nil || isRefusal {
-			r.countParts(it.batch)
-		}
-
-		if isRefusal {
-			err = r.handleRefused(it.batch, rows.Rows, &it.letters, false)
-		} else if err != nil {
-			// None of the batch is passed on, so its dead letters aren't written either.
-			n := len(it.letters)
-			it.letters = nil
-			it.batch.Read -= n
-			it.batch.Dropped -= n
-			r.Stats.Returned.Add(int64(n + it.batch.CutBefore(0)))
-		}
-
-		if stop = cmp.Or(err, stop); err != nil && !isRefusal {
-			break
-		}
-	}
-
-	return stop
-}
-
-// countParts counts each message of a split record as one record, so that the counters add up.
-func (r *run) countParts(batch *message.Batch) {
-	if more := batch.Len() + batch.Dropped + batch.Filtered - batch.Read; more > 0 {
-		batch.Read += more
-		r.Stats.Read.Add(int64(more))
-	}
-}
-
-// handleRefused applies on_error to the refused rows of batch. They become dead letters, are
-// dropped and counted, or end the batch: then it is cut before the first of them.
-// needsVerdict means that another run might accept them.
-func (r *run) handleRefused(batch *message.Batch, rows []connectors.RowError, letters *[]deadLetter, verdict bool) error {
-	var drop []int
-	for _, row := range rows {
-		if r.DeadLetters != nil {
-			*letters = append(*letters, r.copyDeadLetter(batch, row.Index, row.Err, verdict))
-		} else if err := r.rejectRecord(batch.Msg(row.Index).Ordinal, batch.Payload(row.Index), row.Err); err != nil {
-			batch.DropRows(drop)
-			r.Stats.Returned.Add(int64(batch.CutBefore(row.Index - len(drop))))
-			return err
-		}
-
-		drop = append(drop, row.Index)
-	}
-
-	batch.DropRows(drop)
-	return nil
-}
-
-// rejectRecord applies on_error to one record. nil means that it was dropped and counted.
-// A caller that waits for an answer decides itself what to do about its record.
-func (r *run) rejectRecord(ordinal int64, payload []byte, err error) error {
-	if r.caller != nil {
-		r.caller.Refuse(ordinal, err)
-		if r.Claim.Spec.OnError == route.OnErrorStop {
-			r.ledger.noteRefused(ordinal, false)
-			return nil
-		}
-	}
-
-	stop := r.Claim.Reject(context.Background(), connectors.BadRecord{
-		Ordinal: ordinal,
-		Place:   r.recordPlace(ordinal),
-		Err:     err,
-		Payload: payload,
-	})
-	if stop == nil {
-		r.ledger.noteRefused(ordinal, false)
-	}
-
-	return stop
-}
-
-// recordPlace describes where to find a record, given only its number.
-func (r *run) recordPlace(ordinal int64) string {
-	if first, end, _ := message.RunNumbers(r.Claim.Epoch); r.Prompt && first > 0 && first <= ordinal && ordinal < end {
-		return fmt.Sprintf("%s message %d of this run", r.Claim.Partition.ID, ordinal-first+1) // a queue has no numbers
-	}
-
-	return fmt.Sprintf("%s record %d (the first is 0)", r.Claim.Partition.ID, ordinal)
 }

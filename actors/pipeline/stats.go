@@ -18,6 +18,8 @@ import (
 // The loops of a run write them; any goroutine may read them.
 type Stats struct {
 	Read, Written, Covered, Filtered, DeadLettered, Dropped, Returned atomic.Int64
+	// Deduplicated counts the messages that repeat the key of an earlier one.
+	Deduplicated atomic.Int64
 	// Unmatched counts the messages that no case of a switch took.
 	Unmatched atomic.Int64
 	// Bytes counts the payload bytes of durable messages.
@@ -143,7 +145,7 @@ func (s *Stats) Counters() lease.Counters {
 	return lease.Counters{
 		Read: s.Read.Load(), Written: s.Written.Load(), Covered: s.Covered.Load(),
 		Filtered: s.Filtered.Load(), DeadLettered: s.DeadLettered.Load(), Dropped: s.Dropped.Load(), Returned: s.Returned.Load(),
-		Unmatched: s.Unmatched.Load(),
+		Deduplicated: s.Deduplicated.Load(), Unmatched: s.Unmatched.Load(),
 	}
 }
 
@@ -170,15 +172,16 @@ func (s *Stats) Stored(rec checkpoint.Record) {
 func (s *Stats) AddFenceWait(started time.Time) { s.FenceWait.Add(int64(time.Since(started))) }
 
 // tally counts source records on their way through a committer, until they are durable
-// or returned. read == rows + filtered + deadLettered + dropped + covered.
+// or returned. read == rows + filtered + deduplicated + deadLettered + dropped + covered.
 type tally struct {
-	read, rows, filtered, deadLettered, dropped, covered, bytes int64
+	read, rows, filtered, deduplicated, deadLettered, dropped, covered, bytes int64
 }
 
 func (t *tally) add(other tally) {
 	t.read += other.read
 	t.rows += other.rows
 	t.filtered += other.filtered
+	t.deduplicated += other.deduplicated
 	t.deadLettered += other.deadLettered
 	t.dropped += other.dropped
 	t.covered += other.covered
@@ -193,6 +196,7 @@ func (s *Stats) countDurable(counts tally) {
 
 	s.Written.Add(counts.rows)
 	s.Filtered.Add(counts.filtered)
+	s.Deduplicated.Add(counts.deduplicated)
 	s.DeadLettered.Add(counts.deadLettered)
 	s.Dropped.Add(counts.dropped)
 	s.Covered.Add(counts.covered)
@@ -202,6 +206,16 @@ func (s *Stats) countDurable(counts tally) {
 // countReturned counts the records of a tally as returned: they will be read again.
 func (s *Stats) countReturned(counts tally) { s.Returned.Add(counts.read) }
 
+// returnBatch releases a batch, and counts its records as returned. batch may be nil.
+func (s *Stats) returnBatch(batch *message.Batch) {
+	if batch == nil {
+		return
+	}
+
+	s.countReturned(batchTally(batch))
+	batch.Release()
+}
+
 // countLost counts the records that a panic lost as returned. These are the records that were read
 // since the given snapshot, and that appear in no other counter.
 func (s *Stats) countLost(before lease.Counters) {
@@ -210,7 +224,7 @@ func (s *Stats) countLost(before lease.Counters) {
 
 // countInFlight returns how many records were read, and appear in no other counter.
 func countInFlight(c lease.Counters) int64 {
-	return c.Read - c.Written - c.Covered - c.Filtered - c.DeadLettered - c.Dropped - c.Returned
+	return c.Read - c.Written - c.Covered - c.Filtered - c.Deduplicated - c.DeadLettered - c.Dropped - c.Returned
 }
 
 // withDeadLetters counts n of the dropped records as dead letters.
@@ -222,5 +236,6 @@ func (t tally) withDeadLetters(n int) tally {
 
 // batchTally counts all records of a packed message.
 func batchTally(batch *message.Batch) tally {
-	return tally{read: int64(batch.Read), rows: int64(batch.Read - batch.Filtered - batch.Dropped), filtered: int64(batch.Filtered), dropped: int64(batch.Dropped)}
+	return tally{read: int64(batch.Read), rows: int64(batch.Read - batch.Filtered - batch.Dropped),
+		filtered: int64(batch.Filtered - batch.Deduplicated), deduplicated: int64(batch.Deduplicated), dropped: int64(batch.Dropped)}
 }

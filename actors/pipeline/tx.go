@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -23,9 +24,9 @@ const (
 // txCommitter commits rows, position and fence in one transaction of the sink (T1).
 // It encodes the next transaction while one commits in the background.
 type txCommitter struct {
-	run    *run
+	out    *outputRun
 	writer connectors.TxWriter
-	record checkpointState // owned by the commit in flight, else by the writer loop (applyVerdicts always by the loop)
+	record checkpointState // owned by the commit in flight, else by the writer loop (its inherited verdicts always by the loop)
 
 	maxRows int
 	maxAge  time.Duration
@@ -97,8 +98,8 @@ type rowInfo struct {
 	copy          int32 // its index in openTxn.copies
 }
 
-func newTxCommitter(r *run, writer connectors.TxWriter, rec checkpointState) *txCommitter {
-	committer := &txCommitter{run: r, writer: writer, record: rec, maxRows: txnRows, maxAge: txnAge,
+func newTxCommitter(r *outputRun, writer connectors.TxWriter, rec checkpointState) *txCommitter {
+	committer := &txCommitter{out: r, writer: writer, record: rec, maxRows: txnRows, maxAge: txnAge,
 		commits: make(chan *openTxn), results: make(chan commitResult, 1)}
 	if buf := r.WritePolicy.Buffer; buf != nil {
 		committer.maxRows, committer.maxAge = r.bufferLimit(), buf.Delay
@@ -113,8 +114,8 @@ func newTxCommitter(r *run, writer connectors.TxWriter, rec checkpointState) *tx
 
 func (c *txCommitter) takeBatch(ctx context.Context, batch *message.Batch, letters []deadLetter) error {
 	defer batch.Release()
-	if err := c.record.applyVerdicts(batch, &letters); err != nil {
-		c.run.Stats.countReturned(batchTally(batch))
+	if err := c.record.inherited.apply(&c.out.refuser, batch, &letters); err != nil {
+		c.out.Stats.countReturned(batchTally(batch))
 		return err
 	}
 
@@ -131,17 +132,17 @@ func (c *txCommitter) takeBatch(ctx context.Context, batch *message.Batch, lette
 		// Rows that can't be encoded are not in txn. Drop them from the batch, or cut
 		// the batch before the first of them and stop there.
 		kept := open.txn.Rows()
-		stop := c.run.handleRefused(batch, rows.Rows, &letters, false)
+		stop := c.out.handleRefused(batch, rows.Rows, &letters, false)
 		if stop != nil {
 			open.stopError = stop
 			open.txn.Truncate(len(open.rows) + batch.Len())
 		} else if kept != len(open.rows)+batch.Len() {
 			open.txn.Truncate(len(open.rows))
-			c.run.Stats.countReturned(batchTally(batch))
+			c.out.Stats.countReturned(batchTally(batch))
 			return connectors.Permanent(errors.New("the sink refused some rows of a batch, but did not keep all others"), "this is a bug of the connector")
 		}
 	case err != nil:
-		c.run.Stats.countReturned(batchTally(batch))
+		c.out.Stats.countReturned(batchTally(batch))
 		return err
 	}
 
@@ -151,7 +152,7 @@ func (c *txCommitter) takeBatch(ctx context.Context, batch *message.Batch, lette
 		open.spans = append(open.spans, batchRows{from: len(open.rows), positions: batch.Positions, limit: batch.Limit})
 	}
 
-	if c.run.DeadLetters != nil && open.copies == nil {
+	if c.out.DeadLetters != nil && open.copies == nil {
 		open.copies = message.NewBatch()
 	}
 
@@ -172,12 +173,12 @@ func (c *txCommitter) takeBatch(ctx context.Context, batch *message.Batch, lette
 	switch {
 	case open.stopError != nil:
 		return c.flush(ctx)
-	case len(open.rows) >= c.maxRows || open.deadLetters.isFull() || open.txn.Bytes() >= txnBytes || !open.reserveMemory(c.run.Claim.Budget):
+	case len(open.rows) >= c.maxRows || open.deadLetters.isFull() || open.txn.Bytes() >= txnBytes || !open.reserveMemory(c.out.Claim.Budget):
 		return c.startCommit(ctx)
 	case len(open.rows) == 0:
 		// There are no rows yet. Only the position moves, and that can wait.
 		if !c.commitTimer.isSet() {
-			c.commitTimer.set(c.run.Claim.Spec.CheckpointInterval)
+			c.commitTimer.set(c.out.Claim.Spec.CheckpointInterval)
 		}
 	case !c.commitTimer.isSet() || len(open.rows) == batch.Len():
 		c.commitTimer.set(c.maxAge)
@@ -255,7 +256,7 @@ func (c *txCommitter) runBackground(ctx context.Context) error {
 // to them and commits the others.
 func (c *txCommitter) commit(ctx context.Context, open *openTxn) error {
 	for {
-		if err := c.run.Claim.Gate(); err != nil {
+		if err := c.out.Claim.Gate(); err != nil {
 			c.uncommitted.add(open.tally)
 			return err
 		}
@@ -275,13 +276,13 @@ func (c *txCommitter) commit(ctx context.Context, open *openTxn) error {
 		next := c.record.stored
 		next.Position, next.Verdicts = open.end, c.record.verdictsAfter(open.end)
 		next.Version++
-		try, cancel := c.run.withTimeout(ctx)
-		began := c.run.Stats.startWrite()
-		err = open.txn.Commit(try, connectors.Swap{Key: c.run.Claim.Key, Expected: c.record.stored.Version, Record: next})
+		try, cancel := c.out.withTimeout(ctx)
+		began := c.out.Stats.startWrite()
+		err = open.txn.Commit(try, connectors.Swap{Key: c.out.Claim.Key, Expected: c.record.stored.Version, Record: next})
 		cancel()
 		var rows *connectors.RowsError
 		errors.As(err, &rows)
-		c.run.Stats.finishWrite(began, len(open.rows), err, true)
+		c.out.Stats.finishWrite(began, len(open.rows), err, true)
 		if err == nil && c.load != nil {
 			c.load.add(open)
 			return open.stopError
@@ -290,7 +291,7 @@ func (c *txCommitter) commit(ctx context.Context, open *openTxn) error {
 		if err == nil {
 			c.record.stored = next
 			c.record.dropPassedVerdicts(open.end)
-			c.run.Stats.countDurable(open.tally)
+			c.out.Stats.countDurable(open.tally)
 			c.record.announceCommit(next)
 			return open.stopError
 		}
@@ -306,6 +307,41 @@ func (c *txCommitter) commit(ctx context.Context, open *openTxn) error {
 	}
 }
 
+// commitLetters commits letters that come from above the leg, without rows. lettered goes into the
+// record with them. The committer must be flushed.
+func (c *txCommitter) commitLetters(ctx context.Context, from *refuser, letters []deadLetter, lettered map[string]*checkpoint.Verdicts) error {
+	txn := c.writer.Begin()
+	defer txn.Discard()
+	if err := from.DeadLetters.addToTxn(ctx, from.Claim, txn.(connectors.DeadLetterTxn), letters); err != nil {
+		return err
+	}
+
+	if err := c.out.Claim.Gate(); err != nil {
+		return err
+	}
+
+	next := c.record.stored
+	next.Lettered = lettered
+	next.Version++
+	try, cancel := c.out.withTimeout(ctx)
+	defer cancel()
+	if err := txn.Commit(try, connectors.Swap{Key: c.out.Claim.Key, Expected: c.record.stored.Version, Record: next}); err != nil {
+		return err
+	}
+
+	c.record.stored = next
+	c.record.announceCommit(next)
+	return nil
+}
+
+// acceptsLetters reports whether the dlq is part of the output's transactions.
+func (c *txCommitter) acceptsLetters() bool {
+	txn := c.writer.Begin()
+	defer txn.Discard()
+	withLetters, ok := txn.(connectors.DeadLetterTxn)
+	return ok && withLetters.AcceptsDeadLetters()
+}
+
 // dropRefused removes refused rows from a transaction, and those that were written before. It
 // reports whether rows are left to commit.
 func (c *txCommitter) dropRefused(open *openTxn, rows *connectors.RowsError) bool {
@@ -315,8 +351,8 @@ func (c *txCommitter) dropRefused(open *openTxn, rows *connectors.RowsError) boo
 		if errors.Is(row.Err, connectors.ErrCovered) {
 			covered++
 		} else if open.copies != nil {
-			open.deadLetters.add([]deadLetter{c.run.copyDeadLetter(open.copies, int(mark.copy), row.Err, true)})
-		} else if open.stopError = c.run.rejectRecord(mark.ordinal, nil, row.Err); open.stopError != nil {
+			open.deadLetters.add([]deadLetter{c.out.copyDeadLetter(open.copies, int(mark.copy), row.Err, true)})
+		} else if open.stopError = c.out.rejectRecord(mark.ordinal, nil, row.Err); open.stopError != nil {
 			// Stop before this row and commit everything before it.
 			drop = drop[:k]
 			at := row.Index
@@ -333,7 +369,12 @@ func (c *txCommitter) dropRefused(open *openTxn, rows *connectors.RowsError) boo
 
 	n := int64(len(drop)) - covered
 	open.tally.rows -= n + covered
-	open.tally.covered += covered
+	if c.out.Claim.InboxTTL > 0 { // the inbox has the keys of deduplication
+		open.tally.deduplicated += covered
+	} else {
+		open.tally.covered += covered
+	}
+
 	if open.copies != nil {
 		open.tally.deadLettered += n
 	} else {
@@ -427,5 +468,5 @@ func (c *txCommitter) returnUncommitted() {
 		c.current.memory.Release()
 	}
 
-	c.run.Stats.countReturned(c.uncommitted)
+	c.out.Stats.countReturned(c.uncommitted)
 }

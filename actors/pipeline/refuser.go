@@ -1,0 +1,136 @@
+package pipeline
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
+)
+
+// refuser applies on_error to the messages that one part of a route refuses: the middlewares
+// before the output, a branch, or a leg.
+type refuser struct {
+	Claim *connectors.Claim
+	Stats *Stats
+	// DeadLetters is nil without a dlq.
+	DeadLetters *DeadLetters
+	// caller learns of refused records. It is nil unless all records come from callers.
+	caller refusedCaller
+	// ledger has the counters of the route. It is nil unless this is a part of a composed output.
+	ledger *ledger
+	// isQueue means that the numbers of records start anew in each run.
+	isQueue bool
+	// varies means that a message may look different when it is read again, so the next run might
+	// accept what this one refuses.
+	varies bool
+}
+
+// refusedCaller is the part of connectors.CallReader that a refuser needs.
+type refusedCaller interface {
+	Refuse(ordinal int64, err error)
+}
+
+// runMiddlewares runs a chain over the item's batch, in place. After an error, the batch holds only
+// the messages before the one that failed. They are written, so they pass through the rest of the
+// chain, too.
+func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middleware, it *item) (stop error) {
+	for _, middleware := range chain {
+		err := middleware.Process(ctx, it.batch)
+		rows, isRefusal := errors.AsType[*connectors.RowsError](err)
+		if err == nil || isRefusal {
+			r.countParts(it.batch)
+		}
+
+		if isRefusal {
+			err = r.handleRefused(it.batch, rows.Rows, &it.letters, false)
+		} else if err != nil {
+			// None of the batch is passed on, so its dead letters aren't written either.
+			n := len(it.letters)
+			it.letters = nil
+			it.batch.Read -= n
+			it.batch.Dropped -= n
+			r.Stats.Returned.Add(int64(n + it.batch.CutBefore(0)))
+		}
+
+		if stop = cmp.Or(err, stop); err != nil && !isRefusal {
+			break
+		}
+	}
+
+	return stop
+}
+
+// countParts counts each message of a split record as one record, so that the counters add up.
+func (r *refuser) countParts(batch *message.Batch) {
+	if more := batch.Len() + batch.Dropped + batch.Filtered - batch.Read; more > 0 {
+		batch.Read += more
+		r.Stats.Read.Add(int64(more))
+	}
+}
+
+// handleRefused applies on_error to the refused rows of batch. They become dead letters, are
+// dropped and counted, or end the batch: then it is cut before the first of them.
+// verdict means that another run might accept them.
+func (r *refuser) handleRefused(batch *message.Batch, rows []connectors.RowError, letters *[]deadLetter, verdict bool) error {
+	var drop []int
+	for _, row := range rows {
+		if r.DeadLetters != nil {
+			*letters = append(*letters, r.copyDeadLetter(batch, row.Index, row.Err, verdict))
+		} else if err := r.rejectRecord(batch.Msg(row.Index).Ordinal, batch.Payload(row.Index), row.Err); err != nil {
+			batch.DropRows(drop)
+			r.Stats.Returned.Add(int64(batch.CutBefore(row.Index - len(drop))))
+			return err
+		}
+
+		drop = append(drop, row.Index)
+	}
+
+	batch.DropRows(drop)
+	return nil
+}
+
+// rejectRecord applies on_error to one record. nil means that it was dropped and counted.
+// A caller that waits for an answer decides itself what to do about its record.
+func (r *refuser) rejectRecord(ordinal int64, payload []byte, err error) error {
+	if r.caller != nil {
+		r.caller.Refuse(ordinal, err)
+		if r.Claim.Spec.OnError == route.OnErrorStop {
+			r.ledger.noteRefused(ordinal, false)
+			return nil
+		}
+	}
+
+	stop := r.Claim.Reject(context.Background(), connectors.BadRecord{
+		Ordinal: ordinal,
+		Place:   r.recordPlace(ordinal),
+		Err:     err,
+		Payload: payload,
+	})
+	if stop == nil {
+		r.ledger.noteRefused(ordinal, false)
+	}
+
+	return stop
+}
+
+// recordPlace describes where to find a record, given only its number.
+func (r *refuser) recordPlace(ordinal int64) string {
+	if first, end, _ := message.RunNumbers(r.Claim.Epoch); r.isQueue && first > 0 && first <= ordinal && ordinal < end {
+		return fmt.Sprintf("%s message %d of this run", r.Claim.Partition.ID, ordinal-first+1) // a queue has no numbers
+	}
+
+	return fmt.Sprintf("%s record %d (the first is 0)", r.Claim.Partition.ID, ordinal)
+}
+
+// copyDeadLetter makes a dead letter of message i.
+func (r *refuser) copyDeadLetter(batch *message.Batch, i int, err error, verdict bool) deadLetter {
+	n := batch.Msg(i).Ordinal
+	letter := deadLetter{Verdict: verdictOn(batch, i), place: r.recordPlace(n), cause: err.Error(), needsVerdict: verdict || r.varies, record: message.NewBatch()}
+	letter.record.AppendFrom(batch, i)
+	r.ledger.noteRefused(n, true)
+	return letter
+}
