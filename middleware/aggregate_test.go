@@ -119,7 +119,7 @@ func TestAMessageThatIsReadAgainCountsOnce(t *testing.T) {
 		other := &partition{stage: p.stage, id: "q"}
 		pass(t, p.open(t, 0), records(0, `{"k":1}`, `{"k":1}`), `{"k":1,"s":{"n":1}} {"k":1,"s":{"n":2}}`)
 		pass(t, other.open(t, 0), records(0, `{"k":1}`), `{"k":1,"s":{"n":3}}`)
-		pass(t, p.open(t, 0), records(1, `{"k":1}`, `{"k":1}`), `{"k":1,"s":{"n":3}} {"k":1,"s":{"n":4}}`)
+		pass(t, p.open(t, 0), records(1, `{"k":1}`, `{"k":1}`), `{"k":1,"s":{"n":2}} {"k":1,"s":{"n":4}}`)
 	}
 }
 

@@ -17,9 +17,9 @@ func compressionType() connectors.MiddlewareType {
 			Name:      "compression",
 			NewConfig: func() any { return new(CompressionConfig) },
 			Capabilities: func(config any) route.MiddlewareCapabilities {
-				c := route.MiddlewareCapabilities{Shape: route.ShapeMap, OnDLQ: true, ReplaySame: true, Binary: config.(*CompressionConfig).Algorithm != "none"}
+				c := route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, OnDLQ: true, ReplaySame: true, Binary: config.(*CompressionConfig).Algorithm != "none"}
 				if config.(*CompressionConfig).OnError == compressionDrop {
-					c.Shape = route.ShapeDrop
+					c.Shape, c.Drops = route.ShapeDrop, true
 				}
 
 				return c

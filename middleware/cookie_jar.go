@@ -19,7 +19,7 @@ func cookieJarType() connectors.MiddlewareType {
 			Name:      "cookie_jar",
 			NewConfig: func() any { return new(CookieJarConfig) },
 			Capabilities: func(any) route.MiddlewareCapabilities {
-				return route.MiddlewareCapabilities{Shape: route.ShapeMap, Stateful: true}
+				return route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, Varies: true, Remembers: true, Stateful: true}
 			},
 			Input: true, Output: true,
 		},

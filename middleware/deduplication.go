@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -17,7 +18,7 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-func deduplicationType() connectors.MiddlewareType {
+func deduplicationType(open StateOpener) connectors.MiddlewareType {
 	return connectors.MiddlewareType{
 		MiddlewareType: route.MiddlewareType{
 			Name:      "deduplication",
@@ -25,12 +26,12 @@ func deduplicationType() connectors.MiddlewareType {
 			Capabilities: func(config any) route.MiddlewareCapabilities {
 				c := config.(*DeduplicationConfig)
 				if c.Store == storeOutput {
-					return route.MiddlewareCapabilities{Shape: route.ShapeMap, ReadsFields: true, ReplaySame: true, InboxTTL: c.TTL, SetsID: c.keysByContent()}
+					return route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, ReadsFields: true, ReplaySame: true, InboxTTL: c.TTL, SetsID: c.keysByContent()}
 				}
 
 				place, _ := state.Parse(c.storeURL())
 				// Serial, so that the first message with a key is the one that passes.
-				return route.MiddlewareCapabilities{Shape: route.ShapeDrop, ReadsFields: true, Serial: true, Stateful: place == state.Memory, Local: place == state.Local, Condition: c.storeCondition()}
+				return route.MiddlewareCapabilities{Shape: route.ShapeDrop, Drops: true, Remembers: true, ReadsFields: true, Serial: true, Stateful: place == state.Memory, Local: place == state.Local, Condition: c.storeCondition()}
 			},
 			Input:    true, // on the output it would be too late to skip a message
 			Reserved: []string{"replay_response=false"},
@@ -41,7 +42,7 @@ func deduplicationType() connectors.MiddlewareType {
 				return inboxKeyStage{c}, nil
 			}
 
-			return &deduplicationStage{config: c, stop: site.OnError == route.OnErrorStop, store: newStore(c.storeURL(), "mqb_dedup_", site)}, nil
+			return &deduplicationStage{config: c, stop: site.OnError == route.OnErrorStop, store: open.newStore(c.storeURL(), "mqb_dedup_", site)}, nil
 		},
 	}
 }
@@ -61,7 +62,7 @@ type DeduplicationConfig struct {
 func (*DeduplicationConfig) Summary() string {
 	return "Skips messages whose key was seen before. Set `key` to a business key, because many systems give a message a new id when it is sent again.\n\n" +
 		"A key counts as seen once its message is durable in the output. Until then, a message with the same key in another partition waits. After a crash, a message that is read again passes. " +
-		"A dead letter counts as seen too.\n\n" +
+		"A dead letter counts as seen too. If the partition that a message waits for no longer exists, for example because its route was deleted, the message passes after 30 seconds, with a warning.\n\n" +
 		"With `store: output`, a SQL output stores the keys in the transaction of their rows: see [sql.md](sql.md#skip-duplicates).\n\n" +
 		"Nodes share the keys in PostgreSQL, MySQL, MongoDB and Redis. Duplicates pass if Redis loses keys, so set `appendonly yes`, `appendfsync always` and `maxmemory-policy noeviction`. With `sqlite` and `sled` one node holds all partitions of the route, because the keys are on its disk. Files of mq-bridge's sled store aren't read. `memory` forgets the keys when the process ends."
 }
@@ -97,6 +98,15 @@ func (c *DeduplicationConfig) storeURL() string {
 	}
 
 	return c.Store
+}
+
+// States implements route.StateKeeper.
+func (c *DeduplicationConfig) States() []string {
+	if c.Store == storeOutput {
+		return nil
+	}
+
+	return []string{"keys in " + c.storeURL()}
 }
 
 // storeCondition returns what the store needs to keep its keys.
@@ -137,12 +147,6 @@ func (c *DeduplicationConfig) missingKeyError() error {
 	return fmt.Errorf("deduplication: a field of the key %s is missing or empty (on_missing_key: message_id uses the id of the message instead)", c.Key)
 }
 
-// newStore returns the store of a stage, which opens when its first run begins.
-func newStore(url, prefix string, site connectors.Site) *connectors.Shared[state.Store] {
-	options := state.Options{Table: state.TableName(prefix, site.Spec.Name), Access: site.Spec.Access}
-	return &connectors.Shared[state.Store]{Open: func(ctx context.Context) (state.Store, error) { return state.Open(ctx, url, options) }}
-}
-
 type deduplicationStage struct {
 	config *DeduplicationConfig
 	store  *connectors.Shared[state.Store]
@@ -161,7 +165,7 @@ func (s *deduplicationStage) Open(ctx context.Context, claim connectors.Claim) (
 	}
 
 	m := &deduplication{config: s.config, stop: s.stop, store: store, identity: claim.Identity(),
-		partition: claim.RouteUID + "/" + claim.Partition.ID, epoch: claim.Epoch, patience: holderPatience}
+		partition: claim.RouteUID + "/" + claim.Partition.ID, epoch: claim.Epoch, patience: holderPatience, mayResume: claim.MayResume, log: claim.Log}
 	if err := m.begin(ctx, claim.Record.Position.Sort); err != nil {
 		return nil, fmt.Errorf("deduplication: %w", err)
 	}
@@ -188,9 +192,14 @@ type deduplication struct {
 	stop      bool // the route stops at a bad record; see filter
 	patience  time.Duration
 	scratch   []byte
+	// mayResume is connectors.Claim.MayResume. abandoned has the last run of each partition that won't resume.
+	mayResume func(ctx context.Context, routeUID, partition string) (bool, error)
+	abandoned map[string]pastRun
+	log       *slog.Logger
 
-	mu        sync.Mutex
-	history   history     // of this partition
+	mu      sync.Mutex
+	history history // of this partition; only Settle changes it
+
 	stored    state.Value // as history was last stored
 	isUnsaved bool        // the last attempt to store history failed
 }
@@ -244,8 +253,9 @@ func (m *deduplication) saveHistory(ctx context.Context) error {
 // good.
 func (m *deduplication) Settle(ctx context.Context, position message.Position) error {
 	m.mu.Lock()
-	defer m.mu.Unlock()
-	if !m.history.settle(position.Sort) && !m.isUnsaved {
+	hasMoved := m.history.settle(position.Sort)
+	m.mu.Unlock()
+	if !hasMoved && !m.isUnsaved {
 		return nil
 	}
 
@@ -290,6 +300,7 @@ func (m *deduplication) Process(ctx context.Context, b *message.Batch) error {
 	var bad connectors.RowsError
 	b.Keep(func(i int) bool {
 		if i < len(keys) && duplicate[i] {
+			b.Deduplicated++
 			return false
 		}
 
@@ -324,6 +335,7 @@ func (m *deduplication) readKeys(b *message.Batch) (keys []string, refused error
 // While a message with the same key isn't durable in another partition, it waits without
 // taking any key, so that two partitions never wait for each other.
 func (m *deduplication) takeKeys(ctx context.Context, b *message.Batch, keys []string) (duplicate []bool, err error) {
+	var awaited blocker
 	deadline, pause := time.Now().Add(m.patience), 10*time.Millisecond
 	for {
 		duplicate, taken, waitsFor, err := m.judgeKeys(ctx, b, keys)
@@ -331,13 +343,18 @@ func (m *deduplication) takeKeys(ctx context.Context, b *message.Batch, keys []s
 			return nil, err
 		}
 
-		if waitsFor == "" {
+		switch {
+		case waitsFor.partition == "":
 			err := m.store.Save(ctx, taken, m.config.TTL)
 			if !errors.Is(err, state.ErrConflict) {
 				return duplicate, err
 			}
-		} else if time.Now().After(deadline) {
-			return nil, &connectors.Error{Class: connectors.ClassRetryable, Err: fmt.Errorf("deduplication: a message with the same key in partition %s isn't written yet", waitsFor), Hint: "check that its route runs"}
+		case waitsFor != awaited:
+			awaited, deadline = waitsFor, time.Now().Add(m.patience)
+		case time.Now().After(deadline):
+			if err := m.abandon(ctx, waitsFor); err != nil {
+				return nil, err
+			}
 		}
 
 		if err := wait.Sleep(ctx, pause); err != nil {
@@ -348,14 +365,43 @@ func (m *deduplication) takeKeys(ctx context.Context, b *message.Batch, keys []s
 	}
 }
 
+// blocker is another partition whose message isn't durable yet, and how far it is.
+type blocker struct {
+	partition string
+	lastRun   pastRun
+}
+
+// abandon frees the keys of a partition that has made no progress, unless it may still resume. Whether
+// its last messages were written can't be known, and a duplicate is better than a route that waits forever.
+func (m *deduplication) abandon(ctx context.Context, stuck blocker) (err error) {
+	mayResume := true
+	if routeUID, partition, _ := strings.Cut(stuck.partition, "/"); m.mayResume != nil {
+		if mayResume, err = m.mayResume(ctx, routeUID, partition); err != nil {
+			return fmt.Errorf("deduplication: %w", err)
+		}
+	}
+
+	if mayResume {
+		return &connectors.Error{Class: connectors.ClassRetryable, Err: fmt.Errorf("deduplication: a message with the same key in partition %s isn't written yet", stuck.partition), Hint: "check that its route runs"}
+	}
+
+	m.log.Warn("deduplication frees the unconfirmed keys of a partition that no longer exists, so its last messages may pass twice", "holder", stuck.partition)
+	if m.abandoned == nil {
+		m.abandoned = map[string]pastRun{}
+	}
+
+	m.abandoned[stuck.partition] = stuck.lastRun
+	return nil
+}
+
 // judgeKeys decides about the messages without changing anything. waitsFor is a partition that
-// has to make a message durable first, or "".
-func (m *deduplication) judgeKeys(ctx context.Context, b *message.Batch, keys []string) (duplicate []bool, taken map[string]state.Value, waitsFor string, err error) {
+// has to make a message durable first, or zero.
+func (m *deduplication) judgeKeys(ctx context.Context, b *message.Batch, keys []string) (duplicate []bool, taken map[string]state.Value, waitsFor blocker, err error) {
 	wanted := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return key == "" })
 
 	held, err := m.store.Load(ctx, wanted)
 	if err != nil {
-		return nil, nil, "", err
+		return nil, nil, blocker{}, err
 	}
 
 	// Load the histories after the keys. A history is then at least as new as the runs that
@@ -377,15 +423,15 @@ func (m *deduplication) judgeKeys(ctx context.Context, b *message.Batch, keys []
 		if value.Data != nil {
 			var by holder
 			if err := json.Unmarshal(value.Data, &by); err != nil {
-				return nil, nil, "", fmt.Errorf("deduplication: the value of the key %s is damaged: %w", key, err)
+				return nil, nil, blocker{}, fmt.Errorf("deduplication: the value of the key %s is damaged: %w", key, err)
 			}
 
 			fate, err := m.fateOf(ctx, by, own, others)
 			switch {
 			case err != nil:
-				return nil, nil, "", err
+				return nil, nil, blocker{}, err
 			case fate == inFlight && by.Partition != m.partition:
-				return nil, nil, by.Partition, nil
+				return nil, nil, blocker{by.Partition, others[by.Partition].lastRun()}, nil
 			case fate != isLost:
 				duplicate[i] = true
 				continue
@@ -394,13 +440,13 @@ func (m *deduplication) judgeKeys(ctx context.Context, b *message.Batch, keys []
 
 		data, err := json.Marshal(own)
 		if err != nil {
-			return nil, nil, "", err
+			return nil, nil, blocker{}, err
 		}
 
 		taken[key] = state.Value{Data: data, Version: value.Version}
 	}
 
-	return duplicate, taken, "", nil
+	return duplicate, taken, blocker{}, nil
 }
 
 // fateOf returns what became of the record that has a key.
@@ -429,7 +475,12 @@ func (m *deduplication) fateOf(ctx context.Context, by, own holder, others map[s
 		others[by.Partition] = known
 	}
 
-	return known.fateOf(by), nil
+	fate := known.fateOf(by)
+	if last, ok := m.abandoned[by.Partition]; ok && fate == inFlight && last == known.lastRun() {
+		return isLost, nil
+	}
+
+	return fate, nil
 }
 
 // recordEnd returns the sort key of the position after the record of message i.

@@ -88,6 +88,9 @@ func (h *history) settle(position string) bool {
 	return true
 }
 
+// lastRun returns the run that may still be going on. The history must not be empty.
+func (h history) lastRun() pastRun { return h.Runs[len(h.Runs)-1] }
+
 func (h *history) fateOf(record holder) fate {
 	if len(h.Runs) == 0 || record.Epoch <= h.Forgotten {
 		return isLost

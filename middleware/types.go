@@ -1,9 +1,26 @@
 // Package middleware contains the steps between a source and a sink, one per file.
 package middleware
 
-import "github.com/mqbridge/mqb/connectors"
+import (
+	"context"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/middleware/state"
+)
 
 // Types returns all middlewares of this package.
-func Types() []connectors.MiddlewareType {
-	return []connectors.MiddlewareType{aggregateType(), bufferType(), compressionType(), cookieJarType(), deduplicationType(), delayType(), dlqType(), encryptionType(), filterType(), idType(), limiterType(), lookupType(), metricsType(), otelType(), packType(), parallelType(), randomPanicType(), retryType(), timeoutType(), transformType(), unpackType(), weakJoinType()}
+func Types() []connectors.MiddlewareType { return TypesWithState(state.Open) }
+
+// StateOpener opens the store that a middleware names, like state.Open.
+type StateOpener func(ctx context.Context, url string, options state.Options) (state.Store, error)
+
+// TypesWithState is Types for a program that opens the stores of aggregate and deduplication itself.
+func TypesWithState(open StateOpener) []connectors.MiddlewareType {
+	return []connectors.MiddlewareType{aggregateType(open), bufferType(), compressionType(), cookieJarType(), deduplicationType(open), delayType(), dlqType(), encryptionType(), filterType(), idType(), limiterType(), lookupType(), metricsType(), otelType(), packType(), parallelType(), randomPanicType(), retryType(), timeoutType(), transformType(), unpackType(), weakJoinType()}
+}
+
+// newStore returns the store of a stage, which opens when its first run begins.
+func (open StateOpener) newStore(url, prefix string, site connectors.Site) *connectors.Shared[state.Store] {
+	options := state.Options{Table: state.TableName(prefix, site.Spec.Name), Access: site.Spec.Access}
+	return &connectors.Shared[state.Store]{Open: func(ctx context.Context) (state.Store, error) { return open(ctx, url, options) }}
 }

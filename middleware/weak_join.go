@@ -21,7 +21,7 @@ func weakJoinType() connectors.MiddlewareType {
 			Name:      "weak_join",
 			NewConfig: func() any { return new(WeakJoinConfig) },
 			Capabilities: func(any) route.MiddlewareCapabilities {
-				return route.MiddlewareCapabilities{Shape: route.ShapeHold, ReadsFields: true}
+				return route.MiddlewareCapabilities{Shape: route.ShapeHold, Drops: true, Edits: true, Varies: true, Remembers: true, ReadsFields: true}
 			},
 			Input: true,
 		},

@@ -112,6 +112,9 @@ func Parse(rawURL string) (Place, error) {
 	return Shared, fmt.Errorf("unknown store %q (use %s)", scheme, Schemes)
 }
 
+// IsAtomic reports whether Save of the URL's store writes all values or none.
+func IsAtomic(rawURL string) bool { return !strings.HasPrefix(rawURL, "mongodb") }
+
 // Open opens the store of a URL, and creates its table if it is missing. It refuses a table that
 // a newer release has written. The caller closes the store.
 func Open(ctx context.Context, rawURL string, opt Options) (Store, error) {

@@ -1,0 +1,92 @@
+package middleware_test
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+func countingStage(t *testing.T) (stage connectors.Stage, stored func(query string) int) {
+	path := filepath.Join(t.TempDir(), "state.db")
+	stage = stageOf(t, `aggregate: {store: "sqlite://`+path+`", key: "${payload:k}", into: s, fields: {n: count}}`, "stop")
+	return stage, func(query string) int { return harness.SQLiteValue[int](t, path, query) }
+}
+
+func counted(n int) string { return fmt.Sprintf(`{"k":1,"s":{"n":%d}}`, n) }
+
+func settle(t *testing.T, m connectors.Settler, position int64) {
+	t.Helper()
+	if err := m.Settle(t.Context(), after(position)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestAKeyFromManyPartitionsCountsEachMessageOnce(t *testing.T) {
+	t.Parallel()
+	const partitions = 70
+	stage, _ := countingStage(t)
+	for epoch := range uint64(2) {
+		for i := range partitions {
+			p := &partition{stage: stage, id: fmt.Sprint(i), epoch: epoch}
+			pass(t, p.open(t, 0), records(0, `{"k":1}`), counted(i+1))
+		}
+	}
+}
+
+func TestFinishedPartitionsLeaveTheStateOfAKey(t *testing.T) {
+	t.Parallel()
+	const partitions = 140
+	stage, stored := countingStage(t)
+	for i := range partitions {
+		m := (&partition{stage: stage, id: fmt.Sprint(i)}).run(t, 0)
+		pass(t, m, records(0, `{"k":1}`), counted(i+1))
+		settle(t, m, 1)
+	}
+
+	if readers := stored(`SELECT count(*) FROM mqb_aggregate_r, json_each(data, '$.read') WHERE mqb_aggregate_r.id = 's:1'`); readers == 0 || readers > 64 {
+		t.Errorf("the state names %d partitions", readers)
+	}
+
+	if pages := stored(`SELECT count(*) FROM mqb_aggregate_r WHERE data LIKE '%"results"%'`); pages != 0 {
+		t.Errorf("%d pages of results are left", pages)
+	}
+
+	// The first partition is set back. It still knows its message.
+	pass(t, (&partition{stage: stage, id: "0", epoch: 1}).open(t, 0), records(0, `{"k":1}`, `{"k":1}`), counted(partitions)+" "+counted(partitions+1))
+}
+
+func TestTwoRunsOfAPartitionAgreeOnTheResults(t *testing.T) {
+	t.Parallel()
+	stage, _ := countingStage(t)
+	p, other := &partition{stage: stage, id: "p"}, &partition{stage: stage, id: "q"}
+	frozen, successor := p.open(t, 0), p.open(t, 0)
+
+	pass(t, frozen, records(0, `{"k":1}`), counted(1))
+	pass(t, other.open(t, 0), records(0, `{"k":1}`), counted(2))
+	pass(t, successor, records(0, `{"k":1}`, `{"k":1}`), counted(1)+" "+counted(3))
+
+	if err := frozen.Process(t.Context(), records(1, `{"k":1}`, `{"k":1}`)); !errors.Is(err, connectors.ErrSuspect) {
+		t.Errorf("the older run goes on: %v", err)
+	}
+}
+
+func TestLargeResultsAreReadAgainFromSeveralPages(t *testing.T) {
+	t.Parallel()
+	stage := stageOf(t, `aggregate: {store: "sled://`+t.TempDir()+`", key: "${payload:k}", into: s, expression: "(state ?? '') + text"}`, "stop")
+	p, payload := &partition{stage: stage, id: "p"}, `{"k":1,"text":"`+strings.Repeat("<", 300_000)+`"}`
+
+	first := records(0, payload, payload, payload, payload)
+	if err := p.open(t, 0).Process(t.Context(), first); err != nil {
+		t.Fatal(err)
+	}
+
+	again := records(0, payload, payload, payload, payload)
+	if err := p.open(t, 0).Process(t.Context(), again); err != nil || payloads(again) != payloads(first) {
+		t.Errorf("the results differ: %v", err)
+	}
+}

@@ -1,0 +1,526 @@
+package middleware
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/middleware/state"
+	"github.com/mqbridge/mqb/route"
+)
+
+type aggregateStage struct {
+	config *AggregateConfig
+	site   connectors.Site
+	scope  route.StateScope
+	// results has the journals. It is store, unless that is in memory and has a limited number of keys.
+	store, results *connectors.Shared[state.Store]
+	// isAtomic means that one write can store results and states.
+	isAtomic bool
+	// turn holds a token while a partition of this node tries again after a conflict.
+	turn chan struct{}
+}
+
+func newAggregateStage(c *AggregateConfig, url string, scope route.StateScope, site connectors.Site, open StateOpener) *aggregateStage {
+	s := &aggregateStage{config: c, scope: scope, site: site, store: open.newStore(url, "mqb_aggregate_", site), turn: make(chan struct{}, 1)}
+	if place, _ := state.Parse(url); place == state.Memory {
+		name, _, _ := strings.Cut(url, "?")
+		s.results = open.newStore(name+"/results/"+site.Spec.Name+"?max_keys=65536", "", site)
+	} else {
+		s.results, s.isAtomic = s.store, state.IsAtomic(url)
+	}
+
+	return s
+}
+
+// Close implements connectors.Stage.
+func (s *aggregateStage) Close() error { return errors.Join(s.store.Close(), s.results.Close()) }
+
+// Open implements connectors.Stage.
+func (s *aggregateStage) Open(ctx context.Context, claim connectors.Claim) (connectors.Middleware, error) {
+	store, err := s.store.Get(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("aggregate: %w", err)
+	}
+
+	results, err := s.results.Get(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("aggregate: %w", err)
+	}
+
+	m := &aggregate{config: s.config, stage: s, onError: s.site.OnError, store: store, partition: string(claim.Identity()),
+		drafts: make([]aggregateState, len(s.config.entries))}
+	if m.scopes, err = s.claimScopes(ctx, store); err != nil {
+		return nil, fmt.Errorf("aggregate: %w", err)
+	}
+
+	m.journal = &journal{store: results, name: s.config.entries[0].path.String() + m.scopes[0].Suffix, partition: m.partition, epoch: claim.Epoch}
+	if !s.site.Replays || s.config.ReadOnly {
+		return m, nil
+	}
+
+	if err := m.journal.begin(ctx); err != nil {
+		return nil, fmt.Errorf("aggregate: %w", err)
+	}
+
+	return replayingAggregate{m}, nil
+}
+
+// claimScopes returns the scope of each entry. With read_only, all are zero.
+func (s *aggregateStage) claimScopes(ctx context.Context, store state.Store) (scopes []outputScope, err error) {
+	scopes = make([]outputScope, len(s.config.entries))
+	for i, name := range s.config.States() {
+		if scopes[i], err = claimScope(ctx, store, s.config.entries[i].path.String(), s.scope, slices.Contains(s.scope.Shared, name)); err != nil {
+			return nil, err
+		}
+	}
+
+	return scopes, nil
+}
+
+// replayingAggregate is an aggregate whose records may be read again.
+type replayingAggregate struct{ *aggregate }
+
+// Settle implements connectors.Settler.
+func (m replayingAggregate) Settle(ctx context.Context, position message.Position) error {
+	if err := m.journal.settle(ctx, position.Sort); err != nil {
+		return fmt.Errorf("aggregate: %w", err)
+	}
+
+	return nil
+}
+
+// aggregate folds messages into the states of their keys.
+type aggregate struct {
+	config    *AggregateConfig
+	stage     *aggregateStage
+	journal   *journal
+	scopes    []outputScope // of each entry
+	onError   route.OnError // of the route
+	store     state.Store
+	partition string
+	drafts    []aggregateState // of each entry, until the message is accepted
+	scratch   []byte
+	input     []byte // of an expression
+	spare     []byte
+	texts     [2][]byte
+}
+
+// aggregateState is the state of a key, as it is stored.
+type aggregateState struct {
+	// Value is the result of an expression.
+	Value json.RawMessage `json:"value,omitempty"`
+	// Fields are the accumulators of each field.
+	Fields map[string]accumulator `json:"fields,omitempty"`
+	// Time is the newest time of a message, in milliseconds.
+	Time float64 `json:"time,omitempty"`
+	// Read is the sort key of the position up to which messages are counted, for each
+	// partition. Those that are read again are not counted again.
+	Read map[string]string `json:"read,omitempty"`
+	// Pages is the length of each partition's journal when the state was saved. Later pages have
+	// results that didn't become part of it.
+	Pages map[string]uint64 `json:"pages,omitempty"`
+	// Pruned means that Read lacks partitions whose messages are all durable.
+	Pruned bool `json:"pruned,omitempty"`
+
+	version int64
+	changed bool
+	counted string // Read of this partition, as loaded
+}
+
+// maxReaders is the size at which Read is pruned. A key usually has one partition.
+const maxReaders = 64
+
+// folded is the result of an entry for one message.
+type folded struct {
+	result []byte
+	late   bool
+	err    error
+}
+
+// Process implements connectors.Middleware.
+func (m *aggregate) Process(ctx context.Context, b *message.Batch) error {
+	if b.Len() == 0 {
+		return nil
+	}
+
+	err := m.tryBatch(ctx, b)
+	if !errors.Is(err, state.ErrConflict) {
+		return err
+	}
+
+	// Without turns, each of many partitions with the same key would fail once for every other one.
+	if err := wait.Send(ctx, m.stage.turn, struct{}{}); err != nil {
+		return err
+	}
+
+	defer func() { <-m.stage.turn }()
+	for pause := 5 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+		if err := m.journal.catchUp(ctx); err != nil {
+			return fmt.Errorf("aggregate: %w", err)
+		}
+
+		if err := m.tryBatch(ctx, b); !errors.Is(err, state.ErrConflict) {
+			return err
+		}
+
+		if err := wait.Sleep(ctx, pause); err != nil {
+			return err
+		}
+	}
+}
+
+// tryBatch leaves the batch unchanged if it returns state.ErrConflict.
+func (m *aggregate) tryBatch(ctx context.Context, b *message.Batch) error {
+	m.journal.startBatch()
+	results, states, err := m.foldAll(ctx, b)
+	if err != nil {
+		return err
+	}
+
+	if err := m.saveChanged(ctx, states); err != nil {
+		return fmt.Errorf("aggregate: %w", err)
+	}
+
+	m.journal.endBatch(b.End.Sort)
+	return m.writeResults(b, results)
+}
+
+// foldAll loads the states of all keys and folds the messages into them, in order.
+func (m *aggregate) foldAll(ctx context.Context, b *message.Batch) (results [][]folded, states map[string]*aggregateState, err error) {
+	results, keys := make([][]folded, b.Len()), make([][]string, b.Len())
+	states, inherited := map[string]*aggregateState{}, map[string]string{}
+	for i := range b.Len() {
+		results[i], keys[i] = make([]folded, len(m.config.entries)), make([]string, len(m.config.entries))
+		for k, entry := range m.config.entries {
+			var ok bool
+			if m.scratch, ok = entry.key.Append(m.scratch[:0], b, i, route.RenderOptions{}); !ok || len(m.scratch) == 0 {
+				results[i][k].err = fmt.Errorf("a field of the key %s is missing or empty", entry.Key)
+				continue
+			}
+
+			keys[i][k] = state.Key(entry.path.String()+m.scopes[k].Suffix, string(m.scratch))
+			states[keys[i][k]] = nil
+			if m.scopes[k].Inherits {
+				inherited[keys[i][k]] = state.Key(entry.path.String(), string(m.scratch))
+			}
+		}
+	}
+
+	loaded, err := m.store.Load(ctx, slices.AppendSeq(slices.Collect(maps.Keys(states)), maps.Values(inherited)))
+	if err != nil {
+		return nil, nil, fmt.Errorf("aggregate: %w", err)
+	}
+
+	for key := range states {
+		value := loaded[key]
+		if shared, ok := inherited[key]; ok && value.Data == nil {
+			value.Data = loaded[shared].Data
+		}
+
+		if states[key], err = m.decodeState(value); err != nil {
+			return nil, nil, fmt.Errorf("aggregate: the state of %s is damaged: %w", key, err)
+		}
+	}
+
+	if err := m.pruneReaders(ctx, states); err != nil {
+		return nil, nil, fmt.Errorf("aggregate: %w", err)
+	}
+
+	for i := range b.Len() {
+		accepted := m.foldMessage(b, i, keys[i], states, results[i])
+		if !accepted && m.config.OnError == "fail" && m.onError == route.OnErrorStop {
+			break // the messages after it are read again
+		}
+	}
+
+	return results, states, nil
+}
+
+// foldMessage computes all entries for message i. A refused message changes no state.
+func (m *aggregate) foldMessage(b *message.Batch, i int, keys []string, states map[string]*aggregateState, results []folded) (accepted bool) {
+	end := recordEnd(b, i)
+	for k, entry := range m.config.entries {
+		if s := states[keys[k]]; s != nil {
+			name, isKnown := m.journal.nameResult(b, i, end, entry), false
+			if s.hasCounted(end) {
+				results[k], isKnown = m.journal.find(name, s.Pages[m.partition])
+			}
+
+			if !isKnown {
+				m.drafts[k].copyValues(s)
+				results[k] = m.fold(b, i, entry, &m.drafts[k], s.hasCounted(end))
+			}
+
+			m.journal.add(name, results[k])
+		}
+
+		if results[k].err != nil && m.config.OnError != aggregateSkip {
+			return false
+		}
+	}
+
+	for k, key := range keys {
+		if s := states[key]; results[k].err == nil && !m.config.ReadOnly && !s.hasCounted(end) {
+			s.copyValues(&m.drafts[k])
+			s.markCounted(m.partition, end)
+		}
+	}
+
+	return true
+}
+
+// pruneReaders bounds Read in the states that this partition joins. It removes the partitions that
+// won't read their messages again. Their journals say how far they are.
+func (m *aggregate) pruneReaders(ctx context.Context, states map[string]*aggregateState) error {
+	var joined []*aggregateState
+	partitions := map[string]string{m.partition: ""}
+	for _, s := range states {
+		if s.counted == "" && (s.Pruned || len(s.Read) >= maxReaders) {
+			joined = append(joined, s)
+			maps.Copy(partitions, s.Read)
+		}
+	}
+
+	if joined == nil {
+		return nil
+	}
+
+	// This comes after the states were loaded, so it is at least as new as what pruned them.
+	durable, err := m.journal.loadDurable(ctx, slices.Collect(maps.Keys(partitions)))
+	if err != nil {
+		return err
+	}
+
+	for _, s := range joined {
+		if s.Pruned {
+			s.counted = durable[m.partition]
+		}
+
+		for partition, end := range s.Read {
+			if position, hasJournal := durable[partition]; len(s.Read) >= maxReaders/2 && (!hasJournal || end <= position) {
+				delete(s.Read, partition)
+				delete(s.Pages, partition)
+				s.Pruned = true
+			}
+		}
+	}
+
+	return nil
+}
+
+func (m *aggregate) decodeState(value state.Value) (*aggregateState, error) {
+	s := &aggregateState{version: value.Version}
+	if value.Data != nil {
+		if err := json.Unmarshal(value.Data, s); err != nil {
+			return nil, err
+		}
+	}
+
+	s.counted = s.Read[m.partition]
+	return s, nil
+}
+
+// fold computes the result of an entry, and changes the draft of its state.
+func (m *aggregate) fold(b *message.Batch, i int, entry *AggregateEntry, s *aggregateState, wasCounted bool) (f folded) {
+	at, timed, err := m.timeOf(b, i)
+	if err != nil {
+		return folded{err: err}
+	}
+
+	// The payload must have room for the result.
+	if m.input, err = entry.path.put(m.input[:0], b.Payload(i), answerNull.text); err != nil {
+		return folded{err: err}
+	}
+
+	overwrite, _ := b.Meta(i, "mqb.aggregate.overwrite")
+
+	if entry.expression != nil {
+		f.result, f.err = m.foldExpression(b, i, entry, s, wasCounted)
+	} else {
+		f.late = timed && at < s.Time && string(overwrite) != "true"
+		f.result, f.err = s.foldFields(b, i, entry, at, string(overwrite) == "true", wasCounted)
+	}
+
+	return f
+}
+
+// hasCounted reports whether an earlier run has counted the record with this end.
+func (s *aggregateState) hasCounted(end string) bool { return end != "" && end <= s.counted }
+
+func (s *aggregateState) markCounted(partition, end string) {
+	s.changed = true
+	if end == "" {
+		return
+	}
+
+	if s.Read == nil {
+		s.Read = map[string]string{}
+	}
+
+	s.Read[partition] = end
+}
+
+// timeOf returns the time of a message in milliseconds. timed is false for the clock.
+func (m *aggregate) timeOf(b *message.Batch, i int) (at float64, timed bool, err error) {
+	if m.config.time == nil {
+		return float64(time.Now().UnixMilli()), false, nil
+	}
+
+	value, ok := m.config.time.Value(b, i, "")
+	if number, isNumber := numberOf(value); ok && isNumber && isFinite(number*1000) {
+		if number < 1e11 {
+			number *= 1000
+		}
+
+		return number, true, nil
+	}
+
+	for _, layout := range []string{time.RFC3339Nano, "2006-01-02T15:04:05.999999999", "2006-01-02 15:04:05.999999999", time.DateOnly} {
+		if t, err := time.Parse(layout, value.Str); ok && err == nil {
+			return float64(t.UnixNano()) / 1e6, true, nil
+		}
+	}
+
+	return 0, true, fmt.Errorf("%s is not a time", m.config.Time)
+}
+
+// foldExpression evaluates an expression over the payload, with the state as one more field.
+func (m *aggregate) foldExpression(b *message.Batch, i int, entry *AggregateEntry, s *aggregateState, wasCounted bool) (result []byte, err error) {
+	evaluate := func(expression *route.Expression, value []byte) ([]byte, error) {
+		if value == nil {
+			value = []byte("null")
+		}
+
+		if m.input, err = (payloadPath{"state"}).put(m.input[:0], b.Payload(i), value); err != nil {
+			return nil, err
+		}
+
+		return expression.Append(nil, m.input, b, i)
+	}
+	before := s.Value
+	if !wasCounted {
+		if s.Value, err = evaluate(entry.expression, before); err != nil {
+			return nil, err
+		}
+	}
+
+	result = s.Value
+	if entry.Emit == "previous" {
+		result = before
+	}
+
+	if entry.output == nil || result == nil {
+		return result, nil
+	}
+
+	return evaluate(entry.output, result)
+}
+
+// saveChanged stores the states, and before them or with them, the results that they explain.
+func (m *aggregate) saveChanged(ctx context.Context, states map[string]*aggregateState) error {
+	changed, length, err := m.journal.newPages(ctx, m.stage.isAtomic)
+	if err != nil {
+		return err
+	}
+
+	for key, s := range states {
+		if !s.changed {
+			continue
+		}
+
+		if length > 0 {
+			if s.Pages == nil {
+				s.Pages = map[string]uint64{}
+			}
+
+			s.Pages[m.partition] = length
+		}
+
+		data, err := json.Marshal(s)
+		if err != nil {
+			return fmt.Errorf("the state of %s: %w", key, err)
+		}
+
+		changed[key] = state.Value{Data: data, Version: s.version}
+	}
+
+	return m.store.Save(ctx, changed, 0)
+}
+
+// writeResults puts the results into the payloads, and applies on_error.
+func (m *aggregate) writeResults(b *message.Batch, results [][]folded) error {
+	var bad connectors.RowsError
+	late, skipped := make([]string, b.Len()), make([]string, b.Len())
+	m.spare = b.Rewrite(m.spare, func(dst []byte, i int) []byte {
+		text := b.Payload(i)
+		var notes [2][]string
+		for k, entry := range m.config.entries {
+			f := results[i][k]
+			if f.result == nil {
+				f.result = []byte("null")
+			} else if entry.inRows && entry.expression != nil {
+				f.result = jsontext.RespellNumbers(slices.Clip(f.result), 0, appendCalculated)
+			}
+
+			var out []byte
+			if f.err == nil {
+				out, f.err = entry.path.put(m.texts[k%2][:0], text, f.result)
+			}
+
+			if f.err != nil && m.config.OnError != aggregateSkip {
+				bad.Add(i, fmt.Errorf("aggregate: %w", f.err))
+				return append(dst, b.Payload(i)...)
+			}
+
+			if f.err != nil {
+				notes[1] = append(notes[1], entry.path.String())
+				continue
+			}
+
+			if f.late {
+				notes[0] = append(notes[0], entry.path.String())
+			}
+
+			m.texts[k%2], text = out, out
+		}
+
+		late[i], skipped[i] = strings.Join(notes[0], ","), strings.Join(notes[1], ",")
+		return append(dst, text...)
+	})
+	for i := range b.Len() {
+		if late[i] != "" {
+			b.PutMeta(i, "mqb.aggregate.late", []byte(late[i]))
+		}
+
+		if skipped[i] != "" {
+			b.PutMeta(i, "mqb.aggregate.skipped", []byte(skipped[i]))
+		}
+	}
+
+	if cap(m.spare) > maxSpareBytes {
+		m.spare = nil
+	}
+
+	switch {
+	case bad.Rows == nil:
+		return nil
+	case m.config.OnError == aggregateDrop && m.onError != route.OnErrorDLQ:
+		dropRefused(b, bad.Rows)
+		return nil
+	}
+
+	return &bad
+}
+
+// Close implements connectors.Middleware. The stage closes the store.
+func (*aggregate) Close() error { return nil }
