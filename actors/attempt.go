@@ -61,7 +61,7 @@ type outcome struct {
 	keyKept bool
 	// inputEnded means that the input ended and the route is set to exit at that point.
 	inputEnded bool
-	// promisesKept means that the parts promised by an older generation are finished. The
+	// promisesKept means that an older generation has finished its parts, or its outputs have caught up. The
 	// current generation starts at once.
 	promisesKept bool
 	// ran means that the pipeline was started.
@@ -264,63 +264,18 @@ func closeLegs(legs []*openLeg) {
 // claimAndRun claims the records, opens the connectors and runs the pipeline. opening ends
 // with ctx or, before the pipeline starts, when a drain begins.
 func (a *attempt) claimAndRun(ctx, opening context.Context, gate func() error, out *outcome) error {
-	cfg := &a.node.cfg
 	started := time.Now()
-	rt, release, err := a.node.runtimes.acquire(opening, a.route.UID, a.route.Generation, a.route.Spec)
-	if err != nil {
+	c := &claimedRun{}
+	defer c.close()
+	if err := a.claimGeneration(opening, c, gate); err != nil {
 		return err
 	}
 
-	defer func() { release() }()
-	a.view.setGuarantee(string(rt.inference.Guarantee))
-	partition := connectorPartition(a.want.Partition)
+	return c.describeError(a.openAndRun(ctx, opening, c, started, out))
+}
 
-	legs, err := prepareLegs(opening, rt, partition)
-	defer func() { closeLegs(legs) }()
-	if err != nil {
-		return err
-	}
-
-	if c, ok := connectors.As[connectors.Connector](rt.source); ok {
-		if err := c.Connect(opening); err != nil {
-			return fmt.Errorf("connect source: %w", err)
-		}
-	}
-
-	if err := cfg.Registry.CheckLoad(opening, rt.spec, rt.source); err != nil {
-		return err
-	}
-
-	claim, err := a.claimRecords(opening, rt, legs, partition, gate)
-	if err != nil {
-		return err
-	}
-
-	defer claim.Budget.Close()
-
-	finishOnly := false
-	if generation, part := olderPromise(legs, a.route.Generation); part != "" {
-		// The older generation's spec finishes the part that it promised.
-		old := a.route.Older[generation]
-		if old == nil {
-			return connectors.Permanent(fmt.Errorf("generation %d promised part %s, but its spec is missing", generation, part),
-				"apply that spec again, or reset the checkpoint")
-		}
-
-		closeLegs(legs)
-		release()
-		if rt, release, err = a.node.runtimes.acquire(opening, a.route.UID, generation, old); err != nil {
-			release = func() {}
-			return err
-		}
-
-		if legs, err = resumeLegs(opening, rt, legs, partition); err != nil {
-			return fmt.Errorf("generation %d: %w", generation, err)
-		}
-
-		claim.Spec, finishOnly = old, true
-	}
-
+func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, started time.Time, out *outcome) error {
+	rt, legs, claim := c.rt, c.legs, c.claim
 	a.view.setState(lease.StateOpening)
 	letters := rt.deadLetters.newLetters(claim)
 	if letters != nil {
@@ -332,17 +287,19 @@ func (a *attempt) claimAndRun(ctx, opening context.Context, gate func() error, o
 		return err
 	}
 
-	if finishOnly && !slices.ContainsFunc(legs, func(leg *openLeg) bool { return len(leg.claim.Record.Intents) > 0 }) {
+	hasPromise := slices.ContainsFunc(legs, func(leg *openLeg) bool { return len(leg.claim.Record.Intents) > 0 })
+	if c.finishOnly && !hasPromise || !c.until.IsZero() && claim.Record.Position.Compare(c.until) >= 0 {
 		out.promisesKept = true
 		return nil
 	}
 
-	run := pipeline.Config{Claim: claim, DeadLetters: letters, Store: rt.store, FinishOnly: finishOnly, Stats: &a.view.stats, Drain: a.drain}
+	run := pipeline.Config{Claim: claim, DeadLetters: letters, Store: rt.store, FinishOnly: c.finishOnly, Until: c.until,
+		Varies: rt.varies, Stats: &a.view.stats, Drain: a.drain}
 	if err := a.openRun(opening, rt, legs, &run); err != nil {
 		return err
 	}
 
-	legs = nil // the pipeline closes the writers
+	c.legs = nil // the pipeline closes the writers
 	a.pipelineStarted.Store(true)
 	a.view.setState(lease.StateRunning)
 	a.log.Info("running", "position", a.view.status().Position, "took", time.Since(started).Round(time.Millisecond))
@@ -393,90 +350,10 @@ func prepareLegs(ctx context.Context, rt *runtime, partition connectors.Partitio
 	return legs, nil
 }
 
-// resumeLegs connects to the outputs of an older generation that have promised a part, with
-// the claims of the current one.
-func resumeLegs(ctx context.Context, rt *runtime, claimed []*openLeg, partition connectors.Partition) (legs []*openLeg, err error) {
-	opened, err := prepareLegs(ctx, rt, partition)
-	for _, leg := range opened {
-		at := slices.IndexFunc(claimed, func(current *openLeg) bool { return current.Endpoint.Same(leg.Endpoint) })
-		if at < 0 {
-			at = slices.IndexFunc(claimed, func(current *openLeg) bool { return current.Name == leg.Name })
-		}
-
-		if at < 0 || len(claimed[at].claim.Record.Intents) == 0 {
-			_ = leg.prepared.Close()
-			continue
-		}
-
-		leg.claim = claimed[at].claim
-		leg.claim.Spec = rt.spec
-		legs = append(legs, leg)
-	}
-
-	return legs, err
-}
-
-// olderPromise returns a part that an older generation promised, and that generation.
-func olderPromise(legs []*openLeg, generation uint64) (uint64, string) {
-	for _, leg := range legs {
-		if record := leg.claim.Record; len(record.Intents) > 0 && record.Generation != generation {
-			return record.Generation, record.Intents[0].Name
-		}
-	}
-
-	return 0, ""
-}
-
-// claimRecords claims the route's record, and those of the legs of a composed output.
-func (a *attempt) claimRecords(ctx context.Context, rt *runtime, legs []*openLeg, partition connectors.Partition, gate func() error) (connectors.Claim, error) {
-	claim := a.newClaim(connectors.LegOut, partition, rt.spec, gate)
-	session := ""
-	if rt.output == nil {
-		session = legs[0].prepared.Session()
-	}
-
-	if err := a.claimRecord(ctx, rt.store, &claim, session, func(ctx context.Context, recorded string) (string, error) {
-		return rt.source.Identify(ctx, partition, recorded)
-	}); err != nil {
-		return claim, err
-	}
-
-	a.view.stats.Stored(claim.Record)
-	a.view.setLegs(rt)
-	if rt.output != nil {
-		err := a.claimLegs(ctx, rt, legs, &claim)
-		return claim, err
-	}
-
-	if claim.Record.Legs != nil {
-		if err := a.mergeLegs(ctx, rt, &claim); err != nil {
-			return claim, err
-		}
-	}
-
-	legs[0].claim = claim
-	a.setInbox(rt, legs[0])
-	return claim, nil
-}
-
-// setInbox sets Claim.Inbox. Partitions share it, since a message may be delivered again
-// to another one.
-func (a *attempt) setInbox(rt *runtime, leg *openLeg) {
-	if !route.UsesInbox(rt.spec, leg.OutputLeg, a.node.cfg.Registry) {
-		return
-	}
-
-	leg.claim.Inbox, leg.claim.InboxTTL = a.route.UID+"/"+leg.claim.Leg, route.InboxTTL(rt.spec, a.node.cfg.Registry)
-	// After a reset, messages that are read again must be written again. Keys of deduplication stay valid.
-	if a.route.Rewound && leg.claim.InboxTTL == 0 {
-		leg.claim.Inbox += "/" + a.route.Series
-	}
-}
-
 // openWriters opens the writers, and finishes parts that a previous owner created.
 func (a *attempt) openWriters(ctx context.Context, rt *runtime, legs []*openLeg, claim *connectors.Claim) (err error) {
 	for _, leg := range legs {
-		if leg.writer, err = leg.prepared.Open(ctx, leg.claim); err != nil {
+		if err := leg.openWriter(ctx, claim.Record.WasSet); err != nil {
 			return leg.describeError(fmt.Errorf("open sink: %w", err))
 		}
 
@@ -494,8 +371,37 @@ func (a *attempt) openWriters(ctx context.Context, rt *runtime, legs []*openLeg,
 		claim.Record = legs[0].claim.Record
 	}
 
+	next := claim.Record
+	next.WasSet = false
+	if err := commitRecord(ctx, rt.store, claim, next); err != nil {
+		return err
+	}
+
 	a.view.stats.Stored(claim.Record)
 	return nil
+}
+
+// openWriter opens the writer. With wasSet, it gives up a state that the output no longer matches.
+func (l *openLeg) openWriter(ctx context.Context, wasSet bool) (err error) {
+	l.writer, err = l.prepared.Open(ctx, l.claim)
+	if !wasSet || l.claim.Record.SinkState == nil || !errors.Is(err, checkpoint.ErrRegressed) {
+		return err
+	}
+
+	next := l.claim.Record
+	next.SinkState = nil
+	if err := commitRecord(ctx, l.store, &l.claim, next); err != nil {
+		return err
+	}
+
+	_ = l.prepared.Close()
+	if l.prepared, err = l.sink.Prepare(ctx, l.claim.Partition); err != nil {
+		l.prepared = nil
+		return err
+	}
+
+	l.writer, err = l.prepared.Open(ctx, l.claim)
+	return err
 }
 
 // runPipeline runs an opened partition and completes the outcome.
@@ -516,8 +422,8 @@ func (a *attempt) runPipeline(ctx context.Context, rt *runtime, cfg pipeline.Con
 	out.progressed = measureProgress(&cfg) > progress || time.Since(began) >= cfg.Claim.Spec.GiveUpAfter
 	if err == nil {
 		a.raiseClaimedMark(ctx, rt)
-		out.promisesKept = cfg.FinishOnly
-		out.inputEnded = !cfg.FinishOnly && cfg.Claim.Spec.ExitOnEmpty && !a.draining()
+		out.promisesKept = cfg.FinishOnly || !cfg.Until.IsZero()
+		out.inputEnded = !out.promisesKept && cfg.Claim.Spec.ExitOnEmpty && !a.draining()
 	}
 
 	return err
@@ -531,73 +437,7 @@ func measureProgress(cfg *pipeline.Config) int64 {
 	}
 
 	counts := cfg.Stats.Counters()
-	return counts.Written + counts.Covered + counts.Filtered + counts.DeadLettered + counts.Dropped
-}
-
-// newClaim returns the claim that the connectors get, without its record.
-func (a *attempt) newClaim(leg string, partition connectors.Partition, spec *route.Spec, gate func() error) connectors.Claim {
-	cfg := &a.node.cfg
-	return connectors.Claim{
-		Route: a.route.Name, RouteUID: a.route.UID, Series: a.route.Series, Generation: a.route.Generation,
-		Leg: leg, Node: cfg.Name, Partition: partition, Epoch: a.owned.Epoch, Run: a.runID, Key: a.recordKey(leg),
-		Late: a.want.Partition.Late, Rewound: a.route.IsRewound(a.want.Partition.ID), Spec: spec, Budget: cfg.Budget.Share(),
-		Gate: gate, Reject: a.newRejecter(spec), Dropped: &a.view.stats.DroppedFields, Carryover: a.carryover, Log: a.log,
-	}
-}
-
-// recordKey returns the key of the record of a leg.
-func (a *attempt) recordKey(leg string) string {
-	return checkpoint.Key{Cluster: a.node.cfg.ClusterName, RouteUID: a.route.UID, Partitioning: partitioning,
-		Partition: a.want.Partition.ID, Leg: leg}.String()
-}
-
-// claimRecord claims the record of a leg and puts it into the claim.
-func (a *attempt) claimRecord(ctx context.Context, store checkpoint.Store, claim *connectors.Claim, session string,
-	identify func(ctx context.Context, recorded string) (string, error)) error {
-	cfg, started := &a.node.cfg, time.Now()
-	mark, err := cfg.Owners.Claimed(ctx, a.route.UID, claim.Partition.ID, claim.Leg)
-	if err != nil {
-		return fmt.Errorf("read the claimed mark: %w", err)
-	}
-
-	req := checkpoint.ClaimRequest{
-		Key: claim.Key, ClusterUID: cfg.ClusterUID, RouteUID: a.route.UID, Series: a.route.Series,
-		Generation: a.route.Generation, Epoch: a.owned.Epoch, Run: a.runID, Session: session, Identify: identify,
-	}
-	if mark != nil {
-		req.Floor = &checkpoint.Floor{Store: mark.Store, Epoch: mark.Epoch, Version: mark.Version}
-		if claim.Leg != connectors.LegOut {
-			req.Floor.Store = store.Identity() // its address may change; epoch and version still expose an old copy
-		}
-	}
-
-	claimed, err := checkpoint.Claim(ctx, store, req)
-	if err != nil {
-		return err
-	}
-
-	err = cfg.Owners.SetClaimed(ctx, a.route.UID, claim.Partition.ID, claim.Leg, lease.Claimed{
-		Store: store.Identity(), Epoch: claimed.Record.Epoch, Version: claimed.Record.Version})
-	if err != nil {
-		return fmt.Errorf("write the claimed mark: %w", err)
-	}
-
-	claim.Record, claim.Resumed = claimed.Record, claimed.Resumed
-	a.view.stats.AddFenceWait(started)
-	return nil
-}
-
-// raiseClaimedMark raises the mark to the version at the end of a run. A failure is
-// harmless, since the mark is a lower bound.
-func (a *attempt) raiseClaimedMark(ctx context.Context, rt *runtime) {
-	rec := a.view.stats.Record()
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	err := a.node.cfg.Owners.SetClaimed(ctx, a.route.UID, a.want.Partition.ID, connectors.LegOut, lease.Claimed{
-		Store: rt.store.Identity(), Epoch: rec.Epoch, Version: rec.Version})
-	if err != nil {
-		a.log.Debug("claimed mark not raised", "error", err)
-	}
+	return counts.Written + counts.Covered + counts.Filtered + counts.Deduplicated + counts.DeadLettered + counts.Dropped
 }
 
 // settleOwnership keeps, releases or drops the owner key, depending on the class of the

@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
-	"strings"
 
-	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
@@ -22,11 +20,6 @@ const maxRemovedLegs = 32
 // legRecords has the claimed records of legs, by checkpoint.Leg.Record.
 type legRecords map[string]checkpoint.Record
 
-const untilCaughtUp = " until all outputs have caught up; you may fix their endpoints or add a dlq"
-
-var errSwitchChanged = connectors.Permanent(errors.New("the switch or a middleware before it changed while this output is ahead of another one, so it would skip records"),
-	"restore the previous conditions and middlewares"+untilCaughtUp)
-
 // claimLegs claims the records of a composed output. Reading, and each new leg, starts where the
 // slowest leg of the previous run stopped. That choice is committed before anything is read.
 func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, claim *connectors.Claim) error {
@@ -34,40 +27,50 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 		return err
 	}
 
-	current := a.describeLegs(rt, legs)
+	current := a.describeLegs(rt, legs, claim.Generation)
 	stored, records, err := a.claimFormerLegs(ctx, rt, *claim, current)
 	if err != nil {
 		return err
 	}
 
-	previous, removed := assignRecords(current, stored)
+	source := a.sourceCapabilities(rt.spec)
+	previous, removed := assignRecords(current, stored, func(i int, old checkpoint.Leg) bool {
+		return source.Resume == route.ResumeByRedelivery && legs[i].mayReplace(old) && a.absorbsRepeats(legs[i])
+	})
+	assignAliases(current, previous, stored, a.route.FormerOutput)
 	for i, leg := range legs {
 		leg.claim = *claim
 		leg.claim.Leg, leg.claim.Key = current[i].Record, a.recordKey(current[i].Record)
-		a.setInbox(rt, leg)
-		if err := a.claimRecord(ctx, leg.store, &leg.claim, leg.prepared.Session(), nil); err != nil {
+		if err := a.claimRecord(ctx, leg.store, &leg.claim, claimOptions{session: leg.prepared.Session(), isNew: previous[i].Record == ""}); err != nil {
 			return leg.describeError(err)
 		}
 
 		records[leg.claim.Leg] = leg.claim.Record
+		leg.claim.Leg = aliasOf(current[i])
+		a.setInbox(rt, leg)
 	}
 
 	var start message.Position
 	next := claim.Record
-	switch source := a.sourceCapabilities(rt); source.Resume {
+	switch source.Resume {
 	case route.ResumeAtPosition:
 		start = slowestPosition(claim.Record, records)
 		counter, knows := connectors.As[connectors.RowCounter](rt.source)
 		for i, leg := range legs {
 			leg.rereads = leg.skipsNothing || source.CountsRows && (!knows || counter.CountsRows(start, leg.claim.Record.Position))
-			if err := cmp.Or(leg.checkSkipping(start, current[i], previous[i]), leg.checkReplacing(start, previous[i], removed, records)); err != nil {
-				return leg.describeError(err)
+			if previous[i].Generation == 0 {
+				previous[i].Conditions = leg.UpgradeConditions(previous[i].Conditions, rt.spec, a.node.cfg.Registry)
 			}
+		}
+
+		change := legChange{legs: legs, current: current, previous: previous, removed: removed, records: records, start: start}
+		if err := change.check(lastGeneration(stored)); err != nil {
+			return err
 		}
 
 		next.Position = start
 		if len(stored) > 0 && inputChanged(stored[0], current[0]) || !slices.ContainsFunc(legs, func(leg *openLeg) bool { return !leg.rereads }) {
-			next.Choices = nil // other records may have their numbers now
+			next.Choices, next.Lettered = nil, nil // other records may have their numbers now
 		}
 	case route.ResumeNever:
 		// A pipe must learn that it was read. It would number its records from 0 again, and the legs would skip them.
@@ -77,33 +80,41 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 	}
 
 	for i, leg := range legs {
-		if err := leg.startAt(ctx, start, previous[i].Record == "" || previous[i].Merged, claim.Record.SinkState); err != nil {
+		if err := leg.startAt(ctx, start, previous[i], current[i], claim.Record.SinkState); err != nil {
 			return leg.describeError(fmt.Errorf("start at the position of the route: %w", err))
 		}
 	}
 
 	next.Legs, next.SinkState = current, nil // the state of a former single output has moved to its leg
 	for _, leg := range removed[:min(len(removed), maxRemovedLegs)] {
-		leg.Removed = true
+		leg.Removed, leg.Sole = true, false
 		next.Legs = append(next.Legs, leg)
 	}
 
 	return commitRecord(ctx, rt.store, claim, next)
 }
 
-func (a *attempt) sourceCapabilities(rt *runtime) route.SourceCapabilities {
-	input, _ := a.node.cfg.Registry.Endpoint(rt.spec.Input.Type)
-	return input.Source(rt.spec.Input.Config)
+func (a *attempt) sourceCapabilities(spec *route.Spec) route.SourceCapabilities {
+	input, _ := a.node.cfg.Registry.Endpoint(spec.Input.Type)
+	return input.Source(spec.Input.Config)
+}
+
+// absorbsRepeats reports whether a leg recognizes repeated messages by ids that contain its name.
+func (a *attempt) absorbsRepeats(leg *openLeg) bool {
+	output, _ := a.node.cfg.Registry.Endpoint(leg.Endpoint.Type)
+	sink := output.Sink(leg.Endpoint.Config)
+	return sink.Inbox || sink.Repeat == route.RepeatByKey
 }
 
 // describeLegs returns the legs as the route's record lists them, without their Record.
-func (a *attempt) describeLegs(rt *runtime, legs []*openLeg) []checkpoint.Leg {
+func (a *attempt) describeLegs(rt *runtime, legs []*openLeg, generation uint64) []checkpoint.Leg {
 	input := rt.spec.Input.ContentFingerprint()
 	current := make([]checkpoint.Leg, len(legs))
 	for i, leg := range legs {
 		// A switch whose key has changed can't find its stored choices.
 		conditions := append(leg.Conditions(rt.spec, a.node.cfg.Registry), leg.choiceKeys...)
-		current[i] = checkpoint.Leg{Name: leg.Name, Endpoint: leg.Endpoint.Fingerprint(), Input: input, Conditions: conditions}
+		current[i] = checkpoint.Leg{Name: leg.Name, Endpoint: leg.Endpoint.Fingerprint(), Target: leg.Endpoint.TargetFingerprint(),
+			Generation: generation, Input: input, Conditions: conditions}
 		if _, transactional := leg.sink.(connectors.TxSink); transactional {
 			current[i].Store = leg.store.Identity()
 		}
@@ -118,9 +129,9 @@ func (a *attempt) describeLegs(rt *runtime, legs []*openLeg) []checkpoint.Leg {
 func (a *attempt) claimFormerLegs(ctx context.Context, rt *runtime, claim connectors.Claim, current []checkpoint.Leg) ([]checkpoint.Leg, legRecords, error) {
 	stored, records := slices.Clone(claim.Record.Legs), legRecords{}
 	isNew := func(leg checkpoint.Leg) bool { return !hasEndpoint(stored, leg.Endpoint) }
-	stores := map[string]checkpoint.Store{"": rt.store}
-	for i, leg := range current {
-		stores[leg.Store] = rt.legs[i].store
+	stores := map[string]checkpoint.Store{"": rt.stores[0]}
+	for _, store := range rt.stores[1:] {
+		stores[store.Identity()] = store
 	}
 
 	added := slices.DeleteFunc(slices.Clone(current), func(leg checkpoint.Leg) bool { return !isNew(leg) })
@@ -137,7 +148,7 @@ func (a *attempt) claimFormerLegs(ctx context.Context, rt *runtime, claim connec
 		}
 
 		claim.Leg, claim.Key = old.Record, a.recordKey(old.Record)
-		if err := a.claimRecord(ctx, stores[old.Store], &claim, "", nil); err != nil {
+		if err := a.claimRecord(ctx, stores[old.Store], &claim, claimOptions{}); err != nil {
 			return nil, nil, fmt.Errorf("previous output %s: %w", old.Name, err)
 		}
 
@@ -180,14 +191,6 @@ func hasEndpoint(legs []checkpoint.Leg, endpoint string) bool {
 	return slices.ContainsFunc(legs, func(leg checkpoint.Leg) bool { return leg.Endpoint == endpoint && !leg.Removed })
 }
 
-func checkPartsFinished(record checkpoint.Record) error {
-	if len(record.Intents) == 0 {
-		return nil
-	}
-
-	return connectors.Permanent(fmt.Errorf("the previous output has not finished part %s", record.Intents[0].Name), "run the previous version of the route first")
-}
-
 // mergeLegs prepares the record of a route that had several outputs, and has one now. If the remaining
 // output was one of the legs, it resumes from that leg's record.
 func (a *attempt) mergeLegs(ctx context.Context, rt *runtime, claim *connectors.Claim) error {
@@ -198,60 +201,63 @@ func (a *attempt) mergeLegs(ctx context.Context, rt *runtime, claim *connectors.
 
 	output, next := rt.legs[0], claim.Record
 	next.Position, next.Legs, next.Choices = slowestPosition(claim.Record, records), stored, nil
+	generation, heir := lastGeneration(stored), output.findRecord(stored, records, claim.Partition)
 	for i := range stored {
 		stored[i].Removed, stored[i].Merged = true, true
 	}
 
-	for _, leg := range stored {
-		old, claimed := records[leg.Record]
-		if !claimed || leg.Endpoint != output.Endpoint.Fingerprint() && !output.ownsState(claim.Partition, old.SinkState) {
-			continue
-		}
+	if heir < 0 {
+		return commitRecord(ctx, rt.store, claim, next)
+	}
 
-		if err := checkPartsFinished(old); err != nil {
-			return err
-		}
+	old := records[stored[heir].Record]
+	if err := checkPartsFinished(old); err != nil {
+		return err
+	}
 
-		if len(leg.Conditions) > 0 && old.Position.Compare(next.Position) > 0 && a.sourceCapabilities(rt).Resume == route.ResumeAtPosition {
-			return errSwitchChanged
-		}
+	if len(stored[heir].Conditions) > 0 && old.Position.Compare(next.Position) > 0 && a.sourceCapabilities(rt.spec).Resume == route.ResumeAtPosition {
+		return &behindError{generation, old.Position, errSwitchChanged}
+	}
 
-		next.Position, next.SinkState, next.Verdicts = laterPosition(next.Position, old.Position), old.SinkState, old.Verdicts
-		break
+	stored[heir].Sole = true
+	next.Position, next.SinkState, next.BranchVerdicts = laterPosition(next.Position, old.Position), old.SinkState, nil
+	if next.Verdicts, err = joinVerdicts(next.Verdicts, old.Verdicts); err != nil {
+		return err
+	}
+
+	if old.Lettered != nil {
+		next.Lettered = old.Lettered
 	}
 
 	return commitRecord(ctx, rt.store, claim, next)
 }
 
-// assignRecords matches each leg to a stored leg, by endpoint or else by name, and gives it that leg's
-// record. previous has the match of each leg, or zero for a new one. left has the unmatched stored
-// legs.
-func assignRecords(current, stored []checkpoint.Leg) (previous, left []checkpoint.Leg) {
-	previous, left = make([]checkpoint.Leg, len(current)), slices.Clone(stored)
-	for _, matches := range []func(leg, old checkpoint.Leg) bool{
-		func(leg, old checkpoint.Leg) bool { return leg.Endpoint == old.Endpoint && leg.Name == old.Name },
-		func(leg, old checkpoint.Leg) bool { return leg.Endpoint == old.Endpoint },
-		func(leg, old checkpoint.Leg) bool {
-			return leg.Name == old.Name && leg.Store == old.Store && !old.Removed
+// findRecord returns the index of the claimed leg that the output continues, or -1.
+func (l *legRuntime) findRecord(stored []checkpoint.Leg, records legRecords, partition connectors.Partition) int {
+	for _, matches := range []func(checkpoint.Leg) bool{
+		func(leg checkpoint.Leg) bool {
+			return leg.Endpoint == l.Endpoint.Fingerprint() || l.ownsState(partition, records[leg.Record].SinkState)
 		},
+		func(leg checkpoint.Leg) bool { return leg.Target == l.Endpoint.TargetFingerprint() },
 	} {
-		for i, leg := range current {
-			if at := slices.IndexFunc(left, func(old checkpoint.Leg) bool { return matches(leg, old) }); at >= 0 && leg.Record == "" {
-				previous[i], current[i].Record = left[at], left[at].Record
-				left = slices.Delete(left, at, at+1)
+		for i, leg := range stored {
+			if _, claimed := records[leg.Record]; claimed && matches(leg) {
+				return i
 			}
 		}
 	}
 
-	for i := range current {
-		for name := current[i].Name; current[i].Record == ""; name += "+" {
-			if !slices.ContainsFunc(slices.Concat(current, left), func(other checkpoint.Leg) bool { return other.Record == name }) {
-				current[i].Record = name
-			}
-		}
+	return -1
+}
+
+func joinVerdicts(a, b *checkpoint.Verdicts) (*checkpoint.Verdicts, error) {
+	if a == nil || b == nil {
+		return cmp.Or(a, b), nil
 	}
 
-	return previous, left
+	first, errFirst := a.Messages()
+	second, errSecond := b.Messages()
+	return checkpoint.EncodeVerdicts(append(first, second...), a.Reason), errors.Join(errFirst, errSecond)
 }
 
 // slowestPosition returns a position that all legs of the previous run have passed. The route's own
@@ -280,47 +286,6 @@ func laterPosition(a, b message.Position) message.Position {
 	return a
 }
 
-// inputChanged is false for the legs of older builds, which didn't store the input.
-func inputChanged(previous, current checkpoint.Leg) bool {
-	return previous.Input != "" && previous.Input != current.Input
-}
-
-// checkSkipping refuses a change after which a leg that is ahead would skip records that nobody has written.
-func (l *openLeg) checkSkipping(start message.Position, current, previous checkpoint.Leg) error {
-	if l.rereads || promisedEnd(l.claim.Record).Compare(start) <= 0 {
-		return nil
-	}
-
-	if inputChanged(previous, current) {
-		return connectors.Permanent(errors.New("the input changed while this output is ahead of another one, so it might skip records"), "restore the previous input"+untilCaughtUp)
-	}
-
-	getsMore := slices.ContainsFunc(previous.Conditions, func(c string) bool { return !slices.Contains(current.Conditions, c) })
-	if lostChoices := previous.Removed && len(l.choiceKeys) > 0; getsMore || lostChoices {
-		return errSwitchChanged
-	}
-
-	return nil
-}
-
-// checkReplacing refuses a new leg without a name that may be a removed one with other settings. If that
-// one is ahead, its records would be written twice.
-func (l *openLeg) checkReplacing(start message.Position, previous checkpoint.Leg, removed []checkpoint.Leg, records legRecords) error {
-	if previous.Record != "" || l.Endpoint.Name != "" {
-		return nil
-	}
-
-	for _, old := range removed {
-		name := l.Endpoint.Type + "-" + old.Endpoint
-		if !old.Removed && strings.HasSuffix(old.Name, name) && promisedEnd(records[old.Record]).Compare(start) > 0 {
-			return connectors.Permanent(errors.New("it replaces an output that is ahead of another one, so it might write records twice"),
-				"set name: "+name+" to resume after that output, or another name to start with the slowest one")
-		}
-	}
-
-	return nil
-}
-
 // promisedEnd returns the position of a record after the parts that it has promised.
 func promisedEnd(record checkpoint.Record) message.Position {
 	end := record.Position
@@ -333,10 +298,14 @@ func promisedEnd(record checkpoint.Record) message.Position {
 
 // startAt advances a leg that lags behind the route, because it is new or was removed for a while.
 // singleState is the state of the route's output, if it had only one until now.
-func (l *openLeg) startAt(ctx context.Context, start message.Position, isNew bool, singleState []byte) error {
+func (l *openLeg) startAt(ctx context.Context, start message.Position, previous, current checkpoint.Leg, singleState []byte) error {
 	next := l.claim.Record
-	if isNew {
+	if previous.Record == "" || previous.Merged {
 		next.SinkState = nil // left by an older leg with this name; it would truncate what others have appended since
+	}
+
+	if inputChanged(previous, current) {
+		next.Lettered = nil
 	}
 
 	if l.ownsState(l.claim.Partition, singleState) {
@@ -349,14 +318,10 @@ func (l *openLeg) startAt(ctx context.Context, start message.Position, isNew boo
 	}
 
 	if next.Position.Compare(start) < 0 {
-		if promisedEnd(next).Compare(start) > 0 {
-			// The part can't be made again without its first records, but a former owner may still publish it.
-			return connectors.Permanent(fmt.Errorf("the output returns inside its unfinished part %s, so it might skip or repeat records", next.Intents[0].Name),
-				"leave it out until the other outputs have passed that part")
+		next.Position, next.Intents, next.Generation = start, nil, l.claim.Generation
+		if _, isNumbered := start.Number(); !isNumbered {
+			next.Verdicts = nil // nothing would tell that the position has passed them
 		}
-
-		next.Position, next.Intents, next.Verdicts = start, nil, nil
-		next.Generation = l.claim.Generation
 	}
 
 	return commitRecord(ctx, l.store, &l.claim, next)
@@ -383,44 +348,4 @@ func (l *legRuntime) describeError(err error) error {
 	}
 
 	return fmt.Errorf("output %s: %w", l.Name, err)
-}
-
-// openBranch opens a part of a composed output for a run. After an error it returns what was
-// opened.
-func (a *attempt) openBranch(ctx context.Context, b *branchRuntime, legs []*openLeg, claim connectors.Claim) (branch *pipeline.Branch, err error) {
-	branch = &pipeline.Branch{Choose: b.choose, ChoiceKey: b.choiceKey, RequestPolicy: b.requestPolicy,
-		RefusesFailures: b.answersCaller || b.hasRequestDLQ, DeadLetters: b.deadLetters.newLetters(claim)}
-	for _, leg := range legs {
-		if leg.legRuntime == b.leg {
-			branch.Leg = &pipeline.Leg{Name: leg.Name, Claim: leg.claim, Writer: leg.writer, WritePolicy: leg.writePolicy,
-				DeadLetters: leg.deadLetters.newLetters(leg.claim), Store: leg.store, Stats: a.view.legStats(leg.Name),
-				SkipsNothing: leg.skipsNothing || leg.rereads}
-			branch.Leg.Stats.Stored(leg.claim.Record)
-		}
-	}
-
-	if branch.Middlewares, err = openMiddlewares(ctx, b.stages, claim); err != nil {
-		return branch, err
-	}
-
-	if b.request != nil {
-		own := claim
-		own.Leg, own.Record = b.requestLeg, checkpoint.Record{}
-		service, err := connectors.OpenPlain[connectors.ReplyWriter](ctx, b.request, own, "the output in request.to does not answer", "use one that answers, such as http")
-		if err != nil {
-			return branch, fmt.Errorf("open request: %w", err)
-		}
-
-		branch.Request = service
-	}
-
-	for _, way := range b.to {
-		to, err := a.openBranch(ctx, way, legs, claim)
-		branch.To = append(branch.To, to)
-		if err != nil {
-			return branch, err
-		}
-	}
-
-	return branch, nil
 }

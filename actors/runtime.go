@@ -20,14 +20,17 @@ func formatNumber(n int64) string { return strconv.FormatInt(n, 10) }
 // runtime holds what the partitions of one route generation share on this node: clients and
 // stores. The first partition creates it, the last one closes it.
 type runtime struct {
-	spec      *route.Spec
-	source    connectors.Source
-	stages    []connectors.Stage // before the output
-	workers   int                // number of concurrent middleware chains
-	legs      []*legRuntime      // one for each of spec.Outputs
-	output    *branchRuntime     // nil if the output isn't composed
-	store     checkpoint.Store   // of the route's record
+	spec    *route.Spec
+	source  connectors.Source
+	stages  []connectors.Stage // before the output
+	workers int                // number of concurrent middleware chains
+	legs    []*legRuntime      // one for each of spec.Outputs
+	output  *branchRuntime     // nil if the output isn't composed
+	store   checkpoint.Store   // of the route's record
+	// stores starts with the store of the legs that keep no record themselves, followed by those of the others.
+	stores    []checkpoint.Store
 	inference route.Inference
+	varies    bool // see pipeline.Config
 
 	// deadLetters takes records that are refused before the output.
 	deadLetters deadLetterSink
@@ -42,6 +45,7 @@ type legRuntime struct {
 	deadLetters  deadLetterSink
 	store        checkpoint.Store
 	skipsNothing bool
+	isOrdered    bool
 	choiceKeys   []string // of the switches above it
 }
 
@@ -56,6 +60,7 @@ type branchRuntime struct {
 	hasRequestDLQ bool
 	deadLetters   deadLetterSink // zero for that of the route
 	choiceKey     string
+	varies        bool
 	choose        func(batch *message.Batch, i int) (int, error)
 	to            []*branchRuntime
 }
@@ -180,13 +185,14 @@ func (b *runtimeBuilder) openRoute(ctx context.Context) (err error) {
 	}
 
 	rt.workers, rt.inference = registry.Workers(rt.spec), route.Infer(rt.spec, registry)
+	rt.varies = route.VariesAt(rt.spec, []*route.Endpoint{&rt.spec.Output}, registry)
 	if rt.deadLetters, err = b.openDeadLetters(dlq); err != nil {
 		return err
 	}
 
 	outputs := rt.spec.Outputs()
 	for _, output := range outputs {
-		leg := &legRuntime{OutputLeg: output, writePolicy: registry.WritePolicy(rt.spec, output)}
+		leg := &legRuntime{OutputLeg: output, writePolicy: registry.WritePolicy(rt.spec, output), isOrdered: output.IsOrdered(rt.spec, registry)}
 		sink, err := registry.Sink(rt.spec, output, env)
 		if leg.sink, err = keep(b, sink, err); err != nil {
 			return err
@@ -214,23 +220,24 @@ func (b *runtimeBuilder) openRoute(ctx context.Context) (err error) {
 // other records are in the route's store.
 func (b *runtimeBuilder) openStores(ctx context.Context) (err error) {
 	rt := b.rt
-	if _, transactional := rt.legs[0].sink.(connectors.TxSink); !transactional || rt.legs[0].Through != nil {
-		store, err := openStore(ctx, b.cfg.Registry, rt.spec, b.cfg.Coordinator, b.cfg.Keys)
-		if rt.store, err = keep(b, store, err); err != nil {
-			return err
-		}
+	store, err := openStore(ctx, b.cfg.Registry, rt.spec, b.cfg.Coordinator, b.cfg.Keys)
+	if rt.store, err = keep(b, store, err); err != nil {
+		return err
 	}
 
+	rt.stores = []checkpoint.Store{rt.store}
 	for _, leg := range rt.legs {
 		leg.store = rt.store
 		if tx, ok := leg.sink.(connectors.TxSink); ok {
 			if leg.store, err = tx.Store(ctx); err != nil {
 				return err
 			}
+
+			rt.stores = append(rt.stores, leg.store)
 		}
 	}
 
-	if rt.store == nil {
+	if rt.legs[0].Through == nil {
 		rt.store = rt.legs[0].store
 	}
 
@@ -248,6 +255,7 @@ func (b *runtimeBuilder) openBranch(e *route.Endpoint, through []*route.Endpoint
 	}
 
 	path := append(slices.Clip(through), e)
+	branch.varies = route.VariesAt(spec, path, registry)
 	dlq := route.OutputLeg{Endpoint: e, Through: through}.DeadLetters()
 	if e != &b.rt.spec.Output { // those of the output run in the chains of the route
 		if branch.stages, err = b.openStages(e.Middlewares, dlq); err != nil {
@@ -349,7 +357,7 @@ func (b *runtimeBuilder) openDeadLetters(e *route.Endpoint) (deadLetterSink, err
 	}
 
 	stages, err := b.openStages(e.Middlewares, nil)
-	return deadLetterSink{Sink: sink, name: e.Type, stages: stages}, err
+	return deadLetterSink{Sink: sink, endpoint: e, stages: stages}, err
 }
 
 // close closes runtimes that are still in use by attempts that never ended.
@@ -412,8 +420,8 @@ func closeChains(chains [][]connectors.Middleware) {
 // deadLetterSink is a dlq. Its zero value is a route without one.
 type deadLetterSink struct {
 	connectors.Sink
-	name   string
-	stages []connectors.Stage
+	endpoint *route.Endpoint
+	stages   []connectors.Stage
 }
 
 // newLetters returns the DeadLetters of a run. They open the dlq when the first letter arrives.
@@ -422,8 +430,8 @@ func (d deadLetterSink) newLetters(claim connectors.Claim) *pipeline.DeadLetters
 		return nil
 	}
 
-	return &pipeline.DeadLetters{Stages: d.stages, Open: func(ctx context.Context) (connectors.PlainWriter, error) {
+	return &pipeline.DeadLetters{Stages: d.stages, Endpoint: d.endpoint, Open: func(ctx context.Context) (connectors.PlainWriter, error) {
 		claim.Leg, claim.Record = connectors.LegDeadLetters, checkpoint.Record{}
-		return connectors.OpenPlain[connectors.PlainWriter](ctx, d.Sink, claim, d.name+" cannot take dead letters", "use another endpoint for the dlq")
+		return connectors.OpenPlain[connectors.PlainWriter](ctx, d.Sink, claim, d.endpoint.Type+" cannot take dead letters", "use another endpoint for the dlq")
 	}}
 }

@@ -196,9 +196,12 @@ type Route struct {
 	Series     string `json:"series"`
 	Generation uint64 `json:"generation"`
 	Spec       string `json:"spec"`
-	// Older holds the specs of earlier generations that an intent may still refer to.
+	// Older holds the specs of earlier generations that a checkpoint record may still refer to.
 	Older  map[uint64]string `json:"older,omitempty"`
 	Paused bool              `json:"paused,omitempty"`
+	// FormerOutput is the route.Endpoint.TargetFingerprint of the output that was the only one before
+	// others were added, or "". It keeps the ids of its messages and its inbox.
+	FormerOutput string `json:"former_output,omitempty"`
 	// Rewound means that the route was reset. Partitions without a position are then read from
 	// their beginning, even if the input would start at its end.
 	Rewound bool `json:"rewound,omitempty"`
@@ -257,6 +260,8 @@ type Claimed struct {
 	Store   string `json:"store"`
 	Epoch   uint64 `json:"epoch"`
 	Version uint64 `json:"version"`
+	// Series is that of the run that wrote the mark, or "".
+	Series string `json:"series,omitempty"`
 }
 
 // Leader is the elected scheduler.

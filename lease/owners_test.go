@@ -256,6 +256,9 @@ func TestClaimedNeverGoesBackWithinAStore(t *testing.T) {
 			{lease.Claimed{Store: "s", Epoch: 3, Version: 8}, lease.Claimed{Store: "s", Epoch: 4, Version: 9}},
 			{lease.Claimed{Store: "s", Epoch: 5, Version: 10}, lease.Claimed{Store: "s", Epoch: 5, Version: 10}},
 			{lease.Claimed{Store: "other", Epoch: 1, Version: 1}, lease.Claimed{Store: "other", Epoch: 1, Version: 1}},
+			// A run that ends late must not take the mark back to its store.
+			{lease.Claimed{Store: "new", Epoch: 7, Version: 1, Series: "b"}, lease.Claimed{Store: "new", Epoch: 7, Version: 1, Series: "b"}},
+			{lease.Claimed{Store: "other", Epoch: 6, Version: 20, Series: "a"}, lease.Claimed{Store: "new", Epoch: 7, Version: 1, Series: "b"}},
 		} {
 			if err := a.SetClaimed(ctx, "u", "p", "l", step.set); err != nil {
 				t.Fatal(err)

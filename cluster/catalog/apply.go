@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"strings"
 
 	"golang.org/x/sync/errgroup"
@@ -200,7 +199,7 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 			Hint:   "apply it under another name, and delete this route when both have caught up; messages in between arrive twice",
 		}
 	} else {
-		res.Changes = old.positionChanges(def)
+		res.Changes, next.FormerOutput = old.positionChanges(def), old.formerOutput(def, entry.Route.FormerOutput)
 	}
 
 	if opts.Position == PositionEarliest {
@@ -225,11 +224,11 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 	}
 
 	if err == nil {
-		if err := c.checkSameStore(ctx, entry.Name, old, def); err != nil {
+		if err := c.checkSameStore(ctx, entry, old, def); err != nil {
 			return res, false, err
 		}
 
-		if old.sink.Repeat == route.RepeatByName {
+		if old.sink.Repeat == route.RepeatByName || len(entry.Route.Older) > 0 {
 			if next.Older, err = c.neededSpecs(ctx, entry, old); err != nil {
 				return res, false, err
 			}
@@ -246,14 +245,15 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 
 // checkSameStore refuses to keep a position if the new generation would not find its
 // record, because it has another name or is in another store.
-func (c *Catalog) checkSameStore(ctx context.Context, name string, old, def definition) error {
+func (c *Catalog) checkSameStore(ctx context.Context, entry Entry, old, def definition) error {
+	name := entry.Name
 	const hint = "apply with --position earliest to start again"
 	if old.Spec.SharedStorage != def.Spec.SharedStorage {
 		return &Refusal{Route: name, Reason: "shared_storage changes the names of its partitions", Hint: hint}
 	}
 
-	if old.sameStore(def) && old.sameOutputs(def) {
-		return nil
+	if old.sameStore(def) && (old.sameOutputs(def) || old.keepsSingleOutput(def)) {
+		return c.checkFormerOutput(ctx, entry, old, def)
 	}
 
 	var before, after string
@@ -271,56 +271,43 @@ func (c *Catalog) checkSameStore(ctx context.Context, name string, old, def defi
 	}
 
 	if before != after {
-		return &Refusal{
-			Route:  name,
-			Reason: fmt.Sprintf("its position is in %s, but the new spec uses %s", before, after),
-			Hint:   "move it with mqbctl checkpoint adopt --store and apply again, or " + hint,
+		way := "move it with mqbctl checkpoint adopt --store and apply again"
+		if old.sink.Repeat == route.RepeatByTransaction || def.sink.Repeat == route.RepeatByTransaction {
+			way = "run the old and the new output in a fanout first, then remove the old one"
 		}
+
+		return &Refusal{Route: name, Reason: fmt.Sprintf("its position is in %s, but the new spec uses %s", before, after), Hint: way + ", or " + hint}
 	}
 
 	return nil
 }
 
-// neededSpecs returns the older specs that are still needed to finish promised parts.
-// These are the specs of all generations that a record or one of its intents names. It
-// always includes the generation that is being replaced, because its runs may promise
-// parts until their records are claimed again.
-func (c *Catalog) neededSpecs(ctx context.Context, entry Entry, old definition) (map[uint64]string, error) {
-	out := map[uint64]string{entry.Route.Generation: entry.Route.Spec}
-	if len(entry.Route.Older) == 0 {
-		return out, nil
+// checkFormerOutput refuses to remove the output that was the only one while it still has a position.
+func (c *Catalog) checkFormerOutput(ctx context.Context, entry Entry, old, def definition) error {
+	if former := entry.Route.FormerOutput; !old.hasTarget(former) || def.hasTarget(former) {
+		return nil
 	}
 
-	err := c.withStore(ctx, old.Spec, func(store checkpoint.Store) error {
-		records, err := c.listRecords(ctx, store, entry.Route.UID)
-		if err != nil {
-			return err
-		}
+	return c.withStore(ctx, old.Spec, func(store checkpoint.Store) error { return c.checkRecordsMoved(ctx, entry, store) })
+}
 
-		needed := map[uint64]bool{}
-		for _, cp := range records {
-			if cp.Err != nil {
-				// An unreadable record may name any of them.
-				maps.Copy(out, entry.Route.Older)
-				return nil
-			}
-
-			needed[cp.Record.Generation] = true
-			for _, in := range cp.Record.Intents {
-				needed[in.Generation] = true
-			}
-		}
-
+// neededSpecs returns the older specs that are still needed to finish promised parts, or to let
+// outputs catch up. These are the specs of all generations that a record names. It includes the
+// generation that is being replaced if that has parts or several outputs, because its runs may go
+// on until their records are claimed again.
+func (c *Catalog) neededSpecs(ctx context.Context, entry Entry, old definition) (map[uint64]string, error) {
+	out := map[uint64]string{}
+	if len(entry.Route.Older) > 0 {
+		needed, isKnown := c.namedGenerations(ctx, entry, old)
 		for generation, spec := range entry.Route.Older {
-			if needed[generation] {
+			if needed[generation] || !isKnown {
 				out[generation] = spec
 			}
 		}
+	}
 
-		return nil
-	})
-	if err != nil {
-		return nil, err
+	if old.sink.Repeat == route.RepeatByName {
+		out[entry.Route.Generation] = entry.Route.Spec
 	}
 
 	if len(out) > maxOlderSpecs {
@@ -332,4 +319,49 @@ func (c *Catalog) neededSpecs(ctx context.Context, entry Entry, old definition) 
 	}
 
 	return out, nil
+}
+
+// namedGenerations returns the generations that the owners and the records of a route name. isKnown is
+// false if some can't be read, since those may name any.
+func (c *Catalog) namedGenerations(ctx context.Context, entry Entry, old definition) (named map[uint64]bool, isKnown bool) {
+	// An owner may not have claimed its record yet. It claims before it ends, so read the owners first.
+	named = map[uint64]bool{}
+	owners, _, err := c.cfg.Coordinator.List(ctx, c.cfg.Keys.Owners(entry.Name))
+	for _, kv := range owners {
+		owner, decodeErr := lease.Decode[lease.Owner](kv.Value)
+		named[owner.Generation], err = true, errors.Join(err, decodeErr)
+	}
+
+	return named, errors.Join(err, c.withStore(ctx, old.Spec, func(store checkpoint.Store) error {
+		records, err := c.listRecords(ctx, store, entry.Route.UID)
+		for _, cp := range records {
+			named[cp.Record.Generation], err = true, errors.Join(err, cp.Err)
+			for _, in := range cp.Record.Intents {
+				named[in.Generation] = true
+			}
+
+			for _, leg := range cp.Record.Legs {
+				named[leg.Generation] = named[leg.Generation] || !leg.Removed
+			}
+		}
+
+		return errors.Join(err, c.checkRecordsMoved(ctx, entry, store))
+	})) == nil
+}
+
+// checkRecordsMoved refuses while the record of a partition is still in the store of an earlier version
+// of the route. Its next run moves it.
+func (c *Catalog) checkRecordsMoved(ctx context.Context, entry Entry, store checkpoint.Store) error {
+	marks, _, err := c.cfg.Coordinator.List(ctx, c.cfg.Keys.ClaimedBy(entry.Route.UID))
+	for _, kv := range marks {
+		cp, _ := c.parseMark(entry.Route.UID, kv.Key)
+		mark, decodeErr := lease.Decode[lease.Claimed](kv.Value)
+		isCurrent := mark.Series == "" || mark.Series == entry.Route.Series
+		if decodeErr == nil && cp.Leg == route.LegOut && isCurrent && mark.Store != store.Identity() {
+			return &Refusal{Route: entry.Name, Reason: fmt.Sprintf("the position of partition %s is still in %s", cp.Partition, mark.Store),
+				Hint: "let the route run first, which moves it to " + store.Identity()}
+		}
+	}
+
+	return err
 }

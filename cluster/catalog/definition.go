@@ -146,11 +146,13 @@ func (d definition) sameStore(next definition) bool {
 }
 
 // sameOutputs reports whether each output that both specs have is the same. Outputs may be
-// added to a composed output, or removed from it.
+// added or removed, but a single one must remain or come from the others.
 func (d definition) sameOutputs(next definition) bool {
 	before, after := d.Spec.Outputs(), next.Spec.Outputs()
 	if (before[0].Through == nil) != (after[0].Through == nil) {
-		return false
+		return slices.ContainsFunc(before, func(old route.OutputLeg) bool {
+			return slices.ContainsFunc(after, func(leg route.OutputLeg) bool { return old.Endpoint.Same(leg.Endpoint) })
+		})
 	}
 
 	for _, leg := range after {
@@ -160,4 +162,32 @@ func (d definition) sameOutputs(next definition) bool {
 	}
 
 	return true
+}
+
+func (d definition) isComposed() bool { return d.Spec.Outputs()[0].Through != nil }
+
+func (d definition) hasTarget(target string) bool {
+	return slices.ContainsFunc(d.Spec.Outputs(), func(leg route.OutputLeg) bool { return leg.Endpoint.TargetFingerprint() == target })
+}
+
+// keepsSingleOutput reports whether a single output becomes one of several, or the other way round. It
+// may be tuned. The next run moves the position if that changes its store.
+func (d definition) keepsSingleOutput(next definition) bool {
+	if d.isComposed() {
+		d, next = next, d
+	}
+
+	return !d.isComposed() && next.isComposed() && next.hasTarget(d.Spec.Output.TargetFingerprint())
+}
+
+// formerOutput returns lease.Route.FormerOutput for the next generation.
+func (d definition) formerOutput(next definition, stored string) string {
+	switch {
+	case !next.isComposed():
+		return ""
+	case d.keepsSingleOutput(next):
+		return d.Spec.Output.TargetFingerprint()
+	}
+
+	return stored
 }

@@ -52,8 +52,11 @@ func (c *Catalog) Checkpoints(ctx context.Context, name string) (list []Checkpoi
 			listed = append(listed, opened.Identity())
 			records, err := c.readRecords(ctx, opened, entry.Route.UID)
 			for _, cp := range records {
-				cp.Store = opened.Identity()
-				list = append(list, cp)
+				// The route's record stays behind in an output that was the only one.
+				isStale := cp.Leg == route.LegOut && slices.ContainsFunc(list, func(own Checkpoint) bool { return own.Key == cp.Key })
+				if cp.Store = opened.Identity(); !isStale {
+					list = append(list, cp)
+				}
 			}
 
 			return err

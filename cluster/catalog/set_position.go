@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/mqbridge/mqb/checkpoint"
@@ -38,6 +39,18 @@ func (c *Catalog) SetPosition(ctx context.Context, name, partition, value string
 			return err
 		}
 
+		if err := c.checkRecordsMoved(ctx, entry, store); err != nil {
+			return err
+		}
+
+		// Legs follow the route's record when they are claimed. One that is ahead must stay there.
+		if def.isComposed() {
+			if err := c.checkLegPositions(ctx, entry, partition, at); err != nil {
+				return err
+			}
+		}
+
+		before = slices.DeleteFunc(before, func(cp Checkpoint) bool { return cp.Leg != route.LegOut })
 		for _, cp := range before {
 			if err := checkPosition(entry, def, cp.Record, at); err != nil {
 				return err
@@ -58,6 +71,8 @@ func (c *Catalog) SetPosition(ctx context.Context, name, partition, value string
 				// The position belongs to this source, so runs must still check its
 				// identity.
 				rec.Position, rec.Source, rec.Legs = at, old.Source, old.Legs
+				rec.SinkState, rec.WasSet = old.SinkState, true // the next run removes what wasn't committed
+				keepDecisions(&rec, old)
 				return rec, err
 			})
 			if err != nil {
@@ -70,6 +85,74 @@ func (c *Catalog) SetPosition(ctx context.Context, name, partition, value string
 	return before, at, err
 }
 
+// keepDecisions keeps what earlier runs did with the records after the new position, if it moves forward.
+func keepDecisions(next *checkpoint.Record, old checkpoint.Record) {
+	if next.Position.Compare(old.Position) < 0 {
+		return
+	}
+
+	next.Choices, next.BranchVerdicts, next.Lettered = old.Choices, old.BranchVerdicts, old.Lettered
+	if _, isNumbered := next.Position.Number(); isNumbered {
+		next.Verdicts = old.Verdicts
+	}
+}
+
+// checkLegPositions refuses a position that all legs have passed, or that is inside a promised part.
+func (c *Catalog) checkLegPositions(ctx context.Context, entry Entry, partition string, at message.Position) error {
+	all, _, err := c.Checkpoints(ctx, entry.Name)
+	if err != nil {
+		return err
+	}
+
+	records := map[string]checkpoint.Record{}
+	for _, cp := range all {
+		if cp.Partition == partition && (cp.Leg != route.LegOut || cp.Store == "") {
+			records[cp.Leg] = cp.Record
+		}
+	}
+
+	var positions []message.Position
+	for _, leg := range records[route.LegOut].Legs {
+		if leg.Removed {
+			continue
+		}
+
+		record := records[leg.Record] // zero if its store is down
+		positions = append(positions, record.Position)
+		if end := promisedEnd(record); record.Position.Compare(at) < 0 && at.Compare(end) < 0 {
+			return refuseBefore(entry, "output "+leg.Name+" has promised a part", end)
+		}
+	}
+
+	if positions != nil {
+		if slowest := slices.MinFunc(positions, message.Position.Compare); at.Compare(slowest) < 0 {
+			return refuseBefore(entry, "its outputs skip the records that they have written", slowest)
+		}
+	}
+
+	return nil
+}
+
+// promisedEnd returns the position of a record after the parts that it has promised.
+func promisedEnd(record checkpoint.Record) message.Position {
+	end := record.Position
+	for _, in := range record.Intents {
+		if in.End.Compare(end) > 0 {
+			end = in.End
+		}
+	}
+
+	return end
+}
+
+func refuseBefore(entry Entry, reason string, first message.Position) error {
+	return &Refusal{
+		Route:  entry.Name,
+		Reason: fmt.Sprintf("%s, so a partition can only move forward, to %s or later", reason, strings.TrimLeft(first.Sort, "0")),
+		Hint:   "mqbctl checkpoint reset starts the whole route again",
+	}
+}
+
 // checkPosition refuses a position that would write the same records to two parts or
 // batches.
 func checkPosition(entry Entry, def definition, old checkpoint.Record, at message.Position) error {
@@ -77,23 +160,11 @@ func checkPosition(entry Entry, def definition, old checkpoint.Record, at messag
 		return nil
 	}
 
-	last := old.Position
-	for _, in := range old.Intents {
-		if in.End.Compare(last) > 0 {
-			last = in.End
-		}
+	if last := promisedEnd(old); at.Compare(last) < 0 {
+		return refuseBefore(entry, def.Spec.Output.Type+" detects repeated records by the series of the whole route", last)
 	}
 
-	if at.Compare(last) >= 0 {
-		return nil
-	}
-
-	return &Refusal{
-		Route: entry.Name,
-		Reason: fmt.Sprintf("%s detects repeated records by the series of the whole route, so a partition can only move forward, to %s or later",
-			def.Spec.Output.Type, strings.TrimLeft(last.Sort, "0")),
-		Hint: "mqbctl checkpoint reset starts the whole route again",
-	}
+	return nil
 }
 
 // wakePartitions makes waiting partitions retry at once. It writes the route unchanged,

@@ -72,7 +72,7 @@ func TestReadingResumesWhereAnOlderBuildWouldHave(t *testing.T) {
 	c.wantFile("b", `{"n":3,"at":"a"}`+"\n")
 }
 
-func TestAnOutputCannotReturnInsideAPartThatItPromised(t *testing.T) {
+func TestAnOutputReturnsOnlyAfterAPartThatItPromised(t *testing.T) {
 	c := newComposedRoute(t)
 	c.setting = editableStore
 	without := "fanout: [{name: a, " + toFile("a") + "}]"
@@ -82,8 +82,7 @@ func TestAnOutputCannotReturnInsideAPartThatItPromised(t *testing.T) {
 	c.editRecord("parts", func(record *checkpoint.Record) {
 		record.Intents = []checkpoint.Intent{{Name: "2-5", From: record.Position, End: message.Position{Sort: message.SortKey(6)}}}
 	})
-	c.wantError(2, with, "inside its unfinished part 2-5", "--position", "keep")
-	c.run(0, without, "--position", "keep")
+	c.run(2, with, "--position", "keep")
 	c.run(2, with, "--position", "keep")
 
 	var written strings.Builder

@@ -26,7 +26,7 @@ import (
 func localCatalog(c lease.Coordinator, registry *connectors.Registry, env connectors.Env) *catalog.Catalog {
 	keys := lease.NewKeys(localNode)
 	return catalog.New(catalog.Config{
-		Coordinator: c, Keys: keys, Cluster: localNode, Registry: registry,
+		Coordinator: c, Keys: keys, Cluster: localNode, Registry: registry, Env: env,
 		OpenStore: func(ctx context.Context, spec *route.Spec) (checkpoint.Store, func() error, error) {
 			return actors.OpenStore(ctx, registry, spec, env, c, keys)
 		},

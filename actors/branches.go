@@ -1,0 +1,50 @@
+package actors
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/mqbridge/mqb/actors/pipeline"
+	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/connectors"
+)
+
+// openBranch opens a part of a composed output for a run. After an error it returns what was
+// opened.
+func (a *attempt) openBranch(ctx context.Context, b *branchRuntime, legs []*openLeg, claim connectors.Claim) (branch *pipeline.Branch, err error) {
+	branch = &pipeline.Branch{Choose: b.choose, ChoiceKey: b.choiceKey, Varies: b.varies, RequestPolicy: b.requestPolicy,
+		RefusesFailures: b.answersCaller || b.hasRequestDLQ, DeadLetters: b.deadLetters.newLetters(claim)}
+	for _, leg := range legs {
+		if leg.legRuntime == b.leg {
+			branch.Leg = &pipeline.Leg{Name: leg.Name, Claim: leg.claim, Writer: leg.writer, WritePolicy: leg.writePolicy,
+				DeadLetters: leg.deadLetters.newLetters(leg.claim), Store: leg.store, Stats: a.view.legStats(leg.Name),
+				SkipsNothing: leg.skipsNothing || leg.rereads, Ordered: leg.isOrdered}
+			branch.Leg.Stats.Stored(leg.claim.Record)
+		}
+	}
+
+	if branch.Middlewares, err = openMiddlewares(ctx, b.stages, claim); err != nil {
+		return branch, err
+	}
+
+	if b.request != nil {
+		own := claim
+		own.Leg, own.Record = b.requestLeg, checkpoint.Record{}
+		service, err := connectors.OpenPlain[connectors.ReplyWriter](ctx, b.request, own, "the output in request.to does not answer", "use one that answers, such as http")
+		if err != nil {
+			return branch, fmt.Errorf("open request: %w", err)
+		}
+
+		branch.Request = service
+	}
+
+	for _, way := range b.to {
+		to, err := a.openBranch(ctx, way, legs, claim)
+		branch.To = append(branch.To, to)
+		if err != nil {
+			return branch, err
+		}
+	}
+
+	return branch, nil
+}

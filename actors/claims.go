@@ -1,0 +1,223 @@
+package actors
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/lease"
+	"github.com/mqbridge/mqb/route"
+)
+
+// claimRecords claims the route's record, and those of the legs of a composed output.
+func (a *attempt) claimRecords(ctx context.Context, rt *runtime, legs []*openLeg, claim *connectors.Claim) error {
+	if err := a.moveRouteRecord(ctx, rt, *claim); err != nil {
+		return err
+	}
+
+	options := claimOptions{identify: func(ctx context.Context, recorded string) (string, error) {
+		return rt.source.Identify(ctx, claim.Partition, recorded)
+	}}
+	if rt.output == nil {
+		options.session = legs[0].prepared.Session()
+	}
+
+	if err := a.claimRecord(ctx, rt.store, claim, options); err != nil {
+		return err
+	}
+
+	a.view.stats.Stored(claim.Record)
+	a.view.setLegs(rt)
+	if rt.output != nil {
+		return a.claimLegs(ctx, rt, legs, claim)
+	}
+
+	if claim.Record.Legs != nil {
+		if err := a.mergeLegs(ctx, rt, claim); err != nil {
+			return err
+		}
+	}
+
+	legs[0].claim = *claim
+	legs[0].claim.Leg = soleAlias(claim.Record.Legs)
+	a.setInbox(rt, legs[0])
+	claim.InboxTTL = legs[0].claim.InboxTTL
+	return nil
+}
+
+// moveRouteRecord moves the route's record when a transactional output becomes one of several, or the
+// only one. A single output keeps the record itself, and several share one in the route's store. The
+// claimed mark says which copy counts, so it changes last.
+func (a *attempt) moveRouteRecord(ctx context.Context, rt *runtime, claim connectors.Claim) error {
+	if len(rt.stores) < 2 {
+		return nil
+	}
+
+	mark, err := a.readMark(ctx, rt.store, &claim)
+	if err != nil || mark == nil || mark.Store == rt.store.Identity() {
+		return err
+	}
+
+	at := slices.IndexFunc(rt.stores, func(store checkpoint.Store) bool { return store.Identity() == mark.Store })
+	if at < 0 {
+		return nil // the claim refuses it
+	}
+
+	if err := a.claimRecord(ctx, rt.stores[at], &claim, claimOptions{}); err != nil {
+		return err
+	}
+
+	copied, err := checkpoint.Claim(ctx, rt.store, a.newClaimRequest(&claim))
+	if err != nil {
+		return err
+	}
+
+	if copied.Record, err = checkpoint.Commit(ctx, rt.store, claim.Key, copied.Record, claim.Record); err != nil {
+		return err
+	}
+
+	return a.writeMark(ctx, rt.store, claim.Leg, copied.Record)
+}
+
+// setInbox sets Claim.Inbox. Partitions share it, since a message may be delivered again
+// to another one.
+func (a *attempt) setInbox(rt *runtime, leg *openLeg) {
+	if !route.UsesInbox(rt.spec, leg.OutputLeg, a.node.cfg.Registry) {
+		return
+	}
+
+	leg.claim.Inbox, leg.claim.InboxTTL = a.route.UID+"/"+leg.claim.Leg, route.InboxTTL(rt.spec, a.node.cfg.Registry)
+	// After a reset, messages that are read again must be written again. Keys of deduplication stay valid.
+	if a.route.Rewound && leg.claim.InboxTTL == 0 {
+		leg.claim.Inbox += "/" + a.route.Series
+	}
+}
+
+// newClaim returns the claim that the connectors get, without its record.
+func (a *attempt) newClaim(leg string, partition connectors.Partition, spec *route.Spec, gate func() error) connectors.Claim {
+	cfg := &a.node.cfg
+	return connectors.Claim{
+		Route: a.route.Name, RouteUID: a.route.UID, Series: a.route.Series, Generation: a.route.Generation,
+		Leg: leg, Node: cfg.Name, Partition: partition, Epoch: a.owned.Epoch, Run: a.runID, Key: a.recordKey(leg),
+		Late: a.want.Partition.Late, Rewound: a.route.IsRewound(a.want.Partition.ID), Spec: spec, Budget: cfg.Budget.Share(),
+		MayResume: a.mayResume, Gate: gate, Reject: a.newRejecter(spec), Dropped: &a.view.stats.DroppedFields, Carryover: a.carryover, Log: a.log,
+	}
+}
+
+// recordKey returns the key of the record of a leg.
+func (a *attempt) recordKey(leg string) string {
+	return checkpoint.Key{Cluster: a.node.cfg.ClusterName, RouteUID: a.route.UID, Partitioning: partitioning,
+		Partition: a.want.Partition.ID, Leg: leg}.String()
+}
+
+// claimOptions are the parts of a claim that only some records have.
+type claimOptions struct {
+	session  string
+	identify func(ctx context.Context, recorded string) (string, error)
+	// isNew is set for a new leg. An earlier one in another store may have had the name of its record.
+	isNew bool
+}
+
+// claimRecord claims the record of a leg and puts it into the claim.
+func (a *attempt) claimRecord(ctx context.Context, store checkpoint.Store, claim *connectors.Claim, options claimOptions) error {
+	started := time.Now()
+	mark, err := a.readMark(ctx, store, claim)
+	if err != nil {
+		return err
+	}
+
+	req := a.newClaimRequest(claim)
+	req.Session, req.Identify = options.session, options.identify
+	if mark != nil && (!options.isNew || mark.Store == store.Identity()) {
+		req.Floor = &checkpoint.Floor{Store: mark.Store, Epoch: mark.Epoch, Version: mark.Version}
+		if claim.Leg != connectors.LegOut {
+			req.Floor.Store = store.Identity() // its address may change; epoch and version still expose an old copy
+		}
+	}
+
+	claimed, err := checkpoint.Claim(ctx, store, req)
+	if err != nil {
+		return err
+	}
+
+	if err := a.writeMark(ctx, store, claim.Leg, claimed.Record); err != nil {
+		return err
+	}
+
+	claim.Record, claim.Resumed = claimed.Record, claimed.Resumed
+	a.view.stats.AddFenceWait(started)
+	return nil
+}
+
+func (a *attempt) newClaimRequest(claim *connectors.Claim) checkpoint.ClaimRequest {
+	return checkpoint.ClaimRequest{
+		Key: claim.Key, ClusterUID: a.node.cfg.ClusterUID, RouteUID: a.route.UID, Series: a.route.Series,
+		Generation: a.route.Generation, Epoch: a.owned.Epoch, Run: a.runID,
+	}
+}
+
+// readMark returns the claimed mark of a record, or nil. A run that a reset has overtaken may leave
+// a mark for a store that the new series doesn't use. That one doesn't count.
+func (a *attempt) readMark(ctx context.Context, store checkpoint.Store, claim *connectors.Claim) (*lease.Claimed, error) {
+	mark, err := a.node.cfg.Owners.Claimed(ctx, a.route.UID, claim.Partition.ID, claim.Leg)
+	if err != nil {
+		return nil, fmt.Errorf("read the claimed mark: %w", err)
+	}
+
+	if mark != nil && mark.Series != "" && mark.Series != a.route.Series && mark.Epoch < a.owned.Epoch && mark.Store != store.Identity() {
+		return nil, nil
+	}
+
+	return mark, nil
+}
+
+func (a *attempt) writeMark(ctx context.Context, store checkpoint.Store, leg string, record checkpoint.Record) error {
+	err := a.node.cfg.Owners.SetClaimed(ctx, a.route.UID, a.want.Partition.ID, leg, lease.Claimed{
+		Store: store.Identity(), Series: a.route.Series, Epoch: record.Epoch, Version: record.Version})
+	if err != nil {
+		return fmt.Errorf("write the claimed mark: %w", err)
+	}
+
+	return nil
+}
+
+// raiseClaimedMark raises the mark to the version at the end of a run. A failure is
+// harmless, since the mark is a lower bound.
+func (a *attempt) raiseClaimedMark(ctx context.Context, rt *runtime) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if err := a.writeMark(ctx, rt.store, connectors.LegOut, *a.view.stats.Record()); err != nil {
+		a.log.Debug("claimed mark not raised", "error", err)
+	}
+}
+
+// mayResume implements connectors.Claim.MayResume.
+func (a *attempt) mayResume(ctx context.Context, routeUID, partition string) (bool, error) {
+	cfg := &a.node.cfg
+	routes, _, err := cfg.Coordinator.List(ctx, cfg.Keys.Routes())
+	at := slices.IndexFunc(routes, func(kv lease.KV) bool {
+		stored, err := lease.Decode[lease.Route](kv.Value)
+		return err == nil && stored.UID == routeUID
+	})
+	if at < 0 {
+		return false, err
+	}
+
+	name, _ := cfg.Keys.SplitName(routes[at].Key)
+	kv, _, err := cfg.Coordinator.Get(ctx, cfg.Keys.Partition(name, partition))
+	if kv == nil {
+		return false, err
+	}
+
+	// The listener of a node that has left has no records to resume. Its callers try again elsewhere.
+	stored, err := lease.Decode[lease.Partition](kv.Value)
+	if err != nil || stored.Node == "" || routeUID != a.route.UID || a.sourceCapabilities(a.route.Spec).Locality != route.EveryNode {
+		return true, err
+	}
+
+	kv, _, err = cfg.Coordinator.Get(ctx, cfg.Keys.Node(stored.Node))
+	return kv != nil, err
+}

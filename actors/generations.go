@@ -1,0 +1,168 @@
+package actors
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
+)
+
+// claimedRun is a partition whose records are claimed, with the generation of the route that runs
+// it. That is an older one while it has work left that no other can do.
+type claimedRun struct {
+	rt      *runtime
+	release func()
+	legs    []*openLeg
+	claim   connectors.Claim
+	// finishOnly and until are those of pipeline.Config.
+	finishOnly bool
+	until      message.Position
+}
+
+// closeOutputs releases everything but the claim.
+func (c *claimedRun) closeOutputs() {
+	closeLegs(c.legs)
+	if c.release != nil {
+		c.release()
+	}
+
+	c.legs, c.release = nil, nil
+}
+
+func (c *claimedRun) close() {
+	c.closeOutputs()
+	if c.claim.Budget != nil {
+		c.claim.Budget.Close()
+	}
+}
+
+// describeError says why an older generation runs. err may be nil.
+func (c *claimedRun) describeError(err error) error {
+	if err == nil || c.until.IsZero() {
+		return err
+	}
+
+	return fmt.Errorf("an output is ahead, so the previous version of the route runs until the others have caught up (to fix one of them, restore the previous conditions and middlewares first): %w", err)
+}
+
+// behindError says that the route can't change yet, because an output is ahead of another one.
+type behindError struct {
+	// generation ran the outputs last. It is 0 if that is unknown.
+	generation uint64
+	// until is the position that all of them must pass.
+	until message.Position
+	// err tells an operator what to do if that generation can't run.
+	err error
+}
+
+func (e *behindError) Error() string { return e.err.Error() }
+func (e *behindError) Unwrap() error { return e.err }
+
+// claimGeneration chooses the generation to run, and claims the records for it.
+func (a *attempt) claimGeneration(ctx context.Context, c *claimedRun, gate func() error) error {
+	err := a.claimFor(ctx, c, a.route.Generation, a.route.Spec, gate)
+	if behind, ok := errors.AsType[*behindError](err); ok && a.route.Older[behind.generation] != nil {
+		c.close()
+		*c = claimedRun{until: behind.until}
+		a.log.Info("the previous version of the route runs until all its outputs have caught up", "generation", behind.generation)
+		err = a.claimFor(ctx, c, behind.generation, a.route.Older[behind.generation], gate)
+	}
+
+	if err == nil {
+		err = a.finishOlderPromise(ctx, c)
+	}
+
+	return c.describeError(err)
+}
+
+// claimFor connects to the systems of a generation, and claims the records.
+func (a *attempt) claimFor(ctx context.Context, c *claimedRun, generation uint64, spec *route.Spec, gate func() error) (err error) {
+	if c.rt, c.release, err = a.node.runtimes.acquire(ctx, a.route.UID, generation, spec); err != nil {
+		return err
+	}
+
+	a.view.setGuarantee(string(c.rt.inference.Guarantee))
+	partition := connectorPartition(a.want.Partition)
+	if c.legs, err = prepareLegs(ctx, c.rt, partition); err != nil {
+		return err
+	}
+
+	if source, ok := connectors.As[connectors.Connector](c.rt.source); ok {
+		if err := source.Connect(ctx); err != nil {
+			return fmt.Errorf("connect source: %w", err)
+		}
+	}
+
+	if err := a.node.cfg.Registry.CheckLoad(ctx, spec, c.rt.source); err != nil {
+		return err
+	}
+
+	c.claim = a.newClaim(connectors.LegOut, partition, spec, gate)
+	c.claim.Generation = generation
+	return a.claimRecords(ctx, c.rt, c.legs, &c.claim)
+}
+
+// finishOlderPromise changes the run to an older generation, if that has promised a part.
+func (a *attempt) finishOlderPromise(ctx context.Context, c *claimedRun) (err error) {
+	generation, part := olderPromise(c.legs, c.claim.Generation)
+	if part == "" {
+		return nil
+	}
+
+	old := a.route.Older[generation]
+	if old == nil {
+		return connectors.Permanent(fmt.Errorf("generation %d promised part %s, but its spec is missing", generation, part),
+			"apply that spec again, or reset the checkpoint")
+	}
+
+	claimed := c.legs
+	c.closeOutputs()
+	if c.rt, c.release, err = a.node.runtimes.acquire(ctx, a.route.UID, generation, old); err != nil {
+		return err
+	}
+
+	if c.legs, err = resumeLegs(ctx, c.rt, claimed, c.claim.Partition); err != nil {
+		return fmt.Errorf("generation %d: %w", generation, err)
+	}
+
+	c.claim.Spec, c.finishOnly, c.until = old, true, message.Position{}
+	return nil
+}
+
+// resumeLegs connects to the outputs of an older generation that have promised a part, with
+// the claims of the current one.
+func resumeLegs(ctx context.Context, rt *runtime, claimed []*openLeg, partition connectors.Partition) (legs []*openLeg, err error) {
+	opened, err := prepareLegs(ctx, rt, partition)
+	for _, leg := range opened {
+		at := slices.IndexFunc(claimed, func(current *openLeg) bool { return current.Endpoint.Same(leg.Endpoint) })
+		if at < 0 {
+			at = slices.IndexFunc(claimed, func(current *openLeg) bool { return current.Name == leg.Name })
+		}
+
+		if at < 0 || len(claimed[at].claim.Record.Intents) == 0 {
+			_ = leg.prepared.Close()
+			continue
+		}
+
+		leg.claim = claimed[at].claim
+		leg.claim.Spec = rt.spec
+		legs = append(legs, leg)
+	}
+
+	return legs, err
+}
+
+// olderPromise returns a part that an older generation promised, and that generation.
+func olderPromise(legs []*openLeg, generation uint64) (uint64, string) {
+	for _, leg := range legs {
+		if record := leg.claim.Record; len(record.Intents) > 0 && record.Intents[0].Generation != generation {
+			return record.Intents[0].Generation, record.Intents[0].Name
+		}
+	}
+
+	return 0, ""
+}
