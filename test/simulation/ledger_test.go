@@ -111,6 +111,10 @@ func (l *ledger) swapRecord(key string, rec checkpoint.Record, run func() error)
 
 // checkRecord checks one written record. The caller holds l.mu.
 func (l *ledger) checkRecord(key string, rec checkpoint.Record) {
+	if l.w.generated != nil {
+		return // its oracle looks only at the outputs
+	}
+
 	last, exists := l.records[key]
 	l.records[key] = rec
 	fail := func(format string, args ...any) {

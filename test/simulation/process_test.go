@@ -195,6 +195,10 @@ func (p *process) call(ctx context.Context, what string, effect func() error) er
 		return err
 	}
 
+	if p == nil { // the operator
+		return effect()
+	}
+
 	p.freezeAt(what)
 	if err := p.waitThawed(); err != nil {
 		return err

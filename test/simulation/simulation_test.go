@@ -5,8 +5,9 @@
 // milliseconds.
 //
 //	MQB_SIM_SEED=17 go test ./test/simulation     one seed (-count 50 for other interleavings)
-//	MQB_SIM_COUNT=100                             that many, from 1 on
+//	MQB_SIM_COUNT=100                             that many, from MQB_SIM_FIRST=1 on
 //	MQB_SIM_SECONDS=600                           new seeds for that long (make soak)
+//	MQB_SIM_FAILURES=20                           go on until that many seeds have failed
 //	MQB_TEST_LOG=1                                the nodes' logs in the history of a failure
 //
 // A seed determines all actions and faults. It does not determine the order of runnable
@@ -18,6 +19,7 @@ import (
 	"os"
 	"runtime/debug"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -27,7 +29,10 @@ import (
 	"go.uber.org/goleak"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(1000) // a history leaves only garbage
+	goleak.VerifyTestMain(m)
+}
 
 // seeds is how many run in make test, atOnce how many at the same time.
 const (
@@ -36,13 +41,31 @@ const (
 )
 
 func TestSeeds(t *testing.T) {
+	runSeeds(t, func(t *testing.T, seed uint64) {
+		world := newWorld(t, seed)
+		defer world.reportFailures()
+		world.runHistory()
+	})
+}
+
+// TestGeneratedRoutes draws a route, failures and an operator's actions from each seed. Every record
+// must end where explain said, as often as it said.
+func TestGeneratedRoutes(t *testing.T) {
+	runSeeds(t, func(t *testing.T, seed uint64) {
+		g := newGenerated(newEmptyWorld(t, seed))
+		defer g.w.reportFailures()
+		g.runHistory()
+	})
+}
+
+func runSeeds(t *testing.T, history func(t *testing.T, seed uint64)) {
 	if text := os.Getenv("MQB_SIM_SEED"); text != "" {
 		seed, err := strconv.ParseUint(text, 10, 64)
 		if err != nil {
 			t.Fatalf("MQB_SIM_SEED: %v", err)
 		}
 
-		runSeed(t, seed)
+		runSeed(t, seed, history)
 		return
 	}
 
@@ -51,12 +74,13 @@ func TestSeeds(t *testing.T) {
 		count = min(count, 50)
 	}
 
-	first, until := uint64(1), time.Time{}
+	first, until := uint64(envNumber(t, "MQB_SIM_FIRST", 1)), time.Time{}
 	if digits := envNumber(t, "MQB_SIM_SECONDS", 0); digits > 0 {
 		first, until = uint64(time.Now().UnixNano()), time.Now().Add(time.Duration(digits)*time.Second)
 	}
 
-	var next atomic.Uint64
+	var next, failures atomic.Uint64
+	maxFailures := uint64(envNumber(t, "MQB_SIM_FAILURES", 1))
 	next.Store(first)
 	began := time.Now()
 	var wg sync.WaitGroup
@@ -64,11 +88,13 @@ func TestSeeds(t *testing.T) {
 		wg.Go(func() {
 			for {
 				seed := next.Add(1) - 1
-				if until.IsZero() && seed >= first+uint64(count) || !until.IsZero() && time.Now().After(until) || t.Failed() {
+				if until.IsZero() && seed >= first+uint64(count) || !until.IsZero() && time.Now().After(until) || failures.Load() >= maxFailures {
 					return
 				}
 
-				t.Run(fmt.Sprint(seed), func(t *testing.T) { runSeed(t, seed) })
+				if !t.Run(fmt.Sprint(seed), func(t *testing.T) { runSeed(t, seed, history) }) {
+					failures.Add(1)
+				}
 			}
 		})
 	}
@@ -93,17 +119,13 @@ func envNumber(t *testing.T, name string, otherwise int) int {
 
 // runSeed runs the history of one seed. It panics if all goroutines wait forever, or if
 // some are left at the end.
-func runSeed(t *testing.T, seed uint64) {
+func runSeed(t *testing.T, seed uint64, history func(t *testing.T, seed uint64)) {
 	defer func() {
 		if value := recover(); value != nil {
 			t.Errorf("MQB_SIM_SEED=%d: %v\n%s", seed, value, debug.Stack())
 		} else if t.Failed() {
-			t.Errorf("again: MQB_SIM_SEED=%d go test ./test/simulation", seed)
+			t.Errorf("again: MQB_SIM_SEED=%d go test -run %s ./test/simulation", seed, strings.Split(t.Name(), "/")[0])
 		}
 	}()
-	synctest.Test(t, func(t *testing.T) {
-		world := newWorld(t, seed)
-		defer world.reportFailures()
-		world.runHistory()
-	})
+	synctest.Test(t, func(t *testing.T) { history(t, seed) })
 }

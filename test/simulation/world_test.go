@@ -47,6 +47,8 @@ type world struct {
 	bucket   *bucket
 	table    *table
 	routes   []*simRoute
+	// generated replaces routes, bucket and table in a history of a generated route.
+	generated *generated
 
 	faulty atomic.Bool // calls may fail
 	alive  map[string]*process
@@ -133,11 +135,17 @@ func (w *world) findRoute(key string) (*simRoute, int) {
 	return nil, 0
 }
 
-func newWorld(tb testing.TB, seed uint64) *world {
+// newEmptyWorld returns a world with only a coordinator.
+func newEmptyWorld(tb testing.TB, seed uint64) *world {
 	world := &world{t: tb, seed: seed, rng: rand.New(rand.NewPCG(seed, 0x5eed)), began: time.Now(),
 		store: memory.NewStore(memory.Options{}), keys: lease.NewKeys(clusterName), alive: map[string]*process{}, lives: map[string]int{}}
 	world.ledger, world.bucket, world.table = newLedger(world), newBucket(world), newTable(world)
 	world.operator = &link{Client: world.store.Client(), ledger: world.ledger}
+	return world
+}
+
+func newWorld(tb testing.TB, seed uint64) *world {
+	world := newEmptyWorld(tb, seed)
 	for _, simRoute := range []*simRoute{{name: "lake", sink: "bucket"}, {name: "rows", sink: "table"}} {
 		simRoute.w = world
 		for range partitions {
@@ -295,6 +303,7 @@ func (j *journal) Handle(_ context.Context, record slog.Record) error {
 	switch {
 	case record.Message == "run ended by a panic" && strings.Contains(line, errTripped):
 	case record.Message == "the partition ignores its cancellation":
+	case record.Message == "partition stopped" && j.w.generated != nil: // its outputs break
 	case record.Message == "partition stopped" && (strings.Contains(line, "class=regressed") || strings.Contains(line, "class=gap")) && !j.w.faulty.Load():
 	default:
 		j.w.failf("logged as an error (invariant 5): %s", line)
@@ -314,6 +323,10 @@ type (
 // registry has the connectors and middlewares of one process.
 func (p *process) registry() *connectors.Registry {
 	world := p.w
+	if world.generated != nil {
+		return world.generated.registry(p)
+	}
+
 	sink := func(name string, sinkCapabilities route.SinkCapabilities, make func() connectors.Sink) connectors.Type {
 		return connectors.Type{
 			EndpointType: route.EndpointType{Name: name, NewConfig: func() any { return new(emptyConfig) },

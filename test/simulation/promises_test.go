@@ -1,0 +1,168 @@
+package simulation
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/route"
+)
+
+// script is a history of a given route, which the oracle of generated routes judges.
+type script struct{ *generated }
+
+// runScript fails unless explain promises this much for all outputs. The seeds only vary the batches.
+func runScript(t *testing.T, plan routePlan, promise route.Guarantee, steps func(s script)) {
+	t.Parallel()
+	plan.partitions, plan.batchSize, plan.workers, plan.isFanout = 1, 8, 1, len(plan.groups) > 1
+	for seed := range uint64(5) {
+		synctest.Test(t, func(t *testing.T) {
+			s := script{newGenerated(newEmptyWorld(t, seed))}
+			defer s.w.reportFailures()
+			if s.first = plan; !s.apply(plan, catalog.PositionAuto) {
+				t.Fatal(s.w.story)
+			}
+
+			s.start()
+			s.waitDone()
+			steps(s)
+			s.finish()
+			for id, promised := range s.oracle.promised {
+				if promised.Compare(promise) < 0 {
+					t.Errorf("%s is only %s", id, promised)
+				}
+			}
+		})
+	}
+}
+
+// during adds records while an output fails, lets the route try a few times, and then calls act.
+func (s script) during(id, failure string, act func()) {
+	s.setFailure(id, failure)
+	s.inputs[0].appendRecords(30)
+	<-time.After(9 * time.Second)
+	synctest.Wait()
+	if act != nil {
+		act()
+		<-time.After(5 * time.Second)
+	}
+
+	s.setFailure(id, "")
+}
+
+// change applies an edited plan without --position.
+func (s script) change(edit func(plan *routePlan)) {
+	next := s.plan.clone()
+	edit(&next)
+	if !s.apply(next, catalog.PositionAuto) {
+		s.w.failf("the change was refused")
+	}
+}
+
+// single returns a group for each output.
+func single(outputs ...outputPlan) (groups []groupPlan) {
+	for _, output := range outputs {
+		groups = append(groups, groupPlan{id: "group-" + output.id, outputs: []outputPlan{output}})
+	}
+
+	return groups
+}
+
+func toTable(id string) outputPlan { return outputPlan{id: id, kind: "table", database: "main"} }
+
+// between returns a switch between the tables a and b.
+func between(by string) []groupPlan {
+	first := toTable("a")
+	first.condition = switchConditions[by]
+	return []groupPlan{{id: "switch", switchBy: by, outputs: []outputPlan{first, toTable("b")}}}
+}
+
+func TestAnAggregateGivesARecordTheSameResultAgain(t *testing.T) {
+	plan := routePlan{aggregate: "postgres://state/db", filtersCounts: true, groups: single(toTable("a"))}
+	runScript(t, plan, route.ExactlyOnce, func(s script) { s.during("a", isFull, nil) })
+}
+
+// The state in memory goes with its node, so only the stored choices lead a record the same way.
+func TestASwitchOnAnAggregateKeepsItsChoices(t *testing.T) {
+	runScript(t, routePlan{aggregate: memoryState, groups: between(byCount)}, route.AtLeastOnce, func(s script) {
+		s.during("b", isBroken, func() {
+			for _, name := range generatedNodes {
+				s.w.crashNode(name)
+				s.w.startNode(name)
+			}
+		})
+	})
+}
+
+func TestCheckpointSetKeepsTheChoicesOfASwitch(t *testing.T) {
+	runScript(t, routePlan{groups: between(byChance)}, route.ExactlyOnce, func(s script) {
+		s.during("b", isBroken, s.skipRecords)
+		if len(s.oracle.skipped) == 0 {
+			s.w.failf("no record was skipped")
+		}
+	})
+}
+
+func TestANewCaseWaitsForTheOutputThatIsBehind(t *testing.T) {
+	runScript(t, routePlan{groups: between(byNumber)}, route.ExactlyOnce, func(s script) {
+		added := toTable("c")
+		added.condition = "n % 4 == 0"
+		s.during("b", isBroken, func() {
+			s.change(func(plan *routePlan) { plan.groups[0].outputs = append([]outputPlan{added}, plan.groups[0].outputs...) })
+		})
+	})
+}
+
+func TestDeduplicationDoesNotWaitForADeletedRoute(t *testing.T) {
+	runScript(t, routePlan{dedupKey: ownKey, groups: single(toTable("a"))}, route.ExactlyOnce, func(s script) {
+		s.during("a", isBroken, func() { s.startAgain("delete", s.plan.clone()) })
+	})
+}
+
+func TestARunningRouteStartsAgainInAnotherDatabase(t *testing.T) {
+	runScript(t, routePlan{groups: single(toTable("a"))}, route.ExactlyOnce, func(s script) { s.startAgain("earliest", s.plan.clone()) })
+}
+
+func TestAPromisedPartIsFinishedAfterATransformThatReadsTheClock(t *testing.T) {
+	plan := routePlan{transform: byClock, groups: single(outputPlan{id: "a", kind: "parts"})}
+	runScript(t, plan, route.ExactlyOnce, func(s script) { s.during("a", isBroken, nil) })
+}
+
+func TestARecordThatALookupRefusedStaysOutOfTheOutput(t *testing.T) {
+	plan := routePlan{hasLookup: true, dlq: "unique", groups: single(toTable("a"))}
+	runScript(t, plan, route.EffectivelyOnce, func(s script) { s.during("a", isBroken, nil) })
+}
+
+func TestAVerdictNamesOneMessageOfAPackedRecord(t *testing.T) {
+	plan := routePlan{isPacked: true, dlq: "unique", groups: single(toTable("a"))}
+	runScript(t, plan, route.EffectivelyOnce, func(s script) { s.during(lettersID, isBroken, nil) })
+}
+
+func TestTheLettersOfAFanoutAreWrittenOnce(t *testing.T) {
+	plan := routePlan{transform: byNumber, dlq: "same", groups: single(toTable("a"), toTable("b"))}
+	runScript(t, plan, route.ExactlyOnce, func(s script) { s.during("b", isBroken, nil) })
+}
+
+func TestATunedOutputWithoutANameKeepsItsInbox(t *testing.T) {
+	runScript(t, routePlan{isQueue: true, groups: single(toTable("a"), toTable("b"))}, route.ExactlyOnce, func(s script) {
+		s.during("b", isBroken, func() { s.change(func(plan *routePlan) { plan.groups[0].outputs[0].tuning++ }) })
+	})
+}
+
+func TestATableKeepsItsInboxWhenOtherOutputsComeAndGo(t *testing.T) {
+	runScript(t, routePlan{isQueue: true, groups: single(toTable("a"))}, route.ExactlyOnce, func(s script) {
+		for _, id := range []string{"b", "c"} {
+			s.change(func(plan *routePlan) { plan.groups, plan.isFanout = single(toTable("a"), toTable(id)), true })
+			s.during(id, isBroken, func() {
+				s.change(func(plan *routePlan) { plan.groups, plan.isFanout = plan.groups[:1], false })
+			})
+		}
+	})
+}
+
+func TestTheAnswersForAPackedRecordHaveDifferentIDs(t *testing.T) {
+	plan := routePlan{isPacked: true, groups: single(outputPlan{id: "a", kind: "keyed"})}
+	plan.groups[0].hasRequest = true
+	runScript(t, plan, route.AtLeastOnce, func(script) {})
+}
