@@ -65,9 +65,9 @@ func parsePosition(p message.Position) (filePosition, error) {
 	return at, nil
 }
 
-// isPreviewPosition reports whether a build before the first release wrote the position of a file.
-// Those builds didn't store the identity of the file in it.
-func isPreviewPosition(p message.Position) bool {
+// IsPreview implements parts.PreviewPlace. Builds before the first release didn't store the identity
+// of a file in its positions.
+func (*directory) IsPreview(p message.Position) bool {
 	at, err := parsePosition(p)
 	return err == nil && at.File == "" && bytes.Equal(at.toPosition().Token, p.Token)
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -48,8 +47,6 @@ type Options struct {
 	Sink   string
 	Format format.Config
 	Codec  codec.Codec
-	// IsPreview reports whether a build before the first release wrote a position. It may be nil.
-	IsPreview func(message.Position) bool
 }
 
 // Extension returns the extension of the parts, such as jsonl.gz.

@@ -10,6 +10,12 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
+// PreviewPlace is a Place that builds before the first release could write to.
+type PreviewPlace interface {
+	// IsPreview reports whether such a build wrote the position of a promise.
+	IsPreview(end message.Position) bool
+}
+
 // previewCheck recognizes a part that a build before the first release promised. Those builds wrote
 // other message ids and CSV cells, so the same records now have another digest. The check encodes
 // the promised records a second time in the old way, and so still notices a changed input.
@@ -60,7 +66,8 @@ func (w *writer) digestOf(name string, sp *spool) string {
 	// The results that middlewares had in those builds can't be made again. The caller still
 	// compares the number of records.
 	spec := w.claim.Spec
-	if len(spec.Input.Middlewares)+len(spec.Output.Middlewares) == 0 || w.options.IsPreview == nil || !w.options.IsPreview(check.promise.End) {
+	place, ok := w.place.(PreviewPlace)
+	if !ok || len(spec.Input.Middlewares)+len(spec.Output.Middlewares) == 0 || !place.IsPreview(check.promise.End) {
 		return digest
 	}
 
