@@ -129,6 +129,11 @@ func (a *attempt) finishOlderPromise(ctx context.Context, c *claimedRun) (err er
 		return fmt.Errorf("generation %d: %w", generation, err)
 	}
 
+	if len(c.legs) == 0 {
+		return connectors.Permanent(fmt.Errorf("generation %d promised part %s, but the route no longer has its output", generation, part),
+			"apply that spec again, or reset the checkpoint")
+	}
+
 	c.claim.Spec, c.finishOnly, c.until = old, true, message.Position{}
 	return nil
 }
@@ -139,6 +144,10 @@ func resumeLegs(ctx context.Context, rt *runtime, claimed []*openLeg, partition 
 	opened, err := prepareLegs(ctx, rt, partition)
 	for _, leg := range opened {
 		at := slices.IndexFunc(claimed, func(current *openLeg) bool { return current.Endpoint.Same(leg.Endpoint) })
+		if target := leg.Endpoint.TargetFingerprint(); at < 0 {
+			at = slices.IndexFunc(claimed, func(current *openLeg) bool { return current.Endpoint.TargetFingerprint() == target })
+		}
+
 		if at < 0 {
 			at = slices.IndexFunc(claimed, func(current *openLeg) bool { return current.Name == leg.Name })
 		}

@@ -219,7 +219,7 @@ func (a *attempt) mergeLegs(ctx context.Context, rt *runtime, claim *connectors.
 		return &behindError{generation, old.Position, errSwitchChanged}
 	}
 
-	stored[heir].Sole = true
+	stored[heir].Sole, next.MergedAt = true, old.Position.Sort
 	next.Position, next.SinkState, next.BranchVerdicts = laterPosition(next.Position, old.Position), old.SinkState, nil
 	if next.Verdicts, err = joinVerdicts(next.Verdicts, old.Verdicts); err != nil {
 		return err

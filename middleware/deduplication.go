@@ -42,7 +42,7 @@ func deduplicationType(open StateOpener) connectors.MiddlewareType {
 				return inboxKeyStage{c}, nil
 			}
 
-			return &deduplicationStage{config: c, stop: site.OnError == route.OnErrorStop, store: open.newStore(c.storeURL(), "mqb_dedup_", site)}, nil
+			return &deduplicationStage{config: c, replays: site.Replays, stop: site.OnError == route.OnErrorStop, store: open.newStore(c.storeURL(), "mqb_dedup_", site)}, nil
 		},
 	}
 }
@@ -148,9 +148,10 @@ func (c *DeduplicationConfig) missingKeyError() error {
 }
 
 type deduplicationStage struct {
-	config *DeduplicationConfig
-	store  *connectors.Shared[state.Store]
-	stop   bool
+	config  *DeduplicationConfig
+	store   *connectors.Shared[state.Store]
+	stop    bool
+	replays bool
 }
 
 // Close implements connectors.Stage.
@@ -166,6 +167,10 @@ func (s *deduplicationStage) Open(ctx context.Context, claim connectors.Claim) (
 
 	m := &deduplication{config: s.config, stop: s.stop, store: store, identity: claim.Identity(),
 		partition: claim.RouteUID + "/" + claim.Partition.ID, epoch: claim.Epoch, patience: holderPatience, mayResume: claim.MayResume, log: claim.Log}
+	if s.replays {
+		m.mergedAt = claim.Record.MergedAt
+	}
+
 	if err := m.begin(ctx, claim.Record.Position.Sort); err != nil {
 		return nil, fmt.Errorf("deduplication: %w", err)
 	}
@@ -189,7 +194,8 @@ type deduplication struct {
 	identity  message.Identity
 	partition string
 	epoch     uint64
-	stop      bool // the route stops at a bad record; see filter
+	stop      bool   // the route stops at a bad record; see filter
+	mergedAt  string // see checkpoint.Record
 	patience  time.Duration
 	scratch   []byte
 	// mayResume is connectors.Claim.MayResume. abandoned has the last run of each partition that won't resume.
@@ -215,6 +221,7 @@ func (m *deduplication) begin(ctx context.Context, start string) error {
 			return err
 		}
 
+		m.history.cover(m.mergedAt)
 		if err := m.history.begin(m.epoch, start); err != nil {
 			return err
 		}

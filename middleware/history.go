@@ -77,6 +77,13 @@ func (h *history) begin(epoch uint64, start string) error {
 	return nil
 }
 
+// cover notes that the records before a position are durable, whichever run read them.
+func (h *history) cover(position string) {
+	for i := range h.Runs {
+		h.Runs[i].Durable = max(h.Runs[i].Durable, position)
+	}
+}
+
 // settle notes what the current run has made durable. It returns false if that was known.
 func (h *history) settle(position string) bool {
 	last := &h.Runs[len(h.Runs)-1]

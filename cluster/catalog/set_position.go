@@ -92,6 +92,7 @@ func keepDecisions(next *checkpoint.Record, old checkpoint.Record) {
 	}
 
 	next.Choices, next.BranchVerdicts, next.Lettered = old.Choices, old.BranchVerdicts, old.Lettered
+	next.MergedAt = old.MergedAt
 	if _, isNumbered := next.Position.Number(); isNumbered {
 		next.Verdicts = old.Verdicts
 	}

@@ -206,7 +206,7 @@ func (g *generated) drawOutputOf(plan *routePlan) *outputPlan {
 func (g *generated) failOutput() {
 	id, how := g.drawOutputOf(&g.plan).id, g.oneOf(isDown, isBroken, isFull, isFull)
 	if g.oneIn(6) {
-		id = lettersID
+		id = g.oneOf(lettersID, lettersID, inputID)
 	}
 
 	g.setFailure(id, how)

@@ -183,7 +183,7 @@ func (r *inputReader) skipAcknowledged() {
 }
 
 func (r *inputReader) readBatch(ctx context.Context, end int64) (*message.Batch, error) {
-	if err := r.p.call(ctx, "source read", func() error { return nil }); err != nil {
+	if err := r.p.call(ctx, "source read", r.g.outside.checkInput); err != nil {
 		return nil, err
 	}
 

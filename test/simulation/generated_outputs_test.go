@@ -55,6 +55,19 @@ func newOutside() *outside {
 		refusers: map[messageID][]string{}, accepted: map[string]bool{}, relapsed: map[messageID]bool{}}
 }
 
+// inputID names the input among the failures.
+const inputID = "input"
+
+func (o *outside) checkInput() error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.failures[inputID] != "" {
+		return errLost
+	}
+
+	return nil
+}
+
 // The caller of these three methods holds o.mu.
 
 func (o *outside) addRow(id string, r row) {

@@ -120,6 +120,21 @@ func TestDeduplicationDoesNotWaitForADeletedRoute(t *testing.T) {
 	})
 }
 
+// Hazard: the keys of records that only the remaining output has written look as if their run had lost them.
+func TestDeduplicationKnowsWhatTheLastOutputOfAFanoutHasWritten(t *testing.T) {
+	runScript(t, routePlan{dedupKey: ownKey, groups: single(toTable("a"), toTable("b"))}, route.ExactlyOnce, func(s script) {
+		s.setFailure("b", isBroken)
+		s.inputs[0].appendRecords(8 - s.inputEnds()[0])
+		<-time.After(time.Second)
+
+		// Later runs begin, and end before they read.
+		s.setFailure(inputID, isDown)
+		<-time.After(5 * time.Second)
+		s.change(func(plan *routePlan) { plan.groups, plan.isFanout = plan.groups[:1], false })
+		s.setFailure(inputID, "")
+	})
+}
+
 func TestARunningRouteStartsAgainInAnotherDatabase(t *testing.T) {
 	runScript(t, routePlan{groups: single(toTable("a"))}, route.ExactlyOnce, func(s script) { s.startAgain("earliest", s.plan.clone()) })
 }
@@ -127,6 +142,13 @@ func TestARunningRouteStartsAgainInAnotherDatabase(t *testing.T) {
 func TestAPromisedPartIsFinishedAfterATransformThatReadsTheClock(t *testing.T) {
 	plan := routePlan{transform: byClock, groups: single(outputPlan{id: "a", kind: "parts"})}
 	runScript(t, plan, route.ExactlyOnce, func(s script) { s.during("a", isBroken, nil) })
+}
+
+func TestAnOutputThatIsTunedFinishesThePartThatItPromised(t *testing.T) {
+	plan := routePlan{groups: single(outputPlan{id: "a", kind: "parts"}, outputPlan{id: "b", kind: "parts"})}
+	runScript(t, plan, route.ExactlyOnce, func(s script) {
+		s.during("a", isBroken, func() { s.change(func(plan *routePlan) { plan.groups[0].outputs[0].tuning++ }) })
+	})
 }
 
 func TestARecordThatALookupRefusedStaysOutOfTheOutput(t *testing.T) {

@@ -8,6 +8,7 @@
 //	MQB_SIM_COUNT=100                             that many, from MQB_SIM_FIRST=1 on
 //	MQB_SIM_SECONDS=600                           new seeds for that long (make soak)
 //	MQB_SIM_FAILURES=20                           go on until that many seeds have failed
+//	MQB_SIM_HANG_SECONDS=20                       show all goroutines if a seed takes that long
 //	MQB_TEST_LOG=1                                the nodes' logs in the history of a failure
 //
 // A seed determines all actions and faults. It does not determine the order of runnable
@@ -127,5 +128,13 @@ func runSeed(t *testing.T, seed uint64, history func(t *testing.T, seed uint64))
 			t.Errorf("again: MQB_SIM_SEED=%d go test -run %s ./test/simulation", seed, strings.Split(t.Name(), "/")[0])
 		}
 	}()
+
+	// The bubble's clock stands still while a goroutine spins, or waits for a mutex.
+	watchdog := time.AfterFunc(time.Duration(envNumber(t, "MQB_SIM_HANG_SECONDS", 300))*time.Second, func() {
+		debug.SetTraceback("all")
+		panic(fmt.Sprintf("MQB_SIM_SEED=%d hangs", seed))
+	})
+	defer watchdog.Stop()
+
 	synctest.Test(t, func(t *testing.T) { history(t, seed) })
 }
