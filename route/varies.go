@@ -20,9 +20,14 @@ func ExpressionMayVary(text string) bool {
 
 // varies reports whether a tree may give another result for the same message.
 func varies(root ast.Node) bool {
+	saysNow := ast.Find(root, func(n ast.Node) bool {
+		text, ok := n.(*ast.StringNode)
+		return ok && text.Value == "now"
+	}) != nil
+
 	return ast.Find(root, func(n ast.Node) bool {
 		call, ok := n.(*ast.CallNode)
-		return ok && callVaries(call)
+		return ok && callVaries(call, saysNow)
 	}) != nil
 }
 
@@ -30,9 +35,10 @@ func calleeName(call *ast.CallNode) string {
 	return strings.TrimSuffix(call.Callee.(*ast.IdentifierNode).Value, callee)
 }
 
-// callVaries reports whether the call itself may use random numbers or the clock. Text from a
-// message counts, because the record may say "now".
-func callVaries(call *ast.CallNode) bool {
+// callVaries reports whether the call itself may use random numbers or the clock. saysNow means that the
+// expression has the text "now". A field of a message is taken for a fixed date: otherwise each
+// year(created) would lower a guarantee.
+func callVaries(call *ast.CallNode, saysNow bool) bool {
 	name, arguments := calleeName(call), call.Arguments
 	switch name {
 	case "rand":
@@ -49,7 +55,7 @@ func callVaries(call *ast.CallNode) bool {
 	}
 
 	_, takesDate := dateFunctions[name]
-	return takesDate && mayBeText(arguments[0], func(text string) bool { return text == "now" })
+	return takesDate && saysNow && mayBeText(arguments[0], func(text string) bool { return text == "now" })
 }
 
 // mayBeText reports whether a node may give a text that matches.
