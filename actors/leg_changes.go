@@ -220,7 +220,7 @@ func (c *legChange) checkReplacing(i int) error {
 // made again without its first records, but a former owner may still publish it.
 func (c *legChange) checkPromise(i int) error {
 	record := c.legs[i].claim.Record
-	if record.Position.Compare(c.start) >= 0 || promisedEnd(record).Compare(c.start) <= 0 {
+	if !c.previous[i].Removed || !isInsidePromise(record, c.start) {
 		return nil
 	}
 

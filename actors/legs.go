@@ -68,7 +68,15 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 			return err
 		}
 
+		// A run may have promised a part while an operator set the position into it. The part is finished
+		// all the same, and the other legs skip its first records.
 		next.Position = start
+		for _, leg := range legs {
+			if record := leg.claim.Record; isInsidePromise(record, next.Position) {
+				next.Position = record.Position
+			}
+		}
+
 		if len(stored) > 0 && inputChanged(stored[0], current[0]) || !slices.ContainsFunc(legs, func(leg *openLeg) bool { return !leg.rereads }) {
 			next.Choices, next.Lettered = nil, nil // other records may have their numbers now
 		}
@@ -296,6 +304,10 @@ func promisedEnd(record checkpoint.Record) message.Position {
 	return end
 }
 
+func isInsidePromise(record checkpoint.Record, position message.Position) bool {
+	return record.Position.Compare(position) < 0 && position.Compare(promisedEnd(record)) < 0
+}
+
 // startAt advances a leg that lags behind the route, because it is new or was removed for a while.
 // singleState is the state of the route's output, if it had only one until now.
 func (l *openLeg) startAt(ctx context.Context, start message.Position, previous, current checkpoint.Leg, singleState []byte) error {
@@ -317,7 +329,7 @@ func (l *openLeg) startAt(ctx context.Context, start message.Position, previous,
 		next.Position = start
 	}
 
-	if next.Position.Compare(start) < 0 {
+	if next.Position.Compare(start) < 0 && !isInsidePromise(next, start) {
 		next.Position, next.Intents, next.Generation = start, nil, l.claim.Generation
 		if _, isNumbered := start.Number(); !isNumbered {
 			next.Verdicts = nil // nothing would tell that the position has passed them

@@ -340,6 +340,7 @@ func (j *journal) settle(ctx context.Context, position string) error {
 	for len(j.pages) > 0 && j.pages[0].end <= position {
 		j.first, j.pages = j.pages[0].number+1, j.pages[1:]
 	}
+
 	j.mu.Unlock()
 
 	head.Durable, head.First = max(head.Durable, position), max(head.First, j.first)

@@ -104,6 +104,18 @@ func TestCheckpointSetKeepsTheChoicesOfASwitch(t *testing.T) {
 	})
 }
 
+// The run learns of the new position only when it commits the route's record, and promises a part before that.
+func TestAPositionMayBeSetIntoAPartThatIsAboutToBePromised(t *testing.T) {
+	plan := routePlan{groups: single(outputPlan{id: "a", kind: "parts"}, toTable("b"))}
+	runScript(t, plan, route.ExactlyOnce, func(s script) {
+		s.setFailure("a", isDown)
+		s.inputs[0].appendRecords(6)
+		synctest.Wait()
+		s.skipRecords()
+		s.during("a", isDown, nil)
+	})
+}
+
 func TestANewCaseWaitsForTheOutputThatIsBehind(t *testing.T) {
 	runScript(t, routePlan{groups: between(byNumber)}, route.ExactlyOnce, func(s script) {
 		added := toTable("c")
