@@ -197,7 +197,13 @@ func fromClickHouse(t *testing.T) source {
 
 func fromMongo(consume string) func(*testing.T) source {
 	return func(t *testing.T) source {
-		server := harness.Mongo(t)
+		var server *harness.MongoServer
+		if consume == "consumer" {
+			server = harness.StartStandaloneMongo(t) // on a busy machine, a replica set updates documents very slowly
+		} else {
+			server = harness.Mongo(t)
+		}
+
 		db := server.NewDatabase(t)
 		fleettest.Must(t, db.CreateCollection(t.Context(), "t"))
 		source := capturing(consume, fmt.Sprintf("mongodb: {url: %q, database: %s, collection: t, consume: %s}", server.URL(""), db.Name(), consume), func(ids []int) {

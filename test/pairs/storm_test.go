@@ -3,6 +3,7 @@ package pairs
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -241,18 +242,7 @@ func (s *storm) finish() {
 	}
 
 	// If records are lost, this runs out of time, and the count says how many.
-	settled := fleet.Eventually(s.t.Context(), patience, func() error {
-		if arrived := s.arrived(); arrived < s.fed {
-			return fmt.Errorf("%d of %d records have arrived", arrived, s.fed)
-		}
-
-		// A message that is still in its queue would be delivered again.
-		if s.source.unsettled != nil && s.source.unsettled() > 0 {
-			return errors.New("the queue is not empty")
-		}
-
-		return nil
-	})
+	settled := s.settle()
 
 	// The workers need the coordinator to hand over the route.
 	for _, name := range s.workers {
@@ -279,6 +269,32 @@ func (s *storm) finish() {
 	} else if settled != nil {
 		s.t.Fatal(settled)
 	}
+}
+
+// settle waits until all records have arrived, and none could be delivered again. It gives up only
+// if nothing moves, so that a slow server doesn't look like a loss.
+func (s *storm) settle() error {
+	last := math.MaxInt
+	for last > 0 {
+		err := fleet.Eventually(s.t.Context(), patience, func() error {
+			missing, unsettled := max(0, s.fed-s.arrived()), 0
+			if s.source.unsettled != nil {
+				unsettled = s.source.unsettled()
+			}
+
+			if missing+unsettled >= last {
+				return fmt.Errorf("%d records have not arrived, and %d are in the queue", missing, unsettled)
+			}
+
+			last = missing + unsettled
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+
+	return nil
 }
 
 // arrived returns how many different records the output has.
