@@ -56,6 +56,10 @@ func openMongoDB(ctx context.Context, rawURL string, opt Options) (Store, error)
 
 // Load implements Store.
 func (s *mongoStore) Load(ctx context.Context, keys []string) (map[string]Value, error) {
+	if len(keys) == 0 {
+		return map[string]Value{}, nil // the server refuses $in with null
+	}
+
 	cursor, err := s.values.Find(ctx, bson.D{{Key: "_id", Value: bson.D{{Key: "$in", Value: keys}}}})
 	if err != nil {
 		return nil, fmt.Errorf("load the state: %w", err)

@@ -77,6 +77,18 @@ func TestStore(t *testing.T) {
 	}
 }
 
+// A batch has no keys if none of its messages can be counted.
+func TestLoadOfNoKeysIsEmpty(t *testing.T) {
+	for kind, newURL := range stores(t) {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			if values, err := open(t, newURL(t)).Load(t.Context(), nil); err != nil || len(values) > 0 {
+				t.Fatalf("got %v, %v", values, err)
+			}
+		})
+	}
+}
+
 func TestValuesExpire(t *testing.T) {
 	for kind, newURL := range stores(t) {
 		t.Run(kind, func(t *testing.T) {
