@@ -166,7 +166,7 @@ func middlewareScenarios() (list []scenario) {
 
 	// A record that is read again may show a newer state, so only later records show theirs.
 	aggregate := func(store string) string {
-		return fmt.Sprintf(`{transform: {expression: "{note: note, totals: id > %d ? totals : null}"}}, `, firstRecords) +
+		return fmt.Sprintf(`{transform: {expression: "{id: id, note: note, totals: id > %d ? totals : null}"}}, `, firstRecords) +
 			`{aggregate: {store: "` + store + `", key: "${payload:kind}", into: totals, fields: {n: count, sum: sum(price), top: max(price), spread: stddev(price)}}}`
 	}
 
@@ -178,7 +178,17 @@ func middlewareScenarios() (list []scenario) {
 	}
 
 	const local = "sqlite://$DIR/state.db"
+	counting := fileOutput + ", middlewares: [" + aggregate(local) + "]"
 	return append(list,
+		uncommittedEnd("aggregate-on-output", "", counting),
+		scenario{
+			name: "aggregate-on-leg", route: routeText("", "fanout: [{"+counting+"}, {"+sqliteOutput+"}]"), sqlBefore: sqliteOrders,
+			hook: "tx.committed@2", stores: []string{aPosition, "mqb_aggregate_"}, copies: 2,
+		},
+		scenario{
+			name: "aggregate-before-switch", sqlBefore: sqliteOrders, hook: "tx.committed@2", stores: []string{aPosition, "mqb_aggregate_"},
+			route: routeText(aggregate(local), `switch: {when: [{if: 'id % 2 == 1', to: {`+sqliteOutput+`}}], default: {`+fileOutput+`}}`),
+		},
 		uncommittedEnd("deduplication-redis", deduplication("$REDIS"), fileOutput),
 		scenario{
 			name: "deduplication-output", route: routeText(deduplication("output"), sqliteOutput), sqlBefore: sqliteOrders,
@@ -225,6 +235,14 @@ func legScenarios() (list []scenario) {
 					`switch: {when: [{if: 'side == "left-odd" || side == "right-even"', to: `+table+`}], default: `+file+`}`, rarely),
 			},
 		)
+	}
+
+	// A record has a hash of each condition, which includes whether the condition varies.
+	for _, condition := range [][2]string{{"text", `note != "now()"`}, {"date", `year(day) == 2026`}} {
+		list = append(list, scenario{
+			name: "switch-on-" + condition[0], sqlBefore: sqliteOrders, hook: "tx.committed@2", stores: []string{aPosition, `"conditions":\[`},
+			route: routeText("", `switch: {when: [{if: 'kind == "odd" && `+condition[1]+`', to: {`+sqliteOutput+`}}], default: {`+fileOutput+`}}`, rarely),
+		})
 	}
 
 	return list

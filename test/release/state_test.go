@@ -23,6 +23,8 @@ const stateRoot = "/tmp/mqb-release"
 // The input has firstRecords when the release is killed, and allRecords afterwards.
 const firstRecords, allRecords = 30, 60
 
+const fixtureSuffix = ".tar.gz"
+
 // The parts of a fixture.
 const (
 	filesPrefix    = "files/"   // the directory of the scenario after the kill
@@ -43,17 +45,41 @@ func TestStateOfTheReleaseContinuesToTheEnd(t *testing.T) {
 		return
 	}
 
+	// An older release lacks the scenarios of later features.
+	isRecorded := map[string]bool{}
 	for _, release := range releases(t) {
+		paths, err := filepath.Glob(filepath.Join(release, "state", "*"+fixtureSuffix))
+		must(t, err)
+		for _, path := range paths {
+			isRecorded[fixtureName(path)] = true
+		}
+
 		t.Run(filepath.Base(release), func(t *testing.T) {
-			for _, s := range scenarios() {
-				t.Run(s.name, func(t *testing.T) {
-					t.Parallel()
-					recorded := readFixture(t, filepath.Join(release, "state", s.name+".tar.gz"))
-					compareResults(t, newSite(t, s, addresses).continueFrom(recorded), recorded.below(resultsPrefix))
-				})
+			for _, path := range paths {
+				t.Run(fixtureName(path), func(t *testing.T) { testFixture(t, path, addresses) })
 			}
 		})
 	}
+
+	for _, s := range scenarios() {
+		if !isRecorded[s.name] {
+			t.Errorf("no release has the scenario %s (record it with test/release/record.sh)", s.name)
+		}
+	}
+}
+
+func fixtureName(path string) string { return strings.TrimSuffix(filepath.Base(path), fixtureSuffix) }
+
+func testFixture(t *testing.T, path string, addresses *forwarder) {
+	t.Parallel()
+	all := scenarios()
+	i := slices.IndexFunc(all, func(s scenario) bool { return s.name == fixtureName(path) })
+	if i < 0 {
+		t.Fatalf("%s has no scenario", path)
+	}
+
+	recorded := readFixture(t, path)
+	compareResults(t, newSite(t, all[i], addresses).continueFrom(recorded), recorded.below(resultsPrefix))
 }
 
 // recordScenario kills the release and saves its state. Then the same release continues from
@@ -67,7 +93,7 @@ func recordScenario(t *testing.T, s scenario, addresses *forwarder) {
 
 	t.Run("continue", func(t *testing.T) {
 		recorded.add(resultsPrefix, newSite(t, s, addresses).continueFrom(recorded))
-		recorded.write(t, filepath.Join(*recordInto, "state", s.name+".tar.gz"))
+		recorded.write(t, filepath.Join(*recordInto, "state", s.name+fixtureSuffix))
 	})
 }
 
@@ -268,7 +294,7 @@ func (s *site) addInput(first, last int) {
 	var text strings.Builder
 	for id := first; id <= last; id++ {
 		key, kind := id%distinctKeys, []string{"even", "odd"}[id%2]
-		payload := fmt.Sprintf(`{"id":%d,"key":%d,"kind":%q,"price":%d.50,"note":"note-%d. \"é\"","to":{"city":"Graz"}}`, id, key, kind, id, id)
+		payload := fmt.Sprintf(`{"id":%d,"key":%d,"kind":%q,"price":%d.50,"note":"note-%d. \"é\"","day":"2026-01-31","to":{"city":"Graz"}}`, id, key, kind, id, id)
 		switch s.input {
 		case "in.db":
 			fmt.Fprintf(&text, "INSERT INTO source (id, payload) VALUES (%d, '%s');", id, payload)
