@@ -46,6 +46,8 @@ type Site struct {
 	DeadLetters *route.Endpoint
 	// OnError is what happens to a record that a middleware refuses.
 	OnError route.OnError
+	// IsNested is set for an input that another input reads, see NewSource.
+	IsNested bool
 	// Replays is set for a middleware if its input reads records again at the same positions.
 	Replays bool
 	Env     Env
@@ -64,7 +66,7 @@ func (s Site) NewSink(e route.Endpoint) (Sink, error) {
 func (s Site) NewSource(e route.Endpoint) (Source, error) {
 	spec := *s.Spec
 	spec.Input = e
-	return s.registry.Source(&spec, s.Env)
+	return s.registry.newSource(Site{Spec: &spec, Env: s.Env, IsNested: true})
 }
 
 // Middleware changes batches in place. Each partition run has its own instance, which is used by one
@@ -250,12 +252,18 @@ func (r *Registry) MiddlewareNames() []string { return slices.Sorted(maps.Keys(r
 
 // Source builds the source of a route.
 func (r *Registry) Source(spec *route.Spec, env Env) (Source, error) {
+	return r.newSource(Site{Spec: spec, Env: env})
+}
+
+func (r *Registry) newSource(site Site) (Source, error) {
+	spec := site.Spec
 	t, ok := r.endpoints[spec.Input.Type]
 	if !ok || t.NewSource == nil {
 		return nil, Permanent(fmt.Errorf("route %s: %q cannot be an input", spec.Name, spec.Input.Type), "")
 	}
 
-	return t.NewSource(spec.Input.Config, Site{Spec: spec, Env: env, registry: r})
+	site.registry = r
+	return t.NewSource(spec.Input.Config, site)
 }
 
 // Sink builds the sink of one output of a route.

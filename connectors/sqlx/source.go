@@ -71,6 +71,10 @@ type source struct {
 
 func newSource(config any, site connectors.Site) (connectors.Source, error) {
 	s := &source{cfg: config.(*Config), spec: site.Spec, node: site.Env.Node, isInteger: new(atomic.Bool)}
+	if site.Spec.SharedStorage && !site.IsNested { // a sequence has the node in the name of its stored position
+		s.node = ""
+	}
+
 	fail := func(err error) (connectors.Source, error) {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", site.Spec.Name, err), "")
 	}
@@ -122,7 +126,7 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 // Partitions returns one partition: the column has one order.
 func (s *source) Partitions(context.Context) ([]connectors.Partition, error) {
 	partition := connectors.Partition{ID: s.cfg.Table, PartSource: s.cfg.Table}
-	if s.cfg.dialect() == dialectSQLite && !s.spec.SharedStorage {
+	if s.cfg.dialect() == dialectSQLite {
 		partition.Node = s.node
 	}
 

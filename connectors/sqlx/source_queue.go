@@ -41,7 +41,7 @@ type queueSource struct {
 // Partitions implements connectors.Source.
 func (s *queueSource) Partitions(context.Context) ([]connectors.Partition, error) {
 	partitions := delivery.Partitions(s.spec, s.cfg.Table)
-	if s.cfg.dialect() == dialectSQLite && !s.spec.SharedStorage {
+	if s.cfg.dialect() == dialectSQLite {
 		for i := range partitions {
 			partitions[i].Node = s.node
 		}

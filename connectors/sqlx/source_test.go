@@ -364,6 +364,25 @@ func TestAnyNodeMayReadSQLiteOnSharedStorage(t *testing.T) {
 	}
 }
 
+func TestASequenceWithSQLiteKeepsTheNameOfItsPartition(t *testing.T) {
+	t.Parallel()
+	const table = `{sqlx: {url: "sqlite:///shared/t.db", table: t, cursor_column: id}}`
+	spec, err := route.DecodeRoute("orders", "input: {sequence: {endpoints: ["+table+", {static: x}]}}\nshared_storage: true\n", builtin.Registry())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	source, err := builtin.Registry().Source(spec, connectors.Env{Node: "n1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	t.Cleanup(func() { _ = source.Close() })
+	if partitions, err := source.Partitions(t.Context()); err != nil || len(partitions) != 1 || partitions[0].ID != "n1/sequence" {
+		t.Errorf("%+v, %v", partitions, err)
+	}
+}
+
 func TestSelectQueryReplacesTheTable(t *testing.T) {
 	url := harness.Postgres(t).NewDatabase(t)
 	harness.PostgresExec(t, url, "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT i, i * i FROM generate_series(1, 9) i")

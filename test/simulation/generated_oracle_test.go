@@ -244,8 +244,13 @@ func (g *generated) refusersOf(e *expectation) (refusers []string) {
 	return refusers
 }
 
-// mayPassTwice reports whether explain has a condition for the messages that the history broke.
+// mayPassTwice reports whether deduplication may let two of the messages pass: explain has a condition
+// that the history broke, or the operator has skipped one that an output had written.
 func (g *generated) mayPassTwice(e *expectation) bool {
+	if len(e.messages) > 1 && slices.ContainsFunc(e.messages, func(m messageID) bool { return g.oracle.skipped[messageID{P: m.P, N: m.N}] }) {
+		return true
+	}
+
 	isShared := slices.ContainsFunc(e.messages, func(m messageID) bool { return m.P != e.messages[0].P })
 	return isShared && (g.plan.isFanout || g.oracle.wasReshaped || g.plan.groups[0].switchBy != "" || g.first.isQueue) || len(e.messages) > 1 && g.oracle.wasRestarted
 }
