@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -89,4 +91,24 @@ func TestLargeResultsAreReadAgainFromSeveralPages(t *testing.T) {
 	if err := p.open(t, 0).Process(t.Context(), again); err != nil || payloads(again) != payloads(first) {
 		t.Errorf("the results differ: %v", err)
 	}
+}
+
+func TestTheMessagesOfARecordCountAlthoughOneOfThemStopsTheRoute(t *testing.T) {
+	t.Parallel()
+	p := &partition{stage: stageOf(t, `aggregate: {store: "sled://`+t.TempDir()+`", key: "${payload:k}", into: s, fields: {n: count}, on_error: fail}`, "stop"), id: "p"}
+	record := func(payloads ...string) *message.Batch {
+		b := records(0)
+		for part, payload := range payloads {
+			b.Append([]byte(payload), 0, 1)
+			b.AddText(route.PartKey, fmt.Sprint(part))
+		}
+
+		return b
+	}
+
+	if err := p.open(t, 0).Process(t.Context(), record(`{"k":1}`, `{}`, `{"k":1}`)); err == nil {
+		t.Fatal("no message was refused")
+	}
+
+	pass(t, p.open(t, 0), records(1, `{"k":1}`), counted(3))
 }

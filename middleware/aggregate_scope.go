@@ -64,8 +64,8 @@ func claimScope(ctx context.Context, store state.Store, field string, own route.
 // find returns the entry of an output, which it adds if there is none.
 func (l *scopeList) find(own route.StateScope, isShared bool) *outputScope {
 	for _, matches := range []func(outputScope) bool{
-		func(o outputScope) bool { return o.Target == own.Target },
 		func(o outputScope) bool { return o.Name == own.Name && own.Name != "" },
+		func(o outputScope) bool { return o.Target == own.Target },
 		func(o outputScope) bool { return o.Suffix == "" && !isShared },
 	} {
 		if at := slices.IndexFunc(l.Outputs, matches); at >= 0 {

@@ -236,11 +236,11 @@ func (m *aggregate) foldAll(ctx context.Context, b *message.Batch) (results [][]
 		return nil, nil, fmt.Errorf("aggregate: %w", err)
 	}
 
-	for i := range b.Len() {
+	// If the route stops, the later records are read again. A record counts with all of its messages.
+	stops := false
+	for i := 0; i < b.Len() && (!stops || b.Msg(i).Ordinal == b.Msg(i-1).Ordinal); i++ {
 		accepted := m.foldMessage(b, i, keys[i], states, results[i])
-		if !accepted && m.config.OnError == "fail" && m.onError == route.OnErrorStop {
-			break // the messages after it are read again
-		}
+		stops = stops || !accepted && m.config.OnError == "fail" && m.onError == route.OnErrorStop
 	}
 
 	return results, states, nil

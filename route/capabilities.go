@@ -96,8 +96,8 @@ type SinkCapabilities struct {
 	// System is the system that a transaction covers, "" if there is none. A dlq in the
 	// same system uses the transactions of the output.
 	System string
-	// Rows names the table that it writes, as "database/table". It ends after the slash if the table is
-	// unknown, and is "" for other systems. Updates: a write may change or delete rows of earlier
+	// Rows names the table that it writes, as "database/table/schema". It ends with the slash if the
+	// schema isn't given, and is "" if there is no known table. Updates: a write may change or delete rows of earlier
 	// messages. Outputs of one route that share such a table write in the order of the input.
 	Rows    string
 	Updates bool

@@ -359,7 +359,7 @@ func (j *legJudge) checkSkipping(types Types) {
 	}
 
 	if j.output.IsOrdered(j.spec, types) {
-		j.addReason("Do the changes of a row keep their order?", "yes", "the outputs that share its table take turns, with a commit each time")
+		j.checkOrder()
 	}
 
 	// A restart frees the keys after the slowest leg, and another partition may take them.
@@ -375,6 +375,18 @@ func (j *legJudge) checkSkipping(types Types) {
 			j.limitGuarantee(AtLeastOnce, m.Type+" beside each single output")
 		}
 	}
+}
+
+// checkOrder judges a leg that changes the same table as another one. They take turns between records.
+func (j *legJudge) checkOrder() {
+	const question = "Do the changes of a row keep their order?"
+	if at := slices.IndexFunc(j.stages, func(s stage) bool { return s.Shape == ShapeSplit }); at >= 0 {
+		j.addReason(question, "no", "the messages that "+j.stages[at].name+" makes of one record may overtake each other")
+		j.limitGuarantee(AtLeastOnce, "a single output for the table, or "+j.stages[at].name+" in an earlier route")
+		return
+	}
+
+	j.addReason(question, "yes", "the outputs that share its table take turns, with a commit each time")
 }
 
 // checkPosition checks whether reading resumes where it stopped.

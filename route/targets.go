@@ -47,7 +47,7 @@ func (l OutputLeg) IsOrdered(spec *Spec, types Types) bool {
 	})
 }
 
-// includesRows compares two values of SinkCapabilities.Rows. An unknown table may be any of its database.
+// includesRows compares two values of SinkCapabilities.Rows. A table without a schema may be in any.
 func includesRows(rows, other string) bool {
 	return rows == other || strings.HasSuffix(rows, "/") && strings.HasPrefix(other, rows)
 }

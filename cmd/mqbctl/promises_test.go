@@ -79,6 +79,24 @@ func TestEachOutputKeepsItsOwnAggregateWhenOthersComeAndGo(t *testing.T) {
 	c.wantFile("b", numbered(1, 7))
 }
 
+func TestNamedOutputsOfOneTableKeepTheirAggregatesInAnotherOrder(t *testing.T) {
+	c := newComposedRoute(t)
+	when := func(name, condition string) string {
+		return "{if: " + condition + ", to: {name: " + name + ", " + toColumns("a") + `, middlewares: [{aggregate: {store: "sqlite://DIR/state.db", key: all, into: seen, fields: {count: count}}}]}}`
+	}
+
+	c.exec("CREATE TABLE a (n INTEGER, seen TEXT)")
+	c.run(5, "switch: {when: ["+when("small", "n < 1")+", "+when("big", "n >= 1")+"]}")
+	c.run(1, "switch: {when: ["+when("big", "n >= 1")+", "+when("small", "n < 1")+"]}")
+	c.wantValue("SELECT seen ->> 'count' FROM a WHERE n = 5", "5")
+}
+
+func TestTheMessagesOfOneRecordAreNotPromisedAnOrderAcrossOutputs(t *testing.T) {
+	c := newComposedRoute(t)
+	c.input, c.setting = c.input+", middlewares: [unpack: {}]", "required_delivery: exactly-once"
+	c.wantError(0, "switch: {when: [{if: n > 0, to: {"+toTable("a", ", columns: auto, key: n")+"}}], default: {"+toTable("a", "")+"}}", "a single output for the table")
+}
+
 // The first release kept the states of all outputs under the keys that an aggregate of the input has.
 func TestOutputsThatSharedAnAggregateContinueFromIt(t *testing.T) {
 	c := newComposedRoute(t)

@@ -5,36 +5,48 @@ import (
 	"strings"
 )
 
-// sharedTable returns route.SinkCapabilities.Rows and Updates. It leaves out the user and the schema, and
-// ignores case, because outputs that spell them differently may still share a table.
+// sharedTable returns route.SinkCapabilities.Rows and Updates. It leaves out the user and ignores case,
+// because outputs that differ in these may still share a table.
 func (c *Config) sharedTable() (rows string, updates bool) {
-	database := c.systemName()
-	if database == "" {
+	database, table, updates := c.systemName(), c.Table, c.Key != nil
+	if c.InsertQuery != "" {
+		table, updates = changedTable(splitWords(c.InsertQuery, c.dialect()))
+	}
+
+	if database == "" || table == "" {
 		return "", false
 	}
 
-	database = database[strings.LastIndex(database, "@")+1:]
-	if c.InsertQuery == "" {
-		return database + "/" + bareName(c.Table), c.Key != nil
+	table = strings.ToLower(strings.NewReplacer(`"`, "", "`", "", "[", "", "]", "").Replace(table))
+	schema, name, hasSchema := strings.Cut(table, ".")
+	if !hasSchema {
+		schema, name = "", table
 	}
 
-	words := splitWords(c.InsertQuery, c.dialect())
+	return database[strings.LastIndex(database, "@")+1:] + "/" + name + "/" + schema, updates
+}
+
+// changedTable returns the first table that a statement changes, or "" if it names none, like a call of a procedure.
+func changedTable(words []word) (table string, updates bool) {
 	isOneOf := func(names ...string) func(word) bool {
 		return func(w word) bool { return slices.Contains(names, strings.ToUpper(w.text)) }
 	}
-	if len(words) < 3 || !isOneOf("INSERT", "REPLACE", "MERGE", "DELETE", "UPDATE")(words[0]) {
-		return database + "/", true // for example a procedure
+
+	verb := slices.IndexFunc(words, isOneOf("INSERT", "REPLACE", "MERGE", "DELETE", "UPDATE"))
+	if verb < 0 {
+		return "", false
 	}
 
-	updates = slices.ContainsFunc(words, isOneOf("REPLACE", "MERGE", "DELETE", "UPDATE", "CONFLICT", "IGNORE"))
-	name := words[slices.IndexFunc(words, isOneOf("INTO", "FROM", "UPDATE"))+1:]
-	if len(name) == 0 || len(name) == len(words) || isOneOf("ONLY", "OR", "IGNORE", "LOW_PRIORITY")(name[0]) {
-		return database + "/", updates
+	name := words[verb+1:]
+	for len(name) > 0 && isOneOf("INTO", "FROM", "ONLY", "OR", "REPLACE", "IGNORE", "ABORT", "FAIL", "ROLLBACK", "LOW_PRIORITY", "QUICK")(name[0]) {
+		name = name[1:]
 	}
 
-	return database + "/" + bareName(name[tableWords(name)-1].text), updates
-}
+	for _, w := range name[:min(len(name), tableWords(name))] {
+		table += w.text
+	}
 
-func bareName(table string) string {
-	return strings.ToLower(strings.Trim(table[strings.LastIndex(table, ".")+1:], "\"`[] "))
+	// REPLACE after the table is a function.
+	replaces := slices.ContainsFunc(words[verb:len(words)-len(name)], isOneOf("REPLACE", "IGNORE"))
+	return table, replaces || slices.ContainsFunc(words, isOneOf("MERGE", "DELETE", "UPDATE", "CONFLICT"))
 }
