@@ -330,7 +330,8 @@ func (c *groupCheck) checkMessage(e *expectation) {
 
 	refusers := c.refusersOf(e)
 	hasRelapsed := slices.ContainsFunc(e.messages, func(m messageID) bool { return c.outside.relapsed[m] }) && (c.oracle.wasReshaped || c.plan.isFanout || c.group.switchBy != "" || c.first.isPacked)
-	isOwnLetter := len(c.letters.of(e)) > 0 && !slices.ContainsFunc(refusers, func(by string) bool { return !c.isOnWay(by) })
+	// A duplicate of a dead letter may pass if the run ends before the letter's record is committed.
+	isOwnLetter := len(c.letters[rows[0].messageID]) > 0 && !slices.ContainsFunc(refusers, func(by string) bool { return !c.isOnWay(by) })
 	if isOwnLetter && isOnce && !hasRelapsed && !c.first.isQueue && !c.oracle.gotCase[c.group.id] {
 		c.w.failf("%v is in %s and in the dlq; it was refused by %v", e.messages, rows[0].output, refusers)
 	}
