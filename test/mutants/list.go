@@ -235,5 +235,5 @@ var mutants = []mutant{
 		"test/release", "TestGoAPI"},
 	{"release: message ids stay", "message/identity.go",
 		`xxh3.Hash128(id.AppendRecord(buf[:0], number))`, `xxh3.Hash128(id.AppendRecord(buf[:1], number))`,
-		"test/release", "TestStateOfTheReleaseContinuesToTheEnd/ec8e20a/node-raft"},
+		"test/release", "TestStateOfTheReleaseContinuesToTheEnd/ec8e20a/transaction-sqlite"},
 }
