@@ -186,12 +186,19 @@ func TestATunedOutputWithoutANameKeepsItsInbox(t *testing.T) {
 
 func TestATableKeepsItsInboxWhenOtherOutputsComeAndGo(t *testing.T) {
 	runScript(t, routePlan{isQueue: true, groups: single(toTable("a"))}, route.ExactlyOnce, func(s script) {
-		for _, id := range []string{"b", "c"} {
-			s.change(func(plan *routePlan) { plan.groups, plan.isFanout = single(toTable("a"), toTable(id)), true })
-			s.during(id, isBroken, func() {
-				s.change(func(plan *routePlan) { plan.groups, plan.isFanout = plan.groups[:1], false })
-			})
+		become := func(outputs ...outputPlan) {
+			s.change(func(plan *routePlan) { plan.groups, plan.isFanout = single(outputs...), len(outputs) > 1 })
+			<-time.After(5 * time.Second)
 		}
+
+		// The messages that a has written stay unacknowledged through both changes.
+		become(toTable("a"), toTable("b"))
+		s.during("b", isBroken, func() {
+			s.setFailure(inputID, isDown)
+			become(toTable("a"))
+			become(toTable("a"), toTable("c"))
+			s.setFailure(inputID, "")
+		})
 	})
 }
 
