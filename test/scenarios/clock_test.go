@@ -75,7 +75,7 @@ var told = map[string]string{
 	"cluster/events":                 "when something happened, for people",
 	"lease/owners.go":                "a partition's history, for people",
 	"lease/raft/mux.go":              "a deadline that has passed, whatever the clock says",
-	"middleware/aggregate.go":        "the time of messages that have none",
+	"middleware/aggregate_stage.go":  "the time of messages that have none",
 	"lease/leasetest":                "a suite",
 	"checkpoint/storetest":           "a suite",
 }

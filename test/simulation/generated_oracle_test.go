@@ -332,7 +332,9 @@ func (c *groupCheck) checkMessage(e *expectation) {
 	hasRelapsed := slices.ContainsFunc(e.messages, func(m messageID) bool { return c.outside.relapsed[m] }) && (c.oracle.wasReshaped || c.plan.isFanout || c.group.switchBy != "" || c.first.isPacked)
 	// A duplicate of a dead letter may pass if the run ends before the letter's record is committed.
 	isOwnLetter := len(c.letters[rows[0].messageID]) > 0 && !slices.ContainsFunc(refusers, func(by string) bool { return !c.isOnWay(by) })
-	if isOwnLetter && isOnce && !hasRelapsed && !c.first.isQueue && !c.oracle.gotCase[c.group.id] {
+	// A switch that moves into or out of a fanout loses its verdicts. explain has the condition for that.
+	lostVerdict := c.oracle.wasReshaped && slices.Contains(refusers, c.group.id)
+	if isOwnLetter && isOnce && !hasRelapsed && !lostVerdict && !c.first.isQueue && !c.oracle.gotCase[c.group.id] {
 		c.w.failf("%v is in %s and in the dlq; it was refused by %v", e.messages, rows[0].output, refusers)
 	}
 }
