@@ -115,7 +115,7 @@ func checkPartsFinished(record checkpoint.Record) error {
 		return nil
 	}
 
-	return &behindError{record.Intents[0].Generation, promisedEnd(record),
+	return &behindError{record.Intents[0].Generation, record.PromisedEnd(),
 		connectors.Permanent(fmt.Errorf("the previous output has not finished part %s", record.Intents[0].Name), "run the previous version of the route first")}
 }
 
@@ -159,14 +159,14 @@ func (c *legChange) check(generation uint64) error {
 	}
 
 	for _, record := range c.records {
-		until = laterPosition(until, promisedEnd(record))
+		until = laterPosition(until, record.PromisedEnd())
 	}
 
 	return &behindError{generation, until, first}
 }
 
 func (c *legChange) isAhead(i int) bool {
-	return !c.legs[i].rereads && promisedEnd(c.legs[i].claim.Record).Compare(c.start) > 0
+	return !c.legs[i].rereads && c.legs[i].claim.Record.PromisedEnd().Compare(c.start) > 0
 }
 
 // checkConditions refuses new conditions for a leg that is ahead. It would skip the records that it
@@ -207,7 +207,7 @@ func containsAll(conditions, wanted []string) bool {
 // one is ahead, its records would be written twice.
 func (c *legChange) checkReplacing(i int) error {
 	for _, old := range c.removed {
-		if c.previous[i].Record == "" && c.legs[i].mayReplace(old) && promisedEnd(c.records[old.Record]).Compare(c.start) > 0 {
+		if c.previous[i].Record == "" && c.legs[i].mayReplace(old) && c.records[old.Record].PromisedEnd().Compare(c.start) > 0 {
 			return connectors.Permanent(errors.New("it replaces an output that is ahead of another one, so it might write records twice"),
 				"set name: "+c.legs[i].Endpoint.Type+"-"+old.Endpoint+" to resume after that output, or another name to start with the slowest one")
 		}

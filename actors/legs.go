@@ -294,18 +294,8 @@ func laterPosition(a, b message.Position) message.Position {
 	return a
 }
 
-// promisedEnd returns the position of a record after the parts that it has promised.
-func promisedEnd(record checkpoint.Record) message.Position {
-	end := record.Position
-	for _, intent := range record.Intents {
-		end = laterPosition(end, intent.End)
-	}
-
-	return end
-}
-
 func isInsidePromise(record checkpoint.Record, position message.Position) bool {
-	return record.Position.Compare(position) < 0 && position.Compare(promisedEnd(record)) < 0
+	return record.Position.Compare(position) < 0 && position.Compare(record.PromisedEnd()) < 0
 }
 
 // startAt advances a leg that lags behind the route, because it is new or was removed for a while.

@@ -150,6 +150,18 @@ type Record struct {
 	Lettered map[string]*Verdicts `json:"lettered,omitempty"`
 }
 
+// PromisedEnd returns the position after the parts that the record has promised.
+func (r Record) PromisedEnd() message.Position {
+	end := r.Position
+	for _, intent := range r.Intents {
+		if intent.End.Compare(end) > 0 {
+			end = intent.End
+		}
+	}
+
+	return end
+}
+
 // Leg maps an output to its checkpoint record. The output keeps that record if its name or its endpoint changes.
 type Leg struct {
 	Name string `json:"name"`

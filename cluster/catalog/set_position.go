@@ -120,7 +120,7 @@ func (c *Catalog) checkLegPositions(ctx context.Context, entry Entry, partition 
 
 		record := records[leg.Record] // zero if its store is down
 		positions = append(positions, record.Position)
-		if end := promisedEnd(record); record.Position.Compare(at) < 0 && at.Compare(end) < 0 {
+		if end := record.PromisedEnd(); record.Position.Compare(at) < 0 && at.Compare(end) < 0 {
 			return refuseBefore(entry, "output "+leg.Name+" has promised a part", end)
 		}
 	}
@@ -132,18 +132,6 @@ func (c *Catalog) checkLegPositions(ctx context.Context, entry Entry, partition 
 	}
 
 	return nil
-}
-
-// promisedEnd returns the position of a record after the parts that it has promised.
-func promisedEnd(record checkpoint.Record) message.Position {
-	end := record.Position
-	for _, in := range record.Intents {
-		if in.End.Compare(end) > 0 {
-			end = in.End
-		}
-	}
-
-	return end
 }
 
 func refuseBefore(entry Entry, reason string, first message.Position) error {
@@ -161,7 +149,7 @@ func checkPosition(entry Entry, def definition, old checkpoint.Record, at messag
 		return nil
 	}
 
-	if last := promisedEnd(old); at.Compare(last) < 0 {
+	if last := old.PromisedEnd(); at.Compare(last) < 0 {
 		return refuseBefore(entry, def.Spec.Output.Type+" detects repeated records by the series of the whole route", last)
 	}
 
