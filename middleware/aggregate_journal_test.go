@@ -73,7 +73,7 @@ func TestTwoRunsOfAPartitionAgreeOnTheResults(t *testing.T) {
 	pass(t, successor, records(0, `{"k":1}`, `{"k":1}`), counted(1)+" "+counted(3))
 
 	if err := frozen.Process(t.Context(), records(1, `{"k":1}`, `{"k":1}`)); !errors.Is(err, connectors.ErrSuspect) {
-		t.Errorf("the older run goes on: %v", err)
+		t.Errorf("the older run continues: %v", err)
 	}
 }
 
