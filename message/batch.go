@@ -64,6 +64,8 @@ type Batch struct {
 
 	msgs  []Message
 	pairs []metaPair
+	rows  rowSet
+	edits *editCheck // nil until a row is edited
 
 	// framed means that the arena contains all payloads in order, each followed by
 	// '\n'. Then a line sink can write any part of the batch with one copy.
@@ -131,8 +133,10 @@ func (b *Batch) SetKey(key []byte) {
 	b.framed = false
 }
 
-// SetPayload replaces the payload of message i, copying it into the arena.
+// SetPayload replaces the payload of message i, copying it into the arena. A row keeps the columns whose
+// values stay the same.
 func (b *Batch) SetPayload(i int, payload []byte) {
+	b.describeEdit(i, b.Payload(i), payload)
 	off := len(b.Arena)
 	b.Arena = append(b.Arena, payload...)
 	b.msgs[i].payloadOff, b.msgs[i].payloadLen = uint32(off), uint32(len(payload))
@@ -206,11 +210,19 @@ func (b *Batch) MetaAt(i, j int) (key, value []byte) {
 
 // Keep removes the messages for which keep returns false and counts them as filtered.
 func (b *Batch) Keep(keep func(i int) bool) {
+	hasEntries := len(b.rows.entries) > 0
+	if hasEntries {
+		b.rows.extend(len(b.msgs))
+	}
+
 	out := 0
 	for i := range b.msgs {
 		if keep(i) {
 			if out != i {
 				b.msgs[out] = b.msgs[i]
+				if hasEntries {
+					b.rows.entries[out] = b.rows.entries[i]
+				}
 			}
 
 			out++
@@ -219,7 +231,7 @@ func (b *Batch) Keep(keep func(i int) bool) {
 
 	if out != len(b.msgs) {
 		b.Filtered += len(b.msgs) - out
-		b.msgs = b.msgs[:out]
+		b.Truncate(out)
 		b.framed = false
 	}
 }
@@ -267,8 +279,8 @@ func (b *Batch) Limited(position Position) Position {
 	return position
 }
 
-// Bytes returns the used size of the arena.
-func (b *Batch) Bytes() int { return len(b.Arena) }
+// Bytes returns the used size of the arena, and of the old values of rows.
+func (b *Batch) Bytes() int { return len(b.Arena) + len(b.rows.notes) }
 
 // Release returns the batch's memory. The batch must not be used afterwards.
 func (b *Batch) Release() {
@@ -292,17 +304,22 @@ func (b *Batch) Exchange(other *Batch) {
 	b.Arena, other.Arena = other.Arena, b.Arena
 	b.msgs, other.msgs = other.msgs, b.msgs
 	b.pairs, other.pairs = other.pairs, b.pairs
+	b.rows, other.rows = other.rows, b.rows
 	b.framed, other.framed = false, false
 }
 
 // Truncate removes the messages from n on, without counting them.
-func (b *Batch) Truncate(n int) { b.msgs = b.msgs[:n] }
+func (b *Batch) Truncate(n int) {
+	b.msgs = b.msgs[:n]
+	b.rows.truncate(n)
+}
 
-// AppendFrom appends a copy of message i of other, with its key and metadata.
+// AppendFrom appends a copy of message i of other, with its key, its metadata and its description as a row.
 func (b *Batch) AppendFrom(other *Batch, i int) {
 	msg := other.Msg(i)
 	b.Append(other.Payload(i), msg.Ordinal, msg.Next)
 	b.SetKey(other.Key(i))
+	b.SetRow(len(b.msgs)-1, other.Row(i))
 	for j := range other.MetaLen(i) {
 		key, value := other.MetaAt(i, j)
 		b.AddMeta(string(key), value)
@@ -327,6 +344,7 @@ func (b *Batch) Join(other *Batch) {
 	positions := joinPositions(b, other)
 	framed := b.framed && other.framed && len(b.msgs) > 0 && b.endsArena()
 	b.Arena = append(b.Arena, other.Arena...)
+	b.rows.join(len(b.msgs), &other.rows)
 	pairs := uint32(len(b.pairs))
 	for _, msg := range other.msgs {
 		msg.payloadOff += base
@@ -370,7 +388,8 @@ func (b *Batch) endsArena() bool {
 }
 
 func (b *Batch) reset() {
-	*b = Batch{Arena: b.Arena[:0], msgs: b.msgs[:0], pairs: b.pairs[:0], pool: b.pool}
+	*b = Batch{Arena: b.Arena[:0], msgs: b.msgs[:0], pairs: b.pairs[:0], rows: b.rows, edits: b.edits, pool: b.pool}
+	b.DescribeAll(nil)
 }
 
 // DropRows removes the messages with the given indexes, in ascending order, and counts
@@ -409,7 +428,7 @@ func (b *Batch) CutBefore(i int) (returned int) {
 	}
 
 	returned = len(b.msgs) - i
-	b.msgs = b.msgs[:i]
+	b.Truncate(i)
 	b.End = end
 	b.Read -= returned
 	b.framed = b.framed && i > 0

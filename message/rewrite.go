@@ -9,7 +9,23 @@ import "bytes"
 // Rewrite builds the new arena in spare and returns the old arena, to be used as spare
 // for the next batch. So no batch holds both the old and the new payloads. Keys and
 // metadata are copied. The batch is framed afterwards if no payload contains a newline.
+//
+// A row keeps the columns whose values stay the same.
 func (b *Batch) Rewrite(spare []byte, next func(dst []byte, i int) []byte) (old []byte) {
+	if !b.HasRows() {
+		return b.RewriteDescribed(spare, next)
+	}
+
+	return b.RewriteDescribed(spare, func(dst []byte, i int) []byte {
+		start := len(dst)
+		dst = next(dst, i)
+		b.describeEdit(i, b.Payload(i), dst[start:])
+		return dst
+	})
+}
+
+// RewriteDescribed is Rewrite for a middleware that knows where each column goes, and calls SetTable.
+func (b *Batch) RewriteDescribed(spare []byte, next func(dst []byte, i int) []byte) (old []byte) {
 	dst := spare[:0]
 	if dst == nil {
 		dst = make([]byte, 0, cap(b.Arena))

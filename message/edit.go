@@ -1,0 +1,77 @@
+package message
+
+import (
+	"bytes"
+
+	"github.com/mqbridge/mqb/internal/jsontext"
+)
+
+// editCheck finds the columns of a row that an edit has left as they were. Its memory is reused.
+type editCheck struct {
+	before, after [][]byte // the value of each column, nil if the payload lacks it
+	kept          []byte
+	name          []byte
+}
+
+// describeEdit removes the columns of message i whose value differs in its new payload. A computed
+// value need not have the type or the spelling of the one that it replaces.
+func (b *Batch) describeEdit(i int, before, after []byte) {
+	table := b.Row(i).Table
+	if table == nil || len(table.Columns) == 0 || bytes.Equal(before, after) {
+		return
+	}
+
+	if b.edits == nil {
+		b.edits = &editCheck{}
+	}
+
+	if left := b.edits.unchangedColumns(table, before, after); left != table {
+		b.SetTable(i, left)
+	}
+}
+
+// SetTable replaces the table of message i by a projection of it. The operation and the notes stay.
+func (b *Batch) SetTable(i int, table *Table) {
+	b.rows.extend(i + 1)
+	b.rows.entries[i].table = table
+}
+
+func (c *editCheck) unchangedColumns(table *Table, before, after []byte) *Table {
+	c.before, _ = c.findValues(c.before, table, before)
+	var isObject bool
+	c.after, isObject = c.findValues(c.after, table, after)
+
+	c.kept = c.kept[:0]
+	for i := range table.Columns {
+		isKept := byte(0)
+		if isObject && bytes.Equal(c.before[i], c.after[i]) {
+			isKept = 1
+		}
+
+		c.kept = append(c.kept, isKept)
+	}
+
+	return table.subset(c.kept)
+}
+
+// findValues returns the JSON text of each column. It returns false if the payload is not an object.
+func (c *editCheck) findValues(values [][]byte, table *Table, payload []byte) ([][]byte, bool) {
+	values = append(values[:0], make([][]byte, len(table.Columns))...)
+	if !jsontext.Valid(payload) {
+		return values, false
+	}
+
+	members, isObject := jsontext.NewMembers(payload)
+	for next := 0; members.Next(); {
+		c.name = jsontext.AppendUnescaped(c.name[:0], members.Name)
+		// Fields mostly have the order of the columns, so start after the last match.
+		for n := range table.Columns {
+			if at := (next + n) % len(table.Columns); table.Columns[at].Name == string(c.name) {
+				values[at], next = members.Value, at+1
+				break
+			}
+		}
+	}
+
+	return values, isObject
+}
