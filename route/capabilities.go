@@ -101,6 +101,8 @@ type SinkCapabilities struct {
 	// messages. Outputs of one route that share such a table write in the order of the input.
 	Rows    string
 	Updates bool
+	// Typed: it converts the fields of rows to the types of its columns (message.Table).
+	Typed bool
 	// Inbox: the sink's transactions can store the ids of messages, so that a source may
 	// deliver them again.
 	Inbox bool
