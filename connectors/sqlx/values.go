@@ -8,6 +8,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/mqbridge/mqb/message"
 )
 
 // values writes single values, as fields of COPY's text format or as parameters of a Bind
@@ -20,6 +22,35 @@ type values struct {
 	text   []byte // scratch: the inside a string
 	array  []byte // scratch: an array's literal
 	object []byte // scratch of the encoders
+}
+
+// fieldValue is a value of a payload on its way to a column.
+type fieldValue struct {
+	// raw is valid JSON. It is empty if the field is missing, which is NULL.
+	raw []byte
+	// from describes the field in the input's table. nil means plain JSON.
+	from *message.Column
+	// isJSONNull means that a null is the JSON value, and not SQL's NULL.
+	isJSONNull bool
+}
+
+// configure applies the settings of an output.
+func (e *values) configure(*Config) {}
+
+// appendField appends a value for a column: as a field of COPY's text format, as a parameter
+// or as a literal.
+func (e *values) appendField(dst []byte, v fieldValue, to *columnType) ([]byte, error) {
+	if len(v.raw) == 0 {
+		return e.appendNull(dst), nil
+	}
+
+	return e.appendJSON(dst, v.raw, *to)
+}
+
+// appendBinaryField appends a value in COPY's binary format. ok is false if the row has to be
+// sent as text.
+func (e *values) appendBinaryField(dst []byte, v fieldValue, to *columnType, c codec) (out []byte, ok bool, err error) {
+	return e.appendEncoded(dst, v.raw, c)
 }
 
 func (e *values) appendNull(dst []byte) []byte {
