@@ -33,7 +33,12 @@ func OpenKafka(opts KafkaOptions) (*KafkaBroker, func(), error) {
 
 // OpenPostgres starts a private PostgreSQL server.
 func OpenPostgres() (*PostgresServer, func(), error) {
-	s, err := startPostgres(nil)
+	bin := debianPostgres()
+	if bin == "" {
+		return nil, nil, errors.New("harness: PostgreSQL is not installed (Debian: postgresql)")
+	}
+
+	s, err := startPostgres(bin, nil)
 	if err != nil {
 		return nil, nil, fmt.Errorf("harness: %w", err)
 	}

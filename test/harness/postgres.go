@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,6 +22,7 @@ type PostgresServer struct {
 	// Port is the port on loopback.
 	Port int
 
+	bin       string // directory of its programs
 	dir       string
 	settings  []string
 	databases atomic.Int64
@@ -31,29 +31,10 @@ type PostgresServer struct {
 	proc *Process
 }
 
-// postgresProgram returns the path of a program of the newest installed PostgreSQL.
-func postgresProgram(name string) (string, error) {
-	paths, _ := filepath.Glob("/usr/lib/postgresql/*/bin/" + name)
-	if len(paths) == 0 {
-		return "", fmt.Errorf("no %s of PostgreSQL (Debian: postgresql)", name)
-	}
+// sharedPostgres has a *postgresOnce for each major version.
+var sharedPostgres sync.Map
 
-	version := func(path string) int {
-		n, _ := strconv.Atoi(strings.Split(path, "/")[4])
-		return n
-	}
-	return slices.MaxFunc(paths, func(a, b string) int { return version(a) - version(b) }), nil
-}
-
-// installPostgres installs PostgreSQL unless some version is installed.
-func installPostgres(t testing.TB) {
-	t.Helper()
-	if _, err := postgresProgram("postgres"); err != nil {
-		Install(t, "postgresql")
-	}
-}
-
-var sharedPostgres struct {
+type postgresOnce struct {
 	once   sync.Once
 	server *PostgresServer
 	err    error
@@ -64,11 +45,17 @@ var sharedPostgres struct {
 // StartPostgres. Main stops the shared server.
 func Postgres(t testing.TB) *PostgresServer {
 	t.Helper()
-	s := &sharedPostgres
+	return PostgresVersion(t, 0)
+}
+
+// PostgresVersion is Postgres for a major version: 12, 18, or 0 for that of Debian.
+func PostgresVersion(t testing.TB, major int) *PostgresServer {
+	t.Helper()
+	entry, _ := sharedPostgres.LoadOrStore(major, new(postgresOnce))
+	s := entry.(*postgresOnce)
 	s.once.Do(func() {
 		s.err = errors.New("the first test that needed it failed before the start")
-		installPostgres(t)
-		s.server, s.err = startPostgres(nil)
+		s.server, s.err = startPostgres(installPostgres(t, major), nil)
 		if s.err == nil {
 			atEnd(s.server.stopAndRemove)
 		}
@@ -84,8 +71,7 @@ func Postgres(t testing.TB) *PostgresServer {
 // Its settings, such as "wal_level=replica", replace those of the harness.
 func StartPostgres(t testing.TB, settings ...string) *PostgresServer {
 	t.Helper()
-	installPostgres(t)
-	s, err := startPostgres(settings)
+	s, err := startPostgres(installPostgres(t, 0), settings)
 	if err != nil {
 		t.Fatalf("harness: %v", err)
 	}
@@ -100,7 +86,7 @@ func StartPostgres(t testing.TB, settings ...string) *PostgresServer {
 	return s
 }
 
-func startPostgres(settings []string) (*PostgresServer, error) {
+func startPostgres(bin string, settings []string) (*PostgresServer, error) {
 	port, err := freePort()
 	if err != nil {
 		return nil, err
@@ -112,7 +98,7 @@ func startPostgres(settings []string) (*PostgresServer, error) {
 		return nil, err
 	}
 
-	s := &PostgresServer{Port: port, dir: dir, settings: settings}
+	s := &PostgresServer{Port: port, bin: bin, dir: dir, settings: settings}
 	if err := s.initialize(); err != nil {
 		_ = os.RemoveAll(dir)
 		return nil, err
@@ -131,13 +117,8 @@ func (s *PostgresServer) initialize() error {
 		return err
 	}
 
-	program, err := postgresProgram("initdb")
-	if err != nil {
-		return err
-	}
-
 	initdb, err := startProcess(context.Background(), Spec{
-		Name: "initdb", Path: program, User: "postgres", Dir: s.dir,
+		Name: "initdb", Path: filepath.Join(s.bin, "initdb"), User: "postgres", Dir: s.dir,
 		Args: []string{"-D", s.dataDir(), "-A", "trust", "-U", "postgres", "-E", "UTF8", "--locale=C.UTF-8"},
 	})
 	if err != nil {
@@ -165,13 +146,8 @@ func (s *PostgresServer) startServer() error {
 		args = append(args, "-c", v)
 	}
 
-	program, err := postgresProgram("postgres")
-	if err != nil {
-		return err
-	}
-
 	p, err := startProcess(context.Background(), Spec{
-		Name: "postgres", Path: program, Args: args, User: "postgres", Dir: s.dir,
+		Name: "postgres", Path: filepath.Join(s.bin, "postgres"), Args: args, User: "postgres", Dir: s.dir,
 		// A fast shutdown does not wait for sessions.
 		StopSignal: 2, // SIGINT
 		Ready: func(ctx context.Context) error {

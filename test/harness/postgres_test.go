@@ -27,3 +27,17 @@ func TestPostgresIsSharedWithDatabasesApart(t *testing.T) {
 		t.Fatal("one database")
 	}
 }
+
+func TestPostgresRolesHaveOnlyTheirRights(t *testing.T) {
+	url := PostgresVersion(t, 18).NewDatabase(t)
+	reader, writer := PostgresRole(t, url, PostgresReader), PostgresRole(t, url, PostgresWriter)
+	PostgresExec(t, url, "CREATE TABLE t (id serial, a int)")
+	PostgresExec(t, writer, "INSERT INTO t (a) VALUES (1)")
+	if got := PostgresValue[int](t, reader, "SELECT current_setting('server_version_num')::int / 10000 FROM t"); got != 18 {
+		t.Errorf("the version is %d", got)
+	}
+
+	if _, err := PostgresConnect(t, reader).Exec(t.Context(), "DELETE FROM t"); err == nil {
+		t.Error("the reader may delete")
+	}
+}
