@@ -9,6 +9,7 @@ import (
 	"sort"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -33,8 +34,9 @@ func Capabilities(consume string) route.SourceCapabilities {
 
 // Adder adds changes to the batches of one run.
 type Adder struct {
-	claim                              connectors.Claim
-	operation, schema, table, key, old string
+	claim                    connectors.Claim
+	operation, schema, table string
+	key, old, keyColumns     string
 }
 
 // NewAdder returns an adder. The names of its metadata begin with the prefix, such as
@@ -43,7 +45,7 @@ func NewAdder(claim connectors.Claim, prefix string) *Adder {
 	return &Adder{
 		claim:     claim,
 		operation: prefix + "operation", schema: prefix + "schema", table: prefix + "table",
-		key: prefix + "key", old: prefix + "old_key",
+		key: prefix + "key", old: prefix + "old_key", keyColumns: prefix + "key_columns",
 	}
 }
 
@@ -97,10 +99,56 @@ type Change struct {
 	Schema, Table []byte
 	// Key and OldKey are JSON arrays. OldKey is that of the previous row.
 	Key, OldKey []byte
+	// KeyColumns has the names of the values in Key. See NameKeyColumns.
+	KeyColumns []byte
+
+	// Description has the columns of the payload.
+	Description *message.Table
+	// JSONNulls are the columns whose null is the JSON value.
+	JSONNulls []int
 }
 
-// AddMetadata adds the metadata and the key of the last message.
+// NameKeyColumns returns the names of a key's columns as a JSON array. Behind a broker, an output
+// needs them to find the row of an old key. A key of one column needs none, so the result is nil.
+func NameKeyColumns(names []string) []byte {
+	if len(names) < 2 {
+		return nil
+	}
+
+	var array []byte
+	for _, name := range names {
+		array = jsontext.AppendString(append(array, ','), []byte(name))
+	}
+
+	array[0] = '['
+	return append(array, ']')
+}
+
+func (c *Change) op() message.Op {
+	switch c.Operation {
+	case "insert":
+		return message.OpInsert
+	case "update":
+		return message.OpUpdate
+	case "delete":
+		return message.OpDelete
+	case "truncate":
+		return message.OpTruncate
+	}
+
+	return message.OpRead
+}
+
+// AddMetadata adds the metadata, the key and the description of the last message. Further notes
+// on its columns may follow.
 func (a *Adder) AddMetadata(batch *message.Batch, change Change) {
+	if change.Description != nil {
+		batch.Describe(change.Description, change.op())
+		for _, column := range change.JSONNulls {
+			batch.NoteJSONNull(column)
+		}
+	}
+
 	if change.Operation != "" {
 		batch.AddText(a.operation, change.Operation)
 	}
@@ -113,8 +161,13 @@ func (a *Adder) AddMetadata(batch *message.Batch, change Change) {
 
 	batch.SetKey(change.Key)
 	batch.AddMeta(a.key, change.Key)
-	if len(change.OldKey) > 0 && !bytes.Equal(change.Key, change.OldKey) {
-		batch.AddMeta(a.old, change.OldKey)
+	if len(change.OldKey) == 0 || bytes.Equal(change.Key, change.OldKey) {
+		return
+	}
+
+	batch.AddMeta(a.old, change.OldKey)
+	if len(change.KeyColumns) > 0 {
+		batch.AddMeta(a.keyColumns, change.KeyColumns)
 	}
 }
 
