@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgproto3"
@@ -41,10 +43,15 @@ func (c *Config) ConnectText(ctx context.Context) (*pgx.Conn, error) {
 	return text.Connect(ctx)
 }
 
+// textFormats are the settings on which the text of values and names depends.
+var textFormats = map[string]string{
+	"datestyle": "ISO, MDY", "intervalstyle": "postgres", "timezone": "UTC", "extra_float_digits": "3", "bytea_output": "hex",
+	"array_nulls": "on", "standard_conforming_strings": "on", "quote_all_identifiers": "off",
+}
+
+// setTextFormats overrides the settings of the database, the role and the URL.
 func setTextFormats(cfg *pgx.ConnConfig) {
-	cfg.RuntimeParams["datestyle"] = "ISO, MDY"
-	cfg.RuntimeParams["intervalstyle"] = "postgres"
-	cfg.RuntimeParams["timezone"] = "UTC"
-	cfg.RuntimeParams["extra_float_digits"] = "3"
-	cfg.RuntimeParams["bytea_output"] = "hex"
+	// The server ignores the case of names, and would take whichever comes last.
+	maps.DeleteFunc(cfg.RuntimeParams, func(name, _ string) bool { return textFormats[strings.ToLower(name)] != "" })
+	maps.Copy(cfg.RuntimeParams, textFormats)
 }

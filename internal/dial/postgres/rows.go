@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/hex"
-	"strings"
 	"sync"
 
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/message"
 )
 
 // Column is a column of a result or of a replicated table.
@@ -22,8 +22,12 @@ type Column struct {
 // and allocates nothing per row.
 //
 // Numbers, booleans, JSON and arrays keep their form. Other values become strings, and so
-// does numeric, since many readers would round it. NaN and Infinity are strings, too.
-type RowEncoder struct{ fields []rowField }
+// does numeric, since many readers would round it. NaN and Infinity are strings, too. So is an
+// array that a JSON array can't express, such as one that doesn't begin at index 1.
+type RowEncoder struct {
+	fields     []rowField
+	jsonFields []int
+}
 
 type rowField struct {
 	prefix []byte // `,"name":`
@@ -68,10 +72,48 @@ func NewRowEncoder(columns []Column, format RowFormat) *RowEncoder {
 				field.kind, field.elements = arrayValue, kindOf(array.ElementType.OID, format)
 			}
 		}
+
+		if field.kind.isJSON() {
+			e.jsonFields = append(e.jsonFields, i)
+		}
 	}
 
 	return e
 }
+
+func (k valueKind) isJSON() bool { return k == jsonValue || k == looseValue }
+
+// SetSpellings says in the result of DescribeColumns how the encoder writes each column.
+func (e *RowEncoder) SetSpellings(columns []message.Column) {
+	for i, field := range e.fields {
+		column, kind := &columns[i], field.kind
+		if column.Type == message.TypeArray {
+			column, kind = column.Element, field.elements
+		}
+
+		switch {
+		case kind == bytesValue:
+			column.Spelling = message.SpellingBase64
+		case column.Type == message.TypeBytes:
+			column.Spelling = message.SpellingHex
+		case kind == textValue && (column.Type == message.TypeJSON || column.Type == message.TypeBool):
+			column.Spelling = message.SpellingQuoted
+		}
+	}
+}
+
+// AppendJSONNulls appends the columns of a row that have JSON's null, and not that of SQL.
+func (e *RowEncoder) AppendJSONNulls(columns []int, values [][]byte) []int {
+	for _, i := range e.jsonFields {
+		if i < len(values) && isJSONNull(values[i]) {
+			columns = append(columns, i)
+		}
+	}
+
+	return columns
+}
+
+func isJSONNull(value []byte) bool { return string(bytes.TrimSpace(value)) == "null" }
 
 func kindOf(oid uint32, format RowFormat) valueKind {
 	switch oid {
@@ -122,7 +164,7 @@ func (f *rowField) appendValue(dst, value []byte) []byte {
 	switch {
 	case value == nil:
 		return append(dst, "null"...)
-	case f.kind == arrayValue:
+	case f.kind == arrayValue && fitsJSONArray(value, f.elements):
 		return appendArray(dst, value, f.elements)
 	}
 
@@ -160,12 +202,28 @@ func appendScalar(dst, value []byte, kind valueKind) []byte {
 	case timeValue:
 		return appendTime(dst, value)
 	case bytesValue:
-		if data, err := hex.DecodeString(strings.TrimPrefix(string(value), `\x`)); err == nil {
-			return append(base64.StdEncoding.AppendEncode(append(dst, '"'), data), '"')
+		if encoded, ok := appendBase64(dst, bytes.TrimPrefix(value, []byte(`\x`))); ok {
+			return encoded
 		}
 	}
 
 	return jsontext.AppendString(dst, value)
+}
+
+// appendBase64 appends a string with the bytes that hexadecimal digits stand for.
+func appendBase64(dst, digits []byte) (_ []byte, ok bool) {
+	var chunk [3 * 64]byte // a multiple of 3 needs no padding
+	dst = append(dst, '"')
+	for len(digits) > 0 {
+		n, err := hex.Decode(chunk[:], digits[:min(len(digits), 2*len(chunk))])
+		if err != nil {
+			return nil, false
+		}
+
+		dst, digits = base64.StdEncoding.AppendEncode(dst, chunk[:n]), digits[2*n:]
+	}
+
+	return append(dst, '"'), true
 }
 
 // appendTime turns "2026-10-04 09:15:23.9+00" into "2026-10-04T09:15:23.9Z". Other forms,
@@ -187,13 +245,43 @@ func appendTime(dst, value []byte) []byte {
 	return append(dst, '"')
 }
 
+// fitsJSONArray reports whether a JSON array says all that the server's text of an array says. It
+// has no bounds, as in [0:1]={1,2}. Among elements that are JSON, it can't tell null from NULL, or a
+// further dimension from an element that is an array.
+func fitsJSONArray(value []byte, elements valueKind) bool {
+	switch {
+	case bytes.HasPrefix(value, []byte("[")):
+		return false
+	case !elements.isJSON():
+		return true
+	case bytes.HasPrefix(value, []byte("{{")):
+		return false
+	}
+
+	// The server quotes the element null, to tell it from NULL.
+	for i := 0; i < len(value); i++ {
+		if value[i] != '"' {
+			continue
+		}
+
+		start := i + 1
+		for i = start; i < len(value) && value[i] != '"'; i++ {
+			if value[i] == '\\' {
+				i++
+			}
+		}
+
+		if isJSONNull(value[start:min(i, len(value))]) {
+			return false
+		}
+	}
+
+	return true
+}
+
 // appendArray turns {1,NULL,"a \"b\""} into a JSON array. Arrays with several dimensions are
 // nested.
 func appendArray(dst, value []byte, kind valueKind) []byte {
-	if len(value) > 0 && value[0] == '[' { // explicit bounds: [0:1]={1,2}
-		value = value[bytes.IndexByte(value, '=')+1:]
-	}
-
 	for i := 0; i < len(value); {
 		switch value[i] {
 		case '{':

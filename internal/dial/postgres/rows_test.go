@@ -28,7 +28,13 @@ func TestRowsBecomeFlatJSON(t *testing.T) {
 		{pgtype.TimestampOID, "2026-10-04 09:15:23", `"2026-10-04T09:15:23"`},
 		{pgtype.TimestamptzOID, "infinity", `"infinity"`},
 		{pgtype.Int4ArrayOID, "{}", `[]`},
-		{pgtype.Int4ArrayOID, "[0:1]={1,NULL}", `[1,null]`},
+		{pgtype.Int4ArrayOID, "{1,NULL}", `[1,null]`},
+		{pgtype.Int4ArrayOID, "[0:1]={1,NULL}", `"[0:1]={1,NULL}"`},
+		{pgtype.JSONBArrayOID, `{"null",NULL}`, `"{\"null\",NULL}"`},
+		{pgtype.JSONBArrayOID, `{"\"null\"",NULL,[1]}`, `["null",null,[1]]`},
+		{pgtype.JSONBArrayOID, `{{1},{2}}`, `"{{1},{2}}"`},
+		{pgtype.ByteaOID, `\x`, `""`},
+		{pgtype.ByteaOID, `\x` + strings.Repeat("000000", 100) + "ff", `"` + strings.Repeat("AAAA", 100) + `/w=="`},
 		{pgtype.Int4ArrayOID, "{{1,2},{3,4}}", `[[1,2],[3,4]]`},
 		{pgtype.TextArrayOID, `{a,"b,c","say \"NULL\" \\","NULL",NULL,""}`, `["a","b,c","say \"NULL\" \\","NULL",null,""]`},
 		{pgtype.JSONBArrayOID, `{"{\"a\": [1, 2]}"}`, `[{"a": [1, 2]}]`},
@@ -57,7 +63,7 @@ func FuzzValues(f *testing.F) {
 		f.Add(seed)
 	}
 
-	columns := []Column{{Type: pgtype.TextArrayOID}, {Type: pgtype.Int8ArrayOID}, {Type: pgtype.BoolOID}, {Type: pgtype.TimestamptzOID}, {Type: pgtype.ByteaOID}, {Type: pgtype.JSONOID}}
+	columns := []Column{{Type: pgtype.TextArrayOID}, {Type: pgtype.Int8ArrayOID}, {Type: pgtype.BoolOID}, {Type: pgtype.TimestamptzOID}, {Type: pgtype.ByteaOID}, {Type: pgtype.JSONOID}, {Type: pgtype.JSONArrayOID}}
 	encoder := NewRowEncoder(columns, RowFormat{RFC3339: true, Base64: true})
 	f.Fuzz(func(t *testing.T, text string) {
 		for i := range columns {
