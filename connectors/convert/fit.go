@@ -1,0 +1,321 @@
+package convert
+
+import (
+	"bytes"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/message"
+)
+
+// Fit converts a value to the type of a column. The result has that type, with two exceptions. Text that
+// only the server can read has TypeUnknown. A time without a zone stays a Timestamp in a column of
+// instants, so that it gets the zone of the session.
+//
+// A text column gets the value as the payload spells it. A column of TypeUnknown takes each value as it is.
+func (c *Converter) Fit(v Value, to *message.Column) (Value, error) {
+	if v.IsNull() || to.Type == message.TypeUnknown {
+		return v, nil
+	}
+
+	if v.isEmptyCell() && to.Type != message.TypeText && !slices.Contains(to.Labels, "") {
+		return Value{From: v.From}, nil
+	}
+
+	if v.Type == message.TypeJSON && v.Text[0] != '{' && v.Text[0] != '[' && takesScalar(to.Type) {
+		return c.fitJSONScalar(v, to)
+	}
+
+	switch to.Type {
+	case message.TypeBool:
+		return fitBool(v, to)
+	case message.TypeInt, message.TypeDecimal, message.TypeFloat:
+		return c.fitNumber(v, to)
+	case message.TypeText:
+		return fitText(v, to)
+	case message.TypeBytes:
+		return c.fitBytes(v, to)
+	case message.TypeBits:
+		return c.fitBits(v, to)
+	case message.TypeDate, message.TypeTimestamp, message.TypeInstant:
+		return c.fitMoment(v, to)
+	case message.TypeTime, message.TypeInterval:
+		return c.fitClock(v, to)
+	case message.TypeUUID:
+		return c.fitUUID(v), nil
+	case message.TypeJSON:
+		return fitJSON(v), nil
+	case message.TypeEnum:
+		return c.fitEnum(v, to)
+	case message.TypeArray:
+		if v.Type == message.TypeArray || v.Type == message.TypeJSON && v.Text[0] == '[' {
+			return v.as(message.TypeArray, v.Text), nil
+		}
+	}
+
+	return v.forServer(), nil
+}
+
+func (v Value) isEmptyCell() bool {
+	return v.From != nil && v.From.Spelling == message.SpellingCell && len(bytes.TrimSpace(v.Text)) == 0
+}
+
+// takesScalar reports whether a column gets the content of a JSON value, and not its text.
+func takesScalar(typ message.Type) bool {
+	return typ != message.TypeJSON && typ != message.TypeText && typ != message.TypeBytes
+}
+
+// fitJSONScalar converts the 5 or "2024-01-31" of a JSON column like a field without a column.
+func (c *Converter) fitJSONScalar(v Value, to *message.Column) (Value, error) {
+	if v.From != nil && v.From.Spelling == message.SpellingQuoted {
+		return c.Fit(v.forServer(), to)
+	}
+
+	return c.Convert(v.Text, nil, to)
+}
+
+func fitBool(v Value, to *message.Column) (Value, error) {
+	text := v.Text
+	if v.Type == message.TypeBits && len(text) > 1 && bytes.IndexByte(text[:len(text)-1], '1') < 0 {
+		text = text[len(text)-1:]
+	}
+
+	if canonical, ok := parseBool(text); ok && v.Type != message.TypeBytes {
+		return v.as(message.TypeBool, canonical), nil
+	}
+
+	if v.isText() {
+		return v.forServer(), nil
+	}
+
+	return Value{}, Unfit(v, to)
+}
+
+func fitText(v Value, to *message.Column) (Value, error) {
+	text := v.spelled
+	if to.Size > 0 && len(text) > to.Size {
+		counted := text
+		if to.Padded { // the spaces at its end mean nothing
+			counted = bytes.TrimRight(text, " ")
+		}
+
+		// Servers cut spaces at the end without an error.
+		if utf8.RuneCount(counted) > to.Size {
+			return Value{}, Unfit(v, to)
+		}
+	}
+
+	return v.as(message.TypeText, text), nil
+}
+
+func (c *Converter) fitBytes(v Value, to *message.Column) (Value, error) {
+	data := v.spelled
+	switch {
+	case v.Type == message.TypeBytes:
+		data = v.Text
+	case v.Type == message.TypeBits:
+		c.fitted = AppendPackedBits(c.fitted[:0], v.Text)
+		data = c.fitted
+	case v.Type == message.TypeUUID && to.Size == uuidBytes:
+		id, ok := ParseUUID(v.Text)
+		if !ok {
+			return Value{}, Unfit(v, to)
+		}
+
+		c.fitted = append(c.fitted[:0], id[:]...)
+		data = c.fitted
+	case v.isText():
+		var err error
+		if data, err = c.decodeBySetting(v); err != nil {
+			return Value{}, err
+		}
+	}
+
+	switch {
+	case to.Size > 0 && len(data) > to.Size:
+		return Value{}, Unfit(v, to)
+	case to.Padded && len(data) < to.Size && !c.rounds():
+		return Value{}, Inexact(v, to) // the server would add zeros
+	}
+
+	return v.as(message.TypeBytes, data), nil
+}
+
+// decodeBySetting returns the bytes of a text, by the setting bytes.
+func (c *Converter) decodeBySetting(v Value) ([]byte, error) {
+	spelling := message.SpellingPlain
+	switch c.Bytes {
+	case "hex":
+		spelling = message.SpellingHex
+	case "base64":
+		spelling = message.SpellingBase64
+	}
+
+	data, ok := c.decode(v.Text, spelling)
+	if !ok {
+		return nil, fmt.Errorf("has the value %s, which is not %s (correct the setting bytes)", v.shown(), c.Bytes)
+	}
+
+	return data, nil
+}
+
+func (c *Converter) fitBits(v Value, to *message.Column) (Value, error) {
+	// A BIT of MySQL is a number, so its width means nothing. That of PostgreSQL is a string.
+	isNumeric := c.Target != message.SystemPostgres
+	switch {
+	case v.Type == message.TypeBits:
+		c.digits = append(c.digits[:0], v.Text...)
+		isNumeric = isNumeric || v.From != nil && v.From.Spelling != message.SpellingPlain && v.From.Spelling != message.SpellingQuoted
+	case v.Type == message.TypeBool:
+		c.digits = append(c.digits[:0], boolDigit(v)...)
+	case v.Type == message.TypeBytes:
+		c.digits = appendBits(c.digits[:0], v.Text)
+	case v.Type == message.TypeInt || isNumeric && (v.isNumber() || v.isText() && c.Bytes != "hex" && c.Bytes != "base64"):
+		number, err := strconv.ParseUint(string(v.Text), 10, 64)
+		if err != nil {
+			return Value{}, Unfit(v, to)
+		}
+
+		c.digits, isNumeric = strconv.AppendUint(c.digits[:0], number, 2), true
+	case isNumeric && v.isText():
+		data, err := c.decodeBySetting(v)
+		if err != nil {
+			return Value{}, err
+		}
+
+		c.digits = appendBits(c.digits[:0], data)
+	default:
+		return v.forServer(), nil
+	}
+
+	width := len(c.digits)
+	if isNumeric && to.Size > 0 && (to.Padded || c.Target != message.SystemPostgres || width > to.Size) {
+		width = to.Size
+	}
+
+	var fits bool
+	if c.fitted, fits = appendWidened(c.fitted[:0], c.digits, width); !fits || to.Size > 0 && width > to.Size {
+		return Value{}, Unfit(v, to)
+	}
+
+	return v.as(message.TypeBits, c.fitted), nil
+}
+
+func boolDigit(v Value) []byte {
+	if v.Text[0] == 't' {
+		return textOne
+	}
+
+	return textZero
+}
+
+func appendBits(dst, data []byte) []byte {
+	for _, b := range data {
+		for shift := 7; shift >= 0; shift-- {
+			dst = append(dst, '0'+b>>shift&1)
+		}
+	}
+
+	return dst
+}
+
+// appendWidened appends bits with zeros added or removed at the left, so that there are width of them.
+// A width of 0 keeps them as they are.
+func appendWidened(dst, bits []byte, width int) (_ []byte, fits bool) {
+	if surplus := len(bits) - width; width > 0 && surplus > 0 {
+		return append(dst, bits[surplus:]...), bytes.IndexByte(bits[:surplus], '1') < 0
+	}
+
+	for range width - len(bits) {
+		dst = append(dst, '0')
+	}
+
+	return append(dst, bits...), true
+}
+
+// AppendPackedBits appends the text of Bits as bytes, with zeros at the left of the first one.
+func AppendPackedBits(dst, bits []byte) []byte {
+	var next byte
+	for i, bit := range bits {
+		next = next<<1 | bit&1
+		if (len(bits)-1-i)%8 == 0 {
+			dst, next = append(dst, next), 0
+		}
+	}
+
+	return dst
+}
+
+const uuidBytes = 16
+
+func (c *Converter) fitUUID(v Value) Value {
+	if v.Type == message.TypeBytes && len(v.Text) == uuidBytes {
+		c.fitted = appendUUID(c.fitted[:0], v.Text)
+		return v.as(message.TypeUUID, c.fitted)
+	}
+
+	if _, ok := ParseUUID(v.spelled); ok {
+		return v.as(message.TypeUUID, v.spelled)
+	}
+
+	return v.forServer()
+}
+
+// uuidGroups are the bytes between the hyphens.
+var uuidGroups = [...]int{4, 2, 2, 2, 6}
+
+func appendUUID(dst, id []byte) []byte {
+	for _, size := range uuidGroups {
+		dst, id = append(hex.AppendEncode(dst, id[:size]), '-'), id[size:]
+	}
+
+	return dst[:len(dst)-1]
+}
+
+// ParseUUID returns the bytes of a UUID that is written with its four hyphens.
+func ParseUUID(text []byte) (id [uuidBytes]byte, ok bool) {
+	if len(text) != 2*uuidBytes+len(uuidGroups)-1 {
+		return id, false
+	}
+
+	at := 0
+	for _, size := range uuidGroups {
+		if _, err := hex.Decode(id[at:], text[:2*size]); err != nil || len(text) > 2*size && text[2*size] != '-' {
+			return id, false
+		}
+
+		text, at = text[min(len(text), 2*size+1):], at+size
+	}
+
+	return id, true
+}
+
+func fitJSON(v Value) Value {
+	switch {
+	case v.Type == message.TypeJSON:
+		return v
+	case v.From != nil && v.From.Spelling == message.SpellingExtendedJSON:
+		return v.as(message.TypeJSON, v.raw)
+	case v.Type == message.TypeUnknown || v.Type == message.TypeText:
+		return v.forServer() // it contains the JSON
+	case v.Type == message.TypeBool || v.isNumber() && jsontext.IsNumber(v.Text):
+		return v.as(message.TypeJSON, v.Text)
+	}
+
+	return v.as(message.TypeJSON, v.raw)
+}
+
+// fitEnum checks the label, since MySQL would take another letter case, and a number as an index.
+// PostgreSQL checks exactly, and may have got new labels meanwhile.
+func (c *Converter) fitEnum(v Value, to *message.Column) (Value, error) {
+	isLabel := slices.ContainsFunc(to.Labels, func(label string) bool { return label == string(v.spelled) })
+	if !isLabel && len(to.Labels) > 0 && c.Target != message.SystemPostgres {
+		return Value{}, Unfit(v, to)
+	}
+
+	return v.as(message.TypeEnum, v.spelled), nil
+}

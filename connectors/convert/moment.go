@@ -1,0 +1,372 @@
+package convert
+
+import (
+	"bytes"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/mqbridge/mqb/message"
+)
+
+// Moment is a date with a time of day. Year 0 is 1 BC. MySQL allows 0 as month and day.
+type Moment struct {
+	Year, Month, Day                 int
+	Hour, Minute, Second, Nanosecond int
+
+	offset    int // seconds east of UTC
+	hasOffset bool
+	isFiner   bool // it was written with digits below nanoseconds
+}
+
+// Moment returns the parts of a Date, Timestamp or Instant. It returns false for infinity.
+func (v Value) Moment() (Moment, bool) { return parseMoment(v.Text, "") }
+
+func momentOf(t time.Time) Moment {
+	year, month, day := t.Date()
+	hour, minute, second := t.Clock()
+	return Moment{Year: year, Month: int(month), Day: day, Hour: hour, Minute: minute, Second: second, Nanosecond: t.Nanosecond()}
+}
+
+// Time returns the moment in UTC. It returns false if the calendar has no such day, as for 0000-00-00.
+func (m Moment) Time() (time.Time, bool) {
+	day := time.Date(m.Year, time.Month(m.Month), m.Day, 0, 0, 0, 0, time.UTC)
+	seconds := m.Hour*3600 + m.Minute*60 + m.Second - m.offset
+	return day.Add(time.Duration(seconds)*time.Second + time.Duration(m.Nanosecond)), day.Day() == m.Day && int(day.Month()) == m.Month
+}
+
+// HasClock reports whether it is not at midnight.
+func (m Moment) HasClock() bool { return m.Hour|m.Minute|m.Second|m.Nanosecond != 0 }
+
+func (m Moment) inUTC() Moment {
+	if t, ok := m.Time(); ok && m.offset != 0 {
+		return momentOf(t)
+	}
+
+	return m
+}
+
+// isBC reports whether it lies before year 1. MySQL's zero date doesn't.
+func (m Moment) isBC() bool { return m.Year <= 0 && m.Month > 0 && m.Day > 0 }
+
+func (m Moment) append(dst []byte, withClock bool) []byte {
+	year := m.Year
+	if m.isBC() {
+		year = 1 - year
+	}
+
+	dst = appendPadded(dst, year, 4)
+	dst = appendPadded(append(dst, '-'), m.Month, 2)
+	dst = appendPadded(append(dst, '-'), m.Day, 2)
+	if withClock {
+		dst = appendPadded(append(dst, ' '), m.Hour, 2)
+		dst = appendPadded(append(dst, ':'), m.Minute, 2)
+		dst = appendPadded(append(dst, ':'), m.Second, 2)
+		if m.Nanosecond > 0 {
+			dst = bytes.TrimRight(appendPadded(append(dst, '.'), m.Nanosecond, 9), "0")
+		}
+	}
+
+	if m.isBC() {
+		dst = append(dst, " BC"...)
+	}
+
+	return dst
+}
+
+func appendPadded(dst []byte, number, width int) []byte {
+	for limit := 10; width > 1; width, limit = width-1, limit*10 {
+		if number < limit {
+			dst = append(dst, '0')
+		}
+	}
+
+	return strconv.AppendInt(dst, int64(number), 10)
+}
+
+func isInfinite(text []byte) bool { return string(text) == "infinity" || string(text) == "-infinity" }
+
+// scanner reads the parts of a date from left to right.
+type scanner struct{ rest []byte }
+
+// number reads at most 9 digits, and returns how many there were.
+func (s *scanner) number() (number, digits int) {
+	for ; digits < 9 && digits < len(s.rest) && s.rest[digits]-'0' <= 9; digits++ {
+		number = number*10 + int(s.rest[digits]-'0')
+	}
+
+	s.rest = s.rest[digits:]
+	return number, digits
+}
+
+// skip reads one of the characters, if the text continues with one.
+func (s *scanner) skip(characters string) bool {
+	for i := range len(characters) {
+		if len(s.rest) > 0 && s.rest[0] == characters[i] {
+			s.rest = s.rest[1:]
+			return true
+		}
+	}
+
+	return false
+}
+
+// word reads a word in any letter case, after an optional space.
+func (s *scanner) word(word string) bool {
+	rest := bytes.TrimPrefix(s.rest, []byte(" "))
+	if len(rest) < len(word) || !bytes.EqualFold(rest[:len(word)], []byte(word)) {
+		return false
+	}
+
+	s.rest = rest[len(word):]
+	return true
+}
+
+// dateParts reads three numbers with separators between them.
+func (s *scanner) dateParts() (parts, digits [3]int, ok bool) {
+	for i := range parts {
+		if i > 0 && !s.skip("-./ ") {
+			return parts, digits, false
+		}
+
+		s.skip(" ") // as in 3. 4. 2026
+		if parts[i], digits[i] = s.number(); digits[i] == 0 {
+			return parts, digits, false
+		}
+	}
+
+	return parts, digits, true
+}
+
+// needsOrder reports whether a text begins with a date whose first number may be day, month or year.
+func needsOrder(text []byte) bool {
+	s := scanner{text}
+	_, digits, ok := s.dateParts()
+	return ok && digits[0] <= 2
+}
+
+// parseMoment reads ISO 8601 as databases write it. With the order DMY or MDY, it also reads dates that
+// end with a year of four digits.
+func parseMoment(text []byte, order string) (m Moment, ok bool) {
+	s := scanner{text}
+	parts, digits, ok := s.dateParts()
+	switch {
+	case !ok || digits[1] > 2:
+		return m, false
+	case digits[0] >= 4 && digits[2] <= 2:
+		m.Year, m.Month, m.Day = parts[0], parts[1], parts[2]
+	case digits[2] == 4 && order == "DMY":
+		m.Day, m.Month, m.Year = parts[0], parts[1], parts[2]
+	case digits[2] == 4 && order == "MDY":
+		m.Month, m.Day, m.Year = parts[0], parts[1], parts[2]
+	default:
+		return m, false
+	}
+
+	if len(s.rest) > 0 && !bytes.Equal(s.rest, []byte(" BC")) && !(s.clock(&m) && s.zone(&m)) {
+		return m, false
+	}
+
+	if s.word("BC") {
+		m.Year = 1 - m.Year
+	}
+
+	return m, len(s.rest) == 0 && m.Month <= 12 && m.Day <= 31
+}
+
+// clock reads the time of day after a date.
+func (s *scanner) clock(m *Moment) bool {
+	s.skip(",")
+	if !s.skip("Tt ") {
+		return false
+	}
+
+	var hourDigits, minuteDigits int
+	m.Hour, hourDigits = s.number()
+	s.skip(":")
+	m.Minute, minuteDigits = s.number()
+	if s.skip(":") {
+		m.Second, _ = s.number()
+		if s.skip(".,") {
+			s.fraction(m)
+		}
+	}
+
+	if isAfternoon := s.word("PM"); isAfternoon || s.word("AM") {
+		if m.Hour < 1 || m.Hour > 12 {
+			return false
+		}
+
+		if m.Hour %= 12; isAfternoon {
+			m.Hour += 12
+		}
+	}
+
+	return hourDigits > 0 && minuteDigits == 2 && m.Hour < 24 && m.Minute < 60 && m.Second < 60
+}
+
+func (s *scanner) fraction(m *Moment) {
+	var digits int
+	for m.Nanosecond, digits = s.number(); digits < 9; digits++ {
+		m.Nanosecond *= 10
+	}
+
+	for len(s.rest) > 0 && s.rest[0]-'0' <= 9 {
+		m.isFiner, s.rest = m.isFiner || s.rest[0] != '0', s.rest[1:]
+	}
+}
+
+// zone reads an optional offset, such as Z, +02, +0200 or +00:53:28.
+func (s *scanner) zone(m *Moment) bool {
+	if s.word("Z") || s.word("UTC") {
+		m.hasOffset = true
+		return true
+	}
+
+	isWest := s.word("-")
+	if !isWest && !s.word("+") {
+		return true
+	}
+
+	hours, digits := s.number()
+	var minutes, seconds int
+	if digits == 4 {
+		hours, minutes = hours/100, hours%100
+	} else if s.skip(":") {
+		if minutes, _ = s.number(); s.skip(":") {
+			seconds, _ = s.number()
+		}
+	}
+
+	if m.offset, m.hasOffset = hours*3600+minutes*60+seconds, true; isWest {
+		m.offset = -m.offset
+	}
+
+	return digits > 0 && hours < 24 && minutes < 60 && seconds < 60
+}
+
+func (c *Converter) fitMoment(v Value, to *message.Column) (Value, error) {
+	isMoment := v.Type == message.TypeDate || v.Type == message.TypeTimestamp || v.Type == message.TypeInstant
+	text := bytes.TrimSpace(v.Text)
+	switch {
+	case v.isNumber():
+		return v.forServer(), nil // such as seconds since 1970 in ClickHouse
+	case !isMoment && !v.isText(), isInfinite(text) && c.Target != message.SystemPostgres:
+		return Value{}, Unfit(v, to)
+	case isInfinite(text):
+		return v.as(to.Type, text), nil
+	}
+
+	at, ok := parseMoment(text, v.notation().DateOrder)
+	if !ok {
+		return c.fitOddMoment(v, text, to)
+	}
+
+	if _, isDay := at.Time(); !isDay && (c.Target != message.SystemMySQL || at.offset != 0) {
+		return Value{}, Unfit(v, to)
+	}
+
+	// Neither dropping an offset nor applying it keeps a time as its author wrote it.
+	if at.offset != 0 && to.Type != message.TypeInstant && !c.rounds() {
+		return Value{}, fmt.Errorf("has the value %s, whose offset %s would lose (use a column with a time zone, or drop the offset with on_inexact: round)", v.shown(), typeName(to))
+	}
+
+	typ := to.Type
+	if typ == message.TypeInstant && v.Type != message.TypeInstant && !at.hasOffset {
+		typ = message.TypeTimestamp
+	}
+
+	isExact := !at.isFiner && fractionDigits(at.Nanosecond) <= to.Scale && (to.Type != message.TypeDate || !at.HasClock())
+	if !isExact && !c.rounds() {
+		return Value{}, Inexact(v, to)
+	}
+
+	if to.Type == message.TypeInstant {
+		at = at.inUTC()
+	}
+
+	return c.spellMoment(v, at, typ, to)
+}
+
+func (c *Converter) spellMoment(v Value, at Moment, typ message.Type, to *message.Column) (Value, error) {
+	// MySQL has a year 0, but no era. Its own values return as they were.
+	if isBC := at.isBC(); c.Target != message.SystemPostgres && c.Target != message.SystemMongoDB && (isBC || at.Year > 9999) {
+		if isBC && c.Target == message.SystemMySQL && bytes.HasPrefix(v.spelled, []byte("0000-")) {
+			return v.forServer(), nil
+		}
+
+		return Value{}, Unfit(v, to)
+	}
+
+	c.fitted = at.append(c.fitted[:0], typ != message.TypeDate)
+	return v.as(typ, c.fitted), nil
+}
+
+// fitOddMoment leaves a text such as "Jan 5, 2026" to the server, unless that would guess or cut.
+func (c *Converter) fitOddMoment(v Value, text []byte, to *message.Column) (Value, error) {
+	switch order := v.notation().DateOrder; {
+	case needsOrder(text) && order != "":
+		return Value{}, fmt.Errorf("has the value %s, which is not a date with a year of four digits in the order %s (correct it, or csv.date_format)", v.shown(), order)
+	case needsOrder(text) && !c.HasDateOrder:
+		return Value{}, fmt.Errorf("has the value %s, in which day and month could be swapped (set csv.date_format on the input, such as DD.MM.YYYY, or write dates as YYYY-MM-DD)", v.shown())
+	case c.rounds():
+	case to.Type == message.TypeDate && hasClockText(text), writtenFraction(text) > to.Scale:
+		return Value{}, Inexact(v, to)
+	}
+
+	return v.forServer(), nil
+}
+
+// hasClockText reports whether a text has a time such as 10:30, other than 00:00.
+func hasClockText(text []byte) bool {
+	colon := bytes.IndexByte(text, ':')
+	return colon >= 0 && bytes.ContainsAny(text[max(0, colon-2):min(len(text), colon+6)], "123456789")
+}
+
+// fractionDigits returns how many digits the fraction of a second needs.
+func fractionDigits(nanoseconds int) int {
+	digits := 9
+	for ; digits > 0 && nanoseconds%10 == 0; nanoseconds /= 10 {
+		digits--
+	}
+
+	return digits
+}
+
+// writtenFraction returns how many digits the seconds in a text such as 12:00:00.50 need after the point.
+func writtenFraction(text []byte) int {
+	_, seconds, _ := bytes.Cut(text, []byte(":"))
+	_, fraction, _ := bytes.Cut(seconds, []byte("."))
+	end := 0
+	for end < len(fraction) && fraction[end]-'0' <= 9 {
+		end++
+	}
+
+	return len(bytes.TrimRight(fraction[:end], "0"))
+}
+
+// fitClock converts to a time of day or an interval.
+func (c *Converter) fitClock(v Value, to *message.Column) (Value, error) {
+	isClock := v.Type == message.TypeTime || v.Type == message.TypeInterval
+	switch {
+	case v.isNumber():
+		return v.forServer(), nil
+	case !isClock && !v.isText():
+		return Value{}, Unfit(v, to)
+	case writtenFraction(v.Text) > to.Scale && !c.rounds():
+		return Value{}, Inexact(v, to)
+	case isPlainClock(v.Text) || v.Type == to.Type:
+		return v.as(to.Type, v.Text), nil
+	case to.Type == message.TypeTime && isClock:
+		return Value{}, Unfit(v, to) // an interval with days or months
+	case to.Type == message.TypeTime && len(v.Text) > 1 && bytes.ContainsAny(v.Text[1:], "+-/") && !c.rounds():
+		return Value{}, Inexact(v, to) // the server would drop the date or the offset
+	}
+
+	return v.forServer(), nil
+}
+
+// isPlainClock reports whether a text has the form 12:00:00.5 or -838:59:59.
+func isPlainClock(text []byte) bool {
+	return bytes.Count(text, []byte(":")) == 2 && len(bytes.Trim(bytes.TrimPrefix(text, []byte("-")), "0123456789:.")) == 0
+}
