@@ -53,6 +53,7 @@ func (c *csvRecords) setColumns(sep byte, names []string) error {
 
 	scan.SetDelimiter(c.delimiter)
 	scan.SetColumns(names)
+	scan.SetOptions(csvjson.Options{EmptyAsNull: c.cfg.EmptyAsNull})
 	c.scanner = scan
 	return nil
 }

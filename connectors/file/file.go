@@ -49,6 +49,9 @@ func (c *Config) IsRaw() bool { return c.Format == format.Raw }
 // IsCSV tells transform that the order of fields matters.
 func (c *Config) IsCSV() bool { return c.Format == format.CSV }
 
+// NotationKeys returns the keys of an input that have an effect only on outputs with typed columns.
+func (c *Config) NotationKeys() []string { return c.CSV.NotationKeys() }
+
 // HasBlankLines reports whether a source treats blank lines as records.
 func (c *Config) HasBlankLines() bool {
 	name := c.contentFormat().Name()

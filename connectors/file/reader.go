@@ -426,6 +426,7 @@ func (r *reader) completeBatch(b *message.Batch, from filePosition) (*message.Ba
 		b.Keep(func(i int) bool { return !format.IsBlank(b.Payload(i)) })
 	}
 
+	b.DescribeAll(r.source.table)
 	r.addMetadata(b)
 	return b, nil
 }

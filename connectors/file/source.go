@@ -52,11 +52,16 @@ type source struct {
 	knownLogs   sync.Map // names of logs that were listed; see withoutRotated
 	// minReadAhead is how many bytes must be left in the file to start reading ahead.
 	minReadAhead int64
+	table        *message.Table // describes the records of csv; nil for other formats
 }
 
 func newSource(config any, site connectors.Site) (connectors.Source, error) {
 	cfg := config.(*Config)
 	s := &source{cfg: cfg, spec: site.Spec, node: site.Env.Node, budget: site.Env.Budget, shared: site.Spec.SharedStorage, quietPeriod: 100 * time.Millisecond, minReadAhead: minReadAhead}
+	if cfg.IsCSV() {
+		s.table = cfg.CSV.Table()
+	}
+
 	p := filepath.ToSlash(filepath.Clean(cfg.Path))
 	if s.isPipe = isPipe(cfg.Path); s.isPipe {
 		s.root = path.Dir(p)

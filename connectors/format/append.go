@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format/csvjson"
@@ -125,10 +126,17 @@ func (e *csvEncoder) readHeader(r io.Reader, delimiter []byte) ([]string, error)
 		return nil, ErrOpenQuote
 	}
 
+	seen := make(map[string]bool, len(names))
 	for i, n := range names {
-		if slices.Contains(names[:i], n) {
+		if e.escapesFormulas && strings.HasPrefix(n, "'") && isFormula([]byte(n[1:])) {
+			names[i] = n[1:]
+		}
+
+		if seen[n] {
 			return nil, fmt.Errorf("it names %q twice", n)
 		}
+
+		seen[n] = true
 	}
 
 	return names, nil

@@ -21,6 +21,11 @@ type CSVConfig struct {
 	Columns    []string `yaml:"columns" doc:"The names of the columns. A source uses them instead of the header, a sink instead of the fields of the first record. A sink that continues a file keeps the file's header."`
 	Nested     string   `yaml:"nested" doc:"Sinks: flatten (the default) turns the fields of nested objects into columns such as a.b. json writes nested objects as JSON."`
 	OnMismatch string   `yaml:"on_mismatch" default:"warn" doc:"What to do if the fields of a record don't match the columns. warn drops extra fields and leaves missing ones empty. fail makes it a bad record (on_error)."`
+
+	EmptyAsNull    bool   `yaml:"empty_as_null" doc:"Sources: an empty cell is null, and two quotes are an empty text, as in PostgreSQL's CSV and in the files that mqb writes. A row of empty cells is then a record."`
+	DecimalComma   bool   `yaml:"decimal_comma" doc:"Sources: numbers are written like 1.234,5. This applies to the numeric columns of database outputs. Payloads keep the text of the file."`
+	DateFormat     string `yaml:"date_format" doc:"Sources: the order of day and month, such as DD.MM.YYYY or MM/DD/YYYY. This applies to the date and timestamp columns of database outputs. Payloads keep the text of the file."`
+	EscapeFormulas bool   `yaml:"escape_formulas" doc:"Sinks: put an apostrophe before a text that begins with =, +, - or @, so that spreadsheets don't run it as a formula. Numbers stay as they are."`
 }
 
 func (c *CSVConfig) validate(side route.Side) []error {
@@ -59,6 +64,34 @@ func (c *CSVConfig) validate(side route.Side) []error {
 	case "", "warn", "fail":
 	default:
 		errs = append(errs, fmt.Errorf("on_mismatch: unknown value %q (use warn or fail)", c.OnMismatch))
+	}
+
+	if _, err := dateOrder(c.DateFormat); err != nil {
+		errs = append(errs, fmt.Errorf("date_format: %w", err))
+	}
+
+	return errs
+}
+
+// validateUse refuses keys that are set for the other side, or for another format.
+func (c *CSVConfig) validateUse(side route.Side, isCSV bool) (errs []error) {
+	for _, key := range []struct {
+		name  string
+		isSet bool
+		side  route.Side
+	}{
+		{"empty_as_null", c.EmptyAsNull, route.Input},
+		{"decimal_comma", c.DecimalComma, route.Input},
+		{"date_format", c.DateFormat != "", route.Input},
+		{"escape_formulas", c.EscapeFormulas, route.Output},
+	} {
+		switch {
+		case !key.isSet:
+		case side != key.side:
+			errs = append(errs, fmt.Errorf("csv.%s: has no effect on an %s (set it on the %s)", key.name, side, key.side))
+		case !isCSV:
+			errs = append(errs, fmt.Errorf("csv.%s: has no effect without format: csv", key.name))
+		}
 	}
 
 	return errs

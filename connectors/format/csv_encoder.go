@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format/csvjson"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/message"
 )
 
 // csvEncoder writes JSON objects as csv records (RFC 4180) in one pass over the
@@ -21,8 +22,10 @@ type csvEncoder struct {
 	separator, quote byte
 	// special marks the bytes that cannot simply be copied from a JSON string.
 	special       [256]bool
+	needsLook     [256]bool // see markFirstBytes
 	flatten       bool
-	isPreview     bool // see NewPreviewEncoder
+	flattensJSON  bool // nested: flatten is set, so it also applies to the JSON columns of tables
+	version       csvVersion
 	rowEnd        []byte
 	customEnd     bool // rowEnd is neither LF nor CRLF
 	strict        bool // on_mismatch: fail
@@ -34,11 +37,19 @@ type csvEncoder struct {
 	droppedFields *connectors.DroppedFields
 	dropCounters  map[string]*atomic.Int64 // counters by field
 
+	escapesFormulas bool
+	notedFormula    bool
+
+	row    message.Row // describes the record that is being written
+	cells  tableCells  // of row.Table
+	tables map[*message.Table]tableCells
+
 	columns    []string
 	index      map[string]int
 	parents    map[string]bool // columns with objects whose fields have columns too; usually nil
 	headerDone bool
 	needsQuote bool // a field of the record needs quotes, and there are none
+	wroteNull  bool // a field of the record is null
 
 	// The record that is being written: its output, the mode, and how many of its fields have a
 	// column.
@@ -84,7 +95,9 @@ func newCSVEncoder(cfg *CSVConfig, claim connectors.Claim) (*csvEncoder, error) 
 		separator: sep, quote: quote, flatten: cfg.Nested != "json", strict: cfg.OnMismatch == "fail",
 		rowEnd: []byte("\n"), header: cfg.Header, configured: cfg.Columns, log: claim.Log,
 		droppedFields: claim.Dropped, dropCounters: map[string]*atomic.Int64{},
+		flattensJSON: cfg.Nested == "flatten", escapesFormulas: cfg.EscapeFormulas,
 	}
+	e.markFirstBytes()
 	e.special['\\'], e.special[sep], e.special[quote] = true, true, true
 	e.startFile()
 	return e, nil
@@ -114,7 +127,11 @@ func (e *csvEncoder) setColumns(names []string) {
 	e.parents = nil
 	for _, n := range names {
 		for k := range len(n) {
-			if _, ok := e.index[n[:k]]; ok && n[k] == '.' && e.flatten {
+			if n[k] != '.' || !e.flatten {
+				continue
+			}
+
+			if _, ok := e.index[n[:k]]; ok {
 				if e.parents == nil {
 					e.parents = map[string]bool{}
 				}
@@ -160,7 +177,7 @@ var errNotObject = errors.New("not a JSON object, whose fields csv needs (decode
 // and leaves dst as it was.
 func (e *csvEncoder) appendRecord(dst, p []byte) ([]byte, error) {
 	at := len(dst)
-	e.needsQuote = false
+	e.needsQuote, e.wroteNull = false, false
 	discovered := len(e.columns) == 0
 	if discovered {
 		if err := e.scanRecord(p, discoverColumns); err != nil {
@@ -183,7 +200,7 @@ func (e *csvEncoder) appendRecord(dst, p []byte) ([]byte, error) {
 				e.output = append(e.output, e.separator)
 			}
 
-			e.output = e.appendField(e.output, []byte(c))
+			e.output = e.appendName(e.output, c)
 		}
 
 		e.endRow(at)
@@ -212,7 +229,7 @@ func (e *csvEncoder) appendRecord(dst, p []byte) ([]byte, error) {
 		}
 	}
 
-	if err == nil && (e.needsQuote || e.quote == csvjson.NoQuote && len(e.output) == row) {
+	if err == nil && (e.needsQuote || e.quote == csvjson.NoQuote && len(e.output) == row && !e.wroteNull) {
 		err = errNeedsQuote
 	}
 
@@ -231,9 +248,9 @@ func (e *csvEncoder) appendRecord(dst, p []byte) ([]byte, error) {
 }
 
 // endRow ends the row that began at from. An empty row gets quotes, because readers skip blank
-// lines.
+// lines. But as in PostgreSQL's CSV, a blank line is the only way to write a null in a single column.
 func (e *csvEncoder) endRow(from int) {
-	if len(e.output) == from {
+	if len(e.output) == from && !e.wroteNull {
 		e.output = append(e.output, e.quote, e.quote)
 	}
 
@@ -380,6 +397,10 @@ func (e *csvEncoder) isFlattened(name, p []byte, i, depth int) bool {
 		return false
 	}
 
+	if _, isJSON := e.jsonColumn(name); isJSON && e.mode == discoverColumns && !e.flattensJSON {
+		return false
+	}
+
 	i = jsontext.SkipSpace(p, i+1)
 	return i == len(p) || p[i] != '}' // {} has no fields: it is a value
 }
@@ -397,7 +418,7 @@ func (e *csvEncoder) addField(name, v []byte) error {
 		}
 
 		e.matched++
-		e.output = e.appendValue(e.output, v)
+		e.output = e.appendValue(e.output, name, v)
 	case byName:
 		i, ok := e.index[string(name)]
 		if !ok {
@@ -406,7 +427,7 @@ func (e *csvEncoder) addField(name, v []byte) error {
 
 		e.matched++
 		from := len(e.values)
-		e.values = e.appendValue(e.values, v)
+		e.values = e.appendValue(e.values, name, v)
 		e.spans[i] = span{from, len(e.values)} // if a name is repeated, the last field wins
 	case discoverColumns:
 		if _, twice := e.index[string(name)]; !twice {
@@ -454,22 +475,6 @@ func (e *csvEncoder) dropField(name, v []byte) error {
 	}
 
 	return nil
-}
-
-// appendValue appends a valid JSON value as a csv field. Strings lose their escapes. Other values
-// stay as they are.
-func (e *csvEncoder) appendValue(dst, v []byte) []byte {
-	switch {
-	case v[0] != '"' && e.isPreview:
-		return e.appendPreviewValue(dst, v)
-	case v[0] != '"':
-		return e.appendField(dst, v)
-	case e.customEnd || v[1] == BOM[0]:
-		e.scratch = jsontext.AppendUnescaped(e.scratch[:0], v[1:len(v)-1])
-		return e.appendField(dst, e.scratch)
-	}
-
-	return e.appendString(dst, v[1:len(v)-1])
 }
 
 // appendString appends the content of a JSON string. It resolves escapes and doubles quotes in one
@@ -561,6 +566,11 @@ func unescapeByte(x byte) byte {
 // isSurrogate reports whether hex digits begin with d and a digit from low to high.
 func isSurrogate(s []byte, low, high byte) bool {
 	return s[0]|0x20 == 'd' && s[1]|0x20 >= low|0x20 && s[1]|0x20 <= high
+}
+
+// quotesBlanks reports whether quotes protect empty texts and spaces.
+func (e *csvEncoder) quotesBlanks() bool {
+	return e.version == csvCurrent && e.quote != csvjson.NoQuote
 }
 
 // appendField appends a field, in quotes if it needs them.

@@ -36,6 +36,7 @@ func NewEncoder(cfg Config, claim connectors.Claim) (*Encoder, error) {
 		}
 
 		e.csv.rowEnd, e.csv.customEnd = cfg.configuredDelimiter(), string(e.delimiter) != "\n"
+		e.csv.markFirstBytes()
 	}
 
 	return e, nil
@@ -109,6 +110,7 @@ func (e *Encoder) appendMessage(dst []byte, b *message.Batch, m int) ([]byte, er
 		out := envelope.Append(dst, b, m, e.messageID(b.Msg(m).Ordinal), asJSON, e.keepsID)
 		return endEnvelope(out, len(dst), e.delimiter)
 	case CSV:
+		e.csv.setRow(b.Row(m))
 		return e.csv.appendRecord(dst, b.Payload(m))
 	}
 

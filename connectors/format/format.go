@@ -134,5 +134,9 @@ func (c Config) Validate(side route.Side) []error {
 		}
 	}
 
+	if c.CSV != nil {
+		errs = append(errs, c.CSV.validateUse(side, c.Name() == CSV)...)
+	}
+
 	return errs
 }

@@ -25,10 +25,21 @@ func NewPreviewEncoder(cfg Config, claim connectors.Claim) (*Encoder, error) {
 	seed.Write([]byte(claim.RouteUID + "\x00" + claim.Series + "\x00" + claim.Partition.ID + "\x00"))
 	e.previewSeed = seed.Sum(nil)
 	if e.csv != nil {
-		e.csv.flatten, e.csv.isPreview = cfg.CSV.Nested == "flatten", true
+		e.csv.flatten, e.csv.version = cfg.CSV.Nested == "flatten", csvPreview
 	}
 
 	return e, nil
+}
+
+// NewFirstReleaseEncoder is like NewPreviewEncoder for the first release, which wrote other csv cells.
+func NewFirstReleaseEncoder(cfg Config, claim connectors.Claim) (*Encoder, error) {
+	claim.Log, claim.Dropped = nil, nil
+	e, err := NewEncoder(cfg, claim)
+	if err == nil && e.csv != nil {
+		e.csv.version = csvFirstRelease
+	}
+
+	return e, err
 }
 
 // appendPreviewEnvelope differs from envelope.Append in the id, and writes all bytes as base64.
@@ -56,14 +67,4 @@ func (e *Encoder) appendPreviewEnvelope(dst []byte, b *message.Batch, m int) []b
 	}
 
 	return append(append(dst, metadata[1:]...), e.delimiter...)
-}
-
-// appendPreviewValue appends a JSON value other than a string: null as nothing, others without spaces.
-func (e *csvEncoder) appendPreviewValue(dst, value []byte) []byte {
-	if value[0] == 'n' {
-		return dst
-	}
-
-	e.scratch = jsontext.AppendCompact(e.scratch[:0], value)
-	return e.appendField(dst, e.scratch)
 }

@@ -16,14 +16,14 @@ type PreviewPlace interface {
 	IsPreview(end message.Position) bool
 }
 
-// previewCheck recognizes a part that a build before the first release promised. Those builds wrote
-// other message ids and CSV cells, so the same records now have another digest. The check encodes
-// the promised records a second time in the old way, and so still notices a changed input.
+// previewCheck recognizes a part that an earlier build promised. Those builds wrote other message ids
+// or CSV cells, so the same records now have another digest. The check encodes the promised records
+// again in the old ways, and so still notices a changed input.
 type previewCheck struct {
-	promise checkpoint.Intent
-	encoder *format.Encoder
-	buffer  []byte
-	crc     uint32
+	promise  checkpoint.Intent
+	encoders []*format.Encoder
+	crcs     []uint32 // for each encoder
+	buffer   []byte
 }
 
 // startPreviewCheck begins the check of a new part, if that may be the promised one.
@@ -34,11 +34,21 @@ func (w *writer) startPreviewCheck() error {
 	}
 
 	encoder, err := format.NewPreviewEncoder(w.options.Format, w.claim)
-	if err == nil {
-		w.preview = &previewCheck{promise: w.claim.Record.Intents[0], encoder: encoder}
+	if err != nil {
+		return err
 	}
 
-	return err
+	encoders := []*format.Encoder{encoder}
+	if w.options.Format.Name() == format.CSV {
+		if encoder, err = format.NewFirstReleaseEncoder(w.options.Format, w.claim); err != nil {
+			return err
+		}
+
+		encoders = append(encoders, encoder)
+	}
+
+	w.preview = &previewCheck{promise: w.claim.Record.Intents[0], encoders: encoders, crcs: make([]uint32, len(encoders))}
+	return nil
 }
 
 func (c *previewCheck) addMessages(b *message.Batch, i, j int) {
@@ -46,8 +56,10 @@ func (c *previewCheck) addMessages(b *message.Batch, i, j int) {
 		return
 	}
 
-	c.buffer, _ = c.encoder.Append(c.buffer[:0], b, i, j) // a refused message changes the digest
-	c.crc = crc32.Update(c.crc, castagnoli, c.buffer)
+	for k, encoder := range c.encoders {
+		c.buffer, _ = encoder.Append(c.buffer[:0], b, i, j) // a refused message changes the digest
+		c.crcs[k] = crc32.Update(c.crcs[k], castagnoli, c.buffer)
+	}
 }
 
 // digestOf returns the digest of a sealed part. If the part keeps the promise of an early build,
@@ -59,11 +71,13 @@ func (w *writer) digestOf(name string, sp *spool) string {
 		return digest
 	}
 
-	if formatDigest(check.crc) == check.promise.Digest {
-		return check.promise.Digest
+	for _, crc := range check.crcs {
+		if formatDigest(crc) == check.promise.Digest {
+			return check.promise.Digest
+		}
 	}
 
-	// The results that middlewares had in those builds can't be made again. The caller still
+	// The results that middlewares had before the first release can't be made again. The caller still
 	// compares the number of records.
 	spec := w.claim.Spec
 	place, ok := w.place.(PreviewPlace)

@@ -38,7 +38,25 @@ const (
 	// OpenQuote: the input ended inside a quoted field that began at Result.N
 	// (only with final).
 	OpenQuote
+	// EmptyRow: a row of nothing but spaces and separators was skipped. Nothing was appended. It
+	// needs Options.SkipEmptyRows.
+	EmptyRow
 )
+
+// Options are the ways in which a file may differ from RFC 4180.
+type Options struct {
+	// CarriageReturns: each CR or LF outside quotes ends a record, whatever the delimiter is.
+	CarriageReturns bool
+	// EmptyAsNull: an empty field without quotes is null. A row of such fields is a record, and so is
+	// a blank line if there is only one column.
+	EmptyAsNull bool
+	// SkipEmptyRows: see EmptyRow.
+	SkipEmptyRows bool
+	// TrimSpaces: spaces outside quotes at both ends of a field are not data.
+	TrimSpaces bool
+	// Optional is the number of columns at the end that are left out of an object if they are empty.
+	Optional int
+}
 
 // Result describes one step of Next.
 type Result struct {
@@ -60,6 +78,10 @@ type Scanner struct {
 	delimiter  []byte   // ends a record
 	inLines    bool     // delimiter is a line feed, which may follow a carriage return
 	keys       [][]byte // `{"id":"`, `","name":"`, …
+	options    Options
+	isPlain    bool // convertFast knows the delimiter and the options
+	// startsFast marks the first bytes of the records that go straight to convertFast.
+	startsFast [256]bool
 }
 
 // NoQuote is the quote of files without one. UTF-8 never contains this byte.
@@ -78,12 +100,24 @@ func New(sep, quote byte) (*Scanner, error) {
 		return nil, fmt.Errorf("csv: separator and quote are both %q", sep)
 	}
 
-	return &Scanner{sep: sep, quote: quote, delimiter: []byte("\n"), inLines: true}, nil
+	s := &Scanner{sep: sep, quote: quote}
+	s.SetDelimiter([]byte("\n"))
+	return s, nil
 }
 
 // SetDelimiter sets the bytes that end a record. They must not contain the separator or the quote.
 func (s *Scanner) SetDelimiter(delimiter []byte) {
 	s.delimiter, s.inLines = delimiter, string(delimiter) == "\n"
+	s.SetOptions(s.options)
+}
+
+// SetOptions replaces the options.
+func (s *Scanner) SetOptions(options Options) {
+	s.options = options
+	s.isPlain = s.inLines && options == Options{SkipEmptyRows: options.SkipEmptyRows}
+	for c := range s.startsFast {
+		s.startsFast[c] = s.isPlain && c > ' ' && byte(c) != s.sep
+	}
 }
 
 // SetColumns sets the names of the columns. A repeated name gets the suffix _2, then _3.
@@ -95,10 +129,12 @@ func (s *Scanner) SetColumns(names []string) {
 		seen[n] = false
 	}
 
+	suffixes := map[string]int{} // how many were tried for a name
 	for i, n := range names {
 		name := n
-		for k, listed := 2, seen[n]; listed; k++ {
-			name = n + "_" + strconv.Itoa(k)
+		for listed := seen[n]; listed; {
+			suffixes[n]++
+			name = n + "_" + strconv.Itoa(1+suffixes[n])
 			_, listed = seen[name]
 		}
 
@@ -131,17 +167,56 @@ func (s *Scanner) Empty(text []byte) bool {
 // object and a '\n' to dst. final means that nothing follows src, so its end also ends a record. If
 // nothing is appended, dst keeps its content but may have grown.
 func (s *Scanner) Next(dst, src []byte, final bool) ([]byte, Result) {
-	if s.inLines && src[0] != '\n' && src[0] != '\r' {
+	if s.startsFast[src[0]] {
+		if n, end := s.convertFast(dst[:cap(dst)], len(dst), src); n > 0 {
+			return dst[:end], Result{N: n, Fields: len(s.keys)}
+		}
+
+		return s.convertRecord(dst, src, final)
+	}
+
+	return s.convertUnusual(dst, src, final)
+}
+
+// convertUnusual is Next for a row that may be empty, and for files with options.
+func (s *Scanner) convertUnusual(dst, src []byte, final bool) ([]byte, Result) {
+	switch size, fields := s.emptyRow(src, final); {
+	case size == 0:
+	case s.options.EmptyAsNull && fields == len(s.keys) && !s.options.CarriageReturns:
+	case s.delimiterSize(src, final) > 0:
+		return dst, Result{Status: Blank, N: size}
+	case s.options.SkipEmptyRows && (!s.options.EmptyAsNull || fields != len(s.keys)):
+		return dst, Result{Status: EmptyRow, N: size, Fields: fields}
+	}
+
+	if s.isPlain {
 		if n, end := s.convertFast(dst[:cap(dst)], len(dst), src); n > 0 {
 			return dst[:end], Result{N: n, Fields: len(s.keys)}
 		}
 	}
 
-	if n := s.delimiterSize(src, final); n > 0 {
-		return dst, Result{Status: Blank, N: n}
+	return s.convertRecord(dst, src, final)
+}
+
+// emptyRow returns the size of the row at the beginning of src, if it is whole and has nothing but
+// spaces and separators. Otherwise it returns 0.
+func (s *Scanner) emptyRow(src []byte, final bool) (size, fields int) {
+	fields = 1
+	for i, c := range src {
+		if c == s.sep {
+			fields++
+		} else if n := s.delimiterSize(src[i:], final); n > 0 {
+			return i + n, fields
+		} else if !s.isSpace(c) {
+			return 0, 0
+		}
 	}
 
-	return s.convertRecord(dst, src, final)
+	if !final {
+		return 0, 0
+	}
+
+	return len(src), fields
 }
 
 // convertRecord is Next for any record.
@@ -155,7 +230,7 @@ func (s *Scanner) convertRecord(dst, src []byte, final bool) ([]byte, Result) {
 		case status == OpenQuote:
 			return out[:len(dst)], Result{Status: status, N: res.N}
 		case res.Fields < len(s.keys):
-			out = s.appendContent(append(out, s.keys[res.Fields]...), field, jsontext.AppendEscaped)
+			out = s.appendMember(out, res.Fields, field)
 		case res.Fields == len(s.keys):
 			res.At = res.N
 		}
@@ -172,11 +247,28 @@ func (s *Scanner) convertRecord(dst, src []byte, final bool) ([]byte, Result) {
 		res.Status = WrongFieldCount
 	}
 
-	for _, key := range s.keys[min(res.Fields, len(s.keys)):] {
-		out = append(out, key...)
+	for column := res.Fields; column < len(s.keys); column++ {
+		out = s.appendMember(out, column, rawField{})
 	}
 
-	return append(out, "\"}\n"...), res
+	return append(out, "}\n"...), res
+}
+
+// appendMember appends the name and the value of a field, after a brace or a comma.
+func (s *Scanner) appendMember(dst []byte, column int, field rawField) []byte {
+	key := s.keys[column]
+	if column > 0 {
+		key = key[1:] // the quote that convertFast leaves open
+	}
+
+	switch {
+	case column >= len(s.keys)-s.options.Optional && len(field.quoted)+len(field.plain) == 0:
+		return dst
+	case s.options.EmptyAsNull && field.isBare():
+		return append(append(dst, key[:len(key)-1]...), "null"...)
+	}
+
+	return append(s.appendContent(append(dst, key...), field, jsontext.AppendEscaped), '"')
 }
 
 // Fields returns the fields of the record at the beginning of src, for the header.
@@ -203,8 +295,31 @@ type rawField struct {
 	isLast bool
 }
 
+// isBare reports whether the field has no text and no quotes.
+func (f rawField) isBare() bool { return f.quoted == nil && len(f.plain) == 0 }
+
 // readField reads the field at the beginning of src. The status is Record, Incomplete or OpenQuote.
-func (s *Scanner) readField(src []byte, final bool) (field rawField, _ Status) {
+func (s *Scanner) readField(src []byte, final bool) (rawField, Status) {
+	if !s.options.TrimSpaces {
+		return s.readUntrimmed(src, final)
+	}
+
+	start := 0
+	for start < len(src) && s.isSpace(src[start]) {
+		start++
+	}
+
+	field, status := s.readUntrimmed(src[start:], final)
+	field.plain, field.size = bytes.TrimRight(field.plain, " \t"), field.size+start
+	return field, status
+}
+
+// isSpace reports whether c is a space or a tab that neither separates fields nor ends records.
+func (s *Scanner) isSpace(c byte) bool {
+	return (c == ' ' || c == '\t') && c != s.sep && c != s.delimiter[0]
+}
+
+func (s *Scanner) readUntrimmed(src []byte, final bool) (field rawField, _ Status) {
 	start := 0
 	for start < len(src) && src[start] == s.quote && s.quote != NoQuote { // a doubled one closes and opens
 		length := bytes.IndexByte(src[start+1:], s.quote)
@@ -223,7 +338,7 @@ func (s *Scanner) readField(src []byte, final bool) (field rawField, _ Status) {
 		switch src[i] {
 		case s.sep:
 			return rawField{field.quoted, src[start:i], i + 1, false}, Record
-		case '\r', s.delimiter[0]:
+		case '\r', '\n', s.delimiter[0]:
 			if n := s.delimiterSize(src[i:], final); n > 0 {
 				return rawField{field.quoted, src[start:i], i + n, true}, Record
 			}
@@ -240,6 +355,8 @@ func (s *Scanner) readField(src []byte, final bool) (field rawField, _ Status) {
 // delimiterSize returns the size of the end of a record at the beginning of src, or 0.
 func (s *Scanner) delimiterSize(src []byte, final bool) int {
 	switch {
+	case s.options.CarriageReturns && (src[0] == '\r' || src[0] == '\n'):
+		return 1
 	case bytes.HasPrefix(src, s.delimiter):
 		return len(s.delimiter)
 	case s.inLines && bytes.HasPrefix(src, []byte("\r\n")):
