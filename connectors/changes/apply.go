@@ -1,0 +1,330 @@
+package changes
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
+)
+
+// ApplySettings are the settings of an output that applies changes. Its configuration embeds them.
+type ApplySettings struct {
+	Operation     string `yaml:"operation" doc:"For changes that come through a broker or a file: the metadata that has the operation, such as postgres.operation. Fields that an update lacks keep their value. Changes straight from a database input don't need it."`
+	OnDelete      string `yaml:"on_delete" default:"delete" enum:"delete|mark|ignore" doc:"What a delete of the input does to the row with its key. delete: delete it. mark: keep it and set deleted_column. ignore: nothing."`
+	DeletedColumn string `yaml:"deleted_column" doc:"With on_delete: mark. The column that is true for deleted rows, and false for all others."`
+	OnTruncate    string `yaml:"on_truncate" default:"delete" enum:"delete|ignore" doc:"What a truncate of the input does. delete: delete all rows, or mark them with on_delete: mark. ignore: nothing."`
+}
+
+// Marks reports whether deleted rows stay, with DeletedColumn set.
+func (s ApplySettings) Marks() bool { return s.OnDelete == "mark" }
+
+// CheckApply returns a *route.ConfigError for settings that contradict each other or have no effect.
+// key has the output's key columns, and keySetting names the setting that has them.
+func (s ApplySettings) CheckApply(keySetting string, key []string) error {
+	for _, setting := range []struct {
+		name    string
+		isGiven bool
+	}{
+		{"operation", s.Operation != ""},
+		{"on_delete", s.Marks() || s.OnDelete == "ignore"},
+		{"deleted_column", s.DeletedColumn != ""},
+		{"on_truncate", s.OnTruncate == "ignore"},
+	} {
+		if setting.isGiven && len(key) == 0 {
+			return &route.ConfigError{Field: setting.name, Msg: "needs " + keySetting + ", since without it each change is one new row", Hint: "set " + keySetting + ", or remove " + setting.name}
+		}
+	}
+
+	switch {
+	case s.Marks() && s.DeletedColumn == "":
+		return &route.ConfigError{Field: "deleted_column", Msg: "is required with on_delete: mark", Hint: "name the column that marks deleted rows, such as deleted"}
+	case !s.Marks() && s.DeletedColumn != "":
+		return &route.ConfigError{Field: "deleted_column", Msg: "needs on_delete: mark", Hint: "add on_delete: mark, or remove deleted_column"}
+	case s.Marks() && slices.Contains(key, s.DeletedColumn):
+		return &route.ConfigError{Field: "deleted_column", Msg: fmt.Sprintf("%q is part of %s", s.DeletedColumn, keySetting), Hint: "use a column of its own"}
+	}
+
+	return nil
+}
+
+// Action is what an output does with a message.
+type Action uint8
+
+const (
+	// ActionWrite inserts or updates the row with the payload's key. With on_delete: mark, it also clears the mark.
+	ActionWrite Action = iota
+	// ActionDelete deletes the row with the payload's key, if there is one.
+	ActionDelete
+	// ActionMark sets deleted_column in the row with the payload's key, if there is one.
+	ActionMark
+	// ActionDeleteAll deletes all rows.
+	ActionDeleteAll
+	// ActionMarkAll sets deleted_column in all rows.
+	ActionMarkAll
+	// ActionSkip does nothing.
+	ActionSkip
+)
+
+// Edit says how to apply one message. It is valid until the next Read, or until the batch changes.
+type Edit struct {
+	Action Action
+	// Op is the operation of the input, also behind a broker.
+	Op message.Op
+	// KeepsMissing means that columns for which the payload has no field keep their value.
+	KeepsMissing bool
+	// Unchanged names the columns that the input left out because they kept their value. If the output
+	// stores one of them and lacks the row, the record fails with ErrNoRow.
+	Unchanged []string
+	// MayLackFields means that fields may have been left out like this, but a broker has lost their names.
+	MayLackFields bool
+
+	// OldKey is nil unless the update has changed the output's key. Then it has an entry for each key column.
+	OldKey []OldValue
+	// NeedsOldRow means that OldKey assumes that computed key columns didn't change. If the output lacks
+	// the row, the record fails with ErrNoRow.
+	NeedsOldRow bool
+	// MaySwap means that another row may still have the new key, and give it up later in the same
+	// transaction of the source. See Reader.Transaction.
+	MaySwap bool
+}
+
+// OldValue is the value that a key column had before an update.
+type OldValue struct {
+	// JSON is spelled as in the payload. It is nil if the column still has the value in the payload.
+	JSON []byte
+	// Column describes JSON. It is nil behind a broker.
+	Column *message.Column
+}
+
+// ErrNoRow is the error of an update that can only be applied to an existing row.
+var ErrNoRow = errors.New("the update has only a part of the row, and the output has no row with its key " +
+	"(copy the existing rows first with consume: capture_all; in PostgreSQL, REPLICA IDENTITY FULL on the source table sends whole rows)")
+
+// KeylessDeleteError returns the error of a delete whose payload has no value for a key column.
+func KeylessDeleteError(column string) error {
+	return fmt.Errorf("the delete has no value for the key %q, so its row can't be found "+
+		"(use the key of the source table, set REPLICA IDENTITY FULL on it in PostgreSQL, or set on_delete: ignore)", column)
+}
+
+// Reader tells an output with a key how to apply messages. Only one goroutine at a time uses it.
+type Reader struct {
+	*readerState
+	edit   Edit
+	oldKey []OldValue
+	// table is the table of the last row. keyColumns has the index of each key column in it, or -1.
+	table      *message.Table
+	keyColumns []int
+	lastSource []byte // the table of the last message behind a broker
+	source     []byte // scratch
+}
+
+// readerState is what the readers of one writer share.
+type readerState struct {
+	settings ApplySettings
+	key      []string
+	log      *slog.Logger
+	metadata metadataNames
+
+	warnedOperation, warnedKey atomic.Bool
+
+	mu      sync.Mutex
+	sources []string // the first two tables that rows came from
+}
+
+// NewReader returns the reader of an output with these key columns.
+func NewReader(settings ApplySettings, key []string, log *slog.Logger) *Reader {
+	return &Reader{readerState: &readerState{settings: settings, key: key, log: log, metadata: newMetadataNames(settings.Operation)}}
+}
+
+// Clone returns a reader for another goroutine. Both share what they have seen and logged.
+func (r *Reader) Clone() *Reader { return &Reader{readerState: r.readerState} }
+
+// Read returns how to apply message i. An error means that the record is bad. Call it for each
+// message, since a truncate depends on where earlier rows came from.
+func (r *Reader) Read(batch *message.Batch, i int) (*Edit, error) {
+	row := batch.Row(i)
+	r.edit = Edit{Op: row.Op, Unchanged: r.edit.Unchanged[:0]}
+	if row.Table != nil && row.Table != r.table {
+		r.useTable(row.Table)
+	}
+
+	var err error
+	switch {
+	case row.Op == message.OpRead:
+		err = r.readMetadata(batch, i)
+	case row.Op == message.OpUpdate && row.Table != nil:
+		err = r.readUpdate(row)
+	case row.Op == message.OpTruncate && row.Table != nil:
+		err = r.checkTruncate(row.Table.QualifiedName(), row.Table.IsPartition)
+	}
+
+	if err != nil {
+		return nil, err
+	}
+
+	r.edit.Action = r.settings.actionOf(r.edit.Op)
+	return &r.edit, nil
+}
+
+func (s *ApplySettings) actionOf(op message.Op) Action {
+	switch {
+	case op != message.OpDelete && op != message.OpTruncate:
+		return ActionWrite
+	case op == message.OpDelete && s.OnDelete == "ignore", op == message.OpTruncate && s.OnTruncate == "ignore":
+		return ActionSkip
+	case op == message.OpDelete && s.Marks():
+		return ActionMark
+	case op == message.OpDelete:
+		return ActionDelete
+	case s.Marks():
+		return ActionMarkAll
+	}
+
+	return ActionDeleteAll
+}
+
+// useTable finds the output's key in the table of the next rows.
+func (r *Reader) useTable(table *message.Table) {
+	r.table, r.keyColumns = table, r.keyColumns[:0]
+	for _, name := range r.key {
+		at := table.Index(name)
+		if at < 0 {
+			at = slices.IndexFunc(table.Columns, func(column message.Column) bool { return SameName(column.Name, name) })
+		}
+
+		r.keyColumns = append(r.keyColumns, at)
+	}
+
+	if table.Name != "" {
+		r.noteSource(table.Schema, table.Name)
+	}
+}
+
+// noteSource remembers that the output gets rows of a table.
+func (s *readerState) noteSource(schema, name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.sources) == 2 {
+		return
+	}
+
+	if schema != "" {
+		name = schema + "." + name
+	}
+
+	if !slices.Contains(s.sources, name) {
+		s.sources = append(s.sources, strings.Clone(name))
+	}
+}
+
+// checkTruncate refuses a truncate that would also delete rows which the source still has.
+func (s *readerState) checkTruncate(table string, isPartition bool) error {
+	if s.settings.OnTruncate == "ignore" {
+		return nil
+	}
+
+	if isPartition {
+		return fmt.Errorf("%s was truncated, but it is one partition of a table, and the output can't tell which rows came from it "+
+			"(delete these rows yourself, and set on_truncate: ignore)", table)
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, other := range s.sources {
+		if other != table {
+			return fmt.Errorf("%s was truncated, but the output also has rows of %s "+
+				"(give each table its own output, or delete these rows yourself and set on_truncate: ignore)", table, other)
+		}
+	}
+
+	return nil
+}
+
+// readUpdate reads what an input has noted about an update.
+func (r *Reader) readUpdate(row message.Row) error {
+	table := row.Table
+	r.edit.KeepsMissing = table.Rest == nil // a document is always whole
+	if table.Rest == nil && !table.FullBefore {
+		r.warnOfHiddenKey(table)
+	}
+
+	if !row.HasNotes() {
+		return nil
+	}
+
+	for c := range table.Columns {
+		if row.IsUnchanged(c) {
+			r.edit.Unchanged = append(r.edit.Unchanged, table.Columns[c].Name)
+		}
+	}
+
+	computed := slices.Index(r.keyColumns, -1)
+	if computed >= 0 && row.KeyChanged() {
+		if !r.hasSourceKey(table) {
+			return lostKeyError(r.key[computed])
+		}
+
+		r.edit.NeedsOldRow = true
+	}
+
+	for k, c := range r.keyColumns {
+		if c < 0 {
+			continue
+		}
+
+		if before, ok := row.Before(c); ok {
+			r.setOldValue(k, OldValue{JSON: before, Column: &table.Columns[c]})
+		}
+	}
+
+	// Without the whole old row, the key is a replica identity. Like all unique indexes of MySQL, that is checked at once.
+	r.edit.MaySwap = r.edit.OldKey != nil && table.FullBefore && (table.System != message.SystemMySQL || !r.hasSourceKey(table))
+	return nil
+}
+
+// hasSourceKey reports whether the output's key includes the whole key of the source.
+func (r *Reader) hasSourceKey(table *message.Table) bool {
+	return len(table.Key) > 0 && !slices.ContainsFunc(table.Key, func(c int) bool { return !slices.Contains(r.keyColumns, c) })
+}
+
+func (r *Reader) setOldValue(k int, value OldValue) {
+	if r.edit.OldKey == nil {
+		r.oldKey = append(r.oldKey[:0], make([]OldValue, len(r.key))...)
+		r.edit.OldKey = r.oldKey
+	}
+
+	r.edit.OldKey[k] = value
+}
+
+func lostKeyError(column string) error {
+	return fmt.Errorf("the update changed the key of the source table, and the old value of the computed key %q is unknown, so its row can't be found "+
+		"(use the source's key columns as the key; they may be renamed, but not changed)", column)
+}
+
+// warnOfHiddenKey warns once if updates can change a key column without reporting its old value.
+func (r *Reader) warnOfHiddenKey(table *message.Table) {
+	for k, c := range r.keyColumns {
+		if c >= 0 && table.Key != nil && !slices.Contains(table.Key, c) && !r.warnedKey.Swap(true) {
+			r.log.Warn("the input doesn't report old values of a key column: if an update changes it, the old row stays",
+				"table", table.QualifiedName(), "column", r.key[k], "hint", "use the key of the source table, or set REPLICA IDENTITY FULL on it")
+		}
+	}
+}
+
+// Transaction identifies the source's transaction of message i. It is nil if the metadata doesn't tell.
+func (r *Reader) Transaction(batch *message.Batch, i int) []byte {
+	for j := range batch.MetaLen(i) {
+		if name, value := batch.MetaAt(i, j); bytes.Equal(name, []byte("postgres.lsn")) || bytes.Equal(name, []byte("mysql.gtid")) {
+			return value
+		}
+	}
+
+	return nil
+}
