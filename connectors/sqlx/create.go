@@ -62,7 +62,7 @@ func (w *writer) encodePayloads(ctx context.Context, txn *tx.Txn) error {
 		w.target.Store(target)
 	}
 
-	return txn.Encode(newObjectEncoder(target, w.countDropped).appendObject)
+	return txn.EncodeMessages(w.newObjectEncoder(target))
 }
 
 // maxCreateTries is how often a missing table is created. Another partition may create it at

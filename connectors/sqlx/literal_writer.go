@@ -447,7 +447,7 @@ func (w *literalWriter) encodePayloads(ctx context.Context, txn *tx.Txn) error {
 		w.plan.Store(plan)
 	}
 
-	return txn.Encode(w.newObjectEncoder(plan.target).appendObject)
+	return txn.EncodeMessages(w.newObjectEncoder(plan.target))
 }
 
 // createInbox creates the table of message ids.

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/connectors/convert"
 	"github.com/mqbridge/mqb/internal/dial/mysql"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/dial/sqlite"
@@ -34,6 +36,9 @@ type Config struct {
 	ExtraColumn     string   `yaml:"extra_column" doc:"With columns: auto. A json, jsonb or text column for all fields without a column, as one object. Without it, on_mismatch applies."`
 	OnMismatch      string   `yaml:"on_mismatch" default:"warn" enum:"warn|fail" doc:"With columns: auto. What to do with a field without a column: warn drops the field, logs its name once and counts it (mqb_dropped_fields_total); fail applies on_error to the record."`
 	AutoCreateTable bool     `yaml:"auto_create_table" default:"false" doc:"Create a missing table. With columns: auto, it gets the fields of the first transaction, with the type bigint, numeric, double precision, boolean, jsonb or text; key becomes the primary key. Without columns, the table is a queue for an input without cursor_column."`
+
+	changes.ApplySettings
+	convert.Settings
 
 	LoadMode   string `yaml:"load_mode" default:"append" enum:"append|atomic_append|replace" doc:"append: rows become visible in each transaction. atomic_append: all rows of the input become visible together at its end, or none. replace: the same, and they replace all earlier rows. Both need exit_on_empty: true and an input with one partition."`
 	BeforeLoad string `yaml:"before_load" doc:"With load_mode: SQL statements that run before the first row, in the transaction of the load. They can only change rows."`
@@ -113,6 +118,7 @@ func (c *Config) capabilities() route.SinkCapabilities {
 		Why:         "rows, position and fence are one PostgreSQL transaction with synchronous_commit on",
 	}
 	out.Rows, out.Updates = c.sharedTable()
+	out.Typed = c.Columns == "auto" || c.InsertQuery != ""
 	switch c.dialect() {
 	case dialectMySQL:
 		out.Why = "rows, position and fence are one InnoDB transaction, and the server's logs are flushed at each commit"
@@ -202,6 +208,10 @@ func (c *Config) validateURL() (errs []error) {
 // parseConfig parses the target table and the query. Its errors are *route.ConfigError.
 func (c *Config) parseConfig() error {
 	if err := c.parseTarget(); err != nil {
+		return err
+	}
+
+	if err := c.CheckApply("key", c.Key); err != nil {
 		return err
 	}
 

@@ -98,10 +98,14 @@ func (w *writer) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 	}
 
 	if target := w.target.Load(); target != nil {
-		return tableEncoder{newObjectEncoder(target, w.countDropped), target.table.name}, false
+		return tableEncoder{w.newObjectEncoder(target), target.table.name}, false
 	}
 
 	return payloadEncoder{}, true
+}
+
+func (w *writer) newObjectEncoder(target *target) *objectEncoder {
+	return newObjectEncoder(target, w.countDropped)
 }
 
 // Close ends an idle session normally. During a commit it closes the socket, which the

@@ -27,7 +27,7 @@ type Kind uint64
 // Session commits the transactions of one writer, on its own connection.
 type Session interface {
 	// NewEncoder returns the encoder of a transaction. unencoded means that the target
-	// doesn't exist yet: the rows are payloads, and Commit has to call Txn.Encode.
+	// doesn't exist yet: the rows are payloads, and Commit has to call Txn.EncodeMessages.
 	NewEncoder() (encoder Encoder, unencoded bool)
 	// Commit is connectors.Txn.Commit. A nil swap commits only rows: dead letters, whose
 	// position is in another system.

@@ -16,6 +16,8 @@ type Txn struct {
 	encoder   Encoder
 	unencoded bool // the rows are payloads, see Session.NewEncoder
 	letters   *Txn // nil if there are none
+	// messages has a copy of the message of each row while the rows are unencoded, else it is nil.
+	messages *message.Batch
 
 	buf   []byte
 	ends  []int // of each row in buf
@@ -55,9 +57,21 @@ func (t *Txn) Add(batch *message.Batch, i, j int) error {
 		if t.needsID {
 			t.ids = append(t.ids, id)
 		}
+
+		if t.unencoded {
+			t.keepMessage(batch, i)
+		}
 	}
 
 	return bad.AsError()
+}
+
+func (t *Txn) keepMessage(batch *message.Batch, i int) {
+	if t.messages == nil {
+		t.messages = &message.Batch{}
+	}
+
+	t.messages.AppendFrom(batch, i)
 }
 
 // Rows implements connectors.Txn.
@@ -72,6 +86,10 @@ func (t *Txn) Bytes() int {
 	size := len(t.buf) + idBytes*len(t.ids)
 	if t.letters != nil {
 		size += len(t.letters.buf)
+	}
+
+	if t.messages != nil {
+		size += t.messages.Bytes()
 	}
 
 	return size
@@ -111,17 +129,32 @@ func (t *Txn) Fit(i, j, size int) int {
 	return max(i+1, i+sort.Search(j-i, func(n int) bool { return t.ends[i+n] > limit }))
 }
 
-// Unencoded reports whether the rows are payloads, which Encode has to convert.
+// Unencoded reports whether the rows are payloads, which EncodeMessages has to convert.
 func (t *Txn) Unencoded() bool { return t.unencoded && t.Rows() > 0 }
+
+// Messages returns the messages of an Unencoded transaction, one for each row. Session.Commit may call it.
+func (t *Txn) Messages() *message.Batch { return t.messages }
 
 // Encode converts payloads to rows. It returns a *connectors.RowsError and changes nothing
 // if some can't be encoded.
+//
+// Deprecated: Use EncodeMessages, which keeps the types and the operation of rows.
 func (t *Txn) Encode(appendRow func(dst, payload []byte) ([]byte, Kind, error)) error {
+	return t.encode(func(dst []byte, i int) ([]byte, Kind, error) { return appendRow(dst, t.Encoded(i, i+1)) })
+}
+
+// EncodeMessages converts the messages of an Unencoded transaction to rows. It returns a
+// *connectors.RowsError and changes nothing if some can't be encoded.
+func (t *Txn) EncodeMessages(encoder Encoder) error {
+	return t.encode(func(dst []byte, i int) ([]byte, Kind, error) { return encoder.AppendRow(dst, t.messages, i) })
+}
+
+func (t *Txn) encode(appendRow func(dst []byte, i int) ([]byte, Kind, error)) error {
 	var buf []byte
 	ends, kinds := make([]int, 0, len(t.ends)), make([]Kind, 0, len(t.ends))
 	var bad connectors.RowsError
 	for i := range t.ends {
-		next, kind, err := appendRow(buf, t.Encoded(i, i+1))
+		next, kind, err := appendRow(buf, i)
 		buf = next
 		if err != nil {
 			bad.Add(i, err)
@@ -135,7 +168,7 @@ func (t *Txn) Encode(appendRow func(dst, payload []byte) ([]byte, Kind, error)) 
 		return err
 	}
 
-	t.buf, t.ends, t.kinds, t.unencoded, t.encoder = buf, ends, kinds, false, nil
+	t.buf, t.ends, t.kinds, t.unencoded, t.encoder, t.messages = buf, ends, kinds, false, nil, nil
 	return nil
 }
 
@@ -170,6 +203,10 @@ func (t *Txn) compact() {
 		from = end
 	}
 
+	if t.messages != nil {
+		t.messages.DropRows(t.dropped)
+	}
+
 	t.dropped = t.dropped[:0]
 	t.cut(kept)
 }
@@ -179,6 +216,12 @@ func (t *Txn) cut(n int) {
 	t.buf, t.ends, t.kinds = t.buf[:len(t.Encoded(0, n))], t.ends[:n], t.kinds[:n]
 	if t.needsID {
 		t.ids = t.ids[:n]
+	}
+
+	if n == 0 {
+		t.messages = nil
+	} else if t.messages != nil {
+		t.messages.Truncate(n)
 	}
 }
 
