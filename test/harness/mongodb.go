@@ -18,6 +18,7 @@ import (
 type MongoServer struct {
 	*Server
 	parameters string // of its URLs
+	login      string // of its URLs, with the @
 }
 
 const (
@@ -28,6 +29,7 @@ const (
 var (
 	mongoKind           = newMongoKind("mongodb", replicaSetParameters, "--replSet", "rs0")
 	standaloneMongoKind = newMongoKind("mongodb-standalone", standaloneParameters)
+	securedMongoKind    = newSecuredMongoKind()
 )
 
 func newMongoKind(name, parameters string, args ...string) *ServerKind {
@@ -88,19 +90,19 @@ func awaitPrimary(ctx context.Context, addr string) error {
 // database (see NewDatabase). Use StartMongo to kill or freeze one.
 func Mongo(t testing.TB) *MongoServer {
 	t.Helper()
-	return &MongoServer{mongoKind.Shared(t), replicaSetParameters}
+	return &MongoServer{Server: mongoKind.Shared(t), parameters: replicaSetParameters}
 }
 
 // StartMongo starts a replica set that ends with the test. It gets args on its command line.
 func StartMongo(t testing.TB, args ...string) *MongoServer {
 	t.Helper()
-	return &MongoServer{mongoKind.Start(t, args...), replicaSetParameters}
+	return &MongoServer{Server: mongoKind.Start(t, args...), parameters: replicaSetParameters}
 }
 
 // StartStandaloneMongo is StartMongo for a server without a replica set.
 func StartStandaloneMongo(t testing.TB, args ...string) *MongoServer {
 	t.Helper()
-	return &MongoServer{standaloneMongoKind.Start(t, args...), standaloneParameters}
+	return &MongoServer{Server: standaloneMongoKind.Start(t, args...), parameters: standaloneParameters}
 }
 
 // URL returns the URL of a database or of database/collection. "" is none.
@@ -108,7 +110,7 @@ func (s *MongoServer) URL(path string) string { return s.URLAt(s.Addr, path) }
 
 // URLAt is URL with another address, for example that of a proxy.
 func (s *MongoServer) URLAt(addr, path string) string {
-	return "mongodb://" + addr + "/" + path + "?" + s.parameters
+	return "mongodb://" + s.login + addr + "/" + path + "?" + s.parameters
 }
 
 var mongoDatabases atomic.Int64
