@@ -42,13 +42,14 @@ const (
 	noteJSONNull
 	noteBefore
 	noteKeyBefore
+	noteOriginal
 )
 
 // MaxBefore is the longest old value that Batch.NoteBefore keeps for a column outside the table's key.
 // Outputs need old values only to find a row by their own key, and indexes take no longer values.
 const MaxBefore = 8 << 10
 
-// HasNotes reports whether IsUnchanged, IsJSONNull, Before or KeyChanged may report anything.
+// HasNotes reports whether IsUnchanged, IsJSONNull, Before, KeyChanged or Original may report anything.
 func (r Row) HasNotes() bool { return len(r.notes) > 0 }
 
 // IsUnchanged reports whether the input left a column out of an update because it kept its value.
@@ -74,6 +75,13 @@ func (r Row) Before(column int) (value []byte, ok bool) {
 func (r Row) KeyChanged() bool {
 	_, ok := r.findNote(anyColumn, noteKeyBefore, noteKeyBefore)
 	return ok
+}
+
+// Original returns the fields whose payload spelling loses something, in the encoding of Table.System, or
+// nil. A middleware may have changed them since, so compare them with the payload first.
+func (r Row) Original() []byte {
+	fields, _ := r.findNote(anyColumn, noteOriginal, noteOriginal)
+	return fields
 }
 
 const anyColumn = -1
@@ -160,6 +168,9 @@ func (b *Batch) NoteBefore(column int, value []byte) {
 		b.addNote(noteBefore, column, value)
 	}
 }
+
+// NoteOriginal keeps fields of the last message in the source's own encoding. See Row.Original.
+func (b *Batch) NoteOriginal(fields []byte) { b.addNote(noteOriginal, 0, fields) }
 
 func (b *Batch) addNote(kind byte, column int, value []byte) {
 	rows := &b.rows

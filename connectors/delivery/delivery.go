@@ -64,6 +64,9 @@ type Message[Tag any] struct {
 	Metadata []Pair
 	// Source describes this delivery. Its names begin with route.SourcePrefix.
 	Source []Pair
+	// Table describes the payload, if it is a row. Original is for message.Batch.NoteOriginal.
+	Table    *message.Table
+	Original []byte
 	// Err makes the message a bad record. It says why the message can't be read.
 	Err error
 }
@@ -333,6 +336,14 @@ func (r *Reader[Tag]) addHead(batch *message.Batch) {
 	batch.Append(r.head.Payload, r.next, r.next+1)
 	if r.head.Key != nil {
 		batch.SetKey(r.head.Key)
+	}
+
+	if r.head.Table != nil {
+		batch.Describe(r.head.Table, message.OpRead)
+	}
+
+	if len(r.head.Original) > 0 {
+		batch.NoteOriginal(r.head.Original)
 	}
 
 	hasID := false
