@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -121,9 +122,15 @@ const (
 	codeDuplicateKey        = 11000
 )
 
+// hasCode reports whether an error is the server's, with one of the codes.
+func hasCode(err error, codes ...int) bool {
+	server, ok := errors.AsType[mongo.ServerError](err)
+	return ok && slices.ContainsFunc(codes, server.HasErrorCode)
+}
+
 // remedies say what to do about an error.
 var remedies = map[int]string{
-	codeUnauthorized:        "give the user the role readWrite on the database",
+	codeUnauthorized:        "give the user the role readWrite on the database, or the rights in docs/mongodb.md",
 	codeAuthenticationFails: "check the user, the password, and authSource in url",
 	codeIllegalOperation:    "the server is no member of a replica set; remove replicaSet from url",
 	codeIndexDiffers:        "drop the index on created_at, or set ttl_seconds as before",

@@ -20,6 +20,13 @@ import (
 // maxDocumentBytes is MongoDB's limit for a document.
 const maxDocumentBytes = 16 << 20
 
+// Values of format.
+const (
+	formatRaw  = "raw"
+	formatJSON = "json"
+	formatText = "text"
+)
+
 // Fields of the documents of all formats but raw.
 const (
 	fieldPayload  = "payload"
@@ -170,21 +177,6 @@ func (e *encoder) appendRaw(dst, payload []byte, first int, id, own *element) ([
 	id.appendTo(dst[:start+4], "_id")
 	binary.LittleEndian.PutUint32(dst[start:], uint32(len(dst)-start))
 	return dst, nil
-}
-
-func appendHeader(dst []byte, typ bson.Type, name string) []byte {
-	return append(append(append(dst, byte(typ)), name...), 0)
-}
-
-func appendText(dst, text []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(text)+1))
-	return append(append(dst, text...), 0)
-}
-
-func endDocument(dst []byte, start int) []byte {
-	dst = append(dst, 0)
-	binary.LittleEndian.PutUint32(dst[start:], uint32(len(dst)-start))
-	return dst
 }
 
 func appendMetadata(dst []byte, batch *message.Batch, i int) []byte {

@@ -1,8 +1,10 @@
 package mongodb
 
 import (
+	"encoding/hex"
 	"math"
 	"strconv"
+	"unicode/utf8"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
@@ -26,7 +28,7 @@ func appendJSON(dst []byte, v bson.RawValue) []byte {
 	case bson.TypeNull:
 		return append(dst, "null"...)
 	case bson.TypeObjectID:
-		return append(append(append(dst, `{"$oid":"`...), v.ObjectID().Hex()...), `"}`...)
+		return append(hex.AppendEncode(append(dst, `{"$oid":"`...), v.Value), `"}`...)
 	case bson.TypeDouble:
 		if f := v.Double(); !math.IsNaN(f) && !math.IsInf(f, 0) {
 			start := len(dst)
@@ -59,18 +61,43 @@ func appendContainer(dst []byte, v bson.RawValue) []byte {
 	}
 
 	dst = append(dst, open)
-	elements, _ := bson.Raw(v.Value).Elements()
-	for i, e := range elements {
-		if i > 0 {
+	start := len(dst)
+	for e := range elementsOf(v.Value) {
+		if len(dst) > start {
 			dst = append(dst, ',')
 		}
 
 		if v.Type != bson.TypeArray {
-			dst = append(jsontext.AppendString(dst, []byte(e.Key())), ':')
+			dst = append(jsontext.AppendString(dst, e.KeyBytes()), ':')
 		}
 
-		dst = appendJSON(dst, e.Value())
+		dst = appendJSON(dst, valueOf(e))
 	}
 
 	return append(dst, end)
+}
+
+// isPlainJSON reports whether appendValue gives a value back from its JSON, without the help of Extended
+// JSON.
+func isPlainJSON(v bson.RawValue, depth int) bool {
+	switch v.Type {
+	case bson.TypeInt32, bson.TypeBoolean, bson.TypeNull:
+		return true
+	case bson.TypeInt64:
+		return v.Int64() != int64(int32(v.Int64()))
+	case bson.TypeDouble:
+		return !math.IsNaN(v.Double()) && !math.IsInf(v.Double(), 0)
+	case bson.TypeString:
+		return utf8.Valid(v.Value[4:])
+	case bson.TypeEmbeddedDocument, bson.TypeArray:
+		for e := range elementsOf(v.Value) {
+			if isDollarName(e.KeyBytes()) || !utf8.Valid(e.KeyBytes()) || !isPlainJSON(valueOf(e), depth+1) {
+				return false
+			}
+		}
+
+		return depth < maxDepth
+	}
+
+	return false
 }

@@ -30,6 +30,8 @@ type chunk struct {
 	isChanges bool
 	// view is the state that the documents are from.
 	view bson.Timestamp
+	// collated has the collatedKey of each document, if the collection has a collation.
+	collated []string
 	// isLast: the first pass ends here.
 	isLast bool
 	// idle is the server's resume token if there were no changes.
@@ -41,25 +43,28 @@ type chunk struct {
 type fetcher struct {
 	source *source
 	coll   *mongo.Collection
+	found  collection
 	chunks chan *chunk
 	err    error // valid when chunks is closed
+	// at is the position after the documents that it has fetched.
+	at position
 	// start is the time of the first view. The changes after it are read.
 	start bson.Timestamp
 }
 
-func (f *fetcher) run(ctx context.Context, from position) {
+func (f *fetcher) run(ctx context.Context) {
 	defer close(f.chunks)
-	if len(from.Views) > 0 {
-		f.start = from.Views[0].At
+	if len(f.at.Views) > 0 {
+		f.start = f.at.Views[0].At
 	}
 
-	if from.Scanning {
-		if f.err = f.scan(ctx, from); f.err != nil || f.source.config.Consume == consumeSnapshot {
+	if f.at.Scanning {
+		if f.err = f.scan(ctx); f.err != nil || f.source.config.Consume == consumeSnapshot {
 			return
 		}
 	}
 
-	f.err = f.follow(ctx, from)
+	f.err = f.follow(ctx)
 }
 
 // Codes of a cursor that the server has given up, and of a state that it no longer has.
@@ -69,69 +74,56 @@ const (
 	codeSnapshotTooOld = 239
 )
 
-// scan reads the documents after from.Last. If the server no longer has the snapshot, scan continues
+// scan reads the remaining documents. If the server no longer has the snapshot, scan continues
 // with a newer one.
-func (f *fetcher) scan(ctx context.Context, from position) error {
-	last := from.Last
+func (f *fetcher) scan(ctx context.Context) error {
 	for {
-		next, err := f.scanView(ctx, last)
-		var server mongo.ServerError
-		isOver := errors.As(err, &server) && slices.ContainsFunc([]int{codeCursorNotFound, codeCursorKilled, codeSnapshotTooOld}, server.HasErrorCode)
-		if !isOver || next == last {
+		last := f.at.Last
+		err := f.scanView(ctx)
+		if !hasCode(err, codeCursorNotFound, codeCursorKilled, codeSnapshotTooOld) || f.at.Last == last {
 			return err
 		}
-
-		last = next
 	}
 }
 
-// scanView reads the documents after last from one snapshot. It returns the last _id that it read.
-func (f *fetcher) scanView(ctx context.Context, last *bson.RawValue) (*bson.RawValue, error) {
-	filter, err := f.source.receiveQuery()
-	if err != nil {
-		return last, err
-	}
-
-	sorted := bson.D{{Key: "_id", Value: 1}}
-	command := bson.D{{Key: "find", Value: f.coll.Name()}, {Key: "filter", Value: filter}, {Key: "sort", Value: sorted}, {Key: "batchSize", Value: fetchRows}}
-	if last != nil {
-		// A filter would compare only ids of the same type.
-		command = append(command, bson.E{Key: "min", Value: bson.D{{Key: "_id", Value: *last}}}, bson.E{Key: "hint", Value: sorted})
-	}
-
+// scanView reads the remaining documents from one snapshot.
+func (f *fetcher) scanView(ctx context.Context) error {
 	var view bson.Timestamp
 	if f.source.config.Consume != consumeSnapshot {
+		var err error
 		if view, err = clusterTime(ctx, f.coll); err != nil {
-			return last, err
+			return err
 		}
 
 		if f.start.IsZero() {
 			f.start = view
 		}
-
-		command = append(command, bson.E{Key: "readConcern", Value: bson.D{{Key: "level", Value: "snapshot"}, {Key: "atClusterTime", Value: view}}})
 	}
 
-	cursor, err := f.coll.Database().RunCommandCursor(ctx, command)
+	cursor, err := f.openCursor(ctx, view)
 	if err != nil {
-		return last, err
+		return err
 	}
 
 	defer closeCursor(cursor)
-	cursor.SetBatchSize(fetchRows)
+
+	// An open cursor ends with its collection, but a new one would read the successor.
+	if _, err := f.source.findCollection(ctx, f.coll, f.found.identity); err != nil {
+		return err
+	}
+
+	f.at.enterView(view)
 	c := &chunk{view: view}
 	for cursor.Next(ctx) {
-		id := cursor.Current.Lookup("_id")
-		if last == nil || !id.Equal(*last) {
-			c.add(cursor.Current)
-			last = &bson.RawValue{Type: id.Type, Value: slices.Clone(id.Value)}
+		if err := f.addDocument(c, cursor.Current); err != nil {
+			return err
 		}
 
 		if isAnswerEnd := cursor.RemainingBatchLength() == 0; isAnswerEnd && cursor.ID() == 0 {
 			break
 		} else if isAnswerEnd || len(c.buf) >= chunkBytes {
-			if err := wait.Send(ctx, f.chunks, c); err != nil {
-				return last, err
+			if err := f.sendDocuments(ctx, c); err != nil {
+				return err
 			}
 
 			c = &chunk{view: view}
@@ -140,12 +132,71 @@ func (f *fetcher) scanView(ctx context.Context, last *bson.RawValue) (*bson.RawV
 
 	c.isLast = cursor.Err() == nil
 	if c.isLast || len(c.rows) > 0 {
-		if err := wait.Send(ctx, f.chunks, c); err != nil {
-			return last, err
+		if err := f.sendDocuments(ctx, c); err != nil {
+			return err
 		}
 	}
 
-	return last, cursor.Err()
+	return cursor.Err()
+}
+
+// fieldSortKey is where the server adds the key that it sorts a document by.
+const fieldSortKey = "__mqb_sort_key"
+
+// openCursor finds the remaining documents in the order of their _id. A zero view is the present state.
+func (f *fetcher) openCursor(ctx context.Context, view bson.Timestamp) (*mongo.Cursor, error) {
+	var filter any
+	filter, err := f.source.receiveQuery()
+	if err != nil {
+		return nil, err
+	}
+
+	if f.at.Last != nil {
+		// $expr compares like the sort. A plain $gt matches only ids of the same type, and min leaves out MaxKey.
+		after := bson.M{"$expr": bson.M{"$gt": bson.A{"$_id", bson.M{"$literal": *f.at.Last}}}}
+		filter = bson.M{"$and": bson.A{filter, after}}
+	}
+
+	command := bson.D{{Key: "find", Value: f.coll.Name()}, {Key: "filter", Value: filter}, {Key: "sort", Value: bson.M{"_id": 1}}, {Key: "batchSize", Value: fetchRows}}
+	if f.found.collation != nil {
+		command = append(command, bson.E{Key: "projection", Value: bson.M{fieldSortKey: bson.M{"$meta": "sortKey"}}})
+	}
+
+	if !view.IsZero() {
+		command = append(command, bson.E{Key: "readConcern", Value: bson.D{{Key: "level", Value: "snapshot"}, {Key: "atClusterTime", Value: view}}})
+	}
+
+	cursor, err := f.coll.Database().RunCommandCursor(ctx, command)
+	if err == nil {
+		cursor.SetBatchSize(fetchRows)
+	}
+
+	return cursor, err
+}
+
+var errNoID = connectors.Permanent(errors.New("a document has no _id, so reading could not resume after it"), "give the documents of the view a unique _id")
+
+func (f *fetcher) addDocument(c *chunk, doc bson.Raw) error {
+	if doc.Lookup("_id").IsZero() {
+		return errNoID
+	}
+
+	if f.found.collation != nil {
+		c.collated = append(c.collated, collatedKey(doc.Lookup(fieldSortKey)))
+		doc = withoutFields(doc, fieldSortKey)
+	}
+
+	c.add(doc)
+	return nil
+}
+
+func (f *fetcher) sendDocuments(ctx context.Context, c *chunk) error {
+	if len(c.rows) > 0 {
+		id := c.at(len(c.rows) - 1).Lookup("_id")
+		f.at.Last = &bson.RawValue{Type: id.Type, Value: slices.Clone(id.Value)}
+	}
+
+	return wait.Send(ctx, f.chunks, c)
 }
 
 // add copies a document.
@@ -181,17 +232,23 @@ var errNoChanges = &connectors.Error{
 	Hint: "make it a replica set of one member, or read with consume: snapshot",
 }
 
-// follow reads the changes after from, or after the beginning of the first pass.
-func (f *fetcher) follow(ctx context.Context, from position) error {
+// follow reads the changes after the position, or after the beginning of the first pass.
+func (f *fetcher) follow(ctx context.Context) error {
 	o := options.ChangeStream().SetFullDocument(options.UpdateLookup).SetMaxAwaitTime(changeWait).SetBatchSize(fetchRows)
-	if from.Resume != nil {
-		o.SetResumeAfter(from.Resume)
+	if f.at.Resume != nil {
+		o.SetResumeAfter(f.at.Resume)
 	} else {
 		o.SetStartAtOperationTime(&f.start)
 	}
 
 	// With the changed fields beside the document, a change may be too large for the server to send.
-	changes, err := f.coll.Watch(ctx, mongo.Pipeline{{{Key: "$unset", Value: "updateDescription"}}}, o)
+	stages := mongo.Pipeline{{{Key: "$unset", Value: "updateDescription"}}}
+	if f.found.collation != nil && len(f.at.Views) > 1 {
+		stages = append(stages, bson.D{{Key: "$set", Value: bson.M{fieldViewTime: f.at.viewTime()}}})
+		o.SetCustom(bson.M{"collation": f.found.collation})
+	}
+
+	changes, err := f.coll.Watch(ctx, stages, o)
 	if err != nil {
 		return lostChanges(err)
 	}
@@ -231,7 +288,7 @@ const (
 )
 
 func lostChanges(err error) error {
-	if server, ok := errors.AsType[mongo.ServerError](err); ok && (server.HasErrorCode(codeHistoryLost) || server.HasErrorCode(codeStreamFatal)) {
+	if hasCode(err, codeHistoryLost, codeStreamFatal) {
 		return fmt.Errorf("%w: the oplog no longer has the changes after the position: %v (enlarge the oplog; then reset the route to read the whole collection again)", connectors.ErrGap, err)
 	}
 

@@ -1,9 +1,7 @@
 package mongodb
 
 import (
-	"encoding/hex"
 	"fmt"
-	"math"
 	"slices"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
@@ -18,6 +16,8 @@ type position struct {
 	// Scanning: the first pass isn't complete. Last is the _id of its last document.
 	Scanning bool           `bson:"scanning,omitempty"`
 	Last     *bson.RawValue `bson:"last,omitempty"`
+	// Collated is the collatedKey of Last, if the collection has a collation.
+	Collated string `bson:"collated,omitempty"`
 	// Views say which state of the documents was read. Changes up to there are skipped.
 	Views []view `bson:"views,omitempty"`
 	// Resume is the server's token of the last change.
@@ -30,25 +30,70 @@ type position struct {
 // view is the state of a range of documents at one time. A long pass needs several, since the
 // server keeps an old state for five minutes only.
 type view struct {
-	// Until is the sortKey of the last document, "" if there is no limit.
+	// Last is the _id of the last document, and Until its sortKey. The last view has neither, and
+	// positions of older versions have only Until.
+	Last  *bson.RawValue `bson:"last,omitempty"`
 	Until string         `bson:"until,omitempty"`
 	At    bson.Timestamp `bson:"at"`
 }
 
-// covers reports whether the first pass has read the state after a change.
-func (p *position) covers(id bson.RawValue, at bson.Timestamp) bool {
+// enterView notes the state that the next documents of the first pass are from.
+func (p *position) enterView(at bson.Timestamp) {
+	views := p.Views
+	if at.IsZero() || len(views) > 0 && views[len(views)-1].At.Equal(at) {
+		return
+	}
+
+	p.Views = slices.Clone(views) // the slice is part of earlier positions
+	if p.Last == nil {
+		p.Views = nil
+	} else if len(views) > 0 {
+		last := &p.Views[len(views)-1]
+		last.Last, last.Until = p.Last, string(sortKey(nil, *p.Last))
+	}
+
+	p.Views = append(p.Views, view{At: at})
+}
+
+// covers reports whether the first pass has read the state after a change of the document id.
+func (p *position) covers(change bson.Raw, id bson.RawValue, at bson.Timestamp) bool {
 	if len(p.Views) == 0 {
 		return false
 	}
 
+	if t, i, ok := change.Lookup(fieldViewTime).TimestampOK(); ok {
+		return at.Compare(bson.Timestamp{T: t, I: i}) <= 0
+	}
+
 	key := sortKey(nil, id)
 	for _, v := range p.Views {
-		if v.Until == "" || string(key) <= v.Until {
+		// Older versions rounded decimals. An earlier view may repeat a change, but never skips one.
+		isUnsure := v.Last == nil && id.Type == bson.TypeDecimal128
+		if v.Until == "" || string(key) <= v.Until || isUnsure {
 			return at.Compare(v.At) <= 0
 		}
 	}
 
 	return false
+}
+
+// fieldViewTime is the field of a change that has the result of viewTime.
+const fieldViewTime = "viewTime"
+
+// viewTime returns an expression for the time of the view that a changed document belongs to. Only the
+// server can compare ids under a collation.
+func (p *position) viewTime() any {
+	known := slices.IndexFunc(p.Views, func(v view) bool { return v.Last == nil })
+	if known == 0 {
+		return p.Views[0].At
+	}
+
+	var branches bson.A
+	for _, v := range p.Views[:known] {
+		branches = append(branches, bson.M{"case": bson.M{"$lte": bson.A{"$documentKey._id", bson.M{"$literal": *v.Last}}}, "then": v.At})
+	}
+
+	return bson.M{"$switch": bson.M{"branches": branches, "default": p.Views[known].At}}
 }
 
 // changeNumber numbers the changes by cluster time. Changes in one transaction share a time, so they
@@ -68,7 +113,9 @@ func (p *position) encode() message.Position {
 
 	// This sorts before all numbers.
 	key := []byte("#")
-	if p.Last != nil {
+	if p.Collated != "" {
+		key = append(append(key, '~'), p.Collated...) // after all keys that older versions stored
+	} else if p.Last != nil {
 		key = sortKey(key, *p.Last)
 	}
 
@@ -91,67 +138,6 @@ func (*source) CountsRows(start, _ message.Position) bool {
 	return err != nil || p.Scanning
 }
 
-// sortKey appends a key whose byte order is the server's order of the ids. Decimals count as
-// doubles. JSON can hold it.
-func sortKey(dst []byte, id bson.RawValue) []byte {
-	number := func(f float64, rest int64) []byte {
-		bits := math.Float64bits(f + 0) // without negative zero
-		if f < 0 {
-			bits = ^bits
-		} else {
-			bits |= 1 << 63
-		}
-
-		return fmt.Appendf(dst, "2%016x%04x", bits, rest+0x8000)
-	}
-
-	switch id.Type {
-	case bson.TypeMinKey:
-		return append(dst, '0')
-	case bson.TypeNull, bson.TypeUndefined:
-		return append(dst, '1')
-	case bson.TypeInt32:
-		return number(float64(id.Int32()), 0)
-	case bson.TypeInt64:
-		// A double has only 53 bits of precision, so the key also includes the rounding error.
-		n := id.Int64()
-		f := min(float64(n), 1<<63-1024)
-		return number(f, n-int64(f))
-	case bson.TypeDouble:
-		return number(id.Double(), 0)
-	case bson.TypeDecimal128:
-		var f float64
-		_, _ = fmt.Sscan(id.Decimal128().String(), &f)
-		return number(f, 0)
-	case bson.TypeString, bson.TypeSymbol:
-		return append(append(dst, '3'), id.Value[4:len(id.Value)-1]...)
-	case bson.TypeEmbeddedDocument:
-		dst = append(dst, '4')
-		elements, _ := bson.Raw(id.Value).Elements()
-		for _, e := range elements {
-			key := sortKey(nil, e.Value())
-			dst = append(append(append(dst, key[0]), e.Key()...), 0)
-			dst = append(append(dst, key[1:]...), 0)
-		}
-
-		return dst
-	case bson.TypeBinary:
-		subtype, data := id.Binary()
-		return hex.AppendEncode(fmt.Appendf(dst, "5%08x%02x", len(data), subtype), data)
-	case bson.TypeObjectID:
-		return hex.AppendEncode(append(dst, '7'), id.Value)
-	case bson.TypeBoolean:
-		return append(dst, '8', '0'+id.Value[0])
-	case bson.TypeDateTime:
-		return fmt.Appendf(dst, "9%016x", uint64(id.DateTime())^1<<63)
-	case bson.TypeTimestamp:
-		t, i := id.Timestamp()
-		return fmt.Appendf(dst, "a%08x%08x", t, i)
-	}
-
-	return hex.AppendEncode(append(dst, 'z'), id.Value)
-}
-
 // batchPositions makes the positions of a batch. For each message it has the _id or the resume
 // token that came with it.
 type batchPositions struct {
@@ -159,6 +145,8 @@ type batchPositions struct {
 	next   []int64 // Message.Next
 	ends   []int   // in marks
 	marks  []byte
+	// collated has position.Collated for each mark, or is nil.
+	collated []string
 }
 
 func (b *batchPositions) add(next int64, kind bson.Type, value []byte) {
@@ -178,6 +166,9 @@ func (b *batchPositions) After(m *message.Message) message.Position {
 	mark := bson.RawValue{Type: bson.Type(b.marks[from]), Value: b.marks[from+1 : b.ends[i]]}
 	if p.Scanning {
 		p.Last = &mark
+		if b.collated != nil {
+			p.Collated = b.collated[i]
+		}
 	} else {
 		p.Resume, p.number = mark.Value, m.Next
 	}

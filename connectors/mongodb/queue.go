@@ -31,8 +31,9 @@ const (
 // queue is a delivery.Queue: a collection whose documents go to one reader each. A reader
 // marks documents with a new claim before it reads them. All times are those of the server.
 type queue struct {
-	source *source
-	coll   *mongo.Collection
+	source  *source
+	coll    *mongo.Collection
+	decoder *decoder
 
 	received []bson.Raw    // from the last claim, not yet returned by Receive
 	claim    bson.ObjectID // the last one
@@ -54,7 +55,7 @@ type tag struct {
 }
 
 func newQueue(s *source, coll *mongo.Collection, drains bool) *queue {
-	q := &queue{source: s, coll: coll, drains: drains, claims: map[bson.ObjectID]int{}, scratch: message.NewBatch(), life: wait.NewLifetime()}
+	q := &queue{source: s, coll: coll, decoder: s.newDecoder(), drains: drains, claims: map[bson.ObjectID]int{}, scratch: message.NewBatch(), life: wait.NewLifetime()}
 	q.renewal.Go(q.renewLocks)
 	return q
 }
@@ -180,32 +181,16 @@ func (q *queue) countClaim(claim bson.ObjectID, n int) {
 func (q *queue) newMessage(doc bson.Raw) *delivery.Message[tag] {
 	id := doc.Lookup("_id")
 	m := &delivery.Message[tag]{Tag: tag{id, q.claim}, ID: string(idText(id))}
-	if _, _, isMessage := unwrap(doc); !isMessage {
-		doc = withoutLock(doc)
-	}
-
 	q.scratch.Clear()
-	appendMessage(q.scratch, doc, 0)
-	m.Payload = q.scratch.Payload(0)
+	q.decoder.appendMessage(q.scratch, withoutFields(doc, fieldLock, fieldClaim), message.OpRead, 0)
+	row := q.scratch.Row(0)
+	m.Payload, m.Table, m.Original = q.scratch.Payload(0), row.Table, row.Original()
 	for i := range q.scratch.MetaLen(0) {
 		name, value := q.scratch.MetaAt(0, i)
 		m.Metadata = append(m.Metadata, delivery.Pair{Name: string(name), Value: string(value)})
 	}
 
 	return m
-}
-
-// withoutLock removes our own fields.
-func withoutLock(doc bson.Raw) bson.Raw {
-	out := []byte{0, 0, 0, 0}
-	elements, _ := doc.Elements()
-	for _, e := range elements {
-		if name := e.Key(); name != fieldLock && name != fieldClaim {
-			out = append(out, e...)
-		}
-	}
-
-	return endDocument(out, 0)
 }
 
 // Acknowledge implements delivery.Queue.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/hex"
 	"fmt"
 	"sync"
 	"time"
@@ -17,7 +16,6 @@ import (
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
-	"github.com/mqbridge/mqb/route"
 )
 
 // Values of consume.
@@ -26,6 +24,8 @@ const (
 	consumeNew      = "capture_new"
 	consumeSnapshot = "snapshot"
 )
+
+const metaDocumentID = "mongodb.document_id"
 
 // source is an input.
 type source struct{ client }
@@ -52,47 +52,6 @@ func (s *source) Partitions(context.Context) ([]connectors.Partition, error) {
 func (s *source) Connect(ctx context.Context) error {
 	_, err := s.check(ctx)
 	return err
-}
-
-// Check implements connectors.Source.
-func (s *source) Check(ctx context.Context) error {
-	coll, err := s.check(ctx)
-	if err != nil || s.config.isQueue() || s.config.Consume == consumeSnapshot {
-		return err
-	}
-
-	if _, err := clusterTime(ctx, coll); err != nil {
-		return s.wrapError("check the server", err)
-	}
-
-	return nil
-}
-
-// Identify implements connectors.Source. A collection that was dropped and created again has
-// another id.
-func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded string) (string, error) {
-	coll, err := s.check(ctx)
-	if err != nil || s.config.isQueue() {
-		return "", err
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
-	defer cancel()
-	found, err := coll.Database().ListCollectionSpecifications(ctx, bson.D{{Key: "name", Value: coll.Name()}})
-	if err != nil {
-		return "", s.wrapError("look at "+coll.Name(), err)
-	}
-
-	identity := ""
-	if len(found) > 0 && found[0].UUID != nil {
-		identity = "mongodb:" + hex.EncodeToString(found[0].UUID.Data)
-	}
-
-	if recorded != "" && recorded != identity {
-		return "", s.wrapError("read "+coll.Name(), fmt.Errorf("%w: the collection was dropped since the last run", connectors.ErrGap))
-	}
-
-	return identity, nil
 }
 
 // Seek implements connectors.Seeker.
@@ -137,6 +96,11 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 		return nil, err
 	}
 
+	found, err := s.findCollection(ctx, coll, claim.Record.Source)
+	if err != nil {
+		return nil, err
+	}
+
 	if s.config.isQueue() {
 		return delivery.NewReader(claim, newQueue(s, coll, claim.Spec.ExitOnEmpty))
 	}
@@ -146,7 +110,10 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 		return nil, connectors.Permanent(err, "")
 	}
 
-	r := &reader{source: s, claim: claim, coll: coll, pool: message.NewPool(claim.Budget, batchBytes), end: claim.Record.Position, scanned: first, moved: time.Now()}
+	r := &reader{
+		source: s, claim: claim, coll: coll, decoder: s.newDecoder(), pool: message.NewPool(claim.Budget, batchBytes),
+		end: claim.Record.Position, scanned: first, moved: time.Now(),
+	}
 	if r.end.IsZero() {
 		r.at, err = s.start(ctx, coll, s.config.Consume == consumeNew)
 		r.isUnsaved = !r.at.Scanning
@@ -159,14 +126,13 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 	}
 
 	r.life = wait.NewLifetime()
-	r.fetcher = &fetcher{source: s, coll: coll, chunks: make(chan *chunk, 1)}
+	r.fetcher = &fetcher{source: s, coll: coll, found: found, at: r.at, chunks: make(chan *chunk, 1)}
 	if r.at.isEnd() {
 		close(r.fetcher.chunks)
 		return r, nil
 	}
 
-	from := r.at
-	r.fetching.Go(func() { r.fetcher.run(r.life, from) })
+	r.fetching.Go(func() { r.fetcher.run(r.life) })
 	return r, nil
 }
 
@@ -188,6 +154,7 @@ type reader struct {
 	coll    *mongo.Collection
 	pool    *message.Pool
 	fetcher *fetcher
+	decoder *decoder
 
 	at      position
 	end     message.Position // of the last batch
@@ -284,7 +251,7 @@ func (r *reader) fillBatch(ctx context.Context, batch *message.Batch, positions 
 	}
 
 	if !r.chunk.isChanges {
-		r.enterView(r.chunk.view)
+		r.at.enterView(r.chunk.view)
 		positions.before = r.at
 	}
 
@@ -308,7 +275,7 @@ func (r *reader) fillBatch(ctx context.Context, batch *message.Batch, positions 
 	}
 
 	if r.chunk.isLast {
-		r.at.Scanning, r.at.Last = false, nil
+		r.at.Scanning, r.at.Last, r.at.Collated = false, nil, ""
 		if len(r.at.Views) > 0 {
 			r.at.number = changeNumber(r.at.Views[0].At)
 		}
@@ -318,33 +285,20 @@ func (r *reader) fillBatch(ctx context.Context, batch *message.Batch, positions 
 	return nil
 }
 
-// enterView notes the state that the next documents of the first pass are from.
-func (r *reader) enterView(at bson.Timestamp) {
-	views := r.at.Views
-	if at.IsZero() || len(views) > 0 && views[len(views)-1].At.Equal(at) {
-		return
-	}
-
-	// The slice is part of earlier positions.
-	r.at.Views = append([]view(nil), views...)
-	if r.at.Last == nil {
-		r.at.Views = nil
-	} else if len(views) > 0 {
-		r.at.Views[len(views)-1].Until = string(sortKey(nil, *r.at.Last))
-	}
-
-	r.at.Views = append(r.at.Views, view{At: at})
-}
-
 func (r *reader) addScanned(ctx context.Context, batch *message.Batch, positions *batchPositions, doc bson.Raw) error {
 	id := doc.Lookup("_id")
-	if err := r.addMessage(ctx, batch, doc, id, "insert", r.scanned); err != nil {
+	if err := r.addMessage(ctx, batch, doc, id, "insert", message.OpRead, r.scanned); err != nil {
 		return err
 	}
 
 	r.scanned++
 	positions.add(r.scanned, id.Type, id.Value)
 	r.at.Last = &id
+	if r.chunk.collated != nil {
+		r.at.Collated = r.chunk.collated[r.row]
+		positions.collated = append(positions.collated, r.at.Collated)
+	}
+
 	return nil
 }
 
@@ -355,18 +309,22 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, positions 
 	token := change.Lookup("_id").Document()
 	t, i, _ := change.Lookup("clusterTime").TimestampOK()
 	at := bson.Timestamp{T: t, I: i}
+	var op message.Op
 	switch operation {
-	case "insert", "update", "replace":
+	case "insert":
+		op = message.OpInsert
+	case "update", "replace":
+		op = message.OpUpdate
 	case "delete":
-		doc = key
+		op, doc = message.OpDelete, key
 	case "drop", "rename", "dropDatabase", "invalidate":
-		return r.source.wrapError("read "+r.coll.Name(), fmt.Errorf("%w: the collection was dropped or renamed (reset the route to read the new one)", connectors.ErrGap))
+		return r.source.wrapError("read "+r.coll.Name(), errReplaced)
 	default:
 		return nil // such as a new index
 	}
 
 	id := key.Lookup("_id")
-	if r.at.covers(id, at) {
+	if r.at.covers(change, id, at) {
 		r.at.Resume = token
 		return nil
 	}
@@ -380,7 +338,7 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, positions 
 		// The document has since been deleted. Its delete event follows.
 		batch.Read++
 		batch.Filtered++
-	} else if err := r.addMessage(ctx, batch, doc, id, operation, number); err != nil {
+	} else if err := r.addMessage(ctx, batch, doc, id, operation, op, number); err != nil {
 		return err
 	}
 
@@ -390,7 +348,7 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, positions 
 }
 
 // addMessage adds a document to the batch.
-func (r *reader) addMessage(ctx context.Context, batch *message.Batch, doc bson.Raw, id bson.RawValue, operation string, number int64) error {
+func (r *reader) addMessage(ctx context.Context, batch *message.Batch, doc bson.Raw, id bson.RawValue, operation string, op message.Op, number int64) error {
 	batch.Read++
 	if size := int64(len(doc)); size > r.claim.Spec.MaxRecordBytes {
 		err := r.claim.Reject(ctx, connectors.BadRecord{
@@ -407,51 +365,10 @@ func (r *reader) addMessage(ctx context.Context, batch *message.Batch, doc bson.
 		return nil
 	}
 
-	appendMessage(batch, doc, number)
-	batch.AddMeta("mongodb.operation", []byte(operation))
-	batch.AddMeta("mongodb.document_id", idText(id))
+	r.decoder.appendMessage(batch, doc, op, number)
+	batch.AddText("mongodb.operation", operation)
+	batch.AddMeta(metaDocumentID, idText(id))
 	return nil
-}
-
-// appendMessage appends the message in a document of an output, or the whole document.
-func appendMessage(batch *message.Batch, doc bson.Raw, number int64) {
-	payload, metadata, isMessage := unwrap(doc)
-	if !isMessage {
-		payload = bson.RawValue{Type: bson.TypeEmbeddedDocument, Value: doc}
-	}
-
-	from := len(batch.Arena)
-	batch.Arena = appendPayload(batch.Arena, payload)
-	batch.Add(from, len(batch.Arena)-from, number, number+1)
-	elements, _ := metadata.Elements()
-	for _, e := range elements {
-		if value, ok := e.Value().StringValueOK(); ok && !bytes.HasPrefix([]byte(e.Key()), []byte(route.SourcePrefix)) {
-			batch.AddMeta(e.Key(), []byte(value))
-		}
-	}
-}
-
-// unwrap returns the parts of a document that an output made of a message (format).
-func unwrap(doc bson.Raw) (payload bson.RawValue, metadata bson.Raw, ok bool) {
-	payload, err := doc.LookupErr(fieldPayload)
-	if err != nil {
-		return payload, nil, false
-	}
-
-	metadata, ok = doc.Lookup(fieldMetadata).DocumentOK()
-	return payload, metadata, ok
-}
-
-func appendPayload(dst []byte, payload bson.RawValue) []byte {
-	if text, ok := payload.StringValueOK(); ok {
-		return append(dst, text...)
-	}
-
-	if _, data, ok := payload.BinaryOK(); ok {
-		return append(dst, data...)
-	}
-
-	return appendJSON(dst, payload)
 }
 
 // idText returns an _id as text: a string as it is, an ObjectID in hex, others as JSON.

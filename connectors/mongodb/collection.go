@@ -1,0 +1,133 @@
+package mongodb
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+
+	"go.mongodb.org/mongo-driver/v2/bson"
+	"go.mongodb.org/mongo-driver/v2/mongo"
+	"go.mongodb.org/mongo-driver/v2/mongo/options"
+
+	"github.com/mqbridge/mqb/connectors"
+)
+
+// collection is what the server says about the collection of an input.
+type collection struct {
+	// identity changes if the collection is dropped and created again. Views and queues have none.
+	identity string
+	// collation is nil if texts are compared by their bytes.
+	collation bson.Raw
+}
+
+// Check implements connectors.Source.
+func (s *source) Check(ctx context.Context) error {
+	if _, err := s.Identify(ctx, connectors.Partition{}, ""); err != nil || s.config.isQueue() || s.config.Consume == consumeSnapshot {
+		return err
+	}
+
+	coll, err := s.connect()
+	if err != nil {
+		return err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	changes, err := coll.Watch(ctx, mongo.Pipeline{}, options.ChangeStream().SetBatchSize(0))
+	if err != nil {
+		return s.wrapError("read the changes of "+coll.Name(), err)
+	}
+
+	closeCursor(changes)
+	return nil
+}
+
+// Identify implements connectors.Source.
+func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded string) (string, error) {
+	coll, err := s.check(ctx)
+	if err != nil {
+		return "", err
+	}
+
+	if err := s.checkServer(ctx, coll); err != nil {
+		return "", s.wrapError("check the server", err)
+	}
+
+	found, err := s.findCollection(ctx, coll, recorded)
+	return found.identity, err
+}
+
+// snapshotsSince is the first version that reads snapshots outside of transactions.
+const snapshotsSince = 5
+
+// checkServer returns an error if the server can't do what consume asks for.
+func (s *source) checkServer(ctx context.Context, coll *mongo.Collection) error {
+	if s.config.isQueue() || s.config.Consume == consumeSnapshot {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	if _, err := clusterTime(ctx, coll); err != nil || s.config.Consume == consumeNew {
+		return err
+	}
+
+	var build struct {
+		Version string `bson:"version"`
+		Numbers []int  `bson:"versionArray"`
+	}
+	if err := coll.Database().RunCommand(ctx, bson.D{{Key: "buildInfo", Value: 1}}).Decode(&build); err != nil {
+		return err
+	}
+
+	if len(build.Numbers) > 0 && build.Numbers[0] < snapshotsSince {
+		err := fmt.Errorf("consume: capture_all needs MongoDB %d.0 or later, but the server is %s", snapshotsSince, build.Version)
+		return connectors.Permanent(err, "upgrade the server, or use consume: snapshot or capture_new")
+	}
+
+	return nil
+}
+
+var errReplaced = fmt.Errorf("%w: the collection was dropped, renamed or replaced (reset the route to read the new one)", connectors.ErrGap)
+
+// findCollection returns an error if the collection is missing, or if it isn't the one with the identity
+// recorded, which may be "".
+func (s *source) findCollection(ctx context.Context, coll *mongo.Collection, recorded string) (found collection, err error) {
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+
+	// A list of names needs no right of its own.
+	isQueue := s.config.isQueue()
+	o := options.ListCollections().SetNameOnly(isQueue).SetAuthorizedCollections(isQueue)
+	list, err := coll.Database().ListCollectionSpecifications(ctx, bson.D{{Key: "name", Value: coll.Name()}}, o)
+	if err != nil {
+		return found, s.wrapError("look at "+coll.Name(), err)
+	}
+
+	if len(list) > 0 && list[0].UUID != nil {
+		found.identity = "mongodb:" + hex.EncodeToString(list[0].UUID.Data)
+		found.collation, _ = list[0].Options.Lookup("collation").DocumentOK()
+	}
+
+	switch {
+	case recorded != "" && recorded != found.identity && !isQueue:
+		return found, s.wrapError("read "+coll.Name(), errReplaced)
+	case len(list) == 0:
+		return found, s.wrapError("read "+coll.Name(), s.missingCollection())
+	}
+
+	return found, nil
+}
+
+// missingCollection is retryable for a route without an end, since applications create a collection with
+// its first document.
+func (s *source) missingCollection() error {
+	class := connectors.ClassRetryable
+	if s.spec.ExitOnEmpty || s.config.Consume == consumeSnapshot {
+		class = connectors.ClassPermanent
+	}
+
+	err := errors.New("the database " + s.config.Database + " has no collection " + s.collectionName())
+	return &connectors.Error{Class: class, Err: err, Hint: "check database and collection, or create the collection"}
+}
