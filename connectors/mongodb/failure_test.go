@@ -355,7 +355,8 @@ func TestADrainWaitsForTheDocumentsOfAKilledReader(t *testing.T) {
 
 func TestCheckFindsAServerWithoutChanges(t *testing.T) {
 	t.Parallel()
-	url, db := "mongodb://"+harness.StartStandaloneMongo(t).Addr, harness.Mongo(t).NewDatabase(t)
+	server := harness.StartStandaloneMongo(t)
+	url, db := "mongodb://"+server.Addr, server.NewDatabase(t)
 	for keys, want := range map[string]string{"": "not in a replica set", "consume: snapshot": "<nil>"} {
 		if err := newSource(t, url, db, keys).Check(t.Context()); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: %v", keys, err)

@@ -22,8 +22,15 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+// newSource makes the source of the collection c, which it creates if it is missing.
 func newSource(t *testing.T, url string, db *mongo.Database, keys string) connectors.Source {
 	t.Helper()
+	if names, _ := db.ListCollectionNames(t.Context(), bson.M{"name": "c"}); len(names) == 0 {
+		if err := db.CreateCollection(t.Context(), "c"); err != nil {
+			t.Fatal(err)
+		}
+	}
+
 	spec := decode(t, fmt.Sprintf("mongodb: {url: %q, database: %s, collection: c, %s}", url, db.Name(), keys), `"null": {}`)
 	sourcetest.Declare(t, builtin.Registry().DeclaredInput(spec))
 	source, err := builtin.Registry().Source(spec, connectors.Env{})
