@@ -335,38 +335,6 @@ func wholeCodec(typ columnType) codec {
 	return codecNone
 }
 
-// appendBinary appends a row in binary format, from the fields found in payload. After an
-// error, or if ok is false, it returns dst unchanged.
-func (e *objectEncoder) appendBinary(dst, payload []byte) (out []byte, ok bool, err error) {
-	start, target := len(dst), e.target
-	dst = append(dst, 0, 0) // number of fields, set below
-	count, next := uint16(0), 0
-	for c := range target.columns {
-		value := e.found[c]
-		if next < len(target.defaults) && target.defaults[next] == c {
-			next++
-			if value.to == 0 {
-				continue
-			}
-		}
-
-		count++
-		raw := payload[value.from:value.to]
-		if c == target.extra {
-			raw = e.extra
-		}
-
-		if dst, ok, err = e.appendEncoded(dst, raw, target.codecs[c]); err != nil {
-			return dst[:start], false, target.fieldError(c, err)
-		} else if !ok {
-			return dst[:start], false, nil
-		}
-	}
-
-	binary.BigEndian.PutUint16(dst[start:], count)
-	return dst, true, nil
-}
-
 // appendEncoded appends a valid JSON value in binary format. ok is false if the row has to be sent as
 // text.
 func (e *values) appendEncoded(dst, raw []byte, c codec) (out []byte, ok bool, err error) {

@@ -65,6 +65,7 @@ func (w *literalWriter) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 
 	enc := newStatementEncoder(plan.stmt, plan.types, false, w.claim.Identity())
 	enc.literals, enc.around = w.sink.dialect, plan.around
+	enc.configure(w.sink.cfg)
 	return tableEncoder{enc, plan.table.name}, false
 }
 
@@ -73,6 +74,7 @@ func (w *literalWriter) newObjectEncoder(target *target) *objectEncoder {
 		return w.loggedFields.countDropped(&w.claim, target.table.name, name)
 	})
 	enc.copy, enc.literals = false, w.sink.dialect
+	enc.configure(w.sink.cfg)
 	return enc
 }
 

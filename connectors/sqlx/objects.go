@@ -2,10 +2,13 @@ package sqlx
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"sync/atomic"
 
+	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -19,22 +22,39 @@ type objectEncoder struct {
 	// countDropped returns the counter of a field that has no column.
 	countDropped func(name string) *atomic.Int64
 
+	// row describes the present message, and sources has the columns of its table.
+	row          message.Row
+	sources      *sourceColumns
+	knownSources map[*message.Table]*sourceColumns
+
 	found        []valueRange // by column; zero if the field is missing
+	similar      []similarField
 	layout       []fieldTarget
-	ignored      map[string]fieldTarget // fields that have no column
+	ignored      map[string]fieldTarget // fields that have no column of exactly their name
 	uncached     fieldTarget            // for a name that isn't cached
 	extra        []byte                 // the object for the extra column
 	unmatched    []byte                 // first field without a column (on_mismatch: fail)
+	dropped      []*atomic.Int64        // counters of the fields without a column
+	hasColumn    bool                   // a field has a column
 	textRowsLeft int                    // rows to write as text without trying the binary format
 }
 
 // valueRange is the position of a value in the payload.
 type valueRange struct{ from, to int }
 
+// similarField is a field whose name differs from that of a column in letter case or spaces.
+type similarField struct {
+	name   []byte // as JSON
+	value  valueRange
+	column int // -1 if another field has taken it
+}
+
 // fieldTarget says where to write fields with a name.
 type fieldTarget struct {
 	quoted string // the name as JSON
 	column int    // -1: no column, or the extra column
+	// isSimilar means that the name is not exactly that of the column.
+	isSimilar bool
 	// dropped counts the dropped fields.
 	dropped *atomic.Int64
 }
@@ -49,28 +69,57 @@ func newObjectEncoder(x *target, drop func(string) *atomic.Int64) *objectEncoder
 }
 
 func (e *objectEncoder) AppendRow(dst []byte, batch *message.Batch, i int) ([]byte, rowKind, error) {
+	e.useRow(batch.Row(i))
 	return e.appendObject(dst, batch.Payload(i))
 }
 
 // appendObject appends the row of one payload. After an error, it returns dst unchanged.
 func (e *objectEncoder) appendObject(dst, payload []byte) ([]byte, rowKind, error) {
-	if err := checkJSON(payload); err != nil {
+	if err := e.readObject(payload); err != nil {
 		return dst, 0, err
 	}
 
+	if err := e.checkFields(payload); err != nil {
+		return dst, 0, err
+	}
+
+	return e.appendFound(dst, payload)
+}
+
+// readObject finds the fields of a payload.
+func (e *objectEncoder) readObject(payload []byte) error {
+	if err := checkJSON(payload); err != nil {
+		return err
+	}
+
 	if !e.findFields(payload) {
-		return dst, 0, errNoObject
+		return errNoObject
 	}
 
+	if len(e.similar) > 0 {
+		return e.matchSimilar(payload)
+	}
+
+	return nil
+}
+
+// checkFields checks that the found fields make a row, and counts those that are dropped.
+func (e *objectEncoder) checkFields(payload []byte) error {
 	target := e.target
-	if e.unmatched != nil {
-		return dst, 0, fmt.Errorf("field %s has no column in table %s (add the column, set extra_column, or drop such fields with on_mismatch: warn)", e.unmatched, target.table.name)
+	if !e.hasColumn && (e.unmatched != nil || len(e.dropped) > 0) {
+		return changes.NoColumnError(namesOfFields(payload), target.allNames())
 	}
 
-	for _, k := range target.key {
-		if value := e.found[k]; value.to == 0 || payload[value.from] == 'n' {
-			return dst, 0, fmt.Errorf("key %q is missing", target.columns[k].name)
-		}
+	if e.unmatched != nil {
+		return fmt.Errorf("field %s has no column in table %s (add the column, set extra_column, or drop such fields with on_mismatch: warn)", e.unmatched, target.table.name)
+	}
+
+	if k := e.missingKey(payload); k >= 0 {
+		return fmt.Errorf("key %q is missing", target.columns[k].name)
+	}
+
+	for _, counter := range e.dropped {
+		counter.Add(1)
 	}
 
 	if len(e.extra) > 0 {
@@ -78,6 +127,66 @@ func (e *objectEncoder) appendObject(dst, payload []byte) ([]byte, rowKind, erro
 		e.found[target.extra] = valueRange{0, len(payload)} // mark it as present
 	}
 
+	for _, c := range target.identities {
+		if e.isNull(payload, c) {
+			e.found[c] = valueRange{} // the server chooses the value
+		}
+	}
+
+	return nil
+}
+
+func namesOfFields(object []byte) (names []string) {
+	for members, _ := jsontext.NewMembers(object); members.Next(); {
+		names = append(names, string(appendUnescaped(nil, members.Name)))
+	}
+
+	return names
+}
+
+// missingKey returns a column of the key that has no value, or -1.
+func (e *objectEncoder) missingKey(payload []byte) int {
+	for _, k := range e.target.key {
+		if e.isNull(payload, k) {
+			return k
+		}
+	}
+
+	return -1
+}
+
+// isNull reports whether a column gets NULL from the found fields.
+func (e *objectEncoder) isNull(payload []byte, c int) bool {
+	switch at := e.found[c]; {
+	case at.to == 0:
+		return true
+	case payload[at.from] == 'n':
+		return !e.valueOf(payload, c).isJSONNull
+	case at.to-at.from == len(`""`) && payload[at.from] == '"':
+		from := e.valueOf(payload, c).from
+		return from != nil && from.Spelling == message.SpellingCell && !e.target.columns[c].typ.isText()
+	}
+
+	return false
+}
+
+// valueOf returns the found value of a column.
+func (e *objectEncoder) valueOf(payload []byte, c int) fieldValue {
+	if c == e.target.extra {
+		return fieldValue{raw: e.extra}
+	}
+
+	value := fieldValue{raw: payload[e.found[c].from:e.found[c].to]}
+	if e.sources != nil {
+		e.describe(&value, c)
+	}
+
+	return value
+}
+
+// appendFound appends the row of the found fields. After an error, it returns dst unchanged.
+func (e *objectEncoder) appendFound(dst, payload []byte) ([]byte, rowKind, error) {
+	target := e.target
 	var kind rowKind
 	for n, c := range target.defaults {
 		if e.found[c].to == 0 {
@@ -110,6 +219,31 @@ func (e *objectEncoder) appendObject(dst, payload []byte) ([]byte, rowKind, erro
 // probably similar, and each change of the format needs another COPY.
 const rowsAsText = 4096
 
+// appendBinary appends a row in COPY's binary format. ok is false if it has to be sent as text.
+func (e *objectEncoder) appendBinary(dst, payload []byte) (out []byte, ok bool, err error) {
+	start, target := len(dst), e.target
+	dst = append(dst, 0, 0) // number of fields, set below
+	count, next := uint16(0), 0
+	for c := range target.columns {
+		if next < len(target.defaults) && target.defaults[next] == c {
+			next++
+			if e.found[c].to == 0 {
+				continue
+			}
+		}
+
+		count++
+		if dst, ok, err = e.appendBinaryField(dst, e.valueOf(payload, c), &target.columns[c].typ, target.codecs[c]); err != nil {
+			return dst[:start], false, target.fieldError(c, err)
+		} else if !ok {
+			return dst[:start], false, nil
+		}
+	}
+
+	binary.BigEndian.PutUint16(dst[start:], count)
+	return dst, true, nil
+}
+
 // appendText appends a row in COPY's text format, or as literals in parentheses, from the
 // fields found in payload. After an error, it returns dst unchanged.
 func (e *objectEncoder) appendText(dst, payload []byte) ([]byte, error) {
@@ -121,25 +255,15 @@ func (e *objectEncoder) appendText(dst, payload []byte) ([]byte, error) {
 
 	next := 0 // in defaults
 	for c := range target.columns {
-		value := e.found[c]
 		if next < len(target.defaults) && target.defaults[next] == c {
 			next++
-			if value.to == 0 {
+			if e.found[c].to == 0 {
 				continue
 			}
 		}
 
-		raw := payload[value.from:value.to]
-		if c == target.extra {
-			raw = e.extra
-		}
-
-		if len(raw) == 0 {
-			raw = nil
-		}
-
 		var err error
-		if dst, err = e.appendJSON(dst, raw, target.columns[c].typ); err != nil {
+		if dst, err = e.appendField(dst, e.valueOf(payload, c), &target.columns[c].typ); err != nil {
 			return dst[:start], target.fieldError(c, err)
 		}
 
@@ -159,7 +283,7 @@ func (e *objectEncoder) appendText(dst, payload []byte) ([]byte, error) {
 // JSON values. If a name is repeated, the last one counts.
 func (e *objectEncoder) findFields(p []byte) bool {
 	clear(e.found)
-	e.extra, e.unmatched = e.extra[:0], nil
+	e.extra, e.unmatched, e.similar, e.dropped, e.hasColumn = e.extra[:0], nil, e.similar[:0], e.dropped[:0], false
 	i := skipSpace(p, 0)
 	if p[i] != '{' {
 		return false
@@ -186,20 +310,59 @@ func (e *objectEncoder) findFields(p []byte) bool {
 		i = skipSpace(p, i+1) // the value
 		end := valueEnd(p, i)
 		switch {
+		case at.isSimilar:
+			e.similar = append(e.similar, similarField{name: name, value: valueRange{i, end}, column: at.column})
 		case at.column >= 0:
-			e.found[at.column] = valueRange{i, end}
-		case e.target.extra >= 0:
-			e.extra = append(append(append(append(e.extra, extraSeparator(e.extra)), name...), ':'), p[i:end]...)
-		case !e.target.strict:
-			at.dropped.Add(1)
-		case e.unmatched == nil:
-			e.unmatched = name
+			e.found[at.column], e.hasColumn = valueRange{i, end}, true
+		default:
+			e.setAside(name, p[i:end], at)
 		}
 
 		i = skipSpace(p, end)
 	}
 
 	return true
+}
+
+// setAside handles a field without a column.
+func (e *objectEncoder) setAside(name, value []byte, at *fieldTarget) {
+	switch {
+	case e.target.extra >= 0:
+		e.extra = append(append(append(append(e.extra, extraSeparator(e.extra)), name...), ':'), value...)
+	case !e.target.strict:
+		e.dropped = append(e.dropped, at.dropped)
+	case e.unmatched == nil:
+		e.unmatched = name
+	}
+}
+
+// matchSimilar gives fields the columns with a similar name, unless another field has exactly that name.
+func (e *objectEncoder) matchSimilar(payload []byte) error {
+	for n := range e.similar {
+		if field := &e.similar[n]; e.found[field.column].to != 0 {
+			field.column = -1
+			e.text = appendUnescaped(e.text[:0], field.name[1:len(field.name)-1])
+			e.setAside(field.name, payload[field.value.from:field.value.to], e.ignoredField(string(e.text)))
+		}
+	}
+
+	for n, field := range e.similar {
+		if field.column < 0 {
+			continue
+		}
+
+		if e.found[field.column].to != 0 {
+			for _, other := range e.similar[:n] {
+				if other.column == field.column && !bytes.Equal(other.name, field.name) {
+					return fmt.Errorf("fields %s and %s both match column %q (rename one of them)", other.name, field.name, e.target.columns[field.column].name)
+				}
+			}
+		}
+
+		e.found[field.column], e.hasColumn = field.value, true
+	}
+
+	return nil
 }
 
 func extraSeparator(rest []byte) byte {
@@ -222,18 +385,14 @@ func (e *objectEncoder) findField(n int, quoted []byte) *fieldTarget {
 	if bytes.IndexByte(name, '\\') >= 0 {
 		// This is rare, so don't cache it.
 		e.text = appendUnescaped(e.text[:0], name)
-		if c, ok := e.target.index[string(e.text)]; ok {
-			return &e.target.fieldTargets[c]
-		}
-
-		return e.ignoredField(string(e.text))
+		return e.matchName(string(e.text))
 	}
 
 	var at fieldTarget
 	if c, ok := e.target.index[string(name)]; ok {
 		at = e.target.fieldTargets[c]
 	} else if at, ok = e.ignored[string(name)]; !ok {
-		at = *e.ignoredField(string(name))
+		at = *e.matchName(string(name))
 		if len(e.ignored) == maxIgnoredNames {
 			return &e.uncached
 		}
@@ -252,6 +411,17 @@ func (e *objectEncoder) findField(n int, quoted []byte) *fieldTarget {
 	}
 
 	return &e.layout[n]
+}
+
+// matchName returns the target of a field. It is valid until the next call.
+func (e *objectEncoder) matchName(name string) *fieldTarget {
+	c, isExact := e.target.findColumn(name)
+	if c < 0 {
+		return e.ignoredField(name)
+	}
+
+	e.uncached = fieldTarget{column: c, isSimilar: !isExact}
+	return &e.uncached
 }
 
 // ignoredField returns the target of a field without a column. It is valid until the next call.

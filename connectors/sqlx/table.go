@@ -69,6 +69,8 @@ type tableColumn struct {
 	// noDefault means that the column has neither a default nor a sequence. If it is
 	// omitted, it gets NULL.
 	noDefault bool
+	// isIdentity means GENERATED ALWAYS AS IDENTITY: an INSERT may override the value, but no UPDATE can set it.
+	isIdentity bool
 }
 
 // columnType has what the encoders need to know about a type. For a domain, it describes the
@@ -140,16 +142,16 @@ func readTable(ctx context.Context, conn *pgx.Conn, name tableName) (*table, err
 		return nil, err
 	}
 
-	rows, err := conn.Query(ctx, `SELECT a.attname, t.oid, t.elem, t.is_text, t.is_enum, NOT a.atthasdef AND a.attidentity = ''
+	rows, err := conn.Query(ctx, `SELECT a.attname, t.oid, t.elem, t.is_text, t.is_enum, NOT a.atthasdef AND a.attidentity = '', a.attidentity = 'a'
 		FROM pg_attribute a CROSS JOIN `+typeQuery("a.atttypid")+` t
-		WHERE a.attrelid = to_regclass($1) AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated = '' AND a.attidentity <> 'a'
+		WHERE a.attrelid = to_regclass($1) AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated = ''
 		ORDER BY a.attnum`, t.name)
 	if err != nil {
 		return nil, err
 	}
 
 	t.columns, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (column tableColumn, err error) {
-		err = row.Scan(&column.name, &column.typ.oid, &column.typ.elem, &column.typ.text, &column.typ.enum, &column.noDefault)
+		err = row.Scan(&column.name, &column.typ.oid, &column.typ.elem, &column.typ.text, &column.typ.enum, &column.noDefault, &column.isIdentity)
 		return column, err
 	})
 	return &t, err

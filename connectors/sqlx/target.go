@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/lists"
 )
@@ -28,6 +29,7 @@ type target struct {
 	table        *table
 	columns      []tableColumn // columns for fields, and the extra column
 	index        map[string]int
+	names        *changes.ColumnNames
 	fieldTargets []fieldTarget // of columns
 	key          []int         // in columns
 	extra        int           // in columns; -1 without
@@ -36,6 +38,8 @@ type target struct {
 	codecs       []codec       // of columns; nil if a type has no binary codec
 	// defaults are the columns that a row may omit, see rowKind.
 	defaults []int
+	// identities are the columns that are GENERATED ALWAYS AS IDENTITY.
+	identities []int
 
 	mu         sync.Mutex
 	statements map[copyStatementKey]*copyStatement
@@ -90,6 +94,10 @@ func newTarget(name string, t *table, cfg *Config) (*target, error) {
 			x.index[column.name] = i // a field named like the extra column also goes into its object
 		}
 
+		if column.isIdentity {
+			x.identities = append(x.identities, i)
+		}
+
 		if slices.Contains(cfg.Key, column.name) {
 			x.key = append(x.key, i)
 		} else if !column.noDefault {
@@ -110,7 +118,31 @@ func newTarget(name string, t *table, cfg *Config) (*target, error) {
 
 	types := lists.Map(x.columns, func(column tableColumn) columnType { return column.typ })
 	x.codecs = codecsOf(types)
+	x.names = changes.NewColumnNames(x.allNames())
 	return x, nil
+}
+
+func (x *target) allNames() []string {
+	return lists.Map(x.columns, func(column tableColumn) string { return column.name })
+}
+
+// findColumn returns the column for fields with a name, or -1.
+func (x *target) findColumn(field string) (c int, isExact bool) {
+	if c, isExact = x.names.Find(field); c < 0 || c == x.extra {
+		return -1, false
+	}
+
+	return c, isExact
+}
+
+// insertInto returns the start of an INSERT of these columns.
+func (x *target) insertInto(columns []int, d dialect) string {
+	head := "INSERT INTO " + x.table.name + " (" + d.quoteNames(x.columnNames(columns)...) + ") "
+	if len(x.identities) > 0 {
+		head += "OVERRIDING SYSTEM VALUE "
+	}
+
+	return head
 }
 
 // fieldError adds the name of a field to an error.
@@ -135,7 +167,7 @@ func (x *target) columnsOf(kind rowKind) (columns []int) {
 
 // onConflict returns the end of an upsert that writes these columns.
 func (x *target) onConflict(columns []int, d dialect) string {
-	update := slices.DeleteFunc(slices.Clone(columns), func(c int) bool { return slices.Contains(x.key, c) })
+	update := slices.DeleteFunc(slices.Clone(columns), func(c int) bool { return slices.Contains(x.key, c) || x.columns[c].isIdentity })
 	return d.onConflict(x.columnNames(x.key), x.columnNames(update))
 }
 
@@ -172,7 +204,7 @@ func (x *target) copyStatement(kind rowKind, distinct bool) *copyStatement {
 	key := quoteNames(x.columnNames(x.key)...)
 	f.copy = "COPY " + f.stage + from
 	var b strings.Builder
-	b.WriteString("; INSERT INTO " + x.table.name + " (" + list + ") SELECT ")
+	b.WriteString("; " + x.insertInto(columns, dialectPostgres) + "SELECT ")
 	if distinct {
 		b.WriteString("DISTINCT ON (" + key + ") " + list + " FROM " + f.stage + " ORDER BY " + key + ", " + quoteNames(x.orderColumn) + " DESC")
 	} else {
@@ -193,10 +225,8 @@ func (x *target) prepareStage(ctx context.Context, conn *pgx.Conn) error {
 		return nil
 	}
 
-	all := lists.Map(x.columns, func(column tableColumn) string { return column.name })
-
 	_, err := conn.PgConn().Exec(ctx, "DROP TABLE IF EXISTS "+x.stageTable()+", "+x.numberedTable()+
-		"; CREATE TEMPORARY TABLE "+quoteNames(x.name)+" ON COMMIT DELETE ROWS AS SELECT "+quoteNames(all...)+" FROM "+x.table.name+" WITH NO DATA"+
+		"; CREATE TEMPORARY TABLE "+quoteNames(x.name)+" ON COMMIT DELETE ROWS AS SELECT "+quoteNames(x.allNames()...)+" FROM "+x.table.name+" WITH NO DATA"+
 		"; CREATE TABLE "+x.numberedTable()+" (LIKE "+x.stageTable()+", "+quoteNames(x.orderColumn)+" bigint GENERATED ALWAYS AS IDENTITY (CACHE 1000)) ON COMMIT DELETE ROWS").ReadAll()
 	return err
 }

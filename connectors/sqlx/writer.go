@@ -90,6 +90,7 @@ func (w *writer) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 		}
 
 		encoder := newStatementEncoder(w.stmt, w.types, w.copy, w.claim.Identity())
+		encoder.configure(w.sink.cfg)
 		if w.copy {
 			encoder.useBinary()
 		}
@@ -105,7 +106,9 @@ func (w *writer) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 }
 
 func (w *writer) newObjectEncoder(target *target) *objectEncoder {
-	return newObjectEncoder(target, w.countDropped)
+	encoder := newObjectEncoder(target, w.countDropped)
+	encoder.configure(w.sink.cfg)
+	return encoder
 }
 
 // Close ends an idle session normally. During a commit it closes the socket, which the
