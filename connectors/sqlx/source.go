@@ -24,9 +24,13 @@ type inputConfig struct {
 	MaxPollingInterval time.Duration `yaml:"max_polling_interval_ms" default:"0" min:"0s" doc:"Input: while there are no new rows, increase the polling interval up to this value. 0 keeps polling_interval_ms."`
 	SettleDelay        time.Duration `yaml:"settle_delay" default:"0s" min:"0s" doc:"Input: read a row only after this time. Set it if values of cursor_column are chosen long before their row is written, for example by an ORM that reserves ids, or by now()."`
 	Timestamps         string        `yaml:"timestamps" default:"text" enum:"text|rfc3339" doc:"Input: text writes timestamps as the database does, rfc3339 as 2026-10-04T09:15:23Z."`
+	ValueFormat        string        `yaml:"value_format" default:"json" enum:"json|text" doc:"Input: json writes numbers, booleans, and the JSON and arrays of PostgreSQL as JSON values. text writes each value as a string with the database's text, so that a file keeps it exactly."`
 	DeleteAfterRead    bool          `yaml:"delete_after_read" default:"false" doc:"Input without cursor_column: delete a message when it is durable in the output. Otherwise its row stays, and is hidden by locked_until."`
 	CursorID           string        `yaml:"cursor_id" doc:"Input: accepted for compatibility, without effect. Each route has its own position."`
 }
+
+// isText reports whether each value is written as a string.
+func (c *inputConfig) isText() bool { return c.ValueFormat == "text" }
 
 // validateInput checks the configuration of an input.
 func (c *Config) validateInput() []error {
@@ -34,6 +38,8 @@ func (c *Config) validateInput() []error {
 	refuse := route.NewRefuser(&errs)
 	refuse(c.CursorColumn == "" && c.SelectQuery != "", "select_query", "needs cursor_column", "name a column that only grows, such as id")
 	refuse(c.CursorColumn != "" && c.DeleteAfterRead, "delete_after_read", "excludes cursor_column", "keep one of them")
+	refuse(c.CursorColumn == "" && c.isText(), "value_format", "needs cursor_column", "remove it: a queue has payloads, not rows")
+	refuse(c.isText() && c.Timestamps == "rfc3339", "timestamps", "excludes value_format: text", "keep one of them")
 	refuse(c.Table == "", "table", "is missing", "the table to read, such as ?table=orders")
 	refuse(strings.Contains(c.SelectQuery, "$1"), "select_query", "has a parameter", "remove LIMIT $1: cursor_column limits the rows")
 	if c.Table != "" {
@@ -105,7 +111,7 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 		}
 
 		queue.pool = server.Pool
-		s.open = func(ctx context.Context) (cursorTable, error) { return openSQLTable(ctx, s.cfg, server) }
+		s.open = func(ctx context.Context) (cursorTable, error) { return openSQLTable(ctx, s.cfg, server.ForReading()) }
 	default:
 		file, err := sqlite.Parse(s.cfg.URL, sqlite.Options{Access: site.Spec.Access, LockTimeout: lockTimeout})
 		if err != nil {
@@ -136,11 +142,16 @@ func (s *source) Partitions(context.Context) ([]connectors.Partition, error) {
 // openTable connects, and reads what the table looks like.
 func (s *source) openTable(ctx context.Context) (cursorTable, error) {
 	table, err := s.open(ctx)
-	if err != nil {
-		return nil, s.wrapError("open "+s.cfg.Table, err)
+	return table, s.wrapOpenError(err)
+}
+
+// wrapOpenError is wrapError for errors that may have a class already, but don't name the route yet.
+func (s *source) wrapOpenError(err error) error {
+	if classified, ok := errors.AsType[*connectors.Error](err); ok {
+		return connectors.Permanent(fmt.Errorf("route %s: sqlx: open %s: %w", s.spec.Name, s.cfg.Table, classified.Err), classified.Hint)
 	}
 
-	return table, nil
+	return s.wrapError("open "+s.cfg.Table, err)
 }
 
 // Connect implements connectors.Connector.

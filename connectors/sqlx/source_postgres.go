@@ -5,33 +5,36 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgtype"
 
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/message"
 )
 
 // postgresTable is a cursorTable. It streams the result of a query, since that doesn't disturb
 // writers.
 type postgresTable struct {
-	cfg    *Config
-	server *dial.Config
-	conn   *pgx.Conn
-	oid    uint32
-	from   string   // the table or the query, as SQL
-	key    []string // columns that tell rows with equal values apart; nil if there are no such rows
+	cfg          *Config
+	server       *dial.Config
+	conn         *pgx.Conn
+	oid          uint32
+	schema, name string
+	from         string // the table or the query, as SQL
+	primaryKey   []string
+	key          []string // columns that tell rows with equal values apart; nil if there are no such rows
+	isUnique     bool     // the cursor column
+	hiddenRows   []string // warnings
 
+	postgresShape
 	result    *pgconn.ResultReader
-	encoder   *dial.RowEncoder
-	columns   int   // of the encoder; the place may need one more
-	place     []int // columns of the place
-	isInteger bool  // the type of the cursor column
+	isFirst   bool  // result is before its first row
+	jsonNulls []int // scratch
 }
 
 func openPostgresTable(ctx context.Context, cfg *Config, server *dial.Config) (cursorTable, error) {
@@ -52,55 +55,120 @@ func openPostgresTable(ctx context.Context, cfg *Config, server *dial.Config) (c
 // describe finds the table and the key for equal values: the primary key, or the place on
 // disk.
 func (t *postgresTable) describe(ctx context.Context) error {
-	var isUnique bool
-	var kind string
-	err := t.conn.QueryRow(ctx, `SELECT c.oid, c.relkind::text,
+	var version, kind string
+	if err := t.conn.QueryRow(ctx, versionSQL).Scan(&version); err != nil {
+		return err
+	}
+
+	if err := cursorVersions.check(version); err != nil {
+		return err
+	}
+
+	err := t.conn.QueryRow(ctx, `SELECT c.oid, (SELECT nspname::text FROM pg_namespace WHERE oid = c.relnamespace), c.relname::text, c.relkind::text,
 		EXISTS (SELECT FROM pg_index i JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = i.indkey[0]
 			WHERE i.indrelid = c.oid AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indnkeyatts = 1 AND a.attname = $2),
 		ARRAY(SELECT a.attname::text FROM pg_index i CROSS JOIN unnest(i.indkey::int2[]) WITH ORDINALITY k(attnum, n) JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = k.attnum
 			WHERE i.indrelid = c.oid AND i.indisprimary AND k.n <= i.indnkeyatts ORDER BY k.n)
-		FROM pg_class c WHERE c.oid = to_regclass($1)`, t.from, t.cfg.CursorColumn).Scan(&t.oid, &kind, &isUnique, &t.key)
+		FROM pg_class c WHERE c.oid = to_regclass($1)`, t.from, t.cfg.CursorColumn).Scan(&t.oid, &t.schema, &t.name, &kind, &t.isUnique, &t.primaryKey)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return errNoTable
 	case err != nil:
 		return err
 	case t.cfg.SelectQuery != "":
-		t.from, t.key = "("+strings.TrimRight(t.cfg.SelectQuery, "; \n")+")", nil
-	case isUnique || kind != "r" && kind != "p":
-		t.key = nil
-	case len(t.key) == 0:
+		t.from, t.primaryKey, t.isUnique = t.cfg.subquery(), nil, false
+	case t.isUnique || kind != "r" && kind != "p":
+	case len(t.primaryKey) == 0:
 		t.key = []string{"ctid"}
+	default:
+		t.key = t.primaryKey
 	}
 
-	// This also checks the query and the column.
-	_, err = t.conn.Prepare(ctx, "", "SELECT t."+dialectPostgres.quoteNames(t.cfg.CursorColumn)+" FROM "+t.from+" t")
-	return err
+	if err := t.describeShape(ctx); err != nil {
+		return err
+	}
+
+	return t.findPolicies(ctx)
+}
+
+// findPolicies checks the right to read, and notices row-level security, also below a view or in a join.
+// With row_security off, the server refuses a query that a policy would filter.
+func (t *postgresTable) findPolicies(ctx context.Context) error {
+	probe := "SELECT t.* FROM " + t.from + " t LIMIT 0"
+	if _, err := t.conn.PgConn().Exec(ctx, probe).ReadAll(); err != nil {
+		return err
+	}
+
+	_, err := t.conn.PgConn().Exec(ctx, "SET LOCAL row_security = off; "+probe).ReadAll()
+	if dial.Code(err) != "42501" {
+		return err
+	}
+
+	t.hiddenRows = []string{fmt.Sprintf("row-level security may hide rows of %s from the role %s, and they are not read (to read all rows, use a role with BYPASSRLS)", t.cfg.Table, t.server.User())}
+	return nil
 }
 
 func (t *postgresTable) identity() string { return fmt.Sprintf("postgres:%d", t.oid) }
 
-// afterRow returns a condition for the rows after a place, and its arguments.
-func (t *postgresTable) afterRow(after rowPlace) (condition string, args [][]byte) {
-	column := "t." + dialectPostgres.quoteNames(t.cfg.CursorColumn)
+func (t *postgresTable) warnings() []string { return t.hiddenRows }
+
+// postgresArguments are the parameters of a query. They have the types of their columns.
+type postgresArguments struct {
+	values [][]byte
+	types  []uint32
+}
+
+// compare returns a condition that compares a column with a value as ORDER BY does.
+func (a *postgresArguments) compare(column *postgresPlaceColumn, operator, value string) string {
+	a.values, a.types = append(a.values, []byte(value)), append(a.types, column.oid)
+	return fmt.Sprintf("%s OPERATOR(%s.%s) $%d", column.operand, column.operatorSchema, operator, len(a.values))
+}
+
+// afterRow returns a condition for the rows after a place.
+func (t *postgresTable) afterRow(after rowPlace, args *postgresArguments) string {
 	if after == nil {
-		return column + " IS NOT NULL", nil
+		return t.place[0].operand + " IS DISTINCT FROM NULL" // IS NOT NULL would look into a composite value
 	}
 
-	for _, text := range after {
-		args = append(args, []byte(text))
+	if len(after) != len(t.place) {
+		after = after[:1]
 	}
 
-	if len(t.key) == 0 || len(after) != 1+len(t.key) {
-		return column + " > $1", args[:1]
+	return afterCondition(len(after), func(i int, operator string) string { return args.compare(&t.place[i], operator, after[i]) })
+}
+
+// findValue returns the cursor column of the first row that the rest of a query selects.
+func (t *postgresTable) findValue(ctx context.Context, rest string, args postgresArguments) (value string, found bool, err error) {
+	if t.conn.IsClosed() {
+		if err := t.reconnect(ctx); err != nil {
+			return "", false, err
+		}
 	}
 
-	names, places := make([]string, len(t.key)), make([]string, len(t.key))
-	for i, name := range t.key {
-		names[i], places[i] = "t."+dialectPostgres.quoteNames(name), "$"+strconv.Itoa(i+2)
+	result := t.conn.PgConn().ExecParams(ctx, "SELECT "+t.place[0].name+" FROM "+t.from+" t WHERE "+rest+" LIMIT 1", args.values, args.types, nil, nil).Read()
+	if result.Err != nil || len(result.Rows) == 0 {
+		return "", false, result.Err
 	}
 
-	return fmt.Sprintf("%s >= $1 AND (%[1]s > $1 OR (%s) > (%s))", column, strings.Join(names, ", "), strings.Join(places, ", ")), args
+	return string(result.Rows[0][0]), true, nil
+}
+
+func (t *postgresTable) hasNullCursor(ctx context.Context) (found bool, err error) {
+	if t.table.Columns[t.place[0].index].Nullable {
+		_, found, err = t.findValue(ctx, t.place[0].operand+" IS NOT DISTINCT FROM NULL", postgresArguments{})
+	}
+
+	return found, err
+}
+
+func (t *postgresTable) hasEqualRows(ctx context.Context, place rowPlace) (found bool, err error) {
+	if !t.isUnique && t.key == nil && hasEqualSpellings(t.table.Columns[t.place[0].index].Type) {
+		var args postgresArguments
+		condition := args.compare(&t.place[0], "=", place[0])
+		_, found, err = t.findValue(ctx, condition+" OFFSET 1", args)
+	}
+
+	return found, err
 }
 
 // reconnect opens a connection in place of one that a cancelled call has closed.
@@ -120,20 +188,9 @@ func (t *postgresTable) reconnect(ctx context.Context) error {
 }
 
 func (t *postgresTable) lastValue(ctx context.Context, after rowPlace) (value string, found bool, err error) {
-	if t.conn.IsClosed() {
-		if err := t.reconnect(ctx); err != nil {
-			return "", false, err
-		}
-	}
-
-	condition, args := t.afterRow(after)
-	column := "t." + dialectPostgres.quoteNames(t.cfg.CursorColumn)
-	result := t.conn.PgConn().ExecParams(ctx, "SELECT "+column+" FROM "+t.from+" t WHERE "+condition+" ORDER BY "+column+" DESC LIMIT 1", args, nil, nil, nil).Read()
-	if result.Err != nil || len(result.Rows) == 0 {
-		return "", false, result.Err
-	}
-
-	return string(result.Rows[0][0]), true, nil
+	var args postgresArguments
+	condition := t.afterRow(after, &args)
+	return t.findValue(ctx, condition+" ORDER BY "+t.place[0].name+" DESC", args)
 }
 
 // writeLocks are the locks of transactions that may have added rows: on the table, on its
@@ -165,72 +222,61 @@ func (t *postgresTable) awaitWriters(ctx context.Context) error {
 	return nil
 }
 
-func (t *postgresTable) query(_ context.Context, after rowPlace, until string, _ int) error {
-	condition, args := t.afterRow(after)
-	args = append(args, []byte(until))
-	order := "t." + dialectPostgres.quoteNames(t.cfg.CursorColumn)
-	condition += " AND " + order + " <= $" + strconv.Itoa(len(args))
-	columns := "t.*"
-	for _, name := range t.key {
-		order += ", t." + dialectPostgres.quoteNames(name)
-		if name == "ctid" {
-			columns += ", t.ctid"
-		}
+func (t *postgresTable) query(ctx context.Context, after rowPlace, until string, _ int) error {
+	// The table may have been altered, and the connection is busy once the rows arrive.
+	if err := t.describeShape(ctx); err != nil {
+		return err
 	}
 
+	var args postgresArguments
+	condition := t.afterRow(after, &args) + " AND " + args.compare(&t.place[0], "<=", until)
+	order := strings.Join(lists.Map(t.place, func(column postgresPlaceColumn) string { return column.name }), ", ")
+
 	// The result outlives this call. close ends it.
-	t.result = t.conn.PgConn().ExecParams(context.Background(), "SELECT "+columns+" FROM "+t.from+" t WHERE "+condition+" ORDER BY "+order, args, nil, nil, nil)
-	t.encoder = nil
+	t.result = t.conn.PgConn().ExecParams(context.Background(), t.selectSQL()+" WHERE "+condition+" ORDER BY "+order, args.values, args.types, nil, nil)
+	t.isFirst = true
 	return nil
 }
 
 func (t *postgresTable) next() (bool, error) {
-	if t.result.NextRow() {
-		if t.encoder == nil {
-			t.describeRows()
-		}
-
-		return true, nil
+	if !t.result.NextRow() {
+		_, err := t.result.Close()
+		t.result = nil
+		return false, err
 	}
 
-	_, err := t.result.Close()
-	t.result = nil
-	return false, err
+	if t.isFirst && !slices.Equal(t.result.FieldDescriptions(), t.fields) {
+		return false, errInputAltered
+	}
+
+	t.isFirst = false
+	return true, nil
 }
 
 func (t *postgresTable) interrupt() { _ = t.conn.PgConn().Conn().Close() }
 
-func (t *postgresTable) describeRows() {
-	fields := t.result.FieldDescriptions()
-	t.columns, t.place = len(fields), t.place[:0]
-	if slices.Contains(t.key, "ctid") {
-		t.columns--
-	}
-
-	columns := make([]dial.Column, t.columns)
-	for i := range columns {
-		columns[i] = dial.Column{Name: fields[i].Name, Type: fields[i].DataTypeOID}
-	}
-
-	for _, name := range append([]string{t.cfg.CursorColumn}, t.key...) {
-		t.place = append(t.place, slices.IndexFunc(fields, func(field pgconn.FieldDescription) bool { return field.Name == name }))
-	}
-
-	t.isInteger = slices.Contains([]uint32{pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID}, fields[t.place[0]].DataTypeOID)
-	t.encoder = dial.NewRowEncoder(columns, dial.RowFormat{RFC3339: t.cfg.Timestamps == "rfc3339"})
+func (t *postgresTable) appendRow(dst []byte) ([]byte, error) {
+	return t.encoder.AppendRow(dst, t.result.Values()[:len(t.table.Columns)]), nil
 }
 
-func (t *postgresTable) appendRow(dst []byte) []byte {
-	return t.encoder.AppendRow(dst, t.result.Values()[:t.columns])
+func (t *postgresTable) describeRow(batch *message.Batch) {
+	if batch.Len() == 1 {
+		batch.DescribeAll(t.table)
+	}
+
+	t.jsonNulls = t.encoder.AppendJSONNulls(t.jsonNulls[:0], t.result.Values())
+	for _, i := range t.jsonNulls {
+		batch.NoteJSONNull(i)
+	}
 }
 
 func (t *postgresTable) appendPlace(dst []byte) (place []byte, number int64, isNumber bool) {
 	values := t.result.Values()
-	for _, i := range t.place {
-		dst = append(append(dst, values[i]...), 0)
+	for i := range t.place {
+		dst = append(append(dst, values[t.place[i].index]...), 0)
 	}
 
-	number, isNumber = parseCursor(values[t.place[0]], t.isInteger)
+	number, isNumber = parseCursor(values[t.place[0].index], t.isInteger)
 	return dst, number, isNumber
 }
 

@@ -88,6 +88,11 @@ func (s *queueSource) openQueue(ctx context.Context) (*tableQueue, error) {
 	q := &tableQueue{source: &s.source, db: db, dialect: s.cfg.dialect(), pending: map[*claimedRow]bool{}}
 	q.table = q.dialect.quoteTable(s.cfg.table)
 	q.life = wait.NewLifetime()
+	if err := q.dialect.checkVersion(ctx, db, queueVersions); err != nil {
+		_ = q.Close()
+		return nil, s.wrapOpenError(err)
+	}
+
 	if _, err := db.ExecContext(ctx, "SELECT id, payload, locked_until FROM "+q.table+" WHERE 1 = 0"); err != nil {
 		_ = q.Close()
 		if !isMisnamed(err) {

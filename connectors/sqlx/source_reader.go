@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"sync"
@@ -25,6 +26,13 @@ type cursorTable interface {
 	// identity changes when the table is created again. "" means that this is unknown.
 	identity() string
 	hasIntegerCursor() bool
+	// warnings name what the reader can't see, such as rows that a policy hides.
+	warnings() []string
+	// hasNullCursor reports whether the column is NULL in any row.
+	hasNullCursor(ctx context.Context) (bool, error)
+	// hasEqualRows reports whether several rows have a value that equals that of the place, with no key
+	// to tell them apart. It need not report values with the same text.
+	hasEqualRows(ctx context.Context, place rowPlace) (bool, error)
 	// lastValue returns the highest value of the column after a row, or false if there is none.
 	lastValue(ctx context.Context, after rowPlace) (string, bool, error)
 	// awaitWriters waits until every transaction that is writing to the table now has ended.
@@ -37,8 +45,10 @@ type cursorTable interface {
 	next() (bool, error)
 	// interrupt makes a blocked next return. The table can't be used after that.
 	interrupt()
-	// appendRow appends the row as a JSON object.
-	appendRow(dst []byte) []byte
+	// appendRow appends the row as a JSON object. An error means that the object isn't exact.
+	appendRow(dst []byte) ([]byte, error)
+	// describeRow describes the last message of the batch as the row that appendRow has appended.
+	describeRow(batch *message.Batch)
 	// appendPlace appends the place of the row: the texts of its column and of its key, each
 	// followed by a zero. number is the value of the column if that is an integer.
 	appendPlace(dst []byte) (place []byte, number int64, isNumber bool)
@@ -137,6 +147,10 @@ type cursorReader struct {
 	rowID     []byte // scratch
 	pause     time.Duration
 
+	isLastChecked bool // by checkLastPlace
+	polls         int
+	hasNamedNulls bool
+
 	reading sync.Mutex // held by Read and Close
 	life    wait.Lifetime
 }
@@ -147,6 +161,10 @@ func newCursorReader(s *source, claim connectors.Claim, table cursorTable, last 
 	r.isCounting = len(last) == 1 && !last.isNumber(next-1)
 	if s.cfg.dialect() != dialectPostgres {
 		r.batchRows = min(r.batchRows, pageRows)
+	}
+
+	for _, warning := range table.warnings() {
+		claim.Log.Warn(warning)
 	}
 
 	return r
@@ -196,10 +214,19 @@ func (r *cursorReader) findRow(ctx context.Context) (err error) {
 		return r.failed
 	}
 
+	if err := r.checkLastPlace(ctx); err != nil {
+		return err
+	}
+
 	if !r.hasUntil {
 		r.until, r.hasUntil, err = r.table.lastValue(ctx, r.last)
+		if err == nil {
+			err = r.warnOfNulls(ctx)
+		}
+
 		switch {
 		case err != nil:
+			r.hasUntil = false
 			return err
 		case !r.hasUntil && r.claim.Spec.ExitOnEmpty:
 			return connectors.ErrEndOfInput
@@ -236,6 +263,41 @@ func (r *cursorReader) findRow(ctx context.Context) (err error) {
 	return r.failed
 }
 
+// nullPolls is after how many polls the reader looks for NULL in the column again.
+const nullPolls = 64
+
+// warnOfNulls says once that some rows have no place in the order. That is no error: a column such as
+// published_at may get its value later.
+func (r *cursorReader) warnOfNulls(ctx context.Context) (err error) {
+	isDue := r.polls%nullPolls == 0 || !r.hasUntil && r.claim.Spec.ExitOnEmpty
+	r.polls++
+	if r.hasNamedNulls || !isDue {
+		return nil
+	}
+
+	if r.hasNamedNulls, err = r.table.hasNullCursor(ctx); r.hasNamedNulls {
+		r.claim.Log.Warn(fmt.Sprintf("table %s has rows in which %s is NULL, and they are not read (give them a value, or use another cursor_column)", r.cfg.Table, r.cfg.CursorColumn))
+	}
+
+	return err
+}
+
+// checkLastPlace refuses to continue after a row whose value equals that of another one, though their texts
+// differ, such as "a" and "A", or 1.0 and 1.00. The next query would skip the other row.
+func (r *cursorReader) checkLastPlace(ctx context.Context) error {
+	if r.isLastChecked || r.isOpen || len(r.last) != 1 {
+		return nil
+	}
+
+	hasEqual, err := r.table.hasEqualRows(ctx, r.last)
+	if hasEqual {
+		return r.refuseEqualRows(r.last[0])
+	}
+
+	r.isLastChecked = err == nil
+	return err
+}
+
 // nextRow holds the next row of the query. An error is kept for the next Read.
 func (r *cursorReader) nextRow() {
 	var err error
@@ -262,9 +324,14 @@ func (r *cursorReader) fillBatch(ctx context.Context, batch *message.Batch) erro
 	identity, hasIDs := r.claim.Identity(), false
 	for r.held && batch.Read < r.batchRows && batch.Bytes() < readBytes {
 		start, placeStart := len(batch.Arena), len(positions.places)
-		batch.Arena = r.table.appendRow(batch.Arena)
+		var badRow error
+		batch.Arena, badRow = r.table.appendRow(batch.Arena)
 		size := len(batch.Arena) - start
-		if int64(size) > r.claim.Spec.MaxRecordBytes && batch.Read > 0 {
+		if int64(size) > r.claim.Spec.MaxRecordBytes {
+			badRow = fmt.Errorf("row of %d bytes is larger than max_record_bytes %d", size, r.claim.Spec.MaxRecordBytes)
+		}
+
+		if badRow != nil && batch.Read > 0 {
 			batch.Arena = batch.Arena[:start]
 			break // the next batch begins with it
 		}
@@ -276,12 +343,12 @@ func (r *cursorReader) fillBatch(ctx context.Context, batch *message.Batch) erro
 			r.advanceNumber(value, hasKey)
 		}
 
-		if int64(size) > r.claim.Spec.MaxRecordBytes {
+		if badRow != nil {
 			payload := batch.Arena[start:]
 			batch.Arena = batch.Arena[:start]
 			if err := r.claim.Reject(ctx, connectors.BadRecord{
 				Ordinal: r.number, Place: fmt.Sprintf("%s, %s = %s", r.cfg.Table, r.cfg.CursorColumn, firstText(places[placeStart:])), Payload: payload,
-				Err: fmt.Errorf("row of %d bytes is larger than max_record_bytes %d", size, r.claim.Spec.MaxRecordBytes),
+				Err: badRow,
 			}); err != nil {
 				return err
 			}
@@ -290,6 +357,7 @@ func (r *cursorReader) fillBatch(ctx context.Context, batch *message.Batch) erro
 		} else {
 			batch.Arena = append(batch.Arena, '\n')
 			batch.Add(start, size, r.number, r.number+1)
+			r.table.describeRow(batch)
 			if hasKey || !isNumber || r.number != value {
 				// The number of such a row changes when others are deleted. Its id must not.
 				hasIDs = true
@@ -312,7 +380,7 @@ func (r *cursorReader) fillBatch(ctx context.Context, batch *message.Batch) erro
 		batch.MarkFramed()
 	}
 
-	r.last = positions.placeOf(len(positions.ends) - 1)
+	r.last, r.isLastChecked = positions.placeOf(len(positions.ends)-1), false
 	return nil
 }
 
@@ -350,8 +418,12 @@ func (r *cursorReader) checkNextPlace(previous []byte) error {
 		return nil
 	}
 
+	return r.refuseEqualRows(firstText(previous))
+}
+
+func (r *cursorReader) refuseEqualRows(value string) error {
 	r.held = false
-	r.failed = connectors.Permanent(fmt.Errorf("route %s: sqlx: read %s: several rows have %s = %s, and no key tells them apart", r.spec.Name, r.cfg.Table, r.cfg.CursorColumn, firstText(previous)),
+	r.failed = connectors.Permanent(fmt.Errorf("route %s: sqlx: read %s: several rows have %s = %s, and no key tells them apart", r.spec.Name, r.cfg.Table, r.cfg.CursorColumn, value),
 		"use a unique cursor_column, or read a table with a primary key")
 	return r.failed
 }
@@ -377,6 +449,9 @@ func (r *cursorReader) Close() error {
 	return nil
 }
 
+// maxRowNumber leaves numbers for the rows with even higher values, which are counted.
+const maxRowNumber = math.MaxInt64 - 1<<40
+
 // parseCursor returns the value of an integer column.
 func parseCursor(text []byte, isInteger bool) (number int64, isNumber bool) {
 	if !isInteger {
@@ -384,5 +459,5 @@ func parseCursor(text []byte, isInteger bool) (number int64, isNumber bool) {
 	}
 
 	number, err := strconv.ParseInt(string(text), 10, 64)
-	return number, err == nil
+	return number, err == nil && number <= maxRowNumber
 }

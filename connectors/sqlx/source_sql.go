@@ -1,33 +1,24 @@
 package sqlx
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"math"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
+	"unicode/utf8"
 
-	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/dial/mysql"
-	"github.com/mqbridge/mqb/internal/dial/sqlrows"
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/message"
 )
 
-const (
-	// pageRows is how many rows one query returns. An open query of SQLite blocks writers, and
-	// one of MySQL can only be ended by reading the rest.
-	pageRows = 1024
-	// writerPoll exceeds the time for which MySQL caches its list of transactions.
-	writerPoll = 120 * time.Millisecond
-)
+// pageRows is how many rows one query returns. An open query of SQLite blocks writers, and
+// one of MySQL can only be ended by reading the rest.
+const pageRows = 1024
 
 // sqlTable is a cursorTable of MySQL, MariaDB or SQLite.
 type sqlTable struct {
@@ -35,23 +26,37 @@ type sqlTable struct {
 	dialect dialect
 	db      *sql.DB
 	from    string
-	key     []string // columns that tell rows with equal values apart
-	columns []sqlColumn
-	names   []string // of columns
+
+	// The describe method of the dialect sets these.
+	sqlRows
+	place         []sqlPlaceColumn // the cursor column, then a key that tells rows with equal values apart
+	extras        []string         // expressions that a query selects after those of the place
+	isInteger     bool             // the cursor column
+	isNullable    bool             // the cursor column
+	mayBeEqual    bool             // see hasEqualRows
+	hiddenColumns []string         // warnings
+
+	signature []string // of the table's columns, see signatureOf
 
 	ctx       context.Context // of interrupt
 	cancel    context.CancelFunc
+	statement *sql.Stmt
 	rows      *sql.Rows
-	values    []any
+	values    []any // the columns, the place and the extras
 	targets   []any // point to values
-	isInteger bool  // the cursor column
 }
 
-type sqlColumn struct {
-	name     string // as JSON, with a comma before and a colon after it
-	isBinary bool
-	isNumber bool // though it may come as text
-	isDate   bool
+// sqlPlaceColumn is a column by which the rows are sorted.
+type sqlPlaceColumn struct {
+	operand  string // for ORDER BY and conditions
+	selected string // gives the value for a place
+	// isBinary and isOrdinal say what the bytes of selected are, if they aren't the value's text.
+	isBinary, isOrdinal bool
+	// marksNumbers means that the column can hold both the text "5" and the number 5.
+	marksNumbers bool
+	// bind returns SQL, and perhaps its argument, for a text of a place. It compares with operand as the
+	// row's own value does. NULL gives "".
+	bind func(text string) (sql string, args []any, err error)
 }
 
 func openSQLTable(ctx context.Context, cfg *Config, server interface{ Pool() (*sql.DB, error) }) (cursorTable, error) {
@@ -63,230 +68,235 @@ func openSQLTable(ctx context.Context, cfg *Config, server interface{ Pool() (*s
 	t := &sqlTable{cfg: cfg, dialect: cfg.dialect(), db: db}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.from = t.dialect.quoteTable(cfg.table)
-	if err := t.describe(ctx); err != nil {
+	if cfg.SelectQuery != "" {
+		t.from = cfg.subquery()
+	}
+
+	describe := t.describeMySQL
+	if t.dialect == dialectSQLite {
+		describe = t.describeSQLite
+	}
+
+	if err := describe(ctx); err != nil {
 		t.close()
 		return nil, err
 	}
 
+	t.values, t.targets = scanTargets(len(t.table.Columns) + len(t.place) + len(t.extras))
 	return t, nil
 }
 
-func (t *sqlTable) quote(name string) string { return t.dialect.quoteNames(name) }
+func (t *sqlTable) column(name string) string { return "t." + t.dialect.quoteNames(name) }
 
-// describe finds the primary key and the types of the columns.
-func (t *sqlTable) describe(ctx context.Context) error {
-	keyQuery, args := `SELECT name FROM pragma_table_info(?) WHERE pk > 0 ORDER BY pk`, []any{t.cfg.table.table}
-	if t.dialect == dialectMySQL {
-		keyQuery = `SELECT column_name FROM information_schema.key_column_usage WHERE constraint_name = 'PRIMARY' AND table_name = ? AND table_schema = coalesce(nullif(?, ''), database()) ORDER BY ordinal_position`
-		args = append(args, t.cfg.table.schema)
+// placeNames returns the cursor column and the columns of the key, unless the former is the key.
+func (t *sqlTable) placeNames(key []string) []string {
+	if len(key) == 1 && strings.EqualFold(key[0], t.cfg.CursorColumn) {
+		return []string{t.cfg.CursorColumn}
 	}
 
-	var keyColumn string
-	if err := sqlrows.Query(ctx, t.db, keyQuery, args...).Each([]any{&keyColumn}, func() { t.key = append(t.key, keyColumn) }); err != nil {
-		return err
+	return append([]string{t.cfg.CursorColumn}, key...)
+}
+
+// describeResult returns the types of the table's columns, and those of some named ones, which may be hidden.
+// It also checks the query and the names.
+func (t *sqlTable) describeResult(ctx context.Context, names []string) (columns, named []*sql.ColumnType, err error) {
+	defer t.endQuery()
+	if err := t.startQuery(ctx, "SELECT t.*, "+strings.Join(lists.Map(names, t.column), ", ")+" FROM "+t.from+" t LIMIT 0", nil); err != nil {
+		return nil, nil, err
 	}
 
-	switch {
-	case t.cfg.SelectQuery != "":
-		t.from, t.key = "("+strings.TrimRight(t.cfg.SelectQuery, "; \n")+")", nil
-	case len(t.key) == 1 && strings.EqualFold(t.key[0], t.cfg.CursorColumn):
-		t.key = nil
-	case len(t.key) == 0 && t.dialect == dialectSQLite:
-		t.key = []string{"rowid"}
-	}
-
-	rows, err := t.db.QueryContext(ctx, "SELECT t.*, t."+t.quote(t.cfg.CursorColumn)+" FROM "+t.from+" t LIMIT 0")
+	types, err := t.rows.ColumnTypes()
 	if err != nil {
-		if strings.Contains(err.Error(), "no such table") {
-			return errNoTable
-		}
-
-		return err
-	}
-	defer rows.Close()
-
-	types, err := rows.ColumnTypes()
-	if err != nil {
-		return err
+		return nil, nil, err
 	}
 
-	for _, column := range types {
-		name := strings.ToUpper(column.DatabaseTypeName())
-		t.names = append(t.names, column.Name())
-		t.columns = append(t.columns, sqlColumn{
-			name:     string(jsontext.AppendString([]byte{','}, []byte(column.Name()))) + ":",
-			isBinary: t.dialect == dialectSQLite || strings.Contains(name, "BLOB") || strings.Contains(name, "BINARY") || name == "BIT" || name == "GEOMETRY",
-			isNumber: strings.Contains(name, "INT") || name == "YEAR" || name == "FLOAT" || name == "DOUBLE",
-			isDate:   name == "DATE",
-		})
+	columns, named = types[:len(types)-len(names)], types[len(types)-len(names):]
+	t.signature = lists.Map(columns, signatureOf)
+	return columns, named, nil
+}
+
+// signatureOf changes if a column is altered so that its values have another meaning.
+func signatureOf(column *sql.ColumnType) string {
+	return column.Name() + " " + column.DatabaseTypeName()
+}
+
+// startQuery prepares the query, since only then does MySQL send all digits of a float.
+func (t *sqlTable) startQuery(ctx context.Context, query string, args []any) (err error) {
+	t.endQuery()
+	if t.statement, err = t.db.PrepareContext(ctx, query); err == nil {
+		t.rows, err = t.statement.QueryContext(ctx, args...)
 	}
 
-	cursor := types[len(types)-1]
-	t.isInteger = strings.Contains(strings.ToUpper(cursor.DatabaseTypeName()), "INT")
-	t.columns, t.names = t.columns[:len(types)-1], t.names[:len(types)-1]
-	t.values, t.targets = scanTargets(len(t.columns) + 1 + len(t.key))
-	return rows.Err()
+	return err
+}
+
+func (t *sqlTable) endQuery() {
+	if t.rows != nil {
+		_ = t.rows.Close()
+	}
+
+	if t.statement != nil {
+		_ = t.statement.Close()
+	}
+
+	t.rows, t.statement = nil, nil
 }
 
 func (t *sqlTable) identity() string { return "" }
 
-// binaryMark begins the text of a binary value in a place. Its bytes follow in hex.
-const binaryMark = "mqb:0x"
+func (t *sqlTable) warnings() []string { return t.hiddenColumns }
 
-// placeText returns a column of a place as the database writes it. The driver would parse
-// dates, and the result might not compare equal.
-func (t *sqlTable) placeText(name string) string {
-	column := "t." + t.quote(name)
-	if t.dialect == dialectSQLite { // + removes the type of the column
-		return fmt.Sprintf("iif(typeof(%s) = 'blob', '%s' || hex(%[1]s), +%[1]s)", column, binaryMark)
+// Marks begin the texts of a place that aren't the value itself.
+const (
+	binaryMark  = "mqb:0x"   // the bytes follow in hex
+	textMark    = "mqb:tx"   // the same for a text that a place can't hold, or that looks like something else
+	ordinalMark = "mqb:#"    // the number of an enum or a set follows
+	nullMark    = "mqb:null" // in a key of SQLite
+)
+
+// cutHex returns the bytes after a mark.
+func cutHex(text, mark string) (value []byte, ok bool) {
+	digits, ok := strings.CutPrefix(text, mark)
+	if !ok {
+		return nil, false
 	}
 
-	if i := slices.IndexFunc(t.names, func(other string) bool { return strings.EqualFold(other, name) }); i >= 0 && t.columns[i].isBinary {
-		return fmt.Sprintf("concat('%s', hex(CAST(%s AS BINARY)))", binaryMark, column)
-	}
-
-	return "CAST(" + column + " AS CHAR)"
+	value, err := hex.AppendDecode([]byte{}, []byte(digits))
+	return value, err == nil
 }
 
-// afterRow returns a condition for the rows after a place, and its arguments.
-func (t *sqlTable) afterRow(after rowPlace) (condition string, args []any) {
-	column := "t." + t.quote(t.cfg.CursorColumn)
-	if after == nil {
-		return column + " IS NOT NULL", nil
-	}
-
-	first := t.argument(after[0])
-	if len(t.key) == 0 || len(after) != 1+len(t.key) {
-		return column + " > ?", []any{first}
-	}
-
-	names, places := make([]string, len(t.key)), make([]string, len(t.key))
-	args = []any{first, first}
-	for i, name := range t.key {
-		names[i], places[i] = "t."+t.quote(name), "?"
-		args = append(args, t.argument(after[i+1]))
-	}
-
-	return fmt.Sprintf("%s >= ? AND (%[1]s > ? OR (%s) > (%s))", column, strings.Join(names, ", "), strings.Join(places, ", ")), args
-}
-
-// argument returns the value of a placeText. In SQLite, columns without a type compare
-// texts and numbers by their kind.
-func (t *sqlTable) argument(text string) any {
-	if digits, ok := strings.CutPrefix(text, binaryMark); ok {
-		if value, err := hex.DecodeString(digits); err == nil {
-			return value
+// appendText appends the text of a selected value for a place.
+func (c *sqlPlaceColumn) appendText(dst []byte, value any) []byte {
+	start := len(dst)
+	switch value := value.(type) {
+	case nil:
+		return append(dst, nullMark...)
+	case int64:
+		return strconv.AppendInt(dst, value, 10)
+	case float32:
+		return strconv.AppendFloat(dst, float64(value), 'g', -1, 32)
+	case float64:
+		return strconv.AppendFloat(dst, value, 'g', -1, 64)
+	case string:
+		dst = append(dst, value...)
+	case []byte:
+		if c.isBinary {
+			return fmt.Appendf(append(dst, binaryMark...), "%X", value)
 		}
+
+		dst = append(dst, value...)
 	}
 
-	if number, err := strconv.ParseInt(text, 10, 64); err == nil && t.dialect == dialectSQLite && strconv.FormatInt(number, 10) == text {
-		return number
+	text := dst[start:]
+	if c.isOrdinal {
+		return slices.Insert(dst, start, []byte(ordinalMark)...)
 	}
 
-	return text
+	if bytes.IndexByte(text, 0) >= 0 || !utf8.Valid(text) || bytes.HasPrefix(text, []byte("mqb:")) || c.marksNumbers && sqliteNumber(string(text)) != nil {
+		return hex.AppendEncode(append(dst[:start:start], textMark...), text)
+	}
+
+	return dst
+}
+
+// sqlCondition collects the arguments of a condition, and the first error.
+type sqlCondition struct {
+	args []any
+	err  error
+}
+
+// compare returns a condition that compares a column with a text of a place as ORDER BY does.
+func (c *sqlCondition) compare(column *sqlPlaceColumn, operator, text string) string {
+	value, args, err := column.bind(text)
+	c.args, c.err = append(c.args, args...), errors.Join(c.err, err)
+	switch {
+	case value != "":
+		return column.operand + " " + operator + " " + value
+	case operator == ">": // NULL is the lowest value
+		return column.operand + " IS NOT NULL"
+	}
+
+	return "1 = 1"
+}
+
+// afterRow returns a condition for the rows after a place.
+func (t *sqlTable) afterRow(after rowPlace, condition *sqlCondition) string {
+	if after == nil {
+		return t.place[0].operand + " IS NOT NULL"
+	}
+
+	if len(after) != len(t.place) {
+		after = after[:1]
+	}
+
+	return afterCondition(len(after), func(i int, operator string) string { return condition.compare(&t.place[i], operator, after[i]) })
+}
+
+// findValue returns the cursor column of the first row that the rest of a query selects.
+func (t *sqlTable) findValue(ctx context.Context, rest string, condition sqlCondition) (text string, found bool, err error) {
+	if condition.err != nil {
+		return "", false, condition.err
+	}
+
+	defer t.endQuery()
+	if err := t.startQuery(ctx, "SELECT "+t.place[0].selected+" FROM "+t.from+" t WHERE "+rest, condition.args); err != nil {
+		return "", false, err
+	}
+
+	if !t.rows.Next() {
+		return "", false, t.rows.Err()
+	}
+
+	var value any
+	if err := t.rows.Scan(&value); err != nil {
+		return "", false, err
+	}
+
+	return string(t.place[0].appendText(nil, value)), true, nil
 }
 
 func (t *sqlTable) lastValue(ctx context.Context, after rowPlace) (value string, found bool, err error) {
-	condition, args := t.afterRow(after)
-	text := t.placeText(t.cfg.CursorColumn)
-	err = t.db.QueryRowContext(ctx, "SELECT "+text+" FROM "+t.from+" t WHERE "+condition+" ORDER BY t."+t.quote(t.cfg.CursorColumn)+" DESC LIMIT 1", args...).Scan(&value)
-	if errors.Is(err, sql.ErrNoRows) {
-		return "", false, nil
-	}
-
-	return value, err == nil, err
+	var condition sqlCondition
+	where := t.afterRow(after, &condition)
+	return t.findValue(ctx, where+" ORDER BY "+t.place[0].operand+" DESC LIMIT 1", condition)
 }
 
-// awaitWriters has nothing to do in SQLite, which has one writer at a time. MySQL shows its
-// transactions, but not their tables.
-func (t *sqlTable) awaitWriters(ctx context.Context) error {
-	if t.dialect == dialectSQLite {
-		return nil
+func (t *sqlTable) hasNullCursor(ctx context.Context) (found bool, err error) {
+	if t.isNullable {
+		_, found, err = t.findValue(ctx, t.column(t.cfg.CursorColumn)+" IS NULL LIMIT 1", sqlCondition{})
 	}
 
-	// The server updates its list only after nobody has read it for 0.1 s, so other readers can keep
-	// it stale. A list is new enough if it has a transaction that begins now. The connection is
-	// discarded afterwards, so that its id names only this transaction.
-	conn, err := t.db.Conn(ctx)
-	if err != nil {
+	return found, err
+}
+
+func (t *sqlTable) hasEqualRows(ctx context.Context, place rowPlace) (found bool, err error) {
+	if t.mayBeEqual {
+		var condition sqlCondition
+		where := condition.compare(&t.place[0], "=", place[0])
+		_, found, err = t.findValue(ctx, where+" LIMIT 1 OFFSET 1", condition)
+	}
+
+	return found, err
+}
+
+func (t *sqlTable) query(_ context.Context, after rowPlace, until string, limit int) error {
+	var condition sqlCondition
+	where := t.afterRow(after, &condition) + " AND " + condition.compare(&t.place[0], "<=", until)
+	if condition.err != nil {
+		return condition.err
+	}
+
+	selected := append(lists.Map(t.place, func(column sqlPlaceColumn) string { return column.selected }), t.extras...)
+	order := lists.Map(t.place, func(column sqlPlaceColumn) string { return column.operand })
+	query := fmt.Sprintf("SELECT t.*, %s FROM %s t WHERE %s ORDER BY %s LIMIT %d", strings.Join(selected, ", "), t.from, where, strings.Join(order, ", "), limit)
+	if err := t.startQuery(t.ctx, query, condition.args); err != nil {
 		return err
 	}
 
-	defer func() { _ = conn.Raw(func(any) error { return driver.ErrBadConn }) }()
-	if _, err := conn.ExecContext(ctx, "START TRANSACTION WITH CONSISTENT SNAPSHOT"); err != nil {
-		return err
-	}
-
-	var writers []string
-	for try, isKnown := 0, false; !isKnown || len(writers) > 0; try++ {
-		if !isKnown && try == staleTries {
-			return errStaleWriters
-		}
-
-		// Longer and random pauses give the server time for an update.
-		if err := wait.Sleep(ctx, writerPoll+time.Duration(min(try, staleTries))*rand.N(writerPoll)); err != nil { // #nosec G404 -- not a secret
-			return err
-		}
-
-		present, isNew, err := listWriters(ctx, conn)
-		if err != nil {
-			return err
-		}
-
-		if isNew && !isKnown {
-			writers, isKnown = slices.Clone(present), true
-		}
-
-		writers = slices.DeleteFunc(writers, func(writer string) bool { return !slices.Contains(present, writer) })
-	}
-
-	return nil
-}
-
-const staleTries = 30
-
-var errStaleWriters = errors.New("the server doesn't update information_schema.innodb_trx (let other programs read it less often)")
-
-// listWriters returns the transactions of MySQL that may write. hasOwn means that the list also has
-// the one of this connection.
-func listWriters(ctx context.Context, conn *sql.Conn) (writers []string, hasOwn bool, err error) {
-	var id string
-	var isOwn bool
-	rows := sqlrows.Query(ctx, conn, `SELECT trx_id, trx_mysql_thread_id = connection_id() FROM information_schema.innodb_trx WHERE NOT trx_autocommit_non_locking
-		AND (trx_mysql_thread_id = connection_id() OR NOT trx_is_read_only AND (trx_rows_modified > 0 OR trx_query NOT LIKE 'SELECT trx_id,%'))`)
-	err = rows.Each([]any{&id, &isOwn}, func() {
-		if isOwn {
-			hasOwn = true
-		} else {
-			writers = append(writers, id)
-		}
-	})
-	if mysql.Code(err) == codeNoProcessPrivilege {
-		err = connectors.Permanent(fmt.Errorf("see which transactions are writing: %w", err), "GRANT PROCESS ON *.* to the user")
-	}
-
-	return writers, hasOwn, err
-}
-
-const codeNoProcessPrivilege = 1227
-
-func (t *sqlTable) query(_ context.Context, after rowPlace, until string, limit int) (err error) {
-	condition, args := t.afterRow(after)
-	column := "t." + t.quote(t.cfg.CursorColumn)
-	order, texts := column, t.placeText(t.cfg.CursorColumn)
-	for _, name := range t.key {
-		order += ", t." + t.quote(name)
-		texts += ", " + t.placeText(name)
-	}
-
-	t.rows, err = t.db.QueryContext(t.ctx, fmt.Sprintf("SELECT t.*, %s FROM %s t WHERE %s AND %s <= ? ORDER BY %s LIMIT %d", texts, t.from, condition, column, order, limit), append(args, t.argument(until))...)
-	if err != nil {
-		return err
-	}
-
-	names, err := t.rows.Columns()
-	if err == nil && !slices.Equal(names[:len(names)-1-len(t.key)], t.names) {
-		err = errors.Join(errors.New("the table was altered (the next run reads its new columns)"), t.rows.Close())
+	types, err := t.rows.ColumnTypes()
+	if err == nil && !slices.Equal(lists.Map(types[:len(types)-len(selected)], signatureOf), t.signature) {
+		t.endQuery()
+		return errInputAltered
 	}
 
 	return err
@@ -294,7 +304,8 @@ func (t *sqlTable) query(_ context.Context, after rowPlace, until string, limit 
 
 func (t *sqlTable) next() (bool, error) {
 	if !t.rows.Next() {
-		return false, errors.Join(t.rows.Err(), t.rows.Close())
+		defer t.endQuery()
+		return false, t.rows.Err()
 	}
 
 	return true, t.rows.Scan(t.targets...)
@@ -303,70 +314,24 @@ func (t *sqlTable) next() (bool, error) {
 func (t *sqlTable) interrupt() { t.cancel() }
 
 func (t *sqlTable) pause() (ended bool) {
-	_ = t.rows.Close()
+	t.endQuery()
 	return true
 }
 
-func (t *sqlTable) appendRow(dst []byte) []byte {
-	start := len(dst)
-	for i := range t.columns {
-		dst = append(dst, t.columns[i].name...)
-		dst = t.appendValue(dst, t.values[i], &t.columns[i])
+func (t *sqlTable) appendRow(dst []byte) ([]byte, error) { return t.appendValues(dst, t.values) }
+
+func (t *sqlTable) describeRow(batch *message.Batch) {
+	if batch.Len() == 1 {
+		batch.DescribeAll(t.table)
 	}
 
-	dst[start] = '{'
-	return append(dst, '}')
-}
-
-func (t *sqlTable) appendValue(dst []byte, value any, column *sqlColumn) []byte {
-	switch value := value.(type) {
-	case nil:
-		return append(dst, "null"...)
-	case int64:
-		return strconv.AppendInt(dst, value, 10)
-	case uint64:
-		return strconv.AppendUint(dst, value, 10)
-	case float32:
-		return strconv.AppendFloat(dst, float64(value), 'g', -1, 32)
-	case float64:
-		if math.IsInf(value, 0) {
-			return jsontext.AppendString(dst, strconv.AppendFloat(nil, value, 'g', -1, 64))
-		}
-
-		return strconv.AppendFloat(dst, value, 'g', -1, 64)
-	case bool:
-		return strconv.AppendBool(dst, value)
-	case time.Time:
-		layout := "2006-01-02 15:04:05.999999999"
-		if column.isDate {
-			layout = time.DateOnly
-		} else if t.cfg.Timestamps == "rfc3339" {
-			layout = time.RFC3339Nano
-		}
-
-		return jsontext.AppendString(dst, []byte(value.Format(layout)))
-	case []byte:
-		switch {
-		case column.isBinary:
-			return append(hex.AppendEncode(append(dst, '"'), value), '"')
-		case column.isNumber:
-			return append(dst, value...)
-		}
-
-		return jsontext.AppendString(dst, value)
-	}
-
-	return jsontext.AppendString(dst, fmt.Append(nil, value))
+	batch.Describe(t.rowTable(), message.OpRead)
 }
 
 func (t *sqlTable) appendPlace(dst []byte) (place []byte, number int64, isNumber bool) {
 	start := len(dst)
-	for _, value := range t.values[len(t.columns):] {
-		if text, ok := value.([]byte); ok {
-			dst = append(append(dst, text...), 0)
-		} else {
-			dst = append(fmt.Append(dst, value), 0)
-		}
+	for i := range t.place {
+		dst = append(t.place[i].appendText(dst, t.values[len(t.table.Columns)+i]), 0)
 	}
 
 	number, isNumber = parseCursor(dst[start:start+slices.Index(dst[start:], 0)], t.isInteger)
@@ -377,5 +342,6 @@ func (t *sqlTable) hasIntegerCursor() bool { return t.isInteger }
 
 func (t *sqlTable) close() {
 	t.cancel()
+	t.endQuery()
 	_ = t.db.Close()
 }

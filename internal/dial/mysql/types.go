@@ -74,6 +74,12 @@ func BaseType(columnType string) string {
 	return base
 }
 
+// Labels returns the labels in the COLUMN_TYPE of an enum or a set.
+func Labels(columnType string) []string {
+	_, arguments, _ := splitType(columnType)
+	return parseLabels(arguments)
+}
+
 func splitType(columnType string) (base, arguments, attributes string) {
 	end := strings.IndexAny(columnType, "( ")
 	if end < 0 {

@@ -1,0 +1,93 @@
+package sqlx
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/sqlrows"
+	"github.com/mqbridge/mqb/internal/wait"
+)
+
+// writerPoll exceeds the time for which MySQL caches its list of transactions.
+const writerPoll = 120 * time.Millisecond
+
+// awaitWriters has nothing to do in SQLite, which has one writer at a time. MySQL shows its
+// transactions, but not their tables.
+func (t *sqlTable) awaitWriters(ctx context.Context) error {
+	if t.dialect == dialectSQLite {
+		return nil
+	}
+
+	// The server updates its list only after nobody has read it for 0.1 s, so other readers can keep
+	// it stale. A list is new enough if it has a transaction that begins now. The connection is
+	// discarded afterwards, so that its id names only this transaction.
+	conn, err := t.db.Conn(ctx)
+	if err != nil {
+		return err
+	}
+
+	defer func() { _ = conn.Raw(func(any) error { return driver.ErrBadConn }) }()
+	if _, err := conn.ExecContext(ctx, "START TRANSACTION WITH CONSISTENT SNAPSHOT"); err != nil {
+		return err
+	}
+
+	var writers []string
+	for try, isKnown := 0, false; !isKnown || len(writers) > 0; try++ {
+		if !isKnown && try == staleTries {
+			return errStaleWriters
+		}
+
+		// Longer and random pauses give the server time for an update.
+		if err := wait.Sleep(ctx, writerPoll+time.Duration(min(try, staleTries))*rand.N(writerPoll)); err != nil { // #nosec G404 -- not a secret
+			return err
+		}
+
+		present, isNew, err := listWriters(ctx, conn)
+		if err != nil {
+			return err
+		}
+
+		if isNew && !isKnown {
+			writers, isKnown = slices.Clone(present), true
+		}
+
+		writers = slices.DeleteFunc(writers, func(writer string) bool { return !slices.Contains(present, writer) })
+	}
+
+	return nil
+}
+
+const staleTries = 30
+
+var errStaleWriters = errors.New("the server doesn't update information_schema.innodb_trx (let other programs read it less often)")
+
+// listWriters returns the transactions of MySQL that may write. hasOwn means that the list also has
+// the one of this connection.
+func listWriters(ctx context.Context, conn *sql.Conn) (writers []string, hasOwn bool, err error) {
+	var id string
+	var isOwn bool
+	rows := sqlrows.Query(ctx, conn, `SELECT trx_id, trx_mysql_thread_id = connection_id() FROM information_schema.innodb_trx WHERE NOT trx_autocommit_non_locking
+		AND (trx_mysql_thread_id = connection_id() OR NOT trx_is_read_only AND (trx_rows_modified > 0 OR trx_query NOT LIKE 'SELECT trx_id,%'))`)
+	err = rows.Each([]any{&id, &isOwn}, func() {
+		if isOwn {
+			hasOwn = true
+		} else {
+			writers = append(writers, id)
+		}
+	})
+	if mysql.Code(err) == codeNoProcessPrivilege {
+		err = connectors.Permanent(fmt.Errorf("see which transactions are writing: %w", err), "GRANT PROCESS ON *.* to the user")
+	}
+
+	return writers, hasOwn, err
+}
+
+const codeNoProcessPrivilege = 1227
