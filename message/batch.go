@@ -136,7 +136,7 @@ func (b *Batch) SetKey(key []byte) {
 // SetPayload replaces the payload of message i, copying it into the arena. A row keeps the columns whose
 // values stay the same.
 func (b *Batch) SetPayload(i int, payload []byte) {
-	b.describeEdit(i, b.Payload(i), payload)
+	b.DescribeEdit(i, b.Payload(i), payload)
 	off := len(b.Arena)
 	b.Arena = append(b.Arena, payload...)
 	b.msgs[i].payloadOff, b.msgs[i].payloadLen = uint32(off), uint32(len(payload))

@@ -13,11 +13,11 @@ type editCheck struct {
 	name          []byte
 }
 
-// describeEdit removes the columns of message i whose value differs in its new payload. A computed
-// value need not have the type or the spelling of the one that it replaces.
-func (b *Batch) describeEdit(i int, before, after []byte) {
-	table := b.Row(i).Table
-	if table == nil || len(table.Columns) == 0 || bytes.Equal(before, after) {
+// DescribeEdit removes the columns of message i whose value differs in its new payload. A computed
+// value need not have the type or the spelling of the one that it replaces. Rewrite and SetPayload call it.
+func (b *Batch) DescribeEdit(i int, before, after []byte) {
+	row := b.Row(i)
+	if row.Table == nil || len(row.Table.Columns) == 0 || bytes.Equal(before, after) {
 		return
 	}
 
@@ -25,7 +25,7 @@ func (b *Batch) describeEdit(i int, before, after []byte) {
 		b.edits = &editCheck{}
 	}
 
-	if left := b.edits.unchangedColumns(table, before, after); left != table {
+	if left := b.edits.unchangedColumns(row, before, after); left != row.Table {
 		b.SetTable(i, left)
 	}
 }
@@ -36,7 +36,8 @@ func (b *Batch) SetTable(i int, table *Table) {
 	b.rows.entries[i].table = table
 }
 
-func (c *editCheck) unchangedColumns(table *Table, before, after []byte) *Table {
+func (c *editCheck) unchangedColumns(row Row, before, after []byte) *Table {
+	table := row.Table
 	c.before, _ = c.findValues(c.before, table, before)
 	var isObject bool
 	c.after, isObject = c.findValues(c.after, table, after)
@@ -44,7 +45,8 @@ func (c *editCheck) unchangedColumns(table *Table, before, after []byte) *Table 
 	c.kept = c.kept[:0]
 	for i := range table.Columns {
 		isKept := byte(0)
-		if isObject && bytes.Equal(c.before[i], c.after[i]) {
+		// A default in place of a value that the input left out must not overwrite that value.
+		if isObject && (bytes.Equal(c.before[i], c.after[i]) || row.IsUnchanged(i)) {
 			isKept = 1
 		}
 

@@ -19,12 +19,13 @@ func (b *Batch) Rewrite(spare []byte, next func(dst []byte, i int) []byte) (old 
 	return b.RewriteDescribed(spare, func(dst []byte, i int) []byte {
 		start := len(dst)
 		dst = next(dst, i)
-		b.describeEdit(i, b.Payload(i), dst[start:])
+		b.DescribeEdit(i, b.Payload(i), dst[start:])
 		return dst
 	})
 }
 
-// RewriteDescribed is Rewrite for a middleware that knows where each column goes, and calls SetTable.
+// RewriteDescribed is Rewrite for a middleware that knows where each column goes, and calls SetTable
+// or DescribeEdit.
 func (b *Batch) RewriteDescribed(spare []byte, next func(dst []byte, i int) []byte) (old []byte) {
 	dst := spare[:0]
 	if dst == nil {

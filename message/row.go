@@ -3,6 +3,7 @@ package message
 import (
 	"encoding/binary"
 	"slices"
+	"unsafe"
 )
 
 // Op is what happened to a row.
@@ -43,13 +44,14 @@ const (
 	noteBefore
 	noteKeyBefore
 	noteOriginal
+	noteComputedWithout
 )
 
 // MaxBefore is the longest old value that Batch.NoteBefore keeps for a column outside the table's key.
 // Outputs need old values only to find a row by their own key, and indexes take no longer values.
 const MaxBefore = 8 << 10
 
-// HasNotes reports whether IsUnchanged, IsJSONNull, Before, KeyChanged or Original may report anything.
+// HasNotes reports whether any of the following methods has something to report.
 func (r Row) HasNotes() bool { return len(r.notes) > 0 }
 
 // IsUnchanged reports whether the input left a column out of an update because it kept its value.
@@ -82,6 +84,12 @@ func (r Row) KeyChanged() bool {
 func (r Row) Original() []byte {
 	fields, _ := r.findNote(anyColumn, noteOriginal, noteOriginal)
 	return fields
+}
+
+// ComputedWithout returns the name of an unchanged column from which a middleware has computed a field.
+// The input left its value out, so that field is wrong.
+func (r Row) ComputedWithout() (column []byte, ok bool) {
+	return r.findNote(anyColumn, noteComputedWithout, noteComputedWithout)
 }
 
 const anyColumn = -1
@@ -172,20 +180,30 @@ func (b *Batch) NoteBefore(column int, value []byte) {
 // NoteOriginal keeps fields of the last message in the source's own encoding. See Row.Original.
 func (b *Batch) NoteOriginal(fields []byte) { b.addNote(noteOriginal, 0, fields) }
 
+// NoteComputedWithout says that a field of message i was computed from a column for which
+// Row.IsUnchanged is true.
+func (b *Batch) NoteComputedWithout(i, column int) {
+	name := b.Row(i).Table.Columns[column].Name
+	b.rows.addNote(i, noteComputedWithout, 0, unsafe.Slice(unsafe.StringData(name), len(name)))
+}
+
 func (b *Batch) addNote(kind byte, column int, value []byte) {
-	rows := &b.rows
-	rows.extend(len(b.msgs))
-	entry := &rows.entries[len(b.msgs)-1]
-	if end := uint32(len(rows.notes)); entry.noteOff+entry.noteSize != end {
+	b.rows.addNote(len(b.msgs)-1, kind, column, value)
+}
+
+func (s *rowSet) addNote(i int, kind byte, column int, value []byte) {
+	s.extend(i + 1)
+	entry := &s.entries[i]
+	if end := uint32(len(s.notes)); entry.noteOff+entry.noteSize != end {
 		// The notes of a row must be contiguous: move them to the end.
-		rows.notes = append(rows.notes, rows.notes[entry.noteOff:entry.noteOff+entry.noteSize]...)
+		s.notes = append(s.notes, s.notes[entry.noteOff:entry.noteOff+entry.noteSize]...)
 		entry.noteOff = end
 	}
 
-	rows.notes = append(rows.notes, kind)
-	rows.notes = binary.LittleEndian.AppendUint32(rows.notes, uint32(column))
-	rows.notes = binary.LittleEndian.AppendUint32(rows.notes, uint32(len(value)))
-	rows.notes = append(rows.notes, value...)
+	s.notes = append(s.notes, kind)
+	s.notes = binary.LittleEndian.AppendUint32(s.notes, uint32(column))
+	s.notes = binary.LittleEndian.AppendUint32(s.notes, uint32(len(value)))
+	s.notes = append(s.notes, value...)
 	entry.noteSize += uint32(noteHeader + len(value))
 }
 

@@ -225,12 +225,18 @@ type transform struct {
 
 	spare        []byte // the second arena, see message.Batch.Rewrite
 	mapped, made []byte // results of mapping and expression
+
+	mappedColumns, madeColumns columnTracer
 }
 
 func newTransform(c *TransformConfig, schema *schemaStage, stop bool) *transform {
 	t := &transform{expression: c.expression, appendNumber: c.appendNumber, passThrough: c.OnError == transformPassThrough, stop: stop}
 	if c.mapping != nil {
-		t.mapping = newMappingState(c.mapping)
+		t.mapping, t.mappedColumns.lineage = newMappingState(c.mapping), c.mapping.lineage()
+	}
+
+	if c.expression != nil {
+		t.madeColumns.lineage = c.expression.Lineage()
 	}
 
 	if schema != nil {
@@ -248,11 +254,16 @@ func (t *transform) Process(_ context.Context, b *message.Batch) error {
 	}
 
 	var bad, passed *connectors.RowsError
-	t.spare = b.Rewrite(t.spare, func(dst []byte, i int) []byte {
+	hasRows := b.HasRows()
+	t.spare = b.RewriteDescribed(t.spare, func(dst []byte, i int) []byte {
 		mark := len(dst)
 		if bad == nil || !t.stop {
 			out, err := t.transformRecord(dst, b, i)
 			if err == nil {
+				if hasRows {
+					t.traceColumns(b, i, out[mark:])
+				}
+
 				if t.appendNumber != nil {
 					return jsontext.RespellNumbers(out, mark, t.appendNumber)
 				}

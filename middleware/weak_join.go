@@ -232,6 +232,7 @@ func (m *weakJoin) finish(b *message.Batch, group *joinGroup, isComplete bool) {
 	m.out.AppendFrom(group.first, 0)
 	at := m.out.Len() - 1
 	m.out.Msg(at).Ordinal, m.out.Msg(at).Next = group.ordinal, group.next
+	m.out.SetRow(at, message.Row{}) // a group is not the change of its first member
 	m.out.PutMeta(at, m.config.GroupBy, []byte(group.name))
 	if m.config.BranchBy != "" {
 		slices.SortFunc(group.members, func(a, b joinMember) int { return strings.Compare(a.branch, b.branch) })

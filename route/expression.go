@@ -20,6 +20,7 @@ type Expression struct {
 	emit    emitFunc
 	payload bool
 	varies  bool
+	lineage Lineage
 }
 
 // emitFunc appends the JSON text of a value.
@@ -42,13 +43,14 @@ func compileExpression(parser *expressionParser) (*Expression, error) {
 		return nil, err
 	}
 
+	lineage := lineageOf(root) // before the compiler rewrites the tree
 	c := expressionCompiler{source: parser.source}
 	emit := c.compileEmit(root)
 	if c.err != nil {
 		return nil, c.err
 	}
 
-	return &Expression{emit: emit, payload: c.usesPayload(), varies: varies(root)}, nil
+	return &Expression{emit: emit, payload: c.usesPayload(), varies: varies(root), lineage: lineage}, nil
 }
 
 // UsesPayload reports whether the expression reads fields of the payload.

@@ -40,6 +40,7 @@ func (d *DeadLetters) buildMessages(claim *connectors.Claim, letters []deadLette
 		letter := &letters[i]
 		batch.AppendFrom(letter.record, 0)
 		at := batch.Len() - 1
+		batch.SetRow(at, message.Row{Table: batch.Row(at).Table}) // a refused delete must not delete in the dlq
 		if own, ok := batch.Meta(at, route.IDKey); ok {
 			batch.PutMeta(at, metaLetterID, own)
 		}
