@@ -1,19 +1,20 @@
 package sqlx
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
-	"strconv"
 	"strings"
 
-	"github.com/tidwall/gjson"
-
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/tx"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 // tableEncoder adds the name of the table to errors.
@@ -59,6 +60,11 @@ func (w *writer) encodePayloads(ctx context.Context, txn *tx.Txn) error {
 			return err
 		}
 
+		if target == nil {
+			txn.Truncate(0)
+			return nil
+		}
+
 		w.target.Store(target)
 	}
 
@@ -69,13 +75,9 @@ func (w *writer) encodePayloads(ctx context.Context, txn *tx.Txn) error {
 // the same time, and IF NOT EXISTS doesn't prevent that conflict.
 const maxCreateTries = 5
 
+// createTable returns the table, or nil if the transaction needs none (see waitsForRows).
 func (w *writer) createTable(ctx context.Context, txn *tx.Txn) (*target, error) {
 	op := "create table " + w.sink.cfg.table.quotedName()
-	sql, err := createSQL(w.sink.cfg, inferColumns(txn, dialectPostgres))
-	if err != nil {
-		return nil, w.wrapError(op, connectors.Permanent(err, "create the table yourself, or correct the route"))
-	}
-
 	for try := 1; ; try++ {
 		target, err := w.sink.findTarget(ctx, w.conn, w.name)
 		if err != nil {
@@ -88,6 +90,15 @@ func (w *writer) createTable(ctx context.Context, txn *tx.Txn) (*target, error) 
 			}
 
 			return target, nil
+		}
+
+		if waitsForRows(w.sink.cfg, &w.claim, txn) {
+			return nil, nil
+		}
+
+		sql, err := w.createSQL(ctx, txn.Messages())
+		if err != nil {
+			return nil, w.wrapError(op, err)
 		}
 
 		if err := w.claim.Gate(); err != nil {
@@ -106,148 +117,110 @@ func (w *writer) createTable(ctx context.Context, txn *tx.Txn) (*target, error) 
 	}
 }
 
+// createSQL returns the statement that creates a table for the messages. A domain, an enum or the type of
+// an extension is replaced if this database lacks it.
+func (w *writer) createSQL(ctx context.Context, messages *message.Batch) (string, error) {
+	columns, err := inferColumns(w.sink.cfg, messages)
+	if err != nil {
+		return "", refuseCreate(err)
+	}
+
+	hasType := map[string]bool{}
+	for i := range columns {
+		source := &columns[i].source
+		if columns[i].system != message.SystemPostgres || source.Native == "" {
+			continue
+		}
+
+		if _, isKnown := hasType[source.Native]; !isKnown {
+			if hasType[source.Native], err = dial.HasType(ctx, w.conn, source.Native); err != nil {
+				return "", err
+			}
+		}
+
+		if !hasType[source.Native] {
+			source.Native = ""
+		}
+	}
+
+	sql, err := createSQL(w.sink.cfg, columns, postgresTypeOf)
+	if err != nil {
+		return "", refuseCreate(err)
+	}
+
+	return sql, nil
+}
+
+func postgresTypeOf(column *inferredColumn) string {
+	typ := dial.TypeOf(column.system, column.source)
+	if column.system == message.SystemPostgres && column.source.Native == "" && !column.isKey {
+		return cmp.Or(strings.Replace(typ, "jsonb", "json", 1), "text") // the domain may be one of json, whose text jsonb would change
+	}
+
+	return cmp.Or(typ, dialectPostgres.columnTypes()[column.kind])
+}
+
 // lostCreateRace reports whether another session created the table first.
 func lostCreateRace(err error) bool {
 	return slices.Contains([]string{"23505", "42P07", "42710"}, dial.Code(err))
 }
 
-// inferredColumn is a field of the first messages, with the type of its values.
-type inferredColumn struct {
-	name string
-	kind inferredKind
-}
-
-type inferredKind uint8
-
-const (
-	kindNull inferredKind = iota
-	kindBoolean
-	kindBigint
-	kindNumeric // whole numbers beyond bigint
-	kindDouble
-	kindJSON
-	kindText
-)
-
-// maxNameBytes is the longest name that the server doesn't truncate. maxCreatedColumns limits
-// created tables; the server's limit is 1600.
-const maxNameBytes, maxCreatedColumns = 63, 1000
-
-// systemColumns are columns that every table has.
-var systemColumns = []string{"tableoid", "ctid", "xmin", "cmin", "xmax", "cmax"}
-
-// inferColumns returns the fields of unencoded payloads, in the order of their first use, and
-// their types. Strings become text even if they look like dates, since later ones may not.
-func inferColumns(txn *tx.Txn, d dialect) []inferredColumn {
-	var fields []inferredColumn
-	index := map[string]int{}
-	for i := range txn.Rows() {
-		gjson.ParseBytes(txn.Encoded(i, i+1)).ForEach(func(key, value gjson.Result) bool {
-			name := key.Str
-			if d != dialectPostgres {
-				name = strings.ToLower(name) // "id" and "ID" would be one column
-			}
-
-			at, ok := index[name]
-			if !ok {
-				if name == "" || len(name) > maxNameBytes || strings.IndexByte(name, 0) >= 0 || d == dialectPostgres && slices.Contains(systemColumns, name) || len(fields) == maxCreatedColumns {
-					return true
-				}
-
-				at = len(fields)
-				index[name] = at
-				fields = append(fields, inferredColumn{name: strings.Clone(key.Str)})
-			}
-
-			fields[at].kind = fields[at].kind.commonKind(kindOf(value))
-			return true
-		})
+// waitsForRows reports whether a transaction for a missing table only removes rows, and doesn't show the
+// table's columns. Then it has nothing to do, and a later one creates the table.
+func waitsForRows(cfg *Config, claim *connectors.Claim, txn *tx.Txn) bool {
+	if cfg.Key == nil || txn.UsesInbox() { // an inbox needs the ids of the messages
+		return false
 	}
 
-	return fields
-}
+	// A middleware may compute fields, of which a delete shows nothing.
+	hasMiddlewares := len(claim.Spec.Input.Middlewares) > 0 ||
+		slices.ContainsFunc(claim.Spec.Outputs(), func(leg route.OutputLeg) bool { return len(leg.Middlewares()) > 0 })
 
-func kindOf(v gjson.Result) inferredKind {
-	switch v.Type {
-	case gjson.Null:
-		return kindNull
-	case gjson.True, gjson.False:
-		return kindBoolean
-	case gjson.JSON:
-		return kindJSON
-	case gjson.Number:
-		if strings.ContainsAny(v.Raw, ".eE") {
-			return kindDouble
+	messages, reader := txn.Messages(), changes.NewReader(cfg.ApplySettings, cfg.Key, slog.New(slog.DiscardHandler))
+	for i := range messages.Len() {
+		table := messages.Row(i).Table
+		if edit, err := reader.Read(messages, i); err != nil || edit.Action == changes.ActionWrite || table != nil && len(table.Columns) > 0 && !hasMiddlewares {
+			return false
 		}
-
-		if _, err := strconv.ParseInt(v.Raw, 10, 64); err != nil {
-			return kindNumeric
-		}
-
-		return kindBigint
 	}
 
-	return kindText
+	return true
 }
 
-// commonKind returns the kind that can hold values of both.
-func (k inferredKind) commonKind(o inferredKind) inferredKind {
-	number := func(k inferredKind) bool { return k == kindBigint || k == kindNumeric || k == kindDouble }
-	switch {
-	case k == o || o == kindNull:
-		return k
-	case k == kindNull:
-		return o
-	case number(k) && number(o):
-		return max(k, o)
-	}
-
-	return kindText
-}
-
-// createSQL returns the statement that creates the table. The key columns come first.
-func createSQL(cfg *Config, fields []inferredColumn) (string, error) {
+// createSQL returns the statement that creates the table. typeOf returns the type of a column.
+func createSQL(cfg *Config, columns []inferredColumn, typeOf func(*inferredColumn) string) (string, error) {
 	d := cfg.dialect()
-	types := d.columnTypes()
-	var columns []string
-	for _, k := range cfg.Key {
-		i := slices.IndexFunc(fields, func(field inferredColumn) bool { return field.name == k })
-		if i < 0 {
-			return "", fmt.Errorf("no message of the first transaction has the field %q of the key", k)
-		}
-
-		typ := types[fields[i].kind]
-		if typ == "longtext" {
-			typ = "varchar(255)" // an index of MySQL needs a limit
-		}
-
-		columns = append(columns, d.quoteNames(k)+" "+typ)
-	}
-
-	for _, field := range fields {
-		if !slices.Contains(cfg.Key, field.name) && field.name != cfg.ExtraColumn {
-			columns = append(columns, d.quoteNames(field.name)+" "+types[field.kind])
-		}
+	var definitions []string
+	for i := range columns {
+		definitions = append(definitions, strings.TrimSpace(d.quoteNames(columns[i].name)+" "+typeOf(&columns[i])))
 	}
 
 	if cfg.ExtraColumn != "" {
-		columns = append(columns, d.quoteNames(cfg.ExtraColumn)+" "+types[kindJSON])
+		definitions = append(definitions, d.quoteNames(cfg.ExtraColumn)+" "+d.columnTypes()[kindJSON])
+	}
+
+	if cfg.DeletedColumn != "" {
+		definitions = append(definitions, d.quoteNames(cfg.DeletedColumn)+" boolean NOT NULL DEFAULT false")
 	}
 
 	if cfg.Key != nil {
-		columns = append(columns, "PRIMARY KEY ("+d.quoteNames(cfg.Key...)+")")
+		definitions = append(definitions, "PRIMARY KEY ("+d.quoteNames(cfg.Key...)+")")
 	}
 
-	if columns == nil {
+	if definitions == nil {
 		return "", errors.New("no message of the first transaction has a field")
 	}
 
-	sql := "CREATE TABLE IF NOT EXISTS " + d.quoteTable(cfg.table) + " (" + strings.Join(columns, ", ") + ")"
+	sql := "CREATE TABLE IF NOT EXISTS " + d.quoteTable(cfg.table) + " (" + strings.Join(definitions, ", ") + ")"
 	if d == dialectMySQL {
 		sql += " ENGINE = InnoDB DEFAULT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin" // "a" and "A" are two keys
 	}
 
 	return sql, nil
+}
+
+func refuseCreate(err error) error {
+	return connectors.Permanent(err, "create the table yourself, or correct the route")
 }
 
 // queueSQL returns the statement that creates a queue (see queueSource).

@@ -421,37 +421,6 @@ func (w *literalWriter) checkShape(ctx context.Context, txn *tx.Txn) error {
 	return err
 }
 
-// encodePayloads converts the payloads of a transaction to rows. It creates the table if it
-// is missing.
-func (w *literalWriter) encodePayloads(ctx context.Context, txn *tx.Txn) error {
-	plan := w.plan.Load()
-	if plan == nil {
-		op := "create table " + w.sink.dialect.quoteTable(w.sink.cfg.table)
-		statement, err := createSQL(w.sink.cfg, inferColumns(txn, w.sink.dialect))
-		if err != nil {
-			return w.wrapError(op, connectors.Permanent(err, "create the table yourself, or correct the route"))
-		}
-
-		if err := w.claim.Gate(); err != nil {
-			return err
-		}
-
-		// Another partition may have created it.
-		if err := w.retryBusy(ctx, statement); err != nil {
-			return w.wrapError(op, err)
-		}
-
-		w.claim.Log.Info("table created", "sql", statement)
-		if plan, err = w.sink.newPlan(ctx, w.conn); err != nil {
-			return err
-		}
-
-		w.plan.Store(plan)
-	}
-
-	return txn.EncodeMessages(w.newObjectEncoder(plan.target))
-}
-
 // createInbox creates the table of message ids.
 func (w *literalWriter) createInbox(ctx context.Context) error {
 	// CREATE needs its privilege even if an administrator has made the table.
