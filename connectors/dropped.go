@@ -63,3 +63,29 @@ func (d *DroppedFields) Counts() map[string]int64 {
 
 	return out
 }
+
+// DroppedLog logs each field without a column once. The zero value is ready to use, and safe for
+// concurrent use.
+type DroppedLog struct {
+	mu    sync.Mutex
+	names map[string]bool
+}
+
+// maxLoggedNames bounds the memory for names, since the input controls them.
+const maxLoggedNames = 1000
+
+// Counter logs a field if it is new, and returns its counter in the claim.
+func (d *DroppedLog) Counter(claim *Claim, table, name, hint string) *atomic.Int64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.names[name] && len(d.names) < maxLoggedNames {
+		if d.names == nil {
+			d.names = map[string]bool{}
+		}
+
+		d.names[name] = true
+		claim.Log.Warn("field dropped: the table has no column for it", "table", table, "field", name, "hint", hint)
+	}
+
+	return claim.Dropped.Counter(name)
+}

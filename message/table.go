@@ -124,6 +124,9 @@ const (
 	// SpellingExtendedJSON is MongoDB's extended JSON, in which objects such as {"$date": …} stand for
 	// typed values.
 	SpellingExtendedJSON
+	// SpellingInvalidText is SpellingBase64 for bytes in a column that otherwise has text. A text column
+	// must refuse them, since nobody could tell their letters from a text.
+	SpellingInvalidText
 )
 
 // Notation is how people have written the numbers and dates of a file.

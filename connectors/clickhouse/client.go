@@ -163,20 +163,23 @@ func (e *serverError) Error() string {
 	return text
 }
 
+const codeNoColumn = 16
+
 // remedies are errors that say nothing about the rows, and what to do about them.
 var remedies = map[int]string{
-	16:  "add the column, or remove it from columns",
-	60:  "create the table, or correct its name",
-	81:  "create the database, or correct its name",
-	241: "the server has too little memory for the insert; use a smaller batch_size",
-	252: "the table gets too many small inserts; add the middleware buffer, or set async_insert: true",
-	497: "give the user INSERT and SELECT on the table",
-	516: "check username and password",
+	codeNoColumn: "add the column, or remove it from columns",
+	60:           "create the table, or correct its name",
+	81:           "create the database, or correct its name",
+	115:          "mqb needs ClickHouse 23.8 or later; if it is, remove unknown settings from url",
+	241:          "the server has too little memory for the insert; use a smaller batch_size",
+	252:          "the table gets too many small inserts; add the middleware buffer, or set async_insert: true",
+	497:          "give the user INSERT and SELECT on the table",
+	516:          "check username and password",
 }
 
 // dataCodes are errors about the values of a row.
 var dataCodes = map[int]bool{
-	6: true, 25: true, 26: true, 27: true, 32: true, 33: true, 38: true, 41: true, 53: true, 69: true, 70: true, 72: true, 117: true, 131: true,
+	6: true, 25: true, 26: true, 27: true, 32: true, 33: true, 38: true, 41: true, 53: true, 69: true, 70: true, 72: true, 117: true, 130: true, 131: true,
 	321: true, 349: true, 376: true, 407: true, 441: true, 467: true, 469: true, 675: true, 676: true, 691: true,
 }
 

@@ -8,10 +8,9 @@ import (
 	"net/url"
 	"slices"
 	"sync"
-	"unicode/utf8"
+	"sync/atomic"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -39,8 +38,9 @@ func (s *sink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.
 
 // column is a column with its value.
 type column struct {
-	name  []byte // as a JSON string
+	name  string
 	value *route.Template
+	field string // the top-level field that is the whole value, or ""
 }
 
 func (s *sink) openWriter(_ context.Context, claim connectors.Claim) (connectors.Writer, error) {
@@ -48,14 +48,19 @@ func (s *sink) openWriter(_ context.Context, claim connectors.Claim) (connectors
 		return s.newFinder(claim)
 	}
 
-	w := &writer{client: s.client, gate: claim.Gate, identity: claim.Identity()}
+	w := &writer{client: s.client, claim: claim, identity: claim.Identity()}
 	for _, name := range slices.Sorted(maps.Keys(s.config.Columns)) {
 		value, err := route.CompileTemplate(s.config.Columns[name])
 		if err != nil {
 			return nil, connectors.Permanent(s.wrapError("columns."+name, err), "")
 		}
 
-		w.columns = append(w.columns, column{jsontext.AppendString(nil, []byte(name)), value})
+		field := ""
+		if namespace, _, _ := value.Single(); namespace == "payload" {
+			field, _ = value.Tokens()[0].Member()
+		}
+
+		w.columns = append(w.columns, column{name, value, field})
 	}
 
 	w.life = wait.NewLifetime()
@@ -66,9 +71,11 @@ func (s *sink) openWriter(_ context.Context, claim connectors.Claim) (connectors
 type writer struct {
 	*client
 	columns  []column
-	gate     func() error
+	claim    connectors.Claim
 	identity message.Identity
 	spare    sync.Pool // of *rows
+	target   atomic.Pointer[target]
+	dropped  connectors.DroppedLog
 
 	life wait.Lifetime
 }
@@ -79,6 +86,7 @@ type rows struct {
 	ends       []int // of each row
 	messages   []int // index in the batch
 	compressor compressor
+	encoder    rowEncoder
 }
 
 func (r *rows) slice(i, j int) []byte {
@@ -98,25 +106,32 @@ func (w *writer) WritesConcurrently() {}
 
 // Write implements connectors.PlainWriter.
 func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) error {
-	if err := w.gate(); err != nil {
-		return err
-	}
-
 	ctx, cancel := w.life.Limit(ctx)
 	defer cancel()
 
+	table, err := w.readTarget(ctx)
+	if err != nil {
+		return w.wrapError("look at table "+w.config.Table, err)
+	}
+
+	if err := w.claim.Gate(); err != nil {
+		return err
+	}
+
 	r, _ := w.spare.Get().(*rows)
 	if r == nil {
-		r = &rows{}
+		r = &rows{encoder: rowEncoder{writer: w}}
+		r.encoder.Target, r.encoder.OnInexact = message.SystemClickHouse, w.config.OnInexact
 	}
 
 	defer w.spare.Put(r)
+	r.encoder.useTarget(table)
 	r.text, r.ends, r.messages = r.text[:0], r.ends[:0], r.messages[:0]
 
 	var refused connectors.RowsError
 	for ; i < j; i++ {
 		from := len(r.text)
-		text, err := w.appendRow(r.text, batch, i)
+		text, err := r.encoder.appendRow(r.text, batch, i)
 		if err != nil {
 			r.text = text[:from]
 			refused.Add(i, dataError(err))
@@ -136,46 +151,6 @@ func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) erro
 
 func dataError(err error) error { return &connectors.Error{Class: connectors.ClassData, Err: err} }
 
-// appendRow appends a message as a JSON object.
-func (w *writer) appendRow(dst []byte, batch *message.Batch, i int) ([]byte, error) {
-	if w.columns == nil {
-		payload := batch.Payload(i)
-		if at, problem := jsontext.Check(payload); problem != jsontext.OK {
-			return dst, fmt.Errorf("the payload is not JSON: %s at byte %d (set columns for other payloads)", problem, at)
-		}
-
-		if payload[jsontext.SkipSpace(payload, 0)] != '{' {
-			return dst, errors.New("the payload is not a JSON object (set columns for other payloads)")
-		}
-
-		return append(dst, payload...), nil
-	}
-
-	dst = append(dst, '{')
-	for _, c := range w.columns {
-		value, ok := c.value.Value(batch, i, w.identity)
-		if !ok {
-			continue
-		}
-
-		if dst[len(dst)-1] != '{' {
-			dst = append(dst, ',')
-		}
-
-		dst = append(append(dst, c.name...), ':')
-		switch text := value.String(); {
-		case value.Raw != "":
-			dst = append(dst, value.Raw...)
-		case !utf8.ValidString(text):
-			return dst, fmt.Errorf("the value of column %s is not UTF-8", c.name)
-		default:
-			dst = jsontext.AppendString(dst, []byte(text))
-		}
-	}
-
-	return append(dst, '}'), nil
-}
-
 // insert inserts rows [i, j). The server refuses an insert as a whole, so it is bisected until the bad
 // rows are found.
 func (w *writer) insert(ctx context.Context, batch *message.Batch, r *rows, i, j int, refused *connectors.RowsError) error {
@@ -186,7 +161,12 @@ func (w *writer) insert(ctx context.Context, batch *message.Batch, r *rows, i, j
 	parameters := url.Values{
 		"query":                      {"INSERT INTO " + w.config.tableName() + " FORMAT JSONEachRow"},
 		"insert_deduplication_token": {w.token(batch, r.messages[i:j])},
+		"date_time_input_format":     {"best_effort"}, // for the Z of times in UTC
 	}
+	if r.encoder.target.hasFloats {
+		parameters.Set("precise_float_parsing", "1") // the fast parser misses a third of all doubles by one bit
+	}
+
 	if w.config.AsyncInsert {
 		parameters.Set("async_insert", "1")
 		parameters.Set("wait_for_async_insert", "0")

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
@@ -148,6 +149,10 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 		return nil, s.wrapError("read table "+s.config.Table, connectors.Permanent(fmt.Errorf("settle_delay needs a time, but cursor_column has the type %s", typ), "remove settle_delay"))
 	}
 
+	if _, err := r.readTable(ctx); err != nil {
+		return nil, s.wrapError("look at table "+s.config.Table, err)
+	}
+
 	if r.next, _, err = message.RunNumbers(claim.Epoch); err != nil {
 		return nil, connectors.Permanent(err, "")
 	}
@@ -177,6 +182,7 @@ type reader struct {
 	claim  connectors.Claim
 	pool   *message.Pool
 	cursor cursor
+	rows   rowTable
 
 	page  []byte           // rows that were not returned yet
 	next  int64            // number of the next row
@@ -250,6 +256,14 @@ func (r *reader) readPage(ctx context.Context) error {
 		}
 	}
 
+	if len(page) > 0 {
+		if hasChanged, err := r.readTable(ctx); err != nil {
+			return r.wrapError("look at table "+r.config.Table, err)
+		} else if hasChanged { // the page may have the old columns or the new ones
+			return r.readPage(ctx)
+		}
+	}
+
 	r.page = page
 	return nil
 }
@@ -283,7 +297,7 @@ func (r *reader) queryRows(ctx context.Context, comparison string, skip int) ([]
 	}
 
 	return r.query(ctx, fmt.Sprintf("SELECT %s, %s AS %s FROM %s WHERE %s ORDER BY %s, cityHash64(toString(tuple(*))) LIMIT %d, %d FORMAT JSONEachRow",
-		r.config.SelectColumns, r.cursor.text, cursorName, r.config.tableName(), condition, column, skip, pageRows), url.Values{"output_format_json_quote_64bit_integers": {"0"}})
+		r.config.SelectColumns, r.cursor.text, cursorName, r.config.tableName(), condition, column, skip, pageRows), r.rows.settings())
 }
 
 var cursorField = []byte(`,"` + cursorName + `":"`)
@@ -318,8 +332,8 @@ func (r *reader) addRow(ctx context.Context, batch *message.Batch) error {
 	}
 
 	batch.Read++
-	if size := int64(len(row)); size > r.claim.Spec.MaxRecordBytes {
-		err := fmt.Errorf("row of %d bytes is larger than max_record_bytes %d", size, r.claim.Spec.MaxRecordBytes)
+	payload, table, err := r.checkRow(row)
+	if err != nil {
 		place := fmt.Sprintf("%s, %s %s", r.config.Table, r.config.CursorColumn, value)
 		if err := r.claim.Reject(ctx, connectors.BadRecord{Ordinal: r.next, Place: place, Err: err, Payload: row}); err != nil {
 			return err
@@ -327,7 +341,8 @@ func (r *reader) addRow(ctx context.Context, batch *message.Batch) error {
 
 		batch.Dropped++
 	} else {
-		batch.Append(row, r.next, r.next+1)
+		batch.Append(payload, r.next, r.next+1)
+		batch.Describe(table, message.OpRead)
 	}
 
 	if value != r.value {
@@ -338,6 +353,19 @@ func (r *reader) addRow(ctx context.Context, batch *message.Batch) error {
 	r.next++
 	r.page = rest
 	return nil
+}
+
+// checkRow returns the payload and the table of a row, or why it is a bad record.
+func (r *reader) checkRow(row []byte) (payload []byte, table *message.Table, err error) {
+	if size := int64(len(row)); size > r.claim.Spec.MaxRecordBytes {
+		return nil, nil, fmt.Errorf("row of %d bytes is larger than max_record_bytes %d", size, r.claim.Spec.MaxRecordBytes)
+	}
+
+	if !utf8.Valid(row) && r.spec.HasOnlyTypedOutputs() {
+		return r.rows.respellBytes(row)
+	}
+
+	return row, r.rows.table, nil
 }
 
 // batchPositions has the position after each row of a batch.

@@ -26,6 +26,10 @@ func (c *Converter) Fit(v Value, to *message.Column) (Value, error) {
 		return Value{From: v.From}, nil
 	}
 
+	if v.From != nil && v.From.Spelling == message.SpellingInvalidText && to.Type != message.TypeBytes {
+		return Value{}, fmt.Errorf("has bytes that are not UTF-8, which %s can't hold (make the column binary)", typeName(to))
+	}
+
 	if v.Type == message.TypeJSON && v.Text[0] != '{' && v.Text[0] != '[' && takesScalar(to.Type) {
 		return c.fitJSONScalar(v, to)
 	}

@@ -96,7 +96,7 @@ func (c *Converter) readTyped(v Value) (_ Value, ok bool) {
 func (c *Converter) decode(text []byte, spelling message.Spelling) (data []byte, ok bool) {
 	var err error
 	switch spelling {
-	case message.SpellingBase64:
+	case message.SpellingBase64, message.SpellingInvalidText:
 		c.decoded, err = base64.StdEncoding.AppendDecode(c.decoded[:0], text)
 	case message.SpellingHex, message.SpellingQuoted:
 		if len(text) >= 2 && (text[0] == '\\' || text[0] == '0') && text[1] == 'x' {

@@ -28,6 +28,9 @@ func startAt(text []byte, opener byte) (Members, bool) {
 	return Members{text: text, at: at + 1, hasNames: opener == '{'}, true
 }
 
+// Span returns where Value begins and ends in the text.
+func (m *Members) Span() (start, end int) { return m.at - len(m.Value), m.at }
+
 // Next moves to the next member. It returns false after the last one.
 func (m *Members) Next() bool {
 	at := SkipSpace(m.text, m.at)

@@ -1,0 +1,277 @@
+package clickhouse
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"unicode/utf8"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/message"
+)
+
+// target has the columns that an insert can write. It is immutable.
+type target struct {
+	description []byte // of the server
+	columns     []targetColumn
+	names       []string
+	finder      *changes.ColumnNames
+	hasFloats   bool
+}
+
+type targetColumn struct {
+	message.Column
+	key        []byte // "name":
+	hasDefault bool
+}
+
+// readTarget returns the present columns of the table. Each insert asks, since the server would skip a
+// dropped column and squeeze values into a narrowed one.
+func (w *writer) readTarget(ctx context.Context) (*target, error) {
+	description, err := w.describe(ctx, w.config.tableName())
+	if known := w.target.Load(); err != nil || known != nil && bytes.Equal(known.description, description) {
+		return known, err
+	}
+
+	columns, err := parseDescription(description)
+	if err != nil {
+		return nil, err
+	}
+
+	table := &target{description: description, hasFloats: bytes.Contains(description, []byte("Float"))}
+	for _, sent := range columns {
+		if sent.Default != "MATERIALIZED" && sent.Default != "ALIAS" {
+			key := append(jsontext.AppendString(nil, []byte(sent.Name)), ':')
+			table.columns = append(table.columns, targetColumn{describeColumn(sent.Name, sent.Type), key, sent.Default != ""})
+			table.names = append(table.names, sent.Name)
+		}
+	}
+
+	for _, template := range w.columns {
+		if !slices.Contains(table.names, template.name) {
+			return nil, connectors.Permanent(fmt.Errorf("columns names %q, which is not a writable column", template.name), remedies[codeNoColumn])
+		}
+	}
+
+	table.finder = changes.NewColumnNames(table.names)
+	w.target.Store(table)
+	return table, nil
+}
+
+// rowEncoder writes messages as JSON objects. Not safe for concurrent use.
+type rowEncoder struct {
+	valueEncoder
+	writer *writer
+	target *target
+
+	found  []field // by column
+	layout []fieldRoute
+	routes map[string]fieldRoute // by name, for payloads whose fields vary
+	table  *message.Table        // that layout and routes were made for
+	text   []byte                // scratch
+}
+
+// field is a value of a message.
+type field struct {
+	raw     []byte
+	source  int // its column in the row's table, or -1
+	isExact bool
+}
+
+// fieldRoute says where the field at one place of the payloads goes.
+type fieldRoute struct {
+	name           string // as in the payload
+	column, source int
+	isExact        bool
+	dropped        *atomic.Int64 // if it has no column
+}
+
+func (e *rowEncoder) useTarget(table *target) {
+	if e.target != table {
+		e.target, e.found = table, make([]field, len(table.columns))
+		e.forgetRoutes()
+	}
+}
+
+func (e *rowEncoder) forgetRoutes() {
+	e.layout = e.layout[:0]
+	clear(e.routes)
+}
+
+// appendRow appends message i.
+func (e *rowEncoder) appendRow(dst []byte, batch *message.Batch, i int) (_ []byte, err error) {
+	row := batch.Row(i)
+	if e.table != row.Table {
+		e.table = row.Table
+		e.forgetRoutes()
+	}
+
+	clear(e.found)
+	if e.writer.columns != nil {
+		err = e.findTemplates(batch, i)
+	} else {
+		err = e.findFields(batch.Payload(i))
+	}
+
+	dst = append(dst, '{')
+	for c := 0; c < len(e.found) && err == nil; c++ {
+		if e.found[c].raw != nil {
+			dst, err = e.appendField(dst, row, e.found[c], &e.target.columns[c])
+		}
+	}
+
+	return append(bytes.TrimSuffix(dst, []byte(",")), '}'), err
+}
+
+func (e *rowEncoder) appendField(dst []byte, row message.Row, value field, to *targetColumn) ([]byte, error) {
+	var from *message.Column
+	if value.source >= 0 {
+		from = &row.Table.Columns[value.source]
+	} else if row.Table != nil {
+		from = row.Table.Rest
+	}
+
+	read, err := e.Read(value.raw, from)
+	if value.source >= 0 && row.IsJSONNull(value.source) {
+		read = convert.JSONNull(from)
+	}
+
+	// A DEFAULT says what null means. A delete has nulls in place of the values that it doesn't report.
+	if err == nil && read.IsNull() && !to.Nullable && (to.hasDefault || row.Op == message.OpDelete) {
+		return dst, nil
+	}
+
+	if err == nil {
+		dst, err = e.appendValue(append(dst, to.key...), read, &to.Column, 0)
+	}
+
+	if err != nil {
+		return dst, fmt.Errorf("field %q %w", to.Name, err)
+	}
+
+	return append(dst, ','), nil
+}
+
+// findTemplates finds the values of the setting columns.
+func (e *rowEncoder) findTemplates(batch *message.Batch, i int) error {
+	e.text = e.text[:0]
+	for _, template := range e.writer.columns {
+		value, ok := template.value.Value(batch, i, e.writer.identity)
+		if !ok {
+			continue
+		}
+
+		start := len(e.text)
+		switch text := value.String(); {
+		case value.Raw != "":
+			e.text = append(e.text, value.Raw...)
+		case !utf8.ValidString(text):
+			return fmt.Errorf("the value of column %q is not UTF-8", template.name)
+		default:
+			e.text = jsontext.AppendString(e.text, []byte(text))
+		}
+
+		found := field{raw: e.text[start:], source: -1}
+		if !jsontext.Valid(found.raw) {
+			return fmt.Errorf("the value of column %q is not valid JSON", template.name)
+		}
+
+		if e.table != nil && template.field != "" {
+			found.source = e.table.Index(template.field)
+		}
+
+		column, _ := e.target.finder.Find(template.name)
+		e.found[column] = found
+	}
+
+	return nil
+}
+
+// findFields finds the columns of a payload's fields.
+func (e *rowEncoder) findFields(payload []byte) error {
+	if at, problem := jsontext.Check(payload); problem != jsontext.OK {
+		return fmt.Errorf("the payload is not JSON: %s at byte %d (set columns for other payloads)", problem, at)
+	}
+
+	members, isObject := jsontext.NewMembers(payload)
+	if !isObject {
+		return errors.New("the payload is not a JSON object (set columns for other payloads)")
+	}
+
+	fields, matched := 0, 0
+	for ; members.Next(); fields++ {
+		if fields == len(e.layout) || e.layout[fields].name != string(members.Name) {
+			e.layout = append(e.layout[:fields], e.routeField(members.Name))
+		}
+
+		if to := &e.layout[fields]; to.column >= 0 && (to.isExact || !e.found[to.column].isExact) {
+			e.found[to.column] = field{members.Value, to.source, to.isExact}
+			matched++
+		}
+	}
+
+	if matched == fields {
+		return nil
+	}
+
+	return e.dropFields(e.layout[:fields], matched)
+}
+
+// maxRoutes bounds the memory for names, since the input controls them.
+const maxRoutes = 4096
+
+func (e *rowEncoder) routeField(escaped []byte) fieldRoute {
+	if known, ok := e.routes[string(escaped)]; ok {
+		return known
+	}
+
+	name := string(jsontext.AppendUnescaped(nil, escaped))
+	to := fieldRoute{name: string(escaped), source: -1}
+	if to.column, to.isExact = e.target.finder.Find(name); e.table != nil {
+		to.source = e.table.Index(name)
+	}
+
+	if e.routes == nil || len(e.routes) == maxRoutes {
+		e.routes = map[string]fieldRoute{}
+	}
+
+	e.routes[to.name] = to
+	return to
+}
+
+// dropFields counts the fields of a payload that have no column, or refuses it.
+func (e *rowEncoder) dropFields(fields []fieldRoute, matched int) error {
+	if matched == 0 {
+		var names []string
+		for _, unmatched := range fields {
+			names = append(names, unmatched.name)
+		}
+
+		return changes.NoColumnError(names, e.target.names)
+	}
+
+	for i := range fields {
+		to := &fields[i]
+		if to.column >= 0 && (to.isExact || !e.found[to.column].isExact) {
+			continue
+		}
+
+		if e.writer.config.OnMismatch == "fail" {
+			return fmt.Errorf("field %q has no column in table %s (add the column, or drop such fields with on_mismatch: warn)", to.name, e.writer.config.Table)
+		}
+
+		if to.dropped == nil {
+			to.dropped = e.writer.dropped.Counter(&e.writer.claim, e.writer.config.Table, to.name, "add the column")
+		}
+
+		to.dropped.Add(1)
+	}
+
+	return nil
+}
