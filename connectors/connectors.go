@@ -163,6 +163,12 @@ type Connector interface {
 	Connect(ctx context.Context) error
 }
 
+// Warner is a Source that knows what its server hides from it, such as deletes that are never logged.
+type Warner interface {
+	// Warnings connects and changes nothing. validate --connect calls it after Check.
+	Warnings(ctx context.Context) ([]string, error)
+}
+
 // RowCounter is a Source with SourceCapabilities.CountsRows that can tell when its row numbers are stable.
 type RowCounter interface {
 	// CountsRows reports whether rows may be renumbered when they are read again from start. false means

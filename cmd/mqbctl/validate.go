@@ -126,6 +126,12 @@ func (c *cli) checkInput(ctx context.Context, spec *route.Spec) error {
 		err = builtin.Registry().CheckLoad(ctx, spec, s)
 	}
 
+	if warner, ok := connectors.As[connectors.Warner](s); ok && err == nil {
+		var warnings []string
+		warnings, err = warner.Warnings(ctx)
+		c.warn(warnings)
+	}
+
 	return errors.Join(err, s.Close())
 }
 

@@ -190,6 +190,22 @@ func (s *source) Check(ctx context.Context) error {
 	return nil
 }
 
+// Warnings implements connectors.Warner.
+func (s *source) Warnings(ctx context.Context) (all []string, err error) {
+	for i, input := range s.inputs {
+		if warner, ok := connectors.As[connectors.Warner](input); ok {
+			warnings, err := warner.Warnings(ctx)
+			if err != nil {
+				return nil, s.describe(i, err)
+			}
+
+			all = append(all, warnings...)
+		}
+	}
+
+	return all, nil
+}
+
 // Close implements connectors.Source.
 func (s *source) Close() error {
 	return errors.Join(lists.Map(s.inputs, connectors.Source.Close)...)
