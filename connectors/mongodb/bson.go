@@ -57,3 +57,26 @@ func endDocument(dst []byte, start int) []byte {
 	binary.LittleEndian.PutUint32(dst[start:], uint32(len(dst)-start))
 	return dst
 }
+
+func appendBool(dst []byte, value bool) []byte {
+	if value {
+		return append(dst, 1)
+	}
+
+	return append(dst, 0)
+}
+
+func appendBinary(dst []byte, subtype byte, data []byte) []byte {
+	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(data)))
+	return append(append(dst, subtype), data...)
+}
+
+// beginDocument begins a field with a document or an array, for endDocument.
+func beginDocument(dst []byte, typ bson.Type, name string) (out []byte, start int) {
+	dst = appendHeader(dst, typ, name)
+	return append(dst, 0, 0, 0, 0), len(dst)
+}
+
+func appendDocumentField(dst []byte, name string, doc []byte) []byte {
+	return append(appendHeader(dst, bson.TypeEmbeddedDocument, name), doc...)
+}

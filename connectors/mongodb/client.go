@@ -117,8 +117,11 @@ const (
 	codeAuthenticationFails = 18
 	codeIllegalOperation    = 20
 	codeNamespaceExists     = 48
+	codeImmutableField      = 66
 	codeIndexDiffers        = 85
 	codeIndexNameTaken      = 86
+	codeTransactionExpired  = 290
+	codeTransactionTooLarge = 388
 	codeDuplicateKey        = 11000
 )
 

@@ -5,13 +5,15 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"strings"
+	"slices"
+	"sync"
 	"time"
 	"unicode/utf8"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -44,7 +46,10 @@ type documents struct {
 }
 
 // span is where a document is in the buffer, and the message that it was made from.
-type span struct{ from, end, message int }
+type span struct {
+	from, end, message int
+	edit
+}
 
 func (d *documents) reset() { d.buf, d.rows = d.buf[:0], d.rows[:0] }
 
@@ -53,121 +58,161 @@ func (d *documents) at(i int) bson.Raw { return bson.Raw(d.buf[d.rows[i].from:d.
 // idOf returns the _id of a document, which is its first field.
 func idOf(doc bson.Raw) bson.RawValue { return doc.Index(0).Value() }
 
-// encoder makes documents of messages. It is immutable and safe for concurrent use.
+// encoder makes documents and edits of messages. Each goroutine needs its own clone.
 type encoder struct {
-	format string
-	// idField is the payload field of the _id, or idTemplate renders it. If neither is set, the record's
-	// identity becomes the _id.
-	idField    string
+	*encoding
+	// changes is nil if each message is one more document.
+	changes *changes.Reader
+	fields  rowFields
+	// id is the _id or a field of the key, and own the _id of the payload.
+	id, own element
+	name    []byte
+	now     int64
+}
+
+// encoding is what the encoders of one writer share. It is immutable.
+type encoding struct {
+	config *Config
+	key    []string // see Config.changeKey
+	// idTemplate renders the _id. It is nil if id_field is not a template.
 	idTemplate *route.Template
 	// isLetters: the messages are dead letters, which have an id of their own.
 	isLetters  bool
 	addsRecord bool
+	// readsQueue: the rows of the input are messages, and not copies of documents that may change.
+	readsQueue bool
 	identity   message.Identity
+	// warnOfLog reports that updates and deletes become new documents. It is nil if that is certainly wanted.
+	warnOfLog func()
 }
 
 func newEncoder(c *Config, claim connectors.Claim) (*encoder, error) {
-	e := &encoder{format: c.Format, identity: claim.Identity(), isLetters: claim.Leg == connectors.LegDeadLetters}
+	e := &encoder{encoding: &encoding{config: c, identity: claim.Identity(), isLetters: claim.Leg == connectors.LegDeadLetters}}
 	if e.isLetters {
+		e.config = &Config{Format: c.Format}
 		return e, nil
 	}
 
 	e.addsRecord = c.ReportOutcome && c.IDField != ""
-	if !strings.Contains(c.IDField, "${") {
-		e.idField = c.IDField
-		return e, nil
+	if input, ok := claim.Spec.Input.Config.(*Config); ok {
+		e.readsQueue = input.isQueue()
+	}
+
+	if e.key = c.changeKey(); e.key != nil {
+		e.changes = changes.NewReader(c.ApplySettings, e.key, claim.Log)
+	}
+
+	if c.Format == formatRaw && c.IDField == "" {
+		e.warnOfLog = sync.OnceFunc(func() {
+			claim.Log.Warn("the output stores each update and delete as one more document", "hint", "to apply them, set key or id_field")
+		})
 	}
 
 	var err error
-	e.idTemplate, err = route.CompileTemplate(c.IDField)
+	if c.hasIDTemplate() {
+		e.idTemplate, err = route.CompileTemplate(c.IDField)
+	}
+
 	return e, err
+}
+
+func (e *encoder) clone() *encoder {
+	clone := &encoder{encoding: e.encoding}
+	clone.fields.usesColumns = e.config.Format == formatRaw && e.config.ValueTypes != "json" && !e.isLetters
+	clone.fields.values.rounds = e.config.OnInexact == "round"
+	if e.changes != nil {
+		clone.changes = e.changes.Clone()
+	}
+
+	return clone
 }
 
 // add appends messages [i, j) of a batch to docs, and calls refuse for those that can't be
 // stored.
 func (e *encoder) add(docs *documents, batch *message.Batch, i, j int, refuse func(i int, err error)) {
-	now := time.Now().UnixMilli()
-	var ids struct{ id, own element }
+	e.now = time.Now().UnixMilli()
+	docs.rows = slices.Grow(docs.rows, j-i)
 	for ; i < j; i++ {
-		from := len(docs.buf)
-		ids.id.clear()
-		ids.own.clear()
-		out, err := e.appendDocument(docs.buf, batch, i, &ids.id, &ids.own, now)
-		if err == nil && len(out)-from > maxDocumentBytes {
-			err = fmt.Errorf("the document has %d bytes, more than the 16 MiB of MongoDB", len(out)-from)
+		row := span{from: len(docs.buf), message: i}
+		out, err := e.appendEdit(docs.buf, batch, i, &row)
+		if size := row.end - row.from; err == nil && size > maxDocumentBytes {
+			err = fmt.Errorf("the document has %d bytes, more than the 16 MiB of MongoDB", size)
 		}
 
 		if err != nil {
-			docs.buf = docs.buf[:from]
 			refuse(i, err)
 			continue
 		}
 
-		docs.buf = out
-		docs.rows = append(docs.rows, span{from, len(out), i})
+		docs.buf, docs.rows = out, append(docs.rows, row)
 	}
 }
 
-// appendDocument appends the document of a message, with its _id in front. id and own are
-// scratch.
-func (e *encoder) appendDocument(dst []byte, batch *message.Batch, i int, id, own *element, now int64) ([]byte, error) {
-	payload := batch.Payload(i)
-	_, problem := jsontext.Check(payload)
-	isJSON := problem == jsontext.OK
-	if err := e.findID(id, batch, i, isJSON); err != nil {
+// appendDocument appends the document of a message, with its _id in front. With key, it may have none.
+func (e *encoder) appendDocument(dst []byte, batch *message.Batch, i int, isJSON, isObject bool) ([]byte, error) {
+	if err := e.findID(batch, i, isJSON); err != nil {
 		return dst, err
 	}
 
+	payload, format := batch.Payload(i), e.config.Format
+	if format == formatRaw && isObject {
+		return e.appendRaw(dst, payload)
+	}
+
 	start := len(dst)
-	if first := jsontext.SkipSpace(payload, 0); e.format == "raw" && isJSON && payload[first] == '{' {
-		return e.appendRaw(dst, payload, first, id, own)
-	}
-
-	dst = id.appendTo(append(dst, 0, 0, 0, 0), "_id")
+	dst = e.id.appendTo(append(dst, 0, 0, 0, 0), "_id")
 	field := len(dst)
-	dst = append(append(append(dst, 0), fieldPayload...), 0)
-	switch {
-	case e.format == "json" && isJSON:
-		var typ bson.Type
-		var err error
-		if dst, _, typ, err = appendValue(dst, payload, jsontext.SkipSpace(payload, 0), 1); err != nil {
-			return dst, err
-		}
+	dst = appendHeader(dst, 0, fieldPayload)
 
-		dst[field] = byte(typ)
-	case e.format == "text" && utf8.Valid(payload):
-		dst[field] = byte(bson.TypeString)
-		dst = appendText(dst, payload)
+	var typ bson.Type
+	var err error
+	switch {
+	case format == formatJSON && isObject && e.fields.original != nil:
+		typ = bson.TypeEmbeddedDocument
+		dst, err = e.fields.appendObject(dst, payload, 1, nil, "")
+	case format == formatJSON && isJSON:
+		dst, _, typ, err = appendValue(dst, payload, jsontext.SkipSpace(payload, 0), 1)
+	case format == formatText && utf8.Valid(payload):
+		dst, typ = appendText(dst, payload), bson.TypeString
 	default:
-		dst[field] = byte(bson.TypeBinary)
-		dst = binary.LittleEndian.AppendUint32(dst, uint32(len(payload)))
-		dst = append(append(dst, bson.TypeBinaryGeneric), payload...)
+		dst, typ = appendBinary(dst, bson.TypeBinaryGeneric, payload), bson.TypeBinary
 	}
 
+	if err != nil {
+		return dst, err
+	}
+
+	dst[field] = byte(typ)
 	dst = appendMetadata(dst, batch, i)
 	if e.addsRecord {
 		record := e.recordID(batch, i)
-		dst = appendHeader(dst, bson.TypeBinary, fieldRecord)
-		dst = append(binary.LittleEndian.AppendUint32(dst, uint32(len(record))), bson.TypeBinaryUUID)
-		dst = append(dst, record[:]...)
+		dst = appendBinary(appendHeader(dst, bson.TypeBinary, fieldRecord), bson.TypeBinaryUUID, record[:])
 	}
 
 	dst = appendHeader(dst, bson.TypeDateTime, fieldCreated)
-	dst = binary.LittleEndian.AppendUint64(dst, uint64(now))
+	dst = binary.LittleEndian.AppendUint64(dst, uint64(e.now))
 	return endDocument(dst, start), nil
 }
 
 // appendRaw appends the payload itself as the document. Its own _id counts unless id_field
 // names another field.
-func (e *encoder) appendRaw(dst, payload []byte, first int, id, own *element) ([]byte, error) {
-	start := len(dst)
-	dst, _, err := appendObject(dst, payload, first, 0, own)
+func (e *encoder) appendRaw(dst, payload []byte) ([]byte, error) {
+	start, mark := len(dst), e.config.DeletedColumn
+	e.own.clear()
+	dst, err := e.fields.appendObject(dst, payload, 0, &e.own, mark)
 	if err != nil {
 		return dst, err
 	}
 
-	if own.typ != 0 && e.idField == "" && e.idTemplate == nil && !e.isLetters {
-		id = own
+	if mark != "" {
+		dst = endDocument(appendFlag(dst[:len(dst)-1], mark, false), start)
+	}
+
+	id := &e.id
+	if e.own.typ != 0 && e.config.IDField == "" && !e.isLetters {
+		id = &e.own
+	} else if e.config.Key != nil {
+		return dst, nil // an existing document keeps its _id, and a new one gets it from the server
 	}
 
 	// Make room for the _id in front of the other fields.
@@ -196,8 +241,9 @@ func appendMetadata(dst []byte, batch *message.Batch, i int) []byte {
 	return endDocument(dst, start)
 }
 
-// findID sets the _id of a message.
-func (e *encoder) findID(id *element, batch *message.Batch, i int, isJSON bool) error {
+// findID sets e.id to the _id of a message.
+func (e *encoder) findID(batch *message.Batch, i int, isJSON bool) error {
+	id := &e.id
 	switch {
 	case e.isLetters:
 		if letter, ok := batch.Meta(i, route.IDKey); ok {
@@ -212,8 +258,8 @@ func (e *encoder) findID(id *element, batch *message.Batch, i int, isJSON bool) 
 
 		id.set(bson.TypeString, appendText(nil, text))
 		return nil
-	case e.idField != "":
-		return e.findIDField(id, batch.Payload(i), isJSON)
+	case e.config.IDField != "":
+		return e.findKeyField(batch, i, e.config.IDField, isJSON)
 	}
 
 	own, _ := batch.Meta(i, route.MessageIDKey)
@@ -230,25 +276,6 @@ func (e *encoder) findID(id *element, batch *message.Batch, i int, isJSON bool) 
 	id.typ, id.value = bson.TypeBinary, append(id.value[:0], byte(len(record)), 0, 0, 0, bson.TypeBinaryUUID)
 	id.value = append(id.value, record[:]...)
 	return nil
-}
-
-func (e *encoder) findIDField(id *element, payload []byte, isJSON bool) error {
-	var value []byte
-	if isJSON {
-		start, end := jsontext.FindMember(payload, e.idField)
-		value = payload[start:end]
-	}
-
-	switch {
-	case len(value) == 0 || value[0] == 'n':
-		return fmt.Errorf("id_field: the payload has no field %s", e.idField)
-	case value[0] == '[':
-		return fmt.Errorf("id_field: %s is an array, which can't be an _id", e.idField)
-	}
-
-	out, _, typ, err := appendValue(id.value, value, 0, 1)
-	id.typ, id.value = typ, out
-	return err
 }
 
 // recordID is a UUID that names the record, and stays the same if it is read again. The

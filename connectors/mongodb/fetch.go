@@ -80,7 +80,7 @@ func (f *fetcher) scan(ctx context.Context) error {
 	for {
 		last := f.at.Last
 		err := f.scanView(ctx)
-		if !hasCode(err, codeCursorNotFound, codeCursorKilled, codeSnapshotTooOld) || f.at.Last == last {
+		if !hasCode(err, codeCursorNotFound, codeCursorKilled, codeSnapshotTooOld) || f.at.Last.Equal(last) {
 			return err
 		}
 	}
@@ -151,9 +151,9 @@ func (f *fetcher) openCursor(ctx context.Context, view bson.Timestamp) (*mongo.C
 		return nil, err
 	}
 
-	if f.at.Last != nil {
+	if !f.at.Last.IsZero() {
 		// $expr compares like the sort. A plain $gt matches only ids of the same type, and min leaves out MaxKey.
-		after := bson.M{"$expr": bson.M{"$gt": bson.A{"$_id", bson.M{"$literal": *f.at.Last}}}}
+		after := bson.M{"$expr": bson.M{"$gt": bson.A{"$_id", bson.M{"$literal": f.at.Last}}}}
 		filter = bson.M{"$and": bson.A{filter, after}}
 	}
 
@@ -193,7 +193,7 @@ func (f *fetcher) addDocument(c *chunk, doc bson.Raw) error {
 func (f *fetcher) sendDocuments(ctx context.Context, c *chunk) error {
 	if len(c.rows) > 0 {
 		id := c.at(len(c.rows) - 1).Lookup("_id")
-		f.at.Last = &bson.RawValue{Type: id.Type, Value: slices.Clone(id.Value)}
+		f.at.Last = bson.RawValue{Type: id.Type, Value: slices.Clone(id.Value)}
 	}
 
 	return wait.Send(ctx, f.chunks, c)

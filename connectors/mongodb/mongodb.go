@@ -2,18 +2,20 @@
 //
 // An input reads documents and then their changes, or takes documents off a queue.
 //
-// An output inserts documents. A document whose _id exists stays as it is, so a repeated
-// write changes nothing. In a replica set, documents, position and fence are one transaction.
+// An output applies rows and their changes by key. It inserts other messages unless their _id
+// exists. So a repeated write changes nothing. In a replica set, documents, position and fence are one transaction.
 package mongodb
 
 import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/dial/mongodb"
 	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
 	"github.com/mqbridge/mqb/internal/jsontext"
@@ -34,18 +36,26 @@ type Config struct {
 	PollingInterval time.Duration `yaml:"polling_interval_ms" default:"100" min:"1ms" doc:"Input, with consumer: how often to look for new documents."`
 	CursorID        string        `yaml:"cursor_id" doc:"Accepted for compatibility, without effect: the route keeps the position."`
 
-	Format        string        `yaml:"format" default:"normal" enum:"normal|json|text|raw" doc:"Output: what a document looks like. raw: the payload itself, which must be a JSON object. json, text and normal: {_id, payload, metadata, created_at}, where the payload is a JSON value, text or binary. A payload that does not fit is stored like normal."`
-	IDField       string        `yaml:"id_field" doc:"Output: the top-level field of the payload that becomes the _id, with its type; or a template such as ${metadata:mqb.id}, which gives text. By default, the _id is derived from the record's identity, or is the payload's own _id with format: raw."`
+	Format        string        `yaml:"format" default:"normal" enum:"normal|json|text|raw" doc:"Output: what a document looks like. raw: the payload itself, which must be a JSON object. json, text and normal: {_id, payload, metadata, created_at}, where the payload is a JSON value, text or binary. A payload that does not fit is stored like normal. Input: with raw, only documents with a binary payload are unwrapped."`
+	IDField       string        `yaml:"id_field" doc:"Output: the top-level field of the payload that becomes the _id, with its type; or a template such as ${metadata:mqb.id}, which gives text. By default, the _id is derived from the record's identity, or is the payload's own _id with format: raw. Rows and changes of a database replace or delete the document with their _id."`
 	ReportOutcome bool          `yaml:"report_outcome" default:"false" doc:"Output: answer with the message and the metadata mongodb.outcome: inserted or existed. Use it in request. A record that is read again after a crash counts as inserted, because the document names it in the field record. With format: raw and id_field, it counts as existed."`
 	Find          string        `yaml:"find" doc:"In request or lookup: answer with the first document that matches this query, such as {\"_id\": \"${payload:customer_id}\"}. A value that is only a token keeps its type. If one field equals the only token, a batch needs one query."`
 	Aggregate     string        `yaml:"aggregate_query" doc:"In request or lookup: answer with the first result of this list of aggregation stages, written like find."`
 	TTL           time.Duration `yaml:"ttl_seconds" min:"1s" doc:"Output: create an index that deletes documents this long after they were written. Not with format: raw."`
 	CappedSize    int64         `yaml:"capped_size_bytes" min:"1" doc:"Output: create a missing collection with this size. The server then deletes the oldest documents."`
+
+	// Key is a pointer so that Config stays comparable.
+	Key *[]string `yaml:"key" scalar:"true" doc:"Output, with format: raw. One or more top-level fields that identify a document, instead of its _id. The last message of a key wins. A missing unique index on them is created."`
+	changes.ApplySettings
+	ValueTypes string `yaml:"value_types" default:"native" enum:"native|json" doc:"Output, with format: raw: how values of SQL columns are stored. native: as dates, decimals, binary data and so on. json: as the payload spells them, so mostly as strings."`
+	OnInexact  string `yaml:"on_inexact" default:"fail" enum:"fail|round" doc:"Output, with format: raw: what to do with a time that has microseconds, or a decimal with more than 34 digits. fail applies on_error to the record. round stores the nearest value."`
 }
+
+func (c *Config) hasIDTemplate() bool { return strings.Contains(c.IDField, "${") }
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "An input copies a collection and follows its changes, or consumes it as a queue. Changes need a replica set (one member is enough) and MongoDB 5.0. An output inserts documents. A document whose `_id` exists stays as it is and counts as written."
+	return "An input copies a collection and follows its changes, or consumes it as a queue. Changes need a replica set (one member is enough). An output applies the rows and changes of a database by key. For other messages, a document whose `_id` exists stays as it is and counts as written. See [MongoDB](../mongodb.md) for types, rights and versions."
 }
 
 // Validate checks the configuration.
@@ -54,7 +64,7 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 	_, err := dial.Hosts(c.URL)
 	refuse(err != nil, "url", "is not a list of hosts", "mongodb://host:27017")
 	refuse(c.Password != "" && c.Username == "", "username", "is missing, but there is a password", "")
-	if strings.Contains(c.IDField, "${") {
+	if c.hasIDTemplate() {
 		_, err := route.CompileTemplate(c.IDField)
 		refuse(err != nil, "id_field", fmt.Sprint(err), "")
 	}
@@ -73,7 +83,55 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 		refuse(!c.isQueue() && c.Consume != consumeSnapshot, "receive_query", "does not work with changes", "use the middleware filter")
 	}
 
-	return append(errs, c.TLS.Validate()...)
+	return slices.Concat(errs, c.validateChanges(side), c.TLS.Validate())
+}
+
+// validateChanges checks the settings for rows and their changes.
+func (c *Config) validateChanges(side route.Side) (errs []error) {
+	refuse := route.NewRefuser(&errs)
+	isRaw := c.Format == formatRaw && side == route.Output && !c.answers()
+	const needsRaw = "needs an output with format: raw"
+	refuse(c.ValueTypes == "json" && !isRaw, "value_types", needsRaw, "the other formats always keep the payload's spelling")
+	refuse(c.OnInexact == "round" && (!isRaw || c.ValueTypes == "json"), "on_inexact", needsRaw+" and value_types: native", "remove it")
+	refuse(c.Marks() && !isRaw, "on_delete", needsRaw, "")
+	refuse(c.Operation != "" && c.Format != formatRaw && c.Format != formatJSON, "operation", needsRaw+" or json", "")
+	refuse(c.DeletedColumn != "" && (!isPlainName(c.DeletedColumn) || c.DeletedColumn == "_id"), "deleted_column", "must be a top-level field other than _id", "such as deleted")
+	if c.Key != nil {
+		key := *c.Key
+		refuse(!isRaw, "key", needsRaw, "or use id_field")
+		refuse(c.IDField != "", "key", "cannot be used with id_field", "keep one of them")
+		refuse(c.ReportOutcome, "key", "cannot be used with report_outcome, which never changes a document", "use id_field")
+		refuse(len(key) == 0 || slices.ContainsFunc(key, func(field string) bool { return !isPlainName(field) }), "key", "must name top-level fields, without a dot or a leading $", "")
+		refuse(len(slices.Compact(slices.Sorted(slices.Values(key)))) < len(key), "key", "names a field twice", "")
+	}
+
+	setting, key := "key or id_field", c.changeKey()
+	switch {
+	case side == route.Input || c.ReportOutcome || c.answers():
+		setting, key = "an output that changes documents", nil
+	case c.hasIDTemplate():
+		setting = "an id_field of payload fields"
+	}
+
+	if err := c.CheckApply(setting, key); err != nil {
+		errs = append(errs, err)
+	}
+
+	return errs
+}
+
+// isPlainName reports whether a query takes a name for a top-level field.
+func isPlainName(name string) bool {
+	return name != "" && name[0] != '$' && !strings.ContainsAny(name, ".\x00")
+}
+
+// TakesLetters refuses settings that a dlq can't follow.
+func (c *Config) TakesLetters(any) *route.ConfigError {
+	if !c.hasChangeSettings() {
+		return nil
+	}
+
+	return &route.ConfigError{Msg: "a dlq stores each dead letter as a new document", Hint: "remove key, operation, on_delete and on_truncate"}
 }
 
 // Reads reports whether the input would read what an output writes.
@@ -149,6 +207,10 @@ func sinkCapabilities(config any) route.SinkCapabilities {
 		Why:   "a document whose _id exists stays as it is",
 		Raise: "replicaSet in the url, for transactions",
 	}
+	if hosts, err := dial.Hosts(c.URL); err == nil && !c.answers() {
+		capabilities.Rows, capabilities.Updates = "mongodb://"+hosts+"/"+c.Collection+"/"+c.Database, c.changeKey() != nil
+	}
+
 	if c.isTransactional() {
 		capabilities.Repeat, capabilities.Raise = route.RepeatByTransaction, ""
 		capabilities.Why = "documents, position and fence are one transaction"

@@ -14,8 +14,8 @@ import (
 // the order of their _id. The changes follow.
 type position struct {
 	// Scanning: the first pass isn't complete. Last is the _id of its last document.
-	Scanning bool           `bson:"scanning,omitempty"`
-	Last     *bson.RawValue `bson:"last,omitempty"`
+	Scanning bool          `bson:"scanning,omitempty"`
+	Last     bson.RawValue `bson:"last,omitempty"`
 	// Collated is the collatedKey of Last, if the collection has a collation.
 	Collated string `bson:"collated,omitempty"`
 	// Views say which state of the documents was read. Changes up to there are skipped.
@@ -32,7 +32,7 @@ type position struct {
 type view struct {
 	// Last is the _id of the last document, and Until its sortKey. The last view has neither, and
 	// positions of older versions have only Until.
-	Last  *bson.RawValue `bson:"last,omitempty"`
+	Last  bson.RawValue  `bson:"last,omitempty"`
 	Until string         `bson:"until,omitempty"`
 	At    bson.Timestamp `bson:"at"`
 }
@@ -45,11 +45,11 @@ func (p *position) enterView(at bson.Timestamp) {
 	}
 
 	p.Views = slices.Clone(views) // the slice is part of earlier positions
-	if p.Last == nil {
+	if p.Last.IsZero() {
 		p.Views = nil
 	} else if len(views) > 0 {
 		last := &p.Views[len(views)-1]
-		last.Last, last.Until = p.Last, string(sortKey(nil, *p.Last))
+		last.Last, last.Until = p.Last, string(sortKey(nil, p.Last))
 	}
 
 	p.Views = append(p.Views, view{At: at})
@@ -68,7 +68,7 @@ func (p *position) covers(change bson.Raw, id bson.RawValue, at bson.Timestamp) 
 	key := sortKey(nil, id)
 	for _, v := range p.Views {
 		// Older versions rounded decimals. An earlier view may repeat a change, but never skips one.
-		isUnsure := v.Last == nil && id.Type == bson.TypeDecimal128
+		isUnsure := v.Last.IsZero() && id.Type == bson.TypeDecimal128
 		if v.Until == "" || string(key) <= v.Until || isUnsure {
 			return at.Compare(v.At) <= 0
 		}
@@ -83,14 +83,14 @@ const fieldViewTime = "viewTime"
 // viewTime returns an expression for the time of the view that a changed document belongs to. Only the
 // server can compare ids under a collation.
 func (p *position) viewTime() any {
-	known := slices.IndexFunc(p.Views, func(v view) bool { return v.Last == nil })
+	known := slices.IndexFunc(p.Views, func(v view) bool { return v.Last.IsZero() })
 	if known == 0 {
 		return p.Views[0].At
 	}
 
 	var branches bson.A
 	for _, v := range p.Views[:known] {
-		branches = append(branches, bson.M{"case": bson.M{"$lte": bson.A{"$documentKey._id", bson.M{"$literal": *v.Last}}}, "then": v.At})
+		branches = append(branches, bson.M{"case": bson.M{"$lte": bson.A{"$documentKey._id", bson.M{"$literal": v.Last}}}, "then": v.At})
 	}
 
 	return bson.M{"$switch": bson.M{"branches": branches, "default": p.Views[known].At}}
@@ -115,8 +115,8 @@ func (p *position) encode() message.Position {
 	key := []byte("#")
 	if p.Collated != "" {
 		key = append(append(key, '~'), p.Collated...) // after all keys that older versions stored
-	} else if p.Last != nil {
-		key = sortKey(key, *p.Last)
+	} else if !p.Last.IsZero() {
+		key = sortKey(key, p.Last)
 	}
 
 	return message.Position{Token: token, Sort: string(key)}
@@ -165,7 +165,7 @@ func (b *batchPositions) After(m *message.Message) message.Position {
 	p := b.before
 	mark := bson.RawValue{Type: bson.Type(b.marks[from]), Value: b.marks[from+1 : b.ends[i]]}
 	if p.Scanning {
-		p.Last = &mark
+		p.Last = mark
 		if b.collated != nil {
 			p.Collated = b.collated[i]
 		}

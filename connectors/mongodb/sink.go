@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 
@@ -15,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -51,6 +51,10 @@ func (s *sink) openWriter(ctx context.Context, coll *mongo.Collection, claim con
 	}
 
 	w := &writer{sink: s, coll: coll, encoder: encoder, gate: claim.Gate, life: wait.NewLifetime()}
+	w.warnOfPart = sync.OnceFunc(func() {
+		claim.Log.Warn("an update had only a part of a document that the collection lacks, so the document has only that part",
+			"collection", coll.Name(), "hint", "unless the update was repeated after a crash, copy the existing rows with consume: capture_all")
+	})
 	if s.config.ReportOutcome && !encoder.isLetters {
 		return &reportingWriter{w}, nil
 	}
@@ -58,15 +62,14 @@ func (s *sink) openWriter(ctx context.Context, coll *mongo.Collection, claim con
 	return w, nil
 }
 
-// createCollection creates what ttl_seconds and capped_size_bytes ask for. The first insert
+// createCollection creates what key, ttl_seconds and capped_size_bytes ask for. The first insert
 // creates any other collection.
 func (s *sink) createCollection(ctx context.Context, coll *mongo.Collection) error {
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	if size := s.config.CappedSize; size > 0 {
 		err := coll.Database().CreateCollection(ctx, coll.Name(), options.CreateCollection().SetCapped(true).SetSizeInBytes(size))
-		var server mongo.ServerError
-		if err != nil && !(errors.As(err, &server) && server.HasErrorCode(codeNamespaceExists)) {
+		if err != nil && !hasCode(err, codeNamespaceExists) {
 			return s.wrapError("create capped collection "+coll.Name(), err)
 		}
 	}
@@ -78,18 +81,78 @@ func (s *sink) createCollection(ctx context.Context, coll *mongo.Collection) err
 		}
 	}
 
+	if key := s.config.Key; key != nil && !slices.Contains(*key, "_id") {
+		return s.createKeyIndex(ctx, coll, *key)
+	}
+
+	return nil
+}
+
+// createKeyIndex creates a unique index on the fields of key, unless there is one.
+func (s *sink) createKeyIndex(ctx context.Context, coll *mongo.Collection, key []string) error {
+	var indexes []struct {
+		Key     bson.D   `bson:"key"`
+		Unique  bool     `bson:"unique"`
+		Partial bson.Raw `bson:"partialFilterExpression"`
+	}
+	cursor, err := coll.Indexes().List(ctx)
+	if err == nil {
+		err = cursor.All(ctx, &indexes)
+	}
+
+	if err != nil {
+		return s.wrapError("look for the index of key on "+coll.Name(), err)
+	}
+
+	for _, index := range indexes {
+		hasOther := slices.ContainsFunc(index.Key, func(field bson.E) bool { return !slices.Contains(key, field.Key) })
+		if index.Unique && index.Partial == nil && len(index.Key) == len(key) && !hasOther {
+			return nil
+		}
+	}
+
+	fields := lists.Map(key, func(field string) bson.E { return bson.E{Key: field, Value: 1} })
+	_, err = coll.Indexes().CreateOne(ctx, mongo.IndexModel{Keys: bson.D(fields), Options: options.Index().SetUnique(true)})
+	if hasCode(err, codeDuplicateKey) {
+		err = connectors.Permanent(err, "documents share a key or lack it; remove them, or choose another key")
+	} else if hasCode(err, codeIndexDiffers, codeIndexNameTaken) {
+		err = connectors.Permanent(err, "make the existing index on these fields unique")
+	}
+
+	if err != nil {
+		return s.wrapError("create the unique index of key on "+coll.Name(), err)
+	}
+
 	return nil
 }
 
 // writer is a connectors.PlainWriter and a connectors.ConcurrentWriter.
 type writer struct {
-	sink    *sink
-	coll    *mongo.Collection
-	encoder *encoder
-	gate    func() error
-	spare   sync.Pool // of *documents
+	sink       *sink
+	coll       *mongo.Collection
+	encoder    *encoder
+	gate       func() error
+	spare      sync.Pool // of *workspace
+	displaced  displaced
+	warnOfPart func()
 
 	life wait.Lifetime
+}
+
+// workspace is what one write needs for itself.
+type workspace struct {
+	documents
+	encoder *encoder
+}
+
+func (w *writer) takeWorkspace() *workspace {
+	docs, _ := w.spare.Get().(*workspace)
+	if docs == nil {
+		docs = &workspace{encoder: w.encoder.clone()}
+	}
+
+	docs.reset()
+	return docs
 }
 
 // Close implements connectors.Writer.
@@ -100,24 +163,14 @@ func (w *writer) WritesConcurrently() {}
 
 // Write implements connectors.PlainWriter.
 func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) error {
-	docs := w.takeDocuments()
+	docs := w.takeWorkspace()
 	defer w.spare.Put(docs)
 	_, err := w.writeDocuments(ctx, docs, batch, i, j)
 	return err
 }
 
-func (w *writer) takeDocuments() *documents {
-	docs, _ := w.spare.Get().(*documents)
-	if docs == nil {
-		docs = &documents{}
-	}
-
-	docs.reset()
-	return docs
-}
-
-// writeDocuments encodes and inserts messages. It returns the rows of docs whose _id existed.
-func (w *writer) writeDocuments(ctx context.Context, docs *documents, batch *message.Batch, i, j int) (existed []int, err error) {
+// writeDocuments encodes and applies messages. It returns the rows of docs whose _id existed.
+func (w *writer) writeDocuments(ctx context.Context, docs *workspace, batch *message.Batch, i, j int) (existed []int, err error) {
 	if err := w.gate(); err != nil {
 		return nil, err
 	}
@@ -127,27 +180,23 @@ func (w *writer) writeDocuments(ctx context.Context, docs *documents, batch *mes
 	defer context.AfterFunc(w.life, cancel)()
 
 	var refused connectors.RowsError
-	w.encoder.add(docs, batch, i, j, func(i int, err error) {
+	docs.encoder.add(&docs.documents, batch, i, j, func(i int, err error) {
 		refused.Add(i, w.sink.dataError(err))
 	})
 
 	hook.At("keyed.before-send")
-	faults, err := insertDocuments(ctx, w.coll, docs, docs.all(), false)
+	a := applier{sink: w.sink, coll: w.coll, docs: &docs.documents, displaced: &w.displaced, warnOfPart: w.warnOfPart}
+	err = a.apply(ctx, docs.all())
 	hook.At("keyed.answered")
 	if err != nil {
 		return nil, w.sink.wrapError("write to "+w.coll.Name(), err)
 	}
 
-	for _, fault := range faults {
-		if isRepeatedID(fault) {
-			existed = append(existed, fault.Index)
-			continue
-		}
-
-		refused.Add(docs.rows[fault.Index].message, w.sink.rowError(fault))
+	for _, row := range a.refused.Rows {
+		refused.Add(docs.rows[row.Index].message, row.Err)
 	}
 
-	return existed, refused.AsError()
+	return a.existed, refused.AsError()
 }
 
 // dataError marks an error of a message that can't be stored.
@@ -192,75 +241,6 @@ func (d *documents) all() []int {
 	return rows
 }
 
-// Limits of one insert command. It is a document itself, so it may have 16 MiB.
-const (
-	commandBytes = 12 << 20
-	commandRows  = 100_000
-)
-
-// insertDocuments inserts rows of docs. It returns those that the server refused, with the
-// row as Index. With ordered, it stops after the first one.
-//
-// It builds the command itself, because the driver's InsertMany encodes each document again.
-func insertDocuments(ctx context.Context, coll *mongo.Collection, docs *documents, rows []int, ordered bool) (faults []mongo.WriteError, err error) {
-	var command []byte
-	for len(rows) > 0 {
-		n, size := 0, 0
-		for n < len(rows) && n < commandRows && (n == 0 || size+len(docs.at(rows[n])) <= commandBytes) {
-			size += len(docs.at(rows[n])) + 8
-			n++
-		}
-
-		command = appendInsert(slices.Grow(command[:0], size+256), coll.Name(), docs, rows[:n], ordered, mongo.SessionFromContext(ctx) != nil)
-		err := coll.Database().RunCommand(ctx, bson.Raw(command)).Err()
-		var write mongo.WriteException
-		switch {
-		case errors.As(err, &write) && write.WriteConcernError == nil:
-			for _, fault := range write.WriteErrors {
-				fault.Index = rows[fault.Index]
-				faults = append(faults, fault)
-			}
-
-			if ordered {
-				return faults, nil
-			}
-		case err != nil:
-			return nil, err
-		}
-
-		rows = rows[n:]
-	}
-
-	return faults, nil
-}
-
-// appendInsert appends an insert command. A transaction has a write concern of its own.
-func appendInsert(dst []byte, name string, docs *documents, rows []int, ordered, inTransaction bool) []byte {
-	dst = append(dst, 0, 0, 0, 0)
-	dst = appendText(appendHeader(dst, bson.TypeString, "insert"), []byte(name))
-	dst = append(appendHeader(dst, bson.TypeBoolean, "ordered"), 0)
-	if ordered {
-		dst[len(dst)-1] = 1
-	}
-
-	if !inTransaction {
-		dst = appendHeader(dst, bson.TypeEmbeddedDocument, "writeConcern")
-		start := len(dst)
-		dst = appendText(appendHeader(append(dst, 0, 0, 0, 0), bson.TypeString, "w"), []byte("majority"))
-		dst = endDocument(append(appendHeader(dst, bson.TypeBoolean, "j"), 1), start)
-	}
-
-	dst = appendHeader(dst, bson.TypeArray, "documents")
-	start := len(dst)
-	dst = append(dst, 0, 0, 0, 0)
-	for i, row := range rows {
-		dst = strconv.AppendInt(append(dst, byte(bson.TypeEmbeddedDocument)), int64(i), 10)
-		dst = append(append(dst, 0), docs.at(row)...)
-	}
-
-	return endDocument(endDocument(dst, start), 0)
-}
-
 // reportingWriter is a connectors.ReplyWriter. It answers with the message and its outcome.
 type reportingWriter struct{ *writer }
 
@@ -268,7 +248,7 @@ const metaOutcome = "mongodb.outcome"
 
 // WriteReply implements connectors.ReplyWriter.
 func (w *reportingWriter) WriteReply(ctx context.Context, batch *message.Batch, i, j int, replies *message.Batch) error {
-	docs := w.takeDocuments()
+	docs := w.takeWorkspace()
 	defer w.spare.Put(docs)
 	existed, err := w.writeDocuments(ctx, docs, batch, i, j)
 	var refused *connectors.RowsError
@@ -276,7 +256,7 @@ func (w *reportingWriter) WriteReply(ctx context.Context, batch *message.Batch, 
 		return err
 	}
 
-	foreign, findErr := w.findForeign(ctx, docs, batch, existed)
+	foreign, findErr := w.findForeign(ctx, &docs.documents, batch, existed)
 	if findErr != nil {
 		return findErr
 	}

@@ -275,7 +275,7 @@ func (r *reader) fillBatch(ctx context.Context, batch *message.Batch, positions 
 	}
 
 	if r.chunk.isLast {
-		r.at.Scanning, r.at.Last, r.at.Collated = false, nil, ""
+		r.at.Scanning, r.at.Last, r.at.Collated = false, bson.RawValue{}, ""
 		if len(r.at.Views) > 0 {
 			r.at.number = changeNumber(r.at.Views[0].At)
 		}
@@ -293,7 +293,7 @@ func (r *reader) addScanned(ctx context.Context, batch *message.Batch, positions
 
 	r.scanned++
 	positions.add(r.scanned, id.Type, id.Value)
-	r.at.Last = &id
+	r.at.Last = id
 	if r.chunk.collated != nil {
 		r.at.Collated = r.chunk.collated[r.row]
 		positions.collated = append(positions.collated, r.at.Collated)

@@ -4,21 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
-	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
-	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	ckpt "github.com/mqbridge/mqb/checkpoint/mongodb"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -100,7 +95,7 @@ func (p *txPrepared) Open(ctx context.Context, claim connectors.Claim) (connecto
 		return nil, err
 	}
 
-	return &txWriter{sink: p.sink, coll: p.coll, session: p.session, store: store, encoder: encoder, gate: claim.Gate, life: wait.NewLifetime()}, nil
+	return &txWriter{sink: p.sink, coll: p.coll, session: p.session, store: store, encoder: encoder, gate: claim.Gate, displaced: &displaced{}, life: wait.NewLifetime()}, nil
 }
 
 // txWriter is a connectors.TxWriter.
@@ -117,6 +112,7 @@ type txWriter struct {
 	// searching counts the transactions that look for existing documents before they
 	// insert. Guarded by committing.
 	searching int
+	displaced *displaced // guarded by committing
 
 	life wait.Lifetime
 }
@@ -125,7 +121,7 @@ type txWriter struct {
 func (w *txWriter) Begin() connectors.Txn {
 	t, _ := w.spare.Get().(*txn)
 	if t == nil {
-		t = &txn{writer: w}
+		t = &txn{writer: w, encoder: w.encoder.clone()}
 	}
 
 	t.docs.reset()
@@ -142,14 +138,17 @@ func (w *txWriter) Close() error {
 
 // txn is a connectors.Txn.
 type txn struct {
-	writer *txWriter
-	docs   documents
+	writer  *txWriter
+	encoder *encoder
+	docs    documents
+	// displaced is that of the writer after the commit.
+	displaced *displaced
 }
 
 // Add implements connectors.Txn.
 func (t *txn) Add(batch *message.Batch, i, j int) error {
 	var refused connectors.RowsError
-	t.writer.encoder.add(&t.docs, batch, i, j, func(i int, err error) {
+	t.encoder.add(&t.docs, batch, i, j, func(i int, err error) {
 		refused.Add(i, t.writer.sink.dataError(err))
 	})
 	return refused.AsError()
@@ -197,13 +196,18 @@ func (t *txn) Commit(ctx context.Context, swap connectors.Swap) error {
 		case repeated:
 			w.searching = searchAfterRepeat
 		case err == nil:
+			w.displaced = t.displaced
 			return nil
 		case errors.As(err, &labels) && labels.HasErrorLabel("TransientTransactionError") && try < conflictTries && ctx.Err() == nil:
 			_ = wait.Sleep(ctx, time.Millisecond<<try)
 
 			try++
 		default:
-			return w.resolve(ctx, swap, err)
+			if err = w.resolve(ctx, swap, err); err == nil {
+				w.displaced = t.displaced
+			}
+
+			return err
 		}
 	}
 }
@@ -212,8 +216,8 @@ func (t *txn) Commit(ctx context.Context, swap connectors.Swap) error {
 var errUnconfirmed = errors.New("the commit was not confirmed")
 
 // commit runs the transaction once. Documents go first, then the record, so that the record
-// is locked only briefly. repeated means that the _id of a row exists, which was removed from
-// rows: the server has ended the transaction.
+// is locked only briefly. repeated means that the document of a row exists, so the server
+// has ended the transaction. If it has to stay as it is, the row was removed from rows.
 func (w *txWriter) commit(ctx context.Context, t *txn, rows *[]int, swap connectors.Swap) (repeated bool, err error) {
 	if err := w.session.StartTransaction(); err != nil {
 		return false, err
@@ -229,25 +233,15 @@ func (w *txWriter) commit(ctx context.Context, t *txn, rows *[]int, swap connect
 	}()
 
 	within := mongo.NewSessionContext(ctx, w.session)
-	if w.searching > 0 {
-		if err := w.skipExisting(within, t, rows); err != nil {
-			return false, err
-		}
-	}
-
-	faults, err := insertDocuments(within, w.coll, &t.docs, *rows, true)
-	if err != nil {
+	a := applier{sink: w.sink.sink, coll: w.coll, docs: &t.docs, inTransaction: true, expectsExisting: w.searching > 0, displaced: w.displaced.clone()}
+	switch err := a.apply(within, *rows); {
+	case errors.Is(err, errExists):
+		*rows = slices.DeleteFunc(*rows, func(row int) bool { return slices.Contains(a.existed, row) })
+		return true, nil
+	case errors.Is(err, errRefused):
+		return false, a.refused.AsError()
+	case err != nil:
 		return false, err
-	}
-
-	if len(faults) > 0 {
-		fault := faults[0]
-		if isRepeatedID(fault) {
-			*rows = slices.DeleteFunc(*rows, func(row int) bool { return row == fault.Index })
-			return true, nil
-		}
-
-		return false, &connectors.RowsError{Rows: []connectors.RowError{{Index: fault.Index, Err: w.sink.rowError(fault)}}}
 	}
 
 	hook.At("tx.rows-sent")
@@ -260,6 +254,7 @@ func (w *txWriter) commit(ctx context.Context, t *txn, rows *[]int, swap connect
 		return false, err
 	}
 
+	t.displaced = a.displaced
 	if err := w.session.CommitTransaction(ctx); err != nil {
 		return false, fmt.Errorf("%w: %w", errUnconfirmed, err)
 	}
@@ -267,52 +262,6 @@ func (w *txWriter) commit(ctx context.Context, t *txn, rows *[]int, swap connect
 	committed = true
 	hook.At("tx.committed")
 	return false, nil
-}
-
-// skipExisting removes rows whose _id exists, or is that of an earlier row.
-func (w *txWriter) skipExisting(ctx context.Context, t *txn, rows *[]int) error {
-	ids := lists.Map(*rows, func(row int) bson.RawValue { return idOf(t.docs.at(row)) })
-
-	known := map[string]bool{}
-	for chunk := range slices.Chunk(ids, 10_000) {
-		cursor, err := w.coll.Find(ctx, bson.D{{Key: "_id", Value: bson.D{{Key: "$in", Value: chunk}}}}, options.Find().SetProjection(bson.D{{Key: "_id", Value: 1}}))
-		if err != nil {
-			return err
-		}
-
-		for cursor.Next(ctx) {
-			known[comparableID(idOf(cursor.Current))] = true
-		}
-
-		if err := errors.Join(cursor.Err(), cursor.Close(ctx)); err != nil {
-			return err
-		}
-	}
-
-	*rows = slices.DeleteFunc(*rows, func(row int) bool {
-		id := comparableID(idOf(t.docs.at(row)))
-		exists := known[id]
-		known[id] = true
-		return exists
-	})
-	return nil
-}
-
-// comparableID returns the same text for equal ids. The server compares numbers by value. If
-// it finds other ids equal, the insert fails and skips their rows one by one.
-func comparableID(id bson.RawValue) string {
-	switch id.Type {
-	case bson.TypeInt32:
-		return strconv.FormatInt(int64(id.Int32()), 10)
-	case bson.TypeInt64:
-		return strconv.FormatInt(id.Int64(), 10)
-	case bson.TypeDouble:
-		if f := id.Double(); f == math.Trunc(f) {
-			return strconv.FormatFloat(f, 'f', -1, 64)
-		}
-	}
-
-	return string(append([]byte{byte(id.Type)}, id.Value...))
 }
 
 // resolve finds out how a failed commit ended. If another run holds the record, the result is a

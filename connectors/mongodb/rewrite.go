@@ -1,0 +1,187 @@
+package mongodb
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+
+	"go.mongodb.org/mongo-driver/v2/bson"
+	"go.mongodb.org/mongo-driver/v2/mongo"
+)
+
+// displaced has the documents whose key another row has taken. With a deferred constraint, the source
+// allows that until their own change arrives, as in SET id = id + 1. It is safe for concurrent use.
+type displaced struct {
+	mu          sync.Mutex
+	transaction uint64              // of the source
+	documents   map[string]bson.Raw // by their filter
+}
+
+func (d *displaced) clone() *displaced {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return &displaced{transaction: d.transaction, documents: maps.Clone(d.documents)}
+}
+
+func (d *displaced) add(transaction uint64, filter, doc bson.Raw) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.transaction != transaction || d.documents == nil {
+		d.transaction, d.documents = transaction, map[string]bson.Raw{}
+	}
+
+	d.documents[string(filter)] = doc
+}
+
+// take removes and returns the document of a filter, or nil.
+func (d *displaced) take(transaction uint64, filter bson.Raw) bson.Raw {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.transaction != transaction {
+		d.documents = nil
+	}
+
+	doc := d.documents[string(filter)]
+	if doc != nil {
+		delete(d.documents, string(filter))
+	}
+
+	return doc
+}
+
+// rewrite applies a row of actionRewrite.
+func (a *applier) rewrite(ctx context.Context, row int) error {
+	edit, filter, oldFilter := &a.docs.rows[row].edit, a.docs.filter(row), a.docs.oldFilter(row)
+	moves := !bytes.Equal(filter, oldFilter)
+
+	// present has the new key. old has the old one, and base the values to keep.
+	var old, base bson.Raw
+	present, err := a.findOne(ctx, filter)
+	if err == nil && moves {
+		if base = a.displaced.take(edit.transaction, oldFilter); base == nil {
+			old, err = a.findOne(ctx, oldFilter)
+			base = old
+		}
+	}
+
+	if err != nil {
+		return err
+	}
+
+	if old != nil && present != nil && idOf(old).Equal(idOf(present)) {
+		present = nil // a collation makes both keys equal
+	}
+
+	if present != nil && base != nil && edit.maySwap && edit.transaction != 0 {
+		a.displaced.add(edit.transaction, filter, present)
+	}
+
+	// In a repeat, the document was moved before, and another row may have its old key now.
+	if mayRepeat := edit.isRelayed || !a.inTransaction && !edit.maySwap; present != nil && (base == nil || mayRepeat) {
+		base = present
+	}
+
+	doc := a.docs.at(row)
+	if base != nil && edit.keepsMissing {
+		doc = a.keepFields(base, doc)
+	} else if base == nil && edit.needsOld {
+		if err := a.lacksOld(row); err != nil {
+			return err
+		}
+	}
+
+	if key := a.sink.config.Key; old != nil && present == nil && key != nil && !slices.Contains(*key, "_id") {
+		return a.replace(ctx, row, oldFilter, doc) // it keeps its _id
+	} else if old == nil {
+		return a.replace(ctx, row, filter, doc)
+	}
+
+	return a.move(ctx, row, doc)
+}
+
+// move deletes the document with the old key of a row, and stores doc.
+func (a *applier) move(ctx context.Context, row int, doc bson.Raw) error {
+	rows, filter := []int{row}, a.docs.filter(row)
+	deleteOld := func() error {
+		_, err := a.runOrdered(ctx, verbDelete, rows, func(dst []byte, _ int) []byte { return appendDelete(dst, a.docs.oldFilter(row)) })
+		return err
+	}
+
+	// Without a transaction, a crash after the delete would lose the fields that only the old document has.
+	// So the delete goes first only if that document is in the way, as in a second unique index.
+	if !a.inTransaction {
+		out, err := runWrites(ctx, a.coll, verbUpdate, rows, true, func(dst []byte, _ int) []byte { return appendUpsert(dst, filter, doc, false) })
+		switch {
+		case err != nil:
+			return err
+		case len(out.faults) == 0:
+			return deleteOld()
+		case out.faults[0].Code != codeDuplicateKey && out.faults[0].Code != codeImmutableField:
+			return a.refuse(out.faults[0])
+		}
+	}
+
+	refusals := len(a.refused.Rows)
+	if err := deleteOld(); err != nil || len(a.refused.Rows) > refusals {
+		return err
+	}
+
+	return a.replace(ctx, row, filter, doc)
+}
+
+func (a *applier) replace(ctx context.Context, row int, filter, doc bson.Raw) error {
+	_, err := a.runOrdered(ctx, verbUpdate, []int{row}, func(dst []byte, _ int) []byte { return appendUpsert(dst, filter, doc, false) })
+	return err
+}
+
+// findOne returns nil if there is no such document.
+func (a *applier) findOne(ctx context.Context, filter bson.Raw) (bson.Raw, error) {
+	doc, err := a.coll.FindOne(ctx, filter).Raw()
+	if errors.Is(err, mongo.ErrNoDocuments) {
+		return nil, nil
+	}
+
+	return doc, err
+}
+
+// keepFields returns doc with the fields of its payload that only base has.
+func (a *applier) keepFields(base, doc bson.Raw) bson.Raw {
+	if a.sink.config.Format == formatRaw {
+		if doc.Lookup("_id").IsZero() {
+			base = withoutFields(base, "_id")
+		}
+
+		return mergeFields(base, doc)
+	}
+
+	before, wasObject := base.Lookup(fieldPayload).DocumentOK()
+	after, isObject := doc.Lookup(fieldPayload).DocumentOK()
+	if !wasObject || !isObject {
+		return doc
+	}
+
+	return mergeFields(doc, endDocument(appendDocumentField(make([]byte, 4), fieldPayload, mergeFields(before, after)), 0))
+}
+
+// mergeFields is $mergeObjects: the fields of base with the values of doc, and then the other fields of doc.
+func mergeFields(base, doc bson.Raw) bson.Raw {
+	out := make([]byte, 4, len(base)+len(doc))
+	for e := range elementsOf(base) {
+		if value, err := doc.LookupErr(e.Key()); err == nil {
+			out = append(appendHeader(out, value.Type, e.Key()), value.Value...)
+		} else {
+			out = append(out, e...)
+		}
+	}
+
+	for e := range elementsOf(doc) {
+		if base.Lookup(e.Key()).IsZero() {
+			out = append(out, e...)
+		}
+	}
+
+	return endDocument(out, 0)
+}
