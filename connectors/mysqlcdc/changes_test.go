@@ -325,7 +325,7 @@ func TestCheckNamesTheProblemAndItsRemedy(t *testing.T) {
 	onBoth(t, func(t *testing.T, server server) {
 		db := newDatabase(t, server, "CREATE TABLE t (n int PRIMARY KEY); CREATE TABLE keyless (n int)")
 		check := func(url, keys string) string {
-			if err := (&database{url: url}).newSource(t, keys).Check(t.Context()); err != nil {
+			if err := (&database{url: url, copyURL: url}).newSource(t, keys).Check(t.Context()); err != nil {
 				return err.Error()
 			}
 
@@ -335,8 +335,7 @@ func TestCheckNamesTheProblemAndItsRemedy(t *testing.T) {
 			t.Errorf("a good endpoint: %s", said)
 		}
 
-		db.exec(t, "CREATE USER weak"+db.name+" IDENTIFIED BY 'mqb-test-secret'; GRANT SELECT ON "+db.name+".* TO weak"+db.name)
-		weak := strings.Replace(db.url, "mqb:", "weak"+db.name+":", 1)
+		weak := server.UserURL(t, db.name, harness.MySQLRights{Database: "SELECT"})
 		for said, got := range map[string]string{
 			"GRANT REPLICATION SLAVE ON *.*":       check(weak, ""),
 			"correct tables":                       check(db.url, ", tables: missing"),
@@ -432,7 +431,7 @@ func TestContinuesOnTheServerThatTakesOver(t *testing.T) {
 				t.Fatalf("the replica did not follow to %s: %d", present, late)
 			}
 
-			promoted := &database{url: replica.URL(db.name), name: db.name, conn: replica.Connect(t, db.name)}
+			promoted := &database{url: strings.Replace(db.url, fmt.Sprintf(":%d/", port), fmt.Sprintf(":%d/", harness.MariaDBValue[int](t, other, "SELECT @@port")), 1), name: db.name, conn: replica.Connect(t, db.name)}
 			promoted.exec(t, "SET GLOBAL binlog_row_metadata = 'FULL'; INSERT INTO t VALUES (3)")
 			var want []string
 			for n := len(got) + 1; n <= 3; n++ {

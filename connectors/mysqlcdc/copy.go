@@ -4,12 +4,9 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
-	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -18,148 +15,81 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
-	"github.com/mqbridge/mqb/internal/dial/sqlrows"
+	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
 
-const (
-	// pageRows is how many rows one query returns.
-	pageRows = 10_000
-	// tableLockTimeout bounds the wait for transactions that have changed the tables. Later ones
-	// wait as well.
-	tableLockTimeout = 5 * time.Second
-)
+// tableLockTimeout bounds the wait for transactions that have changed the tables. Later ones wait as well.
+const tableLockTimeout = 5 * time.Second
 
-// copiedTable is a table whose existing rows are read.
-type copiedTable struct {
-	schema, table string
-	name          string // quoted, with its schema
-	columns       []presentColumn
-	key           []int // in columns
-}
+// isCopied reports whether the copy has to read or to refuse a table.
+func (t listedTable) isCopied() bool { return t.kind == kindTable || t.kind == kindVersioned }
 
-// copiedTables lists the tables in a stable order.
-func (s *server) copiedTables(ctx context.Context) (tables []copiedTable, err error) {
-	var t copiedTable
-	rows := sqlrows.Query(ctx, s.db, "SELECT table_schema, table_name FROM information_schema.tables WHERE table_type = 'BASE TABLE'")
-	err = rows.Each([]any{&t.schema, &t.table}, func() {
-		if s.has([]byte(t.schema), []byte(t.table)) {
-			t.name = quoteName(t.schema) + "." + quoteName(t.table)
-			tables = append(tables, t)
-		}
-	})
-	if err != nil {
-		return nil, s.wrapError("list the tables", err)
-	}
-
-	for i := range tables {
-		if err := s.describeCopied(ctx, &tables[i]); err != nil {
-			return nil, err
-		}
-	}
-
-	slices.SortFunc(tables, func(a, b copiedTable) int { return strings.Compare(a.name, b.name) })
-	return tables, nil
-}
-
-func (s *server) describeCopied(ctx context.Context, t *copiedTable) (err error) {
-	if t.columns, err = s.describeColumns(ctx, t.schema, t.table); err != nil {
-		return err
-	}
-
-	refuse := func(why string) error {
-		return connectors.Permanent(s.describe("copy the tables", errors.New(t.name+" "+why)), "change its primary key, or set consume: capture_new")
-	}
-	for i, column := range t.columns {
-		if !column.isKey {
+// checkCopy finds what would stop a copy.
+func (s *server) checkCopy(ctx context.Context, listed []listedTable) error {
+	for _, table := range listed {
+		if !table.isCopied() {
 			continue
 		}
 
-		t.key = append(t.key, i)
-		switch column.Type {
-		case gomysql.MYSQL_TYPE_FLOAT, gomysql.MYSQL_TYPE_DOUBLE, gomysql.MYSQL_TYPE_BIT, gomysql.MYSQL_TYPE_ENUM, gomysql.MYSQL_TYPE_SET, gomysql.MYSQL_TYPE_GEOMETRY:
-			return refuse("has the column " + column.Name + " in its primary key, whose type has no reliable order")
+		if _, err := s.describeCopied(ctx, s.db, table); err != nil {
+			return err
 		}
-	}
-
-	if len(t.key) == 0 {
-		return refuse("has no primary key, so the copy could not resume")
 	}
 
 	return nil
 }
 
-func quoteName(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
-
-func (t copiedTable) nameAndKey() changes.Table {
-	return changes.Table{Name: t.name, Key: lists.Map(t.key, func(column int) string { return t.columns[column].Name })}
-}
-
-// keyNames returns the quoted columns of the key.
-func (t *copiedTable) keyNames() string {
-	return strings.Join(lists.Map(t.nameAndKey().Key, quoteName), ", ")
-}
-
-// pageQuery reads the rows after a key, or the first ones. The values have the form that they
-// have in the binary log.
-func (t *copiedTable) pageQuery(after changes.RowKey) string {
-	selected := make([]string, len(t.columns))
-	for i, column := range t.columns {
-		name := quoteName(column.Name)
-		switch column.Type {
-		case gomysql.MYSQL_TYPE_BIT, gomysql.MYSQL_TYPE_YEAR:
-			name += " + 0"
-		case gomysql.MYSQL_TYPE_FLOAT:
-			name += " + 0e0" // otherwise the server rounds it
-		case gomysql.MYSQL_TYPE_DATE, gomysql.MYSQL_TYPE_DATETIME2, gomysql.MYSQL_TYPE_TIMESTAMP2, gomysql.MYSQL_TYPE_TIME2, gomysql.MYSQL_TYPE_JSON:
-			name = "CAST(" + name + " AS CHAR)"
+// checkAdded reports tables with rows that were added to the route after the copy had passed them.
+func (r *reader) checkAdded(ctx context.Context, added []listedTable) error {
+	for _, table := range added {
+		name := quoteTable(table.Name)
+		if !table.isCopied() || r.next.backfill.IsCopying() && name > r.next.backfill.Table {
+			continue
 		}
 
-		selected[i] = name
+		var hasRows bool
+		if err := r.db.QueryRowContext(ctx, "SELECT EXISTS (SELECT 1 FROM "+name+")").Scan(&hasRows); err != nil {
+			return r.wrapError("read "+name, err)
+		}
+
+		if hasRows {
+			return r.gapOr(fmt.Errorf("%s was added to tables, and the first copy didn't read its rows: %w", table.Name, connectors.ErrGap), "read it with a route of its own; or ")
+		}
 	}
 
-	where := "TRUE"
-	if after != nil {
-		// The first condition lets the server use the index.
-		where = quoteName(t.columns[t.key[0]].Name) + " >= " + t.literal(t.key[0], after) + " AND (" + t.keyNames() + ") > (" + t.literals(after) + ")"
-	}
-
-	return fmt.Sprintf("SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d", strings.Join(selected, ", "), t.name, where, t.keyNames(), pageRows)
+	return nil
 }
 
-func (t *copiedTable) literals(key changes.RowKey) string {
-	literals := lists.Map(t.key, func(column int) string { return t.literal(column, key) })
-	return strings.Join(literals, ", ")
-}
-
-// literal returns a value of a key, which is JSON, as an expression that compares like the column.
-func (t *copiedTable) literal(i int, key changes.RowKey) string {
-	column := &t.columns[i]
-	value := key[column.Name]
-	var text string
-	if json.Unmarshal([]byte(value), &text) != nil {
-		return value // a number
+// describeCopied returns a table that can be copied. If db is in a transaction, the table can't be
+// altered or replaced until its end.
+func (s *server) describeCopied(ctx context.Context, db dial.Querier, table listedTable) (*presentTable, error) {
+	// This also fails if the user may read only some columns. information_schema would hide the others.
+	name := quoteTable(table.Name)
+	if _, err := db.ExecContext(ctx, "SELECT * FROM "+name+" LIMIT 0"); err != nil {
+		return nil, s.wrapError("copy "+name, err)
 	}
 
-	switch column.Type {
-	case gomysql.MYSQL_TYPE_NEWDECIMAL:
-		return text
-	case gomysql.MYSQL_TYPE_DATE:
-		return "CAST('" + text + "' AS DATE)"
-	case gomysql.MYSQL_TYPE_DATETIME2, gomysql.MYSQL_TYPE_TIMESTAMP2:
-		return "CAST('" + text + "' AS DATETIME(6))"
-	case gomysql.MYSQL_TYPE_TIME2:
-		return "CAST('" + text + "' AS TIME(6))"
+	present, err := s.readTable(ctx, table.Name)
+	if err != nil {
+		return nil, err
 	}
 
-	if column.Charset == "binary" {
-		data, _ := base64.StdEncoding.DecodeString(text)
-		return fmt.Sprintf("x'%x'", data)
+	refuse := func(why, remedy string) (*presentTable, error) {
+		return nil, connectors.Permanent(s.describe("copy the tables", errors.New(name+" "+why)), remedy+", leave it out of tables, or set consume: capture_new")
+	}
+	switch {
+	case table.kind == kindVersioned:
+		return refuse("has system versioning, so its changes include its history", "read it with the sqlx input")
+	case len(present.key) == 0:
+		return refuse("has no primary key, so the copy could not resume", "add a primary key")
+	case slices.ContainsFunc(present.key, func(part keyPart) bool { return present.columns[part.column].Type == gomysql.MYSQL_TYPE_GEOMETRY }):
+		return refuse("has a geometry in its primary key, which has no order", "change its primary key")
 	}
 
-	return fmt.Sprintf("CONVERT(CONVERT(x'%x' USING utf8mb4) USING %s) COLLATE %s", text, column.Charset, column.collation)
+	return present, nil
 }
 
 // copier reads the rows of the first copy, in one transaction.
@@ -170,18 +100,25 @@ type copier struct {
 	batches changes.Copy
 
 	page    *sql.Rows // the latest one
-	key     []byte    // scratch
+	order   []keyPart
 	table   *table
-	values  []any
+	row     binlog.Row
 	targets []any
+	change  changes.Change
 }
 
 // openCopier begins a transaction and adds its view to the position.
 func (r *reader) openCopier(ctx context.Context) error {
-	tables, err := r.copiedTables(ctx)
+	tables, err := r.listTables(ctx)
 	if err != nil {
 		return err
 	}
+
+	if err := r.checkNames(tables, nil); err != nil {
+		return err
+	}
+
+	tables = slices.DeleteFunc(tables, func(t listedTable) bool { return !t.isCopied() })
 
 	conn, err := r.db.Conn(ctx)
 	if err != nil {
@@ -200,26 +137,52 @@ func (r *reader) openCopier(ctx context.Context) error {
 		return r.wrapError("copy the tables", err)
 	}
 
+	for _, table := range tables {
+		if quoteTable(table.Name) < r.next.backfill.Table {
+			continue
+		}
+
+		present, err := r.describeCopied(ctx, conn, table)
+		if err != nil {
+			return err
+		}
+
+		r.copier.tables = append(r.copier.tables, newCopiedTable(present, r.next.isByColumns))
+	}
+
 	if len(r.next.backfill.Views) == 0 {
 		r.next.history = seen.clone() // the copied rows include all earlier changes
 	}
 
 	r.next.backfill = r.next.backfill.Resume(seen.String(), "")
-	r.copier.tables = slices.DeleteFunc(tables, func(t copiedTable) bool { return t.name < r.next.backfill.Table })
-	start := r.next.history.clone() // the reader adds to its own while batches are in flight
+	start := r.next
+	start.history = start.history.clone() // the reader adds to its own while batches are in flight
 	r.copier.batches = changes.Copy{
-		Pages: r.copier, PageRows: pageRows, Pool: r.pool, Adder: r.adder, WrapError: r.wrapError,
+		Pages: r.copier, PageRows: pageRows, Pool: r.pool, Adder: r.adder, WrapError: r.wrapCopyError,
 		State: r.next.backfill, Number: r.next.number,
 		Tables: lists.Map(r.copier.tables, copiedTable.nameAndKey),
 		At: func(state *changes.Backfill, number int64) message.Position {
-			return r.encodePosition(position{history: start, number: number, backfill: state})
+			return r.encodePosition(position{history: start.history, number: number, backfill: state, isByColumns: start.isByColumns})
 		},
 	}
 
 	return nil
 }
 
+func (r *reader) wrapCopyError(operation string, err error) error {
+	if errors.Is(err, connectors.ErrGap) {
+		return r.gap(err)
+	}
+
+	return r.wrapError(operation, err)
+}
+
 func beginSnapshot(ctx context.Context, conn *sql.Conn) error {
+	// A key may be any date that some session could store. A slow output may hold up a page for long.
+	if _, err := conn.ExecContext(ctx, "SET SESSION sql_mode = 'ALLOW_INVALID_DATES', character_set_results = binary, net_write_timeout = 3600"); err != nil {
+		return err
+	}
+
 	if _, err := conn.ExecContext(ctx, "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"); err != nil {
 		return err
 	}
@@ -231,14 +194,14 @@ func beginSnapshot(ctx context.Context, conn *sql.Conn) error {
 // beginKnownSnapshot begins a transaction, and returns the transactions that are visible to it. For a
 // moment, it locks the tables against changes. Then no transaction that has changed them is about to
 // commit.
-func (r *reader) beginKnownSnapshot(ctx context.Context, conn *sql.Conn, tables []copiedTable) (seen history, err error) {
+func (r *reader) beginKnownSnapshot(ctx context.Context, conn *sql.Conn, tables []listedTable) (seen history, err error) {
 	locker, err := r.db.Conn(ctx)
 	if err != nil {
 		return seen, err
 	}
 	defer locker.Close()
 
-	locks := lists.Map(tables, func(table copiedTable) string { return table.name + " READ" })
+	locks := lists.Map(tables, func(table listedTable) string { return quoteTable(table.Name) + " READ" })
 	if len(locks) > 0 {
 		if _, err := locker.ExecContext(ctx, fmt.Sprintf("SET SESSION lock_wait_timeout = %d", tableLockTimeout/time.Second)); err != nil {
 			return seen, err
@@ -307,12 +270,25 @@ func (r *reader) copyRows(ctx context.Context) (*message.Batch, error) {
 	return batch, err
 }
 
-func (c *copier) OpenPage(table int, after changes.RowKey) (err error) {
-	if err := c.describe(&c.tables[table]); err != nil {
+func (c *copier) OpenPage(table int, after changes.RowKey) error {
+	copied := c.tables[table]
+	if c.table == nil || c.table.description.Name != copied.Table || c.table.description.Schema != copied.Schema {
+		c.table, c.order = copied.newTable(), copied.order
+		c.targets = c.row.Targets(c.table.columns)
+	}
+
+	if copied.needsSort() { // by default, the server sorts by only the first 1,024 bytes of a value
+		if _, err := c.conn.ExecContext(c.life, "SET SESSION max_sort_length = 65536, sort_buffer_size = 16777216"); err != nil {
+			return err
+		}
+	}
+
+	query, err := copied.pageQuery(after)
+	if err != nil {
 		return err
 	}
 
-	c.page, err = c.conn.QueryContext(c.life, c.tables[table].pageQuery(after))
+	c.page, err = c.conn.QueryContext(c.life, query)
 	return err
 }
 
@@ -326,35 +302,17 @@ func (c *copier) NextRow() (bool, error) {
 
 func (c *copier) ClosePage() error { return errors.Join(c.page.Err(), c.page.Close()) }
 
-func (c *copier) AppendRow(dst []byte) []byte { return c.table.appendRow(dst, c.values, nil) }
+func (c *copier) AppendRow(dst []byte) []byte { return c.table.appendRow(dst, &c.row) }
 
 func (c *copier) AddKey(to *changes.RowPositions) {
-	for _, i := range c.table.key {
-		c.key = c.table.encoder.AppendValue(c.key[:0], i, c.values[i])
-		to.AddValue(c.key)
+	for _, part := range c.order {
+		to.AddValue(c.row.SortValue(part.column))
 	}
 }
 
 func (c *copier) Change() changes.Change {
-	c.key = c.table.appendKey(c.key[:0], c.values)
-	return changes.Change{Schema: c.table.schema, Table: c.table.name, Key: c.key}
-}
-
-// describe prepares the encoding of a page. The server converts texts to UTF-8.
-func (c *copier) describe(copied *copiedTable) (err error) {
-	c.table = &table{schema: []byte(copied.schema), name: []byte(copied.table), key: copied.key}
-	c.values, c.targets = make([]any, len(copied.columns)), make([]any, len(copied.columns))
-	columns := make([]dial.Column, len(copied.columns))
-	for i, column := range copied.columns {
-		c.targets[i] = &c.values[i]
-		columns[i] = column.Column
-		if column.Charset != "binary" {
-			columns[i].Charset = ""
-		}
-	}
-
-	c.table.encoder, err = dial.NewRowEncoder(columns)
-	return err
+	c.table.describeRow(&c.change, &c.row)
+	return c.change
 }
 
 // skipCopied decides what the next transaction means for the rows that were copied.
@@ -386,7 +344,7 @@ func (r *reader) skipCopied() error {
 }
 
 // remaining returns what is new in a change, or "" if the copied rows have all of it.
-func (r *reader) remaining(ctx context.Context, row, before []any) (operation string, err error) {
+func (r *reader) remaining(ctx context.Context, row, before *binlog.Row) (operation string, err error) {
 	operation = r.pending.operation
 	if !r.transaction.isPartlyCopied {
 		return operation, nil
@@ -402,27 +360,8 @@ func (r *reader) remaining(ctx context.Context, row, before []any) (operation st
 }
 
 // isSeen reports whether the view that covers a row sees the current transaction.
-func (r *reader) isSeen(ctx context.Context, row []any) (bool, error) {
-	table := r.pending.table
-	name := quoteName(string(table.schema)) + "." + quoteName(string(table.name))
-	if r.copied == nil {
-		var err error
-		if r.copied, err = r.copiedTables(ctx); err != nil {
-			return false, err
-		}
-	}
-
-	i := slices.IndexFunc(r.copied, func(t copiedTable) bool { return t.name == name })
-	if i < 0 || len(r.copied[i].key) != len(table.key) {
-		return false, r.gap(fmt.Errorf("%s was altered or dropped while its first copy was interrupted: %w", name, connectors.ErrGap))
-	}
-
-	key := changes.RowKey{}
-	for n, column := range table.key {
-		key[r.copied[i].columns[r.copied[i].key[n]].Name] = string(table.encoder.AppendValue(nil, column, row[column]))
-	}
-
-	view, err := r.next.backfill.Covering(func(view *changes.View) (bool, error) { return r.isAfter(ctx, &r.copied[i], key, view) })
+func (r *reader) isSeen(ctx context.Context, row *binlog.Row) (bool, error) {
+	view, err := r.next.backfill.Covering(func(view *changes.View) (bool, error) { return r.isAfter(ctx, row, view) })
 	if err != nil {
 		return false, err
 	}
@@ -431,22 +370,28 @@ func (r *reader) isSeen(ctx context.Context, row []any) (bool, error) {
 	return r.views[at].has(r.transaction.gtid), nil
 }
 
-// isAfter reports whether a row comes after the beginning of a view. Only the server knows the
-// order of texts.
-func (r *reader) isAfter(ctx context.Context, t *copiedTable, key changes.RowKey, view *changes.View) (isAfter bool, err error) {
-	if t.name != view.Table {
-		return t.name > view.Table, nil
+// isAfter reports whether a pending row comes after the beginning of a view.
+func (r *reader) isAfter(ctx context.Context, row *binlog.Row, view *changes.View) (bool, error) {
+	table := r.pending.table
+	name := binlog.Name{Schema: table.description.Schema, Table: table.description.Name}
+	if quoted := quoteTable(name); quoted != view.Table {
+		return quoted > view.Table, nil
 	}
 
-	if len(t.key) == 1 {
-		name := t.columns[t.key[0]].Name
-		number, err := strconv.ParseInt(key[name], 10, 64)
-		start, err2 := strconv.ParseInt(view.Key[name], 10, 64)
-		if err == nil && err2 == nil {
-			return number > start, nil
-		}
+	present, err := r.presentTable(ctx, name)
+	if err != nil {
+		return false, err
 	}
 
-	err = r.db.QueryRowContext(ctx, "SELECT ("+t.literals(key)+") > ("+t.literals(view.Key)+")").Scan(&isAfter)
-	return isAfter, r.wrapError("compare a change with the copied rows", err)
+	if len(present.key) != len(table.key) {
+		return false, r.gap(fmt.Errorf("%s was altered or dropped while its first copy was interrupted: %w", name, connectors.ErrGap))
+	}
+
+	key := changes.RowKey{}
+	for _, i := range table.key {
+		key[table.columns[i].Name] = string(row.SortValue(i))
+	}
+
+	order, err := r.compareKeys(ctx, newCopiedTable(present, r.next.isByColumns), key, view.Key)
+	return order > 0, err
 }

@@ -1,18 +1,16 @@
 package mysqlcdc
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/mqbridge/mqb/connectors"
+	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
 )
 
 // handleEvent follows the transactions. Changes of our tables become pending.
@@ -20,7 +18,7 @@ func (r *reader) handleEvent(ctx context.Context, event *replication.BinlogEvent
 	switch sent := event.Event.(type) {
 	case *replication.FormatDescriptionEvent:
 		r.format, r.parser = event.RawData, nil
-		clear(r.described) // the server has restarted, and renumbered its tables
+		clear(r.mapped) // the server has restarted, and renumbered its tables
 	case *replication.GTIDEvent:
 		if event.Header.EventType == replication.ANONYMOUS_GTID_EVENT {
 			return connectors.Permanent(r.describe("read the binary log", errors.New("a transaction has no GTID")), "set gtid_mode = ON")
@@ -38,6 +36,10 @@ func (r *reader) handleEvent(ctx context.Context, event *replication.BinlogEvent
 		r.transaction.isXA = sent.Flags&preparedXA != 0
 	case *replication.QueryEvent:
 		return r.handleStatement(ctx, sent)
+	case *replication.ExecuteLoadQueryEvent:
+		return r.handleStatement(ctx, binlog.LoadStatement(sent, event.RawData))
+	case *replication.TableMapEvent:
+		r.mapTable(sent, event.RawData)
 	case *replication.XIDEvent:
 		r.commit()
 	case *replication.TransactionPayloadEvent:
@@ -61,13 +63,17 @@ func (r *reader) begin(id gtid, isBlock bool) error {
 		return r.gap(fmt.Errorf("the position is inside transaction %s, and the server continues with %s: %w", r.next.inside, id, connectors.ErrGap))
 	}
 
-	r.transaction = transaction{isOpen: true, isBlock: isBlock, gtid: id, number: firstNumber(r.next.history), skip: r.next.changes}
+	if len(r.mapped) > maxMapped {
+		clear(r.mapped)
+	}
+
+	r.transaction = transaction{isOpen: true, isBlock: isBlock, gtid: id, number: firstNumber(r.next.history), skip: r.next.changes, dropped: r.next.dropped}
 	if err := r.skipCopied(); err != nil {
 		return err
 	}
 
 	if r.positions != nil {
-		r.positions.transactions = append(r.positions.transactions, batchTransaction{id, r.next.backfill})
+		r.positions.transactions = append(r.positions.transactions, batchTransaction{id, r.next.backfill, r.next.dropped})
 	}
 
 	return nil
@@ -79,96 +85,8 @@ func (r *reader) commit() {
 	}
 
 	r.next.history.add(r.transaction.gtid)
-	r.next.inside, r.next.changes = "", 0
+	r.next.inside, r.next.changes, r.next.dropped = "", 0, r.transaction.dropped
 	r.transaction.isOpen = false
-}
-
-var (
-	comment   = regexp.MustCompile(`(?s)/\*.*?\*/|--\s[^\n]*\n|#[^\n]*\n`)
-	firstWord = regexp.MustCompile(`^\s*(\w+)`)
-	truncated = regexp.MustCompile("(?i)^\\s*TRUNCATE\\s+(?:TABLE\\s+)?(?:(?:[`\"]([^`\"]+)[`\"]|([^`\"\\s.;]+))\\s*\\.\\s*)?(?:[`\"]([^`\"]+)[`\"]|([^`\"\\s.;]+))")
-)
-
-// changedSchema returns which of our databases a statement may have changed, or "". The statement ran
-// in a database, and may name others.
-func (r *reader) changedSchema(sent *replication.QueryEvent) string {
-	if r.hasSchema(sent.Schema) {
-		return string(sent.Schema)
-	}
-
-	for schema := range r.tables {
-		if regexp.MustCompile("(?i)\\b" + regexp.QuoteMeta(schema) + "[`\"]?\\s*\\.").Match(sent.Query) {
-			return schema
-		}
-	}
-
-	return ""
-}
-
-// wordOf returns the first word of a statement, in capitals. It is "" before a comment.
-func wordOf(query string) string {
-	match := firstWord.FindStringSubmatch(query)
-	if match == nil {
-		return ""
-	}
-
-	return strings.ToUpper(match[1])
-}
-
-// handleStatement follows transactions, and finds changes that come as statements.
-func (r *reader) handleStatement(ctx context.Context, sent *replication.QueryEvent) error {
-	query := string(sent.Query)
-	word := wordOf(query)
-	if word == "" || word == "TRUNCATE" {
-		query = comment.ReplaceAllString(query, " ")
-		word = wordOf(query)
-	}
-
-	switch word {
-	case "BEGIN":
-		r.transaction.isBlock = true
-		return nil
-	case "COMMIT":
-		r.commit()
-		return nil
-	case "ROLLBACK":
-		if !strings.Contains(strings.ToUpper(query), " TO ") { // a savepoint
-			r.commit()
-		}
-
-		return nil
-	case "XA":
-		r.transaction.isXA = strings.Contains(strings.ToUpper(query), "START")
-		r.transaction.isBlock = r.transaction.isBlock || r.transaction.isXA
-	case "INSERT", "UPDATE", "DELETE", "REPLACE", "LOAD", "WITH":
-		if schema := r.changedSchema(sent); schema != "" {
-			return r.gap(fmt.Errorf("transaction %s changed rows of database %s with binlog_format = STATEMENT, so the log has no rows: %w", r.transaction.gtid, schema, connectors.ErrGap))
-		}
-	case "TRUNCATE":
-		if match := truncated.FindStringSubmatch(query); match != nil {
-			schema, name := match[1]+match[2], match[3]+match[4]
-			schema = cmp.Or(schema, string(sent.Schema))
-
-			if r.ignoresCase {
-				schema, name = strings.ToLower(schema), strings.ToLower(name)
-			}
-
-			if r.has([]byte(schema), []byte(name)) {
-				if r.transaction.isPartlyCopied {
-					return r.gap(fmt.Errorf("%s.%s was truncated while its first copy was interrupted: %w", schema, name, connectors.ErrGap))
-				}
-
-				r.pending = pendingRows{table: &table{schema: []byte(schema), name: []byte(name)}, operation: "truncate"}
-				return nil // the transaction ends after it
-			}
-		}
-	}
-
-	if !r.transaction.isBlock {
-		r.commit()
-	}
-
-	return nil
 }
 
 func (r *reader) handleRows(ctx context.Context, kind replication.EventType, sent *replication.RowsEvent) error {
@@ -182,33 +100,43 @@ func (r *reader) handleRows(ctx context.Context, kind replication.EventType, sen
 			"use plain transactions for this table, then run mqbctl checkpoint reset "+r.spec.Name)
 	}
 
-	if lacksValues(sent) {
-		return r.gap(fmt.Errorf("transaction %s changed %s.%s in a session whose binlog_row_image isn't FULL, so the log has only a part of its rows: %w", r.transaction.gtid, sent.Table.Schema, sent.Table.Table, connectors.ErrGap))
-	}
-
-	table, err := r.describeTable(ctx, sent.Table)
+	table, err := r.tableOf(ctx, sent.Table)
 	if err != nil {
 		return err
 	}
 
-	r.pending = pendingRows{table: table, operation: sent.Type().String(), rows: sent.Rows, skipped: sent.SkippedColumns}
-	return nil
+	if lacksValues(sent, len(table.prefixes)) {
+		return r.gap(fmt.Errorf("transaction %s changed %s.%s in a session whose binlog_row_image isn't FULL, so the log has only a part of its rows: %w", r.transaction.gtid, sent.Table.Schema, sent.Table.Table, connectors.ErrGap))
+	}
+
+	if len(r.transaction.dropped) > 0 {
+		if name := r.fold(binlog.Name{Schema: string(table.schema), Table: string(table.name)}); slices.Contains(r.transaction.dropped, name.String()) {
+			if err := r.reportRewrite("changed " + name.String() + ", which was replaced in a session without logging"); err != nil {
+				return err
+			}
+
+			r.transaction.forgetDropped(name)
+		}
+	}
+
+	data, err := dial.RowData(kind, sent)
+	if len(data) > 0 {
+		r.pending = pendingRows{table: table, operation: sent.Type().String(), data: data, logged: sent.ColumnBitmap1, loggedAfter: sent.ColumnBitmap2}
+	}
+
+	return err
 }
 
 // lacksValues reports whether a new row has columns that are neither logged with it nor with
 // the old one. Consumers would mistake them for NULL. A deleted row needs only its key.
-func lacksValues(sent *replication.RowsEvent) bool {
-	isUpdate := sent.Type() == replication.EnumRowsEventTypeUpdate
+func lacksValues(sent *replication.RowsEvent, columns int) bool {
 	if sent.Type() == replication.EnumRowsEventTypeDelete {
 		return false
 	}
 
-	for i, skipped := range sent.SkippedColumns {
-		if isUpdate && i%2 == 0 { // the old row
-			continue
-		}
-
-		if slices.ContainsFunc(skipped, func(column int) bool { return !isUpdate || slices.Contains(sent.SkippedColumns[i-1], column) }) {
+	has := func(logged []byte, i int) bool { return i/8 < len(logged) && logged[i/8]&(1<<(i%8)) != 0 }
+	for i := range columns {
+		if !has(sent.ColumnBitmap1, i) && !has(sent.ColumnBitmap2, i) {
 			return true
 		}
 	}
@@ -217,11 +145,11 @@ func lacksValues(sent *replication.RowsEvent) bool {
 }
 
 // unpack replaces a compressed transaction by its events. The library decodes them without our
-// settings, such as the time zone, so they are decoded again.
+// settings, so they are decoded again.
 func (r *reader) unpack(sent *replication.TransactionPayloadEvent) error {
 	if r.parser == nil {
 		r.parser = replication.NewBinlogParser()
-		r.parser.SetTimestampStringLocation(time.UTC)
+		r.parser.SetRowsEventDecodeFunc(dial.KeepRowData)
 		format := slices.Clone(r.format)
 		format[len(format)-5] = byte(replication.BINLOG_CHECKSUM_ALG_OFF) // only the whole transaction has a checksum
 		if _, err := r.parser.Parse(format); err != nil {

@@ -25,6 +25,7 @@ type Config struct {
 
 	ServerID       int64         `yaml:"server_id" min:"0" max:"4294967295" doc:"How the reader identifies itself. It must differ from the server_id of all servers and replicas. By default, it is derived from the route."`
 	Consume        string        `yaml:"consume" default:"capture_new" enum:"capture_new|capture_all|snapshot" doc:"capture_new: all changes since the first start. capture_all: first the existing rows, then all changes. snapshot: only the existing rows."`
+	OnRewrite      string        `yaml:"on_rewrite" default:"stop" enum:"stop|warn" doc:"What happens if rows come or go without changes in the log: another table is renamed to one of the tables, a partition is dropped, truncated or exchanged, or the database is dropped. warn suits gh-ost and pt-online-schema-change, which keep the rows."`
 	StatusInterval time.Duration `yaml:"status_interval_ms" default:"10000" min:"10ms" doc:"How often an idle server sends a heartbeat. The position then advances past changes to other tables."`
 	SourceMetadata bool          `yaml:"source_metadata" default:"false" doc:"Add the metadata mqb.src.mysql_gtid and mqb.src.mysql_ordinal."`
 

@@ -23,7 +23,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // server is a MySQL or MariaDB server.
 type server interface {
 	NewDatabase(t testing.TB) string
-	URL(db string) string
+	UserURL(t testing.TB, db string, rights harness.MySQLRights) string
 	Connect(t testing.TB, db string) *sql.Conn
 }
 
@@ -35,17 +35,26 @@ func onBoth(t *testing.T, test func(t *testing.T, server server)) {
 
 // database is an empty database.
 type database struct {
-	url  string
-	name string
-	conn *sql.Conn
+	// url has the least rights, and copyURL those for capture_all.
+	url, copyURL string
+	name         string
+	conn         *sql.Conn
 }
 
 func newDatabase(t testing.TB, server server, query string) *database {
 	t.Helper()
 	name := server.NewDatabase(t)
-	db := &database{url: server.URL(name), name: name, conn: server.Connect(t, name)}
+	db := openDatabase(t, server, name)
 	db.exec(t, "SET GLOBAL binlog_row_metadata = 'FULL'; "+query)
 	return db
+}
+
+func openDatabase(t testing.TB, server server, name string) *database {
+	t.Helper()
+	return &database{
+		url: server.UserURL(t, name, harness.MySQLChangeReader), copyURL: server.UserURL(t, name, harness.MySQLCopyingChangeReader),
+		name: name, conn: server.Connect(t, name),
+	}
 }
 
 func (db *database) exec(t testing.TB, query string) {
@@ -56,7 +65,12 @@ func (db *database) exec(t testing.TB, query string) {
 // newSource makes the source with more keys, such as ", tables: t".
 func (db *database) newSource(t testing.TB, keys string) connectors.Source {
 	t.Helper()
-	input := fmt.Sprintf("mysql_cdc: {url: %q%s}", db.url, keys)
+	url := db.url
+	if strings.Contains(keys, "capture_all") {
+		url = db.copyURL
+	}
+
+	input := fmt.Sprintf("mysql_cdc: {url: %q%s}", url, keys)
 	spec, err := route.DecodeRoute("orders", fmt.Sprintf("input: {%s}\noutput: {\"null\": {}}\n", input), builtin.Registry())
 	if err != nil {
 		t.Fatal(err)

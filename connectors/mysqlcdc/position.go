@@ -23,6 +23,11 @@ type position struct {
 	number  int64
 	// backfill is nil if no copied rows have to be considered.
 	backfill *changes.Backfill
+	// isByColumns means that the copy takes the columns of a key in the order of the table, and not of the
+	// index. Earlier versions did, and a copy must keep its order.
+	isByColumns bool
+	// dropped has the tables that were dropped or renamed, and not created again. It is immutable.
+	dropped []string
 }
 
 // firstNumber returns the lowest possible number of a change after some transactions.
@@ -42,10 +47,18 @@ type token struct {
 	Tables  string `json:"tables,omitempty"`
 
 	Backfill *changes.Backfill `json:"backfill,omitempty"`
+	ByIndex  bool              `json:"by_index,omitempty"`
+
+	// Reads has the tables of the route by schema. nil means all tables of a schema.
+	Reads   map[string][]string `json:"reads,omitempty"`
+	Dropped []string            `json:"dropped,omitempty"`
 }
 
 func (s *source) encodePosition(p position) message.Position {
-	t := token{Server: "mysql", GTIDs: p.history.String(), Backfill: p.backfill}
+	t := token{
+		Server: "mysql", GTIDs: p.history.String(), Backfill: p.backfill, ByIndex: p.backfill != nil && !p.isByColumns,
+		Reads: s.tables.lists(), Dropped: p.dropped,
+	}
 	if p.history.mysql == nil {
 		t.Server = "mariadb"
 	}
@@ -77,6 +90,7 @@ func decodePosition(encoded message.Position) (p position, t token, err error) {
 	}
 
 	p.inside, p.changes, p.number, p.backfill = t.Inside, t.Changes, number, t.Backfill
+	p.isByColumns, p.dropped = t.Backfill != nil && len(t.Backfill.Views) > 0 && !t.ByIndex, t.Dropped
 	return p, t, nil
 }
 
@@ -91,10 +105,11 @@ type batchPositions struct {
 type batchTransaction struct {
 	gtid     gtid
 	backfill *changes.Backfill
+	dropped  []string
 }
 
-func (s *source) newBatchPositions(start history) *batchPositions {
-	p := &batchPositions{start: start.clone()}
+func (s *source) newBatchPositions(start position) *batchPositions {
+	p := &batchPositions{start: start.history.clone()}
 	p.At = func(transaction int, count, number int64) message.Position {
 		before := p.start.clone()
 		for _, complete := range p.transactions[:transaction] {
@@ -102,7 +117,10 @@ func (s *source) newBatchPositions(start history) *batchPositions {
 		}
 
 		inside := p.transactions[transaction]
-		return s.encodePosition(position{history: before, inside: inside.gtid.String(), changes: count, number: number, backfill: inside.backfill})
+		return s.encodePosition(position{
+			history: before, inside: inside.gtid.String(), changes: count, number: number,
+			backfill: inside.backfill, isByColumns: start.isByColumns, dropped: inside.dropped,
+		})
 	}
 
 	return p

@@ -1,8 +1,10 @@
 package mysqlcdc
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -35,22 +38,25 @@ type reader struct {
 	parser *replication.BinlogParser // for compressed transactions
 	format []byte                    // of the log, for parser
 
-	reading     sync.Mutex
-	events      []*replication.BinlogEvent // received
-	charsets    map[uint64]string          // by collation
-	described   map[uint64]*table
-	next        position // of the next change
-	begun       bool     // the first batch was returned
-	transaction transaction
-	pending     pendingRows
-	positions   *batchPositions // of the batch that is being filled
-	scratch     struct{ key, oldKey []byte }
-	failed      error
+	reading       sync.Mutex
+	events        []*replication.BinlogEvent // received
+	mapped        map[uint64]*mappedTable    // by their numbers in the log
+	catalog       map[binlog.Name]*presentTable
+	next          position // of the next change
+	begun         bool     // the first batch was returned
+	transaction   transaction
+	pending       pendingRows
+	positions     *batchPositions // of the batch that is being filled
+	failed        error
+	sawStatements bool // that changed rows
 
-	copier    *copier       // while the tables are copied
-	views     []history     // what the runs of the copy saw
-	copied    []copiedTable // for comparisons with copied rows
-	target    history       // where exit_on_empty ends
+	// These are reused for each change.
+	row, before binlog.Row
+	change      changes.Change
+
+	copier    *copier   // while the tables are copied
+	views     []history // what the runs of the copy saw
+	target    history   // where exit_on_empty ends
 	lastBatch time.Time
 
 	life wait.Lifetime
@@ -68,32 +74,39 @@ type transaction struct {
 	skip    int64  // the changes that an earlier run has read
 	// isPartlyCopied means that only some runs of the initial copy saw this transaction.
 	isPartlyCopied bool
+	dropped        []string         // of the position after it
+	savepoints     map[string]int64 // the changes before each
 }
 
 // pendingRows are changes that are not in a batch yet.
 type pendingRows struct {
 	table     *table
 	operation string
-	rows      [][]any // pairs of an old and a new row for updates; none for a truncate
-	skipped   [][]int // columns that are missing in the rows
-	row       int     // the next one
+	data      []byte // pairs of an old and a new row for updates; empty for a truncate
+	// logged has a bit for each column of the rows, and loggedAfter for those after an update.
+	logged, loggedAfter []byte
 }
 
 func newReader(server *server, claim connectors.Claim, from position) *reader {
 	return &reader{
 		server: server, claim: claim, pool: message.NewPool(claim.Budget, changes.BatchBytes), adder: changes.NewAdder(claim, "mysql."),
-		described: map[uint64]*table{}, next: from, begun: !claim.Record.Position.IsZero(),
+		mapped: map[uint64]*mappedTable{}, catalog: map[binlog.Name]*presentTable{}, next: from, begun: !claim.Record.Position.IsZero(),
 		life: wait.NewLifetime(),
 	}
 }
 
 // start finds out where to begin, and makes sure that the server still has everything after that point.
-func (r *reader) start(ctx context.Context) error {
+// reads are the tables of the position.
+func (r *reader) start(ctx context.Context, reads map[string][]string) error {
 	isSnapshot := r.config.Consume == "snapshot"
 	if !isSnapshot {
 		if err := r.checkSettings(); err != nil {
 			return err
 		}
+	}
+
+	if err := r.checkTables(ctx, reads); err != nil {
+		return err
 	}
 
 	switch {
@@ -120,13 +133,49 @@ func (r *reader) start(ctx context.Context) error {
 	return r.startStreaming(ctx)
 }
 
-// startStreaming lets the server send the changes after the position.
-func (r *reader) startStreaming(ctx context.Context) (err error) {
-	if r.target, err = r.present(ctx); err != nil {
+// checkTables checks the tables that are new to the route. The others may have been dropped, which the
+// log will tell.
+func (r *reader) checkTables(ctx context.Context, reads map[string][]string) error {
+	known := parseFilter(reads)
+	if r.ignoresCase {
+		known = known.lower()
+	}
+
+	isFirst := r.next.number == 0
+	if !isFirst && (reads == nil || known.String() == r.tables.String()) { // earlier versions stored no tables
+		return nil
+	}
+
+	listed, err := r.listTables(ctx)
+	if err != nil {
 		return err
 	}
 
-	if r.charsets, err = r.readCharsets(ctx); err != nil {
+	if err := r.checkNames(listed, known); err != nil {
+		return err
+	}
+
+	listed = slices.DeleteFunc(listed, func(t listedTable) bool {
+		name := r.fold(t.Name)
+		return known.has([]byte(name.Schema), []byte(name.Table))
+	})
+	if !isFirst && r.config.Consume != "capture_new" {
+		if err := r.checkAdded(ctx, listed); err != nil {
+			return err
+		}
+	}
+
+	warnings, err := r.warnings(ctx, listed)
+	for _, warning := range warnings {
+		r.claim.Log.Warn(warning)
+	}
+
+	return err
+}
+
+// startStreaming lets the server send the changes after the position.
+func (r *reader) startStreaming(ctx context.Context) (err error) {
+	if r.target, err = r.present(ctx); err != nil {
 		return err
 	}
 
@@ -216,11 +265,11 @@ func (r *reader) readChanges(ctx context.Context) (*message.Batch, error) {
 // sends a transaction without pauses, so a batch never ends inside one for lack of changes, and
 // its end includes the commit.
 func (r *reader) fillBatch(ctx context.Context, batch *message.Batch) error {
-	r.positions = r.newBatchPositions(r.next.history)
+	r.positions = r.newBatchPositions(r.next)
 	batch.Positions = r.positions
 	defer func() { r.positions = nil }()
 	if r.transaction.isOpen {
-		r.positions.transactions = append(r.positions.transactions, batchTransaction{r.transaction.gtid, r.next.backfill})
+		r.positions.transactions = append(r.positions.transactions, batchTransaction{r.transaction.gtid, r.next.backfill, r.next.dropped})
 	}
 
 	for {
@@ -305,31 +354,28 @@ func (r *reader) receive(ctx context.Context) error {
 // addPending adds the pending changes to the batch. It returns false if some of them have to wait
 // for the next batch.
 func (r *reader) addPending(ctx context.Context, batch *message.Batch) (added bool, err error) {
-	pending := &r.pending
-	step := 1
-	if pending.operation == "update" {
-		step = 2
-	}
-
-	for pending.row < max(len(pending.rows), 1) {
-		if r.transaction.changes < r.transaction.skip {
-			r.transaction.changes++
-			pending.row += step
-			continue
-		}
-
-		if r.adder.IsFull(batch) {
+	for more := true; more; more = len(r.pending.data) > 0 {
+		isSkipped := r.transaction.changes < r.transaction.skip
+		if !isSkipped && r.adder.IsFull(batch) {
 			return false, nil
 		}
 
-		if added, err := r.addChange(ctx, batch); err != nil || !added {
+		row, before, rest, err := r.decodeChange()
+		if err != nil {
+			table := r.pending.table
+			return false, connectors.Permanent(r.describe(fmt.Sprintf("read a row of %s.%s in transaction %s", table.schema, table.name, r.transaction.gtid), err), "")
+		}
+
+		if isSkipped {
+			r.transaction.changes++
+		} else if added, err := r.addChange(ctx, batch, row, before); err != nil || !added {
 			return false, err
 		}
 
-		pending.row += step
+		r.pending.data = rest
 	}
 
-	if pending.operation == "truncate" { // a transaction of its own
+	if !r.transaction.isBlock { // a statement that is a transaction of its own
 		r.commit()
 	}
 
@@ -337,14 +383,37 @@ func (r *reader) addPending(ctx context.Context, batch *message.Batch) (added bo
 	return true, nil
 }
 
+// decodeChange returns the rows of the next pending change, and the data after it. A truncate has no rows,
+// and only an update has an old one.
+func (r *reader) decodeChange() (row, before *binlog.Row, rest []byte, err error) {
+	pending := &r.pending
+	switch pending.operation {
+	case "truncate":
+		return nil, nil, nil, nil
+	case "insert", "delete":
+		rest, err = r.row.Decode(pending.table.columns, pending.logged, pending.data)
+		return &r.row, nil, rest, err
+	}
+
+	if rest, err = r.before.Decode(pending.table.columns, pending.logged, pending.data); err != nil {
+		return nil, nil, nil, err
+	}
+
+	if rest, err = r.row.Decode(pending.table.columns, pending.loggedAfter, rest); err != nil {
+		return nil, nil, nil, err
+	}
+
+	r.row.Complete(&r.before) // a session may log only what has changed
+	return &r.row, &r.before, rest, nil
+}
+
 // addChange adds the next pending change to the batch.
-func (r *reader) addChange(ctx context.Context, batch *message.Batch) (added bool, err error) {
+func (r *reader) addChange(ctx context.Context, batch *message.Batch, row, before *binlog.Row) (added bool, err error) {
 	pending := &r.pending
 	if r.transaction.text == "" {
 		r.transaction.text = r.transaction.gtid.String()
 	}
 
-	row, before, skipped := pending.next()
 	operation, err := r.remaining(ctx, row, before)
 	switch {
 	case err != nil:
@@ -360,7 +429,11 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch) (added boo
 
 	number := max(r.next.number, r.transaction.number)
 	start := len(batch.Arena)
-	batch.Arena = pending.table.appendRow(batch.Arena, row, skipped)
+	if row == nil {
+		batch.Arena = append(batch.Arena, "{}"...)
+	} else {
+		batch.Arena = pending.table.appendRow(batch.Arena, row)
+	}
 
 	added, isMessage, err := r.adder.AddPayload(ctx, batch, start, number, func() string {
 		return fmt.Sprintf("%s.%s in transaction %s, change %d", pending.table.schema, pending.table.name, r.transaction.text, r.transaction.changes+1)
@@ -379,41 +452,29 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch) (added boo
 	return true, nil
 }
 
-// next returns the rows of the next change, and which of their columns are missing. A truncate
-// has no rows, and only an update has an old one.
-func (p *pendingRows) next() (row, before []any, skipped []int) {
-	switch {
-	case len(p.rows) == 0:
-		return nil, nil, nil
-	case p.operation != "update":
-		return p.rows[p.row], nil, p.skipped[p.row]
+func (r *reader) addMetadata(batch *message.Batch, operation string, row, before *binlog.Row) {
+	table, change := r.pending.table, &r.change
+	table.describeRow(change, row)
+	change.Operation = operation
+	if before != nil {
+		change.OldKey = table.appendKey(change.OldKey, before)
 	}
 
-	before, row = p.rows[p.row], p.rows[p.row+1]
-	for _, i := range p.skipped[p.row+1] { // a session may log only what has changed
-		row[i] = before[i]
+	if before != nil && !table.isWhole(before) || operation == "delete" && !table.isWhole(row) {
+		change.Description = table.withoutBefore
 	}
 
-	return row, before, p.skipped[p.row]
-}
-
-func (r *reader) addMetadata(batch *message.Batch, operation string, row, before []any) {
-	table := r.pending.table
-	change := changes.Change{Operation: operation, Schema: table.schema, Table: table.name}
-	if len(table.key) > 0 && row != nil {
-		r.scratch.key = table.appendKey(r.scratch.key[:0], row)
-		change.Key = r.scratch.key
-		if before != nil {
-			r.scratch.oldKey = table.appendKey(r.scratch.oldKey[:0], before)
-			change.OldKey = r.scratch.oldKey
+	r.adder.AddMetadata(batch, *change)
+	for i := 0; before != nil && i < len(table.prefixes); i++ {
+		if old := before.Value(i); len(old) > 0 && !bytes.Equal(old, row.Value(i)) {
+			batch.NoteBefore(i, old)
 		}
 	}
 
-	r.adder.AddMetadata(batch, change)
 	batch.AddText("mysql.gtid", r.transaction.text)
 	if r.config.SourceMetadata {
 		batch.AddText(route.SourcePrefix+"mysql_gtid", r.transaction.text)
-		batch.AddMeta(route.SourcePrefix+"mysql_ordinal", strconv.AppendInt(nil, r.transaction.changes, 10))
+		batch.AddMeta(route.SourcePrefix+"mysql_ordinal", strconv.AppendInt(make([]byte, 0, 20), r.transaction.changes, 10))
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 )
 
@@ -23,7 +23,8 @@ func (s *server) readSettings(ctx context.Context) error {
 	var name, value string
 	s.settings = map[string]string{}
 	rows := sqlrows.Query(ctx, s.db, `SHOW GLOBAL VARIABLES WHERE variable_name IN ('version', 'log_bin', 'gtid_mode',
-		'binlog_format', 'binlog_row_image', 'binlog_row_metadata', 'binlog_row_value_options', 'lower_case_table_names')`)
+		'binlog_format', 'binlog_row_image', 'binlog_row_metadata', 'binlog_row_value_options', 'lower_case_table_names',
+		'innodb_native_foreign_keys', 'gtid_slave_pos', 'log_slave_updates')`)
 	if err := rows.Each([]any{&name, &value}, func() { s.settings[name] = value }); err != nil {
 		return err
 	}
@@ -33,7 +34,21 @@ func (s *server) readSettings(ctx context.Context) error {
 		s.tables = s.tables.lower()
 	}
 
-	return nil
+	return s.checkVersion()
+}
+
+func (s *server) checkVersion() error {
+	product, lowest, version := "MySQL", []int{5, 7}, []int{0, 0}
+	if s.isMariaDB {
+		product, lowest = "MariaDB", []int{10, 2}
+	}
+
+	if _, err := fmt.Sscanf(s.settings["version"], "%d.%d", &version[0], &version[1]); err != nil || slices.Compare(version, lowest) >= 0 {
+		return nil
+	}
+
+	problem := fmt.Errorf("mysql_cdc needs %s %d.%d or later, and the server has version %s", product, lowest[0], lowest[1], s.settings["version"])
+	return connectors.Permanent(s.describe("check the server", problem), "upgrade the server")
 }
 
 // has reports whether a table is one of ours.
@@ -45,13 +60,19 @@ func (s *server) has(schema, table []byte) bool {
 	return s.tables.has(schema, table)
 }
 
-func (s *server) hasSchema(schema []byte) bool {
+// fold returns a name in the spelling that the server compares.
+func (s *server) fold(name binlog.Name) binlog.Name {
 	if s.ignoresCase {
-		schema = bytes.ToLower(schema)
+		return binlog.Name{Schema: strings.ToLower(name.Schema), Table: strings.ToLower(name.Table)}
 	}
 
-	_, ours := s.tables[string(schema)]
-	return ours
+	return name
+}
+
+// isOurs reports whether a folded name is that of one of our tables, or of a database that has one.
+func (s *server) isOurs(name binlog.Name) bool {
+	tables, ok := s.tables[name.Schema]
+	return ok && (tables == nil || name.Table == "" || tables[name.Table])
 }
 
 // checkSettings refuses a server whose binary log lacks something.
@@ -150,8 +171,17 @@ func (s *server) checkPosition(ctx context.Context, from position) error {
 
 // check finds what would stop a run. It changes nothing.
 func (s *server) check(ctx context.Context) error {
+	listed, err := s.listTables(ctx)
+	if err != nil {
+		return err
+	}
+
+	if err := s.checkNames(listed, nil); err != nil {
+		return err
+	}
+
 	if s.config.Consume != "capture_new" {
-		if _, err := s.copiedTables(ctx); err != nil {
+		if err := s.checkCopy(ctx, listed); err != nil {
 			return err
 		}
 	}
@@ -169,16 +199,6 @@ func (s *server) check(ctx context.Context) error {
 		return err
 	}
 
-	for _, schema := range slices.Sorted(maps.Keys(s.tables)) {
-		for _, table := range slices.Sorted(maps.Keys(s.tables[schema])) {
-			if columns, err := s.describeColumns(ctx, schema, table); err != nil {
-				return err
-			} else if len(columns) == 0 {
-				return connectors.Permanent(s.describe("find table "+schema+"."+table, errors.New("it does not exist, or the user may not read it")), "create it, correct tables, or GRANT SELECT on it")
-			}
-		}
-	}
-
 	// The only way to check the replication privilege is to start a reader. This one has its own server
 	// id, so that it doesn't disconnect another reader.
 	syncer, _, err := s.openStream(ctx, 1<<31|rand.Uint32(), present) // #nosec G404 -- the number only has to be rare
@@ -193,7 +213,7 @@ func (s *server) check(ctx context.Context) error {
 // openStream lets the server send everything after some transactions.
 func (s *server) openStream(ctx context.Context, serverID uint32, after history) (*replication.BinlogSyncer, *replication.BinlogStreamer, error) {
 	config, err := s.dial.Replication(ctx, s.db, dial.ReplicationOptions{
-		ServerID: serverID, IsMariaDB: s.isMariaDB, Heartbeat: s.config.StatusInterval, Events: eventsAhead, Wants: s.has,
+		ServerID: serverID, IsMariaDB: s.isMariaDB, Heartbeat: s.config.StatusInterval, Events: eventsAhead,
 	})
 	if err != nil {
 		return nil, nil, s.wrapError("connect", err)

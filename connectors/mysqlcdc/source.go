@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/zeebo/xxh3"
@@ -13,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -94,6 +97,32 @@ func (f tableFilter) has(schema, table []byte) bool {
 	return ok && (tables == nil || tables[string(table)])
 }
 
+// lists returns the filter for a position.
+func (f tableFilter) lists() map[string][]string {
+	lists := make(map[string][]string, len(f))
+	for schema, tables := range f {
+		lists[schema] = slices.Sorted(maps.Keys(tables))
+	}
+
+	return lists
+}
+
+// parseFilter is the inverse of lists.
+func parseFilter(lists map[string][]string) tableFilter {
+	filter := tableFilter{}
+	for schema, tables := range lists {
+		if filter[schema] = nil; tables != nil {
+			filter[schema] = map[string]bool{}
+		}
+
+		for _, table := range tables {
+			filter[schema][table] = true
+		}
+	}
+
+	return filter
+}
+
 // String returns the tables in a stable order.
 func (f tableFilter) String() string {
 	return strings.TrimPrefix(fmt.Sprint(map[string]map[string]bool(f)), "map")
@@ -168,7 +197,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 	}
 
 	reader := newReader(server, claim, from)
-	if err := reader.start(ctx); err != nil {
+	if err := reader.start(ctx, recorded.Reads); err != nil {
 		_ = reader.Close()
 		return nil, err
 	}
@@ -217,15 +246,21 @@ func (s *source) describe(operation string, err error) error {
 }
 
 // gap says what to do about lost changes.
-func (s *source) gap(err error) error {
-	return &connectors.Error{
-		Class: connectors.Classify(err), Err: s.describe("read the binary log", err),
-		Hint: "to continue with the changes from now on, run mqbctl checkpoint reset " + s.spec.Name + "; the output lacks those in between",
+func (s *source) gap(err error) error { return s.gapOr(err, "") }
+
+// gapOr is gap with another remedy at the start of the hint.
+func (s *source) gapOr(err error, remedy string) error {
+	hint := "to continue with the changes from now on, run mqbctl checkpoint reset " + s.spec.Name + "; the output lacks those in between"
+	if s.config.Consume != "capture_new" {
+		hint = "to copy all tables again, empty the output and run mqbctl checkpoint reset " + s.spec.Name
 	}
+
+	return &connectors.Error{Class: connectors.Classify(err), Err: s.describe("read the binary log", err), Hint: remedy + hint}
 }
 
 const (
 	codeAccessDenied = 1045
+	codeTableDenied  = 1142
 	codeReadBinlog   = 1236 // the server can't send the binary log
 )
 
@@ -234,7 +269,8 @@ var remedies = map[uint16]string{
 	codeAccessDenied: "check the user and the password in url, and GRANT REPLICATION SLAVE ON *.* to the user",
 	1044:             "GRANT SELECT on the database to the user, and LOCK TABLES for the first copy",
 	1049:             "create the database, or correct url",
-	1142:             "GRANT SELECT on the tables to the user",
+	codeTableDenied:  "GRANT SELECT on the tables to the user",
+	1143:             "GRANT SELECT on all columns of the tables to the user",
 	1227:             "GRANT REPLICATION SLAVE ON *.* to the user",
 }
 
@@ -282,6 +318,9 @@ type server struct {
 	// tables are those of source, in the spelling that the server compares.
 	tables      tableFilter
 	ignoresCase bool
+
+	charsets   map[string]*binlog.Charset
+	collations map[uint64]string // names of their character sets, once they are needed
 }
 
 func (s *source) connect(ctx context.Context) (*server, error) {
@@ -290,7 +329,7 @@ func (s *source) connect(ctx context.Context) (*server, error) {
 		return nil, s.wrapError("connect", err)
 	}
 
-	server := &server{source: s, db: db, tables: s.tables}
+	server := &server{source: s, db: db, tables: s.tables, charsets: map[string]*binlog.Charset{}}
 	if err := server.readSettings(ctx); err != nil {
 		_ = db.Close()
 		return nil, s.wrapError("connect", err)

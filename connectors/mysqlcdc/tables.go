@@ -1,7 +1,6 @@
 package mysqlcdc
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -11,225 +10,265 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
-	"github.com/mqbridge/mqb/internal/dial/sqlrows"
+	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/message"
 )
 
-// table describes the rows of a table at one point of the binary log.
+// table makes messages of the rows of one version of a table.
 type table struct {
 	schema, name []byte
-	encoder      *dial.RowEncoder
-	key          []int // columns of the primary key
+	columns      []binlog.Column // hidden ones come last, and have no prefix
+	prefixes     [][]byte        // `,"name":`
+	key          []int           // in the order of the columns, as in the metadata
+	keyColumns   []byte
+	// description is for whole rows, and withoutBefore for changes of which a session logged only the old key.
+	description, withoutBefore *message.Table
 }
 
-// describeTable returns the table of the next rows. Its columns are part of the binary log if
-// binlog_row_metadata is FULL. Otherwise they are those that the table has now.
-func (r *reader) describeTable(ctx context.Context, sent *replication.TableMapEvent) (*table, error) {
-	if known := r.described[sent.TableID]; known != nil {
-		return known, nil
-	}
+// newTable returns a table whose first columns have the given SQL types. The others are hidden.
+func newTable(name binlog.Name, columns []binlog.Column, sqlTypes []string, key []int) *table {
+	t := &table{schema: []byte(name.Schema), name: []byte(name.Table), columns: columns, key: slices.Sorted(slices.Values(key))}
+	t.keyColumns = changes.NameKeyColumns(lists.Map(t.key, func(i int) string { return columns[i].Name }))
 
-	t := &table{schema: slices.Clone(sent.Schema), name: slices.Clone(sent.Table)}
-	operation := fmt.Sprintf("read the columns of %s.%s", t.schema, t.name)
-	columns, err := r.columnsOf(sent), error(nil)
-	for _, i := range sent.PrimaryKey {
-		t.key = append(t.key, int(i))
-	}
-
-	if len(sent.ColumnName) == 0 {
-		if columns, t.key, err = r.presentColumns(ctx, sent); err != nil {
-			return nil, r.wrapError(operation, err)
+	described := make([]message.Column, len(sqlTypes))
+	for i, sqlType := range sqlTypes {
+		columns[i].IsKey = slices.Contains(key, i)
+		t.prefixes = append(t.prefixes, append(jsontext.AppendString([]byte{','}, []byte(columns[i].Name)), ':'))
+		described[i] = dial.DescribeColumn(columns[i].Name, sqlType)
+		described[i].Nullable = columns[i].IsNullable
+		switch described[i].Type {
+		case message.TypeBytes:
+			described[i].Spelling = message.SpellingBase64
+		case message.TypeBits:
+			described[i].Spelling = message.SpellingNumber
 		}
 	}
 
-	slices.Sort(t.key)
-	if t.encoder, err = dial.NewRowEncoder(columns); err != nil {
-		return nil, connectors.Permanent(r.describe(operation, err), "")
+	describe := func(fullBefore bool) *message.Table {
+		return &message.Table{System: message.SystemMySQL, Schema: name.Schema, Name: name.Table, Columns: described, Key: key, FullBefore: fullBefore}
 	}
-
-	r.described[sent.TableID] = t
-	return t, nil
+	t.description, t.withoutBefore = describe(true), describe(false)
+	return t
 }
 
-// columnsOf returns the columns as the binary log describes them.
-func (r *reader) columnsOf(sent *replication.TableMapEvent) []dial.Column {
-	names, unsigned := sent.ColumnNameString(), sent.UnsignedMap()
-	collations, labelCollations := sent.CollationMap(), sent.EnumSetCollationMap()
-	enums, sets := sent.EnumStrValueMap(), sent.SetStrValueMap()
-	columns := make([]dial.Column, sent.ColumnCount)
-	for i := range columns {
-		column := &columns[i]
-		column.Type, column.IsUnsigned = sent.ColumnType[i], unsigned[i]
-		if i < len(names) {
-			column.Name = names[i]
-		}
-
-		switch {
-		case sent.IsEnumColumn(i):
-			column.Type, column.Labels, column.Charset = gomysql.MYSQL_TYPE_ENUM, enums[i], r.charsets[labelCollations[i]]
-		case sent.IsSetColumn(i):
-			column.Type, column.Labels, column.Charset = gomysql.MYSQL_TYPE_SET, sets[i], r.charsets[labelCollations[i]]
-		case column.Type == gomysql.MYSQL_TYPE_TIME2:
-			column.Length = int(sent.ColumnMeta[i])
-		case column.Type == gomysql.MYSQL_TYPE_GEOMETRY, column.Type == gomysql.MYSQL_TYPE_VECTOR:
-			column.Charset = "binary"
-		case sent.IsCharacterColumn(i):
-			column.Charset = r.charsets[collations[i]]
-			if column.Type == gomysql.MYSQL_TYPE_STRING {
-				// The two highest bits of the length are in the upper byte, inverted.
-				meta := int(sent.ColumnMeta[i])
-				column.Length = meta&0xFF | (meta>>8&0x30^0x30)<<4
-			}
-		}
+func (t *presentTable) keyColumns() (columns []int) {
+	for _, part := range t.key {
+		columns = append(columns, part.column)
 	}
 
 	return columns
 }
 
-// presentColumns takes names, labels and character sets from the table as it is now.
-func (r *reader) presentColumns(ctx context.Context, sent *replication.TableMapEvent) (columns []dial.Column, key []int, err error) {
-	present, err := r.describeColumns(ctx, string(sent.Schema), string(sent.Table))
-	if err != nil {
-		return nil, nil, err
-	}
+func (t *presentTable) newTable() *table {
+	columns := lists.Map(t.columns, func(c presentColumn) binlog.Column { return c.Column })
+	return newTable(t.Name, columns, lists.Map(t.columns, func(c presentColumn) string { return c.sqlType }), t.keyColumns())
+}
 
-	columns = r.columnsOf(sent)
-	matches := len(present) == len(columns)
-	for i := 0; matches && i < len(columns); i++ {
-		column := &columns[i]
-		matches = present[i].Type == plainType(column.Type)
-		column.Name, column.IsUnsigned, column.Labels, column.Charset = present[i].Name, present[i].IsUnsigned, present[i].Labels, present[i].Charset
-		if present[i].isKey {
-			key = append(key, i)
+// maxMapped bounds the tables that a reader remembers. The server numbers a table anew whenever it opens it.
+const maxMapped = 4096
+
+// mappedTable is one of our tables, under the number that it has in the log.
+type mappedTable struct {
+	event []byte
+	table *table // nil before its first row
+}
+
+// mapTable remembers the table map of one of our tables.
+func (r *reader) mapTable(sent *replication.TableMapEvent, event []byte) {
+	if r.mapped[sent.TableID] == nil && r.has(sent.Schema, sent.Table) {
+		r.mapped[sent.TableID] = &mappedTable{event: event}
+	}
+}
+
+// tableOf returns the table of the next rows.
+func (r *reader) tableOf(ctx context.Context, sent *replication.TableMapEvent) (_ *table, err error) {
+	mapped := r.mapped[sent.TableID]
+	if mapped.table == nil {
+		name := binlog.Name{Schema: string(sent.Schema), Table: string(sent.Table)}
+		logged, err := binlog.ParseTable(sent, mapped.event, r.isMariaDB)
+		if err != nil {
+			return nil, connectors.Permanent(r.describe("read the columns of "+name.String(), err), "")
+		}
+
+		if mapped.table, err = r.describeLogged(ctx, name, logged); err != nil {
+			return nil, r.wrapError("read the columns of "+name.String(), err)
 		}
 	}
 
-	if !matches {
-		return nil, nil, connectors.Permanent(
-			r.describe("read the binary log", fmt.Errorf("%s.%s was altered since, and the log has no names of columns", sent.Schema, sent.Table)),
+	return mapped.table, nil
+}
+
+// presentTable returns a table as it is now, or was after the last statement in the log that altered one.
+func (r *reader) presentTable(ctx context.Context, name binlog.Name) (*presentTable, error) {
+	if known := r.catalog[name]; known != nil {
+		return known, nil
+	}
+
+	present, err := r.readTable(ctx, name)
+	if err == nil {
+		r.catalog[name] = present
+	}
+
+	return present, err
+}
+
+// describeLogged completes what the log says about a table. The log never has all of a column's type, so
+// that comes from the present table, unless the column was altered since.
+func (r *reader) describeLogged(ctx context.Context, name binlog.Name, logged binlog.Table) (*table, error) {
+	if !logged.HasNames {
+		delete(r.catalog, name) // names must be right even if the ALTER TABLE wasn't logged
+	}
+
+	present, err := r.presentTable(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+
+	if err := r.findCharsets(ctx, logged.Columns); err != nil {
+		return nil, err
+	}
+
+	if !logged.HasNames && !present.complete(&logged) {
+		return nil, connectors.Permanent(
+			r.describe("read the binary log", fmt.Errorf("%s was altered or dropped since, or the user may not read all of it, and the log has no names of columns", name)),
 			"SET GLOBAL binlog_row_metadata = 'FULL', then run mqbctl checkpoint reset "+r.spec.Name+"; the output lacks the changes in between")
 	}
 
-	return columns, key, nil
-}
-
-// plainType returns the present form of types that the binary log has in several versions.
-func plainType(binlogType byte) byte {
-	switch binlogType {
-	case gomysql.MYSQL_TYPE_TIMESTAMP:
-		return gomysql.MYSQL_TYPE_TIMESTAMP2
-	case gomysql.MYSQL_TYPE_DATETIME:
-		return gomysql.MYSQL_TYPE_DATETIME2
-	case gomysql.MYSQL_TYPE_TIME:
-		return gomysql.MYSQL_TYPE_TIME2
-	case gomysql.MYSQL_TYPE_NEWDATE:
-		return gomysql.MYSQL_TYPE_DATE
-	case gomysql.MYSQL_TYPE_VAR_STRING:
-		return gomysql.MYSQL_TYPE_VARCHAR
-	}
-
-	return binlogType
-}
-
-// binlogTypes are the types of the binary log by their names in SQL.
-var binlogTypes = map[string]byte{
-	"tinyint": gomysql.MYSQL_TYPE_TINY, "smallint": gomysql.MYSQL_TYPE_SHORT, "mediumint": gomysql.MYSQL_TYPE_INT24,
-	"int": gomysql.MYSQL_TYPE_LONG, "bigint": gomysql.MYSQL_TYPE_LONGLONG, "decimal": gomysql.MYSQL_TYPE_NEWDECIMAL,
-	"float": gomysql.MYSQL_TYPE_FLOAT, "double": gomysql.MYSQL_TYPE_DOUBLE, "bit": gomysql.MYSQL_TYPE_BIT,
-	"timestamp": gomysql.MYSQL_TYPE_TIMESTAMP2, "datetime": gomysql.MYSQL_TYPE_DATETIME2, "time": gomysql.MYSQL_TYPE_TIME2,
-	"date": gomysql.MYSQL_TYPE_DATE, "year": gomysql.MYSQL_TYPE_YEAR, "enum": gomysql.MYSQL_TYPE_ENUM, "set": gomysql.MYSQL_TYPE_SET,
-	"varchar": gomysql.MYSQL_TYPE_VARCHAR, "varbinary": gomysql.MYSQL_TYPE_VARCHAR, "char": gomysql.MYSQL_TYPE_STRING, "binary": gomysql.MYSQL_TYPE_STRING,
-	"uuid": gomysql.MYSQL_TYPE_STRING, "inet4": gomysql.MYSQL_TYPE_STRING, "inet6": gomysql.MYSQL_TYPE_STRING,
-	"tinyblob": gomysql.MYSQL_TYPE_BLOB, "blob": gomysql.MYSQL_TYPE_BLOB, "mediumblob": gomysql.MYSQL_TYPE_BLOB, "longblob": gomysql.MYSQL_TYPE_BLOB,
-	"tinytext": gomysql.MYSQL_TYPE_BLOB, "text": gomysql.MYSQL_TYPE_BLOB, "mediumtext": gomysql.MYSQL_TYPE_BLOB, "longtext": gomysql.MYSQL_TYPE_BLOB,
-	"json": gomysql.MYSQL_TYPE_JSON, "vector": gomysql.MYSQL_TYPE_VECTOR,
-}
-
-// presentColumn is a column as the table has it now.
-type presentColumn struct {
-	dial.Column
-	collation string
-	isKey     bool
-}
-
-// describeColumns returns no columns if the table doesn't exist.
-func (s *server) describeColumns(ctx context.Context, schema, table string) (columns []presentColumn, err error) {
-	var scanned presentColumn
-	var dataType, fullType string
-	rows := sqlrows.Query(ctx, s.db, `SELECT column_name, data_type, column_type, coalesce(character_set_name, ''), coalesce(collation_name, ''), column_key = 'PRI'
-		FROM information_schema.columns WHERE table_schema = ? AND table_name = ? ORDER BY ordinal_position`, schema, table)
-	err = rows.Each([]any{&scanned.Name, &dataType, &fullType, &scanned.Charset, &scanned.collation, &scanned.isKey}, func() {
-		column := scanned
-		var known bool
-		if column.Type, known = binlogTypes[dataType]; !known {
-			column.Type = gomysql.MYSQL_TYPE_GEOMETRY
-		}
-
-		column.IsUnsigned = strings.Contains(fullType, "unsigned")
-		switch column.Type {
-		case gomysql.MYSQL_TYPE_ENUM, gomysql.MYSQL_TYPE_SET:
-			column.Labels, column.Charset = parseLabels(fullType), ""
-		case gomysql.MYSQL_TYPE_VARCHAR, gomysql.MYSQL_TYPE_STRING, gomysql.MYSQL_TYPE_BLOB, gomysql.MYSQL_TYPE_GEOMETRY, gomysql.MYSQL_TYPE_VECTOR:
-			column.Charset = cmp.Or(column.Charset, "binary")
-		}
-
-		columns = append(columns, column)
-	})
-
-	return columns, s.wrapError("find table "+schema+"."+table, err)
-}
-
-// parseLabels reads enum('a','it”s').
-func parseLabels(fullType string) (labels []string) {
-	_, list, _ := strings.Cut(fullType, "('")
-	list = strings.TrimSuffix(list, "')")
-	for label := range strings.SplitSeq(list, "','") {
-		labels = append(labels, strings.ReplaceAll(label, "''", "'"))
-	}
-
-	return labels
-}
-
-// readCharsets returns the character sets by the numbers of their collations.
-func (s *server) readCharsets(ctx context.Context) (charsets map[uint64]string, err error) {
-	// MariaDB has collations that belong to several character sets.
-	for _, view := range []string{"collation_character_set_applicability", "collations"} {
-		if charsets, err = s.readCollations(ctx, view); err == nil {
-			return charsets, nil
+	var sqlTypes []string
+	for i := range logged.Columns {
+		column := &logged.Columns[i]
+		at := present.find(column.Name)
+		switch {
+		case at < 0 && r.isMariaDB && strings.HasPrefix(column.Name, hashPrefix) && !slices.ContainsFunc(logged.Columns[i:], isNoHash):
+		case at >= 0 && column.Type != column.PlainType() && present.columns[at].Scale > 0:
+			return nil, connectors.Permanent(
+				r.describe("read the binary log", fmt.Errorf("column %s of %s has the format of MariaDB 5.3, whose size the log doesn't say", column.Name, name)),
+				"run ALTER TABLE "+quoteTable(name)+" FORCE, then mqbctl checkpoint reset "+r.spec.Name)
+		case at >= 0 && column.IsLike(&present.columns[at].Column):
+			column.Alias, sqlTypes = present.columns[at].Alias, append(sqlTypes, present.columns[at].sqlType)
+		default:
+			sqlTypes = append(sqlTypes, column.SQLType())
 		}
 	}
 
-	return nil, s.wrapError("read the character sets", err)
+	return newTable(name, logged.Columns, sqlTypes, logged.Key), nil
 }
 
-func (s *server) readCollations(ctx context.Context, view string) (map[uint64]string, error) {
-	var id uint64
-	var name string
-	charsets := map[uint64]string{}
-	rows := sqlrows.Query(ctx, s.db, "SELECT id, character_set_name FROM information_schema."+view+" WHERE id IS NOT NULL AND character_set_name IS NOT NULL")
-	return charsets, rows.Each([]any{&id, &name}, func() { charsets[id] = name })
+// hashPrefix begins the names of the hidden columns with which MariaDB keeps long values unique.
+const hashPrefix = "DB_ROW_HASH_"
+
+func isNoHash(column binlog.Column) bool { return !strings.HasPrefix(column.Name, hashPrefix) }
+
+func (r *reader) findCharsets(ctx context.Context, columns []binlog.Column) (err error) {
+	for i := range columns {
+		column := &columns[i]
+		if column.Collation == 0 {
+			continue
+		}
+
+		if column.Charset, err = r.charsetOf(ctx, column.Collation); err != nil {
+			return err
+		}
+
+		for i, label := range column.Labels {
+			column.Labels[i] = column.Charset.Decode(label)
+		}
+	}
+
+	return nil
+}
+
+// complete fills in what a log without names lacks. It returns false if the columns differ.
+func (t *presentTable) complete(logged *binlog.Table) bool {
+	if extra := len(logged.Columns) - len(t.columns); extra != 0 && extra != t.hashes {
+		return false
+	}
+
+	for i := range logged.Columns {
+		column := &logged.Columns[i]
+		present := binlog.Column{Name: hashPrefix, Type: gomysql.MYSQL_TYPE_LONGLONG}
+		if i < len(t.columns) {
+			present = t.columns[i].Column
+		}
+
+		if present.Type != column.PlainType() {
+			return false
+		}
+
+		column.Name, column.Labels = present.Name, present.Labels
+		if !logged.HasSigns {
+			column.IsUnsigned = present.IsUnsigned
+		}
+
+		if column.Collation == 0 {
+			column.Charset = present.Charset
+		}
+	}
+
+	logged.Key = t.keyColumns()
+	return true
 }
 
 // appendRow appends a row as a JSON object, without the columns that the log left out.
-func (t *table) appendRow(dst []byte, row []any, skipped []int) []byte {
+func (t *table) appendRow(dst []byte, row *binlog.Row) []byte {
 	start := len(dst)
-	for i, value := range row {
-		if value != nil || !slices.Contains(skipped, i) {
-			dst = t.encoder.AppendField(dst, i, value)
+	for i, prefix := range t.prefixes {
+		if value := row.Value(i); len(value) > 0 {
+			dst = append(append(dst, prefix...), value...)
 		}
 	}
 
 	return jsontext.CloseObject(dst, start)
 }
 
-// appendKey appends the values of the key as a JSON array.
-func (t *table) appendKey(dst []byte, row []any) []byte {
-	separator := byte('[')
-	for _, i := range t.key {
-		dst = t.encoder.AppendValue(append(dst, separator), i, row[i])
-		separator = ','
+// isWhole reports whether the log has all columns of a row.
+func (t *table) isWhole(row *binlog.Row) bool {
+	for i := range t.prefixes {
+		if len(row.Value(i)) == 0 {
+			return false
+		}
 	}
 
+	return true
+}
+
+// appendKey appends the values of the key as a JSON array, or nothing if the row lacks one.
+func (t *table) appendKey(dst []byte, row *binlog.Row) []byte {
+	start := len(dst)
+	for _, i := range t.key {
+		if len(row.Value(i)) == 0 {
+			return dst[:start]
+		}
+
+		dst = append(append(dst, ','), row.Value(i)...)
+	}
+
+	if len(dst) == start {
+		return dst
+	}
+
+	dst[start] = '['
 	return append(dst, ']')
+}
+
+// describeRow sets what a change says about its row. It reuses the change's memory.
+func (t *table) describeRow(change *changes.Change, row *binlog.Row) {
+	*change = changes.Change{
+		Schema: t.schema, Table: t.name, Description: t.description, KeyColumns: t.keyColumns,
+		Key: change.Key[:0], OldKey: change.OldKey[:0], JSONNulls: change.JSONNulls[:0],
+	}
+	if row == nil {
+		return
+	}
+
+	change.Key = t.appendKey(change.Key, row)
+	for i := range t.prefixes {
+		if t.columns[i].Type == gomysql.MYSQL_TYPE_JSON && row.IsJSONNull(i) {
+			change.JSONNulls = append(change.JSONNulls, i)
+		}
+	}
 }

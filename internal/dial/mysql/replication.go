@@ -24,8 +24,6 @@ type ReplicationOptions struct {
 	Heartbeat time.Duration
 	// Events is how many events are received in advance.
 	Events int
-	// Wants chooses the tables whose rows are decoded.
-	Wants func(schema, table []byte) bool
 }
 
 // Replication returns the settings of a reader of the binary log. db is a pool of the same
@@ -71,22 +69,32 @@ func (c *Config) Replication(ctx context.Context, db Querier, options Replicatio
 		ServerID: options.ServerID, Flavor: flavor, Localhost: "mqb",
 		Host: host, Port: uint16(number), User: c.cfg.User, Password: c.cfg.Passwd, TLSConfig: settings, Dialer: dialOnce,
 		HeartbeatPeriod: options.Heartbeat, ReadTimeout: 3*options.Heartbeat + c.cfg.Timeout,
-		TimestampStringLocation: time.UTC,
 		// A reader that resumes by itself could repeat or skip changes.
-		DisableRetrySync: true,
-		VerifyChecksum:   true,
-		DiscardGTIDSet:   true,
-		EventCacheCount:  options.Events,
-		Logger:           slog.New(slog.DiscardHandler),
-		RowsEventDecodeFunc: func(event *replication.RowsEvent, data []byte) error {
-			rows, err := event.DecodeHeader(data)
-			if err != nil || !options.Wants(event.Table.Schema, event.Table.Table) {
-				return err
-			}
-
-			return event.DecodeData(rows, data)
-		},
+		DisableRetrySync:    true,
+		VerifyChecksum:      true,
+		DiscardGTIDSet:      true,
+		EventCacheCount:     options.Events,
+		Logger:              slog.New(slog.DiscardHandler),
+		RowsEventDecodeFunc: KeepRowData,
 	}, nil
+}
+
+// KeepRowData decodes only the header of an event with rows. RowData returns the rest.
+func KeepRowData(event *replication.RowsEvent, data []byte) error {
+	start, err := event.DecodeHeader(data)
+	event.Rows = [][]any{{data[start:]}}
+	return err
+}
+
+// RowData returns the rows of an event for binlog.Row.Decode.
+func RowData(kind replication.EventType, event *replication.RowsEvent) ([]byte, error) {
+	data := event.Rows[0][0].([]byte)
+	switch kind {
+	case replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, replication.MARIADB_UPDATE_ROWS_COMPRESSED_EVENT_V1, replication.MARIADB_DELETE_ROWS_COMPRESSED_EVENT_V1:
+		return gomysql.DecompressMariadbData(data)
+	}
+
+	return data, nil
 }
 
 // ReplicationCode returns the error number that the server sent to a reader of the binary log,

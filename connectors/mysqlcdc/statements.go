@@ -1,0 +1,180 @@
+package mysqlcdc
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/go-mysql-org/go-mysql/replication"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/dial/sqlrows"
+)
+
+// maxDropped bounds the names of dropped tables in a position. The oldest ones are forgotten.
+const maxDropped = 100
+
+// handleStatement follows transactions, and finds changes that come as statements.
+func (r *reader) handleStatement(ctx context.Context, sent *replication.QueryEvent) error {
+	if string(sent.Query) == "BEGIN" {
+		r.transaction.isBlock = true
+		return nil
+	}
+
+	query, session := string(sent.Query), binlog.ParseSession(sent.StatusVars)
+	if session.Collation != 0 {
+		charset, err := r.charsetOf(ctx, session.Collation)
+		if err != nil {
+			return err
+		}
+
+		query = charset.Decode(query)
+	}
+
+	statement := binlog.ParseStatement(query, string(sent.Schema), session)
+	switch statement.Verb {
+	case "COMMIT":
+		r.commit()
+	case "SAVEPOINT":
+		if r.transaction.savepoints == nil {
+			r.transaction.savepoints = map[string]int64{}
+		}
+
+		r.transaction.savepoints[strings.ToLower(statement.Savepoint)] = r.transaction.changes
+	case "ROLLBACK":
+		return r.rollBack(statement.Savepoint)
+	case "XA START":
+		r.transaction.isXA, r.transaction.isBlock = true, true
+	}
+
+	before := r.transaction.dropped
+	for _, effect := range statement.Effects {
+		if err := r.handleEffect(ctx, effect.Kind, r.fold(effect.Table)); err != nil {
+			r.transaction.dropped = before // after an interruption, the statement is handled again
+			return err
+		}
+	}
+
+	if !r.transaction.isBlock && r.pending.table == nil {
+		r.commit()
+	}
+
+	return nil
+}
+
+// rollBack ends a transaction, or a part of it. The server logs such a part only if the transaction has
+// also changed a table without transactions.
+func (r *reader) rollBack(savepoint string) error {
+	switch {
+	case savepoint == "":
+		r.commit()
+	case r.transaction.changes > r.transaction.savepoints[strings.ToLower(savepoint)]:
+		return r.gap(fmt.Errorf("transaction %s took back changes that are in the log, since it also changed a table without transactions: %w", r.transaction.gtid, connectors.ErrGap))
+	}
+
+	return nil
+}
+
+// handleEffect follows something for which the log has no rows, or reports it.
+func (r *reader) handleEffect(ctx context.Context, kind binlog.EffectKind, name binlog.Name) error {
+	if kind == binlog.Write {
+		return r.checkWrite(ctx, name)
+	}
+
+	if !r.isOurs(name) {
+		return nil
+	}
+
+	clear(r.catalog)
+	wasDropped := slices.Contains(r.transaction.dropped, name.String())
+	if wasDropped && (kind == binlog.Create || kind == binlog.Arrive) {
+		r.transaction.forgetDropped(name)
+	}
+
+	switch kind {
+	case binlog.Truncate:
+		return r.truncate(ctx, name)
+	case binlog.Create:
+		if wasDropped {
+			return r.truncate(ctx, name)
+		}
+	case binlog.Drop:
+		if name.Table == "" {
+			return r.reportRewrite("dropped the database " + name.Schema)
+		}
+
+		if kept := r.transaction.dropped; !wasDropped {
+			r.claim.Log.Warn("a table was dropped or renamed, which sends no deletes", "table", name.String())
+			r.transaction.dropped = append(slices.Clone(kept[max(0, len(kept)+1-maxDropped):]), name.String())
+		}
+	case binlog.Arrive:
+		// With capture_new, the existing rows of a new name aren't wanted.
+		if wasDropped || r.tables[name.Schema] != nil || r.config.Consume == "capture_all" {
+			return r.reportRewrite("renamed another table to " + name.String())
+		}
+	case binlog.Rewrite:
+		return r.reportRewrite("added or removed rows of " + name.String() + " with ALTER TABLE")
+	case binlog.Alter:
+		r.claim.Log.Warn("columns were added or altered, which sends no changes for the existing rows", "table", name.String())
+	}
+
+	return nil
+}
+
+func (t *transaction) forgetDropped(name binlog.Name) {
+	t.dropped = slices.DeleteFunc(slices.Clone(t.dropped), func(dropped string) bool { return dropped == name.String() })
+}
+
+// truncate makes the deletion of all rows pending.
+func (r *reader) truncate(ctx context.Context, name binlog.Name) error {
+	if r.transaction.isPartlyCopied {
+		return r.gap(fmt.Errorf("%s was truncated or replaced while its first copy was interrupted: %w", name, connectors.ErrGap))
+	}
+
+	present, err := r.presentTable(ctx, name)
+	if err != nil {
+		return err
+	}
+
+	r.pending = pendingRows{table: present.newTable(), operation: "truncate"}
+	return nil
+}
+
+// reportRewrite applies on_rewrite to something that the transaction did.
+func (r *reader) reportRewrite(what string) error {
+	problem := fmt.Sprintf("transaction %s %s, and the log doesn't have these rows", r.transaction.gtid, what)
+	if r.config.OnRewrite == "warn" {
+		r.claim.Log.Warn(problem)
+		return nil
+	}
+
+	return r.gapOr(fmt.Errorf("%s: %w", problem, connectors.ErrGap), "if the output doesn't need them, set on_rewrite: warn; or ")
+}
+
+// checkWrite reports a statement that may have changed our rows.
+func (r *reader) checkWrite(ctx context.Context, name binlog.Name) error {
+	if _, isOurSchema := r.tables[name.Schema]; !isOurSchema {
+		return nil
+	}
+
+	isOurs := r.isOurs(name)
+	if !isOurs { // a view may stand for one of our tables
+		rows := sqlrows.Query(ctx, r.db, "SELECT table_type = ? FROM information_schema.tables WHERE table_schema = ? AND table_name = ?", kindView, name.Schema, name.Table)
+		if err := rows.Each([]any{&isOurs}, func() {}); err != nil {
+			return err
+		}
+	}
+
+	if isOurs {
+		return r.gap(fmt.Errorf("transaction %s changed rows of %s with binlog_format = STATEMENT, so the log has no rows: %w", r.transaction.gtid, name, connectors.ErrGap))
+	}
+
+	if !r.sawStatements {
+		r.claim.Log.Warn("a session changed another table with binlog_format = STATEMENT, so the log lacks what its triggers did", "table", name.String())
+		r.sawStatements = true
+	}
+
+	return nil
+}
