@@ -8,6 +8,7 @@ package convert
 
 import (
 	"fmt"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/message"
@@ -77,6 +78,11 @@ func JSONNull(from *message.Column) Value {
 	return Value{Type: message.TypeJSON, Text: jsonNull, From: from, raw: jsonNull, spelled: jsonNull}
 }
 
+// Untyped returns the value of a text that isn't part of a JSON payload, such as metadata.
+func Untyped(text []byte) Value {
+	return Value{raw: text, spelled: text}.as(message.TypeUnknown, text)
+}
+
 // as returns the value with another type and text.
 func (v Value) as(typ message.Type, text []byte) Value {
 	v.Type, v.Text = typ, text
@@ -99,6 +105,11 @@ func (v Value) isNumber() bool {
 // forServer returns the value as the payload spells it, for the server to read or refuse.
 func (v Value) forServer() Value { return v.as(message.TypeUnknown, v.spelled) }
 
+// comesFrom reports whether the value's column has the same native type as the target's.
+func (v Value) comesFrom(to *message.Column) bool {
+	return v.From != nil && to.Native != "" && strings.EqualFold(v.From.Native, to.Native)
+}
+
 func (v Value) notation() message.Notation {
 	if v.From == nil || v.From.Notation == nil {
 		return message.Notation{}
@@ -117,6 +128,7 @@ type Converter struct {
 	HasDateOrder bool
 
 	content, decoded, fitted, digits, printed []byte
+	inner                                     *Converter // see forParts
 }
 
 // Convert is Read and Fit.
@@ -127,6 +139,16 @@ func (c *Converter) Convert(raw []byte, from, to *message.Column) (Value, error)
 	}
 
 	return c.Fit(value, to)
+}
+
+// forParts returns a converter for the parts of a value. It leaves the buffers of the value alone.
+func (c *Converter) forParts() *Converter {
+	if c.inner == nil {
+		c.inner = &Converter{}
+	}
+
+	c.inner.Settings, c.inner.Target, c.inner.HasDateOrder = c.Settings, c.Target, c.HasDateOrder
+	return c.inner
 }
 
 func (c *Converter) rounds() bool { return c.OnInexact == "round" }

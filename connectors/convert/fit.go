@@ -17,23 +17,38 @@ import (
 // instants, so that it gets the zone of the session.
 //
 // A text column gets the value as the payload spells it. A column of TypeUnknown takes each value as it is.
+// In SQLite, the result has the type in which the value is stored; see fitSQLite.
 func (c *Converter) Fit(v Value, to *message.Column) (Value, error) {
-	if v.IsNull() || to.Type == message.TypeUnknown {
+	switch {
+	case v.IsNull(), to.Type == message.TypeUnknown && c.Target != message.SystemSQLite:
 		return v, nil
-	}
-
-	if v.isEmptyCell() && to.Type != message.TypeText && !slices.Contains(to.Labels, "") {
+	case v.isEmptyCell() && to.Type != message.TypeText && to.Type != message.TypeUnknown && !slices.Contains(to.Labels, ""):
 		return Value{From: v.From}, nil
-	}
-
-	if v.From != nil && v.From.Spelling == message.SpellingInvalidText && to.Type != message.TypeBytes {
+	case v.From != nil && v.From.Spelling == message.SpellingInvalidText && to.Type != message.TypeBytes && to.Type != message.TypeUnknown:
 		return Value{}, fmt.Errorf("has bytes that are not UTF-8, which %s can't hold (make the column binary)", typeName(to))
-	}
-
-	if v.Type == message.TypeJSON && v.Text[0] != '{' && v.Text[0] != '[' && takesScalar(to.Type) {
+	case v.Type == message.TypeJSON && !v.isContainer() && takesScalar(to.Type):
 		return c.fitJSONScalar(v, to)
+	case c.Target == message.SystemSQLite:
+		return c.fitSQLite(v, to)
 	}
 
+	fitted, err := c.fitType(v, to)
+	switch {
+	case err != nil:
+	case c.Target == message.SystemMySQL:
+		err = c.checkMySQL(fitted, to)
+	case c.Target == message.SystemPostgres:
+		err = c.checkPostgres(fitted, to)
+	}
+
+	if err != nil {
+		return Value{}, err
+	}
+
+	return fitted, nil
+}
+
+func (c *Converter) fitType(v Value, to *message.Column) (Value, error) {
 	switch to.Type {
 	case message.TypeBool:
 		return fitBool(v, to)
@@ -52,11 +67,11 @@ func (c *Converter) Fit(v Value, to *message.Column) (Value, error) {
 	case message.TypeUUID:
 		return c.fitUUID(v), nil
 	case message.TypeJSON:
-		return fitJSON(v), nil
+		return c.fitJSON(v), nil
 	case message.TypeEnum:
 		return c.fitEnum(v, to)
 	case message.TypeArray:
-		if v.Type == message.TypeArray || v.Type == message.TypeJSON && v.Text[0] == '[' {
+		if v.Type == message.TypeArray || v.containsJSONArray() {
 			return v.as(message.TypeArray, v.Text), nil
 		}
 	}
@@ -68,18 +83,34 @@ func (v Value) isEmptyCell() bool {
 	return v.From != nil && v.From.Spelling == message.SpellingCell && len(bytes.TrimSpace(v.Text)) == 0
 }
 
+// isContainer reports whether a JSON value is an object or an array.
+func (v Value) isContainer() bool {
+	text := bytes.TrimLeft(v.Text, " \t\r\n")
+	return len(text) > 0 && (text[0] == '{' || text[0] == '[')
+}
+
+// containsJSONArray reports whether the value is a JSON array, or a text with one, as in a CSV file.
+func (v Value) containsJSONArray() bool {
+	if len(v.Text) == 0 || v.Text[0] != '[' {
+		return false
+	}
+
+	return v.raw[0] == '[' && v.Type == message.TypeJSON || (v.isText() || v.Type == message.TypeJSON) && jsontext.Valid(v.Text)
+}
+
 // takesScalar reports whether a column gets the content of a JSON value, and not its text.
 func takesScalar(typ message.Type) bool {
-	return typ != message.TypeJSON && typ != message.TypeText && typ != message.TypeBytes
+	return typ != message.TypeJSON && typ != message.TypeText && typ != message.TypeBytes && typ != message.TypeUnknown
 }
 
 // fitJSONScalar converts the 5 or "2024-01-31" of a JSON column like a field without a column.
 func (c *Converter) fitJSONScalar(v Value, to *message.Column) (Value, error) {
-	if v.From != nil && v.From.Spelling == message.SpellingQuoted {
+	text := bytes.TrimSpace(v.Text)
+	if !jsontext.Valid(text) { // SQLite doesn't check its JSON columns
 		return c.Fit(v.forServer(), to)
 	}
 
-	return c.Convert(v.Text, nil, to)
+	return c.forParts().Convert(text, nil, to)
 }
 
 func fitBool(v Value, to *message.Column) (Value, error) {
@@ -178,6 +209,8 @@ func (c *Converter) fitBits(v Value, to *message.Column) (Value, error) {
 		c.digits = append(c.digits[:0], boolDigit(v)...)
 	case v.Type == message.TypeBytes:
 		c.digits = appendBits(c.digits[:0], v.Text)
+	case isNumeric && v.isText() && (bytes.EqualFold(v.Text, textTrue) || bytes.EqualFold(v.Text, textFalse)):
+		c.digits = append(c.digits[:0], boolDigit(v)...)
 	case v.Type == message.TypeInt || isNumeric && (v.isNumber() || v.isText() && c.Bytes != "hex" && c.Bytes != "base64"):
 		number, err := strconv.ParseUint(string(v.Text), 10, 64)
 		if err != nil {
@@ -210,7 +243,7 @@ func (c *Converter) fitBits(v Value, to *message.Column) (Value, error) {
 }
 
 func boolDigit(v Value) []byte {
-	if v.Text[0] == 't' {
+	if v.Text[0]|0x20 == 't' {
 		return textOne
 	}
 
@@ -298,7 +331,7 @@ func ParseUUID(text []byte) (id [uuidBytes]byte, ok bool) {
 	return id, true
 }
 
-func fitJSON(v Value) Value {
+func (c *Converter) fitJSON(v Value) Value {
 	switch {
 	case v.Type == message.TypeJSON:
 		return v
@@ -308,6 +341,11 @@ func fitJSON(v Value) Value {
 		return v.forServer() // it contains the JSON
 	case v.Type == message.TypeBool || v.isNumber() && jsontext.IsNumber(v.Text):
 		return v.as(message.TypeJSON, v.Text)
+	case v.Type == message.TypeOther && v.Element() != nil && v.Element().Type != message.TypeJSON:
+		var ok bool // an array with bounds stays a string
+		if c.fitted, ok = c.appendArrayAsJSON(c.fitted[:0], v.Text, v.Element().Type); ok {
+			return v.as(message.TypeJSON, c.fitted)
+		}
 	}
 
 	return v.as(message.TypeJSON, v.raw)
@@ -316,10 +354,15 @@ func fitJSON(v Value) Value {
 // fitEnum checks the label, since MySQL would take another letter case, and a number as an index.
 // PostgreSQL checks exactly, and may have got new labels meanwhile.
 func (c *Converter) fitEnum(v Value, to *message.Column) (Value, error) {
-	isLabel := slices.ContainsFunc(to.Labels, func(label string) bool { return label == string(v.spelled) })
-	if !isLabel && len(to.Labels) > 0 && c.Target != message.SystemPostgres {
+	if len(to.Labels) > 0 && c.Target != message.SystemPostgres && !c.isLabel(v.spelled, to) {
 		return Value{}, Unfit(v, to)
 	}
 
 	return v.as(message.TypeEnum, v.spelled), nil
+}
+
+func (c *Converter) isLabel(text []byte, to *message.Column) bool {
+	return slices.ContainsFunc(to.Labels, func(label string) bool {
+		return label == string(text) || c.Target == message.SystemMySQL && isListedAs(text, label)
+	})
 }

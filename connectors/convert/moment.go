@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -249,6 +250,8 @@ func (c *Converter) fitMoment(v Value, to *message.Column) (Value, error) {
 	isMoment := v.Type == message.TypeDate || v.Type == message.TypeTimestamp || v.Type == message.TypeInstant
 	text := bytes.TrimSpace(v.Text)
 	switch {
+	case (v.isNumber() || v.isText()) && c.guessesDate(text, to):
+		return Value{}, fmt.Errorf("has the value %s, which is a number and not a date (convert it with transform, or write dates as YYYY-MM-DD)", v.shown())
 	case v.isNumber():
 		return v.forServer(), nil // such as seconds since 1970 in ClickHouse
 	case !isMoment && !v.isText(), isInfinite(text) && c.Target != message.SystemPostgres:
@@ -264,6 +267,10 @@ func (c *Converter) fitMoment(v Value, to *message.Column) (Value, error) {
 
 	if _, isDay := at.Time(); !isDay && (c.Target != message.SystemMySQL || at.offset != 0) {
 		return Value{}, Unfit(v, to)
+	}
+
+	if c.Target == message.SystemMySQL && to.Type == message.TypeTimestamp {
+		at = at.inUTC() // a DATETIME is MySQL's only type for instants after 2038
 	}
 
 	// Neither dropping an offset nor applying it keeps a time as its author wrote it.
@@ -285,7 +292,37 @@ func (c *Converter) fitMoment(v Value, to *message.Column) (Value, error) {
 		at = at.inUTC()
 	}
 
+	if !isExact && to.Type != message.TypeDate {
+		at = at.rounded(to.Scale) // some servers would cut the digits
+	}
+
 	return c.spellMoment(v, at, typ, to)
+}
+
+// guessesDate reports whether the server would read a number such as 240131 or 1701011230 as some date.
+// Only 20240131 and, with a time, 20240131120000 are clear.
+func (c *Converter) guessesDate(text []byte, to *message.Column) bool {
+	if c.Target != message.SystemPostgres && c.Target != message.SystemMySQL || !jsontext.IsNumber(text) {
+		return false
+	}
+
+	isWhole := bytes.IndexByte(text, '.') < 0
+	return !isWhole || len(text) != len("20240131") && (len(text) != len("20240131120000") || to.Type == message.TypeDate)
+}
+
+// rounded returns the nearest moment with scale digits after the point. It drops the offset.
+func (m Moment) rounded(scale int) Moment {
+	unit := time.Second
+	for range min(scale, 9) {
+		unit /= 10
+	}
+
+	m.offset = 0
+	if t, ok := m.Time(); ok {
+		return momentOf(t.Round(unit))
+	}
+
+	return m
 }
 
 func (c *Converter) spellMoment(v Value, at Moment, typ message.Type, to *message.Column) (Value, error) {
@@ -335,7 +372,11 @@ func fractionDigits(nanoseconds int) int {
 
 // writtenFraction returns how many digits the seconds in a text such as 12:00:00.50 need after the point.
 func writtenFraction(text []byte) int {
-	_, seconds, _ := bytes.Cut(text, []byte(":"))
+	_, seconds, hasColon := bytes.Cut(text, []byte(":"))
+	if !hasColon && (jsontext.IsNumber(text) || bytes.HasSuffix(text, []byte("S"))) { // 0.5 or PT0.5S
+		seconds = text
+	}
+
 	_, fraction, _ := bytes.Cut(seconds, []byte("."))
 	end := 0
 	for end < len(fraction) && fraction[end]-'0' <= 9 {
@@ -349,12 +390,12 @@ func writtenFraction(text []byte) int {
 func (c *Converter) fitClock(v Value, to *message.Column) (Value, error) {
 	isClock := v.Type == message.TypeTime || v.Type == message.TypeInterval
 	switch {
-	case v.isNumber():
-		return v.forServer(), nil
-	case !isClock && !v.isText():
+	case !isClock && !v.isText() && !v.isNumber():
 		return Value{}, Unfit(v, to)
 	case writtenFraction(v.Text) > to.Scale && !c.rounds():
 		return Value{}, Inexact(v, to)
+	case v.isNumber():
+		return v.forServer(), nil
 	case isPlainClock(v.Text) || v.Type == to.Type:
 		return v.as(to.Type, v.Text), nil
 	case to.Type == message.TypeTime && isClock:

@@ -122,8 +122,7 @@ func (c *Converter) fitNumber(v Value, to *message.Column) (Value, error) {
 		return Value{}, err
 	}
 
-	c.digits = append(c.digits[:0], text...) // make room, so that parsing allocates nothing
-	number, ok := parseDecimal(c.digits[:0], text)
+	number, ok := c.parseNumber(text)
 	switch {
 	case !ok:
 		return c.fitWord(v, text, to)
@@ -152,6 +151,11 @@ func (c *Converter) fitNumber(v Value, to *message.Column) (Value, error) {
 	}
 
 	return v.as(to.Type, c.fitted), nil
+}
+
+func (c *Converter) parseNumber(text []byte) (decimal, bool) {
+	c.digits = append(c.digits[:0], text...) // make room, so that parsing allocates nothing
+	return parseDecimal(c.digits[:0], text)
 }
 
 // numberText returns the text to read as a number.
@@ -236,13 +240,11 @@ func (c *Converter) fitWord(v Value, text []byte, to *message.Column) (Value, er
 		return Value{}, Unfit(v, to)
 	}
 
-	switch {
+	switch truth, isBool := parseBool(text); {
 	case !v.isText():
 		return Value{}, Unfit(v, to)
-	case to.Type == message.TypeInt && bytes.EqualFold(text, textTrue): // MySQL's BOOLEAN is an integer
-		return v.as(to.Type, textOne), nil
-	case to.Type == message.TypeInt && bytes.EqualFold(text, textFalse):
-		return v.as(to.Type, textZero), nil
+	case isBool && (to.Native == mysqlBoolean || to.Type == message.TypeInt && bytes.EqualFold(text, truth)):
+		return v.as(to.Type, boolDigit(Value{Text: truth})), nil
 	case bytes.IndexByte(text, ',') > 0 && len(bytes.Trim(text, "+-0123456789.,")) == 0 && !v.notation().DecimalComma:
 		return Value{}, fmt.Errorf("has the value %s, which is not a number (if the comma is the decimal sign, set csv.decimal_comma: true on the input)", v.shown())
 	}
@@ -316,8 +318,15 @@ func (c *Converter) fitFloat(v Value, text []byte, number decimal, to *message.C
 	}
 
 	isSafe := len(number.digits) <= safeDigits && number.point > -30
-	isExact := (isSafe || c.printsAs(float, -1, bits, number) || c.printsAs(float, len(number.digits)-1, bits, number)) &&
-		(to.Scale == 0 || number.fraction() <= to.Scale) // MySQL's FLOAT(7,2)
+	isExact := isSafe || c.printsAs(float, -1, bits, number) || c.printsAs(float, len(number.digits)-1, bits, number)
+	if v.Type == message.TypeInt && number.point > safeDigits { // the zeros at its end count, too
+		isExact = c.printsAs(float, number.point-1, bits, number)
+	}
+
+	if scale, hasScale := mysqlFloatScale(to); c.Target == message.SystemMySQL && hasScale && !v.comesFrom(to) {
+		isExact = isExact && number.fraction() <= scale
+	}
+
 	if !isExact && !c.rounds() {
 		return Value{}, Inexact(v, to)
 	}
