@@ -50,7 +50,7 @@ func codecsOf(types []columnType) []codec {
 	out := make([]codec, len(types))
 	for i, typ := range types {
 		out[i] = codecs[typ.oid]
-		if typ.enum {
+		if typ.is(message.TypeEnum) {
 			out[i] = codecText // labels are text in both formats
 		}
 
@@ -178,10 +178,11 @@ func parseFloat(v []byte, bits int) (float64, bool) {
 const (
 	daysTo2000   = 730119 // from 0001-01-01
 	microsPerDay = 86_400_000_000
+	microDigits  = 6
 )
 
-// parseTimestamp parses 2006-01-02T15:04:05[.999999][Z|±07:00], or with a space instead of
-// the T. zone reports whether it has a time zone.
+// parseTimestamp parses 2006-01-02T15:04:05[.999999][Z|+00|±07:00], or with a space instead
+// of the T. zone reports whether it has a time zone.
 func parseTimestamp(v []byte) (micros int64, zone, ok bool) {
 	if len(v) < 19 || v[10] != 'T' && v[10] != ' ' || v[13] != ':' || v[16] != ':' {
 		return 0, false, false
@@ -216,7 +217,7 @@ func parseTimestamp(v []byte) (micros int64, zone, ok bool) {
 	switch {
 	case len(v) == 0:
 		return micros, false, true
-	case len(v) == 1 && v[0] == 'Z':
+	case string(v) == "Z", string(v) == "+00":
 		return micros, true, true
 	case len(v) == 6 && (v[0] == '+' || v[0] == '-') && v[3] == ':':
 		hour, minute := parseTwoDigits(v[1:]), parseTwoDigits(v[4:])
@@ -335,24 +336,55 @@ func wholeCodec(typ columnType) codec {
 	return codecNone
 }
 
-// appendEncoded appends a valid JSON value in binary format. ok is false if the row has to be sent as
-// text.
-func (e *values) appendEncoded(dst, raw []byte, c codec) (out []byte, ok bool, err error) {
-	if len(raw) == 0 || raw[0] == 'n' {
+// appendBinaryField appends a value in COPY's binary format. ok is false if the row has to be
+// sent as text.
+func (e *values) appendBinaryField(dst []byte, v fieldValue, to *columnType, c codec) (out []byte, ok bool, err error) {
+	if v.isNull() {
 		return append(dst, binaryNull...), true, nil
 	}
 
-	if raw[0] == '"' {
-		raw = raw[1 : len(raw)-1]
-		if bytes.IndexByte(raw, '\\') >= 0 {
-			e.text = appendUnescaped(e.text[:0], raw)
-			raw = e.text
-			if c != codecBytea && bytes.IndexByte(raw, 0) >= 0 {
-				return dst, false, errNUL
+	if v.from == nil || to.readsPlainly(v.from) {
+		text := v.raw
+		if text[0] == '"' {
+			if text = text[1 : len(text)-1]; bytes.IndexByte(text, '\\') >= 0 {
+				e.text = appendUnescaped(e.text[:0], text)
+				if text = e.text; c != codecBytea && bytes.IndexByte(text, 0) >= 0 {
+					return dst, false, errNUL
+				}
+			}
+		}
+
+		if c.isExactFor(to.column) || to.keeps(text) {
+			if out, ok = c.append(dst, text); ok {
+				return out, true, nil
 			}
 		}
 	}
 
-	out, ok = c.append(dst, raw)
+	value, err := e.convert(v, to)
+	switch {
+	case err != nil:
+		return dst, false, err
+	case value.IsNull():
+		return append(dst, binaryNull...), true, nil
+	case c != codecBytea && bytes.IndexByte(value.Text, 0) >= 0:
+		return dst, false, errNUL
+	case value.Type == message.TypeInstant:
+		c = codecTimestamp // the text is in UTC, and both types have the same format
+	}
+
+	out, ok = c.append(dst, value.Text)
 	return out, ok, nil
+}
+
+// isExactFor reports whether the column keeps each text that the codec accepts.
+func (c codec) isExactFor(column *message.Column) bool {
+	switch c {
+	case codecInt2, codecInt4, codecInt8, codecBool, codecDate, codecUUID:
+		return true
+	case codecTimestamp, codecTimestamptz:
+		return column == nil || column.Scale == microDigits
+	}
+
+	return column == nil
 }

@@ -191,7 +191,7 @@ func BenchmarkObjects(b *testing.B) {
 				}
 
 				if numeric {
-					t.columns[3].typ.oid = pgtype.NumericOID
+					t.columns[3].typ = typed(pgtype.NumericOID)[0]
 				}
 
 				target, err := newTarget(rowsName, t, &Config{})

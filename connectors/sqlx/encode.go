@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	"github.com/tidwall/gjson"
+	"strconv"
+	"strings"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
@@ -21,6 +21,9 @@ type statementEncoder struct {
 	fields   *fieldFinder
 	identity message.Identity
 	letters  bool
+	// table is that of the last message. sources has the index of each field in it, or -1.
+	table   *message.Table
+	sources []int
 	// around is the text around the values, for literals.
 	around []string
 
@@ -58,6 +61,7 @@ func newStatementEncoder(stmt *statement, types []columnType, copy bool, identit
 	for i := range e.columns {
 		column := &e.columns[i]
 		column.typ, column.field, column.name = types[i], -1, "payload"
+		column.typ.inExpression = column.typ.inExpression || stmt.letters // a letter must not be lost for a digit
 		if stmt.tokens == nil {
 			continue
 		}
@@ -72,6 +76,10 @@ func newStatementEncoder(stmt *statement, types []columnType, copy bool, identit
 
 		column.token = &stmt.tokens[i]
 		column.name = column.token.Namespace + ":" + column.token.Selector
+		if to := column.typ.column; to != nil && to.Name != "" && to.Name != column.token.Selector {
+			column.name += " for column " + strconv.Quote(to.Name)
+		}
+
 		if name, ok := column.token.Member(); ok {
 			column.field = slices.Index(names, name)
 
@@ -83,7 +91,7 @@ func newStatementEncoder(stmt *statement, types []columnType, copy bool, identit
 	}
 
 	if len(names) > 0 {
-		e.fields = newFieldFinder(names)
+		e.fields, e.sources = newFieldFinder(names), make([]int, len(names))
 	}
 
 	return e
@@ -107,7 +115,7 @@ func (e *statementEncoder) useBinary() {
 // AppendRow implements tx.Encoder.
 func (e *statementEncoder) AppendRow(dst []byte, batch *message.Batch, i int) ([]byte, rowKind, error) {
 	start := len(dst)
-	payload := batch.Payload(i)
+	payload, row := batch.Payload(i), batch.Row(i)
 	if e.fields != nil {
 		if err := checkJSON(payload); err != nil {
 			return dst, 0, err
@@ -116,10 +124,12 @@ func (e *statementEncoder) AppendRow(dst []byte, batch *message.Batch, i int) ([
 		if !e.fields.findFields(payload) {
 			return dst, 0, errNoObject
 		}
+
+		e.useTable(row.Table)
 	}
 
 	if e.codecs != nil && e.textRowsLeft == 0 {
-		out, ok, err := e.appendBinary(dst)
+		out, ok, err := e.appendBinary(dst, row)
 		if ok || err != nil {
 			return out, 0, err
 		}
@@ -142,9 +152,9 @@ func (e *statementEncoder) AppendRow(dst []byte, batch *message.Batch, i int) ([
 		var err error
 		switch {
 		case column.token == nil:
-			dst, err = e.appendBytes(dst, payload, column.typ)
+			dst, err = e.appendBytes(dst, payload, &column.typ)
 		case column.field >= 0:
-			dst, err = e.appendJSON(dst, e.fields.raw[column.field], column.typ)
+			dst, err = e.appendField(dst, e.valueOf(column.field, row), &column.typ)
 		default:
 			dst, err = e.appendToken(dst, column, batch, i)
 		}
@@ -163,14 +173,41 @@ func (e *statementEncoder) AppendRow(dst []byte, batch *message.Batch, i int) ([
 	return dst, textRow, nil
 }
 
+// useTable finds the fields in the table of the next message.
+func (e *statementEncoder) useTable(table *message.Table) {
+	if table == e.table || table == nil {
+		return
+	}
+
+	e.table = table
+	for i, name := range e.fields.names {
+		e.sources[i] = table.Index(name)
+	}
+}
+
+// valueOf returns a found field with what the input knows about it.
+func (e *statementEncoder) valueOf(field int, row message.Row) fieldValue {
+	value := fieldValue{raw: e.fields.raw[field]}
+	switch at := e.sources[field]; {
+	case row.Table == nil:
+	case at < 0:
+		value.from = row.Table.Rest
+	default:
+		value.from = &row.Table.Columns[at]
+		value.isJSONNull = row.HasNotes() && value.isNull() && row.IsJSONNull(at)
+	}
+
+	return value
+}
+
 // appendBinary appends the found fields in binary format. After an error, or if ok is false, it returns
 // dst unchanged.
-func (e *statementEncoder) appendBinary(dst []byte) (out []byte, ok bool, err error) {
+func (e *statementEncoder) appendBinary(dst []byte, row message.Row) (out []byte, ok bool, err error) {
 	start := len(dst)
 	dst = binary.BigEndian.AppendUint16(dst, uint16(len(e.columns)))
 	for n := range e.columns {
 		column := &e.columns[n]
-		if dst, ok, err = e.appendEncoded(dst, e.fields.raw[column.field], e.codecs[n]); err != nil {
+		if dst, ok, err = e.appendBinaryField(dst, e.valueOf(column.field, row), &column.typ, e.codecs[n]); err != nil {
 			return dst[:start], false, fmt.Errorf("%s %w", column.name, err)
 		} else if !ok {
 			return dst[:start], false, nil
@@ -184,7 +221,7 @@ func (e *statementEncoder) appendToken(dst []byte, column *column, batch *messag
 	switch column.token.Namespace {
 	case letterNamespace:
 		e.object = appendMetadata(e.object[:0], batch, i)
-		return e.appendBytes(dst, e.object, column.typ)
+		return e.appendBytes(dst, e.object, &column.typ)
 	case "metadata":
 		v, ok := batch.Meta(i, column.token.Selector)
 		if !ok {
@@ -195,7 +232,7 @@ func (e *statementEncoder) appendToken(dst []byte, column *column, batch *messag
 			v = replaceUnstorable(v)
 		}
 
-		return e.appendBytes(dst, v, column.typ)
+		return e.appendBytes(dst, v, &column.typ)
 	}
 
 	if column.token.Namespace == "payload" && e.fields == nil && !jsontext.Valid(batch.Payload(i)) {
@@ -207,20 +244,20 @@ func (e *statementEncoder) appendToken(dst []byte, column *column, batch *messag
 		return e.appendNull(dst), nil
 	}
 
-	if e.literals != dialectUnknown && v.Raw != "" {
-		e.object = append(e.object[:0], v.Raw...)
-		return e.appendLiteral(dst, e.object, column.typ)
+	if v.Raw == "" {
+		e.object = append(e.object[:0], v.Str...)
+		return e.appendBytes(dst, e.object, &column.typ)
 	}
 
-	s := v.Raw
-	if v.Type == gjson.String {
-		s = v.Str
+	e.object = append(e.object[:0], strings.TrimSpace(v.Raw)...)
+	if !jsontext.Valid(e.object) {
+		return dst, errNotJSON
 	}
 
-	e.object = append(e.object[:0], s...)
-	if v.IsArray() && column.typ.elem != 0 {
-		return e.appendJSON(dst, e.object, column.typ)
+	value := fieldValue{raw: e.object}
+	if table := batch.Row(i).Table; table != nil && table.Rest != nil && table.Rest.Spelling == message.SpellingExtendedJSON {
+		value.from = table.Rest // it holds at any depth
 	}
 
-	return e.appendBytes(dst, e.object, column.typ)
+	return e.appendField(dst, value, &column.typ)
 }

@@ -21,10 +21,18 @@ const orderQuery = "INSERT INTO t (id, first_name, country, amount, created_at, 
 
 var orderTypes = typed(pgtype.Int8OID, pgtype.TextOID, pgtype.TextOID, pgtype.Float8OID, pgtype.TimestamptzOID, pgtype.BoolOID, pgtype.JSONBOID)
 
+var describedTypes = map[uint32]message.Column{
+	pgtype.Int8OID: {Type: message.TypeInt, Size: 64}, pgtype.Float8OID: {Type: message.TypeFloat, Size: 64},
+	pgtype.NumericOID: {Type: message.TypeDecimal, Size: 12, Scale: 2}, pgtype.TimestamptzOID: {Type: message.TypeInstant, Scale: 6},
+	pgtype.TextOID: {Type: message.TypeText}, pgtype.ByteaOID: {Type: message.TypeBytes},
+	pgtype.BoolOID: {Type: message.TypeBool}, pgtype.JSONBOID: {Type: message.TypeJSON},
+}
+
 func typed(oids ...uint32) []columnType {
 	types := make([]columnType, len(oids))
 	for i, oid := range oids {
-		types[i].oid = oid
+		column := describedTypes[oid]
+		types[i] = columnType{oid: oid, column: &column}
 	}
 
 	return types
@@ -285,7 +293,7 @@ func TestMessageIDsOfTwoMemoryTopicsDiffer(t *testing.T) {
 	batch := message.NewBatch()
 	batch.Append([]byte(`{}`), 0, 1)
 	row := func(routeUID string) string {
-		w := &writer{claim: connectors.Claim{RouteUID: routeUID, Series: "s1", Partition: connectors.Partition{ID: "n1/0"}}}
+		w := &writer{sink: &sink{cfg: &Config{}}, claim: connectors.Claim{RouteUID: routeUID, Series: "s1", Partition: connectors.Partition{ID: "n1/0"}}}
 		w.stmt, w.types = mustStatement(t, "INSERT INTO t (id) VALUES (${message:id})"), typed(pgtype.TextOID)
 		enc, _ := w.NewEncoder()
 		got, _, err := enc.AppendRow(nil, batch, 0)

@@ -6,10 +6,10 @@ import (
 	"errors"
 	"math"
 	"strconv"
-	"time"
 	"unsafe"
 
-	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/message"
 )
 
 // MySQL and SQLite get rows as SQL literals. The driver of MySQL turns parameters into literals
@@ -46,130 +46,66 @@ func newInsertion(stmt *statement, d dialect) (out insertion, around []string) {
 	return out, append(around, row[from:])
 }
 
-// valueTypes returns the types of the columns that the values of a statement go to. The type
-// is zero for a value within an expression.
-func (s *statement) valueTypes(t *table, d dialect) []columnType {
-	types := make([]columnType, s.valueCount())
-	if s.group == "" {
-		return types
-	}
-
-	var columns []string
-	listed := false
-	for _, word := range splitWords(s.head, d) { // INSERT INTO t (a, b) VALUES
-		listed = listed || word.text == "("
-		if listed && word.kind != wordOther && !word.isKeyword("VALUES") {
-			columns = append(columns, word.name())
-		}
-	}
-
-	if !listed {
-		for _, column := range t.columns {
-			columns = append(columns, column.name)
-		}
-	}
-
-	words := splitWords(s.group, d)
-	value, position, depth := 0, 0, 0
-	for i, word := range words {
-		depth += word.nestingChange()
-		switch {
-		case word.text == "," && depth == 1:
-			position++
-		case word.kind == wordParam:
-			alone := depth == 1 && (words[i-1].text == "(" || words[i-1].text == ",") && (words[i+1].text == ")" || words[i+1].text == ",")
-			if alone && position < len(columns) {
-				types[value] = t.typeOf(columns[position])
-			}
-
-			value++
-		}
-	}
-
-	return types
-}
-
 var (
-	errFraction = errors.New("has a fraction, but the column is for whole numbers")
-	errLarge    = errors.New("is larger than the integers of SQLite, which have 64 bits (use a text column)")
-	errNULLite  = errors.New("contains a NUL character, which SQLite can't store as text")
+	errLarge   = errors.New("is larger than the integers of SQLite, which have 64 bits (use a text column)")
+	errNULLite = errors.New("contains a NUL character, which SQLite can't store as text")
 )
 
-// appendLiteral appends a valid JSON value as an SQL literal.
-func (e *values) appendLiteral(dst, raw []byte, typ columnType) ([]byte, error) {
-	if raw == nil {
-		return append(dst, "NULL"...), nil
-	}
-
-	switch raw[0] {
-	case 'n':
-		return append(dst, "NULL"...), nil
-	case '"':
-		s := raw[1 : len(raw)-1]
-		if bytes.IndexByte(s, '\\') >= 0 {
-			e.text = appendUnescaped(e.text[:0], s)
-			s = e.text
-		}
-
-		return e.appendTextLiteral(dst, s, typ)
-	case '{', '[':
-		return e.appendTextLiteral(dst, raw, typ)
-	}
-
-	if typ.isText() || typ.isJSON() || typ.oid == pgtype.ByteaOID {
-		return e.appendTextLiteral(dst, raw, typ) // as it was written: 1.10 stays 1.10
-	}
-
-	if raw[0] == 't' || raw[0] == 'f' {
-		return append(dst, raw...), nil
-	}
-
-	whole := !bytes.ContainsAny(raw, ".eE")
-	switch {
-	case whole && e.literals == dialectSQLite:
-		if _, ok := parseInt(raw, math.MaxInt64); !ok {
-			return dst, errLarge
-		}
-	case !whole && e.literals == dialectMySQL && typ.oid == pgtype.Int8OID:
-		if f, err := strconv.ParseFloat(viewString(raw), 64); err != nil || f != math.Trunc(f) {
-			return dst, errFraction // the server would round it
-		}
-	}
-
-	return append(dst, raw...), nil
-}
-
-// appendTextLiteral appends text or bytes as a literal for a column.
-func (e *values) appendTextLiteral(dst, s []byte, typ columnType) ([]byte, error) {
-	switch typ.oid {
-	case pgtype.ByteaOID:
-		if e.literals == dialectSQLite {
-			return append(hex.AppendEncode(append(dst, "x'"...), s), '\''), nil
-		}
-
-		return appendQuoted(append(dst, "_binary"...), s, e.literals), nil
-	case pgtype.Int8OID, pgtype.BoolOID:
-		switch string(s) {
-		case "true", "false":
-			return append(dst, s...), nil
-		}
-
-		if _, ok := parseInt(s, math.MaxInt64); ok {
-			return append(dst, s...), nil
-		}
-	case pgtype.TimestampOID:
-		if e.literals == dialectMySQL {
-			if at, err := time.Parse(time.RFC3339Nano, viewString(s)); err == nil {
-				return at.UTC().AppendFormat(dst, "'2006-01-02 15:04:05.999999'"), nil
+// appendLiteral appends a value as an SQL literal.
+func (e *values) appendLiteral(dst []byte, v convert.Value, to *columnType) ([]byte, error) {
+	switch v.Type {
+	case message.TypeBool, message.TypeInt:
+		return append(dst, v.Text...), nil
+	case message.TypeDecimal:
+		if e.literals == dialectSQLite && !bytes.ContainsAny(v.Text, ".eE") {
+			if _, ok := parseInt(v.Text, math.MaxInt64); !ok {
+				return dst, errLarge
 			}
 		}
+
+		return append(dst, v.Text...), nil
+	case message.TypeFloat:
+		return appendFloatLiteral(dst, v.Text, to.column, e.literals), nil
+	case message.TypeBits:
+		return append(append(append(dst, "b'"...), v.Text...), '\''), nil
+	case message.TypeBytes:
+		return appendBytesLiteral(dst, v.Text, e.literals), nil
 	}
 
-	if e.literals == dialectSQLite && bytes.IndexByte(s, 0) >= 0 {
+	return appendTextLiteral(dst, v.Text, e.literals)
+}
+
+// appendFloatLiteral appends a number with an exponent, which makes it a double in both databases.
+func appendFloatLiteral(dst, text []byte, to *message.Column, d dialect) []byte {
+	bits := 64
+	if d == dialectMySQL && to.Size == 32 {
+		bits = 32 // as a double, the short text of the largest float is out of range
+	}
+
+	switch number, _ := strconv.ParseFloat(viewString(text), bits); {
+	case math.IsInf(number, 1):
+		return append(dst, "9e999"...) // only SQLite gets here
+	case math.IsInf(number, -1):
+		return append(dst, "-9e999"...)
+	default:
+		return strconv.AppendFloat(dst, number, 'e', -1, 64)
+	}
+}
+
+func appendBytesLiteral(dst, data []byte, d dialect) []byte {
+	if d == dialectSQLite {
+		return append(hex.AppendEncode(append(dst, "x'"...), data), '\'')
+	}
+
+	return appendQuoted(append(dst, "_binary"...), data, d)
+}
+
+func appendTextLiteral(dst, text []byte, d dialect) ([]byte, error) {
+	if d == dialectSQLite && bytes.IndexByte(text, 0) >= 0 {
 		return dst, errNULLite
 	}
 
-	return appendQuoted(dst, s, e.literals), nil
+	return appendQuoted(dst, text, d), nil
 }
 
 // appendQuoted appends a string literal. Text must be valid UTF-8. The sessions of MySQL use

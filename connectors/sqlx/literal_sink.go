@@ -420,7 +420,7 @@ func (s *literalSink) readTable(ctx context.Context, conn *sql.Conn, name tableN
 	rows := sqlrows.Query(ctx, conn, s.db.columnsSQL(), name.schema, name.table)
 	err := rows.Each([]any{&column, &typ, &standard, &properties}, func() {
 		fmt.Fprintf(digest, "%q %q %q %q\n", column, typ, standard.String, properties)
-		if c, ok := s.db.newColumn(column, strings.ToLower(typ), strings.ToLower(properties), standard.Valid && standard.String != "NULL"); ok {
+		if c, ok := s.db.newColumn(column, typ, strings.ToLower(properties), standard.Valid && standard.String != "NULL"); ok {
 			t.columns = append(t.columns, c)
 		}
 	})

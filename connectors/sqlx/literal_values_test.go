@@ -154,9 +154,9 @@ func TestBadRowsOfMySQLAndSQLiteSayWhy(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ system, table, payload, want string }{
 		"text in a number":     {"MariaDB", "id int", `{"id":"abc"}`, "Incorrect integer value"},
-		"a fraction":           {"MariaDB", "id int", `{"id":1.5}`, "has a fraction"},
-		"a number too large":   {"MariaDB", "id int", `{"id":99999999999}`, "Out of range"},
-		"text too long":        {"MariaDB", "id varchar(2)", `{"id":"abc"}`, "Data too long"},
+		"a fraction":           {"MariaDB", "id int", `{"id":1.5}`, "on_inexact: round"},
+		"a number too large":   {"MariaDB", "id int", `{"id":99999999999}`, "99999999999, which doesn't fit int"},
+		"text too long":        {"MariaDB", "id varchar(2)", `{"id":"abc"}`, "doesn't fit varchar(2)"},
 		"a date":               {"MariaDB", "id datetime", `{"id":"tomorrow"}`, "Incorrect datetime value"},
 		"not JSON":             {"MariaDB", "id json", `{"id":"{"}`, "CONSTRAINT"},
 		"no value":             {"MariaDB", "id int NOT NULL", `{"id":null}`, "cannot be null"},

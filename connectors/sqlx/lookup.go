@@ -101,7 +101,7 @@ func (s *sink) prepareLookup(ctx context.Context) (connectors.Prepared, error) {
 	query := "WITH answer AS (" + s.cfg.stmt.sql + "\n) SELECT row_to_json(answer)::text FROM answer LIMIT 1"
 	description, err := conn.PgConn().Prepare(ctx, lookupName, query, nil)
 	if err == nil && len(description.ParamOIDs) > 0 {
-		l.types, err = readTypes(ctx, conn, description.ParamOIDs)
+		l.types, err = readParameterTypes(ctx, conn, description.ParamOIDs)
 	}
 
 	if err != nil {
@@ -122,6 +122,7 @@ func (l *postgresLookup) Open(_ context.Context, claim connectors.Claim) (connec
 	l.claim = claim
 	if l.types != nil {
 		l.encoder = newStatementEncoder(l.sink.cfg.stmt, l.types, false, claim.Identity())
+		l.encoder.configure(l.sink.cfg)
 	}
 
 	return l, nil

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5/pgtype"
-
 	ckpt "github.com/mqbridge/mqb/checkpoint/mysql"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/tx"
@@ -63,6 +61,10 @@ func (db *mysqlDatabase) session(ctx context.Context, conn *sql.Conn) (string, e
 		return "", connectors.Permanent(err, "")
 	}
 
+	if err := dial.KeepWrittenValues(ctx, conn); err != nil {
+		return "", err
+	}
+
 	return dial.Session(ctx, conn)
 }
 
@@ -78,31 +80,12 @@ func (db *mysqlDatabase) columnsSQL() string {
 }
 
 func (db *mysqlDatabase) newColumn(name, typ, properties string, hasDefault bool) (tableColumn, bool) {
-	base := typ
-	if at := strings.IndexAny(typ, "( "); at >= 0 {
-		base = typ[:at]
+	described := dial.DescribeColumn(name, typ)
+	if members, isSet := strings.CutPrefix(typ, "set("); isSet {
+		described.Labels = dial.DescribeColumn(name, "enum("+members).Labels
 	}
 
-	column := tableColumn{name: name, noDefault: !hasDefault && !strings.Contains(properties, "auto_increment")}
-	switch {
-	case typ == "tinyint(1)":
-		column.typ.oid = pgtype.BoolOID
-	case strings.HasSuffix(base, "int"), base == "bit":
-		column.typ.oid = pgtype.Int8OID
-	case strings.HasSuffix(base, "char"), strings.HasSuffix(base, "text"), base == "enum", base == "set":
-		column.typ = columnType{oid: pgtype.TextOID, text: true}
-	case strings.HasSuffix(base, "blob"), strings.HasSuffix(base, "binary"):
-		column.typ.oid = pgtype.ByteaOID
-	case base == "json":
-		column.typ.oid = pgtype.JSONBOID
-	case base == "date", base == "datetime", base == "timestamp":
-		column.typ.oid = pgtype.TimestampOID
-	case base == "float", base == "double":
-		column.typ.oid = pgtype.Float8OID
-	case base == "decimal":
-		column.typ.oid = pgtype.NumericOID
-	}
-
+	column := tableColumn{name: name, typ: columnType{column: &described}, noDefault: !hasDefault && !strings.Contains(properties, "auto_increment")}
 	computed := slices.ContainsFunc([]string{"virtual", "stored", "persistent"}, func(word string) bool { return strings.Contains(properties, word) })
 	return column, !computed
 }

@@ -298,7 +298,7 @@ func (s *sink) planStatement(ctx context.Context, conn *pgx.Conn, name string, s
 	}
 
 	var err error
-	if x.types, err = readTypes(ctx, conn, oids); err != nil {
+	if x.types, err = readValueTypes(ctx, conn, stmt, oids); err != nil {
 		return plan{}, s.wrapError("look at the types of the values", err)
 	}
 

@@ -3,11 +3,9 @@ package sqlx
 import (
 	"context"
 	"database/sql"
-	"slices"
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgtype"
 	lib "modernc.org/sqlite/lib"
 
 	ckpt "github.com/mqbridge/mqb/checkpoint/sqlite"
@@ -52,21 +50,8 @@ func (db *sqliteDatabase) columnsSQL() string {
 }
 
 func (db *sqliteDatabase) newColumn(name, typ, properties string, hasDefault bool) (tableColumn, bool) {
-	column := tableColumn{name: name, noDefault: !hasDefault}
-	contains := func(words ...string) bool {
-		return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(typ, word) })
-	}
-	switch {
-	case contains("bool"):
-		column.typ.oid = pgtype.BoolOID
-	case contains("int"):
-		column.typ.oid = pgtype.Int8OID
-	case contains("char", "clob", "text", "json", "date", "time"):
-		column.typ = columnType{oid: pgtype.TextOID, text: true}
-	case contains("blob"):
-		column.typ.oid = pgtype.ByteaOID
-	}
-
+	described := dial.DescribeColumn(name, typ)
+	column := tableColumn{name: name, typ: columnType{column: &described}, noDefault: !hasDefault}
 	return column, strings.HasPrefix(properties, "0 ")
 }
 

@@ -8,7 +8,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgtype"
+
+	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 )
 
 // tableName is the name of a table in the spelling of the database.
@@ -62,7 +63,7 @@ func (n tableName) quotedName() string { return dialectPostgres.quoteTable(n) }
 // quoted quotes one name; a list of them is joined by commas.
 func quoteNames(names ...string) string { return dialectPostgres.quoteNames(names...) }
 
-// tableColumn is a writable column.
+// tableColumn is a column of a table.
 type tableColumn struct {
 	name string
 	typ  columnType
@@ -71,28 +72,8 @@ type tableColumn struct {
 	noDefault bool
 	// isIdentity means GENERATED ALWAYS AS IDENTITY: an INSERT may override the value, but no UPDATE can set it.
 	isIdentity bool
+	isComputed bool
 }
-
-// columnType has what the encoders need to know about a type. For a domain, it describes the
-// base type, whose input format is the same. The types of other databases have the oid of the
-// most similar type of PostgreSQL.
-type columnType struct {
-	oid uint32
-	// elem is the element type of an array, or 0.
-	elem uint32
-	text bool // text, varchar and similar types
-	enum bool
-}
-
-// takesObject reports whether the column can hold a JSON object.
-func (t columnType) takesObject() bool {
-	return t.isJSON() || t.text
-}
-
-// isText reports whether the column holds text as it is.
-func (t columnType) isText() bool { return t.text || t.oid == pgtype.TextOID }
-
-func (t columnType) isJSON() bool { return t.oid == pgtype.JSONOID || t.oid == pgtype.JSONBOID }
 
 // table describes a table in the database.
 type table struct {
@@ -105,17 +86,6 @@ type table struct {
 
 func (t *table) hasColumn(column string) bool {
 	return slices.ContainsFunc(t.columns, func(c tableColumn) bool { return c.name == column })
-}
-
-// typeOf returns the type of a column, whose name may differ in case.
-func (t *table) typeOf(column string) (typ columnType) {
-	for _, c := range t.columns {
-		if strings.EqualFold(c.name, column) {
-			typ = c.typ
-		}
-	}
-
-	return typ
 }
 
 // errNoTable means that the table doesn't exist.
@@ -142,39 +112,36 @@ func readTable(ctx context.Context, conn *pgx.Conn, name tableName) (*table, err
 		return nil, err
 	}
 
-	rows, err := conn.Query(ctx, `SELECT a.attname, t.oid, t.elem, t.is_text, t.is_enum, NOT a.atthasdef AND a.attidentity = '', a.attidentity = 'a'
-		FROM pg_attribute a CROSS JOIN `+typeQuery("a.atttypid")+` t
-		WHERE a.attrelid = to_regclass($1) AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated = ''
-		ORDER BY a.attnum`, t.name)
-	if err != nil {
-		return nil, err
-	}
-
-	t.columns, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (column tableColumn, err error) {
-		err = row.Scan(&column.name, &column.typ.oid, &column.typ.elem, &column.typ.text, &column.typ.enum, &column.noDefault, &column.isIdentity)
-		return column, err
-	})
+	t.columns, err = readColumns(ctx, conn, t.name)
+	t.columns = slices.DeleteFunc(t.columns, func(column tableColumn) bool { return column.isComputed })
 	return &t, err
 }
 
-// typeQuery returns SQL for the fields of columnType.
-func typeQuery(oid string) string {
-	return `LATERAL (WITH RECURSIVE b AS (SELECT p.* FROM pg_type p WHERE p.oid = ` + oid + `
-		UNION ALL SELECT p.* FROM b JOIN pg_type p ON p.oid = b.typbasetype)
-		SELECT oid, CASE typcategory WHEN 'A' THEN typelem ELSE 0::oid END AS elem, typcategory = 'S' AS is_text, typtype = 'e' AS is_enum FROM b WHERE typtype <> 'd')`
-}
-
-// readTypes returns the descriptions of types.
-func readTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) ([]columnType, error) {
-	rows, err := conn.Query(ctx, "SELECT t.oid, t.elem, t.is_text, t.is_enum FROM unnest($1::oid[]) WITH ORDINALITY u(oid, n) CROSS JOIN "+typeQuery("u.oid")+" t ORDER BY n", oids)
+// readColumns reads all columns of a table, whose name is SQL.
+func readColumns(ctx context.Context, conn *pgx.Conn, table string) ([]tableColumn, error) {
+	rows, err := conn.Query(ctx, `SELECT attname, atttypid, atttypmod, NOT atthasdef AND attidentity = '', attidentity = 'a', attgenerated <> ''
+		FROM pg_attribute WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped ORDER BY attnum`, table)
 	if err != nil {
 		return nil, err
 	}
 
-	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (typ columnType, err error) {
-		err = row.Scan(&typ.oid, &typ.elem, &typ.text, &typ.enum)
-		return typ, err
+	var declared []dial.ColumnType
+	columns, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (column tableColumn, err error) {
+		var typ dial.ColumnType
+		err = row.Scan(&typ.Name, &typ.OID, &typ.Modifier, &column.noDefault, &column.isIdentity, &column.isComputed)
+		column.name, declared = typ.Name, append(declared, typ)
+		return column, err
 	})
+	if err != nil {
+		return nil, err
+	}
+
+	types, err := describeTypes(ctx, conn, declared)
+	for i, typ := range types {
+		columns[i].typ = typ
+	}
+
+	return columns, err
 }
 
 // copyObstacle says why COPY can't write to a table, or returns "".

@@ -5,23 +5,32 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
+	"fmt"
+	"net/url"
+	"regexp"
+	"strings"
 	"unicode/utf8"
 
-	"github.com/jackc/pgx/v5/pgtype"
-
+	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
-// values writes single values, as fields of COPY's text format or as parameters of a Bind
-// message. All are text, which the server converts, except bytea.
+// values writes single values: as fields of COPY, as parameters of a Bind message, or as literals.
+// Parameters are text, which the server converts, except bytea.
 type values struct {
 	copy bool
 	// literals is set if values are SQL literals of this dialect.
 	literals dialect
 
-	text   []byte // scratch: the inside a string
-	array  []byte // scratch: an array's literal
-	object []byte // scratch of the encoders
+	converter convert.Converter
+	// rounding is for values within expressions, where a cast such as ::date asks for it.
+	rounding convert.Converter
+
+	text     []byte // scratch: a single value
+	elements []byte // scratch: a JSON array
+	array    []byte // scratch: an array's literal
+	object   []byte // scratch of the encoders
 }
 
 // fieldValue is a value of a payload on its way to a column.
@@ -34,23 +43,132 @@ type fieldValue struct {
 	isJSONNull bool
 }
 
+func (v fieldValue) isNull() bool { return len(v.raw) == 0 || v.raw[0] == 'n' && !v.isJSONNull }
+
+// dateOrder matches a DateStyle that says whether the day or the month comes first.
+var dateOrder = regexp.MustCompile(`(?i)datestyle=[^&]*\b(dmy|mdy|ymd|us|german|(non)?euro)`)
+
+var systems = [...]message.System{dialectPostgres: message.SystemPostgres, dialectMySQL: message.SystemMySQL, dialectSQLite: message.SystemSQLite}
+
 // configure applies the settings of an output.
-func (e *values) configure(*Config) {}
+func (e *values) configure(cfg *Config) {
+	_, parameters, _ := strings.Cut(cfg.URL, "?")
+	parameters, _ = url.QueryUnescape(parameters)
+
+	e.converter = convert.Converter{Settings: cfg.Settings, Target: systems[cfg.dialect()], HasDateOrder: dateOrder.MatchString(parameters)}
+	e.rounding = e.converter
+	e.rounding.OnInexact = "round"
+}
 
 // appendField appends a value for a column: as a field of COPY's text format, as a parameter
 // or as a literal.
 func (e *values) appendField(dst []byte, v fieldValue, to *columnType) ([]byte, error) {
-	if len(v.raw) == 0 {
+	if v.isNull() {
 		return e.appendNull(dst), nil
 	}
 
-	return e.appendJSON(dst, v.raw, *to)
+	if text, ok := e.plainText(v, to); ok {
+		switch {
+		case e.literals != dialectUnknown:
+			return appendQuoted(dst, text, e.literals), nil
+		case e.copy && v.raw[0] != '{' && v.raw[0] != '[':
+			return append(dst, text...), nil // valid JSON: no control characters either
+		}
+
+		return e.appendChecked(dst, text, false), nil
+	}
+
+	value, err := e.convert(v, to)
+	if err != nil {
+		return dst, err
+	}
+
+	return e.appendValue(dst, value, to)
 }
 
-// appendBinaryField appends a value in COPY's binary format. ok is false if the row has to be
-// sent as text.
-func (e *values) appendBinaryField(dst []byte, v fieldValue, to *columnType, c codec) (out []byte, ok bool, err error) {
-	return e.appendEncoded(dst, v.raw, c)
+// plainText returns the text of a value that needs no conversion. That is the common case, and much faster.
+func (e *values) plainText(v fieldValue, to *columnType) (text []byte, ok bool) {
+	if to.column == nil || v.from != nil && !to.readsPlainly(v.from) || e.literals != dialectUnknown && !to.isShortText(v.raw) {
+		return nil, false
+	}
+
+	if text = v.raw; text[0] == '"' {
+		if text = text[1 : len(text)-1]; bytes.IndexByte(text, '\\') >= 0 {
+			return nil, false
+		}
+	}
+
+	return text, to.keeps(text)
+}
+
+// convert returns the value that a column gets.
+func (e *values) convert(v fieldValue, to *columnType) (convert.Value, error) {
+	// A statement may decode the payload's spelling itself, as with decode(…, 'base64').
+	if to.column == nil || to.inExpression && to.isText() {
+		return e.converter.Read(v.raw, nil)
+	}
+
+	if v.isJSONNull {
+		return e.fit(convert.JSONNull(v.from), to)
+	}
+
+	value, err := e.converter.Read(v.raw, v.from)
+	if err != nil {
+		return value, err
+	}
+
+	return e.fit(value, to)
+}
+
+func (e *values) fit(v convert.Value, to *columnType) (convert.Value, error) {
+	if to.inExpression && !to.is(message.TypeInt) { // PostgreSQL never rounds a text to an integer
+		return e.rounding.Fit(v, to.column)
+	}
+
+	return e.converter.Fit(v, to.column)
+}
+
+// appendValue appends a value that was converted for a column.
+func (e *values) appendValue(dst []byte, v convert.Value, to *columnType) (_ []byte, err error) {
+	text := v.Text
+	switch {
+	case v.IsNull():
+		return e.appendNull(dst), nil
+	case e.literals != dialectUnknown:
+		return e.appendLiteral(dst, v, to)
+	case to.isBytes():
+		return e.appendChecked(dst, text, true), nil
+	case v.Type == message.TypeArray:
+		e.elements = append(e.elements[:0], text...) // converting an element may overwrite the text
+		element := columnType{column: to.column.Element, inExpression: to.inExpression}
+		if e.array, err = e.appendArray(e.array[:0], e.elements, v.Element(), &element, 1); err != nil {
+			return dst, err
+		}
+
+		text = e.array
+	case v.Type == message.TypeInstant:
+		text = e.withZone(text)
+	}
+
+	if bytes.IndexByte(text, 0) >= 0 {
+		return dst, errNUL
+	}
+
+	return e.appendChecked(dst, text, false), nil
+}
+
+// withZone returns the text of an instant with its offset, so that the time zone of the session has no effect.
+func (e *values) withZone(instant []byte) []byte {
+	if bytes.HasSuffix(instant, []byte("infinity")) {
+		return instant
+	}
+
+	clock, isBC := bytes.CutSuffix(instant, []byte(" BC"))
+	if e.text = append(append(e.text[:0], clock...), "+00"...); isBC {
+		e.text = append(e.text, " BC"...)
+	}
+
+	return e.text
 }
 
 func (e *values) appendNull(dst []byte) []byte {
@@ -65,63 +183,25 @@ func (e *values) appendNull(dst []byte) []byte {
 	return append(dst, 0xff, 0xff, 0xff, 0xff)
 }
 
-// appendJSON appends a valid JSON value: the content of a string, NULL for null, an SQL array
-// for a column of arrays, and the JSON text for anything else.
-func (e *values) appendJSON(dst, raw []byte, typ columnType) ([]byte, error) {
-	if e.literals != dialectUnknown {
-		return e.appendLiteral(dst, raw, typ)
-	}
-
+// appendBytes appends text or bytes that are not a field, such as metadata or the whole payload.
+func (e *values) appendBytes(dst, data []byte, to *columnType) (_ []byte, err error) {
 	switch {
-	case raw == nil || raw[0] == 'n':
-		return e.appendNull(dst), nil
-	case raw[0] == '"':
-		s := raw[1 : len(raw)-1]
-		bytea := typ.oid == pgtype.ByteaOID
-		if bytes.IndexByte(s, '\\') < 0 {
-			if e.copy && !bytea {
-				return append(dst, s...), nil // valid JSON: no control characters either
-			}
-
-			return e.appendChecked(dst, s, bytea), nil
-		}
-
-		e.text = appendUnescaped(e.text[:0], s)
-		if !bytea && bytes.IndexByte(e.text, 0) >= 0 {
-			return dst, errNUL
-		}
-
-		return e.appendChecked(dst, e.text, bytea), nil
-	case raw[0] == '[' && typ.elem != 0:
-		var err error
-		if e.array, err = e.appendArray(e.array[:0], raw, typ, 1); err != nil {
-			return dst, err
-		}
-
-		return e.appendChecked(dst, e.array, false), nil
+	case to.isBytes() && e.literals != dialectUnknown:
+		return appendBytesLiteral(dst, data, e.literals), nil
+	case to.isBytes():
+		return e.appendChecked(dst, data, true), nil
+	case !utf8.Valid(data):
+		return dst, errNotUTF8
 	}
 
-	return e.appendChecked(dst, raw, typ.oid == pgtype.ByteaOID), nil
-}
-
-// appendBytes appends text or bytes after checking them.
-func (e *values) appendBytes(dst, v []byte, typ columnType) ([]byte, error) {
-	if e.literals != dialectUnknown {
-		if typ.oid != pgtype.ByteaOID && !utf8.Valid(v) {
-			return dst, errNotUTF8
-		}
-
-		return e.appendTextLiteral(dst, v, typ)
-	}
-
-	bytea := typ.oid == pgtype.ByteaOID
-	if !bytea {
-		if err := checkText(v); err != nil {
+	value := convert.Untyped(data)
+	if to.column != nil {
+		if value, err = e.fit(value, to); err != nil {
 			return dst, err
 		}
 	}
 
-	return e.appendChecked(dst, v, bytea), nil
+	return e.appendValue(dst, value, to)
 }
 
 func (e *values) appendChecked(dst, v []byte, bytea bool) []byte {
@@ -141,49 +221,56 @@ const maxDimensions = 6
 
 var errDimensions = errors.New("is an array with more than 6 levels, which PostgreSQL doesn't support")
 
-// appendArray appends a valid JSON array in SQL syntax: {1,"a",NULL}. Elements of a json or
-// jsonb array remain JSON.
-func (e *values) appendArray(dst, raw []byte, typ columnType, depth int) ([]byte, error) {
+// jsonElement describes the elements of a JSON array for a column of type json[] or jsonb[].
+var jsonElement = &message.Column{Type: message.TypeJSON}
+
+// appendArray appends a valid JSON array in SQL syntax: {"1","a",NULL}. from and to describe its
+// elements. Those for a json or jsonb array remain JSON.
+func (e *values) appendArray(dst, raw []byte, from *message.Column, to *columnType, depth int) (_ []byte, err error) {
 	if depth > maxDimensions {
 		return dst, errDimensions
 	}
 
-	json := columnType{oid: typ.elem}.isJSON()
+	if from == nil && to.isJSON() {
+		from = jsonElement
+	}
+
+	isNested := !to.isJSON() && (from == nil || from.Type != message.TypeJSON)
 	dst = append(dst, '{')
-	i := skipSpace(raw, 1)
-	for n := 0; raw[i] != ']'; n++ {
-		if n > 0 {
+	start := len(dst)
+	for elements, _ := jsontext.NewElements(raw); elements.Next(); {
+		if len(dst) > start {
 			dst = append(dst, ',')
-			i = skipSpace(raw, i+1)
 		}
 
-		end := valueEnd(raw, i)
-		v := raw[i:end]
-		switch {
-		case v[0] == 'n':
-			dst = append(dst, "NULL"...)
-		case v[0] == '[' && !json:
-			var err error
-			if dst, err = e.appendArray(dst, v, typ, depth+1); err != nil {
-				return dst, err
-			}
-		case v[0] == '"' && !json:
-			e.text = appendUnescaped(e.text[:0], v[1:len(v)-1])
-			if bytes.IndexByte(e.text, 0) >= 0 {
-				return dst, errNUL
-			}
-
-			dst = appendElement(dst, e.text)
-		case v[0] == '"' || v[0] == '{' || v[0] == '[':
-			dst = appendElement(dst, v)
-		default:
-			dst = append(dst, v...)
+		if elements.Value[0] == '[' && isNested {
+			dst, err = e.appendArray(dst, elements.Value, from, to, depth+1)
+		} else {
+			dst, err = e.appendArrayElement(dst, fieldValue{raw: elements.Value, from: from}, to)
 		}
 
-		i = skipSpace(raw, end)
+		if err != nil {
+			return dst, err
+		}
 	}
 
 	return append(dst, '}'), nil
+}
+
+func (e *values) appendArrayElement(dst []byte, v fieldValue, to *columnType) ([]byte, error) {
+	value, err := e.convert(v, to)
+	switch {
+	case err != nil:
+		return dst, fmt.Errorf("has an element that %w", err)
+	case value.IsNull():
+		return append(dst, "NULL"...), nil
+	case value.Type == message.TypeBytes:
+		return append(hex.AppendEncode(append(dst, `"\\x`...), value.Text), '"'), nil
+	case value.Type == message.TypeInstant:
+		return appendElement(dst, e.withZone(value.Text)), nil
+	}
+
+	return appendElement(dst, value.Text), nil
 }
 
 func appendElement(dst, v []byte) []byte {

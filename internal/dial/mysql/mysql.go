@@ -57,6 +57,9 @@ type Config struct {
 	opt Options
 }
 
+// strictMode refuses data that does not fit, instead of truncating it.
+const strictMode = "STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION,ERROR_FOR_DIVISION_BY_ZERO"
+
 // Parse reads mysql:// and mariadb:// URLs, for example
 // "mysql://user:password@host:3306/db". The URL may have the parameters ssl-mode
 // (disabled, preferred, required, verify_ca or verify_identity; default preferred) and
@@ -107,8 +110,7 @@ func Parse(rawURL string, opt Options) (*Config, error) {
 
 	cfg.ConnectionAttributes = "program_name:mqb"
 	cfg.Params = map[string]string{
-		// Refuse data that does not fit, instead of truncating it.
-		"sql_mode":   "'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION,ERROR_FOR_DIVISION_BY_ZERO,NO_ZERO_DATE,NO_ZERO_IN_DATE'",
+		"sql_mode":   "'" + strictMode + ",NO_ZERO_DATE,NO_ZERO_IN_DATE'",
 		"autocommit": "1",
 		"time_zone":  "'+00:00'",
 	}

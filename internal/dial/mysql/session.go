@@ -45,6 +45,29 @@ func Session(ctx context.Context, conn *sql.Conn) (string, error) {
 	return fmt.Sprintf("%d:%s", id, token), nil
 }
 
+// KeepWrittenValues sets the sql_mode of a session that writes users' rows. A 0 for an AUTO_INCREMENT
+// column stays 0. Dates such as 0000-00-00 are stored if the server's own mode allows them.
+func KeepWrittenValues(ctx context.Context, conn *sql.Conn) error {
+	var global string
+	if err := conn.QueryRowContext(ctx, `SELECT @@GLOBAL.sql_mode`).Scan(&global); err != nil {
+		return fmt.Errorf("mysql: read sql_mode: %w", err)
+	}
+
+	mode := strictMode + ",NO_AUTO_VALUE_ON_ZERO"
+	isStrict := strings.Contains(global, "STRICT_") // otherwise the NO_ZERO modes only warn
+	for name := range strings.SplitSeq(global, ",") {
+		if name == "ALLOW_INVALID_DATES" || isStrict && strings.HasPrefix(name, "NO_ZERO_") {
+			mode += "," + name
+		}
+	}
+
+	if _, err := conn.ExecContext(ctx, `SET SESSION sql_mode = ?`, mode); err != nil {
+		return fmt.Errorf("mysql: set sql_mode: %w", err)
+	}
+
+	return nil
+}
+
 // EndSession kills the session and waits until it is gone, with its transaction and
 // locks. It returns nil if the session no longer exists. It does not touch a later
 // session with the same connection id. To end sessions of other users, the user needs

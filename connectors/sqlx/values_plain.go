@@ -1,0 +1,88 @@
+package sqlx
+
+import (
+	"bytes"
+
+	"github.com/mqbridge/mqb/message"
+)
+
+// Most values need no conversion, such as 42 for a bigint. The checks in this file recognize them at a
+// fraction of the cost of package convert. They may miss a value, but they never pass one that convert
+// would change or refuse, unless the server refuses it too.
+
+// readsPlainly reports whether the column takes values of a source column like those of plain JSON.
+func (t *columnType) readsPlainly(from *message.Column) bool {
+	if from.Spelling == message.SpellingExtendedJSON || from.Notation != nil && from.Notation.DecimalComma && !t.isText() {
+		return false
+	}
+
+	switch from.Type {
+	case message.TypeUnknown, message.TypeText:
+		return true
+	case message.TypeBytes, message.TypeBits, message.TypeJSON, message.TypeArray:
+		return false
+	}
+
+	return t.is(from.Type)
+}
+
+// keeps reports whether a column of PostgreSQL holds a text exactly, if it accepts it.
+func (t *columnType) keeps(text []byte) bool {
+	switch column := t.column; column.Type {
+	case message.TypeText:
+		return column.Size == 0 || len(text) <= column.Size
+	case message.TypeJSON, message.TypeEnum, message.TypeUUID:
+		return len(text) > 0 && text[0] > ' ' // an empty cell is NULL
+	case message.TypeBool:
+		return string(text) == "true" || string(text) == "false"
+	case message.TypeInt:
+		_, ok := parseInt(text, 1<<(column.Size-1)-1)
+		return ok && !column.Unsigned
+	case message.TypeFloat:
+		whole, fraction, ok := countDigits(text)
+		return ok && (whole+fraction <= 6 || column.Size == 64 && whole+fraction <= 15)
+	case message.TypeDecimal:
+		whole, fraction, ok := countDigits(text)
+		return ok && (column.Size == 0 || fraction <= column.Scale && whole <= column.Size-column.Scale)
+	case message.TypeDate:
+		if len(text) != len("2006-01-02") {
+			return false
+		}
+
+		_, ok := parseDate(text)
+		return ok
+	case message.TypeTimestamp, message.TypeInstant:
+		_, hasZone, ok := parseTimestamp(text)
+		return ok && hasZone == (column.Type == message.TypeInstant) && (column.Scale == microDigits || bytes.IndexByte(text, '.') < 0)
+	}
+
+	return false
+}
+
+// isShortText reports whether a JSON value fits each text type of MySQL and SQLite that has no size.
+func (t *columnType) isShortText(raw []byte) bool {
+	const tinyText = 255
+	return t.column.Type == message.TypeText && t.column.Labels == nil && len(raw) <= tinyText
+}
+
+// countDigits counts the digits before and after the point of a number such as -12.50.
+func countDigits(text []byte) (whole, fraction int, ok bool) {
+	if len(text) > 0 && text[0] == '-' {
+		text = text[1:]
+	}
+
+	whole = len(text)
+	for i, c := range text {
+		if c-'0' <= 9 {
+			continue
+		}
+
+		if c != '.' || whole < len(text) {
+			return 0, 0, false
+		}
+
+		whole, fraction = i, len(text)-i-1
+	}
+
+	return whole, fraction, whole > 0
+}
