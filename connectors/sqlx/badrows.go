@@ -27,7 +27,7 @@ func (w *writer) findRefusedRows(ctx context.Context, txn *tx.Txn, swap *connect
 		}
 	}
 
-	if dial.Classify(err) != dial.ClassData {
+	if !isRefusal(err) {
 		return w.checkTakeover(ctx, swap, op, err)
 	}
 
@@ -68,6 +68,7 @@ func (w *writer) nameField(err error) error {
 // COMMIT, from a deferred constraint.
 func (w *writer) findBadRows(ctx context.Context, txn *tx.Txn, deferred bool) (bad []connectors.RowError, err error) {
 	w.singleRowTxns = max(w.singleRowTxns, 1) // find a bad row, not a repeated key
+	w.displaced.rollBack()
 	begin := "BEGIN"
 	if w.isOpen {
 		begin = setLoadSavepoint
@@ -88,16 +89,18 @@ func (w *writer) findBadRows(ctx context.Context, txn *tx.Txn, deferred bool) (b
 	}()
 	// try writes rows [i, j) after the good ones. refusal is the server's error.
 	try := func(i, j int) (refusal, err error) {
+		displaced := w.displaced.clone()
 		err = w.sendRows(ctx, txn, i, j, savepoint)
 		if err == nil {
 			_, err = w.pg.Exec(ctx, "RELEASE mqb").ReadAll()
 			return nil, err
 		}
 
-		if dial.Classify(err) != dial.ClassData {
+		if !isRefusal(err) {
 			return nil, err
 		}
 
+		w.displaced.displacedState = displaced
 		refusal = w.nameField(withDetail(err))
 		_, err = w.pg.Exec(ctx, "ROLLBACK TO mqb; RELEASE mqb").ReadAll()
 		return refusal, err

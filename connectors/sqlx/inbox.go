@@ -15,10 +15,13 @@ var _ tx.Inbox = (*writer)(nil)
 // begin returns the statement that starts a transaction, to be sent with the first rows. If
 // the route uses the inbox, it starts the transaction itself and stores the ids.
 func (w *writer) begin(ctx context.Context, txn *tx.Txn) (string, error) {
-	switch {
-	case w.isOpen:
+	w.displaced.rollBack()
+	if w.isOpen {
 		return setLoadSavepoint, nil
-	case !txn.UsesInbox():
+	}
+
+	w.stagedRows = 0
+	if !txn.UsesInbox() {
 		return "BEGIN", nil
 	}
 

@@ -361,10 +361,8 @@ func (s *literalSink) planColumns(t *table, keys []uniqueKey) (*literalPlan, err
 	}
 
 	for _, other := range keys {
-		// ON DUPLICATE KEY can't name a key.
-		if s.dialect == dialectMySQL && !other.generated && !sameColumns(other.columns, key) {
-			return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: table %s has another unique index, %s (%s), and MySQL would update the rows that it finds, too", s.spec.Name, t.name, other.name, strings.Join(other.columns, ", ")),
-				"drop that index, or write an insert_query")
+		if s.dialect == dialectMySQL && !sameColumns(other.columns, key) {
+			target.noteOtherKey(other)
 		}
 	}
 

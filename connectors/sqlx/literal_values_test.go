@@ -216,7 +216,6 @@ func TestTablesThatCannotKeepThePromiseAreRefusedAtTheStart(t *testing.T) {
 		"ALTER TABLE `t` ENGINE = InnoDB":            {"MariaDB", "id int) ENGINE = MyISAM -- (", sqlx.Config{Table: "t", Columns: "auto"}},
 		"ON DUPLICATE KEY would never find a row":    {"MariaDB", "id int, n int AUTO_INCREMENT PRIMARY KEY", sqlx.Config{InsertQuery: insert + " ON DUPLICATE KEY UPDATE id = 1"}},
 		"CREATE UNIQUE INDEX `t_key` ON `t` (`id`)":  {"MariaDB", "id int", sqlx.Config{Table: "t", Columns: "auto", Key: []string{"id"}}},
-		"has another unique index, mail (mail)":      {"MariaDB", "id int PRIMARY KEY, mail int, UNIQUE mail (mail)", sqlx.Config{Table: "t", Columns: "auto", Key: []string{"id"}}},
 		"Unknown column 'id'":                        {"MariaDB", "a int", sqlx.Config{InsertQuery: insert}},
 		"has no column payload (set columns: auto":   {"MariaDB", "a int", sqlx.Config{Table: "t"}},
 		`"nowhere": no such table (create the table`: {"SQLite", "a int", sqlx.Config{Table: "nowhere", Columns: "auto"}},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/dial/mysql"
 	"github.com/mqbridge/mqb/internal/dial/sqlrows"
@@ -31,11 +32,14 @@ type literalWriter struct {
 	// plan is nil until a missing table was created.
 	plan         atomic.Pointer[literalPlan]
 	loggedFields fieldNames
+	edits        *changes.Reader // nil without a key, and for dead letters
 
 	connLock   sync.Mutex // held during a commit, which uses the connection
 	isOpen     bool       // the transaction of a load has begun; guarded by connLock
 	statement  []byte     // scratch; guarded by connLock
 	insertions map[tx.Kind]insertion
+	applier    *applier      // nil until the first change; guarded by connLock
+	displaced  displacedRows // guarded by connLock
 
 	life   wait.Lifetime
 	closed atomic.Bool
@@ -50,6 +54,10 @@ func newLiteralWriter(p *literalPrepared, to *literalSink, plan *literalPlan, cl
 	w := &literalWriter{sink: to, pool: p.pool, conn: p.conn, claim: claim, maxStatement: p.maxStatement, insertions: map[tx.Kind]insertion{}}
 	w.life = wait.NewLifetime()
 	w.plan.Store(plan)
+	if !to.isDeadLetters {
+		w.edits = to.cfg.newEditReader(claim.Log)
+	}
+
 	return w
 }
 
@@ -75,6 +83,10 @@ func (w *literalWriter) newObjectEncoder(target *target) *objectEncoder {
 	})
 	enc.copy, enc.literals = false, w.sink.dialect
 	enc.configure(w.sink.cfg)
+	if w.edits != nil {
+		enc.edits = w.edits.Clone()
+	}
+
 	return enc
 }
 
@@ -119,13 +131,19 @@ func (w *literalWriter) Commit(ctx context.Context, txn *tx.Txn, swap *connector
 		return err
 	}
 
+	tries, commit := deadlockTries, func() error { return w.commit(ctx, txn, letters, swap) }
 	if w.sink.cfg.loads() {
-		return w.addToLoad(ctx, txn, swap)
+		tries, commit = 1, func() error { return w.addToLoad(ctx, txn, swap) }
 	}
 
 	for try := 1; ; try++ {
-		err := w.commit(ctx, txn, letters, swap)
-		if try == deadlockTries || !isDeadlock(err) {
+		w.displaced.rollBack()
+		err := commit()
+		if err == nil {
+			w.displaced.commit()
+		}
+
+		if try == tries || !isDeadlock(err) {
 			return err
 		}
 	}
@@ -290,6 +308,15 @@ func (w *literalWriter) checkSizes(txn *tx.Txn) error {
 
 // writeRows writes rows [i, j) of a transaction.
 func (w *literalWriter) writeRows(ctx context.Context, txn *tx.Txn, i, j int) error {
+	if hasChanges(txn, i, j) {
+		return w.applyRows(ctx, txn, i, j)
+	}
+
+	return w.eachInsertion(txn, i, j, func(statement []byte) error { return w.exec(ctx, viewString(statement)) })
+}
+
+// eachInsertion calls run with the statements for rows [i, j), which are not changes.
+func (w *literalWriter) eachInsertion(txn *tx.Txn, i, j int, run func(statement []byte) error) error {
 	for i < j {
 		insertion := w.insertionOf(txn.Kind(i))
 		end := i + 1
@@ -300,7 +327,7 @@ func (w *literalWriter) writeRows(ctx context.Context, txn *tx.Txn, i, j int) er
 		rows := txn.Encoded(i, end)
 		w.statement = append(append(w.statement[:0], insertion.head...), rows[:len(rows)-1]...)
 		w.statement = append(w.statement, insertion.tail...)
-		if err := w.exec(ctx, viewString(w.statement)); err != nil {
+		if err := run(w.statement); err != nil {
 			return err
 		}
 
@@ -328,7 +355,7 @@ func (w *literalWriter) insertionOf(kind tx.Kind) insertion {
 
 	target, d := plan.target, w.sink.dialect
 	columns := target.columnsOf(kind)
-	out.head = "INSERT INTO " + target.table.name + " (" + d.quoteNames(target.columnNames(columns)...) + ") VALUES "
+	out.head = target.insertInto(columns, d) + "VALUES "
 	if target.key != nil {
 		out.tail = target.onConflict(columns, d)
 	}
@@ -344,7 +371,7 @@ func (w *literalWriter) findRefusedRows(ctx context.Context, txn *tx.Txn, swap *
 		return rollback
 	}
 
-	if !w.sink.db.isRefusal(err) {
+	if !w.isRefusal(err) {
 		if altered := w.checkShapes(ctx, txn); errors.Is(altered, errAltered) {
 			err = altered
 		}
@@ -375,17 +402,20 @@ func (w *literalWriter) findBadRows(ctx context.Context, txn *tx.Txn) (bad []con
 	}
 
 	defer func() { err = errors.Join(err, w.Rollback(ctx)) }()
+	w.displaced.rollBack()
 	return tx.FindRefused(txn.Rows(), func(i, j int) (refusal, err error) {
 		if err := w.exec(ctx, savepoint); err != nil {
 			return nil, err
 		}
 
+		displaced := w.displaced.clone()
 		refusal = w.writeRows(ctx, txn, i, j)
 		if refusal != nil {
-			if !w.sink.db.isRefusal(refusal) {
+			if !w.isRefusal(refusal) {
 				return nil, refusal
 			}
 
+			w.displaced.displacedState = displaced
 			if err := w.exec(ctx, "ROLLBACK TO SAVEPOINT mqb"); err != nil {
 				return nil, err
 			}

@@ -39,6 +39,7 @@ func newMySQL(cfg *Config, spec *route.Spec) (database, error) {
 
 	db.dial, err = dial.Parse(cfg.URL, dial.Options{
 		TLS: db.tls, Access: spec.Access, ConnectTimeout: cfg.AcquireTimeout, LockTimeout: lockTimeout, ReplyTimeout: timeout, MaxConns: 1,
+		MultiStatements: cfg.Key != nil,
 	})
 	return db, err
 }
@@ -177,7 +178,7 @@ func (db *mysqlDatabase) hint(err error) string {
 	case 1054:
 		return "add the column, or correct its name"
 	case 1142, 1143:
-		return "grant INSERT on the table (with a key also SELECT and UPDATE), and SELECT, INSERT and UPDATE on " + ckpt.DefaultTable +
+		return "grant INSERT on the table (with a key also SELECT, UPDATE and DELETE), and SELECT, INSERT and UPDATE on " + ckpt.DefaultTable +
 			"; a route from a queue also needs SELECT and INSERT on " + tx.InboxTable
 	case 1044, 1045:
 		return "check the user and the password in url"

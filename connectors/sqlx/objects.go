@@ -22,6 +22,9 @@ type objectEncoder struct {
 	// countDropped returns the counter of a field that has no column.
 	countDropped func(name string) *atomic.Int64
 
+	// edits says how to apply messages. It is nil without a key, and for dead letters.
+	edits *changes.Reader
+
 	// row describes the present message, and sources has the columns of its table.
 	row          message.Row
 	sources      *sourceColumns
@@ -36,6 +39,7 @@ type objectEncoder struct {
 	unmatched    []byte                 // first field without a column (on_mismatch: fail)
 	dropped      []*atomic.Int64        // counters of the fields without a column
 	hasColumn    bool                   // a field has a column
+	written      []byte                 // scratch for change.columns
 	textRowsLeft int                    // rows to write as text without trying the binary format
 }
 
@@ -70,6 +74,10 @@ func newObjectEncoder(x *target, drop func(string) *atomic.Int64) *objectEncoder
 
 func (e *objectEncoder) AppendRow(dst []byte, batch *message.Batch, i int) ([]byte, rowKind, error) {
 	e.useRow(batch.Row(i))
+	if e.edits != nil {
+		return e.appendEdit(dst, batch, i)
+	}
+
 	return e.appendObject(dst, batch.Payload(i))
 }
 
@@ -127,6 +135,10 @@ func (e *objectEncoder) checkFields(payload []byte) error {
 		e.found[target.extra] = valueRange{0, len(payload)} // mark it as present
 	}
 
+	if target.deleted >= 0 {
+		e.found[target.deleted] = valueRange{0, len(payload)}
+	}
+
 	for _, c := range target.identities {
 		if e.isNull(payload, c) {
 			e.found[c] = valueRange{} // the server chooses the value
@@ -172,8 +184,11 @@ func (e *objectEncoder) isNull(payload []byte, c int) bool {
 
 // valueOf returns the found value of a column.
 func (e *objectEncoder) valueOf(payload []byte, c int) fieldValue {
-	if c == e.target.extra {
+	switch c {
+	case e.target.extra:
 		return fieldValue{raw: e.extra}
+	case e.target.deleted:
+		return fieldValue{raw: e.target.markValue(false)}
 	}
 
 	value := fieldValue{raw: payload[e.found[c].from:e.found[c].to]}
@@ -196,6 +211,10 @@ func (e *objectEncoder) appendFound(dst, payload []byte) ([]byte, rowKind, error
 
 	if len(target.defaults) == len(target.columns) && kind == 1<<len(target.columns)-1 {
 		return dst, 0, errNoColumns
+	}
+
+	if target.key != nil && (kind|textRow == changeRow || e.needsTwoSteps(payload)) {
+		return e.appendUpsert(dst, payload, kind)
 	}
 
 	if target.codecs != nil && e.textRowsLeft == 0 {

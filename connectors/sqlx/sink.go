@@ -50,6 +50,11 @@ func newSink(config any, site connectors.Site) (connectors.Sink, error) {
 		return newLookupSink(cfg, site)
 	}
 
+	if site.Leg == connectors.LegDeadLetters && cfg.CheckApply("key", nil) != nil {
+		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: a dlq stores each dead letter as a row, and applies no changes", site.Spec.Name),
+			"remove operation, on_delete, deleted_column and on_truncate from the dlq")
+	}
+
 	if cfg.dialect() != dialectPostgres {
 		return newLiteralSink(cfg, site)
 	}
@@ -445,6 +450,10 @@ func (p *prepared) openDeadLetters(ctx context.Context, to *sink, claim connecto
 // newWriter creates a writer for the sink to on this connection.
 func (p *prepared) newWriter(ctx context.Context, to *sink, claim connectors.Claim, name string, rows plan, x *target) (*writer, error) {
 	w := &writer{sink: to, conn: p.conn, pg: p.conn.PgConn(), claim: claim, shapeCheck: p.shapeCheck, name: name, plan: rows, rowsPrepared: map[int]bool{1: true}}
+	if name == rowsName {
+		w.edits = to.cfg.newEditReader(claim.Log)
+	}
+
 	if x != nil {
 		if err := x.prepareStage(ctx, p.conn); err != nil {
 			return nil, to.wrapError("create the temporary table for upserts", err)
@@ -515,7 +524,7 @@ func (s *sink) errorHint(err error) string {
 	case "42704":
 		return "url contains a parameter that is neither a key of this output nor a setting of the server; remove it"
 	case "42501":
-		return "grant INSERT on the table (with a key also SELECT and UPDATE, and TEMPORARY on the database), and SELECT, INSERT and UPDATE on " + ckpt.DefaultTable +
+		return "grant INSERT on the table (with a key also SELECT, UPDATE and DELETE, and TEMPORARY on the database), and SELECT, INSERT and UPDATE on " + ckpt.DefaultTable +
 			"; a route from a queue also needs SELECT and INSERT on " + tx.InboxTable + ", or CREATE on the schema"
 	case dial.CodeProtocol:
 		return "url seems to lead to a connection pooler; use the address of the server itself"

@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/url"
 	"time"
 
@@ -31,8 +32,8 @@ type Config struct {
 	LookupQuery string `yaml:"lookup_query" doc:"A query that answers messages, for the middleware lookup: SELECT name, tier FROM customers WHERE id = ${payload:customer_id}. The answer is its first row, as an object."`
 	BulkCopy    bool   `yaml:"bulk_copy" default:"false" doc:"PostgreSQL with insert_query: write with COPY, which is faster. The query must have the form INSERT INTO t (a, b) VALUES (${payload:a}, ${payload:b}), without functions or ON CONFLICT. Without insert_query, COPY is always used."`
 
-	Columns         string   `yaml:"columns" enum:"auto" doc:"auto: write each top-level field of a JSON payload to the column with the same name. Missing fields get the column's default, or NULL. When key updates a row, columns with a default keep their value if the field is missing."`
-	Key             []string `yaml:"key" scalar:"true" doc:"With columns: auto. One or more columns with a unique index. If a row with the same key exists, it is updated. The last message of a key wins."`
+	Columns         string   `yaml:"columns" enum:"auto" doc:"auto: write each top-level field of a JSON payload to the column with the same name, or with one that differs only in letter case and spaces. Missing fields get the column's default, or NULL. When key updates a row, columns with a default keep their value if the field is missing."`
+	Key             []string `yaml:"key" scalar:"true" doc:"With columns: auto. One or more columns with a unique index. If a row with the same key exists, it is updated. The last message of a key wins. Changes of a database are applied: a delete deletes, and a changed key moves the row."`
 	ExtraColumn     string   `yaml:"extra_column" doc:"With columns: auto. A json, jsonb or text column for all fields without a column, as one object. Without it, on_mismatch applies."`
 	OnMismatch      string   `yaml:"on_mismatch" default:"warn" enum:"warn|fail" doc:"With columns: auto. What to do with a field without a column: warn drops the field, logs its name once and counts it (mqb_dropped_fields_total); fail applies on_error to the record."`
 	AutoCreateTable bool     `yaml:"auto_create_table" default:"false" doc:"Create a missing table. With columns: auto, it gets the fields of the first transaction, with the type bigint, numeric, double precision, boolean, jsonb or text; key becomes the primary key. Without columns, the table is a queue for an input without cursor_column."`
@@ -316,11 +317,22 @@ func (c *Config) prepareAuto() error {
 	switch {
 	case c.InsertQuery != "":
 		return &route.ConfigError{Field: "columns", Msg: "cannot be combined with insert_query", Hint: "keep one of them"}
+	case c.DeletedColumn != "" && c.DeletedColumn == c.ExtraColumn:
+		return &route.ConfigError{Field: "deleted_column", Msg: "is the extra_column", Hint: "use a column of its own"}
 	case c.BulkCopy && c.Key != nil:
 		return &route.ConfigError{Field: "bulk_copy", Msg: "cannot be combined with key, since COPY can't update rows", Hint: "remove bulk_copy; rows with a key use COPY into a temporary table anyway"}
 	}
 
 	return nil
+}
+
+// newEditReader returns what tells a writer how to apply messages, or nil if each is a new row.
+func (c *Config) newEditReader(log *slog.Logger) *changes.Reader {
+	if c.Key == nil {
+		return nil
+	}
+
+	return changes.NewReader(c.ApplySettings, c.Key, log)
 }
 
 // createsQueue reports whether a missing table becomes a queue, whose rows are whole payloads.

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/tx"
@@ -32,7 +33,9 @@ type target struct {
 	names        *changes.ColumnNames
 	fieldTargets []fieldTarget // of columns
 	key          []int         // in columns
+	namedKey     []int         // the same, in the order of the configuration
 	extra        int           // in columns; -1 without
+	deleted      int           // the deleted_column in columns; -1 without
 	strict       bool          // refuse records with a field that has no column
 	orderColumn  string        // column that numbers the rows; its name is not in columns
 	codecs       []codec       // of columns; nil if a type has no binary codec
@@ -40,6 +43,10 @@ type target struct {
 	defaults []int
 	// identities are the columns that are GENERATED ALWAYS AS IDENTITY.
 	identities []int
+	// hasOtherKey means that a table of MySQL has a unique index besides the key. It doesn't count those
+	// with an auto-increment column, which collide only if a row sets one of the counters.
+	hasOtherKey bool
+	counters    []int
 
 	mu         sync.Mutex
 	statements map[copyStatementKey]*copyStatement
@@ -75,8 +82,8 @@ type copyStatement struct {
 
 // newTarget matches the configuration with a table.
 func newTarget(name string, t *table, cfg *Config) (*target, error) {
-	x := &target{name: name, table: t, extra: -1, strict: cfg.OnMismatch == "fail", orderColumn: "mqb_order", index: map[string]int{}, statements: map[copyStatementKey]*copyStatement{}}
-	for _, k := range append(slices.Clone(cfg.Key), cfg.ExtraColumn) {
+	x := &target{name: name, table: t, extra: -1, deleted: -1, strict: cfg.OnMismatch == "fail", orderColumn: "mqb_order", index: map[string]int{}, statements: map[copyStatementKey]*copyStatement{}}
+	for _, k := range append(slices.Clone(cfg.Key), cfg.ExtraColumn, cfg.DeletedColumn) {
 		if k != "" && !t.hasColumn(k) {
 			return nil, fmt.Errorf("table %s has no writable column %q", t.name, k)
 		}
@@ -85,13 +92,19 @@ func newTarget(name string, t *table, cfg *Config) (*target, error) {
 	for i, column := range t.columns {
 		x.columns = append(x.columns, column)
 		x.fieldTargets = append(x.fieldTargets, fieldTarget{column: i, quoted: `"` + column.name + `"`})
-		if column.name == cfg.ExtraColumn {
+		switch column.name {
+		case cfg.ExtraColumn:
 			x.extra = i
 			if !column.typ.takesObject() {
 				return nil, fmt.Errorf("column %q of table %s cannot be the extra_column: its type is not json, jsonb or text", column.name, t.name)
 			}
-		} else {
-			x.index[column.name] = i // a field named like the extra column also goes into its object
+		case cfg.DeletedColumn:
+			x.deleted = i
+			if !slices.Contains(markTypes, column.typ.oid) {
+				return nil, fmt.Errorf("column %q of table %s cannot be the deleted_column: its type is not boolean or an integer", column.name, t.name)
+			}
+		default:
+			x.index[column.name] = i // a field named like one of those has no column
 		}
 
 		if column.isIdentity {
@@ -105,6 +118,7 @@ func newTarget(name string, t *table, cfg *Config) (*target, error) {
 		}
 	}
 
+	x.namedKey = lists.Map(cfg.Key, func(name string) int { return x.index[name] })
 	for t.hasColumn(x.orderColumn) {
 		x.orderColumn += "_"
 	}
@@ -122,13 +136,46 @@ func newTarget(name string, t *table, cfg *Config) (*target, error) {
 	return x, nil
 }
 
+// markTypes are the types of a deleted_column.
+var markTypes = []uint32{pgtype.BoolOID, pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID}
+
+var markValues = [...][]byte{[]byte("false"), []byte("true"), []byte("0"), []byte("1")}
+
+// markValue returns the value of the deleted_column, which is the same in JSON and in SQL.
+func (x *target) markValue(isDeleted bool) []byte {
+	values := markValues[:2]
+	if x.columns[x.deleted].typ.oid != pgtype.BoolOID {
+		values = markValues[2:]
+	}
+
+	if isDeleted {
+		return values[1]
+	}
+
+	return values[0]
+}
+
+// noteOtherKey notes a unique index of MySQL that is not the key.
+func (x *target) noteOtherKey(other uniqueKey) {
+	if !other.generated {
+		x.hasOtherKey = true
+		return
+	}
+
+	for c, column := range x.columns {
+		if !column.noDefault && slices.Contains(other.columns, column.name) {
+			x.counters = append(x.counters, c)
+		}
+	}
+}
+
 func (x *target) allNames() []string {
 	return lists.Map(x.columns, func(column tableColumn) string { return column.name })
 }
 
 // findColumn returns the column for fields with a name, or -1.
 func (x *target) findColumn(field string) (c int, isExact bool) {
-	if c, isExact = x.names.Find(field); c < 0 || c == x.extra {
+	if c, isExact = x.names.Find(field); c < 0 || c == x.extra || c == x.deleted {
 		return -1, false
 	}
 
@@ -157,12 +204,18 @@ func (x *target) columnNames(columns []int) []string {
 // columnsOf returns the columns of rows of a kind.
 func (x *target) columnsOf(kind rowKind) (columns []int) {
 	for i := range x.columns {
-		if n := slices.Index(x.defaults, i); n < 0 || kind&(1<<n) == 0 {
+		if !x.omits(kind, i) {
 			columns = append(columns, i)
 		}
 	}
 
 	return columns
+}
+
+// omits reports whether rows of a kind leave a column out.
+func (x *target) omits(kind rowKind, column int) bool {
+	n := slices.Index(x.defaults, column)
+	return n >= 0 && kind&(1<<n) != 0
 }
 
 // onConflict returns the end of an upsert that writes these columns.
@@ -243,10 +296,6 @@ const maxStaged = 1024
 // copyRows writes rows [i, j) of a transaction with one COPY for each run of equal kinds. It sends the
 // statement in the argument first together with the first COPY.
 func (w *writer) copyRows(ctx context.Context, x *target, txn *tx.Txn, i, j int, first string) error {
-	if first != savepoint && !w.isOpen { // a new transaction
-		w.stagedRows = 0
-	}
-
 	for i < j {
 		k := txn.SameKind(i, j)
 		f := x.copyStatement(txn.Kind(i), w.singleRowTxns > 0)

@@ -16,6 +16,7 @@ import (
 
 	ckpt "github.com/mqbridge/mqb/checkpoint/postgres"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/tx"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/hook"
@@ -38,6 +39,7 @@ type writer struct {
 	// target is set with columns: auto. It is nil until a missing table was created.
 	target       atomic.Pointer[target]
 	loggedFields fieldNames
+	edits        *changes.Reader // nil without a key, and for dead letters
 
 	connLock sync.Mutex // held during a commit, which uses the connection
 	isOpen   bool       // the transaction of a load has begun; guarded by connLock
@@ -48,6 +50,10 @@ type writer struct {
 	rowFormats    []int16      // formats for the longest statement; guarded by connLock
 	stagedRows    int          // rows since the temporary tables were truncated; guarded by connLock
 	singleRowTxns int          // transactions to write row by row; guarded by connLock
+
+	applier    *applier      // nil until the first change; guarded by connLock
+	displaced  displacedRows // guarded by connLock
+	keepsOrder bool          // the upserts of this transaction are written one by one; guarded by connLock
 }
 
 var _ tx.Session = (*writer)(nil)
@@ -108,6 +114,10 @@ func (w *writer) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 func (w *writer) newObjectEncoder(target *target) *objectEncoder {
 	encoder := newObjectEncoder(target, w.countDropped)
 	encoder.configure(w.sink.cfg)
+	if w.edits != nil {
+		encoder.edits = w.edits.Clone()
+	}
+
 	return encoder
 }
 
@@ -196,6 +206,7 @@ func (w *writer) Commit(ctx context.Context, txn *tx.Txn, swap *connectors.Swap)
 
 	if letters != nil {
 		writer := letters.Session().(*writer)
+		writer.stagedRows = 0
 		writer.singleRowTxns = 1 // otherwise a repeated key would fail the rows as well
 		if err := writer.sendRows(ctx, letters, 0, letters.Rows(), ""); err != nil {
 			if rollback := w.rollback(ctx); rollback != nil {
@@ -223,6 +234,7 @@ func (w *writer) Commit(ctx context.Context, txn *tx.Txn, swap *connectors.Swap)
 	passed, err := w.end(ctx, shapes, fence)
 	switch {
 	case err == nil:
+		w.displaced.commit()
 		return nil
 	case dial.Code(err) == dial.CodeDivisionByZero && passed < len(shapes):
 		err = fmt.Errorf("table %s %w", shapes[passed].table, errAltered)
@@ -335,28 +347,28 @@ const singleRowsAfterRepeat = 64
 // writeRows starts the transaction and writes its rows. A statement of several rows may
 // fail because a key is repeated in it. Then the rows are written one by one, so that the
 // later one updates the earlier. An upsert by columns writes only the last row of each key.
+// It also sorts them, which a second unique index or a foreign key may refuse. Then they are written in order.
 func (w *writer) writeRows(ctx context.Context, txn *tx.Txn) error {
-	w.singleRowTxns = max(0, w.singleRowTxns-1)
-	begin, err := w.begin(ctx, txn)
-	if err == nil {
-		err = w.sendRows(ctx, txn, 0, txn.Rows(), begin)
-	}
+	w.singleRowTxns, w.keepsOrder = max(0, w.singleRowTxns-1), false
+	for {
+		begin, err := w.begin(ctx, txn)
+		if err == nil {
+			err = w.sendRows(ctx, txn, 0, txn.Rows(), begin)
+		}
 
-	once := w.stmt == nil || w.stmt.oncePerKey
-	if !once || w.singleRowTxns > 0 || dial.Code(err) != dial.CodeCardinality {
-		return err
-	}
+		switch once := w.stmt == nil || w.stmt.oncePerKey; {
+		case once && w.singleRowTxns == 0 && dial.Code(err) == dial.CodeCardinality:
+			w.singleRowTxns = singleRowsAfterRepeat
+		case w.edits != nil && !w.keepsOrder && mayDependOnOrder(err):
+			w.keepsOrder = true
+		default:
+			return err
+		}
 
-	if err := w.rollback(ctx); err != nil {
-		return err
+		if err := w.rollback(ctx); err != nil {
+			return err
+		}
 	}
-
-	w.singleRowTxns = singleRowsAfterRepeat
-	if begin, err = w.begin(ctx, txn); err != nil {
-		return err
-	}
-
-	return w.sendRows(ctx, txn, 0, txn.Rows(), begin)
 }
 
 // sendRows writes rows [i, j) of a transaction. It sends the statement in the argument first (BEGIN,
@@ -366,6 +378,8 @@ func (w *writer) sendRows(ctx context.Context, txn *tx.Txn, i, j int, first stri
 	case i == j: // only the position moves
 		_, err := w.pg.Exec(ctx, first).ReadAll()
 		return err
+	case target != nil && target.key != nil && (w.keepsOrder || hasChanges(txn, i, j)):
+		return w.applyRows(ctx, target, txn, i, j, first)
 	case target != nil:
 		return w.copyRows(ctx, target, txn, i, j, first)
 	case w.copy:

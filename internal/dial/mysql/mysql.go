@@ -45,6 +45,8 @@ type Options struct {
 	// MaxIdle and MaxConnLifetime close pooled connections. 0 means after a minute and
 	// never.
 	MaxIdle, MaxConnLifetime time.Duration
+	// MultiStatements allows ExecAll.
+	MultiStatements bool
 	// TLS replaces ssl-mode and ssl-ca of the URL.
 	TLS *tls.Config
 	// Access limits which files are read and which addresses are connected to.
@@ -102,6 +104,7 @@ func Parse(rawURL string, opt Options) (*Config, error) {
 	// nothing would return 0, as if the record had been fenced.
 	cfg.ClientFoundRows = true
 	cfg.InterpolateParams = true // one round trip per statement
+	cfg.MultiStatements = opt.MultiStatements
 	cfg.ParseTime = true
 	cfg.Loc = time.UTC
 	if err := cfg.Apply(mysql.Charset("utf8mb4", "utf8mb4_bin")); err != nil {
