@@ -260,6 +260,8 @@ type proxy struct {
 	url string
 	// cutReply drops the server's n-th reply from now on, and closes its connection.
 	cutReply atomic.Int32
+	// requests counts the reads from clients. There is at least one for each round trip.
+	requests atomic.Int64
 }
 
 func newProxy(t *testing.T, url string) *proxy {
@@ -286,6 +288,16 @@ func newProxy(t *testing.T, url string) *proxy {
 	return p
 }
 
+type countingWriter struct {
+	io.Writer
+	writes *atomic.Int64
+}
+
+func (w countingWriter) Write(data []byte) (int, error) {
+	w.writes.Add(1)
+	return w.Writer.Write(data)
+}
+
 func (p *proxy) serve(client net.Conn, server string) {
 	defer client.Close()
 	up, err := net.Dial("tcp", server)
@@ -294,7 +306,7 @@ func (p *proxy) serve(client net.Conn, server string) {
 	}
 	defer up.Close()
 	go func() {
-		_, _ = io.Copy(up, client)
+		_, _ = io.Copy(countingWriter{up, &p.requests}, client)
 		_ = up.Close()
 	}()
 	buf := make([]byte, 64<<10)

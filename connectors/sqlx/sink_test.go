@@ -34,6 +34,8 @@ func newSink(t testing.TB, cfg sqlx.Config) connectors.Sink {
 	c.Columns, c.Key, c.ExtraColumn, c.AutoCreateTable, c.TLS = cfg.Columns, cfg.Key, cfg.ExtraColumn, cfg.AutoCreateTable, cfg.TLS
 	c.OnMismatch, c.LoadMode = cmp.Or(cfg.OnMismatch, c.OnMismatch), cmp.Or(cfg.LoadMode, c.LoadMode)
 	c.BeforeLoad, c.AfterLoad, c.Username, c.Password = cfg.BeforeLoad, cfg.AfterLoad, cfg.Username, cfg.Password
+	c.Operation, c.DeletedColumn = cfg.Operation, cfg.DeletedColumn
+	c.OnDelete, c.OnTruncate = cmp.Or(cfg.OnDelete, c.OnDelete), cmp.Or(cfg.OnTruncate, c.OnTruncate)
 	if v, ok := any(c).(interface{ Validate(route.Side) []error }); ok {
 		if err := errors.Join(v.Validate(route.Output)...); err != nil {
 			t.Fatal(err)
