@@ -105,8 +105,9 @@ type RowPositions struct {
 	Table   string
 	Columns []string // of the key
 
-	keys []byte // values of the keys, each followed by a zero
-	ends []int  // of each row's part of keys
+	keys   []byte // values of the keys, each followed by a zero
+	ends   []int  // of each row's part of keys
+	isLast bool   // no rows follow this batch
 }
 
 // AddValue adds a value of the next row's key. EndRow follows the last one.
@@ -128,6 +129,10 @@ func (p *RowPositions) End() *Backfill { return p.state(len(p.ends) - 1) }
 
 // state returns the state after row i.
 func (p *RowPositions) state(i int) *Backfill {
+	if p.isLast && i == len(p.ends)-1 {
+		return p.Start.Finish()
+	}
+
 	from := 0
 	if i > 0 {
 		from = p.ends[i-1]

@@ -49,19 +49,18 @@ type Copy struct {
 	rows    int // of the page, so far
 	hasPage bool
 	held    bool // the last row is not in a batch yet
+	failed  error
 }
 
-// Read returns the next rows, or nil after the last one.
+// Read returns the next rows. The position of the last batch says that the copy is done, and so does
+// State after it. Otherwise the next run would copy newer rows instead of reading their changes.
 func (c *Copy) Read(ctx context.Context) (*message.Batch, error) {
-	for !c.held {
-		if c.table == len(c.Tables) {
-			c.State = c.State.Finish()
-			return nil, nil
-		}
+	if err := c.findRow(ctx); err != nil {
+		return nil, err
+	}
 
-		if err := c.advance(); err != nil {
-			return nil, c.readError(ctx, err)
-		}
+	if !c.held {
+		return c.finishWithoutRows(ctx)
 	}
 
 	batch, err := c.Pool.Get(ctx)
@@ -78,8 +77,36 @@ func (c *Copy) Read(ctx context.Context) (*message.Batch, error) {
 	}
 
 	c.State, c.Number = positions.End(), positions.Next()
+	// Look ahead. The next Read returns an error of this.
+	if c.findRow(ctx) == nil && !c.held {
+		positions.isLast = true
+		c.State = positions.End()
+	}
+
 	batch.End = c.At(c.State, c.Number)
 	return batch, nil
+}
+
+// findRow holds the next row, unless all tables are finished.
+func (c *Copy) findRow(ctx context.Context) error {
+	for c.failed == nil && !c.held && c.table < len(c.Tables) {
+		if err := c.advance(); err != nil {
+			c.failed = c.readError(ctx, err)
+		}
+	}
+
+	return c.failed
+}
+
+// finishWithoutRows returns an empty last batch. It uses up a number, since a position must rise.
+func (c *Copy) finishWithoutRows(ctx context.Context) (*message.Batch, error) {
+	done := c.State.Finish()
+	batch, err := EmptyBatch(ctx, c.Pool, c.At(c.State, c.Number), c.At(done, c.Number+1))
+	if err == nil {
+		c.State, c.Number = done, c.Number+1
+	}
+
+	return batch, err
 }
 
 func (c *Copy) readError(ctx context.Context, err error) error {
