@@ -159,6 +159,7 @@ func TestSnapshotEndsAfterTheRows(t *testing.T) {
 		t.Errorf("the last row is %s", got[99])
 	}
 
+	db.insert(t, 100, 1)
 	if _, err := reader.Read(t.Context()); !errors.Is(err, connectors.ErrEndOfInput) {
 		t.Errorf("at the end: %v", err)
 	}

@@ -1,100 +1,46 @@
 package postgrescdc
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 
 	"github.com/jackc/pglogrepl"
-	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/changes"
-	dial "github.com/mqbridge/mqb/internal/dial/postgres"
-	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
-
-// rowFormat encodes values as mq-bridge does.
-var rowFormat = dial.RowFormat{Base64: true}
-
-// relation describes a table as the server sent it before the changes.
-type relation struct {
-	oid           uint32
-	schema, table []byte
-	encoder       *dial.RowEncoder
-	key           []int // columns of the key
-	// needsKey: the replica identity is the whole row, so the primary key must be looked up.
-	needsKey bool
-	names    []string
-}
-
-func (r *reader) newRelation(sent *pglogrepl.RelationMessage) *relation {
-	relation := &relation{oid: sent.RelationID, schema: []byte(sent.Namespace), table: []byte(sent.RelationName), needsKey: sent.ReplicaIdentity == 'f'}
-	columns := make([]dial.Column, len(sent.Columns))
-	for i, column := range sent.Columns {
-		columns[i] = dial.Column{Name: column.Name, Type: column.DataType}
-		if base, ok := r.domains[column.DataType]; ok {
-			columns[i].Type = base
-		}
-
-		relation.names = append(relation.names, column.Name)
-		if column.Flags&1 != 0 && !relation.needsKey {
-			relation.key = append(relation.key, i)
-		}
-	}
-
-	relation.encoder = dial.NewRowEncoder(columns, rowFormat)
-	return relation
-}
-
-// addDomain remembers the base type of a domain, which the server names. It sends an empty
-// namespace for pg_catalog.
-func (r *reader) addDomain(sent *pglogrepl.TypeMessage) {
-	if base, ok := pgtype.NewMap().TypeForName(sent.Name); ok && sent.Namespace == "" {
-		r.domains[sent.DataType] = base.OID
-	}
-}
-
-// lookUpKey reads the primary key of a table with REPLICA IDENTITY FULL.
-func (r *reader) lookUpKey(ctx context.Context, relation *relation) error {
-	conn, err := r.dial.Connect(ctx)
-	if err != nil {
-		return r.wrapError("connect", err)
-	}
-	defer conn.Close(ctx)
-
-	var names []string
-	err = conn.QueryRow(ctx, `SELECT coalesce(array_agg(a.attname::text), '{}') FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = ANY (i.indkey)
-		WHERE i.indrelid = $1 AND i.indisprimary`, relation.oid).Scan(&names)
-	if err != nil {
-		return r.wrapError("read the primary key of "+string(relation.table), err)
-	}
-
-	for i, name := range relation.names {
-		if slices.Contains(names, name) {
-			relation.key = append(relation.key, i)
-		}
-	}
-
-	relation.needsKey = false
-	return nil
-}
 
 // changeRows are the rows of the change that is being read. Their memory is reused.
 type changeRows struct {
 	before, after []value
 	key, oldKey   []byte
+	old           []byte // one value of before, as JSON
+	texts         [][]byte
+	jsonNulls     []int
+}
+
+// current returns the new row, or the old one of a delete.
+func (r *changeRows) current() []value {
+	if len(r.after) == 0 {
+		return r.before
+	}
+
+	return r.after
 }
 
 // value is a column of a row, in text format.
 type value struct {
 	kind byte // as in pglogrepl.TupleDataType…
 	text []byte
+}
+
+func (v value) equal(other value) bool {
+	return v.kind == other.kind && bytes.Equal(v.text, other.text)
 }
 
 var errCutMessage = errors.New("a message of the server ends too early")
@@ -146,18 +92,12 @@ func (r *reader) addPending(ctx context.Context, batch *message.Batch, positions
 		return false, r.wrapError("decode a change", errCutMessage)
 	}
 
-	relation := r.relations[binary.BigEndian.Uint32(r.pending[1:])]
-	if relation == nil {
-		return false, r.wrapError("decode a change", errors.New("the server did not describe its table"))
+	relation, err := r.findRelation(ctx, binary.BigEndian.Uint32(r.pending[1:]))
+	if err != nil {
+		return false, err
 	}
 
-	if relation.needsKey {
-		if err := r.lookUpKey(ctx, relation); err != nil {
-			return false, err
-		}
-	}
-
-	operation, err := r.readRows(r.pending, len(relation.names))
+	operation, err := r.readRows(r.pending, len(relation.columns))
 	if err != nil {
 		return false, r.wrapError("decode a change of "+string(relation.table), err)
 	}
@@ -226,12 +166,19 @@ func (r *reader) addTruncate(ctx context.Context, batch *message.Batch, position
 	}
 
 	if r.transaction.isPartlyCopied {
-		return false, r.gap(fmt.Errorf("a table was truncated while its first copy was interrupted: %w", connectors.ErrGap))
+		return false, r.copyGap(fmt.Errorf("a table was truncated while its first copy was interrupted: %w", connectors.ErrGap))
 	}
 
 	tables := parsed.(*pglogrepl.TruncateMessage).RelationIDs
 	if batch.Read > 0 && batch.Read+len(tables) > r.claim.Spec.BatchSize {
 		return false, nil
+	}
+
+	// Look up all tables first, so that an error leaves the truncate pending as a whole.
+	for _, oid := range tables {
+		if _, err := r.findRelation(ctx, oid); err != nil {
+			return false, err
+		}
 	}
 
 	r.scratch.before, r.scratch.after = nil, nil
@@ -241,9 +188,7 @@ func (r *reader) addTruncate(ctx context.Context, batch *message.Batch, position
 			continue
 		}
 
-		if relation := r.relations[oid]; relation == nil {
-			return false, r.wrapError("decode a truncate", errors.New("the server did not describe its table"))
-		} else if _, err := r.addChange(ctx, batch, positions, relation, "truncate"); err != nil {
+		if _, err := r.addChange(ctx, batch, positions, r.relations[oid], "truncate"); err != nil {
 			return false, err
 		}
 	}
@@ -267,63 +212,19 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, positions 
 		r.addMetadata(batch, relation, operation)
 	}
 
-	positions.Add(transactionPart{lsn: r.transaction.lsn, backfill: r.next.backfill}, number, r.transaction.changes)
+	positions.Add(transactionPart{lsn: r.transaction.lsn, backfill: r.next.backfill, tables: r.next.tables}, number, r.transaction.changes)
 	r.transaction.changes++
-	r.next = position{lsn: r.transaction.lsn, changes: r.transaction.changes, number: number + 1, backfill: r.next.backfill}
+	r.next.lsn, r.next.changes, r.next.number = r.transaction.lsn, r.transaction.changes, number+1
 	return true, nil
 }
 
 func (r *reader) addMetadata(batch *message.Batch, relation *relation, operation string) {
-	rows := &r.scratch
-	change := changes.Change{Operation: operation, Schema: relation.schema, Table: relation.table}
-	if len(relation.key) > 0 && operation != "truncate" {
-		row := rows.after
-		if operation == "delete" {
-			row = rows.before
-		}
-
-		rows.key = relation.appendKey(rows.key[:0], row)
-		change.Key = rows.key
-		if operation != "delete" && len(rows.before) > 0 {
-			rows.oldKey = relation.appendKey(rows.oldKey[:0], rows.before)
-			change.OldKey = rows.oldKey
-		}
-	}
-
-	r.adder.AddMetadata(batch, change)
+	r.adder.AddMetadata(batch, relation.change(operation, &r.scratch))
+	relation.addNotes(batch, &r.scratch)
 	batch.AddMeta("postgres.lsn", r.transaction.lsnText)
 	if r.config.SourceMetadata {
 		batch.AddMeta(route.SourcePrefix+"postgres_slot", []byte(r.config.SlotName))
 		batch.AddMeta(route.SourcePrefix+"postgres_lsn", r.transaction.lsnText)
 		batch.AddMeta(route.SourcePrefix+"postgres_ordinal", strconv.AppendInt(nil, r.transaction.changes, 10))
 	}
-}
-
-// appendPayload appends the new row, or the old one of a delete. The field of a value that the
-// server didn't send is left out.
-func (t *relation) appendPayload(dst []byte, rows *changeRows) []byte {
-	start := len(dst)
-	row := rows.after
-	if len(row) == 0 {
-		row = rows.before
-	}
-
-	for i, column := range row {
-		if column.kind != pglogrepl.TupleDataTypeToast {
-			dst = t.encoder.AppendField(dst, i, column.text)
-		}
-	}
-
-	return jsontext.CloseObject(dst, start)
-}
-
-// appendKey appends the values of the key as a JSON array.
-func (t *relation) appendKey(dst []byte, row []value) []byte {
-	separator := byte('[')
-	for _, i := range t.key {
-		dst = t.encoder.AppendValue(append(dst, separator), i, row[i].text)
-		separator = ','
-	}
-
-	return append(dst, ']')
 }

@@ -142,6 +142,7 @@ func TestCreatesPublicationAndSlotOnRequest(t *testing.T) {
 		t.Errorf("without the publication: %v", err)
 	}
 
+	db.allowPublishing(t, "t", `"S"."T"`)
 	mustOpen(t, db.newSource(t, ", create_publication: true, publication_tables: t"), message.Position{}).Close()
 	reader := mustOpen(t, db.newSource(t, ", create_publication: true, publication_tables: [t, S.T]"), message.Position{})
 	db.exec(t, `INSERT INTO other VALUES (1); INSERT INTO t VALUES (1); INSERT INTO "S"."T" VALUES (1)`)
@@ -203,7 +204,7 @@ func TestNewOwnerTakesTheSlotFromAFrozenOne(t *testing.T) {
 func TestSlotOfAnotherProgramIsLeftAlone(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (n int PRIMARY KEY, filler text)")
 	other := *db
-	other.url += "?application_name=debezium"
+	other.readerURL += "?application_name=debezium"
 	reader := mustOpen(t, other.newSource(t, ""), message.Position{})
 	if _, err := openRun(t, db.newSource(t, ""), message.Position{}); err == nil || !strings.Contains(err.Error(), `"debezium" is reading it`) {
 		t.Errorf("the slot was taken: %v", err)
@@ -284,7 +285,7 @@ func TestCheckNamesTheProblemAndItsRemedy(t *testing.T) {
 		t.Errorf("a good endpoint: %s", said)
 	}
 
-	if said := check(func(other *database) { other.url = strings.Replace(db.url, "postgres@", "weak@", 1) }, ""); !strings.Contains(said, "ALTER ROLE … REPLICATION") {
+	if said := check(func(other *database) { other.readerURL = strings.Replace(db.url, "postgres@", "weak@", 1) }, ""); !strings.Contains(said, "ALTER ROLE … REPLICATION") {
 		t.Errorf("missing rights: %s", said)
 	}
 
@@ -302,6 +303,15 @@ func TestCheckNamesTheProblemAndItsRemedy(t *testing.T) {
 		t.Errorf("missing publication: %s", said)
 	}
 
+	if said := check(unchanged, ", create_publication: true, publication_tables: t"); !strings.Contains(said, "may not publish the tables") {
+		t.Errorf("without owning the table: %s", said)
+	}
+
+	db.allowPublishing(t, "t")
+	if said := check(unchanged, ", create_publication: true, publication_tables: [t, T]"); !strings.Contains(said, "table T does not exist") {
+		t.Errorf("a misspelt table: %s", said)
+	}
+
 	for keys, isGood := range map[string]bool{"": false, ", publication_tables: keyless": false, ", publication_tables: t": true} {
 		said := check(unchanged, ", create_publication: true"+keys)
 		if isGood != (said == "") || !isGood && !strings.Contains(said, "no replica identity in keyless, so the server would refuse updates") {
@@ -309,7 +319,7 @@ func TestCheckNamesTheProblemAndItsRemedy(t *testing.T) {
 		}
 	}
 
-	replica := &database{url: harness.StartPostgres(t, "wal_level=replica").NewDatabase(t), slot: "s"}
+	replica := newDatabaseOn(t, harness.StartPostgres(t, "wal_level=replica"), "")
 	if err := replica.newSource(t, "").Check(t.Context()); err == nil || !strings.Contains(err.Error(), "wal_level is replica (set wal_level = logical in postgresql.conf and restart the server)") {
 		t.Errorf("wal_level: %v", err)
 	}

@@ -1,6 +1,7 @@
 package postgrescdc
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/jackc/pglogrepl"
@@ -23,11 +24,25 @@ func FuzzChanges(f *testing.F) {
 		r.relations[0] = r.newRelation(&pglogrepl.RelationMessage{Columns: []*pglogrepl.RelationMessageColumn{
 			{Name: "n", DataType: pgtype.Int8OID}, {Name: "tags", DataType: pgtype.TextArrayOID, Flags: 1},
 		}})
+		r.relations[0].describe(make([]message.Column, 2), &catalogTable{})
 		r.pending = append([]byte{"IUD"[operation%3], 0, 0, 0, 0}, rows...)
 
 		batch := message.NewBatch()
 		if _, err := r.addPending(t.Context(), batch, newBatchPositions()); (err == nil) != (batch.Len() == 1) {
 			t.Errorf("%d messages, %v", batch.Len(), err)
+		}
+	})
+}
+
+// A list that is read comes back unchanged after it is written.
+func FuzzTableList(f *testing.F) {
+	f.Add("")
+	f.Add((&tableList{publication: publicationRecord{1, 2}, isKnown: true, tables: []tableRecord{{NameHash: -3, OID: 4, IsNamed: true}}}).encode())
+	f.Fuzz(func(t *testing.T, text string) {
+		list := decodeTableList(text)
+		again := decodeTableList(list.encode())
+		if again.publication != list.publication || again.isKnown && !slices.Equal(again.tables, list.tables) {
+			t.Errorf("%v became %v", list, again)
 		}
 	})
 }

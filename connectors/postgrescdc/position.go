@@ -25,6 +25,8 @@ type position struct {
 	number  int64
 	// backfill is nil if no copied rows have to be considered.
 	backfill *changes.Backfill
+	// tables is an encoded tableList.
+	tables string
 }
 
 // token holds everything in a position except its number.
@@ -33,10 +35,11 @@ type token struct {
 	Changes int64  `json:"changes,omitempty"`
 
 	Backfill *changes.Backfill `json:"backfill,omitempty"`
+	Tables   string            `json:"tables,omitempty"`
 }
 
 func (p position) encode() message.Position {
-	data, err := json.Marshal(token{LSN: p.lsn.String(), Changes: p.changes, Backfill: p.backfill})
+	data, err := json.Marshal(token{LSN: p.lsn.String(), Changes: p.changes, Backfill: p.backfill, Tables: p.tables})
 	if err != nil {
 		panic(err) // cannot fail: only strings and numbers
 	}
@@ -59,7 +62,7 @@ func decodePosition(encoded message.Position) (p position, err error) {
 		return p, fmt.Errorf("position %q has the LSN %q: %w", encoded.Sort, t.LSN, checkpoint.ErrForeign)
 	}
 
-	p.changes, p.number, p.backfill = t.Changes, number, t.Backfill
+	p.changes, p.number, p.backfill, p.tables = t.Changes, number, t.Backfill, t.Tables
 	return p, nil
 }
 
@@ -67,6 +70,7 @@ func decodePosition(encoded message.Position) (p position, err error) {
 type transactionPart struct {
 	lsn      pglogrepl.LSN
 	backfill *changes.Backfill
+	tables   string
 }
 
 // batchPositions makes the positions of a batch.
@@ -74,7 +78,7 @@ type batchPositions = changes.Positions[transactionPart]
 
 func newBatchPositions() *batchPositions {
 	return &batchPositions{At: func(part transactionPart, count, number int64) message.Position {
-		return position{lsn: part.lsn, changes: count, number: number, backfill: part.backfill}.encode()
+		return position{lsn: part.lsn, changes: count, number: number, backfill: part.backfill, tables: part.tables}.encode()
 	}}
 }
 

@@ -3,6 +3,7 @@ package postgrescdc_test
 import (
 	"context"
 	"fmt"
+	"path"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -19,17 +20,44 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // database is an empty database with a slot of its own, and the publication p for all tables.
 type database struct {
 	url, slot string
+	// readerURL has the rights that the docs name. url is the superuser, which only prepares tests.
+	readerURL string
 }
 
 var slots atomic.Int64
 
 func newDatabase(t testing.TB, sql string) *database {
 	t.Helper()
-	db := &database{url: harness.Postgres(t).NewDatabase(t), slot: fmt.Sprintf("slot%d", slots.Add(1))}
-	db.exec(t, sql+"; CREATE PUBLICATION p FOR ALL TABLES")
+	db := newDatabaseOn(t, harness.Postgres(t), sql+"; CREATE PUBLICATION p FOR ALL TABLES")
 	db.createSlot(t)
+	return db
+}
+
+// newDatabaseOn returns a database without a publication and a slot.
+func newDatabaseOn(t testing.TB, server *harness.PostgresServer, sql string) *database {
+	t.Helper()
+	db := &database{url: server.NewDatabase(t), slot: fmt.Sprintf("slot%d", slots.Add(1))}
+	db.readerURL = harness.PostgresRole(t, db.url, harness.PostgresChangeReader)
+	db.exec(t, sql)
 	t.Cleanup(func() { db.dropSlot(t) })
 	return db
+}
+
+// role returns the name of the reader.
+func (db *database) role() string {
+	name, _, _ := strings.Cut(strings.TrimPrefix(db.readerURL, "postgres://"), "@")
+	return name
+}
+
+// allowPublishing gives the reader the rights that create_publication needs.
+func (db *database) allowPublishing(t testing.TB, tables ...string) {
+	t.Helper()
+	sql := "GRANT CREATE ON DATABASE " + path.Base(db.url) + " TO " + db.role()
+	for _, table := range tables {
+		sql += "; ALTER TABLE " + table + " OWNER TO " + db.role()
+	}
+
+	db.exec(t, sql)
 }
 
 func (db *database) exec(t testing.TB, sql string) {
@@ -51,7 +79,7 @@ func (db *database) dropSlot(t testing.TB) {
 // newSource makes the source with more keys, such as ", consume: capture_all".
 func (db *database) newSource(t testing.TB, keys string) connectors.Source {
 	t.Helper()
-	input := fmt.Sprintf("postgres_cdc: {url: %q, publication: p, slot_name: %s%s}", db.url, db.slot, keys)
+	input := fmt.Sprintf("postgres_cdc: {url: %q, publication: p, slot_name: %s%s}", db.readerURL, db.slot, keys)
 	spec, err := route.DecodeRoute("orders", fmt.Sprintf("input: {%s}\noutput: {\"null\": {}}\n", input), builtin.Registry())
 	if err != nil {
 		t.Fatal(err)

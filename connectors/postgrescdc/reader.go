@@ -36,23 +36,29 @@ type reader struct {
 	pool  *message.Pool
 	adder *changes.Adder
 
-	reading     sync.Mutex // held while the connection is read
-	relations   map[uint32]*relation
-	domains     map[uint32]uint32 // their base types
-	next        position          // of the next change
-	begun       bool              // the first batch was returned
-	transaction transaction
-	pending     []byte // a change that is not in a batch yet; valid until the next message
-	scratch     changeRows
-	failed      error
-	received    pglogrepl.LSN // everything before was received
-	target      pglogrepl.LSN // where exit_on_empty ends
-	lastBatch   time.Time
-	hasBacklog  bool
+	reading      sync.Mutex // held while the connection is read
+	relations    map[uint32]*relation
+	descriptions map[uint32]*message.Table // the latest one of each relation
+	domains      map[uint32]uint32         // their base types
+	next         position                  // of the next change
+	begun        bool                      // the first batch was returned
+	transaction  transaction
+	pending      []byte // a change that is not in a batch yet; valid until the next message
+	scratch      changeRows
+	failed       error
+	received     pglogrepl.LSN // everything before was received
+	target       pglogrepl.LSN // where exit_on_empty ends
+	lastBatch    time.Time
+	hasBacklog   bool
 
-	copier  *copier       // while the tables are copied
-	lookups *pgx.Conn     // for comparisons with copied rows
-	tables  []copiedTable // also for those comparisons
+	copier  *copier   // while the tables are copied
+	catalog *pgx.Conn // see withCatalog
+
+	tables    tableList
+	members   []member // that tables was made of
+	nextWatch time.Time
+	// sentTables is the list in the position of the last batch.
+	sentTables string
 
 	isStreaming atomic.Bool
 	writing     sync.Mutex
@@ -78,7 +84,8 @@ type transaction struct {
 func newReader(session *session, claim connectors.Claim, from position) *reader {
 	r := &reader{
 		session: session, claim: claim, pool: message.NewPool(claim.Budget, changes.BatchBytes), adder: changes.NewAdder(claim, "postgres."),
-		relations: map[uint32]*relation{}, domains: map[uint32]uint32{},
+		relations: map[uint32]*relation{}, descriptions: map[uint32]*message.Table{}, domains: map[uint32]uint32{},
+		tables: decodeTableList(from.tables), sentTables: from.tables,
 		next: from, begun: !claim.Record.Position.IsZero(), life: wait.NewLifetime(),
 	}
 	r.confirmed.Store(uint64(from.lsn))
@@ -106,6 +113,15 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 	defer cancel()
 	defer r.interruptWith(ctx)()
 
+	batch, err := r.readBatch(ctx)
+	if err == nil {
+		r.sentTables = r.next.tables
+	}
+
+	return batch, err
+}
+
+func (r *reader) readBatch(ctx context.Context) (*message.Batch, error) {
 	if !r.begun {
 		// An empty batch makes the start durable. Otherwise nobody would notice that the slot
 		// was dropped before the first change.
@@ -115,9 +131,7 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 	}
 
 	if r.next.backfill.IsCopying() {
-		if batch, err := r.copyRows(ctx); err != nil || batch != nil {
-			return batch, err
-		}
+		return r.copyRows(ctx)
 	}
 
 	if r.config.Consume == "snapshot" {
@@ -145,9 +159,17 @@ func (r *reader) readChanges(ctx context.Context) (*message.Batch, error) {
 		time.Sleep(backlogPause)
 	}
 
-	for r.pending == nil {
+	for {
+		if err := r.watchIfDue(ctx); err != nil {
+			return nil, err
+		}
+
+		if r.pending != nil {
+			break
+		}
+
 		if r.claim.Spec.ExitOnEmpty && !r.transaction.isOpen && r.received >= r.target {
-			return nil, connectors.ErrEndOfInput
+			return r.endInput(ctx)
 		}
 
 		if r.isIdle() {
@@ -165,7 +187,8 @@ func (r *reader) readChanges(ctx context.Context) (*message.Batch, error) {
 	}
 
 	batch.From = r.next.encode()
-	if err := r.fillBatch(ctx, batch); err != nil {
+	// After an error, the batch ends before the pending change. The next Read tries that again.
+	if err := r.fillBatch(ctx, batch); err != nil && batch.Read == 0 {
 		batch.Release()
 		return nil, err
 	}
@@ -173,6 +196,19 @@ func (r *reader) readChanges(ctx context.Context) (*message.Batch, error) {
 	batch.End = r.next.encode()
 	r.lastBatch = time.Now()
 	return batch, nil
+}
+
+// endInput ends a run with exit_on_empty. The next run must compare the tables with the present ones.
+func (r *reader) endInput(ctx context.Context) (*message.Batch, error) {
+	if err := r.watchNow(ctx); err != nil {
+		return nil, err
+	}
+
+	if r.next.tables != r.sentTables && r.hasLogGrown() {
+		return r.moveIdlePosition(ctx)
+	}
+
+	return nil, connectors.ErrEndOfInput
 }
 
 // fillBatch moves changes into the batch until it is full or nothing more has arrived. The
@@ -205,15 +241,19 @@ func (r *reader) hasBuffered() bool {
 	return r.buffer.Buffered() > 0 || r.conn.PgConn().Frontend().ReadBufferLen() > 0
 }
 
-// isIdle reports whether the server's log has grown, but without changes for us.
+// hasLogGrown reports whether the server's log has grown, but without changes for us.
+func (r *reader) hasLogGrown() bool {
+	return !r.transaction.isOpen && r.received > r.next.lsn && int64(r.received) > r.next.number
+}
+
 func (r *reader) isIdle() bool {
-	return !r.transaction.isOpen && r.received > r.next.lsn && int64(r.received) > r.next.number && time.Since(r.lastBatch) >= r.config.StatusInterval
+	return r.hasLogGrown() && time.Since(r.lastBatch) >= r.config.StatusInterval
 }
 
 // moveIdlePosition returns an empty batch, which moves the position to the end of the log.
 // The slot follows once that is durable, and the server can delete old parts of its log.
 func (r *reader) moveIdlePosition(ctx context.Context) (*message.Batch, error) {
-	end := position{lsn: r.received, number: int64(r.received), backfill: r.next.backfill}
+	end := position{lsn: r.received, number: int64(r.received), backfill: r.next.backfill, tables: r.next.tables}
 	batch, err := changes.EmptyBatch(ctx, r.pool, r.next.encode(), end.encode())
 	if err == nil {
 		r.next, r.lastBatch = end, time.Now()
@@ -275,7 +315,16 @@ func (r *reader) handleMessage(received pgproto3.BackendMessage) error {
 
 			return r.handleLogData(data.WALData, data.ServerTime)
 		}
+	case *pgproto3.NoticeResponse:
+		// Since version 18, the server skips the changes for which it finds no publication.
+		if received.Routine == "LoadPublications" {
+			return r.publicationGap()
+		}
 	case *pgproto3.ErrorResponse:
+		if received.Code == codeUndefinedObject {
+			return r.publicationGap()
+		}
+
 		return pgconn.ErrorResponseToPgError(received)
 	case *pgproto3.CopyDone:
 		return connectors.Connection(errors.New("the server ended the stream"))
@@ -398,8 +447,8 @@ func (r *reader) Close() error {
 	defer r.reading.Unlock()
 	r.background.Wait()
 	r.closeCopier()
-	if r.lookups != nil {
-		_ = r.lookups.Close(context.Background())
+	if r.catalog != nil {
+		_ = r.catalog.Close(context.Background())
 	}
 
 	if !r.isStreaming.Load() {

@@ -30,7 +30,22 @@ func (s *source) connect(ctx context.Context) (*session, error) {
 		return nil, s.wrapError("connect", err)
 	}
 
+	if major := majorVersion(conn); major < minVersion {
+		_ = conn.Close(ctx)
+		return nil, connectors.Permanent(s.describe("connect", fmt.Errorf("the server has version %d, and postgres_cdc needs PostgreSQL %d or later", major, minVersion)),
+			"upgrade the server, or read the table with sqlx")
+	}
+
 	return &session{source: s, conn: conn, buffer: buffer}, nil
+}
+
+// minVersion is the first version that says whether a slot has lost changes.
+const minVersion = 13
+
+// majorVersion reads a version such as "15.4 (Debian 15.4-1)" or "18beta1".
+func majorVersion(conn *pgx.Conn) (major int) {
+	_, _ = fmt.Sscanf(conn.PgConn().ParameterStatus("server_version"), "%d", &major)
+	return major
 }
 
 // prepare checks that everything after a position is still there. It replaces a zero position
@@ -38,7 +53,7 @@ func (s *source) connect(ctx context.Context) (*session, error) {
 func (s *session) prepare(ctx context.Context, claim connectors.Claim, from *position) error {
 	// The slot reads the publication as it was at the time of a change. So it must exist
 	// before the slot.
-	if err := s.preparePublication(ctx); err != nil {
+	if err := s.preparePublication(ctx, claim, *from); err != nil {
 		return err
 	}
 
@@ -49,12 +64,6 @@ func (s *session) prepare(ctx context.Context, claim connectors.Claim, from *pos
 		}
 
 		return nil
-	}
-
-	if bare, err := s.tablesWithoutIdentity(ctx); err != nil {
-		return err
-	} else if bare != "" {
-		claim.Log.Warn("the server refuses updates and deletes in tables without a replica identity (add a primary key)", "tables", bare)
 	}
 
 	if err := s.prepareSlot(ctx, from); err != nil {
@@ -97,9 +106,6 @@ func (s *session) stream(ctx context.Context, from pglogrepl.LSN) (end pglogrepl
 	return end, s.wrapError("start reading slot "+s.config.SlotName, err)
 }
 
-// codeInUse means that another session has the slot.
-const codeInUse = "55006"
-
 // endPreviousReader ends the session of the previous owner. A frozen one would keep the slot
 // for up to a minute.
 func (s *session) endPreviousReader(ctx context.Context) error {
@@ -113,95 +119,6 @@ func (s *session) endPreviousReader(ctx context.Context) error {
 	}
 
 	return dial.EndSession(ctx, s.conn, reader)
-}
-
-// preparePublication checks the publication, and creates or extends it on request.
-func (s *session) preparePublication(ctx context.Context) error {
-	exists, missing, err := s.checkPublication(ctx)
-	if err != nil || exists && len(missing) == 0 {
-		return err
-	}
-
-	name := pgx.Identifier{s.config.Publication}.Sanitize()
-	statement := "CREATE PUBLICATION " + name + " FOR ALL TABLES"
-	switch {
-	case exists:
-		statement = "ALTER PUBLICATION " + name + " ADD TABLE " + strings.Join(missing, ", ")
-	case len(missing) > 0:
-		statement = "CREATE PUBLICATION " + name + " FOR TABLE " + strings.Join(missing, ", ")
-	}
-
-	_, err = s.conn.Exec(ctx, statement)
-	return s.wrapError("prepare publication "+s.config.Publication, err)
-}
-
-// checkPublication returns the tables that the publication lacks and should have. It changes
-// nothing.
-func (s *session) checkPublication(ctx context.Context) (exists bool, missing []string, err error) {
-	wrap := func(err error) error { return s.wrapError("prepare publication "+s.config.Publication, err) }
-	if err := s.conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_publication WHERE pubname = $1)", s.config.Publication).Scan(&exists); err != nil {
-		return false, nil, wrap(err)
-	}
-
-	if !s.config.CreatePublication {
-		if !exists {
-			err = connectors.Permanent(s.describe("find publication "+s.config.Publication, errors.New("it does not exist")),
-				"run CREATE PUBLICATION "+pgx.Identifier{s.config.Publication}.Sanitize()+" FOR TABLE …, or set create_publication: true")
-		}
-
-		return exists, nil, err
-	}
-
-	for _, table := range s.config.PublicationTables {
-		var included bool
-		name := pgx.Identifier(strings.Split(table, ".")).Sanitize()
-		if err := s.conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM pg_publication p WHERE p.pubname = $1
-			AND (p.puballtables OR EXISTS (SELECT FROM pg_publication_rel r WHERE r.prpubid = p.oid AND r.prrelid = $2::regclass)))`, s.config.Publication, name).Scan(&included); err != nil {
-			return exists, nil, wrap(err)
-		}
-
-		if !included {
-			missing = append(missing, name)
-		}
-	}
-
-	if exists && len(missing) == 0 {
-		return exists, nil, nil
-	}
-
-	scope := "n.nspname NOT IN ('pg_catalog', 'information_schema')"
-	if len(missing) > 0 {
-		escaped := strings.ReplaceAll(strings.Join(missing, "\x00"), "'", "''")
-		scope = "c.oid IN ('" + strings.ReplaceAll(escaped, "\x00", "'::regclass, '") + "'::regclass)"
-	}
-
-	// The applications of the user would get errors as soon as such a table is published.
-	var bare string
-	if err := s.conn.QueryRow(ctx, `SELECT coalesce(string_agg(c.oid::regclass::text, ', '), '') FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-		WHERE c.relkind IN ('r', 'p') AND c.relpersistence = 'p' AND `+scope+` AND `+lacksIdentity+`
-			AND NOT EXISTS (SELECT FROM pg_publication p WHERE p.pubname = $1 AND NOT p.pubupdate AND NOT p.pubdelete)`, s.config.Publication).Scan(&bare); err != nil {
-		return exists, nil, wrap(err)
-	}
-
-	if bare != "" {
-		return exists, nil, connectors.Permanent(s.describe("prepare publication "+s.config.Publication, errors.New("no replica identity in "+bare+", so the server would refuse updates and deletes there")),
-			"add a primary key, run ALTER TABLE … REPLICA IDENTITY FULL, or name other tables in publication_tables")
-	}
-
-	return exists, missing, nil
-}
-
-// lacksIdentity is true for a table c whose old rows the log can't identify.
-const lacksIdentity = `(c.relreplident = 'n' OR c.relreplident = 'd' AND NOT EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisprimary))`
-
-// tablesWithoutIdentity lists the tables in which the server refuses updates and deletes
-// because of the publication.
-func (s *session) tablesWithoutIdentity(ctx context.Context) (tables string, err error) {
-	err = s.conn.QueryRow(ctx, `SELECT coalesce(string_agg(c.oid::regclass::text, ', '), '')
-		FROM pg_publication p JOIN pg_publication_tables t USING (pubname)
-		JOIN pg_class c ON c.oid = format('%I.%I', t.schemaname, t.tablename)::regclass
-		WHERE p.pubname = $1 AND (p.pubupdate OR p.pubdelete) AND `+lacksIdentity, s.config.Publication).Scan(&tables)
-	return tables, s.wrapError("read publication "+s.config.Publication, err)
 }
 
 // slotState is the slot as the server shows it.
@@ -309,15 +226,39 @@ func (s *session) check(ctx context.Context) error {
 		return connectors.Permanent(s.describe("find slot "+s.config.SlotName, errors.New("it does not exist")), "create it, or set create_slot: true")
 	}
 
-	if _, _, err := s.checkPublication(ctx); err != nil {
+	oid, err := s.findPublication(ctx, s.conn)
+	if err != nil {
 		return err
 	}
 
-	bare, err := s.tablesWithoutIdentity(ctx)
-	if err == nil && bare != "" {
-		err = connectors.Permanent(s.describe("check publication "+s.config.Publication, errors.New("no replica identity in "+bare+", so the server refuses updates and deletes there")),
+	if _, err := s.checkPublication(ctx, oid != 0); err != nil {
+		return err
+	}
+
+	return s.checkTables(ctx)
+}
+
+// checkTables checks the tables that the publication has already.
+func (s *source) checkTables(ctx context.Context) error {
+	conn, err := s.connectForQueries(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close(ctx)
+
+	members, err := listMembers(ctx, conn, s.config.Publication)
+	if err != nil {
+		return s.wrapError("read publication "+s.config.Publication, err)
+	}
+
+	if bare := withoutIdentity(members); bare != "" {
+		return connectors.Permanent(s.describe("check publication "+s.config.Publication, errors.New("no replica identity in "+bare+", so the server refuses updates and deletes there")),
 			"add a primary key, run ALTER TABLE … REPLICA IDENTITY FULL, or publish only inserts")
 	}
 
-	return err
+	if s.config.Consume == "capture_new" {
+		return nil
+	}
+
+	return s.checkCopy(ctx, conn)
 }

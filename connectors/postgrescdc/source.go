@@ -110,11 +110,18 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 	}
 
 	reader := newReader(session, claim, from)
-	if s.config.Consume != "snapshot" && !from.backfill.IsCopying() {
-		if err := reader.startStreaming(ctx); err != nil {
-			_ = reader.Close()
-			return nil, err
-		}
+	if s.config.Consume == "snapshot" {
+		return reader, nil
+	}
+
+	err = reader.watchNow(ctx)
+	if err == nil && !from.backfill.IsCopying() {
+		err = reader.startStreaming(ctx)
+	}
+
+	if err != nil {
+		_ = reader.Close()
+		return nil, err
 	}
 
 	return reader, nil
@@ -154,11 +161,29 @@ func (s *source) describe(operation string, err error) error {
 
 // gap says what to do about lost changes.
 func (s *source) gap(err error) error {
-	return &connectors.Error{
-		Class: connectors.Classify(err), Err: s.describe("read slot "+s.config.SlotName, err),
-		Hint: "to continue with the changes from now on, run mqbctl checkpoint reset " + s.spec.Name + "; the output lacks those in between",
+	if s.config.Consume == "capture_all" {
+		return s.copyGap(err)
 	}
+
+	return s.gapWithHint(err, "to continue with the changes from now on, run mqbctl checkpoint reset "+s.spec.Name+"; the output lacks those in between")
 }
+
+// copyGap is a gap that a new copy closes.
+func (s *source) copyGap(err error) error {
+	return s.gapWithHint(err, "to copy all tables again, run mqbctl checkpoint reset "+s.spec.Name+"; the output keeps rows that were deleted meanwhile")
+}
+
+func (s *source) gapWithHint(err error, hint string) error {
+	return &connectors.Error{Class: connectors.Classify(err), Err: s.describe("read slot "+s.config.SlotName, err), Hint: hint}
+}
+
+// SQLSTATEs of the server.
+const (
+	codeNoRights        = "42501"
+	codeUndefinedColumn = "42703"
+	codeUndefinedObject = "42704"
+	codeInUse           = "55006" // another session has the slot
+)
 
 // remedies are hints for errors of the server, by SQLSTATE.
 var remedies = map[string]string{
@@ -166,8 +191,6 @@ var remedies = map[string]string{
 	"28P01": "check the user and the password in url",
 	"3D000": "create the database, or correct url",
 	"42501": "run ALTER ROLE … REPLICATION for the user in url; a publication needs the owner of its tables",
-	"42704": "create the publication, or set create_publication: true",
-	"42P01": "create the table, or correct publication_tables",
 	"53300": "raise max_wal_senders and max_connections of the server",
 	"53400": "drop unused replication slots, or raise max_replication_slots of the server",
 }

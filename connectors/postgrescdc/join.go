@@ -1,0 +1,130 @@
+package postgrescdc
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
+)
+
+// sees reports whether a transaction had been committed when a view began. The snapshot is that
+// of pg_current_snapshot. The log has only the lower 32 bits of the transaction id.
+func sees(view *changes.View, transaction uint32) bool {
+	parts := strings.SplitN(view.Snapshot, ":", 3)
+	oldest, _ := strconv.ParseInt(parts[0], 10, 64)
+	next, _ := strconv.ParseInt(parts[1], 10, 64)
+	number := next + int64(int32(transaction-uint32(next)))
+	return number < oldest || number < next && !slices.Contains(strings.Split(parts[2], ","), strconv.FormatInt(number, 10))
+}
+
+// skipCopied decides what a transaction means for the rows that were copied.
+func (r *reader) skipCopied(transactionNumber uint32) {
+	state := r.next.backfill
+	switch {
+	case state == nil:
+	case r.transaction.lsn >= parseLSN(state.Until):
+		r.next.backfill = nil
+	case sees(&state.Views[0], transactionNumber): // so do all later ones
+		r.transaction.skip = math.MaxInt64
+	case sees(&state.Views[len(state.Views)-1], transactionNumber):
+		r.transaction.isPartlyCopied = true
+	}
+
+	r.transaction.number = transactionNumber
+}
+
+// wasCopied reports whether the copied row already has the change in scratch.
+func (r *reader) wasCopied(ctx context.Context, relation *relation, operation *string) (bool, error) {
+	rows := &r.scratch
+	hasNew, err := r.isSeen(ctx, relation, rows.current())
+	hasOld := hasNew
+	if err == nil && *operation == "update" && len(rows.before) > 0 {
+		hasOld, err = r.isSeen(ctx, relation, rows.before)
+	}
+
+	if err != nil {
+		return false, err
+	}
+
+	remaining := changes.Remaining(*operation, hasOld, hasNew)
+	switch {
+	case remaining == *operation:
+	case remaining == "delete":
+		rows.after = rows.after[:0]
+	case remaining == "insert":
+		if slices.ContainsFunc(rows.after, func(column value) bool { return column.kind == pglogrepl.TupleDataTypeToast }) {
+			return false, r.copyGap(fmt.Errorf("a row of %s got another key while the first copy was interrupted, and the change lacks its large values: %w", relation.table, connectors.ErrGap))
+		}
+
+		rows.before = rows.before[:0]
+	}
+
+	*operation = remaining
+	return remaining == "", nil
+}
+
+// isSeen reports whether the view that covers a row sees the current transaction.
+func (r *reader) isSeen(ctx context.Context, relation *relation, row []value) (bool, error) {
+	key := changes.RowKey{}
+	for _, i := range relation.key {
+		key[relation.columns[i].Name] = string(row[i].text)
+	}
+
+	view, err := r.next.backfill.Covering(func(view *changes.View) (bool, error) { return r.isAfter(ctx, relation, key, view) })
+	return err == nil && sees(view, r.transaction.number), r.wrapError("compare a change with the copied rows", err)
+}
+
+// isAfter reports whether a row comes after the beginning of a view. Only the server knows the
+// order of all types.
+func (r *reader) isAfter(ctx context.Context, relation *relation, key changes.RowKey, view *changes.View) (isAfter bool, err error) {
+	if relation.quotedName == "" {
+		if err := r.withCatalog(ctx, func(conn *pgx.Conn) error {
+			return conn.QueryRow(ctx, "SELECT format('%I.%I', $1::text, $2::text)", relation.description.Schema, relation.description.Name).Scan(&relation.quotedName)
+		}); err != nil {
+			return false, err
+		}
+	}
+
+	if relation.quotedName != view.Table {
+		return relation.quotedName > view.Table, nil
+	}
+
+	table := relation.catalog
+	start, types, isSameKey := table.bindKey(view.Key)
+	row, _, hasKey := table.bindKey(key)
+	if !isSameKey || !hasKey {
+		return false, r.copyGap(fmt.Errorf("%s changed while its first copy was interrupted, and the change lacks the key that the copy used: %w", view.Table, connectors.ErrGap))
+	}
+
+	if len(types) == 1 && (types[0] == pgtype.Int2OID || types[0] == pgtype.Int4OID || types[0] == pgtype.Int8OID) {
+		number, err := strconv.ParseInt(string(row[0]), 10, 64)
+		first, firstErr := strconv.ParseInt(string(start[0]), 10, 64)
+		if err == nil && firstErr == nil {
+			return number > first, nil
+		}
+	}
+
+	// The empty half of the union gives the values the collations of the columns.
+	places := make([]string, len(row))
+	for i := range places {
+		places[i] = "$" + strconv.Itoa(len(start)+i+1)
+	}
+
+	sql := fmt.Sprintf("SELECT FROM (SELECT %s FROM %s WHERE false UNION ALL SELECT %s) changed WHERE %s",
+		quoteNames(table.keyNames()), table.from(), strings.Join(places, ", "), table.afterKey())
+	err = r.withCatalog(ctx, func(conn *pgx.Conn) error {
+		tag, err := conn.PgConn().ExecParams(ctx, sql, slices.Concat(start, row), slices.Concat(types, types), nil, nil).Close()
+		isAfter = tag.RowsAffected() > 0
+		return err
+	})
+	return isAfter, err
+}

@@ -1,0 +1,200 @@
+package postgrescdc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
+	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+	"github.com/mqbridge/mqb/internal/lists"
+)
+
+// copiedTable is a table of the publication, as the first copy reads it.
+type copiedTable struct {
+	*catalogTable
+	relation *relation // has the published columns
+	filter   string    // of the publication
+	// selected are the published columns, and then those of the key that are not among them.
+	selected []string
+}
+
+// copiedTables lists the tables of the publication in a stable order.
+func (s *source) copiedTables(ctx context.Context, conn *pgx.Conn) ([]copiedTable, error) {
+	// Before version 15, publications have no filters and no lists of columns.
+	rows, _ := conn.Query(ctx, `SELECT c.oid, t.schemaname::text, t.tablename::text, c.relreplident = 'f', coalesce(to_jsonb(t)->>'rowfilter', 'true'), to_jsonb(t)->'attnames'
+		FROM pg_publication_tables t JOIN pg_namespace n ON n.nspname = t.schemaname JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename
+		WHERE t.pubname = $1`, s.config.Publication)
+	tables, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (t copiedTable, err error) {
+		t.relation = &relation{}
+		err = row.Scan(&t.relation.oid, &t.relation.schema, &t.relation.table, &t.relation.isFull, &t.filter, &t.selected)
+		return t, err
+	})
+	if err != nil {
+		return nil, s.wrapError("list the tables", err)
+	}
+
+	for i := range tables {
+		table := &tables[i]
+		if table.catalogTable, err = lookUpTable(ctx, conn, table.relation.oid); err != nil {
+			return nil, s.wrapError("list the tables", err)
+		}
+
+		table.selectColumns(table.selected, majorVersion(conn) >= 18)
+	}
+
+	slices.SortFunc(tables, func(a, b copiedTable) int { return strings.Compare(a.Name, b.Name) })
+	return tables, nil
+}
+
+// selectColumns chooses the columns that changes have, too. listed are those that the publication
+// shows, if it does. Older servers list generated columns, although they never send them.
+func (t *copiedTable) selectColumns(listed []string, sendsGenerated bool) {
+	t.selected = nil
+	for _, column := range t.Columns {
+		if listed != nil && !slices.Contains(listed, column.Name) || column.IsGenerated && !sendsGenerated {
+			continue
+		}
+
+		t.selected = append(t.selected, column.Name)
+		t.relation.columns = append(t.relation.columns, relationColumn{
+			ColumnType: dial.ColumnType{Name: column.Name, OID: column.Type, Modifier: column.Modifier}, baseType: column.BaseType,
+		})
+	}
+
+	for _, column := range t.Key {
+		if !slices.Contains(t.selected, column.Name) {
+			t.selected = append(t.selected, column.Name)
+		}
+	}
+}
+
+// errAltered means that a table was altered between a transaction's snapshot and its lock.
+var errAltered = errors.New("it was altered while the copy began")
+
+// lockTable checks that the role can read all rows of a table. Until the transaction ends, its lock
+// keeps ALTER TABLE and TRUNCATE away. After those, an older snapshot would see an empty table.
+func (s *source) lockTable(ctx context.Context, conn *pgx.Conn, table *copiedTable) error {
+	operation := "copy " + table.Name
+	switch {
+	case len(table.Key) == 0:
+		return connectors.Permanent(s.describe("copy the tables", fmt.Errorf("%s has no primary key, so the copy could not resume", table.Name)),
+			"add one, or set consume: capture_new")
+	case table.HidesRows:
+		return connectors.Permanent(s.describe(operation, errors.New("row-level security may hide rows from the role")),
+			"run ALTER ROLE "+quoteName(s.dial.User())+" BYPASSRLS, or give it a policy with USING (true)")
+	}
+
+	// LOCK TABLE would need rights on all columns, also on those that are not published.
+	_, err := conn.Exec(ctx, "SELECT "+quoteNames(table.selected)+" FROM "+table.from()+" LIMIT 0")
+	switch dial.Code(err) {
+	case codeNoRights:
+		return connectors.Permanent(s.describe(operation, err),
+			fmt.Sprintf("run GRANT SELECT ON %s TO %s; the role also needs USAGE on the schema", table.Name, quoteName(s.dial.User())))
+	case dial.CodeUndefinedTable, codeUndefinedColumn:
+		return s.describe(operation, errAltered)
+	}
+
+	if err != nil {
+		return s.wrapError(operation, err)
+	}
+
+	// The query sees pg_class as it was at the snapshot, and the functions see the present.
+	var isAltered bool
+	err = conn.QueryRow(ctx, `SELECT to_regclass($2) IS DISTINCT FROM $1::oid OR EXISTS (SELECT FROM pg_class
+		WHERE oid = ANY (ARRAY(SELECT relid::oid FROM pg_partition_tree($1)) || $1) AND relkind = 'r' AND relfilenode IS DISTINCT FROM pg_relation_filenode(oid))`,
+		table.relation.oid, table.Name).Scan(&isAltered)
+	if isAltered {
+		return s.describe(operation, errAltered)
+	}
+
+	return s.wrapError(operation, err)
+}
+
+// checkCopy finds what would stop the first copy.
+func (s *source) checkCopy(ctx context.Context, conn *pgx.Conn) error {
+	tables, err := s.copiedTables(ctx, conn)
+	for i := 0; err == nil && i < len(tables); i++ {
+		err = s.lockTable(ctx, conn, &tables[i])
+	}
+
+	return err
+}
+
+// pageRows is how many rows one query returns. A limit makes the server use the index of the
+// key instead of sorting the table.
+const pageRows = 50_000
+
+// pageQuery reads the rows after the key in its parameters, or the first ones.
+func (t *copiedTable) pageQuery(isFirst bool) string {
+	where := "(" + t.filter + ")"
+	if !isFirst {
+		where += " AND " + t.afterKey()
+	}
+
+	return fmt.Sprintf("SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d", quoteNames(t.selected), t.from(), where, quoteNames(t.keyNames()), pageRows)
+}
+
+// from names the table without the tables that inherit from it. They are published on their own.
+func (t *catalogTable) from() string {
+	if t.HasPartitions {
+		return t.Name
+	}
+
+	return "ONLY " + t.Name
+}
+
+// afterKey returns the condition for the rows after the key in the first parameters. It compares
+// like ORDER BY.
+func (t *catalogTable) afterKey() string {
+	columns, places := make([]string, len(t.Key)), make([]string, len(t.Key))
+	for i, column := range t.Key {
+		columns[i], places[i] = quoteName(column.Name), "$"+strconv.Itoa(i+1)
+		if enum := t.column(column.Name).BaseEnum; enum != "" {
+			columns[i] += "::" + enum // the domain has no operators
+		}
+	}
+
+	if !slices.ContainsFunc(t.Key, func(column keyColumn) bool { return column.OperatorSchema != "pg_catalog" }) {
+		return "(" + strings.Join(columns, ", ") + ") > (" + strings.Join(places, ", ") + ")"
+	}
+
+	// The operators of an extension may be outside the search path. A plain > would then compare a
+	// type such as citext as text.
+	compare := func(i int, operator string) string {
+		return fmt.Sprintf("%s OPERATOR(%s.%s) %s", columns[i], t.Key[i].OperatorSchema, operator, places[i])
+	}
+	condition := compare(len(t.Key)-1, ">")
+	for i := len(t.Key) - 2; i >= 0; i-- {
+		condition = fmt.Sprintf("%s AND (%s OR %s)", compare(i, ">="), compare(i, ">"), condition)
+	}
+
+	return condition
+}
+
+// bindKey returns the values of a key with the types of their columns. ok is false if the key has
+// other columns than that of the table.
+func (t *catalogTable) bindKey(key changes.RowKey) (values [][]byte, types []uint32, ok bool) {
+	for _, column := range t.Key {
+		value, ok := key[column.Name]
+		if !ok {
+			return nil, nil, false
+		}
+
+		values, types = append(values, []byte(value)), append(types, t.column(column.Name).BaseType)
+	}
+
+	return values, types, len(key) == len(t.Key) && len(key) > 0
+}
+
+func quoteNames(names []string) string {
+	return strings.Join(lists.Map(names, quoteName), ", ")
+}
+
+func quoteName(name string) string { return pgx.Identifier{name}.Sanitize() }

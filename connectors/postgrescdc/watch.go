@@ -1,0 +1,308 @@
+package postgrescdc
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mqbridge/mqb/connectors"
+	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+)
+
+// The stream says nothing when a table is replaced or rewritten, or joins the publication with its
+// rows. So the position has a list of the tables, and the reader compares it with the catalog.
+
+// tableList is the publication as the reader last saw it.
+type tableList struct {
+	publication publicationRecord
+	// isKnown is false if the position has no tables: it is the first one, it is from an older
+	// version, or there were too many.
+	isKnown bool
+	tables  []tableRecord
+}
+
+type publicationRecord struct{ NameHash, OID uint32 }
+
+// tableRecord is a member, with hashes instead of its texts.
+type tableRecord struct {
+	NameHash                        int32
+	OID                             uint32
+	Path, Definition, File, Columns uint16
+	IsPublished, IsNamed            bool
+}
+
+// maxStoredTables keeps a position small enough for a checkpoint record.
+const maxStoredTables = 500
+
+func hashText(text string) uint32 { return crc32.ChecksumIEEE([]byte(text)) }
+
+func shortHash(text string) uint16 { return uint16(hashText(text)) }
+
+func (m *member) record() tableRecord {
+	return tableRecord{
+		NameHash: m.nameHash, OID: m.oid, IsPublished: m.isPublished, IsNamed: m.isNamed,
+		Path: shortHash(m.paths[0]), Definition: shortHash(m.definition), File: shortHash(m.file), Columns: shortHash(m.columns),
+	}
+}
+
+// encode returns the publication, a byte that says whether tables follow, and the tables.
+func (l *tableList) encode() string {
+	isKnown := l.isKnown && len(l.tables) <= maxStoredTables
+	data, _ := binary.Append(nil, binary.BigEndian, l.publication)
+	data, _ = binary.Append(data, binary.BigEndian, isKnown)
+	if isKnown {
+		data, _ = binary.Append(data, binary.BigEndian, l.tables)
+	}
+
+	return base64.RawStdEncoding.EncodeToString(data)
+}
+
+// decodeTableList returns the zero value for a text that encode hasn't made.
+func decodeTableList(text string) (list tableList) {
+	data, err := base64.RawStdEncoding.DecodeString(text)
+	header, size := binary.Size(list.publication)+1, binary.Size(tableRecord{})
+	if err != nil || len(data) < header || (len(data)-header)%size != 0 {
+		return list
+	}
+
+	list.isKnown, list.tables = data[header-1] != 0, make([]tableRecord, (len(data)-header)/size)
+	_, _ = binary.Decode(data, binary.BigEndian, &list.publication)
+	_, _ = binary.Decode(data[header:], binary.BigEndian, list.tables)
+	return list
+}
+
+// isOf reports whether the list was made for a publication with this name.
+func (l *tableList) isOf(publication string) bool {
+	return l.publication.OID != 0 && l.publication.NameHash == hashText(publication)
+}
+
+// watchIfDue compares the tables once in each status interval. With very many tables it does so less
+// often, to leave most of the time to the changes.
+func (r *reader) watchIfDue(ctx context.Context) error {
+	if time.Now().Before(r.nextWatch) {
+		return nil
+	}
+
+	return r.watchNow(ctx)
+}
+
+func (r *reader) watchNow(ctx context.Context) error {
+	var took time.Duration
+	err := r.withCatalog(ctx, func(conn *pgx.Conn) error {
+		start := time.Now()
+		defer func() { took = time.Since(start) }()
+		return r.watchTables(ctx, conn)
+	})
+	if err == nil {
+		r.nextWatch = time.Now().Add(max(r.config.StatusInterval, min(20*took, time.Minute)))
+	}
+
+	return err
+}
+
+// watchTables returns a gap if the output lacks rows or changes because of what happened to the
+// tables. Otherwise it puts the present tables into the position.
+func (r *reader) watchTables(ctx context.Context, conn *pgx.Conn) error {
+	if r.config.Consume == "snapshot" {
+		return nil
+	}
+
+	oid, err := r.findPublication(ctx, conn)
+	if err != nil {
+		return err
+	}
+
+	if oid == 0 || r.tables.isOf(r.config.Publication) && oid != r.tables.publication.OID {
+		return r.publicationGap()
+	}
+
+	members, err := listMembers(ctx, conn, r.config.Publication)
+	if err != nil {
+		return r.wrapError("read publication "+r.config.Publication, err)
+	}
+
+	now := tableList{publication: publicationRecord{NameHash: hashText(r.config.Publication), OID: oid}, isKnown: true}
+	for i := range members {
+		now.tables = append(now.tables, members[i].record())
+	}
+
+	if r.tables.isKnown {
+		absent, err := r.compareTables(ctx, conn, members)
+		if dial.Code(err) == dial.CodeUndefinedTable {
+			return r.describe("compare the tables", err) // dropped meanwhile, so a retry helps
+		} else if err != nil {
+			return r.wrapError("compare the tables", err)
+		}
+
+		now.tables = append(now.tables, absent...)
+	}
+
+	r.warnAboutMembers(members, len(now.tables))
+	r.tables, r.members, r.next.tables = now, members, now.encode()
+	return nil
+}
+
+// warnAboutMembers says once for each run what is unusual about the publication.
+func (r *reader) warnAboutMembers(members []member, records int) {
+	isFirst := r.nextWatch.IsZero()
+	if bare := withoutIdentity(members); bare != "" && bare != withoutIdentity(r.members) {
+		r.claim.Log.Warn("the server refuses updates and deletes in tables without a replica identity (add a primary key)", "tables", bare)
+	}
+
+	if len(members) == 0 && isFirst {
+		r.claim.Log.Warn("the publication has no tables (add them with ALTER PUBLICATION … ADD TABLE)", "publication", r.config.Publication)
+	}
+
+	if records > maxStoredTables && (isFirst || len(r.tables.tables) <= maxStoredTables) {
+		r.claim.Log.Warn("the publication has so many tables that a gap is only noticed while the route runs (split the publication)",
+			"tables", records, "limit", maxStoredTables)
+	}
+}
+
+// compareTables looks at each table that has changed. It returns the records of named tables that have
+// left the publication, since a table with such a name may come back.
+func (r *reader) compareTables(ctx context.Context, conn *pgx.Conn, members []member) (absent []tableRecord, err error) {
+	byName, byOID := map[int32]tableRecord{}, map[uint32]tableRecord{}
+	for _, known := range slices.Backward(r.tables.tables) { // published ones come first, and win
+		byName[known.NameHash], byOID[known.OID] = known, known
+	}
+
+	present := map[uint32]bool{}
+	for i := range members {
+		m := &members[i]
+		known, isKnown := byOID[m.oid]
+		namesake, hasNamesake := byName[m.nameHash]
+		delete(byName, m.nameHash)
+		present[m.oid] = true
+		switch {
+		case r.isStillToCopy(m) && (!isKnown || known.NameHash == m.nameHash || r.next.backfill.Table == ""):
+		case hasNamesake && namesake.OID != m.oid && (namesake.IsPublished || namesake.IsNamed):
+			err = r.reportReplaced(m, namesake)
+		case isKnown:
+			err = r.compareTable(ctx, conn, m, known)
+		case m.isPublished:
+			err = r.reportAdded(ctx, conn, m, "joined the publication", rowBeforePath, m.paths[0])
+		}
+
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	var names []int32
+	for _, known := range r.tables.tables {
+		if _, isAbsent := byName[known.NameHash]; !isAbsent {
+			continue
+		}
+
+		if known.IsPublished && !present[known.OID] {
+			r.warnAboutLeaving(known.OID)
+		}
+
+		if known.IsPublished = false; known.IsNamed {
+			absent, names = append(absent, known), append(names, known.NameHash)
+		}
+	}
+
+	if len(names) == 0 {
+		return nil, nil
+	}
+
+	// A table that replaces a named one is not in the publication.
+	namesakes, err := lookUpByName(ctx, conn, names)
+	for i := 0; err == nil && i < len(namesakes); i++ {
+		if known := byName[namesakes[i].nameHash]; known.OID != namesakes[i].oid {
+			err = r.reportReplaced(&namesakes[i], known)
+		}
+	}
+
+	return absent, err
+}
+
+// isStillToCopy reports whether the first copy has yet to reach a table. A partition may be copied
+// under the name of its parent.
+func (r *reader) isStillToCopy(m *member) bool {
+	state := r.next.backfill
+	return state.IsCopying() && (state.Table == "" || !m.isPartition && m.name > state.Table)
+}
+
+// compareTable compares a table with what it was.
+func (r *reader) compareTable(ctx context.Context, conn *pgx.Conn, m *member, known tableRecord) error {
+	now := m.record()
+	hasPath := !r.tables.isOf(r.config.Publication) || slices.ContainsFunc(m.paths, func(path string) bool { return shortHash(path) == known.Path })
+	switch {
+	case !m.isPublished:
+		if known.IsPublished {
+			r.warnAboutLeaving(m.oid)
+		}
+
+		return nil
+	case now.NameHash != known.NameHash && r.next.backfill.IsCopying():
+		return r.copyGap(fmt.Errorf("a table was renamed to %s while the first copy was interrupted: %w", m.name, connectors.ErrGap))
+	case known.IsPublished && !hasPath && now.Definition != known.Definition:
+		return r.reportAdded(ctx, conn, m, "got another filter or other columns in the publication", rowBeforePath, m.paths[0])
+	case known.IsNamed && (!known.IsPublished || !hasPath):
+		return r.gap(fmt.Errorf("table %s was not in the publication for some time, so the server has not sent its changes: %w", m.name, connectors.ErrGap))
+	case !known.IsPublished:
+		return r.reportAdded(ctx, conn, m, "is no longer unlogged", anyRow)
+	case !hasPath:
+		return r.reportAdded(ctx, conn, m, "joined the publication again", rowBeforePath, m.paths[0])
+	case now.File != known.File && now.Columns != known.Columns:
+		return r.reportAdded(ctx, conn, m, "was rewritten by ALTER TABLE", rewrittenRow)
+	}
+
+	return nil
+}
+
+// reportAdded reports the rows that meet a condition, since no change has their values.
+func (r *reader) reportAdded(ctx context.Context, conn *pgx.Conn, m *member, event, condition string, args ...any) error {
+	if m.hasPartitions || len(args) > 0 && args[0] == "" {
+		return nil // it has no rows of its own, or has been published since its creation
+	}
+
+	if found, err := m.mayHaveRow(ctx, conn, condition, args...); err != nil || !found {
+		return err
+	}
+
+	return r.reportMissingRows(m, event+", and the server sends no changes for the rows that it had")
+}
+
+func (r *reader) reportReplaced(m *member, known tableRecord) error {
+	if !known.IsNamed {
+		return r.reportMissingRows(m, "was replaced, and the server sends no deletes for the rows of the old one")
+	}
+
+	err := fmt.Errorf("table %s was replaced, and the server sends no changes for the new one until it is in the publication: %w", m.name, connectors.ErrGap)
+	if m.isPublished || r.config.CreatePublication && len(r.config.PublicationTables) > 0 {
+		return r.gap(err)
+	}
+
+	return r.gapWithHint(err, fmt.Sprintf("run ALTER PUBLICATION %s ADD TABLE %s, and then mqbctl checkpoint reset %s", quoteName(r.config.Publication), m.name, r.spec.Name))
+}
+
+// reportMissingRows stops a route that promises all rows. One that promises only changes has lost none.
+func (r *reader) reportMissingRows(m *member, what string) error {
+	if r.config.Consume == "capture_new" {
+		r.claim.Log.Warn("the output may have a gap: a table "+what+" (copy the table again if the output needs its rows)", "table", m.name)
+		return nil
+	}
+
+	return r.gapWithHint(fmt.Errorf("table %s %s: %w", m.name, what, connectors.ErrGap),
+		"to copy all tables again, run mqbctl checkpoint reset "+r.spec.Name+"; to continue without these rows, set consume: capture_new and use --position keep")
+}
+
+func (r *reader) warnAboutLeaving(oid uint32) {
+	name := "with the OID " + strconv.FormatUint(uint64(oid), 10) // a position has no names
+	if i := slices.IndexFunc(r.members, func(m member) bool { return m.oid == oid }); i >= 0 {
+		name = r.members[i].name
+	}
+
+	r.claim.Log.Warn("a table was dropped or has left the publication; the output keeps its rows and gets no more changes", "table", name)
+}
