@@ -167,6 +167,27 @@ func (s *source) Check(ctx context.Context) error {
 	return err
 }
 
+// Warnings implements connectors.Warner.
+func (s *source) Warnings(ctx context.Context) ([]string, error) {
+	if s.cfg.CursorColumn == "" {
+		return nil, nil
+	}
+
+	table, err := s.openTable(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer table.close()
+
+	warnings := table.warnings()
+	hasNull, err := table.hasNullCursor(ctx)
+	if hasNull {
+		warnings = append(warnings, s.cfg.nullWarning())
+	}
+
+	return warnings, s.wrapError("read "+s.cfg.Table, err)
+}
+
 // Identify notices a table that was dropped and created again, since its ids start anew.
 func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded string) (string, error) {
 	table, err := s.openTable(ctx)
@@ -205,6 +226,9 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 // Close implements connectors.Source. The runs close their connections.
 func (s *source) Close() error { return nil }
 
+// Errors of MySQL.
+const codeNoTableRight, codeNoColumnRight = 1142, 1143
+
 // wrapError adds the class, the route and the operation to an error.
 func (s *source) wrapError(operation string, err error) error {
 	if _, ok := errors.AsType[*connectors.Error](err); err == nil || ok || errors.Is(err, context.Canceled) {
@@ -216,6 +240,8 @@ func (s *source) wrapError(operation string, err error) error {
 	switch {
 	case errors.Is(err, errNoTable), dial.Code(err) == dial.CodeUndefinedTable, mysql.Code(err) == mysql.CodeNoSuchTable:
 		return connectors.Permanent(err, "create the table, or correct its name")
+	case mysql.Code(err) == codeNoTableRight, mysql.Code(err) == codeNoColumnRight:
+		return connectors.Permanent(err, "grant the user its rights on the whole table")
 	case dial.Code(err) == "42501":
 		hint = "grant SELECT on the table"
 	case dial.Code(err) == "28P01", dial.Code(err) == "28000":

@@ -57,8 +57,13 @@ func (t *sqlTable) describeMySQL(ctx context.Context) error {
 			return connectors.Permanent(fmt.Errorf("column %s has the type %s, which has no usable order", names[i], column.Native), "use another cursor_column")
 		}
 
+		operand, err := t.sortedAs(ctx, names[i], field)
+		if err != nil {
+			return err
+		}
+
 		labels := mysql.Labels(declared[strings.ToLower(names[i])].Native)
-		t.place = append(t.place, mysqlPlaceColumn(t.column(names[i]), column, field.DatabaseTypeName(), labels))
+		t.place = append(t.place, mysqlPlaceColumn(operand, column, field.DatabaseTypeName(), labels))
 		if i == 0 {
 			t.isInteger, t.isNullable = strings.Contains(field.DatabaseTypeName(), "INT"), column.Nullable
 			t.mayBeEqual = key == nil && hasEqualSpellings(column.Type)
@@ -66,6 +71,23 @@ func (t *sqlTable) describeMySQL(ctx context.Context) error {
 	}
 
 	return nil
+}
+
+// sortedAs returns the expression by which a column is sorted. An index of MariaDB pads a CHAR with spaces
+// even if its collation says otherwise, so it has "a" and "a\t" in the wrong order. An expression avoids it.
+func (t *sqlTable) sortedAs(ctx context.Context, name string, field *sql.ColumnType) (string, error) {
+	column := t.column(name)
+	if field.DatabaseTypeName() != "CHAR" {
+		return column, nil
+	}
+
+	var collation string
+	err := t.db.QueryRowContext(ctx, "SELECT COLLATION((SELECT "+column+" FROM "+t.from+" t LIMIT 0))").Scan(&collation)
+	if strings.Contains(collation, "nopad") {
+		return "CONCAT(" + column + ")", err
+	}
+
+	return column, err
 }
 
 // declaredColumns returns the columns of the table by their names in lower case. It warns of invisible ones.

@@ -18,6 +18,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/dial/mysql"
 	"github.com/mqbridge/mqb/internal/dial/postgres"
+	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
@@ -97,13 +98,13 @@ func (d *drained) payloads() []string {
 	return payloads
 }
 
-// drainTable reads at most 1000 rows.
+// drainTable reads at most 1000 rows. Its log has what users see even if their log is off.
 func drainTable(t *testing.T, url, keys string, from message.Position, batchSize int) *drained {
 	t.Helper()
 	var log bytes.Buffer
 	result := &drained{rows: message.NewBatch()}
 	reader, err := newSource(t, url, keys).Open(t.Context(), connectors.Claim{
-		Record: checkpoint.Record{Position: from}, Budget: message.NewBudget(message.DefaultBudget), Log: slog.New(slog.NewTextHandler(&log, nil)),
+		Record: checkpoint.Record{Position: from}, Budget: message.NewBudget(message.DefaultBudget), Log: slog.New(logging.Notes(slog.DiscardHandler, &log)),
 		Spec: &route.Spec{Name: "orders", BatchSize: batchSize, MaxRecordBytes: 1 << 20, ExitOnEmpty: true},
 		Reject: func(_ context.Context, bad connectors.BadRecord) error {
 			result.rejected = append(result.rejected, bad.Err.Error())
@@ -148,6 +149,7 @@ var (
 		{"decimal(40,20)", "-1.5|0|1.00000000000000000001|1.00000000000000000002|19000000000000000001"},
 		{"float", "-3.4e38|0.1|1.2345678|1.2345679|16777216|16777218|1e-40"},
 		{"float(7,3)", "0.1|1.234|1.235"},
+		{"double(20,2)", "0.1|0.29|1234567890123456.7|1234567890123457"},
 		{"double", "-1e308|5e-324|0.1|0.30000000000000004|0.3"},
 		{"bit(64)", "0|1|48|256|9223372036854775808|18446744073709551614|18446744073709551615"},
 		{"varbinary(4)", "''|x'00'|x'0000'|x'20'|x'27'|x'5c'|x'ff'"},
@@ -165,9 +167,13 @@ var (
 	}
 
 	keyTypes = map[string][]keyType{
-		"MySQL": append([]keyType{{"varchar(5) COLLATE utf8mb4_0900_ai_ci", `'a'|'a '|'B'|'a\t'`}}, mysqlKeyTypes...),
+		"MySQL": append([]keyType{
+			{"varchar(5) COLLATE utf8mb4_0900_ai_ci", `'a'|'a '|'B'|'a\t'`},
+			{"char(5) COLLATE utf8mb4_0900_ai_ci", `'a'|'B'|'a\t'|'a\tb'|''`},
+		}, mysqlKeyTypes...),
 		"MariaDB": append([]keyType{
 			{"uuid", "'00000000-0000-1000-8000-000000000002'|'00000001-0000-1000-8000-000000000001'|'ffffffff-0000-4000-8000-000000000000'"},
+			{"char(5) COLLATE utf8mb4_nopad_bin", `'a'|'B'|'a\t'|'a\tb'|''`},
 			{"inet6", "'::9'|'::10'|'::ffff:1.2.3.4'|'a::'"},
 		}, mysqlKeyTypes...),
 		"SQLite": {
@@ -281,6 +287,20 @@ func TestRowsWithoutACursorValueAreNamed(t *testing.T) {
 		if result.rows.Len() != 1 || strings.Count(result.log, "table t has rows in which at is NULL") != 1 {
 			t.Errorf("%s: %d rows, log %q, %v", system, result.rows.Len(), result.log, result.err)
 		}
+
+		if warnings, err := newSource(t, db.readerURL, "table: t, cursor_column: at").(connectors.Warner).Warnings(t.Context()); len(warnings) != 1 {
+			t.Errorf("%s: warnings %q, %v", system, warnings, err)
+		}
+	}
+}
+
+func TestLongTextsOfMySQLCanBeTheCursor(t *testing.T) {
+	t.Parallel()
+	for _, system := range []string{"MySQL", "MariaDB"} {
+		db := newInputDatabase(t, system)
+		db.exec(t, "CREATE TABLE t (n int PRIMARY KEY, k longtext CHARACTER SET utf8mb4)",
+			"INSERT INTO t VALUES (0, concat(repeat('x', 1500), 'c')), (1, concat(repeat('x', 1500), 'b')), (2, concat(repeat('x', 1500), 'a'))")
+		expectEachRowOnce(t, db, system, "table: t, cursor_column: k", 3)
 	}
 }
 

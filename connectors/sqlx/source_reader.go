@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -164,7 +165,7 @@ func newCursorReader(s *source, claim connectors.Claim, table cursorTable, last 
 	}
 
 	for _, warning := range table.warnings() {
-		claim.Log.Warn(warning)
+		claim.Log.Warn(warning, logging.Loss)
 	}
 
 	return r
@@ -276,10 +277,14 @@ func (r *cursorReader) warnOfNulls(ctx context.Context) (err error) {
 	}
 
 	if r.hasNamedNulls, err = r.table.hasNullCursor(ctx); r.hasNamedNulls {
-		r.claim.Log.Warn(fmt.Sprintf("table %s has rows in which %s is NULL, and they are not read (give them a value, or use another cursor_column)", r.cfg.Table, r.cfg.CursorColumn))
+		r.claim.Log.Warn(r.cfg.nullWarning(), logging.Loss)
 	}
 
 	return err
+}
+
+func (c *Config) nullWarning() string {
+	return fmt.Sprintf("table %s has rows in which %s is NULL, and they are not read (give them a value, or use another cursor_column)", c.Table, c.CursorColumn)
 }
 
 // checkLastPlace refuses to continue after a row whose value equals that of another one, though their texts
