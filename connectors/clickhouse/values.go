@@ -20,6 +20,10 @@ const maxDimensions = 32
 
 // appendValue appends a value for a column, or for an element of it at a depth.
 func (e *valueEncoder) appendValue(dst []byte, value convert.Value, to *message.Column, depth int) ([]byte, error) {
+	if value.Type == message.TypeBits && to.Type == message.TypeText && to.Size == 0 {
+		return appendString(dst, value.Text), nil // there is no type for bits, and the inputs spell them differently
+	}
+
 	target := to
 	if to.Type == message.TypeText {
 		asBytes := stringColumn(to, value)
