@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
+	"go.mongodb.org/mongo-driver/v2/x/mongo/driver/topology"
 
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/dial/mongodb"
@@ -78,6 +80,8 @@ func (c *client) open() error {
 	return nil
 }
 
+var errTooOld = errors.New("mqb needs MongoDB " + topology.MinSupportedMongoDBVersion + " or later, but the server is older")
+
 // check waits for an answer of the server, which also checks the password.
 func (c *client) check(ctx context.Context) (*mongo.Collection, error) {
 	coll, err := c.connect()
@@ -88,6 +92,11 @@ func (c *client) check(ctx context.Context) (*mongo.Collection, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	if err := coll.Database().RunCommand(ctx, bson.D{{Key: "ping", Value: 1}}).Err(); err != nil {
+		// The driver's error has no type.
+		if strings.Contains(err.Error(), "the Go driver requires at least") {
+			err = connectors.Permanent(errTooOld, "upgrade the server")
+		}
+
 		return nil, c.wrapError("connect", err)
 	}
 

@@ -252,6 +252,29 @@ func TestChangesDuringAnInterruptedCopyFollowTheCollation(t *testing.T) {
 	}
 }
 
+// Hazard: the second run doesn't find the document, and skips its delete, so the output keeps it.
+func TestADocumentThatWasCopiedAfterTheStoredPositionIsDeleted(t *testing.T) {
+	t.Parallel()
+	in, out := newOrigin(t), newTarget(t, false, "format: raw")
+	in.do(in.coll.InsertMany(t.Context(), []any{document("_id", 1), document("_id", 2), document("_id", 3), document("_id", 4)}))
+	source := in.source("")
+	batch, err := openReader(t, source, message.Position{}).Read(t.Context())
+	must(t, err)
+	defer batch.Release()
+	out.mustWrite(batch)
+
+	in.do(in.coll.DeleteMany(t.Context(), bson.M{"_id": bson.M{"$in": bson.A{2, 3}}}))
+	in.do(in.coll.InsertOne(t.Context(), document("_id", 3, "again", true)))
+	reader := openReader(t, source, batch.PositionAfter(0))
+	out.mustWrite(readBatches(t, reader, 2))
+	in.do(in.coll.InsertOne(t.Context(), document("_id", 5)))
+	for len(find(t, out.coll, document("_id", 5))) == 0 {
+		out.mustWrite(readBatches(t, reader, 1))
+	}
+
+	out.expect(`{"_id":1} {"_id":3,"again":true} {"_id":4} {"_id":5}`)
+}
+
 func TestOnlyEnvelopesOfOutputsAreUnwrapped(t *testing.T) {
 	t.Parallel()
 	now, uuid, order := time.Now(), bson.Binary{Subtype: bson.TypeBinaryUUID, Data: make([]byte, 16)}, document("n", 1)

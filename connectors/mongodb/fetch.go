@@ -10,6 +10,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
+	"go.mongodb.org/mongo-driver/v2/mongo/readconcern"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -34,6 +35,8 @@ type chunk struct {
 	collated []string
 	// isLast: the first pass ends here.
 	isLast bool
+	// isGone has the rows of position.mayHaveCopied whose document doesn't exist. These deletes are passed on.
+	isGone map[int]bool
 	// idle is the server's resume token if there were no changes.
 	idle bson.Raw
 }
@@ -267,7 +270,10 @@ func (f *fetcher) follow(ctx context.Context) error {
 
 			c.idle = slices.Clone(changes.ResumeToken())
 		} else {
-			c.add(changes.Current)
+			if err := f.addChange(ctx, c, changes.Current); err != nil {
+				return err
+			}
+
 			if changes.RemainingBatchLength() > 0 && len(c.buf) < chunkBytes {
 				continue
 			}
@@ -279,6 +285,28 @@ func (f *fetcher) follow(ctx context.Context) error {
 
 		c = &chunk{isChanges: true}
 	}
+}
+
+func (f *fetcher) addChange(ctx context.Context, c *chunk, change bson.Raw) error {
+	c.add(change)
+	if !f.at.mayHaveCopied(change) {
+		return nil
+	}
+
+	// If the document exists again, the first pass or a later insert has its new state.
+	filter := bson.M{"_id": bson.M{"$eq": change.Lookup("documentKey", "_id")}}
+	committed := f.coll.Clone(options.Collection().SetReadConcern(readconcern.Majority()))
+	err := committed.FindOne(ctx, filter, options.FindOne().SetProjection(bson.M{"_id": 1})).Err()
+	if !errors.Is(err, mongo.ErrNoDocuments) {
+		return err
+	}
+
+	if c.isGone == nil {
+		c.isGone = map[int]bool{}
+	}
+
+	c.isGone[len(c.rows)-1] = true
+	return nil
 }
 
 // Codes of a change stream whose position the server no longer has.

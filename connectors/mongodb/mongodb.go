@@ -55,7 +55,7 @@ func (c *Config) hasIDTemplate() bool { return strings.Contains(c.IDField, "${")
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "An input copies a collection and follows its changes, or consumes it as a queue. Changes need a replica set (one member is enough). An output applies the rows and changes of a database by key. For other messages, a document whose `_id` exists stays as it is and counts as written. See [MongoDB](../mongodb.md) for types, rights and versions."
+	return "An input copies a collection and follows its changes, or consumes it as a queue. Changes need a replica set (one member is enough). An output applies the rows and changes of a database by key. For other messages, a document whose `_id` exists stays as it is and counts as written. See docs/mongodb.md for types, rights and versions."
 }
 
 // Validate checks the configuration.

@@ -20,6 +20,8 @@ type position struct {
 	Collated string `bson:"collated,omitempty"`
 	// Views say which state of the documents was read. Changes up to there are skipped.
 	Views []view `bson:"views,omitempty"`
+	// Interrupted: the first pass took several runs. See mayHaveCopied.
+	Interrupted bool `bson:"interrupted,omitempty"`
 	// Resume is the server's token of the last change.
 	Resume bson.Raw `bson:"resume,omitempty"`
 
@@ -55,12 +57,24 @@ func (p *position) enterView(at bson.Timestamp) {
 	p.Views = append(p.Views, view{At: at})
 }
 
-// covers reports whether the first pass has read the state after a change of the document id.
-func (p *position) covers(change bson.Raw, id bson.RawValue, at bson.Timestamp) bool {
+func timeOf(change bson.Raw) bson.Timestamp {
+	t, i, _ := change.Lookup("clusterTime").TimestampOK()
+	return bson.Timestamp{T: t, I: i}
+}
+
+// mayHaveCopied reports whether a change deletes a document that an output may have, although the first
+// pass covers the delete. An interrupted run may have written documents after its last stored position.
+func (p *position) mayHaveCopied(change bson.Raw) bool {
+	return p.Interrupted && change.Lookup("operationType").StringValue() == "delete" && p.covers(change) && timeOf(change).After(p.Views[0].At)
+}
+
+// covers reports whether the first pass has read the state after a change.
+func (p *position) covers(change bson.Raw) bool {
 	if len(p.Views) == 0 {
 		return false
 	}
 
+	id, at := change.Lookup("documentKey", "_id"), timeOf(change)
 	if t, i, ok := change.Lookup(fieldViewTime).TimestampOK(); ok {
 		return at.Compare(bson.Timestamp{T: t, I: i}) <= 0
 	}

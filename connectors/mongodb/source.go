@@ -119,6 +119,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 		r.isUnsaved = !r.at.Scanning
 	} else {
 		r.at, err = decodePosition(r.end)
+		r.at.Interrupted = r.at.Interrupted || r.at.Scanning && len(r.at.Views) > 0
 	}
 
 	if err != nil {
@@ -307,8 +308,7 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, positions 
 	doc, _ := change.Lookup("fullDocument").DocumentOK()
 	key, _ := change.Lookup("documentKey").DocumentOK()
 	token := change.Lookup("_id").Document()
-	t, i, _ := change.Lookup("clusterTime").TimestampOK()
-	at := bson.Timestamp{T: t, I: i}
+	at := timeOf(change)
 	var op message.Op
 	switch operation {
 	case "insert":
@@ -323,14 +323,18 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, positions 
 		return nil // such as a new index
 	}
 
-	id := key.Lookup("_id")
-	if r.at.covers(change, id, at) {
+	if r.at.covers(change) && !r.chunk.isGone[r.row] {
+		if r.at.mayHaveCopied(change) {
+			// It would take a number if it were passed on, as it may be when it is read again.
+			r.at.number = max(r.at.number, changeNumber(at)) + 1
+		}
+
 		r.at.Resume = token
 		return nil
 	}
 
 	if views := r.at.Views; len(views) > 0 && at.After(views[len(views)-1].At) {
-		r.at.Views = nil
+		r.at.Views, r.at.Interrupted = nil, false
 	}
 
 	number := max(r.at.number, changeNumber(at))
@@ -338,7 +342,7 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, positions 
 		// The document has since been deleted. Its delete event follows.
 		batch.Read++
 		batch.Filtered++
-	} else if err := r.addMessage(ctx, batch, doc, id, operation, op, number); err != nil {
+	} else if err := r.addMessage(ctx, batch, doc, key.Lookup("_id"), operation, op, number); err != nil {
 		return err
 	}
 
