@@ -2,6 +2,7 @@ package mongodb_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -52,9 +53,12 @@ func (o *origin) do(_ any, err error) {
 // readBatches reads at least n messages.
 func readBatches(t *testing.T, reader connectors.Reader, n int) *message.Batch {
 	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+
 	all := message.NewBatch()
 	for all.Len() < n {
-		batch, err := reader.Read(t.Context())
+		batch, err := reader.Read(ctx)
 		must(t, err)
 		all.AppendAll(batch)
 		batch.Release()

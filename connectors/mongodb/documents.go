@@ -118,7 +118,7 @@ func newEncoder(c *Config, claim connectors.Claim) (*encoder, error) {
 
 func (e *encoder) clone() *encoder {
 	clone := &encoder{encoding: e.encoding}
-	clone.fields.usesColumns = e.config.Format == formatRaw && e.config.ValueTypes != "json" && !e.isLetters
+	clone.fields.usesColumns = e.config.hasNativeTypes() && !e.isLetters
 	clone.fields.values.rounds = e.config.OnInexact == "round"
 	if e.changes != nil {
 		clone.changes = e.changes.Clone()

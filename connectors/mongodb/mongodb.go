@@ -51,6 +51,9 @@ type Config struct {
 	OnInexact  string `yaml:"on_inexact" default:"fail" enum:"fail|round" doc:"Output, with format: raw: what to do with a time that has microseconds, or a decimal with more than 34 digits. fail applies on_error to the record. round stores the nearest value."`
 }
 
+// hasNativeTypes reports whether the columns of rows decide the BSON types.
+func (c *Config) hasNativeTypes() bool { return c.Format == formatRaw && c.ValueTypes != "json" }
+
 func (c *Config) hasIDTemplate() bool { return strings.Contains(c.IDField, "${") }
 
 // Summary implements route.Summarizer.
@@ -204,6 +207,7 @@ func sinkCapabilities(config any) route.SinkCapabilities {
 	c := config.(*Config)
 	capabilities := route.SinkCapabilities{
 		Answers: c.answers() || c.ReportOutcome, Repeat: route.RepeatByKey, LettersOnce: true, Durable: true, Locality: route.Shared,
+		Typed: c.hasNativeTypes() && !c.answers(),
 		Why:   "a document whose _id exists stays as it is",
 		Raise: "replicaSet in the url, for transactions",
 	}
