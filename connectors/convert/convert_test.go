@@ -2,6 +2,7 @@ package convert
 
 import (
 	"math/big"
+	"slices"
 	"strings"
 	"testing"
 
@@ -34,6 +35,9 @@ var (
 	uuid        = &column{Type: message.TypeUUID}
 	jsonColumn  = &column{Type: message.TypeJSON}
 	enum        = &column{Type: message.TypeEnum, Labels: []string{"a", "b"}}
+	years       = &column{Type: message.TypeInterval, Native: "interval year"}
+	moneyArray  = &column{Type: message.TypeArray, Element: money}
+	enumArray   = &column{Type: message.TypeArray, Element: enum}
 
 	base64Bytes = &column{Type: message.TypeBytes, Spelling: message.SpellingBase64}
 	hexBytes    = &column{Type: message.TypeBytes, Spelling: message.SpellingHex}
@@ -168,6 +172,13 @@ var otherExamples = []example{
 	{`""`, cell, money, "NULL"},
 	{`""`, cell, anyText, ""},
 	{`""`, nil, money, "server:"},
+	{`"[0:1]={1,\"2\"}"`, nil, moneyArray, `server:[0:1]={1,"2"}`},
+	{`"{{1.5},{1.005}}"`, cell, moneyArray, "error:an element that has the value \"1.005\""},
+	{`"[1.5]"`, cell, moneyArray, "[1.5]"},
+	{`"{\"a\\\"b\",NULL,\"NULL\"}"`, enumArray, jsonColumn, `["a\"b",null,"NULL"]`},
+	{`"[0:0]={a}"`, enumArray, jsonColumn, `"[0:0]={a}"`},
+	{`"2 years"`, interval, years, "2 years"},
+	{`"2 years 1 mon"`, interval, years, "error:on_inexact"},
 }
 
 func TestValuesFitExactlyOrAreRefused(t *testing.T) {
@@ -209,17 +220,19 @@ func TestSettingsAllowRoundingAndNameTheSpelling(t *testing.T) {
 	})
 }
 
+var sqlSystems = []message.System{message.SystemPostgres, message.SystemMySQL, message.SystemSQLite}
+
 func TestConvertingAllocatesNothing(t *testing.T) {
-	c := &Converter{Target: message.SystemPostgres}
-	for _, examples := range [][]example{numberExamples, momentExamples, otherExamples} {
-		for _, e := range examples {
+	for _, system := range sqlSystems {
+		c := &Converter{Target: system}
+		for _, e := range slices.Concat(numberExamples, momentExamples, otherExamples) {
 			raw := []byte(e.raw)
-			if strings.HasPrefix(e.want, "error:") || e.to == int128 {
+			if _, err := c.Convert(raw, e.from, e.to); err != nil || e.to == int128 {
 				continue
 			}
 
 			if n := testing.AllocsPerRun(10, func() { _, _ = c.Convert(raw, e.from, e.to) }); n > 0 {
-				t.Errorf("%s into %s: %v allocations", e.raw, typeName(e.to), n)
+				t.Errorf("%s into %s of %s: %v allocations", e.raw, typeName(e.to), system, n)
 			}
 		}
 	}
@@ -239,6 +252,10 @@ func FuzzConvert(f *testing.F) {
 		source, target := columns[int(from)%len(columns)], columns[int(to)%len(columns)]
 		if raw = strings.TrimSpace(raw); target == nil || !jsontext.Valid([]byte(raw)) {
 			return
+		}
+
+		for _, system := range sqlSystems {
+			_, _ = (&Converter{Target: system}).Convert([]byte(raw), source, target)
 		}
 
 		c := &Converter{Target: message.SystemPostgres}

@@ -32,6 +32,7 @@ func newSink(t testing.TB, cfg sqlx.Config) connectors.Sink {
 	route.SetDefaults(c)
 	c.URL, c.Table, c.InsertQuery, c.BulkCopy = cfg.URL, cfg.Table, cfg.InsertQuery, cfg.BulkCopy
 	c.Columns, c.Key, c.ExtraColumn, c.AutoCreateTable, c.TLS = cfg.Columns, cfg.Key, cfg.ExtraColumn, cfg.AutoCreateTable, cfg.TLS
+	c.Bytes, c.OnInexact = cmp.Or(cfg.Bytes, c.Bytes), cmp.Or(cfg.OnInexact, c.OnInexact)
 	c.OnMismatch, c.LoadMode = cmp.Or(cfg.OnMismatch, c.OnMismatch), cmp.Or(cfg.LoadMode, c.LoadMode)
 	c.BeforeLoad, c.AfterLoad, c.Username, c.Password = cfg.BeforeLoad, cfg.AfterLoad, cfg.Username, cfg.Password
 	c.Operation, c.DeletedColumn = cfg.Operation, cfg.DeletedColumn
