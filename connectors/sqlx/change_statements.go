@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/mqbridge/mqb/message"
 )
 
 // changeStatement is SQL with places for the cells of a change.
@@ -205,14 +205,14 @@ func (b *statementBuilder) selectLiterals() string {
 	var list []string
 	for c, column := range b.target.columns {
 		name := b.name(c)
-		switch oid := column.typ.oid; {
+		switch typ := column.typ; {
 		case b.dialect == dialectPostgres:
 			list = append(list, "quote_nullable("+name+")")
-		case b.dialect == dialectMySQL && oid == pgtype.ByteaOID:
+		case b.dialect == dialectMySQL && typ.isBytes():
 			list = append(list, "COALESCE(CONCAT('x''', HEX("+name+"), ''''), 'NULL')")
-		case b.dialect == dialectMySQL && (oid == pgtype.Int8OID || oid == pgtype.BitOID):
+		case b.dialect == dialectMySQL && (typ.is(message.TypeInt) || typ.is(message.TypeBits)):
 			list = append(list, "COALESCE(CONCAT("+name+" + 0), 'NULL')")
-		case b.dialect == dialectMySQL && (oid == pgtype.Float8OID || oid == pgtype.Float4OID): // the text of a float has only six digits
+		case b.dialect == dialectMySQL && typ.is(message.TypeFloat): // the text of a float has only six digits
 			list = append(list, "QUOTE("+name+" + 0e0)")
 		default:
 			list = append(list, "QUOTE("+name+")")

@@ -10,11 +10,11 @@ import (
 	"sync"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/message"
 )
 
 // target is a table whose columns get the fields of messages with the same name
@@ -100,7 +100,7 @@ func newTarget(name string, t *table, cfg *Config) (*target, error) {
 			}
 		case cfg.DeletedColumn:
 			x.deleted = i
-			if !slices.Contains(markTypes, column.typ.oid) {
+			if !column.typ.is(message.TypeBool) && !column.typ.is(message.TypeInt) {
 				return nil, fmt.Errorf("column %q of table %s cannot be the deleted_column: its type is not boolean or an integer", column.name, t.name)
 			}
 		default:
@@ -136,15 +136,12 @@ func newTarget(name string, t *table, cfg *Config) (*target, error) {
 	return x, nil
 }
 
-// markTypes are the types of a deleted_column.
-var markTypes = []uint32{pgtype.BoolOID, pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID}
-
 var markValues = [...][]byte{[]byte("false"), []byte("true"), []byte("0"), []byte("1")}
 
 // markValue returns the value of the deleted_column, which is the same in JSON and in SQL.
 func (x *target) markValue(isDeleted bool) []byte {
 	values := markValues[:2]
-	if x.columns[x.deleted].typ.oid != pgtype.BoolOID {
+	if !x.columns[x.deleted].typ.is(message.TypeBool) {
 		values = markValues[2:]
 	}
 
