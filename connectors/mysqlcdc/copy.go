@@ -100,7 +100,7 @@ type copier struct {
 	batches changes.Copy
 
 	page    *sql.Rows // the latest one
-	order   []keyPart
+	opened  int       // its table, in tables
 	table   *table
 	row     binlog.Row
 	targets []any
@@ -245,7 +245,7 @@ func (r *reader) closeCopier() {
 	r.copier = nil
 }
 
-// copyRows returns the next rows, or nil after the last one.
+// copyRows returns the next rows of the first copy.
 func (r *reader) copyRows(ctx context.Context) (*message.Batch, error) {
 	if r.copier == nil {
 		if err := r.openCopier(ctx); err != nil {
@@ -272,9 +272,12 @@ func (r *reader) copyRows(ctx context.Context) (*message.Batch, error) {
 
 func (c *copier) OpenPage(table int, after changes.RowKey) error {
 	copied := c.tables[table]
-	if c.table == nil || c.table.description.Name != copied.Table || c.table.description.Schema != copied.Schema {
-		c.table, c.order = copied.newTable(), copied.order
+	switch {
+	case c.table == nil || table != c.opened:
+		c.opened, c.table = table, copied.newTable()
 		c.targets = c.row.Targets(c.table.columns)
+	case copied.isOnePage():
+		return nil // the closed page has no more rows
 	}
 
 	if copied.needsSort() { // by default, the server sorts by only the first 1,024 bytes of a value
@@ -305,7 +308,7 @@ func (c *copier) ClosePage() error { return errors.Join(c.page.Err(), c.page.Clo
 func (c *copier) AppendRow(dst []byte) []byte { return c.table.appendRow(dst, &c.row) }
 
 func (c *copier) AddKey(to *changes.RowPositions) {
-	for _, part := range c.order {
+	for _, part := range c.tables[c.opened].order {
 		to.AddValue(c.row.SortValue(part.column))
 	}
 }

@@ -45,7 +45,30 @@ func (t copiedTable) nameAndKey() changes.Table {
 
 // needsSort reports whether the index lacks the order of the rows.
 func (t copiedTable) needsSort() bool {
-	return !slices.Equal(t.order, t.key) || slices.ContainsFunc(t.key, func(part keyPart) bool { return part.isPrefix })
+	return !slices.Equal(t.order, t.key) || slices.ContainsFunc(t.key, func(part keyPart) bool { return part.isPrefix || t.isPaddedInIndex(part) })
+}
+
+// isPaddedInIndex reports whether a column is a CHAR with a NO PAD collation of MariaDB. Its index puts "a"
+// after "a\t", and a comparison puts it before.
+func (t copiedTable) isPaddedInIndex(part keyPart) bool {
+	column := &t.columns[part.column]
+	return column.Type == gomysql.MYSQL_TYPE_STRING && strings.Contains(column.collation, "nopad")
+}
+
+// isOnePage reports whether one query reads all rows, since each page would read the table again. The
+// server can't seek to an ENUM or SET.
+func (t copiedTable) isOnePage() bool {
+	return t.needsSort() || slices.ContainsFunc(t.key, func(part keyPart) bool { return t.columns[part.column].HasLabels() })
+}
+
+// sorted returns the expression by which a column is sorted.
+func (t copiedTable) sorted(part keyPart) string {
+	name := quoteName(t.columns[part.column].Name)
+	if t.isPaddedInIndex(part) {
+		return "CONCAT(" + name + ")"
+	}
+
+	return name
 }
 
 // pageQuery reads the rows after a key, or the first ones.
@@ -61,15 +84,13 @@ func (t copiedTable) pageQuery(after changes.RowKey) (string, error) {
 	selected := lists.Map(t.columns, func(c presentColumn) string { return c.Selected(quoteName(c.Name)) })
 	order := lists.Map(t.order, func(part keyPart) string {
 		if part.isDescending {
-			return quoteName(t.columns[part.column].Name) + " DESC"
+			return t.sorted(part) + " DESC"
 		}
 
-		return quoteName(t.columns[part.column].Name)
+		return t.sorted(part)
 	})
 	query := fmt.Sprintf("SELECT %s FROM %s FORCE INDEX (%s) WHERE %s ORDER BY %s", strings.Join(selected, ", "), t.name, quoteName(t.index), where, strings.Join(order, ", "))
-
-	// The server can't seek to an ENUM or SET. If each page would read the table again, one page has all rows.
-	if t.needsSort() || slices.ContainsFunc(t.key, func(part keyPart) bool { return t.columns[part.column].HasLabels() }) {
+	if t.isOnePage() {
 		return query, nil
 	}
 
@@ -87,7 +108,7 @@ func (t copiedTable) afterKey(key changes.RowKey) (string, error) {
 			return "", err
 		}
 
-		name, comparison := quoteName(column.Name), " > "
+		name, comparison := t.sorted(part), " > "
 		if column.HasLabels() {
 			name = "CAST(" + name + " AS UNSIGNED)" // they are sorted by their numbers
 		}

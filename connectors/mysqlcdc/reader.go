@@ -205,9 +205,7 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 	}
 
 	if r.next.backfill.IsCopying() {
-		if batch, err := r.copyRows(ctx); err != nil || batch != nil {
-			return batch, err
-		}
+		return r.copyRows(ctx)
 	}
 
 	if r.config.Consume == "snapshot" {

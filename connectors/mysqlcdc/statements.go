@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
@@ -24,7 +25,7 @@ func (r *reader) handleStatement(ctx context.Context, sent *replication.QueryEve
 	}
 
 	query, session := string(sent.Query), binlog.ParseSession(sent.StatusVars)
-	if session.Collation != 0 {
+	if session.Collation != 0 && !utf8.ValidString(query) { // those that the server writes itself are always UTF-8
 		charset, err := r.charsetOf(ctx, session.Collation)
 		if err != nil {
 			return err
@@ -155,12 +156,9 @@ func (r *reader) reportRewrite(what string) error {
 
 // checkWrite reports a statement that may have changed our rows.
 func (r *reader) checkWrite(ctx context.Context, name binlog.Name) error {
-	if _, isOurSchema := r.tables[name.Schema]; !isOurSchema {
-		return nil
-	}
-
+	_, isOurSchema := r.tables[name.Schema]
 	isOurs := r.isOurs(name)
-	if !isOurs { // a view may stand for one of our tables
+	if isOurSchema && !isOurs { // a view may stand for one of our tables
 		rows := sqlrows.Query(ctx, r.db, "SELECT table_type = ? FROM information_schema.tables WHERE table_schema = ? AND table_name = ?", kindView, name.Schema, name.Table)
 		if err := rows.Each([]any{&isOurs}, func() {}); err != nil {
 			return err

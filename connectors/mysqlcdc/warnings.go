@@ -10,7 +10,7 @@ import (
 	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
 )
 
-// Warnings returns what the route would miss without noticing it.
+// Warnings implements connectors.Warner.
 func (s *source) Warnings(ctx context.Context) ([]string, error) {
 	server, err := s.connect(ctx)
 	if err != nil {

@@ -85,8 +85,9 @@ func (c *Charset) loadCodes(ctx context.Context, db sqlrows.Querier, form []byte
 	}
 
 	var code, text string
-	query := fmt.Sprintf("SELECT %[1]s, CONVERT(%[2]s USING utf8mb4) FROM %[3]s WHERE CHAR_LENGTH(%[2]s) = 1 AND LENGTH(%[2]s) = %[4]d",
-		"CHAR("+strings.Join(columns, ", ")+")", "CONVERT(CHAR("+strings.Join(columns, ", ")+") USING `"+c.Name+"`)", strings.Join(tables, ", "), len(form))
+	bytes := "CHAR(" + strings.Join(columns, ", ") + ")"
+	query := fmt.Sprintf("SELECT %[1]s, coalesce(CONVERT(%[2]s USING utf8mb4), '?') FROM %[3]s WHERE CHAR_LENGTH(%[2]s) = 1 AND LENGTH(%[2]s) = %[4]d",
+		bytes, "CONVERT("+bytes+" USING `"+c.Name+"`)", strings.Join(tables, ", "), len(form))
 	return sqlrows.Query(ctx, db, query).Each([]any{&code, &text}, func() {
 		if char, _ := utf8.DecodeRuneInString(text); len(code) == 1 {
 			c.singles[code[0]] = char

@@ -44,6 +44,8 @@ type Column struct {
 	Labels []string
 	// Alias is "uuid", "inet4" or "inet6" for these types of MariaDB, which the log shows as BINARY.
 	Alias string
+
+	hasOneZero bool // the server shows -0 as 0
 }
 
 // Table is a table as the log describes it. How much it says depends on binlog_row_metadata.
@@ -72,7 +74,7 @@ func ParseTable(event *replication.TableMapEvent, raw []byte, isMariaDB bool) (T
 	table := Table{Columns: make([]Column, len(types)), HasNames: len(event.ColumnName) == len(types), HasSigns: len(event.SignednessBitmap) > 0}
 	for i := range table.Columns {
 		column := &table.Columns[i]
-		column.Type, column.IsNullable = types[i], isSet(nullable, i)
+		column.Type, column.IsNullable, column.hasOneZero = types[i], isSet(nullable, i), isMariaDB
 		if err := column.readMeta(&meta); err != nil {
 			return Table{}, fmt.Errorf("column %d: %w", i+1, err)
 		}

@@ -170,6 +170,10 @@ func appendFloat(dst []byte, c *Column, number float64) []byte {
 		bits = 32
 	}
 
+	if number == 0 && c.hasOneZero {
+		return append(dst, '0')
+	}
+
 	if math.IsNaN(number) || math.IsInf(number, 0) { // only a client's binary protocol can store them
 		return append(strconv.AppendFloat(append(dst, '"'), number, 'g', -1, bits), '"')
 	}
