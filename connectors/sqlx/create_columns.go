@@ -204,8 +204,12 @@ func commonColumn(a, b message.Column, system message.System) message.Column {
 		return slices.Contains(types, a.Type) && slices.Contains(types, b.Type)
 	}
 	switch {
-	case a.Type == message.TypeBytes || b.Type == message.TypeBytes:
+	case both(message.TypeBytes, message.TypeText) && (a.Type == message.TypeBytes || b.Type == message.TypeBytes):
 		common.Type = message.TypeBytes
+	case a.Type == message.TypeBytes: // no type holds both, so the bytes will be refused
+		return b
+	case b.Type == message.TypeBytes:
+		return a
 	case both(message.TypeInt, message.TypeBool) && !a.Unsigned && !b.Unsigned:
 		common.Type, common.Size = message.TypeInt, 64
 	case both(message.TypeFloat):

@@ -105,6 +105,17 @@ func TestCreatedTablesHaveTheClosestTypes(t *testing.T) {
 	}
 }
 
+func TestBytesAmongNumbersOfSQLiteAreRefused(t *testing.T) {
+	t.Parallel()
+	source, target := newInputDatabase(t, "SQLite"), newInputDatabase(t, "PostgreSQL")
+	source.exec(t, "CREATE TABLE t (id integer PRIMARY KEY, n int)", "INSERT INTO t VALUES (1, x'00ff'), (2, -2)")
+	output := start(t, sqlx.Config{URL: target.writerURL, Table: "copy", Columns: "auto", AutoCreateTable: true}, 1)
+	err := output.commit(t.Context(), drainTable(t, source.readerURL, "table: t, cursor_column: id", message.Position{}, 10).rows)
+	if got := target.createdColumns(t); got != "id bigint, n bigint" || !strings.Contains(fmt.Sprint(err), "row 0") {
+		t.Errorf("%s: %v", got, err)
+	}
+}
+
 func describedRows(table *message.Table, op message.Op, payloads ...string) *message.Batch {
 	batch := message.NewBatch()
 	for i, payload := range payloads {

@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/internal/dial/mysql"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/dial/sqlite"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -185,6 +186,7 @@ func (s *source) Warnings(ctx context.Context) ([]string, error) {
 		warnings = append(warnings, s.cfg.nullWarning())
 	}
 
+	warnings = lists.Map(warnings, func(warning string) string { return "route " + s.spec.Name + ": sqlx: " + warning })
 	return warnings, s.wrapError("read "+s.cfg.Table, err)
 }
 

@@ -294,6 +294,17 @@ func TestRowsWithoutACursorValueAreNamed(t *testing.T) {
 	}
 }
 
+func TestMissingRightsInMySQLStopTheRoute(t *testing.T) {
+	t.Parallel()
+	server := harness.MariaDB(t)
+	name := server.NewDatabase(t)
+	harness.MariaDBExec(t, server.Connect(t, name), "CREATE TABLE t (id int PRIMARY KEY)")
+	err := newSource(t, server.UserURL(t, name, harness.MySQLRights{Database: "INSERT", Server: "PROCESS"}), "table: t, cursor_column: id").Check(t.Context())
+	if connectors.Classify(err) != connectors.ClassPermanent || !strings.Contains(err.Error(), "denied") {
+		t.Errorf("class %s: %v", connectors.Classify(err), err)
+	}
+}
+
 func TestLongTextsOfMySQLCanBeTheCursor(t *testing.T) {
 	t.Parallel()
 	for _, system := range []string{"MySQL", "MariaDB"} {
