@@ -6,6 +6,7 @@
 #   make scenarios  each scenario of docs/scenarios.md by name, with its result
 #   make mutants    each guard taken out, one at a time, and the test that turns red
 #   make soak    the cluster in simulation: new seeds for SECONDS=600 and 100,000 generated routes; then 100,000 messages through each broker in a storm
+#   make rows    a part of make soak: TABLES=200 random tables from each database input, with a new SEED
 #   make pairs   the end of make soak: inputs and outputs in pairs, frozen and killed; writes docs/proven-pairs.md
 #   make bench   throughput, failover and fence cost, with their spread; BENCH=-peers beside other programs
 #   make release try goreleaser: archives in dist/, nothing is published
@@ -38,7 +39,7 @@ NEED_SERVERS = $$(grep -rlE "harness\.($$(sed -nE 's/^func ([A-Z]\w*)\(t testing
 
 GORELEASER := github.com/goreleaser/goreleaser/v2@v2.18.2
 
-.PHONY: release build check test scenarios mutants soak pairs bench demo lint lint-code lint-api lint-security image up down clean
+.PHONY: release build check test scenarios mutants soak rows pairs bench demo lint lint-code lint-api lint-security image up down clean
 
 build:
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/mqbd ./cmd/mqbctl
@@ -93,7 +94,13 @@ soak:
 	MQB_SIM_SECONDS=$(SECONDS) $(GO) test -count 1 -timeout 0 -run TestSeeds -v ./test/simulation
 	MQB_SIM_COUNT=100000 $(GO) test -count 1 -timeout 0 -run TestGeneratedRoutes ./test/simulation
 	MQB_STORM_MESSAGES=100000 $(GO) test -count 1 -timeout 0 -p 1 -run InAStorm -v ./connectors/...
+	$(MAKE) rows
 	$(MAKE) pairs
+
+TABLES ?= 200
+SEED ?= $(shell date +%s)
+rows:
+	MQB_ROWS_TABLES=$(TABLES) MQB_ROWS_SEED=$(SEED) $(GO) test -count 1 -timeout 0 -parallel 6 -run 'TestRandomTables/$(INPUTS)' ./test/rows -all
 
 # The pairs mostly wait, so several run at once.
 pairs:
