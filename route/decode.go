@@ -46,6 +46,7 @@ func Decode(file string, data []byte, types Types, opts Options) (*File, error) 
 	}
 
 	if len(d.errs) > 0 {
+		d.reportFalseSpace(data[:min(len(data), MaxFileBytes)])
 		d.errs.sort()
 		return nil, d.errs
 	}

@@ -3,13 +3,15 @@ package file
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
-	"unicode/utf8"
 
-	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/format/csvjson"
+	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/message"
 )
@@ -32,191 +34,13 @@ type csvRecords struct {
 	smallReads     int   // reads in a row that needed no large buffer
 	largestObject  int   // size of the largest object so far
 	mismatchLogged atomic.Bool
+	notedEmptyRow  bool
 }
 
 func newCSVRecords(r *reader) *csvRecords {
 	c := &csvRecords{reader: r, cfg: &r.source.cfg.CSV, buffer: make([]byte, blockBytes), largestObject: 1 << 10}
 	c.delimiter = r.source.cfg.contentFormat().DelimiterBytes()
 	return c
-}
-
-func (c *csvRecords) setColumns(sep byte, names []string) error {
-	quote, err := c.cfg.QuoteByte()
-	if err != nil {
-		return err
-	}
-
-	scan, err := csvjson.New(sep, quote)
-	if err != nil {
-		return err
-	}
-
-	scan.SetDelimiter(c.delimiter)
-	scan.SetColumns(names)
-	scan.SetOptions(csvjson.Options{EmptyAsNull: c.cfg.EmptyAsNull})
-	c.scanner = scan
-	return nil
-}
-
-// detectColumns reads the column names from the beginning of the file. If the file declares its
-// separator, it reads that first. ok is false while the header is incomplete.
-func (c *csvRecords) detectColumns(ctx context.Context, final bool) (ok bool, err error) {
-	sep, err := c.cfg.SeparatorByte()
-	if err != nil {
-		return false, err
-	}
-
-	quote, err := c.cfg.QuoteByte()
-	if err != nil {
-		return false, err
-	}
-
-	head := make([]byte, 64<<10)
-	n, ended, err := c.readAt(ctx, head, 0)
-	if err != nil {
-		return false, err
-	}
-
-	for {
-		start := 0
-		if bytes.HasPrefix(head[:n], format.BOM) {
-			start = len(format.BOM)
-		}
-
-		declared, size, unfinished := format.DeclaredSeparator(head[start:n])
-		switch {
-		case size > 0:
-			sep, start = declared, start+size
-		case unfinished && !ended:
-			if head, n, ended, err = c.readMoreHead(ctx, head, start, n); err != nil {
-				return false, err
-			}
-
-			continue
-		case unfinished && !final:
-			return false, nil
-		}
-
-		if !c.cfg.Header && sep != format.AutoSeparator {
-			if size > 0 {
-				c.position.Offset = max(c.position.Offset, int64(start))
-			}
-
-			return true, c.setColumns(sep, c.cfg.Columns)
-		}
-
-		start = n - len(format.SkipBlankRows(head[start:n], c.delimiter))
-		if start == n && ended {
-			return false, nil
-		}
-
-		if sep == format.AutoSeparator {
-			// An incomplete line may still turn out to have another separator.
-			detected, ok := format.DetectSeparator(bytes.ReplaceAll(head[start:n], c.delimiter, []byte("\n")), quote, final && ended || n > maxSniffed)
-			switch {
-			case ok:
-				sep = detected
-				if sep != ',' && c.position.Record == 0 {
-					c.logAssumption(fmt.Sprintf("fields are separated by %q (csv.separator sets it)", sep))
-				}
-
-				continue
-			case ended:
-				return false, nil
-			default:
-				if head, n, ended, err = c.readMoreHead(ctx, head, start, n); err != nil {
-					return false, err
-				}
-
-				continue
-			}
-		}
-
-		s, err := csvjson.New(sep, quote)
-		if err != nil {
-			return false, connectors.Permanent(err, "")
-		}
-
-		s.SetDelimiter(c.delimiter)
-		names, res := s.Fields(head[start:n], final && ended)
-		switch res.Status {
-		case csvjson.Record:
-			if !utf8.Valid(head[start : start+res.N]) {
-				return false, c.headerError(start, c.encodingError())
-			}
-
-			return true, c.startAfterHeader(head[:start+res.N], sep, names)
-		case csvjson.Incomplete:
-			if ended {
-				return false, nil
-			}
-
-			if head, n, ended, err = c.readMoreHead(ctx, head, start, n); err != nil {
-				return false, err
-			}
-		default:
-			return false, c.headerError(start+res.N, format.ErrOpenQuote)
-		}
-	}
-}
-
-// startAfterHeader sets the columns, and moves the position after head, which ends with the
-// header.
-func (c *csvRecords) startAfterHeader(head []byte, sep byte, names []string) error {
-	if len(c.cfg.Columns) > 0 {
-		names = c.cfg.Columns
-	}
-
-	if end := int64(len(head)); c.position.Offset < end {
-		c.position.Offset = end
-		c.position.Unterminated = !bytes.HasSuffix(head, c.delimiter)
-	}
-
-	return c.setColumns(sep, names)
-}
-
-func (c *csvRecords) headerError(at int, err error) error {
-	line, lerr := c.lineNumber(int64(at))
-	if lerr != nil {
-		return lerr
-	}
-
-	return &connectors.Error{
-		Class: connectors.ClassData,
-		Err:   fmt.Errorf("%s:%d (byte %d): the header cannot be read: %w", c.file.Name(), line, at, err),
-		Hint:  "check that the file is csv with this separator and quote",
-	}
-}
-
-// readMoreHead reads on after the first n bytes of the file, which head holds. It fails if the
-// header, which begins at start, is larger than a record may be.
-func (c *csvRecords) readMoreHead(ctx context.Context, head []byte, start, n int) ([]byte, int, bool, error) {
-	if int64(n) > c.maxRecordBytes {
-		return head, n, false, c.headerError(start, c.tooLargeError())
-	}
-
-	if n == len(head) {
-		head = append(head, make([]byte, len(head))...)
-	}
-
-	more, ended, err := c.readAt(ctx, head[n:], int64(n))
-	return head, n + more, ended, err
-}
-
-// maxSniffed is how much of a file format.DetectSeparator may read.
-const maxSniffed = 1 << 20
-
-func (c *csvRecords) readHeader(ctx context.Context, final bool) (bool, error) {
-	if c.scanner != nil {
-		return true, nil
-	}
-
-	ok, err := c.detectColumns(ctx, final)
-	if ok {
-		c.content.release(c.position.Offset - 1)
-	}
-
-	return ok, err
 }
 
 func (c *csvRecords) fillBatch(ctx context.Context, b *message.Batch, final bool) error {
@@ -246,7 +70,12 @@ func (c *csvRecords) fillBatch(ctx context.Context, b *message.Batch, final bool
 		var err error
 		problemAt := c.position.Offset
 		switch {
+		case res.Status == csvjson.Record && int64(res.N) <= c.maxRecordBytes:
 		case res.Status == csvjson.Blank:
+			if c.scanner.Columns() == 1 && !c.carriageReturns {
+				c.noteEmptyRow() // it may be a null
+			}
+
 			c.skipTo(c.position.Offset+int64(res.N), 0)
 			continue
 		case int64(c.seenBytes(res)) > c.maxRecordBytes:
@@ -276,11 +105,21 @@ func (c *csvRecords) fillBatch(ctx context.Context, b *message.Batch, final bool
 			}
 
 			continue
+		case res.Status == csvjson.EmptyRow && c.isPromised(c.position.Record):
+			b.Arena, _ = c.scanner.Convert(b.Arena, c.buffer[c.start:c.start+res.N], true)
+		case res.Status == csvjson.EmptyRow:
+			// It keeps its number, so that csv.empty_as_null doesn't renumber other records.
+			c.noteEmptyRow()
+			b.Read++
+			b.Filtered++
+			c.position.Unterminated = !c.endsRecord(c.buffer[c.start : c.start+res.N])
+			c.skipTo(c.position.Offset+int64(res.N), 1)
+			continue
 		case res.Status == csvjson.NotUTF8:
 			err = c.encodingError()
 			problemAt += int64(res.At)
 		case res.Status == csvjson.WrongFieldCount:
-			err = c.handleMismatch(res, c.buffer[c.start+res.At:c.start+res.N])
+			err = c.handleMismatch(res, c.buffer[c.start:c.start+res.N])
 		}
 
 		raw := c.buffer[c.start : c.start+res.N]
@@ -296,11 +135,27 @@ func (c *csvRecords) fillBatch(ctx context.Context, b *message.Batch, final bool
 			b.Read++
 		}
 
-		c.position.Unterminated = !bytes.HasSuffix(raw, c.delimiter)
+		c.position.Unterminated = !c.endsRecord(raw)
 		c.skipTo(c.position.Offset+int64(res.N), 1)
 	}
 
 	return nil
+}
+
+func (c *csvRecords) noteEmptyRow() {
+	if !c.notedEmptyRow && !c.cfg.EmptyAsNull {
+		c.logAssumption("empty rows are skipped (csv.empty_as_null: true reads them as nulls)")
+	}
+
+	c.notedEmptyRow = true
+}
+
+// isPromised reports whether a record is in a part that an earlier run promised with all of its
+// records. The first release didn't skip empty rows, and its parts must get the same content again.
+func (c *csvRecords) isPromised(ordinal int64) bool {
+	return slices.ContainsFunc(c.claim.Record.Intents, func(part checkpoint.Intent) bool {
+		return part.First <= ordinal && ordinal <= part.Last && part.Records == part.Last-part.First+1
+	})
 }
 
 // seenBytes returns how many bytes of the buffer the scanner has looked at.
@@ -313,9 +168,12 @@ func (c *csvRecords) seenBytes(res csvjson.Result) int {
 }
 
 // handleMismatch decides about a record that has more or fewer fields than there are columns.
-// beyond is its text after the last column.
-func (c *csvRecords) handleMismatch(res csvjson.Result, beyond []byte) error {
-	fields, columns := res.Fields, c.scanner.Columns()
+func (c *csvRecords) handleMismatch(res csvjson.Result, row []byte) error {
+	fields, columns, beyond := res.Fields, c.scanner.Columns(), row[res.At:]
+	if fields > columns && string(c.delimiter) == "\n" && !c.scanner.Empty(beyond) && c.scanner.HasCarriageReturn(row) {
+		return errors.New("lines end with CR here, but with LF in the header (save the file with one kind of line end)")
+	}
+
 	if c.cfg.OnMismatch == "fail" {
 		return fmt.Errorf("the record has %s, but there are %d columns", wording.Count(fields, "field"), columns)
 	}
@@ -330,13 +188,13 @@ func (c *csvRecords) handleMismatch(res csvjson.Result, beyond []byte) error {
 	}
 
 	if !c.mismatchLogged.Load() && c.claim.Log != nil {
-		line, err := c.lineNumber(c.position.Offset)
+		place, err := c.describePlace(c.position.Offset)
 		if err != nil {
 			return err
 		}
 
-		c.claim.Log.Warn("a csv record has more or fewer fields than there are columns: missing ones are empty, extra ones are dropped (reported once per run)",
-			"place", fmt.Sprintf("%s:%d", c.file.Name(), line), "fields", fields, "columns", columns)
+		c.claim.Log.Warn(place+": a csv record has more or fewer fields than there are columns: missing ones are empty, extra ones are dropped "+
+			"(reported once per run; csv.on_mismatch: fail refuses such records)", "fields", fields, "columns", columns, logging.Surprise)
 	}
 
 	c.mismatchLogged.Store(true)
@@ -349,7 +207,7 @@ func (c *csvRecords) handleMismatch(res csvjson.Result, beyond []byte) error {
 func (c *csvRecords) rejectLine(ctx context.Context, b *message.Batch, at int, cause error, final bool) (whole bool, err error) {
 	var end int64
 	open := false
-	if k := bytes.Index(c.buffer[c.start:c.end], c.delimiter); k >= 0 {
+	if k := c.indexLineEnd(c.buffer[c.start:c.end], c.delimiter); k >= 0 {
 		end = c.position.Offset + int64(k+len(c.delimiter))
 	} else {
 		var found bool
@@ -430,7 +288,7 @@ func (c *csvRecords) resizeBuffer(size int) {
 
 // newBlockDecoder implements recordReader.
 func (c *csvRecords) newBlockDecoder() blockDecoder {
-	if c.scanner == nil || string(c.delimiter) != "\n" {
+	if c.scanner == nil || string(c.delimiter) != "\n" || c.carriageReturns {
 		return nil
 	}
 

@@ -29,6 +29,7 @@ func FuzzCSVIsTheSameHoweverItIsRead(f *testing.F) {
 	for _, s := range []string{
 		"a,b\n1,2\n3,4\n", "a\n\"1\n\n2\"\n\n3", "a,b\n1,\"open\n2,3\n", "a\n1\"2\n3\n", "a\n\"1\"x\n3\n", "\xef\xbb\xbfa\r\n1\r\n",
 		"a\n" + strings.Repeat("long", 20) + "\nb\n", "a\n\"" + strings.Repeat("q\n", 30) + "\"\nb\n", "a,b\n,\n\"\",\"\n", "a\n\"\"\"\r\n\"",
+		"a,b\r1,\"x\ry\"\r\r,\r2,3\n4,5\r\n6", "a,b\r\r\n1,2\r\r\n", " \n,\na, b,\n1, 2,\n , \n3,4,5", "a;b\n1;2\n;\n3;4\n",
 	} {
 		for _, block := range []uint8{3, 16} {
 			f.Add([]byte(s), block, true)
@@ -103,7 +104,7 @@ func readTwice(t *testing.T, dir string, cfg Config, in []byte, block uint8, end
 			}
 
 			slices.SortFunc(got, func(a, b record) int { return int(a.ordinal - b.ordinal) })
-			if b.Read != len(got) {
+			if b.Read != len(got)+b.Filtered {
 				t.Fatalf("%q: read %d, got %d", in, b.Read, len(got))
 			}
 
@@ -122,7 +123,7 @@ func readTwice(t *testing.T, dir string, cfg Config, in []byte, block uint8, end
 	}
 
 	for i, r := range one {
-		if r.ordinal != int64(i) {
+		if i > 0 && r.ordinal <= one[i-1].ordinal { // empty rows have numbers too
 			t.Fatalf("%q: record %d has the number %d", in, i, r.ordinal)
 		}
 	}

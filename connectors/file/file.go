@@ -25,7 +25,7 @@ type Config struct {
 	Path           string        `yaml:"path" names:"file" doc:"Source: a file, or a pattern such as logs/*.csv, where each file is a partition; ** matches directories, but follows no links. A named pipe, or - for standard input, is read once. Sink: the file to append to, a pipe, or - for standard output; ${partition} becomes the name of the partition. With name_by: source_position: the directory of the parts."`
 	Format         string        `yaml:"format" default:"normal" doc:"normal: JSON envelopes with id, metadata and the payload as text or base64 (also called text, envelope or envelope_text). json: envelopes with the payload as a JSON value (also envelope_json). raw: payloads only (also payload). csv: one record per row. Sources read a line that is not an envelope as a payload. strict_json: like json, but a line that is not JSON is a bad record. With normal and json, they also read arrays of records, and objects that span lines. auto (sources) does that too, and reads any other text like raw."`
 	Encoding       string        `yaml:"encoding" doc:"Sources: the encoding of the text, for example windows-1252, utf-16le or shift_jis. A byte order mark overrides it. The default is UTF-8, but raw lines may hold any bytes. A record that is not valid in its encoding is a bad record (on_error)."`
-	Delimiter      string        `yaml:"delimiter" doc:"What ends a record: one or more characters, or one byte in hex (0x1e). The default is a newline. Sinks with normal and json need a control character in it, because others may occur in an envelope. Rows of csv end with LF or CRLF."`
+	Delimiter      string        `yaml:"delimiter" doc:"What ends a record: one or more characters, or one byte in hex (0x1e). The default is a newline. Sinks with normal and json need a control character in it, because others may occur in an envelope. Sources read csv with LF, CRLF or CR."`
 	Compression    string        `yaml:"compression" enum:"none|gzip|zstd|lz4" doc:"How the files are compressed. The default depends on the extension of the path (.gz, .zst, .lz4)."`
 	Mode           string        `yaml:"mode" default:"consume" doc:"Sources: consume reads each file from its beginning, and resumes where it stopped. group_subscribe does the same, and adds the metadata file_offset: the byte after the record. subscribe skips the records that a single file has when the route first opens it, and later resumes where it stopped. A copy that ends, and later inputs of a sequence, skip nothing."`
 	ReadFromTail   bool          `yaml:"read_from_tail" doc:"Sources with group_subscribe: begin at the end of the file, as subscribe does."`
@@ -76,6 +76,10 @@ func (c *Config) Remarks(side route.Side) []string {
 
 	if c.ReadFromTail && c.Mode == "consume" {
 		return []string{"read_from_tail has no effect with mode: consume (use mode: subscribe)"}
+	}
+
+	if side == route.Output && c.IsCSV() && c.CSV.Separator == "," && contentExtension(c.Path) == ".tsv" {
+		return []string{c.Path + " gets commas, not tabs (set csv.separator: tab)"}
 	}
 
 	if ext := contentExtension(c.Path); c.contentFormat().Name() != format.Normal || ext != ".csv" && ext != ".tsv" {

@@ -3,7 +3,6 @@ package file
 import (
 	"bytes"
 	"context"
-	"fmt"
 
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/internal/jsontext"
@@ -149,6 +148,7 @@ type lineRecords struct {
 	*reader
 	lineFormat
 	envelopeBuffer []byte // envelopes only
+	warnedOfStart  bool
 }
 
 func newLineRecords(r *reader) *lineRecords {
@@ -202,6 +202,10 @@ func (l *lineRecords) fillBatch(ctx context.Context, b *message.Batch, final boo
 		l.logAssumption("each JSON value is a record, and so is each element of an array (format: raw reads lines)")
 	}
 
+	if err := l.checkJSONStart(block[:n], eof && final); err != nil {
+		return err
+	}
+
 	l.isText = l.source.cfg.Encoding != "" || l.findings.Encoding.Load() != nil
 	p.bytes = block[:n]
 	defer func() {
@@ -232,6 +236,7 @@ func (l *lineRecords) fillBatch(ctx context.Context, b *message.Batch, final boo
 			end = p.next + bytes.Index(p.bytes[p.next:], l.delimiter)
 			next = end + len(l.delimiter)
 		case eof && final && p.next < n:
+			l.checkLastLine(p.bytes[p.next:])
 			if at, problem = l.appendLine(b, &p, n, n); problem == jsontext.OK {
 				l.position = filePosition{Offset: p.offset + int64(n), Record: p.ordinal, Unterminated: p.ordinal > l.position.Record}
 				return nil
@@ -259,7 +264,7 @@ func (l *lineRecords) fillBatch(ctx context.Context, b *message.Batch, final boo
 		}
 
 		// A bad record.
-		cause := fmt.Errorf("not a JSON value: %v", problem)
+		cause := format.JSONError(l.trimLine(&p, end), at, problem)
 		if problem == jsontext.NotUTF8 {
 			cause = l.encodingError()
 		}

@@ -50,11 +50,12 @@ type reader struct {
 	budget  *message.Budget
 	pool    *message.Pool
 
-	isPipe         bool  // the content arrives over time, and only once
-	exitOnEmpty    bool  // the end of the file is the end of the input
-	filtersBlank   bool  // the lines are raw, but the route needs their fields
-	batchSize      int   // most messages in a batch
-	maxRecordBytes int64 // most bytes in a record
+	isPipe          bool  // the content arrives over time, and only once
+	exitOnEmpty     bool  // the end of the file is the end of the input
+	filtersBlank    bool  // the lines are raw, but the route needs their fields
+	carriageReturns bool  // lines of csv may end with a CR alone
+	batchSize       int   // most messages in a batch
+	maxRecordBytes  int64 // most bytes in a record
 
 	position        filePosition // of the next record
 	positionChecked bool         // a record begins where this run began
@@ -62,11 +63,12 @@ type reader struct {
 	heldError       error        // the error of the record after the last batch, for the next Read
 	lag             atomic.Int64
 
-	findings format.Findings
-	head     fileHead
-	ahead    aheadState
-	estimate blockEstimate
-	deletion deletionState
+	findings   format.Findings
+	valueLines *format.ValueLines // nil until an error needs it
+	head       fileHead
+	ahead      aheadState
+	estimate   blockEstimate
+	deletion   deletionState
 
 	// life ends with Close. This also ends a Read that waits.
 	life wait.Lifetime
@@ -519,7 +521,7 @@ func (r *reader) checkDelimiter(ctx context.Context) error {
 		}
 
 		return r.truncatedError(size)
-	case !bytes.Equal(before[:n], delimiter):
+	case r.indexLineEnd(before[:n], delimiter) != 0:
 		return gapError(fmt.Errorf("%s has changed: no record begins at the position, record %d at byte %d", r.file.Name(), r.position.Record, r.position.Offset))
 	}
 
@@ -536,7 +538,7 @@ func (r *reader) skipLateLineEnd(ctx context.Context) error {
 	}
 
 	switch {
-	case bytes.HasPrefix(next[:n], delimiter):
+	case r.indexLineEnd(next[:n], delimiter) == 0:
 		r.position.Offset += int64(len(delimiter))
 	case string(next[:min(n, 2)]) == "\r\n" && string(delimiter) == "\n":
 		r.position.Offset += 2
@@ -573,14 +575,9 @@ func (r *reader) skipByteOrderMark(ctx context.Context) error {
 // rejectRecord passes a bad record to the on_error rule of the route. Without an error, the record
 // is counted and reading continues.
 func (r *reader) rejectRecord(ctx context.Context, b *message.Batch, place int64, payload []byte, cause error) error {
-	line, err := r.lineNumber(place)
+	where, err := r.describePlace(place)
 	if err != nil {
 		return err
-	}
-
-	where := fmt.Sprintf("%s:%d (byte %d)", r.file.Name(), line, place)
-	if r.findings.Values.Load() {
-		where = fmt.Sprintf("%s: JSON value %d", r.file.Name(), line)
 	}
 
 	bad := connectors.BadRecord{
@@ -602,6 +599,24 @@ func (r *reader) rejectRecord(ctx context.Context, b *message.Batch, place int64
 	b.Read++
 	b.Dropped++
 	return nil
+}
+
+// describePlace names an offset in the next record for messages.
+func (r *reader) describePlace(offset int64) (string, error) {
+	if r.carriageReturns { // content counts only line feeds
+		return fmt.Sprintf("%s: record %d (byte %d)", r.file.Name(), r.position.Record+1, offset), nil
+	}
+
+	line, err := r.lineNumber(offset)
+	if r.findings.Values.Load() {
+		if inFile := r.valueLine(offset); inFile > 0 {
+			return fmt.Sprintf("%s:%d: JSON value %d", r.file.Name(), inFile, line), err
+		}
+
+		return fmt.Sprintf("%s: JSON value %d", r.file.Name(), line), err
+	}
+
+	return fmt.Sprintf("%s:%d (byte %d)", r.file.Name(), line, offset), err
 }
 
 // logAssumption tells the user what the reader concluded from the content of the file.
@@ -644,6 +659,15 @@ func (r *reader) lineNumber(offset int64) (int64, error) {
 	return n + 1, nil
 }
 
+// indexLineEnd returns the index of the first delimiter in text, or -1.
+func (r *reader) indexLineEnd(text, delimiter []byte) int {
+	if r.carriageReturns {
+		return bytes.IndexAny(text, "\r\n")
+	}
+
+	return bytes.Index(text, delimiter)
+}
+
 // findLineEnd returns the offset after the first delimiter at or after offset. If there is none, ok
 // is false and end is the end of the file.
 func (r *reader) findLineEnd(ctx context.Context, offset int64, delimiter []byte) (end int64, ok bool, err error) {
@@ -654,7 +678,7 @@ func (r *reader) findLineEnd(ctx context.Context, offset int64, delimiter []byte
 			return offset, false, err
 		}
 
-		if i := bytes.Index(buf[:n], delimiter); i >= 0 {
+		if i := r.indexLineEnd(buf[:n], delimiter); i >= 0 {
 			return offset + int64(i+len(delimiter)), true, nil
 		}
 

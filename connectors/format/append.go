@@ -67,7 +67,7 @@ func (e *Encoder) ContinueFile(path string, text io.Reader, last Columns) error 
 	}
 
 	if c.header {
-		names, err := c.readHeader(text, e.delimiter)
+		names, err := c.readHeader(text, e.delimiter, last.Fingerprint != "")
 		if err != nil {
 			return connectors.Permanent(fmt.Errorf("the header of %s cannot be read: %w", path, err),
 				"set csv.separator and csv.quote as in the file, or write to another file")
@@ -98,7 +98,8 @@ func (e *Encoder) ContinueFile(path string, text io.Reader, last Columns) error 
 // MaxHeader is the maximum number of bytes in the header of a csv file.
 const MaxHeader = 1 << 20
 
-func (e *csvEncoder) readHeader(r io.Reader, delimiter []byte) ([]string, error) {
+// readHeader returns the names of an existing text. isOwn means that an earlier run has written to it.
+func (e *csvEncoder) readHeader(r io.Reader, delimiter []byte, isOwn bool) ([]string, error) {
 	head, err := io.ReadAll(io.LimitReader(r, MaxHeader))
 	if err != nil {
 		return nil, err
@@ -126,6 +127,10 @@ func (e *csvEncoder) readHeader(r io.Reader, delimiter []byte) ([]string, error)
 		return nil, ErrOpenQuote
 	}
 
+	if err := e.checkDialect(head[:res.N], names); err != nil && !isOwn {
+		return nil, err
+	}
+
 	seen := make(map[string]bool, len(names))
 	for i, n := range names {
 		if e.escapesFormulas && strings.HasPrefix(n, "'") && isFormula([]byte(n[1:])) {
@@ -140,4 +145,21 @@ func (e *csvEncoder) readHeader(r io.Reader, delimiter []byte) ([]string, error)
 	}
 
 	return names, nil
+}
+
+// checkDialect refuses a header with other line ends or another separator. No field would match its names.
+func (e *csvEncoder) checkDialect(header []byte, names []string) error {
+	if slices.Contains(header, e.quote) || slices.Equal(names, e.configured) {
+		return nil
+	}
+
+	if slices.ContainsFunc(names, func(name string) bool { return strings.Contains(name, "\r") }) {
+		return errors.New(`its lines end with CR (set delimiter: "\r")`)
+	}
+
+	if at := strings.IndexAny(names[0], candidateSeparators); len(names) == 1 && at >= 0 {
+		return fmt.Errorf("its fields are separated by %q, not by %q", names[0][at], e.separator)
+	}
+
+	return nil
 }

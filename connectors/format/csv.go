@@ -15,13 +15,15 @@ import (
 
 // CSVConfig says how to read and write csv.
 type CSVConfig struct {
-	Separator  string   `yaml:"separator" default:"," doc:"One byte: the character itself, comma, semicolon, pipe, tab, space, hex (0x1f), or auto to detect it from the first two records (sources). A first line such as sep=; overrides it."`
+	Separator  string   `yaml:"separator" default:"," doc:"One byte: the character itself, comma, semicolon, pipe, tab, space, hex (0x1f), or auto to detect it from the first two records (sources). A first line such as sep=; overrides it. With the default, a source also reads a file that clearly uses semicolons, tabs or pipes. comma refuses such a file."`
 	Quote      string   `yaml:"quote" default:"\"" doc:"One byte: the character itself, or hex. none: quotes are characters like any other, and a sink refuses records that would need them."`
 	Header     bool     `yaml:"header" default:"true" doc:"The first record names the columns."`
 	Columns    []string `yaml:"columns" doc:"The names of the columns. A source uses them instead of the header, a sink instead of the fields of the first record. A sink that continues a file keeps the file's header."`
 	Nested     string   `yaml:"nested" doc:"Sinks: flatten (the default) turns the fields of nested objects into columns such as a.b. json writes nested objects as JSON."`
 	OnMismatch string   `yaml:"on_mismatch" default:"warn" doc:"What to do if the fields of a record don't match the columns. warn drops extra fields and leaves missing ones empty. fail makes it a bad record (on_error)."`
 
+	SkipRows       *int   `yaml:"skip_rows" min:"0" doc:"Sources: how many lines to skip above the header, such as a title. Empty lines count, but a first line such as sep=; doesn't. Without this key, a file that seems to begin with a title or a comment is refused. 0 says that the first line is the header."`
+	TrimSpaces     string `yaml:"trim_spaces" enum:"auto|always|never" doc:"Sources: auto (the default) drops the spaces around names in the header. It also drops those around cells, if the header and the first record have a space after each separator. Spaces inside quotes always stay."`
 	EmptyAsNull    bool   `yaml:"empty_as_null" doc:"Sources: an empty cell is null, and two quotes are an empty text, as in PostgreSQL's CSV and in the files that mqb writes. A row of empty cells is then a record."`
 	DecimalComma   bool   `yaml:"decimal_comma" doc:"Sources: numbers are written like 1.234,5. This applies to the numeric columns of database outputs. Payloads keep the text of the file."`
 	DateFormat     string `yaml:"date_format" doc:"Sources: the order of day and month, such as DD.MM.YYYY or MM/DD/YYYY. This applies to the date and timestamp columns of database outputs. Payloads keep the text of the file."`
@@ -80,6 +82,8 @@ func (c *CSVConfig) validateUse(side route.Side, isCSV bool) (errs []error) {
 		isSet bool
 		side  route.Side
 	}{
+		{"skip_rows", c.SkipRows != nil, route.Input},
+		{"trim_spaces", c.TrimSpaces != "", route.Input},
 		{"empty_as_null", c.EmptyAsNull, route.Input},
 		{"decimal_comma", c.DecimalComma, route.Input},
 		{"date_format", c.DateFormat != "", route.Input},
@@ -95,6 +99,14 @@ func (c *CSVConfig) validateUse(side route.Side, isCSV bool) (errs []error) {
 	}
 
 	return errs
+}
+
+func (c *CSVConfig) rowsToSkip() int {
+	if c.SkipRows == nil {
+		return 0
+	}
+
+	return *c.SkipRows
 }
 
 // AutoSeparator means that the first records decide about the separator.
@@ -167,100 +179,6 @@ func parseByte(s string) (byte, error) {
 	}
 
 	return s[0], nil
-}
-
-// DeclaredSeparator reads a first line such as "sep=;", with which Excel declares the separator.
-// size is 0 if head doesn't begin with one. unfinished means that more bytes may complete it.
-func DeclaredSeparator(head []byte) (sep byte, size int, unfinished bool) {
-	const declaration = "sep="
-	k := min(len(head), len(declaration))
-	if !strings.EqualFold(string(head[:k]), declaration[:k]) {
-		return 0, 0, false
-	}
-
-	sepAndEnd := head[k:]
-	switch {
-	case len(sepAndEnd) < 2, sepAndEnd[1] == '\r' && len(sepAndEnd) < 3:
-		return 0, 0, true
-	case sepAndEnd[1] == '\n':
-		return sepAndEnd[0], k + 2, false
-	case sepAndEnd[1] == '\r' && sepAndEnd[2] == '\n':
-		return sepAndEnd[0], k + 3, false
-	}
-
-	return 0, 0, false
-}
-
-// candidateSeparators are the separators that DetectSeparator knows.
-const candidateSeparators = ",;\t|"
-
-// quoteTracker tells for each byte of csv whether it is inside a quoted field. Only a quote at the
-// beginning of a field opens one. Elsewhere a quote is an error in its record, and must not make
-// the rest of the file look quoted.
-type quoteTracker struct {
-	quote      byte
-	separators string // any of them may be the separator
-	inside     bool
-	unquoted   bool // the field has begun without a quote
-}
-
-func (q *quoteTracker) trackByte(b byte) (inside bool) {
-	switch {
-	case b == q.quote && !q.unquoted:
-		q.inside = !q.inside // a doubled one closes and opens
-	case !q.inside:
-		q.unquoted = b != '\n' && strings.IndexByte(q.separators, b) < 0
-	}
-
-	return q.inside
-}
-
-// DetectSeparator finds the separator in the first two records. It is the one that gives both the
-// same number of fields, and the most of them. If there is none, it is the most frequent one in the
-// header. ok is false while the two lines are incomplete. final means that they won't grow.
-func DetectSeparator(text []byte, quote byte, final bool) (sep byte, ok bool) {
-	var counts [2][256]int // of the bytes outside quotes
-	for i := range counts {
-		text = bytes.TrimLeft(text, "\r\n")
-		q, end := quoteTracker{quote: quote, separators: candidateSeparators}, -1
-		for k, b := range text {
-			if q.trackByte(b) {
-				continue
-			}
-
-			if b == '\n' {
-				end = k
-				break
-			}
-
-			counts[i][b]++
-		}
-
-		if end < 0 {
-			if !final {
-				return 0, false
-			}
-
-			end = len(text)
-		}
-
-		text = text[end:]
-	}
-
-	best, bestFits := candidateSeparators[0], false
-	for _, b := range []byte(candidateSeparators) {
-		n := counts[0][b]
-		if b == '|' && counts[0][best] > 0 && (bestFits || n != counts[1][b]) {
-			break // more often, it separates the items of a list
-		}
-
-		fits := n > 0 && n == counts[1][b]
-		if fits && !bestFits || fits == bestFits && n > counts[0][best] {
-			best, bestFits = b, fits
-		}
-	}
-
-	return best, true
 }
 
 // ErrOpenQuote means that the text ends inside a quoted field.

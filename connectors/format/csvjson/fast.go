@@ -21,7 +21,7 @@ const (
 
 // convertFast converts a well-formed line to out[o:], eight bytes at a time. It returns the ends of
 // the record and of its object. For anything unusual, and near the end of either buffer, it returns
-// 0, and convertRecord starts again.
+// 0, and Convert starts again.
 func (s *Scanner) convertFast(out []byte, o int, src []byte) (recordEnd, objectEnd int) {
 	i, separators := 0, ones*uint64(s.sep)
 	for column, key := range s.keys {

@@ -12,7 +12,7 @@ func FuzzBothConvertersAgree(f *testing.F) {
 	f.Fuzz(func(t *testing.T, src []byte, room uint8) {
 		out := make([]byte, room)
 		n, end := scanner.convertFast(out, 0, src)
-		want, res := scanner.convertRecord(nil, src, false)
+		want, res := scanner.Convert(nil, src, false)
 		if n > 0 && (res.Status != Record || res.N != n || string(want) != string(out[:end])) {
 			t.Errorf("got %q from %d bytes, want %q and %+v", out[:end], n, want, res)
 		}

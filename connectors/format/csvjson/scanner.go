@@ -163,6 +163,20 @@ func (s *Scanner) Empty(text []byte) bool {
 	return true
 }
 
+// HasCarriageReturn reports whether a whole record has a CR outside quotes, with text after it.
+func (s *Scanner) HasCarriageReturn(record []byte) bool {
+	for record = bytes.TrimRight(record, "\r\n"); len(record) > 0; {
+		field, status := s.readField(record, true)
+		if status != Record || bytes.IndexByte(field.plain, '\r') >= 0 {
+			return status == Record
+		}
+
+		record = record[field.size:]
+	}
+
+	return false
+}
+
 // Next reads the record at the beginning of src, which must not be empty. It appends the record's
 // object and a '\n' to dst. final means that nothing follows src, so its end also ends a record. If
 // nothing is appended, dst keeps its content but may have grown.
@@ -172,7 +186,7 @@ func (s *Scanner) Next(dst, src []byte, final bool) ([]byte, Result) {
 			return dst[:end], Result{N: n, Fields: len(s.keys)}
 		}
 
-		return s.convertRecord(dst, src, final)
+		return s.Convert(dst, src, final)
 	}
 
 	return s.convertUnusual(dst, src, final)
@@ -195,7 +209,7 @@ func (s *Scanner) convertUnusual(dst, src []byte, final bool) ([]byte, Result) {
 		}
 	}
 
-	return s.convertRecord(dst, src, final)
+	return s.Convert(dst, src, final)
 }
 
 // emptyRow returns the size of the row at the beginning of src, if it is whole and has nothing but
@@ -219,8 +233,8 @@ func (s *Scanner) emptyRow(src []byte, final bool) (size, fields int) {
 	return len(src), fields
 }
 
-// convertRecord is Next for any record.
-func (s *Scanner) convertRecord(dst, src []byte, final bool) ([]byte, Result) {
+// Convert is like Next, but it treats an empty row as a record, and is slower.
+func (s *Scanner) Convert(dst, src []byte, final bool) ([]byte, Result) {
 	out, res := dst, Result{}
 	for more := true; more; res.Fields++ {
 		field, status := s.readField(src[res.N:], final)

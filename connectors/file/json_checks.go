@@ -1,0 +1,62 @@
+package file
+
+import (
+	"fmt"
+	"io"
+	"math"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/format"
+	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/logging"
+)
+
+// checkJSONStart looks at the first block of a text that is read in lines. If a file named .json
+// doesn't fit them, it is refused. Any other text may be meant as lines, and gets a warning.
+func (l *lineRecords) checkJSONStart(head []byte, whole bool) error {
+	if l.position.Record > 0 || l.isValue || l.isStrict || l.warnedOfStart || string(l.delimiter) != "\n" {
+		return nil
+	}
+
+	name := l.source.cfg.contentFormat().Name()
+	isJSON := contentExtension(l.file.Name()) == ".json" && name != format.Raw
+	doubt := format.CheckJSONStart(head, isJSON && name == format.Auto, whole)
+	switch {
+	case doubt == nil:
+	case isJSON:
+		return &connectors.Error{Class: connectors.ClassData, Err: fmt.Errorf("%s:1: %w", l.file.Name(), doubt)}
+	default:
+		l.warnedOfStart = true
+		l.logSurprise(fmt.Sprintf("%s:1: %v", l.file.Name(), doubt))
+	}
+
+	return nil
+}
+
+// checkLastLine warns about a last line without a line end that is only a part of a JSON object.
+func (l *lineRecords) checkLastLine(line []byte) {
+	if !l.isValue && !l.isStrict && !l.warnedOfStart && format.IsCutOffJSON(line) {
+		l.logSurprise(l.file.Name() + ": the last line is not valid JSON, so the text may be cut off (format: strict_json refuses such lines)")
+	}
+}
+
+// valueLine returns the line of the file for an offset in its JSON values. It returns 0 for pipes and
+// compressed files.
+func (r *reader) valueLine(offset int64) int64 {
+	if compression, _ := codec.Of(r.source.cfg.Compression, r.file.Name()); r.isPipe || compression != codec.None {
+		return 0
+	}
+
+	if r.valueLines == nil {
+		r.valueLines = format.NewValueLines(r.source.cfg.contentFormat(), io.NewSectionReader(r.file, 0, math.MaxInt64))
+	}
+
+	return r.valueLines.Line(offset)
+}
+
+// logSurprise warns the user, even if the log is off.
+func (r *reader) logSurprise(what string) {
+	if r.claim.Log != nil {
+		r.claim.Log.Warn(what, logging.Surprise)
+	}
+}
