@@ -1,6 +1,7 @@
 package file
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"math"
@@ -18,9 +19,10 @@ func (l *lineRecords) checkJSONStart(head []byte, whole bool) error {
 		return nil
 	}
 
-	name := l.source.cfg.contentFormat().Name()
-	isJSON := contentExtension(l.file.Name()) == ".json" && name != format.Raw
-	doubt := format.CheckJSONStart(head, isJSON && name == format.Auto, whole)
+	name, extension := l.source.cfg.contentFormat().Name(), contentExtension(l.file.Name())
+	isJSON := extension == ".json" && name != format.Raw
+	isJSONLines := (extension == ".jsonl" || extension == ".ndjson") && bytes.IndexAny(bytes.TrimSpace(head), "[{") == 0
+	doubt := format.CheckJSONStart(head, isJSON && name == format.Auto || isJSONLines, whole)
 	switch {
 	case doubt == nil:
 	case isJSON:

@@ -428,6 +428,10 @@ func (r *reader) completeBatch(b *message.Batch, from filePosition) (*message.Ba
 		b.Keep(func(i int) bool { return !format.IsBlank(b.Payload(i)) })
 	}
 
+	if r.source.table != nil && end.AtEnd && b.Len() > 0 && format.IsTotalRow(b.Payload(b.Len()-1)) {
+		r.logAssumption("the last row looks like totals, but is read as a record (remove it, or add a filter)")
+	}
+
 	b.DescribeAll(r.source.table)
 	r.addMetadata(b)
 	return b, nil

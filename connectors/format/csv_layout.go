@@ -326,6 +326,7 @@ func (r *layoutReader) checkHeader(header []byte) {
 
 	offset, names := r.findLaterHeader()
 	if offset == 0 {
+		r.noteUnits()
 		return
 	}
 

@@ -1,6 +1,7 @@
 package format
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
@@ -40,6 +41,25 @@ func (r *layoutReader) findLaterHeader() (offset int, names []string) {
 
 	return 0, nil
 }
+
+// noteUnits tells the user about a first record with gaps and short words above columns of numbers.
+func (r *layoutReader) noteUnits() {
+	rows := r.sample(r.separator)
+	if len(rows) < 4 {
+		return
+	}
+
+	first, isValue := rows[1], func(cell string) bool { return isNumeric(cell) || len(cell) > len("mmol/l") }
+	if first.filled < rows[2].filled && !slices.ContainsFunc(first.cells, isValue) && first.hasNumbersIn(rows[2:]) {
+		r.Notes = append(r.Notes, "the row below the header looks like units, but is read as a record (remove it, or use csv.skip_rows with csv.header: false)")
+	}
+}
+
+// totalRow matches the object of a row whose first cell announces totals.
+var totalRow = regexp.MustCompile(`^\{"[^"]*":"(?i:(grand )?totals?|sum|summe|gesamt|totale|totaal):?",`)
+
+// IsTotalRow reports whether the object of a record looks like the totals below a table.
+func IsTotalRow(object []byte) bool { return totalRow.Match(object) }
 
 // sample returns the first rows with text, as far as they are known.
 func (r *layoutReader) sample(separator byte) (rows []sampleRow) {
@@ -140,7 +160,7 @@ func (r sampleRow) hasNumbersIn(below []sampleRow) bool {
 	numbers := make([]int, r.width)
 	for _, row := range below {
 		for i, cell := range row.cells[:min(len(row.cells), r.width)] {
-			if isNumeric(cell) && !isNumeric(r.cells[i]) {
+			if isNumeric(cell) && r.cells[i] != "" && !isNumeric(r.cells[i]) {
 				numbers[i]++
 			}
 		}

@@ -34,7 +34,12 @@ func CheckJSONStart(head []byte, mustBeJSON, whole bool) error {
 	}
 
 	if at, problem := jsontext.Check(line); problem != jsontext.OK && problem != jsontext.NotUTF8 {
-		return fmt.Errorf("%w (format: raw reads lines of any text)", JSONError(line, at, problem))
+		hint := "format: raw reads lines of any text"
+		if framingOf(head) == byValue {
+			hint = "format: auto reads JSON that spans lines"
+		}
+
+		return fmt.Errorf("%w (%s)", JSONError(line, at, problem), hint)
 	}
 
 	return nil
