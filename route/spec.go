@@ -161,7 +161,7 @@ func (e *Endpoint) isCSV() bool {
 // so have no use for the blank lines of a file. Its branches don't count.
 func (e *Endpoint) ReadsFields(side Side) bool {
 	config, isSwitch := e.Config.(*SwitchConfig)
-	return isSwitch && len(config.When) > 0 || side == Output && (e.isCSV() || e.sink.Typed) ||
+	return isSwitch && len(config.When) > 0 || side == Output && e.isCSV() ||
 		slices.ContainsFunc(e.Middlewares, func(m Middleware) bool { return m.capabilities.ReadsFields })
 }
 

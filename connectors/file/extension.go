@@ -30,3 +30,8 @@ func contentExtension(path string) string {
 	name := strings.ToLower(path)
 	return filepath.Ext(strings.TrimSuffix(name, codec.OfPath(name).Extension()))
 }
+
+// hasJSONExtension reports whether the name of a file says that it is JSON or JSON lines.
+func hasJSONExtension(path string) bool {
+	return slices.Contains([]string{".json", ".jsonl", ".ndjson"}, contentExtension(path))
+}

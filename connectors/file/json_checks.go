@@ -21,7 +21,7 @@ func (l *lineRecords) checkJSONStart(head []byte, whole bool) error {
 
 	name, extension := l.source.cfg.contentFormat().Name(), contentExtension(l.file.Name())
 	isJSON := extension == ".json" && name != format.Raw
-	isJSONLines := (extension == ".jsonl" || extension == ".ndjson") && bytes.IndexAny(bytes.TrimSpace(head), "[{") == 0
+	isJSONLines := hasJSONExtension(l.file.Name()) && extension != ".json" && bytes.IndexAny(bytes.TrimSpace(head), "[{") == 0
 	doubt := format.CheckJSONStart(head, isJSON && name == format.Auto || isJSONLines, whole)
 	switch {
 	case doubt == nil:

@@ -91,7 +91,7 @@ func (s *source) newReader(f *os.File, claim connectors.Claim, at filePosition) 
 		batchSize:      max(spec.BatchSize, 1),
 		maxRecordBytes: spec.MaxRecordBytes,
 		exitOnEmpty:    spec.ExitOnEmpty,
-		filtersBlank:   s.cfg.HasBlankLines() && (spec.Input.ReadsFields(route.Input) || spec.Output.ReadsFields(route.Output)),
+		filtersBlank:   s.cfg.HasBlankLines() && readsFields(spec, f.Name()),
 		life:           wait.NewLifetime(),
 	}
 	if r.maxRecordBytes <= 0 {
@@ -135,6 +135,12 @@ func (s *source) newReader(f *os.File, claim connectors.Claim, at filePosition) 
 	}
 
 	return r, nil
+}
+
+// readsFields reports whether a route has no use for the blank lines of a file. A statement may insert
+// whole lines of a text, so typed outputs count only for JSON.
+func readsFields(spec *route.Spec, path string) bool {
+	return spec.Input.ReadsFields(route.Input) || spec.Output.ReadsFields(route.Output) || spec.HasOnlyTypedOutputs() && hasJSONExtension(path)
 }
 
 // newContent returns the content of an open file.

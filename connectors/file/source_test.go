@@ -106,7 +106,7 @@ func drain(t testing.TB, rd *reader) (payloads []string, at message.Position, er
 			return payloads, at, err
 		}
 
-		if b.Read != b.Len()+b.Dropped || b.Read == 0 {
+		if b.Read != b.Len()+b.Dropped+b.Filtered || b.Read == 0 {
 			t.Errorf("read %d, dropped %d, messages %d", b.Read, b.Dropped, b.Len())
 		}
 

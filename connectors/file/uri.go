@@ -33,7 +33,7 @@ func completeURI(uri *route.URIConfig) {
 		uri.SetDefault("format", "auto")
 	}
 
-	if uri.Side == route.Input && slices.Contains([]string{".json", ".jsonl", ".ndjson"}, extension) {
+	if uri.Side == route.Input && hasJSONExtension(name) {
 		uri.SetDefault("encoding", "utf-8") // JSON is text, so its lines are checked
 	}
 

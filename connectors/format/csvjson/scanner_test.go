@@ -272,3 +272,20 @@ func BenchmarkCSVToJSON(b *testing.B) {
 
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(n), "ns/row")
 }
+
+// Each name used to try all suffixes again, with an allocation for each.
+func TestRepeatedNamesTakeLinearWork(t *testing.T) {
+	s, err := New(',', '"')
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	names := append(slices.Repeat([]string{"c"}, 1000), "c_3")
+	if n := testing.AllocsPerRun(1, func() { s.SetColumns(names) }); n > 20*1000 {
+		t.Errorf("%v allocations for 1000 names", n)
+	}
+
+	if got := string(s.keys[1]) + string(s.keys[2]) + string(s.keys[1000]); got != `","c_2":"","c_4":"","c_3":"` {
+		t.Error(got)
+	}
+}
