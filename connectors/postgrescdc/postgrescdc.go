@@ -20,11 +20,11 @@ import (
 
 // Config is the endpoint as written in a spec.
 type Config struct {
-	URL         string `yaml:"url" names:"url" required:"true" doc:"postgres://user:password@host:5432/database. Connect to the server itself, not to a pooler. The user needs the attribute REPLICATION."`
+	URL         string `yaml:"url" names:"url" required:"true" doc:"postgres://user:password@host:5432/database. Connect to the server itself, not to a pooler. It needs PostgreSQL 13 or later. The user needs the attribute REPLICATION, and SELECT to copy rows."`
 	Publication string `yaml:"publication" required:"true" doc:"The publication that says which tables and which changes to read."`
 
-	CreatePublication bool     `yaml:"create_publication" default:"false" doc:"Create the publication if it is missing, and add publication_tables that it lacks."`
-	PublicationTables []string `yaml:"publication_tables" scalar:"true" doc:"With create_publication: the tables, such as orders or sales.orders. Without them, it has all tables, which only a superuser can create."`
+	CreatePublication bool     `yaml:"create_publication" default:"false" doc:"Create the publication if it is missing, and add publication_tables that it lacks. The user must own the tables and have CREATE on the database."`
+	PublicationTables []string `yaml:"publication_tables" scalar:"true" doc:"With create_publication: the tables, such as orders or sales.orders. Without them, it has all tables, which only a superuser can create. The server then refuses updates in any later table without a primary key."`
 
 	SlotName   string `yaml:"slot_name" default:"mq_bridge_slot" doc:"The replication slot. Each route needs its own. Drop it when you delete the route, because the server keeps its log for it."`
 	CreateSlot bool   `yaml:"create_slot" default:"true" doc:"Create the slot at the first start if it is missing."`
@@ -39,7 +39,7 @@ type Config struct {
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "Each change is the row as a JSON object. The metadata postgres.operation is insert, update, delete or truncate; postgres.schema, postgres.table, postgres.lsn, postgres.key and postgres.old_key give the details. See docs/postgres-cdc.md."
+	return "Each change is the row as a JSON object. The metadata postgres.operation is insert, update, delete or truncate; postgres.schema, postgres.table, postgres.lsn, postgres.key, postgres.old_key and postgres.key_columns give the details. See docs/postgres-cdc.md."
 }
 
 // slotName is what the server accepts.

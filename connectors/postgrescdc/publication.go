@@ -55,8 +55,7 @@ func (s *session) preparePublication(ctx context.Context, claim connectors.Claim
 	}
 
 	if len(missing) == 0 {
-		claim.Log.Warn("the new publication also has all future tables, and the server will refuse updates in those without a primary key (name the tables in publication_tables)",
-			"publication", s.config.Publication)
+		claim.Log.Warn(allTablesWarning, "publication", s.config.Publication)
 	}
 
 	return nil

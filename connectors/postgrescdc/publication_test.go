@@ -47,6 +47,25 @@ func TestCreatedPublicationNeverMakesUpdatesFail(t *testing.T) {
 	}
 }
 
+func TestWarningsSayWhatThePublicationLeavesOut(t *testing.T) {
+	t.Parallel()
+	db := newDatabaseOn(t, harness.Postgres(t), watchedTables+"CREATE TABLE leaf PARTITION OF days DEFAULT")
+	for publish, want := range map[string]string{
+		"FOR TABLE t, days": "",
+		"":                  "has no tables",
+		"FOR ALL TABLES":    "unlogged tables are not read: public.scratch",
+		"FOR TABLE t WITH (publish = 'insert, update')":    "leaves out deletes, truncates",
+		"FOR TABLE days WITH (publish_via_partition_root)": "TRUNCATE of a single partition",
+		"; DROP PUBLICATION p":                             "all future tables",
+	} {
+		db.exec(t, "DROP PUBLICATION IF EXISTS p; CREATE PUBLICATION p "+publish)
+		warnings, err := db.newSource(t, ", create_publication: true").(connectors.Warner).Warnings(t.Context())
+		if said := strings.Join(warnings, "\n"); err != nil || !strings.Contains(said, want) || (said == "") != (want == "") {
+			t.Errorf("%s: %q, %v", publish, said, err)
+		}
+	}
+}
+
 func TestOldServerIsToldTheLowestVersion(t *testing.T) {
 	t.Parallel()
 	url := harness.PostgresVersion(t, 12).NewDatabase(t)

@@ -24,6 +24,7 @@ type source struct {
 
 var (
 	_ connectors.Connector  = (*source)(nil)
+	_ connectors.Warner     = (*source)(nil)
 	_ connectors.Backlogger = (*source)(nil)
 )
 

@@ -157,7 +157,7 @@ func (r *reader) warnAboutMembers(members []member, records int) {
 	}
 
 	if len(members) == 0 && isFirst {
-		r.claim.Log.Warn("the publication has no tables (add them with ALTER PUBLICATION … ADD TABLE)", "publication", r.config.Publication)
+		r.claim.Log.Warn(noTablesWarning, "publication", r.config.Publication)
 	}
 
 	if records > maxStoredTables && (isFirst || len(r.tables.tables) <= maxStoredTables) {

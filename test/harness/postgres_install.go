@@ -79,7 +79,7 @@ func installCondaPostgres(version string) (dir string, err error) {
 	}
 
 	dir = filepath.Join(parent, "env")
-	if err := runQuietly(exec.Command("micromamba", "create", "-y", "-q", "-p", dir, "--override-channels", "-c", "conda-forge", "postgresql="+version)); err != nil {
+	if err := runQuietly(exec.Command("micromamba", "create", "-y", "-q", "-p", dir, "--override-channels", "-c", "conda-forge", "postgresql="+version, "tzdata")); err != nil {
 		_ = os.RemoveAll(parent)
 		return "", err
 	}

@@ -23,6 +23,7 @@ func (c *Config) ConnectReplication(ctx context.Context) (conn *pgx.Conn, buffer
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol
 	cfg.RuntimeParams["replication"] = "database"
 	setTextFormats(cfg)
+	cfg.RuntimeParams["timezone"] = "GMT" // gives the same text, and works without the server's time zone files
 	cfg.BuildFrontend = func(r io.Reader, w io.Writer) *pgproto3.Frontend {
 		buffer = bufio.NewReaderSize(r, replicationBuffer)
 		return pgproto3.NewFrontend(buffer, w)

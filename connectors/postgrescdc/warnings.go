@@ -1,0 +1,80 @@
+package postgrescdc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+)
+
+const (
+	allTablesWarning = "the new publication also has all future tables, and the server will refuse updates in those without a primary key (name the tables in publication_tables)"
+	noTablesWarning  = "the publication has no tables (add them with ALTER PUBLICATION … ADD TABLE)"
+)
+
+// Warnings implements connectors.Warner. It says what the publication keeps from the route.
+func (s *source) Warnings(ctx context.Context) (warnings []string, err error) {
+	conn, err := s.connectForQueries(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close(ctx)
+
+	warn := func(text string) {
+		warnings = append(warnings, fmt.Sprintf("route %s: postgres_cdc: %s", s.spec.Name, text))
+	}
+
+	var unpublished string
+	var isViaRoot bool
+	err = conn.QueryRow(ctx, `SELECT concat_ws(', ', CASE WHEN NOT pubinsert THEN 'inserts' END, CASE WHEN NOT pubupdate THEN 'updates' END,
+		CASE WHEN NOT pubdelete THEN 'deletes' END, CASE WHEN NOT pubtruncate THEN 'truncates' END), pubviaroot FROM pg_publication WHERE pubname = $1`,
+		s.config.Publication).Scan(&unpublished, &isViaRoot)
+	switch {
+	case errors.Is(err, pgx.ErrNoRows):
+		if len(s.config.PublicationTables) == 0 {
+			warn(allTablesWarning)
+		}
+
+		return warnings, nil
+	case err != nil:
+		return nil, s.wrapError("read publication "+s.config.Publication, err)
+	}
+
+	members, err := listMembers(ctx, conn, s.config.Publication)
+	if err != nil {
+		return nil, s.wrapError("read publication "+s.config.Publication, err)
+	}
+
+	var unlogged []string
+	hasPartitions := false
+	for _, m := range members {
+		hasPartitions = hasPartitions || m.isPartition
+		if !m.isPublished {
+			unlogged = append(unlogged, m.name)
+		}
+	}
+
+	if len(members) == 0 && len(s.config.PublicationTables) == 0 {
+		warn(noTablesWarning)
+	}
+
+	if len(unlogged) > 0 {
+		warn("unlogged tables are not read: " + strings.Join(unlogged, ", ") + " (run ALTER TABLE … SET LOGGED)")
+	}
+
+	if s.config.Consume == "snapshot" {
+		return warnings, nil
+	}
+
+	if unpublished != "" {
+		warn("the publication leaves out " + unpublished + " (to get them, change its option publish)")
+	}
+
+	if isViaRoot && hasPartitions {
+		warn("with publish_via_partition_root, the server doesn't send a TRUNCATE of a single partition (use DELETE there)")
+	}
+
+	return warnings, nil
+}
