@@ -112,7 +112,7 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 		}
 
 		queue.pool = server.Pool
-		s.open = func(ctx context.Context) (cursorTable, error) { return openSQLTable(ctx, s.cfg, server.ForReading()) }
+		s.open = func(ctx context.Context) (cursorTable, error) { return openSQLTable(ctx, s.cfg, s.spec, server.ForReading()) }
 	default:
 		file, err := sqlite.Parse(s.cfg.URL, sqlite.Options{Access: site.Spec.Access, LockTimeout: lockTimeout})
 		if err != nil {
@@ -120,7 +120,7 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 		}
 
 		queue.pool = file.Pool
-		s.open = func(ctx context.Context) (cursorTable, error) { return openSQLTable(ctx, s.cfg, file) }
+		s.open = func(ctx context.Context) (cursorTable, error) { return openSQLTable(ctx, s.cfg, s.spec, file) }
 	}
 
 	if s.cfg.CursorColumn == "" {

@@ -101,9 +101,14 @@ func (d *drained) payloads() []string {
 // drainTable reads at most 1000 rows. Its log has what users see even if their log is off.
 func drainTable(t *testing.T, url, keys string, from message.Position, batchSize int) *drained {
 	t.Helper()
+	return drainSource(t, newSource(t, url, keys), from, batchSize)
+}
+
+func drainSource(t *testing.T, source connectors.Source, from message.Position, batchSize int) *drained {
+	t.Helper()
 	var log bytes.Buffer
 	result := &drained{rows: message.NewBatch()}
-	reader, err := newSource(t, url, keys).Open(t.Context(), connectors.Claim{
+	reader, err := source.Open(t.Context(), connectors.Claim{
 		Record: checkpoint.Record{Position: from}, Budget: message.NewBudget(message.DefaultBudget), Log: slog.New(logging.Notes(slog.DiscardHandler, &log)),
 		Spec: &route.Spec{Name: "orders", BatchSize: batchSize, MaxRecordBytes: 1 << 20, ExitOnEmpty: true},
 		Reject: func(_ context.Context, bad connectors.BadRecord) error {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 // pageRows is how many rows one query returns. An open query of SQLite blocks writers, and
@@ -59,7 +60,7 @@ type sqlPlaceColumn struct {
 	bind func(text string) (sql string, args []any, err error)
 }
 
-func openSQLTable(ctx context.Context, cfg *Config, server interface{ Pool() (*sql.DB, error) }) (cursorTable, error) {
+func openSQLTable(ctx context.Context, cfg *Config, spec *route.Spec, server interface{ Pool() (*sql.DB, error) }) (cursorTable, error) {
 	db, err := server.Pool()
 	if err != nil {
 		return nil, err
@@ -72,12 +73,13 @@ func openSQLTable(ctx context.Context, cfg *Config, server interface{ Pool() (*s
 		t.from = cfg.subquery()
 	}
 
-	describe := t.describeMySQL
 	if t.dialect == dialectSQLite {
-		describe = t.describeSQLite
+		err = t.describeSQLite(ctx, cfg.isText() || cfg.Timestamps != "rfc3339" && writesOnlySQLite(spec))
+	} else {
+		err = t.describeMySQL(ctx)
 	}
 
-	if err := describe(ctx); err != nil {
+	if err != nil {
 		t.close()
 		return nil, err
 	}

@@ -11,10 +11,21 @@ import (
 	"github.com/mqbridge/mqb/internal/dial/sqlite"
 	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
-// describeSQLite finds the primary key and the declared types of the columns.
-func (t *sqlTable) describeSQLite(ctx context.Context) error {
+// writesOnlySQLite reports whether all rows go into columns of SQLite. Two spellings of a time are two
+// values there, and perhaps two keys.
+func writesOnlySQLite(spec *route.Spec) bool {
+	return spec.HasOnlyTypedOutputs() && !slices.ContainsFunc(spec.Outputs(), func(leg route.OutputLeg) bool {
+		output, ok := leg.Endpoint.Config.(*Config)
+		return !ok || output.dialect() != dialectSQLite
+	})
+}
+
+// describeSQLite finds the primary key and the declared types of the columns. keepsTimes means that times
+// are read as they are spelled.
+func (t *sqlTable) describeSQLite(ctx context.Context, keepsTimes bool) error {
 	catalog, err := t.readSQLiteCatalog(ctx)
 	if err != nil {
 		return err
@@ -52,7 +63,7 @@ func (t *sqlTable) describeSQLite(ctx context.Context) error {
 
 	// The driver parses the texts in columns of these types, and + hides the type.
 	for i, field := range fields {
-		if t.cfg.isText() && slices.Contains([]string{"DATE", "DATETIME", "TIMESTAMP"}, field.DatabaseTypeName()) {
+		if keepsTimes && slices.Contains([]string{"DATE", "DATETIME", "TIMESTAMP"}, field.DatabaseTypeName()) {
 			t.fields[i].index = len(fields) + len(t.place) + len(t.extras)
 			t.extras = append(t.extras, "+"+t.column(field.Name()))
 		}

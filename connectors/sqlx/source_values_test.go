@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -116,6 +117,27 @@ func TestValuesOfSQLiteHaveTheirOwnTypes(t *testing.T) {
 	}
 
 	expectPayloads(t, db, `value_format: text, select_query: "SELECT id, at FROM t LIMIT 1"`, `{"id":"1","at":"2024-01-01T10:00:00Z"}`)
+}
+
+func TestTimesKeepTheirSpellingWithinSQLite(t *testing.T) {
+	t.Parallel()
+	const times = "2024-01-31, 2024-01-31 00:00:00, 2024-01-31 00:00:00.000, 2024-01-31T00:00:00, 2024-01-31T00:00:00Z, 2024-01-31T01:00:00+01:00"
+	db := newInputDatabase(t, "SQLite")
+	db.exec(t, "CREATE TABLE t (at datetime PRIMARY KEY)", "INSERT INTO t VALUES ('"+strings.ReplaceAll(times, ", ", "'), ('")+"')")
+	spec, err := route.DecodeRoute("r", fmt.Sprintf("input: {sqlx: {url: %q, table: t, cursor_column: at}}\noutput: {sqlx: {url: %q, table: copy, columns: auto}}", db.readerURL, db.writerURL), builtin.Registry())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	source, err := builtin.Registry().Source(spec, connectors.Env{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	db.copyInto(t, drainSource(t, source, message.Position{}, 10).rows, "at")
+	if got := db.texts(t, "SELECT +at FROM copy ORDER BY at"); got != times {
+		t.Error(got)
+	}
 }
 
 func TestValueFormatIsRefusedWhereItHasNoEffect(t *testing.T) {
