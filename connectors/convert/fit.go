@@ -22,7 +22,7 @@ func (c *Converter) Fit(v Value, to *message.Column) (Value, error) {
 	switch {
 	case v.IsNull(), to.Type == message.TypeUnknown && c.Target != message.SystemSQLite:
 		return v, nil
-	case v.isEmptyCell() && to.Type != message.TypeText && to.Type != message.TypeUnknown && !slices.Contains(to.Labels, ""):
+	case v.isEmptyCell() && !holdsEmpty(to, v.From):
 		return Value{From: v.From}, nil
 	case v.From != nil && v.From.Spelling == message.SpellingInvalidText && to.Type != message.TypeBytes && to.Type != message.TypeUnknown:
 		return Value{}, fmt.Errorf("has bytes that are not UTF-8, which %s can't hold (make the column binary)", typeName(to))
@@ -83,6 +83,18 @@ func (v Value) isEmptyCell() bool {
 	return v.From != nil && v.From.Spelling == message.SpellingCell && len(bytes.TrimSpace(v.Text)) == 0
 }
 
+// holdsEmpty reports whether an empty cell is a value of a column, and not NULL.
+func holdsEmpty(to, cell *message.Column) bool {
+	switch to.Type {
+	case message.TypeText, message.TypeUnknown:
+		return true
+	case message.TypeBytes, message.TypeBits:
+		return cell.Nullable // the file writes NULL in another way
+	}
+
+	return slices.Contains(to.Labels, "")
+}
+
 // isContainer reports whether a JSON value is an object or an array.
 func (v Value) isContainer() bool {
 	text := bytes.TrimLeft(v.Text, " \t\r\n")
@@ -134,7 +146,7 @@ func fitText(v Value, to *message.Column) (Value, error) {
 	text := v.spelled
 	if to.Size > 0 && len(text) > to.Size {
 		counted := text
-		if to.Padded { // the spaces at its end mean nothing
+		if to.Padded && v.From != nil && v.From.Padded { // the spaces at its end mean nothing
 			counted = bytes.TrimRight(text, " ")
 		}
 

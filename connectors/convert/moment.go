@@ -3,7 +3,9 @@ package convert
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
@@ -275,7 +277,7 @@ func (c *Converter) fitMoment(v Value, to *message.Column) (Value, error) {
 
 	// Neither dropping an offset nor applying it keeps a time as its author wrote it.
 	if at.offset != 0 && to.Type != message.TypeInstant && !c.rounds() {
-		return Value{}, fmt.Errorf("has the value %s, whose offset %s would lose (use a column with a time zone, or drop the offset with on_inexact: round)", v.shown(), typeName(to))
+		return Value{}, lostOffset(v, to)
 	}
 
 	typ := to.Type
@@ -349,15 +351,41 @@ func (c *Converter) fitOddMoment(v Value, text []byte, to *message.Column) (Valu
 	case c.rounds():
 	case to.Type == message.TypeDate && hasClockText(text), writtenFraction(text) > to.Scale:
 		return Value{}, Inexact(v, to)
+	case to.Type != message.TypeInstant && hasZoneText(text):
+		return Value{}, lostOffset(v, to)
 	}
 
 	return v.forServer(), nil
 }
 
-// hasClockText reports whether a text has a time such as 10:30, other than 00:00.
+func lostOffset(v Value, to *message.Column) error {
+	return fmt.Errorf("has the value %s, whose offset %s would lose (use a column with a time zone, or drop the offset with on_inexact: round)", v.shown(), typeName(to))
+}
+
+// hasClockText reports whether a text has a time such as 10:30 or 20240131T1030, other than midnight.
 func hasClockText(text []byte) bool {
+	if day, clock, ok := bytes.Cut(text, []byte("T")); ok && jsontext.IsNumber(day) {
+		return bytes.ContainsAny(clock, "123456789")
+	}
+
 	colon := bytes.IndexByte(text, ':')
 	return colon >= 0 && bytes.ContainsAny(text[max(0, colon-2):min(len(text), colon+6)], "123456789")
+}
+
+// zonelessWords may follow the time of a text that is in UTC or has no zone.
+var zonelessWords = [...]string{"AM", "PM", "AD", "BC", "Z", "UTC", "GMT", "+00", "+0000", "+00:00"}
+
+// hasZoneText reports whether a zone such as CET or -0700 follows the time in a text.
+func hasZoneText(text []byte) bool {
+	_, rest, _ := bytes.Cut(text, []byte(":"))
+	for word := range bytes.FieldsSeq(bytes.TrimLeft(rest, "0123456789:.")) {
+		isYear := word[0] != '-' && jsontext.IsNumber(word)
+		if !isYear && !slices.ContainsFunc(zonelessWords[:], func(known string) bool { return strings.EqualFold(known, string(word)) }) {
+			return true
+		}
+	}
+
+	return false
 }
 
 // fractionDigits returns how many digits the fraction of a second needs.

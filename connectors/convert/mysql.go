@@ -2,6 +2,7 @@ package convert
 
 import (
 	"bytes"
+	"math"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -19,7 +20,7 @@ var mysqlTextBytes = map[string]int{"tinytext": 1<<8 - 1, "text": 1<<16 - 1, "me
 // checkMySQL refuses a fitted value that MySQL would change even in its strict mode.
 func (c *Converter) checkMySQL(v Value, to *message.Column) error {
 	switch {
-	case to.Type == message.TypeJSON && !c.rounds():
+	case to.Native == "json" && !c.rounds(): // that of MariaDB is a longtext
 		return c.checkJSONNumbers(v, to)
 	case to.Type == message.TypeInt && strings.HasPrefix(to.Native, "year"):
 		if len(v.Text) <= 2 && string(v.Text) != "0" { // the server would add a century
@@ -27,13 +28,26 @@ func (c *Converter) checkMySQL(v Value, to *message.Column) error {
 		}
 	case to.Type == message.TypeText && len(to.Labels) > 0:
 		return c.checkSet(v, to)
-	case to.Type == message.TypeText && bytes.HasSuffix(v.Text, []byte(" ")): // it cuts spaces with only a note
-		if limit, ok := mysqlTextBytes[to.Native]; ok && len(v.Text) > limit {
+	case to.Type == message.TypeText && bytes.HasSuffix(v.Text, []byte(" ")):
+		if limit, ok := mysqlTextBytes[to.Native]; ok && len(v.Text) > limit { // it cuts spaces with only a note
 			return Unfit(v, to)
+		}
+
+		if to.Padded && !v.isPaddedTo(to.Size) && !c.rounds() { // it returns a CHAR without them
+			return Inexact(v, to)
 		}
 	}
 
 	return nil
+}
+
+// isPaddedTo reports whether the spaces at the end of a text only fill a column such as char(5).
+func (v Value) isPaddedTo(size int) bool {
+	if v.From != nil && v.From.Type != message.TypeUnknown {
+		return v.From.Padded
+	}
+
+	return utf8.RuneCount(v.Text) == size
 }
 
 // checkSet checks each member of a SET, since the server would take another letter case, and a number
@@ -104,13 +118,13 @@ func (c *Converter) isJSONNumberKept(number []byte) bool {
 }
 
 // mysqlFloatScale returns the 2 of FLOAT(7,2), to which the server rounds.
-func mysqlFloatScale(column *message.Column) (scale int, ok bool) {
+func mysqlFloatScale(column *message.Column) int {
 	_, digits, ok := strings.Cut(column.Native, ",")
 	if !ok {
-		return 0, false
+		return math.MaxInt
 	}
 
 	digits, _, _ = strings.Cut(digits, ")")
-	scale, err := strconv.Atoi(digits)
-	return scale, err == nil
+	scale, _ := strconv.Atoi(digits)
+	return scale
 }

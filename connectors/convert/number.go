@@ -323,8 +323,8 @@ func (c *Converter) fitFloat(v Value, text []byte, number decimal, to *message.C
 		isExact = c.printsAs(float, number.point-1, bits, number)
 	}
 
-	if scale, hasScale := mysqlFloatScale(to); c.Target == message.SystemMySQL && hasScale && !v.comesFrom(to) {
-		isExact = isExact && number.fraction() <= scale
+	if c.Target == message.SystemMySQL && !v.comesFrom(to) {
+		isExact = isExact && number.fraction() <= mysqlFloatScale(to)
 	}
 
 	if !isExact && !c.rounds() {

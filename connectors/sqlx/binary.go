@@ -330,7 +330,9 @@ func (e wholePayloadEncoder) AppendRow(dst []byte, batch *message.Batch, i int) 
 func wholeCodec(typ columnType) codec {
 	switch c := codecs[typ.oid]; c {
 	case codecBytea, codecText, codecJSONB:
-		return c
+		if typ.column == nil || typ.column.Size == 0 { // the server would cut spaces to the size
+			return c
+		}
 	}
 
 	return codecNone
@@ -354,7 +356,11 @@ func (e *values) appendBinaryField(dst []byte, v fieldValue, to *columnType, c c
 			}
 		}
 
-		if c.isExactFor(to.column) || to.keeps(text) {
+		if c == codecFloat8 {
+			if number, ok := parseDouble(text); ok {
+				return binary.BigEndian.AppendUint64(append(dst, 0, 0, 0, 8), math.Float64bits(number)), true, nil
+			}
+		} else if c.isExactFor(to.column) || to.keeps(text) {
 			if out, ok = c.append(dst, text); ok {
 				return out, true, nil
 			}
@@ -384,6 +390,8 @@ func (c codec) isExactFor(column *message.Column) bool {
 		return true
 	case codecTimestamp, codecTimestamptz:
 		return column == nil || column.Scale == microDigits
+	case codecText:
+		return column == nil || column.Type == message.TypeText && column.Size == 0
 	}
 
 	return column == nil

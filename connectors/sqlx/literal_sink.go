@@ -33,6 +33,8 @@ type database interface {
 	newColumn(name, typ, properties string, hasDefault bool) (tableColumn, bool)
 	// checkTable returns an error if rows of the table can't be rolled back.
 	checkTable(ctx context.Context, conn *sql.Conn, name tableName) error
+	// completeTypes adds to the types of a table what columnsSQL doesn't tell.
+	completeTypes(ctx context.Context, conn *sql.Conn, t *table) error
 	uniqueKeys(ctx context.Context, conn *sql.Conn, name tableName) ([]uniqueKey, error)
 	classify(err error) connectors.Class
 	// isRefusal reports whether the content of a row caused an error.
@@ -288,6 +290,10 @@ func (s *literalSink) newPlan(ctx context.Context, conn *sql.Conn) (*literalPlan
 	keys, err := s.db.uniqueKeys(ctx, conn, name)
 	if err == nil {
 		err = s.db.checkTable(ctx, conn, name)
+	}
+
+	if err == nil {
+		err = s.db.completeTypes(ctx, conn, t)
 	}
 
 	if err != nil {

@@ -421,7 +421,7 @@ func (w *literalWriter) findBadRows(ctx context.Context, txn *tx.Txn) (bad []con
 			}
 		}
 
-		return refusal, w.exec(ctx, "RELEASE SAVEPOINT mqb")
+		return explainRefusal(refusal), w.exec(ctx, "RELEASE SAVEPOINT mqb")
 	})
 }
 

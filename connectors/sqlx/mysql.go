@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/tx"
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
 	"github.com/mqbridge/mqb/internal/dial/sqlrows"
+	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -89,6 +91,28 @@ func (db *mysqlDatabase) newColumn(name, typ, properties string, hasDefault bool
 	column := tableColumn{name: name, typ: columnType{column: &described}, noDefault: !hasDefault && !strings.Contains(properties, "auto_increment")}
 	computed := slices.ContainsFunc([]string{"virtual", "stored", "persistent"}, func(word string) bool { return strings.Contains(properties, word) })
 	return column, !computed
+}
+
+// completeTypes finds the JSON columns of MariaDB, which are longtext with a check.
+func (db *mysqlDatabase) completeTypes(ctx context.Context, conn *sql.Conn, t *table) error {
+	if !slices.ContainsFunc(t.columns, func(column tableColumn) bool { return column.typ.column.Native == "longtext" }) {
+		return nil
+	}
+
+	var name, definition string
+	if err := conn.QueryRowContext(ctx, "SHOW CREATE TABLE "+t.name).Scan(&name, &definition); dial.IsLost(err) {
+		return err
+	} else if err != nil {
+		return nil // a view, or the user has rights only on columns: the check still refuses what isn't JSON
+	}
+
+	for _, column := range t.columns {
+		if column.typ.column.Native == "longtext" && strings.Contains(definition, "CHECK (json_valid("+dialectMySQL.quoteNames(column.name)+"))") {
+			column.typ.column.Type = message.TypeJSON
+		}
+	}
+
+	return nil
 }
 
 func (db *mysqlDatabase) checkTable(ctx context.Context, conn *sql.Conn, name tableName) error {
@@ -169,6 +193,18 @@ func (db *mysqlDatabase) isRefusal(err error) bool {
 }
 
 func (db *mysqlDatabase) isBusy(error) bool { return false }
+
+// zeroDate matches MySQL's refusal of a date without a month or a day.
+var zeroDate = regexp.MustCompile(`value: '\d{4}-(00|\d\d-00)`)
+
+// explainRefusal adds the setting to the refusal of a row, if the server doesn't name it.
+func explainRefusal(err error) error {
+	if dial.Code(err) == 1292 && zeroDate.MatchString(err.Error()) {
+		return fmt.Errorf("%w (remove NO_ZERO_DATE and NO_ZERO_IN_DATE from the server's sql_mode, or change the value with transform)", err)
+	}
+
+	return err
+}
 
 // isDeadlock reports whether the server ended the transaction because of a deadlock.
 func isDeadlock(err error) bool { return dial.Code(err) == dial.CodeDeadlock }

@@ -55,6 +55,8 @@ func (db *sqliteDatabase) newColumn(name, typ, properties string, hasDefault boo
 	return column, strings.HasPrefix(properties, "0 ")
 }
 
+func (db *sqliteDatabase) completeTypes(context.Context, *sql.Conn, *table) error { return nil }
+
 func (db *sqliteDatabase) checkTable(context.Context, *sql.Conn, tableName) error { return nil }
 
 func (db *sqliteDatabase) uniqueKeys(ctx context.Context, conn *sql.Conn, name tableName) ([]uniqueKey, error) {

@@ -167,10 +167,10 @@ func (c *Config) applyLogin() {
 func (c *Config) Validate(side route.Side) []error {
 	c.applyLogin()
 	if side == route.Input {
-		return c.validateInput()
+		return append(c.validateInput(), c.checkConversion(side)...)
 	}
 
-	errs := c.validateURL()
+	errs := append(c.validateURL(), c.checkConversion(side)...)
 	if err := c.parseConfig(); err != nil {
 		errs = append(errs, err)
 	}

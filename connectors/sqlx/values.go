@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 // values writes single values: as fields of COPY, as parameters of a Bind message, or as literals.
@@ -49,6 +50,19 @@ func (v fieldValue) isNull() bool { return len(v.raw) == 0 || v.raw[0] == 'n' &&
 var dateOrder = regexp.MustCompile(`(?i)datestyle=[^&]*\b(dmy|mdy|ymd|us|german|(non)?euro)`)
 
 var systems = [...]message.System{dialectPostgres: message.SystemPostgres, dialectMySQL: message.SystemMySQL, dialectSQLite: message.SystemSQLite}
+
+// checkConversion refuses the settings for values where they would have no effect.
+func (c *Config) checkConversion(side route.Side) (errs []error) {
+	refuse := route.NewRefuser(&errs)
+	decodes := c.Bytes == "hex" || c.Bytes == "base64"
+	refuse(side == route.Input && decodes, "bytes", "is a setting of outputs", "move it to the output")
+	refuse(side == route.Input && c.OnInexact == "round", "on_inexact", "is a setting of outputs", "move it to the output")
+	refuse(side != route.Input && decodes && c.Columns == "" && c.InsertQuery == "" && c.LookupQuery == "", "bytes", "needs columns: auto or a query",
+		"remove it: the whole payload is stored as it is")
+	refuse(side != route.Input && c.LookupQuery != "" && c.OnInexact == "round", "on_inexact", "cannot be combined with lookup_query", "round in the query")
+	refuse(side != route.Input && c.LookupQuery != "" && decodes && c.dialect() != dialectPostgres, "bytes", "needs PostgreSQL with lookup_query", "decode the value in the query")
+	return errs
+}
 
 // configure applies the settings of an output.
 func (e *values) configure(cfg *Config) {

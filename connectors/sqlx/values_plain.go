@@ -2,6 +2,7 @@ package sqlx
 
 import (
 	"bytes"
+	"strconv"
 
 	"github.com/mqbridge/mqb/message"
 )
@@ -9,6 +10,9 @@ import (
 // Most values need no conversion, such as 42 for a bigint. The checks in this file recognize them at a
 // fraction of the cost of package convert. They may miss a value, but they never pass one that convert
 // would change or refuse, unless the server refuses it too.
+
+// A float and a double keep each number with this many digits.
+const floatDigits, doubleDigits = 6, 15
 
 // readsPlainly reports whether the column takes values of a source column like those of plain JSON.
 func (t *columnType) readsPlainly(from *message.Column) bool {
@@ -40,7 +44,7 @@ func (t *columnType) keeps(text []byte) bool {
 		return ok && !column.Unsigned
 	case message.TypeFloat:
 		whole, fraction, ok := countDigits(text)
-		return ok && (whole+fraction <= 6 || column.Size == 64 && whole+fraction <= 15)
+		return ok && (whole+fraction <= floatDigits || column.Size == 64 && whole+fraction <= doubleDigits)
 	case message.TypeDecimal:
 		whole, fraction, ok := countDigits(text)
 		return ok && (column.Size == 0 || fraction <= column.Scale && whole <= column.Size-column.Scale)
@@ -62,7 +66,38 @@ func (t *columnType) keeps(text []byte) bool {
 // isShortText reports whether a JSON value fits each text type of MySQL and SQLite that has no size.
 func (t *columnType) isShortText(raw []byte) bool {
 	const tinyText = 255
-	return t.column.Type == message.TypeText && t.column.Labels == nil && len(raw) <= tinyText
+	return t.column.Type == message.TypeText && t.column.Labels == nil && !t.column.Padded && len(raw) <= tinyText
+}
+
+// powersOfTen are exact as doubles.
+var powersOfTen = [...]float64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15}
+
+// parseDouble parses a number without an exponent if a double gives it back with the same digits.
+func parseDouble(text []byte) (number float64, ok bool) {
+	whole, fraction, ok := countDigits(text)
+	if !ok {
+		return 0, false
+	}
+
+	if whole+fraction > doubleDigits {
+		var printed [32]byte
+		number, err := strconv.ParseFloat(viewString(text), 64)
+		return number, err == nil && whole <= doubleDigits && bytes.Equal(strconv.AppendFloat(printed[:0], number, 'f', -1, 64), text)
+	}
+
+	var digits int64
+	for _, c := range text {
+		if c >= '0' {
+			digits = 10*digits + int64(c-'0')
+		}
+	}
+
+	// Both operands are exact, so the quotient is rounded correctly.
+	if number = float64(digits) / powersOfTen[fraction]; text[0] == '-' {
+		number = -number
+	}
+
+	return number, true
 }
 
 // countDigits counts the digits before and after the point of a number such as -12.50.

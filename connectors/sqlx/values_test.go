@@ -12,9 +12,11 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/connectors/convert"
 	"github.com/mqbridge/mqb/connectors/sqlx"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -184,6 +186,7 @@ var binaryExamples = []valueExample{
 	{"text", `{"$oid":"65a000000000000000000001"}`, fromDocument, `65a000000000000000000001`},
 	{"varchar(3)", `"äöü"`, nil, `äöü`},
 	{"varchar(3)", `"abc "`, nil, unfit},
+	{"char(3)", `"abc "`, nil, unfit},
 	{"int", `"1.5"`, fromCell, inexact},
 	{"int", `2.0`, nil, `2`},
 	{"int", `""`, fromCell, `NULL`},
@@ -303,6 +306,10 @@ var mysqlExamples = []valueExample{
 	{"time", `"1 day 02:00:00"`, fromInterval, unfit},
 	{"time", `"12:00:00.5"`, nil, inexact},
 	{"json", `null`, fromJSON, `null`},
+	{"json", `""`, fromCell, `NULL`},
+	{"json", `"{good}"`, fromArray(&message.Column{Type: message.TypeEnum}), `["good"]`},
+	{"char(5)", `"ab "`, nil, inexact},
+	{"char(5)", `"ab   "`, fromCell, `ab`},
 	{"json", `"123"`, fromJSON, `"123"`},
 	{"json", `[18446744073709551615]`, nil, `[18446744073709551615]`},
 }
@@ -311,8 +318,7 @@ func TestValuesArriveInMySQLExactlyOrAreRefused(t *testing.T) {
 	t.Parallel()
 	checkValues(t, mysqlValues(t, &harness.MySQL(t).MySQLAccess), convert.Settings{}, slices.Concat(mysqlExamples, []valueExample{
 		{"json", `{"a":["1.00000000000000000001",1.00000000000000000001]}`, nil, inexact},
-		{"json", `"{good}"`, fromArray(&message.Column{Type: message.TypeEnum}), `["good"]`},
-		{"date", `"0000-00-00"`, fromDate, "refused: 0000-00-00"}, // by the server's default sql_mode
+		{"date", `"0000-00-00"`, fromDate, "refused: NO_ZERO_DATE"},
 	}))
 }
 
@@ -377,6 +383,21 @@ func TestSettingsAllowRoundingAndNameTheSpellingOfBytes(t *testing.T) {
 		{"datetime", `"2024-12-31T23:59:59.5Z"`, nil, `2025-01-01 00:00:00`},
 		{"blob", `"dead"`, nil, `DEAD`},
 	})
+}
+
+func TestSettingsForValuesAreRefusedWhereTheyHaveNoEffect(t *testing.T) {
+	t.Parallel()
+	const memory = "memory: {topic: t}"
+	for want, sides := range map[string][2]string{
+		"bytes: is a setting of outputs":        {`sqlx: {url: "postgres://h/d", table: t, cursor_column: id, bytes: hex}`, memory},
+		"on_inexact: is a setting of outputs":   {`sqlx: {url: "postgres://h/d", table: t, cursor_column: id, on_inexact: round}`, memory},
+		"bytes: needs columns: auto or a query": {memory, `sqlx: {url: "postgres://h/d", table: t, bytes: hex}`},
+	} {
+		_, err := route.DecodeRoute("r", "input: {"+sides[0]+"}\noutput: {"+sides[1]+"}\n", builtin.Registry())
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
 }
 
 func TestZeroStaysInAColumnWithAutoIncrement(t *testing.T) {
