@@ -79,8 +79,8 @@ type Edit struct {
 	Op message.Op
 	// KeepsMissing means that columns for which the payload has no field keep their value.
 	KeepsMissing bool
-	// Unchanged names the columns that the input left out because they kept their value. If the output
-	// stores one of them and lacks the row, the record fails with ErrNoRow.
+	// Unchanged names the columns that the input left out because they kept their value. Fields with these
+	// names are placeholders. If the output stores one of them and lacks the row, the record fails with ErrNoRow.
 	Unchanged []string
 	// MayLackFields means that fields may have been left out like this, but a broker has lost their names.
 	MayLackFields bool
@@ -257,6 +257,11 @@ func (r *Reader) readUpdate(row message.Row) error {
 
 	if !row.HasNotes() {
 		return nil
+	}
+
+	if column, ok := row.ComputedWithout(); ok {
+		return fmt.Errorf("a field was computed from column %q, which the update left out because it is large and unchanged (set REPLICA IDENTITY FULL on %s)",
+			column, table.QualifiedName())
 	}
 
 	for c := range table.Columns {

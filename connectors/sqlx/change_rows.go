@@ -123,14 +123,19 @@ func (e *objectEncoder) appendUpdate(dst, payload []byte, edit *changes.Edit, tr
 func (e *objectEncoder) updateFlags(payload []byte, edit *changes.Edit) (flags changeFlags, err error) {
 	for _, name := range edit.Unchanged {
 		switch c, _ := e.target.findColumn(name); {
-		case c >= 0 && e.found[c].to == 0:
+		case c >= 0:
+			e.found[c] = valueRange{} // a mapping may have filled it with null or a default
 			flags |= flagNeedsRow
-		case c < 0 && len(e.extra) > 0:
+		case len(e.extra) > 0:
 			return 0, fmt.Errorf("the update lacks the unchanged field %q, which would be lost from the extra_column "+
 				"(add a column for it, or set REPLICA IDENTITY FULL on the source table)", name)
-		case c < 0 && e.target.extra >= 0:
+		case e.target.extra >= 0:
 			flags |= flagNeedsRow
 		}
+	}
+
+	if k := e.missingKey(payload); k >= 0 {
+		return 0, fmt.Errorf("the update lacks the unchanged key %q (set REPLICA IDENTITY FULL on the source table)", e.target.columns[k].name)
 	}
 
 	if edit.OldKey != nil {

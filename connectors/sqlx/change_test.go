@@ -25,7 +25,7 @@ func TestChangesAreApplied(t *testing.T) {
 		db.exec("CREATE TABLE t (id int PRIMARY KEY, n int NOT NULL, big text NOT NULL, note text)")
 		r, f := db.start(sqlx.Config{}, "id"), newFeed("id", "n", "big")
 		f.insert(`{"id":1,"n":1,"big":"a"}`).insert(`{"id":2,"n":2,"big":"b'\\\t"}`).insert(`{"id":3,"n":3,"big":"c"}`)
-		f.update(`{"id":3,"n":30}`).unchanged("big")
+		f.update(`{"id":3,"n":29}`).unchanged("big").update(`{"id":3,"n":30,"big":"default of a mapping"}`).unchanged("big")
 		r.apply(t, f.remove(`{"id":1,"n":null,"big":null}`).remove(`{"id":99}`))
 		db.expect("id, n, big", "2|2|b'\\\t 3|30|c")
 

@@ -169,6 +169,11 @@ func (s *literalSink) newPrepared(ctx context.Context) (*literalPrepared, error)
 		return nil, s.wrapError("connect", err)
 	}
 
+	if err := s.dialect.checkVersion(ctx, pool, outputVersions); err != nil {
+		_ = pool.Close()
+		return nil, s.wrapError("connect", err)
+	}
+
 	p := &literalPrepared{sink: s, pool: pool}
 	if p.conn, err = pool.Conn(ctx); err != nil {
 		_ = pool.Close()

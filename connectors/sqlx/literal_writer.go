@@ -31,7 +31,7 @@ type literalWriter struct {
 	maxStatement int
 	// plan is nil until a missing table was created.
 	plan         atomic.Pointer[literalPlan]
-	loggedFields fieldNames
+	loggedFields connectors.DroppedLog
 	edits        *changes.Reader // nil without a key, and for dead letters
 
 	connLock   sync.Mutex // held during a commit, which uses the connection
@@ -79,7 +79,7 @@ func (w *literalWriter) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 
 func (w *literalWriter) newObjectEncoder(target *target) *objectEncoder {
 	enc := newObjectEncoder(target, func(name string) *atomic.Int64 {
-		return w.loggedFields.countDropped(&w.claim, target.table.name, name)
+		return w.loggedFields.Counter(&w.claim, target.table.name, name, droppedFieldHint)
 	})
 	enc.copy, enc.literals = false, w.sink.dialect
 	enc.configure(w.sink.cfg)

@@ -29,6 +29,9 @@ const (
 	silentTimeout = time.Minute
 )
 
+// outputVersions are the oldest servers to write to. PostgreSQL's catalog must know generated columns.
+var outputVersions = lowestVersions{feature: "the sqlx output", postgres: "12", mysql: "5.7", mariadb: "10.3"}
+
 // sink is a connectors.TxSink.
 type sink struct {
 	cfg         *Config
@@ -214,7 +217,16 @@ type plan struct {
 }
 
 func (p *prepared) prepareStatements(ctx context.Context) error {
-	var err error
+	var version string
+	err := p.conn.QueryRow(ctx, versionSQL).Scan(&version)
+	if err == nil {
+		err = outputVersions.check(version)
+	}
+
+	if err != nil {
+		return p.sink.wrapError("look at the server", err)
+	}
+
 	if p.session, err = dial.Session(ctx, p.conn); err != nil {
 		return p.sink.wrapError("name the session", err)
 	}

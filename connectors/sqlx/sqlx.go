@@ -36,7 +36,7 @@ type Config struct {
 	Key             []string `yaml:"key" scalar:"true" doc:"With columns: auto. One or more columns with a unique index. If a row with the same key exists, it is updated. The last message of a key wins. Changes of a database are applied: a delete deletes, and a changed key moves the row."`
 	ExtraColumn     string   `yaml:"extra_column" doc:"With columns: auto. A json, jsonb or text column for all fields without a column, as one object. Without it, on_mismatch applies."`
 	OnMismatch      string   `yaml:"on_mismatch" default:"warn" enum:"warn|fail" doc:"With columns: auto. What to do with a field without a column: warn drops the field, logs its name once and counts it (mqb_dropped_fields_total); fail applies on_error to the record."`
-	AutoCreateTable bool     `yaml:"auto_create_table" default:"false" doc:"Create a missing table. With columns: auto, it gets the fields of the first transaction, with the type bigint, numeric, double precision, boolean, jsonb or text; key becomes the primary key. Without columns, the table is a queue for an input without cursor_column."`
+	AutoCreateTable bool     `yaml:"auto_create_table" default:"false" doc:"Create a missing table. With columns: auto, rows of a database input get their own types, or the closest exact ones in another system. Other fields of the first transaction get bigint, numeric, double precision, boolean, jsonb or text. key becomes the primary key. Without columns, the table is a queue for an input without cursor_column."`
 
 	changes.ApplySettings
 	convert.Settings

@@ -38,7 +38,7 @@ type writer struct {
 	name string
 	// target is set with columns: auto. It is nil until a missing table was created.
 	target       atomic.Pointer[target]
-	loggedFields fieldNames
+	loggedFields connectors.DroppedLog
 	edits        *changes.Reader // nil without a key, and for dead letters
 
 	connLock sync.Mutex // held during a commit, which uses the connection
@@ -139,33 +139,10 @@ func (w *writer) Close() error {
 	return err
 }
 
-// fieldNames are the fields without a column that were logged.
-type fieldNames struct {
-	mu    sync.Mutex
-	names map[string]bool
-}
-
-// countDropped returns the counter of a field without a column. It logs each field once
-// per writer.
-func (f *fieldNames) countDropped(claim *connectors.Claim, table, name string) *atomic.Int64 {
-	dropped := claim.Dropped.Counter(name)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.names[name] || len(f.names) == maxIgnoredNames {
-		return dropped
-	}
-
-	if f.names == nil {
-		f.names = map[string]bool{}
-	}
-
-	f.names[name] = true
-	claim.Log.Warn("field dropped: the table has no column for it", "table", table, "field", name, "hint", "add the column, or set extra_column")
-	return dropped
-}
+const droppedFieldHint = "add the column, or set extra_column"
 
 func (w *writer) countDropped(name string) *atomic.Int64 {
-	return w.loggedFields.countDropped(&w.claim, w.target.Load().table.name, name)
+	return w.loggedFields.Counter(&w.claim, w.target.Load().table.name, name, droppedFieldHint)
 }
 
 // Commit implements tx.Session. It sends the rows first, then the fence and COMMIT in one
