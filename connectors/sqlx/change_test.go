@@ -129,6 +129,33 @@ func TestSwappedKeysKeepTheirRows(t *testing.T) {
 	})
 }
 
+func TestASwappedRowKeepsValuesOfAllTypes(t *testing.T) {
+	eachMirror(t, func(t *testing.T, db mirror) {
+		columns, values := "b blob, bits bit(9), f float, j json, at datetime(6)", `x'00ff275c', b'100100111', 0.12345679, '{"a": "\\\\"}', '2024-01-31 12:00:00.000001'`
+		same := "CONCAT(HEX(b), bits + 0, f + 0e0, j, at)"
+		switch db.system {
+		case "PostgreSQL":
+			columns, values = "b bytea, f real, j json, list text[]", `'\x00ff275c', 0.12345679, '{"a": "\\"}', '{"$1",NULL}'`
+			same = "concat(b, f, j, list)"
+		case "SQLite":
+			columns, values, same = "b blob, f real", "x'00ff275c', 0.1 + 0.2", "quote(b) || quote(f)"
+		}
+
+		db.exec("CREATE TABLE t (id int PRIMARY KEY, " + columns + ")")
+		db.exec("INSERT INTO t VALUES (2, " + values + ")")
+		want := db.list(same, "id")
+
+		db.exec("INSERT INTO t (id) VALUES (1)")
+		f := newFeed("id")
+		f.table.FullBefore = true
+		f.update(`{"id":2}`).before("id", "1").update(`{"id":1}`).before("id", "2").remove(`{"id":2}`)
+		db.start(sqlx.Config{}, "id").apply(t, f)
+		if got := db.list(same, "id"); got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	})
+}
+
 func TestChangesBehindABroker(t *testing.T) {
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (tenant int, id int, n int, big text NOT NULL, PRIMARY KEY (tenant, id))")

@@ -176,7 +176,7 @@ func (e *objectEncoder) isNull(payload []byte, c int) bool {
 		return !e.valueOf(payload, c).isJSONNull
 	case at.to-at.from == len(`""`) && payload[at.from] == '"':
 		from := e.valueOf(payload, c).from
-		return from != nil && from.Spelling == message.SpellingCell && !e.target.columns[c].typ.isText()
+		return from != nil && from.Spelling == message.SpellingCell && !e.target.columns[c].typ.isText() && !e.target.columns[c].typ.is(message.TypeEnum)
 	}
 
 	return false
