@@ -366,6 +366,15 @@ func TestAnUpsertNeverUpdatesTheRowOfAnotherKey(t *testing.T) {
 	}
 }
 
+func TestAKeyMayHaveAnIndexOnItsBeginning(t *testing.T) {
+	t.Parallel()
+	db := newMirror(t, "MariaDB")
+	db.exec("CREATE TABLE t (path text, n int, PRIMARY KEY (path(3)))")
+	f := newFeed("path", "n").insert(`{"path":"abcd","n":1}`).update(`{"path":"abcd","n":2}`).insert(`{"path":"abcx","n":3}`)
+	db.start(sqlx.Config{}, "path").apply(t, f.remove(`{"path":"abcy"}`), "Duplicate entry")
+	db.expect("path, n", "abcd|2")
+}
+
 func TestAnUnchangedFieldIsNotLostFromTheExtraColumn(t *testing.T) {
 	t.Parallel()
 	db := newMirror(t, "SQLite")

@@ -54,6 +54,8 @@ type recordStore interface {
 type uniqueKey struct {
 	name    string
 	columns []string
+	// covered also names the columns of which MySQL indexes only the beginning.
+	covered []string
 	// generated means that a column of the key is auto-incremented.
 	generated bool
 }
@@ -366,7 +368,7 @@ func (s *literalSink) planColumns(t *table, keys []uniqueKey) (*literalPlan, err
 		return &literalPlan{table: t, target: target}, nil
 	}
 
-	if !hasKey(keys, key) {
+	if !slices.ContainsFunc(keys, func(index uniqueKey) bool { return sameColumns(index.covered, key) }) {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: table %s has no unique index on exactly the key (%s)", s.spec.Name, t.name, strings.Join(key, ", ")),
 			"CREATE UNIQUE INDEX "+s.dialect.quoteNames(s.cfg.table.table+"_key")+" ON "+t.name+" ("+s.dialect.quoteNames(key...)+")")
 	}

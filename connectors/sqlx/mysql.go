@@ -148,6 +148,7 @@ func scanKeys(rows sqlrows.Result) (keys []uniqueKey, err error) {
 		}
 
 		key := &keys[len(keys)-1]
+		key.covered = append(key.covered, column)
 		if partial {
 			column = ""
 		}

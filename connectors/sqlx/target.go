@@ -152,9 +152,9 @@ func (x *target) markValue(isDeleted bool) []byte {
 	return values[0]
 }
 
-// noteOtherKey notes a unique index of MySQL that is not the key.
+// noteOtherKey notes a unique index of MySQL that is not the key, or has only the beginning of a column.
 func (x *target) noteOtherKey(other uniqueKey) {
-	if !other.generated {
+	if !other.generated || slices.Contains(other.columns, "") {
 		x.hasOtherKey = true
 		return
 	}
