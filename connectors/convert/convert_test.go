@@ -176,6 +176,7 @@ var otherExamples = []example{
 	{`""`, cell, anyText, ""},
 	{`""`, cell, blob, "NULL"},
 	{`""`, &column{Spelling: message.SpellingCell, Nullable: true}, blob, ""},
+	{`""`, &column{Spelling: message.SpellingCell, Nullable: true}, &column{Type: message.TypeOther}, "server:"},
 	{`""`, nil, money, "server:"},
 	{`"[0:1]={1,\"2\"}"`, nil, moneyArray, `server:[0:1]={1,"2"}`},
 	{`"{{1.5},{1.005}}"`, cell, moneyArray, "error:an element that has the value \"1.005\""},

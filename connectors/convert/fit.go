@@ -88,7 +88,7 @@ func holdsEmpty(to, cell *message.Column) bool {
 	switch to.Type {
 	case message.TypeText, message.TypeUnknown:
 		return true
-	case message.TypeBytes, message.TypeBits:
+	case message.TypeBytes, message.TypeBits, message.TypeOther:
 		return cell.Nullable // the file writes NULL in another way
 	}
 
