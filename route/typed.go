@@ -1,6 +1,9 @@
 package route
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // HasOnlyTypedOutputs reports whether all outputs convert fields to columns. Then no other program reads
 // the payloads, and an input may spell values more exactly than it has promised.
@@ -19,7 +22,9 @@ func (d *decoder) countTypedOutputs(spec *Spec) {
 // warnUnusedNotation warns about keys that say how an input writes numbers and dates, if no output
 // converts them.
 func (d *decoder) warnUnusedNotation(spec *Spec, output *entry) {
-	if input, ok := spec.Input.Config.(interface{ NotationKeys() []string }); ok && spec.typedOutputs == 0 {
+	// A collection takes the types of its input, but has none to convert a text to.
+	hasColumns := func(leg OutputLeg) bool { return leg.Endpoint.sink.Typed && leg.Endpoint.Type != "mongodb" }
+	if input, ok := spec.Input.Config.(interface{ NotationKeys() []string }); ok && !slices.ContainsFunc(spec.Outputs(), hasColumns) {
 		for _, key := range input.NotationKeys() {
 			d.warnAt(output, fmt.Sprintf("%s has no effect, because no output has typed columns: cells keep their text (write to a table, for example with columns: auto)", key))
 		}

@@ -14,8 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/coordinator"
 	"github.com/mqbridge/mqb/cluster/api"
@@ -24,6 +22,7 @@ import (
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/memory"
 	"github.com/mqbridge/mqb/route"
+	"github.com/mqbridge/mqb/test/harness"
 )
 
 var update = flag.Bool("update", false, "update the golden files")
@@ -34,7 +33,7 @@ func TestMain(m *testing.M) {
 	}
 
 	_ = os.Setenv("XDG_CONFIG_HOME", "/nowhere") // don't use the token of the user who runs the tests
-	goleak.VerifyTestMain(m)
+	harness.Main(m)
 }
 
 // result has the output and the exit code of a command.

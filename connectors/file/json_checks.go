@@ -19,6 +19,10 @@ func (l *lineRecords) checkJSONStart(head []byte, whole bool) error {
 		return nil
 	}
 
+	if l.isPipe && bytes.HasPrefix(bytes.TrimSpace(head), []byte(`{"`)) { // it has no name that says JSON
+		l.filtersBlank = l.filtersBlank || l.source.cfg.HasBlankLines() && l.source.spec.HasOnlyTypedOutputs()
+	}
+
 	name, extension := l.source.cfg.contentFormat().Name(), contentExtension(l.file.Name())
 	isJSON := extension == ".json" && name != format.Raw
 	isJSONLines := hasJSONExtension(l.file.Name()) && extension != ".json" && bytes.IndexAny(bytes.TrimSpace(head), "[{") == 0
