@@ -324,9 +324,10 @@ func (r *layoutReader) checkHeader(header []byte) {
 		return
 	}
 
-	offset, names := r.findLaterHeader()
+	rows := r.sample(r.separator)
+	offset, names := r.findLaterHeader(rows)
 	if offset == 0 {
-		r.noteUnits()
+		r.noteUnits(rows)
 		return
 	}
 

@@ -9,7 +9,7 @@ import (
 )
 
 // sampleRows is how many rows with text the search for a header looks at.
-const sampleRows = 40
+const sampleRows = 30
 
 // sampleRow is a row with text near the beginning of a file.
 type sampleRow struct {
@@ -21,8 +21,7 @@ type sampleRow struct {
 
 // findLaterHeader returns the offset and the names of a later row that is more likely to be the header
 // than the first one. If there is none, it returns 0.
-func (r *layoutReader) findLaterHeader() (offset int, names []string) {
-	rows := r.sample(r.separator)
+func (r *layoutReader) findLaterHeader(rows []sampleRow) (offset int, names []string) {
 	if at := laterHeader(rows, false); at > 0 {
 		return rows[at].offset, rows[at].cells
 	}
@@ -43,8 +42,7 @@ func (r *layoutReader) findLaterHeader() (offset int, names []string) {
 }
 
 // noteUnits tells the user about a first record with gaps and short words above columns of numbers.
-func (r *layoutReader) noteUnits() {
-	rows := r.sample(r.separator)
+func (r *layoutReader) noteUnits(rows []sampleRow) {
 	if len(rows) < 4 {
 		return
 	}
