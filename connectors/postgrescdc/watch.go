@@ -188,7 +188,7 @@ func (r *reader) compareTables(ctx context.Context, conn *pgx.Conn, members []me
 		case isKnown:
 			err = r.compareTable(ctx, conn, m, known)
 		case m.isPublished:
-			err = r.reportAdded(ctx, conn, m, "joined the publication", rowBeforePath, m.paths[0])
+			err = r.reportJoined(ctx, conn, m, "joined the publication")
 		}
 
 		if err != nil {
@@ -247,32 +247,45 @@ func (r *reader) compareTable(ctx context.Context, conn *pgx.Conn, m *member, kn
 	case now.NameHash != known.NameHash && r.next.backfill.IsCopying():
 		return r.copyGap(fmt.Errorf("a table was renamed to %s while the first copy was interrupted: %w", m.name, connectors.ErrGap))
 	case known.IsPublished && !hasPath && now.Definition != known.Definition:
-		return r.reportAdded(ctx, conn, m, "got another filter or other columns in the publication", rowBeforePath, m.paths[0])
+		return r.reportJoined(ctx, conn, m, "got another filter or other columns in the publication")
 	case known.IsNamed && (!known.IsPublished || !hasPath):
 		return r.gap(fmt.Errorf("table %s was not in the publication for some time, so the server has not sent its changes: %w", m.name, connectors.ErrGap))
 	case !known.IsPublished:
-		return r.reportAdded(ctx, conn, m, "is no longer unlogged", anyRow)
+		return r.reportRows(ctx, conn, m, "is no longer unlogged", anyRow)
 	case !hasPath:
-		return r.reportAdded(ctx, conn, m, "joined the publication again", rowBeforePath, m.paths[0])
+		return r.reportJoined(ctx, conn, m, "joined the publication again")
 	case now.File != known.File && now.Columns != known.Columns:
-		return r.reportAdded(ctx, conn, m, "was rewritten by ALTER TABLE", rewrittenRow)
+		return r.reportRows(ctx, conn, m, "was rewritten by ALTER TABLE", rewrittenRow)
 	}
 
 	return nil
 }
 
-// reportAdded reports the rows that meet a condition, since no change has their values.
-func (r *reader) reportAdded(ctx context.Context, conn *pgx.Conn, m *member, event, condition string, args ...any) error {
-	if m.hasPartitions || len(args) > 0 && args[0] == "" {
+// reportJoined reports the rows that a table had before it was published in any way.
+func (r *reader) reportJoined(ctx context.Context, conn *pgx.Conn, m *member, event string) error {
+	if m.hasPartitions || slices.Contains(m.paths, "") {
 		return nil // it has no rows of its own, or has been published since its creation
 	}
 
-	if found, err := m.mayHaveRow(ctx, conn, condition, args...); err != nil || !found {
+	for _, path := range m.paths {
+		if found, err := m.mayHaveRow(ctx, conn, rowBeforePath, path); err != nil || !found {
+			return err
+		}
+	}
+
+	return r.reportMissingRows(m, event+unsentRows)
+}
+
+// reportRows reports the rows that meet a condition.
+func (r *reader) reportRows(ctx context.Context, conn *pgx.Conn, m *member, event, condition string) error {
+	if found, err := m.mayHaveRow(ctx, conn, condition); err != nil || !found {
 		return err
 	}
 
-	return r.reportMissingRows(m, event+", and the server sends no changes for the rows that it had")
+	return r.reportMissingRows(m, event+unsentRows)
 }
+
+const unsentRows = ", and the server sends no changes for the rows that it had"
 
 func (r *reader) reportReplaced(m *member, known tableRecord) error {
 	if !known.IsNamed {

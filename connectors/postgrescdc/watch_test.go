@@ -110,6 +110,7 @@ func TestWhatHappensToTablesIsFollowedOrReported(t *testing.T) {
 		"made logged":            {0, "ALL TABLES", "ALTER TABLE scratch SET LOGGED", missingRows, "no longer unlogged"},
 		"moved into the schema":  {18, "TABLES IN SCHEMA sales", "ALTER TABLE other SET SCHEMA sales", missingRows, "joined the publication"},
 		"created in the schema":  {18, "TABLES IN SCHEMA sales", "CREATE TABLE sales.n (id int PRIMARY KEY); INSERT INTO sales.n VALUES (1)", followed, ""},
+		"attached in the schema": {18, "TABLE days, TABLES IN SCHEMA sales", "CREATE TABLE sales.n (id int PRIMARY KEY); INSERT INTO sales.n VALUES (1)|ALTER TABLE days ATTACH PARTITION sales.n DEFAULT", followed, ""},
 		"attached with rows":     {0, namedTables + " WITH (publish_via_partition_root)", "ALTER TABLE days ATTACH PARTITION other DEFAULT", missingRows, "joined the publication"},
 		"a new partition":        {0, namedTables, "BEGIN; UPDATE t SET v = 2; SAVEPOINT s; CREATE TABLE n PARTITION OF days DEFAULT; RELEASE s; INSERT INTO days VALUES (1); COMMIT", followed, ""},
 		"a wider filter":         {0, "TABLE t WHERE (id > 1)", "ALTER PUBLICATION p SET TABLE t", missingRows, "another filter"},
