@@ -207,7 +207,7 @@ func (b *statementBuilder) selectLiterals() string {
 		name := b.name(c)
 		switch typ := column.typ; {
 		case b.dialect == dialectPostgres:
-			list = append(list, "quote_nullable("+name+")")
+			list = append(list, "quote_nullable("+name+"::text)")
 		case b.dialect == dialectMySQL && typ.isBytes():
 			list = append(list, "COALESCE(CONCAT('x''', HEX("+name+"), ''''), 'NULL')")
 		case b.dialect == dialectMySQL && (typ.is(message.TypeInt) || typ.is(message.TypeBits)):

@@ -135,8 +135,8 @@ func TestASwappedRowKeepsValuesOfAllTypes(t *testing.T) {
 		same := "CONCAT(HEX(b), bits + 0, f + 0e0, j, at)"
 		switch db.system {
 		case "PostgreSQL":
-			columns, values = "b bytea, f real, j json, list text[]", `'\x00ff275c', 0.12345679, '{"a": "\\"}', '{"$1",NULL}'`
-			same = "concat(b, f, j, list)"
+			columns, values = `c "char", b bytea, f real, j json, list text[]`, `'x', '\x00ff275c', 0.12345679, '{"a": "\\"}', '{"$1",NULL}'`
+			same = "concat(c, b, f, j, list)"
 		case "SQLite":
 			columns, values, same = "b blob, f real", "x'00ff275c', 0.1 + 0.2", "quote(b) || quote(f)"
 		}
