@@ -141,8 +141,7 @@ func (r *reader) checkTables(ctx context.Context, reads map[string][]string) err
 		known = known.lower()
 	}
 
-	isFirst := r.next.number == 0
-	if !isFirst && (reads == nil || known.String() == r.tables.String()) { // earlier versions stored no tables
+	if known.String() == r.tables.String() {
 		return nil
 	}
 
@@ -151,7 +150,10 @@ func (r *reader) checkTables(ctx context.Context, reads map[string][]string) err
 		return err
 	}
 
-	if err := r.checkNames(listed, known); err != nil {
+	// Positions of earlier versions have no tables, so a missing one may have been dropped, too.
+	if err := r.checkNames(listed, known); err != nil && reads == nil && r.next.number > 0 {
+		r.claim.Log.Warn("a table is missing", "error", err)
+	} else if err != nil {
 		return err
 	}
 
@@ -159,7 +161,7 @@ func (r *reader) checkTables(ctx context.Context, reads map[string][]string) err
 		name := r.fold(t.Name)
 		return known.has([]byte(name.Schema), []byte(name.Table))
 	})
-	if !isFirst && r.config.Consume != "capture_new" {
+	if reads != nil && r.config.Consume != "capture_new" {
 		if err := r.checkAdded(ctx, listed); err != nil {
 			return err
 		}
