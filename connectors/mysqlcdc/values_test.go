@@ -1,6 +1,7 @@
 package mysqlcdc_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
@@ -114,8 +116,11 @@ func isMariaDB(server server) bool {
 // readBatches reads at least n messages.
 func readBatches(t *testing.T, reader connectors.Reader, n int, use func(batch *message.Batch, i int)) {
 	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+
 	for n > 0 {
-		batch, err := reader.Read(t.Context())
+		batch, err := reader.Read(ctx)
 		if err != nil {
 			t.Fatalf("%d messages before the end: %v", n, err)
 		}
