@@ -35,6 +35,7 @@ var (
 	uuid        = &column{Type: message.TypeUUID}
 	jsonColumn  = &column{Type: message.TypeJSON}
 	enum        = &column{Type: message.TypeEnum, Labels: []string{"a", "b"}}
+	jsonb       = &column{Type: message.TypeJSON, Native: "jsonb"}
 	years       = &column{Type: message.TypeInterval, Native: "interval year"}
 	moneyArray  = &column{Type: message.TypeArray, Element: money}
 	enumArray   = &column{Type: message.TypeArray, Element: enum}
@@ -167,6 +168,8 @@ var otherExamples = []example{
 	{`"123"`, anyText, jsonColumn, `server:123`},
 	{`"123"`, document, jsonColumn, `"123"`},
 	{`null`, jsonColumn, jsonColumn, "NULL"},
+	{`["\u0000"]`, jsonColumn, jsonb, "error:doesn't fit jsonb"},
+	{`["\\u0000"]`, jsonColumn, jsonb, `["\\u0000"]`},
 	{`"äöü"`, nil, varchar3, "äöü"},
 	{`"abc "`, nil, varchar3, "error:doesn't fit"},
 	{`1`, int32Column, boolean, "true"},

@@ -16,6 +16,8 @@ const maxNameBytes = 63
 func (c *Converter) checkPostgres(v Value, to *message.Column) error {
 	switch {
 	case v.comesFrom(to):
+	case to.Native == "jsonb" && hasEscapedNUL(v.Text): // the server's refusal names no column
+		return Unfit(v, to)
 	case to.Native == "name" && len(v.Text) > maxNameBytes, to.Native == `"char"` && len(v.Text) > 1 && v.Text[0] != '\\':
 		return Unfit(v, to)
 	case to.Type == message.TypeArray && v.Type != message.TypeArray:
@@ -28,6 +30,18 @@ func (c *Converter) checkPostgres(v Value, to *message.Column) error {
 	}
 
 	return nil
+}
+
+// hasEscapedNUL reports whether a JSON text contains the character NUL.
+func hasEscapedNUL(text []byte) bool {
+	for {
+		_, escaped, ok := bytes.Cut(text, []byte(`\`))
+		if !ok || len(escaped) == 0 || bytes.HasPrefix(escaped, []byte("u0000")) {
+			return len(escaped) > 0
+		}
+
+		text = escaped[1:]
+	}
 }
 
 // zonedTimeScale returns the digits that a time with time zone keeps of a second. Other types have no limit.
