@@ -103,6 +103,8 @@ type SinkCapabilities struct {
 	Updates bool
 	// Typed: it converts the fields of rows to the types of its columns (message.Table).
 	Typed bool
+	// Schemaless: it has no columns. If it is Typed, values keep the types of the input, and texts stay texts.
+	Schemaless bool
 	// Inbox: the sink's transactions can store the ids of messages, so that a source may
 	// deliver them again.
 	Inbox bool

@@ -52,8 +52,6 @@ type Spec struct {
 
 	// hasLocalStore: checkpoint_store is on the disk of a node.
 	hasLocalStore bool
-	// typedOutputs counts the outputs with SinkCapabilities.Typed.
-	typedOutputs int
 	// source is the route as it was decoded, for Normalized and Masked.
 	source *node
 }

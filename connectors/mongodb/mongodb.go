@@ -207,7 +207,7 @@ func sinkCapabilities(config any) route.SinkCapabilities {
 	c := config.(*Config)
 	capabilities := route.SinkCapabilities{
 		Answers: c.answers() || c.ReportOutcome, Repeat: route.RepeatByKey, LettersOnce: true, Durable: true, Locality: route.Shared,
-		Typed: c.hasNativeTypes() && !c.answers(),
+		Typed: c.hasNativeTypes() && !c.answers(), Schemaless: true,
 		Why:   "a document whose _id exists stays as it is",
 		Raise: "replicaSet in the url, for transactions",
 	}
