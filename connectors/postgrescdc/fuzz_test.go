@@ -24,7 +24,7 @@ func FuzzChanges(f *testing.F) {
 		r.relations[0] = r.newRelation(&pglogrepl.RelationMessage{Columns: []*pglogrepl.RelationMessageColumn{
 			{Name: "n", DataType: pgtype.Int8OID}, {Name: "tags", DataType: pgtype.TextArrayOID, Flags: 1},
 		}})
-		r.relations[0].describe(make([]message.Column, 2), &catalogTable{})
+		r.relations[0].describe(make([]message.Column, 2), &catalogTable{}, false)
 		r.pending = append([]byte{"IUD"[operation%3], 0, 0, 0, 0}, rows...)
 
 		batch := message.NewBatch()

@@ -17,9 +17,6 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// rowFormat encodes values as mq-bridge does.
-var rowFormat = dial.RowFormat{Base64: true}
-
 // relation is a table with the columns of its changes or of its copied rows. Both use it, so they
 // encode and describe a row in the same way.
 type relation struct {
@@ -113,7 +110,7 @@ func (r *reader) describeRelation(ctx context.Context, conn *pgx.Conn, relation 
 		columns[i] = base[0]
 	}
 
-	relation.describe(columns, catalog)
+	relation.describe(columns, catalog, r.spec.HasOnlyTypedOutputs())
 
 	// The server sends a table again after each VACUUM. Outputs plan once for each description.
 	if known := r.descriptions[relation.oid]; known != nil && isSameTable(known, relation.description) {
@@ -131,11 +128,11 @@ func isSameTable(a, b *message.Table) bool {
 
 // describe completes the relation. The catalog may be newer than the changes, so it only adds what
 // the server hasn't sent.
-func (t *relation) describe(columns []message.Column, catalog *catalogTable) {
+func (t *relation) describe(columns []message.Column, catalog *catalogTable, keepsLineBreaks bool) {
 	t.catalog = catalog
 	t.encoder = dial.NewRowEncoder(lists.Map(t.columns, func(column relationColumn) dial.Column {
 		return dial.Column{Name: column.Name, Type: column.baseType}
-	}), rowFormat)
+	}), dial.RowFormat{Base64: true, KeepsLineBreaks: keepsLineBreaks})
 	t.encoder.SetSpellings(columns)
 
 	indexOrder := catalog.keyNames()

@@ -104,7 +104,7 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 		}
 
 		queue.pool = func() (*sql.DB, error) { return server.SQL(), nil }
-		s.open = func(ctx context.Context) (cursorTable, error) { return openPostgresTable(ctx, s.cfg, server) }
+		s.open = func(ctx context.Context) (cursorTable, error) { return openPostgresTable(ctx, s.cfg, s.spec, server) }
 	case dialectMySQL:
 		server, err := mysql.Parse(s.cfg.URL, mysql.Options{TLS: settings, Access: site.Spec.Access, ConnectTimeout: s.cfg.AcquireTimeout, MaxConns: 2})
 		if err != nil {
@@ -112,7 +112,9 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 		}
 
 		queue.pool = server.Pool
-		s.open = func(ctx context.Context) (cursorTable, error) { return openSQLTable(ctx, s.cfg, s.spec, server.ForReading()) }
+		s.open = func(ctx context.Context) (cursorTable, error) {
+			return openSQLTable(ctx, s.cfg, s.spec, server.ForReading())
+		}
 	default:
 		file, err := sqlite.Parse(s.cfg.URL, sqlite.Options{Access: site.Spec.Access, LockTimeout: lockTimeout})
 		if err != nil {

@@ -15,12 +15,14 @@ import (
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 // postgresTable is a cursorTable. It streams the result of a query, since that doesn't disturb
 // writers.
 type postgresTable struct {
 	cfg          *Config
+	spec         *route.Spec
 	server       *dial.Config
 	conn         *pgx.Conn
 	oid          uint32
@@ -37,13 +39,13 @@ type postgresTable struct {
 	jsonNulls []int // scratch
 }
 
-func openPostgresTable(ctx context.Context, cfg *Config, server *dial.Config) (cursorTable, error) {
+func openPostgresTable(ctx context.Context, cfg *Config, spec *route.Spec, server *dial.Config) (cursorTable, error) {
 	conn, err := server.ConnectText(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	t := &postgresTable{cfg: cfg, server: server, conn: conn, from: dialectPostgres.quoteTable(cfg.table)}
+	t := &postgresTable{cfg: cfg, spec: spec, server: server, conn: conn, from: dialectPostgres.quoteTable(cfg.table)}
 	if err := t.describe(ctx); err != nil {
 		t.close()
 		return nil, err
@@ -173,7 +175,7 @@ func (t *postgresTable) hasEqualRows(ctx context.Context, place rowPlace) (found
 
 // reconnect opens a connection in place of one that a cancelled call has closed.
 func (t *postgresTable) reconnect(ctx context.Context) error {
-	again, err := openPostgresTable(ctx, t.cfg, t.server)
+	again, err := openPostgresTable(ctx, t.cfg, t.spec, t.server)
 	if err != nil {
 		return err
 	}

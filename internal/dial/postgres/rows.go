@@ -42,8 +42,8 @@ const (
 	textValue valueKind = iota
 	numberValue
 	boolValue
-	jsonValue  // on one line
-	looseValue // JSON as its author wrote it
+	jsonValue  // as it is
+	looseValue // JSON whose line breaks become spaces
 	arrayValue
 	timeValue
 	bytesValue
@@ -58,6 +58,8 @@ type RowFormat struct {
 	RFC3339 bool
 	// Base64 is for bytea.
 	Base64 bool
+	// KeepsLineBreaks is for json. Without it, they become spaces, so that a row is one line.
+	KeepsLineBreaks bool
 }
 
 // NewRowEncoder returns an encoder for rows with these columns.
@@ -124,6 +126,10 @@ func kindOf(oid uint32, format RowFormat) valueKind {
 	case pgtype.JSONBOID:
 		return jsonValue
 	case pgtype.JSONOID:
+		if format.KeepsLineBreaks {
+			return jsonValue
+		}
+
 		return looseValue
 	case pgtype.TimestampOID, pgtype.TimestamptzOID:
 		if format.RFC3339 {
