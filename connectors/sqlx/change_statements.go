@@ -208,6 +208,9 @@ func (b *statementBuilder) selectLiterals() string {
 		switch typ := column.typ; {
 		case b.dialect == dialectPostgres:
 			list = append(list, "quote_nullable("+name+"::text)")
+		case b.dialect == dialectSQLite: // QUOTE ends a text at its first NUL
+			list = append(list, "CASE WHEN typeof("+name+") = 'text' AND instr("+name+", char(0)) THEN '(' || QUOTE(json_quote("+name+")) || '"+
+				strings.ReplaceAll(fromJSONString, "'", "''")+"' ELSE QUOTE("+name+") END")
 		case b.dialect == dialectMySQL && typ.isBytes():
 			list = append(list, "COALESCE(CONCAT('x''', HEX("+name+"), ''''), 'NULL')")
 		case b.dialect == dialectMySQL && (typ.is(message.TypeInt) || typ.is(message.TypeBits)):

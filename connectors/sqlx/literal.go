@@ -9,6 +9,7 @@ import (
 	"unsafe"
 
 	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -51,6 +52,9 @@ var (
 	errNULLite = errors.New("contains a NUL character, which SQLite can't store as text")
 )
 
+// fromJSONString ends an expression of SQLite that unquotes a JSON string. Its own literals can't contain a NUL.
+const fromJSONString = " ->> '$')"
+
 // appendLiteral appends a value as an SQL literal.
 func (e *values) appendLiteral(dst []byte, v convert.Value, to *columnType) ([]byte, error) {
 	switch v.Type {
@@ -70,6 +74,11 @@ func (e *values) appendLiteral(dst []byte, v convert.Value, to *columnType) ([]b
 		return append(append(append(dst, "b'"...), v.Text...), '\''), nil
 	case message.TypeBytes:
 		return appendBytesLiteral(dst, v.Text, e.literals), nil
+	}
+
+	// A text that a database has held arrives whole. Elsewhere, a NUL is more likely a mistake.
+	if e.literals == dialectSQLite && v.From != nil && v.From.Type == message.TypeText && bytes.IndexByte(v.Text, 0) >= 0 {
+		return append(appendQuoted(append(dst, '('), jsontext.AppendString(nil, v.Text), dialectSQLite), fromJSONString...), nil
 	}
 
 	return appendTextLiteral(dst, v.Text, e.literals)
