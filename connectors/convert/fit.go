@@ -24,8 +24,8 @@ func (c *Converter) Fit(v Value, to *message.Column) (Value, error) {
 		return v, nil
 	case v.isEmptyCell() && !holdsEmpty(to, v.From):
 		return Value{From: v.From}, nil
-	case v.From != nil && v.From.Spelling == message.SpellingInvalidText && to.Type != message.TypeBytes && to.Type != message.TypeUnknown:
-		return Value{}, fmt.Errorf("has bytes that are not UTF-8, which %s can't hold (make the column binary)", typeName(to))
+	case v.isInvalidText() && c.Target != message.SystemSQLite && to.Type != message.TypeBytes && to.Type != message.TypeUnknown:
+		return Value{}, fmt.Errorf("has bytes that are not UTF-8 text, which %s can't hold (make the column binary)", typeName(to))
 	case v.Type == message.TypeJSON && !v.isContainer() && takesScalar(to.Type):
 		return c.fitJSONScalar(v, to)
 	case c.Target == message.SystemSQLite:
@@ -77,6 +77,10 @@ func (c *Converter) fitType(v Value, to *message.Column) (Value, error) {
 	}
 
 	return v.forServer(), nil
+}
+
+func (v Value) isInvalidText() bool {
+	return v.From != nil && v.From.Spelling == message.SpellingInvalidText
 }
 
 func (v Value) isEmptyCell() bool {

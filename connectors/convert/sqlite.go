@@ -14,7 +14,9 @@ import (
 // that looks like a number into an integer or a double, so such a text must fit one of them.
 func (c *Converter) fitSQLite(v Value, to *message.Column) (Value, error) {
 	switch {
-	case to.Type == message.TypeText:
+	case to.Type == message.TypeText && v.Type == message.TypeBits: // whichever way the input spells them
+		return v.as(message.TypeText, v.Text), nil
+	case to.Type == message.TypeText && !v.isInvalidText():
 		return fitText(v, to)
 	case v.Type == message.TypeBytes:
 		return v, nil

@@ -204,7 +204,7 @@ func commonColumn(a, b message.Column, system message.System) message.Column {
 		return slices.Contains(types, a.Type) && slices.Contains(types, b.Type)
 	}
 	switch {
-	case both(message.TypeBytes, message.TypeText) && (a.Type == message.TypeBytes || b.Type == message.TypeBytes):
+	case both(message.TypeBytes, message.TypeText) && (a.Type == message.TypeBytes || b.Type == message.TypeBytes) && common.Native == "":
 		common.Type = message.TypeBytes
 	case a.Type == message.TypeBytes: // no type holds both, so the bytes will be refused
 		return b

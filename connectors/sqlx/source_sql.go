@@ -75,6 +75,7 @@ func openSQLTable(ctx context.Context, cfg *Config, spec *route.Spec, server int
 
 	if t.dialect == dialectSQLite {
 		err = t.describeSQLite(ctx, cfg.isText() || cfg.Timestamps != "rfc3339" && writesOnlySQLite(spec))
+		t.marksStrayBytes = spec.HasOnlyTypedOutputs()
 	} else {
 		err = t.describeMySQL(ctx)
 	}

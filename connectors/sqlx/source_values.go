@@ -2,6 +2,7 @@ package sqlx
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/hex"
 	"fmt"
 	"math"
@@ -26,7 +27,9 @@ type sqlRows struct {
 	types    []byte // the message.Type of each value of the last row
 	isOdd    bool   // one of them is not that of its column
 	variants map[string]*message.Table
-	scratch  []byte
+	// marksStrayBytes makes outputs refuse a blob in a column of another type, instead of storing its digits.
+	marksStrayBytes bool
+	scratch         []byte
 }
 
 type sqlField struct {
@@ -68,7 +71,9 @@ func (r *sqlRows) appendValues(dst []byte, values []any) (_ []byte, err error) {
 			text, typ = r.scratch, textTypeIn(typ, r.scratch)
 			dst = jsontext.AppendString(dst, text)
 		case []byte:
-			if r.table.System == message.SystemSQLite || typ == message.TypeBytes {
+			if r.isStray(typ) {
+				dst, typ = append(base64.StdEncoding.AppendEncode(append(dst, '"'), value), '"'), message.TypeBytes
+			} else if r.table.System == message.SystemSQLite || typ == message.TypeBytes {
 				dst, typ = appendHexString(dst, value), message.TypeBytes
 			} else if typ == message.TypeBits {
 				dst = appendHexString(dst, value)
@@ -85,6 +90,11 @@ func (r *sqlRows) appendValues(dst []byte, values []any) (_ []byte, err error) {
 	}
 
 	return jsontext.CloseObject(dst, start), err
+}
+
+// isStray reports whether bytes in a column of a declared type get message.SpellingInvalidText.
+func (r *sqlRows) isStray(declared message.Type) bool {
+	return r.marksStrayBytes && declared != message.TypeBytes && declared != message.TypeUnknown
 }
 
 // quote begins or ends a number.
@@ -214,6 +224,10 @@ func (r *sqlRows) rowTable() *message.Table {
 		column.Type, column.Size, column.Scale = message.Type(typ), 0, 0
 		column.Spelling = sqliteSpelling(column.Type, r.isText)
 		switch column.Type {
+		case message.TypeBytes:
+			if r.isStray(r.table.Columns[i].Type) {
+				column.Spelling = message.SpellingInvalidText
+			}
 		case message.TypeInt, message.TypeFloat:
 			column.Size = 64
 		case message.TypeTimestamp, message.TypeInstant:
