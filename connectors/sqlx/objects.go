@@ -13,9 +13,8 @@ import (
 )
 
 // objectEncoder writes JSON objects as rows of a target. It uses COPY's binary format if it
-// can represent the whole row exactly, and the text format otherwise. One pass checks the
-// JSON, another one finds the fields. Since messages of a route are similar, it first looks
-// for a field at its position in the previous object.
+// can represent the whole row exactly, and the text format otherwise. Since messages of a
+// route are similar, it first looks for a field at its position in the previous object.
 type objectEncoder struct {
 	values
 	target *target
@@ -96,6 +95,10 @@ func (e *objectEncoder) appendObject(dst, payload []byte) ([]byte, rowKind, erro
 
 // readObject finds the fields of a payload.
 func (e *objectEncoder) readObject(payload []byte) error {
+	if e.findUsualFields(payload) {
+		return nil
+	}
+
 	if err := checkJSON(payload); err != nil {
 		return err
 	}
@@ -298,11 +301,56 @@ func (e *objectEncoder) appendText(dst, payload []byte) ([]byte, error) {
 	return dst, nil
 }
 
+// findUsualFields checks an object and finds its fields in one pass, if they are the columns of the
+// previous object, in the same order. For all other payloads it returns false.
+func (e *objectEncoder) findUsualFields(p []byte) bool {
+	e.forgetFields()
+	i, before := 0, byte('{')
+	for n := range e.layout {
+		at := &e.layout[n]
+		if at.column < 0 || at.isSimilar || i == len(p) || p[i] != before {
+			return false
+		}
+
+		if i = skipSpace(p, i+1); !hasPrefix(p[i:], at.quoted) {
+			return false
+		}
+
+		if i += len(at.quoted); i == len(p) || p[i] != ':' {
+			return false
+		}
+
+		from := skipSpace(p, i+1)
+		var problem jsontext.Problem
+		if from < len(p) && p[from] == '"' {
+			i, problem = jsontext.SkipString(p, from)
+		} else {
+			i, problem = jsontext.Skip(p, from)
+		}
+
+		if problem != jsontext.OK {
+			return false
+		}
+
+		e.found[at.column], before = valueRange{from, i}, ','
+		if i == len(p)-1 && p[i] == '}' {
+			e.hasColumn = true
+			return true
+		}
+	}
+
+	return false
+}
+
+func (e *objectEncoder) forgetFields() {
+	clear(e.found)
+	e.extra, e.unmatched, e.similar, e.dropped, e.hasColumn = e.extra[:0], nil, e.similar[:0], e.dropped[:0], false
+}
+
 // findFields finds the fields of an object. p must be valid JSON. It returns false for other
 // JSON values. If a name is repeated, the last one counts.
 func (e *objectEncoder) findFields(p []byte) bool {
-	clear(e.found)
-	e.extra, e.unmatched, e.similar, e.dropped, e.hasColumn = e.extra[:0], nil, e.similar[:0], e.dropped[:0], false
+	e.forgetFields()
 	i := skipSpace(p, 0)
 	if p[i] != '{' {
 		return false

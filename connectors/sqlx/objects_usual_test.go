@@ -1,0 +1,40 @@
+package sqlx
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgtype"
+)
+
+// FuzzUsualFields checks that the single pass accepts only valid JSON, and finds what the two passes find.
+func FuzzUsualFields(f *testing.F) {
+	for _, payload := range []string{
+		`{"a":1,"b":"x"}`, `{"a": [1,{"b":2}], "b": null}`, `{"a":1}`, `{"a":1,"b":2,"c":3}`, `{"a":1,"b":2}}`, `{"a":1,}`, `{"a":1"b":2}`,
+		`{"a":01,"b":2}`, `{"a":1,"b":"\x"}`, "{\"a\":\"\xff\"}", `{"a":`, `{"a"1}`, `["a":1}`, `{`, ``,
+	} {
+		f.Add([]byte(payload))
+	}
+
+	types := typed(pgtype.TextOID, pgtype.TextOID)
+	target, err := newTarget(rowsName, &table{name: "t", columns: []tableColumn{{name: "a", typ: types[0]}, {name: "b", typ: types[1]}}}, &Config{})
+	if err != nil {
+		f.Fatal(err)
+	}
+
+	f.Fuzz(func(t *testing.T, payload []byte) {
+		encoder, usual := newObjectEncoder(target, uncounted), []byte(`{"a":1,"b":2}`)
+		if !encoder.findFields(usual) || !encoder.findUsualFields(usual) {
+			t.Fatal("the second of two equal objects needs two passes")
+		}
+
+		if !encoder.findUsualFields(payload) {
+			return
+		}
+
+		found := slices.Clone(encoder.found)
+		if err := checkJSON(payload); err != nil || !encoder.findFields(payload) || !slices.Equal(found, encoder.found) {
+			t.Fatalf("%q: found %v, then %v: %v", payload, found, encoder.found, err)
+		}
+	})
+}
