@@ -73,7 +73,12 @@ func (t *typedValues) appendColumn(dst, raw []byte, column *message.Column, dept
 }
 
 func isNamedNumber(text []byte) bool {
-	return string(text) == "NaN" || string(text) == "Infinity" || string(text) == "-Infinity"
+	switch string(text) {
+	case "NaN", "Infinity", "-Infinity", "+Inf", "-Inf", "nan", "inf", "-inf": // also as SQLite and ClickHouse write them
+		return true
+	}
+
+	return false
 }
 
 // appendNumeric chooses the type by the column, so that all documents have the same one.
