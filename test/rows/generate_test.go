@@ -155,6 +155,11 @@ func tableOfAllValues(name string, source *system, outputs []output) *table {
 			*changes = append(*changes, g.insert(nextValue, unfitValue{}))
 		}
 
+		// Such values in the first rows would widen the created columns, which the page of types shows.
+		if changes == &g.before && source.product&(sqlite|clickHouse) != 0 {
+			continue
+		}
+
 		for _, c := range g.columns {
 			_, unfit := g.samplesOf(c.typ)
 			for _, s := range unfit {

@@ -22,7 +22,7 @@ Sources: [PostgreSQL](#from-postgresql), [MySQL](#from-mysql), [MariaDB](#from-m
 - Within one product, no value is refused. But MySQL takes dates such as `+"`0000-00-00`"+` only if its `+"`sql_mode`"+` allows them.
 - Between products, the sign of a zero may be lost, and so may the spaces and the order of fields in JSON. MongoDB has only one null.
 - Columns of a key may get another type, since MySQL can't index all types.
-- The tables for MongoDB show the types of the stored values. ClickHouse needs an existing table.
+- The columns for MongoDB show the types of the stored values. ClickHouse needs an existing table.
 
 Each line comes from a [test](testing.md#rows) that sends edge values of the type through real servers, and compares both sides.
 `
@@ -49,6 +49,10 @@ func checkPageOfTypes(t *testing.T, trials []*trial) {
 		case mariaDB:
 			page += "As from MySQL, except for these types:\n\n"
 			lines = without(lines, sections[mysqlSystem])
+		case sqlite:
+			page += "A value of another type in the first rows widens the created column, for example to text.\n\n"
+		case clickHouse:
+			page += "A `String` becomes a binary column if one of its first values isn't UTF-8.\n\n"
 		case mongoDB:
 			page += "The first documents decide the type of each column.\n\n"
 		}
@@ -115,7 +119,7 @@ func linesOfRefusals(tr *trial) (lines []string) {
 	var limits []*limit
 	types, outputs := map[*limit][]string{}, map[*limit][]string{}
 	for _, to := range tr.targets {
-		for _, insert := range tr.table.before {
+		for _, insert := range tr.table.between {
 			if unfit := tr.table.unfit[insert.number]; to.refused[insert.number] {
 				exceeded := unfit.sample.limit
 				limits = appendNew(limits, exceeded)

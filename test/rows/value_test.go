@@ -126,7 +126,8 @@ func meansTheSame(source, target value) bool {
 			return normalMoment(time.Unix(seconds, 0).UTC().Format(time.DateTime)) == normalMoment(target.text)
 		}
 
-		return (target.isNumber() || target.isText()) && isSameNumber(source, target)
+		// MongoDB has types for all numbers, so text is not enough there.
+		return (target.isNumber() || target.isText() && !target.isBSON) && isSameNumber(source, target)
 	case kindPadded:
 		return target.isText() && strings.TrimRight(source.text, " ") == strings.TrimRight(target.text, " ")
 	case kindBytes:
