@@ -151,6 +151,10 @@ func (f *columnFinder) column(field string, isDescribed bool) *inferredColumn {
 
 // addValue widens a column for a value that isn't null. source is nil if the table has no column for it.
 func (f *columnFinder) addValue(column *inferredColumn, value gjson.Result, table *message.Table, source *message.Column) {
+	if source != nil && source.Type == message.TypeUnknown && source.Spelling == message.SpellingExtendedJSON {
+		source = nil // the _id of a document has a column, but only its values have types
+	}
+
 	kind := kindOf(value)
 	if source == nil && kind == kindJSON && table != nil && table.Rest != nil && table.Rest.Spelling == message.SpellingExtendedJSON {
 		kind, source = f.describeExtended(value, table.Rest)
