@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 )
 
 // numberColumn numbers the rows. It is not the key and never changes, so the test finds rows by it.
@@ -200,7 +201,11 @@ func randomTable(r *rand.Rand, name string, in input, outputs []output) *table {
 }
 
 func (g *generator) addRandomColumns() {
-	keyTypes := slices.DeleteFunc(slices.Clone(g.source.types), func(typ *columnType) bool { return !typ.canBeKey })
+	keyTypes := slices.DeleteFunc(slices.Clone(g.source.types), func(typ *columnType) bool {
+		// In MongoDB, an array can't identify a document.
+		hasArrays := typ.name == "jsonb" || strings.HasSuffix(typ.name, "[]")
+		return !typ.canBeKey || hasArrays && g.others&mongoDB != 0
+	})
 	for range 1 + g.IntN(g.source.longestKey) {
 		g.addKey(pick(g.Rand, keyTypes...))
 	}
