@@ -32,11 +32,11 @@ type System string
 
 // The systems whose inputs describe their rows. MariaDB counts as MySQL.
 const (
-	SystemPostgres   System = "postgres"
-	SystemMySQL      System = "mysql"
-	SystemSQLite     System = "sqlite"
-	SystemMongoDB    System = "mongodb"
-	SystemClickHouse System = "clickhouse"
+	SystemPostgres   System = "PostgreSQL"
+	SystemMySQL      System = "MySQL"
+	SystemSQLite     System = "SQLite"
+	SystemMongoDB    System = "MongoDB"
+	SystemClickHouse System = "ClickHouse"
 )
 
 // Column describes one field of a row, or a column that an output writes to.

@@ -109,13 +109,16 @@ func TestEnumTakesItsLabelsAndRefusesOthersByRow(t *testing.T) {
 		t.Fatalf("not in the binary form: %v", err)
 	}
 
+	if _, _, err := newObjectEncoder(target, uncounted).appendObject(nil, []byte(`{"id":5,"m":""}`)); err == nil {
+		t.Error("an empty label was accepted")
+	}
+
 	conn := harness.PostgresConnect(t, url)
 	for payload, want := range map[string]string{
 		`{"id":1,"m":"so so","d":7}`:         "(1,\"so so\",7)",
 		`{"id":2,"m":"\u00e4\"\\","d":null}`: `(2,"ä""\\",)`,
 		`{"id":3,"m":"none"}`:                `22P02`,
 		`{"id":4,"d":"so so"}`:               `23514`,
-		`{"id":5,"m":""}`:                    `22P02`,
 	} {
 		row, kind, err := newObjectEncoder(target, uncounted).appendObject(nil, []byte(payload))
 		if err != nil || kind&textRow != 0 {

@@ -259,6 +259,20 @@ func TestATableOfMySQLOrSQLiteThatIsAlteredWhileTheRouteRuns(t *testing.T) {
 	}
 }
 
+func TestARowForANewColumnOfMySQLOrSQLiteIsNoBadRecord(t *testing.T) {
+	t.Parallel()
+	for system, newDatabase := range databases {
+		db := newDatabase(t)
+		db.exec(t, "CREATE TABLE t (id int)")
+		r := start(t, sqlx.Config{URL: db.url, Table: "t", Columns: "auto"}, 1)
+		db.exec(t, "ALTER TABLE t ADD COLUMN new text")
+		err := r.commit(t.Context(), batchOf(1, func(int) string { return `{"new":"kept"}` }))
+		if connectors.Classify(err) != connectors.ClassRetryable || !strings.Contains(err.Error(), "was altered") {
+			t.Errorf("%s: class %s: %v", system, connectors.Classify(err), err)
+		}
+	}
+}
+
 func TestMissingTableOfMySQLOrSQLiteIsMadeFromTheFirstTransaction(t *testing.T) {
 	t.Parallel()
 	for system, newDatabase := range databases {

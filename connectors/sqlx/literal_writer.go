@@ -429,17 +429,35 @@ func (w *literalWriter) findBadRows(ctx context.Context, txn *tx.Txn) (bad []con
 // encoded. After the rows were written, MySQL and SQLite keep others from altering the table.
 func (w *literalWriter) checkShapes(ctx context.Context, txn *tx.Txn) error {
 	if letters := txn.DeadLetters(); letters != nil {
-		if err := letters.Session().(*literalWriter).checkShape(ctx, letters); err != nil {
+		if err := letters.Session().(*literalWriter).checkShape(ctx); err != nil {
 			return err
 		}
 	}
 
-	return w.checkShape(ctx, txn)
+	if txn.Rows() == 0 {
+		return nil
+	}
+
+	return w.checkShape(ctx)
 }
 
-func (w *literalWriter) checkShape(ctx context.Context, txn *tx.Txn) error {
+// CheckTable implements tx.TableChecker.
+func (w *literalWriter) CheckTable() error {
+	w.connLock.Lock()
+	defer w.connLock.Unlock()
+	ctx, cancel := w.life.Limit(context.Background())
+	defer cancel()
+
+	if err := w.checkShape(ctx); err != nil {
+		return w.wrapError(opCheckTable, err)
+	}
+
+	return nil
+}
+
+func (w *literalWriter) checkShape(ctx context.Context) error {
 	plan := w.plan.Load()
-	if txn.Rows() == 0 || plan.table.name == "" {
+	if plan == nil || plan.table.name == "" {
 		return nil
 	}
 

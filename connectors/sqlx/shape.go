@@ -52,18 +52,19 @@ func (s shape) checkArgs() [][]byte {
 	return [][]byte{[]byte(s.table), strconv.AppendInt(nil, s.digest, 10)}
 }
 
+func (w *writer) tableShape() shape {
+	if target := w.target.Load(); target != nil {
+		return target.table.shape
+	}
+
+	return w.plan.shape
+}
+
 // writtenShapes returns the shapes of all tables that a transaction writes to.
 func (w *writer) writtenShapes(txn *tx.Txn) []shape {
 	var all []shape
-	if txn.Rows() > 0 {
-		shape := w.plan.shape
-		if target := w.target.Load(); target != nil {
-			shape = target.table.shape
-		}
-
-		if shape.table != "" {
-			all = append(all, shape)
-		}
+	if shape := w.tableShape(); txn.Rows() > 0 && shape.table != "" {
+		all = append(all, shape)
 	}
 
 	if letters := txn.DeadLetters(); letters != nil {
@@ -80,11 +81,35 @@ var errAltered = errors.New("was altered while the route ran: this transaction w
 // outside of a transaction.
 func (w *writer) checkShapes(ctx context.Context, txn *tx.Txn) error {
 	for _, shape := range w.writtenShapes(txn) {
-		switch err := w.pg.ExecPrepared(ctx, shapeName, shape.checkArgs(), nil, nil).Read().Err; {
-		case dial.Code(err) == dial.CodeDivisionByZero:
-			return fmt.Errorf("table %s %w", shape.table, errAltered)
-		case err != nil:
+		if err := w.checkShape(ctx, shape); err != nil {
 			return err
+		}
+	}
+
+	return nil
+}
+
+func (w *writer) checkShape(ctx context.Context, shape shape) error {
+	err := w.pg.ExecPrepared(ctx, shapeName, shape.checkArgs(), nil, nil).Read().Err
+	if dial.Code(err) == dial.CodeDivisionByZero {
+		return fmt.Errorf("table %s %w", shape.table, errAltered)
+	}
+
+	return err
+}
+
+const opCheckTable = "look at the table"
+
+// CheckTable implements tx.TableChecker. Close interrupts it.
+func (w *writer) CheckTable() error {
+	w.connLock.Lock()
+	defer w.connLock.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), statementTimeout)
+	defer cancel()
+
+	if shape := w.tableShape(); shape.table != "" {
+		if err := w.checkShape(ctx, shape); err != nil {
+			return w.wrapError(opCheckTable, err)
 		}
 	}
 

@@ -36,6 +36,12 @@ type Session interface {
 	Close() error
 }
 
+// TableChecker is a Session whose encoder refuses values by the columns that it has read earlier.
+type TableChecker interface {
+	// CheckTable returns an error if the table has been altered since. It may run during a Commit.
+	CheckTable() error
+}
+
 // Writer is a connectors.TxWriter for a Session.
 type Writer struct {
 	session Session
@@ -43,6 +49,8 @@ type Writer struct {
 	// letters writes dead letters in the transactions of this writer. It is nil if the dlq
 	// is in another system.
 	letters *Writer
+	// checker is nil for dead letters: a refused one stops the route, so it isn't lost.
+	checker TableChecker
 	// lastExpiry is when old ids were deleted. Only commits use it.
 	lastExpiry time.Time
 
@@ -56,6 +64,10 @@ var _ connectors.TxWriter = (*Writer)(nil)
 // same system, or is nil. Session.Commit writes them.
 func NewWriter(session Session, claim connectors.Claim, letters Session) *Writer {
 	w := &Writer{session: session, claim: claim}
+	if claim.Leg != connectors.LegDeadLetters {
+		w.checker, _ = session.(TableChecker)
+	}
+
 	if letters != nil {
 		claim.Inbox = "" // a letter has its own id
 		w.letters = &Writer{session: letters, claim: claim}

@@ -35,6 +35,7 @@ var _ connectors.DeadLetterTxn = (*Txn)(nil)
 // Add implements connectors.Txn.
 func (t *Txn) Add(batch *message.Batch, i, j int) error {
 	t.compact()
+	before := t.Rows()
 	var bad connectors.RowsError
 	for ; i < j; i++ {
 		id := ""
@@ -60,6 +61,14 @@ func (t *Txn) Add(batch *message.Batch, i, j int) error {
 
 		if t.unencoded {
 			t.keepMessage(batch, i)
+		}
+	}
+
+	// Somebody may have widened the column. Then the rows are good, and must not become dead letters.
+	if len(bad.Rows) > 0 && t.writer != nil && t.writer.checker != nil {
+		if err := t.writer.checker.CheckTable(); err != nil {
+			t.Truncate(before)
+			return err
 		}
 	}
 
