@@ -209,7 +209,8 @@ func (e *objectEncoder) appendChange(dst, payload []byte, c change, oldKey []cha
 		column := e.target.namedKey[k]
 		value := e.valueOf(payload, column)
 		if old.JSON != nil {
-			value = fieldValue{raw: old.JSON, from: old.Column}
+			// A key is never NULL, so its null is the JSON value.
+			value = fieldValue{raw: old.JSON, from: old.Column, isJSONNull: old.Column != nil && old.Column.Type == message.TypeJSON && old.JSON[0] == 'n'}
 		}
 
 		if dst, err = e.appendCell(dst, value, column); err != nil {

@@ -127,9 +127,14 @@ func TestConsumersOfTheSameMessagesWriteEachOnce(t *testing.T) {
 		t.Run(system, func(t *testing.T) {
 			t.Parallel()
 			const messages = 400
-			var wg sync.WaitGroup
+			// All connect first: SQLite may refuse a connection while another one commits, and only a route retries that.
+			var consumers []*run
 			for p := range 3 {
-				r := startClaim(t, sqlx.Config{URL: db.url, Table: "t", Columns: "auto"}, connectors.Claim{Epoch: 1, Key: fmt.Sprint(recordKey, p), Inbox: "uid/out"})
+				consumers = append(consumers, startClaim(t, sqlx.Config{URL: db.url, Table: "t", Columns: "auto"}, connectors.Claim{Epoch: 1, Key: fmt.Sprint(recordKey, p), Inbox: "uid/out"}))
+			}
+
+			var wg sync.WaitGroup
+			for p, r := range consumers {
 				numbers := rand.New(rand.NewPCG(1, uint64(p))).Perm(messages)
 				wg.Go(func() {
 					for n := 0; n < messages; n += 50 {

@@ -232,8 +232,12 @@ func (w *literalWriter) exec(ctx context.Context, statement string) error {
 // retryBusy repeats a statement while another session locks the database. The connection
 // waits only briefly each time, because nothing can interrupt it then.
 func (w *literalWriter) retryBusy(ctx context.Context, statement string) error {
+	return w.whileBusy(func() error { return w.exec(ctx, statement) })
+}
+
+func (w *literalWriter) whileBusy(try func() error) error {
 	for started := time.Now(); ; {
-		err := w.exec(ctx, statement)
+		err := try()
 		if err == nil || !w.sink.db.isBusy(err) || time.Since(started) > lockTimeout {
 			return err
 		}
@@ -448,7 +452,7 @@ func (w *literalWriter) CheckTable() error {
 	ctx, cancel := w.life.Limit(context.Background())
 	defer cancel()
 
-	if err := w.checkShape(ctx); err != nil {
+	if err := w.whileBusy(func() error { return w.checkShape(ctx) }); err != nil {
 		return w.wrapError(opCheckTable, err)
 	}
 
