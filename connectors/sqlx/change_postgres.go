@@ -136,6 +136,7 @@ func (p *pipeline) flush(ctx context.Context) error {
 	if p.batch == nil {
 		return nil
 	}
+
 	defer p.clear()
 
 	results := p.writer.pg.ExecBatch(ctx, p.batch)

@@ -19,7 +19,7 @@ Sources: [PostgreSQL](#from-postgresql), [MySQL](#from-mysql), [MariaDB](#from-m
 [ClickHouse](#from-clickhouse).
 
 - A value arrives exactly, or its record is refused with the name of the column. [Values](values.md) has the settings that change this.
-- Within one product, no value is refused. But MySQL takes dates such as `+"`0000-00-00`"+` only if its `+"`sql_mode`"+` allows them.
+- Within one product, no value is refused. But MySQL takes dates such as ` + "`0000-00-00`" + ` only if its ` + "`sql_mode`" + ` allows them.
 - Between products, the sign of a zero may be lost, and so may the spaces and the order of fields in JSON. MongoDB has only one null.
 - Columns of a key may get another type, since MySQL can't index all types.
 - The columns for MongoDB show the types of the stored values. ClickHouse needs an existing table.

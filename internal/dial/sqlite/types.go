@@ -32,7 +32,7 @@ func DescribeColumn(name, declared string) message.Column {
 		column.Type = message.TypeText
 	case contains("BLOB"):
 		column.Type = message.TypeBytes
-	case contains("REAL", "FLOA", "DOUB"):
+	case contains("REAL", "FLOA", "DOUB"): //nolint:misspell // SQLite looks for these four letters
 		column.Type, column.Size = message.TypeFloat, 64
 	case contains("BOOL"):
 		column.Type = message.TypeBool

@@ -196,6 +196,7 @@ func (r *Row) decodeString(c *Column, in *input) {
 		if stored, err = r.inflate(stored); err != nil {
 			in.fail()
 		}
+
 	case c.Type == gomysql.MYSQL_TYPE_STRING && c.Charset == nil: // the log leaves out zeros at the end
 		r.scratch = append(append(r.scratch[:0], stored...), make([]byte, max(0, c.Length-len(stored)))...)
 		stored = r.scratch
