@@ -117,12 +117,8 @@ func (e *statementEncoder) AppendRow(dst []byte, batch *message.Batch, i int) ([
 	start := len(dst)
 	payload, row := batch.Payload(i), batch.Row(i)
 	if e.fields != nil {
-		if err := checkJSON(payload); err != nil {
+		if err := e.fields.readObject(payload); err != nil {
 			return dst, 0, err
-		}
-
-		if !e.fields.findFields(payload) {
-			return dst, 0, errNoObject
 		}
 
 		e.useTable(row.Table)

@@ -8,7 +8,7 @@ import (
 	"github.com/mqbridge/mqb/internal/jsontext"
 )
 
-// fieldFinder finds fields of JSON objects in one pass. It remembers the order of the last
+// fieldFinder finds fields of JSON objects. It remembers the order of the last
 // object's fields, so that most are found at once.
 type fieldFinder struct {
 	names []string
@@ -17,7 +17,16 @@ type fieldFinder struct {
 	// is repeated, the last one counts.
 	raw [][]byte
 
+	// layout has the members of the last object that findFields has read, and quoted their names.
+	layout []layoutMember
+	quoted []byte
+
 	scratch []byte // a name with escapes
+}
+
+type layoutMember struct {
+	end   int // of its name in quoted
+	field int // -1 if nobody asks for it
 }
 
 func newFieldFinder(names []string) *fieldFinder {
@@ -29,9 +38,77 @@ func newFieldFinder(names []string) *fieldFinder {
 	return f
 }
 
+// readObject checks a payload and finds its fields.
+func (f *fieldFinder) readObject(payload []byte) error {
+	if f.findUsualFields(payload) {
+		return nil
+	}
+
+	if err := checkJSON(payload); err != nil {
+		return err
+	}
+
+	if !f.findFields(payload) {
+		return errNoObject
+	}
+
+	return nil
+}
+
+// checkMember checks the member of an object that follows p[i], which is the opening brace if i is 0, or else
+// a comma. It returns false unless the member is valid JSON and has this quoted name.
+func checkMember(p []byte, i int, quoted string) (value valueRange, ok bool) {
+	if i == len(p) || i == 0 && p[i] != '{' || i > 0 && p[i] != ',' {
+		return value, false
+	}
+
+	if i = skipSpace(p, i+1); !hasPrefix(p[i:], quoted) {
+		return value, false
+	}
+
+	if i += len(quoted); i == len(p) || p[i] != ':' {
+		return value, false
+	}
+
+	var problem jsontext.Problem
+	if value.from = skipSpace(p, i+1); value.from < len(p) && p[value.from] == '"' {
+		value.to, problem = jsontext.SkipString(p, value.from)
+	} else {
+		value.to, problem = jsontext.Skip(p, value.from)
+	}
+
+	return value, problem == jsontext.OK
+}
+
+func endsObject(p []byte, i int) bool { return i == len(p)-1 && p[i] == '}' }
+
+// findUsualFields checks an object and finds its fields in one pass, if they are those of the previous
+// object, in the same order. For all other payloads it returns false.
+func (f *fieldFinder) findUsualFields(p []byte) bool {
+	clear(f.raw)
+	i, start := 0, 0
+	for _, member := range f.layout {
+		value, ok := checkMember(p, i, viewString(f.quoted[start:member.end]))
+		if !ok {
+			return false
+		}
+
+		if member.field >= 0 {
+			f.raw[member.field] = p[value.from:value.to]
+		}
+
+		if i, start = value.to, member.end; endsObject(p, i) {
+			return true
+		}
+	}
+
+	return false
+}
+
 // findFields reads an object. p must be valid JSON. It returns false for other JSON values.
 func (f *fieldFinder) findFields(p []byte) bool {
 	clear(f.raw)
+	f.layout, f.quoted = f.layout[:0], f.quoted[:0]
 	i := skipSpace(p, 0)
 	if p[i] != '{' {
 		return false
@@ -46,6 +123,7 @@ func (f *fieldFinder) findFields(p []byte) bool {
 
 		end := stringEnd(p, i)
 		name := p[i+1 : end-1]
+		f.quoted = append(f.quoted, p[i:end]...)
 		if bytes.IndexByte(name, '\\') >= 0 {
 			f.scratch = appendUnescaped(f.scratch[:0], name)
 			name = f.scratch
@@ -61,6 +139,7 @@ func (f *fieldFinder) findFields(p []byte) bool {
 			at = n
 		}
 
+		f.layout = append(f.layout, layoutMember{end: len(f.quoted), field: at})
 		if at >= 0 {
 			f.raw[at] = p[i:end]
 			next = at + 1

@@ -305,35 +305,15 @@ func (e *objectEncoder) appendText(dst, payload []byte) ([]byte, error) {
 // previous object, in the same order. For all other payloads it returns false.
 func (e *objectEncoder) findUsualFields(p []byte) bool {
 	e.forgetFields()
-	i, before := 0, byte('{')
+	i := 0
 	for n := range e.layout {
 		at := &e.layout[n]
-		if at.column < 0 || at.isSimilar || i == len(p) || p[i] != before {
+		value, ok := checkMember(p, i, at.quoted)
+		if !ok || at.column < 0 || at.isSimilar {
 			return false
 		}
 
-		if i = skipSpace(p, i+1); !hasPrefix(p[i:], at.quoted) {
-			return false
-		}
-
-		if i += len(at.quoted); i == len(p) || p[i] != ':' {
-			return false
-		}
-
-		from := skipSpace(p, i+1)
-		var problem jsontext.Problem
-		if from < len(p) && p[from] == '"' {
-			i, problem = jsontext.SkipString(p, from)
-		} else {
-			i, problem = jsontext.Skip(p, from)
-		}
-
-		if problem != jsontext.OK {
-			return false
-		}
-
-		e.found[at.column], before = valueRange{from, i}, ','
-		if i == len(p)-1 && p[i] == '}' {
+		if e.found[at.column], i = value, value.to; endsObject(p, i) {
 			e.hasColumn = true
 			return true
 		}

@@ -28,8 +28,19 @@ func FuzzUsualFields(f *testing.F) {
 			t.Fatal("the second of two equal objects needs two passes")
 		}
 
-		if !encoder.findUsualFields(payload) {
+		finder := newFieldFinder([]string{"b"})
+		finder.findFields(usual)
+		isUsual := encoder.findUsualFields(payload)
+		if finder.findUsualFields(payload) != isUsual {
+			t.Fatalf("%q is usual only for a table or only for a statement", payload)
+		}
+
+		if !isUsual {
 			return
+		}
+
+		if b := encoder.found[1]; string(finder.raw[0]) != string(payload[b.from:b.to]) {
+			t.Fatalf("%q: a statement gets %q", payload, finder.raw[0])
 		}
 
 		found := slices.Clone(encoder.found)
