@@ -2,6 +2,7 @@ package message
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
 )
@@ -58,7 +59,8 @@ func (c *editCheck) unchangedColumns(row Row, before, after []byte) *Table {
 
 // findValues returns the JSON text of each column. It returns false if the payload is not an object.
 func (c *editCheck) findValues(values [][]byte, table *Table, payload []byte) ([][]byte, bool) {
-	values = append(values[:0], make([][]byte, len(table.Columns))...)
+	values = slices.Grow(values[:0], len(table.Columns))[:len(table.Columns)]
+	clear(values)
 	if !jsontext.Valid(payload) {
 		return values, false
 	}
