@@ -264,8 +264,8 @@ func isSameNumber(a, b value) bool {
 	return slices.ContainsFunc(spellingsOf(a), func(spelling string) bool { return slices.Contains(spellings, spelling) })
 }
 
-// spellingsOf returns a number as a fraction. A float has two: its exact value, and the shortest decimal
-// that reads back as this float. The sign of zero doesn't count.
+// spellingsOf returns a number as a fraction. A float has three: its exact value, the shortest decimal
+// that reads back as this float, and the digits of its server. The sign of zero doesn't count.
 func spellingsOf(v value) []string {
 	bits := 64
 	if v.kind == kindFloat32 {
@@ -279,7 +279,13 @@ func spellingsOf(v value) []string {
 
 	if v.kind == kindFloat32 || v.kind == kindFloat64 {
 		shortest, _ := new(big.Rat).SetString(strconv.FormatFloat(float, 'e', -1, bits))
-		return []string{shortest.String(), new(big.Rat).SetFloat64(float).String()}
+		spellings := []string{shortest.String(), new(big.Rat).SetFloat64(float).String()}
+		// PostgreSQL prints one more digit if the shortest decimal is exactly between two floats.
+		if printed, ok := new(big.Rat).SetString(v.text); ok {
+			spellings = append(spellings, printed.String())
+		}
+
+		return spellings
 	}
 
 	if fraction, ok := new(big.Rat).SetString(v.text); ok {
