@@ -190,7 +190,7 @@ func (c *Converter) numberText(v Value, to *message.Column) ([]byte, error) {
 	return c.printed, nil
 }
 
-// groupSeparators stand between thousands if the comma is the decimal sign. Spreadsheets use the last two.
+// groupSeparators separate thousands if the comma is the decimal sign. Spreadsheets use the last two.
 var groupSeparators = [...]string{".", " ", "\u00a0", "\u202f"}
 
 // appendWithPoint appends 1.234,5 as 1234.5. It returns false if the separators don't group thousands.

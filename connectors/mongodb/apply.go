@@ -166,7 +166,7 @@ func (a *applier) update(ctx context.Context, rows []int) error {
 }
 
 // lacksOld handles an update with only a part of a document that the collection doesn't have. Without
-// transactions this is no error, because the update may be a repeat, and a later change has deleted the
+// transactions this is not an error, because the update may be a repeat, and a later change has deleted the
 // document.
 func (a *applier) lacksOld(row int) error {
 	if !a.inTransaction {

@@ -267,7 +267,7 @@ func (r *cursorReader) findRow(ctx context.Context) (err error) {
 // nullPolls is after how many polls the reader looks for NULL in the column again.
 const nullPolls = 64
 
-// warnOfNulls says once that some rows have no place in the order. That is no error: a column such as
+// warnOfNulls says once that some rows have no place in the order. That is not an error: a column such as
 // published_at may get its value later.
 func (r *cursorReader) warnOfNulls(ctx context.Context) (err error) {
 	isDue := r.polls%nullPolls == 0 || !r.hasUntil && r.claim.Spec.ExitOnEmpty
