@@ -433,6 +433,10 @@ func TestTenThousandSlowClientsHarmNobody(t *testing.T) {
 		return nil
 	})
 	expect(t, "the first client", post(l.url, "hello"), "200 hello")
+	// Its connection is now the oldest idle one, so the listener replaces it. A request that is sent
+	// on it at that moment gets no answer.
+	http.DefaultClient.CloseIdleConnections()
+
 	var before, after runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&before)
