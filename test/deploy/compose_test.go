@@ -147,7 +147,8 @@ func (s *stack) awaitHealthy(t *testing.T) {
 // The test builds the images from static programs. The networks have no access to the outside.
 func TestComposeFiles(t *testing.T) {
 	e := startEngine(t)
-	_, err := runCommand(t, 4*time.Minute, e.env, "make", "image", "DOCKER="+docker, "IMAGE=mqb-test")
+	// With an empty build cache, this compiles every dependency.
+	_, err := runCommand(t, 30*time.Minute, e.env, "make", "image", "DOCKER="+docker, "IMAGE=mqb-test")
 	must(t, err)
 	t.Run("the routes of compose.yml are exactly-once", func(t *testing.T) {
 		out, err := runCommand(t, time.Minute, []string{"DB_PASSWORD=x", "S3_SECRET=x"}, "bin/image/mqbctl", "explain", "deploy/routes.yaml")
