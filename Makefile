@@ -20,6 +20,10 @@ GO ?= go
 ifndef GOTOOLCHAIN
 export GOTOOLCHAIN := $(shell GOTOOLCHAIN=auto $(GO) version >/dev/null 2>&1 && echo auto || echo local)
 endif
+# Programs, tests, tools and servers are all compiled as a release is. Each other set of flags would
+# compile every dependency again, which takes minutes.
+export CGO_ENABLED := 0
+export GOFLAGS := $(sort $(shell $(GO) env GOFLAGS) -trimpath)
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 LDFLAGS := -s -w -X github.com/mqbridge/mqb/cluster.Version=$(VERSION)
 DOCKER ?= docker
@@ -42,7 +46,7 @@ GORELEASER := github.com/goreleaser/goreleaser/v2@v2.18.2
 .PHONY: release build check test scenarios mutants soak rows pairs bench demo lint lint-code lint-api lint-security image up down clean
 
 build:
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/mqbd ./cmd/mqbctl
+	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/mqbd ./cmd/mqbctl
 
 # Packages with uncommitted changes. Linting all that depend on them would take minutes.
 CHANGED = $(filter-out ./test/deploy/schema/,$(sort $(dir $(wildcard $(addprefix ./,$(shell git diff --name-only HEAD -- '*.go'; git ls-files -o --exclude-standard '*.go'))))))
@@ -107,10 +111,10 @@ pairs:
 	$(GO) test -count 1 -timeout 0 -parallel 6 -run 'TestPairsInAStorm/$(PAIRS)' -v ./test/pairs -all -write
 
 bench:
-	CGO_ENABLED=0 $(GO) run ./test/bench $(BENCH)
+	$(GO) run ./test/bench $(BENCH)
 
 demo: build
-	CGO_ENABLED=0 $(GO) run ./test/demo -bin bin
+	$(GO) run ./test/demo -bin bin
 
 # The image has no system that could be built in: its programs come from here.
 image: build

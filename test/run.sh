@@ -30,21 +30,29 @@ fi
 # Root builds here what may belong to somebody else, and git refuses to look at that.
 export GOFLAGS="${GOFLAGS:-} -buildvcs=false"
 
-report=$(mktemp -d)
-trap 'rm -rf "$report"' EXIT
+report=${MQB_TEST_REPORT:-}
+if [ -z "$report" ]; then
+  report=$(mktemp -d)
+  trap 'rm -rf "$report"' EXIT
+fi
+mkdir -p "$report"
+GOBIN=$report go install gotest.tools/gotestsum@v1.13.0
+
+stage() { printf '\n== %s (at %d:%02d)\n' "$1" $((SECONDS / 60)) $((SECONDS % 60)); }
+# The linter has run go vet. Results are never taken from the cache, which knows nothing of servers.
 run() { # name, then arguments of go test
   local name=$1; shift
-  echo; echo "== $name"
-  go run gotest.tools/gotestsum@v1.13.0 --format pkgname --jsonfile "$report/$name.json" -- "$@" || status=1
+  stage "$name"
+  "$report/gotestsum" --format pkgname --jsonfile "$report/$name.json" -- -vet=off -count=1 "$@" || status=1
 }
 
 status=0
-echo "== lint"
+stage lint
 make -s lint || status=1 # the tests still run
 # Where goroutines meet: with the race detector. The stores on real servers spend
 # their time in the servers and run without it.
 race=(./internal/hook/... ./message/... ./lease ./lease/kv ./lease/leasetest ./lease/memory ./lease/raft ./checkpoint ./checkpoint/memory ./checkpoint/coordinator ./actors/... ./cluster/... ./middleware/...)
-run race -race -timeout 25m "${race[@]}"
+CGO_ENABLED=1 run race -race -timeout 25m "${race[@]}"
 # What the race detector sees in a library, and not in what is tested.
 run norace -run '^TestAFullRestartAtNewAddressesKeepsEverything$' ./lease/raft
 # Whole clusters, one package at a time: they measure time against each other.
@@ -61,10 +69,10 @@ fi
 run plain "${only[@]}" -timeout 30m $plain
 # shellcheck disable=SC2086
 run system "${only[@]}" -p 1 -timeout 40m $system
-echo; echo "== schema"
-go -C test/deploy/schema test ./... || status=1
+stage schema
+go -C test/deploy/schema test -count=1 ./... || status=1
 
-echo; echo "== what became of the records of each output that was attacked"
+stage "what became of the records of each output that was attacked"
 go run ./test/outcomes "$report"/*.json || status=1
 
 if grep -l '"Action":"skip".*"Test"' "$report"/*.json >/dev/null 2>&1; then

@@ -111,11 +111,8 @@ func etcdModule(t testing.TB) string {
 // buildEtcd builds the server and its offline tool.
 func buildEtcd(dir string) error {
 	for name, pkg := range map[string]string{"etcd": ".", "etcdutl": "go.etcd.io/etcd/etcdutl/v3"} {
-		cmd := exec.Command("go", "build", "-o", filepath.Join(dir, name), pkg)
-		cmd.Dir = etcdSource()
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=", "GOWORK=off")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("go build %s: %w\n%s", pkg, err, out)
+		if err := goBuild(etcdSource(), "-o", filepath.Join(dir, name), pkg); err != nil {
+			return err
 		}
 	}
 

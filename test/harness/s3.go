@@ -149,19 +149,12 @@ func buildVersitygw(dir, version string) error {
 		return err
 	}
 
-	args := []string{"build", "-o", filepath.Join(dir, "versitygw")}
+	args := []string{"-o", filepath.Join(dir, "versitygw")}
 	if version != S3Version {
 		args = append(args, "-modfile=v"+version+".mod")
 	}
 
-	cmd := exec.Command("go", append(args, versitygwBuild)...)
-	cmd.Dir = module
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("go build: %w\n%s", err, out)
-	}
-
-	return nil
+	return goBuild(module, append(args, versitygwBuild)...)
 }
 
 // serverModule returns the directory test/servers/name.

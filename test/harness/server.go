@@ -139,10 +139,15 @@ func GoProgram(t testing.TB, name, version, pkg string) string {
 			return err
 		}
 
-		cmd := exec.Command("go", "build", "-o", filepath.Join(dir, name), pkg)
-		cmd.Dir, cmd.Env = module, append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off")
-		return runQuietly(cmd)
+		return goBuild(module, "-o", filepath.Join(dir, name), pkg)
 	}), name)
+}
+
+// goBuild runs go build in the module of a server.
+func goBuild(module string, args ...string) error {
+	cmd := exec.Command("go", append([]string{"build"}, args...)...)
+	cmd.Dir, cmd.Env = module, append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off")
+	return runQuietly(cmd)
 }
 
 // JavaClasspath downloads the jars that test/servers/<name>/pom.xml pins, and returns their
