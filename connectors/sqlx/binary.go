@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/mqbridge/mqb/connectors/convert"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -116,7 +117,8 @@ func (c codec) append(dst, v []byte) (out []byte, ok bool) {
 		days, ok := parseDate(v)
 		return binary.BigEndian.AppendUint32(append(dst, 0, 0, 0, 4), uint32(days)), ok
 	case codecUUID:
-		return appendUUID(dst, v)
+		id, ok := convert.ParseUUID(v)
+		return append(append(dst, 0, 0, 0, 16), id[:]...), ok
 	}
 
 	return dst, false
@@ -182,7 +184,8 @@ const (
 )
 
 // parseTimestamp parses 2006-01-02T15:04:05[.999999][Z|+00|±07:00], or with a space instead
-// of the T. zone reports whether it has a time zone.
+// of the T. zone reports whether it has a time zone. It is faster than package convert, and
+// FuzzBinaryValues checks that both read the same.
 func parseTimestamp(v []byte) (micros int64, zone, ok bool) {
 	if len(v) < 19 || v[10] != 'T' && v[10] != ' ' || v[13] != ':' || v[16] != ':' {
 		return 0, false, false
@@ -273,41 +276,6 @@ func parseDate(v []byte) (days int32, ok bool) {
 
 	y--
 	return days + y*365 + y/4 - y/100 + y/400 - daysTo2000, true
-}
-
-func appendUUID(dst, v []byte) ([]byte, bool) {
-	if len(v) != 36 || v[8] != '-' || v[13] != '-' || v[18] != '-' || v[23] != '-' {
-		return dst, false
-	}
-
-	dst = append(dst, 0, 0, 0, 16)
-	for i := 0; i < 36; {
-		if v[i] == '-' {
-			i++
-			continue
-		}
-
-		high, low := hexDigit(v[i]), hexDigit(v[i+1])
-		if high > 15 || low > 15 {
-			return dst, false
-		}
-
-		dst = append(dst, high<<4|low)
-		i += 2
-	}
-
-	return dst, true
-}
-
-func hexDigit(c byte) byte {
-	switch {
-	case c >= '0' && c <= '9':
-		return c - '0'
-	case c|0x20 >= 'a' && c|0x20 <= 'f':
-		return c | 0x20 - 'a' + 10
-	}
-
-	return 0xff
 }
 
 // wholePayloadEncoder writes unchanged payloads into one column, in COPY's binary format.

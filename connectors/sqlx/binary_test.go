@@ -100,6 +100,15 @@ func TestBinaryFormIsWhatTheServerReadsInTheText(t *testing.T) {
 	}
 }
 
+func TestAUUIDWithMoreHyphensIsLeftToTheServer(t *testing.T) {
+	t.Parallel()
+	for _, text := range []string{"00000000-0000-0000-0000---0000000000", "------------------------------------", "a0eebc99-9c0b-4ef8-bb6d--bb9bd380a11"} {
+		if out, ok := codecUUID.append(nil, []byte(text)); ok {
+			t.Errorf("%s became %x", text, out)
+		}
+	}
+}
+
 func TestEnumTakesItsLabelsAndRefusesOthersByRow(t *testing.T) {
 	t.Parallel()
 	url := harness.Postgres(t).NewDatabase(t)

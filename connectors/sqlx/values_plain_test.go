@@ -45,3 +45,38 @@ func FuzzPlainValues(f *testing.F) {
 		}
 	})
 }
+
+// FuzzBinaryValues checks that the codecs write the same bytes for a text as for the result of package convert.
+func FuzzBinaryValues(f *testing.F) {
+	for _, text := range []string{
+		"", "-0", "007", "-32768", "32768", "0.1", "1.", "16777217", "0.30000000000000004", "true", "abc ", "0001-01-01", "1900-02-29", "2000-02-29", "9999-12-31",
+		"2024-03-01T00:00:00", "2024-03-01 00:00:00.000001+00", "2024-03-01T00:30:00+14:59", "1999-12-31T23:59:59.5-11:30", "2024-06-01T12:00:00.1234567Z",
+		"A0EEBC99-9c0b-4ef8-bb6d-6bb9bd380a11",
+	} {
+		f.Add(text)
+	}
+
+	columns := map[codec]*message.Column{
+		codecText: {Type: message.TypeText, Size: 3}, codecBool: {Type: message.TypeBool}, codecUUID: {Type: message.TypeUUID},
+		codecInt2: {Type: message.TypeInt, Size: 16}, codecInt4: {Type: message.TypeInt, Size: 32}, codecInt8: {Type: message.TypeInt, Size: 64},
+		codecFloat4: {Type: message.TypeFloat, Size: 32}, codecFloat8: {Type: message.TypeFloat, Size: 64}, codecDate: {Type: message.TypeDate},
+		codecTimestamp: {Type: message.TypeTimestamp}, codecTimestamptz: {Type: message.TypeInstant, Scale: microDigits},
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		raw, _ := json.Marshal(text)
+		e := values{converter: convert.Converter{Target: message.SystemPostgres}}
+		for c, column := range columns {
+			to := &columnType{column: column}
+			fast, isBinary, err := e.appendBinaryField(nil, fieldValue{raw: raw}, to, c)
+			if !isBinary || err != nil {
+				continue
+			}
+
+			// The strings of a document never take the fast path.
+			converted, isBinary, err := e.appendBinaryField(nil, fieldValue{raw: raw, from: &message.Column{Spelling: message.SpellingExtendedJSON}}, to, c)
+			if err != nil || isBinary && !bytes.Equal(fast, converted) {
+				t.Errorf("%q into %s is %x, but %x after converting it: %v", text, column.Type, fast, converted, err)
+			}
+		}
+	})
+}
