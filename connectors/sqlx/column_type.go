@@ -108,7 +108,7 @@ func readValueTypes(ctx context.Context, conn *pgx.Conn, stmt *statement, oids [
 // value within an expression.
 func (s *statement) valueTypes(t *table, d dialect) []columnType {
 	types := make([]columnType, s.valueCount())
-	for i, use := range s.valueUses(t.columns, d) {
+	for i, use := range s.valueUses(t.insertColumns, d) {
 		if use.column != nil {
 			types[i] = use.column.typ
 		}

@@ -29,7 +29,7 @@ type database interface {
 	// columnsSQL selects the name, type, default and properties of the columns of a table.
 	// Its parameters are the schema, which may be "", and the table.
 	columnsSQL() string
-	// newColumn returns false for a column that the server computes.
+	// newColumn returns false for a column that no INSERT may list.
 	newColumn(name, typ, properties string, hasDefault bool) (tableColumn, bool)
 	// checkTable returns an error if rows of the table can't be rolled back.
 	checkTable(ctx context.Context, conn *sql.Conn, name tableName) error
@@ -432,14 +432,15 @@ func (s *literalSink) readTable(ctx context.Context, conn *sql.Conn, name tableN
 	err := rows.Each([]any{&column, &typ, &standard, &properties}, func() {
 		fmt.Fprintf(digest, "%q %q %q %q\n", column, typ, standard.String, properties)
 		if c, ok := s.db.newColumn(column, typ, strings.ToLower(properties), standard.Valid && standard.String != "NULL"); ok {
-			t.columns = append(t.columns, c)
+			t.insertColumns = append(t.insertColumns, c)
 		}
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	if t.columns == nil {
+	t.columns = slices.DeleteFunc(slices.Clone(t.insertColumns), func(c tableColumn) bool { return c.isComputed })
+	if len(t.columns) == 0 {
 		return nil, errNoTable
 	}
 

@@ -89,8 +89,9 @@ func (db *mysqlDatabase) newColumn(name, typ, properties string, hasDefault bool
 	}
 
 	column := tableColumn{name: name, typ: columnType{column: &described}, noDefault: !hasDefault && !strings.Contains(properties, "auto_increment")}
-	computed := slices.ContainsFunc([]string{"virtual", "stored", "persistent"}, func(word string) bool { return strings.Contains(properties, word) })
-	return column, !computed
+	column.isComputed = slices.ContainsFunc([]string{"virtual", "stored", "persistent"}, func(word string) bool { return strings.Contains(properties, word) })
+	column.isInvisible = strings.Contains(properties, "invisible")
+	return column, true
 }
 
 // completeTypes finds the JSON columns of MariaDB, which are longtext with a check.

@@ -104,17 +104,24 @@ func endsValue(after []word) (hasCast, ok bool) {
 	return hasCast, ends()
 }
 
-// cutColumnList reads the optional "AS alias (a, b)" after the table of an INSERT. It returns the column for
-// each position of a row, which is nil if it is unknown.
+// cutColumnList reads the optional "PARTITION (p)", "AS alias" and "(a, b)" after the table of an INSERT. It
+// returns the column for each position of a row, which is nil if it is unknown.
 func cutColumnList(words []word, columns []tableColumn) (listed []*tableColumn, rest []word) {
+	isClosing := func(w word) bool { return w.text == ")" }
+	if len(words) > 0 && words[0].isKeyword("PARTITION") {
+		words = words[1+slices.IndexFunc(words, isClosing):]
+	}
+
 	if len(words) > 2 && words[0].isKeyword("AS") {
 		words = words[2:]
 	}
 
-	end := slices.IndexFunc(words, func(w word) bool { return w.text == ")" })
+	end := slices.IndexFunc(words, isClosing)
 	if end < 2 || words[0].text != "(" || words[1].isKeyword("SELECT") {
 		for i := range columns {
-			listed = append(listed, &columns[i])
+			if !columns[i].isInvisible {
+				listed = append(listed, &columns[i])
+			}
 		}
 
 		return listed, words

@@ -73,6 +73,8 @@ type tableColumn struct {
 	// isIdentity means GENERATED ALWAYS AS IDENTITY: an INSERT may override the value, but no UPDATE can set it.
 	isIdentity bool
 	isComputed bool
+	// isInvisible means that an INSERT of MySQL without a list of columns has no value for it.
+	isInvisible bool
 }
 
 // table describes a table in the database.
@@ -82,6 +84,8 @@ type table struct {
 	columns []tableColumn
 	shape   shape
 	source  tableName // of MySQL and SQLite
+	// insertColumns are those that an INSERT of MySQL or SQLite may list. In MySQL, a computed one takes DEFAULT.
+	insertColumns []tableColumn
 }
 
 func (t *table) hasColumn(column string) bool {

@@ -459,6 +459,24 @@ func TestAColumnDoesNotRoundAValueOfAnyKindOfInsert(t *testing.T) {
 	}
 }
 
+// A value that got the type of a neighboring column would change: "007" into 7.
+func TestValuesOfAnInsertGetTheTypesOfTheirOwnColumnsInMySQL(t *testing.T) {
+	t.Parallel()
+	server := mysqlValues(t, &harness.MariaDB(t).MySQLAccess)
+	for epoch, c := range []struct{ table, create, insert string }{
+		{"computed", "(twice int AS (2 * n) VIRTUAL, code text, n int)", "VALUES (DEFAULT, ${payload:code}, ${payload:n})"},
+		{"invisible", "(hidden int INVISIBLE, code text, n int)", "VALUES (${payload:code}, ${payload:n})"},
+		{"parts", "(n int, code text) PARTITION BY HASH (n)", "PARTITION (p0) (code, n) VALUES (${payload:code}, ${payload:n})"},
+	} {
+		server.exec("CREATE TABLE " + c.table + " " + c.create)
+		r := start(t, sqlx.Config{URL: server.url, InsertQuery: "INSERT INTO " + c.table + " " + c.insert}, uint64(epoch+1))
+		commitAll(t, r, `{"code":"007","n":1}`)
+		if got := server.value("SELECT code FROM " + c.table); got != "007" {
+			t.Errorf("%s: got %s, want 007", c.table, got)
+		}
+	}
+}
+
 // SQLite parses the literals of doubles with code of its own.
 func TestSQLiteStoresEachDoubleWithAllItsBits(t *testing.T) {
 	t.Parallel()
