@@ -20,6 +20,8 @@ var mysqlTextBytes = map[string]int{"tinytext": 1<<8 - 1, "text": 1<<16 - 1, "me
 // checkMySQL refuses a fitted value that MySQL would change even in its strict mode.
 func (c *Converter) checkMySQL(v Value, to *message.Column) error {
 	switch {
+	case v.Type == message.TypeUnknown && (to.Type == message.TypeInt || to.Type == message.TypeDecimal || to.Type == message.TypeFloat):
+		return Unfit(v, to) // as the key of a DELETE, MariaDB would take '12abc' for 12
 	case to.Native == "json" && !c.rounds(): // that of MariaDB is a longtext
 		return c.checkJSONNumbers(v, to)
 	case to.Type == message.TypeInt && strings.HasPrefix(to.Native, "year"):

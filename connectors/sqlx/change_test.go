@@ -156,7 +156,7 @@ func TestASwappedRowKeepsValuesOfAllTypes(t *testing.T) {
 	})
 }
 
-func TestChangesBehindABroker(t *testing.T) {
+func TestChangesThroughABroker(t *testing.T) {
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (tenant int, id int, n int, big text NOT NULL, PRIMARY KEY (tenant, id))")
 		r, f := db.start(applying(changes.ApplySettings{Operation: "postgres.operation"}), "id", "tenant"), newFeed()
@@ -382,4 +382,20 @@ func TestAnUnchangedFieldIsNotLostFromTheExtraColumn(t *testing.T) {
 	f := newFeed("id", "n", "big").insert(`{"id":1,"n":1,"big":"a"}`).update(`{"id":1,"n":2}`).unchanged("big")
 	db.start(sqlx.Config{ExtraColumn: "rest"}, "id").apply(t, f, `unchanged field "big"`)
 	db.expect("id, rest", `1|{"n":1,"big":"a"}`)
+}
+
+// MariaDB compares '12abc' with a number as 12, and a DELETE only warns about it.
+func TestADeleteWithATextAsItsKeyKeepsTheRowsOfOtherKeys(t *testing.T) {
+	t.Parallel()
+	db := newMirror(t, "MariaDB")
+	db.exec("CREATE TABLE t (id int PRIMARY KEY)")
+	db.exec("INSERT INTO t VALUES (0), (7), (12)")
+
+	f := newFeed("id").remove(`{"id":"12abc"}`).remove(`{"id":""}`).remove(`{"id":"7"}`)
+	refusals, err := db.start(sqlx.Config{}, "id").commitGood(t.Context(), f.Batch)
+	if len(refusals) != 2 || err != nil {
+		t.Errorf("refused %q: %v", refusals, err)
+	}
+
+	db.expect("id", "0 12")
 }

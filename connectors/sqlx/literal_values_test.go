@@ -153,7 +153,7 @@ func TestUpsertsOfTheDialect(t *testing.T) {
 func TestBadRowsOfMySQLAndSQLiteSayWhy(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ system, table, payload, want string }{
-		"text in a number":     {"MariaDB", "id int", `{"id":"abc"}`, "Incorrect integer value"},
+		"text in a number":     {"MariaDB", "id int", `{"id":"abc"}`, `"abc", which doesn't fit int`},
 		"a fraction":           {"MariaDB", "id int", `{"id":1.5}`, "on_inexact: round"},
 		"a number too large":   {"MariaDB", "id int", `{"id":99999999999}`, "99999999999, which doesn't fit int"},
 		"text too long":        {"MariaDB", "id varchar(2)", `{"id":"abc"}`, "doesn't fit varchar(2)"},
