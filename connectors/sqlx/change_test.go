@@ -399,3 +399,16 @@ func TestADeleteWithATextAsItsKeyKeepsTheRowsOfOtherKeys(t *testing.T) {
 
 	db.expect("id", "0 12")
 }
+
+// A blank cell is NULL, for which the database would choose the next number.
+func TestABlankCellIsNotAKey(t *testing.T) {
+	t.Parallel()
+	db := newMirror(t, "SQLite")
+	db.exec("CREATE TABLE t (id integer PRIMARY KEY, name text)")
+
+	f := newFeed()
+	f.table = &message.Table{Rest: fromCell}
+	f.add(message.OpRead, `{"id":"","name":"a"}`).add(message.OpRead, `{"id":" ","name":"b"}`).add(message.OpRead, `{"id":" 5","name":"c"}`)
+	db.start(sqlx.Config{}, "id").apply(t, f, `key "id" is missing`, `key "id" is missing`)
+	db.expect("id, name", "5|c")
+}

@@ -177,7 +177,7 @@ func (e *objectEncoder) isNull(payload []byte, c int) bool {
 		return true
 	case payload[at.from] == 'n':
 		return !e.valueOf(payload, c).isJSONNull
-	case at.to-at.from == len(`""`) && payload[at.from] == '"':
+	case payload[at.from] == '"' && len(bytes.TrimSpace(payload[at.from+1:at.to-1])) == 0:
 		from := e.valueOf(payload, c).from
 		return from != nil && from.Spelling == message.SpellingCell && !e.target.columns[c].typ.isText() && !e.target.columns[c].typ.is(message.TypeEnum)
 	}
