@@ -412,3 +412,17 @@ func TestABlankCellIsNotAKey(t *testing.T) {
 	db.start(sqlx.Config{}, "id").apply(t, f, `key "id" is missing`, `key "id" is missing`)
 	db.expect("id, name", "5|c")
 }
+
+// Such a row has the same kind as a change.
+func TestARowMayOmitAll63ColumnsWithADefault(t *testing.T) {
+	t.Parallel()
+	columns := "id int"
+	for n := range 63 {
+		columns += fmt.Sprintf(", c%d int DEFAULT 7", n)
+	}
+
+	db := newMirror(t, "SQLite")
+	db.exec("CREATE TABLE t (" + columns + ")")
+	commitAll(t, db.start(sqlx.Config{}), `{"id":1}`)
+	db.expect("id, c62", "1|7")
+}

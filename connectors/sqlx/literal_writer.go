@@ -312,7 +312,7 @@ func (w *literalWriter) checkSizes(txn *tx.Txn) error {
 
 // writeRows writes rows [i, j) of a transaction.
 func (w *literalWriter) writeRows(ctx context.Context, txn *tx.Txn, i, j int) error {
-	if hasChanges(txn, i, j) {
+	if w.sink.cfg.Key != nil && hasChanges(txn, i, j) {
 		return w.applyRows(ctx, txn, i, j)
 	}
 
