@@ -28,7 +28,7 @@ type applier struct {
 	target     *target
 	dialect    dialect
 	queue      statementQueue
-	statements map[string]*changeStatement // by form and columns
+	statements statementCache[string, *changeStatement] // by form and columns
 
 	change       change
 	cells        [][]byte // scratch
@@ -264,12 +264,8 @@ func (a *applier) statement(form statementForm) *changeStatement {
 		return statement
 	}
 
-	if a.statements == nil || len(a.statements) == maxCopyStatements {
-		a.statements = map[string]*changeStatement{}
-	}
-
 	statement = a.newBuilder().build(form)
-	a.statements[string(a.statementKey)] = statement
+	a.statements.put(string(a.statementKey), statement)
 	return statement
 }
 

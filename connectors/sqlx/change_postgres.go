@@ -26,7 +26,7 @@ type pipeline struct {
 	needsRows []bool // of each statement in batch
 	size      int    // of their values
 
-	upserts  map[rowKind]*changeStatement
+	upserts  statementCache[rowKind, *changeStatement]
 	prepared int // statements
 
 	values, cells [][]byte // scratch
@@ -37,7 +37,7 @@ type pipeline struct {
 // applyRows writes rows [i, j) of a transaction in their order, after the statement in the argument first.
 func (w *writer) applyRows(ctx context.Context, x *target, txn *tx.Txn, i, j int, first string) error {
 	if w.applier == nil {
-		queue := &pipeline{writer: w, target: x, upserts: map[rowKind]*changeStatement{}}
+		queue := &pipeline{writer: w, target: x}
 		w.applier = &applier{target: x, dialect: dialectPostgres, queue: queue, displaced: &w.displaced}
 	}
 
@@ -204,13 +204,9 @@ func (p *pipeline) addUpserts(ctx context.Context, txn *tx.Txn, i, j int) error 
 func (p *pipeline) upsertOf(kind rowKind) *changeStatement {
 	statement := p.upserts[kind]
 	if statement == nil {
-		if len(p.upserts) == maxCopyStatements {
-			clear(p.upserts)
-		}
-
 		builder := statementBuilder{target: p.target, dialect: dialectPostgres, columns: p.target.columnsOf(kind)}
 		statement = builder.build(formUpsert)
-		p.upserts[kind] = statement
+		p.upserts.put(kind, statement)
 	}
 
 	return statement

@@ -37,7 +37,7 @@ type literalWriter struct {
 	connLock   sync.Mutex // held during a commit, which uses the connection
 	isOpen     bool       // the transaction of a load has begun; guarded by connLock
 	statement  []byte     // scratch; guarded by connLock
-	insertions map[tx.Kind]insertion
+	insertions statementCache[tx.Kind, insertion]
 	applier    *applier      // nil until the first change; guarded by connLock
 	displaced  displacedRows // guarded by connLock
 
@@ -51,7 +51,7 @@ var (
 )
 
 func newLiteralWriter(p *literalPrepared, to *literalSink, plan *literalPlan, claim connectors.Claim) *literalWriter {
-	w := &literalWriter{sink: to, pool: p.pool, conn: p.conn, claim: claim, maxStatement: p.maxStatement, insertions: map[tx.Kind]insertion{}}
+	w := &literalWriter{sink: to, pool: p.pool, conn: p.conn, claim: claim, maxStatement: p.maxStatement}
 	w.life = wait.NewLifetime()
 	w.plan.Store(plan)
 	if !to.isDeadLetters {
@@ -353,10 +353,6 @@ func (w *literalWriter) insertionOf(kind tx.Kind) insertion {
 		return out
 	}
 
-	if len(w.insertions) == maxCopyStatements {
-		clear(w.insertions)
-	}
-
 	target, d := plan.target, w.sink.dialect
 	columns := target.columnsOf(kind)
 	out.head = target.insertInto(columns, d) + "VALUES "
@@ -364,7 +360,7 @@ func (w *literalWriter) insertionOf(kind tx.Kind) insertion {
 		out.tail = target.onConflict(columns, d)
 	}
 
-	w.insertions[kind] = out
+	w.insertions.put(kind, out)
 	return out
 }
 

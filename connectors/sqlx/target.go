@@ -49,7 +49,7 @@ type target struct {
 	counters    []int
 
 	mu         sync.Mutex
-	statements map[copyStatementKey]*copyStatement
+	statements statementCache[copyStatementKey, *copyStatement]
 }
 
 // rowKind says how a row is written. Bit n is set if the row omits column defaults[n]. The
@@ -82,7 +82,7 @@ type copyStatement struct {
 
 // newTarget matches the configuration with a table.
 func newTarget(name string, t *table, cfg *Config) (*target, error) {
-	x := &target{name: name, table: t, extra: -1, deleted: -1, strict: cfg.OnMismatch == "fail", orderColumn: "mqb_order", index: map[string]int{}, statements: map[copyStatementKey]*copyStatement{}}
+	x := &target{name: name, table: t, extra: -1, deleted: -1, strict: cfg.OnMismatch == "fail", orderColumn: "mqb_order", index: map[string]int{}}
 	for _, k := range append(slices.Clone(cfg.Key), cfg.ExtraColumn, cfg.DeletedColumn) {
 		if k != "" && !t.hasColumn(k) {
 			return nil, fmt.Errorf("table %s has no writable column %q", t.name, k)
@@ -232,12 +232,9 @@ func (x *target) copyStatement(kind rowKind, distinct bool) *copyStatement {
 		return f
 	}
 
-	if len(x.statements) == maxCopyStatements {
-		clear(x.statements)
-	}
-
 	f = &copyStatement{}
-	x.statements[at] = f
+	x.statements.put(at, f)
+
 	columns := x.columnsOf(kind)
 	list := quoteNames(x.columnNames(columns)...)
 	from := " (" + list + ") FROM STDIN" + formatClause(kind)
@@ -280,10 +277,6 @@ func (x *target) prepareStage(ctx context.Context, conn *pgx.Conn) error {
 		"; CREATE TABLE "+x.numberedTable()+" (LIKE "+x.stageTable()+", "+quoteNames(x.orderColumn)+" bigint GENERATED ALWAYS AS IDENTITY (CACHE 1000)) ON COMMIT DELETE ROWS").ReadAll()
 	return err
 }
-
-// maxCopyStatements bounds the memory for statements, since the messages determine which
-// columns are omitted.
-const maxCopyStatements = 1000
 
 // maxStaged is how many rows a temporary table holds in a transaction before it is
 // truncated. DELETE is cheaper for a few rows, but later statements of the transaction
