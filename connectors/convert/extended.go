@@ -85,6 +85,7 @@ func (c *Converter) readDate(v Value, value []byte) (_ Value, ok bool) {
 	}
 
 	c.decoded = at.inUTC().append(c.decoded[:0], true)
+
 	c.content = append(append(c.content[:0], c.decoded...), 'Z')
 	if v.spelled = c.decoded; at.Year > 0 { // RFC 3339 has no era
 		c.content[bytes.IndexByte(c.content, ' ')] = 'T'

@@ -87,6 +87,7 @@ func (w *writer) findBadRows(ctx context.Context, txn *tx.Txn, deferred bool) (b
 			err = e
 		}
 	}()
+
 	// try writes rows [i, j) after the good ones. refusal is the server's error.
 	try := func(i, j int) (refusal, err error) {
 		displaced := w.displaced.clone()
@@ -105,7 +106,9 @@ func (w *writer) findBadRows(ctx context.Context, txn *tx.Txn, deferred bool) (b
 		_, err = w.pg.Exec(ctx, "ROLLBACK TO mqb; RELEASE mqb").ReadAll()
 		return refusal, err
 	}
+
 	bad, err = tx.FindRefused(txn.Rows(), try)
+
 	// A later row may satisfy a deferred constraint, for example if a child comes before
 	// its parent. Try the refused rows again, the last one first, now that all good rows
 	// exist.

@@ -73,6 +73,7 @@ func (b *statementBuilder) name(column int) string {
 func (b *statementBuilder) build(form statementForm) *changeStatement {
 	table := b.target.table.name
 	key, oldKey := len(b.columns), len(b.columns)+len(b.target.key) // their first cells
+
 	switch form {
 	case formUpsert:
 		b.write(b.target.insertInto(b.columns, b.dialect), "VALUES (")
@@ -121,6 +122,7 @@ func (b *statementBuilder) build(form statementForm) *changeStatement {
 // buildRestore returns the INSERT of a row that was selected as literals, under the key of the change.
 func (b *statementBuilder) buildRestore(literals []string) *changeStatement {
 	b.write(b.target.insertInto(b.target.columnsOf(0), b.dialect), "VALUES ")
+
 	separator := "("
 	for column, literal := range literals {
 		b.write(separator)

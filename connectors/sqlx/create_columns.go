@@ -207,6 +207,7 @@ func commonColumn(a, b message.Column, system message.System) message.Column {
 	both := func(types ...message.Type) bool {
 		return slices.Contains(types, a.Type) && slices.Contains(types, b.Type)
 	}
+
 	switch {
 	case both(message.TypeBytes, message.TypeText) && (a.Type == message.TypeBytes || b.Type == message.TypeBytes) && common.Native == "":
 		common.Type = message.TypeBytes

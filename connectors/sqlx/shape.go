@@ -104,6 +104,7 @@ const opCheckTable = "look at the table"
 func (w *writer) CheckTable() error {
 	w.connLock.Lock()
 	defer w.connLock.Unlock()
+
 	ctx, cancel := context.WithTimeout(context.Background(), statementTimeout)
 	defer cancel()
 

@@ -327,7 +327,7 @@ func (s *sink) planStatement(ctx context.Context, conn *pgx.Conn, name string, s
 }
 
 // checkConflictKey lets the server plan a statement. Only then does it look for the unique index
-// behind ON CONFLICT. Other errors may come from the missing values.
+// for ON CONFLICT. Other errors may come from the missing values.
 func checkConflictKey(ctx context.Context, conn *pgx.Conn, name string, values int) error {
 	nulls := strings.TrimSuffix(strings.Repeat("NULL, ", values), ", ")
 	if values > 0 {

@@ -26,6 +26,7 @@ func (s *statement) valueUses(columns []tableColumn, d dialect) []valueUse {
 	var uses []valueUse
 	depth, listDepth, position := 0, noList, 0
 	hasList, isAssigning := false, false
+
 	for i, word := range words {
 		depth += word.nestingChange() + bracketChange(word)
 		switch {
