@@ -74,7 +74,7 @@ func (t *typedValues) appendColumn(dst, raw []byte, column *message.Column, dept
 
 func isNamedNumber(text []byte) bool {
 	switch string(text) {
-	case "NaN", "Infinity", "-Infinity", "+Inf", "-Inf", "nan", "inf", "-inf": // also as SQLite and ClickHouse write them
+	case "NaN", "Infinity", "-Infinity", "+Inf", "-Inf", "nan", "-nan", "inf", "-inf": // also as SQLite and ClickHouse write them
 		return true
 	}
 
@@ -99,6 +99,10 @@ func (t *typedValues) appendNumeric(dst, text []byte, column *message.Column) ([
 
 		fallthrough
 	case message.TypeFloat:
+		if string(text) == "-nan" { // ClickHouse's result of 0 / 0, which strconv doesn't read
+			return appendDouble(dst, math.NaN()), bson.TypeDouble, nil
+		}
+
 		if f, err := strconv.ParseFloat(string(text), 64); err == nil {
 			return appendDouble(dst, f), bson.TypeDouble, nil
 		}

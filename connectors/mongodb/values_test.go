@@ -38,6 +38,7 @@ var columnExamples = []columnExample{
 	{column: message.Column{Type: message.TypeInt, Size: 64, Unsigned: true}, raw: `18446744073709551615`, want: `{"$numberDecimal":"18446744073709551615"}`},
 	{column: message.Column{Type: message.TypeFloat}, raw: `5`, want: `{"$numberDouble":"5.0"}`},
 	{column: message.Column{Type: message.TypeFloat}, raw: `"-Infinity"`, want: `{"$numberDouble":"-Infinity"}`},
+	{column: message.Column{Type: message.TypeFloat}, raw: `"-nan"`, want: `{"$numberDouble":"NaN"}`},
 	{column: decimalColumn, raw: `"-1.50"`, want: `{"$numberDecimal":"-1.50"}`},
 	{column: decimalColumn, raw: `"NaN"`, want: `{"$numberDecimal":"NaN"}`},
 	{column: decimalColumn, raw: `"1.5000000000000000000000000000000000000000"`, want: `{"$numberDecimal":"1.500000000000000000000000000000000"}`},
