@@ -116,6 +116,10 @@ func (a *applier) deleteAndUpdate(ctx context.Context, rows []int) error {
 			if a.displaced.take(edit.transaction, a.docs.filter(row)) == nil {
 				deletes = append(deletes, row)
 			}
+		case actionMark:
+			if a.displaced.take(edit.transaction, a.docs.filter(row)) == nil {
+				updates = append(updates, row)
+			}
 		default:
 			updates = append(updates, row)
 		}

@@ -323,3 +323,49 @@ func TestAFieldThatADocumentLostIsRemovedBehindABroker(t *testing.T) {
 	out.mustWrite(batch)
 	out.expect(`{"_id":1,"b":1}`)
 }
+
+// A transform writes null or a default for a column that the update left out.
+func TestAPlaceholderDoesNotEraseAnUnchangedValue(t *testing.T) {
+	t.Parallel()
+	for keys, want := range map[string]string{
+		"format: raw, key: id":                    `{"id":2,"v":"c","big":"A"}`,
+		"format: raw, key: id, value_types: json": `{"id":2,"v":"c","big":"A"}`,
+		"format: json, id_field: id":              `{"payload":{"id":2,"v":"c","big":"A"}}`,
+	} {
+		batch := changesOf(ordersTable("id"), "insert 1 a A", "update 1 b -", "update 2 c - 1")
+		batch.SetPayload(1, []byte(`{"id":1,"v":"b","big":null}`))
+		batch.SetPayload(2, []byte(`{"id":2,"v":"c","big":"default"}`))
+
+		out := newTarget(t, false, keys)
+		out.mustWrite(batch)
+		out.expect(want, "_id", "metadata", "created_at")
+	}
+}
+
+func TestAMarkedDocumentIsNotMistakenForTheRowWithItsKey(t *testing.T) {
+	inBothModes(t, func(t *testing.T, inTransactions bool) {
+		const keys = "format: raw, key: id, on_delete: mark, deleted_column: gone, operation: postgres.operation"
+		withOldValues := ordersTable("id")
+		withOldValues.FullBefore = true
+		for _, table := range []*message.Table{ordersTable("id"), withOldValues, nil} {
+			out := newTarget(t, inTransactions, keys)
+			out.mustWrite(changesOf(table, "read 1 a A", "read 2 b B", "delete 2", "update 2 a - 1", "update 3 a - 2"))
+			out.expect(`{"id":3,"v":"a","big":"A","gone":false}`, "_id")
+		}
+
+		// The delete is that of the row which had the key first.
+		out := newTarget(t, inTransactions, keys)
+		out.mustWrite(changesOf(withOldValues, "read 1 a A", "read 2 b B", "update 2 a - 1", "delete 2"))
+		out.expect(`{"id":2,"v":"a","big":"A","gone":false}`, "_id")
+	})
+}
+
+func TestAKeyThatChangesToAnEqualValueKeepsItsDocument(t *testing.T) {
+	inBothModes(t, func(t *testing.T, inTransactions bool) {
+		table := ordersTable("id")
+		table.Columns[0] = message.Column{Name: "id", Type: message.TypeDecimal}
+		out := newTarget(t, inTransactions, "format: raw, id_field: id")
+		out.mustWrite(changesOf(table, "insert 1.0 a A", "update 1.00 b - 1.0"))
+		out.expect(`{"_id":{"$numberDecimal":"1.00"},"v":"b","big":"A"}`, "id")
+	})
+}

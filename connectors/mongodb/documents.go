@@ -167,7 +167,7 @@ func (e *encoder) appendDocument(dst []byte, batch *message.Batch, i int, isJSON
 	var typ bson.Type
 	var err error
 	switch {
-	case format == formatJSON && isObject && e.fields.original != nil:
+	case format == formatJSON && isObject && (e.fields.original != nil || len(e.fields.unchanged) > 0):
 		typ = bson.TypeEmbeddedDocument
 		dst, err = e.fields.appendObject(dst, payload, 1, nil, "")
 	case format == formatJSON && isJSON:

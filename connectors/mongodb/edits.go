@@ -163,6 +163,7 @@ func (e *encoder) appendEdit(dst []byte, batch *message.Batch, i int, out *span)
 	}
 
 	if change.Action == changes.ActionWrite {
+		e.fields.unchanged = change.Unchanged
 		if dst, err = e.appendDocument(dst, batch, i, isJSON, isObject); err != nil {
 			return dst, err
 		}
@@ -229,7 +230,7 @@ func (e *encoder) appendFilters(dst []byte, batch *message.Batch, i int, isJSON 
 	out.filterEnd = len(dst)
 	out.needsOld, out.isRelayed, out.maySwap = len(change.Unchanged) > 0 || change.NeedsOldRow, change.MayLackFields, change.MaySwap
 	out.keepsMissing = change.KeepsMissing && (e.config.Format == formatRaw || e.config.Format == formatJSON)
-	if out.action == actionRewrite || out.action == actionDelete {
+	if out.action == actionRewrite || out.action == actionDelete || out.action == actionMark {
 		if id := e.changes.Transaction(batch, i); id != nil {
 			out.transaction = maphash.Bytes(transactionSeed, id)
 		}

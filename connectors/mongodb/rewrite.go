@@ -71,16 +71,20 @@ func (a *applier) rewrite(ctx context.Context, row int) error {
 		return err
 	}
 
-	if old != nil && present != nil && idOf(old).Equal(idOf(present)) {
-		present = nil // a collation makes both keys equal
+	// The server finds keys equal that differ in their bytes, such as 1.0 and 1.00, or texts under a collation.
+	isSame := old != nil && present != nil && idOf(old).Equal(idOf(present))
+	if isSame {
+		present = nil
 	}
 
-	if present != nil && base != nil && edit.maySwap && edit.transaction != 0 {
+	// A marked document is that of a deleted row, so it has neither the values of this row nor a change to come.
+	isRival := present != nil && !a.isMarked(present)
+	if isRival && base != nil && edit.maySwap && edit.transaction != 0 {
 		a.displaced.add(edit.transaction, filter, present)
 	}
 
 	// In a repeat, the document was moved before, and another row may have its old key now.
-	if mayRepeat := edit.isRelayed || !a.inTransaction && !edit.maySwap; present != nil && (base == nil || mayRepeat) {
+	if mayRepeat := edit.isRelayed || !a.inTransaction && !edit.maySwap; base == nil || isRival && mayRepeat {
 		base = present
 	}
 
@@ -99,11 +103,21 @@ func (a *applier) rewrite(ctx context.Context, row int) error {
 		return a.replace(ctx, row, filter, doc)
 	}
 
-	return a.move(ctx, row, doc)
+	return a.move(ctx, row, doc, isSame)
 }
 
-// move deletes the document with the old key of a row, and stores doc.
-func (a *applier) move(ctx context.Context, row int, doc bson.Raw) error {
+func (a *applier) isMarked(doc bson.Raw) bool {
+	if !a.sink.config.Marks() {
+		return false
+	}
+
+	isMarked, _ := doc.Lookup(a.sink.config.DeletedColumn).BooleanOK()
+	return isMarked
+}
+
+// move deletes the document with the old key of a row, and stores doc. isSame means that both keys select
+// the same document, so a delete after the write would remove doc.
+func (a *applier) move(ctx context.Context, row int, doc bson.Raw, isSame bool) error {
 	rows, filter := []int{row}, a.docs.filter(row)
 	deleteOld := func() error {
 		_, err := a.runOrdered(ctx, verbDelete, rows, func(dst []byte, _ int) []byte { return appendDelete(dst, a.docs.oldFilter(row)) })
@@ -112,7 +126,7 @@ func (a *applier) move(ctx context.Context, row int, doc bson.Raw) error {
 
 	// Without a transaction, a crash after the delete would lose the fields that only the old document has.
 	// So the delete goes first only if that document is in the way, as in a second unique index.
-	if !a.inTransaction {
+	if !a.inTransaction && !isSame {
 		out, err := runWrites(ctx, a.coll, verbUpdate, rows, true, func(dst []byte, _ int) []byte { return appendUpsert(dst, filter, doc, false) })
 		switch {
 		case err != nil:

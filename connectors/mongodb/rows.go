@@ -3,6 +3,7 @@ package mongodb
 import (
 	"bytes"
 	"fmt"
+	"slices"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
@@ -21,11 +22,13 @@ type rowFields struct {
 	original []byte         // see decoder.noteOriginal
 	next     int            // the column after the last one that was found
 	spelled  []byte
+	// unchanged is changes.Edit.Unchanged. These fields are left out, so that the document keeps their values.
+	unchanged []string
 }
 
 // use prepares for the fields of a message.
 func (r *rowFields) use(row message.Row) {
-	r.table, r.original, r.next = nil, nil, 0
+	r.table, r.original, r.unchanged, r.next = nil, nil, nil, 0
 	switch {
 	case row.Table == nil || row.Table.System == "":
 	case row.Table.System == message.SystemMongoDB:
@@ -35,10 +38,10 @@ func (r *rowFields) use(row message.Row) {
 	}
 }
 
-// appendObject is like the function appendObject, for the payload. It leaves out the field skipped,
-// unless that is "".
+// appendObject is like the function appendObject, for the payload. It leaves out unchanged fields, and
+// the field skipped unless that is "".
 func (r *rowFields) appendObject(dst, payload []byte, depth int, id *element, skipped string) (out []byte, err error) {
-	if r.table == nil && r.original == nil && skipped == "" {
+	if r.table == nil && r.original == nil && len(r.unchanged) == 0 && skipped == "" {
 		dst, _, err = appendObject(dst, payload, jsontext.SkipSpace(payload, 0), depth, id)
 		return dst, err
 	}
@@ -53,7 +56,7 @@ func (r *rowFields) appendObject(dst, payload []byte, depth int, id *element, sk
 			return dst, errNULName
 		}
 
-		if skipped != "" && string(name) == skipped {
+		if skipped != "" && string(name) == skipped || r.isUnchanged(name) {
 			dst = dst[:field]
 			continue
 		}
@@ -73,6 +76,10 @@ func (r *rowFields) appendObject(dst, payload []byte, depth int, id *element, sk
 	}
 
 	return endDocument(dst, start), nil
+}
+
+func (r *rowFields) isUnchanged(field []byte) bool {
+	return slices.ContainsFunc(r.unchanged, func(name string) bool { return name == string(field) })
 }
 
 // appendValue appends the value of a top-level field, which raw spells as JSON.
