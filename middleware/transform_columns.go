@@ -53,9 +53,9 @@ func (c *columnTracer) tableAfter(table *message.Table) tracedTable {
 		}
 	}
 
-	for _, name := range c.lineage.Reads {
-		if column := table.Index(name); column >= 0 {
-			traced.reads = append(traced.reads, column)
+	for i := range table.Columns {
+		if c.lineage.ReadsAll || slices.Contains(c.lineage.Reads, table.Columns[i].Name) {
+			traced.reads = append(traced.reads, i)
 		}
 	}
 
@@ -104,32 +104,35 @@ func (m *mapping) lineage() (lineage route.Lineage) {
 		if member.value.bare && member.value.field >= 0 && !isExtended {
 			lineage.Copies = append(lineage.Copies, route.FieldCopy{Name: member.name, From: member.value.template.Tokens()[0].FirstMember()})
 		} else {
-			lineage.Reads = member.value.appendReads(lineage.Reads)
+			member.value.addReads(&lineage)
 		}
 	}
 
 	for i := range m.additions {
-		lineage.Reads = m.additions[i].value.appendReads(lineage.Reads)
+		m.additions[i].value.addReads(&lineage)
 	}
 
 	return lineage
 }
 
-// appendReads appends the top-level fields that a value is made of.
-func (n *mapNode) appendReads(names []string) []string {
+// addReads adds the top-level fields that a value is made of.
+func (n *mapNode) addReads(lineage *route.Lineage) {
 	if n.template != nil {
 		for _, token := range n.template.Tokens() {
-			names = append(names, token.FirstMember())
+			switch {
+			case token.Namespace == "payload" && token.Selector == "", token.Namespace == "message" && token.Selector == "payload":
+				lineage.ReadsAll = true
+			case token.Namespace == "payload":
+				lineage.Reads = append(lineage.Reads, token.FirstMember())
+			}
 		}
 	}
 
 	for i := range n.members {
-		names = n.members[i].value.appendReads(names)
+		n.members[i].value.addReads(lineage)
 	}
 
 	for i := range n.items {
-		names = n.items[i].appendReads(names)
+		n.items[i].addReads(lineage)
 	}
-
-	return names
 }

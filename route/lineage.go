@@ -8,6 +8,8 @@ type Lineage struct {
 	Copies []FieldCopy
 	// Reads are the top-level fields of the old payload from which other values are computed.
 	Reads []string
+	// ReadsAll means that a value is computed from the whole old payload.
+	ReadsAll bool
 	// IsOpen means that only the result shows which fields it has. Copies is then empty.
 	IsOpen bool
 }
@@ -45,6 +47,7 @@ func lineageOf(root ast.Node) Lineage {
 			lineage.Copies = append(lineage.Copies, FieldCopy{Name: name.Value, From: field.path[0].name})
 		} else {
 			lineage.Reads = append(lineage.Reads, fieldsIn(pair.Value)...)
+			lineage.ReadsAll = lineage.ReadsAll || readsRoot(pair.Value)
 		}
 	}
 
@@ -62,4 +65,27 @@ func fieldsIn(root ast.Node) (names []string) {
 	})
 
 	return names
+}
+
+// readsRoot reports whether a tree uses $root other than to select a field by its name.
+func readsRoot(root ast.Node) bool {
+	isRoot := func(node ast.Node) bool {
+		name, ok := node.(*ast.IdentifierNode)
+		return ok && name.Value == "$env"
+	}
+
+	uses := 0
+	ast.Find(root, func(node ast.Node) bool {
+		if member, ok := node.(*ast.MemberNode); ok && isRoot(member.Node) {
+			if _, isField := fieldOf(member); isField {
+				uses--
+			}
+		} else if isRoot(node) {
+			uses++
+		}
+
+		return false
+	})
+
+	return uses > 0
 }
