@@ -82,6 +82,7 @@ type field struct {
 	raw     []byte
 	source  int // its column in the row's table, or -1
 	isExact bool
+	place   int // among the fields of the payload
 }
 
 // fieldRoute says where the field at one place of the payloads goes.
@@ -109,6 +110,7 @@ func (e *rowEncoder) appendRow(dst []byte, batch *message.Batch, i int) (_ []byt
 	row := batch.Row(i)
 	if e.table != row.Table {
 		e.table = row.Table
+		e.isFromClickHouse = row.Table != nil && row.Table.System == message.SystemClickHouse
 		e.forgetRoutes()
 	}
 
@@ -143,7 +145,7 @@ func (e *rowEncoder) appendField(dst []byte, row message.Row, value field, to *t
 	}
 
 	// A DEFAULT says what null means. A delete has nulls in place of the values that it doesn't report.
-	if err == nil && read.IsNull() && !to.Nullable && (to.hasDefault || row.Op == message.OpDelete) {
+	if err == nil && !to.Nullable && (to.hasDefault || row.Op == message.OpDelete) && e.isNull(read, &to.Column) {
 		return dst, nil
 	}
 
@@ -210,9 +212,19 @@ func (e *rowEncoder) findFields(payload []byte) error {
 			e.layout = append(e.layout[:fields], e.routeField(members.Name))
 		}
 
-		if to := &e.layout[fields]; to.column >= 0 && (to.isExact || !e.found[to.column].isExact) {
-			e.found[to.column] = field{members.Value, to.source, to.isExact}
+		to := &e.layout[fields]
+		if to.column < 0 {
+			continue
+		}
+
+		// Of several fields for one column, that with the exact name wins, or else the first.
+		found := &e.found[to.column]
+		if found.raw == nil {
 			matched++
+		}
+
+		if found.raw == nil || to.isExact {
+			*found = field{members.Value, to.source, to.isExact, fields}
 		}
 	}
 
@@ -258,7 +270,7 @@ func (e *rowEncoder) dropFields(fields []fieldRoute, matched int) error {
 
 	for i := range fields {
 		to := &fields[i]
-		if to.column >= 0 && (to.isExact || !e.found[to.column].isExact) {
+		if to.column >= 0 && (to.isExact || e.found[to.column].place == i) {
 			continue
 		}
 

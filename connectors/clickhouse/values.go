@@ -13,7 +13,11 @@ import (
 
 // valueEncoder writes values for JSONEachRow. It checks them first, because the server refuses
 // little: 256 wraps around in a UInt8, 1960 becomes 1970 in a DateTime, and null becomes 0.
-type valueEncoder struct{ convert.Converter }
+type valueEncoder struct {
+	convert.Converter
+	// isFromClickHouse means that the native types of the values are those of ClickHouse.
+	isFromClickHouse bool
+}
 
 // maxDimensions bounds the recursion into arrays.
 const maxDimensions = 32
@@ -62,6 +66,16 @@ func (e *valueEncoder) appendValue(dst []byte, value convert.Value, to *message.
 	}
 
 	return appendString(dst, fitted.Text), nil
+}
+
+// isNull reports whether a value is NULL for a column, as an empty cell is unless the column has text.
+func (e *valueEncoder) isNull(value convert.Value, to *message.Column) bool {
+	if len(bytes.TrimSpace(value.Text)) > 0 {
+		return false
+	}
+
+	fitted, err := e.Fit(value, to)
+	return err == nil && fitted.IsNull()
 }
 
 // stringColumn returns what a String or FixedString is for a value. They hold bytes, whether text or not.
@@ -143,7 +157,7 @@ func (e *valueEncoder) appendMoment(dst []byte, value convert.Value, to *message
 
 	moment, _ := value.Moment()
 	at, _ := moment.Time()
-	isOwn := value.From != nil && value.From.Native == to.Native // newer servers have wider ranges
+	isOwn := e.isFromClickHouse && value.From != nil && value.From.Native == to.Native // newer servers have wider ranges
 	if first, last := timeRange(to); !isOwn && (at.Unix() < first || at.Unix() > last) {
 		return dst, convert.Unfit(value, to)
 	}

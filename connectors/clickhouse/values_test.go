@@ -130,6 +130,49 @@ func TestFieldsWithoutAColumnAreReported(t *testing.T) {
 	}
 }
 
+func TestASecondFieldForOneColumnIsReported(t *testing.T) {
+	t.Parallel()
+	server := harness.ClickHouse(t)
+	table := server.NewTable(t, "(id UInt32) ENGINE = MergeTree ORDER BY id")
+	writer := openWriter(t, newSink(t, server.URL(), table, "on_mismatch: fail"))
+	refused := refusals(t, writer, batchOf(`{"id":1,"ID":2}`, `{"ID":1,"id":2}`, `{"Id":1,"ID":2}`, `{"ID":4}`))
+	for i := range 3 {
+		if !strings.Contains(refused[i], `field "ID" has no column`) {
+			t.Errorf("row %d: %q", i, refused[i])
+		}
+	}
+
+	if got := server.Query(t, "SELECT id FROM "+table); got != "4" {
+		t.Errorf("rows %q", got)
+	}
+}
+
+func TestAnEmptyCellGetsTheDefaultOfItsColumn(t *testing.T) {
+	t.Parallel()
+	server := harness.ClickHouse(t)
+	table := server.NewTable(t, "(id UInt32, n UInt8 DEFAULT 7, s String DEFAULT 'x') ENGINE = MergeTree ORDER BY id")
+	batch := batchOf(`{"id":"1","n":"","s":""}`)
+	batch.DescribeAll(&message.Table{Rest: &message.Column{Spelling: message.SpellingCell}})
+
+	refused := refusals(t, openWriter(t, newSink(t, server.URL(), table, "")), batch)
+	if got := server.Query(t, "SELECT n, s, id FROM "+table); got != "7\t\t1" || refused != nil {
+		t.Errorf("rows %q, refused %v", got, refused)
+	}
+}
+
+// SQLite keeps the spelling of a declared type, which may be that of ClickHouse.
+func TestTheRangeOfADateIsCheckedForATypeWithTheSameName(t *testing.T) {
+	t.Parallel()
+	server := harness.ClickHouse(t)
+	table := server.NewTable(t, "(born Date) ENGINE = MergeTree ORDER BY born")
+	batch := batchOf(`{"born":"1960-01-05"}`)
+	batch.DescribeAll(&message.Table{System: message.SystemSQLite, Columns: []message.Column{{Name: "born", Type: message.TypeDate, Native: "Date"}}})
+
+	if refused := refusals(t, openWriter(t, newSink(t, server.URL(), table, "")), batch); !strings.Contains(refused[0], "doesn't fit Date") {
+		t.Errorf("refused %v, stored %q", refused, server.Query(t, "SELECT born FROM "+table))
+	}
+}
+
 // firstBatch reads a table in a route with this output.
 func firstBatch(t *testing.T, url, table, output string) *message.Batch {
 	t.Helper()
