@@ -75,7 +75,7 @@ const (
 // Edit says how to apply one message. It is valid until the next Read, or until the batch changes.
 type Edit struct {
 	Action Action
-	// Op is the operation of the input, also behind a broker.
+	// Op is the operation of the input, also for a change that came through a broker.
 	Op message.Op
 	// KeepsMissing means that columns for which the payload has no field keep their value.
 	KeepsMissing bool
@@ -99,7 +99,7 @@ type Edit struct {
 type OldValue struct {
 	// JSON is spelled as in the payload. It is nil if the column still has the value in the payload.
 	JSON []byte
-	// Column describes JSON. It is nil behind a broker.
+	// Column describes JSON. It is nil if the change came through a broker.
 	Column *message.Column
 }
 
@@ -121,7 +121,7 @@ type Reader struct {
 	// table is the table of the last row. keyColumns has the index of each key column in it, or -1.
 	table      *message.Table
 	keyColumns []int
-	lastSource []byte // the table of the last message behind a broker
+	lastSource []byte // the table of the last message that came through a broker
 	source     []byte // scratch
 }
 

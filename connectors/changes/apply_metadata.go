@@ -11,7 +11,7 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// metadataNames are the names of the metadata that describes a change behind a broker. See Adder.
+// metadataNames are the names of the metadata that describes a change sent through a broker. See Adder.
 type metadataNames struct {
 	schema, table, key, oldKey, keyColumns string
 	// hasDocuments means that each update has the whole document, so a missing field was removed.
@@ -159,6 +159,7 @@ func (r *Reader) findKeyColumn(payload []byte, name string, value []byte) (int, 
 		field := string(jsontext.AppendUnescaped(nil, members.Name))
 		k := slices.IndexFunc(r.key, func(column string) bool { return SameName(field, column) })
 		hasValue := bytes.Equal(jsontext.AppendCompact(nil, members.Value), jsontext.AppendCompact(nil, value))
+
 		switch {
 		case hasValue && name != "" && field == name:
 			return k, nil

@@ -55,7 +55,7 @@ func brokeredUpdate(payload, key, oldKey, names string) *message.Batch {
 	return batch
 }
 
-func TestTheOldKeyIsFoundBehindABroker(t *testing.T) {
+func TestTheOldKeyIsFoundThroughABroker(t *testing.T) {
 	for _, c := range []struct{ outputKey, payload, key, oldKey, names, want string }{
 		{"id", `{"id":2,"n":2}`, "[2]", "[1]", "", "old,1."},
 		{"order_id", `{"Order ID":"b"}`, `["b"]`, `["a"]`, "", `old,"a".`},

@@ -108,7 +108,7 @@ type Change struct {
 	JSONNulls []int
 }
 
-// NameKeyColumns returns the names of a key's columns as a JSON array. Behind a broker, an output
+// NameKeyColumns returns the names of a key's columns as a JSON array. If a change comes through a broker, an output
 // needs them to find the row of an old key. A key of one column needs none, so the result is nil.
 func NameKeyColumns(names []string) []byte {
 	if len(names) < 2 {

@@ -78,6 +78,7 @@ func (a *applier) countLeading(rows []int, isPart func(action) bool) int {
 func (a *applier) countIndependent(rows []int) int {
 	var seed maphash.Seed
 	var written map[uint64]bool // nil until the first delete
+
 	for n, row := range rows {
 		switch a.docs.rows[row].action {
 		case actionInsert, actionRewrite, actionDeleteAll, actionMarkAll:

@@ -132,7 +132,7 @@ func ordersTable(id string) *message.Table {
 }
 
 // changesOf makes rows of lines such as "update 2 b - 1": operation, id, v, big or "-" if it is unchanged,
-// and the old id. Without a table, they are as behind a broker.
+// and the old id. Without a table, they look as if they came through a broker.
 func changesOf(table *message.Table, lines ...string) *message.Batch {
 	ops := map[string]message.Op{"insert": message.OpInsert, "update": message.OpUpdate, "delete": message.OpDelete, "truncate": message.OpTruncate}
 	id := "id"
@@ -311,7 +311,7 @@ func TestAPartOfAMissingDocumentIsRefused(t *testing.T) {
 	}
 }
 
-func TestAFieldThatADocumentLostIsRemovedBehindABroker(t *testing.T) {
+func TestAFieldThatADocumentLostIsRemovedThroughABroker(t *testing.T) {
 	t.Parallel()
 	out := newTarget(t, true, "format: raw, operation: mongodb.operation")
 	batch := message.NewBatch()

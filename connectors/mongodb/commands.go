@@ -39,6 +39,7 @@ func runWrites(ctx context.Context, coll *mongo.Collection, v verb, rows []int, 
 	for len(rows) > 0 && (!ordered || len(out.faults) == 0) {
 		var list, n int
 		command, list = beginCommand(command[:0], v, coll.Name(), ordered, mongo.SessionFromContext(ctx) != nil)
+
 		for ; n < len(rows) && n < commandRows; n++ {
 			before := len(command)
 			command = append(strconv.AppendInt(append(command, byte(bson.TypeEmbeddedDocument)), int64(n), 10), 0)
@@ -49,6 +50,7 @@ func runWrites(ctx context.Context, coll *mongo.Collection, v verb, rows []int, 
 		}
 
 		command = endDocument(endDocument(command, list), 0)
+
 		reply, err := coll.Database().RunCommand(ctx, bson.Raw(command)).Raw()
 		if write, ok := errors.AsType[mongo.WriteException](err); ok && write.WriteConcernError == nil {
 			reply = write.Raw
@@ -121,6 +123,7 @@ func appendUpsert(dst, filter, doc []byte, merges bool) []byte {
 	dst, pipeline := beginDocument(dst, bson.TypeArray, "u")
 	dst, stage := beginDocument(dst, bson.TypeEmbeddedDocument, "0")
 	dst, root := beginDocument(dst, bson.TypeEmbeddedDocument, "$replaceWith")
+
 	if merges {
 		var objects, literal int
 		dst, objects = beginDocument(dst, bson.TypeArray, "$mergeObjects")

@@ -94,11 +94,14 @@ func (c *Config) validateChanges(side route.Side) (errs []error) {
 	refuse := route.NewRefuser(&errs)
 	isRaw := c.Format == formatRaw && side == route.Output && !c.answers()
 	const needsRaw = "needs an output with format: raw"
+
 	refuse(c.ValueTypes == "json" && !isRaw, "value_types", needsRaw, "the other formats always keep the payload's spelling")
 	refuse(c.OnInexact == "round" && (!isRaw || c.ValueTypes == "json"), "on_inexact", needsRaw+" and value_types: native", "remove it")
+
 	refuse(c.Marks() && !isRaw, "on_delete", needsRaw, "")
 	refuse(c.Operation != "" && c.Format != formatRaw && c.Format != formatJSON, "operation", needsRaw+" or json", "")
 	refuse(c.DeletedColumn != "" && (!isPlainName(c.DeletedColumn) || c.DeletedColumn == "_id"), "deleted_column", "must be a top-level field other than _id", "such as deleted")
+
 	if c.Key != nil {
 		key := *c.Key
 		refuse(!isRaw, "key", needsRaw, "or use id_field")

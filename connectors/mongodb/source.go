@@ -309,6 +309,7 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, positions 
 	key, _ := change.Lookup("documentKey").DocumentOK()
 	token := change.Lookup("_id").Document()
 	at := timeOf(change)
+
 	var op message.Op
 	switch operation {
 	case "insert":
