@@ -16,7 +16,7 @@ import (
 
 // Settings are the keys that outputs with typed columns share.
 type Settings struct {
-	Bytes     string `yaml:"bytes" default:"text" enum:"text|base64|hex" doc:"Output: how a string spells the value of a binary column, as behind a broker or a file. text: the string's own bytes. hex may begin with \\x. Database inputs need no setting."`
+	Bytes     string `yaml:"bytes" default:"text" enum:"text|base64|hex" doc:"Output: how a string spells the value of a binary column, if it comes through a broker or a file. text: the string's own bytes. hex may begin with \\x. Database inputs need no setting."`
 	OnInexact string `yaml:"on_inexact" default:"fail" enum:"fail|round" doc:"Output: what to do with a value that its column would change, such as 1.005 in numeric(12,2). fail applies on_error to the record. round stores the nearest value."`
 }
 
