@@ -1,19 +1,15 @@
 package file
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"strconv"
 	"sync/atomic"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
-	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -141,70 +137,6 @@ func (s *source) newReader(f *os.File, claim connectors.Claim, at filePosition) 
 // whole lines of a text, so typed outputs count only for JSON.
 func readsFields(spec *route.Spec, path string) bool {
 	return spec.Input.ReadsFields(route.Input) || spec.Output.ReadsFields(route.Output) || spec.HasOnlyTypedOutputs() && hasJSONExtension(path)
-}
-
-// newContent returns the content of an open file.
-func (s *source) newContent(f *os.File, live bool, budget *message.Budget, maxRecord int64, found *format.Findings) (content, error) {
-	compression, err := codec.Of(s.cfg.Compression, f.Name())
-	if err == nil && !live {
-		err = checkExtension(f.Name()) // the path may be a pattern
-	}
-
-	if err != nil {
-		return nil, connectors.Permanent(err, "")
-	}
-
-	if live {
-		p, err := newPipe(f, compression, windowLimit(budget))
-		if err != nil {
-			return nil, err
-		}
-
-		return newStream(s.newTextFeed(p, found), true, budget, maxRecord), nil
-	}
-
-	if compression == codec.None {
-		if isPlain, _ := s.cfg.contentFormat().IsPlain(f); isPlain {
-			return &plainFile{file: f}, nil
-		}
-	}
-
-	return newStream(s.newTextFeed(newFileFeed(f, compression, windowLimit(budget)), found), false, budget, maxRecord), nil
-}
-
-// newTextFeed turns a feed of bytes into a feed of text.
-func (s *source) newTextFeed(f feed, found *format.Findings) feed {
-	return textFeed{f, format.NewTextReader(s.cfg.contentFormat(), f, found)}
-}
-
-type textFeed struct {
-	feed
-	text io.Reader
-}
-
-func (f textFeed) Read(p []byte) (int, error) { return f.text.Read(p) }
-
-// detectContent replaces the content if the file turns out to need decoding. When the file was
-// opened, it was too short to tell. Nothing has been read from it yet. ok is false while the file
-// is still too short.
-func (r *reader) detectContent(final bool) (ok bool, err error) {
-	if _, plain := r.content.(*plainFile); !plain || r.position.Offset > 0 {
-		return true, nil
-	}
-
-	if plain, decided := r.source.cfg.contentFormat().IsPlain(r.file); plain {
-		return decided || final, nil
-	}
-
-	c, err := r.source.newContent(r.file, r.isPipe, r.budget, r.maxRecordBytes, &r.findings)
-	if err != nil {
-		return false, err
-	}
-
-	r.deletion.mu.Lock()
-	defer r.deletion.mu.Unlock()
-	r.content = c
-	return true, nil
 }
 
 // shouldDeliver reports whether a batch with records is delivered now, because the pipe has nothing
@@ -443,210 +375,11 @@ func (r *reader) completeBatch(b *message.Batch, from filePosition) (*message.Ba
 	return b, nil
 }
 
-func (r *reader) truncatedError(size int64) error {
-	return gapError(fmt.Errorf("%s was %w: it has %d bytes; the position is record %d at byte %d", r.file.Name(), errRewritten, size, r.position.Record, r.position.Offset))
-}
-
-// checkStart runs before a record is read. It checks that the file is still the same one,
-// and moves the position over bytes that belong to no record.
-func (r *reader) checkStart(ctx context.Context) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-
-	if ended, err := r.checkSize(ctx); ended || err != nil {
-		return err
-	}
-
-	if !r.positionChecked && r.position.Offset > 0 && !r.position.Unterminated {
-		if err := r.checkDelimiter(ctx); err != nil {
-			return err
-		}
-	}
-
-	r.positionChecked = true
-	r.position.AtEnd = false
-	if r.wasAtEnd {
-		r.markEnd(false)
-	}
-
-	r.wasAtEnd = false
-	if r.position.Unterminated {
-		if err := r.skipLateLineEnd(ctx); err != nil {
-			return err
-		}
-	}
-
-	if r.position.Offset == 0 {
-		return r.skipByteOrderMark(ctx)
-	}
-
-	return nil
-}
-
-// checkSize checks that the file reaches the position. ended means that nothing follows yet.
-func (r *reader) checkSize(ctx context.Context) (ended bool, err error) {
-	size, exact, err := r.content.knownSize()
-	if err != nil {
-		return false, r.wrapError("stat", err)
-	}
-
-	if exact && size < r.position.Offset {
-		return false, r.truncatedError(size)
-	}
-
-	if (!exact || size > r.position.Offset) && !r.position.Unterminated {
-		return false, nil
-	}
-
-	n, _, err := r.readAt(ctx, make([]byte, 1), r.position.Offset)
-	if n > 0 || err != nil {
-		return false, err
-	}
-
-	// A stream knows its size only now.
-	if size, exact, err = r.content.knownSize(); err == nil && exact && size < r.position.Offset {
-		err = r.truncatedError(size)
-	}
-
-	return true, err
-}
-
-// checkDelimiter checks that a delimiter precedes the position, so that a record begins there.
-func (r *reader) checkDelimiter(ctx context.Context) error {
-	delimiter := r.source.cfg.contentFormat().DelimiterBytes()
-	before := make([]byte, min(int64(len(delimiter)), r.position.Offset))
-	n, end, err := r.readAt(ctx, before, r.position.Offset-int64(len(before)))
-	switch {
-	case err != nil:
-		return err
-	case n == 0 && end:
-		if err := r.content.endError(true); err != nil {
-			return r.wrapError("read", err)
-		}
-
-		size, _, err := r.content.knownSize()
-		if err != nil {
-			return r.wrapError("stat", err)
-		}
-
-		return r.truncatedError(size)
-	case r.indexLineEnd(before[:n], delimiter) != 0:
-		return gapError(fmt.Errorf("%s has changed: no record begins at the position, record %d at byte %d", r.file.Name(), r.position.Record, r.position.Offset))
-	}
-
-	return nil
-}
-
-// skipLateLineEnd skips the line end of a record that was delivered without one.
-func (r *reader) skipLateLineEnd(ctx context.Context) error {
-	delimiter := r.source.cfg.contentFormat().DelimiterBytes()
-	next := make([]byte, max(2, len(delimiter)))
-	n, _, err := r.readAt(ctx, next, r.position.Offset)
-	if err != nil {
-		return err
-	}
-
-	switch {
-	case r.indexLineEnd(next[:n], delimiter) == 0:
-		r.position.Offset += int64(len(delimiter))
-	case string(next[:min(n, 2)]) == "\r\n" && string(delimiter) == "\n":
-		r.position.Offset += 2
-	default:
-		return gapError(fmt.Errorf("%s: record %d was the last line, without a line end, and has grown since it was read (byte %d)",
-			r.file.Name(), r.position.Record-1, r.position.Offset))
-	}
-
-	r.position.Unterminated = false
-	return nil
-}
-
-// skipByteOrderMark skips a byte order mark, which a pipe may deliver in pieces.
-func (r *reader) skipByteOrderMark(ctx context.Context) error {
-	start := make([]byte, len(format.BOM))
-	n := 0
-	for end := false; !end && n < len(start) && bytes.HasPrefix(format.BOM, start[:n]); {
-		var more int
-		var err error
-		if more, end, err = r.readAt(ctx, start[n:], int64(n)); err != nil {
-			return err
-		}
-
-		n += more
-	}
-
-	if bytes.Equal(start[:n], format.BOM) {
-		r.position.Offset = int64(n)
-	}
-
-	return nil
-}
-
-// rejectRecord passes a bad record to the on_error rule of the route. Without an error, the record
-// is counted and reading continues.
-func (r *reader) rejectRecord(ctx context.Context, b *message.Batch, place int64, payload []byte, cause error) error {
-	where, err := r.describePlace(place)
-	if err != nil {
-		return err
-	}
-
-	bad := connectors.BadRecord{
-		Ordinal: r.position.Record,
-		Place:   where,
-		Err:     cause,
-		// Cut the payload to a length that every run has read at this point. So the payload is
-		// always the same.
-		Payload: payload[:min(int64(len(payload)), r.maxRecordBytes)],
-	}
-	if r.claim.Reject == nil {
-		return &connectors.Error{Class: connectors.ClassData, Err: fmt.Errorf("%s: %w", bad.Place, bad.Err)}
-	}
-
-	if err := r.claim.Reject(ctx, bad); err != nil {
-		return err
-	}
-
-	b.Read++
-	b.Dropped++
-	return nil
-}
-
-// describePlace names an offset in the next record for messages.
-func (r *reader) describePlace(offset int64) (string, error) {
-	if r.carriageReturns { // content counts only line feeds
-		return fmt.Sprintf("%s: record %d (byte %d)", r.file.Name(), r.position.Record+1, offset), nil
-	}
-
-	line, err := r.lineNumber(offset)
-	if r.findings.Values.Load() {
-		if inFile := r.valueLine(offset); inFile > 0 {
-			return fmt.Sprintf("%s:%d: JSON value %d", r.file.Name(), inFile, line), err
-		}
-
-		return fmt.Sprintf("%s: JSON value %d", r.file.Name(), line), err
-	}
-
-	return fmt.Sprintf("%s:%d (byte %d)", r.file.Name(), line, offset), err
-}
-
 // logAssumption tells the user what the reader concluded from the content of the file.
 func (r *reader) logAssumption(what string) {
 	if r.claim.Log != nil {
 		r.claim.Log.Info("chose how to read a file by its content", "file", r.file.Name(), logging.Assumed, what)
 	}
-}
-
-// encodingError says that a record is not valid in the encoding of its file.
-func (r *reader) encodingError() error {
-	if name := r.findings.Encoding.Load(); name != nil {
-		return fmt.Errorf("the text is not valid %s (set encoding to the encoding of the file)", *name)
-	}
-
-	return errors.New("the text is not UTF-8 (set encoding to the encoding of the file, for example windows-1252)")
-}
-
-func (r *reader) tooLargeError() error {
-	return fmt.Errorf("the record has more than %d bytes (max_record_bytes)", r.maxRecordBytes)
 }
 
 // readAt fills p from offset with as much content as there is. end means that nothing follows for
@@ -657,50 +390,6 @@ func (r *reader) readAt(ctx context.Context, p []byte, offset int64) (n int, end
 	}
 
 	return n, end, r.checkHead()
-}
-
-// lineNumber returns the number of the line at offset, starting at 1.
-func (r *reader) lineNumber(offset int64) (int64, error) {
-	n, err := r.content.countLines(offset)
-	if err != nil {
-		return 0, r.wrapError("read", err)
-	}
-
-	return n + 1, nil
-}
-
-// indexLineEnd returns the index of the first delimiter in text, or -1.
-func (r *reader) indexLineEnd(text, delimiter []byte) int {
-	if r.carriageReturns {
-		return bytes.IndexAny(text, "\r\n")
-	}
-
-	return bytes.Index(text, delimiter)
-}
-
-// findLineEnd returns the offset after the first delimiter at or after offset. If there is none, ok
-// is false and end is the end of the file.
-func (r *reader) findLineEnd(ctx context.Context, offset int64, delimiter []byte) (end int64, ok bool, err error) {
-	buf := make([]byte, blockBytes)
-	for {
-		n, eof, err := r.readAt(ctx, buf, offset)
-		if err != nil {
-			return offset, false, err
-		}
-
-		if i := r.indexLineEnd(buf[:n], delimiter); i >= 0 {
-			return offset + int64(i+len(delimiter)), true, nil
-		}
-
-		if !eof {
-			n = max(0, n-len(delimiter)+1) // the block may end inside a delimiter
-		}
-
-		offset += int64(n)
-		if eof {
-			return offset, false, nil
-		}
-	}
 }
 
 func (r *reader) wrapError(op string, err error) error {
