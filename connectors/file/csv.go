@@ -51,6 +51,7 @@ func (c *csvRecords) fillBatch(ctx context.Context, b *message.Batch, final bool
 	c.sawEnd = false
 	room := min(cap(b.Arena), blockBytes) // see lineRecords.newBlock
 	defer b.MarkFramed()
+
 	// Bad records count too. They are handled at the end of their batch, so even a file with
 	// only bad records needs batches that end.
 	for b.Read < c.batchSize && (b.Read == 0 || len(b.Arena)+c.largestObject <= room) && (c.ahead.blockEnd == 0 || c.position.Offset < c.ahead.blockEnd) {
@@ -67,6 +68,7 @@ func (c *csvRecords) fillBatch(ctx context.Context, b *message.Batch, final bool
 		before := len(b.Arena)
 		out, res := c.scanner.Next(b.Arena, c.buffer[c.start:c.end], final && c.sawEnd)
 		b.Arena = out
+
 		var err error
 		problemAt := c.position.Offset
 		switch {

@@ -103,6 +103,7 @@ func (c *Config) Validate(side route.Side) []error {
 	bad := func(key, format string, args ...any) {
 		errs = append(errs, fmt.Errorf(key+": "+format, args...))
 	}
+
 	if c.Path == "" {
 		bad("path", "is required")
 	} else if err := checkExtension(c.Path); err != nil {
@@ -239,6 +240,7 @@ func Type() connectors.Type {
 		EndpointType: route.EndpointType{
 			Name:      "file",
 			NewConfig: func() any { return new(Config) },
+
 			Inputs: []route.Example{
 				{YAML: `file: {path: "/in/*.csv", format: csv}`},
 				{Title: "standard input or a pipe", YAML: `file: {path: "-", format: raw}`},
@@ -247,12 +249,14 @@ func Type() connectors.Type {
 				{Title: "parts", YAML: `file: {path: /out, name_by: source_position, format: raw}`},
 				{Title: "one file", YAML: `file: {path: /out/all.jsonl, format: raw}`},
 			},
+
 			Source: func(config any) route.SourceCapabilities { return config.(*Config).sourceCapabilities() },
 			Sink: func(config any) route.SinkCapabilities {
 				capabilities := config.(*Config).sinkCapabilities()
 				capabilities.OneWriter, capabilities.Transient = true, config.(*Config).Stdout()
 				return capabilities
 			},
+
 			CompleteURI: completeURI,
 			URIs:        []route.URI{{Scheme: "file", Host: "path", Path: "path"}},
 			Reserved:    []string{"encryption"},

@@ -214,6 +214,7 @@ func (l *lineRecords) fillBatch(ctx context.Context, b *message.Batch, final boo
 			b.MarkFramed()
 		}
 	}()
+
 	for {
 		why, at, problem := l.scanLines(b, &p)
 		l.position.Offset, l.position.Record = p.offset+int64(p.next), p.ordinal

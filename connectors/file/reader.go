@@ -358,9 +358,11 @@ func (r *reader) completeBatch(b *message.Batch, from filePosition) (*message.Ba
 	r.lag.Store(r.content.bytesLeft(r.position.Offset))
 	r.content.release(r.position.Offset)
 	r.updateEstimate(b, from.Offset)
+
 	end := r.position
 	from.File, end.File = r.head.text, r.head.text
 	b.From, b.End, b.Positions = from.toPosition(), end.toPosition(), positioner{r.head.text}
+
 	if r.filtersBlank {
 		// Blank lines keep their numbers, so that a change of the route doesn't renumber other records.
 		b.Keep(func(i int) bool { return !format.IsBlank(b.Payload(i)) })
@@ -372,6 +374,7 @@ func (r *reader) completeBatch(b *message.Batch, from filePosition) (*message.Ba
 
 	b.DescribeAll(r.source.table)
 	r.addMetadata(b)
+
 	return b, nil
 }
 

@@ -97,6 +97,7 @@ func newCSVEncoder(cfg *CSVConfig, claim connectors.Claim) (*csvEncoder, error) 
 		droppedFields: claim.Dropped, dropCounters: map[string]*atomic.Int64{},
 		flattensJSON: cfg.Nested == "flatten", escapesFormulas: cfg.EscapeFormulas,
 	}
+
 	e.markFirstBytes()
 	e.special['\\'], e.special[sep], e.special[quote] = true, true, true
 	e.startFile()
