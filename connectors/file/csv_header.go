@@ -73,7 +73,7 @@ func (c *csvRecords) readLayout(ctx context.Context, final bool) (layout format.
 func (c *csvRecords) reportLayout(layout format.CSVLayout) error {
 	isNew := c.position.Record == 0
 	switch {
-	case layout.Doubt == nil, layout.IsOverruled:
+	case layout.Doubt == nil:
 	case isNew:
 		return c.headerError(layout.Start, layout.Doubt, "")
 	case layout.Scanner != nil:

@@ -84,6 +84,7 @@ func TestMisleadingCSVIsRefusedWithTheKeyToSet(t *testing.T) {
 		"sep=;\nPeople\nid;name\n1;Ann\n":                         "csv.skip_rows: 1,",
 		"Bank\nAccount,12\n\nday,text,amount\n2026-01-02,Tea,3\n": "csv.skip_rows: 3,",
 		"Who,,Values,\nid,name,low,high\n1,Ann,2,3\n":             "csv.skip_rows: 1,",
+		"\"\",\"\"\n\"id\",\"name\"\n\"1\",\"Ann\"\n":             "csv.skip_rows: 1,",
 		"Sales\nland,2025,2026\nIT,1,2\n":                         "csv.skip_rows: 1,",
 		"i\x00d\x00,\x00n\x00\n\x001\x00,\x00A\x00\n\x00":         "set encoding",
 	} {
@@ -102,6 +103,15 @@ func TestMisleadingCSVIsRefusedWithTheKeyToSet(t *testing.T) {
 	r.expect()
 	if len(r.bad) != 1 || !strings.Contains(r.bad[0].Err.Error(), "lines end with CR") {
 		t.Errorf("%+v", r.bad)
+	}
+}
+
+// With commas, this header also looks like a title.
+func TestSkipRowsDoesNotHideAWrongSeparator(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, csvWith(CSVConfig{Separator: "comma", SkipRows: new(0)}), "name;city\nLee, Bo;Rome\n")
+	if got, _, err := drain(t, r.mustOpen(message.Position{})); len(got) > 0 || !strings.Contains(err.Error(), "set csv.separator") {
+		t.Errorf("%q, %v", got, err)
 	}
 }
 

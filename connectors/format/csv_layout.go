@@ -26,8 +26,6 @@ type CSVLayout struct {
 	Notes []string
 	// Doubt says why the configuration doesn't seem to fit the text, or is nil.
 	Doubt error
-	// IsOverruled means that the configuration explicitly contradicts Doubt.
-	IsOverruled bool
 }
 
 // ErrHeaderEncoding means that a header is not valid in the encoding of its text.
@@ -331,6 +329,10 @@ func (r *layoutReader) checkHeader(header []byte) {
 		return
 	}
 
+	if r.cfg.SkipRows != nil && r.cfg.rowsToSkip() == 0 {
+		return // the user says that it is the header; a doubt about the separator stays
+	}
+
 	lines := 0
 	for at := len(r.text) - len(bytes.TrimPrefix(r.text, BOM)); at < offset; lines++ {
 		at += max(r.lineSize(r.text[at:]), 1)
@@ -341,7 +343,6 @@ func (r *layoutReader) checkHeader(header []byte) {
 		skip--
 	}
 
-	r.IsOverruled = r.cfg.SkipRows != nil && r.cfg.rowsToSkip() == 0
 	r.Doubt = fmt.Errorf("this looks like a title or a comment, and line %d like the header: %.80q (set csv.skip_rows: %d, or 0 if the first line is the header)",
 		lines+1, strings.Join(names, ", "), skip)
 }

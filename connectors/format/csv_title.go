@@ -22,6 +22,10 @@ type sampleRow struct {
 // findLaterHeader returns the offset and the names of a later row that is more likely to be the header
 // than the first one. If there is none, it returns 0.
 func (r *layoutReader) findLaterHeader(rows []sampleRow) (offset int, names []string) {
+	if len(rows) > 0 && rows[0].offset > r.Start && rows[0].filled > 1 && len(r.cfg.Columns) == 0 {
+		return rows[0].offset, rows[0].cells // the first row has only empty cells in quotes
+	}
+
 	if at := laterHeader(rows, false); at > 0 {
 		return rows[at].offset, rows[at].cells
 	}
