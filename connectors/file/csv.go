@@ -35,11 +35,13 @@ type csvRecords struct {
 	largestObject  int   // size of the largest object so far
 	mismatchLogged atomic.Bool
 	notedEmptyRow  bool
+	beganAtStart   bool // of the file, whose first record isn't number 0 in a rotated log
 }
 
 func newCSVRecords(r *reader) *csvRecords {
 	c := &csvRecords{reader: r, cfg: &r.source.cfg.CSV, buffer: make([]byte, blockBytes), largestObject: 1 << 10}
 	c.delimiter = r.source.cfg.contentFormat().DelimiterBytes()
+	c.beganAtStart = r.position.Offset == 0
 	return c
 }
 

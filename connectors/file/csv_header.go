@@ -52,7 +52,7 @@ func (c *csvRecords) readLayout(ctx context.Context, final bool) (layout format.
 		}
 
 		n += more
-		layout, err = c.source.cfg.contentFormat().ReadCSVLayout(head[:n], final && ended, contentExtension(c.file.Name()))
+		layout, err = c.source.cfg.contentFormat().ReadCSVLayout(head[:n], final && ended, contentExtension(c.path))
 		switch {
 		case errors.Is(err, format.ErrHeaderEncoding):
 			return layout, nil, c.headerError(layout.Start, c.encodingError(), "")
@@ -71,7 +71,7 @@ func (c *csvRecords) readLayout(ctx context.Context, final bool) (layout format.
 // reportLayout tells the user what the reader has concluded. A doubt stops a file before its first
 // record. A file that was already read in part continues with a warning.
 func (c *csvRecords) reportLayout(layout format.CSVLayout) error {
-	isNew := c.position.Record == 0
+	isNew := c.position.Record == 0 || c.beganAtStart
 	switch {
 	case layout.Doubt == nil:
 	case isNew:

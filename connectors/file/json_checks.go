@@ -23,9 +23,9 @@ func (l *lineRecords) checkJSONStart(head []byte, whole bool) error {
 		l.filtersBlank = l.filtersBlank || l.source.cfg.HasBlankLines() && l.source.spec.HasOnlyTypedOutputs()
 	}
 
-	name, extension := l.source.cfg.contentFormat().Name(), contentExtension(l.file.Name())
+	name, extension := l.source.cfg.contentFormat().Name(), contentExtension(l.path)
 	isJSON := extension == ".json" && name != format.Raw
-	isJSONLines := hasJSONExtension(l.file.Name()) && extension != ".json" && bytes.IndexAny(bytes.TrimSpace(head), "[{") == 0
+	isJSONLines := hasJSONExtension(l.path) && extension != ".json" && bytes.IndexAny(bytes.TrimSpace(head), "[{") == 0
 	doubt := format.CheckJSONStart(head, isJSON && name == format.Auto || isJSONLines, whole)
 	switch {
 	case doubt == nil:

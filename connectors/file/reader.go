@@ -41,6 +41,7 @@ type reader struct {
 	source  *source
 	claim   connectors.Claim
 	file    *os.File
+	path    string // of the partition; after a rotation, file has another name and extension
 	content content
 	records recordReader
 	budget  *message.Budget
@@ -80,14 +81,15 @@ type fileHead struct {
 
 func (s *source) newReader(f *os.File, claim connectors.Claim, at filePosition) (*reader, error) {
 	budget, spec := cmp.Or(claim.Budget, s.budget), cmp.Or(claim.Spec, s.spec)
+	path, _ := s.filePath(claim.Partition) // Open has checked it
 	r := &reader{
-		file: f, isPipe: s.isPipe, source: s, claim: claim, position: at,
+		file: f, path: path, isPipe: s.isPipe, source: s, claim: claim, position: at,
 		budget:         budget,
 		pool:           message.NewPool(budget, blockBytes),
 		batchSize:      max(spec.BatchSize, 1),
 		maxRecordBytes: spec.MaxRecordBytes,
 		exitOnEmpty:    spec.ExitOnEmpty,
-		filtersBlank:   s.cfg.HasBlankLines() && readsFields(spec, f.Name()),
+		filtersBlank:   s.cfg.HasBlankLines() && readsFields(spec, path),
 		life:           wait.NewLifetime(),
 	}
 	if r.maxRecordBytes <= 0 {
@@ -160,8 +162,7 @@ func (r *reader) addMetadata(b *message.Batch) {
 	}
 
 	if r.source.cfg.SourceMetadata {
-		name, _ := r.source.filePath(r.claim.Partition) // Open has checked it
-		path := []byte(name)
+		path := []byte(r.path)
 		for i := range b.Len() {
 			b.PutMeta(i, "mqb.src.file_path", path)
 			b.PutMeta(i, "mqb.src.file_record", strconv.AppendInt(number[:0], b.Msg(i).Ordinal, 10))

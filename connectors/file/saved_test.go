@@ -115,6 +115,37 @@ func TestSkipRowsDoesNotHideAWrongSeparator(t *testing.T) {
 	}
 }
 
+func TestRotatedFileIsReadAsUnderItsFirstName(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, csvFile, "")
+	r.path += ".tsv"
+	r.cfg.Path = r.path
+	write(t, r.path, "id\tname, given\n1\tLee, Bo\n")
+	_, at, _ := drain(t, r.mustOpen(message.Position{}))
+
+	write(t, r.path, "2\tMay, Cy\n")
+	must(t, os.Rename(r.path, r.path+".1"))
+	if got, _, err := drain(t, r.mustOpen(at)); !slices.Equal(got, []string{`{"id":"2","name, given":"May, Cy"}`}) {
+		t.Errorf("%q, %v", got, err)
+	}
+}
+
+func TestTitleInTheNextFileOfALogIsRefused(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, csvFile, "id,name\n1,Ann\n")
+	first := r.mustOpen(message.Position{})
+	_, _, _ = drain(t, first)
+
+	must(t, os.Rename(r.path, r.path+".1"))
+	write(t, r.path, "People\nid,name\n2,Bo\n")
+	log := &rotatedLog{source: r.src, claim: first.claim, path: r.path, current: first}
+	defer log.Close()
+
+	if _, err := log.Read(t.Context()); err == nil || !strings.Contains(err.Error(), "csv.skip_rows: 1,") {
+		t.Error(err)
+	}
+}
+
 func TestOrdinaryCSVIsNotTakenForAnotherLayout(t *testing.T) {
 	t.Parallel()
 	for text, first := range map[string]string{
