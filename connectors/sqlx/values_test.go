@@ -304,6 +304,8 @@ var mysqlExamples = []valueExample{
 	{"timestamp(3) NULL", `{"$date":"2024-06-01T12:00:00.25Z"}`, fromDocument, `2024-06-01 12:00:00.250`},
 	{"time", `"-838:59:59"`, fromInterval, `-838:59:59`},
 	{"time", `"1 day 02:00:00"`, fromInterval, unfit},
+	{"time", `3600`, nil, inexact},
+	{"time", `"3600"`, fromCell, inexact},
 	{"time", `"12:00:00.5"`, nil, inexact},
 	{"json", `null`, fromJSON, `null`},
 	{"json", `""`, fromCell, `NULL`},
