@@ -19,6 +19,8 @@ type columnType struct {
 	column *message.Column
 	// inExpression means that the statement computes with the value. Its casts may round.
 	inExpression bool
+	// hasDecimalComma means that the server reads 10.50 as 1050. It is so for money, depending on lc_monetary.
+	hasDecimalComma bool
 }
 
 func (t columnType) is(typ message.Type) bool { return t.column != nil && t.column.Type == typ }
@@ -35,8 +37,8 @@ func (t columnType) isJSON() bool {
 
 func (t columnType) isBytes() bool { return t.oid == pgtype.ByteaOID || t.is(message.TypeBytes) }
 
-// moneyOID is the type money, which pgtype doesn't know.
-const moneyOID = 790
+// The types money and money[], which pgtype doesn't know.
+const moneyOID, moneyArrayOID = 790, 791
 
 // describeTypes looks up types of PostgreSQL.
 func describeTypes(ctx context.Context, conn *pgx.Conn, types []dial.ColumnType) ([]columnType, error) {
@@ -47,11 +49,13 @@ func describeTypes(ctx context.Context, conn *pgx.Conn, types []dial.ColumnType)
 
 	var bases []uint32
 	var moneyScale int
+	var moneyHasComma bool
 	err = conn.QueryRow(ctx, `WITH RECURSIVE step(n, oid) AS (
 			SELECT n, oid FROM unnest($1::oid[]) WITH ORDINALITY u(oid, n)
 			UNION ALL SELECT n, t.typbasetype FROM step JOIN pg_type t ON t.oid = step.oid WHERE t.typtype = 'd')
-		SELECT array_agg(step.oid ORDER BY n), scale(0::money::numeric) FROM step LEFT JOIN pg_type t ON t.oid = step.oid WHERE t.typtype IS DISTINCT FROM 'd'`,
-		lists.Map(types, func(typ dial.ColumnType) uint32 { return typ.OID })).Scan(&bases, &moneyScale)
+		SELECT array_agg(step.oid ORDER BY n), scale(0::money::numeric), 0.5::money::text LIKE '%0,5%'
+		FROM step LEFT JOIN pg_type t ON t.oid = step.oid WHERE t.typtype IS DISTINCT FROM 'd'`,
+		lists.Map(types, func(typ dial.ColumnType) uint32 { return typ.OID })).Scan(&bases, &moneyScale, &moneyHasComma)
 	if err != nil {
 		return nil, err
 	}
@@ -59,9 +63,15 @@ func describeTypes(ctx context.Context, conn *pgx.Conn, types []dial.ColumnType)
 	out := make([]columnType, len(types))
 	for i := range out {
 		out[i] = columnType{oid: bases[i], column: &columns[i]}
-		if bases[i] == moneyOID { // it rounds like a decimal
-			columns[i].Type, columns[i].Size, columns[i].Scale = message.TypeDecimal, 19, moneyScale
+		amount := &columns[i]
+		if bases[i] == moneyArrayOID {
+			amount = amount.Element
+		} else if bases[i] != moneyOID {
+			continue
 		}
+
+		amount.Type, amount.Size, amount.Scale = message.TypeDecimal, 19, moneyScale // money rounds like a decimal
+		out[i].hasDecimalComma = moneyHasComma
 	}
 
 	return out, nil

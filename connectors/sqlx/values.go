@@ -102,7 +102,7 @@ func (e *values) appendField(dst []byte, v fieldValue, to *columnType) ([]byte, 
 
 // plainText returns the text of a value that needs no conversion. That is the common case, and much faster.
 func (e *values) plainText(v fieldValue, to *columnType) (text []byte, ok bool) {
-	if to.column == nil || v.from != nil && !to.readsPlainly(v.from) || e.literals != dialectUnknown && !to.isShortText(v.raw) {
+	if to.column == nil || to.hasDecimalComma || v.from != nil && !to.readsPlainly(v.from) || e.literals != dialectUnknown && !to.isShortText(v.raw) {
 		return nil, false
 	}
 
@@ -154,7 +154,7 @@ func (e *values) appendValue(dst []byte, v convert.Value, to *columnType) (_ []b
 		return e.appendChecked(dst, text, true), nil
 	case v.Type == message.TypeArray:
 		e.elements = append(e.elements[:0], text...) // converting an element may overwrite the text
-		element := columnType{column: to.column.Element, inExpression: to.inExpression}
+		element := columnType{column: to.column.Element, inExpression: to.inExpression, hasDecimalComma: to.hasDecimalComma}
 		if e.array, err = e.appendArray(e.array[:0], e.elements, v.Element(), &element, 1); err != nil {
 			return dst, err
 		}
@@ -162,6 +162,8 @@ func (e *values) appendValue(dst []byte, v convert.Value, to *columnType) (_ []b
 		text = e.array
 	case v.Type == message.TypeInstant:
 		text = e.withZone(text)
+	case v.Type == message.TypeDecimal && to.hasDecimalComma:
+		text = e.withDecimalComma(text)
 	}
 
 	if bytes.IndexByte(text, 0) >= 0 {
@@ -180,6 +182,15 @@ func (e *values) withZone(instant []byte) []byte {
 	clock, isBC := bytes.CutSuffix(instant, []byte(" BC"))
 	if e.text = append(append(e.text[:0], clock...), "+00"...); isBC {
 		e.text = append(e.text, " BC"...)
+	}
+
+	return e.text
+}
+
+func (e *values) withDecimalComma(number []byte) []byte {
+	e.text = append(e.text[:0], number...)
+	if point := bytes.IndexByte(e.text, '.'); point >= 0 {
+		e.text[point] = ','
 	}
 
 	return e.text
@@ -282,6 +293,8 @@ func (e *values) appendArrayElement(dst []byte, v fieldValue, to *columnType) ([
 		return append(hex.AppendEncode(append(dst, `"\\x`...), value.Text), '"'), nil
 	case value.Type == message.TypeInstant:
 		return appendElement(dst, e.withZone(value.Text)), nil
+	case value.Type == message.TypeDecimal && to.hasDecimalComma:
+		return appendElement(dst, e.withDecimalComma(value.Text)), nil
 	}
 
 	return appendElement(dst, value.Text), nil

@@ -503,3 +503,24 @@ func TestSQLiteStoresEachDoubleWithAllItsBits(t *testing.T) {
 		}
 	}
 }
+
+// Hazard: with lc_monetary = de_DE, PostgreSQL reads 10.50 as 1050.
+func TestMoneyArrivesInADatabaseWithADecimalComma(t *testing.T) {
+	t.Parallel()
+	harness.Install(t, "locales-all")
+	server := postgresValues(t)
+	server.exec(`DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET lc_monetary = ''de_DE.UTF-8''', current_database()); END $$`)
+	server.show = func(column, typ string) string {
+		return column + "::" + strings.Replace(typ, "money", "numeric", 1) + "::text"
+	}
+
+	checkValues(t, server, convert.Settings{}, []valueExample{
+		{"money", `10.50`, nil, `10.50`},
+		{"money", `"-1234.5"`, fromCell, `-1234.50`},
+		{"money", `"1.234,5"`, fromGerman, `1234.50`},
+		{"money", `"1.234,50 €"`, nil, `1234.50`},
+		{"money[]", `[10.5, 3]`, nil, `{10.50,3.00}`},
+		{"money[]", `[1.005]`, nil, inexact},
+		{"numeric", `10.50`, nil, `10.50`},
+	})
+}
