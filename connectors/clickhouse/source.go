@@ -296,8 +296,14 @@ func (r *reader) queryRows(ctx context.Context, comparison string, skip int) ([]
 		condition += fmt.Sprintf(" AND %s < toStartOfInterval(now64() - toIntervalMillisecond(%d), INTERVAL 1 SECOND)", column, delay.Milliseconds())
 	}
 
-	return r.query(ctx, fmt.Sprintf("SELECT %s, %s AS %s FROM %s WHERE %s ORDER BY %s, cityHash64(toString(tuple(*))) LIMIT %d, %d FORMAT JSONEachRow",
-		r.config.SelectColumns, r.cursor.text, cursorName, r.config.tableName(), condition, column, skip, pageRows), r.rows.settings())
+	query := fmt.Sprintf("SELECT %s, %s AS %s FROM %s WHERE %s ORDER BY %s, cityHash64(toString(tuple(*))) LIMIT %d, %d",
+		r.config.SelectColumns, r.cursor.text, cursorName, r.config.tableName(), condition, column, skip, pageRows)
+	if r.rows.needsUTC {
+		// Times in UTC would also change toString, and with it the order that a stored position counts in.
+		query = "SELECT * FROM (" + query + " SETTINGS date_time_output_format = '" + escapes.Replace(r.rows.timeFormat) + "')"
+	}
+
+	return r.query(ctx, query+" FORMAT JSONEachRow", r.rows.settings())
 }
 
 var cursorField = []byte(`,"` + cursorName + `":"`)

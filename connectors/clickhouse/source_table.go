@@ -21,6 +21,8 @@ type rowTable struct {
 	// needsUTC means that the server has to write times in UTC. By default it writes them in the zone of
 	// their column, without an offset, so that one hour of each autumn has two meanings.
 	needsUTC bool
+	// timeFormat is the user's own date_time_output_format.
+	timeFormat string
 	// variants are the tables of rows whose texts aren't UTF-8, by these columns.
 	variants map[string]*message.Table
 }
@@ -37,12 +39,13 @@ func (r *reader) readTable(ctx context.Context) (hasChanged bool, err error) {
 		return false, err
 	}
 
-	serverZone, err := r.query(ctx, "SELECT timezone()", url.Values{})
+	session, err := r.query(ctx, "SELECT timezone(), getSetting('date_time_output_format')", url.Values{})
 	if err != nil {
 		return false, err
 	}
 
-	r.rows = rowTable{table: &message.Table{System: message.SystemClickHouse, Name: r.config.Table}, description: description}
+	serverZone, timeFormat, _ := strings.Cut(strings.TrimSpace(string(session)), "\t")
+	r.rows = rowTable{table: &message.Table{System: message.SystemClickHouse, Name: r.config.Table}, description: description, timeFormat: timeFormat}
 	for _, sent := range columns {
 		column := describeColumn(sent.Name, sent.Type)
 		value := &column
@@ -51,7 +54,7 @@ func (r *reader) readTable(ctx context.Context) (hasChanged bool, err error) {
 		}
 
 		// Other outputs pass the payload on, so it has to keep its spelling.
-		if value.Type == message.TypeInstant && !isInUTC(value.Native, string(serverZone)) {
+		if value.Type == message.TypeInstant && !isInUTC(value.Native, serverZone) {
 			if r.rows.needsUTC = r.spec.HasOnlyTypedOutputs(); !r.rows.needsUTC {
 				value.Type = message.TypeTimestamp
 			}
@@ -65,7 +68,7 @@ func (r *reader) readTable(ctx context.Context) (hasChanged bool, err error) {
 
 // isInUTC reports whether the times of a type such as DateTime64(3, 'Europe/Berlin') are shown in UTC.
 func isInUTC(typ, serverZone string) bool {
-	zone := strings.TrimSpace(serverZone)
+	zone := serverZone
 	if parts := strings.Split(typ, "'"); len(parts) > 1 {
 		zone = parts[1]
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/message"
@@ -176,7 +177,13 @@ func TestTheRangeOfADateIsCheckedForATypeWithTheSameName(t *testing.T) {
 // firstBatch reads a table in a route with this output.
 func firstBatch(t *testing.T, url, table, output string) *message.Batch {
 	t.Helper()
-	spec, err := route.DecodeRoute("orders", fmt.Sprintf("input: {clickhouse: {url: %q, table: %s, cursor_column: id}}\noutput: %s\n", url, table, output), builtin.Registry())
+	return batchAfter(t, fmt.Sprintf("input: {clickhouse: {url: %q, table: %s, cursor_column: id}}\noutput: %s\n", url, table, output), message.Position{})
+}
+
+// batchAfter returns the batch of a route that follows a position.
+func batchAfter(t *testing.T, routeText string, position message.Position) *message.Batch {
+	t.Helper()
+	spec, err := route.DecodeRoute("orders", routeText, builtin.Registry())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -187,7 +194,7 @@ func firstBatch(t *testing.T, url, table, output string) *message.Batch {
 	}
 	defer source.Close()
 
-	reader, err := source.Open(t.Context(), connectors.Claim{Epoch: 1, Spec: spec, Budget: message.NewBudget(message.DefaultBudget)})
+	reader, err := source.Open(t.Context(), connectors.Claim{Epoch: 1, Record: checkpoint.Record{Position: position}, Spec: spec, Budget: message.NewBudget(message.DefaultBudget)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -220,5 +227,34 @@ func TestACopyKeepsBytesAndTheRepeatedHourOfAutumn(t *testing.T) {
 	batch = firstBatch(t, server.URL(), source, "{file: {path: out.jsonl}}")
 	if got := string(batch.Payload(1)); got != `{"id":2,"at":"2024-10-27 02:30:00","s":"ä","f":"-inf"}` || batch.Row(1).Table.Columns[1].Type != message.TypeTimestamp {
 		t.Errorf("payload %s", got)
+	}
+}
+
+// Hazard: the setting that spells times in UTC also changes the text of the cursor, and the order of rows
+// with equal cursors. A position that was stored without it then skips or repeats rows.
+func TestAPositionDoesNotDependOnHowTimesAreSpelled(t *testing.T) {
+	t.Parallel()
+	server := harness.ClickHouse(t)
+	table := server.NewTable(t, "(id Int64, at DateTime('Europe/Berlin')) ENGINE = MergeTree ORDER BY id")
+	server.Query(t, "INSERT INTO "+table+" SELECT number, 1729989000 FROM numbers(20)")
+	outputs := []string{"{file: {path: out.jsonl}}", fmt.Sprintf("{clickhouse: {url: %q, table: copy}}", server.URL())}
+
+	var position message.Position
+	seen := map[string]bool{}
+	for run := range 4 {
+		batch := batchAfter(t, fmt.Sprintf("input: {clickhouse: {url: %q, table: %s, cursor_column: at}}\noutput: %s\nbatch_size: 5\nexit_on_empty: true\n",
+			server.URL(), table, outputs[run%2]), position)
+		for i := range batch.Len() {
+			id, at, _ := strings.Cut(string(batch.Payload(i)), ",")
+			if seen[id] = true; strings.Contains(at, "Z") != (run%2 == 1) {
+				t.Errorf("run %d has %s", run, at)
+			}
+		}
+
+		position = batch.End
+	}
+
+	if want := "20 2024-10-27 00:30:00"; len(seen) != 20 || string(position.Token) != want {
+		t.Errorf("got %d of 20 rows and the position %q, want %q", len(seen), position.Token, want)
 	}
 }
