@@ -73,6 +73,16 @@ func TestTheOldKeyIsFoundThroughABroker(t *testing.T) {
 	}
 }
 
+// Hazard: the new key of the source is also the value of the output's key, which didn't change.
+func TestAKeyOfOneColumnIsNamedToo(t *testing.T) {
+	reader := changes.NewReader(changes.ApplySettings{Operation: "db.operation"}, []string{"n"}, slog.New(slog.DiscardHandler))
+	update := brokeredUpdate(`{"n":2,"id":2}`, "[2]", "[1]", string(changes.NameKeyColumns([]string{"id"})))
+
+	if edit, err := reader.Read(update, 0); err != nil || edit.OldKey != nil {
+		t.Errorf("got %s, want no old key", oldKeyOf(reader, update))
+	}
+}
+
 func FuzzOldKey(f *testing.F) {
 	f.Add(`{"a":2,"b":2}`, "[2,2]", "[1,2]", `["a","b"]`)
 	f.Fuzz(func(_ *testing.T, payload, key, oldKey, names string) {

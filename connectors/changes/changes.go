@@ -108,10 +108,10 @@ type Change struct {
 	JSONNulls []int
 }
 
-// NameKeyColumns returns the names of a key's columns as a JSON array. If a change comes through a broker, an output
-// needs them to find the row of an old key. A key of one column needs none, so the result is nil.
+// NameKeyColumns returns the names of a key's columns as a JSON array, or nil if there are none. If a
+// change comes through a broker, an output needs them to find the row of an old key.
 func NameKeyColumns(names []string) []byte {
-	if len(names) < 2 {
+	if len(names) == 0 {
 		return nil
 	}
 
