@@ -169,3 +169,20 @@ func TestColumnsOfAFileWithoutHeaderSurviveARestart(t *testing.T) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
+
+// Hazard: inputs drop the spaces around names, so no field matches the column " name".
+func TestCSVAppendsUnderNamesWithSpaces(t *testing.T) {
+	t.Parallel()
+	cfg := Config{Path: filepath.Join(t.TempDir(), "out.csv"), Format: "csv", CSV: CSVConfig{Header: true}}
+	const header = "id, name, id\n"
+	write(t, cfg.Path, header)
+
+	w := openAppender(t, cfg, ordersClaim(1))
+	put(t, w, `{"id":1,"name":"a"}`, `{"id":2," name":"b"," id":3}`)
+	state(t, w)
+	must(t, w.Close())
+
+	if got, want := foreign(t, cfg.Path), header+"1,a,\n2,b,3\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"hash/fnv"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -114,6 +115,14 @@ func (e *csvEncoder) startFile() {
 func (e *csvEncoder) continueFile(columns []string) {
 	e.headerDone = true
 	e.setColumns(columns)
+
+	// Inputs drop the spaces around names, so a field matches its column without them too.
+	for i, name := range columns {
+		name = strings.TrimSpace(name)
+		if _, isTaken := e.index[name]; !isTaken {
+			e.index[name] = i
+		}
+	}
 }
 
 func (e *csvEncoder) setColumns(names []string) {
