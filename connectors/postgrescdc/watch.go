@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"regexp"
 	"slices"
 	"strconv"
 	"time"
@@ -45,10 +46,16 @@ func hashText(text string) uint32 { return crc32.ChecksumIEEE([]byte(text)) }
 
 func shortHash(text string) uint16 { return uint16(hashText(text)) }
 
+var pathCommands = regexp.MustCompile(`:\d+`)
+
+// hashPath uses only the transactions of a path. The server resets the command of a row when it replays
+// its log, after a crash or on a standby, and overwrites it in a delete that is rolled back.
+func hashPath(path string) uint16 { return shortHash(pathCommands.ReplaceAllString(path, "")) }
+
 func (m *member) record() tableRecord {
 	return tableRecord{
 		NameHash: m.nameHash, OID: m.oid, IsPublished: m.isPublished, IsNamed: m.isNamed,
-		Path: shortHash(m.paths[0]), Definition: shortHash(m.definition), File: shortHash(m.file), Columns: shortHash(m.columns),
+		Path: hashPath(m.paths[0]), Definition: shortHash(m.definition), File: shortHash(m.file), Columns: shortHash(m.columns),
 	}
 }
 
@@ -236,7 +243,7 @@ func (r *reader) isStillToCopy(m *member) bool {
 // compareTable compares a table with what it was.
 func (r *reader) compareTable(ctx context.Context, conn *pgx.Conn, m *member, known tableRecord) error {
 	now := m.record()
-	hasPath := !r.tables.isOf(r.config.Publication) || slices.ContainsFunc(m.paths, func(path string) bool { return shortHash(path) == known.Path })
+	hasPath := !r.tables.isOf(r.config.Publication) || slices.ContainsFunc(m.paths, func(path string) bool { return hashPath(path) == known.Path })
 	switch {
 	case !m.isPublished:
 		if known.IsPublished {

@@ -124,6 +124,7 @@ func TestWhatHappensToTablesIsFollowedOrReported(t *testing.T) {
 		"replaced among all":     {0, "ALL TABLES", replaceT, missingRows, "was replaced"},
 		"dropped":                {0, namedTables, "DROP TABLE t", warning, "was dropped"},
 		"removed and added":      {0, namedTables, "ALTER PUBLICATION p DROP TABLE t|UPDATE t SET v = 2|ALTER PUBLICATION p ADD TABLE t", gap, "for some time"},
+		"removal rolled back":    {0, namedTables, "BEGIN; ALTER PUBLICATION p DROP TABLE t; ROLLBACK", followed, ""},
 		"publication dropped":    {0, namedTables, "DROP PUBLICATION p", gap, "pg_drop_replication_slot"},
 		"publication made again": {18, "ALL TABLES", "DROP PUBLICATION p|CREATE PUBLICATION p FOR ALL TABLES", gap, "publication p was dropped"},
 	} {
@@ -155,6 +156,22 @@ func TestWhatHappensToTablesIsFollowedOrReported(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A server that replays its log, as a standby does, doesn't restore all system columns of the catalog.
+func TestRecoveryOfTheServerIsNoGap(t *testing.T) {
+	t.Parallel()
+	server := harness.StartPostgres(t, "full_page_writes=off")
+	db := newDatabaseOn(t, server, watchedTables+"CREATE PUBLICATION p FOR "+namedTables)
+	route := &repeatedRoute{db: db}
+	route.mustRun(t)
+
+	server.Kill()
+	server.Restart(t)
+	db.exec(t, "INSERT INTO t VALUES (2, 2)")
+	if got := route.mustRun(t); got != `insert {"id":2,"v":2,"w":0}` {
+		t.Error(got)
 	}
 }
 
