@@ -65,14 +65,15 @@ func (r *reader) handleStatement(ctx context.Context, sent *replication.QueryEve
 	return nil
 }
 
-// rollBack ends a transaction, or a part of it. The server logs such a part only if the transaction has
-// also changed a table without transactions.
+// rollBack ends a transaction, or a part of it. The server logs changes that are taken back only if the
+// transaction has also done something that can't be undone.
 func (r *reader) rollBack(savepoint string) error {
-	switch {
-	case savepoint == "":
+	if r.transaction.changes > r.transaction.savepoints[strings.ToLower(savepoint)] {
+		return r.gap(fmt.Errorf("transaction %s took back changes that are in the log, since it also used a temporary table or one without transactions: %w", r.transaction.gtid, connectors.ErrGap))
+	}
+
+	if savepoint == "" {
 		r.commit()
-	case r.transaction.changes > r.transaction.savepoints[strings.ToLower(savepoint)]:
-		return r.gap(fmt.Errorf("transaction %s took back changes that are in the log, since it also changed a table without transactions: %w", r.transaction.gtid, connectors.ErrGap))
 	}
 
 	return nil

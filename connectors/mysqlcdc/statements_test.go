@@ -113,6 +113,26 @@ func TestChangesThatWereLoggedAndTakenBackAreAGap(t *testing.T) {
 	_ = wantError(t, source, position, "took back changes")
 }
 
+// MariaDB logs a transaction that was rolled back if it has created a temporary table.
+func TestTransactionThatWasLoggedAndRolledBackIsAGap(t *testing.T) {
+	db := newDatabase(t, harness.MariaDB(t), "CREATE TABLE t (n int PRIMARY KEY); CREATE TABLE other LIKE t; CREATE TABLE plain (n int PRIMARY KEY) ENGINE = MyISAM; CREATE TABLE aria (n int PRIMARY KEY) ENGINE = Aria")
+	source := db.newSource(t, ", tables: [t, plain, aria]")
+	reader := mustOpen(t, source, message.Position{})
+	db.exec(t, "BEGIN; INSERT INTO other VALUES (1); INSERT INTO plain VALUES (1); INSERT INTO aria VALUES (1); CREATE TEMPORARY TABLE a (n int); ROLLBACK")
+	for _, table := range []string{"plain", "aria"} {
+		if _, err := db.conn.ExecContext(t.Context(), "INSERT INTO "+table+" VALUES (2), (2)"); err == nil {
+			t.Fatal("the server accepted a key twice")
+		}
+	}
+
+	db.exec(t, "INSERT INTO t VALUES (1)")
+	wantChanges(t, reader, `insert plain [1] {"n":1}`, `insert aria [1] {"n":1}`, `insert plain [2] {"n":2}`, `insert aria [2] {"n":2}`, `insert t [1] {"n":1}`)
+
+	position := startPosition(t, source)
+	db.exec(t, "BEGIN; INSERT INTO t VALUES (2); CREATE TEMPORARY TABLE b (n int); ROLLBACK")
+	_ = wantError(t, source, position, "took back changes")
+}
+
 func TestTableThatIsAddedToTheRouteIsFollowedOrAGap(t *testing.T) {
 	onBoth(t, func(t *testing.T, server server) {
 		db := newDatabase(t, server, "CREATE TABLE t (n int PRIMARY KEY); CREATE TABLE filled LIKE t; CREATE TABLE unused LIKE t; INSERT INTO t VALUES (1); INSERT INTO filled VALUES (1)")
