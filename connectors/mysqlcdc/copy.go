@@ -107,18 +107,31 @@ type copier struct {
 	change  changes.Change
 }
 
+// copyAttempts is how often a copy begins again because a table was created at that moment.
+const copyAttempts = 5
+
+var errTableCreated = errors.New("a table was created while the copy began")
+
+// listCopied returns the tables of the copy, in its order.
+func (s *server) listCopied(ctx context.Context) ([]listedTable, error) {
+	tables, err := s.listTables(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	if err := s.checkNames(tables, nil); err != nil {
+		return nil, err
+	}
+
+	return slices.DeleteFunc(tables, func(t listedTable) bool { return !t.isCopied() }), nil
+}
+
 // openCopier begins a transaction and adds its view to the position.
 func (r *reader) openCopier(ctx context.Context) error {
-	tables, err := r.listTables(ctx)
+	tables, err := r.listCopied(ctx)
 	if err != nil {
 		return err
 	}
-
-	if err := r.checkNames(tables, nil); err != nil {
-		return err
-	}
-
-	tables = slices.DeleteFunc(tables, func(t listedTable) bool { return !t.isCopied() })
 
 	conn, err := r.db.Conn(ctx)
 	if err != nil {
@@ -226,7 +239,18 @@ func (r *reader) beginKnownSnapshot(ctx context.Context, conn *sql.Conn, tables 
 		return seen, err
 	}
 
-	return r.present(ctx)
+	if seen, err = r.present(ctx); err != nil {
+		return seen, err
+	}
+
+	// A table may have been created during the wait for the locks. Its first rows would be neither
+	// copied nor read as changes.
+	listed, err := r.listCopied(ctx)
+	if err == nil && !slices.Equal(listed, tables) {
+		err = errTableCreated
+	}
+
+	return seen, err
 }
 
 func (r *reader) closeCopier() {
@@ -247,10 +271,12 @@ func (r *reader) closeCopier() {
 
 // copyRows returns the next rows of the first copy.
 func (r *reader) copyRows(ctx context.Context) (*message.Batch, error) {
-	if r.copier == nil {
+	for attempt := 1; r.copier == nil; attempt++ {
 		if err := r.openCopier(ctx); err != nil {
 			r.closeCopier()
-			return nil, err
+			if !errors.Is(err, errTableCreated) || attempt == copyAttempts {
+				return nil, err
+			}
 		}
 	}
 

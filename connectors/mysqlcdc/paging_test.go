@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
@@ -204,6 +205,41 @@ func TestTablesCannotBeReplacedDuringTheCopy(t *testing.T) {
 
 		wantChanges(t, reader, `b [2] {"n":2}`)
 	})
+}
+
+// The snapshot has the rows of such a table, so they don't arrive as changes.
+func TestTableThatIsCreatedWhileTheCopyWaitsForItsLockIsCopied(t *testing.T) {
+	server := harness.MariaDB(t)
+	db := newDatabase(t, server, "CREATE TABLE a (n int PRIMARY KEY)")
+	source := db.newSource(t, ", consume: capture_all")
+	reader := mustOpen(t, source, startPosition(t, source))
+	writer := server.Connect(t, db.name)
+	harness.MariaDBExec(t, writer, "BEGIN; INSERT INTO a VALUES (1)")
+
+	first := make(chan error, 1)
+	go func() {
+		batch, err := reader.Read(t.Context())
+		if err == nil {
+			batch.Release()
+		}
+
+		first <- err
+	}()
+	harness.Eventually(t, time.Minute, func() error {
+		if harness.MariaDBValue[int](t, db.conn, "SELECT count(*) FROM information_schema.processlist WHERE db = database() AND info LIKE 'LOCK TABLES%'") == 0 {
+			return errors.New("the copy doesn't wait yet")
+		}
+
+		return nil
+	})
+	db.exec(t, "CREATE TABLE b (n int PRIMARY KEY); INSERT INTO b VALUES (2)")
+	harness.MariaDBExec(t, writer, "COMMIT")
+	if err := <-first; err != nil {
+		t.Fatal(err)
+	}
+
+	db.exec(t, "INSERT INTO b VALUES (3)")
+	wantChanges(t, reader, `b [2] {"n":2}`, `insert b [3] {"n":3}`)
 }
 
 // Otherwise the next run would take the changes since then for existing rows.
