@@ -99,6 +99,10 @@ func (t copiedTable) pageQuery(after changes.RowKey) (string, error) {
 
 // afterKey returns a > 1 OR (a = 1 AND b > 2). The server would not seek in the index for (a, b) > (1, 2).
 func (t copiedTable) afterKey(key changes.RowKey) (string, error) {
+	if len(key) != len(t.order) {
+		return "", t.alteredKey()
+	}
+
 	var alternatives []string
 	equal := ""
 	for _, part := range t.order {
@@ -176,7 +180,11 @@ func (t copiedTable) literal(column *presentColumn, key changes.RowKey) (string,
 		return text, nil
 	}
 
-	return "", fmt.Errorf("the key of %s was altered while its first copy was interrupted: %w", t.Name, connectors.ErrGap)
+	return "", t.alteredKey()
+}
+
+func (t copiedTable) alteredKey() error {
+	return fmt.Errorf("the key of %s was altered while its first copy was interrupted: %w", t.Name, connectors.ErrGap)
 }
 
 func isDate(column *presentColumn) bool {

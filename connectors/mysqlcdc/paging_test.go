@@ -242,6 +242,16 @@ func TestTableThatIsCreatedWhileTheCopyWaitsForItsLockIsCopied(t *testing.T) {
 	wantChanges(t, reader, `b [2] {"n":2}`, `insert b [3] {"n":3}`)
 }
 
+func TestKeyThatLosesAColumnDuringAnInterruptedCopyIsAGap(t *testing.T) {
+	db := newDatabase(t, harness.MariaDB(t), "CREATE TABLE t (tenant int, id int, PRIMARY KEY (tenant, id)); INSERT INTO t VALUES (1, 9), (2, 1)")
+	source := db.newSource(t, ", consume: snapshot")
+	_, after := copyRest(t, source, message.Position{})
+	db.exec(t, "ALTER TABLE t DROP PRIMARY KEY, ADD PRIMARY KEY (id)")
+	if err := wantError(t, source, after[0], "was altered while"); !errors.Is(err, connectors.ErrGap) {
+		t.Error(err)
+	}
+}
+
 // Otherwise the next run would take the changes since then for existing rows.
 func TestEndOfTheCopyIsStored(t *testing.T) {
 	onBoth(t, func(t *testing.T, server server) {
