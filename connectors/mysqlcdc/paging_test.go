@@ -252,6 +252,18 @@ func TestKeyThatLosesAColumnDuringAnInterruptedCopyIsAGap(t *testing.T) {
 	}
 }
 
+func TestSelectLimitOfTheServerCutsNothing(t *testing.T) {
+	db := newDatabase(t, harness.MariaDB(t), `CREATE TABLE t (e enum('a'), n int, s char(1) CHARACTER SET latin1, PRIMARY KEY (e, n));
+		INSERT INTO t SELECT 'a', seq, 'ü' FROM seq_1_to_30`)
+	got := db.with(t, "sql_select_limit", "20", "DEFAULT", func() string {
+		rows, _ := copyRest(t, db.newSource(t, ", consume: snapshot"), message.Position{})
+		return rows[len(rows)-1]
+	})
+	if got != `{"e":"a","n":30,"s":"ü"}` {
+		t.Errorf("the last row is %s", got)
+	}
+}
+
 // Otherwise the next run would take the changes since then for existing rows.
 func TestEndOfTheCopyIsStored(t *testing.T) {
 	onBoth(t, func(t *testing.T, server server) {

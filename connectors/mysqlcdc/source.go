@@ -325,7 +325,7 @@ type server struct {
 }
 
 func (s *source) connect(ctx context.Context) (*server, error) {
-	db, err := s.dial.Pool()
+	db, err := s.dial.WithAllRows().Pool()
 	if err != nil {
 		return nil, s.wrapError("connect", err)
 	}
