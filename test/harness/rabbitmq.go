@@ -89,7 +89,7 @@ func (s *RabbitMQServer) Channel(t testing.TB) *amqp091.Channel {
 // Control runs rabbitmqctl.
 func (s *RabbitMQServer) Control(t testing.TB, args ...string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute) // each call starts an Erlang VM
 	defer cancel()
 	cmd := exec.CommandContext(ctx, rabbitScripts+"rabbitmqctl", args...)
 	cmd.Env = append(os.Environ(), s.spec.Env...)
