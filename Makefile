@@ -98,6 +98,7 @@ soak:
 	MQB_SIM_SECONDS=$(SECONDS) $(GO) test -count 1 -timeout 0 -run TestSeeds -v ./test/simulation
 	MQB_SIM_COUNT=100000 $(GO) test -count 1 -timeout 0 -run TestGeneratedRoutes ./test/simulation
 	$(GO) test -count 5 -timeout 0 -run '^TestStore$$' ./checkpoint/...
+	$(GO) test -count 1 -timeout 0 ./test/differential -all
 	MQB_STORM_MESSAGES=100000 $(GO) test -count 1 -timeout 0 -p 1 -run InAStorm -v ./connectors/...
 	$(MAKE) rows
 	$(MAKE) pairs

@@ -5,6 +5,7 @@ package differential
 import (
 	"bytes"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -21,13 +22,18 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
+var isFull = flag.Bool("all", false, "use the large fixtures of make soak")
+
 // recordCount is the number of records in each fixture.
 func recordCount() int {
-	if testing.Short() {
+	switch {
+	case testing.Short():
 		return 5_000
+	case *isFull:
+		return 200_000
 	}
 
-	return 200_000
+	return 40_000
 }
 
 // fixtures are created once by Python.
@@ -122,7 +128,7 @@ var outputs = []struct {
 	{"parts", func(t *testing.T, keys, ext string) (string, func() []string) {
 		dir := filepath.Join(t.TempDir(), "out")
 		return fileEndpoint(dir, keys+", name_by: source_position"), func() []string { return listParts(t, dir, ext) }
-	}, "roll: {records: 70000}"},
+	}, "roll: {records: 15000}"},
 }
 
 // listParts returns the files in a directory of parts, in the order of their records.

@@ -30,7 +30,7 @@ import (
 type Storm struct {
 	// Input and Output are the endpoints of the route, such as "amqp: {url: …}".
 	Input, Output string
-	// Messages is how many messages pass.
+	// Messages is how many messages pass in a full storm. A short one has fewer steps of the same size.
 	Messages int
 	// Publish sends messages to the input.
 	Publish func(payloads []string)
@@ -43,12 +43,12 @@ type Storm struct {
 const (
 	routeVariable  = "MQB_STORM_ROUTE"
 	workerVariable = "MQB_STORM_WORKER"
-	// messagesVariable replaces Storm.Messages (make soak).
+	// messagesVariable replaces Storm.Messages, and asks for a full storm (make soak).
 	messagesVariable = "MQB_STORM_MESSAGES"
 	// consumers is how many processes compete for the messages.
 	consumers = 3
-	// steps is how many times a consumer is killed or frozen.
-	steps = 20
+	// In each step, a consumer is killed or frozen.
+	fullSteps, shortSteps = 20, 8
 	// runsOfProcess separates the epochs of two processes.
 	runsOfProcess = 10_000
 )
@@ -207,6 +207,7 @@ type trial struct {
 	t       *testing.T
 	route   string
 	promise route.Guarantee
+	steps   int
 	// prefix begins the payloads. It tells them from probes, and from what an earlier storm has left.
 	prefix string
 	// patience is long enough to move all messages on a busy machine.
@@ -233,10 +234,17 @@ func newTrial(t *testing.T, s Storm, name string) *trial {
 		}
 	}
 
-	return &trial{
-		Storm: s, t: t, route: text, promise: route.Infer(spec, builtin.Registry()).Guarantee, prefix: `{"name":"` + name,
+	r := &trial{
+		Storm: s, t: t, route: text, promise: route.Infer(spec, builtin.Registry()).Guarantee, steps: fullSteps, prefix: `{"name":"` + name,
 		patience: 40*time.Second + time.Duration(s.Messages)*10*time.Millisecond, arrived: map[string]int{},
 	}
+
+	// The share of messages that an at-most-once route loses varies too much with few steps.
+	if os.Getenv(messagesVariable) == "" && r.promise != route.AtMostOnce {
+		r.steps, r.Messages = shortSteps, s.Messages*shortSteps/fullSteps
+	}
+
+	return r
 }
 
 func (r *trial) run() {
@@ -250,8 +258,8 @@ func (r *trial) run() {
 		payloads[i] = fmt.Sprintf(`%s %d"}`, r.prefix, i)
 	}
 
-	for step := range steps {
-		r.harmConsumer(step, payloads[step*r.Messages/steps:(step+1)*r.Messages/steps])
+	for step := range r.steps {
+		r.harmConsumer(step, payloads[step*r.Messages/r.steps:(step+1)*r.Messages/r.steps])
 	}
 
 	r.checkArrivals(payloads)
@@ -285,11 +293,11 @@ func (r *trial) harmConsumer(step int, payloads []string) {
 	}
 
 	defer r.processes[victim].Thaw()
-	if step == steps/2 {
+	if step == r.steps/2 {
 		r.Restart()
 	}
 
-	if step == steps/2 || r.promise == route.AtMostOnce {
+	if step == r.steps/2 || r.promise == route.AtMostOnce {
 		r.awaitConsumer()
 		return
 	}
