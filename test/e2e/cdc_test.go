@@ -12,7 +12,6 @@ import (
 )
 
 func TestPostgresChangesArriveOnceThroughFiveKillsAndAFreeze(t *testing.T) {
-	t.Parallel()
 	pg := harness.StartPostgres(t)
 	from := pg.NewDatabase(t)
 	harness.PostgresExec(t, from, "CREATE TABLE t (id int PRIMARY KEY, v int)")
@@ -32,7 +31,6 @@ func TestPostgresChangesArriveOnceThroughFiveKillsAndAFreeze(t *testing.T) {
 }
 
 func TestMySQLChangesArriveOnceThroughFiveKillsAndAFreeze(t *testing.T) {
-	t.Parallel()
 	server := harness.MariaDB(t)
 	name := server.NewDatabase(t)
 	conn := server.Connect(t, name)

@@ -11,10 +11,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-func TestMain(m *testing.M) {
-	harness.RunFourAtOnce()
-	harness.Main(m)
-}
+func TestMain(m *testing.M) { harness.Main(m) }
 
 // runWith runs a command with more environment.
 func runWith(ctx context.Context, env []string, path string, args ...string) (string, error) {

@@ -2,7 +2,6 @@ package harness
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"hash/fnv"
 	"net"
@@ -36,18 +35,6 @@ func Main(m *testing.M, leaks ...goleak.Option) {
 	}
 
 	os.Exit(code)
-}
-
-// RunFourAtOnce runs four parallel tests at a time, however many cores there are, unless -parallel is
-// given. It is for the TestMain of packages whose tests mostly wait, such as for leases to end.
-func RunFourAtOnce() {
-	flag.Parse()
-
-	isGiven := false
-	flag.Visit(func(used *flag.Flag) { isGiven = isGiven || used.Name == "test.parallel" })
-	if !isGiven {
-		_ = flag.Set("test.parallel", "4")
-	}
 }
 
 var shared struct {
