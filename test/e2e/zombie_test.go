@@ -21,14 +21,23 @@ func frozenOwner(t *testing.T, tags, hook string, rows int, env ...string) (f *f
 	f = fleettest.New(t, tags)
 	in := fleettest.CSV(t, f.Dir, "in.csv", 1, rows)
 	out = filepath.Join(f.Dir, "out")
-	routes := strings.Replace(fleettest.Parts("r", in, out, "batch_size: 50", "roll: {age: 300ms}"),
-		"    input:\n", "    input:\n      middlewares: [{limiter: {messages_per_second: 500}}]\n", 1)
-	zombie, successor = freezeFirstOwner(t, f, routes, hook, env...)
+	zombie, successor = freezeFirstOwner(t, f, pacedParts(in, out, "batch_size: 50", "roll: {age: 300ms}"), hook, env...)
 	return f, out, zombie, successor
+}
+
+func pacedParts(in, out string, extra ...string) string {
+	return fleettest.Paced(fleettest.Parts("r", in, out, extra...), 500)
 }
 
 // freezeFirstOwner is frozenOwner for any route with one partition. It starts the nodes.
 func freezeFirstOwner(t *testing.T, f *fleet.Fleet, routes, hook string, env ...string) (zombie, successor string) {
+	t.Helper()
+	zombie = freezeOnlyOwner(t, f, routes, hook, env...)
+	return zombie, admitSuccessor(t, f, zombie)
+}
+
+// freezeOnlyOwner starts three nodes and freezes the owner. The others are drained.
+func freezeOnlyOwner(t *testing.T, f *fleet.Fleet, routes, hook string, env ...string) (zombie string) {
 	t.Helper()
 	fleettest.Must(t, f.Start("n1"))
 	fleettest.Must(t, f.Start("n2"))
@@ -45,6 +54,12 @@ func freezeFirstOwner(t *testing.T, f *fleet.Fleet, routes, hook string, env ...
 	fleettest.Apply(t, f, routes)
 	fleettest.AwaitFile(t, fired, time.Minute)
 	f.MarkFrozen(zombie)
+	return zombie
+}
+
+// admitSuccessor lets the drained nodes take over, and returns the new owner.
+func admitSuccessor(t *testing.T, f *fleet.Fleet, zombie string) string {
+	t.Helper()
 	for _, n := range []string{"n1", "n2"} {
 		_, err := f.Ctl(t.Context(), "undrain", n)
 		fleettest.Must(t, err)
@@ -53,7 +68,7 @@ func freezeFirstOwner(t *testing.T, f *fleet.Fleet, routes, hook string, env ...
 	fleettest.Must(t, f.MovedFrom(t.Context(), zombie, 1))
 	l, err := f.Leases(t.Context())
 	fleettest.Must(t, err)
-	return zombie, l[0].Owner
+	return l[0].Owner
 }
 
 // The owner freezes between the check of its gate and its write. The gate is switched off, so only
@@ -104,7 +119,14 @@ func TestWokenNodeStopsAtItsGate(t *testing.T) {
 // and the comparisons of epoch, run and version, it doubles rows, and the checker notices.
 func TestWithoutTheFenceAZombieDoublesRows(t *testing.T) {
 	t.Parallel()
-	f, out, zombie, _ := frozenOwner(t, fleettest.NoFence, "part.intent-committed@2", 4000)
+	f := fleettest.New(t, fleettest.NoFence)
+	in, out := fleettest.CSV(t, f.Dir, "in.csv", 1, 4000), filepath.Join(f.Dir, "out")
+	zombie := freezeOnlyOwner(t, f, pacedParts(in, out, "batch_size: 50", "roll: {age: 300ms}"), "part.intent-committed@2")
+
+	// Parts that end at the same records have the same names, and double nothing. So the successor
+	// ends its parts inside the zombie's batches.
+	fleettest.Apply(t, f, pacedParts(in, out, "batch_size: 37", "roll: {age: 300ms}"))
+	admitSuccessor(t, f, zombie)
 	fleettest.Must(t, fleet.Eventually(t.Context(), time.Minute, func() error {
 		parts, _ := filepath.Glob(filepath.Join(out, "part-*"))
 		if len(parts) < 6 {
