@@ -36,6 +36,7 @@ if [ -z "$report" ]; then
   trap 'rm -rf "$report"' EXIT
 fi
 mkdir -p "$report"
+report=$(realpath "$report") # GOBIN must be absolute
 GOBIN=$report go install gotest.tools/gotestsum@v1.13.0
 
 stage() { printf '\n== %s (at %d:%02d)\n' "$1" $((SECONDS / 60)) $((SECONDS % 60)); }
