@@ -339,7 +339,7 @@ func (r *trial) awaitConsumer() {
 }
 
 func (r *trial) checkArrivals(payloads []string) {
-	// Without acknowledgements, a kill may lose all messages of its step, and some of the one before.
+	// Without acknowledgements, a kill may lose all messages of its step, and some of the previous one.
 	mayLose := 0
 	if r.promise == route.AtMostOnce {
 		mayLose = len(payloads) * 3 / 4
