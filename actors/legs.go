@@ -39,9 +39,14 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 	})
 	assignAliases(current, previous, stored, a.route.FormerOutput)
 	for i, leg := range legs {
+		isNew := previous[i].Record == ""
+		if current[i].FirstEpoch = previous[i].FirstEpoch; isNew {
+			current[i].FirstEpoch = claim.Epoch
+		}
+
 		leg.claim = *claim
 		leg.claim.Leg, leg.claim.Key = current[i].Record, a.recordKey(current[i].Record)
-		if err := a.claimRecord(ctx, leg.store, &leg.claim, claimOptions{session: leg.prepared.Session(), isNew: previous[i].Record == ""}); err != nil {
+		if err := a.claimRecord(ctx, leg.store, &leg.claim, claimOptions{session: leg.prepared.Session(), isNew: isNew}); err != nil {
 			return leg.describeError(err)
 		}
 
@@ -172,7 +177,8 @@ func (a *attempt) claimFormerLegs(ctx context.Context, rt *runtime, claim connec
 }
 
 // followMovedStore updates old.Store if the store of an added leg has the record of old. That is
-// the same database at another address.
+// the same database at another address. A database that the route used earlier may have an unrelated
+// record with that name, for example after a reset.
 func (a *attempt) followMovedStore(ctx context.Context, old *checkpoint.Leg, added []checkpoint.Leg, stores map[string]checkpoint.Store) error {
 	if slices.ContainsFunc(added, func(leg checkpoint.Leg) bool { return leg.Store == old.Store }) {
 		return nil
@@ -183,12 +189,18 @@ func (a *attempt) followMovedStore(ctx context.Context, old *checkpoint.Leg, add
 			continue
 		}
 
-		switch _, err := stores[leg.Store].Load(ctx, a.recordKey(old.Record)); {
-		case err == nil, errors.Is(err, checkpoint.ErrLocked):
+		record, err := stores[leg.Store].Load(ctx, a.recordKey(old.Record))
+		if locked, ok := errors.AsType[*checkpoint.LockedError](err); ok {
+			record, err = locked.Committed, nil
+		}
+
+		switch {
+		case errors.Is(err, checkpoint.ErrNotFound):
+		case err != nil:
+			return err
+		case record.Epoch >= old.FirstEpoch:
 			old.Store = leg.Store
 			return nil
-		case !errors.Is(err, checkpoint.ErrNotFound):
-			return err
 		}
 	}
 

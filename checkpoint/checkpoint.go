@@ -177,6 +177,9 @@ type Leg struct {
 	Target string `json:"target,omitempty"`
 	// Generation is that of the route when it last ran with the output. It is 0 in records of the first release.
 	Generation uint64 `json:"generation,omitempty"`
+	// FirstEpoch is that of the run that gave the output its Record. A record with that name and a lower
+	// epoch belongs to an earlier output. It is 0 in records of the first release.
+	FirstEpoch uint64 `json:"first_epoch,omitempty"`
 	// Alias replaces Record in the ids of messages and in the name of the inbox. It is set if the
 	// output once was the only one.
 	Alias string `json:"alias,omitempty"`

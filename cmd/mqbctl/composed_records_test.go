@@ -142,6 +142,16 @@ func TestATableThatIsAheadGetsNoRowTwiceAtAnotherAddress(t *testing.T) {
 	}
 }
 
+func TestAnOlderCopyOfATableAtAnotherAddressStopsTheRoute(t *testing.T) {
+	c := newComposedRoute(t)
+	output := "fanout: [" + toTable("a", "") + ", " + toFile("b") + "]"
+	c.run(3, output)
+	c.exec("VACUUM INTO '" + filepath.Join(c.dir, "copy.db") + "'")
+	c.run(3, output)
+
+	c.wantError(1, strings.ReplaceAll(output, "a.db", "copy.db"), "record went back", "--position", "keep")
+}
+
 func TestExplainNamesTheConditionsOfSeveralOutputs(t *testing.T) {
 	t.Parallel()
 	input := toFile("in") + `, middlewares: [deduplication: {sled_path: keys, ttl_seconds: 60}]`

@@ -151,6 +151,22 @@ func TestARunningRouteStartsAgainInAnotherDatabase(t *testing.T) {
 	runScript(t, routePlan{groups: single(toTable("a"))}, route.ExactlyOnce, func(s script) { s.startAgain("earliest", s.plan.clone()) })
 }
 
+// The first database still has a record with the name of a's, from before a left it.
+func TestADatabaseThatAnOutputLeftIsNotTakenForItsNewAddress(t *testing.T) {
+	plan := routePlan{groups: single(toTable("a"), outputPlan{id: "b", kind: "parts"})}
+	runScript(t, plan, route.ExactlyOnce, func(s script) {
+		moved := s.plan.clone()
+		moved.groups[0].outputs[0].database = "second"
+		s.apply(moved, catalog.PositionEarliest)
+		s.oracle.noteNewSeries(s.first)
+		s.waitDone()
+
+		replaced := s.plan.clone()
+		replaced.groups[0] = single(toTable("c"))[0]
+		s.apply(replaced, catalog.PositionKeep)
+	})
+}
+
 func TestAPromisedPartIsFinishedAfterATransformThatReadsTheClock(t *testing.T) {
 	plan := routePlan{transform: byClock, groups: single(outputPlan{id: "a", kind: "parts"})}
 	runScript(t, plan, route.ExactlyOnce, func(s script) { s.during("a", isBroken, nil) })
