@@ -299,16 +299,18 @@ func scaledCluster(t *testing.T, e *engine) {
 	}
 
 	t.Log(report)
-	records := 0
-	must(t, filepath.WalkDir(s.volumeDir(project+"_s3"), func(path string, d fs.DirEntry, err error) error {
-		if err == nil && d.Type().IsRegular() && strings.Contains(path, "/checkpoints/") {
-			records++
+
+	// While the server replaces a record, it keeps a temporary file beside it.
+	var records []string
+	must(t, filepath.WalkDir(s.volumeDir(project+"_s3"), func(path string, _ fs.DirEntry, err error) error {
+		if strings.Contains(path, "/checkpoints/") && strings.HasSuffix(path, ".json") {
+			records = append(records, path)
 		}
 
 		return err
 	}))
-	if records != inputs {
-		t.Errorf("%d records in S3 for %d partitions", records, inputs)
+	if len(records) != inputs {
+		t.Errorf("%d records in S3 for %d partitions: %v", len(records), inputs, records)
 	}
 
 	// The command of a preStop hook, in an image without a shell.
