@@ -190,10 +190,9 @@ func TestUnusableFilesEndTheProcessAsWrongUsage(t *testing.T) {
 // buildMqbctl builds the program and returns a function that runs it with an environment.
 func buildMqbctl(t *testing.T) func(env []string, args ...string) (int, string) {
 	t.Helper()
-	bin := filepath.Join(t.TempDir(), "mqbctl")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", bin, "../mqbctl").CombinedOutput(); err != nil {
-		t.Fatalf("build mqbctl: %v\n%s", err, out)
-	}
+	dir := t.TempDir()
+	harness.BuildPrograms(t, "", dir)
+	bin := filepath.Join(dir, "mqbctl")
 
 	return func(env []string, args ...string) (int, string) {
 		t.Helper()

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/mqbridge/mqb/test/harness"
 )
 
 // The test runs the commands of the page, with the names of its own table.
@@ -21,9 +23,7 @@ func TestAnExportedTableIsImportedAsItWas(t *testing.T) {
 	}
 
 	bin := t.TempDir()
-	if out, err := exec.Command("go", "build", "-o", bin, "../../cmd/mqbctl").CombinedOutput(); err != nil {
-		t.Fatalf("build mqbctl: %v\n%s", err, out)
-	}
+	harness.BuildPrograms(t, "", bin)
 
 	for _, s := range []*system{postgresSystem, mysqlSystem, mariaDBSystem} {
 		for _, section := range sections {

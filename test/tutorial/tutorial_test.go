@@ -11,7 +11,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -166,15 +165,8 @@ func newSession(t *testing.T) *session {
 
 	harness.PostgresExec(t, admin, "SELECT pg_reload_conf()")
 
-	bin := filepath.Join(t.TempDir(), "bin")
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", bin+"/", "../../cmd/mqbd", "../../cmd/mqbctl")
-	if err := os.Mkdir(bin, 0o755); err != nil {
-		t.Fatal(err)
-	}
-
-	if text, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, text)
-	}
+	bin := t.TempDir()
+	harness.BuildPrograms(t, "", bin)
 
 	port := strconv.Itoa(harness.FreePort(t))
 	node := "127.0.0.1:" + port
