@@ -291,7 +291,7 @@ func TestDiskFullWhileWritingAPartLosesNothing(t *testing.T) {
 		t.Fatalf("mount: %v: %s", err, out)
 	}
 
-	t.Cleanup(func() { f.StopAll(); _ = exec.Command("umount", disk).Run() })
+	t.Cleanup(func() { f.KillAll(); _ = exec.Command("umount", disk).Run() })
 	in := fleettest.CSV(t, f.Dir, "in.csv", 1, 60_000) // ~2.5 MB as JSON
 	filler := fleettest.Write(t, disk, "filler", strings.Repeat("x", 1<<20))
 	out := filepath.Join(disk, "out")

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
@@ -203,6 +204,18 @@ func (f *Fleet) StopAll() {
 			_ = node.cmd.Process.Kill()
 			<-node.exited
 		}
+	}
+}
+
+// KillAll kills all nodes and waits until they have ended. StopAll may take 15 seconds, because the
+// last nodes have no quorum to hand their partitions over.
+func (f *Fleet) KillAll() {
+	f.mu.Lock()
+	names := slices.Collect(maps.Keys(f.nodes))
+	f.mu.Unlock()
+
+	for _, name := range names {
+		f.Kill(name)
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -57,11 +56,8 @@ func Build(t testing.TB, tags string) string {
 	}
 
 	dir := filepath.Join(builds.dir, "bin-"+strings.ReplaceAll(tags, ",", "-"))
-	cmd := exec.Command("go", "build", "-tags", tags, "-o", dir+"/", "github.com/mqbridge/mqb/cmd/mqbd", "github.com/mqbridge/mqb/cmd/mqbctl")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("build: %v\n%s", err, out)
-	}
+	Must(t, os.MkdirAll(dir, 0o755))
+	harness.BuildPrograms(t, tags, dir)
 
 	builds.done[tags] = dir
 	return dir
@@ -73,7 +69,7 @@ func New(t testing.TB, tags string) *fleet.Fleet {
 	t.Helper()
 	f := &fleet.Fleet{Bin: Build(t, tags), Dir: t.TempDir(), TTL: TTL, NewPort: func() int { return harness.FreePort(t) }}
 	t.Cleanup(func() {
-		f.StopAll()
+		f.KillAll()
 		if t.Failed() {
 			logs, _ := filepath.Glob(filepath.Join(f.Dir, "*.log"))
 			for _, l := range logs {
