@@ -12,6 +12,7 @@ import (
 )
 
 func TestPostgresChangesArriveOnceThroughFiveKillsAndAFreeze(t *testing.T) {
+	t.Parallel()
 	pg := harness.StartPostgres(t)
 	from := pg.NewDatabase(t)
 	harness.PostgresExec(t, from, "CREATE TABLE t (id int PRIMARY KEY, v int)")
@@ -31,6 +32,7 @@ func TestPostgresChangesArriveOnceThroughFiveKillsAndAFreeze(t *testing.T) {
 }
 
 func TestMySQLChangesArriveOnceThroughFiveKillsAndAFreeze(t *testing.T) {
+	t.Parallel()
 	server := harness.MariaDB(t)
 	name := server.NewDatabase(t)
 	conn := server.Connect(t, name)

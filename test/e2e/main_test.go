@@ -11,7 +11,10 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-func TestMain(m *testing.M) { harness.Main(m) }
+func TestMain(m *testing.M) {
+	harness.RunAtOnce(3)
+	harness.Main(m)
+}
 
 // runWith runs a command with more environment.
 func runWith(ctx context.Context, env []string, path string, args ...string) (string, error) {

@@ -2,12 +2,14 @@ package harness
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"hash/fnv"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -35,6 +37,18 @@ func Main(m *testing.M, leaks ...goleak.Option) {
 	}
 
 	os.Exit(code)
+}
+
+// RunAtOnce runs that many parallel tests at a time, however many cores there are, unless -parallel is
+// given. It is for the TestMain of packages whose tests mostly wait, such as for leases to end.
+func RunAtOnce(tests int) {
+	flag.Parse()
+
+	isGiven := false
+	flag.Visit(func(used *flag.Flag) { isGiven = isGiven || used.Name == "test.parallel" })
+	if !isGiven {
+		_ = flag.Set("test.parallel", strconv.Itoa(tests))
+	}
 }
 
 var shared struct {
