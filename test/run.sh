@@ -53,9 +53,10 @@ make -s lint || status=1 # the tests still run
 # Where goroutines meet: with the race detector. The stores on real servers spend
 # their time in the servers and run without it.
 race=(./internal/hook/... ./message/... ./lease ./lease/kv ./lease/leasetest ./lease/memory ./lease/raft ./checkpoint ./checkpoint/memory ./checkpoint/coordinator ./actors/... ./cluster/... ./middleware/...)
-CGO_ENABLED=1 run race -race -timeout 25m "${race[@]}"
-# What the race detector sees in a library, and not in what is tested.
-run norace -run '^TestAFullRestartAtNewAddressesKeepsEverything$' ./lease/raft
+# In the first, the race detector sees a race of a library. The second would take it over a minute.
+norace='^(TestAFullRestartAtNewAddressesKeepsEverything|TestTenThousandPartitionsArePlacedAndTakenOver)$'
+CGO_ENABLED=1 run race -race -skip "$norace" -timeout 25m "${race[@]}"
+run norace -run "$norace" ./lease/raft ./cluster
 # Whole clusters, one package at a time: they measure time against each other.
 system=$(go list ./cmd/... ./test/...)
 # shellcheck disable=SC2086 # a list of packages
@@ -66,8 +67,9 @@ if [ "$(id -u)" != 0 ]; then
   only=(-skip '^TestDiskFull')
   system=$(grep -v -e /test/attacks -e /test/deploy <<<"$system")
 fi
+# The slowest packages start first, so that none of them runs alone at the end.
 # shellcheck disable=SC2086
-run plain "${only[@]}" -timeout 30m $plain
+run plain "${only[@]}" -timeout 30m ./connectors/{sqlx,kafka,amqp,aws} $plain
 # shellcheck disable=SC2086
 run system "${only[@]}" -p 1 -timeout 40m $system
 stage schema

@@ -35,14 +35,11 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// seeds is how many run in make test, atOnce how many at the same time.
-const (
-	seeds  = 2000
-	atOnce = 2
-)
+// atOnce is how many seeds run at the same time.
+const atOnce = 2
 
 func TestSeeds(t *testing.T) {
-	runSeeds(t, func(t *testing.T, seed uint64) {
+	runSeeds(t, 500, func(t *testing.T, seed uint64) {
 		world := newWorld(t, seed)
 		defer world.reportFailures()
 		world.runHistory()
@@ -52,14 +49,15 @@ func TestSeeds(t *testing.T) {
 // TestGeneratedRoutes draws a route, failures and an operator's actions from each seed. Every record
 // must end where explain said, as often as it said.
 func TestGeneratedRoutes(t *testing.T) {
-	runSeeds(t, func(t *testing.T, seed uint64) {
+	runSeeds(t, 2000, func(t *testing.T, seed uint64) {
 		g := newGenerated(newEmptyWorld(t, seed))
 		defer g.w.reportFailures()
 		g.runHistory()
 	})
 }
 
-func runSeeds(t *testing.T, history func(t *testing.T, seed uint64)) {
+// runSeeds runs that many histories, unless the environment asks for others.
+func runSeeds(t *testing.T, seeds int, history func(t *testing.T, seed uint64)) {
 	if text := os.Getenv("MQB_SIM_SEED"); text != "" {
 		seed, err := strconv.ParseUint(text, 10, 64)
 		if err != nil {

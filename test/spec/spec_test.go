@@ -123,8 +123,13 @@ func (c check) search(t *testing.T, broken bool) {
 		args = append(args, "-D"+s)
 	}
 
+	optimize := "-O2"
+	if broken {
+		optimize = "-O0" // a control fails sooner than gcc optimizes it
+	}
+
 	runCommand(t, dir, "spin", append(args, "-a", model)...)
-	runCommand(t, dir, "gcc", "-O2", "-w", "-DSAFETY", "-DCOLLAPSE", "-DMEMLIM="+memoryMiB, "-o", "pan", "pan.c")
+	runCommand(t, dir, "gcc", optimize, "-w", "-DSAFETY", "-DCOLLAPSE", "-DMEMLIM="+memoryMiB, "-o", "pan", "pan.c")
 	began := time.Now()
 	out := runCommand(t, dir, "./pan", "-m200000")
 	took := time.Since(began).Round(10 * time.Millisecond)
