@@ -18,7 +18,7 @@ func (a *attempt) openBranch(ctx context.Context, b *branchRuntime, legs []*open
 		if leg.legRuntime == b.leg {
 			branch.Leg = &pipeline.Leg{Name: leg.Name, Claim: leg.claim, Writer: leg.writer, WritePolicy: leg.writePolicy,
 				DeadLetters: leg.deadLetters.newLetters(leg.claim), Store: leg.store, Stats: a.view.legStats(leg.Name),
-				SkipsNothing: leg.skipsNothing || leg.rereads, Ordered: leg.isOrdered}
+				SkipsNothing: leg.skipsNothing || leg.rereads, Ordered: leg.isOrdered, PassesTurns: leg.passesTurns}
 			branch.Leg.Stats.Stored(leg.claim.Record)
 		}
 	}

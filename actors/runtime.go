@@ -46,6 +46,7 @@ type legRuntime struct {
 	store        checkpoint.Store
 	skipsNothing bool
 	isOrdered    bool
+	passesTurns  bool
 	choiceKeys   []string // of the switches above it
 }
 
@@ -267,7 +268,12 @@ func (b *runtimeBuilder) openBranch(e *route.Endpoint, through []*route.Endpoint
 		}
 	}
 
-	if branch.leg != nil {
+	if leg := branch.leg; leg != nil {
+		// A packed message has records from before the turns of other legs, so its leg must not pass them.
+		leg.passesTurns = leg.isOrdered && branch.varies && !leg.skipsNothing && !slices.ContainsFunc(e.Middlewares, func(m route.Middleware) bool {
+			t, ok := registry.Middleware(m.Type)
+			return ok && t.Capabilities(m.Config).Packs
+		})
 		return branch, nil
 	}
 

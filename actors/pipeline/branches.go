@@ -34,6 +34,10 @@ type Leg struct {
 	// Ordered means that the leg changes the same rows as another one. All such legs write their
 	// messages in the order of the input.
 	Ordered bool
+	// PassesTurns means that an ordered leg commits a position after the records of another one, before
+	// that one writes them. Otherwise a record that this run filters or drops could reach the leg in the
+	// next run, after later changes of its row.
+	PassesTurns bool
 }
 
 // countCall counts the messages of a caller that is served directly.

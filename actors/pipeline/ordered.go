@@ -34,14 +34,10 @@ func (c *legsCommitter) sendInOrder(ctx context.Context) (err error) {
 			break
 		}
 
-		if c.lastOrdered != nil && c.lastOrdered != first.leg {
-			if err = awaitLegs(ctx, legItem{flush: true}, c.lastOrdered); err != nil {
-				break
-			}
+		next := first.turnBefore(limit)
+		if err = c.beginTurn(ctx, first, next); err == nil {
+			err = first.sendThrough(ctx, next, c.copies)
 		}
-
-		c.lastOrdered = first.leg
-		err = first.sendBefore(ctx, limit, c.copies)
 	}
 
 	// What is left moves the position of each leg to the end of the batch.
@@ -58,6 +54,44 @@ func (c *legsCommitter) sendInOrder(ctx context.Context) (err error) {
 	clear(c.ordered)
 	c.ordered = c.ordered[:0]
 	return err
+}
+
+// turn is a run of records that one ordered leg writes.
+type turn struct {
+	last int64            // the ordinal of its last record
+	end  message.Position // after that record
+}
+
+// beginTurn returns when the other ordered legs have nothing left to write before the turn of writer.
+func (c *legsCommitter) beginTurn(ctx context.Context, writer *orderedBatch, next turn) error {
+	previous := c.lastOrdered
+	c.lastOrdered = writer.leg
+
+	for i := range c.ordered {
+		other := &c.ordered[i]
+		if other == writer || !other.mustPass(next) {
+			continue
+		}
+
+		if err := other.sendThrough(ctx, next, c.copies); err != nil {
+			return err
+		}
+
+		if err := awaitLegs(ctx, legItem{flush: true}, other.leg); err != nil {
+			return err
+		}
+	}
+
+	if previous == nil || previous == writer.leg {
+		return nil
+	}
+
+	return awaitLegs(ctx, legItem{flush: true}, previous)
+}
+
+// mustPass reports whether the leg has to commit the end of another leg's turn before that begins.
+func (o *orderedBatch) mustPass(next turn) bool {
+	return o.leg.PassesTurns && o.batch.Positions != nil && o.nextOrdinal() > next.last && o.batch.From.Compare(next.end) < 0
 }
 
 // cutOrdered ends all batches where the shortest one ends. A middleware of its leg has stopped the
@@ -110,29 +144,39 @@ func (c *legsCommitter) nextInOrder() (first *orderedBatch, limit int64) {
 	return first, limit
 }
 
-// sendBefore sends the next record, and those after it that come before limit.
-func (o *orderedBatch) sendBefore(ctx context.Context, limit int64, copies *message.Pool) error {
+// turnBefore returns the turn of the next record, and of those after it that come before limit.
+func (o *orderedBatch) turnBefore(limit int64) turn {
+	limit = max(limit, o.nextOrdinal()+1)
+	last := o.sent
+	for last+1 < o.batch.Len() && o.batch.Msg(last+1).Ordinal < limit {
+		last++
+	}
+
+	return turn{last: o.batch.Msg(last).Ordinal, end: positionAfter(o.batch, last)}
+}
+
+// sendThrough sends the messages up to the end of a turn, if the leg has any, and moves its position there.
+func (o *orderedBatch) sendThrough(ctx context.Context, through turn, copies *message.Pool) error {
 	part, err := copies.Get(ctx)
 	if err != nil {
 		return err
 	}
 
-	for limit = max(limit, o.nextOrdinal()+1); o.nextOrdinal() < limit; o.sent++ {
+	for ; o.nextOrdinal() <= through.last; o.sent++ {
 		part.AppendFrom(o.batch, o.sent)
 	}
 
 	// The letters of earlier records must not wait for a later commit.
 	var letters []deadLetter
-	last := part.Msg(part.Len() - 1).Ordinal
 	o.letters = slices.DeleteFunc(o.letters, func(letter deadLetter) bool {
-		if letter.Ordinal <= last {
+		if letter.Ordinal <= through.last {
 			letters = append(letters, letter)
 		}
 
-		return letter.Ordinal <= last
+		return letter.Ordinal <= through.last
 	})
 
-	part.From, part.End = o.batch.From, o.batch.Limited(positionAfter(o.batch, o.sent-1))
+	part.From, part.End = o.batch.From, o.batch.Limited(through.end)
 	if part.End.Compare(o.batch.End) > 0 {
 		part.End = o.batch.End
 	}

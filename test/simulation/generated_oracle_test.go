@@ -362,7 +362,7 @@ func (c *groupCheck) checkRow(r written, e *expectation) {
 
 // checkOrder checks that outputs which share a table were written in the order of the input.
 func (c *groupCheck) checkOrder(rows []written) {
-	if !c.group.sharesTable || c.first.isQueue || c.first.filter == byChance || c.first.filtersCounts && !c.keepsCounts() || slices.ContainsFunc(c.ids, func(id string) bool { return !c.oracle.promisesOnce(id) }) {
+	if !c.group.sharesTable || c.first.isQueue || slices.ContainsFunc(c.ids, func(id string) bool { return !c.oracle.promisesOnce(id) }) {
 		return
 	}
 

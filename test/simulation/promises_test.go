@@ -184,6 +184,17 @@ func TestARecordThatALookupRefusedStaysOutOfTheOutput(t *testing.T) {
 	runScript(t, plan, route.EffectivelyOnce, func(s script) { s.during("a", isBroken, nil) })
 }
 
+func TestARecordThatWasLeftOutOnceIsNotWrittenAfterLaterChanges(t *testing.T) {
+	plan := routePlan{filter: byChance, groups: between(byNumber)}
+	plan.groups[0].sharesTable = true
+	runScript(t, plan, route.ExactlyOnce, func(s script) {
+		for range 3 {
+			s.during("a", isBroken, nil)
+			s.during("b", isBroken, nil)
+		}
+	})
+}
+
 func TestAVerdictNamesOneMessageOfAPackedRecord(t *testing.T) {
 	plan := routePlan{isPacked: true, dlq: "unique", groups: single(toTable("a"))}
 	runScript(t, plan, route.EffectivelyOnce, func(s script) { s.during(lettersID, isBroken, nil) })
