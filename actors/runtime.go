@@ -269,11 +269,7 @@ func (b *runtimeBuilder) openBranch(e *route.Endpoint, through []*route.Endpoint
 	}
 
 	if leg := branch.leg; leg != nil {
-		// A packed message has records from before the turns of other legs, so its leg must not pass them.
-		leg.passesTurns = leg.isOrdered && branch.varies && !leg.skipsNothing && !slices.ContainsFunc(e.Middlewares, func(m route.Middleware) bool {
-			t, ok := registry.Middleware(m.Type)
-			return ok && t.Capabilities(m.Config).Packs
-		})
+		leg.passesTurns = branch.varies && leg.mayPassTurns(registry)
 		return branch, nil
 	}
 
@@ -314,6 +310,22 @@ func (b *runtimeBuilder) openBranch(e *route.Endpoint, through []*route.Endpoint
 	}
 
 	return branch, nil
+}
+
+// mayPassTurns reports whether the records of other ordered legs are never the leg's own, so that it
+// may commit a position after them. In a fanout, its filter might accept them in the next run. A packed
+// message may have records from before them.
+func (l *legRuntime) mayPassTurns(types route.Types) bool {
+	isChosen := slices.ContainsFunc(l.Through, func(e *route.Endpoint) bool {
+		_, chooses := e.Config.(route.Chooser)
+		return chooses
+	})
+	packs := slices.ContainsFunc(l.Endpoint.Middlewares, func(m route.Middleware) bool {
+		t, ok := types.Middleware(m.Type)
+		return ok && t.Capabilities(m.Config).Packs
+	})
+
+	return l.isOrdered && isChosen && !l.skipsNothing && !packs
 }
 
 // openRequest opens the service of a request.

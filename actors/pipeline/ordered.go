@@ -62,7 +62,7 @@ type turn struct {
 	end  message.Position // after that record
 }
 
-// beginTurn returns when the other ordered legs have nothing left to write before the turn of writer.
+// beginTurn returns when the other ordered legs have committed all that comes before the turn of writer.
 func (c *legsCommitter) beginTurn(ctx context.Context, writer *orderedBatch, next turn) error {
 	previous := c.lastOrdered
 	c.lastOrdered = writer.leg
