@@ -151,7 +151,7 @@ func TestARunningRouteStartsAgainInAnotherDatabase(t *testing.T) {
 	runScript(t, routePlan{groups: single(toTable("a"))}, route.ExactlyOnce, func(s script) { s.startAgain("earliest", s.plan.clone()) })
 }
 
-// The first database still has a record with the name of a's, from before a left it.
+// The database that an output has left keeps its old record, under the same name.
 func TestADatabaseThatAnOutputLeftIsNotTakenForItsNewAddress(t *testing.T) {
 	plan := routePlan{groups: single(toTable("a"), outputPlan{id: "b", kind: "parts"})}
 	runScript(t, plan, route.ExactlyOnce, func(s script) {
