@@ -64,7 +64,7 @@ type turn struct {
 
 // beginTurn returns when the other ordered legs have committed all that comes before the turn of writer.
 func (c *legsCommitter) beginTurn(ctx context.Context, writer *orderedBatch, next turn) error {
-	previous := c.lastOrdered
+	unflushed := c.lastOrdered
 	c.lastOrdered = writer.leg
 
 	for i := range c.ordered {
@@ -80,13 +80,17 @@ func (c *legsCommitter) beginTurn(ctx context.Context, writer *orderedBatch, nex
 		if err := awaitLegs(ctx, legItem{flush: true}, other.leg); err != nil {
 			return err
 		}
+
+		if other.leg == unflushed {
+			unflushed = nil
+		}
 	}
 
-	if previous == nil || previous == writer.leg {
+	if unflushed == nil || unflushed == writer.leg {
 		return nil
 	}
 
-	return awaitLegs(ctx, legItem{flush: true}, previous)
+	return awaitLegs(ctx, legItem{flush: true}, unflushed)
 }
 
 // mustPass reports whether the leg has to commit the end of another leg's turn before that begins.
