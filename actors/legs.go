@@ -40,7 +40,8 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 	assignAliases(current, previous, stored, a.route.FormerOutput)
 	for i, leg := range legs {
 		isNew := previous[i].Record == ""
-		if current[i].FirstEpoch = previous[i].FirstEpoch; isNew {
+		current[i].FirstEpoch = previous[i].FirstEpoch
+		if isNew {
 			current[i].FirstEpoch = claim.Epoch
 		}
 
