@@ -207,7 +207,7 @@ func (f *Fleet) StopAll() {
 	}
 }
 
-// KillAll kills all nodes and waits until they have ended. StopAll may take 15 seconds, because the
+// KillAll kills all nodes and waits until they have ended. StopAll may take over ten seconds, because the
 // last nodes have no quorum to hand their partitions over.
 func (f *Fleet) KillAll() {
 	f.mu.Lock()

@@ -69,7 +69,7 @@ var mutants = []mutant{
 		}
 		err = store.Swap(ctx, req.Key, old.Version, next)`,
 		"checkpoint/memory", suite},
-	{"commit: another run's record is no success", "checkpoint/claim.go",
+	{"commit: another run's record is not a success", "checkpoint/claim.go",
 		`case FenceEnabled && (stored.Epoch != held.Epoch || stored.Run != held.Run):`, `case false && (stored.Epoch != held.Epoch || stored.Run != held.Run):`,
 		"checkpoint/memory", "TestStore/stale_run_of_the_same_epoch"},
 	{"the claimed mark is compared", "checkpoint/claim.go",

@@ -7,7 +7,7 @@
 //	MQB_SIM_SEED=17 go test ./test/simulation     one seed (-count 50 for other interleavings)
 //	MQB_SIM_COUNT=100                             that many, from MQB_SIM_FIRST=1 on
 //	MQB_SIM_SECONDS=600                           new seeds for that long (make soak)
-//	MQB_SIM_FAILURES=20                           go on until that many seeds have failed
+//	MQB_SIM_FAILURES=20                           continue until that many seeds have failed
 //	MQB_SIM_HANG_SECONDS=20                       show all goroutines if a seed takes that long
 //	MQB_TEST_LOG=1                                the nodes' logs in the history of a failure
 //
@@ -127,7 +127,7 @@ func runSeed(t *testing.T, seed uint64, history func(t *testing.T, seed uint64))
 		}
 	}()
 
-	// The bubble's clock stands still while a goroutine spins, or waits for a mutex.
+	// The bubble's clock stops while a goroutine spins, or waits for a mutex.
 	watchdog := time.AfterFunc(time.Duration(envNumber(t, "MQB_SIM_HANG_SECONDS", 300))*time.Second, func() {
 		debug.SetTraceback("all")
 		panic(fmt.Sprintf("MQB_SIM_SEED=%d hangs", seed))
