@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/route/internal/expr"
 )
 
 // Limited is implemented by Types whose routes run under access rules, as those of a
@@ -152,7 +153,7 @@ func (d *decoder) checkVariables(n *node) {
 func (d *decoder) checkTokens(place *node, text string) {
 	for _, rest := range strings.Split(text, "${")[1:] {
 		inner, _, _ := strings.Cut(rest, "}")
-		token, _ := parseToken(inner) // the template reports mistakes
+		token, _ := expr.ParseToken(inner) // the template reports mistakes
 		if token.Namespace != "env" || token.Selector == "" {
 			continue
 		}

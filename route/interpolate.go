@@ -6,10 +6,9 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
-)
 
-// LookupEnv finds a variable, like os.LookupEnv.
-type LookupEnv func(name string) (value string, ok bool)
+	"github.com/mqbridge/mqb/route/internal/expr"
+)
 
 // expandText replaces ${VAR} and ${VAR:-default} when a file is loaded. A default also
 // replaces an empty variable, and may contain variables. Message templates such as
@@ -70,7 +69,7 @@ func (in *interpolation) replaceRange(from, to, depth int) error {
 		in.out.WriteString(in.text[from:at])
 		name, rest := cutVariable(in.text[at+2 : to])
 		hasDefault := strings.HasPrefix(rest, ":-")
-		if name == "" || isNamespace(name) || !(hasDefault || strings.HasPrefix(rest, "}")) {
+		if name == "" || expr.IsNamespace(name) || !(hasDefault || strings.HasPrefix(rest, "}")) {
 			in.out.WriteString("${")
 			from = at + 2
 			continue
@@ -92,7 +91,7 @@ func (in *interpolation) replaceRange(from, to, depth int) error {
 			if err := in.replaceRange(to-len(rest)+len(":-"), end, depth+1); err != nil {
 				return err
 			}
-		case (!ok || in.isExpression && !hasDefault) && in.out.Len() <= maxExpression && strings.Count(in.out.String(), "`")%2 == 1:
+		case (!ok || in.isExpression && !hasDefault) && in.out.Len() <= expr.MaxLength && strings.Count(in.out.String(), "`")%2 == 1:
 			in.out.WriteString("${" + name + "}") // of an expression: `order ${id}`
 		case !ok:
 			return fmt.Errorf("variable %s is not set and has no default", name)
@@ -144,13 +143,4 @@ func closingBraces(s string) []int32 {
 	}
 
 	return closing
-}
-
-func isNamespace(s string) bool {
-	switch s {
-	case "payload", "metadata", "message", "gen", "env", "partition":
-		return true
-	}
-
-	return false
 }

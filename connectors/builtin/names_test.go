@@ -25,21 +25,21 @@ func isCore(dir string) bool {
 
 // otherMeanings are the places where a name has another meaning than the type, by the start of their path.
 var otherMeanings = map[string][]string{
-	"":                             {"null"},                            // of JSON and YAML
-	"route/":                       {"fanout", "request", "switch"},     // the syntax of routes
-	"route/shorthands.go":          {"dlq", "file", "filter", "static"}, // what short forms expand to
-	"route/compose.go":             {"dlq"},                             // the leg of dead letters
-	"route/infer":                  {"dlq", "memory"},                   // the same, and a store that doesn't exist
-	"route/store.go":               {"kafka", "memory"},                 // stores that don't exist
-	"route/spec.go":                {"dlq"},                             // a value of on_error
-	"middleware/random_panic.go":   {"timeout"},                         // a mode
-	"route/access.go":              {"file"},                            // a tag of fields
-	"route/application.go":         {"id", "response"},                  // keys of mq-bridge
-	"route/syntax.go":              {"filter"},                          // a function of expressions
-	"route/token.go":               {"id"},                              // ${message:id}
-	"connectors/connectors.go":     {"dlq"},                             // the leg of dead letters
-	"middleware/deduplication":     {"id"},                              // a kind of key
-	"cluster/api/client/client.go": {"http"},                            // the scheme of the API
+	"":                              {"null"},                            // of JSON and YAML
+	"route/":                        {"fanout", "request", "switch"},     // the syntax of routes
+	"route/shorthands.go":           {"dlq", "file", "filter", "static"}, // what short forms expand to
+	"route/compose.go":              {"dlq"},                             // the leg of dead letters
+	"route/infer":                   {"dlq", "memory"},                   // the same, and a store that doesn't exist
+	"route/store.go":                {"kafka", "memory"},                 // stores that don't exist
+	"route/spec.go":                 {"dlq"},                             // a value of on_error
+	"middleware/random_panic.go":    {"timeout"},                         // a mode
+	"route/access.go":               {"file"},                            // a tag of fields
+	"route/application.go":          {"id", "response"},                  // keys of mq-bridge
+	"route/internal/expr/syntax.go": {"filter"},                          // a function of expressions
+	"route/internal/expr/token.go":  {"id"},                              // ${message:id}
+	"connectors/connectors.go":      {"dlq"},                             // the leg of dead letters
+	"middleware/deduplication":      {"id"},                              // a kind of key
+	"cluster/api/client/client.go":  {"http"},                            // the scheme of the API
 }
 
 func mayName(file, name string) bool {

@@ -1,4 +1,4 @@
-// Package wording puts numbers into messages for people.
+// Package wording puts numbers and suggestions into messages for people.
 package wording
 
 import "fmt"

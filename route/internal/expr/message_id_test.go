@@ -1,0 +1,28 @@
+package expr_test
+
+import (
+	"testing"
+
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route/internal/expr"
+)
+
+func TestTheIDInATemplateSurvivesARedelivery(t *testing.T) {
+	t.Parallel()
+	template, _ := expr.CompileTemplate("${message:id}")
+	render := func(own string, number int64) string {
+		batch := message.NewBatch()
+		batch.Append(nil, number, number+1)
+		batch.AddText(expr.MessageIDKey, own)
+		text, _ := template.Append(nil, batch, 0, expr.RenderOptions{})
+		return string(text)
+	}
+
+	if render("a", 1) != render("a", 2) || render("a", 1) == render("b", 1) || render("", 1) == render("", 2) {
+		t.Error("the id must follow that of the message, or its number if it has none")
+	}
+
+	if got := render("0190a1b2-0000-7000-8000-000000000001", 1); got != "0190a1b2000070008000000000000001" {
+		t.Errorf("a UUID became %s", got)
+	}
+}
