@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 )
 
 // payloadPath is where a middleware puts its result: the names of nested objects in the
@@ -38,7 +39,7 @@ func (p payloadPath) put(dst, src, value []byte) ([]byte, error) {
 	}
 
 	if _, problem := jsontext.Check(src); problem != jsontext.OK || src[jsontext.SkipSpace(src, 0)] != '{' {
-		return dst, notAnObject(src)
+		return dst, jsonfield.NotAnObject(src)
 	}
 
 	mark := len(dst)
@@ -74,7 +75,7 @@ func (p payloadPath) putMember(dst, object, value []byte) ([]byte, error) {
 		}
 
 	default:
-		return dst, fmt.Errorf("%s is %s, not an object, so it can't contain %s", p[0], describeValue(old), p[1])
+		return dst, fmt.Errorf("%s is %s, not an object, so it can't contain %s", p[0], jsonfield.Describe(old), p[1])
 	}
 
 	return append(dst, object[end:]...), nil

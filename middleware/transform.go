@@ -6,16 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
-	"strings"
-
-	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
+	"github.com/mqbridge/mqb/middleware/internal/schema"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -31,19 +28,19 @@ func transformType() connectors.MiddlewareType {
 		},
 		New: func(config any, site connectors.Site) (connectors.Stage, error) {
 			c := config.(*TransformConfig)
-			schema, err := c.compileSchema(site.Spec.Access)
+			compiled, err := c.compileSchema(site.Spec.Access)
 			if err != nil {
 				return nil, err
 			}
 
 			if site.Spec.WritesCSV() {
-				if c, err = c.compileForRows(schema != nil); err != nil {
+				if c, err = c.compileForRows(compiled != nil); err != nil {
 					return nil, err
 				}
 			}
 
 			stop := site.OnError == route.OnErrorStop
-			return transformStage(func() *transform { return newTransform(c, schema, stop) }), nil
+			return transformStage(func() *transform { return newTransform(c, compiled, stop) }), nil
 		},
 	}
 }
@@ -124,19 +121,8 @@ func (c *TransformConfig) Validate(route.Side) (errs []error) {
 	return errs
 }
 
-// schemaStage is a compiled schema. flat is nil if the schema needs the tree.
-type schemaStage struct {
-	flat *flatSchema
-	tree *treeSchema
-}
-
-// applier checks and converts one record. Not safe for concurrent use.
-type applier interface {
-	apply(dst, src []byte) ([]byte, error)
-}
-
 // compileSchema returns nil if there is no schema.
-func (c *TransformConfig) compileSchema(rules *access.Rules) (*schemaStage, error) {
+func (c *TransformConfig) compileSchema(rules *access.Rules) (*schema.Schema, error) {
 	switch {
 	case len(c.Schema) > 0:
 		text, err := json.Marshal(c.Schema)
@@ -187,38 +173,14 @@ func readSchema(rules *access.Rules, path string) ([]byte, error) {
 	return json.Marshal(value)
 }
 
-func (c *TransformConfig) parseSchema(schema []byte) (*schemaStage, error) {
-	doc, err := jsonschema.UnmarshalJSON(bytes.NewReader(schema))
-	if err != nil {
-		return nil, err
-	}
-
-	o := coercion{coerce: c.Coerce, defaults: c.Defaults, emptyAsNull: c.EmptyNull}
-	// The library validates all schemas, including those that flatSchema can apply.
-	s := &schemaStage{}
-	if s.tree, err = compileTree(doc, o); err != nil {
-		return nil, errors.New(strings.ReplaceAll(err.Error(), "\n", " "))
-	}
-
-	if flat, ok := compileFlat(dialectSchema(doc, false), o); ok {
-		s.flat = flat
-	}
-
-	return s, nil
-}
-
-func (s *schemaStage) newApplier() applier {
-	if s.flat != nil {
-		return newFlatState(s.flat)
-	}
-
-	return s.tree
+func (c *TransformConfig) parseSchema(text []byte) (*schema.Schema, error) {
+	return schema.Compile(text, schema.Options{Coerce: c.Coerce, Defaults: c.Defaults, EmptyAsNull: c.EmptyNull})
 }
 
 type transform struct {
 	mapping      *mappingState // nil without one
 	expression   *route.Expression
-	schema       applier                         // nil without one
+	schema       *schema.Converter               // nil without one
 	appendNumber func(dst, number []byte) []byte // nil keeps numbers as they are
 	passThrough  bool
 	stop         bool // the route stops at a bad record; see filter
@@ -229,7 +191,7 @@ type transform struct {
 	mappedColumns, madeColumns columnTracer
 }
 
-func newTransform(c *TransformConfig, schema *schemaStage, stop bool) *transform {
+func newTransform(c *TransformConfig, compiled *schema.Schema, stop bool) *transform {
 	t := &transform{expression: c.expression, appendNumber: c.appendNumber, passThrough: c.OnError == transformPassThrough, stop: stop}
 	if c.mapping != nil {
 		t.mapping, t.mappedColumns.lineage = newMappingState(c.mapping), c.mapping.lineage()
@@ -239,8 +201,8 @@ func newTransform(c *TransformConfig, schema *schemaStage, stop bool) *transform
 		t.madeColumns.lineage = c.expression.Lineage()
 	}
 
-	if schema != nil {
-		t.schema = schema.newApplier()
+	if compiled != nil {
+		t.schema = compiled.NewConverter()
 	}
 
 	return t
@@ -341,7 +303,7 @@ func (t *transform) transformRecord(dst []byte, b *message.Batch, i int) (out []
 		// Expressions copy fields from the payload without a check, so check it first. As in
 		// mq-bridge, they need an object even if they read only metadata.
 		if _, p := jsontext.Check(src); p != jsontext.OK || src[jsontext.SkipSpace(src, 0)] != '{' {
-			return dst, notAnObject(src)
+			return dst, jsonfield.NotAnObject(src)
 		}
 	}
 
@@ -357,16 +319,7 @@ func (t *transform) transformRecord(dst []byte, b *message.Batch, i int) (out []
 		src = t.made
 	}
 
-	// A record with a name twice is rare, so look for one only after an error.
-	if out, err = t.schema.apply(dst, src); err != nil && jsontext.Valid(src) {
-		if root, _ := parseTree(src, jsontext.SkipSpace(src, 0)); root.keepLastValues() {
-			return t.schema.apply(dst, root.appendJSON(nil))
-		}
-	}
-
-	return out, err
+	return t.schema.Append(dst, src)
 }
 
 func (*transform) Close() error { return nil }
-
-func sortedNames[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

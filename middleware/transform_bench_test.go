@@ -6,6 +6,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/middleware/internal/schema"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -32,7 +33,7 @@ func benchmarkBatch(n int) *message.Batch {
 
 const typedSchema = `{"type":"object","properties":{"id":{"type":"integer"},"attributes":{"type":"string","contentMediaType":"application/json"}}}`
 
-func typedTransform(t testing.TB, c *TransformConfig, schema string) *transform {
+func typedTransform(t testing.TB, c *TransformConfig, schemaText string) *transform {
 	t.Helper()
 	c.OnError = transformReject
 	if c.Mapping != nil {
@@ -49,22 +50,15 @@ func typedTransform(t testing.TB, c *TransformConfig, schema string) *transform 
 		}
 	}
 
-	var stage *schemaStage
-	if schema != "" {
-		doc := decodeSchema(t, schema)
-		o := coercion{coerce: true, defaults: true}
-		tree, err := compileTree(doc, o)
-		if err != nil {
+	var compiled *schema.Schema
+	if schemaText != "" {
+		var err error
+		if compiled, err = schema.Compile([]byte(schemaText), schema.Options{Coerce: true, Defaults: true}); err != nil {
 			t.Fatal(err)
-		}
-
-		stage = &schemaStage{tree: tree}
-		if flat, ok := compileFlat(doc, o); ok {
-			stage.flat = flat
 		}
 	}
 
-	return newTransform(c, stage, true)
+	return newTransform(c, compiled, true)
 }
 
 // refill gives the batch the bytes of the original again, as the next batch of a

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -38,8 +39,8 @@ type addition struct {
 // mappingState applies a mapping for one worker. Not safe for concurrent use.
 type mappingState struct {
 	*mapping
-	names   memberNames
-	found   []byteRange
+	names   jsonfield.Names
+	found   []jsonfield.Range
 	scratch []byte // text before it is quoted
 	// The value of an addition, and the payload with it.
 	added, extended []byte
@@ -58,7 +59,7 @@ type mappingState struct {
 }
 
 func newMappingState(m *mapping) *mappingState {
-	return &mappingState{mapping: m, names: memberNames{byName: m.fields}, found: make([]byteRange, len(m.fields))}
+	return &mappingState{mapping: m, names: jsonfield.NewNames(m.fields), found: make([]jsonfield.Range, len(m.fields))}
 }
 
 // mapNode is one value of a mapping. Exactly one of its forms is set.
@@ -333,7 +334,7 @@ func (m *mappingState) appendPayload(dst []byte, b *message.Batch, i int) ([]byt
 	m.b, m.i, m.src = b, i, b.Payload(i)
 	m.hasMembers = true
 	if m.payload {
-		if err := m.names.findMembers(m.src, m.found); err != nil {
+		if err := m.names.Find(m.src, m.found); err != nil {
 			if !isOtherValue(m.src) {
 				return dst, err
 			}
@@ -360,7 +361,7 @@ func (m *mappingState) appendPayload(dst []byte, b *message.Batch, i int) ([]byt
 	}
 
 	if m.missing != "" {
-		return dst, &fieldError{m.missing, "is missing"}
+		return dst, jsonfield.Error(m.missing, "is missing")
 	}
 
 	return dst, nil
@@ -415,7 +416,7 @@ func (m *mappingState) appendNode(dst []byte, n *mapNode) (_ []byte, ok bool) {
 		mark := len(dst)
 		if n.field >= 0 && m.hasMembers {
 			at := m.found[n.field]
-			if value := m.src[at.start:at.end]; m.compact {
+			if value := m.src[at.Start:at.End]; m.compact {
 				dst = jsontext.AppendCompact(dst, value)
 			} else {
 				dst = append(dst, value...)

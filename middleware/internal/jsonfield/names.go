@@ -1,15 +1,18 @@
-package middleware
+package jsonfield
 
 import "github.com/mqbridge/mqb/internal/jsontext"
 
-// memberNames finds the names of object members in a table. Records of a source are
+// Names finds the names of object members in a table. Records of a source are
 // usually similar, so it first compares each name with the name at the same place in
 // the previous record. That is much faster than a lookup. Not safe for concurrent use.
-type memberNames struct {
+type Names struct {
 	byName  map[string]int
 	last    []lastName
 	scratch []byte
 }
+
+// NewNames returns Names for a table, which it doesn't change.
+func NewNames(byName map[string]int) Names { return Names{byName: byName} }
 
 // lastName is a name as written, with its quotes and the colon.
 type lastName struct {
@@ -20,9 +23,9 @@ type lastName struct {
 // maxNames and maxName bound the names that are remembered.
 const maxNames, maxName = 256, 256
 
-// readName reads the name at src[i], which is member n of its object, and the colon. at
+// Read reads the name at src[i], which is member n of its object, and the colon. at
 // is -1 if the table lacks the name.
-func (s *memberNames) readName(src []byte, i, n int) (at, behind int, p jsontext.Problem) {
+func (s *Names) Read(src []byte, i, n int) (at, behind int, p jsontext.Problem) {
 	if n < len(s.last) {
 		if l := &s.last[n]; len(src)-i > len(l.text) && string(src[i:i+len(l.text)]) == string(l.text) {
 			return l.at, i + len(l.text), jsontext.OK
@@ -66,14 +69,14 @@ func (s *memberNames) readName(src []byte, i, n int) (at, behind int, p jsontext
 	return at, behind, jsontext.OK
 }
 
-// nameAt returns the name at src[i]. readName has checked it.
-func (*memberNames) nameAt(src []byte, i int) string {
+// NameAt returns the name at src[i]. Read has checked it.
+func (*Names) NameAt(src []byte, i int) string {
 	end, _ := jsontext.SkipString(src, i)
 	return string(jsontext.AppendUnescaped(nil, src[i+1:end-1]))
 }
 
-// skipValue is jsontext.Skip with a fast path for strings.
-func skipValue(src []byte, i int) (end int, p jsontext.Problem) {
+// SkipValue is jsontext.Skip with a fast path for strings.
+func SkipValue(src []byte, i int) (end int, p jsontext.Problem) {
 	if i < len(src) && src[i] == '"' {
 		return jsontext.SkipString(src, i)
 	}
@@ -81,16 +84,16 @@ func skipValue(src []byte, i int) (end int, p jsontext.Problem) {
 	return jsontext.Skip(src, i)
 }
 
-// byteRange is a part of a text. end is 0 if there is none.
-type byteRange struct{ start, end int }
+// Range is a part of a text. End is 0 if there is none.
+type Range struct{ Start, End int }
 
-// findMembers checks that src is one object. It sets found to the values of the members
+// Find checks that src is one object. It sets found to the values of the members
 // in the table. If a member appears twice, the last one counts.
-func (s *memberNames) findMembers(src []byte, found []byteRange) error {
+func (s *Names) Find(src []byte, found []Range) error {
 	clear(found)
 	i := jsontext.SkipSpace(src, 0)
 	if i == len(src) || src[i] != '{' {
-		return notAnObject(src)
+		return NotAnObject(src)
 	}
 
 	i = jsontext.SkipSpace(src, i+1)
@@ -98,22 +101,22 @@ func (s *memberNames) findMembers(src []byte, found []byteRange) error {
 		i++
 	} else {
 		for n := 0; ; n++ {
-			at, value, p := s.readName(src, i, n)
+			at, value, p := s.Read(src, i, n)
 			if p != jsontext.OK {
-				return notJSONError(p)
+				return NotJSON(p)
 			}
 
 			value = jsontext.SkipSpace(src, value)
-			if i, p = skipValue(src, value); p != jsontext.OK {
-				return notJSONError(p)
+			if i, p = SkipValue(src, value); p != jsontext.OK {
+				return NotJSON(p)
 			}
 
 			if at >= 0 {
-				found[at] = byteRange{value, i}
+				found[at] = Range{value, i}
 			}
 
 			if i = jsontext.SkipSpace(src, i); i == len(src) {
-				return notJSONError(jsontext.UnexpectedEnd)
+				return NotJSON(jsontext.UnexpectedEnd)
 			}
 
 			if src[i] == '}' {
@@ -122,7 +125,7 @@ func (s *memberNames) findMembers(src []byte, found []byteRange) error {
 			}
 
 			if src[i] != ',' {
-				return notJSONError(jsontext.UnexpectedByte)
+				return NotJSON(jsontext.UnexpectedByte)
 			}
 
 			i = jsontext.SkipSpace(src, i+1)
@@ -130,17 +133,8 @@ func (s *memberNames) findMembers(src []byte, found []byteRange) error {
 	}
 
 	if jsontext.SkipSpace(src, i) != len(src) {
-		return notJSONError(jsontext.TrailingBytes)
+		return NotJSON(jsontext.TrailingBytes)
 	}
 
 	return nil
-}
-
-// notAnObject reports a payload that is not an object.
-func notAnObject(src []byte) error {
-	if _, p := jsontext.Check(src); p != jsontext.OK {
-		return notJSONError(p)
-	}
-
-	return &fieldError{msg: "is " + describeValue(src[jsontext.SkipSpace(src, 0):]) + ", not an object"}
 }

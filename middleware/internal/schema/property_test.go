@@ -1,4 +1,4 @@
-package middleware
+package schema
 
 import (
 	"bytes"
@@ -25,7 +25,7 @@ func decodeSchema(t testing.TB, text string) any {
 }
 
 // both compiles a schema in both forms.
-func both(t testing.TB, text string, o coercion) (*flatState, *treeSchema) {
+func both(t testing.TB, text string, o Options) (*flatState, *treeSchema) {
 	t.Helper()
 	doc := decodeSchema(t, text)
 	tree, err := compileTree(doc, o)
@@ -163,7 +163,7 @@ func TestOnePassAgreesWithTheRecordInMemory(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		schema, names := drawSchema(t)
-		o := coercion{coerce: rapid.Bool().Draw(t, "coerce"), defaults: rapid.Bool().Draw(t, "defaults"), emptyAsNull: rapid.Bool().Draw(t, "empty as null")}
+		o := Options{Coerce: rapid.Bool().Draw(t, "coerce"), Defaults: rapid.Bool().Draw(t, "defaults"), EmptyAsNull: rapid.Bool().Draw(t, "empty as null")}
 		doc, err := jsonschema.UnmarshalJSON(strings.NewReader(schema))
 		if err != nil {
 			t.Fatal(err)
@@ -191,7 +191,7 @@ func TestCoercionsAgreeWithStrconv(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		kind := rapid.SampledFrom([]string{"boolean", "integer", "number"}).Draw(t, "type")
-		flat, _ := compileFlat(map[string]any{"type": "object", "properties": map[string]any{"a": map[string]any{"type": kind}}}, coercion{coerce: true})
+		flat, _ := compileFlat(map[string]any{"type": "object", "properties": map[string]any{"a": map[string]any{"type": kind}}}, Options{Coerce: true})
 		text := rapid.StringMatching(` ?[-+]?[0-9]{0,20}(\.[0-9]{0,2})?(e-?[0-9]{1,2})? ?|true|false|True`).Draw(t, "text")
 
 		trimmed := strings.TrimSpace(text)
@@ -243,7 +243,7 @@ func FuzzFlatSchema(f *testing.F) {
 	}
 	var compiled [4]forms
 	for i := range compiled {
-		compiled[i].flat, compiled[i].tree = both(f, schema, coercion{coerce: i&1 == 0, defaults: true, emptyAsNull: i&2 != 0})
+		compiled[i].flat, compiled[i].tree = both(f, schema, Options{Coerce: i&1 == 0, Defaults: true, EmptyAsNull: i&2 != 0})
 	}
 
 	f.Fuzz(func(t *testing.T, record []byte, options uint8) {

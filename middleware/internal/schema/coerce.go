@@ -1,14 +1,13 @@
-package middleware
+package schema
 
 import (
 	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
-	"strconv"
-	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 )
 
 // jsonTypes is a set of JSON types.
@@ -59,66 +58,15 @@ func (k jsonTypes) String() string {
 	return string(out)
 }
 
-// fieldError describes an invalid field of a record. It shows the type of the value,
-// never the value (invariant 11).
-type fieldError struct {
-	field, msg string
-}
-
-func (e *fieldError) Error() string {
-	if e.field == "" {
-		return "the payload " + e.msg
-	}
-
-	return "field " + e.field + " " + e.msg
-}
-
 // wrongTypeError reports a value that cannot be converted to a wanted type without
 // losing information.
 func wrongTypeError(field string, value []byte, want jsonTypes) error {
-	return &fieldError{field, fmt.Sprintf("is %s, not %s", describeValue(value), want)}
+	return jsonfield.Error(field, fmt.Sprintf("is %s, not %s", jsonfield.Describe(value), want))
 }
 
 // emptyStringError reports an empty string that counts as null, if null is not allowed.
 func emptyStringError(field string) error {
-	return &fieldError{field, "is an empty string, which coerce_empty_as_null makes null: allow null in the schema, or give it a default"}
-}
-
-// describeValue describes a JSON value without showing it.
-func describeValue(value []byte) string {
-	if len(value) == 0 {
-		return "nothing"
-	}
-
-	switch value[0] {
-	case '"':
-		n := utf8.RuneCount(jsontext.AppendUnescaped(nil, value[1:len(value)-1]))
-		switch n {
-		case 0:
-			return "an empty string"
-		case 1:
-			return "a string of 1 character"
-		}
-
-		return "a string of " + strconv.Itoa(n) + " characters"
-	case '{':
-		return "an object"
-	case '[':
-		return "a list"
-	case 't', 'f':
-		return "true or false"
-	case 'n':
-		return "null"
-	}
-
-	switch {
-	case jsontext.IsWhole(value):
-		return "an integer"
-	case bytes.ContainsAny(value, ".eE"):
-		return "a number with a fraction or an exponent"
-	}
-
-	return "an integer of more than 64 bits"
+	return jsonfield.Error(field, "is an empty string, which coerce_empty_as_null makes null: allow null in the schema, or give it a default")
 }
 
 // coerceString converts the content of a string to a number or a boolean. It ignores
@@ -223,11 +171,6 @@ func kindOfValue(value []byte) jsonTypes {
 	return kindNumber
 }
 
-// notJSONError reports a payload that is not valid JSON.
-func notJSONError(p jsontext.Problem) error {
-	return &fieldError{msg: "is not JSON: " + p.String()}
-}
-
 func badContentError(field string) error {
-	return &fieldError{field, "does not contain JSON"}
+	return jsonfield.Error(field, "does not contain JSON")
 }

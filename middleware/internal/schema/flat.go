@@ -1,11 +1,13 @@
-package middleware
+package schema
 
 import (
 	"bytes"
 	"encoding/json"
+	"maps"
 	"slices"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 )
 
 // flatSchema is the compiled form of simple schemas: one object whose fields have
@@ -13,16 +15,11 @@ import (
 // everything that does not change. Other schemas need treeSchema, which gives the same
 // results. Immutable; its flatState is not.
 type flatSchema struct {
-	options coercion
+	options Options
 	fields  []flatField
 	byName  map[string]int
 	// closed: fields that are not declared are refused.
 	closed bool
-}
-
-// coercion contains the options of a schema.
-type coercion struct {
-	coerce, defaults, emptyAsNull bool
 }
 
 type flatField struct {
@@ -44,7 +41,7 @@ var annotations = []string{"$id", "$comment", "title", "description", "examples"
 
 // compileFlat compiles a simple schema. The library has already accepted it. ok is
 // false for other schemas.
-func compileFlat(schema any, o coercion) (*flatSchema, bool) {
+func compileFlat(schema any, o Options) (*flatSchema, bool) {
 	m, ok := schema.(map[string]any)
 	if !ok || m["type"] != "object" {
 		return nil, false
@@ -52,7 +49,7 @@ func compileFlat(schema any, o coercion) (*flatSchema, bool) {
 
 	s := &flatSchema{options: o, byName: map[string]int{}}
 	properties, _ := m["properties"].(map[string]any)
-	for _, name := range sortedNames(properties) {
+	for _, name := range slices.Sorted(maps.Keys(properties)) {
 		f, ok := compileFlatField(name, properties[name], o)
 		if !ok {
 			return nil, false
@@ -101,7 +98,7 @@ func compileFlat(schema any, o coercion) (*flatSchema, bool) {
 	return s, true
 }
 
-func compileFlatField(name string, schema any, o coercion) (f flatField, ok bool) {
+func compileFlatField(name string, schema any, o Options) (f flatField, ok bool) {
 	f.name, f.declared = name, true
 	if schema == true {
 		return f, true
@@ -131,7 +128,7 @@ func compileFlatField(name string, schema any, o coercion) (f flatField, ok bool
 
 			f.content = v == jsonContent
 		case key == "default":
-			if !o.defaults {
+			if !o.Defaults {
 				continue
 			}
 
@@ -147,7 +144,7 @@ func compileFlatField(name string, schema any, o coercion) (f flatField, ok bool
 		}
 	}
 
-	if f.fallback != nil && (!f.want.allows(kindOfValue(f.fallback)) || f.content || o.emptyAsNull && string(f.fallback) == `""`) {
+	if f.fallback != nil && (!f.want.allows(kindOfValue(f.fallback)) || f.content || o.EmptyAsNull && string(f.fallback) == `""`) {
 		return f, false // the default itself needs a conversion
 	}
 
@@ -157,14 +154,14 @@ func compileFlatField(name string, schema any, o coercion) (f flatField, ok bool
 // flatState applies a flatSchema for one worker. Not safe for concurrent use.
 type flatState struct {
 	*flatSchema
-	names memberNames
+	names jsonfield.Names
 	// seen[i] == record means that the current record has field i.
 	seen   []uint32
 	record uint32
 }
 
 func newFlatState(s *flatSchema) *flatState {
-	return &flatState{flatSchema: s, names: memberNames{byName: s.byName}, seen: make([]uint32, len(s.fields))}
+	return &flatState{flatSchema: s, names: jsonfield.NewNames(s.byName), seen: make([]uint32, len(s.fields))}
 }
 
 // apply appends the converted record src to dst. After an error, the bytes after the
@@ -172,7 +169,7 @@ func newFlatState(s *flatSchema) *flatState {
 func (s *flatState) apply(dst, src []byte) ([]byte, error) {
 	i := jsontext.SkipSpace(src, 0)
 	if i == len(src) || src[i] != '{' {
-		return dst, notAnObject(src)
+		return dst, jsonfield.NotAnObject(src)
 	}
 
 	if s.record++; s.record == 0 { // once in four billion records
@@ -186,24 +183,24 @@ func (s *flatState) apply(dst, src []byte) ([]byte, error) {
 		i++
 	} else {
 		for {
-			at, value, p := s.names.readName(src, i, members)
+			at, value, p := s.names.Read(src, i, members)
 			if p != jsontext.OK {
-				return dst, notJSONError(p)
+				return dst, jsonfield.NotJSON(p)
 			}
 
 			members++
 			dst, from, value = skipSpace(dst, src, from, value)
 			if at < 0 {
 				if s.closed {
-					return dst, &fieldError{s.names.nameAt(src, i), "is not part of the schema"}
+					return dst, jsonfield.Error(s.names.NameAt(src, i), "is not part of the schema")
 				}
 
-				if i, p = skipValue(src, value); p != jsontext.OK {
-					return dst, notJSONError(p)
+				if i, p = jsonfield.SkipValue(src, value); p != jsontext.OK {
+					return dst, jsonfield.NotJSON(p)
 				}
 			} else {
 				if s.seen[at] == s.record {
-					return dst, &fieldError{s.fields[at].name, "appears twice"}
+					return dst, jsonfield.Error(s.fields[at].name, "appears twice")
 				}
 
 				s.seen[at] = s.record
@@ -214,7 +211,7 @@ func (s *flatState) apply(dst, src []byte) ([]byte, error) {
 			}
 
 			if dst, from, i = skipSpace(dst, src, from, i); i == len(src) {
-				return dst, notJSONError(jsontext.UnexpectedEnd)
+				return dst, jsonfield.NotJSON(jsontext.UnexpectedEnd)
 			}
 
 			if src[i] == '}' {
@@ -223,7 +220,7 @@ func (s *flatState) apply(dst, src []byte) ([]byte, error) {
 			}
 
 			if src[i] != ',' {
-				return dst, notJSONError(jsontext.UnexpectedByte)
+				return dst, jsonfield.NotJSON(jsontext.UnexpectedByte)
 			}
 
 			dst, from, i = skipSpace(dst, src, from, i+1)
@@ -231,7 +228,7 @@ func (s *flatState) apply(dst, src []byte) ([]byte, error) {
 	}
 
 	if jsontext.SkipSpace(src, i) != len(src) {
-		return dst, notJSONError(jsontext.TrailingBytes)
+		return dst, jsonfield.NotJSON(jsontext.TrailingBytes)
 	}
 
 	dst = append(dst, src[from:i-1]...)
@@ -249,7 +246,7 @@ func (s *flatState) apply(dst, src []byte) ([]byte, error) {
 			dst = append(dst, f.insert...)
 			members++
 		} else if f.required {
-			return dst, &fieldError{f.name, "is missing"}
+			return dst, jsonfield.Error(f.name, "is missing")
 		}
 	}
 
@@ -269,7 +266,7 @@ func skipSpace(dst, src []byte, from, i int) (out []byte, newFrom, next int) {
 // yet.
 func (s *flatState) appendValue(dst, src []byte, from, i int, f *flatField) (end, newFrom int, out []byte, err error) {
 	if i == len(src) {
-		return i, from, dst, notJSONError(jsontext.UnexpectedEnd)
+		return i, from, dst, jsonfield.NotJSON(jsontext.UnexpectedEnd)
 	}
 
 	if src[i] == '"' {
@@ -278,7 +275,7 @@ func (s *flatState) appendValue(dst, src []byte, from, i int, f *flatField) (end
 
 	end, p := jsontext.Skip(src, i)
 	if p != jsontext.OK {
-		return end, from, dst, notJSONError(p)
+		return end, from, dst, jsonfield.NotJSON(p)
 	}
 
 	kind := kindOfValue(src[i:end])
@@ -288,7 +285,7 @@ func (s *flatState) appendValue(dst, src []byte, from, i int, f *flatField) (end
 		return end, end, append(dst, f.fallback...), nil
 	case f.want.allows(kind):
 		return end, from, dst, nil
-	case s.options.coerce && f.want&kindString != 0 && kind&kindNumber != 0:
+	case s.options.Coerce && f.want&kindString != 0 && kind&kindNumber != 0:
 		dst = append(dst, src[from:i]...)
 		if f.content { // a string that holds this very JSON
 			return end, end, jsontext.AppendNumber(dst, src[i:end]), nil
@@ -322,10 +319,10 @@ func (s *flatState) appendString(dst, src []byte, from, i int, f *flatField) (en
 
 	end, p := jsontext.SkipString(src, i)
 	if p != jsontext.OK {
-		return end, from, dst, notJSONError(p)
+		return end, from, dst, jsonfield.NotJSON(p)
 	}
 
-	if s.options.emptyAsNull && end == i+2 && f.declared {
+	if s.options.EmptyAsNull && end == i+2 && f.declared {
 		dst, err = f.appendEmpty(append(dst, src[from:i]...))
 		return end, end, dst, err
 	}
@@ -341,12 +338,12 @@ func (s *flatState) convertString(dst, src []byte, from, i int, f *flatField) (e
 	start := len(dst)
 	dst, end, p := jsontext.AppendContent(dst, src, i)
 	if p != jsontext.OK {
-		return end, from, dst, notJSONError(p)
+		return end, from, dst, jsonfield.NotJSON(p)
 	}
 
 	content := dst[start:]
 	switch {
-	case s.options.emptyAsNull && len(content) == 0:
+	case s.options.EmptyAsNull && len(content) == 0:
 		dst, err = f.appendEmpty(dst)
 		return end, end, dst, err
 	case f.want.allows(kindString): // and f.content
@@ -355,7 +352,7 @@ func (s *flatState) convertString(dst, src []byte, from, i int, f *flatField) (e
 		}
 
 		return end, end, trimSpaceFrom(dst, start), nil
-	case s.options.coerce:
+	case s.options.Coerce:
 		if value, ok := coerceString(content, f.want); ok {
 			return end, end, append(dst[:start], value...), nil
 		}

@@ -1,4 +1,4 @@
-package middleware
+package schema
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6/kind"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -32,7 +33,7 @@ const maxDigits = 10_000
 // and converts values, and then validates the result with the library. Immutable and
 // safe for concurrent use.
 type treeSchema struct {
-	options coercion
+	options Options
 	// types is the schema that values are converted to.
 	types *jsonschema.Schema
 	// final is the schema of the result, after strings with JSON content were decoded.
@@ -48,7 +49,7 @@ func (noLoader) Load(url string) (any, error) {
 }
 
 // compileTree compiles a decoded schema with json.Number for its numbers.
-func compileTree(schema any, o coercion) (*treeSchema, error) {
+func compileTree(schema any, o Options) (*treeSchema, error) {
 	standard := dialectSchema(schema, false)
 	types, err := compileSchema(standard)
 	if err != nil {
@@ -93,7 +94,7 @@ func compileSchema(schema any) (*jsonschema.Schema, error) {
 // apply appends the converted record src to dst.
 func (s *treeSchema) apply(dst, src []byte) ([]byte, error) {
 	if _, p := jsontext.Check(src); p != jsontext.OK {
-		return dst, notJSONError(p)
+		return dst, jsonfield.NotJSON(p)
 	}
 
 	root, _ := parseTree(src, jsontext.SkipSpace(src, 0))
@@ -111,7 +112,7 @@ func (s *treeSchema) apply(dst, src []byte) ([]byte, error) {
 			return dst, describeViolation(v)
 		}
 
-		return dst, &fieldError{msg: "cannot be checked"}
+		return dst, jsonfield.Error("", "cannot be checked")
 	}
 
 	return root.appendJSON(dst), nil
@@ -267,12 +268,12 @@ func (t *tree) schemaValue(path string) (any, error) {
 	}
 
 	if len(t.raw) > maxDigits {
-		return nil, &fieldError{path, "has too many digits to be compared"}
+		return nil, jsonfield.Error(path, "has too many digits to be compared")
 	}
 
 	if i := bytes.IndexAny(t.raw, "eE"); i >= 0 {
 		if e, err := strconv.Atoi(string(t.raw[i+1:])); err != nil || e > maxDigits || e < -maxDigits {
-			return nil, &fieldError{path, "has an exponent too large to be compared"}
+			return nil, jsonfield.Error(path, "has an exponent too large to be compared")
 		}
 	}
 
@@ -318,7 +319,7 @@ func (s *treeSchema) convertTree(schema *jsonschema.Schema, t *tree, path string
 
 		text := t.unquoted()
 		if p.Enum != nil && !slices.Contains(p.Enum.Values, any(string(text))) {
-			return &fieldError{path, "does not meet the schema's enum"}
+			return jsonfield.Error(path, "does not meet the schema's enum")
 		}
 
 		if !jsontext.Valid(text) {
@@ -358,11 +359,11 @@ func (s *treeSchema) convertObject(all []*jsonschema.Schema, t *tree, path strin
 		for i, m := range t.members {
 			_, declared := p.Properties[m.name]
 			if declared = declared || slices.Contains(p.Required, m.name); declared && slices.ContainsFunc(t.members[:i], func(x member) bool { return x.name == m.name }) {
-				return &fieldError{joinPath(path, m.name), "appears twice"}
+				return jsonfield.Error(joinPath(path, m.name), "appears twice")
 			}
 		}
 
-		if s.options.defaults {
+		if s.options.Defaults {
 			for _, name := range slices.Sorted(maps.Keys(p.Properties)) {
 				d := p.Properties[name].Default
 				if d == nil || slices.ContainsFunc(t.members, func(x member) bool { return x.name == name }) {
@@ -444,13 +445,13 @@ func (s *treeSchema) coerceValue(p *jsonschema.Schema, t *tree, path string) err
 		}
 	}
 
-	if s.options.emptyAsNull && string(t.raw) == `""` {
-		if t.raw = []byte("null"); !want.allows(kindNull) && (p.Default == nil || !s.options.defaults) {
+	if s.options.EmptyAsNull && string(t.raw) == `""` {
+		if t.raw = []byte("null"); !want.allows(kindNull) && (p.Default == nil || !s.options.Defaults) {
 			return emptyStringError(path)
 		}
 	}
 
-	if t.raw[0] == 'n' && want&kindNull == 0 && p.Default != nil && s.options.defaults {
+	if t.raw[0] == 'n' && want&kindNull == 0 && p.Default != nil && s.options.Defaults {
 		if err := t.setDefault(p, path); err != nil {
 			return err
 		}
@@ -459,11 +460,11 @@ func (s *treeSchema) coerceValue(p *jsonschema.Schema, t *tree, path string) err
 	have := kindOfValue(t.raw)
 	switch {
 	case want.allows(have):
-	case s.options.coerce && have == kindString:
+	case s.options.Coerce && have == kindString:
 		if value, ok := coerceString(t.unquoted(), want); ok {
 			t.raw = value
 		}
-	case s.options.coerce && want&kindString != 0 && have&kindNumber != 0:
+	case s.options.Coerce && want&kindString != 0 && have&kindNumber != 0:
 		t.raw = append(jsontext.AppendNumber([]byte{'"'}, t.raw), '"')
 	case have&kindNumber != 0:
 		return wrongTypeError(path, t.raw, want) // 1.0 is an integer to the library
@@ -480,7 +481,7 @@ func (s *treeSchema) coerceValue(p *jsonschema.Schema, t *tree, path string) err
 func (t *tree) setDefault(p *jsonschema.Schema, path string) error {
 	text, err := json.Marshal(*p.Default)
 	if err != nil {
-		return &fieldError{path, "has a default that is not valid JSON"}
+		return jsonfield.Error(path, "has a default that is not valid JSON")
 	}
 
 	*t = *first(parseTree(text, 0))
@@ -507,12 +508,12 @@ func describeViolation(v *jsonschema.ValidationError) error {
 	field := strings.Join(v.InstanceLocation, ".")
 	switch k := v.ErrorKind.(type) {
 	case *kind.Type:
-		return &fieldError{field, fmt.Sprintf("is of type %s, not %s", k.Got, strings.Join(k.Want, " or "))}
+		return jsonfield.Error(field, fmt.Sprintf("is of type %s, not %s", k.Got, strings.Join(k.Want, " or ")))
 	case *kind.Required:
-		return &fieldError{joinPath(field, k.Missing[0]), "is missing"}
+		return jsonfield.Error(joinPath(field, k.Missing[0]), "is missing")
 	case *kind.AdditionalProperties:
-		return &fieldError{joinPath(field, k.Properties[0]), "is not part of the schema"}
+		return jsonfield.Error(joinPath(field, k.Properties[0]), "is not part of the schema")
 	}
 
-	return &fieldError{field, "does not meet the schema's " + strings.Join(v.ErrorKind.KeywordPath(), "/")}
+	return jsonfield.Error(field, "does not meet the schema's "+strings.Join(v.ErrorKind.KeywordPath(), "/"))
 }
