@@ -2,17 +2,12 @@ package middleware
 
 import (
 	"context"
-	"crypto/aes"
-	"crypto/cipher"
-	"crypto/rand"
-	"encoding/base64"
 	"encoding/binary"
 	"errors"
 	"fmt"
 
-	"golang.org/x/crypto/chacha20poly1305"
-
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -35,11 +30,12 @@ func encryptionType() connectors.MiddlewareType {
 		},
 		New: func(config any, site connectors.Site) (connectors.Stage, error) {
 			c, stop := config.(*EncryptionConfig), site.OnError == route.OnErrorStop
-			if err := c.checkKeys(); err != nil {
+			keys, err := c.decodeKeys()
+			if err != nil {
 				return nil, err
 			}
 
-			return connectors.StageFunc(func() connectors.Middleware { return newEncryption(c, stop) }), nil
+			return connectors.StageFunc(func() connectors.Middleware { return newEncryption(c, keys, stop) }), nil
 		},
 	}
 }
@@ -56,7 +52,6 @@ type EncryptionConfig struct {
 	OnError              string            `yaml:"on_error" default:"drop" enum:"drop|fail" doc:"If an input can't decrypt a message. drop: skip and count it. fail: the route's on_error applies."`
 
 	side route.Side
-	keys map[string][]byte
 }
 
 // Summary implements route.Summarizer.
@@ -68,118 +63,53 @@ func (*EncryptionConfig) Summary() string {
 
 // Validate checks the configuration.
 func (c *EncryptionConfig) Validate(side route.Side) (errs []error) {
-	c.side, c.keys = side, map[string][]byte{}
-	if len(c.KeyID) == 0 || len(c.KeyID) > 255 {
+	c.side = side
+	if !crypt.IsKeyID(c.KeyID) {
 		errs = append(errs, &route.ConfigError{Field: "key_id", Msg: "must have 1 to 255 bytes"})
 	}
 
-	for id, text := range c.DecryptKeys {
-		c.keys[id] = decodeKey(text)
-	}
-
-	c.keys[c.KeyID] = decodeKey(c.Key)
 	return errs
 }
 
-// decodeKey returns nil if the text is not a valid key.
-func decodeKey(text string) []byte {
-	key, err := base64.StdEncoding.DecodeString(text)
-	if err != nil || len(key) != chacha20poly1305.KeySize {
-		return nil
-	}
-
-	return key
-}
-
-// checkKeys is called when the route starts. The keys may not be available on the machine where the
+// decodeKeys is called when the route starts. The keys may not be available on the machine where the
 // configuration is written.
-func (c *EncryptionConfig) checkKeys() error {
-	for id, key := range c.keys {
-		if key == nil {
-			return fmt.Errorf("the key %q must be 32 bytes in base64 (openssl rand -base64 32)", id)
-		}
-	}
-
-	return nil
+func (c *EncryptionConfig) decodeKeys() (*crypt.Keys, error) {
+	return crypt.NewKeys(crypt.Config{Key: c.Key, KeyID: c.KeyID, Cipher: c.Cipher, DecryptKeys: c.DecryptKeys})
 }
 
 // Remarks warns about keys with which the route can't start.
 func (c *EncryptionConfig) Remarks(route.Side) []string {
-	if err := c.checkKeys(); err != nil {
+	if _, err := c.decodeKeys(); err != nil {
 		return []string{err.Error()}
 	}
 
 	return nil
 }
 
-// The envelope of a payload: version, cipher, length of the key's id, id, nonce, ciphertext
-// with its tag.
-const (
-	envelopePlain         = 1 // nothing but the payload is authenticated
-	envelopeAuthenticated = 2 // the head, the nonce and metadata are authenticated, too
-)
-
-// ciphers are the ciphers by their number in an envelope.
-var ciphers = []struct {
-	name string
-	new  func(key []byte) (cipher.AEAD, error)
-}{
-	{"xchacha20poly1305", chacha20poly1305.NewX},
-	{"aes256gcm", func(key []byte) (cipher.AEAD, error) {
-		block, err := aes.NewCipher(key)
-		if err != nil {
-			return nil, err
-		}
-
-		return cipher.NewGCM(block)
-	}},
-}
-
 // encryption is used by one worker.
 type encryption struct {
-	config *EncryptionConfig
-	stop   bool // the route stops at a bad record; see filter
-	open   map[string]cipher.AEAD
-	spare  []byte
-	extra  []byte // authenticated data
-
-	// An output has one cipher. Its nonces count up from a random number: random nonces of 12
-	// bytes would repeat after some billion messages, and a repeated one reveals the key.
-	head  []byte
-	seal  cipher.AEAD
-	nonce []byte
+	config  *EncryptionConfig
+	stop    bool          // the route stops at a bad record; see filter
+	sealer  *crypt.Sealer // of an output
+	opener  *crypt.Opener // of an input
+	version byte          // of the envelopes
+	spare   []byte
+	extra   []byte // authenticated data
 }
 
-func newEncryption(c *EncryptionConfig, stop bool) *encryption {
-	m := &encryption{config: c, stop: stop, open: map[string]cipher.AEAD{}}
-	if c.side == route.Input {
-		return m
-	}
-
-	version := byte(envelopePlain)
+func newEncryption(c *EncryptionConfig, keys *crypt.Keys, stop bool) *encryption {
+	m := &encryption{config: c, stop: stop, version: crypt.VersionPlain}
 	if len(c.AuthenticateMetadata) > 0 {
-		version = envelopeAuthenticated
+		m.version = crypt.VersionAuthenticated
 	}
 
-	for number, kind := range ciphers {
-		if kind.name == c.Cipher {
-			m.head = append([]byte{version, byte(number), byte(len(c.KeyID))}, c.KeyID...)
-			m.seal, _ = kind.new(c.keys[c.KeyID]) // checkKeys has checked the length
-		}
+	if c.side == route.Input {
+		m.opener = keys.NewOpener()
+	} else {
+		m.sealer = keys.NewSealer()
 	}
 
-	m.nonce = make([]byte, m.seal.NonceSize())
-	_, _ = rand.Read(m.nonce) // never fails
 	return m
-}
-
-// nextNonce adds one to the nonce, a number of 12 or 24 bytes.
-func (m *encryption) nextNonce() {
-	for i := len(m.nonce) - 1; i >= 0; i-- {
-		if m.nonce[i]++; m.nonce[i] != 0 {
-			return
-		}
-	}
 }
 
 // Process converts each payload.
@@ -192,11 +122,9 @@ func (m *encryption) Process(_ context.Context, b *message.Batch) error {
 			return append(dst, src...)
 		}
 
-		if m.seal != nil {
-			m.nextNonce()
-			start := len(dst)
-			dst = append(append(dst, m.head...), m.nonce...)
-			return m.seal.Seal(dst, m.nonce, src, m.authenticated(b, i, dst[start:]))
+		if m.sealer != nil {
+			head := m.sealer.NextHead(m.version)
+			return m.sealer.Seal(append(dst, head...), src, m.authenticated(b, i, head))
 		}
 
 		out, err := m.decrypt(dst, src, b, i)
@@ -244,43 +172,21 @@ func (m *encryption) authenticated(b *message.Batch, i int, start []byte) []byte
 var errNotEncrypted = errors.New("the payload is not encrypted, or not by this middleware")
 
 func (m *encryption) decrypt(dst, src []byte, b *message.Batch, i int) ([]byte, error) {
-	if len(src) < 3 || src[0] != envelopePlain && src[0] != envelopeAuthenticated || int(src[1]) >= len(ciphers) || len(src) < 3+int(src[2]) {
+	envelope, ok := crypt.ParseEnvelope(src)
+	if !ok || envelope.Version() != crypt.VersionPlain && envelope.Version() != crypt.VersionAuthenticated {
 		return dst, errNotEncrypted
 	}
 
-	if authenticates := len(m.config.AuthenticateMetadata) > 0; authenticates != (src[0] == envelopeAuthenticated) {
+	if envelope.Version() != m.version {
 		return dst, errors.New("the payload was encrypted with another authenticate_metadata")
 	}
 
-	head := 3 + int(src[2])
-	id := string(src[3:head])
-	name := string(src[1:2]) + id
-	aead := m.open[name]
-	if aead == nil {
-		key := m.config.keys[id]
-		if key == nil {
-			return dst, fmt.Errorf("the key %q is unknown (add it to decrypt_keys)", id)
-		}
-
-		var err error
-		if aead, err = ciphers[src[1]].new(key); err != nil {
-			return dst, err
-		}
-
-		m.open[name] = aead
+	out, err := m.opener.Open(dst, envelope, m.authenticated(b, i, envelope.Head))
+	if errors.Is(err, crypt.ErrNotAuthentic) {
+		err = fmt.Errorf("the key %q is wrong, or the message was changed", envelope.KeyID())
 	}
 
-	start := head + aead.NonceSize()
-	if len(src) < start {
-		return dst, errNotEncrypted
-	}
-
-	out, err := aead.Open(dst, src[head:start], src[start:], m.authenticated(b, i, src[:start]))
-	if err != nil {
-		return dst, fmt.Errorf("the key %q is wrong, or the message was changed", id)
-	}
-
-	return out, nil
+	return out, err
 }
 
 func (*encryption) Close() error { return nil }

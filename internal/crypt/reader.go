@@ -1,0 +1,133 @@
+package crypt
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/codec"
+)
+
+// NewReader is codec.NewReader for a file or an object that is encrypted, unless keys is nil. r begins
+// at its first byte. window also limits the size of an envelope, and should be at least 8 MiB.
+//
+// If the data ends inside a frame, Read returns an error that wraps io.ErrUnexpectedEOF. Data that
+// can't be decrypted gives a permanent *connectors.Error. Errors of r are passed on. In each case, all
+// frames before the error are delivered.
+//
+// Reset continues a file that has grown. Its argument begins where Read last returned io.EOF, or
+// at the first byte if it never did.
+func NewReader(keys *Keys, c codec.Codec, r io.Reader, window uint64) (codec.Reader, error) {
+	if keys == nil {
+		return codec.NewReader(c, r, window)
+	}
+
+	d := &reader{frames: frameReader{opener: keys.NewOpener(), limit: int64(window), input: r}}
+	if c == codec.None {
+		return d, nil
+	}
+
+	// The decoder may read from a goroutine of its own, so it must not begin with d.member.
+	var err error
+	d.decoder, err = codec.NewReader(c, bytes.NewReader(nil), window)
+	return d, err
+}
+
+// reader decompresses each frame by itself. So a decoder never reads ahead, and can't mistake an
+// error of the frames for the end.
+type reader struct {
+	frames   frameReader
+	decoder  codec.Reader // nil without compression
+	member   bytes.Reader
+	inMember bool
+}
+
+func (d *reader) Reset(r io.Reader) error {
+	d.frames.reset(r)
+	d.inMember = false
+	if d.decoder == nil {
+		return nil
+	}
+
+	return d.decoder.Reset(bytes.NewReader(nil)) // it must not read the buffer while that is filled
+}
+
+func (d *reader) Read(p []byte) (int, error) {
+	for len(p) > 0 {
+		if !d.inMember {
+			if err := d.nextMember(); err != nil {
+				return 0, err
+			}
+		}
+
+		n, err := d.readMember(p)
+		if errors.Is(err, io.EOF) {
+			d.inMember, err = false, nil
+		}
+
+		if n > 0 || err != nil {
+			return n, err
+		}
+	}
+
+	return 0, nil
+}
+
+func (d *reader) nextMember() error {
+	isFirst := d.frames.place.offset == 0
+	content, err := d.frames.next()
+	if err != nil {
+		return err
+	}
+
+	if c := compressionOf(content); isFirst && d.decoder == nil && c != codec.None {
+		d.frames.err = connectors.Permanent(fmt.Errorf("the decrypted data is compressed with %s", c), "set compression: "+string(c))
+		return d.frames.err
+	}
+
+	d.member.Reset(content)
+	d.inMember = true
+	if d.decoder == nil {
+		return nil
+	}
+
+	return d.decoder.Reset(&d.member)
+}
+
+func (d *reader) readMember(p []byte) (int, error) {
+	if d.decoder == nil {
+		return d.member.Read(p)
+	}
+
+	n, err := d.decoder.Read(p)
+	if err != nil && !errors.Is(err, io.EOF) {
+		// The frame is complete, so the error must not look like that of a file that is cut off.
+		err = connectors.Permanent(errors.New("cannot decompress the decrypted data: "+err.Error()), "set the compression that it was written with")
+	}
+
+	return n, err
+}
+
+func (d *reader) Close() error {
+	if d.decoder == nil {
+		return nil
+	}
+
+	return d.decoder.Close()
+}
+
+// compressionOf recognizes compressed content by its first bytes.
+func compressionOf(content []byte) codec.Codec {
+	switch {
+	case bytes.HasPrefix(content, []byte("\x1f\x8b\x08")):
+		return codec.Gzip
+	case bytes.HasPrefix(content, []byte("\x28\xb5\x2f\xfd")):
+		return codec.Zstd
+	case bytes.HasPrefix(content, []byte("\x04\x22\x4d\x18")):
+		return codec.LZ4
+	}
+
+	return codec.None
+}
