@@ -180,7 +180,27 @@ func (e *Endpoint) masked() string {
 
 	n := *e.source
 	n.entries = slices.DeleteFunc(slices.Clone(n.entries), func(e entry) bool { return e.key == "middlewares" || e.key == "name" })
-	return (&Spec{source: &n}).Masked()
+	return (&Spec{source: withoutKeyRing(&n)}).Masked()
+}
+
+// withoutKeyRing empties the encryption of an endpoint, so that it stays the same endpoint when its keys
+// are rotated. The middleware of that name is part of stored fingerprints, so it is left alone.
+func withoutKeyRing(n *node) *node {
+	out := *n
+	out.entries, out.items = slices.Clone(n.entries), slices.Clone(n.items)
+	for i, item := range out.items {
+		out.items[i] = withoutKeyRing(item)
+	}
+
+	for i, e := range out.entries {
+		if key := e.value.findEntry("key"); e.key == "encryption" && key != nil && key.value.secret {
+			out.entries[i].value = &node{kind: mappingNode}
+		} else if e.key != "middlewares" {
+			out.entries[i].value = withoutKeyRing(e.value)
+		}
+	}
+
+	return &out
 }
 
 // HasRequest reports whether the leg gets replies instead of the records themselves.

@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/message"
@@ -33,6 +34,8 @@ type appendState struct {
 	Inode  uint64      `json:"inode"`
 	Length int64       `json:"length"`
 	Codec  codec.Codec `json:"compression,omitempty"`
+	// Keys has a fingerprint for the name of each key that an encrypted file may contain.
+	Keys map[string]string `json:"keys,omitempty"`
 	// Unterminated: the last record has no delimiter, because another program left it like that.
 	Unterminated bool `json:"open,omitempty"`
 	format.Columns
@@ -59,9 +62,11 @@ type appender struct {
 	// length is the length of the file, as far as we wrote it. While a member is being written,
 	// it belongs to the packer.
 	length      int64
-	writtenBack int64 // bytes that the kernel was asked to write to the disk
-	packer      *codec.Packer
-	inMember    bool // the packer has begun a member
+	writtenBack int64        // bytes that the kernel was asked to write to the disk
+	packer      crypt.Packer // nil without compression and encryption
+	inMember    bool         // the packer has begun a member
+
+	keyFingerprints map[string]string // see appendState.Keys
 
 	mu     sync.Mutex
 	closed bool
@@ -75,7 +80,7 @@ var (
 // CommitInterval implements connectors.CommitPacer.
 func (w *appender) CommitInterval() time.Duration { return w.sink.cfg.commitEvery() }
 
-// Write implements connectors.PlainWriter. Readers see uncompressed records when it returns, and
+// Write implements connectors.PlainWriter. Readers see plain records when it returns, and
 // State makes them durable. After an error, even a *connectors.RowsError, the file is as it was
 // before the call, or the writer is unusable.
 func (w *appender) Write(ctx context.Context, b *message.Batch, i, j int) error {
@@ -198,7 +203,7 @@ func (t tail) Write(p []byte) (int, error) {
 }
 
 // undoWrite removes what a failed Write has written, so that it can be retried. In a compressed
-// file that isn't possible.
+// or encrypted file that isn't possible.
 func (w *appender) undoWrite(length int64, open, headed bool, cause error) {
 	w.buffer = w.buffer[:0]
 	if w.packer != nil || w.file.Truncate(length) != nil {
@@ -226,7 +231,7 @@ func (w *appender) State(ctx context.Context) ([]byte, error) {
 	if w.inMember {
 		w.inMember = false
 		if err := w.packer.EndMember(tail{w}); err != nil {
-			return nil, w.markBroken(w.wrapError("compress", err))
+			return nil, w.markBroken(w.wrapError("write", err))
 		}
 	}
 
@@ -254,7 +259,7 @@ func (w *appender) State(ctx context.Context) ([]byte, error) {
 	w.dirty, w.nameDirty = false, false
 	hook.At("append.synced")
 	st := appendState{V: 1, Path: hashOf(w.path), Codec: w.codec, Device: uint64(w.stat.Dev), Inode: w.stat.Ino, Length: w.length, Unterminated: w.unterminated}
-	st.Columns = w.encoder.Columns()
+	st.Columns, st.Keys = w.encoder.Columns(), w.keyFingerprints
 	return json.Marshal(st)
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/parts"
 	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -117,8 +118,8 @@ func (s *sink) openAppend(ctx context.Context, claim connectors.Claim, spec *rou
 		err = w.restoreFile(state, own, spec.ExistingParts == "skip")
 	}
 
-	if err == nil && w.codec != codec.None {
-		w.packer, err = codec.NewPacker(w.codec)
+	if err == nil {
+		w.packer, err = crypt.NewPacker(s.keys, w.codec, crypt.File)
 	}
 
 	if err != nil {
@@ -264,6 +265,15 @@ func (w *appender) restoreFile(state *appendState, own ownership, skip bool) err
 		}
 	}
 
+	kept := appendState{Length: size}
+	if state != nil {
+		kept = *state
+	}
+
+	if err := w.checkEncryption(kept.Length, kept.Keys); err != nil {
+		return err
+	}
+
 	if err := w.claimFile(own, state != nil, size, skip); err != nil {
 		return err
 	}
@@ -291,8 +301,9 @@ func (w *appender) restoreFile(state *appendState, own ownership, skip bool) err
 }
 
 // inspectFile reads a file that no run of this series has written to. If the file ends inside a
-// record, the next write ends that record. A compressed file must end with a whole member. A csv
-// file must not end inside quotes, because the open field would swallow what we append.
+// record, the next write ends that record. A compressed file must end with a whole member, and an
+// encrypted one with a whole frame. A csv file must not end inside quotes, because the open field
+// would swallow what we append.
 func (w *appender) inspectFile(size int64) error {
 	w.writtenBack = size
 	if size == 0 {
@@ -300,7 +311,7 @@ func (w *appender) inspectFile(size int64) error {
 	}
 
 	from := int64(0)
-	if w.codec == codec.None && w.sink.cfg.contentFormat().Name() != format.CSV {
+	if w.codec == codec.None && w.sink.keys == nil && w.sink.cfg.contentFormat().Name() != format.CSV {
 		from = max(0, size-int64(len(w.encoder.Delimiter()))) // only the end matters
 	}
 
@@ -312,6 +323,9 @@ func (w *appender) inspectFile(size int64) error {
 
 	var inQuotes bool
 	switch w.unterminated, inQuotes, err = w.encoder.InspectEnd(text); {
+	case err != nil && w.sink.keys != nil:
+		return connectors.Permanent(fmt.Errorf("file sink: route %s: cannot append to %s: %w", w.claim.Route, w.path, err),
+			"the output needs all keys of an existing file, and the file must be complete; or write to another file")
 	case err != nil && w.codec == codec.None:
 		return w.wrapError("read", err)
 	case err != nil:
@@ -331,9 +345,9 @@ func (w *appender) inspectFile(size int64) error {
 	return nil
 }
 
-// openText returns the decompressed content of the file from an offset.
+// openText returns the decrypted and decompressed content of the file from an offset.
 func (w *appender) openText(from int64) (codec.Reader, error) {
-	return codec.NewReader(w.codec, bufio.NewReaderSize(io.NewSectionReader(w.file, from, w.length-from), blockBytes), codec.MaxWindow)
+	return crypt.NewReader(w.sink.keys, w.codec, bufio.NewReaderSize(io.NewSectionReader(w.file, from, w.length-from), blockBytes), codec.MaxWindow)
 }
 
 // readColumns makes the encoder continue under the columns of a csv file.

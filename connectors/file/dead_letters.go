@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -44,6 +45,8 @@ func (c *Config) TakesLetters(output any) *route.ConfigError {
 	switch out, ok := output.(*Config); {
 	case c.NameBy == "source_position":
 		return refuse("name_by", "parts are named after all records of a range", "leave name_by out")
+	case c.Encryption != nil:
+		return refuse("encryption", "several writers cannot share an encrypted file", "use object_store with encryption, or the middleware encryption on the dlq")
 	case compression != codec.None:
 		return refuse("compression", "several writers cannot share a compressed file", "leave compression out, and .gz, .zst and .lz4")
 	case c.IsCSV() && !c.CSV.Header && len(c.CSV.Columns) == 0:
@@ -174,6 +177,15 @@ func (w *deadLetterWriter) continueFile(f *os.File, info os.FileInfo) (inRecord 
 	if size == 0 {
 		w.encoder.StartFile()
 		return false, nil
+	}
+
+	head, err := readHead(f)
+	if err != nil {
+		return false, err
+	}
+
+	if crypt.CheckPlain(w.path, head) != nil {
+		return false, connectors.Permanent(errors.New("the file is encrypted"), "give the dlq its own file")
 	}
 
 	from := max(0, size-int64(len(w.encoder.Delimiter())))

@@ -22,22 +22,23 @@ import (
 
 // Config is the endpoint's configuration, as source or as sink.
 type Config struct {
-	Path           string        `yaml:"path" names:"file" doc:"Source: a file, or a pattern such as logs/*.csv, where each file is a partition; ** matches directories, but follows no links. A named pipe, or - for standard input, is read once. Sink: the file to append to, a pipe, or - for standard output; ${partition} becomes the name of the partition. With name_by: source_position: the directory of the parts."`
-	Format         string        `yaml:"format" default:"normal" doc:"normal: JSON envelopes with id, metadata and the payload as text or base64 (also called text, envelope or envelope_text). json: envelopes with the payload as a JSON value (also envelope_json). raw: payloads only (also payload). csv: one record per row. Sources read a line that is not an envelope as a payload. strict_json: like json, but a line that is not JSON is a bad record. With normal and json, they also read arrays of records, and objects that span lines. auto (sources) does that too, and reads any other text like raw."`
-	Encoding       string        `yaml:"encoding" doc:"Sources: the encoding of the text, for example windows-1252, utf-16le or shift_jis. A byte order mark overrides it. The default is UTF-8, but raw lines may hold any bytes. A record that is not valid in its encoding is a bad record (on_error)."`
-	Delimiter      string        `yaml:"delimiter" doc:"What ends a record: one or more characters, or one byte in hex (0x1e). The default is a newline. Sinks with normal and json need a control character in it, because others may occur in an envelope. Sources read csv with LF, CRLF or CR."`
-	Compression    string        `yaml:"compression" enum:"none|gzip|zstd|lz4" doc:"How the files are compressed. The default depends on the extension of the path (.gz, .zst, .lz4)."`
-	Mode           string        `yaml:"mode" default:"consume" doc:"Sources: consume reads each file from its beginning, and resumes where it stopped. group_subscribe does the same, and adds the metadata file_offset: the byte after the record. subscribe skips the records that a single file has when the route first opens it, and later resumes where it stopped. A copy that ends, and later inputs of a sequence, skip nothing."`
-	ReadFromTail   bool          `yaml:"read_from_tail" doc:"Sources with group_subscribe: begin at the end of the file, as subscribe does."`
-	GroupID        string        `yaml:"group_id" doc:"Has no effect, because each route has its own position."`
-	SourceMetadata bool          `yaml:"source_metadata" doc:"Sources: add the metadata mqb.src.file_path and mqb.src.file_record, which counts from 0."`
-	NameBy         string        `yaml:"name_by" default:"auto" doc:"Sinks: auto (or write_time) appends to the file at path. source_position writes immutable parts into the directory at path, and names them after their records."`
-	Idempotency    bool          `yaml:"idempotency" doc:"Sinks: true turns name_by: auto into source_position."`
-	Fsync          string        `yaml:"fsync" default:"batch" enum:"off|batch|periodic" doc:"Sinks that append: batch waits for the disk before each commit of the position. periodic does so too, but commits at most once per fsync_interval_ms. off doesn't wait, so a crash of the machine may lose records. Parts always wait for the disk."`
-	FsyncInterval  time.Duration `yaml:"fsync_interval_ms" default:"1000" min:"1ms" doc:"The shortest time between commits with fsync: periodic."`
-	Delete         bool          `yaml:"delete" doc:"Sources: delete each file once all of its records are durable, unless it has grown since. Never use a file name twice. Complete each file before its name matches the path, for example by moving it into place."`
-	Permissions    string        `yaml:"permissions" default:"0600" doc:"Sinks: the permissions of new files, in octal and in quotes, such as \"0640\" for a group that reads them. Those who can read the files can also enter new directories."`
-	CSV            CSVConfig     `yaml:"csv" doc:"How to read and write csv."`
+	Path           string            `yaml:"path" names:"file" doc:"Source: a file, or a pattern such as logs/*.csv, where each file is a partition; ** matches directories, but follows no links. A named pipe, or - for standard input, is read once. Sink: the file to append to, a pipe, or - for standard output; ${partition} becomes the name of the partition. With name_by: source_position: the directory of the parts."`
+	Format         string            `yaml:"format" default:"normal" doc:"normal: JSON envelopes with id, metadata and the payload as text or base64 (also called text, envelope or envelope_text). json: envelopes with the payload as a JSON value (also envelope_json). raw: payloads only (also payload). csv: one record per row. Sources read a line that is not an envelope as a payload. strict_json: like json, but a line that is not JSON is a bad record. With normal and json, they also read arrays of records, and objects that span lines. auto (sources) does that too, and reads any other text like raw."`
+	Encoding       string            `yaml:"encoding" doc:"Sources: the encoding of the text, for example windows-1252, utf-16le or shift_jis. A byte order mark overrides it. The default is UTF-8, but raw lines may hold any bytes. A record that is not valid in its encoding is a bad record (on_error)."`
+	Delimiter      string            `yaml:"delimiter" doc:"What ends a record: one or more characters, or one byte in hex (0x1e). The default is a newline. Sinks with normal and json need a control character in it, because others may occur in an envelope. Sources read csv with LF, CRLF or CR."`
+	Compression    string            `yaml:"compression" enum:"none|gzip|zstd|lz4" doc:"How the files are compressed. The default depends on the extension of the path (.gz, .zst, .lz4)."`
+	Encryption     *EncryptionConfig `yaml:"encryption" doc:"Encrypts or decrypts the files, in the format of mq-bridge. Compression comes before encryption."`
+	Mode           string            `yaml:"mode" default:"consume" doc:"Sources: consume reads each file from its beginning, and resumes where it stopped. group_subscribe does the same, and adds the metadata file_offset: the byte after the record. subscribe skips the records that a single file has when the route first opens it, and later resumes where it stopped. A copy that ends, and later inputs of a sequence, skip nothing."`
+	ReadFromTail   bool              `yaml:"read_from_tail" doc:"Sources with group_subscribe: begin at the end of the file, as subscribe does."`
+	GroupID        string            `yaml:"group_id" doc:"Has no effect, because each route has its own position."`
+	SourceMetadata bool              `yaml:"source_metadata" doc:"Sources: add the metadata mqb.src.file_path and mqb.src.file_record, which counts from 0."`
+	NameBy         string            `yaml:"name_by" default:"auto" doc:"Sinks: auto (or write_time) appends to the file at path. source_position writes immutable parts into the directory at path, and names them after their records."`
+	Idempotency    bool              `yaml:"idempotency" doc:"Sinks: true turns name_by: auto into source_position."`
+	Fsync          string            `yaml:"fsync" default:"batch" enum:"off|batch|periodic" doc:"Sinks that append: batch waits for the disk before each commit of the position. periodic does so too, but commits at most once per fsync_interval_ms. off doesn't wait, so a crash of the machine may lose records. Parts always wait for the disk."`
+	FsyncInterval  time.Duration     `yaml:"fsync_interval_ms" default:"1000" min:"1ms" doc:"The shortest time between commits with fsync: periodic."`
+	Delete         bool              `yaml:"delete" doc:"Sources: delete each file once all of its records are durable, unless it has grown since. Never use a file name twice. Complete each file before its name matches the path, for example by moving it into place."`
+	Permissions    string            `yaml:"permissions" default:"0600" doc:"Sinks: the permissions of new files, in octal and in quotes, such as \"0640\" for a group that reads them. Those who can read the files can also enter new directories."`
+	CSV            CSVConfig         `yaml:"csv" doc:"How to read and write csv."`
 }
 
 // CSVConfig says how to read and write csv.
@@ -70,6 +71,10 @@ func (c *Config) startsAtEnd() bool {
 // Remarks warns about keys without an effect, and about CSV files that are not read or
 // written as CSV. An explicit format other than the default shows that this is intended.
 func (c *Config) Remarks(side route.Side) []string {
+	if remarks := c.Encryption.Remarks(); remarks != nil {
+		return remarks
+	}
+
 	if c.Delete && side == route.Output {
 		return []string{"delete has no effect on an output"}
 	}
@@ -78,11 +83,12 @@ func (c *Config) Remarks(side route.Side) []string {
 		return []string{"read_from_tail has no effect with mode: consume (use mode: subscribe)"}
 	}
 
-	if side == route.Output && c.IsCSV() && c.CSV.Separator == "," && contentExtension(c.Path) == ".tsv" {
+	ext := contentExtension(c.Encryption.TrimExtension(c.Path))
+	if side == route.Output && c.IsCSV() && c.CSV.Separator == "," && ext == ".tsv" {
 		return []string{c.Path + " gets commas, not tabs (set csv.separator: tab)"}
 	}
 
-	if ext := contentExtension(c.Path); c.contentFormat().Name() != format.Normal || ext != ".csv" && ext != ".tsv" {
+	if c.contentFormat().Name() != format.Normal || ext != ".csv" && ext != ".tsv" {
 		return nil
 	}
 
@@ -106,11 +112,12 @@ func (c *Config) Validate(side route.Side) []error {
 
 	if c.Path == "" {
 		bad("path", "is required")
-	} else if err := checkExtension(c.Path); err != nil {
+	} else if err := checkExtension(c.Encryption.TrimExtension(c.Path)); err != nil {
 		bad("path", "%w", err)
 	}
 
 	errs = append(errs, c.contentFormat().Validate(side)...)
+	errs = append(errs, c.Encryption.Validate()...)
 	if side == route.Output && c.contentFormat().Name() == format.CSV && c.CSV.Header && c.NameBy != "source_position" {
 		for i, name := range c.CSV.Columns {
 			if slices.Contains(c.CSV.Columns[:i], name) {
@@ -259,7 +266,6 @@ func Type() connectors.Type {
 
 			CompleteURI: completeURI,
 			URIs:        []route.URI{{Scheme: "file", Host: "path", Path: "path"}},
-			Reserved:    []string{"encryption"},
 		},
 		NewSource: newSource,
 		NewSink:   newSink,

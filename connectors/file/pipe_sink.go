@@ -12,7 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -39,9 +39,9 @@ func isStream(path string) bool {
 
 // sharedStream is what the writers of one sink share. They take turns, and write one header.
 type sharedStream struct {
-	turn       chan struct{}
-	encoder    *format.Encoder
-	compressor codec.Writer
+	turn    chan struct{}
+	encoder *format.Encoder
+	packer  crypt.Packer // nil without compression and encryption
 }
 
 // streamWriter writes to standard output or a pipe. It cannot know whether a record was read.
@@ -104,10 +104,8 @@ func (s *sink) shareStream(claim connectors.Claim) (*sharedStream, error) {
 		return nil, err
 	}
 
-	if s.codec != codec.None {
-		if sh.compressor, err = codec.NewWriter(s.codec); err != nil {
-			return nil, err
-		}
+	if sh.packer, err = crypt.NewPacker(s.keys, s.codec, crypt.File); err != nil {
+		return nil, err
 	}
 
 	s.shared = sh
@@ -152,19 +150,19 @@ func (w *streamWriter) Write(ctx context.Context, b *message.Batch, i, j int) er
 	return nil
 }
 
-// writeMember writes p. With compression, p becomes one member, so that each Write is complete.
+// writeMember writes p. A packer makes it one member, so that each Write is complete.
 func (w *streamWriter) writeMember(p []byte) error {
-	if w.shared.compressor == nil || len(p) == 0 {
+	if w.shared.packer == nil || len(p) == 0 {
 		_, err := w.file.Write(p)
 		return err
 	}
 
-	w.shared.compressor.Reset(w.file)
-	if _, err := w.shared.compressor.Write(p); err != nil {
+	if err := w.shared.packer.Add(w.file, p); err != nil {
+		w.shared.packer.DiscardMember()
 		return err
 	}
 
-	return w.shared.compressor.Close()
+	return w.shared.packer.EndMember(w.file)
 }
 
 // Close implements connectors.Writer. Standard output stays open for others.

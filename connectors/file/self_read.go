@@ -7,7 +7,7 @@ import (
 	"github.com/bmatcuk/doublestar/v4"
 
 	"github.com/mqbridge/mqb/connectors/parts"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/crypt"
 )
 
 // Reads reports whether this input would read what the output writes. Such a route never ends.
@@ -20,8 +20,11 @@ func (c *Config) Reads(output any) bool {
 
 	name := strings.ReplaceAll(out.Path, partitionToken, "x")
 	if out.NameBy == "source_position" {
-		compression, _ := codec.Of(out.Compression, out.Path) // Validate refuses an unknown one
+		compression, _ := out.compressionOf(out.Path) // Validate refuses an unknown one
 		name = filepath.Join(name, parts.Options{Format: out.contentFormat(), Codec: compression}.SampleName())
+		if out.Encryption != nil {
+			name += crypt.Extension
+		}
 	}
 
 	from, to := absolutePath(c.Path), absolutePath(name)

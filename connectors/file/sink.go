@@ -16,6 +16,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/parts"
 	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -25,6 +26,7 @@ type sink struct {
 	spec  *route.Spec
 	dir   string // of the parts
 	codec codec.Codec
+	keys  *crypt.Keys // nil without encryption
 
 	mu     sync.Mutex
 	shared *sharedStream // of the writers to a pipe
@@ -32,12 +34,17 @@ type sink struct {
 
 func newSink(config any, site connectors.Site) (connectors.Sink, error) {
 	cfg := config.(*Config)
-	c, err := codec.Of(cfg.Compression, cfg.Path)
+	c, err := cfg.compressionOf(cfg.Path)
 	if err != nil {
 		return nil, connectors.Permanent(fmt.Errorf("file sink: compression: %w", err), "")
 	}
 
-	return &sink{cfg: cfg, spec: site.Spec, dir: filepath.Clean(cfg.Path), codec: c}, nil
+	keys, err := cfg.Encryption.Keys()
+	if err != nil {
+		return nil, fmt.Errorf("file sink: %w", err)
+	}
+
+	return &sink{cfg: cfg, spec: site.Spec, dir: filepath.Clean(cfg.Path), codec: c, keys: keys}, nil
 }
 
 // Prepare implements connectors.Sink. There is nothing to connect to, and only a claim allows
@@ -133,5 +140,5 @@ func (s *sink) openParts(ctx context.Context, claim connectors.Claim, spec *rout
 
 	claim.Spec = spec
 	place := &directory{path: s.dir, rules: s.spec.Access, mode: s.cfg.fileMode()}
-	return parts.Open(ctx, claim, place, parts.Options{Sink: "file sink", Format: s.cfg.contentFormat(), Codec: s.codec})
+	return parts.Open(ctx, claim, place, parts.Options{Sink: "file sink", Format: s.cfg.contentFormat(), Codec: s.codec, Keys: s.keys})
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -14,6 +15,10 @@ func completeURI(uri *route.URIConfig) {
 	name, ok := uri.Get("path")
 	if !ok {
 		return
+	}
+
+	if _, isEncrypted := uri.Get("encryption.key"); isEncrypted {
+		name = strings.TrimSuffix(name, crypt.Extension)
 	}
 
 	name = strings.ToLower(name)

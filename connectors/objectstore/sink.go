@@ -14,7 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/parts"
 	"github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -125,15 +125,16 @@ func (w *batchWriter) Write(ctx context.Context, batch *message.Batch, i, j int)
 }
 
 func (w *batchWriter) put(ctx context.Context) error {
+	packer, err := crypt.NewPacker(w.sink.options.Keys, w.sink.options.Codec, crypt.Object)
+	if err != nil {
+		return err
+	}
+
 	content := w.text
-	if w.sink.options.Codec != codec.None {
-		var packed bytes.Buffer
-		packer, err := codec.NewPacker(w.sink.options.Codec)
-		if err != nil {
-			return err
-		}
+	if packer != nil {
 		defer packer.Close()
 
+		var packed bytes.Buffer
 		if err := errors.Join(packer.Add(&packed, w.text), packer.EndMember(&packed)); err != nil {
 			return err
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/route"
 )
@@ -47,10 +48,20 @@ type Options struct {
 	Sink   string
 	Format format.Config
 	Codec  codec.Codec
+	// Keys encrypts the parts, unless it is nil. Layout says how.
+	Keys   *crypt.Keys
+	Layout crypt.Layout
 }
 
 // Extension returns the extension of the parts, such as jsonl.gz.
-func (o Options) Extension() string { return o.Format.Extension() + o.Codec.Extension() }
+func (o Options) Extension() string {
+	extension := o.Format.Extension() + o.Codec.Extension()
+	if o.Keys != nil {
+		extension += crypt.Extension
+	}
+
+	return extension
+}
 
 // SampleName returns a name that a part could have.
 func (o Options) SampleName() string { return partName(partStem+"x-", 0, 0, o.Extension()) }

@@ -13,7 +13,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/message"
@@ -38,8 +38,8 @@ type writer struct {
 	covered []connectors.Range
 
 	encoder *format.Encoder
-	// packer is nil without compression. The first part creates it.
-	packer *codec.Packer
+	// packer is nil without compression and encryption. The first part creates it.
+	packer crypt.Packer
 
 	// Only the staging goroutine uses these: the unwritten bytes of the open part, and the
 	// number of spools so far.
@@ -56,12 +56,12 @@ type writer struct {
 }
 
 // spool is an unfinished part. The staging goroutine writes
-// it, or the packer if it is compressed.
+// it, or the packer if it is compressed or encrypted.
 type spool struct {
 	file        *os.File
 	records     int64
 	bytes       int64  // before compression
-	crc         uint32 // before compression, whose output may vary
+	crc         uint32 // before compression and encryption, whose output varies
 	stored      int64  // bytes in the file
 	writtenBack int64  // bytes that the kernel was asked to write to the disk
 }
@@ -126,8 +126,8 @@ func (w *writer) currentSpool() (*spool, error) {
 	}
 
 	sp := &spool{file: f}
-	if w.options.Codec != codec.None && w.packer == nil {
-		if w.packer, err = codec.NewPacker(w.options.Codec); err != nil {
+	if w.packer == nil {
+		if w.packer, err = crypt.NewPacker(w.options.Keys, w.options.Codec, w.options.Layout); err != nil {
 			removeSpool(sp)
 			return nil, w.wrapError("compress", err)
 		}
@@ -216,6 +216,8 @@ func (w *writer) Seal(_ context.Context, from, end message.Position, name string
 		name = partName(partStem+w.key+"-", first, last, w.options.Extension())
 	} else if filepath.Base(name) != name {
 		return checkpoint.Intent{}, connectors.Permanent(fmt.Errorf("%s: %q is not the name of a part", w.options.Sink, name), "")
+	} else if err := w.checkEncryption(name); err != nil {
+		return checkpoint.Intent{}, err
 	}
 
 	sp, err := w.currentSpool()
@@ -231,7 +233,7 @@ func (w *writer) Seal(_ context.Context, from, end message.Position, name string
 	if w.packer != nil {
 		if err := w.packer.EndMember(sp); err != nil {
 			_ = w.Abort()
-			return checkpoint.Intent{}, w.wrapError("compress part", err)
+			return checkpoint.Intent{}, w.wrapError("write part", err)
 		}
 	}
 
@@ -252,7 +254,7 @@ func (w *writer) Seal(_ context.Context, from, end message.Position, name string
 	hook.At("part.sealed")
 	return checkpoint.Intent{
 		From: from, End: end, First: first, Last: last, Name: name,
-		Records: sp.records, Bytes: sp.bytes, Digest: w.digestOf(name, sp),
+		Records: sp.records, Bytes: sp.bytes, Digest: w.hideDigest(name, w.digestOf(name, sp)),
 	}, nil
 }
 
