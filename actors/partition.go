@@ -105,11 +105,16 @@ func (a *partitionActor) receive(self pid, msg any) {
 			a.cancelOverdue(msg)
 		}
 	}
+
+	if a.run.attempt == nil && !a.stopping {
+		a.view.setRouteRevision(a.route.Rev)
+	}
 }
 
 func (a *partitionActor) startAttempt() {
 	a.wakeup++
 	a.run.inputEnded = false
+	a.view.setRouteRevision(0)
 	at := &attempt{node: a.node, view: a.view, route: a.route, want: a.want, log: a.log, runID: newRunID(),
 		failingSince: a.failures.since, carryover: &a.carryover, maybeOwned: a.run.keyHeld, previousEnd: a.run.previousEnd, drain: make(chan struct{})}
 	ctx := a.newContext()

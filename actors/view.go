@@ -19,13 +19,14 @@ type partitionView struct {
 	key   partitionKey
 	stats pipeline.Stats
 
-	mu        sync.Mutex
-	state     lease.State
-	epoch     uint64
-	since     time.Time
-	err       string
-	nextTry   time.Time
-	guarantee string
+	mu            sync.Mutex
+	state         lease.State
+	epoch         uint64
+	since         time.Time
+	err           string
+	nextTry       time.Time
+	guarantee     string
+	routeRevision int64 // see lease.PartitionStatus
 	// backlog is the measured lag, or nil if the reader's own value is better. measurements
 	// identifies measurements that began before the end of the input was reached.
 	backlog      *connectors.Backlog
@@ -114,6 +115,16 @@ func (v *partitionView) setState(s lease.State) {
 	v.node.changed.Notify()
 }
 
+func (v *partitionView) setRouteRevision(revision int64) {
+	v.mu.Lock()
+	isNew := v.routeRevision != revision
+	v.routeRevision = revision
+	v.mu.Unlock()
+	if isNew {
+		v.node.changed.Notify()
+	}
+}
+
 func (v *partitionView) setEpoch(e uint64) {
 	v.mu.Lock()
 	v.epoch = e
@@ -150,7 +161,7 @@ func (v *partitionView) status() lease.PartitionStatus {
 		Route: v.key.route, Partition: v.key.partition,
 		State: v.state, Epoch: v.epoch, Since: v.since,
 		Lag: v.stats.Lag.Load(), Guarantee: v.guarantee,
-		Error: v.err, NextTry: v.nextTry, Counters: v.stats.Counters(),
+		Error: v.err, NextTry: v.nextTry, RouteRevision: v.routeRevision, Counters: v.stats.Counters(),
 	}
 	if v.backlog != nil {
 		status.Lag, status.LagSince = v.backlog.Count, v.backlog.Since

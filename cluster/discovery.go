@@ -80,7 +80,7 @@ type discovery struct {
 	mu            sync.Mutex
 	listers       map[string]*lister
 	running       sync.WaitGroup // all listers, including cancelled ones
-	onErrorChange func()         // called when an error appears or disappears
+	onErrorChange func()         // called when an error or a listing changes
 }
 
 // lister lists the partitions of one route.
@@ -88,8 +88,9 @@ type lister struct {
 	target target
 	cancel context.CancelFunc
 
-	mu     sync.Mutex
-	status lease.RouteStatus // Error is "" after a success
+	mu      sync.Mutex
+	status  lease.RouteStatus // Error is "" after a success
+	listing lease.Listing     // zero if there is nothing to report
 }
 
 // setTargets sets the routes to list. Each write compares guard, so that the
@@ -160,6 +161,35 @@ func (d *discovery) listErrors() []lease.RouteStatus {
 
 	slices.SortFunc(out, func(a, b lease.RouteStatus) int { return cmp.Compare(a.Route, b.Route) })
 	return out
+}
+
+// listings returns the results that Node.Wait needs, in a fixed order.
+func (d *discovery) listings() []lease.Listing {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	var out []lease.Listing
+	for _, lister := range d.listers {
+		lister.mu.Lock()
+		if lister.listing.UID != "" {
+			out = append(out, lister.listing)
+		}
+
+		lister.mu.Unlock()
+	}
+
+	slices.SortFunc(out, func(a, b lease.Listing) int { return cmp.Compare(a.UID, b.UID) })
+	return out
+}
+
+// newListing returns the result of an attempt to list. An error counts if it is permanent or has
+// lasted for the route's give_up_after.
+func (t target) newListing(status lease.RouteStatus, err error) lease.Listing {
+	hasFailed := err != nil && (connectors.Classify(err) == connectors.ClassPermanent || time.Since(status.Since) >= t.spec.GiveUpAfter)
+	if hasFailed || err == nil && t.spec.ExitOnEmpty {
+		return lease.Listing{UID: t.uid, Generation: t.generation, Error: status.Error}
+	}
+
+	return lease.Listing{}
 }
 
 // runLister lists the partitions of one route until ctx ends. It opens the source only
@@ -244,8 +274,14 @@ func (d *discovery) recordResult(lister *lister, err error, next time.Duration) 
 		}
 	}
 
-	lister.status = now
+	listing := lister.target.newListing(now, err)
+	isNew := listing != lister.listing || was.Error != now.Error
+	lister.status, lister.listing = now, listing
 	lister.mu.Unlock()
+	if isNew && d.onErrorChange != nil {
+		d.onErrorChange()
+	}
+
 	if was.Error == now.Error {
 		return
 	}
@@ -254,10 +290,6 @@ func (d *discovery) recordResult(lister *lister, err error, next time.Duration) 
 		d.log.Warn("cannot list partitions", "route", lister.target.name, "error", err)
 	} else {
 		d.log.Info("partitions listed again", "route", lister.target.name)
-	}
-
-	if d.onErrorChange != nil {
-		d.onErrorChange()
 	}
 }
 

@@ -403,6 +403,9 @@ func (n *Node) announceLeaving(ctx context.Context) error {
 	return errors.Join(n.putNode(ctx, n.session.Lease()), n.scheduler.resignLeadership(ctx))
 }
 
+// ErrDrained is the result of Ready for a node that takes part in the cluster, but gets no partitions.
+var ErrDrained = errors.New("drained by an operator")
+
 // Ready returns nil if the node takes part in the cluster, or the reason why not.
 // Draining nodes are not ready.
 func (n *Node) Ready() error {
@@ -424,7 +427,7 @@ func (n *Node) Ready() error {
 	case !n.mirrors.isSynced():
 		return errors.New("waiting for the first list of the coordinator's keys")
 	case n.isDraining():
-		return errors.New("drained by an operator")
+		return ErrDrained
 	}
 
 	return nil

@@ -71,6 +71,7 @@ func (n *Node) nodeStatus(runner Runner) lease.NodeStatus {
 	slices.SortFunc(nodeStatus.Routes, func(a, b lease.RouteStatus) int {
 		return cmp.Or(cmp.Compare(a.Route, b.Route), cmp.Compare(a.Error, b.Error))
 	})
+	nodeStatus.Listings = append(n.local.listings(), n.scheduler.discovery.listings()...)
 	told, _ := n.scheduler.currentReport()
 	nodeStatus.Settling = told.settling
 	for _, unplaced := range told.unplaced {
@@ -165,6 +166,7 @@ func (r *statusReporter) hashStates(nodeStatus lease.NodeStatus) uint64 {
 			field(string(partition.State))
 			field(partition.Error)
 			maphash.WriteComparable(&hash, partition.Epoch)
+			maphash.WriteComparable(&hash, partition.RouteRevision)
 		}
 
 		_ = hash.WriteByte(1)
@@ -177,6 +179,10 @@ func (r *statusReporter) hashStates(nodeStatus lease.NodeStatus) uint64 {
 	for _, status := range nodeStatus.Routes {
 		field(status.Route)
 		field(status.Error)
+	}
+
+	for _, listing := range nodeStatus.Listings {
+		maphash.WriteComparable(&hash, listing)
 	}
 
 	return hash.Sum64()

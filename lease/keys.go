@@ -325,6 +325,9 @@ type PartitionStatus struct {
 	Counters  Counters  `json:"counters"`
 	// Legs are the outputs of a route that has several.
 	Legs []LegStatus `json:"legs,omitempty"`
+	// RouteRevision is the revision of the route for which the partition is done or waits for a
+	// retry; 0 while it runs. It tells a current result from that of an earlier spec.
+	RouteRevision int64 `json:"route_revision,omitempty"`
 }
 
 // LegStatus describes one output of a partition.
@@ -343,6 +346,14 @@ type RouteStatus struct {
 	NextTry time.Time `json:"next_try,omitzero"`
 }
 
+// Listing is the result of listing the partitions of one generation of a route.
+type Listing struct {
+	UID        string `json:"uid"`
+	Generation uint64 `json:"generation"`
+	// Error is "" if all partitions that the input had are in the coordinator.
+	Error string `json:"error,omitempty"`
+}
+
 // NodeStatus is the status of a node. The node writes it after changes, at most every 2
 // s.
 type NodeStatus struct {
@@ -357,6 +368,9 @@ type NodeStatus struct {
 	// Settling lists nodes that just joined or restart often, and until when. The
 	// scheduler moves nothing to them unless it has to. The scheduler's leader fills it, by its own clock.
 	Settling map[string]time.Time `json:"settling,omitempty"`
+	// Listings has the routes with exit_on_empty whose partitions this node has listed, and all
+	// routes for which that has failed for good.
+	Listings []Listing `json:"listings,omitempty"`
 	// Omitted counts partitions that were left out because the status grew too large.
 	Omitted int `json:"omitted,omitempty"`
 }

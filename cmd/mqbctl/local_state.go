@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,53 +11,16 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/actors"
-	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
-	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/cluster/host"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/internal/version"
-	"github.com/mqbridge/mqb/lease"
-	"github.com/mqbridge/mqb/lease/raft"
-	"github.com/mqbridge/mqb/route"
 )
-
-// localCatalog opens the catalog of an embedded node.
-func localCatalog(c lease.Coordinator, registry *connectors.Registry, env connectors.Env) *catalog.Catalog {
-	keys := lease.NewKeys(localNode)
-	return catalog.New(catalog.Config{
-		Coordinator: c, Keys: keys, Cluster: localNode, Registry: registry, Env: env,
-		OpenStore: func(ctx context.Context, spec *route.Spec) (checkpoint.Store, func() error, error) {
-			return actors.OpenStore(ctx, registry, spec, env, c, keys)
-		},
-	})
-}
-
-// revokeOldLease revokes the lease of a killed run, so that this one need not wait until it
-// expires. This is safe because the open coordinator holds a file lock, which the system
-// releases only when the earlier process is dead.
-func revokeOldLease(ctx context.Context, c lease.Coordinator) error {
-	node, _, err := c.Get(ctx, lease.NewKeys(localNode).Node(localNode))
-	if err != nil || node == nil {
-		return err
-	}
-
-	return c.Revoke(ctx, node.Lease)
-}
 
 // openLocalState opens the state that run or copy left in dir.
 func openLocalState(dir string) (*catalog.Catalog, func(), error) {
-	c, err := raft.Open(raft.Options{
-		Cluster: localNode, Node: localNode, DataDir: filepath.Join(dir, "raft"), Advertise: localNode, Log: slog.New(slog.DiscardHandler),
-	})
-	if err != nil {
-		return nil, nil, err
-	}
-
-	env := localEnv()
-	env.DataDir = dir
-	return localCatalog(c, builtin.Registry(), env), func() { _ = c.Close() }, nil
+	return host.OpenCatalog(host.Config{Registry: builtin.Registry(), DataDir: cmp.Or(dir, "."), Log: slog.New(slog.DiscardHandler)})
 }
 
 // localCheckpoints reads the positions of run or copy from dir. It fails while a run
@@ -90,8 +54,7 @@ func hasState(dir string) bool {
 
 // applyRoutes stores the routes of the file in the embedded coordinator. Routes of other files
 // that used the same directory stay there, but are paused.
-func (l *localRun) applyRoutes(ctx context.Context, c lease.Coordinator, list []catalog.Explanation) error {
-	cat := localCatalog(c, l.registry, l.env)
+func (l *localRun) applyRoutes(ctx context.Context, cat *catalog.Catalog, list []catalog.Explanation) error {
 	if l.fresh {
 		for _, e := range list {
 			// A new route has another uid, so nothing would ever use the old position in the

@@ -1,13 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"maps"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"sync"
@@ -16,18 +17,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqbridge/mqb/actors"
-	"github.com/mqbridge/mqb/cluster"
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/cluster/host"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
-	"github.com/mqbridge/mqb/connectors/listen"
 	"github.com/mqbridge/mqb/connectors/memory"
 	"github.com/mqbridge/mqb/internal/heap"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/lease"
-	"github.com/mqbridge/mqb/lease/raft"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -153,32 +151,18 @@ func (c *cli) runJob(ctx context.Context, j job) (moved bool, err error) {
 	}
 
 	c.warn(warnings)
-	dir := j.options.dataDir
-	engine, err := raft.Open(raft.Options{
-		Cluster: localNode, Node: localNode, DataDir: filepath.Join(dir, "raft"),
-		Advertise: localNode, Log: log,
-	})
-	if err != nil {
-		return false, fmt.Errorf("--data-dir: %w", err)
-	}
-	defer engine.Close()
-	if err := revokeOldLease(ctx, engine); err != nil {
-		if ctx.Err() != nil {
-			return false, ctx.Err()
-		}
-
-		return false, &api.Error{
-			Message: fmt.Sprintf("--data-dir %s: %v", dir, err), Code: api.CodeFailed,
-			Hint: "run and copy cannot use the directory of an mqbd node; choose another --data-dir",
-		}
-	}
-
 	l := &localRun{
 		cli: c, job: j, log: log, level: level, started: started, follow: j.options.follow, screen: scr,
-		env:  connectors.Env{Node: localNode, DataDir: dir, Budget: message.NewBudget(int64(budget))},
-		tree: make(chan *actors.Node, 1), expected: map[string][]string{}, linked: linkedRoutes(list),
+		expected: map[string][]string{}, linked: linkedRoutes(list),
 	}
-	if err := l.applyRoutes(ctx, engine, list); err != nil {
+	node, err := l.openNode(ctx, int64(budget))
+	if err != nil {
+		return false, err
+	}
+	defer node.Close()
+
+	l.env = node.Env()
+	if err := l.applyRoutes(ctx, node.Catalog(), list); err != nil {
 		return false, err
 	}
 
@@ -186,7 +170,7 @@ func (c *cli) runJob(ctx context.Context, j job) (moved bool, err error) {
 		return false, err
 	}
 
-	read, err := l.runNode(ctx, engine)
+	read, err := l.runNode(ctx, node)
 	return read > 0, err
 }
 
@@ -221,7 +205,6 @@ type localRun struct {
 	screen  *screen
 	// expected has the names of the partitions that each route must complete.
 	expected map[string][]string
-	tree     chan *actors.Node
 	linked   map[string]memory.Link // by route
 
 	mu       sync.Mutex
@@ -229,52 +212,48 @@ type localRun struct {
 	left     []actors.Run // partitions that stopped while draining
 }
 
-func (l *localRun) runNode(ctx context.Context, c lease.Coordinator) (read int64, err error) {
-	node, err := cluster.NewNode(cluster.Config{
-		Name: localNode, Cluster: localNode, Address: localNode, Version: cluster.Version,
-		Coordinator: c, Registry: l.registry, DataDir: l.env.DataDir, Budget: l.env.Budget, Log: l.log,
-		NewRunner: func(c actors.Config) (cluster.Runner, error) {
-			c.OnLeave = l.onPartitionLeft
-			n, err := actors.New(c)
-			if err == nil {
-				l.tree <- n
-			}
-
-			return n, err
-		},
+func (l *localRun) openNode(ctx context.Context, memory int64) (*host.Node, error) {
+	dir := l.options.dataDir
+	node, err := host.Open(ctx, host.Config{
+		Registry: l.registry, DataDir: cmp.Or(dir, "."), Memory: memory, Log: l.log, OnLeave: l.onPartitionLeft, NamesFlags: true,
 	})
+	if shared, ok := errors.AsType[*host.NotAloneError](err); ok {
+		return nil, &api.Error{
+			Message: fmt.Sprintf("--data-dir %s: %v", dir, shared.Err), Code: api.CodeFailed,
+			Hint: "run and copy cannot use the directory of an mqbd node; choose another --data-dir",
+		}
+	}
+
+	if err != nil && ctx.Err() == nil {
+		err = fmt.Errorf("--data-dir: %w", err)
+	}
+
+	return node, err
+}
+
+func (l *localRun) runNode(ctx context.Context, node *host.Node) (read int64, err error) {
+	hard := context.WithoutCancel(ctx)
+	node.Run(hard)
+	tree, err := node.Actors()
 	if err != nil {
 		return 0, err
 	}
 
-	hard, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
-	ended := make(chan error, 1)
-	go func() { ended <- node.Run(hard) }()
-	var tree *actors.Node
-	select {
-	case tree = <-l.tree:
-	case err := <-ended:
-		return 0, err
-	}
-
 	sum, end := l.watchProgress(ctx, tree)
-	if end == allEnded {
-		// All partitions have committed, so there is nothing to drain.
-		cancel()
-	} else {
+	// If all partitions have ended, they have committed, so there is nothing to drain.
+	if end != allEnded {
 		drained := l.drainNode(hard, node, tree)
 		if end != neverConnected || drained.Read > 0 {
 			sum = drained
 		}
 	}
 
-	<-ended
+	_ = node.Close() // the positions are durable already
 	return sum.Read, l.reportResult(sum, end)
 }
 
 // drainNode stops the node and returns a summary that includes its last commits.
-func (l *localRun) drainNode(ctx context.Context, node *cluster.Node, tree *actors.Node) summary {
+func (l *localRun) drainNode(ctx context.Context, node *host.Node, tree *actors.Node) summary {
 	ctx, cancel := context.WithTimeout(ctx, runDrain)
 	defer cancel()
 	// The only node leaves, so warnings that its partitions are unassigned are expected.
@@ -285,13 +264,7 @@ func (l *localRun) drainNode(ctx context.Context, node *cluster.Node, tree *acto
 	l.mu.Lock()
 	l.draining = true
 	l.mu.Unlock()
-	listen.Drain()
-	defer func() {
-		closing, cancel := context.WithTimeout(ctx, 2*time.Second)
-		defer cancel()
-		listen.Shutdown(closing)
-	}()
-	if err := node.Stop(ctx); err != nil {
+	if err := node.HandOver(ctx); err != nil {
 		fmt.Fprintln(l.err, "warning: some records were not committed and will be read again:", err)
 	}
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/cluster/host"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/message"
@@ -149,7 +150,7 @@ func (c *cli) checkOutput(ctx context.Context, spec *route.Spec) error {
 
 // localNode names the node of run and copy. The names of node-local partitions
 // contain it, so it must never change.
-const localNode = "local"
+const localNode = host.Local
 
 func localEnv() connectors.Env {
 	return connectors.Env{Node: localNode, Budget: message.NewBudget(message.DefaultBudget)}

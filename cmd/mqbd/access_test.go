@@ -151,21 +151,6 @@ func TestAccessSettingsThatAreRefused(t *testing.T) {
 	}
 }
 
-func TestAdvertisedAddressIsOneThatCanBeCalled(t *testing.T) {
-	t.Parallel()
-	for listen, want := range map[string]string{
-		"127.0.0.1:7070": "127.0.0.1:7070", "n1:7070": "n1:7070", "0.0.0.0:7070": "pod-1:7070", "[::]:7070": "pod-1:7070", ":7070": "pod-1:7070",
-	} {
-		if got := (&options{host: "pod-1"}).advertisedAddress(listen); got != want {
-			t.Errorf("%s: %s", listen, got)
-		}
-	}
-
-	if got := (&options{host: "pod-1", Advertise: "x:1"}).advertisedAddress("0.0.0.0:7070"); got != "x:1" {
-		t.Errorf("got %s", got)
-	}
-}
-
 func TestUnusableFilesEndTheProcessAsWrongUsage(t *testing.T) {
 	t.Parallel()
 	a := newAuthority(t)

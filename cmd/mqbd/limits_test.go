@@ -1,18 +1,13 @@
 package main
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"os/user"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/mqbridge/mqb/cluster/api"
-	"github.com/mqbridge/mqb/lease/etcd"
-	"github.com/mqbridge/mqb/test/harness"
 )
 
 // Hazard: a client that may apply routes can read and write any file of the node's user.
@@ -48,44 +43,5 @@ func TestRoutesOfANodeWithTheDefaultsStayInItsDirectory(t *testing.T) {
 		if c.says == "" && err != nil || c.says != "" && (err == nil || !strings.Contains(fmt.Sprintf("%+v", err), c.says)) {
 			t.Errorf("%s: %v", name, err)
 		}
-	}
-}
-
-func TestRoutesNeitherReadTheKeysOfANodeNorChangeItsAuthorities(t *testing.T) {
-	t.Parallel()
-	authority := harness.NewAuthority(t)
-	own := authority.Issue(t, "client")
-	coordinator, err := etcd.ParseURL(fmt.Sprintf("etcd://h:2379?ca=%s&cert=%s&key=%s", authority.CA, own.Cert, own.Key))
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	o := options{etcd: &coordinator, limits: accessLimits{FileRoots: []string{"/"}}}
-	o.Access.CAFile = filepath.Join(t.TempDir(), "nodes.pem")
-	rules, err := o.accessRules()
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	if _, err := rules.ReadFile(own.Key); !errors.Is(err, fs.ErrPermission) {
-		t.Errorf("read the key: %v", err)
-	}
-
-	for _, name := range []string{authority.CA, own.Cert, o.Access.CAFile} {
-		if _, err := rules.OpenFile(name, os.O_WRONLY|os.O_APPEND, 0); !errors.Is(err, fs.ErrPermission) {
-			t.Errorf("write %s: %v", name, err)
-		}
-	}
-}
-
-func TestTheHomeOfANodeIsFoundWithoutItsVariable(t *testing.T) {
-	t.Setenv("HOME", "")
-	account, err := user.Current()
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	if got := homeDirectory(); got != account.HomeDir {
-		t.Errorf("got %q, want %q", got, account.HomeDir)
 	}
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -12,10 +11,8 @@ import (
 	"github.com/goccy/go-yaml"
 	"github.com/spf13/pflag"
 
-	"github.com/mqbridge/mqb/cluster/api/client"
-	"github.com/mqbridge/mqb/cluster/plan"
+	"github.com/mqbridge/mqb/cluster/host"
 	"github.com/mqbridge/mqb/lease/etcd"
-	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -23,61 +20,39 @@ import (
 // variable (MQBD_DATA_DIR) or a key in the file of --config (data-dir), in this order of
 // precedence.
 type options struct {
-	Name      string
-	DataDir   string
-	Listen    string
-	Advertise string
-	// MetricsListen is "" if only Listen serves metrics.
-	MetricsListen string
-	Join          []string
-	Voters        int
-	Moves         int
-	Coordinator   string
-	Cluster       string
-	Labels        map[string]string
-	LeaseTTL      time.Duration
-	Memory        byteSize
-	Routes        string
-	DrainTimeout  time.Duration
-	LogLevel      string
-	LogFormat     string
+	host.Config
+	Routes       string
+	DrainTimeout time.Duration
+	LogLevel     string
+	LogFormat    string
 
-	// Access has the credentials of this node, both as a server and as a client.
-	Access        client.Access
-	TLSClientAuth bool
-
-	limits accessLimits
-
-	etcd *etcd.Options // parsed from Coordinator; nil with the embedded raft
-
-	config, host string
+	config string
 }
 
-// minLeaseTTL is the minimum of --lease-ttl. With a shorter one, a garbage collection or a slow
-// disk could lose the lease.
-const minLeaseTTL = 2 * time.Second
-
 func (o *options) addFlags(fs *pflag.FlagSet) {
-	o.host, _ = os.Hostname()
-	o.Memory = message.DefaultBudget
+	o.Config = host.Defaults()
+	o.NamesFlags = true
 	fs.StringVar(&o.config, "config", "", "YAML `file` with these options as keys")
-	fs.StringVar(&o.Name, "name", cmp.Or(o.host, "mqbd"), "`name` of this node, unique in the cluster")
+	fs.StringVar(&o.Name, "name", o.Name, "`name` of this node, unique in the cluster")
 	fs.StringVar(&o.DataDir, "data-dir", cmp.Or(os.Getenv("STATE_DIRECTORY"), ".mqb"),
 		"`directory` for the state of this node; the default is systemd's state directory, else .mqb")
 	fs.StringVar(&o.Listen, "listen", "127.0.0.1:7070", "`address` for the API, metrics, health checks and other nodes")
 	fs.StringVar(&o.Advertise, "advertise", "", "`address` at which other nodes reach this one (default: same as --listen)")
 	fs.StringVar(&o.MetricsListen, "metrics-listen", "", "`address` that serves /metrics, /healthz and /readyz without authentication or TLS")
 	fs.StringSliceVar(&o.Join, "join", nil, "`address` of any node of the cluster to join; repeatable; ignored after the node has joined")
-	fs.IntVar(&o.Voters, "voters", 3, "number of nodes that vote in the embedded raft; must be odd")
-	fs.StringVar(&o.Coordinator, "coordinator", "raft", "raft (embedded), or\netcd://[USER:PASSWORD@]HOST:PORT[,HOST:PORT…][/NAMESPACE][?ca=FILE&cert=FILE&key=FILE]")
-	fs.StringVar(&o.Cluster, "cluster", "mqb", "`name` of the cluster")
+	fs.IntVar(&o.Voters, "voters", o.Voters, "number of nodes that vote in the embedded raft; must be odd")
+	fs.StringVar(&o.Coordinator, "coordinator", o.Coordinator, "raft (embedded), or\netcd://[USER:PASSWORD@]HOST:PORT[,HOST:PORT…][/NAMESPACE][?ca=FILE&cert=FILE&key=FILE]")
+	fs.StringVar(&o.Cluster, "cluster", o.Cluster, "`name` of the cluster")
 	fs.StringToStringVar(&o.Labels, "label", nil, "`key=value` for the placement of routes; repeatable")
 	fs.Lookup("label").DefValue = "" // hides "(default [])"
-	fs.DurationVar(&o.LeaseTTL, "lease-ttl", 3*time.Second, "how long other nodes wait before they take over from a node that does not answer")
-	fs.IntVar(&o.Moves, "moves", plan.DefaultMaxMoves, "maximum number of partitions that the scheduler moves at the same time")
-	fs.Var(&o.Memory, "memory", "maximum size of all messages in memory")
+	fs.DurationVar(&o.LeaseTTL, "lease-ttl", o.LeaseTTL, "how long other nodes wait before they take over from a node that does not answer")
+	fs.IntVar(&o.Moves, "moves", o.Moves, "maximum number of partitions that the scheduler moves at the same time")
+	fs.Var((*byteSize)(&o.Memory), "memory", "maximum size of all messages in memory")
 	fs.StringVar(&o.Routes, "routes", "", "`file` with routes to apply at startup")
-	o.limits.addFlags(fs)
+	fs.StringSliceVar(&o.Limits.FileRoots, "file-root", host.DefaultFileRoots(), "`directory` whose files routes may use; repeatable (default: the working directory, unless that is /)")
+	fs.Lookup("file-root").DefValue = "[]" // the text above names it
+	fs.StringSliceVar(&o.Limits.Variables, "allow-env", nil, "`name` of an environment variable that routes may read with ${env:NAME}, or PREFIX_*; repeatable")
+	fs.StringSliceVar(&o.Limits.Egress, "egress", nil, "`destination` that routes may connect to: HOST, *.DOMAIN, ADDRESS or NETWORK/BITS, with an optional :PORT; repeatable (default: all except link-local addresses)")
 	fs.DurationVar(&o.DrainTimeout, "drain-timeout", 30*time.Second, "how long the node may take to hand over its partitions when it stops")
 	fs.StringVar(&o.LogLevel, "log-level", "info", "debug, info, warn or error")
 	fs.StringVar(&o.LogFormat, "log-format", "text", "text or json")
@@ -172,64 +147,8 @@ func flagValues(v any) []string {
 func (o *options) validate() error {
 	var problems []string
 	bad := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }
-	o.checkAccess(bad)
-	switch {
-	case o.Coordinator == "raft":
-	case strings.HasPrefix(o.Coordinator, "etcd://"):
-		e, err := etcd.ParseURL(o.Coordinator)
-		if err != nil {
-			bad("--coordinator: %v", err)
-		}
-
-		o.etcd = &e
-		if len(o.Join) > 0 {
-			bad("--join is for the embedded raft only; with etcd, nodes with the same --coordinator and --cluster form a cluster")
-		}
-	default:
-		// Don't print the value: with a misspelled scheme, a password in it is not masked.
-		bad("--coordinator: use raft or etcd://host:port,…")
-	}
-
-	if o.MetricsListen != "" {
-		if _, _, err := net.SplitHostPort(o.MetricsListen); err != nil {
-			bad("--metrics-listen %s: must be host:port", o.MetricsListen)
-		}
-	}
-
-	if _, err := o.accessRules(); err != nil {
-		bad("--allow-env or --egress: %v", err)
-	}
-
-	if o.Advertise != "" {
-		if _, _, err := net.SplitHostPort(o.Advertise); err != nil {
-			bad("--advertise %s: must be host:port", o.Advertise)
-		}
-	}
-
-	for _, j := range o.Join {
-		if _, _, err := net.SplitHostPort(j); err != nil {
-			bad("--join %s: must be host:port", j)
-		}
-	}
-
-	if o.Name == "" || o.Cluster == "" || o.DataDir == "" {
-		bad("--name, --cluster and --data-dir must not be empty")
-	}
-
-	if o.Voters < 1 || o.Voters%2 == 0 {
-		bad("--voters %d: must be odd, since an even number survives no more failures than the next lower one", o.Voters)
-	}
-
-	if o.Moves < 1 {
-		bad("--moves %d: must be at least 1", o.Moves)
-	}
-
-	if o.LeaseTTL < minLeaseTTL {
-		bad("--lease-ttl %s: must be at least %s", o.LeaseTTL, minLeaseTTL)
-	}
-
-	if o.Memory < 1<<20 {
-		bad("--memory %s: must be at least 1MiB", o.Memory.String())
+	if err := o.Validate(); err != nil {
+		bad("%v", err)
 	}
 
 	if o.DrainTimeout < 0 {

@@ -48,7 +48,7 @@ foreign, use mqbctl checkpoint adopt.`,
 				return &api.Error{Message: err.Error(), Code: api.CodeUsage}
 			}
 			defer f.Close()
-			err = raft.Restore(filepath.Join(o.DataDir, "raft"), o.Name, o.advertisedAddress(o.Listen), bufio.NewReader(f))
+			err = raft.Restore(filepath.Join(o.DataDir, "raft"), o.Name, o.AdvertisedAddress(o.Listen), bufio.NewReader(f))
 			var tooNew *version.TooNewError
 			switch {
 			case errors.Is(err, raft.ErrNotEmpty):

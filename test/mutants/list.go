@@ -216,7 +216,7 @@ var mutants = []mutant{
 		"test/simulation", "TestGeneratedRoutes"},
 
 	// Access to a node.
-	{"access: nodes prove themselves", "cmd/mqbd/access.go",
+	{"access: nodes prove themselves", "cluster/host/access.go",
 		`err := a.isMember(c)`, `err := error(nil)`,
 		"cmd/mqbd", "TestThreeNodesOverTLS"},
 	{"access: roles", "cluster/api/auth.go",

@@ -1,4 +1,4 @@
-package main
+package host
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"os"
 	"path/filepath"
 
 	"github.com/mqbridge/mqb/cluster/api"
@@ -16,47 +17,47 @@ import (
 )
 
 // usesTLS reports whether the node uses TLS.
-func (o *options) usesTLS() bool { return o.Access.CertFile != "" }
+func (c *Config) usesTLS() bool { return c.Access.CertFile != "" }
 
 // clientCertificates reports whether clients may authenticate with a certificate.
-func (o *options) clientCertificates() bool {
-	return o.Access.CAFile != "" && (o.TLSClientAuth || o.Access.TokenFile == "")
+func (c *Config) clientCertificates() bool {
+	return c.Access.CAFile != "" && (c.TLSClientAuth || c.Access.TokenFile == "")
 }
 
 // checkAccess finds settings that would let in everybody, or nobody.
-func (o *options) checkAccess(bad func(format string, args ...any)) {
-	a := o.Access
+func (c *Config) checkAccess(bad func(format string, args ...any)) {
+	a := c.Access
 	if (a.CertFile == "") != (a.KeyFile == "") {
 		bad("--tls-cert and --tls-key must be set together")
 	}
 
-	if !o.usesTLS() && (a.CAFile != "" || a.ServerName != "" || o.TLSClientAuth) {
+	if !c.usesTLS() && (a.CAFile != "" || a.ServerName != "" || c.TLSClientAuth) {
 		bad("--tls-ca, --tls-server-name and --tls-client-auth need --tls-cert and --tls-key")
 	}
 
-	if o.TLSClientAuth && a.CAFile == "" {
+	if c.TLSClientAuth && a.CAFile == "" {
 		bad("--tls-client-auth needs --tls-ca")
 	}
 
-	if o.usesTLS() && a.CAFile == "" && len(o.Join) > 0 {
+	if c.usesTLS() && a.CAFile == "" && len(c.Join) > 0 {
 		bad("--join with TLS needs --tls-ca, since members of the embedded raft authenticate with its certificates")
 	}
 
-	host, _, err := net.SplitHostPort(o.Listen)
+	host, _, err := net.SplitHostPort(c.Listen)
 	if err != nil {
-		bad("--listen %s: must be host:port", o.Listen)
+		bad("--listen %s: must be host:port", c.Listen)
 		return
 	}
 
 	// Without authentication, any client on the network could control the cluster.
 	ip, err := netip.ParseAddr(host)
 	loopback := host == "localhost" || err == nil && ip.IsLoopback()
-	if !loopback && !(o.usesTLS() && (a.TokenFile != "" || a.CAFile != "")) {
-		bad("--listen %s: other machines can connect (set --tls-cert, --tls-key, and --tls-ca or --token-file; or listen on 127.0.0.1 and use a tunnel)", o.Listen)
+	if !loopback && !(c.usesTLS() && (a.TokenFile != "" || a.CAFile != "")) {
+		bad("--listen %s: other machines can connect (set --tls-cert, --tls-key, and --tls-ca or --token-file; or listen on 127.0.0.1 and use a tunnel)", c.Listen)
 	}
 
-	if isUnspecified(host) && o.Advertise == "" && o.host == "" {
-		bad("--listen %s: set --advertise, since this machine has no host name", o.Listen)
+	if isUnspecified(host) && c.Advertise == "" && machineName() == "" {
+		bad("--listen %s: set --advertise, since this machine has no host name", c.Listen)
 	}
 }
 
@@ -66,14 +67,20 @@ func isUnspecified(host string) bool {
 	return host == "" || err == nil && ip.IsUnspecified()
 }
 
-// advertisedAddress returns the address at which other nodes reach this one.
-func (o *options) advertisedAddress(listen string) string {
+// machineName returns the host name of this machine, or "".
+func machineName() string {
+	name, _ := os.Hostname()
+	return name
+}
+
+// AdvertisedAddress returns the address at which other nodes reach a node that listens at listen.
+func (c *Config) AdvertisedAddress(listen string) string {
 	host, port, err := net.SplitHostPort(listen)
 	switch {
-	case o.Advertise != "":
-		return o.Advertise
+	case c.Advertise != "":
+		return c.Advertise
 	case err == nil && isUnspecified(host):
-		return net.JoinHostPort(o.host, port)
+		return net.JoinHostPort(machineName(), port)
 	}
 
 	return listen
@@ -94,24 +101,24 @@ type nodeAccess struct {
 
 // openAccess reads the credentials. Without a token file and a CA, the node uses the token of its
 // user, which is created if necessary.
-func (o *options) openAccess(log *slog.Logger) (*nodeAccess, error) {
+func (c *Config) openAccess(log *slog.Logger) (*nodeAccess, error) {
 	a := &nodeAccess{audit: auth.NewAudit(log)}
 	var err error
 
-	if o.Access.TokenFile == "" && o.Access.CAFile == "" {
-		if o.Access.TokenFile, err = o.createToken(log); err != nil {
+	if c.Access.TokenFile == "" && c.Access.CAFile == "" {
+		if c.Access.TokenFile, err = c.createToken(log); err != nil {
 			return nil, usageError(err)
 		}
 	}
 
-	if file := o.Access.TokenFile; file != "" {
+	if file := c.Access.TokenFile; file != "" {
 		if a.tokens, err = auth.NewReloader(log, func() ([]*auth.Token, error) { return readNodeTokens(file) }, file); err != nil {
 			return nil, usageError(err)
 		}
 	}
 
-	if o.usesTLS() {
-		if a.certificate, err = auth.NewReloader(log, o.Access.TLS, o.Access.CertFile, o.Access.KeyFile, o.Access.CAFile); err != nil {
+	if c.usesTLS() {
+		if a.certificate, err = auth.NewReloader(log, c.Access.TLS, c.Access.CertFile, c.Access.KeyFile, c.Access.CAFile); err != nil {
 			return nil, usageError(err)
 		}
 
@@ -120,19 +127,19 @@ func (o *options) openAccess(log *slog.Logger) (*nodeAccess, error) {
 		}
 	}
 
-	a.peer = o.Access.Peer()
+	a.peer = c.Access.Peer()
 	return a, nil
 }
 
 // createToken returns the token file of the user. Services and containers often have no home that
 // they can write. Then the token is in the data directory, where deploy/ puts it too.
-func (o *options) createToken(log *slog.Logger) (string, error) {
+func (c *Config) createToken(log *slog.Logger) (string, error) {
 	path, err := auth.CreateUserFile()
 	if err == nil {
 		return path, nil
 	}
 
-	path = filepath.Join(o.DataDir, "mqb", "token")
+	path = filepath.Join(c.DataDir, "mqb", "token")
 	if auth.CreateFile(path) != nil {
 		return "", err
 	}

@@ -1,4 +1,4 @@
-package main
+package host
 
 import (
 	"context"
@@ -18,14 +18,14 @@ import (
 	"github.com/mqbridge/mqb/lease/raft"
 )
 
-// coordinator is the coordinator that --coordinator selects, with the functions that
+// coordinator is the coordinator that Config selects, with the functions that
 // depend on its type.
 type coordinator struct {
 	lease.Coordinator
 	// web accepts the connections for the API. The embedded raft takes its own
 	// connections from the same port.
 	web net.Listener
-	// listVoters returns the members of the embedded raft, and whether they vote; nil without
+	// voters returns the members of the embedded raft, and whether they vote; nil without
 	// it.
 	voters func(context.Context) map[string]bool
 	// members and backup are nil without the embedded raft.
@@ -35,19 +35,37 @@ type coordinator struct {
 	remove func(ctx context.Context, node string) error
 }
 
-func openCoordinator(ctx context.Context, o options, a *nodeAccess, l net.Listener, advertise string, log *slog.Logger) (coordinator, error) {
+// openSoleCoordinator opens an embedded raft that has no other members and no port.
+func openSoleCoordinator(c *Config) (coordinator, error) {
+	engine, err := raft.Open(raft.Options{Cluster: c.Cluster, Node: c.Name, DataDir: filepath.Join(c.DataDir, "raft"), Advertise: Local, Log: c.Log})
+	return coordinator{Coordinator: engine}, err
+}
+
+// revokeOldLease revokes the lease of a killed process, so that a node that is alone need not wait
+// until it expires. This is safe because the open coordinator holds a file lock, which the system
+// releases only when the earlier process is dead.
+func revokeOldLease(ctx context.Context, c lease.Coordinator, nodeKey string) error {
+	node, _, err := c.Get(ctx, nodeKey)
+	if err != nil || node == nil {
+		return err
+	}
+
+	return c.Revoke(ctx, node.Lease)
+}
+
+func openCoordinator(ctx context.Context, c *Config, a *nodeAccess, l net.Listener, advertise string) (coordinator, error) {
 	l = a.wrapListener(l)
-	if o.etcd != nil {
-		client, err := openEtcd(ctx, *o.etcd, log)
+	if options := c.etcd(); options != nil {
+		client, err := openEtcd(ctx, *options, c.Log)
 		return coordinator{Coordinator: client, web: l}, err
 	}
 
 	engine, err := raft.Open(raft.Options{
-		Cluster: o.Cluster, Node: o.Name, DataDir: filepath.Join(o.DataDir, "raft"),
-		Advertise: advertise, Join: o.Join, Voters: o.Voters, Log: log,
+		Cluster: c.Cluster, Node: c.Name, DataDir: filepath.Join(c.DataDir, "raft"),
+		Advertise: advertise, Join: c.Join, Voters: c.Voters, Log: c.Log,
 		Dial: a.dialMember, Verify: a.verifyMember,
 		// An election must fit into the rest of the TTL, or the node loses its lease.
-		WriteTimeout: o.LeaseTTL * 2 / 3,
+		WriteTimeout: c.LeaseTTL * 2 / 3,
 	})
 	if err != nil {
 		return coordinator{}, err

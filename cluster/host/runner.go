@@ -1,0 +1,43 @@
+package host
+
+import (
+	"sync/atomic"
+
+	"github.com/mqbridge/mqb/actors"
+	"github.com/mqbridge/mqb/cluster"
+	"github.com/mqbridge/mqb/lease"
+)
+
+// partitionRunner runs the partitions of the node. It has none until the node creates the runner.
+type partitionRunner struct {
+	onLeave func(actors.Run)
+	node    atomic.Pointer[actors.Node]
+	created chan struct{} // closed when node is set
+}
+
+func (r *partitionRunner) create(c actors.Config) (cluster.Runner, error) {
+	c.OnLeave = r.onLeave
+	n, err := actors.New(c)
+	if err == nil {
+		r.node.Store(n)
+		close(r.created)
+	}
+
+	return n, err
+}
+
+func (r *partitionRunner) runs() []actors.Run {
+	if n := r.node.Load(); n != nil {
+		return n.Runs()
+	}
+
+	return nil
+}
+
+func (r *partitionRunner) idle() []lease.PartitionStatus {
+	if n := r.node.Load(); n != nil {
+		return n.Idle()
+	}
+
+	return nil
+}

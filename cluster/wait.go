@@ -1,0 +1,214 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/lease"
+	"github.com/mqbridge/mqb/route"
+)
+
+// Wait asks the coordinator often at first, because many routes finish soon.
+const minWaitInterval, maxWaitInterval = 10 * time.Millisecond, 250 * time.Millisecond
+
+// ErrStopped is the result of Wait if the node stops first.
+var ErrStopped = errors.New("the node has stopped")
+
+// StoppedError says why a route cannot finish without help.
+type StoppedError struct {
+	Route string
+	// Partition is "" if the reason concerns the whole route.
+	Partition string
+	Reason    string
+}
+
+func (e *StoppedError) Error() string {
+	if e.Partition == "" {
+		return fmt.Sprintf("route %s: %s", e.Route, e.Reason)
+	}
+
+	return fmt.Sprintf("route %s partition %s: %s", e.Route, e.Partition, e.Reason)
+}
+
+// Wait returns nil when all partitions of a route are done, on whichever node. Only a route with
+// exit_on_empty gets there. Wait returns a *StoppedError if a partition is quarantined, the input
+// cannot be listed or the route is paused, and catalog.ErrNotFound if there is no such route.
+func (n *Node) Wait(ctx context.Context, name string) error {
+	pending := "the coordinator has not answered"
+	for pause := minWaitInterval; ; pause = min(pause*5/4, maxWaitInterval) {
+		now, err := n.findPending(ctx, name)
+		switch {
+		case err == nil && now == "":
+			return nil
+		case err == nil:
+			pending = now
+		case errors.As(err, new(*StoppedError)), errors.Is(err, catalog.ErrNotFound):
+			return err
+		case ctx.Err() == nil:
+			pending = err.Error()
+		}
+
+		select {
+		case <-time.After(pause):
+		case <-n.done:
+			return fmt.Errorf("wait for route %s: %w", name, ErrStopped)
+		case <-ctx.Done():
+			return fmt.Errorf("wait for route %s: %w (%s)", name, ctx.Err(), pending)
+		}
+	}
+}
+
+// findPending says what keeps a route from being finished; "" if it is finished.
+func (n *Node) findPending(ctx context.Context, name string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	kv, _, err := n.cfg.Coordinator.Get(ctx, n.keys.Route(name))
+	if err != nil {
+		return "", err
+	}
+
+	if kv == nil {
+		return "", fmt.Errorf("route %s: %w", name, catalog.ErrNotFound)
+	}
+
+	stored, err := lease.Decode[lease.Route](kv.Value)
+	if err != nil {
+		return "", &StoppedError{Route: name, Reason: err.Error()}
+	}
+
+	decoded := n.specs.decodeRoute(name, row[lease.Route]{KV: *kv, value: stored})
+	switch {
+	case decoded.err != nil:
+		return "", &StoppedError{Route: name, Reason: "this node cannot read it: " + decoded.err.Error()}
+	case stored.Paused:
+		return "", &StoppedError{Route: name, Reason: "it is paused"}
+	case !decoded.spec.Enabled:
+		return "", &StoppedError{Route: name, Reason: "it has enabled: false"}
+	}
+
+	// The statuses are read first. So the partitions include all that a listing in them has found.
+	statuses, err := n.readStatuses(ctx)
+	if err != nil {
+		return "", err
+	}
+
+	partitions, _, err := n.cfg.Coordinator.List(ctx, n.keys.Partitions(name))
+	if err != nil {
+		return "", err
+	}
+
+	progress := routeProgress{name: name, revision: kv.ModRevision, stored: stored, statuses: statuses}
+	for _, partition := range partitions {
+		if _, id, ok := n.keys.SplitPartition(partition.Key); ok && partition.ModRevision >= kv.CreateRevision {
+			progress.partitions = append(progress.partitions, id)
+		}
+	}
+
+	return progress.findPending(decoded.spec, decoded.placement)
+}
+
+// readStatuses returns the status of each live node. It is empty if the node has not reported yet.
+func (n *Node) readStatuses(ctx context.Context) (map[string]lease.NodeStatus, error) {
+	statuses := map[string]lease.NodeStatus{}
+	nodes, _, err := n.cfg.Coordinator.List(ctx, n.keys.Nodes())
+	if err != nil {
+		return nil, err
+	}
+
+	for _, kv := range nodes {
+		if name, ok := n.keys.SplitName(kv.Key); ok {
+			statuses[name] = lease.NodeStatus{}
+		}
+	}
+
+	reports, _, err := n.cfg.Coordinator.List(ctx, n.keys.Statuses())
+	if err != nil {
+		return nil, err
+	}
+
+	for _, kv := range reports {
+		if name, ok := n.keys.SplitName(kv.Key); ok && name != n.cfg.Name {
+			statuses[name], _ = lease.Decode[lease.NodeStatus](kv.Value)
+		}
+	}
+
+	statuses[n.cfg.Name] = n.Status().NodeStatus
+	return statuses, nil
+}
+
+// routeProgress is what the cluster knows about one revision of a route.
+type routeProgress struct {
+	name       string
+	revision   int64
+	stored     lease.Route
+	partitions []string
+	statuses   map[string]lease.NodeStatus // by node
+}
+
+func (p routeProgress) findPending(spec *route.Spec, placement placement) (string, error) {
+	isListed, err := p.isListed(placement)
+	if err != nil {
+		return "", err
+	}
+
+	done, troubles := map[string]bool{}, map[string]string{}
+	for _, status := range p.statuses {
+		for _, partition := range slices.Concat(status.Partitions, status.Unplaced) {
+			if partition.Route != p.name {
+				continue
+			}
+
+			// The error already starts with the route and the partition.
+			reason := strings.TrimPrefix(strings.Replace(partition.Error, "route "+p.name+": ", "", 1), partition.Partition+" ")
+			isCurrent := partition.RouteRevision >= p.revision
+			switch {
+			case isCurrent && partition.State == lease.StateDone:
+				done[partition.Partition] = true
+			case isCurrent && partition.State == lease.StateQuarantined:
+				return "", &StoppedError{Route: p.name, Partition: partition.Partition, Reason: reason}
+			case reason != "":
+				troubles[partition.Partition] = ": " + reason
+			}
+		}
+	}
+
+	if !spec.ExitOnEmpty {
+		return "it only finishes with exit_on_empty: true", nil
+	}
+
+	if !isListed {
+		return "its partitions are not listed yet", nil
+	}
+
+	for _, id := range p.partitions {
+		if !done[id] {
+			return "partition " + id + " is not done" + troubles[id], nil
+		}
+	}
+
+	return "", nil
+}
+
+// isListed reports whether all partitions are in the coordinator.
+func (p routeProgress) isListed(placement placement) (bool, error) {
+	listed := 0
+	for _, status := range p.statuses {
+		i := slices.IndexFunc(status.Listings, func(l lease.Listing) bool { return l.UID == p.stored.UID && l.Generation == p.stored.Generation })
+		if i < 0 {
+			continue
+		}
+
+		if reason := status.Listings[i].Error; reason != "" {
+			return false, &StoppedError{Route: p.name, Reason: reason}
+		}
+
+		listed++
+	}
+
+	return listed == len(p.statuses) || listed > 0 && placement != perNode, nil
+}
