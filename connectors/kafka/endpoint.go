@@ -85,7 +85,12 @@ func (e *endpoint) withQueryTimeout(ctx context.Context) (context.Context, conte
 // wrapError adds the context and the class of an error. Errors that need a new
 // configuration, such as a wrong password, are permanent.
 func (e *endpoint) wrapError(op string, err error) error {
-	err = fmt.Errorf("route %s: kafka %s: topic %s: %s: %w", e.spec.Name, e.config.URL, e.config.Topic, op, err)
+	return e.wrapTopicError(e.config.Topic, op, err)
+}
+
+// wrapTopicError is wrapError for a topic that a template may have chosen.
+func (e *endpoint) wrapTopicError(topic, op string, err error) error {
+	err = fmt.Errorf("route %s: kafka %s: topic %s: %s: %w", e.spec.Name, e.config.URL, topic, op, err)
 	var classified *connectors.Error
 	var broker *kerr.Error
 	var cert *tls.CertificateVerificationError
@@ -142,13 +147,17 @@ type topicInfo struct {
 // describeTopic asks a broker, because the cached metadata of a client may be older
 // than the topic.
 func (e *endpoint) describeTopic(ctx context.Context) (*kadm.Client, topicInfo, error) {
+	return e.describeNamed(ctx, e.config.Topic)
+}
+
+func (e *endpoint) describeNamed(ctx context.Context, topic string) (*kadm.Client, topicInfo, error) {
 	c, err := e.sharedClient()
 	if err != nil {
 		return nil, topicInfo{}, err
 	}
 
 	asked := kmsg.NewMetadataRequestTopic()
-	asked.Topic = &e.config.Topic
+	asked.Topic = &topic
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{asked}
 	resp, err := req.RequestWith(ctx, c)
@@ -167,11 +176,11 @@ func (e *endpoint) describeTopic(ctx context.Context) (*kadm.Client, topicInfo, 
 	}
 
 	if err != nil {
-		return nil, topicInfo{}, e.wrapError("metadata", err)
+		return nil, topicInfo{}, e.wrapTopicError(topic, "metadata", err)
 	}
 
 	if len(resp.Topics) != 1 {
-		return nil, topicInfo{}, e.wrapError("metadata", fmt.Errorf("%d topics instead of one in the answer", len(resp.Topics)))
+		return nil, topicInfo{}, e.wrapTopicError(topic, "metadata", fmt.Errorf("%d topics instead of one in the answer", len(resp.Topics)))
 	}
 
 	t := topicInfo{id: resp.Topics[0].TopicID, leaders: map[int32]int32{}}
@@ -184,6 +193,27 @@ func (e *endpoint) describeTopic(ctx context.Context) (*kadm.Client, topicInfo, 
 	}
 
 	return kadm.NewClient(c), t, nil
+}
+
+// clusterID asks the brokers for their cluster, without naming a topic.
+func (e *endpoint) clusterID(ctx context.Context) (string, error) {
+	c, err := e.sharedClient()
+	if err != nil {
+		return "", err
+	}
+
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{} // nil would ask for all
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return "", e.wrapError("metadata", err)
+	}
+
+	if resp.ClusterID == nil {
+		return "", nil
+	}
+
+	return *resp.ClusterID, nil
 }
 
 // checkBrokers asks the brokers for the topic, which need not exist.

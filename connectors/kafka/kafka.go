@@ -27,7 +27,7 @@ import (
 // Config is the configuration of the endpoint.
 type Config struct {
 	URL   string `yaml:"url" alias:"brokers" names:"address" required:"true" doc:"Bootstrap brokers: host:port, separated by commas."`
-	Topic string `yaml:"topic" required:"true" doc:"Name of the topic."`
+	Topic string `yaml:"topic" required:"true" doc:"Name of the topic. An output may choose it for each message with a template, such as orders.${metadata:aggregate_type}. A message is bad if a value is missing, or if its topic is invalid, internal or the input of the route."`
 
 	ClientID       string           `yaml:"client_id" doc:"Client id for the logs and quotas of the brokers. The default is mqb."`
 	ConnectTimeout time.Duration    `yaml:"connect_timeout" doc:"Maximum time for one attempt to connect." default:"5s"`
@@ -41,8 +41,8 @@ type Config struct {
 	SourceMetadata  bool        `yaml:"source_metadata" doc:"Inputs: add the topic, partition, offset and timestamp as metadata named mqb.src.*." default:"false"`
 	ConsumerOptions [][2]string `yaml:"consumer_options" names:"options" doc:"Inputs: a list of [name, value] pairs with the names of librdkafka: auto.offset.reset, isolation.level, security.protocol, sasl.*, ssl.*."`
 
-	PartitionKey    string      `yaml:"partition_key" doc:"Outputs: the metadata field to use as the record key. The default is the original key of the message, else its id."`
-	CreateTopic     *bool       `yaml:"create_topic" default:"true" doc:"Outputs: create the topic if it does not exist. With false, the route waits for it."`
+	PartitionKey    string      `yaml:"partition_key" doc:"Outputs: the record key: the name of a metadata field, or a template such as ${payload:customer}. A message without a value of the template is bad. The default is the original key of the message, else its id."`
+	CreateTopic     *bool       `yaml:"create_topic" default:"true" doc:"Outputs: create the topic if it does not exist. With false, the route waits for it, but a message is bad if a template has chosen the topic."`
 	Partitions      *int32      `yaml:"partitions" min:"1" doc:"Outputs: number of partitions if the topic is created. The default is 6."`
 	Transactions    bool        `yaml:"transactions" default:"false" doc:"Outputs: write records and position in one transaction, exactly once. Consumers need isolation.level: read_committed. The user needs access to the topic __mqb_positions, and to transactional ids that begin with mqb-. Kafka 4.3 and 4.4.0 can lose the end of a transaction when a broker restarts (KAFKA-20734), so use 4.2 or a version with the fix."`
 	DelayedAck      bool        `yaml:"delayed_ack" default:"false" doc:"Outputs: accepted for compatibility, without effect. The position always waits for the brokers to confirm the records."`
@@ -59,13 +59,7 @@ func (c *Config) Validate(side route.Side) []error {
 	}
 
 	errs = append(errs, s.dial.ValidateSecurity()...)
-	switch {
-	case c.Topic == "":
-		errs = append(errs, errors.New("topic: missing"))
-	case !legalTopic.MatchString(c.Topic) || c.Topic == "." || c.Topic == "..":
-		errs = append(errs, fmt.Errorf("topic: %q is not a valid topic name", c.Topic))
-	}
-
+	errs = append(errs, c.validateDestination(side)...)
 	if c.Transactions && !s.isIdempotent() {
 		errs = append(errs, errors.New("transactions: need an idempotent producer: remove acks and enable.idempotence from producer_options"))
 	}

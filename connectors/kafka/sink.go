@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strconv"
 	"time"
 
@@ -41,15 +42,30 @@ func sinkCapabilities(config any) route.SinkCapabilities {
 
 // sink is shared by the runs of a route on this node. Each writer has its own client,
 // so closing one does not lose the records of others.
-type sink struct{ endpoint }
+type sink struct {
+	endpoint
+	// topic and key are nil unless topic and partition_key are templates.
+	topic, key *route.Template
+}
 
 func newSink(config *Config, spec *route.Spec) (*sink, error) {
 	s := &sink{}
+	s.topic, _ = compileSetting(config.Topic) // init reports the errors
+	s.key, _ = compileSetting(config.PartitionKey)
 	return s, s.init(config, spec, route.Output)
 }
 
 // Check connects and describes the topic. The first run creates a missing topic.
-func (s *sink) Check(ctx context.Context) error { return s.checkBrokers(ctx) }
+func (s *sink) Check(ctx context.Context) error {
+	if s.topic == nil {
+		return s.checkBrokers(ctx)
+	}
+
+	ctx, cancel := s.withQueryTimeout(ctx)
+	defer cancel()
+	_, err := s.clusterID(ctx)
+	return err
+}
 
 // Prepare checks the connection and the login.
 func (s *sink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.Prepared, error) {
@@ -65,12 +81,18 @@ func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connecto
 	s.logSettings(claim.Log)
 	ctx, cancel := s.withQueryTimeout(ctx)
 	defer cancel()
-	adm, err := s.ensureTopic(ctx, claim)
-	if err != nil {
-		return nil, err
+
+	limit := int32(0)
+	if s.topic == nil {
+		adm, err := s.ensureTopic(ctx, s.config.Topic, claim.Log)
+		if err != nil {
+			return nil, err
+		}
+
+		limit = s.topicMax(ctx, adm)
 	}
 
-	w := newWriter(s, claim, s.topicMax(ctx, adm))
+	w := newWriter(s, claim, limit)
 	if _, err := w.producerClient(); err != nil {
 		return nil, err
 	}
@@ -80,8 +102,8 @@ func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connecto
 
 // ensureTopic creates the topic if it does not exist. Several partitions and nodes may
 // do that at the same time, so "already exists" is not an error.
-func (s *sink) ensureTopic(ctx context.Context, claim connectors.Claim) (*kadm.Client, error) {
-	adm, _, err := s.describeTopic(ctx)
+func (s *sink) ensureTopic(ctx context.Context, topic string, log *slog.Logger) (*kadm.Client, error) {
+	adm, _, err := s.describeNamed(ctx, topic)
 	if !errors.Is(err, kerr.UnknownTopicOrPartition) || !s.config.createsTopic() {
 		return adm, err
 	}
@@ -97,28 +119,28 @@ func (s *sink) ensureTopic(ctx context.Context, claim connectors.Claim) (*kadm.C
 	}
 
 	// Replication factor -1 is the brokers' default.
-	_, err = kadm.NewClient(c).CreateTopic(ctx, partitions, -1, nil, s.config.Topic)
+	_, err = kadm.NewClient(c).CreateTopic(ctx, partitions, -1, nil, topic)
 	switch {
 	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.ClusterAuthorizationFailed):
-		return nil, s.wrapError("create topic", connectors.Permanent(err, "create the topic, or let the user create topics"))
+		return nil, s.wrapTopicError(topic, "create topic", connectors.Permanent(err, "create the topic, or let the user create topics"))
 	case err == nil:
-		claim.Log.Info("kafka: topic created", "topic", s.config.Topic, "partitions", partitions)
+		log.Info("kafka: topic created", "topic", topic, "partitions", partitions)
 	case !errors.Is(err, kerr.TopicAlreadyExists):
-		return nil, s.wrapError("create topic", err)
+		return nil, s.wrapTopicError(topic, "create topic", err)
 	}
 
 	// Brokers may learn about the topic and its leaders later than this response.
 	pace := backoff.NewExponentialBackOff()
 	pace.InitialInterval = 10 * time.Millisecond
 	return backoff.Retry(ctx, func() (*kadm.Client, error) {
-		adm, t, err := s.describeTopic(ctx)
+		adm, t, err := s.describeNamed(ctx, topic)
 		if err == nil && len(t.leaders) == 0 {
-			err = s.wrapError("create topic", kerr.LeaderNotAvailable)
+			err = s.wrapTopicError(topic, "create topic", kerr.LeaderNotAvailable)
 		}
 
 		for n, leader := range t.leaders {
 			if leader < 0 {
-				err = s.wrapError(fmt.Sprintf("create topic: partition %d", n), kerr.LeaderNotAvailable)
+				err = s.wrapTopicError(topic, fmt.Sprintf("create topic: partition %d", n), kerr.LeaderNotAvailable)
 			}
 		}
 

@@ -63,8 +63,10 @@ func (s *txSink) Prepare(ctx context.Context, _ connectors.Partition) (connector
 		return nil, err
 	}
 
-	if admin, _, err := s.describeTopic(ctx); err == nil {
-		limit = s.topicMax(ctx, admin)
+	if s.topic == nil {
+		if admin, _, err := s.describeTopic(ctx); err == nil {
+			limit = s.topicMax(ctx, admin)
+		}
 	}
 
 	p := &txPrepared{sink: s, session: ckpt.NewSession(), health: &health{}}
@@ -130,10 +132,12 @@ func (p *txPrepared) Open(ctx context.Context, claim connectors.Claim) (connecto
 		return nil, err
 	}
 
-	querying, cancel := p.sink.withQueryTimeout(ctx)
-	defer cancel()
-	if _, err := p.sink.ensureTopic(querying, claim); err != nil {
-		return nil, err
+	if p.sink.topic == nil {
+		querying, cancel := p.sink.withQueryTimeout(ctx)
+		defer cancel()
+		if _, err := p.sink.ensureTopic(querying, p.sink.config.Topic, claim.Log); err != nil {
+			return nil, err
+		}
 	}
 
 	w := &txWriter{writer: newWriter(p.sink.sink, claim, 0), store: store, key: claim.Key, version: claim.Record.Version}
@@ -243,6 +247,16 @@ func (w *txWriter) commit(ctx context.Context, t *txn, swap connectors.Swap) err
 		return err
 	}
 
+	w.makeRecords(t.batch, 0, t.batch.Len())
+	defer w.releaseBatch()
+	if err := w.checkTopics(ctx); err != nil {
+		return err
+	}
+
+	if len(w.failed) > 0 {
+		return w.classifyFailures(0)
+	}
+
 	if err := w.gate(); err != nil {
 		return err
 	}
@@ -256,8 +270,6 @@ func (w *txWriter) commit(ctx context.Context, t *txn, swap connectors.Swap) err
 		return w.sink.wrapError("begin a transaction", err)
 	}
 
-	w.makeRecords(t.batch, 0, t.batch.Len())
-	defer w.releaseBatch()
 	rows := len(w.records)
 	w.records = append(w.records, *position)
 	if err := w.sendRecords(ctx, w.records); err != nil {
@@ -305,6 +317,15 @@ func (w *txWriter) findRefused(ctx context.Context, client *kgo.Client, rows int
 	refused := w.classifyFailures(0)
 	if err := w.abort(ctx, client); err != nil {
 		return err
+	}
+
+	// The route would take a row for bad whose partition is only unavailable.
+	if rows, ok := errors.AsType[*connectors.RowsError](refused); ok {
+		for _, row := range rows.Rows {
+			if connectors.Classify(row.Err) != connectors.ClassData {
+				return row.Err
+			}
+		}
 	}
 
 	if refused == nil {

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,11 +46,17 @@ type writer struct {
 	closing context.Context
 	close   context.CancelFunc
 
+	// topics has the names that a template has given. All but newTopics can be written.
+	topics    map[string]string
+	newTopics []string
+	topicText []byte // scratch
+
 	// Memory that the next Write reuses. It refers to the batch, which must not be used
 	// after Write has returned.
 	records []kgo.Record
 	headers []kgo.RecordHeader
 	ids     []byte
+	keys    []byte
 	names   map[string]string // names of headers
 	pending sync.WaitGroup    // records that kgo holds
 	failed  map[*kgo.Record]error
@@ -68,7 +75,7 @@ func newWriter(s *sink, claim connectors.Claim, topicMax int32) *writer {
 		sink: s, gate: claim.Gate, log: claim.Log,
 		identity: claim.Identity(),
 		opts:     opts,
-		names:    map[string]string{}, failed: map[*kgo.Record]error{},
+		names:    map[string]string{}, topics: map[string]string{}, failed: map[*kgo.Record]error{},
 	}
 	w.closing, w.close = context.WithCancel(context.Background())
 	// kgo calls promises one after the other.
@@ -98,6 +105,10 @@ func (w *writer) Write(ctx context.Context, b *message.Batch, i, j int) error {
 
 	w.makeRecords(b, i, j)
 	defer w.releaseBatch()
+	if err := w.checkTopics(ctx); err != nil {
+		return err
+	}
+
 	if err := w.sendRecords(ctx, w.records); err != nil {
 		return err
 	}
@@ -124,9 +135,11 @@ func (w *writer) sendRecords(ctx context.Context, records []kgo.Record) error {
 	}
 
 	w.health.startWaiting()
-	w.pending.Add(len(records))
 	for k := range records {
-		c.Produce(context.Background(), &records[k], w.promise)
+		if !isRefused(&records[k]) {
+			w.pending.Add(1)
+			c.Produce(context.Background(), &records[k], w.promise)
+		}
 	}
 
 	hook.At("kafka.buffered")
@@ -170,14 +183,14 @@ func (w *writer) retryOneByOne(ctx context.Context) error {
 	for k := range w.records {
 		r := &w.records[k]
 		err := w.failed[r]
-		if err == nil || connectors.Classify(w.sink.wrapError("produce", err)) != connectors.ClassData {
+		if err == nil || isRefused(r) || connectors.Classify(w.sink.wrapError("produce", err)) != connectors.ClassData {
 			continue
 		}
 
 		if !w.warned {
 			w.warned = true
 			w.log.Warn("kafka: a broker refused a batch; its records are sent one by one, which is slow: check message.max.bytes of the topic",
-				"topic", w.sink.config.Topic, "error", err)
+				"topic", r.Topic, "error", err)
 		}
 
 		delete(w.failed, r)
@@ -201,7 +214,7 @@ func (w *writer) classifyFailures(i int) error {
 		}
 
 		stale = stale || errors.Is(err, kerr.UnknownTopicID) || errors.Is(err, kerr.UnknownTopicOrPartition)
-		err = w.sink.wrapError("produce", err)
+		err = w.sink.wrapTopicError(cmp.Or(w.records[k].Topic, w.sink.config.Topic), "produce", err)
 		switch connectors.Classify(err) {
 		case connectors.ClassPermanent:
 			return err // every other message would fail too
@@ -222,6 +235,7 @@ func (w *writer) classifyFailures(i int) error {
 		// of its producer id, and brokers refuse late requests of the failed attempt.
 		// With a new producer id they would accept them, out of order.
 		w.abandonClient()
+		clear(w.topics)
 	}
 
 	switch {
@@ -244,14 +258,22 @@ func (w *writer) makeRecords(b *message.Batch, i, j int) {
 	w.records = slices.Grow(w.records[:0], n)[:n]
 	w.headers = slices.Grow(w.headers[:0], pairs)
 	w.ids = slices.Grow(w.ids[:0], n*idBytes)
+	w.keys = slices.Grow(w.keys[:0], 1) // an empty key is not nil
 	now := time.Now()
 	for k := range w.records {
-		w.records[k] = kgo.Record{Topic: w.sink.config.Topic, Timestamp: now}
-		w.makeRecord(&w.records[k], b, i+k)
+		w.records[k] = kgo.Record{Timestamp: now}
+		if err := w.makeRecord(&w.records[k], b, i+k); err != nil {
+			w.refuse(&w.records[k], err)
+		}
 	}
 }
 
-func (w *writer) makeRecord(r *kgo.Record, b *message.Batch, m int) {
+// refuse lets a record fail without sending it.
+func (w *writer) refuse(r *kgo.Record, err error) { r.Topic, w.failed[r] = "", err }
+
+func isRefused(r *kgo.Record) bool { return r.Topic == "" }
+
+func (w *writer) makeRecord(r *kgo.Record, b *message.Batch, m int) (err error) {
 	from := len(w.headers)
 	var id []byte
 	tombstone := false
@@ -280,7 +302,6 @@ func (w *writer) makeRecord(r *kgo.Record, b *message.Batch, m int) {
 	}
 
 	r.Headers = w.headers[from:len(w.headers):len(w.headers)]
-	r.Key = w.recordKey(b, m, id)
 	r.Value = b.Payload(m)
 	switch {
 	case len(r.Value) > 0:
@@ -289,6 +310,21 @@ func (w *writer) makeRecord(r *kgo.Record, b *message.Batch, m int) {
 	default:
 		r.Value = empty
 	}
+
+	if w.sink.key == nil {
+		r.Key = w.recordKey(b, m, id)
+	} else if r.Key, err = w.renderKey(b, m); err != nil {
+		return err
+	}
+
+	r.Topic, err = w.recordTopic(b, m)
+	return err
+}
+
+func (w *writer) renderKey(b *message.Batch, m int) (key []byte, err error) {
+	from := len(w.keys)
+	w.keys, err = w.render(w.keys, "partition_key", w.sink.key, b, m)
+	return w.keys[from:len(w.keys):len(w.keys)], err
 }
 
 var empty = []byte{}

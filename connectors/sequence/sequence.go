@@ -53,6 +53,9 @@ func (c *Config) Validate(route.Side) (errs []error) {
 	return errs
 }
 
+// Inputs returns the inputs, for an output that must not write to one of them.
+func (c *Config) Inputs() []route.InputEndpoint { return c.Endpoints }
+
 // Reads reports whether one of the inputs would read what an output writes.
 func (c *Config) Reads(output any) bool {
 	for _, e := range c.Endpoints {
