@@ -19,7 +19,8 @@ import (
 
 // inputConfig has the keys of an input.
 type inputConfig struct {
-	CursorColumn       string        `yaml:"cursor_column" doc:"Input: read the rows in the order of this column, which must only grow, such as an id. It needs an index. Without it, the table is a queue with the columns id, payload and locked_until."`
+	CursorColumn       string        `yaml:"cursor_column" doc:"Input: read the rows in the order of this column, which must only grow, such as an id. It needs an index. Without it and order_column, the table is a queue with the columns id, payload and locked_until."`
+	OrderColumn        string        `yaml:"order_column" doc:"Input: read any table with a primary key, such as an outbox, in the order of this column, and delete each row when it is durable in the output. Rows that commit late are not missed. It needs delete_after_read: true, and should have an index."`
 	SelectQuery        string        `yaml:"select_query" doc:"Input: read the result of this SELECT instead of the table. cursor_column must be unique in it. table names the table whose writers to wait for."`
 	PollingInterval    time.Duration `yaml:"polling_interval_ms" default:"100" min:"1ms" doc:"Input: how often to look for new rows."`
 	MaxPollingInterval time.Duration `yaml:"max_polling_interval_ms" default:"0" min:"0s" doc:"Input: while there are no new rows, increase the polling interval up to this value. 0 keeps polling_interval_ms."`
@@ -39,7 +40,10 @@ func (c *Config) validateInput() []error {
 	refuse := route.NewRefuser(&errs)
 	refuse(c.CursorColumn == "" && c.SelectQuery != "", "select_query", "needs cursor_column", "name a column that only grows, such as id")
 	refuse(c.CursorColumn != "" && c.DeleteAfterRead, "delete_after_read", "excludes cursor_column", "keep one of them")
-	refuse(c.CursorColumn == "" && c.isText(), "value_format", "needs cursor_column", "remove it: a queue has payloads, not rows")
+	refuse(c.OrderColumn != "" && c.CursorColumn != "", "order_column", "excludes cursor_column", "keep one of them")
+	refuse(c.OrderColumn != "" && !c.DeleteAfterRead, "order_column", "needs delete_after_read: true", "to keep the rows, use cursor_column")
+	refuse(c.OrderColumn != "" && c.SettleDelay > 0, "settle_delay", "has no effect with order_column, which finds late rows anyway", "remove it")
+	refuse(c.CursorColumn == "" && c.OrderColumn == "" && c.isText(), "value_format", "needs cursor_column", "remove it: a queue has payloads, not rows")
 	refuse(c.isText() && c.Timestamps == "rfc3339", "timestamps", "excludes value_format: text", "keep one of them")
 	refuse(c.Table == "", "table", "is missing", "the table to read, such as ?table=orders")
 	refuse(strings.Contains(c.SelectQuery, "$1"), "select_query", "has a parameter", "remove LIMIT $1: cursor_column limits the rows")
@@ -56,6 +60,10 @@ func (c *Config) sourceCapabilities() route.SourceCapabilities {
 	out := route.SourceCapabilities{Resume: route.ResumeAtPosition, StableIdentity: true, Mutable: c.CursorColumn != "", CountsRows: c.CursorColumn != "", Locality: route.Shared}
 	if c.dialect() == dialectSQLite {
 		out.Locality = route.NodeLocal
+	}
+
+	if c.OrderColumn != "" {
+		return drainCapabilities(out.Locality)
 	}
 
 	out.Why = "rows may be updated or deleted before they are read again"
@@ -123,6 +131,10 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 
 		queue.pool = file.Pool
 		s.open = func(ctx context.Context) (cursorTable, error) { return openSQLTable(ctx, s.cfg, s.spec, file) }
+	}
+
+	if s.cfg.OrderColumn != "" {
+		return newDrainSource(s, site)
 	}
 
 	if s.cfg.CursorColumn == "" {

@@ -1,0 +1,202 @@
+package sqlx
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/lists"
+)
+
+// drainTable is a table whose rows are deleted by their places.
+type drainTable interface {
+	cursorTable
+	// checkDrainable checks that a place names one row forever, and that the user may delete it.
+	checkDrainable(ctx context.Context) error
+	// placeColumns returns the columns of a place, as SQL.
+	placeColumns() []string
+	// queryOldest starts to read the first rows in the order of the column, and moves to the first one.
+	queryOldest(ctx context.Context, limit int) (hasRow bool, err error)
+	// skipRest ends the query.
+	skipRest() error
+	// deleteRows deletes the rows with these places, as appendPlace wrote them.
+	deleteRows(ctx context.Context, places []byte) error
+}
+
+var (
+	_ drainTable = (*postgresTable)(nil)
+	_ drainTable = (*sqlTable)(nil)
+)
+
+// drainVersions keep the counter of AUTO_INCREMENT across a restart.
+var drainVersions = lowestVersions{feature: "order_column", postgres: "11", mysql: "8.0", mariadb: "10.3"}
+
+var errNoPrimaryKey = connectors.Permanent(errors.New("it has no primary key, so its rows can't be deleted one by one"), "add a primary key")
+
+func (t *postgresTable) checkDrainable(ctx context.Context) error {
+	if len(t.primaryKey) == 0 {
+		return errNoPrimaryKey
+	}
+
+	_, err := t.conn.PgConn().Exec(ctx, "EXPLAIN DELETE FROM "+t.from).ReadAll()
+	return err
+}
+
+func (t *postgresTable) placeColumns() []string {
+	return lists.Map(t.place, func(column postgresPlaceColumn) string { return column.name })
+}
+
+func (t *postgresTable) queryOldest(ctx context.Context, limit int) (bool, error) {
+	if err := t.describeShape(ctx); err != nil {
+		return false, err
+	}
+
+	query := t.selectSQL() + " WHERE " + t.afterRow(nil, nil) + " ORDER BY " + strings.Join(t.placeColumns(), ", ") + " LIMIT " + strconv.Itoa(limit)
+	t.result, t.isFirst = t.conn.PgConn().ExecParams(context.Background(), query, nil, nil, nil, nil), true
+	return t.next()
+}
+
+func (t *postgresTable) skipRest() (err error) {
+	if t.result != nil {
+		_, err = t.result.Close()
+		t.result = nil
+	}
+
+	return err
+}
+
+// durableCommitSQL makes a delete survive a crash of the server. The next position doesn't list its rows.
+const durableCommitSQL = "SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'"
+
+func (t *postgresTable) deleteRows(ctx context.Context, places []byte) error {
+	if len(places) == 0 {
+		return nil
+	}
+
+	values := bytes.Split(places[:len(places)-1], []byte{0})
+	types := make([]uint32, len(values))
+	operands := lists.Map(t.place, func(column postgresPlaceColumn) string { return column.operand })
+	statement := []byte("DELETE FROM " + t.from + " t WHERE (" + strings.Join(operands, ", ") + ") IN (VALUES ")
+	for i := range values {
+		separator := ",$"
+		if i == 0 {
+			separator = "($"
+		} else if i%len(t.place) == 0 {
+			separator = "),($"
+		}
+
+		statement = strconv.AppendInt(append(statement, separator...), int64(i+1), 10)
+		types[i] = t.place[i%len(t.place)].oid
+	}
+
+	// A batch is one transaction and one message, so a frozen process holds no locks.
+	var batch pgconn.Batch
+	batch.ExecParams(durableCommitSQL, nil, nil, nil, nil)
+	batch.ExecParams(string(statement)+"))", values, types, nil, nil)
+	_, err := t.conn.PgConn().ExecBatch(ctx, &batch).ReadAll()
+	return err
+}
+
+func (t *sqlTable) checkDrainable(ctx context.Context) error {
+	if t.table.Key == nil {
+		return errNoPrimaryKey
+	}
+
+	if err := t.dialect.checkVersion(ctx, t.db, drainVersions); err != nil {
+		return err
+	}
+
+	if t.dialect == dialectSQLite {
+		return t.checkRowIDs(ctx)
+	}
+
+	_, err := t.db.ExecContext(ctx, t.deleteSQL()+"1 = 0")
+	return err
+}
+
+// checkRowIDs refuses a table of SQLite that gives the ids of deleted rows to new ones.
+func (t *sqlTable) checkRowIDs(ctx context.Context) error {
+	schema := cmp.Or(t.cfg.table.schema, "main")
+	var reusesIDs bool
+	err := t.db.QueryRowContext(ctx, `SELECT count(*) > 0 FROM `+t.dialect.quoteNames(schema)+`.sqlite_master
+		WHERE type = 'table' AND name = ?1 COLLATE NOCASE AND sql NOT LIKE '%AUTOINCREMENT%'
+		AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?1, ?2) WHERE origin = 'pk')`, t.cfg.table.table, schema).Scan(&reusesIDs)
+	if reusesIDs {
+		return connectors.Permanent(errors.New("it gives the ids of deleted rows to new ones, which could then be deleted unread"), "declare its key as INTEGER PRIMARY KEY AUTOINCREMENT")
+	}
+
+	return err
+}
+
+func (t *sqlTable) placeColumns() []string {
+	return lists.Map(t.place, func(column sqlPlaceColumn) string { return column.operand })
+}
+
+func (t *sqlTable) queryOldest(ctx context.Context, limit int) (bool, error) {
+	last, hasRow, err := t.lastValue(ctx, nil)
+	if err != nil || !hasRow {
+		return false, err
+	}
+
+	if err := t.query(ctx, nil, last, limit); err != nil {
+		return false, err
+	}
+
+	return t.next()
+}
+
+func (t *sqlTable) skipRest() error {
+	t.endQuery()
+	return nil
+}
+
+// deleteSQL returns a DELETE up to its condition. MySQL would scan a small table, and wait for the
+// uncommitted rows of the application.
+func (t *sqlTable) deleteSQL() string {
+	if t.dialect == dialectMySQL {
+		return "DELETE t FROM " + t.from + " t FORCE INDEX (PRIMARY) WHERE "
+	}
+
+	return "DELETE FROM " + t.from + " AS t WHERE "
+}
+
+// rowsPerDelete keeps a condition below the depth that SQLite allows.
+const rowsPerDelete = 256
+
+func (t *sqlTable) deleteRows(ctx context.Context, places []byte) error {
+	if len(places) == 0 {
+		return nil
+	}
+
+	texts := strings.Split(string(places[:len(places)-1]), "\x00")
+	for some := range slices.Chunk(texts, rowsPerDelete*len(t.place)) {
+		var condition sqlCondition
+		statement := []byte(t.deleteSQL())
+		for i, text := range some {
+			if i%len(t.place) > 0 {
+				statement = append(statement, " AND "...)
+			} else if i > 0 {
+				statement = append(statement, " OR "...)
+			}
+
+			statement = append(statement, condition.compare(&t.place[i%len(t.place)], "=", text)...)
+		}
+
+		if condition.err != nil {
+			return condition.err
+		}
+
+		if _, err := t.db.ExecContext(ctx, string(statement), condition.args...); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
