@@ -12,6 +12,15 @@ func (s *Spec) HasOnlyTypedOutputs() bool {
 	return len(outputs) > 0 && !slices.ContainsFunc(outputs, func(leg OutputLeg) bool { return !leg.Endpoint.sink.Typed })
 }
 
+// MayKeepLineBreaks reports whether a row need not be one line, because no other program reads it.
+// The config of a middleware that takes rows apart has the method UnpacksRows().
+func (s *Spec) MayKeepLineBreaks() bool {
+	return s.HasOnlyTypedOutputs() || slices.ContainsFunc(s.Input.Middlewares, func(m Middleware) bool {
+		_, unpacks := m.Config.(interface{ UnpacksRows() })
+		return unpacks
+	})
+}
+
 // warnUnusedNotation warns about keys that say how an input writes numbers and dates, if no output
 // converts them.
 func (d *decoder) warnUnusedNotation(spec *Spec, output *entry) {

@@ -110,7 +110,7 @@ func (r *reader) describeRelation(ctx context.Context, conn *pgx.Conn, relation 
 		columns[i] = base[0]
 	}
 
-	relation.describe(columns, catalog, r.spec.HasOnlyTypedOutputs())
+	relation.describe(columns, catalog, r.spec.MayKeepLineBreaks())
 
 	// The server sends a table again after each VACUUM. Outputs plan once for each description.
 	if known := r.descriptions[relation.oid]; known != nil && isSameTable(known, relation.description) {

@@ -68,7 +68,7 @@ func (t *postgresTable) describeShape(ctx context.Context) error {
 		}
 	}
 
-	shape.encoder = dial.NewRowEncoder(encoded, dial.RowFormat{RFC3339: t.cfg.Timestamps == "rfc3339", KeepsLineBreaks: t.spec.HasOnlyTypedOutputs()})
+	shape.encoder = dial.NewRowEncoder(encoded, dial.RowFormat{RFC3339: t.cfg.Timestamps == "rfc3339", KeepsLineBreaks: t.spec.MayKeepLineBreaks()})
 	shape.encoder.SetSpellings(shape.table.Columns)
 
 	for _, name := range append([]string{t.cfg.CursorColumn}, t.key...) {
