@@ -7,10 +7,10 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -36,7 +36,8 @@ type Type struct {
 	NewSink   func(config any, site Site) (Sink, error)
 }
 
-// Site says where a component is used: in which route, and in which role.
+// Site says where a component is used: in which route, and in which role. Its methods connect and
+// read files within the limits of the node.
 type Site struct {
 	Spec *route.Spec
 	// Leg is the name of an output (route.OutputLeg) or LegDeadLetters, and "" for the input
@@ -53,6 +54,7 @@ type Site struct {
 	Env     Env
 
 	registry *Registry
+	secrets  *sync.Map // by file name, see ReadSecret
 }
 
 // NewSink builds an endpoint that a component uses, such as the service that a middleware
@@ -138,18 +140,18 @@ type Registry struct {
 	endpoints   map[string]Type
 	middlewares map[string]MiddlewareType
 	stores      []checkpoint.Type
-	access      *access.Rules
+	access      *route.Access
 }
 
 // WithAccess returns a registry whose routes obey the access rules.
-func (r *Registry) WithAccess(rules *access.Rules) *Registry {
+func (r *Registry) WithAccess(rules *route.Access) *Registry {
 	limited := *r
 	limited.access = rules
 	return &limited
 }
 
 // Access implements route.Limited.
-func (r *Registry) Access() *access.Rules { return r.access }
+func (r *Registry) Access() *route.Access { return r.access }
 
 // NewRegistry creates a registry, which also has the composed outputs. It panics like With. But it
 // takes endpoint types without any constructor or without any declaration, for programs that only
@@ -262,7 +264,7 @@ func (r *Registry) newSource(site Site) (Source, error) {
 		return nil, Permanent(fmt.Errorf("route %s: %q cannot be an input", spec.Name, spec.Input.Type), "")
 	}
 
-	site.registry = r
+	site.registry, site.secrets = r, new(sync.Map)
 	return t.NewSource(spec.Input.Config, site)
 }
 
@@ -287,7 +289,7 @@ func (r *Registry) newSink(e route.Endpoint, site Site) (Sink, error) {
 		return nil, Permanent(fmt.Errorf("route %s: %q can't be an output", site.Spec.Name, e.Type), "")
 	}
 
-	site.registry = r
+	site.registry, site.secrets = r, new(sync.Map)
 	sink, err := t.NewSink(e.Config, site)
 	if err != nil {
 		return nil, err
@@ -341,7 +343,7 @@ const maxWorkers = 256
 // one listed runs first, on both sides. dlq receives the records that they refuse, and may be nil. The
 // caller closes what was returned, even after an error.
 func (r *Registry) Stages(spec *route.Spec, middlewares []route.Middleware, dlq *route.Endpoint, env Env) (out []Stage, err error) {
-	site := Site{Spec: spec, OnError: spec.OnError, Env: env, registry: r}
+	site := Site{Spec: spec, OnError: spec.OnError, Env: env, registry: r, secrets: new(sync.Map)}
 	switch input := r.endpoints[spec.Input.Type]; {
 	case dlq != nil:
 		site.OnError = route.OnErrorDLQ

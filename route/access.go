@@ -11,9 +11,24 @@ import (
 	"github.com/mqbridge/mqb/route/internal/expr"
 )
 
+// Access has the limits of a node: the files, variables and addresses that its routes may use. A nil
+// *Access allows everything. For its methods, see [access.Rules].
+type Access = access.Rules
+
+// AccessOptions are the settings of NewAccess, such as FileRoots and Egress. For all fields, see
+// [access.Options].
+type AccessOptions = access.Options
+
+// NewAccess checks the options and returns their limits.
+func NewAccess(options AccessOptions) (*Access, error) { return access.New(options) }
+
+// AccessError has the Reason why a route may not do something, and a Hint at what would allow it.
+// It is an fs.ErrPermission.
+type AccessError = access.Denied
+
 // Limited is implemented by Types whose routes run under access rules, as those of a
 // node do. Without rules, routes can access everything that the process can.
-type Limited interface{ Access() *access.Rules }
+type Limited interface{ Access() *Access }
 
 // What a field may name, see the tag of field.
 const (
@@ -25,7 +40,7 @@ const (
 	namesNothing     = "nothing"     // the key only looks like a file or an address
 )
 
-func accessOf(types Types) *access.Rules {
+func accessOf(types Types) *Access {
 	if l, ok := types.(Limited); ok {
 		return l.Access()
 	}
@@ -90,7 +105,7 @@ func (d *decoder) checkLogin(n *node, f field, path string) {
 	}
 }
 
-func checkNamed(rules *access.Rules, names, value string) error {
+func checkNamed(rules *Access, names, value string) error {
 	switch names {
 	case namesFile:
 		if value == "" || value == "-" {

@@ -24,7 +24,7 @@ import (
 //	later     "d|e": values of the dialect that are refused as not supported yet
 //	min, max  bounds of numbers, sizes and durations; min "1" of a list or a mapping:
 //	          it must not be empty
-//	secret    "true": the value is masked wherever a route is shown
+//	secret    "true": the value is masked wherever a route is shown, as is each Secret
 //	scalar    "true": a list that may be written as its only entry
 //	names     what the value names: "file", "certificate", "url", "address" or "options";
 //	          the access rules of the node apply to it ("nothing": they don't)
@@ -85,7 +85,7 @@ func readFields(t reflect.Type) []field {
 		x := field{
 			name: name, alias: f.Tag.Get("alias"), index: []int{i}, typ: f.Type,
 			doc: f.Tag.Get("doc"), def: def, hasDefault: hasDefault,
-			required: f.Tag.Get("required") == "true", secret: f.Tag.Get("secret") == "true", scalar: f.Tag.Get("scalar") == "true",
+			required: f.Tag.Get("required") == "true", secret: f.Tag.Get("secret") == "true" || holdsSecret(f.Type), scalar: f.Tag.Get("scalar") == "true",
 			min: f.Tag.Get("min"), max: f.Tag.Get("max"), names: f.Tag.Get("names"),
 		}
 		if e := f.Tag.Get("enum"); e != "" {

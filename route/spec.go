@@ -3,8 +3,6 @@ package route
 import (
 	"slices"
 	"time"
-
-	"github.com/mqbridge/mqb/internal/access"
 )
 
 // Spec is a decoded and validated route, with all defaults.
@@ -48,7 +46,7 @@ type Spec struct {
 
 	// Access limits the files, addresses and variables that the route may use on this
 	// node. nil allows all.
-	Access *access.Rules
+	Access *Access
 
 	// hasLocalStore: checkpoint_store is on the disk of a node.
 	hasLocalStore bool

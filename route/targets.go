@@ -18,7 +18,7 @@ func (e *Endpoint) TargetFingerprint() string {
 
 	for _, field := range reflect.VisibleFields(config.Type()) {
 		name, tag := field.Tag.Get("yaml"), field.Tag
-		if field.Type.Kind() != reflect.String || name == "" || tag.Get("enum") != "" || tag.Get("secret") != "" {
+		if field.Type.Kind() != reflect.String || name == "" || tag.Get("enum") != "" || tag.Get("secret") != "" || holdsSecret(field.Type) {
 			continue
 		}
 

@@ -88,7 +88,7 @@ func Open(ctx context.Context, url string) (*Store, error) {
 
 // New returns a store that uses a client of the caller, who closes it after the store. Its
 // Swap can be part of the client's transactions.
-func New(ctx context.Context, client *mongo.Client, cfg *dial.Config, name string) (*Store, error) {
+func New(ctx context.Context, client *mongo.Client, cfg *Config, name string) (*Store, error) {
 	s := &Store{client: client, identity: cfg.Address() + "/" + name, isShared: true}
 	probeCtx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

@@ -55,7 +55,7 @@ func Open(ctx context.Context, rawURL string) (*Store, error) {
 
 // OpenWith is Open with the settings of a pool. The store sets the timeouts of statements
 // itself.
-func OpenWith(ctx context.Context, rawURL, table string, opt dial.Options) (*Store, error) {
+func OpenWith(ctx context.Context, rawURL, table string, opt Options) (*Store, error) {
 	opt.LockTimeout, opt.ReplyTimeout = LockTimeout, replyTimeout
 	cfg, err := dial.Parse(rawURL, opt)
 	if err != nil {

@@ -76,7 +76,7 @@ func openURL(ctx context.Context, rawURL string) (*Store, error) {
 
 // OpenWith is Open with pool settings. The store sets the timeouts of statements
 // itself.
-func OpenWith(ctx context.Context, url, table string, opt dial.Options) (*Store, error) {
+func OpenWith(ctx context.Context, url, table string, opt Options) (*Store, error) {
 	table = cmp.Or(table, DefaultTable)
 
 	opt.ApplicationName = "mqb checkpoints"

@@ -55,11 +55,11 @@ func Open(ctx context.Context, rawURL string) (*Store, error) {
 		return nil, err
 	}
 
-	return OpenWith(ctx, dial.File(path, dial.Options{LockTimeout: LockTimeout, Access: access.FromContext(ctx)}), table)
+	return OpenWith(ctx, FileConfig(path, access.FromContext(ctx)), table)
 }
 
-// OpenWith is Open for a parsed URL. The lock timeout should be LockTimeout.
-func OpenWith(ctx context.Context, cfg *dial.Config, table string) (*Store, error) {
+// OpenWith is Open for a Config, whose lock timeout should be LockTimeout.
+func OpenWith(ctx context.Context, cfg *Config, table string) (*Store, error) {
 	path := cfg.Path()
 	db, err := cfg.Pool()
 	if err != nil {

@@ -17,7 +17,6 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/events"
-	"github.com/mqbridge/mqb/internal/auth"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -50,12 +49,12 @@ type Config struct {
 	// addresses.
 	Hosts []string
 	// Tokens returns the currently valid tokens.
-	Tokens func() []*auth.Token
+	Tokens func() []*Token
 	// ClientCertificates accepts clients with a verified certificate as admins. If Tokens is
 	// also set, either is enough. Without both, every client is an admin.
 	ClientCertificates bool
 	// Audit logs refusals and changes; nil writes to Log.
-	Audit *auth.Audit
+	Audit *Audit
 	// Ready returns why this node is not ready; nil if it is.
 	Ready func(ctx context.Context) error
 	// Leave makes this node hand over its partitions before it stops.
@@ -91,7 +90,7 @@ type Server struct {
 // New returns a server. It need not be closed.
 func New(cfg Config) *Server {
 	if cfg.Audit == nil {
-		cfg.Audit = auth.NewAudit(cfg.Log)
+		cfg.Audit = NewAudit(cfg.Log)
 	}
 
 	return &Server{cfg: cfg, requestSlots: make(chan struct{}, maxRequests)}
