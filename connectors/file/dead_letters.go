@@ -184,7 +184,7 @@ func (w *deadLetterWriter) continueFile(f *os.File, info os.FileInfo) (inRecord 
 		return false, err
 	}
 
-	if crypt.CheckPlain(w.path, head) != nil {
+	if crypt.BeginsFrame(head) {
 		return false, connectors.Permanent(errors.New("the file is encrypted"), "give the dlq its own file")
 	}
 

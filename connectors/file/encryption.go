@@ -44,12 +44,12 @@ func (w *appender) checkEncryption(size int64, known map[string]string) error {
 	}
 
 	keys := w.sink.keys
-	switch isEncrypted := crypt.CheckPlain(w.path, head) != nil; {
+	switch {
 	case size == 0:
 		known = nil
-	case keys == nil && isEncrypted:
+	case keys == nil && crypt.BeginsFrame(head):
 		return refuse("it is encrypted, but the output has no encryption", "set encryption, or write to another file")
-	case keys != nil && !isEncrypted:
+	case keys != nil && crypt.CheckPlain(w.path, head) == nil:
 		return refuse("it is not encrypted, but the output has encryption", "write to another file")
 	case keys != nil && !crypt.CanAppend(head):
 		return refuse("it is a copy of an encrypted object", "write to another file")

@@ -18,15 +18,15 @@ const HeadBytes = lengthBytes + 3
 // CheckPlain returns a permanent error if a file or an object is encrypted. head is its beginning.
 // A single envelope counts only if the name ends with .enc, because it may be a raw payload.
 func CheckPlain(name string, head []byte) error {
-	if beginsFrame(head) || strings.HasSuffix(name, Extension) && beginsEnvelope(head) {
+	if BeginsFrame(head) || strings.HasSuffix(name, Extension) && beginsEnvelope(head) {
 		return connectors.Permanent(fmt.Errorf("%s is encrypted", name), "set encryption, with the key that it was written with")
 	}
 
 	return nil
 }
 
-// beginsFrame reports whether head is the beginning of a frame of less than 4 GiB.
-func beginsFrame(head []byte) bool {
+// BeginsFrame reports whether head is the beginning of a frame of less than 4 GiB.
+func BeginsFrame(head []byte) bool {
 	if len(head) < HeadBytes {
 		return false
 	}
@@ -41,7 +41,7 @@ func beginsEnvelope(head []byte) bool {
 }
 
 // CanAppend reports whether frames can follow encrypted content that begins with head.
-func CanAppend(head []byte) bool { return beginsFrame(head) && head[lengthBytes] == VersionPlain }
+func CanAppend(head []byte) bool { return BeginsFrame(head) && head[lengthBytes] == VersionPlain }
 
 // frameReader decrypts a file or an object. It delivers no byte of a frame that is not authentic.
 type frameReader struct {
@@ -100,9 +100,9 @@ func (r *frameReader) readFrame() error {
 		return r.readBareEnvelope()
 	case len(head) < HeadBytes && (len(head) == 0 || head[0] == 0):
 		return r.cutOffError()
-	case !beginsFrame(head) && isFirst:
+	case !BeginsFrame(head) && isFirst:
 		return connectors.Permanent(errors.New("the data is not encrypted, or its first bytes were changed"), "use encryption only for encrypted files")
-	case !beginsFrame(head):
+	case !BeginsFrame(head):
 		return damageError("no encrypted frame begins at byte %d: the data was changed, or plain text was appended", r.place.offset)
 	}
 
@@ -146,7 +146,7 @@ func (r *frameReader) fill(n int64) error {
 
 		got, err := r.input.Read(r.buffer[have:min(n, int64(cap(r.buffer)))])
 		r.buffer = r.buffer[:have+got]
-		if errors.Is(err, io.EOF) {
+		if err == io.EOF { // a wrapped one is a lost connection
 			return nil
 		}
 
