@@ -94,7 +94,7 @@ func (k Key) Prefix() string {
 }
 
 // Intent announces a part before the part is created (docs/protocol.md, parts). After a
-// crash, the next owner finishes the part exactly as announced.
+// crash, the next owner finishes the part exactly as announced, or blocks its name.
 type Intent struct {
 	From message.Position `json:"from"`
 	End  message.Position `json:"end"`
@@ -110,6 +110,8 @@ type Intent struct {
 	// Digest of the content ("crc32c:…"), if the sink computed one. An owner that reads
 	// the range again and gets another digest stops.
 	Digest string `json:"digest,omitempty"`
+	// ID is stored with the part, if the sink can. It tells the part from another one of the same name.
+	ID string `json:"id,omitempty"`
 }
 
 // Record is the checkpoint of one partition. The first Version is 1; each Swap adds 1.
@@ -127,6 +129,8 @@ type Record struct {
 	Source     string           `json:"source,omitempty"`  // source identity
 	Session    string           `json:"session,omitempty"` // writer session of the run
 	SinkState  []byte           `json:"sink_state,omitempty"`
+	// Counted is the number of the first record of the next part, if Position doesn't have that number.
+	Counted int64 `json:"counted,omitempty"`
 	// WasSet means that an operator has set the position, and no run has started since. An output that
 	// doesn't match its SinkState is then taken as it is.
 	WasSet bool `json:"was_set,omitempty"`

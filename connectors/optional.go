@@ -11,7 +11,7 @@ package connectors
 //	Sink        TxSink (RepeatByTransaction), StateOwner
 //	Writer      TxWriter (RepeatByTransaction), LoadWriter (Load), PartWriter (RepeatByName),
 //	            PlainWriter, StatefulWriter (RepeatByTruncation), ReplyWriter (Answers),
-//	            ConcurrentWriter, CommitObserver, CommitPacer
+//	            ConcurrentWriter, CommitObserver, CommitPacer, PartRevoker, PartMatcher
 //	Txn         DeadLetterTxn
 //	Middleware  Holder (ShapeHold), Settler
 //

@@ -45,6 +45,9 @@ type SourceCapabilities struct {
 	// NumberedPosition: sort keys are numbers (message.SortKey), so parts can be
 	// named by them.
 	NumberedPosition bool
+	// Changing: a range of positions may have other records, or other content, when it is read again. Its
+	// parts are never made again, but given up and promised anew. They need no NumberedPosition.
+	Changing bool
 	// EndsItself: the source has an end (files, static); exit_on_empty ends there.
 	EndsItself bool
 	// Sessions: the broker keeps messages for each partition, also after it is removed. A single
@@ -108,6 +111,8 @@ type SinkCapabilities struct {
 	// Inbox: the sink's transactions can store the ids of messages, so that a source may
 	// deliver them again.
 	Inbox bool
+	// MatchesParts: it compares new parts with those that exist, so a partition may go back.
+	MatchesParts bool
 	// Load: all rows become visible together at the end of the input, in one transaction.
 	Load bool
 	// LettersOnce: as a dlq, the sink removes duplicates of dead letters by their id.
@@ -225,6 +230,7 @@ type EndpointType struct {
 	//     the dlq of a route with this output.
 	//   - Remarks(side Side) []string returns warnings about settings without an
 	//     effect.
+	//   - NoteKey(key string) is called before Validate for each key that has a value.
 	NewConfig func() any
 	// Source and Sink are nil for an endpoint that cannot be one.
 	Source func(config any) SourceCapabilities

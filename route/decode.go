@@ -295,6 +295,7 @@ func (d *decoder) decodeRoute(name string, n *node) {
 	d.routes = append(d.routes, spec)
 	d.setOnError(n, spec)
 	if len(d.errs) == before {
+		d.chooseParts(spec)
 		d.checkOutputs(spec, output)
 	}
 }
@@ -344,9 +345,8 @@ func (d *decoder) checkOutputs(spec *Spec, output *entry) {
 // refuseSharedFiles refuses two outputs with the same files. One would wait forever for the lock of
 // the other, or take the other's parts for its own.
 func (d *decoder) refuseSharedFiles(leg OutputLeg, others []OutputLeg, output *entry) {
-	file, isFile := leg.Endpoint.Config.(reader)
 	for _, other := range others {
-		if other.Name != leg.Name && (leg.Endpoint.Same(other.Endpoint) || isFile && file.Reads(other.Endpoint.Config)) {
+		if other.Name != leg.Name && sharesFiles(leg, other) {
 			d.failAt(output.line, output.col, "output", fmt.Sprintf("the outputs %s and %s write to the same path", other.Name, leg.Name),
 				"give each its own path; in one switch, outputs with exactly the same settings may share it")
 			return
@@ -733,6 +733,7 @@ func (d *decoder) decodeConfig(e *entry, config any, side Side, path string, res
 
 		if v.Kind() == reflect.Struct {
 			d.decodeStruct(n, v, path, reserved, nil)
+			noteKeys(config, n)
 		} else if n.kind == mappingNode && len(n.entries) > 0 {
 			takes := "a single value"
 			if v.Kind() == reflect.Slice {
@@ -832,4 +833,18 @@ func (d *decoder) locationOf(e *entry) string {
 	}
 
 	return fmt.Sprintf("%s:%d:%d", file, line, col)
+}
+
+// noteKeys tells a config which of its keys have a value, if it needs to tell them from defaults.
+func noteKeys(config any, n *node) {
+	noter, ok := config.(interface{ NoteKey(key string) })
+	if !ok {
+		return
+	}
+
+	for _, e := range n.entries {
+		if e.value.kind != nullNode {
+			noter.NoteKey(e.key)
+		}
+	}
 }

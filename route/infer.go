@@ -504,16 +504,6 @@ func (j *legJudge) checkTransaction() {
 	j.limitGuarantee(AtLeastOnce, "no checkpoint_store: the output then keeps the position itself")
 }
 
-func (j *legJudge) checkParts() {
-	if !j.source.NumberedPosition {
-		j.conflicts = append(j.conflicts, fmt.Sprintf("name_by: source_position needs an input that can repeat its records after a crash, and %s cannot (leave out name_by to append to one file)", j.spec.Input.Type))
-	}
-
-	j.addReason("Does the output remove duplicates of repeated writes?", "yes", j.sink.Why)
-	j.addReason("Is a previous owner prevented from writing?", "yes", "each part is announced in the checkpoint record, then created only if it does not exist")
-	j.conditions = append(j.conditions, "parts at or after the position are not deleted")
-}
-
 func (j *legJudge) checkAppends() {
 	if j.spec.SharedStorage {
 		j.conflicts = append(j.conflicts, "only one node can append to a file: set name_by: source_position, or remove shared_storage")

@@ -50,6 +50,8 @@ type Spec struct {
 
 	// hasLocalStore: checkpoint_store is on the disk of a node.
 	hasLocalStore bool
+	// inputCapabilities are those of Input.
+	inputCapabilities SourceCapabilities
 	// source is the route as it was decoded, for Normalized and Masked.
 	source *node
 }

@@ -41,6 +41,8 @@ type outputRun struct {
 	Store       checkpoint.Store
 	// FinishOnly, Unpositioned and Varies are those of Config.
 	FinishOnly, Unpositioned, Varies bool
+	// drain is Config.Drain.
+	drain <-chan struct{}
 	// answer passes replies of the output to the reader. It is nil if nobody wants them.
 	answer func(replies *message.Batch)
 	// markDurable gets each position that the committer has made durable.

@@ -82,7 +82,7 @@ func (c *legsCommitter) openLeg(b *Branch, answers bool) (l *legRun, err error) 
 	l.out = &outputRun{
 		refuser:     c.refuserAt(b, &leg.Claim, leg.Stats, leg.DeadLetters),
 		WritePolicy: leg.WritePolicy, Store: leg.Store, FinishOnly: c.run.FinishOnly, Unpositioned: c.run.Unpositioned, Varies: b.Varies,
-		markDurable: func(position message.Position) { c.legDurable(l, position) },
+		drain: c.run.Drain, markDurable: func(position message.Position) { c.legDurable(l, position) },
 	}
 	if answers {
 		l.out.answer = c.run.out.answer

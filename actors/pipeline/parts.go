@@ -35,6 +35,8 @@ type partCommitter struct {
 	deadLetters pendingLetters // of the records in [from, end)
 	sealTimer   optionalTimer
 	covered     []connectors.Range
+	replay      partReplay
+	counted     int64 // checkpoint.Record.Counted at from
 
 	inherited *checkpoint.Intent // promised by an earlier run, to be staged again
 
@@ -51,6 +53,7 @@ type sealedPart struct {
 	intent          *checkpoint.Intent
 	alreadyPromised bool // the record already holds its intent
 	end             message.Position
+	counted         int64 // checkpoint.Record.Counted at end
 	tally           tally
 	deadLetters     pendingLetters
 	flushed         chan struct{} // closed when the part is durable; may be nil
@@ -59,7 +62,7 @@ type sealedPart struct {
 func newPartCommitter(r *outputRun, writer connectors.PartWriter, rec checkpointState) *partCommitter {
 	committer := &partCommitter{out: r, writer: writer, record: rec,
 		from: r.Claim.Record.Position, end: r.Claim.Record.Position,
-		covered: writer.Covered(), sealedParts: make(chan sealedPart)}
+		covered: writer.Covered(), replay: newPartReplay(writer), counted: r.Claim.Record.Counted, sealedParts: make(chan sealedPart)}
 	if len(committer.record.stored.Intents) > 0 {
 		in := committer.record.stored.Intents[0]
 		committer.inherited = &in
@@ -126,6 +129,15 @@ func (c *partCommitter) takeBatch(ctx context.Context, batch *message.Batch, let
 		}
 
 		if seal {
+			isPassed, err := c.replay.passCandidate(ctx)
+			if err != nil {
+				return returnRest(err)
+			}
+
+			seal = !isPassed
+		}
+
+		if seal {
 			if err := c.sealPart(ctx, nil); err != nil {
 				return returnRest(err)
 			}
@@ -184,7 +196,9 @@ func (c *partCommitter) sealIfDue(ctx context.Context) error {
 
 // countStaged adds messages [i, j) to the counts of the open part.
 func (c *partCommitter) countStaged(batch *message.Batch, i, j int) {
-	if c.openPart.rows == 0 {
+	if limit, ok := c.replay.patience(c.out.Claim.Spec.Roll); ok {
+		c.sealTimer.set(limit)
+	} else if c.openPart.rows == 0 {
 		c.sealTimer.set(c.out.Claim.Spec.Roll.Age)
 	}
 
@@ -208,6 +222,10 @@ func (c *partCommitter) findPartEnd(batch *message.Batch, i int) (j int, seal bo
 		}
 
 		return j, j < n
+	}
+
+	if n = c.findReplayEnd(batch, i); c.replay.isComparing() {
+		return n, n < batch.Len()
 	}
 
 	for _, r := range c.covered {
@@ -271,7 +289,7 @@ func (c *partCommitter) skipCovered(batch *message.Batch, i int) (n int) {
 // after it.
 func (c *partCommitter) sealPart(ctx context.Context, flushed chan struct{}) error {
 	c.sealTimer.stop()
-	part := sealedPart{end: c.end, tally: c.openPart, deadLetters: c.deadLetters, flushed: flushed}
+	part := sealedPart{end: c.end, deadLetters: c.deadLetters, flushed: flushed}
 	if in := c.inherited; in != nil {
 		got, err := c.writer.Seal(ctx, in.From, in.End, in.Name)
 		if err != nil {
@@ -280,8 +298,8 @@ func (c *partCommitter) sealPart(ctx context.Context, flushed chan struct{}) err
 
 		// If the middlewares vary, both versions of the part are right. Its name admits only one of them.
 		if isSame := got.Records == in.Records && (in.Digest == "" || got.Digest == in.Digest); !isSame && !c.out.Varies {
-			return fmt.Errorf("%w: part %s was promised with %d records (%s), but the source now has %d (%s): the input was changed",
-				connectors.ErrGap, in.Name, in.Records, in.Digest, got.Records, got.Digest)
+			return c.breakPromise(ctx, fmt.Sprintf("part %s was promised with %d records (%s), but the source now has %d (%s): the input was changed",
+				in.Name, in.Records, in.Digest, got.Records, got.Digest))
 		}
 
 		part.intent, part.alreadyPromised, part.end = in, true, in.End
@@ -294,15 +312,13 @@ func (c *partCommitter) sealPart(ctx context.Context, flushed chan struct{}) err
 
 		c.inherited = nil
 	} else if c.openPart.rows > 0 {
-		in, err := c.writer.Seal(ctx, c.from, c.end, "")
-		if err != nil {
+		var err error
+		if part.intent, err = c.promiseOpenPart(ctx); err != nil {
 			return err
 		}
-
-		in.Generation = c.out.Claim.Generation
-		part.intent = &in
 	}
 
+	part.tally, part.counted = c.openPart, c.counted
 	c.from, c.openPart, c.deadLetters = part.end, tally{}, pendingLetters{}
 	hook.At("part.sealed")
 	// The time that this loop waits for commits, not for the part itself, is the cost
@@ -342,6 +358,10 @@ func (c *partCommitter) flush(ctx context.Context) error {
 		return nil // the next run stages the promised range again
 	}
 
+	if c.replay.isComparing() && wait.IsClosed(c.out.drain) {
+		return nil // half of an earlier part would be written again; the next run compares all of it
+	}
+
 	done := make(chan struct{})
 	before := c.commitTime()
 	if err := c.sealPart(ctx, done); err != nil {
@@ -357,35 +377,6 @@ func (c *partCommitter) flush(ctx context.Context) error {
 }
 
 func (c *partCommitter) finish() { close(c.sealedParts) }
-
-// Recover finishes the promise of a run that died after it created the part: only the
-// position has to move. It runs before the source is opened and returns the record to
-// start from.
-func Recover(ctx context.Context, claim connectors.Claim, writer connectors.Writer, store checkpoint.Store) (checkpoint.Record, error) {
-	rec := claim.Record
-	partWriter, ok := writer.(connectors.PartWriter)
-	if len(rec.Intents) == 0 {
-		return rec, nil
-	}
-
-	if !ok {
-		return rec, connectors.Permanent(fmt.Errorf("the record promises part %s, but this sink does not write parts", rec.Intents[0].Name),
-			"restore the previous output, or reset the checkpoint")
-	}
-
-	there, err := partWriter.Exists(ctx, rec.Intents[0])
-	if err != nil || !there {
-		return rec, err
-	}
-
-	if err := claim.Gate(); err != nil {
-		return rec, err
-	}
-
-	next := rec
-	next.Position, next.Intents, next.Generation = rec.Intents[0].End, nil, claim.Generation
-	return checkpoint.Commit(ctx, store, claim.Key, rec, next)
-}
 
 // runBackground publishes sealed parts. A crash after step 1 leaves a promise; the
 // successor writes the part under the same name. After a crash between steps 2 and 3,
@@ -491,7 +482,7 @@ func (c *partCommitter) commitPosition(ctx context.Context, done *sealedPart, in
 	next.Intents = nil
 	if done != nil {
 		next.Position, next.Verdicts = done.end, c.record.verdictsAfter(done.end)
-		next.Generation = c.out.Claim.Generation
+		next.Generation, next.Counted = c.out.Claim.Generation, done.counted
 	}
 
 	if in != nil {

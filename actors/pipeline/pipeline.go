@@ -208,7 +208,7 @@ func (r *run) newOutputRun() *outputRun {
 	out := &outputRun{
 		refuser:     refuser{Claim: &r.Claim, Stats: r.Stats, DeadLetters: r.DeadLetters, isQueue: r.Prompt, varies: r.Varies && !r.Unpositioned},
 		WritePolicy: r.WritePolicy, Store: r.Store, FinishOnly: r.FinishOnly, Unpositioned: r.Unpositioned, Varies: r.Varies,
-		markDurable: r.settler.markDurable,
+		drain: r.Drain, markDurable: r.settler.markDurable,
 	}
 	if reader, ok := connectors.As[connectors.CallReader](r.Reader); ok {
 		out.caller = reader
@@ -398,7 +398,7 @@ func (r *run) writeLoop(ctx context.Context, in <-chan item) error {
 				return it.err
 			case it.endNumber > 0:
 				if !r.committer.inheritedDone() {
-					return fmt.Errorf("%w: the input ends inside a promised part", connectors.ErrGap)
+					return r.endInsidePromise(ctx)
 				}
 
 				if err := r.committer.flush(ctx); err != nil {

@@ -145,7 +145,7 @@ func refuseBefore(entry Entry, reason string, first message.Position) error {
 // checkPosition refuses a position that would write the same records to two parts or
 // batches.
 func checkPosition(entry Entry, def definition, old checkpoint.Record, at message.Position) error {
-	if def.sink.Repeat != route.RepeatByName && def.sink.Window == "" {
+	if def.sink.Repeat != route.RepeatByName && def.sink.Window == "" || def.sink.MatchesParts && at.Compare(old.Position) <= 0 {
 		return nil
 	}
 

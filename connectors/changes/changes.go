@@ -25,7 +25,7 @@ func Capabilities(consume string) route.SourceCapabilities {
 	}
 	if consume != "capture_new" {
 		capabilities.StableIdentity, capabilities.NumberedPosition = false, false
-		capabilities.CountsRows = true
+		capabilities.CountsRows, capabilities.Changing = true, true
 		capabilities.Why = "a row that is copied again may have changed"
 	}
 

@@ -203,6 +203,8 @@ func sourceCapabilities(config any) route.SourceCapabilities {
 		// Documents have no numbers, so a document that is read again gets another one.
 		StableIdentity: c.Consume == consumeNew,
 		CountsRows:     c.Consume == consumeAll,
+		// A change has the document as it is when the change is read.
+		NumberedPosition: c.Consume == consumeNew, Changing: true,
 	}
 }
 

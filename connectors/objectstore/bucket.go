@@ -19,10 +19,9 @@ import (
 	"github.com/mqbridge/mqb/internal/access"
 	dial "github.com/mqbridge/mqb/internal/dial/s3"
 	"github.com/mqbridge/mqb/internal/durable"
-	"github.com/mqbridge/mqb/internal/hook"
 )
 
-// bucket is a parts.Place in an object store. An object appears with its whole content or not at all, so
+// bucket is a prefix in an object store. An object appears with its whole content or not at all, so
 // unfinished parts are on the disk of the node.
 type bucket struct {
 	client *dial.Client
@@ -66,7 +65,20 @@ func (b *bucket) Close() error {
 func (b *bucket) key(name string) *string { return aws.String(b.prefix + name) }
 
 func (b *bucket) EachName(ctx context.Context, fn func(string) error) error {
-	pages := api.NewListObjectsV2Paginator(b.client.API, &api.ListObjectsV2Input{Bucket: &b.client.Bucket, Prefix: &b.prefix, Delimiter: aws.String("/")})
+	return b.eachPage(ctx, "", func(page *api.ListObjectsV2Output) error {
+		for _, object := range page.Contents {
+			if err := fn(strings.TrimPrefix(aws.ToString(object.Key), b.prefix)); err != nil {
+				return err
+			}
+		}
+
+		return nil
+	})
+}
+
+// eachPage lists the objects and folders whose names begin with stem, but not what is inside of these folders.
+func (b *bucket) eachPage(ctx context.Context, stem string, fn func(*api.ListObjectsV2Output) error) error {
+	pages := api.NewListObjectsV2Paginator(b.client.API, &api.ListObjectsV2Input{Bucket: &b.client.Bucket, Prefix: b.key(stem), Delimiter: aws.String("/")})
 	for pages.HasMorePages() {
 		ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
 		page, err := pages.NextPage(ctx)
@@ -75,11 +87,19 @@ func (b *bucket) EachName(ctx context.Context, fn func(string) error) error {
 			return err
 		}
 
-		for _, object := range page.Contents {
-			if err := fn(strings.TrimPrefix(aws.ToString(object.Key), b.prefix)); err != nil {
-				return err
-			}
+		if err := fn(page); err != nil {
+			return err
 		}
+	}
+
+	return nil
+}
+
+// checkListing asks for the first name.
+func (b *bucket) checkListing(ctx context.Context) error {
+	found := errors.New("found")
+	if err := b.EachName(ctx, func(string) error { return found }); !errors.Is(err, found) {
+		return err
 	}
 
 	return nil
@@ -104,7 +124,7 @@ func (b *bucket) Read(ctx context.Context, name string) ([]byte, error) {
 func (b *bucket) Create(ctx context.Context, name string, content []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
 	defer cancel()
-	if err := b.put(ctx, name, bytes.NewReader(content), true); !errors.Is(err, fs.ErrExist) {
+	if err := b.put(ctx, name, bytes.NewReader(content), true, nil); !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 
@@ -114,20 +134,26 @@ func (b *bucket) Create(ctx context.Context, name string, content []byte) error 
 func (b *bucket) Replace(ctx context.Context, name string, content []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
 	defer cancel()
-	return b.put(ctx, name, bytes.NewReader(content), false)
+	return b.put(ctx, name, bytes.NewReader(content), false, nil)
 }
 
 // put creates an object. With onlyIfAbsent, an existing one is fs.ErrExist. A repeated request whose
-// first answer was lost also finds the object, which is then our own.
-func (b *bucket) put(ctx context.Context, name string, content io.ReadSeeker, onlyIfAbsent bool) error {
-	in := &api.PutObjectInput{Bucket: &b.client.Bucket, Key: b.key(name), Body: content}
+// first answer was lost also finds the object, so the caller must look whose it is.
+func (b *bucket) put(ctx context.Context, name string, content io.ReadSeeker, onlyIfAbsent bool, metadata map[string]string) error {
+	in := &api.PutObjectInput{Bucket: &b.client.Bucket, Key: b.key(name), Body: content, Metadata: metadata}
 	if onlyIfAbsent {
 		in.IfNoneMatch = aws.String("*")
 	}
 
 	_, err := b.client.API.PutObject(ctx, in)
-	if dial.Status(err) == http.StatusPreconditionFailed {
+	switch status := dial.Status(err); {
+	case status == http.StatusPreconditionFailed:
 		return fs.ErrExist
+	case status == http.StatusConflict && onlyIfAbsent:
+		// The request met another one, which may have failed too.
+		if _, missing := b.head(ctx, name); missing == nil {
+			return fs.ErrExist
+		}
 	}
 
 	return err
@@ -148,30 +174,16 @@ func (*bucket) NewSpool(string) (*os.File, error) {
 
 func (*bucket) Complete(*os.File) error { return nil }
 
-func (b *bucket) Publish(ctx context.Context, spool *os.File, name string) error {
-	if _, err := spool.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
-
-	hook.At("part.before-link")
-	err := b.put(ctx, name, spool, true)
-	hook.At("part.linked")
-	return err
-}
-
-func (b *bucket) Size(ctx context.Context, name string) (int64, error) {
+// head returns the attributes of an object, or fs.ErrNotExist.
+func (b *bucket) head(ctx context.Context, name string) (*api.HeadObjectOutput, error) {
 	ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
 	defer cancel()
 	out, err := b.client.API.HeadObject(ctx, &api.HeadObjectInput{Bucket: &b.client.Bucket, Key: b.key(name)})
 	if dial.Status(err) == http.StatusNotFound {
-		return 0, fs.ErrNotExist
+		return nil, fs.ErrNotExist
 	}
 
-	if err != nil {
-		return 0, err
-	}
-
-	return aws.ToInt64(out.ContentLength), nil
+	return out, err
 }
 
 // remedies are errors of an object store that an operator has to fix.

@@ -4,7 +4,6 @@ package objectstore
 import (
 	"cmp"
 	"fmt"
-	"time"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
@@ -21,22 +20,26 @@ type Config struct {
 	Format        string            `yaml:"format" default:"normal" doc:"As for file: normal, json, raw or csv."`
 	Compression   string            `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"How the objects are compressed."`
 	Encryption    *EncryptionConfig `yaml:"encryption" doc:"Encrypts or decrypts the objects. Their names end with .enc. Compression comes before encryption."`
-	NameBy        string            `yaml:"name_by" default:"auto" enum:"auto|write_time|source_position" doc:"write_time (auto): each batch becomes an object with a name of its own. source_position: objects are named after their records and created only if absent, so each record is in one of them."`
+	NameBy        string            `yaml:"name_by" default:"auto" enum:"auto|write_time|source_position" doc:"source_position: objects are named after their records and created only if absent, so each record is in one of them. write_time: each batch becomes an object with a name of its own. auto: by position if the input and the route allow it, otherwise write_time; mqbctl explain says which."`
 	Idempotency   bool              `yaml:"idempotency" doc:"true turns name_by: auto into source_position."`
-	DatePartition bool              `yaml:"date_partition" default:"true" doc:"With write_time: put objects under a date prefix, such as 2026/12/31/."`
+	DatePartition bool              `yaml:"date_partition" default:"true" doc:"Put objects under a date prefix in UTC, such as 2026/12/31/. With name_by: source_position, only if this key is set."`
 	DateStyle     string            `yaml:"date_partition_style" default:"nested" enum:"nested|hive" doc:"hive writes year=2026/month=12/day=31/."`
 	CSV           format.CSVConfig  `yaml:"csv" doc:"How to write csv."`
+
+	naming naming
 }
 
 // EncryptionConfig holds the keys of encrypted objects.
 type EncryptionConfig = crypt.Config
 
-// Remarks warns about keys with which the route can't start.
-func (c *Config) Remarks(route.Side) []string { return c.Encryption.Remarks() }
+// Remarks warns about keys with which the route can't start, and settings without an effect.
+func (c *Config) Remarks(route.Side) []string {
+	return append(c.Encryption.Remarks(), c.namingRemarks()...)
+}
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "Writes objects to S3 or a compatible store. With `name_by: source_position`, a part ends as for `file` (see the route's `roll`), " +
+	return "Writes objects to S3 or a compatible store. With positional names, a part ends as for `file` (see the route's `roll`), " +
 		"and each record is in one part. An unfinished part is kept in the node's temporary directory."
 }
 
@@ -53,8 +56,8 @@ func (c *Config) partOptions() parts.Options {
 
 // Validate reports every mistake in the endpoint, and applies Idempotency.
 func (c *Config) Validate(side route.Side) []error {
-	if c.Idempotency && c.NameBy == "auto" {
-		c.NameBy = "source_position"
+	if c.Idempotency && c.NameBy == nameAuto {
+		c.NameBy = nameByPosition
 	}
 
 	errs := append(c.partOptions().Format.Validate(side), c.Encryption.Validate()...)
@@ -73,18 +76,9 @@ func Type() connectors.Type {
 			NewConfig: func() any { return new(Config) },
 			Outputs: []route.Example{
 				{Title: "parts", YAML: `object_store: {url: "s3://b/p", name_by: source_position}`},
-				{Title: "`write_time`", YAML: `object_store: {url: "s3://b/p"}`},
+				{Title: "`write_time`", YAML: `object_store: {url: "s3://b/p", name_by: write_time}`},
 			},
-			Sink: func(config any) route.SinkCapabilities {
-				if config.(*Config).NameBy == "source_position" {
-					return parts.Capabilities(route.Shared)
-				}
-
-				return route.SinkCapabilities{
-					Durable: true, OneWriter: true, Locality: route.Shared,
-					Why: "a repeated batch becomes another object", Raise: "name_by: source_position",
-				}
-			},
+			Sink: func(config any) route.SinkCapabilities { return config.(*Config).sinkCapabilities() },
 			URIs: []route.URI{{Scheme: "s3", Driver: true}},
 			Reserved: []string{
 				"checkpoint_store", "cursor_id", "delimiter", "extension", "fsync=*", "fsync_interval_ms=*",
@@ -104,16 +98,4 @@ func Type() connectors.Type {
 			return objects, nil
 		},
 	}
-}
-
-// directoryOf returns the prefix for objects of a day.
-func (c *Config) directoryOf(day time.Time) string {
-	switch {
-	case !c.DatePartition:
-		return ""
-	case c.DateStyle == "hive":
-		return day.Format("year=2006/month=01/day=02/")
-	}
-
-	return day.Format("2006/01/02/")
 }

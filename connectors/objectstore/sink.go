@@ -9,11 +9,9 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/mqbridge/mqb/checkpoint/s3"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/parts"
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -25,27 +23,24 @@ type sink struct {
 	spec    *route.Spec
 	options parts.Options
 	config  *Config
-	bucket  connectors.Shared[*bucket]
+	bucket  connectors.Shared[*partBucket]
 }
 
-func (s *sink) openBucket(ctx context.Context) (*bucket, error) {
+func (s *sink) openBucket(ctx context.Context) (*partBucket, error) {
 	opened, err := openBucket(ctx, s.config.URL, s.spec.Access)
 	if err != nil {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: object_store: %w", s.spec.Name, err), "")
 	}
 
-	if s.config.NameBy == "source_position" {
-		// Refuse a store that ignores conditions. It would replace the part of another owner.
-		store, err := s3.Open(access.NewContext(ctx, s.spec.Access), s.config.URL)
-		if err != nil {
+	place := &partBucket{bucket: opened, dateLayout: s.config.partDateLayout()}
+	if s.config.writesParts() {
+		if err := s.probe(ctx, place); err != nil {
 			_ = opened.Close()
-			return nil, opened.Classify(fmt.Errorf("route %s: object_store: %w", s.spec.Name, err))
+			return nil, err
 		}
-
-		_ = store.Close()
 	}
 
-	return opened, nil
+	return place, nil
 }
 
 // Check implements connectors.Sink. It looks for an object.
@@ -55,8 +50,7 @@ func (s *sink) Check(ctx context.Context) error {
 		return err
 	}
 
-	found := errors.New("found")
-	if err := bucket.EachName(ctx, func(string) error { return found }); err != nil && !errors.Is(err, found) {
+	if err := bucket.checkListing(ctx); err != nil {
 		return bucket.Classify(fmt.Errorf("route %s: object_store: list %s: %w", s.spec.Name, bucket, err))
 	}
 
@@ -77,8 +71,8 @@ func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connecto
 		return nil, err
 	}
 
-	if s.config.NameBy == "source_position" && claim.Leg != connectors.LegDeadLetters {
-		return parts.Open(ctx, claim, bucket, s.options)
+	if s.config.writesParts() && claim.Leg != connectors.LegDeadLetters {
+		return s.openParts(ctx, claim, bucket)
 	}
 
 	encoder, err := format.NewEncoder(s.options.Format, claim)
@@ -86,7 +80,7 @@ func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connecto
 		return nil, err
 	}
 
-	return &batchWriter{sink: s, bucket: bucket, claim: claim, encoder: encoder, life: wait.NewLifetime()}, nil
+	return &batchWriter{sink: s, bucket: bucket.bucket, claim: claim, encoder: encoder, life: wait.NewLifetime()}, nil
 }
 
 // batchWriter is a connectors.PlainWriter that makes an object of each batch.
@@ -152,7 +146,7 @@ func (w *batchWriter) put(ctx context.Context) error {
 	}
 
 	name := w.sink.config.directoryOf(time.Now().UTC()) + id.String() + "." + w.sink.options.Extension()
-	if err := w.bucket.put(ctx, name, bytes.NewReader(content), false); err != nil {
+	if err := w.bucket.put(ctx, name, bytes.NewReader(content), false, nil); err != nil {
 		return w.bucket.Classify(fmt.Errorf("route %s: object_store: write %s to %s: %w", w.claim.Route, name, w.bucket, err))
 	}
 

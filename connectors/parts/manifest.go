@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net/url"
+	"path"
 	"slices"
 
 	"github.com/mqbridge/mqb/checkpoint"
@@ -135,8 +136,8 @@ func (w *writer) adoptPlace(ctx context.Context, there, own *Manifest) error {
 		a.From = there.Route
 	}
 
-	err := w.place.EachName(ctx, func(name string) error {
-		if key, r, ok := parsePart(name); ok {
+	err := w.labels.EachPart(ctx, partStem, func(name string, _ int64) error {
+		if key, r, ok := parsePart(path.Base(name)); ok {
 			a.Parts[key] = append(a.Parts[key], [2]int64{r.First, r.Last})
 		}
 
@@ -241,8 +242,8 @@ func EncodeManifest(v any) []byte {
 // hasParts reports whether the directory has parts of any route.
 func (w *writer) hasParts(ctx context.Context) (bool, error) {
 	found := errors.New("found")
-	err := w.place.EachName(ctx, func(n string) error {
-		if _, _, ok := parsePart(n); ok {
+	err := w.labels.EachPart(ctx, partStem, func(name string, _ int64) error {
+		if _, _, ok := parsePart(path.Base(name)); ok {
 			return found
 		}
 

@@ -3,11 +3,13 @@
 package parts
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
+	"path"
 	"slices"
 
 	"github.com/mqbridge/mqb/checkpoint"
@@ -51,6 +53,14 @@ type Options struct {
 	// Keys encrypts the parts, unless it is nil. Layout says how.
 	Keys   *crypt.Keys
 	Layout crypt.Layout
+	// DateLayout names the folder of a new part, as for time.Format. It needs a LabelPlace that lists such folders.
+	DateLayout string
+	// Shared means that other routes may write to the place, so it has no manifest. Parts that are in the way
+	// are compared by their content. It needs a LabelPlace.
+	Shared bool
+	// Unconditional means that the place may replace a part. Then each run has names of its own, and a
+	// former owner may repeat records.
+	Unconditional bool
 }
 
 // Extension returns the extension of the parts, such as jsonl.gz.
@@ -77,18 +87,36 @@ func Capabilities(locality route.Locality) route.SinkCapabilities {
 // Open returns the writer of a run. It creates the manifest, and makes sure that the checkpoint
 // record knows all parts, which takes one listing of the place.
 func Open(ctx context.Context, claim connectors.Claim, at Place, options Options) (connectors.PartWriter, error) {
-	if claim.Partition.PartSource == "" {
-		return nil, connectors.Permanent(fmt.Errorf("%s: partition %q of the source has no name for its parts", options.Sink, claim.Partition.ID), "")
+	partition := claim.Partition
+	if options.Shared {
+		partition.PartSource = cmp.Or(partition.PartSource, partition.ID)
 	}
 
-	w := &writer{options: options, claim: claim, place: at, key: partKey(claim.Partition), sealed: map[string]*spool{}}
+	if partition.PartSource == "" {
+		return nil, connectors.Permanent(fmt.Errorf("%s: partition %q of the source has no name for its parts", options.Sink, partition.ID), "")
+	}
+
+	w := &writer{
+		options: options, claim: claim, place: at, labels: withLabels(at), key: partKey(partition), id: runID(claim),
+		isChanging: claim.Spec.InputCapabilities().Changing, sealed: map[string]*spool{},
+		earlier: earlierParts{names: map[connectors.Range][]string{}},
+	}
 	var err error
 	if w.encoder, err = format.NewEncoder(options.Format, claim); err != nil {
 		return nil, err
 	}
 
-	if w.covered, err = w.ownPlace(ctx); err != nil {
-		return nil, err
+	if w.comparesParts() {
+		w.content = newContentHash(claim, options.Format)
+		if w.empty, err = options.emptyPart(); err != nil {
+			return nil, w.wrapError("compress", err)
+		}
+	}
+
+	if !options.Shared {
+		if w.covered, err = w.ownPlace(ctx); err != nil {
+			return nil, err
+		}
 	}
 
 	if err := w.checkParts(ctx); err != nil {
@@ -99,27 +127,27 @@ func Open(ctx context.Context, claim connectors.Claim, at Place, options Options
 }
 
 // checkParts compares the parts with the position. If a part ends after the position and no intent
-// announces it, the record went back (invariant 10). checkParts also removes spools that earlier
-// epochs of this partition left.
+// announces it, the record went back (invariant 10). Blocked names and the parts of others are
+// only noted. checkParts also removes spools that earlier epochs of this partition left.
 func (w *writer) checkParts(ctx context.Context) error {
-	var position int64
-	if p := w.claim.Record.Position; !p.IsZero() {
-		n, ok := p.Number()
-		if !ok {
-			return connectors.Permanent(fmt.Errorf("%s: partition %s: position %q is not a number", w.options.Sink, w.claim.Partition.ID, p.Sort), "this source cannot name parts by position")
-		}
-
-		position = n
+	stored := w.claim.Record.Position
+	position, isNumber := stored.Number()
+	if !isNumber && !stored.IsZero() && !w.isChanging {
+		return connectors.Permanent(fmt.Errorf("%s: partition %s: position %q is not a number", w.options.Sink, w.claim.Partition.ID, stored.Sort), "this source cannot name parts by position")
 	}
 
+	position = max(position, w.claim.Record.Counted)
 	announced := map[string]bool{}
 	for _, in := range w.claim.Record.Intents {
 		announced[in.Name] = true
+		if w.comparesParts() {
+			w.noteEarlier(in.Name, connectors.Range{First: in.First, Last: in.Last}, false)
+		}
 	}
 
 	// Report the last of them, because nothing follows it.
 	beyond, last := "", int64(-1)
-	err := w.place.EachName(ctx, func(name string) error {
+	err := w.labels.EachPart(ctx, partStem+w.key+"-", func(name string, size int64) error {
 		if epoch, ok := spoolEpoch(name, w.key); ok {
 			// Removing a spool also stops a zombie. One test needs a zombie that does damage,
 			// so it disables this.
@@ -132,12 +160,15 @@ func (w *writer) checkParts(ctx context.Context) error {
 			return nil
 		}
 
-		key, r, ok := parsePart(name)
-		if !ok || key != w.key || r.Last < position || announced[name] || w.isCovered(r) {
+		key, r, ok := parsePart(path.Base(name))
+		if !ok || key != w.key || r.Last < position || announced[name] {
 			return nil
 		}
 
-		if r.Last > last {
+		switch isEmpty := size <= int64(len(w.empty)); {
+		case w.options.Shared, w.isChanging && (isEmpty || w.isCovered(r)):
+			w.noteEarlier(name, r, !isEmpty)
+		case !w.isCovered(r) && r.Last > last:
 			beyond, last = name, r.Last
 		}
 

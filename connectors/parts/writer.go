@@ -7,8 +7,9 @@ import (
 	"hash/crc32"
 	"io/fs"
 	"os"
-	"path/filepath"
+	"path"
 	"sync"
+	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
@@ -36,6 +37,12 @@ type writer struct {
 	place   Place
 	key     string // "<source>-<number>"
 	covered []connectors.Range
+	labels  LabelPlace // the same place
+	id      string     // of the promises of this run
+	// isChanging is route.SourceCapabilities.Changing.
+	isChanging bool
+	// empty is a part without records. It is set, like content, only if the writer comparesParts.
+	empty []byte
 
 	encoder *format.Encoder
 	// packer is nil without compression and encryption. The first part creates it.
@@ -43,8 +50,10 @@ type writer struct {
 
 	// Only the staging goroutine uses these: the unwritten bytes of the open part, and the
 	// number of spools so far.
-	buffer []byte
-	spools int
+	buffer  []byte
+	spools  int
+	content *contentHash
+	earlier earlierParts
 	// preview is nil unless the open part may be the one that an earlier run promised.
 	preview   *previewCheck
 	hasSealed bool
@@ -64,6 +73,7 @@ type spool struct {
 	crc         uint32 // before compression and encryption, whose output varies
 	stored      int64  // bytes in the file
 	writtenBack int64  // bytes that the kernel was asked to write to the disk
+	content     string // Label.Content, once it is sealed
 }
 
 // Stage implements connectors.PartWriter. An error discards the open part. Only a
@@ -99,6 +109,7 @@ func (w *writer) Stage(ctx context.Context, b *message.Batch, i, j int) error {
 
 	sp.records += int64(j - i)
 	w.preview.addMessages(b, i, j)
+	w.content.addMessages(b, i, j)
 	hook.At("part.staged")
 	return nil
 }
@@ -139,6 +150,7 @@ func (w *writer) currentSpool() (*spool, error) {
 
 	w.buffer = w.buffer[:0]
 	w.encoder.StartFile()
+	w.content.startPart()
 	w.open = sp
 	return w.open, nil
 }
@@ -213,9 +225,9 @@ func (w *writer) Seal(_ context.Context, from, end message.Position, name string
 	}
 
 	if name == "" {
-		name = partName(partStem+w.key+"-", first, last, w.options.Extension())
-	} else if filepath.Base(name) != name {
-		return checkpoint.Intent{}, connectors.Permanent(fmt.Errorf("%s: %q is not the name of a part", w.options.Sink, name), "")
+		name = w.newName(connectors.Range{First: first, Last: last})
+	} else if err := w.checkName(name); err != nil {
+		return checkpoint.Intent{}, err
 	} else if err := w.checkEncryption(name); err != nil {
 		return checkpoint.Intent{}, err
 	}
@@ -238,6 +250,7 @@ func (w *writer) Seal(_ context.Context, from, end message.Position, name string
 	}
 
 	durable.StartWriteback(sp.file, sp.writtenBack, sp.stored-sp.writtenBack)
+	sp.content, _ = w.contentLabel("")
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -253,7 +266,7 @@ func (w *writer) Seal(_ context.Context, from, end message.Position, name string
 	w.sealed[name] = sp
 	hook.At("part.sealed")
 	return checkpoint.Intent{
-		From: from, End: end, First: first, Last: last, Name: name,
+		From: from, End: end, First: first, Last: last, Name: name, ID: w.id,
 		Records: sp.records, Bytes: sp.bytes, Digest: w.hideDigest(name, w.digestOf(name, sp)),
 	}, nil
 }
@@ -305,21 +318,10 @@ func (w *writer) Publish(ctx context.Context, in checkpoint.Intent) error {
 		return fmt.Errorf("%s: part %s: %w", w.options.Sink, in.Name, err)
 	}
 
-	err := w.place.Publish(ctx, sp.file, in.Name)
+	err := w.labels.PublishLabeled(ctx, sp.file, in.Name, Label{ID: in.ID, Content: sp.content})
 	w.dropSpool(in.Name, sp)
 	if errors.Is(err, fs.ErrExist) {
-		// A part of this name covers this range already. This run or an earlier one created it
-		// for the same intent.
-		size, err := w.place.Size(ctx, in.Name)
-		if err != nil {
-			return w.wrapError("look for part "+in.Name, err)
-		}
-
-		if w.packer == nil && size != in.Bytes && w.claim.Log != nil {
-			w.claim.Log.Warn("kept an existing part of the same name, but its size differs", "part", in.Name, "there", size, "ours", in.Bytes)
-		}
-
-		return nil
+		return w.checkExisting(ctx, in)
 	}
 
 	if err != nil {
@@ -329,26 +331,50 @@ func (w *writer) Publish(ctx context.Context, in checkpoint.Intent) error {
 	return nil
 }
 
-// Exists implements connectors.PartWriter.
-func (w *writer) Exists(ctx context.Context, in checkpoint.Intent) (bool, error) {
-	if filepath.Base(in.Name) != in.Name {
-		return false, connectors.Permanent(fmt.Errorf("%s: %q is not the name of a part", w.options.Sink, in.Name), "")
-	}
-
-	_, err := w.place.Size(ctx, in.Name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
-
+// checkExisting accepts a part that this run or an earlier one has created for the same promise. Anything
+// else under its name ends the run, and the next one makes a new promise.
+func (w *writer) checkExisting(ctx context.Context, in checkpoint.Intent) error {
+	size, label, err := w.labels.Stat(ctx, in.Name)
 	if err != nil {
-		return false, w.wrapError("look for part "+in.Name, err)
+		return w.wrapError("look for part "+in.Name, err)
 	}
 
-	return true, nil
+	if !w.isPromised(in, size, label) {
+		return w.wrapError("publish part "+in.Name, errors.New("another writer has taken the name (its records are read again for a new part)"))
+	}
+
+	if w.packer == nil && size != in.Bytes && w.claim.Log != nil {
+		w.claim.Log.Warn("kept an existing part of the same name, but its size differs", "part", in.Name, "there", size, "ours", in.Bytes)
+	}
+
+	return nil
 }
 
-// Covered implements connectors.PartWriter.
-func (w *writer) Covered() []connectors.Range { return w.covered }
+// Exists implements connectors.PartWriter.
+func (w *writer) Exists(ctx context.Context, in checkpoint.Intent) (bool, error) {
+	state, err := w.inspect(ctx, in)
+	return state == connectors.PromiseKept, err
+}
+
+// checkName refuses a promised name that would lead out of the place.
+func (w *writer) checkName(name string) error {
+	folder, base := path.Split(name)
+	if _, err := time.Parse(w.options.DateLayout, folder); base == "" || folder != "" && err != nil {
+		return connectors.Permanent(fmt.Errorf("%s: %q is not the name of a part", w.options.Sink, name), "")
+	}
+
+	return nil
+}
+
+// Covered implements connectors.PartWriter. The numbers of a changing source may stand for other records
+// by now, so its earlier parts are compared instead.
+func (w *writer) Covered() []connectors.Range {
+	if w.isChanging {
+		return nil
+	}
+
+	return w.covered
+}
 
 // Abort implements connectors.PartWriter.
 func (w *writer) Abort() error {

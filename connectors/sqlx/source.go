@@ -66,6 +66,7 @@ func (c *Config) sourceCapabilities() route.SourceCapabilities {
 		return drainCapabilities(out.Locality)
 	}
 
+	out.Changing = c.CursorColumn != ""
 	out.Why = "rows may be updated or deleted before they are read again"
 	if c.CursorColumn == "" {
 		out.Resume, out.Why = route.ResumeByRedelivery, "a row stays until it is written"

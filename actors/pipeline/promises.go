@@ -1,0 +1,158 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/message"
+)
+
+// Recover settles the promise of an earlier run, unless the part has to be made again. If the part exists,
+// the position moves past it. If the promise is revoked, the position stays. Recover runs before the
+// source is opened, and returns the record to start from.
+func Recover(ctx context.Context, claim connectors.Claim, writer connectors.Writer, store checkpoint.Store) (checkpoint.Record, error) {
+	rec := claim.Record
+	partWriter, ok := writer.(connectors.PartWriter)
+	if _, canRevoke := writer.(connectors.PartRevoker); ok && !canRevoke && claim.Spec.InputCapabilities().Changing {
+		return rec, connectors.Permanent(errors.New("the records of the input may change, and this sink cannot give up a promised part"),
+			"implement connectors.PartRevoker, or use another output")
+	}
+
+	if len(rec.Intents) == 0 {
+		return rec, nil
+	}
+
+	in := rec.Intents[0]
+	if !ok {
+		return rec, connectors.Permanent(fmt.Errorf("the record promises part %s, but this sink does not write parts", in.Name),
+			"restore the previous output, or reset the checkpoint")
+	}
+
+	state, err := resolvePromise(ctx, partWriter, in)
+	if err != nil || state == connectors.PromiseOpen {
+		return rec, err
+	}
+
+	if err := claim.Gate(); err != nil {
+		return rec, err
+	}
+
+	next := rec
+	next.Intents, next.Generation = nil, claim.Generation
+	if state == connectors.PromiseKept {
+		next.Position, next.Counted = in.End, countBeyond(in.End, in.Last+1)
+	}
+
+	return checkpoint.Commit(ctx, store, claim.Key, rec, next)
+}
+
+func resolvePromise(ctx context.Context, writer connectors.PartWriter, in checkpoint.Intent) (connectors.PromiseState, error) {
+	if revoker, ok := writer.(connectors.PartRevoker); ok {
+		return revoker.Resolve(ctx, in)
+	}
+
+	if there, err := writer.Exists(ctx, in); err != nil || !there {
+		return connectors.PromiseOpen, err
+	}
+
+	return connectors.PromiseKept, nil
+}
+
+// breakPromise ends a run that can't make the inherited part again. That is a gap, unless the writer
+// revokes the promise. Then the next run reads the range for new parts.
+func (c *partCommitter) breakPromise(ctx context.Context, reason string) error {
+	if revoker, ok := c.writer.(connectors.PartRevoker); ok {
+		isRevoked, err := revoker.Revoke(ctx, *c.inherited)
+		if err != nil {
+			return err
+		}
+
+		if isRevoked {
+			return fmt.Errorf("%s (its records are read again for a new part)", reason)
+		}
+	}
+
+	return fmt.Errorf("%w: %s", connectors.ErrGap, reason)
+}
+
+// endInsidePromise returns the error of a run whose input ends before a promised part does.
+func (r *run) endInsidePromise(ctx context.Context) error {
+	const reason = "the input ends inside a promised part"
+	err := fmt.Errorf("%w: %s", connectors.ErrGap, reason)
+	breakOpen := func(of committer) {
+		if parts, ok := of.(*partCommitter); ok && !parts.inheritedDone() {
+			err = parts.breakPromise(ctx, reason)
+		}
+	}
+
+	composed, ok := r.committer.(*legsCommitter)
+	if !ok {
+		breakOpen(r.committer)
+		return err
+	}
+
+	for _, leg := range composed.legs {
+		inLoop := func(context.Context) error {
+			breakOpen(leg.committer)
+			return nil
+		}
+		if failed := awaitLegs(ctx, legItem{then: inLoop}, leg); failed != nil {
+			return failed
+		}
+	}
+
+	return err
+}
+
+// countBeyond returns checkpoint.Record.Counted for a position and the number of the next record.
+func countBeyond(position message.Position, next int64) int64 {
+	if number, _ := position.Number(); number >= next {
+		return 0
+	}
+
+	return next
+}
+
+// firstNumber returns the number with which the open part begins.
+func (c *partCommitter) firstNumber() int64 {
+	number, _ := c.from.Number()
+	return max(number, c.counted)
+}
+
+// numberOpenPart returns the positions that name the open part. If the positions of a changing source
+// aren't numbers, the records that were written are counted instead.
+func (c *partCommitter) numberOpenPart() (from, end message.Position) {
+	if !c.out.Claim.Spec.InputCapabilities().Changing {
+		return c.from, c.end
+	}
+
+	first := c.firstNumber()
+	next, _ := c.end.Number()
+	next = max(next, first+c.openPart.rows)
+	return message.Position{Sort: message.SortKey(first)}, message.Position{Sort: message.SortKey(next)}
+}
+
+// promiseOpenPart seals the open part and returns its promise, or nil if an earlier part has its records.
+func (c *partCommitter) promiseOpenPart(ctx context.Context) (*checkpoint.Intent, error) {
+	isRepeat, err := c.replay.finishPart(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	from, end := c.numberOpenPart()
+	next, _ := end.Number()
+	c.counted = countBeyond(c.end, next)
+	if isRepeat {
+		c.openPart.covered += c.openPart.rows
+		c.openPart.rows, c.openPart.bytes = 0, 0
+		return nil, c.writer.Abort()
+	}
+
+	in, err := c.writer.Seal(ctx, from, end, "")
+	in.From, in.End = c.from, c.end
+	in.Generation = c.out.Claim.Generation
+	return &in, err
+}

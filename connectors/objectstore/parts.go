@@ -1,0 +1,205 @@
+package objectstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	api "github.com/aws/aws-sdk-go-v2/service/s3"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/checkpoint/s3"
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/parts"
+	"github.com/mqbridge/mqb/internal/access"
+	dial "github.com/mqbridge/mqb/internal/dial/s3"
+	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/route"
+)
+
+// The metadata of an object that has its parts.Label.
+const metaPromise, metaContent = "mqb-promise", "mqb-content"
+
+// parallelListings is how many folders are listed at the same time.
+const parallelListings = 16
+
+// partBucket is a bucket as the place of parts.
+type partBucket struct {
+	*bucket
+	dateLayout string
+	// weakness is why conditional writes can't be relied on, or nil.
+	weakness error
+}
+
+var _ parts.LabelPlace = (*partBucket)(nil)
+
+// probe tests the conditional writes of the store. One that ignores them would replace the part of another
+// owner. Only name_by: auto accepts such a store, since write_time does too.
+func (s *sink) probe(ctx context.Context, b *partBucket) error {
+	store, err := s3.Open(access.NewContext(ctx, s.spec.Access), s.config.URL)
+	if err == nil {
+		return store.Close()
+	}
+
+	refusals := []int{http.StatusBadRequest, http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusNotImplemented}
+	isWeak := errors.Is(err, checkpoint.ErrUnsafe) || slices.Contains(refusals, dial.Status(err)) && b.checkListing(ctx) == nil
+	if !isWeak || !s.config.naming.isChosen || s.spec.RequiredDelivery.Compare(route.AtLeastOnce) > 0 {
+		return b.Classify(fmt.Errorf("route %s: object_store: %w", s.spec.Name, err))
+	}
+
+	b.weakness = err
+	return nil
+}
+
+func (s *sink) openParts(ctx context.Context, claim connectors.Claim, b *partBucket) (connectors.Writer, error) {
+	options := s.options
+	options.DateLayout, options.Shared, options.Unconditional = b.dateLayout, s.config.naming.isChosen, b.weakness != nil
+	if b.weakness != nil && claim.Log != nil {
+		claim.Log.Warn("the route is at-least-once: the store fails the test of conditional writes (use a store that has them and allow GetObject, or set name_by: write_time)",
+			"error", b.weakness, logging.Surprise)
+	}
+
+	return parts.Open(ctx, claim, b, options)
+}
+
+// EachPart asks only for names with the stem, so other objects in the folders cost nothing.
+func (b *partBucket) EachPart(ctx context.Context, stem string, fn func(string, int64) error) error {
+	folders, err := b.findDateFolders(ctx)
+	if err != nil {
+		return err
+	}
+
+	var calling sync.Mutex
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelListings)
+	for _, folder := range append(folders, "") {
+		group.Go(func() error {
+			return b.eachPage(ctx, folder+stem, func(page *api.ListObjectsV2Output) error {
+				calling.Lock()
+				defer calling.Unlock()
+
+				for _, object := range page.Contents {
+					if err := fn(strings.TrimPrefix(aws.ToString(object.Key), b.prefix), aws.ToInt64(object.Size)); err != nil {
+						return err
+					}
+				}
+
+				return nil
+			})
+		})
+	}
+
+	return group.Wait()
+}
+
+// findDateFolders returns the folders of all days.
+func (b *partBucket) findDateFolders(ctx context.Context) (folders []string, err error) {
+	if b.dateLayout == "" {
+		return nil, nil
+	}
+
+	// In both styles, all years begin with the same character.
+	folders = []string{b.dateLayout[:1]}
+	for range strings.Count(b.dateLayout, "/") {
+		var below []string
+		for _, folder := range folders {
+			err := b.eachPage(ctx, folder, func(page *api.ListObjectsV2Output) error {
+				for _, common := range page.CommonPrefixes {
+					if name := strings.TrimPrefix(aws.ToString(common.Prefix), b.prefix); hasShapeOf(name, b.dateLayout) {
+						below = append(below, name)
+					}
+				}
+
+				return nil
+			})
+			if err != nil {
+				return nil, err
+			}
+		}
+
+		folders = below
+	}
+
+	return folders, nil
+}
+
+// hasShapeOf reports whether folder begins like a date layout, apart from the values of digits.
+func hasShapeOf(folder, layout string) bool {
+	zeroDigit := func(r rune) rune {
+		if '0' <= r && r <= '9' {
+			return '0'
+		}
+
+		return r
+	}
+
+	return strings.HasPrefix(strings.Map(zeroDigit, layout), strings.Map(zeroDigit, folder))
+}
+
+func (b *partBucket) Publish(ctx context.Context, spool *os.File, name string) error {
+	return b.PublishLabeled(ctx, spool, name, parts.Label{})
+}
+
+func (b *partBucket) PublishLabeled(ctx context.Context, spool *os.File, name string, label parts.Label) error {
+	if _, err := spool.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+
+	var metadata map[string]string
+	if label.Content != "" {
+		metadata = map[string]string{metaPromise: label.ID, metaContent: label.Content}
+	}
+
+	hook.At("part.before-link")
+	err := b.put(ctx, name, spool, b.weakness == nil, metadata)
+	hook.At("part.linked")
+	return err
+}
+
+func (b *partBucket) Size(ctx context.Context, name string) (int64, error) {
+	size, _, err := b.Stat(ctx, name)
+	return size, err
+}
+
+func (b *partBucket) Stat(ctx context.Context, name string) (int64, parts.Label, error) {
+	out, err := b.head(ctx, name)
+	if b.weakness != nil && dial.Status(err) == http.StatusForbidden {
+		size, err := b.listedSize(ctx, name)
+		return size, parts.Label{}, err
+	}
+
+	if err != nil {
+		return 0, parts.Label{}, err
+	}
+
+	return aws.ToInt64(out.ContentLength), parts.Label{ID: out.Metadata[metaPromise], Content: out.Metadata[metaContent]}, nil
+}
+
+// listedSize finds an object without the right to read it.
+func (b *partBucket) listedSize(ctx context.Context, name string) (int64, error) {
+	size := int64(-1)
+	err := b.eachPage(ctx, name, func(page *api.ListObjectsV2Output) error {
+		for _, object := range page.Contents {
+			if aws.ToString(object.Key) == b.prefix+name {
+				size = aws.ToInt64(object.Size)
+			}
+		}
+
+		return nil
+	})
+	if err == nil && size < 0 {
+		err = fs.ErrNotExist
+	}
+
+	return size, err
+}

@@ -1,0 +1,140 @@
+package parts
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"encoding/json"
+	"hash"
+	"os"
+	"strings"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/format"
+	"github.com/mqbridge/mqb/message"
+)
+
+// Label is stored with a part, outside of its content.
+type Label struct {
+	// ID is that of the promise for which the part was created.
+	ID string
+	// Content is a hash of its messages. It doesn't depend on the route that wrote them.
+	Content string
+}
+
+// LabelPlace is a Place that keeps labels. In any other one, a replay of a changing source isn't recognized.
+type LabelPlace interface {
+	Place
+	// EachPart calls fn for at least the names that begin with stem, also in date folders. The
+	// size is valid for those names. A name includes its folder.
+	EachPart(ctx context.Context, stem string, fn func(name string, size int64) error) error
+	// PublishLabeled is Publish with a label.
+	PublishLabeled(ctx context.Context, spool *os.File, name string, label Label) error
+	// Stat is Size with the label, which is zero if there is none.
+	Stat(ctx context.Context, name string) (size int64, label Label, err error)
+}
+
+// unlabeled makes a LabelPlace of any Place.
+type unlabeled struct{ Place }
+
+func withLabels(place Place) LabelPlace {
+	if labeled, ok := place.(LabelPlace); ok {
+		return labeled
+	}
+
+	return unlabeled{place}
+}
+
+func (p unlabeled) EachPart(ctx context.Context, stem string, fn func(string, int64) error) error {
+	return p.EachName(ctx, func(name string) (err error) {
+		var size int64
+		if strings.HasPrefix(name, stem) {
+			if size, err = p.Size(ctx, name); err != nil {
+				return err
+			}
+		}
+
+		return fn(name, size)
+	})
+}
+
+func (p unlabeled) PublishLabeled(ctx context.Context, spool *os.File, name string, _ Label) error {
+	return p.Publish(ctx, spool, name)
+}
+
+func (p unlabeled) Stat(ctx context.Context, name string) (int64, Label, error) {
+	size, err := p.Size(ctx, name)
+	return size, Label{}, err
+}
+
+// contentHash hashes the messages of the open part. The bytes of the part won't do, since the ids in
+// envelopes differ between routes. A nil contentHash does nothing.
+type contentHash struct {
+	hash hash.Hash
+	// prologue describes the source and the format.
+	prologue []byte
+	// hasEnvelopes means that keys and metadata are written. ownIDs begins the ids that the route has made up.
+	hasEnvelopes bool
+	ownIDs       string
+	length       [binary.MaxVarintLen64]byte
+}
+
+func newContentHash(claim connectors.Claim, config format.Config) *contentHash {
+	// Equal messages of another topic or table are other records. A source that ends, such as a file, may
+	// be copied or grow, which changes its identity.
+	source := claim.Record.Source
+	if claim.Spec.InputCapabilities().EndsItself {
+		source = ""
+	}
+
+	config.Format = config.Name()
+	prologue, _ := json.Marshal([]any{source, config}) // its types can't fail
+	return &contentHash{
+		hash: sha256.New(), prologue: prologue, ownIDs: claim.RouteUID + "/",
+		hasEnvelopes: config.Format != format.Raw && config.Format != format.CSV,
+	}
+}
+
+func (h *contentHash) startPart() {
+	if h != nil {
+		h.hash.Reset()
+		h.addField(h.prologue)
+	}
+}
+
+func (h *contentHash) addMessages(b *message.Batch, i, j int) {
+	for ; h != nil && i < j; i++ {
+		h.addField(b.Payload(i))
+		if !h.hasEnvelopes {
+			continue
+		}
+
+		h.addField(b.Key(i))
+		for k := range b.MetaLen(i) {
+			if name, value := b.MetaAt(i, k); string(value[:min(len(value), len(h.ownIDs))]) != h.ownIDs {
+				h.addField(name)
+				h.addField(value)
+			}
+		}
+
+		h.addField(nil) // no name is empty
+	}
+}
+
+func (h *contentHash) addField(field []byte) {
+	h.hash.Write(binary.AppendUvarint(h.length[:0], uint64(len(field))))
+	h.hash.Write(field)
+}
+
+func (h *contentHash) sum() string { return "sha256:" + hex.EncodeToString(h.hash.Sum(nil)) }
+
+// contentLabel returns Label.Content of the open part. With encryption, the hash is hidden under the key of
+// other, which is an earlier result or "". ok is false if that key is gone.
+func (w *writer) contentLabel(other string) (content string, ok bool) {
+	if w.content == nil {
+		return "", false
+	}
+
+	return w.options.Keys.HideDigest(w.key, w.content.sum(), other)
+}

@@ -1,0 +1,119 @@
+package parts
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/hook"
+)
+
+var _ connectors.PartRevoker = (*writer)(nil)
+
+// emptyPart returns a part without records, which blocks a name. It is shorter than any other part.
+func (o Options) emptyPart() ([]byte, error) {
+	if o.Codec == codec.None || o.Keys != nil {
+		return nil, nil
+	}
+
+	packer, err := codec.NewPacker(o.Codec)
+	if err != nil {
+		return nil, err
+	}
+	defer packer.Close()
+
+	var empty bytes.Buffer
+	err = packer.EndMember(&empty)
+	return empty.Bytes(), err
+}
+
+// runID returns the id of the promises of a run. A run promises each name once.
+func runID(claim connectors.Claim) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s\n%s\n%d\n%s", claim.Identity(), claim.Leg, claim.Epoch, claim.Run))
+	return hex.EncodeToString(sum[:6])
+}
+
+// Resolve implements connectors.PartRevoker.
+func (w *writer) Resolve(ctx context.Context, in checkpoint.Intent) (connectors.PromiseState, error) {
+	state, err := w.inspect(ctx, in)
+	if err != nil || state != connectors.PromiseOpen || !w.isChanging && !w.options.Unconditional {
+		return state, err
+	}
+
+	if w.options.Unconditional {
+		return connectors.PromiseRevoked, nil // an empty part might replace the real one
+	}
+
+	if _, err := w.Revoke(ctx, in); err != nil {
+		return state, err
+	}
+
+	// The former owner may have been faster.
+	if state, err = w.inspect(ctx, in); err == nil && state == connectors.PromiseOpen {
+		err = w.wrapError("block part "+in.Name, errors.New("it was deleted at once"))
+	}
+
+	return state, err
+}
+
+// Revoke implements connectors.PartRevoker. It creates an empty part under the promised name. The place lets
+// only one creation win, so either the records are in that part, or they never will be.
+func (w *writer) Revoke(ctx context.Context, in checkpoint.Intent) (bool, error) {
+	if !w.comparesParts() {
+		return false, nil
+	}
+
+	if err := w.claim.Gate(); err != nil {
+		return false, err
+	}
+
+	hook.At("part.before-block")
+	if err := w.place.Create(ctx, in.Name, w.empty); err != nil {
+		return false, w.wrapError("block part "+in.Name, err)
+	}
+
+	hook.At("part.blocked")
+	return true, nil
+}
+
+// inspect finds out what has the name of a promised part.
+func (w *writer) inspect(ctx context.Context, in checkpoint.Intent) (connectors.PromiseState, error) {
+	if err := w.checkName(in.Name); err != nil {
+		return connectors.PromiseOpen, err
+	}
+
+	size, label, err := w.labels.Stat(ctx, in.Name)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return connectors.PromiseOpen, nil
+	case err != nil:
+		return connectors.PromiseOpen, w.wrapError("look for part "+in.Name, err)
+	case w.isPromised(in, size, label):
+		return connectors.PromiseKept, nil
+	}
+
+	return connectors.PromiseRevoked, nil
+}
+
+// isPromised reports whether the part that has the name of a promise was created for it. A client repeats a request
+// whose answer was lost, and is then told that the name is taken. Only the id shows that it was its own request.
+func (w *writer) isPromised(in checkpoint.Intent, size int64, label Label) bool {
+	switch {
+	case !w.comparesParts():
+		return true // a range has only one content
+	case label.ID != "":
+		return label.ID == in.ID
+	case size <= int64(len(w.empty)):
+		return false
+	}
+
+	// The label is lost or hidden. That is safe if nobody else can have chosen the name.
+	return !w.options.Shared || w.options.Unconditional
+}
