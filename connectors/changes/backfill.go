@@ -33,6 +33,8 @@ type View struct {
 	Table    string `json:"table,omitempty"`
 	Key      RowKey `json:"key,omitempty"`
 	Snapshot string `json:"snapshot"` // in the server's format
+	// Version is that of its rows, if later changes need it to get higher ones.
+	Version int64 `json:"version,omitempty"`
 }
 
 // IsCopying reports whether rows have to be copied before changes are read.

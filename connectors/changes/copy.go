@@ -40,6 +40,8 @@ type Copy struct {
 	// At returns the position of a state. Other goroutines call it, even after the copy.
 	At        func(state *Backfill, number int64) message.Position
 	WrapError func(operation string, err error) error
+	// Version is that of all rows, see AddVersion.
+	Version int64
 
 	// State and Number say where the next batch begins.
 	State  *Backfill
@@ -160,6 +162,7 @@ func (c *Copy) fillBatch(ctx context.Context, batch *message.Batch, positions *R
 		positions.EndRow()
 		if isMessage {
 			c.Adder.AddMetadata(batch, c.Pages.Change())
+			AddVersion(batch, c.Version)
 		}
 
 		c.rows++

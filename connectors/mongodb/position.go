@@ -24,6 +24,8 @@ type position struct {
 	Interrupted bool `bson:"interrupted,omitempty"`
 	// Resume is the server's token of the last change.
 	Resume bson.Raw `bson:"resume,omitempty"`
+	// Version is that of the last change.
+	Version int64 `bson:"version,omitempty"`
 
 	// number is the lowest possible number of the next change.
 	number int64
@@ -161,6 +163,8 @@ type batchPositions struct {
 	marks  []byte
 	// collated has position.Collated for each mark, or is nil.
 	collated []string
+	// versions has position.Version for each mark of a change.
+	versions []int64
 }
 
 func (b *batchPositions) add(next int64, kind bson.Type, value []byte) {
@@ -184,7 +188,7 @@ func (b *batchPositions) After(m *message.Message) message.Position {
 			p.Collated = b.collated[i]
 		}
 	} else {
-		p.Resume, p.number = mark.Value, m.Next
+		p.Resume, p.number, p.Version = mark.Value, m.Next, b.versions[i]
 	}
 
 	return p.encode()

@@ -12,6 +12,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/delivery"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -288,7 +289,7 @@ func (r *reader) fillBatch(ctx context.Context, batch *message.Batch, positions 
 
 func (r *reader) addScanned(ctx context.Context, batch *message.Batch, positions *batchPositions, doc bson.Raw) error {
 	id := doc.Lookup("_id")
-	if err := r.addMessage(ctx, batch, doc, id, "insert", message.OpRead, r.scanned); err != nil {
+	if err := r.addMessage(ctx, batch, doc, id, "insert", message.OpRead, r.scanned, viewVersion(r.chunk.view)); err != nil {
 		return err
 	}
 
@@ -324,6 +325,7 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, positions 
 		return nil // such as a new index
 	}
 
+	r.at.Version = max(r.at.Version+1, firstVersion(at))
 	if r.at.covers(change) && !r.chunk.isGone[r.row] {
 		if r.at.mayHaveCopied(change) {
 			// It would take a number if it were passed on, as it may be when it is read again.
@@ -343,17 +345,18 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, positions 
 		// The document has since been deleted. Its delete event follows.
 		batch.Read++
 		batch.Filtered++
-	} else if err := r.addMessage(ctx, batch, doc, key.Lookup("_id"), operation, op, number); err != nil {
+	} else if err := r.addMessage(ctx, batch, doc, key.Lookup("_id"), operation, op, number, r.at.Version); err != nil {
 		return err
 	}
 
 	r.at.Resume, r.at.number = token, number+1
 	positions.add(r.at.number, bson.TypeEmbeddedDocument, token)
+	positions.versions = append(positions.versions, r.at.Version)
 	return nil
 }
 
 // addMessage adds a document to the batch.
-func (r *reader) addMessage(ctx context.Context, batch *message.Batch, doc bson.Raw, id bson.RawValue, operation string, op message.Op, number int64) error {
+func (r *reader) addMessage(ctx context.Context, batch *message.Batch, doc bson.Raw, id bson.RawValue, operation string, op message.Op, number, version int64) error {
 	batch.Read++
 	if size := int64(len(doc)); size > r.claim.Spec.MaxRecordBytes {
 		err := r.claim.Reject(ctx, connectors.BadRecord{
@@ -373,6 +376,7 @@ func (r *reader) addMessage(ctx context.Context, batch *message.Batch, doc bson.
 	r.decoder.appendMessage(batch, doc, op, number)
 	batch.AddText("mongodb.operation", operation)
 	batch.AddMeta(metaDocumentID, idText(id))
+	changes.AddVersion(batch, version)
 	return nil
 }
 

@@ -172,7 +172,7 @@ func (r *reader) openCopier(ctx context.Context) error {
 	start.history = start.history.clone() // the reader adds to its own while batches are in flight
 	r.copier.batches = changes.Copy{
 		Pages: r.copier, PageRows: pageRows, Pool: r.pool, Adder: r.adder, WrapError: r.wrapCopyError,
-		State: r.next.backfill, Number: r.next.number,
+		State: r.next.backfill, Number: r.next.number, Version: firstNumber(seen),
 		Tables: lists.Map(r.copier.tables, copiedTable.nameAndKey),
 		At: func(state *changes.Backfill, number int64) message.Position {
 			return r.encodePosition(position{history: start.history, number: number, backfill: state, isByColumns: start.isByColumns})

@@ -73,7 +73,7 @@ func (r *reader) begin(id gtid, isBlock bool) error {
 	}
 
 	if r.positions != nil {
-		r.positions.transactions = append(r.positions.transactions, batchTransaction{id, r.next.backfill, r.next.dropped})
+		r.positions.transactions = append(r.positions.transactions, batchTransaction{id, r.next.backfill, r.next.dropped, r.next.version})
 	}
 
 	return nil
@@ -85,8 +85,14 @@ func (r *reader) commit() {
 	}
 
 	r.next.history.add(r.transaction.gtid)
+	r.next.version = r.lastVersion()
 	r.next.inside, r.next.changes, r.next.dropped = "", 0, r.transaction.dropped
 	r.transaction.isOpen = false
+}
+
+// lastVersion returns the version of the last change that was received in the open transaction.
+func (r *reader) lastVersion() int64 {
+	return max(r.next.version, r.transaction.number) + r.transaction.changes
 }
 
 func (r *reader) handleRows(ctx context.Context, kind replication.EventType, sent *replication.RowsEvent) error {

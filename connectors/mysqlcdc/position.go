@@ -21,6 +21,9 @@ type position struct {
 	inside  string
 	changes int64
 	number  int64
+	// version is the highest one before the transaction of the next change. The versions of a transaction
+	// begin after firstNumber(history), unless a very large one before it has used these.
+	version int64
 	// backfill is nil if no copied rows have to be considered.
 	backfill *changes.Backfill
 	// isByColumns means that the copy takes the columns of a key in the order of the table, and not of the
@@ -46,6 +49,8 @@ type token struct {
 	Changes int64  `json:"changes,omitempty"`
 	Tables  string `json:"tables,omitempty"`
 
+	Version int64 `json:"version,omitempty"`
+
 	Backfill *changes.Backfill `json:"backfill,omitempty"`
 	ByIndex  bool              `json:"by_index,omitempty"`
 
@@ -61,6 +66,10 @@ func (s *source) encodePosition(p position) message.Position {
 	}
 	if p.history.mysql == nil {
 		t.Server = "mariadb"
+	}
+
+	if p.version > firstNumber(p.history) {
+		t.Version = p.version
 	}
 
 	if p.changes > 0 {
@@ -89,7 +98,7 @@ func decodePosition(encoded message.Position) (p position, t token, err error) {
 		return p, t, fmt.Errorf("position %q: %w: %w", encoded.Sort, err, checkpoint.ErrForeign)
 	}
 
-	p.inside, p.changes, p.number, p.backfill = t.Inside, t.Changes, number, t.Backfill
+	p.inside, p.changes, p.number, p.version, p.backfill = t.Inside, t.Changes, number, t.Version, t.Backfill
 	p.isByColumns, p.dropped = t.Backfill != nil && len(t.Backfill.Views) > 0 && !t.ByIndex, t.Dropped
 	return p, t, nil
 }
@@ -106,6 +115,7 @@ type batchTransaction struct {
 	gtid     gtid
 	backfill *changes.Backfill
 	dropped  []string
+	version  int64 // of its position
 }
 
 func (s *source) newBatchPositions(start position) *batchPositions {
@@ -118,7 +128,7 @@ func (s *source) newBatchPositions(start position) *batchPositions {
 
 		inside := p.transactions[transaction]
 		return s.encodePosition(position{
-			history: before, inside: inside.gtid.String(), changes: count, number: number,
+			history: before, inside: inside.gtid.String(), changes: count, number: number, version: inside.version,
 			backfill: inside.backfill, isByColumns: start.isByColumns, dropped: inside.dropped,
 		})
 	}

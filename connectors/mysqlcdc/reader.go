@@ -269,7 +269,7 @@ func (r *reader) fillBatch(ctx context.Context, batch *message.Batch) error {
 	batch.Positions = r.positions
 	defer func() { r.positions = nil }()
 	if r.transaction.isOpen {
-		r.positions.transactions = append(r.positions.transactions, batchTransaction{r.transaction.gtid, r.next.backfill, r.next.dropped})
+		r.positions.transactions = append(r.positions.transactions, batchTransaction{r.transaction.gtid, r.next.backfill, r.next.dropped, r.next.version})
 	}
 
 	for {
@@ -472,6 +472,7 @@ func (r *reader) addMetadata(batch *message.Batch, operation string, row, before
 	}
 
 	batch.AddText("mysql.gtid", r.transaction.text)
+	changes.AddVersion(batch, r.lastVersion()+1)
 	if r.config.SourceMetadata {
 		batch.AddText(route.SourcePrefix+"mysql_gtid", r.transaction.text)
 		batch.AddMeta(route.SourcePrefix+"mysql_ordinal", strconv.AppendInt(make([]byte, 0, 20), r.transaction.changes, 10))

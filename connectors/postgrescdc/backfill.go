@@ -60,10 +60,13 @@ func (r *reader) openCopier(ctx context.Context) error {
 	}
 
 	r.next.backfill = r.next.backfill.Resume(snapshot, until)
+	version := int64(parseLSN(until)) - 1 // the next change may begin where the log ends
+	r.next.backfill.Views[len(r.next.backfill.Views)-1].Version = version
+
 	start, tables := r.next.lsn, r.next.tables
 	r.copier.batches = changes.Copy{
 		Pages: r.copier, PageRows: pageRows, Pool: r.pool, Adder: r.adder, WrapError: r.wrapError,
-		State: r.next.backfill, Number: r.next.number,
+		State: r.next.backfill, Number: r.next.number, Version: version,
 		Tables: lists.Map(r.copier.tables, func(t copiedTable) changes.Table { return changes.Table{Name: t.Name, Key: t.keyNames()} }),
 		At: func(state *changes.Backfill, number int64) message.Position {
 			return position{lsn: start, number: number, backfill: state, tables: tables}.encode()

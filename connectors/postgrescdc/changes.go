@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pglogrepl"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -212,7 +213,7 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, positions 
 		r.addMetadata(batch, relation, operation)
 	}
 
-	positions.Add(transactionPart{lsn: r.transaction.lsn, backfill: r.next.backfill, tables: r.next.tables}, number, r.transaction.changes)
+	positions.Add(transactionPart{lsn: r.transaction.lsn, version: r.next.version, backfill: r.next.backfill, tables: r.next.tables}, number, r.transaction.changes)
 	r.transaction.changes++
 	r.next.lsn, r.next.changes, r.next.number = r.transaction.lsn, r.transaction.changes, number+1
 	return true, nil
@@ -222,6 +223,7 @@ func (r *reader) addMetadata(batch *message.Batch, relation *relation, operation
 	r.adder.AddMetadata(batch, relation.change(operation, &r.scratch))
 	relation.addNotes(batch, &r.scratch)
 	batch.AddMeta("postgres.lsn", r.transaction.lsnText)
+	changes.AddVersion(batch, r.transaction.version)
 	if r.config.SourceMetadata {
 		batch.AddMeta(route.SourcePrefix+"postgres_slot", []byte(r.config.SlotName))
 		batch.AddMeta(route.SourcePrefix+"postgres_lsn", r.transaction.lsnText)

@@ -26,6 +26,23 @@ func sees(view *changes.View, transaction uint32) bool {
 	return number < oldest || number < next && !slices.Contains(strings.Split(parts[2], ","), strconv.FormatInt(number, 10))
 }
 
+// passCopiedVersions gives a transaction higher versions than the copied rows that lack it. If it was open
+// when a view began, its changes are before that view in the log.
+func (r *reader) passCopiedVersions(transactionNumber uint32) {
+	state := r.next.backfill
+	if state == nil || r.transaction.skip == math.MaxInt64 {
+		return
+	}
+
+	for i := range state.Views {
+		if view := &state.Views[i]; r.transaction.lsn >= parseLSN(state.Until) || !sees(view, transactionNumber) {
+			r.transaction.version = max(r.transaction.version, view.Version)
+		}
+	}
+
+	r.next.version = r.transaction.version
+}
+
 // skipCopied decides what a transaction means for the rows that were copied.
 func (r *reader) skipCopied(transactionNumber uint32) {
 	state := r.next.backfill

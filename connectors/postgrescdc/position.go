@@ -23,6 +23,9 @@ type position struct {
 	lsn     pglogrepl.LSN
 	changes int64
 	number  int64
+	// version is the highest one before the transaction of the next change. A change gets its own place in
+	// the log as its version, or version + 1 if that is higher: transactions overlap in the log.
+	version int64
 	// backfill is nil if no copied rows have to be considered.
 	backfill *changes.Backfill
 	// tables is an encoded tableList.
@@ -33,13 +36,14 @@ type position struct {
 type token struct {
 	LSN     string `json:"lsn"`
 	Changes int64  `json:"changes,omitempty"`
+	Version int64  `json:"version,omitempty"`
 
 	Backfill *changes.Backfill `json:"backfill,omitempty"`
 	Tables   string            `json:"tables,omitempty"`
 }
 
 func (p position) encode() message.Position {
-	data, err := json.Marshal(token{LSN: p.lsn.String(), Changes: p.changes, Backfill: p.backfill, Tables: p.tables})
+	data, err := json.Marshal(token{LSN: p.lsn.String(), Changes: p.changes, Version: p.version, Backfill: p.backfill, Tables: p.tables})
 	if err != nil {
 		panic(err) // cannot fail: only strings and numbers
 	}
@@ -62,13 +66,14 @@ func decodePosition(encoded message.Position) (p position, err error) {
 		return p, fmt.Errorf("position %q has the LSN %q: %w", encoded.Sort, t.LSN, checkpoint.ErrForeign)
 	}
 
-	p.changes, p.number, p.backfill, p.tables = t.Changes, number, t.Backfill, t.Tables
+	p.changes, p.number, p.version, p.backfill, p.tables = t.Changes, number, t.Version, t.Backfill, t.Tables
 	return p, nil
 }
 
 // transactionPart is the transaction of some changes in a batch.
 type transactionPart struct {
 	lsn      pglogrepl.LSN
+	version  int64 // of its position
 	backfill *changes.Backfill
 	tables   string
 }
@@ -78,7 +83,7 @@ type batchPositions = changes.Positions[transactionPart]
 
 func newBatchPositions() *batchPositions {
 	return &batchPositions{At: func(part transactionPart, count, number int64) message.Position {
-		return position{lsn: part.lsn, changes: count, number: number, backfill: part.backfill, tables: part.tables}.encode()
+		return position{lsn: part.lsn, changes: count, number: number, version: part.version, backfill: part.backfill, tables: part.tables}.encode()
 	}}
 }
 

@@ -75,6 +75,7 @@ type transaction struct {
 	lsnText []byte
 	changes int64 // received so far
 	skip    int64 // the changes that an earlier run has read
+	version int64 // of the last change that was received
 
 	number uint32 // the server's transaction id
 	// isPartlyCopied means that only some runs of the initial copy saw this transaction.
@@ -253,7 +254,7 @@ func (r *reader) isIdle() bool {
 // moveIdlePosition returns an empty batch, which moves the position to the end of the log.
 // The slot follows once that is durable, and the server can delete old parts of its log.
 func (r *reader) moveIdlePosition(ctx context.Context) (*message.Batch, error) {
-	end := position{lsn: r.received, number: int64(r.received), backfill: r.next.backfill, tables: r.next.tables}
+	end := position{lsn: r.received, number: int64(r.received), version: r.next.version, backfill: r.next.backfill, tables: r.next.tables}
 	batch, err := changes.EmptyBatch(ctx, r.pool, r.next.encode(), end.encode())
 	if err == nil {
 		r.next, r.lastBatch = end, time.Now()
@@ -313,7 +314,7 @@ func (r *reader) handleMessage(received pgproto3.BackendMessage) error {
 				return err
 			}
 
-			return r.handleLogData(data.WALData, data.ServerTime)
+			return r.handleLogData(data.WALData, data.WALStart, data.ServerTime)
 		}
 	case *pgproto3.NoticeResponse:
 		// Since version 18, the server skips the changes for which it finds no publication.
@@ -350,12 +351,16 @@ func (r *reader) handleKeepalive(data []byte) error {
 	return nil
 }
 
-func (r *reader) handleLogData(data []byte, sentAt time.Time) error {
+func (r *reader) handleLogData(data []byte, at pglogrepl.LSN, sentAt time.Time) error {
 	switch pglogrepl.MessageType(data[0]) {
 	case pglogrepl.MessageTypeInsert, pglogrepl.MessageTypeUpdate, pglogrepl.MessageTypeDelete, pglogrepl.MessageTypeTruncate:
 		changes := int64(1)
 		if pglogrepl.MessageType(data[0]) == pglogrepl.MessageTypeTruncate && len(data) > 4 {
 			changes = int64(binary.BigEndian.Uint32(data[1:])) // one for each table
+		}
+
+		if r.transaction.skip != math.MaxInt64 {
+			r.transaction.version = max(r.transaction.version+1, int64(at))
 		}
 
 		if r.transaction.changes+changes <= r.transaction.skip {
@@ -382,13 +387,15 @@ func (r *reader) handleLogData(data []byte, sentAt time.Time) error {
 			r.transaction.skip = r.next.changes
 		}
 
+		r.transaction.version = r.next.version
+		r.passCopiedVersions(parsed.Xid)
 		r.skipCopied(parsed.Xid)
 	case *pglogrepl.CommitMessage:
 		r.transaction.isOpen = false
 		r.hasBacklog = sentAt.Sub(parsed.CommitTime) > backlogAge // both by the clock of the server
 		r.received = max(r.received, parsed.TransactionEndLSN)
 		if parsed.TransactionEndLSN > r.next.lsn {
-			r.next.lsn, r.next.changes = parsed.TransactionEndLSN, 0
+			r.next.lsn, r.next.changes, r.next.version = parsed.TransactionEndLSN, 0, r.transaction.version
 		}
 	case *pglogrepl.TypeMessage:
 		r.addDomain(parsed)

@@ -21,6 +21,7 @@ type Expression struct {
 	payload bool
 	varies  bool
 	lineage Lineage
+	origins origins
 }
 
 // emitFunc appends the JSON text of a value.
@@ -43,14 +44,14 @@ func compileExpression(parser *expressionParser) (*Expression, error) {
 		return nil, err
 	}
 
-	lineage := lineageOf(root) // before the compiler rewrites the tree
+	lineage, origins := lineageOf(root), originsOf(root) // before the compiler rewrites the tree
 	c := expressionCompiler{source: parser.source}
 	emit := c.compileEmit(root)
 	if c.err != nil {
 		return nil, c.err
 	}
 
-	return &Expression{emit: emit, payload: c.usesPayload(), varies: varies(root), lineage: lineage}, nil
+	return &Expression{emit: emit, payload: c.usesPayload(), varies: varies(root), lineage: lineage, origins: origins}, nil
 }
 
 // UsesPayload reports whether the expression reads fields of the payload.
