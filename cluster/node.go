@@ -45,6 +45,8 @@ type Config struct {
 	// DataDir is the node's data directory, for connectors.
 	DataDir string
 	Budget  *message.Budget
+	// Scope holds what the connectors of this node share; nil is the default scope of the process.
+	Scope *connectors.Scope
 	// Log defaults to slog.Default().
 	Log *slog.Logger
 
@@ -183,7 +185,7 @@ func NewNode(cfg Config) (*Node, error) {
 }
 
 func (n *Node) connectorEnv() connectors.Env {
-	return connectors.Env{Node: n.cfg.Name, DataDir: n.cfg.DataDir, Budget: n.cfg.Budget}
+	return connectors.Env{Node: n.cfg.Name, DataDir: n.cfg.DataDir, Budget: n.cfg.Budget, Scope: n.cfg.Scope}
 }
 
 // Owners returns this node's ownership records and the epoch counters.

@@ -26,6 +26,8 @@ type Env struct {
 	// ConsumerID replaces the uid of the route in the names by which a broker knows its consumers.
 	// Repeated copies set it, because each of them is a new route.
 	ConsumerID string
+	// Scope holds what the routes of this node share; nil is the default scope of the process.
+	Scope *Scope
 }
 
 // Type is an endpoint type with its constructors. They get the decoded configuration, a

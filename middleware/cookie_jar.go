@@ -23,9 +23,9 @@ func cookieJarType() connectors.MiddlewareType {
 			},
 			Input: true, Output: true,
 		},
-		New: func(config any, _ connectors.Site) (connectors.Stage, error) {
+		New: func(config any, site connectors.Site) (connectors.Stage, error) {
 			c := config.(*CookieJarConfig)
-			session := sharedSession(c.SharedScope)
+			session := sharedSession(site.Env.Scope, c.SharedScope)
 			return connectors.StageFunc(func() connectors.Middleware { return &cookieJar{config: c, session: session} }), nil
 		},
 	}
@@ -56,24 +56,17 @@ func (c *CookieJarConfig) Validate(side route.Side) []error {
 	return nil
 }
 
-// sessions are the sessions with a name.
-var sessions = struct {
-	sync.Mutex
-	byName map[string]*cookieSession
-}{byName: map[string]*cookieSession{}}
+// namedSessions are the sessions with a name.
+var namedSessions connectors.Scoped[sync.Map]
 
-func sharedSession(name string) *cookieSession {
+func sharedSession(scope *connectors.Scope, name string) *cookieSession {
+	fresh := &cookieSession{values: map[string]string{}}
 	if name == "" {
-		return &cookieSession{values: map[string]string{}}
+		return fresh
 	}
 
-	sessions.Lock()
-	defer sessions.Unlock()
-	if sessions.byName[name] == nil {
-		sessions.byName[name] = &cookieSession{values: map[string]string{}}
-	}
-
-	return sessions.byName[name]
+	session, _ := namedSessions.In(scope).LoadOrStore(name, fresh)
+	return session.(*cookieSession)
 }
 
 // cookieSession is what several cookie jars remember together.

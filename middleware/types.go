@@ -21,6 +21,6 @@ func TypesWithState(open StateOpener) []connectors.MiddlewareType {
 
 // newStore returns the store of a stage, which opens when its first run begins.
 func (open StateOpener) newStore(url, prefix string, site connectors.Site) *connectors.Shared[state.Store] {
-	options := state.Options{Table: state.TableName(prefix, site.Spec.Name), Access: site.Spec.Access}
+	options := state.Options{Table: state.TableName(prefix, site.Spec.Name), Access: site.Spec.Access, Scope: site.Env.Scope}
 	return &connectors.Shared[state.Store]{Open: func(ctx context.Context) (state.Store, error) { return open(ctx, url, options) }}
 }

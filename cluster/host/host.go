@@ -161,7 +161,7 @@ func assemble(ctx context.Context, config Config) (*Node, error) {
 	}
 
 	n := &Node{config: config, keys: lease.NewKeys(config.Cluster), address: Local, hard: context.Background()}
-	n.env = connectors.Env{Node: config.Name, DataDir: config.DataDir, Budget: message.NewBudget(config.Memory)}
+	n.env = connectors.Env{Node: config.Name, DataDir: config.DataDir, Budget: message.NewBudget(config.Memory), Scope: &connectors.Scope{}}
 	n.runner.onLeave, n.runner.created = config.OnLeave, make(chan struct{})
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.failed, n.fail = context.WithCancelCause(context.Background())
@@ -234,7 +234,7 @@ func (n *Node) createMember() (err error) {
 
 	member := cluster.Config{
 		Name: c.Name, Cluster: c.Cluster, Address: n.address, Version: cluster.Version, Labels: c.Labels,
-		Coordinator: coordinator, Registry: c.Registry, DataDir: c.DataDir, Budget: n.env.Budget, Log: c.Log,
+		Coordinator: coordinator, Registry: c.Registry, DataDir: c.DataDir, Budget: n.env.Budget, Scope: n.env.Scope, Log: c.Log,
 		LeaseTTL: c.LeaseTTL, Moves: c.Moves, NewRunner: n.runner.create,
 	}
 	if n.hasServers() {
@@ -387,7 +387,7 @@ func (n *Node) Stop(ctx context.Context) error {
 func (n *Node) HandOver(ctx context.Context) error {
 	n.handOverOnce.Do(func() {
 		n.stopping.Store(true)
-		listen.Drain()
+		listen.DrainScope(n.env.Scope)
 		n.handOverErr = n.member.Stop(ctx)
 	})
 	return n.handOverErr
@@ -400,7 +400,7 @@ func (n *Node) Close() error {
 		n.running.Wait()
 		closing, cancel := context.WithTimeout(n.hard, closeTimeout)
 		defer cancel()
-		listen.Shutdown(closing)
+		listen.ShutdownScope(closing, n.env.Scope)
 		for _, s := range n.servers {
 			if s.Shutdown(closing) != nil {
 				_ = s.Close()

@@ -8,16 +8,17 @@ import (
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/memory"
 	"github.com/mqbridge/mqb/route"
 )
 
-// linkedRoutes returns the routes that read what others write to the memory of this process. They
+// linkedRoutes returns the routes that read what others write to the memory of this node. They
 // must not end at an empty topic: its later records would be lost, or block their writer.
-func linkedRoutes(list []catalog.Explanation) map[string]memory.Link {
+func linkedRoutes(scope *connectors.Scope, list []catalog.Explanation) map[string]memory.Link {
 	linked := map[string]memory.Link{}
 	for _, e := range list {
-		if link, ok := memory.LinkOf(e.Spec.Input.Config); ok && len(list) > 1 && e.Spec.Enabled && !e.Spec.ExitOnEmpty {
+		if link, ok := memory.LinkIn(scope, e.Spec.Input.Config); ok && len(list) > 1 && e.Spec.Enabled && !e.Spec.ExitOnEmpty {
 			linked[e.Spec.Name] = link
 		}
 	}

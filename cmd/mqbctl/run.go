@@ -153,7 +153,7 @@ func (c *cli) runJob(ctx context.Context, j job) (moved bool, err error) {
 	c.warn(warnings)
 	l := &localRun{
 		cli: c, job: j, log: log, level: level, started: started, follow: j.options.follow, screen: scr,
-		expected: map[string][]string{}, linked: linkedRoutes(list),
+		expected: map[string][]string{},
 	}
 	node, err := l.openNode(ctx, int64(budget))
 	if err != nil {
@@ -162,6 +162,7 @@ func (c *cli) runJob(ctx context.Context, j job) (moved bool, err error) {
 	defer node.Close()
 
 	l.env = node.Env()
+	l.linked = linkedRoutes(l.env.Scope, list)
 	if err := l.applyRoutes(ctx, node.Catalog(), list); err != nil {
 		return false, err
 	}

@@ -51,7 +51,7 @@ func newServerSource(c *Config, site connectors.Site) (connectors.Source, error)
 
 	endpoint := listen.Endpoint{
 		Address: address, Method: http.MethodPost, Route: site.Spec.Name, Access: site.Spec.Access, Wait: c.answerTimeout(),
-		Settings: listen.Settings{TLS: c.TLS, HeaderTimeout: headerTimeout, MaxConnections: maxConnections},
+		Settings: listen.Settings{TLS: c.TLS, HeaderTimeout: headerTimeout, MaxConnections: maxConnections}, Scope: site.Env.Scope,
 	}
 	return &serverSource{
 		config: c, node: site.Env.Node, endpoint: endpoint, releasePaths: listen.Reserve(endpoint, c.servedPaths()...),

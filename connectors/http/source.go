@@ -50,7 +50,7 @@ func newSource(c *Config, site connectors.Site) (connectors.Source, error) {
 
 	endpoint := listen.Endpoint{
 		Address: address, Path: path, Method: c.Method, Route: site.Spec.Name, Access: site.Spec.Access, Wait: c.RequestTimeout,
-		Settings: listen.Settings{TLS: c.TLS, HeaderTimeout: c.HeaderTimeout, MaxConnections: c.MaxConnections},
+		Settings: listen.Settings{TLS: c.TLS, HeaderTimeout: c.HeaderTimeout, MaxConnections: c.MaxConnections}, Scope: site.Env.Scope,
 	}
 	return &source{
 		config: c, node: site.Env.Node, endpoint: endpoint, releasePaths: listen.Reserve(endpoint, path),

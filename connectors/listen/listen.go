@@ -1,4 +1,4 @@
-// Package listen runs the servers of inputs that wait for clients, such as http. The process has
+// Package listen runs the servers of inputs that wait for clients, such as http. A node has
 // one server for each address, and routes attach to it by path. The server outlives the runs of
 // a route. So a changed route keeps its port, and requests wait until its next run begins.
 package listen
@@ -47,6 +47,8 @@ type Endpoint struct {
 	// Access limits the files that the route may use. It may be nil.
 	Access *access.Rules
 	Log    *slog.Logger
+	// Scope is that of the node (connectors.Env).
+	Scope *connectors.Scope
 }
 
 // Handler answers a request, which it must not keep. If it returns false, the run is ending. The
@@ -63,16 +65,20 @@ const (
 	maxHeaderBytes = 64 << 10
 )
 
-// ports holds the open addresses. Its lock also guards all fields of ports and mounts that are
+// portTable holds the open addresses of a node. Its lock also guards all fields of ports and mounts that are
 // not atomic.
-var ports = struct {
+type portTable struct {
 	sync.Mutex
 	open map[string]*port
 	// reserved holds the paths of all routes, also of those that don't run.
 	reserved map[*reservation]struct{}
-	// draining is closed when the process is about to end.
+	// draining is closed when the node is about to end.
 	draining chan struct{}
-}{open: map[string]*port{}, reserved: map[*reservation]struct{}{}, draining: make(chan struct{})}
+}
+
+var portTables = connectors.Scoped[portTable]{New: func() *portTable {
+	return &portTable{open: map[string]*port{}, reserved: map[*reservation]struct{}{}, draining: make(chan struct{})}
+}}
 
 // reservation holds the paths of a route at one address.
 type reservation struct {
@@ -90,20 +96,21 @@ func Reserve(e Endpoint, paths ...string) (release func()) {
 	}
 
 	r := &reservation{address: address.String(), method: e.Method, paths: paths}
+	ports := portTables.In(e.Scope)
 	ports.Lock()
 	defer ports.Unlock()
 	ports.reserved[r] = struct{}{}
-	r.publish()
+	ports.publish(r)
 
 	return func() {
 		ports.Lock()
 		defer ports.Unlock()
 		delete(ports.reserved, r)
-		r.publish()
+		ports.publish(r)
 	}
 }
 
-func (r *reservation) publish() {
+func (ports *portTable) publish(r *reservation) {
 	if p := ports.open[r.address]; p != nil {
 		p.publishMounts()
 	}
@@ -111,10 +118,11 @@ func (r *reservation) publish() {
 
 // Open opens the address of an endpoint, if it isn't open yet. Its requests wait for Attach.
 func Open(e Endpoint) error {
+	ports := portTables.In(e.Scope)
 	ports.Lock()
 	defer ports.Unlock()
 
-	_, err := openMount(&e)
+	_, err := ports.openMount(&e)
 	return err
 }
 
@@ -126,10 +134,11 @@ type Attachment struct {
 
 // Attach passes the requests of an endpoint to a run, until Detach.
 func Attach(e Endpoint, handler Handler) (*Attachment, error) {
+	ports := portTables.In(e.Scope)
 	ports.Lock()
 	defer ports.Unlock()
 
-	m, err := openMount(&e)
+	m, err := ports.openMount(&e)
 	if err != nil {
 		return nil, err
 	}
@@ -150,6 +159,7 @@ func Attach(e Endpoint, handler Handler) (*Attachment, error) {
 
 // Detach ends the attachment. Later requests wait for the next one.
 func (a *Attachment) Detach() {
+	ports := a.mount.port.owner
 	ports.Lock()
 	defer ports.Unlock()
 
@@ -169,6 +179,7 @@ func (m *mount) awaitRun(patience time.Duration, next chan struct{}) {
 
 // removeIdle removes a mount, unless a run has attached since the channel next was created.
 func (m *mount) removeIdle(next chan struct{}) {
+	ports := m.port.owner
 	ports.Lock()
 	defer ports.Unlock()
 
@@ -190,9 +201,13 @@ func refuse(w http.ResponseWriter, _ *http.Request) bool {
 	return true
 }
 
-// Drain prepares for shutdown: it accepts no more connections, and requests no longer wait for a run
-// that will not come.
-func Drain() {
+// Drain is DrainScope for endpoints without a scope.
+func Drain() { DrainScope(nil) }
+
+// DrainScope prepares a node for shutdown: it accepts no more connections, and requests no longer
+// wait for a run that will not come.
+func DrainScope(scope *connectors.Scope) {
+	ports := portTables.In(scope)
 	ports.Lock()
 	defer ports.Unlock()
 
@@ -207,9 +222,19 @@ func Drain() {
 	}
 }
 
-// Shutdown closes all addresses, after the answers that are in flight.
+// Shutdown is ShutdownScope for endpoints without a scope. Later endpoints can listen again.
 func Shutdown(ctx context.Context) {
-	Drain()
+	ShutdownScope(ctx, nil)
+	ports := portTables.In(nil)
+	ports.Lock()
+	defer ports.Unlock()
+	ports.draining = make(chan struct{})
+}
+
+// ShutdownScope closes all addresses of a node for good, after the answers that are in flight.
+func ShutdownScope(ctx context.Context, scope *connectors.Scope) {
+	DrainScope(scope)
+	ports := portTables.In(scope)
 	ports.Lock()
 	var servers []*server
 	for _, p := range ports.open {
@@ -220,7 +245,7 @@ func Shutdown(ctx context.Context) {
 	shutdownServers(ctx, servers)
 	ports.Lock()
 	defer ports.Unlock()
-	ports.open, ports.draining = map[string]*port{}, make(chan struct{})
+	clear(ports.open)
 }
 
 // shutdownServers ends servers after the answers that are in flight.

@@ -22,6 +22,7 @@ import (
 
 // port is an open address.
 type port struct {
+	owner    *portTable
 	address  string
 	socket   *net.TCPListener
 	settings Settings
@@ -68,7 +69,7 @@ type mountState struct {
 }
 
 // openMount returns the mount of an endpoint, at an open port with its settings.
-func openMount(e *Endpoint) (*mount, error) {
+func (ports *portTable) openMount(e *Endpoint) (*mount, error) {
 	wrap := func(err error) error { return fmt.Errorf("route %s: listen on %s: %w", e.Route, e.Address, err) }
 	if wait.IsClosed(ports.draining) {
 		return nil, wrap(http.ErrServerClosed)
@@ -104,7 +105,7 @@ func openMount(e *Endpoint) (*mount, error) {
 			return nil, describeListenError(wrap(err))
 		}
 
-		p = &port{address: address.String(), socket: socket, mounts: map[pattern]*mount{}}
+		p = &port{owner: ports, address: address.String(), socket: socket, mounts: map[pattern]*mount{}}
 		ports.open[p.address] = p
 	}
 
@@ -227,11 +228,11 @@ func (p *port) stopAccepting() {
 }
 
 func (p *port) close() {
-	if ports.open[p.address] != p {
+	if p.owner.open[p.address] != p {
 		return
 	}
 
-	delete(ports.open, p.address)
+	delete(p.owner.open, p.address)
 	p.stopAccepting()
 	_ = p.socket.Close()
 	go shutdownServers(context.Background(), p.servers)
@@ -240,7 +241,7 @@ func (p *port) close() {
 func (p *port) publishMounts() {
 	table, stopped := map[pattern]*mount{}, &mount{}
 	stopped.state.Store(&mountState{handler: refuse})
-	for r := range ports.reserved {
+	for r := range p.owner.reserved {
 		if r.address == p.address {
 			for _, path := range r.paths {
 				table[pattern{method: r.method, path: path}] = stopped
@@ -310,6 +311,7 @@ func (m *mount) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
+	ports := m.port.owner
 	ports.Lock()
 	draining := ports.draining
 	ports.Unlock()

@@ -1,19 +1,24 @@
 package memory
 
-// Link is a topic or a stream, by which routes of this process pass records to another one.
+import "github.com/mqbridge/mqb/connectors"
+
+// Link is a topic or a stream, by which routes of a node pass records to another one.
 type Link struct {
 	registry *registry
 	name     string
 }
 
-// LinkOf returns the link that an input with this configuration reads, if it reads one.
-func LinkOf(config any) (Link, bool) {
+// LinkOf is LinkIn for endpoints without a scope.
+func LinkOf(config any) (Link, bool) { return LinkIn(nil, config) }
+
+// LinkIn returns the link that an input with this configuration reads on a node, if it reads one.
+func LinkIn(scope *connectors.Scope, config any) (Link, bool) {
 	switch c := config.(type) {
 	case *Config:
 		name, err := c.topicName()
-		return Link{&topics, name}, err == nil && c.socketPath() == ""
+		return Link{nodeTopics.In(scope), name}, err == nil && c.socketPath() == ""
 	case *StreamConfig:
-		return Link{&streams, c.streamName(c.CorrelationID)}, true
+		return Link{nodeStreams.In(scope), c.streamName(c.CorrelationID)}, true
 	}
 
 	return Link{}, false

@@ -1,4 +1,4 @@
-// Package memory is the "memory" endpoint: named topics inside this process. A topic exists
+// Package memory is the "memory" endpoint: named topics inside this node. A topic exists
 // while an endpoint uses it or it holds records. All records are lost when the process
 // ends, so positions are not durable.
 package memory
@@ -15,7 +15,7 @@ import (
 
 // Config is the configuration of the endpoint.
 type Config struct {
-	Topic    string `yaml:"topic" doc:"Name of the topic in this process"`
+	Topic    string `yaml:"topic" doc:"Name of the topic on this node"`
 	URL      string `yaml:"url" names:"url" doc:"The topic as a URL, memory://name, or only its name. ipc://name or ipc:///path connects two processes on one machine."`
 	Capacity int    `yaml:"capacity" default:"100" doc:"Maximum number of unread records in the topic; writers wait when it is full"`
 	// EnableNack keeps records in the topic until they are settled.
@@ -114,7 +114,7 @@ func Type() connectors.Type {
 				return &socketSource{path: path, node: site.Env.Node, capacity: config.(*Config).Capacity}, nil
 			}
 
-			topic, err := openTopic(config.(*Config), site.Spec)
+			topic, err := openTopic(config.(*Config), site)
 			if err != nil {
 				return nil, err
 			}
@@ -126,7 +126,7 @@ func Type() connectors.Type {
 				return socketSink{path: path}, nil
 			}
 
-			topic, err := openTopic(config.(*Config), site.Spec)
+			topic, err := openTopic(config.(*Config), site)
 			if err != nil {
 				return nil, err
 			}
@@ -141,13 +141,14 @@ func Type() connectors.Type {
 	}
 }
 
-func openTopic(c *Config, spec *route.Spec) (*topic, error) {
+func openTopic(c *Config, site connectors.Site) (*topic, error) {
+	spec := site.Spec
 	name, err := c.topicName()
 	if err != nil {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: memory: %w", spec.Name, err), "")
 	}
 
-	t, err := topics.open(name, c.Capacity, c.Partitions)
+	t, err := nodeTopics.In(site.Env.Scope).open(name, c.Capacity, c.Partitions)
 	if err != nil {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: memory: %w", spec.Name, err), "")
 	}

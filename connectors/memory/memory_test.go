@@ -41,7 +41,7 @@ func produce(t *testing.T, tp *topic, from, n int) {
 
 func mustOpen(t *testing.T, name string, capacity int) *topic {
 	t.Helper()
-	tp, err := topics.open(name, capacity, 1)
+	tp, err := nodeTopics.In(nil).open(name, capacity, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -257,7 +257,7 @@ func TestFullTopicStopsTheWriterUntilSomethingIsRead(t *testing.T) {
 }
 
 func TestKeysStayOnOnePartition(t *testing.T) {
-	tp, err := topics.open(t.Name(), 1000, 4)
+	tp, err := nodeTopics.In(nil).open(t.Name(), 1000, 4)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -298,7 +298,7 @@ func TestKeysStayOnOnePartition(t *testing.T) {
 		t.Fatalf("%d records, want 400", total)
 	}
 
-	if _, err := topics.open(t.Name(), 1, 2); err == nil {
+	if _, err := nodeTopics.In(nil).open(t.Name(), 1, 2); err == nil {
 		t.Fatal("the other end may change the number of partitions")
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 // StreamConfig is the configuration of the endpoint stream_buffer.
 type StreamConfig struct {
-	Topic         string        `yaml:"topic" names:"nothing" required:"true" doc:"The name of the streams in this process."`
+	Topic         string        `yaml:"topic" names:"nothing" required:"true" doc:"The name of the streams on this node."`
 	CorrelationID string        `yaml:"correlation_id" doc:"Input: the stream to read. An output takes it from the metadata correlation_id of each message."`
 	Capacity      int           `yaml:"capacity" default:"100" min:"1" doc:"Maximum number of unread messages of a stream. Writers wait when it is full."`
 	IdleTTL       time.Duration `yaml:"idle_ttl_secs" default:"3600" min:"0s" doc:"How long to keep a stream that nobody reads or writes. 0 means forever."`
@@ -23,7 +23,7 @@ type StreamConfig struct {
 
 // Summary implements route.Summarizer.
 func (*StreamConfig) Summary() string {
-	return "Many streams in the memory of one process, such as the answers to requests. The output appends each message to the stream that its metadata `correlation_id` names. An input reads one stream."
+	return "Many streams in the memory of one node, such as the answers to requests. The output appends each message to the stream that its metadata `correlation_id` names. An input reads one stream."
 }
 
 // Validate checks the configuration.
@@ -40,14 +40,13 @@ func (c *StreamConfig) Validate(side route.Side) []error {
 
 const (
 	metaCorrelationID = "correlation_id"
-	// maxStreamBytes bounds all streams of the process (invariant 8).
+	// maxStreamBytes bounds all streams of a node (invariant 8).
 	maxStreamBytes = 256 << 20
 	// streamPatience is how long a writer waits for the reader of a full stream.
 	streamPatience = 30 * time.Second
 )
 
-// streams holds the streams of the process.
-var streams = registry{topics: map[string]*topic{}}
+var nodeStreams = connectors.Scoped[registry]{New: newRegistry}
 
 func (c *StreamConfig) streamName(id string) string {
 	return url.PathEscape(c.Topic) + "/" + url.PathEscape(id)
@@ -55,7 +54,7 @@ func (c *StreamConfig) streamName(id string) string {
 
 // openStream returns a stream and counts a reference. It first removes all streams that nobody
 // has used for their idle_ttl_secs.
-func openStream(c *StreamConfig, id string) (*topic, error) {
+func openStream(streams *registry, c *StreamConfig, id string) (*topic, error) {
 	streams.removeIdle(time.Now())
 	stream, err := streams.open(c.streamName(id), c.Capacity, 1)
 	if err != nil {
@@ -106,26 +105,29 @@ func StreamType() connectors.Type {
 		},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			c := config.(*StreamConfig)
-			stream, err := openStream(c, c.CorrelationID)
+			stream, err := openStream(nodeStreams.In(site.Env.Scope), c, c.CorrelationID)
 			if err != nil {
 				return nil, connectors.Permanent(fmt.Errorf("route %s: stream_buffer: %w", site.Spec.Name, err), "")
 			}
 
 			return &source{topic: stream, node: site.Env.Node, keepUntilSettled: true}, nil
 		},
-		NewSink: func(config any, _ connectors.Site) (connectors.Sink, error) {
-			return connectors.OpenFunc(config.(*StreamConfig).openWriter), nil
+		NewSink: func(config any, site connectors.Site) (connectors.Sink, error) {
+			return connectors.OpenFunc(func(_ context.Context, claim connectors.Claim) (connectors.Writer, error) {
+				return config.(*StreamConfig).newWriter(nodeStreams.In(site.Env.Scope), claim), nil
+			}), nil
 		},
 	}
 }
 
-func (c *StreamConfig) openWriter(_ context.Context, claim connectors.Claim) (connectors.Writer, error) {
-	return &streamWriter{config: c, gate: claim.Gate, patience: streamPatience, life: wait.NewLifetime()}, nil
+func (c *StreamConfig) newWriter(streams *registry, claim connectors.Claim) *streamWriter {
+	return &streamWriter{config: c, streams: streams, gate: claim.Gate, patience: streamPatience, life: wait.NewLifetime()}
 }
 
 // streamWriter is a connectors.ConcurrentWriter.
 type streamWriter struct {
 	config   *StreamConfig
+	streams  *registry
 	gate     func() error
 	patience time.Duration // how long each Write waits for full streams
 	life     wait.Lifetime
@@ -182,12 +184,12 @@ func (w *streamWriter) append(ctx context.Context, id string, batch *message.Bat
 		return rows, connectors.Permanent(errors.New("stream_buffer: the message has no metadata correlation_id"), "set it, for example with the header correlation_id of a request")
 	}
 
-	if streams.held.Load() >= maxStreamBytes {
+	if w.streams.held.Load() >= maxStreamBytes {
 		return rows, &connectors.Error{Class: connectors.ClassRetryable, Err: fmt.Errorf("stream_buffer %s: unread messages take %d MiB", w.config.Topic, maxStreamBytes>>20),
 			Hint: "read the streams, or forget them earlier with idle_ttl_secs"}
 	}
 
-	stream, err := openStream(w.config, id)
+	stream, err := openStream(w.streams, w.config, id)
 	if err != nil {
 		return rows, err
 	}

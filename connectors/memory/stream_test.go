@@ -11,15 +11,14 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
+var streams = nodeStreams.In(nil)
+
 // writeStreams writes messages, each with the id of its stream.
 func writeStreams(t *testing.T, config *StreamConfig, messages ...[2]string) error {
 	t.Helper()
-	w, err := config.openWriter(t.Context(), connectors.Claim{Gate: func() error { return nil }})
-	if err != nil {
-		t.Fatal(err)
-	}
+	w := config.newWriter(streams, connectors.Claim{Gate: func() error { return nil }})
 	defer w.Close()
-	w.(*streamWriter).patience = 10 * time.Millisecond
+	w.patience = 10 * time.Millisecond
 	batch := message.NewBatch()
 	for i, m := range messages {
 		batch.Append([]byte(m[1]), int64(i), int64(i)+1)
@@ -28,7 +27,7 @@ func writeStreams(t *testing.T, config *StreamConfig, messages ...[2]string) err
 		}
 	}
 
-	return w.(connectors.PlainWriter).Write(t.Context(), batch, 0, batch.Len())
+	return w.Write(t.Context(), batch, 0, batch.Len())
 }
 
 // Hazard: a client reads the answers of another one, or a message without a stream is lost silently.
@@ -128,7 +127,7 @@ func TestAFullStreamHoldsBackOnlyItsOwnMessages(t *testing.T) {
 	}
 
 	for id, want := range map[string]int64{"a": 2, "b": 1} {
-		stream, err := openStream(config, id)
+		stream, err := openStream(streams, config, id)
 		if err != nil {
 			t.Fatal(err)
 		}

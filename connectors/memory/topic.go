@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/delivery"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -19,8 +20,8 @@ import (
 // is accepted if the partition is empty.
 const maxTopicBytes = 16 << 20
 
-// registry holds the topics of the process. It is global, because endpoints of different
-// routes find each other by the name of a topic.
+// registry holds the topics of a node. Endpoints of different routes find each other by
+// the name of a topic.
 type registry struct {
 	mu     sync.Mutex
 	topics map[string]*topic
@@ -29,7 +30,9 @@ type registry struct {
 	lastSweep time.Time // of removeIdle
 }
 
-var topics = registry{topics: map[string]*topic{}}
+func newRegistry() *registry { return &registry{topics: map[string]*topic{}} }
+
+var nodeTopics = connectors.Scoped[registry]{New: newRegistry}
 
 // open returns the topic and counts a reference, which close releases. Both endpoints of a
 // topic may set its capacity, and the larger one applies. Their number of partitions must

@@ -37,7 +37,7 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 
 	endpoint := listen.Endpoint{
 		Address: address, Path: path, Method: http.MethodGet, Route: site.Spec.Name, Access: site.Spec.Access, Wait: answerTimeout,
-		Settings: listen.Settings{TLS: c.TLS, HeaderTimeout: answerTimeout, MaxConnections: c.MaxConnections},
+		Settings: listen.Settings{TLS: c.TLS, HeaderTimeout: answerTimeout, MaxConnections: c.MaxConnections}, Scope: site.Env.Scope,
 	}
 	return &source{
 		config: c, node: site.Env.Node, endpoint: endpoint, releasePaths: listen.Reserve(endpoint, path),

@@ -11,17 +11,21 @@ import (
 	"time"
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
+
+	"github.com/mqbridge/mqb/connectors"
 )
 
 // defaultMemoryKeys bounds a store in memory unless its URL says max_keys.
 const defaultMemoryKeys = 1_000_000
 
-// memories are the stores in memory by name. They outlive the routes that use them, so that
+// memoryStores are the stores in the memory of a node, by name. They outlive the routes that use them, so that
 // a route can restart. Their size is bounded.
-var memories = struct {
+type memoryStores struct {
 	sync.Mutex
 	stores map[string]*memoryStore
-}{stores: map[string]*memoryStore{}}
+}
+
+var nodeMemories = connectors.Scoped[memoryStores]{New: func() *memoryStores { return &memoryStores{stores: map[string]*memoryStore{}} }}
 
 type memoryStore struct {
 	mu     sync.Mutex
@@ -33,8 +37,8 @@ type memoryValue struct {
 	expires time.Time // zero means never
 }
 
-// openMemory opens memory://name?max_keys=N. All routes that use the name share the store.
-func openMemory(rest, name string) (Store, error) {
+// openMemory opens memory://name?max_keys=N. All routes of a node that use the name share the store.
+func openMemory(scope *connectors.Scope, rest, name string) (Store, error) {
 	own, query, _ := strings.Cut(rest, "?")
 	name = cmp.Or(own, name)
 
@@ -48,6 +52,7 @@ func openMemory(rest, name string) (Store, error) {
 		return nil, fmt.Errorf("memory://%s: max_keys must be a number above 0", name)
 	}
 
+	memories := nodeMemories.In(scope)
 	memories.Lock()
 	defer memories.Unlock()
 	store := memories.stores[name]

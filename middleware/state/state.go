@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/access"
 )
 
@@ -43,6 +44,8 @@ type Options struct {
 	// Table is used if the URL names none.
 	Table  string
 	Access *access.Rules
+	// Scope is that of the node, which holds the stores in memory.
+	Scope *connectors.Scope
 }
 
 // maxKey is the longest text that is a key itself.
@@ -78,7 +81,7 @@ const (
 	Shared Place = iota
 	// Local: on the disk of a node.
 	Local
-	// Memory: in the process.
+	// Memory: in the memory of a node.
 	Memory
 )
 
@@ -138,7 +141,7 @@ func openStore(ctx context.Context, rawURL string, opt Options) (Store, error) {
 
 	switch scheme {
 	case "memory":
-		return openMemory(rest, opt.Table)
+		return openMemory(opt.Scope, rest, opt.Table)
 	case "sled":
 		path, _, _ := strings.Cut(rest, "?")
 		return openDirectory(ctx, path, opt)
