@@ -70,38 +70,21 @@ until --position says where to start.`,
 				return &api.Error{Message: "apply needs a file", Code: api.CodeUsage, Hint: "mqbctl apply FILE; - is standard input"}
 			}
 
-			name, text, err := c.readFile(file)
+			f, err := c.readRouteFile(file)
 			if err != nil {
 				return err
 			}
 
-			f := api.File{Name: name, Text: string(text), Env: map[string]string{}}
-			// Decoding the file here finds errors without a cluster. It also finds the
-			// variables that the file needs, so that no others are sent to the node.
-			overrides := route.OverridesFrom(os.Environ())
-			for _, o := range overrides {
-				f.Env[o.Name] = o.Value
+			if err := c.checkBeforeApply(cmd.Context(), f); err != nil {
+				return err
 			}
 
-			decoded, err := route.Decode(name, text, builtin.Registry(), route.Options{Overrides: overrides, LookupEnv: func(key string) (string, bool) {
-				v, ok := os.LookupEnv(key)
-				if ok {
-					f.Env[key] = v
-				}
-
-				return v, ok
-			}})
-			if err != nil {
-				return catalog.AsInvalid(err)
-			}
-
-			c.warn(decoded.Warnings)
 			cl, err := c.connect()
 			if err != nil {
 				return err
 			}
 			defer cl.Close()
-			res, err := cl.Apply(cmd.Context(), f, position, dryRun)
+			res, err := cl.Apply(cmd.Context(), f.File, position, dryRun)
 			if err != nil {
 				return err
 			}
@@ -117,6 +100,22 @@ until --position says where to start.`,
 	cmd.Flags().StringVar(&position, "position", "", "where a changed route continues: keep or earliest")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would happen, but change nothing")
 	return cmd
+}
+
+// checkBeforeApply decodes the file, which finds errors without a cluster, and the variables that the
+// file needs. If it has types that mqbctl lacks, the node decides.
+func (c *cli) checkBeforeApply(ctx context.Context, f routeFile) error {
+	decoded, err := route.Decode(f.Name, []byte(f.Text), builtin.Registry(), route.Options{Overrides: f.overrides, LookupEnv: f.lookupEnv})
+	if err == nil {
+		c.warn(decoded.Warnings)
+		return nil
+	}
+
+	if err = catalog.AsInvalid(err); f.needsNode(err) {
+		_, err = c.explainOnNode(ctx, f, err)
+	}
+
+	return err
 }
 
 func appliedTable(w io.Writer, res api.ApplyResult) {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
 
@@ -21,16 +20,26 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// explainFile checks a file without a cluster.
-func (c *cli) explainFile(path string) ([]catalog.Explanation, error) {
-	name, text, err := c.readFile(path)
+// explainFile checks a file without a cluster. If the file has types that mqbctl lacks and the user
+// has named a server, that node checks it, and there is only the view.
+func (c *cli) explainFile(ctx context.Context, path string) (list []catalog.Explanation, view api.Explanations, err error) {
+	f, err := c.readRouteFile(path)
 	if err != nil {
-		return nil, err
+		return nil, view, err
 	}
 
-	list, warnings, err := catalog.Explain(builtin.Registry(), text, name, os.LookupEnv, route.OverridesFrom(os.Environ()))
-	c.warn(warnings)
-	return list, err
+	list, warnings, err := catalog.Explain(builtin.Registry(), []byte(f.Text), f.Name, f.lookupEnv, f.overrides)
+	switch {
+	case !f.needsNode(err):
+		c.warn(warnings)
+		view = api.ExplainView(list, nil)
+	case c.server == "":
+		err = withHint(err, "if your nodes have types of their own, add --server ADDRESS to let a node check the file")
+	default:
+		view, err = c.explainOnNode(ctx, f, err)
+	}
+
+	return list, view, err
 }
 
 // checkedRoute is the result of validate for one route.
@@ -50,24 +59,30 @@ func (c *cli) validateCommand() *cobra.Command {
 		Use:   "validate FILE",
 		Short: "Check a configuration file and show all errors",
 		Long: `Check a configuration file and show all errors, without a cluster. With --connect,
-also connect to its inputs and outputs. This changes nothing there.`,
+also connect to its inputs and outputs. This changes nothing there.
+
+If the file has types that only your nodes have, the node at --server checks it.`,
 		Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			list, err := c.explainFile(args[0])
+			list, view, err := c.explainFile(cmd.Context(), args[0])
 			if err != nil {
 				return err
+			}
+
+			if connect && len(list) < len(view.Routes) {
+				return &api.Error{Message: "--connect: the file is valid, but mqbctl cannot connect with types that only the nodes have", Code: api.CodeUsage, Hint: "leave out --connect"}
 			}
 
 			if err := c.checkFiles(list); err != nil {
 				return err
 			}
 
-			out := make([]checkedRoute, 0, len(list))
+			out := make([]checkedRoute, 0, len(view.Routes))
 			var first error
-			for _, e := range list {
-				row := checkedRoute{Route: e.Spec.Name, Guarantee: string(e.Inference.Guarantee)}
-				if connect && e.Spec.Enabled {
-					in, sink := c.checkInput(cmd.Context(), e.Spec), c.checkOutput(cmd.Context(), e.Spec)
+			for i, r := range view.Routes {
+				row := checkedRoute{Route: r.Route, Guarantee: r.Guarantee}
+				if connect && list[i].Spec.Enabled {
+					in, sink := c.checkInput(cmd.Context(), list[i].Spec), c.checkOutput(cmd.Context(), list[i].Spec)
 					row.Input, row.Output = checkResult(in), checkResult(sink)
 					first = cmp.Or(first, errors.Join(in, sink))
 				}
@@ -206,13 +221,12 @@ func (c *cli) explainCommand() *cobra.Command {
 		Use:   "explain FILE",
 		Short: "Explain the delivery guarantees of the routes in a file",
 		Args:  exactArgs(1),
-		RunE: func(_ *cobra.Command, args []string) error {
-			list, err := c.explainFile(args[0])
+		RunE: func(cmd *cobra.Command, args []string) error {
+			_, v, err := c.explainFile(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
 
-			v := api.ExplainView(list, nil)
 			return c.print(v, func(w io.Writer) {
 				for i, r := range v.Routes {
 					if i > 0 {
