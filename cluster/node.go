@@ -175,6 +175,8 @@ func NewNode(cfg Config) (*Node, error) {
 	node.scheduler = &scheduler{
 		cfg: &node.cfg, keys: node.keys, session: node.session, mirrors: node.mirrors, specs: node.specs,
 		election:       &election{coordinator: cfg.Coordinator, keys: node.keys, session: node.session, node: cfg.Name, log: cfg.Log},
+		types:          typeNames(cfg.Registry),
+		typeAnswers:    map[typeQuestion]bool{},
 		tables:         newTables(node.mirrors, node.keys),
 		tenure:         newTenure(cfg.Name, cfg.SettleAfter),
 		discovery:      lists(),
@@ -341,7 +343,7 @@ func (n *Node) putNode(ctx context.Context, id lease.LeaseID) error {
 	n.mu.Lock()
 	self := lease.Node{
 		Name: n.cfg.Name, Instance: n.cfg.Instance, Address: n.cfg.Address, Version: n.cfg.Version,
-		Labels: n.cfg.Labels, Started: n.started, Leaving: n.leaving,
+		Labels: n.cfg.Labels, Started: n.started, Leaving: n.leaving, Types: n.scheduler.types,
 	}
 	n.mu.Unlock()
 	res, err := n.cfg.Coordinator.Txn(ctx, []lease.Compare{lease.ModRevisionIs(key, rev)}, []lease.Op{lease.PutLeased(key, lease.Encode(self), id)})

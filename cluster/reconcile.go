@@ -57,6 +57,9 @@ func (n *Node) runnableRoutes(tables *tables) map[string]actors.Route {
 	for name, row := range tables.routes.rows {
 		decoded := n.specs.decodeRoute(name, row)
 		switch {
+		case lacksType(decoded.err):
+			reason := "this node lacks a type of the route, so only nodes with a program that has it can run the route: "
+			failed[name] = lease.RouteStatus{Route: name, Error: "read spec: " + reason + decoded.err.Error(), Since: time.Now()}
 		case decoded.err != nil:
 			failed[name] = lease.RouteStatus{Route: name, Error: "read spec: " + decoded.err.Error(), Since: time.Now()}
 		case !row.value.Paused && decoded.spec.Enabled:

@@ -47,6 +47,10 @@ type scheduler struct {
 	resignRequests chan chan error
 	resigned       bool // never lead again, because the process is stopping
 
+	types        []string            // of this node, see typeNames
+	missingTypes map[string][]string // those that other nodes lack, by node
+	typeAnswers  map[typeQuestion]bool
+
 	// Revisions that the mirrors must reach before the next plan.
 	wroteAssignments, wrotePartitions int64
 	wroteAt                           time.Time
@@ -169,14 +173,16 @@ func earlierTime(a, b time.Time) time.Time {
 }
 
 // updateLeadership checks whether this node is the leader, and campaigns if there is
-// none. A draining node does not lead if another node can.
+// none. A draining node does not lead if another node can. Neither does a node that lacks a type of
+// a route, if another has more types.
 func (s *scheduler) updateLeadership(ctx context.Context) error {
 	snapshot := s.mirrors.scheduler.Snapshot()
 	if s.election.checkDeposed(snapshot) {
 		s.becomeFollower() // also if this node becomes the leader again below, because the guard changes
 	}
 
-	if s.resigned || s.tables.isDraining(s.cfg.Name) && s.hasOtherNodes() {
+	hasSuperior := s.compareTypes()
+	if s.resigned || s.tables.isDraining(s.cfg.Name) && s.hasOtherNodes() || hasSuperior && s.hasUnknownTypes() {
 		return s.election.resign(ctx)
 	}
 
@@ -325,7 +331,7 @@ func (s *scheduler) planNode(now time.Time, name string) plan.Node {
 // placementRule combines the placement of a route's spec with the nodes that an
 // operator excluded for the route. It ignores a spec that it cannot read.
 func (s *scheduler) placementRule(name string) plan.Rule {
-	var rule plan.Rule
+	rule := plan.Rule{Unable: s.findUnableNodes(name)}
 	if decoded := s.specs.decodeRoute(name, s.tables.routes.rows[name]); decoded.err == nil {
 		rule.Labels, rule.Forbidden = decoded.spec.Placement.Labels, decoded.spec.Placement.Exclude
 	}

@@ -159,6 +159,8 @@ type Node struct {
 	Started  time.Time         `json:"started"` // for display only; never compared
 	// Leaving means that the process is shutting down and takes no more partitions.
 	Leaving bool `json:"leaving,omitempty"`
+	// Types are the endpoints and middlewares of the node's program. Older releases leave it empty.
+	Types []string `json:"types,omitempty"`
 }
 
 // Cordon is an operator's order for a node.

@@ -51,11 +51,12 @@ func (s candidateSets) forRoute(route string) *candidateSet {
 
 // cacheKey is the same for equal rules.
 func (r Rule) cacheKey() string {
-	if len(r.Labels)+len(r.Forbidden)+len(r.Excluded) == 0 {
+	if len(r.Labels)+len(r.Forbidden)+len(r.Unable)+len(r.Excluded) == 0 {
 		return ""
 	}
 
-	return fmt.Sprintf("%q %q %q", r.labelPairs(), slices.Sorted(slices.Values(r.Forbidden)), slices.Sorted(slices.Values(r.Excluded)))
+	return fmt.Sprintf("%q %q %q %q", r.labelPairs(), slices.Sorted(slices.Values(r.Forbidden)),
+		slices.Sorted(slices.Values(r.Unable)), slices.Sorted(slices.Values(r.Excluded)))
 }
 
 // labelPairs returns the labels as sorted key=value pairs.
@@ -68,6 +69,10 @@ func (r Rule) labelPairs() []string {
 func (r Rule) Violation(node Node) string {
 	if slices.Contains(r.Forbidden, node.Name) {
 		return "is excluded by the route's placement"
+	}
+
+	if slices.Contains(r.Unable, node.Name) {
+		return "lacks a type of the route"
 	}
 
 	for _, want := range r.labelPairs() {

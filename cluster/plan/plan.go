@@ -56,6 +56,8 @@ type Rule struct {
 	Labels map[string]string
 	// Forbidden lists nodes that must not hold any partition of the route.
 	Forbidden []string
+	// Unable lists nodes whose program lacks a type of the route.
+	Unable []string
 	// Excluded lists nodes that are excluded for this route only (see Node.Excluded).
 	Excluded []string
 }
