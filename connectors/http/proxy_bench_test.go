@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -40,16 +39,13 @@ end`
 // the reverse proxy of the standard library. They take turns, since figures depend on the load of
 // the machine. Each iteration takes six seconds: go test -bench Proxy -benchtime 10x.
 func BenchmarkProxy(b *testing.B) {
-	harness.Install(b, "wrk", "nginx-light")
+	harness.Install(b, "wrk")
 	python := harness.PythonProgram(b, "mq-bridge-1.2.0", "python", "mq-bridge==1.2.0")
 	ctl := filepath.Join(fleettest.Build(b, ""), "mqbctl")
 	dir := b.TempDir()
 	script := fleettest.Write(b, dir, "post.lua", wrkScript)
 
-	service := startServer(b, "nginx", func(address string) harness.Spec {
-		config := fleettest.Write(b, dir, "nginx.conf", fmt.Sprintf(nginxConfig, address, strings.Repeat("y", 200)))
-		return harness.Spec{Path: "/usr/sbin/nginx", Args: []string{"-p", dir, "-c", config}}
-	})
+	service := startNginx(b)
 	proxies := []*benchServer{
 		startServer(b, "mqb", func(address string) harness.Spec {
 			spec := fleettest.Write(b, dir, "route.yaml", fmt.Sprintf(proxyRoute, address, service.address))
@@ -73,12 +69,7 @@ func BenchmarkProxy(b *testing.B) {
 		}
 	}
 
-	b.ReportMetric(0, "ns/op")
-	for unit, values := range figures {
-		slices.Sort(values)
-		b.ReportMetric(values[len(values)/2], unit)
-		b.Logf("%s: %.1f to %.1f", unit, values[0], values[len(values)-1])
-	}
+	reportMedians(b, figures)
 }
 
 type benchServer struct {

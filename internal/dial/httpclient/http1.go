@@ -71,7 +71,7 @@ func (t *http1Transport) send(ctx context.Context, x *Exchange) (*http.Response,
 	}
 
 	req := &x.Request
-	if req.URL.Scheme != "http" || len(x.Payload) > maxHTTP1Body {
+	if !usesHTTP1 || req.URL.Scheme != "http" || len(x.Payload) > maxHTTP1Body {
 		return nil, errNotOrdinary
 	}
 

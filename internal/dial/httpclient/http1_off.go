@@ -1,0 +1,5 @@
+//go:build mqbnethttp
+
+package httpclient
+
+const usesHTTP1 = false
