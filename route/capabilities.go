@@ -38,6 +38,10 @@ type SourceCapabilities struct {
 	StableIdentity bool
 	// Mutable: despite StableIdentity, a record may be changed or deleted before it is read again.
 	Mutable bool
+	// Random: the source generates values, so a record that is read again has another payload.
+	Random bool
+	// Versioned: the records are rows of a database and their changes, with the metadata VersionKey.
+	Versioned bool
 	// CountsRows: positions may be ordered by the number of rows before them. If rows are deleted
 	// before they are read again, later ones take their numbers.
 	// It is also set if rows that are read again may include changes that never arrive separately.
@@ -228,6 +232,7 @@ type EndpointType struct {
 	//     what this output or dlq writes. The route is then refused.
 	//   - TakesLetters(output any) *ConfigError, of an output: says why it cannot be
 	//     the dlq of a route with this output.
+	//   - RecordKey() *RecordKey, of an output: see KeyedOutput.
 	//   - Remarks(side Side) []string returns warnings about settings without an
 	//     effect.
 	//   - NoteKey(key string) is called before Validate for each key that has a value.

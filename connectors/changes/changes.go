@@ -21,7 +21,7 @@ const BatchBytes = 256 << 10
 func Capabilities(consume string) route.SourceCapabilities {
 	capabilities := route.SourceCapabilities{
 		Resume: route.ResumeAtPosition, StableIdentity: true, NumberedPosition: true,
-		EndsItself: consume == "snapshot", Locality: route.Shared,
+		EndsItself: consume == "snapshot", Versioned: true, Locality: route.Shared,
 	}
 	if consume != "capture_new" {
 		capabilities.StableIdentity, capabilities.NumberedPosition = false, false

@@ -199,7 +199,7 @@ func sourceCapabilities(config any) route.SourceCapabilities {
 	}
 
 	return route.SourceCapabilities{
-		Resume: route.ResumeAtPosition, EndsItself: c.Consume == consumeSnapshot, Locality: route.Shared,
+		Resume: route.ResumeAtPosition, EndsItself: c.Consume == consumeSnapshot, Versioned: true, Locality: route.Shared,
 		// Documents have no numbers, so a document that is read again gets another one.
 		StableIdentity: c.Consume == consumeNew,
 		CountsRows:     c.Consume == consumeAll,

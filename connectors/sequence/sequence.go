@@ -73,6 +73,8 @@ func (c *Config) capabilities() route.SourceCapabilities {
 		out.StableIdentity = out.StableIdentity && e.Capabilities.StableIdentity
 		out.CountsRows = out.CountsRows || e.Capabilities.CountsRows
 		out.Mutable = out.Mutable || e.Capabilities.Mutable
+		out.Random = out.Random || e.Capabilities.Random
+		out.Versioned = out.Versioned || e.Capabilities.Versioned
 		out.EndsItself, out.LagInBytes = e.Capabilities.EndsItself, e.Capabilities.LagInBytes // of the last one
 		if e.Capabilities.Locality != route.Shared {
 			out.Locality = e.Capabilities.Locality

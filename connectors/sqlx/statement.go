@@ -31,6 +31,8 @@ type statement struct {
 	// copyTo is "t (a, b)" if COPY can write the same rows: all values are tokens, and the
 	// query ends after them. copyColumns is "a, b", or "*" if the query lists none.
 	copyTo, copyColumns string
+	// guardRemark says how a comparison of versions in the query behaves, if that may surprise.
+	guardRemark string
 }
 
 // Internal tokens: the unchanged payload, and an object of all metadata.
@@ -49,11 +51,15 @@ func wholePayload(table tableName, d dialect) *statement {
 // parseStatement parses a query that writes a row.
 func parseStatement(query string, d dialect) (*statement, error) {
 	stmt, err := parseQuery(query, d)
-	if err == nil && len(stmt.tokens) == 0 {
+	if err != nil {
+		return nil, err
+	}
+
+	if len(stmt.tokens) == 0 {
 		return nil, errors.New("the query has no token, so all rows would be equal: use ${payload:field}")
 	}
 
-	return stmt, err
+	return admitWholeTransactions(stmt, d), nil
 }
 
 // parseQuery parses a query with tokens.

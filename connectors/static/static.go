@@ -88,6 +88,7 @@ func Type() connectors.Type {
 				return route.SourceCapabilities{
 					Why:              why,
 					StableIdentity:   !random,
+					Random:           random,
 					Resume:           route.ResumeAtPosition,
 					NumberedPosition: true,
 					EndsItself:       true,
