@@ -80,11 +80,13 @@ func (s *specCache) decodeRoute(name string, row row[lease.Route]) decodedRoute 
 	}
 
 	if known.spec, known.err = route.DecodeRoute(name, row.value.Spec, s.types); known.err == nil {
+		known.spec.BindOutbox(row.value.UID)
 		known.placement = placementOf(known.spec, s.types)
 	}
 
 	for generation, text := range row.value.Older {
 		if old, err := route.DecodeRoute(name, text, s.types); err == nil {
+			old.BindOutbox(row.value.UID)
 			known.older[generation] = old
 		}
 	}

@@ -109,6 +109,13 @@ func (n *Node) findPending(ctx context.Context, name string) (string, error) {
 		}
 	}
 
+	// The intake of an outbox waits for its drainer, so a drainer that needs help stops it too.
+	if outbox := decoded.spec.Outbox; outbox != nil && !decoded.spec.IsDrainer() {
+		if _, err := n.findPending(ctx, outbox.Drainer.Name); errors.As(err, new(*StoppedError)) {
+			return "", err
+		}
+	}
+
 	return progress.findPending(decoded.spec, decoded.placement)
 }
 

@@ -248,8 +248,10 @@ func (r *Registry) Middleware(name string) (route.MiddlewareType, bool) {
 	return t.MiddlewareType, ok
 }
 
-// EndpointNames implements route.Types.
-func (r *Registry) EndpointNames() []string { return slices.Sorted(maps.Keys(r.endpoints)) }
+// EndpointNames implements route.Types. It leaves out the store of outboxes, which no route can name.
+func (r *Registry) EndpointNames() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.endpoints)), func(name string) bool { return name == route.OutboxType })
+}
 
 // MiddlewareNames implements route.Types.
 func (r *Registry) MiddlewareNames() []string { return slices.Sorted(maps.Keys(r.middlewares)) }

@@ -59,7 +59,7 @@ func Decode(file string, data []byte, types Types, opts Options) (*File, error) 
 func DecodeRoute(name string, text string, types Types) (*Spec, error) {
 	d := &decoder{types: types, file: "route " + name, access: accessOf(types)}
 	if root := d.parseYAML([]byte(text)); root != nil {
-		d.decodeRoute(name, root)
+		d.decodeRoute(writtenName(name, root), root)
 	}
 
 	if len(d.errs) > 0 {
@@ -67,7 +67,7 @@ func DecodeRoute(name string, text string, types Types) (*Spec, error) {
 		return nil, d.errs
 	}
 
-	return d.routes[0], nil
+	return d.routes[slices.IndexFunc(d.routes, func(spec *Spec) bool { return spec.Name == name })], nil
 }
 
 // decoder is the state of one Decode.
@@ -224,6 +224,8 @@ func (d *decoder) routeMap(n *node) {
 
 		d.decodeRoute(e.key, e.value)
 	}
+
+	d.checkDrainerNames(n)
 }
 
 // MaxNameBytes bounds the names of routes, which are part of keys, object names and
@@ -280,6 +282,7 @@ func (d *decoder) decodeRoute(name string, n *node) {
 	SetDefaults(&keys)
 	d.decodeStruct(n, reflect.ValueOf(&keys).Elem(), "", unsupportedRouteKeys, []string{"input", "output"})
 	d.checkRoute(n, &keys)
+	d.checkDeliveryMode(n, &keys)
 
 	spec := keys.toSpec()
 	spec.Name, spec.Input, spec.Output, spec.Access = name, in, out, d.access
@@ -294,7 +297,11 @@ func (d *decoder) decodeRoute(name string, n *node) {
 	spec.source = n
 	d.routes = append(d.routes, spec)
 	d.setOnError(n, spec)
-	if len(d.errs) == before {
+	switch {
+	case len(d.errs) > before:
+	case keys.DeliveryMode == OutboxType:
+		d.splitRoute(spec, keys.Outbox, output)
+	default:
 		d.chooseParts(spec)
 		d.checkOutputs(spec, output)
 	}
@@ -591,7 +598,7 @@ func (d *decoder) endpointConfig(e *entry, side Side, path string) Endpoint {
 	case !ok && slices.Contains(unbuiltEndpoints, e.key):
 		d.failAt(e.line, e.col, path, fmt.Sprintf("endpoint %q is not built yet", e.key), "built are "+strings.Join(d.endpointNames(side), ", "))
 		return out
-	case !ok:
+	case !ok, e.key == OutboxType:
 		names := d.endpointNames(side)
 		d.failAt(e.line, e.col, path, "unknown endpoint", cmp.Or(didYouMean(e.key, append(names, unbuiltEndpoints...)), "one of "+strings.Join(names, ", ")))
 		return out

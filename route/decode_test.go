@@ -279,7 +279,7 @@ func TestDecodeRefuses(t *testing.T) {
 		"middleware on wrong side":   {"input: {static: x}\noutput:\n  null:\n  middlewares:\n    - id: a\n", "5:7", "cannot stand on an output"},
 		"two names in a middleware":  {"input:\n  static: x\n  middlewares:\n    - filter: a\n      id: b\n", "5:7", "one level deeper"},
 		"reserved key":               {broker + "    delayed_ack: true\n", "6:5", "not supported yet"},
-		"key that would be ignored":  {broker + "delivery_mode: shared_outbox\n", "6:1", "not supported yet"},
+		"key that would be ignored":  {broker + "outbox: {table: t}\n", "6:1", "needs delivery_mode"},
 		"duplicate key":              {broker + "    topic: u\n", "6:5", "twice, first in line 5"},
 		"duplicate route":            {"routes:\n  a: {input: {static: x}}\n  a: {input: {static: x}}\n", "3:3", "twice"},
 		"Validate names a field":     {"input:\n  broker:\n    url: u\n    topic: t\n    format: json\n", "5:13", "json is for outputs"},
@@ -666,7 +666,7 @@ startup_timeout_ms:
 	}
 
 	_, err = route.Decode("f.yaml", []byte("input: {static: x}\ndelivery_mode: shared_outbox\n"), testTypes{}, route.Options{})
-	if err == nil || !strings.Contains(err.Error(), "not supported yet (remove the key, or set it to direct_hold)") {
+	if err == nil || !strings.Contains(err.Error(), "no store for an outbox") {
 		t.Errorf("another value: %v", err)
 	}
 }

@@ -112,6 +112,10 @@ func (in Inference) Lines() []string {
 // middlewares. It does not connect to real systems: they are checked when the route
 // starts. A spec with unknown types is at-most-once.
 func Infer(spec *Spec, types Types) Inference {
+	if spec.Outbox != nil {
+		return spec.Outbox.infer(types)
+	}
+
 	in := Inference{Guarantee: ExactlyOnce}
 	input, ok := types.Endpoint(spec.Input.Type)
 	if !ok || input.Source == nil {

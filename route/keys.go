@@ -18,25 +18,27 @@ import "time"
 //   - reconnect_interval_ms 5000: the cap of the back-off. It keeps the load of
 //     retries off a system that is coming back, and finds it soon enough.
 type routeKeys struct {
-	Description        string        `yaml:"description" doc:"A free-form description."`
-	Enabled            bool          `yaml:"enabled" default:"true" doc:"Set to false to stop the route and keep its definition and position."`
-	Concurrency        int           `yaml:"concurrency" default:"1" min:"1" max:"1000000" doc:"Middleware workers per partition. Messages keep their order. Routes with a delay, a limiter or a stateful middleware use one worker."`
-	Partitions         int           `yaml:"partitions" default:"1" min:"1" max:"1000" doc:"Number of consumers of a queue, spread over the nodes. Other inputs have partitions of their own."`
-	BatchSize          int           `yaml:"batch_size" default:"1024" min:"1" max:"1000000" doc:"Maximum number of messages in a batch."`
-	ExitOnEmpty        bool          `yaml:"exit_on_empty" default:"false" doc:"Finish the route when its input ends, instead of waiting for more."`
-	RequiredDelivery   Guarantee     `yaml:"required_delivery" enum:"at-most-once|at-least-once|effectively-once|exactly-once" doc:"Refuse to start the route if its delivery guarantee is weaker than this."`
-	CheckpointStore    string        `yaml:"checkpoint_store" names:"url" doc:"URL of the store for positions; see below. The default is the output if it is transactional, else the coordinator. You can also set this key on the input."`
-	Commit             CommitMode    `yaml:"commit" default:"auto" enum:"auto|transactional|separate" doc:"Where the position is stored. transactional: in the output, in the same transaction as the records. separate: in checkpoint_store, after the records. auto: transactional if the output supports it."`
-	CheckpointInterval time.Duration `yaml:"checkpoint_interval" alias:"checkpoint_interval_ms" default:"1s" min:"10ms" max:"1h" doc:"How often the position is committed if it is stored separately."`
-	SharedStorage      bool          `yaml:"shared_storage" default:"false" doc:"Set to true if all nodes mount the local paths of this route. Any node can then run any partition."`
-	Placement          placementKeys `yaml:"placement" doc:"The nodes that may run the partitions of this route. The default is all nodes. A change moves partitions to nodes that match."`
-	ExistingParts      string        `yaml:"existing_parts" default:"fail" enum:"fail|skip" doc:"If another route wrote files with the same prefix. fail: refuse to start. skip: keep these files and skip the records in them."`
-	Roll               rollKeys      `yaml:"roll" doc:"When to finish a file and start the next one. The first limit that is reached applies."`
-	OnError            OnError       `yaml:"on_error" enum:"stop|drop|dlq" doc:"What to do with a record that cannot be processed. stop: stop the partition at the record. drop: skip and count it. dlq: send it to the dlq of the output. The default is dlq if the output has one, else stop."`
-	MaxRecordBytes     Bytes         `yaml:"max_record_bytes" default:"16MiB" min:"1" max:"1GiB" doc:"Maximum size of a record. on_error applies to larger ones."`
-	AllowFaults        bool          `yaml:"allow_fault_injection" default:"false" doc:"Allow random_panic to fail on purpose. Only for tests."`
-	ReconnectInterval  time.Duration `yaml:"reconnect_interval_ms" alias:"reconnect_interval" default:"5000" min:"1ms" max:"1h" doc:"Maximum pause between attempts to connect."`
-	GiveUpAfter        time.Duration `yaml:"give_up_after" alias:"give_up_after_ms" default:"30s" min:"1s" max:"24h" doc:"How long a node tries to connect before another node may take over the partition."`
+	Description        string         `yaml:"description" doc:"A free-form description."`
+	Enabled            bool           `yaml:"enabled" default:"true" doc:"Set to false to stop the route and keep its definition and position."`
+	Concurrency        int            `yaml:"concurrency" default:"1" min:"1" max:"1000000" doc:"Middleware workers per partition. Messages keep their order. Routes with a delay, a limiter or a stateful middleware use one worker."`
+	Partitions         int            `yaml:"partitions" default:"1" min:"1" max:"1000" doc:"Number of consumers of a queue, spread over the nodes. Other inputs have partitions of their own."`
+	BatchSize          int            `yaml:"batch_size" default:"1024" min:"1" max:"1000000" doc:"Maximum number of messages in a batch."`
+	ExitOnEmpty        bool           `yaml:"exit_on_empty" default:"false" doc:"Finish the route when its input ends, instead of waiting for more."`
+	RequiredDelivery   Guarantee      `yaml:"required_delivery" enum:"at-most-once|at-least-once|effectively-once|exactly-once" doc:"Refuse to start the route if its delivery guarantee is weaker than this."`
+	DeliveryMode       string         `yaml:"delivery_mode" enum:"direct_hold|shared_outbox" doc:"When the input is settled. direct_hold, the default: once the output has confirmed a message. shared_outbox: once the message is in a SQL table, from which a second route sends it."`
+	Outbox             OutboxSettings `yaml:"outbox" doc:"The table of delivery_mode: shared_outbox."`
+	CheckpointStore    string         `yaml:"checkpoint_store" names:"url" doc:"URL of the store for positions; see below. The default is the output if it is transactional, else the coordinator. You can also set this key on the input."`
+	Commit             CommitMode     `yaml:"commit" default:"auto" enum:"auto|transactional|separate" doc:"Where the position is stored. transactional: in the output, in the same transaction as the records. separate: in checkpoint_store, after the records. auto: transactional if the output supports it."`
+	CheckpointInterval time.Duration  `yaml:"checkpoint_interval" alias:"checkpoint_interval_ms" default:"1s" min:"10ms" max:"1h" doc:"How often the position is committed if it is stored separately."`
+	SharedStorage      bool           `yaml:"shared_storage" default:"false" doc:"Set to true if all nodes mount the local paths of this route. Any node can then run any partition."`
+	Placement          placementKeys  `yaml:"placement" doc:"The nodes that may run the partitions of this route. The default is all nodes. A change moves partitions to nodes that match."`
+	ExistingParts      string         `yaml:"existing_parts" default:"fail" enum:"fail|skip" doc:"If another route wrote files with the same prefix. fail: refuse to start. skip: keep these files and skip the records in them."`
+	Roll               rollKeys       `yaml:"roll" doc:"When to finish a file and start the next one. The first limit that is reached applies."`
+	OnError            OnError        `yaml:"on_error" enum:"stop|drop|dlq" doc:"What to do with a record that cannot be processed. stop: stop the partition at the record. drop: skip and count it. dlq: send it to the dlq of the output. The default is dlq if the output has one, else stop."`
+	MaxRecordBytes     Bytes          `yaml:"max_record_bytes" default:"16MiB" min:"1" max:"1GiB" doc:"Maximum size of a record. on_error applies to larger ones."`
+	AllowFaults        bool           `yaml:"allow_fault_injection" default:"false" doc:"Allow random_panic to fail on purpose. Only for tests."`
+	ReconnectInterval  time.Duration  `yaml:"reconnect_interval_ms" alias:"reconnect_interval" default:"5000" min:"1ms" max:"1h" doc:"Maximum pause between attempts to connect."`
+	GiveUpAfter        time.Duration  `yaml:"give_up_after" alias:"give_up_after_ms" default:"30s" min:"1s" max:"24h" doc:"How long a node tries to connect before another node may take over the partition."`
 }
 
 type placementKeys struct {
@@ -52,7 +54,7 @@ type rollKeys struct {
 
 // unsupportedRouteKeys are keys of mq-bridge that are not supported yet. See
 // reservedKey.
-var unsupportedRouteKeys = []string{"delivery_mode=direct_hold"}
+var unsupportedRouteKeys []string
 
 // tuningRouteKeys tune parts of mq-bridge that mqb doesn't have. Other values than these
 // defaults cause a warning.

@@ -41,6 +41,9 @@ type Spec struct {
 	ReconnectInterval time.Duration
 	GiveUpAfter       time.Duration
 
+	// Outbox is set in both halves of a route with delivery_mode: shared_outbox.
+	Outbox *Outbox
+
 	// AllowFaultInjection enables the middleware random_panic.
 	AllowFaultInjection bool
 
@@ -69,6 +72,8 @@ type Endpoint struct {
 
 	source *node
 	sink   SinkCapabilities
+	// sendsTo is the drainer, if the endpoint writes to an outbox.
+	sendsTo *Spec
 }
 
 // SinkCapabilities returns what the type of an output declared for this configuration when it was decoded.
@@ -147,6 +152,10 @@ func (e *Endpoint) hasMiddleware(types ...string) bool {
 
 // WritesCSV reports whether any output writes CSV.
 func (s *Spec) WritesCSV() bool {
+	if drainer := s.Output.sendsTo; drainer != nil {
+		return drainer.WritesCSV()
+	}
+
 	return slices.ContainsFunc(s.Outputs(), func(leg OutputLeg) bool { return leg.Endpoint.isCSV() })
 }
 
@@ -158,6 +167,10 @@ func (e *Endpoint) isCSV() bool {
 // ReadsFields reports whether the endpoint or its middlewares look at the fields of payloads, and
 // so have no use for the blank lines of a file. Its branches don't count.
 func (e *Endpoint) ReadsFields(side Side) bool {
+	if drainer := e.sendsTo; drainer != nil {
+		return drainer.Output.ReadsFields(side) || drainer.HasOnlyTypedOutputs()
+	}
+
 	config, isSwitch := e.Config.(*SwitchConfig)
 	return isSwitch && len(config.When) > 0 || side == Output && e.isCSV() ||
 		slices.ContainsFunc(e.Middlewares, func(m Middleware) bool { return m.capabilities.ReadsFields })

@@ -378,6 +378,22 @@ func (e *endTracker) reportEnd(ended bool) {
 	}
 }
 
+// finishInput reports an end of the input. If the run exits there, it first waits until an outbox is empty.
+func (r *run) finishInput(ctx context.Context, endNumber int) error {
+	if outbox, ok := r.Writer.(connectors.OutboxWriter); ok && r.Claim.Spec.ExitOnEmpty {
+		waiting, stop := r.stopOnDrain(ctx)
+		defer stop()
+		if err := outbox.AwaitSent(waiting); waiting.Err() != nil {
+			return ctx.Err() // nil if the run was asked to stop
+		} else if err != nil {
+			return err
+		}
+	}
+
+	r.ends.endReached(endNumber)
+	return nil
+}
+
 // writeLoop passes batches to the committer. When its channel is closed or delivers an error, it first
 // makes durable what it has taken.
 func (r *run) writeLoop(ctx context.Context, in <-chan item) error {
@@ -415,7 +431,9 @@ func (r *run) writeLoop(ctx context.Context, in <-chan item) error {
 					return fmt.Errorf("%w: the input ends before the position of an output", connectors.ErrGap)
 				}
 
-				r.ends.endReached(it.endNumber)
+				if err := r.finishInput(ctx, it.endNumber); err != nil {
+					return err
+				}
 			default:
 				// The source may have chosen where to begin, for example at the latest record.
 				// It must not choose again if this run ends during its first records.

@@ -6,6 +6,10 @@ import "github.com/mqbridge/mqb/cluster/catalog"
 func ExplainView(list []catalog.Explanation, warnings []string) Explanations {
 	out := Explanations{Routes: make([]Explanation, 0, len(list)), Warnings: warnings}
 	for _, e := range list {
+		if e.Spec.IsDrainer() {
+			continue // its intake describes the whole way
+		}
+
 		out.Routes = append(out.Routes, Explanation{Route: e.Spec.Name, Guarantee: string(e.Inference.Guarantee), Steps: e.Inference.Steps, Branches: e.Inference.Branches, Text: e.Inference.Lines()})
 	}
 

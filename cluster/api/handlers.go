@@ -94,6 +94,16 @@ func (s *Server) getRoute(r *http.Request) (any, error) {
 }
 
 func (s *Server) deleteRoute(r *http.Request) (any, error) {
+	discards, err := parseBool(r.URL.Query(), "discard_outbox")
+	if err != nil {
+		return nil, err
+	}
+
+	if discards {
+		addAuditAttrs(r, "discard_outbox", true)
+		return empty{}, s.cfg.Catalog.DeleteDiscardingOutbox(r.Context(), r.PathValue("route"))
+	}
+
 	return empty{}, s.cfg.Catalog.Delete(r.Context(), r.PathValue("route"))
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"golang.org/x/sync/errgroup"
@@ -91,6 +92,7 @@ func (c *Catalog) Apply(ctx context.Context, file []byte, opts ApplyOptions) ([]
 		return nil, err
 	}
 
+	defs = slices.DeleteFunc(defs, func(def definition) bool { return def.Spec.IsDrainer() }) // their intakes store them
 	for i, def := range defs {
 		if opts.ExitOnEmpty != nil && opts.ExitOnEmpty(def.Spec) {
 			if defs[i], err = c.decodeStored(def.Spec.Name, withKey(def.YAML, "exit_on_empty", "true")); err != nil {
@@ -138,11 +140,26 @@ func asOutOfTime(ctx context.Context, name string, err error) error {
 }
 
 func (c *Catalog) applyOne(ctx context.Context, def definition, holders sessionHolders, opts ApplyOptions) (Result, error) {
+	entry, err := c.findRoute(ctx, def.Spec.Name)
+	if err != nil {
+		return Result{}, err
+	}
+
+	if old := c.storedOutboxSpec(entry); old != nil || def.Spec.Outbox != nil {
+		return c.applyWithOutbox(ctx, entry, old, def, holders, opts)
+	}
+
+	return c.storeRoute(ctx, entry, def, holders, opts)
+}
+
+// storeRoute creates or changes a route. entry is the stored one, or nil.
+func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, holders sessionHolders, opts ApplyOptions) (_ Result, err error) {
 	name := def.Spec.Name
-	for range maxTries {
-		entry, err := c.findRoute(ctx, name)
-		if err != nil {
-			return Result{}, err
+	for try := range maxTries {
+		if try > 0 {
+			if entry, err = c.findRoute(ctx, name); err != nil {
+				return Result{}, err
+			}
 		}
 
 		if entry != nil && entry.Route.Spec == def.YAML {

@@ -129,25 +129,36 @@ func (c *Catalog) List(ctx context.Context) ([]Entry, error) {
 // them. Epochs and claimed marks stay forever, because a frozen owner may return with
 // an old epoch (invariant 6). A new route with the same name gets a new uid, so it
 // never uses the old records.
+//
+// A route with an outbox is deleted with its drainer. That is refused while messages wait.
 func (c *Catalog) Delete(ctx context.Context, name string) error {
-	for range maxTries {
-		entry, err := c.Get(ctx, name)
-		if err != nil {
-			return err
-		}
+	return c.deleteWithOutbox(ctx, name, false)
+}
 
-		key := c.cfg.Keys.Route(name)
-		res, err := c.cfg.Coordinator.Txn(ctx,
-			[]lease.Compare{lease.ModRevisionIs(key, entry.Revision)},
-			[]lease.Op{
+// deleteRoutes removes routes in one transaction.
+func (c *Catalog) deleteRoutes(ctx context.Context, names ...string) error {
+	for range maxTries {
+		var compares []lease.Compare
+		var ops []lease.Op
+		for _, name := range names {
+			entry, err := c.Get(ctx, name)
+			if err != nil {
+				return err
+			}
+
+			key := c.cfg.Keys.Route(name)
+			compares = append(compares, lease.ModRevisionIs(key, entry.Revision))
+			ops = append(ops,
 				lease.Delete(key),
 				lease.DeletePrefix(c.cfg.Keys.Assignments(name)),
 				lease.DeletePrefix(c.cfg.Keys.Partitions(name)),
 				lease.DeletePrefix(c.cfg.Keys.Pins(name)),
-				lease.DeletePrefix(c.cfg.Keys.Histories(entry.Route.UID)),
-			})
+				lease.DeletePrefix(c.cfg.Keys.Histories(entry.Route.UID)))
+		}
+
+		res, err := c.cfg.Coordinator.Txn(ctx, compares, ops)
 		if err != nil {
-			return fmt.Errorf("delete route %s: %w", name, err)
+			return fmt.Errorf("delete route %s: %w", names[0], err)
 		}
 
 		if res.Succeeded {
@@ -155,7 +166,7 @@ func (c *Catalog) Delete(ctx context.Context, name string) error {
 		}
 	}
 
-	return fmt.Errorf("delete route %s: %w", name, ErrContended)
+	return fmt.Errorf("delete route %s: %w", names[0], ErrContended)
 }
 
 // Pause stops a route's runs and keeps its positions.

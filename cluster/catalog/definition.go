@@ -39,7 +39,7 @@ func decodeFile(registry *connectors.Registry, file []byte, name string, env rou
 	holders := sessionHolders{}
 	for _, spec := range decoded.Routes {
 		def := newDefinition(registry, spec)
-		if err := def.inferred.Meets(spec.RequiredDelivery); err != nil {
+		if err := def.inferred.Meets(spec.RequiredDelivery); err != nil && !spec.IsDrainer() {
 			problems = append(problems, fmt.Errorf("%s: route %s: %w", spec.Input.Where, spec.Name, err))
 		}
 

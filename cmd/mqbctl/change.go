@@ -154,7 +154,16 @@ func (c *cli) appliedError(res api.ApplyResult) error {
 }
 
 func (c *cli) deleteCommand() *cobra.Command {
-	return c.orderCommand("delete", "route", "Delete a route and keep what it wrote", (*client.Client).Delete)
+	var discardsOutbox bool
+	cmd := c.orderCommand("delete", "route", "Delete a route and keep what it wrote", func(cl *client.Client, ctx context.Context, name string) error {
+		if discardsOutbox {
+			return cl.DeleteDiscardingOutbox(ctx, name)
+		}
+
+		return cl.Delete(ctx, name)
+	})
+	cmd.Flags().BoolVar(&discardsOutbox, "discard-outbox", false, "also delete the messages that wait in its shared outbox")
+	return cmd
 }
 
 func (c *cli) resumeCommand() *cobra.Command {

@@ -53,7 +53,7 @@ func (l *localRun) checkEndpoints(ctx context.Context, list []catalog.Explanatio
 			return endpointError(e.Spec.Name, "input", err)
 		}
 
-		if len(partitions) == 0 {
+		if len(partitions) == 0 && !e.Spec.IsDrainer() { // those of a drainer appear when its intake runs
 			problem := "the input has no partitions"
 			if f, ok := e.Spec.Input.Config.(*file.Config); ok {
 				problem = "no file matches " + f.Path + " (check the pattern and the directory)"

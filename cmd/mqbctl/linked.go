@@ -1,9 +1,9 @@
 package main
 
 import (
+	"context"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/api"
@@ -33,7 +33,11 @@ func (l *localRun) exitsOnEmpty(spec *route.Spec) bool {
 
 // isComplete reports whether all routes have ended, and the linked ones have nothing left to write.
 // It then updates the summary. A linked route that has stopped ends the run, since it blocks others.
-func (l *localRun) isComplete(s *summary, tree *actors.Node) bool {
+func (l *localRun) isComplete(ctx context.Context, s *summary, tree *actors.Node) bool {
+	if l.hasStoppedDrainer(s) {
+		return true
+	}
+
 	others := maps.Clone(l.expected)
 	for name := range l.linked {
 		delete(others, name)
@@ -46,10 +50,12 @@ func (l *localRun) isComplete(s *summary, tree *actors.Node) bool {
 		return complete
 	}
 
-	if !memory.AreSettled(slices.Collect(maps.Values(l.linked))) {
+	// Messages pass from topics to outboxes and back, so look at the topics before and after.
+	links := slices.Collect(maps.Values(l.linked))
+	if !memory.AreSettled(links) || !l.areOutboxesDrained(ctx) || !memory.AreSettled(links) {
 		return false
 	}
 
-	*s = summarizeRuns(tree.Runs(), time.Since(l.started))
+	*s = l.summarize(tree.Runs())
 	return s.Counters.InFlight() == 0
 }

@@ -125,12 +125,13 @@ func (l *localRun) applyFile(ctx context.Context, cat *catalog.Catalog) error {
 		}
 
 		if list, _, err := cat.Checkpoints(ctx, r.Route); err == nil && !slices.ContainsFunc(list, hasCommitted) {
-			if err := cat.Delete(ctx, r.Route); err != nil {
+			// Messages in an outbox count as committed.
+			if err := cat.Delete(ctx, r.Route); err == nil {
+				anew = true
+				continue
+			} else if !errors.As(err, new(*catalog.Refusal)) {
 				return err
 			}
-
-			anew = true
-			continue
 		}
 
 		refused.Hint = strings.Replace(refused.Hint, "apply again with --position", "mqbctl run "+l.name+" --position", 1)

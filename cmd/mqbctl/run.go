@@ -161,7 +161,7 @@ func (c *cli) runJob(ctx context.Context, j job) (moved bool, err error) {
 	}
 	defer node.Close()
 
-	l.env = node.Env()
+	l.env, l.catalog, l.intakes = node.Env(), node.Catalog(), intakesOf(list)
 	l.linked = linkedRoutes(l.env.Scope, list)
 	if err := l.applyRoutes(ctx, node.Catalog(), list); err != nil {
 		return false, err
@@ -207,6 +207,8 @@ type localRun struct {
 	// expected has the names of the partitions that each route must complete.
 	expected map[string][]string
 	linked   map[string]memory.Link // by route
+	intakes  []string               // the routes with an outbox
+	catalog  *catalog.Catalog
 
 	mu       sync.Mutex
 	draining bool
@@ -276,7 +278,7 @@ func (l *localRun) drainNode(ctx context.Context, node *host.Node, tree *actors.
 		last[partitionKey{r.Status.Route, r.Status.Partition}] = r
 	}
 
-	return summarizeRuns(slices.Collect(maps.Values(last)), time.Since(l.started))
+	return l.summarize(slices.Collect(maps.Values(last)))
 }
 
 // onPartitionLeft keeps the final counts of a partition that stopped.
@@ -308,8 +310,8 @@ func (l *localRun) watchProgress(ctx context.Context, tree *actors.Node) (s summ
 	for {
 		changed := tree.Changed()
 		runs := tree.Runs()
-		s = summarizeRuns(runs, time.Since(l.started))
-		if !l.follow && l.isComplete(&s, tree) {
+		s = l.summarize(runs)
+		if !l.follow && l.isComplete(ctx, &s, tree) {
 			return s, allEnded
 		}
 

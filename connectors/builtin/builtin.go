@@ -63,6 +63,7 @@ var registry = sync.OnceValue(func() *connectors.Registry {
 			response.Type(),
 			sequence.Type(),
 			sqlx.Type(),
+			sqlx.SharedOutboxType(),
 			static.Type(),
 			websocket.Type(),
 			zeromq.Type(),

@@ -118,7 +118,7 @@ func TestMistakesAreRefusedByDecoderAndSchema(t *testing.T) {
 		"no routes":                         "routes: {}",
 		"a route beside routes":             "routes: {a: {input: {static: x}}}\nb: {input: {static: x}}",
 		"two middlewares in one":            in + "output: {memory: {topic: t}, middlewares: [{retry: {}, timeout: {timeout_ms: 5}}]}",
-		"a key that is not built":           in + "delivery_mode: shared_outbox",
+		"an unknown delivery mode":          in + "delivery_mode: shared",
 		"text for a mapping":                in + "roll: often",
 		"a null for a required key":         "input: {kafka: {url: u, topic: null}}",
 	} {

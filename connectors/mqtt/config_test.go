@@ -88,9 +88,9 @@ func TestACopyKeepsTheEncryptionOfItsURI(t *testing.T) {
 	}
 }
 
-func TestDirectHoldIsTheOnlyDeliveryMode(t *testing.T) {
+func TestDeliveryModes(t *testing.T) {
 	t.Parallel()
-	for mode, isValid := range map[string]bool{"direct_hold": true, "shared_outbox": false} {
+	for mode, isValid := range map[string]bool{"direct_hold": true, "shared_outbox": true, "ack_early": false} {
 		_, err := route.DecodeRoute("orders", "input: {static: x}\noutput: {mqtt: {url: h, topic: b}}\ndelivery_mode: "+mode, builtin.Registry())
 		if (err == nil) != isValid {
 			t.Errorf("%s: %v", mode, err)

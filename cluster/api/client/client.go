@@ -99,6 +99,11 @@ func (c *Client) Delete(ctx context.Context, name string) error {
 	return c.call(ctx, http.MethodDelete, routePath(name, ""), nil, nil)
 }
 
+// DeleteDiscardingOutbox deletes a route, even if messages wait in its outbox.
+func (c *Client) DeleteDiscardingOutbox(ctx context.Context, name string) error {
+	return c.call(ctx, http.MethodDelete, routePath(name, "?discard_outbox=true"), nil, nil)
+}
+
 // Checkpoints lists the checkpoint records of a route.
 func (c *Client) Checkpoints(ctx context.Context, route string) (v api.Checkpoints, err error) {
 	return v, c.call(ctx, http.MethodGet, routePath(route, "/checkpoints"), nil, &v)
