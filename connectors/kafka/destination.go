@@ -81,7 +81,7 @@ func (w *writer) render(dst []byte, setting string, template *route.Template, b 
 		}
 	}
 
-	return dst, badRecord(fmt.Errorf("%s: the message has no value for %s", setting, strings.Join(missing, ", ")), "it is missing or NULL")
+	return dst, badRecord(fmt.Errorf("%s: %s is missing or NULL", setting, strings.Join(missing, " and ")), "")
 }
 
 // maxTopics bounds the names of topics that a writer keeps.

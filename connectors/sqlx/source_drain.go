@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -142,6 +143,7 @@ func (s *drainSource) Open(ctx context.Context, claim connectors.Claim) (connect
 		limit: min(claim.Spec.BatchSize, pageRows), position: claim.Record.Position, end: end,
 		deleted: map[uint64]struct{}{}, seed: maphash.MakeSeed(), settled: make(chan struct{}, 1), life: wait.NewLifetime(),
 	}
+	r.hasSeveralOutputs = slices.ContainsFunc(claim.Spec.Outputs(), func(leg route.OutputLeg) bool { return leg.Through != nil })
 	stored, _ := r.position.Number()
 	r.next = max(first, stored)
 	if err := r.inheritSent(); err != nil {
@@ -163,6 +165,9 @@ type sentRows struct {
 	token []byte
 	// starts has the offset of each place in token, and then the length of token.
 	starts []int
+	// isUnlisted means that positions have no token. Each of several outputs has its own position, and may
+	// lack a row that the slowest one lists. So they all get the rows again after a crash.
+	isUnlisted bool
 }
 
 func newSentRows(columns []string, first int64, capacity int) *sentRows {
@@ -177,7 +182,12 @@ func (s *sentRows) places(i, j int) []byte { return s.token[s.starts[i]:s.starts
 
 // positionAfter returns the position after the first n rows.
 func (s *sentRows) positionAfter(n int) message.Position {
-	return message.Position{Token: s.token[:s.starts[n]:s.starts[n]], Sort: message.SortKey(s.first + int64(n))}
+	position := message.Position{Sort: message.SortKey(s.first + int64(n))}
+	if !s.isUnlisted {
+		position.Token = s.token[:s.starts[n]:s.starts[n]]
+	}
+
+	return position
 }
 
 // After implements message.Positioner.
@@ -193,6 +203,8 @@ type drainReader struct {
 	claim  connectors.Claim
 	table  drainTable // nil after a failure
 	pool   *message.Pool
+
+	hasSeveralOutputs bool
 
 	limit     int // rows of the next query
 	next, end int64
@@ -217,9 +229,7 @@ type drainReader struct {
 // inheritSent takes over the rows that the stored position lists.
 func (r *drainReader) inheritSent() error {
 	token := r.position.Token
-	// Each of several outputs has its own list, and may lack a row that the slowest one has. So
-	// they all get the rows again.
-	if len(token) == 0 || r.claim.Spec.Outputs()[0].Through != nil {
+	if len(token) == 0 {
 		return nil
 	}
 
@@ -385,6 +395,7 @@ func (r *drainReader) warnOfNulls(ctx context.Context) (err error) {
 // fillBatch moves the rows of the query into the batch, and ends the query.
 func (r *drainReader) fillBatch(ctx context.Context, batch *message.Batch) (err error) {
 	sent, identity := newSentRows(r.table.placeColumns(), r.next, r.limit), r.claim.Identity()
+	sent.isUnlisted = r.hasSeveralOutputs
 	for hasRow := true; hasRow && batch.Bytes() < readBytes && len(sent.token) < maxSentBytes; {
 		start := len(batch.Arena)
 		var badRow error

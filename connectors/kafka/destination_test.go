@@ -1,0 +1,49 @@
+package kafka
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
+)
+
+func TestTemplatesAreCheckedBeforeTheRouteRuns(t *testing.T) {
+	for _, c := range []struct {
+		side             route.Side
+		topic, key, want string
+	}{
+		{route.Output, "orders.${metadata:type}", "${payload:id}", "[]"},
+		{route.Input, "orders.${metadata:type}", "", "not a valid topic name"},
+		{route.Output, "orders/${metadata:type}", "", "never gives a valid topic name"},
+		{route.Output, "__${metadata:type}", "", "internal topics"},
+		{route.Output, "__mqb_positions", "", "positions of routes"},
+		{route.Output, "${gen:uuid}", "", "topic: template"},
+		{route.Output, "orders", "${payload:id", "partition_key: template"},
+	} {
+		config := Config{URL: "b:9092", Topic: c.topic, PartitionKey: c.key}
+		if got := fmt.Sprint(config.Validate(c.side)); !strings.Contains(got, c.want) {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+func TestTemplatesAllocateNothing(t *testing.T) {
+	s, err := newSink(&Config{URL: "b:9092", Topic: "orders.${payload:type}", PartitionKey: "${payload:id}"}, &route.Spec{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	w, b := newWriter(s, connectors.Claim{}, 0), message.NewBatch()
+	defer w.Close()
+	for i := range int64(100) {
+		b.Append(fmt.Appendf(nil, `{"type":"t%d","id":%d}`, i%3, i), i, i+1)
+	}
+
+	allocations := testing.AllocsPerRun(10, func() { w.makeRecords(b, 0, b.Len()) })
+	if last := w.records[99]; allocations > 0 || last.Topic != "orders.t0" || string(last.Key) != "99" {
+		t.Errorf("%v allocations, topic %s, key %s", allocations, last.Topic, last.Key)
+	}
+}
