@@ -163,6 +163,15 @@ var examples = map[string]struct{ prepare, check func(e example) }{
 		},
 		func(e example) { e.expect(e.query("SELECT id, amount FROM payments"), "(1,9.50) (2,7)") },
 	},
+	"outbox-to-kafka.yaml": {
+		func(e example) {
+			e.exec(`CREATE TABLE outbox (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), seq bigserial UNIQUE, aggregate_type text NOT NULL, aggregate_id text NOT NULL, payload jsonb);
+				INSERT INTO outbox (aggregate_type, aggregate_id, payload) VALUES ('order', 'A-1', '{"n": 1}'), ('order', 'A-1', '{"n": 2}')`)
+		},
+		func(e example) {
+			e.expect(e.consume("shop.order", 2)+e.query("SELECT count(*) FROM outbox"), `{"n": 1} {"n": 2}(0)`)
+		},
+	},
 }
 
 // consume reads n records of a topic from its beginning.
