@@ -221,6 +221,12 @@ func (j *legJudge) judgeDeadLetters(sink SinkCapabilities) *legJudge {
 	}
 
 	dlq.addReason("Is a dead letter stored before the position moves past its record?", "yes", "")
+	if j.source.Windowed && j.source.CountsRows && !sink.Discards {
+		dlq.addReason("Is a dead-lettered record recognized after a crash?", "no", "it gets another number, so it may become a second letter or reach the output")
+		dlq.limitGuarantee(AtLeastOnce, "a dlq in the same database as the output")
+		return dlq
+	}
+
 	dlq.addReason("Does a dead-lettered record stay out of the output?", "yes", "the decision is stored in the checkpoint record first")
 	switch {
 	case sink.Discards:
@@ -439,6 +445,8 @@ func (j *legJudge) checkLoad() {
 
 	if j.source.Resume != ResumeAtPosition {
 		refuse("needs an input that can be read again after a crash, and "+j.spec.Input.Type+" cannot", "use one that resumes at a position, such as file or sqlx with cursor_column")
+	} else if j.source.Windowed {
+		refuse("commits at the end, but this input waits for a commit after each batch", "use one that keeps its records, such as sqlx with cursor_column")
 	}
 
 	if j.output.Through != nil {

@@ -403,5 +403,7 @@ func TestAWrongOutboxIsRefusedBeforeARowIsLost(t *testing.T) {
 
 	load := fmt.Sprintf("routes: {r: {input: {%s}, output: {sqlx: {url: %q, table: keyless, columns: auto, load_mode: replace}}, exit_on_empty: true}}", outbox, database)
 	newTextRoute(t, load).failWith("load_mode")
+	letters := fmt.Sprintf("routes: {r: {input: {%s}, output: {file: {path: out}, middlewares: [{dlq: {endpoint: {sqlx: {url: %q, table: dead}}}}]}, required_delivery: effectively-once}}", outbox, database)
+	newTextRoute(t, letters).failWith("the route is at-least-once")
 	expect(t, "rows", harness.PostgresValue[string](t, database, "SELECT count(*)::text FROM outbox"), "1")
 }
