@@ -9,6 +9,8 @@
 // ends the process, its mailboxes are unbounded, and its Poison loses messages. Instead,
 // actors recover their own panics, do no I/O, and stop work with contexts. The ID of an actor
 // is never reused.
+//
+// The package is part of mqb's engine. To run routes in a program, use the package mqb.
 package actors
 
 import (

@@ -2,6 +2,8 @@
 // of the partition. A Store implements three calls. Claim and Commit exist only here
 // and work with every store. docs/protocol.md explains each rule with the failure that
 // it prevents.
+//
+// It is part of the engine. To run routes in a program, use the package mqb.
 package checkpoint
 
 import (

@@ -2,6 +2,8 @@
 // with revisions, leases and watches. It stores nodes, routes, assignments, owners and
 // epochs. Implementations are lease/raft (embedded), lease/etcd (any etcd cluster) and
 // lease/memory (tests and simulation). All of them pass lease/leasetest.
+//
+// It is part of the engine. To run routes in a program, use the package mqb.
 package lease
 
 import (

@@ -10,16 +10,15 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
 	"github.com/mqbridge/mqb/route"
 )
 
 // Config is the endpoint as written in a spec.
 type Config struct {
-	URL      string           `yaml:"url" names:"address" required:"true" doc:"The server and its virtual host: amqp://host:5672/%2f, or amqps:// for TLS. %2f is the virtual host /."`
-	Username string           `yaml:"username" doc:"The user to log in as, instead of the one in url."`
-	Password string           `yaml:"password" secret:"true" doc:"The password of username."`
-	TLS      tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
+	URL      string         `yaml:"url" names:"address" required:"true" doc:"The server and its virtual host: amqp://host:5672/%2f, or amqps:// for TLS. %2f is the virtual host /."`
+	Username string         `yaml:"username" doc:"The user to log in as, instead of the one in url."`
+	Password string         `yaml:"password" secret:"true" doc:"The password of username."`
+	TLS      connectors.TLS `yaml:"tls" doc:"TLS settings."`
 
 	Queue          string `yaml:"queue" doc:"The queue to read or write. It is created if it doesn't exist. With exchange, an output uses the name as the routing key."`
 	Exchange       string `yaml:"exchange" doc:"Output: the exchange to publish to. It must exist, with a binding. Input: the exchange of subscribe_mode."`

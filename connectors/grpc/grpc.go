@@ -17,17 +17,16 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/listen"
-	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
 	"github.com/mqbridge/mqb/route"
 )
 
 // Config is the endpoint as written in a spec.
 type Config struct {
-	URL        string           `yaml:"url" names:"nothing" required:"true" doc:"The server: http://host:50051, or https:// for TLS. With server_mode: the address to listen on, such as 0.0.0.0:50051."`
-	ServerMode bool             `yaml:"server_mode" default:"false" doc:"Input: be the server, instead of calling one."`
-	Topic      string           `yaml:"topic" doc:"The topic of the Bridge protocol. The default is the topic named default. With server_mode, the default is every topic."`
-	ConsumerID string           `yaml:"consumer_id" doc:"Input: the name of a subscription of the Bridge protocol. By default, it is derived from the route."`
-	TLS        tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
+	URL        string         `yaml:"url" names:"nothing" required:"true" doc:"The server: http://host:50051, or https:// for TLS. With server_mode: the address to listen on, such as 0.0.0.0:50051."`
+	ServerMode bool           `yaml:"server_mode" default:"false" doc:"Input: be the server, instead of calling one."`
+	Topic      string         `yaml:"topic" doc:"The topic of the Bridge protocol. The default is the topic named default. With server_mode, the default is every topic."`
+	ConsumerID string         `yaml:"consumer_id" doc:"Input: the name of a subscription of the Bridge protocol. By default, it is derived from the route."`
+	TLS        connectors.TLS `yaml:"tls" doc:"TLS settings."`
 
 	ServiceName        string            `yaml:"service_name" doc:"The service of the method, with its package: shop.v1.Catalog."`
 	MethodName         string            `yaml:"method_name" doc:"The method to call. With server_mode: the unary method to serve."`

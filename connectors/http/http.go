@@ -14,7 +14,6 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/listen"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
-	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -27,7 +26,7 @@ type Config struct {
 	RequestTimeout time.Duration     `yaml:"request_timeout_ms" default:"30000" min:"1ms" doc:"The timeout for a request and its response."`
 	BasicAuth      []string          `yaml:"basic_auth" secret:"true" doc:"[user, password]. Input: what clients must send. Output: what to send."`
 	CustomHeaders  map[string]string `yaml:"custom_headers" secret:"true" doc:"Headers to add to each answer (input) or request (output)."`
-	TLS            tlsconfig.Config  `yaml:"tls" doc:"TLS settings."`
+	TLS            connectors.TLS    `yaml:"tls" doc:"TLS settings."`
 	Threshold      route.Bytes       `yaml:"compression_threshold_bytes" default:"1024" min:"0" doc:"Smaller bodies are not compressed."`
 
 	MaxBodyBytes       route.Bytes   `yaml:"max_body_bytes" default:"256MiB" min:"1" doc:"Input: the largest body, also after decompression. max_record_bytes of the route is a limit, too."`

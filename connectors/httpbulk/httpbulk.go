@@ -12,7 +12,6 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
-	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -30,9 +29,9 @@ type Config struct {
 	MaxBytes     route.Bytes `yaml:"max_request_bytes" default:"10MiB" min:"1" doc:"The largest body. A larger batch is sent as several requests."`
 	Compression  string      `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"How to compress bodies. Meilisearch and Elasticsearch accept gzip only."`
 
-	RequestTimeout time.Duration    `yaml:"request_timeout_ms" default:"300000" min:"0s" doc:"The timeout for a request and its response. 0 means no limit."`
-	ConnectTimeout time.Duration    `yaml:"connect_timeout_ms" default:"10000" min:"1ms" doc:"Timeout of one attempt to connect."`
-	TLS            tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
+	RequestTimeout time.Duration  `yaml:"request_timeout_ms" default:"300000" min:"0s" doc:"The timeout for a request and its response. 0 means no limit."`
+	ConnectTimeout time.Duration  `yaml:"connect_timeout_ms" default:"10000" min:"1ms" doc:"Timeout of one attempt to connect."`
+	TLS            connectors.TLS `yaml:"tls" doc:"TLS settings."`
 
 	answersAreJSON bool // else JSON strings become plain text
 }

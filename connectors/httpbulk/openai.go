@@ -8,20 +8,20 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/route"
 )
 
 // model has the keys that the endpoints for language models share.
 type model struct {
-	URL            string           `yaml:"url" names:"nothing" default:"https://api.openai.com/v1" doc:"The URL of the server. One without a path gets /v1."`
-	APIKey         string           `yaml:"api_key" secret:"true" doc:"The key to send with each request."`
-	Auth           Auth             `yaml:"auth" doc:"Credentials other than api_key."`
-	Model          string           `yaml:"model" required:"true" doc:"The name of the model."`
-	MaxBytes       route.Bytes      `yaml:"max_request_bytes" default:"10MiB" min:"1" doc:"The largest body."`
-	RequestTimeout time.Duration    `yaml:"request_timeout_ms" default:"300000" min:"0s" doc:"The timeout for a request and its response. 0 means no limit."`
-	TLS            tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
+	URL            string         `yaml:"url" names:"nothing" default:"https://api.openai.com/v1" doc:"The URL of the server. One without a path gets /v1."`
+	APIKey         string         `yaml:"api_key" secret:"true" doc:"The key to send with each request."`
+	Auth           Auth           `yaml:"auth" doc:"Credentials other than api_key."`
+	Model          string         `yaml:"model" required:"true" doc:"The name of the model."`
+	MaxBytes       route.Bytes    `yaml:"max_request_bytes" default:"10MiB" min:"1" doc:"The largest body."`
+	RequestTimeout time.Duration  `yaml:"request_timeout_ms" default:"300000" min:"0s" doc:"The timeout for a request and its response. 0 means no limit."`
+	TLS            connectors.TLS `yaml:"tls" doc:"TLS settings."`
 }
 
 // config returns the part of an http_bulk configuration that follows from the common keys.

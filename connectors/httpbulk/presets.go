@@ -5,18 +5,17 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
 	"github.com/mqbridge/mqb/route"
 )
 
 // service has the keys that the short forms share.
 type service struct {
-	URL            string           `yaml:"url" names:"nothing" required:"true" doc:"The URL of the server."`
-	APIKey         string           `yaml:"api_key" secret:"true" doc:"The key to send with each request."`
-	Operation      string           `yaml:"operation" doc:"A template that says what to do with a message, such as ${metadata:postgres.operation}. delete and d delete the document."`
-	Compression    string           `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"How to compress bodies."`
-	RequestTimeout time.Duration    `yaml:"request_timeout_ms" default:"300000" min:"0s" doc:"The timeout for a request and its response. 0 means no limit."`
-	TLS            tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
+	URL            string         `yaml:"url" names:"nothing" required:"true" doc:"The URL of the server."`
+	APIKey         string         `yaml:"api_key" secret:"true" doc:"The key to send with each request."`
+	Operation      string         `yaml:"operation" doc:"A template that says what to do with a message, such as ${metadata:postgres.operation}. delete and d delete the document."`
+	Compression    string         `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"How to compress bodies."`
+	RequestTimeout time.Duration  `yaml:"request_timeout_ms" default:"300000" min:"0s" doc:"The timeout for a request and its response. 0 means no limit."`
+	TLS            connectors.TLS `yaml:"tls" doc:"TLS settings."`
 }
 
 // config returns the part of an http_bulk configuration that follows from the common keys. name is

@@ -20,7 +20,6 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/dial/kafka"
-	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -29,11 +28,11 @@ type Config struct {
 	URL   string `yaml:"url" alias:"brokers" names:"address" required:"true" doc:"Bootstrap brokers: host:port, separated by commas."`
 	Topic string `yaml:"topic" required:"true" doc:"Name of the topic. An output may choose it for each message with a template, such as orders.${metadata:aggregate_type}. A message is bad if a value is missing, or if its topic is invalid, internal or the input of the route."`
 
-	ClientID       string           `yaml:"client_id" doc:"Client id for the logs and quotas of the brokers. The default is mqb."`
-	ConnectTimeout time.Duration    `yaml:"connect_timeout" doc:"Maximum time for one attempt to connect." default:"5s"`
-	Username       string           `yaml:"username" doc:"User name for SASL, which uses TLS unless the options set security.protocol to sasl_plaintext. The option sasl.mechanism selects PLAIN (default), SCRAM-SHA-256 or SCRAM-SHA-512."`
-	Password       string           `yaml:"password" secret:"true" doc:"Password for SASL."`
-	TLS            tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
+	ClientID       string         `yaml:"client_id" doc:"Client id for the logs and quotas of the brokers. The default is mqb."`
+	ConnectTimeout time.Duration  `yaml:"connect_timeout" doc:"Maximum time for one attempt to connect." default:"5s"`
+	Username       string         `yaml:"username" doc:"User name for SASL, which uses TLS unless the options set security.protocol to sasl_plaintext. The option sasl.mechanism selects PLAIN (default), SCRAM-SHA-256 or SCRAM-SHA-512."`
+	Password       string         `yaml:"password" secret:"true" doc:"Password for SASL."`
+	TLS            connectors.TLS `yaml:"tls" doc:"TLS settings."`
 
 	// GroupID is the group whose offsets the first start uses, and to which offsets are
 	// committed.

@@ -16,14 +16,13 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
 	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/route"
 )
 
 // Settings belong to an address. All routes that share it must have the same ones.
 type Settings struct {
-	TLS tlsconfig.Config
+	TLS connectors.TLS
 	// HeaderTimeout is how long a client may take to send the headers of a request; 0 means
 	// no limit.
 	HeaderTimeout time.Duration
@@ -45,7 +44,7 @@ type Endpoint struct {
 
 	Route string // its name
 	// Access limits the files that the route may use. It may be nil.
-	Access *access.Rules
+	Access *route.Access
 	Log    *slog.Logger
 	// Scope is that of the node (connectors.Env).
 	Scope *connectors.Scope

@@ -15,17 +15,16 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
 	"github.com/mqbridge/mqb/route"
 )
 
 // Config is the endpoint as written in a spec.
 type Config struct {
-	URL      string           `yaml:"url" names:"address" required:"true" doc:"The broker: mqtt://host:1883, or mqtts://host:8883 for TLS."`
-	Username string           `yaml:"username" doc:"The user to log in as, instead of the one in url."`
-	Password string           `yaml:"password" secret:"true" doc:"The password of username."`
-	TLS      tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
-	Protocol string           `yaml:"protocol" default:"v5" enum:"v5|v3|V5|V3" doc:"MQTT 5 or 3.1.1. Messages of 3.1.1 have no metadata."`
+	URL      string         `yaml:"url" names:"address" required:"true" doc:"The broker: mqtt://host:1883, or mqtts://host:8883 for TLS."`
+	Username string         `yaml:"username" doc:"The user to log in as, instead of the one in url."`
+	Password string         `yaml:"password" secret:"true" doc:"The password of username."`
+	TLS      connectors.TLS `yaml:"tls" doc:"TLS settings."`
+	Protocol string         `yaml:"protocol" default:"v5" enum:"v5|v3|V5|V3" doc:"MQTT 5 or 3.1.1. Messages of 3.1.1 have no metadata."`
 
 	Topic            string `yaml:"topic" required:"true" doc:"The topic. An input may use the wildcards + and #."`
 	QoS              int    `yaml:"qos" default:"1" min:"0" max:"2" doc:"0: messages may get lost. 1 and 2: they are acknowledged."`

@@ -14,7 +14,6 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
-	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -29,7 +28,7 @@ type Config struct {
 	StatusInterval time.Duration `yaml:"status_interval_ms" default:"10000" min:"10ms" doc:"How often an idle server sends a heartbeat. The position then advances past changes to other tables."`
 	SourceMetadata bool          `yaml:"source_metadata" default:"false" doc:"Add the metadata mqb.src.mysql_gtid and mqb.src.mysql_ordinal."`
 
-	TLS tlsconfig.Config `yaml:"tls" doc:"TLS settings. They replace ssl-mode and ssl-ca of url."`
+	TLS connectors.TLS `yaml:"tls" doc:"TLS settings. They replace ssl-mode and ssl-ca of url."`
 }
 
 // Summary implements route.Summarizer.

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -23,10 +22,10 @@ type Config struct {
 	Subject     string `yaml:"subject" doc:"Output: where to publish. Input: what to read, with wildcards if you like; the default is the whole stream."`
 	NoJetStream bool   `yaml:"no_jetstream" default:"false" doc:"Use core NATS. It stores nothing: a message reaches only current subscribers."`
 
-	Username string           `yaml:"username" doc:"The user to log in as."`
-	Password string           `yaml:"password" secret:"true" doc:"The password of username."`
-	Token    string           `yaml:"token" secret:"true" doc:"A token to log in with, instead of username and password."`
-	TLS      tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
+	Username string         `yaml:"username" doc:"The user to log in as."`
+	Password string         `yaml:"password" secret:"true" doc:"The password of username."`
+	Token    string         `yaml:"token" secret:"true" doc:"A token to log in with, instead of username and password."`
+	TLS      connectors.TLS `yaml:"tls" doc:"TLS settings."`
 
 	RequestReply   bool          `yaml:"request_reply" default:"false" doc:"Output: send each message as a request; its answer goes to the caller of the route. Input: reply to requests. Needs no_jetstream."`
 	RequestTimeout time.Duration `yaml:"request_timeout_ms" default:"30000" min:"1ms" doc:"With request_reply: the timeout for a request and its response."`

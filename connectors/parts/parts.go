@@ -15,7 +15,6 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
-	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/route"
@@ -49,7 +48,7 @@ type Options struct {
 	// Sink names the sink in errors.
 	Sink   string
 	Format format.Config
-	Codec  codec.Codec
+	Codec  Codec
 	// Keys encrypts the parts, unless it is nil. Layout says how.
 	Keys   *crypt.Keys
 	Layout crypt.Layout

@@ -11,16 +11,15 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
 	"github.com/mqbridge/mqb/route"
 )
 
 // Config is the endpoint as written in a spec.
 type Config struct {
-	URL      string           `yaml:"url" names:"address" required:"true" doc:"The server and its database: redis://host:6379/0, or rediss:// for TLS."`
-	Username string           `yaml:"username" doc:"The user to log in as, instead of the one in url."`
-	Password string           `yaml:"password" secret:"true" doc:"The password."`
-	TLS      tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
+	URL      string         `yaml:"url" names:"address" required:"true" doc:"The server and its database: redis://host:6379/0, or rediss:// for TLS."`
+	Username string         `yaml:"username" doc:"The user to log in as, instead of the one in url."`
+	Password string         `yaml:"password" secret:"true" doc:"The password."`
+	TLS      connectors.TLS `yaml:"tls" doc:"TLS settings."`
 
 	Stream string `yaml:"stream" doc:"The stream. The default is the name of the route."`
 

@@ -18,7 +18,6 @@ import (
 	"github.com/mqbridge/mqb/internal/dial/mysql"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/dial/sqlite"
-	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -45,7 +44,7 @@ type Config struct {
 	BeforeLoad string `yaml:"before_load" doc:"With load_mode: SQL statements that run before the first row, in the transaction of the load. They can only change rows."`
 	AfterLoad  string `yaml:"after_load" doc:"With load_mode: SQL statements that run after the last row, in the transaction of the load, such as a MERGE into another table."`
 
-	TLS tlsconfig.Config `yaml:"tls" doc:"TLS settings. They replace sslmode and similar parameters of url."`
+	TLS connectors.TLS `yaml:"tls" doc:"TLS settings. They replace sslmode and similar parameters of url."`
 
 	MaxConnections    int32         `yaml:"max_connections" default:"10" min:"1" max:"1000" doc:"Maximum number of connections for checkpoint records. Each running partition has one more."`
 	MinConnections    int32         `yaml:"min_connections" default:"0" min:"0" max:"1000" doc:"Connections for checkpoint records to keep open."`

@@ -10,16 +10,15 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/listen"
-	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
 	"github.com/mqbridge/mqb/route"
 )
 
 // Config is the endpoint as written in a spec.
 type Config struct {
-	URL       string           `yaml:"url" names:"nothing" required:"true" doc:"Input: the address to listen on, such as 0.0.0.0:9000. Output: the server, such as wss://host/events."`
-	Path      string           `yaml:"path" names:"nothing" doc:"Input: the exact path of the clients. Without it, the route gets all clients that no other route gets."`
-	BasicAuth []string         `yaml:"basic_auth" secret:"true" doc:"[user, password]. Input: what clients must send. Output: what to send."`
-	TLS       tlsconfig.Config `yaml:"tls" doc:"TLS settings."`
+	URL       string         `yaml:"url" names:"nothing" required:"true" doc:"Input: the address to listen on, such as 0.0.0.0:9000. Output: the server, such as wss://host/events."`
+	Path      string         `yaml:"path" names:"nothing" doc:"Input: the exact path of the clients. Without it, the route gets all clients that no other route gets."`
+	BasicAuth []string       `yaml:"basic_auth" secret:"true" doc:"[user, password]. Input: what clients must send. Output: what to send."`
+	TLS       connectors.TLS `yaml:"tls" doc:"TLS settings."`
 
 	MaxConnections int `yaml:"max_connections" default:"10000" min:"1" doc:"Input: maximum number of open connections to the address."`
 	QueueCapacity  int `yaml:"routed_queue_capacity" default:"100" min:"1" doc:"Input: maximum number of messages that wait for the route. Then clients have to wait."`

@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/route"
 )
 
 // ErrConflict means that another process has changed a value since it was loaded. Load the
@@ -43,7 +43,7 @@ type Store interface {
 type Options struct {
 	// Table is used if the URL names none.
 	Table  string
-	Access *access.Rules
+	Access *route.Access
 	// Scope is that of the node, which holds the stores in memory.
 	Scope *connectors.Scope
 }
