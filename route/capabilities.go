@@ -1,6 +1,9 @@
 // Package route contains the specification of routes: their YAML, templates and
 // expressions, the capabilities of endpoints, and the delivery guarantee that results
 // from them.
+//
+// It is for authors of advanced connectors. To run routes, or to write a simple input, output or
+// handler, use the package mqb.
 package route
 
 import "time"

@@ -17,19 +17,18 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/dial/mongodb"
-	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/route"
 )
 
 // Config is the endpoint as written in a route.
 type Config struct {
-	URL        string           `yaml:"url" names:"url" required:"true" doc:"mongodb://host:27017, or mongodb+srv://cluster. Name the replica set, as in mongodb://a,b,c/?replicaSet=rs0: then outputs use transactions."`
-	Database   string           `yaml:"database" required:"true" doc:"The database."`
-	Collection string           `yaml:"collection" doc:"The collection. The default is the name of the route."`
-	Username   string           `yaml:"username" doc:"The user to log in as, instead of that in url."`
-	Password   string           `yaml:"password" secret:"true" doc:"The password of username."`
-	TLS        tlsconfig.Config `yaml:"tls" doc:"TLS settings. They replace those of url."`
+	URL        string         `yaml:"url" names:"url" required:"true" doc:"mongodb://host:27017, or mongodb+srv://cluster. Name the replica set, as in mongodb://a,b,c/?replicaSet=rs0: then outputs use transactions."`
+	Database   string         `yaml:"database" required:"true" doc:"The database."`
+	Collection string         `yaml:"collection" doc:"The collection. The default is the name of the route."`
+	Username   string         `yaml:"username" doc:"The user to log in as, instead of that in url."`
+	Password   string         `yaml:"password" secret:"true" doc:"The password of username."`
+	TLS        connectors.TLS `yaml:"tls" doc:"TLS settings. They replace those of url."`
 
 	Consume         string        `yaml:"consume" default:"capture_all" enum:"capture_all|capture_new|snapshot|consumer|delete" doc:"Input: what to read. capture_all: all documents, then their changes. capture_new: only changes. snapshot: all documents once, even without a replica set. consumer or delete: a queue; each document goes to one reader, which deletes it when it is written."`
 	ReceiveQuery    string        `yaml:"receive_query" doc:"Input, with snapshot and consumer: read only documents that match this query, such as {\"type\": \"mail\"}."`
