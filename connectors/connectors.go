@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/checkpoint/once"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -80,6 +81,8 @@ type Claim struct {
 	MayResume func(ctx context.Context, routeUID, partition string) (bool, error)
 	// Dropped counts the fields that readers and writers leave out of records.
 	Dropped *DroppedFields
+	// Effects has the effects of the route's handler, see mqb.Once. It may be nil.
+	Effects *once.Journal
 	// Carryover is for the next run of the partition on this node. It may be nil.
 	Carryover *Carryover
 	Log       *slog.Logger
