@@ -196,7 +196,7 @@ func (t MiddlewareType) contradiction() error {
 		return errors.New("has no NewConfig")
 	case t.Capabilities == nil:
 		return errors.New("has no Capabilities")
-	case !t.Input && !t.Output:
+	case !t.Input && !t.Output && !t.IsHandler:
 		return errors.New("declares neither Input nor Output")
 	}
 

@@ -13,7 +13,7 @@ package connectors
 //	            PlainWriter, StatefulWriter (RepeatByTruncation), ReplyWriter (Answers),
 //	            ConcurrentWriter, CommitObserver, CommitPacer, PartRevoker, PartMatcher
 //	Txn         DeadLetterTxn
-//	Middleware  Holder (ShapeHold), Settler
+//	Middleware  Holder (ShapeHold), Settler, Answerer
 //
 // A run never unwraps a CallServer, a sink or a writer, because the records would bypass the wrapper.
 func As[T any](component any) (found T, ok bool) {

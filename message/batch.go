@@ -121,8 +121,11 @@ func (b *Batch) Append(payload []byte, ordinal, next int64) {
 }
 
 // SetKey copies key into the arena as the key of the last message; nil removes it.
-func (b *Batch) SetKey(key []byte) {
-	msg := &b.msgs[len(b.msgs)-1]
+func (b *Batch) SetKey(key []byte) { b.PutKey(len(b.msgs)-1, key) }
+
+// PutKey is SetKey for any message.
+func (b *Batch) PutKey(i int, key []byte) {
+	msg := &b.msgs[i]
 	if key == nil {
 		msg.keyLen = noKey
 		return

@@ -286,6 +286,8 @@ type MiddlewareType struct {
 	Capabilities func(config any) MiddlewareCapabilities
 	// Input and Output are the sides that support the middleware.
 	Input, Output bool
+	// IsHandler means that a route names it under the key handler, and not in a list of middlewares.
+	IsHandler bool
 	Reserved      []string
 }
 

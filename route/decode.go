@@ -265,6 +265,11 @@ func (d *decoder) decodeRoute(name string, n *node) {
 		in = d.decodeEndpoint(input.value, Input, "input")
 	}
 
+	handler := n.takeEntry(handlerKey)
+	if handler != nil {
+		d.decodeHandler(handler.value, &in)
+	}
+
 	if output == nil {
 		// The dialect's default output discards.
 		output = &entry{key: "output", line: n.line, col: n.col, value: &node{kind: nullNode, line: n.line, col: n.col, text: "null"}}
@@ -280,7 +285,7 @@ func (d *decoder) decodeRoute(name string, n *node) {
 
 	var keys routeKeys
 	SetDefaults(&keys)
-	d.decodeStruct(n, reflect.ValueOf(&keys).Elem(), "", unsupportedRouteKeys, []string{"input", "output"})
+	d.decodeStruct(n, reflect.ValueOf(&keys).Elem(), "", unsupportedRouteKeys, []string{"input", handlerKey, "output"})
 	d.checkRoute(n, &keys)
 	d.checkDeliveryMode(n, &keys)
 
@@ -289,8 +294,10 @@ func (d *decoder) decodeRoute(name string, n *node) {
 	store, _ := checkStore(spec.CheckpointStore, storeTypesOf(d.types))
 	spec.hasLocalStore = store.Local
 	sides := []entry{*output}
-	if input != nil {
-		sides = []entry{*input, *output}
+	for _, earlier := range []*entry{handler, input} {
+		if earlier != nil {
+			sides = slices.Insert(sides, 0, *earlier)
+		}
 	}
 
 	n.entries = append(sides, n.entries...)
@@ -684,6 +691,9 @@ func (d *decoder) middlewareConfig(e *entry, side Side, path string) (Middleware
 		d.failAt(e.line, e.col, path, "unknown middleware", cmp.Or(didYouMean(e.key, d.types.MiddlewareNames()),
 			"one of "+strings.Join(d.types.MiddlewareNames(), ", ")))
 		return Middleware{}, false
+	case t.IsHandler:
+		d.failAt(e.line, e.col, path, fmt.Sprintf("%q is a handler, not a middleware", e.key), "write handler: "+e.key+" beside input and output")
+		return Middleware{}, false
 	case side == Input && !t.Input, side == Output && !t.Output:
 		other := Input
 		if side == Input {
@@ -694,6 +704,10 @@ func (d *decoder) middlewareConfig(e *entry, side Side, path string) (Middleware
 		return Middleware{}, false
 	}
 
+	return d.decodeMiddleware(e, t, side, path), true
+}
+
+func (d *decoder) decodeMiddleware(e *entry, t MiddlewareType, side Side, path string) Middleware {
 	m := Middleware{Type: e.key, Config: t.NewConfig(), Where: d.locationOf(e), source: e.value}
 	before := len(d.errs)
 	d.decodeConfig(e, m.Config, side, path, t.Reserved)
@@ -701,7 +715,7 @@ func (d *decoder) middlewareConfig(e *entry, side Side, path string) (Middleware
 		m.capabilities = t.Capabilities(m.Config)
 	}
 
-	return m, true
+	return m
 }
 
 // scalarConfig is a config that accepts a single value.
@@ -709,6 +723,9 @@ type scalarConfig interface{ FromScalar(string) error }
 
 // validator is a config with rules beyond its tags.
 type validator interface{ Validate(side Side) []error }
+
+// plainValidator is the validator of a plugin, which knows no sides.
+type plainValidator interface{ Validate() error }
 
 // remarker is a config that can warn about settings without an effect.
 type remarker interface{ Remarks(side Side) []string }
@@ -777,6 +794,12 @@ func (d *decoder) decodeConfig(e *entry, config any, side Side, path string, res
 	// Check rules across fields only if each field is valid.
 	if val, ok := config.(validator); ok && len(d.errs) == before && !d.lacksVariable(e.value) {
 		for _, err := range val.Validate(side) {
+			d.configError(e, path, err)
+		}
+	}
+
+	if val, ok := config.(plainValidator); ok && len(d.errs) == before && !d.lacksVariable(e.value) {
+		if err := val.Validate(); err != nil {
 			d.configError(e, path, err)
 		}
 	}

@@ -40,6 +40,7 @@ func routePage(types Types) string {
 	p.text(documentHead)
 	p.text("## Route keys\n\n| Key | Takes | Default | Meaning |\n|---|---|---|---|")
 	p.row("`input`", "an endpoint", "required", "Where records come from: one of the [endpoints](#endpoints).")
+	p.row("`handler`", "a name, or a name with its keys", "", handlerDoc+" See [handlers](howto/handlers.md).")
 	p.row("`output`", "an endpoint", "`null`", "Where records go. Without an output they are discarded.")
 	p.writeFields(reflect.TypeFor[routeKeys](), "")
 	p.writeUnsupported("Keys", reservedNames(unsupportedRouteKeys))

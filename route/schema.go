@@ -34,6 +34,7 @@ func Schema(types Types) map[string]any {
 
 	properties["input"] = object{"$ref": "#/$defs/input", "description": "Where records come from."}
 	properties["output"] = object{"$ref": "#/$defs/output", "description": "Where they go. Without one they are discarded."}
+	properties[handlerKey] = s.handlerSchema()
 	route["required"] = []any{"input"}
 	s.defs["route"] = route
 	s.defs["routes"] = object{

@@ -43,8 +43,6 @@ type outputRun struct {
 	FinishOnly, Unpositioned, Varies bool
 	// drain is Config.Drain.
 	drain <-chan struct{}
-	// answer passes replies of the output to the reader. It is nil if nobody wants them.
-	answer func(replies *message.Batch)
 	// markDurable gets each position that the committer has made durable.
 	markDurable func(message.Position)
 }

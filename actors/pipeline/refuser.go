@@ -20,6 +20,8 @@ type refuser struct {
 	DeadLetters *DeadLetters
 	// caller learns of refused records. It is nil unless all records come from callers.
 	caller refusedCaller
+	// answer passes replies of the handler and the output to the reader. It is nil if nobody wants them.
+	answer func(replies *message.Batch)
 	// ledger has the counters of the route. It is nil unless this is a part of a composed output.
 	ledger *ledger
 	// isQueue means that the numbers of records start anew in each run.
@@ -40,6 +42,13 @@ type refusedCaller interface {
 func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middleware, it *item) (stop error) {
 	for _, middleware := range chain {
 		err := middleware.Process(ctx, it.batch)
+		r.passReplies(middleware)
+		if halt, ok := errors.AsType[*connectors.HaltError](err); ok {
+			r.Stats.Returned.Add(int64(halt.Returned))
+			stop = cmp.Or(r.handleRefused(it.batch, halt.Refused, &it.letters, false), halt.Err)
+			continue
+		}
+
 		rows, isRefusal := errors.AsType[*connectors.RowsError](err)
 		if err == nil || isRefusal {
 			r.countParts(it.batch)
@@ -62,6 +71,15 @@ func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middlew
 	}
 
 	return stop
+}
+
+// passReplies gives the answers of a handler to the input, if that has callers.
+func (r *refuser) passReplies(middleware connectors.Middleware) {
+	if answerer, ok := middleware.(connectors.Answerer); ok && r.answer != nil {
+		if replies := answerer.Replies(); replies != nil {
+			r.answer(replies)
+		}
+	}
 }
 
 // countParts counts each message of a split record as one record, so that the counters add up.
