@@ -24,6 +24,7 @@ var roleOf = map[string]auth.Role{
 	"GET /v1/routes/{route}":             auth.Read,
 	"GET /v1/routes/{route}/checkpoints": auth.Read,
 	"GET /v1/routes/{route}/history":     auth.Read,
+	"GET /v1/routes/{route}/once":        auth.Read,
 	"GET /v1/events":                     auth.Read,
 	"GET /v1/doctor":                     auth.Read,
 
@@ -38,6 +39,7 @@ var roleOf = map[string]auth.Role{
 	"POST /v1/routes/{route}/resume":            auth.Operate,
 	"POST /v1/routes/{route}/checkpoints/reset": auth.Operate,
 	"POST /v1/routes/{route}/checkpoints/set":   auth.Operate,
+	"POST /v1/routes/{route}/once/resolve":      auth.Operate,
 }
 
 type connKey struct{}

@@ -173,6 +173,10 @@ func (s *Server) Handler() http.Handler {
 		"GET /v1/doctor":                            s.runDoctor,
 		"POST /v1/routes/{route}/checkpoints/set":   withBody(s.setCheckpoint),
 		"POST /v1/routes/{route}/checkpoints/adopt": withBody(s.adoptCheckpoints),
+
+		"GET /v1/routes/{route}/once":          s.listDoubts,
+		"POST /v1/routes/{route}/once/resolve": withBody(s.resolveDoubt),
+		"DELETE /v1/routes/{route}/once":       s.forgetEffects,
 	} {
 		mux.HandleFunc(pattern, s.handleJSON(f))
 	}

@@ -1,0 +1,156 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/internal/lists"
+)
+
+// effectKeeper has the keys of Once: a node, or the directory of a stopped program.
+type effectKeeper interface {
+	Doubts(ctx context.Context, route string) (api.Doubts, error)
+	ResolveDoubt(ctx context.Context, route string, req api.ResolveRequest) error
+	ForgetEffects(ctx context.Context, route string) error
+}
+
+// onceCommands share --data-dir.
+type onceCommands struct {
+	*cli
+	dataDir string
+}
+
+func (c *cli) onceCommand() *cobra.Command {
+	o := &onceCommands{cli: c}
+	cmd := &cobra.Command{
+		Use:   "once",
+		Short: "Decide about effects of a handler that are in doubt",
+		Long: `A handler runs effects, such as payments, with mqb.Once. If its node dies during one,
+nobody knows whether it happened. The partition then stops, until you look it up in the
+other system and store the answer.`,
+		RunE: func(*cobra.Command, []string) error {
+			return &api.Error{Message: "once needs list, resolve or forget", Code: api.CodeUsage, Hint: "see mqbctl help once"}
+		},
+	}
+	cmd.PersistentFlags().StringVar(&o.dataDir, "data-dir", "", "`directory` of a stopped program that embeds a node without Listen")
+	cmd.AddCommand(o.listCommand(), o.resolveCommand(), o.forgetCommand())
+
+	return cmd
+}
+
+func (o *onceCommands) listCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "list ROUTE",
+		Short: "List the keys whose effects are in doubt",
+		Args:  exactArgs(1),
+		RunE: o.withKeeper(func(ctx context.Context, args []string, keeper effectKeeper) error {
+			v, err := keeper.Doubts(ctx, args[0])
+			if err != nil {
+				return err
+			}
+
+			return o.print(v, func(w io.Writer) {
+				writeTable(w, "KEY PARTITION STARTED CAUSE", lists.Map(v.Doubts, func(d api.Doubt) []string {
+					return []string{d.Key, d.Partition, d.Started.Format(time.RFC3339), d.Cause}
+				}))
+			})
+		}),
+	}
+}
+
+func (o *onceCommands) resolveCommand() *cobra.Command {
+	var req api.ResolveRequest
+	cmd := &cobra.Command{
+		Use:   "resolve ROUTE KEY --as (done | repeat | skip)",
+		Short: "Store what became of an effect",
+		Long: `Store what became of an effect in doubt.
+
+  done    it happened; the handler gets --result
+  repeat  it didn't happen, and runs again; a node that froze during it must be dead
+  skip    it never runs again; the record goes to the dlq, or is dropped
+
+The partition continues within a minute. To continue at once, pause and resume the route.`,
+		Args: exactArgs(2),
+		RunE: o.withKeeper(func(ctx context.Context, args []string, keeper effectKeeper) error {
+			req.Key = args[1]
+			if err := keeper.ResolveDoubt(ctx, args[0], req); err != nil {
+				return err
+			}
+
+			return o.print(map[string]string{"route": args[0], "key": req.Key, "as": req.As}, func(w io.Writer) {
+				fmt.Fprintf(w, "%s: resolved as %s\n", safeText(req.Key), req.As)
+			})
+		}),
+	}
+	cmd.Flags().StringVar(&req.As, "as", "", "the `decision`: done, repeat or skip")
+	cmd.Flags().StringVar(&req.Result, "result", "", "the `text` that Once returns for an effect that is done")
+
+	return cmd
+}
+
+func (o *onceCommands) forgetCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "forget ROUTE",
+		Short: "Remove the keys of a deleted route",
+		Long:  "Remove the keys of a deleted route. A new route with its name then runs all effects again.",
+		Args:  exactArgs(1),
+		RunE: o.withKeeper(func(ctx context.Context, args []string, keeper effectKeeper) error {
+			if err := keeper.ForgetEffects(ctx, args[0]); err != nil {
+				return err
+			}
+
+			return o.print(map[string]string{"route": args[0], "done": "forget"}, func(w io.Writer) {
+				fmt.Fprintf(w, "%s: keys removed\n", safeText(args[0]))
+			})
+		}),
+	}
+}
+
+func (o *onceCommands) withKeeper(run func(ctx context.Context, args []string, keeper effectKeeper) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		if o.dataDir == "" {
+			cl, err := o.connect()
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+
+			return run(cmd.Context(), args, cl)
+		}
+
+		if !hasState(o.dataDir) {
+			return &api.Error{Message: o.dataDir + " has no state of a node", Code: api.CodeNotFound, Hint: "use the DataDir of the program"}
+		}
+
+		cat, closeState, err := openLocalState(o.dataDir)
+		if err != nil {
+			return err
+		}
+		defer closeState()
+
+		return run(cmd.Context(), args, localEffects{cat})
+	}
+}
+
+// localEffects is the effectKeeper of a directory.
+type localEffects struct{ *catalog.Catalog }
+
+func (l localEffects) Doubts(ctx context.Context, route string) (api.Doubts, error) {
+	doubts, err := l.Catalog.Doubts(ctx, route)
+	return api.NewDoubts(route, doubts), err
+}
+
+func (l localEffects) ResolveDoubt(ctx context.Context, route string, req api.ResolveRequest) error {
+	state, err := req.State()
+	if err != nil {
+		return err
+	}
+
+	return l.Catalog.ResolveDoubt(ctx, route, req.Key, state, []byte(req.Result))
+}
