@@ -12,7 +12,7 @@ import (
 // package imports only packages of a lower floor or of its own entry. Packages under
 // internal/ are listed by the name after it.
 var floors = [][]string{
-	{"access", "auth", "codec", "durable", "heap", "hook", "jsontext", "lists", "logging", "version", "wait", "wording"},
+	{"access", "auth", "codec", "crypt", "durable", "heap", "hook", "jsontext", "lists", "logging", "version", "wait", "wording"},
 	{"message"},
 	{"route"},
 	{"dial"},
@@ -22,7 +22,8 @@ var floors = [][]string{
 	{"actors"},
 	{"cluster"},
 	{"."},
-	{"cmd"},
+	{"daemon"},
+	{"cmd", "examples"},
 }
 
 const module = "github.com/mqbridge/mqb"
