@@ -11,7 +11,7 @@ import (
 var _ connectors.Backlogger = (*source)(nil)
 
 // Backlogs implements connectors.Backlogger and counts bytes, like reader.Lag. Positions in a
-// compressed file count uncompressed bytes, so only a reader can tell how much is left.
+// compressed or encrypted file count bytes of its text, so only a reader can tell how much is left.
 func (s *source) Backlogs(ctx context.Context, from []connectors.Committed) ([]connectors.Backlog, error) {
 	out := make([]connectors.Backlog, len(from))
 	for i, c := range from {
@@ -36,8 +36,8 @@ func (s *source) countBacklog(c connectors.Committed) int64 {
 		return -1
 	}
 
-	compression, err := codec.Of(s.cfg.Compression, name)
-	if err != nil || compression != codec.None && at.Offset > 0 {
+	compression, err := s.cfg.compressionOf(name)
+	if err != nil || (compression != codec.None || s.keys != nil) && at.Offset > 0 {
 		return -1
 	}
 

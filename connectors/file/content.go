@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
+	"io/fs"
 )
 
 // content is the bytes that records are made of. They come from a file, a decompressor or a pipe.
@@ -29,9 +29,17 @@ type content interface {
 	close()
 }
 
+// storedFile is an open file, or an object that is read like one.
+type storedFile interface {
+	io.ReaderAt
+	io.Closer
+	Name() string
+	Stat() (fs.FileInfo, error)
+}
+
 // plainFile is the content of an uncompressed file. Released content can still be read.
 type plainFile struct {
-	file *os.File
+	file storedFile
 	// Only errors need line numbers. Each byte is counted once, even if there are many errors.
 	counted struct{ offset, lineRecords int64 }
 }

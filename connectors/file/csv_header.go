@@ -52,7 +52,7 @@ func (c *csvRecords) readLayout(ctx context.Context, final bool) (layout format.
 		}
 
 		n += more
-		layout, err = c.source.cfg.contentFormat().ReadCSVLayout(head[:n], final && ended, contentExtension(c.path))
+		layout, err = c.source.cfg.contentFormat().ReadCSVLayout(head[:n], final && ended, contentExtension(c.plainPath()))
 		switch {
 		case errors.Is(err, format.ErrHeaderEncoding):
 			return layout, nil, c.headerError(layout.Start, c.encodingError(), "")

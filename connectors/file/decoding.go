@@ -1,28 +1,82 @@
 package file
 
 import (
+	"errors"
 	"io"
 	"os"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/message"
 )
 
+// prepareDecoding derives what all readers share from the configuration.
+func (s *source) prepareDecoding() (err error) {
+	if s.cfg.IsCSV() {
+		s.table = s.cfg.CSV.Table()
+	}
+
+	s.keys, err = s.cfg.Encryption.Keys()
+	return err
+}
+
+// packing says how the stored bytes differ from the text.
+type packing struct {
+	keys   *crypt.Keys // nil without encryption
+	codec  codec.Codec
+	window uint64 // see windowLimit
+}
+
+func (p packing) isPlain() bool { return p.keys == nil && p.codec == codec.None }
+
+func (p packing) newReader(stored io.Reader) (codec.Reader, error) {
+	return crypt.NewReader(p.keys, p.codec, stored, p.window)
+}
+
+// String names the outer layer.
+func (p packing) String() string {
+	if p.keys != nil {
+		return "encrypted"
+	}
+
+	return string(p.codec)
+}
+
+// isFinal reports whether an error of the reader needs no explanation, other than the name of the file.
+func (p packing) isFinal(err error) bool {
+	return connectors.Classify(err) == connectors.ClassPermanent || p.keys != nil && !errors.Is(err, io.ErrUnexpectedEOF)
+}
+
+// refuseEncrypted returns an error if a file is encrypted, but the input has no keys.
+func (s *source) refuseEncrypted(f storedFile) error {
+	if s.keys != nil {
+		return nil
+	}
+
+	head, err := readHead(f)
+	if err != nil {
+		return err
+	}
+
+	return crypt.CheckPlain(f.Name(), head)
+}
+
 // newContent returns the content of an open file.
-func (s *source) newContent(f *os.File, live bool, budget *message.Budget, maxRecord int64, found *format.Findings) (content, error) {
-	compression, err := codec.Of(s.cfg.Compression, f.Name())
+func (s *source) newContent(f storedFile, live bool, budget *message.Budget, maxRecord int64, found *format.Findings) (content, error) {
+	compression, err := s.cfg.compressionOf(f.Name())
 	if err == nil && !live {
-		err = checkExtension(f.Name()) // the path may be a pattern
+		err = checkExtension(s.cfg.Encryption.TrimExtension(f.Name())) // the path may be a pattern
 	}
 
 	if err != nil {
 		return nil, connectors.Permanent(err, "")
 	}
 
+	packed := packing{keys: s.keys, codec: compression, window: windowLimit(budget)}
 	if live {
-		p, err := newPipe(f, compression, windowLimit(budget))
+		p, err := newPipe(f.(*os.File), packed)
 		if err != nil {
 			return nil, err
 		}
@@ -30,13 +84,13 @@ func (s *source) newContent(f *os.File, live bool, budget *message.Budget, maxRe
 		return newStream(s.newTextFeed(p, found), true, budget, maxRecord), nil
 	}
 
-	if compression == codec.None {
+	if packed.isPlain() {
 		if isPlain, _ := s.cfg.contentFormat().IsPlain(f); isPlain {
 			return &plainFile{file: f}, nil
 		}
 	}
 
-	return newStream(s.newTextFeed(newFileFeed(f, compression, windowLimit(budget)), found), false, budget, maxRecord), nil
+	return newStream(s.newTextFeed(newFileFeed(f, packed), found), false, budget, maxRecord), nil
 }
 
 // newTextFeed turns a feed of bytes into a feed of text.
@@ -55,7 +109,15 @@ func (f textFeed) Read(p []byte) (int, error) { return f.text.Read(p) }
 // opened, it was too short to tell. Nothing has been read from it yet. ok is false while the file
 // is still too short.
 func (r *reader) detectContent(final bool) (ok bool, err error) {
-	if _, plain := r.content.(*plainFile); !plain || r.position.Offset > 0 {
+	if r.isPipe || r.position.Offset > 0 {
+		return true, nil
+	}
+
+	if err := r.source.refuseEncrypted(r.file); err != nil {
+		return false, err
+	}
+
+	if _, plain := r.content.(*plainFile); !plain {
 		return true, nil
 	}
 

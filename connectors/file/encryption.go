@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/codec"
@@ -21,7 +20,7 @@ func (c *Config) compressionOf(name string) (codec.Codec, error) {
 }
 
 // readHead returns enough of the beginning of a file to tell whether it is encrypted.
-func readHead(f *os.File) ([]byte, error) {
+func readHead(f io.ReaderAt) ([]byte, error) {
 	head := make([]byte, crypt.HeadBytes)
 	n, err := f.ReadAt(head, 0)
 	if errors.Is(err, io.EOF) {

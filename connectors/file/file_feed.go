@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"sync/atomic"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -13,16 +12,15 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// fileFeed is the feed of a file. It decompresses the members of a compressed file, one after
+// fileFeed is the feed of a file. It decrypts and decompresses the members of a file, one after
 // another. The file may grow by whole members, and by a part of one that is still being written.
 //
 // In the second case, fileFeed decompresses that member again from its beginning, and skips what it
 // delivered before. It does so when the file has grown by an eighth or its writer has paused.
 // Otherwise a file that grows in small steps would be decompressed again for each of them.
 type fileFeed struct {
-	window  uint64 // of zstd, see windowLimit
-	file    *os.File
-	codec   codec.Codec
+	file    storedFile
+	packing packing
 	decoder codec.Reader
 	input   sectionReader
 
@@ -35,7 +33,7 @@ type fileFeed struct {
 
 // sectionReader reads a file from an offset. The decompressor may read from its own goroutine.
 type sectionReader struct {
-	file   *os.File
+	file   storedFile
 	offset atomic.Int64
 }
 
@@ -49,15 +47,15 @@ func (r *sectionReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func newFileFeed(f *os.File, c codec.Codec, window uint64) *fileFeed {
-	m := &fileFeed{file: f, codec: c, window: window}
+func newFileFeed(f storedFile, p packing) *fileFeed {
+	m := &fileFeed{file: f, packing: p}
 	m.input.file = f
 	return m
 }
 
 func (m *fileFeed) Read(p []byte) (int, error) {
 	if m.decoder == nil {
-		z, err := codec.NewReader(m.codec, &m.input, m.window)
+		z, err := m.packing.newReader(&m.input)
 		if err != nil {
 			return 0, m.decodeError(err)
 		}
@@ -87,23 +85,32 @@ func (m *fileFeed) Read(p []byte) (int, error) {
 }
 
 func (m *fileFeed) decodeError(err error) error {
-	if m.codec == codec.None {
+	if m.packing.isPlain() {
 		return err // of the file system
+	}
+
+	if m.packing.isFinal(err) {
+		return fmt.Errorf("%s: %w", m.file.Name(), err)
 	}
 
 	at := m.input.offset.Load()
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		m.torn, m.seenSize = true, 0
+		hint := "the records before it were read"
+		if _, isObject := m.file.(*objectBytes); !isObject {
+			hint += "; if the file is still being written, follow it (remove exit_on_empty, or copy with --drain=false)"
+		}
+
 		return &connectors.Error{
 			Class: connectors.ClassData,
-			Err:   fmt.Errorf("%s: the %s data %w: it is cut off at byte %d of the file, byte %d of its content", m.file.Name(), m.codec, format.ErrTorn, at, m.decoded),
-			Hint:  "the records before it were read; if the file is still being written, follow it (remove exit_on_empty, or copy with --drain=false)",
+			Err:   fmt.Errorf("%s: the %s data %w: it is cut off at byte %d of the file, byte %d of its content", m.file.Name(), m.packing, format.ErrTorn, at, m.decoded),
+			Hint:  hint,
 		}
 	}
 
 	return &connectors.Error{
 		Class: connectors.ClassData,
-		Err:   fmt.Errorf("%s: invalid %s data near byte %d of the file, byte %d of its content: %w", m.file.Name(), m.codec, at, m.decoded, err),
+		Err:   fmt.Errorf("%s: invalid %s data near byte %d of the file, byte %d of its content: %w", m.file.Name(), m.packing, at, m.decoded, err),
 		Hint:  "the records before it were read; check the file and its compression",
 	}
 }

@@ -99,7 +99,7 @@ func verifyIdentity(f *os.File, recorded identity, shared bool) error {
 // again. Without an error, everything read before the call is from the original file. checkHead
 // also extends the identity while the file has less than headBytes.
 func (r *reader) checkHead() error {
-	if r.isPipe {
+	if r.isPipe || r.isObject {
 		return nil
 	}
 

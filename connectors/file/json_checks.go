@@ -23,9 +23,9 @@ func (l *lineRecords) checkJSONStart(head []byte, whole bool) error {
 		l.filtersBlank = l.filtersBlank || l.source.cfg.HasBlankLines() && l.source.spec.HasOnlyTypedOutputs()
 	}
 
-	name, extension := l.source.cfg.contentFormat().Name(), contentExtension(l.path)
+	name, extension := l.source.cfg.contentFormat().Name(), contentExtension(l.plainPath())
 	isJSON := extension == ".json" && name != format.Raw
-	isJSONLines := hasJSONExtension(l.path) && extension != ".json" && bytes.IndexAny(bytes.TrimSpace(head), "[{") == 0
+	isJSONLines := hasJSONExtension(l.plainPath()) && extension != ".json" && bytes.IndexAny(bytes.TrimSpace(head), "[{") == 0
 	doubt := format.CheckJSONStart(head, isJSON && name == format.Auto || isJSONLines, whole)
 	switch {
 	case doubt == nil:
@@ -46,15 +46,20 @@ func (l *lineRecords) checkLastLine(line []byte) {
 	}
 }
 
-// valueLine returns the line of the file for an offset in its JSON values. It returns 0 for pipes and
-// compressed files.
+// valueLine returns the line of the file for an offset in its JSON values. It returns 0 for pipes, and
+// for compressed or encrypted files.
 func (r *reader) valueLine(offset int64) int64 {
-	if compression, _ := codec.Of(r.source.cfg.Compression, r.file.Name()); r.isPipe || compression != codec.None {
+	if compression, _ := r.source.cfg.compressionOf(r.file.Name()); r.isPipe || r.source.keys != nil || compression != codec.None {
 		return 0
 	}
 
 	if r.valueLines == nil {
-		r.valueLines = format.NewValueLines(r.source.cfg.contentFormat(), io.NewSectionReader(r.file, 0, math.MaxInt64))
+		from := r.file
+		if object, ok := from.(*objectBytes); ok {
+			from = object.newDownload() // the stream reads elsewhere at the same time
+		}
+
+		r.valueLines = format.NewValueLines(r.source.cfg.contentFormat(), io.NewSectionReader(from, 0, math.MaxInt64))
 	}
 
 	return r.valueLines.Line(offset)

@@ -173,7 +173,7 @@ func (s *source) isPacked(f *os.File, id identity) bool {
 		return false
 	}
 
-	m := newFileFeed(f, compression, windowLimit(s.budget))
+	m := newFileFeed(f, packing{codec: compression, window: windowLimit(s.budget)})
 	defer m.close()
 	head := make([]byte, id.headLen)
 	n, _ := io.ReadFull(m, head)

@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/crypt"
 )
 
 // isPipe reports whether a path names something that can be read only once: standard input, or an
@@ -58,32 +59,31 @@ func openPipe(rules *access.Rules, path string, follow bool) (*os.File, error) {
 	return os.NewFile(uintptr(fd), "standard input"), nil
 }
 
-// pipe is the feed of a pipe, with decompression if needed. It waits in poll(2) and not in read(2).
+// pipe is the feed of a pipe, with decryption and decompression if needed. It waits in poll(2) and not in read(2).
 // So it can be stopped without changing the flags of a standard input that other processes share.
 type pipe struct {
 	file      *os.File
-	codec     codec.Codec
-	window    uint64 // of zstd, see windowLimit
+	packing   packing
 	decoder   codec.Reader
 	bytesRead int64
 
 	wake, woken *os.File // closing wake ends a wait
 }
 
-func newPipe(f *os.File, c codec.Codec, window uint64) (*pipe, error) {
-	p := &pipe{file: f, codec: c, window: window}
+func newPipe(f *os.File, packed packing) (*pipe, error) {
+	p := &pipe{file: f, packing: packed}
 	var err error
 	p.woken, p.wake, err = os.Pipe()
 	return p, err
 }
 
 func (p *pipe) Read(b []byte) (int, error) {
-	if p.codec == codec.None {
+	if p.packing.isPlain() {
 		return p.readRaw(b)
 	}
 
 	if p.decoder == nil {
-		z, err := codec.NewReader(p.codec, rawPipe{p}, p.window)
+		z, err := p.packing.newReader(rawPipe{p})
 		if err != nil {
 			return 0, p.decodeError(err)
 		}
@@ -99,7 +99,7 @@ func (p *pipe) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// rawPipe reads the bytes of a pipe without decompression.
+// rawPipe reads the bytes of a pipe as they are.
 type rawPipe struct{ *pipe }
 
 func (p rawPipe) Read(b []byte) (int, error) { return p.readRaw(b) }
@@ -129,15 +129,25 @@ func (p *pipe) readRaw(b []byte) (int, error) {
 			return 0, io.EOF
 		}
 
+		if p.bytesRead == 0 && p.packing.keys == nil {
+			if err := crypt.CheckPlain(p.file.Name(), b[:min(n, crypt.HeadBytes)]); err != nil {
+				return 0, err
+			}
+		}
+
 		p.bytesRead += int64(n)
 		return n, nil
 	}
 }
 
 func (p *pipe) decodeError(err error) error {
-	what := fmt.Errorf("%s: invalid %s data near byte %d: %w", p.file.Name(), p.codec, p.bytesRead, err)
+	if p.packing.isFinal(err) {
+		return fmt.Errorf("%s: %w", p.file.Name(), err)
+	}
+
+	what := fmt.Errorf("%s: invalid %s data near byte %d: %w", p.file.Name(), p.packing, p.bytesRead, err)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		what = fmt.Errorf("%s: the %s data is cut off at byte %d", p.file.Name(), p.codec, p.bytesRead)
+		what = fmt.Errorf("%s: the %s data is cut off at byte %d", p.file.Name(), p.packing, p.bytesRead)
 	}
 
 	return &connectors.Error{Class: connectors.ClassData, Err: what, Hint: "the records before it were read"}

@@ -40,7 +40,7 @@ type recordReader interface {
 type reader struct {
 	source  *source
 	claim   connectors.Claim
-	file    *os.File
+	file    storedFile
 	path    string // of the partition; after a rotation, file has another name and extension
 	content content
 	records recordReader
@@ -48,6 +48,7 @@ type reader struct {
 	pool    *message.Pool
 
 	isPipe          bool  // the content arrives over time, and only once
+	isObject        bool  // the content is complete, and never changes
 	exitOnEmpty     bool  // the end of the file is the end of the input
 	filtersBlank    bool  // the lines are raw, but the route needs their fields
 	carriageReturns bool  // lines of csv may end with a CR alone
@@ -62,6 +63,7 @@ type reader struct {
 
 	findings   format.Findings
 	valueLines *format.ValueLines // nil until an error needs it
+	assumed    assumptions        // shared by the objects of a run; nil for files
 	head       fileHead
 	ahead      aheadState
 	estimate   blockEstimate
@@ -80,21 +82,8 @@ type fileHead struct {
 }
 
 func (s *source) newReader(f *os.File, claim connectors.Claim, at filePosition) (*reader, error) {
-	budget, spec := cmp.Or(claim.Budget, s.budget), cmp.Or(claim.Spec, s.spec)
 	path, _ := s.filePath(claim.Partition) // Open has checked it
-	r := &reader{
-		file: f, path: path, isPipe: s.isPipe, source: s, claim: claim, position: at,
-		budget:         budget,
-		pool:           message.NewPool(budget, blockBytes),
-		batchSize:      max(spec.BatchSize, 1),
-		maxRecordBytes: spec.MaxRecordBytes,
-		exitOnEmpty:    spec.ExitOnEmpty,
-		filtersBlank:   s.cfg.HasBlankLines() && readsFields(spec, path),
-		life:           wait.NewLifetime(),
-	}
-	if r.maxRecordBytes <= 0 {
-		r.maxRecordBytes = 16 << 20
-	}
+	r := s.configureReader(f, path, claim, at)
 
 	recorded := cmp.Or(at.File, claim.Record.Source)
 	if recorded != "" {
@@ -108,8 +97,8 @@ func (s *source) newReader(f *os.File, claim connectors.Claim, at filePosition) 
 		}
 	}
 
-	var err error
 	if !r.isPipe {
+		var err error
 		if r.head.identity, err = readIdentity(f, s.shared, 0); err != nil {
 			return nil, err
 		}
@@ -120,20 +109,52 @@ func (s *source) newReader(f *os.File, claim connectors.Claim, at filePosition) 
 		}
 	}
 
-	if r.content, err = s.newContent(f, r.isPipe, budget, r.maxRecordBytes, &r.findings); err != nil {
+	if err := r.openContent(); err != nil {
 		return nil, err
-	}
-
-	r.lag.Store(r.content.bytesLeft(at.Offset))
-	if s.cfg.contentFormat().Name() == format.CSV {
-		r.records = newCSVRecords(r)
-	} else {
-		r.records = newLineRecords(r)
-		r.content.release(at.Offset - 1)
 	}
 
 	return r, nil
 }
+
+// configureReader returns a reader with the settings of the route, and without content.
+func (s *source) configureReader(f storedFile, path string, claim connectors.Claim, at filePosition) *reader {
+	budget, spec := cmp.Or(claim.Budget, s.budget), cmp.Or(claim.Spec, s.spec)
+	r := &reader{
+		file: f, path: path, isPipe: s.isPipe, source: s, claim: claim, position: at,
+		budget:         budget,
+		pool:           message.NewPool(budget, blockBytes),
+		batchSize:      max(spec.BatchSize, 1),
+		maxRecordBytes: spec.MaxRecordBytes,
+		exitOnEmpty:    spec.ExitOnEmpty,
+		filtersBlank:   s.cfg.HasBlankLines() && readsFields(spec, s.cfg.Encryption.TrimExtension(path)),
+		life:           wait.NewLifetime(),
+	}
+	if r.maxRecordBytes <= 0 {
+		r.maxRecordBytes = 16 << 20
+	}
+
+	return r
+}
+
+// openContent prepares reading at the position.
+func (r *reader) openContent() (err error) {
+	if r.content, err = r.source.newContent(r.file, r.isPipe, r.budget, r.maxRecordBytes, &r.findings); err != nil {
+		return err
+	}
+
+	r.lag.Store(r.content.bytesLeft(r.position.Offset))
+	if r.source.cfg.contentFormat().Name() == format.CSV {
+		r.records = newCSVRecords(r)
+	} else {
+		r.records = newLineRecords(r)
+		r.content.release(r.position.Offset - 1)
+	}
+
+	return nil
+}
+
+// plainPath returns the path that the file would have without encryption.
+func (r *reader) plainPath() string { return r.source.cfg.Encryption.TrimExtension(r.path) }
 
 // readsFields reports whether a route has no use for the blank lines of a file. A statement may insert
 // whole lines of a text, so typed outputs count only for JSON.
@@ -228,7 +249,7 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 			return nil, err
 		}
 
-		if rest == 0 && !r.isPipe {
+		if rest == 0 && !r.isPipe && !r.isObject {
 			r.position.AtEnd = true
 			if err := r.checkPath(); err != nil {
 				return nil, err
@@ -243,8 +264,8 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 
 // awaitGrowth waits for the quiet period and reports whether the file has grown.
 func (r *reader) awaitGrowth(ctx context.Context) (bool, error) {
-	if r.isPipe {
-		return false, nil // the end of a pipe is final
+	if r.isPipe || r.isObject {
+		return false, nil // their end is final
 	}
 
 	before, err := r.file.Stat()
@@ -381,7 +402,7 @@ func (r *reader) completeBatch(b *message.Batch, from filePosition) (*message.Ba
 
 // logAssumption tells the user what the reader concluded from the content of the file.
 func (r *reader) logAssumption(what string) {
-	if r.claim.Log != nil {
+	if r.claim.Log != nil && (r.assumed == nil || r.assumed.isNew(what)) {
 		r.claim.Log.Info("chose how to read a file by its content", "file", r.file.Name(), logging.Assumed, what)
 	}
 }
@@ -397,6 +418,10 @@ func (r *reader) readAt(ctx context.Context, p []byte, offset int64) (n int, end
 }
 
 func (r *reader) wrapError(op string, err error) error {
+	if r.isObject {
+		return err // it names the object
+	}
+
 	return classifyError(fmt.Errorf("file source: %s partition %s: %w", op, r.claim.Partition.ID, err))
 }
 

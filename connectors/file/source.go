@@ -22,6 +22,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/parts"
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -52,14 +53,15 @@ type source struct {
 	knownLogs   sync.Map // names of logs that were listed; see withoutRotated
 	// minReadAhead is how many bytes must be left in the file to start reading ahead.
 	minReadAhead int64
+	keys         *crypt.Keys    // nil without encryption
 	table        *message.Table // describes the records of csv; nil for other formats
 }
 
 func newSource(config any, site connectors.Site) (connectors.Source, error) {
 	cfg := config.(*Config)
 	s := &source{cfg: cfg, spec: site.Spec, node: site.Env.Node, budget: site.Env.Budget, shared: site.Spec.SharedStorage, quietPeriod: 100 * time.Millisecond, minReadAhead: minReadAhead}
-	if cfg.IsCSV() {
-		s.table = cfg.CSV.Table()
+	if err := s.prepareDecoding(); err != nil {
+		return nil, fmt.Errorf("file source: %w", err)
 	}
 
 	p := filepath.ToSlash(filepath.Clean(cfg.Path))

@@ -12,11 +12,13 @@ import (
 // completeURI sets the format from the file extension, unless the URI sets it. A destination that
 // ends in a slash is a directory of parts.
 func completeURI(uri *route.URIConfig) {
-	name, ok := uri.Get("path")
-	if !ok {
-		return
+	if name, ok := uri.Get("path"); ok {
+		CompleteURI(uri, name)
 	}
+}
 
+// CompleteURI sets the keys that the name of a file implies, for endpoints that have the keys of "file".
+func CompleteURI(uri *route.URIConfig, name string) {
 	if _, isEncrypted := uri.Get("encryption.key"); isEncrypted {
 		name = strings.TrimSuffix(name, crypt.Extension)
 	}
