@@ -1,4 +1,4 @@
-// Package objectstore writes objects to S3 or a compatible store.
+// Package objectstore reads and writes objects in S3 or a compatible store.
 package objectstore
 
 import (
@@ -16,15 +16,16 @@ import (
 
 // Config is the configuration of the endpoint "object_store".
 type Config struct {
-	URL           string            `yaml:"url" names:"url" required:"true" doc:"s3://bucket/prefix. For a store other than AWS, add ?endpoint=https://host:port. Credentials can be in the URL, or in the environment."`
-	Format        string            `yaml:"format" default:"normal" doc:"As for file: normal, json, raw or csv."`
-	Compression   string            `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"How the objects are compressed."`
+	URL           string            `yaml:"url" names:"url" required:"true" doc:"s3://bucket/prefix. An input may also name one object, or a pattern such as logs/**/*.csv. For a store other than AWS, add ?endpoint=https://host:port. Credentials can be in the URL, or in the environment."`
+	Format        string            `yaml:"format" default:"normal" doc:"As for file: normal, json, raw or csv. Inputs also have strict_json and auto."`
+	Compression   string            `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"How the objects are compressed. With none, an input goes by the extension of each key (.gz, .zst, .lz4)."`
 	Encryption    *EncryptionConfig `yaml:"encryption" doc:"Encrypts or decrypts the objects. Their names end with .enc. Compression comes before encryption."`
 	NameBy        string            `yaml:"name_by" default:"auto" enum:"auto|write_time|source_position" doc:"source_position: objects are named after their records and created only if absent, so each record is in one of them. write_time: each batch becomes an object with a name of its own. auto: by position if the input and the route allow it, otherwise write_time; mqbctl explain says which."`
 	Idempotency   bool              `yaml:"idempotency" doc:"true turns name_by: auto into source_position."`
 	DatePartition bool              `yaml:"date_partition" default:"true" doc:"Put objects under a date prefix in UTC, such as 2026/12/31/. With name_by: source_position, only if this key is set."`
 	DateStyle     string            `yaml:"date_partition_style" default:"nested" enum:"nested|hive" doc:"hive writes year=2026/month=12/day=31/."`
-	CSV           format.CSVConfig  `yaml:"csv" doc:"How to write csv."`
+	CSV           format.CSVConfig  `yaml:"csv" doc:"How to read and write csv."`
+	InputConfig
 
 	naming naming
 }
@@ -33,13 +34,18 @@ type Config struct {
 type EncryptionConfig = crypt.Config
 
 // Remarks warns about keys with which the route can't start, and settings without an effect.
-func (c *Config) Remarks(route.Side) []string {
+func (c *Config) Remarks(side route.Side) []string {
+	if side == route.Input {
+		return append(c.Encryption.Remarks(), c.inputRemarks()...)
+	}
+
 	return append(c.Encryption.Remarks(), c.namingRemarks()...)
 }
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "Writes objects to S3 or a compatible store. With positional names, a part ends as for `file` (see the route's `roll`), " +
+	return "Reads and writes objects in S3 or a compatible store. An input [follows a prefix](../object-stores.md), and reads each object like a file. " +
+		"With positional names, a part ends as for `file` (see the route's `roll`), " +
 		"and each record is in one part. An unfinished part is kept in the node's temporary directory."
 }
 
@@ -56,11 +62,16 @@ func (c *Config) partOptions() parts.Options {
 
 // Validate reports every mistake in the endpoint, and applies Idempotency.
 func (c *Config) Validate(side route.Side) []error {
+	if side == route.Input {
+		return c.validateInput()
+	}
+
 	if c.Idempotency && c.NameBy == nameAuto {
 		c.NameBy = nameByPosition
 	}
 
 	errs := append(c.partOptions().Format.Validate(side), c.Encryption.Validate()...)
+	errs = append(errs, c.refuseInputKeys()...)
 	if _, err := dial.Parse(c.URL); err != nil {
 		errs = append(errs, &route.ConfigError{Field: "url", Msg: err.Error(), Hint: "s3://bucket/prefix"})
 	}
@@ -74,17 +85,18 @@ func Type() connectors.Type {
 		EndpointType: route.EndpointType{
 			Name:      "object_store",
 			NewConfig: func() any { return new(Config) },
+			Inputs:    []route.Example{{YAML: `object_store: {url: "s3://b/in"}`}},
 			Outputs: []route.Example{
 				{Title: "parts", YAML: `object_store: {url: "s3://b/p", name_by: source_position}`},
 				{Title: "`write_time`", YAML: `object_store: {url: "s3://b/p", name_by: write_time}`},
 			},
-			Sink: func(config any) route.SinkCapabilities { return config.(*Config).sinkCapabilities() },
-			URIs: []route.URI{{Scheme: "s3", Driver: true}},
-			Reserved: []string{
-				"checkpoint_store", "cursor_id", "delimiter", "extension", "fsync=*", "fsync_interval_ms=*",
-				"max_object_bytes", "on_decode_error=skip", "polling_interval_ms=1000",
-			},
+			Source:      inputCapabilities,
+			Sink:        func(config any) route.SinkCapabilities { return config.(*Config).sinkCapabilities() },
+			URIs:        []route.URI{{Scheme: "s3", Driver: true}},
+			CompleteURI: completeInputURI,
+			Reserved:    []string{"checkpoint_store", "extension", "fsync=*", "fsync_interval_ms=*"},
 		},
+		NewSource: newSource,
 		NewSink: func(config any, site connectors.Site) (connectors.Sink, error) {
 			c := config.(*Config)
 			keys, err := c.Encryption.Keys()

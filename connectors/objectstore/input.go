@@ -1,0 +1,152 @@
+package objectstore
+
+import (
+	"path"
+	"reflect"
+	"strings"
+	"time"
+
+	"github.com/mqbridge/mqb/connectors/file"
+	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/route"
+)
+
+// InputConfig has the keys that only inputs use.
+type InputConfig struct {
+	Partitions      int           `yaml:"partitions" default:"1" min:"1" max:"256" doc:"Inputs: into how many partitions the objects are divided, by a hash of their keys. Partitions spread over the nodes. If you change the number, all objects are read again."`
+	PollingInterval time.Duration `yaml:"polling_interval_ms" min:"1ms" doc:"Inputs: the time between listings, for each 1,000 objects under the prefix. The default is 1000."`
+	MaxUpload       time.Duration `yaml:"max_upload_ms" default:"60000" min:"0ms" doc:"Inputs: how long after its modification time an object may become visible. Later ones are found too, but many of them at once stop the partition."`
+	MaxObjectBytes  route.Bytes   `yaml:"max_object_bytes" doc:"Inputs: a larger object stops its partition. By default there is no limit, because objects are streamed."`
+	OnDecodeError   string        `yaml:"on_decode_error" enum:"fail|skip" doc:"Inputs: what to do if an object cannot be decrypted, decompressed or split into records. fail, the default, stops its partition. skip drops the rest of the object with a warning. Single bad records follow on_error."`
+	Encoding        string        `yaml:"encoding" doc:"Inputs: the encoding of the text, as for file."`
+	Delimiter       string        `yaml:"delimiter" doc:"Inputs: what ends a record, as for file. The default is a newline."`
+	SourceMetadata  bool          `yaml:"source_metadata" doc:"Inputs: add the metadata mqb.src.file_path, which is s3://bucket/key, and mqb.src.file_record, which counts from 0 in each object."`
+	CursorID        string        `yaml:"cursor_id" doc:"Inputs: accepted for compatibility, without effect. Each route has its own position."`
+
+	isInput bool
+}
+
+const defaultPolling = time.Second
+
+// inputCapabilities describes the input. As with the rows of a table, a record keeps its id, but not its
+// number: an object that arrives before the records are read again may come first.
+func inputCapabilities(any) route.SourceCapabilities {
+	return route.SourceCapabilities{
+		Resume: route.ResumeAtPosition, StableIdentity: true, Mutable: true, CountsRows: true, Changing: true, NumberedPosition: true,
+		EndsItself: true, LagInBytes: true, Locality: route.Shared,
+	}
+}
+
+// fileConfig returns the settings with which "file" would read the objects.
+func (c *Config) fileConfig() *file.Config {
+	config := &file.Config{
+		Path: "objects", Format: c.Format, Encoding: c.Encoding, Delimiter: c.Delimiter, CSV: c.CSV,
+		Encryption: c.Encryption, SourceMetadata: c.SourceMetadata,
+	}
+	if c.Compression != string(codec.None) { // otherwise the extension of each key decides
+		config.Compression = c.Compression
+	}
+
+	return config
+}
+
+// NotationKeys returns the keys of an input that have an effect only on outputs with typed columns.
+func (c *Config) NotationKeys() []string { return c.CSV.NotationKeys() }
+
+// HasBlankLines reports whether an input treats blank lines as records.
+func (c *Config) HasBlankLines() bool { return c.fileConfig().HasBlankLines() }
+
+// inputRemarks warns about the keys of outputs, which an input that reads them back may have copied.
+func (c *Config) inputRemarks() []string {
+	if c.NameBy == nameAuto && !c.Idempotency && c.DatePartition && c.DateStyle != "hive" {
+		return nil
+	}
+
+	return []string{"name_by, idempotency and date_partition have no effect on an input, which reads objects of all names"}
+}
+
+// validateInput checks an input.
+func (c *Config) validateInput() []error {
+	c.isInput = true
+	errs := c.fileConfig().Validate(route.Input)
+	if strings.HasPrefix(c.URL, "file:") {
+		return append(errs, &route.ConfigError{Field: "url", Msg: "object_store reads only s3:// URLs", Hint: `read a directory with file: {path: "/directory/**"}`})
+	}
+
+	if _, err := parseSelection(c.URL); err != nil {
+		errs = append(errs, &route.ConfigError{Field: "url", Msg: err.Error(), Hint: "s3://bucket/prefix"})
+	}
+
+	return errs
+}
+
+// refuseInputKeys reports the keys of inputs that an output sets to something other than their default.
+func (c *Config) refuseInputKeys() (errs []error) {
+	var defaults InputConfig
+	route.SetDefaults(&defaults)
+	defaults.OnDecodeError, defaults.PollingInterval = "skip", defaultPolling // mq-bridge saves them on both sides
+
+	given, unset := reflect.ValueOf(c.InputConfig), reflect.ValueOf(defaults)
+	for i := range given.NumField() {
+		key := given.Type().Field(i).Tag.Get("yaml")
+		if value := given.Field(i); key != "" && !value.IsZero() && !value.Equal(unset.Field(i)) {
+			errs = append(errs, &route.ConfigError{Field: key, Msg: "is supported only on inputs", Hint: "remove it"})
+		}
+	}
+
+	return errs
+}
+
+// Reads reports whether this input would read what the output writes. Such a route never ends.
+func (c *Config) Reads(output any) bool {
+	out, ok := output.(*Config)
+	if !ok || !c.isInput {
+		return false
+	}
+
+	from, err := parseSelection(c.URL)
+	if err != nil {
+		return false
+	}
+
+	to, err := parseLocation(out.URL)
+	if err != nil || from.bucket != to.bucket || from.endpoint != to.endpoint {
+		return false
+	}
+
+	if rest, ok := strings.CutPrefix(from.folder, to.asFolder()); ok && out.DatePartition && yearFolder.MatchString(rest) {
+		return true
+	}
+
+	name := out.partOptions().SampleName()
+	if out.Encryption != nil {
+		name += crypt.Extension
+	}
+
+	return from.matches(to.asFolder()+name) || from.matches(to.asFolder()+out.directoryOf(time.Time{})+name)
+}
+
+// completeInputURI lets the extension of an object or of a pattern choose the format, as for files.
+func completeInputURI(uri *route.URIConfig) {
+	raw, _ := uri.Get("url")
+	if at, err := parseLocation(raw); err == nil && uri.Side == route.Input && !at.isFolder && hasRecordExtension(at.prefix) {
+		file.CompleteURI(uri, at.prefix)
+	}
+}
+
+// hasRecordExtension tells the name of an object from a folder such as v1.2.
+func hasRecordExtension(name string) bool {
+	switch contentExtension(name) {
+	case ".csv", ".tsv", ".json", ".jsonl", ".ndjson", ".txt", ".log":
+		return true
+	}
+
+	return false
+}
+
+// contentExtension returns the extension in lower case, without those of compression and encryption.
+func contentExtension(name string) string {
+	name = strings.TrimSuffix(strings.ToLower(name), crypt.Extension)
+	return path.Ext(strings.TrimSuffix(name, codec.OfPath(name).Extension()))
+}

@@ -1,0 +1,213 @@
+package objectstore
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/logging"
+)
+
+// round finds the unread objects of a partition, with one page in memory. It lists the prefix twice. The
+// survey decides what to read, and the second listing returns those objects in the order of their keys.
+// A prefix with one page, or with nothing new, is listed once.
+type round struct {
+	reader   *reader
+	progress *progress
+	began    time.Time
+	requests int
+
+	// Results of the survey:
+	matches     int      // objects of all partitions
+	unread      int      // objects, with the late ones
+	unreadBytes int64    // without the late ones
+	late        []uint64 // objects that are old, but were not read
+	// newest is the latest time that the round reads. A newer object was written during the survey, and
+	// the listing may have passed the key of an object that was written just before it.
+	newest int64
+
+	page       page // its objects are those that nextObject hasn't seen yet
+	isDeferred bool // some objects must wait until the position has room for them
+}
+
+// survey is what a listing shows.
+type survey struct {
+	old      sketch
+	recent   []uint64 // the recent objects that still exist
+	times    []int64  // of the newest objects that are not old
+	now      time.Time
+	lastKey  string
+	isSorted bool
+}
+
+// startRound surveys the prefix. After an error, progress is unchanged.
+func (r *reader) startRound(ctx context.Context) (*round, error) {
+	round := &round{reader: r, progress: &r.progress, began: time.Now()}
+	found := survey{isSorted: true}
+	for round.requests == 0 || round.page.next != "" {
+		if err := round.listPage(ctx, round.page.next); err != nil {
+			return nil, err
+		}
+
+		if round.requests == 1 {
+			found.now = round.page.now
+		}
+
+		for _, o := range round.page.objects {
+			round.surveyObject(&found, o)
+		}
+	}
+
+	if err := round.findLate(&found); err != nil {
+		return nil, err
+	}
+
+	if err := round.makeRoom(&found); err != nil {
+		return nil, err
+	}
+
+	if round.unread == 0 && !r.progress.isSweeping() {
+		round.page = page{}
+	} else if round.requests > 1 {
+		return round, round.listPage(ctx, "")
+	}
+
+	return round, nil
+}
+
+func (r *round) listPage(ctx context.Context, token string) error {
+	page, err := r.reader.store.listPage(ctx, r.reader.source.selection.listPrefix(), token, pageSize)
+	if err == nil {
+		r.page = page
+		r.requests++
+	}
+
+	return err
+}
+
+func (r *round) isOurs(o object) bool {
+	return partitionOf(o.key, r.reader.source.config.Partitions) == r.reader.claim.Partition.PartNumber
+}
+
+func (r *round) surveyObject(found *survey, o object) {
+	found.isSorted = found.isSorted && found.lastKey < o.key
+	found.lastKey = o.key
+	if !r.reader.source.reads(o) {
+		return
+	}
+
+	if r.matches++; !r.isOurs(o) {
+		return
+	}
+
+	switch id := o.id(); {
+	case r.progress.isRecent(id):
+		found.recent = append(found.recent, id)
+	case r.progress.isOld(o):
+		found.old.add(id, 1)
+		return
+	default:
+		r.unread++
+		r.unreadBytes += o.size
+		r.newest = max(r.newest, o.modified)
+	}
+
+	if found.times = append(found.times, o.modified); len(found.times) > 2*maxRecent {
+		slices.Sort(found.times)
+		found.times = slices.Delete(found.times, 0, maxRecent)
+	}
+}
+
+// findLate compares the old objects with those that were read. It forgets the deleted ones.
+func (r *round) findLate(found *survey) error {
+	change := found.old.since(&r.progress.old)
+	before := time.Unix(r.progress.ceiling+1, 0).UTC().Format(time.RFC3339)
+	switch {
+	case change.hasMore:
+		return &connectors.Error{
+			Class: connectors.ClassGap,
+			Err:   fmt.Errorf("%w: %s: objects with a modification time before %s have appeared, too many to tell them from those that were read", connectors.ErrGap, r.reader.source, before),
+			Hint:  "copy each late object onto itself to give it a new time, or reset the position to read all objects again; to prevent this, raise max_upload_ms",
+		}
+	case !change.isComplete:
+		r.reader.claim.Log.Warn(fmt.Sprintf("%s: many objects that were read have been deleted or replaced: if an object with a modification time before %s has appeared since the last listing, it is not read",
+			r.reader.source, before), logging.Surprise)
+	}
+
+	r.late = change.added
+	r.unread += len(r.late)
+	r.progress.old = found.old
+	for _, id := range r.late {
+		r.progress.old.add(id, -1)
+	}
+
+	return nil
+}
+
+// makeRoom starts a sweep if the unread objects don't fit among the recent ones.
+func (r *round) makeRoom(found *survey) error {
+	p, unread := r.progress, r.unread-len(r.late)
+	if len(p.recent)+unread <= maxRecent {
+		return nil
+	}
+
+	slices.Sort(found.recent)
+	if p.recent = slices.Compact(found.recent); len(found.times) <= maxRecent || p.isSweeping() {
+		return nil
+	}
+
+	if !found.isSorted {
+		return connectors.Permanent(fmt.Errorf("%s: the store doesn't list keys in order, which is needed for more than %d objects in a partition", r.reader.source, maxRecent),
+			"use a general purpose bucket, or more partitions")
+	}
+
+	// Times are cut to seconds, so the last second may not be complete.
+	settled := found.now.Add(-r.reader.source.config.MaxUpload).Unix() - 1
+	slices.Sort(found.times)
+	p.ceiling = max(p.floor, min(settled, found.times[len(found.times)-keptRecent-1]))
+	return nil
+}
+
+// nextObject returns the next object to read. The caller marks it as read before the next call. ok is
+// false at the end of the round.
+func (r *round) nextObject(ctx context.Context) (o object, ok bool, err error) {
+	for {
+		for len(r.page.objects) > 0 {
+			o, r.page.objects = r.page.objects[0], r.page.objects[1:]
+			if r.reader.source.reads(o) && r.isOurs(o) && r.admit(o) {
+				return o, true, nil
+			}
+		}
+
+		if r.page.next == "" {
+			r.progress.endSweep()
+			return o, false, nil
+		}
+
+		if err := r.listPage(ctx, r.page.next); err != nil {
+			return o, false, err
+		}
+	}
+}
+
+// admit reports whether an object is read now.
+func (r *round) admit(o object) bool {
+	p := r.progress
+	switch id := o.id(); {
+	case p.isRecent(id):
+		p.markRead(o)
+		return false
+	case p.isOld(o):
+		return slices.Contains(r.late, id)
+	case o.modified <= p.ceiling:
+		return true
+	case o.modified > r.newest:
+		return false
+	}
+
+	// After one object has to wait, the following ones wait too. This keeps parts in order.
+	r.isDeferred = r.isDeferred || len(p.recent) >= maxRecent
+	return !r.isDeferred
+}

@@ -1,0 +1,131 @@
+package objectstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/route"
+)
+
+// source reads the objects under a prefix. It has a fixed number of partitions, so that the cluster
+// stores nothing for each object.
+type source struct {
+	config    *Config
+	spec      *route.Spec
+	selection selection
+	store     connectors.Shared[objectStore]
+	wasListed atomic.Bool
+}
+
+func newSource(config any, site connectors.Site) (connectors.Source, error) {
+	s := &source{config: config.(*Config), spec: site.Spec}
+
+	var err error
+	if s.selection, err = parseSelection(s.config.URL); err != nil {
+		return nil, connectors.Permanent(fmt.Errorf("route %s: object_store: %w", s.spec.Name, err), "")
+	}
+
+	if _, err := s.config.Encryption.Keys(); err != nil {
+		return nil, fmt.Errorf("route %s: object_store: %w", s.spec.Name, err)
+	}
+
+	s.store.Open = func(ctx context.Context) (objectStore, error) {
+		opened, err := openBucket(ctx, s.config.URL, s.spec.Access)
+		if err != nil {
+			return nil, connectors.Permanent(fmt.Errorf("route %s: object_store: %w", s.spec.Name, err), "")
+		}
+
+		return opened, nil
+	}
+
+	return s, nil
+}
+
+func (s *source) String() string { return s.selection.urlOf(s.selection.prefix) }
+
+// reads reports whether an object belongs to the input. Empty objects are markers, and have no records.
+func (s *source) reads(o object) bool { return o.size > 0 && s.selection.matches(o.key) }
+
+// Connect implements connectors.Connector. Only the first success costs a request.
+func (s *source) Connect(ctx context.Context) error {
+	if s.wasListed.Load() {
+		return nil
+	}
+
+	store, err := s.store.Get(ctx)
+	if err != nil {
+		return err
+	}
+
+	_, err = store.listPage(ctx, s.selection.listPrefix(), "", 1)
+	s.wasListed.Store(err == nil)
+	return err
+}
+
+// Partitions implements connectors.Source. Their names contain their count, because a position means
+// nothing if the objects are divided in another way.
+func (s *source) Partitions(ctx context.Context) ([]connectors.Partition, error) {
+	if err := s.Connect(ctx); err != nil {
+		return nil, err
+	}
+
+	count := s.config.Partitions
+	partitions := make([]connectors.Partition, count)
+	for i := range partitions {
+		partitions[i] = connectors.Partition{
+			ID:         fmt.Sprintf("%d-of-%d", i+1, count),
+			PartSource: fmt.Sprintf("objects-%08x", uint32(xxh3.HashStringSeed(s.String(), uint64(count)))),
+			PartNumber: i,
+		}
+	}
+
+	return partitions, nil
+}
+
+// Identify implements connectors.Source.
+func (s *source) Identify(_ context.Context, _ connectors.Partition, recorded string) (string, error) {
+	if recorded != "" && recorded != s.String() {
+		return "", fmt.Errorf("%w: the position is that of %s, not of %s", checkpoint.ErrForeign, recorded, s)
+	}
+
+	return s.String(), nil
+}
+
+// Check implements connectors.Source. It lists the prefix, and opens the first object.
+func (s *source) Check(ctx context.Context) error {
+	store, err := s.store.Get(ctx)
+	if err != nil {
+		return err
+	}
+
+	listed, err := store.listPage(ctx, s.selection.listPrefix(), "", pageSize)
+	if err != nil {
+		return err
+	}
+
+	for _, o := range listed.objects {
+		if !s.reads(o) {
+			continue
+		}
+
+		body, err := store.download(ctx, o, o.size-1)
+		if err == nil {
+			return body.Close()
+		}
+
+		if !errors.Is(err, errChanged) {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// Close implements connectors.Source.
+func (s *source) Close() error { return s.store.Close() }
