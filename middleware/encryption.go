@@ -104,9 +104,9 @@ func newEncryption(c *EncryptionConfig, keys *crypt.Keys, stop bool) *encryption
 	}
 
 	if c.side == route.Input {
-		m.opener = keys.NewOpener()
+		m.opener = crypt.NewOpener(keys)
 	} else {
-		m.sealer = keys.NewSealer()
+		m.sealer = crypt.NewSealer(keys)
 	}
 
 	return m

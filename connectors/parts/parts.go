@@ -50,8 +50,8 @@ type Options struct {
 	Format format.Config
 	Codec  Codec
 	// Keys encrypts the parts, unless it is nil. Layout says how.
-	Keys   *crypt.Keys
-	Layout crypt.Layout
+	Keys   *Keys
+	Layout Layout
 	// DateLayout names the folder of a new part, as for time.Format. It needs a LabelPlace that lists such folders.
 	DateLayout string
 	// Shared means that other routes may write to the place, so it has no manifest. Parts that are in the way

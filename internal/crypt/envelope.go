@@ -52,7 +52,7 @@ type Sealer struct {
 }
 
 // NewSealer returns a Sealer for the key that encrypts.
-func (k *Keys) NewSealer() *Sealer {
+func NewSealer(k *Keys) *Sealer {
 	kind := ciphers[k.cipher]
 	s := &Sealer{head: append([]byte{0, k.cipher, byte(len(k.id))}, k.id...)}
 	s.aead, _ = kind.new(k.byID[k.id]) // NewKeys has checked the length
@@ -115,7 +115,7 @@ type Opener struct {
 }
 
 // NewOpener returns an Opener for all keys.
-func (k *Keys) NewOpener() *Opener {
+func NewOpener(k *Keys) *Opener {
 	o := &Opener{keys: k}
 	for i := range o.aeads {
 		o.aeads[i] = map[string]cipher.AEAD{}

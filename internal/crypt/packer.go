@@ -52,7 +52,7 @@ func NewPacker(keys *Keys, c codec.Codec, layout Layout) (Packer, error) {
 		return p, nil
 	}
 
-	p := &framePacker{sealer: keys.NewSealer(), layout: layout, frameBytes: FileFrameBytes}
+	p := &framePacker{sealer: NewSealer(keys), layout: layout, frameBytes: FileFrameBytes}
 	if layout == Object {
 		p.frameBytes = ObjectFrameBytes
 	}

@@ -24,7 +24,7 @@ func NewReader(keys *Keys, c codec.Codec, r io.Reader, window uint64) (codec.Rea
 		return codec.NewReader(c, r, window)
 	}
 
-	d := &reader{frames: frameReader{opener: keys.NewOpener(), limit: int64(window), input: r}}
+	d := &reader{frames: frameReader{opener: NewOpener(keys), limit: int64(window), input: r}}
 	if c == codec.None {
 		return d, nil
 	}

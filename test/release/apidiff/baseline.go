@@ -1,11 +1,13 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
 	"go/types"
+	"os"
 	"strings"
 
 	"golang.org/x/tools/txtar"
@@ -21,13 +23,18 @@ type baseline struct {
 }
 
 func readBaseline(path string) (*baseline, error) {
-	archive, err := txtar.ParseFile(path)
+	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
 
+	return parseBaseline(text)
+}
+
+func parseBaseline(text []byte) (_ *baseline, err error) {
+	archive := txtar.Parse(text)
 	if len(archive.Files) == 0 {
-		return nil, fmt.Errorf("%s has no packages", path)
+		return nil, errors.New("the baseline has no packages")
 	}
 
 	b := &baseline{fset: token.NewFileSet(), files: map[string]*ast.File{}, checked: map[string]*types.Package{}}
@@ -38,6 +45,21 @@ func readBaseline(path string) (*baseline, error) {
 	}
 
 	return b, nil
+}
+
+// definedTypes lists the types of a package that are not aliases.
+func (b *baseline) definedTypes(path string) (names []string) {
+	if b.files[path] == nil {
+		return nil
+	}
+
+	for node := range ast.Preorder(b.files[path]) {
+		if spec, ok := node.(*ast.TypeSpec); ok && !spec.Assign.IsValid() {
+			names = append(names, spec.Name.Name)
+		}
+	}
+
+	return names
 }
 
 // foreignImports lists the packages of other modules that the baseline needs.

@@ -42,13 +42,13 @@ func run(dir, baselinePath string, isRecording bool) error {
 		return err
 	}
 
-	if isRecording {
-		present, err := loadTypes(dir, paths)
-		if err != nil {
-			return err
-		}
+	present, err := loadTypes(dir, paths)
+	if err != nil {
+		return err
+	}
 
-		if err := os.WriteFile(baselinePath, formatBaseline(module, present), 0o644); err != nil {
+	if isRecording {
+		if err := os.WriteFile(baselinePath, formatBaseline(module, present, nil), 0o644); err != nil {
 			return err
 		}
 	}
@@ -58,11 +58,25 @@ func run(dir, baselinePath string, isRecording bool) error {
 		return err
 	}
 
-	if released.loaded, err = loadTypes(dir, append(released.foreignImports(), paths...)); err != nil {
+	maps.DeleteFunc(present, func(path string, _ *types.Package) bool { return released.files[path] == nil })
+	moved := findMoves(module, released, present)
+	unmoved, err := parseBaseline(formatBaseline(module, present, moved))
+	if err != nil {
 		return err
 	}
 
-	changes, err := compare(released)
+	loaded, err := loadTypes(dir, slices.Concat(released.foreignImports(), unmoved.foreignImports(), paths))
+	if err != nil {
+		return err
+	}
+
+	released.loaded, unmoved.loaded = loaded, loaded
+	importPresent := func(path string) (*types.Package, error) { return loaded[path], nil }
+	if len(moved) > 0 {
+		importPresent = unmoved.Import
+	}
+
+	changes, err := compare(released, importPresent)
 	if err != nil {
 		return err
 	}
@@ -81,7 +95,7 @@ func run(dir, baselinePath string, isRecording bool) error {
 }
 
 // compare returns all changes of the released packages.
-func compare(released *baseline) ([]apidiff.Change, error) {
+func compare(released *baseline, importPresent func(path string) (*types.Package, error)) ([]apidiff.Change, error) {
 	var changes []apidiff.Change
 	for _, path := range slices.Sorted(maps.Keys(released.files)) {
 		if isInternal(path) {
@@ -93,7 +107,11 @@ func compare(released *baseline) ([]apidiff.Change, error) {
 			return nil, err
 		}
 
-		after := released.loaded[path]
+		after, err := importPresent(path)
+		if err != nil {
+			return nil, err
+		}
+
 		if after == nil {
 			changes = append(changes, apidiff.Change{Message: path + ": removed"})
 			continue

@@ -18,6 +18,7 @@ type recorder struct {
 	module       string
 	packages     map[string]*types.Package
 	declarations map[string]map[string]string // by package and name
+	moves        moves
 }
 
 // qualifiedName matches a name as markPackage writes it.
@@ -28,8 +29,8 @@ func (r *recorder) markPackage(p *types.Package) string {
 	return "«" + p.Path() + "»"
 }
 
-func formatBaseline(module string, public map[string]*types.Package) []byte {
-	r := &recorder{module: module, packages: maps.Clone(public), declarations: map[string]map[string]string{}}
+func formatBaseline(module string, public map[string]*types.Package, moved moves) []byte {
+	r := &recorder{module: module, moves: moved, packages: maps.Clone(public), declarations: map[string]map[string]string{}}
 	for path, p := range public {
 		for _, name := range p.Scope().Names() {
 			if p.Scope().Lookup(name).Exported() {
@@ -55,7 +56,7 @@ func (r *recorder) add(path, name string) {
 		r.declarations[path] = map[string]string{}
 	}
 
-	text := r.declare(r.packages[path].Scope().Lookup(name))
+	text := r.moves.rename(r.declare(r.moves.resolve(r.packages[path].Scope().Lookup(name))))
 	r.declarations[path][name] = text
 	for _, match := range qualifiedName.FindAllStringSubmatch(text, -1) {
 		r.add(match[1], match[2])
