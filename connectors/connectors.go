@@ -2,6 +2,9 @@
 // write. Each system has a subpackage, which passes the test suites of sourcetest and
 // sinktest. Connectors don't depend on actors or the cluster. They get a Claim, which
 // identifies the run and holds its durable position.
+//
+// The package is for authors of advanced connectors. To run routes, or to write a simple input,
+// output or handler, use the package mqb. [Site] connects with [TLS] and within the limits of a node.
 package connectors
 
 import (

@@ -1,5 +1,8 @@
 // Package message defines batches of messages and their positions.
 //
+// It is for authors of advanced connectors. To run routes, or to write a simple input, output or
+// handler, use the package mqb.
+//
 // A Batch stores the bytes of its messages in one arena, and messages are offsets into
 // it. So the garbage collector sees few objects, and growing the arena does not
 // invalidate messages.

@@ -101,6 +101,11 @@ type Lineage = expr.Lineage
 // For its fields, see [expr.FieldCopy].
 type FieldCopy = expr.FieldCopy
 
+// Origin says what a value of an expression is made of.
+//
+// For its fields, see [expr.Origin].
+type Origin = expr.Origin
+
 // CompilePattern is regexp.Compile for untrusted patterns. It refuses patterns that
 // need much memory.
 func CompilePattern(pattern string) (*regexp.Regexp, error) {

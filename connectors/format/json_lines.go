@@ -50,8 +50,11 @@ func IsCutOffJSON(line []byte) bool {
 	return bytes.HasPrefix(line, []byte(`{"`)) && !jsontext.Valid(line)
 }
 
+// JSONProblem says why a text is not JSON.
+type JSONProblem = jsontext.Problem
+
 // JSONError describes the problem that jsontext.Check has found at text[at].
-func JSONError(text []byte, at int, problem jsontext.Problem) error {
+func JSONError(text []byte, at int, problem JSONProblem) error {
 	word := firstWord.Find(text[min(at, len(text)):])
 	switch {
 	case string(word) == "NaN", bytes.HasSuffix(word, []byte("Infinity")):
