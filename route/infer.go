@@ -260,7 +260,8 @@ type legJudge struct {
 	output OutputLeg
 	source SourceCapabilities
 	sink   SinkCapabilities
-	stages []stage // in the order in which they run
+	stages []stage     // in the order in which they run
+	key    *keyVerdict // nil if the output takes no key from its messages
 
 	// rereads: the leg may get records again that it has written.
 	rereads bool
@@ -279,6 +280,7 @@ func newLegJudge(spec *Spec, leg OutputLeg, input, output EndpointType, types Ty
 		source: input.Source(spec.Input.Config), sink: output.Sink(leg.Endpoint.Config),
 		stages: stagesBefore(spec, append(slices.Clip(leg.Through), leg.Endpoint), types),
 	}
+	j.key = j.judgeKey()
 	return j
 }
 
@@ -326,14 +328,14 @@ func (j *legJudge) judgeLeg() {
 		}
 	}
 
-	switch j.sink.Repeat {
-	case RepeatByTransaction:
+	switch repeat := j.sink.Repeat; {
+	case repeat == RepeatByTransaction:
 		j.checkTransaction()
-	case RepeatByName:
+	case repeat == RepeatByName:
 		j.checkParts()
-	case RepeatByTruncation:
+	case repeat == RepeatByTruncation:
 		j.checkAppends()
-	case RepeatByKey:
+	case repeat == RepeatByKey || j.key != nil:
 		j.checkKey()
 	default:
 		j.addReason("Does the output remove duplicates of repeated writes?", "no", j.sink.Why)
@@ -352,7 +354,7 @@ func (j *legJudge) checkSkipping(types Types) {
 
 	if j.source.CountsRows {
 		j.addReason("Can the output skip the records that it has written?", "not always", "rows of a table may get other numbers when they are read again")
-		j.limitGuarantee(AtLeastOnce, "a route for each output")
+		j.limitByRepeats("a route for each output")
 	}
 
 	const question = "Does a record take the same way after a crash?"
@@ -397,37 +399,6 @@ func (j *legJudge) checkOrder() {
 	}
 
 	j.addReason(question, "yes", "the outputs that share its table take turns, with a commit each time")
-}
-
-// checkPosition checks whether reading resumes where it stopped.
-func (j *legJudge) checkPosition() {
-	if j.source.Condition != "" && j.source.Resume != ResumeNever {
-		j.conditions = append(j.conditions, j.source.Condition)
-	}
-
-	const question = "Does reading resume at a stored position?"
-	switch j.source.Resume {
-	case ResumeAtPosition:
-		j.addReason(question, "yes", "")
-	case ResumeByRedelivery:
-		j.addReason(question, "no", j.source.Why)
-
-		switch {
-		case j.recognizesRedelivery():
-			j.addReason("Does the output recognize a message that is delivered again?", "yes", "its transactions store the ids of messages in the table __mqb_inbox")
-			j.conditions = append(j.conditions, "an id stays in __mqb_inbox for longer than its message can be delivered again",
-				"the route is not created again, for example in a new data directory: a new route has an empty inbox")
-		case len(j.inboxKeyStages()) > 0:
-			j.limitGuarantee(AtLeastOnce, "a key of deduplication that each message has, such as ${payload:order_id}")
-		case j.sink.Inbox && !j.source.StableIdentity:
-			j.limitGuarantee(AtLeastOnce, "the middleware id on the input, with an id that each message has")
-		case !j.source.StableIdentity || j.sink.Repeat != RepeatByKey:
-			j.limitGuarantee(AtLeastOnce, "an input that resumes at a position, such as kafka or file")
-		}
-	default:
-		j.addReason(question, "no", j.source.Why)
-		j.limitGuarantee(AtMostOnce, "an input that resumes at a position, such as kafka or file")
-	}
 }
 
 // checkLoad refuses what can't become visible in one transaction at the end of the input.
@@ -524,20 +495,6 @@ func (j *legJudge) checkAppends() {
 	j.addReason("Does the output remove duplicates of repeated writes?", "yes", j.sink.Why)
 	j.addReason("Is a previous owner prevented from writing?", "yes", "the new owner locks the file and truncates it to the recorded end")
 	j.conditions = append(j.conditions, "nobody else writes to the file, and its readers tolerate rows that are removed after a crash (part files avoid this)")
-}
-
-func (j *legJudge) checkKey() {
-	const question = "Does the output remove duplicates of repeated writes?"
-	if !j.source.StableIdentity {
-		j.addReason(question, "no", fmt.Sprintf("it does by key, but %s may return the same record with another id", j.spec.Input.Type))
-		j.limitGuarantee(AtLeastOnce, "an input whose records keep their identity")
-		return
-	}
-
-	j.window = j.sink.Window
-	j.addReason(question, "yes", j.sink.Why)
-	raise := cmp.Or(j.sink.Raise, "an output that is transactional or writes parts")
-	j.limitGuarantee(EffectivelyOnce, raise)
 }
 
 // checkDurability checks whether acknowledged writes survive a crash. If not, records that the

@@ -38,6 +38,8 @@ type RecordKey struct {
 	Obstacle string
 	// Replaces means that a record replaces the one with its key. Otherwise the first one stays.
 	Replaces bool
+	// ComparesVersions means that a change never replaces a newer one, if required_delivery is effectively-once.
+	ComparesVersions bool
 	// Why says how the output uses the key. Condition is a requirement that mqb can't enforce, or "".
 	Why, Condition string
 	// Needs is set if only the real system knows the key, and says what it must be like. The route then has

@@ -60,6 +60,10 @@ func (j *legJudge) checkStages() {
 	same := true
 	for _, s := range j.listedStages() {
 		switch {
+		case s.isStateful() && j.absorbsRepeats() && !s.Edits && s.Shape != ShapeHold:
+			same = false
+			j.addReason(question, "no", s.name+" depends on earlier messages, which a restart loses")
+			j.limitByRepeats("no " + s.name)
 		case s.isStateful():
 			same = false
 			why := " depends on earlier messages, which a restart loses"
@@ -76,7 +80,7 @@ func (j *legJudge) checkStages() {
 			// Transactions and appended files are exempt, because they roll back or truncate the first result.
 			same = false
 			j.addReason(question, "no", s.name+" may give another result the second time")
-			j.limitGuarantee(AtLeastOnce, "no "+s.name)
+			j.limitByRepeats("no " + s.name)
 			if j.sink.Repeat == RepeatByName {
 				j.conflicts = append(j.conflicts, fmt.Sprintf("%s may give another result the second time, so a part could not be rebuilt: it cannot be used with name_by: source_position", s.name))
 			}
