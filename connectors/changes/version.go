@@ -20,6 +20,16 @@ func AddVersion(batch *message.Batch, version int64) {
 	batch.PutMeta(batch.Len()-1, route.VersionKey, strconv.AppendInt(digits[:0], version, 10))
 }
 
+// RepeatsCopied reports whether a route also gets the changes that its copied rows include. A run may write
+// rows and crash before it stores their position. If one of them is deleted before the next run copies, only
+// this change removes it from the output. All outputs must know from the versions that the others are old.
+func RepeatsCopied(spec *route.Spec) bool {
+	return spec.RequiredDelivery == route.EffectivelyOnce && !slices.ContainsFunc(spec.Outputs(), func(leg route.OutputLeg) bool {
+		output, ok := leg.Endpoint.Config.(route.KeyedOutput)
+		return !ok || output.RecordKey() == nil || !output.RecordKey().ComparesVersions
+	})
+}
+
 // transactionKeys are the metadata keys whose value all changes of a transaction share.
 var transactionKeys = []string{"postgres.lsn", route.SourcePrefix + "postgres_lsn", "mysql.gtid", route.SourcePrefix + "mysql_gtid"}
 

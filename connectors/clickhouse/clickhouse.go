@@ -31,6 +31,7 @@ type Config struct {
 	LookupQuery        string        `yaml:"lookup_query" doc:"In request or lookup: answer with the first row of this SELECT, such as SELECT score FROM risks WHERE card = ${payload:card}. A simple query in which one column equals the only token runs once for 1,024 messages."`
 
 	Columns        map[string]string `yaml:"columns" min:"1" doc:"Output: a value for each column, such as {id: \"${payload:order.id}\", topic: \"${metadata:topic}\"}. A value that is only a token keeps its type; a missing one gets the column's default. Without columns, the fields of a JSON payload go to the columns with their names."`
+	Operation      string            `yaml:"operation" doc:"Output, for changes that come through a broker or a file into a ReplacingMergeTree: the metadata that has the operation, such as postgres.operation. Changes straight from a database input don't need it."`
 	OnMismatch     string            `yaml:"on_mismatch" default:"warn" enum:"warn|fail" doc:"Output: what to do with a field without a column. warn drops the field, logs its name once and counts it (mqb_dropped_fields_total). fail applies on_error to the record. A record of which no field has a column always fails."`
 	OnInexact      string            `yaml:"on_inexact" default:"fail" enum:"fail|round" doc:"Output: what to do with a value that its column would change, such as 1.005 in Decimal(12, 2), or null in a column that is not Nullable and has no DEFAULT. fail applies on_error to the record. round stores the nearest value, or the type's default."`
 	Compression    string            `yaml:"compression" default:"gzip" enum:"none|gzip" later:"lz4|zstd" doc:"How to compress what is sent and received."`
@@ -42,7 +43,7 @@ type Config struct {
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "It needs ClickHouse 23.8 or later. Values arrive [exactly](../values.md#clickhouse), or their record fails. Each change of a database input becomes one new row. Rows are inserted in batches; the middleware `buffer` makes larger ones. Each insert has an `insert_deduplication_token`, so a retry after a lost reply changes nothing if the table keeps tokens: replicated tables do, others need `non_replicated_deduplication_window`. A crash may change the batch boundaries, which repeats rows. A ReplacingMergeTree merges rows with the same key."
+	return "It needs ClickHouse 23.8 or later. Values arrive [exactly](../values.md#clickhouse), or their record fails. Rows are inserted in batches; the middleware `buffer` makes larger ones. Each insert has an `insert_deduplication_token`, so a retry after a lost reply changes nothing if the table keeps tokens: replicated tables do, others need `non_replicated_deduplication_window`. A crash may change the batch boundaries, which repeats rows. A ReplacingMergeTree merges them: with `required_delivery: effectively-once`, the route checks the table at each start. It also [applies the changes of a database](../clickhouse.md). In other tables, each change becomes one new row."
 }
 
 // tablePattern allows names that need no quotes.
@@ -71,6 +72,7 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 		refuse(err != nil, "lookup_query", fmt.Sprint(err), "")
 	}
 
+	refuse(c.Operation != "" && (side == route.Input || c.LookupQuery != ""), "operation", "has an effect only on an output that writes rows", "remove it")
 	refuse(c.Columns != nil && c.OnMismatch == "fail", "on_mismatch", "has no effect with columns, which names each value", "remove one of them")
 	for name, value := range c.Columns {
 		_, err := route.CompileTemplate(value)
@@ -117,7 +119,7 @@ func sinkCapabilities(config any) route.SinkCapabilities {
 	c := config.(*Config)
 	capabilities := route.SinkCapabilities{
 		Answers: c.LookupQuery != "", Typed: c.LookupQuery == "", Durable: true, Locality: route.Shared,
-		Why:   "the server recognizes a repeated insert only if it has the same rows, and a crash may cut them differently",
+		Why:   "only a ReplacingMergeTree merges a repeat, which required_delivery: effectively-once checks",
 		Raise: "an output with transactions",
 	}
 	if c.AsyncInsert && !c.WaitForAsync {

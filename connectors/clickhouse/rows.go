@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -23,6 +24,12 @@ type target struct {
 	names       []string
 	finder      *changes.ColumnNames
 	hasFloats   bool
+
+	// replacing is nil unless the table is a ReplacingMergeTree. obstacle says why it may keep a repeat.
+	replacing *replacing
+	obstacle  string
+	changes   *changes.Reader // with replacing; encoders use clones
+	readAt    time.Time
 }
 
 type targetColumn struct {
@@ -35,16 +42,51 @@ type targetColumn struct {
 // dropped column and squeeze values into a narrowed one.
 func (w *writer) readTarget(ctx context.Context) (*target, error) {
 	description, err := w.describe(ctx, w.config.tableName())
-	if known := w.target.Load(); err != nil || known != nil && bytes.Equal(known.description, description) {
+	known := w.target.Load()
+	if err != nil || known != nil && bytes.Equal(known.description, description) && time.Since(known.readAt) < engineAge {
 		return known, err
 	}
 
+	table, err := w.newTarget(ctx, description)
+	if err != nil {
+		return nil, err
+	}
+
+	if table.replacing != nil {
+		table.changes = w.newChangeReader(table)
+		if known != nil && known.changes != nil && bytes.Equal(known.description, description) && slices.Equal(known.replacing.key, table.replacing.key) {
+			table.changes = known.changes // it knows what it has warned of
+		}
+
+		if !w.isStrict && (known == nil || known.obstacle != table.obstacle) {
+			w.logRating(table)
+		}
+	}
+
+	w.target.Store(table)
+	return table, nil
+}
+
+// engineAge is how long a writer trusts the engine of a table with the same columns. EXCHANGE TABLES changes it.
+const engineAge = 10 * time.Second
+
+func (w *writer) logRating(table *target) {
+	if table.obstacle != "" {
+		w.claim.Log.Warn("the table is a ReplacingMergeTree, but may keep a repeated record", "table", w.config.Table, "reason", table.obstacle)
+		return
+	}
+
+	w.claim.Log.Info("the table removes repeated records", "table", w.config.Table, "hint", "set required_delivery: effectively-once to rely on it")
+}
+
+// newTarget checks a table against the route.
+func (s *sink) newTarget(ctx context.Context, description []byte) (*target, error) {
 	columns, err := parseDescription(description)
 	if err != nil {
 		return nil, err
 	}
 
-	table := &target{description: description, hasFloats: bytes.Contains(description, []byte("Float"))}
+	table := &target{description: description, hasFloats: bytes.Contains(description, []byte("Float")), readAt: time.Now()}
 	for _, sent := range columns {
 		if sent.Default != "MATERIALIZED" && sent.Default != "ALIAS" {
 			key := append(jsontext.AppendString(nil, []byte(sent.Name)), ':')
@@ -53,24 +95,38 @@ func (w *writer) readTarget(ctx context.Context) (*target, error) {
 		}
 	}
 
-	for _, template := range w.columns {
+	for _, template := range s.columns {
 		if !slices.Contains(table.names, template.name) {
 			return nil, connectors.Permanent(fmt.Errorf("columns names %q, which is not a writable column", template.name), remedies[codeNoColumn])
 		}
 	}
 
 	table.finder = changes.NewColumnNames(table.names)
-	w.target.Store(table)
+	if !s.isOutput() {
+		return table, nil
+	}
+
+	switch table.obstacle, err = s.inspectTable(ctx, table, columns); {
+	case err != nil:
+		return nil, err
+	case s.isStrict && table.obstacle != "":
+		return nil, s.refuseTable(table.obstacle)
+	case s.config.Operation != "" && table.replacing == nil:
+		return nil, connectors.Permanent(errors.New("operation needs a table that applies changes, but "+table.obstacle), "remove operation")
+	}
+
 	return table, nil
 }
 
 // rowEncoder writes messages as JSON objects. Not safe for concurrent use.
 type rowEncoder struct {
 	valueEncoder
-	writer *writer
-	target *target
+	writer  *writer
+	target  *target
+	changes *changes.Reader // for a ReplacingMergeTree
 
 	found  []field // by column
+	saved  []field // scratch
 	layout []fieldRoute
 	routes map[string]fieldRoute // by name, for payloads whose fields vary
 	table  *message.Table        // that layout and routes were made for
@@ -97,6 +153,9 @@ func (e *rowEncoder) useTarget(table *target) {
 	if e.target != table {
 		e.target, e.found = table, make([]field, len(table.columns))
 		e.forgetRoutes()
+		if table.changes != nil {
+			e.changes = table.changes.Clone()
+		}
 	}
 }
 
@@ -121,6 +180,18 @@ func (e *rowEncoder) appendRow(dst []byte, batch *message.Batch, i int) (_ []byt
 		err = e.findFields(batch.Payload(i))
 	}
 
+	switch {
+	case err != nil:
+		return dst, err
+	case e.target.replacing != nil:
+		return e.appendReplacing(dst, batch, i, row)
+	}
+
+	return e.appendFound(dst, row)
+}
+
+// appendFound appends the found fields as an object.
+func (e *rowEncoder) appendFound(dst []byte, row message.Row) (_ []byte, err error) {
 	dst = append(dst, '{')
 	for c := 0; c < len(e.found) && err == nil; c++ {
 		if e.found[c].raw != nil {
@@ -169,6 +240,11 @@ func (e *rowEncoder) findTemplates(batch *message.Batch, i int) error {
 			continue
 		}
 
+		column, _ := e.target.finder.Find(template.name)
+		if template.isLSN && e.target.columns[column].Type == message.TypeInt && e.findLSN(batch, i, column, value.Str) {
+			continue
+		}
+
 		start := len(e.text)
 		switch text := value.String(); {
 		case value.Raw != "":
@@ -188,7 +264,6 @@ func (e *rowEncoder) findTemplates(batch *message.Batch, i int) error {
 			found.source = e.table.Index(template.field)
 		}
 
-		column, _ := e.target.finder.Find(template.name)
 		e.found[column] = found
 	}
 

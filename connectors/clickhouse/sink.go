@@ -4,19 +4,30 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
-type sink struct{ *client }
+type sink struct {
+	*client
+	site    connectors.Site
+	columns []column // nil without the setting
+	// isStrict means that the route relies on the table to remove repeats.
+	isStrict bool
+	// keepsOperation means that a column gets the operation of each change, which tells a delete from a row.
+	keepsOperation bool
+}
 
 func newSink(config any, site connectors.Site) (connectors.Sink, error) {
 	client, err := newClient(config.(*Config), site.Spec)
@@ -24,11 +35,41 @@ func newSink(config any, site connectors.Site) (connectors.Sink, error) {
 		return nil, err
 	}
 
-	if client.config.LookupQuery != "" && site.Leg != "" {
+	s := &sink{client: client, site: site}
+	switch {
+	case client.config.LookupQuery != "" && site.Leg != "":
 		return nil, connectors.Permanent(client.wrapError("lookup_query", errors.New("it only answers requests and writes nothing")), "use this output in request.to")
+	case client.config.Operation != "" && !s.isOutput():
+		return nil, connectors.Permanent(client.wrapError("operation", errors.New("only an output of the route applies changes")), "remove operation")
 	}
 
-	return &sink{client}, nil
+	s.isStrict = s.isOutput() && site.Spec.RequiredDelivery.Compare(route.EffectivelyOnce) >= 0
+	if err := s.compileColumns(); err != nil {
+		return nil, err
+	}
+
+	return s, nil
+}
+
+// isOutput reports whether the sink gets the records of a route, and not its dead letters or requests.
+func (s *sink) isOutput() bool { return s.site.Leg != "" && s.site.Leg != connectors.LegDeadLetters }
+
+// Check implements connectors.Sink. It refuses a table that can't give the required guarantee.
+func (s *sink) Check(ctx context.Context) error {
+	if !s.isStrict && s.config.Operation == "" {
+		return s.client.Check(ctx)
+	}
+
+	description, err := s.describe(ctx, s.config.tableName())
+	if err == nil {
+		_, err = s.newTarget(ctx, description)
+	}
+
+	if err != nil {
+		return s.wrapError("look at table "+s.config.Table, err)
+	}
+
+	return nil
 }
 
 // Prepare implements connectors.Sink.
@@ -41,6 +82,29 @@ type column struct {
 	name  string
 	value *route.Template
 	field string // the top-level field that is the whole value, or ""
+	isLSN bool   // the whole value is postgres.lsn
+}
+
+func (s *sink) compileColumns() error {
+	for _, name := range slices.Sorted(maps.Keys(s.config.Columns)) {
+		value, err := route.CompileTemplate(s.config.Columns[name])
+		if err != nil {
+			return connectors.Permanent(s.wrapError("columns."+name, err), "")
+		}
+
+		compiled := column{name: name, value: value}
+		switch namespace, selector, _ := value.Single(); namespace {
+		case "payload":
+			compiled.field, _ = value.Tokens()[0].Member()
+		case "metadata":
+			compiled.isLSN = selector == "postgres.lsn" || selector == route.SourcePrefix+"postgres_lsn"
+			s.keepsOperation = s.keepsOperation || strings.HasSuffix(selector, ".operation") || selector == s.config.Operation
+		}
+
+		s.columns = append(s.columns, compiled)
+	}
+
+	return nil
 }
 
 func (s *sink) openWriter(_ context.Context, claim connectors.Claim) (connectors.Writer, error) {
@@ -48,34 +112,18 @@ func (s *sink) openWriter(_ context.Context, claim connectors.Claim) (connectors
 		return s.newFinder(claim)
 	}
 
-	w := &writer{client: s.client, claim: claim, identity: claim.Identity()}
-	for _, name := range slices.Sorted(maps.Keys(s.config.Columns)) {
-		value, err := route.CompileTemplate(s.config.Columns[name])
-		if err != nil {
-			return nil, connectors.Permanent(s.wrapError("columns."+name, err), "")
-		}
-
-		field := ""
-		if namespace, _, _ := value.Single(); namespace == "payload" {
-			field, _ = value.Tokens()[0].Member()
-		}
-
-		w.columns = append(w.columns, column{name, value, field})
-	}
-
-	w.life = wait.NewLifetime()
-	return w, nil
+	return &writer{sink: s, claim: claim, identity: claim.Identity(), life: wait.NewLifetime()}, nil
 }
 
 // writer is a connectors.PlainWriter and a connectors.ConcurrentWriter.
 type writer struct {
-	*client
-	columns  []column
-	claim    connectors.Claim
-	identity message.Identity
-	spare    sync.Pool // of *rows
-	target   atomic.Pointer[target]
-	dropped  connectors.DroppedLog
+	*sink
+	claim     connectors.Claim
+	identity  message.Identity
+	spare     sync.Pool // of *rows
+	target    atomic.Pointer[target]
+	dropped   connectors.DroppedLog
+	hasWarned atomic.Bool // of a change that it can't apply
 
 	life wait.Lifetime
 }
@@ -142,10 +190,12 @@ func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) erro
 		r.ends, r.messages = append(r.ends, len(r.text)), append(r.messages, i)
 	}
 
+	hook.At("keyed.before-send")
 	if err := w.insert(ctx, batch, r, 0, len(r.ends), &refused); err != nil {
 		return w.wrapError("insert into "+w.config.Table, err)
 	}
 
+	hook.At("keyed.answered")
 	return refused.AsError()
 }
 
@@ -158,13 +208,23 @@ func (w *writer) insert(ctx context.Context, batch *message.Batch, r *rows, i, j
 		return nil
 	}
 
+	token, replacing := w.token(batch, r.messages[i:j]), r.encoder.target.replacing
+	if replacing != nil {
+		// Rows that are copied again may have the same numbers and newer values. They must not be dropped.
+		token += fmt.Sprintf("/%08x", crc32.ChecksumIEEE(r.slice(i, j)))
+	}
+
 	parameters := url.Values{
 		"query":                      {"INSERT INTO " + w.config.tableName() + " FORMAT JSONEachRow"},
-		"insert_deduplication_token": {w.token(batch, r.messages[i:j])},
+		"insert_deduplication_token": {token},
 		"date_time_input_format":     {"best_effort"}, // for the Z of times in UTC
 	}
 	if r.encoder.target.hasFloats {
 		parameters.Set("precise_float_parsing", "1") // the fast parser misses a third of all doubles by one bit
+	}
+
+	if w.isStrict && replacing.isDistributed {
+		parameters.Set("insert_distributed_sync", "1") // otherwise the server answers before the shards have the rows
 	}
 
 	if w.config.AsyncInsert {

@@ -17,7 +17,8 @@ type serverColumn struct {
 	Name string `json:"name"`
 	Type string `json:"type"`
 	// Default is DEFAULT, MATERIALIZED, ALIAS, EPHEMERAL or "".
-	Default string `json:"default_type"`
+	Default    string `json:"default_type"`
+	Expression string `json:"default_expression"`
 }
 
 // describe returns the server's description of a table, or of a query in parentheses.

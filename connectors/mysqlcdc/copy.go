@@ -163,7 +163,7 @@ func (r *reader) openCopier(ctx context.Context) error {
 		r.copier.tables = append(r.copier.tables, newCopiedTable(present, r.next.isByColumns))
 	}
 
-	if len(r.next.backfill.Views) == 0 {
+	if len(r.next.backfill.Views) == 0 && !changes.RepeatsCopied(r.claim.Spec) {
 		r.next.history = seen.clone() // the copied rows include all earlier changes
 	}
 
@@ -368,7 +368,7 @@ func (r *reader) skipCopied() error {
 		return nil
 	}
 
-	r.transaction.isPartlyCopied = last.has(r.transaction.gtid)
+	r.transaction.isPartlyCopied = last.has(r.transaction.gtid) && !changes.RepeatsCopied(r.claim.Spec)
 	return nil
 }
 

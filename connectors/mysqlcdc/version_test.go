@@ -3,6 +3,8 @@ package mysqlcdc_test
 import (
 	"testing"
 
+	"github.com/mqbridge/mqb/route"
+	"github.com/mqbridge/mqb/test/harness"
 	"github.com/mqbridge/mqb/test/runs"
 )
 
@@ -15,4 +17,18 @@ func TestVersionsRiseWithEachChange(t *testing.T) {
 			return 5
 		})
 	})
+}
+
+// A run has written a row and crashed before it stored a position. The row is deleted before the next copy.
+func TestAnOutputWithVersionsGetsTheDeleteOfARowThatWasCopiedOnce(t *testing.T) {
+	db := newDatabase(t, harness.MariaDB(t), "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)")
+	source := db.newSource(t, ", consume: capture_all")
+	p := runs.NewPartition(t)
+	p.Claim.Spec = runs.Decode(t, "static: x", `clickhouse: {url: "http://h", table: t}`)
+	p.Claim.Spec.RequiredDelivery, p.Claim.Record.Position = route.EffectivelyOnce, startPosition(t, source)
+	db.exec(t, "DELETE FROM t WHERE id = 1")
+
+	reader := p.Open(source)
+	defer reader.Close()
+	wantChanges(t, reader, `t [2] {"id":2}`, `delete t [1] {"id":1}`)
 }

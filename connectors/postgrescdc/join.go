@@ -50,6 +50,7 @@ func (r *reader) skipCopied(transactionNumber uint32) {
 	case state == nil:
 	case r.transaction.lsn >= parseLSN(state.Until):
 		r.next.backfill = nil
+	case changes.RepeatsCopied(r.claim.Spec):
 	case sees(&state.Views[0], transactionNumber): // so do all later ones
 		r.transaction.skip = math.MaxInt64
 	case sees(&state.Views[len(state.Views)-1], transactionNumber):
