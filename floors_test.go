@@ -12,13 +12,13 @@ import (
 // package imports only packages of a lower floor or of its own entry. Packages under
 // internal/ are listed by the name after it.
 var floors = [][]string{
-	{"access", "auth", "codec", "crypt", "durable", "heap", "hook", "jsontext", "lists", "logging", "version", "wait", "wording"},
+	{"access", "auth", "codec", "durable", "heap", "hook", "jsontext", "lists", "logging", "version", "wait", "wording"},
 	{"message"},
 	{"route"},
 	{"dial"},
 	{"lease"},
 	{"checkpoint"},
-	{"connectors", "middleware"},
+	{"connectors", "crypt", "middleware"},
 	{"actors"},
 	{"cluster"},
 	{"."},

@@ -8,6 +8,7 @@ import (
 	"regexp"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/null"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -42,6 +43,11 @@ func Registry(plugins ...Plugin) (*connectors.Registry, error) {
 		if registry, err = registry.Merge(plugin.types); err != nil {
 			return nil, fmt.Errorf("plugins: %w", err)
 		}
+	}
+
+	// A route without an output uses null.
+	if _, ok := registry.Endpoint("null"); !ok {
+		registry = registry.With([]connectors.Type{null.Type()}, nil)
 	}
 
 	return registry, nil
