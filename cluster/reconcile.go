@@ -48,6 +48,9 @@ func (n *Node) reconcile(ctx context.Context, runner Runner) {
 	}
 }
 
+// readSpecPrefix starts the status of a route that a node cannot decode.
+const readSpecPrefix = "read spec: "
+
 // runnableRoutes returns the active routes that this node can read. Errors of other
 // routes appear in the node's status and affect only those routes (invariant 12).
 func (n *Node) runnableRoutes(tables *tables) map[string]actors.Route {
@@ -59,9 +62,9 @@ func (n *Node) runnableRoutes(tables *tables) map[string]actors.Route {
 		switch {
 		case lacksType(decoded.err):
 			reason := "this node lacks a type of the route, so only nodes with a program that has it can run the route: "
-			failed[name] = lease.RouteStatus{Route: name, Error: "read spec: " + reason + decoded.err.Error(), Since: time.Now()}
+			failed[name] = lease.RouteStatus{Route: name, Error: readSpecPrefix + reason + decoded.err.Error(), Since: time.Now()}
 		case decoded.err != nil:
-			failed[name] = lease.RouteStatus{Route: name, Error: "read spec: " + decoded.err.Error(), Since: time.Now()}
+			failed[name] = lease.RouteStatus{Route: name, Error: readSpecPrefix + decoded.err.Error(), Since: time.Now()}
 		case !row.value.Paused && decoded.spec.Enabled:
 			out[name] = actors.Route{Route: row.value, Name: name, Rev: row.ModRevision, Spec: decoded.spec, Older: decoded.older}
 		}

@@ -203,8 +203,13 @@ func (p routeProgress) findPending(spec *route.Spec, placement placement) (strin
 
 // isListed reports whether all partitions are in the coordinator.
 func (p routeProgress) isListed(placement placement) (bool, error) {
-	listed := 0
+	listed, unable := 0, 0
 	for _, status := range p.statuses {
+		if slices.ContainsFunc(status.Routes, func(r lease.RouteStatus) bool { return r.Route == p.name && strings.HasPrefix(r.Error, readSpecPrefix) }) {
+			unable++
+			continue
+		}
+
 		i := slices.IndexFunc(status.Listings, func(l lease.Listing) bool { return l.UID == p.stored.UID && l.Generation == p.stored.Generation })
 		if i < 0 {
 			continue
@@ -217,5 +222,5 @@ func (p routeProgress) isListed(placement placement) (bool, error) {
 		listed++
 	}
 
-	return listed == len(p.statuses) || listed > 0 && placement != perNode, nil
+	return listed > 0 && (placement != perNode || listed+unable == len(p.statuses)), nil
 }

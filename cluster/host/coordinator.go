@@ -3,10 +3,14 @@ package host
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
@@ -38,7 +42,23 @@ type coordinator struct {
 // openSoleCoordinator opens an embedded raft that has no other members and no port.
 func openSoleCoordinator(c *Config) (coordinator, error) {
 	engine, err := raft.Open(raft.Options{Cluster: c.Cluster, Node: c.Name, DataDir: filepath.Join(c.DataDir, "raft"), Advertise: Local, Log: c.Log})
-	return coordinator{Coordinator: engine}, err
+	return coordinator{Coordinator: engine, voters: func(ctx context.Context) map[string]bool { return listVoters(ctx, engine) }}, err
+}
+
+// checkMembership refuses the data directory of a node with another name. The embedded raft would
+// wait for that node forever. A node that joins may not know yet that it is a member.
+func (n *Node) checkMembership(ctx context.Context) error {
+	if n.coordinator.voters == nil || len(n.config.Join) > 0 {
+		return nil
+	}
+
+	members := n.coordinator.voters(ctx)
+	if _, isMember := members[n.config.Name]; isMember || len(members) == 0 {
+		return nil
+	}
+
+	return fmt.Errorf("start node %s: %s belongs to a cluster of the nodes %s (use the Name and Cluster that it was created with, or another DataDir)",
+		n.config.Name, n.config.DataDir, strings.Join(slices.Sorted(maps.Keys(members)), ", "))
 }
 
 // revokeOldLease revokes the lease of a killed process, so that a node that is alone need not wait

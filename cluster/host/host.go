@@ -6,6 +6,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -88,13 +89,21 @@ func (e *NotAloneError) Unwrap() error { return e.Err }
 // Start opens and runs a node, and returns when it is ready. ctx limits only the start: the node
 // runs until Stop.
 func Start(ctx context.Context, config Config) (*Node, error) {
-	n, err := Open(ctx, config)
+	n, err := assemble(ctx, config)
 	if err != nil {
 		return nil, err
 	}
 
-	n.Run(context.WithoutCancel(ctx))
-	if err := n.waitReady(ctx); err != nil {
+	if err = n.checkMembership(ctx); err == nil {
+		err = n.resumeAlone(ctx)
+	}
+
+	if err == nil {
+		n.Run(context.WithoutCancel(ctx))
+		err = n.waitReady(ctx)
+	}
+
+	if err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
 
@@ -123,20 +132,29 @@ func (n *Node) waitReady(ctx context.Context) error {
 // etcd until ctx ends. The caller must call Close or Stop.
 func Open(ctx context.Context, config Config) (*Node, error) {
 	n, err := assemble(ctx, config)
-	if err != nil || !n.config.alone {
-		return n, err
+	if err != nil {
+		return nil, err
 	}
 
-	if err := revokeOldLease(ctx, n.coordinator, n.keys.Node(n.config.Name)); err != nil {
+	if err := n.resumeAlone(ctx); err != nil {
 		_ = n.Close()
-		if ctx.Err() != nil {
-			return nil, ctx.Err()
-		}
-
-		return nil, &NotAloneError{Err: err}
+		return nil, err
 	}
 
 	return n, nil
+}
+
+// resumeAlone lets a node that is alone take over from its killed process at once.
+func (n *Node) resumeAlone(ctx context.Context) error {
+	if !n.config.alone {
+		return nil
+	}
+
+	if err := revokeOldLease(ctx, n.coordinator, n.keys.Node(n.config.Name)); err != nil {
+		return cmp.Or[error](ctx.Err(), &NotAloneError{Err: err})
+	}
+
+	return nil
 }
 
 // OpenCatalog opens the routes and positions that a node without Listen has left in its directory.

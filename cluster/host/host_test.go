@@ -199,3 +199,16 @@ func TestErrorsNameFieldsInsteadOfFlags(t *testing.T) {
 		}
 	}
 }
+
+// Hazard: the host name of a container changes, and Start waits for the old node forever.
+func TestTheDirectoryOfAnotherNodeIsRefused(t *testing.T) {
+	t.Parallel()
+	state := t.TempDir()
+	must(t, start(t, host.Config{DataDir: state, Name: "before"}).Stop(patient(t)))
+	for _, config := range []host.Config{{}, member(t, t.TempDir(), "after")} {
+		config.DataDir, config.Registry, config.Log = state, connectors.NewRegistry(nil, nil), slog.New(slog.DiscardHandler)
+		if _, err := host.Start(patient(t), config); err == nil || !strings.Contains(err.Error(), "belongs to a cluster of the nodes before") {
+			t.Errorf("got %v", err)
+		}
+	}
+}

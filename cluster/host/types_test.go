@@ -47,10 +47,16 @@ copy:
 		t.Errorf("%d records", got)
 	}
 
+	// Each node lists its own disk, but the stock node can't.
+	apply(t, custom, `
+local: {exit_on_empty: true, input: {ledger: {path: "%[1]s/in0.jsonl"}}, output: {ledger: {path: "%[1]s/local"}}}
+`, dir)
+	must(t, custom.Wait(patient(t), "local"))
+
 	eventually(t, "the stock node says what it lacks", func() bool {
 		var v api.Leases
 		v, err = ofStock.Leases(t.Context(), "")
-		return err == nil && len(v.Problems) == 1 && strings.Contains(v.Problems[0].Error, "a-stock: read spec: this node lacks a type") &&
+		return err == nil && len(v.Problems) == 2 && strings.Contains(v.Problems[0].Error, "a-stock: read spec: this node lacks a type") &&
 			strings.Contains(v.Problems[0].Error, "output.ledger")
 	})
 	_, err = ofStock.Route(t.Context(), "copy")
