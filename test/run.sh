@@ -58,7 +58,7 @@ norace='^(TestAFullRestartAtNewAddressesKeepsEverything|TestTenThousandPartition
 CGO_ENABLED=1 run race -race -skip "$norace" -timeout 25m "${race[@]}"
 run norace -run "$norace" ./lease/raft ./cluster
 # Whole clusters, one package at a time: they measure time against each other.
-system=$(go list ./cmd/... ./test/...)
+system=$(go list ./cmd/... ./daemon ./test/...)
 # shellcheck disable=SC2086 # a list of packages
 plain=$(comm -23 <(go list ./... | sort) <(go list "${race[@]}" $system | sort))
 only=()

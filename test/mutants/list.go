@@ -218,7 +218,7 @@ var mutants = []mutant{
 	// Access to a node.
 	{"access: nodes prove themselves", "cluster/host/access.go",
 		`err := a.isMember(c)`, `err := error(nil)`,
-		"cmd/mqbd", "TestThreeNodesOverTLS"},
+		"daemon", "TestThreeNodesOverTLS"},
 	{"access: roles", "cluster/api/auth.go",
 		`if client.Role < need {`, `if false {`,
 		"cluster/api", "TestRolesLimitWhatATokenMayDo"},
@@ -227,7 +227,7 @@ var mutants = []mutant{
 		"internal/auth", "TestBothEndsProveTheToken"},
 
 	// What was released.
-	{"release: a flag stays", "cmd/mqbd/options.go",
+	{"release: a flag stays", "daemon/options.go",
 		`fs.StringVar(&o.Routes, "routes",`, `new(pflag.FlagSet).StringVar(&o.Routes, "routes",`,
 		"test/release", "TestSurface"},
 	{"release: a default stays", "connectors/redisstreams/redisstreams.go",

@@ -8,6 +8,7 @@ import (
 	"os"
 	"regexp"
 	"strconv"
+	"slices"
 	"strings"
 	"testing"
 
@@ -26,7 +27,8 @@ var (
 func (s surface) addCommands(t *testing.T) {
 	dir := t.TempDir()
 	host, _ := os.Hostname()
-	hiddenFlags := findInSource(t, `MarkHidden\("([\w-]+)"\)`, "cmd/*")
+	const markHidden = `MarkHidden\("([\w-]+)"\)`
+	hiddenFlags := slices.Concat(findInSource(t, markHidden, "cmd/*"), findInSource(t, markHidden, "daemon"))
 
 	var visit func(words []string)
 	visit = func(words []string) {

@@ -44,7 +44,7 @@ func findInSource(t *testing.T, pattern, packages string) []string {
 // addSource asks the type checker for what no single run shows: all JSON fields, query parameters,
 // variables and error codes.
 func (s surface) addSource(t *testing.T) {
-	dirs := []string{"./cluster/api", "./cmd/mqbctl", "./cmd/mqbd"}
+	dirs := []string{"./cluster/api", "./cmd/mqbctl", "./daemon"}
 	exportFiles := map[string]string{}
 	for line := range strings.Lines(runGo(t, moduleRoot, append([]string{"list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}"}, dirs...)...)) {
 		path, file, _ := strings.Cut(strings.TrimSpace(line), " ")

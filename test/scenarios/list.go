@@ -122,7 +122,7 @@ var List = []Group{
 			Tests: all(in("test/e2e", "TestMalformedRowCostsThatRowAlone", "TestWhatKafkaRefusesIsDeadLetteredInKafkaWhateverIsKilled"), in("connectors/sqlx", "TestBadRowsAreFoundAmongThousands"))},
 		{ID: "25", What: "SIGTERM with full buffers", Holds: "what fits is committed, the rest is read again, and the ownership is released last",
 			Tests: all(in(here, "TestSIGTERMWithFullBuffersAndADeadlineThatIsTooShort"), in("actors", "TestDrainCommitsWhatWasRead", "TestDrainGivesBackWhatWaitsInAMiddleware"),
-				in("cmd/mqbd", "TestDefaultsMakeAWorkingNodeThatDrainsOnSIGTERM", "TestSecondSignalStopsAtOnce"))},
+				in("daemon", "TestDefaultsMakeAWorkingNodeThatDrainsOnSIGTERM", "TestSecondSignalStopsAtOnce"))},
 		{ID: "26", What: "one route panics again and again", Holds: "the others continue",
 			Tests: in("actors", "TestPanicStormInOneRouteLeavesTheOthersAlone")},
 		{ID: "29", What: "object stores answer 409 and 412", Holds: "retries and conflicts are distinguished", Open: "leftovers of multipart uploads",

@@ -1,4 +1,4 @@
-package main
+package daemon
 
 // The container image is empty, so the program embeds time zones and TLS roots. The
 // roots are used only if the system has none.

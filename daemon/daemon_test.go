@@ -1,4 +1,4 @@
-package main
+package daemon
 
 import (
 	"bufio"
@@ -30,8 +30,12 @@ import (
 const asMqbd = "MQBD_TEST_AS_MQBD"
 
 func TestMain(m *testing.M) {
+	if os.Getenv(withLedger) != "" {
+		Main(renamedMemory("ledger"))
+	}
+
 	if os.Getenv(asMqbd) != "" {
-		os.Exit(execute(os.Args[1:], os.Stdout, os.Stderr))
+		Main()
 	}
 
 	os.Exit(runTests(m))

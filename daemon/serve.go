@@ -1,4 +1,4 @@
-package main
+package daemon
 
 import (
 	"context"
@@ -11,7 +11,6 @@ import (
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/host"
-	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/internal/heap"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/route"
@@ -24,7 +23,7 @@ func runNode(soft, hard context.Context, o options, logTo io.Writer) error {
 	slog.SetDefault(log)
 	heap.Limit(o.Memory)
 
-	o.Log, o.Registry = log, builtin.Registry()
+	o.Log = log
 	o.Limits.Private = []string{o.config, o.Routes}
 	node, err := host.Open(soft, o.Config)
 	if err != nil {
