@@ -333,6 +333,28 @@ func (c *partCommitter) sealPart(ctx context.Context, flushed chan struct{}) err
 	return nil
 }
 
+// promiseOpenPart seals the open part and returns its promise, or nil if an earlier part has its records.
+func (c *partCommitter) promiseOpenPart(ctx context.Context) (*checkpoint.Intent, error) {
+	isRepeat, err := c.replay.finishPart(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	from, end := c.numberOpenPart()
+	next, _ := end.Number()
+	c.counted = countBeyond(c.end, next)
+	if isRepeat {
+		c.openPart.covered += c.openPart.rows
+		c.openPart.rows, c.openPart.bytes = 0, 0
+		return nil, c.writer.Abort()
+	}
+
+	in, err := c.writer.Seal(ctx, from, end, "")
+	in.From, in.End = c.from, c.end
+	in.Generation = c.out.Claim.Generation
+	return &in, err
+}
+
 func (c *partCommitter) commitTime() int64 {
 	t := c.commitNanos.Load()
 	if s := c.commitStart.Load(); s != 0 {

@@ -134,25 +134,3 @@ func (c *partCommitter) numberOpenPart() (from, end message.Position) {
 	next = max(next, first+c.openPart.rows)
 	return message.Position{Sort: message.SortKey(first)}, message.Position{Sort: message.SortKey(next)}
 }
-
-// promiseOpenPart seals the open part and returns its promise, or nil if an earlier part has its records.
-func (c *partCommitter) promiseOpenPart(ctx context.Context) (*checkpoint.Intent, error) {
-	isRepeat, err := c.replay.finishPart(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	from, end := c.numberOpenPart()
-	next, _ := end.Number()
-	c.counted = countBeyond(c.end, next)
-	if isRepeat {
-		c.openPart.covered += c.openPart.rows
-		c.openPart.rows, c.openPart.bytes = 0, 0
-		return nil, c.writer.Abort()
-	}
-
-	in, err := c.writer.Seal(ctx, from, end, "")
-	in.From, in.End = c.from, c.end
-	in.Generation = c.out.Claim.Generation
-	return &in, err
-}

@@ -37,6 +37,8 @@ const parallelListings = 16
 type partBucket struct {
 	*bucket
 	dateLayout string
+	// isAuto means that the route must run wherever it would with write_time.
+	isAuto bool
 	// weakness is why conditional writes can't be relied on, or nil.
 	weakness error
 }
@@ -53,7 +55,7 @@ func (s *sink) probe(ctx context.Context, b *partBucket) error {
 
 	refusals := []int{http.StatusBadRequest, http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusNotImplemented}
 	isWeak := errors.Is(err, checkpoint.ErrUnsafe) || slices.Contains(refusals, dial.Status(err)) && b.checkListing(ctx) == nil
-	if !isWeak || !s.config.naming.isChosen || s.spec.RequiredDelivery.Compare(route.AtLeastOnce) > 0 {
+	if !isWeak || !b.isAuto || s.spec.RequiredDelivery.Compare(route.AtLeastOnce) > 0 {
 		return b.Classify(fmt.Errorf("route %s: object_store: %w", s.spec.Name, err))
 	}
 
@@ -63,7 +65,7 @@ func (s *sink) probe(ctx context.Context, b *partBucket) error {
 
 func (s *sink) openParts(ctx context.Context, claim connectors.Claim, b *partBucket) (connectors.Writer, error) {
 	options := s.options
-	options.DateLayout, options.Shared, options.Unconditional = b.dateLayout, s.config.naming.isChosen, b.weakness != nil
+	options.DateLayout, options.Shared, options.Unconditional = b.dateLayout, b.isAuto, b.weakness != nil
 	if b.weakness != nil && claim.Log != nil {
 		claim.Log.Warn("the route is at-least-once: the store fails the test of conditional writes (use a store that has them and allow GetObject, or set name_by: write_time)",
 			"error", b.weakness, logging.Surprise)
@@ -144,6 +146,17 @@ func hasShapeOf(folder, layout string) bool {
 	}
 
 	return strings.HasPrefix(strings.Map(zeroDigit, layout), strings.Map(zeroDigit, folder))
+}
+
+func (b *partBucket) NewSpool(name string) (*os.File, error) {
+	spool, err := b.bucket.NewSpool(name)
+	if err != nil && b.isAuto {
+		if inMemory, unsupported := newMemoryFile(); unsupported == nil {
+			return inMemory, nil
+		}
+	}
+
+	return spool, err
 }
 
 func (b *partBucket) Publish(ctx context.Context, spool *os.File, name string) error {

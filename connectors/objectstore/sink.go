@@ -32,7 +32,7 @@ func (s *sink) openBucket(ctx context.Context) (*partBucket, error) {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: object_store: %w", s.spec.Name, err), "")
 	}
 
-	place := &partBucket{bucket: opened, dateLayout: s.config.partDateLayout()}
+	place := &partBucket{bucket: opened, dateLayout: s.config.partDateLayout(), isAuto: s.config.naming.isChosen}
 	if s.config.writesParts() {
 		if err := s.probe(ctx, place); err != nil {
 			_ = opened.Close()
