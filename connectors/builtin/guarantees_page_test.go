@@ -51,7 +51,7 @@ func (r rated) isQueueWithIDs() bool {
 	return r.source.Resume == route.ResumeByRedelivery && r.best == route.ExactlyOnce
 }
 func (r rated) lacksIDs() bool        { return !r.source.StableIdentity && r.best == route.ExactlyOnce }
-func (r rated) isNumbered() bool      { return r.source.NumberedPosition }
+func (r rated) isNumbered() bool      { return r.source.NumberedPosition || r.source.Changing }
 func (r rated) countsRows() bool      { return r.source.CountsRows }
 func (r rated) changesOnReread() bool { return r.lacksIDs() && !r.countsRows() }
 func (r rated) settlesEarly() bool    { return r.source.SettlesEarly != "" }

@@ -1,0 +1,247 @@
+package objectstore
+
+import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+// partsRig opens the writers of routes from a changing source into one prefix.
+type partsRig struct {
+	*testing.T
+	server      *harness.S3Server
+	bucket, url string
+	// keys and routeKeys are more YAML for the output and the route.
+	keys, routeKeys string
+	log             bytes.Buffer
+	epoch           uint64
+}
+
+func newPartsRig(t *testing.T, server *harness.S3Server, keys string) *partsRig {
+	bucket := server.NewBucket(t)
+	return &partsRig{T: t, server: server, bucket: bucket, url: server.URL(bucket + "/some/where"), keys: keys}
+}
+
+func (r *partsRig) must(err error) {
+	r.Helper()
+	if err != nil {
+		r.Fatal(err)
+	}
+}
+
+func (r *partsRig) tryOpen(routeUID string, promised ...checkpoint.Intent) (connectors.Writer, error) {
+	table := connectors.Type{
+		EndpointType: route.EndpointType{
+			Name: "table", NewConfig: func() any { return new(struct{}) },
+			Source: func(any) route.SourceCapabilities {
+				return route.SourceCapabilities{Resume: route.ResumeAtPosition, Changing: true, Locality: route.Shared}
+			},
+		},
+		NewSource: func(any, connectors.Site) (connectors.Source, error) { panic("the test makes the records") },
+	}
+	text := fmt.Sprintf("{input: {table: {}}, output: {object_store: {url: %q, format: raw, %s}}, %s}", r.url, r.keys, r.routeKeys)
+	spec, err := route.DecodeRoute("r", text, connectors.NewRegistry([]connectors.Type{Type(), table}, nil))
+	r.must(err)
+	sink, err := Type().NewSink(spec.Output.Config, connectors.Site{Spec: spec})
+	r.must(err)
+	r.Cleanup(func() { _ = sink.Close() })
+
+	partition := connectors.Partition{ID: "t", PartSource: "t"}
+	prepared, err := sink.Prepare(r.Context(), partition)
+	if err != nil {
+		return nil, err
+	}
+
+	r.epoch++
+	return prepared.Open(r.Context(), connectors.Claim{
+		Route: "r", RouteUID: routeUID, Series: "s", Leg: connectors.LegOut, Partition: partition, Epoch: r.epoch, Spec: spec,
+		Record: checkpoint.Record{Intents: promised}, Gate: func() error { return nil }, Log: slog.New(slog.NewTextHandler(&r.log, nil)),
+	})
+}
+
+func (r *partsRig) open(routeUID string, promised ...checkpoint.Intent) connectors.PartRevoker {
+	r.Helper()
+	writer, err := r.tryOpen(routeUID, promised...)
+	r.must(err)
+	r.Cleanup(func() { _ = writer.Close() })
+	return writer.(connectors.PartRevoker)
+}
+
+func (r *partsRig) stage(writer connectors.PartWriter, row string) {
+	r.Helper()
+	batch := message.NewBatch()
+	batch.Append([]byte(row), 0, 1)
+	r.must(writer.Stage(r.Context(), batch, 0, 1))
+}
+
+// promise seals a part with record 0.
+func (r *partsRig) promise(writer connectors.PartWriter, row string) checkpoint.Intent {
+	r.Helper()
+	r.stage(writer, row)
+	in, err := writer.Seal(r.Context(), message.Position{}, message.Position{Sort: message.SortKey(1)}, "")
+	r.must(err)
+	return in
+}
+
+// succeed opens the next owner, which must find the promise in this state.
+func (r *partsRig) succeed(routeUID string, in checkpoint.Intent, want connectors.PromiseState) connectors.PartRevoker {
+	r.Helper()
+	writer := r.open(routeUID, in)
+	if state, err := writer.Resolve(r.Context(), in); err != nil || state != want {
+		r.Fatalf("the promise is in state %d (%v), want %d", state, err, want)
+	}
+
+	return writer
+}
+
+func (r *partsRig) expectRows(want string) {
+	r.Helper()
+	stored := storedObjects(r.T, r.server, r.bucket)
+	if got := strings.Join(slices.Sorted(maps.Values(stored)), ""); got != want {
+		r.Errorf("the objects are %q, want the rows %q", stored, want)
+	}
+}
+
+func TestPromisesOfAChangingSource(t *testing.T) {
+	t.Parallel()
+	server := harness.StartS3(t, harness.S3Version)
+	for _, nameBy := range []string{"name_by: auto", "name_by: source_position"} {
+		t.Run("an old owner can't create a revoked part, "+nameBy, func(t *testing.T) {
+			r := newPartsRig(t, server, nameBy)
+			zombie := r.open("a")
+			in := r.promise(zombie, "old")
+			r.succeed("a", in, connectors.PromiseRevoked)
+			r.succeed("a", in, connectors.PromiseRevoked) // the first successor has died
+
+			// This owner knows the blocked name only from the listing.
+			owner := r.open("a")
+			r.must(owner.Publish(t.Context(), r.promise(owner, "new")))
+			if err := zombie.Publish(t.Context(), in); err == nil {
+				t.Error("the old owner takes the empty part for its own")
+			}
+
+			r.expectRows("new\n")
+		})
+
+		t.Run("a lost reply is not a conflict, "+nameBy, func(t *testing.T) {
+			r := newPartsRig(t, server, nameBy)
+			proxy := harness.NewProxy(t, strings.TrimPrefix(server.Endpoint, "http://"))
+			r.url = harness.S3URL("http://"+proxy.Addr, r.bucket+"/some/where")
+			owner := r.open("a")
+			in := r.promise(owner, "row")
+			lost := proxy.LoseReply(func(chunk []byte) bool { return bytes.HasPrefix(chunk, []byte("PUT ")) })
+			if err := owner.Publish(t.Context(), in); err != nil || !wait.IsClosed(lost) {
+				t.Fatalf("publish: %v, reply lost: %t", err, wait.IsClosed(lost))
+			}
+
+			r.succeed("a", in, connectors.PromiseKept)
+			r.expectRows("row\n")
+		})
+	}
+
+	t.Run("two routes promise the same name", func(t *testing.T) {
+		r := newPartsRig(t, server, "date_partition: false")
+		first, second := r.open("a"), r.open("b")
+		won, lost := r.promise(first, "of a"), r.promise(second, "of b")
+		r.must(first.Publish(t.Context(), won))
+		if err := second.Publish(t.Context(), lost); err == nil || won.Name != lost.Name {
+			t.Fatalf("%s was taken for %s of another route", won.Name, lost.Name)
+		}
+
+		second = r.succeed("b", lost, connectors.PromiseRevoked)
+		r.must(second.Publish(t.Context(), r.promise(second, "of b")))
+		r.expectRows("of a\nof b\n")
+	})
+
+	t.Run("the date is part of the promise", func(t *testing.T) {
+		r := newPartsRig(t, server, "name_by: source_position, date_partition: true")
+		owner := r.open("a")
+		r.stage(owner, "row")
+		const name = "2001/02/03/part-t-0000000000-00000000000000000000-00000000000000000000.bin"
+		in, err := owner.Seal(t.Context(), message.Position{}, message.Position{Sort: message.SortKey(1)}, name)
+		r.must(err)
+		r.must(owner.Publish(t.Context(), in))
+		if stored := storedObjects(t, server, r.bucket); stored[name] != "row\n" {
+			t.Errorf("the objects are %q", stored)
+		}
+
+		if _, err := r.tryOpen("a"); connectors.Classify(err) != connectors.ClassRegressed {
+			t.Errorf("a record that doesn't know the part of another day: %v", err)
+		}
+	})
+
+	t.Run("a replay is recognized after a rotation", func(t *testing.T) {
+		const oldKey, newKey = "BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc=", "CAgICAgICAgICAgICAgICAgICAgICAgICAgICAgICAg="
+		r := newPartsRig(t, server, "encryption: {key_id: old, key: "+oldKey+"}")
+		owner := r.open("a")
+		r.must(owner.Publish(t.Context(), r.promise(owner, "row")))
+
+		for keys, want := range map[string]bool{"key: " + newKey: false, "key: " + newKey + ", decrypt_keys: {old: " + oldKey + "}": true} {
+			r.keys = "encryption: {" + keys + "}"
+			replay := r.open("b").(connectors.PartMatcher)
+			r.stage(replay, "row")
+			if isSame, err := replay.Repeats(t.Context(), connectors.Range{}); err != nil || isSame != want {
+				t.Errorf("%s: same is %t (%v)", keys, isSame, err)
+			}
+		}
+	})
+}
+
+func TestAutoRunsOnAStoreWithoutSafeConditions(t *testing.T) {
+	t.Parallel()
+	expectAtLeastOnce(newPartsRig(t, harness.StartS3(t, harness.RacyS3Version), "name_by: auto"))
+}
+
+// write_time needs neither of them.
+func TestAutoRunsWithoutGetObjectAndTemporaryFiles(t *testing.T) {
+	r := newPartsRig(t, harness.StartS3(t, harness.S3Version), "name_by: auto")
+	target, err := url.Parse(r.server.Endpoint)
+	r.must(err)
+	store := httputil.NewSingleHostReverseProxy(target)
+	store.Transport = &http.Transport{DisableKeepAlives: true}
+	policy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+		if request.Method == http.MethodPut || request.URL.Query().Has("list-type") {
+			store.ServeHTTP(w, request)
+		} else {
+			http.Error(w, "<Error><Code>AccessDenied</Code></Error>", http.StatusForbidden)
+		}
+	}))
+	t.Cleanup(policy.Close)
+
+	r.url = harness.S3URL(policy.URL, r.bucket+"/some/where")
+	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
+	expectAtLeastOnce(r)
+}
+
+func expectAtLeastOnce(r *partsRig) {
+	t := r.T
+	owner := r.succeed("a", r.promise(r.open("a"), "old"), connectors.PromiseRevoked)
+	in := r.promise(owner, "new")
+	r.must(owner.Publish(t.Context(), in))
+	r.succeed("a", in, connectors.PromiseKept)
+	r.expectRows("new\n")
+	if !strings.Contains(r.log.String(), "the route is at-least-once") {
+		t.Errorf("no warning in:\n%s", &r.log)
+	}
+
+	r.routeKeys = "required_delivery: exactly-once"
+	if _, err := r.tryOpen("a"); err == nil {
+		t.Error("required_delivery is ignored")
+	}
+}
