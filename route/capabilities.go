@@ -288,7 +288,7 @@ type MiddlewareType struct {
 	Input, Output bool
 	// IsHandler means that a route names it under the key handler, and not in a list of middlewares.
 	IsHandler bool
-	Reserved      []string
+	Reserved  []string
 }
 
 // Types is how the decoder finds endpoint and middleware types.

@@ -9,18 +9,17 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
 	"github.com/mqbridge/mqb/route"
 )
 
 // Config is the endpoint as written in a route.
 type Config struct {
-	URL      string           `yaml:"url" names:"url" required:"true" doc:"http://host:8123, or https://host:8443."`
-	Database string           `yaml:"database" default:"default" doc:"The database."`
-	Table    string           `yaml:"table" required:"true" doc:"The table, such as orders or sales.orders."`
-	Username string           `yaml:"username" doc:"The user to log in as, instead of that in url."`
-	Password string           `yaml:"password" secret:"true" doc:"The password of username."`
-	TLS      tlsconfig.Config `yaml:"tls" doc:"TLS settings for https."`
+	URL      string         `yaml:"url" names:"url" required:"true" doc:"http://host:8123, or https://host:8443."`
+	Database string         `yaml:"database" default:"default" doc:"The database."`
+	Table    string         `yaml:"table" required:"true" doc:"The table, such as orders or sales.orders."`
+	Username string         `yaml:"username" doc:"The user to log in as, instead of that in url."`
+	Password string         `yaml:"password" secret:"true" doc:"The password of username."`
+	TLS      connectors.TLS `yaml:"tls" doc:"TLS settings for https."`
 
 	CursorColumn       string        `yaml:"cursor_column" doc:"Input, required: read rows by rising values of this column, which has integers, text or times. Rows that are inserted later with the same or a lower value can be missed."`
 	SettleDelay        time.Duration `yaml:"settle_delay" default:"0s" min:"0s" doc:"Input, with a time as cursor_column: read only rows that are older than this, so that late inserts are not missed."`
