@@ -12,8 +12,8 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// Plugin adds types that routes can name. Each needs a name of its own. Give all nodes of a cluster
-// the same plugins.
+// Plugin adds types that routes can name. Each needs a name of its own. In a cluster, a node
+// runs only routes whose types it has.
 type Plugin struct {
 	types *connectors.Registry
 	err   error

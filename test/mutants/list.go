@@ -227,6 +227,15 @@ var mutants = []mutant{
 		"internal/auth", "TestBothEndsProveTheToken"},
 
 	// What was released.
+	{"once: only the owner starts an effect", "checkpoint/once/journal.go",
+		`lease.Encode(next), j.Fence)`, `lease.Encode(next))`,
+		"checkpoint/once", "TestAnOldOwnerStartsNoEffect"},
+	{"once: the gate is asked before the effect", "checkpoint/once/journal.go",
+		`errors.Join(j.Gate(), ctx.Err())`, `ctx.Err()`,
+		"checkpoint/once", "TestAGateThatClosesAfterTheStartLeavesNoDoubt"},
+	{"once: a key stays until its record is durable", "checkpoint/once/trim.go",
+		`settled.Lineage == j.Lineage && entry.Position <= settled.Position`, `true`,
+		"checkpoint/once", "TestOnlyOldKeysOfDurableRecordsAreForgotten"},
 	{"release: a flag stays", "daemon/options.go",
 		`fs.StringVar(&o.Routes, "routes",`, `new(pflag.FlagSet).StringVar(&o.Routes, "routes",`,
 		"test/release", "TestSurface"},
