@@ -60,6 +60,10 @@ func (s *source) refuseEncrypted(f storedFile) error {
 		return err
 	}
 
+	if len(s.spec.Input.Middlewares) > 0 && !crypt.BeginsFrame(head) {
+		return nil // an envelope may be the first payload, which a middleware decrypts
+	}
+
 	return crypt.CheckPlain(f.Name(), head)
 }
 

@@ -239,3 +239,40 @@ func TestDeadLettersNeverGoToAnEncryptedFile(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
+
+func TestAnEndpointWithRotatedKeysIsTheSameEndpoint(t *testing.T) {
+	t.Parallel()
+	types := connectors.NewRegistry([]connectors.Type{Type()}, nil)
+	decode := func(encryption string) *route.Spec {
+		spec, err := route.DecodeRoute("r", "input: {file: {path: a, encryption: "+encryption+"}}\noutput: {file: {path: b}}\n", types)
+		must(t, err)
+		return spec
+	}
+
+	before := decode("{key: " + oldKey.Key + "}")
+	after := decode("{key: " + newKey.Key + ", key_id: new, cipher: aes256gcm, decrypt_keys: {default: " + oldKey.Key + "}}")
+	if !before.Input.Same(&after.Input) || before.Input.Same(&decode("null").Input) {
+		t.Error("a position depends on whether there is encryption, but not on the keys")
+	}
+
+	if text := after.Masked(); strings.Contains(text, oldKey.Key) || strings.Contains(text, newKey.Key) || !strings.Contains(text, "aes256gcm") {
+		t.Error(text)
+	}
+}
+
+func TestAPayloadOfTheMiddlewareIsNotAnEncryptedFile(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "payloads.enc")
+	write(t, path, "\x01\x00\x07default, and the rest of an envelope\n")
+	f, err := os.Open(path)
+	must(t, err)
+	defer f.Close()
+
+	s := &source{spec: &route.Spec{}}
+	if s.refuseEncrypted(f) == nil {
+		t.Error("a copy of an encrypted object is read as text")
+	}
+
+	s.spec.Input.Middlewares = []route.Middleware{{Type: "encryption"}}
+	must(t, s.refuseEncrypted(f))
+}
