@@ -6,10 +6,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/sqs"
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
 	"github.com/nats-io/nats.go/jetstream"
@@ -51,6 +53,8 @@ type source struct {
 	twoPhases bool
 	// unsettled returns how many messages a queue still has. It is nil for other inputs.
 	unsettled func() int
+	// change alters the input during strike n, which counts from 0. It is nil if the input only grows.
+	change func(n int)
 }
 
 // filling says when an input can get its records.
@@ -75,6 +79,7 @@ var (
 	csvFile    = input{endpoint{"file", "`file`", ""}, fromCSV}
 	kafkaTopic = input{endpoint{"kafka", "`kafka`", ""}, fromKafka}
 	jetStream  = input{endpoint{"jetstream", "`nats`, JetStream", ""}, fromJetStream}
+	objects    = input{endpoint{"objects", "`object_store`", ""}, fromObjects}
 	static     = input{endpoint{"static", "`static`", ""}, fromStatic}
 	sequence   = input{endpoint{"sequence", "`sequence`", "a file, then Kafka"}, fromSequence}
 
@@ -125,6 +130,20 @@ func fromKafka(t *testing.T) source {
 		}
 
 		broker.Produce(t, records...)
+	}}
+}
+
+// fromObjects puts each object before the earlier ones in the listing, so later records overtake unread ones.
+func fromObjects(t *testing.T) source {
+	server := harness.S3(t)
+	bucket := server.NewBucket(t)
+	client := server.Client(t, bucket).API
+	return source{yaml: fmt.Sprintf("object_store: {url: %q, format: raw, polling_interval_ms: 100}", server.URL(bucket+"/in")), add: func(ids []int) {
+		for some := range slices.Chunk(ids, transactionSize) {
+			key := fmt.Sprintf("in/%d.jsonl", 999_999-some[0])
+			_, err := client.PutObject(t.Context(), &s3.PutObjectInput{Bucket: &bucket, Key: &key, Body: strings.NewReader(join(payload+"\n", some, ""))})
+			fleettest.Must(t, err)
+		}
 	}}
 }
 

@@ -37,7 +37,7 @@ type sink struct {
 	routeKeys string
 	// read returns the ids of all records in the output, with their repeats. It uses the system's own client.
 	read func() []int
-	// count replaces read during the storm, if reading removes the records.
+	// count replaces read during the storm, if reading removes the records or takes long.
 	count func() int
 }
 
@@ -194,22 +194,29 @@ func intoFile(t *testing.T) sink {
 
 func intoS3(t *testing.T) sink {
 	server := harness.S3(t)
-	bucket, prefix := server.NewBucket(t), "out/part-"
-	client := server.Client(t, bucket).API
+	bucket := server.NewBucket(t)
+	return sink{
+		yaml: fmt.Sprintf("object_store: {url: %q, name_by: source_position, format: raw}", server.URL(bucket+"/out")), routeKeys: shortParts,
+		read: readObjects(t, server, bucket, func(text []byte) []int { return idsOfLines(t, text) }),
+	}
+}
 
+// readObjects returns a function that reads the ids of all parts in a bucket.
+func readObjects(t *testing.T, server *harness.S3Server, bucket string, idsOf func(object []byte) []int) func() []int {
+	client, prefix := server.Client(t, bucket).API, "out/part-"
 	known := map[string][]int{} // by key and ETag
-	return sink{yaml: fmt.Sprintf("object_store: {url: %q, name_by: source_position, format: raw}", server.URL(bucket+"/out")), routeKeys: shortParts, read: func() (ids []int) {
+	return func() (ids []int) {
 		for pages := s3.NewListObjectsV2Paginator(client, &s3.ListObjectsV2Input{Bucket: &bucket, Prefix: &prefix}); pages.HasMorePages(); {
 			page, err := pages.NextPage(t.Context())
 			fleettest.Must(t, err)
 			for _, object := range page.Contents {
 				version := *object.Key + *object.ETag
-				if known[version] == nil {
+				if _, isKnown := known[version]; !isKnown {
 					reply, err := client.GetObject(t.Context(), &s3.GetObjectInput{Bucket: &bucket, Key: object.Key})
 					fleettest.Must(t, err)
 					text, err := io.ReadAll(reply.Body)
 					fleettest.Must(t, errors.Join(err, reply.Body.Close()))
-					known[version] = idsOfLines(t, text)
+					known[version] = idsOf(text)
 				}
 
 				ids = append(ids, known[version]...)
@@ -217,7 +224,7 @@ func intoS3(t *testing.T) sink {
 		}
 
 		return ids
-	}}
+	}
 }
 
 func intoNATS(t *testing.T) sink {

@@ -131,10 +131,11 @@ make pairs PAIRS=kafka-to-mysql     # only the rows of the matching pairs
 - **Flow.** A limiter passes %d records a second until the last strike. A strike counts only if records arrived before it, and others were left.
 - **Strikes.** The owner stops or kills itself at a [named place](testing.md#kill-a-process-at-a-named-place), such as just before or after a commit.
 - **Freeze.** The owner sleeps past its lease of %g s, until its successor has written new records. Then it wakes up and continues its write.
+- **Changing inputs** have 50 times the records and the pace. Rows between the counted ones are deleted and updated during each strike. Their encrypted parts are read back through the input ` + "`object_store`" + `.
 - **Local files.** An appended file has one node, which wakes up or restarts. A node that freezes inside a SQLite transaction keeps its lock, so it wakes when its lease has ended.
 - **Count.** When all records have arrived and a queue is empty, the nodes stop. The system's own client reads the output, and each id must be there once.
 - **Servers.** They are real and local, and are not struck. SQS is ElasticMQ, S3 is versitygw, and ClickHouse is its embedded engine.
-- **Not covered.** Tables and collections only get inserts. ` + "`null`" + ` has no effect to count.
+- **Not covered.** Other tables and collections only get inserts. ` + "`null`" + ` has no effect to count.
 `
 
 // A claim above at-least-once needs proof. After a new form or a stronger claim, add pairs and run make pairs.

@@ -74,12 +74,19 @@ type storm struct {
 	// orders is the directory of strikes to come, and struck the file that lists those that happened.
 	orders, struck string
 
+	// scale multiplies the numbers of records, and the pace.
+	scale int
+
 	fed    int // the input has got the ids 1 to fed
 	result result
 }
 
 func newStorm(t *testing.T, p pair) *storm {
 	s := &storm{t: t, pair: p, source: p.input.create(t), sink: p.output.create(t), workers: []string{"b", "c"}, orders: t.TempDir()}
+	if s.scale = 1; *all && s.source.change != nil {
+		s.scale = fullScale
+	}
+
 	s.struck = filepath.Join(s.orders, "struck")
 	if forms.Sink(s.sink.yaml).Repeat == route.RepeatByTruncation {
 		s.workers = s.workers[:1]
@@ -117,10 +124,10 @@ func (s *storm) run() result {
 
 	for i, strike := range strikes {
 		if s.source.twoPhases && i == len(strikes)/2 {
-			s.awaitMoreThan(firstRecords)
+			s.awaitMoreThan(firstRecords * s.scale)
 		}
 
-		s.strike(strike)
+		s.strike(i, strike)
 	}
 
 	s.finish()
@@ -133,7 +140,7 @@ func (s *storm) start() {
 		s.await(name+" is a member", func() error { return s.fleet.Active(s.t.Context(), i+1) })
 	}
 
-	s.apply(limiter(pace), 10)
+	s.apply(limiter(pace*s.scale), 10*s.scale)
 	s.awaitLease("the route runs", func(lease fleet.Lease) bool { return lease.State == "running" })
 }
 
@@ -159,6 +166,7 @@ func (s *storm) feed(count int) {
 		return
 	}
 
+	count *= s.scale
 	ids := make([]int, count)
 	for i := range ids {
 		ids[i] = s.fed + 1 + i
@@ -169,13 +177,17 @@ func (s *storm) feed(count int) {
 }
 
 // strike hits the owner while records flow, and returns when they flow again.
-func (s *storm) strike(strike strike) {
+func (s *storm) strike(n int, strike strike) {
 	s.awaitMoreThan(s.arrived())
 	victim := s.order(strike)
 	arrived := s.arrived()
 	s.t.Logf("%s: %s at %s, after %d of %d records", victim, strike.action, strike.point, arrived, s.fed)
 	if s.source.filling != endless && arrived >= s.fed {
 		s.t.Fatalf("no records were left at %s", strike.point)
+	}
+
+	if s.source.change != nil {
+		s.source.change(n)
 	}
 
 	s.feed(strikeRecords)
@@ -238,7 +250,7 @@ func (s *storm) finish() {
 		s.fed = s.arrived() + runningRecords
 		s.apply(limiter(20*pace), 100)
 	} else {
-		s.apply("", 100)
+		s.apply("", 100*s.scale)
 	}
 
 	// If records are lost, this runs out of time, and the count says how many.

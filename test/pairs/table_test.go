@@ -26,21 +26,25 @@ type pair struct {
 
 func (p pair) name() string { return p.input.id + "-to-" + p.output.id }
 
-// quickPairs run in every test. They have one output of each kind: transaction, key and parts.
+// quickPairs run in every test. They have outputs of each kind: transaction, key and parts.
 var quickPairs = []pair{
 	{postgresCursor, toSQLite},
 	{jetStream, toNATS},
-	{csvFile, toS3},
+	{changingTable, toEncryptedS3},
+	{changingCollection, toEncryptedS3},
 }
 
 var otherPairs = []pair{
 	{csvFile, toAppendedFile},
 	{csvFile, toSQS},
+	{csvFile, toS3},
 	{kafkaTopic, toMySQL},
 	{kafkaTopic, toS3},
 	{kafkaTopic, toMongoServer},
 	{jetStream, toParts},
 	{jetStream, toKafka},
+	{objects, toPostgres},
+	{objects, toParts},
 	{static, toParts},
 	{static, toMongoSet},
 	{sequence, toPostgres},
@@ -50,11 +54,13 @@ var otherPairs = []pair{
 	{postgresChanges, toKafka},
 	{postgresChanges, toNATS},
 	{postgresAll, toMariaDB},
+	{postgresAll, toS3},
 	{postgresSnapshot, toAppendedFile},
 	{mysqlChanges, toParts},
 	{mariadbChanges, toPostgres},
 	{mariadbChanges, toSQS},
 	{mysqlAll, toMongoSet},
+	{mysqlAll, toParts},
 	{mariadbSnapshot, toSQLite},
 
 	{postgresCursor, toMongoServer},
@@ -64,13 +70,16 @@ var otherPairs = []pair{
 	{sqliteCursor, toNATS},
 	{clickHouseCursor, toPostgres},
 	{clickHouseCursor, toAppendedFile},
+	{clickHouseCursor, toParts},
 
 	{mongoAll, toPostgres},
 	{mongoAll, toKafka},
 	{mongoChanges, toMariaDB},
 	{mongoChanges, toSQS},
+	{mongoChanges, toS3},
 	{mongoSnapshot, toMySQL},
 	{mongoSnapshot, toAppendedFile},
+	{mongoSnapshot, toParts},
 
 	{sqsQueue, toPostgres},
 	{sqsQueue, toMongoServer},
