@@ -1,0 +1,247 @@
+package sqlx
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/delivery"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+// testOutbox is one lane of an outbox.
+type testOutbox struct {
+	*outboxStore
+	t      *testing.T
+	writer *intakeWriter
+	log    bytes.Buffer
+}
+
+func (o *testOutbox) must(err error) {
+	o.t.Helper()
+	if err != nil {
+		o.t.Fatal(err)
+	}
+}
+
+func openTestOutbox(t *testing.T, url, id string) *testOutbox {
+	t.Helper()
+	spec := &route.Spec{Name: "orders", BatchSize: 10}
+	outbox := &route.Outbox{Identity: route.OutboxByMessageID, Intake: spec, Drainer: spec, ID: id}
+	route.SetDefaults(&outbox.OutboxSettings)
+	outbox.URL, outbox.Table = url, "it's ? $1"
+
+	o := &testOutbox{t: t}
+	var err error
+	o.outboxStore, err = newOutboxStore(outbox, connectors.Site{Spec: spec})
+	o.must(err)
+	t.Cleanup(func() { _ = o.Close() })
+	o.writer, err = connectors.OpenPlain[*intakeWriter](t.Context(), intakeSink{o.outboxStore}, o.claim(connectors.Partition{ID: "p"}, 1), "", "")
+	o.must(err)
+	return o
+}
+
+func (o *testOutbox) claim(partition connectors.Partition, epoch uint64) connectors.Claim {
+	return connectors.Claim{
+		Route: "orders", Partition: partition, Epoch: epoch, Spec: o.Intake, Budget: message.NewBudget(message.DefaultBudget),
+		Gate: func() error { return nil }, Log: slog.New(slog.NewTextHandler(&o.log, nil)),
+	}
+}
+
+func (o *testOutbox) write(ids ...string) {
+	o.t.Helper()
+	batch := message.NewBatch()
+	for _, id := range ids {
+		batch.Append([]byte(id), 0, 0)
+		batch.AddText(route.MessageIDKey, id)
+	}
+
+	o.must(o.writer.Write(o.t.Context(), batch, 0, batch.Len()))
+}
+
+func (o *testOutbox) drain(epoch uint64) (connectors.Reader, error) {
+	o.t.Helper()
+	partitions, err := outboxSource{o.outboxStore}.Partitions(o.t.Context())
+	o.must(err)
+	reader, err := outboxSource{o.outboxStore}.Open(o.t.Context(), o.claim(partitions[0], epoch))
+	if err == nil {
+		o.t.Cleanup(func() { _ = reader.Close() })
+	}
+
+	return reader, err
+}
+
+func (o *testOutbox) expectBatch(reader connectors.Reader, want string) *message.Batch {
+	o.t.Helper()
+	ctx, cancel := context.WithTimeout(o.t.Context(), outboxTimeout)
+	defer cancel()
+	batch, err := reader.Read(ctx)
+	o.must(err)
+
+	var got []string
+	for i := range batch.Len() {
+		got = append(got, string(batch.Payload(i)))
+	}
+
+	if strings.Join(got, " ") != want {
+		o.t.Fatalf("read %q, want %q", got, want)
+	}
+
+	return batch
+}
+
+func (o *testOutbox) expectDepth(want int64) {
+	o.t.Helper()
+	got, _, err := intakeSink{o.outboxStore}.Depth(o.t.Context())
+	if err != nil || got != want {
+		o.t.Fatalf("%d messages wait, want %d: %v", got, want, err)
+	}
+}
+
+func TestSharedOutbox(t *testing.T) {
+	t.Parallel()
+	for name, newURL := range map[string]func(t *testing.T) string{
+		"SQLite":     func(t *testing.T) string { return "sqlite://" + filepath.Join(t.TempDir(), "o.db") + "?mode=rwc" },
+		"PostgreSQL": func(t *testing.T) string { return harness.Postgres(t).NewDatabase(t) },
+		"MariaDB":    func(t *testing.T) string { return harness.MariaDB(t).URL(harness.MariaDB(t).NewDatabase(t)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			url := newURL(t)
+			t.Run("fence", func(t *testing.T) { testOutboxFence(openTestOutbox(t, url, "fence")) })
+			t.Run("late row", func(t *testing.T) { testOutboxLateRow(openTestOutbox(t, url, "late")) })
+			t.Run("bytes", func(t *testing.T) { testOutboxBytes(openTestOutbox(t, url, "bytes")) })
+			t.Run("retention", func(t *testing.T) { testOutboxRetention(openTestOutbox(t, url, "retention")) })
+			t.Run("stranded", func(t *testing.T) { testOutboxStranded(t, url) })
+		})
+	}
+}
+
+func testOutboxFence(o *testOutbox) {
+	o.write("a", "b", "a")
+	former, err := o.drain(1)
+	o.must(err)
+	sent := o.expectBatch(former, "a b")
+	current, err := o.drain(2)
+	o.must(err)
+
+	settled := former.Settle(o.t.Context(), sent.End)
+	o.expectDepth(2)
+	_, read := former.Read(o.t.Context())
+	_, opened := o.drain(1)
+	for _, err := range []error{settled, read, opened} {
+		if !errors.Is(err, checkpoint.ErrFenced) {
+			o.t.Errorf("a former drainer got %v", err)
+		}
+	}
+
+	o.must(current.Settle(o.t.Context(), o.expectBatch(current, "a b").End))
+	o.expectDepth(0)
+}
+
+// A row becomes visible after one with a higher id was sent.
+func testOutboxLateRow(o *testOutbox) {
+	o.write("late", "early")
+	first, err := o.number(o.t.Context(), "SELECT min(id)"+o.waitingIn(), o.writer.lane)
+	o.must(err)
+	move := func(lane string) {
+		_, err := o.exec(o.t.Context(), fmt.Sprintf("UPDATE %s SET lane = '%s' WHERE id = %d", o.messages, lane, first))
+		o.must(err)
+	}
+
+	move("hidden")
+	reader, err := o.drain(1)
+	o.must(err)
+	o.expectBatch(reader, "early")
+	move(o.writer.lane)
+	o.must(reader.Settle(o.t.Context(), o.expectBatch(reader, "late").End))
+	o.expectDepth(0)
+}
+
+func testOutboxBytes(o *testOutbox) {
+	const text = "\x00\xff'\\"
+	batch := message.NewBatch()
+	batch.Append([]byte(text), 0, 0)
+	batch.SetKey([]byte(text))
+	batch.AddText(text, text)
+	batch.AddText(route.SourcePrefix+"topic", "in")
+	batch.Append(nil, 0, 0)
+	batch.SetKey([]byte{})
+	batch.Append(make([]byte, 101), 0, 0)
+	batch.Append(nil, 0, 0)
+
+	o.writer.maxRow = 100
+	if rows, ok := errors.AsType[*connectors.RowsError](o.writer.Write(o.t.Context(), batch, 0, batch.Len())); !ok || len(rows.Rows) != 1 || rows.Rows[0].Index != 2 {
+		o.t.Errorf("refused %v, want the large message", rows)
+	}
+
+	reader, err := o.drain(1)
+	o.must(err)
+	got := o.expectBatch(reader, text+"  ")
+	value, _ := got.Meta(0, text)
+	topic, _ := got.Meta(0, route.SourcePrefix+"topic")
+	if string(got.Key(0)) != text || string(value) != text || string(topic) != "in" || got.Key(1) == nil || got.Key(2) != nil {
+		o.t.Errorf("keys %#v, %#v and %#v; metadata %q and %q", got.Key(0), got.Key(1), got.Key(2), value, topic)
+	}
+
+	o.must(reader.Settle(o.t.Context(), got.End))
+}
+
+func testOutboxRetention(o *testOutbox) {
+	o.write("old", "recent")
+	reader, err := o.drain(1)
+	o.must(err)
+	first, err := o.number(o.t.Context(), "SELECT min(id)"+o.waitingIn(), o.writer.lane)
+	o.must(err)
+	o.must(reader.Settle(o.t.Context(), o.expectBatch(reader, "old recent").End))
+	_, err = o.exec(o.t.Context(), fmt.Sprintf("UPDATE %s SET completed_at = completed_at - %d WHERE id = %d", o.messages, o.Retention.Milliseconds()+1, first))
+	o.must(err)
+
+	o.write("waiting")
+	reader, err = o.drain(2)
+	o.must(err)
+	o.expectBatch(reader, "waiting")
+	o.write("recent", "old", "waiting")
+	o.must(reader.Settle(o.t.Context(), o.expectBatch(reader, "old").End))
+}
+
+// A route that was created again doesn't send the messages of the former one, but says how it can.
+func testOutboxStranded(t *testing.T, url string) {
+	t.Helper()
+	former := openTestOutbox(t, url, "former")
+	former.write("a")
+	o := openTestOutbox(t, url, "next")
+	o.expectDepth(0)
+	if !strings.Contains(o.log.String(), fmt.Sprintf("SET lane = '%s' WHERE lane = '%s'", o.writer.lane, former.writer.lane)) {
+		t.Errorf("log: %s", &o.log)
+	}
+
+	o.must(intakeSink{o.outboxStore}.Discard(t.Context()))
+	former.expectDepth(1)
+}
+
+func FuzzOutboxMetadata(f *testing.F) {
+	f.Add([]byte("\x02\x01k\x01a\x01b"))
+	f.Add([]byte("\x01\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		_ = readOutboxMetadata(data, new(delivery.Message[int64]))
+
+		batch := message.NewBatch()
+		batch.Append(nil, 0, 0)
+		batch.SetKey(data)
+		batch.AddMeta("name", data)
+		var m delivery.Message[int64]
+		if err := readOutboxMetadata(appendOutboxMetadata(nil, batch, 0), &m); err != nil || !bytes.Equal(m.Key, data) || m.Metadata[0].Value != string(data) {
+			t.Errorf("%q became %+v: %v", data, m, err)
+		}
+	})
+}
