@@ -285,7 +285,7 @@ func (d *decoder) decodeRoute(name string, n *node) {
 
 	var keys routeKeys
 	SetDefaults(&keys)
-	d.decodeStruct(n, reflect.ValueOf(&keys).Elem(), "", unsupportedRouteKeys, []string{"input", handlerKey, "output"})
+	d.decodeStruct(n, reflect.ValueOf(&keys).Elem(), "", nil, []string{"input", handlerKey, "output"})
 	d.checkRoute(n, &keys)
 	d.checkDeliveryMode(n, &keys)
 

@@ -43,7 +43,6 @@ func routePage(types Types) string {
 	p.row("`handler`", "a name, or a name with its keys", "", handlerDoc+" See [handlers](howto/handlers.md).")
 	p.row("`output`", "an endpoint", "`null`", "Where records go. Without an output they are discarded.")
 	p.writeFields(reflect.TypeFor[routeKeys](), "")
-	p.writeUnsupported("Keys", reservedNames(unsupportedRouteKeys))
 	p.writeIgnored(tuningRouteKeys)
 	p.text("\n" + storesDocument(types))
 

@@ -52,10 +52,6 @@ type rollKeys struct {
 	Age     time.Duration `yaml:"age" alias:"age_ms" default:"10s" min:"10ms" max:"24h" doc:"Time since the first record."`
 }
 
-// unsupportedRouteKeys are keys of mq-bridge that are not supported yet. See
-// reservedKey.
-var unsupportedRouteKeys []string
-
 // tuningRouteKeys tune parts of mq-bridge that mqb doesn't have. Other values than these
 // defaults cause a warning.
 var tuningRouteKeys = []string{"commit_concurrency_limit=4096", "empty_batch_delay_ms=10", "startup_timeout_ms=5000"}

@@ -26,7 +26,6 @@ func Schema(types Types) map[string]any {
 	}
 	s.defs["input"], s.defs["output"] = s.endpointSchema(Input), s.endpointSchema(Output)
 	route := s.fieldsSchema(reflect.TypeFor[routeKeys]())
-	allowHarmless(route, unsupportedRouteKeys)
 	properties := route["properties"].(object)
 	for _, key := range reservedNames(tuningRouteKeys) {
 		properties[key] = object{"description": "Has no effect."}

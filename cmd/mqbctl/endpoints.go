@@ -72,7 +72,7 @@ func (l *localRun) checkEndpoints(ctx context.Context, list []catalog.Explanatio
 		}
 
 		l.expected[e.Spec.Name] = partitions
-		if !checksOutputs {
+		if !checksOutputs || l.follow && e.Spec.IsDrainer() { // an outbox fills while its output is away
 			continue
 		}
 

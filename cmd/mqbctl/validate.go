@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -77,12 +78,17 @@ If the file has types that only your nodes have, the node at --server checks it.
 				return err
 			}
 
+			list = slices.DeleteFunc(list, func(e catalog.Explanation) bool { return e.Spec.IsDrainer() }) // as in the view
 			out := make([]checkedRoute, 0, len(view.Routes))
 			var first error
 			for i, r := range view.Routes {
 				row := checkedRoute{Route: r.Route, Guarantee: r.Guarantee}
 				if connect && list[i].Spec.Enabled {
 					in, sink := c.checkInput(cmd.Context(), list[i].Spec), c.checkOutput(cmd.Context(), list[i].Spec)
+					if outbox := list[i].Spec.Outbox; outbox != nil && sink == nil {
+						sink = c.checkOutput(cmd.Context(), outbox.Drainer)
+					}
+
 					row.Input, row.Output = checkResult(in), checkResult(sink)
 					first = cmp.Or(first, errors.Join(in, sink))
 				}

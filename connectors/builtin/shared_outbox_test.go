@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -28,6 +29,7 @@ func TestGuaranteesWithASharedOutbox(t *testing.T) {
 		{outboxKafka, outboxMQTT, route.AtLeastOnce},
 		{outboxKafka, outboxTable, route.EffectivelyOnce},
 		{outboxKafka + ", middlewares: [{weak_join: {group_by: k, expected_count: 2, timeout_ms: 1}}]", outboxTable, route.AtLeastOnce},
+		{outboxKafka + ", middlewares: [unpack]", outboxTable, route.AtLeastOnce},
 		{outboxMQTT, outboxTable, route.AtLeastOnce},
 		{outboxMQTT + ", middlewares: [{id: '${payload:id}'}]", outboxTable, route.EffectivelyOnce},
 		{"mqtt: {url: h, topic: a, delayed_ack: true}", outboxMQTT, route.AtMostOnce},
@@ -91,6 +93,22 @@ func TestASharedOutboxSaysWhereItIsWithoutItsPassword(t *testing.T) {
 	for _, spec := range shared.Routes {
 		if shown := spec.Masked() + strings.Join(route.Infer(spec, builtin.Registry()).Lines(), "\n"); strings.Contains(shown, "secret") || !strings.Contains(shown, "__mqb_outbox of postgres://u:***@db/d") {
 			t.Errorf("%s shows:\n%s", spec.Name, shown)
+		}
+	}
+}
+
+func TestAccessRulesApplyToASharedOutbox(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	rules, err := access.New(access.Options{FileRoots: []string{root}})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for dir, isAllowed := range map[string]bool{root: true, t.TempDir(): false} {
+		text := "{delivery_mode: shared_outbox, input: {static: x}, outbox: {url: 'sqlite://" + dir + "/o.db'}}"
+		if _, err := route.DecodeRoute("orders.outbox", text, builtin.Registry().WithAccess(rules)); (err == nil) != isAllowed {
+			t.Errorf("%s: %v", dir, err)
 		}
 	}
 }

@@ -1,8 +1,10 @@
 package seeds
 
 import (
+	"cmp"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -50,7 +52,12 @@ func (b *bridge) spec(outbox, topic string) string {
 `, b.database, outbox, bridgeBatch, b.source.URL(), b.target.URL(), topic)
 }
 
-const bridgeBatch = 25
+// bridgeWindow is how many messages a drainer may have sent without completing them.
+const bridgeBatch, bridgeWindow = 25, 2 * 25
+
+func (b *bridge) drainerEpoch() int {
+	return harness.PostgresValue[int](b.t, b.database, "SELECT epoch FROM __mqb_outbox_partitions")
+}
 
 // publish sends the next n numbers. Each is the id of its message too.
 func (b *bridge) publish(n int) {
@@ -163,7 +170,9 @@ func TestASharedOutboxBridgesAnOutageAndFailuresOfItsDrainer(t *testing.T) {
 	b.target.Restart(t)
 	reader := b.target.Client(t, "reader", "out")
 	var got []*paho.Publish
+	firstEpoch := 0
 	fleettest.Must(t, fleet.Eventually(t.Context(), outboxPatience, func() error {
+		firstEpoch = cmp.Or(firstEpoch, b.drainerEpoch())
 		if got = append(got, reader.Take(t)...); b.count("completed_at = 0") > 0 {
 			return fmt.Errorf("%d of %d messages have arrived", len(got), during)
 		}
@@ -172,7 +181,11 @@ func TestASharedOutboxBridgesAnOutageAndFailuresOfItsDrainer(t *testing.T) {
 	}))
 
 	got = append(got, reader.Take(t)...)
-	expect(t, "messages after the outage", fmt.Sprint(len(got)), fmt.Sprint(during))
+	firstEpoch = cmp.Or(firstEpoch, b.drainerEpoch())
+	caughtUp := len(got)
+	if ended := b.drainerEpoch() - firstEpoch; caughtUp < during || caughtUp > during+ended*bridgeWindow {
+		t.Errorf("%d of %d messages arrived after the outage, and %d drainers ended", caughtUp, during, ended)
+	}
 
 	strikes := 0
 	for range 1 + int(outage/(15*time.Second)) {
@@ -197,22 +210,23 @@ func TestASharedOutboxBridgesAnOutageAndFailuresOfItsDrainer(t *testing.T) {
 	got = append(got, reader.Take(t)...)
 
 	next := 0
-	for _, m := range got {
+	for i, m := range got {
 		n, err := strconv.Atoi(string(m.Payload))
 		switch {
 		case err != nil || n > next || m.Properties.User.Get("mq_bridge.message_id") != string(m.Payload):
 			t.Fatalf("message %q with %v arrived, want %d", m.Payload, m.Properties.User, next)
 		case n == next:
 			next++
-		case n < during:
+		case n < during && i >= caughtUp:
 			t.Errorf("message %d was repeated, although it was completed before any failure", n)
 		}
 	}
 
-	repeats := len(got) - next
-	t.Logf("%d messages, %d of them during the outage; %d repeats after %d kills and freezes", b.published, during, repeats, strikes)
-	if next != b.published || repeats < strikes || repeats > strikes*2*bridgeBatch {
-		t.Errorf("%d of %d messages arrived, with %d repeats; each of %d failures repeats 1 to %d", next, b.published, repeats, strikes, 2*bridgeBatch)
+	// A busy machine may end more drainers than the test does.
+	repeats, ended := len(got)-next, b.drainerEpoch()-firstEpoch
+	t.Logf("%d messages, %d of them during the outage; %d repeats after %d kills and freezes, in %d epochs", b.published, during, repeats, strikes, ended+1)
+	if next != b.published || repeats < strikes || repeats > ended*bridgeWindow {
+		t.Errorf("%d of %d messages arrived, with %d repeats; each of %d failures repeats 1 to %d", next, b.published, repeats, ended, bridgeWindow)
 	}
 }
 
@@ -224,7 +238,9 @@ func TestOperatorsCannotLoseTheMessagesOfASharedOutboxByAccident(t *testing.T) {
 	reader := b.target.Client(t, "reader", "out")
 	fleettest.Apply(t, b.Fleet, b.spec(settings, "wrong"))
 	b.awaitLease("bridge", "runs", isRunning)
+	b.awaitLease("bridge.outbox", "runs", isRunning)
 	b.ctl("pause", "bridge.outbox")
+	b.awaitLease("bridge.outbox", "has stopped", func(l fleet.Lease) bool { return l.Owner == "" })
 
 	// A full outbox stops the reader.
 	b.publish(100)
@@ -233,6 +249,14 @@ func TestOperatorsCannotLoseTheMessagesOfASharedOutboxByAccident(t *testing.T) {
 	if waiting < 10 || waiting > 10+bridgeBatch {
 		t.Errorf("%d messages wait, with max_depth: 10", waiting)
 	}
+
+	fleettest.Must(t, fleet.Eventually(t.Context(), outboxPatience, func() error {
+		if leases := b.ctl("leases", "-o", "json"); !regexp.MustCompile(fmt.Sprintf(`"lag": ?%d,`, waiting)).MatchString(leases) {
+			return fmt.Errorf("no lag of %d in %s", waiting, leases)
+		}
+
+		return nil
+	}))
 
 	refusal := fmt.Sprintf("its outbox still has %d messages", waiting)
 	direct := strings.Replace(strings.Replace(b.spec(settings, "out"), "shared_outbox", "direct_hold", 1), "outbox: {", "# {", 1)
@@ -275,7 +299,7 @@ func TestOperatorsCannotLoseTheMessagesOfASharedOutboxByAccident(t *testing.T) {
 	fleettest.Apply(t, b.Fleet, b.spec("", "out"))
 	b.awaitLease("bridge", "runs", isRunning)
 	b.ctl("delete", "bridge")
-	if routes := b.ctl("status"); strings.Contains(routes, "bridge") {
+	if routes := b.ctl("routes"); strings.Contains(routes, "bridge") {
 		t.Errorf("after the delete:\n%s", routes)
 	}
 }

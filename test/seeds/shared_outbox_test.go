@@ -123,7 +123,7 @@ func TestASharedOutboxWritesToATableOnce(t *testing.T) {
 	r := newInlineRoute(t, fmt.Sprintf("input: {file: {path: orders.jsonl, format: raw}}\noutput: {sqlx: {url: %q, table: orders, columns: auto}}", database))
 	r.write(`{"n":1}`, ``, `{"n":2}`, `{"n":3}`)
 	r.crashAt("tx.committed=kill")
-	r.expectFailure("route orders.outbox", "small")
+	r.expectFailure("orders.outbox", "small")
 
 	harness.PostgresExec(t, database, "ALTER TABLE orders DROP CONSTRAINT small")
 	r.run()
@@ -150,4 +150,16 @@ func TestASharedOutboxNamesTheTablesThatItCannotCreate(t *testing.T) {
 	harness.PostgresExec(t, database, "GRANT INSERT, UPDATE, DELETE ON __mqb_outbox, __mqb_outbox_partitions TO PUBLIC")
 	r.run()
 	expect(t, "output", r.lines("out.jsonl"), "a")
+}
+
+func TestValidateConnectsToBothSidesOfASharedOutbox(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	in := fleettest.Write(t, dir, "in.jsonl", "a\n")
+	file := fleettest.Write(t, dir, "routes.yaml", fmt.Sprintf(`routes:
+  away: {delivery_mode: shared_outbox, input: {file: {path: %q}}, output: {mqtt: {url: "127.0.0.1:%d", topic: t}}}
+  plain: {input: {file: {path: %[1]q}}}`, in, harness.FreePort(t)))
+	out, _ := exec.CommandContext(t.Context(), filepath.Join(fleettest.Build(t, fleettest.Hooks), "mqbctl"), "validate", "--connect", file).Output()
+	table, _, _ := strings.Cut(string(out), "\n\n")
+	expect(t, "table", strings.Join(strings.Fields(table), " "), "ROUTE GUARANTEE INPUT OUTPUT away at-least-once ok failed plain exactly-once ok ok")
 }
