@@ -193,7 +193,7 @@ func (j *legJudge) checkPosition() {
 		j.checkRedelivery()
 	default:
 		j.addReason(question, "no", j.source.Why)
-		j.limitGuarantee(AtMostOnce, "an input that resumes at a position, such as kafka or file")
+		j.limitGuarantee(AtMostOnce, raiseByPositions)
 	}
 }
 
@@ -211,6 +211,6 @@ func (j *legJudge) checkRedelivery() {
 	case j.key != nil && j.sink.Repeat != RepeatByTransaction:
 		// Only the key counts, see checkKey.
 	case !j.source.StableIdentity || j.sink.Repeat != RepeatByKey:
-		j.limitByRepeats("an input that resumes at a position, such as kafka or file")
+		j.limitByRepeats(raiseByPositions)
 	}
 }

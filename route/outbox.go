@@ -1,6 +1,7 @@
 package route
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,6 +14,9 @@ const OutboxType = "shared_outbox"
 
 // DrainerSuffix ends the name of the route that sends the messages of an outbox.
 const DrainerSuffix = ".outbox"
+
+// raiseByPositions is the advice for a route whose input has no positions.
+const raiseByPositions = "an input that resumes at a position, such as kafka or file"
 
 // OutboxSettings are the keys under outbox.
 type OutboxSettings struct {
@@ -57,11 +61,10 @@ type OutboxChecker interface {
 // Location names the table without secrets.
 func (o *Outbox) Location() string {
 	if o.URL == "" {
-		return "a SQLite file in the data directory"
+		return "table " + o.Table + " of a SQLite file in the data directory"
 	}
 
-	database, _, _ := strings.Cut(MaskURL(o.URL), "?")
-	return "table " + o.Table + " of " + database
+	return "table " + o.Table + " of " + MaskURL(o.URL)
 }
 
 // IsDrainer reports whether the route sends the messages of another route's outbox.
@@ -202,7 +205,7 @@ func outboxIdentity(spec *Spec, types Types) OutboxIdentity {
 	input, _ := types.Endpoint(spec.Input.Type)
 	source, stages := input.Source(spec.Input.Config), stagesBefore(spec, nil, types)
 	switch {
-	case slices.ContainsFunc(stages, func(s stage) bool { return s.Packs || s.Shape == ShapeHold }):
+	case slices.ContainsFunc(stages, func(s stage) bool { return s.Packs || s.Shape == ShapeHold || s.Shape == ShapeSplit }):
 		return OutboxByNothing
 	case source.Resume != ResumeAtPosition && slices.ContainsFunc(stages, func(s stage) bool { return s.SetsID }):
 		return OutboxByOwnID
@@ -240,6 +243,11 @@ func (o *Outbox) infer(types Types) Inference {
 	}
 
 	for _, leg := range sent.Legs {
+		// Another input wouldn't help: the outputs get their messages from the outbox.
+		if rest, isAboutInput := strings.CutPrefix(leg.Raise, raiseByPositions); isAboutInput {
+			leg.Raise = cmp.Or(strings.TrimPrefix(rest, ", and "), "an output that stores the ids of messages, such as sqlx")
+		}
+
 		in.addLeg(leg)
 	}
 

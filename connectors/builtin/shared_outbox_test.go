@@ -43,7 +43,7 @@ func TestGuaranteesWithASharedOutbox(t *testing.T) {
 		}
 
 		for _, spec := range file.Routes {
-			if in := route.Infer(spec, builtin.Registry()); in.Guarantee != c.want {
+			if in := route.Infer(spec, builtin.Registry()); in.Guarantee != c.want || c.input == outboxKafka && strings.Contains(in.Raise, "an input") {
 				t.Errorf("%s to %s is %s, want %s:\n%s", c.input, c.output, in.Guarantee, c.want, strings.Join(in.Lines(), "\n"))
 			}
 		}

@@ -89,7 +89,7 @@ func intakeCapabilities(outbox *route.Outbox) route.SinkCapabilities {
 	}
 
 	if outbox.Identity == route.OutboxByNothing {
-		out.Why = "a record may be another one when it is read again, so the outbox stores both"
+		out.Why = "a message may be another one when its record is read again, so the outbox stores both"
 		return out
 	}
 
