@@ -87,7 +87,7 @@ func (e *eventTopics) describe(suffix string) string {
 		}
 
 		for _, header := range record.Headers {
-			if header.Key != route.MessageIDKey {
+			if header.Key != route.MessageIDKey && header.Key != "mqb.version" {
 				line += fmt.Sprintf(" %s=%s", header.Key, header.Value)
 			}
 		}
