@@ -2,15 +2,6 @@ package connectors
 
 import "github.com/mqbridge/mqb/route"
 
-// Input returns what the input of the route declares.
-func (s Site) Input() route.SourceCapabilities {
-	if s.registry == nil {
-		return route.SourceCapabilities{}
-	}
-
-	return s.registry.DeclaredInput(s.Spec).Source
-}
-
 // KeyObstacle says why a key may differ when this output gets a record again, or returns "". It is for an
 // output that learns its key from the real system, see route.RecordKey.Needs.
 func (s Site) KeyObstacle(parts []route.KeyPart) string {

@@ -296,8 +296,11 @@ func (c *partCommitter) sealPart(ctx context.Context, flushed chan struct{}) err
 			return err
 		}
 
+		// The first release promised parts without an ID, and its changes had no version in their metadata.
+		hasDigest := in.Digest != "" && (in.ID != "" || !c.out.Claim.Spec.InputCapabilities().Versioned)
+
 		// If the middlewares vary, both versions of the part are right. Its name admits only one of them.
-		if isSame := got.Records == in.Records && (in.Digest == "" || got.Digest == in.Digest); !isSame && !c.out.Varies {
+		if isSame := got.Records == in.Records && (!hasDigest || got.Digest == in.Digest); !isSame && !c.out.Varies {
 			return c.breakPromise(ctx, fmt.Sprintf("part %s was promised with %d records (%s), but the source now has %d (%s): the input was changed",
 				in.Name, in.Records, in.Digest, got.Records, got.Digest))
 		}

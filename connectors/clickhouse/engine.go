@@ -143,7 +143,7 @@ func readNames(words []string) (names []string, varying string) {
 			return nil, word + "()"
 		case strings.HasPrefix(word, "CURRENT_"):
 			return nil, word
-		case !isCall && word[0] != '\'':
+		case !isCall && namePattern.MatchString(word), word[0] == '`':
 			names = append(names, unquote(word))
 		}
 	}

@@ -157,7 +157,7 @@ func (t *keyTrace) findObstacle(found engine, shardingKey []string) string {
 
 	// A frozen owner may wake up and write its batch after the next owner has written newer changes.
 	switch r := t.table.replacing; {
-	case !t.sink.site.Input().Versioned:
+	case !t.sink.spec.InputCapabilities().Versioned:
 	case r.version < 0:
 		return "it has no version column, so a repeated change could replace a newer one"
 	case t.table.columns[r.version].hasDefault && t.sink.findTemplate(t.table.names[r.version]) == nil:
@@ -195,7 +195,7 @@ func (t *keyTrace) traceExpression(words []string, use keyUse) string {
 
 func (t *keyTrace) traceColumn(column *serverColumn, use keyUse) string {
 	r, at, template := t.table.replacing, slices.Index(t.table.names, column.Name), t.sink.findTemplate(column.Name)
-	isFilled := at >= 0 && at == r.version && r.fillsVersion && t.sink.site.Input().Versioned
+	isFilled := at >= 0 && at == r.version && r.fillsVersion && t.sink.spec.InputCapabilities().Versioned
 	switch {
 	case isFilled:
 		t.parts = append(t.parts, route.KeyPart{Namespace: "metadata", Name: route.VersionKey})
