@@ -1,6 +1,6 @@
 # Keep a copy of a table up to date (postgres-changes.sql). An old change that arrives
-# again doesn't replace a newer one. Use >= because all changes of a transaction have the
-# same lsn.
+# again doesn't replace a newer one. All changes of a transaction have the same lsn, and
+# pass in their order.
 input:
   postgres_cdc:
     url: "${SHOP}"
@@ -15,4 +15,4 @@ output:
       INSERT INTO orders (id, body, lsn)
       VALUES (${payload:id}, ${payload:body}, ${metadata:postgres.lsn})
       ON CONFLICT (id) DO UPDATE SET body = excluded.body, lsn = excluded.lsn
-      WHERE excluded.lsn >= orders.lsn
+      WHERE excluded.lsn > orders.lsn
