@@ -100,7 +100,7 @@ func lists(ins, outs ratedForms) string {
 	fmt.Fprintf(&b, `### Exceptions
 
 - **Queues need an inbox.** Only %s has one. Into the other exactly-once outputs, these inputs are at-least-once: %s.
-- **Keys need stable ids.** Into effectively-once outputs, these inputs are at-least-once: %s.
+- **Keys need stable ids,** unless they [come from the record](#keys). Into effectively-once outputs, these inputs are at-least-once: %s.
 - **Parts need numbered records.** Parts are files that never change (`+"`name_by: source_position`"+`). Only these inputs can write them: %s.
 - **MQTT needs an input that waits for it.** The output %s refuses these inputs: %s.
 - **%s** has no effect that could be lost or repeated, so it is always exactly-once.
