@@ -28,8 +28,10 @@ var otherMeanings = map[string][]string{
 	"":                              {"null"},                            // of JSON and YAML
 	"route/":                        {"fanout", "request", "switch"},     // the syntax of routes
 	"route/shorthands.go":           {"dlq", "file", "filter", "static"}, // what short forms expand to
-	"route/compose.go":              {"dlq"},                             // the leg of dead letters
-	"route/infer":                   {"dlq", "memory"},                   // the same, and a store that doesn't exist
+	"route/compose.go":              {"dlq", "encryption"},               // the leg of dead letters, and a key of endpoints
+	"route/outbox.go":               {"outbox", "shared_outbox"},         // a key of routes, and a value of delivery_mode
+	"cluster/host/host.go":          {"metrics"},                         // a server
+	"route/infer":                   {"dlq", "memory"},                   // that leg, and a store that doesn't exist
 	"route/store.go":                {"kafka", "memory"},                 // stores that don't exist
 	"route/spec.go":                 {"dlq"},                             // a value of on_error
 	"middleware/random_panic.go":    {"timeout"},                         // a mode

@@ -59,6 +59,7 @@ func (s surface) addKey(t *testing.T, path string, schema json.RawMessage) {
 	must(t, json.Unmarshal(schema, &node))
 	if node.Default != nil {
 		s[key] = string(node.Default)
+		s[fmt.Sprintf("%s accepts %q", key, strings.Trim(s[key], `"`))] = "" // it may have been a reserved key with this value
 	}
 
 	for _, value := range node.Enum {
@@ -67,7 +68,9 @@ func (s surface) addKey(t *testing.T, path string, schema json.RawMessage) {
 
 	for _, kind := range regexp.MustCompile(`\w+`).FindAllString(fmt.Sprint(node.Type), -1) {
 		switch kind {
-		case "nil", "null":
+		case "nil":
+		case "null":
+			s[key+` accepts "<nil>"`] = ""
 		case "integer", "number":
 			s[key+" range"] = string(node.Minimum + ".." + node.Maximum)
 		default:
