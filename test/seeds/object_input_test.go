@@ -26,7 +26,8 @@ func TestObjectsSpreadOverTheNodesAndResumeInside(t *testing.T) {
 
 	f := fleettest.New(t, fleettest.Hooks)
 	hook, fired := fleettest.Hooked(t, "tx.committed=kill")
-	fleettest.Start(t, f, "n1", "n2")
+	fleettest.Must(t, f.Start("n1"))
+	fleettest.Must(t, f.Start("n2"))
 	fleettest.Must(t, f.Start("n3", hook...))
 	fleettest.Members(t, f, 3)
 	fleettest.Apply(t, f, strings.NewReplacer("${BUCKET_URL}", server.URL(bucket+"/orders"), "${DATABASE_URL}", database).Replace(readText(t, "objects-to-postgres.yaml")))
