@@ -79,14 +79,13 @@ func (e *rowEncoder) completeRow(batch *message.Batch, i int, edit *changes.Edit
 
 	version, isVersioned := batch.Meta(i, route.VersionKey)
 	switch {
-	case !isVersioned || !r.fillsVersion:
+	case !isVersioned || r.version < 0 || r.mapsVersion:
 	case len(version) == 0 || len(bytes.Trim(version, "0123456789")) > 0:
 		return fmt.Errorf("metadata %s is %.40q, not a number", route.VersionKey, version)
-	case e.found[r.version].raw == nil:
+	case r.fillsVersion && e.found[r.version].raw == nil:
 		e.found[r.version] = field{raw: version, source: -1}
-	case r.deleted >= 0 && e.table != nil && e.table.Rest != nil:
-		// A delete of the document has no such field. It would get a version that no later document reaches.
-		return fmt.Errorf("the document has its own field for the version %q (give the column another name: it gets %s)", e.target.names[r.version], route.VersionKey)
+	case r.deleted >= 0:
+		return fmt.Errorf("%s (name it unlike any field of the source, and make it a UInt64)", r.describeOwnVersion(e.target))
 	}
 
 	if isDelete && r.deleted >= 0 {
@@ -98,7 +97,7 @@ func (e *rowEncoder) completeRow(batch *message.Batch, i int, edit *changes.Edit
 	}
 
 	switch {
-	case r.deleted < 0 && (isDelete || edit.OldKey != nil) && !e.writer.keepsOperation:
+	case r.deleted < 0 && (isDelete && !e.writer.keepsOperation || edit.OldKey != nil):
 		return errNoDeleteMark
 	case slices.ContainsFunc(edit.Unchanged, e.isStored):
 		return fmt.Errorf("the update lacks the large, unchanged values of %q, and a new row can't keep them (set REPLICA IDENTITY FULL on the source table)", edit.Unchanged)

@@ -32,9 +32,17 @@ type replacing struct {
 	version, deleted int
 	// fillsVersion means that a row without a version gets that of its change.
 	fillsVersion bool
+	// mapsVersion means that the setting columns gives it that version.
+	mapsVersion bool
 	// key has the columns that the sorting key is made of. Rows need a value for those in required.
 	key, required []int
 	isDistributed bool
+}
+
+// describeOwnVersion says why a table with deletes needs the version of the change. The source's own counter
+// starts again when a deleted row is inserted again.
+func (r *replacing) describeOwnVersion(table *target) string {
+	return fmt.Sprintf("the version column %q doesn't get %s, so a delete could hide a later row with its key", table.names[r.version], route.VersionKey)
 }
 
 // inspectTable sets what the engine means for a table. It returns why the table may keep a repeated record,
@@ -63,6 +71,10 @@ func (s *sink) inspectTable(ctx context.Context, table *target, columns []server
 		column, template := &table.columns[r.version], s.findTemplate(version)
 		isWide := column.Type == message.TypeInt && column.Size >= 64
 		r.fillsVersion = isWide && (template == nil && !column.hasDefault || template != nil && template.isLSN)
+		if template != nil {
+			namespace, selector, _ := template.value.Single()
+			r.mapsVersion = namespace == "metadata" && selector == route.VersionKey
+		}
 	}
 
 	trace := &keyTrace{sink: s, table: table, columns: columns}
@@ -162,6 +174,8 @@ func (t *keyTrace) findObstacle(found engine, shardingKey []string) string {
 		return "it has no version column, so a repeated change could replace a newer one"
 	case t.table.columns[r.version].hasDefault && t.sink.findTemplate(t.table.names[r.version]) == nil:
 		return fmt.Sprintf("its version %s has a DEFAULT, so a repeated change could replace a newer one", t.table.names[r.version])
+	case r.deleted >= 0 && !r.fillsVersion && !r.mapsVersion:
+		return r.describeOwnVersion(t.table)
 	}
 
 	return ""

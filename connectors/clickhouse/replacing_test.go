@@ -39,7 +39,7 @@ func newStrictSink(t *testing.T, input, url, table, keys string) connectors.Sink
 func TestOnlyATableThatRemovesRepeatsIsEffectivelyOnce(t *testing.T) {
 	t.Parallel()
 	server := harness.ClickHouse(t)
-	const columns = "(id UInt64, v UInt64, at DateTime DEFAULT now(), day Date MATERIALIZED toDate(at), h UInt64 MATERIALIZED sipHash64(id)) ENGINE = "
+	const columns = "(id UInt64, v UInt64, gone UInt8, at DateTime DEFAULT now(), day Date MATERIALIZED toDate(at), h UInt64 MATERIALIZED sipHash64(id)) ENGINE = "
 	tables := map[string]string{}
 	for _, c := range []struct{ input, engine, keys, refusal string }{
 		{fromQueue, "ReplacingMergeTree ORDER BY id", "", ""},
@@ -53,6 +53,7 @@ func TestOnlyATableThatRemovesRepeatsIsEffectivelyOnce(t *testing.T) {
 		{fromQueue, "ReplacingMergeTree ORDER BY id", `columns: {v: "${payload:v}"}`, "column id, which gets no value"},
 		{fromQueue, "ReplacingMergeTree ORDER BY id", `columns: {id: "${message:id}"}`, "with another id"},
 		{fromQueue + `, middlewares: [transform: {expression: "{id: rand(9)}"}]`, "ReplacingMergeTree ORDER BY id", "", "transform may give"},
+		{fromChanges, "ReplacingMergeTree(v, gone) ORDER BY id", `columns: {id: "${payload:id}", v: "${payload:v}"}`, "doesn't get mqb.version"},
 		{fromChanges, "ReplacingMergeTree ORDER BY id", "", "no version column"},
 		{fromChanges, "ReplacingMergeTree(at) PARTITION BY id % 2 ORDER BY h", "", "version at has a DEFAULT"},
 	} {
@@ -127,6 +128,25 @@ func TestAChangeThatCannotBeAppliedIsRefused(t *testing.T) {
 	// A route that promises less writes them as they are.
 	if err := openWriter(t, newSink(t, server.URL(), table, keys)).Write(t.Context(), batch, 0, 1); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestAChangeThatWouldLeaveAWrongRowIsRefused(t *testing.T) {
+	t.Parallel()
+	server := harness.ClickHouse(t)
+	batch := changeBatch(`update 9 {"id":2,"ver":5}`)
+	batch.AddText("postgres.key", "[2]")
+	batch.AddText("postgres.old_key", "[1]")
+
+	for _, c := range []struct{ engine, keys, want string }{
+		{"ReplacingMergeTree(ver, gone)", "", "doesn't get mqb.version"},
+		{"ReplacingMergeTree(ver)", `, columns: {id: "${payload:id}", op: "${metadata:postgres.operation}"}`, "changes its key"},
+	} {
+		table := server.NewTable(t, "(id UInt64, op String, ver UInt64, gone UInt8) ENGINE = "+c.engine+" ORDER BY id")
+		err := openWriter(t, newStrictSink(t, fromQueue, server.URL(), table, "operation: postgres.operation"+c.keys)).Write(t.Context(), batch, 0, 1)
+		if refused, ok := errors.AsType[*connectors.RowsError](err); !ok || !strings.Contains(refused.Rows[0].Err.Error(), c.want) {
+			t.Errorf("%s: %v, want %q", c.engine, err, c.want)
+		}
 	}
 }
 

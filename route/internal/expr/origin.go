@@ -2,6 +2,7 @@ package expr
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/expr-lang/expr/ast"
 )
@@ -17,46 +18,107 @@ type Origin struct {
 	Varies bool
 }
 
-// origins has the origin of an expression's result, and those of its top-level fields if they are known.
+// origins has the origins of an expression's result, of the fields that it names, and of any other field.
 type origins struct {
-	whole  Origin
-	fields map[string]Origin
+	whole, other Origin
+	fields       map[string]Origin // by foldName
 }
 
 // Origin returns what a top-level field of the result is made of. "" is the whole result.
 func (x *Expression) Origin(field string) Origin {
-	if origin, ok := x.origins.fields[field]; ok && field != "" {
+	if field == "" {
+		return x.origins.whole
+	}
+
+	if origin, ok := x.origins.fields[foldName(field)]; ok {
 		return origin
 	}
 
-	return x.origins.whole
+	return x.origins.other
 }
 
+// foldName makes the names equal that an output may take for the same column.
+func foldName(name string) string { return strings.ToLower(strings.Join(strings.Fields(name), "_")) }
+
 func originsOf(root ast.Node) origins {
-	all := origins{whole: originOf(root)}
-	object, ok := root.(*ast.MapNode)
-	if !ok {
-		all.whole.ReadsAll = true
+	all := origins{whole: originOf(root), other: fieldOrigin(root, ""), fields: map[string]Origin{}}
+	all.whole.ReadsAll = all.whole.ReadsAll || all.other.ReadsAll
+
+	var names []string
+	ast.Find(root, func(node ast.Node) bool {
+		if pair, ok := node.(*ast.PairNode); ok {
+			if name, ok := pair.Key.(*ast.StringNode); ok {
+				names = append(names, foldName(name.Value))
+			}
+		}
+
+		return false
+	})
+
+	if len(names) > maxTracedFields {
+		all.other = all.whole
 		return all
 	}
 
-	fields := map[string]Origin{}
-	for _, node := range object.Pairs {
-		pair := node.(*ast.PairNode)
-		name, ok := pair.Key.(*ast.StringNode)
-		if !ok {
-			return all
-		}
-
-		if _, isRepeated := fields[name.Value]; isRepeated {
-			return all
-		}
-
-		fields[name.Value] = originOf(pair.Value)
+	for _, name := range names {
+		all.fields[name] = fieldOrigin(root, name)
 	}
 
-	all.fields = fields
 	return all
+}
+
+// maxTracedFields bounds the work, which is quadratic.
+const maxTracedFields = 2000
+
+// fieldOrigin returns the origin of one field in the object that a tree gives. It looks into objects,
+// conditionals and merge([…]). Anything else counts as a whole.
+func fieldOrigin(root ast.Node, field string) (origin Origin) {
+	switch node := root.(type) {
+	case *ast.MapNode:
+		for _, member := range node.Pairs {
+			pair := member.(*ast.PairNode)
+			if name, ok := pair.Key.(*ast.StringNode); !ok || foldName(name.Value) == field {
+				origin.add(originOf(pair.Key), originOf(pair.Value))
+			}
+		}
+
+		return origin
+	case *ast.ConditionalNode:
+		origin.add(originOf(node.Cond), fieldOrigin(node.Exp1, field), fieldOrigin(node.Exp2, field))
+		return origin
+	case *ast.CallNode:
+		if objects, ok := mergedObjects(node); ok {
+			for _, object := range objects {
+				origin.add(fieldOrigin(object, field))
+			}
+
+			return origin
+		}
+	}
+
+	origin = originOf(root)
+	origin.ReadsAll = true
+	return origin
+}
+
+func mergedObjects(call *ast.CallNode) (objects []ast.Node, ok bool) {
+	if name := calleeName(call); name != "merge" && name != "mergeDeep" || len(call.Arguments) != 1 {
+		return nil, false
+	}
+
+	array, ok := call.Arguments[0].(*ast.ArrayNode)
+	if !ok {
+		return nil, false
+	}
+
+	return array.Nodes, true
+}
+
+func (o *Origin) add(others ...Origin) {
+	for _, other := range others {
+		o.Fields, o.Metadata = append(o.Fields, other.Fields...), append(o.Metadata, other.Metadata...)
+		o.ReadsAll, o.Varies = o.ReadsAll || other.ReadsAll, o.Varies || other.Varies
+	}
 }
 
 func originOf(root ast.Node) Origin {
