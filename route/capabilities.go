@@ -49,6 +49,9 @@ type SourceCapabilities struct {
 	// before they are read again, later ones take their numbers.
 	// It is also set if rows that are read again may include changes that never arrive separately.
 	CountsRows bool
+	// Renumbers: if the route has a dlq, each run gives the records new numbers (message.RunNumbers), because
+	// they may come in another order.
+	Renumbers bool
 	// NumberedPosition: sort keys are numbers (message.SortKey), so parts can be
 	// named by them.
 	NumberedPosition bool

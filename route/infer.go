@@ -221,7 +221,7 @@ func (j *legJudge) judgeDeadLetters(sink SinkCapabilities) *legJudge {
 	}
 
 	dlq.addReason("Is a dead letter stored before the position moves past its record?", "yes", "")
-	if j.source.Windowed && j.source.CountsRows && !sink.Discards {
+	if (j.source.Renumbers || j.source.Windowed && j.source.CountsRows) && !sink.Discards {
 		dlq.addReason("Is a dead-lettered record recognized after a crash?", "no", "it gets another number, so it may become a second letter or reach the output")
 		dlq.limitGuarantee(AtLeastOnce, "a dlq in the same database as the output")
 		return dlq

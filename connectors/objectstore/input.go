@@ -33,8 +33,8 @@ const defaultPolling = time.Second
 // number: an object that arrives before the records are read again may come first.
 func inputCapabilities(any) route.SourceCapabilities {
 	return route.SourceCapabilities{
-		Resume: route.ResumeAtPosition, StableIdentity: true, Mutable: true, CountsRows: true, Changing: true, NumberedPosition: true,
-		EndsItself: true, LagInBytes: true, Locality: route.Shared,
+		Resume: route.ResumeAtPosition, StableIdentity: true, Mutable: true, CountsRows: true, Changing: true, Renumbers: true,
+		NumberedPosition: true, EndsItself: true, LagInBytes: true, Locality: route.Shared,
 	}
 }
 

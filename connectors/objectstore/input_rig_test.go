@@ -15,12 +15,13 @@ import (
 	"github.com/mqbridge/mqb/connectors/file"
 	"github.com/mqbridge/mqb/connectors/null"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/middleware"
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
 func decodeTestRoute(text string) (*route.Spec, *connectors.Registry, error) {
-	registry := connectors.NewRegistry([]connectors.Type{Type(), file.Type(), null.Type()}, nil)
+	registry := connectors.NewRegistry([]connectors.Type{Type(), file.Type(), null.Type()}, middleware.Types())
 	spec, err := route.DecodeRoute("r", text, registry)
 	return spec, registry, err
 }
@@ -31,6 +32,7 @@ type inputRig struct {
 	spec      *route.Spec
 	source    connectors.Source
 	partition int
+	epoch     uint64
 	position  message.Position
 	reader    connectors.Reader
 	log       bytes.Buffer
@@ -76,8 +78,9 @@ func (r *inputRig) readBatch() (payloads []string, err error) {
 		partitions, err := r.source.Partitions(r.t.Context())
 		check(r.t, err)
 
+		r.epoch++
 		claim := connectors.Claim{
-			Partition: partitions[r.partition], Spec: r.spec, Budget: message.NewBudget(message.DefaultBudget),
+			Epoch: r.epoch, Partition: partitions[r.partition], Spec: r.spec, Budget: message.NewBudget(message.DefaultBudget),
 			Log: slog.New(slog.NewTextHandler(&r.log, nil)), Dropped: new(connectors.DroppedFields),
 			Reject: func(_ context.Context, bad connectors.BadRecord) error {
 				bad.Payload = bytes.Clone(bad.Payload)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 // fakeStore has more objects than a server could take in a test, and any modification times. Each
@@ -218,6 +219,39 @@ func TestLateObjectsAreNeverSkippedSilently(t *testing.T) {
 	r.expect("")
 	r.expectLog("many objects that were read have been deleted")
 	r.expect(strings.Join(add("after", 3, 4000), " "))
+}
+
+// Hazard: a good record goes to the dlq, because it gets the number of one that the last run refused.
+func TestRunsWithADLQShareNoNumbers(t *testing.T) {
+	t.Parallel()
+	spec, registry, err := decodeTestRoute("input: {object_store: {url: 's3://b'}}\noutput: {file: {path: out}, middlewares: [dlq: {endpoint: {file: {path: dead}}}]}")
+	check(t, err)
+	if legs := fmt.Sprint(route.Infer(spec, registry).Legs); !strings.Contains(legs, "it gets another number") {
+		t.Errorf("explain says %s", legs)
+	}
+
+	store, numbers := new(fakeStore), map[int64]bool{}
+	r := newFakeRig(t, store, "")
+	r.spec = spec
+	r.onBatch = func(batch *message.Batch) {
+		number := batch.Msg(0).Ordinal
+		if end, _ := batch.End.Number(); numbers[number] || end != number+1 {
+			t.Errorf("%s has the used number %d, or its batch ends at %d", batch.Payload(0), number, end)
+		}
+
+		numbers[number] = true
+	}
+
+	store.put("m", 1)
+	r.expect("m")
+	committed := r.position
+	store.put("z", 2)
+	r.expect("z")
+
+	r.endRun()
+	r.position = committed
+	store.put("a", 3)
+	r.expect("a z")
 }
 
 func TestAStoreWithoutOrderIsRefused(t *testing.T) {

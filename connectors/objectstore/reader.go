@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 // reader reads the objects of one partition, one after another, and numbers their records.
@@ -57,6 +58,15 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 		return nil, connectors.Permanent(fmt.Errorf("%s: partition %s: %w", s, claim.Partition.ID, err), "reset the position")
 	}
 
+	if storesNumbers(claim.Spec) {
+		first, _, err := message.RunNumbers(claim.Epoch)
+		if err != nil {
+			return nil, connectors.Permanent(err, "")
+		}
+
+		r.number = max(r.number, first)
+	}
+
 	if stored.Key != "" {
 		r.current = r.resumedObject(stored)
 	}
@@ -69,6 +79,14 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 	r.life = wait.NewLifetime()
 	r.lag.Store(-1)
 	return r, nil
+}
+
+// storesNumbers reports whether a route names uncommitted records by their numbers, in dead letters,
+// verdicts or the choices of a switch. A new object may come first after a crash, and its records must
+// not inherit those. So each run then uses numbers of its own.
+func storesNumbers(spec *route.Spec) bool {
+	_, isComposed := spec.Output.Config.(route.Composed)
+	return isComposed || spec.DeadLetters() != nil
 }
 
 // Read implements connectors.Reader. After the end of the input, it waits for the next listing.
