@@ -72,6 +72,7 @@ func (c *Config) capabilities() route.SourceCapabilities {
 	for _, e := range c.Endpoints {
 		out.StableIdentity = out.StableIdentity && e.Capabilities.StableIdentity
 		out.CountsRows = out.CountsRows || e.Capabilities.CountsRows
+		out.Renumbers = out.Renumbers || e.Capabilities.Renumbers
 		out.Mutable = out.Mutable || e.Capabilities.Mutable
 		out.Random = out.Random || e.Capabilities.Random
 		out.Versioned = out.Versioned || e.Capabilities.Versioned
