@@ -156,7 +156,11 @@ func (w *handlerWorker) callWithRetries(ctx context.Context) error {
 // haltAt lets the messages before i through. Otherwise a service that fails now and then would
 // never see the end of a batch.
 func (w *handlerWorker) haltAt(batch *message.Batch, i int, refused []connectors.RowError, err error) error {
-	halt := &connectors.HaltError{Err: err, Returned: batch.CutBefore(i)}
+	halt := &connectors.HaltError{Err: err, Returned: batch.CutBefore(i), LastOrdinal: -1}
+	if kept := batch.Len(); kept > 0 {
+		halt.LastOrdinal = batch.Msg(kept - 1).Ordinal
+	}
+
 	w.removeDropped(batch)
 	halt.Refused = slices.DeleteFunc(refused, func(row connectors.RowError) bool { return row.Index >= batch.Len() })
 

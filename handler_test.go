@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -84,6 +85,53 @@ func TestErrorsOfAHandler(t *testing.T) {
 			expect(t, "dlq", out.text("dead"), test.dead)
 		})
 	}
+}
+
+func TestLettersAfterAFailedMessageAreWrittenOnce(t *testing.T) {
+	t.Parallel()
+	torn := func(text string) mqb.Record {
+		return mqb.Record{Payload: []byte(text), Position: []byte(text), Err: errors.New("torn")}
+	}
+	rest := []mqb.Record{torn("y"), record("r1"), torn("z"), record("a2")}
+
+	var out collector
+	node := startNode(t, t.TempDir(), out.plugin(), sortOut(new([]string)), pagedInput(map[string]pages{
+		"":   {page(nil, append([]mqb.Record{torn("x"), record("a1")}, rest...)...)},
+		"a1": {page(nil, rest...)},
+	}))
+
+	must(t, finish(t, node, "input: pages, handler: h, "+withDLQ))
+	expect(t, "output", out.text("out"), "A1 R1 A2")
+	expect(t, "dlq", out.text("dead"), "x y z")
+}
+
+func TestWorkersStopWithTheRecordThatStopsTheRoute(t *testing.T) {
+	t.Parallel()
+	stopped := make(chan struct{})
+	noteStop := sync.OnceFunc(func() { close(stopped) })
+	out := collector{fail: func(string) error {
+		<-stopped // a slow output keeps the run alive
+		return nil
+	}}
+
+	var working sync.WaitGroup
+	working.Add(1)
+	node := startNode(t, t.TempDir(), out.plugin(), handler(func(ctx context.Context, m mqb.Message) error {
+		switch string(m.Payload()) {
+		case "stop":
+			working.Wait()
+			return mqb.Stop(errors.New("wrong password"))
+		case "later":
+			working.Done()
+			<-ctx.Done()
+			noteStop()
+		}
+
+		return nil
+	}))
+
+	expectError(t, finish(t, node, "input: {words: {list: [a, stop, later]}}, handler: h, output: collect, concurrency: 3, batch_size: 1"), "wrong password")
+	expect(t, "output", out.text("out"), "a")
 }
 
 func TestAHandlerAnswersCallers(t *testing.T) {

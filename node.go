@@ -32,7 +32,7 @@ type Config struct {
 	Advertise string
 	// Join has addresses of other nodes. The first node of a cluster has none.
 	Join []string
-	// Name is unique in the cluster. The default is the host name.
+	// Name is unique in the cluster. It needs Listen, like Cluster. The default is the host name.
 	Name string
 	// Cluster is the name of the cluster. The default is mqb.
 	Cluster string
@@ -60,6 +60,11 @@ type Node struct{ host *host.Node }
 //
 // A node changes nothing in its process, and shares nothing with other nodes in it.
 func Start(ctx context.Context, config Config) (*Node, error) {
+	if config.Listen == "" && (config.Name != "" || config.Cluster != "") {
+		// mqbctl --data-dir couldn't open its directory.
+		return nil, errors.New("a node without Listen is alone, and takes no Name or Cluster")
+	}
+
 	registry, err := Registry(config.Plugins...)
 	if err != nil {
 		return nil, err

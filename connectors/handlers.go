@@ -17,6 +17,8 @@ type HaltError struct {
 	Err error
 	// Returned is the result of CutBefore.
 	Returned int
+	// LastOrdinal is that of the last message that CutBefore kept, or -1.
+	LastOrdinal int64
 	// Refused has the bad messages that remain in the batch, by rising Index.
 	Refused []RowError
 }

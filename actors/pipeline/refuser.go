@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
@@ -44,8 +45,7 @@ func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middlew
 		err := middleware.Process(ctx, it.batch)
 		r.passReplies(middleware)
 		if halt, ok := errors.AsType[*connectors.HaltError](err); ok {
-			r.Stats.Returned.Add(int64(halt.Returned))
-			stop = cmp.Or(r.handleRefused(it.batch, halt.Refused, &it.letters, false), halt.Err)
+			stop = r.haltBatch(it, halt)
 			continue
 		}
 
@@ -71,6 +71,20 @@ func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middlew
 	}
 
 	return stop
+}
+
+// haltBatch counts what a middleware has cut off a batch. The letters of those records go back with
+// them, or each attempt would write them again.
+func (r *refuser) haltBatch(it *item, halt *connectors.HaltError) error {
+	letters := len(it.letters)
+	it.letters = slices.DeleteFunc(it.letters, func(letter deadLetter) bool { return letter.Ordinal > halt.LastOrdinal })
+	letters -= len(it.letters)
+
+	it.batch.Read -= letters
+	it.batch.Dropped -= letters
+	r.Stats.Returned.Add(int64(halt.Returned + letters))
+
+	return cmp.Or(r.handleRefused(it.batch, halt.Refused, &it.letters, false), halt.Err)
 }
 
 // passReplies gives the answers of a handler to the input, if that has callers.

@@ -39,7 +39,7 @@ func (r *run) startStages(ctx context.Context, g *errgroup.Group, read <-chan it
 
 	g.Go(r.recoverPanic(func() error {
 		defer stop()
-		return r.sequenceItems(ctx, working, line, ready)
+		return r.sequenceItems(ctx, working, stop, line, ready)
 	}))
 }
 
@@ -123,8 +123,9 @@ func (r *run) processQueued(ctx context.Context, chain []connectors.Middleware, 
 }
 
 // sequenceItems passes items on in the order in which they were read. After an error, it
-// returns all later batches to the source, even processed ones.
-func (r *run) sequenceItems(ctx, working context.Context, line <-chan *queuedItem, out chan<- item) (err error) {
+// returns all later batches to the source, even processed ones. It also stops the workers then, since
+// a handler would go on with its effects until the writer has finished.
+func (r *run) sequenceItems(ctx, working context.Context, stopWorkers func(), line <-chan *queuedItem, out chan<- item) (err error) {
 	defer close(out)
 	ended := false
 	for queued := range line {
@@ -139,6 +140,10 @@ func (r *run) sequenceItems(ctx, working context.Context, line <-chan *queuedIte
 			r.Stats.returnBatch(queued.item.batch)
 			ended, err = true, ctx.Err()
 		default:
+			if queued.err != nil {
+				stopWorkers()
+			}
+
 			if err = r.sendItem(ctx, out, queued.item); err == nil && queued.err != nil {
 				ended, err = true, r.sendItem(ctx, out, item{err: queued.err})
 			}

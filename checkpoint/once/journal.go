@@ -288,6 +288,10 @@ func (j *Journal) runEffect(ctx context.Context, call Call, entry Entry, revisio
 	hook.At("once.before-effect")
 	running, cancel := withGrace(ctx, effectGrace)
 	defer cancel()
+	if call.Resolve != nil {
+		defer context.AfterFunc(ctx, func() { j.cancelBehindGate(running, cancel) })()
+	}
+
 	result, err := call.Effect(running)
 	hook.At("once.after-effect")
 
@@ -304,6 +308,16 @@ func (j *Journal) runEffect(ctx context.Context, call Call, entry Entry, revisio
 	hook.At("once.stored")
 	j.trimSometimes(ctx, call.Key)
 	return entry.outcome()
+}
+
+// cancelBehindGate ends the grace of an effect once the gate is closed. The next owner may then decide
+// by itself to repeat it. Without that risk, finishing the effect saves a person's work.
+func (j *Journal) cancelBehindGate(running context.Context, cancel context.CancelFunc) {
+	for range wait.Poll(running, pollInterval) {
+		if j.Gate() != nil {
+			cancel()
+		}
+	}
 }
 
 // storeError stores what the error of an effect means, and returns the error for the caller.

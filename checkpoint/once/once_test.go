@@ -227,6 +227,26 @@ func TestAHandOffWaitsForTheEffect(t *testing.T) {
 	})
 }
 
+func TestAnEffectThatOthersMayRepeatEndsWithTheLease(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *cluster) {
+		j, began := c.acquire("0", 1), time.Now()
+		ctx, loseLease := context.WithCancelCause(t.Context())
+		j.Gate = func() error { return context.Cause(ctx) }
+
+		_, err := j.Do(ctx, Call{
+			Key: "A", Resolve: func(context.Context) (State, []byte, error) { return Started, nil, nil },
+			Effect: func(ctx context.Context) ([]byte, error) {
+				loseLease(lease.ErrGateClosed)
+				<-ctx.Done()
+				return nil, ctx.Err()
+			},
+		})
+		if took := time.Since(began); !isDoubt(err) || took > pollInterval {
+			t.Errorf("%v after %v", err, took)
+		}
+	})
+}
+
 func TestAResultThatIsTooLargeIsNeverMadeAgain(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *cluster) {
 		j := c.acquire("0", 1)

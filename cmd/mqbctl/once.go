@@ -4,12 +4,15 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/cluster/host"
+	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/internal/lists"
 )
 
@@ -128,13 +131,14 @@ func (o *onceCommands) withKeeper(run func(ctx context.Context, args []string, k
 			return &api.Error{Message: o.dataDir + " has no state of a node", Code: api.CodeNotFound, Hint: "use the DataDir of the program"}
 		}
 
-		cat, closeState, err := openLocalState(o.dataDir)
+		// Open ends the lease of a killed program. Its effects would count as running otherwise.
+		node, err := host.Open(cmd.Context(), host.Config{Registry: builtin.Registry(), DataDir: o.dataDir, Log: slog.New(slog.DiscardHandler)})
 		if err != nil {
-			return err
+			return fmt.Errorf("--data-dir: %w", err)
 		}
-		defer closeState()
+		defer node.Close()
 
-		return run(cmd.Context(), args, localEffects{cat})
+		return run(cmd.Context(), args, localEffects{node.Catalog()})
 	}
 }
 

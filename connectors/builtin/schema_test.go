@@ -70,6 +70,10 @@ func TestEveryExampleIsValidByDecoderAndSchema(t *testing.T) {
 				continue // of another program, which the benchmarks compare with
 			}
 
+			if strings.Contains(text, "handler:") {
+				continue // needs a program with that handler; test/library runs the example
+			}
+
 			seen++
 			if err := decode(text); err != nil {
 				t.Errorf("%s does not decode: %v\n%s", path, err, text)

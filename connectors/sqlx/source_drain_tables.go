@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/dial/mysql"
 	"github.com/mqbridge/mqb/internal/lists"
 )
 
@@ -115,6 +116,13 @@ func (t *sqlTable) checkDrainable(ctx context.Context) error {
 
 	if t.dialect == dialectSQLite {
 		return t.checkRowIDs(ctx)
+	}
+
+	// Rows whose deletion a crash takes back would be sent again.
+	if err := mysql.CheckDurability(ctx, t.db); mysql.IsLost(err) {
+		return err
+	} else if err != nil {
+		return connectors.Permanent(err, "")
 	}
 
 	_, err := t.db.ExecContext(ctx, t.deleteSQL()+"1 = 0")

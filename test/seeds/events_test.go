@@ -388,8 +388,12 @@ func TestAWrongOutboxIsRefusedBeforeARowIsLost(t *testing.T) {
 	database, file := harness.Postgres(t).NewDatabase(t), filepath.Join(t.TempDir(), "shop.db")
 	harness.PostgresExec(t, database, readText(t, "events.sql")+insertEvent("order", 1)+"CREATE TABLE keyless (seq bigint)")
 	harness.SQLiteExec(t, file, "CREATE TABLE outbox (seq integer PRIMARY KEY, payload text)")
+	careless := harness.StartMariaDB(t, "--innodb-flush-log-at-trx-commit=0")
+	forgetful := mysqlEvents(t, &careless.MySQLAccess, eventJSON, false)
+	forgetful.exec("CREATE TABLE outbox (" + forgetful.columns + ", payload text)")
 	outbox := pollingInput(database)("outbox")
 	for input, cause := range map[string]string{
+		forgetful.input("outbox"):                                 "innodb_flush_log_at_trx_commit is 0",
 		pollingInput(outboxRole(t, database, "SELECT"))("outbox"): "grant SELECT and DELETE",
 		pollingInput(database)("keyless"):                         "no primary key",
 		pollingInput("sqlite://" + file)("outbox"):                "AUTOINCREMENT",

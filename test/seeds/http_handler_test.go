@@ -22,7 +22,7 @@ func TestAnHTTPServiceChargesOnceThroughACrash(t *testing.T) {
 		code, _, _ := strings.Cut(rest, "```")
 		return code
 	}
-	r := newRoute(t, fleettest.Write(t, dir, "charges.yaml", codeOf("yaml")), fmt.Sprint("PORT=", port))
+	r := newRoute(t, fleettest.Write(t, dir, "charges.yaml", codeOf("yaml")), fmt.Sprint("PORT=", port), fmt.Sprint("SERVICE=http://127.0.0.1:", port))
 
 	charges, err := os.Create(filepath.Join(r.dir, "charges"))
 	fleettest.Must(t, err)
