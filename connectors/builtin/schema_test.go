@@ -19,6 +19,7 @@ func decode(text string) error {
 		values := map[string]string{
 			"DATABASE_URL": "postgres://host/db", "SHOP": "postgres://host/shop", "COPY": "postgres://host/copy", "MONGODB": "mongodb://host",
 			"CLICKHOUSE": "http://host:8123", "LISTEN": "0.0.0.0:8080", "SERVICE": "http://host",
+			"BUCKET": "s3://bucket/orders", "BUCKET_URL": "s3://bucket/orders", "MYSQL": "mysql://host/shop",
 		}
 		return cmp.Or(values[name], "x"), true
 	}

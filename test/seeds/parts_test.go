@@ -143,7 +143,7 @@ func TestPartsFromAllRowsOfMySQL(t *testing.T) {
 	name := server.NewDatabase(t)
 	connection := server.Connect(t, name)
 	harness.MariaDBExec(t, connection, "SET GLOBAL binlog_row_metadata = 'FULL'")
-	r.env = append(r.env, "SHOP="+server.URL(name))
+	r.env = append(r.env, "MYSQL="+server.URL(name))
 	r.changePromisedRows(func(statement string) { harness.MariaDBExec(t, connection, statement) })
 	r.expectStored("rows", "abcDfghi", partName+`\.gz`)
 }
