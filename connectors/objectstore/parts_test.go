@@ -29,13 +29,17 @@ type partsRig struct {
 	bucket, url string
 	// keys and routeKeys are more YAML for the output and the route.
 	keys, routeKeys string
-	log             bytes.Buffer
-	epoch           uint64
+	// input and format are those of the next route.
+	input  route.SourceCapabilities
+	format string
+	log    bytes.Buffer
+	epoch  uint64
 }
 
 func newPartsRig(t *testing.T, server *harness.S3Server, keys string) *partsRig {
 	bucket := server.NewBucket(t)
-	return &partsRig{T: t, server: server, bucket: bucket, url: server.URL(bucket + "/some/where"), keys: keys}
+	return &partsRig{T: t, server: server, bucket: bucket, url: server.URL(bucket + "/some/where"), keys: keys,
+		input: route.SourceCapabilities{Resume: route.ResumeAtPosition, Changing: true, Locality: route.Shared}, format: "raw"}
 }
 
 func (r *partsRig) must(err error) {
@@ -49,13 +53,11 @@ func (r *partsRig) tryOpen(routeUID string, promised ...checkpoint.Intent) (conn
 	table := connectors.Type{
 		EndpointType: route.EndpointType{
 			Name: "table", NewConfig: func() any { return new(struct{}) },
-			Source: func(any) route.SourceCapabilities {
-				return route.SourceCapabilities{Resume: route.ResumeAtPosition, Changing: true, Locality: route.Shared}
-			},
+			Source: func(any) route.SourceCapabilities { return r.input },
 		},
 		NewSource: func(any, connectors.Site) (connectors.Source, error) { panic("the test makes the records") },
 	}
-	text := fmt.Sprintf("{input: {table: {}}, output: {object_store: {url: %q, format: raw, %s}}, %s}", r.url, r.keys, r.routeKeys)
+	text := fmt.Sprintf("{input: {table: {}}, output: {object_store: {url: %q, format: %s, %s}}, %s}", r.url, r.format, r.keys, r.routeKeys)
 	spec, err := route.DecodeRoute("r", text, connectors.NewRegistry([]connectors.Type{Type(), table}, nil))
 	r.must(err)
 	sink, err := Type().NewSink(spec.Output.Config, connectors.Site{Spec: spec})
@@ -201,6 +203,129 @@ func TestPromisesOfAChangingSource(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestAutoBesideTheOwnerOfAPrefix(t *testing.T) {
+	t.Parallel()
+	server := harness.StartS3(t, harness.S3Version)
+	newRig := func(t *testing.T, isDated bool) (r *partsRig, owner, auto func() connectors.PartRevoker) {
+		r = newPartsRig(t, server, "")
+		r.input = route.SourceCapabilities{Resume: route.ResumeAtPosition, StableIdentity: true, NumberedPosition: true, Locality: route.Shared}
+		opener := func(nameBy string) func() connectors.PartRevoker {
+			return func() connectors.PartRevoker {
+				r.keys = fmt.Sprintf("name_by: %s, date_partition: %t", nameBy, isDated)
+				return r.open(nameBy)
+			}
+		}
+
+		return r, opener("source_position"), opener("auto")
+	}
+
+	for _, isDated := range []bool{false, true} {
+		t.Run(fmt.Sprint("auto is ahead, dated ", isDated), func(t *testing.T) {
+			r, owner, auto := newRig(t, isDated)
+			first, second := owner(), auto()
+			r.must(second.Publish(t.Context(), r.promise(second, "of auto")))
+			owner() // its position is not behind its own parts
+			r.must(first.Publish(t.Context(), r.promise(first, "of the owner")))
+			r.expectRows("of auto\nof the owner\n")
+		})
+	}
+
+	t.Run("auto starts first", func(t *testing.T) {
+		r, owner, auto := newRig(t, false)
+		first := auto()
+		r.must(first.Publish(t.Context(), r.promise(first, "of auto")))
+		second := owner()
+		r.must(second.Publish(t.Context(), r.promise(second, "of the owner")))
+		r.expectRows("of auto\nof the owner\n")
+	})
+
+	for _, isBlocked := range []bool{false, true} {
+		t.Run(fmt.Sprint("the owner notices a taken name, blocked ", isBlocked), func(t *testing.T) {
+			r, owner, auto := newRig(t, true)
+			first, second := auto(), owner()
+			lost := r.promise(second, "of the owner")
+			r.stage(first, "of auto")
+			won, err := first.Seal(t.Context(), lost.From, lost.End, lost.Name)
+			r.must(err)
+			if isBlocked {
+				_, err = first.Revoke(t.Context(), won)
+			} else {
+				err = first.Publish(t.Context(), won)
+			}
+
+			r.must(err)
+			if err := second.Publish(t.Context(), lost); err == nil {
+				t.Error("the owner takes the part of another route for its own")
+			}
+		})
+	}
+}
+
+func TestEmptyPartsAfterAChangeOfCompression(t *testing.T) {
+	t.Parallel()
+	server := harness.StartS3(t, harness.S3Version)
+	const plain, packed = "name_by: source_position", "name_by: source_position, compression: gzip"
+	t.Run("an empty part stays empty", func(t *testing.T) {
+		r := newPartsRig(t, server, packed)
+		in := r.promise(r.open("a"), "old")
+		r.succeed("a", in, connectors.PromiseRevoked)
+		for _, r.keys = range []string{plain, packed + ", encryption: {key: BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc=}"} {
+			r.succeed("a", in, connectors.PromiseRevoked)
+			r.open("a")
+		}
+	})
+
+	t.Run("it has the compression of its name", func(t *testing.T) {
+		r := newPartsRig(t, server, plain)
+		in := r.promise(r.open("a"), "old")
+		r.keys = packed
+		r.succeed("a", in, connectors.PromiseRevoked)
+		r.expectRows("")
+	})
+
+	t.Run("a short part is not empty", func(t *testing.T) {
+		r := newPartsRig(t, server, plain)
+		owner := r.open("a")
+		r.must(owner.Publish(t.Context(), r.promise(owner, "row")))
+		r.keys = packed
+		if _, err := r.tryOpen("a"); connectors.Classify(err) != connectors.ClassRegressed {
+			t.Errorf("a record that doesn't know the part: %v", err)
+		}
+	})
+}
+
+func TestAReplayHasOtherGeneratedIDs(t *testing.T) {
+	t.Parallel()
+	server := harness.StartS3(t, harness.S3Version)
+	for name, c := range map[string]struct {
+		input  route.SourceCapabilities
+		id     string
+		isSame bool
+	}{
+		"generated":       {inputCapabilities(nil), "%032x", true},
+		"of a producer":   {inputCapabilities(nil), "order-%d", false},
+		"read from a log": {route.SourceCapabilities{Resume: route.ResumeAtPosition, StableIdentity: true, NumberedPosition: true, Locality: route.Shared}, "%032x", false},
+	} {
+		r := newPartsRig(t, server, "name_by: auto")
+		r.input, r.format = c.input, "json"
+		stage := func(number int) connectors.PartRevoker {
+			writer, batch := r.open(fmt.Sprint("route", number)), message.NewBatch()
+			batch.Append([]byte("{}"), 0, 1)
+			batch.PutMeta(0, route.MessageIDKey, fmt.Appendf(nil, c.id, number))
+			r.must(writer.Stage(t.Context(), batch, 0, 1))
+			return writer
+		}
+
+		first := stage(1)
+		in, err := first.Seal(t.Context(), message.Position{}, message.Position{Sort: message.SortKey(1)}, "")
+		r.must(err)
+		r.must(first.Publish(t.Context(), in))
+		if isSame, err := stage(2).(connectors.PartMatcher).Repeats(t.Context(), connectors.Range{}); err != nil || isSame != c.isSame {
+			t.Errorf("ids %s: same is %t (%v)", name, isSame, err)
+		}
+	}
 }
 
 func TestAutoRunsOnAStoreWithoutSafeConditions(t *testing.T) {

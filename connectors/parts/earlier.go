@@ -77,6 +77,10 @@ func (w *writer) newName(r connectors.Range) string {
 		extension = "r" + w.id + "." + extension
 	}
 
+	if w.isGuest {
+		extension = guestMark + extension
+	}
+
 	name := time.Now().UTC().Format(w.options.DateLayout) + partName(partStem+w.key+"-", r.First, r.Last, extension)
 	if w.earlier.hasDiffered && !w.earlier.hasWarned && w.claim.Log != nil {
 		w.earlier.hasWarned = true

@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 // Label is stored with a part, outside of its content.
@@ -77,6 +78,8 @@ type contentHash struct {
 	// hasEnvelopes means that keys and metadata are written. ownIDs begins the ids that the route has made up.
 	hasEnvelopes bool
 	ownIDs       string
+	// hasHashedIDs means that the input makes up ids that are hashes, since its numbers don't identify records.
+	hasHashedIDs bool
 	length       [binary.MaxVarintLen64]byte
 }
 
@@ -93,6 +96,7 @@ func newContentHash(claim connectors.Claim, config format.Config) *contentHash {
 	return &contentHash{
 		hash: sha256.New(), prologue: prologue, ownIDs: claim.RouteUID + "/",
 		hasEnvelopes: config.Format != format.Raw && config.Format != format.CSV,
+		hasHashedIDs: claim.Spec.InputCapabilities().Mutable,
 	}
 }
 
@@ -112,7 +116,7 @@ func (h *contentHash) addMessages(b *message.Batch, i, j int) {
 
 		h.addField(b.Key(i))
 		for k := range b.MetaLen(i) {
-			if name, value := b.MetaAt(i, k); string(value[:min(len(value), len(h.ownIDs))]) != h.ownIDs {
+			if name, value := b.MetaAt(i, k); !h.isGeneratedID(name, value) {
 				h.addField(name)
 				h.addField(value)
 			}
@@ -120,6 +124,21 @@ func (h *contentHash) addMessages(b *message.Batch, i, j int) {
 
 		h.addField(nil) // no name is empty
 	}
+}
+
+// isGeneratedID reports whether an entry of metadata is an id that another route would make up differently.
+func (h *contentHash) isGeneratedID(name, value []byte) bool {
+	if string(value[:min(len(value), len(h.ownIDs))]) == h.ownIDs {
+		return true
+	}
+
+	var id [16]byte
+	if !h.hasHashedIDs || string(name) != route.MessageIDKey || len(value) != hex.EncodedLen(len(id)) {
+		return false
+	}
+
+	_, err := hex.Decode(id[:], value)
+	return err == nil
 }
 
 func (h *contentHash) addField(field []byte) {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net/url"
-	"path"
 	"slices"
 
 	"github.com/mqbridge/mqb/checkpoint"
@@ -109,6 +108,21 @@ func (w *writer) ownPlace(ctx context.Context) ([]connectors.Range, error) {
 	return w.readAdoption(ctx, own)
 }
 
+// mayHaveOwner reports whether a writer of shared parts must leave the plain names to an owner. Owners
+// write flat names by default, so one may come later.
+func (w *writer) mayHaveOwner(ctx context.Context) (bool, error) {
+	if w.options.DateLayout == "" {
+		return true, nil
+	}
+
+	_, _, err := w.labels.Stat(ctx, manifestName)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return false, w.wrapError("look for "+manifestName, err)
+	}
+
+	return err == nil, nil
+}
+
 // ForeignError is checkpoint.ErrForeign with another text.
 type ForeignError string
 
@@ -137,7 +151,7 @@ func (w *writer) adoptPlace(ctx context.Context, there, own *Manifest) error {
 	}
 
 	err := w.labels.EachPart(ctx, partStem, func(name string, _ int64) error {
-		if key, r, ok := parsePart(path.Base(name)); ok {
+		if key, r, ok := parseOwnedPart(name); ok {
 			a.Parts[key] = append(a.Parts[key], [2]int64{r.First, r.Last})
 		}
 
@@ -239,11 +253,11 @@ func EncodeManifest(v any) []byte {
 	return append(b, '\n')
 }
 
-// hasParts reports whether the directory has parts of any route.
+// hasParts reports whether the directory has parts of any owner.
 func (w *writer) hasParts(ctx context.Context) (bool, error) {
 	found := errors.New("found")
 	err := w.labels.EachPart(ctx, partStem, func(name string, _ int64) error {
-		if _, _, ok := parsePart(path.Base(name)); ok {
+		if _, _, ok := parseOwnedPart(name); ok {
 			return found
 		}
 

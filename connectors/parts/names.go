@@ -2,6 +2,7 @@ package parts
 
 import (
 	"fmt"
+	"path"
 	"strconv"
 	"strings"
 
@@ -15,6 +16,19 @@ const (
 	SpoolStem    = ".spool-"
 	ManifestStem = "_mqb-manifest"
 )
+
+// guestMark begins the extension of a shared part in a place that may have an owner. The owner ignores such parts.
+const guestMark = "auto."
+
+// parseOwnedPart is parsePart for the parts that a manifest speaks for. The name may have a folder.
+func parseOwnedPart(name string) (key string, r connectors.Range, ok bool) {
+	key, r, ok = parsePart(path.Base(name))
+	return key, r, ok && !isGuestPart(name)
+}
+
+func isGuestPart(name string) bool {
+	return strings.Contains(name[strings.LastIndexByte(name, '-')+1:], "."+guestMark)
+}
 
 // partName names the part with the records first to last, both included. The order of names is the
 // order of records.

@@ -107,15 +107,22 @@ func Open(ctx context.Context, claim connectors.Claim, at Place, options Options
 
 	if w.comparesParts() {
 		w.content = newContentHash(claim, options.Format)
-		if w.empty, err = options.emptyPart(); err != nil {
+	}
+
+	if w.mayMeetEmptyParts() {
+		if w.empty, err = emptyParts(); err != nil {
 			return nil, w.wrapError("compress", err)
 		}
 	}
 
-	if !options.Shared {
-		if w.covered, err = w.ownPlace(ctx); err != nil {
-			return nil, err
-		}
+	if options.Shared {
+		w.isGuest, err = w.mayHaveOwner(ctx)
+	} else {
+		w.covered, err = w.ownPlace(ctx)
+	}
+
+	if err != nil {
+		return nil, err
 	}
 
 	if err := w.checkParts(ctx); err != nil {
@@ -160,11 +167,11 @@ func (w *writer) checkParts(ctx context.Context) error {
 		}
 
 		key, r, ok := parsePart(path.Base(name))
-		if !ok || key != w.key || r.Last < position || announced[name] {
+		if !ok || key != w.key || r.Last < position || announced[name] || !w.options.Shared && isGuestPart(name) {
 			return nil
 		}
 
-		switch isEmpty := size <= int64(len(w.empty)); {
+		switch isEmpty := w.isEmptyPart(name, size); {
 		case w.options.Shared, w.isChanging && (isEmpty || w.isCovered(r)):
 			w.noteEarlier(name, r, !isEmpty)
 		case !w.isCovered(r) && r.Last > last:

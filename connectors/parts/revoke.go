@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"sync"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
@@ -17,21 +18,38 @@ import (
 
 var _ connectors.PartRevoker = (*writer)(nil)
 
-// emptyPart returns a part without records, which blocks a name. It is shorter than any other part.
-func (o Options) emptyPart() ([]byte, error) {
-	if o.Codec == codec.None || o.Keys != nil {
-		return nil, nil
+// emptyParts returns a part without records for each codec. It blocks a name, and is shorter than any other
+// part. Without compression, and with encryption, it has no bytes.
+var emptyParts = sync.OnceValues(func() (map[Codec][]byte, error) {
+	parts := map[Codec][]byte{}
+	for _, compression := range []Codec{codec.Gzip, codec.Zstd, codec.LZ4} {
+		packer, err := codec.NewPacker(compression)
+		if err != nil {
+			return nil, err
+		}
+
+		var empty bytes.Buffer
+		err = packer.EndMember(&empty)
+		packer.Close()
+		if err != nil {
+			return nil, err
+		}
+
+		parts[compression] = empty.Bytes()
 	}
 
-	packer, err := codec.NewPacker(o.Codec)
-	if err != nil {
-		return nil, err
-	}
-	defer packer.Close()
+	return parts, nil
+})
 
-	var empty bytes.Buffer
-	err = packer.EndMember(&empty)
-	return empty.Bytes(), err
+// mayMeetEmptyParts reports whether a name of this writer may get blocked. In date folders, a shared writer
+// that began before the manifest existed has the names of the owner.
+func (w *writer) mayMeetEmptyParts() bool { return w.comparesParts() || w.options.DateLayout != "" }
+
+// emptyPart returns what blocks a name. Its extension decides, since the settings may have changed.
+func (w *writer) emptyPart(name string) []byte { return w.empty[codec.OfPath(name)] }
+
+func (w *writer) isEmptyPart(name string, size int64) bool {
+	return size <= int64(len(w.emptyPart(name)))
 }
 
 // runID returns the id of the promises of a run. A run promises each name once.
@@ -75,7 +93,7 @@ func (w *writer) Revoke(ctx context.Context, in checkpoint.Intent) (bool, error)
 	}
 
 	hook.At("part.before-block")
-	if err := w.place.Create(ctx, in.Name, w.empty); err != nil {
+	if err := w.place.Create(ctx, in.Name, w.emptyPart(in.Name)); err != nil {
 		return false, w.wrapError("block part "+in.Name, err)
 	}
 
@@ -106,11 +124,11 @@ func (w *writer) inspect(ctx context.Context, in checkpoint.Intent) (connectors.
 // whose answer was lost, and is then told that the name is taken. Only the id shows that it was its own request.
 func (w *writer) isPromised(in checkpoint.Intent, size int64, label Label) bool {
 	switch {
-	case !w.comparesParts():
-		return true // a range has only one content
 	case label.ID != "":
 		return label.ID == in.ID
-	case size <= int64(len(w.empty)):
+	case !w.mayMeetEmptyParts():
+		return true // a range has only one content
+	case w.isEmptyPart(in.Name, size):
 		return false
 	}
 

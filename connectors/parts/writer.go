@@ -41,8 +41,10 @@ type writer struct {
 	id      string     // of the promises of this run
 	// isChanging is route.SourceCapabilities.Changing.
 	isChanging bool
-	// empty is a part without records. It is set, like content, only if the writer comparesParts.
-	empty []byte
+	// isGuest means that new names have the guestMark.
+	isGuest bool
+	// empty has a part without records for each codec. It is set only if the writer mayMeetEmptyParts.
+	empty map[Codec][]byte
 
 	encoder *format.Encoder
 	// packer is nil without compression and encryption. The first part creates it.
