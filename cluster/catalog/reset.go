@@ -218,6 +218,12 @@ func (c *Catalog) resetPartition(ctx context.Context, store checkpoint.Store, en
 		return nil, err
 	}
 
+	for _, cp := range reset {
+		if err := checkNoPromise(entry, cp.Record); err != nil && def.sink.MatchesParts {
+			return nil, err
+		}
+	}
+
 	// Mark it first, or a run that finds no position might start at the end of the input.
 	if _, err := c.updateRoute(ctx, entry.Name, func(r *lease.Route) {
 		if !r.IsRewound(partition) {
@@ -228,7 +234,13 @@ func (c *Catalog) resetPartition(ctx context.Context, store checkpoint.Store, en
 	}
 
 	for _, cp := range reset {
-		err := c.rewindRecord(ctx, store, entry, cp, func(checkpoint.Record) bool { return false })
+		_, err := c.replaceRecord(ctx, store, entry, cp, func(checkpoint.Record) bool { return false }, func(old checkpoint.Record) (checkpoint.Record, error) {
+			if err := checkNoPromise(entry, old); err != nil && def.sink.MatchesParts {
+				return old, err // the run has committed since the first check
+			}
+
+			return c.startRecord(ctx, entry, partition, old)
+		})
 		if err != nil {
 			return nil, err
 		}

@@ -145,8 +145,12 @@ func refuseBefore(entry Entry, reason string, first message.Position) error {
 // checkPosition refuses a position that would write the same records to two parts or
 // batches.
 func checkPosition(entry Entry, def definition, old checkpoint.Record, at message.Position) error {
-	if def.sink.Repeat != route.RepeatByName && def.sink.Window == "" || def.sink.MatchesParts && at.Compare(old.Position) <= 0 {
+	if def.sink.Repeat != route.RepeatByName && def.sink.Window == "" {
 		return nil
+	}
+
+	if def.sink.MatchesParts && at.Compare(old.Position) <= 0 {
+		return checkNoPromise(entry, old)
 	}
 
 	if last := old.PromisedEnd(); at.Compare(last) < 0 {
@@ -154,6 +158,20 @@ func checkPosition(entry Entry, def definition, old checkpoint.Record, at messag
 	}
 
 	return nil
+}
+
+// checkNoPromise refuses to go back over a promised part. A fenced run may still create it, too late
+// for the next run to compare its records.
+func checkNoPromise(entry Entry, old checkpoint.Record) error {
+	if len(old.Intents) == 0 {
+		return nil
+	}
+
+	return &Refusal{
+		Route:  entry.Name,
+		Reason: fmt.Sprintf("part %s is promised but not finished, so its records could be written twice", old.Intents[0].Name),
+		Hint:   "let the route run until that part is written, and try again",
+	}
 }
 
 // wakePartitions makes waiting partitions retry at once. It writes the route unchanged,

@@ -29,6 +29,45 @@ func TestASetIntoPromisedPartsIsRefused(t *testing.T) {
 	}
 }
 
+// A fenced run may still create its promised part, after the next run has looked for parts to compare.
+func TestAPartitionDoesNotGoBackOverAPromise(t *testing.T) {
+	t.Parallel()
+	fixture := newFixture(t)
+	fixture.applyFile(t, routeSpec(plainA, partsA), ApplyOptions{})
+	entry, def, err := fixture.getDefinition(t.Context(), "r")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	def.sink.MatchesParts = true
+	at := func(position int64) message.Position { return message.Position{Sort: message.SortKey(position)} }
+	rec := fixture.createClaim(t, entry.Route, "p0", 1)
+	// The reset has listed the records before the promise.
+	listed, _, err := fixture.Checkpoints(t.Context(), "r")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, intents := range [][]checkpoint.Intent{{{From: at(1000), End: at(1100)}}, nil} {
+		next := rec
+		next.Intents = intents
+		if rec, err = checkpoint.Commit(t.Context(), fixture.store, fixture.recordKey(entry.Route.UID, "p0"), rec, next); err != nil {
+			t.Fatal(err)
+		}
+
+		for position, isRefused := range map[int64]bool{0: intents != nil, 1000: intents != nil, 1100: false} {
+			if err := checkPosition(entry, def, rec, at(position)); errors.As(err, new(*Refusal)) != isRefused {
+				t.Errorf("set to %d with %d promises: %v", position, len(intents), err)
+			}
+		}
+
+		_, err := fixture.resetPartition(t.Context(), fixture.store, entry, def, listed, "p0")
+		if errors.As(err, new(*Refusal)) != (intents != nil) || fixture.readRecord(t, entry.Route.UID, "p0").Position.IsZero() != (intents == nil) {
+			t.Fatalf("reset with %d promises: %v", len(intents), err)
+		}
+	}
+}
+
 func TestSetIsRefusedWhereNobodyCanNameAPosition(t *testing.T) {
 	t.Parallel()
 	fixture := newFixture(t)
