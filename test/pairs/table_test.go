@@ -31,7 +31,6 @@ var quickPairs = []pair{
 	{postgresCursor, toSQLite},
 	{jetStream, toNATS},
 	{changingTable, toEncryptedS3},
-	{changingCollection, toEncryptedS3},
 }
 
 var otherPairs = []pair{
@@ -80,6 +79,7 @@ var otherPairs = []pair{
 	{mongoSnapshot, toMySQL},
 	{mongoSnapshot, toAppendedFile},
 	{mongoSnapshot, toParts},
+	{changingCollection, toEncryptedS3},
 
 	{sqsQueue, toPostgres},
 	{sqsQueue, toMongoServer},
