@@ -127,6 +127,8 @@ type outboxStore struct {
 	// db is nil if there is no default file: the route isn't stored yet, or the process has no data directory.
 	db   *sql.DB
 	file string // of SQLite
+	// node is set if the lanes belong to this node, but others on its machine may open the same file.
+	node string
 }
 
 func newOutboxStore(outbox *route.Outbox, site connectors.Site) (*outboxStore, error) {
@@ -174,7 +176,10 @@ func (s *outboxStore) newPool(site connectors.Site) (*sql.DB, error) {
 			return nil, err
 		}
 
-		s.file = file.Path()
+		if s.file = file.Path(); !site.Spec.SharedStorage {
+			s.node = site.Env.Node
+		}
+
 		return file.Pool()
 	case s.ID == "" || site.Env.DataDir == "":
 		return nil, nil
@@ -218,7 +223,7 @@ func (s *outboxStore) hasTables(ctx context.Context) (bool, error) {
 	// If the first table is somebody else's, this fails before a second one is created.
 	_, err := s.exec(ctx, "SELECT id, lane, message_id, metadata, payload, created_at, completed_at FROM "+s.messages+" WHERE 1 = 0")
 	if err == nil {
-		_, err = s.exec(ctx, "SELECT lane, outbox, route, source_partition, epoch FROM "+s.lanes+" WHERE 1 = 0")
+		_, err = s.exec(ctx, "SELECT lane, outbox, node, route, source_partition, epoch FROM "+s.lanes+" WHERE 1 = 0")
 	}
 
 	if dial.Code(err) == dial.CodeUndefinedTable || mysql.Code(err) == mysql.CodeNoSuchTable ||
@@ -291,7 +296,7 @@ func (s *outboxStore) definitions() []string {
 	return []string{
 		fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (id %s, lane %[3]s NOT NULL, message_id %[3]s NOT NULL UNIQUE, metadata %[4]s, payload %[4]s, "+
 			"created_at bigint NOT NULL, completed_at bigint NOT NULL DEFAULT 0, UNIQUE (lane, completed_at, id))%s", s.messages, id, hash, bytes, options),
-		fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (lane %[2]s PRIMARY KEY, outbox %[2]s NOT NULL, route text NOT NULL, source_partition text NOT NULL, "+
+		fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (lane %[2]s PRIMARY KEY, outbox %[2]s NOT NULL, node text NOT NULL, route text NOT NULL, source_partition text NOT NULL, "+
 			"epoch bigint NOT NULL DEFAULT 0)%s", s.lanes, hash, options),
 	}
 }
@@ -352,7 +357,7 @@ func (s *outboxStore) number(ctx context.Context, query string, args ...any) (n 
 
 // laneOf returns the lane of a partition of the input.
 func (s *outboxStore) laneOf(partition string) string {
-	sum := sha256.Sum256([]byte(s.ID + "/" + partition))
+	sum := sha256.Sum256(appendSized(appendSized(appendSized(nil, s.ID), s.node), partition))
 	return hex.EncodeToString(sum[:16])
 }
 

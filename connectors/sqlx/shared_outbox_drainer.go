@@ -42,7 +42,7 @@ func (s outboxSource) Partitions(ctx context.Context) (partitions []connectors.P
 	var lane, name string
 	err = s.each(ctx, []any{&lane, &name}, func() {
 		partitions = append(partitions, connectors.Partition{ID: name, PartSource: name, Attributes: map[string]string{laneAttribute: lane}})
-	}, "SELECT lane, source_partition FROM "+s.lanes+" WHERE outbox = "+s.param(1), s.ID)
+	}, "SELECT lane, source_partition FROM "+s.lanes+" WHERE outbox = "+s.param(1)+" AND node = "+s.param(2), s.ID, s.node)
 
 	return partitions, s.wrapError("read", err)
 }

@@ -64,8 +64,8 @@ func (s intakeSink) openWriter(ctx context.Context, claim connectors.Claim) (con
 		}
 	}
 
-	_, err := s.exec(ctx, fmt.Sprintf("INSERT INTO %s (lane, outbox, route, source_partition) VALUES (%s, %s, %s, %s)%s",
-		s.lanes, s.param(1), s.param(2), s.param(3), s.param(4), s.skipDuplicates("lane")), w.lane, s.ID, claim.Route, claim.Partition.ID)
+	_, err := s.exec(ctx, fmt.Sprintf("INSERT INTO %s (lane, outbox, node, route, source_partition) VALUES (%s, %s, %s, %s, %s)%s",
+		s.lanes, s.param(1), s.param(2), s.param(3), s.param(4), s.param(5), s.skipDuplicates("lane")), w.lane, s.ID, s.node, claim.Route, claim.Partition.ID)
 	if err == nil {
 		err = w.warnStranded(ctx)
 	}
@@ -171,8 +171,8 @@ func (w *intakeWriter) warnStranded(ctx context.Context) error {
 	return w.each(ctx, []any{&lane}, func() {
 		w.claim.Log.Warn("the outbox has waiting messages of another route with this name (if no other cluster runs that one, the statement hands them to this route)", logging.Loss,
 			"statement", fmt.Sprintf("UPDATE %s SET lane = '%s' WHERE lane = '%s'", w.messages, w.lane, strings.ReplaceAll(lane, "'", "''")))
-	}, fmt.Sprintf("SELECT lane FROM %s p WHERE route = %s AND source_partition = %s AND outbox <> %s AND EXISTS (SELECT 1 FROM %s m WHERE m.lane = p.lane AND m.completed_at = 0)",
-		w.lanes, w.param(1), w.param(2), w.param(3), w.messages), w.claim.Route, w.claim.Partition.ID, w.ID)
+	}, fmt.Sprintf("SELECT lane FROM %s p WHERE route = %s AND source_partition = %s AND lane <> %s AND EXISTS (SELECT 1 FROM %s m WHERE m.lane = p.lane AND m.completed_at = 0)",
+		w.lanes, w.param(1), w.param(2), w.param(3), w.messages), w.claim.Route, w.claim.Partition.ID, w.lane)
 }
 
 // Write implements connectors.PlainWriter.
@@ -315,7 +315,7 @@ func (w *intakeWriter) messageID(batch *message.Batch, i int) string {
 	case len(own) > 0: // without the partition, since a queue may redeliver to another one
 		input = append(append(input, 'i'), own...)
 	case w.Identity == route.OutboxByPosition:
-		input = binary.AppendVarint(append(append(input, 'p'), w.lane...), batch.Msg(i).Ordinal)
+		input = binary.AppendVarint(appendSized(append(input, 'p'), w.claim.Partition.ID), batch.Msg(i).Ordinal)
 	default:
 		w.unnamed++
 		input = binary.AppendUvarint(append(append(input, 'r'), w.claim.Run...), w.unnamed)

@@ -1,6 +1,7 @@
 package sqlx
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"strings"
@@ -41,11 +42,17 @@ func appendOutboxMetadata(dst []byte, batch *message.Batch, i int) []byte {
 	}
 
 	for n := range batch.MetaLen(i) {
-		name, value := batch.MetaAt(i, n)
-		dst = appendSized(appendSized(dst, name), value)
+		if name, value := batch.MetaAt(i, n); !isCallerSecret(name) {
+			dst = appendSized(appendSized(dst, name), value)
+		}
 	}
 
 	return dst
+}
+
+// isCallerSecret reports whether metadata is a credential of the last hop, such as the header authorization.
+func isCallerSecret(name []byte) bool {
+	return bytes.HasPrefix(name, []byte(route.SourcePrefix)) && route.MaskValue(string(name), "") == route.Mask
 }
 
 // readOutboxMetadata sets the key and the metadata of a message. The outbox isn't a hop, so the

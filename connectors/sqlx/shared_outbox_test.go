@@ -35,6 +35,11 @@ func (o *testOutbox) must(err error) {
 
 func openTestOutbox(t *testing.T, url, id string) *testOutbox {
 	t.Helper()
+	return openTestOutboxOn(t, "a", url, id)
+}
+
+func openTestOutboxOn(t *testing.T, node, url, id string) *testOutbox {
+	t.Helper()
 	spec := &route.Spec{Name: "orders", BatchSize: 10}
 	outbox := &route.Outbox{Identity: route.OutboxByMessageID, Intake: spec, Drainer: spec, ID: id}
 	route.SetDefaults(&outbox.OutboxSettings)
@@ -42,7 +47,7 @@ func openTestOutbox(t *testing.T, url, id string) *testOutbox {
 
 	o := &testOutbox{t: t}
 	var err error
-	o.outboxStore, err = newOutboxStore(outbox, connectors.Site{Spec: spec})
+	o.outboxStore, err = newOutboxStore(outbox, connectors.Site{Spec: spec, Env: connectors.Env{Node: node}})
 	o.must(err)
 	t.Cleanup(func() { _ = o.Close() })
 	o.writer, err = connectors.OpenPlain[*intakeWriter](t.Context(), intakeSink{o.outboxStore}, o.claim(connectors.Partition{ID: "p"}, 1), "", "")
@@ -227,6 +232,39 @@ func testOutboxStranded(t *testing.T, url string) {
 
 	o.must(intakeSink{o.outboxStore}.Discard(t.Context()))
 	former.expectDepth(1)
+}
+
+func TestSharedOutboxInOneFileHasADrainerForEachNode(t *testing.T) {
+	t.Parallel()
+	url := "sqlite://" + filepath.Join(t.TempDir(), "o.db") + "?mode=rwc"
+	nodes := map[string]*testOutbox{"a": openTestOutboxOn(t, "a", url, "id"), "b": openTestOutboxOn(t, "b", url, "id")}
+	for name, o := range nodes {
+		o.write(name)
+	}
+
+	for name, o := range nodes {
+		if partitions, err := (outboxSource{o.outboxStore}).Partitions(t.Context()); err != nil || len(partitions) != 1 {
+			t.Fatalf("node %s lists %v: %v", name, partitions, err)
+		}
+
+		reader, err := o.drain(1)
+		o.must(err)
+		o.expectBatch(reader, name)
+	}
+}
+
+func TestSharedOutboxStoresNoCredentialsOfCallers(t *testing.T) {
+	t.Parallel()
+	batch := message.NewBatch()
+	batch.Append(nil, 0, 0)
+	batch.AddText("token_count", "kept")
+	for _, header := range []string{"authorization", "proxy-authorization", "cookie", "x-api-key"} {
+		batch.AddText(route.SourcePrefix+"http_"+header, "hidden")
+	}
+
+	if stored := string(appendOutboxMetadata(nil, batch, 0)); strings.Contains(stored, "hidden") || !strings.Contains(stored, "kept") {
+		t.Errorf("stored %q", stored)
+	}
 }
 
 func FuzzOutboxMetadata(f *testing.F) {

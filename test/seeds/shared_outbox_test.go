@@ -38,7 +38,7 @@ func TestASharedOutboxSendsEachMessageThroughCrashes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			broker, topic := harness.Mosquitto(t), "outbox/"+name
-			r := newRoute(t, "shared-outbox.yaml", "OUTBOX_URL="+newOutbox(t), "BROKER="+broker.URL(), "TOPIC="+topic)
+			r := newRoute(t, "shared-outbox.yaml", "MQB__ORDERS__OUTBOX__URL="+newOutbox(t), "BROKER="+broker.URL(), "TOPIC="+topic)
 			reader := broker.Client(t, topic, topic)
 			want := []string{"\x00\xff'\\?$1", "same", "same"}
 			for i := range 600 {
