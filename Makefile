@@ -100,6 +100,7 @@ soak:
 	$(GO) test -count 5 -timeout 0 -run '^TestStore$$' ./checkpoint/...
 	$(GO) test -count 1 -timeout 0 ./test/differential -all
 	MQB_STORM_MESSAGES=100000 $(GO) test -count 1 -timeout 0 -p 1 -run InAStorm -v ./connectors/...
+	MQB_OBJECTS=1000000 $(GO) test -count 1 -timeout 0 -run TestManyObjects -v ./connectors/objectstore
 	MQB_ONCE_CHARGES=10000 $(GO) test -count 1 -timeout 0 -run InAStorm -v ./test/library
 	MQB_EVENT_STRIKES=20 MQB_OUTBOX_OUTAGE=1m MQB_CLICKHOUSE_STRIKES=12 $(GO) test -count 1 -timeout 0 -v \
 		-run 'TestKafkaHasExactlyTheCommittedEventsInAStorm|TestASharedOutboxBridges|TestChangesReachClickHouseOnce' ./test/seeds

@@ -126,6 +126,10 @@ func TestARouteWithADLQIsAsGoodAsItsWeakerLeg(t *testing.T) {
 					leg = dlq.sameSystem
 				}
 
+				if leg == route.EffectivelyOnce && forms.Source(in.yaml).Renumbers {
+					leg = route.AtLeastOnce // a repeated letter has another id
+				}
+
 				if behind := inferred(t, in.yaml, `file: {path: out.jsonl}`, "").Guarantee; behind.Compare(leg) < 0 {
 					leg = behind // what the input repeats or loses
 				}

@@ -52,6 +52,7 @@ func (r rated) isQueueWithIDs() bool {
 }
 func (r rated) lacksIDs() bool        { return !r.source.StableIdentity && r.best == route.ExactlyOnce }
 func (r rated) isNumbered() bool      { return r.source.NumberedPosition || r.source.Changing }
+func (r rated) isChanging() bool      { return r.source.Changing }
 func (r rated) countsRows() bool      { return r.source.CountsRows }
 func (r rated) changesOnReread() bool { return r.lacksIDs() && !r.countsRows() }
 func (r rated) settlesEarly() bool    { return r.source.SettlesEarly != "" }
@@ -110,8 +111,9 @@ func lists(ins, outs ratedForms) string {
 }
 
 func composedLists(ins ratedForms) string {
-	return fmt.Sprintf("Some inputs may return other records after a crash, so no output is better than at-least-once:\n\n- with `fanout` or `switch`: %s\n- with `switch`: %s\n",
-		ins.names(rated.countsRows), ins.names(rated.changesOnReread))
+	return fmt.Sprintf("Some inputs may return other records after a crash, so no output is better than at-least-once:\n\n- with `fanout` or `switch`: %s\n- with `switch`: %s\n"+
+		"\nThese can write parts only to a single output: %s.\n",
+		ins.names(rated.countsRows), ins.names(rated.changesOnReread), ins.names(rated.isChanging))
 }
 
 // names lists the forms that match. It names a type alone if all its forms match.
@@ -231,6 +233,10 @@ func TestTheRulesOfThePageHoldForFanoutAndSwitch(t *testing.T) {
 				page := weaker(byThePage(in, out), byThePage(in, table))
 				if repeats {
 					page = weaker(page, route.AtLeastOnce)
+				}
+
+				if in.isChanging() && out.writesParts() {
+					page = ""
 				}
 
 				output := fmt.Sprintf(format, out.YAML, other)

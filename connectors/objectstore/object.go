@@ -144,6 +144,7 @@ func (r *reader) skipCheckpoint(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	defer body.Close()
 
 	content, err := io.ReadAll(io.LimitReader(body, o.size))
