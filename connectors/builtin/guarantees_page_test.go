@@ -52,14 +52,16 @@ func (r rated) isQueueWithIDs() bool {
 }
 func (r rated) lacksIDs() bool        { return !r.source.StableIdentity && r.best == route.ExactlyOnce }
 func (r rated) isNumbered() bool      { return r.source.NumberedPosition || r.source.Changing }
-func (r rated) isChanging() bool      { return r.source.Changing }
 func (r rated) countsRows() bool      { return r.source.CountsRows }
 func (r rated) changesOnReread() bool { return r.lacksIDs() && !r.countsRows() }
-func (r rated) settlesEarly() bool    { return r.source.SettlesEarly != "" }
-func (r rated) hasInbox() bool        { return r.sink.Inbox }
-func (r rated) writesParts() bool     { return r.sink.Repeat == route.RepeatByName }
-func (r rated) holdsInMemory() bool   { return r.sink.NonDurableEgress }
-func (r rated) discards() bool        { return r.sink.Discards }
+func (r rated) needsSoleParts() bool {
+	return r.isNumbered() && (r.countsRows() || !r.source.NumberedPosition)
+}
+func (r rated) settlesEarly() bool  { return r.source.SettlesEarly != "" }
+func (r rated) hasInbox() bool      { return r.sink.Inbox }
+func (r rated) writesParts() bool   { return r.sink.Repeat == route.RepeatByName }
+func (r rated) holdsInMemory() bool { return r.sink.NonDurableEgress }
+func (r rated) discards() bool      { return r.sink.Discards }
 
 func weaker(guarantees ...route.Guarantee) route.Guarantee {
 	return slices.MinFunc(guarantees, route.Guarantee.Compare)
@@ -113,7 +115,7 @@ func lists(ins, outs ratedForms) string {
 func composedLists(ins ratedForms) string {
 	return fmt.Sprintf("Some inputs may return other records after a crash, so no output is better than at-least-once:\n\n- with `fanout` or `switch`: %s\n- with `switch`: %s\n"+
 		"\nThese can write parts only to a single output: %s.\n",
-		ins.names(rated.countsRows), ins.names(rated.changesOnReread), ins.names(rated.isChanging))
+		ins.names(rated.countsRows), ins.names(rated.changesOnReread), ins.names(rated.needsSoleParts))
 }
 
 // names lists the forms that match. It names a type alone if all its forms match.
@@ -235,7 +237,7 @@ func TestTheRulesOfThePageHoldForFanoutAndSwitch(t *testing.T) {
 					page = weaker(page, route.AtLeastOnce)
 				}
 
-				if in.isChanging() && out.writesParts() {
+				if in.needsSoleParts() && out.writesParts() {
 					page = ""
 				}
 

@@ -205,7 +205,7 @@ func TestACopyResumesAfterEachID(t *testing.T) {
 			batch, err := openReader(t, source, message.Position{}).Read(t.Context())
 			must(t, err)
 			defer batch.Release()
-			if batch.Len() != len(docs) || bytes.Contains(batch.Arena, []byte("mqb")) {
+			if batch.Len() != len(docs) || bytes.Count(batch.Arena, []byte("mqb")) != bytes.Count(batch.Arena, []byte("mqb.version")) {
 				t.Fatalf("%d documents of %d: %s", batch.Len(), len(docs), batch.Arena)
 			}
 

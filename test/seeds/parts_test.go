@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"go.mongodb.org/mongo-driver/v2/bson"
 
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
@@ -42,6 +43,9 @@ func (r partsRoute) stored() (names []string, bodies string) {
 	client := r.server.Client(r.t, r.bucket).API
 	listed, err := client.ListObjectsV2(r.t.Context(), &s3.ListObjectsV2Input{Bucket: &r.bucket})
 	fleettest.Must(r.t, err)
+
+	// The date folder may change during a test.
+	slices.SortFunc(listed.Contents, func(a, b types.Object) int { return strings.Compare(filepath.Base(*a.Key), filepath.Base(*b.Key)) })
 	for _, object := range listed.Contents {
 		if strings.ContainsAny((*object.Key)[:1], "._") {
 			continue

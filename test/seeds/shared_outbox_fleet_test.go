@@ -284,9 +284,9 @@ func TestOperatorsCannotLoseTheMessagesOfASharedOutboxByAccident(t *testing.T) {
 
 	// An empty outbox can be given up, and the route continues.
 	b.ctl("apply", file(direct), "--position", "keep")
-	if routes := b.ctl("leases"); strings.Contains(routes, "bridge.outbox") || strings.Contains(routes, "paused") {
-		t.Errorf("without an outbox:\n%s", routes)
-	}
+	fleettest.Must(t, b.Until(t.Context(), outboxPatience, "only the route is left", func(leases fleet.Leases) bool {
+		return len(leases) == 1 && leases[0].Route == "bridge" && isRunning(leases[0])
+	}))
 
 	b.ctl("apply", file(b.spec("", "out")), "--position", "keep")
 	b.awaitLease("bridge.outbox", "runs", isRunning)

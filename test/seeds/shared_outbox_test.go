@@ -46,7 +46,7 @@ func TestASharedOutboxSendsEachMessageThroughCrashes(t *testing.T) {
 			}
 
 			r.write(want...)
-			r.crashAt("outbox.stored@2=kill")
+			r.crashAt("outbox.stored@2=kill,outbox.sent=kill") // a fast drainer must complete nothing
 			before := len(reader.Take(t))
 			r.crashAt("outbox.sent=kill")
 			before += len(reader.Take(t))
