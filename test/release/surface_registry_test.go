@@ -59,7 +59,6 @@ func (s surface) addKey(t *testing.T, path string, schema json.RawMessage) {
 	must(t, json.Unmarshal(schema, &node))
 	if node.Default != nil {
 		s[key] = string(node.Default)
-		s[fmt.Sprintf("%s accepts %q", key, strings.Trim(s[key], `"`))] = "" // it may have been a reserved key with this value
 	}
 
 	for _, value := range node.Enum {

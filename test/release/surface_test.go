@@ -62,6 +62,7 @@ func (s surface) breaks(released surface) []string {
 	for _, fact := range slices.Sorted(maps.Keys(released)) {
 		before := released[fact]
 		switch after, ok := s[fact]; {
+		case !ok && s.hasInRange(fact):
 		case !ok:
 			changes = append(changes, fact+": removed")
 		case after != before && !isRelaxed(fact, before, after):
@@ -70,6 +71,16 @@ func (s surface) breaks(released surface) []string {
 	}
 
 	return changes
+}
+
+// hasInRange reports whether a key that accepted only one number now has a range with it.
+func (s surface) hasInRange(fact string) bool {
+	key, value, _ := strings.Cut(fact, " accepts ")
+	number, err := strconv.ParseFloat(strings.Trim(value, `"`), 64)
+	bounds, isNumeric := s[key+" range"]
+	low, high := parseRange(bounds)
+
+	return err == nil && isNumeric && low <= number && number <= high
 }
 
 // isRelaxed reports whether a constraint still accepts all that it accepted before.

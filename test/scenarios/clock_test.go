@@ -70,6 +70,7 @@ var wallClock = map[string]bool{"Unix": true, "UnixMilli": true, "UnixMicro": tr
 var told = map[string]string{
 	"actors/pipeline/letter_meta.go": "when a record became a dead letter, for people",
 	"actors/pipeline/parts.go":       "a counter of the time that commits took",
+	"checkpoint/once/journal.go":     "when an effect was started, for people",
 	"cluster/api":                    "answers to people",
 	"cluster/catalog/orders.go":      "when an order was given, for people",
 	"cluster/events":                 "when something happened, for people",
