@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/mqbridge/mqb/checkpoint"
@@ -60,6 +61,18 @@ type deadLetter struct {
 }
 
 func (l *deadLetter) size() int { return l.record.Bytes() + len(l.cause) + len(l.place) + 256 }
+
+// cutLettersAfter removes the letters of the records after last, and returns their number.
+// The batch no longer counts those records.
+func (it *item) cutLettersAfter(last int64) int {
+	before := len(it.letters)
+	it.letters = slices.DeleteFunc(it.letters, func(letter deadLetter) bool { return letter.Ordinal > last })
+
+	cut := before - len(it.letters)
+	it.batch.Read -= cut
+	it.batch.Dropped -= cut
+	return cut
+}
 
 // Reject implements Claim.Reject. It stores the letter of an unreadable record until
 // the surrounding batch is read.

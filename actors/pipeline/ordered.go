@@ -124,14 +124,10 @@ func (o *orderedBatch) cutAt(end message.Position) {
 		o.batch.End = positionAfter(o.batch, kept-1)
 	}
 
-	letters := len(o.letters)
-	o.letters = slices.DeleteFunc(o.letters, func(letter deadLetter) bool { return letter.Ordinal > last })
-	letters -= len(o.letters)
-
-	returned := o.batch.Len() - kept + letters
+	returned := o.batch.Len() - kept
 	o.batch.Truncate(kept)
-	o.batch.Read, o.batch.Dropped = o.batch.Read-returned, o.batch.Dropped-letters
-	o.leg.Stats.Returned.Add(int64(returned))
+	o.batch.Read -= returned
+	o.leg.Stats.Returned.Add(int64(returned + o.cutLettersAfter(last)))
 }
 
 // nextInOrder returns the batch with the earliest message, or nil, and the first record of any other leg.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
@@ -76,14 +75,7 @@ func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middlew
 // haltBatch counts what a middleware has cut off a batch. The letters of those records go back with
 // them, or each attempt would write them again.
 func (r *refuser) haltBatch(it *item, halt *connectors.HaltError) error {
-	letters := len(it.letters)
-	it.letters = slices.DeleteFunc(it.letters, func(letter deadLetter) bool { return letter.Ordinal > halt.LastOrdinal })
-	letters -= len(it.letters)
-
-	it.batch.Read -= letters
-	it.batch.Dropped -= letters
-	r.Stats.Returned.Add(int64(halt.Returned + letters))
-
+	r.Stats.Returned.Add(int64(halt.Returned + it.cutLettersAfter(halt.LastOrdinal)))
 	return cmp.Or(r.handleRefused(it.batch, halt.Refused, &it.letters, false), halt.Err)
 }
 
