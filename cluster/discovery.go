@@ -145,19 +145,26 @@ func (d *discovery) close() {
 	}
 }
 
-// listErrors returns the routes whose last listing failed.
-func (d *discovery) listErrors() []lease.RouteStatus {
+// eachLister calls visit for every lister, with its lock held.
+func (d *discovery) eachLister(visit func(*lister)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	var out []lease.RouteStatus
+
 	for _, lister := range d.listers {
 		lister.mu.Lock()
+		visit(lister)
+		lister.mu.Unlock()
+	}
+}
+
+// listErrors returns the routes whose last listing failed.
+func (d *discovery) listErrors() []lease.RouteStatus {
+	var out []lease.RouteStatus
+	d.eachLister(func(lister *lister) {
 		if lister.status.Error != "" {
 			out = append(out, lister.status)
 		}
-
-		lister.mu.Unlock()
-	}
+	})
 
 	slices.SortFunc(out, func(a, b lease.RouteStatus) int { return cmp.Compare(a.Route, b.Route) })
 	return out
@@ -165,17 +172,12 @@ func (d *discovery) listErrors() []lease.RouteStatus {
 
 // listings returns the results that Node.Wait needs, in a fixed order.
 func (d *discovery) listings() []lease.Listing {
-	d.mu.Lock()
-	defer d.mu.Unlock()
 	var out []lease.Listing
-	for _, lister := range d.listers {
-		lister.mu.Lock()
+	d.eachLister(func(lister *lister) {
 		if lister.listing.UID != "" {
 			out = append(out, lister.listing)
 		}
-
-		lister.mu.Unlock()
-	}
+	})
 
 	slices.SortFunc(out, func(a, b lease.Listing) int { return cmp.Compare(a.UID, b.UID) })
 	return out
