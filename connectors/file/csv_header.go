@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
+	"github.com/mqbridge/mqb/internal/codec"
 )
 
 // maxHead bounds the text before the first record, in addition to max_record_bytes.
@@ -52,7 +53,7 @@ func (c *csvRecords) readLayout(ctx context.Context, final bool) (layout format.
 		}
 
 		n += more
-		layout, err = c.source.cfg.contentFormat().ReadCSVLayout(head[:n], final && ended, contentExtension(c.plainPath()))
+		layout, err = c.source.cfg.contentFormat().ReadCSVLayout(head[:n], final && ended, codec.ContentExtension(c.plainPath()))
 		switch {
 		case errors.Is(err, format.ErrHeaderEncoding):
 			return layout, nil, c.headerError(layout.Start, c.encodingError(), "")

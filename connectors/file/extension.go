@@ -2,9 +2,7 @@ package file
 
 import (
 	"fmt"
-	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/mqbridge/mqb/internal/codec"
 )
@@ -18,20 +16,14 @@ var unsupported = []string{
 
 // checkExtension refuses the path of a file in an unsupported format.
 func checkExtension(path string) error {
-	if ext := contentExtension(path); slices.Contains(unsupported, ext) {
+	if ext := codec.ContentExtension(path); slices.Contains(unsupported, ext) {
 		return fmt.Errorf("%s files are not supported yet (use .csv or .jsonl, also with .gz, .zst or .lz4)", ext)
 	}
 
 	return nil
 }
 
-// contentExtension returns the extension in lower case, without that of the compression.
-func contentExtension(path string) string {
-	name := strings.ToLower(path)
-	return filepath.Ext(strings.TrimSuffix(name, codec.OfPath(name).Extension()))
-}
-
 // hasJSONExtension reports whether the name of a file says that it is JSON or JSON lines.
 func hasJSONExtension(path string) bool {
-	return slices.Contains([]string{".json", ".jsonl", ".ndjson"}, contentExtension(path))
+	return slices.Contains([]string{".json", ".jsonl", ".ndjson"}, codec.ContentExtension(path))
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/parts"
+	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -83,7 +84,7 @@ func (c *Config) Remarks(side route.Side) []string {
 		return []string{"read_from_tail has no effect with mode: consume (use mode: subscribe)"}
 	}
 
-	ext := contentExtension(c.Encryption.TrimExtension(c.Path))
+	ext := codec.ContentExtension(c.Encryption.TrimExtension(c.Path))
 	if side == route.Output && c.IsCSV() && c.CSV.Separator == "," && ext == ".tsv" {
 		return []string{c.Path + " gets commas, not tabs (set csv.separator: tab)"}
 	}

@@ -23,7 +23,7 @@ func (l *lineRecords) checkJSONStart(head []byte, whole bool) error {
 		l.filtersBlank = l.filtersBlank || l.source.cfg.HasBlankLines() && l.source.spec.HasOnlyTypedOutputs()
 	}
 
-	name, extension := l.source.cfg.contentFormat().Name(), contentExtension(l.plainPath())
+	name, extension := l.source.cfg.contentFormat().Name(), codec.ContentExtension(l.plainPath())
 	isJSON := extension == ".json" && name != format.Raw
 	isJSONLines := hasJSONExtension(l.plainPath()) && extension != ".json" && bytes.IndexAny(bytes.TrimSpace(head), "[{") == 0
 	doubt := format.CheckJSONStart(head, isJSON && name == format.Auto || isJSONLines, whole)

@@ -1,7 +1,6 @@
 package objectstore
 
 import (
-	"path"
 	"reflect"
 	"strings"
 	"time"
@@ -147,6 +146,5 @@ func hasRecordExtension(name string) bool {
 
 // contentExtension returns the extension in lower case, without those of compression and encryption.
 func contentExtension(name string) string {
-	name = strings.TrimSuffix(strings.ToLower(name), crypt.Extension)
-	return path.Ext(strings.TrimSuffix(name, codec.OfPath(name).Extension()))
+	return codec.ContentExtension(strings.TrimSuffix(strings.ToLower(name), crypt.Extension))
 }

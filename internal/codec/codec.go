@@ -4,6 +4,7 @@ package codec
 
 import (
 	"fmt"
+	"path/filepath"
 	"strings"
 )
 
@@ -39,6 +40,12 @@ func OfPath(path string) Codec {
 	}
 
 	return None
+}
+
+// ContentExtension returns the extension of a path in lower case, without that of the compression.
+func ContentExtension(path string) string {
+	name := strings.ToLower(path)
+	return filepath.Ext(strings.TrimSuffix(name, OfPath(name).Extension()))
 }
 
 // Extension returns the extension of such files, with its dot.
