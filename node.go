@@ -45,8 +45,8 @@ type Config struct {
 	// TokenFile has the tokens of clients and nodes. The default is the token of the user, which
 	// mqbctl finds by itself on the same machine.
 	TokenFile string
-	// TLSCA, TLSCert and TLSKey are PEM files for TLS between nodes and clients.
-	TLSCA, TLSCert, TLSKey string
+	// CAFile, CertFile and KeyFile are PEM files for TLS between nodes and clients.
+	CAFile, CertFile, KeyFile string
 }
 
 // Limits lists the directories, environment variables and addresses that routes may use.
@@ -74,7 +74,7 @@ func Start(ctx context.Context, config Config) (*Node, error) {
 		Registry: registry, DataDir: config.DataDir, Log: config.Log, Memory: config.Memory, Limits: config.Limits,
 		Listen: config.Listen, Advertise: config.Advertise, Join: config.Join,
 		Name: config.Name, Cluster: config.Cluster, Labels: config.Labels, Coordinator: config.Coordinator, LeaseTTL: config.LeaseTTL,
-		Access: client.Access{TokenFile: config.TokenFile, CAFile: config.TLSCA, CertFile: config.TLSCert, KeyFile: config.TLSKey},
+		Access: client.Access{TokenFile: config.TokenFile, CAFile: config.CAFile, CertFile: config.CertFile, KeyFile: config.KeyFile},
 	})
 	if err != nil {
 		return nil, err
