@@ -11,8 +11,8 @@ const handlerKey = "handler"
 
 const handlerDoc = "Go code of your own program that gets each message after the middlewares of the input."
 
-// HandlerNames lists the handlers among the types.
-func HandlerNames(types Types) []string {
+// handlerNames lists the handlers among the types.
+func handlerNames(types Types) []string {
 	return slices.DeleteFunc(slices.Clone(types.MiddlewareNames()), func(name string) bool {
 		t, _ := types.Middleware(name)
 		return !t.IsHandler
@@ -39,7 +39,7 @@ func (d *decoder) decodeHandler(n *node, input *Endpoint) {
 	path := joinPath(handlerKey, named.key)
 	t, ok := d.types.Middleware(named.key)
 	if !ok || !t.IsHandler {
-		d.failAt(named.line, named.col, path, "unknown handler", suggestHandler(named.key, HandlerNames(d.types)))
+		d.failAt(named.line, named.col, path, "unknown handler", suggestHandler(named.key, handlerNames(d.types)))
 		return
 	}
 
