@@ -65,7 +65,7 @@ type typeQuestion struct {
 }
 
 // needsAny reports whether a route uses one of the types. Only the decoder knows all places where a
-// type can stand, so the route is decoded without them. The answer is cached.
+// type can appear, so the route is decoded without them. The answer is cached.
 func (s *scheduler) needsAny(name string, types []string) bool {
 	row := s.tables.routes.rows[name]
 	question := typeQuestion{name, strings.Join(types, " "), row.ModRevision}

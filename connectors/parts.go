@@ -14,7 +14,7 @@ const (
 	PromiseOpen PromiseState = iota
 	// PromiseKept: the part exists.
 	PromiseKept
-	// PromiseRevoked: the part doesn't exist, and nobody can create it any more. Its records belong into new parts.
+	// PromiseRevoked: the part doesn't exist, and nobody can create it any more. Its records belong in new parts.
 	PromiseRevoked
 )
 

@@ -12,7 +12,7 @@ import (
 )
 
 // A part that may repeat an earlier one ignores roll, up to these limits. Other records in the same
-// range must not wait for ever, or fill the disk.
+// range must not wait forever, or fill the disk.
 const (
 	replayBytes   = 256 << 20
 	replayPause   = 5 * time.Second

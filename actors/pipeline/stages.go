@@ -124,7 +124,7 @@ func (r *run) processQueued(ctx context.Context, chain []connectors.Middleware, 
 
 // sequenceItems passes items on in the order in which they were read. After an error, it
 // returns all later batches to the source, even processed ones. It also stops the workers then, since
-// a handler would go on with its effects until the writer has finished.
+// a handler would continue its effects until the writer has finished.
 func (r *run) sequenceItems(ctx, working context.Context, stopWorkers func(), line <-chan *queuedItem, out chan<- item) (err error) {
 	defer close(out)
 	ended := false

@@ -171,7 +171,6 @@ func dollarTag(s string) string {
 	return ""
 }
 
-// IsWordByte reports whether c can be part of a name.
 // IsWordByte reports whether c can be part of a name without quotes.
 func IsWordByte(c byte) bool {
 	return c == '_' || c >= 0x80 || c >= '0' && c <= '9' || c|0x20 >= 'a' && c|0x20 <= 'z'
