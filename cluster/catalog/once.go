@@ -30,7 +30,7 @@ func (c *Catalog) Doubts(ctx context.Context, name string) ([]once.Doubt, error)
 	return store.Doubts(ctx)
 }
 
-// ResolveDoubt stores what became of an effect. See once.Store.Resolve.
+// ResolveDoubt stores what became of an effect, and lets its partition continue. See once.Store.Resolve.
 func (c *Catalog) ResolveDoubt(ctx context.Context, name, key string, state once.State, result []byte) error {
 	store, err := c.effects(ctx, name)
 	if err != nil {
@@ -42,7 +42,15 @@ func (c *Catalog) ResolveDoubt(ctx context.Context, name, key string, state once
 		return &Refusal{Route: name, Reason: fmt.Sprintf("key %q is %v", key, err), Hint: "mqbctl once list shows the keys in doubt"}
 	}
 
-	return err
+	if err != nil {
+		return err
+	}
+
+	if err := c.wakePartitions(ctx, name); err != nil {
+		return fmt.Errorf("key %q is resolved, but its partition may wait for a minute: %w", key, err)
+	}
+
+	return nil
 }
 
 // ForgetEffects removes the keys that a deleted route has left.

@@ -78,7 +78,7 @@ func (o *onceCommands) resolveCommand() *cobra.Command {
   repeat  it didn't happen, and runs again; a node that froze during it must be dead
   skip    it never runs again; the record goes to the dlq, or is dropped
 
-The partition continues within a minute. To continue at once, pause and resume the route.`,
+The partition then continues at once.`,
 		Args: exactArgs(2),
 		RunE: o.withKeeper(func(ctx context.Context, args []string, keeper effectKeeper) error {
 			req.Key = args[1]

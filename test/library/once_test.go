@@ -159,12 +159,5 @@ func (s *onceStorm) resolveDoubts(ifUnpaid, victim string) {
 		if decision[1] == "skip" {
 			s.skipped[id] = true
 		}
-
-		for _, order := range []string{"pause", "resume"} {
-			harness.Eventually(s.t, time.Minute, func() error {
-				_, err := s.fleet.Ctl(s.t.Context(), order, "orders")
-				return err
-			})
-		}
 	}
 }
