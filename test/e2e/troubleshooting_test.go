@@ -1,15 +1,20 @@
 package e2e
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb"
+	"github.com/mqbridge/mqb/connectors/file"
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
@@ -119,6 +124,8 @@ func TestTroubleshootingPageHasTheMessagesOfTheProgram(t *testing.T) {
 		}
 	}
 
+	said(stopInDoubt(t, f.Dir), "… the effect may or may not have happened: …")
+
 	fleettest.Must(t, f.Start("n2"))
 	fleettest.Must(t, f.Start("n3"))
 	fleettest.Must(t, f.Voters(t.Context(), 3))
@@ -143,4 +150,21 @@ func TestTroubleshootingPageHasTheMessagesOfTheProgram(t *testing.T) {
 	if len(rows) < 30 {
 		t.Errorf("only %d messages on the page", len(rows))
 	}
+}
+
+// stopInDoubt returns why a route stops whose effect times out. Only a program of one's own has handlers.
+func stopInDoubt(t *testing.T, dir string) string {
+	t.Helper()
+	charge := mqb.Handler("charge", func(ctx context.Context, _ *struct{}, _ mqb.Message) error {
+		_, err := mqb.Once(ctx, "charge", func(context.Context, string) ([]byte, error) { return nil, context.DeadlineExceeded })
+		return err
+	})
+	node, err := mqb.Start(t.Context(), mqb.Config{DataDir: t.TempDir(), Plugins: []mqb.Plugin{mqb.Advanced(file.Type()), charge}, Log: slog.New(slog.DiscardHandler)})
+	fleettest.Must(t, err)
+	defer node.Stop(t.Context())
+
+	_, err = node.Apply(t.Context(), fmt.Sprintf("orders: {input: {file: {path: %q}}, handler: charge, output: {file: {path: %q}}, exit_on_empty: true}",
+		filepath.Join(dir, "orders.csv"), filepath.Join(dir, "receipts.jsonl")))
+	fleettest.Must(t, err)
+	return fmt.Sprint(node.Wait(t.Context(), "orders"))
 }
