@@ -98,12 +98,18 @@ func (d *decoder) fail(n *node, field, msg, hint string) {
 }
 
 func (d *decoder) failAt(line, col int, field, msg, hint string) {
+	d.failWith(line, col, &ConfigError{Field: field, Msg: msg, Hint: hint})
+}
+
+// failWith adds the place and the route to an error, and keeps it.
+func (d *decoder) failWith(line, col int, problem *ConfigError) {
 	if d.withoutValue[[2]int{line, col}] {
 		return // it follows from the missing variable
 	}
 
-	file, line, col := d.placeOf(line, col)
-	d.errs = append(d.errs, &ConfigError{File: file, Line: line, Col: col, Route: d.route, Field: field, Msg: msg, Hint: hint})
+	problem.File, problem.Line, problem.Col = d.placeOf(line, col)
+	problem.Route = d.route
+	d.errs = append(d.errs, problem)
 }
 
 // lacksVariable reports whether a value, or a part of it, has a variable that is not set.

@@ -72,7 +72,7 @@ func (d *decoder) decodeEndpoint(n *node, side Side, path string) Endpoint {
 		case ep == nil && (known || len(n.entries) == siblings+1):
 			ep = e
 		case ep == nil:
-			d.failAt(e.line, e.col, joinPath(path, e.key), "unknown endpoint", didYouMean(e.key, append(d.endpointNames(side), "middlewares")))
+			d.failUnknownType(e, joinPath(path, e.key), "unknown endpoint", didYouMean(e.key, append(d.endpointNames(side), "middlewares")))
 		case known:
 			d.failAt(e.line, e.col, joinPath(path, e.key), fmt.Sprintf("a second endpoint beside %q", ep.key), "an endpoint is one name, with middlewares beside it")
 		default:
@@ -117,11 +117,11 @@ func (d *decoder) endpointConfig(e *entry, side Side, path string) Endpoint {
 	t, ok := d.types.Endpoint(e.key)
 	switch {
 	case !ok && slices.Contains(unbuiltEndpoints, e.key):
-		d.failAt(e.line, e.col, path, fmt.Sprintf("endpoint %q is not built yet", e.key), "built are "+strings.Join(d.endpointNames(side), ", "))
+		d.failUnknownType(e, path, fmt.Sprintf("endpoint %q is not built yet", e.key), "built are "+strings.Join(d.endpointNames(side), ", "))
 		return out
 	case !ok, e.key == OutboxType:
 		names := d.endpointNames(side)
-		d.failAt(e.line, e.col, path, "unknown endpoint", cmp.Or(didYouMean(e.key, append(names, unbuiltEndpoints...)), "one of "+strings.Join(names, ", ")))
+		d.failUnknownType(e, path, "unknown endpoint", cmp.Or(didYouMean(e.key, append(names, unbuiltEndpoints...)), "one of "+strings.Join(names, ", ")))
 		return out
 	case side == Input && t.Source == nil, side == Output && t.Sink == nil:
 		d.failAt(e.line, e.col, path, fmt.Sprintf("%q cannot be an %s", e.key, side), "one of "+strings.Join(d.endpointNames(side), ", "))
@@ -202,7 +202,7 @@ func (d *decoder) middlewareConfig(e *entry, side Side, path string) (Middleware
 	t, ok := d.types.Middleware(e.key)
 	switch {
 	case !ok:
-		d.failAt(e.line, e.col, path, "unknown middleware", cmp.Or(didYouMean(e.key, d.types.MiddlewareNames()),
+		d.failUnknownType(e, path, "unknown middleware", cmp.Or(didYouMean(e.key, d.types.MiddlewareNames()),
 			"one of "+strings.Join(d.types.MiddlewareNames(), ", ")))
 		return Middleware{}, false
 	case t.IsHandler:

@@ -21,6 +21,8 @@ type ConfigError struct {
 	Field     string // dotted path within the route: input.kafka.topic
 	Msg       string
 	Hint      string // what to do about it; may be ""
+
+	isUnknownType bool
 }
 
 func (e *ConfigError) Error() string {

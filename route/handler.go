@@ -39,7 +39,7 @@ func (d *decoder) decodeHandler(n *node, input *Endpoint) {
 	path := joinPath(handlerKey, named.key)
 	t, ok := d.types.Middleware(named.key)
 	if !ok || !t.IsHandler {
-		d.failAt(named.line, named.col, path, "unknown handler", suggestHandler(named.key, handlerNames(d.types)))
+		d.failUnknownType(named, path, "unknown handler", suggestHandler(named.key, handlerNames(d.types)))
 		return
 	}
 

@@ -1,14 +1,12 @@
 package route
 
-import "strings"
-
 // IsUnknownType reports whether the error is about an endpoint, middleware or handler that this
 // program doesn't have. A program with other types may accept the file.
 func (e *ConfigError) IsUnknownType() bool {
-	switch e.Msg {
-	case "unknown endpoint", "unknown middleware", "unknown handler":
-		return true
-	}
+	return e.isUnknownType
+}
 
-	return strings.HasPrefix(e.Msg, "endpoint ") && strings.HasSuffix(e.Msg, " is not built yet")
+// failUnknownType refuses an entry whose key names a type that this program doesn't have.
+func (d *decoder) failUnknownType(e *entry, field, msg, hint string) {
+	d.failWith(e.line, e.col, &ConfigError{Field: field, Msg: msg, Hint: hint, isUnknownType: true})
 }
