@@ -3,6 +3,9 @@ package seeds
 import (
 	"encoding/json"
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -113,6 +116,45 @@ output:
 	expect(t, "first output", r.lines("a.jsonl"), `{"n":1} {"n":3}`)
 	expect(t, "second output", r.lines("b.jsonl"), `{"n":3}`)
 	expect(t, "dead letters", fmt.Sprint(strings.Count(r.lines("dead.jsonl"), `{"n":"longer`)), "1")
+}
+
+// orderOf returns a line of a file in the format json, with the metadata region.
+func orderOf(region string, n int) string {
+	return fmt.Sprintf(`{"message_id":"%032x","payload":{"n":%[1]d},"metadata":{"region":%q}}`, n, region)
+}
+
+// The switch runs in the drainer, so it has only the metadata that the outbox has stored.
+func TestASharedOutboxKeepsTheMetadataForASwitch(t *testing.T) {
+	r := newInlineRoute(t, `
+input: {file: {path: orders.jsonl, format: json}}
+output:
+  switch:
+    metadata_key: region
+    cases: {eu: {file: {path: eu.jsonl, format: raw}}, us: {file: {path: us.jsonl, format: raw}}}
+    default: {file: {path: other.jsonl, format: raw}}`)
+	r.write(orderOf("eu", 1), orderOf("us", 2), orderOf("asia", 3), orderOf("eu", 4))
+	r.run()
+	expect(t, "first case", r.lines("eu.jsonl"), `{"n":1} {"n":4}`)
+	expect(t, "second case", r.lines("us.jsonl"), `{"n":2}`)
+	expect(t, "default", r.lines("other.jsonl"), `{"n":3}`)
+}
+
+// The process dies when the service has answered. The messages must stay in the outbox until
+// forward_to has the replies.
+func TestASharedOutboxForwardsTheRepliesOfARequest(t *testing.T) {
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+		order, _ := io.ReadAll(request.Body)
+		_, _ = fmt.Fprintf(w, "%s:%s", request.Header.Get("Region"), order)
+	}))
+	t.Cleanup(service.Close)
+
+	r := newInlineRoute(t, fmt.Sprintf(`
+input: {file: {path: orders.jsonl, format: json}}
+output: {request: {to: {http: {url: %q}}, forward_to: {file: {path: replies, format: raw}}}}`, service.URL))
+	r.write(orderOf("eu", 1), orderOf("us", 2))
+	r.crashAt("request.answered=kill")
+	r.run()
+	expect(t, "replies", r.lines("replies"), `eu:{"n":1} us:{"n":2}`)
 }
 
 // A table gets each message once, although the drainer dies after the commit. A message that the
