@@ -40,7 +40,7 @@ report=$(realpath "$report") # GOBIN must be absolute
 GOBIN=$report go install gotest.tools/gotestsum@v1.13.0
 
 stage() { printf '\n== %s (at %d:%02d)\n' "$1" $((SECONDS / 60)) $((SECONDS % 60)); }
-# The linter has run go vet. Results are never taken from the cache, which knows nothing of servers.
+# The linter runs go vet. Results are never taken from the cache, which knows nothing of servers.
 run() { # name, then arguments of go test
   local name=$1; shift
   stage "$name"
@@ -48,8 +48,6 @@ run() { # name, then arguments of go test
 }
 
 status=0
-stage lint
-make -s lint || status=1 # the tests still run
 # Where goroutines meet: with the race detector. The stores on real servers spend
 # their time in the servers and run without it.
 race=(./internal/hook/... ./message/... ./lease ./lease/kv ./lease/leasetest ./lease/memory ./lease/raft ./checkpoint ./checkpoint/memory ./checkpoint/coordinator ./actors/... ./cluster/... ./middleware/...)
@@ -70,8 +68,15 @@ fi
 # The slowest packages start first, so that none of them runs alone at the end.
 # shellcheck disable=SC2086
 run plain "${only[@]}" -timeout 30m ./connectors/{sqlx,kafka,amqp,aws} $plain
+# Clusters spend a quarter of their time waiting, and the linters get that time. test/release covers lint-api.
+# A background job would ignore Ctrl-C.
+env --default-signal=INT nice -n 19 make -s -k lint-code lint-security >"$report/lint.log" 2>&1 &
+linters=$!
 # shellcheck disable=SC2086
 run system "${only[@]}" -p 1 -timeout 40m $system
+stage lint
+wait $linters || status=1
+cat "$report/lint.log"
 stage schema
 go -C test/deploy/schema test -count=1 ./... || status=1
 

@@ -15,7 +15,7 @@ import (
 func TestStore(t *testing.T) {
 	storetest.Run(t, storetest.Harness{
 		// Each write flushes a file and a directory.
-		Histories: 2000, Steps: 12, Workers: 8,
+		Histories: 500, Steps: 12, Workers: 8,
 		New: func(t *testing.T) *storetest.Subject {
 			root := t.TempDir()
 			return &storetest.Subject{

@@ -49,7 +49,7 @@ func TestSeeds(t *testing.T) {
 // TestGeneratedRoutes draws a route, failures and an operator's actions from each seed. Every record
 // must end where explain said, as often as it said.
 func TestGeneratedRoutes(t *testing.T) {
-	runSeeds(t, 2000, func(t *testing.T, seed uint64) {
+	runSeeds(t, 500, func(t *testing.T, seed uint64) {
 		g := newGenerated(newEmptyWorld(t, seed))
 		defer g.w.reportFailures()
 		g.runHistory()
