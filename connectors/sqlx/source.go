@@ -34,6 +34,11 @@ type inputConfig struct {
 // isText reports whether each value is written as a string.
 func (c *inputConfig) isText() bool { return c.ValueFormat == "text" }
 
+// nextPause returns how long to wait after a poll without rows. last is 0 if the poll before had rows.
+func (c *inputConfig) nextPause(last time.Duration) time.Duration {
+	return max(c.PollingInterval, min(2*last, c.MaxPollingInterval))
+}
+
 // validateInput checks the configuration of an input.
 func (c *Config) validateInput() []error {
 	errs := c.validateURL()

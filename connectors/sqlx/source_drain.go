@@ -284,8 +284,7 @@ func (r *drainReader) Read(ctx context.Context) (*message.Batch, error) {
 			return nil, connectors.ErrEndOfInput
 		}
 
-		config := r.source.rows.cfg
-		r.pause = min(max(2*r.pause, config.PollingInterval), max(config.PollingInterval, config.MaxPollingInterval))
+		r.pause = r.source.rows.cfg.nextPause(r.pause)
 		if err := wait.Sleep(ctx, r.pause); err != nil {
 			return nil, err
 		}

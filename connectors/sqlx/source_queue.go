@@ -154,7 +154,7 @@ func (q *tableQueue) Receive(ctx context.Context, mayWait bool) (*delivery.Messa
 			return nil, q.wrapError("read "+q.cfg.Table, err)
 		}
 
-		pause = min(max(2*pause, q.cfg.PollingInterval), max(q.cfg.PollingInterval, q.cfg.MaxPollingInterval))
+		pause = q.cfg.nextPause(pause)
 	}
 
 	next := &q.fetched[0]

@@ -317,7 +317,7 @@ func (r *cursorReader) nextRow() {
 
 // awaitRows waits between two polls of a table without new rows.
 func (r *cursorReader) awaitRows(ctx context.Context) error {
-	r.pause = min(max(2*r.pause, r.cfg.PollingInterval), max(r.cfg.PollingInterval, r.cfg.MaxPollingInterval))
+	r.pause = r.cfg.nextPause(r.pause)
 	return wait.Sleep(ctx, r.pause)
 }
 
