@@ -170,8 +170,7 @@ func (p routeProgress) findPending(spec *route.Spec, placement placement) (strin
 				continue
 			}
 
-			// The error already starts with the route and the partition.
-			reason := strings.TrimPrefix(strings.Replace(partition.Error, "route "+p.name+": ", "", 1), partition.Partition+" ")
+			reason := partition.Reason()
 			isCurrent := partition.RouteRevision >= p.revision
 			switch {
 			case isCurrent && partition.State == lease.StateDone:

@@ -332,6 +332,11 @@ type PartitionStatus struct {
 	RouteRevision int64 `json:"route_revision,omitempty"`
 }
 
+// Reason returns Error without the names of the route and the partition at its start.
+func (s PartitionStatus) Reason() string {
+	return strings.TrimPrefix(strings.Replace(s.Error, "route "+s.Route+": ", "", 1), s.Partition+" ")
+}
+
 // LegStatus describes one output of a partition.
 type LegStatus struct {
 	Name      string   `json:"name"`

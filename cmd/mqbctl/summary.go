@@ -64,8 +64,7 @@ func summarizeRuns(runs []actors.Run, elapsed time.Duration) summary {
 		s.Bytes += r.Bytes
 		s.FenceSeconds += r.FenceWait.Seconds()
 		s.RunSeconds += r.RunTime.Seconds()
-		// The message already starts with the route and the partition.
-		reason := strings.TrimPrefix(strings.Replace(st.Error, "route "+st.Route+": ", "", 1), st.Partition+" ")
+		reason := st.Reason()
 		trouble := fmt.Sprintf("route %s partition %s: %s", st.Route, st.Partition, reason)
 		s.running = s.running || st.State == lease.StateRunning || st.State == lease.StateDone
 		s.ended[partitionKey{st.Route, st.Partition}] = st.State == lease.StateDone || st.State == lease.StateQuarantined
