@@ -75,6 +75,18 @@ func (s Store) isInDoubt(ctx context.Context, entry Entry) (bool, error) {
 	return !isOwned, err
 }
 
+// HasKeys reports whether the route has the entry of any key.
+func (s Store) HasKeys(ctx context.Context) (bool, error) {
+	for shard := range uint64(shards) {
+		entries, _, err := s.Coordinator.List(ctx, s.shardPrefix(shard))
+		if err != nil || len(entries) > 0 {
+			return err == nil, err
+		}
+	}
+
+	return false, nil
+}
+
 // Resolve stores an operator's decision: the effect is Done with a result, Skipped, or may be Started
 // again. It also takes keys that were refused or skipped, but never changes a stored result.
 func (s Store) Resolve(ctx context.Context, key string, state State, result []byte) error {

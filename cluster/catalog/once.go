@@ -53,8 +53,18 @@ func (c *Catalog) ResolveDoubt(ctx context.Context, name, key string, state once
 	return nil
 }
 
-// ForgetEffects removes the keys that a deleted route has left.
+// ForgetEffects removes the keys that a deleted route has left. It fails if there are none, since
+// a misspelled name would look like a success.
 func (c *Catalog) ForgetEffects(ctx context.Context, name string) error {
+	hasKeys, err := once.Store{Coordinator: c.cfg.Coordinator, Keys: c.cfg.Keys, Route: name}.HasKeys(ctx)
+	if err != nil {
+		return err
+	}
+
+	if !hasKeys {
+		return &Refusal{Route: name, Reason: "it has no keys", Hint: "check the name; if it is right, nothing is left to remove"}
+	}
+
 	res, err := c.cfg.Coordinator.Txn(ctx, []lease.Compare{lease.Absent(c.cfg.Keys.Route(name))}, []lease.Op{lease.DeletePrefix(c.cfg.Keys.Once(name))})
 	if err == nil && !res.Succeeded {
 		return &Refusal{Route: name, Reason: "it would repeat effects without its keys", Hint: "delete the route first"}

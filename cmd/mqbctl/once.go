@@ -2,9 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -138,12 +140,30 @@ func (o *onceCommands) withKeeper(run func(ctx context.Context, args []string, k
 		}
 		defer node.Close()
 
-		return run(cmd.Context(), args, localEffects{node.Catalog()})
+		effects := localEffects{node.Catalog()}
+		if err = run(cmd.Context(), args, effects); errors.Is(err, catalog.ErrNotFound) {
+			return &api.Error{Message: err.Error(), Code: api.CodeNotFound, Hint: effects.describeRoutes(cmd.Context())}
+		}
+
+		return err
 	}
 }
 
 // localEffects is the effectKeeper of a directory.
 type localEffects struct{ *catalog.Catalog }
+
+// describeRoutes is the hint for an unknown route. The command routes can't help, since it needs a running node.
+func (l localEffects) describeRoutes(ctx context.Context) string {
+	entries, err := l.List(ctx)
+	switch {
+	case err != nil:
+		return ""
+	case len(entries) == 0:
+		return "the directory has no routes"
+	}
+
+	return "the directory has these routes: " + strings.Join(lists.Map(entries, func(e catalog.Entry) string { return e.Name }), ", ")
+}
 
 func (l localEffects) Doubts(ctx context.Context, route string) (api.Doubts, error) {
 	doubts, err := l.Catalog.Doubts(ctx, route)

@@ -3,6 +3,7 @@ package library
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -22,31 +23,62 @@ import (
 // victimDirVariable makes the test binary the program that is killed. The example won't do, since it has Listen.
 const victimDirVariable = "MQB_TEST_VICTIM_DIR"
 
-// runWithoutListen runs an effect for each line of the file orders in dir, and writes the results to receipts.
-func runWithoutListen(t *testing.T, dir string, effect func(ctx context.Context, key string) ([]byte, error)) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+type effectFunc = func(ctx context.Context, key string) ([]byte, error)
 
+func answerWith(result string) effectFunc {
+	return func(context.Context, string) ([]byte, error) { return []byte(result), nil }
+}
+
+// startWithoutListen starts a node whose handler runs an effect for each message.
+func startWithoutListen(t *testing.T, dir string, effect effectFunc) *mqb.Node {
+	t.Helper()
 	handler := mqb.Handler("charge", func(ctx context.Context, _ *struct{}, m mqb.Message) error {
 		result, err := mqb.Once(ctx, "charge/"+string(m.Payload()), effect)
 		m.SetPayload(result)
 
 		return err
 	})
-	node, err := mqb.Start(ctx, mqb.Config{
+	node, err := mqb.Start(t.Context(), mqb.Config{
 		DataDir: filepath.Join(dir, "state"), Plugins: []mqb.Plugin{mqb.Advanced(file.Type()), handler}, Log: slog.New(slog.DiscardHandler),
 	})
 	fleettest.Must(t, err)
+
+	return node
+}
+
+// runWithoutListen runs an effect for each line of the file orders in dir, and writes the results to receipts.
+func runWithoutListen(t *testing.T, dir string, effect effectFunc) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+
+	node := startWithoutListen(t, dir, effect)
 	defer func() { fleettest.Must(t, node.Stop(t.Context())) }()
 
-	_, err = node.Apply(ctx, fmt.Sprintf(`orders:
+	_, err := node.Apply(ctx, fmt.Sprintf(`orders:
   input: {file: {path: %q, format: raw}}
   handler: {charge: {}}
   output: {file: {path: %q, format: raw}}
   exit_on_empty: true`, filepath.Join(dir, "orders"), filepath.Join(dir, "receipts")))
 	fleettest.Must(t, err)
 	fleettest.Must(t, node.Wait(ctx, "orders"))
+}
+
+// onceIn runs mqbctl once in the directory of the stopped program.
+func onceIn(t *testing.T, dir string, args ...string) ([]byte, error) {
+	t.Helper()
+	mqbctl := filepath.Join(fleettest.Build(t, fleettest.Hooks), "mqbctl")
+
+	return fleet.Run(t.Context(), mqbctl, append([]string{"once", "--data-dir", filepath.Join(dir, "state")}, args...)...)
+}
+
+func expectReceipts(t *testing.T, dir, want string) {
+	t.Helper()
+	receipts, err := os.ReadFile(filepath.Join(dir, "receipts"))
+	fleettest.Must(t, err)
+	if string(receipts) != want {
+		t.Errorf("receipts: %q, want %q", receipts, want)
+	}
 }
 
 func TestADoubtIsResolvedInTheDirectoryOfAKilledProgram(t *testing.T) {
@@ -64,7 +96,7 @@ func TestADoubtIsResolvedInTheDirectoryOfAKilledProgram(t *testing.T) {
 		return
 	}
 
-	dir, mqbctl := t.TempDir(), filepath.Join(fleettest.Build(t, fleettest.Hooks), "mqbctl")
+	dir := t.TempDir()
 	fleettest.Write(t, dir, "orders", "1\n2\n3\n")
 	victim := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	victim.Env = append(os.Environ(), victimDirVariable+"="+dir)
@@ -73,7 +105,7 @@ func TestADoubtIsResolvedInTheDirectoryOfAKilledProgram(t *testing.T) {
 	}
 
 	once := func(args ...string) []byte {
-		out, err := fleet.Run(t.Context(), mqbctl, append([]string{"once", "--data-dir", filepath.Join(dir, "state")}, args...)...)
+		out, err := onceIn(t, dir, args...)
 		fleettest.Must(t, err)
 
 		return out
@@ -86,11 +118,45 @@ func TestADoubtIsResolvedInTheDirectoryOfAKilledProgram(t *testing.T) {
 	}
 
 	once("resolve", "orders", "charge/2", "--as", "done", "--result", "resolved")
-	runWithoutListen(t, dir, func(context.Context, string) ([]byte, error) { return []byte("after"), nil })
+	runWithoutListen(t, dir, answerWith("after"))
+	expectReceipts(t, dir, "before\nresolved\nafter\n")
+}
 
-	receipts, err := os.ReadFile(filepath.Join(dir, "receipts"))
-	fleettest.Must(t, err)
-	if want := "before\nresolved\nafter\n"; string(receipts) != want {
-		t.Errorf("receipts: %q, want %q", receipts, want)
+func TestOnlyForgetLetsANewRouteRepeatEffects(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	fleettest.Write(t, dir, "orders", "1\n2\n")
+
+	expectFailure := func(want string, args ...string) {
+		t.Helper()
+		if _, err := onceIn(t, dir, args...); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("once %v: %v, want an error with %q", args, err, want)
+		}
 	}
+	deleteRoute := func() {
+		node := startWithoutListen(t, dir, nil)
+		fleettest.Must(t, errors.Join(node.Delete(t.Context(), "orders"), node.Stop(t.Context())))
+
+		// A new route doesn't append to the file of another one.
+		written, _ := filepath.Glob(filepath.Join(dir, "*receipts*"))
+		for _, path := range written {
+			fleettest.Must(t, os.Remove(path))
+		}
+	}
+
+	runWithoutListen(t, dir, answerWith("first"))
+	expectFailure("the directory has these routes: orders", "list", "ordres")
+	expectFailure("delete the route first", "forget", "orders")
+
+	deleteRoute()
+	expectFailure("the directory has no routes", "list", "orders")
+	expectFailure("no keys", "forget", "ordres")
+	runWithoutListen(t, dir, answerWith("second"))
+	expectReceipts(t, dir, "first\nfirst\n")
+
+	deleteRoute()
+	_, err := onceIn(t, dir, "forget", "orders")
+	fleettest.Must(t, err)
+	runWithoutListen(t, dir, answerWith("third"))
+	expectReceipts(t, dir, "third\nthird\n")
 }

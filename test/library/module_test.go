@@ -43,6 +43,21 @@ func TestTheStockMqbctlAppliesARouteToAProgramOfAnotherModule(t *testing.T) {
 	}
 }
 
+func TestANodeForgetsTheKeysOfADeletedRoute(t *testing.T) {
+	t.Parallel()
+	f, s := newShopFleet(t), newShop(t)
+	fleettest.Start(t, f, "a")
+	s.addOrders(3, nil)
+	fleettest.Apply(t, f, exampleRoute(t, s))
+	harness.Eventually(t, time.Minute, s.checkComplete)
+
+	ctl(t, f, "delete", "orders")
+	ctl(t, f, "once", "forget", "orders")
+	if _, err := f.Ctl(t.Context(), "once", "forget", "orders"); err == nil || !strings.Contains(err.Error(), "no keys") {
+		t.Errorf("the second forget: %v", err)
+	}
+}
+
 func TestAnOutputTakesLessThanFortyLines(t *testing.T) {
 	t.Parallel()
 	source, err := os.ReadFile(filepath.Join(shopSource, "output.go"))
