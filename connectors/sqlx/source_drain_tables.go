@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,7 +28,7 @@ type drainTable interface {
 	queryOldest(ctx context.Context, limit int) (hasRow bool, err error)
 	// skipRest ends the query.
 	skipRest() error
-	// deleteRows deletes the rows with these places, as appendPlace wrote them.
+	// deleteRows deletes the rows with these places, as appendPlace wrote them. They are in the order of queryOldest.
 	deleteRows(ctx context.Context, places []byte) error
 }
 
@@ -97,10 +98,15 @@ func (t *postgresTable) deleteRows(ctx context.Context, places []byte) error {
 		types[i] = t.place[i%len(t.place)].oid
 	}
 
+	// With the list alone, the server prefers to scan a table of up to some 100,000 rows for each batch.
+	args, order := postgresArguments{values: values, types: types}, &t.place[0]
+	statement = fmt.Appendf(statement, ")) AND %s AND %s",
+		args.compare(order, ">=", string(values[0])), args.compare(order, "<=", string(values[len(values)-len(t.place)])))
+
 	// A batch is one transaction and one message, so a frozen process holds no locks.
 	var batch pgconn.Batch
 	batch.ExecParams(durableCommitSQL, nil, nil, nil, nil)
-	batch.ExecParams(string(statement)+"))", values, types, nil, nil)
+	batch.ExecParams(string(statement), args.values, args.types, nil, nil)
 	_, err := t.conn.PgConn().ExecBatch(ctx, &batch).ReadAll()
 	return err
 }
