@@ -183,7 +183,8 @@ func TestEachObjectIsReadOnce(t *testing.T) {
 			}
 		}
 
-		if distinct := len(slices.Compact(slices.Sorted(slices.Values(read)))); distinct != written || len(read) != written || r.log.Len() > 0 {
+		otherWarnings := strings.Count(r.log.String(), "\n") - strings.Count(r.log.String(), "stall=true")
+		if distinct := len(slices.Compact(slices.Sorted(slices.Values(read)))); distinct != written || len(read) != written || otherWarnings > 0 {
 			t.Errorf("seed %d: read %d objects, %d of %d\n%s", seed, len(read), distinct, written, &r.log)
 		}
 	}
@@ -263,6 +264,25 @@ func TestAStoreWithoutOrderIsRefused(t *testing.T) {
 
 	slices.Reverse(store.objects[10:20])
 	newFakeRig(t, store, "").expectError(connectors.ClassPermanent, "doesn't list keys in order")
+}
+
+func TestAWaitForYoungObjectsIsExplainedOnce(t *testing.T) {
+	t.Parallel()
+	const objects = maxRecent + 1
+	store := &fakeStore{now: 10_000}
+	for i := range objects {
+		store.put(message.SortKey(int64(i)), store.now)
+	}
+
+	store.onList = func() { store.now++ }
+	r := newFakeRig(t, store, "")
+	if got, err := r.readAll(); err != nil || len(got) != objects {
+		t.Fatalf("read %d of %d objects: %v", len(got), objects, err)
+	}
+
+	if warnings := strings.Count(r.log.String(), "wait until they are 1m0s old"); warnings != 1 {
+		t.Errorf("%d warnings:\n%s", warnings, &r.log)
+	}
 }
 
 func TestAnIdlePartitionMakesOneRequestPerInterval(t *testing.T) {

@@ -33,8 +33,9 @@ type reader struct {
 	round    *round           // nil between rounds
 	due      time.Time        // of the next round
 
-	isLastRound bool // exit_on_empty ends after it
-	warnedOfCSV bool
+	isLastRound  bool // exit_on_empty ends after it
+	warnedOfCSV  bool
+	warnedOfWait bool
 }
 
 // Open implements connectors.Source.
@@ -154,6 +155,7 @@ func (r *reader) continueRound(ctx context.Context) error {
 	r.round, r.due = nil, round.began.Add(pause)
 	switch {
 	case round.isDeferred:
+		r.warnOfWait()
 		return nil
 	case r.claim.Spec.ExitOnEmpty && round.unread > 0 && !r.isLastRound:
 		// Reading took time. Look once more, but don't chase a writer that never stops.
@@ -163,6 +165,14 @@ func (r *reader) continueRound(ctx context.Context) error {
 
 	r.lag.Store(0)
 	return connectors.ErrEndOfInput
+}
+
+func (r *reader) warnOfWait() {
+	if !r.warnedOfWait {
+		r.warnedOfWait = true
+		r.claim.Log.Warn(fmt.Sprintf("%s: a partition has more than %d new objects, so some wait until they are %s old (raise partitions, or lower max_upload_ms)",
+			r.source, maxRecent, r.source.config.MaxUpload), logging.Stall)
+	}
 }
 
 // Settle implements connectors.Reader. Objects stay where they are.
