@@ -170,7 +170,7 @@ func (r *reader) continueRound(ctx context.Context) error {
 func (r *reader) warnOfWait() {
 	if !r.warnedOfWait {
 		r.warnedOfWait = true
-		r.claim.Log.Warn(fmt.Sprintf("%s: a partition has more than %d new objects, so some wait until they are %s old (raise partitions, or lower max_upload_ms)",
+		r.claim.Log.Warn(fmt.Sprintf("%s: a partition has more than %d new objects, so some wait until they are %s old (this age is max_upload_ms)",
 			r.source, maxRecent, r.source.config.MaxUpload), logging.Stall)
 	}
 }
