@@ -98,10 +98,10 @@ func (t *postgresTable) deleteRows(ctx context.Context, places []byte) error {
 		types[i] = t.place[i%len(t.place)].oid
 	}
 
-	// With the list alone, the server prefers to scan a table of up to some 100,000 rows for each batch.
-	args, order := postgresArguments{values: values, types: types}, &t.place[0]
-	statement = fmt.Appendf(statement, ")) AND %s AND %s",
-		args.compare(order, ">=", string(values[0])), args.compare(order, "<=", string(values[len(values)-len(t.place)])))
+	// The range makes the server use the index. With the list alone, it may scan the table for each batch.
+	args := postgresArguments{values: values, types: types}
+	first, last := string(values[0]), string(values[len(values)-len(t.place)])
+	statement = fmt.Appendf(statement, ")) AND %s AND %s", args.compare(&t.place[0], ">=", first), args.compare(&t.place[0], "<=", last))
 
 	// A batch is one transaction and one message, so a frozen process holds no locks.
 	var batch pgconn.Batch
