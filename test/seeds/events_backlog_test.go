@@ -8,23 +8,24 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// expectFewReads waits until PostgreSQL has counted the changes of a table, which it does when a session
-// ends. Then it checks how many rows all statements have read for each change.
-func expectFewReads(t *testing.T, database, table string, changes, readsPerChange int64) {
+// expectFewReads waits until PostgreSQL has counted the deletes from the table outbox, at the latest when
+// their session ends. Then it checks how many rows all statements have read.
+func expectFewReads(t *testing.T, database string, deletes int64) {
 	t.Helper()
+	const readsPerDelete = 5
 	count := func(counter string) int64 {
-		return harness.PostgresValue[int64](t, database, "SELECT "+counter+" FROM pg_stat_user_tables WHERE relname = $1", table)
+		return harness.PostgresValue[int64](t, database, "SELECT "+counter+" FROM pg_stat_user_tables WHERE relname = 'outbox'")
 	}
 	harness.Eventually(t, time.Minute, func() error {
-		if counted := count("n_tup_del + n_tup_upd"); counted != changes {
-			return fmt.Errorf("%d rows were changed, want %d", counted, changes)
+		if counted := count("n_tup_del"); counted != deletes {
+			return fmt.Errorf("%d rows were deleted, want %d", counted, deletes)
 		}
 
 		return nil
 	})
 
-	if reads := count("seq_tup_read + idx_tup_fetch"); reads > readsPerChange*changes {
-		t.Errorf("the server read %d rows of %s to change %d", reads, table, changes)
+	if reads := count("seq_tup_read + idx_tup_fetch"); reads > readsPerDelete*deletes {
+		t.Errorf("the server read %d rows to delete %d", reads, deletes)
 	}
 }
 
@@ -46,7 +47,7 @@ func TestABacklogOfEventsIsNotScannedForEachBatch(t *testing.T) {
   output: {file: {path: events.jsonl}}}`, outboxRole(t, database, "SELECT, DELETE")))
 			r.run()
 
-			expectFewReads(t, database, "outbox", events, 5)
+			expectFewReads(t, database, events)
 		})
 	}
 }
