@@ -18,7 +18,7 @@ var floors = [][]string{
 	{"dial"},
 	{"lease"},
 	{"checkpoint"},
-	{"connectors", "crypt", "middleware", "replica"},
+	{"clickhousejson", "connectors", "crypt", "middleware", "replica"},
 	{"actors"},
 	{"cluster"},
 	{"."},

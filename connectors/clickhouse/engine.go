@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/mqbridge/mqb/internal/dial/clickhouse"
 )
 
 // engine is what the definition of a table says after its columns. Expressions are lists of words.
@@ -17,7 +19,7 @@ type engine struct {
 
 // readEngine uses SHOW CREATE, which needs the same right as DESCRIBE, and none on system tables.
 func (c *client) readEngine(ctx context.Context, table string) (engine, error) {
-	definition, err := c.query(ctx, "SHOW CREATE TABLE "+table+" FORMAT TabSeparatedRaw", url.Values{})
+	definition, err := c.Query(ctx, "SHOW CREATE TABLE "+table+" FORMAT TabSeparatedRaw", url.Values{})
 	return parseEngine(string(definition)), err
 }
 
@@ -34,10 +36,6 @@ func unquote(word string) string {
 	}
 
 	return escapePattern.ReplaceAllString(word[1:len(word)-1], "$1")
-}
-
-func quoteName(name string) string {
-	return "`" + strings.NewReplacer(`\`, `\\`, "`", "\\`").Replace(name) + "`"
 }
 
 func nestingChange(word string) int {
@@ -119,9 +117,9 @@ func (e engine) shardTable() (table string, shardingKey []string, ok bool) {
 		return "", nil, false
 	}
 
-	table = quoteName(unquote(e.arguments[2][0]))
+	table = clickhouse.QuoteName(unquote(e.arguments[2][0]))
 	if database := unquote(e.arguments[1][0]); database != "" {
-		table = quoteName(database) + "." + table
+		table = clickhouse.QuoteName(database) + "." + table
 	}
 
 	if len(e.arguments) > 3 {

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/dial/clickhouse"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -62,8 +63,8 @@ func (f *finder) WriteReply(ctx context.Context, batch *message.Batch, i, j int,
 	group.SetLimit(finderQueries)
 	for m := answered; m < j; m++ {
 		group.Go(func() error {
-			text, err := f.query(ctx, f.render(batch, m), url.Values{"output_format_json_quote_64bit_integers": {"0"}})
-			if isDataError(err) {
+			text, err := f.Query(ctx, f.render(batch, m), url.Values{"output_format_json_quote_64bit_integers": {"0"}})
+			if clickhouse.IsDataError(err) {
 				faults[m-i] = err
 				return nil
 			}
@@ -105,8 +106,6 @@ func (f *finder) render(batch *message.Batch, m int) string {
 	return fmt.Sprintf("SELECT * FROM (%s\n) LIMIT 1 FORMAT JSONEachRow", strings.TrimRight(b.String(), "; \n\t"))
 }
 
-var escapes = strings.NewReplacer(`\`, `\\`, `'`, `\'`)
-
 func literal(value gjson.Result, ok bool) string {
 	switch {
 	case !ok || value.Type == gjson.Null:
@@ -115,5 +114,5 @@ func literal(value gjson.Result, ok bool) string {
 		return value.Raw
 	}
 
-	return "'" + escapes.Replace(value.String()) + "'"
+	return clickhouse.QuoteText(value.String())
 }

@@ -48,7 +48,7 @@ func (f *finder) askTogether(ctx context.Context, batch *message.Batch, i int, f
 		}
 
 		// The server says which messages a row answers, since only it knows which values are equal.
-		text, err := f.query(ctx, fmt.Sprintf("SELECT arrayFilter((n, hit) -> ifNull(hit, 0), range(%d), [mqb_key = %s]) AS mqb_asked, * EXCEPT mqb_key "+
+		text, err := f.Query(ctx, fmt.Sprintf("SELECT arrayFilter((n, hit) -> ifNull(hit, 0), range(%d), [mqb_key = %s]) AS mqb_asked, * EXCEPT mqb_key "+
 			"FROM (SELECT %s AS mqb_key, %s %[3]s IN (%[5]s) %s LIMIT 1 BY mqb_key) FORMAT JSONEachRow",
 			len(values), strings.Join(values, ", mqb_key = "), f.keyed.column, f.keyed.head, strings.Join(values, ", "), f.keyed.tail),
 			url.Values{"output_format_json_quote_64bit_integers": {"0"}})

@@ -2,12 +2,12 @@ package clickhouse
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/dial/clickhouse"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -47,15 +47,15 @@ func (r *replacing) describeOwnVersion(table *target) string {
 
 // inspectTable sets what the engine means for a table. It returns why the table may keep a repeated record,
 // or "".
-func (s *sink) inspectTable(ctx context.Context, table *target, columns []serverColumn) (obstacle string, err error) {
+func (s *sink) inspectTable(ctx context.Context, table *target, columns []clickhouse.Column) (obstacle string, err error) {
 	found, err := s.readEngine(ctx, s.config.tableName())
 	shard, shardingKey, isDistributed := found.shardTable()
 	if err == nil && isDistributed {
 		found, columns, err = s.readShard(ctx, shard, columns)
 	}
 
-	if refusal, ok := errors.AsType[*serverError](err); ok && refusal.isAboutAccess() {
-		return "its engine can't be read: " + refusal.Error(), nil
+	if isAboutAccess(err) {
+		return "its engine can't be read: " + err.Error(), nil
 	} else if err != nil {
 		return "", err
 	}
@@ -82,19 +82,19 @@ func (s *sink) inspectTable(ctx context.Context, table *target, columns []server
 }
 
 // isAboutAccess reports whether the user may not see a table, or this server doesn't have it.
-func (e *serverError) isAboutAccess() bool {
+func isAboutAccess(err error) bool {
 	const unknownTable, unknownDatabase, noDefinition, accessDenied = 60, 81, 390, 497
-	return slices.Contains([]int{unknownTable, unknownDatabase, noDefinition, accessDenied}, e.code)
+	return slices.Contains([]int{unknownTable, unknownDatabase, noDefinition, accessDenied}, clickhouse.Code(err))
 }
 
 // readShard reads the table behind a Distributed one. It adds the columns that only this table has.
-func (s *sink) readShard(ctx context.Context, table string, front []serverColumn) (engine, []serverColumn, error) {
+func (s *sink) readShard(ctx context.Context, table string, front []clickhouse.Column) (engine, []clickhouse.Column, error) {
 	description, err := s.describe(ctx, table)
 	if err != nil {
 		return engine{}, nil, err
 	}
 
-	columns, err := parseDescription(description)
+	columns, err := clickhouse.ParseDescription(description)
 	if err != nil {
 		return engine{}, nil, err
 	}
@@ -121,7 +121,7 @@ func (s *sink) refuseTable(obstacle string) error {
 type keyTrace struct {
 	sink    *sink
 	table   *target
-	columns []serverColumn // of two with one name, the first counts
+	columns []clickhouse.Column // of two with one name, the first counts
 
 	parts []route.KeyPart
 	steps int
@@ -181,8 +181,8 @@ func (t *keyTrace) findObstacle(found engine, shardingKey []string) string {
 	return ""
 }
 
-func (t *keyTrace) findColumn(name string) *serverColumn {
-	if at := slices.IndexFunc(t.columns, func(c serverColumn) bool { return c.Name == name }); at >= 0 {
+func (t *keyTrace) findColumn(name string) *clickhouse.Column {
+	if at := slices.IndexFunc(t.columns, func(c clickhouse.Column) bool { return c.Name == name }); at >= 0 {
 		return &t.columns[at]
 	}
 
@@ -207,7 +207,7 @@ func (t *keyTrace) traceExpression(words []string, use keyUse) string {
 	return varying
 }
 
-func (t *keyTrace) traceColumn(column *serverColumn, use keyUse) string {
+func (t *keyTrace) traceColumn(column *clickhouse.Column, use keyUse) string {
 	r, at, template := t.table.replacing, slices.Index(t.table.names, column.Name), t.sink.findTemplate(column.Name)
 	isFilled := at >= 0 && at == r.version && r.fillsVersion && t.sink.spec.InputCapabilities().Versioned
 	switch {

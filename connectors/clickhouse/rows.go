@@ -13,6 +13,8 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/internal/clickhousejson"
+	"github.com/mqbridge/mqb/internal/dial/clickhouse"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
@@ -81,7 +83,7 @@ func (w *writer) logRating(table *target) {
 
 // newTarget checks a table against the route.
 func (s *sink) newTarget(ctx context.Context, description []byte) (*target, error) {
-	columns, err := parseDescription(description)
+	columns, err := clickhouse.ParseDescription(description)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +92,7 @@ func (s *sink) newTarget(ctx context.Context, description []byte) (*target, erro
 	for _, sent := range columns {
 		if sent.Default != "MATERIALIZED" && sent.Default != "ALIAS" {
 			key := append(jsontext.AppendString(nil, []byte(sent.Name)), ':')
-			table.columns = append(table.columns, targetColumn{describeColumn(sent.Name, sent.Type), key, sent.Default != ""})
+			table.columns = append(table.columns, targetColumn{clickhouse.DescribeColumn(sent.Name, sent.Type), key, sent.Default != ""})
 			table.names = append(table.names, sent.Name)
 		}
 	}
@@ -120,7 +122,7 @@ func (s *sink) newTarget(ctx context.Context, description []byte) (*target, erro
 
 // rowEncoder writes messages as JSON objects. Not safe for concurrent use.
 type rowEncoder struct {
-	valueEncoder
+	clickhousejson.Encoder
 	writer  *writer
 	target  *target
 	changes *changes.Reader // for a ReplacingMergeTree
@@ -169,7 +171,7 @@ func (e *rowEncoder) appendRow(dst []byte, batch *message.Batch, i int) (_ []byt
 	row := batch.Row(i)
 	if e.table != row.Table {
 		e.table = row.Table
-		e.isFromClickHouse = row.Table != nil && row.Table.System == message.SystemClickHouse
+		e.IsFromClickHouse = row.Table != nil && row.Table.System == message.SystemClickHouse
 		e.forgetRoutes()
 	}
 
@@ -216,12 +218,12 @@ func (e *rowEncoder) appendField(dst []byte, row message.Row, value field, to *t
 	}
 
 	// A DEFAULT says what null means. A delete has nulls in place of the values that it doesn't report.
-	if err == nil && !to.Nullable && (to.hasDefault || row.Op == message.OpDelete) && e.isNull(read, &to.Column) {
+	if err == nil && !to.Nullable && (to.hasDefault || row.Op == message.OpDelete) && e.IsNull(read, &to.Column) {
 		return dst, nil
 	}
 
 	if err == nil {
-		dst, err = e.appendValue(append(dst, to.key...), read, &to.Column, 0)
+		dst, err = e.AppendValue(append(dst, to.key...), read, &to.Column, 0)
 	}
 
 	if err != nil {

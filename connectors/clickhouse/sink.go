@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/dial/clickhouse"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -235,11 +236,11 @@ func (w *writer) insert(ctx context.Context, batch *message.Batch, r *rows, i, j
 		}
 	}
 
-	response, err := w.post(ctx, parameters, w.compress(&r.compressor, r.slice(i, j)))
+	response, err := w.Post(ctx, parameters, w.compress(&r.compressor, r.slice(i, j)))
 	switch {
 	case err == nil:
 		return response.Close()
-	case !isDataError(err):
+	case !clickhouse.IsDataError(err):
 		return err
 	case j-i == 1:
 		refused.Add(r.messages[i], dataError(err))

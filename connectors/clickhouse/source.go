@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/url"
 	"regexp"
 	"strconv"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/dial/clickhouse"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -54,7 +54,7 @@ func (s *source) lookUp(ctx context.Context, query string) (string, error) {
 		database, table = before, after
 	}
 
-	text, err := s.query(ctx, query, url.Values{"param_database": {database}, "param_table": {table}, "param_column": {s.config.CursorColumn}})
+	text, err := s.Query(ctx, query, url.Values{"param_database": {database}, "param_table": {table}, "param_column": {s.config.CursorColumn}})
 	if err == nil && text == nil {
 		err = errors.New("the table or the column doesn't exist")
 	}
@@ -64,23 +64,6 @@ func (s *source) lookUp(ctx context.Context, query string) (string, error) {
 	}
 
 	return strings.TrimSpace(string(text)), nil
-}
-
-// query returns the whole answer, or nil if it has no rows.
-func (c *client) query(ctx context.Context, query string, parameters url.Values) ([]byte, error) {
-	parameters.Set("query", query)
-	response, err := c.post(ctx, parameters, nil)
-	if err != nil {
-		return nil, err
-	}
-
-	defer response.Close()
-	text, err := io.ReadAll(response)
-	if len(text) == 0 {
-		text = nil
-	}
-
-	return text, err
 }
 
 // cursor is how the values of a column are written and compared. Their text must sort like they
@@ -276,7 +259,7 @@ func (r *reader) queryNewRows(ctx context.Context) ([]byte, error) {
 
 	// Begin with the last row. If a merge or a TTL has removed rows with its value, the offset
 	// skips new rows in their place.
-	last := "CAST('" + escapes.Replace(r.value) + "' AS " + r.cursor.typ + ")"
+	last := "CAST(" + clickhouse.QuoteText(r.value) + " AS " + r.cursor.typ + ")"
 	page, err := r.queryRows(ctx, ">= "+last, r.count-1)
 	if err != nil {
 		return nil, err
@@ -300,10 +283,10 @@ func (r *reader) queryRows(ctx context.Context, comparison string, skip int) ([]
 		r.config.SelectColumns, r.cursor.text, cursorName, r.config.tableName(), condition, column, skip, pageRows)
 	if r.rows.needsUTC {
 		// Times in UTC would also change toString, and with it the order that a stored position counts in.
-		query = "SELECT * FROM (" + query + " SETTINGS date_time_output_format = '" + escapes.Replace(r.rows.timeFormat) + "')"
+		query = "SELECT * FROM (" + query + " SETTINGS date_time_output_format = " + clickhouse.QuoteText(r.rows.timeFormat) + ")"
 	}
 
-	return r.query(ctx, query+" FORMAT JSONEachRow", r.rows.settings())
+	return r.Query(ctx, query+" FORMAT JSONEachRow", r.rows.settings())
 }
 
 var cursorField = []byte(`,"` + cursorName + `":"`)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/mqbridge/mqb/internal/dial/clickhouse"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
@@ -34,12 +35,12 @@ func (r *reader) readTable(ctx context.Context) (hasChanged bool, err error) {
 		return false, err
 	}
 
-	columns, err := parseDescription(description)
+	columns, err := clickhouse.ParseDescription(description)
 	if err != nil {
 		return false, err
 	}
 
-	session, err := r.query(ctx, "SELECT timezone(), getSetting('date_time_output_format')", url.Values{})
+	session, err := r.Query(ctx, "SELECT timezone(), getSetting('date_time_output_format')", url.Values{})
 	if err != nil {
 		return false, err
 	}
@@ -47,7 +48,7 @@ func (r *reader) readTable(ctx context.Context) (hasChanged bool, err error) {
 	serverZone, timeFormat, _ := strings.Cut(strings.TrimSpace(string(session)), "\t")
 	r.rows = rowTable{table: &message.Table{System: message.SystemClickHouse, Name: r.config.Table}, description: description, timeFormat: timeFormat}
 	for _, sent := range columns {
-		column := describeColumn(sent.Name, sent.Type)
+		column := clickhouse.DescribeColumn(sent.Name, sent.Type)
 		value := &column
 		if column.Element != nil {
 			value = column.Element

@@ -2,18 +2,16 @@ package clickhouse
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
-	"net/url"
 	"strconv"
 	"strings"
 
 	"github.com/mqbridge/mqb/message"
 )
 
-// serverColumn is a row of DESCRIBE.
-type serverColumn struct {
+// Column is a row of DESCRIBE.
+type Column struct {
 	Name string `json:"name"`
 	Type string `json:"type"`
 	// Default is DEFAULT, MATERIALIZED, ALIAS, EPHEMERAL or "".
@@ -21,14 +19,10 @@ type serverColumn struct {
 	Expression string `json:"default_expression"`
 }
 
-// describe returns the server's description of a table, or of a query in parentheses.
-func (c *client) describe(ctx context.Context, subject string) ([]byte, error) {
-	return c.query(ctx, "DESCRIBE TABLE "+subject+" FORMAT JSONEachRow", url.Values{})
-}
-
-func parseDescription(text []byte) (columns []serverColumn, err error) {
+// ParseDescription reads the answer to DESCRIBE TABLE in the format JSONEachRow.
+func ParseDescription(text []byte) (columns []Column, err error) {
 	for line := range bytes.Lines(text) {
-		var column serverColumn
+		var column Column
 		if err := json.Unmarshal(line, &column); err != nil {
 			return nil, fmt.Errorf("the server's list of columns is not JSON: %w", err)
 		}
@@ -82,8 +76,8 @@ var plainTypes = map[string]message.Column{
 	"Dynamic": {Type: message.TypeJSON, Nullable: true},
 }
 
-// describeColumn maps a type of ClickHouse. Maps, tuples and shapes are JSON.
-func describeColumn(name, typ string) message.Column {
+// DescribeColumn maps a type of ClickHouse. Maps, tuples and shapes are JSON.
+func DescribeColumn(name, typ string) message.Column {
 	inner, isNullable := unwrapType(typ)
 	base, arguments := splitType(inner)
 	first, second, _ := strings.Cut(arguments, ", ")
@@ -104,7 +98,7 @@ func describeColumn(name, typ string) message.Column {
 	case base == "Time64":
 		column = message.Column{Type: message.TypeTime, Scale: number}
 	case base == "Array":
-		element := describeColumn("", arguments)
+		element := DescribeColumn("", arguments)
 		if column = (message.Column{Type: message.TypeArray, Element: &element}); element.Type == message.TypeArray {
 			column.Element = element.Element
 		}
@@ -116,8 +110,8 @@ func describeColumn(name, typ string) message.Column {
 	return column
 }
 
-// baseType returns the name of a column's type without arguments, such as DateTime64.
-func baseType(column *message.Column) string {
+// BaseType returns the name of a column's type without arguments, such as DateTime64.
+func BaseType(column *message.Column) string {
 	inner, _ := unwrapType(column.Native)
 	name, _ := splitType(inner)
 	return name

@@ -1,4 +1,5 @@
-package clickhouse
+// Package clickhousejson writes values for the JSON formats of ClickHouse, exactly or not at all.
+package clickhousejson
 
 import (
 	"bytes"
@@ -7,25 +8,26 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/internal/dial/clickhouse"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
-// valueEncoder writes values for JSONEachRow. It checks them first, because the server refuses
+// Encoder writes values for JSONEachRow. It checks them first, because the server refuses
 // little: 256 wraps around in a UInt8, 1960 becomes 1970 in a DateTime, and null becomes 0.
-type valueEncoder struct {
+type Encoder struct {
 	convert.Converter
-	// isFromClickHouse means that the native types of the values are those of ClickHouse.
-	isFromClickHouse bool
+	// IsFromClickHouse means that the native types of the values are those of ClickHouse.
+	IsFromClickHouse bool
 }
 
 // maxDimensions bounds the recursion into arrays.
 const maxDimensions = 32
 
-// appendValue appends a value for a column, or for an element of it at a depth.
-func (e *valueEncoder) appendValue(dst []byte, value convert.Value, to *message.Column, depth int) ([]byte, error) {
+// AppendValue appends a value for a column, or for an element of it at a depth.
+func (e *Encoder) AppendValue(dst []byte, value convert.Value, to *message.Column, depth int) ([]byte, error) {
 	if value.Type == message.TypeBits && to.Type == message.TypeText && to.Size == 0 {
-		return appendString(dst, value.Text), nil // there is no type for bits, and the inputs spell them differently
+		return AppendString(dst, value.Text), nil // there is no type for bits, and the inputs spell them differently
 	}
 
 	target := to
@@ -65,11 +67,11 @@ func (e *valueEncoder) appendValue(dst []byte, value convert.Value, to *message.
 		return append(dst, fitted.Text...), nil // a text that contains the map or tuple
 	}
 
-	return appendString(dst, fitted.Text), nil
+	return AppendString(dst, fitted.Text), nil
 }
 
-// isNull reports whether a value is NULL for a column, as an empty cell is unless the column has text.
-func (e *valueEncoder) isNull(value convert.Value, to *message.Column) bool {
+// IsNull reports whether a value is NULL for a column, as an empty cell is unless the column has text.
+func (e *Encoder) IsNull(value convert.Value, to *message.Column) bool {
 	if len(bytes.TrimSpace(value.Text)) > 0 {
 		return false
 	}
@@ -88,8 +90,8 @@ func stringColumn(to *message.Column, value convert.Value) message.Column {
 	return column
 }
 
-// appendString appends any bytes as a string. The server doesn't ask for UTF-8.
-func appendString(dst, text []byte) []byte {
+// AppendString appends any bytes as a string. The server doesn't ask for UTF-8.
+func AppendString(dst, text []byte) []byte {
 	dst = append(dst, '"')
 	for _, b := range text {
 		if b < ' ' || b == '"' || b == '\\' {
@@ -102,7 +104,7 @@ func appendString(dst, text []byte) []byte {
 	return append(dst, '"')
 }
 
-func (e *valueEncoder) appendArray(dst, array []byte, from, to *message.Column, depth int) ([]byte, error) {
+func (e *Encoder) appendArray(dst, array []byte, from, to *message.Column, depth int) ([]byte, error) {
 	if depth > maxDimensions {
 		return dst, fmt.Errorf("is an array with more than %d levels", maxDimensions)
 	}
@@ -122,7 +124,7 @@ func (e *valueEncoder) appendArray(dst, array []byte, from, to *message.Column, 
 		} else if element, readErr := e.Read(elements.Value, from); readErr != nil {
 			err = readErr
 		} else {
-			dst, err = e.appendValue(dst, element, to.Element, depth)
+			dst, err = e.AppendValue(dst, element, to.Element, depth)
 		}
 
 		if err != nil {
@@ -133,10 +135,10 @@ func (e *valueEncoder) appendArray(dst, array []byte, from, to *message.Column, 
 	return append(dst, ']'), nil
 }
 
-// timeRange returns the first and the last second of a type in all supported versions.
-func timeRange(column *message.Column) (first, last int64) {
+// TimeRange returns the first and the last second of a type in all supported versions.
+func TimeRange(column *message.Column) (first, last int64) {
 	const day, year1900, year2300 = 24 * 60 * 60, -2208988800, 10413792000
-	switch base := baseType(column); {
+	switch base := clickhouse.BaseType(column); {
 	case base == "Date":
 		return 0, 1<<16*day - 1
 	case base == "DateTime":
@@ -150,15 +152,15 @@ func timeRange(column *message.Column) (first, last int64) {
 
 // appendMoment appends a date or a time. The server would move one outside the range of its type to the
 // end of that range.
-func (e *valueEncoder) appendMoment(dst []byte, value convert.Value, to *message.Column) ([]byte, error) {
+func (e *Encoder) appendMoment(dst []byte, value convert.Value, to *message.Column) ([]byte, error) {
 	if value.Type == message.TypeUnknown {
 		return e.appendSinceEpoch(dst, value, to)
 	}
 
 	moment, _ := value.Moment()
 	at, _ := moment.Time()
-	isOwn := e.isFromClickHouse && value.From != nil && value.From.Native == to.Native // newer servers have wider ranges
-	if first, last := timeRange(to); !isOwn && (at.Unix() < first || at.Unix() > last) {
+	isOwn := e.IsFromClickHouse && value.From != nil && value.From.Native == to.Native // newer servers have wider ranges
+	if first, last := TimeRange(to); !isOwn && (at.Unix() < first || at.Unix() > last) {
 		return dst, convert.Unfit(value, to)
 	}
 
@@ -172,9 +174,9 @@ func (e *valueEncoder) appendMoment(dst []byte, value convert.Value, to *message
 
 // appendSinceEpoch appends a number of days or seconds since 1970. A whole number that is too large for
 // seconds counts the ticks of a DateTime64.
-func (e *valueEncoder) appendSinceEpoch(dst []byte, value convert.Value, to *message.Column) ([]byte, error) {
+func (e *Encoder) appendSinceEpoch(dst []byte, value convert.Value, to *message.Column) ([]byte, error) {
 	whole, fraction, _ := bytes.Cut(value.Text, []byte("."))
-	first, last := timeRange(to)
+	first, last := TimeRange(to)
 	if len(fraction) == 0 && len(whole) > max(to.Scale, len("10413792000")) {
 		whole, fraction = whole[:len(whole)-to.Scale], whole[len(whole)-to.Scale:]
 	}

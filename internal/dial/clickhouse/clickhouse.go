@@ -1,0 +1,143 @@
+// Package clickhouse has a client of ClickHouse's HTTP interface, and the meaning of its types.
+package clickhouse
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Client sends statements to one server. It is safe for concurrent use.
+type Client struct {
+	Transport *http.Transport
+	// Address is the URL of the interface, without a user. Its query may have settings.
+	Address                  string
+	User, Password, Database string
+	// IsGzip means that the callers compress the rows of inserts.
+	IsGzip bool
+	// Timeout bounds each request, unless it is 0.
+	Timeout time.Duration
+}
+
+// Post sends the statement in the parameter "query". body has the rows of an insert.
+func (c *Client) Post(ctx context.Context, parameters url.Values, body []byte) (io.ReadCloser, error) {
+	cancel := context.CancelFunc(func() {})
+	if c.Timeout > 0 {
+		ctx, cancel = context.WithTimeout(ctx, c.Timeout)
+	}
+
+	parameters.Set("database", c.Database)
+	separator := "?"
+	if strings.Contains(c.Address, "?") {
+		separator = "&"
+	}
+
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.Address+separator+parameters.Encode(), bytes.NewReader(body))
+	if err != nil {
+		cancel()
+		return nil, err
+	}
+
+	if c.User != "" {
+		request.Header.Set("X-ClickHouse-User", c.User)
+		request.Header.Set("X-ClickHouse-Key", c.Password)
+	}
+
+	if body != nil && c.IsGzip {
+		request.Header.Set("Content-Encoding", "gzip")
+	}
+
+	response, err := c.Transport.RoundTrip(request)
+	if err != nil {
+		cancel()
+		return nil, err
+	}
+
+	answer := &answer{response.Body, cancel}
+	if response.StatusCode == http.StatusOK {
+		return answer, nil
+	}
+
+	defer answer.Close()
+	text, _ := io.ReadAll(io.LimitReader(response.Body, 4<<10))
+	code, _ := strconv.Atoi(response.Header.Get("X-ClickHouse-Exception-Code"))
+	return nil, &ServerError{Status: response.StatusCode, Code: code, Text: strings.TrimSpace(string(text))}
+}
+
+// Query returns the whole answer, or nil if it has no rows.
+func (c *Client) Query(ctx context.Context, query string, parameters url.Values) ([]byte, error) {
+	parameters.Set("query", query)
+	response, err := c.Post(ctx, parameters, nil)
+	if err != nil {
+		return nil, err
+	}
+
+	defer response.Close()
+	text, err := io.ReadAll(response)
+	if len(text) == 0 {
+		text = nil
+	}
+
+	return text, err
+}
+
+// answer is the body of a response. Closing it ends the request.
+type answer struct {
+	io.ReadCloser
+	cancel context.CancelFunc
+}
+
+func (a *answer) Close() error {
+	defer a.cancel()
+	_, _ = io.CopyN(io.Discard, a.ReadCloser, 64<<10) // so that the connection can be used again
+	return a.ReadCloser.Close()
+}
+
+// QuoteName returns a name of a database, a table or a column as a statement needs it.
+func QuoteName(name string) string {
+	return "`" + strings.NewReplacer(`\`, `\\`, "`", "\\`").Replace(name) + "`"
+}
+
+var textEscapes = strings.NewReplacer(`\`, `\\`, `'`, `\'`)
+
+// QuoteText returns a literal with a text.
+func QuoteText(text string) string { return "'" + textEscapes.Replace(text) + "'" }
+
+// ServerError is an error that ClickHouse reports.
+type ServerError struct {
+	Status, Code int
+	Text         string
+}
+
+func (e *ServerError) Error() string {
+	if e.Text == "" {
+		return fmt.Sprintf("the server answers with status %d", e.Status)
+	}
+
+	text, _, _ := strings.Cut(e.Text, " (version ")
+	return text
+}
+
+// Code returns the code of a ServerError, or 0.
+func Code(err error) int {
+	if server, ok := errors.AsType[*ServerError](err); ok {
+		return server.Code
+	}
+
+	return 0
+}
+
+var dataCodes = map[int]bool{
+	6: true, 25: true, 26: true, 27: true, 32: true, 33: true, 38: true, 41: true, 53: true, 69: true, 70: true, 72: true, 117: true, 130: true, 131: true,
+	321: true, 349: true, 376: true, 407: true, 441: true, 467: true, 469: true, 675: true, 676: true, 691: true,
+}
+
+// IsDataError reports whether the server has refused the values of a row.
+func IsDataError(err error) bool { return dataCodes[Code(err)] }
