@@ -238,7 +238,12 @@ func newBackOff(first, most time.Duration) *backoff.ExponentialBackOff {
 
 // listPartitions asks the source once. It returns a panic of the connector as an error.
 func (d *discovery) listPartitions(ctx context.Context, target target, source *connectors.Source, guard []lease.Compare) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	split, timeout := d.registry.DeclaredInput(target.spec).Source.Split, listTimeout
+	if split != "" {
+		timeout = splitTimeout
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	defer func() {
 		if reason := recover(); reason != nil {
@@ -252,7 +257,13 @@ func (d *discovery) listPartitions(ctx context.Context, target target, source *c
 		}
 	}
 
-	found, err := (*source).Partitions(ctx)
+	var found []connectors.Partition
+	if split == "" {
+		found, err = (*source).Partitions(ctx)
+	} else {
+		found, err = d.splitOnce(ctx, target, split, *source)
+	}
+
 	if err == nil {
 		err = ctx.Err()
 	}
@@ -369,15 +380,9 @@ func (t target) newPartition(partition connectors.Partition) lease.Partition {
 		partition.ID = t.localNode + "/" + partition.ID
 	}
 
-	return lease.Partition{
-		ID:         partition.ID,
-		Node:       cmp.Or(partition.Node, t.pinnedNode),
-		Weight:     partition.Weight,
-		Attributes: partition.Attributes,
-		PartSource: partition.PartSource,
-		PartNumber: partition.PartNumber,
-		Generation: t.generation,
-	}
+	stored := storedPartition(partition)
+	stored.Node, stored.Generation = cmp.Or(partition.Node, t.pinnedNode), t.generation
+	return stored
 }
 
 // opBatches yields the operations in key order, in batches that fit into a transaction.

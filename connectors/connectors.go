@@ -162,6 +162,14 @@ type Source interface {
 	Close() error
 }
 
+// Splitter is a Source with SourceCapabilities.Split. It divides its data in a way that it can't repeat,
+// such as by a sample of a table that changes.
+type Splitter interface {
+	// Split returns the partitions of Source.Partitions, with Attributes that say what each one reads.
+	// It may take long. The cluster stores the first result, and uses it for as long as the route exists.
+	Split(ctx context.Context) ([]Partition, error)
+}
+
 // Connector is implemented by a source that has to connect to a server. Connect is called
 // before the claim, because the claim ends the previous run, and would leave the partition
 // without a reader if the server is unreachable. The call must not disturb the current owner.

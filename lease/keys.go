@@ -57,6 +57,14 @@ func (k Keys) Partitions(route ...string) string { return k.routePrefix("partiti
 // Partition holds a Partition.
 func (k Keys) Partition(route, p string) string { return k.Partitions(route) + escapeName(p) }
 
+// Splits is the prefix of a route's Split keys.
+func (k Keys) Splits(routeUID string) string {
+	return k.prefix + "splits/" + escapeName(routeUID) + "/"
+}
+
+// Split holds a list of Partition: how a source has divided its data. It is written once.
+func (k Keys) Split(routeUID, name string) string { return k.Splits(routeUID) + escapeName(name) }
+
 // Assignments is the prefix of all assignments, or of one route's.
 func (k Keys) Assignments(route ...string) string { return k.routePrefix("assignments/", route) }
 

@@ -60,6 +60,9 @@ type SourceCapabilities struct {
 	Changing bool
 	// EndsItself: the source has an end (files, static); exit_on_empty ends there.
 	EndsItself bool
+	// Split names the way in which the source divides its data by looking at it, such as "4 ranges of
+	// orders by id", or is "". The source is then a connectors.Splitter. No position outlasts a change of it.
+	Split string
 	// Sessions: the broker keeps messages for each partition, also after it is removed. A single
 	// partition has another session than the first of several.
 	Sessions bool

@@ -322,7 +322,7 @@ func (d *decoder) decodeRoute(name string, n *node) {
 // checkOutputs checks what the outputs of a route mean together with its other parts.
 func (d *decoder) checkOutputs(spec *Spec, output *entry) {
 	if t, ok := d.types.Endpoint(spec.Input.Type); ok && spec.Partitions > 1 && t.Source(spec.Input.Config).Resume == ResumeAtPosition {
-		d.failAt(output.line, output.col, "partitions", spec.Input.Type+" has partitions of its own", "remove the key")
+		d.failAt(output.line, output.col, "partitions", spec.Input.Type+" has partitions of its own", "remove the key, or move it into the input if that has such a key")
 	}
 
 	names := map[string]bool{}

@@ -420,6 +420,10 @@ func (j *legJudge) checkLoad() {
 		refuse("commits at the end, but this input waits for a commit after each batch", "use one that keeps its records, such as sqlx with cursor_column")
 	}
 
+	if j.source.Split != "" {
+		refuse("needs an input with one partition, and this one has "+j.source.Split, "remove partitions")
+	}
+
 	if j.output.Through != nil {
 		refuse("needs a route with a single output", "use a route of its own for this output")
 	}

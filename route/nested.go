@@ -21,6 +21,10 @@ func (d *decoder) decodeInput(n *node, path string) (out InputEndpoint) {
 		out.Capabilities = t.Source(out.Config)
 	}
 
+	if out.Capabilities.Split != "" {
+		d.fail(n, path, "cannot be split into partitions inside of another endpoint", "remove partitions, or use a route of its own")
+	}
+
 	if len(out.Middlewares) > 0 {
 		d.fail(n, joinPath(path, "middlewares"), "cannot be used on an input inside of another endpoint", "list them beside the outer endpoint")
 	}

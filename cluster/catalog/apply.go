@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -230,6 +231,14 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 			return c.startSeries(ctx, store, entry, next)
 		})
 		return res, err == nil, err
+	}
+
+	if err == nil && old.split != def.split {
+		return res, false, &Refusal{
+			Route:  entry.Name,
+			Reason: fmt.Sprintf("its positions cannot be kept: the input had %s, and now has %s", cmp.Or(old.split, "no ranges"), cmp.Or(def.split, "no ranges")),
+			Hint:   "undo the change, or apply with --position earliest to read everything again",
+		}
 	}
 
 	if len(res.Changes) > 0 && opts.Position == PositionAuto {

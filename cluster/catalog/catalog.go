@@ -152,6 +152,7 @@ func (c *Catalog) deleteRoutes(ctx context.Context, names ...string) error {
 				lease.Delete(key),
 				lease.DeletePrefix(c.cfg.Keys.Assignments(name)),
 				lease.DeletePrefix(c.cfg.Keys.Partitions(name)),
+				lease.DeletePrefix(c.cfg.Keys.Splits(entry.Route.UID)),
 				lease.DeletePrefix(c.cfg.Keys.Pins(name)),
 				lease.DeletePrefix(c.cfg.Keys.Histories(entry.Route.UID)))
 		}

@@ -24,6 +24,8 @@ type definition struct {
 	ordinalMiddlewares []route.Middleware
 	// sessionName is a session at a broker that no other route may use, or "".
 	sessionName string
+	// split is route.SourceCapabilities.Split of the input.
+	split string
 }
 
 // decodeFile decodes a file strictly and infers the guarantees of its routes. A route
@@ -60,7 +62,7 @@ func decodeFile(registry *connectors.Registry, file []byte, name string, env rou
 
 func newDefinition(registry *connectors.Registry, spec *route.Spec) definition {
 	def := definition{Spec: spec, YAML: spec.Normalized(), inferred: route.Infer(spec, registry), sink: route.OutputCapabilities(spec, registry)}
-	def.sessionName = sessionNameOf(registry, spec)
+	def.sessionName, def.split = sessionNameOf(registry, spec), registry.DeclaredInput(spec).Source.Split
 
 	for _, middleware := range slices.Concat(spec.Input.Middlewares, spec.Output.Middlewares) {
 		middlewareType, ok := registry.Middleware(middleware.Type)
