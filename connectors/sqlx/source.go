@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -22,6 +23,7 @@ type inputConfig struct {
 	CursorColumn       string        `yaml:"cursor_column" doc:"Input: read the rows in the order of this column, which must only grow, such as an id. It needs an index. Without it and order_column, the table is a queue with the columns id, payload and locked_until."`
 	OrderColumn        string        `yaml:"order_column" doc:"Input: read any table with a primary key, such as an outbox, in the order of this column, and delete each row when it is durable in the output. Rows that commit late are not missed. It needs delete_after_read: true, and should have an index."`
 	SelectQuery        string        `yaml:"select_query" doc:"Input: read the result of this SELECT instead of the table. cursor_column must be unique in it. table names the table whose writers to wait for."`
+	Partitions         int           `yaml:"partitions" default:"1" min:"1" max:"64" doc:"Input with cursor_column, or with order_column and exit_on_empty: split the table into this many key ranges, which spread over the nodes. Rows of different ranges have no common order. To change the number, the route must read all rows again. Not for SQLite."`
 	PollingInterval    time.Duration `yaml:"polling_interval_ms" default:"100" min:"1ms" doc:"Input: how often to look for new rows."`
 	MaxPollingInterval time.Duration `yaml:"max_polling_interval_ms" default:"0" min:"0s" doc:"Input: while there are no new rows, increase the polling interval up to this value. 0 keeps polling_interval_ms."`
 	SettleDelay        time.Duration `yaml:"settle_delay" default:"0s" min:"0s" doc:"Input: read a row only after this time. Set it if values of cursor_column are chosen long before their row is written, for example by an ORM that reserves ids, or by now()."`
@@ -41,7 +43,7 @@ func (c *inputConfig) nextPause(last time.Duration) time.Duration {
 
 // validateInput checks the configuration of an input.
 func (c *Config) validateInput() []error {
-	errs := c.validateURL()
+	errs := append(c.validateURL(), c.checkPartitions(route.Input)...)
 	refuse := route.NewRefuser(&errs)
 	refuse(c.CursorColumn == "" && c.SelectQuery != "", "select_query", "needs cursor_column", "name a column that only grows, such as id")
 	refuse(c.CursorColumn != "" && c.DeleteAfterRead, "delete_after_read", "excludes cursor_column", "keep one of them")
@@ -68,9 +70,10 @@ func (c *Config) sourceCapabilities() route.SourceCapabilities {
 	}
 
 	if c.OrderColumn != "" {
-		return drainCapabilities(out.Locality)
+		return drainCapabilities(out.Locality, c.splitName())
 	}
 
+	out.Split = c.splitName()
 	out.Changing = c.CursorColumn != ""
 	out.Why = "rows may be updated or deleted before they are read again"
 	if c.CursorColumn == "" {
@@ -150,8 +153,12 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 	return s, nil
 }
 
-// Partitions returns one partition: the column has one order.
+// Partitions returns one partition, which keeps the order of the column, unless the table is split.
 func (s *source) Partitions(context.Context) ([]connectors.Partition, error) {
+	if s.cfg.Partitions > 1 {
+		return s.cfg.rangePartitions(), nil
+	}
+
 	partition := connectors.Partition{ID: s.cfg.Table, PartSource: s.cfg.Table}
 	if s.cfg.dialect() == dialectSQLite {
 		partition.Node = s.node
@@ -200,7 +207,7 @@ func (s *source) Warnings(ctx context.Context) ([]string, error) {
 	}
 	defer table.close()
 
-	warnings := table.warnings()
+	warnings := s.tableWarnings(table)
 	hasNull, err := table.hasNullCursor(ctx)
 	if hasNull {
 		warnings = append(warnings, s.cfg.nullWarning())
@@ -210,8 +217,21 @@ func (s *source) Warnings(ctx context.Context) ([]string, error) {
 	return warnings, s.wrapError("read "+s.cfg.Table, err)
 }
 
+func (s *source) tableWarnings(table cursorTable) []string {
+	return slices.Concat(table.warnings(), s.rangeWarnings(table.rowsTable()))
+}
+
 // Identify notices a table that was dropped and created again, since its ids start anew.
-func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded string) (string, error) {
+func (s *source) Identify(ctx context.Context, partition connectors.Partition, recorded string) (string, error) {
+	keys, err := s.rangeOf(partition)
+	if err != nil {
+		return "", err
+	}
+
+	if err := s.checkSameRange(keys, recorded); err != nil {
+		return "", err
+	}
+
 	table, err := s.openTable(ctx)
 	if err != nil {
 		return "", err
@@ -219,7 +239,7 @@ func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded 
 	defer table.close()
 
 	s.isInteger.Store(table.hasIntegerCursor())
-	identity := table.identity()
+	identity := table.identity() + keys.identity()
 	if recorded != "" && identity != recorded {
 		return "", &connectors.Error{
 			Class: connectors.ClassGap, Err: fmt.Errorf("route %s: sqlx: table %s was created again since it was read: %w", s.spec.Name, s.cfg.Table, connectors.ErrGap),
@@ -237,12 +257,19 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 		return nil, fmt.Errorf("route %s: sqlx: %w", s.spec.Name, err)
 	}
 
-	table, err := s.openTable(ctx)
+	keys, err := s.rangeOf(claim.Partition)
 	if err != nil {
 		return nil, err
 	}
 
-	return newCursorReader(s, claim, table, last, next), nil
+	table, err := s.openRange(ctx, keys)
+	if err != nil {
+		return nil, err
+	}
+
+	reader := newCursorReader(s, claim, table, last, next)
+	reader.hasNamedNulls = !keys.isFirst() // one range speaks for the table
+	return reader, nil
 }
 
 // Close implements connectors.Source. The runs close their connections.

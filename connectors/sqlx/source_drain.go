@@ -29,9 +29,9 @@ const (
 )
 
 // drainCapabilities are those of an input with order_column.
-func drainCapabilities(locality route.Locality) route.SourceCapabilities {
+func drainCapabilities(locality route.Locality, split string) route.SourceCapabilities {
 	return route.SourceCapabilities{
-		Resume: route.ResumeAtPosition, StableIdentity: true, Mutable: true, CountsRows: true, Windowed: true, Locality: locality,
+		Resume: route.ResumeAtPosition, StableIdentity: true, Mutable: true, CountsRows: true, Windowed: true, Locality: locality, Split: split,
 		Why:       "a row that commits late may come before those that are read again",
 		Condition: "no other route reads the table, its rows are not updated, and a value of its key is never used twice",
 	}
@@ -53,15 +53,26 @@ func newDrainSource(rows *source, site connectors.Site) (connectors.Source, erro
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: order_column cannot be used inside another input", site.Spec.Name), "use a route of its own for the table")
 	}
 
+	if rows.cfg.Partitions > 1 && !site.Spec.ExitOnEmpty {
+		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: partitions with order_column needs a route that ends, since all new rows would be in the last range", site.Spec.Name),
+			"set exit_on_empty: true (in a copy, --drain), or remove partitions")
+	}
+
 	config := *rows.cfg
 	config.CursorColumn = config.OrderColumn
 	rows.cfg = &config
 	return &drainSource{rows: rows}, nil
 }
 
-// Partitions returns one partition, which keeps the order.
+// Partitions implements connectors.Source.
 func (s *drainSource) Partitions(ctx context.Context) ([]connectors.Partition, error) {
 	return s.rows.Partitions(ctx)
+}
+
+// Split implements connectors.Splitter.
+func (s *drainSource) Split(ctx context.Context) ([]connectors.Partition, error) {
+	partitions, err := s.rows.Split(ctx)
+	return partitions, nameOrderColumn(err)
 }
 
 // Identify notices a table that was created again, whose rows may have the keys of sent ones.
@@ -75,7 +86,7 @@ func (s *drainSource) Connect(ctx context.Context) error { return s.Check(ctx) }
 
 // Check implements connectors.Source.
 func (s *drainSource) Check(ctx context.Context) error {
-	table, err := s.openTable(ctx)
+	table, err := s.openTable(ctx, keyRange{})
 	if err == nil {
 		table.close()
 	}
@@ -111,8 +122,8 @@ func (s *drainSource) wrapError(operation string, err error) error {
 	return nameOrderColumn(s.rows.wrapError(operation+" "+s.rows.cfg.Table, err))
 }
 
-func (s *drainSource) openTable(ctx context.Context) (drainTable, error) {
-	opened, err := s.rows.openTable(ctx)
+func (s *drainSource) openTable(ctx context.Context, keys keyRange) (drainTable, error) {
+	opened, err := s.rows.openRange(ctx, keys)
 	if err != nil {
 		return nil, nameOrderColumn(err)
 	}
@@ -133,16 +144,22 @@ func (s *drainSource) Open(ctx context.Context, claim connectors.Claim) (connect
 		return nil, connectors.Permanent(err, "")
 	}
 
-	table, err := s.openTable(ctx)
+	keys, err := s.rows.rangeOf(claim.Partition)
+	if err != nil {
+		return nil, err
+	}
+
+	table, err := s.openTable(ctx, keys)
 	if err != nil {
 		return nil, err
 	}
 
 	r := &drainReader{
-		source: s, claim: claim, table: table, pool: message.NewPool(claim.Budget, readBytes),
+		source: s, claim: claim, keys: keys, table: table, pool: message.NewPool(claim.Budget, readBytes),
 		limit: min(claim.Spec.BatchSize, pageRows), position: claim.Record.Position, end: end,
 		deleted: map[uint64]struct{}{}, seed: maphash.MakeSeed(), settled: make(chan struct{}, 1), life: wait.NewLifetime(),
 	}
+	r.hasNamedNulls = !keys.isFirst() // one range speaks for the table
 	r.hasSeveralOutputs = slices.ContainsFunc(claim.Spec.Outputs(), func(leg route.OutputLeg) bool { return leg.Through != nil })
 	stored, _ := r.position.Number()
 	r.next = max(first, stored)
@@ -201,6 +218,7 @@ func (s *sentRows) After(m *message.Message) message.Position {
 type drainReader struct {
 	source *drainSource
 	claim  connectors.Claim
+	keys   keyRange
 	table  drainTable // nil after a failure
 	pool   *message.Pool
 
@@ -294,7 +312,7 @@ func (r *drainReader) Read(ctx context.Context) (*message.Batch, error) {
 // poll deletes the sent rows and reads the next ones. It returns nil if there is nothing to pass on.
 func (r *drainReader) poll(ctx context.Context) (batch *message.Batch, err error) {
 	if r.table == nil {
-		if r.table, err = r.source.openTable(ctx); err != nil {
+		if r.table, err = r.source.openTable(ctx, r.keys); err != nil {
 			return nil, err
 		}
 	}
@@ -494,7 +512,7 @@ func (r *drainReader) Close() (err error) {
 		ctx, cancel := context.WithTimeout(context.Background(), lastDeleteTimeout)
 		defer cancel()
 		if r.table == nil {
-			r.table, err = r.source.openTable(ctx)
+			r.table, err = r.source.openTable(ctx, r.keys)
 		}
 
 		if err == nil {

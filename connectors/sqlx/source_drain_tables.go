@@ -60,8 +60,9 @@ func (t *postgresTable) queryOldest(ctx context.Context, limit int) (bool, error
 		return false, err
 	}
 
-	query := t.selectSQL() + " WHERE " + t.afterRow(nil, nil) + " ORDER BY " + strings.Join(t.placeColumns(), ", ") + " LIMIT " + strconv.Itoa(limit)
-	t.result, t.isFirst = t.conn.PgConn().ExecParams(context.Background(), query, nil, nil, nil, nil), true
+	var args postgresArguments
+	query := t.selectSQL() + " WHERE " + t.afterRow(nil, &args) + " ORDER BY " + strings.Join(t.placeColumns(), ", ") + " LIMIT " + strconv.Itoa(limit)
+	t.result, t.isFirst = t.conn.PgConn().ExecParams(context.Background(), query, args.values, args.types, nil, nil), true
 	return t.next()
 }
 

@@ -31,7 +31,9 @@ type postgresTable struct {
 	primaryKey   []string
 	key          []string // columns that tell rows with equal values apart; nil if there are no such rows
 	isUnique     bool     // the cursor column
+	hasPages     bool     // from is a table, not a view or a query
 	hiddenRows   []string // warnings
+	keys         keyRange
 
 	postgresShape
 	result    *pgconn.ResultReader
@@ -86,6 +88,7 @@ func (t *postgresTable) describe(ctx context.Context) error {
 		t.key = t.primaryKey
 	}
 
+	t.hasPages = t.cfg.SelectQuery == "" && (kind == "r" || kind == "p" || kind == "m")
 	if err := t.describeShape(ctx); err != nil {
 		return err
 	}
@@ -112,6 +115,8 @@ func (t *postgresTable) findPolicies(ctx context.Context) error {
 
 func (t *postgresTable) identity() string { return fmt.Sprintf("postgres:%d", t.oid) }
 
+func (t *postgresTable) rowsTable() *message.Table { return t.table }
+
 func (t *postgresTable) warnings() []string { return t.hiddenRows }
 
 // postgresArguments are the parameters of a query. They have the types of their columns.
@@ -120,23 +125,28 @@ type postgresArguments struct {
 	types  []uint32
 }
 
-// compare returns a condition that compares a column with a value as ORDER BY does.
-func (a *postgresArguments) compare(column *postgresPlaceColumn, operator, value string) string {
+// add returns the parameter for a value of a column.
+func (a *postgresArguments) add(column *postgresPlaceColumn, value string) string {
 	a.values, a.types = append(a.values, []byte(value)), append(a.types, column.oid)
-	return fmt.Sprintf("%s OPERATOR(%s.%s) $%d", column.operand, column.operatorSchema, operator, len(a.values))
+	return fmt.Sprintf("$%d", len(a.values))
 }
 
-// afterRow returns a condition for the rows after a place.
+// compare returns a condition that compares a column with a value as ORDER BY does.
+func (a *postgresArguments) compare(column *postgresPlaceColumn, operator, value string) string {
+	return fmt.Sprintf("%s OPERATOR(%s.%s) %s", column.operand, column.operatorSchema, operator, a.add(column, value))
+}
+
+// afterRow returns a condition for the rows of the range after a place.
 func (t *postgresTable) afterRow(after rowPlace, args *postgresArguments) string {
 	if after == nil {
-		return t.place[0].operand + " IS DISTINCT FROM NULL" // IS NOT NULL would look into a composite value
+		return t.place[0].operand + " IS DISTINCT FROM NULL" + t.inRange(args) // IS NOT NULL would look into a composite value
 	}
 
 	if len(after) != len(t.place) {
 		after = after[:1]
 	}
 
-	return afterCondition(len(after), func(i int, operator string) string { return args.compare(&t.place[i], operator, after[i]) })
+	return afterCondition(len(after), func(i int, operator string) string { return args.compare(&t.place[i], operator, after[i]) }) + t.inRange(args)
 }
 
 // findValue returns the cursor column of the first row that the rest of a query selects.
@@ -183,6 +193,11 @@ func (t *postgresTable) reconnect(ctx context.Context) error {
 	if again.identity() != t.identity() {
 		again.close()
 		return errors.New("the table was replaced")
+	}
+
+	if err := again.restrict(t.keys); err != nil {
+		again.close()
+		return err
 	}
 
 	*t = *again.(*postgresTable)

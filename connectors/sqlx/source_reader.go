@@ -24,6 +24,11 @@ const readBytes = 256 << 10
 
 // cursorTable is a table that is read in the order of a column.
 type cursorTable interface {
+	sampledTable
+	// restrict limits lastValue and the queries to a range.
+	restrict(keys keyRange) error
+	// rowsTable describes the columns.
+	rowsTable() *message.Table
 	// identity changes when the table is created again. "" means that this is unknown.
 	identity() string
 	hasIntegerCursor() bool
@@ -164,7 +169,7 @@ func newCursorReader(s *source, claim connectors.Claim, table cursorTable, last 
 		r.batchRows = min(r.batchRows, pageRows)
 	}
 
-	for _, warning := range table.warnings() {
+	for _, warning := range s.tableWarnings(table) {
 		claim.Log.Warn(warning, logging.Loss)
 	}
 

@@ -27,6 +27,7 @@ type sqlTable struct {
 	dialect dialect
 	db      *sql.DB
 	from    string
+	keys    keyRange
 
 	// The describe method of the dialect sets these.
 	sqlRows
@@ -147,6 +148,8 @@ func (t *sqlTable) endQuery() {
 
 func (t *sqlTable) identity() string { return "" }
 
+func (t *sqlTable) rowsTable() *message.Table { return t.table }
+
 func (t *sqlTable) warnings() []string { return t.hiddenColumns }
 
 // Marks begin the texts of a place that aren't the value itself.
@@ -222,17 +225,17 @@ func (c *sqlCondition) compare(column *sqlPlaceColumn, operator, text string) st
 	return "1 = 1"
 }
 
-// afterRow returns a condition for the rows after a place.
+// afterRow returns a condition for the rows of the range after a place.
 func (t *sqlTable) afterRow(after rowPlace, condition *sqlCondition) string {
 	if after == nil {
-		return t.place[0].operand + " IS NOT NULL"
+		return t.place[0].operand + " IS NOT NULL" + t.inRange(condition)
 	}
 
 	if len(after) != len(t.place) {
 		after = after[:1]
 	}
 
-	return afterCondition(len(after), func(i int, operator string) string { return condition.compare(&t.place[i], operator, after[i]) })
+	return afterCondition(len(after), func(i int, operator string) string { return condition.compare(&t.place[i], operator, after[i]) }) + t.inRange(condition)
 }
 
 // findValue returns the cursor column of the first row that the rest of a query selects.

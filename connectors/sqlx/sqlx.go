@@ -170,6 +170,7 @@ func (c *Config) Validate(side route.Side) []error {
 	}
 
 	errs := append(c.validateURL(), c.checkConversion(side)...)
+	errs = append(errs, c.checkPartitions(side)...)
 	if err := c.parseConfig(); err != nil {
 		errs = append(errs, err)
 	}
