@@ -52,6 +52,7 @@ func partitionIDs(size int) []string {
 
 type fakeSourceConfig struct {
 	Name     string `yaml:"name"`
+	Split    string `yaml:"split"`
 	Locality string `yaml:"locality" default:"shared"`
 }
 
@@ -64,7 +65,7 @@ func (i *inventory) registry() *connectors.Registry {
 		EndpointType: route.EndpointType{
 			Name: "listed", NewConfig: func() any { return new(fakeSourceConfig) },
 			Source: func(config any) route.SourceCapabilities {
-				return route.SourceCapabilities{Locality: route.Locality(config.(*fakeSourceConfig).Locality)}
+				return route.SourceCapabilities{Locality: route.Locality(config.(*fakeSourceConfig).Locality), Split: config.(*fakeSourceConfig).Split}
 			},
 		},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
