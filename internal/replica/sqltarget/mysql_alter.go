@@ -1,0 +1,181 @@
+package sqltarget
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/mqbridge/mqb/connectors"
+	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/message"
+)
+
+func (s *mysqlSession) Alter(ctx context.Context, placed replica.Placement, change replica.Alteration) error {
+	return s.changeSchema(ctx, "alter table", placed.Name, func() error {
+		existing, err := s.tableToAlter(ctx, placed, change)
+		if existing == nil {
+			return err
+		}
+
+		for _, isNarrow := range []bool{false, true} {
+			var clause string
+			if clause, err = s.alterClause(ctx, existing, placed, change, isNarrow); clause == "" {
+				break
+			}
+
+			if err = s.define(ctx, existing.name, "ALTER TABLE "+existing.quoted+" "+clause); dial.Code(err) != codeRowTooLarge {
+				break
+			}
+		}
+
+		return err
+	})
+}
+
+func (s *mysqlSession) alterStatements(ctx context.Context, existing *table, placed replica.Placement, change replica.Alteration) ([]string, error) {
+	clause, err := s.alterClause(ctx, existing, placed, change, false)
+	if clause == "" {
+		return nil, err
+	}
+
+	return []string{"ALTER TABLE " + existing.quoted + " " + clause}, nil
+}
+
+// alterClause returns what follows the table's name in ALTER TABLE, or "" if there is nothing to do.
+func (s *mysqlSession) alterClause(ctx context.Context, existing *table, placed replica.Placement, change replica.Alteration, isNarrow bool) (string, error) {
+	switch change.Kind {
+	case replica.AddColumn:
+		return s.addColumnClause(placed.From, change.Column, isNarrow)
+	case replica.RenameColumn:
+		return "RENAME COLUMN " + s.quote(change.Name) + " TO " + s.quote(placed.From.Columns[change.Column].Name), nil
+	case replica.ChangeType:
+		return s.changeTypeClause(ctx, existing, placed, change.Column, isNarrow)
+	case replica.AllowNull:
+		return s.allowNullClause(ctx, existing, change.Name)
+	case replica.DropIndex:
+		if !existing.hasIndex(shortName(change.Name)) {
+			return "", nil
+		}
+
+		return "DROP INDEX " + s.quote(shortName(change.Name)), nil
+	case replica.RenameTable:
+		return "RENAME TO " + s.quote(s.databaseOf(placed.Name)) + "." + s.quote(placed.Name.Table), nil
+	}
+
+	return "", unknownAlterationError(change)
+}
+
+// addColumnClause fills the column through its default, so that one statement does it all.
+func (s *mysqlSession) addColumnClause(from *replica.Table, i int, isNarrow bool) (string, error) {
+	typ := s.server.typeOf(from, i, isNarrow)
+	add := "ADD COLUMN " + s.quote(from.Columns[i].Name) + " " + typ.withNullability(true)
+
+	fill, err := s.fillOf(from, i, typ.Column)
+	switch {
+	case err != nil:
+		return "", err
+	case fill == "":
+		return add, nil
+	case !isFlexible(&typ.Column) || typ.Size > 0:
+		return add + " DEFAULT " + fill, nil
+	}
+
+	// A long type takes only an expression. The server stores that as text, and damages quotes and backslashes in it.
+	value, err := s.converter.ValueFor(from, i, from.Columns[i].Fill, &typ.Column)
+	if typ.Type == message.TypeBytes {
+		return fmt.Sprintf("%s DEFAULT (UNHEX('%x'))", add, value.Text), err
+	}
+
+	return fmt.Sprintf("%s DEFAULT (CONVERT(UNHEX('%x') USING utf8mb4))", add, value.Text), err
+}
+
+func (s *mysqlSession) changeTypeClause(ctx context.Context, existing *table, placed replica.Placement, i int, isNarrow bool) (string, error) {
+	name, typ := placed.From.Columns[i].Name, s.server.typeOf(placed.From, i, isNarrow)
+	present := existing.find(name)
+	if present == nil {
+		return "MODIFY COLUMN " + s.quote(name) + " " + typ.withNullability(placed.From.Columns[i].Nullable), nil
+	}
+
+	attributes, err := s.attributesOf(ctx, existing, present)
+	if err != nil {
+		return "", err
+	}
+
+	// Another system has no say in the collation that the target's owner has chosen.
+	if placed.From.System != s.system && present.Type == typ.Type && present.Details != "" && typ.details != "" {
+		typ.details = present.Details
+	}
+
+	attributes = strings.Replace(attributes, jsonCheck(present), "", 1)
+	if isFlexible(&typ.Column) && typ.Size == 0 {
+		attributes = literalDefault.ReplaceAllString(attributes, "$1 DEFAULT ($2)")
+	}
+
+	clause := "MODIFY COLUMN " + present.quoted + " " + typ.String() + attributes
+	if !isFlexible(&typ.Column) {
+		return clause, nil
+	}
+
+	// An index may no longer have room for the whole column.
+	changed := *existing
+	changed.columns = slices.Clone(existing.columns)
+	column := changed.find(name)
+	typ.Name = column.Name
+	column.Column = replica.Column{Column: typ.Column, Details: typ.details}
+
+	for _, index := range placed.From.Indexes {
+		if !containsName(index.Columns, name) || !existing.hasIndex(shortName(index.Name)) {
+			continue
+		}
+
+		clause += ", DROP INDEX " + s.quote(shortName(index.Name))
+		if definition, err := s.indexDefinition(&changed, placed, index); err != nil {
+			s.warnOfIndex(placed.Name, index, err)
+		} else {
+			clause += ", ADD " + definition
+		}
+	}
+
+	return clause, nil
+}
+
+func (s *mysqlSession) allowNullClause(ctx context.Context, existing *table, name string) (string, error) {
+	present := existing.find(name)
+	if present == nil {
+		return "", missingColumnError(name)
+	}
+
+	attributes, err := s.attributesOf(ctx, existing, present)
+	if err != nil {
+		return "", err
+	}
+
+	typ := mysqlType{Column: present.Column.Column, details: present.Details}
+	return "MODIFY COLUMN " + present.quoted + " " + typ.String() + strings.Replace(attributes, " NOT NULL", " NULL", 1), nil
+}
+
+var (
+	leadingDetails = regexp.MustCompile(`^( CHARACTER SET \w+)?( COLLATE \w+)?`)
+	// literalDefault matches a default that a long type takes only in parentheses.
+	literalDefault = regexp.MustCompile(`^((?: NOT NULL| NULL)?) DEFAULT ('(?:[^'\\]|''|\\.)*')`)
+)
+
+// attributesOf returns what follows the type in the definition of a column, such as its default and its
+// comment. MODIFY COLUMN removes what it doesn't repeat.
+func (s *mysqlSession) attributesOf(ctx context.Context, t *table, of *column) (string, error) {
+	definition, err := s.showCreate(ctx, t)
+	if err != nil {
+		return "", err
+	}
+
+	_, rest, ok := strings.Cut(definition, "\n  "+of.quoted+" "+of.Native)
+	if !ok {
+		return "", connectors.Permanent(fmt.Errorf("can't find column %s in the table's definition", of.Name), "change the column by hand")
+	}
+
+	line, _, _ := strings.Cut(rest, "\n")
+	return leadingDetails.ReplaceAllString(strings.TrimSuffix(line, ","), ""), nil
+}

@@ -1,0 +1,54 @@
+package sqltarget
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/targettest"
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }
+
+// ordinaryRights are the least rights that the docs name.
+var ordinaryRights = harness.MySQLRights{Database: "SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, ALTER, CREATE TEMPORARY TABLES"}
+
+// onServers runs a test with MariaDB and with MySQL.
+func onServers(t *testing.T, test func(t *testing.T, server *harness.MySQLAccess)) {
+	t.Parallel()
+	t.Run("MariaDB", func(t *testing.T) {
+		t.Parallel()
+		test(t, &harness.MariaDB(t).MySQLAccess)
+	})
+	t.Run("MySQL", func(t *testing.T) {
+		t.Parallel()
+		test(t, &harness.MySQL(t).MySQLAccess)
+	})
+}
+
+func must[T any](value T, err error) func(testing.TB) T {
+	return func(t testing.TB) T {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		return value
+	}
+}
+
+func TestMySQLKeepsTheContract(t *testing.T) {
+	onServers(t, func(t *testing.T, server *harness.MySQLAccess) {
+		targettest.Run(t, func(t *testing.T) replica.Target {
+			return must(NewMySQL(replica.Options{URL: server.UserURL(t, server.NewDatabase(t), ordinaryRights), Sync: "test"}))(t)
+		})
+	})
+}
+
+func TestSQLiteKeepsTheContract(t *testing.T) {
+	t.Parallel()
+	targettest.Run(t, func(t *testing.T) replica.Target {
+		return must(NewSQLite(replica.Options{URL: "sqlite://" + filepath.Join(t.TempDir(), "target.db"), Sync: "test"}))(t)
+	})
+}
