@@ -137,3 +137,9 @@ type Executor interface {
 	// Execute runs one of the FinishingSteps, and commits it.
 	Execute(ctx context.Context, statement string) error
 }
+
+// Measurer is a Source that can tell how much of its log is between two positions.
+type Measurer interface {
+	// Distance is in bytes.
+	Distance(from, to Position) int64
+}

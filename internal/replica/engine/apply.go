@@ -1,0 +1,129 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/message"
+)
+
+// applyChanges writes changes to the tables that lack them. It commits nothing.
+func (f *follower) applyChanges(ctx context.Context, changes []change) error {
+	for i := range changes {
+		c := &changes[i]
+		table := f.byID[c.table.ID]
+		if c.isForLive && table.live != nil {
+			if err := f.applyChange(ctx, table, table.live, c); err != nil {
+				return err
+			}
+		}
+
+		if c.isForStaging {
+			if err := f.applyChange(ctx, table, table.staging, c); err != nil {
+				return err
+			}
+		}
+
+		if c.kind == replica.EventChange {
+			f.rows++
+		}
+	}
+
+	return f.flush(ctx)
+}
+
+func (f *follower) applyChange(ctx context.Context, table *followed, to *destination, c *change) error {
+	if c.kind == replica.EventRewritten {
+		return f.copyAgain(table, c.reason)
+	}
+
+	if to.From != c.table {
+		if err := f.adopt(ctx, table, to, c.table); err != nil {
+			return err
+		}
+	}
+
+	if c.kind != replica.EventChange {
+		return nil
+	}
+
+	if !to.isTouched {
+		to.isTouched, f.touched = true, append(f.touched, to)
+	}
+
+	key := c.table.Key
+	if c.op == message.OpUpdate && len(key) > 0 && len(c.old) > 0 && !isSameRow(key, c.old, c.new) {
+		return f.move(ctx, table, to, c)
+	}
+
+	f.writes = append(f.writes, write{to: to, op: c.op, old: c.old, new: c.new})
+	return nil
+}
+
+// move changes the key of a row. A published table gets an update in its place among the other changes, so
+// that its foreign keys and its own columns follow.
+func (f *follower) move(ctx context.Context, table *followed, to *destination, c *change) error {
+	switch isWhole := !slices.ContainsFunc(c.new, replica.IsUnchanged); {
+	case to.isStaging && isWhole:
+		f.writes = append(f.writes, write{to: to, op: message.OpDelete, old: c.old}, write{to: to, op: message.OpInsert, new: c.new})
+		return nil
+	case to.isStaging && table.copy.IsMixed:
+		// The old key may be from a snapshot after the change, and the new one from a snapshot before it.
+		return f.copyAgain(table, "a row with a large value changed its key while the copy was interrupted")
+	}
+
+	if err := f.flush(ctx); err != nil {
+		return err
+	}
+
+	return explainOrder(f.session.Apply(ctx, []*replica.Set{{Placement: to.Placement, Moves: []replica.Move{{Old: c.old, New: c.new}}}}))
+}
+
+// copyAgain ends the round. The open transaction is given up, since the table can't be part of it.
+func (f *follower) copyAgain(table *followed, reason string) error {
+	f.staleTables[table.Name] = reason
+	return errReplan
+}
+
+func (f *follower) flush(ctx context.Context) error {
+	writes := f.writes
+	if f.writes = f.writes[:0]; len(writes) == 0 {
+		return nil
+	}
+
+	return f.applyWrites(ctx, writes)
+}
+
+// applyWrites applies writes as sets. If a constraint refuses that, it halves them until their order is that of
+// the source again, as far as it matters.
+func (f *follower) applyWrites(ctx context.Context, writes []write) error {
+	sets := f.collapser.collapse(writes)
+	err := f.session.Apply(ctx, sets)
+	if errors.Is(err, replica.ErrOrder) && len(writes) > 1 {
+		if err := f.applyWrites(ctx, writes[:len(writes)/2]); err != nil {
+			return err
+		}
+
+		return f.applyWrites(ctx, writes[len(writes)/2:])
+	}
+
+	for _, set := range sets {
+		if table := f.byID[set.From.ID]; set.Missing > 0 && set.Name == table.Name && !table.hasWarned {
+			f.Log.Warn("the target lacks rows that the source has changed (run mqbctl verify --repair)", "table", table.Name.String())
+			table.hasWarned = true
+		}
+	}
+
+	return explainOrder(err)
+}
+
+func explainOrder(err error) error {
+	if !errors.Is(err, replica.ErrOrder) {
+		return err
+	}
+
+	return connectors.Permanent(err, "drop the constraint in the target; or, if the target has wrong rows, run mqbctl sync recopy SOURCE TARGET TABLE")
+}

@@ -1,0 +1,232 @@
+package engine
+
+import (
+	"context"
+	"slices"
+
+	"github.com/mqbridge/mqb/internal/replica"
+)
+
+// plan brings the state in line with the tables of the source, and returns those that have to be copied.
+func (r *run) plan(ctx context.Context) (pending []replica.Placement, err error) {
+	if err := r.dropLeftovers(ctx); err != nil {
+		return nil, err
+	}
+
+	r.takeRequest()
+	for name, reason := range r.staleTables {
+		if table := r.tables[name]; table != nil {
+			r.markStale(table, reason)
+		}
+	}
+
+	clear(r.staleTables)
+	placements, err := r.Placements(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	if err := r.addTables(ctx, placements); err != nil {
+		return nil, err
+	}
+
+	if err := r.capture(ctx, placements); err != nil {
+		return nil, err
+	}
+
+	isPresent := map[replica.Name]bool{}
+	for _, placement := range placements {
+		isPresent[placement.Name] = true
+		if table := r.tables[placement.Name]; table != nil && table.isPending() {
+			pending = append(pending, placement)
+		}
+	}
+
+	// A table that follows the log stays until the log has passed its end.
+	for _, table := range r.sorted(func(table *tableState) bool { return !isPresent[table.Name] && (table.isPending() || hasCopy(table)) }) {
+		if err := r.abandonCopy(ctx, table); err != nil {
+			return nil, err
+		}
+	}
+
+	if err := r.markPositions(ctx, len(pending) > 0); err != nil {
+		return nil, err
+	}
+
+	return pending, r.commit(ctx, 0)
+}
+
+func (t *tableState) isPending() bool { return t.NeedsCopy || t.copy != nil && !t.copy.IsLoaded }
+
+// markPositions sets where the changes for staging tables begin, and where these may be published.
+func (r *run) markPositions(ctx context.Context, isCopying bool) (err error) {
+	switch {
+	case isCopying && r.Rewind == "":
+		r.Rewind, r.Until = r.Position, ""
+	case isCopying:
+		r.Until = ""
+	case !r.has(hasCopy):
+		r.Rewind, r.Until = "", ""
+	case r.Until == "":
+		r.Until, err = r.Source.Now(ctx)
+	}
+
+	return err
+}
+
+// takeRequest marks the tables that an operator wants to have copied again.
+func (r *run) takeRequest() {
+	if r.request.ID == r.Request {
+		return
+	}
+
+	if r.request.StartsOver {
+		r.startOver()
+	}
+
+	r.Request = r.request.ID
+	for _, table := range r.tables {
+		if table.Live != nil && !table.IsGone && matchesAny(r.request.Patterns, table.Live.Name) {
+			table.NeedsCopy = true
+			r.saveTable(table)
+		}
+	}
+}
+
+func matchesAny(patterns []string, name replica.Name) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool { return replica.Matches(pattern, name.Schema, name.Table) })
+}
+
+// startOver gives up the position. The tables keep their rows until all new copies replace them together.
+func (r *run) startOver() {
+	r.Position, r.Rewind, r.Until, r.Request = "", "", "", r.request.ID
+	for _, table := range r.tables {
+		if !table.IsGone {
+			r.markStale(table, "an operator asked for a new start")
+		}
+	}
+}
+
+func (r *run) markStale(table *tableState, reason string) {
+	if table.NeedsCopy = true; table.Live != nil {
+		r.Log.Warn("a table is copied again, and the others wait for it", "table", table.Name.String(), "reason", reason)
+		table.Stale = reason
+	}
+
+	r.saveTable(table)
+}
+
+// addTables adds the tables that the state lacks, and marks those that another table has replaced.
+func (r *run) addTables(ctx context.Context, placements []replica.Placement) error {
+	followed := r.followedByID()
+	var added []replica.Placement
+	for _, placement := range placements {
+		table, renamed := r.tables[placement.Name], followed[placement.From.ID]
+		switch {
+		case table == nil && renamed == nil:
+			added = append(added, placement)
+		case table == nil: // the log will tell the new name
+		case table.IsGone:
+			table.IsGone = false
+			r.markStale(table, "the source has a table with this name again")
+		case table.copy != nil && table.copy.Table.ID != placement.From.ID:
+			r.markStale(table, "another table has got its name")
+		case table.isLoaded():
+			// After a crash, a target without transactions for names may have published the copy already.
+			staging, err := r.session.Describe(ctx, r.stagingName(table))
+			if err != nil {
+				return err
+			}
+
+			if staging == nil {
+				table.NeedsCopy = true
+				r.saveTable(table)
+			}
+		}
+	}
+
+	if len(added) > 0 && r.Position != "" { // those of the start were checked before the claim
+		if err := r.requireNoProblems(ctx, r.session, added); err != nil {
+			return err
+		}
+	}
+
+	for _, placement := range added {
+		r.saveTable(&tableState{Name: placement.Name, NeedsCopy: true})
+	}
+
+	return nil
+}
+
+func (s *state) followedByID() map[string]*tableState {
+	tables := map[string]*tableState{}
+	for _, table := range s.tables {
+		if table.isFollowed() {
+			tables[table.Live.ID] = table
+		}
+	}
+
+	return tables
+}
+
+// capture makes the source log the changes of the tables, and sets the first position.
+func (r *run) capture(ctx context.Context, placements []replica.Placement) (err error) {
+	tables := make([]*replica.Table, len(placements))
+	for i, placement := range placements {
+		tables[i] = placement.From
+	}
+
+	// The commit shows that this run is still the owner, and stores a new start before the old slot is gone.
+	if err := r.commit(ctx, 0); err != nil {
+		return err
+	}
+
+	if r.Position != "" {
+		return r.Source.Capture(ctx, r.Slot, tables)
+	}
+
+	if err := r.Source.Release(ctx, r.Slot); err != nil {
+		return err
+	}
+
+	if err := r.Source.Capture(ctx, r.Slot, tables); err != nil {
+		return err
+	}
+
+	r.Position, err = r.Source.Start(ctx, r.Slot)
+	return err
+}
+
+// abandonCopy ends the copy of a table that the source no longer has.
+func (r *run) abandonCopy(ctx context.Context, table *tableState) error {
+	if err := r.session.Drop(ctx, r.stagingName(table)); err != nil {
+		return err
+	}
+
+	r.removeCopy(table)
+	table.NeedsCopy = false
+	switch {
+	case table.Live == nil:
+		r.removeTable(table)
+	case isStale(table):
+		r.markGone(table)
+	default:
+		r.saveTable(table)
+	}
+
+	return r.commit(ctx, 0)
+}
+
+func (r *run) markGone(table *tableState) {
+	r.Log.Warn("the source no longer has a table, or it is left out now; the target keeps it", "table", table.Name.String())
+	table.IsGone, table.Stale = true, ""
+	r.saveTable(table)
+}
+
+func (s *Sync) stagingName(table *tableState) replica.Name {
+	return replica.Name{Schema: table.Name.Schema, Table: replica.OwnPrefix + "copy_" + table.hash()}
+}
+
+func (s *Sync) staged(table *tableState, version *replica.Table) replica.Staged {
+	return replica.Staged{Placement: replica.Placement{From: version, Name: table.Name}, Staging: s.stagingName(table)}
+}

@@ -1,0 +1,202 @@
+// Package engine runs a sync between any replica.Source and replica.Target.
+//
+// The target keeps all state, in the transactions that write the rows. A table is first copied into
+// a staging table. The changes since its snapshot are then replayed there, and it is published once it
+// has reached the position of all others. Commits end only where a transaction of the source ends.
+// docs/protocol.md gives the reasons.
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/message"
+)
+
+// Sync is a source with its target. Its methods may run at the same time, also in several processes.
+type Sync struct {
+	Source replica.Source
+	Target replica.Target
+	Settings
+	Log *slog.Logger
+}
+
+// Settings are what a user decides about a Sync.
+type Settings struct {
+	// Name is replica.Options.Sync.
+	Name string
+	// Schemas has the target's name for a schema of the source, if it differs.
+	Schemas map[string]string
+	// Connections is how many ranges are copied at the same time.
+	Connections int
+	// Overwrite allows to replace rows that the target had before the sync.
+	Overwrite bool
+	// RangeRows is the size of a range of the copy. 0 means defaultRangeRows.
+	RangeRows int64
+}
+
+// Close closes both sides.
+func (s *Sync) Close() error { return errors.Join(s.Source.Close(), s.Target.Close()) }
+
+// Placements returns the selected tables as they are now, with their names in the target.
+func (s *Sync) Placements(ctx context.Context) ([]replica.Placement, error) {
+	_, defaultSchema, err := s.Source.Identify(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	tables, err := s.Source.Tables(ctx)
+	placements := make([]replica.Placement, len(tables))
+	for i, table := range tables {
+		placements[i] = replica.Placement{From: table, Name: s.place(table, defaultSchema)}
+	}
+
+	return placements, err
+}
+
+// place returns the name of a table in the target.
+func (s *Sync) place(table *replica.Table, defaultSchema string) replica.Name {
+	name := table.Name
+	keepsSchemas := table.System == message.SystemPostgres && s.Target.Traits().System == message.SystemPostgres
+	if renamed, ok := s.Schemas[name.Schema]; ok {
+		name.Schema = renamed
+	} else if name.Schema == defaultSchema && !keepsSchemas {
+		name.Schema = ""
+	}
+
+	return name
+}
+
+// Check returns all problems of both sides. It changes nothing.
+func (s *Sync) Check(ctx context.Context) ([]replica.Problem, error) {
+	placements, err := s.Placements(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	session, err := s.Target.Connect(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer session.Close()
+
+	known, err := loadState(ctx, session)
+	if err != nil {
+		return nil, err
+	}
+
+	return s.check(ctx, session, known, placements)
+}
+
+func (s *Sync) check(ctx context.Context, session replica.Session, known *state, placements []replica.Placement) ([]replica.Problem, error) {
+	tables := make([]*replica.Table, len(placements))
+	for i, placement := range placements {
+		tables[i] = placement.From
+	}
+
+	problems, err := s.Source.Check(ctx, known.Slot, tables)
+	if err != nil {
+		return nil, err
+	}
+
+	ofTarget, err := s.Target.Check(ctx, placements)
+	if err != nil {
+		return nil, err
+	}
+
+	problems = append(problems, ofTarget...)
+	if len(placements) == 0 && len(known.tables) == 0 {
+		problems = append(problems, replica.Problem{What: "no table of the source is selected, or the user can't see any", Fix: "-- Check the patterns for tables, and the database in the URL."})
+	}
+
+	sources := map[replica.Name]replica.Name{}
+	for _, placement := range placements {
+		if other, isTaken := sources[placement.Name]; isTaken {
+			problems = append(problems, replica.Problem{
+				What: fmt.Sprintf("%s and %s would both be written to %s", other, placement.From.Name, placement.Name), Fix: "-- Rename a schema, or leave one table out.",
+			})
+		}
+
+		sources[placement.Name] = placement.From.Name
+		if known.tables[placement.Name] != nil {
+			continue
+		}
+
+		found, err := s.checkExisting(ctx, session, placement)
+		if err != nil {
+			return nil, err
+		}
+
+		problems = append(problems, found...)
+	}
+
+	return problems, nil
+}
+
+// checkExisting checks a table that the target had before the sync knew it.
+func (s *Sync) checkExisting(ctx context.Context, session replica.Session, table replica.Placement) (problems []replica.Problem, err error) {
+	existing, err := session.Describe(ctx, table.Name)
+	if err != nil || existing == nil {
+		return nil, err
+	}
+
+	if problem := checkKey(table, existing); problem != nil {
+		problems = append(problems, *problem)
+	}
+
+	hasRows, err := session.HasRows(ctx, table.Name)
+	if hasRows && !s.Overwrite {
+		problems = append(problems, replica.Problem{
+			What: fmt.Sprintf("%s of the target has rows, which the sync would replace", table.Name), Fix: "-- Empty or rename the table, or allow this with --overwrite (overwrite: true).",
+		})
+	}
+
+	return problems, err
+}
+
+// checkKey returns a problem unless the target finds rows by the key of the source.
+func checkKey(table replica.Placement, existing *replica.Table) *replica.Problem {
+	want := keyNames(table.From)
+	isSame := func(names []string) bool {
+		return slices.Equal(slices.Sorted(slices.Values(names)), slices.Sorted(slices.Values(want)))
+	}
+	isIndexed := slices.ContainsFunc(existing.Indexes, func(index replica.Index) bool { return index.IsUnique && isSame(index.Columns) })
+	if len(want) == 0 || isSame(keyNames(existing)) || isIndexed {
+		return nil
+	}
+
+	columns := strings.Join(want, ", ")
+	return &replica.Problem{
+		What: fmt.Sprintf("%s of the target doesn't have the key of the source (%s)", table.Name, columns),
+		Fix:  fmt.Sprintf("-- Run ALTER TABLE %s ADD PRIMARY KEY (%s), or drop the table so that it is created again.", table.Name, columns),
+	}
+}
+
+func keyNames(table *replica.Table) []string {
+	names := make([]string, len(table.Key))
+	for i, column := range table.Key {
+		names[i] = table.Columns[column].Name
+	}
+
+	return names
+}
+
+// ProblemsError lists the problems that stop a sync.
+type ProblemsError struct{ Problems []replica.Problem }
+
+func (e *ProblemsError) Error() string {
+	texts := make([]string, len(e.Problems))
+	for i, problem := range e.Problems {
+		texts[i] = problem.What
+		if problem.Fix != "" {
+			texts[i] += " (" + strings.TrimPrefix(problem.Fix, "-- ") + ")"
+		}
+	}
+
+	return strings.Join(texts, "; ")
+}

@@ -1,0 +1,345 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+	"github.com/mqbridge/mqb/internal/replica"
+)
+
+// maxParameters is the protocol's limit for one statement.
+const maxParameters = 1<<16 - 1
+
+// statement writes some rows of a set. Its parameters are in session.arrays.
+type statement struct {
+	sql string
+	// expected is the number of rows that it has to find, for set.Missing. It is 0 if it may find fewer.
+	expected int
+	set      *replica.Set
+}
+
+func (s *session) Apply(ctx context.Context, sets []*replica.Set) error {
+	plans := make([]*plan, len(sets))
+	for i, set := range sets {
+		var err error
+		if plans[i], err = s.planFor(ctx, set.Name, set.From); err != nil {
+			return err
+		}
+	}
+
+	mayRefuse := slices.ContainsFunc(plans, func(p *plan) bool { return p.mayRefuse })
+	batch, steps, err := s.makeBatch(sets, plans, mayRefuse)
+	if errors.Is(err, replica.ErrOrder) {
+		return err
+	}
+
+	if err == nil {
+		err = countMissing(s.conn.PgConn().ExecBatch(ctx, batch), steps)
+	}
+
+	if code := dial.Code(err); mayRefuse && (code == codeUnique || code == codeForeignKey || code == codeExclusion) {
+		if undoErr := s.undoAttempt(ctx); undoErr != nil {
+			return s.wrapError("apply changes", undoErr)
+		}
+
+		return fmt.Errorf("%w: %w", replica.ErrOrder, err)
+	}
+
+	if set := sets[0]; err == nil && len(set.Moves) > 0 && set.Missing > 0 && !slices.ContainsFunc(set.Moves[0].New, replica.IsUnchanged) {
+		set.Missing = 0 // a foreign key of the target may have moved the row already
+		return s.Apply(ctx, []*replica.Set{{Placement: set.Placement, Inserts: []replica.Row{set.Moves[0].New}}})
+	}
+
+	if len(sets) == 1 {
+		return s.wrapError("apply changes to "+sets[0].Name.String(), err)
+	}
+
+	return s.wrapError("apply changes", err)
+}
+
+// makeBatch returns the statements for each result of the batch, in their order.
+func (s *session) makeBatch(sets []*replica.Set, plans []*plan, mayRefuse bool) (*pgconn.Batch, [][]statement, error) {
+	var steps [][]statement
+	if !s.isInTransaction() {
+		steps = make([][]statement, len(beginStatements))
+	}
+
+	batch := s.newBatch()
+	s.arrays.reset()
+	send := func(statements ...statement) {
+		batch.ExecParams(combine(statements), s.arrays.params(), nil, binaryFormat, nil)
+		steps = append(steps, statements)
+		s.arrays.reset()
+	}
+
+	if mayRefuse {
+		send(statement{sql: "SAVEPOINT attempt"})
+	}
+
+	// The server checks foreign keys at the end of a statement. So one statement changes all tables that have
+	// some, and their order doesn't matter.
+	var linked []statement
+	for i, set := range sets {
+		if set.Truncate {
+			linked = append(linked, statement{sql: "DELETE FROM " + plans[i].only})
+		}
+	}
+
+	for _, isLinked := range []bool{true, false} {
+		if len(linked) > 0 {
+			send(linked...)
+		}
+
+		linked = nil
+		for i, set := range sets {
+			if plans[i].hasForeignKeys != isLinked {
+				continue
+			}
+
+			err := s.makeStatements(set, plans[i], func(made statement) {
+				if isLinked {
+					linked = append(linked, made)
+				} else {
+					send(made)
+				}
+			})
+			if err != nil {
+				return nil, nil, err
+			}
+		}
+
+		if len(s.arrays.starts) > maxParameters {
+			return nil, nil, fmt.Errorf("%w: too many tables with foreign keys for one statement", replica.ErrOrder)
+		}
+	}
+
+	if mayRefuse {
+		send(statement{sql: "RELEASE attempt"})
+	}
+
+	return batch, steps, nil
+}
+
+// combine makes one statement of several. They run in their order, and it returns the rows that each has found.
+func combine(statements []statement) string {
+	if len(statements) == 1 {
+		return statements[0].sql
+	}
+
+	parts, counts := make([]string, len(statements)), make([]string, len(statements))
+	for i, part := range statements {
+		parts[i], counts[i] = fmt.Sprintf("s%d AS (%s RETURNING 1)", i, part.sql), fmt.Sprintf("(SELECT count(*) FROM s%d)", i)
+	}
+
+	return "WITH " + strings.Join(parts, ", ") + " SELECT unnest(ARRAY[" + strings.Join(counts, ", ") + "])"
+}
+
+func countMissing(results *pgconn.MultiResultReader, steps [][]statement) error {
+	for step := 0; results.NextResult() && step < len(steps); step++ {
+		result := results.ResultReader().Read()
+		for i, done := range steps[step] {
+			if result.Err != nil || done.expected == 0 {
+				continue
+			}
+
+			found := int(result.CommandTag.RowsAffected())
+			if len(steps[step]) > 1 {
+				found, _ = strconv.Atoi(string(result.Rows[i][0]))
+			}
+
+			done.set.Missing += done.expected - found
+		}
+	}
+
+	return results.Close()
+}
+
+// makeStatements calls a function for each statement of a set, when its parameters have been added.
+func (s *session) makeStatements(set *replica.Set, p *plan, add func(statement)) error {
+	for _, step := range [...]struct {
+		rows      int
+		isCounted bool
+		make      func(*replica.Set, *plan) (string, error)
+	}{
+		{len(set.Deletes), len(p.from.Key) == 0, s.makeDelete},
+		{len(set.Moves), true, s.makeMove},
+		{len(set.Patches), true, s.makePatch},
+		{len(set.Updates) + len(set.Inserts), false, s.makeUpsert},
+	} {
+		if step.rows == 0 {
+			continue
+		}
+
+		sql, err := step.make(set, p)
+		if err != nil {
+			return err
+		}
+
+		made := statement{sql: sql, set: set}
+		if step.isCounted {
+			made.expected = step.rows
+		}
+
+		add(made)
+	}
+
+	return nil
+}
+
+// addValues adds some columns of rows as parameters, and returns the table u that has them.
+func (s *session) addValues(p *plan, columns []int, rows []replica.Row) (string, error) {
+	first := len(s.arrays.starts) + 1
+	for _, column := range columns {
+		if err := s.addArray(&p.fields[column], rows); err != nil {
+			return "", err
+		}
+	}
+
+	return unnest(first, columns, valueName), nil
+}
+
+func (p *plan) name(column int) string  { return p.fields[column].quoted }
+func (p *plan) value(column int) string { return "u." + valueName(column) + "::" + p.fields[column].cast }
+
+func (p *plan) hasKey(column int) string { return "t." + p.name(column) + " = " + p.value(column) }
+
+// rowText compares rows of all types, also those without an equality such as json.
+func (p *plan) rowText(value func(column int) string) string {
+	return "ROW(" + joinColumns(allColumns(p.from), ", ", value) + `)::text COLLATE "C"`
+}
+
+func (s *session) makeDelete(set *replica.Set, p *plan) (string, error) {
+	if key := p.from.Key; len(key) > 0 {
+		values, err := s.addValues(p, key, set.Deletes)
+		return "DELETE FROM " + p.only + " t USING " + values + " WHERE " + joinColumns(key, " AND ", p.hasKey), err
+	}
+
+	// One pass over the table finds as many equal rows as each row was deleted.
+	values, err := s.addValues(p, allColumns(p.from), set.Deletes)
+	deleted := p.rowText(func(i int) string { return p.value(i) + "::" + p.fields[i].to.Native })
+	stored := p.rowText(func(i int) string { return "t." + p.name(i) })
+	return "DELETE FROM " + p.only + " WHERE (tableoid, ctid) IN (SELECT tableoid, ctid FROM (" +
+		"SELECT t.tableoid, t.ctid, d.n, row_number() OVER (PARTITION BY d.r) AS i FROM " + p.only + " t" +
+		" JOIN (SELECT " + deleted + " AS r, count(*) AS n FROM " + values + " GROUP BY 1) d ON d.r = " + stored + ") found WHERE i <= n)", err
+}
+
+func (s *session) makeUpsert(set *replica.Set, p *plan) (string, error) {
+	columns := allColumns(p.from)
+	values, err := s.addValues(p, columns, append(set.Updates, set.Inserts...))
+	return p.insertSQL("SELECT " + joinColumns(columns, ", ", p.value) + " FROM " + values), err
+}
+
+// insertSQL inserts the rows of a query, or updates those whose key is there.
+func (p *plan) insertSQL(query string) string {
+	sql := "INSERT INTO " + p.quoted + " AS t (" + joinColumns(allColumns(p.from), ", ", p.name) + ") OVERRIDING SYSTEM VALUE " + query
+	if len(p.from.Key) == 0 {
+		return sql
+	}
+
+	sql += " ON CONFLICT (" + joinColumns(p.from.Key, ", ", p.name) + ") DO "
+	if updated := p.updatable(); len(updated) > 0 {
+		return sql + "UPDATE SET " + joinColumns(updated, ", ", func(i int) string { return p.name(i) + " = excluded." + p.name(i) })
+	}
+
+	return sql + "NOTHING"
+}
+
+func (p *plan) updatable() []int {
+	return slices.DeleteFunc(allColumns(p.from), func(i int) bool { return p.fields[i].isFixed || slices.Contains(p.from.Key, i) })
+}
+
+func (s *session) makePatch(set *replica.Set, p *plan) (string, error) {
+	columns := allColumns(p.from)
+	first := len(s.arrays.starts) + 1
+	if _, err := s.addValues(p, columns, set.Patches); err != nil {
+		return "", err
+	}
+
+	// One more array has a text for each row, with a 1 for each column that keeps its value.
+	s.arrays.begin(len(set.Patches))
+	mask := make([]byte, len(columns))
+	for _, row := range set.Patches {
+		for i, value := range row {
+			if mask[i] = '0'; replica.IsUnchanged(value) {
+				mask[i] = '1'
+			}
+		}
+
+		s.arrays.add(mask)
+	}
+
+	assignments := joinColumns(p.updatable(), ", ", func(i int) string {
+		return fmt.Sprintf("%s = CASE WHEN substr(u.%s, %d, 1) = '1' THEN t.%s ELSE %s END", p.name(i), valueName(len(columns)), i+1, p.name(i), p.value(i))
+	})
+	return "UPDATE " + p.only + " t SET " + assignments + " FROM " + unnest(first, append(columns, len(columns)), valueName) +
+		" WHERE " + joinColumns(p.from.Key, " AND ", p.hasKey), nil
+}
+
+func (s *session) makeMove(set *replica.Set, p *plan) (string, error) {
+	move := set.Moves[0]
+	changed := slices.DeleteFunc(allColumns(p.from), func(i int) bool {
+		return replica.IsUnchanged(move.New[i]) || p.fields[i].isFixed && !slices.Contains(p.from.Key, i)
+	})
+	values, err := s.addValues(p, changed, []replica.Row{move.New})
+	if err != nil {
+		return "", err
+	}
+
+	old, err := s.addValues(p, p.from.Key, []replica.Row{move.Old})
+	return "UPDATE " + p.only + " t SET " + joinColumns(changed, ", ", func(i int) string { return p.name(i) + " = " + p.value(i) }) + " FROM " + values +
+		" WHERE (" + joinColumns(p.from.Key, ", ", func(i int) string { return "t." + p.name(i) }) + ") IN (SELECT " + joinColumns(p.from.Key, ", ", p.value) + " FROM " + old + ")", err
+}
+
+func (s *session) Replace(ctx context.Context, tables []replica.Staged) error {
+	var linked []statement
+	for _, table := range tables {
+		p, err := s.planFor(ctx, table.Name, table.From)
+		if err != nil {
+			return err
+		}
+
+		rows := "SELECT " + joinColumns(allColumns(p.from), ", ", p.name) + " FROM " + s.quoted(table.Staging)
+		merge := p.mergeStatements(rows, s.quoted(table.Staging))
+		if p.hasForeignKeys {
+			linked = append(linked, statement{sql: merge[0]}, statement{sql: merge[1]})
+			continue
+		}
+
+		// Rows that stay keep the columns that only the target has. But they may have swapped unique values.
+		if err = s.attempt(ctx, merge[:]...); dial.Code(err) == codeUnique {
+			err = s.exec(ctx, "DELETE FROM "+p.only, p.insertSQL(rows))
+		}
+
+		if err != nil {
+			return s.wrapError("replace the rows of "+table.Name.String(), err)
+		}
+	}
+
+	if len(linked) == 0 {
+		return nil
+	}
+
+	return s.wrapError("replace the rows of tables with foreign keys", s.exec(ctx, combine(linked)))
+}
+
+// mergeStatements deletes only the rows that the staging table lacks, so that no foreign key cascades for others.
+func (p *plan) mergeStatements(rows, staging string) [2]string {
+	remove, insert := "DELETE FROM "+p.only+" t", p.insertSQL(rows)
+	if len(p.from.Key) == 0 {
+		return [2]string{remove, insert}
+	}
+
+	remove += " WHERE NOT EXISTS (SELECT FROM " + staging + " s WHERE " + joinColumns(p.from.Key, " AND ", func(i int) string { return "s." + p.name(i) + " = t." + p.name(i) }) + ")"
+	if len(p.updatable()) > 0 {
+		insert += " WHERE " + p.rowText(func(i int) string { return "t." + p.name(i) }) + " <> " + p.rowText(func(i int) string { return "excluded." + p.name(i) })
+	}
+
+	return [2]string{remove, insert}
+}

@@ -1,0 +1,165 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/cenkalti/backoff/v5"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mqbridge/mqb/connectors"
+	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+	"github.com/mqbridge/mqb/internal/replica"
+)
+
+// publicationNames returns the publication with all changes, and the one for tables without a replica identity.
+func publicationNames(slot string) []string { return []string{slot, slot + "_inserts"} }
+
+var publishedChanges = [...]string{"insert, update, delete, truncate", "insert, truncate"}
+
+// lockTimeout bounds how long the source's own statements queue up behind a lock that we wait for.
+const lockTimeout = "'1s'"
+
+func (s *source) Capture(ctx context.Context, slot string, tables []*replica.Table) error {
+	s.slot.Store(&slot)
+	return s.query(ctx, "update the publication", func(conn *pgx.Conn) error {
+		for i, publication := range publicationNames(slot) {
+			wanted := slices.DeleteFunc(slices.Clone(tables), func(table *replica.Table) bool { return storageOf(table).LogsUpdates != (i == 0) })
+			if err := s.publish(ctx, conn, slot, publication, publishedChanges[i], wanted); err != nil {
+				return err
+			}
+		}
+
+		return nil
+	})
+}
+
+// publish gives a publication exactly some tables.
+func (s *source) publish(ctx context.Context, conn *pgx.Conn, slot, publication, changes string, tables []*replica.Table) error {
+	var exists, hasSlot bool
+	err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_publication WHERE pubname = $1), EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $2)",
+		publication, slot).Scan(&exists, &hasSlot)
+	switch {
+	case err != nil:
+		return err
+	case !exists && hasSlot:
+		return fmt.Errorf("publication %s was dropped: %w", publication, connectors.ErrGap)
+	case !exists:
+		if _, err := conn.Exec(ctx, "CREATE PUBLICATION "+quote(publication)+" WITH (publish = '"+changes+"', publish_via_partition_root = true)"); err != nil {
+			return err
+		}
+	}
+
+	rows, _ := conn.Query(ctx, "SELECT prrelid, prrelid::regclass::text FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE pubname = $1", publication)
+	published := map[uint32]string{}
+	var oid uint32
+	var name string
+	if _, err := pgx.ForEachRow(rows, []any{&oid, &name}, func() error { published[oid] = name; return nil }); err != nil {
+		return err
+	}
+
+	for _, table := range tables {
+		_, isPublished := published[oidOf(table)]
+		if delete(published, oidOf(table)); isPublished {
+			continue
+		}
+
+		// A transaction that has changed the table before would commit after the snapshot, and the log would lack
+		// these changes. A new slot waits for such transactions itself.
+		lock := ""
+		if hasSlot {
+			lock = "SET LOCAL lock_timeout = " + lockTimeout + "; LOCK TABLE " + fromClause(table) + " IN SHARE MODE; "
+		}
+
+		if _, err := conn.Exec(ctx, "BEGIN; "+lock+"ALTER PUBLICATION "+quote(publication)+" ADD TABLE ONLY "+quoteName(table.Name)+"; COMMIT"); err != nil {
+			return fmt.Errorf("add %s: %w", table.Name, err)
+		}
+	}
+
+	for _, name := range published {
+		if _, err := conn.Exec(ctx, "ALTER PUBLICATION "+quote(publication)+" DROP TABLE ONLY "+name); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// Start waits for all transactions that are running.
+func (s *source) Start(ctx context.Context, slot string) (position replica.Position, err error) {
+	err = s.query(ctx, "create slot "+slot, func(conn *pgx.Conn) error {
+		failover := ""
+		if majorVersion(conn) >= 17 {
+			failover = ", failover => true"
+		}
+
+		return conn.QueryRow(ctx, "SELECT lsn::text FROM pg_create_logical_replication_slot($1, 'pgoutput'"+failover+")", slot).Scan(&position)
+	})
+	return position, err
+}
+
+func (s *source) Release(ctx context.Context, slot string) error {
+	return s.query(ctx, "drop slot "+slot, func(conn *pgx.Conn) error {
+		err := whenSlotIsFree(ctx, conn, slot, func() error {
+			_, err := conn.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1", slot)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+
+		names := publicationNames(slot)
+		_, err = conn.Exec(ctx, "DROP PUBLICATION IF EXISTS "+quote(names[0])+", "+quote(names[1]))
+		return err
+	})
+}
+
+// slotTimeout bounds the wait for a slot that is still in use.
+const slotTimeout = 10 * time.Second
+
+// whenSlotIsFree ends the reader of a slot and then calls a function. A frozen reader would keep the slot for a minute.
+func whenSlotIsFree(ctx context.Context, conn *pgx.Conn, slot string, use func() error) error {
+	pace := backoff.NewExponentialBackOff()
+	pace.InitialInterval, pace.MaxInterval = 5*time.Millisecond, 200*time.Millisecond
+	_, err := backoff.Retry(ctx, func() (struct{}, error) {
+		reader, _, err := dial.SlotSession(ctx, conn, slot)
+		if err == nil && reader != "" {
+			err = dial.EndSession(ctx, conn, reader)
+		}
+
+		if err == nil {
+			err = use()
+		}
+
+		if err != nil && dial.Code(err) != codeInUse {
+			err = backoff.Permanent(err)
+		}
+
+		return struct{}{}, err
+	}, backoff.WithBackOff(pace), backoff.WithMaxElapsedTime(slotTimeout))
+	return err
+}
+
+// checkSlot returns a gap unless the slot has all changes after a position.
+func checkSlot(ctx context.Context, conn *pgx.Conn, slot string, from replica.Position) error {
+	var status, confirmed, end string
+	err := conn.QueryRow(ctx, `SELECT coalesce(wal_status, ''), coalesce(confirmed_flush_lsn::text, ''), pg_current_wal_flush_lsn()::text
+		FROM pg_replication_slots WHERE slot_name = $1`, slot).Scan(&status, &confirmed, &end)
+	switch position := parseLSN(string(from)); {
+	case errors.Is(err, pgx.ErrNoRows):
+		return fmt.Errorf("the slot was dropped, and with it the changes since %s: %w", from, connectors.ErrGap)
+	case err != nil:
+		return err
+	case status == "lost":
+		return fmt.Errorf("the server has deleted changes that were not read yet; max_slot_wal_keep_size is too small: %w", connectors.ErrGap)
+	case parseLSN(confirmed) > position:
+		return fmt.Errorf("the slot is at %s, after the target's position %s: the target was restored, or another program has read the slot: %w", confirmed, from, connectors.ErrGap)
+	case parseLSN(end) < position:
+		return fmt.Errorf("the log ends at %s, before the target's position %s: a server without the last changes has taken over: %w", end, from, connectors.ErrGap)
+	}
+
+	return nil
+}

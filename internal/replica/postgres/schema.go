@@ -1,0 +1,378 @@
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/zeebo/xxh3"
+
+	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/message"
+)
+
+// maxNameBytes is the longest name that the server doesn't cut.
+const maxNameBytes = 63
+
+// typeOf returns the type for a column of the source, with its collation.
+func typeOf(from *replica.Table, column int) string {
+	native := cmp.Or(dial.TypeOf(from.System, from.Columns[column].Column), "text")
+	if collation := detailsOf(from, column).Collation; collation != "" {
+		return native + " COLLATE " + collation
+	}
+
+	return native
+}
+
+// formattedTypes turn the names that dial.TypeOf uses into those of the catalog.
+var formattedTypes = strings.NewReplacer("character varying", "varchar", "bit varying", "varbit", " without time zone", "")
+
+func (*session) Holds(from *replica.Table, column int, existing *replica.Column) bool {
+	wanted := from.Columns[column].Column
+	if from.System == message.SystemPostgres {
+		labels, has := labelsOf(&wanted), labelsOf(&existing.Column)
+		return wanted.Native == existing.Native && !slices.ContainsFunc(labels, func(label string) bool { return !slices.Contains(has, label) })
+	}
+
+	native := formattedTypes.Replace(existing.Native)
+	if size, isInstant := strings.CutSuffix(strings.TrimPrefix(native, "timestamp"), " with time zone"); isInstant {
+		native = "timestamptz" + size
+	}
+
+	return typeOf(from, column) == native
+}
+
+func labelsOf(column *message.Column) []string {
+	if column.Element != nil {
+		return column.Element.Labels
+	}
+
+	return column.Labels
+}
+
+// createSchema looks first, since even CREATE SCHEMA IF NOT EXISTS needs a right.
+func createSchema(ctx context.Context, conn *pgx.Conn, name string) error {
+	var exists bool
+	err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname = $1)", name).Scan(&exists)
+	if err == nil && !exists {
+		_, err = conn.Exec(ctx, "CREATE SCHEMA "+quote(name))
+	}
+
+	return err
+}
+
+func hasType(ctx context.Context, conn *pgx.Conn, needed neededType) (exists bool, err error) {
+	err = conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_type WHERE oid >= 16384 AND format_type(oid, NULL) = $1)", needed.Name).Scan(&exists)
+	return exists, err
+}
+
+// prepareType creates the enums and domains of a column, and adds missing labels. It commits at once, in another
+// session, because a transaction can't use a label that it has added.
+func (s *session) prepareType(ctx context.Context, from *replica.Table, column int) error {
+	needs := detailsOf(from, column).Needs
+	if len(needs) == 0 {
+		return nil
+	}
+
+	return s.queries.use(ctx, &s.server, "create the type "+from.Columns[column].Native, func(conn *pgx.Conn) error {
+		for _, needed := range needs {
+			exists, err := hasType(ctx, conn, needed)
+			if err == nil && !exists && needed.Create != "" && needed.Extension == "" {
+				if err = createSchema(ctx, conn, needed.Schema); err == nil {
+					_, err = conn.Exec(ctx, needed.Create)
+				}
+			}
+
+			if err != nil {
+				return err
+			}
+		}
+
+		return addLabels(ctx, conn, needs[0].Name, labelsOf(&from.Columns[column].Column))
+	})
+}
+
+func addLabels(ctx context.Context, conn *pgx.Conn, enum string, labels []string) error {
+	if len(labels) == 0 {
+		return nil
+	}
+
+	var has []string
+	if err := conn.QueryRow(ctx, "SELECT array_agg(enumlabel::text) FROM pg_enum WHERE enumtypid = $1::text::regtype", enum).Scan(&has); err != nil {
+		return err
+	}
+
+	place := ""
+	for _, label := range slices.Backward(labels) {
+		if !slices.Contains(has, label) {
+			if _, err := conn.Exec(ctx, "ALTER TYPE "+enum+" ADD VALUE IF NOT EXISTS "+quoteText(label)+place); err != nil {
+				return err
+			}
+		}
+
+		place = " BEFORE " + quoteText(label)
+	}
+
+	return nil
+}
+
+func (s *session) Stage(ctx context.Context, table replica.Staged) error {
+	existing, err := s.Describe(ctx, table.Name)
+	if err != nil {
+		return err
+	}
+
+	columns := make([]string, len(table.From.Columns))
+	for i, column := range table.From.Columns {
+		if err := s.prepareType(ctx, table.From, i); err != nil {
+			return err
+		}
+
+		columns[i] = quote(column.Name) + " " + typeOf(table.From, i)
+		if existing != nil && existing.Find(column.Name) >= 0 {
+			columns[i] = quote(column.Name) + " " + typeOf(existing, existing.Find(column.Name))
+		}
+
+		if !column.Nullable {
+			columns[i] += " NOT NULL"
+		}
+	}
+
+	delete(s.plans, table.Staging)
+	if err = s.exec(ctx); err == nil {
+		err = createSchema(ctx, s.conn, s.resolve(table.Staging).Schema)
+	}
+
+	if staging := s.quoted(table.Staging); err == nil {
+		err = s.exec(ctx, "DROP TABLE IF EXISTS "+staging, "CREATE TABLE "+staging+" ("+strings.Join(columns, ", ")+")")
+	}
+
+	return s.wrapError("create "+table.Name.String(), err)
+}
+
+func (s *session) Drop(ctx context.Context, staging replica.Name) error {
+	delete(s.plans, staging)
+	return s.wrapError("drop "+staging.String(), s.exec(ctx, "DROP TABLE IF EXISTS "+s.quoted(staging)))
+}
+
+// indexNames returns the name for an index of the source, and one to use if that is taken. In other systems,
+// each table has names of its own.
+func indexNames(table replica.Placement, name string) [2]string {
+	if table.From.System != message.SystemPostgres {
+		name = table.Name.Table + "_" + name
+	}
+
+	spare := fmt.Sprintf("%s_%08x", strings.ToValidUTF8(name[:min(len(name), maxNameBytes-9)], ""), uint32(xxh3.HashString(table.From.ID+"."+name)))
+	if len(name) > maxNameBytes {
+		name = spare
+	}
+
+	return [2]string{name, spare}
+}
+
+// freeName returns the first of some names that the schema doesn't have, quoted. It is "" if all are taken.
+func (s *session) freeName(ctx context.Context, schema string, names [2]string) (name string, err error) {
+	err = s.conn.QueryRow(ctx, `SELECT coalesce((SELECT quote_ident(name) FROM unnest($2::text[]) WITH ORDINALITY u(name, n) WHERE NOT EXISTS
+		(SELECT FROM pg_class c JOIN pg_namespace s ON s.oid = relnamespace WHERE nspname = $1 AND relname = name::name) ORDER BY n LIMIT 1), '')`, schema, names[:]).Scan(&name)
+	return name, err
+}
+
+func (s *session) Index(ctx context.Context, table replica.Staged) error {
+	delete(s.plans, table.Staging)
+	existing, err := s.findRelation(ctx, table.Name)
+	if err != nil {
+		return err
+	}
+
+	if len(table.From.Key) > 0 {
+		err = s.addKey(ctx, table, existing == nil)
+	}
+
+	if err == nil && existing == nil {
+		err = s.createIndexes(ctx, table, false)
+	}
+
+	return s.wrapError("index "+table.Name.String(), err)
+}
+
+func (s *session) addKey(ctx context.Context, table replica.Staged, isFinal bool) error {
+	constraint := ""
+	if isFinal {
+		own := replica.Placement{From: &replica.Table{ID: table.From.ID}, Name: table.Name}
+		name, err := s.freeName(ctx, s.resolve(table.Name).Schema, indexNames(own, "pkey"))
+		if err != nil {
+			return err
+		}
+
+		if name != "" {
+			constraint = "CONSTRAINT " + name + " "
+		}
+	}
+
+	return s.exec(ctx, "ALTER TABLE "+s.quoted(table.Staging)+" ADD "+constraint+"PRIMARY KEY ("+quoteColumns(table.From, table.From.Key)+")")
+}
+
+// indexSQL returns "" for an index that only the source's system can have.
+func indexSQL(from *replica.Table, index replica.Index, name, table string) string {
+	definition := index.Native
+	if from.System != message.SystemPostgres || definition == "" {
+		if len(index.Columns) == 0 {
+			return ""
+		}
+
+		quoted := make([]string, len(index.Columns))
+		for i, column := range index.Columns {
+			quoted[i] = quote(column)
+		}
+
+		definition = "(" + strings.Join(quoted, ", ") + ")"
+	}
+
+	if index.IsUnique {
+		return "CREATE UNIQUE INDEX " + name + " ON " + table + " " + definition
+	}
+
+	return "CREATE INDEX " + name + " ON " + table + " " + definition
+}
+
+// createIndexes leaves out those that the target can't have, for example since it lacks a function or a column.
+func (s *session) createIndexes(ctx context.Context, table replica.Staged, areUnique bool) error {
+	for _, index := range table.From.Indexes {
+		if index.IsUnique != areUnique {
+			continue
+		}
+
+		name, err := s.freeName(ctx, s.resolve(table.Name).Schema, indexNames(table.Placement, index.Name))
+		if err != nil {
+			return err
+		}
+
+		reason := "only the source's system has this kind"
+		if sql := indexSQL(table.From, index, name, s.quoted(table.Staging)); sql != "" {
+			err = s.attempt(ctx, sql)
+			if code := dial.Code(err); !strings.HasPrefix(code, "42") && !strings.HasPrefix(code, "54") && code != codeNoSchema {
+				if err != nil {
+					return err
+				}
+
+				continue
+			}
+
+			reason = err.Error()
+		}
+
+		s.Log.Warn("an index is left out", "table", table.Name.String(), "index", index.Name, "reason", reason)
+	}
+
+	return nil
+}
+
+func (s *session) Reveal(ctx context.Context, table replica.Staged) error {
+	delete(s.plans, table.Staging)
+	err := s.createIndexes(ctx, table, true)
+	if err == nil {
+		err = s.exec(ctx, "ALTER TABLE "+s.quoted(table.Staging)+" RENAME TO "+quote(table.Name.Table))
+	}
+
+	return s.wrapError("publish "+table.Name.String(), err)
+}
+
+func (s *session) Explain(table replica.Placement, change replica.Alteration) string {
+	alter := "ALTER TABLE " + s.quoted(table.Name)
+	switch change.Kind {
+	case replica.AllowNull:
+		return alter + " ALTER COLUMN " + quote(change.Name) + " DROP NOT NULL"
+	case replica.DropIndex:
+		return "DROP INDEX " + quote(s.resolve(table.Name).Schema, indexNames(table, change.Name)[0])
+	case replica.RenameTable:
+		return "ALTER TABLE " + s.quoted(replica.Name{Schema: table.Name.Schema, Table: change.Name}) + " RENAME TO " + quote(table.Name.Table)
+	}
+
+	described := &table.From.Columns[change.Column]
+	column := quote(described.Name)
+	switch change.Kind {
+	case replica.RenameColumn:
+		return alter + " RENAME COLUMN " + quote(change.Name) + " TO " + column
+	case replica.AddColumn:
+		return alter + " ADD COLUMN " + column + " " + typeOf(table.From, change.Column)
+	}
+
+	return alter + " ALTER COLUMN " + column + " TYPE " + typeOf(table.From, change.Column)
+}
+
+func (s *session) Alter(ctx context.Context, table replica.Placement, change replica.Alteration) (err error) {
+	clear(s.plans)
+	sql := s.Explain(table, change)
+	switch change.Kind {
+	case replica.AddColumn:
+		err = s.addColumn(ctx, table, change.Column, sql)
+	case replica.ChangeType:
+		err = s.changeType(ctx, table, change.Column, sql)
+	case replica.DropIndex:
+		err = s.dropIndex(ctx, table, change.Name)
+	default:
+		err = s.exec(ctx, sql)
+	}
+
+	return s.wrapError(sql, err)
+}
+
+// addColumn gives the existing rows their value with a default, which rewrites none of them.
+func (s *session) addColumn(ctx context.Context, table replica.Placement, column int, sql string) error {
+	if err := s.prepareType(ctx, table.From, column); err != nil {
+		return err
+	}
+
+	added := &table.From.Columns[column]
+	if added.Fill == nil {
+		return s.exec(ctx, sql)
+	}
+
+	// The type of the new column is known once it exists.
+	if err := s.exec(ctx, "SAVEPOINT attempt", sql); err != nil {
+		return err
+	}
+
+	probe, err := s.Describe(ctx, table.Name)
+	if err != nil {
+		return err
+	}
+
+	text, err := s.textOf(newField(table.From, column, probe), added.Fill)
+	if err != nil {
+		return err
+	}
+
+	return s.exec(ctx, "ROLLBACK TO attempt", "RELEASE attempt", sql+" DEFAULT "+quoteText(string(text)),
+		"ALTER TABLE "+s.quoted(table.Name)+" ALTER COLUMN "+quote(added.Name)+" DROP DEFAULT")
+}
+
+func (s *session) changeType(ctx context.Context, table replica.Placement, column int, sql string) error {
+	if err := s.prepareType(ctx, table.From, column); err != nil {
+		return err
+	}
+
+	existing, err := s.Describe(ctx, table.Name)
+	if err != nil || s.Holds(table.From, column, &existing.Columns[existing.Find(table.From.Columns[column].Name)]) {
+		return err // only labels were missing
+	}
+
+	return s.exec(ctx, sql)
+}
+
+func (s *session) dropIndex(ctx context.Context, table replica.Placement, name string) error {
+	names := indexNames(table, name)
+	rows, _ := s.conn.Query(ctx, `SELECT coalesce((SELECT format('ALTER TABLE %s DROP CONSTRAINT %I', indrelid::regclass, conname) FROM pg_constraint WHERE conindid = indexrelid AND conrelid = indrelid AND contype = 'u'),
+			'DROP INDEX ' || indexrelid::regclass)
+		FROM pg_index JOIN pg_class c ON c.oid = indexrelid WHERE indrelid = $1::text::regclass AND NOT indisprimary AND relname = ANY ($2::text[])`, s.quoted(table.Name), names[:])
+	statements, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	if err != nil {
+		return err
+	}
+
+	return s.exec(ctx, statements...)
+}

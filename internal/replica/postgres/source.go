@@ -1,0 +1,306 @@
+package postgres
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/replica"
+)
+
+// source implements replica.Source.
+type source struct {
+	server
+	queries sharedConn
+	// slot is the one that Capture was last given.
+	slot atomic.Pointer[string]
+}
+
+// NewSource returns a source that reads a logical replication slot.
+func NewSource(options replica.Options) (replica.Source, error) {
+	server, err := newServer(options, "source")
+	if err != nil {
+		return nil, err
+	}
+
+	return &source{server: server}, nil
+}
+
+func (s *source) query(ctx context.Context, operation string, run func(*pgx.Conn) error) error {
+	return s.queries.use(ctx, &s.server, operation, run)
+}
+
+func (s *source) Close() error {
+	s.queries.close()
+	return nil
+}
+
+// minVersion is the first version that publishes partitioned tables, and says whether a slot has lost changes.
+const minVersion = 13
+
+func (s *source) Identify(ctx context.Context) (identity, defaultSchema string, err error) {
+	err = s.query(ctx, "identify the server", func(conn *pgx.Conn) error {
+		if version := majorVersion(conn); version < minVersion {
+			return connectors.Permanent(fmt.Errorf("source: the server has version %d, and a sync needs PostgreSQL %d or later", version, minVersion), "upgrade the server")
+		}
+
+		return conn.QueryRow(ctx, "SELECT 'postgres:' || system_identifier || '/' || current_database() FROM pg_control_system()").Scan(&identity)
+	})
+	return identity, "public", err
+}
+
+func majorVersion(conn *pgx.Conn) (major int) {
+	_, _ = fmt.Sscanf(conn.PgConn().ParameterStatus("server_version"), "%d", &major)
+	return major
+}
+
+// selectedRelations also returns unlogged tables, which can't be synced.
+func (s *source) selectedRelations(ctx context.Context, conn *pgx.Conn) ([]*relation, error) {
+	var listed []*relation
+	if err := queryJSON(ctx, conn, &listed, userTablesSQL); err != nil {
+		return nil, err
+	}
+
+	var oids []uint32
+	for _, table := range listed {
+		if s.Selection.HasTable(table.name()) {
+			oids = append(oids, table.OID)
+		}
+	}
+
+	return readRelations(ctx, conn, catalogQuery{oids: oids, publications: s.publications()})
+}
+
+func (s *source) publications() []string {
+	if slot := s.slot.Load(); slot != nil {
+		return publicationNames(*slot)
+	}
+
+	return nil
+}
+
+func (s *source) Tables(ctx context.Context) (tables []*replica.Table, err error) {
+	err = s.query(ctx, "list the tables", func(conn *pgx.Conn) error {
+		relations, err := s.selectedRelations(ctx, conn)
+		for _, relation := range relations {
+			if !relation.IsUnlogged {
+				tables = append(tables, s.describe(relation, relation.Attributes, majorVersion(conn)))
+			}
+		}
+
+		return err
+	})
+	return tables, err
+}
+
+// isSynced reports whether a column is in the rows. The log doesn't have generated ones.
+func (s *source) isSynced(table *relation, column attribute) bool {
+	return !column.Generated && s.Selection.HasColumn(table.name(), column.Name)
+}
+
+// describe returns the version of a table that has some of its attributes.
+func (s *source) describe(from *relation, attributes []attribute, version int) *replica.Table {
+	attributes = slices.DeleteFunc(slices.Clone(attributes), func(column attribute) bool { return !s.isSynced(from, column) })
+	table := from.table(attributes, from.keyIndex())
+	for i, column := range attributes {
+		// Without a missing value, old rows have NULL, unless the table was rewritten. Rewritten finds that.
+		table.Columns[i].HasFill = true
+		if column.Missing != nil {
+			table.Columns[i].Fill = onlyElement(*column.Missing)
+		}
+	}
+
+	stored := from.Storage
+	stored.IsPartitioned, stored.LogsUpdates = from.IsPartitioned, from.logsUpdates(version)
+	for _, column := range from.Attributes {
+		if !column.Generated && !s.isSynced(from, column) {
+			stored.Excluded = append(stored.Excluded, column.Number)
+		}
+	}
+
+	text, _ := json.Marshal(stored)
+	table.Storage = string(text)
+	return table
+}
+
+// onlyElement returns the text of the element in an array that has one.
+func onlyElement(array string) []byte {
+	text := array[1 : len(array)-1]
+	if !strings.HasPrefix(text, `"`) {
+		return []byte(text)
+	}
+
+	element := []byte{}
+	for i := 1; i < len(text)-1; i++ {
+		if text[i] == '\\' {
+			i++
+		}
+
+		element = append(element, text[i])
+	}
+
+	return element
+}
+
+// storage is replica.Table.Storage.
+type storage struct {
+	// Files has the file of the table, or of each partition, by OID. It changes with each rewrite and each TRUNCATE.
+	Files map[uint32]uint32 `json:"files"`
+	// Columns changes with each change to a column, and Published when the table joins a publication of the sync.
+	Columns       int32 `json:"columns"`
+	Published     int64 `json:"published"`
+	IsPartitioned bool  `json:"partitioned,omitempty"`
+	LogsUpdates   bool  `json:"logs_updates,omitempty"`
+	// Excluded has the numbers of the columns that are left out.
+	Excluded []int `json:"excluded,omitempty"`
+}
+
+func storageOf(table *replica.Table) (stored storage) {
+	_ = json.Unmarshal([]byte(table.Storage), &stored)
+	return stored
+}
+
+func oidOf(table *replica.Table) uint32 {
+	oid, _ := strconv.ParseUint(table.ID, 10, 32)
+	return uint32(oid)
+}
+
+func (s *source) Rewritten(before, after *replica.Table) string {
+	was, is := storageOf(before), storageOf(after)
+	switch {
+	case was.LogsUpdates != is.LogsUpdates:
+		return "its replica identity has changed"
+	case was.Published != is.Published:
+		return "it was not in the publication all the time"
+	case slices.ContainsFunc(after.Columns, func(column replica.Column) bool { return slices.Contains(was.Excluded, column.Number) }):
+		return "a column is no longer left out"
+	}
+
+	for oid, file := range was.Files {
+		switch now, isThere := is.Files[oid]; {
+		case !isThere:
+			return "a partition was dropped or detached"
+		case now != file && was.Columns != is.Columns:
+			return "ALTER TABLE has rewritten its rows"
+		case now != file && is.IsPartitioned:
+			return "a partition was truncated or rewritten"
+		}
+	}
+
+	for oid := range is.Files {
+		if _, isKnown := was.Files[oid]; !isKnown && s.mayHaveOlderRows(oid) {
+			return "a partition with rows was attached"
+		}
+	}
+
+	return ""
+}
+
+// partitionTimeout bounds the look at a new partition.
+const partitionTimeout = time.Minute
+
+// mayHaveOlderRows reports whether a partition has rows from before it was attached, or the role can't tell.
+func (s *source) mayHaveOlderRows(partition uint32) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), partitionTimeout)
+	defer cancel()
+
+	found := true
+	_ = s.query(ctx, "look at a partition", func(conn *pgx.Conn) error {
+		// It is read through its parent, since the role may have no right to a new table.
+		var parent string
+		if err := conn.QueryRow(ctx, "SELECT pg_partition_root($1::int8::oid)::text", partition).Scan(&parent); err != nil {
+			return err
+		}
+
+		var own *string
+		if err := conn.QueryRow(ctx, "SELECT CASE WHEN has_table_privilege($1::int8::oid, 'SELECT') THEN $1::int8::oid::regclass::text END", partition).Scan(&own); err != nil {
+			return err
+		}
+
+		if own != nil {
+			parent = *own
+		}
+
+		// A negative age is that of a very old transaction.
+		return conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM `+parent+` r WHERE r.tableoid = $1::int8::oid AND age(r.xmin) NOT BETWEEN 0 AND
+			(WITH RECURSIVE up AS (SELECT inhparent, xmin FROM pg_inherits WHERE inhrelid = $1::int8::oid
+				UNION ALL SELECT i.inhparent, i.xmin FROM up JOIN pg_inherits i ON i.inhrelid = up.inhparent)
+			SELECT min(age(xmin)) FILTER (WHERE age(xmin) >= 0) - 1 FROM up))`, partition).Scan(&found)
+	})
+	return found
+}
+
+func (s *source) Now(ctx context.Context) (position replica.Position, err error) {
+	err = s.query(ctx, "read the end of the log", func(conn *pgx.Conn) error {
+		var isFlushed bool
+		err := conn.QueryRow(ctx, "SELECT lsn::text, lsn <= pg_current_wal_flush_lsn() FROM pg_current_wal_insert_lsn() lsn").Scan(&position, &isFlushed)
+		if err != nil || isFlushed {
+			return err
+		}
+
+		// A stream reads only what is on disk, and an idle server may leave the rest in memory for long. A
+		// transaction with a message, which no table sees, takes it along.
+		_, err = conn.Exec(ctx, "BEGIN; SET LOCAL synchronous_commit = local; SELECT pg_logical_emit_message(true, 'mqb', ''); COMMIT")
+		return err
+	})
+	return position, err
+}
+
+func (*source) HasReached(position, goal replica.Position) bool {
+	return parseLSN(string(position)) >= parseLSN(string(goal))
+}
+
+func parseLSN(text string) pglogrepl.LSN {
+	high, low, _ := strings.Cut(text, "/")
+	upper, _ := strconv.ParseUint(high, 16, 32)
+	lower, _ := strconv.ParseUint(low, 16, 32)
+	return pglogrepl.LSN(upper<<32 | lower)
+}
+
+// Distance implements replica.Measurer.
+func (*source) Distance(from, to replica.Position) int64 {
+	return max(0, int64(parseLSN(string(to)))-int64(parseLSN(string(from))))
+}
+
+func (s *source) Lookup(ctx context.Context, table *replica.Table, keys []replica.Row, each func(replica.Row) error) error {
+	var arrays textArrays
+	for _, column := range table.Key {
+		arrays.begin(len(keys))
+		for _, row := range keys {
+			arrays.add(row[column])
+		}
+	}
+
+	return s.query(ctx, "read rows of "+table.Name.String(), func(conn *pgx.Conn) error {
+		sql := selectRows(table, fromClause(table)) + whereKeyIn(table, table.Key)
+		return eachRow(conn.PgConn().ExecParams(ctx, sql, arrays.params(), nil, binaryFormat, nil), each)
+	})
+}
+
+// fromClause names a table of the source, without the tables that inherit from it.
+func fromClause(table *replica.Table) string {
+	if storageOf(table).IsPartitioned {
+		return quoteName(table.Name)
+	}
+
+	return "ONLY " + quoteName(table.Name)
+}
+
+func selectRows(table *replica.Table, from string) string {
+	return "SELECT " + quoteColumns(table, allColumns(table)) + " FROM " + from
+}
+
+// whereKeyIn has one parameter for each column of a key, which is an array of text.
+func whereKeyIn(table *replica.Table, key []int) string {
+	values := joinColumns(key, ", ", func(i int) string { return valueName(i) + "::" + detailsOf(table, i).Cast })
+	return " WHERE (" + quoteColumns(table, key) + ") IN (SELECT " + values + " FROM " + unnest(1, key, valueName) + ")"
+}

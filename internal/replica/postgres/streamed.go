@@ -1,0 +1,110 @@
+package postgres
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mqbridge/mqb/internal/replica"
+)
+
+// streamedTable is a table as the server has described it before its changes.
+type streamedTable struct {
+	sent *pglogrepl.RelationMessage
+
+	// The other fields are set at its first change.
+	version    *replica.Table
+	isSelected bool
+	// columns has the index in the message for each column of version.
+	columns []int
+}
+
+// pick returns the synced values of a row.
+func (t *streamedTable) pick(row replica.Row, buffer *replica.Row) replica.Row {
+	if len(row) == 0 || len(t.columns) == len(row) {
+		return row
+	}
+
+	*buffer = (*buffer)[:0]
+	for _, column := range t.columns {
+		*buffer = append(*buffer, row[column])
+	}
+
+	return *buffer
+}
+
+// describeStreamed completes what the server has sent. That has no numbers of columns, no defaults and no
+// indexes. The catalog has them, but it may be newer than the change.
+func (s *stream) describeStreamed(ctx context.Context, table *streamedTable) error {
+	sent := table.sent
+	return s.query(ctx, "describe "+sent.RelationName, func(conn *pgx.Conn) error {
+		found, err := readRelations(ctx, conn, catalogQuery{oids: []uint32{sent.RelationID}, publications: publicationNames(s.slotName)})
+		if err != nil {
+			return err
+		}
+
+		present := &relation{OID: sent.RelationID}
+		if len(found) > 0 {
+			present = found[0]
+		}
+
+		present.Schema, present.Name = sent.Namespace, sent.RelationName
+		attributes := slices.DeleteFunc(slices.Clone(present.Attributes), func(column attribute) bool { return column.Generated })
+		if isPrefix(sent.Columns, attributes) {
+			table.version = s.describe(present, attributes[:len(sent.Columns)], majorVersion(conn))
+		} else if table.version, err = s.describeSent(ctx, conn, present, sent); err != nil {
+			return err
+		}
+
+		table.isSelected = s.Selection.HasTable(table.version.Name)
+		table.setKey()
+		for _, column := range table.version.Columns {
+			table.columns = append(table.columns, slices.IndexFunc(sent.Columns, func(c *pglogrepl.RelationMessageColumn) bool { return c.Name == column.Name }))
+		}
+
+		return nil
+	})
+}
+
+// isPrefix reports whether nothing but new columns has happened to a table since a message.
+func isPrefix(sent []*pglogrepl.RelationMessageColumn, attributes []attribute) bool {
+	return len(sent) <= len(attributes) && slices.EqualFunc(sent, attributes[:len(sent)], func(a *pglogrepl.RelationMessageColumn, b attribute) bool {
+		return a.Name == b.Name && a.DataType == b.Type && a.TypeModifier == b.Modifier
+	})
+}
+
+// describeSent describes a version that the catalog no longer has. Its columns have no numbers and no fills.
+func (s *stream) describeSent(ctx context.Context, conn *pgx.Conn, present *relation, sent *pglogrepl.RelationMessage) (*replica.Table, error) {
+	present.types = map[typeKey]columnType{}
+	var attributes []attribute
+	for _, column := range sent.Columns {
+		// The engine only ever allows more NULLs. A column that has another name by now must not look like that.
+		now := present.attribute(column.Name)
+		described := attribute{Name: column.Name, Type: column.DataType, Modifier: column.TypeModifier, NotNull: now == nil || now.NotNull}
+		if s.isSynced(present, described) {
+			attributes, present.types[typeKey{described.Type, described.Modifier}] = append(attributes, described), columnType{}
+		}
+	}
+
+	if err := describeTypes(ctx, conn, present.types); err != nil {
+		return nil, err
+	}
+
+	return present.table(attributes, present.keyIndex()), nil
+}
+
+// setKey takes the key that the table had at the time of the change, if the message marks another one than the catalog.
+func (t *streamedTable) setKey() {
+	var marked []int
+	for _, column := range t.sent.Columns {
+		if column.Flags&1 != 0 && t.sent.ReplicaIdentity != 'f' {
+			marked = append(marked, t.version.Find(column.Name))
+		}
+	}
+
+	if len(marked) > 0 && !slices.Contains(marked, -1) && !slices.Equal(marked, slices.Sorted(slices.Values(t.version.Key))) {
+		t.version.Key = marked
+	}
+}
