@@ -49,10 +49,15 @@ func providedBy[T any](component any) provider {
 
 func (d Declared) requirements(opened Opened) []requirement {
 	repeat := d.Sink.Repeat
+	if d.Sink.Direct {
+		repeat = route.RepeatDuplicates // it needs no committer
+	}
+
 	return []requirement{
 		{"Callers", d.Source.Callers, providedBy[CallReader](opened.Reader), true},
 		{"RepeatByTransaction", repeat == route.RepeatByTransaction, providedBy[TxSink](opened.Sink), true},
 		{"RepeatByTransaction", repeat == route.RepeatByTransaction, providedBy[TxWriter](opened.Writer), true},
+		{"Direct", d.Sink.Direct, providedBy[DirectWriter](opened.Writer), true},
 		{"Load", d.Sink.Load, providedBy[LoadWriter](opened.Writer), true},
 		{"RepeatByName", repeat == route.RepeatByName, providedBy[PartWriter](opened.Writer), true},
 		{"RepeatByTruncation", repeat == route.RepeatByTruncation, providedBy[StatefulWriter](opened.Writer), false},

@@ -76,6 +76,8 @@ type SourceCapabilities struct {
 	// Windowed: the source delivers only a limited number of unsettled records, even if it can't redeliver
 	// them. ResumeByRedelivery implies it.
 	Windowed bool
+	// Direct: it has no messages. Only an output of its own type can read it, see SinkCapabilities.Direct.
+	Direct bool
 	// LagInBytes: the distance to the end is known in bytes, not in records.
 	LagInBytes bool
 	Locality   Locality
@@ -128,6 +130,9 @@ type SinkCapabilities struct {
 	MatchesParts bool
 	// Load: all rows become visible together at the end of the input, in one transaction.
 	Load bool
+	// Direct: it takes the rows from an input of its own type by itself, and keeps position and fence with
+	// them. No middleware sees them. Repeat says only whether they are one transaction.
+	Direct bool
 	// LettersOnce: as a dlq, the sink removes duplicates of dead letters by their id.
 	LettersOnce bool
 	// Durable: an acknowledged write survives a crash of the external system.

@@ -144,6 +144,10 @@ func Infer(spec *Spec, types Types) Inference {
 					in.Conflicts = append(in.Conflicts, "load_mode cannot be used in a dlq, whose records arrive at any time (remove it there)")
 				}
 
+				if t.Sink(e.Config).Direct {
+					in.Conflicts = append(in.Conflicts, e.Type+" cannot hold dead letters (use a file, a topic or a table)")
+				}
+
 				in.addLeg(j.judgeDeadLetters(t.Sink(e.Config)).promise(letters))
 			}
 		}
@@ -307,6 +311,11 @@ func (j *legJudge) limitGuarantee(g Guarantee, raise string) {
 func (j *legJudge) judgeLeg() {
 	if j.spec.Commit == CommitTransactional && j.sink.Repeat != RepeatByTransaction {
 		j.conflicts = append(j.conflicts, fmt.Sprintf("commit: transactional needs a transactional output, and %s is not one", j.output.Endpoint.Type))
+	}
+
+	if j.source.Direct || j.sink.Direct {
+		j.judgeDirect()
+		return
 	}
 
 	if j.sink.Discards {

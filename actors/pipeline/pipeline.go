@@ -127,6 +127,10 @@ func Run(ctx context.Context, cfg Config) error {
 		closeWriter()
 		cfg.closeRest()
 	}()
+	if writer, ok := cfg.Writer.(connectors.DirectWriter); ok {
+		return r.runDirect(ctx, writer)
+	}
+
 	c, err := r.newCommitter()
 	if err != nil {
 		return err

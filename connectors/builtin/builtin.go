@@ -9,6 +9,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/amqp"
 	"github.com/mqbridge/mqb/connectors/aws"
 	"github.com/mqbridge/mqb/connectors/clickhouse"
+	"github.com/mqbridge/mqb/connectors/dbsync"
 	"github.com/mqbridge/mqb/connectors/file"
 	"github.com/mqbridge/mqb/connectors/grpc"
 	"github.com/mqbridge/mqb/connectors/http"
@@ -43,6 +44,7 @@ var registry = sync.OnceValue(func() *connectors.Registry {
 			amqp.Type(),
 			aws.Type(),
 			clickhouse.Type(),
+			dbsync.Type(),
 			file.Type(),
 			grpc.Type(),
 			http.Type(),

@@ -44,9 +44,10 @@ type Problem struct {
 // Selection says which tables and columns are synced. In its patterns, * stands for any text.
 type Selection struct {
 	// Tables and ExcludedTables have patterns for "table" or "schema.table". Without Tables, all are included.
-	Tables, ExcludedTables []string
+	Tables         []string `json:"tables,omitempty"`
+	ExcludedTables []string `json:"exclude_tables,omitempty"`
 	// ExcludedColumns has patterns for "table.column" or "schema.table.column".
-	ExcludedColumns []string
+	ExcludedColumns []string `json:"exclude_columns,omitempty"`
 }
 
 // HasTable reports whether a table is synced.

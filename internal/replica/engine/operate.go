@@ -34,6 +34,7 @@ type Status struct {
 	// Position is that of the tables that are following.
 	Position   replica.Position `json:"position"`
 	IsFinished bool             `json:"finished"`
+	Scope      Scope            `json:"scope"`
 	Tables     []TableStatus    `json:"tables"`
 }
 
@@ -56,7 +57,7 @@ func ReadStatus(ctx context.Context, session replica.Session) (Status, error) {
 		return Status{}, err
 	}
 
-	status := Status{Slot: known.Slot, Position: known.Position, IsFinished: known.IsFinished}
+	status := Status{Slot: known.Slot, Position: known.Position, IsFinished: known.IsFinished, Scope: known.scope}
 	for _, table := range known.sorted(func(*tableState) bool { return true }) {
 		status.Tables = append(status.Tables, table.status())
 	}
@@ -178,6 +179,6 @@ func (s *Sync) End(ctx context.Context, isFinished bool) error {
 			return nil
 		}
 
-		return r.commitIn(ctx, r.session, r.term, map[string][]byte{headItem: nil, requestItem: nil})
+		return r.commitIn(ctx, r.session, r.term, map[string][]byte{headItem: nil, scopeItem: nil, requestItem: nil})
 	})
 }

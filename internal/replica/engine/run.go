@@ -205,6 +205,7 @@ func (r *run) begin(ctx context.Context, identity string) error {
 	}
 
 	r.Format, r.Identity, r.Route, r.Series = format, identity, r.Owner.ID, r.Owner.Series
+	r.unsaved[scopeItem] = encode(r.Scope)
 	return r.commit(ctx, 0)
 }
 

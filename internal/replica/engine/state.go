@@ -21,6 +21,7 @@ const format = 1
 // The names of the items. Those of a table continue with the hash of its name, and a range also with its number.
 const (
 	ownerItem   = "owner"
+	scopeItem   = "scope"
 	headItem    = "head"
 	requestItem = "request"
 	tablePrefix = "table/"
@@ -116,6 +117,7 @@ type state struct {
 	head
 	term    uint64
 	owner   Owner
+	scope   Scope
 	request request
 	tables  map[replica.Name]*tableState
 	// unsaved has the items for the next commit.
@@ -142,6 +144,7 @@ func loadState(ctx context.Context, session replica.Session, names ...string) (*
 	}
 
 	decode(ownerItem, &s.owner)
+	decode(scopeItem, &s.scope)
 	decode(requestItem, &s.request)
 	for name := range items {
 		hash, isTable := strings.CutPrefix(name, tablePrefix)

@@ -30,14 +30,21 @@ type Sync struct {
 type Settings struct {
 	// Name is replica.Options.Sync.
 	Name string
-	// Schemas has the target's name for a schema of the source, if it differs.
-	Schemas map[string]string
+	Scope
 	// Connections is how many ranges are copied at the same time.
 	Connections int
 	// Overwrite allows to replace rows that the target had before the sync.
 	Overwrite bool
 	// RangeRows is the size of a range of the copy. 0 means defaultRangeRows.
 	RangeRows int64
+}
+
+// Scope says what is synced, and where to. The target remembers it for commands that look at the sync.
+type Scope struct {
+	// Selection is that of the source.
+	Selection replica.Selection `json:"selection"`
+	// Schemas has the target's name for a schema of the source, if it differs.
+	Schemas map[string]string `json:"schemas,omitempty"`
 }
 
 // Close closes both sides.

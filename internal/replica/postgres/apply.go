@@ -205,8 +205,10 @@ func (s *session) addValues(p *plan, columns []int, rows []replica.Row) (string,
 	return unnest(first, columns, valueName), nil
 }
 
-func (p *plan) name(column int) string  { return p.fields[column].quoted }
-func (p *plan) value(column int) string { return "u." + valueName(column) + "::" + p.fields[column].cast }
+func (p *plan) name(column int) string { return p.fields[column].quoted }
+func (p *plan) value(column int) string {
+	return "u." + valueName(column) + "::" + p.fields[column].cast
+}
 
 func (p *plan) hasKey(column int) string { return "t." + p.name(column) + " = " + p.value(column) }
 

@@ -1,0 +1,192 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/cenkalti/backoff/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/engine"
+	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/wording"
+)
+
+func (c *cli) syncCommand() *cobra.Command {
+	var o syncOptions
+	var drains, onlyChecks, printsConfig bool
+	cmd := &cobra.Command{
+		Use:   "sync SOURCE TARGET",
+		Short: "Keep a whole database in sync",
+		Long: `Create the tables of SOURCE in TARGET, copy them, and follow their changes until you
+interrupt the command. Run it again to continue, from any machine: TARGET keeps the position.
+
+  SOURCE   postgres://, mysql://, mariadb:// or mongodb://
+  TARGET   the same, or sqlite:///path or clickhouse://
+
+Write ${NAME} for a variable, to keep passwords off the command line.
+
+After the first copy, a reader of PostgreSQL, MySQL or SQLite sees only states that SOURCE
+had at one commit, across all tables. New tables and columns are followed.
+
+PostgreSQL keeps its log for a sync until it is read. End one that you no longer need with
+sync finish or sync drop, or the disk of SOURCE fills up.`,
+		Example: `  mqbctl sync postgres://app@old/shop postgres://app@new/shop
+  mqbctl sync mysql://app@db/shop sqlite:///tmp/shop.db --tables 'order*' --drain
+  mqbctl sync postgres://app@old/shop postgres://app@new/shop --print-config > sync.yaml`,
+		Args: exactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if printsConfig {
+				return c.printSyncConfig(&o, args, drains)
+			}
+
+			return c.withSync(cmd.Context(), &o, args, func(inner *cli, sync *engine.Sync) error {
+				if err := inner.checkSync(cmd.Context(), sync); err != nil || onlyChecks {
+					return err
+				}
+
+				return inner.runSync(cmd.Context(), sync, drains)
+			})
+		},
+	}
+	o.addFlags(cmd)
+	o.addScopeFlags(cmd)
+	f := cmd.Flags()
+	f.BoolVar(&drains, "drain", false, "end when TARGET has caught up")
+	f.BoolVar(&onlyChecks, "check", false, "print all problems of both sides, and change nothing")
+	f.BoolVar(&printsConfig, "print-config", false, "print the same sync as a route for a cluster, with masked passwords")
+	f.BoolVar(&o.Overwrite, "overwrite", false, "replace the rows of tables that TARGET had before")
+	f.IntVar(&o.Connections, "connections", defaultConnections, "how many ranges of rows are copied at the same time")
+	cmd.AddCommand(c.syncStatusCommand(), c.syncRecopyCommand(), c.syncDropCommand())
+	return cmd
+}
+
+// checkSync prints all problems with their fixes, and fails if one would stop the sync.
+func (c *cli) checkSync(ctx context.Context, sync *engine.Sync) error {
+	problems, err := sync.Check(ctx)
+	if err != nil {
+		return err
+	}
+
+	grave := 0
+	for _, problem := range problems {
+		kind := "warning"
+		if !problem.IsWarning {
+			kind, grave = "problem", grave+1
+		}
+
+		fmt.Fprintf(c.err, "%s: %s\n", kind, problem.What)
+		if problem.Fix != "" {
+			fmt.Fprintf(c.err, "    %s\n", strings.TrimPrefix(problem.Fix, "-- "))
+		}
+	}
+
+	if grave > 0 {
+		return &api.Error{Message: wording.Count(grave, "problem") + "; nothing was changed", Code: api.CodeRefused}
+	}
+
+	return nil
+}
+
+// syncSummary is the result of a sync that has ended.
+type syncSummary struct {
+	Rows     int64   `json:"rows"`
+	Seconds  float64 `json:"seconds"`
+	CaughtUp bool    `json:"caught_up"`
+}
+
+func (c *cli) runSync(ctx context.Context, sync *engine.Sync, drains bool) error {
+	started := time.Now()
+	rows, err := c.followSource(ctx, sync, drains)
+	if err != nil && ctx.Err() == nil {
+		return err
+	}
+
+	summary := syncSummary{Rows: rows, Seconds: time.Since(started).Round(time.Millisecond).Seconds(), CaughtUp: err == nil}
+	printErr := c.print(summary, func(w io.Writer) {
+		end := "stopped; run the same command to continue"
+		if summary.CaughtUp {
+			end = "the target has caught up"
+		}
+
+		fmt.Fprintf(w, "%s copied or changed in %.1f s; %s\n", wording.Count(rows, "row"), summary.Seconds, end)
+	})
+	if drains && !summary.CaughtUp {
+		return &api.Error{Message: "interrupted before the target had caught up", Code: api.CodeFailed}
+	}
+
+	return printErr
+}
+
+// drainPatience is how long a sync that should end waits for a database that is away.
+const drainPatience = 30 * time.Second
+
+// followSource runs a sync with its progress, and starts it again after errors that may pass. It returns the rows
+// that were copied or changed.
+func (c *cli) followSource(ctx context.Context, sync *engine.Sync, drains bool) (int64, error) {
+	var rows atomic.Int64
+	job := engine.Job{Owner: engine.Owner{ID: rand.Text()}, Drains: drains, IsChecked: true}
+	hasClaimed := false
+	job.OnClaim = func() { hasClaimed = true }
+	job.OnCommit = func(committed int64, _ replica.Position) { rows.Add(committed) }
+	defer c.showSyncProgress(ctx, sync, &rows)()
+
+	pace := backoff.NewExponentialBackOff()
+	pace.InitialInterval, pace.MaxInterval = 100*time.Millisecond, 5*time.Second
+	for failingSince := time.Now(); ; job.Yields = hasClaimed {
+		job.Owner.Epoch++
+		before, began := rows.Load(), time.Now()
+		err := sync.Run(ctx, job)
+		if rows.Load() > before || time.Since(began) > drainPatience {
+			failingSince = time.Now()
+			pace.Reset()
+		}
+
+		if err == nil || ctx.Err() != nil || !mayPass(err) || drains && time.Since(failingSince) > drainPatience {
+			return rows.Load(), explainSyncError(err)
+		}
+
+		sync.Log.Warn("trying again", "error", err)
+		if err := wait.Sleep(ctx, pace.NextBackOff()); err != nil {
+			return rows.Load(), err
+		}
+	}
+}
+
+// mayPass reports whether another run is worth it. After a fence, that run finds out who has taken over.
+func mayPass(err error) bool {
+	return slices.Contains([]connectors.Class{connectors.ClassConnection, connectors.ClassRetryable, connectors.ClassFenced, connectors.ClassSuspect}, connectors.Classify(err))
+}
+
+func explainSyncError(err error) error {
+	if errors.Is(err, engine.ErrTakenOver) || errors.Is(err, engine.ErrFinished) {
+		return &api.Error{Message: err.Error(), Code: api.CodeRefused}
+	}
+
+	return err
+}
+
+// expandVariables replaces each ${NAME} in a URL.
+func expandVariables(url string) (string, error) {
+	var err error
+	expanded := variable.ReplaceAllStringFunc(url, func(match string) string {
+		value, ok := os.LookupEnv(match[2 : len(match)-1])
+		if !ok {
+			err = &api.Error{Message: "the variable " + match + " is not set", Code: api.CodeUsage}
+		}
+
+		return value
+	})
+	return expanded, err
+}

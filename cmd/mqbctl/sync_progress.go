@@ -1,0 +1,136 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/engine"
+	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/wording"
+)
+
+// shownTables is how many tables one line of progress names.
+const shownTables = 3
+
+// syncProgress turns the statuses of a sync into lines.
+type syncProgress struct {
+	screen *screen
+	// copies has the first sight of each table that is being copied, and whole that of all of them.
+	copies map[replica.Name]*copyPace
+	whole  *copyPace
+	// follows means that the last status had no copy.
+	follows bool
+	next    time.Time
+}
+
+// copyPace estimates the time that a copy has left.
+type copyPace struct {
+	since time.Time
+	first int64
+}
+
+func (p *copyPace) timeLeft(copied, all int64, now time.Time) string {
+	if copied <= p.first || copied >= all {
+		return ""
+	}
+
+	left := time.Duration(float64(now.Sub(p.since)) * float64(all-copied) / float64(copied-p.first))
+	return fmt.Sprintf(", about %s left", max(time.Second, left.Round(max(time.Second, left/20).Truncate(time.Second))))
+}
+
+// showSyncProgress shows the status until the returned function is called.
+func (c *cli) showSyncProgress(ctx context.Context, sync *engine.Sync, rows *atomic.Int64) (stop func()) {
+	p := &syncProgress{screen: c.err.(*screen), copies: map[replica.Name]*copyPace{}}
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		defer p.screen.showLine("")
+		for pause := time.Second; wait.Sleep(ctx, pause) == nil; {
+			began := time.Now()
+			if status, err := readSyncStatus(ctx, sync); err == nil { // the sync reports its own errors
+				p.update(status, rows.Load(), time.Now())
+			}
+
+			if pause = max(time.Second, 20*time.Since(began)); p.follows {
+				pause = max(pause, 5*time.Second)
+			}
+		}
+	}()
+
+	return func() {
+		cancel()
+		<-done
+	}
+}
+
+func copiedText(table engine.TableStatus) string {
+	switch {
+	case table.Phase == engine.PhaseCopying && table.Estimate > 0:
+		return fmt.Sprintf("%d%% of about %s", min(99, 100*table.Copied/table.Estimate), wording.Count(table.Estimate, "row"))
+	case table.Phase == engine.PhaseIndexing || table.Phase == engine.PhaseCatchingUp:
+		return wording.Count(table.Copied, "row")
+	}
+
+	return ""
+}
+
+func (p *syncProgress) update(status engine.Status, rows int64, now time.Time) {
+	var busy []string
+	var following, open int
+	var copied, all int64
+	for _, table := range status.Tables {
+		copied, all = copied+table.Copied, all+table.Estimate
+		switch table.Phase {
+		case engine.PhaseGone:
+		case engine.PhaseFollowing:
+			following++
+			delete(p.copies, table.Name)
+		default:
+			open++
+			if text := p.describe(table, now); text != "" && len(busy) < shownTables {
+				busy = append(busy, text)
+			}
+		}
+	}
+
+	line := fmt.Sprintf("%s in sync, %s copied or changed", wording.Count(following, "table"), wording.Count(rows, "row"))
+	if open > 0 {
+		if p.whole == nil {
+			p.whole = &copyPace{since: now, first: copied}
+		}
+
+		line = strings.Join(append([]string{fmt.Sprintf("copying %s%s", wording.Count(open, "table"), p.whole.timeLeft(copied, all, now))}, busy...), "; ")
+	} else {
+		p.whole = nil
+	}
+
+	// A log gets a line now and then while tables are copied, and one when they are in sync.
+	follows := open == 0 && following > 0
+	if p.screen.terminal || follows != p.follows || open > 0 && !now.Before(p.next) {
+		p.screen.showLine(safeText(line))
+		p.next = now.Add(progressLines)
+	}
+
+	p.follows = follows
+}
+
+// describe returns "" for a table on which nobody works.
+func (p *syncProgress) describe(table engine.TableStatus, now time.Time) string {
+	if p.copies[table.Name] == nil || table.Copied == 0 {
+		p.copies[table.Name] = &copyPace{since: now, first: table.Copied}
+	}
+
+	switch {
+	case table.Phase == engine.PhaseIndexing:
+		return table.Name.String() + ": indexing"
+	case table.Phase == engine.PhaseCopying && table.Copied > 0:
+		return table.Name.String() + ": " + copiedText(table) + p.copies[table.Name].timeLeft(table.Copied, table.Estimate, now)
+	}
+
+	return ""
+}

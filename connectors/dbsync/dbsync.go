@@ -1,0 +1,170 @@
+// Package dbsync is the "sync" endpoint: a route that keeps a whole database in sync. The work is done in
+// internal/replica, where systems/systems.go lists the databases.
+package dbsync
+
+import (
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/engine"
+	"github.com/mqbridge/mqb/internal/replica/systems"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
+)
+
+// Config is the endpoint as written in a spec.
+type Config struct {
+	URL string `yaml:"url" names:"url" required:"true" doc:"The database. An input is postgres://, mysql://, mariadb:// or mongodb://. An output may also be sqlite:// or clickhouse://."`
+
+	Tables         []string `yaml:"tables" scalar:"true" doc:"Input: the tables, such as orders or sales.*. Without them, all tables."`
+	ExcludeTables  []string `yaml:"exclude_tables" scalar:"true" doc:"Input: tables to leave out."`
+	ExcludeColumns []string `yaml:"exclude_columns" scalar:"true" doc:"Input: columns to leave out, such as users.password or *.notes."`
+
+	Name          string            `yaml:"name" doc:"Output: what the target calls this sync. By default, the name of the source's database."`
+	RenameSchemas map[string]string `yaml:"rename_schemas" doc:"Output: the target's name for a schema of the source."`
+	Connections   int               `yaml:"connections" default:"4" min:"1" max:"16" doc:"Output: how many ranges of rows are copied at the same time."`
+	Overwrite     bool              `yaml:"overwrite" default:"false" doc:"Output: replace the rows of tables that the target had before the sync."`
+	OnInexact     string            `yaml:"on_inexact" default:"fail" enum:"fail|round" doc:"Output: what to do with a value that its column would change. fail stops the sync."`
+
+	TLS connectors.TLS `yaml:"tls" doc:"TLS settings. They replace those of url."`
+
+	keys []string
+}
+
+// Summary implements route.Summarizer.
+func (*Config) Summary() string {
+	return "Creates the tables of a database in another one, copies them, and follows their changes. It is both the input and the output of its route. See docs/howto/sync.md."
+}
+
+// NoteKey remembers the keys that were written.
+func (c *Config) NoteKey(key string) { c.keys = append(c.keys, key) }
+
+var keysBySide = map[route.Side][]string{
+	route.Input:  {"tables", "exclude_tables", "exclude_columns"},
+	route.Output: {"name", "rename_schemas", "connections", "overwrite", "on_inexact"},
+}
+
+// Validate reports every mistake in the endpoint.
+func (c *Config) Validate(side route.Side) (errs []error) {
+	refuse := route.NewRefuser(&errs)
+	other := route.Input
+	if side == route.Input {
+		other = route.Output
+	}
+
+	for _, key := range c.keys {
+		refuse(slices.Contains(keysBySide[other], key), key, "is a setting of the "+string(other), "move it there")
+	}
+
+	for _, pattern := range c.ExcludeColumns {
+		refuse(!strings.Contains(pattern, "."), "exclude_columns", pattern+" names no table", "write table.column, or *.column for all tables")
+	}
+
+	if err := systems.CheckName(c.Name); err != nil {
+		refuse(true, "name", err.Error(), "")
+	}
+
+	if err := c.checkURL(side); err != nil {
+		refuse(true, "url", err.Error(), "")
+	}
+
+	return append(errs, c.TLS.Validate()...)
+}
+
+// checkURL lets the system parse its URL.
+func (c *Config) checkURL(side route.Side) error {
+	options := replica.Options{URL: c.URL, Sync: "validate", Log: slog.New(slog.DiscardHandler)}
+	if side == route.Input {
+		system, err := systems.FindSource(c.URL)
+		if err != nil {
+			return err
+		}
+
+		source, err := system.NewSource(options)
+		if err != nil {
+			return err
+		}
+
+		return source.Close()
+	}
+
+	system, err := systems.FindTarget(c.URL)
+	if err != nil {
+		return err
+	}
+
+	target, err := system.NewTarget(options)
+	if err != nil {
+		return err
+	}
+
+	return target.Close()
+}
+
+// CheckOutput refuses a pair of systems between which there is no sync.
+func (c *Config) CheckOutput(output any) error { return systems.CheckPair(c.URL, output.(*Config).URL) }
+
+// Type is the endpoint type.
+func Type() connectors.Type {
+	const source, target = `sync: {url: "postgres://app@old/shop"}`, `sync: {url: "postgres://app@new/shop"}`
+	return connectors.Type{
+		EndpointType: route.EndpointType{
+			Name:      "sync",
+			NewConfig: func() any { return new(Config) },
+			Inputs:    []route.Example{{YAML: source, OtherSide: target}},
+			Outputs:   []route.Example{{YAML: target, OtherSide: source}},
+			Source: func(any) route.SourceCapabilities {
+				return route.SourceCapabilities{Direct: true, Resume: route.ResumeAtPosition, StableIdentity: true, LagInBytes: true, Locality: route.Shared}
+			},
+			Sink: sinkCapabilities,
+		},
+		NewSource: newSource,
+		NewSink:   newSink,
+	}
+}
+
+func sinkCapabilities(config any) route.SinkCapabilities {
+	capabilities := route.SinkCapabilities{
+		Direct: true, Repeat: route.RepeatByTransaction, Durable: true, Locality: route.Shared,
+		Why: "each commit ends where a transaction of the source ends",
+	}
+
+	switch system, _ := systems.FindTarget(config.(*Config).URL); system.Name {
+	case message.SystemSQLite:
+		capabilities.Locality = route.NodeLocal
+	case message.SystemClickHouse, message.SystemMongoDB:
+		capabilities.Repeat, capabilities.Why = route.RepeatByKey, "a repeated change replaces the row with its key"
+	}
+
+	return capabilities
+}
+
+// open returns the sync of a route.
+func open(spec *route.Spec, log *slog.Logger) (_ *engine.Sync, err error) {
+	input, isInput := spec.Input.Config.(*Config)
+	output, isOutput := spec.Output.Config.(*Config)
+	if !isInput || !isOutput {
+		return nil, errAlone
+	}
+
+	config := systems.Config{
+		SourceURL: input.URL, TargetURL: output.URL, Values: convert.Settings{OnInexact: output.OnInexact}, Access: spec.Access, Log: log,
+		Settings: engine.Settings{Name: output.Name, Connections: output.Connections, Overwrite: output.Overwrite, Scope: engine.Scope{
+			Selection: replica.Selection{Tables: input.Tables, ExcludedTables: input.ExcludeTables, ExcludedColumns: input.ExcludeColumns},
+			Schemas:   output.RenameSchemas,
+		}},
+	}
+	if config.SourceTLS, err = input.TLS.ClientIfGiven(spec.Access); err == nil {
+		config.TargetTLS, err = output.TLS.ClientIfGiven(spec.Access)
+	}
+
+	if err != nil {
+		return nil, connectors.Permanent(err, "")
+	}
+
+	return systems.Open(config)
+}

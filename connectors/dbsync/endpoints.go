@@ -1,0 +1,138 @@
+package dbsync
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/engine"
+	"github.com/mqbridge/mqb/message"
+)
+
+var errAlone = connectors.Permanent(errors.New("sync must be both the input and the only output of its route"), "")
+
+// source checks the route and measures its lag. The writer does the reading.
+type source struct{ sync *engine.Sync }
+
+var (
+	_ connectors.Connector    = (*source)(nil)
+	_ connectors.Warner       = (*source)(nil)
+	_ connectors.Backlogger   = (*source)(nil)
+	_ connectors.DirectWriter = (*writer)(nil)
+)
+
+func newSource(_ any, site connectors.Site) (connectors.Source, error) {
+	if site.IsNested {
+		return nil, errAlone
+	}
+
+	sync, err := open(site.Spec, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return nil, err
+	}
+
+	return &source{sync}, nil
+}
+
+// Partitions returns one partition: a log has one order.
+func (*source) Partitions(context.Context) ([]connectors.Partition, error) {
+	return []connectors.Partition{{ID: "database"}}, nil
+}
+
+// Identify leaves the comparison to the target, which keeps the position.
+func (*source) Identify(context.Context, connectors.Partition, string) (string, error) {
+	return "", nil
+}
+
+func (s *source) Connect(ctx context.Context) error {
+	_, _, err := s.sync.Source.Identify(ctx)
+	return err
+}
+
+func (s *source) Check(ctx context.Context) error {
+	problems, err := s.sync.Check(ctx)
+	if problems = slices.DeleteFunc(problems, func(problem replica.Problem) bool { return problem.IsWarning }); len(problems) > 0 {
+		return connectors.Permanent(&engine.ProblemsError{Problems: problems}, "")
+	}
+
+	return err
+}
+
+func (s *source) Warnings(ctx context.Context) (warnings []string, err error) {
+	problems, err := s.sync.Check(ctx)
+	for _, problem := range problems {
+		if problem.IsWarning {
+			warnings = append(warnings, (&engine.ProblemsError{Problems: []replica.Problem{problem}}).Error())
+		}
+	}
+
+	return warnings, err
+}
+
+// Backlogs returns the bytes of the source's log after each position, which is what a slot makes it keep.
+func (s *source) Backlogs(ctx context.Context, from []connectors.Committed) ([]connectors.Backlog, error) {
+	backlogs := make([]connectors.Backlog, len(from))
+	measurer, canMeasure := s.sync.Source.(replica.Measurer)
+	for i, committed := range from {
+		if backlogs[i].Count = -1; !canMeasure || committed.Position.IsZero() {
+			continue
+		}
+
+		now, err := s.sync.Source.Now(ctx)
+		if err != nil {
+			return nil, err
+		}
+
+		backlogs[i].Count = measurer.Distance(replica.Position(committed.Position.Token), now)
+	}
+
+	return backlogs, nil
+}
+
+func (*source) Open(context.Context, connectors.Claim) (connectors.Reader, error) {
+	return reader{}, nil
+}
+
+func (s *source) Close() error { return s.sync.Close() }
+
+// reader is never read, see connectors.DirectWriter.
+type reader struct{}
+
+func (reader) Read(context.Context) (*message.Batch, error)   { return nil, errAlone }
+func (reader) Settle(context.Context, message.Position) error { return nil }
+func (reader) Lag() int64                                     { return -1 }
+func (reader) Close() error                                   { return nil }
+
+func newSink(_ any, site connectors.Site) (connectors.Sink, error) {
+	if site.Leg != connectors.LegOut {
+		return nil, errAlone
+	}
+
+	return connectors.OpenFunc(func(_ context.Context, claim connectors.Claim) (connectors.Writer, error) {
+		sync, err := open(site.Spec, claim.Log)
+		if err != nil {
+			return nil, err
+		}
+
+		return &writer{sync, claim}, nil
+	}), nil
+}
+
+// writer is one run of the sync, with its own connections.
+type writer struct {
+	sync  *engine.Sync
+	claim connectors.Claim
+}
+
+func (w *writer) Run(ctx context.Context, committed func(rows int64, position string)) error {
+	return w.sync.Run(ctx, engine.Job{
+		Owner:  engine.Owner{ID: w.claim.RouteUID, Epoch: w.claim.Epoch, Series: w.claim.Series},
+		Drains: w.claim.Spec.ExitOnEmpty, Gate: w.claim.Gate,
+		OnCommit: func(rows int64, position replica.Position) { committed(rows, string(position)) },
+	})
+}
+
+func (w *writer) Close() error { return w.sync.Close() }

@@ -1,0 +1,25 @@
+package postgres_test
+
+import (
+	"log/slog"
+	"testing"
+
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/postgres"
+	"github.com/mqbridge/mqb/internal/replica/targettest"
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }
+
+func TestTarget(t *testing.T) {
+	t.Parallel()
+	targettest.Run(t, func(t *testing.T) replica.Target {
+		target, err := postgres.NewTarget(replica.Options{URL: harness.Postgres(t).Database(t), Sync: "test", Log: slog.New(slog.DiscardHandler)})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		return target
+	})
+}

@@ -1,0 +1,138 @@
+// Package systems finds the source and the target of a sync by their URLs.
+package systems
+
+import (
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/engine"
+	"github.com/mqbridge/mqb/internal/replica/postgres"
+	"github.com/mqbridge/mqb/message"
+)
+
+// System is a kind of database. It may lack one of the two sides.
+type System struct {
+	Name      message.System
+	Schemes   []string
+	NewSource func(replica.Options) (replica.Source, error)
+	NewTarget func(replica.Options) (replica.Target, error)
+}
+
+var all = []System{
+	{Name: message.SystemPostgres, Schemes: []string{"postgres", "postgresql"}, NewSource: postgres.NewSource, NewTarget: postgres.NewTarget},
+}
+
+// FindSource returns the system of a source's URL.
+func FindSource(rawURL string) (System, error) {
+	return find(rawURL, "source", func(system System) bool { return system.NewSource != nil })
+}
+
+// FindTarget returns the system of a target's URL.
+func FindTarget(rawURL string) (System, error) {
+	return find(rawURL, "target", func(system System) bool { return system.NewTarget != nil })
+}
+
+func find(rawURL, side string, hasSide func(System) bool) (System, error) {
+	scheme, _, _ := strings.Cut(rawURL, "://")
+	var known []string
+	for _, system := range all {
+		if hasSide(system) && slices.Contains(system.Schemes, scheme) {
+			return system, nil
+		}
+
+		if hasSide(system) {
+			known = append(known, system.Schemes[0]+"://")
+		}
+	}
+
+	return System{}, fmt.Errorf("the URL of a sync's %s must begin with one of %s", side, strings.Join(known, ", "))
+}
+
+// CheckPair refuses URLs between which there is no sync.
+func CheckPair(sourceURL, targetURL string) error {
+	source, sourceErr := FindSource(sourceURL)
+	target, targetErr := FindTarget(targetURL)
+	switch {
+	case sourceErr != nil || targetErr != nil:
+		return cmp.Or(sourceErr, targetErr)
+	case (source.Name == message.SystemMongoDB) != (target.Name == message.SystemMongoDB):
+		return errors.New("MongoDB can only be synced with MongoDB; for other pairs, use a route for each table")
+	}
+
+	return nil
+}
+
+// Config is everything that makes a sync.
+type Config struct {
+	engine.Settings
+	SourceURL, TargetURL string
+	SourceTLS, TargetTLS *tls.Config
+	Values               convert.Settings
+	Access               *access.Rules
+	Log                  *slog.Logger
+}
+
+var (
+	validName   = regexp.MustCompile(`^[a-z0-9_]{1,40}$`)
+	otherLetter = regexp.MustCompile(`[^a-z0-9_]`)
+)
+
+// CheckName refuses a name that some system couldn't use.
+func CheckName(name string) error {
+	if name != "" && !validName.MatchString(name) {
+		return errors.New("must have 1 to 40 lower-case letters, digits and underscores")
+	}
+
+	return nil
+}
+
+// defaultName is that of the source's database, so that several databases can be synced into one.
+func defaultName(sourceURL string) string {
+	address, _, _ := strings.Cut(sourceURL, "?")
+	database := ""
+	if _, rest, _ := strings.Cut(address[strings.LastIndex(address, "@")+1:], "/"); !strings.HasPrefix(rest, "/") {
+		database = rest
+	} else if _, after, ok := strings.Cut(rest[1:], "/"); ok { // without a user, the slashes of the scheme come first
+		database = after
+	}
+
+	database, _ = url.PathUnescape(database)
+	name := otherLetter.ReplaceAllString(strings.ToLower(database), "_")
+	return cmp.Or(name[:min(len(name), 40)], "default")
+}
+
+// Open returns a sync, which hasn't connected yet. The caller closes it.
+func Open(config Config) (*engine.Sync, error) {
+	if err := CheckPair(config.SourceURL, config.TargetURL); err != nil {
+		return nil, connectors.Permanent(err, "")
+	}
+
+	config.Name = cmp.Or(config.Name, defaultName(config.SourceURL))
+	options := replica.Options{Sync: config.Name, Access: config.Access, Log: config.Log, Selection: config.Selection, Values: config.Values}
+	system, _ := FindSource(config.SourceURL)
+	options.URL, options.TLS = config.SourceURL, config.SourceTLS
+	source, err := system.NewSource(options)
+	if err != nil {
+		return nil, err
+	}
+
+	system, _ = FindTarget(config.TargetURL)
+	options.URL, options.TLS = config.TargetURL, config.TargetTLS
+	target, err := system.NewTarget(options)
+	if err != nil {
+		return nil, errors.Join(err, source.Close())
+	}
+
+	return &engine.Sync{Source: source, Target: target, Settings: config.Settings, Log: config.Log}, nil
+}
