@@ -15,7 +15,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 func TestTarget(t *testing.T) {
 	t.Parallel()
 	targettest.Run(t, func(t *testing.T) replica.Target {
-		target, err := postgres.NewTarget(replica.Options{URL: harness.Postgres(t).Database(t), Sync: "test", Log: slog.New(slog.DiscardHandler)})
+		target, err := postgres.NewTarget(replica.Options{URL: harness.Postgres(t).NewDatabase(t), Sync: "test", Log: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			t.Fatal(err)
 		}
