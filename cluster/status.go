@@ -47,6 +47,19 @@ func (n *Node) Status() Status {
 	return status
 }
 
+// FailedListings returns the routes whose listing has a permanent error, or has failed for give_up_after.
+func (n *Node) FailedListings() (failed []lease.RouteStatus) {
+	for _, discovery := range []*discovery{n.local, n.scheduler.discovery} {
+		discovery.eachLister(func(lister *lister) {
+			if lister.listing.Error != "" {
+				failed = append(failed, lister.status)
+			}
+		})
+	}
+
+	return failed
+}
+
 // nodeStatus collects the status of all parts of the node.
 func (n *Node) nodeStatus(runner Runner) lease.NodeStatus {
 	nodeStatus := lease.NodeStatus{Node: n.cfg.Name}

@@ -352,6 +352,9 @@ func (n *Node) Catalog() *catalog.Catalog { return n.catalog }
 // Env returns what the connectors of this node get.
 func (n *Node) Env() connectors.Env { return n.env }
 
+// FailedListings returns the routes whose partitions the node has given up listing for now.
+func (n *Node) FailedListings() []lease.RouteStatus { return n.member.FailedListings() }
+
 // Actors returns the actors that run the partitions of this node. It waits until Run has created them.
 func (n *Node) Actors() (*actors.Node, error) {
 	select {

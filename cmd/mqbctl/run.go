@@ -242,7 +242,7 @@ func (l *localRun) runNode(ctx context.Context, node *host.Node) (read int64, er
 		return 0, err
 	}
 
-	sum, end := l.watchProgress(ctx, tree)
+	sum, end := l.watchProgress(ctx, node, tree)
 	// If all partitions have ended, they have committed, so there is nothing to drain.
 	if end != allEnded {
 		drained := l.drainNode(hard, node, tree)
@@ -300,7 +300,7 @@ const (
 )
 
 // watchProgress shows progress until the run ends.
-func (l *localRun) watchProgress(ctx context.Context, tree *actors.Node) (s summary, end endReason) {
+func (l *localRun) watchProgress(ctx context.Context, node *host.Node, tree *actors.Node) (s summary, end endReason) {
 	p := newProgress(l.screen, l.started)
 	p.hidden = l.hidden
 	ticker := time.NewTicker(progressTerminal)
@@ -311,6 +311,7 @@ func (l *localRun) watchProgress(ctx context.Context, tree *actors.Node) (s summ
 		changed := tree.Changed()
 		runs := tree.Runs()
 		s = l.summarize(runs)
+		s.stopUnlisted(l.expected, node.FailedListings())
 		if !l.follow && l.isComplete(ctx, &s, tree) {
 			return s, allEnded
 		}

@@ -86,6 +86,23 @@ func summarizeRuns(runs []actors.Run, elapsed time.Duration) summary {
 	return s
 }
 
+// stopUnlisted counts expected partitions as stopped if they can't start, because their listing has failed.
+func (s *summary) stopUnlisted(expected map[string][]string, failed []lease.RouteStatus) {
+	for _, listing := range failed {
+		for _, partition := range expected[listing.Route] {
+			key := partitionKey{listing.Route, partition}
+			if _, hasRun := s.ended[key]; hasRun {
+				continue
+			}
+
+			s.ended[key] = true
+			s.Partitions++
+			s.Errors = append(s.Errors, fmt.Sprintf("route %s partition %s: %s", listing.Route, partition, listing.Error))
+			s.stopped = append(s.stopped, api.Lease{Route: listing.Route, Partition: partition, State: "stopped", Reason: listing.Error})
+		}
+	}
+}
+
 func addCounters(a, b lease.Counters) lease.Counters {
 	return lease.Counters{
 		Read: a.Read + b.Read, Written: a.Written + b.Written, Covered: a.Covered + b.Covered,

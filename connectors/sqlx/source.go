@@ -154,9 +154,9 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 }
 
 // Partitions returns one partition, which keeps the order of the column, unless the table is split.
-func (s *source) Partitions(context.Context) ([]connectors.Partition, error) {
+func (s *source) Partitions(ctx context.Context) ([]connectors.Partition, error) {
 	if s.cfg.Partitions > 1 {
-		return s.cfg.rangePartitions(), nil
+		return s.cfg.rangePartitions(), s.Check(ctx) // no run would report that the table can't be opened
 	}
 
 	partition := connectors.Partition{ID: s.cfg.Table, PartSource: s.cfg.Table}

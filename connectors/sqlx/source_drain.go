@@ -66,7 +66,8 @@ func newDrainSource(rows *source, site connectors.Site) (connectors.Source, erro
 
 // Partitions implements connectors.Source.
 func (s *drainSource) Partitions(ctx context.Context) ([]connectors.Partition, error) {
-	return s.rows.Partitions(ctx)
+	partitions, err := s.rows.Partitions(ctx)
+	return partitions, nameOrderColumn(err)
 }
 
 // Split implements connectors.Splitter.

@@ -1,12 +1,14 @@
 package sqlx_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tidwall/gjson"
 
@@ -15,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
+	"github.com/mqbridge/mqb/test/harness"
 )
 
 // splitInput is the input of a route that ends.
@@ -49,11 +52,6 @@ func (in *splitInput) split() []connectors.Partition {
 	partitions, err := in.Source.(connectors.Splitter).Split(in.t.Context())
 	if err != nil {
 		in.t.Fatal(err)
-	}
-
-	listed, _ := in.Partitions(in.t.Context())
-	if !slices.EqualFunc(listed, partitions, func(a, b connectors.Partition) bool { return a.ID == b.ID }) {
-		in.t.Fatalf("listed %v, but split into %v", listed, partitions)
 	}
 
 	return partitions
@@ -183,6 +181,11 @@ func TestRangesOfASmallTableTakeLaterRowsOnBothSides(t *testing.T) {
 		db.exec(t, "CREATE TABLE t (n int PRIMARY KEY)")
 		in := newSplitInput(t, db.writerURL, "table: t, order_column: n, delete_after_read: true, partitions: 4")
 		ofNone := in.split()
+		listed, err := in.Partitions(t.Context())
+		if !slices.EqualFunc(listed, ofNone, func(a, b connectors.Partition) bool { return a.ID == b.ID }) {
+			t.Fatalf("listed %v, %v, but split into %v", listed, err, ofNone)
+		}
+
 		db.exec(t, "INSERT INTO t VALUES (2), (4)")
 		ofTwo := in.split()
 
@@ -206,6 +209,43 @@ func TestARangeResumesWithinItsBoundaries(t *testing.T) {
 			t.Errorf("read %s", got)
 		}
 	})
+}
+
+// Cancelling a query closes its connection, and the next Read opens another one.
+func TestARangeKeepsItsBoundariesAfterACancelledRead(t *testing.T) {
+	t.Parallel()
+	db := newInputDatabase(t, "PostgreSQL")
+	db.exec(t, "CREATE TABLE t (n int PRIMARY KEY)", "INSERT INTO t VALUES (1), (2)")
+	in := newSplitInput(t, db.readerURL, "table: t, cursor_column: n, partitions: 2")
+	reader, err := in.open(in.split()[0], message.Position{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reader.Close()
+
+	db.exec(t, "BEGIN", "LOCK TABLE t")
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() {
+		_, err := reader.Read(ctx)
+		ended <- err
+	}()
+	harness.Eventually(t, 20*time.Second, func() error {
+		return db.admin.QueryRowContext(t.Context(), "SELECT 1 FROM pg_locks WHERE relation = 't'::regclass AND NOT granted").Scan(new(int))
+	})
+	cancel()
+	<-ended
+	db.exec(t, "COMMIT")
+
+	batch, err := reader.Read(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer batch.Release()
+
+	if batch.Len() != 1 {
+		t.Errorf("%d rows, want 1", batch.Len())
+	}
 }
 
 // A row without a key is told apart by its place on disk, which an update changes.

@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -25,7 +27,7 @@ func TestTheRangesOfATableRunOnThreeNodesAndOutliveAnOwner(t *testing.T) {
 		}
 	}
 
-	// Each commit after a range's first rows waits for a lock, so that the test decides when the copy continues.
+	// A row in the middle of each range waits for a lock, so that no range ends before the kill.
 	gate := harness.PostgresConnect(t, db)
 	_, err := gate.Exec(t.Context(), `SELECT pg_advisory_lock(7);
 		CREATE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN IF NEW.n = 0 THEN PERFORM pg_advisory_xact_lock_shared(7); END IF; RETURN NEW; END';
@@ -58,8 +60,8 @@ func TestTheRangesOfATableRunOnThreeNodesAndOutliveAnOwner(t *testing.T) {
 		return nil
 	})
 
-	// The next leader would choose other boundaries, since the new rows are all at the end.
-	harness.PostgresExec(t, db, fmt.Sprintf("INSERT INTO orders SELECT ('ffffff' || substr(md5(n::text), 7))::uuid, n FROM generate_series(1, %d) n", rows/3))
+	// The table changes, so the next leader would choose other boundaries.
+	harness.PostgresExec(t, db, "DELETE FROM orders WHERE n % 2 = 1 AND id IN (SELECT id FROM copied)")
 	leader := ""
 	for _, name := range []string{"a", "b", "c"} {
 		if strings.Contains(f.Log(name), "splitting the input") {
@@ -70,7 +72,7 @@ func TestTheRangesOfATableRunOnThreeNodesAndOutliveAnOwner(t *testing.T) {
 	f.Kill(leader)
 	fleettest.Must(t, gate.Close(t.Context()))
 	fleettest.Done(t, f, 3, patience)
-	expectCopies(rows + rows/3)
+	expectCopies(rows)
 
 	// Another number of ranges can't continue, but it can start again.
 	changed := fleettest.Write(t, f.Dir, "changed.yaml", strings.Replace(spec(2), "6000", "1000000", 1))
@@ -82,5 +84,20 @@ func TestTheRangesOfATableRunOnThreeNodesAndOutliveAnOwner(t *testing.T) {
 	_, err = f.Ctl(t.Context(), "apply", changed, "--position", "earliest")
 	fleettest.Must(t, err)
 	fleettest.Must(t, f.Until(t.Context(), patience, "two ranges are done", func(l fleet.Leases) bool { return len(l) == 2 && l.Count("done", "") == 2 }))
-	expectCopies(rows + rows/3)
+	expectCopies(harness.PostgresValue[int](t, db, "SELECT count(*) FROM orders"))
+}
+
+func TestACopyEndsIfItsTableCannotBeSplit(t *testing.T) {
+	t.Parallel()
+	ctl, db := filepath.Join(fleettest.Build(t, fleettest.Hooks), "mqbctl"), harness.Postgres(t).NewDatabase(t)
+	harness.PostgresExec(t, db, "CREATE VIEW broken AS SELECT 1 / n AS id FROM generate_series(0, 1) n")
+
+	for table, words := range map[string]string{"missing": "create the table", "broken": "division by zero"} {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		out, err := runWith(ctx, nil, ctl, "copy", db+"?cursor_column=id&partitions=2&table="+table, "null:", "--drain", "--data-dir", t.TempDir())
+		cancel()
+		if err == nil || !strings.Contains(out, words) {
+			t.Errorf("%s: %v, want an error with %q:\n%s", table, err, words, out)
+		}
+	}
 }
