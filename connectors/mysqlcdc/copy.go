@@ -3,38 +3,28 @@ package mysqlcdc
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
-	"time"
-
-	gomysql "github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
 	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/mysqlcapture"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
 
-// tableLockTimeout bounds the wait for transactions that have changed the tables. Later ones wait as well.
-const tableLockTimeout = 5 * time.Second
-
-// isCopied reports whether the copy has to read or to refuse a table.
-func (t listedTable) isCopied() bool { return t.kind == kindTable || t.kind == kindVersioned }
-
 // checkCopy finds what would stop a copy.
-func (s *server) checkCopy(ctx context.Context, listed []listedTable) error {
+func (s *server) checkCopy(ctx context.Context, listed []mysqlcapture.Listed) error {
 	for _, table := range listed {
-		if !table.isCopied() {
+		if !table.HasRows() {
 			continue
 		}
 
-		if _, err := s.describeCopied(ctx, s.db, table); err != nil {
+		if _, err := s.describeCopied(ctx, s.DB, table); err != nil {
 			return err
 		}
 	}
@@ -43,20 +33,20 @@ func (s *server) checkCopy(ctx context.Context, listed []listedTable) error {
 }
 
 // checkAdded reports tables with rows that were added to the route after the copy had passed them.
-func (r *reader) checkAdded(ctx context.Context, added []listedTable) error {
+func (r *reader) checkAdded(ctx context.Context, added []mysqlcapture.Listed) error {
 	for _, table := range added {
-		name := quoteTable(table.Name)
-		if !table.isCopied() || r.next.backfill.IsCopying() && name > r.next.backfill.Table {
+		name := mysqlcapture.QuoteTable(table.Name)
+		if !table.HasRows() || r.next.backfill.IsCopying() && name > r.next.backfill.Table {
 			continue
 		}
 
 		var hasRows bool
-		if err := r.db.QueryRowContext(ctx, "SELECT EXISTS (SELECT 1 FROM "+name+")").Scan(&hasRows); err != nil {
-			return r.wrapError("read "+name, err)
+		if err := r.DB.QueryRowContext(ctx, "SELECT EXISTS (SELECT 1 FROM "+name+")").Scan(&hasRows); err != nil {
+			return r.WrapError("read "+name, err)
 		}
 
 		if hasRows {
-			return r.gapOr(fmt.Errorf("%s was added to tables, and the first copy didn't read its rows: %w", table.Name, connectors.ErrGap), "read it with a route of its own; or ")
+			return r.GapOr(fmt.Errorf("%s was added to tables, and the first copy didn't read its rows: %w", table.Name, connectors.ErrGap), "read it with a route of its own; or ")
 		}
 	}
 
@@ -65,27 +55,27 @@ func (r *reader) checkAdded(ctx context.Context, added []listedTable) error {
 
 // describeCopied returns a table that can be copied. If db is in a transaction, the table can't be
 // altered or replaced until its end.
-func (s *server) describeCopied(ctx context.Context, db dial.Querier, table listedTable) (*presentTable, error) {
+func (s *server) describeCopied(ctx context.Context, db dial.Querier, table mysqlcapture.Listed) (*mysqlcapture.Table, error) {
 	// This also fails if the user may read only some columns. information_schema would hide the others.
-	name := quoteTable(table.Name)
+	name := mysqlcapture.QuoteTable(table.Name)
 	if _, err := db.ExecContext(ctx, "SELECT * FROM "+name+" LIMIT 0"); err != nil {
-		return nil, s.wrapError("copy "+name, err)
+		return nil, s.WrapError("copy "+name, err)
 	}
 
-	present, err := s.readTable(ctx, table.Name)
+	present, err := s.ReadTable(ctx, table.Name)
 	if err != nil {
 		return nil, err
 	}
 
-	refuse := func(why, remedy string) (*presentTable, error) {
-		return nil, connectors.Permanent(s.describe("copy the tables", errors.New(name+" "+why)), remedy+", leave it out of tables, or set consume: capture_new")
+	refuse := func(why, remedy string) (*mysqlcapture.Table, error) {
+		return nil, connectors.Permanent(s.Describe("copy the tables", errors.New(name+" "+why)), remedy+", leave it out of tables, or set consume: capture_new")
 	}
 	switch {
-	case table.kind == kindVersioned:
+	case table.Kind == mysqlcapture.KindVersioned:
 		return refuse("has system versioning, so its changes include its history", "read it with the sqlx input")
-	case len(present.key) == 0:
+	case len(present.Key) == 0:
 		return refuse("has no primary key, so the copy could not resume", "add a primary key")
-	case slices.ContainsFunc(present.key, func(part keyPart) bool { return present.columns[part.column].Type == gomysql.MYSQL_TYPE_GEOMETRY }):
+	case present.HasGeometryInKey():
 		return refuse("has a geometry in its primary key, which has no order", "change its primary key")
 	}
 
@@ -113,7 +103,7 @@ const copyAttempts = 5
 var errTableCreated = errors.New("a table was created while the copy began")
 
 // listCopied returns the tables of the copy, in its order.
-func (s *server) listCopied(ctx context.Context) ([]listedTable, error) {
+func (s *server) listCopied(ctx context.Context) ([]mysqlcapture.Listed, error) {
 	tables, err := s.listTables(ctx)
 	if err != nil {
 		return nil, err
@@ -123,7 +113,7 @@ func (s *server) listCopied(ctx context.Context) ([]listedTable, error) {
 		return nil, err
 	}
 
-	return slices.DeleteFunc(tables, func(t listedTable) bool { return !t.isCopied() }), nil
+	return slices.DeleteFunc(tables, func(t mysqlcapture.Listed) bool { return !t.HasRows() }), nil
 }
 
 // openCopier begins a transaction and adds its view to the position.
@@ -133,25 +123,25 @@ func (r *reader) openCopier(ctx context.Context) error {
 		return err
 	}
 
-	conn, err := r.db.Conn(ctx)
+	conn, err := r.DB.Conn(ctx)
 	if err != nil {
-		return r.wrapError("connect", err)
+		return r.WrapError("connect", err)
 	}
 
 	r.copier = &copier{conn: conn, life: wait.LifetimeWithin(r.life)}
 	seen := r.next.history
 	if r.config.Consume == "snapshot" {
-		err = beginSnapshot(ctx, conn)
+		err = mysqlcapture.BeginSnapshot(ctx, conn)
 	} else {
 		seen, err = r.beginKnownSnapshot(ctx, conn, tables)
 	}
 
 	if err != nil {
-		return r.wrapError("copy the tables", err)
+		return r.WrapError("copy the tables", err)
 	}
 
 	for _, table := range tables {
-		if quoteTable(table.Name) < r.next.backfill.Table {
+		if mysqlcapture.QuoteTable(table.Name) < r.next.backfill.Table {
 			continue
 		}
 
@@ -164,12 +154,12 @@ func (r *reader) openCopier(ctx context.Context) error {
 	}
 
 	if len(r.next.backfill.Views) == 0 && !changes.RepeatsCopied(r.claim.Spec) {
-		r.next.history = seen.clone() // the copied rows include all earlier changes
+		r.next.history = seen.Clone() // the copied rows include all earlier changes
 	}
 
 	r.next.backfill = r.next.backfill.Resume(seen.String(), "")
 	start := r.next
-	start.history = start.history.clone() // the reader adds to its own while batches are in flight
+	start.history = start.history.Clone() // the reader adds to its own while batches are in flight
 	r.copier.batches = changes.Copy{
 		Pages: r.copier, PageRows: pageRows, Pool: r.pool, Adder: r.adder, WrapError: r.wrapCopyError,
 		State: r.next.backfill, Number: r.next.number, Version: firstNumber(seen),
@@ -184,71 +174,32 @@ func (r *reader) openCopier(ctx context.Context) error {
 
 func (r *reader) wrapCopyError(operation string, err error) error {
 	if errors.Is(err, connectors.ErrGap) {
-		return r.gap(err)
+		return r.Gap(err)
 	}
 
-	return r.wrapError(operation, err)
+	return r.WrapError(operation, err)
 }
 
-func beginSnapshot(ctx context.Context, conn *sql.Conn) error {
-	// A key may be any date that some session could store. A slow output may hold up a page for long.
-	if _, err := conn.ExecContext(ctx, "SET SESSION sql_mode = 'ALLOW_INVALID_DATES', character_set_results = binary, net_write_timeout = 3600"); err != nil {
-		return err
-	}
-
-	if _, err := conn.ExecContext(ctx, "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"); err != nil {
-		return err
-	}
-
-	_, err := conn.ExecContext(ctx, "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
-	return err
-}
-
-// beginKnownSnapshot begins a transaction, and returns the transactions that are visible to it. For a
-// moment, it locks the tables against changes. Then no transaction that has changed them is about to
-// commit.
-func (r *reader) beginKnownSnapshot(ctx context.Context, conn *sql.Conn, tables []listedTable) (seen history, err error) {
-	locker, err := r.db.Conn(ctx)
-	if err != nil {
-		return seen, err
-	}
-	defer locker.Close()
-
-	locks := lists.Map(tables, func(table listedTable) string { return quoteTable(table.Name) + " READ" })
-	if len(locks) > 0 {
-		if _, err := locker.ExecContext(ctx, fmt.Sprintf("SET SESSION lock_wait_timeout = %d", tableLockTimeout/time.Second)); err != nil {
-			return seen, err
+// beginKnownSnapshot begins a transaction, and returns the transactions that are visible to it.
+func (r *reader) beginKnownSnapshot(ctx context.Context, conn *sql.Conn, tables []mysqlcapture.Listed) (seen binlog.History, err error) {
+	err = r.WhileLocked(ctx, lists.Map(tables, func(table mysqlcapture.Listed) binlog.Name { return table.Name }), func() (err error) {
+		if err := mysqlcapture.BeginSnapshot(ctx, conn); err != nil {
+			return err
 		}
 
-		if _, err := locker.ExecContext(ctx, "LOCK TABLES "+strings.Join(locks, ", ")); err != nil {
-			if dial.Code(err) == dial.CodeLockTimeout {
-				err = fmt.Errorf("a transaction that has changed them is open for more than %v: %w", tableLockTimeout, err)
-			}
-
-			return seen, err
+		if seen, err = r.Present(ctx); err != nil {
+			return err
 		}
 
-		defer func() {
-			if _, unlockErr := locker.ExecContext(context.WithoutCancel(ctx), "UNLOCK TABLES"); unlockErr != nil {
-				err = errors.Join(err, unlockErr)
-			}
-		}()
-	}
+		// A table may have been created during the wait for the locks. Its first rows would be neither
+		// copied nor read as changes.
+		listed, err := r.listCopied(ctx)
+		if err == nil && !slices.Equal(listed, tables) {
+			err = errTableCreated
+		}
 
-	if err := beginSnapshot(ctx, conn); err != nil {
-		return seen, err
-	}
-
-	if seen, err = r.present(ctx); err != nil {
-		return seen, err
-	}
-
-	// A table may have been created during the wait for the locks. Its first rows would be neither
-	// copied nor read as changes.
-	listed, err := r.listCopied(ctx)
-	if err == nil && !slices.Equal(listed, tables) {
-		err = errTableCreated
-	}
+		return err
+	})
 
 	return seen, err
 }
@@ -263,9 +214,7 @@ func (r *reader) closeCopier() {
 		_ = r.copier.page.Close()
 	}
 
-	// The pool must not use the transaction again.
-	_ = r.copier.conn.Raw(func(any) error { return driver.ErrBadConn })
-	_ = r.copier.conn.Close()
+	mysqlcapture.Discard(r.copier.conn)
 	r.copier = nil
 }
 
@@ -300,13 +249,13 @@ func (c *copier) OpenPage(table int, after changes.RowKey) error {
 	copied := c.tables[table]
 	switch {
 	case c.table == nil || table != c.opened:
-		c.opened, c.table = table, copied.newTable()
+		c.opened, c.table = table, tableOfPresent(copied.Table)
 		c.targets = c.row.Targets(c.table.columns)
-	case copied.isOnePage():
+	case copied.IsOnePage():
 		return nil // the closed page has no more rows
 	}
 
-	if copied.needsSort() { // by default, the server sorts by only the first 1,024 bytes of a value
+	if copied.NeedsSort() { // by default, the server sorts by only the first 1,024 bytes of a value
 		if _, err := c.conn.ExecContext(c.life, "SET SESSION max_sort_length = 65536, sort_buffer_size = 16777216"); err != nil {
 			return err
 		}
@@ -334,8 +283,8 @@ func (c *copier) ClosePage() error { return errors.Join(c.page.Err(), c.page.Clo
 func (c *copier) AppendRow(dst []byte) []byte { return c.table.appendRow(dst, &c.row) }
 
 func (c *copier) AddKey(to *changes.RowPositions) {
-	for _, part := range c.tables[c.opened].order {
-		to.AddValue(c.row.SortValue(part.column))
+	for _, part := range c.tables[c.opened].Order {
+		to.AddValue(c.row.SortValue(part.Column))
 	}
 }
 
@@ -353,7 +302,7 @@ func (r *reader) skipCopied() error {
 
 	if r.views == nil {
 		for _, view := range state.Views {
-			seen, err := parseHistory(view.Snapshot, r.isMariaDB)
+			seen, err := binlog.ParseHistory(view.Snapshot, r.IsMariaDB)
 			if err != nil {
 				return err
 			}
@@ -363,12 +312,12 @@ func (r *reader) skipCopied() error {
 	}
 
 	last := r.views[len(r.views)-1]
-	if r.next.history.contains(last) {
+	if r.next.history.Contains(last) {
 		r.next.backfill = nil
 		return nil
 	}
 
-	r.transaction.isPartlyCopied = last.has(r.transaction.gtid) && !changes.RepeatsCopied(r.claim.Spec)
+	r.transaction.isPartlyCopied = last.Has(r.transaction.gtid) && !changes.RepeatsCopied(r.claim.Spec)
 	return nil
 }
 
@@ -396,14 +345,14 @@ func (r *reader) isSeen(ctx context.Context, row *binlog.Row) (bool, error) {
 	}
 
 	at := slices.IndexFunc(r.next.backfill.Views, func(v changes.View) bool { return v.Snapshot == view.Snapshot })
-	return r.views[at].has(r.transaction.gtid), nil
+	return r.views[at].Has(r.transaction.gtid), nil
 }
 
 // isAfter reports whether a pending row comes after the beginning of a view.
 func (r *reader) isAfter(ctx context.Context, row *binlog.Row, view *changes.View) (bool, error) {
 	table := r.pending.table
 	name := binlog.Name{Schema: table.description.Schema, Table: table.description.Name}
-	if quoted := quoteTable(name); quoted != view.Table {
+	if quoted := mysqlcapture.QuoteTable(name); quoted != view.Table {
 		return quoted > view.Table, nil
 	}
 
@@ -412,8 +361,8 @@ func (r *reader) isAfter(ctx context.Context, row *binlog.Row, view *changes.Vie
 		return false, err
 	}
 
-	if len(present.key) != len(table.key) {
-		return false, r.gap(fmt.Errorf("%s was altered or dropped while its first copy was interrupted: %w", name, connectors.ErrGap))
+	if len(present.Key) != len(table.key) {
+		return false, r.Gap(fmt.Errorf("%s was altered or dropped while its first copy was interrupted: %w", name, connectors.ErrGap))
 	}
 
 	key := changes.RowKey{}

@@ -2,7 +2,6 @@ package mysqlcdc
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -11,29 +10,22 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
 	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/mysqlcapture"
 )
 
 // handleEvent follows the transactions. Changes of our tables become pending.
 func (r *reader) handleEvent(ctx context.Context, event *replication.BinlogEvent) error {
 	switch sent := event.Event.(type) {
 	case *replication.FormatDescriptionEvent:
-		r.format, r.parser = event.RawData, nil
+		r.stream.SetFormat(event.RawData)
 		clear(r.mapped) // the server has restarted, and renumbered its tables
-	case *replication.GTIDEvent:
-		if event.Header.EventType == replication.ANONYMOUS_GTID_EVENT {
-			return connectors.Permanent(r.describe("read the binary log", errors.New("a transaction has no GTID")), "set gtid_mode = ON")
-		}
-
-		return r.begin(gtid{server: [16]byte(sent.SID), number: uint64(sent.GNO)}, false)
-	case *replication.GtidTaggedLogEvent:
-		return connectors.Permanent(r.describe("read the binary log", errors.New("a transaction has a GTID with a tag")), "write without tags in gtid_next")
-	case *replication.MariadbGTIDEvent:
-		if err := r.begin(gtid{domain: sent.GTID.DomainID, origin: sent.GTID.ServerID, number: sent.GTID.SequenceNumber}, !sent.IsStandalone()); err != nil {
+	case *replication.GTIDEvent, *replication.GtidTaggedLogEvent, *replication.MariadbGTIDEvent:
+		begin, err := r.ReadBegin(event)
+		if err != nil {
 			return err
 		}
 
-		const preparedXA = 64 // the library has no name for this flag
-		r.transaction.isXA = sent.Flags&preparedXA != 0
+		return r.begin(begin)
 	case *replication.QueryEvent:
 		return r.handleStatement(ctx, sent)
 	case *replication.ExecuteLoadQueryEvent:
@@ -43,7 +35,9 @@ func (r *reader) handleEvent(ctx context.Context, event *replication.BinlogEvent
 	case *replication.XIDEvent:
 		r.commit()
 	case *replication.TransactionPayloadEvent:
-		return r.unpack(sent)
+		unpacked, err := r.stream.Unpack(sent)
+		r.events = append(unpacked, r.events...)
+		return err
 	case *replication.RowsEvent:
 		return r.handleRows(ctx, event.Header.EventType, sent)
 	case *replication.GenericEvent:
@@ -51,23 +45,24 @@ func (r *reader) handleEvent(ctx context.Context, event *replication.BinlogEvent
 		case replication.XA_PREPARE_LOG_EVENT:
 			r.commit()
 		case replication.INCIDENT_EVENT:
-			return r.gap(fmt.Errorf("the server reports that changes are missing in its log, for example since they exceeded max_binlog_stmt_cache_size: %w", connectors.ErrGap))
+			return r.Gap(mysqlcapture.ErrIncident)
 		}
 	}
 
 	return nil
 }
 
-func (r *reader) begin(id gtid, isBlock bool) error {
+func (r *reader) begin(begin binlog.Begin) error {
+	id := begin.GTID
 	if r.next.changes > 0 && r.next.inside != id.String() {
-		return r.gap(fmt.Errorf("the position is inside transaction %s, and the server continues with %s: %w", r.next.inside, id, connectors.ErrGap))
+		return r.Gap(fmt.Errorf("the position is inside transaction %s, and the server continues with %s: %w", r.next.inside, id, connectors.ErrGap))
 	}
 
 	if len(r.mapped) > maxMapped {
 		clear(r.mapped)
 	}
 
-	r.transaction = transaction{isOpen: true, isBlock: isBlock, gtid: id, number: firstNumber(r.next.history), skip: r.next.changes, dropped: r.next.dropped}
+	r.transaction = transaction{isOpen: true, isBlock: begin.IsBlock, isXA: begin.IsXA, gtid: id, number: firstNumber(r.next.history), skip: r.next.changes, dropped: r.next.dropped}
 	if err := r.skipCopied(); err != nil {
 		return err
 	}
@@ -84,7 +79,7 @@ func (r *reader) commit() {
 		return
 	}
 
-	r.next.history.add(r.transaction.gtid)
+	r.next.history.Add(r.transaction.gtid)
 	r.next.version = r.lastVersion()
 	r.next.inside, r.next.changes, r.next.dropped = "", 0, r.transaction.dropped
 	r.transaction.isOpen = false
@@ -100,9 +95,9 @@ func (r *reader) handleRows(ctx context.Context, kind replication.EventType, sen
 	case !r.has(sent.Table.Schema, sent.Table.Table):
 		return nil
 	case kind == replication.PARTIAL_UPDATE_ROWS_EVENT:
-		return connectors.Permanent(r.describe("read the binary log", fmt.Errorf("transaction %s has only parts of JSON values", r.transaction.gtid)), "set binlog_row_value_options = ''")
+		return connectors.Permanent(r.Describe("read the binary log", fmt.Errorf("transaction %s has only parts of JSON values", r.transaction.gtid)), "set binlog_row_value_options = ''")
 	case r.transaction.isXA:
-		return connectors.Permanent(r.describe("read the binary log", fmt.Errorf("%s.%s was changed in an XA transaction, of which the log doesn't say whether it is committed", sent.Table.Schema, sent.Table.Table)),
+		return connectors.Permanent(r.Describe("read the binary log", fmt.Errorf("%s.%s was changed in an XA transaction, of which the log doesn't say whether it is committed", sent.Table.Schema, sent.Table.Table)),
 			"use plain transactions for this table, then run mqbctl checkpoint reset "+r.spec.Name)
 	}
 
@@ -111,12 +106,12 @@ func (r *reader) handleRows(ctx context.Context, kind replication.EventType, sen
 		return err
 	}
 
-	if lacksValues(sent, len(table.prefixes)) {
-		return r.gap(fmt.Errorf("transaction %s changed %s.%s in a session whose binlog_row_image isn't FULL, so the log has only a part of its rows: %w", r.transaction.gtid, sent.Table.Schema, sent.Table.Table, connectors.ErrGap))
+	if mysqlcapture.LacksValues(sent, len(table.prefixes)) {
+		return r.Gap(fmt.Errorf("transaction %s changed %s.%s in a session whose binlog_row_image isn't FULL, so the log has only a part of its rows: %w", r.transaction.gtid, sent.Table.Schema, sent.Table.Table, connectors.ErrGap))
 	}
 
 	if len(r.transaction.dropped) > 0 {
-		if name := r.fold(binlog.Name{Schema: string(table.schema), Table: string(table.name)}); slices.Contains(r.transaction.dropped, name.String()) {
+		if name := r.Fold(binlog.Name{Schema: string(table.schema), Table: string(table.name)}); slices.Contains(r.transaction.dropped, name.String()) {
 			if err := r.reportRewrite("changed " + name.String() + ", which was replaced in a session without logging"); err != nil {
 				return err
 			}
@@ -131,48 +126,4 @@ func (r *reader) handleRows(ctx context.Context, kind replication.EventType, sen
 	}
 
 	return err
-}
-
-// lacksValues reports whether a new row has columns that are neither logged with it nor with
-// the old one. Consumers would mistake them for NULL. A deleted row needs only its key.
-func lacksValues(sent *replication.RowsEvent, columns int) bool {
-	if sent.Type() == replication.EnumRowsEventTypeDelete {
-		return false
-	}
-
-	has := func(logged []byte, i int) bool { return i/8 < len(logged) && logged[i/8]&(1<<(i%8)) != 0 }
-	for i := range columns {
-		if !has(sent.ColumnBitmap1, i) && !has(sent.ColumnBitmap2, i) {
-			return true
-		}
-	}
-
-	return false
-}
-
-// unpack replaces a compressed transaction by its events. The library decodes them without our
-// settings, so they are decoded again.
-func (r *reader) unpack(sent *replication.TransactionPayloadEvent) error {
-	if r.parser == nil {
-		r.parser = replication.NewBinlogParser()
-		r.parser.SetRowsEventDecodeFunc(dial.KeepRowData)
-		format := slices.Clone(r.format)
-		format[len(format)-5] = byte(replication.BINLOG_CHECKSUM_ALG_OFF) // only the whole transaction has a checksum
-		if _, err := r.parser.Parse(format); err != nil {
-			return err
-		}
-	}
-
-	events := make([]*replication.BinlogEvent, 0, len(sent.Events)+len(r.events))
-	for _, event := range sent.Events {
-		decoded, err := r.parser.Parse(event.RawData)
-		if err != nil {
-			return err
-		}
-
-		events = append(events, decoded)
-	}
-
-	r.events = append(events, r.events...)
-	return nil
 }

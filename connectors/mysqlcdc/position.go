@@ -6,6 +6,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -17,7 +18,7 @@ import (
 // the log alone, and a change has the same one whenever it is read. They also leave room for positions
 // that move while the tables are idle.
 type position struct {
-	history history
+	history binlog.History
 	inside  string
 	changes int64
 	number  int64
@@ -34,9 +35,9 @@ type position struct {
 }
 
 // firstNumber returns the lowest possible number of a change after some transactions.
-func firstNumber(before history) int64 {
+func firstNumber(before binlog.History) int64 {
 	const room = 20 // bits
-	return max(1, min(before.count(), 1<<(62-room))<<room)
+	return max(1, min(before.Count(), 1<<(62-room))<<room)
 }
 
 // token holds everything in a position except its number.
@@ -64,7 +65,7 @@ func (s *source) encodePosition(p position) message.Position {
 		Server: "mysql", GTIDs: p.history.String(), Backfill: p.backfill, ByIndex: p.backfill != nil && !p.isByColumns,
 		Reads: s.tables.lists(), Dropped: p.dropped,
 	}
-	if p.history.mysql == nil {
+	if p.history.IsMariaDB() {
 		t.Server = "mariadb"
 	}
 
@@ -94,7 +95,7 @@ func decodePosition(encoded message.Position) (p position, t token, err error) {
 		return p, t, fmt.Errorf("position %q is not one of MySQL: %w", encoded.Sort, checkpoint.ErrForeign)
 	}
 
-	if p.history, err = parseHistory(t.GTIDs, t.Server == "mariadb"); err != nil {
+	if p.history, err = binlog.ParseHistory(t.GTIDs, t.Server == "mariadb"); err != nil {
 		return p, t, fmt.Errorf("position %q: %w: %w", encoded.Sort, err, checkpoint.ErrForeign)
 	}
 
@@ -106,24 +107,24 @@ func decodePosition(encoded message.Position) (p position, t token, err error) {
 // batchPositions makes the positions of a batch. It names a transaction by its index.
 type batchPositions struct {
 	changes.Positions[int]
-	start        history // before the first transaction
+	start        binlog.History // before the first transaction
 	transactions []batchTransaction
 }
 
 // batchTransaction is a transaction since the start of a batch. It may have no changes for us.
 type batchTransaction struct {
-	gtid     gtid
+	gtid     binlog.GTID
 	backfill *changes.Backfill
 	dropped  []string
 	version  int64 // of its position
 }
 
 func (s *source) newBatchPositions(start position) *batchPositions {
-	p := &batchPositions{start: start.history.clone()}
+	p := &batchPositions{start: start.history.Clone()}
 	p.At = func(transaction int, count, number int64) message.Position {
-		before := p.start.clone()
+		before := p.start.Clone()
 		for _, complete := range p.transactions[:transaction] {
-			before.add(complete.gtid)
+			before.Add(complete.gtid)
 		}
 
 		inside := p.transactions[transaction]

@@ -14,16 +14,10 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/mysqlcapture"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
-)
-
-const (
-	// eventsAhead is how many events are received in advance. The server limits each to 8 KiB, unless a row is larger.
-	eventsAhead = 64
-	// closeTimeout bounds the attempt to end the session on the server.
-	closeTimeout = 500 * time.Millisecond
 )
 
 // reader makes batches of what the server streams.
@@ -33,15 +27,12 @@ type reader struct {
 	pool  *message.Pool
 	adder *changes.Adder
 
-	syncer *replication.BinlogSyncer
-	stream *replication.BinlogStreamer
-	parser *replication.BinlogParser // for compressed transactions
-	format []byte                    // of the log, for parser
+	stream *mysqlcapture.Log
 
 	reading       sync.Mutex
 	events        []*replication.BinlogEvent // received
 	mapped        map[uint64]*mappedTable    // by their numbers in the log
-	catalog       map[binlog.Name]*presentTable
+	catalog       map[binlog.Name]*mysqlcapture.Table
 	next          position // of the next change
 	begun         bool     // the first batch was returned
 	transaction   transaction
@@ -54,9 +45,9 @@ type reader struct {
 	row, before binlog.Row
 	change      changes.Change
 
-	copier    *copier   // while the tables are copied
-	views     []history // what the runs of the copy saw
-	target    history   // where exit_on_empty ends
+	copier    *copier          // while the tables are copied
+	views     []binlog.History // what the runs of the copy saw
+	target    binlog.History   // where exit_on_empty ends
 	lastBatch time.Time
 
 	life wait.Lifetime
@@ -67,7 +58,7 @@ type transaction struct {
 	isOpen  bool
 	isBlock bool // it ends with a COMMIT, not with its first statement
 	isXA    bool
-	gtid    gtid
+	gtid    binlog.GTID
 	text    string // of gtid, once it is needed
 	number  int64  // lowest number of its changes
 	changes int64  // received so far
@@ -90,7 +81,7 @@ type pendingRows struct {
 func newReader(server *server, claim connectors.Claim, from position) *reader {
 	return &reader{
 		server: server, claim: claim, pool: message.NewPool(claim.Budget, changes.BatchBytes), adder: changes.NewAdder(claim, "mysql."),
-		mapped: map[uint64]*mappedTable{}, catalog: map[binlog.Name]*presentTable{}, next: from, begun: !claim.Record.Position.IsZero(),
+		mapped: map[uint64]*mappedTable{}, catalog: map[binlog.Name]*mysqlcapture.Table{}, next: from, begun: !claim.Record.Position.IsZero(),
 		life: wait.NewLifetime(),
 	}
 }
@@ -100,7 +91,7 @@ func newReader(server *server, claim connectors.Claim, from position) *reader {
 func (r *reader) start(ctx context.Context, reads map[string][]string) error {
 	isSnapshot := r.config.Consume == "snapshot"
 	if !isSnapshot {
-		if err := r.checkSettings(); err != nil {
+		if err := r.CheckSettings(); err != nil {
 			return err
 		}
 	}
@@ -111,7 +102,7 @@ func (r *reader) start(ctx context.Context, reads map[string][]string) error {
 
 	switch {
 	case r.next.number == 0:
-		present, err := r.present(ctx)
+		present, err := r.Present(ctx)
 		if err != nil {
 			return err
 		}
@@ -121,7 +112,7 @@ func (r *reader) start(ctx context.Context, reads map[string][]string) error {
 			r.next.backfill = &changes.Backfill{}
 		}
 	case !isSnapshot:
-		if err := r.checkPosition(ctx, r.next); err != nil {
+		if err := r.CheckPosition(ctx, r.next.history); err != nil {
 			return err
 		}
 	}
@@ -137,7 +128,7 @@ func (r *reader) start(ctx context.Context, reads map[string][]string) error {
 // log will tell.
 func (r *reader) checkTables(ctx context.Context, reads map[string][]string) error {
 	known := parseFilter(reads)
-	if r.ignoresCase {
+	if r.IgnoresCase {
 		known = known.lower()
 	}
 
@@ -157,8 +148,8 @@ func (r *reader) checkTables(ctx context.Context, reads map[string][]string) err
 		return err
 	}
 
-	listed = slices.DeleteFunc(listed, func(t listedTable) bool {
-		name := r.fold(t.Name)
+	listed = slices.DeleteFunc(listed, func(t mysqlcapture.Listed) bool {
+		name := r.Fold(t.Name)
 		return known.has([]byte(name.Schema), []byte(name.Table))
 	})
 	if reads != nil && r.config.Consume != "capture_new" {
@@ -177,15 +168,15 @@ func (r *reader) checkTables(ctx context.Context, reads map[string][]string) err
 
 // startStreaming lets the server send the changes after the position.
 func (r *reader) startStreaming(ctx context.Context) (err error) {
-	if r.target, err = r.present(ctx); err != nil {
+	if r.target, err = r.Present(ctx); err != nil {
 		return err
 	}
 
-	if metadata := r.settings["binlog_row_metadata"]; metadata != "FULL" {
+	if metadata := r.Settings["binlog_row_metadata"]; metadata != "FULL" {
 		r.claim.Log.Warn("the binary log has no names of columns, so an ALTER TABLE may give older changes wrong ones (set binlog_row_metadata = FULL)", "binlog_row_metadata", metadata)
 	}
 
-	r.syncer, r.stream, err = r.openStream(ctx, r.serverID(r.claim), r.next.history)
+	r.stream, err = r.OpenLog(ctx, r.serverID(r.claim), r.config.StatusInterval, r.next.history)
 	r.lastBatch = time.Now()
 	return err
 }
@@ -232,7 +223,7 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 
 func (r *reader) readChanges(ctx context.Context) (*message.Batch, error) {
 	for r.pending.table == nil {
-		if r.claim.Spec.ExitOnEmpty && !r.transaction.isOpen && r.next.history.contains(r.target) {
+		if r.claim.Spec.ExitOnEmpty && !r.transaction.isOpen && r.next.history.Contains(r.target) {
 			return nil, connectors.ErrEndOfInput
 		}
 
@@ -330,7 +321,7 @@ func (r *reader) receive(ctx context.Context) error {
 		}
 
 		if err != nil {
-			r.failed = r.wrapError("read the binary log", err)
+			r.failed = r.WrapError("read the binary log", err)
 			return r.failed
 		}
 
@@ -345,7 +336,7 @@ func (r *reader) receive(ctx context.Context) error {
 			return ctx.Err()
 		}
 
-		r.failed = r.wrapError("read the binary log", err)
+		r.failed = r.WrapError("read the binary log", err)
 	}
 
 	return r.failed
@@ -363,7 +354,7 @@ func (r *reader) addPending(ctx context.Context, batch *message.Batch) (added bo
 		row, before, rest, err := r.decodeChange()
 		if err != nil {
 			table := r.pending.table
-			return false, connectors.Permanent(r.describe(fmt.Sprintf("read a row of %s.%s in transaction %s", table.schema, table.name, r.transaction.gtid), err), "")
+			return false, connectors.Permanent(r.Describe(fmt.Sprintf("read a row of %s.%s in transaction %s", table.schema, table.name, r.transaction.gtid), err), "")
 		}
 
 		if isSkipped {
@@ -491,9 +482,9 @@ func (r *reader) Close() error {
 	r.reading.Lock()
 	defer r.reading.Unlock()
 	r.closeCopier()
-	if r.syncer != nil {
-		r.closeStream(r.syncer)
+	if r.stream != nil {
+		r.stream.Close()
 	}
 
-	return r.db.Close()
+	return r.DB.Close()
 }

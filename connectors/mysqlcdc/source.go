@@ -2,8 +2,6 @@ package mysqlcdc
 
 import (
 	"context"
-	"database/sql"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -15,12 +13,13 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/mysqlcapture"
 	"github.com/mqbridge/mqb/route"
 )
 
 // source is a connectors.Source. Each run has its own connections.
 type source struct {
+	mysqlcapture.Reporter
 	config *Config
 	spec   *route.Spec
 	dial   *dial.Config
@@ -35,14 +34,15 @@ var (
 
 func newSource(config any, site connectors.Site) (connectors.Source, error) {
 	s := &source{config: config.(*Config), spec: site.Spec}
+	s.Reporter = newReporter(s.spec.Name, s.config)
 	settings, err := s.config.TLS.ClientIfGiven(site.Spec.Access)
 	if err != nil {
-		return nil, connectors.Permanent(s.describe("connect", err), "")
+		return nil, connectors.Permanent(s.Describe("connect", err), "")
 	}
 
 	s.dial, err = dial.Parse(s.config.serverURL(), dial.Options{TLS: settings, Access: site.Spec.Access, MaxConns: 4})
 	if err != nil {
-		return nil, connectors.Permanent(s.describe("connect", err), "")
+		return nil, connectors.Permanent(s.Describe("connect", err), "")
 	}
 
 	s.tables = newTableFilter(s.dial.Database(), s.config.Tables)
@@ -141,7 +141,7 @@ func (s *source) Connect(ctx context.Context) error {
 		return err
 	}
 
-	return server.db.Close()
+	return server.DB.Close()
 }
 
 // Identify tells MySQL from MariaDB. GTIDs identify the data itself: all servers of a replication
@@ -151,15 +151,15 @@ func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded 
 	if err != nil {
 		return "", err
 	}
-	defer server.db.Close()
+	defer server.DB.Close()
 
 	identity := "mysql"
-	if server.isMariaDB {
+	if server.IsMariaDB {
 		identity = "mariadb"
 	}
 
 	if recorded != "" && recorded != identity {
-		return "", s.gap(fmt.Errorf("the position belongs to a server of %s, and this is %s: %w", recorded, identity, checkpoint.ErrForeign))
+		return "", s.Gap(fmt.Errorf("the position belongs to a server of %s, and this is %s: %w", recorded, identity, checkpoint.ErrForeign))
 	}
 
 	return identity, nil
@@ -171,7 +171,7 @@ func (s *source) Check(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer server.db.Close()
+	defer server.DB.Close()
 
 	return server.check(ctx)
 }
@@ -180,11 +180,11 @@ func (s *source) Check(ctx context.Context) error {
 func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
 	from, recorded, err := decodePosition(claim.Record.Position)
 	if err != nil {
-		return nil, s.wrapError("open", err)
+		return nil, s.WrapError("open", err)
 	}
 
 	if tables := s.tables.String(); recorded.Changes > 0 && recorded.Tables != tables {
-		return nil, connectors.Permanent(s.describe("open", fmt.Errorf("the position is inside transaction %s, of which the tables %s were read", recorded.Inside, recorded.Tables)),
+		return nil, connectors.Permanent(s.Describe("open", fmt.Errorf("the position is inside transaction %s, of which the tables %s were read", recorded.Inside, recorded.Tables)),
 			"restore tables until the route has read this transaction")
 	}
 
@@ -215,9 +215,9 @@ func (s *source) Backlogs(ctx context.Context, from []connectors.Committed) ([]c
 	if err != nil {
 		return nil, err
 	}
-	defer server.db.Close()
+	defer server.DB.Close()
 
-	end, err := server.present(ctx)
+	end, err := server.Present(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -226,7 +226,7 @@ func (s *source) Backlogs(ctx context.Context, from []connectors.Committed) ([]c
 	for i, committed := range from {
 		backlogs[i].Count = -1
 		if at, _, err := decodePosition(committed.Position); err == nil && at.number > 0 {
-			backlogs[i].Count = max(0, end.count()-at.history.count())
+			backlogs[i].Count = max(0, end.Count()-at.history.Count())
 		}
 	}
 
@@ -242,98 +242,39 @@ func (s *source) serverID(claim connectors.Claim) uint32 {
 	return uint32(xxh3.HashString(claim.RouteUID+"/"+claim.Route)) | 1<<31
 }
 
-func (s *source) describe(operation string, err error) error {
-	return fmt.Errorf("route %s: mysql_cdc: %s: %w", s.spec.Name, operation, err)
-}
-
-// gap says what to do about lost changes.
-func (s *source) gap(err error) error { return s.gapOr(err, "") }
-
-// gapOr is gap with another remedy at the start of the hint.
-func (s *source) gapOr(err error, remedy string) error {
-	hint := "to continue with the changes from now on, run mqbctl checkpoint reset " + s.spec.Name + "; the output lacks those in between"
-	if s.config.Consume != "capture_new" {
-		hint = "to copy all tables again, empty the output and run mqbctl checkpoint reset " + s.spec.Name
+func newReporter(route string, config *Config) mysqlcapture.Reporter {
+	hint := "to continue with the changes from now on, run mqbctl checkpoint reset " + route + "; the output lacks those in between"
+	if config.Consume != "capture_new" {
+		hint = "to copy all tables again, empty the output and run mqbctl checkpoint reset " + route
 	}
 
-	return &connectors.Error{Class: connectors.Classify(err), Err: s.describe("read the binary log", err), Hint: remedy + hint}
-}
-
-const (
-	codeAccessDenied = 1045
-	codeTableDenied  = 1142
-	codeReadBinlog   = 1236 // the server can't send the binary log
-)
-
-// remedies are hints for errors of the server.
-var remedies = map[uint16]string{
-	codeAccessDenied: "check the user and the password in url, and GRANT REPLICATION SLAVE ON *.* to the user",
-	1044:             "GRANT SELECT on the database to the user, and LOCK TABLES for the first copy",
-	1049:             "create the database, or correct url",
-	codeTableDenied:  "GRANT SELECT on the tables to the user",
-	1143:             "GRANT SELECT on all columns of the tables to the user",
-	1227:             "GRANT REPLICATION SLAVE ON *.* to the user",
-}
-
-// wrapError adds the operation, the class and a hint to an error.
-func (s *source) wrapError(operation string, err error) error {
-	if _, ok := errors.AsType[*connectors.Error](err); err == nil || ok || errors.Is(err, context.Canceled) {
-		return err
+	return mysqlcapture.Reporter{
+		Prefix: "route " + route + ": mysql_cdc", GapHint: hint, RivalHint: "if no other run of this route has taken over, set another server_id",
 	}
-
-	code := max(dial.Code(err), dial.ReplicationCode(err))
-	described := s.describe(operation, err)
-	switch {
-	case code == codeReadBinlog:
-		return s.explainRefusal(err)
-	case remedies[code] != "":
-		return connectors.Permanent(described, remedies[code])
-	case dial.IsReplicationLost(err):
-		return connectors.Connection(described)
-	}
-
-	return &connectors.Error{Class: connectors.Classify(err), Err: described}
-}
-
-// explainRefusal tells why the server doesn't send its binary log.
-func (s *source) explainRefusal(err error) error {
-	said := err.Error()
-	switch {
-	case strings.Contains(said, "same server_"):
-		return fmt.Errorf("%w: %w", connectors.ErrSuspect, s.describe("read the binary log", fmt.Errorf("%w (if no other run of this route has taken over, set another server_id)", err)))
-	case strings.Contains(said, "max_allowed_packet"):
-		return connectors.Permanent(s.describe("read the binary log", err), "raise max_allowed_packet of the server")
-	case strings.Contains(said, "purged"):
-		return s.gap(fmt.Errorf("the server has deleted changes that were not read yet; it keeps its binary logs for too short a time: %w", connectors.ErrGap))
-	}
-
-	return s.gap(fmt.Errorf("%w: %w", err, connectors.ErrGap))
 }
 
 // server is a connection for statements.
 type server struct {
 	*source
-	db        *sql.DB
-	isMariaDB bool
-	settings  map[string]string
+	*mysqlcapture.Server
 	// tables are those of source, in the spelling that the server compares.
-	tables      tableFilter
-	ignoresCase bool
-
-	charsets   map[string]*binlog.Charset
-	collations map[uint64]string // names of their character sets, once they are needed
+	tables tableFilter
 }
 
 func (s *source) connect(ctx context.Context) (*server, error) {
-	db, err := s.dial.WithAllRows().Pool()
+	connected, err := mysqlcapture.Connect(ctx, s.dial, s.Reporter)
 	if err != nil {
-		return nil, s.wrapError("connect", err)
+		return nil, err
 	}
 
-	server := &server{source: s, db: db, tables: s.tables, charsets: map[string]*binlog.Charset{}}
-	if err := server.readSettings(ctx); err != nil {
-		_ = db.Close()
-		return nil, s.wrapError("connect", err)
+	server := &server{source: s, Server: connected, tables: s.tables}
+	if server.IgnoresCase {
+		server.tables = s.tables.lower()
+	}
+
+	if err := server.checkVersion(); err != nil {
+		_ = server.DB.Close()
+		return nil, err
 	}
 
 	return server, nil

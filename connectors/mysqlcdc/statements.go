@@ -5,13 +5,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 )
 
 // maxDropped bounds the names of dropped tables in a position. The oldest ones are forgotten.
@@ -24,14 +22,9 @@ func (r *reader) handleStatement(ctx context.Context, sent *replication.QueryEve
 		return nil
 	}
 
-	query, session := string(sent.Query), binlog.ParseSession(sent.StatusVars)
-	if session.Collation != 0 && !utf8.ValidString(query) { // those that the server writes itself are always UTF-8
-		charset, err := r.charsetOf(ctx, session.Collation)
-		if err != nil {
-			return err
-		}
-
-		query = charset.Decode(query)
+	query, session, err := r.ReadQuery(ctx, sent)
+	if err != nil {
+		return err
 	}
 
 	statement := binlog.ParseStatement(query, string(sent.Schema), session)
@@ -52,7 +45,7 @@ func (r *reader) handleStatement(ctx context.Context, sent *replication.QueryEve
 
 	before := r.transaction.dropped
 	for _, effect := range statement.Effects {
-		if err := r.handleEffect(ctx, effect.Kind, r.fold(effect.Table)); err != nil {
+		if err := r.handleEffect(ctx, effect.Kind, r.Fold(effect.Table)); err != nil {
 			r.transaction.dropped = before // after an interruption, the statement is handled again
 			return err
 		}
@@ -69,7 +62,7 @@ func (r *reader) handleStatement(ctx context.Context, sent *replication.QueryEve
 // transaction has also done something that can't be undone.
 func (r *reader) rollBack(savepoint string) error {
 	if r.transaction.changes > r.transaction.savepoints[strings.ToLower(savepoint)] {
-		return r.gap(fmt.Errorf("transaction %s took back changes that are in the log, since it also used a temporary table or one without transactions: %w", r.transaction.gtid, connectors.ErrGap))
+		return r.Gap(fmt.Errorf("transaction %s took back changes that are in the log, since it also used a temporary table or one without transactions: %w", r.transaction.gtid, connectors.ErrGap))
 	}
 
 	if savepoint == "" {
@@ -132,7 +125,7 @@ func (t *transaction) forgetDropped(name binlog.Name) {
 // truncate makes the deletion of all rows pending.
 func (r *reader) truncate(ctx context.Context, name binlog.Name) error {
 	if r.transaction.isPartlyCopied {
-		return r.gap(fmt.Errorf("%s was truncated or replaced while its first copy was interrupted: %w", name, connectors.ErrGap))
+		return r.Gap(fmt.Errorf("%s was truncated or replaced while its first copy was interrupted: %w", name, connectors.ErrGap))
 	}
 
 	present, err := r.presentTable(ctx, name)
@@ -140,7 +133,7 @@ func (r *reader) truncate(ctx context.Context, name binlog.Name) error {
 		return err
 	}
 
-	r.pending = pendingRows{table: present.newTable(), operation: "truncate"}
+	r.pending = pendingRows{table: tableOfPresent(present), operation: "truncate"}
 	return nil
 }
 
@@ -152,7 +145,7 @@ func (r *reader) reportRewrite(what string) error {
 		return nil
 	}
 
-	return r.gapOr(fmt.Errorf("%s: %w", problem, connectors.ErrGap), "if the output doesn't need them, set on_rewrite: warn; or ")
+	return r.GapOr(fmt.Errorf("%s: %w", problem, connectors.ErrGap), "if the output doesn't need them, set on_rewrite: warn; or ")
 }
 
 // checkWrite reports a statement that may have changed our rows.
@@ -160,14 +153,14 @@ func (r *reader) checkWrite(ctx context.Context, name binlog.Name) error {
 	_, isOurSchema := r.tables[name.Schema]
 	isOurs := r.isOurs(name)
 	if isOurSchema && !isOurs { // a view may stand for one of our tables
-		rows := sqlrows.Query(ctx, r.db, "SELECT table_type = ? FROM information_schema.tables WHERE table_schema = ? AND table_name = ?", kindView, name.Schema, name.Table)
-		if err := rows.Each([]any{&isOurs}, func() {}); err != nil {
+		var err error
+		if isOurs, err = r.IsView(ctx, name); err != nil {
 			return err
 		}
 	}
 
 	if isOurs {
-		return r.gap(fmt.Errorf("transaction %s changed rows of %s with binlog_format = STATEMENT, so the log has no rows: %w", r.transaction.gtid, name, connectors.ErrGap))
+		return r.Gap(fmt.Errorf("transaction %s changed rows of %s with binlog_format = STATEMENT, so the log has no rows: %w", r.transaction.gtid, name, connectors.ErrGap))
 	}
 
 	if !r.sawStatements {

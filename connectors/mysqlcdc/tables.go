@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	gomysql "github.com/go-mysql-org/go-mysql/mysql"
 	"github.com/go-mysql-org/go-mysql/replication"
@@ -15,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/mysqlcapture"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -55,17 +55,8 @@ func newTable(name binlog.Name, columns []binlog.Column, sqlTypes []string, key 
 	return t
 }
 
-func (t *presentTable) keyColumns() (columns []int) {
-	for _, part := range t.key {
-		columns = append(columns, part.column)
-	}
-
-	return columns
-}
-
-func (t *presentTable) newTable() *table {
-	columns := lists.Map(t.columns, func(c presentColumn) binlog.Column { return c.Column })
-	return newTable(t.Name, columns, lists.Map(t.columns, func(c presentColumn) string { return c.sqlType }), t.keyColumns())
+func tableOfPresent(t *mysqlcapture.Table) *table {
+	return newTable(t.Name, mysqlcapture.Stored(t.Columns), lists.Map(t.Columns, func(c mysqlcapture.Column) string { return c.ColumnType }), t.KeyColumns())
 }
 
 // maxMapped bounds the tables that a reader remembers. The server numbers a table anew whenever it opens it.
@@ -89,13 +80,13 @@ func (r *reader) tableOf(ctx context.Context, sent *replication.TableMapEvent) (
 	mapped := r.mapped[sent.TableID]
 	if mapped.table == nil {
 		name := binlog.Name{Schema: string(sent.Schema), Table: string(sent.Table)}
-		logged, err := binlog.ParseTable(sent, mapped.event, r.isMariaDB)
+		logged, err := binlog.ParseTable(sent, mapped.event, r.IsMariaDB)
 		if err != nil {
-			return nil, connectors.Permanent(r.describe("read the columns of "+name.String(), err), "")
+			return nil, connectors.Permanent(r.Describe("read the columns of "+name.String(), err), "")
 		}
 
 		if mapped.table, err = r.describeLogged(ctx, name, logged); err != nil {
-			return nil, r.wrapError("read the columns of "+name.String(), err)
+			return nil, r.WrapError("read the columns of "+name.String(), err)
 		}
 	}
 
@@ -103,12 +94,12 @@ func (r *reader) tableOf(ctx context.Context, sent *replication.TableMapEvent) (
 }
 
 // presentTable returns a table as it is now, or was after the last statement in the log that altered one.
-func (r *reader) presentTable(ctx context.Context, name binlog.Name) (*presentTable, error) {
+func (r *reader) presentTable(ctx context.Context, name binlog.Name) (*mysqlcapture.Table, error) {
 	if known := r.catalog[name]; known != nil {
 		return known, nil
 	}
 
-	present, err := r.readTable(ctx, name)
+	present, err := r.ReadTable(ctx, name)
 	if err == nil {
 		r.catalog[name] = present
 	}
@@ -128,28 +119,28 @@ func (r *reader) describeLogged(ctx context.Context, name binlog.Name, logged bi
 		return nil, err
 	}
 
-	if err := r.findCharsets(ctx, logged.Columns); err != nil {
+	if err := r.FindCharsets(ctx, logged.Columns); err != nil {
 		return nil, err
 	}
 
-	if !logged.HasNames && !present.complete(&logged) {
+	if !logged.HasNames && !complete(&logged, present) {
 		return nil, connectors.Permanent(
-			r.describe("read the binary log", fmt.Errorf("%s was altered or dropped since, or the user may not read all of it, and the log has no names of columns", name)),
+			r.Describe("read the binary log", fmt.Errorf("%s was altered or dropped since, or the user may not read all of it, and the log has no names of columns", name)),
 			"SET GLOBAL binlog_row_metadata = 'FULL', then run mqbctl checkpoint reset "+r.spec.Name+"; the output lacks the changes in between")
 	}
 
 	var sqlTypes []string
 	for i := range logged.Columns {
 		column := &logged.Columns[i]
-		at := present.find(column.Name)
+		at := present.Find(column.Name)
 		switch {
-		case at < 0 && r.isMariaDB && strings.HasPrefix(column.Name, hashPrefix) && !slices.ContainsFunc(logged.Columns[i:], isNoHash):
-		case at >= 0 && column.Type != column.PlainType() && present.columns[at].Scale > 0:
+		case r.IsHidden(logged.Columns[i:], present):
+		case at >= 0 && column.Type != column.PlainType() && present.Columns[at].Scale > 0:
 			return nil, connectors.Permanent(
-				r.describe("read the binary log", fmt.Errorf("column %s of %s has the format of MariaDB 5.3, whose size the log doesn't say", column.Name, name)),
-				"run ALTER TABLE "+quoteTable(name)+" FORCE, then mqbctl checkpoint reset "+r.spec.Name)
-		case at >= 0 && column.IsLike(&present.columns[at].Column):
-			column.Alias, sqlTypes = present.columns[at].Alias, append(sqlTypes, present.columns[at].sqlType)
+				r.Describe("read the binary log", fmt.Errorf("column %s of %s has the format of MariaDB 5.3, whose size the log doesn't say", column.Name, name)),
+				"run ALTER TABLE "+mysqlcapture.QuoteTable(name)+" FORCE, then mqbctl checkpoint reset "+r.spec.Name)
+		case at >= 0 && column.IsLike(&present.Columns[at].Column):
+			column.Alias, sqlTypes = present.Columns[at].Alias, append(sqlTypes, present.Columns[at].ColumnType)
 		default:
 			sqlTypes = append(sqlTypes, column.SQLType())
 		}
@@ -158,41 +149,17 @@ func (r *reader) describeLogged(ctx context.Context, name binlog.Name, logged bi
 	return newTable(name, logged.Columns, sqlTypes, logged.Key), nil
 }
 
-// hashPrefix begins the names of the hidden columns with which MariaDB keeps long values unique.
-const hashPrefix = "DB_ROW_HASH_"
-
-func isNoHash(column binlog.Column) bool { return !strings.HasPrefix(column.Name, hashPrefix) }
-
-func (r *reader) findCharsets(ctx context.Context, columns []binlog.Column) (err error) {
-	for i := range columns {
-		column := &columns[i]
-		if column.Collation == 0 {
-			continue
-		}
-
-		if column.Charset, err = r.charsetOf(ctx, column.Collation); err != nil {
-			return err
-		}
-
-		for i, label := range column.Labels {
-			column.Labels[i] = column.Charset.Decode(label)
-		}
-	}
-
-	return nil
-}
-
 // complete fills in what a log without names lacks. It returns false if the columns differ.
-func (t *presentTable) complete(logged *binlog.Table) bool {
-	if extra := len(logged.Columns) - len(t.columns); extra != 0 && extra != t.hashes {
+func complete(logged *binlog.Table, t *mysqlcapture.Table) bool {
+	if extra := len(logged.Columns) - len(t.Columns); extra != 0 && extra != t.Hashes {
 		return false
 	}
 
 	for i := range logged.Columns {
 		column := &logged.Columns[i]
-		present := binlog.Column{Name: hashPrefix, Type: gomysql.MYSQL_TYPE_LONGLONG}
-		if i < len(t.columns) {
-			present = t.columns[i].Column
+		present := binlog.Column{Name: mysqlcapture.HashPrefix, Type: gomysql.MYSQL_TYPE_LONGLONG}
+		if i < len(t.Columns) {
+			present = t.Columns[i].Column
 		}
 
 		if present.Type != column.PlainType() {
@@ -209,7 +176,7 @@ func (t *presentTable) complete(logged *binlog.Table) bool {
 		}
 	}
 
-	logged.Key = t.keyColumns()
+	logged.Key = t.KeyColumns()
 	return true
 }
 

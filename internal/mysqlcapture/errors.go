@@ -1,0 +1,85 @@
+package mysqlcapture
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/mqbridge/mqb/connectors"
+	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+)
+
+// Reporter gives errors their class, and the words of one reader.
+type Reporter struct {
+	// Prefix begins each error.
+	Prefix string
+	// GapHint says what to do about lost changes, and RivalHint about another reader with the same server id.
+	GapHint, RivalHint string
+}
+
+// Describe adds the operation to an error.
+func (r Reporter) Describe(operation string, err error) error {
+	return fmt.Errorf("%s: %s: %w", r.Prefix, operation, err)
+}
+
+// Gap says what to do about lost changes.
+func (r Reporter) Gap(err error) error { return r.GapOr(err, "") }
+
+// GapOr is Gap with another remedy at the start of the hint.
+func (r Reporter) GapOr(err error, remedy string) error {
+	return &connectors.Error{Class: connectors.Classify(err), Err: r.Describe("read the binary log", err), Hint: remedy + r.GapHint}
+}
+
+// CodeTableDenied means that the user may not read a table.
+const CodeTableDenied = 1142
+
+const (
+	codeAccessDenied = 1045
+	codeReadBinlog   = 1236 // the server can't send the binary log
+)
+
+// remedies are hints for errors of the server.
+var remedies = map[uint16]string{
+	codeAccessDenied: "check the user and the password in url, and GRANT REPLICATION SLAVE ON *.* to the user",
+	1044:             "GRANT SELECT on the database to the user, and LOCK TABLES for the first copy",
+	1049:             "create the database, or correct url",
+	CodeTableDenied:  "GRANT SELECT on the tables to the user",
+	1143:             "GRANT SELECT on all columns of the tables to the user",
+	1227:             "GRANT REPLICATION SLAVE ON *.* to the user",
+}
+
+// WrapError adds the operation, the class and a hint to an error.
+func (r Reporter) WrapError(operation string, err error) error {
+	if _, ok := errors.AsType[*connectors.Error](err); err == nil || ok || errors.Is(err, context.Canceled) {
+		return err
+	}
+
+	code := max(dial.Code(err), dial.ReplicationCode(err))
+	described := r.Describe(operation, err)
+	switch {
+	case code == codeReadBinlog:
+		return r.explainRefusal(err)
+	case remedies[code] != "":
+		return connectors.Permanent(described, remedies[code])
+	case dial.IsReplicationLost(err):
+		return connectors.Connection(described)
+	}
+
+	return &connectors.Error{Class: connectors.Classify(err), Err: described}
+}
+
+// explainRefusal tells why the server doesn't send its binary log.
+func (r Reporter) explainRefusal(err error) error {
+	said := err.Error()
+	switch {
+	case strings.Contains(said, "same server_"):
+		return fmt.Errorf("%w: %w", connectors.ErrSuspect, r.Describe("read the binary log", fmt.Errorf("%w (%s)", err, r.RivalHint)))
+	case strings.Contains(said, "max_allowed_packet"):
+		return connectors.Permanent(r.Describe("read the binary log", err), "raise max_allowed_packet of the server")
+	case strings.Contains(said, "purged"):
+		return r.Gap(fmt.Errorf("the server has deleted changes that were not read yet; it keeps its binary logs for too short a time: %w", connectors.ErrGap))
+	}
+
+	return r.Gap(fmt.Errorf("%w: %w", err, connectors.ErrGap))
+}

@@ -1,0 +1,171 @@
+package mysqlcapture
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"math/big"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	gomysql "github.com/go-mysql-org/go-mysql/mysql"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/lists"
+)
+
+// Ordered is a table with an order of its rows. A key has a binlog.Row.SortValue for the name of each column.
+type Ordered struct {
+	*Table
+	Order []KeyPart
+}
+
+// SortedQuery returns a query for some columns of the rows that meet a condition, in their order.
+func (t Ordered) SortedQuery(columns []Column, where string) string {
+	order := lists.Map(t.Order, func(part KeyPart) string {
+		if part.IsDescending {
+			return t.sorted(part) + " DESC"
+		}
+
+		return t.sorted(part)
+	})
+
+	return fmt.Sprintf("SELECT %s FROM %s FORCE INDEX (%s) WHERE %s ORDER BY %s", Selected(columns), QuoteTable(t.Name), QuoteName(t.KeyIndex), where, strings.Join(order, ", "))
+}
+
+// NeedsSort reports whether the index lacks the order of the rows.
+func (t Ordered) NeedsSort() bool {
+	return !slices.Equal(t.Order, t.Key) || slices.ContainsFunc(t.Key, func(part KeyPart) bool { return part.Prefix > 0 || t.isPaddedInIndex(part) })
+}
+
+// isPaddedInIndex reports whether a column is a CHAR with a NO PAD collation of MariaDB. Its index puts "a"
+// after "a\t", and a comparison puts it before.
+func (t Ordered) isPaddedInIndex(part KeyPart) bool {
+	column := &t.Columns[part.Column]
+	return column.Type == gomysql.MYSQL_TYPE_STRING && strings.Contains(column.CollationName, "nopad")
+}
+
+// IsOnePage reports whether one query reads all rows, since each page would read the table again. The
+// server can't seek to an ENUM or SET.
+func (t Ordered) IsOnePage() bool {
+	return t.NeedsSort() || slices.ContainsFunc(t.Key, func(part KeyPart) bool { return t.Columns[part.Column].HasLabels() })
+}
+
+// sorted returns the expression by which a column is sorted.
+func (t Ordered) sorted(part KeyPart) string {
+	name := QuoteName(t.Columns[part.Column].Name)
+	if t.isPaddedInIndex(part) {
+		return "CONCAT(" + name + ")"
+	}
+
+	return name
+}
+
+// AfterKey returns a > 1 OR (a = 1 AND b > 2). The server would not seek in the index for (a, b) > (1, 2).
+func (t Ordered) AfterKey(key map[string]string) (string, error) {
+	if len(key) != len(t.Order) {
+		return "", t.alteredKey()
+	}
+
+	var alternatives []string
+	equal := ""
+	for _, part := range t.Order {
+		column := &t.Columns[part.Column]
+		literal, err := t.Literal(column, key)
+		if err != nil {
+			return "", err
+		}
+
+		name, comparison := t.sorted(part), " > "
+		if column.HasLabels() {
+			name = "CAST(" + name + " AS UNSIGNED)" // they are sorted by their numbers
+		}
+
+		if part.IsDescending {
+			comparison = " < "
+		}
+
+		alternatives = append(alternatives, "("+equal+name+comparison+literal+")")
+		equal += name + " = " + literal + " AND "
+	}
+
+	return strings.Join(alternatives, " OR "), nil
+}
+
+var (
+	// plainValue matches numbers, dates, times, UUIDs and addresses.
+	plainValue = regexp.MustCompile(`^[-+0-9a-f.: ]+$`)
+	bytesValue = regexp.MustCompile(`^x'[0-9a-f]*'$`)
+)
+
+// unquote returns the text of a JSON string, and other values as they are.
+func unquote(value string) (text string, isString bool) {
+	if !strings.HasPrefix(value, `"`) || json.Unmarshal([]byte(value), &text) != nil {
+		return value, false
+	}
+
+	return text, true
+}
+
+// Literal returns a value of a key, which is a binlog.Row.SortValue, as an expression that compares like
+// its column.
+func (t Ordered) Literal(column *Column, key map[string]string) (string, error) {
+	text, isString := unquote(key[column.Name])
+	decoded, notBase64 := base64.StdEncoding.DecodeString(text)
+	if column.Alias != "" && notBase64 == nil { // as earlier versions stored it
+		text = string(decoded)
+	}
+
+	// A label only comes from Row.Value. It is equal to its ENUM or SET, but has another order.
+	hasChars := column.IsString() || column.HasLabels() && isString
+	isText, isBytes := hasChars && column.Charset != nil, column.IsString() && column.Charset == nil && column.Alias == ""
+	switch {
+	case isText && isString:
+		return fmt.Sprintf("CONVERT(_utf8mb4 x'%x' USING %s) COLLATE %s", text, column.CharsetName, column.CollationName), nil
+	case isText && bytesValue.MatchString(text):
+		return fmt.Sprintf("_%s %s COLLATE %s", column.CharsetName, text, column.CollationName), nil
+	case isBytes && isString && notBase64 == nil:
+		return fmt.Sprintf("x'%x'", decoded), nil
+	case isText, isBytes, !plainValue.MatchString(text):
+	case column.Alias != "":
+		return "CAST('" + text + "' AS " + column.Alias + ")", nil
+	case column.Type == gomysql.MYSQL_TYPE_TIME2:
+		return "CAST('" + text + "' AS TIME(6))", nil
+	case column.IsDate():
+		return "'" + text + "'", nil // CAST would give NULL for a zero date
+	case column.Type == gomysql.MYSQL_TYPE_FLOAT, column.Type == gomysql.MYSQL_TYPE_DOUBLE:
+		bits := 64
+		if column.Type == gomysql.MYSQL_TYPE_FLOAT {
+			bits = 32 // the server compares it as a DOUBLE, where 1.1 is another number
+		}
+
+		if number, err := strconv.ParseFloat(text, bits); err == nil {
+			return strconv.FormatFloat(number, 'e', -1, 64), nil
+		}
+	case isNumber(text):
+		return text, nil
+	}
+
+	return "", t.alteredKey()
+}
+
+func (t Ordered) alteredKey() error {
+	return fmt.Errorf("the key of %s was altered while its first copy was interrupted: %w", t.Name, connectors.ErrGap)
+}
+
+// IsDate reports whether the column has a date, with or without a time.
+func (c *Column) IsDate() bool {
+	return c.Type == gomysql.MYSQL_TYPE_DATE || c.Type == gomysql.MYSQL_TYPE_DATETIME2 || c.Type == gomysql.MYSQL_TYPE_TIMESTAMP2
+}
+
+func isNumber(text string) bool {
+	_, ok := new(big.Rat).SetString(text)
+	return ok
+}
+
+// HasGeometryInKey reports whether the key has a column without an order.
+func (t *Table) HasGeometryInKey() bool {
+	return slices.ContainsFunc(t.Key, func(part KeyPart) bool { return t.Columns[part.Column].Type == gomysql.MYSQL_TYPE_GEOMETRY })
+}
