@@ -143,3 +143,9 @@ type Measurer interface {
 	// Distance is in bytes.
 	Distance(from, to Position) int64
 }
+
+// Definer is an Executor whose Finisher compares the statements that would create the tables.
+type Definer interface {
+	// Definition returns the server's own CREATE TABLE for a table that exists.
+	Definition(ctx context.Context, name Name) (string, error)
+}
