@@ -10,7 +10,6 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
-	dial "github.com/mqbridge/mqb/internal/dial/mysql"
 	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/lists"
@@ -38,14 +37,7 @@ func newTable(name binlog.Name, columns []binlog.Column, sqlTypes []string, key 
 	for i, sqlType := range sqlTypes {
 		columns[i].IsKey = slices.Contains(key, i)
 		t.prefixes = append(t.prefixes, append(jsontext.AppendString([]byte{','}, []byte(columns[i].Name)), ':'))
-		described[i] = dial.DescribeColumn(columns[i].Name, sqlType)
-		described[i].Nullable = columns[i].IsNullable
-		switch described[i].Type {
-		case message.TypeBytes:
-			described[i].Spelling = message.SpellingBase64
-		case message.TypeBits:
-			described[i].Spelling = message.SpellingNumber
-		}
+		described[i] = mysqlcapture.Describe(&columns[i], sqlType)
 	}
 
 	describe := func(fullBefore bool) *message.Table {

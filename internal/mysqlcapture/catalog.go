@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/message"
 )
 
 // Values of TABLE_TYPE.
@@ -142,6 +143,20 @@ func (t *Table) KeyColumns() (columns []int) {
 // Stored returns the columns as a binlog.Row needs them.
 func Stored(columns []Column) []binlog.Column {
 	return lists.Map(columns, func(c Column) binlog.Column { return c.Column })
+}
+
+// Describe returns a column with a COLUMN_TYPE, as a binlog.Row spells it.
+func Describe(column *binlog.Column, columnType string) message.Column {
+	described := dial.DescribeColumn(column.Name, columnType)
+	described.Nullable = column.IsNullable
+	switch described.Type {
+	case message.TypeBytes:
+		described.Spelling = message.SpellingBase64
+	case message.TypeBits:
+		described.Spelling = message.SpellingNumber
+	}
+
+	return described
 }
 
 // Selected returns the list with which a query reads some columns into a binlog.Row.

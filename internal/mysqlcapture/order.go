@@ -109,46 +109,71 @@ func unquote(value string) (text string, isString bool) {
 	return text, true
 }
 
-// Literal returns a value of a key, which is a binlog.Row.SortValue, as an expression that compares like
-// its column.
+// Literal returns a value of a key as an expression that compares like its column.
 func (t Ordered) Literal(column *Column, key map[string]string) (string, error) {
-	text, isString := unquote(key[column.Name])
+	literal, ok := column.literal(key[column.Name])
+	if !ok {
+		return "", t.alteredKey()
+	}
+
+	return literal, nil
+}
+
+// Equals returns the condition that the column has a binlog.Row.Value. It fails for a value of another type.
+func (c *Column) Equals(value []byte) (condition string, ok bool) {
+	name := QuoteName(c.Name)
+	text, isString := unquote(string(value))
+	switch {
+	case value == nil:
+		return name + " IS NULL", true
+	case c.HasLabels(): // the server would take a text of digits for the number of a label
+		return fmt.Sprintf("CAST(CONVERT(%s USING utf8mb4) AS BINARY) = x'%x'", name, text), isString
+	case c.Type == gomysql.MYSQL_TYPE_GEOMETRY:
+		decoded, err := base64.StdEncoding.DecodeString(text)
+		return fmt.Sprintf("CAST(%s AS BINARY) = x'%x'", name, decoded), err == nil
+	}
+
+	literal, ok := c.literal(string(value))
+	return name + " = " + literal, ok
+}
+
+// literal returns the expression for a binlog.Row.SortValue.
+func (c *Column) literal(value string) (literal string, ok bool) {
+	text, isString := unquote(value)
 	decoded, notBase64 := base64.StdEncoding.DecodeString(text)
-	if column.Alias != "" && notBase64 == nil { // as earlier versions stored it
+	if c.Alias != "" && notBase64 == nil { // as earlier versions stored it
 		text = string(decoded)
 	}
 
-	// A label only comes from Row.Value. It is equal to its ENUM or SET, but has another order.
-	hasChars := column.IsString() || column.HasLabels() && isString
-	isText, isBytes := hasChars && column.Charset != nil, column.IsString() && column.Charset == nil && column.Alias == ""
+	isText, isBytes := c.IsString() && c.Charset != nil, c.IsString() && c.Charset == nil && c.Alias == ""
 	switch {
 	case isText && isString:
-		return fmt.Sprintf("CONVERT(_utf8mb4 x'%x' USING %s) COLLATE %s", text, column.CharsetName, column.CollationName), nil
+		return fmt.Sprintf("CONVERT(_utf8mb4 x'%x' USING %s) COLLATE %s", text, c.CharsetName, c.CollationName), true
 	case isText && bytesValue.MatchString(text):
-		return fmt.Sprintf("_%s %s COLLATE %s", column.CharsetName, text, column.CollationName), nil
+		return fmt.Sprintf("_%s %s COLLATE %s", c.CharsetName, text, c.CollationName), true
 	case isBytes && isString && notBase64 == nil:
-		return fmt.Sprintf("x'%x'", decoded), nil
+		return fmt.Sprintf("x'%x'", decoded), true
 	case isText, isBytes, !plainValue.MatchString(text):
-	case column.Alias != "":
-		return "CAST('" + text + "' AS " + column.Alias + ")", nil
-	case column.Type == gomysql.MYSQL_TYPE_TIME2:
-		return "CAST('" + text + "' AS TIME(6))", nil
-	case column.IsDate():
-		return "'" + text + "'", nil // CAST would give NULL for a zero date
-	case column.Type == gomysql.MYSQL_TYPE_FLOAT, column.Type == gomysql.MYSQL_TYPE_DOUBLE:
+	case c.Alias != "":
+		return "CAST('" + text + "' AS " + c.Alias + ")", true
+	case c.Type == gomysql.MYSQL_TYPE_TIME2:
+		return "CAST('" + text + "' AS TIME(6))", true
+	case c.IsDate():
+		return "'" + text + "'", true // CAST would give NULL for a zero date
+	case c.Type == gomysql.MYSQL_TYPE_FLOAT, c.Type == gomysql.MYSQL_TYPE_DOUBLE:
 		bits := 64
-		if column.Type == gomysql.MYSQL_TYPE_FLOAT {
+		if c.Type == gomysql.MYSQL_TYPE_FLOAT {
 			bits = 32 // the server compares it as a DOUBLE, where 1.1 is another number
 		}
 
 		if number, err := strconv.ParseFloat(text, bits); err == nil {
-			return strconv.FormatFloat(number, 'e', -1, 64), nil
+			return strconv.FormatFloat(number, 'e', -1, 64), true
 		}
 	case isNumber(text):
-		return text, nil
+		return text, true
 	}
 
-	return "", t.alteredKey()
+	return "", false
 }
 
 func (t Ordered) alteredKey() error {

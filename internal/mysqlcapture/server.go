@@ -106,6 +106,9 @@ func (s *Server) Fold(name binlog.Name) binlog.Name {
 	return name
 }
 
+// ErrTags means that the server uses a kind of GTIDs that isn't supported.
+var ErrTags = errors.New("the server has transactions whose GTIDs have tags")
+
 // Present returns the transactions in the binary log, and those before it.
 func (s *Server) Present(ctx context.Context) (binlog.History, error) {
 	if s.IsMariaDB {
@@ -122,7 +125,7 @@ func (s *Server) readHistory(ctx context.Context, variable string) (binlog.Histo
 	}
 
 	if !s.IsMariaDB && hasTags(text) {
-		return binlog.History{}, connectors.Permanent(s.report.Describe("read "+variable, errors.New("the server has transactions whose GTIDs have tags")), "read from a server without them")
+		return binlog.History{}, connectors.Permanent(s.report.Describe("read "+variable, ErrTags), "read from a server without them")
 	}
 
 	set, err := binlog.ParseHistory(text, s.IsMariaDB)

@@ -7,6 +7,13 @@ func (c *Config) WithAllRows() *Config {
 	return &Config{cfg: cfg, opt: c.opt}
 }
 
+// WithQuotedNames returns a configuration for sessions in which SHOW CREATE TABLE quotes all names.
+func (c *Config) WithQuotedNames() *Config {
+	cfg := c.cfg.Clone()
+	cfg.Params["sql_quote_show_create"] = "1"
+	return &Config{cfg: cfg, opt: c.opt}
+}
+
 // ForReading returns a configuration for sessions that read tables in pages. They return dates as the
 // server's text, since time.Time can't hold 2024-00-00, and they accept such dates in conditions.
 func (c *Config) ForReading() *Config {

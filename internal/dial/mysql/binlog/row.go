@@ -39,6 +39,9 @@ type value struct {
 // Value returns a value as JSON. It is empty if the log has left the column out.
 func (r *Row) Value(column int) []byte { return r.text[r.values[column].start:r.values[column].end] }
 
+// IsNull reports whether a value is SQL's NULL.
+func (r *Row) IsNull(column int) bool { return r.values[column].isNull }
+
 // IsJSONNull reports whether a value is the null of JSON, and not that of SQL.
 func (r *Row) IsJSONNull(column int) bool {
 	return !r.values[column].isNull && string(r.Value(column)) == "null"

@@ -20,6 +20,10 @@ type Statement struct {
 	Savepoint string
 	// Effects are in the order in which they happen.
 	Effects []Effect
+	// Alteration has the details of ALTER TABLE and DROP INDEX. It is nil for other statements.
+	Alteration *Alteration
+	// IsConditional is set for CREATE TABLE IF NOT EXISTS, which may be logged although the table exists.
+	IsConditional bool
 }
 
 // Effect is something that happens to a table, and for which the log has no rows.
@@ -47,6 +51,8 @@ type Session struct {
 	// Collation is the number of a collation of the statement's character set, or 0.
 	Collation             uint64
 	ansiQuotes, noEscapes bool
+	// mayHaveEmptyNull is EMPTY_STRING_IS_NULL in MariaDB. MySQL uses its bit for something else.
+	mayHaveEmptyNull bool
 }
 
 // ParseSession reads the status variables of a statement. Those that matter here come first.
@@ -59,6 +65,7 @@ func ParseSession(variables []byte) (session Session) {
 		case sqlMode:
 			mode := in.little(8)
 			session.ansiQuotes, session.noEscapes = mode&(1<<2) != 0, mode&(1<<20) != 0
+			session.mayHaveEmptyNull = mode&(1<<32) != 0
 		case catalog:
 			in.take(int(in.little(1)))
 		case charsets:
@@ -85,7 +92,7 @@ func LoadStatement(event *replication.ExecuteLoadQueryEvent, raw []byte) *replic
 
 // ParseStatement reads a statement in UTF-8 that a server has run in a schema.
 func ParseStatement(query, schema string, session Session) Statement {
-	p := &parser{tokens: tokenize(query, session), schema: schema}
+	p := &parser{tokens: tokenize(query, session), schema: schema, session: session}
 	switch {
 	case p.accept("SET", "STATEMENT"):
 		p.skipTo("FOR")
@@ -132,7 +139,7 @@ func ParseStatement(query, schema string, session Session) Statement {
 		p.parseAlter()
 	}
 
-	statement.Effects = p.effects
+	statement.Effects, statement.Alteration, statement.IsConditional = p.effects, p.alteration, p.isConditional
 	return statement
 }
 
@@ -225,7 +232,7 @@ func (p *parser) parseCreate() {
 		return
 	}
 
-	p.accept("IF", "NOT", "EXISTS")
+	p.isConditional = p.accept("IF", "NOT", "EXISTS")
 	table := p.table()
 	if replaces {
 		p.add(Drop, table)
@@ -249,6 +256,13 @@ func (p *parser) parseDrop() {
 		for more := true; more; more = p.accept(",") {
 			p.add(Drop, p.table())
 		}
+	case object.is("INDEX"):
+		p.accept("IF", "EXISTS")
+		index := p.next().text
+		p.skipTo("ON")
+		p.next()
+		p.alteration = &Alteration{Table: p.table()}
+		p.alteration.dropIndex(index)
 	}
 }
 
@@ -286,10 +300,16 @@ func (p *parser) parseAlter() {
 		p.next()
 	}
 
-	for len(p.tokens) > 0 {
-		p.parseAlteration(table)
-		p.skipTo(",")
-		p.next()
+	p.alteration = &Alteration{Table: table}
+	for _, part := range p.list() {
+		details := *part
+		p.alteration.parsePart(&details)
+		part.parseAlteration(table)
+		for _, effect := range part.effects {
+			if effect.Kind != Alter || !slices.Contains(p.effects, effect) {
+				p.effects = append(p.effects, effect)
+			}
+		}
 	}
 }
 
@@ -310,9 +330,7 @@ func (p *parser) parseAlteration(table Name) {
 		p.add(Rewrite, p.table())
 	case p.accept("MODIFY"), p.accept("CHANGE"), p.accept("CONVERT"),
 		p.accept("ADD") && !p.peek().is("INDEX", "KEY", "UNIQUE", "PRIMARY", "FOREIGN", "FULLTEXT", "SPATIAL", "CONSTRAINT", "CHECK", "PARTITION"):
-		if effect := (Effect{Alter, table}); !slices.Contains(p.effects, effect) {
-			p.effects = append(p.effects, effect)
-		}
+		p.add(Alter, table)
 	}
 }
 

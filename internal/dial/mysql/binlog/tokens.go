@@ -76,7 +76,11 @@ func cutQuoted(query string, hasEscapes bool) (text, rest string) {
 type parser struct {
 	tokens  []token
 	schema  string // of names without one
-	effects []Effect
+	session Session
+
+	effects       []Effect
+	alteration    *Alteration
+	isConditional bool
 }
 
 // peek returns an empty token at the end.
@@ -135,6 +139,23 @@ func (p *parser) skipTo(words ...string) bool {
 	}
 
 	return len(p.tokens) > 0
+}
+
+// list takes the remaining tokens, and returns a parser for each part between commas.
+func (p *parser) list() (parts []*parser) {
+	for len(p.tokens) > 0 {
+		rest := p.tokens
+		p.skipTo(",")
+		parts = append(parts, &parser{tokens: rest[:len(rest)-len(p.tokens)], schema: p.schema, session: p.session})
+		p.next()
+	}
+
+	return parts
+}
+
+// has reports whether one of some keywords is among the remaining tokens.
+func (p *parser) has(words ...string) bool {
+	return slices.ContainsFunc(p.tokens, func(t token) bool { return t.is(words...) })
 }
 
 // path reads names with dots between them.
