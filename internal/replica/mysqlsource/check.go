@@ -1,0 +1,338 @@
+package mysqlsource
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/mqbridge/mqb/connectors"
+	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/mysqlcapture"
+	"github.com/mqbridge/mqb/internal/replica"
+)
+
+// Errors of the server for missing privileges.
+const (
+	codeDatabaseDenied  = 1044
+	codeAccessDenied    = 1045
+	codeColumnDenied    = 1143
+	codePrivilegeDenied = 1227
+)
+
+func isDenied(err error) bool {
+	code := max(dial.Code(err), dial.ReplicationCode(err))
+	return slices.Contains([]uint16{codeDatabaseDenied, codeAccessDenied, mysqlcapture.CodeTableDenied, codeColumnDenied, codePrivilegeDenied}, code)
+}
+
+// checker collects problems.
+type checker struct {
+	*server
+	settings mysqlcapture.Settings
+	// user is the account, for GRANT.
+	user     string
+	problems []replica.Problem
+}
+
+func (c *checker) refuse(what, fix string) {
+	c.problems = append(c.problems, replica.Problem{What: what, Fix: fix})
+}
+
+func (c *checker) warn(what, fix string) {
+	c.problems = append(c.problems, replica.Problem{What: what, Fix: fix, IsWarning: true})
+}
+
+// asError returns the first problem that isn't a warning.
+func (c *checker) asError(operation string) error {
+	for _, problem := range c.problems {
+		if !problem.IsWarning {
+			return connectors.Permanent(report.Describe(operation, errors.New(problem.What)), strings.TrimPrefix(problem.Fix, "-- "))
+		}
+	}
+
+	return nil
+}
+
+func (s *server) newChecker(ctx context.Context) (c *checker, err error) {
+	c = &checker{server: s}
+	if c.settings, err = s.ReadSettings(ctx); err != nil {
+		return nil, err
+	}
+
+	if err := s.DB.QueryRowContext(ctx, "SELECT CURRENT_USER()").Scan(&c.user); err != nil {
+		return nil, err
+	}
+
+	if at := strings.LastIndexByte(c.user, '@'); at >= 0 {
+		c.user = mysqlcapture.QuoteName(c.user[:at]) + "@" + mysqlcapture.QuoteName(c.user[at+1:])
+	}
+
+	return c, nil
+}
+
+func (s *source) Check(ctx context.Context, _ string, tables []*replica.Table) ([]replica.Problem, error) {
+	server, err := s.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	c, err := server.newChecker(ctx)
+	if err != nil {
+		return nil, report.WrapError("check the server", err)
+	}
+
+	listed, err := server.listAmong(ctx, tables)
+	if err != nil {
+		return nil, err
+	}
+
+	c.checkSettings()
+	if err := c.checkLog(ctx); err != nil {
+		return nil, report.WrapError("check the server", err)
+	}
+
+	if err := c.checkRights(ctx, listed); err != nil {
+		return nil, report.WrapError("check the privileges", err)
+	}
+
+	if _, err := c.checkTables(ctx, c.DB, listed); err != nil {
+		return nil, report.WrapError("check the tables", err)
+	}
+
+	return c.problems, nil
+}
+
+// requireSettings returns an error if the server's present settings would hide changes.
+func (s *server) requireSettings(ctx context.Context) error {
+	c, err := s.newChecker(ctx)
+	if err != nil {
+		return err
+	}
+
+	c.checkSettings()
+	return c.asError("check the server")
+}
+
+// set returns the statement that changes a setting. Only MySQL can keep it over a restart.
+func (c *checker) set(name, value string) string {
+	if c.IsMariaDB {
+		return fmt.Sprintf("SET GLOBAL %s = %s; -- and in the option file", name, value)
+	}
+
+	return fmt.Sprintf("SET PERSIST %s = %s;", name, value)
+}
+
+func (c *checker) checkSettings() {
+	for _, unmet := range c.settings.Unmet() {
+		what := unmet.Name + " is " + c.settings[unmet.Name]
+		switch unmet.Name {
+		case "log_bin":
+			c.refuse(what, "-- restart the server with the option log_bin")
+		case "gtid_mode":
+			c.refuse(what, c.enableGTIDs())
+		default:
+			c.refuse(what+", and sessions keep that value until they reconnect", c.set(unmet.Name, "'"+unmet.Want+"'"))
+		}
+	}
+
+	// Without names in the log, the rows before an ALTER TABLE could end up in the wrong columns.
+	if metadata, ok := c.settings["binlog_row_metadata"]; !ok {
+		c.refuse("the server has version "+c.settings["version"]+", whose log has no names of columns", "-- upgrade to MySQL 8.0 or MariaDB 10.5")
+	} else if metadata != "FULL" {
+		c.refuse("binlog_row_metadata is "+metadata+", so the log has no names of columns", c.set("binlog_row_metadata", "'FULL'"))
+	}
+
+	if name := "show_gipk_in_create_table_and_information_schema"; c.settings[name] == "OFF" {
+		c.refuse(name+" is OFF, which hides generated primary keys", c.set(name, "ON"))
+	}
+
+	if c.settings["gtid_slave_pos"] != "" && c.settings["log_slave_updates"] == "OFF" || c.settings["log_replica_updates"] == "OFF" {
+		c.warn("if the server is a replica, it doesn't log what it gets from its primary", "-- restart it with the option log_slave_updates (MariaDB) or log_replica_updates (MySQL)")
+	}
+
+	const day = 24 * 60 * 60
+	if seconds, _ := strconv.Atoi(c.settings["binlog_expire_logs_seconds"]); 0 < seconds && seconds < day {
+		c.warn(fmt.Sprintf("the server deletes its log after %d s, even if the sync hasn't read it", seconds), c.set("binlog_expire_logs_seconds", strconv.Itoa(7*day)))
+	}
+
+	if c.settings["binlog_transaction_compression"] == "ON" {
+		c.warn("binlog_transaction_compression is ON, so each transaction has to fit into the memory of the sync", c.set("binlog_transaction_compression", "OFF"))
+	}
+}
+
+// enableGTIDs returns the steps from the present gtid_mode, which changes only one at a time.
+func (c *checker) enableGTIDs() string {
+	modes := []string{"OFF", "OFF_PERMISSIVE", "ON_PERMISSIVE", "ON"}
+	steps := lists.Map(modes[slices.Index(modes, c.settings["gtid_mode"])+1:], func(mode string) string { return c.set("gtid_mode", mode) })
+	return c.set("enforce_gtid_consistency", "ON") + " " + strings.Join(steps, " ")
+}
+
+// checkLog tries to read the log.
+func (c *checker) checkLog(ctx context.Context) error {
+	present, err := c.Present(ctx)
+	if errors.Is(err, mysqlcapture.ErrTags) {
+		c.refuse(mysqlcapture.ErrTags.Error(), "-- read from a server without them")
+		return nil
+	} else if err != nil {
+		return err
+	}
+
+	if err := c.ProbeLog(ctx, heartbeat, present); isDenied(err) {
+		c.refuse("the user may not read the binary log", "GRANT REPLICATION SLAVE ON *.* TO "+c.user+";")
+	} else if err != nil && len(c.settings.Unmet()) == 0 {
+		return err
+	}
+
+	return nil
+}
+
+func (c *checker) checkRights(ctx context.Context, tables []mysqlcapture.Listed) error {
+	grant := func(privilege, schema string) string {
+		return fmt.Sprintf("GRANT %s ON %s.* TO %s;", privilege, mysqlcapture.QuoteName(schema), c.user)
+	}
+	if c.HidesTables(ctx) {
+		c.warn("the sync leaves out the tables of "+c.database+" that the user may not read", grant("SELECT", c.database))
+	}
+
+	filters := c.readFilters(ctx)
+	for i, table := range tables {
+		if i > 0 && tables[i-1].Schema == table.Schema {
+			continue
+		}
+
+		if !filters.logs(table.Schema) {
+			c.refuse("the server doesn't log the database "+table.Schema, "-- restart it without the options binlog_do_db and binlog_ignore_db")
+		}
+
+		// The server checks the privilege before it looks for the table, so this locks nothing.
+		missing := mysqlcapture.QuoteTable(binlog.Name{Schema: table.Schema, Table: replica.OwnPrefix + "no such table"})
+		_, err := c.DB.ExecContext(ctx, "LOCK TABLES "+missing+" READ")
+		if dial.Code(err) == codeDatabaseDenied {
+			c.refuse("the user may not lock the tables of "+table.Schema+", which a copy does for a moment", grant("LOCK TABLES", table.Schema))
+		} else if dial.Code(err) == 0 && err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// logFilters are the options binlog_do_db and binlog_ignore_db.
+type logFilters struct{ only, ignored string }
+
+func (f logFilters) logs(schema string) bool {
+	if f.only != "" {
+		return slices.Contains(strings.Split(f.only, ","), schema)
+	}
+
+	return !slices.Contains(strings.Split(f.ignored, ","), schema)
+}
+
+// readFilters finds nothing without the privilege REPLICATION CLIENT, which a sync doesn't need otherwise.
+func (c *checker) readFilters(ctx context.Context) (filters logFilters) {
+	for _, query := range []string{"SHOW BINARY LOG STATUS", "SHOW MASTER STATUS"} {
+		targets := []any{new(any), new(any), &filters.only, &filters.ignored}
+		if !c.IsMariaDB {
+			targets = append(targets, new(any))
+		}
+
+		if c.DB.QueryRowContext(ctx, query).Scan(targets...) == nil {
+			break
+		}
+	}
+
+	return filters
+}
+
+// checkTables also returns the tables as they are now. If a session holds the tables, it has to be the one that
+// reads them. Another one would queue behind an ALTER TABLE that waits for the first.
+func (c *checker) checkTables(ctx context.Context, session dial.Querier, listed []mysqlcapture.Listed) ([]*mysqlcapture.Table, error) {
+	tables, err := c.ReadTables(ctx, namesOf(listed))
+	if err != nil {
+		return nil, err
+	}
+
+	for i, table := range tables {
+		create, err := c.ShowCreate(ctx, table.Name)
+		if err != nil {
+			return nil, err
+		}
+
+		// This also fails if the user may read only some columns. information_schema would hide the others.
+		quoted := mysqlcapture.QuoteTable(table.Name)
+		if _, err := session.ExecContext(ctx, "SELECT * FROM "+quoted+" LIMIT 0"); isDenied(err) || err == nil && create == "" {
+			c.refuse("the user may not read all columns of "+table.String(), "GRANT SELECT ON "+quoted+" TO "+c.user+";")
+		} else if err != nil && dial.Code(err) != dial.CodeNoSuchTable {
+			return nil, err
+		}
+
+		c.checkColumns(table)
+		c.checkStorage(table, listed[i])
+		c.checkForeignKeys(table.Name, create)
+	}
+
+	return tables, nil
+}
+
+func (c *checker) checkColumns(table *mysqlcapture.Table) {
+	isSynced := func(column mysqlcapture.Column) bool { return c.hasColumn(table.Name, column.Name) }
+	if len(table.Columns) > 0 && len(table.Key) == 0 && !slices.ContainsFunc(table.Columns, isSynced) {
+		c.refuse("all columns of "+table.String()+" are left out", "-- leave out the table instead")
+	}
+
+	for _, i := range table.KeyColumns() {
+		if column := table.Columns[i]; !isSynced(column) {
+			c.refuse("column "+column.Name+" of "+table.String()+" is left out, and belongs to its key", "-- include the column, or leave out the table")
+		}
+	}
+
+	for _, column := range table.Columns {
+		if column.Scale > 0 && strings.Contains(column.ColumnType, "mariadb-5.3") {
+			c.refuse("column "+column.Name+" of "+table.String()+" has the format of MariaDB 5.3, whose size the log doesn't say",
+				"ALTER TABLE "+mysqlcapture.QuoteTable(table.Name)+" FORCE;")
+		}
+	}
+}
+
+func (c *checker) checkStorage(table *mysqlcapture.Table, listed mysqlcapture.Listed) {
+	toInnoDB := "ALTER TABLE " + mysqlcapture.QuoteTable(table.Name) + " ENGINE = InnoDB;"
+	hasEngine := table.String() + " has the engine " + listed.Engine
+	switch {
+	case listed.Kind == mysqlcapture.KindVersioned:
+		c.refuse(table.String()+" has system versioning, so its changes include its history", "-- leave out the table")
+	case slices.Contains([]string{"FEDERATED", "MRG_MYISAM", "BLACKHOLE", "CONNECT", "SPIDER"}, strings.ToUpper(listed.Engine)):
+		c.refuse(hasEngine+", so its rows and its changes in the log may differ", "-- leave out the table")
+	case listed.IgnoresSnapshots() && len(table.Key) == 0:
+		c.refuse(hasEngine+" and no key, so changes during its copy would arrive twice", toInnoDB)
+	case listed.IgnoresSnapshots():
+		c.warn(hasEngine+", which has no transactions, so the target may briefly be ahead of the other tables", toInnoDB)
+	}
+}
+
+func (c *checker) checkForeignKeys(table binlog.Name, create string) {
+	if c.settings.LogsCascades() || !binlog.HasCascade(create) {
+		return
+	}
+
+	for _, key := range binlog.ParseDefinition(create, table.Schema).Items {
+		if key.Kind != binlog.ItemForeignKey || !binlog.HasCascade(key.Actions) {
+			continue
+		}
+
+		key.Actions = ""
+		alter := "ALTER TABLE " + mysqlcapture.QuoteTable(table)
+		fix := fmt.Sprintf("%s DROP FOREIGN KEY %s; %[1]s ADD %[3]s;", alter, mysqlcapture.QuoteName(key.Name), foreignKeyText(key))
+		restart := ""
+		if c.settings["innodb_native_foreign_keys"] != "" {
+			restart = "-- restart the server with innodb_native_foreign_keys = OFF"
+		}
+
+		c.refuse(fmt.Sprintf("foreign key %s of %s has CASCADE or SET NULL, and the server doesn't log the rows that it changes."+
+			" Leave out the table, use MySQL 9.6 or later, or let the application change these rows", key.Name, table), cmp.Or(restart, fix))
+	}
+}

@@ -1,0 +1,373 @@
+package mysqlsource
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/mqbridge/mqb/connectors"
+	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/dial/sqlrows"
+	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/mysqlcapture"
+	"github.com/mqbridge/mqb/internal/replica"
+)
+
+// snapshot has several sessions that began their transactions while the tables were locked against changes.
+type snapshot struct {
+	view   replica.View
+	tables []*replica.Table
+	copied map[string]*copiedTable // by ID
+
+	sessions []*sql.Conn
+	idle     chan *sql.Conn
+	closing  sync.Once
+}
+
+type copiedTable struct {
+	mysqlcapture.Ordered
+	columns []mysqlcapture.Column // that are synced
+}
+
+func (s *source) Snapshot(ctx context.Context, tables []*replica.Table, readers int) (replica.Snapshot, error) {
+	server, err := s.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	readers = max(readers, 1)
+	opened := &snapshot{copied: map[string]*copiedTable{}, idle: make(chan *sql.Conn, readers)}
+	if err := opened.open(ctx, server, tables, readers); err != nil {
+		_ = opened.Close()
+		return nil, report.WrapError("begin to copy the tables", err)
+	}
+
+	return opened, nil
+}
+
+func (s *snapshot) open(ctx context.Context, server *server, tables []*replica.Table, readers int) error {
+	listed, err := server.listAmong(ctx, tables)
+	if err != nil {
+		return err
+	}
+
+	// Until the readers hold the tables, this session keeps ALTER TABLE away. So the slow steps need no lock against changes.
+	keeper, err := openSession(ctx, server)
+	if err != nil {
+		return err
+	}
+	defer mysqlcapture.Discard(keeper)
+
+	if _, err := keeper.ExecContext(ctx, "START TRANSACTION READ ONLY"); err != nil {
+		return err
+	}
+
+	names := namesOf(listed)
+	if err := holdTables(ctx, keeper, names); err != nil {
+		return err
+	}
+
+	if err := s.describe(ctx, server, keeper, listed); err != nil {
+		return err
+	}
+
+	for range readers {
+		session, err := openSession(ctx, server)
+		if err != nil {
+			return err
+		}
+
+		s.sessions = append(s.sessions, session)
+	}
+
+	if err := server.WhileLocked(ctx, names, func() error { return s.begin(ctx, server) }); err != nil {
+		return err
+	}
+
+	// A reader that opened a table later would queue behind an ALTER TABLE, which in turn waits for the other readers.
+	for _, session := range s.sessions {
+		if err := holdTables(ctx, session, names); err != nil {
+			return err
+		}
+
+		s.idle <- session
+	}
+
+	return nil
+}
+
+func openSession(ctx context.Context, server *server) (*sql.Conn, error) {
+	session, err := server.DB.Conn(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	// A reader may be idle while the others copy a large table, and a query may take long.
+	limits := "max_execution_time = 0, information_schema_stats_expiry = 0"
+	if server.IsMariaDB {
+		limits = "max_statement_time = 0, idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0"
+	}
+
+	if _, err = session.ExecContext(ctx, "SET SESSION wait_timeout = 86400, "+limits); err == nil {
+		err = mysqlcapture.LimitLockWaits(ctx, session)
+	}
+
+	if err != nil {
+		mysqlcapture.Discard(session)
+		return nil, err
+	}
+
+	return session, nil
+}
+
+// holdTables keeps tables from being altered until the transaction of a session ends.
+func holdTables(ctx context.Context, session *sql.Conn, tables []binlog.Name) error {
+	for some := range slices.Chunk(tables, 50) {
+		queries := lists.Map(some, func(table binlog.Name) string {
+			return "SELECT 1 FROM " + mysqlcapture.QuoteTable(table) + " WHERE FALSE"
+		})
+		if _, err := session.ExecContext(ctx, strings.Join(queries, " UNION ALL ")); dial.Code(err) == dial.CodeLockTimeout {
+			return fmt.Errorf("a table is being altered or is locked: %w", err)
+		} else if err != nil {
+			return err // also if a table was dropped a moment ago; the next attempt doesn't list it
+		}
+	}
+
+	return nil
+}
+
+// describe refuses tables with problems, since they may have been altered or replaced after Check.
+func (s *snapshot) describe(ctx context.Context, server *server, session *sql.Conn, listed []mysqlcapture.Listed) error {
+	c, err := server.newChecker(ctx)
+	if err != nil {
+		return err
+	}
+
+	tables, err := c.checkTables(ctx, session, listed)
+	if err != nil {
+		return err
+	}
+
+	if err := c.asError("copy the tables"); err != nil {
+		return err
+	}
+
+	estimates, err := estimateRows(ctx, session, namesOf(listed))
+	if err != nil {
+		return err
+	}
+
+	for _, present := range tables {
+		version := server.presentVersion(present)
+		version.Rows = estimates[present.Name]
+		s.tables = append(s.tables, version.Table)
+		s.copied[version.ID] = &copiedTable{Ordered: mysqlcapture.Ordered{Table: present, Order: present.Key}, columns: version.picked()}
+	}
+
+	return nil
+}
+
+// estimateRows needs names in the order of their schemas.
+func estimateRows(ctx context.Context, session *sql.Conn, tables []binlog.Name) (map[binlog.Name]int64, error) {
+	estimates := map[binlog.Name]int64{}
+	for i, table := range tables {
+		if i > 0 && tables[i-1].Schema == table.Schema {
+			continue
+		}
+
+		var rows int64
+		result := sqlrows.Query(ctx, session, "SELECT table_name, coalesce(table_rows, 0) FROM information_schema.tables WHERE table_schema = ?", table.Schema)
+		if err := result.Each([]any{&table.Table, &rows}, func() { estimates[table] = rows }); err != nil {
+			return nil, err
+		}
+	}
+
+	return estimates, nil
+}
+
+func (s *snapshot) begin(ctx context.Context, server *server) error {
+	for _, session := range s.sessions {
+		if err := mysqlcapture.BeginSnapshot(ctx, session); err != nil {
+			return err
+		}
+	}
+
+	seen, err := server.Present(ctx)
+	s.view = replica.View(appendHistory(nil, seen))
+	return err
+}
+
+func (s *snapshot) Tables() []*replica.Table { return s.tables }
+
+func (s *snapshot) View() replica.View { return s.view }
+
+func (s *snapshot) Close() error {
+	s.closing.Do(func() {
+		for _, session := range s.sessions {
+			mysqlcapture.Discard(session)
+		}
+	})
+
+	return nil
+}
+
+// use lends a session to a function that reads a table.
+func (s *snapshot) use(ctx context.Context, table *replica.Table, read func(*sql.Conn, *copiedTable) error) error {
+	copied := s.copied[table.ID]
+	if copied == nil {
+		return connectors.Permanent(report.Describe("copy "+table.ID, errors.New("the snapshot doesn't have the table")), "")
+	}
+
+	select {
+	case session := <-s.idle:
+		defer func() { s.idle <- session }()
+		return read(session, copied)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// keyRange is the form of a replica.Range. A key has a binlog.Row.SortValue for the name of each column.
+type keyRange struct {
+	After   map[string]string `json:"after,omitempty"`
+	Through map[string]string `json:"through,omitempty"`
+}
+
+func (r keyRange) encode() replica.Range {
+	if r.After == nil && r.Through == nil {
+		return ""
+	}
+
+	text, _ := json.Marshal(r) // it has only strings
+	return replica.Range(text)
+}
+
+func (r keyRange) condition(table *copiedTable) (string, error) {
+	lower, upper := "TRUE", "FALSE"
+	var err error
+	if r.After != nil {
+		lower, err = table.AfterKey(r.After)
+	}
+
+	if r.Through != nil && err == nil {
+		upper, err = table.AfterKey(r.Through)
+	}
+
+	return "(" + lower + ") AND NOT (" + upper + ")", err
+}
+
+// Split walks along the index of the key, which gives even ranges however the keys are spread.
+func (s *snapshot) Split(ctx context.Context, table *replica.Table, rows int64) (ranges []replica.Range, err error) {
+	err = s.use(ctx, table, func(session *sql.Conn, copied *copiedTable) error {
+		if len(copied.Key) == 0 || copied.IsOnePage() || copied.HasGeometryInKey() {
+			ranges = []replica.Range{""}
+			return nil
+		}
+
+		for part := (keyRange{}); ; part = (keyRange{After: part.Through}) {
+			if part.Through, err = copied.findEnd(ctx, session, part, max(rows, 1)); err != nil {
+				return err
+			}
+
+			if ranges = append(ranges, part.encode()); part.Through == nil {
+				return nil
+			}
+		}
+	})
+
+	return ranges, report.WrapError("divide "+table.ID, err)
+}
+
+// findEnd returns the key at which an open range has some rows, or nil if it has fewer.
+func (t *copiedTable) findEnd(ctx context.Context, session *sql.Conn, open keyRange, rows int64) (key map[string]string, err error) {
+	where, err := open.condition(t)
+	if err != nil {
+		return nil, err
+	}
+
+	columns := lists.Map(t.KeyColumns(), func(i int) mysqlcapture.Column { return t.Columns[i] })
+	var row binlog.Row
+	query := fmt.Sprintf("%s LIMIT 1 OFFSET %d", t.SortedQuery(columns, where), rows-1)
+	err = sqlrows.Query(ctx, session, query).Each(row.Targets(mysqlcapture.Stored(columns)), func() {
+		key = map[string]string{}
+		for i, column := range columns {
+			key[column.Name] = string(row.SortValue(i))
+		}
+	})
+
+	return key, err
+}
+
+func (s *snapshot) Rows(table *replica.Table, part replica.Range) replica.Rows {
+	return &rangeRows{snapshot: s, table: table, part: part}
+}
+
+type rangeRows struct {
+	snapshot *snapshot
+	table    *replica.Table
+	part     replica.Range
+}
+
+func (r *rangeRows) Each(ctx context.Context, each func(replica.Row) error) error {
+	return r.snapshot.use(ctx, r.table, func(session *sql.Conn, table *copiedTable) error {
+		query, err := table.rangeQuery(r.part)
+		if err != nil {
+			return report.Gap(err)
+		}
+
+		return readRows(ctx, session, table.Name, table.columns, query, each)
+	})
+}
+
+func (t *copiedTable) rangeQuery(text replica.Range) (string, error) {
+	if text == "" {
+		return "SELECT " + mysqlcapture.Selected(t.columns) + " FROM " + mysqlcapture.QuoteTable(t.Name), nil
+	}
+
+	var part keyRange
+	if err := json.Unmarshal([]byte(text), &part); err != nil {
+		return "", fmt.Errorf("a range of %s is malformed: %w: %w", t.Name, err, connectors.ErrGap)
+	}
+
+	where, err := part.condition(t)
+	return t.SortedQuery(t.columns, where), err
+}
+
+// readRows runs a query for some columns. It returns the errors of each as they are. Such an error ends the session.
+func readRows(ctx context.Context, session *sql.Conn, table binlog.Name, columns []mysqlcapture.Column, query string, each func(replica.Row) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	rows, err := session.QueryContext(ctx, query)
+	if err != nil {
+		return report.WrapError("read "+table.String(), err)
+	}
+	defer rows.Close()
+
+	var row binlog.Row
+	var values replica.Row
+	targets, all := row.Targets(mysqlcapture.Stored(columns)), make([]int, len(columns))
+	for i := range all {
+		all[i] = i
+	}
+
+	for rows.Next() {
+		if err := rows.Scan(targets...); err != nil {
+			return report.WrapError("read "+table.String(), err)
+		}
+
+		values = appendValues(values[:0], &row, all)
+		if err := each(values); err != nil {
+			cancel() // otherwise the driver reads all other rows
+			return err
+		}
+	}
+
+	return report.WrapError("read "+table.String(), rows.Err())
+}

@@ -1,0 +1,189 @@
+package mysqlsource_test
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+// awaitBlocked waits until a statement waits for the lock of a table.
+func (db *database) awaitBlocked(verb string) {
+	db.t.Helper()
+	watcher := db.server.Connect(db.t, db.name)
+	harness.Eventually(db.t, 30*time.Second, func() error {
+		if harness.MariaDBValue[int](db.t, watcher, "SELECT count(*) FROM information_schema.processlist WHERE state LIKE 'Waiting for table%' AND info LIKE ?", verb+"%") == 0 {
+			return fmt.Errorf("no %s waits", verb)
+		}
+
+		return nil
+	})
+}
+
+func TestSnapshotHasExactlyTheTransactionsOfItsView(t *testing.T) {
+	onBoth(t, func(t *testing.T, db *database) {
+		db.exec("CREATE TABLE t (v int)")
+		f, tables := db.follow(db.now()), db.tables()
+		db.exec("BEGIN; INSERT INTO t VALUES (1)")
+
+		var snapshot replica.Snapshot
+		done := make(chan error)
+		go func() {
+			var err error
+			snapshot, err = db.Snapshot(t.Context(), tables, 3)
+			done <- err
+		}()
+		db.awaitBlocked("LOCK")
+		db.exec("COMMIT")
+		db.check(<-done)
+		defer snapshot.Close()
+
+		db.exec("INSERT INTO t VALUES (2)")
+		for _, want := range []bool{true, false} {
+			if event := f.next(); f.IsIn(snapshot.View()) != want || f.next() != "" {
+				t.Errorf("%s: in the view is not %v", event, want)
+			}
+		}
+
+		// Each reader can still read while an ALTER TABLE waits.
+		go func() {
+			_, err := db.conn.ExecContext(t.Context(), "ALTER TABLE t ADD w int")
+			done <- err
+		}()
+		db.awaitBlocked("ALTER")
+		for range 3 {
+			if rows := db.read(snapshot.Rows(tables[0], "")); !slices.Equal(rows, []string{"(1)"}) {
+				t.Errorf("the rows are %v", rows)
+			}
+		}
+
+		db.check(snapshot.Close())
+		db.check(<-done)
+	})
+}
+
+// keys has types with values that are easy to compare in a wrong way.
+var keys = [][2]string{
+	{"bigint unsigned", "0|9223372036854775808|18446744073709551614|18446744073709551615"},
+	{"decimal(30,10)", "0|10000000000000000000.0000000001|10000000000000000000.0000000002"},
+	{"float", "-1.1|1.1|1.1000001"},
+	{"bit(64)", "0|48|9223372036854775808"},
+	{"year", "0|1901|2000"},
+	{"date", "'0000-00-00'|'2024-00-00'|'2024-02-31'|'2024-03-01'"},
+	{"timestamp(3)", "0|'1970-01-02'|'2024-10-27 00:30:00.001'"},
+	{"time(2)", "'-100:00:00'|'-00:00:00.01'|'99:00:00'|'100:00:00'"},
+	{"enum('z','1','a')", "1|2|3"},
+	{"varbinary(4)", "''|x'00'|x'20'|x'ff'"},
+	{"varchar(4) CHARACTER SET utf8mb4", "''|'a'|'B'|'a\\t'|'\\\\'''|'🙂'"},
+	{"varchar(4) CHARACTER SET latin1 COLLATE latin1_german2_ci", "'ad'|'ä'|'af'"},
+}
+
+func TestRangesAndLookupsFindEachKeyOnce(t *testing.T) {
+	onBoth(t, func(t *testing.T, db *database) {
+		for i, key := range keys {
+			values := strings.Split(key[1], "|")
+			db.exec(fmt.Sprintf("CREATE TABLE t%02d (n int, k %s, PRIMARY KEY (k %s, n)); INSERT INTO t%02[1]d VALUES (1, %[4]s), (2, %[5]s)",
+				i, key[0], []string{"ASC", "DESC"}[i%2], strings.Join(values, "), (1, "), strings.Join(values, "), (2, ")))
+		}
+
+		first, later := db.snapshot(1), db.snapshot(1)
+		for i, table := range first.Tables() {
+			all := db.read(first.Rows(table, ""))
+			ranges, err := first.Split(t.Context(), table, 1)
+			db.check(err)
+
+			var divided, found []string
+			for _, part := range ranges {
+				divided = append(divided, db.read(later.Rows(table, part))...)
+			}
+
+			db.check(first.Rows(table, "").Each(t.Context(), func(row replica.Row) error {
+				return db.Lookup(t.Context(), table, []replica.Row{row}, func(row replica.Row) error {
+					found = append(found, spellRow(row))
+					return nil
+				})
+			}))
+
+			isSplit := len(ranges) == len(all)+1 || strings.HasPrefix(keys[i][0], "enum")
+			if !isSplit || !slices.Equal(divided, all) || !slices.Equal(found, all) {
+				t.Errorf("%s has %q\n%d ranges have %q\nlookups find %q", keys[i][0], all, len(ranges), divided, found)
+			}
+		}
+	})
+}
+
+func TestCatalogAndLogDescribeTheSameTableAndRows(t *testing.T) {
+	onBoth(t, func(t *testing.T, db *database) {
+		columns := [][2]string{
+			{"int(7) zerofill", "7"}, {"tinyint(1)", "2"}, {"float(7,2)", "1.14"}, {"year", "2000"}, {"bit(3)", "5"}, {"point NOT NULL", "POINT(1, 2)"},
+			{"varchar(9) CHARACTER SET latin1 COLLATE latin1_bin", "'ä'"}, {"enum('🙂','a') CHARACTER SET utf8mb4", "1"}, {"text", "''"},
+			{"json", "'null'"}, {"binary(16)", "'a'"}, {"timestamp(2) NULL", "NULL"}, {"int AS (id + 1)", "DEFAULT"},
+		}
+		if db.isMariaDB {
+			columns = append(columns, [][2]string{{"uuid", "UUID()"}, {"inet6", "'::1'"}, {"varchar(99) COMPRESSED", "'a'"}, {"blob UNIQUE", "'a'"}}...)
+		}
+
+		var definitions, values string
+		for i, column := range columns {
+			definitions, values = definitions+fmt.Sprintf(", c%d %s", i, column[0]), values+", "+column[1]
+		}
+
+		db.exec("CREATE TABLE t (id int NOT NULL" + definitions + ", UNIQUE k (id), KEY a (c0, c1 DESC), UNIQUE b (c8(3)), FULLTEXT c (c8), SPATIAL d (c5))")
+		f := db.follow(db.now())
+		db.exec("INSERT INTO t VALUES (1" + values + ")")
+		events, snapshot := f.catchUp(), db.snapshot(1)
+		table := db.tables()[0]
+		if rows := db.read(snapshot.Rows(table, "")); len(events) != 1 || !strings.HasSuffix(events[0], rows[0]) {
+			t.Errorf("the log has %s, and the copy %s", events, rows)
+		}
+
+		if !reflect.DeepEqual(f.versions["t"], table) {
+			t.Errorf("the log has\n%+v\nand the catalog\n%+v", f.versions["t"], table)
+		}
+
+		got := fmt.Sprint(table.Key, table.Columns[7].Details, table.Indexes[:3], table.Indexes[len(table.Indexes)-1])
+		if want := "[0]CHARACTER SET latin1 COLLATE latin1_bin[{a false [c0 c1] (`c0`, `c1` DESC)} {b true [] (`c8`(3))} {c false [] FULLTEXT (`c8`)}] {d false [] SPATIAL (`c5`)}"; got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	})
+}
+
+func TestDroppedUUIDIsNotTakenForBytes(t *testing.T) {
+	db := newDatabase(t, &harness.MariaDB(t).MySQLAccess)
+	db.exec("CREATE TABLE t (id int PRIMARY KEY, u uuid)")
+	db.follow(db.now()).expect("INSERT INTO t VALUES (1, UUID()); ALTER TABLE t DROP u", "rewritten t", "altered t[id]")
+}
+
+func BenchmarkSnapshot(b *testing.B) {
+	db := newDatabase(b, &harness.MariaDB(b).MySQLAccess)
+	db.check(fill(db, b.N).Close())
+	snapshot := db.snapshot(1)
+	table := snapshot.Tables()[0]
+	b.ReportAllocs()
+	b.ResetTimer()
+	ranges, err := snapshot.Split(b.Context(), table, 100_000)
+	db.check(err)
+	for _, part := range ranges {
+		db.check(snapshot.Rows(table, part).Each(b.Context(), func(replica.Row) error { return nil }))
+	}
+}
+
+func BenchmarkThousandTables(b *testing.B) {
+	for name, server := range map[string]*harness.MySQLAccess{"MariaDB": &harness.MariaDB(b).MySQLAccess, "MySQL": &harness.MySQL(b).MySQLAccess} {
+		db := newDatabase(b, server)
+		for i := range 1000 {
+			db.exec(fmt.Sprintf("CREATE TABLE t%d (id int PRIMARY KEY, name varchar(40), amount decimal(10, 2), at datetime, KEY (at))", i))
+		}
+
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				db.tables()
+			}
+		})
+	}
+}

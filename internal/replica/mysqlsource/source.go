@@ -1,0 +1,135 @@
+// Package mysqlsource is the source of a sync from MySQL and MariaDB. It reads the binary log by GTIDs, and
+// creates nothing on the server.
+package mysqlsource
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+
+	"github.com/mqbridge/mqb/connectors"
+	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/mysqlcapture"
+	"github.com/mqbridge/mqb/internal/replica"
+)
+
+var report = mysqlcapture.Reporter{
+	Prefix:    "source",
+	GapHint:   "copy all tables again with mqbctl sync recopy",
+	RivalHint: "another run of this sync has taken over",
+}
+
+type source struct {
+	options replica.Options
+	config  *dial.Config
+	log     *slog.Logger
+
+	mu     sync.Mutex
+	server *server
+	// reported has all tables that Tables has returned. A statement such as DROP DATABASE doesn't name them.
+	reported map[binlog.Name]bool
+}
+
+var _ replica.Finisher = (*source)(nil)
+
+// server is a source that has connected.
+type server struct {
+	*mysqlcapture.Server
+	// selection and database are in the spelling that the server compares.
+	selection replica.Selection
+	database  string
+}
+
+// NewSource returns the source for a mysql:// or mariadb:// URL. It doesn't connect.
+func NewSource(options replica.Options) (replica.Source, error) {
+	config, err := dial.Parse(options.URL, dial.Options{TLS: options.TLS, Access: options.Access})
+	if err != nil {
+		return nil, connectors.Permanent(report.Describe("connect", err), "")
+	}
+
+	s := &source{options: options, config: config.WithQuotedNames(), log: options.Log, reported: map[binlog.Name]bool{}}
+	if s.log == nil {
+		s.log = slog.New(slog.DiscardHandler)
+	}
+
+	return s, nil
+}
+
+func (s *source) connect(ctx context.Context) (*server, error) {
+	s.mu.Lock()
+	known := s.server
+	s.mu.Unlock()
+	if known != nil {
+		return known, nil
+	}
+
+	// Without the lock, so that a server that doesn't answer holds up no caller beyond its own ctx.
+	connected, err := mysqlcapture.Connect(ctx, s.config, report)
+	if err != nil {
+		return nil, err
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.server != nil {
+		return s.server, connected.DB.Close()
+	}
+
+	s.server = &server{Server: connected, selection: s.options.Selection, database: connected.Fold(binlog.Name{Schema: s.config.Database()}).Schema}
+	if connected.IgnoresCase {
+		s.server.selection = lowerSelection(s.options.Selection)
+	}
+
+	return s.server, nil
+}
+
+// Identify tells only MySQL from MariaDB. GTIDs identify the data itself, and Follow compares them.
+func (s *source) Identify(ctx context.Context) (identity, defaultSchema string, err error) {
+	server, err := s.connect(ctx)
+	if err != nil {
+		return "", "", err
+	}
+
+	return flavor(server.IsMariaDB) + "/" + server.database, server.database, nil
+}
+
+// Capture has nothing to do, since the log has all tables.
+func (*source) Capture(context.Context, string, []*replica.Table) error { return nil }
+
+// Release has nothing to do.
+func (*source) Release(context.Context, string) error { return nil }
+
+// Start returns the end of the log. The server keeps its log by age, and not for a reader.
+func (s *source) Start(ctx context.Context, _ string) (replica.Position, error) {
+	server, err := s.connect(ctx)
+	if err != nil {
+		return "", err
+	}
+
+	present, err := server.Present(ctx)
+	if err != nil {
+		return "", err
+	}
+
+	return replica.Position(appendHistory(nil, present)), nil
+}
+
+func (s *source) Now(ctx context.Context) (replica.Position, error) {
+	end, err := s.Start(ctx, "")
+	if err != nil {
+		return "", err
+	}
+
+	return end + " " + goalNote, nil
+}
+
+func (s *source) Close() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.server == nil {
+		return nil
+	}
+
+	return s.server.DB.Close()
+}

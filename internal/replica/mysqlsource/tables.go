@@ -1,0 +1,234 @@
+package mysqlsource
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/dial/sqlrows"
+	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/mysqlcapture"
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/message"
+)
+
+var systemSchemas = []string{"mysql", "information_schema", "performance_schema", "sys"}
+
+func lowerSelection(s replica.Selection) replica.Selection {
+	return replica.Selection{
+		Tables: lists.Map(s.Tables, strings.ToLower), ExcludedTables: lists.Map(s.ExcludedTables, strings.ToLower),
+		ExcludedColumns: lists.Map(s.ExcludedColumns, strings.ToLower),
+	}
+}
+
+// hasSchema reports whether a database may have synced tables.
+func (s *server) hasSchema(schema string) bool {
+	return schema == s.database || !slices.Contains(systemSchemas, schema) && slices.ContainsFunc(s.selection.Tables, func(pattern string) bool {
+		part, _, isQualified := strings.Cut(pattern, ".")
+		return isQualified && replica.Matches(part, schema)
+	})
+}
+
+// hasTable reports whether a table is synced. Outside the database of the URL, a pattern has to name the schema.
+func (s *server) hasTable(name binlog.Name) bool {
+	if !s.hasSchema(name.Schema) || !s.selection.HasTable(replica.Name(name)) {
+		return false
+	}
+
+	return name.Schema == s.database || slices.ContainsFunc(s.selection.Tables, func(pattern string) bool {
+		return strings.Contains(pattern, ".") && replica.Matches(pattern, name.Schema, name.Table)
+	})
+}
+
+func (s *server) hasColumn(table binlog.Name, column string) bool {
+	if s.IgnoresCase {
+		column = strings.ToLower(column)
+	}
+
+	return s.selection.HasColumn(replica.Name(table), column)
+}
+
+func (s *server) listSchemas(ctx context.Context) (schemas []string, err error) {
+	if !slices.ContainsFunc(s.selection.Tables, func(pattern string) bool { return strings.Contains(pattern, ".") }) {
+		return []string{s.database}, nil
+	}
+
+	var name binlog.Name
+	err = sqlrows.Query(ctx, s.DB, "SELECT schema_name FROM information_schema.schemata").Each([]any{&name.Schema}, func() {
+		if schema := s.Fold(name).Schema; s.hasSchema(schema) {
+			schemas = append(schemas, schema)
+		}
+	})
+
+	return schemas, report.WrapError("list the databases", err)
+}
+
+// listTables returns the synced tables with folded names, in their order.
+func (s *server) listTables(ctx context.Context) (tables []mysqlcapture.Listed, err error) {
+	schemas, err := s.listSchemas(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, schema := range schemas {
+		listed, err := s.List(ctx, schema)
+		if err != nil {
+			return nil, err
+		}
+
+		for _, table := range listed {
+			if table.Name = s.Fold(table.Name); table.HasRows() && s.hasTable(table.Name) {
+				tables = append(tables, table)
+			}
+		}
+	}
+
+	slices.SortFunc(tables, func(a, b mysqlcapture.Listed) int { return replica.Name(a.Name).Compare(replica.Name(b.Name)) })
+	return tables, nil
+}
+
+// listAmong returns those of some tables that still exist.
+func (s *server) listAmong(ctx context.Context, tables []*replica.Table) ([]mysqlcapture.Listed, error) {
+	isWanted := make(map[binlog.Name]bool, len(tables))
+	for _, table := range tables {
+		isWanted[binlog.Name(table.Name)] = true
+	}
+
+	listed, err := s.listTables(ctx)
+	return slices.DeleteFunc(listed, func(table mysqlcapture.Listed) bool { return !isWanted[table.Name] }), err
+}
+
+func namesOf(tables []mysqlcapture.Listed) []binlog.Name {
+	return lists.Map(tables, func(table mysqlcapture.Listed) binlog.Name { return table.Name })
+}
+
+func (s *source) Tables(ctx context.Context) (tables []*replica.Table, err error) {
+	server, err := s.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	listed, err := server.listTables(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	present, err := server.ReadTables(ctx, namesOf(listed))
+	if err != nil {
+		return nil, err
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, table := range present {
+		if len(table.Columns) > 0 { // otherwise it was dropped a moment ago
+			tables, s.reported[table.Name] = append(tables, server.presentVersion(table).Table), true
+		}
+	}
+
+	return tables, nil
+}
+
+// version is a Table with what it takes to read its rows.
+type version struct {
+	*replica.Table
+	// all also has the columns that are left out. picks has the index in all for each column of Table.
+	all   []mysqlcapture.Column
+	picks []int
+}
+
+func (s *server) presentVersion(present *mysqlcapture.Table) *version {
+	return s.newVersion(present.Name, present.Columns, present.KeyColumns(), s.describeIndexes(present))
+}
+
+func (s *server) newVersion(name binlog.Name, columns []mysqlcapture.Column, key []int, indexes []replica.Index) *version {
+	v := &version{
+		Table: &replica.Table{ID: name.String(), Name: replica.Name(name), System: message.SystemMySQL, Indexes: indexes},
+		all:   columns,
+	}
+	storage := xxh3.New()
+	for i := range columns {
+		if s.hasColumn(name, columns[i].Name) {
+			column := describeColumn(&columns[i])
+			v.Columns, v.picks = append(v.Columns, column), append(v.picks, i)
+			_, _ = storage.WriteString(column.Name + "\x00" + column.Native + column.Details + strconv.FormatBool(column.Nullable))
+		}
+	}
+
+	v.Storage = strconv.FormatUint(storage.Sum64(), 16) // Rewritten is asked only if this differs
+	for _, i := range key {
+		v.Key = append(v.Key, slices.Index(v.picks, i))
+	}
+
+	if slices.Contains(v.Key, -1) { // which is a Problem
+		v.Key = nil
+	}
+
+	return v
+}
+
+// picked returns the columns of Table.
+func (v *version) picked() []mysqlcapture.Column {
+	return lists.Map(v.picks, func(i int) mysqlcapture.Column { return v.all[i] })
+}
+
+func describeColumn(from *mysqlcapture.Column) replica.Column {
+	column := replica.Column{Column: mysqlcapture.Describe(&from.Column, from.ColumnType)}
+	if from.CharsetName != "" {
+		column.Details = "CHARACTER SET " + from.CharsetName + " COLLATE " + from.CollationName
+	}
+
+	return column
+}
+
+// describeIndexes leaves out those on expressions and vectors, which only FinishingSteps creates.
+func (s *server) describeIndexes(table *mysqlcapture.Table) (indexes []replica.Index) {
+	isMissing := func(part mysqlcapture.KeyPart) bool {
+		return part.Column < 0 || !s.hasColumn(table.Name, table.Columns[part.Column].Name)
+	}
+	for _, index := range table.Indexes {
+		if index.Name != table.KeyIndex && index.Type != "VECTOR" && !slices.ContainsFunc(index.Parts, isMissing) {
+			indexes = append(indexes, describeIndex(table, index))
+		}
+	}
+
+	return indexes
+}
+
+func describeIndex(table *mysqlcapture.Table, index mysqlcapture.Index) replica.Index {
+	described := replica.Index{Name: index.Name, IsUnique: index.IsUnique}
+	isSpecial := index.Type == "FULLTEXT" || index.Type == "SPATIAL"
+	isPortable := !isSpecial
+	var parts []string
+	for _, part := range index.Parts {
+		column := &table.Columns[part.Column]
+		text := mysqlcapture.QuoteName(column.Name)
+		if part.Prefix > 0 && !isSpecial {
+			text, isPortable = fmt.Sprintf("%s(%d)", text, part.Prefix), false
+		}
+
+		if part.IsDescending {
+			text += " DESC"
+		}
+
+		// MariaDB keeps long values unique by their hashes. They may not fit into an index elsewhere.
+		isPortable = isPortable && blobBytes[dial.BaseType(column.ColumnType)] == 0
+		parts, described.Columns = append(parts, text), append(described.Columns, column.Name)
+	}
+
+	if described.Native = "(" + strings.Join(parts, ", ") + ")"; isSpecial {
+		described.Native = index.Type + " " + described.Native
+	}
+
+	if !isPortable {
+		described.Columns = nil
+	}
+
+	return described
+}

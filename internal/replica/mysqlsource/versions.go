@@ -1,0 +1,216 @@
+package mysqlsource
+
+import (
+	"bytes"
+	"context"
+	"reflect"
+	"slices"
+	"strings"
+
+	gomysql "github.com/go-mysql-org/go-mysql/mysql"
+	"github.com/go-mysql-org/go-mysql/replication"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/mysqlcapture"
+	"github.com/mqbridge/mqb/internal/replica"
+)
+
+// followed is what a stream knows about a synced table.
+type followed struct {
+	name binlog.Name
+	// version is the last one that was reported, or nil.
+	version *version
+	// pending has what has happened to it since, or is nil.
+	pending *alteration
+
+	// tableMap is the last one in the log, and raw has its bytes.
+	tableMap *replication.TableMapEvent
+	raw      []byte
+	// stored has the columns of tableMap. It is nil until version describes them.
+	stored []binlog.Column
+
+	// These are numbers of transactions.
+	touchedIn, rewrittenIn uint64
+}
+
+// find returns the table with a folded name, or nil if it isn't synced.
+func (s *stream) find(name binlog.Name) *followed {
+	if s.tables[name] == nil && s.hasTable(name) {
+		s.tables[name] = &followed{name: name}
+	}
+
+	return s.tables[name]
+}
+
+// findLogged is find without allocations.
+func (s *stream) findLogged(sent *replication.TableMapEvent) *followed {
+	s.nameKey = append(append(append(s.nameKey[:0], sent.Schema...), 0), sent.Table...)
+	table, ok := s.logged[string(s.nameKey)]
+	if !ok {
+		if len(s.logged) >= maxCached {
+			clear(s.logged)
+		}
+
+		table = s.find(s.Fold(binlog.Name{Schema: string(sent.Schema), Table: string(sent.Table)}))
+		s.logged[string(s.nameKey)] = table
+	}
+
+	return table
+}
+
+// setMap compares the content and not the id, since the server numbers a table anew whenever it opens it.
+func (t *followed) setMap(sent *replication.TableMapEvent, raw []byte) {
+	const beforeNames = replication.EventHeaderSize + 6 + 2 // the table's id and flags
+	if t.raw == nil || !bytes.Equal(t.raw[beforeNames:], raw[beforeNames:]) {
+		t.tableMap, t.raw, t.stored = sent, raw, nil
+	}
+}
+
+// identifies reports whether an old row with some logged columns can be found in the target.
+func (t *followed) identifies(logged []byte) bool {
+	for i, column := range t.version.picks {
+		isLogged := column/8 < len(logged) && logged[column/8]&(1<<(column%8)) != 0
+		if !isLogged && (len(t.version.Key) == 0 || slices.Contains(t.version.Key, i)) {
+			return false
+		}
+	}
+
+	return true
+}
+
+// describeLogged finds the version of a table map. If it can't, it leaves stored empty and asks for a new copy.
+func (s *stream) describeLogged(ctx context.Context, table *followed) error {
+	logged, err := binlog.ParseTable(table.tableMap, table.raw, s.IsMariaDB)
+	if err != nil {
+		return connectors.Permanent(report.Describe("read the columns of "+table.name.String(), err), "")
+	}
+
+	if !logged.HasNames {
+		return s.rewriteUnlessMisconfigured(ctx, table, "it was changed while binlog_row_metadata wasn't FULL")
+	}
+
+	present, err := s.ReadTable(ctx, table.name)
+	if err != nil {
+		return err
+	}
+
+	if err := s.FindCharsets(ctx, logged.Columns); err != nil {
+		return err
+	}
+
+	var columns []mysqlcapture.Column
+	for i := 0; i < len(logged.Columns) && !s.IsHidden(logged.Columns[i:], present); i++ {
+		column, isCertain, err := s.completeColumn(ctx, table, present, logged.Columns, i)
+		if err != nil {
+			return err
+		}
+
+		if !isCertain {
+			s.rewrite(table, "the log doesn't say enough about the type that column "+column.Name+" had")
+			return nil
+		}
+
+		columns, logged.Columns[i].Alias = append(columns, column), column.Alias
+	}
+
+	indexes := s.describeIndexes(present)
+	if len(present.Columns) == 0 && table.version != nil {
+		indexes = table.version.Indexes
+	}
+
+	s.adopt(table, s.newVersion(table.name, columns, logged.Key, indexes))
+	table.stored = logged.Columns
+	return nil
+}
+
+// completeColumn adds what the log doesn't say about a type, such as ZEROFILL. That comes from the present
+// table, unless the column was altered or dropped since.
+func (s *stream) completeColumn(ctx context.Context, table *followed, present *mysqlcapture.Table, all []binlog.Column, i int) (column mysqlcapture.Column, isCertain bool, err error) {
+	logged := &all[i]
+	var candidates []mysqlcapture.Column
+	if at := present.Find(logged.Name); at >= 0 {
+		if candidates = append(candidates, present.Columns[at]); logged.Type != logged.PlainType() && present.Columns[at].Scale > 0 {
+			return present.Columns[at], false, nil // the format of MariaDB 5.3, which is a Problem
+		}
+	}
+
+	if table.version != nil {
+		name := table.pending.formerName(logged.Name)
+		candidates = append(candidates, slices.DeleteFunc(slices.Clone(table.version.all), func(c mysqlcapture.Column) bool { return c.Name != name })...)
+	}
+
+	// MariaDB logs a UUID or an address as BINARY, and their values are spelled differently.
+	mayHaveAlias := s.IsMariaDB && logged.Type == gomysql.MYSQL_TYPE_STRING && logged.Charset == nil && (logged.Length == 4 || logged.Length == 16)
+	if i < len(present.Columns) && !mayHaveAlias { // perhaps it was only renamed
+		candidates = append(candidates, present.Columns[i])
+	}
+
+	masked := *logged
+	masked.Labels = lists.Map(logged.Labels, maskEmoji)
+	for _, column := range candidates {
+		if masked.IsLike(&column.Column) || logged.IsLike(&column.Column) {
+			column.Name, column.IsNullable = logged.Name, logged.IsNullable
+			return column, true, nil
+		}
+	}
+
+	column = mysqlcapture.Column{Column: masked, ColumnType: masked.SQLType()}
+	if logged.Charset != nil {
+		column.CollationName, column.CharsetName, err = s.Collation(ctx, logged.Collation)
+	}
+
+	return column, !mayHaveAlias, err
+}
+
+// maskEmoji returns a label as information_schema shows it.
+func maskEmoji(label string) string {
+	return strings.Map(func(char rune) rune {
+		if char > 0xFFFF {
+			return '?'
+		}
+
+		return char
+	}, label)
+}
+
+// adopt makes a version the present one, with what the pending alteration knows about it. An equal Table keeps
+// its address.
+func (s *stream) adopt(table *followed, next *version) {
+	if table.pending != nil {
+		table.pending.annotate(next.Table)
+		s.setPending(table, nil)
+	} else if table.version != nil && isSameVersion(table.version.Table, next.Table) {
+		next.Table = table.version.Table
+	}
+
+	table.version, table.stored = next, nil
+}
+
+func isSameVersion(a, b *replica.Table) bool {
+	return a.Storage == b.Storage && slices.Equal(a.Key, b.Key) && reflect.DeepEqual(a.Indexes, b.Indexes)
+}
+
+// rewrite asks for a new copy of a table, and forgets its columns.
+func (s *stream) rewrite(table *followed, reason string) {
+	if table.rewrittenIn == s.transaction.number {
+		return
+	}
+
+	s.setPending(table, nil)
+	table.version, table.stored, table.rewrittenIn = nil, nil, s.transaction.number
+	named := s.newVersion(table.name, nil, nil, nil).Table
+	s.queue = append(s.queue, replica.Event{Kind: replica.EventRewritten, Table: named, Reason: reason})
+}
+
+// rewriteUnlessMisconfigured stops if the settings of the server are the cause. Each further change would need
+// another copy.
+func (s *stream) rewriteUnlessMisconfigured(ctx context.Context, table *followed, reason string) error {
+	if err := s.requireSettings(ctx); err != nil {
+		return err
+	}
+
+	s.rewrite(table, reason)
+	return nil
+}
