@@ -16,7 +16,7 @@ import (
 
 var report = mysqlcapture.Reporter{
 	Prefix:    "source",
-	GapHint:   "copy all tables again with mqbctl sync recopy",
+	GapHint:   "copy all tables again with mqbctl sync recopy SOURCE TARGET --all",
 	RivalHint: "another run of this sync has taken over",
 }
 

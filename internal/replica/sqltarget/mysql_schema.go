@@ -145,6 +145,16 @@ func (s *mysqlSession) Execute(ctx context.Context, statement string) error {
 	return s.changeSchema(ctx, "run "+statement, replica.Name{}, func() error { return s.define(ctx, replica.Name{}, statement) })
 }
 
+// Definition implements replica.Definer.
+func (s *mysqlSession) Definition(ctx context.Context, name replica.Name) (string, error) {
+	definition, err := s.showCreate(ctx, &table{quoted: s.quoteTable(name)})
+	if err == nil && definition == "" {
+		err = errors.New("it is a view, or the user may not see it")
+	}
+
+	return definition, s.wrap(err, "read the definition of table", name)
+}
+
 // rowNumberColumn is the invisible key of a table that has none, in a server that requires one.
 const rowNumberColumn = replica.OwnPrefix + "row"
 

@@ -17,7 +17,9 @@ import (
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/engine"
+	"github.com/mqbridge/mqb/internal/replica/mysqlsource"
 	"github.com/mqbridge/mqb/internal/replica/postgres"
+	"github.com/mqbridge/mqb/internal/replica/sqltarget"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -31,6 +33,7 @@ type System struct {
 
 var all = []System{
 	{Name: message.SystemPostgres, Schemes: []string{"postgres", "postgresql"}, NewSource: postgres.NewSource, NewTarget: postgres.NewTarget},
+	{Name: message.SystemMySQL, Schemes: []string{"mysql", "mariadb"}, NewSource: mysqlsource.NewSource, NewTarget: sqltarget.NewMySQL},
 }
 
 // FindSource returns the system of a source's URL.
