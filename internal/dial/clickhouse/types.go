@@ -17,6 +17,7 @@ type Column struct {
 	// Default is DEFAULT, MATERIALIZED, ALIAS, EPHEMERAL or "".
 	Default    string `json:"default_type"`
 	Expression string `json:"default_expression"`
+	Comment    string `json:"comment"`
 }
 
 // ParseDescription reads the answer to DESCRIBE TABLE in the format JSONEachRow.

@@ -1,0 +1,240 @@
+package clickhouse
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"slices"
+	"strings"
+
+	"github.com/mqbridge/mqb/connectors"
+	dial "github.com/mqbridge/mqb/internal/dial/clickhouse"
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/message"
+)
+
+// Alter implements replica.Session.
+func (s *session) Alter(ctx context.Context, placement replica.Placement, change replica.Alteration) error {
+	return wrapError("alter table "+placement.Name.String(), s.alter(ctx, placement, change))
+}
+
+func (s *session) alter(ctx context.Context, placement replica.Placement, change replica.Alteration) error {
+	switch change.Kind {
+	case replica.DropIndex:
+		return nil
+	case replica.RenameTable:
+		return s.renameTable(ctx, replica.Name{Schema: placement.Name.Schema, Table: change.Name}, placement.Name)
+	}
+
+	existing, err := s.readTable(ctx, placement.Name)
+	if err != nil {
+		return err
+	} else if existing == nil {
+		return errors.New("the table doesn't exist")
+	}
+
+	at := findColumn(existing.columns, alteredColumn(placement, change))
+	if change.Kind != replica.AddColumn && slices.Contains(existing.key(), at) {
+		return s.alterKey(ctx, placement, change, existing, existing.columns[at])
+	}
+
+	var present *dial.Column
+	if at >= 0 {
+		present = &existing.columns[at]
+	}
+
+	statement, err := s.alterStatement(placement, change, present)
+	if err != nil {
+		return err
+	}
+
+	return s.executeDDL(ctx, statement)
+}
+
+// alteredColumn returns the present name of the column that a change is about.
+func alteredColumn(placement replica.Placement, change replica.Alteration) string {
+	if change.Kind == replica.RenameColumn || change.Kind == replica.AllowNull {
+		return change.Name
+	}
+
+	return placement.From.Columns[change.Column].Name
+}
+
+// Explain implements replica.Session.
+func (s *session) Explain(placement replica.Placement, change replica.Alteration) string {
+	switch change.Kind {
+	case replica.DropIndex:
+		return ""
+	case replica.RenameTable:
+		return "RENAME TABLE " + s.quoteTable(replica.Name{Schema: placement.Name.Schema, Table: change.Name}) + " TO " + s.quoteTable(placement.Name)
+	case replica.RenameColumn, replica.ChangeType:
+		if slices.Contains(placement.From.Key, change.Column) { // the server can't alter it
+			return strings.TrimSuffix(s.moveAside(placement.Name), ";")
+		}
+	}
+
+	statement, err := s.alterStatement(placement, change, nil)
+	if err != nil {
+		return "-- " + err.Error()
+	}
+
+	return statement
+}
+
+// alterStatement returns the statement for a change of a column. present is nil if that is missing or unknown.
+func (s *session) alterStatement(placement replica.Placement, change replica.Alteration, present *dial.Column) (string, error) {
+	from, prefix := placement.From, "ALTER TABLE "+s.quoteTable(placement.Name)
+	switch change.Kind {
+	case replica.AddColumn:
+		definition, err := s.defineAddedColumn(from, change.Column)
+		return prefix + " ADD COLUMN IF NOT EXISTS " + definition, err
+	case replica.RenameColumn:
+		return prefix + " RENAME COLUMN IF EXISTS " + quoteName(change.Name) + " TO " + quoteName(from.Columns[change.Column].Name), nil
+	case replica.ChangeType:
+		source := &from.Columns[change.Column].Column
+		isNullable := source.Nullable
+		if present != nil {
+			isNullable = describeColumn(*present).Nullable
+		}
+
+		return prefix + " MODIFY COLUMN " + defineColumn(newColumn(source, isNullable)), nil
+	}
+
+	typ := "<its type>"
+	if present != nil {
+		typ = present.Type
+	} else if at := from.Find(change.Name); at >= 0 {
+		typ = typeOf(&from.Columns[at].Column)
+	}
+
+	return prefix + " MODIFY COLUMN " + quoteName(change.Name) + " " + nullableType(typ), nil
+}
+
+// defineAddedColumn gives a column its Fill as the default. The server uses that for the parts that lack the
+// column, so it rewrites nothing.
+func (s *session) defineAddedColumn(from *replica.Table, index int) (string, error) {
+	source := &from.Columns[index]
+	column := newColumn(&source.Column, true)
+	if !source.HasFill || source.Fill == nil {
+		return defineColumn(column), nil
+	}
+
+	to := dial.DescribeColumn(column.Name, column.Type)
+	value, err := s.encoder.appendValue(nil, from, index, source.Fill, &to)
+	if err != nil {
+		return "", err
+	}
+
+	literal := string(value) // a float stays a number, since the server would round a text badly
+	if value[0] == '"' {
+		value = unquote(value)
+	}
+
+	if to.Type == message.TypeInstant {
+		value = bytes.TrimSuffix(value, []byte("Z"))
+	}
+
+	if to.Type != message.TypeFloat || literal[0] == '"' {
+		literal = "CAST(" + quoteText(string(value)) + " AS " + column.Type + ")"
+	}
+
+	column.Type += " DEFAULT " + literal
+	return defineColumn(column), nil
+}
+
+// alterKey changes a column of the sorting key. The server can't, so the rows move to a new table.
+func (s *session) alterKey(ctx context.Context, placement replica.Placement, change replica.Alteration, existing *table, old dial.Column) error {
+	if change.Kind == replica.AllowNull {
+		return nil // a key never has NULL
+	}
+
+	source := &placement.From.Columns[change.Column].Column
+	wanted := dial.Column{Name: source.Name, Type: old.Type}
+	if change.Kind == replica.ChangeType {
+		wanted.Type = typeOf(source)
+	}
+
+	if wanted.Name == old.Name && wanted.Type == old.Type {
+		return nil
+	}
+
+	definition, ok := existing.withKeyColumn(old, wanted)
+	if !ok {
+		return connectors.Permanent(fmt.Errorf("ClickHouse can't change the key column %s", old.Name), s.moveAside(placement.Name))
+	}
+
+	var oldNames, newNames []string
+	for _, column := range existing.columns {
+		oldNames, newNames = append(oldNames, quoteName(column.Name)), append(newNames, quoteName(column.Name))
+	}
+
+	newNames[findColumn(existing.columns, old.Name)] = quoteName(wanted.Name)
+	return s.rebuild(ctx, placement.Name, definition, oldNames, newNames)
+}
+
+// withKeyColumn returns the table's definition after its name, with another name or type for a column of the key.
+// It keeps what a user has added, such as an index.
+func (t *table) withKeyColumn(old, wanted dial.Column) (definition string, ok bool) {
+	first := "(" + quoteName(t.columns[0].Name) + " "
+	start, oldColumn := strings.Index(t.definition, " "+first), quoteName(old.Name)+" "+old.Type
+	if start < 0 || !strings.Contains(t.definition[start:], oldColumn) {
+		return "", false
+	}
+
+	var key []string
+	for _, at := range t.key() {
+		if name := t.columns[at].Name; name == old.Name {
+			key = append(key, quoteName(wanted.Name))
+		} else {
+			key = append(key, quoteName(name))
+		}
+	}
+
+	definition = strings.Replace(t.definition[start:], oldColumn, quoteName(wanted.Name)+" "+wanted.Type, 1)
+	for _, oldKey := range []string{"(" + t.sortingKey + ")", t.sortingKey} {
+		if before, after, ok := strings.Cut(definition, " ORDER BY "+oldKey+" "); ok {
+			return before + " ORDER BY (" + strings.Join(key, ", ") + ") " + after, true
+		}
+	}
+
+	return "", false
+}
+
+// rebuild copies a table's rows with their versions to a table with another definition, and swaps the two.
+func (s *session) rebuild(ctx context.Context, name replica.Name, definition string, oldColumns, newColumns []string) error {
+	hash := fnv.New64a()
+	hash.Write([]byte(name.Table))
+	prefix := fmt.Sprintf("%srebuild_%016x_", replica.OwnPrefix, hash.Sum64())
+	spare := replica.Name{Schema: name.Schema, Table: fmt.Sprint(prefix, s.term)}
+
+	// Without its table, the late EXCHANGE of an earlier term fails.
+	var leftovers []replica.Name
+	tables := fmt.Sprintf("FROM system.tables WHERE database = %s AND startsWith(name, %s)", quoteText(s.databaseOf(name)), quoteText(prefix))
+	err := s.selectRows(ctx, []string{"name"}, tables, func(row replica.Row) error {
+		leftovers = append(leftovers, replica.Name{Schema: name.Schema, Table: string(unquote(row[0]))})
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	for _, leftover := range leftovers {
+		if err := s.dropTable(ctx, leftover); err != nil {
+			return err
+		}
+	}
+
+	for _, statement := range []string{
+		"CREATE TABLE " + s.quoteTable(spare) + definition,
+		fmt.Sprintf("%s SELECT %s, %s, 0 FROM %s FINAL", s.insertInto(spare, newColumns...), strings.Join(oldColumns, ", "), versionColumn, s.quoteTable(name)),
+		"EXCHANGE TABLES " + s.quoteTable(spare) + " AND " + s.quoteTable(name),
+	} {
+		if err := s.executeDDL(ctx, statement); err != nil {
+			return err
+		}
+	}
+
+	return s.dropTable(ctx, spare)
+}
