@@ -1,0 +1,183 @@
+package mongodb
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"go.mongodb.org/mongo-driver/v2/bson"
+	"go.mongodb.org/mongo-driver/v2/mongo/options"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/replica"
+)
+
+// Stage implements replica.Session.
+func (s *session) Stage(ctx context.Context, staged replica.Staged) error {
+	return wrapError("create a copy of "+staged.Name.String(), s.stage(ctx, staged))
+}
+
+func (s *session) stage(ctx context.Context, staged replica.Staged) error {
+	problems, err := s.checkExisting(ctx, staged.Placement)
+	if err != nil {
+		return err
+	}
+
+	for _, problem := range problems {
+		if !problem.IsWarning {
+			return connectors.Permanent(errors.New(problem.What), strings.TrimPrefix(problem.Fix, "-- "))
+		}
+	}
+
+	settings, err := parseJSON(staged.From.Columns[idColumn].Details)
+	if err != nil {
+		return err
+	}
+
+	if err := s.drop(ctx, staged.Staging); err != nil {
+		return err
+	}
+
+	return s.runDDL(ctx, s.collection(staged.Staging).Database(), append(bson.D{{Key: "create", Value: staged.Staging.Table}}, settings...))
+}
+
+// Drop implements replica.Session.
+func (s *session) Drop(ctx context.Context, staging replica.Name) error {
+	return wrapError("drop "+staging.String(), s.drop(ctx, staging))
+}
+
+// drop names the id of the collection, so that a late command doesn't hit the next term's copy.
+func (s *session) drop(ctx context.Context, name replica.Name) error {
+	db, found, err := s.find(ctx, name)
+	if err != nil || found == nil {
+		return err
+	}
+
+	return s.runDDL(ctx, db, bson.D{{Key: "drop", Value: name.Table}, {Key: "collectionUUID", Value: found.Info.UUID}})
+}
+
+// Load implements replica.Session.
+func (s *session) Load(ctx context.Context, staged replica.Staged, rows replica.Rows) (count int64, err error) {
+	writer := batchWriter{session: s, name: staged.Staging, isNew: true}
+	err = rows.Each(ctx, func(row replica.Row) error {
+		count++
+		return writer.write(ctx, row, row[documentColumn])
+	})
+
+	return count, err
+}
+
+// deferredOptions are left out of indexes until the sync is finished. A document may arrive ahead of its time,
+// and collide with one whose change is still to come. And expired documents are deleted by the source.
+var deferredOptions = []string{"unique", "prepareUnique", "expireAfterSeconds"}
+
+// Index implements replica.Session.
+func (s *session) Index(ctx context.Context, staged replica.Staged) error {
+	return wrapError("create the indexes of "+staged.Name.String(), s.index(ctx, staged))
+}
+
+func (s *session) index(ctx context.Context, staged replica.Staged) error {
+	db, existing, err := s.find(ctx, staged.Name)
+	if err != nil || existing != nil || len(staged.From.Indexes) == 0 {
+		return err
+	}
+
+	var indexes bson.A
+	isCreated := map[string]bool{} // two indexes may differ only in deferred options
+	for _, index := range staged.From.Indexes {
+		definition, err := parseJSON(index.Native)
+		if err != nil {
+			return err
+		}
+
+		definition = slices.DeleteFunc(definition, func(option bson.E) bool { return slices.Contains(deferredOptions, option.Key) })
+		if text := formatJSON(definition); !isCreated[text] {
+			indexes, isCreated[text] = append(indexes, append(definition, bson.E{Key: "name", Value: index.Name})), true
+		}
+	}
+
+	return s.runDDL(ctx, db, bson.D{{Key: "createIndexes", Value: staged.Staging.Table}, {Key: "indexes", Value: indexes}})
+}
+
+// Reveal implements replica.Session.
+func (s *session) Reveal(ctx context.Context, staged replica.Staged) error {
+	return wrapError("create "+staged.Name.String(), s.reveal(ctx, staged))
+}
+
+func (s *session) reveal(ctx context.Context, staged replica.Staged) error {
+	db, staging, err := s.find(ctx, staged.Staging)
+	if err != nil {
+		return err
+	}
+
+	if staging == nil { // an earlier term may have renamed it
+		if revealed, err := findCollection(ctx, db, staged.Name.Table); err != nil || revealed != nil {
+			return err
+		}
+
+		return errors.New("its copy was dropped")
+	}
+
+	return s.runDDL(ctx, db.Client().Database("admin"), bson.D{
+		{Key: "renameCollection", Value: db.Name() + "." + staged.Staging.Table},
+		{Key: "to", Value: db.Name() + "." + staged.Name.Table},
+		{Key: "collectionUUID", Value: staging.Info.UUID},
+	})
+}
+
+// Replace implements replica.Session. A rename would be faster, but the collection would lose its own indexes.
+func (s *session) Replace(ctx context.Context, tables []replica.Staged) error {
+	if err := s.flush(ctx); err != nil {
+		return wrapError("write", err)
+	}
+
+	for _, staged := range tables {
+		if err := s.deleteSurplus(ctx, staged); err != nil {
+			return err
+		}
+
+		writer := batchWriter{session: s, name: staged.Name}
+		err := readAll(ctx, s.collection(staged.Staging), options.Find(), func(row replica.Row) error { return writer.write(ctx, row, row[documentColumn]) })
+		if err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// deleteSurplus deletes the documents that a staging collection lacks.
+func (s *session) deleteSurplus(ctx context.Context, staged replica.Staged) error {
+	writer := batchWriter{session: s, name: staged.Name}
+	var keys []replica.Row
+	settle := func() error {
+		isKept := make(map[string]bool, len(keys))
+		err := new(rowMaker).readKeys(ctx, s.collection(staged.Staging), keys, func(row replica.Row) error {
+			isKept[string(row[idColumn])] = true
+			return nil
+		})
+
+		for ; err == nil && len(keys) > 0; keys = keys[1:] {
+			if !isKept[string(keys[0][idColumn])] {
+				err = writer.write(ctx, keys[0], nil)
+			}
+		}
+
+		return err
+	}
+
+	err := readAll(ctx, s.collection(staged.Name), options.Find().SetProjection(bson.M{"_id": 1}), func(row replica.Row) error {
+		if keys = append(keys, replica.Row{bytes.Clone(row[idColumn])}); len(keys) < batchRows {
+			return nil
+		}
+
+		return settle()
+	})
+	if err != nil {
+		return err
+	}
+
+	return settle()
+}

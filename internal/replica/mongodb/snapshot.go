@@ -1,0 +1,171 @@
+package mongodb
+
+import (
+	"context"
+	"encoding/base64"
+	"fmt"
+
+	"go.mongodb.org/mongo-driver/v2/bson"
+	"go.mongodb.org/mongo-driver/v2/mongo"
+	"go.mongodb.org/mongo-driver/v2/mongo/options"
+
+	"github.com/mqbridge/mqb/internal/replica"
+)
+
+// snapshot reads documents as they are at its time or later. The server would keep a real snapshot for
+// five minutes only. Each later change follows in the stream, with a whole document.
+type snapshot struct {
+	source *source
+	db     *mongo.Database
+	at     clusterTime
+	tables []*replica.Table
+}
+
+// Snapshot implements replica.Source.
+func (s *source) Snapshot(ctx context.Context, tables []*replica.Table, _ int) (replica.Snapshot, error) {
+	db, err := s.connect("")
+	if err != nil {
+		return nil, wrapError("connect", err)
+	}
+
+	taken := &snapshot{source: s, db: db}
+	if taken.at, err = s.now(ctx); err != nil {
+		return nil, err
+	}
+
+	isWanted := map[string]bool{}
+	for _, table := range tables {
+		isWanted[table.Name.Table] = true
+	}
+
+	if taken.tables, err = s.describe(ctx, func(name string) bool { return isWanted[name] }); err != nil {
+		return nil, err
+	}
+
+	for _, table := range taken.tables {
+		if table.Rows, err = db.Collection(table.Name.Table).EstimatedDocumentCount(ctx); err != nil {
+			return nil, wrapError("count "+table.Name.Table, err)
+		}
+	}
+
+	return taken, nil
+}
+
+// Tables implements replica.Snapshot.
+func (s *snapshot) Tables() []*replica.Table { return s.tables }
+
+// View implements replica.Snapshot.
+func (s *snapshot) View() replica.View { return replica.View(s.at.append(nil)) }
+
+// Close implements replica.Snapshot.
+func (*snapshot) Close() error { return nil }
+
+// bounds is the content of a replica.Range. A missing bound is open.
+type bounds struct {
+	From   bson.RawValue `bson:"from,omitempty"`
+	Before bson.RawValue `bson:"before,omitempty"`
+}
+
+const (
+	// samplesPerRange evens out the sizes of ranges.
+	samplesPerRange = 10
+	maxRanges       = 2000
+)
+
+// Split implements replica.Snapshot. The server sorts a sample, since only it knows the order of mixed
+// types under a collation.
+func (s *snapshot) Split(ctx context.Context, table *replica.Table, rows int64) ([]replica.Range, error) {
+	count := min((table.Rows+rows-1)/max(rows, 1), maxRanges)
+	settings, _ := parseJSON(table.Columns[idColumn].Details)
+	if count < 2 || hasField(settings, "clusteredIndex") { // without an index on _id, each range would read everything
+		return []replica.Range{""}, nil
+	}
+
+	var sample []bson.Raw
+	cursor, err := s.db.Collection(table.Name.Table).Aggregate(ctx, []bson.M{
+		{"$sample": bson.M{"size": count * samplesPerRange}}, {"$project": bson.M{"_id": 1}}, {"$sort": bson.M{"_id": 1}},
+	})
+	if err == nil {
+		err = cursor.All(ctx, &sample)
+	}
+
+	if err != nil {
+		return nil, wrapError("split "+table.Name.Table, err)
+	}
+
+	var ranges []replica.Range
+	var from bson.RawValue
+	step := max(len(sample)/int(count), 1)
+	for i := step; i < len(sample); i += step {
+		before := sample[i].Lookup("_id")
+		ranges, from = append(ranges, bounds{from, before}.encode()), before
+	}
+
+	return append(ranges, bounds{From: from}.encode()), nil
+}
+
+func (b bounds) encode() replica.Range {
+	encoded, _ := bson.Marshal(b) // its values come from the server
+	return replica.Range(base64.StdEncoding.EncodeToString(encoded))
+}
+
+// rangeFilter uses $expr, which compares like a sort. A plain $gte matches only ids of its own type.
+func rangeFilter(part replica.Range) (bson.M, error) {
+	if part == "" {
+		return bson.M{}, nil
+	}
+
+	var b bounds
+	encoded, err := base64.StdEncoding.DecodeString(string(part))
+	if err == nil {
+		err = bson.Unmarshal(encoded, &b)
+	}
+
+	if err != nil {
+		return nil, fmt.Errorf("range %.40q is not one of MongoDB: %w", part, err)
+	}
+
+	conditions := bson.A{}
+	for operator, bound := range map[string]bson.RawValue{"$gte": b.From, "$lt": b.Before} {
+		if !bound.IsZero() {
+			conditions = append(conditions, bson.M{operator: bson.A{"$_id", bson.M{"$literal": bound}}})
+		}
+	}
+
+	return bson.M{"$expr": bson.M{"$and": conditions}}, nil
+}
+
+// Rows implements replica.Snapshot.
+func (s *snapshot) Rows(table *replica.Table, part replica.Range) replica.Rows {
+	return rangeRows{s, table.Name, part}
+}
+
+type rangeRows struct {
+	*snapshot
+	name replica.Name
+	part replica.Range
+}
+
+// Each implements replica.Rows.
+func (r rangeRows) Each(ctx context.Context, each func(replica.Row) error) error {
+	filter, err := rangeFilter(r.part)
+	if err != nil {
+		return wrapError("read "+r.name.Table, err)
+	}
+
+	// The session makes the read wait until a majority has the changes of the view.
+	causal, err := r.db.Client().StartSession()
+	if err != nil {
+		return wrapError("read "+r.name.Table, err)
+	}
+
+	defer causal.EndSession(ctx)
+	if err := causal.AdvanceOperationTime(r.at.timestamp()); err != nil {
+		return wrapError("read "+r.name.Table, err)
+	}
+
+	// In this order, a document that is deleted and inserted again doesn't come twice.
+	sorted := options.Find().SetSort(bson.M{"_id": 1}).SetBatchSize(batchRows)
+	cursor, err := r.db.Collection(r.name.Table).Find(mongo.NewSessionContext(ctx, causal), filter, sorted)
+	return r.source.newRowMaker(r.name).readRows(ctx, r.name.Table, cursor, err, each)
+}
