@@ -16,7 +16,9 @@ import (
 	"github.com/mqbridge/mqb/connectors/convert"
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/clickhouse"
 	"github.com/mqbridge/mqb/internal/replica/engine"
+	"github.com/mqbridge/mqb/internal/replica/mongodb"
 	"github.com/mqbridge/mqb/internal/replica/mysqlsource"
 	"github.com/mqbridge/mqb/internal/replica/postgres"
 	"github.com/mqbridge/mqb/internal/replica/sqltarget"
@@ -34,6 +36,8 @@ type System struct {
 var all = []System{
 	{Name: message.SystemPostgres, Schemes: []string{"postgres", "postgresql"}, NewSource: postgres.NewSource, NewTarget: postgres.NewTarget},
 	{Name: message.SystemMySQL, Schemes: []string{"mysql", "mariadb"}, NewSource: mysqlsource.NewSource, NewTarget: sqltarget.NewMySQL},
+	{Name: message.SystemClickHouse, Schemes: []string{"clickhouse", "clickhouses"}, NewTarget: clickhouse.NewTarget},
+	{Name: message.SystemMongoDB, Schemes: []string{"mongodb", "mongodb+srv"}, NewSource: mongodb.NewSource, NewTarget: mongodb.NewTarget},
 }
 
 // FindSource returns the system of a source's URL.
