@@ -299,3 +299,17 @@ func TestANullInARequiredColumnMakesItOptional(t *testing.T) {
 		}
 	}
 }
+
+// Kafka chooses the partition of a record, and compacts it, by the bytes of its key.
+func TestAKeyHasTheSameBytesAsInDebezium(t *testing.T) {
+	table, in, events := orders(false), oneMessage("", `{"id":1,"note":"a","data":null}`), message.NewBatch()
+	table.Name = "req"
+	in.Describe(table, message.OpInsert)
+	if err := NewEncoder(EncoderOptions{Name: "shop", HasSchemas: true}).Encode(events, in, 0); err != nil {
+		t.Fatal(err)
+	}
+
+	if got, want := events.Key(0), recordedEvents(t).Key(1); string(got) != string(want) {
+		t.Errorf("the key is\n%s, want\n%s", got, want)
+	}
+}
