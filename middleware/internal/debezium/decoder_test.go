@@ -241,6 +241,8 @@ func FuzzDecode(f *testing.F) {
 		f.Add(`{"v":1}`, eventWith(connectorOf(test.system), test.schema, test.event))
 	}
 
+	f.Add(`{"v":1}`, "{\"op\":\"u\",\"before\":{\"v\":1},\"after\":{\"v\":[\n]}}")
+
 	options := DecoderOptions{Placeholder: placeholder}
 	experienced := NewDecoder(options)
 	f.Fuzz(func(t *testing.T, key, payload string) {
