@@ -1,0 +1,185 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/engine"
+	"github.com/mqbridge/mqb/internal/replica/verify"
+	"github.com/mqbridge/mqb/internal/wording"
+)
+
+func (c *cli) verifyCommand() *cobra.Command {
+	o := syncOptions{inheritsScope: true}
+	var options verify.Options
+	cmd := &cobra.Command{
+		Use:   "verify SOURCE TARGET",
+		Short: "Compare two databases row by row, and repair the target",
+		Long: `Compare the tables of SOURCE with those of TARGET, and print the keys of rows that are
+changed, missing or extra. The exit code is 1 if there are any, or if a table can't be compared.
+
+Both sides may be in use. A row that differs is read again after the sync has passed that
+moment. Rows that change all the time are counted as too busy to compare.
+
+Without flags for tables, verify takes those of the sync. It also works without a sync.
+It ignores tables and columns that only TARGET has.`,
+		Example: `  mqbctl verify postgres://app@old/shop postgres://app@new/shop
+  mqbctl verify mysql://app@db/shop postgres://app@new/shop --tables orders --repair`,
+		Args: exactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if options.Listed < 1 || options.Patience <= 0 {
+				return &api.Error{Message: "--limit and --patience must be more than 0", Code: api.CodeUsage}
+			}
+
+			options.Values = o.Values
+			return c.withSync(cmd.Context(), &o, args, func(inner *cli, sync *engine.Sync) error {
+				return inner.runVerify(cmd.Context(), sync, options)
+			})
+		},
+	}
+	o.addFlags(cmd)
+	o.addScopeFlags(cmd)
+	f := cmd.Flags()
+	f.BoolVar(&options.Repairs, "repair", false, "write and delete the rows of TARGET that differ, and compare them again")
+	f.IntVar(&options.Listed, "limit", verify.DefaultListed, "how many keys to print for each table")
+	f.DurationVar(&options.Patience, "patience", verify.DefaultPatience, "how long to wait for a sync whose position doesn't move")
+	return cmd
+}
+
+// verifySync prints how the two sides differ, and fails unless they are equal in the end.
+func (c *cli) verifySync(ctx context.Context, sync *engine.Sync, repairs bool) error {
+	return c.runVerify(ctx, sync, verify.Options{Repairs: repairs})
+}
+
+// verifyResult is what verify prints.
+type verifyResult struct {
+	IsClean bool `json:"clean"`
+	verify.Report
+}
+
+func (c *cli) runVerify(ctx context.Context, sync *engine.Sync, options verify.Options) error {
+	showLine := func(string) {}
+	if screen, ok := c.err.(*screen); ok && screen.terminal {
+		showLine = screen.showLine
+	}
+
+	options.OnTable = func(name replica.Name, done, all int) {
+		showLine(safeText(fmt.Sprintf("comparing %s, table %d of %d", name, done+1, all)))
+	}
+
+	report, err := verify.Run(ctx, sync, options)
+	if showLine(""); err != nil {
+		return err
+	}
+
+	result := verifyResult{IsClean: report.IsClean(), Report: report}
+	if err := c.print(result, result.write); err != nil || result.IsClean {
+		return err
+	}
+
+	return result.failure(options.Repairs)
+}
+
+func (r verifyResult) write(w io.Writer) {
+	var compared int
+	var rows, found, repaired, busy int64
+	for _, table := range r.Tables {
+		writeTableReport(w, table)
+		rows, found, repaired, busy = rows+table.Rows, found+table.Found(), repaired+table.Repaired, busy+table.Busy
+		if table.Problem == "" {
+			compared++
+		}
+	}
+
+	switch r.Sync {
+	case verify.SyncStopped:
+		fmt.Fprintln(w, "the sync is stopped or stuck, so the target may only lack its latest changes")
+	case verify.SyncBehind:
+		fmt.Fprintln(w, "the sync is behind, so the target may only lack its latest changes")
+	}
+
+	fmt.Fprintf(w, "compared %s in %s: %s", wording.Count(rows, "row"), wording.Count(compared, "table"), wording.Count(found, "difference"))
+	fmt.Fprintln(w, countsText(", ", count{repaired, "repaired"}, count{busy, "too busy to compare"}))
+}
+
+type count struct {
+	rows int64
+	what string
+}
+
+// countsText leaves out the counts that are 0. The prefix comes only before a text.
+func countsText(prefix string, counts ...count) (text string) {
+	for _, next := range counts {
+		if next.rows > 0 {
+			text += fmt.Sprintf("%s%d %s", prefix, next.rows, next.what)
+			prefix = ", "
+		}
+	}
+
+	return text
+}
+
+// writeTableReport writes nothing for a table that is equal.
+func writeTableReport(w io.Writer, table verify.TableReport) {
+	name := safeText(table.Name.String())
+	if table.Problem != "" {
+		fmt.Fprintf(w, "%s: not compared: %s\n", name, safeText(table.Problem))
+		return
+	}
+
+	counts := countsText(": ", count{table.Changed, "changed"}, count{table.Missing, "missing"}, count{table.Extra, "extra"},
+		count{table.Repaired, "repaired"}, count{table.Busy, "too busy to compare"})
+	if counts != "" {
+		fmt.Fprintln(w, name+counts)
+	}
+
+	unlisted := table.Found()
+	for _, row := range table.Differences {
+		text := row.Key
+		if len(row.Columns) > 0 {
+			text += " (" + strings.Join(row.Columns, ", ") + ")"
+		}
+
+		if unlisted -= row.Rows; row.Rows > 1 {
+			text += fmt.Sprintf(" (%d times)", row.Rows)
+		}
+
+		fmt.Fprintf(w, "  %-8s %s\n", row.Kind, safeText(text))
+	}
+
+	if unlisted > 0 {
+		fmt.Fprintf(w, "  and %d more\n", unlisted)
+	}
+
+	if table.HasMore {
+		fmt.Fprintln(w, "  too many rows differ to find them all; copy the table again with mqbctl sync recopy")
+	}
+
+	if table.Refusal != "" {
+		fmt.Fprintf(w, "  %s not repaired: %s\n", wording.Count(table.Found()-table.Repaired, "row"), safeText(table.Refusal))
+	}
+}
+
+func (r verifyResult) failure(hasRepaired bool) error {
+	failure := &api.Error{Message: "some tables or rows could not be compared", Code: api.CodeFailed}
+	for _, table := range r.Tables {
+		if table.Problem == "" && !table.IsClean() {
+			failure.Message = "the target differs from the source"
+			if !hasRepaired {
+				failure.Hint = "--repair fixes these rows"
+			}
+		}
+	}
+
+	if r.Sync == verify.SyncStopped || r.Sync == verify.SyncBehind {
+		failure.Hint = "let the sync catch up, and verify again while it runs"
+	}
+
+	return failure
+}

@@ -1,0 +1,227 @@
+package verify
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/message"
+)
+
+// lookupKeys is how many keys one call asks for.
+const lookupKeys = 5000
+
+// withSnapshot calls a function with the rows of the source. A snapshot blocks ALTER TABLE, so it covers only
+// one table and one pass, and never a wait for the sync.
+func (c *comparison) withSnapshot(ctx context.Context, use func(replica.Rows) error) error {
+	snapshot, err := c.sync.Source.Snapshot(ctx, []*replica.Table{c.From}, 1)
+	if err != nil {
+		return c.explainSourceError(ctx, err)
+	}
+	defer snapshot.Close()
+
+	tables := snapshot.Tables()
+	if len(tables) == 0 || c.source != nil && !hasSameColumns(tables[0], c.From) {
+		return errAltered
+	}
+
+	if c.source == nil {
+		c.From = tables[0]
+		if err := c.matchColumns(ctx); err != nil {
+			return err
+		}
+	}
+
+	return use(snapshot.Rows(tables[0], ""))
+}
+
+func hasSameColumns(a, b *replica.Table) bool {
+	return slices.Equal(a.Key, b.Key) && slices.EqualFunc(a.Columns, b.Columns, func(a, b replica.Column) bool { return a.Name == b.Name && a.Native == b.Native })
+}
+
+// explainSourceError returns errAltered if that is why the table can't be read.
+func (c *comparison) explainSourceError(ctx context.Context, err error) error {
+	tables, listErr := c.sync.Source.Tables(ctx)
+	isSame := func(table *replica.Table) bool { return table.Name == c.From.Name && hasSameColumns(table, c.From) }
+	if listErr == nil && !slices.ContainsFunc(tables, isSame) {
+		return errAltered
+	}
+
+	return err
+}
+
+// matchColumns finds the columns of the source in the target.
+func (c *comparison) matchColumns(ctx context.Context) (err error) {
+	if c.described, err = c.session.Describe(ctx, c.Name); err != nil {
+		return err
+	}
+
+	if c.described == nil {
+		return errNoTable
+	}
+
+	var missing []string
+	system := c.described.System
+	for _, column := range c.From.Columns {
+		at := c.described.Find(column.Name)
+		if at < 0 && (system == message.SystemMySQL || system == message.SystemSQLite) {
+			at = slices.IndexFunc(c.described.Columns, func(other replica.Column) bool { return strings.EqualFold(other.Name, column.Name) })
+		}
+
+		if c.positions = append(c.positions, at); at < 0 {
+			missing = append(missing, column.Name)
+		}
+	}
+
+	if len(missing) > 0 {
+		return problem("the target has no column " + strings.Join(missing, ", "))
+	}
+
+	c.source, c.target = newSides(c.From, project(c.described, c.positions, c.From.Key), c.Values)
+	return nil
+}
+
+// project returns a table of the target with the columns and the key of the source. Its rows can name keys that
+// the source doesn't have, for which there is no row in the source's form.
+func project(table *replica.Table, positions, key []int) *replica.Table {
+	projected := *table
+	projected.Columns, projected.Key, projected.Indexes = nil, key, nil
+	for _, at := range positions {
+		projected.Columns = append(projected.Columns, table.Columns[at])
+	}
+
+	if table.Spell != nil {
+		projected.Spell = func(dst []byte, column int, value []byte) []byte { return table.Spell(dst, positions[column], value) }
+	}
+
+	return &projected
+}
+
+// scanTarget is Session.Scan, with rows in the order of the source's columns.
+func (c *comparison) scanTarget(ctx context.Context, from *replica.Table, keys []replica.Row, each func(replica.Row)) error {
+	projected := make(replica.Row, len(c.positions))
+	return c.session.Scan(ctx, c.described, from, keys, func(row replica.Row) error {
+		for i, at := range c.positions {
+			projected[i] = row[at]
+		}
+
+		each(projected)
+		return nil
+	})
+}
+
+// scanBoth reads all rows of both sides at the same time.
+func (c *comparison) scanBoth(ctx context.Context, source replica.Rows, ofSource, ofTarget func(replica.Row)) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return source.Each(ctx, neverFail(ofSource)) })
+	group.Go(func() error { return c.scanTarget(ctx, c.From, nil, ofTarget) })
+	return group.Wait()
+}
+
+func neverFail(each func(replica.Row)) func(replica.Row) error {
+	return func(row replica.Row) error {
+		each(row)
+		return nil
+	}
+}
+
+func (c *comparison) hasKey() bool { return len(c.From.Key) > 0 }
+
+// canLookUp reports whether the source can find a row without reading the whole table.
+func (c *comparison) canLookUp(s *suspect) bool { return c.hasKey() && s.source.key != nil }
+
+// readSource calls a function for the rows that the source has for some suspects.
+func (c *comparison) readSource(ctx context.Context, suspects []*suspect, each func(*suspect, replica.Row)) error {
+	visit := neverFail(onlySuspects(c.source, suspects, each))
+	if slices.ContainsFunc(suspects, func(s *suspect) bool { return !c.canLookUp(s) }) {
+		return c.withSnapshot(ctx, func(rows replica.Rows) error { return rows.Each(ctx, visit) })
+	}
+
+	for some := range slices.Chunk(suspects, lookupKeys) {
+		keys := make([]replica.Row, len(some))
+		for i, s := range some {
+			keys[i] = c.source.unpackKey(s.source.key)
+		}
+
+		if err := c.sync.Source.Lookup(ctx, c.From, keys, visit); err != nil {
+			return c.explainSourceError(ctx, err)
+		}
+	}
+
+	return nil
+}
+
+// readTarget calls a function for the rows that the target has for some suspects.
+func (c *comparison) readTarget(ctx context.Context, suspects []*suspect, each func(*suspect, replica.Row)) error {
+	for len(suspects) > 0 && c.hasKey() && !c.scansTarget {
+		// The target's own form of a key is the safer one, but only rows that it once had have that.
+		isOwn := suspects[0].target.key != nil
+		from := c.source
+		if isOwn {
+			from = c.target
+		}
+
+		var some, rest []*suspect
+		for _, s := range suspects {
+			if s.target.key != nil == isOwn {
+				some = append(some, s)
+			} else {
+				rest = append(rest, s)
+			}
+		}
+
+		for chunk := range slices.Chunk(some, lookupKeys) {
+			if err := c.lookUpTarget(ctx, from, chunk, each); err != nil {
+				return err
+			}
+		}
+
+		suspects = rest
+	}
+
+	if len(suspects) == 0 {
+		return nil
+	}
+
+	return c.scanTarget(ctx, c.From, nil, onlySuspects(c.target, suspects, each))
+}
+
+// lookUpTarget reads the whole table if a key of the source doesn't fit the target's column.
+func (c *comparison) lookUpTarget(ctx context.Context, from *side, suspects []*suspect, each func(*suspect, replica.Row)) error {
+	keys := make([]replica.Row, len(suspects))
+	for i, s := range suspects {
+		keys[i] = from.unpackKey(s.on(from).key)
+	}
+
+	visit := onlySuspects(c.target, suspects, each)
+	err := c.scanTarget(ctx, from.table, keys, visit)
+	if !errors.Is(err, replica.ErrValue) && connectors.Classify(err) != connectors.ClassData {
+		return err
+	}
+
+	if err := c.session.Rollback(ctx); err != nil {
+		return err
+	}
+
+	c.scansTarget = true
+	return c.scanTarget(ctx, c.From, nil, visit)
+}
+
+// onlySuspects also filters the result of a lookup, since a server may take 'a' and 'A' for the same key.
+func onlySuspects(from *side, suspects []*suspect, each func(*suspect, replica.Row)) func(replica.Row) {
+	byID := make(map[keyID]*suspect, len(suspects))
+	for _, s := range suspects {
+		byID[s.id] = s
+	}
+
+	return func(row replica.Row) {
+		if s := byID[from.identify(row)]; s != nil {
+			each(s, row)
+		}
+	}
+}

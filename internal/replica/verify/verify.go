@@ -1,0 +1,276 @@
+// Package verify compares the tables of a source with those of its target, and repairs the rows that differ.
+//
+// Two systems sort keys differently, so rows are never merged in order. A first pass over both sides adds up
+// checksums in buckets, by a hash of the key. Further passes collect the keys of the buckets that differ. These
+// keys are only suspects, since the two sides were not read at the same moment. They are read again after the
+// sync has passed that moment, and only a row that stays the same and still differs is reported.
+package verify
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/engine"
+	"github.com/mqbridge/mqb/internal/wait"
+)
+
+// The defaults of Options.
+const (
+	DefaultListed   = 20
+	DefaultPatience = 10 * time.Second
+	defaultMemory   = 64 << 20
+)
+
+// Options configure Run. The zero value compares, and changes nothing.
+type Options struct {
+	// Repairs makes the rows that differ equal to those of the source.
+	Repairs bool
+	// Values are those of the sync. If it rounds, a rounded value is no difference.
+	Values convert.Settings
+	// Listed is how many differences of a table the report names.
+	Listed int
+	// Patience is how long the position of the sync may stand still before the sync counts as stopped.
+	Patience time.Duration
+	// Memory is about how many bytes the keys of one pass may take.
+	Memory int64
+	// OnTable is called before a table is compared. It may be nil.
+	OnTable func(name replica.Name, done, all int)
+}
+
+// verifier is one call of Run.
+type verifier struct {
+	Options
+	sync    *engine.Sync
+	session replica.Session
+	tracker tracker
+	phases  map[replica.Name]engine.Phase
+	// damaged has the tables that wait for their repair. Linked tables have to be repaired together.
+	damaged []*comparison
+}
+
+// Run compares all selected tables. It needs no sync between the two sides, and creates nothing in the source.
+// Differences are not an error. It ignores the tables and columns that only the target has.
+func Run(ctx context.Context, sync *engine.Sync, options Options) (Report, error) {
+	options.Listed, options.Patience = cmp.Or(options.Listed, DefaultListed), cmp.Or(options.Patience, DefaultPatience)
+	options.Memory = cmp.Or(options.Memory, defaultMemory)
+
+	placements, err := sync.Placements(ctx)
+	if err != nil {
+		return Report{}, err
+	}
+
+	if len(placements) == 0 {
+		return Report{}, connectors.Permanent(errors.New("no table of the source is selected, or the user can't see any"), "check the patterns for tables, and the database in the URL")
+	}
+
+	session, err := sync.Target.Connect(ctx, 0)
+	if err != nil {
+		return Report{}, err
+	}
+	defer session.Close()
+
+	v := &verifier{Options: options, sync: sync, session: session}
+	status, err := v.readPhases(ctx)
+	if err != nil {
+		return Report{}, err
+	}
+
+	v.tracker = tracker{source: sync.Source, session: session, patience: options.Patience, state: SyncCurrent}
+	if status.Slot == "" || status.IsFinished {
+		v.tracker.state = SyncNone
+	}
+
+	tables, err := v.compareAll(ctx, placements)
+	if err == nil {
+		err = v.repairDamaged(ctx)
+	}
+
+	return Report{Sync: cmp.Or(v.tracker.lapse, v.tracker.state), Tables: tables}, err
+}
+
+func (v *verifier) readPhases(ctx context.Context) (engine.Status, error) {
+	status, err := engine.ReadStatus(ctx, v.session)
+	v.phases = map[replica.Name]engine.Phase{}
+	for _, table := range status.Tables {
+		if !status.IsFinished {
+			v.phases[table.Name] = table.Phase
+		}
+	}
+
+	return status, err
+}
+
+func (v *verifier) isCopying(name replica.Name) bool {
+	phase, isKnown := v.phases[name]
+	return isKnown && phase != engine.PhaseFollowing && phase != engine.PhaseGone
+}
+
+// schemaDelay is about how long a sync takes to notice a new table or column that the log doesn't announce.
+const schemaDelay = 2 * time.Second
+
+// compareAll gives the tables with a problem a second chance, since the sync may be about to solve it.
+func (v *verifier) compareAll(ctx context.Context, placements []replica.Placement) ([]TableReport, error) {
+	reports := make([]TableReport, len(placements))
+	var lastProblem time.Time
+	for i, placement := range placements {
+		if v.OnTable != nil {
+			v.OnTable(placement.Name, i, len(placements))
+		}
+
+		if err := v.compareTable(ctx, placement, &reports[i]); err != nil {
+			return nil, err
+		}
+
+		if reports[i].Problem != "" {
+			lastProblem = time.Now()
+		}
+	}
+
+	if lastProblem.IsZero() {
+		return reports, nil
+	}
+
+	if err := v.awaitSchemas(ctx, lastProblem); err != nil {
+		return nil, err
+	}
+
+	for i, placement := range placements {
+		if reports[i].Problem == "" {
+			continue
+		}
+
+		if err := v.compareTable(ctx, placement, &reports[i]); err != nil {
+			return nil, err
+		}
+	}
+
+	return reports, nil
+}
+
+func (v *verifier) awaitSchemas(ctx context.Context, since time.Time) error {
+	state, err := v.tracker.catchUp(ctx)
+	if err == nil && state == SyncCurrent {
+		err = wait.Sleep(ctx, schemaDelay-time.Since(since))
+	}
+
+	if err == nil {
+		_, err = v.readPhases(ctx)
+	}
+
+	return err
+}
+
+// problem is a reason why a table can't be compared. The other tables still are.
+type problem string
+
+func (p problem) Error() string { return string(p) }
+
+const (
+	errCopying problem = "the sync is still copying it"
+	errAltered problem = "it was altered or dropped in the source meanwhile"
+	errNoTable problem = "the target has no such table"
+)
+
+func (v *verifier) compareTable(ctx context.Context, placement replica.Placement, report *TableReport) error {
+	*report = TableReport{Name: placement.Name}
+	c := &comparison{verifier: v, Placement: placement, report: report}
+
+	var found problem
+	switch err := c.compare(ctx); {
+	case errors.As(err, &found):
+		*report = TableReport{Name: placement.Name, Problem: string(found)}
+		return nil
+	case err != nil:
+		return fmt.Errorf("compare %s: %w", placement.Name, err)
+	}
+
+	v.sync.Log.Info("compared a table", "table", placement.Name.String(), "rows", report.Rows, "different", report.Found())
+	if !v.Repairs || len(c.differences) == 0 {
+		return nil
+	}
+
+	if report.Refusal = c.refuseRepair(); report.Refusal != "" {
+		return nil
+	}
+
+	v.damaged = append(v.damaged, c)
+	var held int64
+	for _, table := range v.damaged {
+		held += sizeOf(table.differences)
+	}
+
+	if held < v.Memory {
+		return nil
+	}
+
+	return v.repairDamaged(ctx)
+}
+
+// comparison is the work on one table.
+type comparison struct {
+	*verifier
+	replica.Placement
+	report *TableReport
+
+	// described is the table of the target, and positions has its column for each one of the source.
+	described      *replica.Table
+	positions      []int
+	source, target *side
+	// scansTarget means that the target can't look up some key.
+	scansTarget bool
+
+	differences []*suspect
+	// lapse is SyncStopped or SyncBehind if a wait for the sync was in vain.
+	lapse SyncState
+}
+
+func (c *comparison) compare(ctx context.Context) error {
+	if c.isCopying(c.Name) {
+		return errCopying
+	}
+
+	buckets, err := c.findBuckets(ctx)
+	if err != nil || len(buckets.open) == 0 {
+		return err
+	}
+
+	// A sync that has caught up leaves fewer suspects.
+	if _, err := c.tracker.catchUp(ctx); err != nil {
+		return err
+	}
+
+	for len(buckets.open) > 0 && sizeOf(c.differences) < c.Memory/4 {
+		suspects, err := c.findSuspects(ctx, buckets.take(c.Memory))
+		if err != nil {
+			return err
+		}
+
+		confirmed, err := c.confirm(ctx, suspects)
+		if err != nil {
+			return err
+		}
+
+		c.differences = append(c.differences, confirmed...)
+	}
+
+	if c.report.HasMore = len(buckets.open) > 0; len(c.differences) == 0 {
+		return nil
+	}
+
+	// A statement such as ALTER TABLE may have changed rows in a way that only a new copy brings.
+	if _, err := c.readPhases(ctx); err != nil {
+		return err
+	}
+
+	if c.isCopying(c.Name) {
+		return errCopying
+	}
+
+	return c.listDifferences(ctx)
+}
