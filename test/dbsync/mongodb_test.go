@@ -267,7 +267,7 @@ func TestMongoFencesAFrozenOwner(t *testing.T) {
 func TestMongoNamesMissingRights(t *testing.T) {
 	p := newMongoPair(t)
 	p.command(`{"insert": "people", "documents": [{"_id": 1}]}`)
-	p.SourceURL, p.TargetURL = mongoUserURL(t, p.source, "find listCollections listIndexes"), mongoUserURL(t, p.target, "find")
+	p.SourceURL, p.TargetURL = mongoUserURL(t, p.source, "find listCollections listIndexes"), mongoUserURL(t, p.target, mongoReading)
 
 	err := p.tryDrain()
 	for _, want := range []string{"lacks changeStream", `role: "read"`, "lacks insert, update", `role: "readWrite"`} {

@@ -73,6 +73,10 @@ func (f *follower) move(ctx context.Context, table *followed, to *destination, c
 	case to.isStaging && table.copy.IsMixed:
 		// The old key may be from a snapshot after the change, and the new one from a snapshot before it.
 		return f.copyAgain(table, "a row with a large value changed its key while the copy was interrupted")
+	case !isWhole && !f.Target.Traits().IsAtomic:
+		if err := f.forbidRepeat(ctx, table); err != nil {
+			return err
+		}
 	}
 
 	if err := f.flush(ctx); err != nil {
@@ -80,6 +84,18 @@ func (f *follower) move(ctx context.Context, table *followed, to *destination, c
 	}
 
 	return explainOrder(f.session.Apply(ctx, []*replica.Set{{Placement: to.Placement, Moves: []replica.Move{{Old: c.old, New: c.new}}}}))
+}
+
+// forbidRepeat marks a table for a new copy until the next commit. A repeated move would take its unchanged
+// values from whichever row has the old key by then.
+func (f *follower) forbidRepeat(ctx context.Context, table *followed) error {
+	marked := *table.tableState
+	if marked.NeedsCopy = true; marked.Live != nil {
+		marked.Stale = "a run ended while a row with a large value changed its key"
+	}
+
+	f.saveTable(table.tableState)
+	return f.commitIn(ctx, f.session, f.term, map[string][]byte{tablePrefix + table.hash(): encode(&marked)})
 }
 
 // copyAgain ends the round. The open transaction is given up, since the table can't be part of it.
