@@ -2,6 +2,7 @@
 //   - the throughput of mqbctl run, compared with a build without fencing and, with -peers,
 //     with other programs that do the same work
 //   - the cost of fencing, as the product reports it
+//   - mqbctl sync, compared with pg_dump and with a subscription
 //   - the cost of planning and of an idle cluster at scale
 //   - how long a partition writes nothing during a failover and a drain
 //
@@ -32,7 +33,7 @@ var (
 	runs   = flag.Int("n", 5, "number of timed runs per variant")
 	rows   = flag.Int("rows", defaultRows, "rows in the test data; Kafka jobs without peers use six times as many")
 	moves  = flag.Int("moves", 10, "number of kills and of drains in the failover benchmark")
-	only   = flag.String("only", "", "benchmarks to run, separated by commas: "+strings.Join(kindNames[:fromSystem], ", ")+", kafka-parts, "+systemNames()+", scale or failover; NAME-long uses ten times the rows (default: all, and jsonl-long)")
+	only   = flag.String("only", "", "benchmarks to run, separated by commas: "+strings.Join(kindNames[:fromSystem], ", ")+", kafka-parts, "+systemNames()+", sync (or one of "+syncJobNames()+"), scale or failover; NAME-long uses ten times the rows (default: all, and jsonl-long)")
 	built  = flag.String("bin", "", "directory with the programs to measure, such as those of an older commit (default: build them)")
 	before = flag.String("before", "", "directory with the programs of an older commit, which take turns with these in place of the other variants")
 	names  peerNames
@@ -93,6 +94,7 @@ func runBenchmarks(ctx context.Context) error {
 	}
 
 	printLeft(left)
+	w.measureSync(ctx)
 	if isSelected("scale") {
 		if err := w.measureScale(ctx); err != nil {
 			return err

@@ -209,6 +209,9 @@ func (s *PostgresServer) URL(db string) string {
 	return fmt.Sprintf("postgres://postgres@127.0.0.1:%d/%s", s.Port, db)
 }
 
+// Program returns the path of a program that comes with the server, such as pgbench.
+func (s *PostgresServer) Program(name string) string { return filepath.Join(s.bin, name) }
+
 // NewDatabase creates an empty database and returns its URL.
 func (s *PostgresServer) NewDatabase(t testing.TB) string {
 	t.Helper()
