@@ -1,0 +1,109 @@
+package sqltarget
+
+import (
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+func onAllSystems(t *testing.T, test func(f *fixture)) {
+	onMySQL(t, test)
+	t.Run("SQLite", func(t *testing.T) {
+		t.Parallel()
+		f, _ := newSQLiteFixture(t)
+		test(f)
+	})
+}
+
+func TestReplaceKeepsOwnColumnsWhenUniqueValuesAreSwapped(t *testing.T) {
+	onAllSystems(t, func(f *fixture) {
+		f.exec(`CREATE TABLE seats (id int PRIMARY KEY, seat int UNIQUE, price int, note varchar(9));
+			INSERT INTO seats VALUES (1, 10, 0, 'a'), (2, 20, 0, 'b'), (3, 30, 0, 'kept'), (4, 40, 0, 'extra')`)
+		staged := f.stage(postgresTable("seats", 1, "id int", "seat int", "price int"), row("1", "20", "0"), row("2", "10", "0"), row("3", "30", "5"))
+		f.must(f.session.Replace(f.ctx, []replica.Staged{staged}))
+		f.commit()
+
+		f.want("SELECT SUM(id * seat + price) FROM seats", "135")
+		f.want("SELECT note FROM seats WHERE id = 3", "kept")
+	})
+}
+
+func TestDeletesWithoutAKeyKeepOwnColumns(t *testing.T) {
+	onAllSystems(t, func(f *fixture) {
+		table := postgresTable("log", 0, "line int")
+		f.create(table, slices.Concat(slices.Repeat([]replica.Row{row("1")}, 2*manyEqualRows), slices.Repeat([]replica.Row{row("2")}, 3))...)
+		f.exec("ALTER TABLE log ADD COLUMN mark int; UPDATE log SET mark = line; CREATE INDEX by_line ON log (line)")
+
+		f.apply(replica.Set{Placement: table, Deletes: []replica.Row{row("1"), row("2"), row("1")}})
+		f.want("SELECT SUM(mark) FROM log", strconv.Itoa(2*manyEqualRows-2+2*2))
+	})
+}
+
+func orderRows(count int) (rows []replica.Row) {
+	for i := range count {
+		id := strconv.Itoa(i)
+		rows = append(rows, row(id, `"customer `+id+`"`, `"`+id+`.50"`, "0.25", `"2024-01-31 12:00:00.5"`))
+	}
+
+	return rows
+}
+
+func orderTable(keyColumns int) replica.Placement {
+	return postgresTable("orders", keyColumns, "id bigint", "name text", "total decimal(12,2)", "ratio double", "placed timestamp(6)")
+}
+
+func TestRowsAreWrittenWithoutAllocations(t *testing.T) {
+	f, _ := newSQLiteFixture(t)
+	set := replica.Set{Placement: orderTable(1), Updates: orderRows(2000)}
+	f.create(set.Placement)
+
+	if allocations := testing.AllocsPerRun(2, func() { f.apply(set) }); allocations > 200 {
+		t.Errorf("%d rows took %v allocations", len(set.Updates), allocations)
+	}
+}
+
+func BenchmarkWrites(b *testing.B) {
+	for _, system := range []struct {
+		name string
+		open func(*testing.B) *fixture
+	}{
+		{"MariaDB", func(b *testing.B) *fixture { return newMySQLFixture(b, &harness.MariaDB(b).MySQLAccess) }},
+		{"MySQL", func(b *testing.B) *fixture { return newMySQLFixture(b, &harness.MySQL(b).MySQLAccess) }},
+		{"SQLite", func(b *testing.B) *fixture { f, _ := newSQLiteFixture(b); return f }},
+	} {
+		rows, patches := orderRows(40_000), orderRows(10_000)
+		for _, patch := range patches {
+			patch[1] = replica.Unchanged()
+		}
+
+		for _, work := range []struct {
+			name string
+			set  replica.Set
+		}{
+			{"Inserts", replica.Set{Placement: orderTable(1), Inserts: rows}},
+			{"Patches", replica.Set{Placement: orderTable(1), Patches: patches}},
+			{"Deletes", replica.Set{Placement: orderTable(1), Deletes: rows}},
+			{"DeletesByTwoColumns", replica.Set{Placement: orderTable(2), Deletes: rows}},
+			{"DeletesWithoutKey", replica.Set{Placement: orderTable(0), Deletes: rows}},
+		} {
+			b.Run(system.name+"/"+work.name, func(b *testing.B) {
+				f, set := system.open(b), work.set
+				if f.create(set.Placement); set.Inserts == nil {
+					f.apply(replica.Set{Placement: set.Placement, Inserts: rows})
+				}
+
+				for b.Loop() {
+					f.must(f.session.Apply(f.ctx, []*replica.Set{&set}))
+					b.StopTimer()
+					f.must(f.session.Rollback(f.ctx))
+					b.StartTimer()
+				}
+
+				b.ReportMetric(float64(b.N*(len(set.Inserts)+len(set.Patches)+len(set.Deletes)))/b.Elapsed().Seconds(), "rows/s")
+			})
+		}
+	}
+}
