@@ -13,6 +13,8 @@ import (
 var (
 	// ErrOrder means that a constraint refused changes, perhaps because they were reordered.
 	ErrOrder = errors.New("a constraint of the target refuses a change")
+	// ErrTouched means that a table can't be altered until the transaction ends.
+	ErrTouched = errors.New("the transaction has changed the table, or one that a foreign key links to it")
 	// ErrValue means that the target can't hold a value.
 	ErrValue = errors.New("a value doesn't fit")
 )

@@ -97,7 +97,7 @@ type Session interface {
 	// Other errors may be returned by the next call instead.
 	Apply(ctx context.Context, sets []*Set) error
 	// Alter changes a table. It doesn't commit earlier writes. Without Traits.AltersInTransaction, the
-	// transaction has not touched this table.
+	// transaction has not touched this table. If it has locked the table in another way, Alter returns ErrTouched.
 	Alter(ctx context.Context, table Placement, change Alteration) error
 	// Explain returns the statement that Alter would run, for an operator.
 	Explain(table Placement, change Alteration) string

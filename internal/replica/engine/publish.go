@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"errors"
 
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/replica"
@@ -34,7 +35,9 @@ func (f *follower) publish(ctx context.Context) error {
 			before = table.copy.Table
 		}
 
-		if _, err := f.alterTable(ctx, table.Name, f.compare(before, table.copy.Table), &table.Kept); err != nil {
+		if _, err := f.alterTable(ctx, table.Name, f.compare(before, table.copy.Table), &table.Kept); errors.Is(err, replica.ErrTouched) {
+			return f.copyAgain(f.byID[table.copy.Table.ID], alteredWithLinkedRows)
+		} else if err != nil {
 			return err
 		}
 

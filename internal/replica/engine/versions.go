@@ -2,10 +2,13 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/mqbridge/mqb/internal/replica"
 )
+
+const alteredWithLinkedRows = "it was altered in a transaction that had changed the rows of a linked table"
 
 // adopt makes a destination ready for the rows of a version of its table.
 func (f *follower) adopt(ctx context.Context, table *followed, to *destination, version *replica.Table) error {
@@ -27,7 +30,9 @@ func (f *follower) adopt(ctx context.Context, table *followed, to *destination, 
 	}
 
 	if !changes.isEmpty() {
-		if err := f.alter(ctx, table, to, changes, kept); err != nil {
+		if err := f.alter(ctx, table, to, changes, kept); errors.Is(err, replica.ErrTouched) {
+			return f.copyAgain(table, alteredWithLinkedRows)
+		} else if err != nil {
 			return err
 		}
 	}

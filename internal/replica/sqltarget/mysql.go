@@ -128,7 +128,12 @@ func (s *mysqlSession) open(ctx context.Context) (err error) {
 
 	const packetHeader = 64
 	s.maxStatement = s.server.maxPacket - packetHeader
-	if _, err := s.rows.ExecContext(ctx, "SET autocommit = 0, completion_type = 0"); err != nil || s.term == 0 {
+	settings := "SET autocommit = 0, completion_type = 0"
+	if !s.server.isMariaDB { // beyond this limit, a list of long keys would read the whole table
+		settings += ", range_optimizer_max_mem_size = 0"
+	}
+
+	if _, err := s.rows.ExecContext(ctx, settings); err != nil || s.term == 0 {
 		return err
 	}
 

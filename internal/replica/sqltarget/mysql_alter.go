@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/message"
 )
@@ -17,6 +18,10 @@ func (s *mysqlSession) Alter(ctx context.Context, placed replica.Placement, chan
 	return s.changeSchema(ctx, "alter table", placed.Name, func() error {
 		existing, err := s.tableToAlter(ctx, placed, change)
 		if existing == nil {
+			return err
+		}
+
+		if err := s.checkLinkedTables(ctx, existing.name); err != nil {
 			return err
 		}
 
@@ -33,6 +38,34 @@ func (s *mysqlSession) Alter(ctx context.Context, placed replica.Placement, chan
 
 		return err
 	})
+}
+
+// checkLinkedTables returns replica.ErrTouched if a foreign key links a table to one in the transaction.
+// ALTER TABLE locks both, so it would wait for our own transaction.
+func (s *mysqlSession) checkLinkedTables(ctx context.Context, name replica.Name) error {
+	if len(s.touched) == 0 {
+		return nil
+	}
+
+	qualified := func(name replica.Name) string { return strings.ToLower(s.databaseOf(name) + "." + name.Table) }
+	touched := map[string]bool{}
+	for table := range s.touched {
+		touched[qualified(table)] = true
+	}
+
+	var child, parent replica.Name
+	isLocked := false
+	err := sqlrows.Query(ctx, s.schema, `SELECT constraint_schema, table_name, unique_constraint_schema, referenced_table_name
+		FROM information_schema.referential_constraints WHERE table_name = ? OR referenced_table_name = ?`, name.Table, name.Table).
+		Each([]any{&child.Schema, &child.Table, &parent.Schema, &parent.Table}, func() {
+			child, parent, altered := qualified(child), qualified(parent), qualified(name)
+			isLocked = isLocked || child == altered && touched[parent] || parent == altered && touched[child]
+		})
+	if isLocked {
+		return replica.ErrTouched
+	}
+
+	return err
 }
 
 func (s *mysqlSession) alterStatements(ctx context.Context, existing *table, placed replica.Placement, change replica.Alteration) ([]string, error) {

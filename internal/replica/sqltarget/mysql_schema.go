@@ -133,7 +133,7 @@ func (s *mysqlSession) changeSchema(ctx context.Context, action string, name rep
 // define runs a statement that changes the definition of a table.
 func (s *mysqlSession) define(ctx context.Context, table replica.Name, statement string) error {
 	if s.touched[table] { // the statement would wait for our own transaction
-		return fmt.Errorf("table %s has changes that aren't committed", table)
+		return replica.ErrTouched
 	}
 
 	_, err := s.schema.ExecContext(ctx, statement)

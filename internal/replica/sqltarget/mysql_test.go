@@ -166,7 +166,7 @@ func TestMySQLNeverMergesKeysOfAnotherSystem(t *testing.T) {
 
 func TestMySQLNamesValuesThatItCannotHold(t *testing.T) {
 	onMySQL(t, func(f *fixture) {
-		f.exec("CREATE TABLE items (id int PRIMARY KEY, day date, ratio double, short tinytext, western text CHARACTER SET latin1, serial int AUTO_INCREMENT UNIQUE, body longtext)")
+		f.exec("CREATE TABLE items (id int PRIMARY KEY, day date, ratio double, short tinytext CHARACTER SET utf8mb4, western text CHARACTER SET latin1, serial int AUTO_INCREMENT UNIQUE, body longtext)")
 		table := postgresTable("items", 1, "id int", "day date", "ratio double", "short text", "western text", "serial int", "body text")
 		f.session.(*mysqlSession).maxStatement = 2000
 
@@ -222,6 +222,11 @@ func TestMySQLAltersOnlyWhatItMust(t *testing.T) {
 
 		// The open transaction has a table with a foreign key to the altered one.
 		f.must(f.session.Apply(f.ctx, []*replica.Set{{Placement: postgresTable("pets", 1, "id int", "owner int"), Inserts: []replica.Row{row("1", "99")}}}))
+		if err := f.session.Alter(f.ctx, people, replica.Alteration{Kind: replica.AddColumn, Column: 2}); !errors.Is(err, replica.ErrTouched) {
+			f.Fatalf("Alter returned %v, want ErrTouched", err)
+		}
+
+		f.commit()
 		f.alter(people, replica.Alteration{Kind: replica.AddColumn, Column: 2})
 		f.alter(people, replica.Alteration{Kind: replica.AddColumn, Column: 3})
 		f.want("SELECT CONCAT(data, HEX(photo)) FROM people", `{"it's": "\\ü"}00FF27`)

@@ -108,11 +108,7 @@ func (s *session) Describe(ctx context.Context, name replica.Name) (*replica.Tab
 
 	for _, index := range existing.indexes {
 		if !index.isPrimary {
-			if !s.isMySQL() {
-				index.name = sourceIndexName(index.name)
-			}
-
-			described.Indexes = append(described.Indexes, replica.Index{Name: index.name, IsUnique: index.isUnique})
+			described.Indexes = append(described.Indexes, s.describeIndex(index))
 			continue
 		}
 
@@ -124,6 +120,19 @@ func (s *session) Describe(ctx context.Context, name replica.Name) (*replica.Tab
 	}
 
 	return described, nil
+}
+
+func (s *session) describeIndex(index index) replica.Index {
+	described := replica.Index{Name: index.name, IsUnique: index.isUnique}
+	if !s.isMySQL() {
+		described.Name = sourceIndexName(index.name)
+	}
+
+	if !index.isPartial && !slices.Contains(index.columns, "") {
+		described.Columns = index.columns
+	}
+
+	return described
 }
 
 func (s *session) describeExisting(ctx context.Context, name replica.Name) (*table, error) {
