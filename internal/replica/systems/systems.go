@@ -36,6 +36,7 @@ type System struct {
 var all = []System{
 	{Name: message.SystemPostgres, Schemes: []string{"postgres", "postgresql"}, NewSource: postgres.NewSource, NewTarget: postgres.NewTarget},
 	{Name: message.SystemMySQL, Schemes: []string{"mysql", "mariadb"}, NewSource: mysqlsource.NewSource, NewTarget: sqltarget.NewMySQL},
+	{Name: message.SystemSQLite, Schemes: []string{"sqlite"}, NewTarget: sqltarget.NewSQLite},
 	{Name: message.SystemClickHouse, Schemes: []string{"clickhouse", "clickhouses"}, NewTarget: clickhouse.NewTarget},
 	{Name: message.SystemMongoDB, Schemes: []string{"mongodb", "mongodb+srv"}, NewSource: mongodb.NewSource, NewTarget: mongodb.NewTarget},
 }
