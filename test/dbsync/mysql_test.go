@@ -1,0 +1,216 @@
+package dbsync
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/engine"
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+// mysqlPair is a sync from MySQL or MariaDB, between users with the least rights.
+type mysqlPair struct {
+	*pair
+	source, writer *sql.Conn
+	// target is nil for PostgreSQL.
+	target *sql.Conn
+}
+
+// fromMySQL runs a test for each pair of systems.
+func fromMySQL(t *testing.T, withPostgres bool, test func(t *testing.T, p *mysqlPair)) {
+	run := func(name string, server func(*testing.T) *harness.MySQLAccess, toPostgres bool) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, newMySQLPair(t, server(t), toPostgres))
+		})
+	}
+	mysql := func(t *testing.T) *harness.MySQLAccess { return &harness.MySQL(t).MySQLAccess }
+	run("MySQL to MySQL", mysql, false)
+	run("MariaDB to MariaDB", func(t *testing.T) *harness.MySQLAccess { return &harness.MariaDB(t).MySQLAccess }, false)
+	if withPostgres {
+		run("MySQL to PostgreSQL", mysql, true)
+	}
+}
+
+func newMySQLPair(t *testing.T, server *harness.MySQLAccess, toPostgres bool) *mysqlPair {
+	database := server.NewDatabase(t)
+	p := &mysqlPair{source: server.Connect(t, database), writer: server.Connect(t, database)}
+	harness.MariaDBExec(t, p.source, "SET GLOBAL binlog_row_metadata = 'FULL'; SET time_zone = '+00:00'")
+	sourceURL := server.UserURL(t, database, harness.MySQLCopyingChangeReader)
+	if toPostgres {
+		p.pair = newPair(t, sourceURL, harness.Postgres(t).NewDatabase(t))
+		return p
+	}
+
+	database = server.NewDatabase(t)
+	rights := harness.MySQLRights{Database: "SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, DROP, INDEX, REFERENCES, CREATE TEMPORARY TABLES"}
+	p.pair, p.target = newPair(t, sourceURL, server.UserURL(t, database, rights)), server.Connect(t, database)
+	return p
+}
+
+func (p *mysqlPair) change(statements string) {
+	p.t.Helper()
+	harness.MariaDBExec(p.t, p.source, statements)
+}
+
+// summary returns some columns of all rows of the source or the target. Both systems spell them alike.
+func (p *mysqlPair) summary(conn *sql.Conn, table, columns string) string {
+	p.t.Helper()
+	row := "concat_ws('|', " + columns + ")"
+	if conn == nil {
+		return harness.PostgresValue[string](p.t, p.TargetURL, fmt.Sprintf("SELECT coalesce(string_agg(%s, ' ' ORDER BY %s), '') FROM %s", row, columns, table))
+	}
+
+	harness.MariaDBExec(p.t, conn, "SET group_concat_max_len = 1000000")
+	return harness.MariaDBValue[string](p.t, conn, fmt.Sprintf("SELECT coalesce(group_concat(%s ORDER BY %s SEPARATOR ' '), '') FROM %s", row, columns, table))
+}
+
+func (p *mysqlPair) wantSame(table, columns string) {
+	p.t.Helper()
+	if got, want := p.summary(p.target, table, columns), p.summary(p.source, table, columns); got != want {
+		p.t.Errorf("the target's %s has %.500s\nand the source's %.500s", table, got, want)
+	}
+}
+
+func (p *mysqlPair) newCopies() int { return strings.Count(p.log.String(), "copied again") }
+
+func TestMySQLSchemaChangesAreFollowed(t *testing.T) {
+	t.Parallel()
+	fromMySQL(t, true, func(t *testing.T, p *mysqlPair) {
+		p.change(`CREATE TABLE t (id int PRIMARY KEY, name varchar(9) CHARACTER SET latin1, price decimal(6, 2), mood enum('🙂', 'a') CHARACTER SET utf8mb4, UNIQUE u (name));
+			CREATE TABLE keyless (v int); INSERT INTO keyless VALUES (1), (1), (NULL);
+			INSERT INTO t VALUES (1, 'ä', 1.5, 1), (2, NULL, NULL, NULL), (3, '', 0, 2)`)
+		p.drain()
+
+		p.change(`UPDATE t SET id = 4 WHERE id = 1; DELETE FROM keyless WHERE v = 1 LIMIT 1; UPDATE keyless SET v = 2 WHERE v IS NULL;
+			ALTER TABLE t ADD n int NOT NULL DEFAULT 7, ADD note text; DROP INDEX u ON t; INSERT INTO t VALUES (5, '', 2, 1, 8, 'x');
+			ALTER TABLE t CHANGE name title varchar(20) CHARACTER SET latin1; ALTER TABLE t MODIFY n bigint NOT NULL; ALTER TABLE keyless ADD w char(1) DEFAULT 'w'`)
+		p.drain()
+		p.wantSame("t", "id, title, price, mood, n, note")
+		p.wantSame("keyless", "v, w")
+		if p.newCopies() > 0 {
+			t.Error("a table was copied again")
+		}
+
+		p.change(`CREATE TABLE spare LIKE t; INSERT INTO spare (id, n) VALUES (9, 9); RENAME TABLE t TO old, spare TO t;
+			TRUNCATE keyless; INSERT INTO keyless VALUES (3, 'x'); ALTER TABLE keyless ADD twice int AS (v * 2)`)
+		p.drain()
+		p.wantSame("t", "id, n")
+		p.wantSame("old", "id, title")
+		p.wantSame("keyless", "v, w, twice")
+	})
+}
+
+func TestMySQLTargetShowsOnlyWholeTransactions(t *testing.T) {
+	t.Parallel()
+	fromMySQL(t, true, func(t *testing.T, p *mysqlPair) {
+		p.RangeRows = 10
+		p.change("CREATE TABLE accounts (id int PRIMARY KEY, balance int NOT NULL); CREATE TABLE history (amount int)")
+		p.change("INSERT INTO accounts WITH RECURSIVE n AS (SELECT 0 AS id UNION ALL SELECT id + 1 FROM n WHERE id < 49) SELECT id, 0 FROM n")
+
+		// The first copy runs under this load.
+		ctx, stopLoad := context.WithCancel(t.Context())
+		loaded := make(chan error, 1)
+		go func() {
+			var err error
+			for i := 1; err == nil && ctx.Err() == nil; i++ {
+				const transfer = "BEGIN; UPDATE accounts SET balance = balance + ? WHERE id = ?; INSERT INTO history VALUES (?); COMMIT"
+				_, err = p.writer.ExecContext(t.Context(), transfer, i%5+1, rand.IntN(50), i%5+1)
+			}
+
+			loaded <- err
+		}()
+
+		stop := p.follow()
+		harness.Eventually(t, patience, func() error {
+			if tables := p.status().Tables; len(tables) != 2 || tables[0].Phase != engine.PhaseFollowing || tables[1].Phase != engine.PhaseFollowing {
+				return fmt.Errorf("the tables are %v", tables)
+			}
+
+			return nil
+		})
+
+		p.change("ALTER TABLE accounts ADD flag int DEFAULT 1")
+		states := map[string]bool{}
+		harness.Eventually(t, patience, func() error {
+			sums := p.summary(p.target, "(SELECT (SELECT sum(balance) FROM accounts) a, (SELECT coalesce(sum(amount), 0) FROM history) h) sums", "a, h")
+			if accounts, history, _ := strings.Cut(sums, "|"); accounts != history {
+				t.Fatalf("the sums are %s", sums)
+			}
+
+			if states[sums] = true; len(states) < 10 {
+				return fmt.Errorf("the target had %d states", len(states))
+			}
+
+			return nil
+		})
+
+		stopLoad()
+		if err := <-loaded; err != nil {
+			t.Fatal(err)
+		}
+
+		stop()
+		p.drain()
+		p.wantSame("accounts", "id, balance, flag")
+		p.wantSame("history", "amount")
+	})
+}
+
+func TestMySQLTargetCanTakeOverAfterTheFinishingSteps(t *testing.T) {
+	t.Parallel()
+	fromMySQL(t, false, func(t *testing.T, p *mysqlPair) {
+		p.change(`CREATE TABLE a (id int AUTO_INCREMENT PRIMARY KEY, n int NOT NULL DEFAULT 5 CHECK (n > 0), twice int AS (n * 2), doc json, KEY (twice));
+			CREATE TABLE b (a int, FOREIGN KEY (a) REFERENCES a (id));
+			SET sql_mode = 'NO_AUTO_VALUE_ON_ZERO'; INSERT INTO a (id, n) VALUES (0, 1), (70, 2); DELETE FROM a WHERE id = 70; INSERT INTO b VALUES (0)`)
+		p.drain()
+		if err := p.with(func(s *engine.Sync) error { return runFinishingSteps(t.Context(), s) }); err != nil {
+			t.Fatal(err)
+		}
+
+		harness.MariaDBExec(t, p.target, "INSERT INTO a () VALUES ()")
+		if rows := p.summary(p.target, "a", "id, n, twice"); rows != "0|1|2 71|5|10" {
+			t.Errorf("the target has %s", rows)
+		}
+
+		for _, refused := range []string{"INSERT INTO b VALUES (3)", "UPDATE a SET n = 0"} {
+			if _, err := p.target.ExecContext(t.Context(), refused); err == nil {
+				t.Errorf("the target allows %s", refused)
+			}
+		}
+	})
+}
+
+// runFinishingSteps also makes sure that no steps are left afterwards.
+func runFinishingSteps(ctx context.Context, s *engine.Sync) error {
+	placements, err := s.Placements(ctx)
+	if err != nil {
+		return err
+	}
+
+	session, err := s.Target.Connect(ctx, 0)
+	if err != nil {
+		return err
+	}
+	defer session.Close()
+
+	steps, err := s.Source.(replica.Finisher).FinishingSteps(ctx, session, placements)
+	for i := 0; err == nil && i < len(steps); i++ {
+		err = session.(replica.Executor).Execute(ctx, steps[i])
+	}
+
+	if err != nil {
+		return err
+	}
+
+	if steps, err = s.Source.(replica.Finisher).FinishingSteps(ctx, session, placements); len(steps) > 0 {
+		return fmt.Errorf("these steps are left: %q", steps)
+	}
+
+	return err
+}
