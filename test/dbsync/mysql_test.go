@@ -83,7 +83,7 @@ func TestMySQLSchemaChangesAreFollowed(t *testing.T) {
 	t.Parallel()
 	fromMySQL(t, true, func(t *testing.T, p *mysqlPair) {
 		p.change(`CREATE TABLE t (id int PRIMARY KEY, name varchar(9) CHARACTER SET latin1, price decimal(6, 2), mood enum('🙂', 'a') CHARACTER SET utf8mb4, UNIQUE u (name));
-			CREATE TABLE keyless (v int); INSERT INTO keyless VALUES (1), (1), (NULL);
+			CREATE TABLE keyless (v int); INSERT INTO keyless VALUES (1), (1), (NULL); CREATE TABLE narrow (v int); INSERT INTO narrow VALUES (NULL);
 			INSERT INTO t VALUES (1, 'ä', 1.5, 1), (2, NULL, NULL, NULL), (3, '', 0, 2)`)
 		p.drain()
 
@@ -98,9 +98,11 @@ func TestMySQLSchemaChangesAreFollowed(t *testing.T) {
 		}
 
 		p.change(`CREATE TABLE spare LIKE t; INSERT INTO spare (id, n) VALUES (9, 9); RENAME TABLE t TO old, spare TO t;
-			TRUNCATE keyless; INSERT INTO keyless VALUES (3, 'x'); ALTER TABLE keyless ADD twice int AS (v * 2)`)
+			TRUNCATE keyless; INSERT INTO keyless VALUES (3, 'x'); ALTER TABLE keyless ADD twice int AS (v * 2);
+			SET sql_mode = ''; ALTER TABLE narrow MODIFY v int NOT NULL`)
 		p.drain()
 		p.wantSame("t", "id, n")
+		p.wantSame("narrow", "v")
 		p.wantSame("old", "id, title")
 		p.wantSame("keyless", "v, w, twice")
 	})
