@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/engine"
+	"github.com/mqbridge/mqb/internal/replica/verify"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -101,10 +102,35 @@ func TestClickHouseGetsValuesExactlyOrNotAtAll(t *testing.T) {
 		`{"a": null}|null|[[1,null],[2,3]]|ok|0101|0b5e2a1c-0000-4000-8000-00000000000f|true`
 	p.wantRows("kinds", "id, hex(b), t, n, f, m, d, ts, i, j, jn, list, e, bits, u, flag", "1"+want+" 2"+want+" 4|"+strings.Repeat("|NULL", 14))
 
+	p.change(`ALTER TABLE kinds ALTER m TYPE numeric`)
+	p.drain()
+	p.server.Query(t, "INSERT INTO "+p.database+".kinds (id, b, t, __mqb_version) SELECT id * id, b, 'wrong', __mqb_version FROM "+p.database+".kinds FINAL WHERE id < 3")
+	wantRepair(p.pair, `changed 1, missing 0, extra 1`)
+
 	p.change(`UPDATE kinds SET d = '9999-12-31' WHERE id = 1`)
 	err := p.tryDrain()
 	if !errors.Is(err, replica.ErrValue) || connectors.Classify(err) != connectors.ClassPermanent || !strings.Contains(err.Error(), "column d of public.kinds has the value") {
 		t.Fatalf("the sync returned %v, want an error that names the value", err)
+	}
+}
+
+// wantRepair verifies and repairs a sync. want describes its last table.
+func wantRepair(p *pair, want string) {
+	p.t.Helper()
+	defer p.follow()()
+
+	var report verify.Report
+	err := p.with(func(s *engine.Sync) (err error) {
+		report, err = verify.Run(p.t.Context(), s, verify.Options{Repairs: true, Patience: patience})
+		return err
+	})
+	if err != nil || !report.IsClean() {
+		p.t.Fatalf("verify returned %+v, %v", report, err)
+	}
+
+	table := report.Tables[len(report.Tables)-1]
+	if got := fmt.Sprintf("changed %d, missing %d, extra %d", table.Changed, table.Missing, table.Extra); got != want {
+		p.t.Fatalf("verify found %+v, want %s", table, want)
 	}
 }
 

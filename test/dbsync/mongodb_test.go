@@ -134,6 +134,15 @@ func TestMongoDocumentsArriveByteForByte(t *testing.T) {
 	// The new ids are equal to deleted ones, in another spelling.
 	p.command(`{"delete": "kinds", "deletes": [{"q": {"_id": {"$in": [1, "a", null]}}, "limit": 0}]}`)
 	insert(1.0, "A", bson.MinKey{})
+	p.check(p.source.Collection("kinds").InsertOne(t.Context(), bson.D{{Key: "_id", Value: "order"}, {Key: "a", Value: 1}, {Key: "b", Value: 1}}))
+	p.catchUp("kinds")
+
+	kinds := p.target.Collection("kinds")
+	p.check(kinds.ReplaceOne(t.Context(), bson.M{"_id": "order"}, bson.D{{Key: "b", Value: 1}, {Key: "a", Value: 1}}))
+	p.check(kinds.DeleteOne(t.Context(), bson.M{"_id": 1}))
+	p.check(kinds.InsertOne(t.Context(), bson.M{"_id": 1}))
+	wantRepair(p.pair, "changed 1, missing 1, extra 1")
+
 	p.check(p.source.Collection("kinds").InsertOne(t.Context(), bson.M{"_id": "large"}))
 	p.check(p.source.Collection("kinds").UpdateByID(t.Context(), "large", bson.M{"$set": bson.M{"text": strings.Repeat("x", 16<<20-40)}}))
 	p.catchUp("kinds")

@@ -36,13 +36,15 @@ func (s *session) alter(ctx context.Context, placement replica.Placement, change
 	}
 
 	at := findColumn(existing.columns, alteredColumn(placement, change))
-	if change.Kind != replica.AddColumn && slices.Contains(existing.key(), at) {
-		return s.alterKey(ctx, placement, change, existing, existing.columns[at])
-	}
-
 	var present *dial.Column
-	if at >= 0 {
+	if at >= 0 && change.Kind != replica.AddColumn {
 		present = &existing.columns[at]
+		switch isKey := slices.Contains(existing.key(), at); { // the server can't alter the sorting key
+		case isKey && change.Kind == replica.AllowNull:
+			return nil
+		case isKey || losesZeros(placement, change, *present):
+			return s.replaceColumn(ctx, placement, change, existing, at)
+		}
 	}
 
 	statement, err := s.alterStatement(placement, change, present)
@@ -144,39 +146,44 @@ func (s *session) defineAddedColumn(from *replica.Table, index int) (string, err
 	return defineColumn(column), nil
 }
 
-// alterKey changes a column of the sorting key. The server can't, so the rows move to a new table.
-func (s *session) alterKey(ctx context.Context, placement replica.Placement, change replica.Alteration, existing *table, old dial.Column) error {
-	if change.Kind == replica.AllowNull {
-		return nil // a key never has NULL
-	}
-
-	source := &placement.From.Columns[change.Column].Column
+// replaceColumn renames or retypes a column by moving the rows to a new table.
+func (s *session) replaceColumn(ctx context.Context, placement replica.Placement, change replica.Alteration, existing *table, at int) error {
+	old, source := existing.columns[at], &placement.From.Columns[change.Column].Column
 	wanted := dial.Column{Name: source.Name, Type: old.Type}
 	if change.Kind == replica.ChangeType {
-		wanted.Type = typeOf(source)
+		wanted.Type = newColumn(source, describeColumn(old).Nullable).Type
 	}
 
 	if wanted.Name == old.Name && wanted.Type == old.Type {
 		return nil
 	}
 
-	definition, ok := existing.withKeyColumn(old, wanted)
+	definition, ok := existing.withColumn(old, wanted)
 	if !ok {
-		return connectors.Permanent(fmt.Errorf("ClickHouse can't change the key column %s", old.Name), s.moveAside(placement.Name))
+		return connectors.Permanent(fmt.Errorf("ClickHouse can't change the column %s", old.Name), s.moveAside(placement.Name))
 	}
 
-	var oldNames, newNames []string
+	var values, names []string
 	for _, column := range existing.columns {
-		oldNames, newNames = append(oldNames, quoteName(column.Name)), append(newNames, quoteName(column.Name))
+		values, names = append(values, quoteName(column.Name)), append(names, quoteName(column.Name))
 	}
 
-	newNames[findColumn(existing.columns, old.Name)] = quoteName(wanted.Name)
-	return s.rebuild(ctx, placement.Name, definition, oldNames, newNames)
+	names[at] = quoteName(wanted.Name)
+	if losesZeros(placement, change, old) {
+		values[at] = fmt.Sprintf("toDecimalString(%s, %d)", values[at], describeColumn(old).Scale)
+	}
+
+	return s.rebuild(ctx, placement.Name, definition, values, names)
 }
 
-// withKeyColumn returns the table's definition after its name, with another name or type for a column of the key.
+// losesZeros reports whether the server's own conversion would make "1.5" of 1.50.
+func losesZeros(placement replica.Placement, change replica.Alteration, old dial.Column) bool {
+	return change.Kind == replica.ChangeType && describeColumn(old).Type == message.TypeDecimal && typeOf(&placement.From.Columns[change.Column].Column) == "String"
+}
+
+// withColumn returns the table's definition after its name, with another name or type for a column.
 // It keeps what a user has added, such as an index.
-func (t *table) withKeyColumn(old, wanted dial.Column) (definition string, ok bool) {
+func (t *table) withColumn(old, wanted dial.Column) (definition string, ok bool) {
 	first := "(" + quoteName(t.columns[0].Name) + " "
 	start, oldColumn := strings.Index(t.definition, " "+first), quoteName(old.Name)+" "+old.Type
 	if start < 0 || !strings.Contains(t.definition[start:], oldColumn) {
@@ -203,7 +210,7 @@ func (t *table) withKeyColumn(old, wanted dial.Column) (definition string, ok bo
 }
 
 // rebuild copies a table's rows with their versions to a table with another definition, and swaps the two.
-func (s *session) rebuild(ctx context.Context, name replica.Name, definition string, oldColumns, newColumns []string) error {
+func (s *session) rebuild(ctx context.Context, name replica.Name, definition string, values, columns []string) error {
 	hash := fnv.New64a()
 	hash.Write([]byte(name.Table))
 	prefix := fmt.Sprintf("%srebuild_%016x_", replica.OwnPrefix, hash.Sum64())
@@ -228,7 +235,7 @@ func (s *session) rebuild(ctx context.Context, name replica.Name, definition str
 
 	for _, statement := range []string{
 		"CREATE TABLE " + s.quoteTable(spare) + definition,
-		fmt.Sprintf("%s SELECT %s, %s, 0 FROM %s FINAL", s.insertInto(spare, newColumns...), strings.Join(oldColumns, ", "), versionColumn, s.quoteTable(name)),
+		fmt.Sprintf("%s SELECT %s, %s, 0 FROM %s FINAL", s.insertInto(spare, columns...), strings.Join(values, ", "), versionColumn, s.quoteTable(name)),
 		"EXCHANGE TABLES " + s.quoteTable(spare) + " AND " + s.quoteTable(name),
 	} {
 		if err := s.executeDDL(ctx, statement); err != nil {
