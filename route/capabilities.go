@@ -78,6 +78,8 @@ type SourceCapabilities struct {
 	Windowed bool
 	// Direct: it has no messages. Only an output of its own type can read it, see SinkCapabilities.Direct.
 	Direct bool
+	// HoldsLog: the server keeps its log until it is read, however large that gets. The lag is its size.
+	HoldsLog bool
 	// LagInBytes: the distance to the end is known in bytes, not in records.
 	LagInBytes bool
 	Locality   Locality

@@ -145,9 +145,10 @@ const (
 	checkLoad      = "checkpoint-load"
 	checkStore     = "checkpoint-store"
 	checkRoute     = "route"
+	checkSlot      = "slot"
 )
 
-var checkOrder = []string{checkQuorum, checkWrite, checkScheduler, checkNode, checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkRoute}
+var checkOrder = []string{checkQuorum, checkWrite, checkScheduler, checkNode, checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkRoute, checkSlot}
 
 // checkMembers checks the quorum of the embedded raft.
 func (s *Server) checkMembers(ctx context.Context) []Check {

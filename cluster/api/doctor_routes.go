@@ -26,7 +26,29 @@ func (s *Server) checkRoutes(ctx context.Context) []Check {
 		return []Check{{VerdictFail, checkRoute, "", "cannot read the routes: " + err.Error(), "check the coordinator first"}}
 	}
 
-	return routeChecks(snap.Leases(about), slices.Sorted(maps.Keys(snap.Routes)), time.Now())
+	leases := snap.Leases(about)
+	return append(routeChecks(leases, slices.Sorted(maps.Keys(snap.Routes)), time.Now()), slotChecks(leases, about)...)
+}
+
+// slotBound is the size of a source's unread log at which the doctor warns.
+const slotBound = 1 << 30
+
+// slotChecks checks how much log each source keeps for its route, also for one that is paused.
+func slotChecks(v Leases, about map[string]About) (checks []Check) {
+	for _, l := range v.Leases {
+		if !about[l.Route].HoldsLog || l.Lag < 0 {
+			continue
+		}
+
+		check := Check{VerdictOK, checkSlot, l.Route, fmt.Sprintf("the source keeps %d MiB of log for it", l.Lag>>20), ""}
+		if l.Lag >= slotBound {
+			check.Verdict, check.Advice = VerdictWarn, "let the route catch up, or delete it and drop its slot; otherwise the source's disk fills up"
+		}
+
+		checks = append(checks, check)
+	}
+
+	return checks
 }
 
 // routeChecks checks the partitions of each route.

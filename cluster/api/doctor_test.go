@@ -32,6 +32,15 @@ func TestDoctorFailsWhenPartitionsAreQuarantined(t *testing.T) {
 	}
 }
 
+func TestDoctorWarnsOfALargeSlot(t *testing.T) {
+	t.Parallel()
+	about := map[string]About{"small": {HoldsLog: true}, "forgotten": {HoldsLog: true}, "unknown": {HoldsLog: true}, "file": {LagInBytes: true}}
+	got := slotChecks(Leases{Leases: []Lease{{Route: "small", Lag: 5 << 20}, {Route: "forgotten", Lag: 3 << 30}, {Route: "unknown", Lag: -1}, {Route: "file", Lag: 3 << 30}}}, about)
+	if len(got) != 2 || got[0].Verdict != VerdictOK || got[1].Verdict != VerdictWarn || got[1].Subject != "forgotten" || !strings.Contains(got[1].Detail, "3072 MiB") {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func TestDoctorFailsWhileAnOutputIsAway(t *testing.T) {
 	t.Parallel()
 	p := partitionKey{"orders", "orders-0"}

@@ -54,7 +54,7 @@ func describeRoute(cat *catalog.Catalog, name, text string) About {
 
 	return About{
 		Enabled: spec.Enabled, Input: spec.Input.Type, Output: spec.Output.Type,
-		Guarantee: string(inferred.Guarantee), LagInBytes: cat.LagInBytes(spec),
+		Guarantee: string(inferred.Guarantee), LagInBytes: cat.LagInBytes(spec), HoldsLog: cat.HoldsLog(spec),
 	}
 }
 

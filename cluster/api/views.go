@@ -18,7 +18,9 @@ type About struct {
 	Guarantee     string
 	// LagInBytes is true if lag counts bytes, not records.
 	LagInBytes bool
-	Error      string
+	// HoldsLog is true if the source keeps these bytes on its disk for the route.
+	HoldsLog bool
+	Error    string
 }
 
 // Leases lists all partitions that are discovered, assigned or owned, with their reported

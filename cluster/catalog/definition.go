@@ -116,6 +116,10 @@ func AsInvalid(err error) error {
 // positionChanges lists the changes that may give a position another meaning: another
 // input, output or checkpoint store, or middlewares that number records differently.
 func (d definition) positionChanges(next definition) []string {
+	if d.sink.Direct && next.sink.Direct {
+		return nil // the output keeps the position, and compares it with its source
+	}
+
 	var out []string
 	if !d.Spec.Input.Same(&next.Spec.Input) {
 		out = append(out, "the input changed")

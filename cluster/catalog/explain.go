@@ -39,6 +39,11 @@ func (c *Catalog) LagInBytes(spec *route.Spec) bool {
 	return ok && endpoint.Source != nil && endpoint.Source(spec.Input.Config).LagInBytes
 }
 
+// HoldsLog reports whether the lag of a route is log that its source has to keep.
+func (c *Catalog) HoldsLog(spec *route.Spec) bool {
+	return c.cfg.Registry.DeclaredInput(spec).Source.HoldsLog
+}
+
 // Explain is like the function Explain, with the registry of the catalog.
 func (c *Catalog) Explain(file []byte, name string, env route.LookupEnv, overrides []route.Override) ([]Explanation, []string, error) {
 	return Explain(c.cfg.Registry, file, name, env, overrides)

@@ -117,13 +117,19 @@ func Type() connectors.Type {
 			NewConfig: func() any { return new(Config) },
 			Inputs:    []route.Example{{YAML: source, OtherSide: target}},
 			Outputs:   []route.Example{{YAML: target, OtherSide: source}},
-			Source: func(any) route.SourceCapabilities {
-				return route.SourceCapabilities{Direct: true, Resume: route.ResumeAtPosition, StableIdentity: true, LagInBytes: true, Locality: route.Shared}
-			},
-			Sink: sinkCapabilities,
+			Source:    sourceCapabilities,
+			Sink:      sinkCapabilities,
 		},
 		NewSource: newSource,
 		NewSink:   newSink,
+	}
+}
+
+func sourceCapabilities(config any) route.SourceCapabilities {
+	system, _ := systems.FindSource(config.(*Config).URL)
+	return route.SourceCapabilities{
+		Direct: true, Resume: route.ResumeAtPosition, StableIdentity: true, Locality: route.Shared,
+		LagInBytes: true, HoldsLog: system.Name == message.SystemPostgres,
 	}
 }
 

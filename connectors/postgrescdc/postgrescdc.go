@@ -93,6 +93,6 @@ func Type() connectors.Type {
 
 func capabilities(config any) route.SourceCapabilities {
 	capabilities := changes.Capabilities(config.(*Config).Consume)
-	capabilities.LagInBytes = true
+	capabilities.LagInBytes, capabilities.HoldsLog = true, config.(*Config).Consume != "snapshot"
 	return capabilities
 }

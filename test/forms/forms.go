@@ -3,6 +3,8 @@
 package forms
 
 import (
+	"strings"
+
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/route"
 )
@@ -41,7 +43,10 @@ func examples(side func(route.EndpointType) []route.Example) (forms []Form) {
 		}
 
 		for _, example := range side(endpoint) {
-			forms = append(forms, Form{name, example})
+			// A type that runs only with itself, such as sync, is in no pair.
+			if !strings.HasPrefix(example.OtherSide, name+":") {
+				forms = append(forms, Form{name, example})
+			}
 		}
 	}
 

@@ -365,10 +365,16 @@ func (s *session) changeType(ctx context.Context, table replica.Placement, colum
 }
 
 func (s *session) dropIndex(ctx context.Context, table replica.Placement, name string) error {
-	names := indexNames(table, name)
+	// An index from another system begins with the name that its table had then.
+	names, suffix := indexNames(table, name), ""
+	if table.From.System != message.SystemPostgres {
+		suffix = "_" + name
+	}
+
 	rows, _ := s.conn.Query(ctx, `SELECT coalesce((SELECT format('ALTER TABLE %s DROP CONSTRAINT %I', indrelid::regclass, conname) FROM pg_constraint WHERE conindid = indexrelid AND conrelid = indrelid AND contype = 'u'),
 			'DROP INDEX ' || indexrelid::regclass)
-		FROM pg_index JOIN pg_class c ON c.oid = indexrelid WHERE indrelid = $1::text::regclass AND NOT indisprimary AND relname = ANY ($2::text[])`, s.quoted(table.Name), names[:])
+		FROM pg_index JOIN pg_class c ON c.oid = indexrelid WHERE indrelid = $1::text::regclass AND NOT indisprimary
+		AND (relname = ANY ($2::text[]) OR indisunique AND $3 <> '' AND right(relname, length($3)) = $3) ORDER BY length(relname) LIMIT 1`, s.quoted(table.Name), names[:], suffix)
 	statements, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
 		return err

@@ -41,7 +41,10 @@ func aCopyAppearsWhenRevealed(f *fixture) {
 	}
 
 	all := rows(row(1, "a", 1), row(2, nil, 1), row(1, "", 2))
-	staged := f.stage(table, all...)
+	staged := stagingOf(table)
+	f.must(f.writer.Stage(f.ctx, staged))
+	f.commit()
+	f.load(f.writer, staged, all...)
 	if f.describe(table.Name) != nil {
 		f.Fatal("the table exists before Reveal")
 	}

@@ -1,0 +1,48 @@
+package dbsync_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/route"
+)
+
+func TestSettingsWithoutAnEffectAreRefused(t *testing.T) {
+	t.Parallel()
+	const source, target = `sync: {url: "postgres://h/a"}`, `sync: {url: "postgres://h/b"}`
+	for _, test := range []struct{ input, output, more, want string }{
+		{source, `"null": {}`, "", "both the input and the only output"},
+		{`file: {path: in.jsonl}`, target, "", "both the input and the only output"},
+		{source, `fanout: [{` + target + `}, {"null": {}}]`, "", "both the input and the only output"},
+		{`file: {path: in.jsonl}`, `"null": {}, middlewares: [{dlq: {endpoint: {` + target + `}}}]`, "", "cannot hold dead letters"},
+		{source + `, middlewares: [{filter: "a > 1"}]`, target, "", "takes no middlewares"},
+		{source, target, "on_error: drop", "can't leave rows out"},
+		{source, target, `checkpoint_store: "postgres://h/c"`, "keeps its position in the target"},
+		{`sync: {url: "postgres://h/a", connections: 2}`, target, "", "is a setting of the output"},
+		{source, `sync: {url: "postgres://h/b", tables: t}`, "", "is a setting of the input"},
+		{`sync: {url: "postgres://h/a", exclude_columns: password}`, target, "", "names no table"},
+		{source, `sync: {url: "postgres://h/b", name: "My Sync"}`, "", "lower-case letters"},
+		{`sync: {url: "sqlite:///a.db"}`, target, "", "must begin with one of postgres://"},
+		{source, `sync: {url: "mongodb://h/b"}`, "", "MongoDB can only be synced with MongoDB"},
+	} {
+		text := "input: {" + test.input + "}\noutput: {" + test.output + "}\n" + test.more
+		if _, err := route.DecodeRoute("r", text, builtin.Registry()); err == nil || !strings.Contains(err.Error(), test.want) {
+			t.Errorf("%s\ngot %v, want %q", text, err, test.want)
+		}
+	}
+}
+
+func TestTheGuaranteeDependsOnTheTarget(t *testing.T) {
+	t.Parallel()
+	for target, want := range map[string]route.Guarantee{"mysql://h/b": route.ExactlyOnce, "sqlite:///b.db": route.ExactlyOnce, "clickhouse://h/b": route.EffectivelyOnce} {
+		spec, err := route.DecodeRoute("r", `{input: {sync: {url: "postgres://h/a"}}, output: {sync: {url: "`+target+`"}}}`, builtin.Registry())
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		if got := route.Infer(spec, builtin.Registry()).Guarantee; got != want {
+			t.Errorf("into %s: %s, want %s", target, got, want)
+		}
+	}
+}
