@@ -68,7 +68,7 @@ sync finish or sync drop, or the disk of SOURCE fills up.`,
 	f.BoolVar(&printsConfig, "print-config", false, "print the same sync as a route for a cluster, with masked passwords")
 	f.BoolVar(&o.Overwrite, "overwrite", false, "replace the rows of tables that TARGET had before")
 	f.IntVar(&o.Connections, "connections", defaultConnections, "how many ranges of rows are copied at the same time")
-	cmd.AddCommand(c.syncStatusCommand(), c.syncRecopyCommand(), c.syncDropCommand())
+	cmd.AddCommand(c.syncStatusCommand(), c.syncRecopyCommand(), c.syncFinishCommand(), c.syncDropCommand())
 	return cmd
 }
 

@@ -63,7 +63,7 @@ func (s syncStatus) write(w io.Writer) {
 		rows = append(rows, []string{table.Name.String(), string(table.Phase), copiedText(table), table.Reason})
 	}
 
-	writeTable(w, "TABLE\tPHASE\tCOPIED\tOTHERS WAIT BECAUSE", rows)
+	writeTable(w, "TABLE\tPHASE\tCOPIED\tREASON", rows)
 	fmt.Fprintf(w, "\nposition %s", safeText(string(s.Position)))
 	if s.LagBytes >= 0 {
 		fmt.Fprintf(w, "; the source has %s of log after it, in slot %s", formatLag(s.LagBytes, true), s.Slot)

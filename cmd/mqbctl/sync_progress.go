@@ -86,7 +86,7 @@ func (p *syncProgress) update(status engine.Status, rows int64, now time.Time) {
 	for _, table := range status.Tables {
 		copied, all = copied+table.Copied, all+table.Estimate
 		switch table.Phase {
-		case engine.PhaseGone:
+		case engine.PhaseGone, engine.PhaseRefused:
 		case engine.PhaseFollowing:
 			following++
 			delete(p.copies, table.Name)

@@ -102,6 +102,8 @@ func visitStrings(tree *ast.File, visit func(literal *ast.BasicLit, isComparedWi
 
 	ast.PreorderStack(tree, nil, func(n ast.Node, stack []ast.Node) bool {
 		switch n := n.(type) {
+		case *ast.ImportSpec:
+			return false
 		case *ast.CallExpr:
 			method := selected(n.Fun)
 			isFlag := strings.HasSuffix(method, "Var") || strings.HasSuffix(method, "VarP")

@@ -187,6 +187,46 @@ func TestPostgresNewTableJoinsWhileTheOthersGoOn(t *testing.T) {
 	<-done
 }
 
+func TestPostgresNewTableWithAProblemStopsOnlyItself(t *testing.T) {
+	t.Parallel()
+	p := newPostgresPair(t, "CREATE TABLE old (id int PRIMARY KEY)")
+	p.drain()
+	p.inTarget("CREATE TABLE taken AS SELECT 1 AS n")
+	p.inSource("CREATE TABLE taken (n int); CREATE TABLE free AS SELECT 2 AS n; INSERT INTO old VALUES (1)")
+	wantErrorWith(t, p.tryDrain(), "public.taken is not synced", "has rows")
+	if err := p.comparePostgres("old", "free"); err != nil {
+		t.Error(err)
+	}
+
+	if tables := p.status().Tables; tables[len(tables)-1].Phase != engine.PhaseRefused {
+		t.Errorf("the status is %+v", tables)
+	}
+
+	p.inTarget("DROP TABLE taken")
+	p.catchUp("taken")
+}
+
+func TestPostgresFrozenCopyHoldsNoLocksAfterATakeover(t *testing.T) {
+	t.Parallel()
+	p := newPostgresPair(t, "CREATE TABLE t AS SELECT 1 AS n")
+	frozen, thaw, done := make(chan struct{}), make(chan struct{}), make(chan error)
+	go func() {
+		done <- p.run(t.Context(), engine.Job{OnCommit: func(rows int64, _ replica.Position) {
+			if rows > 0 {
+				close(frozen)
+				<-thaw
+			}
+		}})
+	}()
+
+	<-frozen
+	p.catchUp("t")
+	_, err := harness.PostgresConnect(t, p.SourceURL).Exec(t.Context(), "BEGIN; LOCK TABLE t NOWAIT; COMMIT")
+	if close(thaw); <-done == nil || err != nil {
+		t.Errorf("the frozen run has continued, or has kept its lock: %v", err)
+	}
+}
+
 func TestPostgresRecopyKeepsViewsAndMendsRows(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, "CREATE TABLE t (id int PRIMARY KEY, u int UNIQUE); INSERT INTO t VALUES (1, 1), (2, 2); CREATE TABLE gone (id int PRIMARY KEY)")

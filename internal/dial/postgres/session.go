@@ -83,6 +83,19 @@ func EndSession(ctx context.Context, db Querier, session string) error {
 	return nil
 }
 
+// EndSessions is EndSession for the sessions in this database for which a condition on pg_stat_activity holds.
+// It leaves out those that the role may not see.
+func EndSessions(ctx context.Context, conn *pgx.Conn, condition string, args ...any) error {
+	rows, _ := conn.Query(ctx, `SELECT pid || ':' || `+startFormat+` FROM pg_stat_activity
+		WHERE datname = current_database() AND backend_type = 'client backend' AND `+condition, args...)
+	sessions, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	for i := 0; err == nil && i < len(sessions); i++ {
+		err = EndSession(ctx, conn, sessions[i])
+	}
+
+	return err
+}
+
 // endTimeout bounds the wait for a session to end.
 const endTimeout = 10 * time.Second
 

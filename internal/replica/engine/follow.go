@@ -108,11 +108,11 @@ func (f *follower) addTables() {
 // may be the broken one.
 func (f *follower) explainRefusal(err error) error {
 	class := connectors.Classify(err)
-	if class != connectors.ClassPermanent && class != connectors.ClassData || f.failedAt == f.Position {
+	if class != connectors.ClassPermanent && class != connectors.ClassData || f.lastRefusal == err.Error() {
 		return err
 	}
 
-	f.failedAt = f.Position
+	f.lastRefusal = err.Error()
 	for _, table := range f.sorted(func(table *tableState) bool { return table.isFollowed() && hasCopy(table) }) {
 		f.staleTables[table.Name] = "the target refuses changes"
 	}

@@ -23,6 +23,8 @@ const (
 	PhaseIndexing   Phase = "indexing"
 	PhaseCatchingUp Phase = "catching up"
 	PhaseFollowing  Phase = "following"
+	// PhaseRefused means that a new table has a problem.
+	PhaseRefused Phase = "refused"
 	// PhaseGone means that the source no longer has the table.
 	PhaseGone Phase = "gone"
 )
@@ -46,7 +48,7 @@ type TableStatus struct {
 	// Copied counts the rows of a copy so far, and Estimate all of them.
 	Copied   int64 `json:"copied,omitempty"`
 	Estimate int64 `json:"estimate,omitempty"`
-	// Reason says why all tables wait for this one.
+	// Reason says why it is refused, or why all tables wait for its copy.
 	Reason string `json:"reason,omitempty"`
 }
 
@@ -60,6 +62,10 @@ func ReadStatus(ctx context.Context, session replica.Session) (Status, error) {
 	status := Status{Slot: known.Slot, Position: known.Position, IsFinished: known.IsFinished, Scope: known.scope}
 	for _, table := range known.sorted(func(*tableState) bool { return true }) {
 		status.Tables = append(status.Tables, table.status())
+	}
+
+	for _, table := range known.refused {
+		status.Tables = append(status.Tables, TableStatus{Name: table.Name, Phase: PhaseRefused, Reason: table.Problem})
 	}
 
 	return status, nil
@@ -179,6 +185,6 @@ func (s *Sync) End(ctx context.Context, isFinished bool) error {
 			return nil
 		}
 
-		return r.commitIn(ctx, r.session, r.term, map[string][]byte{headItem: nil, scopeItem: nil, requestItem: nil})
+		return r.commitIn(ctx, r.session, r.term, map[string][]byte{headItem: nil, scopeItem: nil, refusedItem: nil, requestItem: nil})
 	})
 }

@@ -2,8 +2,12 @@ package engine
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
+	"time"
 
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/replica"
 )
 
@@ -30,6 +34,7 @@ func (r *run) plan(ctx context.Context) (pending []replica.Placement, err error)
 		return nil, err
 	}
 
+	placements = slices.DeleteFunc(placements, func(table replica.Placement) bool { return r.isRefused(table.Name) })
 	if err := r.capture(ctx, placements); err != nil {
 		return nil, err
 	}
@@ -145,17 +150,48 @@ func (r *run) addTables(ctx context.Context, placements []replica.Placement) err
 		}
 	}
 
-	if len(added) > 0 && r.Position != "" { // those of the start were checked before the claim
-		if err := r.requireNoProblems(ctx, r.session, added); err != nil {
-			return err
+	return r.admit(ctx, added)
+}
+
+// admit adds new tables. One with a problem waits, since somebody's new table must not stop all others.
+func (r *run) admit(ctx context.Context, added []replica.Placement) error {
+	r.refused, r.plannedAt = nil, time.Now()
+	var check func(tables []replica.Placement) error
+	check = func(tables []replica.Placement) (err error) {
+		var problems []replica.Problem
+		if len(tables) > 0 && r.Position != "" { // those of the start were checked before the claim
+			problems, err = r.findProblems(ctx, r.session, tables)
 		}
+
+		switch half := len(tables) / 2; {
+		case err != nil:
+			return err
+		case len(problems) > 0 && half > 0:
+			return errors.Join(check(tables[:half]), check(tables[half:]))
+		case len(problems) > 0:
+			r.refuse(tables[0].Name, (&ProblemsError{problems}).Error())
+			return nil
+		}
+
+		for _, table := range tables {
+			if r.tables[table.Name] != nil {
+				return connectors.Permanent(fmt.Errorf("two tables of the source would be written to %s", table.Name), "rename a schema, or leave one table out")
+			}
+
+			r.saveTable(&tableState{Name: table.Name, NeedsCopy: true})
+		}
+
+		return nil
 	}
 
-	for _, placement := range added {
-		r.saveTable(&tableState{Name: placement.Name, NeedsCopy: true})
-	}
+	err := check(added)
+	r.unsaved[refusedItem] = encode(r.refused)
+	return err
+}
 
-	return nil
+func (r *run) refuse(name replica.Name, problem string) {
+	r.Log.Warn("a new table is not synced yet", "table", name.String(), "problem", problem)
+	r.refused = append(r.refused, refusal{name, problem})
 }
 
 func (s *state) followedByID() map[string]*tableState {
@@ -192,6 +228,12 @@ func (r *run) capture(ctx context.Context, placements []replica.Placement) (err 
 	if err := r.Source.Capture(ctx, r.Slot, tables); err != nil {
 		return err
 	}
+
+	log := r.Log
+	slow := time.AfterFunc(10*time.Second, func() {
+		log.Warn("the source has not begun to keep its log yet; it waits for transactions that are still open")
+	})
+	defer slow.Stop()
 
 	r.Position, err = r.Source.Start(ctx, r.Slot)
 	return err

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
@@ -51,8 +52,10 @@ type run struct {
 
 	// staleTables has what the last round found out, by the name in the target.
 	staleTables map[replica.Name]string
-	// failedAt is the position at which the target last refused a change.
-	failedAt replica.Position
+	// lastRefusal is the text of the last error for which a round was repeated.
+	lastRefusal string
+	// plannedAt is when the tables with problems were last checked.
+	plannedAt time.Time
 }
 
 // Run claims the sync, and then copies and follows until ctx ends or something fails. It makes no
@@ -162,17 +165,17 @@ func (r *run) inspect(ctx context.Context, identity string) error {
 		return err
 	}
 
-	return r.requireNoProblems(ctx, session, placements)
-}
-
-// requireNoProblems logs the warnings about some tables, and returns their other problems.
-func (r *run) requireNoProblems(ctx context.Context, session replica.Session, placements []replica.Placement) error {
-	problems, err := r.check(ctx, session, r.state, placements)
-	if err != nil {
-		return err
+	grave, err := r.findProblems(ctx, session, placements)
+	if len(grave) > 0 {
+		return connectors.Permanent(&ProblemsError{grave}, "")
 	}
 
-	var grave []replica.Problem
+	return err
+}
+
+// findProblems logs the warnings about some tables, and returns their other problems.
+func (r *run) findProblems(ctx context.Context, session replica.Session, placements []replica.Placement) (grave []replica.Problem, err error) {
+	problems, err := r.check(ctx, session, r.state, placements)
 	for _, problem := range problems {
 		if !problem.IsWarning {
 			grave = append(grave, problem)
@@ -181,11 +184,7 @@ func (r *run) requireNoProblems(ctx context.Context, session replica.Session, pl
 		}
 	}
 
-	if len(grave) > 0 {
-		return connectors.Permanent(&ProblemsError{grave}, "")
-	}
-
-	return nil
+	return grave, err
 }
 
 // startsOver reports whether an operator has asked for a new start: with a request, or with a reset of the route.

@@ -22,6 +22,7 @@ const format = 1
 const (
 	ownerItem   = "owner"
 	scopeItem   = "scope"
+	refusedItem = "refused"
 	headItem    = "head"
 	requestItem = "request"
 	tablePrefix = "table/"
@@ -64,6 +65,16 @@ type request struct {
 	Patterns []string `json:"patterns,omitempty"`
 	// StartsOver means all tables, and a new start in the log.
 	StartsOver bool `json:"starts_over,omitempty"`
+}
+
+// refusal is a table that has come since the start, and has a problem.
+type refusal struct {
+	Name    replica.Name `json:"name"`
+	Problem string       `json:"problem"`
+}
+
+func (s *state) isRefused(name replica.Name) bool {
+	return slices.ContainsFunc(s.refused, func(table refusal) bool { return table.Name == name })
 }
 
 // tableState is a table of the target that the sync owns.
@@ -119,6 +130,8 @@ type state struct {
 	owner   Owner
 	scope   Scope
 	request request
+	// refused has the new tables that can't be synced yet.
+	refused []refusal
 	tables  map[replica.Name]*tableState
 	// unsaved has the items for the next commit.
 	unsaved map[string][]byte
@@ -146,6 +159,7 @@ func loadState(ctx context.Context, session replica.Session, names ...string) (*
 	decode(ownerItem, &s.owner)
 	decode(scopeItem, &s.scope)
 	decode(requestItem, &s.request)
+	decode(refusedItem, &s.refused)
 	for name := range items {
 		hash, isTable := strings.CutPrefix(name, tablePrefix)
 		if !isTable {

@@ -97,7 +97,30 @@ func (s *Sync) Check(ctx context.Context) ([]replica.Problem, error) {
 		return nil, err
 	}
 
-	return s.check(ctx, session, known, placements)
+	// Once the sync has begun, a new table with a problem stops only itself.
+	var followed, added []replica.Placement
+	for _, placement := range placements {
+		if known.Position == "" || known.tables[placement.Name] != nil {
+			followed = append(followed, placement)
+		} else {
+			added = append(added, placement)
+		}
+	}
+
+	problems, err := s.check(ctx, session, known, followed)
+	if err != nil || len(added) == 0 {
+		return problems, err
+	}
+
+	later, err := s.check(ctx, session, known, added)
+	for _, problem := range later {
+		if !slices.Contains(problems, problem) {
+			problem.IsWarning = true
+			problems = append(problems, problem)
+		}
+	}
+
+	return problems, err
 }
 
 func (s *Sync) check(ctx context.Context, session replica.Session, known *state, placements []replica.Placement) ([]replica.Problem, error) {

@@ -3,8 +3,10 @@ package engine
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/replica"
 )
 
@@ -94,6 +96,9 @@ func (f *follower) rename(ctx context.Context, table *followed, version *replica
 	return nil
 }
 
+// recheckPace is how often tables with a problem are checked again.
+const recheckPace = time.Minute
+
 // reconcile compares the tables with an observation that the stream has passed. Everything is committed.
 func (f *follower) reconcile(ctx context.Context) error {
 	seen := f.observed
@@ -107,7 +112,7 @@ func (f *follower) reconcile(ctx context.Context) error {
 			f.staleTables[namesake.Name] = "another table has got its name"
 			return errReplan
 		case table == nil:
-			needsPlan = true
+			needsPlan = needsPlan || !f.isRefused(f.place(version, f.defaultSchema))
 		case table.alteredAt.After(seen.began) || table.copy != nil:
 			isPresent[table.tableState], isComplete = true, false
 		default:
@@ -133,8 +138,10 @@ func (f *follower) reconcile(ctx context.Context) error {
 
 	switch {
 	case f.copied != nil: // the plan follows the copy
-	case needsPlan:
+	case needsPlan || len(f.refused) > 0 && time.Since(f.plannedAt) > recheckPace:
 		return errReplan
+	case f.Drains && isComplete && len(f.refused) > 0:
+		return connectors.Permanent(fmt.Errorf("%s is not synced: %s", f.refused[0].Name, f.refused[0].Problem), "")
 	case f.Drains && isComplete:
 		return errDrained
 	}

@@ -26,6 +26,11 @@ const lockTimeout = "'1s'"
 func (s *source) Capture(ctx context.Context, slot string, tables []*replica.Table) error {
 	s.slot.Store(&slot)
 	return s.query(ctx, "update the publication", func(conn *pgx.Conn) error {
+		// The snapshot of a frozen owner would keep the source from altering and vacuuming its tables.
+		if err := dial.EndSessions(ctx, conn, "application_name = $1", copyName(slot)); err != nil {
+			return err
+		}
+
 		for i, publication := range publicationNames(slot) {
 			wanted := slices.DeleteFunc(slices.Clone(tables), func(table *replica.Table) bool { return storageOf(table).LogsUpdates != (i == 0) })
 			if err := s.publish(ctx, conn, slot, publication, publishedChanges[i], wanted); err != nil {

@@ -30,7 +30,7 @@ type snapshot struct {
 const beginSnapshot = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; "
 
 func (s *source) Snapshot(ctx context.Context, tables []*replica.Table, _ int) (replica.Snapshot, error) {
-	leader, _, err := s.connect(ctx)
+	leader, err := s.connectForCopy(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -42,6 +42,21 @@ func (s *source) Snapshot(ctx context.Context, tables []*replica.Table, _ int) (
 	}
 
 	return taken, nil
+}
+
+// copyName is the application_name of the sessions that copy for a slot.
+func copyName(slot string) string { return slot + " copy" }
+
+func (s *source) connectForCopy(ctx context.Context) (*pgx.Conn, error) {
+	conn, _, err := s.connect(ctx)
+	if slot := s.slot.Load(); err == nil && slot != nil {
+		if _, err := conn.Exec(ctx, "SET application_name = "+quoteText(copyName(*slot))); err != nil {
+			closeConn(conn)
+			return nil, s.wrapError("connect", err)
+		}
+	}
+
+	return conn, err
 }
 
 func (s *snapshot) begin(ctx context.Context, tables []*replica.Table) error {
@@ -247,7 +262,7 @@ func (s *snapshot) reader(ctx context.Context) (conn *pgx.Conn, err error) {
 	s.mu.Unlock()
 
 	if conn == nil {
-		conn, _, err = s.connect(ctx)
+		conn, err = s.connectForCopy(ctx)
 	}
 
 	return conn, err

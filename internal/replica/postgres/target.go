@@ -48,15 +48,8 @@ func (t *target) sessionPrefix() string { return "mqb sync " + t.Sync + " " }
 
 func (t *target) EndSessions(ctx context.Context, term uint64) error {
 	return t.queries.use(ctx, &t.server, "end the sessions of an earlier run", func(conn *pgx.Conn) error {
-		rows, _ := conn.Query(ctx, `SELECT pid || ':' || to_char(backend_start AT TIME ZONE 'UTC', 'YYYYMMDDHH24MISSUS') FROM pg_stat_activity
-			WHERE datname = current_database() AND backend_type = 'client backend' AND starts_with(application_name, $1)
-			AND substring(application_name FROM ' (\d+)$')::numeric BETWEEN 1 AND $2::int8`, t.sessionPrefix(), int64(term))
-		sessions, err := pgx.CollectRows(rows, pgx.RowTo[string])
-		for i := 0; err == nil && i < len(sessions); i++ {
-			err = dial.EndSession(ctx, conn, sessions[i])
-		}
-
-		return err
+		return dial.EndSessions(ctx, conn, `starts_with(application_name, $1) AND substring(application_name FROM ' (\d+)$')::numeric BETWEEN 1 AND $2::int8`,
+			t.sessionPrefix(), int64(term))
 	})
 }
 

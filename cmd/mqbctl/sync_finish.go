@@ -1,0 +1,66 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mqbridge/mqb/internal/replica/engine"
+)
+
+func (c *cli) syncFinishCommand() *cobra.Command {
+	o := syncOptions{inheritsScope: true}
+	var isDry bool
+	cmd := &cobra.Command{
+		Use:   "finish SOURCE TARGET",
+		Short: "End a sync for good, so that applications can move to TARGET",
+		Long: `End a sync within PostgreSQL or within MySQL for good. Stop the applications that write to
+SOURCE first, and delete the route of the sync if it has one.
+
+The command catches up, adds defaults, missing indexes, checks and foreign keys, sets the
+sequences, verifies all rows, and drops the slot. If a step fails, fix its cause and run the
+command again. Views, functions, triggers, roles and rights are not copied.`,
+		Args: exactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return c.withSync(cmd.Context(), &o, args, func(inner *cli, sync *engine.Sync) error {
+				if isDry {
+					return inner.printFinishingSteps(cmd.Context(), sync)
+				}
+
+				return inner.finishSync(cmd.Context(), sync)
+			})
+		},
+	}
+	o.addFlags(cmd)
+	o.addScopeFlags(cmd)
+	cmd.Flags().BoolVar(&isDry, "dry-run", false, "print the statements for TARGET, and change nothing")
+	return cmd
+}
+
+func (c *cli) printFinishingSteps(ctx context.Context, sync *engine.Sync) error {
+	steps, err := sync.FinishingSteps(ctx)
+	if err != nil {
+		return err
+	}
+
+	return c.print(steps, func(w io.Writer) {
+		for _, step := range steps {
+			fmt.Fprintln(safeWriter{w}, step+";")
+		}
+	})
+}
+
+func (c *cli) finishSync(ctx context.Context, sync *engine.Sync) error {
+	err := sync.Finish(ctx, engine.Handover{
+		Drain:  func(ctx context.Context) (int64, error) { return c.followSource(ctx, sync, true) },
+		Verify: func(ctx context.Context) error { return c.verifySync(ctx, sync, false) },
+		OnStep: func(statement string) { fmt.Fprintln(c.err, statement+";") },
+	})
+	if err == nil {
+		fmt.Fprintln(c.err, "the sync is finished, and applications can use the target; views, functions, triggers and rights were not copied")
+	}
+
+	return err
+}
