@@ -76,7 +76,7 @@ sync finish or sync drop, or the disk of SOURCE fills up.`,
 func (c *cli) checkSync(ctx context.Context, sync *engine.Sync) error {
 	problems, err := sync.Check(ctx)
 	if err != nil {
-		return err
+		return explainSyncError(err)
 	}
 
 	grave := 0

@@ -20,6 +20,7 @@ var (
 	// ErrFinished means that the target has become a database of its own.
 	ErrFinished = errors.New("this sync was finished, and the target no longer follows the source")
 
+	errAlreadyFinished = connectors.Permanent(ErrFinished, "to begin a new one, run mqbctl sync drop first")
 	// errReplan ends a round. The next one begins with what was committed.
 	errReplan = errors.New("the tables have changed")
 )
@@ -146,7 +147,7 @@ func (r *run) inspect(ctx context.Context, identity string) error {
 
 	switch last := r.owner; {
 	case r.IsFinished:
-		return connectors.Permanent(ErrFinished, "to begin a new one, run mqbctl sync drop first")
+		return errAlreadyFinished
 	case last.ID == r.Owner.ID && last.Epoch > r.Owner.Epoch:
 		return &checkpoint.FencedError{Key: r.Name, Epoch: r.Owner.Epoch, Stored: last.Epoch}
 	case last.ID != r.Owner.ID && r.Yields:

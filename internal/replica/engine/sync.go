@@ -97,6 +97,10 @@ func (s *Sync) Check(ctx context.Context) ([]replica.Problem, error) {
 		return nil, err
 	}
 
+	if known.IsFinished {
+		return nil, errAlreadyFinished
+	}
+
 	// Once the sync has begun, a new table with a problem stops only itself.
 	var followed, added []replica.Placement
 	for _, placement := range placements {
@@ -140,7 +144,7 @@ func (s *Sync) check(ctx context.Context, session replica.Session, known *state,
 	}
 
 	problems = append(problems, ofTarget...)
-	if len(placements) == 0 && len(known.tables) == 0 {
+	if len(placements) == 0 && known.Position == "" {
 		problems = append(problems, replica.Problem{What: "no table of the source is selected, or the user can't see any", Fix: "-- Check the patterns for tables, and the database in the URL."})
 	}
 

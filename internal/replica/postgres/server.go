@@ -67,6 +67,7 @@ const (
 	codeUnique          = "23505"
 	codeExclusion       = "23P01"
 	codeNoSchema        = "3F000"
+	codeNoRights        = "42501"
 	codeUndefinedColumn = "42703"
 	codeUndefinedObject = "42704"
 	codeInUse           = "55006"
@@ -76,13 +77,13 @@ const recopyHint = "if the target's table was changed by hand, run mqbctl sync r
 
 // remedies are hints by SQLSTATE.
 var remedies = map[string]string{
-	"28000": "let the user connect in pg_hba.conf",
-	"28P01": "check the user and the password in the URL",
-	"3D000": "create the database, or correct the URL",
-	"42501": "mqbctl sync SOURCE TARGET --check prints the missing rights",
-	"53200": "raise max_locks_per_transaction",
-	"53300": "raise max_connections and max_wal_senders, or lower --connections",
-	"53400": "drop unused replication slots, or raise max_replication_slots",
+	"28000":      "let the user connect in pg_hba.conf",
+	"28P01":      "check the user and the password in the URL",
+	"3D000":      "create the database, or correct the URL",
+	codeNoRights: "mqbctl sync SOURCE TARGET --check prints the missing rights",
+	"53200":      "raise max_locks_per_transaction",
+	"53300":      "raise max_connections and max_wal_senders, or lower --connections",
+	"53400":      "drop unused replication slots, or raise max_replication_slots",
 }
 
 // wrapError adds the side, the operation, the class and a hint to an error.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -22,6 +23,8 @@ import (
 type target struct {
 	server
 	queries sharedConn
+	// runsTriggers means that the role may not switch them off. Asking again would fill the server's log.
+	runsTriggers atomic.Bool
 }
 
 // NewTarget returns a target.
@@ -75,9 +78,10 @@ func (t *target) Connect(ctx context.Context, term uint64) (replica.Session, err
 	}
 
 	s := &session{target: t, conn: conn, defaultSchema: defaultSchema, plans: map[replica.Name]*plan{}, converter: replica.NewConverter(message.SystemPostgres, t.Values)}
-	if _, err = conn.Exec(ctx, "SET application_name = "+quoteText(t.sessionPrefix()+strconv.FormatUint(term, 10))); err == nil {
+	if _, err = conn.Exec(ctx, "SET application_name = "+quoteText(t.sessionPrefix()+strconv.FormatUint(term, 10))); err == nil && !t.runsTriggers.Load() {
 		_, err = conn.Exec(ctx, "SET session_replication_role = replica")
-		if s.skipsTriggers = err == nil; dial.Code(err) == "42501" {
+		if s.skipsTriggers = err == nil; dial.Code(err) == codeNoRights {
+			t.runsTriggers.Store(true)
 			err = nil
 		}
 	}
