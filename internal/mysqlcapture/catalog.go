@@ -79,6 +79,7 @@ func (s *Server) ShowCreate(ctx context.Context, table binlog.Name) (create stri
 	} else if err != nil {
 		return "", err
 	}
+
 	defer rows.Close()
 
 	if columns, _ := rows.Columns(); len(columns) == 2 && rows.Next() { // a view has more
