@@ -5,7 +5,7 @@
 #   make test    everything, with real servers; what CI runs
 #   make scenarios  each scenario of docs/scenarios.md by name, with its result
 #   make mutants    each guard taken out, one at a time, and the test that turns red
-#   make soak    the cluster in simulation: new seeds for SECONDS=600 and 100,000 generated routes; more histories of each checkpoint store; then 100,000 messages through each broker in a storm, and the storms of Once and of the outboxes
+#   make soak    the cluster in simulation: new seeds for SECONDS=600 and 100,000 generated routes; more histories of each checkpoint store; then 100,000 messages through each broker in a storm, and the storms of Once, of the outboxes and of sync
 #   make rows    a part of make soak: TABLES=200 random tables from each database input, with a new SEED
 #   make pairs   the end of make soak: inputs and outputs in pairs, frozen and killed; writes docs/proven-pairs.md
 #   make bench   throughput, failover and fence cost, with their spread; BENCH=-peers beside other programs
@@ -104,6 +104,7 @@ soak:
 	MQB_ONCE_CHARGES=10000 $(GO) test -count 1 -timeout 0 -run InAStorm -v ./test/library
 	MQB_EVENT_STRIKES=20 MQB_OUTBOX_OUTAGE=1m MQB_CLICKHOUSE_STRIKES=12 $(GO) test -count 1 -timeout 0 -v \
 		-run 'TestKafkaHasExactlyTheCommittedEventsInAStorm|TestASharedOutboxBridges|TestChangesReachClickHouseOnce' ./test/seeds
+	MQB_SYNC_STRIKES=10 MQB_SYNC_RATE=400 MQB_SYNC_BRANCHES=5 MQB_SYNC_READS=10 $(GO) test -count 1 -timeout 0 -parallel 1 -v ./test/dbsync/storm
 	$(MAKE) rows
 	$(MAKE) pairs
 
