@@ -19,7 +19,8 @@ import (
 	"github.com/mqbridge/mqb/internal/replica"
 )
 
-// snapshot has several sessions that began their transactions while the tables were locked against changes.
+// snapshot has several sessions that see all transactions of its view. In tables that weren't locked when they
+// began, they may also see later ones.
 type snapshot struct {
 	view   replica.View
 	tables []*replica.Table
@@ -86,7 +87,7 @@ func (s *snapshot) open(ctx context.Context, server *server, tables []*replica.T
 		s.sessions = append(s.sessions, session)
 	}
 
-	if err := server.WhileLocked(ctx, names, func() error { return s.begin(ctx, server) }); err != nil {
+	if err := server.WhileLocked(ctx, s.needingLocks(server), func() error { return s.begin(ctx, server) }); err != nil {
 		return err
 	}
 
@@ -191,16 +192,36 @@ func estimateRows(ctx context.Context, session *sql.Conn, tables []binlog.Name) 
 	return estimates, nil
 }
 
+// needingLocks returns the tables that must not change while the readers begin.
+//
+// MySQL lets new writers overtake a LOCK TABLES that waits, so a busy table may never get its lock. A table with a
+// key needs none: MySQL lists a transaction only after it is visible, and a change that is applied twice does no
+// harm. MariaDB lists a transaction before it is visible.
+func (s *snapshot) needingLocks(server *server) (names []binlog.Name) {
+	for _, table := range s.tables {
+		if server.IsMariaDB || len(table.Key) == 0 {
+			names = append(names, s.copied[table.ID].Name)
+		}
+	}
+
+	return names
+}
+
+// begin reads the view first, so that no reader lacks one of its transactions.
 func (s *snapshot) begin(ctx context.Context, server *server) error {
+	seen, err := server.Present(ctx)
+	if err != nil {
+		return err
+	}
+
+	s.view = replica.View(appendHistory(nil, seen))
 	for _, session := range s.sessions {
 		if err := mysqlcapture.BeginSnapshot(ctx, session); err != nil {
 			return err
 		}
 	}
 
-	seen, err := server.Present(ctx)
-	s.view = replica.View(appendHistory(nil, seen))
-	return err
+	return nil
 }
 
 func (s *snapshot) Tables() []*replica.Table { return s.tables }

@@ -67,6 +67,25 @@ func TestSnapshotHasExactlyTheTransactionsOfItsView(t *testing.T) {
 	})
 }
 
+func TestSnapshotOfMySQLDoesNotWaitForTheWritersOfATableWithAKey(t *testing.T) {
+	db := newDatabase(t, &harness.MySQL(t).MySQLAccess)
+	db.exec("CREATE TABLE t (id int PRIMARY KEY)")
+	f := db.follow(db.now())
+	db.exec("INSERT INTO t VALUES (1); BEGIN; INSERT INTO t VALUES (2)")
+
+	snapshot := db.snapshot(2)
+	db.exec("COMMIT")
+	if rows := db.read(snapshot.Rows(snapshot.Tables()[0], "")); !slices.Equal(rows, []string{"(1)"}) {
+		t.Errorf("the rows are %v", rows)
+	}
+
+	for _, want := range []bool{true, false} {
+		if event := f.next(); f.IsIn(snapshot.View()) != want || f.next() != "" {
+			t.Errorf("%s: in the view is not %v", event, want)
+		}
+	}
+}
+
 // keys has types with values that are easy to compare in a wrong way.
 var keys = [][2]string{
 	{"bigint unsigned", "0|9223372036854775808|18446744073709551614|18446744073709551615"},
