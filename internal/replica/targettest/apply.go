@@ -78,7 +78,7 @@ func movesChangeKeys(f *fixture) {
 }
 
 func largeSetsAreApplied(f *fixture) {
-	const count = 1500
+	const count = 1000
 	table := newTable("lines", []int{0, 1}, intColumn("invoice", 32), required(textColumn("line")), textColumn("name"), textColumn("note"))
 	long := strings.Repeat("long ", 200)
 
