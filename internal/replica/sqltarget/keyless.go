@@ -24,9 +24,18 @@ const (
 	manyEqualRows = 100
 )
 
+// createTemporary returns the statement for an empty temporary table with some columns of another one.
+func (s *syntax) createTemporary(name, columns string, like *table) string {
+	if s.isMySQL() { // the server may require a key
+		name += " (__mqb_id bigint AUTO_INCREMENT PRIMARY KEY)"
+	}
+
+	return "CREATE TEMPORARY TABLE " + name + " AS SELECT " + columns + " FROM " + like.quoted + " LIMIT 0"
+}
+
 // fillWanted creates a temporary table with some rows.
 func (s *session) fillWanted(ctx context.Context, p *plan, rows []replica.Row) error {
-	if err := s.exec(ctx, "CREATE TEMPORARY TABLE "+wantedTable+" AS SELECT "+p.columnList+" FROM "+p.table.quoted+" LIMIT 0"); err != nil {
+	if err := s.exec(ctx, s.createTemporary(wantedTable, p.columnList, p.table)); err != nil {
 		return err
 	}
 
@@ -162,8 +171,8 @@ func (s *mysqlSession) deleteEqual(ctx context.Context, p *plan, rows []replica.
 	case hasSpared:
 		stored := p.table.storedColumns()
 		statements = append(statements,
-			fmt.Sprintf("CREATE TEMPORARY TABLE %s AS SELECT %s FROM %s LIMIT 0", sparedTable, stored, p.table.quoted),
-			fmt.Sprintf(`INSERT INTO %s SELECT %s FROM (SELECT %[2]s, __mqb_count, ROW_NUMBER() OVER (PARTITION BY __mqb_hash) AS __mqb_number FROM %s) numbered
+			s.createTemporary(sparedTable, stored, p.table),
+			fmt.Sprintf(`INSERT INTO %s (%s) SELECT %[2]s FROM (SELECT %[2]s, __mqb_count, ROW_NUMBER() OVER (PARTITION BY __mqb_hash) AS __mqb_number FROM %s) numbered
 				WHERE __mqb_number > __mqb_count`, sparedTable, stored, matches),
 			"DELETE t FROM "+matches,
 			fmt.Sprintf("INSERT INTO %s (%s) SELECT %[2]s FROM %s", p.table.quoted, stored, sparedTable))

@@ -154,12 +154,14 @@ func TestMySQLFindsRowsByEachTypeOfKey(t *testing.T) {
 	})
 }
 
-func TestMySQLNeverMergesKeysOfAnotherSystem(t *testing.T) {
+func TestMySQLNeverUpdatesARowWithAnotherKey(t *testing.T) {
 	onMySQL(t, func(f *fixture) {
-		f.exec("CREATE TABLE words (word varchar(9) COLLATE utf8mb4_general_ci PRIMARY KEY, number int); INSERT INTO words VALUES ('a', 1)")
+		f.exec("CREATE TABLE words (word varchar(9) COLLATE utf8mb4_general_ci PRIMARY KEY, number int UNIQUE); INSERT INTO words VALUES ('a', 1)")
 		table := postgresTable("words", 1, "word text", "number int")
-		if err := f.refusal(replica.Set{Placement: table, Inserts: []replica.Row{row(`"A"`, "2")}}); !errors.Is(err, replica.ErrOrder) {
-			f.Errorf("Apply returned %v, want ErrOrder", err)
+		for _, other := range []replica.Row{row(`"A"`, "2"), row(`"b"`, "1")} {
+			if err := f.refusal(replica.Set{Placement: table, Inserts: []replica.Row{other}}); !errors.Is(err, replica.ErrOrder) {
+				f.Errorf("%s: Apply returned %v, want ErrOrder", other, err)
+			}
 		}
 	})
 }
@@ -198,8 +200,24 @@ func TestMySQLCreatesWhatItsLimitsAllow(t *testing.T) {
 		f.create(table, row("1", `"a"`, `"00"`, long+`1"`, "null", "null"), row("2", `"a"`, `"00"`, long+`2"`, "null", "null"))
 		f.wantParts(f.definition("wide"), "`a` varchar(383)", "`b` varbinary(1534)", "`c` longtext", "(`c`(255))")
 		f.wantParts(f.log.String(), "not unique", "index=by_data")
+	})
+}
 
-		f.session.(*mysqlSession).server.requiresKey = true
+func TestMySQLMayRequireAKeyInEachTable(t *testing.T) {
+	onServers(t, func(t *testing.T, server *harness.MySQLAccess) {
+		f := newMySQLFixture(t, server)
+		f.open(t, NewMySQL, server.URL(f.value("SELECT DATABASE()")))
+
+		// MariaDB has the setting only for the whole server, which other tests share.
+		s := f.session.(*mysqlSession)
+		if s.server.isMariaDB {
+			s.server.requiresKey = true
+		} else {
+			harness.MariaDBExec(t, s.rows, "SET sql_require_primary_key = ON")
+			harness.MariaDBExec(t, s.schema, "SET sql_require_primary_key = ON")
+			s.server = must(describeServer(f.ctx, s.schema))(t)
+		}
+
 		log := postgresTable("log", 0, "line text")
 		f.create(log, row(`"a"`), row(`"a"`))
 		f.apply(replica.Set{Placement: log, Deletes: []replica.Row{row(`"a"`)}})

@@ -343,8 +343,9 @@ func (s *sqliteSession) end(ctx context.Context, statement string) error {
 
 	defer s.releaseTurn()
 
-	// After some errors SQLite has rolled back already. Then it reports the general error.
-	if err := s.execWhenUnlocked(context.WithoutCancel(ctx), statement); dial.Code(err) != lib.SQLITE_ERROR {
+	// After some errors SQLite has rolled back already. Then it reports the general error. A failed
+	// renameQuietly may have left its setting.
+	if err := s.execWhenUnlocked(context.WithoutCancel(ctx), "PRAGMA legacy_alter_table = OFF; "+statement); dial.Code(err) != lib.SQLITE_ERROR {
 		return err
 	}
 
