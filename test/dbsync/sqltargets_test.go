@@ -23,38 +23,55 @@ type sqlTargetPair struct {
 	owner *sql.Conn
 }
 
-func intoSQLTargets(t *testing.T, test func(t *testing.T, p *sqlTargetPair)) {
+var (
+	allSQLTargets = []string{"MariaDB", "MySQL", "SQLite"}
+	// quickSQLTargets are for tests in which the two servers run the same statements.
+	quickSQLTargets = []string{"MariaDB", "SQLite"}
+)
+
+func intoSQLTargets(t *testing.T, systems []string, test func(t *testing.T, p *sqlTargetPair)) {
 	t.Parallel()
-	for name, server := range map[string]func(*testing.T) *harness.MySQLAccess{
-		"MariaDB": func(t *testing.T) *harness.MySQLAccess { return &harness.MariaDB(t).MySQLAccess },
-		"MySQL":   func(t *testing.T) *harness.MySQLAccess { return &harness.MySQL(t).MySQLAccess },
-	} {
-		t.Run(name, func(t *testing.T) {
+	for _, system := range systems {
+		t.Run(system, func(t *testing.T) {
 			t.Parallel()
-			server := server(t)
-			database := server.NewDatabase(t)
-			url := server.UserURL(t, database, harness.MySQLRights{Database: "SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, ALTER, CREATE TEMPORARY TABLES"})
-			test(t, &sqlTargetPair{pair: newPair(t, harness.Postgres(t).NewDatabase(t), url), owner: server.Connect(t, database)})
+			p := &sqlTargetPair{isSQLite: system == "SQLite"}
+
+			var url string
+			switch system {
+			case "MariaDB":
+				url, p.owner = newMySQLTargetDatabase(t, &harness.MariaDB(t).MySQLAccess)
+			case "MySQL":
+				url, p.owner = newMySQLTargetDatabase(t, &harness.MySQL(t).MySQLAccess)
+			default:
+				url, p.owner = newSQLiteTargetFile(t)
+			}
+
+			p.pair = newPair(t, harness.Postgres(t).NewDatabase(t), url)
+			test(t, p)
 		})
 	}
+}
 
-	t.Run("SQLite", func(t *testing.T) {
-		t.Parallel()
-		path := filepath.Join(t.TempDir(), "target.db")
-		pool, err := sql.Open("sqlite", "file:"+path+"?_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)")
-		if err != nil {
-			t.Fatal(err)
-		}
+func newMySQLTargetDatabase(t *testing.T, server *harness.MySQLAccess) (url string, owner *sql.Conn) {
+	database := server.NewDatabase(t)
+	rights := harness.MySQLRights{Database: "SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, ALTER, CREATE TEMPORARY TABLES"}
+	return server.UserURL(t, database, rights), server.Connect(t, database)
+}
 
-		t.Cleanup(func() { _ = pool.Close() })
-		owner, err := pool.Conn(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+func newSQLiteTargetFile(t *testing.T) (url string, owner *sql.Conn) {
+	path := filepath.Join(t.TempDir(), "target.db")
+	pool, err := sql.Open("sqlite", "file:"+path+"?_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)")
+	if err != nil {
+		t.Fatal(err)
+	}
 
-		t.Cleanup(func() { _ = owner.Close() })
-		test(t, &sqlTargetPair{pair: newPair(t, harness.Postgres(t).NewDatabase(t), "sqlite://"+path), isSQLite: true, owner: owner})
-	})
+	t.Cleanup(func() { _ = pool.Close() })
+	if owner, err = pool.Conn(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+
+	t.Cleanup(func() { _ = owner.Close() })
+	return "sqlite://" + path, owner
 }
 
 // change runs each string as a transaction of the source, and lets the target catch up.
@@ -89,9 +106,6 @@ func (p *sqlTargetPair) wantEqual(table string, columns ...string) {
 	query := "SELECT concat_ws('|', " + strings.Join(columns, ", ") + ") AS line FROM " + table
 	p.wantLines(query, harness.PostgresValue[[]string](p.t, p.SourceURL, "SELECT coalesce(array_agg(line), '{}') FROM ("+query+") lines")...)
 }
-
-// storedOutside is a text that PostgreSQL leaves out of updates that don't change it.
-const storedOutside = "(SELECT string_agg(md5(n::text), '') FROM generate_series(1, 400) n)"
 
 func TestSQLTargetsGetTheValuesOfEachType(t *testing.T) {
 	columns := []struct{ typ, value, inMySQL, inSQLite string }{
@@ -135,7 +149,7 @@ func TestSQLTargetsGetTheValuesOfEachType(t *testing.T) {
 		values += ", $$" + column.value + "$$"
 	}
 
-	intoSQLTargets(t, func(t *testing.T, p *sqlTargetPair) {
+	intoSQLTargets(t, allSQLTargets, func(t *testing.T, p *sqlTargetPair) {
 		insert := func(id int) string {
 			return fmt.Sprintf("INSERT INTO typed VALUES (%d%s); INSERT INTO typed VALUES (-%[1]d); INSERT INTO keyless SELECT * FROM typed WHERE abs(id) = %[1]d;", id, values)
 		}
@@ -160,7 +174,7 @@ func TestSQLTargetsGetTheValuesOfEachType(t *testing.T) {
 }
 
 func TestSQLTargetsStopAtAValueThatTheyCannotHold(t *testing.T) {
-	intoSQLTargets(t, func(t *testing.T, p *sqlTargetPair) {
+	intoSQLTargets(t, quickSQLTargets, func(t *testing.T, p *sqlTargetPair) {
 		p.change("CREATE TABLE readings (id int PRIMARY KEY, level float8)")
 		harness.PostgresExec(t, p.SourceURL, "INSERT INTO readings VALUES (1, 1), (2, 'NaN')")
 
@@ -174,10 +188,10 @@ func TestSQLTargetsStopAtAValueThatTheyCannotHold(t *testing.T) {
 }
 
 func TestSQLTargetsFollowRowsAndSchemas(t *testing.T) {
-	intoSQLTargets(t, func(t *testing.T, p *sqlTargetPair) {
+	intoSQLTargets(t, allSQLTargets, func(t *testing.T, p *sqlTargetPair) {
 		p.change(`CREATE TABLE words (word text PRIMARY KEY, email varchar(20) NOT NULL UNIQUE, uses int, body text, old int NOT NULL);
 			CREATE INDEX ON words (uses, email); CREATE INDEX ON words (lower(word));
-			INSERT INTO words SELECT word, word, 1, ` + storedOutside + `, 0 FROM unnest('{a,A,"a ",ä,""}'::text[]) word;
+			INSERT INTO words SELECT word, word, 1, ` + largeValue + `, 0 FROM unnest('{a,A,"a ",ä,""}'::text[]) word;
 			CREATE TABLE visits (at timestamptz, price numeric(6,2), page uuid, count int, PRIMARY KEY (at, price, page));
 			INSERT INTO visits SELECT '2024-10-27 00:00+00'::timestamptz + n * interval '30 minutes', n, md5(n::text)::uuid, n FROM generate_series(1, 5) n`)
 
@@ -201,7 +215,7 @@ func TestSQLTargetsFollowRowsAndSchemas(t *testing.T) {
 }
 
 func TestSQLTargetsKeepTheirOwnConstraints(t *testing.T) {
-	intoSQLTargets(t, func(t *testing.T, p *sqlTargetPair) {
+	intoSQLTargets(t, allSQLTargets, func(t *testing.T, p *sqlTargetPair) {
 		const tables = `CREATE TABLE people (id int PRIMARY KEY, email varchar(20) UNIQUE, name varchar(20));
 			CREATE TABLE orders (id int PRIMARY KEY, person int, FOREIGN KEY (person) REFERENCES people (id) ON DELETE CASCADE ON UPDATE CASCADE);`
 		harness.MariaDBExec(t, p.owner, tables+"ALTER TABLE people ADD COLUMN own int DEFAULT 7")
@@ -228,7 +242,7 @@ func TestSQLTargetsKeepTheirOwnConstraints(t *testing.T) {
 }
 
 func TestSQLTargetsShowWholeTransactionsWhileATableIsCopied(t *testing.T) {
-	intoSQLTargets(t, func(t *testing.T, p *sqlTargetPair) {
+	intoSQLTargets(t, quickSQLTargets, func(t *testing.T, p *sqlTargetPair) {
 		p.RangeRows = 200
 		p.change("CREATE TABLE debit (id int PRIMARY KEY, amount int); CREATE TABLE credit (LIKE debit INCLUDING ALL); INSERT INTO debit VALUES (1, 0); INSERT INTO credit VALUES (1, 0)")
 

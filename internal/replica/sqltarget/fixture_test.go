@@ -50,9 +50,10 @@ func newSQLiteFixture(t testing.TB) (f *fixture, path string) {
 func (f *fixture) open(t testing.TB, newTarget func(replica.Options) (replica.Target, error), url string) *fixture {
 	f.TB, f.ctx = t, t.Context()
 	f.options = replica.Options{URL: url, Sync: "test", Log: slog.New(slog.NewTextHandler(&f.log, nil))}
-	f.target = must(newTarget(f.options))(t)
-	t.Cleanup(func() { _ = f.target.Close() })
+	target := must(newTarget(f.options))(t)
+	t.Cleanup(func() { _ = target.Close() })
 
+	f.target = target
 	f.session = f.connect(1)
 	return f
 }

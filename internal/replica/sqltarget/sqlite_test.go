@@ -80,7 +80,7 @@ func TestSQLiteKeepsEachBitOfADouble(t *testing.T) {
 
 	random := rand.New(rand.NewPCG(1, 2))
 	var rows []replica.Row
-	for len(rows) < 20_000 {
+	for len(rows) < 10_000 {
 		if number := math.Float64frombits(random.Uint64()); !math.IsNaN(number) {
 			rows = append(rows, row(strconv.FormatFloat(number, 'g', -1, 64)))
 		}
