@@ -56,6 +56,7 @@ func (t *mysqlTarget) Check(ctx context.Context, tables []replica.Placement) ([]
 	if err != nil {
 		return nil, err
 	}
+
 	defer s.Close()
 
 	for _, check := range []func(context.Context, *problems, []replica.Placement) error{s.checkSettings, s.checkRights, s.checkTables} {

@@ -105,6 +105,7 @@ func (s *mysqlSession) showCreate(ctx context.Context, t *table) (definition str
 	} else if err != nil {
 		return "", err
 	}
+
 	defer rows.Close()
 
 	if names, _ := rows.Columns(); len(names) == 2 && rows.Next() {
