@@ -16,7 +16,7 @@ func (c *cli) syncFinishCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "finish SOURCE TARGET",
 		Short: "End a sync for good, so that applications can move to TARGET",
-		Long: `End a sync within PostgreSQL or within MySQL for good. Stop the applications that write to
+		Long: `End a sync within PostgreSQL, MySQL or MongoDB for good. Stop the applications that write to
 SOURCE first, and delete the route of the sync if it has one.
 
 The command catches up, adds defaults, missing indexes, checks and foreign keys, sets the

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -41,16 +42,28 @@ func newMySQLPair(t *testing.T, server *harness.MySQLAccess, toPostgres bool) *m
 	database := server.NewDatabase(t)
 	p := &mysqlPair{source: server.Connect(t, database), writer: server.Connect(t, database)}
 	harness.MariaDBExec(t, p.source, "SET GLOBAL binlog_row_metadata = 'FULL'; SET time_zone = '+00:00'")
-	sourceURL := server.UserURL(t, database, harness.MySQLCopyingChangeReader)
+	sourceURL := server.UserURL(t, database, printedRights(t, "source"))
 	if toPostgres {
 		p.pair = newPair(t, sourceURL, harness.Postgres(t).NewDatabase(t))
 		return p
 	}
 
 	database = server.NewDatabase(t)
-	rights := harness.MySQLRights{Database: "SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, DROP, INDEX, REFERENCES, CREATE TEMPORARY TABLES"}
-	p.pair, p.target = newPair(t, sourceURL, server.UserURL(t, database, rights)), server.Connect(t, database)
+	p.pair, p.target = newPair(t, sourceURL, server.UserURL(t, database, printedRights(t, "target"))), server.Connect(t, database)
 	return p
+}
+
+// printedRights returns the privileges of the how-to. The tests share a server, so each has its own user and database.
+func printedRights(t *testing.T, side string) (rights harness.MySQLRights) {
+	for _, grant := range regexp.MustCompile(`GRANT (.+) ON (\S+) TO mqb;`).FindAllStringSubmatch(printedGrants(t, "MySQL as the "+side), -1) {
+		if grant[2] == "*.*" {
+			rights.Server = grant[1]
+		} else {
+			rights.Database = grant[1]
+		}
+	}
+
+	return rights
 }
 
 func (p *mysqlPair) change(statements string) {

@@ -178,6 +178,11 @@ func (a *alterer) addColumns(ctx context.Context) error {
 				return err
 			}
 		}
+
+		// A target that ignores the case of names takes a similar column for this one.
+		if a.existing.Find(column.Name) < 0 {
+			return connectors.Permanent(fmt.Errorf("%s of the target has column %s in another letter case", a.table.Name, column.Name), "rename it there")
+		}
 	}
 
 	return nil

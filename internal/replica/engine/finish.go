@@ -47,7 +47,7 @@ func (s *Sync) finishingSteps(ctx context.Context, session replica.Session) ([]s
 
 func (s *Sync) checkSameSystem(placements []replica.Placement) error {
 	if _, ok := s.Source.(replica.Finisher); !ok || len(placements) > 0 && placements[0].From.System != s.Target.Traits().System {
-		return connectors.Permanent(errors.New("a sync can only be finished within PostgreSQL or within MySQL"), "run sync --drain, verify and sync drop instead")
+		return connectors.Permanent(errors.New("a sync can only be finished within PostgreSQL, MySQL or MongoDB"), "run sync --drain, verify and sync drop instead")
 	}
 
 	return nil

@@ -69,11 +69,11 @@ func (f *follower) publish(ctx context.Context) error {
 		}
 	}
 
+	f.Log.Info("tables are copied, and follow the source", "tables", len(replaced)+len(revealed))
 	return errReplan
 }
 
 func (f *follower) markPublished(table *tableState) {
-	f.Log.Info("a table is copied, and follows the source", "table", table.Name.String())
 	table.Live, table.Stale = table.copy.Table, ""
 	f.removeCopy(table)
 	f.saveTable(table)
