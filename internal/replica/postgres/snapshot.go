@@ -259,6 +259,7 @@ func (s *snapshot) reader(ctx context.Context) (conn *pgx.Conn, err error) {
 	if n := len(s.idle); n > 0 {
 		conn, s.idle = s.idle[n-1], s.idle[:n-1]
 	}
+
 	s.mu.Unlock()
 
 	if conn == nil {
