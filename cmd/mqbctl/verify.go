@@ -172,7 +172,7 @@ func (r verifyResult) failure(hasRepaired bool) error {
 		if table.Problem == "" && !table.IsClean() {
 			failure.Message = "the target differs from the source"
 			if !hasRepaired {
-				failure.Hint = "--repair fixes these rows"
+				failure.Hint = "mqbctl verify --repair fixes these rows"
 			}
 		}
 	}

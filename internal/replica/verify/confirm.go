@@ -10,8 +10,11 @@ import (
 )
 
 const (
-	// A row is reported after stillRounds in a row without a change. It is busy if maxRounds aren't enough.
-	stillRounds, maxRounds = 2, 4
+	// A row is reported after stillRounds in a row without a change. It is busy if it changes after spareRounds.
+	stillRounds, spareRounds = 2, 2
+	// keylessRounds replaces stillRounds in a table without a key that is in use. Each look at it reads all of
+	// its rows, so a round has only one.
+	keylessRounds = 8
 	// looksPerRound is how often a round reads the rows. A row that flips between two values can seem to stand
 	// still and to differ at one look, but hardly at all of them.
 	looksPerRound = 5
@@ -84,24 +87,39 @@ func (c *comparison) confirm(ctx context.Context, suspects []*suspect) ([]*suspe
 	quick := slices.DeleteFunc(slices.Clone(suspects), func(s *suspect) bool { return !c.canLookUp(s) })
 	slow := slices.DeleteFunc(slices.Clone(suspects), c.canLookUp)
 
-	var confirmed []*suspect
-	for _, open := range [][]*suspect{quick, slow} {
-		for round := 0; round < maxRounds && len(open) > 0; round++ {
-			var err error
-			if open, err = c.runRound(ctx, open); err != nil {
-				return nil, err
-			}
+	confirmed, err := c.runRounds(ctx, quick)
+	if err != nil {
+		return nil, err
+	}
 
-			open = slices.DeleteFunc(open, func(s *suspect) bool {
-				if s.still >= stillRounds {
-					confirmed = append(confirmed, s)
-				}
+	others, err := c.runRounds(ctx, slow)
+	return append(confirmed, others...), err
+}
 
-				return s.still >= stillRounds
-			})
+func (c *comparison) runRounds(ctx context.Context, open []*suspect) (confirmed []*suspect, err error) {
+	needed := stillRounds
+	for round := 1; len(open) > 0; round++ {
+		before := len(open)
+		if open, err = c.runRound(ctx, open); err != nil {
+			return nil, err
 		}
 
-		c.report.Busy += int64(len(open))
+		if len(open) < before && !c.hasKey() {
+			needed = keylessRounds
+		}
+
+		open = slices.DeleteFunc(open, func(s *suspect) bool {
+			switch {
+			case s.still >= needed:
+				confirmed = append(confirmed, s)
+			case round-s.still > spareRounds:
+				c.report.Busy++
+			default:
+				return false
+			}
+
+			return true
+		})
 	}
 
 	return confirmed, nil
