@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqbridge/mqb/internal/replica/engine"
+	"github.com/mqbridge/mqb/internal/replica/verify"
 )
 
 func (c *cli) syncFinishCommand() *cobra.Command {
@@ -29,7 +30,7 @@ command again. Views, functions, triggers, roles and rights are not copied.`,
 					return inner.printFinishingSteps(cmd.Context(), sync)
 				}
 
-				return inner.finishSync(cmd.Context(), sync)
+				return inner.finishSync(cmd.Context(), sync, verify.Options{Values: o.Values})
 			})
 		},
 	}
@@ -52,10 +53,10 @@ func (c *cli) printFinishingSteps(ctx context.Context, sync *engine.Sync) error 
 	})
 }
 
-func (c *cli) finishSync(ctx context.Context, sync *engine.Sync) error {
+func (c *cli) finishSync(ctx context.Context, sync *engine.Sync, options verify.Options) error {
 	err := sync.Finish(ctx, engine.Handover{
 		Drain:  func(ctx context.Context) (int64, error) { return c.followSource(ctx, sync, true) },
-		Verify: func(ctx context.Context) error { return c.verifySync(ctx, sync, false) },
+		Verify: func(ctx context.Context) error { return c.runVerify(ctx, sync, options) },
 		OnStep: func(statement string) { fmt.Fprintln(c.err, statement+";") },
 	})
 	if err == nil {

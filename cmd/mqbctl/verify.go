@@ -52,17 +52,13 @@ It ignores tables and columns that only TARGET has.`,
 	return cmd
 }
 
-// verifySync prints how the two sides differ, and fails unless they are equal in the end.
-func (c *cli) verifySync(ctx context.Context, sync *engine.Sync, repairs bool) error {
-	return c.runVerify(ctx, sync, verify.Options{Repairs: repairs})
-}
-
 // verifyResult is what verify prints.
 type verifyResult struct {
 	IsClean bool `json:"clean"`
 	verify.Report
 }
 
+// runVerify prints how the two sides differ, and fails unless they are equal in the end.
 func (c *cli) runVerify(ctx context.Context, sync *engine.Sync, options verify.Options) error {
 	showLine := func(string) {}
 	if screen, ok := c.err.(*screen); ok && screen.terminal {

@@ -20,9 +20,9 @@ const maxParameters = 1<<16 - 1
 // statement writes some rows of a set. Its parameters are in session.arrays.
 type statement struct {
 	sql string
-	// expected is the number of rows that it has to find, for set.Missing. It is 0 if it may find fewer.
+	// expected is the number of rows that it should find. Those that it doesn't are added to missing, unless that is nil.
 	expected int
-	set      *replica.Set
+	missing  *int
 }
 
 func (s *session) Apply(ctx context.Context, sets []*replica.Set) error {
@@ -40,7 +40,7 @@ func (s *session) Apply(ctx context.Context, sets []*replica.Set) error {
 		return err
 	}
 
-	if err == nil {
+	if s.missedUpdates = 0; err == nil {
 		err = countMissing(s.conn.PgConn().ExecBatch(ctx, batch), steps)
 	}
 
@@ -50,6 +50,10 @@ func (s *session) Apply(ctx context.Context, sets []*replica.Set) error {
 		}
 
 		return fmt.Errorf("%w: %w", replica.ErrOrder, err)
+	}
+
+	if err == nil && s.missedUpdates > 0 {
+		return s.upsertUpdates(ctx, sets, plans)
 	}
 
 	if set := sets[0]; err == nil && len(set.Moves) > 0 && set.Missing > 0 && !slices.ContainsFunc(set.Moves[0].New, replica.IsUnchanged) {
@@ -145,7 +149,7 @@ func countMissing(results *pgconn.MultiResultReader, steps [][]statement) error 
 	for step := 0; results.NextResult() && step < len(steps); step++ {
 		result := results.ResultReader().Read()
 		for i, done := range steps[step] {
-			if result.Err != nil || done.expected == 0 {
+			if result.Err != nil || done.missing == nil {
 				continue
 			}
 
@@ -154,7 +158,7 @@ func countMissing(results *pgconn.MultiResultReader, steps [][]statement) error 
 				found, _ = strconv.Atoi(string(result.Rows[i][0]))
 			}
 
-			done.set.Missing += done.expected - found
+			*done.missing += done.expected - found
 		}
 	}
 
@@ -163,15 +167,22 @@ func countMissing(results *pgconn.MultiResultReader, steps [][]statement) error 
 
 // makeStatements calls a function for each statement of a set, when its parameters have been added.
 func (s *session) makeStatements(set *replica.Set, p *plan, add func(statement)) error {
+	var missingDeletes *int
+	if len(p.from.Key) == 0 {
+		missingDeletes = &set.Missing
+	}
+
+	updates := p.plainUpdates(set)
 	for _, step := range [...]struct {
-		rows      int
-		isCounted bool
-		make      func(*replica.Set, *plan) (string, error)
+		rows    int
+		missing *int
+		make    func(*replica.Set, *plan) (string, error)
 	}{
-		{len(set.Deletes), len(p.from.Key) == 0, s.makeDelete},
-		{len(set.Moves), true, s.makeMove},
-		{len(set.Patches), true, s.makePatch},
-		{len(set.Updates) + len(set.Inserts), false, s.makeUpsert},
+		{len(set.Deletes), missingDeletes, s.makeDelete},
+		{len(set.Moves), &set.Missing, s.makeMove},
+		{len(set.Patches), &set.Missing, s.makePatch},
+		{len(updates), &s.missedUpdates, s.makeUpdate},
+		{len(set.Updates) - len(updates) + len(set.Inserts), nil, s.makeUpsert},
 	} {
 		if step.rows == 0 {
 			continue
@@ -182,12 +193,7 @@ func (s *session) makeStatements(set *replica.Set, p *plan, add func(statement))
 			return err
 		}
 
-		made := statement{sql: sql, set: set}
-		if step.isCounted {
-			made.expected = step.rows
-		}
-
-		add(made)
+		add(statement{sql: sql, expected: step.rows, missing: step.missing})
 	}
 
 	return nil
@@ -232,9 +238,36 @@ func (s *session) makeDelete(set *replica.Set, p *plan) (string, error) {
 		" JOIN (SELECT " + deleted + " AS r, count(*) AS n FROM " + values + " GROUP BY 1) d ON d.r = " + stored + ") found WHERE i <= n)", err
 }
 
+// plainUpdates returns the rows for a plain UPDATE. An upsert would lock each row first, which the server logs, too.
+func (p *plan) plainUpdates(set *replica.Set) []replica.Row {
+	if p.mayRefuse || len(p.updatable()) == 0 {
+		return nil
+	}
+
+	return set.Updates
+}
+
+func (s *session) makeUpdate(set *replica.Set, p *plan) (string, error) {
+	values, err := s.addValues(p, allColumns(p.from), set.Updates)
+	return "UPDATE " + p.only + " t SET " + joinColumns(p.updatable(), ", ", func(i int) string { return p.name(i) + " = " + p.value(i) }) +
+		" FROM " + values + " WHERE " + joinColumns(p.from.Key, " AND ", p.hasKey), err
+}
+
+// upsertUpdates repeats the plain updates of some sets, since the target lacks some of their rows.
+func (s *session) upsertUpdates(ctx context.Context, sets []*replica.Set, plans []*plan) error {
+	var again []*replica.Set
+	for i, set := range sets {
+		if rows := plans[i].plainUpdates(set); len(rows) > 0 {
+			again = append(again, &replica.Set{Placement: set.Placement, Inserts: rows})
+		}
+	}
+
+	return s.Apply(ctx, again)
+}
+
 func (s *session) makeUpsert(set *replica.Set, p *plan) (string, error) {
 	columns := allColumns(p.from)
-	values, err := s.addValues(p, columns, append(set.Updates, set.Inserts...))
+	values, err := s.addValues(p, columns, append(set.Updates[len(p.plainUpdates(set)):], set.Inserts...))
 	return p.insertSQL("SELECT " + joinColumns(columns, ", ", p.value) + " FROM " + values), err
 }
 

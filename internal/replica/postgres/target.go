@@ -69,7 +69,13 @@ type session struct {
 	converter *replica.Converter
 	arrays    textArrays
 	text      []byte // of one value
+	// missedUpdates counts the rows that the plain updates of an Apply didn't find.
+	missedUpdates int
 }
+
+// preferKeys makes the planner find the rows of a set by their keys. By default, it would read a table of a
+// million rows for ten thousand of them.
+const preferKeys = "SET random_page_cost = 0.1; "
 
 func (t *target) Connect(ctx context.Context, term uint64) (replica.Session, error) {
 	conn, defaultSchema, err := t.connect(ctx)
@@ -78,7 +84,7 @@ func (t *target) Connect(ctx context.Context, term uint64) (replica.Session, err
 	}
 
 	s := &session{target: t, conn: conn, defaultSchema: defaultSchema, plans: map[replica.Name]*plan{}, converter: replica.NewConverter(message.SystemPostgres, t.Values)}
-	if _, err = conn.Exec(ctx, "SET application_name = "+quoteText(t.sessionPrefix()+strconv.FormatUint(term, 10))); err == nil && !t.runsTriggers.Load() {
+	if _, err = conn.Exec(ctx, preferKeys+"SET application_name = "+quoteText(t.sessionPrefix()+strconv.FormatUint(term, 10))); err == nil && !t.runsTriggers.Load() {
 		_, err = conn.Exec(ctx, "SET session_replication_role = replica")
 		if s.skipsTriggers = err == nil; dial.Code(err) == codeNoRights {
 			t.runsTriggers.Store(true)
