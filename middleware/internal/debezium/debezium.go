@@ -5,7 +5,7 @@
 package debezium
 
 import (
-	"crypto/md5" //nolint:gosec // Debezium derives the placeholder of a UUID with it
+	"crypto/md5" // #nosec G501 -- Debezium derives the placeholder of a UUID with it
 	"encoding/base64"
 	"encoding/hex"
 	"fmt"
@@ -44,7 +44,7 @@ func newPlaceholders(word string) placeholders {
 		numbers[i] = strconv.Itoa(int(int8(word[i])))
 	}
 
-	id := md5.Sum([]byte(word)) //nolint:gosec // a UUID of version 3
+	id := md5.Sum([]byte(word)) // #nosec G401 -- a UUID of version 3
 	id[6], id[8] = id[6]&0x0F|0x30, id[8]&0x3F|0x80
 
 	text := quote(word)
