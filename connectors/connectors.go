@@ -303,6 +303,14 @@ type ConcurrentWriter interface {
 	WritesConcurrently()
 }
 
+// BulkWriter is a PlainWriter whose writes have a high fixed cost. Batches that follow each other without
+// a pause are joined for it, unless the route has the middleware buffer.
+type BulkWriter interface {
+	PlainWriter
+	// BulkRows returns how many messages are enough for one write. 0 turns joining off.
+	BulkRows() int
+}
+
 // StatefulWriter is a PlainWriter whose sink needs more than the position to resume, such
 // as the length of a file (docs/protocol.md, append). The result of State is committed with
 // the position, as SinkState. The next run gets it in Claim.Record and removes everything

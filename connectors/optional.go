@@ -11,7 +11,7 @@ package connectors
 //	Sink        TxSink (RepeatByTransaction), StateOwner
 //	Writer      TxWriter (RepeatByTransaction), LoadWriter (Load), PartWriter (RepeatByName),
 //	            PlainWriter, StatefulWriter (RepeatByTruncation), ReplyWriter (Answers),
-//	            ConcurrentWriter, CommitObserver, CommitPacer, PartRevoker, PartMatcher, DirectWriter (Direct)
+//	            ConcurrentWriter, BulkWriter, CommitObserver, CommitPacer, PartRevoker, PartMatcher, DirectWriter (Direct)
 //	Txn         DeadLetterTxn
 //	Middleware  Holder (ShapeHold), Settler, Answerer
 //

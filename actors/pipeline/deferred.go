@@ -27,9 +27,13 @@ type deferredCommitter struct {
 	written     tally
 	deadLetters pendingLetters
 
-	// buffered waits for more messages (middleware buffer).
-	buffered        *message.Batch
-	bufferedLetters []deadLetter
+	// buffered waits for more messages: until it has bufferRows, until bufferDeadline, or until no batch has come
+	// for bufferPause. bufferRows is 0 if each batch is written at once.
+	bufferRows               int
+	bufferDelay, bufferPause time.Duration
+	bufferDeadline           time.Time
+	buffered                 *message.Batch
+	bufferedLetters          []deadLetter
 
 	// writeAt is when to write buffered, commitAt when to commit. They are zero if
 	// nothing is due. timer fires at the earlier one.
@@ -39,11 +43,21 @@ type deferredCommitter struct {
 	hasWritten bool // this run has written a record
 }
 
+// bulkPause is how long a BulkWriter waits for the next batch. It is enough for an input with a backlog. It
+// hardly delays a slow stream, or a queue that sends more only after an acknowledgement.
+const bulkPause = 2 * time.Millisecond
+
 func newDeferredCommitter(r *outputRun, writer connectors.PlainWriter, rec checkpointState) *deferredCommitter {
 	committer := &deferredCommitter{out: r, writer: r.newRetrier(writer, &r.WritePolicy), record: rec, commitInterval: r.Claim.Spec.CheckpointInterval}
 	committer.statefulWriter, _ = writer.(connectors.StatefulWriter)
 	if pacer, ok := writer.(connectors.CommitPacer); ok {
 		committer.commitInterval = max(committer.commitInterval, pacer.CommitInterval())
+	}
+
+	if buf := r.WritePolicy.Buffer; buf != nil {
+		committer.bufferRows, committer.bufferDelay, committer.bufferPause = r.bufferLimit(), buf.Delay, buf.Delay
+	} else if bulk, ok := writer.(connectors.BulkWriter); ok && r.answer == nil {
+		committer.bufferRows, committer.bufferDelay, committer.bufferPause = min(bulk.BulkRows(), txnRows), txnAge, bulkPause
 	}
 
 	committer.record.isVolatile = r.Unpositioned && committer.statefulWriter == nil
@@ -60,25 +74,27 @@ func (c *deferredCommitter) takeBatch(ctx context.Context, batch *message.Batch,
 		return err
 	}
 
-	buf := c.out.WritePolicy.Buffer
-	if buf == nil {
+	if c.bufferRows == 0 {
 		return c.writeBatch(ctx, batch, letters)
 	}
 
 	c.bufferedLetters = append(c.bufferedLetters, letters...)
 	if c.buffered == nil {
-		c.buffered = batch
-		c.writeAt = time.Now().Add(buf.Delay)
-		c.setTimer()
+		c.buffered, c.bufferDeadline = batch, time.Now().Add(c.bufferDelay)
 	} else {
 		c.buffered.Join(batch)
 	}
 
-	if c.buffered.Len() < c.out.bufferLimit() && c.hasRoom() {
-		return nil
+	if c.buffered.Len() >= c.bufferRows || !c.hasRoom() {
+		return c.writeBuffered(ctx)
 	}
 
-	return c.writeBuffered(ctx)
+	if c.writeAt = time.Now().Add(c.bufferPause); c.writeAt.After(c.bufferDeadline) {
+		c.writeAt = c.bufferDeadline
+	}
+
+	c.setTimer()
+	return nil
 }
 
 // hasRoom reports whether buffered may grow. It must not hold the memory that the
