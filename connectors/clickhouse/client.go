@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -91,18 +92,28 @@ func (c *client) compress(to *compressor, rows []byte) []byte {
 	return to.out
 }
 
-const codeNoColumn = 16
+const (
+	codeNoColumn = 16
+	// codeTooManyParts is also the error of an insert with more than max_partitions_per_insert_block.
+	codeTooManyParts = 252
+)
+
+// isTooLarge reports whether the server, or a proxy in front of it, may accept the rows in smaller inserts.
+func isTooLarge(err error) bool {
+	server, ok := errors.AsType[*clickhouse.ServerError](err)
+	return ok && (server.Code == codeTooManyParts || server.Status == http.StatusRequestEntityTooLarge)
+}
 
 // remedies are errors that say nothing about the rows, and what to do about them.
 var remedies = map[int]string{
-	codeNoColumn: "add the column, or remove it from columns",
-	60:           "create the table, or correct its name",
-	81:           "create the database, or correct its name",
-	115:          "mqb needs ClickHouse 23.8 or later; if it is, remove unknown settings from url",
-	241:          "the server has too little memory for the insert; use a smaller batch_size",
-	252:          "the table gets too many small inserts; add the middleware buffer, or set async_insert: true",
-	497:          "give the user INSERT and SELECT on the table",
-	516:          "check username and password",
+	codeNoColumn:     "add the column, or remove it from columns",
+	60:               "create the table, or correct its name",
+	81:               "create the database, or correct its name",
+	115:              "mqb needs ClickHouse 23.8 or later; if it is, remove unknown settings from url",
+	241:              "the server has too little memory for the insert; use a smaller batch_size",
+	codeTooManyParts: "the table gets too many small inserts; add the middleware buffer, or set async_insert: true",
+	497:              "give the user INSERT and SELECT on the table",
+	516:              "check username and password",
 }
 
 // wrapError says where an error happened, and what to do.

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
-	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
@@ -133,6 +132,9 @@ type rowEncoder struct {
 	routes map[string]fieldRoute // by name, for payloads whose fields vary
 	table  *message.Table        // that layout and routes were made for
 	text   []byte                // scratch
+
+	templates []templateRoute // by column of the setting; made with layout
+	members   [][]byte        // values of the payload, by sink.memberNames
 }
 
 // field is a value of a message.
@@ -147,6 +149,7 @@ type field struct {
 type fieldRoute struct {
 	name           string // as in the payload
 	column, source int
+	member         int // in sink.memberNames, or -1
 	isExact        bool
 	dropped        *atomic.Int64 // if it has no column
 }
@@ -162,7 +165,7 @@ func (e *rowEncoder) useTarget(table *target) {
 }
 
 func (e *rowEncoder) forgetRoutes() {
-	e.layout = e.layout[:0]
+	e.layout, e.templates = e.layout[:0], e.templates[:0]
 	clear(e.routes)
 }
 
@@ -212,6 +215,10 @@ func (e *rowEncoder) appendField(dst []byte, row message.Row, value field, to *t
 		from = row.Table.Rest
 	}
 
+	if from == nil && to.Type == message.TypeText && to.Size == 0 && isPlainString(value.raw) {
+		return append(append(append(dst, to.key...), value.raw...), ','), nil
+	}
+
 	read, err := e.Read(value.raw, from)
 	if value.source >= 0 && row.IsJSONNull(value.source) {
 		read = convert.JSONNull(from)
@@ -233,44 +240,9 @@ func (e *rowEncoder) appendField(dst []byte, row message.Row, value field, to *t
 	return append(dst, ','), nil
 }
 
-// findTemplates finds the values of the setting columns.
-func (e *rowEncoder) findTemplates(batch *message.Batch, i int) error {
-	e.text = e.text[:0]
-	for _, template := range e.writer.columns {
-		value, ok := template.value.Value(batch, i, e.writer.identity)
-		if !ok {
-			continue
-		}
-
-		column, _ := e.target.finder.Find(template.name)
-		if template.isLSN && e.target.columns[column].Type == message.TypeInt && e.findLSN(batch, i, column, value.Str) {
-			continue
-		}
-
-		start := len(e.text)
-		switch text := value.String(); {
-		case value.Raw != "":
-			e.text = append(e.text, value.Raw...)
-		case !utf8.ValidString(text):
-			return fmt.Errorf("the value of column %q is not UTF-8", template.name)
-		default:
-			e.text = jsontext.AppendString(e.text, []byte(text))
-		}
-
-		found := field{raw: e.text[start:], source: -1}
-		if !jsontext.Valid(found.raw) {
-			return fmt.Errorf("the value of column %q is not valid JSON", template.name)
-		}
-
-		if e.table != nil && template.field != "" {
-			found.source = e.table.Index(template.field)
-		}
-
-		e.found[column] = found
-	}
-
-	return nil
-}
+// isPlainString reports whether a JSON value is a string that a String column gets as it is. The server
+// reads all escapes as we do, except those of half a surrogate pair.
+func isPlainString(raw []byte) bool { return raw[0] == '"' && !bytes.Contains(raw, []byte(`\u`)) }
 
 // findFields finds the columns of a payload's fields.
 func (e *rowEncoder) findFields(payload []byte) error {
@@ -321,7 +293,7 @@ func (e *rowEncoder) routeField(escaped []byte) fieldRoute {
 	}
 
 	name := string(jsontext.AppendUnescaped(nil, escaped))
-	to := fieldRoute{name: string(escaped), source: -1}
+	to := fieldRoute{name: string(escaped), source: -1, member: slices.Index(e.writer.memberNames, name)}
 	if to.column, to.isExact = e.target.finder.Find(name); e.table != nil {
 		to.source = e.table.Index(name)
 	}

@@ -5,10 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"maps"
 	"net/url"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -24,6 +21,8 @@ type sink struct {
 	*client
 	site    connectors.Site
 	columns []column // nil without the setting
+	// memberNames are the top-level fields that are the whole value of a column.
+	memberNames []string
 	// isStrict means that the route relies on the table to remove repeats.
 	isStrict bool
 	// keepsOperation means that a column gets the operation of each change, which tells a delete from a row.
@@ -78,36 +77,6 @@ func (s *sink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.
 	return connectors.OpenFunc(s.openWriter), s.Check(ctx)
 }
 
-// column is a column with its value.
-type column struct {
-	name  string
-	value *route.Template
-	field string // the top-level field that is the whole value, or ""
-	isLSN bool   // the whole value is postgres.lsn
-}
-
-func (s *sink) compileColumns() error {
-	for _, name := range slices.Sorted(maps.Keys(s.config.Columns)) {
-		value, err := route.CompileTemplate(s.config.Columns[name])
-		if err != nil {
-			return connectors.Permanent(s.wrapError("columns."+name, err), "")
-		}
-
-		compiled := column{name: name, value: value}
-		switch namespace, selector, _ := value.Single(); namespace {
-		case "payload":
-			compiled.field, _ = value.Tokens()[0].Member()
-		case "metadata":
-			compiled.isLSN = selector == "postgres.lsn" || selector == route.SourcePrefix+"postgres_lsn"
-			s.keepsOperation = s.keepsOperation || strings.HasSuffix(selector, ".operation") || selector == s.config.Operation
-		}
-
-		s.columns = append(s.columns, compiled)
-	}
-
-	return nil
-}
-
 func (s *sink) openWriter(_ context.Context, claim connectors.Claim) (connectors.Writer, error) {
 	if s.config.LookupQuery != "" {
 		return s.newFinder(claim)
@@ -116,7 +85,7 @@ func (s *sink) openWriter(_ context.Context, claim connectors.Claim) (connectors
 	return &writer{sink: s, claim: claim, identity: claim.Identity(), life: wait.NewLifetime()}, nil
 }
 
-// writer is a connectors.PlainWriter and a connectors.ConcurrentWriter.
+// writer is a connectors.BulkWriter and a connectors.ConcurrentWriter.
 type writer struct {
 	*sink
 	claim     connectors.Claim
@@ -125,6 +94,9 @@ type writer struct {
 	target    atomic.Pointer[target]
 	dropped   connectors.DroppedLog
 	hasWarned atomic.Bool // of a change that it can't apply
+	// tooLarge has the tokens of inserts that the present write has split. A retry must split them too,
+	// or it would repeat the parts that have arrived under another token.
+	tooLarge sync.Map
 
 	life wait.Lifetime
 }
@@ -152,6 +124,22 @@ func (w *writer) Close() error { return w.life.Close() }
 
 // WritesConcurrently implements connectors.ConcurrentWriter.
 func (w *writer) WritesConcurrently() {}
+
+const (
+	// bulkRows spreads the cost of an insert: a look at the table, a new part, and its later merges.
+	bulkRows = 16384
+	// usualRows is the default of batch_size.
+	usualRows = 1024
+)
+
+// BulkRows implements connectors.BulkWriter. A route that lowers batch_size wants small inserts.
+func (w *writer) BulkRows() int {
+	if w.spec.BatchSize < usualRows {
+		return 0
+	}
+
+	return bulkRows
+}
 
 // Write implements connectors.PlainWriter.
 func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) error {
@@ -196,6 +184,7 @@ func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) erro
 		return w.wrapError("insert into "+w.config.Table, err)
 	}
 
+	w.tooLarge.Clear()
 	hook.At("keyed.answered")
 	return refused.AsError()
 }
@@ -203,7 +192,7 @@ func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) erro
 func dataError(err error) error { return &connectors.Error{Class: connectors.ClassData, Err: err} }
 
 // insert inserts rows [i, j). The server refuses an insert as a whole, so it is bisected until the bad
-// rows are found.
+// rows are found. Joined batches are also bisected if they are too much for the server.
 func (w *writer) insert(ctx context.Context, batch *message.Batch, r *rows, i, j int, refused *connectors.RowsError) error {
 	if i == j {
 		return nil
@@ -213,6 +202,10 @@ func (w *writer) insert(ctx context.Context, batch *message.Batch, r *rows, i, j
 	if replacing != nil {
 		// Rows that are copied again may have the same numbers and newer values. They must not be dropped.
 		token += fmt.Sprintf("/%08x", crc32.ChecksumIEEE(r.slice(i, j)))
+	}
+
+	if _, isSplit := w.tooLarge.Load(token); isSplit {
+		return w.insertHalves(ctx, batch, r, i, j, refused)
 	}
 
 	parameters := url.Values{
@@ -240,6 +233,8 @@ func (w *writer) insert(ctx context.Context, batch *message.Batch, r *rows, i, j
 	switch {
 	case err == nil:
 		return response.Close()
+	case isTooLarge(err) && j-i > w.spec.BatchSize:
+		w.tooLarge.Store(token, true)
 	case !clickhouse.IsDataError(err):
 		return err
 	case j-i == 1:
@@ -247,6 +242,10 @@ func (w *writer) insert(ctx context.Context, batch *message.Batch, r *rows, i, j
 		return nil
 	}
 
+	return w.insertHalves(ctx, batch, r, i, j, refused)
+}
+
+func (w *writer) insertHalves(ctx context.Context, batch *message.Batch, r *rows, i, j int, refused *connectors.RowsError) error {
 	middle := (i + j) / 2
 	if err := w.insert(ctx, batch, r, i, middle, refused); err != nil {
 		return err

@@ -1,0 +1,125 @@
+package clickhouse_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+func numberedBatch(rows int, format string) *message.Batch {
+	payloads := make([]string, rows)
+	for i := range payloads {
+		payloads[i] = fmt.Sprintf(format, i)
+	}
+
+	return batchOf(payloads...)
+}
+
+// Joined batches may have too many bytes for a proxy, or too many partitions for the server. The proxy of this
+// test refuses both, because the server of the harness doesn't report the partitions.
+//
+// Hazard: the retry sends all rows in one insert, whose token is not that of the half that has arrived.
+func TestALargeInsertIsSplitAndItsRetryRepeatsNoRows(t *testing.T) {
+	t.Parallel()
+	server := harness.ClickHouse(t)
+	table := server.NewTable(t, "(id Int64)"+keepsTokens)
+	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: server.Addr})
+	var inserts atomic.Int64
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasPrefix(r.URL.Query().Get("query"), "INSERT") {
+			forward.ServeHTTP(w, r)
+			return
+		}
+
+		switch inserts.Add(1) {
+		case 1:
+			w.WriteHeader(http.StatusRequestEntityTooLarge)
+		case 2:
+			w.Header().Set("X-ClickHouse-Exception-Code", "252")
+			w.WriteHeader(http.StatusInternalServerError)
+		case 4:
+			w.WriteHeader(http.StatusBadGateway)
+		default:
+			forward.ServeHTTP(w, r)
+		}
+	}))
+	defer proxy.Close()
+
+	writer, batch := openWriter(t, newSink(t, proxy.URL, table, "")), numberedBatch(4000, `{"id":%d}`)
+	if rows := writer.(connectors.BulkWriter).BulkRows(); rows < batch.Len() {
+		t.Fatalf("the writer asks for %d rows", rows)
+	}
+
+	err := writer.Write(t.Context(), batch, 0, batch.Len())
+	if got := server.Query(t, "SELECT count() FROM "+table); err == nil || got != "1000" {
+		t.Fatalf("%s rows, want the first quarter and an error: %v", got, err)
+	}
+
+	if err := writer.Write(t.Context(), batch, 0, batch.Len()); err != nil {
+		t.Fatal(err)
+	}
+
+	if got := server.Query(t, "SELECT count() FROM "+table); got != "4000" {
+		t.Errorf("%s rows, want 4000", got)
+	}
+}
+
+func TestColumnsFindTheFieldsThatTokensFind(t *testing.T) {
+	t.Parallel()
+	server := harness.ClickHouse(t)
+	table := server.NewTable(t, "(id Int64, a String DEFAULT 'none', b String) ENGINE = MergeTree ORDER BY id")
+	writer := openWriter(t, newSink(t, server.URL(), table, `columns: {id: "${payload:id}", a: "${payload:x}", b: "${payload:x}"}`))
+	batch := batchOf(
+		`{"id":1,"x":"first","x":"last"}`,
+		`{"id":2}`,
+		`{"id":3,"x":null}`,
+		` { "\u0078" : "escaped", "id" : 4 }`,
+		`{"id":5,"X":"case","y":{"x":"nested"}}`,
+		`{"id":6,"x":"\"\\\/\b\f\n\r\t"}`,
+		`{"id":7,"x":"\ud83d\ude00\ud83d"}`,
+		`{"id":8,"x":"cut",`,
+	)
+	if err := writer.Write(t.Context(), batch, 0, batch.Len()); err != nil {
+		t.Fatal(err)
+	}
+
+	var want []string
+	for _, text := range []string{"last", "", "", "escaped", "", "\"\\/\b\f\n\r\t", "😀\uFFFD", "cut"} {
+		if text == "" {
+			want = append(want, fmt.Sprintf("%X\t", "none"))
+		} else {
+			want = append(want, fmt.Sprintf("%X\t%[1]X", text))
+		}
+	}
+
+	if got := server.Query(t, "SELECT hex(a), hex(b) FROM "+table+" ORDER BY id"); got != strings.Join(want, "\n") {
+		t.Errorf("got\n%s\nwant\n%s", got, strings.Join(want, "\n"))
+	}
+}
+
+func TestWriteAllocatesPerInsertNotPerRow(t *testing.T) {
+	server := harness.ClickHouse(t)
+	table := server.NewTable(t, "(id Int64, note String) ENGINE = MergeTree ORDER BY id")
+	const rows = 5000
+	batch := numberedBatch(rows, `{"id":%d,"note":"a\"b"}`)
+	for _, keys := range []string{"", `columns: {id: "${payload:id}", note: "${payload:note}"}`} {
+		writer := openWriter(t, newSink(t, server.URL(), table, keys))
+		got := testing.AllocsPerRun(2, func() {
+			if err := writer.Write(t.Context(), batch, 0, rows); err != nil {
+				t.Fatal(err)
+			}
+		})
+		if got > 1000 {
+			t.Errorf("%s: %v allocations for %d rows", keys, got, rows)
+		}
+	}
+}
