@@ -260,6 +260,8 @@ func (p *literalPrepared) Open(ctx context.Context, claim connectors.Claim) (con
 type literalPlan struct {
 	table  *table
 	target *target // with columns: auto
+	// allowsBulk means that the rows of target may go through LOAD DATA.
+	allowsBulk bool
 	// The others are for the rows of a statement.
 	stmt      *statement
 	types     []columnType
@@ -308,7 +310,7 @@ func (s *literalSink) newPlan(ctx context.Context, conn *sql.Conn) (*literalPlan
 	}
 
 	if s.cfg.Columns == "auto" {
-		return s.planColumns(t, keys)
+		return s.planColumns(ctx, conn, t, keys)
 	}
 
 	if s.isLetterTable() {
@@ -356,7 +358,7 @@ func (s *literalSink) planStatement(ctx context.Context, conn *sql.Conn, stmt *s
 }
 
 // planColumns matches the configuration with the table.
-func (s *literalSink) planColumns(t *table, keys []uniqueKey) (*literalPlan, error) {
+func (s *literalSink) planColumns(ctx context.Context, conn *sql.Conn, t *table, keys []uniqueKey) (*literalPlan, error) {
 	target, err := newTarget("", t, s.cfg)
 	if err != nil {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", s.spec.Name, err), "")
@@ -365,7 +367,12 @@ func (s *literalSink) planColumns(t *table, keys []uniqueKey) (*literalPlan, err
 	target.codecs = nil // rows are text
 	key := s.cfg.Key
 	if key == nil {
-		return &literalPlan{table: t, target: target}, nil
+		plan := &literalPlan{table: t, target: target}
+		if db, isMySQL := s.db.(*mysqlDatabase); isMySQL {
+			plan.allowsBulk, err = db.allowsBulk(ctx, conn, t)
+		}
+
+		return plan, s.wrapError("look at table "+t.name, err)
 	}
 
 	if !slices.ContainsFunc(keys, func(index uniqueKey) bool { return sameColumns(index.covered, key) }) {

@@ -37,6 +37,7 @@ type literalWriter struct {
 	connLock   sync.Mutex // held during a commit, which uses the connection
 	isOpen     bool       // the transaction of a load has begun; guarded by connLock
 	statement  []byte     // scratch; guarded by connLock
+	bulkPause  int        // transactions to write without LOAD DATA; guarded by connLock
 	insertions statementCache[tx.Kind, insertion]
 	applier    *applier      // nil until the first change; guarded by connLock
 	displaced  displacedRows // guarded by connLock
@@ -131,6 +132,7 @@ func (w *literalWriter) Commit(ctx context.Context, txn *tx.Txn, swap *connector
 		return err
 	}
 
+	w.bulkPause = max(0, w.bulkPause-1)
 	tries, commit := deadlockTries, func() error { return w.commit(ctx, txn, letters, swap) }
 	if w.sink.cfg.loads() {
 		tries, commit = 1, func() error { return w.addToLoad(ctx, txn, swap) }
@@ -316,6 +318,14 @@ func (w *literalWriter) writeRows(ctx context.Context, txn *tx.Txn, i, j int) er
 		return w.applyRows(ctx, txn, i, j)
 	}
 
+	if j-i >= minBulkRows && w.plan.Load().allowsBulk {
+		return w.writeBulk(ctx, txn, i, j)
+	}
+
+	return w.insertRows(ctx, txn, i, j)
+}
+
+func (w *literalWriter) insertRows(ctx context.Context, txn *tx.Txn, i, j int) error {
 	return w.eachInsertion(txn, i, j, func(statement []byte) error { return w.exec(ctx, viewString(statement)) })
 }
 

@@ -92,6 +92,12 @@ func (e *values) appendField(dst []byte, v fieldValue, to *columnType) ([]byte, 
 		return e.appendChecked(dst, text, false), nil
 	}
 
+	if e.literals == dialectMySQL {
+		if out, ok := e.appendPlainLiteral(dst, v, to); ok {
+			return out, nil
+		}
+	}
+
 	value, err := e.convert(v, to)
 	if err != nil {
 		return dst, err

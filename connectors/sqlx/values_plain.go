@@ -3,6 +3,7 @@ package sqlx
 import (
 	"bytes"
 	"strconv"
+	"strings"
 
 	"github.com/mqbridge/mqb/message"
 )
@@ -67,6 +68,36 @@ func (t *columnType) keeps(text []byte) bool {
 func (t *columnType) isShortText(raw []byte) bool {
 	const tinyText = 255
 	return t.column.Type == message.TypeText && t.column.Labels == nil && !t.column.Padded && len(raw) <= tinyText
+}
+
+// appendPlainLiteral appends the usual numbers and short texts with escapes for MySQL. The literal is the
+// same as after package convert.
+func (e *values) appendPlainLiteral(dst []byte, v fieldValue, to *columnType) (out []byte, ok bool) {
+	if to.column == nil || to.inExpression || v.isJSONNull || v.from != nil && !to.readsPlainly(v.from) {
+		return dst, false
+	}
+
+	text := v.raw
+	if text[0] == '"' {
+		text = text[1 : len(text)-1]
+	}
+
+	switch column := to.column; {
+	case column.Type == message.TypeInt && !strings.HasPrefix(column.Native, "year"):
+		if number, ok := parseInt(text, 1<<(column.Size-1)-1); ok && (text[0] != '-' || number != 0 && !column.Unsigned) {
+			return strconv.AppendInt(dst, number, 10), true
+		}
+	case column.Native == "double":
+		if number, ok := parseDouble(text); ok {
+			return strconv.AppendFloat(dst, number, 'e', -1, 64), true
+		}
+	case v.raw[0] == '"' && to.isShortText(v.raw):
+		if e.text = appendUnescaped(e.text[:0], text); to.keeps(e.text) {
+			return appendQuoted(dst, e.text, dialectMySQL), true
+		}
+	}
+
+	return dst, false
 }
 
 // powersOfTen are exact as doubles.

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -76,6 +77,40 @@ func FuzzBinaryValues(f *testing.F) {
 			converted, isBinary, err := e.appendBinaryField(nil, fieldValue{raw: raw, from: &message.Column{Spelling: message.SpellingExtendedJSON}}, to, c)
 			if err != nil || isBinary && !bytes.Equal(fast, converted) {
 				t.Errorf("%q into %s is %x, but %x after converting it: %v", text, column.Type, fast, converted, err)
+			}
+		}
+	})
+}
+
+// FuzzPlainLiterals checks that the fast path of MySQL writes the same literal as package convert.
+func FuzzPlainLiterals(f *testing.F) {
+	for _, text := range []string{
+		"", "-0", "007", "5", "-1", "127", "128", "-129", "1.", "1.50", "1.005", "-0.0", "9007199254740993", "0.30000000000000004", "-9223372036854775808",
+		`a"'\`, "a\n ", "\x00", "ab\tc",
+	} {
+		f.Add(text)
+	}
+
+	types := []string{"tinyint(4)", "int(10) unsigned", "bigint(20)", "year(4)", "double", "double(5,2)", "double unsigned", "text", "varchar(3)", "char(9)", "set('a')"}
+	f.Fuzz(func(t *testing.T, text string) {
+		quoted, _ := json.Marshal(text)
+		e := values{literals: dialectMySQL, converter: convert.Converter{Target: message.SystemMySQL}}
+		for _, typ := range types {
+			to, _ := new(mysqlDatabase).newColumn("c", typ, "", false)
+			for _, raw := range [][]byte{quoted, bytes.TrimSpace([]byte(text))} {
+				if !jsontext.Valid(raw) || raw[0] == 'n' {
+					continue
+				}
+
+				fast, ok := e.appendPlainLiteral(nil, fieldValue{raw: raw}, &to.typ)
+				if !ok {
+					continue
+				}
+
+				value, err := e.convert(fieldValue{raw: raw}, &to.typ)
+				if want, _ := e.appendValue(nil, value, &to.typ); err != nil || !bytes.Equal(fast, want) {
+					t.Errorf("%s into %s is %s, but %s after converting it: %v", raw, typ, fast, want, err)
+				}
 			}
 		}
 	})

@@ -1,0 +1,38 @@
+package mysql
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"database/sql"
+	"io"
+
+	"github.com/go-sql-driver/mysql"
+)
+
+// CodeLoadDisabled means that MariaDB runs with local_infile = OFF.
+const CodeLoadDisabled = 4166
+
+// LoadData sends data with LOAD DATA LOCAL INFILE. clauses is the rest of the statement, from INTO TABLE.
+//
+// The server skips rows that it would refuse in an INSERT, or changes their values, and only warns. So the
+// caller must undo the statement unless it has added all rows without a warning.
+func LoadData(ctx context.Context, conn *sql.Conn, data []byte, clauses string) (added, warnings int64, err error) {
+	// The server names what the driver sends. The driver refuses files, but all connections of the process
+	// share its readers. A random name keeps other servers from asking for this one.
+	name := rand.Text()
+	mysql.RegisterReaderHandler(name, func() io.Reader { return bytes.NewReader(data) })
+	defer mysql.DeregisterReaderHandler(name)
+
+	result, err := conn.ExecContext(ctx, "LOAD DATA LOCAL INFILE 'Reader::"+name+"' "+clauses)
+	if err != nil {
+		return 0, 0, err
+	}
+
+	if added, err = result.RowsAffected(); err != nil {
+		return 0, 0, err
+	}
+
+	err = conn.QueryRowContext(ctx, "SELECT @@warning_count").Scan(&warnings)
+	return added, warnings, err
+}
