@@ -131,7 +131,7 @@ func (a *applier) deleteAndUpdate(ctx context.Context, rows []int) error {
 	}
 
 	if !a.expectsExisting && a.countLeading(updates, func(next action) bool { return next == actionPut }) == len(updates) {
-		out, err := runWrites(ctx, a.coll, verbInsert, updates, true, a.appendDocument)
+		out, err := a.runWrites(ctx, verbInsert, updates, true, a.appendDocument)
 		if err != nil || len(out.faults) == 0 {
 			return err
 		}
@@ -195,7 +195,7 @@ func (a *applier) deleteAll(ctx context.Context, row int) error {
 // runOrdered runs statements one after the other, and continues after those that the server refuses.
 func (a *applier) runOrdered(ctx context.Context, v verb, rows []int, appendStatement func([]byte, int) []byte) (upserted []int, err error) {
 	for len(rows) > 0 {
-		out, err := runWrites(ctx, a.coll, v, rows, true, appendStatement)
+		out, err := a.runWrites(ctx, v, rows, true, appendStatement)
 		upserted = append(upserted, out.upserted...)
 		if err != nil || len(out.faults) == 0 {
 			return upserted, err
@@ -237,7 +237,7 @@ func (a *applier) insert(ctx context.Context, rows []int) (err error) {
 		}
 	}
 
-	out, err := runWrites(ctx, a.coll, verbInsert, rows, a.inTransaction, a.appendDocument)
+	out, err := a.runWrites(ctx, verbInsert, rows, a.inTransaction, a.appendDocument)
 	if err != nil {
 		return err
 	}

@@ -34,8 +34,10 @@ type outcome struct {
 // runWrites sends a statement for each row. With ordered, it stops after the first refusal.
 //
 // It builds the commands itself, because the driver encodes each document again.
-func runWrites(ctx context.Context, coll *mongo.Collection, v verb, rows []int, ordered bool, appendStatement func(dst []byte, row int) []byte) (out outcome, err error) {
-	var command []byte
+func (a *applier) runWrites(ctx context.Context, v verb, rows []int, ordered bool, appendStatement func(dst []byte, row int) []byte) (out outcome, err error) {
+	coll, command := a.coll, a.docs.command
+	defer func() { a.docs.command = command }()
+
 	for len(rows) > 0 && (!ordered || len(out.faults) == 0) {
 		var list, n int
 		command, list = beginCommand(command[:0], v, coll.Name(), ordered, mongo.SessionFromContext(ctx) != nil)

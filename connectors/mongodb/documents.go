@@ -43,6 +43,8 @@ const (
 type documents struct {
 	buf  []byte
 	rows []span
+	// command is scratch for sending them. The server is idle while a command is built.
+	command []byte
 }
 
 // span is where a document is in the buffer, and the message that it was made from.

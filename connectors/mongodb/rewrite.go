@@ -127,7 +127,7 @@ func (a *applier) move(ctx context.Context, row int, doc bson.Raw, isSame bool) 
 	// Without a transaction, a crash after the delete would lose the fields that only the old document has.
 	// So the delete goes first only if that document is in the way, as in a second unique index.
 	if !a.inTransaction && !isSame {
-		out, err := runWrites(ctx, a.coll, verbUpdate, rows, true, func(dst []byte, _ int) []byte { return appendUpsert(dst, filter, doc, false) })
+		out, err := a.runWrites(ctx, verbUpdate, rows, true, func(dst []byte, _ int) []byte { return appendUpsert(dst, filter, doc, false) })
 		switch {
 		case err != nil:
 			return err
