@@ -183,7 +183,7 @@ func (w *work) newJob(name string, t task) (job, error) {
 	}
 
 	for _, p := range w.peers {
-		if _, speaksAll := p.(*mqBridge); t.server != "" && !speaksAll {
+		if !appliesTo(p, t) {
 			continue
 		}
 

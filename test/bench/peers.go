@@ -33,6 +33,7 @@ var allPeers = []struct {
 }{
 	{"mqbridge", &mqBridge{}}, {"duckdb", &duckDB{}}, {"benthos", &benthos{}},
 	{"sling", &sling{}}, {"connect", &kafkaConnect{}}, {"psql", &psql{}},
+	{"loaders", loadData}, {"loaders", insertFile}, {"loaders", mongoImport}, {"loaders", mongoRestore},
 }
 
 // peerNames is the value of the flag -peers.
@@ -46,7 +47,7 @@ func (peerNames) allNames() (keys []string) {
 		keys = append(keys, p.key)
 	}
 
-	return keys
+	return slices.Compact(keys)
 }
 
 func (n *peerNames) Set(value string) error {

@@ -24,6 +24,7 @@ type system struct {
 // endpoints are written in the syntax that mqb and mq-bridge share.
 type endpoints struct {
 	in, out string
+	url     string // for a loader
 	reset   func() // empties the server
 }
 
@@ -31,13 +32,13 @@ var systems = []system{
 	{"nats", "NATS JetStream", true, func(p *program) endpoints {
 		server := harness.StartNATS(p)
 		both := fmt.Sprintf("nats: {url: %q, stream: orders, subject: orders.new}", server.URL())
-		return endpoints{both, both, emptyServer(p, server.Server)}
+		return endpoints{both, both, "", emptyServer(p, server.Server)}
 	}},
 	{"amqp", "RabbitMQ", true, func(p *program) endpoints {
 		server := harness.StartRabbitMQ(p)
 		channel := server.Channel(p)
 		both := fmt.Sprintf("amqp: {url: %q, queue: orders}", server.URL())
-		return endpoints{both, both, func() {
+		return endpoints{both, both, "", func() {
 			if _, err := channel.QueueDelete("orders", false, false, false); err != nil {
 				p.Fatal(err)
 			}
@@ -46,13 +47,13 @@ var systems = []system{
 	{"redis", "Redis Streams", true, func(p *program) endpoints {
 		server := harness.StartRedis(p)
 		out := fmt.Sprintf("redis_streams: {url: %q, stream: orders", server.URL())
-		return endpoints{out + ", group: bench, read_from_start: true}", out + "}", emptyServer(p, server.Server)}
+		return endpoints{out + ", group: bench, read_from_start: true}", out + "}", "", emptyServer(p, server.Server)}
 	}},
 	{"mqtt", "Mosquitto", true, func(p *program) endpoints {
 		server := harness.StartMosquitto(p, "allow_anonymous true", "max_inflight_messages 0")
 		out := fmt.Sprintf("mqtt: {url: %q, topic: orders", server.URL())
 		empty := emptyServer(p, server.Server)
-		return endpoints{out + ", client_id: bench}", out + "}", func() {
+		return endpoints{out + ", client_id: bench}", out + "}", "", func() {
 			empty()
 			// The broker keeps messages only for a session that exists.
 			_ = server.Client(p, "bench", "orders").Disconnect(&paho.Disconnect{})
@@ -62,14 +63,14 @@ var systems = []system{
 		server := harness.StartMariaDB(p)
 		conn := server.Connect(p, "mysql")
 		out := fmt.Sprintf("sqlx: {url: %q, table: orders", server.URL("bench"))
-		return endpoints{out + ", cursor_column: id}", out + ", columns: auto}", func() {
+		return endpoints{out + ", cursor_column: id}", out + ", columns: auto}", server.URL("bench"), func() {
 			harness.MariaDBExec(p, conn, "CREATE OR REPLACE DATABASE bench; CREATE TABLE bench.orders "+textTable)
 		}}
 	}},
 	{"sqlite", "SQLite", false, func(p *program) endpoints {
 		path := filepath.Join(p.TempDir(), "orders.db")
 		out := fmt.Sprintf("sqlx: {url: %q, table: orders", "sqlite://"+path)
-		return endpoints{out + ", cursor_column: id}", out + ", columns: auto}", func() {
+		return endpoints{out + ", cursor_column: id}", out + ", columns: auto}", "", func() {
 			for _, suffix := range []string{"", "-wal", "-shm", "-journal"} {
 				_ = os.Remove(path + suffix)
 			}
@@ -86,7 +87,7 @@ var systems = []system{
 		}
 
 		out := fmt.Sprintf("clickhouse: {url: %q, table: bench.orders", server.URL())
-		return endpoints{out + ", cursor_column: id}", out + ", columns: {" + strings.Join(tokens, ", ") + "}}", func() {
+		return endpoints{out + ", cursor_column: id}", out + ", columns: {" + strings.Join(tokens, ", ") + "}}", server.URL(), func() {
 			server.Query(p, "CREATE OR REPLACE TABLE bench.orders (id Int64, first_name String, country String, amount Float64, created_at String, active String, attributes String) ENGINE = MergeTree ORDER BY id")
 		}}
 	}},
@@ -94,7 +95,7 @@ var systems = []system{
 		server := harness.StartMongo(p)
 		database := server.NewDatabase(p)
 		out := fmt.Sprintf("mongodb: {url: %q, database: %s, collection: orders", server.URL(""), database.Name())
-		return endpoints{out + ", consume: snapshot}", out + ", format: raw, id_field: id}", func() {
+		return endpoints{out + ", consume: snapshot}", out + ", format: raw, id_field: id}", server.URL(database.Name()), func() {
 			if err := database.Drop(p.ctx); err != nil {
 				p.Fatal(err)
 			}
@@ -190,7 +191,7 @@ func (w *work) fromSystem(s system) func(context.Context) (job, error) {
 // toSystem returns a job from a file to a server.
 func (w *work) toSystem(s system) func(context.Context) (job, error) {
 	return func(ctx context.Context) (job, error) {
-		_, jsonl, err := writeFixture(w.dir, w.rows)
+		csv, jsonl, err := writeFixture(w.dir, w.rows)
 		if err != nil {
 			return job{}, err
 		}
@@ -201,7 +202,7 @@ func (w *work) toSystem(s system) func(context.Context) (job, error) {
 			return job{}, err
 		}
 
-		j, err := w.newJob(w.jobTitle("JSONL → "+s.title), task{kind: toSystem, in: jsonl, server: server.out})
+		j, err := w.newJob(w.jobTitle("JSONL → "+s.title), task{kind: toSystem, in: jsonl, csv: csv, server: server.out, system: s.name, url: server.url})
 		j.before = func(ctx context.Context) error {
 			server.reset()
 			return w.cleanOutput(ctx)

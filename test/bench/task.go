@@ -45,6 +45,8 @@ type task struct {
 	group    string
 	postgres string // URL
 	server   string // the endpoint of a system
+	system   string // its name
+	url      string // of its database, for a loader
 	rows     int
 }
 
