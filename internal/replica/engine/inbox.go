@@ -87,7 +87,7 @@ type inbox struct {
 	// mu is held from the first event of a transaction to its last, unless the chunk is full.
 	mu      sync.Mutex
 	filling *chunk
-	// arrived says that there is something to take, full that reading has stopped, and taken that it may go on.
+	// arrived says that there is something to take, full that reading has stopped, and taken that it may continue.
 	arrived, full, taken chan struct{}
 }
 
