@@ -208,7 +208,7 @@ func (s *session) addValues(p *plan, columns []int, rows []replica.Row) (string,
 		}
 	}
 
-	return unnest(first, columns, valueName), nil
+	return unnest(first, columns), nil
 }
 
 func (p *plan) name(column int) string { return p.fields[column].quoted }
@@ -313,7 +313,7 @@ func (s *session) makePatch(set *replica.Set, p *plan) (string, error) {
 	assignments := joinColumns(p.updatable(), ", ", func(i int) string {
 		return fmt.Sprintf("%s = CASE WHEN substr(u.%s, %d, 1) = '1' THEN t.%s ELSE %s END", p.name(i), valueName(len(columns)), i+1, p.name(i), p.value(i))
 	})
-	return "UPDATE " + p.only + " t SET " + assignments + " FROM " + unnest(first, append(columns, len(columns)), valueName) +
+	return "UPDATE " + p.only + " t SET " + assignments + " FROM " + unnest(first, append(columns, len(columns))) +
 		" WHERE " + joinColumns(p.from.Key, " AND ", p.hasKey), nil
 }
 

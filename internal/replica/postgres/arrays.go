@@ -52,15 +52,11 @@ func (a *textArrays) params() [][]byte {
 func valueName(column int) string { return "v" + strconv.Itoa(column) }
 
 // unnest turns the arrays from parameter first on into the rows of a table u.
-func unnest(first int, columns []int, name func(column int) string) string {
-	params := make([]string, len(columns))
-	for n := range params {
-		params[n] = "$" + strconv.Itoa(first+n) + "::text[]"
-	}
-
+func unnest(first int, columns []int) string {
 	// In a select list, the function returns its rows without storing them first.
+	params := make([]string, len(columns))
 	for n, column := range columns {
-		params[n] = "unnest(" + params[n] + ") AS " + name(column)
+		params[n] = "unnest($" + strconv.Itoa(first+n) + "::text[]) AS " + valueName(column)
 	}
 
 	return "(SELECT " + strings.Join(params, ", ") + ") u"

@@ -21,11 +21,11 @@ type relation struct {
 	IsPartitioned bool
 	IsUnlogged    bool
 	// Identity is relreplident: d for the primary key, i for an index, f for the whole row, n for nothing.
-	Identity    string
-	Rows, Bytes float64
-	Storage     storage
-	Attributes  []attribute
-	Indexes     []index
+	Identity   string
+	Rows       float64
+	Storage    storage
+	Attributes []attribute
+	Indexes    []index
 	// HasForeignKeys counts both directions.
 	HasForeignKeys bool
 
@@ -64,7 +64,7 @@ const userTablesSQL = `SELECT c.oid::int8 AS oid, n.nspname AS schema, c.relname
 // relationsSQL describes the tables $1. $2 are the publications of the sync. Partitions are found without the
 // server's functions, which would wait for each ALTER TABLE.
 const relationsSQL = `SELECT c.oid::int8 AS oid, n.nspname AS schema, c.relname AS name, c.relkind = 'p' AS ispartitioned, c.relpersistence = 'u' AS isunlogged,
-		c.relreplident AS identity, leaves.rows, leaves.bytes,
+		c.relreplident AS identity, leaves.rows,
 		json_build_object('files', leaves.files,
 			'columns', (SELECT hashtext(string_agg(xmin::text, ',' ORDER BY attnum)) FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0),
 			'published', (SELECT sum(r.oid::int8) FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE r.prrelid = c.oid AND p.pubname = ANY ($2::text[]))) AS storage,
@@ -83,8 +83,8 @@ const relationsSQL = `SELECT c.oid::int8 AS oid, n.nspname AS schema, c.relname 
 			FROM pg_index JOIN pg_class x ON x.oid = indexrelid WHERE indrelid = c.oid AND indisvalid) i) AS indexes
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, LATERAL (
 		WITH RECURSIVE tree(oid) AS (SELECT c.oid UNION ALL SELECT inhrelid FROM tree JOIN pg_inherits ON inhparent = tree.oid WHERE c.relkind = 'p')
-		SELECT array_agg(oid) AS oids, json_object_agg(oid, relfilenode::int8) AS files, sum(greatest(reltuples, pg_stat_get_live_tuples(oid))) AS rows, sum(relpages::int8) * 8192 AS bytes
-		FROM (SELECT (SELECT l FROM pg_class l WHERE l.oid = tree.oid) AS l FROM tree OFFSET 0) t, LATERAL (SELECT (l).oid, (l).relfilenode, (l).reltuples, (l).relpages, (l).relkind) l WHERE relkind = 'r') leaves
+		SELECT array_agg(oid) AS oids, json_object_agg(oid, relfilenode::int8) AS files, sum(greatest(reltuples, pg_stat_get_live_tuples(oid))) AS rows
+		FROM (SELECT (SELECT l FROM pg_class l WHERE l.oid = tree.oid) AS l FROM tree OFFSET 0) t, LATERAL (SELECT (l).oid, (l).relfilenode, (l).reltuples, (l).relkind) l WHERE relkind = 'r') leaves
 	WHERE c.oid = ANY ($1::int8[]::oid[]) ORDER BY n.nspname, c.relname`
 
 // catalogQuery says which tables to read, and how much of them.

@@ -302,5 +302,5 @@ func selectRows(table *replica.Table, from string) string {
 // whereKeyIn has one parameter for each column of a key, which is an array of text.
 func whereKeyIn(table *replica.Table, key []int) string {
 	values := joinColumns(key, ", ", func(i int) string { return valueName(i) + "::" + detailsOf(table, i).Cast })
-	return " WHERE (" + quoteColumns(table, key) + ") IN (SELECT " + values + " FROM " + unnest(1, key, valueName) + ")"
+	return " WHERE (" + quoteColumns(table, key) + ") IN (SELECT " + values + " FROM " + unnest(1, key) + ")"
 }
