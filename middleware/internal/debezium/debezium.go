@@ -9,6 +9,7 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -137,9 +138,16 @@ type rowFields struct {
 	name      []byte
 }
 
+// zeroed returns count zero elements in the memory of a buffer.
+func zeroed[T any](buffer []T, count int) []T {
+	buffer = slices.Grow(buffer[:0], count)[:count]
+	clear(buffer)
+	return buffer
+}
+
 // read takes a valid JSON object apart. It returns false for another value.
 func (f *rowFields) read(row []byte, columns []column, indexes map[string]int) bool {
-	f.values, f.others = append(f.values[:0], make([][]byte, len(columns))...), f.others[:0]
+	f.values, f.others = zeroed(f.values, len(columns)), f.others[:0]
 	members, isObject := jsontext.NewMembers(row)
 	for next := 0; members.Next(); next++ {
 		// Fields mostly have the order of the columns.

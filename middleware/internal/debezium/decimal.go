@@ -59,7 +59,7 @@ func (d *decimals) appendText(dst, unscaled []byte, scale int) (_ []byte, ok boo
 
 // reversedDigits returns the digits of a big-endian number, the lowest first. Zero has none.
 func (d *decimals) reversedDigits(magnitude []byte) []byte {
-	d.words = append(d.words[:0], make([]uint64, (len(magnitude)+7)/8)...)
+	d.words = zeroed(d.words, (len(magnitude)+7)/8)
 	for i := range magnitude {
 		d.words[i/8] |= uint64(magnitude[len(magnitude)-1-i]) << (i % 8 * 8)
 	}
