@@ -235,9 +235,9 @@ model:
 
 func TestConfigurationsOfMQBridgeRun(t *testing.T) {
 	t.Parallel()
-	// mq-bridge has no mysql_cdc. TestKillAroundObjects… reads the objects of object_store, and the
+	// mq-bridge has no mysql_cdc and no sync. TestKillAroundObjects… reads the objects of object_store, and the
 	// package of ibmmq has a test like this one.
-	tested := []string{"ibmmq", "mysql_cdc", "object_store"}
+	tested := []string{"ibmmq", "mysql_cdc", "object_store", "sync"}
 	for _, c := range bridgeConfigurations {
 		tested = append(tested, strings.Fields(c.endpoints)...)
 		t.Run(c.endpoints, c.run)

@@ -77,6 +77,7 @@ var told = map[string]string{
 	"lease/owners.go":                "a partition's history, for people",
 	"lease/raft/mux.go":              "a deadline that has passed, whatever the clock says",
 	"middleware/aggregate_stage.go":  "the time of messages that have none",
+	"middleware/internal/debezium":   "the times of events and of columns, as data",
 	"lease/leasetest":                "a suite",
 	"checkpoint/storetest":           "a suite",
 }
