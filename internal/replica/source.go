@@ -29,6 +29,7 @@ type Source interface {
 
 	// Capture makes sure that the log has the changes of exactly these tables, in all transactions that a later
 	// Snapshot doesn't see. slot is a name for what it creates, of at most 50 lower-case letters, digits and underscores.
+	// A *BusyError means that it has done so for all other tables.
 	Capture(ctx context.Context, slot string, tables []*Table) error
 	// Start makes the server keep its log, and returns the earliest position. It follows the first Capture.
 	Start(ctx context.Context, slot string) (Position, error)
@@ -44,13 +45,20 @@ type Source interface {
 	// no longer has them all, Follow or Next returns connectors.ErrGap.
 	Follow(ctx context.Context, slot string, from Position) (Stream, error)
 
-	// Snapshot begins to read some tables, with up to that many concurrent readers. Until it is closed, they
-	// can't be altered.
+	// Snapshot begins to read some tables, with up to that many concurrent readers. It sees each change of them
+	// that a Stream has returned. Until it is closed, they can't be altered.
 	Snapshot(ctx context.Context, tables []*Table, readers int) (Snapshot, error)
 	// Lookup reads the present rows that have the keys of some rows.
 	Lookup(ctx context.Context, table *Table, keys []Row, each func(Row) error) error
 
 	Close() error
+}
+
+// BusyError lists the tables that Source.Capture couldn't add, because open transactions have written them.
+type BusyError struct{ Tables []*Table }
+
+func (e *BusyError) Error() string {
+	return "source: a transaction that has written " + e.Tables[0].Name.String() + " is still open"
 }
 
 // Range is a part of a table, as printable text. The empty Range is all of it. The ranges of a table with a

@@ -118,6 +118,55 @@ func TestPostgresIdleTablesAndEnumsAreFollowed(t *testing.T) {
 	p.awaitEqual("log")
 }
 
+// The server describes a table again after ALTER TABLE, but not after ALTER TYPE.
+func TestPostgresNewLabelNeedsNoCopy(t *testing.T) {
+	t.Parallel()
+	p := newPostgresPair(t, "CREATE TYPE mood AS ENUM ('sad'); CREATE TABLE t (id int PRIMARY KEY, m mood)")
+	p.drain()
+	p.follow()
+	p.inSource("INSERT INTO t VALUES (1, 'sad')")
+	p.awaitEqual("t")
+
+	p.inSource("ALTER TYPE mood ADD VALUE 'glad'")
+	harness.Eventually(t, patience, func() error { return p.comparePostgres("SELECT enum_range(NULL::mood)") })
+	p.inSource("INSERT INTO t VALUES (2, 'sad'), (3, 'glad')")
+	p.awaitEqual("t")
+	p.wantCopiesAgain(0)
+}
+
+func TestPostgresColumnThatIsNoLongerGeneratedGetsItsValues(t *testing.T) {
+	t.Parallel()
+	for name, before := range map[string]string{"at once": "SELECT", "after a change": "INSERT INTO t VALUES (2)"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := newPostgresPair(t, "CREATE TABLE t (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (id * 2) STORED); INSERT INTO t VALUES (1)")
+			p.drain()
+			p.inSource(before, "ALTER TABLE t ALTER twice DROP EXPRESSION")
+			p.catchUp("t")
+		})
+	}
+}
+
+func TestPostgresPartitionsThatChangeAndChangeBackAreNoticed(t *testing.T) {
+	t.Parallel()
+	const create = "CREATE TABLE t2 PARTITION OF t FOR VALUES FROM (10) TO (20)"
+	for name, transactions := range map[string][]string{
+		"created and dropped":   {create, "INSERT INTO t VALUES (11, 'b')", "DROP TABLE t2"},
+		"created and truncated": {create, "INSERT INTO t VALUES (11, 'b')", "TRUNCATE t2"},
+		"detached and attached": {"ALTER TABLE t DETACH PARTITION t1", "UPDATE t1 SET v = 'b'", "ALTER TABLE t ATTACH PARTITION t1 FOR VALUES FROM (0) TO (10)"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := newPostgresPair(t, `CREATE TABLE t (id int PRIMARY KEY, v text) PARTITION BY RANGE (id);
+				CREATE TABLE t1 PARTITION OF t FOR VALUES FROM (0) TO (10); INSERT INTO t VALUES (1, 'a')`)
+			p.drain()
+			p.inSource(transactions...)
+			p.catchUp("t")
+			p.wantCopiesAgain(1)
+		})
+	}
+}
+
 func TestPostgresPartitionedTableIsOneTable(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, `CREATE TABLE t (id int PRIMARY KEY, v text) PARTITION BY RANGE (id); CREATE TABLE t1 PARTITION OF t FOR VALUES FROM (0) TO (10);

@@ -83,7 +83,13 @@ func (f *follower) move(ctx context.Context, table *followed, to *destination, c
 		return err
 	}
 
-	return explainOrder(f.session.Apply(ctx, []*replica.Set{{Placement: to.Placement, Moves: []replica.Move{{Old: c.old, New: c.new}}}}))
+	err := f.session.Apply(ctx, []*replica.Set{{Placement: to.Placement, Moves: []replica.Move{{Old: c.old, New: c.new}}}})
+	if errors.Is(err, replica.ErrOrder) && !to.isStaging {
+		// A repair may have written the row with its new key already.
+		return f.copyAgain(table, "the target refuses the new key of a row")
+	}
+
+	return explainOrder(err)
 }
 
 // forbidRepeat marks a table for a new copy until the next commit. A repeated move would take its unchanged
@@ -102,6 +108,16 @@ func (f *follower) forbidRepeat(ctx context.Context, table *followed) error {
 func (f *follower) copyAgain(table *followed, reason string) error {
 	f.staleTables[table.Name] = reason
 	return errReplan
+}
+
+// noteRewrites marks all tables that a chunk wants to have copied again, so that they take one round together.
+func (f *follower) noteRewrites(taken *chunk) {
+	for i := range taken.changes {
+		c := &taken.changes[i]
+		if table := f.byID[c.table.ID]; c.kind == replica.EventRewritten && (c.isForStaging || table.live != nil) {
+			f.staleTables[table.Name] = c.reason
+		}
+	}
 }
 
 func (f *follower) flush(ctx context.Context) error {
@@ -124,6 +140,11 @@ func (f *follower) applyWrites(ctx context.Context, writes []write) error {
 		}
 
 		return f.applyWrites(ctx, writes[len(writes)/2:])
+	}
+
+	// The changes of a stale table go to its staging table, so a foreign key can't see them.
+	if to := writes[0].to; errors.Is(err, replica.ErrOrder) && f.waits && !to.isStaging {
+		return f.copyAgain(f.byID[to.From.ID], "the target refuses its changes while another table is copied again")
 	}
 
 	for _, set := range sets {

@@ -146,6 +146,7 @@ func (f *follower) applyAll(ctx context.Context, observations <-chan *observatio
 			pace.Reset(commitPace)
 			taken = f.inbox.take(taken)
 			if err := f.applyChunk(ctx, taken); err != nil {
+				f.noteRewrites(taken)
 				return err
 			}
 		case f.observed = <-next:
@@ -237,6 +238,10 @@ func (f *follower) commitReached(ctx context.Context) error {
 
 	for _, to := range f.touched {
 		to.isTouched = false
+	}
+
+	if f.rows > 0 && !f.isJoining {
+		f.lastRefusal = ""
 	}
 
 	f.rows, f.touched, f.lastCommit = 0, f.touched[:0], time.Now()

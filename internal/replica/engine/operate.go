@@ -163,7 +163,7 @@ func (s *Sync) End(ctx context.Context, isFinished bool) error {
 			return err
 		}
 
-		if err := s.Source.Release(ctx, r.Slot); err != nil {
+		if err := errors.Join(r.releaseFormerSlots(ctx), s.Source.Release(ctx, r.Slot)); err != nil {
 			return err
 		}
 

@@ -2,12 +2,8 @@ package engine
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
-	"time"
 
-	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/replica"
 )
 
@@ -35,7 +31,11 @@ func (r *run) plan(ctx context.Context) (pending []replica.Placement, err error)
 	}
 
 	placements = slices.DeleteFunc(placements, func(table replica.Placement) bool { return r.isRefused(table.Name) })
-	if err := r.capture(ctx, placements); err != nil {
+	if err := r.refuseBusy(r.capture(ctx, placements)); err != nil {
+		return nil, err
+	}
+
+	if err := r.markRewritten(ctx); err != nil {
 		return nil, err
 	}
 
@@ -87,6 +87,7 @@ func (r *run) takeRequest() {
 
 	if r.request.StartsOver {
 		r.startOver()
+		r.renameSlot()
 	}
 
 	r.Request = r.request.ID
@@ -137,15 +138,8 @@ func (r *run) addTables(ctx context.Context, placements []replica.Placement) err
 		case table.copy != nil && table.copy.Table.ID != placement.From.ID:
 			r.markStale(table, "another table has got its name")
 		case table.isLoaded():
-			// After a crash, a target without transactions for names may have published the copy already.
-			staging, err := r.session.Describe(ctx, r.stagingName(table))
-			if err != nil {
+			if err := r.checkStaging(ctx, table); err != nil {
 				return err
-			}
-
-			if staging == nil {
-				table.NeedsCopy = true
-				r.saveTable(table)
 			}
 		}
 	}
@@ -153,45 +147,46 @@ func (r *run) addTables(ctx context.Context, placements []replica.Placement) err
 	return r.admit(ctx, added)
 }
 
-// admit adds new tables. One with a problem waits, since somebody's new table must not stop all others.
-func (r *run) admit(ctx context.Context, added []replica.Placement) error {
-	r.refused, r.plannedAt = nil, time.Now()
-	var check func(tables []replica.Placement) error
-	check = func(tables []replica.Placement) (err error) {
-		var problems []replica.Problem
-		if len(tables) > 0 && r.Position != "" { // those of the start were checked before the claim
-			problems, err = r.findProblems(ctx, r.session, tables)
-		}
+// checkStaging asks for a new copy if a loaded staging table is missing. A target without transactions for names
+// may have revealed it just before a crash. Readers can see it then, so the others must not get ahead of it.
+func (r *run) checkStaging(ctx context.Context, table *tableState) error {
+	if staging, err := r.session.Describe(ctx, r.stagingName(table)); err != nil || staging != nil {
+		return err
+	}
 
-		switch half := len(tables) / 2; {
-		case err != nil:
-			return err
-		case len(problems) > 0 && half > 0:
-			return errors.Join(check(tables[:half]), check(tables[half:]))
-		case len(problems) > 0:
-			r.refuse(tables[0].Name, (&ProblemsError{problems}).Error())
-			return nil
-		}
+	revealed, err := r.session.Describe(ctx, table.Name)
+	if err != nil {
+		return err
+	}
 
-		for _, table := range tables {
-			if r.tables[table.Name] != nil {
-				return connectors.Permanent(fmt.Errorf("two tables of the source would be written to %s", table.Name), "rename a schema, or leave one table out")
-			}
+	if revealed != nil && table.Live == nil {
+		table.Live = table.copy.Table
+		r.markStale(table, "a run ended just after the table had appeared")
+	}
 
-			r.saveTable(&tableState{Name: table.Name, NeedsCopy: true})
-		}
+	table.NeedsCopy = true
+	r.saveTable(table)
+	return nil
+}
 
+// markRewritten finds all tables that need a new copy, once one does. A transaction may have rewritten several, and
+// their copies must appear together.
+func (r *run) markRewritten(ctx context.Context) error {
+	if !r.has(isStale) {
 		return nil
 	}
 
-	err := check(added)
-	r.unsaved[refusedItem] = encode(r.refused)
-	return err
-}
+	// The description of a table may depend on the last Capture.
+	placements, err := r.Placements(ctx)
+	for _, placement := range placements {
+		if table := r.tables[placement.Name]; table != nil && table.isFollowed() {
+			if reason := r.compare(table.Live, placement.From).rewrite; reason != "" {
+				r.markStale(table, reason)
+			}
+		}
+	}
 
-func (r *run) refuse(name replica.Name, problem string) {
-	r.Log.Warn("a new table is not synced yet", "table", name.String(), "problem", problem)
-	r.refused = append(r.refused, refusal{name, problem})
+	return err
 }
 
 func (s *state) followedByID() map[string]*tableState {
@@ -203,40 +198,6 @@ func (s *state) followedByID() map[string]*tableState {
 	}
 
 	return tables
-}
-
-// capture makes the source log the changes of the tables, and sets the first position.
-func (r *run) capture(ctx context.Context, placements []replica.Placement) (err error) {
-	tables := make([]*replica.Table, len(placements))
-	for i, placement := range placements {
-		tables[i] = placement.From
-	}
-
-	// The commit shows that this run is still the owner, and stores a new start before the old slot is gone.
-	if err := r.commit(ctx, 0); err != nil {
-		return err
-	}
-
-	if r.Position != "" {
-		return r.Source.Capture(ctx, r.Slot, tables)
-	}
-
-	if err := r.Source.Release(ctx, r.Slot); err != nil {
-		return err
-	}
-
-	if err := r.Source.Capture(ctx, r.Slot, tables); err != nil {
-		return err
-	}
-
-	log := r.Log
-	slow := time.AfterFunc(10*time.Second, func() {
-		log.Warn("the source has not begun to keep its log yet; it waits for transactions that are still open")
-	})
-	defer slow.Stop()
-
-	r.Position, err = r.Source.Start(ctx, r.Slot)
-	return err
 }
 
 // abandonCopy ends the copy of a table that the source no longer has.

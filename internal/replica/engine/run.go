@@ -2,10 +2,8 @@ package engine
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
@@ -55,8 +53,9 @@ type run struct {
 	staleTables map[replica.Name]string
 	// lastRefusal is the text of the last error for which a round was repeated.
 	lastRefusal string
-	// plannedAt is when the tables with problems were last checked.
-	plannedAt time.Time
+	// plannedAt is when the tables with problems were last checked, and recheckPace the time until the next check.
+	plannedAt   time.Time
+	recheckPace time.Duration
 }
 
 // Run claims the sync, and then copies and follows until ctx ends or something fails. It makes no
@@ -200,8 +199,8 @@ func (r *run) begin(ctx context.Context, identity string) error {
 		r.startOver()
 	}
 
-	if r.Slot == "" {
-		r.Slot = "mqb_" + r.Name[:min(len(r.Name), 36)] + "_" + strings.ToLower(rand.Text()[:8])
+	if r.Position == "" {
+		r.renameSlot()
 	}
 
 	r.Format, r.Identity, r.Route, r.Series = format, identity, r.Owner.ID, r.Owner.Series

@@ -48,6 +48,8 @@ type head struct {
 	// Identity is that of the source.
 	Identity string `json:"source"`
 	Slot     string `json:"slot"`
+	// FormerSlots were given up, but a frozen run may still create them.
+	FormerSlots []string `json:"former_slots,omitempty"`
 	// Position is that of all published tables. It is empty until the source keeps its log.
 	Position replica.Position `json:"position,omitempty"`
 	// Rewind is the position of the staging tables, which is never later. It is empty if there are none.
@@ -71,6 +73,8 @@ type request struct {
 type refusal struct {
 	Name    replica.Name `json:"name"`
 	Problem string       `json:"problem"`
+	// IsBusy means that the problem ends by itself.
+	IsBusy bool `json:"busy,omitempty"`
 }
 
 func (s *state) isRefused(name replica.Name) bool {

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/message"
 )
@@ -161,8 +162,9 @@ func (s *Sync) check(ctx context.Context, session replica.Session, known *state,
 			continue
 		}
 
+		// A missing right is among the problems already, with the statement that grants it.
 		found, err := s.checkExisting(ctx, session, placement)
-		if err != nil {
+		if err != nil && (connectors.Classify(err) != connectors.ClassPermanent || !slices.ContainsFunc(ofTarget, isGrave)) {
 			return nil, err
 		}
 
@@ -171,6 +173,8 @@ func (s *Sync) check(ctx context.Context, session replica.Session, known *state,
 
 	return problems, nil
 }
+
+func isGrave(problem replica.Problem) bool { return !problem.IsWarning }
 
 // checkExisting checks a table that the target had before the sync knew it.
 func (s *Sync) checkExisting(ctx context.Context, session replica.Session, table replica.Placement) (problems []replica.Problem, err error) {

@@ -3,10 +3,8 @@ package engine
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
-	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/replica"
 )
 
@@ -24,8 +22,9 @@ func (f *follower) adopt(ctx context.Context, table *followed, to *destination, 
 		return f.copyAgain(table, changes.rewrite)
 	}
 
-	// The writes so far have the previous version.
-	if to.From != nil {
+	// The writes so far have the previous version. If that has the same columns, they may need the next ones: a
+	// TRUNCATE of several tables brings a new version of each.
+	if to.From != nil && (!changes.isEmpty() || !hasSameColumns(to.From, version)) {
 		if err := f.flush(ctx); err != nil {
 			return err
 		}
@@ -96,9 +95,6 @@ func (f *follower) rename(ctx context.Context, table *followed, version *replica
 	return nil
 }
 
-// recheckPace is how often tables with a problem are checked again.
-const recheckPace = time.Minute
-
 // reconcile compares the tables with an observation that the stream has passed. Everything is committed.
 func (f *follower) reconcile(ctx context.Context) error {
 	seen := f.observed
@@ -138,18 +134,19 @@ func (f *follower) reconcile(ctx context.Context) error {
 
 	switch {
 	case f.copied != nil: // the plan follows the copy
-	case needsPlan || len(f.refused) > 0 && time.Since(f.plannedAt) > recheckPace:
+	case needsPlan:
 		return errReplan
-	case f.Drains && isComplete && len(f.refused) > 0:
-		return connectors.Permanent(fmt.Errorf("%s is not synced: %s", f.refused[0].Name, f.refused[0].Problem), "")
-	case f.Drains && isComplete:
-		return errDrained
+	case f.Drains && isComplete && f.drainResult() != nil:
+		return f.drainResult()
+	case len(f.refused) > 0 && time.Since(f.plannedAt) > f.recheckPace:
+		return errReplan
 	}
 
 	return nil
 }
 
-// adoptObserved is adopt for a version without rows. The stream's own version stays valid unless it differs.
+// adoptObserved is adopt for a version without rows. The stream's own version stays valid until it brings another,
+// which it doesn't for a new label of an enum.
 func (f *follower) adoptObserved(ctx context.Context, table *followed, version *replica.Table) error {
 	if table.live == nil {
 		return nil
@@ -160,9 +157,6 @@ func (f *follower) adoptObserved(ctx context.Context, table *followed, version *
 		return err
 	}
 
-	if table.alteredAt = alteredAt; streamed != nil && hasSameColumns(streamed, version) {
-		table.live.From = streamed
-	}
-
+	table.live.From, table.alteredAt = streamed, alteredAt
 	return nil
 }

@@ -34,7 +34,7 @@ func (s *session) Apply(ctx context.Context, sets []*replica.Set) error {
 		}
 	}
 
-	mayRefuse := slices.ContainsFunc(plans, func(p *plan) bool { return p.mayRefuse })
+	mayRefuse := len(sets[0].Moves) > 0 || slices.ContainsFunc(plans, func(p *plan) bool { return p.mayRefuse })
 	batch, steps, err := s.makeBatch(sets, plans, mayRefuse)
 	if errors.Is(err, replica.ErrOrder) {
 		return err

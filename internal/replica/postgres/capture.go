@@ -25,25 +25,35 @@ const lockTimeout = "'1s'"
 
 func (s *source) Capture(ctx context.Context, slot string, tables []*replica.Table) error {
 	s.slot.Store(&slot)
-	return s.query(ctx, "update the publication", func(conn *pgx.Conn) error {
-		// The snapshot of a frozen owner would keep the source from altering and vacuuming its tables.
-		if err := dial.EndSessions(ctx, conn, "application_name = $1", copyName(slot)); err != nil {
+	var busy []*replica.Table
+	err := s.query(ctx, "update the publication", func(conn *pgx.Conn) error {
+		if err := endCopies(ctx, conn, slot); err != nil {
 			return err
 		}
 
 		for i, publication := range publicationNames(slot) {
 			wanted := slices.DeleteFunc(slices.Clone(tables), func(table *replica.Table) bool { return storageOf(table).LogsUpdates != (i == 0) })
-			if err := s.publish(ctx, conn, slot, publication, publishedChanges[i], wanted); err != nil {
+			if err := publish(ctx, conn, slot, publication, publishedChanges[i], wanted, &busy); err != nil {
 				return err
 			}
 		}
 
 		return nil
 	})
+	if err == nil && len(busy) > 0 {
+		return &replica.BusyError{Tables: busy}
+	}
+
+	return err
 }
 
-// publish gives a publication exactly some tables.
-func (s *source) publish(ctx context.Context, conn *pgx.Conn, slot, publication, changes string, tables []*replica.Table) error {
+// endCopies ends the snapshot of a frozen owner, which would keep the source from altering and vacuuming its tables.
+func endCopies(ctx context.Context, conn *pgx.Conn, slot string) error {
+	return dial.EndSessions(ctx, conn, "application_name = $1", copyName(slot))
+}
+
+// publish gives a publication exactly some tables, except those that it adds to busy.
+func publish(ctx context.Context, conn *pgx.Conn, slot, publication, changes string, tables []*replica.Table, busy *[]*replica.Table) error {
 	var exists, hasSlot bool
 	err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_publication WHERE pubname = $1), EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $2)",
 		publication, slot).Scan(&exists, &hasSlot)
@@ -79,7 +89,11 @@ func (s *source) publish(ctx context.Context, conn *pgx.Conn, slot, publication,
 			lock = "SET LOCAL lock_timeout = " + lockTimeout + "; LOCK TABLE " + fromClause(table) + " IN SHARE MODE; "
 		}
 
-		if _, err := conn.Exec(ctx, "BEGIN; "+lock+"ALTER PUBLICATION "+quote(publication)+" ADD TABLE ONLY "+quoteName(table.Name)+"; COMMIT"); err != nil {
+		// The statements of one text are one transaction.
+		_, err := conn.Exec(ctx, lock+"ALTER PUBLICATION "+quote(publication)+" ADD TABLE ONLY "+quoteName(table.Name))
+		if hasSlot && dial.Code(err) == codeLockTimeout {
+			*busy = append(*busy, table)
+		} else if err != nil {
 			return fmt.Errorf("add %s: %w", table.Name, err)
 		}
 	}
@@ -108,6 +122,10 @@ func (s *source) Start(ctx context.Context, slot string) (position replica.Posit
 
 func (s *source) Release(ctx context.Context, slot string) error {
 	return s.query(ctx, "drop slot "+slot, func(conn *pgx.Conn) error {
+		if err := endCopies(ctx, conn, slot); err != nil {
+			return err
+		}
+
 		err := whenSlotIsFree(ctx, conn, slot, func() error {
 			_, err := conn.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1", slot)
 			return err

@@ -65,7 +65,7 @@ const userTablesSQL = `SELECT c.oid::int8 AS oid, n.nspname AS schema, c.relname
 // server's functions, which would wait for each ALTER TABLE.
 const relationsSQL = `SELECT c.oid::int8 AS oid, n.nspname AS schema, c.relname AS name, c.relkind = 'p' AS ispartitioned, c.relpersistence = 'u' AS isunlogged,
 		c.relreplident AS identity, leaves.rows,
-		json_build_object('files', leaves.files,
+		json_build_object('files', leaves.files, 'attached', leaves.attached,
 			'columns', (SELECT hashtext(string_agg(xmin::text, ',' ORDER BY attnum)) FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0),
 			'published', (SELECT sum(r.oid::int8) FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE r.prrelid = c.oid AND p.pubname = ANY ($2::text[]))) AS storage,
 		EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgconstrrelid <> 0 AND tgisinternal) AS hasforeignkeys,
@@ -82,9 +82,11 @@ const relationsSQL = `SELECT c.oid::int8 AS oid, n.nspname AS schema, c.relname 
 				CASE WHEN $3 THEN substr(pg_get_indexdef(x.oid), strpos(pg_get_indexdef(x.oid), '.' || quote_ident(c.relname) || ' USING ') + length(quote_ident(c.relname)) + 2) END AS definition
 			FROM pg_index JOIN pg_class x ON x.oid = indexrelid WHERE indrelid = c.oid AND indisvalid) i) AS indexes
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, LATERAL (
-		WITH RECURSIVE tree(oid) AS (SELECT c.oid UNION ALL SELECT inhrelid FROM tree JOIN pg_inherits ON inhparent = tree.oid WHERE c.relkind = 'p')
-		SELECT array_agg(oid) AS oids, json_object_agg(oid, relfilenode::int8) AS files, sum(greatest(reltuples, pg_stat_get_live_tuples(oid))) AS rows
-		FROM (SELECT (SELECT l FROM pg_class l WHERE l.oid = tree.oid) AS l FROM tree OFFSET 0) t, LATERAL (SELECT (l).oid, (l).relfilenode, (l).reltuples, (l).relkind) l WHERE relkind = 'r') leaves
+		WITH RECURSIVE tree(oid, attached) AS (SELECT c.oid, 0::int8
+			UNION ALL SELECT inhrelid, attached + i.xmin::text::int8 FROM tree JOIN pg_inherits i ON inhparent = tree.oid WHERE c.relkind = 'p')
+		SELECT array_agg(oid) AS oids, json_object_agg(oid, relfilenode::int8) AS files, json_object_agg(oid, attached) FILTER (WHERE c.relkind = 'p') AS attached,
+			sum(greatest(reltuples, pg_stat_get_live_tuples(oid))) AS rows
+		FROM (SELECT attached, (SELECT l FROM pg_class l WHERE l.oid = tree.oid) AS l FROM tree OFFSET 0) t, LATERAL (SELECT (l).oid, (l).relfilenode, (l).reltuples, (l).relkind) l WHERE relkind = 'r') leaves
 	WHERE c.oid = ANY ($1::int8[]::oid[]) ORDER BY n.nspname, c.relname`
 
 // catalogQuery says which tables to read, and how much of them.

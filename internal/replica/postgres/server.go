@@ -71,6 +71,7 @@ const (
 	codeUndefinedColumn = "42703"
 	codeUndefinedObject = "42704"
 	codeInUse           = "55006"
+	codeLockTimeout     = "55P03"
 )
 
 const recopyHint = "if the target's table was changed by hand, run mqbctl sync recopy SOURCE TARGET TABLE"

@@ -60,6 +60,10 @@ func (s *source) connectForCopy(ctx context.Context) (*pgx.Conn, error) {
 }
 
 func (s *snapshot) begin(ctx context.Context, tables []*replica.Table) error {
+	if err := awaitLoggedCommits(ctx, s.leader, tables); err != nil {
+		return err
+	}
+
 	// The locks come first: a table that is rewritten after the snapshot would look empty in it.
 	sql := beginSnapshot
 	oids := make([]uint32, len(tables))

@@ -122,7 +122,9 @@ func (s *source) describe(from *relation, attributes []attribute, version int) *
 	stored := from.Storage
 	stored.IsPartitioned, stored.LogsUpdates = from.IsPartitioned, from.logsUpdates(version)
 	for _, column := range from.Attributes {
-		if !column.Generated && !s.isSynced(from, column) {
+		if s.isSynced(from, column) {
+			stored.Included = append(stored.Included, column.Number)
+		} else {
 			stored.Excluded = append(stored.Excluded, column.Number)
 		}
 	}
@@ -155,12 +157,15 @@ func onlyElement(array string) []byte {
 type storage struct {
 	// Files has the file of the table, or of each partition, by OID. It changes with each rewrite and each TRUNCATE.
 	Files map[uint32]uint32 `json:"files"`
+	// Attached changes for a partition when it is attached again.
+	Attached map[uint32]int64 `json:"attached,omitempty"`
 	// Columns changes with each change to a column, and Published when the table joins a publication of the sync.
 	Columns       int32 `json:"columns"`
 	Published     int64 `json:"published"`
 	IsPartitioned bool  `json:"partitioned,omitempty"`
 	LogsUpdates   bool  `json:"logs_updates,omitempty"`
-	// Excluded has the numbers of the columns that are left out.
+	// Included and Excluded have the numbers of all columns in the catalog. Generated ones are excluded.
+	Included []int `json:"included,omitempty"`
 	Excluded []int `json:"excluded,omitempty"`
 }
 
@@ -174,6 +179,8 @@ func oidOf(table *replica.Table) uint32 {
 	return uint32(oid)
 }
 
+const partitionDropped, partitionRewritten = "a partition was dropped or detached", "a partition was truncated or rewritten"
+
 func (s *source) Rewritten(before, after *replica.Table) string {
 	was, is := storageOf(before), storageOf(after)
 	switch {
@@ -181,23 +188,27 @@ func (s *source) Rewritten(before, after *replica.Table) string {
 		return "its replica identity has changed"
 	case was.Published != is.Published:
 		return "it was not in the publication all the time"
-	case slices.ContainsFunc(after.Columns, func(column replica.Column) bool { return slices.Contains(was.Excluded, column.Number) }):
-		return "a column is no longer left out"
+	case slices.ContainsFunc(was.Excluded, func(number int) bool { return slices.Contains(is.Included, number) }):
+		return "a column is no longer left out or generated"
 	}
 
 	for oid, file := range was.Files {
 		switch now, isThere := is.Files[oid]; {
-		case !isThere:
-			return "a partition was dropped or detached"
+		case !isThere || was.Attached[oid] != is.Attached[oid]:
+			return partitionDropped
 		case now != file && was.Columns != is.Columns:
 			return "ALTER TABLE has rewritten its rows"
 		case now != file && is.IsPartitioned:
-			return "a partition was truncated or rewritten"
+			return partitionRewritten
 		}
 	}
 
-	for oid := range is.Files {
-		if _, isKnown := was.Files[oid]; !isKnown && s.mayHaveOlderRows(oid) {
+	for oid, file := range is.Files {
+		switch _, isKnown := was.Files[oid]; {
+		case isKnown:
+		case file != oid: // the first file of a table has its number
+			return partitionRewritten
+		case s.mayHaveOlderRows(oid):
 			return "a partition with rows was attached"
 		}
 	}

@@ -41,8 +41,10 @@ type stream struct {
 	buffer   *bufio.Reader
 
 	relations map[uint32]*streamedTable
-	views     map[replica.View]*view
-	event     replica.Event
+	// lastDescribed is the last of them. Before the first change of a partition, the server describes the root and then the partition.
+	lastDescribed uint32
+	views         map[replica.View]*view
+	event         replica.Event
 	// truncated has the tables of a TRUNCATE that have no event yet.
 	truncated []uint32
 	sent      [2]replica.Row // the old and the new row, with all columns of the message
@@ -253,7 +255,7 @@ func (s *stream) handleRare(data []byte) error {
 	parsed, err := pglogrepl.Parse(data)
 	switch parsed := parsed.(type) {
 	case *pglogrepl.RelationMessage:
-		s.relations[parsed.RelationID] = &streamedTable{sent: parsed}
+		s.relations[parsed.RelationID], s.lastDescribed = &streamedTable{sent: parsed}, parsed.RelationID
 	case *pglogrepl.TruncateMessage:
 		s.truncated = parsed.RelationIDs
 	}
@@ -285,6 +287,11 @@ func (s *stream) makeChange(ctx context.Context, oid uint32, op message.Op, data
 	if table.version == nil {
 		if err := s.describeStreamed(ctx, table); err != nil {
 			return false, err
+		}
+
+		if op != message.OpTruncate && table.lacksPartition(s.lastDescribed) {
+			s.event = replica.Event{Kind: replica.EventRewritten, Table: table.version, Reason: partitionDropped}
+			return true, nil
 		}
 	}
 

@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/jackc/pglogrepl"
@@ -17,6 +18,8 @@ type streamedTable struct {
 	// The other fields are set at its first change.
 	version    *replica.Table
 	isSelected bool
+	// partitions is storage.Files, or nil unless the table is partitioned.
+	partitions map[uint32]uint32
 	// columns has the index in the message for each column of version.
 	columns []int
 }
@@ -33,6 +36,12 @@ func (t *streamedTable) pick(row replica.Row, buffer *replica.Row) replica.Row {
 	}
 
 	return *buffer
+}
+
+// lacksPartition reports whether the catalog no longer has the partition of the table's first change.
+func (t *streamedTable) lacksPartition(oid uint32) bool {
+	_, isThere := t.partitions[oid]
+	return t.partitions != nil && oid != t.sent.RelationID && !isThere
 }
 
 // describeStreamed completes what the server has sent. That has no numbers of columns, no defaults and no
@@ -56,6 +65,11 @@ func (s *stream) describeStreamed(ctx context.Context, table *streamedTable) err
 			table.version = s.describe(present, attributes[:len(sent.Columns)], majorVersion(conn))
 		} else if table.version, err = s.describeSent(ctx, conn, present, sent); err != nil {
 			return err
+		}
+
+		if present.IsPartitioned {
+			table.partitions = map[uint32]uint32{}
+			maps.Copy(table.partitions, present.Storage.Files)
 		}
 
 		table.isSelected = s.Selection.HasTable(table.version.Name)

@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/mqbridge/mqb/internal/replica"
 )
@@ -16,6 +17,11 @@ const targetTablesSQL = `SELECT format('%I.%I', nspname, relname) AS name, relki
 		EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND NOT tgisinternal AND tgenabled = 'O') AS hastriggers
 	FROM unnest($1::text[], $2::text[]) u(schema, name) JOIN pg_namespace n ON nspname = schema JOIN pg_class c ON relnamespace = n.oid AND relname = name::name ORDER BY 1`
 
+// cascadesSQL lists the foreign keys that change rows of their table. Deleting one twice is harmless.
+const cascadesSQL = `SELECT format('%I.%I', nspname, relname) AS name, quote_ident(conname) AS key
+	FROM unnest($1::text[], $2::text[]) u(schema, name) JOIN pg_namespace n ON nspname = schema JOIN pg_class c ON relnamespace = n.oid AND relname = name::name
+	JOIN pg_constraint k ON conrelid = c.oid WHERE contype = 'f' AND conparentid = 0 AND (confupdtype IN ('c', 'n', 'd') OR confdeltype IN ('n', 'd')) ORDER BY 1, 2`
+
 func (t *target) Check(ctx context.Context, tables []replica.Placement) ([]replica.Problem, error) {
 	opened, err := t.Connect(ctx, 0)
 	if err != nil {
@@ -25,19 +31,43 @@ func (t *target) Check(ctx context.Context, tables []replica.Placement) ([]repli
 
 	var found problems
 	s := opened.(*session)
-	if err = s.checkRights(ctx, tables, &found); err == nil {
-		err = s.checkColumns(ctx, tables, &found)
+	for _, check := range []func(context.Context, []replica.Placement, *problems) error{s.checkRights, s.checkColumns, s.checkCascades} {
+		if err := check(ctx, tables, &found); err != nil {
+			return nil, t.wrapError("check the server", err)
+		}
 	}
 
-	return found, t.wrapError("check the server", err)
+	return found, nil
 }
 
-func (s *session) checkRights(ctx context.Context, tables []replica.Placement, found *problems) error {
-	var schemaNames, tableNames []string
+func (s *session) splitNames(tables []replica.Placement) (schemaNames, tableNames []string) {
 	for _, table := range tables {
 		schemaNames, tableNames = append(schemaNames, s.resolve(table.Name).Schema), append(tableNames, table.Name.Table)
 	}
 
+	return schemaNames, tableNames
+}
+
+// checkCascades finds foreign keys that change a row before the logged change does. Without a key, that one
+// can't find the row, and adds a second.
+func (s *session) checkCascades(ctx context.Context, tables []replica.Placement, found *problems) error {
+	if s.skipsTriggers {
+		return nil
+	}
+
+	schemaNames, tableNames := s.splitNames(slices.DeleteFunc(slices.Clone(tables), func(table replica.Placement) bool { return len(table.From.Key) > 0 }))
+	var cascades []struct{ Name, Key string }
+	err := queryJSON(ctx, s.conn, &cascades, cascadesSQL, schemaNames, tableNames)
+	for _, cascade := range cascades {
+		found.add(true, "the foreign key "+cascade.Key+" of the target would change rows of "+cascade.Name+", which has no key, so the sync would double them",
+			"ALTER TABLE "+cascade.Name+" DROP CONSTRAINT "+cascade.Key+"; -- sync finish adds it again")
+	}
+
+	return err
+}
+
+func (s *session) checkRights(ctx context.Context, tables []replica.Placement, found *problems) error {
+	schemaNames, tableNames := s.splitNames(tables)
 	var schemas []struct {
 		Role, Database, Schema     string
 		IsStandby, Exists, Creates bool

@@ -1,0 +1,66 @@
+package dbsync
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/engine"
+	"github.com/mqbridge/mqb/internal/replica/verify"
+)
+
+var errCrash = errors.New("the process has ended")
+
+// crashingTarget ends a run between the rename of a staging table and the commit.
+type crashingTarget struct{ replica.Target }
+
+func (t crashingTarget) Connect(ctx context.Context, term uint64) (replica.Session, error) {
+	session, err := t.Target.Connect(ctx, term)
+	return crashingSession{session}, err
+}
+
+type crashingSession struct{ replica.Session }
+
+func (s crashingSession) Reveal(ctx context.Context, table replica.Staged) error {
+	return errors.Join(s.Session.Reveal(ctx, table), errCrash)
+}
+
+func TestOthersWaitForATableThatAppearedJustBeforeACrash(t *testing.T) {
+	intoSQLTargets(t, []string{"MariaDB"}, func(t *testing.T, p *sqlTargetPair) {
+		p.change("CREATE TABLE a (id int PRIMARY KEY, v int); INSERT INTO a VALUES (1, 1)")
+		p.inSource("CREATE TABLE b (LIKE a INCLUDING ALL); INSERT INTO b VALUES (1, 1)")
+		err := p.with(func(s *engine.Sync) error {
+			s.Target = crashingTarget{s.Target}
+			return s.Run(t.Context(), engine.Job{Drains: true})
+		})
+		if !errors.Is(err, errCrash) {
+			t.Fatal(err)
+		}
+
+		p.inSource("UPDATE a SET v = 2; UPDATE b SET v = 2")
+		err = p.run(t.Context(), engine.Job{Drains: true, OnCommit: func(_ int64, position replica.Position) {
+			if position != "" { // the owner's connection is not for the goroutines of a copy
+				p.wantLines("SELECT a.v - b.v FROM a, b", "0")
+			}
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		p.wantLines("SELECT v FROM b", "2")
+	})
+}
+
+func TestSyncContinuesAfterARepairThatWasAheadOfIt(t *testing.T) {
+	p := newVerifiedPair(t, withinPostgres)
+	p.source.exec("CREATE TABLE items (id int PRIMARY KEY, name text); INSERT INTO items VALUES (1, 'moved')")
+	p.drain()
+
+	p.source.exec("UPDATE items SET id = 2; INSERT INTO items VALUES (1, 'new')")
+	if report := p.verify(verify.Options{Repairs: true, Patience: 1}); report.Tables[0].Repaired != 2 {
+		t.Fatalf("the report is %+v", report)
+	}
+
+	p.catchUp("items")
+}
