@@ -171,7 +171,7 @@ func (s *Server) CheckPosition(ctx context.Context, from binlog.History) error {
 		return err
 	}
 
-	executed, err := s.readHistory(ctx, "gtid_executed")
+	executed, err := s.awaitExecuted(ctx, from)
 	switch {
 	case err != nil:
 		return err

@@ -42,11 +42,11 @@ type Source interface {
 	// HasReached reports whether a position is at or after a goal.
 	HasReached(position, goal Position) bool
 	// Follow reads the transactions after a position. It ends the stream of an earlier run. If the log
-	// no longer has them all, Follow or Next returns connectors.ErrGap.
+	// no longer has them all, Follow or Next returns connectors.ErrGap. It waits until Now has reached the position.
 	Follow(ctx context.Context, slot string, from Position) (Stream, error)
 
 	// Snapshot begins to read some tables, with up to that many concurrent readers. It sees each change of them
-	// that a Stream has returned. Until it is closed, they can't be altered.
+	// that a Stream has returned and Now has reached. Until it is closed, they can't be altered.
 	Snapshot(ctx context.Context, tables []*Table, readers int) (Snapshot, error)
 	// Lookup reads the present rows that have the keys of some rows.
 	Lookup(ctx context.Context, table *Table, keys []Row, each func(Row) error) error

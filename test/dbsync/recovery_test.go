@@ -3,11 +3,13 @@ package dbsync
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/internal/replica/verify"
+	"github.com/mqbridge/mqb/test/harness"
 )
 
 var errCrash = errors.New("the process has ended")
@@ -63,4 +65,47 @@ func TestSyncContinuesAfterARepairThatWasAheadOfIt(t *testing.T) {
 	}
 
 	p.catchUp("items")
+}
+
+// The log has a commit before a semi-synchronous replica confirms it, and snapshots see it only afterwards.
+func TestMySQLRecopyWaitsForACommitThatIsNotVisibleYet(t *testing.T) {
+	t.Parallel()
+	server := harness.StartMySQL(t, "--plugin-load-add=semisync_source.so", "--rpl-semi-sync-source-timeout=600000")
+	p := newMySQLPair(t, &server.MySQLAccess, true)
+	harness.MariaDBExec(t, p.source, "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1)")
+	p.drain()
+	stop := p.follow()
+
+	harness.MariaDBExec(t, p.source, "SET GLOBAL rpl_semi_sync_source_enabled = ON")
+	committed := make(chan error)
+	go func() {
+		_, err := p.writer.ExecContext(t.Context(), "UPDATE t SET v = 2")
+		committed <- err
+	}()
+
+	harness.Eventually(t, patience, func() error {
+		if harness.PostgresValue[int](t, p.TargetURL, "SELECT v FROM t") != 2 {
+			return errors.New("the update has not arrived")
+		}
+
+		return nil
+	})
+
+	p.recopy("t")
+	harness.Eventually(t, patience, func() error {
+		if log := p.log.String(); strings.Count(log, "tables are copied") < 2 && !strings.Contains(log, "not visible") {
+			return errors.New("the copy has not ended, and doesn't wait")
+		}
+
+		return nil
+	})
+
+	harness.MariaDBExec(t, p.source, "SET GLOBAL rpl_semi_sync_source_enabled = OFF")
+	if err := <-committed; err != nil {
+		t.Fatal(err)
+	}
+
+	stop()
+	p.drain()
+	p.wantInTarget("SELECT v FROM t", "2")
 }

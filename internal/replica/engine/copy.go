@@ -56,6 +56,10 @@ func (r *run) prepareCopy(ctx context.Context, pending []replica.Placement) (_ *
 		tables[i] = pending[i].From
 	}
 
+	if err := r.awaitVisible(ctx); err != nil {
+		return nil, err
+	}
+
 	if c.snapshot, err = r.Source.Snapshot(ctx, tables, c.workers); err != nil {
 		return nil, err
 	}
@@ -82,6 +86,23 @@ func (r *run) prepareCopy(ctx context.Context, pending []replica.Placement) (_ *
 	}
 
 	return c, nil
+}
+
+// awaitVisible returns when the source shows the transactions before the position. A copy gets only later ones from
+// the log, so its snapshot must have them.
+func (r *run) awaitVisible(ctx context.Context) error {
+	now, err := r.Source.Now(ctx)
+	if err != nil || r.Source.HasReached(now, r.Position) {
+		return err
+	}
+
+	r.Log.Info("a copy waits for a transaction that is not visible in the source yet")
+	stream, err := r.Source.Follow(ctx, r.Slot, r.Position)
+	if err != nil {
+		return err
+	}
+
+	return stream.Close()
 }
 
 func (c *copier) add(table *tableState, staged replica.Staged) {
