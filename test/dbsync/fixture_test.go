@@ -16,7 +16,11 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-func TestMain(m *testing.M) { harness.Main(m) }
+// The tests mostly wait for a sync to look at its source again.
+func TestMain(m *testing.M) {
+	harness.RunAtOnce(6)
+	harness.Main(m)
+}
 
 // patience bounds each wait for a sync.
 const patience = 2 * time.Minute

@@ -1,16 +1,25 @@
 package dbsync
 
 import (
+	"cmp"
 	"fmt"
+	"os"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// newPostgresPair returns a sync between two new databases. The source has run the statements.
+// newPostgresPair returns a sync between two new databases. The source has run the statements. make soak sets
+// the variable to another major version.
 func newPostgresPair(t *testing.T, statements string) *pair {
-	server := harness.Postgres(t)
+	major, err := strconv.Atoi(cmp.Or(os.Getenv("MQB_SYNC_POSTGRES"), "0"))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	server := harness.PostgresVersion(t, major)
 	p := newPair(t, server.NewDatabase(t), server.NewDatabase(t))
 	p.inSource(statements)
 	return p
