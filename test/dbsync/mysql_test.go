@@ -229,3 +229,68 @@ func runFinishingSteps(ctx context.Context, s *engine.Sync) error {
 
 	return err
 }
+
+func TestMySQLCollationsAreFollowed(t *testing.T) {
+	t.Parallel()
+	fromMySQL(t, true, func(t *testing.T, p *mysqlPair) {
+		p.change(`CREATE TABLE t (k varchar(20) COLLATE utf8mb4_general_ci PRIMARY KEY, v int); INSERT INTO t VALUES ('a', 1);
+			CREATE TABLE notes (id int PRIMARY KEY, title varchar(9), body text) CHARACTER SET latin1; INSERT INTO notes VALUES (1, 'ä', 'ö')`)
+		p.drain()
+
+		p.change("ALTER TABLE t MODIFY k varchar(20) COLLATE utf8mb4_bin NOT NULL; INSERT INTO t VALUES ('A', 2)")
+		p.drain()
+		p.wantSame("t", "v, k")
+
+		// The catalog is ahead of the log here, and its collation doesn't allow the earlier rows.
+		p.change("INSERT INTO t VALUES ('b', 3); DELETE FROM t WHERE k = 'A'; ALTER TABLE t MODIFY k varchar(20) COLLATE utf8mb4_general_ci NOT NULL")
+		p.drain()
+		p.wantSame("t", "v, k")
+
+		p.change("ALTER TABLE notes CONVERT TO CHARACTER SET utf8mb4; INSERT INTO notes VALUES (2, '🙂', '🙂')")
+		p.drain()
+		p.wantSame("notes", "id, title, body")
+		if p.newCopies() > 0 {
+			t.Error("a table was copied again")
+		}
+	})
+}
+
+func TestMySQLTargetWithAnotherCollationMergesNoKeys(t *testing.T) {
+	t.Parallel()
+	fromMySQL(t, false, func(t *testing.T, p *mysqlPair) {
+		p.change("CREATE TABLE t (k varchar(20) COLLATE utf8mb4_bin PRIMARY KEY, v int); INSERT INTO t VALUES ('a', 1)")
+		harness.MariaDBExec(t, p.target, "CREATE TABLE t (k varchar(20) COLLATE utf8mb4_general_ci PRIMARY KEY, v int)")
+		p.drain()
+		if !strings.Contains(p.log.String(), "takes some different texts for equal") {
+			t.Error("the check gave no warning")
+		}
+
+		p.change("BEGIN; INSERT INTO t VALUES ('A', 2); DELETE FROM t WHERE v = 2; COMMIT")
+		p.drain()
+		p.wantSame("t", "k, v")
+
+		p.change("INSERT INTO t VALUES ('A', 2)")
+		if err := p.tryDrain(); err == nil {
+			t.Error("the sync didn't stop")
+		}
+
+		if rows := p.summary(p.target, "t", "k, v"); rows != "a|1" {
+			t.Errorf("the target has %s", rows)
+		}
+	})
+}
+
+func TestMySQLTargetKeepsACollationThatItsOldRowsNeed(t *testing.T) {
+	t.Parallel()
+	fromMySQL(t, false, func(t *testing.T, p *mysqlPair) {
+		p.change(`CREATE TABLE t (k varchar(20) COLLATE utf8mb4_bin PRIMARY KEY); INSERT INTO t VALUES ('a'), ('A');
+			CREATE TABLE notes (title varchar(9) CHARACTER SET utf8mb4); INSERT INTO notes VALUES ('🙂')`)
+		p.drain()
+
+		p.change(`TRUNCATE t; ALTER TABLE t MODIFY k varchar(20) COLLATE utf8mb4_general_ci NOT NULL; INSERT INTO t VALUES ('b');
+			SET sql_mode = ''; ALTER TABLE notes MODIFY title varchar(9) CHARACTER SET latin1`)
+		p.drain()
+		p.wantSame("t", "k")
+		p.wantSame("notes", "title")
+	})
+}

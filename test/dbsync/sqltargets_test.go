@@ -265,3 +265,12 @@ func TestSQLTargetsShowWholeTransactionsWhileATableIsCopied(t *testing.T) {
 		p.wantEqual("debit", "amount")
 	})
 }
+
+func TestSQLTargetsWithALenientKeyDeleteOnlyTheSameText(t *testing.T) {
+	intoSQLTargets(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, p *sqlTargetPair) {
+		harness.MariaDBExec(t, p.owner, "CREATE TABLE words (word varchar(9), code char(4), PRIMARY KEY (word, code)) CHARACTER SET latin1")
+		p.change("CREATE TABLE words (word varchar(9), code char(4), PRIMARY KEY (word, code)); INSERT INTO words VALUES ('a', 'x'), ('ü', 'é')")
+		p.change("INSERT INTO words VALUES ('A', 'x'); DELETE FROM words WHERE word <> 'a'")
+		p.wantLines("SELECT word FROM words", "a")
+	})
+}

@@ -35,10 +35,15 @@ func hasSameType(a, b *message.Column) bool {
 	return a.Native == b.Native && a.Type == b.Type && slices.Equal(a.Labels, b.Labels)
 }
 
+// hasSameCollation is true outside of MySQL. Other systems keep more in Details, or don't log them.
+func hasSameCollation(system message.System, a, b *replica.Column) bool {
+	return system != message.SystemMySQL || a.Details == b.Details
+}
+
 // hasSameColumns reports whether the rows of two versions look the same.
 func hasSameColumns(a, b *replica.Table) bool {
 	return slices.Equal(a.Key, b.Key) && slices.EqualFunc(a.Columns, b.Columns, func(x, y replica.Column) bool {
-		return x.Name == y.Name && x.Nullable == y.Nullable && hasSameType(&x.Column, &y.Column)
+		return x.Name == y.Name && x.Nullable == y.Nullable && hasSameType(&x.Column, &y.Column) && hasSameCollation(a.System, &x, &y)
 	})
 }
 
@@ -121,7 +126,7 @@ func (d *difference) compareColumn(i, origin int) {
 		d.relaxed = append(d.relaxed, i)
 	}
 
-	if !hasSameType(&was.Column, &column.Column) {
+	if !hasSameType(&was.Column, &column.Column) || !hasSameCollation(d.after.System, was, column) {
 		if d.retyped = append(d.retyped, i); !isWider(&was.Column, &column.Column) {
 			d.rewrite = fmt.Sprintf("column %s was changed from %s to %s", column.Name, was.Native, column.Native)
 		}

@@ -142,6 +142,7 @@ func TestCatalogAndLogDescribeTheSameTableAndRows(t *testing.T) {
 			{"int(7) zerofill", "7"}, {"tinyint(1)", "2"}, {"float(7,2)", "1.14"}, {"year", "2000"}, {"bit(3)", "5"}, {"point NOT NULL", "POINT(1, 2)"},
 			{"varchar(9) CHARACTER SET latin1 COLLATE latin1_bin", "'ä'"}, {"enum('🙂','a') CHARACTER SET utf8mb4", "1"}, {"text", "''"},
 			{"json", "'null'"}, {"binary(16)", "'a'"}, {"timestamp(2) NULL", "NULL"}, {"int AS (id + 1)", "DEFAULT"},
+			{"set('a') COLLATE utf8mb4_bin", "1"}, {"char(2) CHARACTER SET utf8mb3", "''"}, {"enum('a') CHARACTER SET binary", "1"},
 		}
 		if db.isMariaDB {
 			columns = append(columns, [][2]string{{"uuid", "UUID()"}, {"inet6", "'::1'"}, {"varchar(99) COMPRESSED", "'a'"}, {"blob UNIQUE", "'a'"}}...)

@@ -149,19 +149,20 @@ func (s *stream) completeColumn(ctx context.Context, table *followed, present *m
 
 	masked := *logged
 	masked.Labels = lists.Map(logged.Labels, maskEmoji)
-	for _, column := range candidates {
-		if masked.IsLike(&column.Column) || logged.IsLike(&column.Column) {
-			column.Name, column.IsNullable = logged.Name, logged.IsNullable
-			return column, true, nil
-		}
+	at := slices.IndexFunc(candidates, func(c mysqlcapture.Column) bool { return masked.IsLike(&c.Column) || logged.IsLike(&c.Column) })
+	if at >= 0 {
+		column = candidates[at]
+		column.Name, column.IsNullable = logged.Name, logged.IsNullable
+	} else {
+		column = mysqlcapture.Column{Column: masked, ColumnType: masked.SQLType()}
 	}
 
-	column = mysqlcapture.Column{Column: masked, ColumnType: masked.SQLType()}
+	// The present collation may take two of the logged keys for equal.
 	if logged.Charset != nil {
 		column.CollationName, column.CharsetName, err = s.Collation(ctx, logged.Collation)
 	}
 
-	return column, !mayHaveAlias, err
+	return column, at >= 0 || !mayHaveAlias, err
 }
 
 // maskEmoji returns a label as information_schema shows it.

@@ -103,16 +103,17 @@ func (b *batch) addRow(ctx context.Context, from *replica.Table, row replica.Row
 // skips keys that don't fit their columns, since no row has them.
 func (s *session) forKeys(ctx context.Context, p *plan, rows []replica.Row, head string, run func(statement string) error) (err error) {
 	key := p.from.Key
+	isList := len(key) == 1 && len(p.lenientKey) == 0
 	keys := batch{session: s, head: head, separator: " OR ", maxItems: maxKeysInConditions, run: run}
-	if len(key) == 1 {
+	if isList {
 		keys = batch{session: s, head: head + p.to[key[0]].compared + " IN (", separator: ",", tail: ")", maxItems: maxKeysInList, run: run}
 	}
 
 	for _, row := range rows {
-		if len(key) == 1 {
+		if isList {
 			s.item, err = s.appendValue(s.item[:0], p.from, key[0], row[key[0]], p.to[key[0]])
-		} else {
-			s.item, err = s.appendKeyCondition(s.item[:0], p, row)
+		} else if s.item, err = s.appendKeyCondition(s.item[:0], p, row); err == nil {
+			s.item, err = s.appendExactKey(s.item, p, row)
 		}
 
 		if err != nil {

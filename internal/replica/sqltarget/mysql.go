@@ -223,7 +223,7 @@ func (s *mysqlSession) upsertClause(p *plan) string {
 	for _, i := range p.from.Key {
 		switch {
 		case p.to[i].isComputed: // it has no inserted value to compare
-		case p.from.System == s.system: // the source is as lenient as the target
+		case s.sharesCollation(p.from, i, p.to[i]): // the source is as lenient as the target
 			conditions = append(conditions, stored(i)+" = "+inserted(i))
 		default:
 			conditions = append(conditions, s.exactly(stored(i), p.to[i])+" = "+s.exactly(inserted(i), p.to[i]))

@@ -36,8 +36,33 @@ func (s *mysqlSession) Alter(ctx context.Context, placed replica.Placement, chan
 			}
 		}
 
+		if isCollationRefused(err) && s.changesOnlyCollation(existing, placed.From, change) {
+			s.log.Warn("a column keeps its collation in the target", "table", placed.Name.String(), "column", placed.From.Columns[change.Column].Name, "reason", err.Error())
+			return nil
+		}
+
 		return err
 	})
+}
+
+// isCollationRefused reports whether rows or foreign keys don't allow a collation. The target may still have
+// rows that the source has deleted. The old collation is safe, since upsertClause then compares keys exactly.
+func isCollationRefused(err error) bool {
+	switch dial.Code(err) {
+	case dial.CodeDuplicate, codeDuplicateInName, 1366, 1832, 1833, 3780: // keys, characters, foreign keys
+		return true
+	}
+
+	return false
+}
+
+func (s *mysqlSession) changesOnlyCollation(existing *table, from *replica.Table, change replica.Alteration) bool {
+	if change.Kind != replica.ChangeType {
+		return false
+	}
+
+	present := existing.find(from.Columns[change.Column].Name)
+	return present != nil && isSameType(&present.Column.Column, new(s.server.typeOf(from, change.Column, false).Column))
 }
 
 // checkLinkedTables returns replica.ErrTouched if a foreign key links a table to one in the transaction.

@@ -10,7 +10,6 @@ import (
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
 	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/message"
 )
 
 // probe is a statement that needs a right, and that fails in any case. Its error tells whether the user has the
@@ -208,14 +207,10 @@ func (s *mysqlSession) checkExistingTable(ctx context.Context, found *problems, 
 		return err
 	}
 
-	for _, i := range placed.From.Key {
+	for _, i := range s.lenientKey(placed.From, existing) {
 		key := existing.find(placed.From.Columns[i].Name)
-		if key == nil || !key.isLenient || placed.From.System == s.system || placed.From.Columns[i].Type != message.TypeText {
-			continue
-		}
-
 		attributes, _ := s.attributesOf(ctx, existing, key)
-		found.warn(fmt.Sprintf("ALTER TABLE %s MODIFY COLUMN %s %s CHARACTER SET utf8mb4 COLLATE %s%s;", existing.quoted, key.quoted, key.Native, s.server.exactCollation, attributes),
+		found.warn(fmt.Sprintf("ALTER TABLE %s MODIFY COLUMN %s %s %s%s;", existing.quoted, key.quoted, key.Native, s.server.detailsOf(placed.From, i), attributes),
 			"the key %s of table %s takes some different texts for equal, so the sync stops if the source has two of them", key.Name, placed.Name)
 	}
 

@@ -107,12 +107,18 @@ func describeType(native, details string) mysqlType {
 	return typ
 }
 
+// detailsOf returns the character set and the collation to create for a text.
+func (m *mysqlServer) detailsOf(from *replica.Table, i int) string {
+	if from.System == message.SystemMySQL && m.knows(from.Columns[i].Details) {
+		return from.Columns[i].Details
+	}
+
+	return "CHARACTER SET utf8mb4 COLLATE " + m.exactCollation
+}
+
 // closestType returns the type for a column, whatever the limits of its table.
 func (m *mysqlServer) closestType(from *replica.Table, i int) mysqlType {
-	source, details := from.Columns[i].Column, "CHARACTER SET utf8mb4 COLLATE "+m.exactCollation
-	if from.System == message.SystemMySQL && m.knows(from.Columns[i].Details) {
-		details = from.Columns[i].Details
-	}
+	source, details := from.Columns[i].Column, m.detailsOf(from, i)
 
 	const maxScale = 30 // MariaDB has more
 	switch base := dial.BaseType(source.Native); {

@@ -9,6 +9,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/convert"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/message"
 )
 
 // table describes a table of the target. It leaves out the columns that mqb has added for itself.
@@ -155,6 +156,8 @@ type plan struct {
 	columnList string
 	// upsert follows the rows of an INSERT. It is "" without a key.
 	upsert string
+	// lenientKey has the key's columns in which the target takes texts for equal that the source may tell apart.
+	lenientKey []int
 }
 
 // planWrites returns the plan for a table that the transaction is going to use.
@@ -187,7 +190,7 @@ func (s *session) planWrites(ctx context.Context, from *replica.Table, name repl
 
 	p.columnList = joinEach(p.written, ", ", func(i int) string { return p.to[i].quoted })
 	if len(from.Key) > 0 {
-		p.upsert = s.db.upsertClause(p)
+		p.upsert, p.lenientKey = s.db.upsertClause(p), s.lenientKey(p.from, existing)
 	}
 
 	s.plans[name] = p
@@ -239,6 +242,42 @@ func (s *session) appendKeyCondition(dst []byte, p *plan, row replica.Row) (_ []
 		if dst, err = s.appendValue(append(append(dst, p.to[i].compared...), '='), p.from, i, row[i], p.to[i]); err != nil {
 			return dst, err
 		}
+	}
+
+	return dst, nil
+}
+
+// sharesCollation reports whether a column of the source and one of the target take the same texts for equal.
+func (s *session) sharesCollation(from *replica.Table, i int, to *column) bool {
+	_, source := splitDetails(from.Columns[i].Details)
+	_, target := splitDetails(to.Details)
+	return from.System == s.system && source == target
+}
+
+// lenientKey returns the columns for plan.lenientKey.
+func (s *session) lenientKey(from *replica.Table, existing *table) []int {
+	return slices.DeleteFunc(slices.Clone(from.Key), func(i int) bool {
+		to := existing.find(from.Columns[i].Name)
+		return to == nil || !to.isLenient || to.Labels != nil || from.Columns[i].Type != message.TypeText || s.sharesCollation(from, i, to)
+	})
+}
+
+// appendExactKey narrows the condition for a key. If the source inserts and deletes 'A' between two commits, only the
+// delete arrives, and it must not hit 'a'.
+func (s *session) appendExactKey(dst []byte, p *plan, row replica.Row) (_ []byte, err error) {
+	for _, i := range p.lenientKey {
+		to, trim := p.to[i], ""
+		if to.Padded {
+			trim = "RTRIM"
+		}
+
+		dst = fmt.Appendf(dst, " AND CAST(%s AS BINARY)=CAST(CONVERT(%s(", to.quoted, trim)
+		if dst, err = s.appendValue(dst, p.from, i, row[i], to); err != nil {
+			return dst, err
+		}
+
+		charset, _ := splitDetails(to.Details)
+		dst = fmt.Appendf(dst, ") USING %s) AS BINARY)", charset)
 	}
 
 	return dst, nil
