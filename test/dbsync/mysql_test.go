@@ -294,3 +294,22 @@ func TestMySQLTargetKeepsACollationThatItsOldRowsNeed(t *testing.T) {
 		p.wantSame("notes", "title")
 	})
 }
+
+func TestMySQLValuesThatAreStoredAsTextGetMoreDigits(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ target, from, to, value string }{
+		{"SQLite", "datetime", "datetime(3)", "'2024-01-01 10:00:00'"},
+		{"SQLite", "decimal(10,2)", "decimal(12,4)", "1.5"},
+		{"ClickHouse", "time", "time(3)", "'10:00:00'"},
+	} {
+		t.Run(c.from+" in "+c.target, func(t *testing.T) {
+			p := newVerifiedPair(t, "MariaDB to "+c.target)
+			p.source.exec(fmt.Sprintf("CREATE TABLE m (id int, k %s, v int, PRIMARY KEY (id, k)); INSERT INTO m VALUES (1, %s, 1), (2, %[2]s, 1), (3, %[2]s, 1)", c.from, c.value))
+			p.drain()
+
+			p.source.exec("ALTER TABLE m MODIFY k " + c.to + " NOT NULL; UPDATE m SET v = 2 WHERE id = 1; DELETE FROM m WHERE id = 2")
+			p.copyOnce()
+			p.wantClean()
+		})
+	}
+}

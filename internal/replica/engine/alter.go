@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/message"
 )
 
 // alterer carries a difference to a table of the target. It looks at that table before each step, since an
@@ -194,6 +195,10 @@ func (a *alterer) changeTypes(ctx context.Context) error {
 	for _, i := range a.retyped {
 		was, is := &a.before.Columns[a.origins[i]], &a.after.Columns[i]
 		existing := &a.existing.Columns[a.existing.Find(is.Name)]
+		if a.isRespelled(was, is, existing) {
+			a.needsCopy = fmt.Sprintf("column %s was changed from %s to %s, and the target has its values as text", is.Name, was.Native, is.Native)
+		}
+
 		if a.session.Holds(a.after, i, existing) || !a.session.Holds(a.before, a.origins[i], existing) {
 			continue
 		}
@@ -210,6 +215,12 @@ func (a *alterer) changeTypes(ctx context.Context) error {
 	}
 
 	return nil
+}
+
+// isRespelled reports whether the target's texts differ from those that the source sends from now on. MySQL writes all
+// digits of a scale, so 1.50 becomes 1.5000. SQLite also keeps a time as text, whatever the type of its column.
+func (a *alterer) isRespelled(was, is, existing *replica.Column) bool {
+	return a.after.System == message.SystemMySQL && was.Scale != is.Scale && (existing.Type == message.TypeText || a.existing.System == message.SystemSQLite)
 }
 
 func (a *alterer) allowNulls(ctx context.Context) error {
