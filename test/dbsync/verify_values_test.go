@@ -138,3 +138,23 @@ func TestVerifyReportsValuesThatTheTargetCannotHold(t *testing.T) {
 	rounding.Values.OnInexact = "round"
 	p.wantFindings(rounding, false, "items: 1 missing id=3000000000")
 }
+
+func TestVerifyComparesTheJSONNumbersOfMySQLByValue(t *testing.T) {
+	p := newVerifiedPair(t, "MySQL to MySQL")
+	p.source.exec("CREATE TABLE t (id int PRIMARY KEY, doc json); INSERT INTO t VALUES (1, JSON_OBJECT('price', 12.50))")
+	p.drain()
+	p.source.exec("INSERT INTO t VALUES (2, JSON_ARRAY(12.50, 3.00))")
+	p.copyOnce()
+	p.wantClean()
+
+	p.source.exec("INSERT INTO t VALUES (3, JSON_ARRAY(0.10000000000000000001))")
+	p.target.exec("INSERT INTO t VALUES (3, '[0.1]')")
+	p.wantFindings(verify.Options{}, false, "t: 1 changed id=3 doc")
+}
+
+func TestVerifyComparesTheJSONOfMariaDBAsText(t *testing.T) {
+	p := newVerifiedPair(t, "MariaDB to MariaDB")
+	p.source.exec("CREATE TABLE t (id int PRIMARY KEY, doc json); INSERT INTO t VALUES (1, '[12.50]'), (2, '[12.50]')")
+	p.target.exec("CREATE TABLE t (id int PRIMARY KEY, doc json); INSERT INTO t VALUES (1, '[12.50]'), (2, '[12.5]')")
+	p.wantFindings(verify.Options{}, false, "t: 1 changed id=2 doc")
+}

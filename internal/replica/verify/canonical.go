@@ -212,24 +212,24 @@ func (c *canonicalizer) normalizesJSON(to *message.Column) bool {
 type member struct{ name, value uint64 }
 
 // hashJSON takes valid JSON without space around it.
-func (c *canonicalizer) hashJSON(text []byte, keepsNumbers bool) uint64 {
+func (c *canonicalizer) hashJSON(text []byte, isSameType bool) uint64 {
 	switch first := text[0]; {
 	case first == '{':
-		return c.hashObject(text, keepsNumbers)
+		return c.hashObject(text, isSameType)
 	case first == '[':
 		hash := uint64('[')
 		for elements, _ := jsontext.NewElements(text); elements.Next(); {
-			hash = hashPair(hash, c.hashJSON(elements.Value, keepsNumbers))
+			hash = hashPair(hash, c.hashJSON(elements.Value, isSameType))
 		}
 
 		return hash
 	case first == '"':
 		return c.hashString(text[1 : len(text)-1])
-	case first > '9' || keepsNumbers:
+	case first > '9', isSameType && c.converter.Target != message.SystemMySQL: // MySQL reads its own 12.50 back as 12.5
 		return xxh3.Hash(text)
 	}
 
-	if c.converter.Target == message.SystemMySQL && !jsontext.IsWhole(text) { // it stores a double
+	if c.converter.Target == message.SystemMySQL && !isSameType && !jsontext.IsWhole(text) { // it stores a double
 		if number, err := strconv.ParseFloat(string(text), 64); err == nil {
 			c.printed = strconv.AppendFloat(c.printed[:0], number, 'e', -1, 64)
 			text = c.printed
@@ -246,10 +246,10 @@ func (c *canonicalizer) hashString(escaped []byte) uint64 {
 }
 
 // hashObject keeps the last of several members with one name, as the servers do.
-func (c *canonicalizer) hashObject(text []byte, keepsNumbers bool) uint64 {
+func (c *canonicalizer) hashObject(text []byte, isSameType bool) uint64 {
 	start := len(c.members)
 	for members, _ := jsontext.NewMembers(text); members.Next(); {
-		next := member{name: c.hashString(members.Name), value: c.hashJSON(members.Value, keepsNumbers)}
+		next := member{name: c.hashString(members.Name), value: c.hashJSON(members.Value, isSameType)}
 		c.members = append(c.members, next)
 	}
 
