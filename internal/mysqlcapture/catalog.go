@@ -43,9 +43,18 @@ func QuoteName(name string) string { return "`" + strings.ReplaceAll(name, "`", 
 func QuoteTable(name binlog.Name) string { return QuoteName(name.Schema) + "." + QuoteName(name.Table) }
 
 // List returns the tables and views of a schema, whose name is folded.
-func (s *Server) List(ctx context.Context, schema string) (tables []Listed, err error) {
+func (s *Server) List(ctx context.Context, schema string) ([]Listed, error) {
+	return s.list(ctx, schema, "table_schema = ?", schema)
+}
+
+// ListTable is List for one table, whose name is folded. The server looks at no other table.
+func (s *Server) ListTable(ctx context.Context, name binlog.Name) ([]Listed, error) {
+	return s.list(ctx, name.Schema, "table_schema = ? AND table_name = ?", name.Schema, name.Table)
+}
+
+func (s *Server) list(ctx context.Context, schema, where string, args ...any) (tables []Listed, err error) {
 	var t Listed
-	rows := sqlrows.Query(ctx, s.DB, "SELECT table_schema, table_name, table_type, coalesce(engine, '') FROM information_schema.tables WHERE table_schema = ?", schema)
+	rows := sqlrows.Query(ctx, s.DB, "SELECT table_schema, table_name, table_type, coalesce(engine, '') FROM information_schema.tables WHERE "+where, args...)
 	err = rows.Each([]any{&t.Schema, &t.Table, &t.Kind, &t.Engine}, func() {
 		if s.Fold(t.Name).Schema == schema {
 			tables = append(tables, t)

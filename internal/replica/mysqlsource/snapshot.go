@@ -182,8 +182,13 @@ func estimateRows(ctx context.Context, session *sql.Conn, tables []binlog.Name) 
 			continue
 		}
 
+		where, args := "table_schema = ?", []any{table.Schema}
+		if len(tables) == 1 {
+			where, args = where+" AND table_name = ?", append(args, table.Table)
+		}
+
 		var rows int64
-		result := sqlrows.Query(ctx, session, "SELECT table_name, coalesce(table_rows, 0) FROM information_schema.tables WHERE table_schema = ?", table.Schema)
+		result := sqlrows.Query(ctx, session, "SELECT table_name, coalesce(table_rows, 0) FROM information_schema.tables WHERE "+where, args...)
 		if err := result.Each([]any{&table.Table, &rows}, func() { estimates[table] = rows }); err != nil {
 			return nil, err
 		}

@@ -207,3 +207,33 @@ func BenchmarkThousandTables(b *testing.B) {
 		})
 	}
 }
+
+func TestSnapshotOfOneTableReadsNothingAboutTheOthers(t *testing.T) {
+	onBoth(t, func(t *testing.T, db *database) {
+		db.exec("CREATE TABLE t (id int PRIMARY KEY)")
+		tables := db.tables()
+		sentBytes := func() (bytes int) {
+			db.check(db.conn.QueryRowContext(t.Context(), "SHOW GLOBAL STATUS LIKE 'Bytes_sent'").Scan(new(string), &bytes))
+			return bytes
+		}
+		measure := func() int {
+			before := sentBytes()
+			snapshot, err := db.Snapshot(t.Context(), tables, 1)
+			db.check(err)
+			defer snapshot.Close()
+
+			return sentBytes() - before
+		}
+
+		// The counter also has other connections, so the smallest of some results counts.
+		const others, nameBytes = 30, 60
+		alone := min(measure(), measure(), measure())
+		for i := range others {
+			db.exec(fmt.Sprintf("CREATE TABLE t%0*d (id int)", nameBytes, i))
+		}
+
+		if among := min(measure(), measure(), measure()); among-alone >= others*nameBytes {
+			t.Errorf("the server sent %d bytes for the table alone, and %d among others", alone, among)
+		}
+	})
+}

@@ -82,25 +82,38 @@ func (s *server) listTables(ctx context.Context) (tables []mysqlcapture.Listed, 
 			return nil, err
 		}
 
-		for _, table := range listed {
-			if table.Name = s.Fold(table.Name); table.HasRows() && s.hasTable(table.Name) {
-				tables = append(tables, table)
-			}
-		}
+		tables = append(tables, s.keepSynced(listed)...)
 	}
 
 	slices.SortFunc(tables, func(a, b mysqlcapture.Listed) int { return replica.Name(a.Name).Compare(replica.Name(b.Name)) })
 	return tables, nil
 }
 
+// keepSynced also folds the names.
+func (s *server) keepSynced(listed []mysqlcapture.Listed) (tables []mysqlcapture.Listed) {
+	for _, table := range listed {
+		if table.Name = s.Fold(table.Name); table.HasRows() && s.hasTable(table.Name) {
+			tables = append(tables, table)
+		}
+	}
+
+	return tables
+}
+
 // listAmong returns those of some tables that still exist.
-func (s *server) listAmong(ctx context.Context, tables []*replica.Table) ([]mysqlcapture.Listed, error) {
+func (s *server) listAmong(ctx context.Context, tables []*replica.Table) (listed []mysqlcapture.Listed, err error) {
 	isWanted := make(map[binlog.Name]bool, len(tables))
 	for _, table := range tables {
 		isWanted[binlog.Name(table.Name)] = true
 	}
 
-	listed, err := s.listTables(ctx)
+	if len(tables) == 1 { // verify asks for each table in turn
+		listed, err = s.ListTable(ctx, binlog.Name(tables[0].Name))
+		listed = s.keepSynced(listed)
+	} else {
+		listed, err = s.listTables(ctx)
+	}
+
 	return slices.DeleteFunc(listed, func(table mysqlcapture.Listed) bool { return !isWanted[table.Name] }), err
 }
 
