@@ -313,3 +313,17 @@ func TestMySQLValuesThatAreStoredAsTextGetMoreDigits(t *testing.T) {
 		})
 	}
 }
+
+func TestVerifyDoesNotWaitForTheWritersOfMySQL(t *testing.T) {
+	t.Parallel()
+	fromMySQL(t, false, func(t *testing.T, p *mysqlPair) {
+		const tables = "CREATE TABLE keyed (id int PRIMARY KEY); CREATE TABLE keyless (v int); INSERT INTO keyed VALUES (1); INSERT INTO keyless VALUES (1)"
+		p.change(tables)
+		harness.MariaDBExec(t, p.target, tables)
+
+		p.change("BEGIN; INSERT INTO keyed VALUES (2); INSERT INTO keyless VALUES (2)")
+		defer p.change("ROLLBACK")
+
+		(&verifiedPair{pair: p.pair}).wantClean()
+	})
+}

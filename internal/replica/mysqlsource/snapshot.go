@@ -22,6 +22,9 @@ import (
 // snapshot has several sessions that see all transactions of its view. In tables that weren't locked when they
 // began, they may also see later ones.
 type snapshot struct {
+	// skipsLocks means that no table is locked, so the view may be wrong.
+	skipsLocks bool
+
 	view   replica.View
 	tables []*replica.Table
 	copied map[string]*copiedTable // by ID
@@ -37,13 +40,22 @@ type copiedTable struct {
 }
 
 func (s *source) Snapshot(ctx context.Context, tables []*replica.Table, readers int) (replica.Snapshot, error) {
+	return s.openSnapshot(ctx, tables, readers, false)
+}
+
+// SnapshotWithoutView is Snapshot for a caller that doesn't use View. It waits for no writer.
+func (s *source) SnapshotWithoutView(ctx context.Context, tables []*replica.Table, readers int) (replica.Snapshot, error) {
+	return s.openSnapshot(ctx, tables, readers, true)
+}
+
+func (s *source) openSnapshot(ctx context.Context, tables []*replica.Table, readers int, skipsLocks bool) (replica.Snapshot, error) {
 	server, err := s.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
 
 	readers = max(readers, 1)
-	opened := &snapshot{copied: map[string]*copiedTable{}, idle: make(chan *sql.Conn, readers)}
+	opened := &snapshot{skipsLocks: skipsLocks, copied: map[string]*copiedTable{}, idle: make(chan *sql.Conn, readers)}
 	if err := opened.open(ctx, server, tables, readers); err != nil {
 		_ = opened.Close()
 		return nil, report.WrapError("begin to copy the tables", err)
@@ -203,6 +215,10 @@ func estimateRows(ctx context.Context, session *sql.Conn, tables []binlog.Name) 
 // key needs none: MySQL lists a transaction only after it is visible, and a change that is applied twice does no
 // harm. MariaDB lists a transaction before it is visible.
 func (s *snapshot) needingLocks(server *server) (names []binlog.Name) {
+	if s.skipsLocks {
+		return nil
+	}
+
 	for _, table := range s.tables {
 		if server.IsMariaDB || len(table.Key) == 0 {
 			names = append(names, s.copied[table.ID].Name)

@@ -16,10 +16,20 @@ import (
 // lookupKeys is how many keys one call asks for.
 const lookupKeys = 5000
 
+// lockingSource is a source that locks tables to learn the View of a snapshot, which verify doesn't need.
+type lockingSource interface {
+	SnapshotWithoutView(ctx context.Context, tables []*replica.Table, readers int) (replica.Snapshot, error)
+}
+
 // withSnapshot calls a function with the rows of the source. A snapshot blocks ALTER TABLE, so it covers only
 // one table and one pass, and never a wait for the sync.
 func (c *comparison) withSnapshot(ctx context.Context, use func(replica.Rows) error) error {
-	snapshot, err := c.sync.Source.Snapshot(ctx, []*replica.Table{c.From}, 1)
+	open := c.sync.Source.Snapshot
+	if source, ok := c.sync.Source.(lockingSource); ok {
+		open = source.SnapshotWithoutView
+	}
+
+	snapshot, err := open(ctx, []*replica.Table{c.From}, 1)
 	if err != nil {
 		return c.explainSourceError(ctx, err)
 	}
