@@ -48,6 +48,7 @@ type stream struct {
 	note    []byte
 	// prepared has the tables that each prepared XA transaction has changed.
 	prepared  map[string][]*followed
+	scope     string
 	hasWarned bool
 
 	// Next returns the queued events first, and then the rows.
@@ -110,8 +111,9 @@ func (s *source) Follow(ctx context.Context, slot string, from replica.Position)
 
 	st := &stream{
 		server: server, source: s, history: history, views: map[replica.View]*knownView{}, tables: map[binlog.Name]*followed{},
-		logged: map[string]*followed{}, altered: map[binlog.Name]*followed{}, prepared: map[string][]*followed{},
+		logged: map[string]*followed{}, altered: map[binlog.Name]*followed{}, prepared: map[string][]*followed{}, scope: scopeOf(server),
 	}
+	st.resumePrepared(from)
 	if err := st.resumeAlterations(ctx, note); err != nil {
 		return nil, err
 	}
@@ -244,7 +246,7 @@ func (s *stream) commit() {
 // endStep queues the alterations whose result is certain by now, and a commit.
 func (s *stream) endStep() {
 	s.reportAlterations()
-	s.position = s.appendNote(appendHistory(s.position[:0], s.history))
+	s.position = s.appendNote(s.appendPrepared(appendHistory(s.position[:0], s.history)))
 	s.queue = append(s.queue, replica.Event{Kind: replica.EventCommit, Position: s.position})
 }
 

@@ -147,3 +147,22 @@ func BenchmarkStream(b *testing.B) {
 		f.db.check(err)
 	}
 }
+
+func TestXATransactionOfOtherTablesIsRememberedByThePosition(t *testing.T) {
+	onBoth(t, func(t *testing.T, db *database) {
+		db.exec("CREATE TABLE t (v int); CREATE TABLE other (v int)")
+		db.choose(replica.Selection{Tables: []string{"t"}})
+		f := db.follow(db.now())
+		f.expect("XA START 'a |'; INSERT INTO other VALUES (1); XA END 'a |'; XA PREPARE 'a |'")
+		prepared := f.position
+		db.check(f.Close())
+
+		f = db.follow(prepared)
+		f.expect("XA COMMIT 'a |'")
+		db.check(f.Close())
+
+		// With another selection, it may have changed a synced table.
+		db.choose(replica.Selection{})
+		db.follow(prepared).expect("", "rewritten other", "rewritten t")
+	})
+}
