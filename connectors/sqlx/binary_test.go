@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+	"github.com/mqbridge/mqb/internal/pgbinary"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -81,7 +82,7 @@ func TestBinaryFormIsWhatTheServerReadsInTheText(t *testing.T) {
 					v = `\x00ff`
 				}
 
-				out, ok := codecs[oid].append(nil, in)
+				out, ok := pgbinary.For(oid).Append(nil, in)
 				if !ok {
 					continue
 				}
@@ -103,7 +104,7 @@ func TestBinaryFormIsWhatTheServerReadsInTheText(t *testing.T) {
 func TestAUUIDWithMoreHyphensIsLeftToTheServer(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"00000000-0000-0000-0000---0000000000", "------------------------------------", "a0eebc99-9c0b-4ef8-bb6d--bb9bd380a11"} {
-		if out, ok := codecUUID.append(nil, []byte(text)); ok {
+		if out, ok := pgbinary.UUID.Append(nil, []byte(text)); ok {
 			t.Errorf("%s became %x", text, out)
 		}
 	}

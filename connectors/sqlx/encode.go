@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/pgbinary"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -27,8 +28,8 @@ type statementEncoder struct {
 	// around is the text around the values, for literals.
 	around []string
 
-	codecs       []codec // of columns; nil if rows can't be in COPY's binary format
-	textRowsLeft int     // rows to write as text without trying the binary format
+	codecs       []pgbinary.Codec // of columns; nil if rows can't be in COPY's binary format
+	textRowsLeft int              // rows to write as text without trying the binary format
 }
 
 // column is one value of a row.

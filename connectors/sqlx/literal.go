@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/pgbinary"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -62,7 +63,7 @@ func (e *values) appendLiteral(dst []byte, v convert.Value, to *columnType) ([]b
 		return append(dst, v.Text...), nil
 	case message.TypeDecimal:
 		if e.literals == dialectSQLite && !bytes.ContainsAny(v.Text, ".eE") {
-			if _, ok := parseInt(v.Text, math.MaxInt64); !ok {
+			if _, ok := pgbinary.ParseInt(v.Text, math.MaxInt64); !ok {
 				return dst, errLarge
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/pgbinary"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -31,14 +32,14 @@ type target struct {
 	columns      []tableColumn // columns for fields, and the extra column
 	index        map[string]int
 	names        *changes.ColumnNames
-	fieldTargets []fieldTarget // of columns
-	key          []int         // in columns
-	namedKey     []int         // the same, in the order of the configuration
-	extra        int           // in columns; -1 without
-	deleted      int           // the deleted_column in columns; -1 without
-	strict       bool          // refuse records with a field that has no column
-	orderColumn  string        // column that numbers the rows; its name is not in columns
-	codecs       []codec       // of columns; nil if a type has no binary codec
+	fieldTargets []fieldTarget    // of columns
+	key          []int            // in columns
+	namedKey     []int            // the same, in the order of the configuration
+	extra        int              // in columns; -1 without
+	deleted      int              // the deleted_column in columns; -1 without
+	strict       bool             // refuse records with a field that has no column
+	orderColumn  string           // column that numbers the rows; its name is not in columns
+	codecs       []pgbinary.Codec // of columns; nil if a type has no binary codec
 	// defaults are the columns that a row may omit, see rowKind.
 	defaults []int
 	// identities are the columns that are GENERATED ALWAYS AS IDENTITY.

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/mqbridge/mqb/internal/pgbinary"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -41,7 +42,7 @@ func (t *columnType) keeps(text []byte) bool {
 	case message.TypeBool:
 		return string(text) == "true" || string(text) == "false"
 	case message.TypeInt:
-		_, ok := parseInt(text, 1<<(column.Size-1)-1)
+		_, ok := pgbinary.ParseInt(text, 1<<(column.Size-1)-1)
 		return ok && !column.Unsigned
 	case message.TypeFloat:
 		whole, fraction, ok := countDigits(text)
@@ -54,10 +55,10 @@ func (t *columnType) keeps(text []byte) bool {
 			return false
 		}
 
-		_, ok := parseDate(text)
+		_, ok := pgbinary.ParseDate(text)
 		return ok
 	case message.TypeTimestamp, message.TypeInstant:
-		_, hasZone, ok := parseTimestamp(text)
+		_, hasZone, ok := pgbinary.ParseTimestamp(text)
 		return ok && hasZone == (column.Type == message.TypeInstant) && (column.Scale == microDigits || bytes.IndexByte(text, '.') < 0)
 	}
 
@@ -84,7 +85,7 @@ func (e *values) appendPlainLiteral(dst []byte, v fieldValue, to *columnType) (o
 
 	switch column := to.column; {
 	case column.Type == message.TypeInt && !strings.HasPrefix(column.Native, "year"):
-		if number, ok := parseInt(text, 1<<(column.Size-1)-1); ok && (text[0] != '-' || number != 0 && !column.Unsigned) {
+		if number, ok := pgbinary.ParseInt(text, 1<<(column.Size-1)-1); ok && (text[0] != '-' || number != 0 && !column.Unsigned) {
 			return strconv.AppendInt(dst, number, 10), true
 		}
 	case column.Native == "double":

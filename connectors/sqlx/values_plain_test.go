@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/pgbinary"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -57,11 +58,11 @@ func FuzzBinaryValues(f *testing.F) {
 		f.Add(text)
 	}
 
-	columns := map[codec]*message.Column{
-		codecText: {Type: message.TypeText, Size: 3}, codecBool: {Type: message.TypeBool}, codecUUID: {Type: message.TypeUUID},
-		codecInt2: {Type: message.TypeInt, Size: 16}, codecInt4: {Type: message.TypeInt, Size: 32}, codecInt8: {Type: message.TypeInt, Size: 64},
-		codecFloat4: {Type: message.TypeFloat, Size: 32}, codecFloat8: {Type: message.TypeFloat, Size: 64}, codecDate: {Type: message.TypeDate},
-		codecTimestamp: {Type: message.TypeTimestamp}, codecTimestamptz: {Type: message.TypeInstant, Scale: microDigits},
+	columns := map[pgbinary.Codec]*message.Column{
+		pgbinary.Text: {Type: message.TypeText, Size: 3}, pgbinary.Bool: {Type: message.TypeBool}, pgbinary.UUID: {Type: message.TypeUUID},
+		pgbinary.Int2: {Type: message.TypeInt, Size: 16}, pgbinary.Int4: {Type: message.TypeInt, Size: 32}, pgbinary.Int8: {Type: message.TypeInt, Size: 64},
+		pgbinary.Float4: {Type: message.TypeFloat, Size: 32}, pgbinary.Float8: {Type: message.TypeFloat, Size: 64}, pgbinary.Date: {Type: message.TypeDate},
+		pgbinary.Timestamp: {Type: message.TypeTimestamp}, pgbinary.Timestamptz: {Type: message.TypeInstant, Scale: microDigits},
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		raw, _ := json.Marshal(text)

@@ -21,6 +21,7 @@ import (
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/pgbinary"
 )
 
 // writer is the tx.Session of a PostgreSQL connection.
@@ -90,7 +91,7 @@ func formatOf(oid uint32) int16 {
 func (w *writer) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 	if w.stmt != nil {
 		if w.copy && w.stmt.tokens == nil {
-			if c := wholeCodec(w.types[0]); c != codecNone {
+			if c := wholeCodec(w.types[0]); c != pgbinary.None {
 				return wholePayloadEncoder{c}, false
 			}
 		}

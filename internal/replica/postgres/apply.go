@@ -201,14 +201,13 @@ func (s *session) makeStatements(set *replica.Set, p *plan, add func(statement))
 
 // addValues adds some columns of rows as parameters, and returns the table u that has them.
 func (s *session) addValues(p *plan, columns []int, rows []replica.Row) (string, error) {
-	first := len(s.arrays.starts) + 1
 	for _, column := range columns {
 		if err := s.addArray(&p.fields[column], rows); err != nil {
 			return "", err
 		}
 	}
 
-	return unnest(first, columns), nil
+	return s.arrays.unnest(columns), nil
 }
 
 func (p *plan) name(column int) string { return p.fields[column].quoted }
@@ -292,7 +291,6 @@ func (p *plan) updatable() []int {
 
 func (s *session) makePatch(set *replica.Set, p *plan) (string, error) {
 	columns := allColumns(p.from)
-	first := len(s.arrays.starts) + 1
 	if _, err := s.addValues(p, columns, set.Patches); err != nil {
 		return "", err
 	}
@@ -313,7 +311,7 @@ func (s *session) makePatch(set *replica.Set, p *plan) (string, error) {
 	assignments := joinColumns(p.updatable(), ", ", func(i int) string {
 		return fmt.Sprintf("%s = CASE WHEN substr(u.%s, %d, 1) = '1' THEN t.%s ELSE %s END", p.name(i), valueName(len(columns)), i+1, p.name(i), p.value(i))
 	})
-	return "UPDATE " + p.only + " t SET " + assignments + " FROM " + unnest(first, append(columns, len(columns))) +
+	return "UPDATE " + p.only + " t SET " + assignments + " FROM " + s.arrays.unnest(append(columns, len(columns))) +
 		" WHERE " + joinColumns(p.from.Key, " AND ", p.hasKey), nil
 }
 

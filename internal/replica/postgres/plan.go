@@ -80,7 +80,7 @@ func (s *session) Scan(ctx context.Context, table, from *replica.Table, keys []r
 			}
 		}
 
-		sql += whereKeyIn(table, key)
+		sql += whereKeyIn(table, key, &s.arrays)
 	}
 
 	return s.wrapError("read "+table.Name.String(), eachRow(s.conn.PgConn().ExecParams(ctx, sql, s.arrays.params(), nil, binaryFormat, nil), each))
@@ -147,19 +147,29 @@ func (s *session) planFor(ctx context.Context, name replica.Name, from *replica.
 	return p, nil
 }
 
-// addArray adds a parameter with one value of each row.
+// addArray adds a parameter with one value of each row. It is text if a value is unusual, such as infinity.
 func (s *session) addArray(f *field, rows []replica.Row) error {
-	s.arrays.begin(len(rows))
-	for _, row := range rows {
-		text, err := s.textOf(f, row[f.column])
-		if err != nil {
+	if oid, isParsed := parsedTypes[f.cast]; isParsed {
+		if ok, err := s.addArrayOf(elementType{f.cast, oid}, f, rows); ok || err != nil {
 			return err
 		}
 
-		s.arrays.add(text)
+		s.arrays.removeLast()
 	}
 
-	return nil
+	_, err := s.addArrayOf(textElements, f, rows)
+	return err
+}
+
+func (s *session) addArrayOf(element elementType, f *field, rows []replica.Row) (ok bool, err error) {
+	s.arrays.beginOf(element, len(rows))
+	for _, row := range rows {
+		if text, err := s.textOf(f, row[f.column]); err != nil || !s.arrays.add(text) {
+			return false, err
+		}
+	}
+
+	return true, nil
 }
 
 // textOf returns what the target's column reads as a value. It is nil for NULL, and valid until the next call.

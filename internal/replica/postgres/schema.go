@@ -138,7 +138,7 @@ func (s *session) Stage(ctx context.Context, table replica.Staged) error {
 		}
 
 		if !column.Nullable {
-			columns[i] += " NOT NULL"
+			columns[i] += notNullClause(table.Name.Table, column.Name)
 		}
 	}
 
@@ -152,6 +152,15 @@ func (s *session) Stage(ctx context.Context, table replica.Staged) error {
 	}
 
 	return s.wrapError("create "+table.Name.String(), err)
+}
+
+// notNullClause names the constraint. Version 18 would name it after the staging table, and earlier ones ignore the name.
+func notNullClause(table, column string) string {
+	if name := table + "_" + column + "_not_null"; len(name) <= maxNameBytes {
+		return " CONSTRAINT " + quote(name) + " NOT NULL"
+	}
+
+	return " NOT NULL"
 }
 
 func (s *session) Drop(ctx context.Context, staging replica.Name) error {

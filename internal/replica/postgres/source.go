@@ -283,7 +283,7 @@ func (*source) Distance(from, to replica.Position) int64 {
 }
 
 func (s *source) Lookup(ctx context.Context, table *replica.Table, keys []replica.Row, each func(replica.Row) error) error {
-	var arrays textArrays
+	var arrays columnArrays
 	for _, column := range table.Key {
 		arrays.begin(len(keys))
 		for _, row := range keys {
@@ -292,7 +292,7 @@ func (s *source) Lookup(ctx context.Context, table *replica.Table, keys []replic
 	}
 
 	return s.query(ctx, "read rows of "+table.Name.String(), func(conn *pgx.Conn) error {
-		sql := selectRows(table, fromClause(table)) + whereKeyIn(table, table.Key)
+		sql := selectRows(table, fromClause(table)) + whereKeyIn(table, table.Key, &arrays)
 		return eachRow(conn.PgConn().ExecParams(ctx, sql, arrays.params(), nil, binaryFormat, nil), each)
 	})
 }
@@ -310,8 +310,8 @@ func selectRows(table *replica.Table, from string) string {
 	return "SELECT " + quoteColumns(table, allColumns(table)) + " FROM " + from
 }
 
-// whereKeyIn has one parameter for each column of a key, which is an array of text.
-func whereKeyIn(table *replica.Table, key []int) string {
+// whereKeyIn takes one array for each column of a key.
+func whereKeyIn(table *replica.Table, key []int, arrays *columnArrays) string {
 	values := joinColumns(key, ", ", func(i int) string { return valueName(i) + "::" + detailsOf(table, i).Cast })
-	return " WHERE (" + quoteColumns(table, key) + ") IN (SELECT " + values + " FROM " + unnest(1, key) + ")"
+	return " WHERE (" + quoteColumns(table, key) + ") IN (SELECT " + values + " FROM " + arrays.unnest(key) + ")"
 }

@@ -67,7 +67,7 @@ type session struct {
 
 	plans     map[replica.Name]*plan
 	converter *replica.Converter
-	arrays    textArrays
+	arrays    columnArrays
 	text      []byte // of one value
 	// missedUpdates counts the rows that the plain updates of an Apply didn't find.
 	missedUpdates int
