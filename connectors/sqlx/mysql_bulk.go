@@ -3,6 +3,7 @@ package sqlx
 import (
 	"context"
 	"database/sql"
+	"encoding/binary"
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -25,7 +26,7 @@ const (
 	returnToBulkSavepoint = "ROLLBACK TO SAVEPOINT mqb_bulk"
 
 	// literalFormat describes the rows of an INSERT as a file, so that both statements use the same bytes.
-	literalFormat = ` CHARACTER SET utf8mb4 FIELDS TERMINATED BY ',' OPTIONALLY ENCLOSED BY '''' ESCAPED BY '\\' LINES STARTING BY '(' TERMINATED BY '),' `
+	literalFormat = ` FIELDS TERMINATED BY ',' OPTIONALLY ENCLOSED BY '''' ESCAPED BY '\\' LINES STARTING BY '(' TERMINATED BY '),' `
 )
 
 // allowsBulk reports whether LOAD DATA may write to a table. These are left out:
@@ -83,7 +84,8 @@ func (w *literalWriter) tryLoadData(ctx context.Context, txn *tx.Txn, i, j int) 
 
 	target := w.plan.Load().target
 	columns := dialectMySQL.quoteNames(target.columnNames(target.columnsOf(txn.Kind(i)))...)
-	added, warnings, err := dial.LoadData(ctx, w.conn, txn.Encoded(i, j), "INTO TABLE "+target.table.name+literalFormat+"("+columns+")")
+	rows := txn.Encoded(i, j)
+	added, warnings, err := dial.LoadData(ctx, w.conn, rows, "INTO TABLE "+target.table.name+" CHARACTER SET "+charsetOf(rows)+literalFormat+"("+columns+")")
 	switch class := w.sink.db.classify(err); {
 	case err == nil && warnings == 0 && added == int64(j-i):
 		return true, nil
@@ -93,4 +95,22 @@ func (w *literalWriter) tryLoadData(ctx context.Context, txn *tx.Txn, i, j int) 
 
 	w.bulkPause = insertsAfterObjection
 	return false, w.exec(ctx, returnToBulkSavepoint)
+}
+
+// charsetOf returns the simplest character set of a text. The server reads ASCII faster, since it has no long characters.
+func charsetOf(text []byte) string {
+	var seen uint64
+	for ; len(text) >= 8; text = text[8:] {
+		seen |= binary.LittleEndian.Uint64(text)
+	}
+
+	for _, c := range text {
+		seen |= uint64(c)
+	}
+
+	if seen&0x8080808080808080 == 0 {
+		return "ascii"
+	}
+
+	return "utf8mb4"
 }

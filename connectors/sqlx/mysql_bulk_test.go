@@ -56,6 +56,11 @@ func TestLoadDataStoresWhatInsertStores(t *testing.T) {
 		})
 	})
 
+	t.Run("only ASCII", func(t *testing.T) {
+		values := []string{`"\u0000\u001a\u007f"`, `"\\'),(~"`, `""`, "null"}
+		compareWithInsert(t, true, map[string][]string{"text CHARACTER SET utf16": values, "text CHARACTER SET latin1": values, "json": {`{"a":"b"}`}})
+	})
+
 	for columnType, value := range map[string]string{"year": "0", "bit(8)": `"00000001"`, "blob": `"a"`, "int AUTO_INCREMENT UNIQUE": "null"} {
 		t.Run(columnType, func(t *testing.T) { compareWithInsert(t, false, map[string][]string{columnType: {value}}) })
 	}
