@@ -16,7 +16,8 @@ import (
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
-// readPace is the pause between two reads. It leaves some of a small machine to the sync.
+// readPace is the shortest pause between two reads. A pause also lasts twice as long as the read before it, which
+// leaves most of a small machine to the load and the sync.
 const readPace = 20 * time.Millisecond
 
 // reader reads the target all the time, and checks each state that it sees.
@@ -81,8 +82,9 @@ func (r *reader) readUntilCrash(ctx context.Context, url string) error {
 	defer conn.Close(context.Background())
 
 	for err == nil {
+		began := time.Now()
 		if err = r.read(ctx, conn); err == nil {
-			err = wait.Sleep(ctx, readPace)
+			err = wait.Sleep(ctx, max(readPace, 2*time.Since(began)))
 		}
 	}
 

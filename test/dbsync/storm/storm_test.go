@@ -154,7 +154,9 @@ func (s *storm) run(plan strikePlan) {
 		}
 	}
 
+	crashed := time.Now()
 	s.bank.crash()
+	down := time.Since(crashed)
 	s.awaitProgress("a crash of the source")
 
 	s.strikeDuring(s.bank.addTable, plan.newTable)
@@ -170,7 +172,7 @@ func (s *storm) run(plan strikePlan) {
 	}
 
 	s.bank.stopLoad()
-	s.checkEnd(time.Since(started))
+	s.checkEnd(time.Since(started) - down)
 }
 
 func (s *storm) apply() {
@@ -240,6 +242,6 @@ func (s *storm) checkEnd(loaded time.Duration) {
 		s.t.Errorf("%v\n%s", err, out)
 	}
 
-	s.t.Logf("%d transactions in %.0f s (%.0f a second, crashes included), %d kills and freezes, %d balanced reads, of which %d saw progress",
+	s.t.Logf("%d transactions in the %.0f s that the source was up (%.0f a second), %d kills and freezes, %d balanced reads, of which %d saw progress",
 		transactions, loaded.Seconds(), float64(transactions)/loaded.Seconds(), s.struck, seen.reads, seen.advances)
 }
