@@ -330,3 +330,17 @@ func TestPostgresHugeTransactionIsOneCommit(t *testing.T) {
 	p.wantInTarget("SELECT count(*) || ' rows in ' || count(DISTINCT xmin::text) || ' transaction, several statements: ' || (count(DISTINCT cmin::text) > 1) FROM t",
 		"20000 rows in 1 transaction, several statements: true")
 }
+
+func TestPostgresBacklogOfUpdatesInRangesArrivesWhole(t *testing.T) {
+	t.Parallel()
+	p := newPostgresPair(t, `CREATE TABLE t (id int PRIMARY KEY, n int, at timestamptz, filler text);
+		INSERT INTO t SELECT n, 0, now(), repeat('x', 1000) FROM generate_series(-2000, 2000) n`)
+	p.drain()
+
+	// The second update has a value that only the server parses, and the target lacks one of its rows.
+	p.inTarget("DELETE FROM t WHERE id = 7")
+	p.inSource("UPDATE t SET n = n + 1", "UPDATE t SET at = 'infinity' WHERE id > 0", "UPDATE t SET n = n + 1 WHERE id % 2 = 0", "UPDATE t SET n = -n")
+	p.inSource("ALTER TABLE t ADD late int DEFAULT 1; UPDATE t SET late = id WHERE id < 0")
+	p.catchUp("SELECT md5(string_agg(t::text, '' ORDER BY id)) FROM t")
+	p.wantCopiesAgain(0)
+}

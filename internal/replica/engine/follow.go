@@ -15,7 +15,7 @@ import (
 const (
 	// commitPace is the shortest time between two commits of a few changes. It spreads the cost of a commit.
 	commitPace = 10 * time.Millisecond
-	// idlePace is the same for commits that only move the position.
+	// idlePace is the same for commits that only move the position, and for those that more changes are waiting for.
 	idlePace = 500 * time.Millisecond
 )
 
@@ -127,8 +127,11 @@ func (f *follower) applyAll(ctx context.Context, observations <-chan *observatio
 
 	taken := &chunk{}
 	for {
-		if err := f.commitIfDue(ctx); err != nil {
-			return err
+		// A commit waits for the disk, and the target does nothing else meanwhile.
+		if time.Since(f.lastCommit) >= idlePace || !f.inbox.hasBacklog() {
+			if err := f.commitIfDue(ctx); err != nil {
+				return err
+			}
 		}
 
 		next := observations
@@ -171,11 +174,15 @@ func (f *follower) applyChunk(ctx context.Context, taken *chunk) error {
 			f.reached = reached
 		}
 
-		return f.commitIfDue(ctx)
+		return nil
 	}
 
 	for _, cut := range taken.cuts {
 		if err := applyUntil(cut); err != nil {
+			return err
+		}
+
+		if err := f.commitIfDue(ctx); err != nil {
 			return err
 		}
 	}
@@ -186,7 +193,16 @@ func (f *follower) applyChunk(ctx context.Context, taken *chunk) error {
 		}
 	}
 
-	f.isInside = f.isInside || done < len(taken.changes)
+	if done == len(taken.changes) {
+		return nil
+	}
+
+	// The rest is the beginning of a large transaction.
+	if err := f.commitIfDue(ctx); err != nil {
+		return err
+	}
+
+	f.isInside = true
 	return f.applyChanges(ctx, taken.changes[done:])
 }
 

@@ -37,6 +37,8 @@ type chunk struct {
 	cuts []boundary
 	// last is the last boundary. It has no position if there is none.
 	last boundary
+	// hasAlteration means that it alters a table, or asks for a new copy.
+	hasAlteration bool
 
 	arena  []byte
 	values [][]byte
@@ -48,7 +50,7 @@ func (c *chunk) size() int {
 
 func (c *chunk) reset() {
 	c.changes, c.cuts, c.values, c.arena = c.changes[:0], c.cuts[:0], c.values[:0], c.arena[:0]
-	c.last = boundary{position: c.last.position[:0]}
+	c.last, c.hasAlteration = boundary{position: c.last.position[:0]}, false
 	if cap(c.arena) > 4*chunkBytes { // after a very large row
 		*c = chunk{}
 	}
@@ -108,6 +110,16 @@ func (in *inbox) take(previous *chunk) *chunk {
 	in.filling = previous
 	wait.Wake(in.taken)
 	return taken
+}
+
+// hasBacklog reports whether a full chunk is waiting that has the end of a transaction and alters nothing.
+func (in *inbox) hasBacklog() bool {
+	if !in.mu.TryLock() { // it is still being filled
+		return false
+	}
+	defer in.mu.Unlock()
+
+	return in.filling.size() >= chunkBytes && len(in.filling.last.position) > 0 && !in.filling.hasAlteration
 }
 
 // read runs until the stream fails or ctx ends.
@@ -180,7 +192,7 @@ func (in *inbox) add(event *replica.Event) {
 	c := in.filling
 	if known != event.Table {
 		isAltered := event.Kind == replica.EventRewritten || !hasSameColumns(known, event.Table) || known.Name != event.Table.Name
-		if isAltered && len(c.last.position) > 0 {
+		if c.hasAlteration = c.hasAlteration || isAltered; isAltered && len(c.last.position) > 0 {
 			c.cuts, c.last = append(c.cuts, c.last), boundary{}
 		}
 

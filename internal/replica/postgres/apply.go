@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,7 +12,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+	"github.com/mqbridge/mqb/internal/pgbinary"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/message"
 )
 
 // maxParameters is the protocol's limit for one statement.
@@ -20,6 +23,8 @@ const maxParameters = 1<<16 - 1
 // statement writes some rows of a set. Its parameters are in session.arrays.
 type statement struct {
 	sql string
+	// scansRange means that it reads a range of keys at once, instead of looking each one up.
+	scansRange bool
 	// expected is the number of rows that it should find. Those that it doesn't are added to missing, unless that is nil.
 	expected int
 	missing  *int
@@ -83,8 +88,13 @@ func (s *session) makeBatch(sets []*replica.Set, plans []*plan, mayRefuse bool) 
 		s.arrays.reset()
 	}
 
+	command := func(sql string) {
+		batch.ExecParams(sql, nil, nil, nil, nil)
+		steps = append(steps, nil)
+	}
+
 	if mayRefuse {
-		send(statement{sql: "SAVEPOINT attempt"})
+		command("SAVEPOINT attempt")
 	}
 
 	// The server checks foreign keys at the end of a statement. So one statement changes all tables that have
@@ -108,9 +118,15 @@ func (s *session) makeBatch(sets []*replica.Set, plans []*plan, mayRefuse bool) 
 			}
 
 			err := s.makeStatements(set, plans[i], func(made statement) {
-				if isLinked {
+				switch {
+				case isLinked:
 					linked = append(linked, made)
-				} else {
+				case made.scansRange:
+					// With old statistics, the planner might expect one row in the range, and read all arrays for each.
+					command("SET LOCAL enable_nestloop = off")
+					send(made)
+					command("SET LOCAL enable_nestloop TO DEFAULT")
+				default:
 					send(made)
 				}
 			})
@@ -125,7 +141,7 @@ func (s *session) makeBatch(sets []*replica.Set, plans []*plan, mayRefuse bool) 
 	}
 
 	if mayRefuse {
-		send(statement{sql: "RELEASE attempt"})
+		command("RELEASE attempt")
 	}
 
 	return batch, steps, nil
@@ -177,12 +193,14 @@ func (s *session) makeStatements(set *replica.Set, p *plan, add func(statement))
 		rows    int
 		missing *int
 		make    func(*replica.Set, *plan) (string, error)
+		// inRange continues the statement's condition.
+		inRange string
 	}{
-		{len(set.Deletes), missingDeletes, s.makeDelete},
-		{len(set.Moves), &set.Missing, s.makeMove},
-		{len(set.Patches), &set.Missing, s.makePatch},
-		{len(updates), &s.missedUpdates, s.makeUpdate},
-		{len(set.Updates) - len(updates) + len(set.Inserts), nil, s.makeUpsert},
+		{len(set.Deletes), missingDeletes, s.makeDelete, ""},
+		{len(set.Moves), &set.Missing, s.makeMove, ""},
+		{len(set.Patches), &set.Missing, s.makePatch, ""},
+		{len(updates), &s.missedUpdates, s.makeUpdate, p.denseRange(updates)},
+		{len(set.Updates) - len(updates) + len(set.Inserts), nil, s.makeUpsert, ""},
 	} {
 		if step.rows == 0 {
 			continue
@@ -193,7 +211,7 @@ func (s *session) makeStatements(set *replica.Set, p *plan, add func(statement))
 			return err
 		}
 
-		add(statement{sql: sql, expected: step.rows, missing: step.missing})
+		add(statement{sql: sql + step.inRange, scansRange: step.inRange != "", expected: step.rows, missing: step.missing})
 	}
 
 	return nil
@@ -244,6 +262,32 @@ func (p *plan) plainUpdates(set *replica.Set) []replica.Row {
 	}
 
 	return set.Updates
+}
+
+// minRangeRows is how many rows make up for the two more statements of a range.
+const minRangeRows = 500
+
+// denseRange returns a condition for the keys of many rows, if they are numbers that fill at least half of a range.
+// Otherwise it returns "". Backlogs often come from statements that have updated such a range.
+func (p *plan) denseRange(rows []replica.Row) string {
+	if len(rows) < minRangeRows || len(p.from.Key) != 1 {
+		return ""
+	}
+
+	key := &p.fields[p.from.Key[0]]
+	if key.to.Type != message.TypeInt || p.from.Columns[key.column].Type != message.TypeInt {
+		return ""
+	}
+
+	low, high := int64(math.MaxInt64), int64(math.MinInt64)
+	for _, row := range rows {
+		number, ok := pgbinary.ParseInt(row[key.column], math.MaxInt64)
+		if low, high = min(low, number), max(high, number); !ok || uint64(high-low) > 2*uint64(len(rows)) {
+			return ""
+		}
+	}
+
+	return fmt.Sprintf(" AND t.%s BETWEEN %d AND %d", key.quoted, low, high)
 }
 
 func (s *session) makeUpdate(set *replica.Set, p *plan) (string, error) {
