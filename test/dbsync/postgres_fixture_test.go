@@ -88,6 +88,10 @@ func (p *pair) wantInTarget(query, want string) {
 	}
 }
 
+func (p *pair) sourceSlots() string {
+	return harness.PostgresValue[string](p.t, p.SourceURL, "SELECT string_agg(slot_name, ' ') FROM pg_replication_slots WHERE database = current_database()")
+}
+
 // wantCopiesAgain checks how often the log has announced a new copy.
 func (p *pair) wantCopiesAgain(want int) {
 	p.t.Helper()

@@ -88,8 +88,7 @@ func TestPostgresRunThatFrozeBeforeItHadASlotLeavesTheNextOneAlone(t *testing.T)
 		t.Error("the frozen run has continued")
 	}
 
-	const slots = "SELECT string_agg(slot_name, ' ') FROM pg_replication_slots WHERE database = current_database()"
-	if got, want := harness.PostgresValue[string](t, p.SourceURL, slots), p.status().Slot; got != want {
+	if got, want := p.sourceSlots(), p.status().Slot; got != want {
 		t.Errorf("the source has the slots %s, want %s", got, want)
 	}
 

@@ -109,3 +109,27 @@ func TestMySQLRecopyWaitsForACommitThatIsNotVisibleYet(t *testing.T) {
 	p.drain()
 	p.wantInTarget("SELECT v FROM t", "2")
 }
+
+// mqbctl checkpoint reset gives a route a new series.
+func TestResetOfARouteCopiesAllTablesWithANewSlot(t *testing.T) {
+	t.Parallel()
+	p := newPostgresPair(t, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+	drainAs := func(epoch uint64, series string) {
+		job := engine.Job{Owner: engine.Owner{ID: "route", Epoch: epoch, Series: series}, Drains: true}
+		if err := p.with(func(s *engine.Sync) error { return s.Run(t.Context(), job) }); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	drainAs(1, "first")
+	p.inTarget("UPDATE t SET id = 2")
+	drainAs(2, "first")
+	p.wantInTarget("SELECT id FROM t", "2")
+
+	before := p.status().Slot
+	drainAs(3, "second")
+	p.wantInTarget("SELECT id FROM t", "1")
+	if slots := p.sourceSlots(); slots != p.status().Slot || slots == before {
+		t.Errorf("the source has the slots %s, and had %s", slots, before)
+	}
+}
