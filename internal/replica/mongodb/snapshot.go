@@ -9,6 +9,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
+	dial "github.com/mqbridge/mqb/internal/dial/mongodb"
 	"github.com/mqbridge/mqb/internal/replica"
 )
 
@@ -60,20 +61,13 @@ func (s *snapshot) View() replica.View { return replica.View(s.at.append(nil)) }
 // Close implements replica.Snapshot.
 func (*snapshot) Close() error { return nil }
 
-// bounds is the content of a replica.Range. A missing bound is open.
-type bounds struct {
-	From   bson.RawValue `bson:"from,omitempty"`
-	Before bson.RawValue `bson:"before,omitempty"`
-}
-
 const (
 	// samplesPerRange evens out the sizes of ranges.
 	samplesPerRange = 10
 	maxRanges       = 2000
 )
 
-// Split implements replica.Snapshot. The server sorts a sample, since only it knows the order of mixed
-// types under a collation.
+// Split implements replica.Snapshot.
 func (s *snapshot) Split(ctx context.Context, table *replica.Table, rows int64) ([]replica.Range, error) {
 	count := min((table.Rows+rows-1)/max(rows, 1), maxRanges)
 	settings, _ := parseJSON(table.Columns[idColumn].Details)
@@ -81,14 +75,7 @@ func (s *snapshot) Split(ctx context.Context, table *replica.Table, rows int64) 
 		return []replica.Range{""}, nil
 	}
 
-	var sample []bson.Raw
-	cursor, err := s.db.Collection(table.Name.Table).Aggregate(ctx, []bson.M{
-		{"$sample": bson.M{"size": count * samplesPerRange}}, {"$project": bson.M{"_id": 1}}, {"$sort": bson.M{"_id": 1}},
-	})
-	if err == nil {
-		err = cursor.All(ctx, &sample)
-	}
-
+	sample, err := dial.SampleIDs(ctx, s.db.Collection(table.Name.Table), count*samplesPerRange)
 	if err != nil {
 		return nil, wrapError("split "+table.Name.Table, err)
 	}
@@ -97,42 +84,33 @@ func (s *snapshot) Split(ctx context.Context, table *replica.Table, rows int64) 
 	var from bson.RawValue
 	step := max(len(sample)/int(count), 1)
 	for i := step; i < len(sample); i += step {
-		before := sample[i].Lookup("_id")
-		ranges, from = append(ranges, bounds{from, before}.encode()), before
+		ranges, from = append(ranges, encodeRange(dial.IDRange{From: from, Before: sample[i]})), sample[i]
 	}
 
-	return append(ranges, bounds{From: from}.encode()), nil
+	return append(ranges, encodeRange(dial.IDRange{From: from})), nil
 }
 
-func (b bounds) encode() replica.Range {
-	encoded, _ := bson.Marshal(b) // its values come from the server
+func encodeRange(ids dial.IDRange) replica.Range {
+	encoded, _ := bson.Marshal(ids) // its values come from the server
 	return replica.Range(base64.StdEncoding.EncodeToString(encoded))
 }
 
-// rangeFilter uses $expr, which compares like a sort. A plain $gte matches only ids of its own type.
 func rangeFilter(part replica.Range) (bson.M, error) {
 	if part == "" {
 		return bson.M{}, nil
 	}
 
-	var b bounds
+	var ids dial.IDRange
 	encoded, err := base64.StdEncoding.DecodeString(string(part))
 	if err == nil {
-		err = bson.Unmarshal(encoded, &b)
+		err = bson.Unmarshal(encoded, &ids)
 	}
 
 	if err != nil {
 		return nil, fmt.Errorf("range %.40q is not one of MongoDB: %w", part, err)
 	}
 
-	conditions := bson.A{}
-	for operator, bound := range map[string]bson.RawValue{"$gte": b.From, "$lt": b.Before} {
-		if !bound.IsZero() {
-			conditions = append(conditions, bson.M{operator: bson.A{"$_id", bson.M{"$literal": bound}}})
-		}
-	}
-
-	return bson.M{"$expr": bson.M{"$and": conditions}}, nil
+	return ids.Filter(), nil
 }
 
 // Rows implements replica.Snapshot.
