@@ -23,12 +23,12 @@ type collection struct {
 
 // Check implements connectors.Source.
 func (s *source) Check(ctx context.Context) error {
-	if _, err := s.Identify(ctx, connectors.Partition{}, ""); err != nil || s.config.isQueue() || s.config.Consume == consumeSnapshot {
+	coll, err := s.checkInput(ctx)
+	if err != nil {
 		return err
 	}
 
-	coll, err := s.connect()
-	if err != nil {
+	if _, err := s.findCollection(ctx, coll, ""); err != nil || s.config.isQueue() || s.config.Consume == consumeSnapshot {
 		return err
 	}
 
@@ -44,35 +44,59 @@ func (s *source) Check(ctx context.Context) error {
 }
 
 // Identify implements connectors.Source.
-func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded string) (string, error) {
-	coll, err := s.check(ctx)
+func (s *source) Identify(ctx context.Context, partition connectors.Partition, recorded string) (string, error) {
+	coll, err := s.checkInput(ctx)
 	if err != nil {
 		return "", err
 	}
 
-	if err := s.checkServer(ctx, coll); err != nil {
-		return "", s.wrapError("check the server", err)
-	}
-
-	found, err := s.findCollection(ctx, coll, recorded)
-	return found.identity, err
+	found, keys, err := s.findRange(ctx, coll, partition, recorded)
+	return found.identity + keys.identity, err
 }
 
-// snapshotsSince is the first version that reads snapshots outside of transactions.
-const snapshotsSince = 5
+// checkInput is check followed by checkServer.
+func (s *source) checkInput(ctx context.Context) (*mongo.Collection, error) {
+	coll, err := s.check(ctx)
+	if err != nil {
+		return nil, err
+	}
 
-// checkServer returns an error if the server can't do what consume asks for.
+	if err := s.checkServer(ctx, coll); err != nil {
+		return nil, s.wrapError("check the server", err)
+	}
+
+	return coll, nil
+}
+
+const (
+	// snapshotsSince is the first version that reads snapshots outside of transactions.
+	snapshotsSince = 5
+	// rangesSince is the first version that uses an index for a range in $expr.
+	rangesSince = 5
+)
+
+// checkServer returns an error if the server can't do what consume and partitions ask for.
 func (s *source) checkServer(ctx context.Context, coll *mongo.Collection) error {
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+
+	if s.config.isSplit() {
+		return checkVersion(ctx, coll, rangesSince, "partitions", "upgrade the server, or remove partitions")
+	}
+
 	if s.config.isQueue() || s.config.Consume == consumeSnapshot {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
-	defer cancel()
 	if _, err := clusterTime(ctx, coll); err != nil || s.config.Consume == consumeNew {
 		return err
 	}
 
+	return checkVersion(ctx, coll, snapshotsSince, "consume: capture_all", "upgrade the server, or use consume: snapshot or capture_new")
+}
+
+// checkVersion refuses a setting if the server's major version is below since.
+func checkVersion(ctx context.Context, coll *mongo.Collection, since int, setting, hint string) error {
 	var build struct {
 		Version string `bson:"version"`
 		Numbers []int  `bson:"versionArray"`
@@ -81,9 +105,8 @@ func (s *source) checkServer(ctx context.Context, coll *mongo.Collection) error 
 		return err
 	}
 
-	if len(build.Numbers) > 0 && build.Numbers[0] < snapshotsSince {
-		err := fmt.Errorf("consume: capture_all needs MongoDB %d.0 or later, but the server is %s", snapshotsSince, build.Version)
-		return connectors.Permanent(err, "upgrade the server, or use consume: snapshot or capture_new")
+	if len(build.Numbers) > 0 && build.Numbers[0] < since {
+		return connectors.Permanent(fmt.Errorf("%s needs MongoDB %d.0 or later, but the server is %s", setting, since, build.Version), hint)
 	}
 
 	return nil
@@ -91,8 +114,8 @@ func (s *source) checkServer(ctx context.Context, coll *mongo.Collection) error 
 
 var errReplaced = fmt.Errorf("%w: the collection was dropped, renamed or replaced (reset the route to read the new one)", connectors.ErrGap)
 
-// findCollection returns an error if the collection is missing, or if it isn't the one with the identity
-// recorded, which may be "".
+// findCollection returns an error if the collection is missing, if it can't be split as configured, or if it
+// isn't the one with the identity recorded, which may be "".
 func (s *source) findCollection(ctx context.Context, coll *mongo.Collection, recorded string) (found collection, err error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
@@ -115,6 +138,10 @@ func (s *source) findCollection(ctx context.Context, coll *mongo.Collection, rec
 		return found, s.wrapError("read "+coll.Name(), errReplaced)
 	case len(list) == 0:
 		return found, s.wrapError("read "+coll.Name(), s.missingCollection())
+	case s.config.isSplit():
+		if err := checkSplittable(&list[0]); err != nil {
+			return found, s.wrapError("split "+coll.Name(), err)
+		}
 	}
 
 	return found, nil

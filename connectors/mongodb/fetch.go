@@ -47,6 +47,7 @@ type fetcher struct {
 	source *source
 	coll   *mongo.Collection
 	found  collection
+	keys   keyRange
 	chunks chan *chunk
 	err    error // valid when chunks is closed
 	// at is the position after the documents that it has fetched.
@@ -152,6 +153,10 @@ func (f *fetcher) openCursor(ctx context.Context, view bson.Timestamp) (*mongo.C
 	filter, err := f.source.receiveQuery()
 	if err != nil {
 		return nil, err
+	}
+
+	if !f.keys.isWhole() {
+		filter = bson.M{"$and": bson.A{filter, f.keys.IDs.Filter()}}
 	}
 
 	if !f.at.Last.IsZero() {

@@ -32,6 +32,7 @@ type Config struct {
 
 	Consume         string        `yaml:"consume" default:"capture_all" enum:"capture_all|capture_new|snapshot|consumer|delete" doc:"Input: what to read. capture_all: all documents, then their changes. capture_new: only changes. snapshot: all documents once, even without a replica set. consumer or delete: a queue; each document goes to one reader, which deletes it when it is written."`
 	ReceiveQuery    string        `yaml:"receive_query" doc:"Input, with snapshot and consumer: read only documents that match this query, such as {\"type\": \"mail\"}."`
+	Partitions      int           `yaml:"partitions" default:"1" min:"1" max:"64" doc:"Input, with snapshot: split the collection into this many ranges of _id, which spread over the nodes. Documents of different ranges have no common order. To change the number, the route must read all documents again. Not for views and time series."`
 	PollingInterval time.Duration `yaml:"polling_interval_ms" default:"100" min:"1ms" doc:"Input, with consumer: how often to look for new documents."`
 	CursorID        string        `yaml:"cursor_id" doc:"Accepted for compatibility, without effect: the route keeps the position."`
 
@@ -85,7 +86,7 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 		refuse(!c.isQueue() && c.Consume != consumeSnapshot, "receive_query", "does not work with changes", "use the middleware filter")
 	}
 
-	return slices.Concat(errs, c.validateChanges(side), c.TLS.Validate())
+	return slices.Concat(errs, c.validatePartitions(side), c.validateChanges(side), c.TLS.Validate())
 }
 
 // validateChanges checks the settings for rows and their changes.
@@ -204,6 +205,7 @@ func sourceCapabilities(config any) route.SourceCapabilities {
 		CountsRows:     c.Consume == consumeAll,
 		// A change has the document as it is when the change is read.
 		NumberedPosition: c.Consume == consumeNew, Changing: true,
+		Split: c.splitName(),
 	}
 }
 

@@ -34,13 +34,18 @@ type source struct{ client }
 var (
 	_ connectors.Connector = (*source)(nil)
 	_ connectors.Seeker    = (*source)(nil)
+	_ connectors.Splitter  = (*source)(nil)
 )
 
 // isQueue reports whether reading deletes the documents.
 func (c *Config) isQueue() bool { return c.Consume == "consumer" || c.Consume == "delete" }
 
 // Partitions implements connectors.Source.
-func (s *source) Partitions(context.Context) ([]connectors.Partition, error) {
+func (s *source) Partitions(ctx context.Context) ([]connectors.Partition, error) {
+	if s.config.isSplit() {
+		return s.rangePartitions(), s.Check(ctx) // no run would report that the collection can't be split
+	}
+
 	name := s.collectionName()
 	if s.config.isQueue() {
 		return delivery.Partitions(s.spec, name), nil
@@ -97,7 +102,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 		return nil, err
 	}
 
-	found, err := s.findCollection(ctx, coll, claim.Record.Source)
+	found, keys, err := s.findRange(ctx, coll, claim.Partition, claim.Record.Source)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +133,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 	}
 
 	r.life = wait.NewLifetime()
-	r.fetcher = &fetcher{source: s, coll: coll, found: found, at: r.at, chunks: make(chan *chunk, 1)}
+	r.fetcher = &fetcher{source: s, coll: coll, found: found, keys: keys, at: r.at, chunks: make(chan *chunk, 1)}
 	if r.at.isEnd() {
 		close(r.fetcher.chunks)
 		return r, nil
