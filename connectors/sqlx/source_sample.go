@@ -3,21 +3,14 @@ package sqlx
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
+	"github.com/mqbridge/mqb/connectors/changes"
+	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/lists"
-)
-
-const (
-	// samplesPerRange makes the sizes of ranges differ by a few percent.
-	samplesPerRange = 1000
-	// maxBoundaryBytes keeps the ranges of a table within one value of the coordinator.
-	maxBoundaryBytes = 2048
 )
 
 // sampledTable is a table that can be split into ranges.
@@ -30,61 +23,16 @@ type sampledTable interface {
 	sample(ctx context.Context, fraction float64, add func(rowPlace)) error
 }
 
-// chooseBoundaries returns the last places of all ranges but the last one, or nil if the table is empty. The
-// server sorts only a sample. Any sorted places give correct ranges: a bad sample only makes them uneven,
-// and a place that repeats gives an empty range.
-func chooseBoundaries(ctx context.Context, table sampledTable, ranges int) ([]rowPlace, error) {
+// chooseBoundaries returns the last places of all ranges but the last one, or nil if the table is empty.
+func chooseBoundaries(ctx context.Context, table sampledTable, ranges int) ([][]string, error) {
 	rows, err := table.estimateRows(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	wanted := ranges * samplesPerRange
-	var sample evenSample
-	for fraction := float64(wanted) / max(rows, 1); ; fraction *= 10 {
-		sample = evenSample{limit: 2 * wanted, step: 1}
-		if err := table.sample(ctx, min(fraction, 1), sample.add); err != nil {
-			return nil, err
-		}
-
-		// A small sample means that the estimate was too high.
-		if fraction >= 1 || sample.seen >= wanted/4 {
-			return sample.quantiles(ranges), nil
-		}
-	}
-}
-
-// evenSample keeps each step-th of the places that it sees. It doubles the step when it is full, so an
-// estimate that was too low costs no memory.
-type evenSample struct {
-	places            []rowPlace
-	limit, step, seen int
-}
-
-func (s *evenSample) add(place rowPlace) {
-	if s.seen++; s.seen%s.step != 0 {
-		return
-	}
-
-	if text := strings.Join(place, " "); len(text) > maxBoundaryBytes || !utf8.ValidString(text) { // JSON would change it
-		return
-	}
-
-	if s.places = append(s.places, place); len(s.places) == s.limit {
-		for i := range s.limit / 2 {
-			s.places[i] = s.places[2*i+1]
-		}
-
-		s.places, s.step = s.places[:s.limit/2], 2*s.step
-	}
-}
-
-func (s *evenSample) quantiles(ranges int) (boundaries []rowPlace) {
-	for i := 1; i < ranges && len(s.places) > 0; i++ {
-		boundaries = append(boundaries, s.places[max(i*len(s.places)/ranges-1, 0)])
-	}
-
-	return boundaries
+	return changes.ChooseBoundaries(rows, ranges, func(fraction float64, add func([]string)) error {
+		return table.sample(ctx, fraction, func(place rowPlace) { add(place) })
+	})
 }
 
 // boundaryColumns leaves out ctid, because an update would move a row to another range.
@@ -96,25 +44,8 @@ func (t *postgresTable) boundaryColumns() []string {
 	return t.placeColumns()
 }
 
-// postgresEstimate is what the planner expects of a query.
-type postgresEstimate struct {
-	Rows  float64 `json:"Plan Rows"`
-	Width float64 `json:"Plan Width"` // bytes of a row
-}
-
-// estimate asks the planner, which also knows views, queries and tables that were never analyzed.
-func (t *postgresTable) estimate(ctx context.Context) (postgresEstimate, error) {
-	result := t.conn.PgConn().ExecParams(ctx, "EXPLAIN (FORMAT JSON) SELECT t.* FROM "+t.from+" t", nil, nil, nil, nil).Read()
-	if result.Err != nil {
-		return postgresEstimate{}, result.Err
-	}
-
-	var plans []struct{ Plan postgresEstimate }
-	if len(result.Rows) == 0 || json.Unmarshal(result.Rows[0][0], &plans) != nil || len(plans) == 0 {
-		return postgresEstimate{}, errors.New("the server's plan has no number of rows")
-	}
-
-	return plans[0].Plan, nil
+func (t *postgresTable) estimate(ctx context.Context) (dial.Estimate, error) {
+	return dial.EstimateQuery(ctx, t.conn.PgConn(), "SELECT t.* FROM "+t.from+" t")
 }
 
 func (t *postgresTable) estimateRows(ctx context.Context) (float64, error) {
@@ -122,11 +53,7 @@ func (t *postgresTable) estimateRows(ctx context.Context) (float64, error) {
 	return estimate.Rows, err
 }
 
-// The layout of a table of PostgreSQL.
-const pageBytes, rowHeaderBytes = 8192, 28
-
-// sample reads only some pages of a table. Rows of one page often have similar keys, so it takes about two
-// from each. A view or a query has no pages, and is scanned.
+// sample reads only some pages of a table. A view or a query has no pages, and is scanned.
 func (t *postgresTable) sample(ctx context.Context, fraction float64, add func(rowPlace)) error {
 	from := t.from + " t"
 	if t.hasPages {
@@ -135,9 +62,8 @@ func (t *postgresTable) sample(ctx context.Context, fraction float64, add func(r
 			return err
 		}
 
-		rowsPerPage := pageBytes / (estimate.Width + rowHeaderBytes)
-		pages := min(fraction*max(rowsPerPage/2, 1), 1)
-		from, fraction = fmt.Sprintf("%s TABLESAMPLE SYSTEM (%g)", from, 100*pages), fraction/pages
+		pages, kept := estimate.SamplePages(fraction)
+		from, fraction = from+" "+pages, kept
 	}
 
 	columns := strings.Join(t.boundaryColumns(), ", ")
