@@ -67,7 +67,7 @@ func (r *reader) openCopier(ctx context.Context) error {
 	r.copier.batches = changes.Copy{
 		Pages: r.copier, PageRows: pageRows, Pool: r.pool, Adder: r.adder, WrapError: r.wrapError,
 		State: r.next.backfill, Number: r.next.number, Version: version,
-		Tables: lists.Map(r.copier.tables, func(t copiedTable) changes.Table { return changes.Table{Name: t.Name, Key: t.keyNames()} }),
+		Tables: lists.Map(r.copier.tables, copiedTable.nameAndKey),
 		At: func(state *changes.Backfill, number int64) message.Position {
 			return position{lsn: start, number: number, backfill: state, tables: tables}.encode()
 		},
@@ -76,7 +76,7 @@ func (r *reader) openCopier(ctx context.Context) error {
 	return nil
 }
 
-// remainingTables locks and describes the tables that are not finished.
+// remainingTables locks and describes the tables of the partition that are not finished.
 func (r *reader) remainingTables(ctx context.Context, conn *pgx.Conn) ([]copiedTable, error) {
 	tables, err := r.copiedTables(ctx, conn)
 	if err != nil {
@@ -84,10 +84,18 @@ func (r *reader) remainingTables(ctx context.Context, conn *pgx.Conn) ([]copiedT
 	}
 
 	state := r.next.backfill
-	tables = slices.DeleteFunc(tables, func(t copiedTable) bool { return t.Name < state.Table })
+	if err := r.split().CheckTables(r.share, state, lists.Map(tables, func(t copiedTable) string { return t.Name })); err != nil {
+		return nil, err
+	}
+
+	tables = slices.DeleteFunc(tables, func(t copiedTable) bool { return t.Name < state.Table || !r.share.Reads(t.Name) })
 	for i := range tables {
 		table := &tables[i]
 		if err := r.lockTable(ctx, conn, table); err != nil {
+			return nil, err
+		}
+
+		if err := r.restrictTable(ctx, table); err != nil {
 			return nil, err
 		}
 
@@ -135,8 +143,8 @@ func (r *reader) copyRows(ctx context.Context) (*message.Batch, error) {
 
 func (c *copier) OpenPage(index int, after changes.RowKey) error {
 	table := &c.tables[index]
-	values, types, _ := table.bindKey(after)
-	c.page = c.conn.PgConn().ExecParams(c.life, table.pageQuery(after == nil), values, types, nil, nil)
+	query, values, types := table.pageQuery(after)
+	c.page = c.conn.PgConn().ExecParams(c.life, query, values, types, nil, nil)
 	c.relation = table.relation
 	c.key = lists.Map(table.Key, func(column keyColumn) int { return slices.Index(table.selected, column.Name) })
 	return nil

@@ -57,10 +57,11 @@ type catalogTable struct {
 }
 
 type catalogColumn struct {
-	Name     string `json:"name"`
-	Type     uint32 `json:"type"`
-	Modifier int32  `json:"modifier"`
-	BaseType uint32 `json:"base_type"` // without domains
+	Name      string `json:"name"`
+	Type      uint32 `json:"type"`
+	Modifier  int32  `json:"modifier"`
+	BaseType  uint32 `json:"base_type"` // without domains
+	Collation uint32 `json:"collation"`
 	// BaseEnum is the name of the base type, if the column has a domain over an enum.
 	BaseEnum    string `json:"base_enum"`
 	NotNull     bool   `json:"not_null"`
@@ -85,7 +86,7 @@ const tableSQL = `SELECT json_build_object('name', format('%I.%I', n.nspname, c.
 	'hides_rows', ` + hidesRowsSQL + `,
 	'columns', (SELECT json_agg(json_build_object('name', attname, 'type', atttypid::int8, 'modifier', atttypmod, 'base_type', base.oid::int8,
 			'base_enum', CASE WHEN base.typtype = 'e' AND base.oid <> atttypid THEN format_type(base.oid, -1) END,
-			'not_null', attnotnull, 'is_generated', attgenerated <> '') ORDER BY attnum)
+			'collation', attcollation::int8, 'not_null', attnotnull, 'is_generated', attgenerated <> '') ORDER BY attnum)
 		FROM pg_attribute, LATERAL (WITH RECURSIVE chain AS (
 				SELECT oid, typtype, typbasetype FROM pg_type WHERE oid = atttypid
 				UNION ALL SELECT t.oid, t.typtype, t.typbasetype FROM chain JOIN pg_type t ON t.oid = chain.typbasetype)

@@ -29,6 +29,7 @@ type Config struct {
 	CreateSlot bool   `yaml:"create_slot" default:"true" doc:"Create the slot at the first start if it is missing."`
 
 	Consume        string        `yaml:"consume" default:"capture_new" enum:"capture_new|capture_all|snapshot" doc:"capture_new: all changes since the slot was created. capture_all: first the existing rows, then all changes. snapshot: only the existing rows."`
+	Partitions     int           `yaml:"partitions" default:"1" min:"1" max:"64" doc:"With consume: snapshot: split big tables into this many key ranges, which spread over the nodes. Ranges have no common order and no common snapshot. To change the number, the route must read all rows again."`
 	StatusInterval time.Duration `yaml:"status_interval_ms" default:"10000" min:"10ms" doc:"How often to report to the server. It must be shorter than wal_sender_timeout of the server."`
 	SourceMetadata bool          `yaml:"source_metadata" default:"false" doc:"Add the metadata mqb.src.postgres_slot, mqb.src.postgres_lsn and mqb.src.postgres_ordinal."`
 	CursorID       string        `yaml:"cursor_id" doc:"Accepted for compatibility, without effect: each route has its own position."`
@@ -58,6 +59,7 @@ func (c *Config) Validate(route.Side) (errs []error) {
 	refuse := route.NewTextRefuser(&errs)
 	refuse(!slotName.MatchString(c.SlotName), "slot_name: must have 1 to 63 lower-case letters, digits and underscores")
 	refuse(len(c.PublicationTables) > 0 && !c.CreatePublication, "publication_tables: needs create_publication: true")
+	errs = append(errs, changes.CheckPartitions(c.Partitions, c.Consume)...)
 	return append(errs, c.TLS.Validate()...)
 }
 
@@ -94,5 +96,6 @@ func Type() connectors.Type {
 func capabilities(config any) route.SourceCapabilities {
 	capabilities := changes.Capabilities(config.(*Config).Consume)
 	capabilities.LagInBytes, capabilities.HoldsLog = true, config.(*Config).Consume != "snapshot"
+	capabilities.Split = config.(*Config).splitName()
 	return capabilities
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 
@@ -26,7 +27,7 @@ func (s *source) publicationGap() error {
 }
 
 // preparePublication checks the publication, and creates or extends it on request.
-func (s *session) preparePublication(ctx context.Context, claim connectors.Claim, from position) error {
+func (s *session) preparePublication(ctx context.Context, log *slog.Logger, from position) error {
 	oid, err := s.findPublication(ctx, s.conn)
 	if err != nil {
 		return err
@@ -55,7 +56,7 @@ func (s *session) preparePublication(ctx context.Context, claim connectors.Claim
 	}
 
 	if len(missing) == 0 {
-		claim.Log.Warn(allTablesWarning, "publication", s.config.Publication)
+		log.Warn(allTablesWarning, "publication", s.config.Publication)
 	}
 
 	return nil

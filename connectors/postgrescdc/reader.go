@@ -35,6 +35,7 @@ type reader struct {
 	claim connectors.Claim
 	pool  *message.Pool
 	adder *changes.Adder
+	share changes.Share // of a snapshot
 
 	reading      sync.Mutex // held while the connection is read
 	relations    map[uint32]*relation

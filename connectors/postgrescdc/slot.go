@@ -17,15 +17,27 @@ import (
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 )
 
-// session is a replication connection, which also runs statements until it streams.
+// session is a replication connection, which also runs statements until it streams. See dialSession for
+// the exception.
 type session struct {
 	*source
 	conn   *pgx.Conn
 	buffer *bufio.Reader // what has arrived
 }
 
+// dialSession opens an ordinary connection for a snapshot that is split. Its ranges never stream, and would
+// use up max_wal_senders, which is 10 by default.
+func (s *source) dialSession(ctx context.Context) (*pgx.Conn, *bufio.Reader, error) {
+	if s.config.Partitions <= 1 {
+		return s.dial.ConnectReplication(ctx)
+	}
+
+	conn, err := s.connectForQueries(ctx)
+	return conn, nil, err
+}
+
 func (s *source) connect(ctx context.Context) (*session, error) {
-	conn, buffer, err := s.dial.ConnectReplication(ctx)
+	conn, buffer, err := s.dialSession(ctx)
 	if err != nil {
 		return nil, s.wrapError("connect", err)
 	}
@@ -53,7 +65,7 @@ func majorVersion(conn *pgx.Conn) (major int) {
 func (s *session) prepare(ctx context.Context, claim connectors.Claim, from *position) error {
 	// The slot reads the publication as it was at the time of a change. So it must exist
 	// before the slot.
-	if err := s.preparePublication(ctx, claim, *from); err != nil {
+	if err := s.preparePublication(ctx, claim.Log, *from); err != nil {
 		return err
 	}
 

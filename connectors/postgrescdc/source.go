@@ -24,6 +24,7 @@ type source struct {
 
 var (
 	_ connectors.Connector  = (*source)(nil)
+	_ connectors.Splitter   = (*source)(nil)
 	_ connectors.Warner     = (*source)(nil)
 	_ connectors.Backlogger = (*source)(nil)
 )
@@ -43,8 +44,12 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 	return s, nil
 }
 
-// Partitions returns one partition: a slot has one order.
+// Partitions returns one partition, since a slot has one order, unless a snapshot is split.
 func (s *source) Partitions(context.Context) ([]connectors.Partition, error) {
+	if s.config.Partitions > 1 {
+		return s.split().Partitions(), nil
+	}
+
 	return []connectors.Partition{{ID: s.config.SlotName, PartSource: s.config.SlotName}}, nil
 }
 
@@ -59,7 +64,12 @@ func (s *source) Connect(ctx context.Context) error {
 }
 
 // Identify names the server's data, which standbys and restored backups share.
-func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded string) (string, error) {
+func (s *source) Identify(ctx context.Context, partition connectors.Partition, recorded string) (string, error) {
+	ranges, err := s.split().Identify(partition, recorded)
+	if err != nil {
+		return "", err
+	}
+
 	session, err := s.connect(ctx)
 	if err != nil {
 		return "", err
@@ -71,6 +81,7 @@ func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded 
 		return "", s.wrapError("identify the server", err)
 	}
 
+	identity += ranges
 	if recorded != "" && recorded != identity {
 		return "", s.gap(fmt.Errorf("the position belongs to %s, and this is %s: %w", recorded, identity, checkpoint.ErrForeign))
 	}
@@ -96,6 +107,11 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 		return nil, s.wrapError("open", err)
 	}
 
+	share, err := s.split().ShareOf(claim.Partition)
+	if err != nil {
+		return nil, err
+	}
+
 	session, err := s.connect(ctx)
 	if err != nil {
 		return nil, err
@@ -111,6 +127,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 	}
 
 	reader := newReader(session, claim, from)
+	reader.share = share
 	if s.config.Consume == "snapshot" {
 		return reader, nil
 	}

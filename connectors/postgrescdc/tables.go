@@ -23,6 +23,11 @@ type copiedTable struct {
 	filter   string    // of the publication
 	// selected are the published columns, and then those of the key that are not among them.
 	selected []string
+	bounds   changes.Bounds // of the partition
+}
+
+func (t copiedTable) nameAndKey() changes.Table {
+	return changes.Table{Name: t.Name, Key: t.keyNames()}
 }
 
 // copiedTables lists the tables of the publication in a stable order.
@@ -131,14 +136,22 @@ func (s *source) checkCopy(ctx context.Context, conn *pgx.Conn) error {
 // key instead of sorting the table.
 const pageRows = 50_000
 
-// pageQuery reads the rows after the key in its parameters, or the first ones.
-func (t *copiedTable) pageQuery(isFirst bool) string {
+// pageQuery reads the rows within the bounds that follow a key, or the first ones. It returns its parameters, too.
+func (t *copiedTable) pageQuery(last changes.RowKey) (query string, values [][]byte, types []uint32) {
 	where := "(" + t.filter + ")"
-	if !isFirst {
+	if after := t.bounds.Start(last); after != nil {
 		where += " AND " + t.afterKey()
+		values, types, _ = t.bindKey(after)
 	}
 
-	return fmt.Sprintf("SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d", quoteNames(t.selected), t.from(), where, quoteNames(t.keyNames()), pageRows)
+	if t.bounds.Until != nil {
+		where += " AND " + t.compareKey("<", "<=", len(values))
+		untilValues, untilTypes, _ := t.bindKey(t.bounds.Until)
+		values, types = append(values, untilValues...), append(types, untilTypes...)
+	}
+
+	query = fmt.Sprintf("SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d", quoteNames(t.selected), t.from(), where, quoteNames(t.keyNames()), pageRows)
+	return query, values, types
 }
 
 // from names the table without the tables that inherit from it. They are published on their own.
@@ -150,19 +163,22 @@ func (t *catalogTable) from() string {
 	return "ONLY " + t.Name
 }
 
-// afterKey returns the condition for the rows after the key in the first parameters. It compares
-// like ORDER BY.
-func (t *catalogTable) afterKey() string {
+// afterKey returns the condition for the rows after the key in the first parameters.
+func (t *catalogTable) afterKey() string { return t.compareKey(">", ">", 0) }
+
+// compareKey compares the key, like ORDER BY, with the parameters that follow the skipped ones. direction
+// is < or >, and comparison is the same with or without =.
+func (t *catalogTable) compareKey(direction, comparison string, skipped int) string {
 	columns, places := make([]string, len(t.Key)), make([]string, len(t.Key))
 	for i, column := range t.Key {
-		columns[i], places[i] = quoteName(column.Name), "$"+strconv.Itoa(i+1)
+		columns[i], places[i] = quoteName(column.Name), "$"+strconv.Itoa(skipped+i+1)
 		if enum := t.column(column.Name).BaseEnum; enum != "" {
 			columns[i] += "::" + enum // the domain has no operators
 		}
 	}
 
 	if !slices.ContainsFunc(t.Key, func(column keyColumn) bool { return column.OperatorSchema != "pg_catalog" }) {
-		return "(" + strings.Join(columns, ", ") + ") > (" + strings.Join(places, ", ") + ")"
+		return "(" + strings.Join(columns, ", ") + ") " + comparison + " (" + strings.Join(places, ", ") + ")"
 	}
 
 	// The operators of an extension may be outside the search path. A plain > would then compare a
@@ -170,9 +186,9 @@ func (t *catalogTable) afterKey() string {
 	compare := func(i int, operator string) string {
 		return fmt.Sprintf("%s OPERATOR(%s.%s) %s", columns[i], t.Key[i].OperatorSchema, operator, places[i])
 	}
-	condition := compare(len(t.Key)-1, ">")
+	condition := compare(len(t.Key)-1, comparison)
 	for i := len(t.Key) - 2; i >= 0; i-- {
-		condition = fmt.Sprintf("%s AND (%s OR %s)", compare(i, ">="), compare(i, ">"), condition)
+		condition = fmt.Sprintf("%s AND (%s OR %s)", compare(i, direction+"="), compare(i, direction), condition)
 	}
 
 	return condition

@@ -1,0 +1,108 @@
+package postgrescdc
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
+	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+	"github.com/mqbridge/mqb/internal/lists"
+)
+
+// splitName has the slot, because it names the partitions.
+func (c *Config) splitName() string {
+	return changes.SplitName(c.Partitions, "publication "+c.Publication+" as "+c.SlotName, c.PublicationTables)
+}
+
+func (s *source) split() changes.Split {
+	return changes.Split{
+		Name: s.config.splitName(), Count: s.config.Partitions, IDPrefix: s.config.SlotName, PartSource: s.config.SlotName,
+		Route: s.spec.Name, Input: "postgres_cdc",
+	}
+}
+
+// Split implements connectors.Splitter. It creates the publication on request, since it needs its tables.
+func (s *source) Split(ctx context.Context) ([]connectors.Partition, error) {
+	session, err := s.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer session.conn.Close(ctx)
+
+	if err := session.preparePublication(ctx, slog.With("route", s.spec.Name), position{}); err != nil {
+		return nil, err
+	}
+
+	tables, err := s.copiedTables(ctx, session.conn)
+	if err != nil {
+		return nil, err
+	}
+
+	candidates := make([]changes.SplitTable, len(tables))
+	for i := range tables {
+		table := &tables[i]
+		if err := s.lockTable(ctx, session.conn, table); err != nil {
+			return nil, err
+		}
+
+		estimate, err := dial.EstimateQuery(ctx, session.conn.PgConn(), fmt.Sprintf("SELECT %s FROM %s WHERE %s", quoteNames(table.selected), table.from(), table.filter))
+		if err != nil {
+			return nil, s.wrapError("split "+table.Name, err)
+		}
+
+		candidates[i] = changes.SplitTable{Name: table.Name, Order: table.keyOrder(), Rows: estimate.Rows, Sample: table.sampler(ctx, session.conn, estimate)}
+	}
+
+	partitions, err := s.split().Divide(candidates)
+	return partitions, s.wrapError("split the tables", err)
+}
+
+// sampler reads only some pages of the table.
+func (t *copiedTable) sampler(ctx context.Context, conn *pgx.Conn, estimate dial.Estimate) changes.Sampler {
+	return func(fraction float64, add func([]string)) error {
+		pages, kept := estimate.SamplePages(fraction)
+		query := fmt.Sprintf("SELECT %s FROM %s %s WHERE (%s) AND random() < %g ORDER BY %[1]s", quoteNames(t.keyNames()), t.from(), pages, t.filter, kept)
+		result := conn.PgConn().ExecParams(ctx, query, nil, nil, nil, nil)
+		for result.NextRow() {
+			add(lists.Map(result.Values(), func(value []byte) string { return string(value) }))
+		}
+
+		_, err := result.Close()
+		return err
+	}
+}
+
+// keyOrder is changes.SplitTable.Order. Stored ranges depend on its wording.
+func (t *catalogTable) keyOrder() (order string) {
+	for _, key := range t.Key {
+		column := t.column(key.Name)
+		order += fmt.Sprintf("%q %d %d,", column.Name, column.BaseType, column.Collation)
+	}
+
+	return order
+}
+
+// restrictTable limits a locked table to the range of the partition, if it has one.
+func (r *reader) restrictTable(ctx context.Context, table *copiedTable) error {
+	if !r.share.IsSplit(table.Name) {
+		return nil
+	}
+
+	// The transaction of the copy sees the catalog as it was before it waited for the lock. A new collation
+	// rewrites no rows, so lockTable doesn't notice it. The other connection sees the present.
+	present, err := lookUpTable(ctx, r.conn, table.relation.oid)
+	if err != nil {
+		return r.wrapError("describe table "+table.Name, err)
+	}
+
+	if present.keyOrder() != table.keyOrder() {
+		return r.describe("copy "+table.Name, errAltered)
+	}
+
+	table.bounds, err = r.split().Bounds(r.share, table.nameAndKey(), table.keyOrder())
+	return err
+}
