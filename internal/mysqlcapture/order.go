@@ -94,6 +94,21 @@ func (t Ordered) AfterKey(key map[string]string) (string, error) {
 	return strings.Join(alternatives, " OR "), nil
 }
 
+// Between returns the condition for the rows after one key, up to and including another. nil is an open end.
+func (t Ordered) Between(after, through map[string]string) (condition string, err error) {
+	condition = "TRUE"
+	if after != nil {
+		condition, err = t.AfterKey(after)
+	}
+
+	if through == nil || err != nil {
+		return condition, err
+	}
+
+	beyond, err := t.AfterKey(through)
+	return "(" + condition + ") AND NOT (" + beyond + ")", err
+}
+
 var (
 	// plainValue matches numbers, dates, times, UUIDs and addresses.
 	plainValue = regexp.MustCompile(`^[-+0-9a-f.: ]+$`)

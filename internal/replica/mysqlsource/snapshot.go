@@ -290,20 +290,6 @@ func (r keyRange) encode() replica.Range {
 	return replica.Range(text)
 }
 
-func (r keyRange) condition(table *copiedTable) (string, error) {
-	lower, upper := "TRUE", "FALSE"
-	var err error
-	if r.After != nil {
-		lower, err = table.AfterKey(r.After)
-	}
-
-	if r.Through != nil && err == nil {
-		upper, err = table.AfterKey(r.Through)
-	}
-
-	return "(" + lower + ") AND NOT (" + upper + ")", err
-}
-
 // Split walks along the index of the key, which gives even ranges however the keys are spread.
 func (s *snapshot) Split(ctx context.Context, table *replica.Table, rows int64) (ranges []replica.Range, err error) {
 	err = s.use(ctx, table, func(session *sql.Conn, copied *copiedTable) error {
@@ -328,7 +314,7 @@ func (s *snapshot) Split(ctx context.Context, table *replica.Table, rows int64) 
 
 // findEnd returns the key at which an open range has some rows, or nil if it has fewer.
 func (t *copiedTable) findEnd(ctx context.Context, session *sql.Conn, open keyRange, rows int64) (key map[string]string, err error) {
-	where, err := open.condition(t)
+	where, err := t.Between(open.After, open.Through)
 	if err != nil {
 		return nil, err
 	}
@@ -377,7 +363,7 @@ func (t *copiedTable) rangeQuery(text replica.Range) (string, error) {
 		return "", fmt.Errorf("a range of %s is malformed: %w: %w", t.Name, err, connectors.ErrGap)
 	}
 
-	where, err := part.condition(t)
+	where, err := t.Between(part.After, part.Through)
 	return t.SortedQuery(t.columns, where), err
 }
 
