@@ -140,17 +140,8 @@ func (r *reader) openCopier(ctx context.Context) error {
 		return r.WrapError("copy the tables", err)
 	}
 
-	for _, table := range tables {
-		if mysqlcapture.QuoteTable(table.Name) < r.next.backfill.Table {
-			continue
-		}
-
-		present, err := r.describeCopied(ctx, conn, table)
-		if err != nil {
-			return err
-		}
-
-		r.copier.tables = append(r.copier.tables, newCopiedTable(present, r.next.isByColumns))
+	if r.copier.tables, err = r.remainingTables(ctx, conn, tables); err != nil {
+		return err
 	}
 
 	if len(r.next.backfill.Views) == 0 && !changes.RepeatsCopied(r.claim.Spec) {
@@ -170,6 +161,35 @@ func (r *reader) openCopier(ctx context.Context) error {
 	}
 
 	return nil
+}
+
+// remainingTables holds and describes the tables of the partition that are not finished.
+func (r *reader) remainingTables(ctx context.Context, conn *sql.Conn, listed []mysqlcapture.Listed) (tables []copiedTable, err error) {
+	split, state := r.split(), r.next.backfill
+	names := lists.Map(listed, func(table mysqlcapture.Listed) string { return mysqlcapture.QuoteTable(table.Name) })
+	if err := split.CheckTables(r.share, state, names); err != nil {
+		return nil, err
+	}
+
+	for i, name := range names {
+		if name < state.Table || !r.share.Reads(name) {
+			continue
+		}
+
+		present, err := r.describeCopied(ctx, conn, listed[i])
+		if err != nil {
+			return nil, err
+		}
+
+		table := newCopiedTable(present, r.next.isByColumns)
+		if table.bounds, err = split.Bounds(r.share, table.nameAndKey(), table.keyOrder()); err != nil {
+			return nil, err
+		}
+
+		tables = append(tables, table)
+	}
+
+	return tables, nil
 }
 
 func (r *reader) wrapCopyError(operation string, err error) error {

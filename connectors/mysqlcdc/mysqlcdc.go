@@ -24,6 +24,7 @@ type Config struct {
 
 	ServerID       int64         `yaml:"server_id" min:"0" max:"4294967295" doc:"How the reader identifies itself. It must differ from the server_id of all servers and replicas. By default, it is derived from the route."`
 	Consume        string        `yaml:"consume" default:"capture_new" enum:"capture_new|capture_all|snapshot" doc:"capture_new: all changes since the first start. capture_all: first the existing rows, then all changes. snapshot: only the existing rows."`
+	Partitions     int           `yaml:"partitions" default:"1" min:"1" max:"64" doc:"With consume: snapshot: split big tables into this many key ranges, which spread over the nodes. Ranges have no common order and no common snapshot. To change the number, the route must read all rows again."`
 	OnRewrite      string        `yaml:"on_rewrite" default:"stop" enum:"stop|warn" doc:"What happens if rows come or go without changes in the log: another table is renamed to one of the tables, a partition is dropped, truncated or exchanged, or the database is dropped. warn suits gh-ost and pt-online-schema-change, which keep the rows."`
 	StatusInterval time.Duration `yaml:"status_interval_ms" default:"10000" min:"10ms" doc:"How often an idle server sends a heartbeat. The position then advances past changes to other tables."`
 	SourceMetadata bool          `yaml:"source_metadata" default:"false" doc:"Add the metadata mqb.src.mysql_gtid and mqb.src.mysql_ordinal."`
@@ -53,6 +54,7 @@ func (c *Config) Validate(route.Side) (errs []error) {
 		}
 	}
 
+	errs = append(errs, changes.CheckPartitions(c.Partitions, c.Consume)...)
 	return append(errs, c.TLS.Validate()...)
 }
 
@@ -83,5 +85,7 @@ func Type() connectors.Type {
 }
 
 func capabilities(config any) route.SourceCapabilities {
-	return changes.Capabilities(config.(*Config).Consume)
+	capabilities := changes.Capabilities(config.(*Config).Consume)
+	capabilities.Split = config.(*Config).splitName()
+	return capabilities
 }

@@ -20,7 +20,8 @@ const pageRows = 10_000
 // copiedTable is a table whose existing rows are read.
 type copiedTable struct {
 	mysqlcapture.Ordered
-	name string // quoted, with its schema
+	name   string         // quoted, with its schema
+	bounds changes.Bounds // of the partition
 }
 
 // newCopiedTable orders the rows as the index does, or as position.isByColumns says.
@@ -37,14 +38,11 @@ func (t copiedTable) nameAndKey() changes.Table {
 	return changes.Table{Name: t.name, Key: lists.Map(t.Order, func(part mysqlcapture.KeyPart) string { return t.Columns[part.Column].Name })}
 }
 
-// pageQuery reads the rows after a key, or the first ones.
-func (t copiedTable) pageQuery(after changes.RowKey) (string, error) {
-	where := "TRUE"
-	if after != nil {
-		var err error
-		if where, err = t.AfterKey(after); err != nil {
-			return "", err
-		}
+// pageQuery reads the rows within the bounds that follow a key, or the first ones.
+func (t copiedTable) pageQuery(last changes.RowKey) (string, error) {
+	where, err := t.Between(t.bounds.Start(last), t.bounds.Until)
+	if err != nil {
+		return "", err
 	}
 
 	query := t.SortedQuery(t.Columns, where)

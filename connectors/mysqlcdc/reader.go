@@ -26,6 +26,7 @@ type reader struct {
 	claim connectors.Claim
 	pool  *message.Pool
 	adder *changes.Adder
+	share changes.Share // of a snapshot
 
 	stream *mysqlcapture.Log
 

@@ -28,6 +28,7 @@ type source struct {
 
 var (
 	_ connectors.Connector  = (*source)(nil)
+	_ connectors.Splitter   = (*source)(nil)
 	_ connectors.Warner     = (*source)(nil)
 	_ connectors.Backlogger = (*source)(nil)
 )
@@ -129,8 +130,12 @@ func (f tableFilter) String() string {
 	return strings.TrimPrefix(fmt.Sprint(map[string]map[string]bool(f)), "map")
 }
 
-// Partitions returns one partition: a binary log has one order.
+// Partitions returns one partition, since a binary log has one order, unless a snapshot is split.
 func (s *source) Partitions(context.Context) ([]connectors.Partition, error) {
+	if s.config.Partitions > 1 {
+		return s.split().Partitions(), nil
+	}
+
 	return []connectors.Partition{{ID: "binlog", PartSource: s.dial.Database()}}, nil
 }
 
@@ -146,7 +151,12 @@ func (s *source) Connect(ctx context.Context) error {
 
 // Identify tells MySQL from MariaDB. GTIDs identify the data itself: all servers of a replication
 // group have the same ones, and Open compares them.
-func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded string) (string, error) {
+func (s *source) Identify(ctx context.Context, partition connectors.Partition, recorded string) (string, error) {
+	ranges, err := s.split().Identify(partition, recorded)
+	if err != nil {
+		return "", err
+	}
+
 	server, err := s.connect(ctx)
 	if err != nil {
 		return "", err
@@ -158,6 +168,7 @@ func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded 
 		identity = "mariadb"
 	}
 
+	identity += ranges
 	if recorded != "" && recorded != identity {
 		return "", s.Gap(fmt.Errorf("the position belongs to a server of %s, and this is %s: %w", recorded, identity, checkpoint.ErrForeign))
 	}
@@ -183,6 +194,11 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 		return nil, s.WrapError("open", err)
 	}
 
+	share, err := s.split().ShareOf(claim.Partition)
+	if err != nil {
+		return nil, err
+	}
+
 	if tables := s.tables.String(); recorded.Changes > 0 && recorded.Tables != tables {
 		return nil, connectors.Permanent(s.Describe("open", fmt.Errorf("the position is inside transaction %s, of which the tables %s were read", recorded.Inside, recorded.Tables)),
 			"restore tables until the route has read this transaction")
@@ -198,6 +214,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 	}
 
 	reader := newReader(server, claim, from)
+	reader.share = share
 	if err := reader.start(ctx, recorded.Reads); err != nil {
 		_ = reader.Close()
 		return nil, err
