@@ -102,7 +102,7 @@ soak:
 	MQB_STORM_MESSAGES=100000 $(GO) test -count 1 -timeout 0 -p 1 -run InAStorm -v ./connectors/...
 	MQB_OBJECTS=1000000 $(GO) test -count 1 -timeout 0 -run TestManyObjects -v ./connectors/objectstore
 	MQB_ONCE_CHARGES=10000 $(GO) test -count 1 -timeout 0 -run InAStorm -v ./test/library
-	MQB_VERIFY_ROWS=1000000 $(GO) test -count 1 -timeout 0 -run TestVerifyFindsAndRepairsExactlyThreeRows -v ./test/dbsync
+	MQB_VERIFY_ROWS=1000000 MQB_VERIFY_PAIRS=all $(GO) test -count 1 -timeout 0 -run 'TestVerifyFindsAndRepairs|TestVerifyIsClean' -v ./test/dbsync
 	MQB_SYNC_POSTGRES=18 $(GO) test -count 1 -timeout 0 -run 'TestPostgres|TestTheCheck' ./test/dbsync
 	MQB_EVENT_STRIKES=20 MQB_OUTBOX_OUTAGE=1m MQB_CLICKHOUSE_STRIKES=12 $(GO) test -count 1 -timeout 0 -v \
 		-run 'TestKafkaHasExactlyTheCommittedEventsInAStorm|TestASharedOutboxBridges|TestChangesReachClickHouseOnce' ./test/seeds

@@ -2,6 +2,7 @@ package dbsync
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -83,10 +84,12 @@ func insertVerifiedValues(table string, columns [][]string, firstID int) (statem
 
 func TestVerifyIsCleanAfterASyncOfAllTypes(t *testing.T) {
 	t.Parallel()
-	for _, systems := range []string{
-		withinPostgres, "PostgreSQL to MySQL", "PostgreSQL to MariaDB", "PostgreSQL to SQLite", "PostgreSQL to ClickHouse",
-		"MySQL to MySQL", "MySQL to PostgreSQL", "MySQL to SQLite", "MySQL to ClickHouse", "MariaDB to MariaDB", "MariaDB to MySQL", "MariaDB to PostgreSQL",
-	} {
+	pairs := []string{withinPostgres, "PostgreSQL to MySQL", "PostgreSQL to ClickHouse", "MySQL to PostgreSQL", "MySQL to SQLite", "MariaDB to MariaDB"}
+	if os.Getenv("MQB_VERIFY_PAIRS") == "all" { // in make soak
+		pairs = append(pairs, "PostgreSQL to MariaDB", "PostgreSQL to SQLite", "MySQL to MySQL", "MySQL to ClickHouse", "MariaDB to MySQL", "MariaDB to PostgreSQL")
+	}
+
+	for _, systems := range pairs {
 		t.Run(systems, func(t *testing.T) {
 			p := newVerifiedPair(t, systems)
 			columns, definitions := verifiedMySQLValues, ""
