@@ -117,8 +117,8 @@ func (in *inbox) hasBacklog() bool {
 	if !in.mu.TryLock() { // it is still being filled
 		return false
 	}
-	defer in.mu.Unlock()
 
+	defer in.mu.Unlock()
 	return in.filling.size() >= chunkBytes && len(in.filling.last.position) > 0 && !in.filling.hasAlteration
 }
 
