@@ -12,7 +12,8 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// The log has a commit before a synchronous standby confirms it, and snapshots see it only afterwards.
+// The log has a commit before a synchronous standby confirms it, and snapshots see it only afterwards. This standby
+// stores the log, but never replays it.
 func TestPostgresRecopyWaitsForACommitThatIsNotVisibleYet(t *testing.T) {
 	t.Parallel()
 	server := harness.StartPostgres(t)
@@ -21,13 +22,15 @@ func TestPostgresRecopyWaitsForACommitThatIsNotVisibleYet(t *testing.T) {
 	p.drain()
 
 	const waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
-	p.inSource("ALTER SYSTEM SET synchronous_standby_names = 'absent'")
+	p.inSource("ALTER SYSTEM SET synchronous_standby_names = 'pg_receivewal'")
 	server.Kill()
 	server.Restart(t)
+	harness.Start(t, harness.Spec{Path: server.Program("pg_receivewal"), Args: []string{"--synchronous", "--directory=" + t.TempDir(), "--dbname=" + p.SourceURL}})
+	p.awaitInSource("SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync' AND state = 'streaming'", 1)
 
 	writer, committed := harness.PostgresConnect(t, p.SourceURL), make(chan error)
 	go func() {
-		_, err := writer.Exec(t.Context(), "SET synchronous_commit = on; UPDATE t SET v = 2")
+		_, err := writer.Exec(t.Context(), "SET synchronous_commit = remote_apply; UPDATE t SET v = 2")
 		committed <- err
 	}()
 
@@ -39,7 +42,8 @@ func TestPostgresRecopyWaitsForACommitThatIsNotVisibleYet(t *testing.T) {
 	drained := make(chan error, 1)
 	go func() { drained <- p.tryDrain() }()
 	harness.Eventually(t, patience, func() error {
-		if len(drained) == 0 && harness.PostgresValue[int](t, p.SourceURL, waiting) < 2 {
+		// Any commit waits for a moment.
+		if len(drained) == 0 && harness.PostgresValue[int](t, p.SourceURL, waiting+" AND query_start < now() - interval '200 ms'") < 2 {
 			return errors.New("the sync has not ended, and doesn't wait for the standby")
 		}
 

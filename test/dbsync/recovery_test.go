@@ -133,3 +133,18 @@ func TestResetOfARouteCopiesAllTablesWithANewSlot(t *testing.T) {
 		t.Errorf("the source has the slots %s, and had %s", slots, before)
 	}
 }
+
+// The catalog of MySQL doesn't tell a renamed column from a new one. Only its log does.
+func TestMySQLColumnIsRenamedWhileAnotherTableIsCopiedAgain(t *testing.T) {
+	t.Parallel()
+	p := newMySQLPair(t, &harness.MariaDB(t).MySQLAccess, true)
+	p.change("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b LIKE a; CREATE TABLE spare LIKE a; INSERT INTO b VALUES (1); INSERT INTO spare VALUES (2)")
+	p.Selection.ExcludedTables = []string{"spare", "old"}
+	p.drain()
+
+	p.change("RENAME TABLE a TO old, spare TO a; ALTER TABLE b RENAME COLUMN id TO b_id; INSERT INTO b VALUES (3)")
+	p.drain()
+	p.wantSame("a", "id")
+	p.wantSame("b", "b_id")
+	p.wantCopiesAgain(1)
+}

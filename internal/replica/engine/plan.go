@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/message"
 )
 
 // plan brings the state in line with the tables of the source, and returns those that have to be copied.
@@ -179,7 +180,8 @@ func (r *run) markRewritten(ctx context.Context) error {
 	// The description of a table may depend on the last Capture.
 	placements, err := r.Placements(ctx)
 	for _, placement := range placements {
-		if table := r.tables[placement.Name]; table != nil && table.isFollowed() {
+		// The log of MySQL has its rewrites, and its catalog would make a renamed column look like a new one.
+		if table := r.tables[placement.Name]; table != nil && table.isFollowed() && placement.From.System != message.SystemMySQL {
 			if reason := r.compare(table.Live, placement.From).rewrite; reason != "" {
 				r.markStale(table, reason)
 			}

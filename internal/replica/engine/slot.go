@@ -34,8 +34,12 @@ func (r *run) releaseFormerSlots(ctx context.Context) error {
 		}
 	}
 
-	r.FormerSlots = r.FormerSlots[max(len(r.FormerSlots)-keptSlotNames, 0):]
-	return nil
+	if len(r.FormerSlots) <= keptSlotNames {
+		return nil
+	}
+
+	r.FormerSlots = r.FormerSlots[len(r.FormerSlots)-keptSlotNames:]
+	return r.commit(ctx, 0)
 }
 
 // capture makes the source log the changes of the tables, and stores the first position.

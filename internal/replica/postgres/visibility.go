@@ -1,7 +1,9 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -19,9 +21,14 @@ const writersSQL = `SELECT coalesce(array_agg(DISTINCT virtualtransaction), '{}'
 	WHERE database = (SELECT oid FROM pg_database WHERE datname = current_database()) AND relation = ANY ($1::int8[]::oid[])
 	AND mode = 'RowExclusiveLock' AND granted AND coalesce(virtualtransaction = ANY ($2::text[]), true)`
 
-// awaitStandbysSQL ends when the synchronous standbys have confirmed all earlier commits. No table sees its message.
-const awaitStandbysSQL = `SELECT set_config('synchronous_commit', CASE WHEN current_setting('synchronous_commit') = 'remote_apply' THEN 'remote_apply' ELSE 'on' END, true),
-	pg_logical_emit_message(true, 'mqb', '')`
+// awaitStandbysSQL ends when the synchronous standbys have replayed all earlier commits, which is the most that a
+// writer can wait for. No table sees its message.
+const awaitStandbysSQL = `SELECT set_config('synchronous_commit', 'remote_apply', true), pg_logical_emit_message(true, 'mqb', '')`
+
+// standbyPatience bounds that wait, since a standby may never replay anything.
+const standbyPatience = time.Minute
+
+var errNotReplayed = errors.New("a transaction that has written a table is not visible, and the synchronous standbys don't replay the log (check them, or end the transaction)")
 
 // awaitLoggedCommits returns when the changes of some tables that a stream may have read are visible. The server
 // streams a commit once it is on disk, but shows it only after its synchronous standbys have confirmed it. A snapshot
@@ -39,8 +46,11 @@ func awaitLoggedCommits(ctx context.Context, conn *pgx.Conn, tables []*replica.T
 		return err
 	}
 
-	if _, err := conn.Exec(ctx, awaitStandbysSQL); err != nil {
-		return err
+	bounded, cancel := context.WithTimeoutCause(ctx, standbyPatience, errNotReplayed)
+	defer cancel()
+
+	if _, err := conn.Exec(bounded, awaitStandbysSQL); err != nil {
+		return cmp.Or(context.Cause(bounded), err)
 	}
 
 	_, err = awaitWriters(ctx, conn, leaves, open)
