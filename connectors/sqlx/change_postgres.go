@@ -212,7 +212,7 @@ func (p *pipeline) upsertOf(kind rowKind) *changeStatement {
 	return statement
 }
 
-// copyUnescape is the inverse of copyEscape.
+// copyUnescape undoes the escapes of dial.AppendCopyText.
 var copyUnescape = [256]byte{'\\': '\\', 'n': '\n', 'r': '\r', 't': '\t'}
 
 // splitCopyText sets the cells to the values of a row in COPY's text format.

@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/connectors/convert"
+	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -244,7 +245,7 @@ func (e *values) appendChecked(dst, v []byte, bytea bool) []byte {
 		return hex.AppendEncode(append(dst, `\\x`...), v)
 	}
 
-	return appendCopyText(dst, v)
+	return dial.AppendCopyText(dst, v)
 }
 
 // maxDimensions is PostgreSQL's limit for nested arrays.
@@ -317,21 +318,4 @@ func appendElement(dst, v []byte) []byte {
 	}
 
 	return append(dst, '"')
-}
-
-// copyEscape is the character after the backslash for bytes with a special meaning in COPY's
-// text format.
-var copyEscape = [256]byte{'\\': '\\', '\n': 'n', '\r': 'r', '\t': 't'}
-
-func appendCopyText(dst, v []byte) []byte {
-	plain := 0
-	for i, c := range v {
-		if x := copyEscape[c]; x != 0 {
-			dst = append(dst, v[plain:i]...)
-			dst = append(dst, '\\', x)
-			plain = i + 1
-		}
-	}
-
-	return append(dst, v[plain:]...)
 }

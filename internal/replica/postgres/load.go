@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 
+	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/replica"
 )
 
@@ -67,7 +68,7 @@ func (s *session) writeRows(ctx context.Context, to *bufio.Writer, p *plan, rows
 				return s.wrapError("copy "+p.from.Name.String(), err)
 			}
 
-			line = append(appendCopyText(line, text), '\t')
+			line = append(appendCopyValue(line, text), '\t')
 		}
 
 		line[len(line)-1] = '\n'
@@ -76,19 +77,10 @@ func (s *session) writeRows(ctx context.Context, to *bufio.Writer, p *plan, rows
 	})
 }
 
-var copyEscapes = [256]byte{'\\': '\\', '\n': 'n', '\r': 'r', '\t': 't'}
-
-func appendCopyText(dst, text []byte) []byte {
+func appendCopyValue(dst, text []byte) []byte {
 	if text == nil {
 		return append(dst, `\N`...)
 	}
 
-	plain := 0
-	for i, c := range text {
-		if letter := copyEscapes[c]; letter != 0 {
-			dst, plain = append(append(dst, text[plain:i]...), '\\', letter), i+1
-		}
-	}
-
-	return append(dst, text[plain:]...)
+	return dial.AppendCopyText(dst, text)
 }
