@@ -15,6 +15,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/dial/mongodb"
 	"github.com/mqbridge/mqb/route"
 )
@@ -94,12 +95,7 @@ func (c *Config) validatePartitions(side route.Side) (errs []error) {
 // rangePartitions returns the partitions of a collection that is split, without their ranges.
 func (s *source) rangePartitions() []connectors.Partition {
 	name := s.collectionName()
-	partitions := make([]connectors.Partition, s.config.Partitions)
-	for i := range partitions {
-		partitions[i] = connectors.Partition{ID: fmt.Sprintf("%s-%d-of-%d", name, i+1, len(partitions)), PartSource: name, PartNumber: i}
-	}
-
-	return partitions
+	return changes.Split{Count: s.config.Partitions, IDPrefix: name, PartSource: name}.Partitions()
 }
 
 // Split implements connectors.Splitter.

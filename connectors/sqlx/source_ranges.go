@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -92,12 +93,7 @@ func (c *Config) checkPartitions(side route.Side) (errs []error) {
 
 // rangePartitions returns the partitions of a table that is split, without their ranges.
 func (c *Config) rangePartitions() []connectors.Partition {
-	partitions := make([]connectors.Partition, c.Partitions)
-	for i := range partitions {
-		partitions[i] = connectors.Partition{ID: fmt.Sprintf("%s-%d-of-%d", c.Table, i+1, c.Partitions), PartSource: c.Table, PartNumber: i}
-	}
-
-	return partitions
+	return changes.Split{Count: c.Partitions, IDPrefix: c.Table, PartSource: c.Table}.Partitions()
 }
 
 // Split implements connectors.Splitter.
