@@ -132,12 +132,12 @@ func (f *follower) reconcile(ctx context.Context) error {
 		}
 	}
 
-	switch {
+	switch drained := f.drainResult(); {
 	case f.copied != nil: // the plan follows the copy
 	case needsPlan:
 		return errReplan
-	case f.Drains && isComplete && f.drainResult() != nil:
-		return f.drainResult()
+	case f.Drains && isComplete && drained != nil:
+		return drained
 	case len(f.refused) > 0 && time.Since(f.plannedAt) > f.recheckPace:
 		return errReplan
 	}
