@@ -11,7 +11,7 @@ import (
 	"github.com/mqbridge/mqb/internal/replica"
 )
 
-// A refused table is checked again when its time of waiting has doubled, within these bounds.
+// The pause between two checks of the refused tables doubles each time, within these bounds.
 const minRecheckPace, maxRecheckPace = time.Second, time.Minute
 
 // admit adds new tables. One with a problem waits, since somebody's new table must not stop all others.

@@ -15,7 +15,7 @@ import (
 const (
 	// commitPace is the shortest time between two commits of a few changes. It spreads the cost of a commit.
 	commitPace = 10 * time.Millisecond
-	// idlePace is the same for commits that only move the position, and for those that more changes are waiting for.
+	// idlePace is the same for commits that only move the position, and for commits during a backlog.
 	idlePace = 500 * time.Millisecond
 )
 

@@ -89,7 +89,7 @@ func (r *run) createSlot(ctx context.Context, tables []*replica.Table) (err erro
 }
 
 // releaseIfAbandoned releases the slot if a later run has given it up. That run may have looked for it before it
-// existed, and it would make the source keep its log for ever.
+// existed, and it would make the source keep its log forever.
 func (r *run) releaseIfAbandoned(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpTimeout)
 	defer cancel()

@@ -71,7 +71,7 @@ const (
 func (s *snapshot) Split(ctx context.Context, table *replica.Table, rows int64) ([]replica.Range, error) {
 	count := min((table.Rows+rows-1)/max(rows, 1), maxRanges)
 	settings, _ := parseJSON(table.Columns[idColumn].Details)
-	if count < 2 || hasField(settings, "clusteredIndex") { // without an index on _id, each range would read everything
+	if count < 2 || hasField(settings, "clusteredIndex") { // it has no index on _id, so an older server may read everything for each range
 		return []replica.Range{""}, nil
 	}
 

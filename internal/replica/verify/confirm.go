@@ -15,8 +15,8 @@ const (
 	// keylessRounds replaces stillRounds in a table without a key that is in use. Each look at it reads all of
 	// its rows, so a round has only one.
 	keylessRounds = 8
-	// looksPerRound is how often a round reads the rows. A row that flips between two values can seem to stand
-	// still and to differ at one look, but hardly at all of them.
+	// looksPerRound is how often a round reads the rows. A row that flips between two values can seem to be
+	// unchanged and to differ at one look, but hardly at all of them.
 	looksPerRound = 5
 	lookPause     = 15 * time.Millisecond
 	// manySuspects is the number from which one look is enough. So many flipping rows don't survive a look.
@@ -83,7 +83,7 @@ func sizeOf(suspects []*suspect) (bytes int64) {
 // confirm returns the suspects that really differ, and counts the busy ones. The source's side of each suspect
 // was read before the call.
 func (c *comparison) confirm(ctx context.Context, suspects []*suspect) ([]*suspect, error) {
-	// Those that need a scan go apart, so that the others don't have to stand still for that long.
+	// Those that need a scan go apart, so that the others don't have to stay unchanged for that long.
 	quick := slices.DeleteFunc(slices.Clone(suspects), func(s *suspect) bool { return !c.canLookUp(s) })
 	slow := slices.DeleteFunc(slices.Clone(suspects), c.canLookUp)
 
