@@ -1,0 +1,147 @@
+# Alert rules for Prometheus. They expect a scrape job named mqb that reads every node at least
+# every 30 s. docs/howto/monitor.md explains them. To test a change:
+#
+#   promtool test rules alerts_test.yml
+groups:
+  - name: mqb-routes
+    rules:
+      # The labels state and reason change between retries, and the series vanishes while a retry
+      # runs. So the rule counts samples by route: 6 of 8 in two minutes.
+      - alert: MqbRouteFailing
+        expr: |
+          count_over_time((
+            max by (job, route) (
+              (mqb_partition_problem or mqb_route_problem) unless on (job, instance) mqb_coordinator_up == 0
+            )
+          )[2m:15s]) >= 6
+        labels:
+          severity: critical
+        annotations:
+          summary: An error stops route {{ $labels.route }}.
+          description: >-
+            {{ with printf "mqb_partition_problem{route=%q} or mqb_route_problem{route=%q}" $labels.route $labels.route | query }}{{ . | first | label "reason" }}{{ end }}
+          action: Run mqbctl doctor for the cause and the next step.
+
+      - alert: MqbRouteStuck
+        expr: |
+          max by (job, route, partition) (
+            mqb_partition_state{state!~"running|done|paused"} unless on (job, instance) mqb_coordinator_up == 0
+          )
+          unless on (job, route) max_over_time(mqb_partition_problem[2m])
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Partition {{ $labels.partition }} of route {{ $labels.route }} has not run for 5 minutes, and reports no error.
+          action: Run mqbctl leases {{ $labels.route }} to see what it waits for.
+
+      - alert: MqbRouteBehind
+        expr: |
+          max by (job, route) (
+            mqb_lag_seconds unless on (job, route, partition) mqb_partition_state{state=~"paused|done"}
+          ) > 300
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Route {{ $labels.route }} is more than 5 minutes behind its input.
+          action: Run mqbctl top to see whether it catches up.
+
+      - alert: MqbLagUnknown
+        expr: max by (job, route) (mqb_lag_age_seconds) > 300
+        labels:
+          severity: warning
+        annotations:
+          summary: The lag of route {{ $labels.route }} has not been measured for 5 minutes.
+          action: Check that its input and its checkpoint store answer, and that nothing locks them.
+
+      - alert: MqbRecordsRejected
+        expr: sum by (job, route, result) (increase(mqb_records_total{result=~"dropped|dead_lettered"}[10m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: Route {{ $labels.route }} has {{ $labels.result }} records in the last 10 minutes.
+          action: Read the reasons in its dlq, or in the log of the node.
+
+      - alert: MqbSlotGrowing
+        expr: |
+          max by (job, route) (mqb_retained_log_bytes) > 1024 * 1024 * 1024
+          and deriv((max by (job, route) (mqb_retained_log_bytes))[15m:1m]) > 0
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: The replication slot of route {{ $labels.route }} keeps over 1 GiB of WAL, and it grows.
+          action: Resume or fix the route, or delete it and drop its slot. Otherwise the disk of PostgreSQL fills up.
+
+  - name: mqb-cluster
+    rules:
+      - alert: MqbCoordinatorAway
+        expr: mqb_coordinator_up == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The coordinator does not answer {{ $labels.instance }}, so its partitions are suspended.
+          action: Start etcd, or a majority of the voters. Run mqbctl doctor to see which are missing.
+
+      - alert: MqbLeaseLost
+        expr: mqb_lease_remaining_seconds == 0 and on (job, instance) mqb_coordinator_up == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} reaches the coordinator but has no lease, so it writes nothing."
+          action: Run mqbctl doctor. The coordinator may be full, or another node may have the same name.
+
+      - alert: MqbLeaseFlapping
+        expr: increase(mqb_lease_grants_total[15m]) > 3
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} loses its lease again and again."
+          action: Check the load of the machine and of the coordinator, or set a longer --lease-ttl.
+
+      - alert: MqbNoScheduler
+        expr: max by (job) (mqb_scheduler_leader) == 0 and max by (job) (mqb_coordinator_up) == 1
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: No node is the scheduler, so no partition starts or moves.
+          action: Check that Prometheus reads every node, then run mqbctl doctor.
+
+      - alert: MqbNodeDown
+        expr: up{job="mqb"} == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} does not answer."
+          action: Run mqbctl nodes to see whether it has left the cluster.
+
+      - alert: MqbClusterDown
+        expr: absent(up{job="mqb"} == 1)
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: No node of mqb answers.
+          action: Start the nodes, or correct the scrape job mqb.
+
+      - alert: MqbEtcdNearlyFull
+        expr: max by (job, endpoint) (mqb_etcd_size_bytes / mqb_etcd_quota_bytes) > 0.8
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: etcd at {{ $labels.endpoint }} uses over 80 % of its quota.
+          action: Compact and defragment it. All routes stop when it is full.
+
+      - alert: MqbEtcdAlarm
+        expr: max by (job, alarm) (mqb_etcd_alarm) == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: etcd has the alarm {{ $labels.alarm }} and refuses writes.
+          action: Run mqbctl doctor for the next step.
