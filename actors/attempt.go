@@ -69,6 +69,8 @@ type outcome struct {
 	// progressed means that the run committed something, or ran for give_up_after. It
 	// resets the back-off.
 	progressed bool
+	// secrets is the version of the route's secrets when the attempt began.
+	secrets route.SecretsVersion
 }
 
 func (a *attempt) softStop() { a.drainOnce.Do(func() { close(a.drain) }) }
@@ -85,6 +87,7 @@ func (a *attempt) runToEnd(ctx context.Context) (out outcome) {
 	}
 
 	defer leave()
+	out.secrets = a.route.Spec.SecretsVersion()
 	func() {
 		defer func() {
 			if v := recover(); v != nil {

@@ -113,7 +113,7 @@ func (l *lagMeters) collectTargets() map[runtimeKey][]lagTarget {
 	out := map[runtimeKey][]lagTarget{}
 	routes := map[runtimeKey]Route{}
 	add := func(r Route, target lagTarget) {
-		key := runtimeKey{r.UID, r.Generation}
+		key := runtimeKey{uid: r.UID, generation: r.Generation}
 		out[key], routes[key] = append(out[key], target), r
 	}
 
@@ -241,6 +241,12 @@ func (m *lagMeter) measureLag(ctx context.Context, list []lagTarget) {
 	backlogs, err := source.Backlogs(ctx, from)
 	if err != nil || len(backlogs) != len(from) {
 		log.Debug("lag not measured", "error", err)
+		if m.route.Spec.HasSecretReferences() { // the next source reads them again
+			m.mu.Lock()
+			m.closeSource()
+			m.mu.Unlock()
+		}
+
 		return
 	}
 

@@ -217,6 +217,7 @@ func (a *partitionActor) handleEnd(out outcome) {
 		a.watchLease()
 	default:
 		a.handleFailure(out)
+		a.watchSecrets(out.secrets)
 	}
 }
 

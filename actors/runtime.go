@@ -69,6 +69,7 @@ type branchRuntime struct {
 type runtimeKey struct {
 	uid        string
 	generation uint64
+	secrets    route.SecretsVersion
 }
 
 type runtimes struct {
@@ -90,9 +91,15 @@ func newRuntimes(cfg Config) *runtimes {
 	return &runtimes{cfg: cfg, open: map[runtimeKey]*runtimeEntry{}}
 }
 
-// acquire returns the runtime of a route generation and a function that releases it.
+// acquire returns the runtime of a route generation and a function that releases it. It reads the route's
+// secrets again. New ones get a new runtime, while the partitions that still run keep theirs.
 func (rs *runtimes) acquire(ctx context.Context, uid string, generation uint64, spec *route.Spec) (*runtime, func(), error) {
-	key := runtimeKey{uid, generation}
+	spec, err := connectors.WithSecrets(spec)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	key := runtimeKey{uid, generation, spec.SecretsVersion()}
 	rs.mu.Lock()
 	entry := rs.open[key]
 	if entry == nil {

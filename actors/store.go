@@ -18,6 +18,11 @@ import (
 // opened.
 func OpenStore(ctx context.Context, registry *connectors.Registry, spec *route.Spec, env connectors.Env,
 	c lease.Coordinator, keys lease.Keys) (checkpoint.Store, func() error, error) {
+	spec, err := connectors.WithSecrets(spec)
+	if err != nil {
+		return nil, nil, err
+	}
+
 	closeSink := func() error { return nil }
 	if outputs := spec.Outputs(); outputs[0].Through == nil {
 		sink, err := registry.Sink(spec, outputs[0], env)

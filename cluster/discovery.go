@@ -194,8 +194,7 @@ func (t target) newListing(status lease.RouteStatus, err error) lease.Listing {
 	return lease.Listing{}
 }
 
-// runLister lists the partitions of one route until ctx ends. It opens the source only
-// once.
+// runLister lists the partitions of one route until ctx ends. It keeps the source open.
 func (d *discovery) runLister(ctx context.Context, lister *lister, guard []lease.Compare) {
 	var source connectors.Source
 	defer func() {
@@ -223,6 +222,11 @@ func (d *discovery) runLister(ctx context.Context, lister *lister, guard []lease
 			next = permanent.NextBackOff()
 		default:
 			next = passing.NextBackOff()
+		}
+
+		if err != nil && source != nil && lister.target.spec.HasSecretReferences() {
+			_ = source.Close()
+			source = nil // the next one reads the secrets again
 		}
 
 		d.recordResult(lister, err, next)

@@ -258,6 +258,11 @@ func (r *Registry) MiddlewareNames() []string { return slices.Sorted(maps.Keys(r
 
 // Source builds the source of a route.
 func (r *Registry) Source(spec *route.Spec, env Env) (Source, error) {
+	spec, err := WithSecrets(spec)
+	if err != nil {
+		return nil, err
+	}
+
 	return r.newSource(Site{Spec: spec, Env: env})
 }
 
@@ -274,6 +279,11 @@ func (r *Registry) newSource(site Site) (Source, error) {
 
 // Sink builds the sink of one output of a route.
 func (r *Registry) Sink(spec *route.Spec, leg route.OutputLeg, env Env) (Sink, error) {
+	spec, leg, err := legWithSecrets(spec, leg)
+	if err != nil {
+		return nil, err
+	}
+
 	return r.newSink(*leg.Endpoint, Site{Spec: spec, Leg: leg.Name, DeadLetters: leg.DeadLetters(), Env: env})
 }
 
@@ -288,6 +298,10 @@ func (r *Registry) RequestSink(e route.Endpoint, spec *route.Spec, env Env) (Sin
 }
 
 func (r *Registry) newSink(e route.Endpoint, site Site) (Sink, error) {
+	if err := checkSecretsRead(site.Spec); err != nil {
+		return nil, err
+	}
+
 	t, ok := r.endpoints[e.Type]
 	if !ok || t.NewSink == nil {
 		return nil, Permanent(fmt.Errorf("route %s: %q can't be an output", site.Spec.Name, e.Type), "")
@@ -347,6 +361,10 @@ const maxWorkers = 256
 // one listed runs first, on both sides. dlq receives the records that they refuse, and may be nil. The
 // caller closes what was returned, even after an error.
 func (r *Registry) Stages(spec *route.Spec, middlewares []route.Middleware, dlq *route.Endpoint, env Env) (out []Stage, err error) {
+	if err := checkSecretsRead(spec); err != nil {
+		return nil, err
+	}
+
 	site := Site{Spec: spec, OnError: spec.OnError, Env: env, registry: r, secrets: new(sync.Map)}
 	switch input := r.endpoints[spec.Input.Type]; {
 	case dlq != nil:
@@ -387,6 +405,11 @@ func (r *Registry) Stages(spec *route.Spec, middlewares []route.Middleware, dlq 
 
 // CheckOutputs connects to all outputs of a route, and changes nothing.
 func (r *Registry) CheckOutputs(ctx context.Context, spec *route.Spec, env Env) error {
+	spec, err := WithSecrets(spec)
+	if err != nil {
+		return err
+	}
+
 	for _, leg := range spec.Outputs() {
 		if err := checkSink(ctx)(r.Sink(spec, leg, env)); err != nil {
 			return describeLeg(leg, err)
@@ -426,6 +449,11 @@ func (r *Registry) CheckLoad(ctx context.Context, spec *route.Spec, source Sourc
 
 // CheckDeadLetters connects to the dlqs of a route, and changes nothing.
 func (r *Registry) CheckDeadLetters(ctx context.Context, spec *route.Spec, env Env) error {
+	spec, err := WithSecrets(spec)
+	if err != nil {
+		return err
+	}
+
 	for _, leg := range spec.Outputs() {
 		if dlq := leg.DeadLetters(); dlq != nil {
 			if err := checkSink(ctx)(r.DeadLetterSink(*dlq, spec, env)); err != nil {

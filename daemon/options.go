@@ -51,7 +51,8 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&o.Routes, "routes", "", "`file` with routes to apply at startup")
 	fs.StringSliceVar(&o.Limits.FileRoots, "file-root", host.DefaultFileRoots(), "`directory` whose files routes may use; repeatable (default: the working directory, unless that is /)")
 	fs.Lookup("file-root").DefValue = "[]" // the text above names it
-	fs.StringSliceVar(&o.Limits.Variables, "allow-env", nil, "`name` of an environment variable that routes may read with ${env:NAME}, or PREFIX_*; repeatable")
+	fs.StringSliceVar(&o.Limits.SecretDirs, "secret-dir", nil, "`directory` whose files routes may read with ${secret:file:PATH}; repeatable")
+	fs.StringSliceVar(&o.Limits.Variables, "allow-env", nil, "`name` of an environment variable that routes may read with ${env:NAME} or ${secret:env:NAME}, or PREFIX_*; repeatable")
 	fs.StringSliceVar(&o.Limits.Egress, "egress", nil, "`destination` that routes may connect to: HOST, *.DOMAIN, ADDRESS or NETWORK/BITS, with an optional :PORT; repeatable (default: all except link-local addresses)")
 	fs.DurationVar(&o.DrainTimeout, "drain-timeout", 30*time.Second, "how long the node may take to hand over its partitions when it stops")
 	fs.StringVar(&o.LogLevel, "log-level", "info", "debug, info, warn or error")

@@ -67,10 +67,13 @@ func (d *decoder) checkAccess(n *node, v reflect.Value, f field, path string) {
 		}
 	}
 
-	if err == nil {
-		return
+	if err != nil {
+		d.failDenied(n, path, err)
 	}
+}
 
+// failDenied reports an error of the access rules, with its hint if it has one.
+func (d *decoder) failDenied(n *node, path string, err error) {
 	if denied, ok := errors.AsType[*access.Denied](err); ok {
 		d.fail(n, path, denied.Reason, denied.Hint)
 		return

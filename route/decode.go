@@ -56,7 +56,12 @@ func Decode(file string, data []byte, types Types, opts Options) (*File, error) 
 // DecodeRoute decodes the result of Spec.Normalized. Its variables are already
 // resolved.
 func DecodeRoute(name string, text string, types Types) (*Spec, error) {
-	d := &decoder{types: types, file: "route " + name, access: accessOf(types)}
+	return decodeStored(name, text, types, nil)
+}
+
+// decodeStored is DecodeRoute with the values of secrets, or nil for placeholders.
+func decodeStored(name, text string, types Types, secrets map[secretReference]string) (*Spec, error) {
+	d := &decoder{types: types, file: "route " + name, access: accessOf(types), secretValues: secrets}
 	if root := d.parseYAML([]byte(text)); root != nil {
 		d.decodeRoute(writtenName(name, root), root)
 	}
@@ -91,6 +96,9 @@ type decoder struct {
 	inDeadLetters bool
 	// withoutValue has the places, as line and column, whose variable is not set.
 	withoutValue map[[2]int]bool
+	// secrets are the references of the route being decoded. secretValues is nil if they aren't read.
+	secrets      []secretReference
+	secretValues map[secretReference]string
 }
 
 func (d *decoder) fail(n *node, field, msg, hint string) {
@@ -251,7 +259,7 @@ func checkName(name string) error {
 }
 
 func (d *decoder) decodeRoute(name string, n *node) {
-	d.route = name
+	d.route, d.secrets = name, nil
 	defer func() { d.route = "" }()
 	if n.kind != mappingNode {
 		d.fail(n, "", "a route is a mapping with input and output, not "+n.kind.String(), "")
@@ -307,6 +315,14 @@ func (d *decoder) decodeRoute(name string, n *node) {
 
 	n.entries = append(sides, n.entries...)
 	spec.source = n
+	if len(d.errs) == before {
+		d.checkSecretsFilled(n, "")
+	}
+
+	if len(d.secrets) > 0 {
+		spec.secrets = &secretReferences{types: d.types, list: d.secrets, values: d.secretValues}
+	}
+
 	d.routes = append(d.routes, spec)
 	d.setOnError(n, spec)
 	switch {

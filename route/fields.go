@@ -263,6 +263,11 @@ func (d *decoder) unknownKey(e *entry, path string, reserved, keys []string) {
 // decodeValue decodes n into v. key is the last key of path and selects the unit of
 // durations.
 func (d *decoder) decodeValue(n *node, v reflect.Value, path, key string) {
+	if n.kind == scalarNode && v.Kind() == reflect.String && hasSecretReference(n.text) && !reflect.PointerTo(v.Type()).Implements(textType) {
+		v.SetString(d.fillSecrets(n, path))
+		return
+	}
+
 	if v.CanAddr() && v.Addr().Type().Implements(textType) {
 		if n.kind != scalarNode {
 			d.fail(n, path, "must be a single value, not "+n.kind.String(), "")

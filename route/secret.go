@@ -63,6 +63,10 @@ func (s *Spec) MaskText(text string, more ...Secret) string {
 		secrets = s.source.appendSecrets(secrets, false)
 	}
 
+	if s.secrets != nil {
+		secrets = append(secrets, secretsOf(s.secrets.values)...)
+	}
+
 	var spellings []string
 	for _, secret := range secrets {
 		if plain := secret.Reveal(); len(plain) >= minSecretBytes {
@@ -83,7 +87,7 @@ func (s *Spec) MaskText(text string, more ...Secret) string {
 // appendSecrets appends the values in n that Masked hides as a whole.
 func (n *node) appendSecrets(secrets []Secret, isInSecret bool) []Secret {
 	isSecret := isInSecret || n.secret
-	if isSecret && n.kind == scalarNode {
+	if isSecret && n.kind == scalarNode && !n.isFilled {
 		return append(secrets, Secret(n.text))
 	}
 

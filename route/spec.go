@@ -55,6 +55,8 @@ type Spec struct {
 	hasLocalStore bool
 	// inputCapabilities are those of Input.
 	inputCapabilities SourceCapabilities
+	// secrets is nil if the route refers to none.
+	secrets *secretReferences
 	// source is the route as it was decoded, for Normalized and Masked.
 	source *node
 }

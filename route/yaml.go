@@ -57,6 +57,8 @@ type node struct {
 	replaced bool
 	// secret is set by the field it was decoded into; Masked hides it.
 	secret bool
+	// isFilled means that the text refers to secrets, and that its field got their values.
+	isFilled bool
 
 	entries []entry
 	items   []*node

@@ -13,12 +13,14 @@ import (
 type Limits struct {
 	// FileRoots are the directories whose files routes may use.
 	FileRoots []string
-	// Variables are the environment variables that ${env:NAME} may read, or PREFIX_*.
+	// Variables are the environment variables that ${env:NAME} and ${secret:env:NAME} may read, or PREFIX_*.
 	Variables []string
 	// Egress lists where routes may connect to. If it is empty, that is all except link-local addresses.
 	Egress []string
 	// Private are further files that no route may use, such as the program's configuration.
 	Private []string
+	// SecretDirs are the directories whose files ${secret:file:PATH} may read.
+	SecretDirs []string
 }
 
 // DefaultFileRoots returns the working directory. Services often start in /, which would not
@@ -67,6 +69,7 @@ func (c *Config) accessRules() (*routes.Rules, error) {
 
 	return routes.New(routes.Options{
 		FileRoots:    c.Limits.FileRoots,
+		SecretDirs:   c.Limits.SecretDirs,
 		Private:      private,
 		Certificates: certificates,
 		Home:         homeDirectory(),

@@ -17,6 +17,7 @@ import (
 // change and are safe for concurrent use.
 type Rules struct {
 	roots        []string
+	secretDirs   []string
 	private      []string
 	certificates []string
 	home         string
@@ -28,6 +29,8 @@ type Rules struct {
 type Options struct {
 	// FileRoots are the directories below which routes may name files.
 	FileRoots []string
+	// SecretDirs are the directories whose files ${secret:file:PATH} may read.
+	SecretDirs []string
 	// Private are files and directories of the node itself. No route may use them,
 	// even below a root.
 	Private []string
@@ -50,6 +53,7 @@ type Options struct {
 func New(o Options) (*Rules, error) {
 	r := &Rules{
 		roots:        slices.Clone(o.FileRoots),
+		secretDirs:   withoutEmpty(o.SecretDirs),
 		private:      withoutEmpty(o.Private),
 		certificates: withoutEmpty(o.Certificates),
 		home:         o.Home,

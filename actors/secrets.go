@@ -1,0 +1,32 @@
+package actors
+
+import (
+	"time"
+
+	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/route"
+)
+
+// secretsInterval is how often a partition that has failed looks for new secrets.
+const secretsInterval = time.Second
+
+// watchSecrets ends the pause after a failure when a secret of the route has changed. So a partition
+// whose login failed doesn't stay in quarantine although the new password is there. used is the version
+// that the failed attempt had.
+func (a *partitionActor) watchSecrets(used route.SecretsVersion) {
+	spec := a.route.Spec
+	if a.run.attempt != nil || !spec.HasSecretReferences() {
+		return
+	}
+
+	ctx, wakeup, e, self, log := a.newContext(), a.wakeup, a.node.engine, a.self, a.log
+	go func() {
+		for range wait.Poll(ctx, secretsInterval) {
+			if current := spec.SecretsVersion(); current != used && current != (route.SecretsVersion{}) {
+				log.Info("a secret has changed, retrying")
+				e.send(self, retryDue{wakeup})
+				return
+			}
+		}
+	}()
+}
