@@ -15,12 +15,12 @@ func TestNodeReportsARouteOfANewerFormatAndRunsTheOthers(t *testing.T) {
 		cluster.inventory.setPartitions("r", partitionIDs(2)...)
 		cluster.inventory.setPartitions("next", partitionIDs(2)...)
 		cluster.putRoute("r")
-		cluster.putRoute("next", func(stored *lease.Route) { stored.Format = lease.RouteFormat + 1 })
+		cluster.putRoute("next", func(stored *lease.Route) { stored.Format = 9 })
 		cluster.startNode("n1")
 
 		cluster.waitFor(testTimeout, func(state view) error {
 			failed := state.statuses["n1"].Routes
-			if len(failed) != 1 || !strings.Contains(failed[0].Error, "route next has format version 2") {
+			if len(failed) != 1 || !strings.Contains(failed[0].Error, "route next has format version 9") {
 				return errors.New("the route is not reported")
 			}
 

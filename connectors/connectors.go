@@ -68,6 +68,9 @@ type Claim struct {
 	// Rewound means that the partition was reset. It is like Late, but also overrides the offset
 	// of a consumer group.
 	Rewound bool
+	// Times limits what a source with SourceCapabilities.Timed reads. For a partition without a position,
+	// Since overrides Late and the input's configuration. Until is set only with Spec.ExitOnEmpty.
+	Times TimeRange
 
 	Spec   *route.Spec
 	Budget *message.Budget

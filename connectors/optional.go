@@ -6,7 +6,7 @@ package connectors
 //
 // These are all optional interfaces. Those with a capability must agree with it, see Declared.
 //
-//	Source      Connector, Warner, RowCounter, Backlogger, Seeker, Splitter (Split)
+//	Source      Connector, Warner, RowCounter, Backlogger, Seeker, TimeSeeker, TimeChecker, Splitter (Split)
 //	Reader      AnswerReader, CallReader (Callers), CallServer
 //	Sink        TxSink (RepeatByTransaction), StateOwner
 //	Writer      TxWriter (RepeatByTransaction), LoadWriter (Load), PartWriter (RepeatByName),

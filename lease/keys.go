@@ -217,6 +217,9 @@ type Route struct {
 	Rewound bool `json:"rewound,omitempty"`
 	// RewoundPartitions were reset one by one.
 	RewoundPartitions []string `json:"rewound_partitions,omitempty"`
+	// Since is the time at which the partitions of this series start, or zero. It is written together
+	// with Series, so no run can start anywhere else.
+	Since time.Time `json:"since,omitzero"`
 }
 
 // IsRewound reports whether the partition was reset, alone or with the route.

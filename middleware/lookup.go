@@ -24,7 +24,7 @@ func lookupType() connectors.MiddlewareType {
 			Name:      "lookup",
 			NewConfig: func() any { return new(LookupConfig) },
 			Capabilities: func(any) route.MiddlewareCapabilities {
-				return route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, Varies: true, ReadsFields: true} // the service may answer differently the next time
+				return route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, Varies: true, ReadsFields: true, CallsOut: true} // the service may answer differently the next time
 			},
 			Input: true, Output: true,
 		},

@@ -82,7 +82,14 @@ type SourceCapabilities struct {
 	HoldsLog bool
 	// LagInBytes: the distance to the end is known in bytes, not in records.
 	LagInBytes bool
-	Locality   Locality
+	// Timed: it knows the time of each record, and reads only those of connectors.Claim.Times. Otherwise
+	// TimeHint may say what works instead.
+	Timed    bool
+	TimeHint string
+	// Previewable: as long as nothing is settled, reading changes nothing and disturbs no other reader.
+	// See also PreviewConfig.
+	Previewable bool
+	Locality    Locality
 	// SettlesEarly is the setting that makes the source forget a record before it is written,
 	// such as "delayed_ack: true", or "".
 	SettlesEarly string
@@ -206,6 +213,8 @@ type MiddlewareCapabilities struct {
 	Workers int
 	// Local: it keeps its state on the disk of a node, which alone can hold the partitions.
 	Local bool
+	// CallsOut: it sends requests to another system, which may have effects there.
+	CallsOut bool
 }
 
 // withEffects fills in Drops, Edits, Remembers and Varies from what the other fields imply.
@@ -249,6 +258,7 @@ type EndpointType struct {
 	//   - TakesLetters(output any) *ConfigError, of an output: says why it cannot be
 	//     the dlq of a route with this output.
 	//   - RecordKey() *RecordKey, of an output: see KeyedOutput.
+	//   - ForPreview() (any, string), of an input: see PreviewConfig.
 	//   - Remarks(side Side) []string returns warnings about settings without an
 	//     effect.
 	//   - NoteKey(key string) is called before Validate for each key that has a value.

@@ -10,10 +10,10 @@ import (
 func TestRouteOfANewerFormatIsListedWithItsError(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
-	f.put(t, f.keys.Route("next"), []byte(`{"format":2,"uid":"u","spec":"input: {sys: {url: a}}\noutput: {sys: {url: b}}"}`))
+	f.put(t, f.keys.Route("next"), []byte(`{"format":9,"uid":"u","spec":"input: {sys: {url: a}}\noutput: {sys: {url: b}}"}`))
 
 	_, body := f.get(t, "/v1/routes/next", "n1.example")
-	if !strings.Contains(body, "route next has format version 2") || strings.Contains(body, "url: a") {
+	if !strings.Contains(body, "route next has format version 9") || strings.Contains(body, "url: a") {
 		t.Errorf("got %s", body)
 	}
 

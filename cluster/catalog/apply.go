@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -17,7 +18,8 @@ import (
 )
 
 // Position says where a changed route resumes if its old position may have another
-// meaning.
+// meaning. Besides the constants, it may be a time (ParseTime). That starts a new series
+// there, and is also where a new route starts.
 type Position string
 
 const (
@@ -46,6 +48,9 @@ type ApplyOptions struct {
 	// ExitOnEmpty sets exit_on_empty on the routes for which it returns true, whatever the file says.
 	// It may be nil.
 	ExitOnEmpty func(*route.Spec) bool
+
+	// since is Position, if that is a time.
+	since time.Time
 }
 
 // Outcome says how Apply changed one route.
@@ -83,9 +88,12 @@ func (c *Catalog) Apply(ctx context.Context, file []byte, opts ApplyOptions) ([]
 	switch opts.Position {
 	case PositionAuto, PositionKeep, PositionEarliest:
 	case PositionLatest:
-		return nil, &Refusal{Reason: "position latest is not supported yet", Hint: "use keep or earliest"}
+		return nil, &Refusal{Reason: "position latest is not supported yet", Hint: "use keep, earliest, or a time such as now"}
 	default:
-		return nil, &Refusal{Reason: fmt.Sprintf("unknown position %q", opts.Position), Hint: "use keep or earliest"}
+		var err error
+		if opts.since, err = parseSince(string(opts.Position)); err != nil {
+			return nil, &Refusal{Reason: "position: " + err.Error(), Hint: "use keep, earliest, " + TimeForms}
+		}
 	}
 
 	defs, _, err := decodeFile(c.cfg.Registry, file, opts.File, opts.LookupEnv, opts.Overrides)
@@ -164,7 +172,18 @@ func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, 
 		}
 
 		if entry != nil && entry.Route.Spec == def.YAML {
-			return Result{Route: name, Outcome: Unchanged, Generation: entry.Route.Generation}, nil
+			res := Result{Route: name, Outcome: Unchanged, Generation: entry.Route.Generation}
+			if !opts.since.IsZero() {
+				res.Position = "keeps its position; mqbctl checkpoint set moves it"
+			}
+
+			return res, nil
+		}
+
+		if !opts.since.IsZero() {
+			if err := c.checkStart(ctx, def.Spec, opts.since); err != nil {
+				return Result{}, err
+			}
 		}
 
 		if err := holders.check(def); err != nil {
@@ -173,14 +192,23 @@ func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, 
 
 		if entry == nil {
 			res := Result{Route: name, Outcome: Created, Generation: 1, Position: "starts at the beginning"}
+			if !opts.since.IsZero() {
+				res.Position = "starts at " + FormatTime(opts.since)
+			}
+
 			if opts.DryRun {
 				return res, nil
 			}
 
-			ok, _, err := c.writeRoute(ctx, name, 0, lease.Route{
+			created := lease.Route{
 				Format: lease.RouteFormat, IDFormat: message.IDFormat,
 				UID: c.cfg.NewID(), Series: c.cfg.NewID(), Generation: 1, Spec: def.YAML,
-			})
+			}
+			if !opts.since.IsZero() {
+				created.StartAt(opts.since)
+			}
+
+			ok, _, err := c.writeRoute(ctx, name, 0, created)
 			if err != nil || ok {
 				return res, err
 			}
@@ -220,9 +248,14 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 		res.Changes, next.FormerOutput = old.positionChanges(def), old.formerOutput(def, entry.Route.FormerOutput)
 	}
 
-	if opts.Position == PositionEarliest {
-		res.Position = "starts again at the beginning"
-		next.Series, next.Rewound = c.cfg.NewID(), true
+	if opts.Position == PositionEarliest || !opts.since.IsZero() {
+		next.Series, res.Position = c.cfg.NewID(), "starts again at the beginning"
+		next.Rewind()
+		if !opts.since.IsZero() {
+			res.Position = "starts again at " + FormatTime(opts.since)
+			next.StartAt(opts.since)
+		}
+
 		if opts.DryRun {
 			return res, true, nil
 		}

@@ -197,7 +197,8 @@ func (c *Catalog) Reset(ctx context.Context, name, partition string) ([]Checkpoi
 
 		next := entry.Route
 		next.Generation++
-		next.Series, next.Rewound = c.cfg.NewID(), true
+		next.Series = c.cfg.NewID()
+		next.Rewind()
 		next.Older = nil // a new series has no intents
 		return c.startSeries(ctx, store, entry, next)
 	})

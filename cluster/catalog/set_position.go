@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
@@ -14,7 +15,7 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// SetPosition moves one partition to the position value, which its source parses. It
+// SetPosition moves one partition to the position value: a time, or what its source parses. It
 // returns the old records and the new position, and fences the current run. Records are
 // skipped or read again, depending on the direction. If the output detects repeated
 // records by the series of the route, it only accepts positions after all promised
@@ -199,17 +200,31 @@ func (c *Catalog) resolvePosition(ctx context.Context, entry Entry, def definiti
 	}
 
 	defer func() { err = errors.Join(err, source.Close()) }()
-	seeker, ok := connectors.As[connectors.Seeker](source)
-	if !ok {
-		return at, &Refusal{Route: entry.Name, Reason: fmt.Sprintf("%s does not support setting a position", def.Spec.Input.Type),
-			Hint: "mqbctl checkpoint reset starts at the beginning"}
-	}
-
-	at, err = seeker.Seek(ctx, connectors.Partition{ID: stored.ID, Node: stored.Node, Weight: stored.Weight, Attributes: stored.Attributes,
+	at, err = c.seek(ctx, def.Spec, source, connectors.Partition{ID: stored.ID, Node: stored.Node, Weight: stored.Weight, Attributes: stored.Attributes,
 		PartSource: stored.PartSource, PartNumber: stored.PartNumber}, value)
 	if connectors.Classify(err) == connectors.ClassPermanent {
 		return at, &Refusal{Route: entry.Name, Reason: err.Error()}
 	}
 
 	return at, err
+}
+
+// seek converts a time, or a value of the source's own.
+func (c *Catalog) seek(ctx context.Context, spec *route.Spec, source connectors.Source, partition connectors.Partition, value string) (message.Position, error) {
+	if since, err := ParseTime(value, time.Now()); err == nil {
+		seeker, err := c.timeSeeker(spec, source, since)
+		if err != nil {
+			return message.Position{}, err
+		}
+
+		return seeker.SeekTime(ctx, partition, since)
+	}
+
+	seeker, ok := connectors.As[connectors.Seeker](source)
+	if !ok {
+		return message.Position{}, &Refusal{Route: spec.Name, Reason: fmt.Sprintf("%s does not support setting a position", spec.Input.Type),
+			Hint: "mqbctl checkpoint reset starts at the beginning"}
+	}
+
+	return seeker.Seek(ctx, partition, value)
 }

@@ -60,7 +60,7 @@ func TestResumeFindsACopyThatAnEarlyBuildNamed(t *testing.T) {
 	}
 }
 
-// storeNewerRoute makes the route of a copy one of format 2.
+// storeNewerRoute makes the route of a copy one of a newer format.
 func storeNewerRoute(t *testing.T, stateDir string) {
 	t.Helper()
 	engine, err := raft.Open(raft.Options{
@@ -72,7 +72,7 @@ func storeNewerRoute(t *testing.T, stateDir string) {
 	defer engine.Close()
 
 	key := lease.NewKeys(localNode).Route(filepath.Base(stateDir))
-	if _, err := engine.Txn(t.Context(), nil, []lease.Op{lease.Put(key, []byte(`{"format":2}`))}); err != nil {
+	if _, err := engine.Txn(t.Context(), nil, []lease.Op{lease.Put(key, []byte(`{"format":9}`))}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -110,7 +110,7 @@ func TestCopyOfANewerReleaseIsRefusedAndKept(t *testing.T) {
 
 			for _, flag := range []string{"--resume", "--no-resume", "--append"} {
 				_, r := copyFiles(t, dir, options.from, options.to, flag)
-				if r.code != 5 || !strings.Contains(r.err, what) || !strings.Contains(r.err, "has format version 2") {
+				if r.code != 5 || !strings.Contains(r.err, what) || !strings.Contains(r.err, "has format version") {
 					t.Errorf("%s: %+v", flag, r)
 				}
 			}
