@@ -24,6 +24,14 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
+// restPerItem is about twenty times as long as a loop needs to look at one item.
+const restPerItem = 50 * time.Microsecond
+
+// Rest returns the pause between two rounds of a loop that looks at all items whenever one of them
+// changes. Without it, n changes would cost n² steps. With it, the loop takes a small share of a core,
+// however many items there are.
+func Rest(items int) time.Duration { return min(time.Duration(items)*restPerItem, time.Second) }
+
 // Signal tells any number of goroutines that something has changed. The zero value is ready.
 type Signal struct {
 	mu      sync.Mutex
