@@ -3,13 +3,14 @@ package access
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/mqbridge/mqb/internal/limit"
 )
 
 // CheckFile reports whether routes may use the file at name, which need not exist.
@@ -255,10 +256,6 @@ func (r *Rules) MkdirAll(name string, perm fs.FileMode) error {
 	return root.MkdirAll(rel, perm)
 }
 
-// maxSettings bounds a file of settings. The certificates of all public authorities
-// take a quarter of a MiB.
-const maxSettings = 4 << 20
-
 // ReadFile reads a file of settings that a route names: a certificate, a key, a
 // schema. It refuses devices and pipes, some of which never end, and large files.
 func (r *Rules) ReadFile(name string) ([]byte, error) {
@@ -278,10 +275,5 @@ func (r *Rules) ReadFile(name string) ([]byte, error) {
 		return nil, fmt.Errorf("%s is not a regular file", name)
 	}
 
-	text, err := io.ReadAll(io.LimitReader(f, maxSettings+1))
-	if err == nil && len(text) > maxSettings {
-		err = fmt.Errorf("%s has more than %d MiB", name, maxSettings>>20)
-	}
-
-	return text, err
+	return limit.ReadOpened(f, limit.SettingsBytes)
 }
