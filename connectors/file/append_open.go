@@ -24,6 +24,7 @@ import (
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/route"
@@ -172,19 +173,19 @@ func (w *appender) openFile(exists bool) error {
 	case errors.Is(err, fs.ErrNotExist) && exists:
 		return w.regressedError(fmt.Errorf("%s was deleted", w.path))
 	case errors.Is(err, fs.ErrNotExist):
-		if err := w.sink.spec.Access.MkdirAll(filepath.Dir(w.path), w.sink.cfg.directoryMode()); err != nil {
+		if err := w.sink.spec.Access.CreateDirectory(filepath.Dir(w.path), w.sink.cfg.directoryMode()); err != nil {
 			return w.wrapError("create the directory of", err)
 		}
 
 		w.nameDirty = true
 	}
 
-	flags := os.O_RDWR
-	if !exists {
-		flags |= os.O_CREATE
+	open := w.sink.spec.Access.CreateFile
+	if exists {
+		open = w.sink.spec.Access.OpenFile
 	}
 
-	if w.file, err = w.sink.spec.Access.OpenFile(w.path, flags, w.sink.cfg.fileMode()); err != nil {
+	if w.file, err = open(w.path, os.O_RDWR, w.sink.cfg.fileMode()); err != nil {
 		return w.wrapError("open", err)
 	}
 
@@ -408,7 +409,7 @@ func describeFileLineage(there *ownership, own ownership) string {
 }
 
 func (w *appender) readOwner() (*ownership, error) {
-	b, err := os.ReadFile(manifestPath(w.path))
+	b, err := limit.ReadFile(manifestPath(w.path), maxManifestBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

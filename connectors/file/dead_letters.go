@@ -218,11 +218,11 @@ func (w *deadLetterWriter) openFile() (*os.File, error) {
 	rules, cfg := w.sink.spec.Access, w.sink.cfg
 	f, err := rules.OpenFile(w.path, flags, 0)
 	if errors.Is(err, os.ErrNotExist) {
-		if err := rules.MkdirAll(filepath.Dir(w.path), cfg.directoryMode()); err != nil {
+		if err := rules.CreateDirectory(filepath.Dir(w.path), cfg.directoryMode()); err != nil {
 			return nil, err
 		}
 
-		f, err = rules.OpenFile(w.path, flags|os.O_CREATE, cfg.fileMode())
+		f, err = rules.CreateFile(w.path, flags, cfg.fileMode())
 	}
 
 	return f, err

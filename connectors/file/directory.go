@@ -12,7 +12,11 @@ import (
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/limit"
 )
+
+// maxManifestBytes bounds a manifest, which lists ranges of parts.
+const maxManifestBytes = 64 << 20
 
 // directory is a parts.Place on a disk.
 type directory struct {
@@ -50,7 +54,7 @@ func (d *directory) EachName(_ context.Context, fn func(string) error) error {
 }
 
 func (d *directory) Read(_ context.Context, name string) ([]byte, error) {
-	return os.ReadFile(filepath.Join(d.path, name))
+	return limit.ReadFile(filepath.Join(d.path, name), maxManifestBytes)
 }
 
 func (d *directory) Create(_ context.Context, name string, content []byte) error {
@@ -93,7 +97,7 @@ func (d *directory) Remove(name string) error { return os.Remove(filepath.Join(d
 
 // NewSpool creates a hidden file, which readers of the directory ignore.
 func (d *directory) NewSpool(name string) (*os.File, error) {
-	return d.rules.OpenFile(filepath.Join(d.path, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, d.mode)
+	return d.rules.CreateFile(filepath.Join(d.path, name), os.O_WRONLY|os.O_EXCL, d.mode)
 }
 
 func (*directory) Complete(spool *os.File) error { return spool.Sync() }

@@ -130,7 +130,7 @@ func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connecto
 
 // openParts creates the directory, and returns a writer of parts in it.
 func (s *sink) openParts(ctx context.Context, claim connectors.Claim, spec *route.Spec) (connectors.Writer, error) {
-	if err := s.spec.Access.MkdirAll(s.dir, s.cfg.directoryMode()); err != nil {
+	if err := s.spec.Access.CreateDirectory(s.dir, s.cfg.directoryMode()); err != nil {
 		if st, serr := os.Stat(s.dir); errors.Is(err, unix.ENOTDIR) || serr == nil && !st.IsDir() {
 			return nil, notDirectoryError(s.dir)
 		}
