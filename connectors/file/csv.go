@@ -39,7 +39,7 @@ type csvRecords struct {
 }
 
 func newCSVRecords(r *reader) *csvRecords {
-	c := &csvRecords{reader: r, cfg: &r.source.cfg.CSV, buffer: make([]byte, blockBytes), largestObject: 1 << 10}
+	c := &csvRecords{reader: r, cfg: &r.source.cfg.CSV, largestObject: 1 << 10}
 	c.delimiter = r.source.cfg.contentFormat().DelimiterBytes()
 	c.beganAtStart = r.position.Offset == 0
 	return c
@@ -262,7 +262,7 @@ func (c *csvRecords) readMore(ctx context.Context) (bool, error) {
 		c.smallReads = 0
 	}
 
-	c.resizeBuffer(size)
+	c.resizeBuffer(max(size, c.usefulBuffer()))
 	n, end, err := c.readAt(ctx, c.buffer[c.end:], c.bufferOffset+int64(c.end))
 	c.end += n
 	if c.sawEnd = end; end && c.isOversized() {

@@ -41,22 +41,18 @@ func logName(name string) string {
 }
 
 // logFiles lists the files of the log at path live, oldest first.
-func logFiles(rules *access.Rules, live string) ([]logFile, error) {
+func (s *source) logFiles(live string) ([]logFile, error) {
 	dir, base := filepath.Dir(live), filepath.Base(live)
-	entries, err := os.ReadDir(dir)
+	rotated, err := s.listings.findRotated(dir, base)
 	if err != nil {
 		return nil, classifyError(err)
 	}
 
 	var files []logFile
-	for _, entry := range entries {
-		if entry.Name() != base && logName(entry.Name()) != base {
-			continue
-		}
-
-		path := filepath.Join(dir, entry.Name())
+	for _, name := range slices.Concat([]string{base}, rotated) {
+		path := filepath.Join(dir, name)
 		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
-			files = append(files, logFile{rules: rules, path: path, info: info, isLive: entry.Name() == base})
+			files = append(files, logFile{rules: s.spec.Access, path: path, info: info, isLive: name == base})
 		}
 	}
 
@@ -130,7 +126,7 @@ func (s *source) findRotated(live string, id identity) (*os.File, error) {
 }
 
 func (s *source) searchRotated(live string, id identity) (*os.File, error) {
-	files, err := logFiles(s.spec.Access, live)
+	files, err := s.logFiles(live)
 	if err != nil {
 		return nil, err
 	}

@@ -34,6 +34,8 @@ type recordReader interface {
 	readHeader(ctx context.Context, final bool) (bool, error)
 	// newBlockDecoder returns a decoder for reading ahead, or nil if that isn't possible yet.
 	newBlockDecoder() blockDecoder
+	// dropBuffer frees memory at the end of the file.
+	dropBuffer()
 }
 
 // reader reads one file for one run.
@@ -58,6 +60,7 @@ type reader struct {
 	position        filePosition // of the next record
 	positionChecked bool         // a record begins where this run began
 	wasAtEnd        bool         // the last Read reached the end of the file
+	hasBuffers      bool         // the file was read since dropBuffers
 	heldError       error        // the error of the record after the last batch, for the next Read
 	lag             atomic.Int64
 
@@ -298,6 +301,12 @@ func (r *reader) awaitGrowth(ctx context.Context) (bool, error) {
 
 // readBatch reads one batch. At the end of the file it returns nil without an error.
 func (r *reader) readBatch(ctx context.Context, final bool) (*message.Batch, error) {
+	if r.isIdle() {
+		r.dropBuffers()
+		return nil, nil
+	}
+
+	r.hasBuffers = true
 	if ok, err := r.detectContent(final); !ok || err != nil {
 		return nil, err
 	}

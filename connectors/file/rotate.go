@@ -121,7 +121,12 @@ func (l *rotatedLog) nextFile() (f *os.File, waiting bool, err error) {
 		return nil, false, l.current.wrapError("stat", err)
 	}
 
-	files, err := logFiles(l.source.spec.Access, l.path)
+	// An idle file gets here twice a second, so don't list its directory without a reason.
+	if live, err := os.Stat(l.path); err == nil && os.SameFile(live, at) {
+		return nil, false, nil
+	}
+
+	files, err := l.source.logFiles(l.path)
 	if err != nil || len(files) == 0 {
 		return nil, false, err
 	}
@@ -271,7 +276,7 @@ func (s *source) firstFile(live string) string {
 		return live
 	}
 
-	files, err := logFiles(s.spec.Access, live)
+	files, err := s.logFiles(live)
 	if err != nil {
 		return live // opening it reports the error
 	}

@@ -51,6 +51,7 @@ type source struct {
 	// treats it as finished.
 	quietPeriod time.Duration
 	knownLogs   sync.Map // names of logs that were listed; see withoutRotated
+	listings    listings
 	// minReadAhead is how many bytes must be left in the file to start reading ahead.
 	minReadAhead int64
 	keys         *crypt.Keys    // nil without encryption
