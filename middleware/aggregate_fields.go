@@ -278,7 +278,7 @@ func (s *aggregateState) foldFields(b *message.Batch, i int, entry *AggregateEnt
 		}
 
 		if !isFinite(a.Mean) || !isFinite(a.Squares) || !isFinite(a.Total) {
-			return nil, fmt.Errorf("%s is too large to calculate with", f.path) // the state could never be stored
+			return nil, fmt.Errorf("%s is too large to calculate with: the limit of sums and squares is about 1.8e308", f.path) // the state could never be stored
 		}
 
 		s.Fields[f.name] = a

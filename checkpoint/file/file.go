@@ -21,6 +21,7 @@ import (
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -134,7 +135,7 @@ func readNewest(dir string) (checkpoint.Record, error) {
 			return checkpoint.Record{}, checkpoint.ErrNotFound
 		}
 
-		body, err := os.ReadFile(filepath.Join(dir, versionName(listing.newestVersion())))
+		body, err := limit.ReadFile(filepath.Join(dir, versionName(listing.newestVersion())), checkpoint.MaxRecordBytes)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // removed, since there are newer versions
 		}

@@ -193,7 +193,7 @@ func (t *keyTrace) findColumn(name string) *clickhouse.Column {
 func (t *keyTrace) traceExpression(words []string, use keyUse) string {
 	names, varying := readNames(words)
 	if t.steps++; t.steps > maxTraceSteps {
-		return "too many other columns"
+		return fmt.Sprintf("too many other columns (the limit is %d)", maxTraceSteps)
 	}
 
 	for _, name := range names {

@@ -158,9 +158,9 @@ func (x *exchange) fail(err error) {
 	case ok:
 		x.end(known.Code(), known.Message())
 	case errors.Is(err, listen.ErrTooLarge):
-		x.end(codes.ResourceExhausted, fmt.Sprintf("the message is larger than %d bytes", x.bodies.Limit))
+		x.end(codes.ResourceExhausted, fmt.Sprintf("the message is larger than %d bytes (max_decoding_message_size)", x.bodies.Limit))
 	case errors.Is(err, listen.ErrBusy):
-		x.end(codes.Unavailable, "too many large messages at once, try again")
+		x.end(codes.Unavailable, x.bodies.Explain(err, "").Error())
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
 		x.end(codes.DeadlineExceeded, "the message did not arrive in time")
 	default:

@@ -57,13 +57,7 @@ func (r *reader) serveHTTP(w http.ResponseWriter, req *http.Request) bool {
 	c := calls.Get().(*call)
 	if err := s.readRequest(c, w, req, deadline); err != nil {
 		c.release()
-		if status := bodyStatus(err); status == http.StatusServiceUnavailable {
-			listen.Unavailable(w)
-		} else {
-			w.Header().Set("Connection", "close") // the rest of the body is not read
-			http.Error(w, err.Error(), status)
-		}
-
+		s.refuseBody(w, err)
 		return true
 	}
 

@@ -368,9 +368,9 @@ func TestBodiesAreLimited(t *testing.T) {
 		want   string
 	}{
 		{"small", strings.NewReader("abc"), auth(), "200 abc"},
-		{"large", bytes.NewReader(make([]byte, 1001)), auth(), "413 the body is too large"},
-		{"endless", io.LimitReader(endless{}, 1<<20), auth(), "413 the body is too large"},
-		{"decompression bomb", &bomb, auth("Content-Encoding", "gzip"), "413 the body is too large"},
+		{"large", bytes.NewReader(make([]byte, 1001)), auth(), "413 the body is too large: the limit is 1000 bytes (max_body_bytes)"},
+		{"endless", io.LimitReader(endless{}, 1<<20), auth(), "413 the body is too large: the limit is 1000 bytes (max_body_bytes)"},
+		{"decompression bomb", &bomb, auth("Content-Encoding", "gzip"), "413 the body is too large: the limit is 1000 bytes (max_body_bytes)"},
 		{"never sent", silent, auth(), "408 "},
 		{"unknown encoding", strings.NewReader("x"), auth("Content-Encoding", "br"), "415 unknown content-encoding"},
 		{"no password", strings.NewReader("x"), nil, "401 unauthorized"},

@@ -250,10 +250,10 @@ func (w *writer) readAnswer(req *http.Request, response *http.Response, record *
 	if replies.Arena, err = w.answers.Read(replies.Arena, body, &lease); err != nil {
 		replies.Arena = replies.Arena[:start]
 		if errors.Is(err, listen.ErrTooLarge) {
-			return w.dataError(errors.New("the answer is larger than max_record_bytes"))
+			return w.dataError(fmt.Errorf("the answer is larger than max_record_bytes %d", w.answers.Limit))
 		}
 
-		return w.wrapError("read the answer to "+req.Method, err)
+		return w.wrapError("read the answer to "+req.Method, w.answers.Explain(err, "max_record_bytes"))
 	}
 
 	replies.Add(start, len(replies.Arena)-start, record.Ordinal, record.Next)

@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/textproto"
 	"strings"
@@ -24,6 +23,7 @@ import (
 	"github.com/mqbridge/mqb/internal/dial/awsclient"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
 	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
+	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -170,12 +170,14 @@ func (s *sink) call(ctx context.Context, method, path, contentType string, body 
 	}
 	defer response.Body.Close()
 
-	answer, err := io.ReadAll(io.LimitReader(response.Body, maxAnswerBytes))
+	answer, err := limit.ReadAll(response.Body, maxAnswerBytes)
 	switch {
 	case response.StatusCode < 200 || response.StatusCode > 299:
 		const excerpt = 500
 		text := bytes.ToValidUTF8(bytes.TrimSpace(answer[:min(len(answer), excerpt)]), nil)
 		return nil, &statusError{response.StatusCode, string(text)}
+	case errors.As(err, new(*limit.Error)):
+		return nil, fmt.Errorf("the answer is %w (use a smaller batch_size)", err)
 	case err != nil:
 		return nil, err
 	}

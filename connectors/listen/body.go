@@ -2,8 +2,10 @@ package listen
 
 import (
 	"errors"
+	"fmt"
 	"io"
 
+	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -22,6 +24,18 @@ var (
 type BodyReader struct {
 	Budget *message.Budget
 	Limit  int64
+}
+
+// Explain adds the limit to ErrTooLarge and ErrBusy. setting names the limit in the configuration.
+func (b BodyReader) Explain(err error, setting string) error {
+	switch {
+	case errors.Is(err, ErrTooLarge):
+		return fmt.Errorf("%w: the limit is %s (%s)", err, limit.Size(b.Limit), setting)
+	case errors.Is(err, ErrBusy):
+		return fmt.Errorf("%w: all messages share %s (--memory), try again", err, limit.Size(b.Budget.Size()))
+	}
+
+	return err
 }
 
 // Read appends a body to dst. The lease covers what it takes, and must be released even after an

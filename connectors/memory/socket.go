@@ -2,12 +2,14 @@ package memory
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -18,6 +20,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/delivery"
+	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -74,7 +77,7 @@ func (s *socketSource) Open(_ context.Context, claim connectors.Claim) (connecto
 		return nil, err
 	}
 
-	q := &socketQueue{listener: listener, arrived: make(chan *delivery.Message[socketTag], s.capacity), conns: map[net.Conn]bool{}, life: wait.NewLifetime()}
+	q := &socketQueue{listener: listener, log: cmp.Or(claim.Log, slog.Default()), arrived: make(chan *delivery.Message[socketTag], s.capacity), conns: map[net.Conn]bool{}, life: wait.NewLifetime()}
 	q.senders.Go(q.acceptLoop)
 	return delivery.NewReader(claim, q)
 }
@@ -126,6 +129,7 @@ type socketQueue struct {
 	arrived  chan *delivery.Message[socketTag]
 	senders  sync.WaitGroup
 	life     wait.Lifetime
+	log      *slog.Logger
 
 	mu    sync.Mutex
 	conns map[net.Conn]bool
@@ -166,6 +170,10 @@ func (q *socketQueue) receiveLoop(conn net.Conn) {
 	in := bufio.NewReaderSize(conn, 64<<10)
 	for number := uint64(1); ; number++ {
 		m, err := readFrame(in)
+		if errors.As(err, new(*limit.Error)) {
+			q.log.Warn("memory: a sender was disconnected", "error", err)
+		}
+
 		if err != nil {
 			return
 		}
@@ -332,7 +340,7 @@ func readFrame(in io.Reader) (*delivery.Message[socketTag], error) {
 
 	size := binary.BigEndian.Uint32(head[:])
 	if size > maxFrame {
-		return nil, errFrame
+		return nil, fmt.Errorf("%w: %w", errFrame, &limit.Error{Bytes: maxFrame})
 	}
 
 	// The memory grows with what arrives, not with what a sender announces.

@@ -149,7 +149,7 @@ func appendNumber(dst, text []byte) ([]byte, bson.Type, error) {
 
 	f, err := strconv.ParseFloat(string(text), 64)
 	if err != nil {
-		return dst, 0, fmt.Errorf("the number %.40s is too large", text)
+		return dst, 0, fmt.Errorf("the number %.40s is too large: the limit is about 1.8e308", text)
 	}
 
 	return binary.LittleEndian.AppendUint64(dst, math.Float64bits(f)), bson.TypeDouble, nil

@@ -19,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/internal/access"
 	dial "github.com/mqbridge/mqb/internal/dial/s3"
 	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/limit"
 )
 
 // bucket is a prefix in an object store. An object appears with its whole content or not at all, so
@@ -118,7 +119,7 @@ func (b *bucket) Read(ctx context.Context, name string) ([]byte, error) {
 	}
 
 	defer out.Body.Close()
-	return io.ReadAll(io.LimitReader(out.Body, maxManifestBytes))
+	return limit.ReadAll(out.Body, maxManifestBytes)
 }
 
 func (b *bucket) Create(ctx context.Context, name string, content []byte) error {

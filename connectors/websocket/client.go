@@ -65,9 +65,9 @@ func (c *client) receive(ctx context.Context, bodies listen.BodyReader, lease *m
 	payload, err := bodies.Read(nil, body, lease)
 	switch { // Close reads the rest of the message, since the client sees the reason only then.
 	case errors.Is(err, listen.ErrTooLarge):
-		_ = c.conn.Close(websocket.StatusMessageTooBig, fmt.Sprintf("the message is larger than %d bytes", bodies.Limit))
+		_ = c.conn.Close(websocket.StatusMessageTooBig, fmt.Sprintf("the message is larger than %d bytes (max_record_bytes)", bodies.Limit))
 	case errors.Is(err, listen.ErrBusy):
-		_ = c.conn.Close(websocket.StatusTryAgainLater, "too many large messages at once, try again")
+		_ = c.conn.Close(websocket.StatusTryAgainLater, bodies.Explain(err, "").Error())
 	}
 
 	timer.Stop()

@@ -220,7 +220,7 @@ func (s *socket) serve(conn net.Conn) error {
 	for {
 		frames, err := readMessage(reader, limit, handleCommand)
 		if errors.Is(err, errTooLarge) && s.receive != nil {
-			s.log.Warn("zeromq: a message was lost, because it is much larger than the route allows (raise max_record_bytes)", logging.Loss, "peer", conn.RemoteAddr())
+			s.log.Warn("zeromq: a message was lost, because it is much larger than the route allows (raise max_record_bytes)", logging.Loss, "peer", conn.RemoteAddr(), "max_record_bytes", s.spec.MaxRecordBytes)
 		}
 
 		switch {

@@ -165,7 +165,7 @@ func readFrame(reader *bufio.Reader, limit int64) (flags byte, body []byte, err 
 
 	length := binary.BigEndian.Uint64(size[:])
 	if length > uint64(limit) {
-		return 0, nil, errTooLarge
+		return 0, nil, fmt.Errorf("%w: a frame has %d bytes, and the limit is %d", errTooLarge, length, limit)
 	}
 
 	if length <= readAhead {

@@ -1,5 +1,7 @@
 package jsontext
 
+import "strconv"
+
 // MaxDepth is the maximum nesting of arrays and objects. Schema libraries store the
 // path to each level, so their memory grows with the square of the depth. At the 10,000
 // levels of encoding/json, a record of 48 KiB would take 1 GiB.
@@ -20,10 +22,12 @@ const (
 	TrailingBytes
 )
 
+var tooDeep = "nested too deep: the limit is " + strconv.Itoa(MaxDepth) + " levels"
+
 func (p Problem) String() string {
 	return [...]string{
 		"valid", "the value ends too early", "unexpected character", "control character inside a string",
-		"invalid escape", "invalid number", "not UTF-8", "nested too deep", "more than one value",
+		"invalid escape", "invalid number", "not UTF-8", tooDeep, "more than one value",
 	}[p]
 }
 

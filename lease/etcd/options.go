@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
+
+	"github.com/mqbridge/mqb/internal/limit"
 )
 
 // Options configures the connection to an etcd cluster.
@@ -149,6 +151,12 @@ func (o *Options) parseTLS(rawQuery string) error {
 	info := transport.TLSInfo{TrustedCAFile: query.Get("ca"), CertFile: query.Get("cert"), KeyFile: query.Get("key")}
 	if (info.CertFile == "") != (info.KeyFile == "") {
 		return errors.New("etcd URL: cert and key go together (set both or neither)")
+	}
+
+	for _, file := range []string{info.TrustedCAFile, info.CertFile, info.KeyFile} {
+		if err := limit.CheckFile(file, limit.SettingsBytes); err != nil {
+			return fmt.Errorf("etcd URL: TLS: %w", err)
+		}
 	}
 
 	if o.TLS, err = info.ClientConfig(); err != nil {

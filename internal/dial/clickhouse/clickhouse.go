@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/mqbridge/mqb/internal/limit"
 )
 
 // Client sends statements to one server. It is safe for concurrent use.
@@ -71,6 +73,19 @@ func (c *Client) Post(ctx context.Context, parameters url.Values, body []byte) (
 	return nil, &ServerError{Status: response.StatusCode, Code: code, Text: strings.TrimSpace(string(text))}
 }
 
+// maxAnswerBytes bounds an answer that is read whole, such as a page of rows.
+const maxAnswerBytes = 1 << 30
+
+// ReadAnswer reads an answer to its end.
+func ReadAnswer(answer io.Reader) ([]byte, error) {
+	text, err := limit.ReadAll(answer, maxAnswerBytes)
+	if errors.As(err, new(*limit.Error)) {
+		return nil, fmt.Errorf("the answer is %w (ask for fewer rows, for example with a smaller batch_size)", err)
+	}
+
+	return text, err
+}
+
 // Query returns the whole answer, or nil if it has no rows.
 func (c *Client) Query(ctx context.Context, query string, parameters url.Values) ([]byte, error) {
 	parameters.Set("query", query)
@@ -80,7 +95,7 @@ func (c *Client) Query(ctx context.Context, query string, parameters url.Values)
 	}
 
 	defer response.Close()
-	text, err := io.ReadAll(response)
+	text, err := ReadAnswer(response)
 	if len(text) == 0 {
 		text = nil
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"database/sql"
-	"errors"
 	"fmt"
 	"strings"
 )
@@ -58,7 +57,7 @@ func (g Group) Join(ctx context.Context, conn *sql.Conn, term uint64) error {
 		}
 
 		if !isLocked.Bool {
-			return errors.New("GET_LOCK was refused: earlier runs still have too many sessions")
+			return fmt.Errorf("GET_LOCK was refused: earlier runs still have too many sessions, and the limit is %d", maxGroupSessions)
 		}
 	}
 

@@ -27,6 +27,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/limit"
 )
 
 // Options configures connections.
@@ -148,7 +149,7 @@ func Parse(rawURL string, opt Options) (*Config, error) {
 	return &Config{pool: pool}, nil
 }
 
-// checkFiles refuses devices and pipes among the files that a URL names. The driver
+// checkFiles refuses devices, pipes and large files among the files that a URL names. The driver
 // reads files to their end, which some devices don't have.
 func checkFiles(rawURL string) error {
 	u, err := url.Parse(rawURL)
@@ -160,6 +161,10 @@ func checkFiles(rawURL string) error {
 		file := u.Query().Get(name)
 		if info, err := os.Stat(file); file != "" && err == nil && !info.Mode().IsRegular() {
 			return fmt.Errorf("%s: %s is not a regular file", name, file)
+		}
+
+		if err := limit.CheckFile(file, limit.SettingsBytes); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
 

@@ -57,7 +57,7 @@ func (t *target) query(ctx context.Context, statement string) ([]byte, error) {
 	}
 
 	defer answer.Close()
-	return io.ReadAll(answer)
+	return dial.ReadAnswer(answer)
 }
 
 func (t *target) queryNumber(ctx context.Context, statement string) (uint64, error) {

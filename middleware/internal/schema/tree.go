@@ -268,12 +268,12 @@ func (t *tree) schemaValue(path string) (any, error) {
 	}
 
 	if len(t.raw) > maxDigits {
-		return nil, jsonfield.Error(path, "has too many digits to be compared")
+		return nil, jsonfield.Error(path, "has too many digits to be compared: the limit is "+strconv.Itoa(maxDigits))
 	}
 
 	if i := bytes.IndexAny(t.raw, "eE"); i >= 0 {
 		if e, err := strconv.Atoi(string(t.raw[i+1:])); err != nil || e > maxDigits || e < -maxDigits {
-			return nil, jsonfield.Error(path, "has an exponent too large to be compared")
+			return nil, jsonfield.Error(path, "has an exponent too large to be compared: the limit is "+strconv.Itoa(maxDigits))
 		}
 	}
 

@@ -405,7 +405,7 @@ func (c *expressionCompiler) compileField(n ast.Node) evalFunc {
 		}
 	}
 
-	unreadable := fmt.Errorf("%s: contains a number that is too large to compare", c.sourceText(n))
+	unreadable := fmt.Errorf("%s: contains a number that is too large to compare: the limit is about 1.8e308", c.sourceText(n))
 	return func(in evalInput) (operand, error) {
 		r := f.path.find(in.payload)
 		v := operandOf(r)

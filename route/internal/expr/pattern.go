@@ -28,7 +28,7 @@ func CompilePattern(pattern string) (*regexp.Regexp, error) {
 	}
 
 	if patternSize(tree) > maxPatternSize {
-		return nil, fmt.Errorf("the pattern is too large with its repetitions written out (use smaller counts in {…})")
+		return nil, fmt.Errorf("the pattern is too large with its repetitions written out: the limit is %d elements (use smaller counts in {…})", maxPatternSize)
 	}
 
 	return regexp.Compile(pattern)

@@ -2,7 +2,6 @@ package expr
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"math"
 	"strconv"
@@ -84,7 +83,7 @@ func valueKind(v any) string {
 // before the point.
 const maxPlaces, maxWholeDigits = 28, 29
 
-var errNumberRange = errors.New("the number is too large to calculate with")
+var errNumberRange = fmt.Errorf("the number is too large to calculate with: the limit is %d digits before the point, and %d characters", maxWholeDigits, maxNumberBytes)
 
 // boundDecimal rounds a calculated number to the supported range.
 func boundDecimal(d decimal.Decimal) (decimal.Decimal, error) {
