@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -77,68 +78,107 @@ func (w *work) measureFailover(ctx context.Context, moves int, name, coordinator
 		return err
 	}
 
-	unplanned, err := w.measureMoves(ctx, f, out, moves, func(node string) error { f.Kill(node); return nil }, func(node string) error {
-		if err := f.Start(node); err != nil {
+	killed, leaderKilled := &gapSeries{name: name + ": node killed", limit: 1}, &gapSeries{name: name + ": leader killed", limit: 3}
+	drained := &gapSeries{name: name + ": node drained", limit: 1}
+	// The victim is the busiest node, so chance decides whether it leads.
+	for killed.moves < moves || coordinator == "" && leaderKilled.moves < moves {
+		node, partitions, err := findBusiest(ctx, f)
+		if err != nil {
 			return err
 		}
 
-		return members()
-	})
-	if err != nil {
-		return fmt.Errorf("kill: %w", err)
+		series := killed
+		if leadsCoordinator(f, node) {
+			series = leaderKilled
+		}
+
+		if err := series.measure(ctx, out, partitions, 0, func() error { f.Kill(node); return nil }); err != nil {
+			return err
+		}
+
+		if err := errors.Join(f.Start(node), members(), w.waitRunning(ctx, f)); err != nil {
+			return err
+		}
 	}
 
-	planned, err := w.measureMoves(ctx, f, out, moves, func(node string) error {
+	for range moves {
+		if err := w.measureDrain(ctx, f, out, drained); err != nil {
+			return err
+		}
+	}
+
+	return errors.Join(killed.report(), leaderKilled.report(), drained.report())
+}
+
+func (w *work) measureDrain(ctx context.Context, f *fleet.Fleet, out string, series *gapSeries) error {
+	node, partitions, err := findBusiest(ctx, f)
+	if err != nil {
+		return err
+	}
+
+	// A draining node still writes for a while.
+	err = series.measure(ctx, out, partitions, failoverTTL, func() error {
 		_, err := f.Ctl(ctx, "drain", node, "--no-wait")
 		return err
-	}, func(node string) error {
-		if err := f.MovedFrom(ctx, node, failoverPartitions); err != nil {
-			return err
-		}
-
-		_, err := f.Ctl(ctx, "undrain", node)
-		return err
 	})
-	if err != nil {
-		return fmt.Errorf("drain: %w", err)
+	if err == nil {
+		err = f.MovedFrom(ctx, node, failoverPartitions)
 	}
 
-	u, p := spreadOf(unplanned), spreadOf(planned)
-	fmt.Printf("| %s: unplanned (%d × SIGKILL) | %d | %.2f [%.2f..%.2f], p99 %.2f |\n", name, moves, len(unplanned), u.median, u.min, u.max, p99(unplanned))
-	fmt.Printf("| %s: planned (%d × drain) | %d | %.2f [%.2f..%.2f], p99 %.2f |\n", name, moves, len(planned), p.median, p.min, p.max, p99(planned))
-	if p99(unplanned) > 5 || p99(planned) > 1 {
-		return fmt.Errorf("%s: a partition wrote nothing for too long: the limit is 5 s after a kill and 1 s during a drain", name)
+	if err != nil {
+		return err
+	}
+
+	if _, err := f.Ctl(ctx, "undrain", node); err != nil {
+		return err
+	}
+
+	return w.waitRunning(ctx, f)
+}
+
+// gapSeries has the times, in seconds, for which partitions wrote nothing after one kind of move.
+type gapSeries struct {
+	name  string
+	limit float64 // of the p99
+	moves int
+	gaps  []float64
+}
+
+func (s *gapSeries) measure(ctx context.Context, out string, partitions []string, atLeast time.Duration, move func() error) error {
+	gaps, err := measureGaps(ctx, out, partitions, atLeast, move)
+	if err != nil {
+		return fmt.Errorf("%s: %w", s.name, err)
+	}
+
+	s.moves, s.gaps = s.moves+1, append(s.gaps, gaps...)
+	return nil
+}
+
+// report prints a row, and returns an error if the series is over its limit.
+func (s *gapSeries) report() error {
+	if s.moves == 0 {
+		return nil
+	}
+
+	spread := spreadOf(s.gaps)
+	fmt.Printf("| %s, %d times | %d | %.2f [%.2f..%.2f], p99 %.2f |\n", s.name, s.moves, len(s.gaps), spread.median, spread.min, spread.max, p99(s.gaps))
+	if p99(s.gaps) > s.limit {
+		return fmt.Errorf("%s: partitions wrote nothing for more than %g s", s.name, s.limit)
 	}
 
 	return nil
 }
 
-// measureMoves moves the partitions of the busiest node several times, and returns how long each
-// partition wrote nothing.
-func (w *work) measureMoves(ctx context.Context, f *fleet.Fleet, out string, moves int, move, restore func(node string) error) (gaps []float64, err error) {
-	for range moves {
-		l, err := f.Leases(ctx)
-		if err != nil {
-			return nil, err
-		}
+func findBusiest(ctx context.Context, f *fleet.Fleet) (node string, partitions []string, err error) {
+	leases, err := f.Leases(ctx)
+	node = leases.Busiest("")
+	return node, ownedPartitions(leases, node), err
+}
 
-		node := l.Busiest("")
-		gap, err := measureGaps(ctx, out, ownedPartitions(l, node), func() error { return move(node) })
-		if err != nil {
-			return nil, err
-		}
-
-		gaps = append(gaps, gap...)
-		if err := restore(node); err != nil {
-			return nil, err
-		}
-
-		if err := w.waitRunning(ctx, f); err != nil {
-			return nil, err
-		}
-	}
-
-	return gaps, nil
+// leadsCoordinator reports whether a node has last logged itself as the leader of the embedded coordinator.
+func leadsCoordinator(f *fleet.Fleet, node string) bool {
+	lines := strings.Split(f.Log(node), `msg="coordinator leader" leader=`)
+	return len(lines) > 1 && strings.HasPrefix(lines[len(lines)-1], node+" ")
 }
 
 func p99(v []float64) float64 {
@@ -167,7 +207,7 @@ func ownedPartitions(l fleet.Leases, node string) (partitions []string) {
 
 // measureGaps calls do and returns the longest time between two parts of each partition, in
 // seconds. After a kill, that is the time until the new owner has written its first part.
-func measureGaps(ctx context.Context, out string, partitions []string, do func() error) ([]float64, error) {
+func measureGaps(ctx context.Context, out string, partitions []string, atLeast time.Duration, do func() error) ([]float64, error) {
 	count := func() (map[string]int, error) {
 		entries, err := os.ReadDir(out)
 		if err != nil {
@@ -221,7 +261,7 @@ func measureGaps(ctx context.Context, out string, partitions []string, do func()
 				after[p] += now[p] - before[p]
 			}
 
-			over = over && after[p] >= 10 && time.Since(start) > failoverTTL*2
+			over = over && after[p] >= 10 && time.Since(start) > atLeast
 		}
 
 		before = now
