@@ -138,26 +138,17 @@ func (c *Catalog) Delete(ctx context.Context, name string) error {
 // deleteRoutes removes routes in one transaction.
 func (c *Catalog) deleteRoutes(ctx context.Context, names ...string) error {
 	for range maxTries {
-		var compares []lease.Compare
-		var ops []lease.Op
+		var txn transaction
 		for _, name := range names {
 			entry, err := c.Get(ctx, name)
 			if err != nil {
 				return err
 			}
 
-			key := c.cfg.Keys.Route(name)
-			compares = append(compares, lease.ModRevisionIs(key, entry.Revision))
-			ops = append(ops,
-				lease.Delete(key),
-				lease.DeletePrefix(c.cfg.Keys.Assignments(name)),
-				lease.DeletePrefix(c.cfg.Keys.Partitions(name)),
-				lease.DeletePrefix(c.cfg.Keys.Splits(entry.Route.UID)),
-				lease.DeletePrefix(c.cfg.Keys.Pins(name)),
-				lease.DeletePrefix(c.cfg.Keys.Histories(entry.Route.UID)))
+			txn = txn.and(c.deletion(entry))
 		}
 
-		res, err := c.cfg.Coordinator.Txn(ctx, compares, ops)
+		res, err := c.cfg.Coordinator.Txn(ctx, txn.compares, txn.ops)
 		if err != nil {
 			return fmt.Errorf("delete route %s: %w", names[0], err)
 		}
@@ -168,6 +159,19 @@ func (c *Catalog) deleteRoutes(ctx context.Context, names ...string) error {
 	}
 
 	return fmt.Errorf("delete route %s: %w", names[0], ErrContended)
+}
+
+func (c *Catalog) deletion(entry Entry) transaction {
+	keys, name, uid := c.cfg.Keys, entry.Name, entry.Route.UID
+	return transaction{[]lease.Compare{lease.ModRevisionIs(keys.Route(name), entry.Revision)}, []lease.Op{
+		lease.Delete(keys.Route(name)),
+		lease.DeletePrefix(keys.Assignments(name)),
+		lease.DeletePrefix(keys.Partitions(name)),
+		lease.DeletePrefix(keys.Splits(uid)),
+		lease.DeletePrefix(keys.Pins(name)),
+		lease.DeletePrefix(keys.Histories(uid)),
+		lease.DeletePrefix(keys.Versions(name)),
+	}}
 }
 
 // Pause stops a route's runs and keeps its positions.
