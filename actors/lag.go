@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,6 +22,8 @@ const (
 	// positionMaxAge is how long a position from a store is reused. The position of a stopped
 	// partition only changes if a person changes it.
 	positionMaxAge = time.Minute
+	// retainedInterval is how often the log that a source keeps is measured.
+	retainedInterval = 5 * time.Second
 )
 
 // Idle is a partition that no node runs. This node only measures its lag.
@@ -28,6 +31,15 @@ type Idle struct {
 	Route     Route
 	Partition lease.Partition
 	State     lease.State
+}
+
+// InputStatus describes the input of a route whose lag this node measures.
+type InputStatus struct {
+	Route string
+	// Measured is the time of the last successful measurement, or else that of the first try.
+	Measured time.Time
+	// RetainedLog is the last result of connectors.LogHolder; -1 is none.
+	RetainedLog int64
 }
 
 // lagMeters measures how far behind partitions are, whether they run or not. Each route has
@@ -46,15 +58,17 @@ type lagMeter struct {
 	meters *lagMeters
 	route  Route
 
-	mu     sync.Mutex // guards the next three fields
-	busy   bool
-	closed bool
-	status map[string]lease.PartitionStatus // of idle partitions
+	mu      sync.Mutex // guards the next five fields
+	busy    bool
+	closed  bool
+	refused bool // the source doesn't support measurements
+	input   InputStatus
+	status  map[string]lease.PartitionStatus // of idle partitions
 
 	// Only the current measurement uses these fields.
-	source  connectors.Source
-	refused bool // the source doesn't support measurements
-	stored  map[string]storedPosition
+	source     connectors.Source
+	retainedAt time.Time
+	stored     map[string]storedPosition
 }
 
 // storedPosition is a position that was read from the route's store.
@@ -98,6 +112,24 @@ func (n *Node) Idle() []lease.PartitionStatus {
 	return out
 }
 
+// Inputs returns the status of each input whose lag this node measures.
+func (n *Node) Inputs() []InputStatus {
+	n.lags.mu.Lock()
+	defer n.lags.mu.Unlock()
+
+	byRoute := map[string]InputStatus{} // two generations of a route may overlap
+	for _, meter := range n.lags.routes {
+		meter.mu.Lock()
+		if !meter.refused && meter.input.Measured.After(byRoute[meter.route.Name].Measured) {
+			byRoute[meter.route.Name] = meter.input
+		}
+
+		meter.mu.Unlock()
+	}
+
+	return slices.Collect(maps.Values(byRoute))
+}
+
 // measureLoop measures all routes at an interval, until ctx ends.
 func (l *lagMeters) measureLoop(ctx context.Context, every time.Duration) {
 	for range wait.Poll(ctx, every) {
@@ -136,7 +168,10 @@ func (l *lagMeters) collectTargets() map[runtimeKey][]lagTarget {
 
 	for key, r := range routes {
 		if l.routes[key] == nil {
-			l.routes[key] = &lagMeter{meters: l, route: r, stored: map[string]storedPosition{}}
+			l.routes[key] = &lagMeter{
+				meters: l, route: r, stored: map[string]storedPosition{},
+				input: InputStatus{Route: r.Name, Measured: time.Now(), RetainedLog: -1},
+			}
 		}
 	}
 
@@ -233,6 +268,11 @@ func (m *lagMeter) measureLag(ctx context.Context, list []lagTarget) {
 		return
 	}
 
+	// This comes first, because it needs no position: the store may be the output that fails.
+	if err := m.measureRetainedLog(ctx); err != nil {
+		log.Debug("retained log not measured", "error", err)
+	}
+
 	list, from := m.findPositions(ctx, list)
 	if len(from) == 0 {
 		return
@@ -250,6 +290,10 @@ func (m *lagMeter) measureLag(ctx context.Context, list []lagTarget) {
 		return
 	}
 
+	m.mu.Lock()
+	m.input.Measured = time.Now()
+	m.mu.Unlock()
+
 	for i, target := range list {
 		if target.view != nil {
 			target.view.setBacklog(target.measurement, backlogs[i])
@@ -263,6 +307,24 @@ func (m *lagMeter) measureLag(ctx context.Context, list []lagTarget) {
 		}
 		m.mu.Unlock()
 	}
+}
+
+func (m *lagMeter) measureRetainedLog(ctx context.Context) error {
+	holder, ok := connectors.As[connectors.LogHolder](m.source)
+	if !ok || time.Since(m.retainedAt) < retainedInterval {
+		return nil
+	}
+
+	bytes, err := holder.RetainedLog(ctx)
+	if err != nil {
+		return err
+	}
+
+	m.retainedAt = time.Now()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.input.RetainedLog = bytes
+	return nil
 }
 
 // openSource creates the source at the first measurement. It returns nil if the source

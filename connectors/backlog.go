@@ -26,7 +26,14 @@ type Committed struct {
 type Backlog struct {
 	// Count has the unit of Reader.Lag; -1 means unknown.
 	Count int64
-	// Since is when the oldest of them was written, by the clock of the source. It is
-	// zero if there are none or if the source has no timestamps.
+	// Since is when the oldest of them was written, by the clock of the source. A source without timestamps
+	// may give the time at which it first saw the record. It is zero if there are none or if it is unknown.
 	Since time.Time
+}
+
+// LogHolder is a Backlogger whose server keeps its log for the route, as PostgreSQL does for a replication slot.
+type LogHolder interface {
+	// RetainedLog returns the bytes that the server can't delete yet, or -1 if it keeps nothing for the
+	// route. It is never called at the same time as Backlogs.
+	RetainedLog(ctx context.Context) (int64, error)
 }

@@ -181,7 +181,7 @@ func formatLag(n int64, inBytes bool) string {
 
 // formatDelay formats the age of the oldest waiting record; "" if it is unknown.
 func formatDelay(lag, seconds int64) string {
-	if lag < 0 || seconds < 0 {
+	if seconds < 0 || lag < 0 && seconds == 0 {
 		return ""
 	}
 

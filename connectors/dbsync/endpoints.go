@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/lagtrail"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/message"
@@ -15,7 +16,11 @@ import (
 var errAlone = connectors.Permanent(errors.New("sync must be both the input and the only output of its route"), "")
 
 // source checks the route and measures its lag. The writer does the reading.
-type source struct{ sync *engine.Sync }
+type source struct {
+	sync   *engine.Sync
+	trails lagtrail.Set[replica.Position]
+	slot   engine.SlotMeter
+}
 
 var (
 	_ connectors.Connector    = (*source)(nil)
@@ -34,7 +39,7 @@ func newSource(_ any, site connectors.Site) (connectors.Source, error) {
 		return nil, err
 	}
 
-	return &source{sync}, nil
+	return &source{sync: sync, slot: engine.SlotMeter{Sync: sync}}, nil
 }
 
 // Partitions returns one partition: a log has one order.
@@ -70,26 +75,6 @@ func (s *source) Warnings(ctx context.Context) (warnings []string, err error) {
 	}
 
 	return warnings, err
-}
-
-// Backlogs returns the bytes of the source's log after each position, which is what a slot makes it keep.
-func (s *source) Backlogs(ctx context.Context, from []connectors.Committed) ([]connectors.Backlog, error) {
-	backlogs := make([]connectors.Backlog, len(from))
-	measurer, canMeasure := s.sync.Source.(replica.Measurer)
-	for i, committed := range from {
-		if backlogs[i].Count = -1; !canMeasure || committed.Position.IsZero() {
-			continue
-		}
-
-		now, err := s.sync.Source.Now(ctx)
-		if err != nil {
-			return nil, err
-		}
-
-		backlogs[i].Count = measurer.Distance(replica.Position(committed.Position.Token), now)
-	}
-
-	return backlogs, nil
 }
 
 func (*source) Open(context.Context, connectors.Claim) (connectors.Reader, error) {

@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/connectors/internal/lagtrail"
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
 	"github.com/mqbridge/mqb/internal/mysqlcapture"
 	"github.com/mqbridge/mqb/route"
@@ -24,6 +25,7 @@ type source struct {
 	spec   *route.Spec
 	dial   *dial.Config
 	tables tableFilter
+	trails lagtrail.Set[int64] // of Backlogs
 }
 
 var (
@@ -227,6 +229,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 func (s *source) Close() error { return nil }
 
 // Backlogs returns the transactions after each position. Some of them may belong to other tables.
+// The time is an estimate.
 func (s *source) Backlogs(ctx context.Context, from []connectors.Committed) ([]connectors.Backlog, error) {
 	server, err := s.connect(ctx)
 	if err != nil {
@@ -244,6 +247,7 @@ func (s *source) Backlogs(ctx context.Context, from []connectors.Committed) ([]c
 		backlogs[i].Count = -1
 		if at, _, err := decodePosition(committed.Position); err == nil && at.number > 0 {
 			backlogs[i].Count = max(0, end.Count()-at.history.Count())
+			backlogs[i].Since = lagtrail.SinceOffset(&s.trails, committed.Partition.ID, at.history.Count(), end.Count())
 		}
 	}
 

@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/connectors/internal/lagtrail"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/route"
 )
@@ -20,6 +21,7 @@ type source struct {
 	config *Config
 	spec   *route.Spec
 	dial   *dial.Config
+	trails lagtrail.Set[int64] // of Backlogs
 }
 
 var (
@@ -147,31 +149,6 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 
 // Close implements connectors.Source. The runs close their connections.
 func (s *source) Close() error { return nil }
-
-// Backlogs returns the bytes of the server's log after each position. Some of them may
-// belong to other tables.
-func (s *source) Backlogs(ctx context.Context, from []connectors.Committed) ([]connectors.Backlog, error) {
-	session, err := s.connect(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer session.conn.Close(ctx)
-
-	end, err := session.logEnd(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	backlogs := make([]connectors.Backlog, len(from))
-	for i, committed := range from {
-		backlogs[i].Count = -1
-		if at, err := decodePosition(committed.Position); err == nil && at.lsn > 0 {
-			backlogs[i].Count = int64(max(end, at.lsn) - at.lsn)
-		}
-	}
-
-	return backlogs, nil
-}
 
 func (s *source) describe(operation string, err error) error {
 	return fmt.Errorf("route %s: postgres_cdc: %s: %w", s.spec.Name, operation, err)

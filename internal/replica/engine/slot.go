@@ -24,7 +24,7 @@ func (r *run) renameSlot() {
 		r.FormerSlots = append(r.FormerSlots, r.Slot)
 	}
 
-	r.Slot = "mqb_" + r.Name[:min(len(r.Name), 36)] + "_" + strings.ToLower(rand.Text()[:8])
+	r.Slot = r.slotPrefix() + strings.ToLower(rand.Text()[:8])
 }
 
 func (r *run) releaseFormerSlots(ctx context.Context) error {
