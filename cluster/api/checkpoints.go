@@ -85,7 +85,8 @@ func (s *Server) writeBackup(w http.ResponseWriter, r *http.Request) {
 	}
 
 	var b bytes.Buffer
-	if err := s.cfg.Backup(r.Context(), &b); err != nil {
+	_, err := s.callWatched(r, func(r *http.Request) (any, error) { return nil, s.cfg.Backup(r.Context(), &b) })
+	if err != nil {
 		writeError(w, AsError(err))
 		return
 	}

@@ -108,15 +108,47 @@ func (s *Server) runDoctor(r *http.Request) (any, error) {
 		return s.cfg.Vitals(ctx), nil
 	}
 
-	var members, nodes, stores, routes []Check
+	return newReport(s.runChecks(ctx)), nil
+}
+
+// runChecks checks the cluster. Without the coordinator, it checks only this node and the quorum.
+func (s *Server) runChecks(ctx context.Context) []Check {
+	var members, nodes, storage, stores, routes []Check
 	var wg sync.WaitGroup
+	ownVitals := sync.OnceValue(func() map[string]Vitals { return s.measureSelf(ctx) })
+	wg.Go(func() { ownVitals() })
 	wg.Go(func() { members = s.checkMembers(ctx) })
-	wg.Go(func() { nodes = s.checkNodes(ctx) })
+
+	if err := probeCoordinator(ctx, s.cfg.Coordinator, s.cfg.Keys, probeTimeout); err != nil {
+		wg.Wait()
+		checks := append(members, Check{VerdictFail, checkCoordinator, "", err.Error() + "; other nodes and the routes were not checked", outageAdvice})
+		for name, vitals := range ownVitals() {
+			checks = append(checks, checkVitals(name, vitals)...)
+		}
+
+		return checks
+	}
+
+	wg.Go(func() { nodes = s.checkNodes(ctx, ownVitals) })
+	wg.Go(func() { storage = s.checkEtcd(ctx) })
 	wg.Go(func() { stores = s.checkStores(ctx) })
 	wg.Go(func() { routes = s.checkRoutes(ctx) })
 	wg.Wait()
 
-	report := Report{Checks: slices.Concat(members, nodes, stores, routes)}
+	return slices.Concat(members, nodes, storage, stores, routes)
+}
+
+// measureSelf returns the vitals of this node by its name, or nothing if they are turned off.
+func (s *Server) measureSelf(ctx context.Context) map[string]Vitals {
+	if s.cfg.Vitals == nil {
+		return nil
+	}
+
+	return map[string]Vitals{s.cfg.Node: s.cfg.Vitals(ctx)}
+}
+
+func newReport(checks []Check) Report {
+	report := Report{Checks: checks}
 	slices.SortStableFunc(report.Checks, func(a, b Check) int {
 		return cmp.Or(cmp.Compare(slices.Index(checkOrder, a.Check), slices.Index(checkOrder, b.Check)), cmp.Compare(a.Subject, b.Subject))
 	})
@@ -129,26 +161,34 @@ func (s *Server) runDoctor(r *http.Request) (any, error) {
 		}
 	}
 
-	return report, nil
+	return report
 }
 
 // The names of the checks, in the order of the report.
 const (
-	checkQuorum    = "quorum"
-	checkWrite     = "coordinator-write"
-	checkScheduler = "scheduler"
-	checkNode      = "node"
-	checkLease     = "lease"
-	checkClock     = "clock"
-	checkVersions  = "versions"
-	checkDisk      = "disk"
-	checkLoad      = "checkpoint-load"
-	checkStore     = "checkpoint-store"
-	checkRoute     = "route"
-	checkSlot      = "slot"
+	checkQuorum      = "quorum"
+	checkCoordinator = "coordinator"
+	checkSize        = "etcd-size"
+	checkAlarm       = "etcd-alarm"
+	checkCompaction  = "etcd-compaction"
+	checkWrite       = "coordinator-write"
+	checkScheduler   = "scheduler"
+	checkNode        = "node"
+	checkAddress     = "address"
+	checkLease       = "lease"
+	checkClock       = "clock"
+	checkVersions    = "versions"
+	checkDisk        = "disk"
+	checkLoad        = "checkpoint-load"
+	checkStore       = "checkpoint-store"
+	checkRoute       = "route"
+	checkSlot        = "slot"
 )
 
-var checkOrder = []string{checkQuorum, checkWrite, checkScheduler, checkNode, checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkRoute, checkSlot}
+var checkOrder = []string{
+	checkQuorum, checkCoordinator, checkSize, checkAlarm, checkCompaction, checkWrite, checkScheduler, checkNode, checkAddress,
+	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkRoute, checkSlot,
+}
 
 // checkMembers checks the quorum of the embedded raft.
 func (s *Server) checkMembers(ctx context.Context) []Check {
@@ -202,51 +242,66 @@ func (s *Server) checkMembers(ctx context.Context) []Check {
 }
 
 // checkNodes gets and checks the vitals of every node.
-func (s *Server) checkNodes(ctx context.Context) []Check {
-	var own Vitals
-	var others map[string]Vitals
-	var unreachable []Unreachable
-	asked := time.Now()
-	var wg sync.WaitGroup
-	if s.cfg.Vitals != nil {
-		wg.Go(func() { own = s.cfg.Vitals(ctx) })
-	}
-
-	wg.Go(func() { others, unreachable = askPeers[Vitals](ctx, s, vitalsTimeout, "/v1/doctor?local=true") })
-	wg.Wait()
-	answered := time.Now()
-
+func (s *Server) checkNodes(ctx context.Context, ownVitals func() map[string]Vitals) []Check {
 	var out []Check
-	for _, u := range unreachable {
-		if u.Node == "coordinator" {
-			continue // reported by other checks
-		}
-
-		out = append(out, Check{VerdictFail, checkNode, u.Node, "no answer: " + u.Error,
-			"its lease is still valid: if the node was just stopped, wait a few seconds; otherwise check the network, and whether the process hangs"})
+	live, err := s.listLiveNodes(ctx)
+	if err != nil {
+		out = append(out, Check{VerdictFail, checkCoordinator, "", "cannot list the nodes: " + err.Error(), outageAdvice})
 	}
 
-	nodes := map[string]Vitals{s.cfg.Node: own}
-	maps.Copy(nodes, others)
-	if s.cfg.Vitals == nil {
-		delete(nodes, s.cfg.Node)
+	asked := time.Now()
+	vitals, failures := askNodes[Vitals](ctx, s, live, vitalsTimeout, "/v1/doctor?local=true")
+	answered := time.Now()
+	for name, err := range failures {
+		out = append(out, checkSilentNode(name, err))
 	}
 
-	versions := map[string][]string{}
 	var commits float64
-	for _, name := range slices.Sorted(maps.Keys(nodes)) {
-		v := nodes[name]
+	maps.Copy(vitals, ownVitals())
+	for name, v := range vitals {
 		out = append(out, checkVitals(name, v)...)
 		if name != s.cfg.Node {
 			out = append(out, checkSkew(name, v.Time, asked, answered))
 		}
 
-		versions[v.Version] = append(versions[v.Version], name)
 		commits += v.Commits
 	}
 
-	out = append(out, checkVersionsOf(versions), checkCommits(commits))
-	return append(out, s.checkScheduler(ctx))
+	versions := map[string][]string{}
+	for _, name := range slices.Sorted(maps.Keys(live)) {
+		versions[live[name].Version] = append(versions[live[name].Version], name)
+	}
+
+	out = append(out, checkAddresses(live)...)
+	return append(out, checkVersionsOf(versions), checkCommits(commits), s.checkScheduler(ctx))
+}
+
+// checkSilentNode reports a node whose vitals are unknown.
+func checkSilentNode(name string, err error) Check {
+	if _, ok := errors.AsType[*wrongPeerError](err); ok {
+		return Check{VerdictWarn, checkNode, name, "not checked: " + err.Error(),
+			"it may be frozen or dead: give it an address of its own with --advertise HOST:PORT; if it was just restarted, wait a few seconds"}
+	}
+
+	return Check{VerdictFail, checkNode, name, "no answer: " + err.Error(),
+		"its lease is still valid: if the node was just stopped, wait a few seconds; otherwise check the network, and whether the process hangs"}
+}
+
+// checkAddresses reports the addresses that several nodes advertise.
+func checkAddresses(nodes map[string]lease.Node) (checks []Check) {
+	byAddress := map[string][]string{}
+	for _, name := range slices.Sorted(maps.Keys(nodes)) {
+		byAddress[nodes[name].Address] = append(byAddress[nodes[name].Address], name)
+	}
+
+	for address, names := range byAddress {
+		if len(names) > 1 {
+			checks = append(checks, Check{VerdictWarn, checkAddress, address, "shared by the nodes " + strings.Join(names, ", "),
+				"doctor and events reach only one of them: start each with its own --advertise HOST:PORT"})
+		}
+	}
+
+	return checks
 }
 
 func checkVitals(name string, v Vitals) []Check {

@@ -2,26 +2,18 @@ package api
 
 import (
 	"cmp"
-	"context"
-	"encoding/json"
 	"fmt"
-	"io"
-	"maps"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/events"
 	"github.com/mqbridge/mqb/lease"
 )
-
-// peerTimeout limits a call to another node.
-const peerTimeout = 2 * time.Second
 
 // Run is one epoch of a partition, with its owner and the reason why it ended.
 type Run struct {
@@ -196,78 +188,4 @@ func parseBool(q url.Values, name string) (bool, error) {
 	}
 
 	return b, nil
-}
-
-// askPeers sends the same request to every other live node, in parallel. If the coordinator
-// cannot list the nodes, it is reported as unreachable.
-func askPeers[T any](ctx context.Context, s *Server, timeout time.Duration, path string) (answers map[string]T, unreachable []Unreachable) {
-	listing, cancel := context.WithTimeout(ctx, peerTimeout)
-	defer cancel()
-	nodes, err := listByName[lease.Node](listing, s.cfg.Coordinator, s.cfg.Keys, s.cfg.Keys.Nodes())
-	if err != nil {
-		return nil, []Unreachable{{Node: "coordinator", Error: err.Error()}}
-	}
-
-	delete(nodes, s.cfg.Node)
-	answers = make(map[string]T, len(nodes))
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for _, name := range slices.Sorted(maps.Keys(nodes)) {
-		wg.Go(func() {
-			asking, cancel := context.WithTimeout(ctx, timeout)
-			defer cancel()
-			var v T
-			err := s.askPeer(asking, nodes[name].Address, path, &v)
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				unreachable = append(unreachable, Unreachable{Node: name, Error: err.Error()})
-				return
-			}
-
-			answers[name] = v
-		})
-	}
-
-	wg.Wait()
-	slices.SortFunc(unreachable, func(a, b Unreachable) int { return cmp.Compare(a.Node, b.Node) })
-	return answers, unreachable
-}
-
-// maxPeerBytes limits the answer of another node (invariant 8).
-const maxPeerBytes = 8 << 20
-
-func (s *Server) askPeer(ctx context.Context, address, path string, v any) error {
-	do := s.cfg.Peer
-	if do == nil {
-		do = requestPeer
-	}
-
-	resp, err := do(ctx, address, path)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	body := io.LimitReader(resp.Body, maxPeerBytes)
-	if resp.StatusCode != http.StatusOK {
-		var e Error
-		if json.NewDecoder(body).Decode(&e) != nil || e.Message == "" {
-			return fmt.Errorf("answered %s", resp.Status)
-		}
-
-		return &e
-	}
-
-	return json.NewDecoder(body).Decode(v)
-}
-
-// requestPeer sends a request without TLS. It keeps no connections, since calls are rare.
-func requestPeer(ctx context.Context, address, path string) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil)
-	if err != nil {
-		return nil, err
-	}
-
-	req.Close = true
-	return (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(req)
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/mqbridge/mqb/lease"
 )
 
-// All metrics of a node.
+// Metrics of partitions.
 var (
 	partitionLabels = []string{"route", "partition"}
 
@@ -30,7 +30,7 @@ var (
 		"Distance from the committed position to the end of the input, in records or, for files, in bytes. It also grows while a partition does not run. Absent while unknown.",
 		partitionLabels, nil)
 	descLagSeconds = prometheus.NewDesc("mqb_lag_seconds",
-		"Age of the oldest record that waits in the input. Absent while unknown, and for inputs without timestamps.",
+		"Age of the oldest record that waits in the input. It is an estimate for tables and most change streams. Absent while unknown.",
 		partitionLabels, nil)
 	descProblem = prometheus.NewDesc("mqb_partition_problem",
 		"1 while the partition does not run because of an error; reason is the message.",
@@ -133,9 +133,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		collectCalls(ch, p.Route, p.Partition, "input", r.Input)
 		collectCalls(ch, p.Route, p.Partition, "output", r.Output)
 		collectLag(ch, p)
-		if p.Error != "" {
-			ch <- gauge(descProblem, 1, p.Route, p.Partition, string(p.State), reasonLabel(p.Error))
-		}
+		collectProblem(ch, p)
 	}
 
 	for _, p := range c.idle() {
@@ -145,6 +143,13 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 
 		ch <- gauge(descState, 1, p.Route, p.Partition, string(p.State))
 		collectLag(ch, p)
+		collectProblem(ch, p)
+	}
+}
+
+func collectProblem(ch chan<- prometheus.Metric, p lease.PartitionStatus) {
+	if p.Error != "" {
+		ch <- gauge(descProblem, 1, p.Route, p.Partition, string(p.State), reasonLabel(p.Error))
 	}
 }
 
@@ -184,11 +189,15 @@ func collectCalls(ch chan<- prometheus.Metric, route, partition, side string, c 
 
 // Metrics serves the metrics of this node's partitions and of the process. runs lists the
 // partitions that run here, idle those of which this node only measures the lag. Both are
-// called at each scrape and must not block.
+// called at each scrape and must not block. Monitor adds the metrics of the cluster.
 func Metrics(runs func() []actors.Run, idle func() []lease.PartitionStatus) http.Handler {
+	return serveMetrics(collector{runs, idle})
+}
+
+func serveMetrics(own prometheus.Collector) http.Handler {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(
-		collector{runs, idle},
+		own,
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	)

@@ -45,6 +45,8 @@ type Config struct {
 	Node        string
 	Cluster     string
 	Version     string
+	// Instance identifies this start of the node.
+	Instance string
 	// Hosts are the advertised names of this node. Clients may also use localhost and IP
 	// addresses.
 	Hosts []string
@@ -72,6 +74,8 @@ type Config struct {
 	Vitals func(ctx context.Context) Vitals
 	// Members lists the members of the embedded raft; nil without one.
 	Members func(ctx context.Context) []Member
+	// Etcd is the coordinator if that is etcd, else nil.
+	Etcd Etcd
 	// Backup writes the state of the embedded raft; nil without one.
 	Backup func(ctx context.Context, w io.Writer) error
 	// Peer sends a GET request to another node; nil uses plain HTTP. The caller closes the
@@ -242,7 +246,8 @@ func (s *Server) handleJSON(f func(*http.Request) (any, error)) http.HandlerFunc
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
 		r = r.WithContext(ctx)
-		v, err := f(r)
+		s.signAnswer(w)
+		v, err := s.callWatched(r, f)
 		if err != nil {
 			e := AsError(err)
 			if e.Code == CodeFailed {

@@ -273,9 +273,15 @@ func (n *Node) createServers() error {
 
 	c := &n.config
 	ready := func(context.Context) error { return n.member.Ready() }
+	storage, _ := n.coordinator.Coordinator.(api.Etcd)
+	monitor := api.Monitor{
+		Runs: n.runner.runs, Idle: n.runner.idle, Inputs: n.runner.inputs, Health: n.member.Health,
+		Coordinator: n.coordinator, Keys: n.keys, Etcd: storage,
+	}
 	config := api.Config{
 		Catalog: n.catalog, Coordinator: n.coordinator, Keys: n.keys, Node: c.Name, Cluster: c.Cluster, Version: cluster.Version,
-		Ready: ready, Leave: n.member.Leave, Events: n.member.Events(), Metrics: api.Metrics(n.runner.runs, n.runner.idle),
+		Ready: ready, Leave: n.member.Leave, Events: n.member.Events(), Metrics: monitor.Handler(),
+		Instance: n.member.Status().Instance, Etcd: storage,
 		Voters: n.coordinator.voters, RemoveMember: n.coordinator.remove, Members: n.coordinator.members, Backup: n.coordinator.backup,
 		Vitals: api.Measure{
 			Node: c.Name, Version: cluster.Version, DataDir: c.DataDir, Coordinator: n.coordinator, Keys: n.keys,

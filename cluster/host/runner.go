@@ -41,3 +41,11 @@ func (r *partitionRunner) idle() []lease.PartitionStatus {
 
 	return nil
 }
+
+func (r *partitionRunner) inputs() []actors.InputStatus {
+	if n := r.node.Load(); n != nil {
+		return n.Inputs()
+	}
+
+	return nil
+}

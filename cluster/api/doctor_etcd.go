@@ -1,0 +1,124 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/lease/etcd"
+)
+
+// Etcd is a coordinator that tells how full it is. *etcd.Coordinator implements it.
+type Etcd interface {
+	Storages(ctx context.Context) []etcd.Storage
+	History(ctx context.Context, key string) (etcd.History, error)
+}
+
+const (
+	// quotaWarnPercent and quotaFailPercent are parts of etcd's quota.
+	quotaWarnPercent, quotaFailPercent = 80, 95
+	// uncompactedRevisions is how many revisions a new etcd may have before its first compaction.
+	uncompactedRevisions = 10_000
+)
+
+const (
+	etcdPage      = " (docs/howto/etcd.md)"
+	compactAdvice = "run etcdctl compact and etcdctl defrag, and set --auto-compaction-retention=5m"
+)
+
+// checkEtcd checks the size, the alarms and the compaction of etcd.
+func (s *Server) checkEtcd(ctx context.Context) []Check {
+	if s.cfg.Etcd == nil {
+		return nil
+	}
+
+	// An endpoint that is down uses up its time, so each step has its own.
+	asking, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	storages := s.cfg.Etcd.Storages(asking)
+	checks := storageChecks(storages)
+
+	reading, cancel := context.WithTimeout(ctx, vitalsTimeout)
+	defer cancel()
+	history, err := s.cfg.Etcd.History(reading, s.cfg.Keys.ClusterUID())
+	if err != nil {
+		return append(checks, Check{VerdictWarn, checkCompaction, "", "unknown: " + err.Error(), "run mqbctl doctor again"})
+	}
+
+	return append(checks, compactionCheck(history, storages))
+}
+
+func quotaOf(storage etcd.Storage) int64 { return cmp.Or(storage.Quota, etcd.DefaultQuota) }
+
+func storageChecks(storages []etcd.Storage) (checks []Check) {
+	var alarms []string
+	for _, storage := range storages {
+		checks = append(checks, sizeCheck(storage))
+		alarms = append(alarms, storage.Alarms...)
+	}
+
+	if slices.Contains(alarms, "NOSPACE") {
+		checks = append(checks, Check{VerdictFail, checkAlarm, "", "NOSPACE: etcd has reached its quota, and refuses writes",
+			compactAdvice + "; then run etcdctl alarm disarm" + etcdPage})
+	}
+
+	if slices.Contains(alarms, "CORRUPT") {
+		checks = append(checks, Check{VerdictFail, checkAlarm, "", "CORRUPT: the members of etcd have different data",
+			"replace the member that etcdctl alarm list names, or restore a snapshot" + etcdPage})
+	}
+
+	if len(alarms) == 0 && slices.ContainsFunc(storages, func(storage etcd.Storage) bool { return storage.Err == nil }) {
+		checks = append(checks, Check{VerdictOK, checkAlarm, "", "none", ""})
+	}
+
+	return checks
+}
+
+func sizeCheck(storage etcd.Storage) Check {
+	switch {
+	case errors.Is(storage.Err, etcd.ErrNeedsRoot):
+		return Check{VerdictWarn, checkSize, storage.Endpoint, "unknown: " + storage.Err.Error(), "run etcdctl endpoint status as root, or upgrade etcd"}
+	case storage.Err != nil:
+		return Check{VerdictWarn, checkSize, storage.Endpoint, storage.Err.Error(), "start this member of etcd, or remove it from --coordinator"}
+	}
+
+	percent := 100 * storage.Size / quotaOf(storage)
+	check := Check{Verdict: VerdictOK, Check: checkSize, Subject: storage.Endpoint,
+		Detail: fmt.Sprintf("%s of %s (%d %%), %s in use", wording.Size(storage.Size), wording.Size(quotaOf(storage)), percent, wording.Size(storage.InUse))}
+	if storage.Quota == 0 {
+		check.Detail += "; this version hides its quota, so the default is assumed"
+	}
+
+	if percent < quotaWarnPercent {
+		return check
+	}
+
+	check.Verdict, check.Advice = VerdictWarn, "all routes stop when etcd is full: "+compactAdvice+etcdPage
+	if storage.InUse < storage.Size/2 {
+		check.Advice = "most of it is free, but counts against the quota: run etcdctl defrag" + etcdPage
+	}
+
+	if percent >= quotaFailPercent && storage.Quota > 0 {
+		check.Verdict = VerdictFail
+	}
+
+	return check
+}
+
+func compactionCheck(history etcd.History, storages []etcd.Storage) Check {
+	kept := wording.Count(history.Newest-history.Oldest+1, "revision")
+	if history.Oldest > 1 {
+		return Check{VerdictOK, checkCompaction, "", fmt.Sprintf("compacted up to revision %d; it keeps %s", history.Oldest, kept), ""}
+	}
+
+	isHalfFull := slices.ContainsFunc(storages, func(storage etcd.Storage) bool { return storage.InUse > quotaOf(storage)/2 })
+	if history.Newest < uncompactedRevisions && !isHalfFull {
+		return Check{VerdictOK, checkCompaction, "", "not compacted yet; it has only " + kept, ""}
+	}
+
+	return Check{VerdictWarn, checkCompaction, "", "never compacted: it keeps all " + kept + ", and grows until it is full",
+		"start etcd with --auto-compaction-retention=5m" + etcdPage}
+}

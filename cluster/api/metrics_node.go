@@ -1,0 +1,232 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/mqbridge/mqb/actors"
+	member "github.com/mqbridge/mqb/cluster"
+	"github.com/mqbridge/mqb/lease"
+	"github.com/mqbridge/mqb/lease/etcd"
+)
+
+// Metrics of a node, of its coordinator, and of whole routes.
+var (
+	descNodeInfo = prometheus.NewDesc("mqb_node_info",
+		"Always 1; the labels describe this node.", []string{"node", "mqb_cluster", "version"}, nil)
+	descReady = prometheus.NewDesc("mqb_node_ready",
+		"1 if this node takes part in the cluster, as /readyz says.", nil, nil)
+	descNodes = prometheus.NewDesc("mqb_nodes",
+		"Nodes with a lease, by state. Absent without the coordinator.", []string{"state"}, nil)
+	descLeaseLeft = prometheus.NewDesc("mqb_lease_remaining_seconds",
+		"How long this node may write without another keepalive. At 0, its partitions are suspended.", nil, nil)
+	descLeaseTTL = prometheus.NewDesc("mqb_lease_ttl_seconds",
+		"TTL of this node's lease.", nil, nil)
+	descLeaseGrants = prometheus.NewDesc("mqb_lease_grants_total",
+		"Leases that this process has held. Each one after the first replaces one that was lost.", nil, nil)
+	descLeader = prometheus.NewDesc("mqb_scheduler_leader",
+		"1 if this node is the scheduler and can prove its lease.", nil, nil)
+	descTerm = prometheus.NewDesc("mqb_scheduler_term",
+		"Term of the scheduler, which rises with each election. Absent while this node knows of none.", nil, nil)
+	descCoordinatorUp = prometheus.NewDesc("mqb_coordinator_up",
+		"1 if the coordinator has answered a read at this scrape.", nil, nil)
+	descCoordinatorRead = prometheus.NewDesc("mqb_coordinator_read_seconds",
+		"Duration of that read. Absent if it failed.", nil, nil)
+	descEtcdSize = prometheus.NewDesc("mqb_etcd_size_bytes",
+		"Size of the database of an etcd member, which counts against its quota.", []string{"endpoint"}, nil)
+	descEtcdQuota = prometheus.NewDesc("mqb_etcd_quota_bytes",
+		"Quota of an etcd member. Before etcd 3.6, the default is assumed.", []string{"endpoint"}, nil)
+	descEtcdAlarm = prometheus.NewDesc("mqb_etcd_alarm",
+		"1 while etcd has this alarm.", []string{"alarm"}, nil)
+	descRouteProblem = prometheus.NewDesc("mqb_route_problem",
+		"1 while this node cannot read a route or list its partitions; reason is the message.", []string{"route", "reason"}, nil)
+	descLagAge = prometheus.NewDesc("mqb_lag_age_seconds",
+		"Time since this node last measured the lag of a route. If it grows, mqb_lag and mqb_lag_seconds are stale.", []string{"route"}, nil)
+	descRetained = prometheus.NewDesc("mqb_retained_log_bytes",
+		"WAL that PostgreSQL keeps for the slot of a route, also while the route is paused or failing.", []string{"route"}, nil)
+)
+
+// Monitor has the sources of all metrics of a node. Its functions are called at each scrape and must not block.
+type Monitor struct {
+	// Runs lists the partitions that run here, and Idle those of which this node only measures the lag.
+	Runs   func() []actors.Run
+	Idle   func() []lease.PartitionStatus
+	Inputs func() []actors.InputStatus
+	Health func() member.Health
+
+	Coordinator lease.Coordinator
+	Keys        lease.Keys
+	// Etcd is nil with another coordinator.
+	Etcd Etcd
+}
+
+// Handler serves the metrics. A scrape waits up to two seconds for the coordinator.
+func (m Monitor) Handler() http.Handler { return serveMetrics(&nodeCollector{Monitor: m}) }
+
+// nodeCollector collects the metrics of a node and of its partitions.
+type nodeCollector struct {
+	Monitor
+
+	mu   sync.Mutex
+	last coordinatorSample
+}
+
+// coordinatorSample is what the coordinator has answered to one scrape.
+type coordinatorSample struct {
+	taken    time.Time
+	isUp     bool
+	read     time.Duration
+	storages []etcd.Storage
+}
+
+// sampleMaxAge bounds the load on the coordinator, since anybody may be allowed to scrape.
+const sampleMaxAge = time.Second
+
+// Describe sends nothing, which makes the collector unchecked.
+func (*nodeCollector) Describe(chan<- *prometheus.Desc) {}
+
+func (c *nodeCollector) Collect(ch chan<- prometheus.Metric) {
+	sample := c.sampleCoordinator()
+	health := c.Health()
+	sample.collect(ch)
+	collectHealth(ch, health, sample.isUp)
+	c.collectRoutes(ch, health)
+
+	collector{
+		runs: func() []actors.Run { return explainSuspension(c.Runs(), health, sample.isUp) },
+		idle: func() []lease.PartitionStatus { return withUnplaced(c.Idle(), health.Unplaced) },
+	}.Collect(ch)
+}
+
+func (c *nodeCollector) sampleCoordinator() coordinatorSample {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.last.taken) < sampleMaxAge {
+		return c.last
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), peerTimeout)
+	defer cancel()
+
+	began := time.Now()
+	sample := coordinatorSample{isUp: probeCoordinator(ctx, c.Coordinator, c.Keys, peerTimeout) == nil}
+	sample.read = time.Since(began)
+	if c.Etcd != nil {
+		sample.storages = c.Etcd.Storages(ctx)
+	}
+
+	sample.taken = time.Now()
+	c.last = sample
+	return sample
+}
+
+func (s coordinatorSample) collect(ch chan<- prometheus.Metric) {
+	ch <- boolGauge(descCoordinatorUp, s.isUp)
+	if s.isUp {
+		ch <- gauge(descCoordinatorRead, s.read.Seconds())
+	}
+
+	var alarms []string
+	seen := map[string]bool{} // a URL may name an endpoint twice
+	for _, storage := range s.storages {
+		if storage.Err != nil || seen[storage.Endpoint] {
+			continue
+		}
+
+		seen[storage.Endpoint], alarms = true, append(alarms, storage.Alarms...)
+		ch <- gauge(descEtcdSize, float64(storage.Size), storage.Endpoint)
+		ch <- gauge(descEtcdQuota, float64(quotaOf(storage)), storage.Endpoint)
+	}
+
+	if len(seen) > 0 {
+		for _, alarm := range []string{"NOSPACE", "CORRUPT"} {
+			ch <- boolGauge(descEtcdAlarm, slices.Contains(alarms, alarm), alarm)
+		}
+	}
+}
+
+func boolGauge(desc *prometheus.Desc, isTrue bool, labels ...string) prometheus.Metric {
+	if isTrue {
+		return gauge(desc, 1, labels...)
+	}
+
+	return gauge(desc, 0, labels...)
+}
+
+func collectHealth(ch chan<- prometheus.Metric, health member.Health, hasCoordinator bool) {
+	ch <- gauge(descNodeInfo, 1, health.Node, health.Cluster, health.Version)
+	ch <- boolGauge(descReady, health.Ready == nil)
+	ch <- gauge(descLeaseLeft, health.Lease.Left.Seconds())
+	ch <- gauge(descLeaseTTL, health.Lease.TTL.Seconds())
+	ch <- counter(descLeaseGrants, float64(health.Leases))
+	ch <- boolGauge(descLeader, health.Leader.Node == health.Node && health.Lease.Left > 0)
+	if health.Leader.Node != "" {
+		ch <- gauge(descTerm, float64(health.Leader.Term))
+	}
+
+	if hasCoordinator {
+		ch <- gauge(descNodes, float64(health.ActiveNodes), string(NodeActive))
+		ch <- gauge(descNodes, float64(health.DrainingNodes), string(NodeDraining))
+	}
+}
+
+func (c *nodeCollector) collectRoutes(ch chan<- prometheus.Metric, health member.Health) {
+	reported := map[string]bool{}
+	for _, status := range health.Routes {
+		if !reported[status.Route] {
+			reported[status.Route] = true
+			ch <- gauge(descRouteProblem, 1, status.Route, reasonLabel(status.Error))
+		}
+	}
+
+	for _, input := range c.Inputs() {
+		ch <- gauge(descLagAge, time.Since(input.Measured).Seconds(), input.Route)
+		if input.RetainedLog >= 0 {
+			ch <- gauge(descRetained, float64(input.RetainedLog), input.Route)
+		}
+	}
+}
+
+// explainSuspension gives a reason to the partitions that wait for the node's lease.
+func explainSuspension(runs []actors.Run, health member.Health, hasCoordinator bool) []actors.Run {
+	if health.Lease.Left > 0 {
+		return runs
+	}
+
+	reason := "the node cannot prove its lease"
+	if !hasCoordinator {
+		reason += ": the coordinator does not answer"
+	}
+
+	for i := range runs {
+		if status := &runs[i].Status; status.State != lease.StateDone {
+			status.Error = cmp.Or(status.Error, reason)
+		}
+	}
+
+	return runs
+}
+
+// withUnplaced adds the partitions that no node may run, with the reason as their error.
+func withUnplaced(idle, unplaced []lease.PartitionStatus) []lease.PartitionStatus {
+	index := make(map[partitionKey]int, len(idle))
+	for i, status := range idle {
+		index[partitionKey{status.Route, status.Partition}] = i
+	}
+
+	for _, status := range unplaced {
+		if i, ok := index[partitionKey{status.Route, status.Partition}]; ok {
+			idle[i].Error = status.Error
+		} else {
+			idle = append(idle, status)
+		}
+	}
+
+	return idle
+}

@@ -1,0 +1,168 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mqbridge/mqb/lease"
+)
+
+const (
+	// peerTimeout limits a call to another node.
+	peerTimeout = 2 * time.Second
+	// maxPeerBytes limits the answer of another node (invariant 8).
+	maxPeerBytes = 8 << 20
+)
+
+// Headers that name the process that has answered. An address doesn't: in containers, every node may
+// advertise 127.0.0.1:7070, and a node that asks its peers then asks itself.
+const (
+	nodeHeader     = "Mqb-Node"
+	instanceHeader = "Mqb-Instance"
+)
+
+func (s *Server) signAnswer(w http.ResponseWriter) {
+	w.Header().Set(nodeHeader, url.PathEscape(s.cfg.Node))
+	w.Header().Set(instanceHeader, s.cfg.Instance)
+}
+
+// wrongPeerError means that another process answers at the address of a node.
+type wrongPeerError struct {
+	asked    lease.Node
+	answered string
+}
+
+func (e *wrongPeerError) Error() string {
+	if e.answered == e.asked.Name {
+		return "another process with its name answers at its address " + e.asked.Address
+	}
+
+	return fmt.Sprintf("node %s answers at its address %s", e.answered, e.asked.Address)
+}
+
+func (s *Server) listLiveNodes(ctx context.Context) (map[string]lease.Node, error) {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	return listByName[lease.Node](ctx, s.cfg.Coordinator, s.cfg.Keys, s.cfg.Keys.Nodes())
+}
+
+// askPeers sends the same request to every other live node, in parallel. If the coordinator
+// cannot list the nodes, it is reported as unreachable.
+func askPeers[T any](ctx context.Context, s *Server, timeout time.Duration, path string) (answers map[string]T, unreachable []Unreachable) {
+	nodes, err := s.listLiveNodes(ctx)
+	if err != nil {
+		return nil, []Unreachable{{Node: "coordinator", Error: err.Error()}}
+	}
+
+	answers, failures := askNodes[T](ctx, s, nodes, timeout, path)
+	for _, name := range slices.Sorted(maps.Keys(failures)) {
+		unreachable = append(unreachable, Unreachable{Node: name, Error: failures[name].Error()})
+	}
+
+	return answers, unreachable
+}
+
+// askNodes is askPeers for the given nodes, except this one.
+func askNodes[T any](ctx context.Context, s *Server, nodes map[string]lease.Node, timeout time.Duration, path string) (answers map[string]T, failures map[string]error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	answers, failures = map[string]T{}, map[string]error{}
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for name, node := range nodes {
+		if name == s.cfg.Node {
+			continue
+		}
+
+		wg.Go(func() {
+			var answer T
+			err := s.askPeer(ctx, node, path, &answer)
+
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				failures[name] = err
+			} else {
+				answers[name] = answer
+			}
+		})
+	}
+
+	wg.Wait()
+	return answers, failures
+}
+
+// askPeer reads a path of a node's API into v. It returns a *wrongPeerError if another process has answered.
+func (s *Server) askPeer(ctx context.Context, node lease.Node, path string, v any) error {
+	header, err := s.getJSON(ctx, node.Address, path, v)
+	if err != nil {
+		return err
+	}
+
+	if instance := header.Get(instanceHeader); instance != "" {
+		if instance == node.Instance {
+			return nil
+		}
+
+		name, _ := url.PathUnescape(header.Get(nodeHeader))
+		return &wrongPeerError{asked: node, answered: cmp.Or(name, "?")}
+	}
+
+	// Earlier releases tell only their name.
+	var version Version
+	if _, err := s.getJSON(ctx, node.Address, "/v1/version", &version); err != nil {
+		return err
+	}
+
+	if version.Node != node.Name || version.Cluster != s.cfg.Cluster {
+		return &wrongPeerError{asked: node, answered: version.Node}
+	}
+
+	return nil
+}
+
+func (s *Server) getJSON(ctx context.Context, address, path string, v any) (http.Header, error) {
+	do := s.cfg.Peer
+	if do == nil {
+		do = requestPeer
+	}
+
+	resp, err := do(ctx, address, path)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+
+	body := io.LimitReader(resp.Body, maxPeerBytes)
+	if resp.StatusCode != http.StatusOK {
+		var e Error
+		if json.NewDecoder(body).Decode(&e) != nil || e.Message == "" {
+			return nil, fmt.Errorf("answered %s", resp.Status)
+		}
+
+		return nil, &e
+	}
+
+	return resp.Header, json.NewDecoder(body).Decode(v)
+}
+
+// requestPeer sends a request without TLS. It keeps no connections, since calls are rare.
+func requestPeer(ctx context.Context, address, path string) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil)
+	if err != nil {
+		return nil, err
+	}
+
+	req.Close = true
+	return (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(req)
+}
