@@ -95,7 +95,7 @@ func Type() connectors.Type {
 			Source: func(any) route.SourceCapabilities {
 				// Rows have no numbers, so a row that is read again gets another one.
 				return route.SourceCapabilities{
-					Resume: route.ResumeAtPosition, Changing: true, Locality: route.Shared,
+					Resume: route.ResumeAtPosition, Changing: true, Previewable: true, Locality: route.Shared,
 					Condition: "rows are inserted in the order of cursor_column, and no merge removes rows that share a value while they are read",
 				}
 			},

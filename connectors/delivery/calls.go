@@ -78,16 +78,14 @@ func (r *CallReader[Tag]) Serve(ctx context.Context, handle connectors.CallHandl
 		}
 
 		tag := received.Tag
-		if size := received.size(); size > r.claim.Spec.MaxRecordBytes {
+		if size := received.Size(); size > r.claim.Spec.MaxRecordBytes {
 			r.calls.Refuse(tag, r.tooLarge(size))
 			_ = r.calls.Acknowledge(ctx, []Tag{tag})
 			continue
 		}
 
 		call := directCalls.Get().(*directCall)
-		r.head = received
-		r.addHead(call.request)
-		r.head = nil
+		received.AddTo(call.request, r.next)
 		r.next++
 		calls.Go(func() error {
 			r.serveCall(ctx, tag, call, handle)

@@ -295,9 +295,9 @@ func (r *Reader[Tag]) receive(ctx context.Context, wait bool) (*Message[Tag], er
 // because a run that ends would have to return it to its sender.
 func (r *Reader[Tag]) fillBatch(ctx context.Context, batch *message.Batch) error {
 	for r.head != nil {
-		switch size := r.head.size(); {
+		switch size := r.head.Size(); {
 		case r.head.Err == nil && size <= r.claim.Spec.MaxRecordBytes:
-			r.addHead(batch)
+			r.head.AddTo(batch, r.next)
 		case batch.Read > 0:
 			return nil // the next batch begins with it
 		default:
@@ -332,22 +332,23 @@ func (r *Reader[Tag]) fillBatch(ctx context.Context, batch *message.Batch) error
 	return nil
 }
 
-func (r *Reader[Tag]) addHead(batch *message.Batch) {
-	batch.Append(r.head.Payload, r.next, r.next+1)
-	if r.head.Key != nil {
-		batch.SetKey(r.head.Key)
+// AddTo adds the message to a batch, as the record with a number.
+func (m *Message[Tag]) AddTo(batch *message.Batch, number int64) {
+	batch.Append(m.Payload, number, number+1)
+	if m.Key != nil {
+		batch.SetKey(m.Key)
 	}
 
-	if r.head.Table != nil {
-		batch.Describe(r.head.Table, message.OpRead)
+	if m.Table != nil {
+		batch.Describe(m.Table, message.OpRead)
 	}
 
-	if len(r.head.Original) > 0 {
-		batch.NoteOriginal(r.head.Original)
+	if len(m.Original) > 0 {
+		batch.NoteOriginal(m.Original)
 	}
 
 	hasID := false
-	for _, pair := range r.head.Metadata {
+	for _, pair := range m.Metadata {
 		if strings.HasPrefix(pair.Name, route.SourcePrefix) {
 			continue // it describes an earlier hop
 		}
@@ -360,16 +361,17 @@ func (r *Reader[Tag]) addHead(batch *message.Batch) {
 		batch.AddText(pair.Name, pair.Value)
 	}
 
-	for _, pair := range r.head.Source {
+	for _, pair := range m.Source {
 		batch.AddText(pair.Name, pair.Value)
 	}
 
-	if r.head.ID != "" && !hasID {
-		batch.AddText(route.MessageIDKey, r.head.ID)
+	if m.ID != "" && !hasID {
+		batch.AddText(route.MessageIDKey, m.ID)
 	}
 }
 
-func (m *Message[Tag]) size() int64 {
+// Size returns the bytes that count towards max_record_bytes.
+func (m *Message[Tag]) Size() int64 {
 	size := len(m.Payload) + len(m.Key) + len(m.ID)
 	for _, pair := range m.Metadata {
 		size += len(pair.Name) + len(pair.Value)

@@ -152,6 +152,8 @@ func Type() connectors.Type {
 					StableIdentity:   true,
 					Resume:           route.ResumeAtPosition,
 					NumberedPosition: true,
+					Timed:            true,
+					Previewable:      true,
 					Locality:         route.Shared,
 				}
 			},

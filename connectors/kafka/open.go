@@ -72,6 +72,12 @@ func (r *reader) startFetching(ctx context.Context) error {
 		r.drain = log.end
 	}
 
+	if until := r.claim.Times.Until; !until.IsZero() {
+		if r.drain, err = r.source.offsetAt(ctx, adm, r.partition, log, until); err != nil {
+			return err
+		}
+	}
+
 	r.topic, r.next, r.epoch = topic.id, from.offset, from.epoch
 	r.place = &positions{topic: topic.id, epoch: from.epoch}
 	r.end.Store(log.end)
@@ -99,6 +105,13 @@ func (r *reader) startPosition(ctx context.Context, adm *kadm.Client, topic kadm
 	}
 
 	start := position{topic: topic, offset: log.start, epoch: -1}
+	if !r.claim.Times.Since.IsZero() {
+		var err error
+		start.offset, err = r.startAtSince(ctx, adm, log)
+		r.chosen = true // so that the status shows the offset
+		return start, err
+	}
+
 	first := r.source.settings.first
 	if first == "latest" || first == "" && r.source.config.GroupID == "" {
 		if !r.claim.Late && !r.claim.Rewound {

@@ -86,6 +86,10 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 
 	for {
 		if r.at < len(r.fetched) {
+			if r.isPastUntil(r.fetched[r.at].Offset) {
+				return nil, connectors.ErrEndOfInput
+			}
+
 			b, err := r.nextBatch(ctx)
 			if b != nil || err != nil {
 				return b, err
@@ -218,7 +222,7 @@ func (r *reader) nextBatch(ctx context.Context) (*message.Batch, error) {
 	framed, end, room := true, r.next, batchBytes
 	epoch := r.epoch
 	most := max(1, r.claim.Spec.BatchSize)
-	for ; to < len(r.fetched) && b.Read < most; to++ {
+	for ; to < len(r.fetched) && b.Read < most && !r.isPastUntil(r.fetched[to].Offset); to++ {
 		rec := r.fetched[to]
 		if rec.Attrs.IsControl() || rec.Offset < end {
 			end = max(end, rec.Offset+1)

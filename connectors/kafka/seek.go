@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
 )
@@ -13,12 +15,30 @@ var _ connectors.Seeker = (*source)(nil)
 
 // Seek implements connectors.Seeker. It accepts only offsets that the partition has.
 func (s *source) Seek(ctx context.Context, p connectors.Partition, value string) (message.Position, error) {
-	fail := func(err error) (message.Position, error) {
-		return message.Position{}, s.wrapError("seek in "+p.ID, err)
-	}
+	return s.seek(ctx, p, func(_ context.Context, _ *kadm.Client, _ int32, log offsetRange) (int64, error) {
+		switch value {
+		case "earliest":
+			return log.start, nil
+		case "latest":
+			return log.end, nil
+		}
+
+		offset, err := strconv.ParseInt(value, 10, 64)
+		if err != nil || offset < log.start || offset > log.end {
+			return 0, s.wrapError("seek in "+p.ID, connectors.Permanent(fmt.Errorf("%q is not an offset from %d to %d", value, log.start, log.end), ""))
+		}
+
+		return offset, nil
+	})
+}
+
+// offsetChooser returns an offset within a log.
+type offsetChooser func(ctx context.Context, adm *kadm.Client, partition int32, log offsetRange) (int64, error)
+
+func (s *source) seek(ctx context.Context, p connectors.Partition, choose offsetChooser) (message.Position, error) {
 	partition, err := strconv.ParseInt(p.Attributes[attrPartition], 10, 32)
 	if err != nil {
-		return fail(connectors.Permanent(fmt.Errorf("partition has no number: %w", err), ""))
+		return message.Position{}, s.wrapError("seek in "+p.ID, connectors.Permanent(fmt.Errorf("partition has no number: %w", err), ""))
 	}
 
 	ctx, cancel := s.withQueryTimeout(ctx)
@@ -34,16 +54,8 @@ func (s *source) Seek(ctx context.Context, p connectors.Partition, value string)
 	}
 
 	at := position{topic: topic.id, epoch: -1}
-	switch value {
-	case "earliest":
-		at.offset = log.start
-	case "latest":
-		at.offset = log.end
-	default:
-		at.offset, err = strconv.ParseInt(value, 10, 64)
-		if err != nil || at.offset < log.start || at.offset > log.end {
-			return fail(connectors.Permanent(fmt.Errorf("%q is not an offset from %d to %d", value, log.start, log.end), ""))
-		}
+	if at.offset, err = choose(ctx, adm, int32(partition), log); err != nil {
+		return message.Position{}, err
 	}
 
 	return at.encode(), nil

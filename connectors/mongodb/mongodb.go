@@ -206,6 +206,7 @@ func sourceCapabilities(config any) route.SourceCapabilities {
 		// A change has the document as it is when the change is read.
 		NumberedPosition: c.Consume == consumeNew, Changing: true,
 		Split: c.splitName(),
+		Timed: c.Consume == consumeNew, TimeHint: timeHint, Previewable: true,
 	}
 }
 

@@ -132,6 +132,10 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 		return nil, s.wrapError("read "+coll.Name(), err)
 	}
 
+	if err := r.applyTimes(ctx); err != nil {
+		return nil, err
+	}
+
 	r.life = wait.NewLifetime()
 	r.fetcher = &fetcher{source: s, coll: coll, found: found, keys: keys, at: r.at, chunks: make(chan *chunk, 1)}
 	if r.at.isEnd() {
@@ -170,6 +174,8 @@ type reader struct {
 	// isUnsaved: the first position of new changes isn't durable. A crash would choose a
 	// later one, and lose what came in between.
 	isUnsaved bool
+	// until is the end of a range of time. A reader with a range doesn't end before goal. Both may be zero.
+	until, goal bson.Timestamp
 
 	chunk *chunk // nil if all of it was read
 	row   int
@@ -188,6 +194,10 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 			if err := r.receive(ctx); err != nil {
 				return nil, err
 			}
+		}
+
+		if r.isPastUntil() {
+			return nil, connectors.ErrEndOfInput
 		}
 
 		batch, err := r.pool.Get(ctx)
@@ -237,6 +247,10 @@ func (r *reader) receive(ctx context.Context) error {
 
 // idle moves the position while nothing changes.
 func (r *reader) idle(token bson.Raw) error {
+	if r.claim.Spec.ExitOnEmpty && r.isBeforeGoal(token) {
+		return nil
+	}
+
 	if r.claim.Spec.ExitOnEmpty {
 		return connectors.ErrEndOfInput
 	}
@@ -262,7 +276,7 @@ func (r *reader) fillBatch(ctx context.Context, batch *message.Batch, positions 
 		positions.before = r.at
 	}
 
-	for r.row < len(r.chunk.rows) && batch.Read < r.claim.Spec.BatchSize && batch.Bytes() < batchBytes {
+	for r.row < len(r.chunk.rows) && batch.Read < r.claim.Spec.BatchSize && batch.Bytes() < batchBytes && !r.isPastUntil() {
 		var err error
 		if doc := r.chunk.at(r.row); r.chunk.isChanges {
 			err = r.addChange(ctx, batch, positions, doc)

@@ -86,6 +86,7 @@ func Type() connectors.Type {
 
 func capabilities(config any) route.SourceCapabilities {
 	capabilities := changes.Capabilities(config.(*Config).Consume)
+	capabilities.TimeHint = "read the table with sqlx and a cursor_column that is a time"
 	capabilities.Split = config.(*Config).splitName()
 	return capabilities
 }

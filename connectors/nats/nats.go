@@ -149,11 +149,12 @@ func sourceCapabilities(config any) route.SourceCapabilities {
 	if c.Consumer != "" {
 		return route.SourceCapabilities{
 			StableIdentity: true, Resume: route.ResumeByRedelivery, Locality: route.Shared,
-			Why: "a consumer has no positions: it delivers unacknowledged messages again",
+			Why:      "a consumer has no positions: it delivers unacknowledged messages again",
+			TimeHint: "remove consumer, to read the stream like a log",
 		}
 	}
 
-	return route.SourceCapabilities{StableIdentity: true, Resume: route.ResumeAtPosition, NumberedPosition: true, Locality: route.Shared}
+	return route.SourceCapabilities{StableIdentity: true, Resume: route.ResumeAtPosition, NumberedPosition: true, Timed: true, Previewable: true, Locality: route.Shared}
 }
 
 func sinkCapabilities(config any) route.SinkCapabilities {

@@ -34,6 +34,8 @@ type streamFeed struct {
 	left     uint64       // messages for us after seen
 	last     uint64       // newest sequence when the run began
 	begun    bool         // something was read, now or by an earlier run
+
+	endsAtLast bool // no message after last is returned
 }
 
 // openStream starts at the position of the claim, or where deliver_policy says.
@@ -51,12 +53,28 @@ func (s *source) openStream(ctx context.Context, claim connectors.Claim) (connec
 	feed := &streamFeed{conn: conn, stream: stream, subject: s.config.Subject, prefetch: s.config.PrefetchCount, last: uint64(end - 1)}
 	reader := newReader(conn, claim, feed)
 
+	if until := claim.Times.Until; !until.IsZero() {
+		if err := feed.endAt(ctx, until); err != nil {
+			return nil, conn.wrapError("find a time in "+s.describeStream(), err)
+		}
+	}
+
 	next, resumed := claim.Record.Position.Number()
 	switch {
 	case resumed && next > end:
 		return nil, s.wrapError("read "+s.describeStream(), fmt.Errorf("it ends before sequence %d, which was read already: %w", next-1, connectors.ErrGap))
 	case resumed:
 		feed.begun = true
+	case !claim.Times.Since.IsZero():
+		if next, err = feed.sequenceAt(ctx, claim.Times.Since); err != nil {
+			return nil, conn.wrapError("find a time in "+s.describeStream(), err)
+		}
+
+		if next == first && first > 1 {
+			claim.WarnOfRetention()
+		}
+
+		reader.head = received{end: next, skipped: true}
 	case s.config.DeliverPolicy != "all" && !claim.Rewound:
 		if next, err = feed.lateStart(ctx, s.config.DeliverPolicy); err != nil {
 			return nil, conn.wrapError("find the last message of "+s.describeStream(), err)
@@ -156,32 +174,44 @@ func (f *streamFeed) catchUp(ctx context.Context) (received, error) {
 	return received{end: int64(last) + 1, skipped: true}, nil
 }
 
-// findSequence returns the sequence of a message, or 0 if there is none. It asks the leader of the
-// stream: the consumer may be on a replica that has not got the newest messages yet.
+// findSequence returns the sequence of a message, or 0 if there is none.
 func (f *streamFeed) findSequence(ctx context.Context, query map[string]any) (uint64, error) {
+	found, err := f.findMessage(ctx, query)
+	return found.Seq, err
+}
+
+// storedMessage is the place of a message in a stream.
+type storedMessage struct {
+	Seq  uint64
+	Time time.Time
+}
+
+// findMessage returns the zero value if there is no such message. It asks the leader of the
+// stream: the consumer may be on a replica that has not got the newest messages yet.
+func (f *streamFeed) findMessage(ctx context.Context, query map[string]any) (storedMessage, error) {
 	request, err := json.Marshal(query)
 	if err != nil {
-		return 0, err
+		return storedMessage{}, err
 	}
 
 	answer, err := f.conn.RequestWithContext(ctx, "$JS.API.STREAM.MSG.GET."+f.stream.CachedInfo().Config.Name, request)
 	if err != nil {
-		return 0, err
+		return storedMessage{}, err
 	}
 
 	var result struct {
-		Message struct{ Seq uint64 }
+		Message storedMessage
 		Error   *jetstream.APIError
 	}
 	if err := json.Unmarshal(answer.Data, &result); err != nil || result.Error == nil {
-		return result.Message.Seq, err
+		return result.Message, err
 	}
 
 	if errors.Is(result.Error, jetstream.ErrMsgNotFound) {
-		return 0, nil
+		return storedMessage{}, nil
 	}
 
-	return 0, result.Error
+	return storedMessage{}, result.Error
 }
 
 func (f *streamFeed) acceptMessage(msg *nats.Msg) (received, error) {
@@ -196,6 +226,10 @@ func (f *streamFeed) acceptMessage(msg *nats.Msg) (received, error) {
 	}
 
 	f.seen, f.left, f.begun = meta.Sequence.Stream, meta.NumPending, true
+	if f.endsAtLast && f.seen > f.last {
+		return received{}, nil
+	}
+
 	return received{end: int64(f.seen) + 1, subject: msg.Subject, header: msg.Header, data: msg.Data}, nil
 }
 

@@ -33,7 +33,7 @@ const defaultPolling = time.Second
 func inputCapabilities(any) route.SourceCapabilities {
 	return route.SourceCapabilities{
 		Resume: route.ResumeAtPosition, StableIdentity: true, Mutable: true, CountsRows: true, Changing: true, Renumbers: true,
-		NumberedPosition: true, EndsItself: true, LagInBytes: true, Locality: route.Shared,
+		NumberedPosition: true, EndsItself: true, LagInBytes: true, Timed: true, Previewable: true, Locality: route.Shared,
 	}
 }
 

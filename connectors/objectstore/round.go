@@ -87,8 +87,10 @@ func (r *round) listPage(ctx context.Context, token string) error {
 	return err
 }
 
+// isOurs reports whether an object is in the reader's partition, and in its range of time.
 func (r *round) isOurs(o object) bool {
-	return partitionOf(o.key, r.reader.source.config.Partitions) == r.reader.claim.Partition.PartNumber
+	claim := &r.reader.claim
+	return claim.Times.Contains(time.Unix(o.modified, 0)) && partitionOf(o.key, r.reader.source.config.Partitions) == claim.Partition.PartNumber
 }
 
 func (r *round) surveyObject(found *survey, o object) {

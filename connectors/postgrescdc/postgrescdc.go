@@ -35,6 +35,8 @@ type Config struct {
 	CursorID       string        `yaml:"cursor_id" doc:"Accepted for compatibility, without effect: each route has its own position."`
 
 	TLS connectors.TLS `yaml:"tls" doc:"TLS settings. They replace sslmode and similar parameters of url."`
+
+	missingHint string // replaces the hint for a missing publication
 }
 
 // Summary implements route.Summarizer.
@@ -96,6 +98,8 @@ func Type() connectors.Type {
 func capabilities(config any) route.SourceCapabilities {
 	capabilities := changes.Capabilities(config.(*Config).Consume)
 	capabilities.LagInBytes, capabilities.HoldsLog = true, config.(*Config).Consume != "snapshot"
+	capabilities.Previewable = config.(*Config).Consume == "snapshot" && !config.(*Config).CreatePublication
+	capabilities.TimeHint = "a slot has no times: read the table with sqlx and a cursor_column that is a time"
 	capabilities.Split = config.(*Config).splitName()
 	return capabilities
 }

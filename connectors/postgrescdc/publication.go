@@ -1,6 +1,7 @@
 package postgrescdc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,7 +69,7 @@ func (s *session) checkPublication(ctx context.Context, exists bool) (missing []
 	if !s.config.CreatePublication {
 		if !exists {
 			err = connectors.Permanent(s.describe("find publication "+s.config.Publication, errors.New("it does not exist")),
-				"run CREATE PUBLICATION "+quoteName(s.config.Publication)+" FOR TABLE …, or set create_publication: true")
+				cmp.Or(s.config.missingHint, "run CREATE PUBLICATION "+quoteName(s.config.Publication)+" FOR TABLE …, or set create_publication: true"))
 		}
 
 		return nil, err

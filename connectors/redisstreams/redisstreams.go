@@ -26,6 +26,7 @@ type Config struct {
 	Group             string        `yaml:"group" doc:"Input: the consumer group, which is created if it doesn't exist. The default is mq-bridge- and the name of the stream."`
 	ConsumerName      string        `yaml:"consumer_name" doc:"Accepted for compatibility, without effect: each partition is a consumer of its own."`
 	SubscriberMode    bool          `yaml:"subscriber_mode" default:"false" doc:"Input: read a copy of all entries that are added while the route runs, without a group."`
+	NoGroup           bool          `yaml:"no_group" default:"false" doc:"Input: read the stream like a log, from its oldest entry or from a time. The route keeps the position, and acknowledges nothing."`
 	ReadFromStart     bool          `yaml:"read_from_start" default:"false" doc:"Input: a new group begins with the oldest entry, and not after the newest."`
 	RedeliveryTimeout time.Duration `yaml:"redelivery_timeout_ms" default:"60000" min:"0s" doc:"Input: take over entries that another consumer of the group has held for this long. 0 turns this off."`
 	BufferSize        int           `yaml:"internal_buffer_size" default:"128" min:"1" max:"100000" doc:"Input: how many entries to request at first. Later requests grow to batch_size of the route, and shrink to about 4 MiB if entries are large."`
@@ -53,6 +54,10 @@ func (c *Config) Validate(route.Side) (errs []error) {
 		errs = append(errs, errors.New("url: has a user but no password (write redis://:PASSWORD@host, or use the key username for a user without one)"))
 	}
 
+	if c.NoGroup && (c.Group != "" || c.SubscriberMode) {
+		errs = append(errs, errors.New("no_group: excludes group and subscriber_mode (keep one of them)"))
+	}
+
 	return append(errs, c.TLS.Validate()...)
 }
 
@@ -74,11 +79,16 @@ func Type() connectors.Type {
 			Inputs: []route.Example{
 				{YAML: `redis_streams: {url: "redis://h:6379", stream: a}`},
 				{Title: "`subscriber_mode`", YAML: `redis_streams: {url: "redis://h:6379", stream: a, subscriber_mode: true}`},
+				{Title: "`no_group`", YAML: `redis_streams: {url: "redis://h:6379", stream: a, no_group: true}`},
 			},
 			Outputs: []route.Example{{YAML: `redis_streams: {url: "redis://h:6379", stream: b}`}},
 			Source: func(config any) route.SourceCapabilities {
+				if config.(*Config).NoGroup {
+					return logCapabilities
+				}
+
 				if config.(*Config).SubscriberMode {
-					return route.SourceCapabilities{Locality: route.Shared, Why: "subscriber_mode gets only what is added while the route runs"}
+					return route.SourceCapabilities{Locality: route.Shared, Why: "subscriber_mode gets only what is added while the route runs", TimeHint: timeHint}
 				}
 
 				return route.SourceCapabilities{
@@ -87,6 +97,7 @@ func Type() connectors.Type {
 					Locality:       route.Shared,
 					Condition:      "the stream isn't trimmed or deleted before its entries are read",
 					Why:            "a consumer group has no position: it delivers unacknowledged entries again",
+					TimeHint:       timeHint,
 				}
 			},
 			Sink: func(any) route.SinkCapabilities {
@@ -97,7 +108,9 @@ func Type() connectors.Type {
 			Reserved: []string{"reader_connections=*", "shared=*"},
 		},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
-			if c := config.(*Config); c.SubscriberMode {
+			if c := config.(*Config); c.NoGroup {
+				return &logSource{newClient(c, site.Spec)}, nil
+			} else if c.SubscriberMode {
 				return &subscriberSource{newClient(c, site.Spec)}, nil
 			}
 

@@ -68,9 +68,10 @@ func (c *Config) Reads(output any) bool {
 }
 
 func (c *Config) capabilities() route.SourceCapabilities {
-	out := route.SourceCapabilities{Resume: route.ResumeAtPosition, StableIdentity: true, Locality: route.Shared}
+	out := route.SourceCapabilities{Resume: route.ResumeAtPosition, StableIdentity: true, Previewable: true, Locality: route.Shared}
 	for _, e := range c.Endpoints {
 		out.StableIdentity = out.StableIdentity && e.Capabilities.StableIdentity
+		out.Previewable = out.Previewable && e.Capabilities.Previewable
 		out.CountsRows = out.CountsRows || e.Capabilities.CountsRows
 		out.Renumbers = out.Renumbers || e.Capabilities.Renumbers
 		out.Mutable = out.Mutable || e.Capabilities.Mutable

@@ -75,6 +75,7 @@ func (c *Config) sourceCapabilities() route.SourceCapabilities {
 
 	out.Split = c.splitName()
 	out.Changing = c.CursorColumn != ""
+	out.Timed, out.TimeHint, out.Previewable = c.CursorColumn != "", timeHint, c.CursorColumn != ""
 	out.Why = "rows may be updated or deleted before they are read again"
 	if c.CursorColumn == "" {
 		out.Resume, out.Why = route.ResumeByRedelivery, "a row stays until it is written"
@@ -262,7 +263,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 		return nil, err
 	}
 
-	table, err := s.openRange(ctx, keys)
+	table, err := s.openRange(ctx, keys, claim.Times)
 	if err != nil {
 		return nil, err
 	}

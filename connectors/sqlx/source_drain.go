@@ -124,7 +124,7 @@ func (s *drainSource) wrapError(operation string, err error) error {
 }
 
 func (s *drainSource) openTable(ctx context.Context, keys keyRange) (drainTable, error) {
-	opened, err := s.rows.openRange(ctx, keys)
+	opened, err := s.rows.openRange(ctx, keys, connectors.TimeRange{})
 	if err != nil {
 		return nil, nameOrderColumn(err)
 	}

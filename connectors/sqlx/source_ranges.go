@@ -31,6 +31,9 @@ type keyRange struct {
 	Until rowPlace `json:"until,omitempty"`
 	// IsEmpty is set if the table had no row that could be a boundary. The last range then has all rows.
 	IsEmpty bool `json:"empty,omitempty"`
+
+	// times belong to the run, and not to the partition.
+	times []timeBound
 }
 
 // isFirst reports whether the range begins at the start of the table. That is true of exactly one.
@@ -158,13 +161,17 @@ func (s *source) checkSameRange(keys keyRange, recorded string) error {
 }
 
 // openRange is openTable for the rows of one range.
-func (s *source) openRange(ctx context.Context, keys keyRange) (cursorTable, error) {
+func (s *source) openRange(ctx context.Context, keys keyRange, times connectors.TimeRange) (cursorTable, error) {
 	table, err := s.openTable(ctx)
 	if err != nil {
 		return nil, err
 	}
 
 	if err = checkBoundaryOrder(ctx, table, keys); err == nil {
+		keys.times, err = s.timeBounds(ctx, table, times)
+	}
+
+	if err == nil {
 		err = table.restrict(keys)
 	}
 
@@ -232,7 +239,7 @@ func (t *postgresTable) inRange(args *postgresArguments) (conditions string) {
 		conditions += " AND " + t.compareBoundary(t.keys.Until, "<=", untilCondition, args)
 	}
 
-	return conditions
+	return conditions + t.inTimes(args)
 }
 
 // compareBoundary prefers a row comparison, since only that lets an index find a boundary among many
@@ -272,5 +279,5 @@ func (t *sqlTable) inRange(condition *sqlCondition) (conditions string) {
 	add(t.keys.After, afterCondition)
 	add(t.keys.Until, untilCondition)
 
-	return conditions
+	return conditions + t.inTimes(condition)
 }
