@@ -2,6 +2,7 @@ package middleware
 
 import (
 	"bytes"
+	"container/list"
 	"context"
 	"slices"
 	"strconv"
@@ -72,7 +73,7 @@ const maxHeldBytes = 64 << 20
 type weakJoin struct {
 	config *WeakJoinConfig
 	open   map[string]*joinGroup
-	order  []*joinGroup // all open groups, oldest first
+	order  list.List // of all open groups, oldest first
 	bytes  int
 	held   int // messages in open groups
 	out    *message.Batch
@@ -81,13 +82,15 @@ type weakJoin struct {
 
 // joinGroup is a group that waits for messages.
 type joinGroup struct {
-	name    string
-	due     time.Time
-	before  message.Position // of the first message
-	first   *message.Batch   // its metadata and key
-	count   int
-	members []joinMember
-	bytes   int
+	name     string
+	inOrder  *list.Element
+	due      time.Time
+	before   message.Position // of the first message
+	first    *message.Batch   // its metadata and key
+	count    int
+	members  []joinMember
+	branches map[string]bool // of members, with branch_by
+	bytes    int
 	// ordinal and next are those of the last message.
 	ordinal, next int64
 }
@@ -99,11 +102,11 @@ type joinMember struct {
 
 // Due implements connectors.Holder.
 func (m *weakJoin) Due() time.Time {
-	if len(m.order) == 0 {
+	if len(m.open) == 0 {
 		return time.Time{}
 	}
 
-	return m.order[0].due
+	return m.oldest().due
 }
 
 // Held implements connectors.Holder.
@@ -112,22 +115,25 @@ func (m *weakJoin) Held() int { return m.held }
 // Expire implements connectors.Holder.
 func (m *weakJoin) Expire() {
 	now := time.Now()
-	for _, group := range m.order {
+	for _, group := range m.open {
 		group.due = now
 	}
 }
+
+// oldest returns the group that has waited longest. There must be one.
+func (m *weakJoin) oldest() *joinGroup { return m.order.Front().Value.(*joinGroup) }
 
 // Process takes all messages and returns the groups that are complete or due.
 func (m *weakJoin) Process(_ context.Context, b *message.Batch) error {
 	m.out.Clear()
 	var limit *message.Position
-	if len(m.order) > 0 {
-		limit = &m.order[0].before
+	if len(m.open) > 0 {
+		limit = &m.oldest().before
 	}
 
 	now := time.Now()
-	for len(m.order) > 0 && !now.Before(m.order[0].due) {
-		m.finish(b, m.order[0], false)
+	for len(m.open) > 0 && !now.Before(m.oldest().due) {
+		m.finish(b, m.oldest(), false)
 	}
 
 	for i := range b.Len() {
@@ -141,7 +147,7 @@ func (m *weakJoin) Process(_ context.Context, b *message.Batch) error {
 		}
 
 		for m.bytes > maxHeldBytes {
-			m.finish(b, m.order[0], false)
+			m.finish(b, m.oldest(), false)
 		}
 	}
 
@@ -152,8 +158,8 @@ func (m *weakJoin) Process(_ context.Context, b *message.Batch) error {
 		b.Limit = limit
 	}
 
-	if len(m.order) > 0 && m.order[0].before.Compare(b.End) < 0 {
-		b.End = m.order[0].before
+	if len(m.open) > 0 && m.oldest().before.Compare(b.End) < 0 {
+		b.End = m.oldest().before
 	}
 
 	if m.out.Bytes() > maxSpareBytes {
@@ -180,7 +186,7 @@ func (m *weakJoin) add(b *message.Batch, i int, now time.Time) *joinGroup {
 		group.first.AppendFrom(b, i)
 		group.first.SetPayload(0, nil)
 		m.open[name] = group
-		m.order = append(m.order, group)
+		group.inOrder = m.order.PushBack(group)
 	}
 
 	group.ordinal, group.next = b.Msg(i).Ordinal, b.Msg(i).Next
@@ -190,9 +196,15 @@ func (m *weakJoin) add(b *message.Batch, i int, now time.Time) *joinGroup {
 	if m.config.BranchBy != "" {
 		branch, ok := b.Meta(i, m.config.BranchBy)
 		member.branch = string(branch)
-		if !ok || slices.ContainsFunc(group.members, func(other joinMember) bool { return other.branch == member.branch }) {
+		if !ok || group.branches[member.branch] {
 			return group // the first message of a branch counts
 		}
+
+		if group.branches == nil {
+			group.branches = map[string]bool{}
+		}
+
+		group.branches[member.branch] = true
 	}
 
 	if payload := b.Payload(i); jsontext.Valid(payload) {
@@ -212,15 +224,13 @@ func (m *weakJoin) isComplete(group *joinGroup) bool {
 		return len(group.members) >= m.config.ExpectedCount
 	}
 
-	return !slices.ContainsFunc(m.config.Required, func(branch string) bool {
-		return !slices.ContainsFunc(group.members, func(member joinMember) bool { return member.branch == branch })
-	})
+	return !slices.ContainsFunc(m.config.Required, func(branch string) bool { return !group.branches[branch] })
 }
 
 // finish removes a group, and passes it on unless it is discarded.
 func (m *weakJoin) finish(b *message.Batch, group *joinGroup, isComplete bool) {
 	delete(m.open, group.name)
-	m.order = slices.Delete(m.order, slices.Index(m.order, group), slices.Index(m.order, group)+1)
+	m.order.Remove(group.inOrder)
 	m.bytes -= group.bytes
 	m.held -= group.count
 	b.Read += group.count
