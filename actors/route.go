@@ -24,9 +24,16 @@ func (a *routeActor) receive(self pid, msg any) {
 		if child := a.children[msg.partition]; child != nil && child.pid == msg.pid {
 			delete(a.children, msg.partition)
 			a.node.engine.removeActor(msg.pid)
+			if desired, ok := a.last.want[msg.partition]; ok {
+				a.startChild(self, desired)
+			}
 		}
+	default:
+		return
+	}
 
-		a.reconcile(self)
+	if len(a.children) == 0 && len(a.last.want) == 0 {
+		a.node.engine.send(a.parent, routeGone{route: a.name, pid: self, seq: a.last.seq})
 	}
 }
 
@@ -38,10 +45,7 @@ func (a *routeActor) reconcile(self pid) {
 		child := a.children[id]
 		switch {
 		case child == nil:
-			p := newPartitionActor(a.node, self, a.last.route, desired)
-			child = &partitionChild{pid: e.spawn("partition/"+a.name+"/"+id, p.receive)}
-			a.children[id] = child
-			e.send(child.pid, startPartition{})
+			a.startChild(self, desired)
 		case !child.stopping:
 			e.send(child.pid, updatePartition{route: a.last.route, want: desired})
 		}
@@ -53,8 +57,11 @@ func (a *routeActor) reconcile(self pid) {
 			e.send(child.pid, stopPartition{})
 		}
 	}
+}
 
-	if len(a.children) == 0 && len(a.last.want) == 0 {
-		e.send(a.parent, routeGone{route: a.name, pid: self, seq: a.last.seq})
-	}
+func (a *routeActor) startChild(self pid, desired Desired) {
+	id, actor := desired.Partition.ID, newPartitionActor(a.node, self, a.last.route, desired)
+	child := &partitionChild{pid: a.node.engine.spawn("partition/"+a.name+"/"+id, actor.receive)}
+	a.children[id] = child
+	a.node.engine.send(child.pid, startPartition{})
 }
