@@ -26,6 +26,7 @@ import (
 	"github.com/mqbridge/mqb/internal/heap"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -321,10 +322,16 @@ func (l *localRun) watchProgress(ctx context.Context, node *host.Node, tree *act
 			return s, neverConnected
 		}
 
+		// Each partition changes several times, and each round looks at all of them.
+		_ = wait.Sleep(ctx, wait.Rest(len(runs)))
+
 		select {
 		case <-changed:
 		case <-ticker.C:
 		case <-ctx.Done():
+		}
+
+		if ctx.Err() != nil {
 			return s, interrupted
 		}
 	}
