@@ -4,6 +4,7 @@
 //   - the cost of fencing, as the product reports it
 //   - mqbctl sync, compared with pg_dump and with a subscription
 //   - the cost of planning and of an idle cluster at scale
+//   - how the CPU time grows with the number of files, keys and routes
 //   - how long a partition writes nothing during a failover and a drain
 //
 // The variants of a job take turns, since absolute figures depend on the load of the machine.
@@ -33,7 +34,7 @@ var (
 	runs   = flag.Int("n", 5, "number of timed runs per variant")
 	rows   = flag.Int("rows", defaultRows, "rows in the test data; Kafka jobs without peers use six times as many")
 	moves  = flag.Int("moves", 10, "number of kills and of drains in the failover benchmark")
-	only   = flag.String("only", "", "benchmarks to run, separated by commas: "+strings.Join(kindNames[:fromSystem], ", ")+", kafka-parts, "+systemNames()+", sync (or one of "+syncJobNames()+"), scale or failover; NAME-long uses ten times the rows (default: all, and jsonl-long)")
+	only   = flag.String("only", "", "benchmarks to run, separated by commas: "+strings.Join(kindNames[:fromSystem], ", ")+", kafka-parts, "+systemNames()+", sync (or one of "+syncJobNames()+"), scale, growth (or one of its jobs, such as growth-copy) or failover; NAME-long uses ten times the rows (default: all, and jsonl-long)")
 	built  = flag.String("bin", "", "directory with the programs to measure, such as those of an older commit (default: build them)")
 	before = flag.String("before", "", "directory with the programs of an older commit, which take turns with these in place of the other variants")
 	names  peerNames
@@ -99,6 +100,10 @@ func runBenchmarks(ctx context.Context) error {
 		if err := w.measureScale(ctx); err != nil {
 			return err
 		}
+	}
+
+	if err := w.measureGrowth(ctx); err != nil {
+		return err
 	}
 
 	if isSelected("failover") {
