@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/mqbridge/mqb/cluster/lifeline"
 	"github.com/mqbridge/mqb/internal/auth"
 )
 
@@ -41,6 +42,9 @@ var roleOf = map[string]auth.Role{
 	"POST /v1/routes/{route}/checkpoints/set":   auth.Operate,
 	"POST /v1/routes/{route}/once/resolve":      auth.Operate,
 }
+
+// lifelinePattern needs Admin, like all that only nodes do. It changes nothing, so it isn't audited.
+const lifelinePattern = "GET " + lifeline.Path
 
 type connKey struct{}
 
@@ -80,7 +84,7 @@ func (s *Server) authorize(mux *http.ServeMux, next http.Handler) http.Handler {
 			return
 		}
 
-		if need == auth.Read {
+		if need == auth.Read || pattern == lifelinePattern {
 			next.ServeHTTP(w, r)
 			return
 		}

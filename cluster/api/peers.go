@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqbridge/mqb/cluster/lifeline"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -27,7 +28,7 @@ const (
 // advertise 127.0.0.1:7070, and a node that asks its peers then asks itself.
 const (
 	nodeHeader     = "Mqb-Node"
-	instanceHeader = "Mqb-Instance"
+	instanceHeader = lifeline.InstanceHeader
 )
 
 func (s *Server) signAnswer(w http.ResponseWriter) {

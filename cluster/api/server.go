@@ -68,6 +68,8 @@ type Config struct {
 	RemoveMember func(ctx context.Context, node string) error
 	// Metrics serves /metrics; nil turns it off.
 	Metrics http.Handler
+	// Lifeline serves lifeline.Path; nil turns it off.
+	Lifeline http.Handler
 	// Events has the recent events of this node; nil for none.
 	Events *events.Ring
 	// Vitals measures this node for doctor; nil turns that off.
@@ -183,6 +185,10 @@ func (s *Server) Handler() http.Handler {
 		"DELETE /v1/routes/{route}/once":       s.forgetEffects,
 	} {
 		mux.HandleFunc(pattern, s.handleJSON(f))
+	}
+
+	if s.cfg.Lifeline != nil {
+		mux.Handle(lifelinePattern, s.cfg.Lifeline)
 	}
 
 	mux.HandleFunc("GET /v1/backup", s.writeBackup)

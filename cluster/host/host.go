@@ -24,6 +24,7 @@ import (
 	"github.com/mqbridge/mqb/cluster"
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/cluster/lifeline"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/listen"
 	"github.com/mqbridge/mqb/internal/auth"
@@ -294,6 +295,7 @@ func (n *Node) createServers() error {
 		config.Hosts = append([]string{host}, n.access.names...)
 		config.Tokens, config.ClientCertificates = n.access.validTokens(), c.clientCertificates()
 		config.Audit, config.Peer = n.access.audit, n.access.peer
+		config.Lifeline = lifeline.Handler(n.ctx, config.Instance)
 	}
 
 	service := api.New(config)
@@ -319,6 +321,8 @@ func (n *Node) createServers() error {
 func (n *Node) Run(ctx context.Context) {
 	if c := &n.config; !c.alone {
 		c.Log.Info("node started", "node", c.Name, "address", n.address, "cluster", c.Cluster, "data_dir", c.DataDir, "version", cluster.Version)
+		watcher := lifeline.Watcher{Node: c.Name, Coordinator: n.coordinator, Keys: n.keys, Peer: n.access.peer, Log: c.Log}
+		n.running.Go(func() { watcher.Run(n.ctx) })
 	}
 
 	n.hard = ctx

@@ -26,8 +26,9 @@ import (
 const (
 	// Path is where a node serves lifelines.
 	Path = "/v1/lifeline"
+	// InstanceHeader names the instance that answers.
+	InstanceHeader = "Mqb-Instance"
 
-	instanceHeader = "Mqb-Instance"
 	// holdTime is the length of one response. It is below the time-outs of servers and clients.
 	holdTime = 25 * time.Second
 )
@@ -41,7 +42,7 @@ func Handler(open context.Context, instance string) http.Handler {
 			return
 		}
 
-		w.Header().Set(instanceHeader, instance)
+		w.Header().Set(InstanceHeader, instance)
 		if http.NewResponseController(w).Flush() != nil {
 			return
 		}

@@ -113,7 +113,7 @@ func TestOnlyAProcessThatIsKnownToBeGoneLosesItsLease(t *testing.T) {
 				switch {
 				case calls == 1:
 					c.event(other)
-				case !c.isGone && (calls == 3 || err == nil && response.Header.Get(instanceHeader) == "i2"):
+				case !c.isGone && (calls == 3 || err == nil && response.Header.Get(InstanceHeader) == "i2"):
 					cancel()
 				}
 

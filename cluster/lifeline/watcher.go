@@ -164,13 +164,14 @@ func (w Watcher) hold(ctx context.Context, other process) error {
 	}
 	defer response.Body.Close()
 
-	switch instance := response.Header.Get(instanceHeader); {
+	switch instance := response.Header.Get(InstanceHeader); {
 	case response.StatusCode != http.StatusOK || instance == "":
 		return fmt.Errorf("GET %s: %s", Path, response.Status)
 	case instance != other.instance:
 		return errOtherInstance
 	}
 
+	w.Log.Debug("lifeline open", "node", other.name)
 	if _, err = io.Copy(io.Discard, response.Body); errors.Is(err, io.ErrUnexpectedEOF) {
 		return errBroken
 	}
