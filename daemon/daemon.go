@@ -84,6 +84,7 @@ other nodes take over later.`,
 		healthCommand(&began),
 		restoreCommand(&began, errOut),
 		drainCommand(&began),
+		certificatesCommand(&began),
 	)
 	root.SetArgs(args)
 	root.SetOut(out)
