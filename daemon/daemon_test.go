@@ -447,6 +447,7 @@ func TestSettingsThatCannotWorkAreRefusedTogether(t *testing.T) {
 		"beyond loopback": {"", []string{"--listen", "0.0.0.0:7070"}, []string{"other machines can connect"}},
 		"by name":         {"", []string{"--listen", "example.com:7070"}, []string{"other machines can connect"}},
 		"etcd":            {"", []string{"--coordinator", "etcd://h", "--join", "h:1"}, []string{"host:port", "--join is for"}},
+		"bootstrap":       {"", []string{"--bootstrap", "n1"}, []string{"--bootstrap needs --join"}},
 		"coordinator":     {"", []string{"--coordinator", "etdc://u:secret@h:1"}, []string{"use raft or etcd://"}},
 		// Hazard: every user can read the password in the process list.
 		"password in the process list": {"", []string{"--coordinator", "etcd://u:secret@h:1"}, []string{"password on the command line", "MQBD_COORDINATOR"}},

@@ -40,6 +40,7 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&o.Advertise, "advertise", "", "`address` at which other nodes reach this one (default: same as --listen)")
 	fs.StringVar(&o.MetricsListen, "metrics-listen", "", "`address` that serves /metrics, /healthz and /readyz without authentication or TLS")
 	fs.StringSliceVar(&o.Join, "join", nil, "`address` of any node of the cluster to join; repeatable; ignored after the node has joined")
+	fs.StringVar(&o.Bootstrap, "bootstrap", "", "`name` of the node that creates the cluster if all nodes of --join answer that they are in none; for nodes with the same flags")
 	fs.IntVar(&o.Voters, "voters", o.Voters, "number of nodes that vote in the embedded raft; must be odd")
 	fs.StringVar(&o.Coordinator, "coordinator", o.Coordinator, "raft (embedded), or\netcd://[USER:PASSWORD@]HOST:PORT[,HOST:PORT…][/NAMESPACE][?ca=FILE&cert=FILE&key=FILE]")
 	fs.StringVar(&o.Cluster, "cluster", o.Cluster, "`name` of the cluster")

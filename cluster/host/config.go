@@ -55,6 +55,9 @@ type Config struct {
 	Advertise string
 	// Join has addresses of nodes of the cluster to join. It is ignored after the node has joined.
 	Join []string
+	// Bootstrap is the name of the node that creates the cluster if all nodes of Join answer that
+	// they are in none. With it, all nodes can have the same Join.
+	Bootstrap string
 	// Coordinator is raft, the default, or a URL that etcd.ParseURL reads.
 	Coordinator string
 	// Voters is the number of nodes that vote in the embedded raft; default 3.
@@ -114,7 +117,7 @@ var fieldNames = strings.NewReplacer(
 	"--listen", "Listen", "--advertise", "Advertise", "--join", "Join", "--coordinator", "Coordinator", "--voters", "Voters",
 	"--moves", "Moves", "--lease-ttl", "LeaseTTL", "--tls-cert", "CertFile", "--tls-key", "KeyFile", "--tls-ca", "CAFile",
 	"--tls-server-name", "ServerName", "--tls-client-auth", "TLSClientAuth", "--token-file", "TokenFile",
-	"--allow-env", "Variables", "--egress", "Egress",
+	"--bootstrap", "Bootstrap", "--allow-env", "Variables", "--egress", "Egress",
 )
 
 // inUserTerms returns a text that names flags with the names that the user knows.
@@ -176,6 +179,10 @@ func (c *Config) Validate() error {
 		if _, _, err := net.SplitHostPort(j); err != nil {
 			bad("--join %s: must be host:port", j)
 		}
+	}
+
+	if c.Bootstrap != "" && len(c.Join) == 0 {
+		bad("--bootstrap needs --join with the addresses of the first nodes")
 	}
 
 	if c.Name == "" || c.Cluster == "" || c.DataDir == "" {

@@ -82,7 +82,7 @@ func openCoordinator(ctx context.Context, c *Config, a *nodeAccess, l net.Listen
 
 	engine, err := raft.Open(raft.Options{
 		Cluster: c.Cluster, Node: c.Name, DataDir: filepath.Join(c.DataDir, "raft"),
-		Advertise: advertise, Join: c.Join, Voters: c.Voters, Log: c.Log,
+		Advertise: advertise, Join: c.Join, Bootstrap: c.Bootstrap == c.Name, Voters: c.Voters, Log: c.Log,
 		Dial: a.dialMember, Verify: a.verifyMember,
 		// An election must fit into the rest of the TTL, or the node loses its lease.
 		WriteTimeout: c.LeaseTTL * 2 / 3,

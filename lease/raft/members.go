@@ -382,7 +382,8 @@ func (e *Engine) promoteVoters() error {
 	return nil
 }
 
-// joinGroup asks the members of Options.Join until one of them admits this node.
+// joinGroup asks the members of Options.Join until one of them admits this node, or
+// until it may create the group itself.
 func (e *Engine) joinGroup() {
 	body := lease.Encode(candidate{Node: e.options.Node, Address: e.options.Advertise, Instance: e.instance})
 	pause := backoff.NewExponentialBackOff()
@@ -401,6 +402,18 @@ func (e *Engine) joinGroup() {
 				e.log.Warn("the coordinator refused this node", "by", to, "reason", string(reply.body))
 			case tries%10 == 5:
 				e.log.Warn("cannot join the coordinator yet", "through", to, "error", err)
+			}
+		}
+
+		if e.options.Bootstrap {
+			err := e.bootstrap()
+			if err == nil {
+				e.log.Info("created the cluster, since no node of --join is in one")
+				return
+			}
+
+			if tries%10 == 5 {
+				e.log.Warn("not creating a cluster", "reason", err)
 			}
 		}
 

@@ -40,6 +40,9 @@ type Options struct {
 	// Join lists addresses of members of the group to join. If it is empty, the first
 	// start creates a new group. It is ignored once DataDir belongs to a member.
 	Join []string
+	// Bootstrap lets this member create the group if all nodes of Join answer that they
+	// are in none. At most one member may have it.
+	Bootstrap bool
 	// Voters is the maximum number of voting members; default 3. Other members only
 	// follow, and replace a voter that is removed.
 	Voters int
