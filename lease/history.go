@@ -2,15 +2,18 @@ package lease
 
 import (
 	"cmp"
+	"slices"
 	"time"
+
+	"github.com/mqbridge/mqb/internal/wording"
 )
 
 // HistoryLength is the maximum length of a History.
 const HistoryLength = 20
 
 // History lists the last runs of a partition, oldest first. It is for people; no
-// decision depends on it. Owners write it in the transactions that acquire and release
-// a partition, so it costs no extra call.
+// decision depends on it. It leaves out retries that fail like an earlier run, so that they
+// neither push out the first error nor fill the coordinator.
 type History []Tenure
 
 // Tenure describes the run of one epoch.
@@ -28,29 +31,43 @@ type Tenure struct {
 // EndLost is the End of a run that did not report why it ended.
 const EndLost = "lease ended: the process was killed, frozen or cut off"
 
-// addRun adds a run that o acquires. If the previous run has no end yet, it gets one:
-// why, if it was a run of this process, else EndLost.
-func (h History) addRun(o *Owners, epoch uint64, why string, now time.Time) History {
-	next := make(History, 0, HistoryLength)
-	next = append(next, h[max(0, len(h)-HistoryLength+1):]...)
-	if n := len(next); n > 0 && next[n-1].End == "" {
-		last := &next[n-1]
-		last.Until, last.End = now, EndLost
-		if last.Node == o.node && last.Instance == o.instance {
-			last.End = cmp.Or(why, "ended")
-		}
-	}
+// maxFailures is how many runs of one series of failures the history lists, if their errors differ.
+const maxFailures = 5
 
-	return append(next, Tenure{Epoch: epoch, Node: o.node, Instance: o.instance, From: now})
+// addRun returns the history with another run.
+func (h History) addRun(run Tenure) History {
+	return append(slices.Clone(h[max(0, len(h)-HistoryLength+1):]), run)
 }
 
-// endRun ends the last run.
-func (h History) endRun(why string, now time.Time) History {
-	if len(h) == 0 {
-		return nil
+// isOpen reports whether the last run has no end yet.
+func (h History) isOpen() bool { return len(h) > 0 && h[len(h)-1].End == "" }
+
+// endBefore gives the last run an end, if it has none: why, if it was a run of the same process as
+// next, else EndLost.
+func (h History) endBefore(next Tenure, why string) History {
+	if !h.isOpen() {
+		return h
 	}
 
-	next := append(make(History, 0, len(h)), h...)
-	next[len(next)-1].Until, next[len(next)-1].End = now, why
-	return next
+	h = slices.Clone(h)
+	last := &h[len(h)-1]
+	last.Until, last.End = next.From, EndLost
+	if last.Node == next.Node && last.Instance == next.Instance {
+		last.End = cmp.Or(why, "ended")
+	}
+
+	return h
+}
+
+// isRepeat reports whether a retry would add nothing to the history: the partition still fails, and the
+// retry has not ended, or has ended like an earlier run of this series of failures.
+func (h History) isRepeat(totals Totals, end string) bool {
+	if totals.FailingSince.IsZero() {
+		return false
+	}
+
+	failures := slices.DeleteFunc(slices.Clone(h), func(run Tenure) bool { return run.Epoch < totals.FailingEpoch })
+	gist := wording.Gist(end)
+	return end == "" || len(failures) >= maxFailures ||
+		slices.ContainsFunc(failures, func(run Tenure) bool { return wording.Gist(run.End) == gist })
 }

@@ -336,6 +336,8 @@ type PartitionStatus struct {
 	Error     string    `json:"error,omitempty"`
 	NextTry   time.Time `json:"next_try,omitzero"`
 	Counters  Counters  `json:"counters"`
+	// FailingSince is when the partition began to fail, also on another node; zero if it works.
+	FailingSince time.Time `json:"failing_since,omitzero"`
 	// Legs are the outputs of a route that has several.
 	Legs []LegStatus `json:"legs,omitempty"`
 	// RouteRevision is the revision of the route for which the partition is done or waits for a
@@ -372,8 +374,7 @@ type Listing struct {
 	Error string `json:"error,omitempty"`
 }
 
-// NodeStatus is the status of a node. The node writes it after changes, at most every 2
-// s.
+// NodeStatus is the status of a node. The node writes it after changes. Its Pulse says how old it is.
 type NodeStatus struct {
 	Node       string            `json:"node"`
 	Partitions []PartitionStatus `json:"partitions"`

@@ -56,6 +56,9 @@ type AcquireRequest struct {
 	// Before says why the previous run of this process ended, if it kept the ownership
 	// record. It goes into the history.
 	Before string
+	// IsRetry means that the previous run of this process failed. The history lists this one only
+	// once it works, or fails in a new way.
+	IsRetry bool
 }
 
 // Owned is a partition that this node owns for one run.
@@ -68,13 +71,13 @@ type Owned struct {
 	// Session is the generation of the session's lease to which the ownership is bound;
 	// see Session.GateOf.
 	Session uint64
-	// End says why the run ended. Set it before Release; it goes into the history.
+	// End says why the run ended. Set it before Save or Release; it goes into the history.
 	End string
+	// Totals are those that the previous owner left. Update them before Save or Release.
+	Totals Totals
 
 	ownerValue []byte
-	// historyValue is the history that Acquire wrote, at acquireRevision.
-	historyValue    []byte
-	acquireRevision int64
+	saved      *savedRun
 }
 
 // maxAcquireTries bounds how often Acquire starts again because another node changed a
@@ -112,13 +115,13 @@ func (o *Owners) tryAcquire(ctx context.Context, req AcquireRequest) (_ Owned, a
 
 	ownerKey, epochKey := o.keys.Owner(req.Route, req.Partition), o.keys.Epoch(req.RouteUID, req.Partition)
 	assignmentKey, routeKey, nodeKey := o.keys.Assignment(req.Route, req.Partition), o.keys.Route(req.Route), o.keys.Node(o.node)
-	historyKey := o.keys.History(req.RouteUID, req.Partition)
-	got, err := o.getKeys(ctx, ownerKey, epochKey, assignmentKey, routeKey, nodeKey, historyKey)
+	historyKey, totalsKey := o.keys.History(req.RouteUID, req.Partition), o.keys.Totals(req.RouteUID, req.Partition)
+	got, err := o.getKeys(ctx, ownerKey, epochKey, assignmentKey, routeKey, nodeKey, historyKey, totalsKey)
 	if err != nil {
 		return Owned{}, false, err
 	}
 
-	owner, counter, assignment, route, node, history := got[0], got[1], got[2], got[3], got[4], got[5]
+	owner, counter, assignment, route, node, history, totals := got[0], got[1], got[2], got[3], got[4], got[5], got[6]
 	if modRevision(assignment) != req.AssignmentRev || modRevision(route) != req.RouteRev {
 		return Owned{}, false, ErrNotAssigned
 	}
@@ -148,8 +151,20 @@ func (o *Owners) tryAcquire(ctx context.Context, req AcquireRequest) (_ Owned, a
 		Generation: req.Generation, Epoch: epoch + 1, Session: held.generation,
 		ownerValue: Encode(Owner{Node: o.node, Instance: o.instance, Epoch: epoch + 1, Generation: req.Generation}),
 	}
-	before, _ := decodeKV[History](history) // ignore a damaged history
-	owned.historyValue = Encode(before.addRun(o, owned.Epoch, req.Before, time.Now().UTC().Truncate(time.Millisecond)))
+	owned.Totals, _ = decodeKV[Totals](totals) // ignore damaged values, which are only for display
+	earlier, _ := decodeKV[History](history)
+	tenure := Tenure{Epoch: owned.Epoch, Node: o.node, Instance: o.instance, From: displayTime()}
+	owned.saved = &savedRun{
+		earlier: earlier.endBefore(tenure, req.Before), tenure: tenure, totals: owned.Totals, isListed: !req.IsRetry || len(earlier) == 0,
+	}
+
+	ops := []Op{PutLeased(ownerKey, owned.ownerValue, held.id), Put(epochKey, formatCounter(epoch+1))}
+	if owned.saved.isListed {
+		ops = append(ops, Put(historyKey, Encode(owned.saved.earlier.addRun(tenure))))
+	} else if earlier.isOpen() {
+		ops = append(ops, Put(historyKey, Encode(owned.saved.earlier)))
+	}
+
 	res, err := o.coordinator.Txn(ctx,
 		[]Compare{
 			ModRevisionIs(ownerKey, modRevision(owner)),
@@ -157,8 +172,10 @@ func (o *Owners) tryAcquire(ctx context.Context, req AcquireRequest) (_ Owned, a
 			ModRevisionIs(assignmentKey, req.AssignmentRev),
 			ModRevisionIs(routeKey, req.RouteRev),
 			ModRevisionIs(nodeKey, modRevision(node)),
-		},
-		[]Op{PutLeased(ownerKey, owned.ownerValue, held.id), Put(epochKey, formatCounter(epoch+1)), Put(historyKey, owned.historyValue)})
+			// The previous owner may have released the partition between the reads.
+			ModRevisionIs(historyKey, modRevision(history)),
+			ModRevisionIs(totalsKey, modRevision(totals)),
+		}, ops)
 	switch {
 	case errors.Is(err, ErrUnavailable):
 		// The write may have succeeded. If it arrives even later, the next call finds
@@ -168,15 +185,21 @@ func (o *Owners) tryAcquire(ctx context.Context, req AcquireRequest) (_ Owned, a
 			return Owned{}, false, err
 		}
 
-		owned.acquireRevision = now.ModRevision
-		return owned, false, nil
+		res = Result{Succeeded: true, Revision: now.ModRevision}
 	case err != nil:
 		return Owned{}, false, err
 	}
 
-	owned.acquireRevision = res.Revision
+	owned.saved.historyCreated = res.Revision
+	if history != nil {
+		owned.saved.historyCreated = history.CreateRevision
+	}
+
 	return owned, !res.Succeeded, nil
 }
+
+// displayTime returns the current time for a history.
+func displayTime() time.Time { return time.Now().UTC().Truncate(time.Millisecond) }
 
 // getKeys reads the keys concurrently. They may be of different revisions, since the
 // transaction compares each of them.
@@ -208,13 +231,19 @@ func (o *Owners) Mine(ctx context.Context, owned Owned) (bool, error) {
 }
 
 // Release deletes the ownership record if it still belongs to this run, else it does
-// nothing. After an error the record may still exist.
+// nothing. The same transaction saves the run's End and Totals. After an error the record may
+// still exist.
 func (o *Owners) Release(ctx context.Context, owned Owned) error {
 	key := o.keys.Owner(owned.Route, owned.Partition)
-	compares, ops := []Compare{ValueIs(key, owned.ownerValue)}, []Op{Delete(key)}
-	err := o.releaseWithHistory(ctx, owned, compares, ops)
-	if errors.Is(err, errNoHistory) {
-		_, err = o.coordinator.Txn(ctx, compares, ops)
+	owned.End = cmp.Or(owned.End, "released")
+	var res Result
+	var err error
+	if update := o.newUpdate(owned); len(update.ops) > 0 {
+		res, err = o.coordinator.Txn(ctx, update.compares, append(update.ops, Delete(key)))
+	}
+
+	if err == nil && !res.Succeeded { // there was nothing to save, or the route is deleted
+		_, err = o.coordinator.Txn(ctx, []Compare{ValueIs(key, owned.ownerValue)}, []Op{Delete(key)})
 	}
 
 	if errors.Is(err, ErrUnavailable) {
@@ -228,27 +257,6 @@ func (o *Owners) Release(ctx context.Context, owned Owned) error {
 	}
 
 	return nil
-}
-
-// errNoHistory means that the history was changed or deleted since the acquire.
-var errNoHistory = errors.New("history changed")
-
-// releaseWithHistory releases the partition and writes the end of the run in the same
-// transaction. If the route was deleted, its history must not be created again.
-func (o *Owners) releaseWithHistory(ctx context.Context, owned Owned, compares []Compare, ops []Op) error {
-	history, err := Decode[History](owned.historyValue)
-	if err != nil || len(history) == 0 {
-		return errNoHistory
-	}
-
-	key := o.keys.History(owned.RouteUID, owned.Partition)
-	res, err := o.coordinator.Txn(ctx, append(compares, ModRevisionIs(key, owned.acquireRevision)),
-		append(ops, Put(key, Encode(history.endRun(cmp.Or(owned.End, "released"), time.Now().UTC().Truncate(time.Millisecond))))))
-	if err == nil && !res.Succeeded {
-		return errNoHistory
-	}
-
-	return err
 }
 
 // Drop deletes the ownership record if it belongs to any run of this process, and
