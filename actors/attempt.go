@@ -44,6 +44,7 @@ type attempt struct {
 	maybeOwned bool
 	// previousEnd says how the previous run ended, for the history.
 	previousEnd string
+	retry       retryState
 
 	drain           chan struct{} // closed to request a soft stop
 	drainOnce       sync.Once
@@ -51,6 +52,7 @@ type attempt struct {
 
 	acquireSent bool         // an acquire request was sent
 	owned       *lease.Owned // set once acquired
+	hasClaimed  bool         // the records are claimed
 }
 
 // outcome is the result of an attempt.
@@ -71,6 +73,16 @@ type outcome struct {
 	progressed bool
 	// secrets is the version of the route's secrets when the attempt began.
 	secrets route.SecretsVersion
+}
+
+// isFailure reports whether the attempt ended with an error that isn't about the ownership.
+func (o *outcome) isFailure() bool {
+	switch o.class {
+	case connectors.ClassStopped, connectors.ClassSuspended, connectors.ClassFenced, connectors.ClassSuspect:
+		return false
+	}
+
+	return !isNotAssigned(o.err)
 }
 
 func (a *attempt) softStop() { a.drainOnce.Do(func() { close(a.drain) }) }
@@ -97,11 +109,22 @@ func (a *attempt) runToEnd(ctx context.Context) (out outcome) {
 		out.err = a.acquireAndRun(ctx, &out)
 	}()
 	out.class = connectors.Classify(out.err)
+	if out.isFailure() {
+		a.view.noteFailure()
+	}
+
 	a.settleOwnership(&out)
 	return out
 }
 
 func (a *attempt) acquireAndRun(ctx context.Context, out *outcome) error {
+	if a.retry.probes {
+		if err := a.probe(ctx); err != nil {
+			a.owned = a.retry.held // so that it is released after give_up_after
+			return err
+		}
+	}
+
 	if err := a.acquire(ctx); err != nil {
 		return err
 	}
@@ -125,7 +148,7 @@ func (a *attempt) acquireAndRun(ctx context.Context, out *outcome) error {
 	gate := func() error { return a.node.cfg.Session.GateOf(a.owned.Session) }
 	go a.watchGate(ctx, gate, cancel)
 
-	a.view.setEpoch(a.owned.Epoch)
+	a.view.setOwned(*a.owned)
 	a.log = a.log.With("epoch", a.owned.Epoch)
 	a.view.setState(lease.StateClaiming)
 	err := a.claimAndRun(ctx, opening, gate, out)
@@ -177,11 +200,14 @@ func (a *attempt) acquire(ctx context.Context) error {
 		owned, err := cfg.Owners.Acquire(ctx, lease.AcquireRequest{
 			Route: a.route.Name, RouteUID: a.route.UID, Generation: a.route.Generation,
 			Partition: a.want.Partition.ID, AssignmentRev: a.want.AssignmentRev, RouteRev: a.route.Rev,
-			Before: a.previousEnd,
+			Before: a.previousEnd, IsRetry: a.retry.isRetry,
 		})
 		if err == nil {
 			a.owned = &owned
-			a.view.node.emitEvent(Event{Kind: EventAcquired, Route: a.route.Name, Partition: a.want.Partition.ID, Epoch: owned.Epoch})
+			if !a.retry.isRetry {
+				a.view.node.emitEvent(Event{Kind: EventAcquired, Route: a.route.Name, Partition: a.want.Partition.ID, Epoch: owned.Epoch})
+			}
+
 			return nil
 		}
 
@@ -274,6 +300,7 @@ func (a *attempt) claimAndRun(ctx, opening context.Context, gate func() error, o
 		return err
 	}
 
+	a.hasClaimed = true
 	return c.describeError(a.openAndRun(ctx, opening, c, started, out))
 }
 
@@ -456,9 +483,13 @@ func (a *attempt) settleOwnership(out *outcome) {
 	cfg := &a.node.cfg
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
+	if a.acquireSent {
+		a.view.setRunEnd(a.describeEnd(out))
+	}
+
 	release := func() {
-		a.owned.End = a.describeEnd(out)
-		if err := cfg.Owners.Release(ctx, *a.owned); err != nil {
+		run, _ := a.view.lastRun()
+		if err := cfg.Owners.Release(ctx, run); err != nil {
 			out.keyKept = true
 			a.log.Debug("ownership not released", "error", err)
 		}

@@ -21,6 +21,7 @@ const (
 	EventFenced      EventKind = "fenced"
 	EventFailed      EventKind = "failed"
 	EventQuarantined EventKind = "quarantined"
+	EventRecovered   EventKind = "recovered"
 )
 
 // Event is one thing that happened to a partition of this node.
@@ -41,13 +42,17 @@ func (n *Node) emitEvent(e Event) {
 }
 
 // emitRunEnd reports the end of a run and stores its text for the history. It ignores
-// attempts that never owned the partition.
+// attempts that never owned the partition, and errors that this failure has reported already.
 func (a *partitionActor) emitRunEnd(out outcome) {
 	if a.run.attempt.owned == nil {
 		return
 	}
 
 	a.run.previousEnd = a.run.attempt.describeEnd(&out)
+	if out.isFailure() && !a.view.isNews(EventFailed, out.err) {
+		return
+	}
+
 	kind := EventFailed
 	switch out.class {
 	case connectors.ClassStopped:

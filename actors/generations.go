@@ -79,15 +79,14 @@ func (a *attempt) claimGeneration(ctx context.Context, c *claimedRun, gate func(
 	return c.describeError(err)
 }
 
-// claimFor connects to the systems of a generation, and claims the records.
-func (a *attempt) claimFor(ctx context.Context, c *claimedRun, generation uint64, spec *route.Spec, gate func() error) (err error) {
+// connect connects to the systems of a generation. It doesn't disturb the owner of the partition.
+func (a *attempt) connect(ctx context.Context, c *claimedRun, generation uint64, spec *route.Spec) (err error) {
 	if c.rt, c.release, err = a.node.runtimes.acquire(ctx, a.route.UID, generation, spec); err != nil {
 		return err
 	}
 
 	a.view.setGuarantee(string(c.rt.inference.Guarantee))
-	partition := connectorPartition(a.want.Partition)
-	if c.legs, err = prepareLegs(ctx, c.rt, partition); err != nil {
+	if c.legs, err = prepareLegs(ctx, c.rt, connectorPartition(a.want.Partition)); err != nil {
 		return err
 	}
 
@@ -97,11 +96,20 @@ func (a *attempt) claimFor(ctx context.Context, c *claimedRun, generation uint64
 		}
 	}
 
+	return nil
+}
+
+// claimFor connects to the systems of a generation, and claims the records.
+func (a *attempt) claimFor(ctx context.Context, c *claimedRun, generation uint64, spec *route.Spec, gate func() error) error {
+	if err := a.connect(ctx, c, generation, spec); err != nil {
+		return err
+	}
+
 	if err := a.node.cfg.Registry.CheckLoad(ctx, spec, c.rt.source); err != nil {
 		return err
 	}
 
-	c.claim = a.newClaim(connectors.LegOut, partition, spec, gate)
+	c.claim = a.newClaim(connectors.LegOut, connectorPartition(a.want.Partition), spec, gate)
 	c.claim.Generation = generation
 	return a.claimRecords(ctx, c.rt, c.legs, &c.claim)
 }

@@ -439,7 +439,7 @@ func TestNothingIsClaimedWhileTheSourceIsOutOfReach(t *testing.T) {
 	b.put("r", lease.Route{UID: "uid-r", Series: "s1", Generation: 1,
 		Spec: fmt.Sprintf("input:\n  far: {path: %q, format: csv}\noutput:\n  file: {path: %q, name_by: source_position}\nshared_storage: true\n", in, filepath.Join(b.dir, "r"))})
 	b.state("r", lease.StateDone)
-	if n := b.rows("r"); n != 2 || tries.Load() != 4 {
+	if n := b.rows("r"); n != 2 || tries.Load() != 5 { // the fourth was a probe
 		t.Errorf("%d rows after %d tries", n, tries.Load())
 	}
 }

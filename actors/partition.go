@@ -65,6 +65,7 @@ type runState struct {
 	inputEnded  bool
 	previousEnd string // how the last run ended, for the history
 	outdated    bool   // the route changed during the last attempt, which may fix its error
+	retry       retryState
 }
 
 // failureState counts failures, for back-off and quarantine.
@@ -116,7 +117,8 @@ func (a *partitionActor) startAttempt() {
 	a.run.inputEnded = false
 	a.view.setRouteRevision(0)
 	at := &attempt{node: a.node, view: a.view, route: a.route, want: a.want, log: a.log, runID: newRunID(),
-		failingSince: a.failures.since, carryover: &a.carryover, maybeOwned: a.run.keyHeld, previousEnd: a.run.previousEnd, drain: make(chan struct{})}
+		failingSince: a.failures.since, carryover: &a.carryover, maybeOwned: a.run.keyHeld, previousEnd: a.run.previousEnd, retry: a.run.retry,
+		drain: make(chan struct{})}
 	ctx := a.newContext()
 	cancel := a.run.cancel
 	a.run.attempt = at
@@ -145,6 +147,10 @@ func (a *partitionActor) applyUpdate(msg updatePartition) {
 	changed := msg.route.Generation != a.route.Generation || msg.route.UID != a.route.UID
 	moved := msg.want.AssignmentRev != a.want.AssignmentRev || msg.route.Rev != a.route.Rev
 	a.route, a.want = msg.route, msg.want
+	if changed {
+		a.run.retry = retryState{}
+	}
+
 	if a.stopping {
 		return
 	}
@@ -199,6 +205,7 @@ func (a *partitionActor) cancelOverdue(msg stopOverdue) {
 func (a *partitionActor) handleEnd(out outcome) {
 	a.emitRunEnd(out)
 	a.run.outdated = a.run.attempt.route.Rev != a.route.Rev
+	a.run.retry = a.run.attempt.nextRetry(out)
 	a.run.attempt, a.run.keyHeld = nil, out.keyKept
 	if out.progressed {
 		a.failures.count, a.failures.since = 0, time.Time{}
@@ -209,7 +216,7 @@ func (a *partitionActor) handleEnd(out outcome) {
 	case a.stopping:
 		a.releaseAndExit()
 	case a.run.restart || out.promisesKept:
-		a.run.restart = false
+		a.run.restart, a.run.retry = false, retryState{}
 		a.startAttempt()
 	case out.inputEnded:
 		a.run.inputEnded = true
@@ -282,7 +289,12 @@ func (a *partitionActor) handleFailure(out outcome) {
 		}
 
 		if time.Since(a.failures.since) >= a.route.Spec.GiveUpAfter {
-			a.scheduleRetry(min(t.Quarantine, a.nextBackoff()*2), out.err)
+			pause := 2 * a.nextBackoff()
+			if !a.run.retry.probes {
+				pause *= 2 // each try writes an epoch and a claim
+			}
+
+			a.scheduleRetry(min(t.Quarantine, pause), out.err)
 			return
 		}
 
@@ -309,6 +321,9 @@ func (a *partitionActor) retryWithBackoff(err error) {
 func (a *partitionActor) scheduleRetry(d time.Duration, quarantine error) {
 	if quarantine != nil {
 		a.view.setError(lease.StateQuarantined, quarantine, time.Now().Add(d))
+	}
+
+	if quarantine != nil && a.view.isNews(EventQuarantined, quarantine) {
 		a.node.emitEvent(Event{Kind: EventQuarantined, Route: a.route.Name, Partition: a.view.key.partition,
 			Epoch: a.view.status().Epoch, Text: shortError(quarantine) + "; next try in " + d.Round(time.Second).String()})
 	}
@@ -395,6 +410,7 @@ func (a *partitionActor) dropOwnership(ctx context.Context, key partitionKey) {
 	pause.InitialInterval, pause.MaxInterval = cfg.Timing.Backoff, cfg.Timing.BackoffMax
 	for {
 		try, cancel := context.WithTimeout(ctx, 2*time.Second)
+		_ = a.node.saveTotals(try, a.view) // the partition is released even without them
 		_, err := cfg.Owners.Drop(try, key.route, key.partition)
 		cancel()
 		if err == nil || ctx.Err() != nil || errors.Is(err, lease.ErrClosed) || cfg.Session.Generation() != held {

@@ -32,6 +32,10 @@ type partitionView struct {
 	backlog      *connectors.Backlog
 	measurements uint64
 	legs         []legView // of a composed output
+
+	owned            *lease.Owned // the last run; nil before the first
+	writtenElsewhere int64        // by earlier owners
+	failure          failureSeries
 }
 
 // legView is the readable state of a leg. stats counts over all its runs.
@@ -100,6 +104,9 @@ func (v *partitionView) setState(s lease.State) {
 	v.state, v.since = s, time.Now()
 	if s == lease.StateRunning || s == lease.StateDone {
 		v.err = ""
+		if v.failure.calmSince.IsZero() && s == lease.StateRunning {
+			v.failure.calmSince = v.since
+		}
 	}
 
 	if s == lease.StateDone {
@@ -123,12 +130,6 @@ func (v *partitionView) setRouteRevision(revision int64) {
 	if isNew {
 		v.node.changed.Notify()
 	}
-}
-
-func (v *partitionView) setEpoch(e uint64) {
-	v.mu.Lock()
-	v.epoch = e
-	v.mu.Unlock()
 }
 
 func (v *partitionView) setGuarantee(g string) {
@@ -155,11 +156,13 @@ func (v *partitionView) currentState() lease.State {
 }
 
 func (v *partitionView) status() lease.PartitionStatus {
+	v.checkFailure()
+
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	status := lease.PartitionStatus{
 		Route: v.key.route, Partition: v.key.partition,
-		State: v.state, Epoch: v.epoch, Since: v.since,
+		State: v.state, Epoch: v.epoch, Since: v.since, FailingSince: v.failingSince(),
 		Lag: v.stats.Lag.Load(), Guarantee: v.guarantee,
 		Error: v.err, NextTry: v.nextTry, RouteRevision: v.routeRevision, Counters: v.stats.Counters(),
 	}
@@ -168,17 +171,29 @@ func (v *partitionView) status() lease.PartitionStatus {
 	}
 
 	status.Position = positionText(v.stats.Position())
-	obstacle := v.stats.Obstacle()
 	for _, leg := range v.legs {
-		obstacle = cmp.Or(obstacle, leg.stats.Obstacle())
 		status.Legs = append(status.Legs, lease.LegStatus{Name: leg.name, Guarantee: leg.guarantee, Position: positionText(leg.stats.Position()), Counters: leg.stats.Counters()})
 	}
 
-	if v.state == lease.StateRunning && obstacle != nil {
+	if obstacle := v.obstacle(); obstacle != nil {
 		status.Error = obstacle.Error()
 	}
 
 	return status
+}
+
+// obstacle returns the error that keeps a running partition from making progress, or nil. It needs v.mu.
+func (v *partitionView) obstacle() error {
+	if v.state != lease.StateRunning {
+		return nil
+	}
+
+	obstacle := v.stats.Obstacle()
+	for _, leg := range v.legs {
+		obstacle = cmp.Or(obstacle, leg.stats.Obstacle())
+	}
+
+	return obstacle
 }
 
 // positionText formats a position for people.
