@@ -124,6 +124,7 @@ type Node struct {
 	session   *lease.Session
 	owners    *lease.Owners
 	mirrors   *mirrors
+	pulses    *lease.PulseWatch
 	specs     *specCache
 	scheduler *scheduler
 	local     *discovery // of partitions on this node's disk
@@ -166,6 +167,7 @@ func NewNode(cfg Config) (*Node, error) {
 
 	node.owners = lease.NewOwners(cfg.Coordinator, node.keys, cfg.Name, cfg.Instance, node.session)
 	node.mirrors = newMirrors(cfg.Coordinator, node.keys, cfg.Log)
+	node.pulses = lease.NewPulseWatch(cfg.Coordinator, node.keys, cfg.Log)
 	node.specs = newSpecCache(cfg.Registry)
 	lists := func() *discovery {
 		return &discovery{
@@ -244,6 +246,7 @@ func (n *Node) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	group.Go(func() { _ = n.session.Run(ctx) })
 	group.Go(func() { n.mirrors.run(ctx) })
+	group.Go(func() { n.pulses.Run(ctx) })
 	group.Go(func() { n.watchMembers(ctx) })
 	group.Go(func() { n.scheduler.run(ctx) })
 	group.Go(func() { n.reconcile(steering, runner) })

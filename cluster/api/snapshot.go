@@ -22,6 +22,9 @@ type Snapshot struct {
 	Owners      map[partitionKey]lease.Owner
 	Statuses    map[string]lease.NodeStatus
 	Leader      lease.Leader
+
+	pulses map[string]nodePulse
+	totals map[partitionKey]lease.Totals // by the uid of the route, not its name
 }
 
 // Read reads a Snapshot. It skips values that it cannot decode, since a newer version may have
@@ -41,6 +44,8 @@ func Read(ctx context.Context, c lease.Coordinator, k lease.Keys) (*Snapshot, er
 	load("pins", func() (e error) { s.Pins, e = listByPartition[lease.Pin](ctx, c, k, k.Pins()); return })
 	load("routes", func() (e error) { s.Routes, e = listByName[lease.Route](ctx, c, k, k.Routes()); return })
 	load("statuses", func() (e error) { s.Statuses, e = listByName[lease.NodeStatus](ctx, c, k, k.Statuses()); return })
+	load("pulses", func() (e error) { s.pulses, e = listPulses(ctx, c, k); return })
+	load("totals", func() (e error) { s.totals, e = listByPartition[lease.Totals](ctx, c, k, k.AllTotals()); return })
 	load("partitions", func() (e error) {
 		s.Partitions, e = listByPartition[lease.Partition](ctx, c, k, k.Partitions())
 		return

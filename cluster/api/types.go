@@ -33,6 +33,11 @@ type Lease struct {
 	Counters *lease.Counters `json:"counters,omitempty"`
 	// Legs are the outputs of a route that has several.
 	Legs []lease.LegStatus `json:"legs,omitempty"`
+	// Written counts the records of all owners, whereas Counters start again with each one.
+	Written int64 `json:"written"`
+	// FailingSince is when the partition began to fail, by the clock of its owner at that time.
+	FailingSince time.Time `json:"failing_since,omitzero"`
+	Freshness
 }
 
 // Leases is the answer of GET /v1/leases.
@@ -47,6 +52,8 @@ type Leases struct {
 type Problem struct {
 	Route string `json:"route"`
 	Error string `json:"error"`
+	// FailingSince is when the node that reports the error first saw it.
+	FailingSince time.Time `json:"failing_since,omitzero"`
 }
 
 // Summary has the totals of Leases.
@@ -57,6 +64,8 @@ type Summary struct {
 	// IdleNodes counts live nodes without partitions.
 	IdleNodes int    `json:"idle_nodes"`
 	Text      string `json:"text"`
+	// ReportSeconds is the longest time between two statuses of a node while records flow.
+	ReportSeconds float64 `json:"report_seconds,omitempty"`
 }
 
 // Route is one route in GET /v1/routes. Only GET /v1/routes/{route} sets Spec, with masked
@@ -81,6 +90,10 @@ type Route struct {
 	Written    int64  `json:"written"`
 	Error      string `json:"error,omitempty"`
 	Spec       string `json:"spec,omitempty"`
+	// FailingSince is the earliest of all partitions.
+	FailingSince time.Time `json:"failing_since,omitzero"`
+	// Stale is true if the status of a partition is stale.
+	Stale bool `json:"stale,omitempty"`
 }
 
 // Routes is the answer of GET /v1/routes.
@@ -108,6 +121,7 @@ type Node struct {
 	// Settles is when the scheduler will start to move partitions to a new or unstable node, by
 	// the scheduler's clock. It is zero for a stable node.
 	Settles time.Time `json:"settles,omitzero"`
+	Freshness
 }
 
 // NodeState is the state of a node.

@@ -43,6 +43,10 @@ func (s *Snapshot) Leases(about map[string]About) Leases {
 	out := Leases{Leases: make([]Lease, 0, len(partitions))}
 	for p := range partitions {
 		l := s.leaseRow(p, reports, about[p.route])
+		if l.State == lease.StatePaused || l.State == lease.StateRunning && !l.Broken {
+			l.FailingSince = time.Time{}
+		}
+
 		if why := unplaced[p]; why != "" && l.State == lease.StateUnassigned {
 			l.Reason, l.Broken = why, true
 		}
@@ -54,11 +58,7 @@ func (s *Snapshot) Leases(about map[string]About) Leases {
 		out.Leases = append(out.Leases, l)
 	}
 
-	for name, err := range s.routeErrors() {
-		out.Problems = append(out.Problems, Problem{Route: name, Error: err})
-	}
-
-	slices.SortFunc(out.Problems, func(a, b Problem) int { return cmp.Compare(a.Route, b.Route) })
+	out.Problems = slices.SortedFunc(maps.Values(s.routeErrors()), func(a, b Problem) int { return cmp.Compare(a.Route, b.Route) })
 	slices.SortFunc(out.Leases, func(a, b Lease) int {
 		return cmp.Or(cmp.Compare(a.Route, b.Route), comparePartitions(a.Partition, b.Partition))
 	})
@@ -101,12 +101,12 @@ func lagSeconds(p lease.PartitionStatus) int64 {
 }
 
 // routeErrors returns the errors that nodes report for whole routes.
-func (s *Snapshot) routeErrors() map[string]string {
-	out := map[string]string{}
+func (s *Snapshot) routeErrors() map[string]Problem {
+	out := map[string]Problem{}
 	for _, node := range slices.Sorted(maps.Keys(s.Statuses)) {
 		for _, r := range s.Statuses[node].Routes {
-			if _, exists := s.Routes[r.Route]; exists && out[r.Route] == "" {
-				out[r.Route] = node + ": " + r.Error
+			if _, exists := s.Routes[r.Route]; exists && out[r.Route].Error == "" {
+				out[r.Route] = Problem{Route: r.Route, Error: node + ": " + r.Error, FailingSince: r.Since}
 			}
 		}
 	}
@@ -130,7 +130,22 @@ func (s *Snapshot) reportsByNode() map[string]map[partitionKey]lease.PartitionSt
 }
 
 func (s *Snapshot) leaseRow(p partitionKey, reports map[string]map[partitionKey]lease.PartitionStatus, about About) Lease {
-	row := Lease{Route: p.route, Partition: p.partition, Pinned: s.Pins[p].Node, Lag: -1, LagInBytes: about.LagInBytes, LagSeconds: -1, Guarantee: about.Guarantee}
+	row := s.reportedRow(p, reports, about)
+	node := cmp.Or(row.Owner, s.Assignments[p].Node)
+	if row.Freshness = s.freshness(node); row.Stale {
+		row.markStale(node)
+	}
+
+	return row
+}
+
+// reportedRow describes a partition as its node has last reported it.
+func (s *Snapshot) reportedRow(p partitionKey, reports map[string]map[partitionKey]lease.PartitionStatus, about About) Lease {
+	totals := s.totals[partitionKey{s.Routes[p.route].UID, p.partition}]
+	row := Lease{
+		Route: p.route, Partition: p.partition, Pinned: s.Pins[p].Node, Lag: -1, LagInBytes: about.LagInBytes, LagSeconds: -1, Guarantee: about.Guarantee,
+		Written: totals.Written, FailingSince: totals.FailingSince,
+	}
 	fill := func(node string) (lease.PartitionStatus, bool) {
 		st, ok := reports[node][p]
 		if !ok {
@@ -142,6 +157,14 @@ func (s *Snapshot) leaseRow(p partitionKey, reports map[string]map[partitionKey]
 		row.Broken = st.Error != "" || Severity(st.State) >= Severity(lease.StateSuspended)
 		row.Guarantee = cmp.Or(st.Guarantee, row.Guarantee)
 		row.Counters, row.Legs = new(st.Counters), st.Legs
+		if st.Epoch > 0 || !st.FailingSince.IsZero() { // a node learns of an earlier failure when it acquires the partition
+			row.FailingSince = st.FailingSince
+		}
+
+		if _, savesTotals := s.pulses[node]; !savesTotals {
+			row.Written += st.Counters.Written
+		}
+
 		return st, true
 	}
 	if owner, held := s.Owners[p]; held {
@@ -233,6 +256,10 @@ func (s *Snapshot) summarizeLeases(partitions int) Summary {
 		}
 	}
 
+	for _, pulse := range s.pulses {
+		sum.ReportSeconds = max(sum.ReportSeconds, pulse.Interval.Seconds())
+	}
+
 	sum.Text = fmt.Sprintf("%s, %s", wording.Count(sum.Nodes, "node"), wording.Count(partitions, "partition"))
 	switch {
 	case sum.Nodes > partitions && sum.IdleNodes == 1:
@@ -273,7 +300,7 @@ func (s *Snapshot) NodesView(voters map[string]bool) Nodes {
 			Name: name, Address: n.Address, Version: n.Version, Instance: n.Instance,
 			Labels: n.Labels, Started: n.Started, State: NodeActive,
 			Partitions: held[name], Scheduler: s.Leader.Node == name, Voter: voters[name],
-			Settles: s.Statuses[s.Leader.Node].Settling[name],
+			Settles: s.Statuses[s.Leader.Node].Settling[name], Freshness: s.freshness(name),
 		}
 		switch {
 		case s.Cordons[name].Drain && held[name] == 0 && !wanted[name]:
@@ -323,14 +350,20 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 		byRoute[l.Route] = append(byRoute[l.Route], l)
 	}
 
+	// Partitions that the input no longer has still count.
+	written := map[string]int64{}
+	for p, totals := range s.totals {
+		written[p.route] += totals.Written
+	}
+
 	problems := s.routeErrors()
 	out := Routes{Routes: make([]Route, 0, len(s.Routes))}
 	for _, name := range slices.Sorted(maps.Keys(s.Routes)) {
 		r, a := s.Routes[name], about[name]
 		v := Route{
 			Name: name, UID: r.UID, Series: r.Series, Generation: r.Generation,
-			Input: a.Input, Output: a.Output, Guarantee: a.Guarantee, Lag: -1, LagInBytes: a.LagInBytes, LagSeconds: -1, Error: cmp.Or(a.Error, problems[name]),
-			State: lease.StateUnassigned,
+			Input: a.Input, Output: a.Output, Guarantee: a.Guarantee, Lag: -1, LagInBytes: a.LagInBytes, LagSeconds: -1, Error: cmp.Or(a.Error, problems[name].Error),
+			State: lease.StateUnassigned, Written: written[r.UID], FailingSince: problems[name].FailingSince,
 		}
 		if r.Paused || !a.Enabled {
 			v.State = lease.StatePaused
@@ -347,9 +380,11 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 			}
 
 			v.LagSeconds = max(v.LagSeconds, l.LagSeconds)
+			v.Written += l.Written - s.totals[partitionKey{r.UID, l.Partition}].Written
+			v.Stale = v.Stale || l.Stale
 
-			if l.Counters != nil {
-				v.Written += l.Counters.Written
+			if !l.FailingSince.IsZero() && (v.FailingSince.IsZero() || l.FailingSince.Before(v.FailingSince)) {
+				v.FailingSince = l.FailingSince
 			}
 
 			if l.Guarantee != "" {

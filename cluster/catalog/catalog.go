@@ -170,6 +170,7 @@ func (c *Catalog) deletion(entry Entry) transaction {
 		lease.DeletePrefix(keys.Splits(uid)),
 		lease.DeletePrefix(keys.Pins(name)),
 		lease.DeletePrefix(keys.Histories(uid)),
+		lease.DeletePrefix(keys.AllTotals(uid)),
 		lease.DeletePrefix(keys.Versions(name)),
 	}}
 }
