@@ -61,21 +61,60 @@ func leasesTable(w io.Writer, v api.Leases, now time.Time) {
 		}
 
 		rows = append(rows, []string{
-			l.Route, l.Partition, l.Owner, epoch, string(l.State), l.Position, formatLag(l.Lag, l.LagInBytes), formatDelay(l.Lag, l.LagSeconds), l.Guarantee, formatAge(l.Since, now),
+			l.Route, l.Partition, l.Owner, epoch, shownState(l.State, l.Stale), l.Position, formatLag(l.Lag, l.LagInBytes), formatDelay(l.Lag, l.LagSeconds), l.Guarantee,
+			formatAge(cmp.Or(l.FailingSince, l.Since), now), formatStatusAge(l.Freshness),
 		})
 		for _, leg := range l.Legs {
-			rows = append(rows, []string{"", "→ " + leg.Name, "", "", "", leg.Position, "", "", leg.Guarantee, ""})
+			rows = append(rows, []string{"", "→ " + leg.Name, "", "", "", leg.Position, "", "", leg.Guarantee, "", ""})
 		}
 	}
 
-	writeTable(w, "ROUTE PARTITION OWNER EPOCH STATE POSITION LAG BEHIND GUARANTEE SINCE", rows)
+	writeTable(w, "ROUTE PARTITION OWNER EPOCH STATE POSITION LAG BEHIND GUARANTEE SINCE STATUS_AGE", rows)
 	printReasons(w, v.Leases, now)
 	printPins(w, v.Leases)
 	for _, p := range v.Problems {
-		fmt.Fprintf(w, "\n%s: %s\n", safeText(p.Route), safeText(p.Error))
+		fmt.Fprintf(w, "\n%s: %s%s\n", safeText(p.Route), safeText(p.Error), failureTimes(p.FailingSince, time.Time{}, now))
 	}
 
 	fmt.Fprintf(w, "\n%s\n", v.Summary.Text)
+}
+
+// staleState is shown for a node that has stopped reporting, and for its partitions.
+const staleState = "stale"
+
+// shownState hides a state that may no longer be true.
+func shownState(state lease.State, isStale bool) string {
+	if isStale {
+		return staleState
+	}
+
+	return string(state)
+}
+
+func formatStatusAge(f api.Freshness) string {
+	if f.StatusAge == nil {
+		return ""
+	}
+
+	return (time.Duration(*f.StatusAge) * time.Second).String()
+}
+
+// failureTimes says how long something has failed, and when it is tried again. Each time may be zero.
+func failureTimes(since, next, now time.Time) string {
+	if now.IsZero() {
+		return ""
+	}
+
+	var text string
+	if !since.IsZero() {
+		text = "; failing for " + formatAge(since, now)
+	}
+
+	if next.After(now) { // a status is not rewritten for each retry
+		text += fmt.Sprintf(" (next try in %s)", next.Sub(now).Round(time.Second))
+	}
+
+	return text
 }
 
 // printPins lists the partitions that an operator moved to a node.
@@ -97,24 +136,28 @@ func printPins(w io.Writer, leases []api.Lease) {
 }
 
 // printReasons lists why partitions make no progress, with one line for all partitions that have the
-// same reason. A zero now leaves out the time of the next try.
+// same reason. A zero now leaves out all times.
 func printReasons(w io.Writer, leases []api.Lease, now time.Time) {
 	type group struct{ route, state, reason string }
 	var order []group
 	members := map[group][]string{}
-	next := map[group]time.Time{}
+	since, next := map[group]time.Time{}, map[group]time.Time{}
 	for _, l := range leases {
-		if l.Reason == "" || l.State == lease.StateRunning && !l.Broken || l.State == lease.StateDone {
+		if l.Reason == "" || !l.Broken && (l.State == lease.StateRunning || l.State == lease.StateDone) {
 			continue
 		}
 
-		g := group{l.Route, string(l.State), l.Reason}
+		g := group{l.Route, shownState(l.State, l.Stale), l.Reason}
 		if members[g] == nil {
 			order = append(order, g)
 		}
 
 		members[g] = append(members[g], l.Partition)
-		if t := l.NextTry; !t.IsZero() && (next[g].IsZero() || t.Before(next[g])) {
+		if t := l.FailingSince; !t.IsZero() && (since[g].IsZero() || t.Before(since[g])) {
+			since[g] = t
+		}
+
+		if t := l.NextTry; t.After(now) && (next[g].IsZero() || t.Before(next[g])) {
 			next[g] = t
 		}
 	}
@@ -129,12 +172,7 @@ func printReasons(w io.Writer, leases []api.Lease, now time.Time) {
 			who = fmt.Sprintf("%d partitions", n)
 		}
 
-		again := ""
-		if t := next[g]; !t.IsZero() && !now.IsZero() {
-			again = fmt.Sprintf(" (next try in %s)", max(t.Sub(now), 0).Round(time.Second))
-		}
-
-		fmt.Fprintf(w, "%s %s %s: %s%s\n", safeText(g.route), safeText(who), g.state, safeText(g.reason), again)
+		fmt.Fprintf(w, "%s %s %s: %s%s\n", safeText(g.route), safeText(who), g.state, safeText(g.reason), failureTimes(since[g], next[g], now))
 	}
 }
 
@@ -165,7 +203,7 @@ func routesTable(w io.Writer, routes []api.Route) {
 	rows := make([][]string, 0, len(routes))
 	for _, r := range routes {
 		rows = append(rows, []string{
-			r.Name, r.Input, r.Output, fmt.Sprint(r.Generation), string(r.State),
+			r.Name, r.Input, r.Output, fmt.Sprint(r.Generation), shownState(r.State, r.Stale),
 			fmt.Sprintf("%d/%d", r.Owned, r.Partitions), fmt.Sprint(r.Written), formatLag(r.Lag, r.LagInBytes), formatDelay(r.Lag, r.LagSeconds), r.Guarantee,
 		})
 	}
@@ -177,7 +215,7 @@ func routesTable(w io.Writer, routes []api.Route) {
 
 	for _, r := range routes {
 		if r.Error != "" {
-			fmt.Fprintf(w, "\n%s: %s\n", safeText(r.Name), safeText(r.Error))
+			fmt.Fprintf(w, "\n%s: %s%s\n", safeText(r.Name), safeText(r.Error), failureTimes(r.FailingSince, time.Time{}, time.Now()))
 		}
 	}
 }
@@ -216,10 +254,11 @@ func nodesTable(w io.Writer, v api.Nodes, now time.Time) {
 
 		rows = append(rows, []string{
 			n.Name, n.Address, nodeState(n, now), fmt.Sprint(n.Partitions), strings.Join(roles, ","), n.Version, formatAge(n.Started, now), strings.Join(labels, ","),
+			formatStatusAge(n.Freshness),
 		})
 	}
 
-	writeTable(w, "NODE ADDRESS STATE PARTITIONS ROLE VERSION UPTIME LABELS", rows)
+	writeTable(w, "NODE ADDRESS STATE PARTITIONS ROLE VERSION UPTIME LABELS STATUS_AGE", rows)
 	for _, n := range v.Nodes {
 		if len(n.ExcludedRoutes) > 0 {
 			fmt.Fprintf(w, "\n%s is excluded for %s\n", safeText(n.Name), safeText(strings.Join(n.ExcludedRoutes, ", ")))
@@ -230,6 +269,8 @@ func nodesTable(w io.Writer, v api.Nodes, now time.Time) {
 // nodeState returns the state of a node, or why an active one gets no partitions.
 func nodeState(n api.Node, now time.Time) string {
 	switch {
+	case n.Stale:
+		return staleState
 	case n.State != api.NodeActive:
 		return string(n.State)
 	case n.Excluded:

@@ -131,7 +131,11 @@ func TestTables(t *testing.T) {
 	leasesTable(&b, api.Leases{
 		Leases: []api.Lease{
 			{Route: "orders", Partition: "orders-2", Owner: "n1", Epoch: 4, State: lease.StateRunning, Position: "1200", Lag: 7, Guarantee: "exactly-once", Since: now.Add(-95 * time.Second)},
-			{Route: "orders", Partition: "orders-10", Owner: "n2", Epoch: 1, State: lease.StateDone, Position: "88", Lag: 0, Guarantee: "exactly-once", Since: now.Add(-26 * time.Hour)},
+			{Route: "orders", Partition: "orders-10", Owner: "n2", Epoch: 1, State: lease.StateDone, Position: "88", Lag: 0, Guarantee: "exactly-once", Since: now.Add(-26 * time.Hour), Freshness: api.Freshness{StatusAge: new(1.7)}},
+			{Route: "orders", Partition: "orders-11", Epoch: 9, State: lease.StateQuarantined, Lag: -1, Reason: "no such table", Since: now.Add(-time.Second),
+				FailingSince: now.Add(-2 * time.Hour), NextTry: now.Add(59 * time.Second)},
+			{Route: "orders", Partition: "orders-12", Owner: "n3", Epoch: 1, State: lease.StateDone, Lag: -1, Reason: "node n3 has stopped reporting", Broken: true,
+				Freshness: api.Freshness{StatusAge: new(41.0), Stale: true}},
 			{Route: "orders", Partition: "evil\x1b[2Jname", State: lease.StateUnassigned, Lag: -1, Guarantee: "exactly-once", Reason: "no live nodes"},
 			{Route: "a", Partition: "0", State: lease.StateUnassigned, Lag: -1, Reason: "waiting"},
 			{Route: "a", Partition: "1", State: lease.StateUnassigned, Lag: -1, Reason: "waiting"},
@@ -146,6 +150,7 @@ func TestTables(t *testing.T) {
 	b.Reset()
 	nodesTable(&b, api.Nodes{Nodes: []api.Node{
 		{Name: "n1", Address: "127.0.0.1:7070", State: api.NodeActive, Partitions: 3, Scheduler: true, Voter: true, Version: "v1", Started: now.Add(-time.Minute), Labels: map[string]string{"zone": "b", "disk": "ssd"}},
+		{Name: "n3", State: api.NodeActive, Freshness: api.Freshness{StatusAge: new(41.0), Stale: true}},
 		{Name: "n9", State: api.NodeGone},
 	}}, now)
 	compareGolden(t, "nodes.txt", b.String())

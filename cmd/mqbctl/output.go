@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -200,6 +201,9 @@ func formatCount(n int64) string {
 // survives the loss of a node.
 const watchInterval = time.Second
 
+// statusAgeField changes with every poll, so a watch doesn't count it as a change.
+var statusAgeField = regexp.MustCompile(`,"status_age_seconds":[^,}]*`)
+
 // showOrWatch prints the result of fetch. With watch, it prints every change until ctx ends,
 // even if the node is unreachable for a while.
 func showOrWatch[T any](ctx context.Context, c *cli, watch bool, fetch func(context.Context) (T, error), table func(io.Writer, T)) error {
@@ -233,7 +237,8 @@ func showOrWatch[T any](ctx context.Context, c *cli, watch bool, fetch func(cont
 			now = []byte(api.AsError(err).Message)
 		}
 
-		if screen || !bytes.Equal(now, last) {
+		content := statusAgeField.ReplaceAll(now, nil)
+		if screen || !bytes.Equal(content, last) {
 			if screen {
 				fmt.Fprint(c.out, clearScreen)
 			}
@@ -257,7 +262,7 @@ func showOrWatch[T any](ctx context.Context, c *cli, watch bool, fetch func(cont
 			}
 		}
 
-		last = now
+		last = content
 	}
 
 	return nil

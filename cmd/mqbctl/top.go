@@ -19,13 +19,13 @@ import (
 	"github.com/mqbridge/mqb/lease"
 )
 
-const (
-	// topWindow is the period over which rates are measured. Nodes report their counters
-	// every 2 s, so rates over a shorter period would jump.
-	topWindow = 6 * time.Second
-	// topOnce is how long --once measures. Each node reports at least once in that time.
-	topOnce = 2500 * time.Millisecond
-)
+// reportInterval returns how often the slowest node reports its counters.
+func reportInterval(v api.Leases) time.Duration {
+	return max(2*time.Second, time.Duration(v.Summary.ReportSeconds*float64(time.Second)))
+}
+
+// topReports is the number of reports over which rates are measured. Over fewer, they would jump.
+const topReports = 3
 
 // Top is the output of the top command.
 type Top struct {
@@ -45,6 +45,8 @@ type TopRow struct {
 	Node      string `json:"node,omitempty"`
 	// State is the worst state of the partitions in the row.
 	State lease.State `json:"state,omitempty"`
+	// Stale is true if the status of a partition in the row is stale.
+	Stale bool `json:"stale,omitempty"`
 	// Reason says why a broken partition doesn't run.
 	Reason string `json:"reason,omitempty"`
 	// Broken of Total partitions should run and don't.
@@ -79,8 +81,8 @@ func (c *cli) topCommand() *cobra.Command {
 		Short: "Show live rates and lag of routes, nodes and partitions",
 		Long: `Show live rates and lag of routes, nodes and partitions. Press q to quit.
 
-With --once, -o json or -o yaml, or without a terminal, the command measures for about
-two seconds and prints the result once.`,
+With --once, -o json or -o yaml, or without a terminal, the command measures until each
+node has reported, 2 to 10 seconds, and prints the result once.`,
 		Args: cobra.NoArgs,
 		RunE: c.withClient(func(cmd *cobra.Command, _ []string, cl *client.Client) error {
 			if once || c.format != "table" || !isTerminal(c.out) {
@@ -102,7 +104,7 @@ func (c *cli) topOnce(ctx context.Context, cl *client.Client) error {
 	}
 
 	m.addSample(v, time.Now())
-	if err := wait.Sleep(ctx, topOnce); err != nil {
+	if err := wait.Sleep(ctx, reportInterval(v)+500*time.Millisecond); err != nil {
 		return err
 	}
 
@@ -180,7 +182,7 @@ func topTable(w io.Writer, top Top, limit int) {
 	share := func(r TopRow) string {
 		switch {
 		case r.Broken > 0:
-			return fmt.Sprintf("%s %d/%d", r.State, r.Broken, r.Total)
+			return fmt.Sprintf("%s %d/%d", shownState(r.State, r.Stale), r.Broken, r.Total)
 		case r.Running > 0:
 			return fmt.Sprintf("running %d/%d", r.Running, r.Total)
 		}
@@ -192,7 +194,7 @@ func topTable(w io.Writer, top Top, limit int) {
 	writeTable(&b, "NODE STATE READ/S WRITTEN/S LAG BEHIND", rows(top.Nodes, func(r TopRow) []string { return []string{r.Node, share(r)} }))
 	fmt.Fprintln(&b)
 	writeTable(&b, "ROUTE PARTITION NODE STATE READ/S WRITTEN/S LAG BEHIND", rows(top.Partitions, func(r TopRow) []string {
-		return []string{r.Route, r.Partition, r.Node, string(r.State)}
+		return []string{r.Route, r.Partition, r.Node, shownState(r.State, r.Stale)}
 	}))
 	lines := strings.SplitAfter(b.String(), "\n")
 	if limit > 0 && len(lines) > limit {
@@ -208,6 +210,7 @@ type rateMeter struct{ samples []counterSample }
 type counterSample struct {
 	at     time.Time
 	counts map[ownerKey]lease.Counters
+	ages   map[string]float64 // of the status of each node, in seconds
 }
 
 // ownerKey identifies a series of counters. They restart at 0 with a new owner.
@@ -215,8 +218,12 @@ type ownerKey struct{ route, partition, owner, leg string }
 
 // addSample adds a sample and returns the rates since the oldest one in the window.
 func (m *rateMeter) addSample(v api.Leases, now time.Time) Top {
-	s := counterSample{at: now, counts: make(map[ownerKey]lease.Counters, len(v.Leases))}
+	s := counterSample{at: now, counts: make(map[ownerKey]lease.Counters, len(v.Leases)), ages: map[string]float64{}}
 	for _, l := range v.Leases {
+		if l.StatusAge != nil {
+			s.ages[l.Owner] = *l.StatusAge
+		}
+
 		if l.Counters != nil {
 			s.counts[ownerKey{l.Route, l.Partition, l.Owner, ""}] = *l.Counters
 		}
@@ -226,7 +233,7 @@ func (m *rateMeter) addSample(v api.Leases, now time.Time) Top {
 		}
 	}
 
-	for len(m.samples) > 1 && now.Sub(m.samples[1].at) >= topWindow {
+	for len(m.samples) > 1 && now.Sub(m.samples[1].at) >= topReports*reportInterval(v) {
 		m.samples = m.samples[1:]
 	}
 
@@ -244,6 +251,7 @@ func (m *rateMeter) addSample(v api.Leases, now time.Time) Top {
 		}
 
 		t.Total++
+		t.Stale = t.Stale || r.Stale
 		t.Running += r.Running
 		t.Broken += r.Broken
 		if t.State == "" || api.Severity(r.State) > api.Severity(t.State) {
@@ -263,8 +271,8 @@ func (m *rateMeter) addSample(v api.Leases, now time.Time) Top {
 		t.LagSeconds = max(t.LagSeconds, r.LagSeconds)
 	}
 	for _, l := range v.Leases {
-		r := TopRow{Route: l.Route, Partition: l.Partition, Node: l.Owner, State: l.State, Total: 1, Lag: l.Lag, LagInBytes: l.LagInBytes, LagSeconds: l.LagSeconds}
-		if l.State == lease.StateRunning {
+		r := TopRow{Route: l.Route, Partition: l.Partition, Node: l.Owner, State: l.State, Stale: l.Stale, Total: 1, Lag: l.Lag, LagInBytes: l.LagInBytes, LagSeconds: l.LagSeconds}
+		if l.State == lease.StateRunning && !l.Stale {
 			r.Running = 1
 		}
 
@@ -305,7 +313,7 @@ func (m *rateMeter) addSample(v api.Leases, now time.Time) Top {
 
 // ratesSince returns the records per second of a partition, or of one of its legs.
 func (s counterSample) ratesSince(first counterSample, l api.Lease, leg string) (read, written float64) {
-	key, elapsed := ownerKey{l.Route, l.Partition, l.Owner, leg}, s.at.Sub(first.at).Seconds()
+	key, elapsed := ownerKey{l.Route, l.Partition, l.Owner, leg}, s.at.Sub(first.at).Seconds()-s.ages[l.Owner]+first.ages[l.Owner]
 	before, ok := first.counts[key]
 	// A partition that has stopped has no rate, even if it ran earlier in the window.
 	if !ok || elapsed <= 0 || l.State != lease.StateRunning && l.State != lease.StateDraining {

@@ -1,0 +1,46 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/lease"
+)
+
+func agedLeases(written int64, age float64) api.Leases {
+	return api.Leases{Leases: []api.Lease{{
+		Route: "a", Partition: "p", Owner: "n1", State: lease.StateRunning, Counters: &lease.Counters{Written: written}, Freshness: api.Freshness{StatusAge: &age},
+	}}}
+}
+
+func TestRatesCountTheTimeBetweenTwoStatuses(t *testing.T) {
+	t.Parallel()
+	at := time.Unix(1000, 0)
+	var m rateMeter
+	m.addSample(agedLeases(0, 9), at)
+	if top := m.addSample(agedLeases(2000, 0), at.Add(11*time.Second)); top.Routes[0].Written != 100 {
+		t.Errorf("%+v", top.Routes[0])
+	}
+}
+
+func TestWatchPrintsNothingIfOnlyTheAgeHasChanged(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var out bytes.Buffer
+		polls := 0
+		err := showOrWatch(ctx, &cli{out: &out, format: "json"}, true, func(context.Context) (api.Leases, error) {
+			polls++
+			return agedLeases(int64(min(polls/10, 1)), float64(polls)/3), nil
+		}, func(io.Writer, api.Leases) {})
+		if err != nil || bytes.Count(out.Bytes(), []byte("status_age_seconds")) != 2 {
+			t.Errorf("%v: %s", err, &out)
+		}
+	})
+}
