@@ -206,6 +206,8 @@ type Route struct {
 	Series     string `json:"series"`
 	Generation uint64 `json:"generation"`
 	Spec       string `json:"spec"`
+	// Change says where Spec comes from. Older releases drop it when they write the route.
+	Change Change `json:"change,omitzero"`
 	// Older holds the specs of earlier generations that a checkpoint record may still refer to.
 	Older  map[uint64]string `json:"older,omitempty"`
 	Paused bool              `json:"paused,omitempty"`

@@ -362,11 +362,15 @@ func (c *Catalog) moveRecords(ctx context.Context, entry Entry, def, spec defini
 
 	next := entry.Route
 	next.Generation++
-	next.Spec, next.Paused = spec.YAML, paused
+	next.Spec, next.Paused, next.Change = spec.YAML, paused, newChange(ctx, next.Generation, "checkpoint adopt")
 	if def.sink.Repeat == route.RepeatByName {
 		// The moved records may name older generations.
 		next.Older = map[uint64]string{entry.Route.Generation: entry.Route.Spec}
 		maps.Copy(next.Older, entry.Route.Older)
+	}
+
+	if err := c.keepReplaced(ctx, entry); err != nil {
+		return nil, err
 	}
 
 	// Write the marks first. A run that starts before the spec changes would stop at a

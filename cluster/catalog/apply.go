@@ -48,9 +48,19 @@ type ApplyOptions struct {
 	// ExitOnEmpty sets exit_on_empty on the routes for which it returns true, whatever the file says.
 	// It may be nil.
 	ExitOnEmpty func(*route.Spec) bool
+	// Prune deletes the routes that are not in the file, unless a route of the file is refused.
+	Prune bool
+	// Atomic makes all changes in one transaction, or none.
+	Atomic bool
 
 	// since is Position, if that is a time.
 	since time.Time
+	// note is the lease.Change.Note of the new versions.
+	note string
+	// with is part of the transaction that writes the route.
+	with transaction
+	// plan, if set, gets the writes of one route instead of the coordinator.
+	plan *[]plannedWrite
 }
 
 // Outcome says how Apply changed one route.
@@ -61,6 +71,9 @@ const (
 	Changed   Outcome = "changed"
 	Unchanged Outcome = "unchanged"
 	Refused   Outcome = "refused"
+	Deleted   Outcome = "deleted"
+	// Skipped means that the route differs from the file, and stays so for Result.Reason.
+	Skipped Outcome = "skipped"
 )
 
 // Result describes how Apply changed one route, or would change it with DryRun.
@@ -75,15 +88,27 @@ type Result struct {
 	Changes []string
 	// Err is set if the outcome is Refused.
 	Err error
+	// Reason is set if the outcome is Skipped.
+	Reason string
+	// Diff compares the stored route with the file.
+	Diff []route.Difference
+	// Weaker has a sentence for each guarantee that the change lowers.
+	Weaker []string
+	// Leftovers stay after a route is Deleted.
+	Leftovers []Leftover
 }
+
+func (r Result) isRefused() bool { return r.Outcome == Refused }
+
+func refused(name string, err error) Result { return Result{Route: name, Outcome: Refused, Err: err} }
 
 // maxOlderSpecs limits the older specs of a route. A spec is needed until the next
 // claim of each partition whose record names its generation.
 const maxOlderSpecs = 16
 
 // Apply writes the routes of a file to the catalog. Routes that are not in the file
-// stay unchanged. An invalid file (*Invalid) changes nothing. Otherwise each route
-// succeeds or is refused independently, in one transaction.
+// stay unchanged, except with Prune. An invalid file (*Invalid) changes nothing. Otherwise
+// each route succeeds or is refused independently, except with Atomic.
 func (c *Catalog) Apply(ctx context.Context, file []byte, opts ApplyOptions) ([]Result, error) {
 	switch opts.Position {
 	case PositionAuto, PositionKeep, PositionEarliest:
@@ -115,15 +140,29 @@ func (c *Catalog) Apply(ctx context.Context, file []byte, opts ApplyOptions) ([]
 		return nil, err
 	}
 
+	if opts.Atomic {
+		return c.applyAtomically(ctx, defs, holders, opts)
+	}
+
+	results := applyEach(ctx, defs, func(i int) (Result, error) { return c.applyOne(ctx, defs[i], holders, opts) })
+	if opts.Prune {
+		return c.prune(ctx, defs, results, opts.DryRun)
+	}
+
+	return results, nil
+}
+
+// applyEach calls apply with the index of each route, and turns its errors into results.
+func applyEach(ctx context.Context, defs []definition, apply func(i int) (Result, error)) []Result {
 	// Each route waits for the coordinator's disks. Concurrent writes share that time.
 	out := make([]Result, len(defs))
 	var group errgroup.Group
 	group.SetLimit(maxConcurrentApplies)
 	for i, def := range defs {
 		group.Go(func() error {
-			res, err := c.applyOne(ctx, def, holders, opts)
+			res, err := apply(i)
 			if err != nil {
-				res = Result{Route: def.Spec.Name, Outcome: Refused, Err: asOutOfTime(ctx, def.Spec.Name, err)}
+				res = Result{Route: def.Spec.Name, Outcome: Refused, Err: asOutOfTime(ctx, def.Spec.Name, err), Diff: res.Diff, Weaker: res.Weaker}
 			}
 
 			res.Guarantee = def.inferred.Guarantee
@@ -132,7 +171,8 @@ func (c *Catalog) Apply(ctx context.Context, file []byte, opts ApplyOptions) ([]
 		})
 	}
 
-	return out, group.Wait()
+	_ = group.Wait() // no goroutine returns an error
+	return out
 }
 
 // maxConcurrentApplies is how many routes are applied at the same time.
@@ -148,17 +188,31 @@ func asOutOfTime(ctx context.Context, name string, err error) error {
 	return fmt.Errorf("route %s: %w", name, ErrOutOfTime)
 }
 
-func (c *Catalog) applyOne(ctx context.Context, def definition, holders sessionHolders, opts ApplyOptions) (Result, error) {
+func (c *Catalog) applyOne(ctx context.Context, def definition, holders sessionHolders, opts ApplyOptions) (res Result, err error) {
 	entry, err := c.findRoute(ctx, def.Spec.Name)
 	if err != nil {
 		return Result{}, err
 	}
 
 	if old := c.storedOutboxSpec(entry); old != nil || def.Spec.Outbox != nil {
-		return c.applyWithOutbox(ctx, entry, old, def, holders, opts)
+		res, err = c.applyWithOutbox(ctx, entry, old, def, holders, opts)
+	} else {
+		res, err = c.storeRoute(ctx, entry, def, holders, opts)
 	}
 
-	return c.storeRoute(ctx, entry, def, holders, opts)
+	if res.Outcome != Unchanged {
+		c.describeChange(&res, entry, def)
+	}
+
+	return res, err
+}
+
+// newRoute returns the first generation of a route.
+func (c *Catalog) newRoute(ctx context.Context, uid, spec string) lease.Route {
+	return lease.Route{
+		Format: lease.RouteFormat, IDFormat: message.IDFormat,
+		UID: uid, Series: c.cfg.NewID(), Generation: 1, Spec: spec, Change: newChange(ctx, 1, ""),
+	}
 }
 
 // storeRoute creates or changes a route. entry is the stored one, or nil.
@@ -200,15 +254,12 @@ func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, 
 				return res, nil
 			}
 
-			created := lease.Route{
-				Format: lease.RouteFormat, IDFormat: message.IDFormat,
-				UID: c.cfg.NewID(), Series: c.cfg.NewID(), Generation: 1, Spec: def.YAML,
-			}
+			created := c.newRoute(ctx, c.cfg.NewID(), def.YAML)
 			if !opts.since.IsZero() {
 				created.StartAt(opts.since)
 			}
 
-			ok, _, err := c.writeRoute(ctx, name, 0, created)
+			ok, err := c.putRoute(ctx, Entry{Name: name}, created, opts)
 			if err != nil || ok {
 				return res, err
 			}
@@ -230,7 +281,7 @@ func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, 
 func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, opts ApplyOptions) (res Result, ok bool, err error) {
 	next := entry.Route
 	next.Generation++
-	next.Spec = def.YAML
+	next.Spec, next.Change = def.YAML, newChange(ctx, next.Generation, opts.note)
 	next.Older = nil
 	res = Result{Route: entry.Name, Outcome: Changed, Generation: next.Generation, Position: "resumes at its position"}
 
@@ -261,6 +312,15 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 		}
 
 		err := c.withStore(ctx, def.Spec, func(store checkpoint.Store) error {
+			// A record of a newer format refuses the change, and then nothing may be written.
+			if _, err := c.listRecords(ctx, store, next.UID); err != nil {
+				return err
+			}
+
+			if err := c.keepReplaced(ctx, entry); err != nil {
+				return err
+			}
+
 			return c.startSeries(ctx, store, entry, next)
 		})
 		return res, err == nil, err
@@ -298,7 +358,7 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 		return res, true, nil
 	}
 
-	ok, _, err = c.writeRoute(ctx, entry.Name, entry.Revision, next)
+	ok, err = c.putRoute(ctx, entry, next, opts)
 	return res, ok, err
 }
 

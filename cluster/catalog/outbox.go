@@ -12,7 +12,6 @@ import (
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
-	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -57,6 +56,10 @@ func (c *Catalog) applyWithOutbox(ctx context.Context, entry *Entry, old *route.
 	}
 
 	if old != nil && !c.keepsOutbox(ctx, old, def.Spec) {
+		if opts.plan != nil {
+			return Result{}, refuseAtomicOutbox(name)
+		}
+
 		preview := opts
 		preview.DryRun = true
 		res, err := c.storeRoute(ctx, entry, def, holders, preview)
@@ -88,7 +91,15 @@ func (c *Catalog) applyWithOutbox(ctx context.Context, entry *Entry, old *route.
 		return res, c.removeOutbox(ctx, old)
 	}
 
+	if opts.plan != nil {
+		return res, c.planDrainer(ctx, entry, def, opts)
+	}
+
 	return res, c.applyDrainer(ctx, def)
+}
+
+func deleteHint(name string) string {
+	return "mqbctl pause " + name + " stops its input; delete it when the messages are sent, or with --discard-outbox"
 }
 
 func leaveHint(name string) string {
@@ -158,10 +169,7 @@ func (c *Catalog) applyDrainer(ctx context.Context, intake definition) error {
 		isDone := false
 		switch old := c.storedOutboxSpec(entry); {
 		case entry == nil:
-			isDone, _, err = c.writeRoute(ctx, name, 0, lease.Route{
-				Format: lease.RouteFormat, IDFormat: message.IDFormat,
-				UID: route.DrainerUID(owner.Route.UID, randomID()), Series: c.cfg.NewID(), Generation: 1, Spec: owner.Route.Spec,
-			})
+			isDone, _, err = c.writeRoute(ctx, name, 0, c.newRoute(ctx, route.DrainerUID(owner.Route.UID, randomID()), owner.Route.Spec))
 		case old != nil && old.Outbox.ID != owner.Route.UID: // left by a route that is deleted
 			err = c.deleteRoutes(ctx, name)
 		case entry.Route.Spec == owner.Route.Spec:
@@ -215,7 +223,7 @@ func (c *Catalog) deleteWithOutbox(ctx context.Context, name string, discards bo
 	}
 
 	if !discards {
-		hint := "mqbctl pause " + name + " stops its input; delete it when the messages are sent, or with --discard-outbox"
+		hint := deleteHint(name)
 		if err := c.checkDrained(ctx, spec, hint); err != nil {
 			return err
 		}
