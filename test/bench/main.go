@@ -33,7 +33,7 @@ const defaultRows = 1_000_000
 var (
 	runs   = flag.Int("n", 5, "number of timed runs per variant")
 	rows   = flag.Int("rows", defaultRows, "rows in the test data; Kafka jobs without peers use six times as many")
-	moves  = flag.Int("moves", 10, "number of kills and of drains in the failover benchmark")
+	moves  = flag.Int("moves", 30, "number of kills and of drains in the failover benchmark")
 	only   = flag.String("only", "", "benchmarks to run, separated by commas: "+strings.Join(kindNames[:fromSystem], ", ")+", kafka-parts, "+systemNames()+", sync (or one of "+syncJobNames()+"), scale, growth (or one of its jobs, such as growth-copy) or failover; NAME-long uses ten times the rows (default: all, and jsonl-long)")
 	built  = flag.String("bin", "", "directory with the programs to measure, such as those of an older commit (default: build them)")
 	before = flag.String("before", "", "directory with the programs of an older commit, which take turns with these in place of the other variants")
