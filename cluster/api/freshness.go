@@ -36,6 +36,21 @@ func listPulses(ctx context.Context, c lease.Coordinator, k lease.Keys) (map[str
 	return pulses, err
 }
 
+// readCluster reads a Snapshot with the ages of its statuses.
+func (s *Server) readCluster(ctx context.Context) (*Snapshot, error) {
+	snap, err := Read(ctx, s.cfg.Coordinator, s.cfg.Keys)
+	if err != nil || s.cfg.Pulses == nil {
+		return snap, err
+	}
+
+	for node, pulse := range snap.pulses {
+		pulse.age = s.cfg.Pulses.Age(pulse.kv)
+		snap.pulses[node] = pulse
+	}
+
+	return snap, nil
+}
+
 func (s *Snapshot) freshness(node string) Freshness {
 	pulse, ok := s.pulses[node]
 	if !ok {

@@ -22,7 +22,7 @@ func (s *Server) getVersion(*http.Request) (any, error) {
 }
 
 func (s *Server) readSnapshot(ctx context.Context) (*Snapshot, map[string]About, error) {
-	snap, err := Read(ctx, s.cfg.Coordinator, s.cfg.Keys)
+	snap, err := s.readCluster(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -49,7 +49,7 @@ func (s *Server) listLeases(r *http.Request) (any, error) {
 }
 
 func (s *Server) listNodes(r *http.Request) (any, error) {
-	snap, err := Read(r.Context(), s.cfg.Coordinator, s.cfg.Keys)
+	snap, err := s.readCluster(r.Context())
 	if err != nil {
 		return nil, err
 	}

@@ -72,6 +72,8 @@ type Config struct {
 	Lifeline http.Handler
 	// Events has the recent events of this node; nil for none.
 	Events *events.Ring
+	// Pulses measures the age of statuses; nil if nothing does.
+	Pulses *lease.PulseWatch
 	// Vitals measures this node for doctor; nil turns that off.
 	Vitals func(ctx context.Context) Vitals
 	// Members lists the members of the embedded raft; nil without one.
