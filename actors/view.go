@@ -88,7 +88,7 @@ func (v *partitionView) setBacklog(look uint64, b connectors.Backlog) {
 	}
 
 	v.backlog = &b
-	if b.Count < 0 {
+	if b.Count < 0 && b.Since.IsZero() {
 		v.backlog = nil
 	}
 }

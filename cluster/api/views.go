@@ -93,7 +93,7 @@ func lagSeconds(p lease.PartitionStatus) int64 {
 	switch {
 	case p.Lag == 0:
 		return 0
-	case p.Lag < 0 || p.LagSince.IsZero():
+	case p.LagSince.IsZero():
 		return -1
 	}
 

@@ -186,7 +186,7 @@ func Type() connectors.Type {
 			},
 		},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
-			return &source{client{config: config.(*Config), spec: site.Spec}}, nil
+			return &source{client: client{config: config.(*Config), spec: site.Spec}}, nil
 		},
 		NewSink: newSink,
 	}

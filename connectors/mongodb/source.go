@@ -29,7 +29,10 @@ const (
 const metaDocumentID = "mongodb.document_id"
 
 // source is an input.
-type source struct{ client }
+type source struct {
+	client
+	meter backlogMeter
+}
 
 var (
 	_ connectors.Connector = (*source)(nil)

@@ -92,6 +92,7 @@ type source struct {
 	open func(ctx context.Context) (cursorTable, error)
 	// isInteger reports whether the cursor column was an integer when Identify last saw it.
 	isInteger *atomic.Bool
+	meter     backlogMeter
 }
 
 func newSource(config any, site connectors.Site) (connectors.Source, error) {
