@@ -58,7 +58,7 @@ func (s *Server) callWatched(r *http.Request, handle func(*http.Request) (any, e
 
 	answer, err := handle(r.WithContext(ctx))
 	outage, ok := errors.AsType[*outageError](context.Cause(ctx))
-	if err == nil || !ok {
+	if !ok {
 		return answer, err
 	}
 
@@ -67,5 +67,18 @@ func (s *Server) callWatched(r *http.Request, handle func(*http.Request) (any, e
 		failure.Details = []string{"the change may or may not have been made"}
 	}
 
-	return nil, failure
+	if err != nil {
+		return nil, failure
+	}
+
+	// An apply succeeds for some routes, and has an error for each of the others.
+	if result, ok := answer.(ApplyResult); ok {
+		for i, applied := range result.Routes {
+			if applied.Error != nil && applied.Error.Code == CodeUnreachable {
+				result.Routes[i].Error = failure
+			}
+		}
+	}
+
+	return answer, nil
 }
