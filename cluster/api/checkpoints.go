@@ -11,8 +11,9 @@ import (
 
 // SetRequest is the body of POST /v1/routes/{route}/checkpoints/set.
 type SetRequest struct {
+	// Partition may be "" if Value is a time. All partitions then start a new series there.
 	Partition string `json:"partition"`
-	// Value is earliest, latest, or a position as Lease shows it.
+	// Value is earliest, latest, a time (catalog.ParseTime), or a position as Lease shows it.
 	Value  string `json:"value"`
 	DryRun bool   `json:"dry_run,omitempty"`
 }
@@ -47,11 +48,16 @@ type AdoptResult struct {
 }
 
 func (s *Server) setCheckpoint(r *http.Request, req SetRequest) (any, error) {
-	if req.Partition == "" || req.Value == "" {
-		return nil, &Error{Message: "partition and value are required", Code: CodeUsage}
+	name := r.PathValue("route")
+	if _, err := catalog.ParseTime(req.Value, time.Now()); err == nil && req.Partition == "" {
+		before, since, err := s.cfg.Catalog.ResetToTime(r.Context(), name, req.Value, req.DryRun)
+		return SetResult{Before: CheckpointsView(name, "", before).Checkpoints, Position: catalog.FormatTime(since), DryRun: req.DryRun}, err
 	}
 
-	name := r.PathValue("route")
+	if req.Partition == "" || req.Value == "" {
+		return nil, &Error{Message: "partition and value are required", Code: CodeUsage, Hint: "only a time needs no partition"}
+	}
+
 	before, at, err := s.cfg.Catalog.SetPosition(r.Context(), name, req.Partition, req.Value, req.DryRun)
 	if err != nil {
 		return nil, err

@@ -58,7 +58,8 @@ as they are. Variables (${NAME}) are replaced from the environment of this comma
 
 A changed route continues at its position. If the position has no meaning for the
 new configuration, for example after a change of the input, the route is refused
-until --position says where to start.`,
+until --position says where to start. With a time, new and changed routes start at
+the first record at or after it. To move an unchanged one, use mqbctl checkpoint set.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
@@ -97,7 +98,7 @@ until --position says where to start.`,
 		},
 	}
 	cmd.Flags().StringVarP(&file, "file", "f", "", "the `file` to apply; - is standard input")
-	cmd.Flags().StringVar(&position, "position", "", "where a changed route continues: keep or earliest")
+	cmd.Flags().StringVar(&position, "position", "", positionUsage)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would happen, but change nothing")
 	return cmd
 }

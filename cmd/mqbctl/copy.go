@@ -34,6 +34,7 @@ type copyOptions struct {
 	drainGiven  bool
 	wait        time.Duration
 	limit       int64
+	times       copyTimes
 	filter      string
 	resume      bool
 	noResume    bool
@@ -101,6 +102,13 @@ until you interrupt the copy. With --drain, it ends after the records that exist
 copy that ends by itself starts at the beginning, or at the committed offsets of a Kafka
 group_id. A copy that follows its input starts where the endpoint does by default.
 
+--since and --until select a range of time: --since is inclusive, and --until is exclusive.
+Write 2026-03-01T14:30:00+01:00, a date, or a duration ago such as 90m or 7d. A time
+without a zone is in UTC. They work for Kafka, NATS streams, Redis streams with no_group,
+tables whose cursor_column is a time, changes of MongoDB, and object stores. A log is
+copied from its first record at or after --since, up to its first one at or after --until.
+--resume keeps the times of the first run.
+
 A copy from a queue, a Redis group or an MQTT session gets the messages that wait there.
 With the same SRC, DST, --filter and --data-dir, the next copy is the same consumer. It
 resumes an interrupted copy by itself, unless DST is a file.
@@ -116,6 +124,7 @@ other messages go to standard error. The exit code is 1 if a record was not deli
   mqbctl copy 'kafka://localhost:9092/orders' 'orders-${partition}.jsonl' --drain --filter 'amount > 100'
   mqbctl copy orders.csv 'postgres://app:${PGPASSWORD}@localhost/shop?table=orders&columns=auto&key=id'
   mqbctl copy orders.csv 'postgres://localhost/shop?table=orders&columns=auto' --dlq rejected.jsonl
+  mqbctl copy 'kafka://localhost:9092/orders' march.jsonl --since 2026-03-01 --until 2026-04-01
   mqbctl copy orders.csv out/ --print-config`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -134,6 +143,8 @@ other messages go to standard error. The exit code is 1 if a record was not deli
 	f.BoolVar(&o.drain, "drain", false, "end at the current end of the input; the default for files (use --drain=false to follow them)")
 	f.DurationVar(&o.wait, "wait", 0, "end when no record arrives for this long")
 	f.Int64Var(&o.limit, "limit", 0, "end after `n` records; 0 is no limit")
+	f.Var(&o.times.Since, "since", "start with the records at this time: "+catalog.TimeForms)
+	f.Var(&o.times.Until, "until", "end before the records at this time; implies --drain")
 	f.StringVar(&o.filter, "filter", "", "copy only records that match this `expression`")
 	f.BoolVar(&o.resume, "resume", false, "continue where the last copy with the same SRC, DST and --filter ended")
 	f.BoolVar(&o.noResume, "no-resume", false, "start at the beginning, even if an earlier copy can be continued")
@@ -192,6 +203,10 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 	spec, err := o.buildSpec(id, registry)
 	if err != nil {
 		return catalog.AsInvalid(err)
+	}
+
+	if err := o.prepareTimes(registry, spec, stateDir); err != nil {
+		return hideRouteName(err, id)
 	}
 
 	t, _ := registry.Endpoint(spec.Input.Type)
@@ -265,6 +280,12 @@ func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 		forgetOldCopies(context.WithoutCancel(ctx), root, time.Now())
 	}
 
+	if ended && o.limit == 0 && o.wait == 0 {
+		if err := o.times.finish(o.dataDir); err != nil {
+			fmt.Fprintln(c.err, "warning:", err)
+		}
+	}
+
 	// Even without records, a resumable copy has an earlier position, or has stored where it began.
 	hasPosition := moved || o.resume && (began || err == nil)
 	inDestination := keepsPosition(spec, registry)
@@ -298,6 +319,12 @@ func (c *cli) copyJob(o copyOptions, spec *route.Spec, registry *connectors.Regi
 	if !o.follow {
 		b := newCopyBounds(o.limit, o.wait, o.drain)
 		j.registry = registry.WithSources(b.wrapSource)
+	}
+
+	j.onApplied = func() error { return o.times.save(o.dataDir) }
+	if o.times.isSet() {
+		j.registry = j.registry.WithSources(o.times.wrapSource)
+		fmt.Fprintln(c.err, o.times.describe(time.Now()))
 	}
 
 	for _, leg := range spec.Outputs() {
@@ -335,7 +362,7 @@ func (o *copyOptions) fitToSource(spec *route.Spec, source route.SourceCapabilit
 	isLoad := spec.ExitOnEmpty && o.limit == 0 && o.wait == 0
 	switch {
 	case !o.drainGiven:
-		o.drain = source.EndsItself || isLoad
+		o.drain = source.EndsItself || isLoad || o.times.Until.isSet()
 	case !o.drain && isLoad:
 		return "", usageError("load_mode commits the load when the input ends, so it excludes --drain=false")
 	}
@@ -457,6 +484,10 @@ func (c *cli) printConfig(spec *route.Spec, o copyOptions) error {
 
 	if o.limit > 0 || o.wait > 0 {
 		fmt.Fprintln(c.err, "the configuration leaves out --limit and --wait, which only copy has")
+	}
+
+	if o.times.isSet() {
+		fmt.Fprintln(c.err, "the configuration leaves out --since and --until: start it with --position TIME")
 	}
 
 	return nil

@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -21,17 +22,25 @@ func notConfirmed() error {
 func (c *cli) setCommand() *cobra.Command {
 	var yes, dry bool
 	cmd := &cobra.Command{
-		Use:   "set ROUTE PARTITION VALUE",
-		Short: "Set the position of a partition",
-		Long: `Set the position of a partition. VALUE is earliest, latest, or a number as mqbctl
-leases shows it, for example a Kafka offset. The partition restarts there. Moving
+		Use:   "set ROUTE (PARTITION VALUE | TIME)",
+		Short: "Set the position of a partition, or move a route to a time",
+		Long: `Set the position of a partition. VALUE is earliest, latest, a TIME, or a number as
+mqbctl leases shows it, for example a Kafka offset. The partition restarts there. Moving
 forward skips the records in between, moving back writes them again.
+
+Without a partition, all partitions restart at the first record at or after TIME, as a
+new series like after a reset. TIME is 2026-03-01T14:30:00+01:00, a date, or a duration
+ago such as 90m or 7d. A time without a zone is in UTC.
 
 With an output of part files, a partition can only move forward. To go back, use
 mqbctl checkpoint reset.`,
-		Args: exactArgs(3),
+		Args: cobra.RangeArgs(2, 3),
 		RunE: c.withClient(func(cmd *cobra.Command, args []string, cl *client.Client) error {
-			req := api.SetRequest{Partition: args[1], Value: args[2], DryRun: true}
+			req, err := newSetRequest(args[1:], time.Now())
+			if err != nil {
+				return err
+			}
+
 			v, err := cl.SetCheckpoint(cmd.Context(), args[0], req)
 			if err != nil {
 				return err
@@ -44,6 +53,10 @@ mqbctl checkpoint reset.`,
 				}
 
 				question := fmt.Sprintf("Move %s partition %s from %s to %s? The records in between are skipped, or written again.", args[0], args[1], safeText(was), safeText(v.Position))
+				if req.Partition == "" {
+					question = fmt.Sprintf("Move all partitions of %s to %s? The records in between are skipped, or written again.", args[0], req.Value)
+				}
+
 				if !yes && !c.confirm(question) {
 					return notConfirmed()
 				}

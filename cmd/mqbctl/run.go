@@ -68,7 +68,7 @@ again.`,
 	}
 	o.addFlags(cmd)
 	cmd.Flags().BoolVar(&o.follow, "follow", false, "wait for new records at the end of the input")
-	cmd.Flags().StringVar(&o.position, "position", "", "where a changed route continues: keep or earliest")
+	cmd.Flags().StringVar(&o.position, "position", "", positionUsage)
 	cmd.Flags().StringVar(&o.logLevel, "log-level", "", "debug, info, warn or error (default: warn with --follow, else no log)")
 	cmd.Flags().DurationVar(&o.connectTimeout, "connect-timeout", 0, "give up if a system is unreachable for this long before anything was delivered (default: give_up_after of the route; never with --follow)")
 	return cmd
@@ -115,6 +115,8 @@ type job struct {
 	hidden string
 	// sample is a command that shows a record of the input; "" if there is none.
 	sample string
+	// onApplied is called when the routes are stored, and before they run. It may be nil.
+	onApplied func() error
 }
 
 // runJob runs a job until it ends. moved reports whether it read any records.
@@ -166,6 +168,12 @@ func (c *cli) runJob(ctx context.Context, j job) (moved bool, err error) {
 	l.linked = linkedRoutes(l.env.Scope, list)
 	if err := l.applyRoutes(ctx, node.Catalog(), list); err != nil {
 		return false, err
+	}
+
+	if j.onApplied != nil {
+		if err := j.onApplied(); err != nil {
+			return false, err
+		}
 	}
 
 	if err := l.checkEndpoints(ctx, list); err != nil {

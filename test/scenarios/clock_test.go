@@ -73,6 +73,7 @@ var told = map[string]string{
 	"checkpoint/once/journal.go":     "when an effect was started, for people",
 	"cluster/api":                    "answers to people",
 	"cluster/catalog/orders.go":      "when an order was given, for people",
+	"cluster/catalog/parse_time.go":  "the time at which an operator wants a route to start, as data",
 	"cluster/events":                 "when something happened, for people",
 	"lease/owners.go":                "a partition's history, for people",
 	"lease/raft/mux.go":              "a deadline that has passed, whatever the clock says",

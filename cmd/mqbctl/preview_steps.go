@@ -1,0 +1,242 @@
+package main
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/middleware"
+	"github.com/mqbridge/mqb/middleware/state"
+	"github.com/mqbridge/mqb/route"
+)
+
+// isolatedRegistry returns middlewares that can reach nothing: their states are in memory, and
+// there are no endpoints.
+func isolatedRegistry() *connectors.Registry {
+	return connectors.NewRegistry(nil, middleware.TypesWithState(func(ctx context.Context, url string, options state.Options) (state.Store, error) {
+		return state.Open(ctx, fmt.Sprintf("memory://%x", sha256.Sum256([]byte(url))), options)
+	}))
+}
+
+// previewPlace says where in a route a step is.
+type previewPlace struct {
+	output string // the name of one of several outputs, or ""
+	dlq    *route.Endpoint
+}
+
+func (p *previewPartition) addResult(ordinal int64, result previewResult) {
+	if record := p.records[ordinal]; record != nil {
+		record.Results = append(record.Results, result)
+	}
+}
+
+// refusal returns what the route does with a record that a step refuses.
+func (p *previewer) refusal(dlq *route.Endpoint, by string, err error) previewResult {
+	result := previewResult{Outcome: outcomeStops, By: by, Reason: strings.TrimPrefix(err.Error(), by+": ")}
+	if dlq != nil {
+		result.Outcome = outcomeDeadLetter
+	} else if p.spec.OnError == route.OnErrorDrop {
+		result.Outcome = outcomeDropped
+	}
+
+	return result
+}
+
+// endAll gives all messages of a batch a result, and removes them.
+func (p *previewPartition) endAll(batch *message.Batch, result previewResult) {
+	for i := range batch.Len() {
+		result.After = newPreviewMessage(batch, i)
+		p.addResult(batch.Msg(i).Ordinal, result)
+	}
+
+	batch.Truncate(0)
+}
+
+// runOutput follows messages from an output to those below it. through lists the outputs above it.
+func (p *previewPartition) runOutput(ctx context.Context, batch *message.Batch, output *route.Endpoint, through []*route.Endpoint) error {
+	place := previewPlace{dlq: route.OutputLeg{Endpoint: output, Through: through}.DeadLetters()}
+	for _, leg := range p.spec.Outputs() {
+		if leg.Endpoint == output && leg.Through != nil {
+			place.output = leg.Name
+		}
+	}
+
+	if err := p.runMiddlewares(ctx, batch, output.Middlewares, place); err != nil {
+		return err
+	}
+
+	switch config := output.Config.(type) {
+	case route.Requester:
+		p.endAll(batch, previewResult{Outcome: outcomeNotRun, By: output.Type, Reason: "a preview opens no output"})
+	case route.Composed:
+		for i, share := range p.distribute(batch, output, place) {
+			if err := p.runOutput(ctx, share, config.Branches()[i].Endpoint, append(slices.Clip(through), output)); err != nil {
+				return err
+			}
+		}
+	default:
+		p.endAll(batch, previewResult{Outcome: outcomePassed, Output: place.output})
+	}
+
+	return nil
+}
+
+// distribute returns the messages of each branch of a composed output.
+func (p *previewPartition) distribute(batch *message.Batch, output *route.Endpoint, place previewPlace) []*message.Batch {
+	shares := make([]*message.Batch, len(output.Config.(route.Composed).Branches()))
+	for i := range shares {
+		shares[i] = emptyBatchLike(batch)
+	}
+
+	for i := range batch.Len() {
+		takers := shares
+		if chooser, ok := output.Config.(route.Chooser); ok {
+			switch chosen, err := chooser.Choose(batch, i); {
+			case err != nil:
+				p.addResult(batch.Msg(i).Ordinal, p.refusal(place.dlq, output.Type, err))
+				continue
+			case chosen < 0:
+				p.addResult(batch.Msg(i).Ordinal, previewResult{Outcome: outcomeFiltered, By: output.Type, Reason: "no case matches"})
+				continue
+			default:
+				takers = shares[chosen : chosen+1]
+			}
+		}
+
+		for _, share := range takers {
+			share.AppendFrom(batch, i)
+			share.Read++
+		}
+	}
+
+	return shares
+}
+
+func emptyBatchLike(batch *message.Batch) *message.Batch {
+	empty := message.NewBatch()
+	empty.From, empty.End, empty.Positions = batch.From, batch.End, batch.Positions
+	return empty
+}
+
+// runMiddlewares runs a list in the order of a route, which begins with the last one.
+func (p *previewPartition) runMiddlewares(ctx context.Context, batch *message.Batch, list []route.Middleware, place previewPlace) error {
+	for _, m := range slices.Backward(list) {
+		declared, _ := builtin.Registry().Middleware(m.Type)
+		capabilities := declared.Capabilities(m.Config)
+		switch {
+		case batch.Len() == 0:
+			return nil
+		case capabilities.CallsOut && !p.lookups:
+			p.endAll(batch, previewResult{Outcome: outcomeNotRun, Output: place.output, By: m.Type, Reason: "its requests may have effects (--lookups sends them)"})
+		case capabilities.Edits || capabilities.Drops: // the others only set the pace, or control writes
+			if err := p.runMiddleware(ctx, batch, m, capabilities, place); err != nil {
+				return fmt.Errorf("route %s: %w", p.spec.Name, err)
+			}
+		}
+	}
+
+	return nil
+}
+
+// runMiddleware notes the messages that a middleware refuses or removes.
+func (p *previewPartition) runMiddleware(ctx context.Context, batch *message.Batch, m route.Middleware, capabilities route.MiddlewareCapabilities, place previewPlace) error {
+	registry := isolatedRegistry()
+	if capabilities.CallsOut {
+		registry = builtin.Registry()
+	}
+
+	if capabilities.Remembers || capabilities.InboxTTL > 0 {
+		p.note(m.Type + " knows nothing of the records that the route has seen")
+	}
+
+	removed, deduplicated := countOrdinals(batch), batch.Deduplicated
+	refused, err := p.callMiddleware(ctx, registry, batch, m, place)
+	if err != nil {
+		return err
+	}
+
+	for ordinal, n := range countOrdinals(batch) {
+		removed[ordinal] -= n
+	}
+
+	result := previewResult{Outcome: outcomeFiltered, Output: place.output, By: m.Type}
+	if capabilities.Packs || capabilities.Shape == route.ShapeHold {
+		result.Outcome = outcomeMerged
+	} else if batch.Deduplicated > deduplicated {
+		result.Reason = "an earlier record has the same key"
+	}
+
+	for ordinal, n := range removed {
+		for range n {
+			p.addResult(ordinal, result)
+		}
+	}
+
+	var rows []int
+	for _, row := range refused {
+		result = p.refusal(place.dlq, m.Type, row.Err)
+		result.Output = place.output
+		p.addResult(batch.Msg(row.Index).Ordinal, result)
+		rows = append(rows, row.Index)
+	}
+
+	batch.DropRows(rows)
+	return nil
+}
+
+func countOrdinals(batch *message.Batch) map[int64]int {
+	counts := map[int64]int{}
+	for i := range batch.Len() {
+		counts[batch.Msg(i).Ordinal]++
+	}
+
+	return counts
+}
+
+// callMiddleware lets a middleware process a batch as if that were the whole partition.
+func (p *previewPartition) callMiddleware(ctx context.Context, registry *connectors.Registry, batch *message.Batch, m route.Middleware, place previewPlace) (refused []connectors.RowError, err error) {
+	ctx, cancel := context.WithTimeout(ctx, p.timeout)
+	defer cancel()
+
+	// With on_error: stop, a middleware would leave out the records after a bad one.
+	spec := *p.spec
+	spec.OnError = route.OnErrorDrop
+	stages, err := registry.Stages(&spec, []route.Middleware{m}, place.dlq, p.env)
+	if len(stages) == 0 {
+		return nil, err
+	}
+	defer stages[0].Close()
+
+	opened, err := stages[0].Open(ctx, p.claim)
+	if err != nil {
+		return nil, err
+	}
+	defer opened.Close()
+
+	end := batch.End
+	err = opened.Process(ctx, batch)
+	if rows, ok := errors.AsType[*connectors.RowsError](err); ok {
+		refused, err = rows.Rows, nil
+	}
+
+	if holder, ok := opened.(connectors.Holder); ok && err == nil {
+		holder.Expire()
+		held := emptyBatchLike(batch)
+		err = holder.Process(ctx, held)
+		batch.AppendAll(held)
+		batch.End = end
+	}
+
+	// Its state is in memory. Without this, the same key in the next partition would wait for this one.
+	if settler, ok := opened.(connectors.Settler); ok && err == nil {
+		err = settler.Settle(ctx, end)
+	}
+
+	return refused, err
+}
