@@ -11,13 +11,17 @@ import (
 
 // openBranch opens a part of a composed output for a run. After an error it returns what was
 // opened.
-func (a *attempt) openBranch(ctx context.Context, b *branchRuntime, legs []*openLeg, claim connectors.Claim) (branch *pipeline.Branch, err error) {
-	branch = &pipeline.Branch{Choose: b.choose, ChoiceKey: b.choiceKey, Varies: b.varies, RequestPolicy: b.requestPolicy,
+func (a *attempt) openBranch(ctx context.Context, b *branchRuntime, legs []*openLeg, claim connectors.Claim) (*pipeline.Branch, error) {
+	return b.open(ctx, legs, claim, a.view.legStats)
+}
+
+func (b *branchRuntime) open(ctx context.Context, legs []*openLeg, claim connectors.Claim, legStats func(name string) *pipeline.Stats) (branch *pipeline.Branch, err error) {
+	branch = &pipeline.Branch{Entries: b.entries, Choose: b.choose, ChoiceKey: b.choiceKey, Varies: b.varies, RequestPolicy: b.requestPolicy,
 		RefusesFailures: b.answersCaller || b.hasRequestDLQ, DeadLetters: b.deadLetters.newLetters(claim)}
 	for _, leg := range legs {
 		if leg.legRuntime == b.leg {
 			branch.Leg = &pipeline.Leg{Name: leg.Name, Claim: leg.claim, Writer: leg.writer, WritePolicy: leg.writePolicy,
-				DeadLetters: leg.deadLetters.newLetters(leg.claim), Store: leg.store, Stats: a.view.legStats(leg.Name),
+				DeadLetters: leg.deadLetters.newLetters(leg.claim), Store: leg.store, Stats: legStats(leg.Name),
 				SkipsNothing: leg.skipsNothing || leg.rereads, Ordered: leg.isOrdered, PassesTurns: leg.passesTurns}
 			branch.Leg.Stats.Stored(leg.claim.Record)
 		}
@@ -39,7 +43,7 @@ func (a *attempt) openBranch(ctx context.Context, b *branchRuntime, legs []*open
 	}
 
 	for _, way := range b.to {
-		to, err := a.openBranch(ctx, way, legs, claim)
+		to, err := way.open(ctx, legs, claim, legStats)
 		branch.To = append(branch.To, to)
 		if err != nil {
 			return branch, err

@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/letter"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -34,6 +35,7 @@ type runtime struct {
 
 	// deadLetters takes records that are refused before the output.
 	deadLetters deadLetterSink
+	entries     []replayEntry // in the order of the route
 	close       func()
 }
 
@@ -53,6 +55,7 @@ type legRuntime struct {
 // branchRuntime is a part of a composed output.
 type branchRuntime struct {
 	stages        []connectors.Stage
+	entries       pipeline.Entries
 	leg           *legRuntime // nil if the branch leads to others
 	request       connectors.Sink
 	requestPolicy connectors.WritePolicy
@@ -149,6 +152,7 @@ func (rs *runtimes) buildRuntime(ctx context.Context, spec *route.Spec) (*runtim
 		return nil, err
 	}
 
+	b.rt.nameEntries()
 	return b.rt, nil
 }
 
@@ -363,12 +367,19 @@ func (b *runtimeBuilder) uniqueName(name string) string {
 }
 
 func (b *runtimeBuilder) openStages(list []route.Middleware, dlq *route.Endpoint) ([]connectors.Stage, error) {
-	stages, err := b.cfg.Registry.Stages(b.rt.spec, list, dlq, b.cfg.Env)
-	for _, stage := range stages {
-		b.opened = append(b.opened, stage)
+	var stages []connectors.Stage
+	for i := range slices.Backward(list) {
+		opened, err := b.cfg.Registry.Stages(b.rt.spec, list[i:i+1], dlq, b.cfg.Env)
+		for _, stage := range opened {
+			b.opened, stages = append(b.opened, stage), append(stages, listedStage{stage, &list[i]})
+		}
+
+		if err != nil {
+			return stages, err
+		}
 	}
 
-	return stages, err
+	return stages, nil
 }
 
 func (b *runtimeBuilder) openDeadLetters(e *route.Endpoint) (deadLetterSink, error) {
@@ -447,6 +458,7 @@ type deadLetterSink struct {
 	connectors.Sink
 	endpoint *route.Endpoint
 	stages   []connectors.Stage
+	entries  pipeline.Entries // of runtime.stages, in the dlq of the route
 }
 
 // newLetters returns the DeadLetters of a run. They open the dlq when the first letter arrives.
@@ -455,7 +467,8 @@ func (d deadLetterSink) newLetters(claim connectors.Claim) *pipeline.DeadLetters
 		return nil
 	}
 
-	return &pipeline.DeadLetters{Stages: d.stages, Endpoint: d.endpoint, Open: func(ctx context.Context) (connectors.PlainWriter, error) {
+	_, isReplayable := d.Sink.(letter.Store)
+	return &pipeline.DeadLetters{Stages: d.stages, Endpoint: d.endpoint, Replayable: isReplayable, RouteEntries: d.entries, Open: func(ctx context.Context) (connectors.PlainWriter, error) {
 		claim.Leg, claim.Record = connectors.LegDeadLetters, checkpoint.Record{}
 		return connectors.OpenPlain[connectors.PlainWriter](ctx, d.Sink, claim, d.endpoint.Type+" cannot take dead letters", "use another endpoint for the dlq")
 	}}

@@ -57,6 +57,8 @@ func (l *Leg) countCall(read, written int64, err error) {
 type Branch struct {
 	// Middlewares process messages before the branch.
 	Middlewares []connectors.Middleware
+	// Entries names the steps of the branch in its dead letters.
+	Entries Entries
 	// Leg is set if the branch is an output itself.
 	Leg *Leg
 	// Request answers messages. To has one branch, which gets the answers.

@@ -81,7 +81,7 @@ func (r *run) directOutput() *Branch {
 		return r.Output
 	}
 
-	return &Branch{Leg: &Leg{Claim: r.Claim, Writer: r.Writer, WritePolicy: r.WritePolicy, DeadLetters: r.DeadLetters, Stats: r.Stats}}
+	return &Branch{Entries: Entries{End: r.DeadLetters.routeEntries().End}, Leg: &Leg{Claim: r.Claim, Writer: r.Writer, WritePolicy: r.WritePolicy, DeadLetters: r.DeadLetters, Stats: r.Stats}}
 }
 
 // serveCalls runs until ctx ends or a drain begins. It then waits for the calls in progress.
@@ -160,20 +160,20 @@ func (d *directCalls) handle(ctx context.Context, batch, replies *message.Batch)
 func (d *directCalls) processInput(ctx context.Context, batch *message.Batch, c *call) error {
 	chain := <-d.chains
 	defer func() { d.chains <- chain }()
-	return d.process(ctx, chain, batch, d.run.DeadLetters, c)
+	return d.process(ctx, chain, d.run.out.entries, batch, d.run.DeadLetters, c)
 }
 
 // processBranch is processInput for the middlewares of a branch.
 func (d *directCalls) processBranch(ctx context.Context, branch *Branch, batch *message.Batch, dlq *DeadLetters, c *call) error {
 	branch.busy.Lock()
 	defer branch.busy.Unlock()
-	return d.process(ctx, branch.Middlewares, batch, dlq, c)
+	return d.process(ctx, branch.Middlewares, branch.Entries, batch, dlq, c)
 }
 
 // process runs middlewares over a batch.
-func (d *directCalls) process(ctx context.Context, chain []connectors.Middleware, batch *message.Batch, dlq *DeadLetters, c *call) error {
-	for _, middleware := range chain {
-		if err := d.refuse(ctx, middleware.Process(ctx, batch), batch, dlq, c); err != nil {
+func (d *directCalls) process(ctx context.Context, chain []connectors.Middleware, entries Entries, batch *message.Batch, dlq *DeadLetters, c *call) error {
+	for i, middleware := range chain {
+		if err := d.refuse(ctx, middleware.Process(ctx, batch), entries.at(i), batch, dlq, c); err != nil {
 			return err
 		}
 	}
@@ -182,7 +182,7 @@ func (d *directCalls) process(ctx context.Context, chain []connectors.Middleware
 }
 
 // refuse applies on_error to the messages that err names. Other errors are returned.
-func (d *directCalls) refuse(ctx context.Context, err error, batch *message.Batch, dlq *DeadLetters, c *call) error {
+func (d *directCalls) refuse(ctx context.Context, err error, entry string, batch *message.Batch, dlq *DeadLetters, c *call) error {
 	rows, ok := errors.AsType[*connectors.RowsError](err)
 	if !ok {
 		return err
@@ -195,7 +195,7 @@ func (d *directCalls) refuse(ctx context.Context, err error, batch *message.Batc
 		switch {
 		case dlq != nil:
 			c.deadLettered.Add(1)
-			letters = append(letters, d.run.out.copyDeadLetter(batch, row.Index, row.Err, false))
+			letters = append(letters, d.run.out.atEntry(entry).copyDeadLetter(batch, row.Index, row.Err, false))
 		case d.run.Claim.Spec.OnError == route.OnErrorDrop:
 			c.dropped.Add(1)
 			if err := d.run.out.rejectRecord(batch.Msg(row.Index).Ordinal, batch.Payload(row.Index), row.Err); err != nil {
@@ -263,7 +263,7 @@ func (d *directCalls) deliver(ctx context.Context, branch *Branch, batch *messag
 
 		n := int64(batch.Len())
 		c.arrived.Add(n)
-		err := d.refuse(ctx, writer.writeWithRetries(ctx, batch, 0, batch.Len()), batch, dlq, c)
+		err := d.refuse(ctx, writer.writeWithRetries(ctx, batch, 0, batch.Len()), branch.Entries.End, batch, dlq, c)
 		if d.run.Output != nil {
 			leg.countCall(n, int64(batch.Len()), err)
 		}
@@ -271,7 +271,7 @@ func (d *directCalls) deliver(ctx context.Context, branch *Branch, batch *messag
 		return err
 	}
 
-	splitter := refuser{Claim: &d.run.Claim, Stats: &d.branchStats, DeadLetters: dlq, caller: c, isQueue: d.run.Prompt}
+	splitter := refuser{Claim: &d.run.Claim, Stats: &d.branchStats, DeadLetters: dlq, caller: c, isQueue: d.run.Prompt, entries: branch.Entries}
 	parts, err := splitter.split(ctx, branch, batch, d.copies)
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/letter"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -40,12 +41,18 @@ type DeadLetters struct {
 	Stages []connectors.Stage
 	// Endpoint is the same for all parts of a composed output that share the dlq. It may be nil.
 	Endpoint *route.Endpoint
+	// Replayable means that the letters get the metadata that a replay needs. Other dlqs may limit its size.
+	Replayable bool
+	// RouteEntries names Config.Middlewares. It is set in the DeadLetters of the route.
+	RouteEntries Entries
 
 	mu       sync.Mutex
 	rejected []deadLetter // by the reader, since the last takeRejected
 	writer   connectors.PlainWriter
 	chain    []connectors.Middleware // of the Stages that were opened
 	batch    *message.Batch
+
+	describer letter.Describer
 }
 
 // deadLetter is a copy of a record that can't be processed.
@@ -53,6 +60,7 @@ type deadLetter struct {
 	checkpoint.Verdict // names the message
 	place              string
 	cause              string
+	entry              string // the step that refused it, see Entries
 	// needsVerdict: another run might accept the record, so the decision is committed
 	// before the letter is written.
 	needsVerdict bool
@@ -79,9 +87,9 @@ func (it *item) cutLettersAfter(last int64) int {
 func (d *DeadLetters) Reject(_ context.Context, bad connectors.BadRecord) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	letter := deadLetter{Verdict: checkpoint.Verdict{Ordinal: bad.Ordinal}, place: bad.Place, cause: bad.Err.Error(), record: message.NewBatch()}
-	letter.record.Append(bad.Payload, bad.Ordinal, bad.Ordinal+1)
-	d.rejected = append(d.rejected, letter)
+	dead := deadLetter{Verdict: checkpoint.Verdict{Ordinal: bad.Ordinal}, place: bad.Place, cause: bad.Err.Error(), entry: letter.EntryRead, record: message.NewBatch()}
+	dead.record.Append(bad.Payload, bad.Ordinal, bad.Ordinal+1)
+	d.rejected = append(d.rejected, dead)
 	return nil
 }
 
@@ -113,7 +121,7 @@ func (d *DeadLetters) processLetters(ctx context.Context, claim *connectors.Clai
 	for _, middleware := range d.chain {
 		err := middleware.Process(ctx, batch)
 		if refused, ok := errors.AsType[*connectors.RowsError](err); ok {
-			place, _ := batch.Meta(refused.Rows[0].Index, metaLetterPlace)
+			place, _ := batch.Meta(refused.Rows[0].Index, letter.MetaPlace)
 			return nil, connectors.Permanent(fmt.Errorf("a middleware of the dlq refused %s: %w", place, refused.Rows[0].Err),
 				"fix or remove it; a transform accepts any record with on_error: pass_through")
 		}

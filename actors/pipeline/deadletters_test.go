@@ -35,7 +35,7 @@ func (x *dlqWriter) Write(_ context.Context, batch *message.Batch, i, j int) err
 
 	for ; i < j; i++ {
 		id, _ := batch.Meta(i, route.IDKey)
-		cause, _ := batch.Meta(i, metaLetterError)
+		cause, _ := batch.Meta(i, "mqb.dlq.error")
 		if len(cause) == 0 {
 			return errors.New("a letter without a cause")
 		}

@@ -64,7 +64,7 @@ func newLegsCommitter(r *run) (*legsCommitter, error) {
 func (c *legsCommitter) refuserAt(b *Branch, claim *connectors.Claim, stats *Stats, dlq *DeadLetters) refuser {
 	route := &c.run.out.refuser
 	return refuser{Claim: claim, Stats: stats, DeadLetters: dlq, caller: route.caller, ledger: &c.ledger,
-		isQueue: route.isQueue, varies: b.Varies && !c.run.Unpositioned}
+		isQueue: route.isQueue, varies: b.Varies && !c.run.Unpositioned, entries: b.Entries}
 }
 
 func (c *legsCommitter) openLeg(b *Branch, answers bool) (l *legRun, err error) {

@@ -5,25 +5,36 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/letter"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
-// Metadata that a dead letter has in addition to that of its record. Its mqb.id is the
-// identity of the record (message.Identity).
-const (
-	metaLetterError     = "mqb.dlq.error"
-	metaLetterRoute     = "mqb.dlq.route"
-	metaLetterPartition = "mqb.dlq.partition"
-	metaLetterOrdinal   = "mqb.dlq.ordinal"
-	metaLetterPlace     = "mqb.dlq.place"
-	metaLetterID        = "mqb.dlq.message_id" // the record's own mqb.id, if it has one
+// Entries names the steps of one part of a route, so that a letter can say which of them has refused its record.
+type Entries struct {
+	// Middlewares has a name for each middleware of the chain.
+	Middlewares []string
+	// End names the step after them: the write, the choice of a switch, or a request.
+	End string
+}
 
-	// Templates and programs that were written for mq-bridge read these.
-	metaDialectError = "mq_bridge.dlq.error"
-	metaDialectRoute = "mq_bridge.dlq.route"
-	metaDialectTime  = "mq_bridge.dlq.timestamp_ms"
-)
+// at returns the name of middleware i.
+func (e Entries) at(i int) string {
+	if i < len(e.Middlewares) {
+		return e.Middlewares[i]
+	}
+
+	return e.End
+}
+
+// routeEntries returns RouteEntries. d may be nil.
+func (d *DeadLetters) routeEntries() Entries {
+	if d == nil {
+		return Entries{}
+	}
+
+	return d.RouteEntries
+}
 
 // buildMessages converts letters to messages for the dlq. The batch is valid until the
 // next call.
@@ -37,28 +48,37 @@ func (d *DeadLetters) buildMessages(claim *connectors.Claim, letters []deadLette
 	identity := claim.Identity()
 	now := strconv.AppendInt(nil, time.Now().UnixMilli(), 10)
 	for i := range letters {
-		letter := &letters[i]
-		batch.AppendFrom(letter.record, 0)
+		dead := &letters[i]
+		batch.AppendFrom(dead.record, 0)
 		at := batch.Len() - 1
 		batch.SetRow(at, message.Row{Table: batch.Row(at).Table}) // a refused delete must not delete in the dlq
 		if own, ok := batch.Meta(at, route.IDKey); ok {
-			batch.PutMeta(at, metaLetterID, own)
+			batch.PutMeta(at, letter.MetaMessageID, own)
 		}
 
-		id := identity.AppendRecord(nil, letter.Ordinal)
+		id := identity.AppendRecord(nil, dead.Ordinal)
 		if part, ok := batch.Meta(at, route.PartKey); ok {
 			id = append(append(id, '/'), part...)
 		}
 
 		batch.PutMeta(at, route.IDKey, id)
-		batch.PutMeta(at, metaLetterError, []byte(letter.cause))
-		batch.PutMeta(at, metaLetterRoute, []byte(claim.Route))
-		batch.PutMeta(at, metaLetterPartition, []byte(claim.Partition.ID))
-		batch.PutMeta(at, metaLetterOrdinal, strconv.AppendInt(nil, letter.Ordinal, 10))
-		batch.PutMeta(at, metaLetterPlace, []byte(letter.place))
-		batch.PutMeta(at, metaDialectError, []byte(letter.cause))
-		batch.PutMeta(at, metaDialectRoute, []byte(claim.Route))
-		batch.PutMeta(at, metaDialectTime, now)
+		batch.PutMeta(at, letter.MetaError, []byte(dead.cause))
+		batch.PutMeta(at, letter.MetaRoute, []byte(claim.Route))
+		batch.PutMeta(at, letter.MetaPartition, []byte(claim.Partition.ID))
+		batch.PutMeta(at, letter.MetaOrdinal, strconv.AppendInt(nil, dead.Ordinal, 10))
+		batch.PutMeta(at, letter.MetaPlace, []byte(dead.place))
+		batch.PutMeta(at, letter.MetaDialectError, []byte(dead.cause))
+		batch.PutMeta(at, letter.MetaDialectRoute, []byte(claim.Route))
+		batch.PutMeta(at, letter.MetaDialectTime, now)
+		letter.KeepOrigin(batch, at)
+		if !d.Replayable {
+			continue
+		}
+
+		batch.PutMeta(at, letter.MetaEntry, []byte(dead.entry))
+		if details := d.describer.Describe(dead.record, 0); details != nil {
+			batch.PutMeta(at, letter.MetaDetails, details)
+		}
 	}
 
 	return batch

@@ -210,7 +210,7 @@ func Run(ctx context.Context, cfg Config) error {
 
 func (r *run) newOutputRun() *outputRun {
 	out := &outputRun{
-		refuser:     refuser{Claim: &r.Claim, Stats: r.Stats, DeadLetters: r.DeadLetters, isQueue: r.Prompt, varies: r.Varies && !r.Unpositioned},
+		refuser:     refuser{Claim: &r.Claim, Stats: r.Stats, DeadLetters: r.DeadLetters, isQueue: r.Prompt, varies: r.Varies && !r.Unpositioned, entries: r.DeadLetters.routeEntries()},
 		WritePolicy: r.WritePolicy, Store: r.Store, FinishOnly: r.FinishOnly, Unpositioned: r.Unpositioned, Varies: r.Varies,
 		drain: r.Drain, markDurable: r.settler.markDurable,
 	}

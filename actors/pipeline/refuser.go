@@ -29,6 +29,16 @@ type refuser struct {
 	// varies means that a message may look different when it is read again, so the next run might
 	// accept what this one refuses.
 	varies bool
+	// entries names the steps of this part. Its letters get End, see atEntry.
+	entries Entries
+}
+
+// atEntry returns a refuser whose letters name another step.
+func (r *refuser) atEntry(entry string) *refuser {
+	at := *r
+	at.entries = Entries{End: entry}
+
+	return &at
 }
 
 // refusedCaller is the part of connectors.CallReader that a refuser needs.
@@ -40,11 +50,11 @@ type refusedCaller interface {
 // the messages before the one that failed. They are written, so they pass through the rest of the
 // chain, too.
 func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middleware, it *item) (stop error) {
-	for _, middleware := range chain {
+	for i, middleware := range chain {
 		err := middleware.Process(ctx, it.batch)
 		r.passReplies(middleware)
 		if halt, ok := errors.AsType[*connectors.HaltError](err); ok {
-			stop = r.haltBatch(it, halt)
+			stop = r.atEntry(r.entries.at(i)).haltBatch(it, halt)
 			continue
 		}
 
@@ -54,7 +64,7 @@ func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middlew
 		}
 
 		if isRefusal {
-			err = r.handleRefused(it.batch, rows.Rows, &it.letters, false)
+			err = r.atEntry(r.entries.at(i)).handleRefused(it.batch, rows.Rows, &it.letters, false)
 		} else if err != nil {
 			// None of the batch is passed on, so its dead letters aren't written either.
 			n := len(it.letters)
@@ -153,7 +163,7 @@ func (r *refuser) recordPlace(ordinal int64) string {
 // copyDeadLetter makes a dead letter of message i.
 func (r *refuser) copyDeadLetter(batch *message.Batch, i int, err error, verdict bool) deadLetter {
 	n := batch.Msg(i).Ordinal
-	letter := deadLetter{Verdict: verdictOn(batch, i), place: r.recordPlace(n), cause: err.Error(), needsVerdict: verdict || r.varies, record: message.NewBatch()}
+	letter := deadLetter{Verdict: verdictOn(batch, i), place: r.recordPlace(n), cause: err.Error(), entry: r.entries.End, needsVerdict: verdict || r.varies, record: message.NewBatch()}
 	letter.record.AppendFrom(batch, i)
 	r.ledger.noteRefused(n, true)
 	return letter

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/letter"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -116,5 +117,5 @@ func (s *verdictSet) apply(r *refuser, batch *message.Batch, letters *[]deadLett
 type verdictError struct{ reason string }
 
 func (e verdictError) Error() string {
-	return "refused in an earlier run; the first error was: " + e.reason
+	return letter.EarlierRefusal + e.reason
 }

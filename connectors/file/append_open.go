@@ -86,7 +86,7 @@ func (s *sink) openAppend(ctx context.Context, claim connectors.Claim, spec *rou
 		return nil, errSharedAppend
 	}
 
-	w := &appender{sink: s, claim: claim, path: s.targetPath(claim.Partition), codec: s.codec, fsync: s.cfg.Fsync != "off"}
+	w := &appender{sink: s, claim: claim, path: s.appendPath(claim.Partition), codec: s.codec, fsync: s.cfg.Fsync != "off"}
 	var state *appendState
 	if raw := claim.Record.SinkState; len(raw) > 0 {
 		state = new(appendState)

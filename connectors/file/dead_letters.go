@@ -16,14 +16,13 @@ import (
 	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
 // deadLetterWriter appends dead letters to a file that several partitions and processes share. Each
-// Write appends whole records under the lock on the file, and makes them durable. Letters are never
-// removed, so one can occur twice, with the same id.
+// Write appends whole records under the lock on the file, and makes them durable. A run never
+// cuts letters off, so one can occur twice, with the same id.
 type deadLetterWriter struct {
 	sink    *sink
 	claim   connectors.Claim
@@ -111,16 +110,12 @@ func (w *deadLetterWriter) Write(ctx context.Context, b *message.Batch, i, j int
 
 // appendLetters encodes messages [i, j) under the lock, because the file decides about the columns of csv.
 func (w *deadLetterWriter) appendLetters(ctx context.Context, b *message.Batch, i, j int) (refused *connectors.RowsError, err error) {
-	f, err := w.openFile()
+	f, err := openLocked(ctx, w.path, w.openFile)
 	if err != nil {
 		return nil, err
 	}
 
 	defer func() { err = cmp.Or(err, f.Close()) }()
-	if err := w.lockFile(ctx, f); err != nil {
-		return nil, err
-	}
-
 	info, err := f.Stat()
 	if err != nil {
 		return nil, err
@@ -153,22 +148,6 @@ func (w *deadLetterWriter) appendLetters(ctx context.Context, b *message.Batch, 
 
 	// The file was empty, so its name may not be durable yet.
 	return nil, durable.SyncDir(filepath.Dir(w.path))
-}
-
-func (w *deadLetterWriter) lockFile(ctx context.Context, f *os.File) error {
-	for {
-		if ok, err := tryLock(f); ok || err != nil {
-			return err
-		}
-
-		if err := wait.Sleep(ctx, lockPoll); err != nil {
-			return fmt.Errorf("waiting for its lock: %w", err)
-		}
-
-		if w.closed.Load() {
-			return os.ErrClosed
-		}
-	}
 }
 
 // continueFile prepares the encoder for the file, and reports whether the file ends inside a record.
@@ -214,6 +193,10 @@ func (w *deadLetterWriter) continueFile(f *os.File, info os.FileInfo) (inRecord 
 }
 
 func (w *deadLetterWriter) openFile() (*os.File, error) {
+	if w.closed.Load() {
+		return nil, os.ErrClosed
+	}
+
 	const flags = os.O_RDWR | os.O_APPEND
 	rules, cfg := w.sink.spec.Access, w.sink.cfg
 	f, err := rules.OpenFile(w.path, flags, 0)

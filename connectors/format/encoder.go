@@ -4,6 +4,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/message/envelope"
 )
@@ -20,6 +21,8 @@ type Encoder struct {
 	keepsID bool
 	// listsBytes: a payload that isn't text becomes an array of bytes, not base64.
 	listsBytes bool
+	// showsText: a payload that isn't JSON stays readable in format json, since people fix dead letters.
+	showsText bool
 	// previewSeed is set by NewPreviewEncoder.
 	previewSeed []byte
 }
@@ -29,6 +32,7 @@ func NewEncoder(cfg Config, claim connectors.Claim) (*Encoder, error) {
 	e := &Encoder{format: cfg.Name(), delimiter: cfg.DelimiterBytes(), identity: claim.Identity()}
 	e.keepsID = claim.Spec != nil && claim.Spec.HasMiddleware("id")
 	e.listsBytes = cfg.Format == "text" || cfg.Format == "envelope_text"
+	e.showsText = e.format == JSON && claim.Leg == connectors.LegDeadLetters
 	if e.format == CSV {
 		var err error
 		if e.csv, err = newCSVEncoder(cfg.CSV, claim); err != nil {
@@ -104,6 +108,10 @@ func (e *Encoder) appendMessage(dst []byte, b *message.Batch, m int) ([]byte, er
 	case Normal, JSON:
 		if e.previewSeed != nil {
 			return e.appendPreviewEnvelope(dst, b, m), nil
+		}
+
+		if payload := b.Payload(m); e.showsText && !jsontext.Valid(payload) && utf8.Valid(payload) {
+			return endEnvelope(envelope.AppendText(dst, b, m, e.messageID(b.Msg(m).Ordinal), e.keepsID), len(dst), e.delimiter)
 		}
 
 		asJSON := e.format == JSON || e.listsBytes && !utf8.Valid(b.Payload(m))

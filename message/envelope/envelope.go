@@ -104,8 +104,16 @@ func (e *envelope) decodeID() (id []byte, ok bool) {
 // BytesKey marks a payload that is an array of bytes.
 const BytesKey = "mq_bridge.payload_bytes"
 
+// TextKey marks a string that stands for its text, also in format json.
+const TextKey = "mqb.payload_text"
+
 func (e *envelope) decodePayload(asJSON bool) ([]byte, bool) {
 	p := []byte(e.Payload)
+	if p[0] == '"' && e.Metadata[TextKey] == "1" {
+		asJSON = false
+		delete(e.Metadata, TextKey)
+	}
+
 	if !asJSON && p[0] != '"' {
 		p = jsontext.AppendCompact(nil, p)
 	}
@@ -193,7 +201,7 @@ func Append(dst []byte, b *message.Batch, i int, id []byte, asJSON, keepsID bool
 
 	for j := range b.MetaLen(i) {
 		k, v := b.MetaAt(i, j)
-		if string(k) == IDKey && !keepsID || string(k) == BytesKey || bytes.HasPrefix(k, []byte("mqb.src.")) {
+		if string(k) == IDKey && !keepsID || string(k) == BytesKey || string(k) == TextKey || bytes.HasPrefix(k, []byte("mqb.src.")) {
 			continue
 		}
 
@@ -218,6 +226,19 @@ func Append(dst []byte, b *message.Batch, i int, id []byte, asJSON, keepsID bool
 	}
 
 	return append(dst, '}')
+}
+
+// AppendText is Append for format json and a payload that is text, but not JSON. It writes a marked
+// string, which people can read, instead of an array of bytes.
+func AppendText(dst []byte, b *message.Batch, i int, id []byte, keepsID bool) []byte {
+	const mark = `"` + TextKey + `":"1"}}`
+
+	dst = Append(dst, b, i, id, false, keepsID)
+	if open, hasMetadata := bytes.CutSuffix(dst, []byte("}}")); hasMetadata {
+		return append(open, `,`+mark...)
+	}
+
+	return append(dst[:len(dst)-1], `,"metadata":{`+mark...)
 }
 
 func appendByteArray(dst, p []byte) []byte {

@@ -108,7 +108,7 @@ func (w *envelopeScanner) readObject(b *message.Batch) bool {
 			continue
 		}
 
-		if !w.takeByte('}') || !w.hasPayload || w.id.to == 0 || w.isArray && w.isByteArray() {
+		if !w.takeByte('}') || !w.hasPayload || w.id.to == 0 || w.isArray && w.isMarked(BytesKey) || w.isMarked(TextKey) {
 			return false
 		}
 
@@ -236,10 +236,10 @@ func (w *envelopeScanner) readMetadata() bool {
 	}
 }
 
-// isByteArray reports whether the metadata marks an array payload as bytes.
-func (w *envelopeScanner) isByteArray() bool {
+// isMarked reports whether the metadata has a key that changes the meaning of the payload.
+func (w *envelopeScanner) isMarked(key string) bool {
 	for _, p := range w.pairs[:w.pairCount] {
-		if string(p.key.of(w.line)) == BytesKey {
+		if string(p.key.of(w.line)) == key {
 			return true
 		}
 	}

@@ -1,0 +1,203 @@
+package actors
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/letter"
+	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/lease"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
+)
+
+// A round is one run of a replay. Its letters are in memory, and their keys in its checkpoint record.
+const (
+	RoundLetters = 8192
+	roundBytes   = 32 << 20
+)
+
+// ErrReplayTakenOver means that another replay of the same dlq has fenced this one.
+var ErrReplayTakenOver = errors.New("another replay of this dlq has taken over")
+
+// ReplayConfig describes the route of a Replayer.
+type ReplayConfig struct {
+	Registry *connectors.Registry
+	Env      connectors.Env
+	// Coordinator and Keys are used if the route keeps its positions there.
+	Coordinator lease.Coordinator
+	Keys        lease.Keys
+	// Spec has the values of its secrets.
+	Spec *route.Spec
+	// RouteUID and Series are those of the route, since outputs such as parts belong to them.
+	RouteUID, Series string
+	// LacksInput means that the input of Spec isn't the one that has read the records.
+	LacksInput bool
+	Log        *slog.Logger
+}
+
+// Replayer sends dead letters through the rest of their route (docs/protocol.md, replay). It runs beside
+// the partitions of the route, and needs no lease. One goroutine uses it.
+type Replayer struct {
+	cfg ReplayConfig
+	rt  *runtime
+	// Result counts the letters of all calls of Replay.
+	Result ReplayResult
+}
+
+// ReplayResult says what became of the letters of a replay.
+type ReplayResult struct {
+	// Replayed counts the letters that have passed through the route. Resumed of them were those of an
+	// interrupted replay.
+	Replayed int64 `json:"replayed"`
+	Resumed  int64 `json:"resumed"`
+	// Failed counts the messages that are dead letters again, and Filtered those that the route has left out.
+	Failed   int64 `json:"failed"`
+	Filtered int64 `json:"filtered"`
+	// Held counts the letters that were not replayed, by the reason.
+	Held map[string]int64 `json:"held,omitempty"`
+	// Targets names the places that got records instead of the usual output.
+	Targets []string `json:"targets,omitempty"`
+}
+
+// Add adds the result of another replay.
+func (r *ReplayResult) Add(other ReplayResult) {
+	r.Replayed += other.Replayed
+	r.Resumed += other.Resumed
+	r.Failed += other.Failed
+	r.Filtered += other.Filtered
+	r.Targets = slices.Compact(slices.Sorted(slices.Values(append(r.Targets, other.Targets...))))
+
+	for reason, n := range other.Held {
+		if r.Held == nil {
+			r.Held = map[string]int64{}
+		}
+
+		r.Held[reason] += n
+	}
+}
+
+// NewReplayer opens the middlewares, outputs and stores of a route. The caller closes it.
+func NewReplayer(ctx context.Context, cfg ReplayConfig) (*Replayer, error) {
+	spec := *cfg.Spec
+	spec.ExitOnEmpty = false // a round ends at its last letter, and must not wait for an outbox
+
+	node := Config{Registry: cfg.Registry, Env: cfg.Env, Coordinator: cfg.Coordinator, Keys: cfg.Keys}
+	rt, err := newRuntimes(node).buildRuntime(ctx, &spec)
+	if err != nil {
+		return nil, err
+	}
+
+	return &Replayer{cfg: cfg, rt: rt}, nil
+}
+
+// Close closes the connections.
+func (r *Replayer) Close() { r.rt.close() }
+
+// ReplayRequest selects letters of one dlq.
+type ReplayRequest struct {
+	DLQ letter.Store
+	// Place is the same for all replays of this dlq, and for no other one.
+	Place string
+	// Keys may be empty, and may name letters that the dlq doesn't have.
+	Keys []letter.Key
+	// At replaces the entry of the letters, unless it is "".
+	At string
+	// Belongs reports whether a letter is of this route.
+	Belongs func(*letter.Letter) bool
+}
+
+// Replay finishes an interrupted replay of the dlq. Then it replays the requested letters, and
+// removes them. Those that fail again are replaced by new letters.
+func (r *Replayer) Replay(ctx context.Context, req ReplayRequest) error {
+	if req.At != "" && r.rt.findEntry(req.At) == nil {
+		return connectors.Permanent(fmt.Errorf("the route has no step %q", req.At), r.entryHint())
+	}
+
+	wanted := make(map[letter.Key]bool, len(req.Keys))
+	for _, key := range req.Keys {
+		wanted[key] = true
+	}
+
+	digest := sha256.Sum256([]byte(r.rt.spec.Name + "\n" + req.Place))
+	for {
+		current := &round{Replayer: r, request: req, id: fmt.Sprintf("%x", digest[:16]), runID: newRunID()}
+		if ran, err := current.runNext(ctx, wanted); err != nil || !ran {
+			return err
+		}
+	}
+}
+
+func (r *Replayer) entryHint() string {
+	return "choose where the letters enter with --at: " + strings.Join(lists.Map(r.rt.entries, func(e replayEntry) string { return e.name }), ", ")
+}
+
+// pickLetters returns the wanted letters of the next round, which all have the same entry. It removes them
+// from wanted, as well as those that can't be replayed.
+func (r *Replayer) pickLetters(ctx context.Context, req ReplayRequest, wanted map[letter.Key]bool) (picked []*letter.Letter, entry string, err error) {
+	var restorer letter.Restorer
+	trial, size := message.NewBatch(), 0
+	err = letter.ReadWhile(ctx, req.DLQ, func(l *letter.Letter) bool {
+		key := l.Key()
+		if !wanted[key] || !req.Belongs(l) {
+			return true
+		}
+
+		trial.Clear()
+		own, obstacle := r.entryOf(l, req.At)
+		if err := restorer.Restore(trial, l, 0); err != nil {
+			obstacle = letter.MetaDetails + " is damaged (mqbctl dlq show says how)"
+		}
+
+		switch {
+		case obstacle != "":
+			r.Result.Add(ReplayResult{Held: map[string]int64{obstacle: 1}})
+		case own != cmp.Or(entry, own):
+			return true // for a later round
+		default:
+			picked, entry, size = append(picked, l), own, size+trial.Bytes()+len(l.Metadata[letter.MetaDetails])+2*len(l.Reason())
+		}
+
+		delete(wanted, key)
+		return len(wanted) > 0 && len(picked) < RoundLetters && size < roundBytes
+	})
+
+	return picked, entry, err
+}
+
+// entryOf returns the step at which a letter enters, or why it can't.
+func (r *Replayer) entryOf(l *letter.Letter, at string) (name, obstacle string) {
+	name = cmp.Or(at, l.Entry())
+	isRaw := name == letter.EntryRead
+	switch {
+	case name == "" && (len(r.rt.entries) > 2 || r.rt.output != nil):
+		return "", "the letter doesn't say which step refused it (" + r.entryHint() + ")"
+	case name == "" && r.cfg.Registry.DeclaredInput(r.rt.spec).Source.Versioned:
+		return "", "the letter doesn't say whether its row was deleted (write it as a row with --at output)"
+	case name == "" && !jsontext.Valid(l.Payload):
+		return "", "the input may not have read the record, which is not JSON (fix it with --edit, or send it as it is with --at output)"
+	case isRaw && !jsontext.Valid(l.Payload):
+		return "", "the input could not read the record (make it JSON with --edit, or send it as it is with --at input)"
+	case isRaw && int64(len(l.Payload)) > r.rt.spec.MaxRecordBytes:
+		return "", "the record is larger than max_record_bytes (raise that, or use --edit)"
+	case r.cfg.LacksInput && at == "" && name != "" && !strings.HasPrefix(name, letter.EntryOutput):
+		return "", "the record has not passed the middlewares of the input (add --from SRC, and --copy-filter if the copy had a --filter)"
+	case isRaw || name == "":
+		name = letter.EntryInput
+	}
+
+	entry := r.rt.findEntry(name)
+	if entry == nil {
+		return "", fmt.Sprintf("the route has no step %.100q (%s)", name, r.entryHint())
+	}
+
+	return name, r.rt.from(entry).replayObstacle()
+}

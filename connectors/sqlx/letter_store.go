@@ -1,0 +1,257 @@
+package sqlx
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/mqbridge/mqb/connectors/letter"
+	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+)
+
+var _, _ letter.Store = (*sink)(nil), (*literalSink)(nil)
+
+// LetterPlace implements letter.Store.
+func (s *sink) LetterPlace() (string, error) { return s.cfg.letterPlace() }
+
+// ReadLetters implements letter.Store.
+func (s *sink) ReadLetters(ctx context.Context, visit func(*letter.Letter) error) error {
+	return s.withLetterTable(ctx, func(t *letterTable) error { return t.read(ctx, true, visit) })
+}
+
+// ChangeLetters implements letter.Store.
+func (s *sink) ChangeLetters(ctx context.Context, changes letter.Changes) error {
+	return s.withLetterTable(ctx, func(t *letterTable) error { return t.change(ctx, changes) })
+}
+
+func (s *sink) withLetterTable(ctx context.Context, use func(*letterTable) error) error {
+	t := &letterTable{db: s.dial.SQL(), dialect: dialectPostgres, name: dialectPostgres.quoteTable(s.cfg.table)}
+	defer t.db.Close()
+
+	err := t.readColumns(ctx)
+	if dial.Code(err) == dial.CodeUndefinedTable && s.cfg.AutoCreateTable {
+		return nil
+	}
+
+	if err == nil {
+		err = use(t)
+	}
+
+	if err != nil {
+		return s.wrapError("dlq "+t.name, err)
+	}
+
+	return nil
+}
+
+// LetterPlace implements letter.Store.
+func (s *literalSink) LetterPlace() (string, error) { return s.cfg.letterPlace() }
+
+// ReadLetters implements letter.Store.
+func (s *literalSink) ReadLetters(ctx context.Context, visit func(*letter.Letter) error) error {
+	return s.withLetterTable(ctx, func(t *letterTable) error { return t.read(ctx, true, visit) })
+}
+
+// ChangeLetters implements letter.Store.
+func (s *literalSink) ChangeLetters(ctx context.Context, changes letter.Changes) error {
+	return s.withLetterTable(ctx, func(t *letterTable) error { return t.change(ctx, changes) })
+}
+
+func (s *literalSink) withLetterTable(ctx context.Context, use func(*letterTable) error) error {
+	db, err := s.db.connect()
+	if err != nil {
+		return s.wrapError("connect", err)
+	}
+	defer db.Close()
+
+	conn, err := db.Conn(ctx)
+	if err != nil {
+		return s.wrapError("connect", err)
+	}
+
+	table, err := s.readTable(ctx, conn, s.cfg.table)
+	_ = conn.Close() // it returns to the pool
+	if errors.Is(err, errNoTable) && s.cfg.AutoCreateTable {
+		return nil
+	}
+
+	t := &letterTable{db: db, dialect: s.dialect, name: s.dialect.quoteTable(s.cfg.table)}
+	if err == nil {
+		t.hasColumn = table.hasColumn
+		err = use(t)
+	}
+
+	return s.wrapError("dlq "+t.name, err)
+}
+
+func (c *Config) letterPlace() (string, error) {
+	if c.Columns != "" || c.InsertQuery != "" {
+		return "", errors.New("with columns or insert_query, the table doesn't keep whole letters (set only url and table)")
+	}
+
+	system := c.systemName()
+	if user, address, hasUser := strings.Cut(system, "@"); hasUser && c.dialect() != dialectSQLite {
+		scheme, _, _ := strings.Cut(user, "://")
+		system = scheme + "://" + address // all users see the same letters
+	}
+
+	return "table " + c.dialect().quoteTable(c.table) + " in " + system, nil
+}
+
+// letterTable is a table with some of letterColumns.
+type letterTable struct {
+	db        *sql.DB
+	dialect   dialect
+	name      string
+	hasColumn func(name string) bool
+}
+
+func (t *letterTable) readColumns(ctx context.Context) error {
+	rows, err := t.db.QueryContext(ctx, "SELECT * FROM "+t.name+" LIMIT 0") // #nosec G202 -- the name is quoted
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+
+	columns, err := rows.Columns()
+	t.hasColumn = func(name string) bool { return slices.Contains(columns, name) }
+
+	return errors.Join(err, rows.Err())
+}
+
+// letterFacts are the columns that repeat metadata. They stand in for it if the table has no column metadata.
+var letterFacts = [...]struct{ column, meta string }{
+	{"route", letter.MetaRoute}, {"partition", letter.MetaPartition}, {"ordinal", letter.MetaOrdinal},
+	{"place", letter.MetaPlace}, {"error", letter.MetaError},
+}
+
+func (t *letterTable) selectSQL(withPayload bool) string {
+	optional := func(name string) string {
+		if !t.hasColumn(name) || name == "payload" && !withPayload {
+			return "NULL"
+		}
+
+		return t.dialect.quoteNames(name)
+	}
+
+	columns := []string{t.dialect.quoteNames("id"), optional("payload"), optional("metadata")}
+	for _, fact := range letterFacts {
+		columns = append(columns, optional(fact.column))
+	}
+
+	query := "SELECT " + strings.Join(columns, ", ") + " FROM " + t.name
+	if !withPayload {
+		return query
+	}
+
+	order := slices.DeleteFunc([]string{"at", "partition", "ordinal"}, func(name string) bool { return !t.hasColumn(name) })
+	return query + " ORDER BY " + t.dialect.quoteNames(append(order, "id")...)
+}
+
+// read visits all letters. Without their payloads, they come in any order.
+func (t *letterTable) read(ctx context.Context, withPayload bool, visit func(*letter.Letter) error) error {
+	rows, err := t.db.QueryContext(ctx, t.selectSQL(withPayload))
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+
+	for rows.Next() {
+		l, err := scanLetter(rows)
+		if err == nil {
+			err = visit(l)
+		}
+
+		if err != nil {
+			return err
+		}
+	}
+
+	return rows.Err()
+}
+
+func scanLetter(rows *sql.Rows) (*letter.Letter, error) {
+	var l letter.Letter
+	var metadata []byte
+	var facts [len(letterFacts)]sql.NullString
+	targets := []any{&l.ID, &l.Payload, &metadata}
+	for i := range facts {
+		targets = append(targets, &facts[i])
+	}
+
+	if err := rows.Scan(targets...); err != nil {
+		return nil, err
+	}
+
+	if metadata != nil {
+		if err := json.Unmarshal(metadata, &l.Metadata); err != nil {
+			return nil, fmt.Errorf("the metadata of row %q is not an object of strings (fix or delete the row)", l.ID)
+		}
+	}
+
+	if l.Metadata == nil {
+		l.Metadata = map[string]string{}
+	}
+
+	for i, fact := range letterFacts {
+		if _, has := l.Metadata[fact.meta]; !has && facts[i].Valid {
+			l.Metadata[fact.meta] = facts[i].String
+		}
+	}
+
+	return &l, nil
+}
+
+// idsPerDelete keeps a statement within the parameters that all systems accept.
+const idsPerDelete = 500
+
+func (t *letterTable) change(ctx context.Context, changes letter.Changes) error {
+	var removed []any
+	edited := map[string][]byte{}
+	err := t.read(ctx, false, func(l *letter.Letter) error {
+		if change := changes.Find(l); change != nil && change.Remove {
+			removed = append(removed, l.ID)
+		} else if change != nil {
+			edited[l.ID] = append([]byte{}, change.Payload...) // nil would be NULL
+		}
+
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	for ids := range slices.Chunk(removed, idsPerDelete) {
+		parameters := make([]string, len(ids))
+		for i := range ids {
+			parameters[i] = t.parameter(i + 1)
+		}
+
+		// #nosec G202 -- the name is quoted, and the values are parameters
+		if _, err := t.db.ExecContext(ctx, "DELETE FROM "+t.name+" WHERE id IN ("+strings.Join(parameters, ", ")+")", ids...); err != nil {
+			return err
+		}
+	}
+
+	for id, payload := range edited {
+		// #nosec G202 -- the name is quoted, and the values are parameters
+		if _, err := t.db.ExecContext(ctx, "UPDATE "+t.name+" SET payload = "+t.parameter(1)+" WHERE id = "+t.parameter(2), payload, id); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+func (t *letterTable) parameter(n int) string {
+	if t.dialect == dialectPostgres {
+		return "$" + strconv.Itoa(n)
+	}
+
+	return "?"
+}
