@@ -262,7 +262,11 @@ func (c *csvRecords) readMore(ctx context.Context) (bool, error) {
 		c.smallReads = 0
 	}
 
-	c.resizeBuffer(max(size, c.usefulBuffer()))
+	if size < blockBytes {
+		size = max(size, c.usefulBuffer(c.position.Offset, blockBytes))
+	}
+
+	c.resizeBuffer(size)
 	n, end, err := c.readAt(ctx, c.buffer[c.end:], c.bufferOffset+int64(c.end))
 	c.end += n
 	if c.sawEnd = end; end && c.isOversized() {

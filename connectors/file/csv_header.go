@@ -45,7 +45,7 @@ func (c *csvRecords) readHeader(ctx context.Context, final bool) (bool, error) {
 
 // readLayout reads the file until its layout is known, or until nothing follows for now.
 func (c *csvRecords) readLayout(ctx context.Context, final bool) (layout format.CSVLayout, head []byte, err error) {
-	head = make([]byte, 64<<10)
+	head = make([]byte, c.usefulBuffer(0, 64<<10))
 	for n := 0; ; {
 		more, ended, err := c.readAt(ctx, head[n:], int64(n))
 		if err != nil {

@@ -72,12 +72,12 @@ func TestAnIdleFileHoldsNoBuffers(t *testing.T) {
 	}
 
 	expect(`{"id":"1"}`)
-	if len(records.buffer) != minBuffer {
-		t.Errorf("a file of 5 bytes has a buffer of %d", len(records.buffer))
+	if len(records.buffer) != minBuffer || reader.smallPool == nil {
+		t.Errorf("a file of 5 bytes has a buffer of %d, or a large batch", len(records.buffer))
 	}
 
 	expect()
-	if records.buffer != nil || reader.pool == busyPool {
+	if records.buffer != nil || reader.pool == busyPool || reader.smallPool != nil {
 		t.Error("the idle reader keeps its memory")
 	}
 

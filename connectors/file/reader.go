@@ -48,6 +48,8 @@ type reader struct {
 	records recordReader
 	budget  *message.Budget
 	pool    *message.Pool
+	// smallPool replaces pool near the end of the file; nil until then.
+	smallPool *message.Pool
 
 	isPipe          bool  // the content arrives over time, and only once
 	isObject        bool  // the content is complete, and never changes
@@ -367,7 +369,7 @@ func (r *reader) getBatch(ctx context.Context) (*message.Batch, error) {
 		r.stopReadAhead()
 	}
 
-	return r.pool.Get(ctx)
+	return r.batchPool().Get(ctx)
 }
 
 // completeBatch completes a batch that begins at from and ends at r.position.

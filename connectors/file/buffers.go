@@ -1,0 +1,60 @@
+package file
+
+import "github.com/mqbridge/mqb/message"
+
+// A small file gets small buffers. Otherwise a pattern with many of them keeps the collector busy.
+const (
+	minBuffer  = 4 << 10
+	smallFile  = 8 << 10 // bytes that are left to read
+	smallArena = 4 * smallFile
+)
+
+// isIdle reports whether the file hasn't grown since the last Read found its end.
+func (r *reader) isIdle() bool {
+	return r.wasAtEnd && r.isPlainFile() && r.content.bytesLeft(r.position.Offset) == 0
+}
+
+func (r *reader) isPlainFile() bool {
+	_, isPlain := r.content.(*plainFile)
+	return isPlain && !r.isObject
+}
+
+// dropBuffers frees the memory of an idle reader. It is outside of --memory, and would add up to
+// gigabytes for a pattern with thousands of files.
+func (r *reader) dropBuffers() {
+	if r.hasBuffers {
+		r.stopReadAhead()
+		r.records.dropBuffer()
+		r.pool, r.smallPool, r.hasBuffers = message.NewPool(r.budget, blockBytes), nil, false
+	}
+}
+
+func (l *lineRecords) dropBuffer() { l.envelopeBuffer = nil }
+
+func (c *csvRecords) dropBuffer() {
+	c.seekTo(c.position.Offset)
+	c.buffer = nil
+}
+
+// usefulBuffer returns the size of a buffer for the rest of the file from offset, but at most limit.
+func (r *reader) usefulBuffer(offset int64, limit int) int {
+	if !r.isPlainFile() {
+		return limit
+	}
+
+	// One more byte lets the read see the end of the file.
+	return int(min(max(r.content.bytesLeft(offset)+1, minBuffer), int64(limit)))
+}
+
+// batchPool returns the pool for the next batch.
+func (r *reader) batchPool() *message.Pool {
+	if r.lag.Load() > smallFile || r.usefulBuffer(r.position.Offset, blockBytes) > smallFile {
+		return r.pool
+	}
+
+	if r.smallPool == nil {
+		r.smallPool = message.NewPool(r.budget, smallArena)
+	}
+
+	return r.smallPool
+}
