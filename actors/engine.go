@@ -31,6 +31,10 @@ type engine struct {
 	ids       atomic.Uint64
 }
 
+// initialInbox is the first size of a mailbox, which grows when it is full. The default takes
+// 32 KiB for each partition, and each collection has to scan them.
+const initialInbox = 8
+
 // pid is the address of an actor.
 type pid = *actor.PID
 
@@ -65,6 +69,7 @@ func (g *engine) spawn(kind string, receive receiver) pid {
 	}
 	return g.hollywood.SpawnFunc(f, kind,
 		actor.WithID(strconv.FormatUint(g.ids.Add(1), 10)),
+		actor.WithInboxSize(initialInbox),
 		actor.WithMaxRestarts(math.MaxInt32))
 }
 
