@@ -21,7 +21,7 @@ func (n *Node) reconcile(ctx context.Context, runner Runner) {
 	meter, _ := runner.(lagMeter)
 	leads := false
 	for {
-		changed, looked := n.mirrors.Changed(), time.Now()
+		changed := n.mirrors.Changed()
 		if n.mirrors.isSynced() {
 			// Every table must be updated, so don't short-circuit.
 			news := []bool{tables.routes.update(), tables.partitions.update(), tables.assignments.update()}
@@ -39,12 +39,12 @@ func (n *Node) reconcile(ctx context.Context, runner Runner) {
 			}
 		}
 
-		took := time.Since(looked)
+		ended := time.Now()
 		if wait.For(ctx, changed) != nil {
 			return
 		}
 
-		_ = wait.Sleep(ctx, max(debounceTime, min(took, retryInterval)))
+		_ = wait.Sleep(ctx, max(debounceTime, time.Until(ended.Add(tables.restTime()))))
 	}
 }
 

@@ -16,8 +16,7 @@ import (
 
 const (
 	// debounceTime combines the changes that one event causes, such as the death of a
-	// node. If a step of the scheduler takes longer, it waits as long as the last step
-	// took. So it uses at most half a core.
+	// node. In a large cluster, tables.restTime keeps the steps further apart.
 	debounceTime = 5 * time.Millisecond
 	// maxMirrorWait is how long the scheduler waits to see its own writes. They usually
 	// arrive within milliseconds, but a write without a change never does.
@@ -84,9 +83,8 @@ func (s *scheduler) run(ctx context.Context) {
 			_, hung = s.wedgedRuns.current()
 		}
 
-		looked := time.Now()
 		wake := s.runOnce(ctx)
-		took := time.Since(looked)
+		ended := time.Now()
 		var timer <-chan time.Time
 		if !wake.IsZero() {
 			timer = time.After(max(time.Until(wake), debounceTime))
@@ -94,7 +92,7 @@ func (s *scheduler) run(ctx context.Context) {
 
 		select {
 		case <-changed:
-			_ = wait.Sleep(ctx, max(debounceTime, min(took, retryInterval)))
+			_ = wait.Sleep(ctx, max(debounceTime, time.Until(ended.Add(s.tables.restTime()))))
 		case <-hung:
 		case <-session:
 		case <-timer:
@@ -469,7 +467,7 @@ func (s *scheduler) guardedWrite(ctx context.Context, compares []lease.Compare, 
 // discoveryTargets returns the routes whose partitions the leader lists: all except
 // those that each node lists itself.
 func (s *scheduler) discoveryTargets(now time.Time) map[string]target {
-	out := map[string]target{}
+	out, homes := map[string]target{}, sync.OnceValue(s.tables.findHomes)
 	for name, row := range s.tables.routes.rows {
 		decoded := s.specs.decodeRoute(name, row)
 		if decoded.err != nil || decoded.placement == perNode || !s.shouldRun(name) {
@@ -478,7 +476,7 @@ func (s *scheduler) discoveryTargets(now time.Time) map[string]target {
 
 		target := target{name: name, uid: row.value.UID, generation: row.value.Generation, routeRevision: row.CreateRevision, spec: decoded.spec}
 		if decoded.placement == oneNode {
-			if target.pinnedNode = s.homeNode(now, name); target.pinnedNode == "" {
+			if target.pinnedNode = s.homeNode(now, name, homes()); target.pinnedNode == "" {
 				continue
 			}
 		}
@@ -492,26 +490,9 @@ func (s *scheduler) discoveryTargets(now time.Time) map[string]target {
 // homeNode returns the node of a route whose output is on one node's disk. This is the
 // node of its existing partitions, even if it is dead, because their output is there.
 // For a new route it is the node with the fewest assignments.
-func (s *scheduler) homeNode(now time.Time, name string) string {
-	var first plan.Key
-	home := ""
-	for key := range s.tables.partitions.rows {
-		if key.Route != name || home != "" && key.Compare(first) >= 0 {
-			continue
-		}
-
-		if partition, ok := s.tables.currentPartition(key); ok && partition.value.Node != "" {
-			first, home = key, partition.value.Node
-		}
-	}
-
-	if home != "" {
+func (s *scheduler) homeNode(now time.Time, name string, homes homeTable) string {
+	if home := homes.byRoute[name]; home != "" {
 		return home
-	}
-
-	load := map[string]int{}
-	for _, assignment := range s.tables.assignments.rows {
-		load[assignment.value.Node]++
 	}
 
 	var candidates []string
@@ -534,7 +515,7 @@ func (s *scheduler) homeNode(now time.Time, name string) string {
 
 			return 1
 		}
-		return cmp.Or(cmp.Compare(settled(a), settled(b)), cmp.Compare(load[a], load[b]), cmp.Compare(a, b))
+		return cmp.Or(cmp.Compare(settled(a), settled(b)), cmp.Compare(homes.load[a], homes.load[b]), cmp.Compare(a, b))
 	})
 }
 
