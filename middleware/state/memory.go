@@ -4,13 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"net/url"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/mqbridge/mqb/connectors"
 )
@@ -28,13 +27,11 @@ type memoryStores struct {
 var nodeMemories = connectors.Scoped[memoryStores]{New: func() *memoryStores { return &memoryStores{stores: map[string]*memoryStore{}} }}
 
 type memoryStore struct {
-	mu     sync.Mutex
-	values *simplelru.LRU[string, memoryValue]
-}
+	created time.Time
 
-type memoryValue struct {
-	Value
-	expires time.Time // zero means never
+	mu      sync.Mutex
+	values  memoryTable
+	maxKeys int
 }
 
 // openMemory opens memory://name?max_keys=N. All routes of a node that use the name share the store.
@@ -57,17 +54,14 @@ func openMemory(scope *connectors.Scope, rest, name string) (Store, error) {
 	defer memories.Unlock()
 	store := memories.stores[name]
 	if store == nil {
-		store = &memoryStore{}
-		if store.values, err = simplelru.NewLRU[string, memoryValue](most, nil); err != nil {
-			return nil, err
-		}
-
+		store = &memoryStore{created: time.Now()}
 		memories.stores[name] = store
 	}
 
 	store.mu.Lock()
 	defer store.mu.Unlock()
-	store.values.Resize(most)
+	store.maxKeys = most
+	store.values.trim(most)
 	return store, nil
 }
 
@@ -75,10 +69,10 @@ func openMemory(scope *connectors.Scope, rest, name string) (Store, error) {
 func (s *memoryStore) Load(_ context.Context, keys []string) (map[string]Value, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out, now := make(map[string]Value, len(keys)), time.Now()
+	out, now := make(map[string]Value, len(keys)), time.Since(s.created)
 	for _, key := range keys {
-		held, ok := s.values.Peek(key)
-		if ok && !held.expires.IsZero() && !now.Before(held.expires) {
+		held, _ := s.values.get(digestOf(key))
+		if held.expires != 0 && now >= held.expires {
 			held.Data = nil
 		}
 
@@ -93,21 +87,22 @@ func (s *memoryStore) Save(_ context.Context, values map[string]Value, ttl time.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for key, value := range values {
-		if held, ok := s.values.Peek(key); ok && held.Version != value.Version {
+		if held, ok := s.values.get(digestOf(key)); ok && held.Version != value.Version {
 			return ErrConflict
 		}
 	}
 
-	var expires time.Time
+	var expires time.Duration
 	if ttl > 0 {
-		expires = time.Now().Add(ttl)
+		expires = time.Since(s.created) + min(ttl, math.MaxInt64/2)
 	}
 
 	for key, value := range values {
 		value.Version++
-		s.values.Add(key, memoryValue{Value: value, expires: expires})
+		s.values.put(digestOf(key), memoryValue{Value: value, expires: expires})
 	}
 
+	s.values.trim(s.maxKeys)
 	return nil
 }
 
