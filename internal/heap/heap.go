@@ -57,15 +57,15 @@ func adjustAfterCollection() {
 		defer limits.Unlock()
 
 		untouched := int64(len(ballast))
-		debug.SetMemoryLimit(max(limits.lowest, min(neededMemory()-untouched, limits.highest)) + untouched)
+		debug.SetMemoryLimit(max(limits.lowest, min(neededMemory(limits.lowest+untouched)-untouched, limits.highest)) + untouched)
 		adjustAfterCollection()
 	}, struct{}{})
 }
 
 // neededMemory returns a limit that leaves room for as much garbage as a collection has to scan. The
 // cost of collections is then proportional to the allocations. Messages have no pointers and aren't
-// scanned, so they don't raise that room.
-func neededMemory() int64 {
+// scanned, so they don't raise that room. Data beyond the planned memory raises it by half of its size.
+func neededMemory(planned int64) int64 {
 	samples := []metrics.Sample{
 		{Name: "/memory/classes/total:bytes"},
 		{Name: "/memory/classes/heap/released:bytes"},
@@ -78,7 +78,7 @@ func neededMemory() int64 {
 	value := func(i int) int64 { return int64(samples[i].Value.Uint64()) } // #nosec G115 -- sizes of memory
 
 	overhead := value(0) - value(1) - value(2) - value(3) // stacks, metadata and gaps
-	heap := value(4) + max(value(5), minGarbage)
+	heap := value(4) + max(value(5), (value(4)-planned)/2, minGarbage)
 
 	return overhead + heap + heap/32 // the collector stays 3 % below its limit
 }
