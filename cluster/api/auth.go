@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/lifeline"
 	"github.com/mqbridge/mqb/internal/auth"
 )
@@ -26,6 +27,8 @@ var roleOf = map[string]auth.Role{
 	"GET /v1/routes/{route}/checkpoints": auth.Read,
 	"GET /v1/routes/{route}/history":     auth.Read,
 	"GET /v1/routes/{route}/once":        auth.Read,
+	"GET /v1/routes/{route}/versions":    auth.Read,
+	"GET /v1/routes/{route}/leftovers":   auth.Read,
 	"GET /v1/events":                     auth.Read,
 	"GET /v1/doctor":                     auth.Read,
 
@@ -92,7 +95,7 @@ func (s *Server) authorize(mux *http.ServeMux, next http.Handler) http.Handler {
 		// The limit needs the server's own writer, so that it can close the connection.
 		r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
 		audited := &auditedWriter{ResponseWriter: w, status: http.StatusOK}
-		next.ServeHTTP(audited, r.WithContext(context.WithValue(r.Context(), auditKey{}, audited)))
+		next.ServeHTTP(audited, r.WithContext(context.WithValue(catalog.WithAuthor(r.Context(), client.Name), auditKey{}, audited)))
 		s.cfg.Audit.Done(client, r.RemoteAddr, action, audited.status, audited.attrs...)
 	})
 }

@@ -66,6 +66,8 @@ type Vitals struct {
 	DataDir   string `json:"data_dir"`
 	DiskFree  uint64 `json:"disk_free"`
 	DiskTotal uint64 `json:"disk_total"`
+	// RoutesFile is nil without --routes.
+	RoutesFile *RoutesFile `json:"routes_file,omitempty"`
 }
 
 // Member is one node of the embedded raft.
@@ -187,7 +189,7 @@ const (
 
 var checkOrder = []string{
 	checkQuorum, checkCoordinator, checkSize, checkAlarm, checkCompaction, checkWrite, checkScheduler, checkNode, checkAddress,
-	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkRoute, checkSlot,
+	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkRoutesFile, checkRoute, checkSlot,
 }
 
 // checkMembers checks the quorum of the embedded raft.
@@ -329,7 +331,7 @@ func checkVitals(name string, v Vitals) []Check {
 		l.Verdict, l.Advice = VerdictWarn, "keepalives are late: check the load of the machine, or set a longer --lease-ttl"
 	}
 
-	out := []Check{node, write, l}
+	out := append([]Check{node, write, l}, routesFileChecks(name, v.RoutesFile)...)
 	if v.DiskTotal > 0 {
 		d := Check{VerdictOK, checkDisk, name, fmt.Sprintf("%s: %s of %s free", v.DataDir, wording.Size(v.DiskFree), wording.Size(v.DiskTotal)), ""}
 		const advice = "free some space: the coordinator and the node stop when the disk is full"

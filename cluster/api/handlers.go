@@ -93,20 +93,6 @@ func (s *Server) getRoute(r *http.Request) (any, error) {
 	return nil, fmt.Errorf("route %s: %w", name, catalog.ErrNotFound)
 }
 
-func (s *Server) deleteRoute(r *http.Request) (any, error) {
-	discards, err := parseBool(r.URL.Query(), "discard_outbox")
-	if err != nil {
-		return nil, err
-	}
-
-	if discards {
-		addAuditAttrs(r, "discard_outbox", true)
-		return empty{}, s.cfg.Catalog.DeleteDiscardingOutbox(r.Context(), r.PathValue("route"))
-	}
-
-	return empty{}, s.cfg.Catalog.Delete(r.Context(), r.PathValue("route"))
-}
-
 func (s *Server) listCheckpoints(r *http.Request) (any, error) {
 	name := r.PathValue("route")
 	list, store, err := s.cfg.Catalog.Checkpoints(r.Context(), name)
@@ -172,24 +158,29 @@ func (f File) parseOverrides() []route.Override {
 	return route.OverridesFrom(environ)
 }
 
-func readFile(r *http.Request) (File, error) {
+func readFile(r *http.Request) (f File, err error) {
+	err = readFileInto(r, &f, &f.Text)
+	return f, err
+}
+
+// readFileInto decodes a JSON body into request. Any other body is the text of the file.
+func readFileInto(r *http.Request, request any, text *string) error {
 	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if kind == "application/json" {
-		var f File
-		err := readJSON(r, &f)
-		return f, err
+		return readJSON(r, request)
 	}
 
-	text, err := io.ReadAll(r.Body)
+	body, err := io.ReadAll(r.Body)
 	if tooBig, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return File{}, &Error{Message: fmt.Sprintf("the file is larger than %d bytes", tooBig.Limit), Code: CodeUsage}
+		return &Error{Message: fmt.Sprintf("the file is larger than %d bytes", tooBig.Limit), Code: CodeUsage}
 	}
 
-	return File{Text: string(text)}, err
+	*text = string(body)
+	return err
 }
 
 func (s *Server) applyFile(r *http.Request) (any, error) {
-	f, err := readFile(r)
+	f, err := readApplyRequest(r)
 	if err != nil {
 		return nil, err
 	}
@@ -202,11 +193,13 @@ func (s *Server) applyFile(r *http.Request) (any, error) {
 
 	results, err := s.cfg.Catalog.Apply(r.Context(), []byte(f.Text), catalog.ApplyOptions{
 		Position: catalog.Position(q.Get("position")), DryRun: dry, File: f.Name, LookupEnv: f.lookupEnv, Overrides: f.parseOverrides(),
+		Prune: f.Prune, Atomic: f.Atomic,
 	})
 	if err != nil {
 		return nil, err
 	}
 
+	auditDeleted(r, results)
 	addAuditAttrs(r, "routes", lists.Map(results, func(res catalog.Result) string { return res.Route }))
 	return applyView(results, dry), nil
 }
@@ -217,6 +210,7 @@ func applyView(results []catalog.Result, dry bool) ApplyResult {
 		out.Routes = append(out.Routes, Applied{
 			Route: res.Route, Outcome: string(res.Outcome), Generation: res.Generation,
 			Guarantee: string(res.Guarantee), Position: res.Position, Changes: res.Changes,
+			Reason: res.Reason, Diff: res.Diff, Weaker: res.Weaker, Leftovers: res.Leftovers,
 			Error: AsError(res.Err),
 		})
 	}

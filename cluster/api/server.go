@@ -182,6 +182,11 @@ func (s *Server) Handler() http.Handler {
 		"POST /v1/routes/{route}/checkpoints/set":   withBody(s.setCheckpoint),
 		"POST /v1/routes/{route}/checkpoints/adopt": withBody(s.adoptCheckpoints),
 
+		"GET /v1/routes/{route}/versions":  s.listVersions,
+		"POST /v1/routes/{route}/rollback": withBody(s.rollBack),
+		"GET /v1/routes/{route}/leftovers": s.listLeftovers,
+		"POST /v1/routes/{route}/purge":    withBody(s.purgeRoute),
+
 		"GET /v1/routes/{route}/once":          s.listDoubts,
 		"POST /v1/routes/{route}/once/resolve": withBody(s.resolveDoubt),
 		"DELETE /v1/routes/{route}/once":       s.forgetEffects,

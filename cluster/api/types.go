@@ -3,7 +3,9 @@ package api
 import (
 	"time"
 
+	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/lease"
+	"github.com/mqbridge/mqb/route"
 )
 
 // Lease is the owner and the state of one partition. A partition without an owner has a
@@ -175,6 +177,14 @@ type Applied struct {
 	Position   string   `json:"position,omitempty"`
 	Changes    []string `json:"changes,omitempty"`
 	Error      *Error   `json:"error,omitempty"`
+	// Reason says why the outcome is skipped.
+	Reason string `json:"reason,omitempty"`
+	// Diff compares the stored route with the file. Its secrets are masked.
+	Diff []route.Difference `json:"diff,omitempty"`
+	// Weaker has a sentence for each guarantee that the change lowers.
+	Weaker []string `json:"weaker,omitempty"`
+	// Leftovers stay after the route is deleted.
+	Leftovers []catalog.Leftover `json:"leftovers,omitempty"`
 }
 
 // ApplyResult is the answer of POST /v1/apply. Refused routes have an error; the others were

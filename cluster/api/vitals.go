@@ -21,6 +21,8 @@ type Measure struct {
 	Runs func() []actors.Run
 	// InCoordinator reports whether a route keeps its checkpoints in the coordinator.
 	InCoordinator func(ctx context.Context, route string) bool
+	// RoutesFile returns the state of --routes, or nil. It may be nil.
+	RoutesFile func() *RoutesFile
 }
 
 // commitWindow is how long commits are counted.
@@ -36,6 +38,10 @@ func (m Measure) Vitals(ctx context.Context) Vitals {
 	v.Write, v.WriteError = m.measureWrite(ctx)
 	if v.WriteError == "" {
 		v.Commits = m.measureCommitRate(ctx)
+	}
+
+	if m.RoutesFile != nil {
+		v.RoutesFile = m.RoutesFile()
 	}
 
 	v.Lease = m.Lease()

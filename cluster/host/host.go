@@ -57,6 +57,7 @@ type Node struct {
 	listener    net.Listener // nil if the node is alone
 	address     string
 	servers     []server
+	routesFile  atomic.Pointer[api.RoutesFile]
 
 	hard     context.Context // of Run
 	ctx      context.Context // ends with hard, or at Close
@@ -286,7 +287,7 @@ func (n *Node) createServers() error {
 		Voters: n.coordinator.voters, RemoveMember: n.coordinator.remove, Members: n.coordinator.members, Backup: n.coordinator.backup,
 		Vitals: api.Measure{
 			Node: c.Name, Version: cluster.Version, DataDir: c.DataDir, Coordinator: n.coordinator, Keys: n.keys,
-			Ready: ready, Lease: n.member.Margins, Runs: n.runner.runs, InCoordinator: n.catalog.InCoordinator,
+			Ready: ready, Lease: n.member.Margins, Runs: n.runner.runs, InCoordinator: n.catalog.InCoordinator, RoutesFile: n.routesFile.Load,
 		}.Vitals,
 		Log: c.Log,
 	}
@@ -390,7 +391,7 @@ func (n *Node) Apply(ctx context.Context, routes []byte, options catalog.ApplyOp
 			return nil, backoff.Permanent(cluster.ErrStopped)
 		}
 
-		results, err := n.catalog.Apply(ctx, routes, options)
+		results, err := n.catalog.Apply(catalog.WithAuthor(ctx, "program of node "+n.config.Name), routes, options)
 		if errors.As(err, new(*catalog.Invalid)) || errors.As(err, new(*catalog.Refusal)) {
 			return nil, backoff.Permanent(err)
 		}

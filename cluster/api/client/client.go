@@ -117,21 +117,7 @@ func (c *Client) ResetCheckpoints(ctx context.Context, route, partition string) 
 
 // Apply applies the routes of a file. position is "", "keep" or "earliest".
 func (c *Client) Apply(ctx context.Context, f api.File, position string, dryRun bool) (v api.ApplyResult, err error) {
-	q := url.Values{}
-	if position != "" {
-		q.Set("position", position)
-	}
-
-	if dryRun {
-		q.Set("dry_run", "true")
-	}
-
-	path := "/v1/apply"
-	if len(q) > 0 {
-		path += "?" + q.Encode()
-	}
-
-	return v, c.call(ctx, http.MethodPost, path, f, &v)
+	return c.ApplyWith(ctx, api.ApplyRequest{File: f}, position, dryRun)
 }
 
 func routePath(name, rest string) string { return "/v1/routes/" + url.PathEscape(name) + rest }
