@@ -41,6 +41,8 @@ type Config struct {
 	DuplicateWindow   time.Duration `yaml:"duplicate_window" default:"2m" min:"100ms" doc:"Output: how long the stream must remember message ids. Choose more than your longest outage."`
 	StreamMaxMessages int64         `yaml:"stream_max_messages" default:"1000000" min:"1" doc:"Output: maximum number of messages in a stream that the route creates. The oldest are deleted first."`
 	StreamMaxBytes    route.Bytes   `yaml:"stream_max_bytes" default:"1GB" min:"1" doc:"Output: maximum number of bytes in a stream that the route creates. The oldest messages are deleted first."`
+
+	isPreview bool // see ForPreview
 }
 
 // Summary implements route.Summarizer.

@@ -55,6 +55,10 @@ func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded 
 // created again counts from 1 again, so the old position means nothing in it.
 func (s *source) checkIdentity(stream jetstream.Stream, recorded string) (string, error) {
 	info := stream.CachedInfo()
+	if info.Config.Retention != jetstream.LimitsPolicy && s.config.isPreview {
+		return "", connectors.Permanent(fmt.Errorf("route %s: nats: a preview could take messages from %s, which is a queue", s.spec.Name, s.describeStream()), "preview a mirror with the retention limits")
+	}
+
 	if info.Config.Retention != jetstream.LimitsPolicy {
 		return "", s.wrapError("read "+s.describeStream(), errRetention)
 	}

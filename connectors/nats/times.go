@@ -61,6 +61,6 @@ func (c *Config) ForPreview() (config any, note string) {
 	}
 
 	log := *c
-	log.Consumer = ""
+	log.Consumer, log.isPreview = "", true
 	return &log, "the preview reads the stream without consumer " + c.Consumer + ", so it may show messages that are acknowledged"
 }
