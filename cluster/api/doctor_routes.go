@@ -134,11 +134,15 @@ func partitionNames(list []Lease) string {
 
 // nextStep returns what an operator should do about a broken partition.
 func nextStep(name string, l Lease, now time.Time) string {
+	if l.Stale {
+		return "restart or stop that node; mqbctl nodes shows how long it has been silent"
+	}
+
 	switch l.State {
 	case lease.StateQuarantined:
 		wait := ""
-		if !l.NextTry.IsZero() {
-			wait = " in " + max(l.NextTry.Sub(now), 0).Round(time.Second).String()
+		if l.NextTry.After(now) { // a status is not rewritten for each retry
+			wait = " in " + l.NextTry.Sub(now).Round(time.Second).String()
 		}
 
 		return fmt.Sprintf("fix the cause: the next try is%s, or at once after mqbctl pause %s and mqbctl resume %s", cmp.Or(wait, " within a minute"), name, name)
