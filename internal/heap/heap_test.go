@@ -1,46 +1,47 @@
 package heap
 
 import (
+	"math"
 	"runtime"
 	"runtime/debug"
 	"testing"
 )
 
-var garbage []byte
-
-// collectionsDuring counts the collections while size bytes become garbage.
-func collectionsDuring(size int) uint32 {
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	for range size >> 16 {
-		garbage = make([]byte, 1<<16)
-		runtime.Gosched() // lets the cleanup run on a busy machine
-	}
-
-	runtime.ReadMemStats(&after)
-	return after.NumGC - before.NumGC
-}
-
-func TestTheLimitFollowsTheLiveKeys(t *testing.T) {
-	const messages = 1 << 20
-	Limit(messages)
-	lowest := debug.SetMemoryLimit(-1)
-
-	keys := make([]*[8]*byte, 1<<20) // 72 MiB, twice the headroom
-	for i := range keys {
-		keys[i] = new([8]*byte)
-	}
-
-	if count := collectionsDuring(256 << 20); count > 40 {
-		t.Errorf("256 MiB of garbage took %d collections, want about 4", count)
-	}
-
-	runtime.KeepAlive(keys)
-	for try := 0; debug.SetMemoryLimit(-1) != lowest; try++ {
-		if try == 1000 {
-			t.Fatalf("without the keys, the limit is %d, want %d", debug.SetMemoryLimit(-1), lowest)
+// collectUntil collects garbage until the limit is right. A cleanup sets it, which may come late.
+func collectUntil(t *testing.T, want string, isRight func(limit int64) bool) {
+	t.Helper()
+	for try := 0; !isRight(debug.SetMemoryLimit(-1)); try++ {
+		if try == 100 {
+			t.Fatalf("the limit is %d, want %s", debug.SetMemoryLimit(-1), want)
 		}
 
 		runtime.GC()
 	}
+}
+
+func TestTheLimitFollowsTheLiveKeys(t *testing.T) {
+	t.Cleanup(func() {
+		limits.Lock()
+		defer limits.Unlock()
+		limits.highest = math.MaxInt64
+	})
+
+	const keyBytes = 64 << 20
+	Limit(1 << 20)
+	lowest := debug.SetMemoryLimit(-1)
+
+	keys := make([]*[128]*byte, keyBytes>>10)
+	for i := range keys {
+		keys[i] = new([128]*byte)
+	}
+
+	collectUntil(t, "room for the keys and as much garbage", func(limit int64) bool { return limit > spare+2*keyBytes })
+
+	limits.Lock()
+	limits.highest = keyBytes + 8<<20
+	limits.Unlock()
+	collectUntil(t, "GOMEMLIMIT", func(limit int64) bool { return limit == spare+keyBytes+8<<20 })
+
+	runtime.KeepAlive(keys)
+	collectUntil(t, "the first one again", func(limit int64) bool { return limit == lowest })
 }
