@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/limit"
 )
 
 // The files of mqbd certificates.
@@ -95,7 +96,7 @@ func hasCertificates(dir string, hosts []string) (bool, error) {
 }
 
 func checkHosts(path string, hosts []string) error {
-	text, err := os.ReadFile(path)
+	text, err := limit.ReadFile(path, limit.SettingsBytes)
 	if err != nil {
 		return err
 	}

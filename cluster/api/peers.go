@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"net/url"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/lifeline"
+	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -144,17 +144,21 @@ func (s *Server) getJSON(ctx context.Context, address, path string, v any) (http
 	}
 	defer resp.Body.Close()
 
-	body := io.LimitReader(resp.Body, maxPeerBytes)
+	body, err := limit.ReadAll(resp.Body, maxPeerBytes)
+	if err != nil {
+		return nil, fmt.Errorf("read the answer: %w", err)
+	}
+
 	if resp.StatusCode != http.StatusOK {
 		var e Error
-		if json.NewDecoder(body).Decode(&e) != nil || e.Message == "" {
+		if json.Unmarshal(body, &e) != nil || e.Message == "" {
 			return nil, fmt.Errorf("answered %s", resp.Status)
 		}
 
 		return nil, &e
 	}
 
-	return resp.Header, json.NewDecoder(body).Decode(v)
+	return resp.Header, json.Unmarshal(body, v)
 }
 
 // requestPeer sends a request without TLS. It keeps no connections, since calls are rare.

@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -57,7 +58,7 @@ func cancelExpiry(dir string) error {
 // messages for that name. The id is stored beside dir, so that it outlives a complete copy.
 func withConsumerID(registry *connectors.Registry, dir string, leaveNothing bool) (*connectors.Registry, error) {
 	path := dir + ".consumer"
-	id, err := os.ReadFile(path)
+	id, err := limit.ReadFile(path, limit.SettingsBytes)
 	if leaveNothing && errors.Is(err, fs.ErrNotExist) {
 		return registry, nil
 	}

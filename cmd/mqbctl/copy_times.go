@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -115,7 +116,7 @@ func (o *copyOptions) prepareTimes(registry *connectors.Registry, spec *route.Sp
 // resume takes the times of the copy whose state is in dir.
 func (t *copyTimes) resume(dir string) error {
 	var stored copyTimes
-	text, err := os.ReadFile(filepath.Join(dir, timesFile))
+	text, err := limit.ReadFile(filepath.Join(dir, timesFile), limit.SettingsBytes)
 	if err == nil {
 		err = json.Unmarshal(text, &stored)
 	}

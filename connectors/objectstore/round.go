@@ -130,7 +130,7 @@ func (r *round) findLate(found *survey) error {
 	case change.hasMore:
 		return &connectors.Error{
 			Class: connectors.ClassGap,
-			Err:   fmt.Errorf("%w: %s: objects with a modification time before %s have appeared, too many to tell them from those that were read", connectors.ErrGap, r.reader.source, before),
+			Err:   fmt.Errorf("%w: %s: objects with a modification time before %s have appeared, too many to tell them from those that were read: the limit is a few dozen", connectors.ErrGap, r.reader.source, before),
 			Hint:  "copy each late object onto itself to give it a new time, or reset the position to read all objects again; to prevent this, raise max_upload_ms",
 		}
 	case !change.isComplete:

@@ -269,6 +269,8 @@ func (s *socket) subscribe(p *peer, request []byte) {
 	switch i := slices.Index(p.topics, topic); {
 	case request[0] == 1 && len(p.topics) < maxTopics:
 		p.topics = append(p.topics, topic)
+	case request[0] == 1:
+		s.log.Warn("zeromq: a subscription was ignored, because the peer has too many", "peer", p.RemoteAddr(), "limit", maxTopics)
 	case request[0] == 0 && i >= 0:
 		p.topics = slices.Delete(p.topics, i, i+1)
 	}

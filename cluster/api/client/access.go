@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/auth"
+	"github.com/mqbridge/mqb/internal/limit"
 )
 
 // Access has the credentials of a client and the CA for the server's certificate. The zero
@@ -31,11 +32,25 @@ type Access struct {
 	ServerName string
 }
 
+func (a Access) keyPair() (tls.Certificate, error) {
+	certificate, err := limit.ReadFile(a.CertFile, limit.SettingsBytes)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+
+	key, err := limit.ReadFile(a.KeyFile, limit.SettingsBytes)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+
+	return tls.X509KeyPair(certificate, key)
+}
+
 // TLS returns the TLS configuration of the client.
 func (a Access) TLS() (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: a.ServerName}
 	if a.CAFile != "" {
-		text, err := os.ReadFile(a.CAFile)
+		text, err := limit.ReadFile(a.CAFile, limit.SettingsBytes)
 		if err != nil {
 			return nil, err
 		}
@@ -51,7 +66,7 @@ func (a Access) TLS() (*tls.Config, error) {
 	}
 
 	if a.CertFile != "" {
-		pair, err := tls.LoadX509KeyPair(a.CertFile, a.KeyFile)
+		pair, err := a.keyPair()
 		if err != nil {
 			return nil, fmt.Errorf("%s, %s: %w", a.CertFile, a.KeyFile, err)
 		}

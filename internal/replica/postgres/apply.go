@@ -136,7 +136,7 @@ func (s *session) makeBatch(sets []*replica.Set, plans []*plan, mayRefuse bool) 
 		}
 
 		if len(s.arrays.starts) > maxParameters {
-			return nil, nil, fmt.Errorf("%w: too many tables with foreign keys for one statement", replica.ErrOrder)
+			return nil, nil, fmt.Errorf("%w: too many tables with foreign keys for one statement: the limit is %d parameters", replica.ErrOrder, maxParameters)
 		}
 	}
 
