@@ -11,12 +11,14 @@ import (
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 var errAlone = connectors.Permanent(errors.New("sync must be both the input and the only output of its route"), "")
 
 // source checks the route and measures its lag. The writer does the reading.
 type source struct {
+	spec   *route.Spec
 	sync   *engine.Sync
 	trails lagtrail.Set[replica.Position]
 	slot   engine.SlotMeter
@@ -39,7 +41,7 @@ func newSource(_ any, site connectors.Site) (connectors.Source, error) {
 		return nil, err
 	}
 
-	return &source{sync: sync, slot: engine.SlotMeter{Sync: sync}}, nil
+	return &source{spec: site.Spec, sync: sync, slot: engine.SlotMeter{Sync: sync}}, nil
 }
 
 // Partitions returns one partition: a log has one order.

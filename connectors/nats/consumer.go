@@ -152,6 +152,7 @@ var deliverPolicies = map[string]jetstream.DeliverPolicy{
 func (s *queueSource) newConsumer() jetstream.ConsumerConfig {
 	return jetstream.ConsumerConfig{
 		Durable:       s.config.Consumer,
+		Description:   consumerMark,
 		FilterSubject: s.config.Subject,
 		DeliverPolicy: deliverPolicies[s.config.DeliverPolicy],
 		AckPolicy:     jetstream.AckExplicitPolicy,

@@ -52,6 +52,10 @@ func (s *session) preparePublication(ctx context.Context, log *slog.Logger, from
 		statement = "CREATE PUBLICATION " + name + " FOR TABLE " + strings.Join(missing, ", ")
 	}
 
+	if oid == 0 {
+		statement += "; COMMENT ON PUBLICATION " + name + " IS '" + publicationMark + "'"
+	}
+
 	if _, err := s.conn.Exec(ctx, statement); err != nil {
 		return s.wrapError("prepare publication "+s.config.Publication, err)
 	}

@@ -1,0 +1,114 @@
+package postgrescdc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mqbridge/mqb/connectors"
+	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+	"github.com/mqbridge/mqb/route"
+)
+
+// publicationMark is the comment of a publication that mqb has created.
+const publicationMark = "created by mqb"
+
+var _ connectors.LeftoverLister = (*source)(nil)
+
+// Leftovers implements connectors.LeftoverLister. The slot comes first, since it can't be read without the publication.
+func (s *source) Leftovers() (leftovers []connectors.Leftover) {
+	place := route.MaskURL(s.config.serverURL())
+	if s.config.Consume != "snapshot" {
+		leftovers = append(leftovers, connectors.Leftover{
+			Kind: "replication slot", Name: s.config.SlotName, Place: place, Locate: s.locate, Remove: s.dropSlot,
+			Advice: "the server keeps its log for it until the disk is full; run SELECT pg_drop_replication_slot('" + s.config.SlotName + "')",
+		})
+	}
+
+	return append(leftovers, connectors.Leftover{
+		Kind: "publication", Name: s.config.Publication, Place: place, Locate: s.locate, Remove: s.dropPublication,
+		Advice: "if nothing else reads it, run DROP PUBLICATION " + quoteName(s.config.Publication),
+	})
+}
+
+func (s *source) withConnection(ctx context.Context, operation string, use func(*pgx.Conn) error) error {
+	conn, err := s.connectForQueries(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close(ctx)
+
+	return s.wrapError(operation, use(conn))
+}
+
+func (s *source) locate(ctx context.Context) (identity string, err error) {
+	err = s.withConnection(ctx, "identify the server", func(conn *pgx.Conn) error {
+		return conn.QueryRow(ctx, "SELECT system_identifier || '/' || current_database() FROM pg_control_system()").Scan(&identity)
+	})
+
+	return identity, err
+}
+
+// dropSlot drops a slot that the route has read. The server doesn't record who created a slot.
+func (s *source) dropSlot(ctx context.Context, ended connectors.EndedRoute) error {
+	return s.withConnection(ctx, "drop slot "+s.config.SlotName, func(conn *pgx.Conn) error {
+		slot, err := (&session{source: s, conn: conn}).findSlot(ctx)
+		switch {
+		case connectors.Classify(err) == connectors.ClassPermanent:
+			return connectors.KeptError("it belongs to another program")
+		case slot == nil || err != nil:
+			return err
+		case !s.config.CreateSlot:
+			return connectors.KeptError("mqb did not create it")
+		case !ended.HasPosition:
+			return connectors.KeptError("the route has no position in it, so it may belong to another program")
+		}
+
+		reader, foreign, err := dial.SlotSession(ctx, conn, s.config.SlotName)
+		if foreign != "" {
+			return connectors.KeptError(fmt.Sprintf("%q is reading it", foreign))
+		}
+
+		if err == nil && reader != "" {
+			err = dial.EndSession(ctx, conn, reader) // a frozen run of this route
+		}
+
+		if err == nil {
+			_, err = conn.Exec(ctx, "SELECT pg_drop_replication_slot($1)", s.config.SlotName)
+		}
+
+		return err
+	})
+}
+
+// dropPublication drops a publication with publicationMark, unless a slot may still need it.
+func (s *source) dropPublication(ctx context.Context, _ connectors.EndedRoute) error {
+	name := s.config.Publication
+	return s.withConnection(ctx, "drop publication "+name, func(conn *pgx.Conn) error {
+		var isMarked, hasSlot, isRead bool
+		err := conn.QueryRow(ctx, `SELECT obj_description(oid, 'pg_publication') IS NOT DISTINCT FROM $2,
+				EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $3 AND database = current_database()),
+				EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'walsender' AND datname = current_database() AND strpos(query, $4) > 0)
+			FROM pg_publication WHERE pubname = $1`, name, publicationMark, s.config.SlotName, strings.ReplaceAll(pgx.Identifier{name}.Sanitize(), "'", "''"),
+		).Scan(&isMarked, &hasSlot, &isRead)
+
+		switch {
+		case errors.Is(err, pgx.ErrNoRows):
+			return nil
+		case err != nil:
+			return err
+		case !isMarked:
+			return connectors.KeptError("it lacks the comment " + `"` + publicationMark + `"`)
+		case hasSlot && s.config.Consume != "snapshot":
+			return connectors.KeptError("slot " + s.config.SlotName + " still needs it")
+		case isRead:
+			return connectors.KeptError("another program is reading it")
+		}
+
+		_, err = conn.Exec(ctx, "DROP PUBLICATION "+quoteName(name))
+		return err
+	})
+}
