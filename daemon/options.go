@@ -49,7 +49,7 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 	fs.DurationVar(&o.LeaseTTL, "lease-ttl", o.LeaseTTL, "how long other nodes wait before they take over from a node that does not answer")
 	fs.IntVar(&o.Moves, "moves", o.Moves, "maximum number of partitions that the scheduler moves at the same time")
 	fs.Var((*byteSize)(&o.Memory), "memory", "maximum size of all messages in memory")
-	fs.StringVar(&o.Routes, "routes", "", "`file` with routes to apply at startup")
+	fs.StringVar(&o.Routes, "routes", "", "`file` with routes to apply at startup and when it changes; the cluster applies each content once")
 	fs.StringSliceVar(&o.Limits.FileRoots, "file-root", host.DefaultFileRoots(), "`directory` whose files routes may use; repeatable (default: the working directory, unless that is /)")
 	fs.Lookup("file-root").DefValue = "[]" // the text above names it
 	fs.StringSliceVar(&o.Limits.SecretDirs, "secret-dir", nil, "`directory` whose files routes may read with ${secret:file:PATH}; repeatable")

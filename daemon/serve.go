@@ -5,15 +5,11 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"os"
 	"sync"
 
-	"github.com/mqbridge/mqb/cluster/api"
-	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/host"
 	"github.com/mqbridge/mqb/internal/heap"
 	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/route"
 )
 
 // runNode runs the node until soft ends. It then hands over its partitions, until the drain
@@ -40,8 +36,9 @@ func runNode(soft, hard context.Context, o options, logTo io.Writer) error {
 	invalid := make(chan error, 1)
 	var tasks sync.WaitGroup
 	if o.Routes != "" {
+		file := &routesFile{path: o.Routes, dataDir: o.DataDir, node: o.Name, catalog: node.Catalog(), log: log, report: node.ReportRoutesFile}
 		tasks.Go(func() {
-			if err := applyFile(applying, node, o.Routes, log); err != nil && applying.Err() == nil {
+			if err := file.run(applying); err != nil && applying.Err() == nil {
 				invalid <- err
 			}
 		})
@@ -67,31 +64,6 @@ func runNode(soft, hard context.Context, o options, logTo io.Writer) error {
 	err = errors.Join(err, node.Close())
 	log.Info("stopped", "node", o.Name)
 	return err
-}
-
-// applyFile applies the routes of --routes as soon as the coordinator answers. It logs
-// refused routes and applies the others. An invalid file is an error, which stops the node.
-func applyFile(ctx context.Context, node *host.Node, path string, log *slog.Logger) error {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return &api.Error{Message: "--routes: " + err.Error(), Code: api.CodeInvalid, Hint: "check the path"}
-	}
-
-	results, err := node.Apply(ctx, text, catalog.ApplyOptions{File: path, Overrides: route.OverridesFrom(os.Environ())})
-	if err != nil {
-		return err
-	}
-
-	for _, r := range results {
-		if r.Err != nil {
-			log.Error("route not applied", "route", r.Route, "error", r.Err)
-			continue
-		}
-
-		log.Info("route applied", "route", r.Route, "outcome", r.Outcome, "generation", r.Generation, "guarantee", r.Guarantee)
-	}
-
-	return nil
 }
 
 func newLogger(o options, w io.Writer) *slog.Logger {
