@@ -49,12 +49,16 @@ func (c *cli) readFile(path string) (name string, text []byte, err error) {
 
 func (c *cli) applyCommand() *cobra.Command {
 	var file, position string
-	var dryRun bool
+	var dryRun, prune, atomic bool
 	cmd := &cobra.Command{
 		Use:   "apply FILE",
 		Short: "Apply the routes of a file to the cluster",
 		Long: `Apply the routes of a file to the cluster. Routes that are not in the file stay
-as they are. Variables (${NAME}) are replaced from the environment of this command.
+as they are, except with --prune. Variables (${NAME}) are replaced from the environment
+of this command.
+
+Each route is applied or refused on its own. With --atomic, all changes are one transaction
+of at most 128 writes: 1 for each new or changed route, and 7 for each deleted one.
 
 A changed route continues at its position. If the position has no meaning for the
 new configuration, for example after a change of the input, the route is refused
@@ -85,7 +89,7 @@ the first record at or after it. To move an unchanged one, use mqbctl checkpoint
 				return err
 			}
 			defer cl.Close()
-			res, err := cl.Apply(cmd.Context(), f.File, position, dryRun)
+			res, err := cl.ApplyWith(cmd.Context(), api.ApplyRequest{File: f.File, Prune: prune, Atomic: atomic}, position, dryRun)
 			if err != nil {
 				return err
 			}
@@ -99,7 +103,9 @@ the first record at or after it. To move an unchanged one, use mqbctl checkpoint
 	}
 	cmd.Flags().StringVarP(&file, "file", "f", "", "the `file` to apply; - is standard input")
 	cmd.Flags().StringVar(&position, "position", "", positionUsage)
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would happen, but change nothing")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the differences and what would happen, but change nothing")
+	cmd.Flags().BoolVar(&prune, "prune", false, "delete all routes of the cluster that are not in the file")
+	cmd.Flags().BoolVar(&atomic, "atomic", false, "make all changes, or none if a route is refused")
 	return cmd
 }
 
@@ -119,7 +125,9 @@ func (c *cli) checkBeforeApply(ctx context.Context, f routeFile) error {
 	return err
 }
 
-func appliedTable(w io.Writer, res api.ApplyResult) {
+func appliedTable(w io.Writer, res api.ApplyResult) { writeApplied(w, res, res.DryRun) }
+
+func writeApplied(w io.Writer, res api.ApplyResult, showsDiff bool) {
 	rows := make([][]string, 0, len(res.Routes))
 	for _, r := range res.Routes {
 		generation := ""
@@ -131,6 +139,7 @@ func appliedTable(w io.Writer, res api.ApplyResult) {
 	}
 
 	writeTable(w, "ROUTE OUTCOME GENERATION GUARANTEE POSITION", rows)
+	writeApplyDetails(w, res, showsDiff)
 	printDryRun(w, res.DryRun)
 }
 
@@ -152,19 +161,6 @@ func (c *cli) appliedError(res api.ApplyResult) error {
 	}
 
 	return reportedError{first}
-}
-
-func (c *cli) deleteCommand() *cobra.Command {
-	var discardsOutbox bool
-	cmd := c.orderCommand("delete", "route", "Delete a route and keep what it wrote", func(cl *client.Client, ctx context.Context, name string) error {
-		if discardsOutbox {
-			return cl.DeleteDiscardingOutbox(ctx, name)
-		}
-
-		return cl.Delete(ctx, name)
-	})
-	cmd.Flags().BoolVar(&discardsOutbox, "discard-outbox", false, "also delete the messages that wait in its shared outbox")
-	return cmd
 }
 
 func (c *cli) resumeCommand() *cobra.Command {

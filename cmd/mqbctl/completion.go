@@ -22,8 +22,9 @@ type nameLister func(ctx context.Context, cl *client.Client, args []string) ([]s
 // nameListers has the values by the argument's name in a command's usage, or by the
 // name of a flag's value.
 var nameListers = map[string]nameLister{
-	"ROUTE": routeNames,
-	"NODE":  nodeNames,
+	"ROUTE":      routeNames,
+	"NODE":       nodeNames,
+	"GENERATION": generationNames,
 	"PARTITION": func(ctx context.Context, cl *client.Client, args []string) ([]string, error) {
 		return partitionNames(ctx, cl, strings.Join(args, ""))
 	},

@@ -123,7 +123,7 @@ Exit codes:
 	root.PersistentFlags().StringVar(&c.access.KeyFile, "key", os.Getenv("MQBCTL_KEY"), "`file` with the key of the client certificate (MQBCTL_KEY)")
 	root.PersistentFlags().StringVarP(&c.format, "output", "o", "table", "output `format`: table, json or yaml")
 	root.AddCommand(
-		c.applyCommand(), c.deleteCommand(), c.validateCommand(), c.explainCommand(), c.previewCommand(), c.runCommand(), c.copyCommand(), c.syncCommand(), c.verifyCommand(), c.schemaCommand(),
+		c.applyCommand(), c.deleteCommand(), c.versionsCommand(), c.rollbackCommand(), c.validateCommand(), c.explainCommand(), c.previewCommand(), c.runCommand(), c.copyCommand(), c.syncCommand(), c.verifyCommand(), c.schemaCommand(),
 		c.routesCommand(), c.leasesCommand(), c.nodesCommand(),
 		c.drainCommand(), c.undrainCommand(), c.excludeCommand(), c.includeCommand(), c.moveCommand(), c.pauseCommand(), c.resumeCommand(),
 		c.checkpointCommand(), c.onceCommand(), c.eventsCommand(), c.topCommand(), c.doctorCommand(), c.backupCommand(), c.versionCommand(),

@@ -1,0 +1,86 @@
+package main
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/cluster/api/client"
+	"github.com/mqbridge/mqb/cluster/catalog"
+)
+
+// deletion is what delete prints.
+type deletion struct {
+	Done  string `json:"done,omitempty"`
+	Route string `json:"route"`
+	api.Leftovers
+	DryRun bool `json:"dry_run,omitempty"`
+}
+
+func (c *cli) deleteCommand() *cobra.Command {
+	var discardsOutbox, purges, dryRun bool
+	cmd := &cobra.Command{
+		Use:   "delete ROUTE",
+		Short: "Delete a route and keep what it wrote",
+		Long: `Delete a route and keep what it wrote. The command lists what stays in other systems,
+such as a replication slot, a consumer group or checkpoint records.
+
+With --purge, it stops the route first, and removes those that mqb has created and that no
+other route uses. Afterwards you can only remove them by hand, so look first with --dry-run.`,
+		Args: exactArgs(1),
+		RunE: c.withClient(func(cmd *cobra.Command, args []string, cl *client.Client) (err error) {
+			v := deletion{Done: "delete", Route: args[0], DryRun: dryRun}
+			switch {
+			case dryRun:
+				v.Done = ""
+				v.Leftovers, err = cl.Leftovers(cmd.Context(), v.Route)
+			case purges:
+				v.Leftovers, err = cl.Purge(cmd.Context(), v.Route, api.PurgeRequest{DiscardOutbox: discardsOutbox})
+			default:
+				v.Leftovers, err = cl.DeleteAndReport(cmd.Context(), v.Route, discardsOutbox)
+			}
+
+			if err != nil {
+				return err
+			}
+
+			return c.print(v, v.write)
+		}),
+	}
+	cmd.Flags().BoolVar(&discardsOutbox, "discard-outbox", false, "also delete the messages that wait in its shared outbox")
+	cmd.Flags().BoolVar(&purges, "purge", false, "also remove what mqb has created for it, such as a replication slot")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "list what would stay without --purge, and change nothing")
+	cmd.MarkFlagsMutuallyExclusive("dry-run", "purge")
+	return cmd
+}
+
+func (d deletion) write(w io.Writer) {
+	outcome := "deleted"
+	if d.DryRun {
+		outcome = "would be deleted"
+	}
+
+	fmt.Fprintf(w, "%s: %s\n", safeText(d.Route), outcome)
+	writeLeftovers(w, d.Leftovers.Leftovers)
+	printDryRun(w, d.DryRun)
+}
+
+func writeLeftovers(w io.Writer, leftovers []catalog.Leftover) {
+	for _, leftover := range leftovers {
+		fate := "stays"
+		if leftover.Removed {
+			fate = "removed"
+		}
+
+		fmt.Fprintf(w, "  %s: %s in %s\n", fate, safeText(leftover.What), safeText(leftover.Where))
+		if leftover.Kept != "" {
+			fmt.Fprintf(w, "    why: %s\n", safeText(leftover.Kept))
+		}
+
+		if leftover.Advice != "" {
+			fmt.Fprintf(w, "    %s\n", safeText(leftover.Advice))
+		}
+	}
+}
