@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint/sqltable"
 	"github.com/mqbridge/mqb/internal/access"
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/pool"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -50,23 +51,26 @@ func Type() checkpoint.Type {
 // closes the store.
 func Open(ctx context.Context, rawURL string) (*Store, error) {
 	rawURL, table := splitTable(rawURL)
-	return OpenWith(ctx, rawURL, table, dial.Options{MaxConns: 4, Access: access.FromContext(ctx)})
+	return OpenWith(ctx, rawURL, table, dial.Options{Access: access.FromContext(ctx)})
 }
 
 // OpenWith is Open with the settings of a pool. The store sets the timeouts of statements
 // itself.
 func OpenWith(ctx context.Context, rawURL, table string, opt Options) (*Store, error) {
+	return OpenShared(ctx, rawURL, table, opt, pool.Options{
+		Servers: pool.FromContext(ctx), Credentials: pool.Credentials(opt.TLS, opt.Access), Max: opt.MaxConns, MaxIdle: opt.MaxIdle, MaxLifetime: opt.MaxConnLifetime,
+	})
+}
+
+// OpenShared is OpenWith for a store that takes its connections from those of a node.
+func OpenShared(ctx context.Context, rawURL, table string, opt Options, sharing pool.Options) (*Store, error) {
 	opt.LockTimeout, opt.ReplyTimeout = LockTimeout, replyTimeout
 	cfg, err := dial.Parse(rawURL, opt)
 	if err != nil {
 		return nil, fmt.Errorf("checkpoint store: %w", err)
 	}
 
-	db, err := cfg.Pool()
-	if err != nil {
-		return nil, fmt.Errorf("checkpoint store: %w", err)
-	}
-
+	db := cfg.NewClient("checkpoints", sharing).DB()
 	if err := prepareTable(ctx, db, table); err != nil {
 		_ = db.Close()
 		return nil, fmt.Errorf("checkpoint table %s in mysql://%s: %w", table, cfg.Address(), err)

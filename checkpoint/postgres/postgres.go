@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/dial/pool"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/route"
 )
@@ -34,7 +34,7 @@ const statementTimeout = 10 * time.Second
 
 // Store implements checkpoint.Store and checkpoint.SessionEnder.
 type Store struct {
-	pool     *pgxpool.Pool
+	db       *dial.Client
 	identity string
 
 	load, loadCommitted, insert, update, insertProbe, remove, list string
@@ -53,10 +53,9 @@ func Type() checkpoint.Type {
 
 // Open connects to the database and creates the table if it is missing; "" is
 // DefaultTable. The role needs SELECT, INSERT and UPDATE on the table, DELETE for
-// Remove, and CREATE on the schema if the table is missing. The URL must name the
-// server itself, not a transaction pooler. The caller closes the store.
+// Remove, and CREATE on the schema if the table is missing. The caller closes the store.
 func Open(ctx context.Context, url, table string) (*Store, error) {
-	return OpenWith(ctx, url, table, dial.Options{MaxConns: 4})
+	return OpenWith(ctx, url, table, dial.Options{})
 }
 
 // openURL opens postgres://host/database/table, which names the table after the database.
@@ -77,32 +76,36 @@ func openURL(ctx context.Context, rawURL string) (*Store, error) {
 // OpenWith is Open with pool settings. The store sets the timeouts of statements
 // itself.
 func OpenWith(ctx context.Context, url, table string, opt Options) (*Store, error) {
-	table = cmp.Or(table, DefaultTable)
-
-	opt.ApplicationName = "mqb checkpoints"
-	opt.LockTimeout, opt.StatementTimeout = LockTimeout, statementTimeout
 	if opt.Access == nil {
 		opt.Access = access.FromContext(ctx)
 	}
 
+	return OpenShared(ctx, url, table, opt, pool.Options{
+		Servers: pool.FromContext(ctx), Credentials: pool.Credentials(opt.TLS, opt.Access),
+		Max: int(opt.MaxConns), Min: int(opt.MinConns), MaxIdle: opt.MaxIdle, MaxLifetime: opt.MaxConnLifetime,
+	})
+}
+
+// OpenShared is OpenWith for a store that takes its connections from those of a node.
+func OpenShared(ctx context.Context, url, table string, opt Options, sharing pool.Options) (*Store, error) {
+	table = cmp.Or(table, DefaultTable)
+
+	opt.ApplicationName = "mqb checkpoints"
+	opt.LockTimeout, opt.StatementTimeout, opt.IdleInTransaction = LockTimeout, statementTimeout, statementTimeout
 	cfg, err := dial.Parse(url, opt)
 	if err != nil {
 		return nil, err
 	}
 
-	pool, err := cfg.Pool(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	if err := createTable(ctx, pool, table); err != nil {
-		pool.Close()
+	db := cfg.NewClient(sharing)
+	if err := createTable(ctx, db, table); err != nil {
+		_ = db.Close()
 		return nil, fmt.Errorf("checkpoint table %s in %s: %w", table, cfg.Address(), err)
 	}
 
 	name := quoteTable(table)
 	return &Store{
-		pool:     pool,
+		db:       db,
 		identity: "postgres://" + cfg.Address() + "/" + table,
 		// A plain read may return the version before a pending commit. This read waits
 		// for the commit.
@@ -165,15 +168,15 @@ func quoteTable(table string) string {
 // EXISTS can fail if two sessions run it at once.
 const createTableLock = 0x6d71625f636b7074
 
-func createTable(ctx context.Context, pool *pgxpool.Pool, table string) error {
+func createTable(ctx context.Context, db *dial.Client, table string) error {
 	name := quoteTable(table)
 	// Check for the table before CREATE: if an administrator made the table, the role may not have that privilege.
-	_, err := pool.Exec(ctx, `SELECT FROM `+name+` LIMIT 0`)
+	_, err := db.Exec(ctx, `SELECT FROM `+name+` LIMIT 0`)
 	if dial.Code(err) != dial.CodeUndefinedTable {
 		return err
 	}
 
-	return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+	return inTransaction(ctx, db, "COMMIT", func(tx *dial.Conn) error {
 		if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock($1)`, int64(createTableLock)); err != nil {
 			return err
 		}
@@ -191,9 +194,30 @@ func createTable(ctx context.Context, pool *pgxpool.Pool, table string) error {
 	})
 }
 
+// inTransaction calls run in a transaction. If run succeeds, the statement end follows.
+func inTransaction(ctx context.Context, db *dial.Client, end string, run func(*dial.Conn) error) error {
+	conn, err := db.Acquire(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Release()
+
+	if _, err := conn.Exec(ctx, conn.BeginSQL()); err != nil {
+		return err
+	}
+
+	if err := run(conn); err != nil {
+		_, _ = conn.Exec(ctx, "ROLLBACK") // otherwise Release closes the connection
+		return err
+	}
+
+	_, err = conn.Exec(ctx, end)
+	return err
+}
+
 // Remove implements checkpoint.Remover.
 func (s *Store) Remove(ctx context.Context, prefix string) error {
-	if _, err := s.pool.Exec(ctx, s.remove, prefix); err != nil {
+	if _, err := s.db.Exec(ctx, s.remove, prefix); err != nil {
 		return wrapError("remove", prefix, err)
 	}
 
@@ -205,7 +229,7 @@ func (s *Store) Remove(ctx context.Context, prefix string) error {
 func (s *Store) Load(ctx context.Context, key string) (checkpoint.Record, error) {
 	for {
 		var body []byte
-		err := s.pool.QueryRow(ctx, s.load, key).Scan(&body)
+		err := s.db.QueryRow(ctx, s.load, key).Scan(&body)
 		if err == nil {
 			return checkpoint.Decode(body)
 		}
@@ -232,7 +256,7 @@ func (s *Store) Load(ctx context.Context, key string) (checkpoint.Record, error)
 // lockedError adds the record as last committed, which names the session that holds the lock.
 func (s *Store) lockedError(ctx context.Context, key string, err error) error {
 	var body []byte
-	if s.pool.QueryRow(ctx, s.loadCommitted, key).Scan(&body) == nil {
+	if s.db.QueryRow(ctx, s.loadCommitted, key).Scan(&body) == nil {
 		if rec, decodeErr := checkpoint.Decode(body); decodeErr == nil {
 			return fmt.Errorf("load: %w", &checkpoint.LockedError{Key: key, Committed: rec})
 		}
@@ -243,15 +267,14 @@ func (s *Store) lockedError(ctx context.Context, key string, err error) error {
 
 // isAbsent reports whether the record really does not exist. A read cannot see or lock
 // a record that is being created, but a second insert waits for it.
-func (s *Store) isAbsent(ctx context.Context, key string) (bool, error) {
-	tx, err := s.pool.Begin(ctx)
-	if err != nil {
-		return false, err
-	}
+func (s *Store) isAbsent(ctx context.Context, key string) (absent bool, err error) {
+	err = inTransaction(ctx, s.db, "ROLLBACK", func(tx *dial.Conn) error {
+		tag, err := tx.Exec(ctx, s.insertProbe, key)
+		absent = tag.RowsAffected() == 1
+		return err
+	})
 
-	defer func() { _ = tx.Rollback(ctx) }()
-	tag, err := tx.Exec(ctx, s.insertProbe, key)
-	return tag.RowsAffected() == 1, err
+	return absent, err
 }
 
 // Swap implements checkpoint.Store.
@@ -262,7 +285,7 @@ func (s *Store) Swap(ctx context.Context, key string, expected uint64, rec check
 	}
 
 	if expected == 0 {
-		tag, err := s.pool.Exec(ctx, s.insert, key, int64(rec.Epoch), rec.Run, int64(rec.Version), string(body))
+		tag, err := s.db.Exec(ctx, s.insert, key, int64(rec.Epoch), rec.Run, int64(rec.Version), string(body))
 		switch {
 		case err != nil:
 			return wrapError("create", key, err)
@@ -274,7 +297,7 @@ func (s *Store) Swap(ctx context.Context, key string, expected uint64, rec check
 	}
 
 	var swapped, exists bool
-	err = s.pool.QueryRow(ctx, s.update, key, int64(expected), int64(rec.Epoch), rec.Run, int64(rec.Version), string(body)).Scan(&swapped, &exists)
+	err = s.db.QueryRow(ctx, s.update, key, int64(expected), int64(rec.Epoch), rec.Run, int64(rec.Version), string(body)).Scan(&swapped, &exists)
 	switch {
 	case err != nil:
 		return wrapError("swap", key, err)
@@ -289,21 +312,18 @@ func (s *Store) Swap(ctx context.Context, key string, expected uint64, rec check
 
 // List implements checkpoint.Store. It returns committed records and does not lock.
 func (s *Store) List(ctx context.Context, prefix string) ([]checkpoint.Entry, error) {
-	rows, err := s.pool.Query(ctx, s.list, prefix)
-	if err != nil {
-		return nil, wrapError("list", prefix, err)
-	}
-
-	entries, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (checkpoint.Entry, error) {
+	entries := []checkpoint.Entry{}
+	_, err := s.db.Rows(ctx, func(row pgx.Rows) error {
 		var entry checkpoint.Entry
 		var body []byte
 		if err := row.Scan(&entry.Key, &body); err != nil {
-			return entry, err
+			return err
 		}
 
 		entry.Record, entry.Err = checkpoint.Decode(body)
-		return entry, nil
-	})
+		entries = append(entries, entry)
+		return nil
+	}, s.list, prefix)
 	if err != nil {
 		return nil, wrapError("list", prefix, err)
 	}
@@ -312,19 +332,16 @@ func (s *Store) List(ctx context.Context, prefix string) ([]checkpoint.Entry, er
 }
 
 // EndSession implements checkpoint.SessionEnder for sessions named by
-// dial/postgres.Session.
+// dial/postgres.Writer or Session.
 func (s *Store) EndSession(ctx context.Context, session string) error {
-	return dial.EndSession(ctx, s.pool, session)
+	return dial.EndSession(ctx, s.db, session)
 }
 
 // Identity implements checkpoint.Store.
 func (s *Store) Identity() string { return s.identity }
 
-// Close waits for running calls and closes the connections.
-func (s *Store) Close() error {
-	s.pool.Close()
-	return nil
-}
+// Close closes the connections that no other part of the node uses.
+func (s *Store) Close() error { return s.db.Close() }
 
 func wrapError(op, key string, err error) error {
 	if dial.Code(err) == dial.CodeLockTimeout {

@@ -69,24 +69,26 @@ func (w *writer) nameField(err error) error {
 func (w *writer) findBadRows(ctx context.Context, txn *tx.Txn, deferred bool) (bad []connectors.RowError, err error) {
 	w.singleRowTxns = max(w.singleRowTxns, 1) // find a bad row, not a repeated key
 	w.displaced.rollBack()
-	begin := "BEGIN"
-	if w.isOpen {
-		begin = setLoadSavepoint
-	}
-
-	if deferred {
-		begin += "; SET CONSTRAINTS ALL IMMEDIATE"
-	}
-
-	if _, err := w.pg.Exec(ctx, begin).ReadAll(); err != nil {
-		return nil, err
-	}
-
 	defer func() {
 		if e := w.rollback(ctx); err == nil {
 			err = e
 		}
 	}()
+
+	begin := setLoadSavepoint
+	if !w.isOpen {
+		if begin, err = w.beginSQL(ctx); err != nil {
+			return nil, err
+		}
+	}
+
+	if deferred {
+		begin = joinStatements(begin, "SET CONSTRAINTS ALL IMMEDIATE")
+	}
+
+	if err := w.exec(ctx, begin); err != nil {
+		return nil, err
+	}
 
 	// try writes rows [i, j) after the good ones. refusal is the server's error.
 	try := func(i, j int) (refusal, err error) {

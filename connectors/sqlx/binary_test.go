@@ -156,13 +156,13 @@ func newTargetOf(t *testing.T, url string) (*target, error) {
 		return nil, err
 	}
 
-	return newTarget(rowsName, table, &Config{})
+	return newTarget(table, &Config{})
 }
 
 // Rows that only the server can parse keep their place among the others.
 func TestRowsOfBothFormsKeepTheirOrder(t *testing.T) {
 	t.Parallel()
-	target, err := newTarget(rowsName, &table{name: "t", columns: []tableColumn{{name: "a", typ: columnType{oid: pgtype.Int4OID}, noDefault: true}}}, &Config{})
+	target, err := newTarget(&table{name: "t", columns: []tableColumn{{name: "a", typ: columnType{oid: pgtype.Int4OID}, noDefault: true}}}, &Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -207,7 +207,7 @@ func BenchmarkObjects(b *testing.B) {
 					t.columns[3].typ = typed(pgtype.NumericOID)[0]
 				}
 
-				target, err := newTarget(rowsName, t, &Config{})
+				target, err := newTarget(t, &Config{})
 				if err != nil {
 					b.Fatal(err)
 				}

@@ -41,10 +41,8 @@ func (w *writer) applyRows(ctx context.Context, x *target, txn *tx.Txn, i, j int
 		w.applier = &applier{target: x, dialect: dialectPostgres, queue: queue, displaced: &w.displaced}
 	}
 
-	if first != "" {
-		if _, err := w.pg.Exec(ctx, first).ReadAll(); err != nil {
-			return err
-		}
+	if err := w.exec(ctx, first); err != nil {
+		return err
 	}
 
 	return w.applier.applyRows(ctx, txn, i, j)
@@ -79,23 +77,22 @@ const maxPreparedChanges = 200
 
 // send queues a statement with its parameters.
 func (p *pipeline) send(ctx context.Context, statement *changeStatement, values [][]byte, formats []int16, needsRow bool) error {
-	if statement.prepared == "" && statement.isShared && p.prepared < maxPreparedChanges {
+	if statement.prepared == nil && statement.isShared && p.prepared < maxPreparedChanges {
 		p.prepared++
-		name := p.writer.name + "_change_" + strconv.Itoa(p.prepared)
-		if _, err := p.writer.pg.Prepare(ctx, name, numberPlaces(statement), p.typesOf(statement)); err != nil {
-			p.clear()
-			return err
-		}
-
-		statement.prepared = name
+		statement.prepared = dial.NewStatement(numberPlaces(statement), p.typesOf(statement), nil)
 	}
 
 	if p.batch == nil {
 		p.batch = &pgconn.Batch{}
 	}
 
-	if statement.prepared != "" {
-		p.batch.ExecPrepared(statement.prepared, values, formats, nil)
+	if statement.prepared != nil {
+		if err := p.writer.borrowed.Declare(ctx, statement.prepared); err != nil {
+			p.clear()
+			return err
+		}
+
+		p.writer.borrowed.Queue(p.batch, statement.prepared, values, formats)
 	} else {
 		p.batch.ExecParams(numberPlaces(statement), values, p.typesOf(statement), formats, nil)
 	}

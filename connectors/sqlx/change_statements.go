@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -13,8 +14,8 @@ type changeStatement struct {
 	places []place
 	// isShared means that many changes use the statement, so it is worth preparing.
 	isShared bool
-	// prepared is its name in PostgreSQL, or "".
-	prepared string
+	// prepared is set if PostgreSQL prepares it.
+	prepared *dial.Statement
 }
 
 // place is where a statement takes the value of a column from.

@@ -79,16 +79,12 @@ const maxCreateTries = 5
 func (w *writer) createTable(ctx context.Context, txn *tx.Txn) (*target, error) {
 	op := "create table " + w.sink.cfg.table.quotedName()
 	for try := 1; ; try++ {
-		target, err := w.sink.findTarget(ctx, w.conn, w.name)
+		target, err := w.sink.findTarget(ctx, w.conn)
 		if err != nil {
 			return nil, err
 		}
 
 		if target != nil {
-			if err := target.prepareStage(ctx, w.conn); err != nil {
-				return nil, w.wrapError(op, err)
-			}
-
 			return target, nil
 		}
 

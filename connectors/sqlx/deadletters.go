@@ -28,9 +28,9 @@ func (s *sink) prepareDeadLetters(ctx context.Context, conn *pgx.Conn) (*deadLet
 	var err error
 	switch {
 	case s.cfg.Columns == "auto":
-		p.target, err = s.findTarget(ctx, conn, deadLetterName)
+		p.target, err = s.findTarget(ctx, conn)
 	case s.cfg.InsertQuery != "":
-		p.plan, err = s.planStatement(ctx, conn, deadLetterName, s.cfg.stmt, s.cfg.BulkCopy)
+		p.plan, err = s.planStatement(ctx, conn, s.cfg.stmt, s.cfg.BulkCopy)
 	default:
 		p.plan, err = s.planDeadLetters(ctx, conn)
 	}
@@ -72,7 +72,7 @@ func (s *sink) planDeadLetters(ctx context.Context, conn *pgx.Conn) (plan, error
 		return plan{}, permanent(err)
 	}
 
-	return s.planStatement(ctx, conn, deadLetterName, stmt, false)
+	return s.planStatement(ctx, conn, stmt, false)
 }
 
 // letterColumns are the columns for parts of a letter, with the token of each.

@@ -147,7 +147,7 @@ func FuzzEncode(f *testing.F) {
 
 	stmt := mustStatement(f, "INSERT INTO t (a, b) VALUES (${payload:a}, ${payload:b})")
 	types := typed(pgtype.TextOID, pgtype.TextOID)
-	byName, err := newTarget(rowsName, &table{name: "t", columns: []tableColumn{
+	byName, err := newTarget(&table{name: "t", columns: []tableColumn{
 		{name: "a", typ: types[0], noDefault: true}, {name: "b", typ: types[1], noDefault: true},
 	}}, &Config{})
 	if err != nil {

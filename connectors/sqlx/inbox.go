@@ -22,10 +22,10 @@ func (w *writer) begin(ctx context.Context, txn *tx.Txn) (string, error) {
 
 	w.stagedRows = 0
 	if !txn.UsesInbox() {
-		return "BEGIN", nil
+		return w.beginSQL(ctx)
 	}
 
-	if _, err := w.pg.Exec(ctx, "BEGIN").ReadAll(); err != nil {
+	if err := w.beginNow(ctx); err != nil {
 		return "", err
 	}
 
@@ -69,30 +69,29 @@ func (w *writer) FindIDs(ctx context.Context, ids []string) ([]string, error) {
 
 // DeleteIDs implements tx.Inbox.
 func (w *writer) DeleteIDs(ctx context.Context, age time.Duration, limit int) (int64, error) {
-	w.connLock.Lock()
-	defer w.connLock.Unlock()
+	ctx, cancel := w.life.Limit(ctx)
+	defer cancel()
 
-	tag, err := w.conn.Exec(ctx, "DELETE FROM "+tx.InboxTable+" WHERE ctid = ANY (ARRAY(SELECT ctid FROM "+tx.InboxTable+
+	tag, err := w.client.Exec(ctx, "DELETE FROM "+tx.InboxTable+" WHERE ctid = ANY (ARRAY(SELECT ctid FROM "+tx.InboxTable+
 		" WHERE scope = $1 AND at < now() - make_interval(secs => $2) LIMIT $3 FOR UPDATE SKIP LOCKED))", w.claim.Inbox, age.Seconds(), limit)
 	return tag.RowsAffected(), err
 }
 
 // DeleteIDs implements tx.Inbox.
-func (w *literalWriter) DeleteIDs(ctx context.Context, age time.Duration, limit int) (int64, error) {
-	w.connLock.Lock()
-	defer w.connLock.Unlock()
-	ctx, cancel := w.life.Limit(ctx)
-	defer cancel()
-
+func (w *literalWriter) DeleteIDs(ctx context.Context, age time.Duration, limit int) (deleted int64, err error) {
 	condition := "scope = ? AND at < now() - INTERVAL ? SECOND LIMIT ?"
 	if w.sink.dialect == dialectSQLite {
 		condition = "scope = ?1 AND id IN (SELECT id FROM " + tx.InboxTable + " WHERE scope = ?1 AND unixepoch(at) < unixepoch() - ?2 LIMIT ?3)"
 	}
 
-	result, err := w.conn.ExecContext(ctx, "DELETE FROM "+tx.InboxTable+" WHERE "+condition, w.claim.Inbox, age.Seconds(), limit)
-	if err != nil {
-		return 0, err
-	}
+	err = w.withConnection(ctx, func(ctx context.Context) error {
+		result, err := w.conn.ExecContext(ctx, "DELETE FROM "+tx.InboxTable+" WHERE "+condition, w.claim.Inbox, age.Seconds(), limit)
+		if err == nil {
+			deleted, err = result.RowsAffected()
+		}
 
-	return result.RowsAffected()
+		return err
+	})
+
+	return deleted, err
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors/letter"
+	"github.com/mqbridge/mqb/internal/dial/pool"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 )
 
@@ -29,8 +30,9 @@ func (s *sink) ChangeLetters(ctx context.Context, changes letter.Changes) error 
 	return s.withLetterTable(ctx, func(t *letterTable) error { return t.change(ctx, changes) })
 }
 
+// withLetterTable doesn't use the connections of the node, since use may write to an output that needs one.
 func (s *sink) withLetterTable(ctx context.Context, use func(*letterTable) error) error {
-	t := &letterTable{db: s.dial.SQL(), dialect: dialectPostgres, name: dialectPostgres.quoteTable(s.cfg.table)}
+	t := &letterTable{db: s.server.NewClient(pool.Options{}).DB(), dialect: dialectPostgres, name: dialectPostgres.quoteTable(s.cfg.table)}
 	defer t.db.Close()
 
 	err := t.readColumns(ctx)
@@ -63,7 +65,7 @@ func (s *literalSink) ChangeLetters(ctx context.Context, changes letter.Changes)
 }
 
 func (s *literalSink) withLetterTable(ctx context.Context, use func(*letterTable) error) error {
-	db, err := s.db.connect()
+	db, err := s.db.connectAlone()
 	if err != nil {
 		return s.wrapError("connect", err)
 	}

@@ -12,18 +12,23 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/dial/mysql"
 	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/route"
 )
 
 // database is what differs between MySQL and SQLite.
 type database interface {
-	// connect opens a pool for a single session.
+	// connect returns the database for one run, which closes it.
 	connect() (*sql.DB, error)
+	// connectAlone is connect without the connections of the node.
+	connectAlone() (*sql.DB, error)
+	close() error
 	openStore(ctx context.Context) (recordStore, error)
-	// session names a session, so that the next owner can end it, or returns "".
-	session(ctx context.Context, conn *sql.Conn) (string, error)
+	// newMark names a run, so that the next owner can end its transaction, or returns nil.
+	newMark(ctx context.Context, conn *sql.Conn) (*mysql.Writer, error)
 	// maxStatement returns the largest statement in bytes.
 	maxStatement(ctx context.Context, conn *sql.Conn) (int, error)
 	// columnsSQL selects the name, type, default and properties of the columns of a table.
@@ -77,7 +82,7 @@ type literalSink struct {
 var _ connectors.TxSink = (*literalSink)(nil)
 
 func newLiteralSink(cfg *Config, site connectors.Site) (connectors.Sink, error) {
-	sink, err := openLiteralSink(cfg, site.Spec)
+	sink, err := openLiteralSink(cfg, site)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +94,7 @@ func newLiteralSink(cfg *Config, site connectors.Site) (connectors.Sink, error) 
 
 	sink.isDeadLetters = site.Leg == connectors.LegDeadLetters
 	if letters := cfg.letterConfig(site); letters != nil {
-		if sink.deadLetters, err = openLiteralSink(letters, site.Spec); err != nil {
+		if sink.deadLetters, err = openLiteralSink(letters, site); err != nil {
 			return nil, fmt.Errorf("dlq: %w", err)
 		}
 
@@ -99,11 +104,11 @@ func newLiteralSink(cfg *Config, site connectors.Site) (connectors.Sink, error) 
 	return sink, nil
 }
 
-func openLiteralSink(cfg *Config, spec *route.Spec) (*literalSink, error) {
-	err := cfg.parseConfig()
+func openLiteralSink(cfg *Config, site connectors.Site) (*literalSink, error) {
+	spec, err := site.Spec, cfg.parseConfig()
 	s := &literalSink{cfg: cfg, spec: spec, dialect: cfg.dialect()}
 	if err == nil && s.dialect == dialectMySQL {
-		s.db, err = newMySQL(cfg, spec)
+		s.db, err = newMySQL(cfg, site)
 	} else if err == nil {
 		s.db, err = newSQLite(cfg, spec)
 	}
@@ -126,8 +131,8 @@ func (s *literalSink) Store(ctx context.Context) (checkpoint.Store, error) {
 	return store, nil
 }
 
-// Close closes the store. The owners of the writers close those.
-func (s *literalSink) Close() error { return s.store.Close() }
+// Close implements connectors.Sink. The owners of the writers close those.
+func (s *literalSink) Close() error { return errors.Join(s.store.Close(), s.db.close()) }
 
 // Check implements connectors.Sink. It prepares the statements and writes nothing.
 func (s *literalSink) Check(ctx context.Context) error {
@@ -136,6 +141,7 @@ func (s *literalSink) Check(ctx context.Context) error {
 		return err
 	}
 
+	prepared.release(ctx, nil)
 	return prepared.Close()
 }
 
@@ -148,6 +154,7 @@ func (s *literalSink) Prepare(ctx context.Context, _ connectors.Partition) (conn
 	}
 
 	if p.rows != nil || !s.cfg.createsQueue() {
+		p.release(ctx, nil)
 		return p, nil
 	}
 
@@ -162,9 +169,11 @@ func (s *literalSink) Prepare(ctx context.Context, _ connectors.Partition) (conn
 		return nil, err
 	}
 
+	p.release(ctx, nil)
 	return p, nil
 }
 
+// newPrepared returns a run that still has its connection.
 func (s *literalSink) newPrepared(ctx context.Context) (*literalPrepared, error) {
 	pool, err := s.db.connect()
 	if err != nil {
@@ -176,7 +185,7 @@ func (s *literalSink) newPrepared(ctx context.Context) (*literalPrepared, error)
 		return nil, s.wrapError("connect", err)
 	}
 
-	p := &literalPrepared{sink: s, pool: pool}
+	p := &literalPrepared{sink: s, literalSession: &literalSession{db: pool, life: wait.NewLifetime()}}
 	if p.conn, err = pool.Conn(ctx); err != nil {
 		_ = pool.Close()
 		return nil, s.wrapError("connect", err)
@@ -190,18 +199,16 @@ func (s *literalSink) newPrepared(ctx context.Context) (*literalPrepared, error)
 	return p, nil
 }
 
-// literalPrepared is a session that knows the tables.
+// literalPrepared is a run that knows the tables.
 type literalPrepared struct {
+	*literalSession
 	sink          *literalSink
-	pool          *sql.DB
-	conn          *sql.Conn
-	session       string
 	maxStatement  int
 	rows, letters *literalPlan // nil for a table that has to be created
 }
 
 func (p *literalPrepared) prepare(ctx context.Context) (err error) {
-	if p.session, err = p.sink.db.session(ctx, p.conn); err == nil {
+	if p.mark, err = p.sink.db.newMark(ctx, p.conn); err == nil {
 		p.maxStatement, err = p.sink.db.maxStatement(ctx, p.conn)
 	}
 
@@ -222,9 +229,13 @@ func (p *literalPrepared) prepare(ctx context.Context) (err error) {
 	return nil
 }
 
-func (p *literalPrepared) Session() string { return p.session }
+func (p *literalPrepared) Session() string {
+	if p.mark == nil {
+		return ""
+	}
 
-func (p *literalPrepared) Close() error { return errors.Join(p.conn.Close(), p.pool.Close()) }
+	return p.mark.Session()
+}
 
 // Open implements connectors.Prepared.
 func (p *literalPrepared) Open(ctx context.Context, claim connectors.Claim) (connectors.Writer, error) {
@@ -239,8 +250,11 @@ func (p *literalPrepared) Open(ctx context.Context, claim connectors.Claim) (con
 	}
 
 	if claim.Inbox != "" {
-		if err := writer.createInbox(ctx); err != nil {
-			return nil, p.sink.wrapError("create table "+tx.InboxTable, err)
+		err := writer.withConnection(ctx, func(ctx context.Context) error {
+			return p.sink.wrapError("create table "+tx.InboxTable, writer.createInbox(ctx))
+		})
+		if err != nil {
+			return nil, err
 		}
 	}
 
@@ -359,7 +373,7 @@ func (s *literalSink) planStatement(ctx context.Context, conn *sql.Conn, stmt *s
 
 // planColumns matches the configuration with the table.
 func (s *literalSink) planColumns(ctx context.Context, conn *sql.Conn, t *table, keys []uniqueKey) (*literalPlan, error) {
-	target, err := newTarget("", t, s.cfg)
+	target, err := newTarget(t, s.cfg)
 	if err != nil {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", s.spec.Name, err), "")
 	}

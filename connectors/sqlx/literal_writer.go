@@ -2,11 +2,9 @@ package sqlx
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -17,15 +15,13 @@ import (
 	"github.com/mqbridge/mqb/internal/dial/mysql"
 	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/wait"
 )
 
 // literalWriter is the tx.Session of MySQL and SQLite. Rows are SQL literals, each followed
 // by a comma.
 type literalWriter struct {
+	*literalSession
 	sink         *literalSink
-	pool         *sql.DB
-	conn         *sql.Conn
 	claim        connectors.Claim
 	store        recordStore
 	maxStatement int
@@ -34,16 +30,11 @@ type literalWriter struct {
 	loggedFields connectors.DroppedLog
 	edits        *changes.Reader // nil without a key, and for dead letters
 
-	connLock   sync.Mutex // held during a commit, which uses the connection
-	isOpen     bool       // the transaction of a load has begun; guarded by connLock
-	statement  []byte     // scratch; guarded by connLock
-	bulkPause  int        // transactions to write without LOAD DATA; guarded by connLock
+	statement  []byte // scratch; guarded by connLock
+	bulkPause  int    // transactions to write without LOAD DATA; guarded by connLock
 	insertions statementCache[tx.Kind, insertion]
 	applier    *applier      // nil until the first change; guarded by connLock
 	displaced  displacedRows // guarded by connLock
-
-	life   wait.Lifetime
-	closed atomic.Bool
 }
 
 var (
@@ -52,8 +43,7 @@ var (
 )
 
 func newLiteralWriter(p *literalPrepared, to *literalSink, plan *literalPlan, claim connectors.Claim) *literalWriter {
-	w := &literalWriter{sink: to, pool: p.pool, conn: p.conn, claim: claim, maxStatement: p.maxStatement}
-	w.life = wait.NewLifetime()
+	w := &literalWriter{literalSession: p.literalSession, sink: to, claim: claim, maxStatement: p.maxStatement}
 	w.plan.Store(plan)
 	if !to.isDeadLetters {
 		w.edits = to.cfg.newEditReader(claim.Log)
@@ -91,30 +81,17 @@ func (w *literalWriter) newObjectEncoder(target *target) *objectEncoder {
 	return enc
 }
 
-// Close implements connectors.Writer. It interrupts a commit.
-func (w *literalWriter) Close() error {
-	if w.closed.Swap(true) {
-		return nil
-	}
-
-	w.life.End()
-	w.connLock.Lock()
-	defer w.connLock.Unlock()
-	_ = w.conn.Close() // an interrupted commit has closed it
-	return w.pool.Close()
-}
-
 // deadlockTries is how often a transaction is written if the server ends it because of a
 // deadlock. Partitions that write the same keys can deadlock again.
 const deadlockTries = 10
 
 // Commit implements tx.Session.
 func (w *literalWriter) Commit(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
-	w.connLock.Lock()
-	defer w.connLock.Unlock()
-	ctx, cancel := w.life.Limit(ctx)
-	defer cancel()
+	return w.withConnection(ctx, func(ctx context.Context) error { return w.write(ctx, txn, swap) })
+}
 
+// write commits a transaction, or adds it to the load.
+func (w *literalWriter) write(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
 	if txn.Unencoded() {
 		if err := w.encodePayloads(ctx, txn); err != nil {
 			return err
@@ -145,7 +122,7 @@ func (w *literalWriter) Commit(ctx context.Context, txn *tx.Txn, swap *connector
 			w.displaced.commit()
 		}
 
-		if try == tries || !isDeadlock(err) {
+		if try == tries || !isDeadlock(err) || w.conn == nil {
 			return err
 		}
 	}
@@ -199,6 +176,7 @@ func (w *literalWriter) end(ctx context.Context, swap *connectors.Swap) error {
 				return err
 			}
 
+			w.release(ctx, err)
 			return w.wrapError(opCommit, tx.FencedError(ctx, w.store, *swap))
 		case err != nil:
 			return w.abandon(ctx, swap, opCommit, err)
@@ -281,6 +259,7 @@ func (w *literalWriter) abandon(ctx context.Context, swap *connectors.Swap, op s
 func (w *literalWriter) checkTakeover(ctx context.Context, swap *connectors.Swap, op string, err error) error {
 	class := w.sink.db.classify(err)
 	if swap != nil && !w.closed.Load() && (class == connectors.ClassConnection || class == connectors.ClassSuspect) {
+		w.release(ctx, err)
 		err = tx.CheckOwner(ctx, w.store, *swap, err)
 	}
 
@@ -453,16 +432,13 @@ func (w *literalWriter) checkShapes(ctx context.Context, txn *tx.Txn) error {
 
 // CheckTable implements tx.TableChecker.
 func (w *literalWriter) CheckTable() error {
-	w.connLock.Lock()
-	defer w.connLock.Unlock()
-	ctx, cancel := w.life.Limit(context.Background())
-	defer cancel()
+	return w.withConnection(context.Background(), func(ctx context.Context) error {
+		if err := w.whileBusy(func() error { return w.checkShape(ctx) }); err != nil {
+			return w.wrapError(opCheckTable, err)
+		}
 
-	if err := w.whileBusy(func() error { return w.checkShape(ctx) }); err != nil {
-		return w.wrapError(opCheckTable, err)
-	}
-
-	return nil
+		return nil
+	})
 }
 
 func (w *literalWriter) checkShape(ctx context.Context) error {

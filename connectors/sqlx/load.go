@@ -93,10 +93,7 @@ func (c *Config) runStatements(text string, exec func(statement string) error) e
 }
 
 func (w *writer) execute(ctx context.Context) func(string) error {
-	return func(statement string) error {
-		_, err := w.pg.Exec(ctx, statement).ReadAll()
-		return err
-	}
+	return func(statement string) error { return w.exec(ctx, statement) }
 }
 
 // openLoad begins the transaction of the load, unless it has begun. The caller holds connLock.
@@ -118,7 +115,11 @@ func (w *writer) openLoad(ctx context.Context) error {
 	}
 
 	w.stagedRows = 0
-	if _, err = w.pg.Exec(ctx, joinStatements("BEGIN", remove)).ReadAll(); err == nil {
+	if err = w.beginNow(ctx); err == nil {
+		err = w.exec(ctx, remove)
+	}
+
+	if err == nil {
 		err = w.sink.cfg.runStatements(w.sink.cfg.BeforeLoad, w.execute(ctx))
 	}
 
@@ -132,15 +133,17 @@ func (w *writer) openLoad(ctx context.Context) error {
 
 // CommitLoad implements tx.LoadSession.
 func (w *writer) CommitLoad(ctx context.Context, swap connectors.Swap) error {
-	w.connLock.Lock()
-	defer w.connLock.Unlock()
+	return w.withConnection(ctx, func(ctx context.Context) error { return w.commitLoad(ctx, swap) })
+}
+
+func (w *writer) commitLoad(ctx context.Context, swap connectors.Swap) error {
 	var err error
 	op := opCommit
 	if w.isOpen {
 		op = opAfterLoad
 		err = w.sink.cfg.runStatements(w.sink.cfg.AfterLoad, w.execute(ctx))
-	} else { // there were no rows
-		_, err = w.pg.Exec(ctx, "BEGIN").ReadAll()
+	} else if err = w.equip(ctx); err == nil { // there were no rows
+		err = w.beginNow(ctx)
 	}
 
 	w.isOpen = false // from now on, a rollback undoes the whole load
@@ -251,11 +254,10 @@ func (w *literalWriter) returnToSavepoint(ctx context.Context) error {
 
 // CommitLoad implements tx.LoadSession.
 func (w *literalWriter) CommitLoad(ctx context.Context, swap connectors.Swap) error {
-	w.connLock.Lock()
-	defer w.connLock.Unlock()
-	ctx, cancel := w.life.Limit(ctx)
-	defer cancel()
+	return w.withConnection(ctx, func(ctx context.Context) error { return w.commitLoad(ctx, swap) })
+}
 
+func (w *literalWriter) commitLoad(ctx context.Context, swap connectors.Swap) error {
 	var err error
 	op := opCommit
 	if w.isOpen {

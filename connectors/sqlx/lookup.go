@@ -33,9 +33,9 @@ func newLookupSink(cfg *Config, site connectors.Site) (connectors.Sink, error) {
 	var out lookupSink
 	var err error
 	if cfg.dialect() == dialectPostgres {
-		out.postgres, err = openSink(cfg, site.Spec)
+		out.postgres, err = openSink(cfg, site)
 	} else {
-		out.literal, err = openLiteralSink(cfg, site.Spec)
+		out.literal, err = openLiteralSink(cfg, site)
 	}
 
 	if err != nil {
@@ -55,8 +55,14 @@ func (s lookupSink) Check(ctx context.Context) error {
 	return prepared.Close()
 }
 
-// Close implements connectors.Sink. The writers own the connections.
-func (s lookupSink) Close() error { return nil }
+// Close implements connectors.Sink.
+func (s lookupSink) Close() error {
+	if s.postgres != nil {
+		return s.postgres.Close()
+	}
+
+	return s.literal.Close()
+}
 
 // Prepare implements connectors.Sink. The server checks the query.
 func (s lookupSink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.Prepared, error) {
@@ -70,42 +76,44 @@ func (s lookupSink) Prepare(ctx context.Context, _ connectors.Partition) (connec
 // errNoAnswer ends a lookup whose results don't match its queries.
 var errNoAnswer = errors.New("the server sent no result")
 
-// postgresLookup is a connection that answers messages.
+// postgresLookup answers messages. It borrows a connection for each batch.
 type postgresLookup struct {
 	sink    *sink
-	conn    *pgx.Conn
+	query   *dial.Statement
 	types   []columnType
 	formats []int16
 	shared  string // see sharedQuery
 	claim   connectors.Claim
 	encoder *statementEncoder // nil if the query has no token
 
-	busy   sync.Mutex // held while the connection is in use
-	row    []byte     // scratch
-	values [][]byte   // scratch
+	life wait.Lifetime
+
+	busy   sync.Mutex // guards the rest
+	conn   *dial.Conn
+	row    []byte   // scratch
+	values [][]byte // scratch
 }
 
 var _ connectors.ReplyWriter = (*postgresLookup)(nil)
 
-// lookupName is the name of the prepared query.
-const lookupName = "mqb_lookup"
-
 func (s *sink) prepareLookup(ctx context.Context) (connectors.Prepared, error) {
-	conn, err := s.dial.Connect(ctx)
-	if err != nil {
-		return nil, s.wrapError("connect", err)
-	}
-
-	l := &postgresLookup{sink: s, conn: conn, shared: sharedQuery(s.cfg.stmt)}
+	l := &postgresLookup{sink: s, shared: sharedQuery(s.cfg.stmt), life: wait.NewLifetime()}
 	// A query that writes needs the WITH, too: it can't be a subquery.
 	query := "WITH answer AS (" + s.cfg.stmt.sql + "\n) SELECT row_to_json(answer)::text FROM answer LIMIT 1"
-	description, err := conn.PgConn().Prepare(ctx, lookupName, query, nil)
-	if err == nil && len(description.ParamOIDs) > 0 {
-		l.types, err = readParameterTypes(ctx, conn, description.ParamOIDs)
-	}
+	err := s.inspect(ctx, func(conn *pgx.Conn) error {
+		description, err := conn.PgConn().Prepare(ctx, "", query, nil)
+		if err == nil {
+			l.query = dial.NewStatement(query, description.ParamOIDs, nil)
+		}
 
+		if err == nil && len(description.ParamOIDs) > 0 {
+			l.types, err = readParameterTypes(ctx, conn, description.ParamOIDs)
+		}
+
+		return s.wrapError("prepare the lookup_query", err)
+	})
 	if err != nil {
-		return nil, errors.Join(s.wrapError("prepare the lookup_query", err), l.Close())
+		return nil, err
 	}
 
 	for _, typ := range l.types {
@@ -128,15 +136,8 @@ func (l *postgresLookup) Open(_ context.Context, claim connectors.Claim) (connec
 	return l, nil
 }
 
-// Close ends an idle session normally, and closes the socket of a busy one.
-func (l *postgresLookup) Close() error {
-	if l.busy.TryLock() {
-		defer l.busy.Unlock()
-		return closeConn(l.conn)
-	}
-
-	return l.conn.PgConn().Conn().Close()
-}
+// Close implements connectors.Writer. It interrupts a query.
+func (l *postgresLookup) Close() error { return l.life.Close() }
 
 // Write implements connectors.PlainWriter.
 func (l *postgresLookup) Write(ctx context.Context, batch *message.Batch, i, j int) error {
@@ -148,18 +149,42 @@ func (l *postgresLookup) Write(ctx context.Context, batch *message.Batch, i, j i
 func (l *postgresLookup) WriteReply(ctx context.Context, batch *message.Batch, i, j int, replies *message.Batch) error {
 	l.busy.Lock()
 	defer l.busy.Unlock()
+	ctx, cancel := l.life.Limit(ctx)
+	defer cancel()
+
+	var err error
+	if l.conn, err = l.sink.client.Acquire(ctx); err != nil {
+		return l.sink.wrapError("connect", err)
+	}
+	defer l.conn.Release()
+
 	if err := l.claim.Gate(); err != nil {
 		return err
 	}
 
+	step := j - i
+	if l.conn.IsPooled() {
+		step = 1 // a pooler may take the session away after the first answer
+	}
+
 	errs := make([]error, j-i)
-	answered := l.askTogether(ctx, batch, i, j, replies)
-	if answered == j {
-		return nil
+	for n := l.askTogether(ctx, batch, i, j, replies); n < j; n += step {
+		if err := l.askEach(ctx, batch, n, min(n+step, j), replies, errs[n-i:]); err != nil {
+			return l.sink.wrapError("look up", err)
+		}
+	}
+
+	return refusedRows(i, errs)
+}
+
+// askEach sends a query for each of messages [i, j). It notes the refusals in errs, which begins with that of i.
+func (l *postgresLookup) askEach(ctx context.Context, batch *message.Batch, i, j int, replies *message.Batch, errs []error) error {
+	if err := l.conn.Declare(ctx, l.query); err != nil {
+		return err
 	}
 
 	pipeline := l.conn.PgConn().StartPipeline(ctx)
-	for n := answered; n < j; n++ {
+	for n := i; n < j; n++ {
 		l.values = l.values[:0]
 		if l.encoder != nil {
 			if l.row, _, errs[n-i] = l.encoder.AppendRow(l.row[:0], batch, n); errs[n-i] != nil {
@@ -169,12 +194,12 @@ func (l *postgresLookup) WriteReply(ctx context.Context, batch *message.Batch, i
 			l.values = appendParameters(l.values, l.row)
 		}
 
-		pipeline.SendQueryPrepared(lookupName, l.values, l.formats, nil)
+		l.conn.Send(pipeline, l.query, l.values, l.formats)
 		pipeline.SendPipelineSync()
 	}
 
 	err := pipeline.Flush()
-	for n := answered; n < j && err == nil; n++ {
+	for n := i; n < j && err == nil; n++ {
 		if errs[n-i] == nil {
 			errs[n-i], err = readAnswer(pipeline, batch.Msg(n), replies)
 		}
@@ -184,11 +209,7 @@ func (l *postgresLookup) WriteReply(ctx context.Context, batch *message.Batch, i
 		err = closing
 	}
 
-	if err != nil {
-		return l.sink.wrapError("look up", err)
-	}
-
-	return refusedRows(i, errs)
+	return err
 }
 
 // readAnswer reads the result of one query. refusal is an error that the message caused.
@@ -232,11 +253,10 @@ func refusedRows(i int, errs []error) error {
 	return bad.AsError()
 }
 
-// literalLookup is a connection to MySQL or SQLite that answers messages.
+// literalLookup answers messages from MySQL or SQLite.
 type literalLookup struct {
 	sink      *literalSink
-	pool      *sql.DB
-	conn      *sql.Conn
+	db        *sql.DB
 	claim     connectors.Claim
 	insertion insertion
 	around    []string
@@ -251,18 +271,18 @@ type literalLookup struct {
 var _ connectors.ReplyWriter = (*literalLookup)(nil)
 
 func (s *literalSink) prepareLookup(ctx context.Context) (connectors.Prepared, error) {
-	pool, err := s.db.connect()
+	db, err := s.db.connect()
 	if err != nil {
 		return nil, s.wrapError("connect", err)
 	}
 
-	l := &literalLookup{sink: s, pool: pool, branchEnd: unionBranchEnd(s.cfg.stmt, s.dialect), life: wait.NewLifetime()}
+	l := &literalLookup{sink: s, db: db, branchEnd: unionBranchEnd(s.cfg.stmt, s.dialect), life: wait.NewLifetime()}
 	l.insertion, l.around = newInsertion(s.cfg.stmt, s.dialect)
-	if l.conn, err = pool.Conn(ctx); err != nil {
-		return nil, errors.Join(s.wrapError("connect", err), pool.Close())
+	if err := db.PingContext(ctx); err != nil {
+		return nil, errors.Join(s.wrapError("connect", err), db.Close())
 	}
 
-	checked, err := l.conn.PrepareContext(ctx, l.insertion.head+strings.Join(l.around, "?")+l.insertion.tail)
+	checked, err := db.PrepareContext(ctx, l.insertion.head+strings.Join(l.around, "?")+l.insertion.tail)
 	if err != nil {
 		return nil, errors.Join(s.wrapError("prepare the lookup_query", err), l.Close())
 	}
@@ -286,8 +306,7 @@ func (l *literalLookup) Open(_ context.Context, claim connectors.Claim) (connect
 // Close implements connectors.Writer. It interrupts a query.
 func (l *literalLookup) Close() error {
 	l.life.End()
-	_ = l.conn.Close() // an interrupted query has closed it
-	return l.pool.Close()
+	return l.db.Close()
 }
 
 // Write implements connectors.PlainWriter.
@@ -335,7 +354,7 @@ func (l *literalLookup) ask(ctx context.Context, batch *message.Batch, i int) (f
 	}
 
 	l.statement = append(l.statement, l.insertion.tail...)
-	rows, err := l.conn.QueryContext(ctx, viewString(l.statement))
+	rows, err := l.db.QueryContext(ctx, viewString(l.statement))
 	if err != nil {
 		return false, err
 	}

@@ -138,7 +138,7 @@ func (l *literalLookup) askTogether(ctx context.Context, batch *message.Batch, i
 
 // queryUnion runs the statement, whose first column is the number of a message.
 func (l *literalLookup) queryUnion(ctx context.Context, count int) ([][]byte, error) {
-	rows, err := l.conn.QueryContext(ctx, viewString(l.statement))
+	rows, err := l.db.QueryContext(ctx, viewString(l.statement))
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/tx"
 	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/pool"
 	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -21,54 +22,64 @@ import (
 
 // mysqlDatabase is a database of MySQL or MariaDB.
 type mysqlDatabase struct {
-	cfg  *Config
-	spec *route.Spec
-	tls  *tls.Config
-	dial *dial.Config
+	cfg     *Config
+	spec    *route.Spec
+	tls     *tls.Config
+	server  *dial.Config
+	client  *dial.Client // of the writers
+	sharing pool.Options
 }
 
-func newMySQL(cfg *Config, spec *route.Spec) (database, error) {
+func newMySQL(cfg *Config, site connectors.Site) (database, error) {
+	spec := site.Spec
 	settings, err := cfg.TLS.ClientIfGiven(spec.Access)
 	if err != nil {
 		return nil, err
 	}
 
-	db := &mysqlDatabase{cfg: cfg, spec: spec, tls: settings}
+	db := &mysqlDatabase{cfg: cfg, spec: spec, tls: settings, sharing: cfg.sharing(site)}
 	timeout := statementTimeout
 	if cfg.loads() {
 		timeout = loadTimeout
 	}
 
-	db.dial, err = dial.Parse(cfg.URL, dial.Options{
-		TLS: db.tls, Access: spec.Access, ConnectTimeout: cfg.AcquireTimeout, LockTimeout: lockTimeout, ReplyTimeout: timeout, MaxConns: 1,
+	db.server, err = dial.Parse(cfg.URL, dial.Options{
+		TLS: db.tls, Access: spec.Access, ConnectTimeout: cfg.AcquireTimeout, LockTimeout: lockTimeout, ReplyTimeout: timeout,
 		MultiStatements: cfg.Key != nil,
 	})
-	return db, err
+	if err != nil {
+		return nil, err
+	}
+
+	purpose := "writer" // its sessions get another sql_mode
+	if cfg.LookupQuery != "" {
+		purpose = "lookup"
+	}
+
+	db.client = db.server.NewClient(purpose, cfg.writerSharing(db.sharing))
+	return db, nil
 }
 
-func (db *mysqlDatabase) connect() (*sql.DB, error) { return db.dial.Pool() }
+func (db *mysqlDatabase) connect() (*sql.DB, error) { return db.client.BorrowedDB(), nil }
+
+func (db *mysqlDatabase) connectAlone() (*sql.DB, error) { return db.server.Pool() }
+
+func (db *mysqlDatabase) close() error { return db.client.Close() }
 
 func (db *mysqlDatabase) openStore(ctx context.Context) (recordStore, error) {
-	return ckpt.OpenWith(ctx, db.cfg.URL, ckpt.DefaultTable, dial.Options{
-		TLS: db.tls, Access: db.spec.Access, ConnectTimeout: db.cfg.AcquireTimeout,
-		MaxConns: int(db.cfg.MaxConnections), MaxIdle: db.cfg.IdleTimeout, MaxConnLifetime: db.cfg.MaxLifetime,
-	})
+	return ckpt.OpenShared(ctx, db.cfg.URL, ckpt.DefaultTable, dial.Options{TLS: db.tls, Access: db.spec.Access, ConnectTimeout: db.cfg.AcquireTimeout}, db.sharing)
 }
 
-func (db *mysqlDatabase) session(ctx context.Context, conn *sql.Conn) (string, error) {
+func (db *mysqlDatabase) newMark(ctx context.Context, conn *sql.Conn) (*dial.Writer, error) {
 	if err := dial.CheckDurability(ctx, conn); err != nil {
 		if dial.IsLost(err) {
-			return "", err
+			return nil, err
 		}
 
-		return "", connectors.Permanent(err, "")
+		return nil, connectors.Permanent(err, "")
 	}
 
-	if err := dial.KeepWrittenValues(ctx, conn); err != nil {
-		return "", err
-	}
-
-	return dial.Session(ctx, conn)
+	return dial.NewWriter(ctx, conn)
 }
 
 func (db *mysqlDatabase) maxStatement(ctx context.Context, conn *sql.Conn) (size int, err error) {

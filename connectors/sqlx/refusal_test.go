@@ -105,7 +105,7 @@ func TestManyBadRowsWithAKeyAreNotSearchedInQuadraticTime(t *testing.T) {
 	}
 
 	// The table has the rows of the first attempt, and no others.
-	if size := harness.PostgresValue[int](t, url, "SELECT sum(pg_relation_size(oid)) FROM pg_class WHERE relname LIKE 'mqb_rows%' AND relpersistence = 't'"); size == 0 || size > 100*bad {
+	if size := harness.PostgresValue[int](t, url, "SELECT sum(pg_relation_size(oid)) FROM pg_class WHERE relname LIKE 'mqb_stage%' AND relpersistence = 't'"); size == 0 || size > 100*bad {
 		t.Errorf("the temporary tables hold %d bytes of %d rows", size, bad)
 	}
 }

@@ -32,13 +32,11 @@ const digestSQL = `SELECT coalesce(hashtextextended(string_agg(concat_ws(' ', at
 // after it in the same round trip commits nothing.
 const shapeSQL = `SELECT 1/CASE WHEN (` + digestSQL + `) = $2::text::bigint THEN 1 ELSE 0 END`
 
-// shapeName is the name of the prepared shapeSQL.
-const shapeName = "mqb_shape"
+var shapeCheck = dial.NewStatement(shapeSQL, nil, nil)
 
-// addCheck adds the check to a batch. If it fails, the number of results is the number of
-// statements before it.
-func (s shape) addCheck(batch *pgconn.Batch, look *pgconn.StatementDescription) {
-	batch.ExecStatement(look, s.checkArgs(), nil, nil)
+// addCheck adds the check to a batch.
+func (s shape) addCheck(batch *pgconn.Batch, conn *dial.Conn) {
+	conn.Queue(batch, shapeCheck, s.checkArgs(), nil)
 }
 
 // readShape must be called before the table is read. Then the first transaction notices a
@@ -90,7 +88,7 @@ func (w *writer) checkShapes(ctx context.Context, txn *tx.Txn) error {
 }
 
 func (w *writer) checkShape(ctx context.Context, shape shape) error {
-	err := w.pg.ExecPrepared(ctx, shapeName, shape.checkArgs(), nil, nil).Read().Err
+	err := w.pg.ExecParams(ctx, shapeSQL, shape.checkArgs(), nil, nil, nil).Read().Err
 	if dial.Code(err) == dial.CodeDivisionByZero {
 		return fmt.Errorf("table %s %w", shape.table, errAltered)
 	}
@@ -102,17 +100,19 @@ const opCheckTable = "look at the table"
 
 // CheckTable implements tx.TableChecker. Close interrupts it.
 func (w *writer) CheckTable() error {
-	w.connLock.Lock()
-	defer w.connLock.Unlock()
+	shape := w.tableShape()
+	if shape.table == "" {
+		return nil
+	}
 
-	ctx, cancel := context.WithTimeout(context.Background(), statementTimeout)
-	defer cancel()
+	return w.withConnection(context.Background(), func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+		defer cancel()
 
-	if shape := w.tableShape(); shape.table != "" {
 		if err := w.checkShape(ctx, shape); err != nil {
 			return w.wrapError(opCheckTable, err)
 		}
-	}
 
-	return nil
+		return nil
+	})
 }

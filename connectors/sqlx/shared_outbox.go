@@ -31,7 +31,7 @@ const (
 	laneTableSuffix = "_partitions"
 	// maxOutboxName leaves room for the suffix in the 63 bytes that PostgreSQL keeps of a name.
 	maxOutboxName = 63 - len(laneTableSuffix)
-	// outboxConnections is the size of the pool that the partitions of a route share on a node.
+	// outboxConnections is how often the partitions of a route open a file of SQLite.
 	outboxConnections = 4
 	// outboxTimeout bounds one statement.
 	outboxTimeout = time.Minute
@@ -144,7 +144,7 @@ func newOutboxStore(outbox *route.Outbox, site connectors.Site) (*outboxStore, e
 		return nil, connectors.Permanent(fmt.Errorf("route %s: outbox: %w", s.routeName, err), "")
 	}
 
-	if s.db != nil {
+	if s.db != nil && s.dialect == dialectSQLite {
 		s.db.SetMaxOpenConns(outboxConnections)
 		s.db.SetMaxIdleConns(outboxConnections)
 		s.db.SetConnMaxIdleTime(time.Minute)
@@ -154,7 +154,7 @@ func newOutboxStore(outbox *route.Outbox, site connectors.Site) (*outboxStore, e
 }
 
 func (s *outboxStore) newPool(site connectors.Site) (*sql.DB, error) {
-	rules := site.Spec.Access
+	rules, sharing := site.Spec.Access, (&Config{}).sharing(site)
 	switch {
 	case s.dialect == dialectPostgres:
 		server, err := dial.Parse(s.URL, dial.Options{Access: rules, ApplicationName: "mqb " + s.routeName})
@@ -162,14 +162,14 @@ func (s *outboxStore) newPool(site connectors.Site) (*sql.DB, error) {
 			return nil, err
 		}
 
-		return server.SQL(), nil
+		return server.NewClient(sharing).DB(), nil
 	case s.dialect == dialectMySQL:
 		server, err := mysql.Parse(s.URL, mysql.Options{Access: rules})
 		if err != nil {
 			return nil, err
 		}
 
-		return server.Pool()
+		return server.NewClient("outbox", sharing).DB(), nil
 	case s.URL != "":
 		file, err := sqlite.Parse(s.URL, sqlite.Options{Access: rules, LockTimeout: lockTimeout})
 		if err != nil {

@@ -16,7 +16,9 @@ import (
 	ckpt "github.com/mqbridge/mqb/checkpoint/postgres"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/dial/pool"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -36,7 +38,9 @@ var outputVersions = lowestVersions{feature: "the sqlx output", postgres: "12", 
 type sink struct {
 	cfg         *Config
 	spec        *route.Spec
-	dial        *dial.Config
+	server      *dial.Config
+	client      *dial.Client // of the writers
+	sharing     pool.Options
 	tls         *tls.Config // nil: use the settings of url
 	deadLetters *sink       // the route's dlq, if it is in the same database
 	// isDeadLetters means that this is the endpoint of the dlq.
@@ -62,14 +66,14 @@ func newSink(config any, site connectors.Site) (connectors.Sink, error) {
 		return newLiteralSink(cfg, site)
 	}
 
-	sink, err := openSink(cfg, site.Spec)
+	sink, err := openSink(cfg, site)
 	if err != nil {
 		return nil, err
 	}
 
 	sink.isDeadLetters = site.Leg == connectors.LegDeadLetters
 	if letters := cfg.letterConfig(site); letters != nil {
-		if sink.deadLetters, err = openSink(letters, site.Spec); err != nil {
+		if sink.deadLetters, err = openSink(letters, site); err != nil {
 			return nil, fmt.Errorf("dlq: %w", err)
 		}
 	}
@@ -90,7 +94,8 @@ func (c *Config) letterConfig(site connectors.Site) *Config {
 	return nil
 }
 
-func openSink(cfg *Config, spec *route.Spec) (*sink, error) {
+func openSink(cfg *Config, site connectors.Site) (*sink, error) {
+	spec := site.Spec
 	if err := cfg.parseConfig(); err != nil {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", spec.Name, err), "")
 	}
@@ -100,14 +105,14 @@ func openSink(cfg *Config, spec *route.Spec) (*sink, error) {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", spec.Name, err), "")
 	}
 
-	s := &sink{cfg: cfg, spec: spec, tls: settings}
+	s := &sink{cfg: cfg, spec: spec, tls: settings, sharing: cfg.sharing(site)}
 	s.store.Open = s.openStore
 	timeout, silence := statementTimeout, silentTimeout
 	if cfg.loads() {
 		timeout, silence = loadTimeout, loadTimeout
 	}
 
-	s.dial, err = dial.Parse(cfg.URL, dial.Options{
+	s.server, err = dial.Parse(cfg.URL, dial.Options{
 		TLS: s.tls, Access: spec.Access,
 		ApplicationName: "mqb " + spec.Name, ConnectTimeout: cfg.AcquireTimeout,
 		LockTimeout: lockTimeout, StatementTimeout: timeout, IdleInTransaction: silence,
@@ -116,6 +121,7 @@ func openSink(cfg *Config, spec *route.Spec) (*sink, error) {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", spec.Name, err), "")
 	}
 
+	s.client = s.server.NewClient(cfg.writerSharing(s.sharing))
 	return s, nil
 }
 
@@ -130,15 +136,11 @@ func (s *sink) Store(ctx context.Context) (checkpoint.Store, error) {
 }
 
 func (s *sink) openStore(ctx context.Context) (*ckpt.Store, error) {
-	return ckpt.OpenWith(ctx, s.cfg.URL, ckpt.DefaultTable, dial.Options{
-		TLS: s.tls, Access: s.spec.Access,
-		ConnectTimeout: s.cfg.AcquireTimeout, MaxConns: s.cfg.MaxConnections, MinConns: s.cfg.MinConnections,
-		MaxIdle: s.cfg.IdleTimeout, MaxConnLifetime: s.cfg.MaxLifetime,
-	})
+	return ckpt.OpenShared(ctx, s.cfg.URL, ckpt.DefaultTable, dial.Options{TLS: s.tls, Access: s.spec.Access, ConnectTimeout: s.cfg.AcquireTimeout}, s.sharing)
 }
 
-// Close closes the store. The owners of the writers close those.
-func (s *sink) Close() error { return s.store.Close() }
+// Close implements connectors.Sink. The owners of the writers close those.
+func (s *sink) Close() error { return errors.Join(s.store.Close(), s.client.Close()) }
 
 // Check implements connectors.Sink. It reads the table, its columns and the types of the
 // statement, and writes nothing.
@@ -154,21 +156,15 @@ func (s *sink) Check(ctx context.Context) error {
 	return prepared.Close()
 }
 
-// Prepare implements connectors.Sink. It connects and prepares the statements, without
-// taking a lock. It creates a missing queue.
+// Prepare implements connectors.Sink. It looks at the tables, without taking a
+// lock. It creates a missing queue.
 func (s *sink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.Prepared, error) {
 	prepared, err := s.newPrepared(ctx)
 	if err == nil || !s.lacksQueue(err) {
 		return prepared, err
 	}
 
-	conn, err := s.dial.Connect(ctx)
-	if err != nil {
-		return nil, s.wrapError("connect", err)
-	}
-	defer conn.Close(ctx)
-
-	if _, err := conn.Exec(ctx, dialectPostgres.queueSQL(s.cfg.table)); err != nil && !lostCreateRace(err) {
+	if _, err := s.client.Exec(ctx, dialectPostgres.queueSQL(s.cfg.table)); err != nil && !lostCreateRace(err) {
 		return nil, s.wrapError("create table "+s.cfg.table.quotedName(), err)
 	}
 
@@ -181,26 +177,35 @@ func (s *sink) lacksQueue(err error) bool {
 }
 
 func (s *sink) newPrepared(ctx context.Context) (*prepared, error) {
-	conn, err := s.dial.Connect(ctx)
-	if err != nil {
-		return nil, s.wrapError("connect", err)
-	}
-
-	p := &prepared{sink: s, conn: conn}
-	if err := p.prepareStatements(ctx); err != nil {
-		_ = p.Close()
+	p := &prepared{sink: s, mark: dial.NewWriter()}
+	if err := s.inspect(ctx, func(conn *pgx.Conn) error { return p.readTables(ctx, conn) }); err != nil {
 		return nil, err
 	}
 
 	return p, nil
 }
 
-// prepared is a connection with prepared statements.
+// inspect calls look with a connection, for statements that change nothing.
+func (s *sink) inspect(ctx context.Context, look func(*pgx.Conn) error) error {
+	conn, err := s.client.Acquire(ctx)
+	if err != nil {
+		return s.wrapError("connect", err)
+	}
+	defer conn.Release()
+
+	if conn.IsPooled() {
+		// lock_timeout would need a transaction, but some of the statements are expected to fail.
+		limit := time.AfterFunc(lockTimeout, func() { _ = conn.PgConn().CancelRequest(ctx) })
+		defer limit.Stop()
+	}
+
+	return look(conn.Conn)
+}
+
+// prepared is a run that knows the tables. It holds no connection.
 type prepared struct {
-	sink       *sink
-	conn       *pgx.Conn
-	session    string
-	shapeCheck *pgconn.StatementDescription // prepared from shapeSQL
+	sink *sink
+	mark dial.Writer
 	plan
 	target      *target         // with columns: auto; nil if the table has to be created
 	deadLetters *deadLetterPlan // for the dlq, if this is it or it is in the same database
@@ -213,12 +218,15 @@ type plan struct {
 	copy    bool
 	types   []columnType // of the statement's values
 	formats []int16
-	shape   shape // of the table that an INSERT writes to
+	// single is the statement for one row, and result its columns. COPY has neither.
+	single *dial.Statement
+	result []pgconn.FieldDescription
+	shape  shape // of the table that an INSERT writes to
 }
 
-func (p *prepared) prepareStatements(ctx context.Context) error {
+func (p *prepared) readTables(ctx context.Context, conn *pgx.Conn) error {
 	var version string
-	err := p.conn.QueryRow(ctx, versionSQL).Scan(&version)
+	err := conn.QueryRow(ctx, versionSQL).Scan(&version)
 	if err == nil {
 		err = outputVersions.check(version)
 	}
@@ -227,21 +235,13 @@ func (p *prepared) prepareStatements(ctx context.Context) error {
 		return p.sink.wrapError("look at the server", err)
 	}
 
-	if p.session, err = dial.Session(ctx, p.conn); err != nil {
-		return p.sink.wrapError("name the session", err)
-	}
-
-	if p.shapeCheck, err = p.conn.PgConn().Prepare(ctx, shapeName, shapeSQL, nil); err != nil {
-		return p.sink.wrapError("prepare the check of the table", err)
-	}
-
 	switch cfg := p.sink.cfg; {
 	case p.sink.isDeadLetters:
-		p.deadLetters, err = p.sink.prepareDeadLetters(ctx, p.conn)
+		p.deadLetters, err = p.sink.prepareDeadLetters(ctx, conn)
 	case cfg.Columns == "auto":
-		p.target, err = p.sink.findTarget(ctx, p.conn, rowsName)
+		p.target, err = p.sink.findTarget(ctx, conn)
 	default:
-		p.plan, err = p.sink.planStatement(ctx, p.conn, rowsName, cfg.stmt, cfg.useCopy())
+		p.plan, err = p.sink.planStatement(ctx, conn, cfg.stmt, cfg.useCopy())
 	}
 
 	if err != nil {
@@ -249,13 +249,13 @@ func (p *prepared) prepareStatements(ctx context.Context) error {
 	}
 
 	if p.sink.deadLetters != nil {
-		if p.deadLetters, err = p.sink.deadLetters.prepareDeadLetters(ctx, p.conn); err != nil {
+		if p.deadLetters, err = p.sink.deadLetters.prepareDeadLetters(ctx, conn); err != nil {
 			return fmt.Errorf("dlq: %w", err)
 		}
 	}
 
 	var fsync string
-	if err := p.conn.QueryRow(ctx, "SHOW fsync").Scan(&fsync); err != nil {
+	if err := conn.QueryRow(ctx, "SHOW fsync").Scan(&fsync); err != nil {
 		return p.sink.wrapError("read the server's settings", err)
 	}
 
@@ -272,7 +272,7 @@ func (p *prepared) prepareStatements(ctx context.Context) error {
 }
 
 // planStatement finds out the types of a statement's values.
-func (s *sink) planStatement(ctx context.Context, conn *pgx.Conn, name string, stmt *statement, copy bool) (plan, error) {
+func (s *sink) planStatement(ctx context.Context, conn *pgx.Conn, stmt *statement, copy bool) (plan, error) {
 	x := plan{stmt: stmt, copy: copy}
 	if stmt.table != "" {
 		var err error
@@ -296,14 +296,15 @@ func (s *sink) planStatement(ctx context.Context, conn *pgx.Conn, name string, s
 			oids = append(oids, f.DataTypeOID)
 		}
 	} else {
-		description, err := conn.PgConn().Prepare(ctx, statementName(name, 1), stmt.sql, nil)
+		description, err := conn.PgConn().Prepare(ctx, "", stmt.sql, nil)
 		if err != nil {
 			return plan{}, s.wrapError("prepare "+stmt.describeSource(), err)
 		}
 
-		oids = description.ParamOIDs
+		oids, x.result = description.ParamOIDs, description.Fields
+		x.single = dial.NewStatement(stmt.sql, oids, x.result)
 		if strings.Contains(strings.ToUpper(stmt.sql), "CONFLICT") {
-			if err := checkConflictKey(ctx, conn, statementName(name, 1), len(oids)); err != nil {
+			if err := checkConflictKey(ctx, conn, stmt.sql, oids); err != nil {
 				return plan{}, s.wrapError("plan "+stmt.describeSource(), err)
 			}
 		}
@@ -328,13 +329,8 @@ func (s *sink) planStatement(ctx context.Context, conn *pgx.Conn, name string, s
 
 // checkConflictKey lets the server plan a statement. Only then does it look for the unique index
 // for ON CONFLICT. Other errors may come from the missing values.
-func checkConflictKey(ctx context.Context, conn *pgx.Conn, name string, values int) error {
-	nulls := strings.TrimSuffix(strings.Repeat("NULL, ", values), ", ")
-	if values > 0 {
-		nulls = "(" + nulls + ")"
-	}
-
-	if _, err := conn.PgConn().Exec(ctx, "EXPLAIN EXECUTE "+quoteNames(name)+nulls).ReadAll(); dial.Code(err) == codeNoConflictKey {
+func checkConflictKey(ctx context.Context, conn *pgx.Conn, sql string, types []uint32) error {
+	if err := conn.PgConn().ExecParams(ctx, "EXPLAIN "+sql, make([][]byte, len(types)), types, nil, nil).Read().Err; dial.Code(err) == codeNoConflictKey {
 		return err
 	}
 
@@ -346,7 +342,7 @@ const codeNoConflictKey = "42P10"
 
 // findTarget matches the configuration with the table. It returns nil if the table is
 // missing and has to be created.
-func (s *sink) findTarget(ctx context.Context, conn *pgx.Conn, name string) (*target, error) {
+func (s *sink) findTarget(ctx context.Context, conn *pgx.Conn) (*target, error) {
 	op := "look at table " + s.cfg.table.quotedName()
 	table, err := readTable(ctx, conn, s.cfg.table)
 	switch {
@@ -358,7 +354,7 @@ func (s *sink) findTarget(ctx context.Context, conn *pgx.Conn, name string) (*ta
 		return nil, s.wrapError(op, err)
 	}
 
-	x, err := newTarget(name, table, s.cfg)
+	x, err := newTarget(table, s.cfg)
 	if err != nil {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", s.spec.Name, err), "")
 	}
@@ -394,50 +390,51 @@ func (s *sink) checkCopy(ctx context.Context, conn *pgx.Conn, table string) erro
 	return nil
 }
 
-func (p *prepared) Session() string { return p.session }
+func (p *prepared) Session() string { return p.mark.Session() }
 
-func (p *prepared) Close() error { return closeConn(p.conn) }
+func (p *prepared) Close() error { return nil }
 
-// Open implements connectors.Prepared. It prepares the fence, because the table of the
-// records exists only after the claim.
+// Open implements connectors.Prepared. The table of the records exists only after the claim.
 func (p *prepared) Open(ctx context.Context, claim connectors.Claim) (connectors.Writer, error) {
 	if p.unsafe != "" {
 		claim.Log.Warn("the server may lose commits in a crash", "setting", p.unsafe)
 	}
 
+	run := &session{client: p.sink.client, mark: p.mark, life: wait.NewLifetime()}
 	if claim.Leg == connectors.LegDeadLetters {
-		writer, err := p.openDeadLetters(ctx, p.sink, claim)
-		if err != nil {
+		if p.deadLetters == nil {
+			err := p.sink.inspect(ctx, func(conn *pgx.Conn) (err error) {
+				p.deadLetters, err = p.sink.prepareDeadLetters(ctx, conn)
+				return err
+			})
+			if err != nil {
+				return nil, err
+			}
+		}
+
+		writer := run.newWriter(p.sink, claim, p.deadLetters.plan, p.deadLetters.target)
+		if err := writer.start(ctx); err != nil {
 			return nil, err
 		}
 
 		return tx.NewDeadLetterWriter(writer, claim), nil
 	}
 
-	writer, err := p.newWriter(ctx, p.sink, claim, rowsName, p.plan, p.target)
-	if err != nil {
-		return nil, err
-	}
-
+	writer := run.newWriter(p.sink, claim, p.plan, p.target)
+	writer.edits = p.sink.cfg.newEditReader(claim.Log)
 	var letters tx.Session
 	if p.sink.deadLetters != nil {
-		if letters, err = p.openDeadLetters(ctx, p.sink.deadLetters, claim); err != nil {
-			return nil, fmt.Errorf("dlq: %w", err)
-		}
+		letters = run.newWriter(p.sink.deadLetters, claim, p.deadLetters.plan, p.deadLetters.target)
 	}
 
+	var err error
 	if writer.store, err = p.sink.store.Get(ctx); err != nil {
 		return nil, p.sink.wrapError("open the checkpoint table", err)
 	}
 
-	if writer.fence, err = writer.pg.Prepare(ctx, fenceName, ckpt.FenceSQL(ckpt.DefaultTable), nil); err != nil {
-		return nil, p.sink.wrapError("prepare the fence", err)
-	}
-
-	if claim.Inbox != "" {
-		if err := writer.createInbox(ctx); err != nil {
-			return nil, p.sink.wrapError("create table "+tx.InboxTable, err)
-		}
+	run.fence = dial.NewStatement(ckpt.FenceSQL(ckpt.DefaultTable), nil, nil)
+	if err := writer.start(ctx); err != nil {
+		return nil, err
 	}
 
 	if p.sink.cfg.loads() {
@@ -447,40 +444,27 @@ func (p *prepared) Open(ctx context.Context, claim connectors.Claim) (connectors
 	return tx.NewWriter(writer, claim, letters), nil
 }
 
-// openDeadLetters creates the writer of a dlq with the sink to.
-func (p *prepared) openDeadLetters(ctx context.Context, to *sink, claim connectors.Claim) (*writer, error) {
-	if p.deadLetters == nil {
-		var err error
-		if p.deadLetters, err = to.prepareDeadLetters(ctx, p.conn); err != nil {
-			return nil, err
-		}
-	}
-
-	return p.newWriter(ctx, to, claim, deadLetterName, p.deadLetters.plan, p.deadLetters.target)
+// newWriter adds a writer for the sink to.
+func (s *session) newWriter(to *sink, claim connectors.Claim, rows plan, x *target) *writer {
+	w := &writer{session: s, sink: to, claim: claim, plan: rows, rowStatements: map[int]*dial.Statement{1: rows.single}}
+	w.target.Store(x)
+	s.writers = append(s.writers, w)
+	return w
 }
 
-// newWriter creates a writer for the sink to on this connection.
-func (p *prepared) newWriter(ctx context.Context, to *sink, claim connectors.Claim, name string, rows plan, x *target) (*writer, error) {
-	w := &writer{sink: to, conn: p.conn, pg: p.conn.PgConn(), claim: claim, shapeCheck: p.shapeCheck, name: name, plan: rows, rowsPrepared: map[int]bool{1: true}}
-	if name == rowsName {
-		w.edits = to.cfg.newEditReader(claim.Log)
-	}
-
-	if x != nil {
-		if err := x.prepareStage(ctx, p.conn); err != nil {
-			return nil, to.wrapError("create the temporary table for upserts", err)
+// start creates the inbox, and reports a missing right before the first rows arrive.
+func (w *writer) start(ctx context.Context) error {
+	return w.withConnection(ctx, func(ctx context.Context) error {
+		if err := w.equip(ctx); err != nil {
+			return w.sink.wrapError(opPrepare, err)
 		}
 
-		w.target.Store(x)
-	}
+		if w.fence == nil || w.claim.Inbox == "" {
+			return nil
+		}
 
-	return w, nil
-}
-
-func closeConn(conn *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	return conn.Close(ctx)
+		return w.sink.wrapError("create table "+tx.InboxTable, w.createInbox(ctx))
+	})
 }
 
 // wrapError adds the class, the route and the operation to an error.
@@ -525,7 +509,7 @@ func (s *sink) errorHint(err error) string {
 		}
 
 		return "create the table, or correct its name"
-	case "42703":
+	case codeNoColumn:
 		if s.wholePayload() {
 			return "set columns: auto to write each field to the column of its name, or add the column payload for whole records"
 		}
@@ -539,7 +523,7 @@ func (s *sink) errorHint(err error) string {
 		return "grant INSERT on the table (with a key also SELECT, UPDATE and DELETE, and TEMPORARY on the database), and SELECT, INSERT and UPDATE on " + ckpt.DefaultTable +
 			"; a route from a queue also needs SELECT and INSERT on " + tx.InboxTable + ", or CREATE on the schema"
 	case dial.CodeProtocol:
-		return "url seems to lead to a connection pooler; use the address of the server itself"
+		return "url leads to a connection pooler, which refuses this parameter; remove it from url, and set it with ALTER ROLE"
 	case "28P01", "28000":
 		return "check the user and the password in url"
 	case "3D000":

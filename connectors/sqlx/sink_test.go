@@ -92,62 +92,68 @@ var ways = map[string]struct {
 
 func TestSink(t *testing.T) {
 	t.Parallel()
-	for name, way := range ways {
+	for name := range ways {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			url := harness.Postgres(t).NewDatabase(t)
-			way.cfg.URL = url
-			sinktest.Run(t, sinktest.Harness{New: func(t *testing.T) *sinktest.Subject {
-				harness.PostgresExec(t, url, "DROP TABLE IF EXISTS t, "+ckpt.DefaultTable+"; "+way.table)
-				return &sinktest.Subject{
-					Open: func(t *testing.T) connectors.Sink { return newSink(t, way.cfg) },
-					Rows: func(t *testing.T) [][]byte {
-						rows, err := harness.PostgresConnect(t, url).Query(t.Context(), way.rows)
-						if err != nil {
-							t.Fatal(err)
-						}
-
-						var out [][]byte
-						for rows.Next() {
-							var s string
-							if err := rows.Scan(&s); err != nil {
-								t.Fatal(err)
-							}
-
-							out = append(out, []byte(s))
-						}
-
-						return out
-					},
-					Unencodable: func(i int) []byte { return fmt.Appendf(nil, "{\"id\":%d,\"text\":\"\\u0000\x00\"}", i) },
-					Refused:     func(i int) []byte { return []byte(`{"id":666,"text":"no"}`) },
-					Block: func(t *testing.T) func() {
-						conn := harness.PostgresConnect(t, url)
-						if _, err := conn.Exec(t.Context(), "BEGIN; LOCK TABLE t IN EXCLUSIVE MODE"); err != nil {
-							t.Fatal(err)
-						}
-
-						return func() { _, _ = conn.Exec(context.Background(), "ROLLBACK") }
-					},
-					Freeze: func(t *testing.T) (string, func(string)) {
-						conn := harness.PostgresConnect(t, url)
-						session, err := dial.Session(t.Context(), conn)
-						if err != nil {
-							t.Fatal(err)
-						}
-
-						return session, func(key string) {
-							if _, err := conn.Exec(t.Context(), "BEGIN"); err != nil {
-								t.Fatal(err)
-							}
-
-							if _, err := conn.Exec(t.Context(), "SELECT FROM "+ckpt.DefaultTable+" WHERE key = $1 FOR UPDATE", key); err != nil {
-								t.Fatal(err)
-							}
-						}
-					},
-				}
-			}})
+			testSink(t, name, url, url)
 		})
 	}
+}
+
+// testSink runs the suite for one of the ways. The sink reaches the database at url through sinkURL.
+func testSink(t *testing.T, name, url, sinkURL string) {
+	way := ways[name]
+	way.cfg.URL = sinkURL
+	sinktest.Run(t, sinktest.Harness{New: func(t *testing.T) *sinktest.Subject {
+		harness.PostgresExec(t, url, "DROP TABLE IF EXISTS t, "+ckpt.DefaultTable+"; "+way.table)
+		return &sinktest.Subject{
+			Open: func(t *testing.T) connectors.Sink { return newSink(t, way.cfg) },
+			Rows: func(t *testing.T) [][]byte {
+				rows, err := harness.PostgresConnect(t, url).Query(t.Context(), way.rows)
+				if err != nil {
+					t.Fatal(err)
+				}
+
+				var out [][]byte
+				for rows.Next() {
+					var s string
+					if err := rows.Scan(&s); err != nil {
+						t.Fatal(err)
+					}
+
+					out = append(out, []byte(s))
+				}
+
+				return out
+			},
+			Unencodable: func(i int) []byte { return fmt.Appendf(nil, "{\"id\":%d,\"text\":\"\\u0000\x00\"}", i) },
+			Refused:     func(i int) []byte { return []byte(`{"id":666,"text":"no"}`) },
+			Block: func(t *testing.T) func() {
+				conn := harness.PostgresConnect(t, url)
+				if _, err := conn.Exec(t.Context(), "BEGIN; LOCK TABLE t IN EXCLUSIVE MODE"); err != nil {
+					t.Fatal(err)
+				}
+
+				return func() { _, _ = conn.Exec(context.Background(), "ROLLBACK") }
+			},
+			Freeze: func(t *testing.T) (string, func(string)) {
+				conn := harness.PostgresConnect(t, url)
+				session, err := dial.Session(t.Context(), conn)
+				if err != nil {
+					t.Fatal(err)
+				}
+
+				return session, func(key string) {
+					if _, err := conn.Exec(t.Context(), "BEGIN"); err != nil {
+						t.Fatal(err)
+					}
+
+					if _, err := conn.Exec(t.Context(), "SELECT FROM "+ckpt.DefaultTable+" WHERE key = $1 FOR UPDATE", key); err != nil {
+						t.Fatal(err)
+					}
+				}
+			},
+		}
+	}})
 }

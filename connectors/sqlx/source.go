@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -13,7 +14,6 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/dial/mysql"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
-	"github.com/mqbridge/mqb/internal/dial/sqlite"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/route"
 )
@@ -86,10 +86,12 @@ func (c *Config) sourceCapabilities() route.SourceCapabilities {
 
 // source reads a table in the order of a column.
 type source struct {
-	cfg  *Config
-	spec *route.Spec
-	node string
-	open func(ctx context.Context) (cursorTable, error)
+	cfg     *Config
+	spec    *route.Spec
+	node    string
+	open    func(ctx context.Context) (cursorTable, error)
+	connect func() (*sql.DB, error)
+	client  io.Closer // nil in SQLite
 	// isInteger reports whether the cursor column was an integer when Identify last saw it.
 	isInteger *atomic.Bool
 	meter     backlogMeter
@@ -114,34 +116,8 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 		return fail(err)
 	}
 
-	queue := &queueSource{source: *s}
-	switch s.cfg.dialect() {
-	case dialectPostgres:
-		server, err := dial.Parse(s.cfg.URL, dial.Options{TLS: settings, Access: site.Spec.Access, ApplicationName: "mqb " + site.Spec.Name, ConnectTimeout: s.cfg.AcquireTimeout})
-		if err != nil {
-			return fail(err)
-		}
-
-		queue.pool = func() (*sql.DB, error) { return server.SQL(), nil }
-		s.open = func(ctx context.Context) (cursorTable, error) { return openPostgresTable(ctx, s.cfg, s.spec, server) }
-	case dialectMySQL:
-		server, err := mysql.Parse(s.cfg.URL, mysql.Options{TLS: settings, Access: site.Spec.Access, ConnectTimeout: s.cfg.AcquireTimeout, MaxConns: 2})
-		if err != nil {
-			return fail(err)
-		}
-
-		queue.pool = server.Pool
-		s.open = func(ctx context.Context) (cursorTable, error) {
-			return openSQLTable(ctx, s.cfg, s.spec, server.ForReading())
-		}
-	default:
-		file, err := sqlite.Parse(s.cfg.URL, sqlite.Options{Access: site.Spec.Access, LockTimeout: lockTimeout})
-		if err != nil {
-			return fail(err)
-		}
-
-		queue.pool = file.Pool
-		s.open = func(ctx context.Context) (cursorTable, error) { return openSQLTable(ctx, s.cfg, s.spec, file) }
+	if err := s.connectInput(site, settings); err != nil {
+		return fail(err)
 	}
 
 	if s.cfg.OrderColumn != "" {
@@ -149,7 +125,7 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 	}
 
 	if s.cfg.CursorColumn == "" {
-		return queue, nil
+		return &queueSource{s}, nil
 	}
 
 	return s, nil
@@ -274,8 +250,14 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 	return reader, nil
 }
 
-// Close implements connectors.Source. The runs close their connections.
-func (s *source) Close() error { return nil }
+// Close implements connectors.Source.
+func (s *source) Close() error {
+	if s.client == nil {
+		return nil
+	}
+
+	return s.client.Close()
+}
 
 // Errors of MySQL.
 const codeNoTableRight, codeNoColumnRight = 1142, 1143

@@ -105,8 +105,8 @@ func (s *drainSource) Warnings(ctx context.Context) ([]string, error) {
 	return warnings, err
 }
 
-// Close implements connectors.Source. The runs close their connections.
-func (s *drainSource) Close() error { return nil }
+// Close implements connectors.Source.
+func (s *drainSource) Close() error { return s.rows.Close() }
 
 // orderColumnWording adapts the advice of the cursor's tables.
 var orderColumnWording = strings.NewReplacer("cursor_column", "order_column", "grant SELECT on", "grant SELECT and DELETE on")
@@ -297,6 +297,8 @@ func (r *drainReader) Read(ctx context.Context) (*message.Batch, error) {
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return nil, ctx.Err()
+		case isLockTimeout(err):
+			continue
 		case err != nil || batch != nil:
 			return batch, err
 		case r.claim.Spec.ExitOnEmpty:

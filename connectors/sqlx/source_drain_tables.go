@@ -47,8 +47,7 @@ func (t *postgresTable) checkDrainable(ctx context.Context) error {
 		return errNoPrimaryKey
 	}
 
-	_, err := t.conn.PgConn().Exec(ctx, "EXPLAIN DELETE FROM "+t.from).ReadAll()
-	return err
+	return t.withConnection(ctx, func() error { return t.conn.PgConn().Exec(ctx, "EXPLAIN DELETE FROM "+t.from).Close() })
 }
 
 func (t *postgresTable) placeColumns() []string {
@@ -56,23 +55,21 @@ func (t *postgresTable) placeColumns() []string {
 }
 
 func (t *postgresTable) queryOldest(ctx context.Context, limit int) (bool, error) {
-	if err := t.describeShape(ctx); err != nil {
+	err := t.withConnection(ctx, func() error {
+		if err := t.describeShape(ctx); err != nil {
+			return err
+		}
+
+		var args postgresArguments
+		query := t.selectSQL() + " WHERE " + t.afterRow(nil, &args) + " ORDER BY " + strings.Join(t.placeColumns(), ", ") + " LIMIT " + strconv.Itoa(limit)
+		t.openResult(ctx, query, args)
+		return nil
+	})
+	if err != nil {
 		return false, err
 	}
 
-	var args postgresArguments
-	query := t.selectSQL() + " WHERE " + t.afterRow(nil, &args) + " ORDER BY " + strings.Join(t.placeColumns(), ", ") + " LIMIT " + strconv.Itoa(limit)
-	t.result, t.isFirst = t.conn.PgConn().ExecParams(context.Background(), query, args.values, args.types, nil, nil), true
 	return t.next()
-}
-
-func (t *postgresTable) skipRest() (err error) {
-	if t.result != nil {
-		_, err = t.result.Close()
-		t.result = nil
-	}
-
-	return err
 }
 
 // durableCommitSQL makes a delete survive a crash of the server. The next position doesn't list its rows.
@@ -108,8 +105,13 @@ func (t *postgresTable) deleteRows(ctx context.Context, places []byte) error {
 	var batch pgconn.Batch
 	batch.ExecParams(durableCommitSQL, nil, nil, nil, nil)
 	batch.ExecParams(string(statement), args.values, args.types, nil, nil)
-	_, err := t.conn.PgConn().ExecBatch(ctx, &batch).ReadAll()
-	return err
+	return t.withConnection(ctx, func() error {
+		if t.borrowed.IsPooled() {
+			batch.ExecParams("COMMIT", nil, nil, nil, nil)
+		}
+
+		return t.conn.PgConn().ExecBatch(ctx, &batch).Close()
+	})
 }
 
 func (t *sqlTable) checkDrainable(ctx context.Context) error {

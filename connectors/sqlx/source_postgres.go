@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/lists"
@@ -19,12 +19,11 @@ import (
 )
 
 // postgresTable is a cursorTable. It streams the result of a query, since that doesn't disturb
-// writers.
+// writers. If too many others do so, it reads pages, and has no connection between them.
 type postgresTable struct {
 	cfg          *Config
 	spec         *route.Spec
-	server       *dial.Config
-	conn         *pgx.Conn
+	user         string
 	oid          uint32
 	schema, name string
 	from         string // the table or the query, as SQL
@@ -36,20 +35,15 @@ type postgresTable struct {
 	keys         keyRange
 
 	postgresShape
-	result    *pgconn.ResultReader
-	isFirst   bool  // result is before its first row
+	postgresQueries
+	isPaged   bool  // the open query
 	jsonNulls []int // scratch
 }
 
-func openPostgresTable(ctx context.Context, cfg *Config, spec *route.Spec, server *dial.Config) (cursorTable, error) {
-	conn, err := server.ConnectText(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	t := &postgresTable{cfg: cfg, spec: spec, server: server, conn: conn, from: dialectPostgres.quoteTable(cfg.table)}
-	if err := t.describe(ctx); err != nil {
-		t.close()
+func openPostgresTable(ctx context.Context, cfg *Config, spec *route.Spec, client *dial.Client, user string) (cursorTable, error) {
+	t := &postgresTable{cfg: cfg, spec: spec, user: user, from: dialectPostgres.quoteTable(cfg.table)}
+	t.client = client
+	if err := t.withConnection(ctx, func() error { return t.describe(ctx) }); err != nil {
 		return nil, err
 	}
 
@@ -109,7 +103,7 @@ func (t *postgresTable) findPolicies(ctx context.Context) error {
 		return err
 	}
 
-	t.hiddenRows = []string{fmt.Sprintf("row-level security may hide rows of %s from the role %s, and they are not read (to read all rows, use a role with BYPASSRLS)", t.cfg.Table, t.server.User())}
+	t.hiddenRows = []string{fmt.Sprintf("row-level security may hide rows of %s from the role %s, and they are not read (to read all rows, use a role with BYPASSRLS)", t.cfg.Table, t.user)}
 	return nil
 }
 
@@ -151,18 +145,16 @@ func (t *postgresTable) afterRow(after rowPlace, args *postgresArguments) string
 
 // findValue returns the cursor column of the first row that the rest of a query selects.
 func (t *postgresTable) findValue(ctx context.Context, rest string, args postgresArguments) (value string, found bool, err error) {
-	if t.conn.IsClosed() {
-		if err := t.reconnect(ctx); err != nil {
-			return "", false, err
+	err = t.withConnection(ctx, func() error {
+		result := t.conn.PgConn().ExecParams(ctx, "SELECT "+t.place[0].name+" FROM "+t.from+" t WHERE "+rest+" LIMIT 1", args.values, args.types, nil, nil).Read()
+		if found = result.Err == nil && len(result.Rows) > 0; found {
+			value = string(result.Rows[0][0])
 		}
-	}
 
-	result := t.conn.PgConn().ExecParams(ctx, "SELECT "+t.place[0].name+" FROM "+t.from+" t WHERE "+rest+" LIMIT 1", args.values, args.types, nil, nil).Read()
-	if result.Err != nil || len(result.Rows) == 0 {
-		return "", false, result.Err
-	}
+		return result.Err
+	})
 
-	return string(result.Rows[0][0]), true, nil
+	return value, found, err
 }
 
 func (t *postgresTable) hasNullCursor(ctx context.Context) (found bool, err error) {
@@ -183,27 +175,6 @@ func (t *postgresTable) hasEqualRows(ctx context.Context, place rowPlace) (found
 	return found, err
 }
 
-// reconnect opens a connection in place of one that a cancelled call has closed.
-func (t *postgresTable) reconnect(ctx context.Context) error {
-	again, err := openPostgresTable(ctx, t.cfg, t.spec, t.server)
-	if err != nil {
-		return err
-	}
-
-	if again.identity() != t.identity() {
-		again.close()
-		return errors.New("the table was replaced")
-	}
-
-	if err := again.restrict(t.keys); err != nil {
-		again.close()
-		return err
-	}
-
-	*t = *again.(*postgresTable)
-	return nil
-}
-
 func (t *postgresTable) lastValue(ctx context.Context, after rowPlace) (value string, found bool, err error) {
 	var args postgresArguments
 	condition := t.afterRow(after, &args)
@@ -222,7 +193,7 @@ const writeLocks = `FROM pg_locks WHERE locktype = 'relation' AND mode IN ('RowE
 // awaitWriters reads the locks instead of asking for one, which would block other writers.
 func (t *postgresTable) awaitWriters(ctx context.Context) error {
 	var writers []string
-	if err := t.conn.QueryRow(ctx, "SELECT coalesce(array_agg(DISTINCT virtualtransaction), '{}') "+writeLocks, t.oid).Scan(&writers); err != nil {
+	if err := t.client.QueryRow(ctx, "SELECT coalesce(array_agg(DISTINCT virtualtransaction), '{}') "+writeLocks, t.oid).Scan(&writers); err != nil {
 		return err
 	}
 
@@ -231,7 +202,7 @@ func (t *postgresTable) awaitWriters(ctx context.Context) error {
 			return err
 		}
 
-		if err := t.conn.QueryRow(ctx, "SELECT coalesce(array_agg(DISTINCT virtualtransaction), '{}') "+writeLocks+" AND virtualtransaction = ANY ($2)", t.oid, writers).Scan(&writers); err != nil {
+		if err := t.client.QueryRow(ctx, "SELECT coalesce(array_agg(DISTINCT virtualtransaction), '{}') "+writeLocks+" AND virtualtransaction = ANY ($2)", t.oid, writers).Scan(&writers); err != nil {
 			return err
 		}
 	}
@@ -239,7 +210,11 @@ func (t *postgresTable) awaitWriters(ctx context.Context) error {
 	return nil
 }
 
-func (t *postgresTable) query(ctx context.Context, after rowPlace, until string, _ int) error {
+func (t *postgresTable) query(ctx context.Context, after rowPlace, until string, limit int) error {
+	return t.withConnection(ctx, func() error { return t.startQuery(ctx, after, until, limit) })
+}
+
+func (t *postgresTable) startQuery(ctx context.Context, after rowPlace, until string, limit int) error {
 	// The table may have been altered, and the connection is busy once the rows arrive.
 	if err := t.describeShape(ctx); err != nil {
 		return err
@@ -249,17 +224,18 @@ func (t *postgresTable) query(ctx context.Context, after rowPlace, until string,
 	condition := t.afterRow(after, &args) + " AND " + args.compare(&t.place[0], "<=", until)
 	order := strings.Join(lists.Map(t.place, func(column postgresPlaceColumn) string { return column.name }), ", ")
 
-	// The result outlives this call. close ends it.
-	t.result = t.conn.PgConn().ExecParams(context.Background(), t.selectSQL()+" WHERE "+condition+" ORDER BY "+order, args.values, args.types, nil, nil)
-	t.isFirst = true
+	// A stream would also keep a session of a pooler from its other clients.
+	if t.isPaged = t.borrowed.IsPooled() || !t.borrowed.Keep(); t.isPaged {
+		order += " LIMIT " + strconv.Itoa(limit)
+	}
+
+	t.openResult(ctx, t.selectSQL()+" WHERE "+condition+" ORDER BY "+order, args)
 	return nil
 }
 
 func (t *postgresTable) next() (bool, error) {
 	if !t.result.NextRow() {
-		_, err := t.result.Close()
-		t.result = nil
-		return false, err
+		return false, t.skipRest()
 	}
 
 	if t.isFirst && !slices.Equal(t.result.FieldDescriptions(), t.fields) {
@@ -269,8 +245,6 @@ func (t *postgresTable) next() (bool, error) {
 	t.isFirst = false
 	return true, nil
 }
-
-func (t *postgresTable) interrupt() { _ = t.conn.PgConn().Conn().Close() }
 
 func (t *postgresTable) appendRow(dst []byte) ([]byte, error) {
 	return t.encoder.AppendRow(dst, t.result.Values()[:len(t.table.Columns)]), nil
@@ -297,14 +271,12 @@ func (t *postgresTable) appendPlace(dst []byte) (place []byte, number int64, isN
 	return dst, number, isNumber
 }
 
-func (t *postgresTable) pause() (ended bool) { return false }
-
-func (t *postgresTable) hasIntegerCursor() bool { return t.isInteger }
-
-func (t *postgresTable) close() {
-	if t.result != nil {
-		t.interrupt() // don't wait for the rest of the rows
+func (t *postgresTable) pause() (ended bool) {
+	if t.isPaged {
+		_ = t.skipRest() // the next query reads these rows again
 	}
 
-	_ = t.conn.Close(context.Background())
+	return t.isPaged
 }
+
+func (t *postgresTable) hasIntegerCursor() bool { return t.isInteger }

@@ -34,8 +34,7 @@ const (
 // queueSource reads a table with the columns id, payload and locked_until, as an sqlx output
 // without columns fills it. Several consumers share the rows.
 type queueSource struct {
-	source
-	pool func() (*sql.DB, error)
+	*source
 }
 
 // Partitions implements connectors.Source.
@@ -80,12 +79,12 @@ func (s *queueSource) Open(ctx context.Context, claim connectors.Claim) (connect
 }
 
 func (s *queueSource) openQueue(ctx context.Context) (*tableQueue, error) {
-	db, err := s.pool()
+	db, err := s.connect()
 	if err != nil {
 		return nil, s.wrapError("open "+s.cfg.Table, err)
 	}
 
-	q := &tableQueue{source: &s.source, db: db, dialect: s.cfg.dialect(), pending: map[*claimedRow]bool{}}
+	q := &tableQueue{source: s.source, db: db, dialect: s.cfg.dialect(), pending: map[*claimedRow]bool{}}
 	q.table = q.dialect.quoteTable(s.cfg.table)
 	q.life = wait.NewLifetime()
 	if err := q.dialect.checkVersion(ctx, db, queueVersions); err != nil {

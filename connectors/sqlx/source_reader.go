@@ -185,7 +185,7 @@ func (r *cursorReader) Read(ctx context.Context) (*message.Batch, error) {
 	defer cancel()
 
 	for !r.held {
-		if err := r.findRow(ctx); err != nil {
+		if err := r.findRow(ctx); err != nil && (r.failed != nil || !isLockTimeout(err)) {
 			return nil, r.wrapError("read "+r.cfg.Table, err)
 		}
 	}

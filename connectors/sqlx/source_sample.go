@@ -44,8 +44,13 @@ func (t *postgresTable) boundaryColumns() []string {
 	return t.placeColumns()
 }
 
-func (t *postgresTable) estimate(ctx context.Context) (dial.Estimate, error) {
-	return dial.EstimateQuery(ctx, t.conn.PgConn(), "SELECT t.* FROM "+t.from+" t")
+func (t *postgresTable) estimate(ctx context.Context) (estimate dial.Estimate, err error) {
+	err = t.withConnection(ctx, func() error {
+		estimate, err = dial.EstimateQuery(ctx, t.conn.PgConn(), "SELECT t.* FROM "+t.from+" t")
+		return err
+	})
+
+	return estimate, err
 }
 
 func (t *postgresTable) estimateRows(ctx context.Context) (float64, error) {
@@ -68,13 +73,15 @@ func (t *postgresTable) sample(ctx context.Context, fraction float64, add func(r
 
 	columns := strings.Join(t.boundaryColumns(), ", ")
 	query := fmt.Sprintf("SELECT %s FROM %s WHERE %s AND random() < %g ORDER BY %[1]s", columns, from, t.afterRow(nil, nil), fraction)
-	result := t.conn.PgConn().ExecParams(ctx, query, nil, nil, nil, nil)
-	for result.NextRow() {
-		add(lists.Map(result.Values(), func(value []byte) string { return string(value) }))
-	}
+	return t.withConnection(ctx, func() error {
+		result := t.conn.PgConn().ExecParams(ctx, query, nil, nil, nil, nil)
+		for result.NextRow() {
+			add(lists.Map(result.Values(), func(value []byte) string { return string(value) }))
+		}
 
-	_, err := result.Close()
-	return err
+		_, err := result.Close()
+		return err
+	})
 }
 
 func (t *sqlTable) boundaryColumns() []string { return t.placeColumns() }

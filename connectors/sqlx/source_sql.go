@@ -42,6 +42,7 @@ type sqlTable struct {
 
 	ctx       context.Context // of interrupt
 	cancel    context.CancelFunc
+	conn      *sql.Conn // of the query
 	statement *sql.Stmt
 	rows      *sql.Rows
 	values    []any // the columns, the place and the extras
@@ -61,8 +62,8 @@ type sqlPlaceColumn struct {
 	bind func(text string) (sql string, args []any, err error)
 }
 
-func openSQLTable(ctx context.Context, cfg *Config, spec *route.Spec, server interface{ Pool() (*sql.DB, error) }) (cursorTable, error) {
-	db, err := server.Pool()
+func openSQLTable(ctx context.Context, cfg *Config, spec *route.Spec, connect func() (*sql.DB, error)) (cursorTable, error) {
+	db, err := connect()
 	if err != nil {
 		return nil, err
 	}
@@ -127,8 +128,16 @@ func signatureOf(column *sql.ColumnType) string {
 // startQuery prepares the query, since only then does MySQL send all digits of a float.
 func (t *sqlTable) startQuery(ctx context.Context, query string, args []any) (err error) {
 	t.endQuery()
-	if t.statement, err = t.db.PrepareContext(ctx, query); err == nil {
+	if t.conn, err = t.db.Conn(ctx); err != nil {
+		return err
+	}
+
+	if t.statement, err = t.conn.PrepareContext(ctx, query); err == nil {
 		t.rows, err = t.statement.QueryContext(ctx, args...)
+	}
+
+	if err != nil {
+		t.endQuery()
 	}
 
 	return err
@@ -143,7 +152,11 @@ func (t *sqlTable) endQuery() {
 		_ = t.statement.Close()
 	}
 
-	t.rows, t.statement = nil, nil
+	if t.conn != nil {
+		_ = t.conn.Close()
+	}
+
+	t.rows, t.statement, t.conn = nil, nil, nil
 }
 
 func (t *sqlTable) identity() string { return "" }
@@ -285,7 +298,7 @@ func (t *sqlTable) hasEqualRows(ctx context.Context, place rowPlace) (found bool
 	return found, err
 }
 
-func (t *sqlTable) query(_ context.Context, after rowPlace, until string, limit int) error {
+func (t *sqlTable) query(ctx context.Context, after rowPlace, until string, limit int) error {
 	var condition sqlCondition
 	where := t.afterRow(after, &condition) + " AND " + condition.compare(&t.place[0], "<=", until)
 	if condition.err != nil {
@@ -295,6 +308,7 @@ func (t *sqlTable) query(_ context.Context, after rowPlace, until string, limit 
 	selected := append(lists.Map(t.place, func(column sqlPlaceColumn) string { return column.selected }), t.extras...)
 	order := lists.Map(t.place, func(column sqlPlaceColumn) string { return column.operand })
 	query := fmt.Sprintf("SELECT t.*, %s FROM %s t WHERE %s ORDER BY %s LIMIT %d", strings.Join(selected, ", "), t.from, where, strings.Join(order, ", "), limit)
+	defer context.AfterFunc(ctx, t.interrupt)() // it may wait for a connection
 	if err := t.startQuery(t.ctx, query, condition.args); err != nil {
 		return err
 	}

@@ -2,8 +2,6 @@ package sqlx
 
 import (
 	"context"
-	"database/sql"
-	"database/sql/driver"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -12,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/pool"
 	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 	"github.com/mqbridge/mqb/internal/wait"
 )
@@ -26,43 +25,51 @@ func (t *sqlTable) awaitWriters(ctx context.Context) error {
 		return nil
 	}
 
+	writers, err := t.findWriters(ctx)
+	for try := 1; err == nil && len(writers) > 0; try++ {
+		if err := pauseForList(ctx, try); err != nil {
+			return err
+		}
+
+		var present []string
+		present, _, err = listWriters(ctx, t.db)
+		writers = slices.DeleteFunc(writers, func(writer string) bool { return !slices.Contains(present, writer) })
+	}
+
+	return err
+}
+
+// findWriters returns the transactions that may write now.
+func (t *sqlTable) findWriters(ctx context.Context) ([]string, error) {
 	// The server updates its list only after nobody has read it for 0.1 s, so other readers can keep
 	// it stale. A list is new enough if it has a transaction that begins now. The connection is
 	// discarded afterwards, so that its id names only this transaction.
 	conn, err := t.db.Conn(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 
-	defer func() { _ = conn.Raw(func(any) error { return driver.ErrBadConn }) }()
+	defer pool.Discard(conn)
 	if _, err := conn.ExecContext(ctx, "START TRANSACTION WITH CONSISTENT SNAPSHOT"); err != nil {
-		return err
+		return nil, err
 	}
 
-	var writers []string
-	for try, isKnown := 0, false; !isKnown || len(writers) > 0; try++ {
-		if !isKnown && try == staleTries {
-			return errStaleWriters
+	for try := range staleTries {
+		if err := pauseForList(ctx, try); err != nil {
+			return nil, err
 		}
 
-		// Longer and random pauses give the server time for an update.
-		if err := wait.Sleep(ctx, writerPoll+time.Duration(min(try, staleTries))*rand.N(writerPoll)); err != nil { // #nosec G404 -- not a secret
-			return err
+		if writers, isNew, err := listWriters(ctx, conn); isNew || err != nil {
+			return writers, err
 		}
-
-		present, isNew, err := listWriters(ctx, conn)
-		if err != nil {
-			return err
-		}
-
-		if isNew && !isKnown {
-			writers, isKnown = slices.Clone(present), true
-		}
-
-		writers = slices.DeleteFunc(writers, func(writer string) bool { return !slices.Contains(present, writer) })
 	}
 
-	return nil
+	return nil, errStaleWriters
+}
+
+// pauseForList makes longer and random pauses, which give the server time to update its list.
+func pauseForList(ctx context.Context, try int) error {
+	return wait.Sleep(ctx, writerPoll+time.Duration(min(try, staleTries))*rand.N(writerPoll)) // #nosec G404 -- not a secret
 }
 
 const staleTries = 30
@@ -71,7 +78,7 @@ var errStaleWriters = errors.New("the server doesn't update information_schema.i
 
 // listWriters returns the transactions of MySQL that may write. hasOwn means that the list also has
 // the one of this connection.
-func listWriters(ctx context.Context, conn *sql.Conn) (writers []string, hasOwn bool, err error) {
+func listWriters(ctx context.Context, conn sqlrows.Querier) (writers []string, hasOwn bool, err error) {
 	var id string
 	var isOwn bool
 	rows := sqlrows.Query(ctx, conn, `SELECT trx_id, trx_mysql_thread_id = connection_id() FROM information_schema.innodb_trx WHERE NOT trx_autocommit_non_locking

@@ -10,6 +10,7 @@ import (
 
 	ckpt "github.com/mqbridge/mqb/checkpoint/sqlite"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/dial/mysql"
 	dial "github.com/mqbridge/mqb/internal/dial/sqlite"
 	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 	"github.com/mqbridge/mqb/route"
@@ -34,12 +35,16 @@ func newSQLite(cfg *Config, spec *route.Spec) (database, error) {
 
 func (db *sqliteDatabase) connect() (*sql.DB, error) { return db.writer.Pool() }
 
+func (db *sqliteDatabase) connectAlone() (*sql.DB, error) { return db.connect() }
+
 func (db *sqliteDatabase) openStore(ctx context.Context) (recordStore, error) {
 	return ckpt.OpenWith(ctx, db.store, ckpt.DefaultTable)
 }
 
-// session returns "", since nobody can end the session of another process.
-func (db *sqliteDatabase) session(context.Context, *sql.Conn) (string, error) { return "", nil }
+func (db *sqliteDatabase) close() error { return nil }
+
+// newMark returns nil, since nobody can end the session of another process.
+func (db *sqliteDatabase) newMark(context.Context, *sql.Conn) (*mysql.Writer, error) { return nil, nil }
 
 func (db *sqliteDatabase) maxStatement(context.Context, *sql.Conn) (int, error) {
 	return lib.SQLITE_MAX_SQL_LENGTH - statementBytes, nil

@@ -23,7 +23,7 @@ import (
 
 // Config is the configuration of the endpoint.
 type Config struct {
-	URL         string `yaml:"url" names:"url" required:"true" doc:"postgres://user:password@host:5432/database, mysql:// or mariadb:// in the same form, or sqlite:///path/file.db (?mode=rwc creates a missing file). Connect to the server itself, not to a pooler."`
+	URL         string `yaml:"url" names:"url" required:"true" doc:"postgres://user:password@host:5432/database, mysql:// or mariadb:// in the same form, or sqlite:///path/file.db (?mode=rwc creates a missing file). PostgreSQL may be behind PgBouncer."`
 	Username    string `yaml:"username" doc:"The user to log in as, instead of the one in url."`
 	Password    string `yaml:"password" secret:"true" doc:"The password, instead of the one in url. Special characters need no escapes."`
 	Table       string `yaml:"table" doc:"Name of the table, such as orders or sales.orders, in the spelling of the database. Put names that contain a dot in double quotes. Without columns and insert_query, the whole payload is written to the column payload; for a dlq see docs/sql.md."`
@@ -46,8 +46,8 @@ type Config struct {
 
 	TLS connectors.TLS `yaml:"tls" doc:"TLS settings. They replace sslmode and similar parameters of url."`
 
-	MaxConnections    int32         `yaml:"max_connections" default:"10" min:"1" max:"1000" doc:"Maximum number of connections for checkpoint records. Each running partition has one more."`
-	MinConnections    int32         `yaml:"min_connections" default:"0" min:"0" max:"1000" doc:"Connections for checkpoint records to keep open."`
+	MaxConnections    int32         `yaml:"max_connections" default:"10" min:"1" max:"1000" doc:"How many connections the partitions of this endpoint share on each node. All routes of a node together open at most the highest value among those that use the server."`
+	MinConnections    int32         `yaml:"min_connections" default:"0" min:"0" max:"1000" doc:"How many connections stay open after idle_timeout_ms."`
 	AcquireTimeout    time.Duration `yaml:"acquire_timeout_ms" default:"30000" min:"1ms" doc:"Timeout of one attempt to connect."`
 	IdleTimeout       time.Duration `yaml:"idle_timeout_ms" default:"600000" min:"1ms" doc:"Close a pooled connection when it has been idle for this time."`
 	MaxLifetime       time.Duration `yaml:"max_lifetime_ms" default:"1800000" min:"1ms" doc:"Close a pooled connection at this age."`

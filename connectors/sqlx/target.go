@@ -9,8 +9,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/lists"
@@ -27,7 +25,7 @@ import (
 // parameters (unnest) or statements with many rows. If a key may be repeated, the temporary
 // table numbers its rows, since their order on disk can differ from the order of insertion.
 type target struct {
-	name         string // prefix, as in writer
+	stageName    string // of the temporary table; it changes with the shape of the table
 	table        *table
 	columns      []tableColumn // columns for fields, and the extra column
 	index        map[string]int
@@ -64,10 +62,10 @@ const (
 )
 
 // stageTable is the temporary table for upserts.
-func (x *target) stageTable() string { return "pg_temp." + quoteNames(x.name) }
+func (x *target) stageTable() string { return "pg_temp." + quoteNames(x.stageName) }
 
 // numberedTable is the temporary table for upserts whose keys may be repeated.
-func (x *target) numberedTable() string { return "pg_temp." + quoteNames(x.name+"_numbered") }
+func (x *target) numberedTable() string { return "pg_temp." + quoteNames(x.stageName+"_numbered") }
 
 type copyStatementKey struct {
 	kind     rowKind
@@ -82,8 +80,8 @@ type copyStatement struct {
 }
 
 // newTarget matches the configuration with a table.
-func newTarget(name string, t *table, cfg *Config) (*target, error) {
-	x := &target{name: name, table: t, extra: -1, deleted: -1, strict: cfg.OnMismatch == "fail", orderColumn: "mqb_order", index: map[string]int{}}
+func newTarget(t *table, cfg *Config) (*target, error) {
+	x := &target{table: t, extra: -1, deleted: -1, strict: cfg.OnMismatch == "fail", orderColumn: "mqb_order", index: map[string]int{}}
 	for _, k := range append(slices.Clone(cfg.Key), cfg.ExtraColumn, cfg.DeletedColumn) {
 		if k != "" && !t.hasColumn(k) {
 			return nil, fmt.Errorf("table %s has no writable column %q", t.name, k)
@@ -119,6 +117,7 @@ func newTarget(name string, t *table, cfg *Config) (*target, error) {
 		}
 	}
 
+	x.stageName = fmt.Sprintf("mqb_stage_%x", uint64(t.shape.digest)) // #nosec G115 -- a name
 	x.namedKey = lists.Map(cfg.Key, func(name string) int { return x.index[name] })
 	for t.hasColumn(x.orderColumn) {
 		x.orderColumn += "_"
@@ -266,17 +265,13 @@ func (x *target) copyStatement(kind rowKind, distinct bool) *copyStatement {
 	return f
 }
 
-// prepareStage creates the temporary tables. Their columns have the same types as the
+// createStageSQL returns the statements that create the temporary tables. Their columns have the same types as the
 // target, but no constraints, so that errors come from the target.
-func (x *target) prepareStage(ctx context.Context, conn *pgx.Conn) error {
-	if x.key == nil {
-		return nil
+func (x *target) createStageSQL() []string {
+	return []string{
+		"CREATE TEMPORARY TABLE IF NOT EXISTS " + x.stageTable() + " ON COMMIT DELETE ROWS AS SELECT " + quoteNames(x.allNames()...) + " FROM " + x.table.name + " WITH NO DATA",
+		"CREATE TEMPORARY TABLE IF NOT EXISTS " + x.numberedTable() + " (LIKE " + x.stageTable() + ", " + quoteNames(x.orderColumn) + " bigint GENERATED ALWAYS AS IDENTITY (CACHE 1000)) ON COMMIT DELETE ROWS",
 	}
-
-	_, err := conn.PgConn().Exec(ctx, "DROP TABLE IF EXISTS "+x.stageTable()+", "+x.numberedTable()+
-		"; CREATE TEMPORARY TABLE "+quoteNames(x.name)+" ON COMMIT DELETE ROWS AS SELECT "+quoteNames(x.allNames()...)+" FROM "+x.table.name+" WITH NO DATA"+
-		"; CREATE TABLE "+x.numberedTable()+" (LIKE "+x.stageTable()+", "+quoteNames(x.orderColumn)+" bigint GENERATED ALWAYS AS IDENTITY (CACHE 1000)) ON COMMIT DELETE ROWS").ReadAll()
-	return err
 }
 
 // maxStaged is how many rows a temporary table holds in a transaction before it is

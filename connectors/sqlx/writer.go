@@ -6,8 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
-	"sync"
+	"strings"
 	"sync/atomic"
 
 	"github.com/jackc/pgx/v5"
@@ -24,33 +23,23 @@ import (
 	"github.com/mqbridge/mqb/internal/pgbinary"
 )
 
-// writer is the tx.Session of a PostgreSQL connection.
+// writer is the tx.Session of PostgreSQL.
 type writer struct {
-	sink       *sink
-	conn       *pgx.Conn
-	pg         *pgconn.PgConn
-	claim      connectors.Claim
-	store      *ckpt.Store
-	fence      *pgconn.StatementDescription
-	shapeCheck *pgconn.StatementDescription
+	*session
+	sink  *sink
+	claim connectors.Claim
+	store *ckpt.Store
 	plan
-	// name is the prefix of the prepared statements and the temporary table. If the dlq is
-	// in the same database, two writers share the session.
-	name string
 	// target is set with columns: auto. It is nil until a missing table was created.
 	target       atomic.Pointer[target]
 	loggedFields connectors.DroppedLog
 	edits        *changes.Reader // nil without a key, and for dead letters
 
-	connLock sync.Mutex // held during a commit, which uses the connection
-	isOpen   bool       // the transaction of a load has begun; guarded by connLock
-	closed   atomic.Bool
-
-	rowsPrepared  map[int]bool // statements for n rows; guarded by connLock
-	values        [][]byte     // scratch; guarded by connLock
-	rowFormats    []int16      // formats for the longest statement; guarded by connLock
-	stagedRows    int          // rows since the temporary tables were truncated; guarded by connLock
-	singleRowTxns int          // transactions to write row by row; guarded by connLock
+	rowStatements map[int]*dial.Statement // by the number of rows; guarded by connLock
+	values        [][]byte                // scratch; guarded by connLock
+	rowFormats    []int16                 // formats for the longest statement; guarded by connLock
+	stagedRows    int                     // rows since the temporary tables were truncated; guarded by connLock
+	singleRowTxns int                     // transactions to write row by row; guarded by connLock
 
 	applier    *applier      // nil until the first change; guarded by connLock
 	displaced  displacedRows // guarded by connLock
@@ -59,8 +48,6 @@ type writer struct {
 
 var _ tx.Session = (*writer)(nil)
 
-const fenceName = "mqb_fence"
-
 // Operations of a commit, as errors name them.
 const (
 	opRows   = "write rows"
@@ -68,15 +55,6 @@ const (
 	// opLetters is part of opRows' round trip.
 	opLetters = "write dead letters"
 )
-
-// Prefixes of prepared statements.
-const (
-	rowsName       = "mqb_rows"
-	deadLetterName = "mqb_letters"
-)
-
-// statementName returns the name of the prepared statement for n rows.
-func statementName(writer string, n int) string { return writer + "_" + strconv.Itoa(n) }
 
 // formatOf returns the format of a parameter: binary for bytea, text for all others.
 func formatOf(oid uint32) int16 {
@@ -122,24 +100,6 @@ func (w *writer) newObjectEncoder(target *target) *objectEncoder {
 	return encoder
 }
 
-// Close ends an idle session normally. During a commit it closes the socket, which the
-// server notices within a second.
-func (w *writer) Close() error {
-	if w.closed.Swap(true) {
-		return nil
-	}
-
-	if w.connLock.TryLock() {
-		defer w.connLock.Unlock()
-		return closeConn(w.conn)
-	}
-
-	err := w.pg.Conn().Close()
-	w.connLock.Lock()
-	defer w.connLock.Unlock()
-	return err
-}
-
 const droppedFieldHint = "add the column, or set extra_column"
 
 func (w *writer) countDropped(name string) *atomic.Int64 {
@@ -150,8 +110,10 @@ func (w *writer) countDropped(name string) *atomic.Int64 {
 // round trip. The record is locked only briefly, and a process that freezes in between
 // commits nothing.
 func (w *writer) Commit(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
-	w.connLock.Lock()
-	defer w.connLock.Unlock()
+	return w.withConnection(ctx, func(ctx context.Context) error { return w.commit(ctx, txn, swap) })
+}
+
+func (w *writer) commit(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
 	letters := txn.DeadLetters()
 	if txn.Unencoded() {
 		if err := w.encodePayloads(ctx, txn); err != nil {
@@ -163,6 +125,10 @@ func (w *writer) Commit(ctx context.Context, txn *tx.Txn, swap *connectors.Swap)
 		if err := letters.Session().(*writer).encodePayloads(ctx, letters); err != nil {
 			return txn.Writer().DeadLetterError(err)
 		}
+	}
+
+	if err := w.equip(ctx); err != nil {
+		return w.checkTakeover(ctx, swap, opPrepare, err)
 	}
 
 	if w.sink.cfg.loads() {
@@ -231,7 +197,7 @@ func (w *writer) Commit(ctx context.Context, txn *tx.Txn, swap *connectors.Swap)
 func (w *writer) end(ctx context.Context, shapes []shape, swap *connectors.Swap) (passed int, err error) {
 	batch := &pgconn.Batch{}
 	for _, shape := range shapes {
-		shape.addCheck(batch, w.shapeCheck)
+		shape.addCheck(batch, w.borrowed)
 	}
 
 	want := len(shapes) + 1
@@ -241,7 +207,7 @@ func (w *writer) end(ctx context.Context, shapes []shape, swap *connectors.Swap)
 			return 0, err
 		}
 
-		batch.ExecStatement(w.fence, fence, nil, nil)
+		w.borrowed.Queue(batch, w.fence, fence, nil)
 		want++
 	}
 
@@ -256,7 +222,7 @@ func (w *writer) end(ctx context.Context, shapes []shape, swap *connectors.Swap)
 
 	results, err := w.pg.ExecBatch(ctx, batch).ReadAll()
 	if err != nil {
-		return len(results), err
+		return len(slices.DeleteFunc(results, func(result *pgconn.Result) bool { return result.Err != nil })), err
 	}
 
 	// COMMIT of a failed transaction returns ROLLBACK, not an error.
@@ -278,6 +244,7 @@ func (w *writer) checkTakeover(ctx context.Context, swap *connectors.Swap, op st
 		return w.wrapError(op, err)
 	}
 
+	w.release()
 	return w.wrapError(op, tx.CheckOwner(ctx, w.store, *swap, err))
 }
 
@@ -287,6 +254,7 @@ func (w *writer) fencedError(ctx context.Context, swap connectors.Swap) error {
 		return err
 	}
 
+	w.release()
 	return w.wrapError(opCommit, tx.FencedError(ctx, w.store, swap))
 }
 
@@ -354,8 +322,7 @@ func (w *writer) writeRows(ctx context.Context, txn *tx.Txn) error {
 func (w *writer) sendRows(ctx context.Context, txn *tx.Txn, i, j int, first string) error {
 	switch target := w.target.Load(); {
 	case i == j: // only the position moves
-		_, err := w.pg.Exec(ctx, first).ReadAll()
-		return err
+		return w.exec(ctx, first)
 	case target != nil && target.key != nil && (w.keepsOrder || hasChanges(txn, i, j)):
 		return w.applyRows(ctx, target, txn, i, j, first)
 	case target != nil:
@@ -379,8 +346,10 @@ func (w *writer) sendRows(ctx context.Context, txn *tx.Txn, i, j int, first stri
 	}
 
 	p := w.pg.StartPipeline(ctx)
-	if first != "" {
-		p.SendQueryParams(first, nil, nil, nil, nil)
+	for statement := range strings.SplitSeq(first, statementSeparator) {
+		if statement != "" {
+			p.SendQueryParams(statement, nil, nil, nil, nil)
+		}
 	}
 
 	width := w.stmt.valueCount()
@@ -395,7 +364,7 @@ func (w *writer) sendRows(ctx context.Context, txn *tx.Txn, i, j int, first stri
 			w.rowFormats = append(w.rowFormats, w.formats...)
 		}
 
-		p.SendQueryPrepared(statementName(w.name, n), w.values, w.rowFormats[:n*width], nil)
+		w.borrowed.Send(p, w.rowStatements[n], w.values, w.rowFormats[:n*width])
 		i += n
 		if unsent >= flushBytes {
 			unsent = 0
@@ -429,13 +398,15 @@ func appendParameters(values [][]byte, rows []byte) [][]byte {
 	return values
 }
 
+const statementSeparator = "; "
+
 // joinStatements joins two statements for one round trip. Each may be "".
 func joinStatements(first, second string) string {
 	if first == "" || second == "" {
 		return first + second
 	}
 
-	return first + "; " + second
+	return first + statementSeparator + second
 }
 
 // flushBytes is how much of a pipeline is sent at once. It keeps the driver's buffer small.
@@ -461,14 +432,13 @@ func (w *writer) nextRowCount(left int) int {
 func (w *writer) prepareRows(ctx context.Context, n int) error {
 	for n > 0 {
 		k := w.nextRowCount(n)
-		if !w.rowsPrepared[k] {
+		if w.rowStatements[k] == nil {
 			types := slices.Repeat(lists.Map(w.types, func(typ columnType) uint32 { return typ.oid }), k)
+			w.rowStatements[k] = dial.NewStatement(w.stmt.sqlForRows(k), types, w.result)
+		}
 
-			if _, err := w.pg.Prepare(ctx, statementName(w.name, k), w.stmt.sqlForRows(k), types); err != nil {
-				return err
-			}
-
-			w.rowsPrepared[k] = true
+		if err := w.borrowed.Declare(ctx, w.rowStatements[k]); err != nil {
+			return err
 		}
 
 		n %= k

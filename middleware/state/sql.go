@@ -15,10 +15,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5/stdlib"
 	lib "modernc.org/sqlite/lib"
 
+	"github.com/mqbridge/mqb/connectors/sqlconns"
 	"github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/pool"
 	"github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/dial/sqlite"
 	"github.com/mqbridge/mqb/internal/dial/sqlrows"
@@ -27,7 +28,6 @@ import (
 const (
 	lockTimeout = 5 * time.Second
 	callTimeout = 30 * time.Second
-	maxConns    = 4
 	// chunkRows is the number of rows in a statement. It stays below the limits on parameters.
 	chunkRows = 500
 	// sweepInterval is the time between two deletions of expired values.
@@ -86,38 +86,32 @@ type sqlStore struct {
 	dialect
 	db    *sql.DB
 	table string // quoted
-	close func() // closes the pool underneath db
 	swept atomic.Int64
 }
 
 func openPostgres(ctx context.Context, rawURL string, opt Options) (Store, error) {
 	rawURL, table := splitTable(rawURL, opt.Table)
-	cfg, err := postgres.Parse(rawURL, postgres.Options{ApplicationName: "mqb state", LockTimeout: lockTimeout, StatementTimeout: callTimeout, MaxConns: maxConns, Access: opt.Access})
+	cfg, err := postgres.Parse(rawURL, postgres.Options{ApplicationName: "mqb state", LockTimeout: lockTimeout, StatementTimeout: callTimeout, Access: opt.Access})
 	if err != nil {
 		return nil, err
 	}
 
-	pool, err := cfg.Pool(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	return newSQLStore(ctx, postgresDialect, stdlib.OpenDBFromPool(pool), table, pool.Close)
+	return newSQLStore(ctx, postgresDialect, cfg.NewClient(opt.sharing()).DB(), table)
 }
 
 func openMySQL(ctx context.Context, rawURL string, opt Options) (Store, error) {
 	rawURL, table := splitTable(rawURL, opt.Table)
-	cfg, err := mysql.Parse(rawURL, mysql.Options{LockTimeout: lockTimeout, ReplyTimeout: callTimeout, MaxConns: maxConns, Access: opt.Access})
+	cfg, err := mysql.Parse(rawURL, mysql.Options{LockTimeout: lockTimeout, ReplyTimeout: callTimeout, Access: opt.Access})
 	if err != nil {
 		return nil, err
 	}
 
-	db, err := cfg.Pool()
-	if err != nil {
-		return nil, err
-	}
+	return newSQLStore(ctx, mysqlDialect, cfg.NewClient("state", opt.sharing()).DB(), table)
+}
 
-	return newSQLStore(ctx, mysqlDialect, db, table, nil)
+// sharing lets the store take its connections from those of the node.
+func (o Options) sharing() pool.Options {
+	return pool.Options{Servers: sqlconns.Of(o.Scope), Credentials: pool.Credentials("", o.Access)}
 }
 
 func openSQLite(ctx context.Context, rawURL string, opt Options) (Store, error) {
@@ -161,14 +155,14 @@ func openFile(ctx context.Context, cfg *sqlite.Config, opt Options) (Store, erro
 		return nil, errors.Join(fmt.Errorf("open %s: %w", cfg.Path(), err), db.Close())
 	}
 
-	return newSQLStore(ctx, sqliteDialect, db, opt.Table, nil)
+	return newSQLStore(ctx, sqliteDialect, db, opt.Table)
 }
 
-func newSQLStore(ctx context.Context, d dialect, db *sql.DB, table string, closePool func()) (Store, error) {
+func newSQLStore(ctx context.Context, d dialect, db *sql.DB, table string) (Store, error) {
 	quote := func(name string) string {
 		return d.quote + strings.ReplaceAll(name, d.quote, d.quote+d.quote) + d.quote
 	}
-	s := &sqlStore{dialect: d, db: db, table: quote(table), close: closePool}
+	s := &sqlStore{dialect: d, db: db, table: quote(table)}
 	// Check for the table before CREATE: the user may not have that privilege, and another process may
 	// create the table at the same time.
 	exists := func() error {
@@ -193,14 +187,7 @@ func newSQLStore(ctx context.Context, d dialect, db *sql.DB, table string, close
 }
 
 // Close implements Store.
-func (s *sqlStore) Close() error {
-	err := s.db.Close()
-	if s.close != nil {
-		s.close()
-	}
-
-	return err
-}
+func (s *sqlStore) Close() error { return s.db.Close() }
 
 // parameter returns the placeholder of parameter n, from 1.
 func (s *sqlStore) parameter(n int) string {

@@ -55,6 +55,7 @@ type Options struct {
 
 // Config is a parsed URL with its options. It is immutable and safe for concurrent use.
 type Config struct {
+	url string
 	cfg *mysql.Config
 	opt Options
 }
@@ -123,7 +124,7 @@ func Parse(rawURL string, opt Options) (*Config, error) {
 	}
 
 	cfg.Logger = silentLogger{} // it also returns the errors that it logs
-	return &Config{cfg: cfg, opt: opt}, nil
+	return &Config{url: rawURL, cfg: cfg, opt: opt}, nil
 }
 
 type silentLogger struct{}

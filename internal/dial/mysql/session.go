@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -48,9 +49,18 @@ func Session(ctx context.Context, conn *sql.Conn) (string, error) {
 // KeepWrittenValues sets the sql_mode of a session that writes users' rows. A 0 for an AUTO_INCREMENT
 // column stays 0. Dates such as 0000-00-00 are stored if the server's own mode allows them.
 func KeepWrittenValues(ctx context.Context, conn *sql.Conn) error {
+	mode, err := writtenValuesMode(ctx, conn)
+	if err != nil {
+		return err
+	}
+
+	return setMode(ctx, conn, mode)
+}
+
+func writtenValuesMode(ctx context.Context, conn *sql.Conn) (string, error) {
 	var global string
 	if err := conn.QueryRowContext(ctx, `SELECT @@GLOBAL.sql_mode`).Scan(&global); err != nil {
-		return fmt.Errorf("mysql: read sql_mode: %w", err)
+		return "", fmt.Errorf("mysql: read sql_mode: %w", err)
 	}
 
 	mode := strictMode + ",NO_AUTO_VALUE_ON_ZERO"
@@ -61,6 +71,10 @@ func KeepWrittenValues(ctx context.Context, conn *sql.Conn) error {
 		}
 	}
 
+	return mode, nil
+}
+
+func setMode(ctx context.Context, conn *sql.Conn, mode string) error {
 	if _, err := conn.ExecContext(ctx, `SET SESSION sql_mode = ?`, mode); err != nil {
 		return fmt.Errorf("mysql: set sql_mode: %w", err)
 	}
@@ -70,8 +84,9 @@ func KeepWrittenValues(ctx context.Context, conn *sql.Conn) error {
 
 // EndSession kills the session and waits until it is gone, with its transaction and
 // locks. It returns nil if the session no longer exists. It does not touch a later
-// session with the same connection id. To end sessions of other users, the user needs
-// CONNECTION_ADMIN (in MySQL, SUPER also works).
+// session with the same connection id. For the name of a Writer, it kills the session that
+// the writer has borrowed. To end sessions of other users, the user needs CONNECTION_ADMIN
+// (in MySQL, SUPER also works).
 func EndSession(ctx context.Context, db Querier, session string) error {
 	id, token, ok := strings.Cut(session, ":")
 	if !ok || id == "" || token == "" || strings.Trim(id, "0123456789") != "" {
@@ -83,18 +98,18 @@ func EndSession(ctx context.Context, db Querier, session string) error {
 	// Repeat KILL until the session is gone: it is only a request, and a rollback takes
 	// time. The server ends the transaction before it releases the session's lock.
 	_, err := backoff.Retry(ctx, func() (struct{}, error) {
-		var holder sql.NullString
+		var holder sql.NullInt64
 		err := db.QueryRowContext(ctx, `SELECT IS_USED_LOCK(?)`, lockName(token)).Scan(&holder)
 		switch {
 		case err != nil:
 			return struct{}{}, backoff.Permanent(err)
-		case !holder.Valid || holder.String != id:
+		case !holder.Valid || id != anyConnection && strconv.FormatInt(holder.Int64, 10) != id:
 			return struct{}{}, nil
 		}
 
 		// The server reuses no ids while it runs, so this is still the session that
 		// held the lock.
-		if _, err := db.ExecContext(ctx, `KILL CONNECTION `+id); err != nil && Code(err) != codeNoSuchThread {
+		if _, err := db.ExecContext(ctx, `KILL CONNECTION ?`, holder.Int64); err != nil && Code(err) != codeNoSuchThread {
 			return struct{}{}, backoff.Permanent(err)
 		}
 

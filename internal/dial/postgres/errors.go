@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -114,6 +115,8 @@ func Classify(err error) Class {
 	switch {
 	case errors.Is(err, context.Canceled):
 		return ClassStopped
+	case errors.Is(err, errLosesCommits):
+		return ClassPermanent
 	case errors.As(err, &connect), errors.As(err, &network),
 		errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, net.ErrClosed),
 		errors.Is(err, pgconn.ErrConnClosed), errors.Is(err, context.DeadlineExceeded):
@@ -173,4 +176,13 @@ func isPolicyError(err error) bool {
 func isPoolerError(err error) bool {
 	var pg *pgconn.PgError
 	return errors.As(err, &pg) && strings.HasPrefix(pg.Message, "unsupported startup parameter")
+}
+
+// explainPooler adds the reason if a pooler has refused a connection that needs a session of its own.
+func explainPooler(err error) error {
+	if !isPoolerError(err) {
+		return err
+	}
+
+	return fmt.Errorf("%w: the URL leads to a connection pooler, but replication and syncs need sessions of their own (use the address of the server itself)", err)
 }

@@ -1,9 +1,8 @@
 // Package postgres connects to PostgreSQL, for stores and connectors. It parses and
 // masks URLs, configures sessions, names and ends them, and classifies errors.
 //
-// URLs must name the server itself. A transaction pooler (PgBouncer in "transaction"
-// mode) gives each transaction another session, so a checkpoint record could name the
-// session of another client.
+// A Client shares connections, and works through a transaction pooler such as PgBouncer.
+// All other connections need the server itself.
 package postgres
 
 import (
@@ -47,7 +46,7 @@ type Options struct {
 	// TLS, if set, secures every connection; without TLS nothing is sent. The URL must
 	// not contain sslmode then. The server's name is filled in.
 	TLS *tls.Config
-	// Pool settings; 0 keeps the defaults of pgxpool.
+	// A checkpoint store passes these on to its Client.
 	MaxConns, MinConns       int32
 	MaxIdle, MaxConnLifetime time.Duration
 	// Access limits which files are read and which addresses are connected to. With
@@ -132,20 +131,6 @@ func Parse(rawURL string, opt Options) (*Config, error) {
 	keepAlive := net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 3}
 	dialer := access.Dialer{Dialer: net.Dialer{KeepAliveConfig: keepAlive}, Rules: opt.Access}
 	cfg.DialFunc = dialer.DialContext
-	if opt.MaxConns > 0 {
-		pool.MaxConns = opt.MaxConns
-	}
-
-	pool.MinConns = min(opt.MinConns, pool.MaxConns)
-	if opt.MaxIdle > 0 {
-		pool.MaxConnIdleTime = opt.MaxIdle
-	}
-
-	if opt.MaxConnLifetime > 0 {
-		pool.MaxConnLifetime = opt.MaxConnLifetime
-	}
-
-	pool.AfterConnect = setClientCheck
 	return &Config{pool: pool}, nil
 }
 
@@ -256,7 +241,7 @@ func requireTLS(cfg *pgx.ConnConfig, settings *tls.Config, rawURL string) error 
 // setClientCheck makes the server notice within a second that a client closed its
 // connection while a statement waits.
 func setClientCheck(ctx context.Context, conn *pgx.Conn) error {
-	_, err := conn.Exec(ctx, "SET client_connection_check_interval = '1s'", pgx.QueryExecModeSimpleProtocol)
+	_, err := conn.Exec(ctx, clientCheckSQL, pgx.QueryExecModeSimpleProtocol)
 	if _, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return nil // older than version 14, or not supported on its platform
 	}
@@ -270,7 +255,7 @@ func formatMilliseconds(d time.Duration) string { return strconv.FormatInt(d.Mil
 func (c *Config) Connect(ctx context.Context) (*pgx.Conn, error) {
 	conn, err := pgx.ConnectConfig(ctx, c.pool.ConnConfig.Copy())
 	if err != nil {
-		return nil, fmt.Errorf("postgres: connect to %s: %w", c.Address(), err)
+		return nil, fmt.Errorf("postgres: connect to %s: %w", c.Address(), explainPooler(err))
 	}
 
 	if err := setClientCheck(ctx, conn); err != nil {
@@ -279,16 +264,6 @@ func (c *Config) Connect(ctx context.Context) (*pgx.Conn, error) {
 	}
 
 	return conn, nil
-}
-
-// Pool returns a pool that connects when it is first used. The caller closes it.
-func (c *Config) Pool(ctx context.Context) (*pgxpool.Pool, error) {
-	pool, err := pgxpool.NewWithConfig(ctx, c.pool.Copy())
-	if err != nil {
-		return nil, fmt.Errorf("postgres: pool for %s: %w", c.Address(), err)
-	}
-
-	return pool, nil
 }
 
 // SQL returns a pool for database/sql. The caller closes it.

@@ -30,7 +30,7 @@ func (c *Config) ConnectReplication(ctx context.Context) (conn *pgx.Conn, buffer
 	}
 
 	if conn, err = pgx.ConnectConfig(ctx, cfg); err != nil {
-		return nil, nil, fmt.Errorf("postgres: connect to %s for replication: %w", c.Address(), err)
+		return nil, nil, fmt.Errorf("postgres: connect to %s for replication: %w", c.Address(), explainPooler(err))
 	}
 
 	return conn, buffer, nil

@@ -49,14 +49,21 @@ func SlotSession(ctx context.Context, db Querier, slot string) (session, foreign
 	return session, foreign, nil
 }
 
-// EndSession terminates the session and waits until it is gone, with its transaction
-// and locks. It returns nil if the session no longer exists. It does not touch a later
-// session with the same process id. To end sessions of other roles, the role must be a
-// member of pg_signal_backend.
+// EndSession terminates a session and waits until it is gone, with its transaction and
+// locks. It returns nil if the session no longer exists. It does not touch a later session
+// with the same process id. For the name of a Writer, it ends the session that is within a
+// transaction of that writer. To end sessions of other roles, the role must be a member of
+// pg_signal_backend.
 func EndSession(ctx context.Context, db Querier, session string) error {
 	pid, start, ok := strings.Cut(session, ":")
 	if !ok || pid == "" || start == "" || strings.Trim(pid+start, "0123456789") != "" {
 		return fmt.Errorf("postgres: malformed session name %q", session)
+	}
+
+	query, args := `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+		WHERE pid = $1::text::int AND `+startFormat+` = $2 AND pid <> pg_backend_pid()`, []any{pid, start}
+	if pid == writerPrefix {
+		query, args = endWriterSQL, []any{start}
 	}
 
 	poll := backoff.NewExponentialBackOff()
@@ -65,8 +72,7 @@ func EndSession(ctx context.Context, db Querier, session string) error {
 	// takes time.
 	_, err := backoff.Retry(ctx, func() (struct{}, error) {
 		var signalled bool
-		err := db.QueryRow(ctx, `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-			WHERE pid = $1::text::int AND `+startFormat+` = $2 AND pid <> pg_backend_pid()`, pid, start).Scan(&signalled)
+		err := db.QueryRow(ctx, query, args...).Scan(&signalled)
 		switch {
 		case errors.Is(err, pgx.ErrNoRows):
 			return struct{}{}, nil

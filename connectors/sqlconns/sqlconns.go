@@ -1,0 +1,13 @@
+// Package sqlconns gives the inputs, outputs and stores of a node the connections to SQL servers that they share.
+// It is part of the engine.
+package sqlconns
+
+import (
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/dial/pool"
+)
+
+var servers connectors.Scoped[pool.Servers]
+
+// Of returns the connections of a node.
+func Of(scope *connectors.Scope) *pool.Servers { return servers.In(scope) }

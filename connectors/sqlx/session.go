@@ -1,0 +1,180 @@
+package sqlx
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+	"github.com/mqbridge/mqb/internal/wait"
+)
+
+// session is what the writers of one run have in common: that of the rows, and that of a dlq in the same
+// database. It borrows a connection for each commit.
+type session struct {
+	client *dial.Client
+	// mark is in each transaction, so that the next owner can end it.
+	mark    dial.Writer
+	writers []*writer
+	fence   *dial.Statement // nil if the run writes only dead letters
+
+	life   wait.Lifetime
+	closed atomic.Bool
+
+	connLock sync.Mutex // guards the rest, and is held during a commit
+	isOpen   bool       // the transaction of a load has begun, and keeps the connection
+	// These are the same connection, or nil between two commits.
+	borrowed *dial.Conn
+	conn     *pgx.Conn
+	pg       *pgconn.PgConn
+}
+
+// withConnection calls use with a connection. Close ends its context. An error of the connection itself is wrapped.
+func (w *writer) withConnection(ctx context.Context, use func(ctx context.Context) error) error {
+	w.connLock.Lock()
+	defer w.connLock.Unlock()
+	ctx, cancel := w.life.Limit(ctx)
+	defer cancel()
+
+	if w.borrowed == nil {
+		if err := w.life.Err(); err != nil {
+			return w.wrapError("connect", err)
+		}
+
+		conn, err := w.client.Acquire(ctx)
+		if err != nil {
+			return w.wrapError("connect", err)
+		}
+
+		w.borrowed, w.conn, w.pg = conn, conn.Conn, conn.PgConn()
+	}
+	defer w.release()
+
+	return use(ctx)
+}
+
+// release returns the connection, unless a load needs it. It must come before each call of the store,
+// which may have to wait for this connection.
+func (s *session) release() {
+	if s.borrowed != nil && !s.isOpen {
+		s.borrowed.Release()
+		s.borrowed, s.conn, s.pg = nil, nil, nil
+	}
+}
+
+// Close implements tx.Session. It interrupts a commit, and discards a load.
+func (s *session) Close() error {
+	s.closed.Store(true)
+	s.life.End()
+
+	s.connLock.Lock()
+	defer s.connLock.Unlock()
+	s.isOpen = false
+	s.release()
+	return nil
+}
+
+// opPrepare is the operation of equip.
+const opPrepare = "prepare the transaction"
+
+// equip gives the connection the statements and temporary tables that a commit needs, unless it has them.
+func (s *session) equip(ctx context.Context) error {
+	if s.isOpen || s.borrowed.IsPooled() {
+		return nil
+	}
+
+	if s.fence != nil {
+		if err := s.borrowed.Declare(ctx, s.fence); err != nil {
+			return err
+		}
+	}
+
+	if err := s.borrowed.Declare(ctx, shapeCheck); err != nil {
+		return err
+	}
+
+	return s.createStages(ctx)
+}
+
+// beginSQL returns the statements that begin a transaction, to be sent with its first rows. Behind a pooler, it begins
+// the transaction itself and returns "": only then is it known which session needs the temporary tables.
+func (s *session) beginSQL(ctx context.Context) (string, error) {
+	begin := joinStatements(s.borrowed.BeginSQL(), s.mark.MarkSQL())
+	if !s.borrowed.IsPooled() {
+		return begin, nil
+	}
+
+	if err := s.exec(ctx, begin); err != nil {
+		return "", err
+	}
+
+	return "", s.createStages(ctx)
+}
+
+// beginNow begins a transaction.
+func (s *session) beginNow(ctx context.Context) error {
+	begin, err := s.beginSQL(ctx)
+	if err != nil {
+		return err
+	}
+
+	return s.exec(ctx, begin)
+}
+
+// exec runs statements, if there are any.
+func (s *session) exec(ctx context.Context, sql string) error {
+	if sql == "" {
+		return nil
+	}
+
+	return s.pg.Exec(ctx, sql).Close()
+}
+
+// maxStages is for how many tables a session has temporary ones. Each commit empties all of them.
+const maxStages = 8
+
+// createStages creates the temporary tables for upserts. The tables of a name are the same for all routes.
+func (s *session) createStages(ctx context.Context) error {
+	existing := s.borrowed.Temporary()
+	for _, w := range s.writers {
+		x := w.target.Load()
+		if x == nil || x.key == nil || existing[x.stageName] {
+			continue
+		}
+
+		if len(existing) >= maxStages {
+			clear(existing)
+			if err := s.exec(ctx, "DISCARD TEMP"); err != nil {
+				return err
+			}
+
+			return s.createStages(ctx)
+		}
+
+		// The batch is atomic, so the columns of an altered table never get this name.
+		var batch pgconn.Batch
+		for _, statement := range x.createStageSQL() {
+			batch.ExecParams(statement, nil, nil, nil, nil)
+		}
+
+		x.table.shape.addCheck(&batch, s.borrowed)
+		err := s.pg.ExecBatch(ctx, &batch).Close()
+		switch code := dial.Code(err); {
+		case code == dial.CodeDivisionByZero, code == codeNoColumn:
+			return fmt.Errorf("table %s %w", x.table.name, errAltered)
+		case err != nil:
+			return err
+		case !s.borrowed.IsPooled():
+			existing[x.stageName] = true
+		}
+	}
+
+	return nil
+}
+
+// codeNoColumn means that a statement names a column that doesn't exist.
+const codeNoColumn = "42703"
