@@ -191,17 +191,20 @@ func (s *Server) applyFile(r *http.Request) (any, error) {
 		return nil, err
 	}
 
-	results, err := s.cfg.Catalog.Apply(r.Context(), []byte(f.Text), catalog.ApplyOptions{
+	opts := catalog.ApplyOptions{
 		Position: catalog.Position(q.Get("position")), DryRun: dry, File: f.Name, LookupEnv: f.lookupEnv, Overrides: f.parseOverrides(),
 		Prune: f.Prune, Atomic: f.Atomic,
-	})
+	}
+	results, err := s.cfg.Catalog.Apply(r.Context(), []byte(f.Text), opts)
 	if err != nil {
 		return nil, err
 	}
 
 	auditDeleted(r, results)
 	addAuditAttrs(r, "routes", lists.Map(results, func(res catalog.Result) string { return res.Route }))
-	return applyView(results, dry), nil
+	view := applyView(results, dry)
+	view.Warnings = s.cfg.Catalog.CheckConnections(r.Context(), []byte(f.Text), opts)
+	return view, nil
 }
 
 func applyView(results []catalog.Result, dry bool) ApplyResult {

@@ -192,6 +192,8 @@ type Applied struct {
 type ApplyResult struct {
 	Routes []Applied `json:"routes"`
 	DryRun bool      `json:"dry_run,omitempty"`
+	// Warnings are about servers, such as one that allows too few connections.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Explanation explains the guarantee of a route.
