@@ -15,7 +15,7 @@ import (
 // probeTimeout, the request fails. Their sum is longer than an election, and under five seconds.
 const (
 	probeInterval = 250 * time.Millisecond
-	probeTimeout  = 3500 * time.Millisecond
+	probeTimeout  = 3 * time.Second
 )
 
 const outageAdvice = "start etcd or a majority of the voters, or check the network to them; routes then continue by themselves"

@@ -37,7 +37,7 @@ func TestASlowRequestEndsOnlyIfTheCoordinatorIsAway(t *testing.T) {
 	}{
 		"away":            {delay: time.Hour, within: 4 * time.Second, want: "the coordinator does not answer"},
 		"leaves later":    {awayAfter: 10 * time.Second, within: 14 * time.Second, want: "may or may not have been made"},
-		"elects a leader": {delay: 3 * time.Second, within: 20 * time.Second, want: "finished"},
+		"elects a leader": {delay: 2500 * time.Millisecond, within: 20 * time.Second, want: "finished"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
