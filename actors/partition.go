@@ -141,10 +141,11 @@ func (a *partitionActor) newContext() context.Context {
 	return ctx
 }
 
-// applyUpdate stores a new route or assignment. A new generation restarts the run. Other
-// changes apply to the next acquire.
+// applyUpdate stores a new route or assignment. A new generation or a new position restarts
+// the run. Other changes apply to the next acquire.
 func (a *partitionActor) applyUpdate(msg updatePartition) {
-	changed := msg.route.Generation != a.route.Generation || msg.route.UID != a.route.UID
+	id := a.want.Partition.ID
+	changed := msg.route.Generation != a.route.Generation || msg.route.UID != a.route.UID || msg.route.Restarts[id] != a.route.Restarts[id]
 	moved := msg.want.AssignmentRev != a.want.AssignmentRev || msg.route.Rev != a.route.Rev
 	a.route, a.want = msg.route, msg.want
 	if changed {

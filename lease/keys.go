@@ -222,6 +222,9 @@ type Route struct {
 	// Since is the time at which the partitions of this series start, or zero. It is written together
 	// with Series, so no run can start anywhere else.
 	Since time.Time `json:"since,omitzero"`
+	// Restarts counts how often an operator has moved each partition. A run is fenced by that, but an
+	// idle one would not notice until its next commit.
+	Restarts map[string]uint64 `json:"restarts,omitempty"`
 }
 
 // IsRewound reports whether the partition was reset, alone or with the route.

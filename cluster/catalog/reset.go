@@ -247,7 +247,7 @@ func (c *Catalog) resetPartition(ctx context.Context, store checkpoint.Store, en
 		}
 	}
 
-	return reset, nil
+	return reset, c.restartPartition(ctx, entry.Name, partition)
 }
 
 // recordsOf returns the records of one partition.

@@ -81,7 +81,7 @@ func (c *Catalog) SetPosition(ctx context.Context, name, partition, value string
 			}
 		}
 
-		return c.wakePartitions(ctx, entry.Name)
+		return c.restartPartition(ctx, entry.Name, partition)
 	})
 	return before, at, err
 }
@@ -173,6 +173,18 @@ func checkNoPromise(entry Entry, old checkpoint.Record) error {
 		Reason: fmt.Sprintf("part %s is promised but not finished, so its records could be written twice", old.Intents[0].Name),
 		Hint:   "let the route run until that part is written, and try again",
 	}
+}
+
+// restartPartition makes a partition continue at once from the record that has fenced its run.
+func (c *Catalog) restartPartition(ctx context.Context, name, partition string) error {
+	_, err := c.updateRoute(ctx, name, func(r *lease.Route) {
+		if r.Restarts == nil {
+			r.Restarts = map[string]uint64{}
+		}
+
+		r.Restarts[partition]++
+	})
+	return err
 }
 
 // wakePartitions makes waiting partitions retry at once. It writes the route unchanged,
