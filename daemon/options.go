@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/mqbridge/mqb/cluster/host"
+	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/lease/etcd"
 	"github.com/mqbridge/mqb/route"
 )
@@ -66,6 +67,9 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&o.Access.TokenFile, "token-file", "", "`file` with the tokens of nodes and clients; only its owner and group may access it (default: your user's token, created at the first start)")
 }
 
+// maxConfigBytes bounds the file of --config, which has a few dozen keys.
+const maxConfigBytes = 1 << 20
+
 // loadSettings takes the options that have no flag from the environment, then from the file.
 func (o *options) loadSettings(fs *pflag.FlagSet, lookupEnv func(string) (string, bool)) error {
 	var problems []string
@@ -88,9 +92,9 @@ func (o *options) loadSettings(fs *pflag.FlagSet, lookupEnv func(string) (string
 		}
 	})
 	if o.config != "" {
-		text, err := os.ReadFile(o.config)
+		text, err := limit.ReadFile(o.config, maxConfigBytes)
 		if err != nil {
-			return err
+			return fmt.Errorf("--config: %w", err)
 		}
 
 		var file map[string]any

@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
@@ -82,7 +83,7 @@ func (f *routesFile) run(ctx context.Context) error {
 // start applies the file for the first time. An invalid one stops the node only if the cluster has no routes.
 // Otherwise a broken file would take down each node that restarts, and their routes with them.
 func (f *routesFile) start(ctx context.Context) error {
-	if stored, err := os.ReadFile(filepath.Join(f.dataDir, routesStateFile)); err == nil {
+	if stored, err := limit.ReadFile(filepath.Join(f.dataDir, routesStateFile), limit.SettingsBytes); err == nil {
 		_ = json.Unmarshal(stored, &f.state) // without it, the node only doesn't recognize a revert
 	}
 
