@@ -170,7 +170,7 @@ func readFileInto(r *http.Request, request any, text *string) error {
 		return readJSON(r, request)
 	}
 
-	body, err := io.ReadAll(r.Body)
+	body, err := io.ReadAll(r.Body) // limited by maxBodyBytes
 	if tooBig, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return &Error{Message: fmt.Sprintf("the file is larger than %d bytes", tooBig.Limit), Code: CodeUsage}
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/internal/auth"
+	"github.com/mqbridge/mqb/internal/limit"
 )
 
 // DefaultServer is the default address of a node.
@@ -147,7 +148,11 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any) err
 		return c.connectionError(err)
 	}
 	defer resp.Body.Close()
-	data, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
+	data, err := limit.ReadAll(resp.Body, maxAnswerBytes)
+	if errors.As(err, new(*limit.Error)) {
+		return &api.Error{Message: fmt.Sprintf("the answer of %s is %v", c.base, err), Code: api.CodeFailed, Hint: "ask for less, for example for one route"}
+	}
+
 	if err != nil {
 		return c.connectionError(err)
 	}
