@@ -49,6 +49,10 @@ func (s *sink) planDeadLetters(ctx context.Context, conn *pgx.Conn) (plan, error
 			"create a table for dead letters: "+dialectPostgres.letterTable(s.cfg.table))
 	}
 	table, err := readTable(ctx, conn, s.cfg.table)
+	if errors.Is(err, errNoTable) && s.cfg.AutoCreateTable {
+		return plan{}, &missingLetterTable{s.cfg.table}
+	}
+
 	if errors.Is(err, errNoTable) {
 		return plan{}, permanent(err)
 	}

@@ -137,6 +137,10 @@ func (s *literalSink) Close() error { return errors.Join(s.store.Close(), s.db.c
 // Check implements connectors.Sink. It prepares the statements and writes nothing.
 func (s *literalSink) Check(ctx context.Context) error {
 	prepared, err := s.newPrepared(ctx)
+	if lacksLetterTable(err) {
+		return nil
+	}
+
 	if err != nil {
 		return err
 	}
@@ -148,7 +152,7 @@ func (s *literalSink) Check(ctx context.Context) error {
 // Prepare implements connectors.Sink. It connects and looks at the tables, without taking a
 // lock. It creates a missing queue.
 func (s *literalSink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.Prepared, error) {
-	p, err := s.newPrepared(ctx)
+	p, err := s.prepareWithLetterTable(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -295,6 +299,8 @@ func (s *literalSink) newPlan(ctx context.Context, conn *sql.Conn) (*literalPlan
 	op := "look at table " + s.dialect.quoteTable(name)
 	t, err := s.readTable(ctx, conn, name)
 	switch {
+	case errors.Is(err, errNoTable) && s.isLetterTable() && s.cfg.AutoCreateTable:
+		return nil, &missingLetterTable{name}
 	case errors.Is(err, errNoTable) && s.isLetterTable():
 		return nil, s.letterTableError(err)
 	case errors.Is(err, errNoTable) && s.cfg.AutoCreateTable:

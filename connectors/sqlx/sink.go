@@ -147,7 +147,7 @@ func (s *sink) Close() error { return errors.Join(s.store.Close(), s.client.Clos
 func (s *sink) Check(ctx context.Context) error {
 	prepared, err := s.newPrepared(ctx)
 	switch {
-	case err != nil && s.lacksQueue(err):
+	case err != nil && s.lacksQueue(err), lacksLetterTable(err):
 		return nil
 	case err != nil:
 		return err
@@ -159,7 +159,7 @@ func (s *sink) Check(ctx context.Context) error {
 // Prepare implements connectors.Sink. It looks at the tables, without taking a
 // lock. It creates a missing queue.
 func (s *sink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.Prepared, error) {
-	prepared, err := s.newPrepared(ctx)
+	prepared, err := s.prepareWithLetterTable(ctx)
 	if err == nil || !s.lacksQueue(err) {
 		return prepared, err
 	}
@@ -168,7 +168,7 @@ func (s *sink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.
 		return nil, s.wrapError("create table "+s.cfg.table.quotedName(), err)
 	}
 
-	return s.newPrepared(ctx)
+	return s.prepareWithLetterTable(ctx)
 }
 
 // lacksQueue reports whether Prepare has to create the table.
