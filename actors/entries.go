@@ -142,13 +142,8 @@ func (rt *runtime) replayObstacle() string {
 		}
 	}
 
-	for _, leg := range rt.legs {
-		switch sink := leg.Endpoint.SinkCapabilities(); {
-		case sink.Load:
-			return "the output loads whole inputs (replay with a route file that has no load_mode)"
-		case sink.Replies:
-			return "the output answers callers, who no longer wait (enter at another output with --at)"
-		}
+	if slices.ContainsFunc(rt.legs, func(leg *legRuntime) bool { return leg.Endpoint.SinkCapabilities().Replies }) {
+		return "the output answers callers, who no longer wait (enter at another output with --at)"
 	}
 
 	return ""

@@ -106,6 +106,10 @@ func (r *round) explain(ctx context.Context, err error) error {
 		return ErrReplayTakenOver
 	}
 
+	if errors.Is(err, connectors.ErrSuspect) { // a claim ends the session before it changes the record
+		return fmt.Errorf("%w, or the output has ended the session", ErrReplayTakenOver)
+	}
+
 	return err
 }
 

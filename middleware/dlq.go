@@ -62,6 +62,6 @@ func (c *DLQConfig) Remarks(route.Side) (remarks []string) {
 // Summary implements route.Summarizer.
 func (*DLQConfig) Summary() string {
 	return "Sends records that cannot be read, transformed or written to another output, and sets `on_error: dlq`. The position moves past a record only after its dead letter is stored. Connection errors do not create dead letters: the route retries until the system is back.\n\n" +
-		"A dead letter has the payload and metadata of the record, and the reason in `mqb.dlq.error`. `mqb.dlq.route`, `.partition`, `.ordinal` and `.place` say where it came from. Its `mqb.id` stays the same if it is sent again, so you can remove duplicates. As in mq-bridge, it also has `mq_bridge.dlq.error`, `.route` and `.timestamp_ms`.\n\n" +
+		"A dead letter has the payload and metadata of the record, and the reason in `mqb.dlq.error`. `mqb.dlq.route`, `.partition`, `.ordinal` and `.place` say where it came from. Its `mqb.id` stays the same if it is sent again, so you can remove duplicates. As in mq-bridge, it also has `mq_bridge.dlq.error`, `.route` and `.timestamp_ms`. In files, SQL and Kafka, `mqb.dlq.entry` names the step that refused the record, and `mqb.dlq.details` has its key and the types of a row. [`mqbctl dlq`](howto/dead-letters.md) lists and replays these letters.\n\n" +
 		"The endpoint may have its own middlewares: `" + strings.Join(letterSteps(), "`, `") + "`. If one of them refuses a dead letter, the route stops before that record. Letters that a `filter` removes still count as dead-lettered."
 }

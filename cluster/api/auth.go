@@ -44,6 +44,11 @@ var roleOf = map[string]auth.Role{
 	"POST /v1/routes/{route}/checkpoints/reset": auth.Operate,
 	"POST /v1/routes/{route}/checkpoints/set":   auth.Operate,
 	"POST /v1/routes/{route}/once/resolve":      auth.Operate,
+
+	// Letters contain records, so the role Read is not enough.
+	"POST /v1/routes/{route}/dlq/list":   auth.Operate,
+	"POST /v1/routes/{route}/dlq/show":   auth.Operate,
+	"POST /v1/routes/{route}/dlq/replay": auth.Operate,
 }
 
 // lifelinePattern needs Admin, like all that only nodes do. It changes nothing, so it isn't audited.

@@ -198,6 +198,7 @@ func (s *Server) Handler() http.Handler {
 		mux.Handle(lifelinePattern, s.cfg.Lifeline)
 	}
 
+	s.handleDLQ(mux)
 	mux.HandleFunc("GET /v1/backup", s.writeBackup)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		writeError(w, &Error{Message: fmt.Sprintf("unknown call %s %s", r.Method, r.URL.Path), Code: CodeNotFound})

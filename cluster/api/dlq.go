@@ -1,0 +1,70 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/mqbridge/mqb/actors"
+	"github.com/mqbridge/mqb/cluster/dlq"
+)
+
+// dlqTimeout replaces requestTimeout. These calls read a whole dlq, and a replay may be rate-limited.
+const dlqTimeout = time.Hour
+
+// handleDLQ registers the calls about dead letters. All are POST, since their filters may contain data.
+func (s *Server) handleDLQ(mux *http.ServeMux) {
+	mux.HandleFunc("POST /v1/routes/{route}/dlq/list", serveDLQ(s, (*dlq.Queue).List))
+	mux.HandleFunc("POST /v1/routes/{route}/dlq/show", serveDLQ(s, (*dlq.Queue).Show))
+	mux.HandleFunc("POST /v1/routes/{route}/dlq/replay", serveDLQ(s, (*dlq.Queue).Replay))
+	mux.HandleFunc("POST /v1/routes/{route}/dlq/edit", serveDLQ(s, (*dlq.Queue).Edit))
+	mux.HandleFunc("POST /v1/routes/{route}/dlq/purge", serveDLQ(s, (*dlq.Queue).Purge))
+}
+
+func serveDLQ[Request, Answer any](s *Server, call func(*dlq.Queue, context.Context, Request) (Answer, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), dlqTimeout)
+		defer cancel()
+
+		s.handleJSON(withBody(func(r *http.Request, req Request) (any, error) {
+			queue, err := s.cfg.Catalog.OpenDLQ(r.Context(), r.PathValue("route"), s.cfg.Log)
+			if err != nil {
+				return nil, err
+			}
+			defer queue.Close()
+
+			// At the read deadline, the server would take the client for gone.
+			deadlines, end := http.NewResponseController(w), time.Now().Add(dlqTimeout+writeTimeout)
+			_, _ = deadlines.SetReadDeadline(end), deadlines.SetWriteDeadline(end)
+
+			answer, err := call(queue, ctx, req)
+			auditLetters(r, answer)
+
+			return answer, DLQError(err)
+		}))(w, r)
+	}
+}
+
+func auditLetters(r *http.Request, answer any) {
+	switch answer := answer.(type) {
+	case dlq.Shown:
+		addAuditAttrs(r, "letters", len(answer.Letters))
+	case dlq.Changed:
+		addAuditAttrs(r, "letters", answer.Letters)
+	case actors.ReplayResult:
+		addAuditAttrs(r, "letters", answer.Replayed, "failed", answer.Failed)
+	}
+}
+
+// DLQError gives the errors of a dlq.Queue their codes. err may be nil.
+func DLQError(err error) error {
+	switch {
+	case errors.As(err, new(*dlq.RequestError)):
+		return &Error{Message: err.Error(), Code: CodeUsage}
+	case errors.Is(err, actors.ErrReplayTakenOver):
+		return &Error{Message: err.Error(), Code: CodeRefused, Hint: "no letter is lost; when no other replay runs, run this one again"}
+	}
+
+	return err
+}
