@@ -216,7 +216,7 @@ func (s *Server) limitRequests(next http.Handler) http.Handler {
 			defer func() { <-s.requestSlots }()
 			next.ServeHTTP(w, r)
 		default:
-			writeError(w, &Error{Message: "too many requests at once", Code: CodeUnreachable, Hint: "try again"})
+			writeError(w, &Error{Message: fmt.Sprintf("too many requests at once: the limit is %d", maxRequests), Code: CodeUnreachable, Hint: "try again"})
 		}
 	})
 }
