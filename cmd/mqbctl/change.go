@@ -94,6 +94,7 @@ the first record at or after it. To move an unchanged one, use mqbctl checkpoint
 				return err
 			}
 
+			c.warn(res.Warnings)
 			if err := c.print(res, func(w io.Writer) { appliedTable(w, res) }); err != nil {
 				return err
 			}
