@@ -79,6 +79,7 @@ var (
 	csvFile    = input{endpoint{"file", "`file`", ""}, fromCSV}
 	kafkaTopic = input{endpoint{"kafka", "`kafka`", ""}, fromKafka}
 	jetStream  = input{endpoint{"jetstream", "`nats`, JetStream", ""}, fromJetStream}
+	redisLog   = input{endpoint{"redis_log", "`redis_streams`, `no_group`", ""}, fromRedisLog}
 	objects    = input{endpoint{"objects", "`object_store`", ""}, fromObjects}
 	static     = input{endpoint{"static", "`static`", ""}, fromStatic}
 	sequence   = input{endpoint{"sequence", "`sequence`", "a file, then Kafka"}, fromSequence}
@@ -288,21 +289,30 @@ func fromNATSConsumer(t *testing.T) source {
 	}
 }
 
+func addEntries(t *testing.T, client rueidis.Client, stream string) func(ids []int) {
+	return func(ids []int) {
+		commands := make(rueidis.Commands, len(ids))
+		for i, id := range ids {
+			commands[i] = client.B().Xadd().Key(stream).Id("*").FieldValue().FieldValue("payload", fmt.Sprintf(payload, id)).Build()
+		}
+
+		for _, reply := range client.DoMulti(t.Context(), commands...) {
+			fleettest.Must(t, reply.Error())
+		}
+	}
+}
+
+func fromRedisLog(t *testing.T) source {
+	server, stream := harness.Redis(t), newName()
+	return source{yaml: fmt.Sprintf("redis_streams: {url: %q, stream: %s, no_group: true}", server.URL(), stream), add: addEntries(t, server.Client(t), stream)}
+}
+
 func fromRedis(t *testing.T) source {
 	server, stream := harness.Redis(t), newName()
 	client := server.Client(t)
 	return source{
 		yaml: fmt.Sprintf("redis_streams: {url: %q, stream: %s, group: g, read_from_start: true}", server.URL(), stream),
-		add: func(ids []int) {
-			commands := make(rueidis.Commands, len(ids))
-			for i, id := range ids {
-				commands[i] = client.B().Xadd().Key(stream).Id("*").FieldValue().FieldValue("payload", fmt.Sprintf(payload, id)).Build()
-			}
-
-			for _, reply := range client.DoMulti(t.Context(), commands...) {
-				fleettest.Must(t, reply.Error())
-			}
-		},
+		add:  addEntries(t, client, stream),
 		unsettled: func() int {
 			summary, err := client.Do(t.Context(), client.B().Xpending().Key(stream).Group("g").Build()).ToArray()
 			fleettest.Must(t, err)

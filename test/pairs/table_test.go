@@ -42,6 +42,8 @@ var otherPairs = []pair{
 	{kafkaTopic, toMongoServer},
 	{jetStream, toParts},
 	{jetStream, toKafka},
+	{redisLog, toPostgres},
+	{redisLog, toParts},
 	{objects, toPostgres},
 	{objects, toParts},
 	{static, toParts},
