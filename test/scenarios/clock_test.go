@@ -70,10 +70,12 @@ var wallClock = map[string]bool{"Unix": true, "UnixMilli": true, "UnixMicro": tr
 var told = map[string]string{
 	"actors/pipeline/letter_meta.go": "when a record became a dead letter, for people",
 	"actors/pipeline/parts.go":       "a counter of the time that commits took",
+	"actors/replay_round.go":         "the ids of replayed letters, which also rise if the clock goes back",
 	"checkpoint/once/journal.go":     "when an effect was started, for people",
 	"cluster/api":                    "answers to people",
 	"cluster/catalog/orders.go":      "when an order was given, for people",
 	"cluster/catalog/parse_time.go":  "the time at which an operator wants a route to start, as data",
+	"cluster/catalog/versions.go":    "when a route was changed, for people",
 	"cluster/events":                 "when something happened, for people",
 	"lease/owners.go":                "a partition's history, for people",
 	"lease/raft/mux.go":              "a deadline that has passed, whatever the clock says",

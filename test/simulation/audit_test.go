@@ -73,7 +73,7 @@ func (w *world) countersAddUp(node string, partitionStatus lease.PartitionStatus
 	}
 }
 
-// secretKept checks that only the routes' keys in the coordinator contain secrets.
+// secretKept checks that only routes and their earlier versions contain secrets in the coordinator.
 func (w *world) secretKept() {
 	kvs, _, err := w.operator.List(w.t.Context(), w.keys.Prefix())
 	if err != nil {
@@ -87,6 +87,8 @@ func (w *world) secretKept() {
 	}
 }
 
-func isRoute(keys lease.Keys, key string) bool { return strings.HasPrefix(key, keys.Routes()) }
+func isRoute(keys lease.Keys, key string) bool {
+	return strings.HasPrefix(key, keys.Routes()) || strings.HasPrefix(key, keys.Prefix()+"versions/")
+}
 
 func holdsSecret(value []byte) bool { return bytes.Contains(value, []byte(secret)) }
