@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/dlq"
 	"github.com/mqbridge/mqb/connectors/letter"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/limit"
 )
 
 // letterHeading begins the line before each payload. The payload itself is not quoted, since it may be broken JSON.
@@ -26,6 +27,9 @@ const editHelp = `# Fix the payloads, save, and close the editor. The letters in
 
 // editRequestBytes keeps a request within the limit of a node, even if JSON escapes every byte.
 const editRequestBytes = 256 << 10
+
+// maxEditedBytes bounds the file that the editor has saved.
+const maxEditedBytes = 64 << 20
 
 // editedLetter is a part of the file in the editor.
 type editedLetter struct {
@@ -132,7 +136,7 @@ func parseEdited(text string, originals map[letter.Key]string) (letters []edited
 }
 
 func storeEdits(ctx context.Context, queue letterQueue, path string, originals map[letter.Key]string) (ids []letter.Key, err error) {
-	text, err := os.ReadFile(path) // #nosec G304 -- our own temporary file
+	text, err := limit.ReadFile(path, maxEditedBytes)
 	if err != nil {
 		return nil, err
 	}

@@ -41,6 +41,9 @@ var otherMeanings = map[string][]string{
 	"route/internal/expr/token.go":  {"id"},                              // ${message:id}
 	"connectors/connectors.go":      {"dlq"},                             // the leg of dead letters
 	"middleware/deduplication":      {"id"},                              // a kind of key
+	"route/secret_reference.go":     {"file"},                            // a kind of secret
+	"cmd/mqbctl/dlq":                {"dlq", "filter", "id"},             // a command and its flags
+	"cmd/mqbctl/dlq_target.go":      {"file"},                            // the scheme of a checkpoint store in the data directory
 	"cluster/api/client/client.go":  {"http"},                            // the scheme of the API
 }
 

@@ -62,6 +62,14 @@ var constants = map[string]string{
 	"a result of `Once`":                                  "checkpoint/once/entry.go:MaxResultBytes",
 	"records that `mqbctl preview` shows":                 "cmd/mqbctl/preview.go:maxPreviewRecords",
 
+	"letters of one command":         "cluster/dlq/list.go:MaxListed",
+	"letters in a round of a replay": "actors/replay.go:RoundLetters",
+	"bytes in a round":               "actors/replay.go:roundBytes",
+	"letters for `show` or `--edit`": "cluster/dlq/list.go:MaxShown",
+	"their bytes":                    "cluster/dlq/list.go:maxShownBytes",
+	"the file that the editor saves": "cmd/mqbctl/dlq_edit.go:maxEditedBytes",
+	"reasons in `list`":              "cluster/dlq/list.go:maxGroups",
+
 	"headers of a request to an input":                 "connectors/listen/listen.go:maxHeaderBytes",
 	"headers of an HTTP answer":                        "internal/dial/httpclient/http1.go:maxResponseHeader",
 	"an answer to `http_bulk`":                         "connectors/httpbulk/sink.go:maxAnswerBytes",

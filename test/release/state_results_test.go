@@ -18,6 +18,9 @@ import (
 // letterTime matches when a dead letter was written.
 var letterTime = regexp.MustCompile(`(timestamp_ms":")\d+`)
 
+// letterEntry matches the step that refused a dead letter. Letters of the first release don't name it.
+var letterEntry = regexp.MustCompile(`,"mqb\.dlq\.entry":"[^"]+"`)
+
 // results returns the files whose names begin with out, and the outputs in servers.
 func (s *site) results() fixture {
 	results := fixture{}
@@ -91,6 +94,10 @@ func compareResults(t *testing.T, got, want fixture) {
 	}
 
 	for _, name := range wantNames {
+		if !letterEntry.Match(want[name]) {
+			got[name] = letterEntry.ReplaceAll(got[name], nil)
+		}
+
 		if !bytes.Equal(got[name], want[name]) {
 			t.Errorf("%s is\n%s\nbut without the upgrade\n%s", name, decompress(t, name, got[name]), decompress(t, name, want[name]))
 		}
