@@ -66,10 +66,16 @@ func createDirectory(dir fileTree, name string, perm fs.FileMode) error {
 		return err
 	}
 
-	// The new mode keeps an inherited setgid bit, which gives new files the group of the directory.
 	info, err := dir.Stat(name)
-	if err == nil && perm&^info.Mode() != 0 {
-		err = dir.Chmod(name, info.Mode()|perm)
+	if err != nil || perm&^info.Mode() == 0 {
+		return err
+	}
+
+	// The new mode keeps an inherited setgid bit, which gives new files the group of the directory.
+	// With RestrictSUIDSGID, systemd refuses any mode that has this bit.
+	err = dir.Chmod(name, info.Mode()|perm)
+	if errors.Is(err, fs.ErrPermission) && info.Mode()&fs.ModeSetgid != 0 {
+		return dir.Chmod(name, info.Mode().Perm()|perm)
 	}
 
 	return err
