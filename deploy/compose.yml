@@ -2,12 +2,20 @@
 # routes.yaml speak to. It needs only Docker; docs/howto/containers.md says more.
 #
 #   docker compose -f deploy/compose.yml up -d --build
-#   docker compose -f deploy/compose.yml up -d --scale mqbd=5
 #   docker compose -f deploy/compose.yml exec mqbd mqbctl leases
+#   docker compose -f deploy/compose.yml up -d --scale mqbd=5
+#   docker compose -f deploy/compose.yml --profile monitoring up -d
 #
 # The passwords are for trying it out: set MQB_DB_PASSWORD and MQB_S3_SECRET for
-# anything else. Nothing is published to the host; with
-# compose.tls.yml the nodes are.
+# anything else. Only Prometheus and Grafana are published, on the host's loopback.
+# compose.tls.yml publishes the nodes too.
+
+x-mqb: &mqb
+  image: ${MQB_IMAGE:-mqb}
+  tmpfs: /tmp
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
 
 x-etcd: &etcd
   image: quay.io/coreos/etcd:v3.7.3
@@ -33,31 +41,63 @@ x-etcd-environment: &etcd-environment
 
 services:
   mqbd:
-    image: ${MQB_IMAGE:-mqb}
+    <<: *mqb
     build:
       context: ..
       dockerfile: deploy/Dockerfile
     scale: 3
     restart: unless-stopped
-    # A node's name is its host name, that is its container's id. It listens on
-    # loopback inside its container: with etcd, nodes need no port of each other.
     environment:
       MQBD_COORDINATOR: etcd://etcd1:2379,etcd2:2379,etcd3:2379
       MQBD_ROUTES: /etc/mqb/routes.yaml
       MQBD_DRAIN_TIMEOUT: 30s
-      # For routes.yaml.
+      # A node's name and address are its host name, which is the id of its container.
+      MQBD_LISTEN: 0.0.0.0:7070
+      MQBD_METRICS_LISTEN: 0.0.0.0:9090
+      MQBD_TLS_CERT: &cert /run/mqb/node.pem
+      MQBD_TLS_KEY: &key /run/mqb/node.key
+      MQBD_TLS_CA: &ca /run/mqb/ca.pem
+      # No certificate can know those ids beforehand, so all nodes use this name.
+      MQBD_TLS_SERVER_NAME: mqbd
+      # For `exec mqbd mqbctl`.
+      MQBCTL_SERVER: https://localhost:7070
+      MQBCTL_CERT: *cert
+      MQBCTL_KEY: *key
+      MQBCTL_CA: *ca
+      # routes.yaml refers to these, so they are not stored in etcd.
+      MQBD_ALLOW_ENV: DB_PASSWORD,S3_SECRET
       DB_PASSWORD: &db-password ${MQB_DB_PASSWORD:-mqb}
       S3_SECRET: &s3-secret ${MQB_S3_SECRET:-mqb-secret}
     volumes:
-      - ./routes.yaml:/etc/mqb/routes.yaml:ro
+      # The directory, because a container keeps the old content of a file that an editor replaces.
+      - .:/etc/mqb:ro
       - files:/files
-    tmpfs: /tmp
-    read_only: true
-    cap_drop: [ALL]
-    security_opt: ["no-new-privileges:true"]
+      - tls:/run/mqb:ro
     stop_grace_period: 40s
-    # In this order only to spare the log: a node waits for what is not there yet.
-    depends_on: [etcd1, etcd2, etcd3]
+    # A node needs its certificate. It would wait for the rest, but show errors meanwhile.
+    depends_on:
+      certificates: {condition: service_completed_successfully}
+      topic: {condition: service_completed_successfully}
+      etcd1: {condition: service_started}
+      etcd2: {condition: service_started}
+      etcd3: {condition: service_started}
+      postgres: {condition: service_healthy}
+
+  # Creates the TLS files of the nodes at the first start, and exits.
+  certificates:
+    <<: *mqb
+    pull_policy: never # the service mqbd builds or pulls the image
+    command: [certificates, /data]
+    # A new volume gets the owner of /data in the image.
+    volumes: ["tls:/data"]
+
+  # Creates the topic by copying an empty input into it, and exits.
+  topic:
+    <<: *mqb
+    pull_policy: never
+    entrypoint: [mqbctl, copy, "-", "kafka://kafka:9092/payments?partitions=12", --data-dir, /tmp/copy]
+    depends_on:
+      kafka: {condition: service_healthy}
 
   etcd1:
     <<: *etcd
@@ -98,6 +138,9 @@ services:
       KAFKA_CONTROLLER_QUORUM_VOTERS: 1@kafka:9093
       KAFKA_LOG_DIRS: /var/lib/kafka/data
       KAFKA_NUM_PARTITIONS: "6"
+      # Kafka creates these two topics at the first request, which is slow with 50 partitions each.
+      KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS: "1"
+      KAFKA_TRANSACTION_STATE_LOG_NUM_PARTITIONS: "1"
       KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR: "1"
       KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR: "1"
       KAFKA_TRANSACTION_STATE_LOG_MIN_ISR: "1"
@@ -109,7 +152,7 @@ services:
       test: ["CMD", "/opt/kafka/bin/kafka-broker-api-versions.sh", "--bootstrap-server", "kafka:9092"]
       interval: 15s
       timeout: 14s
-      retries: 6
+      retries: 12
 
   postgres:
     image: postgres:17
@@ -122,10 +165,11 @@ services:
       - postgres:/var/lib/postgresql/data
       - ./postgres.sql:/docker-entrypoint-initdb.d/mqb.sql:ro
     healthcheck:
-      test: ["CMD", "pg_isready", "--username=mqb"]
+      # Over TCP, because the server that creates the database listens only on its socket.
+      test: ["CMD", "pg_isready", "--host=127.0.0.1", "--username=mqb"]
       interval: 5s
       timeout: 4s
-      retries: 6
+      retries: 24
 
   s3:
     image: versity/versitygw:v1.8.0
@@ -142,6 +186,42 @@ services:
       timeout: 4s
       retries: 6
 
+  prometheus:
+    profiles: [monitoring]
+    image: prom/prometheus:v3.5.0
+    restart: unless-stopped
+    volumes:
+      - ./monitoring:/etc/prometheus:ro
+      - prometheus:/prometheus
+    ports: ["127.0.0.1:9090:9090"]
+    healthcheck:
+      test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:9090/-/ready"]
+      interval: 5s
+      timeout: 4s
+      retries: 6
+
+  grafana:
+    profiles: [monitoring]
+    image: grafana/grafana:12.1.0
+    restart: unless-stopped
+    environment:
+      # Everybody on this machine may look, and nobody can log in.
+      GF_AUTH_ANONYMOUS_ENABLED: "true"
+      GF_AUTH_BASIC_ENABLED: "false"
+      GF_AUTH_DISABLE_LOGIN_FORM: "true"
+      GF_SECURITY_DISABLE_INITIAL_ADMIN_CREATION: "true"
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/mqb.json
+    volumes:
+      - ./monitoring/grafana/datasources:/etc/grafana/provisioning/datasources:ro
+      - ./monitoring/grafana/dashboards:/etc/grafana/provisioning/dashboards:ro
+      - ./monitoring/dashboard.json:/etc/grafana/dashboards/mqb.json:ro
+    ports: ["127.0.0.1:3000:3000"]
+    healthcheck:
+      test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:3000/api/health"]
+      interval: 5s
+      timeout: 4s
+      retries: 12
+
 volumes:
   etcd1:
   etcd2:
@@ -149,4 +229,6 @@ volumes:
   files:
   kafka:
   postgres:
+  prometheus:
   s3:
+  tls:

@@ -1,13 +1,24 @@
-# The routes of compose.yml. Each node applies them at its start; a route that is
-# as it was is not touched. Variables are those of the container.
+# The routes of compose.yml. The cluster applies this file again when it changes.
 routes:
+  # Ten sample payments a second. `mqbctl pause samples` stops them.
+  samples:
+    input:
+      # The ids start with 1000, which leaves the numbers below 10000 to you.
+      static: '{"id": 1000${gen:counter}, "amount": ${gen:random(1,500)}}'
+      middlewares:
+        - limiter: {messages_per_second: 10}
+    output:
+      kafka: {url: "kafka:9092", topic: payments, transactions: true}
+    batch_size: 10
+    required_delivery: exactly-once
+
   # Rows and position in one transaction of PostgreSQL.
   payments:
     input:
       kafka: {url: "kafka:9092", topic: payments, group_id: payments}
     output:
       sqlx:
-        url: "postgres://mqb:${DB_PASSWORD}@postgres:5432/mqb?sslmode=disable"
+        url: "postgres://mqb:${secret:env:DB_PASSWORD}@postgres:5432/mqb?sslmode=disable"
         insert_query: >
           INSERT INTO payments (id, amount) VALUES (${payload:id}::bigint, ${payload:amount}::numeric)
     required_delivery: exactly-once
@@ -19,5 +30,5 @@ routes:
     output:
       file: {path: /files/out, format: raw, name_by: source_position}
     shared_storage: true
-    checkpoint_store: "s3://mqb:${S3_SECRET}@mqb/checkpoints?region=us-east-1&endpoint=http://s3:7070"
+    checkpoint_store: "s3://mqb:${secret:env:S3_SECRET}@mqb/checkpoints?region=us-east-1&endpoint=http://s3:7070"
     required_delivery: exactly-once

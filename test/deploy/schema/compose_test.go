@@ -1,7 +1,9 @@
 package schema
 
 import (
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,7 +16,7 @@ const deploy = "../../../deploy"
 // load reads compose files as docker compose does, and checks them against the schema.
 func load(t *testing.T, files ...string) (*types.Project, error) {
 	t.Helper()
-	o, err := cli.NewProjectOptions(files, cli.WithName("test"), cli.WithEnv([]string{"MQB_TEST_ROUTES=/routes.yaml"}))
+	o, err := cli.NewProjectOptions(files, cli.WithName("test"), cli.WithProfiles([]string{"*"}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,6 +47,10 @@ func TestComposeFilesFollowTheSchema(t *testing.T) {
 			t.Errorf("%s: a fixed name cannot be scaled", files)
 		}
 		for name, s := range p.Services {
+			// These do their job and exit.
+			if mqbd.DependsOn[name].Condition == types.ServiceConditionCompletedSuccessfully {
+				continue
+			}
 			// The image of mqbd has a health check.
 			if name != "mqbd" && s.HealthCheck == nil {
 				t.Errorf("%s: %s has no health check", files, name)
@@ -74,11 +80,6 @@ func TestComposeClusterIsWhole(t *testing.T) {
 	over, err := load(t, deploy+"/compose.yml", "../testdata/override.yml")
 	if err != nil {
 		t.Fatal(err)
-	}
-	for _, name := range []string{"kafka", "postgres"} {
-		if _, ok := over.Services[name]; ok {
-			t.Errorf("the override leaves %s in", name)
-		}
 	}
 	if !over.Networks["default"].Internal {
 		t.Error("the test's network reaches out")
@@ -111,8 +112,27 @@ func TestPublishedPortsAreGuarded(t *testing.T) {
 		t.Error("the settings of compose.yml are gone")
 	}
 	for name, s := range p.Services {
-		if name != "mqbd" && len(s.Ports) > 0 {
-			t.Errorf("%s is published", name)
+		for _, port := range s.Ports {
+			if name != "mqbd" && (!slices.Contains(s.Profiles, "monitoring") || port.HostIP != "127.0.0.1") {
+				t.Errorf("%s is published as %+v", name, port)
+			}
+		}
+	}
+}
+
+// Docker would mount a new, empty directory in place of a missing file.
+func TestMountedFilesExist(t *testing.T) {
+	t.Parallel()
+	p, err := load(t, deploy+"/compose.yml")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for name, service := range p.Services {
+		for _, volume := range service.Volumes {
+			if _, err := os.Stat(volume.Source); volume.Type == types.VolumeTypeBind && err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
 		}
 	}
 }
