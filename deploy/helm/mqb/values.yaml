@@ -1,0 +1,91 @@
+# docs/howto/kubernetes.md explains the common cases.
+
+image:
+  repository: mqb
+  tag: latest
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+replicas: 3
+
+# The text of a routes file: --set-file routes=routes.yaml. A change restarts no pod.
+routes: ""
+# Or the name of your own ConfigMap with the key routes.yaml.
+existingRoutes: ""
+
+# Names of Secrets. A route refers to a key as ${secret:file:/run/secrets/NAME/KEY}.
+secrets: []
+
+coordinator:
+  # raft runs inside the nodes. etcd is a cluster that you already have.
+  type: raft
+  etcd:
+    # For example, etcd://etcd-0.etcd:2379,etcd-1.etcd:2379,etcd-2.etcd:2379
+    url: ""
+    # Or a Secret with the URL in the key url, if that has a password.
+    existingSecret: ""
+    # A Secret with certificates. The URL names them as ?ca=/run/etcd/ca.crt&cert=…&key=…
+    tlsSecret: ""
+
+tls:
+  # A Secret with ca.crt, tls.crt and tls.key. The certificate needs the names mqbd and localhost,
+  # and the usages "server auth" and "client auth". By default, the chart creates one.
+  existingSecret: ""
+
+# The state of each node, at /data. The coordinator raft needs it.
+persistence:
+  enabled: true
+  size: 1Gi
+  storageClass: ""
+
+files:
+  # A ReadWriteMany claim for the files of routes. All nodes mount it at /files.
+  existingClaim: ""
+
+metrics:
+  # Serves /metrics on port 9090, without authentication.
+  enabled: true
+  # The annotations prometheus.io/scrape and prometheus.io/port.
+  annotations: true
+  # For the Prometheus Operator. Its selectors may need labels, such as release: prometheus.
+  podMonitor:
+    enabled: false
+    interval: 15s
+    labels: {}
+  rules:
+    enabled: false
+    labels: {}
+  # A ConfigMap for the sidecar of Grafana.
+  dashboard:
+    enabled: false
+    labels: {grafana_dashboard: "1"}
+
+# The limit for messages in memory. Keep resources.limits.memory at least 128Mi above it.
+memory: 128MiB
+resources:
+  requests: {cpu: 250m, memory: 192Mi}
+  limits: {memory: 256Mi}
+
+# How long a pod may take to hand over its partitions when it stops.
+drainTimeoutSeconds: 30
+
+# More flags of mqbd, such as --lease-ttl=5s or --allow-env=REGION.
+extraArgs: []
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+serviceAccountName: ""
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+affinity: {}
+priorityClassName: ""
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
