@@ -9,7 +9,7 @@
 #   make rows    a part of make soak: TABLES=200 random tables from each database input, with a new SEED
 #   make pairs   the end of make soak: inputs and outputs in pairs, frozen and killed; writes docs/proven-pairs.md
 #   make bench   throughput, failover and fence cost, with their spread; BENCH=-peers beside other programs
-#   make release try goreleaser: archives in dist/, nothing is published
+#   make release archives, .deb packages and images in dist/; nothing is published
 #   make build   bin/mqbd and bin/mqbctl
 #   make image   the container image $(IMAGE); make up, make down: deploy/compose.yml
 SHELL := /bin/bash
@@ -41,9 +41,13 @@ GOLANGCI ?= $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.
 NEED_SERVERS = $$(grep -rlE "harness\.($$(sed -nE 's/^func ([A-Z]\w*)\(t testing\.TB.*\) \*\w+(Server|Broker|Cluster|ReplicaSet) \{.*/\1/p' test/harness/*.go | paste -sd'|'))\(" \
 	--include='*_test.go' . | xargs -n1 dirname | sort -u | sed 's/^\.//; s/$$/$$/' | paste -sd'|')
 
-GORELEASER := github.com/goreleaser/goreleaser/v2@v2.18.2
+# An installed goreleaser serves as well, and saves minutes: make release GORELEASER=goreleaser
+GORELEASER ?= $(GO) run github.com/goreleaser/goreleaser/v2@v2.18.2
+# A package needs a version that starts with a number, also before the first tag.
+RELEASE = $(if $(filter v%,$(VERSION)),$(VERSION:v%=%),0.0.0-$(VERSION))
+DIST ?= dist
 
-.PHONY: release build check test scenarios mutants soak rows pairs bench demo lint lint-code lint-api lint-security image up down clean
+.PHONY: release packages build check test scenarios mutants soak rows pairs bench demo lint lint-code lint-api lint-security image up down clean
 
 build:
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/mqbd ./cmd/mqbctl
@@ -126,22 +130,34 @@ demo: build
 	$(GO) run ./test/demo -bin bin
 
 # The image has no system that could be built in: its programs come from here.
+# $(call build-image,PROGRAMS,FLAGS OF DOCKER BUILD)
+build-image = rm -rf bin/image; \
+	mkdir -p bin/image/volumes/data bin/image/volumes/files/in; \
+	mkdir -m 1777 bin/image/volumes/tmp; \
+	cp $(1) bin/image/; \
+	$(DOCKER) build -f deploy/Dockerfile --target prebuilt $(2) bin/image
+
 image: build
-	rm -rf bin/image
-	mkdir -p bin/image/volumes/data bin/image/volumes/files/in
-	cp bin/mqbd bin/mqbctl bin/image/
-	$(DOCKER) build -f deploy/Dockerfile --target prebuilt -t $(IMAGE) bin/image
+	$(call build-image,bin/mqbd bin/mqbctl,-t $(IMAGE))
 
 up: image
 	MQB_IMAGE=$(IMAGE) $(COMPOSE) -f deploy/compose.yml up -d
 
 # Volumes stay: add -v to the command to remove them.
 down:
-	$(COMPOSE) -f deploy/compose.yml down
+	$(COMPOSE) -f deploy/compose.yml --profile monitoring down
 
-release:
-	GOBIN=$(CURDIR)/bin $(GO) install $(GORELEASER)
-	bin/goreleaser release --snapshot --clean
+release: packages
+	for programs in $(DIST)/mqbd_linux_*; do \
+		target=$${programs##*/mqbd_linux_}; arch=$${target%%_*}; file=mqb_$(RELEASE)_linux_$$arch.image.tar.gz; \
+		$(call build-image,$$programs/mqbd $(DIST)/mqbctl_linux_$$target/mqbctl,--platform linux/$$arch -t $(IMAGE):$(RELEASE)); \
+		$(DOCKER) save $(IMAGE):$(RELEASE) | gzip -1 >$(DIST)/$$file; \
+		(cd $(DIST); shasum -a 256 $$file >>checksums.txt); \
+	done
+
+# The part of a release that needs no Docker.
+packages:
+	MQB_RELEASE=$(RELEASE) $(GORELEASER) release --snapshot --clean $(GORELEASER_FLAGS)
 
 clean:
 	rm -rf bin dist

@@ -14,7 +14,7 @@ STOPSIGNAL SIGTERM
 ENTRYPOINT ["/bin/mqbd"]
 
 # The context is bin/image, which the Makefile fills. /data is the state of one node,
-# /files is for a volume that all nodes mount.
+# /files is for a volume that all nodes mount. A tmpfs at /tmp gets the mode of that directory.
 FROM base AS prebuilt
 COPY mqbd mqbctl /bin/
 COPY --chown=65532:65532 volumes/ /
@@ -26,7 +26,7 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 ARG VERSION=dev
-RUN make build VERSION="$VERSION" && mkdir -p /volumes/data /volumes/files/in
+RUN make build VERSION="$VERSION" && mkdir -p /volumes/data /volumes/files/in && mkdir -m 1777 /volumes/tmp
 
 FROM base
 COPY --from=build /src/bin/mqbd /src/bin/mqbctl /bin/
