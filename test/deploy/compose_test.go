@@ -4,7 +4,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io/fs"
+	"net/url"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -20,31 +22,31 @@ import (
 // stack is deploy/compose.yml with an override file for tests.
 type stack struct {
 	*engine
-	next int64 // the id of the next row
+	next     int64    // the id of the next row
+	programs []string // the variables of the override file
 }
 
 const (
 	project = "mqbtest"
 	inputs  = 20
+	// topicPartitions are those of the topic payments. The route samples has one more.
+	topicPartitions = 12
 )
 
 func (s *stack) runCompose(t *testing.T, args ...string) (string, error) {
 	t.Helper()
-	env := append([]string{
-		"MQB_IMAGE=mqb-test",
-		"MQB_TEST_ROUTES=" + filepath.Join(projectRoot(t), "test/deploy/testdata/routes.yaml"),
-	}, s.env...)
-	files := []string{"-p", project, "-f", "deploy/compose.yml", "-f", "test/deploy/testdata/override.yml"}
-	return runCommand(t, 90*time.Second, env, dockerCompose, append(files, args...)...)
+	env := slices.Concat([]string{"MQB_IMAGE=" + releaseImage}, s.programs, s.env)
+	files := []string{"-p", project, "-f", "deploy/compose.yml", "-f", "test/deploy/testdata/override.yml", "--profile", "monitoring"}
+	return runCommand(t, 4*time.Minute, env, dockerCompose, append(files, args...)...)
 }
 
 // scaleNodes scales the service mqbd to n containers and returns their names, which are also the
 // names of the nodes.
 func (s *stack) scaleNodes(t *testing.T, n int) []string {
 	t.Helper()
-	_, err := s.runCompose(t, "up", "-d", "--no-build", "--scale", "mqbd="+strconv.Itoa(n))
+	_, err := s.runCompose(t, "up", "-d", "--no-build", "--scale", "mqbd="+strconv.Itoa(n), "--scale", "grafana=0")
 	must(t, err)
-	nodes := s.nodeContainers(t)
+	nodes := s.containers(t, "mqbd")
 	if len(nodes) != n {
 		t.Fatalf("%d containers instead of %d", len(nodes), n)
 	}
@@ -52,15 +54,20 @@ func (s *stack) scaleNodes(t *testing.T, n int) []string {
 	return nodes
 }
 
-func (s *stack) nodeContainers(t *testing.T, filters ...string) []string {
+// containers returns the ids of the running containers of a service.
+func (s *stack) containers(t *testing.T, service string, filters ...string) []string {
 	t.Helper()
-	args := []string{"ps", "-q", "--filter", "label=com.docker.compose.service=mqbd"}
+	args := []string{"ps", "-q", "--filter", "label=com.docker.compose.service=" + service, "--filter", "label=com.docker.compose.project=" + project}
 	for _, f := range filters {
 		args = append(args, "--filter", f)
 	}
 
 	out, err := s.runDocker(t, args...)
 	must(t, err)
+	if out == "" {
+		t.Fatalf("no container of %s runs", service)
+	}
+
 	return strings.Fields(out)
 }
 
@@ -99,8 +106,9 @@ func (s *stack) fetchLeases(t *testing.T, in string) (fleet.Leases, error) {
 	return v.Leases, json.Unmarshal([]byte(out), &v)
 }
 
-// awaitSpread waits until all partitions run and are spread evenly over the nodes.
-func (s *stack) awaitSpread(t *testing.T, nodes []string) fleet.Leases {
+// awaitSpread waits until all partitions run and are spread evenly over the nodes. The route orders
+// has one for each of the files.
+func (s *stack) awaitSpread(t *testing.T, nodes []string, files int) fleet.Leases {
 	t.Helper()
 	var l fleet.Leases
 	must(t, fleet.Eventually(t.Context(), time.Minute, func() (err error) {
@@ -116,7 +124,7 @@ func (s *stack) awaitSpread(t *testing.T, nodes []string) fleet.Leases {
 			held += k
 		}
 
-		if held != inputs || len(l) != inputs || slices.Max(each)-slices.Min(each) > 1 {
+		if want := files + topicPartitions + 1; held != want || len(l) != want || slices.Max(each)-slices.Min(each) > 1 {
 			return fmt.Errorf("%v of %d partitions on %v: %v", each, len(l), nodes, l)
 		}
 
@@ -125,17 +133,18 @@ func (s *stack) awaitSpread(t *testing.T, nodes []string) fleet.Leases {
 	return l
 }
 
-// awaitHealthy waits until all containers are healthy.
+// awaitHealthy waits until all containers are healthy, or have done their job.
 func (s *stack) awaitHealthy(t *testing.T) {
 	t.Helper()
 	harness.Eventually(t, time.Minute, func() error {
-		out, err := s.runDocker(t, "ps", "-a", "--format", "{{.Names}} {{.Status}}")
+		out, err := s.runDocker(t, "ps", "-a", "--filter", "label=com.docker.compose.project="+project, "--format", "{{.Names}} {{.Status}}")
 		if err != nil {
 			return err
 		}
 
 		for line := range strings.Lines(out) {
-			if !strings.Contains(line, "(healthy)") {
+			isJob := strings.Contains(line, "certificates") || strings.Contains(line, "topic")
+			if !strings.Contains(line, "(healthy)") && !(isJob && strings.Contains(line, "Exited (0)")) {
 				return fmt.Errorf("not healthy: %s", line)
 			}
 		}
@@ -144,23 +153,87 @@ func (s *stack) awaitHealthy(t *testing.T) {
 	})
 }
 
-// The test builds the images from static programs. The networks have no access to the outside.
-func TestComposeFiles(t *testing.T) {
-	e := startEngine(t)
-	// With an empty build cache, this compiles every dependency.
-	_, err := runCommand(t, 30*time.Minute, e.env, "make", "image", "DOCKER="+docker, "IMAGE=mqb-test")
-	must(t, err)
-	t.Run("the routes of compose.yml are exactly-once", func(t *testing.T) {
-		out, err := runCommand(t, time.Minute, []string{"DB_PASSWORD=x", "S3_SECRET=x"}, "bin/image/mqbctl", "explain", "deploy/routes.yaml")
-		must(t, err)
-		for _, line := range []string{"payments: exactly-once\n", "orders: exactly-once\n"} {
-			if !strings.Contains(out, line) {
-				t.Errorf("no %q in\n%s", line, out)
+// awaitSamples waits until the table has more than that many samples and none is missing, and
+// returns their number. The primary key refuses repeats.
+func (s *stack) awaitSamples(t *testing.T, above int) (count int) {
+	t.Helper()
+	const query = `SELECT count(*), coalesce(max(n) - min(n) + 1, 0) FROM (SELECT substr(id::text, 5)::int AS n FROM payments) AS samples`
+	postgres := s.containers(t, "postgres")[0]
+	must(t, fleet.Eventually(t.Context(), time.Minute, func() error {
+		out, err := s.runDocker(t, "exec", postgres, "psql", "-h", "/var/lib/postgresql/data", "-U", "mqb", "-Atc", query)
+		if err != nil {
+			return err
+		}
+
+		var span int
+		if _, err := fmt.Sscanf(out, "%d|%d", &count, &span); err != nil || count <= above || count != span {
+			return fmt.Errorf("rows and span of their ids: %s", out)
+		}
+
+		return nil
+	}))
+
+	return count
+}
+
+// awaitPrometheus waits until Prometheus reads that many nodes and has loaded the alert rules.
+func (s *stack) awaitPrometheus(t *testing.T, nodes int) {
+	t.Helper()
+	prometheus := s.containers(t, "prometheus")[0]
+	expect := func(path, text string) {
+		t.Helper()
+		must(t, fleet.Eventually(t.Context(), time.Minute, func() error {
+			out, err := s.runDocker(t, "exec", prometheus, "wget", "-qO-", "http://127.0.0.1:9090/api/v1/"+path)
+			if err == nil && !strings.Contains(out, text) {
+				err = fmt.Errorf("%s: no %s in %s", path, text, out)
 			}
+
+			return err
+		}))
+	}
+
+	expect("query?query="+url.QueryEscape(`sum(up{job="mqb"})`), fmt.Sprintf(`,"%d"]`, nodes))
+	expect("rules", `"name":"Mqb`)
+}
+
+// startStack builds the images of the other services, and removes the containers after the test.
+func startStack(t *testing.T, e *engine) *stack {
+	t.Helper()
+	harness.Install(t, "postgresql", "prometheus", "wget")
+	jars, data := harness.KafkaFiles(t)
+	java, err := exec.LookPath("java")
+	must(t, err)
+	java, err = filepath.EvalSymlinks(java)
+	must(t, err)
+
+	s := &stack{engine: e, next: 1, programs: []string{
+		"MQB_TEST_JAVA=" + filepath.Dir(filepath.Dir(java)), "MQB_TEST_KAFKA_JARS=" + jars, "MQB_TEST_KAFKA_DATA=" + data,
+	}}
+	s.buildImage(t, "mqb-test-versitygw", harness.S3Binary(t))
+	s.buildSystemImage(t, "mqb-test-system")
+
+	t.Cleanup(func() {
+		if t.Failed() {
+			out, _ := s.runCompose(t, "logs", "--no-color", "--tail=30")
+			t.Log(out)
+		}
+
+		if _, err := s.runCompose(t, "down", "-v", "-t", "0"); err != nil {
+			t.Error(err)
 		}
 	})
-	t.Run("one node comes back on its volume", func(t *testing.T) { oneNode(t, e) })
-	t.Run("scaled cluster survives a killed container", func(t *testing.T) { scaledCluster(t, e) })
+
+	return s
+}
+
+func routesAreExactlyOnce(t *testing.T, built *release) {
+	out, err := runCommand(t, time.Minute, nil, built.program(t, "mqbctl"), "explain", "deploy/routes.yaml")
+	must(t, err)
+	for _, line := range []string{"samples: exactly-once\n", "payments: exactly-once\n", "orders: exactly-once\n"} {
+		if !strings.Contains(out, line) {
+			t.Errorf("no %q in\n%s", line, out)
+		}
+	}
 }
 
 // oneNode tests compose.dev.yml. The state is in a volume, so a new container continues with the
@@ -168,7 +241,7 @@ func TestComposeFiles(t *testing.T) {
 func oneNode(t *testing.T, e *engine) {
 	compose := func(args ...string) (string, error) {
 		files := []string{"-p", "mqbdev", "-f", "deploy/compose.dev.yml", "-f", "test/deploy/testdata/internal.yml"}
-		return runCommand(t, time.Minute, append([]string{"MQB_IMAGE=mqb-test"}, e.env...), dockerCompose, append(files, args...)...)
+		return runCommand(t, time.Minute, append([]string{"MQB_IMAGE=" + releaseImage}, e.env...), dockerCompose, append(files, args...)...)
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -215,24 +288,15 @@ func oneNode(t *testing.T, e *engine) {
 // scaledCluster tests compose.yml. It scales from three nodes to five while routes run, and then
 // kills a container.
 func scaledCluster(t *testing.T, e *engine) {
-	s := &stack{engine: e, next: 1}
-	mqbd := filepath.Join(projectRoot(t), "bin", "image", "mqbd")
-	s.buildImage(t, "mqb-test-etcd", harness.EtcdBinary(t), mqbd)
-	s.buildImage(t, "mqb-test-versitygw", harness.S3Binary(t), mqbd)
-
-	t.Cleanup(func() {
-		if t.Failed() {
-			out, _ := s.runCompose(t, "logs", "--no-color", "--tail=60")
-			t.Log(out)
-		}
-
-		if _, err := s.runCompose(t, "down", "-v", "-t", "2"); err != nil {
-			t.Error(err)
-		}
-	})
+	s := startStack(t, e)
 	three := s.scaleNodes(t, 3)
+	s.awaitSpread(t, three, 0)
+	s.awaitSamples(t, 0)
+
+	_, err := s.runDocker(t, "exec", three[0], "mqbctl", "apply", "-f", "/testdata/routes.yaml")
+	must(t, err)
 	s.appendRows(t, 1500)
-	s.awaitSpread(t, three)
+	s.awaitSpread(t, three, inputs)
 	s.awaitHealthy(t)
 	out, err := s.runDocker(t, "inspect", "-f", "{{.Config.User}} {{.HostConfig.ReadonlyRootfs}}", three[0])
 	must(t, err)
@@ -242,10 +306,24 @@ func scaledCluster(t *testing.T, e *engine) {
 
 	five := s.scaleNodes(t, 5)
 	s.appendRows(t, 500)
-	s.awaitSpread(t, five)
+	spread := s.awaitSpread(t, five, inputs)
+	nodes, err := s.runDocker(t, "exec", five[0], "mqbctl", "nodes")
+	must(t, err)
+	for _, n := range five {
+		if !slices.ContainsFunc(spread, func(l fleet.Lease) bool { return l.Route == "payments" && l.Owner == n }) {
+			t.Errorf("%s reads no partition of the topic: %v", n, spread)
+		}
+
+		if !strings.Contains(nodes, n+":7070") {
+			t.Errorf("%s has no address of its own:\n%s", n, nodes)
+		}
+	}
+
+	s.awaitDoctor(t, five)
+	s.awaitPrometheus(t, 5)
 
 	// compose exec uses the first container, so kill another one.
-	first := s.nodeContainers(t, "label=com.docker.compose.container-number=1")[0]
+	first := s.containers(t, "mqbd", "label=com.docker.compose.container-number=1")[0]
 	victim := five[slices.IndexFunc(five, func(n string) bool { return n != first })]
 	rest := slices.DeleteFunc(slices.Clone(five), func(n string) bool { return n == victim })
 	s.appendRows(t, 1500)
@@ -260,10 +338,10 @@ func scaledCluster(t *testing.T, e *engine) {
 	}))
 	_, err = s.runDocker(t, "kill", victim)
 	must(t, err)
-	after := s.awaitSpread(t, rest)
+	after := s.awaitSpread(t, rest, inputs)
 	for _, was := range before {
 		for _, is := range after {
-			if was.Owner == victim && is.Partition == was.Partition && is.Epoch <= was.Epoch {
+			if was.Owner == victim && is.Route == was.Route && is.Partition == was.Partition && is.Epoch <= was.Epoch {
 				t.Errorf("%s moved without a new epoch: %d, then %d", is.Partition, was.Epoch, is.Epoch)
 			}
 		}
@@ -299,11 +377,12 @@ func scaledCluster(t *testing.T, e *engine) {
 	}
 
 	t.Log(report)
+	s.awaitSamples(t, s.awaitSamples(t, 0))
 
 	// While the server replaces a record, it keeps a temporary file beside it.
 	var records []string
 	must(t, filepath.WalkDir(s.volumeDir(project+"_s3"), func(path string, _ fs.DirEntry, err error) error {
-		if strings.Contains(path, "/checkpoints/") && strings.HasSuffix(path, ".json") {
+		if strings.Contains(path, "/orders-") && strings.HasSuffix(path, ".json") {
 			records = append(records, path)
 		}
 

@@ -3,14 +3,17 @@ package deploy
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -92,8 +95,24 @@ func removeControlGroups(t *testing.T, name string) {
 
 func (e *engine) runDocker(t *testing.T, args ...string) (string, error) {
 	t.Helper()
-	out, err := runCommand(t, 30*time.Second, e.env, docker, args...)
+	out, err := runCommand(t, 2*time.Minute, e.env, docker, args...)
 	return strings.TrimSpace(out), err
+}
+
+// awaitDoctor waits until doctor, in the first container, calls all nodes ready. It does so only if
+// each of them answers at an address of its own.
+func (e *engine) awaitDoctor(t *testing.T, nodes []string) {
+	t.Helper()
+	must(t, fleet.Eventually(t.Context(), time.Minute, func() error {
+		out, err := e.runDocker(t, "exec", nodes[0], "mqbctl", "doctor")
+		for _, node := range nodes {
+			if !regexp.MustCompile(`(?m)^ok +node ` + node + `: ready`).MatchString(out) {
+				return errors.Join(fmt.Errorf("doctor does not call %s ready:\n%s", node, out), err)
+			}
+		}
+
+		return nil
+	}))
 }
 
 // volumeDir returns the directory of a volume. The test cannot see the engine's mounts, but
@@ -102,18 +121,32 @@ func (e *engine) volumeDir(name string) string {
 	return filepath.Join(e.dir, "data", "volumes", name, "_data")
 }
 
-// buildImage builds an image from static programs. The first one is its entry point.
-func (e *engine) buildImage(t *testing.T, name string, programs ...string) {
+// buildImage builds an image from a static program. It also has the mqbd of the release, for
+// health checks.
+func (e *engine) buildImage(t *testing.T, name, program string) {
+	t.Helper()
+	dir, base := t.TempDir(), filepath.Base(program)
+	copyFile(t, program, filepath.Join(dir, base))
+	e.buildFrom(t, name, dir, "FROM "+releaseImage+"\nUSER 0\nCOPY . /bin/\nENTRYPOINT [\"/bin/"+base+"\"]\n")
+}
+
+// buildSystemImage builds an image for containers that mount the /usr of this machine.
+func (e *engine) buildSystemImage(t *testing.T, name string) {
 	t.Helper()
 	dir := t.TempDir()
-	for _, p := range programs {
-		copyFile(t, p, filepath.Join(dir, filepath.Base(p)))
+	for _, link := range []string{"bin", "sbin", "lib", "lib64"} {
+		must(t, os.Symlink("usr/"+link, filepath.Join(dir, link)))
 	}
 
-	text := "FROM scratch\nCOPY . /bin/\nENTRYPOINT [\"/bin/" + filepath.Base(programs[0]) + "\"]\n"
+	must(t, os.Mkdir(filepath.Join(dir, "tmp"), 0o755))
+	e.buildFrom(t, name, dir, "FROM scratch\nCOPY . /\n")
+}
+
+func (e *engine) buildFrom(t *testing.T, name, dir, instructions string) {
+	t.Helper()
 	dockerfile := filepath.Join(t.TempDir(), "Dockerfile")
-	must(t, os.WriteFile(dockerfile, []byte(text), 0o600))
-	_, err := runCommand(t, time.Minute, e.env, docker, "build", "-q", "-t", name, "-f", dockerfile, dir)
+	must(t, os.WriteFile(dockerfile, []byte(instructions), 0o600))
+	_, err := runCommand(t, 2*time.Minute, e.env, docker, "build", "-q", "-t", name, "-f", dockerfile, dir)
 	must(t, err)
 }
 

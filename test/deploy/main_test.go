@@ -1,6 +1,6 @@
-// Package deploy tests the files in /deploy: the image and the compose files with a container
-// engine, and the systemd unit with systemd-analyze. The module schema checks them against the
-// schemas of compose and Kubernetes.
+// Package deploy tests a release and the files in /deploy. The image, the compose files and the
+// pods of the chart run in a container engine, and the .deb runs under a systemd of its own. The
+// module schema checks the files against the schemas of compose and Kubernetes.
 package deploy
 
 import (
@@ -52,6 +52,21 @@ func runCommand(t *testing.T, within time.Duration, env []string, name string, a
 	}
 
 	return out.String(), nil
+}
+
+func readFile(t *testing.T, path ...string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(path...))
+	must(t, err)
+
+	return string(text)
+}
+
+// writeFile also creates the directory of the file.
+func writeFile(t *testing.T, path, text string) {
+	t.Helper()
+	must(t, os.MkdirAll(filepath.Dir(path), 0o755))
+	must(t, os.WriteFile(path, []byte(text), 0o644))
 }
 
 func lastBytes(s string) string { return s[max(0, len(s)-4096):] }

@@ -10,5 +10,5 @@ routes:
     shared_storage: true
     batch_size: 50
     roll: {records: 500, age: 1s}
-    checkpoint_store: "s3://mqb:${S3_SECRET}@mqb/checkpoints?region=us-east-1&endpoint=http://s3:7070"
+    checkpoint_store: "s3://mqb:${secret:env:S3_SECRET}@mqb/checkpoints?region=us-east-1&endpoint=http://s3:7070"
     required_delivery: exactly-once
