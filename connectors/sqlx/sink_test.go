@@ -49,6 +49,7 @@ func newSink(t testing.TB, cfg sqlx.Config) connectors.Sink {
 		t.Fatal(err)
 	}
 
+	t.Cleanup(func() { _ = s.Close() }) // a sink keeps idle connections, also after a Check
 	return s
 }
 

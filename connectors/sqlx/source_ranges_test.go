@@ -44,6 +44,7 @@ func newSplitInputOf(t *testing.T, text string) *splitInput {
 		t.Fatal(err)
 	}
 
+	t.Cleanup(func() { _ = source.Close() })
 	return &splitInput{Source: source, t: t, spec: spec}
 }
 

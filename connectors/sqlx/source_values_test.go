@@ -134,6 +134,7 @@ func TestTimesKeepTheirSpellingWithinSQLite(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	t.Cleanup(func() { _ = source.Close() })
 	db.copyInto(t, drainSource(t, source, message.Position{}, 10).rows, "at")
 	if got := db.texts(t, "SELECT +at FROM copy ORDER BY at"); got != times {
 		t.Error(got)
