@@ -8,9 +8,9 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/coordinator"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/sqlconns"
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/pool"
+	"github.com/mqbridge/mqb/internal/sqlconns"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -40,7 +40,7 @@ func OpenStore(ctx context.Context, registry *connectors.Registry, spec *route.S
 		closeSink = sink.Close
 	}
 
-	store, err := openStore(pool.NewContext(ctx, sqlconns.Of(env.Scope)), registry, spec, c, keys)
+	store, err := openStore(pool.NewContext(ctx, pool.Options{Servers: sqlconns.Of(env.Scope)}), registry, spec, c, keys)
 	if err != nil {
 		return nil, nil, errors.Join(err, closeSink())
 	}

@@ -57,19 +57,15 @@ func Open(ctx context.Context, rawURL string) (*Store, error) {
 // OpenWith is Open with the settings of a pool. The store sets the timeouts of statements
 // itself.
 func OpenWith(ctx context.Context, rawURL, table string, opt Options) (*Store, error) {
-	return OpenShared(ctx, rawURL, table, opt, pool.Options{
-		Servers: pool.FromContext(ctx), Credentials: pool.Credentials(opt.TLS, opt.Access), Max: opt.MaxConns, MaxIdle: opt.MaxIdle, MaxLifetime: opt.MaxConnLifetime,
-	})
-}
-
-// OpenShared is OpenWith for a store that takes its connections from those of a node.
-func OpenShared(ctx context.Context, rawURL, table string, opt Options, sharing pool.Options) (*Store, error) {
 	opt.LockTimeout, opt.ReplyTimeout = LockTimeout, replyTimeout
 	cfg, err := dial.Parse(rawURL, opt)
 	if err != nil {
 		return nil, fmt.Errorf("checkpoint store: %w", err)
 	}
 
+	sharing := pool.FromContext(ctx, pool.Options{
+		Credentials: pool.Credentials(opt.TLS, opt.Access), Max: opt.MaxConns, MaxIdle: opt.MaxIdle, MaxLifetime: opt.MaxConnLifetime,
+	})
 	db := cfg.NewClient("checkpoints", sharing).DB()
 	if err := prepareTable(ctx, db, table); err != nil {
 		_ = db.Close()

@@ -80,16 +80,7 @@ func OpenWith(ctx context.Context, url, table string, opt Options) (*Store, erro
 		opt.Access = access.FromContext(ctx)
 	}
 
-	return OpenShared(ctx, url, table, opt, pool.Options{
-		Servers: pool.FromContext(ctx), Credentials: pool.Credentials(opt.TLS, opt.Access),
-		Max: int(opt.MaxConns), Min: int(opt.MinConns), MaxIdle: opt.MaxIdle, MaxLifetime: opt.MaxConnLifetime,
-	})
-}
-
-// OpenShared is OpenWith for a store that takes its connections from those of a node.
-func OpenShared(ctx context.Context, url, table string, opt Options, sharing pool.Options) (*Store, error) {
 	table = cmp.Or(table, DefaultTable)
-
 	opt.ApplicationName = "mqb checkpoints"
 	opt.LockTimeout, opt.StatementTimeout, opt.IdleInTransaction = LockTimeout, statementTimeout, statementTimeout
 	cfg, err := dial.Parse(url, opt)
@@ -97,7 +88,10 @@ func OpenShared(ctx context.Context, url, table string, opt Options, sharing poo
 		return nil, err
 	}
 
-	db := cfg.NewClient(sharing)
+	db := cfg.NewClient(pool.FromContext(ctx, pool.Options{
+		Credentials: pool.Credentials(opt.TLS, opt.Access),
+		Max:         int(opt.MaxConns), Min: int(opt.MinConns), MaxIdle: opt.MaxIdle, MaxLifetime: opt.MaxConnLifetime,
+	}))
 	if err := createTable(ctx, db, table); err != nil {
 		_ = db.Close()
 		return nil, fmt.Errorf("checkpoint table %s in %s: %w", table, cfg.Address(), err)

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/sqlconns"
 	"github.com/mqbridge/mqb/internal/dial/mysql"
 	"github.com/mqbridge/mqb/internal/dial/pool"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/dial/sqlite"
+	"github.com/mqbridge/mqb/internal/sqlconns"
 )
 
 // sharing returns how the endpoint uses the connections of its node.

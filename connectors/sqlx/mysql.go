@@ -67,7 +67,7 @@ func (db *mysqlDatabase) connectAlone() (*sql.DB, error) { return db.server.Pool
 func (db *mysqlDatabase) close() error { return db.client.Close() }
 
 func (db *mysqlDatabase) openStore(ctx context.Context) (recordStore, error) {
-	return ckpt.OpenShared(ctx, db.cfg.URL, ckpt.DefaultTable, dial.Options{TLS: db.tls, Access: db.spec.Access, ConnectTimeout: db.cfg.AcquireTimeout}, db.sharing)
+	return ckpt.OpenWith(pool.NewContext(ctx, db.sharing), db.cfg.URL, ckpt.DefaultTable, dial.Options{TLS: db.tls, Access: db.spec.Access, ConnectTimeout: db.cfg.AcquireTimeout})
 }
 
 func (db *mysqlDatabase) newMark(ctx context.Context, conn *sql.Conn) (*dial.Writer, error) {

@@ -136,7 +136,7 @@ func (s *sink) Store(ctx context.Context) (checkpoint.Store, error) {
 }
 
 func (s *sink) openStore(ctx context.Context) (*ckpt.Store, error) {
-	return ckpt.OpenShared(ctx, s.cfg.URL, ckpt.DefaultTable, dial.Options{TLS: s.tls, Access: s.spec.Access, ConnectTimeout: s.cfg.AcquireTimeout}, s.sharing)
+	return ckpt.OpenWith(pool.NewContext(ctx, s.sharing), s.cfg.URL, ckpt.DefaultTable, dial.Options{TLS: s.tls, Access: s.spec.Access, ConnectTimeout: s.cfg.AcquireTimeout})
 }
 
 // Close implements connectors.Sink. The owners of the writers close those.

@@ -17,12 +17,12 @@ import (
 
 	lib "modernc.org/sqlite/lib"
 
-	"github.com/mqbridge/mqb/connectors/sqlconns"
 	"github.com/mqbridge/mqb/internal/dial/mysql"
 	"github.com/mqbridge/mqb/internal/dial/pool"
 	"github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/dial/sqlite"
 	"github.com/mqbridge/mqb/internal/dial/sqlrows"
+	"github.com/mqbridge/mqb/internal/sqlconns"
 )
 
 const (

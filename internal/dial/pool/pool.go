@@ -85,15 +85,19 @@ type Servers struct {
 
 type contextKey struct{}
 
-// NewContext returns a context that carries the servers to a store that is opened by its URL.
-func NewContext(ctx context.Context, servers *Servers) context.Context {
-	return context.WithValue(ctx, contextKey{}, servers)
+// NewContext returns a context that carries options to a checkpoint store, whose public API has no place for them.
+func NewContext(ctx context.Context, opt Options) context.Context {
+	return context.WithValue(ctx, contextKey{}, opt)
 }
 
-// FromContext returns the servers of NewContext, or nil.
-func FromContext(ctx context.Context) *Servers {
-	servers, _ := ctx.Value(contextKey{}).(*Servers)
-	return servers
+// FromContext returns the options of NewContext. Those that it doesn't set come from own.
+func FromContext(ctx context.Context, own Options) Options {
+	opt, _ := ctx.Value(contextKey{}).(Options)
+	opt.Credentials = cmp.Or(opt.Credentials, own.Credentials)
+	opt.Max, opt.Min = cmp.Or(opt.Max, own.Max), cmp.Or(opt.Min, own.Min)
+	opt.MaxIdle, opt.MaxLifetime = cmp.Or(opt.MaxIdle, own.MaxIdle), cmp.Or(opt.MaxLifetime, own.MaxLifetime)
+
+	return opt
 }
 
 // Client is one user of a server, such as the output of a route with all of its partitions. Clients take

@@ -1,5 +1,4 @@
 // Package sqlconns gives the inputs, outputs and stores of a node the connections to SQL servers that they share.
-// It is part of the engine.
 package sqlconns
 
 import (
