@@ -147,11 +147,13 @@ up: image
 down:
 	$(COMPOSE) -f deploy/compose.yml --profile monitoring down
 
+# Only BuildKit builds for another architecture. The images share a name, so none stays in Docker.
 release: packages
-	for programs in $(DIST)/mqbd_linux_*; do \
+	export DOCKER_BUILDKIT=1; for programs in $(DIST)/mqbd_linux_*; do \
 		target=$${programs##*/mqbd_linux_}; arch=$${target%%_*}; file=mqb_$(RELEASE)_linux_$$arch.image.tar.gz; \
 		$(call build-image,$$programs/mqbd $(DIST)/mqbctl_linux_$$target/mqbctl,--platform linux/$$arch -t $(IMAGE):$(RELEASE)); \
 		$(DOCKER) save $(IMAGE):$(RELEASE) | gzip -1 >$(DIST)/$$file; \
+		$(DOCKER) rmi $(IMAGE):$(RELEASE); \
 		(cd $(DIST); shasum -a 256 $$file >>checksums.txt); \
 	done
 

@@ -74,10 +74,7 @@ func TestRelease(t *testing.T) {
 	e := startEngine(t)
 	built := buildRelease(t, e)
 
-	// From here on, the image is the one of the file.
-	_, err := e.runDocker(t, "rmi", releaseImage)
-	must(t, err)
-	_, err = e.runDocker(t, "load", "-i", built.file(".image.tar.gz"))
+	_, err := e.runDocker(t, "load", "-i", built.file(".image.tar.gz"))
 	must(t, err)
 	e.buildImage(t, "mqb-test-etcd", harness.EtcdBinary(t))
 
@@ -90,6 +87,7 @@ func TestRelease(t *testing.T) {
 		{"one node comes back on its volume", func(t *testing.T) { oneNode(t, e) }},
 		{"chart with raft", func(t *testing.T) { chartWithRaft(t, e) }},
 		{"chart with etcd", func(t *testing.T) { chartWithEtcd(t, e) }},
+		{"an image for each architecture", func(t *testing.T) { imagesNameTheirArchitecture(t, e) }},
 		{"checksums", func(t *testing.T) { checksumsMatch(t, built) }},
 		{"archive", func(t *testing.T) { installArchive(t, built) }},
 		{"deb", func(t *testing.T) { installPackage(t, built) }},
@@ -98,6 +96,34 @@ func TestRelease(t *testing.T) {
 			t.Parallel()
 			test.run(t)
 		})
+	}
+}
+
+// imagesNameTheirArchitecture builds the images of an untagged commit. Empty files stand in for the
+// programs, which would take minutes to compile.
+func imagesNameTheirArchitecture(t *testing.T, e *engine) {
+	const image = "mqb-empty:0.0.0-abc123"
+	dist := t.TempDir()
+	for _, target := range []string{"amd64_v1", "arm64_v8.0"} {
+		for _, program := range []string{"mqbd", "mqbctl"} {
+			writeFile(t, filepath.Join(dist, program+"_linux_"+target, program), "")
+		}
+	}
+
+	_, err := runCommand(t, 2*time.Minute, e.env, "make", "--old-file=packages", "release", "VERSION=abc123", "DIST="+dist, "DOCKER="+docker, "IMAGE=mqb-empty")
+	must(t, err)
+	if _, err := e.runDocker(t, "image", "inspect", image); err == nil {
+		t.Error("the image of the last architecture stays in Docker")
+	}
+
+	for _, want := range []string{"amd64", "arm64"} {
+		_, err := e.runDocker(t, "load", "-i", filepath.Join(dist, "mqb_0.0.0-abc123_linux_"+want+".image.tar.gz"))
+		must(t, err)
+		got, err := e.runDocker(t, "image", "inspect", "-f", "{{.Architecture}}", image)
+		must(t, err)
+		if got != want {
+			t.Errorf("the image for %s is for %s", want, got)
+		}
 	}
 }
 
