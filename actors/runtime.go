@@ -232,7 +232,7 @@ func (b *runtimeBuilder) openRoute(ctx context.Context) (err error) {
 // other records are in the route's store.
 func (b *runtimeBuilder) openStores(ctx context.Context) (err error) {
 	rt := b.rt
-	store, err := openStore(ctx, b.cfg.Registry, rt.spec, b.cfg.Coordinator, b.cfg.Keys)
+	store, err := openStore(ctx, b.cfg.Registry, rt.spec, b.cfg.Env, b.cfg.Coordinator, b.cfg.Keys)
 	if rt.store, err = keep(b, store, err); err != nil {
 		return err
 	}

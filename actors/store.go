@@ -40,7 +40,7 @@ func OpenStore(ctx context.Context, registry *connectors.Registry, spec *route.S
 		closeSink = sink.Close
 	}
 
-	store, err := openStore(pool.NewContext(ctx, pool.Options{Servers: sqlconns.Of(env.Scope)}), registry, spec, c, keys)
+	store, err := openStore(ctx, registry, spec, env, c, keys)
 	if err != nil {
 		return nil, nil, errors.Join(err, closeSink())
 	}
@@ -49,7 +49,7 @@ func OpenStore(ctx context.Context, registry *connectors.Registry, spec *route.S
 }
 
 // openStore opens checkpoint_store, or the store in the coordinator.
-func openStore(ctx context.Context, registry *connectors.Registry, spec *route.Spec, c lease.Coordinator, keys lease.Keys) (checkpoint.Store, error) {
+func openStore(ctx context.Context, registry *connectors.Registry, spec *route.Spec, env connectors.Env, c lease.Coordinator, keys lease.Keys) (checkpoint.Store, error) {
 	if spec.CheckpointStore == "" || spec.CheckpointStore == "coordinator" {
 		return coordinator.New(c, keys), nil
 	}
@@ -59,5 +59,6 @@ func openStore(ctx context.Context, registry *connectors.Registry, spec *route.S
 		return nil, connectors.Permanent(fmt.Errorf("checkpoint_store of route %s: %w", spec.Name, err), "")
 	}
 
+	ctx = pool.NewContext(ctx, pool.Options{Servers: sqlconns.Of(env.Scope)})
 	return registry.OpenStore(access.NewContext(ctx, spec.Access), spec.CheckpointStore)
 }

@@ -121,3 +121,32 @@ load:
 		})
 	}
 }
+
+func TestCheckpointStoresOfAllRoutesShareTheConnections(t *testing.T) {
+	t.Parallel()
+	const routes = 5
+	url := harness.Postgres(t).NewDatabase(t)
+	harness.PostgresExec(t, url, "CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1)")
+	f := fleettest.New(t, "")
+	f.TTL = 30 * time.Second // no node fails
+	fleettest.Start(t, f, "a")
+
+	var spec string
+	for i := range routes {
+		spec += fmt.Sprintf(`r%d:
+  input: {sqlx: {url: %q, table: orders, cursor_column: id, max_connections: 2}}
+  output: {file: {path: %[3]s/out%[1]d.jsonl}}
+  checkpoint_store: %[2]q
+`, i, url, f.Dir)
+	}
+
+	fleettest.Apply(t, f, spec)
+	fleettest.Must(t, f.Until(t.Context(), time.Minute, "all routes run", func(l fleet.Leases) bool { return l.Count("running", "") == routes }))
+	harness.Eventually(t, 20*time.Second, func() error {
+		if n := harness.PostgresValue[int](t, url, "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE 'mqb %'"); n > 2 {
+			return fmt.Errorf("the node has %d connections, want at most 2", n)
+		}
+
+		return nil
+	})
+}
