@@ -40,10 +40,10 @@ type Options struct {
 	// ReplyTimeout is how long the server may take to reply before the connection
 	// counts as lost; 0 means forever.
 	ReplyTimeout time.Duration
-	// MaxConns bounds the pool; 0 means no limit.
+	// MaxConns bounds the pool; 0 means no limit, and 10 for a checkpoint store.
 	MaxConns int
 	// MaxIdle and MaxConnLifetime close pooled connections. 0 means after a minute and
-	// never.
+	// never; a checkpoint store closes them after 30 minutes.
 	MaxIdle, MaxConnLifetime time.Duration
 	// MultiStatements allows ExecAll.
 	MultiStatements bool

@@ -216,3 +216,43 @@ func TestNoSecretInErrorsOfTheServer(t *testing.T) {
 		}
 	}
 }
+
+// beforeExec calls a function before each statement that returns no rows.
+type beforeExec struct {
+	*sql.Conn
+	call func()
+}
+
+func (b beforeExec) ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error) {
+	b.call()
+	return b.Conn.ExecContext(ctx, query, args...)
+}
+
+func TestEndSessionKillsAConnectionOnlyWhileTheWriterHasIt(t *testing.T) {
+	t.Parallel()
+	mariadb, oracle := harness.MariaDB(t), harness.MySQL(t)
+	for _, url := range []string{mariadb.URL(mariadb.NewDatabase(t)), oracle.URL(oracle.NewDatabase(t))} {
+		shared, successor := connect(t, url, mysql.Options{}), connect(t, url, mysql.Options{})
+		writer, err := mysql.NewWriter(t.Context(), shared)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		leave := func() { _ = writer.Leave(t.Context(), shared) }
+		if err := mysql.EndSession(t.Context(), beforeExec{successor, leave}, writer.Session()); err != nil {
+			t.Fatal(err)
+		}
+
+		if err := writer.Enter(t.Context(), shared); err != nil {
+			t.Fatalf("a connection was killed after the writer had returned it: %v", err)
+		}
+
+		if err := mysql.EndSession(t.Context(), successor, writer.Session()); err != nil {
+			t.Fatal(err)
+		}
+
+		if shared.PingContext(t.Context()) == nil {
+			t.Error("the connection of the writer is still open")
+		}
+	}
+}

@@ -107,9 +107,9 @@ func EndSession(ctx context.Context, db Querier, session string) error {
 			return struct{}{}, nil
 		}
 
-		// The server reuses no ids while it runs, so this is still the session that
-		// held the lock.
-		if _, err := db.ExecContext(ctx, `KILL CONNECTION ?`, holder.Int64); err != nil && Code(err) != codeNoSuchThread {
+		// KILL looks the holder up again. The writer may have returned its connection since,
+		// and another route may be using it.
+		if _, err := db.ExecContext(ctx, `KILL CONNECTION COALESCE(IS_USED_LOCK(?), 0)`, lockName(token)); err != nil && Code(err) != codeNoSuchThread {
 			return struct{}{}, backoff.Permanent(err)
 		}
 
