@@ -12,6 +12,8 @@ package pool
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -30,6 +32,9 @@ const (
 
 // TestAfter is how long a connection may be idle before a Driver tests it.
 const TestAfter = time.Second
+
+// testTimeout bounds that test. After a server has vanished, TCP would wait for many minutes.
+const testTimeout = 5 * time.Second
 
 // Conn is a connection of a Driver.
 type Conn interface {
@@ -136,7 +141,7 @@ func (c *Client) Acquire(ctx context.Context) (*Lease, error) {
 	}
 
 	if old := lease.entry; old != nil {
-		if old.login == c.driver.Login && time.Now().Before(old.expires) && c.driver.Reuse(ctx, old.conn, time.Since(old.idleSince)) == nil {
+		if old.login == c.driver.Login && time.Now().Before(old.expires) && c.reuse(ctx, old) == nil {
 			return lease, nil
 		}
 
@@ -161,6 +166,17 @@ func (c *Client) Acquire(ctx context.Context) (*Lease, error) {
 	return lease, nil
 }
 
+func (c *Client) reuse(ctx context.Context, old *entry) error {
+	idle := time.Since(old.idleSince)
+	if idle > TestAfter {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, testTimeout)
+		defer cancel()
+	}
+
+	return c.driver.Reuse(ctx, old.conn, idle)
+}
+
 // awaitTurn returns a lease. Its entry is nil, or an idle connection, which may be of another login.
 func (c *Client) awaitTurn(ctx context.Context) (*Lease, error) {
 	s, w := c.server, &waiter{client: c, done: make(chan struct{})}
@@ -181,9 +197,14 @@ func (c *Client) awaitTurn(ctx context.Context) (*Lease, error) {
 
 	s.mu.Lock()
 	s.waiters = slices.DeleteFunc(s.waiters, func(other *waiter) bool { return other == w })
+	busy := s.busy
 	s.mu.Unlock()
 	if w.lease != nil { // the turn came at the same time
 		w.lease.Release()
+	}
+
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return nil, fmt.Errorf("no free connection to %s, %d in use (look for locked tables, or raise max_connections): %w", c.driver.Server, busy, ctx.Err())
 	}
 
 	return nil, ctx.Err()

@@ -3,6 +3,9 @@ package pool_test
 import (
 	"context"
 	"errors"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,6 +19,7 @@ import (
 type fakeServer struct {
 	servers    pool.Servers
 	open, most atomic.Int32
+	logins     atomic.Int32
 	// refusal, if set, gives the result of each attempt to connect.
 	refusal chan error
 }
@@ -24,6 +28,7 @@ type fakeConn struct {
 	server   *fakeServer
 	login    string
 	isBroken bool
+	isSilent bool
 }
 
 func (c *fakeConn) IsReusable() bool { return !c.isBroken }
@@ -42,13 +47,20 @@ func (s *fakeServer) client(t *testing.T, login string, opt pool.Options) *pool.
 				return nil, <-s.refusal
 			}
 
+			s.logins.Add(1)
 			for open := s.open.Add(1); open > s.most.Load(); {
 				s.most.CompareAndSwap(s.most.Load(), open)
 			}
 
 			return &fakeConn{server: s, login: login}, nil
 		},
-		Reuse: func(context.Context, pool.Conn, time.Duration) error { return nil },
+		Reuse: func(ctx context.Context, conn pool.Conn, _ time.Duration) error {
+			if conn.(*fakeConn).isSilent {
+				<-ctx.Done()
+			}
+
+			return ctx.Err()
+		},
 	}, opt)
 	t.Cleanup(func() { _ = client.Close() })
 	return client
@@ -205,6 +217,62 @@ func TestAllWhoWaitLearnOfAFailedConnect(t *testing.T) {
 			if err := <-errs; !errors.Is(err, silence) {
 				t.Fatal(err)
 			}
+		}
+	})
+}
+
+// Forty routes write to three databases of a server, and always want more connections than there are.
+func TestBusyClientsOfSeveralLoginsRarelyReconnect(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var server fakeServer
+		var group sync.WaitGroup
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+
+		turns := make([]int, 40)
+		for i := range turns {
+			client := server.client(t, strconv.Itoa(min(i%20/2, 2)), pool.Options{})
+			group.Go(func() {
+				for lease, err := client.Acquire(ctx); err == nil; lease, err = client.Acquire(ctx) {
+					turns[i]++
+					time.Sleep(time.Duration(2000+71*i) * time.Microsecond)
+					lease.Release()
+				}
+			})
+		}
+
+		group.Wait()
+		if logins := server.logins.Load(); logins > 100 || slices.Min(turns) < 20 {
+			t.Errorf("%d logins for the turns %v", logins, turns)
+		}
+	})
+}
+
+func TestAnIdleConnectionThatDoesNotAnswerIsReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var server fakeServer
+		client := server.client(t, "a", pool.Options{})
+		lease := <-ask(t, client, 1)
+		lease.Conn().(*fakeConn).isSilent = true
+		lease.Release()
+
+		time.Sleep(2 * pool.TestAfter)
+		leases := ask(t, client, 1)
+		time.Sleep(10 * time.Second)
+		expectLeases(t, "the client", leases, 1)
+	})
+}
+
+func TestATimeoutSaysThatNoConnectionWasFree(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var server fakeServer
+		client := server.client(t, "a", pool.Options{Max: 1})
+		ask(t, client, 1)
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := client.Acquire(ctx); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no free connection to db, 1 in use") {
+			t.Errorf("got %v", err)
 		}
 	})
 }

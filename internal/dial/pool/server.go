@@ -19,7 +19,13 @@ type server struct {
 	kept       int // those of them that Lease.Keep has allowed
 	idle       []*entry
 	waiters    []*waiter
+	// replaced is when an idle connection last had to make room for another login.
+	replaced time.Time
 }
+
+// replaceInterval is how often a busy server reconnects only to keep the order of its waiters. A login costs more
+// than most transactions.
+const replaceInterval = 100 * time.Millisecond
 
 // loginUse counts the clients and the open connections of a login.
 type loginUse struct{ clients, conns int }
@@ -117,16 +123,10 @@ func (s *server) admits(c *Client) bool {
 	return free > min(c.busy-c.kept, 1) && (c.opt.Max == 0 || c.busy < c.opt.Max)
 }
 
-// dispatch gives free connections to the clients that have the fewest, and among them to the one that has waited longest.
+// dispatch gives the free connections to waiters.
 func (s *server) dispatch() {
 	for s.busy < s.bound() {
-		next, fewest := -1, 0
-		for i, w := range s.waiters {
-			if has := w.client.busy - w.client.kept; (next < 0 || has < fewest) && s.admits(w.client) {
-				next, fewest = i, has
-			}
-		}
-
+		next := s.chooseWaiter()
 		if next < 0 {
 			return
 		}
@@ -137,6 +137,29 @@ func (s *server) dispatch() {
 		w.lease = &Lease{client: w.client, entry: s.chooseIdle(w.client)}
 		close(w.done)
 	}
+}
+
+// chooseWaiter returns the index of the next waiter, or -1. Clients with the fewest connections come first, and among
+// them the one that has waited longest. Within replaceInterval, one that can use an idle connection may pass it.
+func (s *server) chooseWaiter() int {
+	prefersIdle := time.Since(s.replaced) < replaceInterval
+	next, lowest := -1, 0
+	for i, w := range s.waiters {
+		rank := 2 * (w.client.busy - w.client.kept)
+		if next >= 0 && rank >= lowest || !s.admits(w.client) {
+			continue
+		}
+
+		if prefersIdle && !slices.ContainsFunc(s.idle, func(e *entry) bool { return e.login == w.client.driver.Login }) {
+			rank++
+		}
+
+		if next < 0 || rank < lowest {
+			next, lowest = i, rank
+		}
+	}
+
+	return next
 }
 
 func (s *server) count(c *Client, leases int) {
@@ -163,11 +186,15 @@ func (s *server) chooseIdle(c *Client) *entry {
 		best = i
 	}
 
-	if best < 0 && (len(s.idle) == 0 || s.busy+len(s.idle) <= s.bound()) {
+	switch {
+	case best >= 0:
+		return s.takeIdle(best)
+	case len(s.idle) == 0 || s.busy+len(s.idle) <= s.bound():
 		return nil
 	}
 
-	return s.takeIdle(max(best, 0))
+	s.replaced = time.Now()
+	return s.takeIdle(0)
 }
 
 func (s *server) takeIdle(i int) *entry {
