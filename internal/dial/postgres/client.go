@@ -1,10 +1,12 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"net"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,6 +33,7 @@ type Client struct {
 	setSession, setLocal string
 	// hasSeenPooler saves the first of two attempts to connect.
 	hasSeenPooler atomic.Bool
+	created       time.Time
 }
 
 // clientSettings are those of Parse that a transaction can set for itself. sessionSettings are the others.
@@ -42,7 +45,7 @@ var (
 // NewClient returns a client that connects when it is first used. The sessions of an input have the settings of
 // ConnectText. The caller closes the client.
 func (c *Config) NewClient(opt pool.Options) *Client {
-	client := &Client{config: c, startup: c.pool.ConnConfig.Copy()}
+	client := &Client{config: c, startup: c.pool.ConnConfig.Copy(), created: time.Now()}
 	params := client.startup.RuntimeParams
 	local, session := map[string]string{}, map[string]string{}
 	for _, name := range clientSettings {
@@ -70,8 +73,28 @@ func (c *Config) NewClient(opt pool.Options) *Client {
 	client.client = pool.NewClient(pool.Driver{
 		Server: "postgres://" + c.Server(), Login: login{client.startup.ConnString(), opt.Credentials},
 		Connect: client.connect, Reuse: client.reuse,
-	}, opt)
+	}, c.withURLOptions(opt))
 	return client
+}
+
+// withURLOptions fills the gaps of opt from the driver's parameters in the URL, such as pool_max_conns.
+func (c *Config) withURLOptions(opt pool.Options) pool.Options {
+	_, rawQuery, _ := strings.Cut(c.pool.ConnString(), "?")
+	query, _ := url.ParseQuery(rawQuery)
+	if query.Has("pool_max_conns") {
+		opt.Max = cmp.Or(opt.Max, int(c.pool.MaxConns))
+	}
+
+	if query.Has("pool_max_conn_idle_time") {
+		opt.MaxIdle = cmp.Or(opt.MaxIdle, c.pool.MaxConnIdleTime)
+	}
+
+	if query.Has("pool_max_conn_lifetime") {
+		opt.MaxLifetime = cmp.Or(opt.MaxLifetime, c.pool.MaxConnLifetime)
+	}
+
+	opt.Min = cmp.Or(opt.Min, int(c.pool.MinConns))
+	return opt
 }
 
 // Server returns the host and the port.
@@ -199,6 +222,8 @@ type backend struct {
 	settings     string          // the last Client.setSession
 	prepared     map[string]bool // statements, by name
 	temporary    map[string]bool // see Conn.Temporary
+	// cachedSince is when database/sql first used the connection, or zero.
+	cachedSince time.Time
 }
 
 // maxPrepared bounds the memory of a session, which outlives the routes that prepare statements.

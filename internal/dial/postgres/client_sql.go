@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
+	"time"
 
 	"github.com/jackc/pgx/v5/stdlib"
 
@@ -22,7 +23,7 @@ func (c *Client) DB() *sql.DB { return pool.OpenDB(c.acquireSQL, c.Close) }
 func (c *Client) BorrowedDB() *sql.DB { return pool.OpenDB(c.acquireSQL, nil) }
 
 func (c *Client) acquireSQL(ctx context.Context) (*pool.Lease, pool.SQLConn, error) {
-	conn, err := c.Acquire(ctx)
+	conn, err := c.acquireWithFreshCache(ctx)
 	switch {
 	case err != nil:
 		return nil, nil, err
@@ -34,6 +35,27 @@ func (c *Client) acquireSQL(ctx context.Context) (*pool.Lease, pool.SQLConn, err
 	}
 
 	return conn.lease, conn.sql, nil
+}
+
+// acquireWithFreshCache replaces connections whose cached statements are older than the client. Their table may have
+// been created again with other types since, and each of them would fail a new route once.
+func (c *Client) acquireWithFreshCache(ctx context.Context) (*Conn, error) {
+	for {
+		conn, err := c.Acquire(ctx)
+		if err != nil {
+			return nil, err
+		}
+
+		if conn.cachedSince.IsZero() {
+			conn.cachedSince = time.Now()
+		}
+
+		if !conn.cachedSince.Before(c.created) {
+			return conn, nil
+		}
+
+		conn.Discard()
+	}
 }
 
 // pooledSQL gives each transaction the settings of the client.
