@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/wording"
 )
 
 // EventKind says what happened to a partition. The values are stable.
@@ -125,8 +126,9 @@ func (n *Node) stopReason(r Route) string {
 }
 
 // maxEventText bounds the text of an error in events and in the history.
-const maxEventText = 160
+const maxEventText = 300
 
+// shortError keeps the cause and the next step, which are at the end of a chain.
 func shortError(err error) string {
 	if err == nil {
 		return "unknown"
@@ -134,7 +136,12 @@ func shortError(err error) string {
 
 	s := strings.ToValidUTF8(err.Error(), "?")
 	if len(s) > maxEventText {
-		s = strings.ToValidUTF8(s[:maxEventText], "") + "…"
+		s = wording.Brief(s)
+	}
+
+	if len(s) > maxEventText {
+		const head = maxEventText / 3
+		s = strings.ToValidUTF8(s[:head]+"…"+s[len(s)-(maxEventText-head):], "")
 	}
 
 	return s

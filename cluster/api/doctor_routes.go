@@ -141,7 +141,7 @@ func nextStep(name string, l Lease, now time.Time) string {
 	switch l.State {
 	case lease.StateQuarantined:
 		wait := ""
-		if l.NextTry.After(now) { // a status is not rewritten for each retry
+		if l.NextTry.Sub(now) >= time.Second { // a status is not rewritten for each retry
 			wait = " in " + l.NextTry.Sub(now).Round(time.Second).String()
 		}
 

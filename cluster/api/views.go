@@ -395,7 +395,7 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 				v.State = l.State
 			}
 
-			if v.Error == "" && l.Broken {
+			if v.Error == "" && l.Broken || l.Stale {
 				v.Error = l.Reason
 			}
 		}

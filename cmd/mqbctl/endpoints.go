@@ -59,12 +59,7 @@ func (l *localRun) checkEndpoints(ctx context.Context, list []catalog.Explanatio
 				problem = "no file matches " + f.Path + " (check the pattern and the directory)"
 			}
 
-			prefix := "route " + e.Spec.Name + ": "
-			if l.hidden != "" {
-				prefix = ""
-			}
-
-			fmt.Fprintf(l.err, "warning: %s%s\n", prefix, safeText(problem))
+			fmt.Fprintf(l.err, "warning: %s%s\n", l.routePrefix(e.Spec.Name), safeText(problem))
 		}
 
 		if err := checkSingleFile(e.Spec, len(partitions)); err != nil {
@@ -85,6 +80,15 @@ func (l *localRun) checkEndpoints(ctx context.Context, list []catalog.Explanatio
 	}
 
 	return nil
+}
+
+// routePrefix starts a warning about a route. The user of a copy has never seen the name of its route.
+func (l *localRun) routePrefix(name string) string {
+	if l.hidden != "" {
+		return ""
+	}
+
+	return "route " + name + ": "
 }
 
 // listens reports whether a route waits for clients.
@@ -187,8 +191,7 @@ func retryUnreachable[T any](ctx context.Context, l *localRun, name, side string
 		log.Warn("not reachable, retrying", "error", err, "in", d.Round(time.Millisecond))
 		if !warned && time.Since(started)+d > silenceLimit {
 			warned = true
-			reason := strings.TrimPrefix(err.Error(), "route "+name+": ")
-			fmt.Fprintf(l.err, "warning: route %s: %s: not reachable, retrying for %s: %s\n", name, side, within, reason)
+			fmt.Fprintf(l.err, "warning: %s%s: not reachable, retrying for %s: %s\n", l.routePrefix(name), side, within, l.briefRecord(err.Error(), name))
 		}
 	}))
 	switch {

@@ -64,8 +64,8 @@ func (c *cli) eventsCommand() *cobra.Command {
 		Use:   "events",
 		Short: "List recent events of partitions and nodes",
 		Long: `List recent events, for example a partition that moved, a lost lease or a node that
-left. Each node keeps its last thousand events until it restarts. Nodes that don't
-answer are named.
+left. Each node keeps its last thousand events until it restarts. An error that repeats
+is listed once. Nodes that don't answer are named.
 
 With --follow and -o json, each event is one line.`,
 		Args: cobra.NoArgs,
@@ -81,7 +81,7 @@ With --follow and -o json, each event is one line.`,
 
 			return c.print(v, func(w io.Writer) {
 				for _, e := range v.Events {
-					eventLine(w, e)
+					eventLine(w, c.briefEvent(e))
 				}
 
 				c.printUnreachable(v.Unreachable, nil)
@@ -166,7 +166,7 @@ func (c *cli) printEvent(e events.Event) error {
 		return err
 	}
 
-	eventLine(c.out, e)
+	eventLine(c.out, c.briefEvent(e))
 	return nil
 }
 
@@ -184,7 +184,7 @@ with a temporary record. The exit code is 1 if a check fails.`,
 				return err
 			}
 
-			if err := c.print(v, func(w io.Writer) { doctorTable(w, v) }); err != nil {
+			if err := c.print(v, func(w io.Writer) { doctorTable(w, c.briefReport(v)) }); err != nil {
 				return err
 			}
 

@@ -31,7 +31,7 @@ of each partition of a route, and why they stopped.`,
 			if history {
 				return showOrWatch(cmd.Context(), c, watch, func(ctx context.Context) (api.History, error) {
 					return fetchHistory(ctx, cl, name, partition, node)
-				}, func(w io.Writer, v api.History) { historyTable(w, v, time.Now()) })
+				}, func(w io.Writer, v api.History) { historyTable(w, c.briefHistory(v), time.Now()) })
 			}
 
 			return showOrWatch(cmd.Context(), c, watch, func(ctx context.Context) (api.Leases, error) {
@@ -39,9 +39,13 @@ of each partition of a route, and why they stopped.`,
 				v.Leases = slices.DeleteFunc(v.Leases, func(l api.Lease) bool {
 					return node != "" && l.Owner != node || partition != "" && l.Partition != partition
 				})
+				v.Problems = slices.DeleteFunc(v.Problems, func(p api.Problem) bool { return name != "" && p.Route != name })
 
 				return v, err
-			}, func(w io.Writer, v api.Leases) { leasesTable(w, v, time.Now()) })
+			}, func(w io.Writer, v api.Leases) {
+				v.Leases, v.Problems = c.briefLeases(v.Leases), c.briefProblems(v.Problems)
+				leasesTable(w, v, time.Now())
+			})
 		}),
 	}
 	cmd.Flags().StringVar(&route, "route", "", "only this `route`")
@@ -184,13 +188,13 @@ func (c *cli) routesCommand() *cobra.Command {
 		Args:  cobra.MaximumNArgs(1),
 		RunE: c.withClient(func(cmd *cobra.Command, args []string, cl *client.Client) error {
 			if len(args) == 0 {
-				return showOrWatch(cmd.Context(), c, watch, cl.Routes, func(w io.Writer, v api.Routes) { routesTable(w, v.Routes) })
+				return showOrWatch(cmd.Context(), c, watch, cl.Routes, func(w io.Writer, v api.Routes) { routesTable(w, c.briefRoutes(v.Routes...)) })
 			}
 
 			return showOrWatch(cmd.Context(), c, watch, func(ctx context.Context) (api.Route, error) {
 				return cl.Route(ctx, args[0])
 			}, func(w io.Writer, v api.Route) {
-				routesTable(w, []api.Route{v})
+				routesTable(w, c.briefRoutes(v))
 				fmt.Fprintf(w, "\nuid %s, series %s\n\n%s", v.UID, v.Series, v.Spec)
 			})
 		}),

@@ -41,6 +41,7 @@ type cli struct {
 	server   string
 	access   client.Access
 	format   string
+	verbose  bool // show the whole chain of each error
 	// began is set once the command runs. Earlier errors are usage errors.
 	began bool
 }
@@ -49,7 +50,7 @@ type cli struct {
 func execute(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer) int {
 	c := &cli{in: in, out: out, err: safeWriter{errOut}}
 	root := c.rootCommand()
-	root.SetArgs(args)
+	root.SetArgs(moveVerboseFlag(root, args))
 	root.SetIn(in)
 	root.SetOut(out)
 	root.SetErr(errOut)
@@ -64,7 +65,7 @@ func execute(ctx context.Context, args []string, in io.Reader, out, errOut io.Wr
 
 	e := api.AsError(err)
 	if !errors.As(err, &reportedError{}) {
-		fmt.Fprintln(c.err, "mqbctl:", e)
+		fmt.Fprintln(c.err, "mqbctl:", c.briefFailure(e))
 	}
 
 	return e.ExitCode()
@@ -94,6 +95,8 @@ func (c *cli) rootCommand() *cobra.Command {
 		Short: "Operate an mqb cluster, or run routes without one",
 		Long: `Operate an mqb cluster, or run routes without one.
 
+Errors show their cause and the next step. Add -v to a command to see their whole chain.
+
 Exit codes:
   0  success
   1  failure
@@ -103,12 +106,12 @@ Exit codes:
   5  refused: not allowed, or it could lose or repeat records`,
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		PersistentPreRunE: func(*cobra.Command, []string) error {
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			if err := checkFormat(c.format); err != nil {
 				return err
 			}
 
-			c.began = true
+			c.began, c.verbose = true, isVerbose(cmd) || c.format != "table"
 			return nil
 		},
 	}
@@ -130,6 +133,7 @@ Exit codes:
 	)
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]cobra.Completion{"table", "json", "yaml"}, cobra.ShellCompDirectiveNoFileComp))
 	c.addCompletions(root)
+	addVerboseFlags(root)
 	root.SetFlagErrorFunc(flagError)
 	return root
 }

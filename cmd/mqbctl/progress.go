@@ -143,7 +143,7 @@ func (p *progress) update(s summary, runs []actors.Run, now time.Time) {
 	}
 
 	if trouble != "" {
-		trouble = safeText(trouble)
+		trouble = safeText(wording.Brief(trouble)) // a terminal cuts the line
 		if p.hidden != "" {
 			trouble = strings.ReplaceAll(trouble, p.hidden, "")
 		}

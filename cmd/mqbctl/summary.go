@@ -188,6 +188,7 @@ func (l *localRun) reportResult(s summary, end endReason) error {
 	case err != nil:
 		return err
 	case len(s.Errors) > 0:
+		s.stopped = l.briefLeases(s.stopped)
 		e := &api.Error{Message: fmt.Sprintf("%d of %d partitions stopped", len(s.Errors), s.Partitions), Code: api.CodeFailed, Details: s.stoppedPartitions()}
 		if len(e.Details) == 1 {
 			e.Message, e.Details = e.Details[0], nil

@@ -113,7 +113,7 @@ func (c *cli) topOnce(ctx context.Context, cl *client.Client) error {
 	}
 
 	top := m.addSample(v, time.Now())
-	return c.print(top, func(w io.Writer) { topTable(w, top, 0) })
+	return c.print(top, func(w io.Writer) { topTable(w, c.briefTop(top), 0) })
 }
 
 func (c *cli) topLive(ctx context.Context, cl *client.Client) error {
@@ -142,7 +142,7 @@ func (c *cli) topLive(ctx context.Context, cl *client.Client) error {
 			fmt.Fprintf(&screen, "mqbctl: %s\n", safeText(api.AsError(err).Message))
 		} else {
 			fmt.Fprintf(&screen, "mqb top  %s   %s   q quits\n\n", time.Now().Format("15:04:05"), v.Summary.Text)
-			topTable(&screen, m.addSample(v, time.Now()), rows-3)
+			topTable(&screen, c.briefTop(m.addSample(v, time.Now())), rows-3)
 		}
 
 		fmt.Fprint(c.out, clearScreen, strings.TrimSuffix(screen.String(), "\n"))

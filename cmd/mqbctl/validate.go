@@ -96,7 +96,7 @@ If the file has types that only your nodes have, the node at --server checks it.
 				out = append(out, row)
 			}
 
-			if err := c.print(out, func(w io.Writer) { checkedTable(w, out, connect) }); err != nil {
+			if err := c.print(out, func(w io.Writer) { c.checkedTable(w, out, connect) }); err != nil {
 				return err
 			}
 
@@ -185,7 +185,7 @@ func checkResult(err error) string {
 	return "ok"
 }
 
-func checkedTable(w io.Writer, list []checkedRoute, connect bool) {
+func (c *cli) checkedTable(w io.Writer, list []checkedRoute, connect bool) {
 	rows := make([][]string, 0, len(list))
 	for _, r := range list {
 		row := []string{r.Route, r.Guarantee}
@@ -205,7 +205,7 @@ func checkedTable(w io.Writer, list []checkedRoute, connect bool) {
 	for _, r := range list {
 		for _, side := range []struct{ name, checkResult string }{{"input", r.Input}, {"output", r.Output}} {
 			if shortResult(side.checkResult) == failed {
-				fmt.Fprintf(w, "\n%s %s: %s\n", safeText(r.Route), side.name, safeText(side.checkResult))
+				fmt.Fprintf(w, "\n%s %s: %s\n", safeText(r.Route), side.name, safeText(c.briefError(side.checkResult, r.Route)))
 			}
 		}
 	}

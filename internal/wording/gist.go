@@ -1,14 +1,18 @@
 package wording
 
-import (
-	"slices"
-	"strings"
-	"unicode"
-)
+import "strings"
 
-// Gist returns an error message without the words that contain a digit. Two tries that fail for the
+// Gist returns an error message without ids and words with a digit. Two tries that fail for the
 // same reason have the same gist, even if their ports, durations or request ids differ.
 func Gist(message string) string {
-	words := strings.FieldsFunc(message, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '-' })
-	return strings.Join(slices.DeleteFunc(words, func(word string) bool { return strings.ContainsFunc(word, unicode.IsDigit) }), " ")
+	words := strings.Fields(message)
+	kept := make([]string, 0, len(words))
+	for i, word := range words {
+		isID := i > 0 && strings.HasSuffix(words[i-1], "ID:")
+		if !isID && !strings.ContainsAny(word, "0123456789") {
+			kept = append(kept, word)
+		}
+	}
+
+	return strings.Join(kept, " ")
 }

@@ -253,7 +253,7 @@ func TestARunningPartitionShowsWhyItsWritesFail(t *testing.T) {
 			fleettest.Start(t, f, "n1")
 			input := fleettest.Write(t, t.TempDir(), "in.jsonl", "1\n2\n")
 			fleettest.Apply(t, f, fmt.Sprintf("r: {input: {file: {path: %q}}, output: %s}", input, fmt.Sprintf(output, server.URL(), name)))
-			awaitDoctor(t, f, "running: route r: nats: publish to "+name)
+			awaitDoctor(t, f, "running: nats: publish to "+name)
 			if leases, err := f.Ctl(t.Context(), "leases"); !strings.Contains(string(leases), "it is probably full") {
 				t.Errorf("leases: %v: %s", err, leases)
 			}
