@@ -42,8 +42,13 @@ func (v *partitionView) setOwned(owned lease.Owned) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 
+	// A route that is deleted and created again at once keeps its actors, but not its totals.
+	if v.owned != nil && v.owned.RouteUID != owned.RouteUID {
+		v.writtenElsewhere, v.epoch, v.failure = -v.stats.Written.Load(), 0, failureSeries{}
+	}
+
 	if v.epoch == 0 && !owned.Totals.FailingSince.IsZero() {
-		v.failure.since, v.failure.epoch = owned.Totals.FailingSince, owned.Totals.FailingEpoch
+		v.failure.since, v.failure.epoch, v.failure.progress = owned.Totals.FailingSince, owned.Totals.FailingEpoch, v.progress()
 	}
 
 	// After a lost lease, this node may know more than it could save. Each of the two counts is a lower bound.

@@ -1,0 +1,27 @@
+package actors
+
+import (
+	"testing"
+
+	"github.com/mqbridge/mqb/lease"
+)
+
+func TestNewRouteWithAnOldNameStartsWithoutTotals(t *testing.T) {
+	view := &partitionView{}
+	view.setOwned(lease.Owned{RouteUID: "old", Epoch: 5, Totals: lease.Totals{Written: 100}})
+	view.stats.Written.Add(10)
+	view.noteFailure()
+	if run, _ := view.lastRun(); run.Totals.Written != 110 || run.Totals.FailingSince.IsZero() {
+		t.Errorf("the old route: %+v", run.Totals)
+	}
+
+	view.setOwned(lease.Owned{RouteUID: "new", Epoch: 1})
+	if run, _ := view.lastRun(); run.Totals != (lease.Totals{}) {
+		t.Errorf("the new route: %+v", run.Totals)
+	}
+
+	view.stats.Written.Add(3)
+	if run, _ := view.lastRun(); run.Totals.Written != 3 {
+		t.Errorf("after three records: %+v", run.Totals)
+	}
+}
