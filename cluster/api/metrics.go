@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/actors/pipeline"
+	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -106,7 +107,7 @@ func collectRecords(ch chan<- prometheus.Metric, desc *prometheus.Desc, n lease.
 }
 
 func (c collector) Collect(ch chan<- prometheus.Metric) {
-	held := map[partitionKey]bool{}
+	held, labels := map[partitionKey]bool{}, reasonLabels{}
 	for _, r := range c.runs() {
 		p, n := r.Status, r.Status.Counters
 		held[partitionKey{p.Route, p.Partition}] = true
@@ -133,7 +134,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		collectCalls(ch, p.Route, p.Partition, "input", r.Input)
 		collectCalls(ch, p.Route, p.Partition, "output", r.Output)
 		collectLag(ch, p)
-		collectProblem(ch, p)
+		labels.collectProblem(ch, p)
 	}
 
 	for _, p := range c.idle() {
@@ -143,14 +144,23 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 
 		ch <- gauge(descState, 1, p.Route, p.Partition, string(p.State))
 		collectLag(ch, p)
-		collectProblem(ch, p)
+		labels.collectProblem(ch, p)
 	}
 }
 
-func collectProblem(ch chan<- prometheus.Metric, p lease.PartitionStatus) {
-	if p.Error != "" {
-		ch <- gauge(descProblem, 1, p.Route, p.Partition, string(p.State), reasonLabel(p.Error))
+// reasonLabels has the label of each error of a scrape, since thousands of partitions may have the same one.
+type reasonLabels map[string]string
+
+func (l reasonLabels) collectProblem(ch chan<- prometheus.Metric, p lease.PartitionStatus) {
+	if p.Error == "" {
+		return
 	}
+
+	if l[p.Error] == "" {
+		l[p.Error] = reasonLabel(p.Error)
+	}
+
+	ch <- gauge(descProblem, 1, p.Route, p.Partition, string(p.State), l[p.Error])
 }
 
 func collectLag(ch chan<- prometheus.Metric, p lease.PartitionStatus) {
@@ -166,8 +176,13 @@ func collectLag(ch chan<- prometheus.Metric, p lease.PartitionStatus) {
 // reasonBytes is the maximum length of the reason label.
 const reasonBytes = 200
 
+// reasonLabel removes the steps of a long chain before it cuts the end, which has the cause.
 func reasonLabel(reason string) string {
 	reason = strings.ToValidUTF8(reason, "?")
+	if len(reason) > reasonBytes {
+		reason = wording.Brief(reason)
+	}
+
 	if len(reason) <= reasonBytes {
 		return reason
 	}
