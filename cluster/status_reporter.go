@@ -87,6 +87,8 @@ type statusReporter struct {
 	writtenAt time.Time
 	currentAt time.Time // when value was last known to be up to date
 	pulsedAt  time.Time
+
+	hasUnsavedTotals bool
 }
 
 // report writes the status or the pulse, if one is due. It returns when to call it again.
@@ -109,7 +111,7 @@ func (r *statusReporter) report(ctx context.Context) time.Duration {
 	}
 
 	value := encodeStatus(status)
-	isCurrent := session == r.session && bytes.Equal(value, r.value)
+	isCurrent := session == r.session && bytes.Equal(value, r.value) && !r.hasUnsavedTotals
 	if isCurrent {
 		r.currentAt, r.digest = r.lookedAt, digest
 	}
@@ -141,18 +143,22 @@ func (r *statusReporter) untilDue(digest statusDigest, session uint64) time.Dura
 		return 0 // the stored status has ended with its lease
 	case digest.news != r.digest.news:
 		pace = newsPace
-	case digest.progress != r.digest.progress:
+	case digest.progress != r.digest.progress, r.hasUnsavedTotals:
 		pace = progressPace
 	}
 
 	return pace.interval(len(r.value)) - time.Since(r.writtenAt)
 }
 
-// writeStatus saves the totals first, so that they are never older than the status.
+// writeStatus saves the totals first, so that they are as new as the status. Thousands of them may take
+// too long, and must not hold up the status: the scheduler reads it. The next call continues with them.
 func (r *statusReporter) writeStatus(ctx context.Context, id lease.LeaseID, value []byte) error {
 	if saver, ok := r.runner.(totalsSaver); ok {
-		if err := saver.SaveTotals(ctx); err != nil {
-			return err
+		saving, cancel := context.WithTimeout(ctx, callTimeout/2)
+		defer cancel()
+		err := saver.SaveTotals(saving)
+		if r.hasUnsavedTotals = err != nil; err != nil {
+			r.node.cfg.Log.Debug("cannot save the totals", "error", err)
 		}
 	}
 

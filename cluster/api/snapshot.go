@@ -39,12 +39,13 @@ func Read(ctx context.Context, c lease.Coordinator, k lease.Keys) (*Snapshot, er
 			}
 		}
 	}
-	load("nodes", func() (e error) { s.Nodes, e = listByName[lease.Node](ctx, c, k, k.Nodes()); return })
 	load("cordons", func() (e error) { s.Cordons, e = listByName[lease.Cordon](ctx, c, k, k.Cordons()); return })
 	load("pins", func() (e error) { s.Pins, e = listByPartition[lease.Pin](ctx, c, k, k.Pins()); return })
 	load("routes", func() (e error) { s.Routes, e = listByName[lease.Route](ctx, c, k, k.Routes()); return })
 	load("statuses", func() (e error) { s.Statuses, e = listByName[lease.NodeStatus](ctx, c, k, k.Statuses()); return })
 	load("pulses", func() (e error) { s.pulses, e = listPulses(ctx, c, k); return })
+	// After the statuses and pulses, for Snapshot.savesNoTotals.
+	load("nodes", func() (e error) { s.Nodes, e = listByName[lease.Node](ctx, c, k, k.Nodes()); return })
 	load("totals", func() (e error) { s.totals, e = listByPartition[lease.Totals](ctx, c, k, k.AllTotals()); return })
 	load("partitions", func() (e error) {
 		s.Partitions, e = listByPartition[lease.Partition](ctx, c, k, k.Partitions())

@@ -161,7 +161,7 @@ func (s *Snapshot) reportedRow(p partitionKey, reports map[string]map[partitionK
 			row.FailingSince = st.FailingSince
 		}
 
-		if _, savesTotals := s.pulses[node]; !savesTotals {
+		if s.savesNoTotals(node) {
 			row.Written += st.Counters.Written
 		}
 
@@ -201,6 +201,14 @@ func (s *Snapshot) reportedRow(p partitionKey, reports map[string]map[partitionK
 	// Normally, waiting for the scheduler takes milliseconds.
 	row.Broken = exists && row.State == lease.StateUnassigned && row.Reason != waitingForScheduler
 	return row
+}
+
+// savesNoTotals reports whether a node with a status is of an older release, which has no pulse. A pulse is
+// also missing if its lease has ended during Read, but then so is the node.
+func (s *Snapshot) savesNoTotals(node string) bool {
+	_, hasPulse := s.pulses[node]
+	_, isAlive := s.Nodes[node]
+	return isAlive && !hasPulse
 }
 
 // unassignedReason returns why a partition has no owner.

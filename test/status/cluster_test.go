@@ -43,6 +43,7 @@ type world struct {
 	grown      wait.Signal
 	fault      atomic.Pointer[fault]
 	ports      atomic.Int64
+	slowTotals atomic.Bool // the coordinator doesn't answer writes of totals
 
 	mu    sync.Mutex
 	bytes map[string]int // written to the coordinator, by the kind of key
@@ -173,6 +174,11 @@ type link struct {
 const revisionBytes = 64
 
 func (l *link) Txn(ctx context.Context, compares []lease.Compare, ops []lease.Op) (lease.Result, error) {
+	if l.w.slowTotals.Load() && len(ops) > 0 && strings.HasPrefix(ops[0].Key, l.w.keys.AllTotals()) {
+		<-ctx.Done()
+		return lease.Result{}, ctx.Err()
+	}
+
 	res, err := l.Client.Txn(ctx, compares, ops)
 	if res.Succeeded {
 		l.w.mu.Lock()

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -149,6 +150,60 @@ func TestWrittenRecordsAreCountedOverAllOwners(t *testing.T) {
 		left, _, err := w.store.Client().List(w.t.Context(), w.keys.AllTotals())
 		if err != nil || len(left) > 0 {
 			w.t.Errorf("%d totals outlive their route: %v", len(left), err)
+		}
+	})
+}
+
+func TestSlowTotalsDoNotHoldUpTheStatus(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.start("n1")
+		w.apply()
+		w.pass(10 * time.Second)
+
+		w.slowTotals.Store(true)
+		w.produce(7)
+		w.pass(30 * time.Second)
+		if l := w.leases("n1")[0]; l.Stale || l.Counters.Written != 7 || l.Written != 0 {
+			w.t.Errorf("while the totals wait: %+v", l)
+		}
+
+		w.slowTotals.Store(false)
+		w.pass(10 * time.Second)
+		if l := w.leases("n1")[0]; l.Written != 7 {
+			w.t.Errorf("afterwards: %+v", l)
+		}
+	})
+}
+
+// interruptedRead calls a function after a prefix was listed.
+type interruptedRead struct {
+	lease.Coordinator
+	prefix string
+	after  func()
+}
+
+func (c interruptedRead) List(ctx context.Context, prefix string) ([]lease.KV, int64, error) {
+	if prefix == c.prefix {
+		defer c.after()
+	}
+
+	return c.Coordinator.List(ctx, prefix)
+}
+
+func TestLeaseThatEndsDuringAReadCountsNothingTwice(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.start("n1")
+		w.apply()
+		w.produce(10)
+		w.pass(10 * time.Second)
+
+		snapshot, err := api.Read(w.t.Context(), interruptedRead{w.store.Client(), w.keys.Statuses(), func() {
+			w.kill("n1")
+			w.pass(2 * w.ttl)
+		}}, w.keys)
+		w.must(err)
+		if r := snapshot.RoutesView(nil).Routes[0]; r.Written != 10 {
+			w.t.Errorf("%+v", r)
 		}
 	})
 }
