@@ -25,6 +25,7 @@ func expectCommandsNameTheOutage(t *testing.T, f *fleet.Fleet) {
 	commands := []string{
 		"leases", "leases healthy --history", "routes", "nodes", "top --once", "doctor", "apply -f " + file, "delete healthy",
 		"pause healthy", "move healthy/0 --to n1", "drain n1", "checkpoint show healthy", "checkpoint reset healthy --yes",
+		"versions healthy", "rollback healthy", "apply --prune --dry-run -f " + file, "dlq list healthy", "once list healthy",
 	}
 	if f.Coordinator == "" {
 		commands = append(commands, "backup -o "+filepath.Join(f.Dir, "backup"))
