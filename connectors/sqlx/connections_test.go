@@ -113,13 +113,22 @@ func TestManyUpsertingRoutesShareOneConnection(t *testing.T) {
 		runs = append(runs, startPartitions(t, node, url, fmt.Sprint("t", i), 1, 1)...)
 	}
 
-	for i, r := range runs {
-		if err := r.commit(t.Context(), batchOf(2, func(id int) string { return fmt.Sprintf(`{"id":%d,"only%d":7}`, id, i) })); err != nil {
-			t.Fatal(err)
-		}
+	commitAll := func(rows int) {
+		for i, r := range runs {
+			if err := r.commit(t.Context(), batchOf(rows, func(id int) string { return fmt.Sprintf(`{"id":%d,"only%d":7}`, id, i) })); err != nil {
+				t.Fatal(err)
+			}
 
-		expect(t, url, fmt.Sprintf("SELECT sum(only%d) FROM t%[1]d", i), "14")
+			expect(t, url, fmt.Sprintf("SELECT sum(only%d) FROM t%[1]d", i), strconv.Itoa(7*rows))
+		}
 	}
 
-	expect(t, url, "SELECT count(*) <= 16 FROM pg_class WHERE relpersistence = 't' AND relkind = 'r'", "true")
+	// Small commits leave the catalog alone.
+	const temporary = " FROM pg_class WHERE relpersistence = 't' AND relkind = 'r'"
+	newest := harness.PostgresValue[string](t, url, "SELECT max(oid)::text"+temporary)
+	commitAll(2)
+	expect(t, url, "SELECT max(oid)::text"+temporary, newest)
+
+	commitAll(300)
+	expect(t, url, "SELECT count(*) <= 16"+temporary, "true")
 }

@@ -142,7 +142,7 @@ func (w *writer) commitLoad(ctx context.Context, swap connectors.Swap) error {
 	if w.isOpen {
 		op = opAfterLoad
 		err = w.sink.cfg.runStatements(w.sink.cfg.AfterLoad, w.execute(ctx))
-	} else if err = w.equip(ctx); err == nil { // there were no rows
+	} else if err = w.equip(ctx, 0); err == nil { // there were no rows
 		err = w.beginNow(ctx)
 	}
 

@@ -81,8 +81,8 @@ func (s *session) Close() error {
 // opPrepare is the operation of equip.
 const opPrepare = "prepare the transaction"
 
-// equip gives the connection the statements and temporary tables that a commit needs, unless it has them.
-func (s *session) equip(ctx context.Context) error {
+// equip gives the connection the statements and temporary tables that a commit of so many rows needs, unless it has them.
+func (s *session) equip(ctx context.Context, rows int) error {
 	if s.isOpen || s.borrowed.IsPooled() {
 		return nil
 	}
@@ -97,7 +97,7 @@ func (s *session) equip(ctx context.Context) error {
 		return err
 	}
 
-	return s.createStages(ctx)
+	return s.createStages(ctx, rows)
 }
 
 // beginSQL returns the statements that begin a transaction, to be sent with its first rows. Behind a pooler, it begins
@@ -112,7 +112,7 @@ func (s *session) beginSQL(ctx context.Context) (string, error) {
 		return "", err
 	}
 
-	return "", s.createStages(ctx)
+	return "", s.createStages(ctx, 0)
 }
 
 // beginNow begins a transaction.
@@ -138,7 +138,9 @@ func (s *session) exec(ctx context.Context, sql string) error {
 const maxStages = 8
 
 // createStages creates the temporary tables for upserts. The tables of a name are the same for all routes.
-func (s *session) createStages(ctx context.Context) error {
+// If the session has no room, a few rows do without them. Otherwise many routes would replace each other's tables
+// with each commit, and bloat the catalog.
+func (s *session) createStages(ctx context.Context, rows int) error {
 	existing := s.borrowed.Temporary()
 	for _, w := range s.writers {
 		x := w.target.Load()
@@ -147,12 +149,16 @@ func (s *session) createStages(ctx context.Context) error {
 		}
 
 		if len(existing) >= maxStages {
+			if rows < minCopiedRows && w.edits != nil && !w.sink.cfg.loads() {
+				continue
+			}
+
 			clear(existing)
 			if err := s.exec(ctx, "DISCARD TEMP"); err != nil {
 				return err
 			}
 
-			return s.createStages(ctx)
+			return s.createStages(ctx, rows)
 		}
 
 		// The batch is atomic, so the columns of an altered table never get this name.
@@ -174,6 +180,11 @@ func (s *session) createStages(ctx context.Context) error {
 	}
 
 	return nil
+}
+
+// hasStage reports whether createStages has given the connection the temporary tables of a target.
+func (s *session) hasStage(x *target) bool {
+	return s.borrowed.IsPooled() || s.borrowed.Temporary()[x.stageName]
 }
 
 // codeNoColumn means that a statement names a column that doesn't exist.

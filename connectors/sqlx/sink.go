@@ -455,7 +455,7 @@ func (s *session) newWriter(to *sink, claim connectors.Claim, rows plan, x *targ
 // start creates the inbox, and reports a missing right before the first rows arrive.
 func (w *writer) start(ctx context.Context) error {
 	return w.withConnection(ctx, func(ctx context.Context) error {
-		if err := w.equip(ctx); err != nil {
+		if err := w.equip(ctx, 0); err != nil {
 			return w.sink.wrapError(opPrepare, err)
 		}
 

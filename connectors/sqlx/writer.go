@@ -127,7 +127,7 @@ func (w *writer) commit(ctx context.Context, txn *tx.Txn, swap *connectors.Swap)
 		}
 	}
 
-	if err := w.equip(ctx); err != nil {
+	if err := w.equip(ctx, txn.Rows()); err != nil {
 		return w.checkTakeover(ctx, swap, opPrepare, err)
 	}
 
@@ -323,7 +323,7 @@ func (w *writer) sendRows(ctx context.Context, txn *tx.Txn, i, j int, first stri
 	switch target := w.target.Load(); {
 	case i == j: // only the position moves
 		return w.exec(ctx, first)
-	case target != nil && target.key != nil && (w.keepsOrder || hasChanges(txn, i, j)):
+	case target != nil && target.key != nil && (w.keepsOrder || !w.hasStage(target) || hasChanges(txn, i, j)):
 		return w.applyRows(ctx, target, txn, i, j, first)
 	case target != nil:
 		return w.copyRows(ctx, target, txn, i, j, first)
