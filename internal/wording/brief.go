@@ -77,6 +77,7 @@ var shortenings = []shortening{
 
 		return ""
 	}},
+	replace(`\b(does not answer): (etcd: get|raft: get \S+): lease: coordinator unavailable(: context deadline exceeded)?`, "$1"),
 	replace(`\b(topic \S+): metadata: `, "$1: "),
 	replace(`(does not exist): UNKNOWN_TOPIC_OR_PARTITION: This server does not host this topic-partition\.`, "$1"),
 	replace(`\b(PUT with If-\S+: )?operation error \w+: \w+, (exceeded maximum number of attempts, \d+, )?`+
@@ -85,8 +86,12 @@ var shortenings = []shortening{
 }
 
 var (
-	routePlace  = regexp.MustCompile(`\broute (\S+)(?: partition (\S+))?: `)
-	recordPlace = regexp.MustCompile(`(\S+) (record \d+ \(the first is )`)
+	routePlace = regexp.MustCompile(`\broute (\S+)(?: partition (\S+))?: `)
+	// partitionPlaces have two groups: a partition, and what remains without it.
+	partitionPlaces = []*regexp.Regexp{
+		regexp.MustCompile(`(\S+) (record \d+ \(the first is )`),
+		regexp.MustCompile(` of partition (\S+)(: )`),
+	}
 )
 
 // Brief shortens the chain of an error message to its place, its cause and its next step. shown has the
@@ -107,13 +112,15 @@ func Brief(message string, shown ...string) string {
 		return ""
 	}}.apply(message)
 
-	message = shortening{recordPlace, func(before string, groups []string) string {
-		if isKnown(before, groups[1]) {
-			return groups[2]
-		}
+	for _, pattern := range partitionPlaces {
+		message = shortening{pattern, func(before string, groups []string) string {
+			if isKnown(before, groups[1]) {
+				return groups[2]
+			}
 
-		return groups[0]
-	}}.apply(message)
+			return groups[0]
+		}}.apply(message)
+	}
 
 	for _, rule := range shortenings {
 		message = rule.apply(message)

@@ -22,6 +22,8 @@ var chains = map[string]string{
 	"route s partition p: open sink: file sink: route s partition p: open a: open b: failed":                                                                                       "route s partition p: output: open a: open b: failed",
 	"a.csv quarantined: a.csv record 3 (the first is 0): too long":                                                                                                                 "a.csv quarantined: record 3 (the first is 0): too long",
 	"a.csv record 3 (the first is 0): too long": "a.csv record 3 (the first is 0): too long",
+	"the coordinator does not answer: raft: get /mqb/a/uid: lease: coordinator unavailable: context deadline exceeded: no leader": "the coordinator does not answer: no leader",
+	"a.csv stopped: sqlx write rows of partition a.csv: lock timeout":                                                             "a.csv stopped: sqlx write rows: lock timeout",
 	noBucket: "output: object_store: probe s3://nope/x: the bucket does not exist (create the bucket)",
 	`record 0: ERROR: invalid input: "route r: open sink: ERROR: \"x"`: `record 0: invalid input: "route r: open sink: ERROR: \"x"`,
 	"route s: listen on :80: route t: has the path":                    "route s: listen on :80: route t: has the path",

@@ -56,7 +56,7 @@ var mistakes = []struct {
 	{`mqbctl copy '*.csv' all.jsonl`, []string{"only one partition can append to a file, …"}},
 
 	{`mqbctl copy kafka://127.0.0.1:1/orders - --connect-timeout 1s`, []string{"not reachable within …"}},
-	{`mqbctl copy "kafka://$KAFKA/missing" - --drain`, []string{"the topic does not exist …"}},
+	{`mqbctl copy "kafka://$KAFKA/missing" - --drain`, []string{"the topic does not exist (…"}},
 	{`mqbctl copy orders.csv "$DB?table=missing"`, []string{"relation … does not exist …"}},
 	{`mqbctl copy orders.csv "$DB?table=missing&columns=auto"`, []string{"no such table …"}},
 	{`mqbctl copy orders.csv "$DB?table=typed"`, []string{"column … does not exist …"}},
