@@ -10,7 +10,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"time"
 
@@ -27,7 +26,7 @@ const (
 	// routesInterval is how often the file is read. Reading by path follows swapped symlinks, and works on
 	// all file systems, which notifications don't.
 	routesInterval = time.Second
-	// reviewEvery is after how many reads a file with refused or skipped routes is compared with the cluster again.
+	// reviewEvery is after how many reads refused routes are tried again.
 	reviewEvery = 30
 	// routesTimeout limits one try. The routes that it has applied stay.
 	routesTimeout = time.Minute
@@ -40,7 +39,7 @@ type routesFile struct {
 	path, dataDir, node string
 	catalog             *catalog.Catalog
 	log                 *slog.Logger
-	report              func(api.RoutesFile)
+	report              func(api.RoutesFile, []catalog.Result)
 
 	state catalog.FileState
 	// seen is the result of the last read, and tried the one that was applied last.
@@ -142,7 +141,7 @@ func (f *routesFile) apply(ctx context.Context) (invalid error) {
 	isReview := f.status.Path != "" && f.seen.equals(f.tried)
 	f.tried, f.untilReview = f.seen, 0
 	if f.seen.problem != "" {
-		f.publish(api.RoutesFile{Errors: []string{f.seen.problem}})
+		f.publish(api.RoutesFile{Errors: []string{f.seen.problem}}, nil)
 		return &api.Error{Message: "--routes: " + f.seen.problem, Code: api.CodeInvalid, Hint: "check the path"}
 	}
 
@@ -161,7 +160,7 @@ func (f *routesFile) apply(ctx context.Context) (invalid error) {
 			status.Errors = append(status.Errors, problem.Error())
 		}
 
-		f.publish(status)
+		f.publish(status, nil)
 		return err
 	}
 
@@ -172,7 +171,7 @@ func (f *routesFile) apply(ctx context.Context) (invalid error) {
 		}
 	}
 
-	f.publish(status)
+	f.publish(status, results)
 	return nil
 }
 
@@ -182,7 +181,6 @@ func (f *routesFile) noteResult(status *api.RoutesFile, res catalog.Result) {
 		f.noteError(status, res.Err)
 	case catalog.Skipped:
 		status.Skipped = append(status.Skipped, "route "+res.Route+": "+res.Reason)
-		f.reviewWithin(reviewEvery)
 	default:
 		f.log.Info("route applied", "route", res.Route, "outcome", res.Outcome, "generation", res.Generation, "guarantee", res.Guarantee)
 		for _, weaker := range res.Weaker {
@@ -211,11 +209,8 @@ func (f *routesFile) reviewWithin(reads int) {
 }
 
 // publish logs what is new in a status, and passes it on.
-func (f *routesFile) publish(status api.RoutesFile) {
-	if status.Path = f.path; reflect.DeepEqual(status, f.status) {
-		return
-	}
-
+func (f *routesFile) publish(status api.RoutesFile, results []catalog.Result) {
+	status.Path = f.path
 	for _, problem := range status.Errors {
 		if !slices.Contains(f.status.Errors, problem) {
 			f.log.Error("route not applied", "file", f.path, "error", problem)
@@ -229,7 +224,7 @@ func (f *routesFile) publish(status api.RoutesFile) {
 	}
 
 	f.status = status
-	f.report(status)
+	f.report(status, results)
 }
 
 func (f *routesFile) saveState(state catalog.FileState) {

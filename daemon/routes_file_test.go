@@ -44,9 +44,10 @@ func TestRoutesFileFollowsSettledChangesAndRevertsAcrossRestarts(t *testing.T) {
 	routes := catalog.New(catalog.Config{Coordinator: coordinator, Keys: lease.NewKeys("mqb"), Registry: builtin.Registry()})
 	dir, dataDir := t.TempDir(), filepath.Join(t.TempDir(), "missing")
 	var status api.RoutesFile
+	report := func(s api.RoutesFile, _ []catalog.Result) { status = s }
 	var file *routesFile
 	startWith := func(text string) error {
-		file = &routesFile{path: mountRoutes(t, dir, text), dataDir: dataDir, catalog: routes, log: slog.New(slog.DiscardHandler), report: func(s api.RoutesFile) { status = s }}
+		file = &routesFile{path: mountRoutes(t, dir, text), dataDir: dataDir, catalog: routes, log: slog.New(slog.DiscardHandler), report: report}
 		return file.start(t.Context())
 	}
 	poll := func(texts ...string) {
@@ -109,6 +110,15 @@ func TestNewNodeLeavesADeletedRouteDeletedAndNoticesItsFile(t *testing.T) {
 	if v, err := p.Versions(t.Context(), "added"); err != nil || !strings.HasPrefix(v.Versions[0].By, "--routes of node ") {
 		t.Errorf("%+v, %v", v, err)
 	}
+
+	// Doctor sees a change by hand without a change of the file.
+	if err := p.Delete(t.Context(), "added"); err != nil {
+		t.Fatal(err)
+	}
+
+	eventually(t, "doctor shows the deleted route", func(ctx context.Context) (api.Report, error) { return p.Doctor(ctx) }, func(report api.Report) bool {
+		return strings.Contains(fmt.Sprint(report.Checks), "route added: it was deleted")
+	})
 
 	mountRoutes(t, dir, "added: {")
 	p.waitForLine(t, "route not applied")

@@ -49,7 +49,7 @@ type FileRecord struct {
 
 // FileContent has the digests of one definition of a route.
 type FileContent struct {
-	// Masked leaves out the secrets. Secrets covers them, and is "" if there are none.
-	Masked  string `json:"masked"`
-	Secrets string `json:"secrets,omitempty"`
+	// Outline leaves out secrets and the values of variables. Spec covers them.
+	Outline string `json:"outline"`
+	Spec    string `json:"spec"`
 }

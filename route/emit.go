@@ -16,24 +16,26 @@ import (
 // Normalized returns the route as YAML, with variables and aliases resolved, keys in
 // the order of the documentation, and no comments. DecodeRoute returns an equal Spec
 // for it. It contains secrets in plain text, for the coordinator.
-func (s *Spec) Normalized() string { return s.emitYAML(false) }
+func (s *Spec) Normalized() string { return s.emitYAML(emitter{}) }
 
 // Masked is Normalized without secrets and passwords, for people (invariant 11).
-func (s *Spec) Masked() string { return s.emitYAML(true) }
+func (s *Spec) Masked() string { return s.emitYAML(emitter{mask: true}) }
 
-func (s *Spec) emitYAML(mask bool) string {
+// Outline is Masked that also hides each value with a variable. So all nodes get the same text from one file.
+func (s *Spec) Outline() string { return s.emitYAML(emitter{mask: true, masksVariables: true}) }
+
+func (s *Spec) emitYAML(e emitter) string {
 	if s.source == nil {
 		return ""
 	}
 
-	e := emitter{mask: mask}
 	e.writeNode(s.source, 0)
 	return e.b.String()
 }
 
 type emitter struct {
-	b    bytes.Buffer
-	mask bool
+	b                    bytes.Buffer
+	mask, masksVariables bool
 	// quotes are the quotes of literals if the value is an expression or SQL.
 	quotes string
 }
@@ -41,7 +43,7 @@ type emitter struct {
 // writeNode writes n at the given depth; the line so far ends before the value.
 func (e *emitter) writeNode(n *node, depth int) {
 	switch {
-	case n.secret && e.mask && n.kind != nullNode:
+	case n.secret && e.mask && n.kind != nullNode, n.replaced && e.masksVariables:
 		e.b.WriteString(" " + strconv.Quote(Mask) + "\n")
 	case n.kind == mappingNode && len(n.entries) > 0:
 		if depth > 0 {

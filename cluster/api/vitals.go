@@ -22,7 +22,7 @@ type Measure struct {
 	// InCoordinator reports whether a route keeps its checkpoints in the coordinator.
 	InCoordinator func(ctx context.Context, route string) bool
 	// RoutesFile returns the state of --routes, or nil. It may be nil.
-	RoutesFile func() *RoutesFile
+	RoutesFile func(context.Context) *RoutesFile
 }
 
 // commitWindow is how long commits are counted.
@@ -41,7 +41,7 @@ func (m Measure) Vitals(ctx context.Context) Vitals {
 	}
 
 	if m.RoutesFile != nil {
-		v.RoutesFile = m.RoutesFile()
+		v.RoutesFile = m.RoutesFile(ctx)
 	}
 
 	v.Lease = m.Lease()

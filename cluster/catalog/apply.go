@@ -3,6 +3,7 @@ package catalog
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -96,6 +97,9 @@ type Result struct {
 	Weaker []string
 	// Leftovers stay after a route is Deleted.
 	Leftovers []Leftover
+
+	// wanted is the hash of the definition in the file. Only ApplyOnce sets it, and it is never stored.
+	wanted [sha256.Size]byte
 }
 
 func (r Result) isRefused() bool { return r.Outcome == Refused }

@@ -31,7 +31,8 @@ type FileState map[string]string
 //
 // A known definition may come from an outdated node, or from an operator who reverts the file. It is a
 // revert if this node had the newest definition before, which state tells. A deleted route returns only with a
-// definition that is new in more than its secrets.
+// definition that is new in more than its secrets and variables. If only those are new, they may belong to a new
+// node and not to a new file. Such a node doesn't undo a later change either.
 //
 // A definition that was refused is tried again by each call, until somebody changes or deletes the route.
 // Of opts, only File, LookupEnv and Overrides apply. The caller passes the returned state to its next call.
@@ -54,11 +55,48 @@ func (c *Catalog) ApplyOnce(ctx context.Context, file []byte, opts ApplyOptions,
 	})
 
 	next := FileState{}
-	for _, r := range routes {
-		next[r.def.Spec.Name] = r.stamp
+	for i, r := range routes {
+		next[r.def.Spec.Name], results[i].wanted = r.stamp, sha256.Sum256([]byte(r.def.YAML))
 	}
 
 	return results, next, c.trimFileRecords(ctx, next)
+}
+
+const (
+	reasonChanged  = "it was changed after this definition was applied"
+	reasonDeleted  = "it was deleted after this definition was applied"
+	reasonOutdated = "a newer file has replaced this definition"
+)
+
+// Drift names the routes that now differ from the file for which ApplyOnce has returned results, each with its
+// reason. It leaves out refused ones.
+func (c *Catalog) Drift(ctx context.Context, results []Result) (drift []string, err error) {
+	entries, err := c.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	stored := map[string]string{}
+	for _, entry := range entries {
+		stored[entry.Name] = entry.Route.Spec
+	}
+
+	for _, res := range results {
+		spec, exists := stored[res.Route]
+		reason := reasonChanged
+		switch {
+		case res.isRefused(), exists && sha256.Sum256([]byte(spec)) == res.wanted:
+			continue
+		case !exists:
+			reason = reasonDeleted
+		case res.Reason == reasonOutdated:
+			reason = reasonOutdated
+		}
+
+		drift = append(drift, "route "+res.Route+": "+reason)
+	}
+
+	return drift, nil
 }
 
 // fileRoute is one route in a call of ApplyOnce.
@@ -92,25 +130,35 @@ func (f *fileRoute) try(ctx context.Context) (Result, error) {
 		return Result{}, err
 	}
 
-	content, err := digestOf(f.def, record.Salt)
-	if err != nil {
-		return Result{}, err
+	content := digestOf(f.def, record.Salt)
+	wasRefused := record.RefusedBy == stateOf(entry)
+	if n := len(record.Contents); n > 0 && record.Contents[n-1] == content {
+		f.stamp = record.Stamp
+		if wasRefused {
+			return f.applyAndRecord(ctx, entry, record, revision)
+		}
+
+		// Somebody has decided. If the route was missing and is deleted again, the refusal must not be retried.
+		if record.RefusedBy != "" {
+			record.RefusedBy = ""
+			if err := f.writeRecord(ctx, record, revision); err != nil {
+				return Result{}, err
+			}
+		}
+
+		return f.skip(ctx, entry, reasonChanged)
 	}
 
-	at, wasRefused := slices.Index(record.Contents, content), record.RefusedBy == stateOf(entry)
-	isNewest := at >= 0 && at == len(record.Contents)-1
-	switch {
-	case isNewest && wasRefused:
-		f.stamp = record.Stamp
-		return f.applyAndRecord(ctx, entry, record, revision)
-	case isNewest:
-		f.stamp = record.Stamp
-		return f.skip(ctx, entry, "it was changed after this definition was applied")
-	case at >= 0 && f.stamp != record.Stamp:
-		return f.skip(ctx, entry, "a newer file has replaced this definition")
+	isKnown := slices.ContainsFunc(record.Contents, func(seen lease.FileContent) bool {
+		return seen.Outline == content.Outline || seen.Spec == content.Spec
+	})
+	if isKnown && f.stamp != record.Stamp {
+		if reason := f.whyNotNewest(entry, record, content); reason != "" {
+			return f.skip(ctx, entry, reason)
+		}
 	}
 
-	isDeleted := entry == nil && !wasRefused && slices.ContainsFunc(record.Contents, func(seen lease.FileContent) bool { return seen.Masked == content.Masked })
+	isDeleted := entry == nil && !wasRefused && isKnown
 	wasReplaced := false
 	if revision == 0 && entry != nil {
 		if wasReplaced, err = f.wasReplaced(ctx, *entry); err != nil {
@@ -129,7 +177,23 @@ func (f *fileRoute) try(ctx context.Context) (Result, error) {
 		return Result{}, err
 	}
 
-	return f.skip(ctx, entry, "it was changed after this definition was applied")
+	return f.skip(ctx, entry, reasonChanged)
+}
+
+// whyNotNewest decides about a known outline from a node that didn't have the newest content. It returns "" if
+// the content is to become the newest.
+func (f *fileRoute) whyNotNewest(entry *Entry, record lease.FileRecord, content lease.FileContent) string {
+	newest, wasRefused := record.Contents[len(record.Contents)-1], record.RefusedBy == stateOf(entry)
+	switch {
+	case entry != nil && entry.Route.Spec == f.def.YAML && !wasRefused:
+		return "" // somebody has applied it by hand
+	case content.Outline != newest.Outline, slices.Contains(record.Contents, content):
+		return reasonOutdated
+	case wasRefused, entry != nil && isDigestOf(entry.Route.Spec, record.Salt, newest.Spec):
+		return "" // the route is as the file left it, and gets new secrets or variables
+	}
+
+	return reasonChanged
 }
 
 // applyAndRecord writes the route and its record in one transaction. So a crash can't separate them, and of two
@@ -161,7 +225,7 @@ func (f *fileRoute) applyAndRecord(ctx context.Context, entry *Entry, record lea
 func (f *fileRoute) skip(ctx context.Context, entry *Entry, reason string) (Result, error) {
 	res := Result{Route: f.def.Spec.Name, Outcome: Skipped, Reason: reason}
 	if entry == nil {
-		res.Reason = "it was deleted after this definition was applied"
+		res.Reason = reasonDeleted
 		return res, nil
 	}
 
@@ -233,17 +297,23 @@ func stateOf(entry *Entry) string {
 	return fmt.Sprintf("%s/%d", entry.Route.UID, entry.version().Generation)
 }
 
-func digestOf(def definition, salt string) (lease.FileContent, error) {
-	masked := def.Spec.Masked()
-	sum := sha256.Sum256([]byte(salt + masked))
-	content := lease.FileContent{Masked: hex.EncodeToString(sum[:digestBytes])}
-	if masked == def.YAML {
-		return content, nil
+func digestOf(def definition, salt string) lease.FileContent {
+	outline, rounds := def.Spec.Outline(), secretRounds
+	if outline == def.YAML {
+		rounds = 1
 	}
 
-	slow, err := pbkdf2.Key(sha256.New, def.YAML, []byte(salt), secretRounds, digestBytes)
-	content.Secrets = hex.EncodeToString(slow)
-	return content, err
+	return lease.FileContent{Outline: digest(outline, salt, 1), Spec: digest(def.YAML, salt, rounds)}
+}
+
+// isDigestOf checks a lease.FileContent.Spec. A stored spec doesn't tell whether it had variables.
+func isDigestOf(spec, salt, sum string) bool {
+	return sum == digest(spec, salt, 1) || sum == digest(spec, salt, secretRounds)
+}
+
+func digest(text, salt string, rounds int) string {
+	sum, _ := pbkdf2.Key(sha256.New, text, []byte(salt), rounds, digestBytes) // it fails only for other sizes
+	return hex.EncodeToString(sum)
 }
 
 // trimFileRecords forgets the oldest routes that are neither in the file nor in the cluster.

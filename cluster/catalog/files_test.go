@@ -16,6 +16,8 @@ import (
 type fileNode struct {
 	*Catalog
 	state FileState
+	// host is the value of all its variables.
+	host string
 }
 
 func (f *fixture) newFileNode() *fileNode { return &fileNode{Catalog: f.Catalog} }
@@ -23,7 +25,7 @@ func (f *fixture) newFileNode() *fileNode { return &fileNode{Catalog: f.Catalog}
 // load applies a file, and checks the outcomes of its routes.
 func (n *fileNode) load(t *testing.T, text string, want ...Outcome) {
 	t.Helper()
-	results, state, err := n.ApplyOnce(t.Context(), []byte(text), ApplyOptions{}, n.state)
+	results, state, err := n.ApplyOnce(t.Context(), []byte(text), ApplyOptions{LookupEnv: func(string) (string, bool) { return n.host, true }}, n.state)
 	n.state = state
 	wantOutcomes(t, results, err, want...)
 }
@@ -130,6 +132,73 @@ func TestFileChangesAPasswordOnceAndRevivesNothingWithIt(t *testing.T) {
 		if strings.Contains(string(kv.Value), "-secret") {
 			t.Errorf("%s keeps a password of a deleted route: %s", kv.Key, kv.Value)
 		}
+	}
+}
+
+// Hazard: a variable such as the name of the pod makes the file of each new node look new.
+func TestVariablesOfANewNodeUndoNothing(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	on := func(host string) *fileNode { return &fileNode{Catalog: f.Catalog, host: host} }
+	file := func(size int) string {
+		return strings.Replace(sized(size), "batch_size", `description: "on ${HOST}", batch_size`, 1)
+	}
+
+	on("a").load(t, file(1), Created)
+	on("b").load(t, file(1), Changed) // it may be a new password for all nodes
+	on("a").load(t, file(1), Skipped)
+	on("c").load(t, file(2), Changed)
+	on("d").load(t, file(1), Skipped) // a new node with the old file
+	f.wantSizes(t, 2)
+
+	f.applyFile(t, sized(7), ApplyOptions{})
+	on("e").load(t, file(2), Skipped)
+	f.wantSizes(t, 7)
+
+	noError(t, f.Delete(t.Context(), "r0"))
+	on("f").load(t, file(2), Skipped)
+	on("g").load(t, file(3), Created)
+}
+
+func TestFileTakesOverAgainAfterTheSameChangeByHand(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.newFileNode().load(t, withPassword("first-secret"), Created)
+	f.applyFile(t, withPassword("second-secret"), ApplyOptions{})
+	f.newFileNode().load(t, withPassword("unseen-old-secret"), Skipped)
+	f.newFileNode().load(t, withPassword("second-secret"), Unchanged)
+	f.newFileNode().load(t, withPassword("third-secret"), Changed)
+}
+
+func TestRefusedNewRouteStaysDeletedAfterSomebodyHasAppliedIt(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	refusing := fileNode{Catalog: f.intercepted(func(ops []lease.Op) error {
+		if ops[0].Key == f.keys.Route("r0") {
+			return errors.New("too large")
+		}
+
+		return nil
+	})}
+	refusing.load(t, sized(1), Refused)
+	f.applyFile(t, sized(1), ApplyOptions{})
+	refusing.load(t, sized(1), Unchanged)
+
+	noError(t, f.Delete(t.Context(), "r0"))
+	f.newFileNode().load(t, sized(1), Skipped)
+}
+
+func TestDriftFollowsChangesByHand(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	results, _, err := f.ApplyOnce(t.Context(), []byte(sized(1, 1, 1)), ApplyOptions{}, nil)
+	noError(t, err)
+	f.applyFile(t, sized(7), ApplyOptions{})
+	noError(t, f.Delete(t.Context(), "r1"))
+
+	drift, err := f.Drift(t.Context(), results)
+	if want := []string{"route r0: " + reasonChanged, "route r1: " + reasonDeleted}; err != nil || !slices.Equal(drift, want) {
+		t.Errorf("got %q, %v; want %q", drift, err, want)
 	}
 }
 

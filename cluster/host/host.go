@@ -57,7 +57,7 @@ type Node struct {
 	listener    net.Listener // nil if the node is alone
 	address     string
 	servers     []server
-	routesFile  atomic.Pointer[api.RoutesFile]
+	routesFile  atomic.Pointer[appliedFile]
 
 	hard     context.Context // of Run
 	ctx      context.Context // ends with hard, or at Close
@@ -287,7 +287,7 @@ func (n *Node) createServers() error {
 		Voters: n.coordinator.voters, RemoveMember: n.coordinator.remove, Members: n.coordinator.members, Backup: n.coordinator.backup,
 		Vitals: api.Measure{
 			Node: c.Name, Version: cluster.Version, DataDir: c.DataDir, Coordinator: n.coordinator, Keys: n.keys,
-			Ready: ready, Lease: n.member.Margins, Runs: n.runner.runs, InCoordinator: n.catalog.InCoordinator, RoutesFile: n.routesFile.Load,
+			Ready: ready, Lease: n.member.Margins, Runs: n.runner.runs, InCoordinator: n.catalog.InCoordinator, RoutesFile: n.routesFileNow,
 		}.Vitals,
 		Log: c.Log,
 	}
