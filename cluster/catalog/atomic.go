@@ -80,7 +80,7 @@ func (c *Catalog) applyAtomically(ctx context.Context, defs []definition, holder
 			return skipOthers(results), nil
 		}
 
-		if err := c.checkSize(txn); err != nil {
+		if err := c.checkSize(txn, opts.Prune); err != nil {
 			return nil, err
 		}
 
@@ -171,8 +171,12 @@ func refuseAtomicOutbox(name string) error {
 	return &Refusal{Route: name, Reason: "this change of its outbox needs several steps, so it cannot be atomic", Hint: "apply this route first, without --atomic"}
 }
 
-func (c *Catalog) checkSize(txn transaction) error {
-	const hint = "split the file, or apply it without --atomic"
+func (c *Catalog) checkSize(txn transaction, prunes bool) error {
+	hint := "split the file, or apply it without --atomic"
+	if prunes { // a part of the file would prune the other parts
+		hint = "apply it without --atomic, or first with --atomic and then with --prune"
+	}
+
 	if len(txn.ops) > maxAtomicOps {
 		return &Refusal{
 			Reason: fmt.Sprintf("the change needs %d writes, and --atomic allows %d: 1 for each new or changed route, 2 with an outbox, and %d for each deleted route",

@@ -48,6 +48,11 @@ func TestAtomicApplyWritesNothingAfterARefusal(t *testing.T) {
 		}
 	}
 
+	_, err := f.Apply(t.Context(), []byte(sized(slices.Repeat([]int{2}, maxAtomicOps+1)...)), ApplyOptions{Atomic: true, Prune: true})
+	if err == nil || strings.Contains(err.Error(), "split") {
+		t.Errorf("the advice for a large prune would delete routes: %v", err)
+	}
+
 	if after, _, _ := f.c.List(t.Context(), f.keys.Prefix()); !reflect.DeepEqual(before, after) {
 		t.Error("the coordinator has changed")
 	}

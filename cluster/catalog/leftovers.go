@@ -23,6 +23,8 @@ type Leftover struct {
 	Where string `json:"where"`
 	// Advice says what it costs, and how to remove it by hand.
 	Advice string `json:"advice,omitempty"`
+	// Removable means that Purge tries to remove it.
+	Removable bool `json:"removable,omitempty"`
 	// Removed is set by Purge. Kept says why Purge has not removed it.
 	Removed bool   `json:"removed,omitempty"`
 	Kept    string `json:"kept,omitempty"`
@@ -45,11 +47,14 @@ func (c *Catalog) Leftovers(ctx context.Context, name string) ([]Leftover, error
 }
 
 func describeLeftover(leftover connectors.Leftover) Leftover {
-	return Leftover{What: strings.TrimSpace(leftover.Kind + " " + leftover.Name), Where: leftover.Place, Advice: leftover.Advice}
+	return Leftover{
+		What: strings.TrimSpace(leftover.Kind + " " + leftover.Name), Where: leftover.Place, Advice: leftover.Advice, Removable: leftover.Remove != nil,
+	}
 }
 
 // Purge stops a route, removes the leftovers that mqb has created for it alone, and deletes it. After a failure the
-// route stays paused, because only its spec can reach the rest. discardsOutbox is as in DeleteDiscardingOutbox.
+// route stays paused, because only its spec can reach the rest, and the list ends before the failure.
+// discardsOutbox is as in DeleteDiscardingOutbox.
 func (c *Catalog) Purge(ctx context.Context, name string, discardsOutbox bool) ([]Leftover, error) {
 	entry, def, err := c.getDefinition(ctx, name)
 	if err != nil {
@@ -58,6 +63,10 @@ func (c *Catalog) Purge(ctx context.Context, name string, discardsOutbox bool) (
 
 	if def.Spec.IsDrainer() {
 		return nil, &Refusal{Route: name, Reason: "it drains the outbox of route " + def.Spec.Outbox.Intake.Name, Hint: "purge that route"}
+	}
+
+	if err := c.checkPurgeable(ctx, name); err != nil {
+		return nil, err
 	}
 
 	if spec := c.storedOutboxSpec(&entry); spec != nil && !discardsOutbox {
@@ -73,13 +82,49 @@ func (c *Catalog) Purge(ctx context.Context, name string, discardsOutbox bool) (
 
 	list, err := c.removeLeftovers(ctx, def.Spec)
 	if err != nil {
-		return nil, &Refusal{
-			Route: name, Reason: "paused, but not deleted: " + def.Spec.MaskText(strings.TrimPrefix(err.Error(), "route "+name+": ")),
-			Hint: "fix the cause and run the command again, or delete the route without --purge",
-		}
+		return list, refusePurge(def.Spec, list, err)
 	}
 
 	return list, c.DeleteDiscardingOutbox(ctx, name) // the outbox was empty, or is to be discarded
+}
+
+// checkPurgeable refuses a route whose leftovers this node doesn't know, for example because it lacks a secret.
+func (c *Catalog) checkPurgeable(ctx context.Context, name string) error {
+	ended, err := c.inspectEnded(ctx, name)
+	if err != nil {
+		return err
+	}
+	defer ended.close()
+
+	if ended.problem == "" {
+		return nil
+	}
+
+	return &Refusal{
+		Route: name, Reason: "this node cannot open its endpoints: " + ended.problem,
+		Hint: "fix that, choose another node with --server, or delete the route without --purge",
+	}
+}
+
+// refusePurge reports a failed removal. It names what is gone already, since the route can't resume without it.
+func refusePurge(spec *route.Spec, list []Leftover, cause error) error {
+	reason := "paused, but not deleted: " + describeFailure(spec, cause)
+	for _, leftover := range list {
+		if leftover.Removed {
+			reason += "; " + leftover.What + " is already removed"
+		}
+	}
+
+	return &Refusal{Route: spec.Name, Reason: reason, Hint: "fix the cause and run the command again, or delete the route without --purge"}
+}
+
+// describeFailure returns the text of an error without the secrets of a route, including those that it refers to.
+func describeFailure(spec *route.Spec, cause error) string {
+	if filled, err := spec.WithSecrets(); err == nil {
+		spec = filled
+	}
+
+	return spec.MaskText(strings.TrimPrefix(cause.Error(), "route "+spec.Name+": "))
 }
 
 // removeLeftovers stops at the first failure. The checkpoint records come last, so a second call still has them.
@@ -119,7 +164,7 @@ func (c *Catalog) removeLeftovers(ctx context.Context, spec *route.Spec) (list [
 		if kept, ok := errors.AsType[connectors.KeptError](err); ok {
 			result.Kept = string(kept)
 		} else if err != nil {
-			return nil, err
+			return list, err
 		} else {
 			result.Removed, result.Advice = true, ""
 		}
@@ -172,8 +217,8 @@ type inventory struct {
 	entry      Entry
 	leftovers  []connectors.Leftover
 	components []io.Closer
-	// isPartial means that this node can't decode the route, or can't build some of its endpoints.
-	isPartial        bool
+	// problem says why this node can't decode the route or build all of its endpoints, or is "".
+	problem          string
 	connectorRemoves bool
 }
 
@@ -183,12 +228,7 @@ func (v *inventory) close() {
 	}
 }
 
-func (v *inventory) add(component io.Closer, err error) {
-	if err != nil {
-		v.isPartial = true
-		return
-	}
-
+func (v *inventory) add(component io.Closer) {
 	v.components = append(v.components, component)
 	if lister, ok := connectors.As[connectors.LeftoverLister](component); ok {
 		for _, leftover := range lister.Leftovers() {
@@ -200,13 +240,22 @@ func (v *inventory) add(component io.Closer, err error) {
 
 // askConnectors adds what the endpoints of a route leave.
 func (c *Catalog) askConnectors(v *inventory, spec *route.Spec) {
-	v.add(c.cfg.Registry.Source(spec, c.cfg.Env))
+	add := func(component io.Closer, err error) {
+		if err != nil {
+			v.problem = describeFailure(spec, err)
+			return
+		}
+
+		v.add(component)
+	}
+
+	add(c.cfg.Registry.Source(spec, c.cfg.Env))
 	if spec.Outbox != nil {
 		spec = spec.Outbox.Drainer
 	}
 
 	for _, leg := range spec.Outputs() {
-		v.add(c.cfg.Registry.Sink(spec, leg, c.cfg.Env))
+		add(c.cfg.Registry.Sink(spec, leg, c.cfg.Env))
 	}
 }
 
@@ -230,7 +279,9 @@ func (c *Catalog) inspectEnded(ctx context.Context, name string) (*inventory, er
 
 	names := []string{name}
 	def, err := c.decodeStored(name, entry.Route.Spec)
-	if ended.isPartial = err != nil; err == nil && !def.Spec.IsDrainer() {
+	if err != nil {
+		ended.problem = err.Error()
+	} else if !def.Spec.IsDrainer() {
 		names = namesOf(def.Spec)
 		c.askConnectors(ended, def.Spec)
 		if outbox := def.Spec.Outbox; outbox != nil {
@@ -240,9 +291,9 @@ func (c *Catalog) inspectEnded(ctx context.Context, name string) (*inventory, er
 		}
 	}
 
-	if ended.isPartial {
+	if ended.problem != "" {
 		ended.leftovers = append(ended.leftovers, connectors.Leftover{
-			Kind: "whatever its endpoints have created", Place: "their systems", Advice: "this node cannot open all endpoints of the route, so check them by hand",
+			Kind: "whatever its endpoints have created", Place: "their systems", Advice: "check them by hand, since this node cannot open them: " + ended.problem,
 		})
 	}
 
@@ -342,8 +393,10 @@ func (c *Catalog) inspectOthers(ctx context.Context, ended *inventory) (others i
 		}
 
 		def, err := c.decodeStored(entry.Name, entry.Route.Spec)
-		other := &inventory{entry: entry, isPartial: err != nil}
-		if err == nil {
+		other := &inventory{entry: entry}
+		if err != nil {
+			other.problem = err.Error()
+		} else {
 			c.askConnectors(other, def.Spec)
 		}
 
@@ -360,7 +413,7 @@ func (all inventories) checkUnused(ctx context.Context, leftover connectors.Left
 			return connectors.KeptError(fmt.Sprintf("route %s uses it", other.entry.Name))
 		}
 
-		if other.isPartial && strings.Contains(other.entry.Route.Spec, leftover.Name) {
+		if other.problem != "" && strings.Contains(other.entry.Route.Spec, leftover.Name) {
 			return connectors.KeptError(fmt.Sprintf("route %s may use it", other.entry.Name))
 		}
 	}

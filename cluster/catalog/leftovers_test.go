@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -19,28 +20,46 @@ type slotSource struct {
 func (slotSource) Close() error { return nil }
 
 func (s slotSource) Leftovers() []connectors.Leftover {
-	return []connectors.Leftover{{Kind: "slot", Name: "s", Remove: func(context.Context, connectors.EndedRoute) error { return s.remove() }}}
+	return []connectors.Leftover{
+		{Kind: "group", Name: "g", Remove: func(context.Context, connectors.EndedRoute) error { return nil }},
+		{Kind: "slot", Name: "s", Remove: func(context.Context, connectors.EndedRoute) error { return s.remove() }},
+	}
 }
+
+type idleSink struct{ connectors.Sink }
+
+func (idleSink) Close() error { return nil }
 
 func TestPurgeWaitsForTheRunsAndKeepsTheRouteAfterAFailure(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	calls, failure := 0, errors.New("the server is down")
+	var unreadable error
 	f.cfg.Registry = f.cfg.Registry.With([]connectors.Type{{
 		EndpointType: route.EndpointType{
 			Name: "slotted", NewConfig: func() any { return new(endpoint) },
 			Source: func(any) route.SourceCapabilities { return route.SourceCapabilities{Locality: route.Shared} },
+			Sink: func(any) route.SinkCapabilities {
+				return route.SinkCapabilities{Locality: route.Shared, Why: "it repeats"}
+			},
 		},
 		NewSource: func(any, connectors.Site) (connectors.Source, error) {
-			return slotSource{remove: func() error { calls++; return failure }}, nil
+			return slotSource{remove: func() error { calls++; return failure }}, unreadable
 		},
+		NewSink: func(any, connectors.Site) (connectors.Sink, error) { return idleSink{}, nil },
 	}}, nil)
-	f.applyFile(t, routeSpec("slotted: {}", plainB), ApplyOptions{})
+	f.applyFile(t, routeSpec("slotted: {}", "slotted: {where: out}"), ApplyOptions{})
 	if list, err := f.Leftovers(t.Context(), "r"); len(list) > 0 || err != nil {
 		t.Errorf("a route that never ran leaves %v, %v", list, err)
 	}
 
 	putKey(t, f.c, f.keys.Epoch(f.readRoute(t, "r").UID, "p"), "1")
+	unreadable = errors.New("read secret: no such file")
+	if _, err := f.Purge(t.Context(), "r", false); err == nil || !strings.Contains(err.Error(), "no such file") || f.readRoute(t, "r").Paused {
+		t.Fatalf("on a node without the secret: %v", err)
+	}
+
+	unreadable = nil
 	putKey(t, f.c, f.keys.Owner("r", "p"), "{}")
 	ctx, giveUp := context.WithCancel(t.Context())
 	config := f.cfg
@@ -51,14 +70,14 @@ func TestPurgeWaitsForTheRunsAndKeepsTheRouteAfterAFailure(t *testing.T) {
 
 	_, err := f.c.Txn(t.Context(), nil, []lease.Op{lease.Delete(f.keys.Owner("r", "p"))})
 	noError(t, err)
-	if _, err := f.Purge(t.Context(), "r", false); err == nil || calls != 1 || !f.readRoute(t, "r").Paused {
+	if _, err := f.Purge(t.Context(), "r", false); err == nil || !strings.Contains(err.Error(), "group g is already removed") || calls != 1 || !f.readRoute(t, "r").Paused {
 		t.Fatalf("with a failing server: %d removals, %v", calls, err)
 	}
 
 	failure = nil
 	list, err := f.Purge(t.Context(), "r", false)
 	noError(t, err)
-	if _, err := f.Get(t.Context(), "r"); !list[0].Removed || !errors.Is(err, ErrNotFound) {
+	if _, err := f.Get(t.Context(), "r"); !list[1].Removed || !errors.Is(err, ErrNotFound) {
 		t.Errorf("%+v, %v", list, err)
 	}
 }

@@ -58,7 +58,7 @@ as they are, except with --prune. Variables (${NAME}) are replaced from the envi
 of this command.
 
 Each route is applied or refused on its own. With --atomic, all changes are one transaction
-of at most 128 writes: 1 for each new or changed route, and 7 for each deleted one.
+of at most 128 writes: 1 for each new or changed route, and 8 for each deleted one.
 
 A changed route continues at its position. If the position has no meaning for the
 new configuration, for example after a change of the input, the route is refused

@@ -17,6 +17,7 @@ type deletion struct {
 	Route string `json:"route"`
 	api.Leftovers
 	DryRun bool `json:"dry_run,omitempty"`
+	purges bool
 }
 
 func (c *cli) deleteCommand() *cobra.Command {
@@ -28,10 +29,11 @@ func (c *cli) deleteCommand() *cobra.Command {
 such as a replication slot, a consumer group or checkpoint records.
 
 With --purge, it stops the route first, and removes those that mqb has created and that no
-other route uses. Afterwards you can only remove them by hand, so look first with --dry-run.`,
+other route uses. Once the route is deleted, you can only remove them by hand, so look first
+with --dry-run.`,
 		Args: exactArgs(1),
 		RunE: c.withClient(func(cmd *cobra.Command, args []string, cl *client.Client) (err error) {
-			v := deletion{Done: "delete", Route: args[0], DryRun: dryRun}
+			v := deletion{Done: "delete", Route: args[0], DryRun: dryRun, purges: purges}
 			switch {
 			case dryRun:
 				v.Done = ""
@@ -51,8 +53,7 @@ other route uses. Afterwards you can only remove them by hand, so look first wit
 	}
 	cmd.Flags().BoolVar(&discardsOutbox, "discard-outbox", false, "also delete the messages that wait in its shared outbox")
 	cmd.Flags().BoolVar(&purges, "purge", false, "also remove what mqb has created for it, such as a replication slot")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "list what would stay without --purge, and change nothing")
-	cmd.MarkFlagsMutuallyExclusive("dry-run", "purge")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "list what would stay, and change nothing")
 	return cmd
 }
 
@@ -63,7 +64,14 @@ func (d deletion) write(w io.Writer) {
 	}
 
 	fmt.Fprintf(w, "%s: %s\n", safeText(d.Route), outcome)
-	writeLeftovers(w, d.Leftovers.Leftovers)
+	for _, leftover := range d.Leftovers.Leftovers {
+		if d.DryRun && d.purges && leftover.Removable {
+			fmt.Fprintf(w, "  would be removed, if it belongs to this route alone: %s in %s\n", safeText(leftover.What), safeText(leftover.Where))
+		} else {
+			writeLeftovers(w, []catalog.Leftover{leftover})
+		}
+	}
+
 	printDryRun(w, d.DryRun)
 }
 

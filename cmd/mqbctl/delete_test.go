@@ -80,6 +80,7 @@ func TestPurgeRemovesOnlyWhatPostgresKeepsForThisRoute(t *testing.T) {
 	harness.PostgresExec(t, source, "INSERT INTO orders VALUES (1)")
 	eventually(t, "all routes have written", func() bool { return count(target, "copies") == 4 })
 	wantOutput(t, n.run("delete", "one", "--dry-run"), 0, "stays: replication slot purge_one", "stays: publication shared", "stays: checkpoint records")
+	wantOutput(t, n.run("delete", "one", "--dry-run", "--purge"), 0, "this route alone: replication slot purge_one", "nothing was changed")
 	wantOutput(t, n.run("delete", "four"), 0, "four: deleted", "SELECT pg_drop_replication_slot('purge_four')")
 	defer harness.PostgresExec(t, source, "SELECT pg_drop_replication_slot('purge_four')")
 
