@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -31,13 +32,13 @@ func (k Keys) CheckFormat(ctx context.Context, coordinator Coordinator) error {
 
 // RouteFormat is the version of stored routes: of the fields of Route, and of the meaning of its
 // specs. A release that changes a default or the result of a setting must raise it, and keep the
-// old meaning for routes with a lower Route.Format. SinceFormat has taken the next number.
+// old meaning for routes with a lower Route.Format.
 const RouteFormat = 1
 
 // CheckFormat refuses a route that a newer release stored. Such a route must not be run, changed
 // or deleted.
 func (r *Route) CheckFormat(name string) error {
-	if err := version.Check("route "+name, r.Format, SinceFormat); err != nil {
+	if err := version.Check("route "+name, r.Format, RouteFormat); err != nil {
 		return err
 	}
 
@@ -49,9 +50,9 @@ func (r *Route) CheckFormat(name string) error {
 func (r *Route) UnmarshalJSON(data []byte) error {
 	type fields Route
 	err := json.Unmarshal(data, (*fields)(r))
-	if r.Format > SinceFormat {
+	if r.Format > RouteFormat {
 		return nil
 	}
 
-	return err
+	return cmp.Or(err, r.takeSince())
 }

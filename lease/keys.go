@@ -220,8 +220,8 @@ type Route struct {
 	// RewoundPartitions were reset one by one.
 	RewoundPartitions []string `json:"rewound_partitions,omitempty"`
 	// Since is the time at which the partitions of this series start, or zero. It is written together
-	// with Series, so no run can start anywhere else.
-	Since time.Time `json:"since,omitzero"`
+	// with Series, so no run can start anywhere else. It is stored in Spec: see sinceKey.
+	Since time.Time `json:"-"`
 	// Restarts counts how often an operator has moved each partition. A run is fenced by that, but an
 	// idle one would not notice until its next commit.
 	Restarts map[string]uint64 `json:"restarts,omitempty"`

@@ -1,24 +1,50 @@
 package lease
 
-import "time"
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+)
 
-// SinceFormat is the Route.Format of a route that starts at a time. A release without Route.Since
-// refuses such a route. Otherwise it would run it from the wrong position.
-const SinceFormat = 2
+// sinceKey begins the stored spec of a route that has a Since. The first release ignores unknown fields of
+// a Route, including Format, and drops them when it writes. It would run the route from the wrong
+// position. But it refuses a spec with an unknown key, and keeps its text.
+const sinceKey = "mqb_start_time: "
+
+// MarshalJSON stores Since as the first line of Spec.
+func (r Route) MarshalJSON() ([]byte, error) {
+	type fields Route
+	if !r.Since.IsZero() {
+		r.Spec = sinceKey + r.Since.UTC().Format(time.RFC3339Nano) + "\n" + r.Spec
+	}
+
+	return json.Marshal(fields(r))
+}
+
+// takeSince moves the time from a stored spec into Since.
+func (r *Route) takeSince() (err error) {
+	line, spec, _ := strings.Cut(r.Spec, "\n")
+	text, ok := strings.CutPrefix(line, sinceKey)
+	if !ok {
+		return nil
+	}
+
+	if r.Since, err = time.Parse(time.RFC3339Nano, text); err != nil {
+		return fmt.Errorf("start time: %w", err)
+	}
+
+	r.Spec = spec
+	return nil
+}
 
 // StartAt makes the partitions of a new series start at a time.
 func (r *Route) StartAt(since time.Time) {
 	r.Since, r.Rewound, r.RewoundPartitions = since, false, nil
-	r.Format = max(r.Format, SinceFormat)
 }
 
 // Rewind makes the partitions of a new series start at their beginning.
-func (r *Route) Rewind() {
-	r.Since, r.Rewound = time.Time{}, true
-	if r.Format == SinceFormat {
-		r.Format = RouteFormat
-	}
-}
+func (r *Route) Rewind() { r.Since, r.Rewound = time.Time{}, true }
 
 // SinceOf returns the time at which a partition starts, or zero.
 func (r *Route) SinceOf(partition string) time.Time {

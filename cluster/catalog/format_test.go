@@ -70,7 +70,7 @@ func (f *fixture) wantRefused(t *testing.T, name, message string) {
 func TestRouteOfANewerFormatIsNeitherChangedNorDeleted(t *testing.T) {
 	t.Parallel()
 	for stored, message := range map[string]string{
-		`{"format":9,"uid":"u","spec":"input: {plain: {}}\noutput: {plain: {}}"}`:    "route r has format version 9, but this program reads only up to version 2 (upgrade mqb",
+		`{"format":9,"uid":"u","spec":"input: {plain: {}}\noutput: {plain: {}}"}`:    "route r has format version 9, but this program reads only up to version 1 (upgrade mqb",
 		`{"spec":{"input":"plain"},"older":[{"spec":"x"}],"format":3}`:               "route r has format version 3",
 		`{"id_format":2,"uid":"u","spec":"input: {plain: {}}\noutput: {plain: {}}"}`: "the message id scheme of route r has format version 2",
 	} {

@@ -149,6 +149,10 @@ func (l *localRun) applyFile(ctx context.Context, cat *catalog.Catalog) error {
 		if r.Err != nil {
 			return r.Err
 		}
+
+		if r.Outcome == catalog.Unchanged && r.Position != "" {
+			fmt.Fprintf(l.err, "note: route %s is unchanged, so it keeps its position (to start at that time, use another --data-dir)\n", r.Route)
+		}
 	}
 
 	return nil

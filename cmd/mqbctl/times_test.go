@@ -18,7 +18,9 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/lease"
+	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -94,7 +96,7 @@ func TestRouteStartsAtATime(t *testing.T) {
 	broker, topic := topicOfDays(t)
 	dir := t.TempDir()
 	written := map[string]int{} // bytes, by file
-	wantRun := func(want string, batchSize int, flags ...string) {
+	wantRun := func(want string, batchSize int, flags ...string) result {
 		t.Helper()
 		file := writeFile(t, "r.yaml", fmt.Sprintf(`routes: {r: {batch_size: %d, input: {kafka: {url: %q, topic: %s, group_id: %[3]s}},
   output: {file: {path: "%s/${partition}.txt", format: raw}}, existing_parts: skip}}`, batchSize, broker.Addr, topic, dir))
@@ -110,6 +112,8 @@ func TestRouteStartsAtATime(t *testing.T) {
 		if r.code != 0 || sortedLines(got) != want {
 			t.Fatalf("got %q, want %q: %+v", got, want, r)
 		}
+
+		return r
 	}
 	change := func(do func(*catalog.Catalog) error) {
 		t.Helper()
@@ -125,7 +129,10 @@ func TestRouteStartsAtATime(t *testing.T) {
 	}
 
 	wantRun("a4 a5 b4", 10, "--position", "2020-03-04")
-	wantRun("", 10, "--position", "2020-03-01") // the route is unchanged
+	if r := wantRun("", 10, "--position", "2020-03-01"); !strings.Contains(r.err, "route r is unchanged, so it keeps its position") {
+		t.Errorf("the time was ignored silently: %+v", r)
+	}
+
 	wantRun("a4 a5", 11, "--position", "2020-03-05")
 
 	change(func(cat *catalog.Catalog) error {
@@ -157,8 +164,8 @@ func TestTimeIsStoredWithTheSeries(t *testing.T) {
 			t.Fatal(kv, err)
 		}
 
-		route, _ := lease.Decode[lease.Route](kv.Value)
-		return route
+		decoded, _ := lease.Decode[lease.Route](kv.Value)
+		return decoded
 	}
 
 	const file = "routes: {r: {input: {kafka: {url: '127.0.0.1:1', topic: t}}, output: null}}"
@@ -167,8 +174,26 @@ func TestTimeIsStoredWithTheSeries(t *testing.T) {
 	}
 
 	first := stored()
-	if !first.Since.Equal(day(2)) || first.Format <= 1 {
-		t.Errorf("an earlier release would run %+v from the wrong position", first)
+	if !first.Since.Equal(day(2)) || first.Format != 1 {
+		t.Errorf("stored %+v", first)
+	}
+
+	// The first release knows only these fields. It must refuse the spec, and keep the time if it pauses the route.
+	type releasedRoute struct {
+		UID, Series, Spec string
+		Generation        uint64
+	}
+	released, _ := lease.Decode[releasedRoute](lease.Encode(first))
+	if _, err := route.DecodeRoute("r", released.Spec, builtin.Registry()); err == nil {
+		t.Errorf("the first release would run this from the wrong position:\n%s", released.Spec)
+	}
+
+	if got, err := lease.Decode[lease.Route](lease.Encode(released)); err != nil || !got.Since.Equal(day(2)) || got.Spec != first.Spec {
+		t.Errorf("after a write of the first release: %+v, %v", got, err)
+	}
+
+	if r := n.runCtl(t, file, "apply", "-", "--position", "2020-03-01"); !strings.Contains(r.out, "keeps its position") {
+		t.Errorf("the same file again: %+v", r)
 	}
 
 	n.runCtl(t, "", "checkpoint", "set", "r", "2020-03-03", "--dry-run")
@@ -186,7 +211,7 @@ func TestTimeIsStoredWithTheSeries(t *testing.T) {
 	}
 
 	n.runCtl(t, "", "checkpoint", "reset", "r", "-y")
-	if got := stored(); !got.Since.IsZero() || got.Format != 1 {
+	if got := stored(); !got.Since.IsZero() {
 		t.Errorf("after a reset: %+v", got)
 	}
 }
