@@ -28,6 +28,12 @@ type previewer struct {
 
 // newPreviewer refuses an input that a preview could disturb. It doesn't connect.
 func newPreviewer(spec *route.Spec, o previewOptions, log *slog.Logger) (*previewer, error) {
+	// Reading the secrets decodes the route again. If the registry did it later, that would undo the changes below.
+	spec, err := connectors.WithSecrets(spec)
+	if err != nil {
+		return nil, err
+	}
+
 	changed := *spec
 	changed.ExitOnEmpty, changed.BatchSize = true, o.limit
 	if spec.Outbox != nil {
@@ -172,11 +178,23 @@ func (p *previewPartition) reject(_ context.Context, bad connectors.BadRecord) e
 	return nil
 }
 
+// renumber counts the records from 0, unless their ordinals are positions that a user can set.
+func (p *previewPartition) renumber(records []*previewRecord) {
+	if builtin.Registry().DeclaredInput(p.spec).Source.NumberedPosition {
+		return
+	}
+
+	for i, record := range records {
+		record.Ordinal = int64(i)
+	}
+}
+
 // process adds the records to the view, with what becomes of them.
 func (p *previewPartition) process(ctx context.Context) error {
 	records := slices.SortedFunc(maps.Values(p.records), func(a, b *previewRecord) int { return cmp.Compare(a.Ordinal, b.Ordinal) })
 	records = records[:min(len(records), p.limit-len(p.view.Records))]
 	p.view.Records = append(p.view.Records, records...)
+	defer p.renumber(records)
 	if p.batch == nil {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/mqbridge/mqb/checkpoint"
@@ -65,6 +66,20 @@ func (c *Config) Reads(output any) bool {
 	}
 
 	return false
+}
+
+// ForPreview implements route.PreviewConfig. The inputs keep their capabilities, so one that would need a
+// note, such as postgres_cdc, is still refused.
+func (c *Config) ForPreview() (config any, note string) {
+	preview := *c
+	preview.Endpoints = slices.Clone(c.Endpoints)
+	for i, e := range preview.Endpoints {
+		if input, ok := e.Config.(route.PreviewConfig); ok {
+			preview.Endpoints[i].Config, _ = input.ForPreview()
+		}
+	}
+
+	return &preview, ""
 }
 
 func (c *Config) capabilities() route.SourceCapabilities {
