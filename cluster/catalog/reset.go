@@ -73,6 +73,12 @@ func (c *Catalog) Checkpoints(ctx context.Context, name string) (list []Checkpoi
 // name, and a route with only that output, whose store is that of the leg.
 func (c *Catalog) transactionalLegs(spec *route.Spec) iter.Seq2[string, *route.Spec] {
 	return func(yield func(string, *route.Spec) bool) {
+		// Reading the secrets decodes the route again, which would bring back all outputs. If one
+		// is missing, OpenStore reports it.
+		if filled, err := spec.WithSecrets(); err == nil {
+			spec = filled
+		}
+
 		for _, leg := range spec.Outputs() {
 			single := *spec
 			single.Output = *leg.Endpoint
