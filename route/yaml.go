@@ -104,7 +104,7 @@ func (n *node) takeEntry(key string) *entry {
 // duplicate keys and unset variables.
 func (d *decoder) parseYAML(data []byte) (root *node) {
 	if len(data) > MaxFileBytes {
-		d.errs = append(d.errs, &ConfigError{File: d.file, Msg: fmt.Sprintf("the file has %d bytes, more than %d", len(data), MaxFileBytes)})
+		d.errs = append(d.errs, &ConfigError{File: d.file, Msg: fmt.Sprintf("the file is larger than the limit of %d MiB", MaxFileBytes>>20)})
 		return nil
 	}
 

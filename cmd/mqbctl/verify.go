@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/internal/replica/verify"
@@ -154,7 +155,7 @@ func writeTableReport(w io.Writer, table verify.TableReport) {
 	}
 
 	if table.HasMore {
-		fmt.Fprintln(w, "  too many rows differ to find them all; copy the table again with mqbctl sync recopy")
+		fmt.Fprintf(w, "  too many rows differ to find them all: the limit is %s of memory (copy the table again with mqbctl sync recopy)\n", limit.Size(verify.DifferenceBytes))
 	}
 
 	if table.Refusal != "" {

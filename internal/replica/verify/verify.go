@@ -27,6 +27,12 @@ const (
 	defaultMemory   = 64 << 20
 )
 
+// DifferenceBytes is how much the differences of one table may take with the default Options.Memory.
+const DifferenceBytes = defaultMemory / differenceShare
+
+// differenceShare is the part of Options.Memory after which the search for differences ends.
+const differenceShare = 4
+
 // Options configure Run. The zero value compares, and changes nothing.
 type Options struct {
 	// Repairs makes the rows that differ equal to those of the source.
@@ -245,7 +251,7 @@ func (c *comparison) compare(ctx context.Context) error {
 		return err
 	}
 
-	for len(buckets.open) > 0 && sizeOf(c.differences) < c.Memory/4 {
+	for len(buckets.open) > 0 && sizeOf(c.differences) < c.Memory/differenceShare {
 		suspects, err := c.findSuspects(ctx, buckets.take(c.Memory))
 		if err != nil {
 			return err
