@@ -10,7 +10,6 @@ import (
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/letter"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -35,7 +34,8 @@ type runtime struct {
 
 	// deadLetters takes records that are refused before the output.
 	deadLetters deadLetterSink
-	entries     []replayEntry // in the order of the route
+	entries     []replayEntry     // in the order of the route
+	idSuffixes  map[string]string // see pipeline.DeadLetters
 	close       func()
 }
 
@@ -145,7 +145,7 @@ func (rs *runtimes) acquire(ctx context.Context, uid string, generation uint64, 
 }
 
 func (rs *runtimes) buildRuntime(ctx context.Context, spec *route.Spec) (*runtime, error) {
-	b := runtimeBuilder{cfg: &rs.cfg, rt: &runtime{spec: spec}}
+	b := runtimeBuilder{cfg: &rs.cfg, rt: &runtime{spec: spec, idSuffixes: map[string]string{}}}
 	b.rt.close = sync.OnceFunc(b.closeAll)
 	if err := b.openRoute(ctx); err != nil {
 		b.rt.close()
@@ -153,6 +153,8 @@ func (rs *runtimes) buildRuntime(ctx context.Context, spec *route.Spec) (*runtim
 	}
 
 	b.rt.nameEntries()
+	b.rt.output.walk(b.rt.separateLetters)
+
 	return b.rt, nil
 }
 
@@ -393,7 +395,7 @@ func (b *runtimeBuilder) openDeadLetters(e *route.Endpoint) (deadLetterSink, err
 	}
 
 	stages, err := b.openStages(e.Middlewares, nil)
-	return deadLetterSink{Sink: sink, endpoint: e, stages: stages}, err
+	return deadLetterSink{Sink: sink, endpoint: e, stages: stages, idSuffixes: b.rt.idSuffixes}, err
 }
 
 // close closes runtimes that are still in use by attempts that never ended.
@@ -456,9 +458,10 @@ func closeChains(chains [][]connectors.Middleware) {
 // deadLetterSink is a dlq. Its zero value is a route without one.
 type deadLetterSink struct {
 	connectors.Sink
-	endpoint *route.Endpoint
-	stages   []connectors.Stage
-	entries  pipeline.Entries // of runtime.stages, in the dlq of the route
+	endpoint   *route.Endpoint
+	stages     []connectors.Stage
+	entries    pipeline.Entries // of runtime.stages, in the dlq of the route
+	idSuffixes map[string]string
 }
 
 // newLetters returns the DeadLetters of a run. They open the dlq when the first letter arrives.
@@ -467,8 +470,7 @@ func (d deadLetterSink) newLetters(claim connectors.Claim) *pipeline.DeadLetters
 		return nil
 	}
 
-	_, isReplayable := d.Sink.(letter.Store)
-	return &pipeline.DeadLetters{Stages: d.stages, Endpoint: d.endpoint, Replayable: isReplayable, RouteEntries: d.entries, Open: func(ctx context.Context) (connectors.PlainWriter, error) {
+	return &pipeline.DeadLetters{Stages: d.stages, Endpoint: d.endpoint, Replayable: d.isReplayable(), RouteEntries: d.entries, IDSuffixes: d.idSuffixes, Open: func(ctx context.Context) (connectors.PlainWriter, error) {
 		claim.Leg, claim.Record = connectors.LegDeadLetters, checkpoint.Record{}
 		return connectors.OpenPlain[connectors.PlainWriter](ctx, d.Sink, claim, d.endpoint.Type+" cannot take dead letters", "use another endpoint for the dlq")
 	}}

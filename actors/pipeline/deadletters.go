@@ -45,6 +45,8 @@ type DeadLetters struct {
 	Replayable bool
 	// RouteEntries names Config.Middlewares. It is set in the DeadLetters of the route.
 	RouteEntries Entries
+	// IDSuffixes ends the ids of letters, by their entry. It keeps apart the letters of one record.
+	IDSuffixes map[string]string
 
 	mu       sync.Mutex
 	rejected []deadLetter // by the reader, since the last takeRejected

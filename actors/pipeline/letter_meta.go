@@ -61,7 +61,7 @@ func (d *DeadLetters) buildMessages(claim *connectors.Claim, letters []deadLette
 			id = append(append(id, '/'), part...)
 		}
 
-		batch.PutMeta(at, route.IDKey, id)
+		batch.PutMeta(at, route.IDKey, append(id, d.IDSuffixes[dead.entry]...))
 		batch.PutMeta(at, letter.MetaError, []byte(dead.cause))
 		batch.PutMeta(at, letter.MetaRoute, []byte(claim.Route))
 		batch.PutMeta(at, letter.MetaPartition, []byte(claim.Partition.ID))

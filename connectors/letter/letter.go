@@ -65,6 +65,13 @@ type Store interface {
 	ChangeLetters(ctx context.Context, changes Changes) error
 }
 
+// Identifier is a Store whose name doesn't identify it. For example, nodes may see one file or several at a path.
+type Identifier interface {
+	// LetterStoreID returns an id that stays with the letters, and creates it if necessary. It returns "" if
+	// the dlq doesn't exist.
+	LetterStoreID(ctx context.Context) (string, error)
+}
+
 // Change removes a letter, or replaces its payload.
 type Change struct {
 	Remove  bool
@@ -165,7 +172,8 @@ func (l *Letter) firstID() string { return cmp.Or(l.Metadata[MetaFirstID], l.ID)
 type Key [12]byte
 
 // Key returns the key of the letter. Two branches of an output may refuse one record under the same
-// ID, so the branch is part of it. The middleware is not: after a crash, a later step may repeat the letter.
+// ID if they have their own dlqs, so the branch is part of it. The middleware is not:
+// after a crash, a later step may repeat the letter.
 func (l *Letter) Key() (key Key) {
 	branch := ""
 	if strings.HasPrefix(l.Entry(), EntryOutput+"/") {

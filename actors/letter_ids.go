@@ -1,0 +1,77 @@
+package actors
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"github.com/mqbridge/mqb/connectors/letter"
+	"github.com/mqbridge/mqb/route"
+)
+
+// separateLetters gives the branches below a fanout their own letter ids if they share a dlq. Several of them
+// may refuse one record, and a table would keep only the first letter with an id.
+func (rt *runtime) separateLetters(fanout *branchRuntime) {
+	if fanout.choose != nil {
+		return
+	}
+
+	for _, way := range fanout.to {
+		var others []deadLetterSink
+		for _, other := range fanout.to {
+			if other != way {
+				other.walk(func(b *branchRuntime) { others = append(others, rt.deadLettersOf(b)) })
+			}
+		}
+
+		way.walk(func(b *branchRuntime) {
+			if !slices.ContainsFunc(others, rt.deadLettersOf(b).mayEqual) {
+				return
+			}
+
+			digest := sha256.Sum256([]byte(b.entries.End)) // the name may be too long for the column of ids
+			for _, entry := range append(slices.Clip(b.entries.Middlewares), b.entries.End) {
+				rt.idSuffixes[entry] = fmt.Sprintf("@%x", digest[:4])
+			}
+		})
+	}
+}
+
+func (rt *runtime) deadLettersOf(b *branchRuntime) deadLetterSink {
+	switch {
+	case b.leg != nil:
+		return b.leg.deadLetters
+	case b.deadLetters.Sink != nil:
+		return b.deadLetters
+	}
+
+	return rt.deadLetters
+}
+
+// mayEqual is false only if two dlqs are known to be different places.
+func (d deadLetterSink) mayEqual(other deadLetterSink) bool {
+	if d.Sink == nil || other.Sink == nil || d.endpoint.Type != other.endpoint.Type {
+		return false
+	}
+
+	return d.place() == "" || other.place() == "" || d.place() == other.place()
+}
+
+// place returns the name of the dlq, or "".
+func (d deadLetterSink) place() string {
+	if store, ok := d.Sink.(letter.Store); ok {
+		if name, err := store.LetterPlace(); err == nil {
+			return name
+		}
+	}
+
+	return ""
+}
+
+// isReplayable is false if a middleware of the dlq changes letters. It may hide their content, and the
+// metadata for a replay has keys and old values.
+func (d deadLetterSink) isReplayable() bool {
+	_, isStore := d.Sink.(letter.Store)
+
+	return isStore && !slices.ContainsFunc(d.endpoint.Middlewares, func(m route.Middleware) bool { return m.Capabilities().Edits })
+}
