@@ -130,15 +130,48 @@ func (rt *runtime) from(entry *replayEntry) *runtime {
 	return &rest
 }
 
-// replayObstacle says why letters can't pass through the runtime beside the route's own runs, or returns "".
-func (rt *runtime) replayObstacle() string {
+// middlewares returns the listed middlewares in the order of their entries.
+func (rt *runtime) middlewares() (list []*route.Middleware) {
 	stages := slices.Clone(rt.stages)
 	rt.output.walk(func(b *branchRuntime) { stages = append(stages, b.stages...) })
 	for _, stage := range stages {
 		if listed, ok := stage.(listedStage); ok {
-			if c := listed.middleware.Capabilities(); c.Stateful || c.Shape == route.ShapeHold {
-				return listed.middleware.Type + " keeps its state in the memory of the running route, so a replay can't pass it (enter after it with --at)"
-			}
+			list = append(list, listed.middleware)
+		}
+	}
+
+	return list
+}
+
+// repeatObstacle says why a letter of the step refusedAt can't enter at another one, or returns "". A middleware
+// that remembers the record would count it twice, or drop it as a duplicate. The letter would be lost then.
+func (rt *runtime) repeatObstacle(entry *replayEntry, refusedAt string) string {
+	if refusedAt == letter.EntryRead || refusedAt == entry.name {
+		return ""
+	}
+
+	var unseen []*route.Middleware
+	ahead := rt.from(entry).middlewares()
+	if own := rt.findEntry(refusedAt); own != nil {
+		unseen = rt.from(own).middlewares()
+	} else if strings.Contains(entry.name, ":") && len(ahead) > 0 {
+		unseen = ahead[:1] // only the user knows, and has named this middleware
+	}
+
+	for _, m := range ahead {
+		if m.Capabilities().Remembers && !slices.Contains(unseen, m) {
+			return m.Type + " may remember the record, and take the letter for a second one (enter after it with --at)"
+		}
+	}
+
+	return ""
+}
+
+// replayObstacle says why letters can't pass through the runtime beside the route's own runs, or returns "".
+func (rt *runtime) replayObstacle() string {
+	for _, m := range rt.middlewares() {
+		if c := m.Capabilities(); c.Stateful || c.Shape == route.ShapeHold {
+			return m.Type + " keeps its state in the memory of the running route, so a replay can't pass it (enter after it with --at)"
 		}
 	}
 

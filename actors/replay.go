@@ -180,8 +180,8 @@ func (r *Replayer) entryOf(l *letter.Letter, at string) (name, obstacle string) 
 	switch {
 	case name == "" && (len(r.rt.entries) > 2 || r.rt.output != nil):
 		return "", "the letter doesn't say which step refused it (" + r.entryHint() + ")"
-	case name == "" && r.cfg.Registry.DeclaredInput(r.rt.spec).Source.Versioned:
-		return "", "the letter doesn't say whether its row was deleted (write it as a row with --at output)"
+	case (name == "" || isRaw) && r.cfg.Registry.DeclaredInput(r.rt.spec).Source.Versioned:
+		return "", "the letter doesn't say whether its row was deleted (write it as a row with --at input or --at output)"
 	case name == "" && !jsontext.Valid(l.Payload):
 		return "", "the input may not have read the record, which is not JSON (fix it with --edit, or send it as it is with --at output)"
 	case isRaw && !jsontext.Valid(l.Payload):
@@ -199,5 +199,5 @@ func (r *Replayer) entryOf(l *letter.Letter, at string) (name, obstacle string) 
 		return "", fmt.Sprintf("the route has no step %.100q (%s)", name, r.entryHint())
 	}
 
-	return name, r.rt.from(entry).replayObstacle()
+	return name, cmp.Or(r.rt.from(entry).replayObstacle(), r.rt.repeatObstacle(entry, l.Entry()))
 }

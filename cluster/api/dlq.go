@@ -10,8 +10,8 @@ import (
 	"github.com/mqbridge/mqb/cluster/dlq"
 )
 
-// dlqTimeout replaces requestTimeout. These calls read a whole dlq, and a replay may be rate-limited.
-const dlqTimeout = time.Hour
+// DLQTimeout limits the calls about dead letters. They read a whole dlq, and a replay may be rate-limited.
+const DLQTimeout = time.Hour
 
 // handleDLQ registers the calls about dead letters. All are POST, since their filters may contain data.
 func (s *Server) handleDLQ(mux *http.ServeMux) {
@@ -24,7 +24,7 @@ func (s *Server) handleDLQ(mux *http.ServeMux) {
 
 func serveDLQ[Request, Answer any](s *Server, call func(*dlq.Queue, context.Context, Request) (Answer, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), dlqTimeout)
+		ctx, cancel := context.WithTimeout(r.Context(), DLQTimeout)
 		defer cancel()
 
 		s.handleJSON(withBody(func(r *http.Request, req Request) (any, error) {
@@ -35,7 +35,7 @@ func serveDLQ[Request, Answer any](s *Server, call func(*dlq.Queue, context.Cont
 			defer queue.Close()
 
 			// At the read deadline, the server would take the client for gone.
-			deadlines, end := http.NewResponseController(w), time.Now().Add(dlqTimeout+writeTimeout)
+			deadlines, end := http.NewResponseController(w), time.Now().Add(DLQTimeout+writeTimeout)
 			_, _ = deadlines.SetReadDeadline(end), deadlines.SetWriteDeadline(end)
 
 			answer, err := call(queue, ctx, req)

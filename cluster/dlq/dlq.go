@@ -6,6 +6,7 @@
 package dlq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -235,13 +236,29 @@ func (q *Queue) Replay(ctx context.Context, req ReplayRequest) (actors.ReplayRes
 	defer replayer.Close()
 
 	for _, p := range q.places {
-		err := replayer.Replay(ctx, actors.ReplayRequest{DLQ: p, Place: p.name, Keys: req.IDs, At: req.At, Belongs: q.belongs})
+		id, err := p.identify(ctx)
+		if err != nil {
+			return replayer.Result, fmt.Errorf("identify the dlq %s: %w", p.name, err)
+		}
+
+		err = replayer.Replay(ctx, actors.ReplayRequest{DLQ: p, Place: id, Keys: req.IDs, At: req.At, Belongs: q.belongs})
 		if err != nil {
 			return replayer.Result, err
 		}
 	}
 
 	return replayer.Result, nil
+}
+
+// identify returns the name under which a replay finds an interrupted one, even that of another node.
+func (p *place) identify(ctx context.Context) (string, error) {
+	store, ok := p.Store.(letter.Identifier)
+	if !ok {
+		return p.name, nil
+	}
+
+	id, err := store.LetterStoreID(ctx)
+	return cmp.Or(id, p.name), err
 }
 
 func (q *Queue) checkReplay() error {

@@ -52,6 +52,8 @@ type Listing struct {
 	Letters int      `json:"letters"`
 	// Groups starts with the largest one.
 	Groups []Group `json:"groups"`
+	// Routes has the place of one letter for each route or copy, for up to 1,000 of them.
+	Routes map[string]string `json:"routes"`
 	// IDs has the letters in the order of the dlq.
 	IDs []letter.Key `json:"ids,omitempty"`
 	// Notes says which letters were left out, and why.
@@ -77,10 +79,14 @@ func groupID(pattern string) string {
 
 // List groups the selected letters by their reason.
 func (q *Queue) List(ctx context.Context, req ListRequest) (Listing, error) {
-	var listing Listing
+	listing := Listing{Routes: map[string]string{}}
 	groups := groupSet{}
 	notes, err := q.scan(ctx, req.Selection, func(key letter.Key, l *letter.Letter) bool {
 		groups.add(l)
+		if len(listing.Routes) < maxGroups {
+			listing.Routes[l.Route()] = l.Metadata[letter.MetaPlace]
+		}
+
 		if listing.Letters++; req.WithIDs {
 			listing.IDs = append(listing.IDs, key)
 		}

@@ -250,6 +250,7 @@ The exit code is 1 if a selected letter is still in the dlq.`,
 	f.BoolVar(&edits, "edit", false, "fix the payloads in $EDITOR first")
 	f.StringVar(&at, "at", "", "enter at this `step` instead, such as input, output or output/archive")
 	f.StringVar(&d.to, "to", "", "with --dlq: the `DST` of the copy")
+	f.BoolVar(&d.allCopies, "all-copies", false, "with --dlq: send the letters of several copies to that DST")
 	f.StringVar(&d.from, "from", "", "with --dlq: the `SRC` of the copy, for letters that haven't passed its middlewares; it is not read")
 	f.StringVar(&d.copyFilter, "copy-filter", "", "with --from: the `expression` that the copy had as --filter")
 	f.StringVar(&d.dataDir, "data-dir", defaultDataDir, "with --file or --dlq: the `directory` of the run or copy")
@@ -260,6 +261,10 @@ The exit code is 1 if a selected letter is still in the dlq.`,
 func (d *dlqCommands) replay(ctx context.Context, queue letterQueue, at string, edits bool) (total actors.ReplayResult, err error) {
 	// A wrong selection must change nothing.
 	if _, err := queue.Show(ctx, dlq.ShowRequest{Selection: d.selection, Limit: 1}); err != nil {
+		return total, err
+	}
+
+	if err := d.checkOneCopy(ctx, queue); err != nil {
 		return total, err
 	}
 
@@ -292,10 +297,29 @@ func (d *dlqCommands) replay(ctx context.Context, queue letterQueue, at string, 
 	return total, err
 }
 
+// checkOneCopy protects copies that share a --dlq, but not their DST. A letter doesn't name its destination.
+func (d *dlqCommands) checkOneCopy(ctx context.Context, queue letterQueue) error {
+	if d.uri == "" || d.allCopies {
+		return nil
+	}
+
+	listing, err := queue.List(ctx, dlq.ListRequest{Selection: d.selection})
+	if err != nil || len(listing.Routes) < 2 {
+		return err
+	}
+
+	names := slices.Sorted(maps.Keys(listing.Routes))
+	return &api.Error{
+		Message: fmt.Sprintf("the letters are from %d copies, which may have had different destinations", len(names)), Code: api.CodeRefused,
+		Details: lists.Map(names, func(name string) string { return name + ", such as " + listing.Routes[name] }),
+		Hint:    fmt.Sprintf(`select one with --filter 'meta[%q] == %q', or add --all-copies`, letter.MetaRoute, names[0]),
+	}
+}
+
 func replayError(ctx context.Context, err error, done actors.ReplayResult) error {
 	failure := *api.AsError(api.DLQError(err))
 	if ctx.Err() != nil {
-		failure = api.Error{Message: "interrupted", Code: api.CodeFailed}
+		failure = api.Error{Message: "interrupted", Code: api.CodeFailed, Hint: keptEditsHint(err)}
 	}
 
 	if done.Replayed > 0 {

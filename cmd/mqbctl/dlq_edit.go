@@ -74,15 +74,27 @@ func (d *dlqCommands) editLetters(ctx context.Context, queue letterQueue) ([]let
 
 	ids, err := storeEdits(ctx, queue, f.Name(), originals)
 	if err != nil {
-		return nil, withHint(err, "your edits are in "+f.Name())
+		return nil, withHint(err, keptEdits+f.Name())
 	}
 
 	return ids, os.Remove(f.Name())
 }
 
+// keptEdits begins the hint that names the file, if it stays after a failure.
+const keptEdits = "your edits are in "
+
+// keptEditsHint returns that hint, or "".
+func keptEditsHint(err error) string {
+	if hint := api.AsError(err).Hint; strings.HasPrefix(hint, keptEdits) {
+		return hint
+	}
+
+	return ""
+}
+
 // runEditor starts $EDITOR through the shell, since it may have arguments. An interrupt is the editor's to handle.
 func (d *dlqCommands) runEditor(path string) error {
-	editor := cmp.Or(os.Getenv("EDITOR"), "vi")
+	editor := cmp.Or(os.Getenv("EDITOR"), os.Getenv("VISUAL"), "vi")
 	cmd := exec.Command("/bin/sh", "-c", editor+` "$1"`, editor, path) // #nosec G204 G702 -- the user's own editor
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stderr, os.Stderr
 	if err := cmd.Run(); err != nil {
@@ -151,6 +163,10 @@ func storeEdits(ctx context.Context, queue letterQueue, path string, originals m
 	for _, l := range letters {
 		ids = append(ids, l.id)
 		original := originals[l.id]
+		if !strings.HasSuffix(original, "\n") {
+			l.payload = strings.TrimRight(l.payload, "\n") // empty lines between letters
+		}
+
 		switch {
 		case l.payload == original:
 			continue
@@ -169,8 +185,13 @@ func storeEdits(ctx context.Context, queue letterQueue, path string, originals m
 	}
 
 	for _, req := range requests {
-		if _, err := queue.Edit(ctx, req); err != nil {
+		edited, err := queue.Edit(ctx, req)
+		if err != nil {
 			return nil, err
+		}
+
+		if gone := len(req.Payloads) - edited.Letters; gone > 0 {
+			return nil, fmt.Errorf("another command has replayed or purged %s that you edited", countLetters(gone))
 		}
 	}
 

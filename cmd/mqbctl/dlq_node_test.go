@@ -73,6 +73,8 @@ func TestRolesAndTheAuditLogApplyToDeadLetters(t *testing.T) {
 	eventually(t, "the dlq has both records", func() bool { return strings.Contains(node.dlq("operate", "list", "r").out, "\n2 dead letters in") })
 
 	wantResult(t, node.dlq("read", "show", "r"), 5, "this needs operate")
+	wantResult(t, node.dlq("read", "replay", "r"), 5, "this needs operate")
+	wantResult(t, node.dlq("read", "purge", "r", "--yes"), 5, "this needs operate")
 	wantResult(t, node.dlq("operate", "purge", "r", "--yes"), 5, "this needs admin")
 	refused := wantResult(t, node.dlq("operate", "replay", "r", "--edit"), 5, "this needs admin")
 	if _, path, _ := strings.Cut(refused.err, "your edits are in "); os.Remove(strings.TrimSpace(path)) != nil {

@@ -28,6 +28,7 @@ type dlqTarget struct {
 	file string
 	// uri, from, to and copyFilter describe a copy.
 	uri, from, to, copyFilter string
+	allCopies                 bool
 
 	dataDir string
 }
@@ -37,8 +38,8 @@ func (t *dlqTarget) check(name string, replays bool) error {
 	switch {
 	case t.uri != "" && (t.file != "" || name != ""):
 		return dlqUsageError("--dlq names the dlq of a copy, so it excludes ROUTE and --file")
-	case t.uri == "" && t.to+t.from+t.copyFilter != "":
-		return dlqUsageError("--to, --from and --copy-filter need --dlq")
+	case t.uri == "" && (t.to+t.from+t.copyFilter != "" || t.allCopies):
+		return dlqUsageError("--to, --from, --copy-filter and --all-copies need --dlq")
 	case t.uri != "" && replays && t.to == "":
 		return dlqUsageError("replay --dlq needs --to with the DST of the copy")
 	case t.copyFilter != "" && t.from == "":

@@ -20,6 +20,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
+	"github.com/mqbridge/mqb/connectors/letter"
 	"github.com/mqbridge/mqb/connectors/parts"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/crypt"
@@ -116,7 +117,8 @@ func (s *sink) openAppend(ctx context.Context, claim connectors.Claim, spec *rou
 			state = nil // of an earlier output
 		}
 
-		err = w.restoreFile(state, own, spec.ExistingParts == "skip")
+		// The file of replays outlasts a reset of the route, and mqbctl and nodes share it.
+		err = w.restoreFile(state, own, spec.ExistingParts == "skip" || letter.IsReplay(claim.Partition))
 	}
 
 	if err == nil {

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -25,8 +26,9 @@ import (
 )
 
 var (
-	_ letter.Store    = (*sink)(nil)
-	_ letter.Diverter = (*sink)(nil)
+	_ letter.Store      = (*sink)(nil)
+	_ letter.Diverter   = (*sink)(nil)
+	_ letter.Identifier = (*sink)(nil)
 )
 
 // ReplayTarget implements letter.Diverter. A replay can't append to the file of the route: the route's
@@ -66,6 +68,35 @@ func (s *sink) LetterPlace() (string, error) {
 	}
 
 	return filepath.Abs(s.cfg.Path)
+}
+
+// LetterStoreID implements letter.Identifier. The id is in a hidden file, since ChangeLetters replaces the others.
+func (s *sink) LetterStoreID(ctx context.Context) (string, error) {
+	path := filepath.Clean(s.cfg.Path)
+	if err := s.spec.Access.CheckFile(path); err != nil {
+		return "", err
+	}
+
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		path = target
+	}
+
+	fixed, _, _ := strings.Cut(path, partitionToken)
+	parent, _ := filepath.Split(fixed)
+	dir, name := directory{path: filepath.Clean(parent), mode: 0o644}, "."+strings.ReplaceAll(path[len(parent):], "/", "-")+".mqb-id"
+
+	id, err := dir.Read(ctx, name)
+	if errors.Is(err, fs.ErrNotExist) {
+		if err = dir.Create(ctx, name, []byte(rand.Text())); err == nil {
+			id, err = dir.Read(ctx, name) // another replay may have been first
+		}
+	}
+
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+
+	return string(id), err
 }
 
 // letterFiles returns the files of the dlq. They need not exist.

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/mqbridge/mqb/actors"
+	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/dlq"
 )
 
@@ -15,7 +16,12 @@ type DLQ struct {
 }
 
 // DLQ returns the dead letters of a route.
-func (c *Client) DLQ(route string) DLQ { return DLQ{c, routePath(route, "/dlq/")} }
+func (c *Client) DLQ(route string) DLQ {
+	patient, connection := *c, *c.http
+	patient.http, connection.Timeout = &connection, api.DLQTimeout+c.http.Timeout // the node gives up first
+
+	return DLQ{&patient, routePath(route, "/dlq/")}
+}
 
 // List groups letters by their reason.
 func (d DLQ) List(ctx context.Context, req dlq.ListRequest) (v dlq.Listing, err error) {
