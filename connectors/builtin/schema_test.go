@@ -71,6 +71,10 @@ func TestEveryExampleIsValidByDecoderAndSchema(t *testing.T) {
 				continue // of another program, which the benchmarks compare with
 			}
 
+			if strings.Contains(text, "\nroutes: |") {
+				continue // values of the Helm chart, which test/deploy renders
+			}
+
 			if strings.Contains(text, "handler:") {
 				continue // needs a program with that handler; test/library runs the example
 			}

@@ -93,19 +93,19 @@ func TestMistakesWithTablesAreFoundByValidateConnect(t *testing.T) {
 	}{
 		"no unique key behind ON CONFLICT": {
 			"static: x", fmt.Sprintf(`sqlx: {url: %q, insert_query: "INSERT INTO t (id) VALUES (${payload:id}) ON CONFLICT (id) DO NOTHING"}`, db),
-			[]string{"route orders", "the insert_query into t", "create a unique index on exactly the columns after ON CONFLICT"},
+			[]string{"orders output: ", "the insert_query into t", "create a unique index on exactly the columns after ON CONFLICT"},
 		},
 		"no unique index for key": {
 			"static: x", fmt.Sprintf(`sqlx: {url: %q, table: t, columns: auto, key: id}`, db),
-			[]string{"route orders", `"public"."t"`, "exactly the key (id)", `CREATE UNIQUE INDEX ON "public"."t" ("id")`},
+			[]string{"orders output: ", `"public"."t"`, "exactly the key (id)", `CREATE UNIQUE INDEX ON "public"."t" ("id")`},
 		},
 		"no replica identity": {
 			fmt.Sprintf(`postgres_cdc: {url: %q, publication: p, create_publication: true, publication_tables: t}`, db), `"null": {}`,
-			[]string{"route orders", "no replica identity in t", "add a primary key"},
+			[]string{"orders input: ", "no replica identity in t", "add a primary key"},
 		},
 		"a load of two partitions": {
 			fmt.Sprintf(`file: {path: "%s/*.csv", format: csv}`, csv), fmt.Sprintf(`sqlx: {url: %q, table: t, columns: auto, load_mode: replace}`, db),
-			[]string{"route orders", "load_mode needs an input with one partition", "a.csv", "endpoints of a sequence"},
+			[]string{"orders input: ", "load_mode needs an input with one partition", "a.csv", "endpoints of a sequence"},
 		},
 	} {
 		spec := fleettest.Write(t, t.TempDir(), "spec.yaml", fmt.Sprintf("routes:\n  orders:\n    exit_on_empty: true\n    input: {%s}\n    output: {%s}\n", c.input, c.output))

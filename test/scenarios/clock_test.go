@@ -79,6 +79,7 @@ var told = map[string]string{
 	"cluster/events":                 "when something happened, for people",
 	"lease/owners.go":                "a partition's history, for people",
 	"lease/raft/mux.go":              "a deadline that has passed, whatever the clock says",
+	"lease/since.go":                 "the time at which a route starts, as data",
 	"middleware/aggregate_stage.go":  "the time of messages that have none",
 	"middleware/internal/debezium":   "the times of events and of columns, as data",
 	"lease/leasetest":                "a suite",
