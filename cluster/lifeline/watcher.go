@@ -127,13 +127,15 @@ func (w Watcher) waitUntilGone(ctx context.Context, other process) (proof string
 
 	var checkUntil time.Time
 	for pause := time.Duration(0); wait.Sleep(ctx, pause) == nil; {
-		isSuspect := time.Now().Before(checkUntil)
+		began := time.Now()
+		isSuspect := began.Before(checkUntil)
 		err := w.hold(ctx, other)
 		pause = checkInterval
 		switch {
 		case err == nil:
 			retry.Reset()
-			checkUntil, pause = time.Time{}, minRetry
+			// A process that dies between two lifelines is not noticed, so only a short one is followed by a pause.
+			checkUntil, pause = time.Time{}, max(0, minRetry-time.Since(began))
 		case errors.Is(err, errBroken):
 			retry.Reset()
 			checkUntil = time.Now().Add(checkPeriod)
