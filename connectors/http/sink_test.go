@@ -319,3 +319,14 @@ func TestARequestHasNothingOfThePreviousOne(t *testing.T) {
 		}
 	}
 }
+
+func TestAnAnswerThatQuotesTheTokenIsMasked(t *testing.T) {
+	t.Parallel()
+	s := newService(t, func(w http.ResponseWriter, r *http.Request) {
+		http.Error(w, "unknown key "+r.Header.Get("X-Api-Key"), http.StatusUnauthorized)
+	})
+	err := openWriter(t, s.URL, ", custom_headers: {x-api-key: k-7f31}").Write(t.Context(), batchOf("x"), 0, 1)
+	if err == nil || !strings.Contains(err.Error(), "unknown key ***") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -214,7 +215,7 @@ func (w *writer) statusError(req *http.Request, response *http.Response) error {
 	text, _ := io.ReadAll(io.LimitReader(response.Body, excerpt))
 	err := fmt.Errorf("route %s: http: %s %s: %s", w.spec.Name, req.Method, route.MaskURL(req.URL.String()), response.Status)
 	if text = bytes.TrimSpace(text); len(text) > 0 {
-		err = fmt.Errorf("%w: %q", err, bytes.ToValidUTF8(text, nil))
+		err = fmt.Errorf("%w: %q", err, w.spec.MaskText(strings.ToValidUTF8(string(text), "")))
 	}
 
 	status := response.StatusCode

@@ -319,3 +319,14 @@ func TestRequestsAreSignedForAWS(t *testing.T) {
 		}
 	}
 }
+
+func TestAnAnswerThatQuotesTheTokenIsMasked(t *testing.T) {
+	t.Parallel()
+	service := serve(t, func(r *http.Request, _ string) (int, string) {
+		return http.StatusUnauthorized, "unknown key " + r.Header.Get("X-Api-Key")
+	})
+	w := openWriter(t, newTestSink(t, "http_bulk", fmt.Sprintf(`{url: %q, headers: {x-api-key: k-7f31}, upsert: {path: /u}}`, service.URL)))
+	if err := w.Write(t.Context(), changes("", `{}`), 0, 1); err == nil || !strings.Contains(err.Error(), "unknown key ***") {
+		t.Errorf("got %v", err)
+	}
+}
