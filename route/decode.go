@@ -320,7 +320,7 @@ func (d *decoder) decodeRoute(name string, n *node) {
 	}
 
 	if len(d.secrets) > 0 {
-		spec.secrets = &secretReferences{types: d.types, list: d.secrets, values: d.secretValues}
+		spec.secrets = &secretReferences{types: d.types, list: d.secrets, decoded: []*Spec{spec}, values: d.secretValues}
 	}
 
 	d.routes = append(d.routes, spec)

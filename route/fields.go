@@ -264,7 +264,7 @@ func (d *decoder) unknownKey(e *entry, path string, reserved, keys []string) {
 // durations.
 func (d *decoder) decodeValue(n *node, v reflect.Value, path, key string) {
 	if n.kind == scalarNode && v.Kind() == reflect.String && hasSecretReference(n.text) && !reflect.PointerTo(v.Type()).Implements(textType) {
-		v.SetString(d.fillSecrets(n, path))
+		v.SetString(d.fillSecrets(n, path, key))
 		return
 	}
 

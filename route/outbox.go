@@ -150,6 +150,10 @@ func (d *decoder) splitRoute(whole *Spec, settings OutboxSettings, output *entry
 	}
 
 	intake.Outbox, drainer.Outbox = outbox, outbox
+	if whole.secrets != nil {
+		whole.secrets.decoded = []*Spec{&intake, &drainer}
+	}
+
 	d.routes = append(d.routes[:len(d.routes)-1], &intake, &drainer)
 }
 

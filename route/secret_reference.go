@@ -72,13 +72,15 @@ func (r secretReference) placeholder() string {
 type secretReferences struct {
 	types Types
 	list  []secretReference
+	// decoded are the specs that decoding the route again would give. A changed copy is not one of them.
+	decoded []*Spec
 	// values is nil until the secrets are read.
 	values map[secretReference]string
 }
 
 // fillSecrets returns the text of a scalar with values or placeholders for its references. n keeps the
 // references, so that Normalized has no values. It returns "" after an error.
-func (d *decoder) fillSecrets(n *node, path string) string {
+func (d *decoder) fillSecrets(n *node, path, key string) string {
 	rest := n.text
 	var text strings.Builder
 	var placeholders []string
@@ -101,7 +103,7 @@ func (d *decoder) fillSecrets(n *node, path string) string {
 			value = reference.placeholder()
 		}
 
-		if strings.Contains(text.String(), "://") {
+		if strings.Contains(text.String(), "://") && (n.secret || isURLKey(key)) {
 			value = strings.ReplaceAll(url.QueryEscape(value), "+", "%20")
 		} else if !n.secret {
 			d.fail(n, path, misplacedSecret, misplacedSecretHint)
@@ -123,6 +125,16 @@ func (d *decoder) fillSecrets(n *node, path string) string {
 
 	n.quoted, n.isFilled = true, true
 	return filled
+}
+
+// isURLKey reports whether a key names a server. Other texts, such as paths, are quoted in errors unmasked.
+func isURLKey(key string) bool {
+	switch key[strings.LastIndex(key, "_")+1:] {
+	case "url", "uri", "dsn", "store":
+		return true
+	}
+
+	return false
 }
 
 func (r secretReference) isEscaped() bool { return strings.HasPrefix(string(r), "$$") }
@@ -166,9 +178,15 @@ func (s *Spec) NeedsSecrets() bool { return s.secrets != nil && s.secrets.values
 
 // WithSecrets reads the secrets that the route refers to, and returns the route with their values. It
 // returns s if s doesn't need them. Normalized still returns the references.
+//
+// It decodes the route again, so it refuses a copy of a spec, whose changes would be lost. Copy its result instead.
 func (s *Spec) WithSecrets() (*Spec, error) {
 	if !s.NeedsSecrets() {
 		return s, nil
+	}
+
+	if !slices.Contains(s.secrets.decoded, s) {
+		return nil, fmt.Errorf("route %s was copied: %w", s.Name, ErrSecretsNotRead)
 	}
 
 	values, err := s.readSecrets()
@@ -227,6 +245,16 @@ func (s *Spec) SecretsVersion() (version SecretsVersion) {
 	}
 
 	return sha256.Sum256(all)
+}
+
+// HasOutdatedSecrets reports whether a secret has changed since WithSecrets has read it.
+func (s *Spec) HasOutdatedSecrets() bool {
+	if s.secrets == nil || s.secrets.values == nil {
+		return false
+	}
+
+	current, err := s.readSecrets()
+	return err == nil && !maps.Equal(current, s.secrets.values)
 }
 
 func secretsOf(values map[secretReference]string) (secrets []Secret) {

@@ -1,6 +1,7 @@
 package route_test
 
 import (
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
@@ -92,13 +93,19 @@ func TestSecretsAreReadAgain(t *testing.T) {
 
 	writeSecret(t, file, "first")
 	first := withSecrets(t, spec)
-	if first.SecretsVersion() != spec.SecretsVersion() {
+	if first.SecretsVersion() != spec.SecretsVersion() || first.HasOutdatedSecrets() {
 		t.Error("the version changed without a change of the file")
 	}
 
 	writeSecret(t, file, "second")
 	if first.SecretsVersion() == spec.SecretsVersion() || withSecrets(t, spec).Input.Config.(*brokerConfig).Password != "second" {
 		t.Error("the new secret was not read")
+	}
+
+	changed := *spec
+	changed.BatchSize++
+	if _, err := changed.WithSecrets(); !errors.Is(err, route.ErrSecretsNotRead) {
+		t.Errorf("a changed copy would lose its changes: %v", err)
 	}
 }
 
@@ -107,6 +114,7 @@ func TestAReferenceIsRefusedWhereItsValueWouldShow(t *testing.T) {
 		`url: "${secret:env:A}", topic: t`:                      "url: a reference to a secret is only allowed",
 		`url: "amqp://${secret:env:A}@host", topic: t`:          "url: a reference to a secret is only allowed",
 		`url: "amqp://u:p@host/${secret:env:A}", topic: t`:      "url: a reference to a secret is only allowed",
+		`url: u, topic: "a://u:${secret:env:A}@h"`:              "topic: a reference to a secret is only allowed",
 		`url: u, topic: "${secret:env:A}"`:                      "topic: a reference to a secret is only allowed",
 		`url: u, topic: t, password: "${secret:vault:db}"`:      "names no file and no variable",
 		`url: u, topic: t, password: "${secret:/run/password}"`: "names no file and no variable",

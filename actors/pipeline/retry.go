@@ -107,6 +107,11 @@ func (r *retrier) writeWithRetries(ctx context.Context, batch *message.Batch, i,
 			return timeoutError(life, policy.Timeout, cause)
 		}
 
+		// Only the next run has a new password. This one would turn every message into a dead letter.
+		if r.claim.Spec.HasOutdatedSecrets() {
+			return newUnwrittenError(failed, refused, cause)
+		}
+
 		if policy.Retry == nil || attempt >= policy.Retry.Attempts {
 			r.suggestRetry(j - failed[0].Index - len(failed) - len(refused))
 			return r.giveUpOnRows(failed, refused, attempt)
@@ -194,12 +199,7 @@ func (r *retrier) suggestRetry(repeated int) {
 func (r *retrier) giveUpOnRows(failed, refused []connectors.RowError, attempts int) error {
 	for _, row := range failed {
 		if connectors.Classify(row.Err) == connectors.ClassConnection || r.policy.Retry == nil || !r.hasDLQ {
-			first := failed[0].Index
-			for _, other := range refused {
-				first = min(first, other.Index)
-			}
-
-			return &unwrittenError{first, row.Err}
+			return newUnwrittenError(failed, refused, row.Err)
 		}
 	}
 
@@ -214,6 +214,15 @@ func (r *retrier) giveUpOnRows(failed, refused []connectors.RowError, attempts i
 type unwrittenError struct {
 	first int // index of the message
 	err   error
+}
+
+func newUnwrittenError(failed, refused []connectors.RowError, cause error) *unwrittenError {
+	first := failed[0].Index
+	for _, other := range refused {
+		first = min(first, other.Index)
+	}
+
+	return &unwrittenError{first, cause}
 }
 
 func (e *unwrittenError) Error() string { return e.err.Error() }

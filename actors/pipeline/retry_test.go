@@ -12,8 +12,10 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 // flakyWriter is a T3 sink with a result for each message.
@@ -217,6 +219,32 @@ func TestASpentRetryGoesToTheDLQ(t *testing.T) {
 		}
 
 		w.at(20)
+	})
+}
+
+func TestANewSecretEndsTheRunInsteadOfFillingTheDLQ(t *testing.T) {
+	t.Setenv("MQB_TEST_TOKEN", "first")
+	spec, err := route.DecodeRoute("r", `{input: {static: x}, output: {http: {url: "http://a:${secret:env:MQB_TEST_TOKEN}@host"}}, exit_on_empty: true}`, builtin.Registry())
+	if err == nil {
+		spec, err = spec.WithSecrets()
+	}
+
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	t.Setenv("MQB_TEST_TOKEN", "second")
+	bubbleOf(t, func(t *testing.T, w *world) {
+		w.spec = spec
+		l, dlq := w.claim(plain), &dlqWriter{}
+		l.dlq(dlq)
+		l.retry(3)
+		l.cfg.Writer = &flakyWriter{plainWriter: plainWriter{w}, all: func(context.Context) error { return busy }}
+		if _, err := l.run(t.Context(), reads(0, 20, 20)); !errors.Is(err, busy) || len(dlq.letters) > 0 {
+			t.Errorf("the run ended with %v, and %d dead letters", err, len(dlq.letters))
+		}
+
+		w.at(0)
 	})
 }
 

@@ -146,9 +146,9 @@ func (d definition) positionChanges(next definition) []string {
 	return out
 }
 
-// sameStore reports whether both specs have the same checkpoint store settings.
+// sameStore reports whether both specs have the same checkpoint store settings. A password may differ.
 func (d definition) sameStore(next definition) bool {
-	return d.Spec.CheckpointStore == next.Spec.CheckpointStore && d.Spec.Commit == next.Spec.Commit
+	return route.MaskURL(d.Spec.CheckpointStore) == route.MaskURL(next.Spec.CheckpointStore) && d.Spec.Commit == next.Spec.Commit
 }
 
 // sameOutputs reports whether each output that both specs have is the same. Outputs may be
