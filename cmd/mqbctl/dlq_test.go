@@ -353,7 +353,7 @@ func FuzzEditedLetters(f *testing.F) {
 
 		parsed, err := parseEdited(text, originals)
 		if err != nil || len(parsed) != len(originals) || slices.ContainsFunc(parsed, func(l editedLetter) bool { return l.payload != originals[l.id] }) {
-			t.Errorf("%q was read as %q, %v", text, parsed, err)
+			t.Errorf("%q was read as %v, %v", text, parsed, err)
 		}
 	})
 }

@@ -198,6 +198,7 @@ func (p *previewPartition) process(ctx context.Context) error {
 	if p.batch == nil {
 		return nil
 	}
+
 	defer p.batch.Release()
 
 	for i := range p.batch.Len() {

@@ -211,6 +211,7 @@ func (p *previewPartition) callMiddleware(ctx context.Context, registry *connect
 	if len(stages) == 0 {
 		return nil, err
 	}
+
 	defer stages[0].Close()
 
 	opened, err := stages[0].Open(ctx, p.claim)

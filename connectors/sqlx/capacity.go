@@ -66,6 +66,7 @@ func (c *Config) AllowedConnections(ctx context.Context, spec *route.Spec) (allo
 	} else if err != nil {
 		return 0, 0, err
 	}
+
 	defer conn.Release()
 
 	if conn.IsPooled() {
@@ -86,6 +87,7 @@ func mysqlCapacity(ctx context.Context, url string, opt mysql.Options) (allowed,
 	if err != nil {
 		return 0, 0, err
 	}
+
 	defer db.Close()
 
 	const tooManyConnections, tooManyOfUser = 1040, 1203

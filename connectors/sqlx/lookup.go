@@ -156,6 +156,7 @@ func (l *postgresLookup) WriteReply(ctx context.Context, batch *message.Batch, i
 	if l.conn, err = l.sink.client.Acquire(ctx); err != nil {
 		return l.sink.wrapError("connect", err)
 	}
+
 	defer l.conn.Release()
 
 	if err := l.claim.Gate(); err != nil {

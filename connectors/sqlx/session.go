@@ -52,6 +52,7 @@ func (w *writer) withConnection(ctx context.Context, use func(ctx context.Contex
 
 		w.borrowed, w.conn, w.pg = conn, conn.Conn, conn.PgConn()
 	}
+
 	defer w.release()
 
 	return use(ctx)
