@@ -107,7 +107,7 @@ func (r *retrier) writeWithRetries(ctx context.Context, batch *message.Batch, i,
 			return timeoutError(life, policy.Timeout, cause)
 		}
 
-		// Only the next run has a new password. This one would turn every message into a dead letter.
+		// Secrets are read when a run starts. With an old password, this run would turn every message into a dead letter.
 		if r.claim.Spec.HasOutdatedSecrets() {
 			return newUnwrittenError(failed, refused, cause)
 		}

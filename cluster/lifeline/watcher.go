@@ -134,7 +134,7 @@ func (w Watcher) waitUntilGone(ctx context.Context, other process) (proof string
 		switch {
 		case err == nil:
 			retry.Reset()
-			// A process that dies between two lifelines is not noticed, so only a short one is followed by a pause.
+			// Nobody notices a process that dies between two lifelines. So pause only if the last one ended quickly.
 			checkUntil, pause = time.Time{}, max(0, minRetry-time.Since(began))
 		case errors.Is(err, errBroken):
 			retry.Reset()
