@@ -99,6 +99,11 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 		}
 	}
 
+	// Without its slowest leg, the route may pass records that it doesn't read again.
+	if passed := passedByAll(legs); source.Resume == route.ResumeAtPosition && passed.Compare(start) > 0 {
+		next.MergedAt = passed.Sort
+	}
+
 	next.Legs, next.SinkState = current, nil // the state of a former single output has moved to its leg
 	for _, leg := range removed[:min(len(removed), maxRemovedLegs)] {
 		leg.Removed, leg.Sole = true, false
@@ -297,6 +302,12 @@ func slowestPosition(ofRoute checkpoint.Record, records legRecords) message.Posi
 	}
 
 	return laterPosition(ofRoute.Position, slices.MinFunc(positions, message.Position.Compare))
+}
+
+// passedByAll returns the position of the slowest leg of this run.
+func passedByAll(legs []*openLeg) message.Position {
+	slowest := slices.MinFunc(legs, func(a, b *openLeg) int { return a.claim.Record.Position.Compare(b.claim.Record.Position) })
+	return slowest.claim.Record.Position
 }
 
 func laterPosition(a, b message.Position) message.Position {

@@ -146,8 +146,8 @@ type Record struct {
 	// about records after Position (docs/protocol.md, several outputs).
 	Legs    []Leg             `json:"legs,omitempty"`
 	Choices map[string][]byte `json:"choices,omitempty"`
-	// MergedAt is the sort key of the position of a leg when it became the only output. The leg had
-	// written all earlier records, though the route may not have read them in its last runs.
+	// MergedAt is the sort key of the position that the remaining outputs had passed when others were
+	// removed. They had written all earlier records, though the route may not have read them in its last runs.
 	MergedAt string `json:"merged_at,omitempty"`
 	// BranchVerdicts are Verdicts on the messages that a part of a composed output refused, by its name.
 	BranchVerdicts map[string]*Verdicts `json:"branch_verdicts,omitempty"`

@@ -134,17 +134,32 @@ func TestDeduplicationDoesNotWaitForADeletedRoute(t *testing.T) {
 
 // Hazard: the keys of records that only the remaining output has written look as if their run had lost them.
 func TestDeduplicationKnowsWhatTheLastOutputOfAFanoutHasWritten(t *testing.T) {
-	runScript(t, routePlan{dedupKey: ownKey, groups: single(toTable("a"), toTable("b"))}, route.ExactlyOnce, func(s script) {
-		s.setFailure("b", isBroken)
-		s.inputs[0].appendRecords(8 - s.inputEnds()[0])
-		<-time.After(time.Second)
+	plan := routePlan{dedupKey: ownKey, groups: single(toTable("a"), toTable("slow"))}
+	runScript(t, plan, route.ExactlyOnce, script.removeSlowOutput)
+}
 
-		// Later runs begin, and end before they read.
-		s.setFailure(inputID, isDown)
-		<-time.After(5 * time.Second)
-		s.change(func(plan *routePlan) { plan.groups, plan.isFanout = plan.groups[:1], false })
-		s.setFailure(inputID, "")
+// The same hazard, if the route stays a fanout.
+func TestDeduplicationKnowsWhatTheOtherOutputsOfAFanoutHaveWritten(t *testing.T) {
+	plan := routePlan{dedupKey: ownKey, groups: single(toTable("a"), toTable("b"), toTable("slow"))}
+	runScript(t, plan, route.ExactlyOnce, script.removeSlowOutput)
+}
+
+// removeSlowOutput removes the last output while the others are ahead. No later run reads the records
+// that they have written.
+func (s script) removeSlowOutput() {
+	s.setFailure("slow", isBroken)
+	s.inputs[0].appendRecords(8 - s.inputEnds()[0])
+	<-time.After(time.Second)
+
+	// Runs begin, and end before they read.
+	s.setFailure(inputID, isDown)
+	<-time.After(5 * time.Second)
+	s.change(func(plan *routePlan) {
+		plan.groups = plan.groups[:len(plan.groups)-1]
+		plan.isFanout = len(plan.groups) > 1
 	})
+	<-time.After(5 * time.Second)
+	s.setFailure(inputID, "")
 }
 
 func TestARunningRouteStartsAgainInAnotherDatabase(t *testing.T) {
