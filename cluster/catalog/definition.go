@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"reflect"
 	"slices"
 	"strings"
@@ -148,7 +149,23 @@ func (d definition) positionChanges(next definition) []string {
 
 // sameStore reports whether both specs have the same checkpoint store settings. A password may differ.
 func (d definition) sameStore(next definition) bool {
-	return route.MaskURL(d.Spec.CheckpointStore) == route.MaskURL(next.Spec.CheckpointStore) && d.Spec.Commit == next.Spec.Commit
+	return withoutSecrets(d.Spec.CheckpointStore) == withoutSecrets(next.Spec.CheckpointStore) && d.Spec.Commit == next.Spec.Commit
+}
+
+// withoutSecrets returns the URL of a store for a comparison. route.MaskURL won't do for all of it: if
+// the path or the query has an @, it also hides the host.
+func withoutSecrets(store string) string {
+	parsed, err := url.Parse(store)
+	if err != nil {
+		return store
+	}
+
+	if parsed.User != nil {
+		parsed.User = url.User(parsed.User.Username())
+	}
+
+	parsed.RawQuery = route.MaskURL("?" + parsed.RawQuery)[1:]
+	return parsed.String()
 }
 
 // sameOutputs reports whether each output that both specs have is the same. Outputs may be
