@@ -84,6 +84,18 @@ func (s *Spec) MaskText(text string, more ...Secret) string {
 	return MaskURL(text)
 }
 
+// MaskedAnswerBytes is how much of an answer Excerpt looks at.
+const MaskedAnswerBytes = 16 << 10
+
+// Excerpt returns the beginning of a server's answer for an error. It masks before it cuts, because
+// MaskText wouldn't recognize half a secret.
+func (s *Spec) Excerpt(answer []byte) string {
+	const excerptBytes = 500
+	text := strings.TrimSpace(s.MaskText(string(answer[:min(len(answer), MaskedAnswerBytes)])))
+
+	return strings.ToValidUTF8(text[:min(len(text), excerptBytes)], "")
+}
+
 // appendSecrets appends the values in n that Masked hides as a whole.
 func (n *node) appendSecrets(secrets []Secret, isInSecret bool) []Secret {
 	isSecret := isInSecret || n.secret

@@ -320,6 +320,17 @@ func TestARequestHasNothingOfThePreviousOne(t *testing.T) {
 	}
 }
 
+func TestATokenAtTheEndOfAnExcerptIsMasked(t *testing.T) {
+	t.Parallel()
+	s := newService(t, func(w http.ResponseWriter, r *http.Request) {
+		http.Error(w, strings.Repeat(".", 495)+r.Header.Get("X-Api-Key")+" is unknown", http.StatusUnauthorized)
+	})
+	err := openWriter(t, s.URL, ", custom_headers: {x-api-key: k-7f31}").Write(t.Context(), batchOf("x"), 0, 1)
+	if err == nil || !strings.Contains(err.Error(), `.*** i"`) {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestAnAnswerThatQuotesTheTokenIsMasked(t *testing.T) {
 	t.Parallel()
 	s := newService(t, func(w http.ResponseWriter, r *http.Request) {

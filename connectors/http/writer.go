@@ -1,7 +1,6 @@
 package http
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/hex"
@@ -12,7 +11,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -211,11 +209,10 @@ func (w *writer) idempotencyKey(batch *message.Batch, i int) (text [32]byte) {
 
 // statusError says what a refused request means.
 func (w *writer) statusError(req *http.Request, response *http.Response) error {
-	const excerpt = 500
-	text, _ := io.ReadAll(io.LimitReader(response.Body, excerpt))
+	answer, _ := io.ReadAll(io.LimitReader(response.Body, route.MaskedAnswerBytes))
 	err := fmt.Errorf("route %s: http: %s %s: %s", w.spec.Name, req.Method, route.MaskURL(req.URL.String()), response.Status)
-	if text = bytes.TrimSpace(text); len(text) > 0 {
-		err = fmt.Errorf("%w: %q", err, w.spec.MaskText(strings.ToValidUTF8(string(text), "")))
+	if text := w.spec.Excerpt(answer); text != "" {
+		err = fmt.Errorf("%w: %q", err, text)
 	}
 
 	status := response.StatusCode

@@ -320,6 +320,17 @@ func TestRequestsAreSignedForAWS(t *testing.T) {
 	}
 }
 
+func TestATokenAtTheEndOfAnExcerptIsMasked(t *testing.T) {
+	t.Parallel()
+	service := serve(t, func(r *http.Request, _ string) (int, string) {
+		return http.StatusUnauthorized, strings.Repeat(".", 495) + r.Header.Get("X-Api-Key") + " is unknown"
+	})
+	w := openWriter(t, newTestSink(t, "http_bulk", fmt.Sprintf(`{url: %q, headers: {x-api-key: k-7f31}, upsert: {path: /u}}`, service.URL)))
+	if err := w.Write(t.Context(), changes("", `{}`), 0, 1); err == nil || !strings.Contains(err.Error(), ".*** i") || strings.Contains(err.Error(), "unknown") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestAnAnswerThatQuotesTheTokenIsMasked(t *testing.T) {
 	t.Parallel()
 	service := serve(t, func(r *http.Request, _ string) (int, string) {

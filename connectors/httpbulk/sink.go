@@ -173,9 +173,7 @@ func (s *sink) call(ctx context.Context, method, path, contentType string, body 
 	answer, err := limit.ReadAll(response.Body, maxAnswerBytes)
 	switch {
 	case response.StatusCode < 200 || response.StatusCode > 299:
-		const excerpt = 500
-		text := bytes.ToValidUTF8(bytes.TrimSpace(answer[:min(len(answer), excerpt)]), nil)
-		return nil, &statusError{response.StatusCode, s.spec.MaskText(string(text))}
+		return nil, &statusError{response.StatusCode, s.spec.Excerpt(answer)}
 	case errors.As(err, new(*limit.Error)):
 		return nil, fmt.Errorf("the answer is %w (use a smaller batch_size)", err)
 	case err != nil:
