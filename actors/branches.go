@@ -18,6 +18,7 @@ func (a *attempt) openBranch(ctx context.Context, b *branchRuntime, legs []*open
 func (b *branchRuntime) open(ctx context.Context, legs []*openLeg, claim connectors.Claim, legStats func(name string) *pipeline.Stats) (branch *pipeline.Branch, err error) {
 	branch = &pipeline.Branch{Entries: b.entries, Choose: b.choose, ChoiceKey: b.choiceKey, Varies: b.varies, RequestPolicy: b.requestPolicy,
 		RefusesFailures: b.answersCaller || b.hasRequestDLQ, DeadLetters: b.deadLetters.newLetters(claim)}
+	branch.Entries.IDSuffix = b.letterSuffix(legs)
 	for _, leg := range legs {
 		if leg.legRuntime == b.leg {
 			branch.Leg = &pipeline.Leg{Name: leg.Name, Claim: leg.claim, Writer: leg.writer, WritePolicy: leg.writePolicy,

@@ -9,9 +9,9 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// separateLetters gives the branches below a fanout their own letter ids if they share a dlq. Several of them
-// may refuse one record, and a table would keep only the first letter with an id.
-func (rt *runtime) separateLetters(fanout *branchRuntime) {
+// markSharedDLQs finds the branches below a fanout that share a dlq. Several of them may refuse one
+// record, and a table would keep only the first letter with an id.
+func (rt *runtime) markSharedDLQs(fanout *branchRuntime) {
 	if fanout.choose != nil {
 		return
 	}
@@ -25,16 +25,28 @@ func (rt *runtime) separateLetters(fanout *branchRuntime) {
 		}
 
 		way.walk(func(b *branchRuntime) {
-			if !slices.ContainsFunc(others, rt.deadLettersOf(b).mayEqual) {
-				return
-			}
-
-			digest := sha256.Sum256([]byte(b.entries.End)) // the name may be too long for the column of ids
-			for _, entry := range append(slices.Clip(b.entries.Middlewares), b.entries.End) {
-				rt.idSuffixes[entry] = fmt.Sprintf("@%x", digest[:4])
-			}
+			b.sharesDLQ = b.sharesDLQ || slices.ContainsFunc(others, rt.deadLettersOf(b).mayEqual)
 		})
 	}
+}
+
+// letterSuffix returns the end of the ids of the branch's letters. A letter that is written again must have
+// the same id, even if the route was changed meanwhile. So it names the record of the last leg, which is
+// the default of a switch: a leg keeps its record when it is renamed or tuned.
+func (b *branchRuntime) letterSuffix(opened []*openLeg) string {
+	if !b.sharesDLQ {
+		return ""
+	}
+
+	legs, name := b.legs(), ""
+	for _, leg := range opened {
+		if leg.legRuntime == legs[len(legs)-1] {
+			name = leg.claim.Leg
+		}
+	}
+
+	digest := sha256.Sum256([]byte(name)) // the name may be too long for the column of ids
+	return fmt.Sprintf("@%x", digest[:4])
 }
 
 func (rt *runtime) deadLettersOf(b *branchRuntime) deadLetterSink {

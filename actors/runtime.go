@@ -34,8 +34,7 @@ type runtime struct {
 
 	// deadLetters takes records that are refused before the output.
 	deadLetters deadLetterSink
-	entries     []replayEntry     // in the order of the route
-	idSuffixes  map[string]string // see pipeline.DeadLetters
+	entries     []replayEntry // in the order of the route
 	close       func()
 }
 
@@ -63,6 +62,7 @@ type branchRuntime struct {
 	answersCaller bool
 	hasRequestDLQ bool
 	deadLetters   deadLetterSink // zero for that of the route
+	sharesDLQ     bool           // with another branch of a fanout
 	choiceKey     string
 	varies        bool
 	choose        func(batch *message.Batch, i int) (int, error)
@@ -145,7 +145,7 @@ func (rs *runtimes) acquire(ctx context.Context, uid string, generation uint64, 
 }
 
 func (rs *runtimes) buildRuntime(ctx context.Context, spec *route.Spec) (*runtime, error) {
-	b := runtimeBuilder{cfg: &rs.cfg, rt: &runtime{spec: spec, idSuffixes: map[string]string{}}}
+	b := runtimeBuilder{cfg: &rs.cfg, rt: &runtime{spec: spec}}
 	b.rt.close = sync.OnceFunc(b.closeAll)
 	if err := b.openRoute(ctx); err != nil {
 		b.rt.close()
@@ -153,7 +153,7 @@ func (rs *runtimes) buildRuntime(ctx context.Context, spec *route.Spec) (*runtim
 	}
 
 	b.rt.nameEntries()
-	b.rt.output.walk(b.rt.separateLetters)
+	b.rt.output.walk(b.rt.markSharedDLQs)
 
 	return b.rt, nil
 }
@@ -395,7 +395,7 @@ func (b *runtimeBuilder) openDeadLetters(e *route.Endpoint) (deadLetterSink, err
 	}
 
 	stages, err := b.openStages(e.Middlewares, nil)
-	return deadLetterSink{Sink: sink, endpoint: e, stages: stages, idSuffixes: b.rt.idSuffixes}, err
+	return deadLetterSink{Sink: sink, endpoint: e, stages: stages}, err
 }
 
 // close closes runtimes that are still in use by attempts that never ended.
@@ -458,10 +458,9 @@ func closeChains(chains [][]connectors.Middleware) {
 // deadLetterSink is a dlq. Its zero value is a route without one.
 type deadLetterSink struct {
 	connectors.Sink
-	endpoint   *route.Endpoint
-	stages     []connectors.Stage
-	entries    pipeline.Entries // of runtime.stages, in the dlq of the route
-	idSuffixes map[string]string
+	endpoint *route.Endpoint
+	stages   []connectors.Stage
+	entries  pipeline.Entries // of runtime.stages, in the dlq of the route
 }
 
 // newLetters returns the DeadLetters of a run. They open the dlq when the first letter arrives.
@@ -470,7 +469,7 @@ func (d deadLetterSink) newLetters(claim connectors.Claim) *pipeline.DeadLetters
 		return nil
 	}
 
-	return &pipeline.DeadLetters{Stages: d.stages, Endpoint: d.endpoint, Replayable: d.isReplayable(), RouteEntries: d.entries, IDSuffixes: d.idSuffixes, Open: func(ctx context.Context) (connectors.PlainWriter, error) {
+	return &pipeline.DeadLetters{Stages: d.stages, Endpoint: d.endpoint, Replayable: d.isReplayable(), RouteEntries: d.entries, Open: func(ctx context.Context) (connectors.PlainWriter, error) {
 		claim.Leg, claim.Record = connectors.LegDeadLetters, checkpoint.Record{}
 		return connectors.OpenPlain[connectors.PlainWriter](ctx, d.Sink, claim, d.endpoint.Type+" cannot take dead letters", "use another endpoint for the dlq")
 	}}

@@ -182,7 +182,7 @@ func (d *directCalls) process(ctx context.Context, chain []connectors.Middleware
 }
 
 // refuse applies on_error to the messages that err names. Other errors are returned.
-func (d *directCalls) refuse(ctx context.Context, err error, entry string, batch *message.Batch, dlq *DeadLetters, c *call) error {
+func (d *directCalls) refuse(ctx context.Context, err error, step Entries, batch *message.Batch, dlq *DeadLetters, c *call) error {
 	rows, ok := errors.AsType[*connectors.RowsError](err)
 	if !ok {
 		return err
@@ -195,7 +195,7 @@ func (d *directCalls) refuse(ctx context.Context, err error, entry string, batch
 		switch {
 		case dlq != nil:
 			c.deadLettered.Add(1)
-			letters = append(letters, d.run.out.atEntry(entry).copyDeadLetter(batch, row.Index, row.Err, false))
+			letters = append(letters, d.run.out.atEntry(step).copyDeadLetter(batch, row.Index, row.Err, false))
 		case d.run.Claim.Spec.OnError == route.OnErrorDrop:
 			c.dropped.Add(1)
 			if err := d.run.out.rejectRecord(batch.Msg(row.Index).Ordinal, batch.Payload(row.Index), row.Err); err != nil {
@@ -263,7 +263,7 @@ func (d *directCalls) deliver(ctx context.Context, branch *Branch, batch *messag
 
 		n := int64(batch.Len())
 		c.arrived.Add(n)
-		err := d.refuse(ctx, writer.writeWithRetries(ctx, batch, 0, batch.Len()), branch.Entries.End, batch, dlq, c)
+		err := d.refuse(ctx, writer.writeWithRetries(ctx, batch, 0, batch.Len()), branch.Entries, batch, dlq, c)
 		if d.run.Output != nil {
 			leg.countCall(n, int64(batch.Len()), err)
 		}

@@ -122,6 +122,38 @@ func TestCallersAreServedSideBySideAndGetTheirOwnAnswer(t *testing.T) {
 	}
 }
 
+// refusingService refuses bad messages, whether or not its answer is wanted.
+type refusingService struct{ slowEcho }
+
+func (s refusingService) Write(ctx context.Context, b *message.Batch, i, j int) error {
+	return s.WriteReply(ctx, b, i, j, message.NewBatch())
+}
+
+// Hazard: the letters of calls are written under the route's claim, so those of two outputs get one id.
+func TestTheLettersOfACallHaveTheSuffixOfTheirOutput(t *testing.T) {
+	t.Parallel()
+	bubbleOf(t, func(t *testing.T, w *world) {
+		l, dlq := w.claim(plain), &dlqWriter{}
+		l.dlq(dlq)
+		leg := func(suffix string) *Branch {
+			return &Branch{Entries: Entries{IDSuffix: suffix}, Leg: &Leg{Claim: l.cfg.Claim, Writer: refusingService{}, DeadLetters: l.cfg.DeadLetters, Stats: &Stats{}}}
+		}
+		l.cfg.Writer, l.cfg.Output = nil, &Branch{To: []*Branch{leg("@a"), leg("@b")}}
+
+		drain := make(chan struct{})
+		l.cfg.Drain = drain
+		time.AfterFunc(500*time.Millisecond, func() { close(drain) })
+		if _, err := l.run(t.Context(), &server{callers{calls: []string{"bad"}}}); err != nil {
+			t.Fatal(err)
+		}
+
+		id := string(l.cfg.Claim.Identity().AppendRecord(nil, 0))
+		if !sameSet(dlq.ids, id+"@a", id+"@b") {
+			t.Errorf("the letters have the ids %q", dlq.ids)
+		}
+	})
+}
+
 // Hazard: a record that the output refuses stops the route for all other callers.
 func TestARefusedRecordIsToldToItsCallerAndTheOthersContinue(t *testing.T) {
 	forEachCommitter(t, func(t *testing.T, w *world, kind string) {

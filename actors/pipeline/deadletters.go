@@ -45,8 +45,6 @@ type DeadLetters struct {
 	Replayable bool
 	// RouteEntries names Config.Middlewares. It is set in the DeadLetters of the route.
 	RouteEntries Entries
-	// IDSuffixes ends the ids of letters, by their entry. It keeps apart the letters of one record.
-	IDSuffixes map[string]string
 
 	mu       sync.Mutex
 	rejected []deadLetter // by the reader, since the last takeRejected
@@ -63,6 +61,7 @@ type deadLetter struct {
 	place              string
 	cause              string
 	entry              string // the step that refused it, see Entries
+	idSuffix           string
 	// needsVerdict: another run might accept the record, so the decision is committed
 	// before the letter is written.
 	needsVerdict bool

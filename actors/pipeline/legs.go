@@ -84,6 +84,7 @@ func (c *legsCommitter) openLeg(b *Branch, answers bool) (l *legRun, err error) 
 		WritePolicy: leg.WritePolicy, Store: leg.Store, FinishOnly: c.run.FinishOnly, Unpositioned: c.run.Unpositioned, Varies: b.Varies,
 		drain: c.run.Drain, markDurable: func(position message.Position) { c.legDurable(l, position) },
 	}
+	l.out.entries.IDSuffix = "" // the leg's own claim keeps its ids apart
 	if answers {
 		l.out.answer = c.run.out.answer
 	}

@@ -16,15 +16,18 @@ type Entries struct {
 	Middlewares []string
 	// End names the step after them: the write, the choice of a switch, or a request.
 	End string
+	// IDSuffix ends the ids of the letters. It keeps them apart from those that other branches make of
+	// the same record.
+	IDSuffix string
 }
 
-// at returns the name of middleware i.
-func (e Entries) at(i int) string {
+// at returns entries that end at middleware i.
+func (e Entries) at(i int) Entries {
 	if i < len(e.Middlewares) {
-		return e.Middlewares[i]
+		e.Middlewares, e.End = e.Middlewares[:i], e.Middlewares[i]
 	}
 
-	return e.End
+	return e
 }
 
 // routeEntries returns RouteEntries. d may be nil.
@@ -61,7 +64,7 @@ func (d *DeadLetters) buildMessages(claim *connectors.Claim, letters []deadLette
 			id = append(append(id, '/'), part...)
 		}
 
-		batch.PutMeta(at, route.IDKey, append(id, d.IDSuffixes[dead.entry]...))
+		batch.PutMeta(at, route.IDKey, append(id, dead.idSuffix...))
 		batch.PutMeta(at, letter.MetaError, []byte(dead.cause))
 		batch.PutMeta(at, letter.MetaRoute, []byte(claim.Route))
 		batch.PutMeta(at, letter.MetaPartition, []byte(claim.Partition.ID))

@@ -34,9 +34,9 @@ type refuser struct {
 }
 
 // atEntry returns a refuser whose letters name another step.
-func (r *refuser) atEntry(entry string) *refuser {
+func (r *refuser) atEntry(step Entries) *refuser {
 	at := *r
-	at.entries = Entries{End: entry}
+	at.entries = step
 
 	return &at
 }
@@ -163,7 +163,8 @@ func (r *refuser) recordPlace(ordinal int64) string {
 // copyDeadLetter makes a dead letter of message i.
 func (r *refuser) copyDeadLetter(batch *message.Batch, i int, err error, verdict bool) deadLetter {
 	n := batch.Msg(i).Ordinal
-	letter := deadLetter{Verdict: verdictOn(batch, i), place: r.recordPlace(n), cause: err.Error(), entry: r.entries.End, needsVerdict: verdict || r.varies, record: message.NewBatch()}
+	letter := deadLetter{Verdict: verdictOn(batch, i), place: r.recordPlace(n), cause: err.Error(), entry: r.entries.End, idSuffix: r.entries.IDSuffix,
+		needsVerdict: verdict || r.varies, record: message.NewBatch()}
 	letter.record.AppendFrom(batch, i)
 	r.ledger.noteRefused(n, true)
 	return letter

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -38,6 +39,32 @@ func TestASharedTableKeepsTheLetterOfEachOutput(t *testing.T) {
 			r.wantRows("a", "0,1")
 			r.wantRows("b", "0,1")
 		})
+	}
+}
+
+func TestASharedTableKeepsTheLetterOfEachSwitch(t *testing.T) {
+	t.Parallel()
+	r := newMendedRoute(t, `{"n":"one"}`+"\n")
+	branch := func(table string) string {
+		r.refuse(table, "0", "")
+		return "{name: " + table + ", switch: {when: [{if: 'n > 0', to: {" + toColumns(table) + "}}]}, middlewares: [{transform: {expression: '{n: number(n)}'}}]}"
+	}
+	r.define("", "fanout: ["+branch("a")+", "+branch("b")+"], middlewares: ["+dlqTo(letterTable)+"]")
+	r.run()
+	r.wantLetters(`output/a:transform {"n":"one"}`, `output/b:transform {"n":"one"}`)
+}
+
+// An id with more than the name of the output's record could change between two attempts to write the letter.
+func TestTheLetterOfAnOutputIsNamedByItsRecord(t *testing.T) {
+	t.Parallel()
+	r := newMendedRoute(t, numbered(0, 2))
+	r.refuse("a", "new.n = 1", "no")
+	r.refuse("b", "0", "")
+	r.define("", "fanout: [{name: a, "+toColumns("a")+"}, {name: b, "+toColumns("b")+"}], middlewares: ["+dlqTo(letterFile)+"]")
+	r.run()
+
+	if letters := r.read("dead.jsonl"); !regexp.MustCompile(`"message_id":"[^"]+:a/[^"]+/1"`).MatchString(letters) {
+		t.Errorf("the dlq has %s", letters)
 	}
 }
 

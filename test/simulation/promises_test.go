@@ -220,6 +220,19 @@ func TestTheLettersOfAFanoutAreWrittenOnce(t *testing.T) {
 	runScript(t, plan, route.ExactlyOnce, func(s script) { s.during("b", isBroken, nil) })
 }
 
+// Regression: the ids had the name of the switch, which changes with the settings of its outputs.
+func TestTheLettersOfASwitchKeepTheirIDsWhenTheRouteChanges(t *testing.T) {
+	groups := append(between(byNumber), between(byNumber)...)
+	groups[0].hasLookup = true
+	groups[1].id, groups[1].outputs[0].id, groups[1].outputs[1].id = "other", "c", "d"
+	runScript(t, routePlan{dlq: "unique", groups: groups}, route.AtLeastOnce, func(s script) {
+		s.during("d", isBroken, func() { s.change(func(plan *routePlan) { plan.groups[0].outputs[0].tuning++ }) })
+		if !s.oracle.promisesOnce(lettersID) {
+			s.w.failf("the letters are only %s", s.oracle.promised[lettersID])
+		}
+	})
+}
+
 func TestATunedOutputWithoutANameKeepsItsInbox(t *testing.T) {
 	runScript(t, routePlan{isQueue: true, groups: single(toTable("a"), toTable("b"))}, route.ExactlyOnce, func(s script) {
 		s.during("b", isBroken, func() { s.change(func(plan *routePlan) { plan.groups[0].outputs[0].tuning++ }) })
