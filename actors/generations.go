@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -21,6 +22,8 @@ type claimedRun struct {
 	// finishOnly and until are those of pipeline.Config.
 	finishOnly bool
 	until      message.Position
+	// releaseStore releases the runtime whose store has the record, if that isn't rt.
+	releaseStore func()
 }
 
 // closeOutputs releases everything but the claim.
@@ -35,6 +38,10 @@ func (c *claimedRun) closeOutputs() {
 
 func (c *claimedRun) close() {
 	c.closeOutputs()
+	if c.releaseStore != nil {
+		c.releaseStore()
+	}
+
 	if c.claim.Budget != nil {
 		c.claim.Budget.Close()
 	}
@@ -127,7 +134,12 @@ func (a *attempt) finishOlderPromise(ctx context.Context, c *claimedRun) (err er
 			"apply that spec again, or reset the checkpoint")
 	}
 
-	claimed := c.legs
+	current, claimed := c.rt, c.legs
+	isInOutput := current.output == nil && len(current.stores) > 1
+	if isInOutput {
+		c.releaseStore, c.release = c.release, nil
+	}
+
 	c.closeOutputs()
 	if c.rt, c.release, err = a.node.runtimes.acquire(ctx, a.route.UID, generation, old); err != nil {
 		return err
@@ -142,8 +154,20 @@ func (a *attempt) finishOlderPromise(ctx context.Context, c *claimedRun) (err er
 			"apply that spec again, or reset the checkpoint")
 	}
 
+	if isInOutput && c.rt.output == nil {
+		c.commitTo(current.store)
+	}
+
 	c.claim.Spec, c.finishOnly, c.until = old, true, message.Position{}
 	return nil
+}
+
+// commitTo makes the run of a single output use another store. The record with an older promise may have
+// moved to the database of the current output. Other partitions share the runtime, so it is copied.
+func (c *claimedRun) commitTo(store checkpoint.Store) {
+	rt, leg := *c.rt, *c.legs[0].legRuntime
+	rt.store, leg.store = store, store
+	c.rt, c.legs[0].legRuntime = &rt, &leg
 }
 
 // resumeLegs connects to the outputs of an older generation that have promised a part, with

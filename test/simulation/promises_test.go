@@ -194,6 +194,17 @@ func TestAnOutputThatIsTunedFinishesThePartThatItPromised(t *testing.T) {
 	})
 }
 
+// Regression: the record had moved to the table, but the part was finished in the former store. The
+// promise stayed, and the run started again without end.
+func TestAPromisedPartIsFinishedAfterItsRecordHasMovedToATable(t *testing.T) {
+	runScript(t, routePlan{groups: single(outputPlan{id: "a", kind: "parts"})}, route.ExactlyOnce, func(s script) {
+		s.during("a", isBroken, func() {
+			s.change(func(plan *routePlan) { plan.groups, plan.isFanout = append(plan.groups, single(toTable("b"))...), true })
+			s.change(func(plan *routePlan) { plan.groups, plan.isFanout = plan.groups[1:], false })
+		})
+	})
+}
+
 func TestARecordThatALookupRefusedStaysOutOfTheOutput(t *testing.T) {
 	plan := routePlan{hasLookup: true, dlq: "unique", groups: single(toTable("a"))}
 	runScript(t, plan, route.EffectivelyOnce, func(s script) { s.during("a", isBroken, nil) })
