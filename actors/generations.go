@@ -135,8 +135,8 @@ func (a *attempt) finishOlderPromise(ctx context.Context, c *claimedRun) (err er
 	}
 
 	current, claimed := c.rt, c.legs
-	isInOutput := current.output == nil && len(current.stores) > 1
-	if isInOutput {
+	usesOutputStore := current.output == nil && len(current.stores) > 1
+	if usesOutputStore {
 		c.releaseStore, c.release = c.release, nil
 	}
 
@@ -154,7 +154,7 @@ func (a *attempt) finishOlderPromise(ctx context.Context, c *claimedRun) (err er
 			"apply that spec again, or reset the checkpoint")
 	}
 
-	if isInOutput && c.rt.output == nil {
+	if usesOutputStore && c.rt.output == nil {
 		c.commitTo(current.store)
 	}
 

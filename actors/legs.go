@@ -322,7 +322,7 @@ func isInsidePromise(record checkpoint.Record, position message.Position) bool {
 	return record.Position.Compare(position) < 0 && position.Compare(record.PromisedEnd()) < 0
 }
 
-// startAt advances a leg that lags behind the route, because it is new or was removed for a while.
+// startAt advances a leg whose position is before the route's, because it is new or was removed for a while.
 // singleState is the state of the route's output, if it had only one until now.
 func (l *openLeg) startAt(ctx context.Context, start message.Position, previous, current checkpoint.Leg, singleState []byte) error {
 	next := l.claim.Record
