@@ -18,7 +18,7 @@ var floors = [][]string{
 	{"dial"},
 	{"lease"},
 	{"checkpoint"},
-	{"clickhousejson", "connectors", "crypt", "middleware", "mysqlcapture", "pgbinary", "replica", "sqlconns"},
+	{"clickhousejson", "connectors", "crypt", "middleware", "mysqlcapture", "pgbinary", "replica", "sqlconns", "typed"},
 	{"actors"},
 	{"cluster"},
 	{"."},

@@ -27,7 +27,7 @@ type Table struct {
 	subsets map[string]*Table // by the columns that are left; see subset
 }
 
-// System names a kind of database.
+// System names a kind of database, or a format with a schema.
 type System string
 
 // The systems whose inputs describe their rows. MariaDB counts as MySQL.
@@ -37,6 +37,14 @@ const (
 	SystemSQLite     System = "SQLite"
 	SystemMongoDB    System = "MongoDB"
 	SystemClickHouse System = "ClickHouse"
+)
+
+// The formats whose schemas describe rows.
+const (
+	SystemParquet    System = "Parquet"
+	SystemAvro       System = "Avro"
+	SystemProtobuf   System = "Protobuf"
+	SystemJSONSchema System = "JSON Schema"
 )
 
 // Column describes one field of a row, or a column that an output writes to.
@@ -57,6 +65,8 @@ type Column struct {
 	Labels []string
 	// Element describes the elements of an Array, in all of its dimensions.
 	Element *Column
+	// Nested describes the inside of a JSON value. nil means any JSON.
+	Nested *Nested
 	// Native is the type in the words of its system, such as "numeric(12,2)".
 	Native   string
 	Spelling Spelling
