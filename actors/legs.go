@@ -253,6 +253,7 @@ func (a *attempt) mergeLegs(ctx context.Context, rt *runtime, claim *connectors.
 
 	stored[heir].Sole, next.MergedAt = true, old.Position.Sort
 	next.Position, next.SinkState, next.BranchVerdicts = laterPosition(next.Position, old.Position), old.SinkState, nil
+	next.Schema = old.Schema
 	if next.Verdicts, err = joinVerdicts(next.Verdicts, old.Verdicts); err != nil {
 		return err
 	}

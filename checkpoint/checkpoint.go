@@ -114,6 +114,8 @@ type Intent struct {
 	Digest string `json:"digest,omitempty"`
 	// ID is stored with the part, if the sink can. It tells the part from another one of the same name.
 	ID string `json:"id,omitempty"`
+	// Schema replaces that of the record when the position passes the part, unless it is empty.
+	Schema []byte `json:"schema,omitempty"`
 }
 
 // Record is the checkpoint of one partition. The first Version is 1; each Swap adds 1.
@@ -133,6 +135,8 @@ type Record struct {
 	SinkState  []byte           `json:"sink_state,omitempty"`
 	// Counted is the number of the first record of the next part, if Position doesn't have that number.
 	Counted int64 `json:"counted,omitempty"`
+	// Schema describes the types in the parts before Position, for formats such as Parquet.
+	Schema []byte `json:"schema,omitempty"`
 	// WasSet means that an operator has set the position, and no run has started since. An output that
 	// doesn't match its SinkState is then taken as it is.
 	WasSet bool `json:"was_set,omitempty"`

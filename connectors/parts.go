@@ -40,3 +40,17 @@ type PartMatcher interface {
 	// Repeats reports whether an earlier part with this range has the same messages as the open part.
 	Repeats(ctx context.Context, earlier Range) (bool, error)
 }
+
+// PartSetWriter is a PartWriter that makes a set of parts for one promise, such as one for each folder. Its
+// Stage ends at the first message that it refuses, and keeps the messages before it. The goroutine that
+// stages records calls its methods.
+type PartSetWriter interface {
+	PartWriter
+	// Begin is called before the first Stage, with the Schema at the position. varies means that
+	// middlewares may make other messages of the same records.
+	Begin(schema []byte, varies bool)
+	// Schema returns what the writer has learned about the types in the sealed parts. It may be nil.
+	Schema() []byte
+	// IsFull reports whether the open set should end before roll says so.
+	IsFull() bool
+}

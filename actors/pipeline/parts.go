@@ -36,6 +36,7 @@ type partCommitter struct {
 	sealTimer   optionalTimer
 	covered     []connectors.Range
 	replay      partReplay
+	sets        partSets
 	counted     int64 // checkpoint.Record.Counted at from
 
 	inherited *checkpoint.Intent // promised by an earlier run, to be staged again
@@ -53,14 +54,15 @@ type sealedPart struct {
 	intent          *checkpoint.Intent
 	alreadyPromised bool // the record already holds its intent
 	end             message.Position
-	counted         int64 // checkpoint.Record.Counted at end
+	counted         int64  // checkpoint.Record.Counted at end
+	schema          []byte // checkpoint.Record.Schema at end
 	tally           tally
 	deadLetters     pendingLetters
 	flushed         chan struct{} // closed when the part is durable; may be nil
 }
 
 func newPartCommitter(r *outputRun, writer connectors.PartWriter, rec checkpointState) *partCommitter {
-	committer := &partCommitter{out: r, writer: writer, record: rec,
+	committer := &partCommitter{out: r, writer: writer, record: rec, sets: newPartSets(r, writer),
 		from: r.Claim.Record.Position, end: r.Claim.Record.Position,
 		covered: writer.Covered(), replay: newPartReplay(writer), counted: r.Claim.Record.Counted, sealedParts: make(chan sealedPart)}
 	if len(committer.record.stored.Intents) > 0 {
@@ -112,10 +114,20 @@ func (c *partCommitter) takeBatch(ctx context.Context, batch *message.Batch, let
 			var rows *connectors.RowsError
 			switch {
 			case errors.As(err, &rows):
-				// None of these messages was staged. handleRefused drops the refused ones or
+				if j = c.sets.stagedEnd(i, rows); j > i {
+					c.countStaged(batch, i, j)
+					used.read += int64(j - i)
+					i = j
+				}
+
+				// No message from i on was staged. handleRefused drops the refused ones or
 				// cuts the batch before the first of them. The loop stages the rest.
 				var refused []deadLetter
-				stop = c.out.handleRefused(batch, rows.Rows, &refused, false)
+				isInsideRecord := c.sets.holdsBeginningOf(batch, i)
+				if stop = c.out.handleRefused(batch, rows.Rows, &refused, c.sets.needsVerdicts); stop != nil && isInsideRecord {
+					return returnRest(stop) // the open set has half of a record, so it must not be published
+				}
+
 				c.deadLetters.add(refused)
 				dead += len(refused)
 				continue
@@ -174,7 +186,7 @@ func (c *partCommitter) takeBatch(ctx context.Context, batch *message.Batch, let
 	return c.sealIfDue(ctx)
 }
 
-// sealIfDue seals the open part at its promised end, or if its dead letters need too much
+// sealIfDue seals the open part at its promised end, or if it or its dead letters need too much
 // memory. Otherwise it makes sure that a timer is set.
 func (c *partCommitter) sealIfDue(ctx context.Context) error {
 	if c.inherited != nil && c.end.Compare(c.inherited.End) >= 0 {
@@ -183,7 +195,7 @@ func (c *partCommitter) sealIfDue(ctx context.Context) error {
 		}
 	}
 
-	if c.inherited == nil && c.deadLetters.isFull() {
+	if c.inherited == nil && (c.deadLetters.isFull() || c.sets.isFull() && !c.replay.isComparing()) {
 		return c.sealPart(ctx, nil)
 	}
 
@@ -321,7 +333,7 @@ func (c *partCommitter) sealPart(ctx context.Context, flushed chan struct{}) err
 		}
 	}
 
-	part.tally, part.counted = c.openPart, c.counted
+	part.tally, part.counted, part.schema = c.openPart, c.counted, c.sets.schema()
 	c.from, c.openPart, c.deadLetters = part.end, tally{}, pendingLetters{}
 	hook.At("part.sealed")
 	// The time that this loop waits for commits, not for the part itself, is the cost
@@ -352,8 +364,9 @@ func (c *partCommitter) promiseOpenPart(ctx context.Context) (*checkpoint.Intent
 		return nil, c.writer.Abort()
 	}
 
+	schema := c.sets.schema()
 	in, err := c.writer.Seal(ctx, from, end, "")
-	in.From, in.End = c.from, c.end
+	in.From, in.End, in.Schema = c.from, c.end, c.sets.schemaSince(schema)
 	in.Generation = c.out.Claim.Generation
 	return &in, err
 }
@@ -507,7 +520,7 @@ func (c *partCommitter) commitPosition(ctx context.Context, done *sealedPart, in
 	next.Intents = nil
 	if done != nil {
 		next.Position, next.Verdicts = done.end, c.record.verdictsAfter(done.end)
-		next.Generation, next.Counted = c.out.Claim.Generation, done.counted
+		next.Generation, next.Counted, next.Schema = c.out.Claim.Generation, done.counted, done.schema
 	}
 
 	if in != nil {

@@ -44,6 +44,9 @@ func Recover(ctx context.Context, claim connectors.Claim, writer connectors.Writ
 	next.Intents, next.Generation = nil, claim.Generation
 	if state == connectors.PromiseKept {
 		next.Position, next.Counted = in.End, countBeyond(in.End, in.Last+1)
+		if len(in.Schema) > 0 {
+			next.Schema = in.Schema
+		}
 	}
 
 	return checkpoint.Commit(ctx, store, claim.Key, rec, next)

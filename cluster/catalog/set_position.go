@@ -71,7 +71,7 @@ func (c *Catalog) SetPosition(ctx context.Context, name, partition, value string
 				rec, err := c.startRecord(ctx, entry, partition, old)
 				// The position belongs to this source, so runs must still check its
 				// identity.
-				rec.Position, rec.Source, rec.Legs = at, old.Source, old.Legs
+				rec.Position, rec.Source, rec.Legs, rec.Schema = at, old.Source, old.Legs, old.Schema
 				rec.SinkState, rec.WasSet = old.SinkState, true // the next run removes what wasn't committed
 				keepDecisions(&rec, old)
 				return rec, err
