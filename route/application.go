@@ -175,21 +175,7 @@ func (d *decoder) resolveReference(n *node, side Side, path string) bool {
 		*copied = node{kind: mappingNode, line: copied.line, col: copied.col, entries: []entry{{key: copied.text, line: copied.line, col: copied.col, value: &node{}}}}
 	}
 
-	for _, endpoint := range []*node{n, copied} {
-		if e := endpoint.findEntry("middlewares"); e != nil {
-			e.value.numberedToList()
-		}
-	}
-
-	if outer := n.findEntry("middlewares"); outer != nil && outer.value.kind == sequenceNode {
-		inner := copied.takeEntry("middlewares")
-		if inner != nil && side == Output {
-			outer.value.items = slices.Concat(inner.value.items, outer.value.items)
-		} else if inner != nil {
-			outer.value.items = slices.Concat(outer.value.items, inner.value.items)
-		}
-	}
-
+	d.mergeLists(n, copied, side, path)
 	n.takeEntry("ref")
 	n.entries = append(n.entries, copied.entries...)
 	d.references = append(d.references, name)

@@ -125,7 +125,7 @@ func (l OutputLeg) conditionsAt(path []*Endpoint, kind ChoiceKind, stages []stag
 	meaning := fmt.Sprintln(kind, config.MetadataKey)
 	for _, s := range slices.Backward(stages) {
 		if kind != ChoiceStored && edits(s) {
-			meaning += fmt.Sprintln(s.name, (&Spec{source: s.middleware.source}).Masked())
+			meaning += fmt.Sprintln(s.name, (&Spec{source: s.middleware.source.asMiddlewares()}).Masked())
 		}
 	}
 

@@ -178,9 +178,9 @@ func (e *Endpoint) masked() string {
 		return ""
 	}
 
-	n := *e.source
-	n.entries = slices.DeleteFunc(slices.Clone(n.entries), func(e entry) bool { return e.key == "middlewares" || e.key == "name" })
-	return (&Spec{source: withoutKeyRing(&n)}).Masked()
+	n := e.source.asMiddlewares()
+	n.entries = slices.DeleteFunc(slices.Clone(n.entries), func(e entry) bool { return e.key == middlewaresKey || e.key == "name" })
+	return (&Spec{source: withoutKeyRing(n)}).Masked()
 }
 
 // withoutKeyRing empties the encryption of an endpoint, so that it stays the same endpoint when its keys
@@ -195,7 +195,7 @@ func withoutKeyRing(n *node) *node {
 	for i, e := range out.entries {
 		if key := e.value.findEntry("key"); e.key == "encryption" && key != nil && key.value.secret {
 			out.entries[i].value = &node{kind: mappingNode}
-		} else if e.key != "middlewares" {
+		} else if e.key != middlewaresKey {
 			out.entries[i].value = withoutKeyRing(e.value)
 		}
 	}
@@ -313,7 +313,7 @@ func (c SwitchCase) varies() bool {
 
 // Summary implements Summarizer.
 func (*SwitchConfig) Summary() string {
-	return "Sends each message to one of several outputs, by its metadata (`metadata_key` and `cases`) or by expressions (`when`). Several of them may write to one file, if its keys and middlewares are written identically."
+	return "Sends each message to one of several outputs, by its metadata (`metadata_key` and `cases`) or by expressions (`when`). Several of them may write to one file, if its keys and steps are written identically."
 }
 
 // Validate compiles the conditions.
@@ -377,7 +377,7 @@ func (c *SwitchConfig) Branches() []Branch {
 // legs. A path has only one writer, and legs without a name are named after their settings.
 func (b Branch) sharesOutput(other Branch) bool {
 	isUnnamed := b.Name == "" && other.Name == "" && !b.onlyDiscards()
-	return (b.Endpoint.sink.OneWriter || isUnnamed) && b.Endpoint.source != nil && b.Endpoint.source.equals(other.Endpoint.source)
+	return (b.Endpoint.sink.OneWriter || isUnnamed) && b.Endpoint.source != nil && b.Endpoint.source.asMiddlewares().equals(other.Endpoint.source.asMiddlewares())
 }
 
 // Choose implements Chooser.

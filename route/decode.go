@@ -403,7 +403,7 @@ func (d *decoder) setOnError(n *node, spec *Spec) {
 
 	switch dlq := spec.DeadLetters(); {
 	case dlq == nil && spec.OnError == OnErrorDLQ:
-		d.fail(place, "on_error", "dlq needs a dlq", "output: {…, middlewares: [{dlq: {endpoint: {file: {path: dead.jsonl}}}}]}")
+		d.fail(place, "on_error", "dlq needs a dlq", "output: {…, steps: [{dlq: {endpoint: {file: {path: dead.jsonl}}}}]}")
 	case dlq != nil && spec.OnError != OnErrorDLQ && spec.OnError != "":
 		d.fail(place, "on_error", fmt.Sprintf("%s contradicts the dlq of the output", spec.OnError), "remove one of them")
 	case dlq != nil:
@@ -481,7 +481,7 @@ func (d *decoder) liftCheckpointStore(route, input *node) {
 	}
 
 	for _, e := range input.entries {
-		if e.key == "middlewares" || e.value.kind != mappingNode {
+		if isListKey(e.key) || e.value.kind != mappingNode {
 			continue
 		}
 

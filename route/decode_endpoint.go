@@ -47,7 +47,8 @@ func (d *decoder) decodeEndpoint(n *node, side Side, path string) Endpoint {
 		return d.decodeEndpoint(n, side, path)
 	}
 
-	middlewares := n.findEntry("middlewares")
+	d.refuseSecondList(n, path)
+	middlewares := n.findList()
 	var name, ep *entry
 	if side == Output {
 		name = n.findEntry("name") // of the leg, among several
@@ -72,11 +73,11 @@ func (d *decoder) decodeEndpoint(n *node, side Side, path string) Endpoint {
 		case ep == nil && (known || len(n.entries) == siblings+1):
 			ep = e
 		case ep == nil:
-			d.failUnknownType(e, joinPath(path, e.key), "unknown endpoint", didYouMean(e.key, append(d.endpointNames(side), "middlewares")))
+			d.failUnknownType(e, joinPath(path, e.key), "unknown endpoint", didYouMean(e.key, append(d.endpointNames(side), stepsKey, middlewaresKey)))
 		case known:
-			d.failAt(e.line, e.col, joinPath(path, e.key), fmt.Sprintf("a second endpoint beside %q", ep.key), "an endpoint is one name, with middlewares beside it")
+			d.failAt(e.line, e.col, joinPath(path, e.key), fmt.Sprintf("a second endpoint beside %q", ep.key), "an endpoint is one name, with steps beside it")
 		default:
-			d.failAt(e.line, e.col, joinPath(path, e.key), "unknown key beside an endpoint", cmp.Or(didYouMean(e.key, []string{"middlewares"}), fmt.Sprintf("should it stand under %s:?", ep.key)))
+			d.failAt(e.line, e.col, joinPath(path, e.key), "unknown key beside an endpoint", cmp.Or(didYouMean(e.key, []string{stepsKey, middlewaresKey}), fmt.Sprintf("should it stand under %s:?", ep.key)))
 		}
 	}
 
@@ -90,7 +91,7 @@ func (d *decoder) decodeEndpoint(n *node, side Side, path string) Endpoint {
 	}
 
 	if middlewares != nil {
-		out.Middlewares = d.decodeMiddlewares(middlewares.value, side, joinPath(path, "middlewares"))
+		out.Middlewares = d.decodeSteps(middlewares, side, path)
 	}
 
 	if name != nil {
@@ -98,7 +99,7 @@ func (d *decoder) decodeEndpoint(n *node, side Side, path string) Endpoint {
 	}
 
 	// Normalized writes the endpoint before its middlewares.
-	sortEntries(n, func(key string) int { return slices.Index([]string{"middlewares", "name"}, key) })
+	sortEntries(n, func(key string) int { return slices.Index([]string{stepsKey, middlewaresKey, "name"}, key) })
 	out.source = n
 	return out
 }

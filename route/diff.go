@@ -2,6 +2,7 @@ package route
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -16,7 +17,12 @@ type Difference struct {
 }
 
 // Diff compares two routes as they were written. It lists the removed settings first. old is nil for a new route.
+// If middlewares have become steps, that is one difference, and their items are compared in the order in which they run.
 func Diff(old, next *Spec) (differences []Difference) {
+	if old != nil && next != nil && old.source != nil && next.source != nil {
+		old = &Spec{source: old.source.alignLists(next.source, "", &differences)}
+	}
+
 	before, after := old.leaves(), next.leaves()
 	oldLeaves, isKept := map[string]leaf{}, map[string]bool{}
 	for _, l := range after {
@@ -36,6 +42,31 @@ func Diff(old, next *Spec) (differences []Difference) {
 	}
 
 	return differences
+}
+
+// alignLists returns a copy of n whose endpoints have the same key for their lists as those of next. It
+// adds each changed key to renamed.
+func (n *node) alignLists(next *node, path string, renamed *[]Difference) *node {
+	out := *n
+	out.entries, out.items = slices.Clone(n.entries), slices.Clone(n.items)
+	for i := range min(len(n.items), len(next.items)) {
+		out.items[i] = n.items[i].alignLists(next.items[i], fmt.Sprintf("%s[%d]", path, i), renamed)
+	}
+
+	for i, e := range n.entries {
+		if list := next.findList(); e.value.isStepList && list != nil && list.key != e.key {
+			*renamed = append(*renamed, Difference{Path: path, Old: e.key, New: list.key})
+			e = e.listedAs(list.key)
+		}
+
+		if other := next.findEntry(e.key); other != nil {
+			e.value = e.value.alignLists(other.value, joinPath(path, e.key), renamed)
+		}
+
+		out.entries[i] = e
+	}
+
+	return &out
 }
 
 // leaf is a value without settings inside, or one that is secret as a whole.

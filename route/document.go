@@ -58,8 +58,11 @@ func routePage(types Types) string {
 
 func middlewarePage(types Types) string {
 	var p page
-	p.text("# Middlewares\n\n" + generatedNote)
-	p.text("\nList middlewares under `middlewares` next to the name of an endpoint, as in [this route](configuration.md). Messages pass them from the last to the first.")
+	p.text("# Steps\n\n" + generatedNote)
+	p.text("\nList steps under `steps` next to the name of an endpoint, as in [this route](configuration.md). A record passes them from first to last: those of the input, then those of the output.")
+	p.text("\n`retry` and `dlq` apply to the whole output, wherever you list them. So `steps: [retry, {dlq: …}]` retries a write, and then makes a dead letter.")
+	p.text("\nA step is also called a middleware. The key `middlewares`, as in mq-bridge, takes the same list in reverse order, on both sides. An endpoint has only one of the two keys. " +
+		"To switch, rename the key and reverse the list: the route keeps its position, its state and its ids.")
 	for _, name := range types.MiddlewareNames() {
 		t, _ := types.Middleware(name)
 		p.text(fmt.Sprintf("\n## `%s`\n\n%s", name, sidesText(t.Input, t.Output)))

@@ -9,7 +9,7 @@ import (
 // handlerKey is the key of a route that names its handler.
 const handlerKey = "handler"
 
-const handlerDoc = "Go code of your own program that gets each message after the middlewares of the input."
+const handlerDoc = "Go code of your own program that gets each message after the steps of the input."
 
 // handlerNames lists the handlers among the types.
 func handlerNames(types Types) []string {

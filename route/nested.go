@@ -26,7 +26,7 @@ func (d *decoder) decodeInput(n *node, path string) (out InputEndpoint) {
 	}
 
 	if len(out.Middlewares) > 0 {
-		d.fail(n, joinPath(path, "middlewares"), "cannot be used on an input inside of another endpoint", "list them beside the outer endpoint")
+		d.fail(n, joinPath(path, n.findList().key), "cannot be used on an input inside of another endpoint", "list them beside the outer endpoint")
 	}
 
 	return out

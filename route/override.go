@@ -12,7 +12,7 @@ import (
 )
 
 // OverridePrefix is the prefix of variables that override a configuration:
-// MQB__ORDERS__OUTPUT__MIDDLEWARES__0__RETRY__MAX_ATTEMPTS. The rest is the path of a
+// MQB__ORDERS__OUTPUT__STEPS__0__RETRY__MAX_ATTEMPTS. The rest is the path of a
 // key, with items of lists by their index. ROUTES__ may come before the route. Case
 // does not matter, and an underscore matches any character that variables cannot
 // contain.

@@ -99,9 +99,11 @@ var text = object{"type": []any{"string", "number", "boolean"}}
 
 // endpointSchema describes one side of a route.
 func (s schemaMaker) endpointSchema(side Side) object {
+	list := s.middlewaresSchema(side)
 	properties := object{
-		"middlewares": s.middlewaresSchema(side),
-		"ref":         object{"type": "string", "description": "The name of an endpoint under publishers."},
+		stepsKey:       mergeSchemas(list, object{"description": "What happens to each record, from first to last."}),
+		middlewaresKey: mergeSchemas(list, object{"description": "Like steps, but from last to first."}),
+		"ref":          object{"type": "string", "description": "The name of an endpoint under publishers."},
 	}
 	one, bare := []any{object{"required": []any{"ref"}}}, []any(nil)
 	for _, name := range s.types.EndpointNames() {
@@ -129,7 +131,8 @@ func (s schemaMaker) endpointSchema(side Side) object {
 		properties["name"] = object{"type": "string", "description": "The name of this output among several."}
 	}
 
-	forms := []any{object{"type": "object", "properties": properties, "additionalProperties": false, "oneOf": one}}
+	bothLists := object{"required": []any{stepsKey, middlewaresKey}}
+	forms := []any{object{"type": "object", "properties": properties, "additionalProperties": false, "oneOf": one, "not": bothLists}}
 	if len(bare) > 0 {
 		forms = append(forms, object{"enum": bare})
 	}

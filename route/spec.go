@@ -61,10 +61,12 @@ type Spec struct {
 	secrets *secretReferences
 	// source is the route as it was decoded, for Normalized and Masked.
 	source *node
+	// isCopy: the route was made from a Copy.
+	isCopy bool
 }
 
 // Endpoint is one side of a route: the type's name, its decoded config and the
-// middlewares beside it, in the order they are written.
+// middlewares beside it. A record passes them from last to first, so a list of steps is reversed.
 type Endpoint struct {
 	Type        string
 	Config      any

@@ -53,7 +53,7 @@ func (c Copy) Spec(types Types) (*Spec, error) {
 	flags := d.addOrigin("copy")
 	input, output := d.parseURI(c.Source, Input, source), d.parseURI(c.Destination, Output, destination)
 	if c.Filter != "" {
-		prependMiddleware(input, mappingOf(filterShorthand, textNode(c.Filter, d.addOrigin("--filter"))))
+		appendStep(input, mappingOf(filterShorthand, textNode(c.Filter, d.addOrigin("--filter"))))
 	}
 
 	if c.DeadLetters != "" {
@@ -79,14 +79,15 @@ func (c Copy) Spec(types Types) (*Spec, error) {
 		return nil, d.errs
 	}
 
+	d.routes[0].isCopy = true
 	return d.routes[0], nil
 }
 
-// deadLetters puts a dlq before the other middlewares of an output.
+// deadLetters adds a dlq to the steps of an output.
 func (d *decoder) deadLetters(output *node, uri string) {
 	d.strict, d.inDeadLetters = false, true
 	endpoint := d.parseURI(uri, Output, d.addOrigin(lettersName))
-	prependMiddleware(output, mappingOf(dlqShorthand, mappingOf("endpoint", endpoint)))
+	appendStep(output, mappingOf(dlqShorthand, mappingOf("endpoint", endpoint)))
 }
 
 // textNode returns text from a URI or a flag, which has no quotes to tell its type.
@@ -108,9 +109,9 @@ func (n *node) child(key string, kind nodeKind, line int) *node {
 	return n.findEntry(key).value
 }
 
-func prependMiddleware(endpoint, middleware *node) {
-	list := endpoint.child("middlewares", sequenceNode, middleware.line)
-	list.items = slices.Insert(list.items, 0, middleware)
+func appendStep(endpoint, step *node) {
+	list := endpoint.child(stepsKey, sequenceNode, step.line)
+	list.items = append(list.items, step)
 }
 
 // schemesOf lists the URI schemes of the built endpoints, with the endpoint of each.
@@ -155,13 +156,8 @@ func (d *decoder) parseURI(text string, side Side, line int) *node {
 		out.entries = append(out.entries, e)
 	}
 
-	if len(stages) > 0 {
-		list := &node{kind: sequenceNode, line: line}
-		for _, s := range slices.Backward(stages) {
-			list.items = append(list.items, d.uriMiddleware(s, line)) // the last one in the list runs first
-		}
-
-		out.entries = append(out.entries, entry{key: "middlewares", line: line, value: list})
+	for _, stage := range stages {
+		appendStep(out, d.uriMiddleware(stage, line))
 	}
 
 	return out

@@ -103,7 +103,7 @@ func (d *decoder) setBranch(name string, config *node, key, value string, line i
 // makeMirror gives an output a dlq that discards, because a mirror must not stop the others
 // with a record that it refuses.
 func makeMirror(output *node, line int) *node {
-	list := output.child("middlewares", sequenceNode, line)
-	list.items = append(list.items, mappingOf(dlqShorthand, mappingOf("endpoint", &node{line: line})))
+	list := output.child(stepsKey, sequenceNode, line)
+	list.items = slices.Insert(list.items, 0, mappingOf(dlqShorthand, mappingOf("endpoint", &node{line: line})))
 	return output
 }

@@ -59,6 +59,8 @@ type node struct {
 	secret bool
 	// isFilled means that the text refers to secrets, and that its field got their values.
 	isFilled bool
+	// isStepList tells the steps or middlewares of an endpoint from a column or a header with such a name.
+	isStepList bool
 
 	entries []entry
 	items   []*node
