@@ -81,8 +81,8 @@ func (c Config) Extension() string {
 	switch c.Name() {
 	case Raw:
 		return "bin"
-	case CSV:
-		return "csv"
+	case CSV, Parquet, Avro:
+		return c.Name()
 	}
 
 	return "jsonl"
