@@ -4,79 +4,50 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"net/http"
 	"os"
+	"slices"
 	"strings"
-	"sync/atomic"
-	"time"
-
-	"github.com/aws/aws-sdk-go-v2/aws"
-	api "github.com/aws/aws-sdk-go-v2/service/s3"
-	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/dial/awsclient"
-	dial "github.com/mqbridge/mqb/internal/dial/s3"
 	"github.com/mqbridge/mqb/internal/durable"
-	"github.com/mqbridge/mqb/internal/limit"
 )
 
 // bucket is a prefix in an object store. An object appears with its whole content or not at all, so
 // unfinished parts are on the disk of the node.
 type bucket struct {
-	client *dial.Client
+	store  blob.Store
+	root   string // comes before a key in its URL
 	prefix string // ends with a slash, or is empty
-
-	multipartBytes   int64
-	multipartVerdict atomic.Pointer[error] // of probeMultipart
 }
 
-const (
-	// bucketTimeout bounds a request without much content.
-	bucketTimeout = 30 * time.Second
-	// maxManifestBytes bounds a manifest, which lists ranges of parts.
-	maxManifestBytes = 64 << 20
-)
+// maxManifestBytes bounds a manifest, which lists ranges of parts.
+const maxManifestBytes = 64 << 20
 
 func openBucket(ctx context.Context, c *Config, rules *access.Rules) (*bucket, error) {
-	config, err := dial.Parse(c.URL)
+	at, err := parseLocation(c.URL)
 	if err != nil {
 		return nil, err
 	}
 
-	config.Silence = c.silence
-	client, err := config.Open(access.NewContext(ctx, rules), func(o *api.Options) {
-		if retryer, ok := o.Retryer.(aws.RetryerV2); ok {
-			o.Retryer = awsclient.YieldToRetryAfter(retryer)
-		}
-	})
+	store, err := at.Open(ctx, blob.Options{Rules: rules, Silence: c.silence})
 	if err != nil {
 		return nil, err
 	}
 
-	b := &bucket{client: client, multipartBytes: multipartBytes}
-	if client.Prefix != "" {
-		b.prefix = client.Prefix + "/"
-	}
-
-	return b, nil
+	return &bucket{store: store, root: at.Root, prefix: at.Folder()}, nil
 }
 
-func (b *bucket) String() string { return b.client.Address() }
+func (b *bucket) String() string { return b.store.String() }
 
 // Close implements io.Closer.
-func (b *bucket) Close() error {
-	b.client.Close()
-	return nil
-}
-
-func (b *bucket) key(name string) *string { return aws.String(b.prefix + name) }
+func (b *bucket) Close() error { return b.store.Close() }
 
 func (b *bucket) EachName(ctx context.Context, fn func(string) error) error {
-	return b.eachPage(ctx, "", func(page *api.ListObjectsV2Output) error {
-		for _, object := range page.Contents {
-			if err := fn(strings.TrimPrefix(aws.ToString(object.Key), b.prefix)); err != nil {
+	return b.eachPage(ctx, "", func(page blob.Page) error {
+		for _, o := range page.Objects {
+			if err := fn(o.Key); err != nil {
 				return err
 			}
 		}
@@ -86,26 +57,29 @@ func (b *bucket) EachName(ctx context.Context, fn func(string) error) error {
 }
 
 // eachPage lists the objects and folders whose names begin with stem, but not what is inside of these folders.
-func (b *bucket) eachPage(ctx context.Context, stem string, fn func(*api.ListObjectsV2Output) error) error {
-	pages := api.NewListObjectsV2Paginator(b.client.API, &api.ListObjectsV2Input{Bucket: &b.client.Bucket, Prefix: b.key(stem), Delimiter: aws.String("/")})
-	for pages.HasMorePages() {
-		ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
-		page, err := pages.NextPage(ctx)
-		cancel()
+// The pages have names, which are keys without the prefix.
+func (b *bucket) eachPage(ctx context.Context, stem string, fn func(blob.Page) error) error {
+	query := blob.Query{Prefix: b.prefix + stem, Shallow: true, Limit: blob.PageSize}
+	for {
+		page, err := b.store.List(ctx, query)
 		if err != nil {
 			return err
 		}
 
-		if err := dial.CheckListing(page); err != nil {
+		for i, o := range page.Objects {
+			page.Objects[i].Key = strings.TrimPrefix(o.Key, b.prefix)
+		}
+
+		for i, folder := range page.Folders {
+			page.Folders[i] = strings.TrimPrefix(folder, b.prefix)
+		}
+
+		if err := fn(page); err != nil || page.Next == "" {
 			return err
 		}
 
-		if err := fn(page); err != nil {
-			return err
-		}
+		query.Token = page.Next
 	}
-
-	return nil
 }
 
 // checkListing asks for the first name.
@@ -119,25 +93,19 @@ func (b *bucket) checkListing(ctx context.Context) error {
 }
 
 func (b *bucket) Read(ctx context.Context, name string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
-	defer cancel()
-	out, err := b.client.API.GetObject(ctx, &api.GetObjectInput{Bucket: &b.client.Bucket, Key: b.key(name)})
-	if _, ok := errors.AsType[*types.NoSuchKey](err); ok {
-		return nil, fs.ErrNotExist
-	}
+	return blob.ReadAll(ctx, b.store, b.prefix+name, maxManifestBytes)
+}
 
-	if err != nil {
-		return nil, err
-	}
-
-	defer out.Body.Close()
-	return limit.ReadAll(out.Body, maxManifestBytes)
+// put creates an object under the prefix. The Key of u is its name.
+func (b *bucket) put(ctx context.Context, u blob.Upload) error {
+	u.Key = b.prefix + u.Key
+	return b.store.Put(ctx, u)
 }
 
 func (b *bucket) Create(ctx context.Context, name string, content []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
+	ctx, cancel := context.WithTimeout(ctx, blob.CallTimeout)
 	defer cancel()
-	if err := b.putWhole(ctx, upload{name: name, content: sectionOf(content), onlyIfAbsent: true}); !errors.Is(err, fs.ErrExist) {
+	if err := b.put(ctx, blob.Upload{Key: name, Content: blob.Bytes(content), OnlyIfAbsent: true}); !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 
@@ -145,9 +113,9 @@ func (b *bucket) Create(ctx context.Context, name string, content []byte) error 
 }
 
 func (b *bucket) Replace(ctx context.Context, name string, content []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
+	ctx, cancel := context.WithTimeout(ctx, blob.CallTimeout)
 	defer cancel()
-	return b.putWhole(ctx, upload{name: name, content: sectionOf(content)})
+	return b.put(ctx, blob.Upload{Key: name, Content: blob.Bytes(content)})
 }
 
 // Remove has nothing to do: the bucket has no unfinished parts.
@@ -166,32 +134,18 @@ func (*bucket) NewSpool(string) (*os.File, error) {
 func (*bucket) Complete(*os.File) error { return nil }
 
 // head returns the attributes of an object, or fs.ErrNotExist.
-func (b *bucket) head(ctx context.Context, name string) (*api.HeadObjectOutput, error) {
-	ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
-	defer cancel()
-	out, err := b.client.API.HeadObject(ctx, &api.HeadObjectInput{Bucket: &b.client.Bucket, Key: b.key(name)})
-	if dial.Status(err) == http.StatusNotFound {
-		return nil, fs.ErrNotExist
-	}
-
-	return out, err
+func (b *bucket) head(ctx context.Context, name string) (blob.Attributes, error) {
+	return b.store.Stat(ctx, b.prefix+name)
 }
 
-// remedies are errors of an object store that an operator has to fix.
-var remedies = map[string]string{
-	"NoSuchBucket":          "create the bucket, or correct its name",
-	"AccessDenied":          "allow PutObject, GetObject and ListBucket",
-	"InvalidAccessKeyId":    "correct the credentials",
-	"SignatureDoesNotMatch": "correct the credentials",
-	"NotImplemented":        "use a store with conditional writes, or name_by: write_time",
-	"ExpiredToken":          "renew the credentials",
-	"RequestTimeTooSkewed":  "correct the clock of the node",
-	"PermanentRedirect":     "set the region of the bucket with ?region=",
+// failsAs reports whether err is a failure of one of these kinds.
+func (b *bucket) failsAs(err error, kinds ...blob.Kind) bool {
+	return err != nil && slices.Contains(kinds, b.store.Explain(err).Kind)
 }
 
 // Classify never blames a record. The store doesn't look into objects, so healthy ones wait for it.
-func (*bucket) Classify(err error) error {
-	remedy := remedies[dial.Code(err)]
+func (b *bucket) Classify(err error) error {
+	failure := b.store.Explain(err)
 	switch {
 	case access.IsDenied(err):
 		return connectors.Permanent(err, "")
@@ -199,10 +153,12 @@ func (*bucket) Classify(err error) error {
 		return err
 	case durable.IsDiskFull(err):
 		return &connectors.Error{Class: connectors.ClassRetryable, Err: err, Hint: "parts wait on the disk for their end: free space, or set TMPDIR"}
-	case isTooLarge(err):
-		remedy = "let the store and its proxies accept larger requests, or multipart uploads with requests of 5 MiB"
+	case errors.Is(err, blob.ErrNoRanges):
+		return connectors.Permanent(err, "use a store with ranged reads")
+	case failure.Kind == blob.Unusable:
+		return connectors.Permanent(err, failure.Remedy)
 	}
 
-	pause := connectors.RetryAfter(awsclient.RetryAfter(err))
-	return &connectors.Error{Class: connectors.ClassConnection, Err: connectors.Unavailable(err, pause), Hint: remedy}
+	pause := connectors.RetryAfter(failure.RetryAfter)
+	return &connectors.Error{Class: connectors.ClassConnection, Err: connectors.Unavailable(err, pause), Hint: failure.Remedy}
 }

@@ -110,11 +110,11 @@ func (c *Config) Reads(output any) bool {
 	}
 
 	to, err := parseLocation(out.URL)
-	if err != nil || from.bucket != to.bucket || from.endpoint != to.endpoint {
+	if err != nil || from.Root != to.Root || from.Server != to.Server {
 		return false
 	}
 
-	if rest, ok := strings.CutPrefix(from.folder, to.asFolder()); ok && out.DatePartition && yearFolder.MatchString(rest) {
+	if rest, ok := strings.CutPrefix(from.folder, to.Folder()); ok && out.DatePartition && yearFolder.MatchString(rest) {
 		return true
 	}
 
@@ -123,14 +123,14 @@ func (c *Config) Reads(output any) bool {
 		name += crypt.Extension
 	}
 
-	return from.matches(to.asFolder()+name) || from.matches(to.asFolder()+out.directoryOf(time.Time{})+name)
+	return from.matches(to.Folder()+name) || from.matches(to.Folder()+out.directoryOf(time.Time{})+name)
 }
 
 // completeInputURI lets the extension of an object or of a pattern choose the format, as for files.
 func completeInputURI(uri *route.URIConfig) {
 	raw, _ := uri.Get("url")
-	if at, err := parseLocation(raw); err == nil && uri.Side == route.Input && !at.isFolder && hasRecordExtension(at.prefix) {
-		file.CompleteURI(uri, at.prefix)
+	if at, err := parseLocation(raw); err == nil && uri.Side == route.Input && !at.IsFolder && hasRecordExtension(at.Prefix) {
+		file.CompleteURI(uri, at.Prefix)
 	}
 }
 

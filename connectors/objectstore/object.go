@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/file"
 	"github.com/mqbridge/mqb/connectors/format"
+	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -21,30 +22,29 @@ import (
 
 // openObject is the object that a reader is in.
 type openObject struct {
-	object
-	name      string
-	isListed  bool // false after a resume: only its key and its version are known
-	positions *objectPositions
-	identity  message.Identity // of its records
-	place     file.ObjectPlace // after the last batch
-	records   *file.ObjectReader
-	bytesRead int64
-	wasStop   bool // on_error has refused a bad record
+	blob.Object // after a resume, only its key is known
+	name        string
+	positions   *objectPositions
+	identity    message.Identity // of its records
+	place       file.ObjectPlace // after the last batch
+	records     *file.ObjectReader
+	bytesRead   int64
+	wasStop     bool // on_error has refused a bad record
 }
 
-func (r *reader) newObject(o object) *openObject {
+func (r *reader) newObject(o blob.Object) *openObject {
 	t := r.progress.toToken()
-	t.Key, t.Version = o.key, o.version()
+	t.Key, t.Version = o.Key, o.Version()
 
 	opened := r.resumedObject(t)
-	opened.object, opened.isListed = o, true
+	opened.Object = o
 	return opened
 }
 
 func (r *reader) resumedObject(t token) *openObject {
 	content := xxh3.HashString128(t.Version + "/" + t.Key).Bytes()
 	return &openObject{
-		object:    object{key: t.Key},
+		Object:    blob.Object{Key: t.Key},
 		name:      r.source.selection.urlOf(t.Key),
 		positions: &objectPositions{token: t, first: r.number - t.Record},
 		identity:  r.claim.Identity() + message.Identity("/"+hex.EncodeToString(content[:])),
@@ -63,7 +63,7 @@ func (o *openObject) closeRecords() {
 // another step.
 func (r *reader) readObject(ctx context.Context) (*message.Batch, error) {
 	o := r.current
-	if !o.isListed {
+	if !o.IsListed() {
 		return nil, r.findObject(ctx)
 	}
 
@@ -82,7 +82,7 @@ func (r *reader) readObject(ctx context.Context) (*message.Batch, error) {
 	case errors.Is(err, connectors.ErrEndOfInput):
 		r.finishObject()
 		return nil, nil
-	case errors.Is(err, errChanged):
+	case errors.Is(err, blob.ErrChanged):
 		return nil, r.findObject(ctx)
 	case isUndecodable && r.source.config.OnDecodeError == "skip":
 		return r.skipObject(err), nil
@@ -111,19 +111,19 @@ func (r *reader) openRecords(ctx context.Context) error {
 		return err
 	}
 
-	if limit := int64(config.MaxObjectBytes); limit > 0 && o.size > limit {
-		return storeError{connectors.Permanent(fmt.Errorf("%s has %d bytes, more than max_object_bytes", o.name, o.size), "raise the limit, or move the object out of the prefix")}
+	if limit := int64(config.MaxObjectBytes); limit > 0 && o.Size > limit {
+		return storeError{connectors.Permanent(fmt.Errorf("%s has %d bytes, more than max_object_bytes", o.name, o.Size), "raise the limit, or move the object out of the prefix")}
 	}
 
-	if extension := contentExtension(o.key); config.Format == format.Normal && (extension == ".csv" || extension == ".tsv") && !r.warnedOfCSV {
+	if extension := contentExtension(o.Key); config.Format == format.Normal && (extension == ".csv" || extension == ".tsv") && !r.warnedOfCSV {
 		r.warnedOfCSV = true
 		r.claim.Log.Warn(o.name+" is read line by line, not as CSV (set format: csv, or raw for plain lines)", logging.Surprise)
 	}
 
-	listed := o.object
+	listed := o.Object
 	o.wasStop = false
-	o.records = r.decoder.Open(file.Object{Name: o.name, Size: o.size, Open: func(ctx context.Context, offset int64) (io.ReadCloser, error) {
-		return r.store.download(ctx, listed, offset)
+	o.records = r.decoder.Open(file.Object{Name: o.name, Size: o.Size, Open: func(ctx context.Context, offset int64) (io.ReadCloser, error) {
+		return r.store.download(ctx, listed, blob.Range{Offset: offset})
 	}}, o.place)
 	return nil
 }
@@ -132,12 +132,12 @@ func (r *reader) openRecords(ctx context.Context) error {
 // doesn't prove that.
 func (r *reader) skipCheckpoint(ctx context.Context) error {
 	o := r.current
-	if o.size > checkpoint.MaxRecordBytes || !checkpointKey.MatchString(o.key) {
+	if o.Size > checkpoint.MaxRecordBytes || !checkpointKey.MatchString(o.Key) {
 		return nil
 	}
 
-	body, err := r.store.download(ctx, o.object, 0)
-	if errors.Is(err, errChanged) && o.place.Record == 0 {
+	body, err := r.store.download(ctx, o.Object, blob.Range{})
+	if errors.Is(err, blob.ErrChanged) && o.place.Record == 0 {
 		return connectors.ErrEndOfInput // records change all the time, and a later listing has the new version
 	}
 
@@ -147,12 +147,12 @@ func (r *reader) skipCheckpoint(ctx context.Context) error {
 
 	defer body.Close()
 
-	content, err := io.ReadAll(io.LimitReader(body, o.size))
+	content, err := io.ReadAll(io.LimitReader(body, o.Size))
 	if err != nil {
 		return err
 	}
 
-	if record, err := checkpoint.Decode(content); err == nil && record.RouteUID == checkpointKey.FindStringSubmatch(o.key)[1] {
+	if record, err := checkpoint.Decode(content); err == nil && record.RouteUID == checkpointKey.FindStringSubmatch(o.Key)[1] {
 		return connectors.ErrEndOfInput
 	}
 
@@ -177,7 +177,7 @@ func (r *reader) completeBatch(batch *message.Batch) {
 	var isEnd bool
 	o.place, isEnd = o.records.Place()
 	r.number = o.positions.first + o.place.Record
-	r.countRead(o.size - o.records.BytesLeft())
+	r.countRead(o.Size - o.records.BytesLeft())
 
 	batch.Positions = o.positions
 	if isEnd {
@@ -195,7 +195,7 @@ func (r *reader) endBatch(batch *message.Batch, end message.Position) {
 // countRead updates the lag after n bytes of the current object.
 func (r *reader) countRead(n int64) {
 	if o := r.current; r.round == nil { // the object of an earlier run
-		r.lag.Store(o.size - n)
+		r.lag.Store(o.Size - n)
 	} else {
 		r.lag.Store(max(r.lag.Load()-(n-o.bytesRead), 0))
 		o.bytesRead = n
@@ -203,9 +203,9 @@ func (r *reader) countRead(n int64) {
 }
 
 func (r *reader) finishObject() {
-	r.countRead(r.current.size)
+	r.countRead(r.current.Size)
 	r.current.closeRecords()
-	r.progress.markRead(r.current.object)
+	r.progress.markRead(r.current.Object)
 	r.current = nil
 }
 
@@ -233,27 +233,27 @@ func (r *reader) rejectRecord(ctx context.Context, bad connectors.BadRecord) err
 // continues in the same version, or leaves the object.
 func (r *reader) findObject(ctx context.Context) error {
 	o := r.current
-	listed, err := r.store.listPage(ctx, o.key, "", pageSize)
+	listed, err := r.store.listPage(ctx, o.Key, "", blob.PageSize)
 	if err != nil {
 		return err
 	}
 
-	now, fate := object{}, "deleted"
-	for _, entry := range listed.objects {
-		if entry.key == o.key {
+	now, fate := blob.Object{}, "deleted"
+	for _, entry := range listed.Objects {
+		if entry.Key == o.Key {
 			now, fate = entry, "replaced"
 		}
 	}
 
-	switch isSame := now.key != "" && now.version() == o.positions.token.Version; {
-	case isSame && o.isListed:
-		return fmt.Errorf("object_store: read %s: the store lists version %s, but doesn't return it", o.name, now.version())
+	switch isSame := now.Key != "" && now.Version() == o.positions.token.Version; {
+	case isSame && o.IsListed():
+		return fmt.Errorf("object_store: read %s: the store lists version %s, but doesn't return it", o.name, now.Version())
 	case isSame:
-		o.object, o.isListed = now, true
+		o.Object = now
 		return nil
 	case o.place.Record == 0:
 		r.claim.Log.Warn(fmt.Sprintf("%s was %s before it was read", o.name, fate), logging.Loss)
-	case now.key != "" && now.size == 0:
+	case now.Key != "" && now.Size == 0:
 		r.claim.Log.Warn(fmt.Sprintf("%s was emptied: its records from number %d on are missing", o.name, o.place.Record+1), logging.Loss)
 	default:
 		return &connectors.Error{

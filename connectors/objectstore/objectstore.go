@@ -12,7 +12,6 @@ import (
 	"github.com/mqbridge/mqb/connectors/parts"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/crypt"
-	dial "github.com/mqbridge/mqb/internal/dial/s3"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -80,7 +79,7 @@ func (c *Config) Validate(side route.Side) []error {
 
 	errs := append(c.partOptions().Format.Validate(side), c.Encryption.Validate()...)
 	errs = append(errs, c.refuseInputKeys()...)
-	if _, err := dial.Parse(c.URL); err != nil {
+	if _, err := parseLocation(c.URL); err != nil {
 		errs = append(errs, &route.ConfigError{Field: "url", Msg: err.Error(), Hint: "s3://bucket/prefix"})
 	}
 

@@ -6,21 +6,15 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net/http"
 	"os"
 	"strings"
 	"sync"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-	api "github.com/aws/aws-sdk-go-v2/service/s3"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/checkpoint/s3"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/connectors/parts"
-	"github.com/mqbridge/mqb/internal/access"
-	dial "github.com/mqbridge/mqb/internal/dial/s3"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/route"
@@ -49,12 +43,12 @@ var _ parts.LabelPlace = (*partBucket)(nil)
 // probe tests the conditional writes of the store. One that ignores them would replace the part of another
 // owner. Only name_by: auto accepts such a store, since write_time does too.
 func (s *sink) probe(ctx context.Context, b *partBucket) error {
-	store, err := s3.Open(access.NewContext(ctx, s.spec.Access), s.config.URL)
+	err := b.store.Probe(ctx)
 	if err == nil {
-		return store.Close()
+		return nil
 	}
 
-	isWeak := errors.Is(err, checkpoint.ErrUnsafe) || dial.IsRefusal(err) && b.checkListing(ctx) == nil
+	isWeak := b.failsAs(err, blob.Unsafe) || b.failsAs(err, blob.Denied, blob.Unsupported) && b.checkListing(ctx) == nil
 	if !isWeak || !b.isAuto || s.spec.RequiredDelivery.Compare(route.AtLeastOnce) > 0 {
 		return b.Classify(fmt.Errorf("route %s: object_store: %w", s.spec.Name, err))
 	}
@@ -83,17 +77,18 @@ func (s *sink) openParts(ctx context.Context, claim connectors.Claim, b *partBuc
 // abortLeftovers aborts the multipart uploads of earlier runs. A part is promised before its upload begins,
 // so the record has their names.
 func (b *partBucket) abortLeftovers(ctx context.Context, claim connectors.Claim) error {
-	for _, promise := range claim.Record.Intents {
-		if promise.Bytes <= minChunkBytes {
-			continue
-		}
+	store, ok := b.store.(blob.Aborter)
+	if !ok {
+		return nil
+	}
 
-		if err := claim.Gate(); err != nil {
+	for _, promise := range claim.Record.Intents {
+		err := store.AbortUploads(ctx, b.prefix+promise.Name, promise.Bytes, claim.Gate)
+		if errors.Is(err, connectors.ErrGateClosed) {
 			return err
 		}
 
-		// Smaller parts rarely need a multipart upload, so their routes may lack the permissions.
-		if err := b.abortUploads(ctx, promise.Name); err != nil && promise.Bytes > b.multipartBytes && claim.Log != nil {
+		if err != nil && claim.Log != nil {
 			claim.Log.Warn("an unfinished upload may be left in the bucket (allow ListBucketMultipartUploads and AbortMultipartUpload, or add a lifecycle rule that aborts it)",
 				"part", promise.Name, "error", err, logging.Surprise)
 		}
@@ -114,12 +109,12 @@ func (b *partBucket) EachPart(ctx context.Context, stem string, fn func(string, 
 	group.SetLimit(parallelListings)
 	for _, folder := range append(folders, "") {
 		group.Go(func() error {
-			return b.eachPage(ctx, folder+stem, func(page *api.ListObjectsV2Output) error {
+			return b.eachPage(ctx, folder+stem, func(page blob.Page) error {
 				calling.Lock()
 				defer calling.Unlock()
 
-				for _, object := range page.Contents {
-					if err := fn(strings.TrimPrefix(aws.ToString(object.Key), b.prefix), aws.ToInt64(object.Size)); err != nil {
+				for _, o := range page.Objects {
+					if err := fn(o.Key, o.Size); err != nil {
 						return err
 					}
 				}
@@ -143,9 +138,9 @@ func (b *partBucket) findDateFolders(ctx context.Context) (folders []string, err
 	for range strings.Count(b.dateLayout, "/") {
 		var below []string
 		for _, folder := range folders {
-			err := b.eachPage(ctx, folder, func(page *api.ListObjectsV2Output) error {
-				for _, common := range page.CommonPrefixes {
-					if name := strings.TrimPrefix(aws.ToString(common.Prefix), b.prefix); hasShapeOf(name, b.dateLayout) {
+			err := b.eachPage(ctx, folder, func(page blob.Page) error {
+				for _, name := range page.Folders {
+					if hasShapeOf(name, b.dateLayout) {
 						below = append(below, name)
 					}
 				}
@@ -203,7 +198,7 @@ func (b *partBucket) PublishLabeled(ctx context.Context, spool *os.File, name st
 	}
 
 	hook.At("part.before-link")
-	err = b.put(ctx, upload{name: name, content: io.NewSectionReader(spool, 0, size), metadata: metadata, onlyIfAbsent: b.weakness == nil, gate: b.gate})
+	err = b.put(ctx, blob.Upload{Key: name, Content: io.NewSectionReader(spool, 0, size), Metadata: metadata, OnlyIfAbsent: b.weakness == nil, Gate: b.gate})
 	hook.At("part.linked")
 	return err
 }
@@ -215,7 +210,7 @@ func (b *partBucket) Size(ctx context.Context, name string) (int64, error) {
 
 func (b *partBucket) Stat(ctx context.Context, name string) (int64, parts.Label, error) {
 	out, err := b.head(ctx, name)
-	if b.weakness != nil && dial.Status(err) == http.StatusForbidden {
+	if b.weakness != nil && b.failsAs(err, blob.Denied) {
 		size, err := b.listedSize(ctx, name)
 		return size, parts.Label{}, err
 	}
@@ -224,16 +219,16 @@ func (b *partBucket) Stat(ctx context.Context, name string) (int64, parts.Label,
 		return 0, parts.Label{}, err
 	}
 
-	return aws.ToInt64(out.ContentLength), parts.Label{ID: out.Metadata[metaPromise], Content: out.Metadata[metaContent]}, nil
+	return out.Size, parts.Label{ID: out.Metadata[metaPromise], Content: out.Metadata[metaContent]}, nil
 }
 
 // listedSize finds an object without the right to read it.
 func (b *partBucket) listedSize(ctx context.Context, name string) (int64, error) {
 	size := int64(-1)
-	err := b.eachPage(ctx, name, func(page *api.ListObjectsV2Output) error {
-		for _, object := range page.Contents {
-			if aws.ToString(object.Key) == b.prefix+name {
-				size = aws.ToInt64(object.Size)
+	err := b.eachPage(ctx, name, func(page blob.Page) error {
+		for _, o := range page.Objects {
+			if o.Key == name {
+				size = o.Size
 			}
 		}
 

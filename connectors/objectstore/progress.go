@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -35,8 +36,8 @@ type progress struct {
 
 func (p *progress) isSweeping() bool { return p.ceiling > p.floor }
 
-func (p *progress) isOld(o object) bool {
-	return o.modified <= p.floor || o.modified <= p.ceiling && o.key <= p.cursor
+func (p *progress) isOld(o blob.Object) bool {
+	return o.Modified <= p.floor || o.Modified <= p.ceiling && o.Key <= p.cursor
 }
 
 func (p *progress) isRecent(id uint64) bool {
@@ -45,10 +46,10 @@ func (p *progress) isRecent(id uint64) bool {
 }
 
 // markRead notes that an object was read. It makes a recent object old if a sweep includes it.
-func (p *progress) markRead(o object) {
-	id := o.id()
+func (p *progress) markRead(o blob.Object) {
+	id := o.ID()
 	i, isRecent := slices.BinarySearch(p.recent, id)
-	if o.modified > p.ceiling {
+	if o.Modified > p.ceiling {
 		if !isRecent {
 			p.recent = slices.Insert(p.recent, i, id)
 		}
@@ -61,7 +62,7 @@ func (p *progress) markRead(o object) {
 	}
 
 	if !p.isOld(o) {
-		p.cursor = o.key
+		p.cursor = o.Key
 	}
 
 	p.old.add(id, 1)

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -24,10 +25,10 @@ import (
 // fakeStore has more objects than a server could take in a test, and any modification times. Each
 // object has its key as its only record.
 type fakeStore struct {
-	objects []object // sorted
+	objects []blob.Object // sorted
 	// count and generate replace objects.
 	count    int
-	generate func(i int) object
+	generate func(i int) blob.Object
 
 	now         int64
 	lists, gets int
@@ -41,36 +42,36 @@ func newFakeRig(t *testing.T, store *fakeStore, keys string, lines ...string) *i
 }
 
 func (s *fakeStore) put(key string, modified int64) {
-	i, _ := slices.BinarySearchFunc(s.objects, key, func(o object, key string) int { return cmp.Compare(o.key, key) })
-	s.objects = slices.Insert(s.objects, i, object{key: key, etag: "e", size: int64(len(key) + 1), modified: modified})
+	i, _ := slices.BinarySearchFunc(s.objects, key, func(o blob.Object, key string) int { return cmp.Compare(o.Key, key) })
+	s.objects = slices.Insert(s.objects, i, blob.Object{Key: key, ETag: "e", Size: int64(len(key) + 1), Modified: modified})
 }
 
-func (s *fakeStore) listPage(_ context.Context, _, token string, limit int32) (page, error) {
+func (s *fakeStore) listPage(_ context.Context, _, token string, limit int32) (blob.Page, error) {
 	if s.lists++; s.onList != nil {
 		s.onList()
 	}
 
 	count, at := s.count, s.generate
 	if at == nil {
-		count, at = len(s.objects), func(i int) object { return s.objects[i] }
+		count, at = len(s.objects), func(i int) blob.Object { return s.objects[i] }
 	}
 
-	listed := page{now: time.Unix(s.now, 0)}
-	for i := sort.Search(count, func(i int) bool { return at(i).key > token }); i < count; i++ {
-		if len(listed.objects) == int(limit) {
-			listed.next = at(i - 1).key
+	listed := blob.Page{Now: time.Unix(s.now, 0)}
+	for i := sort.Search(count, func(i int) bool { return at(i).Key > token }); i < count; i++ {
+		if len(listed.Objects) == int(limit) {
+			listed.Next = at(i - 1).Key
 			break
 		}
 
-		listed.objects = append(listed.objects, at(i))
+		listed.Objects = append(listed.Objects, at(i))
 	}
 
 	return listed, nil
 }
 
-func (s *fakeStore) download(_ context.Context, o object, offset int64) (io.ReadCloser, error) {
+func (s *fakeStore) download(_ context.Context, o blob.Object, span blob.Range) (io.ReadCloser, error) {
 	s.gets++
-	return io.NopCloser(strings.NewReader((o.key + "\n")[offset:])), nil
+	return io.NopCloser(strings.NewReader((o.Key + "\n")[span.Offset:])), nil
 }
 
 func (*fakeStore) Close() error { return nil }
@@ -81,16 +82,16 @@ func TestManyObjectsTakeBoundedMemory(t *testing.T) {
 	check(t, err)
 
 	for _, count := range []int{most / 10, most} {
-		store := &fakeStore{count: count, now: 2_000_000_000, generate: func(i int) object {
+		store := &fakeStore{count: count, now: 2_000_000_000, generate: func(i int) blob.Object {
 			key := "events/year=2026/" + strings.Repeat("x", 400) + message.SortKey(int64(i))
-			return object{key: key, etag: "e", size: int64(len(key) + 1), modified: 1_000_000_000 + int64(i*7919%count)}
+			return blob.Object{Key: key, ETag: "e", Size: int64(len(key) + 1), Modified: 1_000_000_000 + int64(i*7919%count)}
 		}}
 
 		r := newFakeRig(t, store, "", "exit_on_empty: true")
 		began, before, peak, largest := time.Now(), liveHeap(), int64(0), 0
 		for i := range count {
 			payloads, err := r.readBatch()
-			if err != nil || payloads[0] != store.generate(i).key {
+			if err != nil || payloads[0] != store.generate(i).Key {
 				t.Fatalf("object %d: %q, %v", i, payloads, err)
 			}
 
@@ -101,7 +102,7 @@ func TestManyObjectsTakeBoundedMemory(t *testing.T) {
 
 		r.expect("")
 		t.Logf("%d objects: %s, %d listings, %d downloads, heap %d KiB, position %d bytes", count, time.Since(began), store.lists, store.gets, peak>>10, largest)
-		if store.lists > 3*count/pageSize+2 || store.gets != count || peak > 2<<20 || largest > 16<<10 {
+		if store.lists > 3*count/blob.PageSize+2 || store.gets != count || peak > 2<<20 || largest > 16<<10 {
 			t.Error("want three listings of the prefix, one download for each object, 2 MiB of heap and positions of 16 KiB")
 		}
 	}
@@ -157,7 +158,7 @@ func TestEachObjectIsReadOnce(t *testing.T) {
 
 				for range min(committed, 5) {
 					gone := read[random.IntN(committed)]
-					store.objects = slices.DeleteFunc(store.objects, func(o object) bool { return o.key == gone })
+					store.objects = slices.DeleteFunc(store.objects, func(o blob.Object) bool { return o.Key == gone })
 				}
 			}
 
@@ -210,8 +211,8 @@ func TestLateObjectsAreNeverSkippedSilently(t *testing.T) {
 	late := add("flood", 300, 4000)
 	r.expectError(connectors.ClassGap, "objects with a modification time before 1970-01-01T01:23:21Z have appeared")
 	for i, o := range store.objects {
-		if strings.HasPrefix(o.key, "flood") {
-			store.objects[i].modified = store.now
+		if strings.HasPrefix(o.Key, "flood") {
+			store.objects[i].Modified = store.now
 		}
 	}
 
@@ -287,7 +288,7 @@ func TestAWaitForYoungObjectsIsExplainedOnce(t *testing.T) {
 
 func TestAnIdlePartitionMakesOneRequestPerInterval(t *testing.T) {
 	t.Parallel()
-	store := &fakeStore{count: 5 * pageSize, generate: func(i int) object { return object{key: message.SortKey(int64(i))} }}
+	store := &fakeStore{count: 5 * blob.PageSize, generate: func(i int) blob.Object { return blob.Object{Key: message.SortKey(int64(i))} }}
 	r := newFakeRig(t, store, "polling_interval_ms: 20")
 
 	began := time.Now()
@@ -328,8 +329,8 @@ func TestPartitionsShareTheObjects(t *testing.T) {
 
 func FuzzPosition(f *testing.F) {
 	p := progress{floor: 1, ceiling: 5}
-	p.markRead(object{key: "a", modified: 3})
-	p.markRead(object{key: "b", modified: 9})
+	p.markRead(blob.Object{Key: "a", Modified: 3})
+	p.markRead(blob.Object{Key: "b", Modified: 9})
 	f.Add(p.toToken().toPosition(2).Token)
 	f.Add([]byte(`{"key":"a","record":3,"old":"AA=="}`))
 

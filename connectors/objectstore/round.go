@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/internal/logging"
 )
 
@@ -28,8 +29,8 @@ type round struct {
 	// the listing may have passed the key of an object that was written just before it.
 	newest int64
 
-	page       page // its objects are those that nextObject hasn't seen yet
-	isDeferred bool // some objects must wait until the position has room for them
+	page       blob.Page // its objects are those that nextObject hasn't seen yet
+	isDeferred bool      // some objects must wait until the position has room for them
 }
 
 // survey is what a listing shows.
@@ -46,16 +47,16 @@ type survey struct {
 func (r *reader) startRound(ctx context.Context) (*round, error) {
 	round := &round{reader: r, progress: &r.progress, began: time.Now()}
 	found := survey{isSorted: true}
-	for round.requests == 0 || round.page.next != "" {
-		if err := round.listPage(ctx, round.page.next); err != nil {
+	for round.requests == 0 || round.page.Next != "" {
+		if err := round.listPage(ctx, round.page.Next); err != nil {
 			return nil, err
 		}
 
 		if round.requests == 1 {
-			found.now = round.page.now
+			found.now = round.page.Now
 		}
 
-		for _, o := range round.page.objects {
+		for _, o := range round.page.Objects {
 			round.surveyObject(&found, o)
 		}
 	}
@@ -69,7 +70,7 @@ func (r *reader) startRound(ctx context.Context) (*round, error) {
 	}
 
 	if round.unread == 0 && !r.progress.isSweeping() {
-		round.page = page{}
+		round.page = blob.Page{}
 	} else if round.requests > 1 {
 		return round, round.listPage(ctx, "")
 	}
@@ -78,7 +79,7 @@ func (r *reader) startRound(ctx context.Context) (*round, error) {
 }
 
 func (r *round) listPage(ctx context.Context, token string) error {
-	page, err := r.reader.store.listPage(ctx, r.reader.source.selection.listPrefix(), token, pageSize)
+	page, err := r.reader.store.listPage(ctx, r.reader.source.selection.listPrefix(), token, blob.PageSize)
 	if err == nil {
 		r.page = page
 		r.requests++
@@ -88,14 +89,14 @@ func (r *round) listPage(ctx context.Context, token string) error {
 }
 
 // isOurs reports whether an object is in the reader's partition, and in its range of time.
-func (r *round) isOurs(o object) bool {
+func (r *round) isOurs(o blob.Object) bool {
 	claim := &r.reader.claim
-	return claim.Times.Contains(time.Unix(o.modified, 0)) && partitionOf(o.key, r.reader.source.config.Partitions) == claim.Partition.PartNumber
+	return claim.Times.Contains(time.Unix(o.Modified, 0)) && partitionOf(o.Key, r.reader.source.config.Partitions) == claim.Partition.PartNumber
 }
 
-func (r *round) surveyObject(found *survey, o object) {
-	found.isSorted = found.isSorted && found.lastKey < o.key
-	found.lastKey = o.key
+func (r *round) surveyObject(found *survey, o blob.Object) {
+	found.isSorted = found.isSorted && found.lastKey < o.Key
+	found.lastKey = o.Key
 	if !r.reader.source.reads(o) {
 		return
 	}
@@ -104,7 +105,7 @@ func (r *round) surveyObject(found *survey, o object) {
 		return
 	}
 
-	switch id := o.id(); {
+	switch id := o.ID(); {
 	case r.progress.isRecent(id):
 		found.recent = append(found.recent, id)
 	case r.progress.isOld(o):
@@ -112,11 +113,11 @@ func (r *round) surveyObject(found *survey, o object) {
 		return
 	default:
 		r.unread++
-		r.unreadBytes += o.size
-		r.newest = max(r.newest, o.modified)
+		r.unreadBytes += o.Size
+		r.newest = max(r.newest, o.Modified)
 	}
 
-	if found.times = append(found.times, o.modified); len(found.times) > 2*maxRecent {
+	if found.times = append(found.times, o.Modified); len(found.times) > 2*maxRecent {
 		slices.Sort(found.times)
 		found.times = slices.Delete(found.times, 0, maxRecent)
 	}
@@ -174,38 +175,38 @@ func (r *round) makeRoom(found *survey) error {
 
 // nextObject returns the next object to read. The caller marks it as read before the next call. ok is
 // false at the end of the round.
-func (r *round) nextObject(ctx context.Context) (o object, ok bool, err error) {
+func (r *round) nextObject(ctx context.Context) (o blob.Object, ok bool, err error) {
 	for {
-		for len(r.page.objects) > 0 {
-			o, r.page.objects = r.page.objects[0], r.page.objects[1:]
+		for len(r.page.Objects) > 0 {
+			o, r.page.Objects = r.page.Objects[0], r.page.Objects[1:]
 			if r.reader.source.reads(o) && r.isOurs(o) && r.admit(o) {
 				return o, true, nil
 			}
 		}
 
-		if r.page.next == "" {
+		if r.page.Next == "" {
 			r.progress.endSweep()
 			return o, false, nil
 		}
 
-		if err := r.listPage(ctx, r.page.next); err != nil {
+		if err := r.listPage(ctx, r.page.Next); err != nil {
 			return o, false, err
 		}
 	}
 }
 
 // admit reports whether an object is read now.
-func (r *round) admit(o object) bool {
+func (r *round) admit(o blob.Object) bool {
 	p := r.progress
-	switch id := o.id(); {
+	switch id := o.ID(); {
 	case p.isRecent(id):
 		p.markRead(o)
 		return false
 	case p.isOld(o):
 		return slices.Contains(r.late, id)
-	case o.modified <= p.ceiling:
+	case o.Modified <= p.ceiling:
 		return true
-	case o.modified > r.newest:
+	case o.Modified > r.newest:
 		return false
 	}
 

@@ -2,7 +2,6 @@ package objectstore
 
 import (
 	"fmt"
-	"net/url"
 	"path"
 	"regexp"
 	"strings"
@@ -10,42 +9,13 @@ import (
 	"github.com/bmatcuk/doublestar/v4"
 	"github.com/zeebo/xxh3"
 
+	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/connectors/parts"
-	dial "github.com/mqbridge/mqb/internal/dial/s3"
 )
-
-// location is what a URL names.
-type location struct {
-	endpoint, bucket string
-	prefix           string // without a slash at its end
-	isFolder         bool   // the URL has one
-}
-
-func parseLocation(raw string) (location, error) {
-	config, err := dial.Parse(raw)
-	if err != nil {
-		return location{}, err
-	}
-
-	u, _ := url.Parse(raw) // dial.Parse has checked it
-	return location{
-		endpoint: strings.ToLower(strings.TrimSuffix(u.Query().Get("endpoint"), "/")),
-		bucket:   config.Bucket, prefix: config.Prefix, isFolder: strings.HasSuffix(u.Path, "/"),
-	}, nil
-}
-
-// asFolder returns the beginning of the keys under the prefix.
-func (l location) asFolder() string {
-	if l.prefix == "" {
-		return ""
-	}
-
-	return l.prefix + "/"
-}
 
 // selection says which keys an input reads: those in a folder, those that match a pattern, or one.
 type selection struct {
-	location
+	blob.Location
 	folder  string // ends with a slash, or is empty
 	pattern string // for the rest of a key; "" matches all
 	single  string // the prefix, if it may also be the key of an object
@@ -57,18 +27,18 @@ func parseSelection(raw string) (selection, error) {
 		return selection{}, err
 	}
 
-	s := selection{location: at, folder: at.asFolder()}
-	if star := strings.IndexByte(at.prefix, '*'); star >= 0 {
-		s.folder = at.prefix[:strings.LastIndexByte(at.prefix[:star], '/')+1]
-		if s.pattern = at.prefix[len(s.folder):]; at.isFolder {
+	s := selection{Location: at, folder: at.Folder()}
+	if star := strings.IndexByte(at.Prefix, '*'); star >= 0 {
+		s.folder = at.Prefix[:strings.LastIndexByte(at.Prefix[:star], '/')+1]
+		if s.pattern = at.Prefix[len(s.folder):]; at.IsFolder {
 			s.pattern += "/**"
 		}
 
 		if !doublestar.ValidatePattern(s.pattern) {
 			return s, fmt.Errorf("%q is not a valid pattern", s.pattern)
 		}
-	} else if !at.isFolder && path.Ext(at.prefix) != "" {
-		s.single = at.prefix
+	} else if !at.IsFolder && path.Ext(at.Prefix) != "" {
+		s.single = at.Prefix
 	}
 
 	return s, nil
@@ -104,7 +74,7 @@ func (s selection) matches(key string) bool {
 }
 
 // urlOf names a key for people.
-func (s selection) urlOf(key string) string { return "s3://" + s.bucket + "/" + key }
+func (s selection) urlOf(key string) string { return s.Root + key }
 
 var (
 	partName      = regexp.MustCompile(`^(part-.*?)-\d{20}-\d{20}`)

@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/connectors/format"
+	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/connectors/parts"
 	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -112,7 +113,7 @@ func (w *batchWriter) writeObject(ctx context.Context, batch *message.Batch, i, 
 	var refused *connectors.RowsError
 	w.text, refused = w.encoder.Append(w.text[:0], batch, i, j)
 	if refused == nil || len(refused.Rows) < j-i {
-		if err := w.put(ctx); isTooLarge(err) {
+		if err := w.put(ctx); w.bucket.failsAs(err, blob.TooLarge) {
 			return batches.TooLarge(err)
 		} else if err != nil {
 			return err
@@ -150,7 +151,7 @@ func (w *batchWriter) put(ctx context.Context) error {
 	}
 
 	name := w.sink.config.directoryOf(time.Now().UTC()) + id.String() + "." + w.sink.options.Extension()
-	if err := w.bucket.put(ctx, upload{name: name, content: sectionOf(content), gate: w.claim.Gate}); err != nil {
+	if err := w.bucket.put(ctx, blob.Upload{Key: name, Content: blob.Bytes(content), Gate: w.claim.Gate}); err != nil {
 		return w.bucket.Classify(fmt.Errorf("route %s: object_store: write %s to %s: %w", w.claim.Route, name, w.bucket, err))
 	}
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -47,10 +48,10 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 	return s, nil
 }
 
-func (s *source) String() string { return s.selection.urlOf(s.selection.prefix) }
+func (s *source) String() string { return s.selection.urlOf(s.selection.Prefix) }
 
 // reads reports whether an object belongs to the input. Empty objects are markers, and have no records.
-func (s *source) reads(o object) bool { return o.size > 0 && s.selection.matches(o.key) }
+func (s *source) reads(o blob.Object) bool { return o.Size > 0 && s.selection.matches(o.Key) }
 
 // Connect implements connectors.Connector. Only the first success costs a request.
 func (s *source) Connect(ctx context.Context) error {
@@ -104,22 +105,22 @@ func (s *source) Check(ctx context.Context) error {
 		return err
 	}
 
-	listed, err := store.listPage(ctx, s.selection.listPrefix(), "", pageSize)
+	listed, err := store.listPage(ctx, s.selection.listPrefix(), "", blob.PageSize)
 	if err != nil {
 		return err
 	}
 
-	for _, o := range listed.objects {
+	for _, o := range listed.Objects {
 		if !s.reads(o) {
 			continue
 		}
 
-		body, err := store.download(ctx, o, o.size-1)
+		body, err := store.download(ctx, o, blob.Range{Offset: o.Size - 1})
 		if err == nil {
 			return body.Close()
 		}
 
-		if !errors.Is(err, errChanged) {
+		if !errors.Is(err, blob.ErrChanged) {
 			return err
 		}
 	}

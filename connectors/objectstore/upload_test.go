@@ -18,12 +18,14 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
+	"github.com/mqbridge/mqb/connectors/objectstore/internal/s3store"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
 // largeRow needs two chunks of the smallest size.
 var largeRow = func() string {
-	row := make([]byte, minChunkBytes+1000)
+	row := make([]byte, s3store.MinChunkBytes+1000)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(row)
 	return strings.ReplaceAll(string(row), "\n", " ")
 }()
@@ -38,7 +40,7 @@ func (r *partsRig) through(handle handler) {
 // openChunked opens a writer that uploads largeRow in chunks, because its requests are limited.
 func (r *partsRig) openChunked(handle handler) connectors.PartRevoker {
 	r.through(func(w http.ResponseWriter, request *http.Request, store http.Handler) {
-		if request.ContentLength > minChunkBytes {
+		if request.ContentLength > s3store.MinChunkBytes {
 			w.WriteHeader(http.StatusRequestEntityTooLarge)
 		} else {
 			handle(w, request, store)
@@ -53,7 +55,7 @@ func (r *partsRig) openBucket() *bucket {
 	r.must(err)
 	r.Cleanup(func() { _ = b.Close() })
 
-	b.multipartBytes = 3
+	b.store.(*s3store.Store).MultipartBytes = 3
 	return b
 }
 
@@ -97,13 +99,13 @@ func TestABucketWithObjectLockGetsObjects(t *testing.T) {
 	owner := r.open("a")
 	in := r.promise(owner, "part")
 	r.must(owner.Publish(t.Context(), in))
-	r.must(r.openBucket().put(t.Context(), upload{name: "large", content: sectionOf([]byte("chunked\n")), onlyIfAbsent: true}))
+	r.must(r.openBucket().put(t.Context(), blob.Upload{Key: "large", Content: blob.Bytes([]byte("chunked\n")), OnlyIfAbsent: true}))
 	r.expectRows("chunked\npart\n")
 
 	for _, name := range []string{in.Name, "large"} {
 		found, err := r.openBucket().head(t.Context(), name)
-		if r.must(err); strings.Contains(aws.ToString(found.ETag), "-") != (name == "large") {
-			t.Errorf("%s has the ETag %s", name, *found.ETag)
+		if r.must(err); strings.Contains(found.ETag, "-") != (name == "large") {
+			t.Errorf("%s has the ETag %s", name, found.ETag)
 		}
 	}
 }
@@ -211,7 +213,7 @@ func TestMultipartUploads(t *testing.T) {
 
 			store.ServeHTTP(w, request)
 		})
-		r.open("a", checkpoint.Intent{Name: "part", Bytes: multipartBytes + 1})
+		r.open("a", checkpoint.Intent{Name: "part", Bytes: s3store.DefaultMultipartBytes + 1})
 		if !strings.Contains(r.log.String(), "allow ListBucketMultipartUploads") {
 			r.Errorf("no warning in:\n%s", &r.log)
 		}
@@ -227,7 +229,7 @@ func TestMultipartUploads(t *testing.T) {
 
 			store.ServeHTTP(w, request)
 		})
-		r.must(r.openBucket().put(r.Context(), upload{name: "part-1", content: sectionOf([]byte("chunked")), onlyIfAbsent: true}))
+		r.must(r.openBucket().put(r.Context(), blob.Upload{Key: "part-1", Content: blob.Bytes([]byte("chunked")), OnlyIfAbsent: true}))
 		r.expectRows("chunked")
 		r.expectUploads(0)
 	})
@@ -256,15 +258,15 @@ func TestMultipartUploads(t *testing.T) {
 					complete(w, request, store)
 				default:
 					_, name, _ := strings.Cut(request.URL.Path, direct.prefix)
-					direct.removeProbes(request.Context(), name) // now the condition holds
+					blob.RemoveProbes(request.Context(), direct.store, direct.prefix+name) // now the condition holds
 					store.ServeHTTP(w, request)
 				}
 			})
 
 			b := r.openBucket()
-			r.must(b.put(r.Context(), upload{name: "part-1", content: sectionOf([]byte("first")), onlyIfAbsent: true}))
+			r.must(b.put(r.Context(), blob.Upload{Key: "part-1", Content: blob.Bytes([]byte("first")), OnlyIfAbsent: true}))
 			probes.Store(0)
-			if err := b.put(r.Context(), upload{name: "part-1", content: sectionOf([]byte("second")), onlyIfAbsent: true}); !errors.Is(err, fs.ErrExist) {
+			if err := b.put(r.Context(), blob.Upload{Key: "part-1", Content: blob.Bytes([]byte("second")), OnlyIfAbsent: true}); !errors.Is(err, fs.ErrExist) {
 				r.Errorf("the second upload: %v", err)
 			}
 
@@ -295,8 +297,8 @@ func TestAnswersThatProveNothing(t *testing.T) {
 	b := r.openBucket()
 	_, listed := b.listPage(t.Context(), "", "", 1)
 	for what, err := range map[string]error{
-		"PUT":                  b.put(t.Context(), upload{name: "a", content: sectionOf([]byte("a"))}),
-		"multipart upload":     b.put(t.Context(), upload{name: "b", content: sectionOf([]byte("chunked"))}),
+		"PUT":                  b.put(t.Context(), blob.Upload{Key: "a", Content: blob.Bytes([]byte("a"))}),
+		"multipart upload":     b.put(t.Context(), blob.Upload{Key: "b", Content: blob.Bytes([]byte("chunked"))}),
 		"listing of an output": b.checkListing(t.Context()),
 		"listing of an input":  listed,
 	} {
@@ -329,12 +331,13 @@ func TestAStoreThatFallsSilent(t *testing.T) {
 	})
 
 	b := r.openBucket()
-	r.must(b.putWhole(t.Context(), upload{name: "a", content: sectionOf([]byte("row\n"))}))
+	b.store.(*s3store.Store).MultipartBytes = s3store.DefaultMultipartBytes
+	r.must(b.put(t.Context(), blob.Upload{Key: "a", Content: blob.Bytes([]byte("row\n"))}))
 	r.expectRows("row\n")
 
-	listed, err := direct.listPage(t.Context(), "", "", pageSize)
+	listed, err := direct.listPage(t.Context(), "", "", blob.PageSize)
 	r.must(err)
-	body, err := b.download(t.Context(), listed.objects[0], 0)
+	body, err := b.download(t.Context(), listed.Objects[0], blob.Range{})
 	r.must(err)
 	defer body.Close()
 

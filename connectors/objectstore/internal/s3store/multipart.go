@@ -1,8 +1,7 @@
-package objectstore
+package s3store
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -15,16 +14,17 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	dial "github.com/mqbridge/mqb/internal/dial/s3"
 )
 
 // S3 calls the pieces of a multipart upload parts. Here they are chunks, since a part is a whole object.
 const (
-	// multipartBytes is the size above which objects are uploaded in chunks. Parts of the default size are below it.
-	multipartBytes = 100 << 20
-	chunkBytes     = 16 << 20
-	// minChunkBytes and maxChunks are limits of S3.
-	minChunkBytes = 5 << 20
+	// DefaultMultipartBytes is the size above which objects are uploaded in chunks. Parts of the default size are below it.
+	DefaultMultipartBytes = 100 << 20
+	chunkBytes            = 16 << 20
+	// MinChunkBytes and maxChunks are limits of S3.
+	MinChunkBytes = 5 << 20
 	maxChunks     = 10_000
 	// parallelChunks is how many chunks of an object are sent at once. They are streamed from its file.
 	parallelChunks = 4
@@ -33,47 +33,45 @@ const (
 	assemblyPerChunk = time.Second
 	// assemblyTimeout is added for the whole request, since S3 sends spaces for as long as it works.
 	assemblyTimeout = 10 * time.Minute
-	// cleanupTimeout bounds a request that removes what has failed. It delays the end of a run.
-	cleanupTimeout = 3 * time.Second
 )
 
 var errNoMultipart = errors.New("multipart uploads are not possible")
 
 // multipart is an upload that has begun.
 type multipart struct {
-	upload
+	blob.Upload
 	id        *string
 	algorithm dial.Algorithm
 }
 
 // putInChunks creates an object with a multipart upload, or returns errNoMultipart.
-func (b *bucket) putInChunks(ctx context.Context, u upload, chunkSize int64) error {
-	if u.onlyIfAbsent {
-		if err := b.checkMultipart(ctx); err != nil {
+func (s *Store) putInChunks(ctx context.Context, u blob.Upload, chunkSize int64) error {
+	if u.OnlyIfAbsent {
+		if err := s.checkMultipart(ctx); err != nil {
 			return err
 		}
 	}
 
-	chunkSize = max(chunkSize, u.content.Size()/maxChunks+1)
-	err := b.runMultipart(ctx, u, chunkSize)
+	chunkSize = max(chunkSize, u.Content.Size()/maxChunks+1)
+	err := s.runMultipart(ctx, u, chunkSize)
 	if isOvertaken(err) {
 		// Another route with the same name may have taken this upload for a leftover. If this run
 		// ended, the next one would do the same to that route.
-		err = b.runMultipart(ctx, u, chunkSize)
+		err = s.runMultipart(ctx, u, chunkSize)
 	}
 
 	return err
 }
 
 // runMultipart makes one multipart upload, and aborts it if it fails.
-func (b *bucket) runMultipart(ctx context.Context, u upload, chunkSize int64) error {
-	algorithm := b.client.Algorithm()
-	in := &api.CreateMultipartUploadInput{Bucket: &b.client.Bucket, Key: b.key(u.name), Metadata: u.metadata}
+func (s *Store) runMultipart(ctx context.Context, u blob.Upload, chunkSize int64) error {
+	algorithm := s.client.Algorithm()
+	in := &api.CreateMultipartUploadInput{Bucket: &s.client.Bucket, Key: &u.Key, Metadata: u.Metadata}
 	if algorithm == dial.CRC32 {
 		in.ChecksumAlgorithm = types.ChecksumAlgorithmCrc32
 	}
 
-	created, err := b.client.API.CreateMultipartUpload(ctx, in, u.checkGate)
+	created, err := s.client.API.CreateMultipartUpload(ctx, in, checkGate(u))
 	if err != nil {
 		return markRefusal(err)
 	}
@@ -83,15 +81,15 @@ func (b *bucket) runMultipart(ctx context.Context, u upload, chunkSize int64) er
 	}
 
 	begun := multipart{u, created.UploadId, algorithm}
-	chunks, err := b.sendChunks(ctx, begun, chunkSize)
+	chunks, err := s.sendChunks(ctx, begun, chunkSize)
 	if err == nil {
-		err = b.completeUpload(ctx, begun, chunks)
+		err = s.completeUpload(ctx, begun, chunks)
 	}
 
 	if err != nil {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), blob.CleanupTimeout)
 		defer cancel()
-		_ = b.abortUpload(ctx, u.name, created.UploadId) // the next run tries again, and warns
+		_ = s.abortUpload(ctx, u.Key, created.UploadId) // the next run tries again, and warns
 	}
 
 	return markRefusal(err)
@@ -105,16 +103,16 @@ func markRefusal(err error) error {
 	return err
 }
 
-func (b *bucket) sendChunks(ctx context.Context, u multipart, chunkSize int64) ([]types.CompletedPart, error) {
-	size := u.content.Size()
+func (s *Store) sendChunks(ctx context.Context, u multipart, chunkSize int64) ([]types.CompletedPart, error) {
+	size := u.Content.Size()
 	chunks := make([]types.CompletedPart, (size+chunkSize-1)/chunkSize)
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(parallelChunks)
 	for i := range chunks {
 		group.Go(func() (err error) {
 			offset := int64(i) * chunkSize
-			content := io.NewSectionReader(u.content, offset, min(chunkSize, size-offset))
-			chunks[i], err = b.sendChunk(ctx, u, int32(i+1), content) // #nosec G115 -- at most maxChunks
+			content := io.NewSectionReader(u.Content, offset, min(chunkSize, size-offset))
+			chunks[i], err = s.sendChunk(ctx, u, int32(i+1), content) // #nosec G115 -- at most maxChunks
 			return err
 		})
 	}
@@ -122,7 +120,7 @@ func (b *bucket) sendChunks(ctx context.Context, u multipart, chunkSize int64) (
 	return chunks, group.Wait()
 }
 
-func (b *bucket) sendChunk(ctx context.Context, u multipart, number int32, content *io.SectionReader) (types.CompletedPart, error) {
+func (s *Store) sendChunk(ctx context.Context, u multipart, number int32, content *io.SectionReader) (types.CompletedPart, error) {
 	if err := ctx.Err(); err != nil {
 		return types.CompletedPart{}, err
 	}
@@ -132,10 +130,10 @@ func (b *bucket) sendChunk(ctx context.Context, u multipart, number int32, conte
 		return types.CompletedPart{}, err
 	}
 
-	out, err := b.client.API.UploadPart(ctx, &api.UploadPartInput{
-		Bucket: &b.client.Bucket, Key: b.key(u.name), UploadId: u.id, PartNumber: &number,
+	out, err := s.client.API.UploadPart(ctx, &api.UploadPartInput{
+		Bucket: &s.client.Bucket, Key: &u.Key, UploadId: u.id, PartNumber: &number,
 		Body: content, ChecksumCRC32: sum.CRC32, ContentMD5: sum.MD5,
-	}, u.checkGate)
+	}, checkGate(u.Upload))
 	if err != nil {
 		return types.CompletedPart{}, err
 	}
@@ -144,30 +142,30 @@ func (b *bucket) sendChunk(ctx context.Context, u multipart, number int32, conte
 }
 
 // completeUpload makes the object visible. This request has the condition.
-func (b *bucket) completeUpload(ctx context.Context, u multipart, chunks []types.CompletedPart) error {
+func (s *Store) completeUpload(ctx context.Context, u multipart, chunks []types.CompletedPart) error {
 	assembly := time.Duration(len(chunks)) * assemblyPerChunk
 	ctx, cancel := context.WithTimeout(ctx, assemblyTimeout+assembly)
 	defer cancel()
 
-	out, err := b.client.API.CompleteMultipartUpload(ctx, &api.CompleteMultipartUploadInput{
-		Bucket: &b.client.Bucket, Key: b.key(u.name), UploadId: u.id, IfNoneMatch: u.condition(),
+	out, err := s.client.API.CompleteMultipartUpload(ctx, &api.CompleteMultipartUploadInput{
+		Bucket: &s.client.Bucket, Key: &u.Key, UploadId: u.id, IfNoneMatch: condition(u.Upload),
 		MultipartUpload: &types.CompletedMultipartUpload{Parts: chunks},
-	}, u.checkGate, b.client.AllowWork(assembly))
+	}, checkGate(u.Upload), s.client.AllowWork(assembly))
 	if err != nil {
-		return b.explainFailure(ctx, u.upload, err)
+		return s.explainFailure(ctx, u.Upload, err)
 	}
 
 	// S3 sends status 200 before it begins. Other stores report success for a repeated request while the first
 	// one still runs. An output without conditions may lack the permission to look.
-	if etag := aws.ToString(out.ETag); u.onlyIfAbsent || etag == "" {
-		return b.confirm(ctx, u.upload, etag)
+	if etag := aws.ToString(out.ETag); u.OnlyIfAbsent || etag == "" {
+		return s.confirm(ctx, u.Upload, etag)
 	}
 
 	return nil
 }
 
-func (b *bucket) abortUpload(ctx context.Context, name string, id *string) error {
-	_, err := b.client.API.AbortMultipartUpload(ctx, &api.AbortMultipartUploadInput{Bucket: &b.client.Bucket, Key: b.key(name), UploadId: id})
+func (s *Store) abortUpload(ctx context.Context, key string, id *string) error {
+	_, err := s.client.API.AbortMultipartUpload(ctx, &api.AbortMultipartUploadInput{Bucket: &s.client.Bucket, Key: &key, UploadId: id})
 	if dial.Code(err) == "NoSuchUpload" {
 		return nil
 	}
@@ -175,19 +173,36 @@ func (b *bucket) abortUpload(ctx context.Context, name string, id *string) error
 	return err
 }
 
-// abortUploads aborts the unfinished uploads of an object. No listing of objects shows them, but they cost money.
-func (b *bucket) abortUploads(ctx context.Context, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
+// AbortUploads implements blob.Aborter. No listing of objects shows unfinished uploads, but they cost money.
+func (s *Store) AbortUploads(ctx context.Context, key string, size int64, gate func() error) error {
+	if size <= MinChunkBytes {
+		return nil
+	}
+
+	if err := gate(); err != nil {
+		return err
+	}
+
+	// Smaller objects rarely need a multipart upload, so their routes may lack the permissions.
+	if err := s.abortAll(ctx, key); size > s.MultipartBytes {
+		return err
+	}
+
+	return nil
+}
+
+func (s *Store) abortAll(ctx context.Context, key string) error {
+	ctx, cancel := context.WithTimeout(ctx, blob.CallTimeout)
 	defer cancel()
 
-	listed, err := b.client.API.ListMultipartUploads(ctx, &api.ListMultipartUploadsInput{Bucket: &b.client.Bucket, Prefix: b.key(name)})
+	listed, err := s.client.API.ListMultipartUploads(ctx, &api.ListMultipartUploadsInput{Bucket: &s.client.Bucket, Prefix: &key})
 	if err != nil {
 		return err
 	}
 
 	for _, unfinished := range listed.Uploads {
-		if aws.ToString(unfinished.Key) == b.prefix+name {
-			err = errors.Join(err, b.abortUpload(ctx, name, unfinished.UploadId))
+		if aws.ToString(unfinished.Key) == key {
+			err = errors.Join(err, s.abortUpload(ctx, key, unfinished.UploadId))
 		}
 	}
 
@@ -196,14 +211,14 @@ func (b *bucket) abortUploads(ctx context.Context, name string) error {
 
 // checkMultipart remembers what probeMultipart has found, since each probe may leave objects that can't be
 // deleted. A denial is not remembered: the operator may grant the permission.
-func (b *bucket) checkMultipart(ctx context.Context) error {
-	if verdict := b.multipartVerdict.Load(); verdict != nil {
+func (s *Store) checkMultipart(ctx context.Context) error {
+	if verdict := s.multipartVerdict.Load(); verdict != nil {
 		return *verdict
 	}
 
-	err := b.probeMultipart(ctx)
+	err := s.probeMultipart(ctx)
 	if err == nil || errors.Is(err, errNoMultipart) && dial.Status(err) != http.StatusForbidden {
-		b.multipartVerdict.Store(&err)
+		s.multipartVerdict.Store(&err)
 	}
 
 	return err
@@ -211,22 +226,22 @@ func (b *bucket) checkMultipart(ctx context.Context) error {
 
 // probeMultipart returns errNoMultipart unless the store checks the condition of a multipart upload. A store
 // may honor that of a PUT and still ignore this one. An old owner could then replace a part.
-func (b *bucket) probeMultipart(ctx context.Context) error {
-	taken, free := ".mqb-probe/"+rand.Text(), ".mqb-probe/"+rand.Text()
-	defer b.removeProbes(ctx, taken, free)
+func (s *Store) probeMultipart(ctx context.Context) error {
+	taken, free := blob.ProbeKey(s.folder), blob.ProbeKey(s.folder)
+	defer blob.RemoveProbes(ctx, s, taken, free)
 
 	const old, content = "old", "multipart"
-	if err := b.putWhole(ctx, upload{name: taken, content: sectionOf([]byte(old))}); err != nil {
+	if err := s.putWhole(ctx, blob.Upload{Key: taken, Content: blob.Bytes([]byte(old))}); err != nil {
 		return err
 	}
 
-	for name, want := range map[string]string{taken: old, free: content} {
-		err := b.runMultipart(ctx, upload{name: name, content: sectionOf([]byte(content)), onlyIfAbsent: true}, minChunkBytes)
+	for key, want := range map[string]string{taken: old, free: content} {
+		err := s.runMultipart(ctx, blob.Upload{Key: key, Content: blob.Bytes([]byte(content)), OnlyIfAbsent: true}, MinChunkBytes)
 		if err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
 
-		stored, err := b.Read(ctx, name)
+		stored, err := blob.ReadAll(ctx, s, key, MinChunkBytes)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -237,14 +252,4 @@ func (b *bucket) probeMultipart(ctx context.Context) error {
 	}
 
 	return nil
-}
-
-// removeProbes deletes objects if the credentials allow it.
-func (b *bucket) removeProbes(ctx context.Context, names ...string) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
-	defer cancel()
-
-	for _, name := range names {
-		_, _ = b.client.API.DeleteObject(ctx, &api.DeleteObjectInput{Bucket: &b.client.Bucket, Key: b.key(name)})
-	}
 }
