@@ -52,7 +52,7 @@ func ExampleNewRegistry() {
 routes:
   shout:
     input:
-      middlewares: [{upper: {prefix: "> "}}]
+      steps: [{upper: {prefix: "> "}}]
       file: {path: in.txt, format: raw}
     output:
       file: {path: out.txt, format: raw}

@@ -5,7 +5,7 @@ routes:
     input:
       # The ids start with 1000, which leaves the numbers below 10000 to you.
       static: '{"id": 1000${gen:counter}, "amount": ${gen:random(1,500)}}'
-      middlewares:
+      steps:
         - limiter: {messages_per_second: 10}
     output:
       kafka: {url: "kafka:9092", topic: payments, transactions: true}

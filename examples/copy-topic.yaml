@@ -5,7 +5,7 @@ routes:
   migrate:
     input:
       kafka: {url: "${FROM}", topic: events, group_id: migrate}
-      middlewares:
+      steps:
         - limiter: {messages_per_second: 5000}
     output:
       kafka: {url: "${TO}", topic: events}

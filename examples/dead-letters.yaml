@@ -9,7 +9,7 @@ routes:
       file: {path: readings.csv, format: csv}
     output:
       sqlx: {url: "${DATABASE_URL}", table: readings, columns: auto}
-      middlewares:
+      steps:
         - dlq:
             endpoint:
               file: {path: rejected.jsonl, format: json}

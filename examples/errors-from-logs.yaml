@@ -6,7 +6,7 @@ routes:
   errors:
     input:
       file: {path: "logs/*.log", format: raw}
-      middlewares:
+      steps:
         - filter: level in ["error", "fatal"]
     output:
       sqlx: {url: "${DATABASE_URL}", table: errors, columns: auto}

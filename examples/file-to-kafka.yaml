@@ -6,7 +6,7 @@ routes:
   publish:
     input:
       file: {path: orders.jsonl, format: raw}
-      middlewares:
+      steps:
         - id: "${payload:customer}"
     output:
       kafka: {url: "${KAFKA:-localhost:9092}", topic: orders, partition_key: mqb.id}

@@ -5,7 +5,8 @@ routes:
   reshape:
     input:
       file: {path: orders.csv, format: csv}
-      middlewares: # records pass them from the last to the first, so the filter sees the old names
+      steps:
+        - filter: country == "DE" && amount > 100
         - transform:
             mapping:
               orderId: "${payload:id}"
@@ -16,6 +17,5 @@ routes:
               properties:
                 orderId: {type: integer}
                 total: {type: number}
-        - filter: country == "DE" && amount > 100
     output:
       file: {path: german-orders.jsonl, format: raw}

@@ -7,7 +7,7 @@ routes:
   events:
     input:
       sqlx: {url: "${DATABASE_URL}", table: outbox, order_column: seq, delete_after_read: true}
-      middlewares:
+      steps:
         - outbox: {key: aggregate_id}
     output:
       kafka: {url: "${KAFKA:-localhost:9092}", topic: "shop.${metadata:aggregate_type}", transactions: true}

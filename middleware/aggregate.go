@@ -93,7 +93,7 @@ type AggregateEntry struct {
 // Summary implements route.Summarizer.
 func (*AggregateConfig) Summary() string {
 	return "Keeps a state for each key, such as a sum or a moving average, and writes it into each message:\n\n" +
-		"```yaml\nmiddlewares:\n  - aggregate:\n      store: postgres://db/telemetry\n      key: \"${payload:sensor_id}\"\n      into: sensor\n      fields: {readings: count, highest: max(value), average: \"ema(value, 5m)\"}\n```\n\n" +
+		"```yaml\nsteps:\n  - aggregate:\n      store: postgres://db/telemetry\n      key: \"${payload:sensor_id}\"\n      into: sensor\n      fields: {readings: count, highest: max(value), average: \"ema(value, 5m)\"}\n```\n\n" +
 		"| | |\n|---|---|\n" +
 		"| `count` | Number of messages |\n" +
 		"| `sum(f)`, `min(f)`, `max(f)`, `last(f)`, `mean(f)` | Of the field `f` |\n" +

@@ -65,7 +65,7 @@ type metadataTemplate struct {
 // Summary implements route.Summarizer.
 func (*LookupConfig) Summary() string {
 	return "Asks a service about each message and adds the answer to the payload:\n\n" +
-		"```yaml\nmiddlewares:\n  - lookup:\n      from: {http: {url: \"http://users:8080\"}}\n      metadata: {http_path: \"/users/${payload:user_id}\", http_method: GET}\n      into: user\n```\n\n" +
+		"```yaml\nsteps:\n  - lookup:\n      from: {http: {url: \"http://users:8080\"}}\n      metadata: {http_path: \"/users/${payload:user_id}\", http_method: GET}\n      into: user\n```\n\n" +
 		"Services that can do so answer a whole batch with one request. An answer that isn't JSON becomes a string. An empty answer and HTTP status 404 become `null`. " +
 		"The metadata `lookup.found` is then `false`, and otherwise `true`, for example for a `switch`. With several `entries` it is `true` if all of them found something, and each has its own `lookup.<into>.found`.\n\n" +
 		"Values in `http_path` and `http_query` are escaped, so each stays one segment of the path or one value of the query. `${payload:file | raw}` may have several segments. " +
@@ -117,7 +117,7 @@ func (e *LookupEntry) compile() (err error) {
 	case e.From == nil:
 		return fail("from", "is required", "an output that answers, such as http")
 	case len(e.From.Middlewares) > 0:
-		return fail("from", "middlewares of this endpoint are not supported yet", "list them with those of the route")
+		return fail("from", "steps of this endpoint are not supported yet", "list them with those of the route")
 	case e.Into == "":
 		return fail("into", "is required", "the field for the answer, or $ for the whole payload")
 	}

@@ -61,7 +61,7 @@ type PackConfig struct {
 
 // Summary implements route.Summarizer.
 func (*PackConfig) Summary() string {
-	return "Puts the messages of a batch into one, for brokers that charge or work per message. `unpack` takes them apart again. The packed message has no metadata but `mqb.pack.count` and its own id. To compress it, list `compression` before `pack`."
+	return "Puts the messages of a batch into one, for brokers that charge or work per message. `unpack` takes them apart again. The packed message has no metadata but `mqb.pack.count` and its own id. To compress it, list `compression` after `pack` in `steps`."
 }
 
 // UnpackConfig configures unpack.
@@ -73,7 +73,7 @@ type UnpackConfig struct {
 
 // Summary implements route.Summarizer.
 func (*UnpackConfig) Summary() string {
-	return "Takes apart the messages that `pack` has put together. The source is told when all of them are done. If one of them stops the route, all are read again. List `compression` after `unpack`."
+	return "Takes apart the messages that `pack` has put together. The source is told when all of them are done. If one of them stops the route, all are read again. List `compression` before `unpack` in `steps`."
 }
 
 // The head of format mqb: magic, version and flags. Then follow the number of messages and each

@@ -12,7 +12,7 @@ func timeoutType() connectors.MiddlewareType {
 		MiddlewareType: writeRuleType("timeout", route.MiddlewareCapabilities{OnDLQ: true}, func() any { return new(TimeoutConfig) }),
 		ConfigureWrites: func(config any, s *connectors.WritePolicy) {
 			d := config.(*TimeoutConfig).Timeout
-			if s.Retry != nil { // listed after retry
+			if s.Retry != nil { // a record passes it before retry
 				s.Timeout = d
 			} else {
 				s.AttemptTimeout = d
@@ -28,5 +28,5 @@ type TimeoutConfig struct {
 
 // Summary implements route.Summarizer.
 func (*TimeoutConfig) Summary() string {
-	return "Limits the time of a write. A write that takes longer fails with a temporary error. List `timeout` before `retry` to limit each attempt, or after it to limit all attempts together. If a commit takes longer, the route restarts and checks whether the commit succeeded."
+	return "Limits the time of a write. A write that takes longer fails with a temporary error. In `steps`, list `timeout` after `retry` to limit each attempt, or before it to limit all attempts together. If a commit takes longer, the route restarts and checks whether the commit succeeded."
 }

@@ -88,7 +88,7 @@ element is a record, except in .jsonl files. Files named .gz, .zst or .lz4 are c
 Text is UTF-8, or UTF-16 with a byte order mark. For another encoding, write
 'orders.csv?encoding=windows-1252'.
 
-Add middlewares after a bar: 'orders.csv|filter?amount > 10|limiter?messages_per_second=5'.
+Steps run from left to right: 'orders.csv|filter?amount > 10|limiter?messages_per_second=5'.
 They run in this order.
 
 DST can have several outputs, each of which is a URI. Write %26 for & and %7C for | in them:

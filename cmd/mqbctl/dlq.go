@@ -251,7 +251,7 @@ The exit code is 1 if a selected letter is still in the dlq.`,
 	f.StringVar(&at, "at", "", "enter at this `step` instead, such as input, output or output/archive")
 	f.StringVar(&d.to, "to", "", "with --dlq: the `DST` of the copy")
 	f.BoolVar(&d.allCopies, "all-copies", false, "with --dlq: send the letters of several copies to that DST")
-	f.StringVar(&d.from, "from", "", "with --dlq: the `SRC` of the copy, for letters that haven't passed its middlewares; it is not read")
+	f.StringVar(&d.from, "from", "", "with --dlq: the `SRC` of the copy, for letters that haven't passed its steps; it is not read")
 	f.StringVar(&d.copyFilter, "copy-filter", "", "with --from: the `expression` that the copy had as --filter")
 	f.StringVar(&d.dataDir, "data-dir", defaultDataDir, "with --file or --dlq: the `directory` of the run or copy")
 

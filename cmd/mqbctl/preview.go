@@ -38,15 +38,15 @@ func (c *cli) previewCommand() *cobra.Command {
 	var o previewOptions
 	cmd := &cobra.Command{
 		Use:   "preview FILE [ROUTE]",
-		Short: "Show real records before and after the middlewares, and change nothing",
-		Long: `Show the first records of a route's input, and what its middlewares make of them. Name
+		Short: "Show real records before and after the steps, and change nothing",
+		Long: `Show the first records of a route's input, and what its steps make of them. Name
 the ROUTE if the file has several. The command needs no cluster.
 
 A preview acknowledges nothing, stores nothing and opens no output, so the route may
 run at the same time. It starts at the oldest records, or at --since. Inputs that can't
 be read without taking a record, such as most queues, are refused.
 
-Middlewares with a state, such as deduplication, start with an empty one in memory.
+Steps with a state, such as deduplication, start with an empty one in memory.
 Records stop before a lookup, whose requests may have effects, unless you add --lookups.`,
 		Example: `  mqbctl preview routes.yaml
   mqbctl preview routes.yaml orders --since 15m --limit 3 -o json`,

@@ -140,7 +140,7 @@ func (c *stage) startRoute(ctx context.Context, dir string) error {
 	spec := fmt.Sprintf(`routes:
   orders:
     input:
-      middlewares:
+      steps:
         - limiter: {messages_per_second: %d}
       file: {path: "%s", format: csv}
     output:

@@ -3,7 +3,7 @@ routes:
   orders:
     input:
       file: {path: "/files/in/*.csv", format: csv}
-      middlewares:
+      steps:
         - limiter: {messages_per_second: 200}
     output:
       file: {path: /files/out, format: raw, name_by: source_position}
