@@ -1,0 +1,273 @@
+package avro
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/typed/fields"
+	"github.com/mqbridge/mqb/internal/typed/scalar"
+	"github.com/mqbridge/mqb/internal/typed/spell"
+	"github.com/mqbridge/mqb/message"
+)
+
+var (
+	errMissing  = errors.New("is missing, and has no valid default in the schema (set the field, or give it a default)")
+	errTooLarge = fmt.Errorf("the record is larger than %d bytes as Avro", maxMessageBytes)
+)
+
+// encoder converts JSON to binary values. After an error, the result of its methods means nothing.
+type encoder struct {
+	reader    fields.Reader
+	maxLength int // of dst
+
+	// These serve to choose the branches of unions.
+	fidelity   fidelity
+	trialBytes int // how many bytes of JSON may still be tried in vain
+	decoder    decoder
+	scratch    []byte
+}
+
+func (e *encoder) encode(dst, payload []byte, root *node, row message.Row) ([]byte, error) {
+	value, err := e.reader.Begin(payload, row)
+	if err != nil {
+		return dst, err
+	}
+
+	e.maxLength, e.trialBytes = len(dst)+maxMessageBytes, minTrialBytes+maxTrials*len(payload)
+	out, err := e.appendValue(dst, root, value)
+	switch {
+	case e.trialBytes < 0:
+		return dst, errAmbiguous
+	case errors.Is(err, errTooLarge) || len(out) > e.maxLength:
+		return dst, errTooLarge
+	case err != nil:
+		return dst, fields.InPayload(err)
+	}
+
+	return out, nil
+}
+
+func (e *encoder) appendValue(dst []byte, n *node, value fields.Value) ([]byte, error) {
+	switch n.kind {
+	case kindUnion:
+		return e.appendUnion(dst, n, value)
+	case kindRecord:
+		return e.appendRecord(dst, n, value)
+	case kindArray, kindMap:
+		return e.appendCollection(dst, n, value)
+	}
+
+	if e.fidelity > anyConversion {
+		return e.appendFaithfully(dst, n, value)
+	}
+
+	return e.appendScalar(dst, n, value)
+}
+
+func (e *encoder) appendRecord(dst []byte, record *node, object fields.Value) ([]byte, error) {
+	values, err := e.reader.Match(object, record.column.Native, record.indexes, len(record.fields))
+	if err != nil {
+		return nil, err
+	}
+	defer e.reader.Release(values)
+
+	for i, value := range values {
+		f := &record.fields[i]
+		switch {
+		case len(dst) > e.maxLength:
+			err = errTooLarge
+		case value.JSON != nil:
+			dst, err = e.appendValue(dst, f.node, value)
+		case e.fidelity == sameText:
+			err = errMissing
+		case f.hasDefault:
+			dst = append(dst, f.encodedDefault...)
+		case !f.node.isNullable():
+			err = errMissing
+		case f.node.kind == kindUnion:
+			dst = appendCount(dst, f.node.nullBranch)
+		}
+
+		if err != nil {
+			return nil, e.reader.InField(f.name, err)
+		}
+	}
+
+	return dst, nil
+}
+
+func (e *encoder) appendCollection(dst []byte, n *node, value fields.Value) (_ []byte, err error) {
+	text := e.reader.Container(value)
+	items, ok := jsontext.NewElements(text)
+	if n.kind == kindMap {
+		items, ok = jsontext.NewMembers(text)
+	}
+
+	if !ok {
+		return nil, e.reader.Unfit(value, n.column.Native)
+	}
+
+	dst, start := openBlock(dst)
+	count := 0
+	for ; items.Next(); count++ {
+		if len(dst) > e.maxLength {
+			return nil, errTooLarge
+		}
+
+		if n.kind == kindMap {
+			dst = appendBytes(dst, e.reader.Unescape(items.Name))
+		}
+
+		switch dst, err = e.appendValue(dst, n.element, value.Part(items.Value)); {
+		case err == nil:
+		case e.reader.IsQuiet:
+			return nil, fields.ErrRefused
+		case n.kind == kindMap:
+			return nil, fields.InField(string(items.Name), err)
+		default:
+			return nil, fields.InElement(count, err)
+		}
+	}
+
+	return closeBlock(dst, start, count), nil
+}
+
+func (e *encoder) appendScalar(dst []byte, n *node, value fields.Value) ([]byte, error) {
+	switch {
+	case n.kind == kindNull && (value.IsNull() || value.IsEmptyCell()):
+		return dst, nil
+	case n.kind == kindJSON && value.IsNull():
+		return appendBytes(dst, value.JSON), nil
+	case n.kind == kindNull || value.IsNull():
+		return nil, e.reader.Unfit(value, n.column.Native)
+	}
+
+	switch n.column.Type {
+	case message.TypeEnum:
+		return e.appendSymbol(dst, n, value)
+	case message.TypeInterval:
+		return e.appendDuration(dst, n, value)
+	case message.TypeDate, message.TypeTime, message.TypeTimestamp, message.TypeInstant:
+		return e.appendTime(dst, n, value)
+	case message.TypeDecimal:
+		if n.column.Size == 0 {
+			return e.appendUnboundedDecimal(dst, n, value)
+		}
+	}
+
+	converted, err := e.reader.Scalar(value, &n.column)
+	if err != nil {
+		return nil, err
+	}
+
+	if n.kind == kindFixed && len(converted.Bytes) != n.size {
+		return nil, e.reader.Unfit(value, n.column.Native)
+	}
+
+	return appendConverted(dst, n, converted), nil
+}
+
+// appendConverted appends a value that fits the column of n.
+func appendConverted(dst []byte, n *node, value scalar.Value) []byte {
+	switch {
+	case n.base == kindInt || n.base == kindLong:
+		return binary.AppendVarint(dst, value.Int)
+	case n.base == kindFloat || n.base == kindDouble:
+		return appendFloat(dst, n.base, value.Float)
+	case n.base == kindBoolean:
+		return appendBoolean(dst, value.Int != 0)
+	case n.kind == kindDecimal && n.base == kindFixed:
+		return scalar.AppendDecimal(dst, value, n.size)
+	case n.kind == kindDecimal:
+		dst, start := openBlock(dst)
+		return closeBytes(scalar.AppendDecimal(dst, value, 0), start)
+	case n.base == kindFixed:
+		return append(dst, value.Bytes...)
+	case n.column.Type == message.TypeUUID:
+		return closeSpelled(spell.UUID(dst, [uuidBytes]byte(value.Bytes)), len(dst))
+	}
+
+	return appendBytes(dst, value.Bytes)
+}
+
+func (e *encoder) appendSymbol(dst []byte, enum *node, value fields.Value) ([]byte, error) {
+	if value.JSON[0] == '"' {
+		if index, ok := enum.indexes[string(e.reader.Unescape(value.JSON[1:len(value.JSON)-1]))]; ok {
+			return appendCount(dst, index), nil
+		}
+	}
+
+	return nil, e.reader.Unfit(value, enum.column.Native)
+}
+
+func (e *encoder) appendUnboundedDecimal(dst []byte, n *node, value fields.Value) ([]byte, error) {
+	scale := fields.AnyScale
+	if n.kind == kindDecimal {
+		scale = n.column.Scale
+	}
+
+	unscaled, scale, err := e.reader.Decimal(value, scale)
+	switch n.kind {
+	case kindBigDecimal:
+		dst, start := openBlock(dst)
+		return closeBytes(appendCount(appendBytes(dst, unscaled), scale), start), err
+	case kindVariableDecimal:
+		dst = appendCount(dst, scale)
+	}
+
+	return appendBytes(dst, unscaled), err
+}
+
+func (e *encoder) appendDuration(dst []byte, n *node, value fields.Value) ([]byte, error) {
+	span, ok := fields.ParseInterval(value.JSON)
+	millis, isExact := clockUnits(span, n.perSecond)
+
+	for _, part := range [...]int64{span.Months, span.Days, millis} {
+		if !ok || !isExact || part < 0 || part > math.MaxUint32 {
+			return nil, e.reader.Unfit(value, n.column.Native)
+		}
+
+		dst = binary.LittleEndian.AppendUint32(dst, uint32(part))
+	}
+
+	return dst, nil
+}
+
+func clockUnits(span fields.Interval, perSecond int64) (units int64, isExact bool) {
+	unit := 1e9 / perSecond
+	return span.Seconds*perSecond + span.Nanos/unit, span.Nanos%unit == 0 && max(span.Seconds, -span.Seconds) < math.MaxInt64/perSecond
+}
+
+func (e *encoder) appendTime(dst []byte, n *node, value fields.Value) ([]byte, error) {
+	// As in Avro's own JSON encoding, a number counts the units of the type.
+	if n.base != kindString && jsonKindOf(value.JSON) == jsonNumber {
+		converted, err := e.reader.Scalar(value, &baseColumns[n.base])
+		return binary.AppendVarint(dst, converted.Int), err
+	}
+
+	// Debezium's times include those of MySQL, which can be negative or longer than a day.
+	if n.kind == kindTime && n.isDebezium {
+		span, ok := fields.ParseInterval(value.JSON)
+		units, isExact := clockUnits(span, n.perSecond)
+		if ok && isExact && span.Months|span.Days == 0 && (n.base == kindLong || units == int64(int32(units))) {
+			return binary.AppendVarint(dst, units), nil
+		}
+	}
+
+	converted, err := e.reader.Scalar(value, &n.column)
+	switch string(value.JSON) {
+	case `"-infinity"`:
+		converted.Int, _ = n.infinities()
+	case `"infinity"`:
+		_, converted.Int = n.infinities()
+	}
+
+	if n.base == kindString {
+		return closeSpelled(appendTime(dst, n, converted.Int), len(dst)), err
+	}
+
+	return binary.AppendVarint(dst, converted.Int), err
+}

@@ -1,0 +1,159 @@
+// Package avro converts between Avro and the JSON of package typed, for single messages and for container
+// files. docs/schema-types.md has the mapping of the types.
+//
+// A library parses and checks schemas. The codecs are ours, since the library's allocate for each value.
+package avro
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"regexp"
+	"strings"
+
+	library "github.com/twmb/avro"
+
+	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/typed"
+	"github.com/mqbridge/mqb/message"
+)
+
+const (
+	// maxSchemaBytes limits a schema together with its references.
+	maxSchemaBytes = 4 << 20
+	maxNameBytes   = 1000
+	// maxMessageBytes limits the result of decoding or encoding one message.
+	maxMessageBytes = 64 << 20
+	maxDepth        = jsontext.MaxDepth
+	// maxEmptyItems limits a block of items that take no bytes, such as nulls.
+	maxEmptyItems = 1 << 20
+)
+
+// Schema is a compiled schema. It never changes, so goroutines may share it.
+type Schema struct {
+	root        *node
+	text        string
+	table       *message.Table
+	fingerprint uint64
+}
+
+// Registries and old files are full of invalid defaults, such as null for a string. The library refuses
+// those schemas, although their data is fine. So it sees defaults under another key, and we check them.
+const hiddenDefault = "mqb.hidden.default"
+
+var defaultKey = regexp.MustCompile(`([{,]\s*)"default"(\s*:)`)
+
+// Parse compiles a schema. The references define the named types that it uses, dependencies first.
+func Parse(text string, references ...string) (*Schema, error) {
+	var cache library.SchemaCache
+	size := 0
+	parse := func(text string) (*library.Schema, error) {
+		if size += len(text); size > maxSchemaBytes {
+			return nil, fmt.Errorf("it is larger than %d MiB", maxSchemaBytes>>20)
+		}
+
+		return cache.Parse(defaultKey.ReplaceAllString(text, `$1"`+hiddenDefault+`"$2`), library.WithLaxNames(nil))
+	}
+
+	isParsed := map[string]bool{}
+	for i, reference := range references {
+		if isParsed[reference] {
+			continue
+		}
+
+		isParsed[reference] = true
+		if _, err := parse(reference); err != nil {
+			return nil, fmt.Errorf("invalid Avro schema: reference %d: %w", i+1, err)
+		}
+	}
+
+	text = strings.TrimPrefix(text, "\ufeff")
+	parsed, err := parse(text)
+	if err != nil {
+		return nil, fmt.Errorf("invalid Avro schema: %w", err)
+	}
+
+	root, err := compile(parsed.Root())
+	if err != nil {
+		return nil, fmt.Errorf("invalid Avro schema: %w", err)
+	}
+
+	if len(references) > 0 {
+		text = strings.ReplaceAll(parsed.String(), `"`+hiddenDefault+`"`, `"default"`)
+	}
+
+	return &Schema{
+		root:        root,
+		text:        string(jsontext.AppendCompact(nil, []byte(text))),
+		table:       tableOf(root),
+		fingerprint: binary.BigEndian.Uint64(parsed.Fingerprint(library.NewRabin())),
+	}, nil
+}
+
+// String returns the schema as compact JSON, with the definitions of all its references.
+func (s *Schema) String() string { return s.text }
+
+// Name returns the full name of a named type, or "".
+func (s *Schema) Name() string { return s.root.name }
+
+// Table describes decoded messages. It is nil if they aren't records of one type.
+func (s *Schema) Table() *message.Table { return s.table }
+
+// IsBytes reports whether the whole schema is the type bytes.
+func (s *Schema) IsBytes() bool { return s.root.base == kindBytes }
+
+// Fingerprint returns the CRC-64-AVRO of the canonical form, which ignores logical types and defaults.
+func (s *Schema) Fingerprint() uint64 { return s.fingerprint }
+
+const singleObjectMarker = "\xc3\x01"
+
+// AppendSingleObjectHeader appends the bytes that precede a message in the single-object encoding.
+func (s *Schema) AppendSingleObjectHeader(dst []byte) []byte {
+	return binary.LittleEndian.AppendUint64(append(dst, singleObjectMarker...), s.fingerprint)
+}
+
+// CutSingleObjectHeader splits data in the single-object encoding. A plain message can begin with the same
+// two bytes, so compare the fingerprint.
+func CutSingleObjectHeader(data []byte) (fingerprint uint64, rest []byte, ok bool) {
+	rest, ok = bytes.CutPrefix(data, []byte(singleObjectMarker))
+	if !ok || len(rest) < 8 {
+		return 0, data, false
+	}
+
+	return binary.LittleEndian.Uint64(rest), rest[8:], true
+}
+
+type messageCodec struct {
+	schema  *Schema
+	plan    *node // for decoding
+	decoder decoder
+	encoder encoder
+}
+
+// NewCodec returns a codec for messages without a header.
+func (s *Schema) NewCodec() typed.Codec { return &messageCodec{schema: s, plan: s.root} }
+
+// NewResolvingCodec returns the reader's codec, except that it decodes messages of the writer's schema.
+func NewResolvingCodec(writer, reader *Schema) (typed.Codec, error) {
+	plan, err := resolve(writer, reader)
+	if err != nil {
+		return nil, err
+	}
+
+	return &messageCodec{schema: reader, plan: plan}, nil
+}
+
+func (c *messageCodec) Table() *message.Table { return c.schema.table }
+
+func (c *messageCodec) Decode(dst, data []byte) ([]byte, error) {
+	out, size, err := c.decoder.decode(dst, data, c.plan, maxMessageBytes)
+	if err == nil && size < len(data) {
+		return dst, fmt.Errorf("the value ends after %d of %d bytes (check that it was written with this schema)", size, len(data))
+	}
+
+	return out, err
+}
+
+func (c *messageCodec) Encode(dst, payload []byte, row message.Row) ([]byte, error) {
+	return c.encoder.encode(dst, payload, c.schema.root, row)
+}
