@@ -1,0 +1,46 @@
+package parquetread
+
+import (
+	"fmt"
+
+	"github.com/mqbridge/mqb/internal/wording"
+)
+
+// budget counts the memory whose size the file decides. It is asked before each allocation.
+type budget struct{ used, limit int64 }
+
+func (b *budget) reserve(size int64, what string) {
+	if size > b.limit-b.used {
+		b.refuse(what + " of " + wording.Size(size))
+	}
+
+	b.used += size
+}
+
+func (b *budget) refuse(what string) {
+	fail(fmt.Errorf("%w: %s takes it over the limit of %s (write it with smaller pages and row groups, or fewer columns)",
+		ErrMemoryLimit, what, wording.Size(b.limit)))
+}
+
+// resize gives a buffer a length. If it has to grow, its content is lost.
+func (b *budget) resize(buffer *[]byte, size int64, what string) []byte {
+	if size > int64(cap(*buffer)) {
+		// The pages of a column differ a little. Spare room saves an allocation for each slightly larger one.
+		b.free(buffer)
+		b.reserve(size, what)
+		spare := min(size/8, max(0, b.limit/4-b.used))
+		b.used += spare
+		*buffer = make([]byte, size+spare)
+	}
+
+	*buffer = (*buffer)[:size]
+
+	return *buffer
+}
+
+func (b *budget) free(buffers ...*[]byte) {
+	for _, buffer := range buffers {
+		b.used -= int64(cap(*buffer))
+		*buffer = nil
+	}
+}
