@@ -58,6 +58,10 @@ func (d *directory) Read(_ context.Context, name string) ([]byte, error) {
 }
 
 func (d *directory) Create(_ context.Context, name string, content []byte) error {
+	if err := d.createFolders(name); err != nil {
+		return err
+	}
+
 	temporary, err := durable.WriteTemp(d.path, parts.SpoolStem+"manifest-", content, d.mode)
 	if err != nil {
 		return err
@@ -68,7 +72,7 @@ func (d *directory) Create(_ context.Context, name string, content []byte) error
 		return err
 	}
 
-	return durable.SyncDir(d.path)
+	return d.syncName(name)
 }
 
 func (d *directory) Replace(_ context.Context, name string, content []byte) error {
@@ -76,7 +80,7 @@ func (d *directory) Replace(_ context.Context, name string, content []byte) erro
 		return err
 	}
 
-	return durable.SyncDir(d.path)
+	return d.syncName(name)
 }
 
 // replaceManifest replaces a file in one step. The caller makes its name durable.
@@ -97,19 +101,23 @@ func (d *directory) Remove(name string) error { return os.Remove(filepath.Join(d
 
 // NewSpool creates a hidden file, which readers of the directory ignore.
 func (d *directory) NewSpool(name string) (*os.File, error) {
-	return d.rules.CreateFile(filepath.Join(d.path, name), os.O_WRONLY|os.O_EXCL, d.mode)
+	return d.rules.CreateFile(filepath.Join(d.path, name), os.O_RDWR|os.O_EXCL, d.mode)
 }
 
 func (*directory) Complete(spool *os.File) error { return spool.Sync() }
 
 func (d *directory) Publish(_ context.Context, spool *os.File, name string) error {
+	if err := d.createFolders(name); err != nil {
+		return err
+	}
+
 	hook.At("part.before-link")
 	if err := createAs(spool.Name(), filepath.Join(d.path, name)); err != nil {
 		return err
 	}
 
 	hook.At("part.linked")
-	return durable.SyncDir(d.path)
+	return d.syncName(name)
 }
 
 // Size also makes the name durable, since the owner that created it may have died before that.
@@ -119,7 +127,7 @@ func (d *directory) Size(_ context.Context, name string) (int64, error) {
 		return 0, err
 	}
 
-	return st.Size(), durable.SyncDir(d.path)
+	return st.Size(), d.syncName(name)
 }
 
 func (*directory) Classify(err error) error { return classifyError(err) }

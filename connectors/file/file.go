@@ -40,6 +40,7 @@ type Config struct {
 	Delete         bool              `yaml:"delete" doc:"Sources: delete each file once all of its records are durable, unless it has grown since. Never use a file name twice. Complete each file before its name matches the path, for example by moving it into place."`
 	Permissions    string            `yaml:"permissions" default:"0600" doc:"Sinks: the permissions of new files, in octal and in quotes, such as \"0640\" for a group that reads them. Those who can read the files can also enter new directories. The umask has no effect."`
 	CSV            CSVConfig         `yaml:"csv" doc:"How to read and write csv."`
+	parts.FolderConfig
 }
 
 // CSVConfig says how to read and write csv.
@@ -102,7 +103,7 @@ func (c *Config) Remarks(side route.Side) []string {
 
 // Validate reports wrong values and applies Idempotency. The decoder has checked keys and types.
 func (c *Config) Validate(side route.Side) []error {
-	if c.Idempotency && c.NameBy == "auto" {
+	if (c.Idempotency || len(c.Folders) > 0) && c.NameBy == "auto" {
 		c.NameBy = "source_position"
 	}
 
@@ -119,6 +120,7 @@ func (c *Config) Validate(side route.Side) []error {
 
 	errs = append(errs, c.contentFormat().Validate(side)...)
 	errs = append(errs, c.Encryption.Validate()...)
+	errs = append(errs, c.checkFolders(side)...)
 	if side == route.Output && c.contentFormat().Name() == format.CSV && c.CSV.Header && c.NameBy != "source_position" {
 		for i, name := range c.CSV.Columns {
 			if slices.Contains(c.CSV.Columns[:i], name) {
@@ -186,10 +188,9 @@ func (c *Config) fileMode() fs.FileMode {
 }
 
 // directoryMode returns the permissions of new directories: those who can read the files can enter.
-func (c *Config) directoryMode() fs.FileMode {
-	mode := c.fileMode()
-	return mode | mode&0o444>>2
-}
+func (c *Config) directoryMode() fs.FileMode { return directoryModeOf(c.fileMode()) }
+
+func directoryModeOf(file fs.FileMode) fs.FileMode { return file | file&0o444>>2 }
 
 // sinkCapabilities returns what the sink guarantees with this configuration.
 func (c *Config) sinkCapabilities() route.SinkCapabilities {

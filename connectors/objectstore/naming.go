@@ -20,6 +20,8 @@ type naming struct {
 	obstacle string
 	// hasDateKey: date_partition is set for source_position, whose default is flat.
 	hasDateKey bool
+	// setsDates: date_partition is set beside folders.
+	setsDates bool
 }
 
 var _ route.PartsChooser = (*Config)(nil)
@@ -36,6 +38,10 @@ func (c *Config) ChooseParts(obstacle string) {
 func (c *Config) NoteKey(key string) {
 	if key == "date_partition" && (c.NameBy == nameByPosition || c.NameBy == nameAuto && c.Idempotency) {
 		c.naming.hasDateKey = true
+	}
+
+	if key == "date_partition" && len(c.Folders) > 0 {
+		c.naming.setsDates = true
 	}
 }
 
@@ -65,8 +71,12 @@ func (c *Config) sinkCapabilities() route.SinkCapabilities {
 	return capabilities
 }
 
-// namingRemarks warns about a date style without date folders.
+// namingRemarks warns about settings that the chosen names leave without an effect.
 func (c *Config) namingRemarks() []string {
+	if c.MaxOpenParts != 0 && (c.NameBy == "write_time" || c.naming.obstacle != "") {
+		return []string{"max_open_parts has no effect: each batch becomes one object for each of its folders"}
+	}
+
 	if c.NameBy != nameByPosition || c.naming.hasDateKey || c.DateStyle != "hive" {
 		return nil
 	}
@@ -77,7 +87,7 @@ func (c *Config) namingRemarks() []string {
 // dateLayout returns the layout of date folders for time.Format, or "".
 func (c *Config) dateLayout() string {
 	switch {
-	case !c.DatePartition:
+	case !c.DatePartition, len(c.Folders) > 0:
 		return ""
 	case c.DateStyle == "hive":
 		return "year=2006/month=01/day=02/"

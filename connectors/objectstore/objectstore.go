@@ -27,6 +27,7 @@ type Config struct {
 	DateStyle     string            `yaml:"date_partition_style" default:"nested" enum:"nested|hive" doc:"hive writes year=2026/month=12/day=31/."`
 	CSV           format.CSVConfig  `yaml:"csv" doc:"How to read and write csv."`
 	InputConfig
+	parts.FolderConfig
 
 	naming naming
 	// silence replaces the time limit of requests in tests.
@@ -70,7 +71,7 @@ func (c *Config) Validate(side route.Side) []error {
 	}
 
 	if side == route.Input {
-		return c.validateInput()
+		return append(c.validateInput(), c.checkFolders(side)...)
 	}
 
 	if c.Idempotency && c.NameBy == nameAuto {
@@ -79,6 +80,7 @@ func (c *Config) Validate(side route.Side) []error {
 
 	errs := append(c.partOptions().Format.Validate(side), c.Encryption.Validate()...)
 	errs = append(errs, c.refuseInputKeys()...)
+	errs = append(errs, c.checkFolders(side)...)
 	if _, err := parseLocation(c.URL); err != nil {
 		errs = append(errs, &route.ConfigError{Field: "url", Msg: err.Error(), Hint: "s3://bucket/prefix"})
 	}

@@ -38,7 +38,7 @@ type partBucket struct {
 	gate func() error
 }
 
-var _ parts.LabelPlace = (*partBucket)(nil)
+var _ parts.FolderPlace = (*partBucket)(nil)
 
 // probe tests the conditional writes of the store. One that ignores them would replace the part of another
 // owner. Only name_by: auto accepts such a store, since write_time does too.
@@ -59,6 +59,7 @@ func (s *sink) probe(ctx context.Context, b *partBucket) error {
 
 func (s *sink) openParts(ctx context.Context, claim connectors.Claim, b *partBucket) (connectors.Writer, error) {
 	options := s.options
+	options.Folders = s.config.FolderConfig
 	options.DateLayout, options.Shared, options.Unconditional = b.dateLayout, b.isAuto, b.weakness != nil
 	if b.weakness != nil && claim.Log != nil {
 		claim.Log.Warn("the route is at-least-once: the store fails the test of conditional writes (use a store that has them and allow GetObject, or set name_by: write_time)",
@@ -109,22 +110,37 @@ func (b *partBucket) EachPart(ctx context.Context, stem string, fn func(string, 
 	group.SetLimit(parallelListings)
 	for _, folder := range append(folders, "") {
 		group.Go(func() error {
-			return b.eachPage(ctx, folder+stem, func(page blob.Page) error {
+			return b.EachIn(ctx, folder, stem, func(name string, size int64) error {
 				calling.Lock()
 				defer calling.Unlock()
 
-				for _, o := range page.Objects {
-					if err := fn(o.Key, o.Size); err != nil {
-						return err
-					}
-				}
-
-				return nil
+				return fn(name, size)
 			})
 		})
 	}
 
 	return group.Wait()
+}
+
+func (b *partBucket) EachIn(ctx context.Context, folder, stem string, fn func(string, int64) error) error {
+	return b.eachPage(ctx, folder+stem, func(page blob.Page) error {
+		for _, o := range page.Objects {
+			if err := fn(o.Key, o.Size); err != nil {
+				return err
+			}
+		}
+
+		return nil
+	})
+}
+
+func (b *partBucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	body, err := b.store.Get(ctx, blob.Object{Key: b.prefix + name}, blob.Range{})
+	if errors.Is(err, blob.ErrChanged) {
+		return nil, fs.ErrNotExist
+	}
+
+	return body, err
 }
 
 // findDateFolders returns the folders of all days.

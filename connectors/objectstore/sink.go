@@ -82,7 +82,8 @@ func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connecto
 		return nil, err
 	}
 
-	return &batchWriter{sink: s, bucket: bucket.bucket, claim: claim, encoder: encoder, life: wait.NewLifetime()}, nil
+	w := &batchWriter{sink: s, bucket: bucket.bucket, claim: claim, encoder: encoder, life: wait.NewLifetime()}
+	return w.withFolders()
 }
 
 // batchWriter is a connectors.PlainWriter that makes an object of each batch.
@@ -93,6 +94,7 @@ type batchWriter struct {
 	encoder  *format.Encoder
 	text     []byte
 	splitter batches.Splitter
+	folder   string // of the next object; see folderWriter
 
 	life wait.Lifetime
 }
@@ -150,7 +152,7 @@ func (w *batchWriter) put(ctx context.Context) error {
 		return err
 	}
 
-	name := w.sink.config.directoryOf(time.Now().UTC()) + id.String() + "." + w.sink.options.Extension()
+	name := w.sink.config.directoryOf(time.Now().UTC()) + w.folder + id.String() + "." + w.sink.options.Extension()
 	if err := w.bucket.put(ctx, blob.Upload{Key: name, Content: blob.Bytes(content), Gate: w.claim.Gate}); err != nil {
 		return w.bucket.Classify(fmt.Errorf("route %s: object_store: write %s to %s: %w", w.claim.Route, name, w.bucket, err))
 	}

@@ -27,12 +27,17 @@ type earlierParts struct {
 }
 
 // comparesParts reports whether parts with the same range may have different records.
-func (w *writer) comparesParts() bool { return w.isChanging || w.options.Shared }
+func (w *inventory) comparesParts() bool { return w.isChanging || w.options.Shared }
 
 // noteEarlier reserves the range of a part. A new part with that range gets another name.
-func (w *writer) noteEarlier(name string, r connectors.Range, mayRepeat bool) {
+func (w *inventory) noteEarlier(name string, r connectors.Range, mayRepeat bool) {
 	names := w.earlier.names[r]
-	if mayRepeat && strings.HasSuffix(name, "."+w.options.Extension()) {
+	extension := w.options.Extension()
+	if w.options.writesSets() {
+		extension = receiptExtension
+	}
+
+	if mayRepeat && strings.HasSuffix(name, "."+extension) {
 		names = append(names, name)
 	}
 
@@ -40,7 +45,7 @@ func (w *writer) noteEarlier(name string, r connectors.Range, mayRepeat bool) {
 }
 
 // Earlier implements connectors.PartMatcher.
-func (w *writer) Earlier() []connectors.Range {
+func (w *inventory) Earlier() []connectors.Range {
 	ranges := slices.DeleteFunc(slices.Collect(maps.Keys(w.earlier.names)), func(r connectors.Range) bool { return len(w.earlier.names[r]) == 0 })
 	slices.SortFunc(ranges, func(a, b connectors.Range) int { return cmp.Compare(a.First, b.First) })
 	return ranges
@@ -58,11 +63,7 @@ func (w *writer) Repeats(ctx context.Context, earlier connectors.Range) (bool, e
 			continue
 		}
 
-		if !w.earlier.hasLoggedSame && w.claim.Log != nil {
-			w.claim.Log.Info("skipping records that existing parts have already", "first", name)
-		}
-
-		w.earlier.hasLoggedSame, w.earlier.hasDiffered = true, false
+		w.noteRepeat(name)
 		return true, nil
 	}
 
@@ -70,9 +71,21 @@ func (w *writer) Repeats(ctx context.Context, earlier connectors.Range) (bool, e
 	return false, nil
 }
 
+func (w *inventory) noteRepeat(name string) {
+	if !w.earlier.hasLoggedSame && w.claim.Log != nil {
+		w.claim.Log.Info("skipping records that existing parts have already", "first", name)
+	}
+
+	w.earlier.hasLoggedSame, w.earlier.hasDiffered = true, false
+}
+
 // newName returns the name for a new part. Its date is that of the promise, so it stays if the part is created later.
 func (w *writer) newName(r connectors.Range) string {
-	extension := w.options.Extension()
+	return w.nameIn(time.Now().UTC().Format(w.options.DateLayout), r, w.options.Extension())
+}
+
+// nameIn returns a name for a range that no earlier part has taken.
+func (w *inventory) nameIn(folder string, r connectors.Range, extension string) string {
 	if _, isTaken := w.earlier.names[r]; isTaken || w.options.Unconditional {
 		extension = "r" + w.id + "." + extension
 	}
@@ -81,7 +94,7 @@ func (w *writer) newName(r connectors.Range) string {
 		extension = guestMark + extension
 	}
 
-	name := time.Now().UTC().Format(w.options.DateLayout) + partName(partStem+w.key+"-", r.First, r.Last, extension)
+	name := folder + partName(partStem+w.key+"-", r.First, r.Last, extension)
 	if w.earlier.hasDiffered && !w.earlier.hasWarned && w.claim.Log != nil {
 		w.earlier.hasWarned = true
 		w.claim.Log.Warn("existing parts have the same positions, but are not known to have the same records: the new records are written too", "first", name, logging.Surprise)

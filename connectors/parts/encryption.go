@@ -10,7 +10,7 @@ import (
 
 // hideDigest returns the digest of a part as the checkpoint record may hold it. The result for a
 // promised part can be compared with the promise, even if the key has changed since.
-func (w *writer) hideDigest(name, digest string) string {
+func (w *inventory) hideDigest(salt, name, digest string) string {
 	promised := ""
 	for _, in := range w.claim.Record.Intents {
 		if in.Name == name {
@@ -18,7 +18,7 @@ func (w *writer) hideDigest(name, digest string) string {
 		}
 	}
 
-	hidden, ok := w.options.Keys.HideDigest(name, digest, promised)
+	hidden, ok := w.options.Keys.HideDigest(salt, digest, promised)
 	if !ok && w.claim.Log != nil {
 		w.claim.Log.Warn("a part was promised under a key that is gone: only the number of its records is compared with the promise", "part", name)
 	}
@@ -27,7 +27,7 @@ func (w *writer) hideDigest(name, digest string) string {
 }
 
 // checkEncryption refuses to give a promised name to content that the name doesn't describe.
-func (w *writer) checkEncryption(name string) error {
+func (w *inventory) checkEncryption(name string) error {
 	wasEncrypted := strings.HasSuffix(name, crypt.Extension)
 	if wasEncrypted == (w.options.Keys != nil) {
 		return nil

@@ -95,7 +95,7 @@ func newContentHash(claim connectors.Claim, config format.Config) *contentHash {
 	prologue, _ := json.Marshal([]any{source, config}) // its types can't fail
 	return &contentHash{
 		hash: sha256.New(), prologue: prologue, ownIDs: claim.RouteUID + "/",
-		hasEnvelopes: config.Format != format.Raw && config.Format != format.CSV,
+		hasEnvelopes: config.Format != format.Raw && config.Format != format.CSV && !config.IsTyped(),
 		hasHashedIDs: claim.Spec.InputCapabilities().Mutable,
 	}
 }
@@ -150,7 +150,7 @@ func (h *contentHash) sum() string { return "sha256:" + hex.EncodeToString(h.has
 
 // contentLabel returns Label.Content of the open part. With encryption, the hash is hidden under the key of
 // other, which is an earlier result or "". ok is false if that key is gone.
-func (w *writer) contentLabel(other string) (content string, ok bool) {
+func (w *inventory) contentLabel(other string) (content string, ok bool) {
 	if w.content == nil {
 		return "", false
 	}

@@ -66,7 +66,7 @@ func adoptionName(m *Manifest) string {
 
 // ownPlace makes sure that the place belongs to this lineage. It returns the ranges of this
 // partition that an earlier lineage wrote. Concurrent callers of one lineage get the same answer.
-func (w *writer) ownPlace(ctx context.Context) ([]connectors.Range, error) {
+func (w *inventory) ownPlace(ctx context.Context) ([]connectors.Range, error) {
 	own := NewManifest(w.claim)
 	there, err := w.readManifest(ctx)
 	if err != nil {
@@ -110,7 +110,7 @@ func (w *writer) ownPlace(ctx context.Context) ([]connectors.Range, error) {
 
 // mayHaveOwner reports whether a writer of shared parts must leave the plain names to an owner. Owners
 // write flat names by default, so one may come later.
-func (w *writer) mayHaveOwner(ctx context.Context) (bool, error) {
+func (w *inventory) mayHaveOwner(ctx context.Context) (bool, error) {
 	if w.options.DateLayout == "" {
 		return true, nil
 	}
@@ -144,7 +144,7 @@ func describeLineage(there, own *Manifest) string {
 	return fmt.Sprintf("holds the parts of route %s (uid %s)", there.Route, there.RouteUID)
 }
 
-func (w *writer) adoptPlace(ctx context.Context, there, own *Manifest) error {
+func (w *inventory) adoptPlace(ctx context.Context, there, own *Manifest) error {
 	a := adoption{V: manifestFormat, RouteUID: own.RouteUID, Series: own.Series, Parts: map[string][][2]int64{}}
 	if there != nil {
 		a.From = there.Route
@@ -193,7 +193,7 @@ func mergeRanges(rs [][2]int64) [][2]int64 {
 	return out
 }
 
-func (w *writer) readManifest(ctx context.Context) (*Manifest, error) {
+func (w *inventory) readManifest(ctx context.Context) (*Manifest, error) {
 	var m Manifest
 	found, err := w.readJSON(ctx, manifestName, &m)
 	if !found || err != nil {
@@ -203,7 +203,7 @@ func (w *writer) readManifest(ctx context.Context) (*Manifest, error) {
 	return &m, nil
 }
 
-func (w *writer) readAdoption(ctx context.Context, own *Manifest) ([]connectors.Range, error) {
+func (w *inventory) readAdoption(ctx context.Context, own *Manifest) ([]connectors.Range, error) {
 	var a adoption
 	if _, err := w.readJSON(ctx, adoptionName(own), &a); err != nil {
 		return nil, err
@@ -217,7 +217,7 @@ func (w *writer) readAdoption(ctx context.Context, own *Manifest) ([]connectors.
 	return out, nil
 }
 
-func (w *writer) readJSON(ctx context.Context, name string, v any) (found bool, err error) {
+func (w *inventory) readJSON(ctx context.Context, name string, v any) (found bool, err error) {
 	b, err := w.place.Read(ctx, name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
@@ -239,7 +239,7 @@ func (w *writer) readJSON(ctx context.Context, name string, v any) (found bool, 
 }
 
 // createJSON writes v as JSON to a new file. It keeps an existing file of that name.
-func (w *writer) createJSON(ctx context.Context, name string, v any) error {
+func (w *inventory) createJSON(ctx context.Context, name string, v any) error {
 	if err := w.place.Create(ctx, name, EncodeManifest(v)); err != nil {
 		return w.wrapError("create "+name, err)
 	}
@@ -254,7 +254,7 @@ func EncodeManifest(v any) []byte {
 }
 
 // hasParts reports whether the directory has parts of any owner.
-func (w *writer) hasParts(ctx context.Context) (bool, error) {
+func (w *inventory) hasParts(ctx context.Context) (bool, error) {
 	found := errors.New("found")
 	err := w.labels.EachPart(ctx, partStem, func(name string, _ int64) error {
 		if _, _, ok := parseOwnedPart(name); ok {

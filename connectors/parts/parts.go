@@ -3,20 +3,13 @@
 package parts
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"io/fs"
 	"os"
-	"path"
-	"slices"
 
-	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/internal/crypt"
-	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/folders"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -60,7 +53,15 @@ type Options struct {
 	// Unconditional means that the place may replace a part. Then each run has names of its own, and a
 	// former owner may repeat records.
 	Unconditional bool
+	// Folders puts each record into a folder that is named after its fields. It needs a FolderPlace.
+	Folders FolderConfig
 }
+
+// FolderConfig has the keys of an output that name folders after the fields of records.
+type FolderConfig = folders.Config
+
+// writesSets reports whether a range of records may need several parts.
+func (o Options) writesSets() bool { return len(o.Folders.Folders) > 0 || o.Format.IsTyped() }
 
 // Extension returns the extension of the parts, such as jsonl.gz.
 func (o Options) Extension() string {
@@ -86,121 +87,19 @@ func Capabilities(locality route.Locality) route.SinkCapabilities {
 // Open returns the writer of a run. It creates the manifest, and makes sure that the checkpoint
 // record knows all parts, which takes one listing of the place.
 func Open(ctx context.Context, claim connectors.Claim, at Place, options Options) (connectors.PartWriter, error) {
-	partition := claim.Partition
-	if options.Shared {
-		partition.PartSource = cmp.Or(partition.PartSource, partition.ID)
-	}
-
-	if partition.PartSource == "" {
-		return nil, connectors.Permanent(fmt.Errorf("%s: partition %q of the source has no name for its parts", options.Sink, partition.ID), "")
-	}
-
-	w := &writer{
-		options: options, claim: claim, place: at, labels: withLabels(at), key: partKey(partition), id: runID(claim),
-		isChanging: claim.Spec.InputCapabilities().Changing, sealed: map[string]*spool{},
-		earlier: earlierParts{names: map[connectors.Range][]string{}},
-	}
-	var err error
-	if w.encoder, err = format.NewEncoder(options.Format, claim); err != nil {
-		return nil, err
-	}
-
-	if w.comparesParts() {
-		w.content = newContentHash(claim, options.Format)
-	}
-
-	if w.mayMeetEmptyParts() {
-		if w.empty, err = emptyParts(); err != nil {
-			return nil, w.wrapError("compress", err)
-		}
-	}
-
-	if options.Shared {
-		w.isGuest, err = w.mayHaveOwner(ctx)
-	} else {
-		w.covered, err = w.ownPlace(ctx)
-	}
-
+	known, err := takeInventory(ctx, claim, at, options)
 	if err != nil {
 		return nil, err
 	}
 
-	if err := w.checkParts(ctx); err != nil {
+	if options.writesSets() {
+		return openSetWriter(ctx, known)
+	}
+
+	encoder, err := format.NewEncoder(options.Format, claim)
+	if err != nil {
 		return nil, err
 	}
 
-	return w, nil
-}
-
-// checkParts compares the parts with the position. If a part ends after the position and no intent
-// announces it, the record went back (invariant 10). Blocked names and the parts of others are
-// only noted. checkParts also removes spools that earlier epochs of this partition left.
-func (w *writer) checkParts(ctx context.Context) error {
-	stored := w.claim.Record.Position
-	position, isNumber := stored.Number()
-	if !isNumber && !stored.IsZero() && !w.isChanging {
-		return connectors.Permanent(fmt.Errorf("%s: partition %s: position %q is not a number", w.options.Sink, w.claim.Partition.ID, stored.Sort), "this source cannot name parts by position")
-	}
-
-	position = max(position, w.claim.Record.Counted)
-	announced := map[string]bool{}
-	for _, in := range w.claim.Record.Intents {
-		announced[in.Name] = true
-		if w.comparesParts() {
-			w.noteEarlier(in.Name, connectors.Range{First: in.First, Last: in.Last}, false)
-		}
-	}
-
-	// Report the last of them, because nothing follows it.
-	beyond, last := "", int64(-1)
-	err := w.labels.EachPart(ctx, partStem+w.key+"-", func(name string, size int64) error {
-		if epoch, ok := spoolEpoch(name, w.key); ok {
-			// Removing a spool also stops a zombie. One test needs a zombie that does damage,
-			// so it disables this.
-			if epoch < w.claim.Epoch && !hook.Disabled("spools") {
-				if err := w.place.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-					return fmt.Errorf("remove a leftover: %w", err)
-				}
-			}
-
-			return nil
-		}
-
-		key, r, ok := parsePart(path.Base(name))
-		if !ok || key != w.key || r.Last < position || announced[name] || !w.options.Shared && isGuestPart(name) {
-			return nil
-		}
-
-		switch isEmpty := w.isEmptyPart(name, size); {
-		case w.options.Shared, w.isChanging && (isEmpty || w.isCovered(r)):
-			w.noteEarlier(name, r, !isEmpty)
-		case !w.isCovered(r) && r.Last > last:
-			beyond, last = name, r.Last
-		}
-
-		return nil
-	})
-	if err != nil {
-		return w.wrapError("list", err)
-	}
-
-	if beyond == "" {
-		return nil
-	}
-
-	return &connectors.Error{
-		Class: connectors.ClassRegressed,
-		Err: fmt.Errorf("%w: %s: partition %s: part %s ends at record %d, but the position is record %d",
-			checkpoint.ErrRegressed, w.options.Sink, w.claim.Partition.ID, beyond, last, position),
-		Hint: fmt.Sprintf("set the position of this partition to record %d if the parts are right, or move the parts from record %d on away", last+1, position),
-	}
-}
-
-func (w *writer) isCovered(r connectors.Range) bool {
-	return slices.ContainsFunc(w.covered, func(c connectors.Range) bool { return c.First <= r.First && r.Last <= c.Last })
-}
-
-// wrapError adds the route, the partition and the place to an error.
-func (w *writer) wrapError(op string, err error) error {
-	return w.place.Classify(fmt.Errorf("%s: route %s partition %s: %s in %s: %w", w.options.Sink, w.claim.Route, w.claim.Partition.ID, op, w.place, err))
+	return &writer{inventory: known, encoder: encoder, sealed: map[string]*spool{}}, nil
 }

@@ -43,12 +43,12 @@ var emptyParts = sync.OnceValues(func() (map[Codec][]byte, error) {
 
 // mayMeetEmptyParts reports whether a name of this writer may get blocked. In date folders, a shared writer
 // that began before the manifest existed has the names of the owner.
-func (w *writer) mayMeetEmptyParts() bool { return w.comparesParts() || w.options.DateLayout != "" }
+func (w *inventory) mayMeetEmptyParts() bool { return w.comparesParts() || w.options.DateLayout != "" }
 
 // emptyPart returns what blocks a name. Its extension decides, since the settings may have changed.
-func (w *writer) emptyPart(name string) []byte { return w.empty[codec.OfPath(name)] }
+func (w *inventory) emptyPart(name string) []byte { return w.empty[codec.OfPath(name)] }
 
-func (w *writer) isEmptyPart(name string, size int64) bool {
+func (w *inventory) isEmptyPart(name string, size int64) bool {
 	return size <= int64(len(w.emptyPart(name)))
 }
 
@@ -60,7 +60,13 @@ func runID(claim connectors.Claim) string {
 
 // Resolve implements connectors.PartRevoker.
 func (w *writer) Resolve(ctx context.Context, in checkpoint.Intent) (connectors.PromiseState, error) {
-	state, err := w.inspect(ctx, in)
+	return w.resolve(ctx, in, w.inspect)
+}
+
+type inspector func(context.Context, checkpoint.Intent) (connectors.PromiseState, error)
+
+func (w *inventory) resolve(ctx context.Context, in checkpoint.Intent, inspect inspector) (connectors.PromiseState, error) {
+	state, err := inspect(ctx, in)
 	if err != nil || state != connectors.PromiseOpen || !w.isChanging && !w.options.Unconditional {
 		return state, err
 	}
@@ -74,7 +80,7 @@ func (w *writer) Resolve(ctx context.Context, in checkpoint.Intent) (connectors.
 	}
 
 	// The former owner may have been faster.
-	if state, err = w.inspect(ctx, in); err == nil && state == connectors.PromiseOpen {
+	if state, err = inspect(ctx, in); err == nil && state == connectors.PromiseOpen {
 		err = w.wrapError("block part "+in.Name, errors.New("it was deleted at once"))
 	}
 
@@ -83,7 +89,7 @@ func (w *writer) Resolve(ctx context.Context, in checkpoint.Intent) (connectors.
 
 // Revoke implements connectors.PartRevoker. It creates an empty part under the promised name. The place lets
 // only one creation win, so either the records are in that part, or they never will be.
-func (w *writer) Revoke(ctx context.Context, in checkpoint.Intent) (bool, error) {
+func (w *inventory) Revoke(ctx context.Context, in checkpoint.Intent) (bool, error) {
 	if !w.comparesParts() {
 		return false, nil
 	}
@@ -102,7 +108,7 @@ func (w *writer) Revoke(ctx context.Context, in checkpoint.Intent) (bool, error)
 }
 
 // inspect finds out what has the name of a promised part.
-func (w *writer) inspect(ctx context.Context, in checkpoint.Intent) (connectors.PromiseState, error) {
+func (w *inventory) inspect(ctx context.Context, in checkpoint.Intent) (connectors.PromiseState, error) {
 	if err := w.checkName(in.Name); err != nil {
 		return connectors.PromiseOpen, err
 	}
@@ -122,7 +128,7 @@ func (w *writer) inspect(ctx context.Context, in checkpoint.Intent) (connectors.
 
 // isPromised reports whether the part that has the name of a promise was created for it. A client repeats a request
 // whose answer was lost, and is then told that the name is taken. Only the id shows that it was its own request.
-func (w *writer) isPromised(in checkpoint.Intent, size int64, label Label) bool {
+func (w *inventory) isPromised(in checkpoint.Intent, size int64, label Label) bool {
 	switch {
 	case label.ID != "":
 		return label.ID == in.ID

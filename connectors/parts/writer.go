@@ -7,9 +7,7 @@ import (
 	"hash/crc32"
 	"io/fs"
 	"os"
-	"path"
 	"sync"
-	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
@@ -29,33 +27,20 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
+var errNameTaken = errors.New("another writer has taken the name (its records are read again for a new part)")
+
 // writer is the PartWriter of one run. Stage, Seal, OpenPart and Abort belong to one goroutine,
 // Publish, Exists and Covered to another. Any may call Close.
 type writer struct {
-	options Options
-	claim   connectors.Claim
-	place   Place
-	key     string // "<source>-<number>"
-	covered []connectors.Range
-	labels  LabelPlace // the same place
-	id      string     // of the promises of this run
-	// isChanging is route.SourceCapabilities.Changing.
-	isChanging bool
-	// isGuest means that new names have the guestMark.
-	isGuest bool
-	// empty has a part without records for each codec. It is set only if the writer mayMeetEmptyParts.
-	empty map[Codec][]byte
-
+	*inventory
 	encoder *format.Encoder
 	// packer is nil without compression and encryption. The first part creates it.
 	packer crypt.Packer
 
 	// Only the staging goroutine uses these: the unwritten bytes of the open part, and the
 	// number of spools so far.
-	buffer  []byte
-	spools  int
-	content *contentHash
-	earlier earlierParts
+	buffer []byte
+	spools int
 	// preview is nil unless the open part may be the one that an earlier run promised.
 	preview   *previewCheck
 	hasSealed bool
@@ -141,7 +126,7 @@ func (w *writer) currentSpool() (*spool, error) {
 	sp := &spool{file: f}
 	if w.packer == nil {
 		if w.packer, err = crypt.NewPacker(w.options.Keys, w.options.Codec, w.options.Layout); err != nil {
-			removeSpool(sp)
+			removeFile(sp.file)
 			return nil, w.wrapError("compress", err)
 		}
 	}
@@ -262,30 +247,15 @@ func (w *writer) Seal(_ context.Context, from, end message.Position, name string
 
 	w.open = nil
 	if old := w.sealed[name]; old != nil {
-		removeSpool(old)
+		removeFile(old.file)
 	}
 
 	w.sealed[name] = sp
 	hook.At("part.sealed")
 	return checkpoint.Intent{
 		From: from, End: end, First: first, Last: last, Name: name, ID: w.id,
-		Records: sp.records, Bytes: sp.bytes, Digest: w.hideDigest(name, w.digestOf(name, sp)),
+		Records: sp.records, Bytes: sp.bytes, Digest: w.hideDigest(name, name, w.digestOf(name, sp)),
 	}, nil
-}
-
-// recordRange returns the first and the last record between two positions.
-func (w *writer) recordRange(from, end message.Position) (first, last int64, err error) {
-	ok := true
-	if !from.IsZero() {
-		first, ok = from.Number()
-	}
-
-	last, ok2 := end.Number()
-	if last--; !ok || !ok2 || last < first {
-		return 0, 0, connectors.Permanent(fmt.Errorf("%s: partition %s: positions %q to %q are not a range of records", w.options.Sink, w.claim.Partition.ID, from.Sort, end.Sort), "")
-	}
-
-	return first, last, nil
 }
 
 // Publish implements connectors.PartWriter. The content becomes durable before the name, and the
@@ -296,13 +266,7 @@ func (w *writer) Publish(ctx context.Context, in checkpoint.Intent) error {
 	sp := w.sealed[in.Name]
 	w.mu.Unlock()
 	if sp == nil {
-		// Another owner may have finished it.
-		there, err := w.Exists(ctx, in)
-		if err == nil && !there {
-			err = w.wrapError("publish", fmt.Errorf("part %s was not sealed by this run", in.Name))
-		}
-
-		return err
+		return w.requireFinished(ctx, in, w.Exists)
 	}
 
 	if err := w.place.Complete(sp.file); err != nil {
@@ -342,7 +306,7 @@ func (w *writer) checkExisting(ctx context.Context, in checkpoint.Intent) error 
 	}
 
 	if !w.isPromised(in, size, label) {
-		return w.wrapError("publish part "+in.Name, errors.New("another writer has taken the name (its records are read again for a new part)"))
+		return w.wrapError("publish part "+in.Name, errNameTaken)
 	}
 
 	if w.packer == nil && size != in.Bytes && w.claim.Log != nil {
@@ -358,26 +322,6 @@ func (w *writer) Exists(ctx context.Context, in checkpoint.Intent) (bool, error)
 	return state == connectors.PromiseKept, err
 }
 
-// checkName refuses a promised name that would lead out of the place.
-func (w *writer) checkName(name string) error {
-	folder, base := path.Split(name)
-	if _, err := time.Parse(w.options.DateLayout, folder); base == "" || folder != "" && err != nil {
-		return connectors.Permanent(fmt.Errorf("%s: %q is not the name of a part", w.options.Sink, name), "")
-	}
-
-	return nil
-}
-
-// Covered implements connectors.PartWriter. The numbers of a changing source may stand for other records
-// by now, so its earlier parts are compared instead.
-func (w *writer) Covered() []connectors.Range {
-	if w.isChanging {
-		return nil
-	}
-
-	return w.covered
-}
-
 // Abort implements connectors.PartWriter.
 func (w *writer) Abort() error {
 	w.mu.Lock()
@@ -387,7 +331,7 @@ func (w *writer) Abort() error {
 			w.packer.DiscardMember()
 		}
 
-		removeSpool(w.open)
+		removeFile(w.open.file)
 		w.open = nil
 	}
 
@@ -404,12 +348,12 @@ func (w *writer) Close() error {
 	}
 
 	if w.open != nil {
-		removeSpool(w.open)
+		removeFile(w.open.file)
 		w.open = nil
 	}
 
 	for name, sp := range w.sealed {
-		removeSpool(sp)
+		removeFile(sp.file)
 		delete(w.sealed, name)
 	}
 
@@ -424,12 +368,12 @@ func (w *writer) dropSpool(name string, sp *spool) {
 	}
 
 	w.mu.Unlock()
-	removeSpool(sp)
+	removeFile(sp.file)
 }
 
-// removeSpool removes a spool. If that fails, the next owner removes it, along with all other spools
+// removeFile removes a spool. If that fails, the next owner removes it, along with all other spools
 // of earlier epochs.
-func removeSpool(sp *spool) {
-	_ = os.Remove(sp.file.Name())
-	_ = sp.file.Close()
+func removeFile(spool *os.File) {
+	_ = os.Remove(spool.Name())
+	_ = spool.Close()
 }
