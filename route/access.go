@@ -59,6 +59,10 @@ func (d *decoder) checkAccess(n *node, v reflect.Value, f field, path string) {
 	switch value := v.Interface().(type) {
 	case string:
 		err = checkNamed(d.access, f.names, value)
+	case []string:
+		for _, item := range value {
+			err = errors.Join(err, checkNamed(d.access, f.names, item))
+		}
 	case [][2]string:
 		for _, option := range value {
 			if strings.HasSuffix(option[0], ".location") {

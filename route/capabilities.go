@@ -198,6 +198,8 @@ type MiddlewareCapabilities struct {
 	Packs bool
 	// Binary: on an output, its payloads may contain any byte.
 	Binary bool
+	// Codec: it makes JSON from a binary format on an input, and that format from JSON on an output.
+	Codec bool
 	// SetsID: it sets the id of each message (IDKey or InboxKey) from its content.
 	SetsID bool
 	// InboxTTL: it sets InboxKey, and the output must remember each key for this time.

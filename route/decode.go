@@ -375,6 +375,7 @@ func (d *decoder) checkOutputs(spec *Spec, output *entry) {
 		d.checkDeadLetters(leg, output)
 	}
 
+	d.checkCodecs(spec)
 	d.warnUnusedNotation(spec, output)
 	for _, conflict := range Infer(spec, d.types).Conflicts {
 		d.failAt(output.line, output.col, "output", conflict, "")
