@@ -51,7 +51,10 @@ func TestALetterRestoresKeyMetadataAndRow(t *testing.T) {
 		Columns: []message.Column{
 			{Name: "id", Type: message.TypeDecimal, Size: 12, Scale: 2, Unsigned: true, Native: "numeric(12,2)", Notation: &message.Notation{DecimalComma: true}},
 			{Name: "large", Type: message.TypeBytes, Spelling: message.SpellingBase64, Padded: true},
-			{Name: "document", Type: message.TypeJSON, Nullable: true},
+			{Name: "document", Type: message.TypeJSON, Nullable: true, Nested: &message.Nested{
+				Kind: message.NestedMap, Key: &message.Column{Type: message.TypeText},
+				Element: &message.Column{Type: message.TypeJSON, Nested: &message.Nested{Fields: []message.Column{{Name: "day", Type: message.TypeDate}}}},
+			}},
 			{Name: "tags", Type: message.TypeArray, Element: &message.Column{Type: message.TypeEnum, Labels: []string{"a"}}},
 		},
 	}

@@ -52,6 +52,37 @@ type storedColumn struct {
 	Native   string            `json:"native,omitempty"`
 	Spelling message.Spelling  `json:"spelling,omitempty"`
 	Notation *message.Notation `json:"notation,omitempty"`
+	Nested   *storedNested     `json:"nested,omitempty"`
+}
+
+type storedNested struct {
+	Kind    message.NestedKind `json:"kind"`
+	Fields  []storedColumn     `json:"fields,omitempty"`
+	Key     *storedColumn      `json:"key,omitempty"`
+	Element *storedColumn      `json:"element,omitempty"`
+}
+
+func storeNested(n *message.Nested) *storedNested {
+	if n == nil {
+		return nil
+	}
+
+	fields := lists.Map(n.Fields, func(c message.Column) storedColumn { return *storeColumn(&c) })
+	return &storedNested{n.Kind, fields, storeColumn(n.Key), storeColumn(n.Element)}
+}
+
+// restore returns nil, which means any JSON, for a description that somebody has damaged.
+func (n *storedNested) restore() *message.Nested {
+	if n == nil || n.Kind > message.NestedMap || n.Kind != message.NestedStruct && n.Element == nil || n.Kind == message.NestedMap && n.Key == nil {
+		return nil
+	}
+
+	nested := &message.Nested{Kind: n.Kind, Key: n.Key.restore(), Element: n.Element.restore()}
+	for _, field := range n.Fields {
+		nested.Fields = append(nested.Fields, *field.restore())
+	}
+
+	return nested
 }
 
 func storeColumn(c *message.Column) *storedColumn {
@@ -59,7 +90,7 @@ func storeColumn(c *message.Column) *storedColumn {
 		return nil
 	}
 
-	return &storedColumn{c.Name, c.Type, c.Size, c.Scale, c.Unsigned, c.Padded, c.Nullable, c.Labels, storeColumn(c.Element), c.Native, c.Spelling, c.Notation}
+	return &storedColumn{c.Name, c.Type, c.Size, c.Scale, c.Unsigned, c.Padded, c.Nullable, c.Labels, storeColumn(c.Element), c.Native, c.Spelling, c.Notation, storeNested(c.Nested)}
 }
 
 func (c *storedColumn) restore() *message.Column {
@@ -69,7 +100,7 @@ func (c *storedColumn) restore() *message.Column {
 
 	return &message.Column{
 		Name: c.Name, Type: c.Type, Size: c.Size, Scale: c.Scale, Unsigned: c.Unsigned, Padded: c.Padded, Nullable: c.Nullable,
-		Labels: c.Labels, Element: c.Element.restore(), Native: c.Native, Spelling: c.Spelling, Notation: c.Notation,
+		Labels: c.Labels, Element: c.Element.restore(), Native: c.Native, Spelling: c.Spelling, Notation: c.Notation, Nested: c.Nested.restore(),
 	}
 }
 
