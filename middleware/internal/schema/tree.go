@@ -1,33 +1,23 @@
 package schema
 
 import (
-	"bytes"
-	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
-	"github.com/santhosh-tekuri/jsonschema/v6/kind"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
+	validation "github.com/mqbridge/mqb/internal/typed/jsonschema"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
-	"github.com/mqbridge/mqb/route"
 )
 
 const jsonContent = "application/json"
 
 // schemaURL is the name of the schema within the library. Nothing is fetched from it.
 const schemaURL = "mqb:///schema.json"
-
-// maxDigits bounds the digits and exponents of numbers that a schema compares.
-// Comparing a number with millions of digits takes the library minutes, and with a
-// fraction it panics.
-const maxDigits = 10_000
 
 // treeSchema applies any JSON schema. It parses the record into a tree, adds defaults
 // and converts values, and then validates the result with the library. Immutable and
@@ -74,21 +64,9 @@ func compileTree(schema any, o Options) (*treeSchema, error) {
 
 func compileSchema(schema any) (*jsonschema.Schema, error) {
 	c := jsonschema.NewCompiler()
-	c.UseLoader(noLoader{})
-	c.UseRegexpEngine(func(pattern string) (jsonschema.Regexp, error) { return route.CompilePattern(pattern) })
 	c.AssertContent() // else the library does not keep contentMediaType
-	if err := c.AddResource(schemaURL, schema); err != nil {
-		return nil, err
-	}
 
-	compiled, err := c.Compile(schemaURL)
-	if invalid, ok := errors.AsType[*jsonschema.SchemaValidationError](err); ok {
-		if v, ok := errors.AsType[*jsonschema.ValidationError](invalid.Err); ok {
-			return nil, fmt.Errorf("not a valid JSON schema: %w", deepestCause(v))
-		}
-	}
-
-	return compiled, err
+	return validation.CompileDocument(c, noLoader{}, schemaURL, schema)
 }
 
 // apply appends the converted record src to dst.
@@ -108,11 +86,7 @@ func (s *treeSchema) apply(dst, src []byte) ([]byte, error) {
 	}
 
 	if err := s.final.Validate(value); err != nil {
-		if v, ok := errors.AsType[*jsonschema.ValidationError](err); ok {
-			return dst, describeViolation(v)
-		}
-
-		return dst, jsonfield.Error("", "cannot be checked")
+		return dst, jsonfield.Error(validation.Violation(err))
 	}
 
 	return root.appendJSON(dst), nil
@@ -267,14 +241,8 @@ func (t *tree) schemaValue(path string) (any, error) {
 		return nil, nil
 	}
 
-	if len(t.raw) > maxDigits {
-		return nil, jsonfield.Error(path, "has too many digits to be compared: the limit is "+strconv.Itoa(maxDigits))
-	}
-
-	if i := bytes.IndexAny(t.raw, "eE"); i >= 0 {
-		if e, err := strconv.Atoi(string(t.raw[i+1:])); err != nil || e > maxDigits || e < -maxDigits {
-			return nil, jsonfield.Error(path, "has an exponent too large to be compared: the limit is "+strconv.Itoa(maxDigits))
-		}
+	if problem := validation.NumberProblem(t.raw); problem != "" {
+		return nil, jsonfield.Error(path, problem)
 	}
 
 	return json.Number(t.raw), nil
@@ -489,31 +457,3 @@ func (t *tree) setDefault(p *jsonschema.Schema, path string) error {
 }
 
 func first(t *tree, _ int) *tree { return t }
-
-// deepestCause returns the most specific error of the library.
-func deepestCause(v *jsonschema.ValidationError) *jsonschema.ValidationError {
-	for len(v.Causes) > 0 {
-		v = slices.MaxFunc(v.Causes, func(a, b *jsonschema.ValidationError) int {
-			return cmp.Compare(len(a.InstanceLocation), len(b.InstanceLocation))
-		})
-	}
-
-	return v
-}
-
-// describeViolation says why a record fails the schema. It omits the values that the error texts of
-// the library contain (invariant 11).
-func describeViolation(v *jsonschema.ValidationError) error {
-	v = deepestCause(v)
-	field := strings.Join(v.InstanceLocation, ".")
-	switch k := v.ErrorKind.(type) {
-	case *kind.Type:
-		return jsonfield.Error(field, fmt.Sprintf("is of type %s, not %s", k.Got, strings.Join(k.Want, " or ")))
-	case *kind.Required:
-		return jsonfield.Error(joinPath(field, k.Missing[0]), "is missing")
-	case *kind.AdditionalProperties:
-		return jsonfield.Error(joinPath(field, k.Properties[0]), "is not part of the schema")
-	}
-
-	return jsonfield.Error(field, "does not meet the schema's "+strings.Join(v.ErrorKind.KeywordPath(), "/"))
-}
