@@ -307,6 +307,7 @@ func (r *run) readLoop(ctx context.Context, out chan<- item) error {
 
 		switch {
 		case err == nil:
+			r.warnEncoded(batch)
 			r.Stats.Read.Add(int64(batch.Read))
 			r.Stats.Lag.Store(r.Reader.Lag())
 			if ended {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/typed/registry/wire"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -130,6 +131,7 @@ func (r *refuser) handleRefused(batch *message.Batch, rows []connectors.RowError
 // rejectRecord applies on_error to one record. nil means that it was dropped and counted.
 // A caller that waits for an answer decides itself what to do about its record.
 func (r *refuser) rejectRecord(ordinal int64, payload []byte, err error) error {
+	err = r.hintAtRegistry(err, wire.BeginsWithID(payload))
 	if r.caller != nil {
 		r.caller.Refuse(ordinal, err)
 		if r.Claim.Spec.OnError == route.OnErrorStop {
@@ -162,6 +164,7 @@ func (r *refuser) recordPlace(ordinal int64) string {
 
 // copyDeadLetter makes a dead letter of message i.
 func (r *refuser) copyDeadLetter(batch *message.Batch, i int, err error, verdict bool) deadLetter {
+	err = r.hintAtRegistry(err, wire.LooksEncoded(batch, i))
 	n := batch.Msg(i).Ordinal
 	letter := deadLetter{Verdict: verdictOn(batch, i), place: r.recordPlace(n), cause: err.Error(), entry: r.entries.End, idSuffix: r.entries.IDSuffix,
 		needsVerdict: verdict || r.varies, record: message.NewBatch()}

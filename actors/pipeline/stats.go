@@ -38,6 +38,7 @@ type Stats struct {
 	record        atomic.Pointer[checkpoint.Record]
 
 	writes, settlements failureStreak
+	hasSeenEncoded      atomic.Bool // see warnEncoded
 
 	writeMu      sync.Mutex
 	writingSince time.Time // zero between writes

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/typed/registry/wire"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -96,6 +97,7 @@ type rowInfo struct {
 	ordinal, next int64
 	size          int32
 	copy          int32 // its index in openTxn.copies
+	looksEncoded  bool
 }
 
 func newTxCommitter(r *outputRun, writer connectors.TxWriter, rec checkpointState) *txCommitter {
@@ -158,7 +160,7 @@ func (c *txCommitter) takeBatch(ctx context.Context, batch *message.Batch, lette
 
 	for i := range batch.Len() {
 		msg, n := batch.Msg(i), len(batch.Payload(i))
-		mark := rowInfo{ordinal: msg.Ordinal, next: msg.Next, size: int32(n)}
+		mark := rowInfo{ordinal: msg.Ordinal, next: msg.Next, size: int32(n), looksEncoded: wire.BeginsWithID(batch.Payload(i))}
 		if open.copies != nil {
 			mark.copy = int32(open.copies.Len())
 			open.copies.AppendFrom(batch, i)
@@ -352,7 +354,7 @@ func (c *txCommitter) dropRefused(open *openTxn, rows *connectors.RowsError) boo
 			covered++
 		} else if open.copies != nil {
 			open.deadLetters.add([]deadLetter{c.out.copyDeadLetter(open.copies, int(mark.copy), row.Err, true)})
-		} else if open.stopError = c.out.rejectRecord(mark.ordinal, nil, row.Err); open.stopError != nil {
+		} else if open.stopError = c.out.rejectRecord(mark.ordinal, nil, c.out.hintAtRegistry(row.Err, mark.looksEncoded)); open.stopError != nil {
 			// Stop before this row and commit everything before it.
 			drop = drop[:k]
 			at := row.Index

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/internal/typed/registry/wire"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware"
 	"github.com/mqbridge/mqb/middleware/state"
@@ -126,6 +127,12 @@ func emptyBatchLike(batch *message.Batch) *message.Batch {
 
 // runMiddlewares runs a list in the order of a route, which begins with the last one.
 func (p *previewPartition) runMiddlewares(ctx context.Context, batch *message.Batch, list []route.Middleware, place previewPlace) error {
+	for i := range batch.Len() {
+		if wire.LooksEncoded(batch, i) && !p.spec.HasCodec() {
+			p.note(wire.Hint)
+		}
+	}
+
 	for _, m := range slices.Backward(list) {
 		declared, _ := builtin.Registry().Middleware(m.Type)
 		capabilities := declared.Capabilities(m.Config)
@@ -134,6 +141,8 @@ func (p *previewPartition) runMiddlewares(ctx context.Context, batch *message.Ba
 			return nil
 		case capabilities.CallsOut && !p.lookups:
 			p.endAll(batch, previewResult{Outcome: outcomeNotRun, Output: place.output, By: m.Type, Reason: "its requests may have effects (--lookups sends them)"})
+		case capabilities.Codec && capabilities.Binary:
+			p.endAll(batch, previewResult{Outcome: outcomeNotRun, Output: place.output, By: m.Type, Reason: "a preview doesn't encode, and registers no schema"})
 		case capabilities.Edits || capabilities.Drops: // the others only set the pace, or control writes
 			if err := p.runMiddleware(ctx, batch, m, capabilities, place); err != nil {
 				return fmt.Errorf("route %s: %w", p.spec.Name, err)
