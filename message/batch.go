@@ -10,6 +10,7 @@ package message
 
 import (
 	"fmt"
+	"slices"
 	"unsafe"
 )
 
@@ -174,6 +175,15 @@ func (b *Batch) PutMeta(i int, key string, value []byte) {
 	b.addMeta(i, key, value)
 }
 
+// RemoveMeta removes the metadata of message i for whose names isRemoved returns true.
+func (b *Batch) RemoveMeta(i int, isRemoved func(name []byte) bool) {
+	msg := &b.msgs[i]
+	left := slices.DeleteFunc(b.pairs[msg.metaOff:msg.metaOff+msg.metaLen], func(pair metaPair) bool {
+		return isRemoved(b.Arena[pair.keyOff : pair.keyOff+pair.keyLen])
+	})
+	msg.metaLen = uint32(len(left))
+}
+
 func (b *Batch) addMeta(i int, key string, value []byte) {
 	msg := &b.msgs[i]
 	if msg.metaOff+msg.metaLen != uint32(len(b.pairs)) {
@@ -287,6 +297,18 @@ func (b *Batch) Limited(position Position) Position {
 
 // Bytes returns the used size of the arena, and of the old values of rows.
 func (b *Batch) Bytes() int { return len(b.Arena) + len(b.rows.notes) }
+
+// ChargeGrowth takes what a middleware has added to the batch from its budget, as far as that is free, so
+// that readers slow down. It never waits, since later batches of the same run may hold the rest.
+func (b *Batch) ChargeGrowth() {
+	missing := int64(b.Bytes()) - b.lease.size
+	for step := missing; b.lease.budget != nil && min(step, missing) > 0; step /= 2 {
+		if more, ok := b.lease.budget.TryAcquire(min(step, missing)); ok {
+			b.lease.Join(more)
+			missing -= more.size
+		}
+	}
+}
 
 // Release returns the batch's memory. The batch must not be used afterwards.
 func (b *Batch) Release() {

@@ -148,6 +148,21 @@ func (b *Batch) DescribeAll(table *Table) {
 // NoteBefore may follow.
 func (b *Batch) Describe(table *Table, op Op) { b.SetRow(len(b.msgs)-1, Row{Table: table, Op: op}) }
 
+// Redescribe is Describe for a middleware that makes the notes of a row again, for a result of
+// Table.WithColumns. Only the operation and ComputedWithout stay, and KeyChanged if the key is gone.
+func (b *Batch) Redescribe(table *Table) {
+	old := b.Row(len(b.msgs) - 1)
+	b.Describe(table, old.Op)
+
+	if name, ok := old.ComputedWithout(); ok {
+		b.addNote(noteComputedWithout, 0, name)
+	}
+
+	if table.Key == nil && old.KeyChanged() {
+		b.addNote(noteKeyBefore, len(table.Columns), nil)
+	}
+}
+
 // SetRow replaces the description of message i. The row may come from any batch, and its Table may be
 // a projection of the one that it came with.
 func (b *Batch) SetRow(i int, row Row) {

@@ -192,6 +192,19 @@ func (t *Table) Project(fields []Field) *Table {
 	return out
 }
 
+// WithColumns returns a table from the same source with other columns, which it takes over. Unlike a
+// projection, it doesn't share the notes of rows: see Batch.Redescribe.
+func (t *Table) WithColumns(columns []Column, key []int) *Table {
+	for i := range columns {
+		columns[i].origin = 0
+	}
+
+	out := t.Project(nil)
+	out.Columns, out.Key = columns, key
+
+	return out
+}
+
 // origin returns the index that a column has in the input's table.
 func (t *Table) origin(column int) int {
 	if origin := t.Columns[column].origin; origin > 0 {
