@@ -41,6 +41,6 @@ type readError struct{ err error }
 
 func (e readError) Error() string { return e.err.Error() }
 func (e readError) Is(target error) bool {
-	return !errors.Is(target, io.EOF) && errors.Is(e.err, target)
+	return target != io.EOF && errors.Is(e.err, target)
 }
 func (e readError) As(target any) bool { return errors.As(e.err, target) }

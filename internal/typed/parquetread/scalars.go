@@ -116,7 +116,7 @@ func spellInt96(dst, value []byte) ([]byte, error) {
 
 	// Spark adds the Julian epoch to microseconds in 64 bits, which overflows for its last 6,700 years. The
 	// same overflow undoes that.
-	if seconds < earliest && seconds >= earliest-julianEpoch*secondsPerDay && nanos%1e3 == 0 {
+	if seconds <= earliest && seconds >= earliest-julianEpoch*secondsPerDay && nanos%1e3 == 0 {
 		micros := seconds*1e6 + nanos/1e3
 		seconds, nanos = micros/1e6, micros%1e6*1e3
 	}

@@ -95,18 +95,28 @@ func (t *thriftReader) readString() string {
 // readStruct calls visit for each field. It skips the values that visit doesn't read.
 func (t *thriftReader) readStruct(visit func(field int)) {
 	t.consume(thriftStruct, thriftStruct)
-	field := 0
-	for header := t.readByte(); header != 0; header = t.readByte() {
-		if field += int(header >> 4); header>>4 == 0 {
-			field = int(unzigzag(t.readVarint()))
-		}
-
-		t.kind = header & 0x0f
-		t.check(t.kind != 0)
+	for field := 0; t.beginField(&field); {
 		if visit(field); t.kind != 0 {
 			t.skip()
 		}
 	}
+}
+
+// beginField moves field to the number of the next one, or returns false at the end of the struct.
+func (t *thriftReader) beginField(field *int) bool {
+	header := t.readByte()
+	if header == 0 {
+		return false
+	}
+
+	if *field += int(header >> 4); header>>4 == 0 {
+		*field = int(unzigzag(t.readVarint()))
+	}
+
+	t.kind = header & 0x0f
+	t.check(t.kind != 0)
+
+	return true
 }
 
 // readList calls visit for each element, which visit must read.
@@ -147,7 +157,9 @@ func (t *thriftReader) skip() {
 	case thriftMap:
 		t.skipMap()
 	case thriftStruct:
-		t.readStruct(func(int) {})
+		for field := 0; t.beginField(&field); {
+			t.skip()
+		}
 	default:
 		t.readInt64()
 	}
