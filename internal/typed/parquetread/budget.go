@@ -38,9 +38,7 @@ func (b *budget) resize(buffer *[]byte, size int64, what string) []byte {
 	return *buffer
 }
 
-func (b *budget) free(buffers ...*[]byte) {
-	for _, buffer := range buffers {
-		b.used -= int64(cap(*buffer))
-		*buffer = nil
-	}
+func (b *budget) free(buffer *[]byte) {
+	b.used -= int64(cap(*buffer))
+	*buffer = nil
 }

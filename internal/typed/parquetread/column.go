@@ -53,10 +53,15 @@ func (c *column) openChunk(rows, dataEnd int64) {
 	c.leftInChunk, c.hasPeeked, c.dictionary.count = c.chunk.values, false, 0
 }
 
-// freeBuffers also drops the decoders, which point into the buffers.
-func (c *column) freeBuffers() {
+// trimBuffers frees the buffers beyond some bytes. It also drops the decoders, which point into them.
+func (c *column) trimBuffers(kept int64) {
 	d := &c.dictionary
-	c.memory.free(&c.input.buffer, &c.page, &c.scratch, &d.page, &d.offsets, &d.spelled, &d.spelledOffsets)
+	for _, buffer := range [...]*[]byte{&c.input.buffer, &c.page, &c.scratch, &d.page, &d.offsets, &d.spelled, &d.spelledOffsets} {
+		if kept -= int64(cap(*buffer)); kept < 0 {
+			c.memory.free(buffer)
+		}
+	}
+
 	c.decoders, c.definitions, c.repetitions, d.indexes = valueDecoders{}, runDecoder{}, runDecoder{}, runDecoder{}
 }
 
@@ -86,15 +91,25 @@ func (c *column) take() (next levels) {
 	}
 
 	c.leftInPage--
-	if c.highest.definition > 0 {
-		next.definition = int32(c.definitions.next())
-	}
-
+	next.definition = int32(c.definitions.next())
 	if c.highest.repetition > 0 {
 		next.repetition = int32(c.repetitions.next())
 	}
 
 	return next
+}
+
+// takePresent is a shortcut for the most common entry: one outside of lists, in a run without nulls.
+func (c *column) takePresent() bool {
+	run := &c.definitions
+	if run.repeats == 0 || run.value != uint32(c.highest.definition) || c.leftInPage == 0 || c.hasPeeked || c.highest.repetition > 0 {
+		return false
+	}
+
+	run.repeats--
+	c.leftInPage--
+
+	return true
 }
 
 func (c *column) skipEntry() {

@@ -147,6 +147,10 @@ func (c *column) readData(h *pageHeader) {
 		openLevels(&c.definitions, &data, h.definitionEncoding, levelBits(c.highest.definition), h.count)
 	}
 
+	if c.highest.definition == 0 {
+		c.definitions = runDecoder{repeats: h.count}
+	}
+
 	c.leftInPage, c.isSpelled = h.count, false
 	c.values = c.openValues(h.encoding, data)
 }

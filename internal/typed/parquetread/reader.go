@@ -131,13 +131,9 @@ func (r *reader) openGroup() {
 		r.groupEnd += rows
 	}
 
-	// Buffers are kept for the next row group, unless they could crowd out those of other columns.
-	isCrowded := r.memory.used > r.memory.limit/8
 	for _, c := range r.root.columns {
-		if isCrowded {
-			c.freeBuffers()
-		}
-
+		// A column keeps its buffers for the next row group, unless they could crowd out those of the others.
+		c.trimBuffers(r.memory.limit / 4 / int64(len(r.root.columns)))
 		r.record.current = c
 		c.openChunk(rows, r.footer.start)
 	}

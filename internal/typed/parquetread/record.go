@@ -87,8 +87,8 @@ func (a *assembler) appendValue(dst []byte, n *node, repetition int32) []byte {
 }
 
 func (a *assembler) appendScalar(dst []byte, n *node, repetition int32) []byte {
-	c := a.takeLevels(n, repetition)
-	if c == nil {
+	c := n.columns[0]
+	if a.current = c; !c.takePresent() && !a.takeLevels(n, repetition) {
 		return append(dst, "null"...)
 	}
 
@@ -117,22 +117,21 @@ func (a *assembler) appendSpelled(dst []byte, spell speller, value []byte) []byt
 	return dst
 }
 
-// takeLevels takes the levels of a scalar. It returns nil for null, or else the column, whose next value
-// the caller must take.
-func (a *assembler) takeLevels(n *node, repetition int32) *column {
+// takeLevels takes the levels of a scalar. Unless it is null, the caller must take the column's next value.
+func (a *assembler) takeLevels(n *node, repetition int32) (isPresent bool) {
 	c := n.columns[0]
 	a.current = c
 
 	found := c.take()
 	if found == (levels{repetition, n.definition}) {
-		return c
+		return true
 	}
 
 	if !n.isOptional || found != (levels{repetition, n.definition - 1}) {
 		failLevels(found)
 	}
 
-	return nil
+	return false
 }
 
 func (a *assembler) takeNull(n *node, repetition int32) bool {
@@ -166,7 +165,11 @@ func failLevels(found levels) {
 func (a *assembler) appendStruct(dst []byte, n *node, repetition int32) []byte {
 	start := len(dst)
 	for _, field := range n.children {
-		dst = a.appendValue(append(dst, field.label...), field, repetition)
+		if dst = append(dst, field.label...); field.kind == nodeScalar {
+			dst = a.appendScalar(dst, field, repetition) // saves a call for most values
+		} else {
+			dst = a.appendValue(dst, field, repetition)
+		}
 	}
 
 	return jsontext.CloseObject(dst, start)

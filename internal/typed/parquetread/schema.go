@@ -50,7 +50,7 @@ type schemaBuilder struct {
 func buildSchema(f *footer, memory *budget) *node {
 	b := schemaBuilder{
 		memory: memory, unlinked: f.elements[1:], columns: make([]*column, 0, len(f.elements)),
-		hasInfinity: strings.HasPrefix(f.createdBy, "DuckDB"),
+		hasInfinity: strings.HasPrefix(f.createdBy, "DuckDB") || strings.HasPrefix(f.createdBy, "mqb "),
 	}
 
 	root := f.elements[0]

@@ -35,7 +35,7 @@ func widthOf(e *element) int {
 }
 
 // scalarType maps the type of a leaf. With hasInfinity, the greatest date or timestamp and its negative
-// are infinite, as DuckDB writes them. For pandas, they are ordinary times.
+// are infinite, as DuckDB and mqb write them. For pandas, they are ordinary times.
 func scalarType(e *element, hasInfinity bool) (message.Column, speller) {
 	if e.physical != format.ByteArray && widthOf(e) <= 0 {
 		failField(e, "has an unknown type, or values of no bytes")

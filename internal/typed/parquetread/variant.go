@@ -100,7 +100,7 @@ func (a *assembler) appendShreddedMembers(dst []byte, object *node, repetition i
 }
 
 func (a *assembler) takeBytes(n *node, repetition int32) (value []byte, isPresent bool) {
-	if n == nil || a.takeLevels(n, repetition) == nil {
+	if n == nil || !a.takeLevels(n, repetition) {
 		return nil, false
 	}
 

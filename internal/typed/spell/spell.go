@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"encoding/hex"
-	"math/bits"
 	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
@@ -14,45 +13,65 @@ import (
 
 // Text appends a string. If text is not UTF-8, it returns dst as it was, and false.
 func Text(dst, text []byte) (_ []byte, ok bool) {
-	const wordSize = 8
-
-	out := append(dst, '"')
-
-	// Whole words are copied, and then cut at the first byte that needs a closer look.
-	for len(text) >= wordSize {
-		word := binary.LittleEndian.Uint64(text)
-		out = binary.LittleEndian.AppendUint64(out, word)
-
-		special := jsontext.Special(word)
-		if special == 0 {
-			text = text[wordSize:]
-			continue
-		}
-
-		plain := bits.TrailingZeros64(special) / 8
-		out, text = out[:len(out)-wordSize+plain], text[plain:]
-		if text[0] != '"' {
-			break
-		}
-
-		out, text = append(out, '\\', '"'), text[1:]
+	out, rest := append(dst, '"'), text
+	for len(rest) >= 8 && jsontext.Special(binary.LittleEndian.Uint64(rest)) == 0 {
+		rest = rest[8:]
 	}
 
-	for i, c := range text {
-		switch {
-		case c == '"':
-			out = append(out, '\\', '"')
-		case c >= ' ' && c < utf8.RuneSelf && c != '\\':
-			out = append(out, c)
-		case utf8.Valid(text[i:]):
-			return append(jsontext.AppendEscaped(out, text[i:]), '"'), true
-		default:
-			return dst, false
+	out = append(out, text[:len(text)-len(rest)]...)
+
+	for len(rest) > 0 {
+		part := rest[:min(len(rest), maxPrintable)]
+		if out, ok = appendPrintable(out, part); !ok {
+			if !utf8.Valid(rest) {
+				return dst, false
+			}
+
+			return append(jsontext.AppendEscaped(out, rest), '"'), true
 		}
+
+		rest = rest[len(part):]
 	}
 
 	return append(out, '"'), true
 }
+
+const maxPrintable = 63
+
+// appendPrintable escapes a short text, if all of it is printable ASCII. Text that holds JSON is full of
+// quotes, so the loop has no branch to mispredict.
+func appendPrintable(dst, text []byte) (_ []byte, ok bool) {
+	var escaped [2*maxPrintable + 3]byte
+	var end uint32
+
+	for _, c := range text {
+		form := printableForms[c]
+		binary.LittleEndian.PutUint16(escaped[uint(end)%128:], uint16(form))
+		end += form >> 16
+	}
+
+	if end > 2*maxPrintable {
+		return dst, false
+	}
+
+	return append(dst, escaped[:end]...), true
+}
+
+// printableForms has the JSON of a byte in 16 bits, and its length above them. That of other bytes is too great.
+var printableForms = func() (forms [256]uint32) {
+	for c := range uint32(len(forms)) {
+		switch {
+		case c < ' ' || c >= utf8.RuneSelf:
+			forms[c] = 0xffff << 16
+		case c == '"' || c == '\\':
+			forms[c] = 2<<16 | c<<8 | '\\'
+		default:
+			forms[c] = 1<<16 | c
+		}
+	}
+
+	return forms
+}()
 
 // Base64 appends bytes in message.SpellingBase64.
 func Base64(dst, data []byte) []byte {

@@ -5,6 +5,7 @@ import (
 	"math/big"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 	"unicode/utf8"
@@ -100,7 +101,7 @@ func TestDecimalsAgreeWithBigNumbers(t *testing.T) {
 }
 
 func FuzzTextIsExactOrRefused(f *testing.F) {
-	for _, seed := range []string{"", `{"tier":"gold","tags":["a"]}`, "a long line\nwith \\ and é", "a long text\xff and more", "\xc3"} {
+	for _, seed := range []string{"", `{"tier":"gold","tags":["a"]}`, "a long line\nwith \\ and é", "a long text\xff and more", "\xc3", strings.Repeat(`"\`, 70) + "é"} {
 		f.Add([]byte(seed))
 	}
 
@@ -125,5 +126,16 @@ func TestNothingIsAllocated(t *testing.T) {
 	})
 	if allocations != 0 {
 		t.Errorf("%v allocations", allocations)
+	}
+}
+
+func BenchmarkText(b *testing.B) {
+	for name, text := range map[string]string{"word": "Dmitri", "address": "someone.else@example.com.", "JSON": `{"tier":"silver","score":12.345,"tags":["vip","promo"]}`} {
+		b.Run(name, func(b *testing.B) {
+			buffer, data := make([]byte, 0, 1024), []byte(text)
+			for b.Loop() {
+				Text(buffer, data)
+			}
+		})
 	}
 }
