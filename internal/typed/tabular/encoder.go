@@ -1,0 +1,322 @@
+package tabular
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+
+	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/typed"
+	"github.com/mqbridge/mqb/message"
+)
+
+// A set holds its first records back until it has this many, so that they choose the schema together.
+// These numbers decide which records a part takes: a change needs a new stateVersion.
+const (
+	SampleRecords = 4096
+	sampleBytes   = 4 << 20
+)
+
+// Encoder is the typed.FileEncoder of a Backend.
+type Encoder struct {
+	// Log gets warnings about changes that a file can't express. It may be nil.
+	Log *slog.Logger
+
+	backend Backend
+	parser  parser
+	// ended is the schema after the last EndFiles, and current that of the open set.
+	ended, current *schema
+	files          []io.Writer
+	sample         sample
+	hasBegun       bool // the backend has the schema
+	isFrozen       bool
+
+	warnedDeleted, warnedUnchanged bool
+}
+
+var _ typed.FileEncoder = (*Encoder)(nil)
+
+type sample struct {
+	payloads    []byte
+	records     []sampledRecord
+	maxElements int // in one record
+}
+
+type sampledRecord struct {
+	file, end int
+	table     *message.Table
+	jsonNulls []uint32
+}
+
+// InfinityHolder is a Backend whose readers know infinite dates. See scalar.Converter.
+type InfinityHolder interface{ HoldsInfinity() }
+
+// NewEncoder continues with the State of an earlier encoder, if there is one. The types in the settings
+// replace those in the state.
+func NewEncoder(backend Backend, settings Settings, state []byte) (*Encoder, error) {
+	root, err := settings.givenSchema()
+	if err != nil {
+		return nil, err
+	}
+
+	if len(state) > 0 {
+		earlier, err := unmarshalState(state)
+		if err != nil {
+			return nil, err
+		}
+
+		// If new settings leave no room for the earlier fields, the records bring back those still in use.
+		both := root.clone()
+		if both.inherit(earlier); isWithinLimits(both) {
+			root = both
+		}
+	}
+
+	initial := &schema{root: root}
+	e := &Encoder{backend: backend, ended: initial, current: initial}
+	_, holdsInfinity := backend.(InfinityHolder)
+	e.parser.exact.HoldsInfinity, e.parser.given.HoldsInfinity = holdsInfinity, holdsInfinity
+	e.parser.given.Settings = convert.Settings{Bytes: settings.Bytes, OnInexact: settings.OnInexact}
+
+	return e, nil
+}
+
+// Freeze keeps the schema as it is, for rewriting the records of files with an earlier schema. Their
+// values fit, although their declared types may not. Call it before Append.
+func (e *Encoder) Freeze() { e.isFrozen = true }
+
+// AddFile implements typed.FileEncoder.
+func (e *Encoder) AddFile(w io.Writer) int {
+	if e.files = append(e.files, w); e.hasBegun {
+		e.backend.AddFile(w)
+	}
+
+	return len(e.files) - 1
+}
+
+// Append implements typed.FileEncoder.
+func (e *Encoder) Append(file int, batch *message.Batch, i, j int) (int, error) {
+	for at := i; at < j; at++ {
+		if err := e.appendRecord(file, batch.Payload(at), batch.Row(at)); err != nil {
+			return at - i, err
+		}
+	}
+
+	return j - i, nil
+}
+
+var errNoColumns = errors.New("the record has no fields, and a file needs a column (name one with the setting schema)")
+
+func (e *Encoder) appendRecord(file int, payload []byte, row message.Row) error {
+	if err := e.parse(e.current, payload, row.Table, !e.isFrozen); err != nil {
+		if err := e.widenFor(payload, row.Table, err); err != nil {
+			return err
+		}
+	}
+
+	if len(e.current.root.children) == 0 {
+		return &typed.RecordError{Err: errNoColumns}
+	}
+
+	jsonNulls := e.readNotes(row)
+	if e.hasBegun {
+		return e.write(file, jsonNulls)
+	}
+
+	e.sample.payloads = append(e.sample.payloads, payload...)
+	e.sample.records = append(e.sample.records, sampledRecord{file, len(e.sample.payloads), row.Table, jsonNulls})
+	e.sample.maxElements = max(e.sample.maxElements, e.parser.elements)
+	if len(e.sample.records) < SampleRecords && len(e.sample.payloads) < sampleBytes && !e.isFrozen {
+		return nil
+	}
+
+	return e.begin()
+}
+
+func (e *Encoder) parse(target *schema, payload []byte, table *message.Table, checksShapes bool) error {
+	bound := target.bind(table)
+	if checksShapes && !bound.isCovered {
+		return errNotCovered
+	}
+
+	e.parser.checksShapes = checksShapes
+
+	return e.parser.parse(&bound.root, payload)
+}
+
+// widenFor handles a record that the current schema has refused. If it returns nil, the record is parsed.
+func (e *Encoder) widenFor(payload []byte, table *message.Table, refusal error) error {
+	if err := checkObject(payload); err != nil {
+		return &typed.RecordError{Err: err}
+	}
+
+	if !errors.Is(refusal, errNotCovered) || e.isFrozen {
+		return &typed.RecordError{Err: refusal}
+	}
+
+	root, err := widen(e.current.root, payload, table)
+	if err != nil {
+		return &typed.RecordError{Err: err}
+	}
+
+	wider := &schema{root: root}
+	if err := e.parse(wider, payload, table, false); err != nil {
+		return &typed.RecordError{Err: err}
+	}
+
+	// More fields could take a sampled record with long lists over its limit.
+	isSettled := e.hasBegun || e.sample.maxElements*root.count() > maxListValues
+	if isSettled && !root.hasSameType(e.current.root) {
+		return typed.ErrWiderSchema
+	}
+
+	e.current = wider
+
+	return nil
+}
+
+// readNotes warns about what a row of a file can't say. It returns the columns with JSON's null.
+func (e *Encoder) readNotes(row message.Row) (jsonNulls []uint32) {
+	if row.Op == message.OpDelete || row.Op == message.OpTruncate {
+		e.warnOnce(&e.warnedDeleted, "a delete or truncate is written like any other row (copy the operation from the metadata into a field, or filter these changes)")
+	}
+
+	if !row.HasNotes() || row.Table == nil {
+		return nil
+	}
+
+	root := e.current.root
+	for i := range row.Table.Columns {
+		column := &row.Table.Columns[i]
+		if !e.warnedUnchanged && row.IsUnchanged(i) {
+			e.warnOnce(&e.warnedUnchanged, "an update lacks a column that it didn't change, so its row has null there (make the source log whole rows)", "column", column.Name)
+		}
+
+		if column.Type != message.TypeJSON || !row.IsJSONNull(i) {
+			continue
+		}
+
+		if at, ok := root.indexes[column.Name]; ok && root.children[at].column.Type == message.TypeJSON && root.children[at].nesting() == 0 {
+			jsonNulls = append(jsonNulls, uint32(at))
+		}
+	}
+
+	return jsonNulls
+}
+
+func (e *Encoder) warnOnce(hasWarned *bool, text string, attributes ...any) {
+	if !*hasWarned && e.Log != nil {
+		e.Log.Warn(text, append(attributes, logging.Surprise)...)
+	}
+
+	*hasWarned = true
+}
+
+// write passes the parsed record to the backend.
+func (e *Encoder) write(file int, jsonNulls []uint32) error {
+	for _, column := range jsonNulls {
+		e.parser.setBytes(e.parser.record.Root().start+column, []byte("null"))
+	}
+
+	return e.backend.Append(file, &e.parser.record)
+}
+
+// begin settles the schema of the set, and writes the sample.
+func (e *Encoder) begin() error {
+	if err := e.backend.Begin(e.current.root.describe().Nested.Fields); err != nil {
+		return err
+	}
+
+	e.hasBegun = true
+	for _, w := range e.files {
+		e.backend.AddFile(w)
+	}
+
+	start := 0
+	for _, record := range e.sample.records {
+		if err := e.parse(e.current, e.sample.payloads[start:record.end], record.table, false); err != nil {
+			return fmt.Errorf("convert a record to the wider schema: %w", err)
+		}
+
+		if err := e.write(record.file, record.jsonNulls); err != nil {
+			return err
+		}
+
+		start = record.end
+	}
+
+	return nil
+}
+
+// EndFiles implements typed.FileEncoder.
+func (e *Encoder) EndFiles() error {
+	if !e.hasBegun && len(e.sample.records) > 0 {
+		if err := e.begin(); err != nil {
+			return err
+		}
+	}
+
+	if e.hasBegun {
+		if err := e.backend.End(); err != nil {
+			return err
+		}
+	}
+
+	e.ended = e.current
+	e.resetSet()
+
+	return nil
+}
+
+// Discard implements typed.FileEncoder.
+func (e *Encoder) Discard() {
+	e.backend.Discard()
+	e.current = e.ended
+	e.resetSet()
+}
+
+func (e *Encoder) resetSet() {
+	e.files, e.hasBegun = nil, false
+	e.sample = sample{payloads: e.sample.payloads[:0], records: e.sample.records[:0]}
+}
+
+// State implements typed.FileEncoder.
+func (e *Encoder) State() []byte { return marshalState(e.ended.root) }
+
+// schema is a root field, and a cache of its bindings.
+type schema struct {
+	root   *field
+	tables map[*message.Table]*tableBinding
+	last   *tableBinding
+}
+
+type tableBinding struct {
+	table     *message.Table
+	root      binding
+	isCovered bool
+}
+
+// maxBoundFields bounds the cache, since transforms make a table for each set of changed columns.
+const maxBoundFields = 16 * maxFields
+
+func (s *schema) bind(table *message.Table) *tableBinding {
+	if s.last != nil && s.last.table == table {
+		return s.last
+	}
+
+	if s.last = s.tables[table]; s.last != nil {
+		return s.last
+	}
+
+	s.last = &tableBinding{table: table}
+	s.last.root, s.last.isCovered = bind(s.root, nil, tableSource(table))
+	if s.tables == nil || len(s.tables)*s.last.root.size > maxBoundFields {
+		s.tables = map[*message.Table]*tableBinding{}
+	}
+
+	s.tables[table] = s.last
+
+	return s.last
+}
