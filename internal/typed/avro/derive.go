@@ -57,11 +57,16 @@ type deriver struct {
 	hasNullColumns bool
 	typeNames      map[string]bool
 	renamed        []renaming
+	mapKeys        []*message.Column // those that aren't text
 }
 
 func (d *deriver) derive(columns []message.Column, name string) (*Schema, error) {
 	d.typeNames = map[string]bool{}
-	text, err := json.Marshal(d.recordType(columns, name))
+	return parseType(d.recordType(columns, name))
+}
+
+func parseType(definition any) (*Schema, error) {
+	text, err := json.Marshal(definition)
 	if err != nil {
 		return nil, err
 	}
@@ -131,6 +136,10 @@ func (d *deriver) requiredType(column *message.Column, name string) any {
 	case nested.Kind == message.NestedList:
 		return object{"type": "array", "items": d.optionalType(nested.Element, name)}
 	case nested.Kind == message.NestedMap:
+		if nested.Key != nil && nested.Key.Type != message.TypeText {
+			d.mapKeys = append(d.mapKeys, nested.Key)
+		}
+
 		return object{"type": "map", "values": d.optionalType(nested.Element, name)}
 	}
 

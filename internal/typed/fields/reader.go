@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/mqbridge/mqb/connectors/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/scalar"
 	"github.com/mqbridge/mqb/message"
@@ -63,6 +64,7 @@ type Reader struct {
 	IsQuiet bool
 
 	converter  scalar.Converter
+	general    convert.Converter
 	row        message.Row
 	root       message.Column // only its address counts
 	members    []Value        // of all open objects

@@ -85,6 +85,26 @@ func (r *Reader) Decimal(value Value, scale int) (unscaled []byte, _ int, _ erro
 	return r.unscaled, scale, err
 }
 
+// Moment converts a date or a timestamp. Unlike Scalar, it keeps the nanoseconds of any year.
+func (r *Reader) Moment(value Value, to *message.Column) (scalar.Moment, error) {
+	if at, ok := scalar.ParseISO(bytes.Trim(value.JSON, `"`)); ok && at.Type == to.Type {
+		return at, nil
+	}
+
+	r.general.Target = message.SystemMongoDB // as in package scalar
+	fitted, err := r.general.Convert(value.JSON, value.From, to)
+	if err != nil {
+		return scalar.Moment{}, err
+	}
+
+	at, ok := scalar.MomentOf(fitted)
+	if !ok || fitted.Type == message.TypeUnknown {
+		return at, r.Unfit(value, to.Native)
+	}
+
+	return at, nil
+}
+
 // Interval is a span of time. Seconds and Nanos have the same sign.
 type Interval struct{ Months, Days, Seconds, Nanos int64 }
 
