@@ -163,13 +163,6 @@ func (n *node) infinities() (negative, positive int64) {
 	return -math.MaxInt64, math.MaxInt64
 }
 
-// A table repeats a named type wherever it is used, which can double its size with each level. Beyond
-// these limits, nested values are described as any JSON.
-const (
-	maxNestedColumns = 10_000
-	maxNestedDepth   = 32
-)
-
 type tableBuilder struct {
 	parents []*node
 	columns int
@@ -206,7 +199,7 @@ func (b *tableBuilder) describe(declared *node) message.Column {
 	}
 
 	column.Type = message.TypeJSON
-	if slices.Contains(b.parents, n) || len(b.parents) > maxNestedDepth || b.columns+len(n.fields) > maxNestedColumns {
+	if slices.Contains(b.parents, n) || len(b.parents) > fields.MaxNestedDepth || b.columns+len(n.fields) > fields.MaxNestedColumns {
 		return column
 	}
 

@@ -19,6 +19,13 @@ const (
 	MaxDecimalBytes = 416
 )
 
+// A table repeats a named type wherever it is used, which can double its size with each level. Beyond
+// these limits, nested values are described as any JSON.
+const (
+	MaxNestedColumns = 10_000
+	MaxNestedDepth   = 32
+)
+
 // ErrNotUTF8 refuses a string that JSON can't hold.
 var ErrNotUTF8 = errors.New("the string is not valid UTF-8 (declare the field as bytes)")
 

@@ -1,0 +1,169 @@
+package protobuf
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io/fs"
+	"regexp"
+
+	"github.com/bufbuild/protocompile"
+	"github.com/bufbuild/protocompile/parser"
+	"github.com/bufbuild/protocompile/reporter"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/descriptorpb"
+)
+
+// These limit a schema together with its imports.
+const (
+	maxSchemaBytes = 4 << 20
+	maxFiles       = 1000
+	maxBrackets    = 100
+)
+
+// Compile compiles a file and its imports. It calls load once for each of them, on the caller's goroutine.
+//
+// load returns .proto text or a FileDescriptorProto, which may be in base64. For the first file it may also
+// return a FileDescriptorSet, whose last file is the main one. After fs.ErrNotExist, a built-in file is used.
+func Compile(name string, load func(path string) ([]byte, error)) (_ *File, err error) {
+	defer func() {
+		if cause := recover(); cause != nil { // the library trusts descriptors more than text
+			err = fmt.Errorf("invalid Protobuf schema: %v", cause)
+		}
+	}()
+
+	files := loader{load: load, found: map[string]protocompile.SearchResult{}, roots: []string{name}}
+	if err := files.add(name); err != nil {
+		return nil, err
+	}
+
+	compiler := protocompile.Compiler{Resolver: &files, MaxParallelism: 1}
+	compiled, err := compiler.Compile(context.Background(), files.roots...)
+	if err != nil {
+		return nil, fmt.Errorf("invalid Protobuf schema: %w", err)
+	}
+
+	return &File{descriptor: compiled[len(compiled)-1], plans: planFiles(compiled)}, nil
+}
+
+// loader reads all files before the compiler runs, which would call load on other goroutines.
+type loader struct {
+	load  func(path string) ([]byte, error)
+	found map[string]protocompile.SearchResult
+	roots []string
+	size  int
+}
+
+func (l *loader) FindFileByPath(path string) (protocompile.SearchResult, error) {
+	if found, ok := l.found[path]; ok {
+		return found, nil
+	}
+
+	return standardFiles.FindFileByPath(path)
+}
+
+func (l *loader) add(path string) error {
+	if _, ok := l.found[path]; ok {
+		return nil
+	}
+
+	content, err := l.load(path)
+	if errors.Is(err, fs.ErrNotExist) && IsBuiltIn(path) {
+		if content, err = builtInText(path), nil; content == nil {
+			l.found[path], err = standardFiles.FindFileByPath(path)
+			return err
+		}
+	}
+
+	if err != nil {
+		return fmt.Errorf("load %s: %w", path, err)
+	}
+
+	if l.size += len(content); l.size > maxSchemaBytes || len(l.found) >= maxFiles {
+		return fmt.Errorf("the Protobuf schema and its imports have more than %d MiB or %d files", maxSchemaBytes>>20, maxFiles)
+	}
+
+	imports, err := l.parse(path, content)
+	if err != nil {
+		return fmt.Errorf("invalid Protobuf schema: %w", err)
+	}
+
+	for _, imported := range imports {
+		if err := l.add(imported); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+func (l *loader) parse(path string, content []byte) (imports []string, _ error) {
+	parsed, textErr := parseText(path, content)
+	if textErr == nil {
+		l.found[path] = protocompile.SearchResult{ParseResult: parsed}
+		return parsed.FileDescriptorProto().GetDependency(), nil
+	}
+
+	if decoded, err := base64.StdEncoding.AppendDecode(nil, content); err == nil {
+		content = decoded
+	}
+
+	var set descriptorpb.FileDescriptorSet
+	if len(l.found) == 0 && unmarshalWhole(content, &set) && len(set.File) > 0 {
+		l.roots = nil
+		for _, file := range set.File {
+			l.found[file.GetName()] = protocompile.SearchResult{Proto: file}
+			l.roots, imports = append(l.roots, file.GetName()), append(imports, file.Dependency...)
+		}
+
+		return imports, nil
+	}
+
+	var file descriptorpb.FileDescriptorProto
+	if !unmarshalWhole(content, &file) {
+		return nil, textErr
+	}
+
+	file.Name = &path // a registry calls each file "default"
+	l.found[path] = protocompile.SearchResult{Proto: &file}
+
+	return file.Dependency, nil
+}
+
+// unmarshalWhole reports whether content is a message of that type, without other fields.
+func unmarshalWhole(content []byte, target proto.Message) bool {
+	return proto.UnmarshalOptions{RecursionLimit: maxBrackets}.Unmarshal(content, target) == nil && len(target.ProtoReflect().GetUnknown()) == 0
+}
+
+var commentOrString = regexp.MustCompile(`//[^\n]*|(?s:/\*.*?\*/)|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'`)
+
+func parseText(path string, text []byte) (_ parser.Result, err error) {
+	defer func() {
+		if cause := recover(); cause != nil { // it may still be a descriptor
+			err = fmt.Errorf("%s is not .proto text: %v", path, cause)
+		}
+	}()
+
+	// The library follows nested options recursively, and nobody can recover from a full stack.
+	depth := 0
+	for _, letter := range commentOrString.ReplaceAll(text, nil) {
+		switch letter {
+		case '{', '[', '<':
+			if depth++; depth > maxBrackets {
+				return nil, fmt.Errorf("%s has more than %d levels of brackets", path, maxBrackets)
+			}
+		case '}', ']', '>':
+			depth = max(depth-1, 0)
+		}
+	}
+
+	handler := reporter.NewHandler(nil)
+	tree, err := parser.Parse(path, bytes.NewReader(text), handler)
+	if err != nil {
+		return nil, err
+	}
+
+	return parser.ResultFromAST(tree, true, handler)
+}
