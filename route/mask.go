@@ -111,7 +111,7 @@ func beginsWithPort(s string) bool {
 // secretParameter reports whether a query parameter is likely to hold a secret.
 func secretParameter(name string) bool {
 	name = strings.ToLower(name)
-	return name == "sig" || containsAny(name, "pass", "pwd", "secret", "token", "key", "signature", "credential", "authorization")
+	return name == "sig" || containsAny(name, "pass", "pwd", "secret", "token", "key", "signature", "credential", "authorization", "connection_string")
 }
 
 // secretName reports whether a user-defined key probably contains a secret, such as

@@ -29,7 +29,7 @@ func storeTypesOf(types Types) []StoreType {
 }
 
 // unsupportedStores are schemes of the dialect without a store yet.
-var unsupportedStores = []string{"abfs", "az", "etcd", "gs", "kafka"}
+var unsupportedStores = []string{"abfs", "abfss", "adl", "az", "azure", "etcd", "gcs", "gs", "kafka"}
 
 // checkStore validates a checkpoint_store. Errors contain only the scheme of the URL,
 // because the rest may contain a password.

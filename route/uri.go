@@ -320,6 +320,8 @@ func (d *decoder) driverURL(config *node, t EndpointType, base, query string, li
 		case pair == "":
 		case slices.Contains(own, first), slices.Contains(reservedNames(t.Reserved), key):
 			mine = append(mine, pair)
+		case key == "sv": // the version of an Azure signature, not a misspelled csv
+			theirs = append(theirs, pair)
 		case nearestWord(key, own) != "" && !strings.HasPrefix(key, "ssl"): // sslpassword is not a misspelled password
 			d.failAt(line, 0, "", fmt.Sprintf("unknown key %q", key), didYouMean(key, own))
 		default:

@@ -20,6 +20,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/dial/awsclient"
+	"github.com/mqbridge/mqb/internal/dial/watchdog"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -46,7 +47,7 @@ type client struct {
 
 	mu      sync.Mutex
 	service *aws.Config
-	http    awsclient.Watchdog
+	http    watchdog.Watchdog
 }
 
 // load returns the configuration of the SDK's clients.
@@ -87,14 +88,14 @@ func (c *client) load(ctx context.Context) (aws.Config, error) {
 			o.Retryables = slices.Insert(o.Retryables, 0, retry.IsErrorRetryable(retry.IsErrorRetryableFunc(stopAfterSilence)))
 		}))
 	}
-	c.http = awsclient.Watchdog{Client: connections, Silence: cmp.Or(c.config.silence, answerTimeout)}
+	c.http = watchdog.Watchdog{Client: connections, Silence: cmp.Or(c.config.silence, answerTimeout)}
 	service.HTTPClient, c.service = c.http, &service
 	return service, nil
 }
 
 // stopAfterSilence leaves the next attempt to the route, which shows the error.
 func stopAfterSilence(err error) aws.Ternary {
-	if errors.As(err, new(awsclient.SilenceError)) {
+	if errors.As(err, new(watchdog.SilenceError)) {
 		return aws.FalseTernary
 	}
 
@@ -103,9 +104,9 @@ func stopAfterSilence(err error) aws.Ternary {
 
 // allowWait returns an option for a request that waits on the server. load must have succeeded.
 func (c *client) allowWait(wait time.Duration) func(*sqs.Options) {
-	watchdog := c.http
-	watchdog.Work = wait
-	return func(o *sqs.Options) { o.HTTPClient = watchdog }
+	watched := c.http
+	watched.Work = wait
+	return func(o *sqs.Options) { o.HTTPClient = watched }
 }
 
 // reloadCredentials returns a provider that looks for credentials again after AWS has refused them. The SDK

@@ -16,6 +16,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/dial/awsclient"
+	"github.com/mqbridge/mqb/internal/dial/watchdog"
 )
 
 // isDenied reports whether the identity is known but lacks a permission.
@@ -126,7 +127,7 @@ func shorten(err error) error {
 		return shortError{strings.TrimSuffix(answer.ErrorMessage(), ".") + " [" + codeOf(err) + "]", err}
 	}
 
-	if silence, ok := errors.AsType[awsclient.SilenceError](err); ok {
+	if silence, ok := errors.AsType[watchdog.SilenceError](err); ok {
 		return shortError{fmt.Sprintf("no answer after %v", silence.Limit), err}
 	}
 

@@ -68,7 +68,7 @@ func (d *directory) Create(_ context.Context, name string, content []byte) error
 	}
 	defer os.Remove(temporary)
 
-	if err := createAs(temporary, filepath.Join(d.path, name)); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := durable.CreateAs(temporary, filepath.Join(d.path, name)); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 
@@ -112,7 +112,7 @@ func (d *directory) Publish(_ context.Context, spool *os.File, name string) erro
 	}
 
 	hook.At("part.before-link")
-	if err := createAs(spool.Name(), filepath.Join(d.path, name)); err != nil {
+	if err := durable.CreateAs(spool.Name(), filepath.Join(d.path, name)); err != nil {
 		return err
 	}
 

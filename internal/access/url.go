@@ -53,7 +53,7 @@ func (r *Rules) CheckURL(rawURL string) error {
 		return nil
 	}
 
-	at := strings.LastIndexByte(authority, '@')
+	at, provider := strings.LastIndexByte(authority, '@'), bucketSchemes[scheme]
 	for parameter := range strings.FieldsFuncSeq(query, func(c rune) bool { return strings.ContainsRune("&;#?", c) }) {
 		escapedName, escapedValue, _ := strings.Cut(parameter, "=")
 		name, _ := url.QueryUnescape(escapedName)
@@ -65,13 +65,19 @@ func (r *Rules) CheckURL(rawURL string) error {
 			}
 		}
 
+		if name == "endpoint" && provider != nil && !provider.hasLogin(authority, query) {
+			if err := r.CheckCloudIdentity(provider); err != nil {
+				return err
+			}
+		}
+
 		value, _ := url.QueryUnescape(escapedValue)
-		if err := r.checkParameter(name, value, scheme == "s3" && at < 0); err != nil {
+		if err := r.checkParameter(name, value); err != nil {
 			return err
 		}
 	}
 
-	if scheme == "s3" {
+	if provider != nil {
 		return nil // the host part is a bucket name
 	}
 
@@ -101,9 +107,8 @@ func isAmbiguous(query, escapedPath string) bool {
 		strings.Contains(escapedPath, "+") || strings.ContainsAny(query, "#?;@") || strings.ContainsFunc(query, unicode.IsSpace)
 }
 
-// checkParameter checks a parameter of a URL. anonymous is set for an S3 URL without
-// credentials.
-func (r *Rules) checkParameter(name, value string, anonymous bool) error {
+// checkParameter checks a parameter of a URL.
+func (r *Rules) checkParameter(name, value string) error {
 	switch {
 	case slices.Contains(fileParameters, name):
 		return r.CheckCertificate(value)
@@ -114,31 +119,10 @@ func (r *Rules) checkParameter(name, value string, anonymous bool) error {
 	case name == "host" || name == "hostaddr":
 		return r.CheckAddress(value, "")
 	case name == "endpoint":
-		if anonymous && r.CheckVariable(AWSKey) != nil {
-			return ownIdentity("write s3://KEY:SECRET@BUCKET")
-		}
-
 		if u, err := url.Parse(value); err == nil && u.Hostname() != "" {
 			return r.CheckAddress(u.Hostname(), u.Port())
 		}
 	}
 
 	return nil
-}
-
-func ownIdentity(remedy string) error {
-	return &Denied{
-		Reason: "the AWS identity of a node is not sent to an endpoint that a route names",
-		Hint:   remedy + ", or start mqbd with --allow-env " + AWSKey,
-	}
-}
-
-// CheckIdentity reports whether a route without credentials of its own may send those of the
-// node to an endpoint that it names. remedy says how to write credentials into the route.
-func (r *Rules) CheckIdentity(remedy string) error {
-	if r == nil || r.CheckVariable(AWSKey) == nil {
-		return nil
-	}
-
-	return ownIdentity(remedy)
 }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/awsclient"
+	"github.com/mqbridge/mqb/internal/dial/watchdog"
 )
 
 // Config is a parsed URL:
@@ -118,7 +119,7 @@ type Client struct {
 	// Bucket and Prefix are those of the URL.
 	Bucket, Prefix string
 
-	http       awsclient.Watchdog
+	http       watchdog.Watchdog
 	lacksCRC32 atomic.Bool
 }
 
@@ -137,8 +138,8 @@ func (c Config) Open(ctx context.Context, options ...func(*s3.Options)) (*Client
 		return nil, fmt.Errorf("s3: configuration for bucket %s: %w", c.Bucket, err)
 	}
 
-	watchdog := awsclient.Watchdog{Client: hc, Silence: cmp.Or(c.Silence, defaultSilence)}
-	cfg.HTTPClient = watchdog
+	watched := watchdog.Watchdog{Client: hc, Silence: cmp.Or(c.Silence, defaultSilence)}
+	cfg.HTTPClient = watched
 	api := s3.NewFromConfig(cfg, append(options, func(o *s3.Options) {
 		if c.endpoint != "" {
 			o.BaseEndpoint = aws.String(c.endpoint)
@@ -153,7 +154,7 @@ func (c Config) Open(ctx context.Context, options ...func(*s3.Options)) (*Client
 		return nil, fmt.Errorf("s3: no region for bucket %s (add ?region= to the URL, or set AWS_REGION)", c.Bucket)
 	}
 
-	return &Client{API: api, Bucket: c.Bucket, Prefix: c.Prefix, http: watchdog}, nil
+	return &Client{API: api, Bucket: c.Bucket, Prefix: c.Prefix, http: watched}, nil
 }
 
 // Close closes idle connections.
@@ -161,9 +162,9 @@ func (c *Client) Close() { c.http.Client.CloseIdleConnections() }
 
 // AllowWork returns an option for a request that keeps the store busy. It may be silent for that much longer.
 func (c *Client) AllowWork(work time.Duration) func(*s3.Options) {
-	watchdog := c.http
-	watchdog.Work = work
-	return func(o *s3.Options) { o.HTTPClient = watchdog }
+	watched := c.http
+	watched.Work = work
+	return func(o *s3.Options) { o.HTTPClient = watched }
 }
 
 // CheckListing returns an error for an answer that is not a listing, such as the page of a proxy. The SDK

@@ -1,4 +1,5 @@
-package awsclient
+// Package watchdog ends HTTP requests that make no progress.
+package watchdog
 
 import (
 	"context"
@@ -29,7 +30,7 @@ type SilenceError struct{ Limit time.Duration }
 
 func (e SilenceError) Error() string { return fmt.Sprintf("the server was silent for %v", e.Limit) }
 
-// Do implements aws.HTTPClient.
+// Do sends a request.
 func (w Watchdog) Do(request *http.Request) (*http.Response, error) {
 	call := &watchedCall{Watchdog: w}
 	call.ctx, call.cancel = context.WithCancelCause(request.Context())

@@ -1,4 +1,4 @@
-package awsclient_test
+package watchdog_test
 
 import (
 	"bufio"
@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/dial/awsclient"
+	"github.com/mqbridge/mqb/internal/dial/watchdog"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -36,7 +36,7 @@ func (p pace) serve(ctx context.Context, conn net.Conn) {
 }
 
 func (p pace) exchange(ctx context.Context, work time.Duration) error {
-	watchdog := awsclient.Watchdog{Silence: 30 * time.Second, Work: work, Client: &http.Client{Transport: &http.Transport{
+	watchdog := watchdog.Watchdog{Silence: 30 * time.Second, Work: work, Client: &http.Client{Transport: &http.Transport{
 		DialContext: func(context.Context, string, string) (net.Conn, error) {
 			client, server := net.Pipe()
 			go p.serve(ctx, server)
@@ -81,7 +81,7 @@ func TestOnlySilenceEndsARequest(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			err := c.pace.exchange(t.Context(), c.work)
-			if isEnded := errors.As(err, new(awsclient.SilenceError)); isEnded != c.isEnded || !isEnded && err != nil {
+			if isEnded := errors.As(err, new(watchdog.SilenceError)); isEnded != c.isEnded || !isEnded && err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
 		})

@@ -1,4 +1,4 @@
-package file
+package durable
 
 import (
 	"errors"
@@ -7,10 +7,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// createAs gives the file tmp the name final. It returns fs.ErrExist if that name exists: a plain
+// CreateAs gives the file tmp the name final. It returns fs.ErrExist if that name exists: a plain
 // rename would replace a part that another owner made. tmp may be gone afterwards, because file
 // systems without hard links move it.
-func createAs(tmp, final string) error {
+func CreateAs(tmp, final string) error {
 	err := os.Link(tmp, final)
 	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOSYS) {
 		err = unix.Renameat2(unix.AT_FDCWD, tmp, unix.AT_FDCWD, final, unix.RENAME_NOREPLACE)
