@@ -123,9 +123,9 @@ func visitStrings(tree *ast.File, visit func(literal *ast.BasicLit, isComparedWi
 func TestOnlyMissingEndpointsAreCalledNotBuilt(t *testing.T) {
 	t.Parallel()
 	for uri, want := range map[string]string{
-		"cdc://h/db":    `unknown scheme "cdc"`,
-		"gs://bucket/a": `unknown scheme "gs"`,
-		"pulsar://h/t":  `endpoint "pulsar" is not built yet`,
+		"cdc://h/db":   `unknown scheme "cdc"`,
+		"ftp://host/a": `unknown scheme "ftp"`,
+		"pulsar://h/t": `endpoint "pulsar" is not built yet`,
 	} {
 		_, err := route.Copy{Name: "copy", Source: uri, Destination: "out.jsonl"}.Spec(builtin.Registry())
 		if err == nil || !strings.Contains(err.Error(), want) {

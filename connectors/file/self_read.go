@@ -2,6 +2,7 @@ package file
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/bmatcuk/doublestar/v4"
@@ -13,6 +14,10 @@ import (
 // Reads reports whether this input would read what the output writes. Such a route never ends.
 // Reads compares names only, so every node gives the same answer.
 func (c *Config) Reads(output any) bool {
+	if other, ok := output.(interface{ SamplePaths() []string }); ok {
+		return slices.ContainsFunc(other.SamplePaths(), c.readsPath)
+	}
+
 	out, ok := output.(*Config)
 	if !ok || isStdin(c.Path) || isStdout(out.Path) {
 		return false
@@ -27,6 +32,10 @@ func (c *Config) Reads(output any) bool {
 		}
 	}
 
+	return c.readsPath(name)
+}
+
+func (c *Config) readsPath(name string) bool {
 	from, to := absolutePath(c.Path), absolutePath(name)
 	if from == to {
 		return true

@@ -84,12 +84,8 @@ func (b *bucket) eachPage(ctx context.Context, stem string, fn func(blob.Page) e
 
 // checkListing asks for the first name.
 func (b *bucket) checkListing(ctx context.Context) error {
-	found := errors.New("found")
-	if err := b.EachName(ctx, func(string) error { return found }); !errors.Is(err, found) {
-		return err
-	}
-
-	return nil
+	_, err := b.store.List(ctx, blob.Query{Prefix: b.prefix, Shallow: true, Limit: 1})
+	return err
 }
 
 func (b *bucket) Read(ctx context.Context, name string) ([]byte, error) {
@@ -151,7 +147,7 @@ func (b *bucket) Classify(err error) error {
 		return connectors.Permanent(err, "")
 	case errors.Is(err, context.Canceled):
 		return err
-	case durable.IsDiskFull(err):
+	case durable.IsDiskFull(err) && failure.Remedy == "":
 		return &connectors.Error{Class: connectors.ClassRetryable, Err: err, Hint: "parts wait on the disk for their end: free space, or set TMPDIR"}
 	case errors.Is(err, blob.ErrNoRanges):
 		return connectors.Permanent(err, "use a store with ranged reads")

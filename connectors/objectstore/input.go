@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors/file"
+	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/route"
@@ -20,7 +21,7 @@ type InputConfig struct {
 	OnDecodeError   string        `yaml:"on_decode_error" enum:"fail|skip" doc:"Inputs: what to do if an object cannot be decrypted, decompressed or split into records. fail, the default, stops its partition. skip drops the rest of the object with a warning. Single bad records follow on_error."`
 	Encoding        string        `yaml:"encoding" doc:"Inputs: the encoding of the text, as for file."`
 	Delimiter       string        `yaml:"delimiter" doc:"Inputs: what ends a record, as for file. The default is a newline."`
-	SourceMetadata  bool          `yaml:"source_metadata" doc:"Inputs: add the metadata mqb.src.file_path, which is s3://bucket/key, and mqb.src.file_record, which counts from 0 in each object."`
+	SourceMetadata  bool          `yaml:"source_metadata" doc:"Inputs: add the metadata mqb.src.file_path, such as s3://bucket/key, and mqb.src.file_record, which counts from 0 in each object."`
 	CursorID        string        `yaml:"cursor_id" doc:"Inputs: accepted for compatibility, without effect. Each route has its own position."`
 
 	isInput bool
@@ -30,10 +31,10 @@ const defaultPolling = time.Second
 
 // inputCapabilities describes the input. As with the rows of a table, a record keeps its id, but not its
 // number: an object that arrives before the records are read again may come first.
-func inputCapabilities(any) route.SourceCapabilities {
+func inputCapabilities(config any) route.SourceCapabilities {
 	return route.SourceCapabilities{
 		Resume: route.ResumeAtPosition, StableIdentity: true, Mutable: true, CountsRows: true, Changing: true, Renumbers: true,
-		NumberedPosition: true, EndsItself: true, LagInBytes: true, Timed: true, Previewable: true, Locality: route.Shared,
+		NumberedPosition: true, EndsItself: true, LagInBytes: true, Timed: true, Previewable: true, Locality: config.(*Config).locality(),
 	}
 }
 
@@ -69,12 +70,12 @@ func (c *Config) inputRemarks() []string {
 func (c *Config) validateInput() []error {
 	c.isInput = true
 	errs := c.fileConfig().Validate(route.Input)
-	if strings.HasPrefix(c.URL, "file:") {
-		return append(errs, &route.ConfigError{Field: "url", Msg: "object_store reads only s3:// URLs", Hint: `read a directory with file: {path: "/directory/**"}`})
+	if _, parameters, _ := blob.ParseURL(c.URL); parameters["permissions"] != "" {
+		errs = append(errs, &route.ConfigError{Field: "url", Msg: "permissions is supported only on outputs", Hint: "remove it"})
 	}
 
 	if _, err := parseSelection(c.URL); err != nil {
-		errs = append(errs, &route.ConfigError{Field: "url", Msg: err.Error(), Hint: "s3://bucket/prefix"})
+		errs = append(errs, &route.ConfigError{Field: "url", Msg: err.Error(), Hint: kindOf(c.URL).example})
 	}
 
 	return errs
@@ -95,35 +96,6 @@ func (c *Config) refuseInputKeys() (errs []error) {
 	}
 
 	return errs
-}
-
-// Reads reports whether this input would read what the output writes. Such a route never ends.
-func (c *Config) Reads(output any) bool {
-	out, ok := output.(*Config)
-	if !ok || !c.isInput {
-		return false
-	}
-
-	from, err := parseSelection(c.URL)
-	if err != nil {
-		return false
-	}
-
-	to, err := parseLocation(out.URL)
-	if err != nil || from.Root != to.Root || from.Server != to.Server {
-		return false
-	}
-
-	if rest, ok := strings.CutPrefix(from.folder, to.Folder()); ok && out.DatePartition && yearFolder.MatchString(rest) {
-		return true
-	}
-
-	name := out.partOptions().SampleName()
-	if out.Encryption != nil {
-		name += crypt.Extension
-	}
-
-	return from.matches(to.Folder()+name) || from.matches(to.Folder()+out.directoryOf(time.Time{})+name)
 }
 
 // completeInputURI lets the extension of an object or of a pattern choose the format, as for files.

@@ -448,8 +448,6 @@ func TestInputConfiguration(t *testing.T) {
 		pair("'s3://b/p'", "'s3://b/p2'"):                           "",
 		pair("'s3://b/p/in'", "'s3://b/p'"):                         "",
 		pair("'s3://b/p'", "'s3://b/p?endpoint=http://other'"):      "",
-		pair("'gs://b/p'", "'s3://c'"):                              "not an s3:// URL",
-		pair("'file:///in'", "'s3://c'"):                            "read a directory with file",
 		pair("'s3://b/*[a'", "'s3://c'"):                            "not a valid pattern",
 		pair("'s3://b', encoding: klingon", "'s3://c'"):             "encoding",
 		pair("'s3://b'", "'s3://c', delimiter: x"):                  "delimiter: is supported only on inputs",

@@ -49,7 +49,7 @@ func (c *Config) writesParts() bool { return c.NameBy == nameByPosition || c.nam
 
 func (c *Config) sinkCapabilities() route.SinkCapabilities {
 	if c.writesParts() {
-		capabilities := parts.Capabilities(route.Shared)
+		capabilities := parts.Capabilities(c.locality())
 		if c.naming.isChosen {
 			capabilities.MatchesParts = true
 			capabilities.Why = "name_by: auto is positional: " + capabilities.Why
@@ -60,7 +60,7 @@ func (c *Config) sinkCapabilities() route.SinkCapabilities {
 	}
 
 	capabilities := route.SinkCapabilities{
-		Durable: true, OneWriter: true, Locality: route.Shared,
+		Durable: true, OneWriter: true, Locality: c.locality(),
 		Why: "a repeated batch becomes another object", Raise: "name_by: source_position",
 	}
 	if c.naming.obstacle != "" {

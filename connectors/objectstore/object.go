@@ -246,7 +246,7 @@ func (r *reader) findObject(ctx context.Context) error {
 	}
 
 	switch isSame := now.Key != "" && now.Version() == o.positions.token.Version; {
-	case isSame && o.IsListed():
+	case isSame && o.IsListed() && now.Generation == o.Generation:
 		return fmt.Errorf("object_store: read %s: the store lists version %s, but doesn't return it", o.name, now.Version())
 	case isSame:
 		o.Object = now
@@ -256,10 +256,15 @@ func (r *reader) findObject(ctx context.Context) error {
 	case now.Key != "" && now.Size == 0:
 		r.claim.Log.Warn(fmt.Sprintf("%s was emptied: its records from number %d on are missing", o.name, o.place.Record+1), logging.Loss)
 	default:
+		hint := "put an empty object in its place to accept that records are missing; give new content another key"
+		if r.source.selection.HashesContent {
+			hint = "put the original back, or " + hint
+		}
+
 		return &connectors.Error{
 			Class: connectors.ClassGap,
 			Err:   fmt.Errorf("%w: %s was %s before it was read to its end: the position is record %d at byte %d", connectors.ErrGap, o.name, fate, o.place.Record, o.place.Offset),
-			Hint:  "put the original back, or put an empty object in its place to accept that records are missing; give new content another key",
+			Hint:  hint,
 		}
 	}
 

@@ -1,4 +1,4 @@
-// Package objectstore reads and writes objects in S3 or a compatible store.
+// Package objectstore reads and writes objects in S3, Google Cloud Storage, Azure Blob Storage or a local folder.
 package objectstore
 
 import (
@@ -17,7 +17,7 @@ import (
 
 // Config is the configuration of the endpoint "object_store".
 type Config struct {
-	URL           string            `yaml:"url" names:"url" required:"true" doc:"s3://bucket/prefix. An input may also name one object, or a pattern such as logs/**/*.csv. For a store other than AWS, add ?endpoint=https://host:port. Credentials can be in the URL, or in the environment."`
+	URL           string            `yaml:"url" names:"url" required:"true" doc:"s3://bucket/prefix, gs://bucket/prefix, az://container/prefix?account=name or file:///directory. An input may also name one object, or a pattern such as logs/**/*.csv. For a compatible store or an emulator, add ?endpoint=https://host:port. [Credentials](../object-store-access.md) can be in the URL, or in the environment."`
 	Format        string            `yaml:"format" default:"normal" doc:"As for file: normal, json, raw or csv. Inputs also have strict_json and auto."`
 	Compression   string            `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"How the objects are compressed. With none, an input goes by the extension of each key (.gz, .zst, .lz4)."`
 	Encryption    *EncryptionConfig `yaml:"encryption" doc:"Encrypts or decrypts the objects. Their names end with .enc. Compression comes before encryption."`
@@ -48,7 +48,7 @@ func (c *Config) Remarks(side route.Side) []string {
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "Reads and writes objects in S3 or a compatible store. An input [follows a prefix](../object-stores.md), and reads each object like a file. " +
+	return "Reads and writes objects in S3, Google Cloud Storage, Azure Blob Storage or a local folder. An input [follows a prefix](../object-stores.md), and reads each object like a file. " +
 		"With positional names, a part ends as for `file` (see the route's `roll`), " +
 		"and each record is in one part. An unfinished part is kept in the node's temporary directory."
 }
@@ -82,7 +82,7 @@ func (c *Config) Validate(side route.Side) []error {
 	errs = append(errs, c.refuseInputKeys()...)
 	errs = append(errs, c.checkFolders(side)...)
 	if _, err := parseLocation(c.URL); err != nil {
-		errs = append(errs, &route.ConfigError{Field: "url", Msg: err.Error(), Hint: "s3://bucket/prefix"})
+		errs = append(errs, &route.ConfigError{Field: "url", Msg: err.Error(), Hint: kindOf(c.URL).example})
 	}
 
 	return errs
@@ -101,7 +101,7 @@ func Type() connectors.Type {
 			},
 			Source:      inputCapabilities,
 			Sink:        func(config any) route.SinkCapabilities { return config.(*Config).sinkCapabilities() },
-			URIs:        []route.URI{{Scheme: "s3", Driver: true}},
+			URIs:        storeURIs(),
 			CompleteURI: completeInputURI,
 			Reserved:    []string{"checkpoint_store", "extension", "fsync=*", "fsync_interval_ms=*"},
 		},

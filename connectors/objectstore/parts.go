@@ -44,7 +44,7 @@ var _ parts.FolderPlace = (*partBucket)(nil)
 // owner. Only name_by: auto accepts such a store, since write_time does too.
 func (s *sink) probe(ctx context.Context, b *partBucket) error {
 	err := b.store.Probe(ctx)
-	if err == nil {
+	if err == nil || errors.Is(err, blob.ErrNoMetadata) && !b.isAuto { // only a shared place needs labels
 		return nil
 	}
 

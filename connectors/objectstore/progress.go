@@ -37,7 +37,7 @@ type progress struct {
 func (p *progress) isSweeping() bool { return p.ceiling > p.floor }
 
 func (p *progress) isOld(o blob.Object) bool {
-	return o.Modified <= p.floor || o.Modified <= p.ceiling && o.Key <= p.cursor
+	return o.Modified <= p.floor || o.Modified <= p.ceiling && !o.IsAfter(p.cursor)
 }
 
 func (p *progress) isRecent(id uint64) bool {

@@ -40,7 +40,7 @@ type reader struct {
 
 // Open implements connectors.Source.
 func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
-	if number := claim.Partition.PartNumber; claim.Partition.ID != fmt.Sprintf("%d-of-%d", number+1, s.config.Partitions) {
+	if claim.Partition.ID != s.partitionID(claim.Partition.PartNumber) {
 		return nil, fmt.Errorf("%s has no partition %s any more", s, claim.Partition.ID) // discovery removes it soon
 	}
 

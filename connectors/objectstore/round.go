@@ -95,7 +95,7 @@ func (r *round) isOurs(o blob.Object) bool {
 }
 
 func (r *round) surveyObject(found *survey, o blob.Object) {
-	found.isSorted = found.isSorted && found.lastKey < o.Key
+	found.isSorted = found.isSorted && o.IsAfter(found.lastKey)
 	found.lastKey = o.Key
 	if !r.reader.source.reads(o) {
 		return

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"sync/atomic"
 
 	"github.com/zeebo/xxh3"
@@ -20,6 +21,7 @@ type source struct {
 	config    *Config
 	spec      *route.Spec
 	selection selection
+	node      string // the only one that has the folder, or ""
 	store     connectors.Shared[objectStore]
 	wasListed atomic.Bool
 }
@@ -30,6 +32,10 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 	var err error
 	if s.selection, err = parseSelection(s.config.URL); err != nil {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: object_store: %w", s.spec.Name, err), "")
+	}
+
+	if s.selection.IsLocal && !s.spec.SharedStorage {
+		s.node = site.Env.Node
 	}
 
 	if _, err := s.config.Encryption.Keys(); err != nil {
@@ -80,13 +86,18 @@ func (s *source) Partitions(ctx context.Context) ([]connectors.Partition, error)
 	partitions := make([]connectors.Partition, count)
 	for i := range partitions {
 		partitions[i] = connectors.Partition{
-			ID:         fmt.Sprintf("%d-of-%d", i+1, count),
-			PartSource: fmt.Sprintf("objects-%08x", uint32(xxh3.HashStringSeed(s.String(), uint64(count)))),
+			ID:         s.partitionID(i),
+			Node:       s.node,
+			PartSource: fmt.Sprintf("objects-%08x", uint32(xxh3.HashStringSeed(s.node+s.String(), uint64(count)))),
 			PartNumber: i,
 		}
 	}
 
 	return partitions, nil
+}
+
+func (s *source) partitionID(number int) string {
+	return path.Join(s.node, fmt.Sprintf("%d-of-%d", number+1, s.config.Partitions))
 }
 
 // Identify implements connectors.Source.

@@ -52,6 +52,8 @@ const (
 var (
 	// ErrChanged means that an object was deleted or replaced after it was listed.
 	ErrChanged = errors.New("the object is not the one that was listed")
+	// ErrNoMetadata is the result of a probe if conditional writes work, but objects lose their metadata.
+	ErrNoMetadata = errors.New("the store keeps no metadata")
 	// ErrNoRanges means that a store has answered with other bytes than those of the Range.
 	ErrNoRanges = errors.New("the store ignores the range of a request")
 )
@@ -62,6 +64,19 @@ type Object struct {
 	ETag     string // or whatever else names a version in the store
 	Size     int64
 	Modified int64 // in seconds by the clock of the store; at least 1
+	// Generation selects the version in a store that doesn't go by ETag.
+	Generation string
+	// SlashFirst means that the store sorts a slash before all other characters.
+	SlashFirst bool
+}
+
+// IsAfter reports whether a store that lists in order has o after key.
+func (o Object) IsAfter(key string) bool {
+	if o.SlashFirst {
+		return strings.ReplaceAll(o.Key, "/", "\x00") > strings.ReplaceAll(key, "/", "\x00")
+	}
+
+	return o.Key > key
 }
 
 // IsListed reports whether o names a version, and not only a key.

@@ -31,18 +31,20 @@ type Store struct {
 	multipartVerdict atomic.Pointer[error] // of probeMultipart
 }
 
-// Parse reads an s3:// URL.
+// Parse reads an s3:// or s3a:// URL.
 func Parse(raw string) (blob.Location, error) {
+	if rest, ok := strings.CutPrefix(raw, "s3a:"); ok {
+		raw = "s3:" + rest
+	}
+
 	config, err := dial.Parse(raw)
 	if err != nil {
 		return blob.Location{}, err
 	}
 
 	u, _ := url.Parse(raw) // dial.Parse has checked it
-	at := blob.Location{
-		Root: "s3://" + config.Bucket + "/", Prefix: config.Prefix, IsFolder: strings.HasSuffix(u.Path, "/"),
-		Server: strings.ToLower(strings.TrimSuffix(u.Query().Get("endpoint"), "/")),
-	}
+	at := blob.NewLocation("s3://"+config.Bucket+"/", u.Path)
+	at.Server, at.HashesContent = strings.ToLower(strings.TrimSuffix(u.Query().Get("endpoint"), "/")), true
 	at.Open = func(ctx context.Context, options blob.Options) (blob.Store, error) {
 		config := config
 		config.Silence = options.Silence

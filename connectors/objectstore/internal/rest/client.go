@@ -1,0 +1,127 @@
+// Package rest has what the stores of Google and Azure share: requests with a gate and a limit on silence,
+// retries, and the rules for conditional uploads.
+package rest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/cenkalti/backoff/v5"
+
+	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
+	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/dial/watchdog"
+	"github.com/mqbridge/mqb/internal/wait"
+)
+
+const (
+	connectTimeout = 5 * time.Second
+	defaultSilence = 30 * time.Second
+	pingInterval   = 10 * time.Second
+	// SignInTimeout bounds a request for a token.
+	SignInTimeout = 10 * time.Second
+	attempts      = 3
+)
+
+// Client sends requests within the access rules. It follows no redirects.
+type Client struct{ watched watchdog.Watchdog }
+
+// NewClient returns a client, which the caller closes.
+func NewClient(options blob.Options) *Client {
+	dialer := access.Dialer{Dialer: net.Dialer{Timeout: connectTimeout, KeepAlive: pingInterval}, Rules: options.Rules}
+	transport := &http.Transport{
+		DialContext: dialer.DialContext, MaxIdleConnsPerHost: 16, IdleConnTimeout: time.Minute, TLSHandshakeTimeout: 2 * connectTimeout,
+		ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{SendPingTimeout: pingInterval},
+		DisableCompression: true, // offsets count stored bytes
+	}
+	if options.Rules == nil { // a proxy could connect to addresses that the rules forbid
+		transport.Proxy = http.ProxyFromEnvironment
+	}
+
+	client := &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	return &Client{watchdog.Watchdog{Client: client, Silence: cmp.Or(options.Silence, defaultSilence)}}
+}
+
+// Close closes idle connections.
+func (c *Client) Close() error {
+	c.watched.Client.CloseIdleConnections()
+	return nil
+}
+
+// ForSignIn returns a client that obtains tokens. The access rules apply to the credentials of a route, but
+// not to those of the node, whose metadata server is closed to routes.
+func (c *Client) ForSignIn(isOfRoute bool) *http.Client {
+	client := &http.Client{Timeout: SignInTimeout}
+	if isOfRoute {
+		client.Transport = c.watched.Client.Transport
+	}
+
+	return client
+}
+
+// gateKey has the gate of an upload in its context. So the gate is checked after a slow sign-in, not before.
+type gateKey struct{}
+
+// transportError means that a request got no answer.
+type transportError struct{ error }
+
+func (e transportError) Unwrap() error { return e.error }
+
+// Do sends a request once. Its errors omit the URL, which may have a signature.
+func (c *Client) Do(request *http.Request) (*http.Response, error) {
+	if gate, _ := request.Context().Value(gateKey{}).(func() error); gate != nil {
+		if err := gate(); err != nil {
+			return nil, err
+		}
+	}
+
+	response, err := c.watched.Do(request)
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		err = failed.Err
+	}
+
+	if err != nil {
+		return nil, transportError{err}
+	}
+
+	return response, nil
+}
+
+// Retry repeats a request after brief trouble. If the store asks for a pause, the route waits instead.
+func Retry[T any](ctx context.Context, send func() (T, error)) (T, error) {
+	pause := backoff.NewExponentialBackOff()
+	pause.InitialInterval, pause.Multiplier = 200*time.Millisecond, 4
+	for attempt := 1; ; attempt++ {
+		result, err := send()
+		if attempt == attempts || !isBrief(err) {
+			return result, err
+		}
+
+		if ended := wait.Sleep(ctx, pause.NextBackOff()); ended != nil {
+			return result, err
+		}
+	}
+}
+
+func isBrief(err error) bool {
+	if errors.As(err, new(transportError)) {
+		return !access.IsDenied(err)
+	}
+
+	answer := AnswerOf(err)
+	return answer.isBusy() && answer.RetryAfter == ""
+}
+
+// ServerTime returns the time of an answer by the clock of the store, if it tells.
+func ServerTime(header http.Header) time.Time {
+	if now, err := http.ParseTime(header.Get("Date")); err == nil {
+		return now
+	}
+
+	return time.Now()
+}
