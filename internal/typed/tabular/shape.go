@@ -154,17 +154,15 @@ func (s shape) numberColumn() (column message.Column, isMixed bool) {
 	return message.Column{Type: message.TypeText}, true
 }
 
-// precision leaves room for longer numbers, unless their length is declared.
+// precision leaves the room of an int64 for longer numbers, unless their length is declared. More room
+// would do harm: DuckDB unites decimal(38,1) and decimal(38,3) by rounding to one digit.
 func (s shape) precision() int {
 	digits := max(1, int(s.whole)+int(s.scale))
-	switch {
-	case !s.has(openPrecision):
-		return digits
-	case digits <= scalar.MaxIntDigits:
-		return scalar.MaxIntDigits
+	if s.has(openPrecision) {
+		return max(digits, scalar.MaxIntDigits)
 	}
 
-	return max(digits, maxPrecision)
+	return digits
 }
 
 // isDeclared reports whether a source's column has a type, which otherwise only its values have.
