@@ -1,0 +1,180 @@
+package container
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+
+	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/typed"
+	"github.com/mqbridge/mqb/internal/typed/avro"
+	"github.com/mqbridge/mqb/internal/typed/parquetwrite"
+	"github.com/mqbridge/mqb/internal/typed/tabular"
+	"github.com/mqbridge/mqb/message"
+)
+
+// Options say how to write files.
+type Options struct {
+	Format Format
+	// Compression is that of pages or blocks. "" means snappy.
+	Compression string
+	Settings    tabular.Settings
+	// Log may be nil.
+	Log *slog.Logger
+
+	avroSchema *avro.Schema // of an existing file, or nil
+}
+
+// NewEncoder returns an encoder that continues with the State of an earlier one, if there is one.
+func (o Options) NewEncoder(state []byte) (typed.FileEncoder, error) {
+	if o.avroSchema != nil {
+		return avro.NewSchemaEncoder(o.avroSchema, o.Compression)
+	}
+
+	encoder, err := o.newTabular(state)
+	if err != nil {
+		return nil, err
+	}
+
+	encoder.Log = o.Log
+	return encoder, nil
+}
+
+func (o Options) newTabular(state []byte) (*tabular.Encoder, error) {
+	compression := cmp.Or(o.Compression, "snappy")
+	if o.Format == Parquet {
+		return parquetwrite.NewEncoder(o.Settings, compression, state)
+	}
+
+	backend, err := avro.NewBackend(compression, o.Log)
+	if err != nil {
+		return nil, err
+	}
+
+	return tabular.NewEncoder(backend, o.Settings, state)
+}
+
+// newRecoder returns an encoder for records that were written before. It changes neither the schema nor a value.
+func (o Options) newRecoder(state []byte) (typed.FileEncoder, error) {
+	o.Settings.OnInexact, o.Log = "", slog.New(slog.DiscardHandler)
+	encoder, err := o.NewEncoder(state)
+	if widening, ok := encoder.(*tabular.Encoder); ok {
+		widening.Freeze()
+	}
+
+	return encoder, err
+}
+
+// adopt returns the options and the state for adding to a file of another writer. It refuses a file that
+// Join couldn't keep, before any record is committed.
+func (o Options) adopt(ctx context.Context, base *io.SectionReader) (_ Options, state []byte, _ error) {
+	table, err := o.Format.readTable(base)
+	if err != nil {
+		return o, nil, err
+	}
+
+	if o.Format == Parquet {
+		state, err := o.adoptColumns(ctx, base, table)
+		return o, state, err
+	}
+
+	header, err := avro.ReadHeader(base, base.Size())
+	if err != nil {
+		return o, nil, err
+	}
+
+	if o.Log != nil && (o.Compression != "" || len(o.Settings.Schema) > 0) {
+		o.Log.Warn("an existing Avro file keeps its own schema and compression", logging.Surprise)
+	}
+
+	o.avroSchema, o.Compression, o.Settings = header.Schema, header.Compression, tabular.Settings{}
+	return o, nil, copyBlocks(cancelableWriter{io.Discard, ctx.Err}, base, header, nil)
+}
+
+func (f Format) readTable(file *io.SectionReader) (*message.Table, error) {
+	records, err := f.Open(file, file.Size(), typed.Place{}, ownLimits)
+	if err != nil {
+		return nil, err
+	}
+	defer records.Close()
+
+	return records.Table(), nil
+}
+
+// adoptColumns returns the state of an encoder with the columns of a Parquet file.
+func (o Options) adoptColumns(ctx context.Context, base *io.SectionReader, table *message.Table) ([]byte, error) {
+	sample, state, err := o.encodeNulls(table)
+	if err != nil {
+		return nil, err
+	}
+
+	written, err := o.Format.readTable(sample)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, column := range table.Columns {
+		if at := written.Index(column.Name); at < 0 || !hasSameType(&column, &written.Columns[at]) {
+			return nil, fmt.Errorf("its column %q would get another type", column.Name)
+		}
+	}
+
+	trial, err := newParquetCopier(io.Discard, sample, base)
+	if err != nil {
+		return nil, err
+	}
+
+	if copied, _, err := trial.plan(segmentFile{base, allRecords}, false); err != nil || copied == allRecords {
+		return state, err
+	}
+
+	recoder, err := o.newRecoder(state)
+	if err != nil {
+		return nil, err
+	}
+	defer recoder.Discard()
+
+	recoder.AddFile(io.Discard)
+	return state, o.Format.recode(ctx, segmentFile{base, allRecords}, 0, recoder)
+}
+
+// encodeNulls returns a file with the columns of a table, and one record.
+func (o Options) encodeNulls(table *message.Table) (file *io.SectionReader, state []byte, _ error) {
+	encoder, err := o.NewEncoder(nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer encoder.Discard()
+
+	batch := message.NewBatch()
+	batch.Append([]byte("{}"), 0, 0)
+	batch.DescribeAll(table)
+
+	var content bytes.Buffer
+	if _, err = encoder.Append(encoder.AddFile(&content), batch, 0, 1); err == nil {
+		err = encoder.EndFiles()
+	}
+
+	return io.NewSectionReader(bytes.NewReader(content.Bytes()), 0, int64(content.Len())), encoder.State(), err
+}
+
+func hasSameType(a, b *message.Column) bool {
+	switch {
+	case a == nil || b == nil:
+		return a == b
+	case a.Type != b.Type || a.Size != b.Size || a.Scale != b.Scale || a.Unsigned != b.Unsigned || !hasSameType(a.Element, b.Element):
+		return false
+	case a.Nested == nil || b.Nested == nil:
+		return a.Nested == b.Nested
+	}
+
+	return hasSameType(a.Nested.Key, b.Nested.Key) && hasSameType(a.Nested.Element, b.Nested.Element) && hasSameColumns(a.Nested.Fields, b.Nested.Fields)
+}
+
+func hasSameColumns(a, b []message.Column) bool {
+	return slices.EqualFunc(a, b, func(a, b message.Column) bool { return a.Name == b.Name && hasSameType(&a, &b) })
+}
