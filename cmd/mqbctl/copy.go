@@ -88,6 +88,9 @@ element is a record, except in .jsonl files. Files named .gz, .zst or .lz4 are c
 Text is UTF-8, or UTF-16 with a byte order mark. For another encoding, write
 'orders.csv?encoding=windows-1252'.
 
+Files named .parquet or .avro have those formats. Types come from the input, or from
+'out.parquet?schema={"id":"int64"}'. For a directory, write 'out/?format=parquet'.
+
 Steps run from left to right: 'orders.csv|filter?amount > 10|limiter?messages_per_second=5'.
 They run in this order.
 

@@ -208,10 +208,10 @@ func (r *boundedReader) awaitBound(ctx context.Context, spent <-chan struct{}) {
 			silent = time.After(r.bounds.wait)
 		}
 
-		_, before := r.budget.Waits()
+		_, before := r.countWaits()
 		select {
 		case <-silent:
-			if begun, _ := r.budget.Waits(); begun > before {
+			if begun, _ := r.countWaits(); begun > before {
 				continue
 			}
 		case <-spent:
@@ -220,6 +220,17 @@ func (r *boundedReader) awaitBound(ctx context.Context, spent <-chan struct{}) {
 
 		return
 	}
+}
+
+// countWaits counts the waits for memory, with those of a reader that has a limit of its own.
+func (r *boundedReader) countWaits() (begun, ended int64) {
+	begun, ended = r.budget.Waits()
+	if limited, ok := connectors.As[interface{ Waits() (int64, int64) }](r.Reader); ok {
+		ownBegun, ownEnded := limited.Waits()
+		begun, ended = begun+ownBegun, ended+ownEnded
+	}
+
+	return begun, ended
 }
 
 // cutBatch removes the records of a batch that exceed the limit. The batch then ends at

@@ -19,12 +19,12 @@ func writeInput(t *testing.T, dir, name, text string) string {
 	return path
 }
 
-// Regression: a copy wrote JSON lines to out.parquet and reported success.
+// Regression: a copy wrote JSON lines to out.orc and reported success.
 func TestFormatsThatAreNotBuiltAreRefused(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	in := csvFile(t, dir, 3)
-	for _, name := range []string{"out.parquet", "out.XLSX", "out.avro", "out.parquet.gz", "out.zip"} {
+	for _, name := range []string{"out.orc", "out.XLSX", "out.arrow", "out.orc.gz", "out.zip"} {
 		out := filepath.Join(dir, name)
 		if _, r := copyFiles(t, dir, in, out); r.code != 3 || !strings.Contains(r.err, "files are not supported yet") {
 			t.Errorf("to %s: %+v", name, r)

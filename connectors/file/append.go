@@ -44,18 +44,13 @@ type appendState struct {
 // appender writes to the end of one file, which it has locked. Only one goroutine may use it,
 // except for Close.
 type appender struct {
-	sink  *sink
-	claim connectors.Claim
-	path  string
+	ownedFile
 	codec codec.Codec
 	fsync bool // fsync is not off
 
-	file         *os.File
-	stat         unix.Stat_t // device and inode
 	encoder      *format.Encoder
 	unterminated bool  // the file ends inside a record
 	dirty        bool  // written since the last sync
-	nameDirty    bool  // the file's name may not be durable
 	broken       error // why nothing can be written any more
 
 	buffer []byte
@@ -340,6 +335,6 @@ func (w *appender) checkPath() error {
 		"put it back; to collect finished files, use name_by: source_position"))
 }
 
-func (w *appender) wrapError(op string, err error) error {
+func (w *ownedFile) wrapError(op string, err error) error {
 	return classifyError(fmt.Errorf("file sink: route %s partition %s: %s %s: %w", w.claim.Route, w.claim.Partition.ID, op, w.path, err))
 }

@@ -70,14 +70,28 @@ func hashOf[T string | []byte](text T) string {
 }
 
 // manifestPath returns the path of the manifest of an appended file, which says who owns the file.
-func manifestPath(path string) string {
-	return filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".mqb.json")
+func manifestPath(path string) string { return hiddenPath(path, "json") }
+
+// hiddenPath returns the path of a file that belongs to an output file.
+func hiddenPath(path, extension string) string {
+	return filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".mqb."+extension)
 }
 
 // ownership is the content of that manifest. A file belongs to one lineage and one partition.
 type ownership struct {
 	parts.Manifest
 	Partition string `json:"partition"`
+}
+
+// ownedFile is the output file of one partition, which a run locks and claims.
+type ownedFile struct {
+	sink  *sink
+	claim connectors.Claim
+	path  string
+
+	file      *os.File
+	stat      unix.Stat_t // when it was locked
+	nameDirty bool        // the file's name may not be durable
 }
 
 // openAppend opens the file of a partition, locks it, and cuts off what was not committed. If an
@@ -87,7 +101,7 @@ func (s *sink) openAppend(ctx context.Context, claim connectors.Claim, spec *rou
 		return nil, errSharedAppend
 	}
 
-	w := &appender{sink: s, claim: claim, path: s.appendPath(claim.Partition), codec: s.codec, fsync: s.cfg.Fsync != "off"}
+	w := &appender{ownedFile: ownedFile{sink: s, claim: claim, path: s.appendPath(claim.Partition)}, codec: s.codec, fsync: s.cfg.Fsync != "off"}
 	var state *appendState
 	if raw := claim.Record.SinkState; len(raw) > 0 {
 		state = new(appendState)
@@ -97,8 +111,11 @@ func (s *sink) openAppend(ctx context.Context, claim connectors.Claim, spec *rou
 		}
 
 		if err != nil || state.V != 1 || state.Length < 0 {
-			return nil, connectors.Permanent(fmt.Errorf("file sink: partition %s: the record holds no state of a file: %q", claim.Partition.ID, raw),
-				"the route had another output: apply it with --position, which begins a new series")
+			return nil, unknownStateError(claim)
+		}
+
+		if earlier := new(typedState); json.Unmarshal(raw, earlier) == nil && earlier.Spool.Length > 0 {
+			return nil, errUnfinishedOutput
 		}
 	}
 
@@ -113,7 +130,7 @@ func (s *sink) openAppend(ctx context.Context, claim connectors.Claim, spec *rou
 	}
 	err = w.lockFile(ctx, state != nil && state.Path == hashOf(w.path), own)
 	if err == nil {
-		if state != nil && state.Path != hashOf(w.path) && !state.describesFile(w) {
+		if state != nil && state.Path != hashOf(w.path) && !state.describesFile(w.stat) {
 			state = nil // of an earlier output
 		}
 
@@ -133,11 +150,16 @@ func (s *sink) openAppend(ctx context.Context, claim connectors.Claim, spec *rou
 	return w, nil
 }
 
+func unknownStateError(claim connectors.Claim) error {
+	return connectors.Permanent(fmt.Errorf("file sink: partition %s: the record holds no state of a file: %q", claim.Partition.ID, claim.Record.SinkState),
+		"the route had another output: apply it with --position, which begins a new series")
+}
+
 var errSharedAppend = connectors.Permanent(errors.New("file sink: cannot append with shared_storage: an appended file belongs to one node"),
 	"use name_by: source_position, whose parts may be on shared storage")
 
 // lockFile opens the file at the path and locks it.
-func (w *appender) lockFile(ctx context.Context, exists bool, own ownership) error {
+func (w *ownedFile) lockFile(ctx context.Context, exists bool, own ownership) error {
 	for {
 		if err := w.openFile(exists); err != nil {
 			return err
@@ -165,7 +187,7 @@ func (w *appender) lockFile(ctx context.Context, exists bool, own ownership) err
 	}
 }
 
-func (w *appender) openFile(exists bool) error {
+func (w *ownedFile) openFile(exists bool) error {
 	st, err := os.Stat(w.path)
 	switch {
 	case err == nil && st.IsDir():
@@ -196,7 +218,7 @@ func (w *appender) openFile(exists bool) error {
 
 // awaitLock waits for the lock. If another partition of this route holds it, awaitLock fails,
 // because that partition won't release it.
-func (w *appender) awaitLock(ctx context.Context, own ownership) error {
+func (w *ownedFile) awaitLock(ctx context.Context, own ownership) error {
 	began, said := time.Now(), false
 	for {
 		ok, err := tryLock(w.file)
@@ -233,18 +255,18 @@ const lockPoll = 20 * time.Millisecond
 
 // OnePartition reports whether the output is a single file, to which only one partition can append.
 func (c *Config) OnePartition() bool {
-	return c.NameBy != "source_position" && !isStream(c.Path) && !strings.Contains(c.Path, partitionToken)
+	return c.NameBy != "source_position" && (!isStream(c.Path) || c.isTyped()) && !strings.Contains(c.Path, partitionToken)
 }
 
-func (w *appender) partitionError(there *ownership) error {
+func (w *ownedFile) partitionError(there *ownership) error {
 	return connectors.Permanent(
 		fmt.Errorf("file sink: route %s: partition %s cannot append to %s, which partition %s appends to", w.claim.Route, w.claim.Partition.ID, w.path, there.Partition),
 		"put "+partitionToken+" into the path, so that each partition has its own file, or use name_by: source_position")
 }
 
-// describesFile reports whether s is the state of the file that w has open.
-func (s *appendState) describesFile(w *appender) bool {
-	return s.Device == uint64(w.stat.Dev) && s.Inode == w.stat.Ino
+// describesFile reports whether s is the state of a file.
+func (s *appendState) describesFile(stat unix.Stat_t) bool {
+	return s.Device == uint64(stat.Dev) && s.Inode == stat.Ino
 }
 
 // restoreFile claims the locked file and cuts it to its committed length. It cuts nothing before it
@@ -258,7 +280,7 @@ func (w *appender) restoreFile(state *appendState, own ownership, skip bool) err
 	size := st.Size()
 	if state != nil {
 		switch {
-		case !state.describesFile(w):
+		case !state.describesFile(w.stat):
 			return w.regressedError(fmt.Errorf("%s is not the file that was written (inode %d:%d, now %d:%d)", w.path, state.Device, state.Inode, w.stat.Dev, w.stat.Ino))
 		case size < state.Length:
 			// Never extend the file: that would fill it with NULs.
@@ -373,7 +395,7 @@ func (w *appender) readColumns(last format.Columns) error {
 }
 
 // claimFile makes sure that the file belongs to this partition and this lineage.
-func (w *appender) claimFile(own ownership, resumed bool, size int64, skip bool) error {
+func (w *ownedFile) claimFile(own ownership, resumed bool, size int64, skip bool) error {
 	there, err := w.readOwner()
 	if err != nil {
 		return err
@@ -410,7 +432,7 @@ func describeFileLineage(there *ownership, own ownership) string {
 	return fmt.Sprintf("belongs to route %s (uid %s)", there.Route, there.RouteUID)
 }
 
-func (w *appender) readOwner() (*ownership, error) {
+func (w *ownedFile) readOwner() (*ownership, error) {
 	b, err := limit.ReadFile(manifestPath(w.path), maxManifestBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -433,7 +455,7 @@ func (w *appender) readOwner() (*ownership, error) {
 }
 
 // writeOwner replaces the manifest. The caller holds the lock on the file.
-func (w *appender) writeOwner(o ownership) error {
+func (w *ownedFile) writeOwner(o ownership) error {
 	if err := replaceManifest(manifestPath(w.path), parts.EncodeManifest(o), w.sink.cfg.fileMode()); err != nil {
 		return w.wrapError("write the manifest of", err)
 	}
@@ -443,7 +465,7 @@ func (w *appender) writeOwner(o ownership) error {
 }
 
 // regressedError says that the file lacks committed records (invariant 10).
-func (w *appender) regressedError(err error) error {
+func (w *ownedFile) regressedError(err error) error {
 	return &connectors.Error{
 		Class: connectors.ClassRegressed,
 		Err:   fmt.Errorf("%w: file sink: route %s partition %s: %w", checkpoint.ErrRegressed, w.claim.Route, w.claim.Partition.ID, err),

@@ -44,6 +44,8 @@ func (c *Config) TakesLetters(output any) *route.ConfigError {
 	switch out, ok := output.(*Config); {
 	case c.NameBy == "source_position":
 		return refuse("name_by", "parts are named after all records of a range", "leave name_by out")
+	case c.isTyped():
+		return refuse("format", "a letter keeps a payload that fits no schema", "use format: json, and a name such as rejected.jsonl")
 	case c.Encryption != nil:
 		return refuse("encryption", "several writers cannot share an encrypted file", "use object_store with encryption, or the middleware encryption on the dlq")
 	case compression != codec.None:

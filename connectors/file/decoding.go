@@ -49,14 +49,18 @@ func (p packing) isFinal(err error) bool {
 	return connectors.Classify(err) == connectors.ClassPermanent || p.keys != nil && !errors.Is(err, io.ErrUnexpectedEOF)
 }
 
-// refuseEncrypted returns an error if a file is encrypted, but the input has no keys.
-func (s *source) refuseEncrypted(f storedFile) error {
+// checkMagic returns an error if the beginning of a file shows that the input lacks its keys or its format.
+func (s *source) checkMagic(f storedFile) error {
 	if s.keys != nil {
 		return nil
 	}
 
 	head, err := readHead(f)
 	if err != nil {
+		return err
+	}
+
+	if err := refuseTyped(f.Name(), head); err != nil && !s.cfg.isTyped() {
 		return err
 	}
 
@@ -71,7 +75,7 @@ func (s *source) refuseEncrypted(f storedFile) error {
 func (s *source) newContent(f storedFile, live bool, budget *message.Budget, maxRecord int64, found *format.Findings) (content, error) {
 	compression, err := s.cfg.compressionOf(f.Name())
 	if err == nil && !live {
-		err = checkExtension(s.cfg.Encryption.TrimExtension(f.Name())) // the path may be a pattern
+		err = s.cfg.checkExtension(f.Name()) // the path may be a pattern
 	}
 
 	if err != nil {
@@ -85,6 +89,7 @@ func (s *source) newContent(f storedFile, live bool, budget *message.Budget, max
 			return nil, err
 		}
 
+		p.isText = true
 		return newStream(s.newTextFeed(p, found), true, budget, maxRecord), nil
 	}
 
@@ -117,7 +122,7 @@ func (r *reader) detectContent(final bool) (ok bool, err error) {
 		return true, nil
 	}
 
-	if err := r.source.refuseEncrypted(r.file); err != nil {
+	if err := r.source.checkMagic(r.file); err != nil {
 		return false, err
 	}
 

@@ -63,40 +63,39 @@ func (r *reader) deleteFinished() error {
 		return nil
 	}
 
-	if r.claim.Gate != nil {
-		if err := r.claim.Gate(); err != nil {
-			return err
-		}
-	}
-
-	name := r.file.Name()
 	ours, err := r.file.Stat()
 	if err != nil {
 		return r.wrapError("stat", err)
 	}
 
-	there, err := os.Lstat(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
+	r.deletion.deleted, err = deleteFile(r.claim, r.file.Name(), func(there fs.FileInfo) bool {
+		return os.SameFile(ours, there) && r.content.bytesLeft(r.deletion.endPosition.Offset) == 0
+	})
+	return err
+}
 
-	if err != nil {
-		return r.wrapError("stat", err)
-	}
-
-	if there.Mode().IsRegular() && os.SameFile(ours, there) && r.content.bytesLeft(r.deletion.endPosition.Offset) == 0 {
-		if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return classifyError(fmt.Errorf("file source: delete %s: %w", name, err))
+// deleteFile deletes the file at a path if wasRead recognizes it. isDone means that another attempt is useless.
+func deleteFile(claim connectors.Claim, name string, wasRead func(there fs.FileInfo) bool) (isDone bool, _ error) {
+	if claim.Gate != nil {
+		if err := claim.Gate(); err != nil {
+			return false, err
 		}
-
-		r.deletion.deleted = true
-		return nil
 	}
 
-	if !there.Mode().IsRegular() {
-		r.deletion.deleted = true
-		return &connectors.Error{Class: connectors.ClassPermanent, Err: fmt.Errorf("file source: %s was not deleted: it is a link", name)}
+	there, err := os.Lstat(name)
+	switch {
+	case err != nil:
+	case !there.Mode().IsRegular():
+		return true, connectors.Permanent(fmt.Errorf("file source: %s was not deleted: it is a link", name), "")
+	case !wasRead(there):
+		return false, nil // it has grown, or another file has replaced it
+	default:
+		err = os.Remove(name)
 	}
 
-	return nil // it has grown, or another file has replaced it
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return false, classifyError(fmt.Errorf("file source: delete %s: %w", name, err))
+	}
+
+	return err == nil, nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/typed/container"
 )
 
 // EncryptionConfig holds the keys of encrypted files.
@@ -16,6 +17,10 @@ type EncryptionConfig = crypt.Config
 
 // compressionOf returns the compression of a file, such as gzip for the encrypted a.csv.gz.enc.
 func (c *Config) compressionOf(name string) (codec.Codec, error) {
+	if c.isTyped() { // the key is about the inside of such a file
+		return codec.OfPath(c.Encryption.TrimExtension(name)), nil
+	}
+
 	return codec.Of(c.Compression, c.Encryption.TrimExtension(name))
 }
 
@@ -46,6 +51,8 @@ func (w *appender) checkEncryption(size int64, known map[string]string) error {
 	switch {
 	case size == 0:
 		known = nil
+	case container.OfHead(head) != "":
+		return refuse("it is "+container.OfHead(head).Title(), "set that format, or write to another file")
 	case keys == nil && crypt.BeginsFrame(head):
 		return refuse("it is encrypted, but the output has no encryption", "set encryption, or write to another file")
 	case keys != nil && crypt.CheckPlain(w.path, head) == nil:

@@ -269,10 +269,10 @@ func TestAPayloadOfTheMiddlewareIsNotAnEncryptedFile(t *testing.T) {
 	defer f.Close()
 
 	s := &source{spec: &route.Spec{}}
-	if s.refuseEncrypted(f) == nil {
+	if s.checkMagic(f) == nil {
 		t.Error("a copy of an encrypted object is read as text")
 	}
 
 	s.spec.Input.Middlewares = []route.Middleware{{Type: "encryption"}}
-	must(t, s.refuseEncrypted(f))
+	must(t, s.checkMagic(f))
 }

@@ -24,10 +24,10 @@ import (
 // Config is the endpoint's configuration, as source or as sink.
 type Config struct {
 	Path           string            `yaml:"path" names:"file" doc:"Source: a file, or a pattern such as logs/*.csv, where each file is a partition; ** matches directories, but follows no links. A named pipe, or - for standard input, is read once. Sink: the file to append to, a pipe, or - for standard output; ${partition} becomes the name of the partition. With name_by: source_position: the directory of the parts."`
-	Format         string            `yaml:"format" default:"normal" doc:"normal: JSON envelopes with id, metadata and the payload as text or base64 (also called text, envelope or envelope_text). json: envelopes with the payload as a JSON value (also envelope_json). raw: payloads only (also payload). csv: one record per row. Sources read a line that is not an envelope as a payload. strict_json: like json, but a line that is not JSON is a bad record. With normal and json, they also read arrays of records, and objects that span lines. auto (sources) does that too, and reads any other text like raw."`
+	Format         string            `yaml:"format" default:"normal" doc:"normal: JSON envelopes with id, metadata and the payload as text or base64 (also called text, envelope or envelope_text). json: envelopes with the payload as a JSON value (also envelope_json). raw: payloads only (also payload). csv: one record per row. parquet, avro: [files with a schema](../parquet.md), and the default for paths with these extensions. Sources read a line that is not an envelope as a payload. strict_json: like json, but a line that is not JSON is a bad record. With normal and json, they also read arrays of records, and objects that span lines. auto (sources) does that too, and reads any other text like raw."`
 	Encoding       string            `yaml:"encoding" doc:"Sources: the encoding of the text, for example windows-1252, utf-16le or shift_jis. A byte order mark overrides it. The default is UTF-8, but raw lines may hold any bytes. A record that is not valid in its encoding is a bad record (on_error)."`
 	Delimiter      string            `yaml:"delimiter" doc:"What ends a record: one or more characters, or one byte in hex (0x1e). The default is a newline. Sinks with normal and json need a control character in it, because others may occur in an envelope. Sources read csv with LF, CRLF or CR."`
-	Compression    string            `yaml:"compression" enum:"none|gzip|zstd|lz4" doc:"How the files are compressed. The default depends on the extension of the path (.gz, .zst, .lz4)."`
+	Compression    string            `yaml:"compression" enum:"none|gzip|zstd|lz4|snappy" doc:"How the files are compressed. The default depends on the extension of the path (.gz, .zst, .lz4). With parquet and avro it is the codec inside the file, and snappy by default."`
 	Encryption     *EncryptionConfig `yaml:"encryption" doc:"Encrypts or decrypts the files, in the format of mq-bridge. Compression comes before encryption."`
 	Mode           string            `yaml:"mode" default:"consume" doc:"Sources: consume reads each file from its beginning, and resumes where it stopped. group_subscribe does the same, and adds the metadata file_offset: the byte after the record. subscribe skips the records that a single file has when the route first opens it, and later resumes where it stopped. A copy that ends, and later inputs of a sequence, skip nothing."`
 	ReadFromTail   bool              `yaml:"read_from_tail" doc:"Sources with group_subscribe: begin at the end of the file, as subscribe does."`
@@ -40,6 +40,10 @@ type Config struct {
 	Delete         bool              `yaml:"delete" doc:"Sources: delete each file once all of its records are durable, unless it has grown since. Never use a file name twice. Complete each file before its name matches the path, for example by moving it into place."`
 	Permissions    string            `yaml:"permissions" default:"0600" doc:"Sinks: the permissions of new files, in octal and in quotes, such as \"0640\" for a group that reads them. Those who can read the files can also enter new directories. The umask has no effect."`
 	CSV            CSVConfig         `yaml:"csv" doc:"How to read and write csv."`
+	IgnoreFolders  bool              `yaml:"ignore_folders" doc:"Sources of parquet and avro: don't add a field for a folder such as day=2026-12-25/. By default, records get it as text if their file lacks it."`
+	format.SchemaConfig
+
+	hasFormat bool
 	parts.FolderConfig
 }
 
@@ -62,7 +66,7 @@ func (c *Config) HasBlankLines() bool {
 }
 
 func (c *Config) contentFormat() format.Config {
-	return format.Config{Format: c.Format, Encoding: c.Encoding, Delimiter: c.Delimiter, CSV: &c.CSV}
+	return format.Config{Format: c.Format, Encoding: c.Encoding, Delimiter: c.Delimiter, CSV: &c.CSV, Compression: c.Compression, Schema: &c.SchemaConfig}
 }
 
 // startsAtEnd reports whether the first run skips the existing records. A pipe has none.
@@ -79,6 +83,10 @@ func (c *Config) Remarks(side route.Side) []string {
 
 	if c.Delete && side == route.Output {
 		return []string{"delete has no effect on an output"}
+	}
+
+	if c.isTyped() && c.Compression != "" && side == route.Input {
+		return []string{"compression has no effect on an input with format: " + c.Format + ", whose files name their own"}
 	}
 
 	if c.ReadFromTail && c.Mode == "consume" {
@@ -107,14 +115,15 @@ func (c *Config) Validate(side route.Side) []error {
 		c.NameBy = "source_position"
 	}
 
-	var errs []error
+	c.implyFormat()
+	errs := c.validateTyped(side)
 	bad := func(key, format string, args ...any) {
 		errs = append(errs, fmt.Errorf(key+": "+format, args...))
 	}
 
 	if c.Path == "" {
 		bad("path", "is required")
-	} else if err := checkExtension(c.Encryption.TrimExtension(c.Path)); err != nil {
+	} else if err := c.checkExtension(c.Path); err != nil {
 		bad("path", "%w", err)
 	}
 
@@ -263,6 +272,7 @@ func Type() connectors.Type {
 			Sink: func(config any) route.SinkCapabilities {
 				capabilities := config.(*Config).sinkCapabilities()
 				capabilities.OneWriter, capabilities.Transient = true, config.(*Config).Stdout()
+				capabilities.Typed = config.(*Config).isTyped()
 				return capabilities
 			},
 

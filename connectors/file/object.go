@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -17,6 +18,8 @@ type Object struct {
 	Size int64
 	// Open returns the bytes from offset to the end. Cancelling ctx ends their download.
 	Open func(ctx context.Context, offset int64) (io.ReadCloser, error)
+	// OpenRange is like Open for a part of the bytes. It may be nil.
+	OpenRange func(ctx context.Context, offset, length int64) (io.ReadCloser, error)
 }
 
 // ObjectDecoder reads the records of objects, as the input "file" reads those of files. It serves one
@@ -50,13 +53,19 @@ type ObjectPlace struct {
 
 // ObjectReader reads one object. Only one goroutine may use it.
 type ObjectReader struct {
-	reader *reader
+	reader *reader      // nil for Parquet and Avro
+	typed  *typedObject // nil for other formats
 	bytes  *objectBytes
 }
 
 // Open returns a reader that begins at a place. It sends no request yet.
 func (d *ObjectDecoder) Open(object Object, at ObjectPlace) *ObjectReader {
 	bytes := &objectBytes{object: object, life: wait.NewLifetime()}
+	if d.source.cfg.isTyped() {
+		decoder := typedDecoder{cfg: d.source.cfg, claim: d.claim, name: object.Name, assumed: d.assumed, place: typed.Place(at)}
+		return &ObjectReader{typed: &typedObject{typedDecoder: decoder, source: d.source, pool: d.pool, bytes: bytes}, bytes: bytes}
+	}
+
 	r := d.source.configureReader(bytes, object.Name, d.claim, filePosition{Offset: at.Offset, Record: at.Record})
 	r.isObject, r.exitOnEmpty, r.pool, r.assumed = true, true, d.pool, d.assumed
 
@@ -78,6 +87,10 @@ func (o *ObjectReader) Read(ctx context.Context) (*message.Batch, error) {
 }
 
 func (o *ObjectReader) readBatch(ctx context.Context) (*message.Batch, error) {
+	if o.typed != nil {
+		return o.typed.read(ctx)
+	}
+
 	if o.reader.content == nil {
 		if err := o.reader.openContent(); err != nil {
 			return nil, err
@@ -93,23 +106,38 @@ func (o *ObjectReader) readBatch(ctx context.Context) (*message.Batch, error) {
 
 // Place returns the place after the last batch. isEnd means that the object is known to end there.
 func (o *ObjectReader) Place() (at ObjectPlace, isEnd bool) {
+	if o.typed != nil {
+		return ObjectPlace(o.typed.place), o.typed.isAtEnd()
+	}
+
 	position := o.reader.position
 	isEnd = position.AtEnd && o.reader.content.endError(true) == nil && o.bytes.failure() == nil
 	return ObjectPlace{Offset: position.Offset, Record: position.Record}, isEnd
 }
 
 // BytesLeft returns how many bytes of the object follow the last batch.
-func (o *ObjectReader) BytesLeft() int64 { return o.reader.Lag() }
+func (o *ObjectReader) BytesLeft() int64 {
+	if o.typed != nil {
+		return min(o.typed.size-o.typed.place.Offset, o.bytes.object.Size)
+	}
+
+	return o.reader.Lag()
+}
 
 // Close ends the download.
 func (o *ObjectReader) Close() {
 	o.bytes.life.End()
+	defer o.bytes.Close()
+	if o.typed != nil {
+		o.typed.close()
+		o.typed.unpacked.close()
+		return
+	}
+
 	o.reader.life.End()
 	if o.reader.content != nil {
 		o.reader.content.close()
 	}
-
-	_ = o.bytes.Close()
 }
 
 // assumptions remembers what was logged about the content of objects, since there may be millions of

@@ -66,6 +66,7 @@ type pipe struct {
 	packing   packing
 	decoder   codec.Reader
 	bytesRead int64
+	isText    bool // refuse Parquet and Avro
 
 	wake, woken *os.File // closing wake ends a wait
 }
@@ -131,6 +132,10 @@ func (p *pipe) readRaw(b []byte) (int, error) {
 
 		if p.bytesRead == 0 && p.packing.keys == nil {
 			if err := crypt.CheckPlain(p.file.Name(), b[:min(n, crypt.HeadBytes)]); err != nil {
+				return 0, err
+			}
+
+			if err := refuseTyped(p.file.Name(), b[:n]); err != nil && p.isText {
 				return 0, err
 			}
 		}

@@ -57,27 +57,34 @@ type streamWriter struct {
 	quit chan struct{}
 }
 
-// openStream opens a pipe, after waiting for a reader.
 func (s *sink) openStream(ctx context.Context, claim connectors.Claim, spec *route.Spec) (connectors.Writer, error) {
-	if spec.RequiredDelivery.Compare(route.AtMostOnce) > 0 && spec.RequiredDelivery != "" {
-		return nil, connectors.Permanent(fmt.Errorf("file sink: %s cannot give required_delivery %s: it is a pipe or a device", s.cfg.Path, spec.RequiredDelivery), "write to a file")
-	}
-
 	sh, err := s.shareStream(claim)
 	if err != nil {
 		return nil, err
 	}
 
 	w := &streamWriter{claim: claim, identity: claim.Identity(), path: s.cfg.Path, shared: sh, quit: make(chan struct{})}
+	if w.file, err = s.openPipe(ctx, claim, spec); err != nil {
+		return nil, err
+	}
+
+	return w, nil
+}
+
+// openPipe opens a pipe, after waiting for a reader.
+func (s *sink) openPipe(ctx context.Context, claim connectors.Claim, spec *route.Spec) (*os.File, error) {
+	if spec.RequiredDelivery.Compare(route.AtMostOnce) > 0 && spec.RequiredDelivery != "" {
+		return nil, connectors.Permanent(fmt.Errorf("file sink: %s cannot give required_delivery %s: it is a pipe or a device", s.cfg.Path, spec.RequiredDelivery), "write to a file")
+	}
+
 	if isStdout(s.cfg.Path) {
-		w.file = os.Stdout
-		return w, nil
+		return os.Stdout, nil
 	}
 
 	for {
-		w.file, err = s.spec.Access.OpenFile(s.cfg.Path, os.O_WRONLY|unix.O_NONBLOCK, 0)
+		pipe, err := s.spec.Access.OpenFile(s.cfg.Path, os.O_WRONLY|unix.O_NONBLOCK, 0)
 		if err == nil {
-			return w, nil
+			return pipe, nil
 		}
 
 		if !errors.Is(err, unix.ENXIO) {

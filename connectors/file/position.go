@@ -23,6 +23,9 @@ type filePosition struct {
 	// File is the identity of the file that Offset is in. Positions inside a reader don't have
 	// it.
 	File string `json:"file,omitempty"`
+	// Tail identifies the end of a Parquet file. Its beginning has only one column, and may stay the same
+	// when the file is written again.
+	Tail string `json:"tail,omitempty"`
 }
 
 func (p filePosition) toPosition() message.Position {
@@ -43,6 +46,10 @@ func (p filePosition) toPosition() message.Position {
 		b = append(b, `,"file":"`...)
 		b = append(b, p.File...) // letters, digits and colons
 		b = append(b, '"')
+	}
+
+	if p.Tail != "" {
+		b = append(append(append(b, `,"tail":"`...), p.Tail...), '"')
 	}
 
 	return message.Position{Token: append(b, '}'), Sort: message.SortKey(p.Record)}
@@ -73,8 +80,8 @@ func (*directory) IsPreview(p message.Position) bool {
 }
 
 // positioner returns the position after a message of a batch.
-type positioner struct{ file string }
+type positioner struct{ file, tail string }
 
 func (p positioner) After(m *message.Message) message.Position {
-	return filePosition{Offset: m.Next, Record: m.Ordinal + 1, File: p.file}.toPosition()
+	return filePosition{Offset: m.Next, Record: m.Ordinal + 1, File: p.file, Tail: p.tail}.toPosition()
 }

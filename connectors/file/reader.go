@@ -20,6 +20,8 @@ import (
 // cheap per record, and small enough for the CPU cache.
 const blockBytes = 256 << 10
 
+const defaultMaxRecordBytes = 16 << 20
+
 // maxIdleBuffer is the largest buffer that a reader keeps when nothing needs it.
 const maxIdleBuffer = 4 * blockBytes
 
@@ -135,7 +137,7 @@ func (s *source) configureReader(f storedFile, path string, claim connectors.Cla
 		life:           wait.NewLifetime(),
 	}
 	if r.maxRecordBytes <= 0 {
-		r.maxRecordBytes = 16 << 20
+		r.maxRecordBytes = defaultMaxRecordBytes
 	}
 
 	return r
@@ -188,11 +190,16 @@ func (r *reader) addMetadata(b *message.Batch) {
 	}
 
 	if r.source.cfg.SourceMetadata {
-		path := []byte(r.path)
-		for i := range b.Len() {
-			b.PutMeta(i, "mqb.src.file_path", path)
-			b.PutMeta(i, "mqb.src.file_record", strconv.AppendInt(number[:0], b.Msg(i).Ordinal, 10))
-		}
+		addSourceMetadata(b, r.path)
+	}
+}
+
+func addSourceMetadata(b *message.Batch, name string) {
+	var number [20]byte
+	path := []byte(name)
+	for i := range b.Len() {
+		b.PutMeta(i, "mqb.src.file_path", path)
+		b.PutMeta(i, "mqb.src.file_record", strconv.AppendInt(number[:0], b.Msg(i).Ordinal, 10))
 	}
 }
 
@@ -394,7 +401,7 @@ func (r *reader) completeBatch(b *message.Batch, from filePosition) (*message.Ba
 
 	end := r.position
 	from.File, end.File = r.head.text, r.head.text
-	b.From, b.End, b.Positions = from.toPosition(), end.toPosition(), positioner{r.head.text}
+	b.From, b.End, b.Positions = from.toPosition(), end.toPosition(), positioner{file: r.head.text}
 
 	if r.filtersBlank {
 		// Blank lines keep their numbers, so that a change of the route doesn't renumber other records.

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -30,6 +31,8 @@ type sink struct {
 
 	mu     sync.Mutex
 	shared *sharedStream // of the writers to a pipe
+
+	hasPiped atomic.Bool // a pipe has got its Parquet or Avro file
 }
 
 func newSink(config any, site connectors.Site) (connectors.Sink, error) {
@@ -117,6 +120,8 @@ func isDirectoryError(path string) error {
 func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connectors.Writer, error) {
 	spec := cmp.Or(claim.Spec, s.spec)
 	switch {
+	case s.cfg.isTyped() && (s.cfg.NameBy != "source_position" || isStream(s.cfg.Path)):
+		return s.openTyped(ctx, claim, spec)
 	case isStream(s.cfg.Path):
 		return s.openStream(ctx, claim, spec)
 	case claim.Leg == connectors.LegDeadLetters:

@@ -24,6 +24,7 @@ import (
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/typed/container"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -54,8 +55,9 @@ type source struct {
 	listings    listings
 	// minReadAhead is how many bytes must be left in the file to start reading ahead.
 	minReadAhead int64
-	keys         *crypt.Keys    // nil without encryption
-	table        *message.Table // describes the records of csv; nil for other formats
+	keys         *crypt.Keys     // nil without encryption
+	table        *message.Table  // describes the records of csv; nil for other formats
+	turns        *message.Budget // counts the Parquet or Avro files that are being decoded
 }
 
 func newSource(config any, site connectors.Site) (connectors.Source, error) {
@@ -64,6 +66,13 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 	if err := s.prepareDecoding(); err != nil {
 		return nil, fmt.Errorf("file source: %w", err)
 	}
+
+	memory := int64(message.DefaultBudget)
+	if s.budget != nil {
+		memory = s.budget.Size()
+	}
+
+	s.turns = message.NewBudget(max(memory/memoryPerTurn, 1))
 
 	p := filepath.ToSlash(filepath.Clean(cfg.Path))
 	if s.isPipe = isPipe(cfg.Path); s.isPipe {
@@ -147,7 +156,7 @@ func (s *source) Partitions(ctx context.Context) ([]connectors.Partition, error)
 			}
 		}
 
-		if !t.IsRegular() || strings.HasPrefix(path.Base(p), parts.ManifestStem) {
+		if !t.IsRegular() || strings.Contains("/"+p, "/"+parts.ManifestStem) || s.cfg.isTyped() && container.IsMarker(p) {
 			return nil
 		}
 
@@ -158,7 +167,10 @@ func (s *source) Partitions(ctx context.Context) ([]connectors.Partition, error)
 		return nil, fmt.Errorf("file source: list %s: %w", s.cfg.Path, err)
 	}
 
-	names = s.withoutRotated(names)
+	if !s.cfg.isTyped() {
+		names = s.withoutRotated(names)
+	}
+
 	out := make([]connectors.Partition, len(names))
 	for i, name := range names {
 		out[i] = s.newPartition(name)
@@ -220,7 +232,7 @@ func (s *source) Identify(_ context.Context, p connectors.Partition, recorded st
 		return "", err
 	}
 
-	if s.isPipe {
+	if s.isPipe || s.cfg.isTyped() { // the positions of a typedReader identify its file
 		return "", nil
 	}
 
@@ -299,6 +311,10 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 		return s.openPipe(claim, at)
 	}
 
+	if s.cfg.isTyped() {
+		return s.newTypedReader(claim, name, at, nil), nil
+	}
+
 	f, moved, err := s.locateFile(name, cmp.Or(at.File, claim.Record.Source))
 	if errors.Is(err, fs.ErrNotExist) {
 		if at.AtEnd {
@@ -351,9 +367,13 @@ func (s *source) openPipe(claim connectors.Claim, at filePosition) (connectors.R
 		return nil, connectors.Permanent(fmt.Errorf("file source: %s was read by a run that has ended: a pipe is read once", name), "start the command again, or read from a file")
 	}
 
-	f, err := openPipe(s.spec.Access, s.cfg.Path, !cmp.Or(claim.Spec, s.spec).ExitOnEmpty)
+	f, err := openPipe(s.spec.Access, s.cfg.Path, !cmp.Or(claim.Spec, s.spec).ExitOnEmpty && !s.cfg.isTyped())
 	if err != nil {
 		return nil, err
+	}
+
+	if s.cfg.isTyped() {
+		return s.newTypedReader(claim, name, at, f), nil
 	}
 
 	return s.readFile(f, claim, at)

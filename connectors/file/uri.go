@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/typed/container"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -32,6 +33,8 @@ func CompleteURI(uri *route.URIConfig, name string) {
 	switch {
 	case extension == ".csv" || extension == ".tsv":
 		uri.SetDefault("format", "csv")
+	case container.OfPath(name) != "":
+		uri.SetDefault("format", string(container.OfPath(name)))
 	case uri.DeadLetters:
 		uri.SetDefault("format", "json")
 	case uri.Side == route.Output || extension == ".jsonl" || extension == ".ndjson":

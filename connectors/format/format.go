@@ -1,5 +1,5 @@
-// Package format has the formats of files and objects: lines, envelopes and csv. An Encoder writes
-// messages in them, and NewTextReader prepares text for reading. It knows no file system.
+// Package format has the formats of files and objects: lines, envelopes, csv, Parquet and Avro. An Encoder or a
+// FileEncoder writes messages in them, and NewTextReader prepares text for reading. It knows no file system.
 package format
 
 import (
@@ -15,6 +15,10 @@ import (
 type Config struct {
 	Format, Encoding, Delimiter string
 	CSV                         *CSVConfig
+	// Compression is that inside of Parquet and Avro files. "" means snappy.
+	Compression string
+	// Schema may be nil.
+	Schema *SchemaConfig
 }
 
 // Formats of Config.Format, aliases resolved.
@@ -90,7 +94,7 @@ func (c Config) Extension() string {
 
 // Validate reports wrong values. Each error begins with its key.
 func (c Config) Validate(side route.Side) []error {
-	var errs []error
+	errs := c.validateSchema(side)
 	bad := func(key, format string, args ...any) {
 		errs = append(errs, fmt.Errorf(key+": "+format, args...))
 	}
@@ -101,10 +105,10 @@ func (c Config) Validate(side route.Side) []error {
 		if side == route.Output {
 			bad("format", "auto is for sources (use raw, normal, json or csv)")
 		}
-	case "parquet":
-		bad("format", "%s is not supported yet (use normal, json, raw or csv)", f)
+	case Parquet, Avro:
+		return append(errs, c.refuseTextKeys()...)
 	default:
-		bad("format", "unknown format %q (use raw for plain lines, normal or json for envelopes, or csv)", f)
+		bad("format", "unknown format %q (use raw for plain lines, normal or json for envelopes, csv, parquet or avro)", f)
 	}
 
 	if c.Encoding != "" && side == route.Output {

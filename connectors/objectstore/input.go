@@ -22,6 +22,7 @@ type InputConfig struct {
 	Encoding        string        `yaml:"encoding" doc:"Inputs: the encoding of the text, as for file."`
 	Delimiter       string        `yaml:"delimiter" doc:"Inputs: what ends a record, as for file. The default is a newline."`
 	SourceMetadata  bool          `yaml:"source_metadata" doc:"Inputs: add the metadata mqb.src.file_path, such as s3://bucket/key, and mqb.src.file_record, which counts from 0 in each object."`
+	IgnoreFolders   bool          `yaml:"ignore_folders" doc:"Inputs of parquet and avro: don't add a field for a folder such as day=2026-12-25/. By default, records get it as text if their file lacks it."`
 	CursorID        string        `yaml:"cursor_id" doc:"Inputs: accepted for compatibility, without effect. Each route has its own position."`
 
 	isInput bool
@@ -42,7 +43,7 @@ func inputCapabilities(config any) route.SourceCapabilities {
 func (c *Config) fileConfig() *file.Config {
 	config := &file.Config{
 		Path: "objects", Format: c.Format, Encoding: c.Encoding, Delimiter: c.Delimiter, CSV: c.CSV,
-		Encryption: c.Encryption, SourceMetadata: c.SourceMetadata,
+		Encryption: c.Encryption, SourceMetadata: c.SourceMetadata, IgnoreFolders: c.IgnoreFolders, SchemaConfig: c.SchemaConfig,
 	}
 	if c.Compression != string(codec.None) { // otherwise the extension of each key decides
 		config.Compression = c.Compression
@@ -59,6 +60,10 @@ func (c *Config) HasBlankLines() bool { return c.fileConfig().HasBlankLines() }
 
 // inputRemarks warns about the keys of outputs, which an input that reads them back may have copied.
 func (c *Config) inputRemarks() []string {
+	if c.isTyped() && c.fileConfig().Compression != "" {
+		return c.fileConfig().Remarks(route.Input)
+	}
+
 	if c.NameBy == nameAuto && !c.Idempotency && c.DatePartition && c.DateStyle != "hive" {
 		return nil
 	}

@@ -262,7 +262,7 @@ func testUndecodableObjects(t *testing.T, server *harness.S3Server) {
 	}{
 		"cut.gz":      {"", packed[:len(packed)-4], connectors.ClassData, "cut off"},
 		"checksum.gz": {"", packed[:len(packed)-8] + "12345678", connectors.ClassData, "invalid gzip data"},
-		"a.parquet":   {"", "PAR1", connectors.ClassPermanent, "a.parquet: .parquet files are not supported"},
+		"a.orc":       {"", "ORC1", connectors.ClassPermanent, "a.orc: .orc files are not supported"},
 		"no-key.enc":  {"", sealed, connectors.ClassPermanent, "is encrypted"},
 		"wrong.enc":   {otherKey, sealed, connectors.ClassPermanent, "wrong.enc"},
 	} {
@@ -281,7 +281,7 @@ func testUndecodableObjects(t *testing.T, server *harness.S3Server) {
 		r.expectLog(name + " is skipped")
 	}
 
-	newInputRig(t, bucket.input("a.parquet", "max_object_bytes: 3, on_decode_error: skip,")).expectError(connectors.ClassPermanent, "more than max_object_bytes")
+	newInputRig(t, bucket.input("a.orc", "max_object_bytes: 3, on_decode_error: skip,")).expectError(connectors.ClassPermanent, "more than max_object_bytes")
 }
 
 // faultyProxy passes only GET requests to a server, and notes those for objects.

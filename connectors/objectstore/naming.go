@@ -36,6 +36,7 @@ func (c *Config) ChooseParts(obstacle string) {
 
 // NoteKey is called by the decoder for each key that has a value.
 func (c *Config) NoteKey(key string) {
+	c.hasFormat, c.hasCompression = c.hasFormat || key == "format", c.hasCompression || key == "compression"
 	if key == "date_partition" && (c.NameBy == nameByPosition || c.NameBy == nameAuto && c.Idempotency) {
 		c.naming.hasDateKey = true
 	}

@@ -122,9 +122,12 @@ func (r *reader) openRecords(ctx context.Context) error {
 
 	listed := o.Object
 	o.wasStop = false
-	o.records = r.decoder.Open(file.Object{Name: o.name, Size: o.Size, Open: func(ctx context.Context, offset int64) (io.ReadCloser, error) {
-		return r.store.download(ctx, listed, blob.Range{Offset: offset})
-	}}, o.place)
+	openRange := func(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
+		return r.store.download(ctx, listed, blob.Range{Offset: offset, Length: length})
+	}
+	openRest := func(ctx context.Context, offset int64) (io.ReadCloser, error) { return openRange(ctx, offset, 0) }
+
+	o.records = r.decoder.Open(file.Object{Name: o.name, Size: o.Size, Open: openRest, OpenRange: openRange}, o.place)
 	return nil
 }
 

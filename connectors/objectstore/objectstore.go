@@ -18,18 +18,21 @@ import (
 // Config is the configuration of the endpoint "object_store".
 type Config struct {
 	URL           string            `yaml:"url" names:"url" required:"true" doc:"s3://bucket/prefix, gs://bucket/prefix, az://container/prefix?account=name or file:///directory. An input may also name one object, or a pattern such as logs/**/*.csv. For a compatible store or an emulator, add ?endpoint=https://host:port. [Credentials](../object-store-access.md) can be in the URL, or in the environment."`
-	Format        string            `yaml:"format" default:"normal" doc:"As for file: normal, json, raw or csv. Inputs also have strict_json and auto."`
-	Compression   string            `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"How the objects are compressed. With none, an input goes by the extension of each key (.gz, .zst, .lz4)."`
+	Format        string            `yaml:"format" default:"normal" doc:"As for file: normal, json, raw, csv, parquet or avro. Inputs also have strict_json and auto."`
+	Compression   string            `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4|snappy" doc:"How the objects are compressed. With none, an input goes by the extension of each key (.gz, .zst, .lz4). With parquet and avro it is the codec inside the file, and snappy unless this key is set."`
 	Encryption    *EncryptionConfig `yaml:"encryption" doc:"Encrypts or decrypts the objects. Their names end with .enc. Compression comes before encryption."`
 	NameBy        string            `yaml:"name_by" default:"auto" enum:"auto|write_time|source_position" doc:"source_position: objects are named after their records and created only if absent, so each record is in one of them. write_time: each batch becomes an object with a name of its own. auto: by position if the input and the route allow it, otherwise write_time; mqbctl explain says which."`
 	Idempotency   bool              `yaml:"idempotency" doc:"true turns name_by: auto into source_position."`
 	DatePartition bool              `yaml:"date_partition" default:"true" doc:"Put objects under a date prefix in UTC, such as 2026/12/31/. With name_by: source_position, only if this key is set."`
 	DateStyle     string            `yaml:"date_partition_style" default:"nested" enum:"nested|hive" doc:"hive writes year=2026/month=12/day=31/."`
 	CSV           format.CSVConfig  `yaml:"csv" doc:"How to read and write csv."`
+	format.SchemaConfig
 	InputConfig
 	parts.FolderConfig
 
 	naming naming
+	// These keys are set, perhaps to their defaults.
+	hasFormat, hasCompression bool
 	// silence replaces the time limit of requests in tests.
 	silence time.Duration
 }
@@ -61,7 +64,13 @@ func (c *Config) IsCSV() bool { return c.Format == format.CSV }
 
 // partOptions returns the keys that describe the content of objects.
 func (c *Config) partOptions() parts.Options {
-	return parts.Options{Sink: "object_store", Format: format.Config{Format: c.Format, CSV: &c.CSV}, Codec: cmp.Or(codec.Codec(c.Compression), codec.None)}
+	content := format.Config{Format: c.Format, CSV: &c.CSV, Compression: c.givenCompression(), Schema: &c.SchemaConfig}
+	options := parts.Options{Sink: "object_store", Format: content, Codec: codec.None}
+	if !content.IsTyped() {
+		options.Codec = cmp.Or(codec.Codec(c.Compression), codec.None)
+	}
+
+	return options
 }
 
 // Validate reports every mistake in the endpoint, and applies Idempotency.
@@ -70,6 +79,7 @@ func (c *Config) Validate(side route.Side) []error {
 		return []error{&route.ConfigError{Field: "url", Msg: "is a template, which this setting doesn't take", Hint: "use a fixed prefix, or several outputs with switch"}}
 	}
 
+	c.implyFormat()
 	if side == route.Input {
 		return append(c.validateInput(), c.checkFolders(side)...)
 	}
@@ -99,8 +109,12 @@ func Type() connectors.Type {
 				{Title: "parts", YAML: `object_store: {url: "s3://b/p", name_by: source_position}`},
 				{Title: "`write_time`", YAML: `object_store: {url: "s3://b/p", name_by: write_time}`},
 			},
-			Source:      inputCapabilities,
-			Sink:        func(config any) route.SinkCapabilities { return config.(*Config).sinkCapabilities() },
+			Source: inputCapabilities,
+			Sink: func(config any) route.SinkCapabilities {
+				capabilities := config.(*Config).sinkCapabilities()
+				capabilities.Typed = config.(*Config).isTyped()
+				return capabilities
+			},
 			URIs:        storeURIs(),
 			CompleteURI: completeInputURI,
 			Reserved:    []string{"checkpoint_store", "extension", "fsync=*", "fsync_interval_ms=*"},

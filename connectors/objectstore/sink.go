@@ -77,12 +77,17 @@ func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connecto
 		return s.openParts(ctx, claim, bucket)
 	}
 
-	encoder, err := format.NewEncoder(s.options.Format, claim)
+	w := &batchWriter{sink: s, bucket: bucket.bucket, claim: claim, life: wait.NewLifetime()}
+	if s.options.Format.IsTyped() {
+		w.files, err = format.NewFileEncoder(s.options.Format, claim, nil)
+	} else {
+		w.encoder, err = format.NewEncoder(s.options.Format, claim)
+	}
+
 	if err != nil {
 		return nil, err
 	}
 
-	w := &batchWriter{sink: s, bucket: bucket.bucket, claim: claim, encoder: encoder, life: wait.NewLifetime()}
 	return w.withFolders()
 }
 
@@ -92,6 +97,7 @@ type batchWriter struct {
 	bucket   *bucket
 	claim    connectors.Claim
 	encoder  *format.Encoder
+	files    format.FileEncoder // replaces encoder for Parquet and Avro
 	text     []byte
 	splitter batches.Splitter
 	folder   string // of the next object; see folderWriter
@@ -111,13 +117,15 @@ func (w *batchWriter) Write(ctx context.Context, batch *message.Batch, i, j int)
 }
 
 func (w *batchWriter) writeObject(ctx context.Context, batch *message.Batch, i, j int) error {
+	if w.files != nil {
+		return w.writeTyped(ctx, batch, i, j)
+	}
+
 	w.encoder.StartFile()
 	var refused *connectors.RowsError
 	w.text, refused = w.encoder.Append(w.text[:0], batch, i, j)
 	if refused == nil || len(refused.Rows) < j-i {
-		if err := w.put(ctx); w.bucket.failsAs(err, blob.TooLarge) {
-			return batches.TooLarge(err)
-		} else if err != nil {
+		if err := w.putOrSplit(ctx); err != nil {
 			return err
 		}
 	}
@@ -127,6 +135,16 @@ func (w *batchWriter) writeObject(ctx context.Context, batch *message.Batch, i, 
 	}
 
 	return nil
+}
+
+// putOrSplit asks for smaller batches if the store refuses the size of the object.
+func (w *batchWriter) putOrSplit(ctx context.Context) error {
+	err := w.put(ctx)
+	if w.bucket.failsAs(err, blob.TooLarge) {
+		return batches.TooLarge(err)
+	}
+
+	return err
 }
 
 func (w *batchWriter) put(ctx context.Context) error {

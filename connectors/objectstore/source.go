@@ -57,7 +57,9 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 func (s *source) String() string { return s.selection.urlOf(s.selection.Prefix) }
 
 // reads reports whether an object belongs to the input. Empty objects are markers, and have no records.
-func (s *source) reads(o blob.Object) bool { return o.Size > 0 && s.selection.matches(o.Key) }
+func (s *source) reads(o blob.Object) bool {
+	return o.Size > 0 && s.selection.matches(o.Key) && !s.isMarker(o.Key)
+}
 
 // Connect implements connectors.Connector. Only the first success costs a request.
 func (s *source) Connect(ctx context.Context) error {

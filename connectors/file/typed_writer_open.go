@@ -1,0 +1,178 @@
+package file
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/letter"
+	"github.com/mqbridge/mqb/connectors/parts"
+	"github.com/mqbridge/mqb/internal/typed/container"
+	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/route"
+)
+
+// openTyped returns the writer of one Parquet or Avro file, or of a pipe that gets one.
+func (s *sink) openTyped(ctx context.Context, claim connectors.Claim, spec *route.Spec) (connectors.Writer, error) {
+	claim.Spec = spec
+	w := &typedWriter{ownedFile: ownedFile{sink: s, claim: claim, path: s.cfg.Path}, isPipe: isStream(s.cfg.Path), life: wait.NewLifetime()}
+	if err := w.open(ctx); err != nil {
+		_ = w.Close()
+		return nil, err
+	}
+
+	return w, nil
+}
+
+func (w *typedWriter) open(ctx context.Context) error {
+	state, err := w.readState()
+	if err != nil {
+		return err
+	}
+
+	if w.isPipe {
+		err = w.openPipe(ctx, &state)
+	} else {
+		err = w.restoreFiles(ctx, &state)
+	}
+
+	if err != nil {
+		return err
+	}
+
+	cfg := w.sink.cfg
+	options := container.Options{Format: container.Format(cfg.Format), Compression: cfg.Compression, Settings: cfg.SchemaConfig, Log: w.claim.Log}
+	if w.spool, err = container.NewSpool(ctx, options, &w.stored, state.Spool, w.visible()); err != nil && ctx.Err() == nil {
+		return connectors.Permanent(w.wrapError("append to", err), "write to another file")
+	}
+
+	return err
+}
+
+// readState returns the committed state. It is zero in the first run.
+func (w *typedWriter) readState() (state typedState, _ error) {
+	raw := w.claim.Record.SinkState
+	if len(raw) == 0 {
+		return state, nil
+	}
+
+	err := json.Unmarshal(raw, &state)
+	if tooNew := version.Check("the state of "+w.path, state.V, 1); tooNew != nil {
+		return state, fmt.Errorf("file sink: partition %s: %w", w.claim.Partition.ID, tooNew)
+	}
+
+	if err != nil || state.V != 1 {
+		return state, unknownStateError(w.claim)
+	}
+
+	return state, nil
+}
+
+func (w *typedWriter) openPipe(ctx context.Context, state *typedState) (err error) {
+	switch {
+	case !w.claim.Spec.ExitOnEmpty:
+		return connectors.Permanent(w.wrapError("write", errors.New("a pipe gets its file at the end of the input")), "set exit_on_empty, or copy with --drain")
+	case state.Spool.Length > 0:
+		return connectors.Permanent(w.wrapError("write", errors.New("an earlier run has ended before it wrote its records")), "reset the position, or copy with --no-resume")
+	}
+
+	*state = typedState{}
+	w.file, err = w.sink.openPipe(ctx, w.claim, w.claim.Spec)
+	return err
+}
+
+// restoreFiles locks the file, and returns it and its spool to their committed state.
+func (w *typedWriter) restoreFiles(ctx context.Context, state *typedState) error {
+	if w.claim.Spec.SharedStorage {
+		return errSharedAppend
+	}
+
+	w.path = w.sink.appendPath(w.claim.Partition)
+	if info, err := os.Lstat(w.path); err == nil && info.Mode()&fs.ModeSymlink != 0 {
+		return connectors.Permanent(w.wrapError("write", errors.New("it is a link, which the new file would replace")), "name the file itself")
+	}
+
+	own := ownership{Manifest: *parts.NewManifest(w.claim), Partition: w.claim.Partition.ID}
+	hasRecords := state.Length > 0 || state.Spool.Length > 0
+	if err := w.lockFile(ctx, hasRecords && state.Path == hashOf(w.path), own); err != nil {
+		return err
+	}
+
+	isOwn := state.Path == hashOf(w.path) || state.describesFile(w.stat)
+	if !isOwn && state.Spool.Length > 0 {
+		return errUnfinishedOutput
+	}
+
+	if isOwn && hasRecords {
+		if err := w.restoreVisible(*state); err != nil {
+			return err
+		}
+	} else {
+		*state = typedState{}
+	}
+
+	// Whoever deleted the file has given up its spool too.
+	if info, err := os.Stat(w.spoolPath()); err == nil && info.Size() > 0 && !isOwn && !w.nameDirty {
+		return connectors.Permanent(w.wrapError("write", errors.New("an earlier copy or route has not finished it")), "resume that one, or delete "+w.spoolPath()+" to give up its records")
+	}
+
+	if err := w.claimFile(own, state.V != 0, w.stat.Size, w.claim.Spec.ExistingParts == "skip" || letter.IsReplay(w.claim.Partition)); err != nil {
+		return err
+	}
+
+	return w.restoreSpool(state.Spool.Length)
+}
+
+var errUnfinishedOutput = connectors.Permanent(errors.New("file sink: the previous output of the route has committed records that are not in its file yet"),
+	"run the route once more with that output, or reset its position")
+
+// restoreVisible checks the file, and completes a replacement that was committed.
+func (w *typedWriter) restoreVisible(state typedState) error {
+	if state.Format != w.sink.cfg.Format {
+		return connectors.Permanent(w.wrapError("append to", errors.New("it was written in another format")), "write to another file")
+	}
+
+	var next unix.Stat_t
+	if unix.Lstat(w.nextPath(), &next) == nil && state.describesFile(next) && next.Size == state.Length {
+		if err := w.renameNext(); err != nil {
+			return w.wrapError("replace", err)
+		}
+	}
+
+	if !state.describesFile(w.stat) || w.stat.Size != state.Length {
+		return w.regressedError(fmt.Errorf("%s is not the file that was written: another program has changed or replaced it", w.path))
+	}
+
+	return nil
+}
+
+// restoreSpool cuts off what was not committed. It removes an empty spool instead, which may be another
+// name of the visible file.
+func (w *typedWriter) restoreSpool(length int64) error {
+	w.synced = length
+	if err := removeIfExists(w.nextPath()); err != nil {
+		return classifyError(err)
+	}
+
+	if length == 0 {
+		return classifyError(removeIfExists(w.spoolPath()))
+	}
+
+	info, err := os.Stat(w.spoolPath())
+	if errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() < length {
+		return w.regressedError(fmt.Errorf("%s was deleted or cut, but has committed records", w.spoolPath()))
+	}
+
+	if w.stored.File, err = os.OpenFile(w.spoolPath(), os.O_RDWR|unix.O_NOFOLLOW, 0); err != nil {
+		return classifyError(err)
+	}
+
+	return classifyError(w.stored.Truncate(length))
+}
