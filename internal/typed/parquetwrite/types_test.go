@@ -146,6 +146,21 @@ func TestBadRecordsLeaveNoTrace(t *testing.T) {
 	}
 }
 
+func TestSampleThatWouldNotFitGetsItsOwnPart(t *testing.T) {
+	t.Parallel()
+	invalidText := tableOf(message.Column{Type: message.TypeBytes, Spelling: message.SpellingInvalidText})
+	for _, batch := range []*message.Batch{
+		add(batchOf(invalidText, `{"a":"/w=="}`), intArray, `{"a":[1]}`),
+		batchOf(nil, `{"a":[`+strings.Repeat("null,", 30000)+`{}]}`, `{"a":[`+wideObject(200)+`]}`),
+	} {
+		encoder := newTestEncoder(t, given(""), nil)
+		first, second := encoder.writeAll(batch), encoder.writePart(batch, 1, 1)
+		if first.end != 1 || len(first.file) == 0 || len(second.file) == 0 {
+			t.Errorf("the first part ends at %d; refused: %q, %q", first.end, first.refused, second.refused)
+		}
+	}
+}
+
 func wideObject(count int) string {
 	members := make([]string, count)
 	for i := range members {

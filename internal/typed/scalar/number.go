@@ -73,6 +73,18 @@ func shortFloat(text []byte, to *message.Column) (float64, bool) {
 	return float64(number) / float64(powersOfTen[scale]), true
 }
 
+// printedFloat reads a float that a program has printed in its shortest form.
+func (c *Converter) printedFloat(text []byte, to *message.Column) (float64, bool) {
+	if to.Size != 32 && to.Size != 64 || to.Unsigned || bytes.IndexByte(text, '.') < 0 {
+		return 0, false
+	}
+
+	number, err := strconv.ParseFloat(string(text), to.Size)
+	c.buffer = strconv.AppendFloat(c.buffer[:0], number, 'f', -1, to.Size)
+
+	return number, err == nil && bytes.Equal(c.buffer, text)
+}
+
 func parseInt(text []byte, isUnsigned bool) (int64, bool) {
 	if isUnsigned {
 		number, err := strconv.ParseUint(string(text), 10, 64)

@@ -84,7 +84,9 @@ func (c *Converter) convertCommon(raw []byte, to *message.Column) (value Value, 
 	case message.TypeDecimal:
 		value.Int, ok = shortDecimal(text, to)
 	case message.TypeFloat:
-		value.Float, ok = shortFloat(text, to)
+		if value.Float, ok = shortFloat(text, to); !ok {
+			value.Float, ok = c.printedFloat(text, to)
+		}
 	case message.TypeDate, message.TypeTimestamp, message.TypeInstant:
 		if at, isISO := ParseISO(text); isISO {
 			value.Int, ok = at.In(to)

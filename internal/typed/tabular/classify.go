@@ -2,6 +2,7 @@ package tabular
 
 import (
 	"bytes"
+	"cmp"
 	"strconv"
 
 	"github.com/mqbridge/mqb/connectors/convert"
@@ -13,7 +14,6 @@ import (
 // classifier finds the shapes of single values.
 type classifier struct {
 	general convert.Converter
-	floats  convert.Converter // leaves the texts of general alone
 	scalars scalar.Converter
 }
 
@@ -138,15 +138,7 @@ func (c *classifier) extended(raw []byte, from *message.Column) (shape, bool) {
 		return momentShape(at), true
 	}
 
-	return shape{traits: typeKinds[value.Type]}.orText(), true
-}
-
-func (s shape) orText() shape {
-	if s.kinds() == 0 {
-		return textShape
-	}
-
-	return s
+	return shape{traits: cmp.Or(typeKinds[value.Type], kindText)}, true
 }
 
 // cell classifies a string by its content. A spelling that its type wouldn't give back, such as 007, is text.
@@ -277,7 +269,7 @@ func (c *classifier) number(text []byte) shape {
 	}
 
 	whole, fraction, exponent := splitNumber(digits)
-	found := shape{kindNumber | isSigned | openPrecision | beyondFloat32, 63, clamp(len(whole)), clamp(len(fraction))}
+	found := shape{inferredNumber, 63, clamp(len(whole)), clamp(len(fraction))}
 	if len(whole) == len(digits) {
 		if exceeds(whole, maxDoubleInt) {
 			found.traits |= beyondDouble
@@ -308,9 +300,9 @@ func (c *classifier) fitsDouble(text, mantissa []byte) bool {
 		return false
 	}
 
-	value, err := c.floats.Convert(text, nil, anyDouble)
+	_, err := c.scalars.Convert(text, nil, anyDouble)
 
-	return err == nil && value.Type == message.TypeFloat
+	return err == nil
 }
 
 // splitNumber splits a JSON number without a sign.

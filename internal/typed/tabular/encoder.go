@@ -45,9 +45,9 @@ type sample struct {
 }
 
 type sampledRecord struct {
-	file, end int
-	table     *message.Table
-	jsonNulls []uint32
+	file, start, end int
+	table            *message.Table
+	jsonNulls        []uint32
 }
 
 // InfinityHolder is a Backend whose readers know infinite dates. See scalar.Converter.
@@ -75,12 +75,10 @@ func NewEncoder(backend Backend, settings Settings, state []byte) (*Encoder, err
 	}
 
 	initial := &schema{root: root}
-	e := &Encoder{backend: backend, ended: initial, current: initial}
 	_, holdsInfinity := backend.(InfinityHolder)
-	e.parser.exact.HoldsInfinity, e.parser.given.HoldsInfinity = holdsInfinity, holdsInfinity
-	e.parser.given.Settings = convert.Settings{Bytes: settings.Bytes, OnInexact: settings.OnInexact}
+	parser := newParser(convert.Settings{Bytes: settings.Bytes, OnInexact: settings.OnInexact}, holdsInfinity)
 
-	return e, nil
+	return &Encoder{backend: backend, parser: parser, ended: initial, current: initial}, nil
 }
 
 // Freeze keeps the schema as it is, for rewriting the records of files with an earlier schema. Their
@@ -125,8 +123,9 @@ func (e *Encoder) appendRecord(file int, payload []byte, row message.Row) error 
 		return e.write(file, jsonNulls)
 	}
 
+	start := len(e.sample.payloads)
 	e.sample.payloads = append(e.sample.payloads, payload...)
-	e.sample.records = append(e.sample.records, sampledRecord{file, len(e.sample.payloads), row.Table, jsonNulls})
+	e.sample.records = append(e.sample.records, sampledRecord{file, start, len(e.sample.payloads), row.Table, jsonNulls})
 	e.sample.maxElements = max(e.sample.maxElements, e.parser.elements)
 	if len(e.sample.records) < SampleRecords && len(e.sample.payloads) < sampleBytes && !e.isFrozen {
 		return nil
@@ -166,15 +165,30 @@ func (e *Encoder) widenFor(payload []byte, table *message.Table, refusal error) 
 		return &typed.RecordError{Err: err}
 	}
 
-	// More fields could take a sampled record with long lists over its limit.
-	isSettled := e.hasBegun || e.sample.maxElements*root.count() > maxListValues
-	if isSettled && !root.hasSameType(e.current.root) {
+	if !root.hasSameType(e.current.root) && (e.hasBegun || !e.sampleFits(wider)) {
 		return typed.ErrWiderSchema
 	}
 
 	e.current = wider
 
 	return nil
+}
+
+// sampleFits checks the sampled records, since it is too late to refuse them. They rarely fail: more fields
+// may take long lists over their limit, and a source may have declared a type that its values don't have.
+func (e *Encoder) sampleFits(wider *schema) bool {
+	if e.sample.maxElements*wider.root.count() <= maxListValues && !wider.root.changesValuesOf(e.current.root) {
+		return true
+	}
+
+	trial := newParser(e.parser.given.Settings, e.parser.given.HoldsInfinity)
+	for _, record := range e.sample.records {
+		if trial.parse(&wider.bind(record.table).root, e.sample.payloads[record.start:record.end]) != nil {
+			return false
+		}
+	}
+
+	return true
 }
 
 // readNotes warns about what a row of a file can't say. It returns the columns with JSON's null.
@@ -234,17 +248,14 @@ func (e *Encoder) begin() error {
 		e.backend.AddFile(w)
 	}
 
-	start := 0
 	for _, record := range e.sample.records {
-		if err := e.parse(e.current, e.sample.payloads[start:record.end], record.table, false); err != nil {
+		if err := e.parse(e.current, e.sample.payloads[record.start:record.end], record.table, false); err != nil {
 			return fmt.Errorf("convert a record to the wider schema: %w", err)
 		}
 
 		if err := e.write(record.file, record.jsonNulls); err != nil {
 			return err
 		}
-
-		start = record.end
 	}
 
 	return nil

@@ -7,7 +7,7 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// The limits of a schema. docs/limits.md states them.
+// The limits of a schema. docs/parquet-types.md states them.
 const (
 	maxFields = 4096 // on all levels together
 	maxDepth  = 32
@@ -95,6 +95,21 @@ func (f *field) count() int {
 func (f *field) hasSameType(other *field) bool {
 	return f.name == other.name && f.column.Native == other.column.Native &&
 		slices.EqualFunc(f.children, other.children, (*field).hasSameType)
+}
+
+// changesValuesOf reports whether a field that had values in an earlier schema now has another type.
+func (f *field) changesValuesOf(earlier *field) bool {
+	if earlier.shape.kinds() != 0 && (f.column.Native != earlier.column.Native || f.nesting() != earlier.nesting()) {
+		return true
+	}
+
+	for i, child := range earlier.children {
+		if f.children[i].changesValuesOf(child) {
+			return true
+		}
+	}
+
+	return false
 }
 
 // describe returns the column for a backend. Formats have no struct without members, so that is JSON.
@@ -198,12 +213,15 @@ type binding struct {
 	size int
 	// takesStrings means that each string is stored as its content, and tells nothing new.
 	takesStrings bool
+	// takesCommonCells allows parseCommonCell.
+	takesCommonCells bool
 }
 
 // bind returns false if the column declares something that the field lacks.
 func bind(target *field, from *message.Column, members source) (bound binding, isCovered bool) {
 	bound = binding{field: target, from: from, size: 1, prefix: string(jsontext.AppendString(nil, []byte(target.name))) + ":"}
 	bound.takesStrings = target.column.Type == message.TypeText && (!isDeclared(from) || from.Type == message.TypeText)
+	bound.takesCommonCells = isCell(from) && !isDeclared(from) && from.Notation == nil && target.shape.has(fromCell)
 	isCovered = !target.isOpen() || !isDeclared(from) || target.shape.covers(declaredShape(from))
 
 	var columns []*message.Column

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/mqbridge/mqb/connectors/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/scalar"
 	"github.com/mqbridge/mqb/message"
@@ -36,6 +37,10 @@ type parser struct {
 	name     []byte
 	unpacked []byte // nested values that were strings
 	keys     []*Value
+}
+
+func newParser(settings convert.Settings, holdsInfinity bool) parser {
+	return parser{given: scalar.Converter{Settings: settings, HoldsInfinity: holdsInfinity}, exact: scalar.Converter{HoldsInfinity: holdsInfinity}}
 }
 
 func (p *parser) parse(root *binding, payload []byte) error {
@@ -107,6 +112,13 @@ func (p *parser) parseValue(target *binding, slot uint32, text []byte, at int) (
 	case first == '"' && target.takesStrings:
 		return p.parseString(target, slot, text, at)
 	case first == '"':
+		if target.takesCommonCells {
+			if value, size := parseCommonCell(target.field, text[at+1:]); size > 0 {
+				p.record.values[slot] = Value{IsSet: true, Int: value}
+				return at + size + len(`""`), nil
+			}
+		}
+
 		end, problem = jsontext.SkipString(text, at)
 	case first == '[' && target.nesting() == kindList:
 		return p.parseList(target, slot, text, at)

@@ -48,8 +48,9 @@ const (
 	openPrecision  // nobody has declared how many digits there can be
 	beyondNanos    // a year that 64 bits of nanoseconds don't reach
 
-	allKinds    = kindJSON<<1 - 1
-	nestedKinds = kindStruct | kindList | kindMap
+	allKinds       = kindJSON<<1 - 1
+	inferredNumber = kindNumber | isSigned | openPrecision | beyondFloat32
+	nestedKinds    = kindStruct | kindList | kindMap
 )
 
 // maxPrecision is the most digits of a decimal in DuckDB, Spark and Trino.
