@@ -20,54 +20,38 @@ func Text(dst, text []byte) (_ []byte, ok bool) {
 
 	out = append(out, text[:len(text)-len(rest)]...)
 
-	for len(rest) > 0 {
-		part := rest[:min(len(rest), maxPrintable)]
-		if out, ok = appendPrintable(out, part); !ok {
-			if !utf8.Valid(rest) {
-				return dst, false
-			}
-
-			return append(jsontext.AppendEscaped(out, rest), '"'), true
+	// Text that holds JSON is full of quotes. A table escapes them without a branch to mispredict.
+	room, end, done := out[:cap(out)], len(out), 0
+	for ; done < len(rest) && end+2 <= len(room); done++ {
+		form := &shortForms[rest[done]]
+		if form.length == 0 {
+			break
 		}
 
-		rest = rest[len(part):]
+		*(*[2]byte)(room[end : end+2 : end+2]) = form.bytes
+		end += int(form.length)
+	}
+
+	if out, rest = room[:end], rest[done:]; len(rest) > 0 {
+		if !utf8.Valid(rest) {
+			return dst, false
+		}
+
+		out = jsontext.AppendEscaped(out, rest)
 	}
 
 	return append(out, '"'), true
 }
 
-const maxPrintable = 63
-
-// appendPrintable escapes a short text, if all of it is printable ASCII. Text that holds JSON is full of
-// quotes, so the loop has no branch to mispredict.
-func appendPrintable(dst, text []byte) (_ []byte, ok bool) {
-	var escaped [2*maxPrintable + 3]byte
-	var end uint32
-
-	for _, c := range text {
-		form := printableForms[c]
-		binary.LittleEndian.PutUint16(escaped[uint(end)%128:], uint16(form))
-		end += form >> 16
-	}
-
-	if end > 2*maxPrintable {
-		return dst, false
-	}
-
-	return append(dst, escaped[:end]...), true
+type shortForm struct {
+	bytes  [2]byte
+	length uint16
 }
 
-// printableForms has the JSON of a byte in 16 bits, and its length above them. That of other bytes is too great.
-var printableForms = func() (forms [256]uint32) {
-	for c := range uint32(len(forms)) {
-		switch {
-		case c < ' ' || c >= utf8.RuneSelf:
-			forms[c] = 0xffff << 16
-		case c == '"' || c == '\\':
-			forms[c] = 2<<16 | c<<8 | '\\'
-		default:
-			forms[c] = 1<<16 | c
-		}
+// shortForms has the JSON of printable ASCII.
+var shortForms = func() (forms [256]shortForm) {
+	for c := byte(' '); c < utf8.RuneSelf; c++ {
+		forms[c].length = uint16(copy(forms[c].bytes[:], jsontext.AppendEscaped(nil, []byte{c})))
 	}
 
 	return forms

@@ -111,7 +111,7 @@ func FuzzTextIsExactOrRefused(f *testing.F) {
 			want = jsontext.AppendString(want, text)
 		}
 
-		if got, ok := Text([]byte("x"), text); ok != utf8.Valid(text) || string(got) != string(want) {
+		if got, ok := Text(append(make([]byte, 0, 32), 'x'), text); ok != utf8.Valid(text) || string(got) != string(want) {
 			t.Fatalf("got %s and %t, want %s", got, ok, want)
 		}
 	})
