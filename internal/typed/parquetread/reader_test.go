@@ -67,6 +67,8 @@ func oldForms() []example {
 		{"TIMESTAMP_MICROS", value(long.as(deprecated.TimestampMicros), int32s(1, 0)), `{"v":"1970-01-01T00:00:00.000001Z"}`},
 		{"last date", value(number.as(deprecated.Date), int32s(huge)), `{"v":"5881580-07-11"}`},
 		{"our own infinity", value(number.as(deprecated.Date), int32s(huge)).withFooter(fields{6: "mqb version 1"}), `{"v":"infinity"}`},
+		{"our own last nanosecond", value(long.with(fields{10: fields{8: fields{2: fields{3: fields{}}}}}), int32s(-1, huge)).withFooter(fields{6: "mqb version 1"}),
+			`{"v":"2262-04-11T23:47:16.854775807"}`},
 		{"BSON", value(text.as(deprecated.Bson), sized("a")), `{"v":"YQ=="}`},
 		{"type of the future", value(number.with(fields{10: fields{999: fields{}}}), int32s(1)), `{"v":1}`},
 		{"INT96 beyond nanoseconds", int96(epoch + 253402214400e6), `{"v":"9999-12-31T00:00:00"}`},

@@ -2,7 +2,6 @@ package parquetread
 
 import (
 	"fmt"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/parquet-go/parquet-go/format"
@@ -40,17 +39,17 @@ const (
 )
 
 type schemaBuilder struct {
-	memory      *budget
-	unlinked    []*element
-	columns     []*column
-	hasInfinity bool
+	memory    *budget
+	unlinked  []*element
+	columns   []*column
+	createdBy string
 }
 
 // buildSchema returns the node of whole records.
 func buildSchema(f *footer, memory *budget) *node {
 	b := schemaBuilder{
 		memory: memory, unlinked: f.elements[1:], columns: make([]*column, 0, len(f.elements)),
-		hasInfinity: strings.HasPrefix(f.createdBy, "DuckDB") || strings.HasPrefix(f.createdBy, "mqb "),
+		createdBy: f.createdBy,
 	}
 
 	root := f.elements[0]
@@ -126,7 +125,7 @@ func (b *schemaBuilder) buildValue(e *element) (n *node) {
 
 	switch {
 	case !e.isGroup():
-		description, spell := scalarType(e, b.hasInfinity)
+		description, spell := scalarType(e, b.createdBy)
 		b.columns = append(b.columns, &column{path: e.path, physical: e.physical, width: widthOf(e), highest: e.levels, spell: spell})
 		n = &node{kind: nodeScalar, description: description}
 	case e.logical.kind == logicalList:

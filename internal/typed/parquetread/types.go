@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"strings"
 
 	"github.com/parquet-go/parquet-go/format"
 
@@ -34,9 +35,15 @@ func widthOf(e *element) int {
 	return 0
 }
 
-// scalarType maps the type of a leaf. With hasInfinity, the greatest date or timestamp and its negative
-// are infinite, as DuckDB and mqb write them. For pandas, they are ordinary times.
-func scalarType(e *element, hasInfinity bool) (message.Column, speller) {
+// hasInfinity reports whether the greatest value of a type and its negative are infinite. The format doesn't
+// say, so the writer decides. In nanoseconds they are the limits of pandas, which people use as real times.
+func hasInfinity(l logicalType, createdBy string) bool {
+	isMoment := l.kind == logicalDate || l.kind == logicalTimestamp
+	return isMoment && (strings.HasPrefix(createdBy, "DuckDB") || strings.HasPrefix(createdBy, "mqb ") && l.scale < 9)
+}
+
+// scalarType maps the type of a leaf.
+func scalarType(e *element, createdBy string) (message.Column, speller) {
 	if e.physical != format.ByteArray && widthOf(e) <= 0 {
 		failField(e, "has an unknown type, or values of no bytes")
 	}
@@ -46,7 +53,7 @@ func scalarType(e *element, hasInfinity bool) (message.Column, speller) {
 		failField(e, fmt.Sprintf("has the type %s stored as %s, which is not supported", e.logical, e.physical))
 	}
 
-	if hasInfinity && (e.logical.kind == logicalDate || e.logical.kind == logicalTimestamp) {
+	if hasInfinity(e.logical, createdBy) {
 		speller = withInfinity(speller, math.MaxInt64>>(64-8*widthOf(e)))
 	}
 

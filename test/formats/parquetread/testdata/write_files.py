@@ -228,7 +228,7 @@ def write_with_pyarrow(path: Path, seed: int) -> None:
 def write_with_duckdb(path: Path, seed: int) -> None:
     g = Generator(-seed - 1_000_000)
     g.for_duckdb = True
-    duckdb.register("drawn", g.table(path, 2500 if seed % 20 == 0 else g.choice([1, 40, 100]), 3, 8))
+    duckdb.register("drawn", g.table(path, 2500 if seed % 50 == 49 else g.choice([1, 40, 100]), 3, 8))
     codec = ["uncompressed", "snappy", "gzip", "brotli", "zstd", "lz4"][seed % 6]
     options = f"COMPRESSION {codec}, PARQUET_VERSION {g.choice(['V1', 'V2'])}, ROW_GROUP_SIZE 2048"
     duckdb.execute(f"COPY drawn TO ? (FORMAT parquet, {options})", [str(path)])
