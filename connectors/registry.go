@@ -169,8 +169,8 @@ func NewRegistry(endpoints []Type, middlewares []MiddlewareType) *Registry {
 }
 
 // With returns a registry that also has these types, for programs that add their own to the
-// built-in ones. It panics if two types have the same name, or if a type contradicts itself:
-// for example, it declares Sink and has no NewSink.
+// built-in ones. It panics if two types have the same name and neither yields, or if a type
+// contradicts itself: for example, it declares Sink and has no NewSink.
 func (r *Registry) With(endpoints []Type, middlewares []MiddlewareType) *Registry {
 	checkTypes(endpoints, middlewares)
 	return r.addTypes(endpoints, middlewares)
@@ -202,11 +202,14 @@ func (r *Registry) addTypes(endpoints []Type, middlewares []MiddlewareType) *Reg
 	}
 
 	for _, t := range middlewares {
-		if _, twice := out.middlewares[t.Name]; twice {
+		first, twice := out.middlewares[t.Name]
+		if twice && first.Yields == t.Yields {
 			panic(fmt.Sprintf("connectors: middleware %q registered twice", t.Name))
 		}
 
-		out.middlewares[t.Name] = t
+		if !twice || first.Yields {
+			out.middlewares[t.Name] = t
+		}
 	}
 
 	return &out

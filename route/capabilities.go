@@ -221,6 +221,9 @@ type MiddlewareCapabilities struct {
 	Local bool
 	// CallsOut: it sends requests to another system, which may have effects there.
 	CallsOut bool
+	// DerivesIDs: with ShapeSplit, each message gets its own PartKey, and its own version of each id that
+	// the record has. It makes up no other ids. Parts and inboxes need that.
+	DerivesIDs bool
 }
 
 // withEffects fills in Drops, Edits, Remembers and Varies from what the other fields imply.
@@ -323,6 +326,9 @@ type MiddlewareType struct {
 	// IsHandler means that a route names it under the key handler, and not in a list of middlewares.
 	IsHandler bool
 	Reserved  []string
+	// Yields means that another type with this name replaces it in a registry. New built-in types yield,
+	// because programs may already use their names.
+	Yields bool
 }
 
 // Types is how the decoder finds endpoint and middleware types.

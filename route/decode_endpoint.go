@@ -264,6 +264,8 @@ func (d *decoder) decodeConfig(e *entry, config any, side Side, path string, res
 	switch {
 	case wraps:
 		*wrapper.WrappedInput() = d.decodeInput(e.value, path)
+	case isShortForm(e.value, v.Type()):
+		d.decodeShort(e.value, v, path)
 	case e.value.kind == mappingNode || e.value.kind == nullNode:
 		n := e.value
 		if n.kind == nullNode {

@@ -24,7 +24,9 @@ import (
 //	later     "d|e": values of the dialect that are refused as not supported yet
 //	min, max  bounds of numbers, sizes and durations; min "1" of a list or a mapping:
 //	          it must not be empty
-//	secret    "true": the value is masked wherever a route is shown, as is each Secret
+//	secret    "true": the value is masked wherever a route is shown, as is each Secret;
+//	          "false": it has names of fields, so a word such as password masks nothing
+//	short     "true": the first field of a config may stand for all of it, see decodeShort
 //	scalar    "true": a list that may be written as its only entry
 //	names     what the value names: "file", "certificate", "url", "address" or "options";
 //	          the access rules of the node apply to it ("nothing": they don't)
@@ -37,6 +39,8 @@ type field struct {
 	hasDefault  bool
 	required    bool
 	secret      bool
+	public      bool
+	short       bool
 	scalar      bool
 	enum, later []string
 	min, max    string
@@ -87,6 +91,7 @@ func readFields(t reflect.Type) []field {
 			doc: f.Tag.Get("doc"), def: def, hasDefault: hasDefault,
 			required: f.Tag.Get("required") == "true", secret: f.Tag.Get("secret") == "true" || holdsSecret(f.Type), scalar: f.Tag.Get("scalar") == "true",
 			min: f.Tag.Get("min"), max: f.Tag.Get("max"), names: f.Tag.Get("names"),
+			public: f.Tag.Get("secret") == "false", short: f.Tag.Get("short") == "true",
 		}
 		if e := f.Tag.Get("enum"); e != "" {
 			x.enum = strings.Split(e, "|")
@@ -191,6 +196,10 @@ func (d *decoder) decodeStruct(n *node, v reflect.Value, path string, reserved, 
 		before := len(d.errs)
 		e.value.secret = f.secret
 		d.decodeValue(e.value, v.FieldByIndex(f.index), joinPath(path, e.key), e.key)
+		if f.public {
+			e.value.unmask()
+		}
+
 		if len(d.errs) == before {
 			d.checkField(e.value, v.FieldByIndex(f.index), f, joinPath(path, e.key))
 			d.checkLogin(e.value, f, joinPath(path, e.key))

@@ -49,10 +49,14 @@ func (j *legJudge) inboxObstacle() string {
 		return "another deduplication with this store"
 	}
 
+	isKeyed := false
 	for _, s := range j.stages {
-		if s.Shape == ShapeSplit || s.Shape == ShapeHold || s.Packs {
+		// A duplicate may have more parts than the first message with its key. Those would be written.
+		if s.losesIDs() || isKeyed && s.Shape == ShapeSplit {
 			return s.name
 		}
+
+		isKeyed = isKeyed || s.InboxTTL > 0
 	}
 
 	return ""

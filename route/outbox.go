@@ -209,7 +209,7 @@ func outboxIdentity(spec *Spec, types Types) OutboxIdentity {
 	input, _ := types.Endpoint(spec.Input.Type)
 	source, stages := input.Source(spec.Input.Config), stagesBefore(spec, nil, types)
 	switch {
-	case slices.ContainsFunc(stages, func(s stage) bool { return s.Packs || s.Shape == ShapeHold || s.Shape == ShapeSplit }):
+	case slices.ContainsFunc(stages, stage.losesIDs):
 		return OutboxByNothing
 	case source.Resume != ResumeAtPosition && slices.ContainsFunc(stages, func(s stage) bool { return s.SetsID }):
 		return OutboxByOwnID

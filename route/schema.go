@@ -231,11 +231,19 @@ func (s schemaMaker) configSchema(config any) (schema object, empty bool) {
 		return mergeSchemas(text, s.summarySchema(config)), false
 	}
 
+	if isFreeMapping(t) {
+		return mergeSchemas(object{"type": "object", "minProperties": 1}, s.summarySchema(config)), false
+	}
+
 	fields := s.fieldsSchema(t)
 	empty = fields["required"] == nil && fields["allOf"] == nil
 	forms := []any{fields}
 	if scalar {
 		forms = append(forms, text)
+	}
+
+	if f, ok := shortField(t); ok {
+		forms = append(forms, s.valueSchema(f.typ, f.name, f))
 	}
 
 	if empty {

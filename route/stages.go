@@ -16,6 +16,11 @@ type stage struct {
 // isStateful reports whether a restart loses state that the stage needs.
 func (s stage) isStateful() bool { return s.Stateful || s.Shape == ShapeHold }
 
+// losesIDs reports whether the ids of its messages no longer follow from those of the records.
+func (s stage) losesIDs() bool {
+	return s.Packs || s.Shape == ShapeHold || s.Shape == ShapeSplit && !s.DerivesIDs
+}
+
 // stagesBefore returns the middlewares that a message passes up to the last of these nested outputs,
 // in the order in which they run.
 func stagesBefore(spec *Spec, path []*Endpoint, types Types) (stages []stage) {
@@ -97,7 +102,7 @@ func (j *legJudge) checkStages() {
 			j.conflicts = append(j.conflicts, s.name+" cannot be used with fanout, switch or request yet")
 		}
 
-		if s.Shape == ShapeSplit && j.sink.Repeat == RepeatByName {
+		if s.Shape == ShapeSplit && !s.DerivesIDs && j.sink.Repeat == RepeatByName {
 			j.conflicts = append(j.conflicts, fmt.Sprintf("%s makes several messages of a record, and a part could end between them: it cannot be used with name_by: source_position", s.name))
 		}
 

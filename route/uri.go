@@ -182,8 +182,14 @@ func (d *decoder) uriMiddleware(text string, line int) *node {
 		config.kind, config.text, config.replaced = scalarNode, d.uriValue(query, line), true
 	default:
 		config.kind = mappingNode
+		t, isKnown := d.types.Middleware(name)
+		isFree := isKnown && isFreeMapping(reflect.TypeOf(t.NewConfig()).Elem())
 		for key, value := range queryParameters(query) {
-			d.setParameter(config, key, value, line)
+			if isFree { // a dot is part of the key
+				d.addParameter(config, d.uriValue(key, line), textNode(d.uriValue(value, line), line))
+			} else {
+				d.setParameter(config, key, value, line)
+			}
 		}
 	}
 
@@ -204,7 +210,11 @@ func (d *decoder) takesText(name, query string) bool {
 	}
 
 	typ := reflect.TypeOf(config).Elem()
-	key, _, _ := strings.Cut(query, "=")
+	key, _, hasValue := strings.Cut(query, "=")
+	if _, isList := shortField(typ); isList {
+		return !hasValue
+	}
+
 	return typ.Kind() != reflect.Struct || !slices.Contains(keysOf(typ), key)
 }
 
@@ -368,12 +378,16 @@ func (d *decoder) setParameter(config *node, key, value string, line int) {
 		}
 	}
 
+	d.addParameter(config, key, v)
+}
+
+func (d *decoder) addParameter(config *node, key string, value *node) {
 	if config.findEntry(key) != nil {
-		d.failAt(line, 0, key, "appears twice", "keep one of them")
+		d.failAt(value.line, 0, key, "appears twice", "keep one of them")
 		return
 	}
 
-	config.entries = append(config.entries, entry{key: key, line: line, value: v})
+	config.entries = append(config.entries, entry{key: key, line: value.line, value: value})
 }
 
 // uriValue decodes a part of a URI.

@@ -48,7 +48,9 @@ func MessageID(b *message.Batch, i int, identity message.Identity) [16]byte {
 	}
 
 	number, _ := strconv.ParseInt(string(part), 10, 64)
-	return message.Identity(identity.AppendRecord(nil, ordinal)).MessageID(number)
+	var record [256]byte
+
+	return message.Identity(stringView(identity.AppendRecord(record[:0], ordinal))).MessageID(number)
 }
 
 // StableID is MessageID, unless the message came with an id: a queue delivers it again with another
