@@ -201,13 +201,13 @@ func (c *deferredCommitter) commitFirstState(ctx context.Context) error {
 func (c *deferredCommitter) writeRows(ctx context.Context, batch *message.Batch, letters *[]deadLetter) (stop, err error) {
 	rest := 0
 	if !c.hasWritten && c.statefulWriter == nil {
-		n := batch.Len()
-		if first := c.writer.writeWithRetries(ctx, batch, 0, 1); n == 1 || !c.needsLaterRecords(first) {
+		n, end := batch.Len(), recordEnd(batch, 1)
+		if first := c.writer.writeWithRetries(ctx, batch, 0, end); n == end || !c.needsLaterRecords(first) {
 			if stop, err = c.handleRefusals(first, batch, letters); stop != nil || err != nil {
 				return stop, err
 			}
 
-			rest = 1 - (n - batch.Len()) // 0 if the first record was dropped
+			rest = end - (n - batch.Len()) // 0 if the first record was dropped
 		}
 	}
 

@@ -32,6 +32,7 @@ type partCommitter struct {
 	// The open part covers [from, end). Only the writer loop uses both.
 	from, end   message.Position
 	openPart    tally
+	openRecords int64          // a split record counts once
 	deadLetters pendingLetters // of the records in [from, end)
 	sealTimer   optionalTimer
 	covered     []connectors.Range
@@ -128,6 +129,10 @@ func (c *partCommitter) takeBatch(ctx context.Context, batch *message.Batch, let
 					return returnRest(stop) // the open set has half of a record, so it must not be published
 				}
 
+				if isInsideRecord { // the record may be complete without the refused messages
+					c.end = batch.PositionAfter(i - 1)
+				}
+
 				c.deadLetters.add(refused)
 				dead += len(refused)
 				continue
@@ -218,6 +223,9 @@ func (c *partCommitter) countStaged(batch *message.Batch, i, j int) {
 	counts := tally{read: n, rows: n}
 	for k := i; k < j; k++ {
 		counts.bytes += int64(len(batch.Payload(k)))
+		if !continuesRecord(batch, k) {
+			c.openRecords++
+		}
 	}
 
 	c.openPart.add(counts)
@@ -225,8 +233,15 @@ func (c *partCommitter) countStaged(batch *message.Batch, i, j int) {
 }
 
 // findPartEnd returns the end j of the messages [i, j) that fit into the open part.
-// seal reports whether the part ends there.
+// seal reports whether the part ends there. It never ends between two messages of a record, since no
+// position could tell the next run which of them are written (invariant 3).
 func (c *partCommitter) findPartEnd(batch *message.Batch, i int) (j int, seal bool) {
+	j, seal = c.findPartLimit(batch, i)
+	return recordEnd(batch, j), seal
+}
+
+// findPartLimit is findPartEnd for single messages.
+func (c *partCommitter) findPartLimit(batch *message.Batch, i int) (j int, seal bool) {
 	n := batch.Len()
 	if in := c.inherited; in != nil {
 		// Keep the promised boundaries, even if the route's roll settings changed.
@@ -334,7 +349,7 @@ func (c *partCommitter) sealPart(ctx context.Context, flushed chan struct{}) err
 	}
 
 	part.tally, part.counted, part.schema = c.openPart, c.counted, c.sets.schema()
-	c.from, c.openPart, c.deadLetters = part.end, tally{}, pendingLetters{}
+	c.from, c.openPart, c.openRecords, c.deadLetters = part.end, tally{}, 0, pendingLetters{}
 	hook.At("part.sealed")
 	// The time that this loop waits for commits, not for the part itself, is the cost
 	// of the fence.

@@ -133,7 +133,10 @@ func (c *partCommitter) numberOpenPart() (from, end message.Position) {
 	}
 
 	first := c.firstNumber()
-	next, _ := c.end.Number()
-	next = max(next, first+c.openPart.rows)
+	next := first + c.openPart.rows
+	if number, ok := c.end.Number(); ok {
+		next = max(number, first+c.openRecords)
+	}
+
 	return message.Position{Sort: message.SortKey(first)}, message.Position{Sort: message.SortKey(next)}
 }

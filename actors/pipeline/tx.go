@@ -356,12 +356,20 @@ func (c *txCommitter) dropRefused(open *openTxn, rows *connectors.RowsError) boo
 			open.deadLetters.add([]deadLetter{c.out.copyDeadLetter(open.copies, int(mark.copy), row.Err, true)})
 		} else if open.stopError = c.out.rejectRecord(mark.ordinal, nil, c.out.hintAtRegistry(row.Err, mark.looksEncoded)); open.stopError != nil {
 			// Stop before this row and commit everything before it.
-			drop = drop[:k]
 			at := row.Index
 			for at > 0 && open.rows[at-1].ordinal == mark.ordinal { // of the same record
 				at--
 			}
 
+			// Earlier rows of the record are returned with it, so they aren't dropped.
+			for ; k > 0 && drop[k-1].Index >= at; k-- {
+				open.tally.bytes += int64(open.rows[drop[k-1].Index].size)
+				if errors.Is(drop[k-1].Err, connectors.ErrCovered) {
+					covered--
+				}
+			}
+
+			drop = drop[:k]
 			c.returnRows(open, at)
 			break
 		}
