@@ -30,12 +30,20 @@ type rowFields struct {
 func (r *rowFields) use(row message.Row) {
 	r.table, r.original, r.unchanged, r.next = nil, nil, nil, 0
 	switch {
-	case row.Table == nil || row.Table.System == "":
+	case row.Table == nil, row.Table.System == "" && (row.Table.Name != "" || len(row.Table.Columns) == 0):
 	case row.Table.System == message.SystemMongoDB:
 		r.original = row.Original()
+		if r.usesColumns && slices.ContainsFunc(row.Table.Columns, isTypedByStep) {
+			r.table = row.Table
+		}
 	case r.usesColumns:
 		r.table = row.Table
 	}
+}
+
+// isTypedByStep reports whether a column of a document comes from a step such as cast.
+func isTypedByStep(column message.Column) bool {
+	return column.Spelling != message.SpellingExtendedJSON
 }
 
 // appendObject is like the function appendObject, for the payload. It leaves out unchanged fields, and
@@ -84,7 +92,7 @@ func (r *rowFields) isUnchanged(field []byte) bool {
 
 // appendValue appends the value of a top-level field, which raw spells as JSON.
 func (r *rowFields) appendValue(dst, name, raw []byte, depth int) (out []byte, typ bson.Type, err error) {
-	if column := r.findColumn(name); column != nil {
+	if column := r.findColumn(name); column != nil && (r.table.System != message.SystemMongoDB || isTypedByStep(*column)) {
 		if dst, typ, err = r.values.appendColumn(dst, raw, column, depth); err != nil {
 			err = fmt.Errorf("field %q %w", string(name), err)
 		}

@@ -114,7 +114,10 @@ func (f *columnFinder) addTable(table *message.Table) map[string]*message.Column
 	described = map[string]*message.Column{}
 	for i := range table.Columns {
 		source := &table.Columns[i]
-		described[source.Name] = source
+		if described[source.Name] = source; table.System == "" && table.Name == "" {
+			continue // a step has typed some fields of CSV or JSON, whose payloads decide the order
+		}
+
 		if column := f.column(source.Name, true); column != nil && column.system == "" {
 			column.source, column.system = *source, table.System
 		}
