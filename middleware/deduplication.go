@@ -140,7 +140,12 @@ func (c *DeduplicationConfig) appendKey(dst []byte, b *message.Batch, i int, ide
 		return append(dst, id...), kindID
 	}
 
-	return identity.AppendRecord(dst, b.Msg(i).Ordinal), kindID
+	dst = identity.AppendRecord(dst, b.Msg(i).Ordinal)
+	if part, isPart := b.Meta(i, route.PartKey); isPart {
+		dst = append(append(dst, '/'), part...)
+	}
+
+	return dst, kindID
 }
 
 func (c *DeduplicationConfig) missingKeyError() error {

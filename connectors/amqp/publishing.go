@@ -79,7 +79,7 @@ func (e *encoder) encode(batch *message.Batch, m, frameSize int) (amqp091.Publis
 		e.setProperties(&p, pairs)
 		e.losses.Count(batch, m)
 	} else if p.MessageId == "" {
-		id := e.identity.MessageID(batch.Msg(m).Ordinal)
+		id := route.MessageID(batch, m, e.identity)
 		p.MessageId = hex.EncodeToString(id[:])
 	}
 

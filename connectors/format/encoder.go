@@ -7,6 +7,7 @@ import (
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/message/envelope"
+	"github.com/mqbridge/mqb/route"
 )
 
 // Encoder writes messages in the format of a sink. Only one goroutine may use it. It allocates
@@ -111,11 +112,11 @@ func (e *Encoder) appendMessage(dst []byte, b *message.Batch, m int) ([]byte, er
 		}
 
 		if payload := b.Payload(m); e.showsText && !jsontext.Valid(payload) && utf8.Valid(payload) {
-			return endEnvelope(envelope.AppendText(dst, b, m, e.messageID(b.Msg(m).Ordinal), e.keepsID), len(dst), e.delimiter)
+			return endEnvelope(envelope.AppendText(dst, b, m, e.messageID(b, m), e.keepsID), len(dst), e.delimiter)
 		}
 
 		asJSON := e.format == JSON || e.listsBytes && !utf8.Valid(b.Payload(m))
-		out := envelope.Append(dst, b, m, e.messageID(b.Msg(m).Ordinal), asJSON, e.keepsID)
+		out := envelope.Append(dst, b, m, e.messageID(b, m), asJSON, e.keepsID)
 		return endEnvelope(out, len(dst), e.delimiter)
 	case CSV:
 		e.csv.setRow(b.Row(m))
@@ -126,8 +127,8 @@ func (e *Encoder) appendMessage(dst []byte, b *message.Batch, m int) ([]byte, er
 }
 
 // messageID returns the id for a message that has none, in the form of a UUID.
-func (e *Encoder) messageID(number int64) []byte {
-	raw := e.identity.MessageID(number)
+func (e *Encoder) messageID(b *message.Batch, m int) []byte {
+	raw := route.MessageID(b, m, e.identity)
 	e.idText = envelope.AppendUUID(e.idText[:0], raw[:])
 	return e.idText
 }

@@ -272,7 +272,7 @@ func (w *writer) idempotencyKey(batch *message.Batch, i int) (text [32]byte) {
 		id, ok = batch.Meta(i, route.MessageIDKey)
 	}
 
-	key := w.records.MessageID(batch.Msg(i).Ordinal)
+	key := route.MessageID(batch, i, w.records)
 	if ok {
 		key = w.ids.HashText(id)
 	}

@@ -72,7 +72,7 @@ func (e *encoder) newMessage(batch *message.Batch, m int, to string) (*amqp.Mess
 
 	e.addMetadata(out, original, pairs)
 	if out.Properties.MessageID == nil && !e.isFaithful {
-		id := e.identity.MessageID(batch.Msg(m).Ordinal)
+		id := route.MessageID(batch, m, e.identity)
 		out.Properties.MessageID = hex.EncodeToString(id[:])
 	}
 

@@ -273,6 +273,8 @@ func (e *encoder) findID(batch *message.Batch, i int, isJSON bool) error {
 	record := e.recordID(batch, i)
 	if _, isPart := batch.Meta(i, route.PartKey); isPart && len(own) == len(record) {
 		copy(record[:], own) // of unpack: it doesn't change if a queue delivers the message again
+	} else if isPart && len(own) == 0 {
+		record = route.MessageID(batch, i, e.identity) // recordID has too few bits for the elements of a long list
 	}
 
 	id.typ, id.value = bson.TypeBinary, append(id.value[:0], byte(len(record)), 0, 0, 0, bson.TypeBinaryUUID)

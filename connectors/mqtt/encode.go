@@ -127,7 +127,7 @@ func (e *encoder) addMetadata(batch *message.Batch, m int) error {
 	}
 
 	if !hasID && !e.isFaithful && !e.isVersion3 {
-		id := e.identity.MessageID(batch.Msg(m).Ordinal)
+		id := route.MessageID(batch, m, e.identity)
 		e.properties = appendString(append(e.properties, packets.PropUser), []byte(route.MessageIDKey))
 		e.properties = hex.AppendEncode(binary.BigEndian.AppendUint16(e.properties, uint16(2*len(id))), id[:])
 	}

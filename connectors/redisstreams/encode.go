@@ -154,7 +154,7 @@ func (e *encoder) addFields(batch *message.Batch, m int, pairs []destination.Pai
 	if id, ok := batch.Meta(m, route.MessageIDKey); ok {
 		e.fields = append(e.fields, idField, e.copyText(route.IDText(&e.idBuffer, id)))
 	} else if !e.isFaithful {
-		id := e.identity.MessageID(batch.Msg(m).Ordinal)
+		id := route.MessageID(batch, m, e.identity)
 		e.fields = append(e.fields, idField, e.copyText(hex.AppendEncode(e.idBuffer[:0], id[:])))
 	}
 

@@ -73,7 +73,7 @@ func (e *encoder) appendMessage(dst []byte, batch *message.Batch, i int) (_ []by
 		dst = appendFrame(dst, flagMore, e.scratch)
 	case formatJSON:
 		e.scratch = append(e.scratch[:0], '[')
-		e.scratch = envelope.Append(e.scratch, batch, i, newID(e.identity, batch.Msg(i).Ordinal), false, false)
+		e.scratch = envelope.Append(e.scratch, batch, i, formatID(route.MessageID(batch, i, e.identity)), false, false)
 		return appendFrame(dst, 0, append(e.scratch, ']')), nil
 	}
 
@@ -143,7 +143,10 @@ func (e *encoder) hasTopic() bool {
 
 // newID is the id of a message that has none, in the form of a UUID.
 func newID(identity message.Identity, ordinal int64) []byte {
-	id := identity.MessageID(ordinal)
+	return formatID(identity.MessageID(ordinal))
+}
+
+func formatID(id [16]byte) []byte {
 	return fmt.Appendf(nil, "%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
 }
 
