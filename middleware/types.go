@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/middleware/internal/edit"
 	"github.com/mqbridge/mqb/middleware/state"
 )
 
@@ -16,7 +17,9 @@ type StateOpener func(ctx context.Context, url string, options state.Options) (s
 
 // TypesWithState is Types for a program that opens the stores of aggregate and deduplication itself.
 func TypesWithState(open StateOpener) []connectors.MiddlewareType {
-	return []connectors.MiddlewareType{aggregateType(open), bufferType(), compressionType(), cookieJarType(), debeziumType(), deduplicationType(open), delayType(), dlqType(), encryptionType(), filterType(), idType(), limiterType(), lookupType(), metricsType(), otelType(), outboxType(), packType(), parallelType(), randomPanicType(), retryType(), timeoutType(), transformType(), unpackType(), weakJoinType()}
+	types := []connectors.MiddlewareType{aggregateType(open), bufferType(), compressionType(), cookieJarType(), debeziumType(), deduplicationType(open), delayType(), dlqType(), encryptionType(), filterType(), idType(), limiterType(), lookupType(), metricsType(), otelType(), outboxType(), packType(), parallelType(), randomPanicType(), retryType(), timeoutType(), transformType(), unpackType(), weakJoinType()}
+
+	return append(types, edit.Types()...)
 }
 
 // newStore returns the store of a stage, which opens when its first run begins.

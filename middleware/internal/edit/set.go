@@ -1,0 +1,142 @@
+package edit
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/route"
+)
+
+type setConfig struct {
+	Values route.Ordered `yaml:"values" min:"1" short:"true" doc:"The value of each field."`
+
+	targets []target
+	sources []source
+}
+
+func (*setConfig) Summary() string {
+	return "Adds or replaces fields. All values are computed from the record as it was before the step." + seeGuide + "\n\n" +
+		"| Value | Example |\n|---|---|\n| A constant | `source: shop`, `tags: [a, b]`, `limits: {value: {max: 5}}` |\n" +
+		"| A copy, with its type | `zip: \"${payload:address.zip}\"` |\n| A template | `label: \"${payload:id}-${metadata:kind}\"` |\n" +
+		"| An expression | `total: {expression: price * qty}` |\n\nIf a template lacks a value, the field is null."
+}
+
+func (c *setConfig) Validate() (err error) {
+	c.targets = lists.Map(keysOf(c.Values), newTarget)
+	if c.sources, err = compileSources(c.Values); err != nil {
+		return err
+	}
+
+	return checkFields(keysOf(c.Values))
+}
+
+func (c *setConfig) capabilities() route.MiddlewareCapabilities {
+	return editCapabilities(true, capabilitiesOf(c.sources...).Varies)
+}
+
+// TraceKey implements route.KeyTracer.
+func (c *setConfig) TraceKey(part route.KeyPart) (from []route.KeyPart, ok bool) {
+	from, ok = []route.KeyPart{part}, true
+	for k, s := range c.sources {
+		if c.targets[k].mayChange(part) {
+			from, ok = append(from, s.reads...), ok && !s.varies
+		}
+	}
+
+	return from, ok
+}
+
+func (c *setConfig) open(w worker) connectors.Middleware {
+	s := &setter{setConfig: c, putter: putter{overwrites: true}, evaluator: evaluator{identity: w.identity}}
+	needs := lists.Map(c.Values, func(entry route.OrderedEntry) string { return "for the template of " + entry.Key })
+
+	return newEditor(w, s, needs, onWarn)
+}
+
+type setter struct {
+	*setConfig
+	putter    putter
+	evaluator evaluator
+}
+
+func (s *setter) apply(dst []byte, r *record) ([]byte, error) {
+	out := append(dst, r.payload...)
+	for k := range s.sources {
+		value, err := s.evaluator.asJSON(&s.sources[k], r.batch, r.index)
+		if err != nil && !r.isLenient {
+			return out, fmt.Errorf("field %s: %w", s.targets[k].text, err)
+		}
+
+		if r.found[k] = value != nil; value == nil || err != nil {
+			value = null
+		}
+
+		if s.isLeftOut(k, r) {
+			r.found[k] = true
+		} else if out, err = s.putter.put(out, len(dst), &s.targets[k], value); err != nil {
+			return out, err
+		}
+	}
+
+	return out, nil
+}
+
+// isLeftOut reports whether a value copies or extends a column that an update has left out. Then the result
+// lacks it too. After a broker, nothing else keeps an output from overwriting the value that it has.
+func (s *setter) isLeftOut(k int, r *record) bool {
+	row, to, copies := r.batch.Row(r.index), s.targets[k].nested, s.sources[k].copies
+	if !row.HasNotes() || memberOf(r.payload, to[0].name) != nil {
+		return false
+	}
+
+	return len(to) > 1 && isUnchanged(row, to[0].name) || copies != nil && isUnchanged(row, copies[0].name)
+}
+
+func (s *setter) describe(l *layout) {
+	for k := range s.sources {
+		result := s.sources[k].describe(l)
+		for _, part := range s.sources[k].reads {
+			if part.Namespace == "payload" && (result == nil || result.from < 0) {
+				l.noteRead(part.Name)
+			}
+		}
+
+		l.put(&s.targets[k], result)
+	}
+}
+
+// describe returns the column of the values, or nil. Without a table, JSON says as much as a column would.
+func (s *source) describe(l *layout) *column {
+	switch {
+	case s.copies != nil:
+		return l.sourceColumn(s.copies)
+	case s.expression != nil || l.source.System == "" || l.source.Rest != nil:
+		return nil
+	case s.template != nil:
+		return newColumn(*textColumn)
+	}
+
+	typ := "decimal"
+	switch first := s.constant[0]; {
+	case first == '"', first == 'n':
+		typ = "string"
+	case first == 't', first == 'f':
+		typ = "bool"
+	case isContainer(s.constant):
+		typ = "json"
+	case jsontext.IsWhole(s.constant) && len(s.constant) < len("9223372036854775807"):
+		typ = "int"
+	}
+
+	constant := newColumn(castTypes[typ])
+	constant.isUntraced = false
+
+	return constant
+}
+
+func (s *setter) nameAfter(name string) (string, bool) {
+	return name, !slices.ContainsFunc(s.targets, func(t target) bool { return t.touches(name) })
+}

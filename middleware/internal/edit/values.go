@@ -1,0 +1,98 @@
+package edit
+
+import (
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
+)
+
+// conversion makes a new value of each selected one.
+type conversion struct {
+	// appendValue never gets null. Its error continues "field x is a list, which …", and never shows the value.
+	appendValue func(dst []byte, m match) ([]byte, error)
+	result      func(rule int) message.Column
+	change      change
+	hides       bool
+	// staysUntyped leaves a field without a column as it is, so that a cell keeps the notation of its file.
+	staysUntyped bool
+}
+
+func textResult(int) message.Column { return message.Column{Type: message.TypeText} }
+
+// valueEditor is the operation of a conversion.
+type valueEditor struct {
+	walker
+	conversion
+	fields []string
+}
+
+func (c *FieldList) openConversion(w worker, with conversion) connectors.Middleware {
+	e := &valueEditor{conversion: with, fields: c.Fields}
+	e.walker = walker{root: selectFields(c.Fields), visitor: e}
+
+	return newEditor(w, e, c.Fields, c.OnMissing)
+}
+
+func (e *valueEditor) visit(dst []byte, r *record, m match) ([]byte, outcome, error) {
+	r.found[m.rule] = true
+	if isNull(m.value) || e.hides && isEmptyCell(m.value, m.column) {
+		return append(dst, m.value...), written, nil
+	}
+
+	if e.hides {
+		r.noteHidden(m.value)
+	}
+
+	out, err := e.appendValue(dst, m)
+	switch {
+	case err == nil:
+		return out, written, nil
+	case r.isLenient:
+		return append(dst, null...), written, nil
+	}
+
+	return dst, written, jsonfield.Error(e.fields[m.rule], "is "+jsonfield.Describe(m.value)+", which "+err.Error())
+}
+
+func (e *valueEditor) describe(l *layout) {
+	for rule, field := range e.fields {
+		if at := parsePath(field); len(at) == 1 && !at.hasAny() && l.index(at[0].name) < 0 && !e.staysUntyped {
+			added := newColumn(message.Column{Name: at[0].name})
+			added.needsField = rule
+			l.columns = append(l.columns, *added)
+		}
+	}
+
+	l.columns = columnWalker{visit: e.visitColumn}.walk(l.columns, e.root)
+}
+
+func (e *valueEditor) visitColumn(c *column, rule int) outcome {
+	result := e.result(rule)
+	result.Name, result.Nullable = c.Name, c.Nullable || c.Spelling == message.SpellingCell
+	c.Column, c.change = result, max(c.change, e.change)
+
+	return written
+}
+
+func (e *valueEditor) nameAfter(name string) (string, bool) { return name, !e.root.touches(name) }
+
+// textReader reads values as text.
+type textReader struct {
+	converter convert.Converter
+	buffer    []byte
+}
+
+var textColumn = &message.Column{Type: message.TypeText}
+
+// read returns the text of a value, which is valid until the next call. A typed value of MongoDB, such
+// as {"$oid": …}, counts as a scalar.
+func (t *textReader) read(m match) (text []byte, isScalar bool) {
+	if m.value[0] == '{' && m.column != nil && m.column.Spelling == message.SpellingExtendedJSON {
+		if value, err := t.converter.Convert(m.value, m.column, textColumn); err == nil && len(value.Text) < len(m.value) {
+			return value.Text, true
+		}
+	}
+
+	return textOf(&t.buffer, m.value), !isContainer(m.value)
+}
