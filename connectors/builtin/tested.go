@@ -26,7 +26,7 @@ var testedServers = map[string]string{
 	"mqtt":              "Mosquitto 2.0",
 	"mysql_cdc":         mysqlServers,
 	"nats":              "NATS 2.15",
-	"object_store":      "a stand-in, not against Amazon S3: versitygw 1.8, a server with the same interface",
+	"object_store":      "stand-ins, not against the clouds: versitygw 1.8 for S3, fake-gcs-server 1.56 for Google, and Azurite 3.35 for Azure. Token services and hierarchical namespaces are small stand-ins that follow the documentation",
 	"openai_chat":       ownService,
 	"openai_embeddings": ownService,
 	"postgres_cdc":      postgresServers,

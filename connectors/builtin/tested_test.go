@@ -46,7 +46,7 @@ func TestThePagesNameTheVersionsOfTheHarness(t *testing.T) {
 	for server, pin := range map[string]string{
 		"Kafka": `kafkaVersion = "`, "NATS": `"nats", "`, "MongoDB": `"mongodb=`, "MySQL": `mysqlVersion = "`, "ClickHouse": `"chdb-core==`,
 		"Meilisearch": `"meilisearch=`, "OpenSearch": `(?i:opensearch)(?:Version = "|=)`, "Artemis": `"artemis", "`, "ElasticMQ": `"elasticmq", "`,
-		"moto": `"moto-`, "versitygw": `\tS3Version += "`,
+		"moto": `"moto-`, "versitygw": `\tS3Version += "`, "fake-gcs-server": `"fake-gcs-server", "`, "Azurite": `azuriteVersion = "`,
 	} {
 		version := regexp.MustCompile(pin + `(\d+\.\d+)`).FindStringSubmatch(sources)
 		if version == nil || !strings.Contains(pages, server+" "+version[1]) {

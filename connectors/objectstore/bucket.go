@@ -151,7 +151,7 @@ func (b *bucket) Classify(err error) error {
 		return &connectors.Error{Class: connectors.ClassRetryable, Err: err, Hint: "parts wait on the disk for their end: free space, or set TMPDIR"}
 	case errors.Is(err, blob.ErrNoRanges):
 		return connectors.Permanent(err, "use a store with ranged reads")
-	case failure.Kind == blob.Unusable:
+	case failure.Kind == blob.Unusable, failure.Kind == blob.Unsafe:
 		return connectors.Permanent(err, failure.Remedy)
 	}
 

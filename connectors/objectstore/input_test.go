@@ -32,7 +32,6 @@ func TestInputOnAServer(t *testing.T) {
 	t.Parallel()
 	server := harness.StartS3(t, harness.S3Version)
 	for name, test := range map[string]func(*testing.T, *harness.S3Server){
-		"conformance":          testInputConformance,
 		"same records as file": testSameRecordsAsFile,
 		"keys":                 testKeys,
 		"changed objects":      testChangedObjects,
@@ -48,18 +47,18 @@ func TestInputOnAServer(t *testing.T) {
 	}
 }
 
-func testInputConformance(t *testing.T, server *harness.S3Server) {
+func testInputConformance(t *testing.T, store testStore) {
 	sourcetest.Run(t, sourcetest.Harness{Records: 40, New: func(t *testing.T) *sourcetest.Subject {
-		bucket, objects := newTestBucket(t, server), 0
+		prefix, objects := store.newPrefix(t), 0
 		add := func(content string) {
-			bucket.put(fmt.Sprintf("in/%04d.jsonl", objects), content)
+			prefix.write(fmt.Sprintf("%04d.jsonl", objects), content)
 			objects++
 		}
 
 		const line = `{"n":%d,"text":"some padding that makes three megabytes of fewer records"}`
 		return &sourcetest.Subject{
 			Open: func(t *testing.T) connectors.Source {
-				spec, registry, err := decodeTestRoute("input: {" + bucket.input("in", "format: strict_json,") + "}\noutput: {'null': {}}")
+				spec, registry, err := decodeTestRoute("input: {" + prefix.input("format: strict_json,") + "}\noutput: {'null': {}}")
 				check(t, err)
 				sourcetest.Declare(t, Type().DeclaredInput(spec.Input.Config))
 				source, err := registry.Source(spec, connectors.Env{})
@@ -72,7 +71,7 @@ func testInputConformance(t *testing.T, server *harness.S3Server) {
 			},
 			Payload:   func(i int) []byte { return fmt.Appendf(nil, line, i) },
 			AppendBad: func(*testing.T) { add("not JSON\n") },
-			Replace:   func(*testing.T) { bucket.put("in/0000.jsonl", numberedLines(line, 100, 20)) },
+			Replace:   func(*testing.T) { prefix.write("0000.jsonl", numberedLines(line, 100, 20)) },
 			Ends:      true, Resumes: true,
 		}
 	}})

@@ -24,19 +24,16 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestObjectStoreConformance(t *testing.T) {
-	server := harness.StartS3(t, harness.S3Version)
+func testOutputConformance(t *testing.T, store testStore) {
 	for _, nameBy := range []string{"source_position", "write_time"} {
 		t.Run(nameBy, func(t *testing.T) {
 			sinktest.Run(t, sinktest.Harness{New: func(t *testing.T) *sinktest.Subject {
-				bucket, spools := server.NewBucket(t), t.TempDir()
+				prefix, spools := store.newPrefix(t), t.TempDir()
 				t.Setenv("TMPDIR", spools)
-				faults := newFaultyStore(t, server)
+				faults := new(faultyStore)
 				subject := &sinktest.Subject{
-					Troubles: faults.troubles(),
-					Silence:  faults.silence,
 					Open: func(t *testing.T) connectors.Sink {
-						config := &Config{URL: harness.S3URL(faults.endpoint, bucket+"/some/where"), Format: "raw", Compression: "none", NameBy: nameBy, DatePartition: true, DateStyle: "hive"}
+						config := &Config{URL: prefix.url, Format: "raw", Compression: "none", NameBy: nameBy, DatePartition: true, DateStyle: "hive"}
 						if strings.Contains(t.Name(), "no_answer") {
 							config.silence = 300 * time.Millisecond
 						}
@@ -50,7 +47,7 @@ func TestObjectStoreConformance(t *testing.T) {
 						return sink
 					},
 					Rows: func(t *testing.T) (rows [][]byte) {
-						stored := storedObjects(t, server, bucket)
+						stored := prefix.objects()
 						names := make([]string, 0, len(stored))
 						for name := range stored {
 							names = append(names, name)
@@ -71,10 +68,15 @@ func TestObjectStoreConformance(t *testing.T) {
 						return rows
 					},
 				}
+				if store.endpoint != "" {
+					prefix.url = prefix.through(faults.handle).url
+					subject.Troubles, subject.Silence = faults.troubles(), faults.silence
+				}
+
 				if nameBy == "source_position" {
-					subject.Objects = func(t *testing.T) map[string]string { return storedObjects(t, server, bucket) }
+					subject.Objects = func(*testing.T) map[string]string { return prefix.objects() }
 					subject.Spools = func(t *testing.T) int { return countOpenFiles(t, spools) }
-				} else {
+				} else if store.endpoint != "" {
 					subject.LimitBatches = func(_ *testing.T, messages int) { faults.limitLines(messages) }
 				}
 
@@ -85,22 +87,14 @@ func TestObjectStoreConformance(t *testing.T) {
 }
 
 // faultyStore is a proxy that answers the uploads of a test instead of the store.
-type faultyStore struct {
-	endpoint string
-	fault    atomic.Pointer[handler]
-}
+type faultyStore struct{ fault atomic.Pointer[handler] }
 
-func newFaultyStore(t *testing.T, server *harness.S3Server) *faultyStore {
-	s := new(faultyStore)
-	s.endpoint = server.Front(t, func(w http.ResponseWriter, r *http.Request, store http.Handler) {
-		if fault := s.fault.Load(); fault != nil && r.Method == http.MethodPut {
-			(*fault)(w, r, store)
-		} else {
-			store.ServeHTTP(w, r)
-		}
-	})
-
-	return s
+func (s *faultyStore) handle(w http.ResponseWriter, r *http.Request, store http.Handler) {
+	if fault := s.fault.Load(); fault != nil && isUpload(r) {
+		(*fault)(w, r, store)
+	} else {
+		store.ServeHTTP(w, r)
+	}
 }
 
 func (s *faultyStore) begin(fault handler) (end func()) {
@@ -136,7 +130,7 @@ func (s *faultyStore) silence(*testing.T) (end func()) {
 func (s *faultyStore) limitLines(most int) {
 	s.begin(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
 		body, _ := io.ReadAll(r.Body)
-		if strings.Count(string(body), "\n") > most {
+		if strings.Count(string(body), "\n")-strings.Count(string(body), "\r\n") > most { // without the lines of MIME
 			w.WriteHeader(http.StatusRequestEntityTooLarge)
 			return
 		}

@@ -17,7 +17,12 @@ import (
 
 // Front returns the endpoint of a proxy for the server. handle answers a request, or passes it to store.
 func (s *S3Server) Front(t testing.TB, handle func(w http.ResponseWriter, r *http.Request, store http.Handler)) string {
-	store := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(s.Endpoint, "http://")})
+	return Front(t, s.Endpoint, handle)
+}
+
+// Front is that method of S3Server for any endpoint of the form http://host:port.
+func Front(t testing.TB, endpoint string, handle func(w http.ResponseWriter, r *http.Request, store http.Handler)) string {
+	store := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(endpoint, "http://")})
 	store.Transport, store.ErrorLog = &http.Transport{DisableKeepAlives: true, DisableCompression: true}, log.New(io.Discard, "", 0)
 
 	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handle(w, r, store) }))

@@ -51,11 +51,13 @@ func (s *settings) newContainer(client *rest.Client) (*container.Client, error) 
 	return container.NewClient(address, boundedSignIn{identity}, options)
 }
 
+const apiVersion = "2023-11-03"
+
 // pinVersion asks for a version of the API that all regions and emulators have. The SDK asks for the newest.
 type pinVersion struct{}
 
 func (pinVersion) Do(request *policy.Request) (*http.Response, error) {
-	maps.Copy(request.Raw().Header, http.Header{"x-ms-version": {"2023-11-03"}}) // the SDK writes the name in lower case
+	maps.Copy(request.Raw().Header, http.Header{"x-ms-version": {apiVersion}}) // the SDK writes the name in lower case
 	return request.Next()
 }
 

@@ -76,7 +76,7 @@ func (w *walk) visit(key string, page *blob.Page) error {
 
 	info, err := os.Stat("/" + key)
 	switch {
-	case isMissing(err):
+	case isMissing(err), errors.Is(err, unix.ELOOP):
 		return nil
 	case err == nil && info.Mode().IsRegular() && key > w.after:
 		page.Objects = append(page.Objects, toObject(key, info))
