@@ -17,7 +17,7 @@ type StateOpener func(ctx context.Context, url string, options state.Options) (s
 
 // TypesWithState is Types for a program that opens the stores of aggregate and deduplication itself.
 func TypesWithState(open StateOpener) []connectors.MiddlewareType {
-	types := []connectors.MiddlewareType{aggregateType(open), bufferType(), compressionType(), cookieJarType(), debeziumType(), deduplicationType(open), delayType(), dlqType(), encryptionType(), filterType(), idType(), limiterType(), lookupType(), metricsType(), otelType(), outboxType(), packType(), parallelType(), randomPanicType(), retryType(), timeoutType(), transformType(), unpackType(), weakJoinType()}
+	types := []connectors.MiddlewareType{aggregateType(open), avroType(), bufferType(), compressionType(), cookieJarType(), debeziumType(), deduplicationType(open), delayType(), dlqType(), encryptionType(), filterType(), idType(), limiterType(), lookupType(), metricsType(), otelType(), outboxType(), packType(), parallelType(), protobufType(), randomPanicType(), retryType(), schemaRegistryType(), timeoutType(), transformType(), unpackType(), weakJoinType()}
 
 	return append(types, edit.Types()...)
 }
