@@ -21,7 +21,9 @@ const (
 
 var forbiddenLetter = regexp.MustCompile(`^[0-9]|[^A-Za-z0-9_]`)
 
-func isValidName(name string) bool { return name != "" && !forbiddenLetter.MatchString(name) }
+func isValidName(name string) bool {
+	return name != "" && len(name) <= maxNameBytes && !forbiddenLetter.MatchString(name)
+}
 
 // Derive returns a schema for the rows of a table. name is the full name of the record, or "".
 //
@@ -75,7 +77,7 @@ func parseType(definition any) (*Schema, error) {
 }
 
 func (d *deriver) recordType(columns []message.Column, name string) object {
-	name = claimName(d.typeNames, name[:min(len(name), maxNameBytes/2)])
+	name = claimName(d.typeNames, name)
 	fieldNames := map[string]bool{}
 	for _, column := range columns {
 		fieldNames[column.Name] = true
@@ -109,6 +111,7 @@ func escapeName(name string) string {
 }
 
 func claimName(isTaken map[string]bool, wanted string) string {
+	wanted = wanted[:min(len(wanted), maxNameBytes/2)]
 	name := wanted
 	for i := 2; isTaken[name]; i++ {
 		name = fmt.Sprintf("%s_%d", wanted, i)

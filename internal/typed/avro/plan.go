@@ -133,10 +133,6 @@ func (c *compiler) compileType(source *library.SchemaNode, namespace string) (*n
 	n := &node{kind: base, base: base, size: source.Size, column: baseColumns[base]}
 	if base == kindRecord || base == kindEnum || base == kindFixed {
 		n.name, n.aliases, n.indexes = fullName(source.Name, source.Namespace), source.Aliases, map[string]int{}
-		if len(n.name) > maxNameBytes {
-			return nil, fmt.Errorf("the name %.40q… is longer than %d bytes", n.name, maxNameBytes)
-		}
-
 		namespace, _ = splitName(n.name)
 		c.named[n.name] = n
 	}

@@ -8,7 +8,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"regexp"
 	"strings"
 
 	library "github.com/twmb/avro"
@@ -41,7 +40,30 @@ type Schema struct {
 // those schemas, although their data is fine. So it sees defaults under another key, and we check them.
 const hiddenDefault = "mqb.hidden.default"
 
-var defaultKey = regexp.MustCompile(`([{,]\s*)"default"(\s*:)`)
+// prepare hides the defaults. It also limits names, since each type gets a copy of its namespace.
+func prepare(text []byte) (string, error) {
+	if at, problem := jsontext.Check(text); problem != jsontext.OK {
+		return "", fmt.Errorf("it is not JSON: %s at byte %d", problem, at)
+	}
+
+	var out, key []byte
+	for start := bytes.IndexByte(text, '"'); start >= 0; start = bytes.IndexByte(text, '"') {
+		end, _ := jsontext.SkipString(text, start)
+		quoted := text[start:end]
+
+		if bytes.HasPrefix(text[jsontext.SkipSpace(text, end):], []byte(":")) {
+			if key, _, _ = jsontext.AppendContent(key[:0], quoted, 0); string(key) == "default" {
+				quoted = []byte(quote(hiddenDefault))
+			}
+		} else if len(quoted)-len(`""`) > maxNameBytes && (string(key) == "name" || string(key) == "namespace") {
+			return "", fmt.Errorf(`the name %.40s…" is longer than %d bytes`, quoted, maxNameBytes)
+		}
+
+		out, text = append(append(out, text[:start]...), quoted...), text[end:]
+	}
+
+	return string(append(out, text...)), nil
+}
 
 // Parse compiles a schema. The references define the named types that it uses, dependencies first.
 func Parse(text string, references ...string) (*Schema, error) {
@@ -52,7 +74,12 @@ func Parse(text string, references ...string) (*Schema, error) {
 			return nil, fmt.Errorf("it is larger than %d MiB", maxSchemaBytes>>20)
 		}
 
-		return cache.Parse(defaultKey.ReplaceAllString(text, `$1"`+hiddenDefault+`"$2`), library.WithLaxNames(nil))
+		prepared, err := prepare([]byte(text))
+		if err != nil {
+			return nil, err
+		}
+
+		return cache.Parse(prepared, library.WithLaxNames(nil))
 	}
 
 	isParsed := map[string]bool{}

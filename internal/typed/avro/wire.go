@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"github.com/mqbridge/mqb/internal/typed/fields"
 )
 
 var (
@@ -200,7 +202,7 @@ func appendFloat(dst []byte, base kind, number float64) []byte {
 		return binary.LittleEndian.AppendUint32(dst, math.Float32bits(float32(number)))
 	}
 
-	return binary.LittleEndian.AppendUint64(dst, math.Float64bits(number))
+	return binary.LittleEndian.AppendUint64(dst, fields.DoubleBits(number))
 }
 
 // openBlock reserves a byte for a count or a length that isn't known yet.

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/mqbridge/mqb/connectors/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
@@ -107,6 +108,10 @@ func (r *Reader) Scalar(value Value, to *message.Column) (scalar.Value, error) {
 		err = ErrNull
 	case err != nil && to.Type == message.TypeBytes:
 		err = r.Unfit(value, to.Native+" in base64")
+	case err != nil && !r.IsQuiet:
+		if reason, _, ok := strings.Cut(err.Error(), " (widen the column"); ok { // codecs have no on_inexact
+			err = errors.New(reason + " (round it in an earlier step, or widen its type in the schema)")
+		}
 	}
 
 	return converted, err

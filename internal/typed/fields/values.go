@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"strconv"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
@@ -46,6 +47,15 @@ func escapedLength(text []byte) int {
 	}
 
 	return length
+}
+
+// DoubleBits is math.Float64bits, but with the NaN that Java and Python write, and that Avro demands.
+func DoubleBits(number float64) uint64 {
+	if math.IsNaN(number) {
+		return 0x7ff8 << 48
+	}
+
+	return math.Float64bits(number)
 }
 
 // AppendDecimal appends the JSON of a big-endian two's complement with any scale.

@@ -1,18 +1,13 @@
 package protobuf
 
 import (
-	"bytes"
 	"context"
 	"encoding/base64"
 	"errors"
 	"fmt"
 	"io/fs"
-	"regexp"
 
 	"github.com/bufbuild/protocompile"
-	"github.com/bufbuild/protocompile/parser"
-	"github.com/bufbuild/protocompile/reporter"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
@@ -20,6 +15,7 @@ import (
 const (
 	maxSchemaBytes = 4 << 20
 	maxFiles       = 1000
+	maxNameBytes   = 1000
 	maxBrackets    = 100
 )
 
@@ -45,7 +41,9 @@ func Compile(name string, load func(path string) ([]byte, error)) (_ *File, err 
 		return nil, fmt.Errorf("invalid Protobuf schema: %w", err)
 	}
 
-	return &File{descriptor: compiled[len(compiled)-1], plans: planFiles(compiled)}, nil
+	main := compiled[len(compiled)-1]
+
+	return &File{descriptor: main, plans: planFiles(compiled), declaresMapEntries: files.found[main.Path()].AST == nil}, nil
 }
 
 // loader reads all files before the compiler runs, which would call load on other goroutines.
@@ -99,11 +97,11 @@ func (l *loader) add(path string) error {
 	return nil
 }
 
-func (l *loader) parse(path string, content []byte) (imports []string, _ error) {
-	parsed, textErr := parseText(path, content)
+func (l *loader) parse(path string, content []byte) (imports []string, err error) {
+	tree, textErr := parseText(path, content)
 	if textErr == nil {
-		l.found[path] = protocompile.SearchResult{ParseResult: parsed}
-		return parsed.FileDescriptorProto().GetDependency(), nil
+		l.found[path], imports, err = sourceOfText(tree)
+		return imports, err
 	}
 
 	if decoded, err := base64.StdEncoding.AppendDecode(nil, content); err == nil {
@@ -114,7 +112,10 @@ func (l *loader) parse(path string, content []byte) (imports []string, _ error) 
 	if len(l.found) == 0 && unmarshalWhole(content, &set) && len(set.File) > 0 {
 		l.roots = nil
 		for _, file := range set.File {
-			l.found[file.GetName()] = protocompile.SearchResult{Proto: file}
+			if l.found[file.GetName()], err = sourceOfDescriptor(file); err != nil {
+				return nil, err
+			}
+
 			l.roots, imports = append(l.roots, file.GetName()), append(imports, file.Dependency...)
 		}
 
@@ -127,43 +128,7 @@ func (l *loader) parse(path string, content []byte) (imports []string, _ error) 
 	}
 
 	file.Name = &path // a registry calls each file "default"
-	l.found[path] = protocompile.SearchResult{Proto: &file}
+	l.found[path], err = sourceOfDescriptor(&file)
 
-	return file.Dependency, nil
-}
-
-// unmarshalWhole reports whether content is a message of that type, without other fields.
-func unmarshalWhole(content []byte, target proto.Message) bool {
-	return proto.UnmarshalOptions{RecursionLimit: maxBrackets}.Unmarshal(content, target) == nil && len(target.ProtoReflect().GetUnknown()) == 0
-}
-
-var commentOrString = regexp.MustCompile(`//[^\n]*|(?s:/\*.*?\*/)|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'`)
-
-func parseText(path string, text []byte) (_ parser.Result, err error) {
-	defer func() {
-		if cause := recover(); cause != nil { // it may still be a descriptor
-			err = fmt.Errorf("%s is not .proto text: %v", path, cause)
-		}
-	}()
-
-	// The library follows nested options recursively, and nobody can recover from a full stack.
-	depth := 0
-	for _, letter := range commentOrString.ReplaceAll(text, nil) {
-		switch letter {
-		case '{', '[', '<':
-			if depth++; depth > maxBrackets {
-				return nil, fmt.Errorf("%s has more than %d levels of brackets", path, maxBrackets)
-			}
-		case '}', ']', '>':
-			depth = max(depth-1, 0)
-		}
-	}
-
-	handler := reporter.NewHandler(nil)
-	tree, err := parser.Parse(path, bytes.NewReader(text), handler)
-	if err != nil {
-		return nil, err
-	}
-
-	return parser.ResultFromAST(tree, true, handler)
+	return file.Dependency, err
 }

@@ -3,6 +3,7 @@ package protobuf
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -18,11 +19,12 @@ import (
 
 // encoder converts JSON to messages. After an error, the result of its methods means nothing.
 type encoder struct {
-	reader  fields.Reader
-	plans   map[string]*plan
-	depth   int
-	chosen  []*field // for each oneof of all open messages
-	scratch []byte
+	reader    fields.Reader
+	plans     map[string]*plan
+	depth     int
+	maxLength int      // of dst
+	chosen    []*field // for each oneof of all open messages
+	scratch   []byte
 	// anyIndexes has the members of an Any, by the type that it holds.
 	anyIndexes map[*plan]map[string]int
 }
@@ -37,13 +39,13 @@ func (e *encoder) encode(dst, payload []byte, root *plan, row message.Row) ([]by
 		return dst, err
 	}
 
-	e.depth, e.chosen = 0, e.chosen[:0]
+	e.depth, e.chosen, e.maxLength = 0, e.chosen[:0], len(dst)+maxMessageBytes
 	out, err := e.appendMessage(dst, root, &root.column, value)
 	switch {
+	case errors.Is(err, errTooLarge) || len(out) > e.maxLength:
+		return dst, errTooLarge
 	case err != nil:
 		return dst, fields.InPayload(err)
-	case len(out)-len(dst) > maxMessageBytes:
-		return dst, errTooLarge
 	}
 
 	return out, nil
@@ -122,6 +124,10 @@ func (e *encoder) appendField(dst []byte, f *field, value fields.Value) ([]byte,
 }
 
 func (e *encoder) appendTagged(dst []byte, f *field, value fields.Value) ([]byte, error) {
+	if len(dst) > e.maxLength {
+		return nil, errTooLarge
+	}
+
 	switch f.kind {
 	case protoreflect.MessageKind:
 		dst, start := openField(dst, f.number)
@@ -167,7 +173,7 @@ func (e *encoder) appendScalar(dst []byte, f *field, value fields.Value) ([]byte
 	case protoreflect.FloatKind:
 		bits = uint64(math.Float32bits(float32(converted.Float)))
 	case protoreflect.DoubleKind:
-		bits = math.Float64bits(converted.Float)
+		bits = fields.DoubleBits(converted.Float)
 	}
 
 	switch f.wireType {

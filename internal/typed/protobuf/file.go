@@ -31,6 +31,8 @@ var (
 type File struct {
 	descriptor protoreflect.FileDescriptor
 	plans      map[string]*plan // by full name
+	// declaresMapEntries is false for a text with map<…>, whose entry types the compiler adds.
+	declaresMapEntries bool
 }
 
 // Imports returns the paths that the file itself imports.
@@ -96,15 +98,30 @@ func (f *File) MessageAt(indexes []int) (*Message, error) {
 	var found protoreflect.MessageDescriptor
 	choices := f.descriptor.Messages()
 	for level, index := range indexes {
-		if index < 0 || index >= choices.Len() || choices.Get(index).IsMapEntry() {
+		if found = f.chooseMessage(choices, index); found == nil {
 			return nil, fmt.Errorf("the Protobuf schema has no message at the indexes %v", slices.Clone(indexes[:level+1]))
 		}
 
-		found = choices.Get(index)
 		choices = found.Messages()
 	}
 
 	return f.newMessage(f.plans[string(found.FullName())]), nil
+}
+
+// chooseMessage returns nil if there is none. Confluent's registry counts the messages that the schema
+// declares, but some clients always count the entry types of maps. So the other way is the second choice.
+func (f *File) chooseMessage(choices protoreflect.MessageDescriptors, index int) protoreflect.MessageDescriptor {
+	for _, withEntries := range []bool{f.declaresMapEntries, !f.declaresMapEntries} {
+		if counted := listMessages(choices, withEntries); index >= 0 && index < len(counted) && !counted[index].IsMapEntry() {
+			return counted[index]
+		}
+	}
+
+	return nil
+}
+
+func listMessages(messages protoreflect.MessageDescriptors, withEntries bool) []protoreflect.MessageDescriptor {
+	return slices.DeleteFunc(slices.Collect(all(messages)), func(m protoreflect.MessageDescriptor) bool { return m.IsMapEntry() && !withEntries })
 }
 
 func (f *File) newMessage(root *plan) *Message {
@@ -131,7 +148,12 @@ func (m *Message) Indexes() (indexes []int) {
 	}
 
 	for at, ok := m.root.descriptor, true; ok; at, ok = at.Parent().(protoreflect.MessageDescriptor) {
-		indexes = slices.Insert(indexes, 0, at.Index())
+		index := at.Index()
+		if parent, isNested := at.Parent().(protoreflect.MessageDescriptor); isNested {
+			index = slices.Index(listMessages(parent.Messages(), m.file.declaresMapEntries), at)
+		}
+
+		indexes = slices.Insert(indexes, 0, index)
 	}
 
 	return indexes

@@ -172,7 +172,6 @@ func (p *planner) addField(parent *plan, descriptor protoreflect.FieldDescriptor
 		f.enum, f.column.Native = p.planEnum(descriptor.Enum()), "enum "+string(descriptor.Enum().FullName())
 	case protoreflect.MessageKind, protoreflect.GroupKind:
 		f.message = p.planMessage(descriptor.Message())
-		f.isMap = f.isMap && descriptor.Message().Fields().Len() == 2
 		if f.column = f.message.column; f.message.form == formDecimal {
 			f.column.Size, f.column.Scale = decimalDigits(descriptor)
 		}
