@@ -83,6 +83,13 @@ type contentHash struct {
 	length       [binary.MaxVarintLen64]byte
 }
 
+// hashedFormat has the settings that make a part another one. Stored labels depend on its JSON.
+type hashedFormat struct {
+	Format, Encoding, Delimiter string
+	CSV                         *format.CSVConfig
+	Schema                      route.Ordered `json:",omitempty"`
+}
+
 func newContentHash(claim connectors.Claim, config format.Config) *contentHash {
 	// Equal messages of another topic or table are other records. A source that ends, such as a file, may
 	// be copied or grow, which changes its identity.
@@ -92,7 +99,15 @@ func newContentHash(claim connectors.Claim, config format.Config) *contentHash {
 	}
 
 	config.Format = config.Name()
-	prologue, _ := json.Marshal([]any{source, config}) // its types can't fail
+	settings := hashedFormat{Format: config.Format, Encoding: config.Encoding, Delimiter: config.Delimiter, CSV: config.CSV}
+	if config.IsTyped() {
+		settings.CSV = nil
+		if config.Schema != nil {
+			settings.Schema = config.Schema.Schema
+		}
+	}
+
+	prologue, _ := json.Marshal([]any{source, settings}) // its types can't fail
 	return &contentHash{
 		hash: sha256.New(), prologue: prologue, ownIDs: claim.RouteUID + "/",
 		hasEnvelopes: config.Format != format.Raw && config.Format != format.CSV && !config.IsTyped(),
