@@ -327,6 +327,7 @@ func (d *decoder) decodeRoute(name string, n *node) {
 	d.setOnError(n, spec)
 	if len(d.errs) == before {
 		d.checkFaithfulCopy(n, spec)
+		d.checkSharedSettings(spec, output)
 	}
 
 	switch {

@@ -77,6 +77,24 @@ func (d *decoder) mergeLists(reference, publisher *node, side Side, path string)
 	}
 }
 
+// settingSharer is the config of a middleware whose settings apply to the whole route.
+type settingSharer interface{ Contradicts(other any) bool }
+
+// checkSharedSettings refuses two middlewares that give the route different settings.
+func (d *decoder) checkSharedSettings(spec *Spec, output *entry) {
+	all := slices.Concat(spec.Input.Middlewares, spec.Output.nestedMiddlewares())
+	for i, m := range all {
+		sharer, ok := m.Config.(settingSharer)
+		if !ok {
+			continue
+		}
+
+		if at := slices.IndexFunc(all[:i], func(other Middleware) bool { return sharer.Contradicts(other.Config) }); at >= 0 {
+			d.failAt(output.line, output.col, m.Type, "has different settings at "+all[at].Where+" and at "+m.Where, "they apply to the whole route, so set them once")
+		}
+	}
+}
+
 // listedAs returns a list with the same meaning under one of the two keys.
 func (e entry) listedAs(key string) entry {
 	if e.key != key {
