@@ -47,12 +47,9 @@ func (*FilterConfig) Summary() string {
 const expressionHelp = "`country` and `customer.name` are fields of the payload. `meta.kind` is metadata, which is always a string. Write `a[\"b c\"]` or `$root[\"a.b\"]` for names with special characters, `items[0]` for the first item of a list, and `id[0:2]` for the first three bytes.\n\n" +
 	"| | |\n|---|---|\n" +
 	"| Operators | `== != < <= > >=`, `and or not` (also `&& \\|\\| !`), `in [1, 2]`, `in [1..10]`, `not in`, `+ - * / % ^`, `a ?? b` (b if a is null), `a ? b : c` |\n" +
-	"| Strings | `len lower upper trim startsWith endsWith contains matches extract split replace concat fuzzyMatch`, and `` `order ${id}` `` |\n" +
-	"| Numbers | `abs floor ceil round trunc sum avg min max median mode rand` |\n" +
-	"| Types | `number string bool type isNumeric json` |\n" +
-	"| Lists and objects | `len contains keys values flatten merge mergeDeep`, and with `#` for the item: `map filter flatMap some all none one count`, for example `some(items, #.qty > 1)` or `some(items as item, item.qty > 1)` |\n" +
-	"| Variables | `total = price * qty; total > 100`. In a transform, `a = id; b.c = qty` gives an object with these fields |\n" +
-	"| Dates | `date time duration year monthOfYear dayOfMonth dayOfWeek startOf endOf` and others, and `d(created).add(\"1d\").format(\"%Y-%m-%d\")` |\n\n" +
+	"| Functions | `upper(name)`, `some(items, #.qty > 1)`, `d(created).year()` and [all others](functions.md) |\n" +
+	"| Templates | `` `order ${id}` `` |\n" +
+	"| Variables | `total = price * qty; total > 100`. In a transform, `a = id; b.c = qty` gives an object with these fields |\n\n" +
 	"In arithmetic, a string such as `\"10.50\"` counts as its number. But `+` joins two strings, so add fields of CSV with `number(a) + number(b)`. `<` orders two strings by their bytes, unless one holds a number."
 
 // FromScalar compiles the expression.

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/mqbridge/mqb/route/internal/expr"
 )
 
 // Summarizer is implemented by configs with an introduction in the documentation,
@@ -16,10 +18,10 @@ import (
 type Summarizer interface{ Summary() string }
 
 // Document returns the reference pages by their paths below docs/: the keys of a route, the
-// middlewares, and a page for each endpoint. They come from the types that the decoder uses.
+// middlewares, the functions, and a page for each endpoint. They come from the types that the decoder uses.
 // It fails if the decoder refuses an example.
 func Document(types Types) (map[string]string, error) {
-	pages := map[string]string{"configuration.md": routePage(types), "middlewares.md": middlewarePage(types)}
+	pages := map[string]string{"configuration.md": routePage(types), "middlewares.md": middlewarePage(types), "functions.md": expr.Reference(generatedNote)}
 	for _, name := range types.EndpointNames() {
 		endpoint, _ := types.Endpoint(name)
 		text, err := endpointPage(endpoint, types)

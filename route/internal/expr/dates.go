@@ -12,38 +12,13 @@ import (
 )
 
 // moment is the result of d("2024-02-29"). A date that cannot be parsed gives an
-// invalid moment, not an error. Its time is zero, so it comes before valid ones.
+// invalid moment, so that isValid can test it. Any other use is an error, see invalid_date.go.
 type moment struct {
 	time.Time
 	valid bool
 }
 
-func (m moment) String() string {
-	if !m.valid {
-		return "Invalid date"
-	}
-
-	return m.Format(time.RFC3339)
-}
-
-// dateFunctions accept texts and seconds since 1970, and return seconds.
-var dateFunctions = map[string]function{
-	"d":             {0, 2, newMoment},
-	"date":          {1, 1, unixSeconds},
-	"dateString":    {1, 1, ofDate(func(t time.Time) any { return t.Format(time.DateTime) + formatPart(t, ".f") })},
-	"dayOfMonth":    {1, 1, ofDate(func(t time.Time) any { return t.Day() })},
-	"dayOfWeek":     {1, 1, ofDate(func(t time.Time) any { return weekday(t) })},
-	"dayOfYear":     {1, 1, ofDate(func(t time.Time) any { return t.YearDay() })},
-	"duration":      {1, 1, parseDuration},
-	"endOf":         {2, 2, edgeFunction(endOf)},
-	"monthOfYear":   {1, 1, ofDate(func(t time.Time) any { return int(t.Month()) })},
-	"monthString":   {1, 1, ofDate(func(t time.Time) any { return t.Format("Jan") })},
-	"startOf":       {2, 2, edgeFunction(startOf)},
-	"time":          {1, 1, timeOfDay},
-	"weekOfYear":    {1, 1, ofDate(func(t time.Time) any { return week(t) })},
-	"weekdayString": {1, 1, ofDate(func(t time.Time) any { return t.Format("Mon") })},
-	"year":          {1, 1, ofDate(func(t time.Time) any { return t.Year() })},
-}
+func (m moment) String() string { return m.Format(time.RFC3339) }
 
 // weekday counts from Monday, 1.
 func weekday(t time.Time) int { return (int(t.Weekday())+6)%7 + 1 }
@@ -333,69 +308,34 @@ func orderOfDates(a, b any) (order int, ok bool) {
 		return m.Compare(b.Time), true
 	case string:
 		other, err := parseDate(b, time.UTC)
-		return m.Compare(other), m.valid && err == nil
+		return m.Compare(other), err == nil
 	}
 
 	return 0, false
 }
 
-// dateMethods are the methods of moments.
-var dateMethods = map[string]func(m moment, a []any) (any, error){
-	"year":           datePart(time.Time.Year),
-	"quarter":        datePart(quarterOf),
-	"month":          datePart(func(t time.Time) int { return int(t.Month()) }),
-	"week":           datePart(week),
-	"weekday":        datePart(weekday),
-	"day":            datePart(time.Time.Day),
-	"dayOfYear":      datePart(time.Time.YearDay),
-	"hour":           datePart(time.Time.Hour),
-	"minute":         datePart(time.Time.Minute),
-	"second":         datePart(time.Time.Second),
-	"timestamp":      datePart(func(t time.Time) int { return int(t.UnixMilli()) }),
-	"isValid":        func(m moment, _ []any) (any, error) { return m.valid, nil },
-	"isLeapYear":     datePart(func(t time.Time) bool { return endOf(t, "year").YearDay() == 366 }),
-	"isYesterday":    isDaysFromNow(-1),
-	"isToday":        isDaysFromNow(0),
-	"isTomorrow":     isDaysFromNow(1),
-	"add":            moveDate(1),
-	"sub":            moveDate(-1),
-	"set":            setDatePart,
-	"startOf":        unitEdge(startOf),
-	"endOf":          unitEdge(endOf),
-	"format":         formatMoment,
-	"offsetName":     datePart(zoneName),
-	"tz":             func(m moment, a []any) (any, error) { return newMoment([]any{m, firstArgument(a)}) },
-	"diff":           dateDifference,
-	"isSame":         compareDates(func(order int) bool { return order == 0 }),
-	"isBefore":       compareDates(func(order int) bool { return order < 0 }),
-	"isAfter":        compareDates(func(order int) bool { return order > 0 }),
-	"isSameOrBefore": compareDates(func(order int) bool { return order <= 0 }),
-	"isSameOrAfter":  compareDates(func(order int) bool { return order >= 0 }),
-}
-
-// callMethod is d(…).name(…).
+// callMethod is d(…).name(…). A method that returns a date passes an invalid one on.
 func callMethod(a []any) (any, error) {
 	m, ok := a[0].(moment)
 	if !ok {
 		return nil, wrongArgument("a date: d(…)", a[0])
 	}
 
-	return dateMethods[a[1].(string)](m, a[2:])
+	name := a[1].(string)
+	result, err := dateMethods[name](m, a[2:])
+	if _, isDate := result.(moment); err == nil && !m.valid && !isDate && name != "isValid" {
+		return nil, errInvalidDate
+	}
+
+	return result, err
 }
 
-// datePart returns a method that gives null for an invalid date.
-func datePart[T any](f func(time.Time) T) func(moment, []any) (any, error) {
-	return func(m moment, _ []any) (any, error) {
-		if !m.valid {
-			return nil, nil
-		}
-
-		return f(m.Time), nil
-	}
+func datePart[T any](f func(time.Time) T) dateMethod {
+	return func(m moment, _ []any) (any, error) { return f(m.Time), nil }
 }
 
 // isDaysFromNow compares calendar days in the zone of the date.
-func isDaysFromNow(days int) func(moment, []any) (any, error) {
+func isDaysFromNow(days int) dateMethod {
 	return datePart(func(t time.Time) bool {
 		day := time.Now().In(t.Location()).AddDate(0, 0, days)
 		return t.Year() == day.Year() && t.YearDay() == day.YearDay()
@@ -419,7 +359,7 @@ func spanArguments(a []any) ([]timeSpan, error) {
 }
 
 // moveDate is add or sub. As in mq-bridge, a day has 24 hours, and months are added last.
-func moveDate(sign int64) func(moment, []any) (any, error) {
+func moveDate(sign int64) dateMethod {
 	return func(m moment, a []any) (any, error) {
 		spans, err := spanArguments(a)
 		if err != nil || !m.valid {
@@ -450,7 +390,7 @@ func firstArgument(a []any) any {
 	return a[0]
 }
 
-func unitEdge(f func(time.Time, string) time.Time) func(moment, []any) (any, error) {
+func unitEdge(f func(time.Time, string) time.Time) dateMethod {
 	return func(m moment, a []any) (any, error) {
 		unit, err := unitOf(firstArgument(a))
 		if err != nil || !m.valid {
@@ -504,15 +444,19 @@ func dateAndUnit(a []any) (other moment, unit string, err error) {
 		unit, err = unitOf(a[1])
 	}
 
-	return momentOf(firstArgument(a), time.UTC), unit, err
+	if other = momentOf(firstArgument(a), time.UTC); !other.valid && err == nil {
+		err = errInvalidDate
+	}
+
+	return other, unit, err
 }
 
 // compareDates compares with another date, as a whole or down to a unit.
-func compareDates(holds func(order int) bool) func(moment, []any) (any, error) {
+func compareDates(holds func(order int) bool) dateMethod {
 	return func(m moment, a []any) (any, error) {
 		other, unit, err := dateAndUnit(a)
 		switch {
-		case err != nil || !m.valid || !other.valid:
+		case err != nil:
 			return false, err
 		case unit == "":
 			return holds(m.Compare(other.Time)), nil
@@ -525,7 +469,7 @@ func compareDates(holds func(order int) bool) func(moment, []any) (any, error) {
 // dateDifference is in milliseconds, or in whole units.
 func dateDifference(m moment, a []any) (any, error) {
 	other, unit, err := dateAndUnit(a)
-	if err != nil || !m.valid || !other.valid {
+	if err != nil {
 		return nil, err
 	}
 

@@ -3,7 +3,6 @@ package expr
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"math/rand/v2"
 	"regexp"
@@ -27,46 +26,6 @@ type function struct {
 	call        func(args []any) (any, error)
 }
 
-// functions are those that expressions may call. See also predicates.
-var functions = map[string]function{
-	"abs":        ofNumber(decimal.Decimal.Abs),
-	"avg":        {1, 1, averageNumbers},
-	"bool":       {1, 1, toBool},
-	"ceil":       ofNumber(decimal.Decimal.Ceil),
-	"concat":     {1, 100, concatTexts},
-	"contains":   {2, 2, contains},
-	"endsWith":   ofTexts(func(s, part string) any { return strings.HasSuffix(s, part) }),
-	"extract":    {2, 2, extractMatch},
-	"flatten":    {1, 1, flattenList},
-	"floor":      ofNumber(decimal.Decimal.Floor),
-	"fuzzyMatch": {2, 2, fuzzyMatch},
-	"isNumeric":  {1, 1, holdsNumber},
-	"json":       {1, 1, parseJSON},
-	"keys":       {1, 1, keysOfObject},
-	"len":        {1, 1, lengthOf},
-	"lower":      ofText("lower"),
-	"matches":    {2, 2, matchesPattern},
-	"max":        {1, 1, extremeValue(1)},
-	"median":     {1, 1, medianNumber},
-	"merge":      {1, 1, mergeValues},
-	"mergeDeep":  {1, 1, func(a []any) (any, error) { return mergeObjects(a[0], mergeDeep) }},
-	"min":        {1, 1, extremeValue(-1)},
-	"mode":       {1, 1, modeNumber},
-	"number":     {1, 1, toNumber},
-	"rand":       {1, 1, randomNumber},
-	"replace":    {3, 3, replaceText},
-	"round":      {1, 2, roundingFunction(roundNumber)},
-	"split":      ofTexts(func(s, separator string) any { return splitText(s, separator) }),
-	"startsWith": ofTexts(func(s, part string) any { return strings.HasPrefix(s, part) }),
-	"string":     {1, 1, func(a []any) (any, error) { return textOf(a[0]) }},
-	"sum":        {1, 1, sumNumbers},
-	"trim":       ofText("trim"),
-	"trunc":      {1, 2, roundingFunction(truncateNumber)},
-	"type":       {1, 1, typeName},
-	"upper":      ofText("upper"),
-	"values":     {1, 1, valuesOfObject},
-}
-
 var textFunctions = map[string]func(string) string{
 	"lower": caseFunction(strings.ToLower, cases.Lower), "trim": strings.TrimSpace, "upper": caseFunction(strings.ToUpper, cases.Upper),
 }
@@ -81,10 +40,6 @@ func caseFunction(ascii func(string) string, full func(language.Tag, ...cases.Op
 
 		return full(language.Und).String(s)
 	}
-}
-
-func init() {
-	maps.Copy(functions, dateFunctions)
 }
 
 // wrongArgument reports an argument of the wrong type.

@@ -44,6 +44,10 @@ func copyObject(v any) *objectValue {
 func buildObject(a []any) (any, error) {
 	object := newObject()
 	for i := 0; i < len(a); i += 2 {
+		if isInvalidDate(a[i], 0) {
+			return nil, errInvalidDate
+		}
+
 		name, ok := textArgument(a[i])
 		if !ok {
 			return nil, wrongArgument("a text as a name", a[i])

@@ -1,11 +1,14 @@
 package expr
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"sync"
+	"time"
 	"unicode/utf8"
 
 	"github.com/expr-lang/expr/ast"
@@ -27,6 +30,8 @@ type program struct {
 	source string
 	code   *vm.Program
 	fields []programField
+	// dateSource is the text of the program if it makes dates, and otherwise empty.
+	dateSource string
 	// machines are reused: a new one costs more than most programs.
 	machines sync.Pool
 }
@@ -52,8 +57,9 @@ type programCompiler struct {
 	numeric numericFields
 	fields  []programField
 	// variables has the names in the machine of the variables in scope.
-	variables map[string]string
-	err       error
+	variables  map[string]string
+	makesDates bool
+	err        error
 }
 
 func compileProgram(source string, root ast.Node, numeric numericFields) (*program, error) {
@@ -66,11 +72,11 @@ func compileProgram(source string, root ast.Node, numeric numericFields) (*progr
 	config := conf.New(map[string]any{})
 	config.Builtins, config.Strict = conf.FunctionsTable{}, false
 	for name, f := range functions {
-		config.Functions[name+callee] = &builtin.Function{Name: name + callee, Func: variadic(f)}
+		config.Functions[name+callee] = &builtin.Function{Name: name + callee, Func: variadic(name, f)}
 	}
 
 	for name, f := range operators {
-		config.Functions[name+callee] = &builtin.Function{Name: name + callee, Func: variadic(f)}
+		config.Functions[name+callee] = &builtin.Function{Name: name + callee, Func: variadic(name, f)}
 	}
 
 	if _, err := checker.Check(tree, config); err != nil {
@@ -83,11 +89,23 @@ func compileProgram(source string, root ast.Node, numeric numericFields) (*progr
 		return nil, errors.New(first)
 	}
 
-	return &program{source: source, code: code, fields: c.fields}, nil
+	p := &program{source: source, code: code, fields: c.fields}
+	if c.makesDates {
+		p.dateSource = cmp.Or(source[root.Location().From:root.Location().To], source)
+	}
+
+	return p, nil
 }
 
-func variadic(f function) func(...any) (any, error) {
-	return func(a ...any) (any, error) { return f.call(a) }
+func variadic(name string, f function) func(...any) (any, error) {
+	depth := usedDepth(name)
+	return func(a ...any) (any, error) {
+		if hasInvalidDate(a, depth) {
+			return nil, errInvalidDate
+		}
+
+		return f.call(a)
+	}
 }
 
 // callee is the suffix of function names in the tree. It allows fields and variables
@@ -141,7 +159,7 @@ func (c *programCompiler) rewrite(n ast.Node) ast.Node {
 	case *ast.ConditionalNode:
 		return &ast.ConditionalNode{Cond: callNode("truth", n.Cond, c.rewrite(n.Cond)), Exp1: c.rewrite(n.Exp1), Exp2: c.rewrite(n.Exp2)}
 	case *ast.CallNode:
-		return callNode(calleeName(n), n, c.rewriteAll(n.Arguments)...)
+		return c.rewriteCall(n)
 	case *ast.BuiltinNode:
 		predicate := n.Arguments[1].(*ast.PredicateNode).Node
 		body := c.rewrite(predicate)
@@ -172,6 +190,20 @@ func (c *programCompiler) rewrite(n ast.Node) ast.Node {
 	}
 
 	return n
+}
+
+func (c *programCompiler) rewriteCall(n *ast.CallNode) ast.Node {
+	name := calleeName(n)
+	c.makesDates = c.makesDates || name == "d"
+
+	// d("Japan") is the current time there. But in a field, "Japan" is a date that can't be read.
+	if name == "d" && len(n.Arguments) == 1 {
+		if _, isLiteral := n.Arguments[0].(*ast.StringNode); !isLiteral {
+			name = "moment"
+		}
+	}
+
+	return callNode(name, n, c.rewriteAll(n.Arguments)...)
 }
 
 func (c *programCompiler) rewriteAll(nodes []ast.Node) []ast.Node {
@@ -218,6 +250,10 @@ func (p *program) run(in evalInput) (any, error) {
 	v, err := machine.Run(p.code, machine.fields)
 	if err != nil {
 		return nil, describeError(p.source, err)
+	}
+
+	if p.dateSource != "" && isInvalidDate(v, math.MaxInt) {
+		return nil, fmt.Errorf("%s: %w", p.dateSource, errInvalidDate)
 	}
 
 	return v, nil
@@ -292,6 +328,7 @@ var operators = map[string]function{
 	"get":       {2, 2, memberOf},
 	"slice":     {2, 3, sliceOf},
 	"text":      {0, 0, concatTexts},
+	"moment":    {1, 1, func(a []any) (any, error) { return momentOf(a[0], time.UTC), nil }},
 	"method":    {0, 0, callMethod},
 	"truth":     {1, 1, requireBool},
 	"value":     {1, 1, func(a []any) (any, error) { return a[0], nil }},
@@ -444,6 +481,10 @@ func orderOperator(holds func(order int) bool) function {
 	return function{2, 2, func(a []any) (any, error) {
 		if order, ok := orderOfDates(a[0], a[1]); ok {
 			return holds(order), nil
+		}
+
+		if slices.ContainsFunc(a, isMoment) {
+			return nil, errNoDate
 		}
 
 		s, isText := a[0].(string)

@@ -548,12 +548,6 @@ func (p *expressionParser) parseName(token exprToken) ast.Node {
 	return withLocation(p, &ast.IdentifierNode{Value: token.text}, token.from)
 }
 
-// predicates are functions that evaluate their second argument for each item, with # as
-// the item, or x after "items as x". The values are their names in expr-lang/expr.
-var predicates = map[string]string{
-	"all": "all", "some": "any", "none": "none", "one": "one", "count": "count", "filter": "filter", "map": "map", "flatMap": "map",
-}
-
 func (p *expressionParser) parseFunction(name exprToken) ast.Node {
 	if (name.text == "keys" || name.text == "values") && !p.reversesFields {
 		p.reversesFields = true

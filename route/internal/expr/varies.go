@@ -1,6 +1,7 @@
 package expr
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -54,7 +55,7 @@ func callVaries(call *ast.CallNode, saysNow bool) bool {
 		})
 	}
 
-	_, takesDate := dateFunctions[name]
+	takesDate := slices.ContainsFunc(secondsDefinitions, func(d definition) bool { return d.name == name })
 	return takesDate && saysNow && mayBeText(arguments[0], func(text string) bool { return text == "now" })
 }
 

@@ -1,0 +1,51 @@
+package expr
+
+import (
+	"fmt"
+	"strings"
+)
+
+// examplePayload is the record that the examples of the definitions read.
+const examplePayload = `{"at": "2024-02-29T10:11:12Z"}`
+
+// sections has all definitions, in the order of the reference.
+var sections = []struct {
+	title, introduction string
+	definitions         []definition
+}{
+	{"Texts", "A pattern is a regular expression.", textDefinitions},
+	{"Numbers", "Numbers are decimal, with up to 28 places.", numberDefinitions},
+	{"Types", "All fields of CSV and all metadata are texts.", typeDefinitions},
+	{"Lists and objects", "In the second argument, `#` is the item. `items as item` gives it a name.", listDefinitions},
+	{"Dates", "`d` reads milliseconds since 1970, or a text that starts with the year, such as `2024-02-29T10:11:12+01:00`, `2024/02/29 10:11` or `20240229`. " +
+		"The default zone is UTC. Units are `second`, `minute`, `hour`, `day`, `week`, `month`, `quarter` and `year`.\n\n" +
+		"A value that can't be read as a date makes a bad record, and so does null. In a filter, a record whose field is missing or null doesn't match. " +
+		"To allow such values, test them first: `d(born).isValid() ? d(born) : null`.", dateDefinitions},
+	{"Dates as seconds", "These functions read seconds since 1970, an ISO date or `\"now\"`, and calculate in UTC.", secondsDefinitions},
+}
+
+// Reference returns the page about all functions and methods, in Markdown. note follows its title.
+func Reference(note string) string {
+	var page strings.Builder
+	fmt.Fprintf(&page, "# Functions\n\n%s\n\nUse these in the [expressions](middlewares.md#filter) of steps and of `switch`:\n\n", note)
+	page.WriteString("```sh\nmqbctl copy 'orders.jsonl|filter?d(at).year() == 2024' -\n```\n\n")
+	fmt.Fprintf(&page, "An argument of the wrong type makes a bad record. `?` marks an optional argument. The examples read the record `%s`.\n", examplePayload)
+
+	for _, section := range sections {
+		fmt.Fprintf(&page, "\n## %s\n\n%s\n\n| Call | Returns | Example | Result |\n|---|---|---|---|\n", section.title, section.introduction)
+		for _, d := range section.definitions {
+			fmt.Fprintf(&page, "| `%s(%s)` | %s | `%s` | `%s` |\n", d.callName(), d.parameters, d.returns, d.example, d.result)
+		}
+	}
+
+	return page.String()
+}
+
+// callName returns the name, with a dot before that of a method.
+func (d definition) callName() string {
+	if _, isMethod := d.body.(dateMethod); isMethod {
+		return "." + d.name
+	}
+
+	return d.name
+}
