@@ -18,7 +18,7 @@ var floors = [][]string{
 	{"dial"},
 	{"lease"},
 	{"checkpoint"},
-	{"clickhousejson", "connectors", "crypt", "folders", "middleware", "mysqlcapture", "pgbinary", "replica", "sqlconns", "typed"},
+	{"clickhousejson", "connectors", "crypt", "folders", "middleware", "mysqlcapture", "pgbinary", "replica", "sqlconns", "tracing", "typed"},
 	{"actors"},
 	{"cluster"},
 	{"."},

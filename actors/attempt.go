@@ -343,6 +343,7 @@ func (a *attempt) openRun(ctx context.Context, rt *runtime, legs []*openLeg, run
 		source := t.Source(rt.spec.Input.Config)
 		run.Unpositioned = source.Resume != route.ResumeAtPosition
 		run.Prompt = source.Resume == route.ResumeByRedelivery || source.Callers || source.Windowed
+		run.Trace = rt.beginTrace(&run.Claim, source)
 	}
 
 	if run.Middlewares, err = rt.openChains(ctx, run.Claim); err != nil {
@@ -350,7 +351,7 @@ func (a *attempt) openRun(ctx context.Context, rt *runtime, legs []*openLeg, run
 	}
 
 	if rt.output == nil {
-		run.Writer, run.WritePolicy = legs[0].writer, legs[0].writePolicy
+		run.Writer, run.WritePolicy, run.Traced = legs[0].writer, legs[0].writePolicy, legs[0].traced
 	} else if run.Output, err = a.openBranch(ctx, rt.output, legs, run.Claim); err != nil {
 		run.Output.Close()
 		closeChains(run.Middlewares)

@@ -16,7 +16,7 @@ func (a *attempt) openBranch(ctx context.Context, b *branchRuntime, legs []*open
 }
 
 func (b *branchRuntime) open(ctx context.Context, legs []*openLeg, claim connectors.Claim, legStats func(name string) *pipeline.Stats) (branch *pipeline.Branch, err error) {
-	branch = &pipeline.Branch{Entries: b.entries, Choose: b.choose, ChoiceKey: b.choiceKey, Varies: b.varies, RequestPolicy: b.requestPolicy,
+	branch = &pipeline.Branch{Entries: b.entries, Choose: b.choose, ChoiceKey: b.choiceKey, Varies: b.varies, RequestPolicy: b.requestPolicy, Traced: b.tracedRequest,
 		RefusesFailures: b.answersCaller || b.hasRequestDLQ, DeadLetters: b.deadLetters.newLetters(claim)}
 	branch.Entries.IDSuffix = b.letterSuffix(legs)
 	for _, leg := range legs {
@@ -24,6 +24,7 @@ func (b *branchRuntime) open(ctx context.Context, legs []*openLeg, claim connect
 			branch.Leg = &pipeline.Leg{Name: leg.Name, Claim: leg.claim, Writer: leg.writer, WritePolicy: leg.writePolicy,
 				DeadLetters: leg.deadLetters.newLetters(leg.claim), Store: leg.store, Stats: legStats(leg.Name),
 				SkipsNothing: leg.skipsNothing || leg.rereads, Ordered: leg.isOrdered, PassesTurns: leg.passesTurns}
+			branch.Traced = leg.traced
 			branch.Leg.Stats.Stored(leg.claim.Record)
 		}
 	}

@@ -47,8 +47,9 @@ type ReplayConfig struct {
 // Replayer sends dead letters through the rest of their route (docs/protocol.md, replay). It runs beside
 // the partitions of the route, and needs no lease. One goroutine uses it.
 type Replayer struct {
-	cfg ReplayConfig
-	rt  *runtime
+	owner *runtimes
+	cfg   ReplayConfig
+	rt    *runtime
 	// Result counts the letters of all calls of Replay.
 	Result ReplayResult
 }
@@ -90,17 +91,20 @@ func NewReplayer(ctx context.Context, cfg ReplayConfig) (*Replayer, error) {
 	spec := *cfg.Spec
 	spec.ExitOnEmpty = false // a round ends at its last letter, and must not wait for an outbox
 
-	node := Config{Registry: cfg.Registry, Env: cfg.Env, Coordinator: cfg.Coordinator, Keys: cfg.Keys}
-	rt, err := newRuntimes(node).buildRuntime(ctx, &spec)
+	owner := newRuntimes(Config{Registry: cfg.Registry, Env: cfg.Env, Coordinator: cfg.Coordinator, Keys: cfg.Keys, Log: cfg.Log})
+	rt, err := owner.buildRuntime(ctx, &spec)
 	if err != nil {
 		return nil, err
 	}
 
-	return &Replayer{cfg: cfg, rt: rt}, nil
+	return &Replayer{cfg: cfg, rt: rt, owner: owner}, nil
 }
 
 // Close closes the connections.
-func (r *Replayer) Close() { r.rt.close() }
+func (r *Replayer) Close() {
+	r.rt.close()
+	r.owner.awaitFlushes()
+}
 
 // ReplayRequest selects letters of one dlq.
 type ReplayRequest struct {

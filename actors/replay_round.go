@@ -336,7 +336,7 @@ func (r *round) run(ctx context.Context, rest *runtime) error {
 	stats.Stored(r.claim.Record)
 	run := pipeline.Config{
 		Claim: r.claim, DeadLetters: rest.deadLetters.newLetters(r.claim), Store: rest.store, Until: r.plan.end(), Varies: true, Stats: stats,
-		Reader: newLetterReader(r.plan.First, r.letters, r.claim),
+		Reader: newLetterReader(r.plan.First, r.letters, r.claim), Trace: rest.beginTrace(&r.claim, route.SourceCapabilities{}),
 	}
 
 	var err error
@@ -345,7 +345,7 @@ func (r *round) run(ctx context.Context, rest *runtime) error {
 	}
 
 	if rest.output == nil {
-		run.Writer, run.WritePolicy = r.legs[0].writer, r.legs[0].writePolicy
+		run.Writer, run.WritePolicy, run.Traced = r.legs[0].writer, r.legs[0].writePolicy, r.legs[0].traced
 	} else if run.Output, err = rest.output.open(ctx, r.legs, r.claim, func(string) *pipeline.Stats { return new(pipeline.Stats) }); err != nil {
 		run.Output.Close()
 		closeChains(run.Middlewares)

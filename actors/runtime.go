@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -30,7 +32,8 @@ type runtime struct {
 	// stores starts with the store of the legs that keep no record themselves, followed by those of the others.
 	stores    []checkpoint.Store
 	inference route.Inference
-	varies    bool // see pipeline.Config
+	varies    bool            // see pipeline.Config
+	tracer    *tracing.Tracer // nil without traces
 
 	// deadLetters takes records that are refused before the output.
 	deadLetters deadLetterSink
@@ -49,6 +52,7 @@ type legRuntime struct {
 	isOrdered    bool
 	passesTurns  bool
 	choiceKeys   []string // of the switches above it
+	traced       *tracing.Endpoint
 }
 
 // branchRuntime is a part of a composed output.
@@ -59,6 +63,7 @@ type branchRuntime struct {
 	request       connectors.Sink
 	requestPolicy connectors.WritePolicy
 	requestLeg    string // gives the requests their own ids
+	tracedRequest *tracing.Endpoint
 	answersCaller bool
 	hasRequestDLQ bool
 	deadLetters   deadLetterSink // zero for that of the route
@@ -76,7 +81,8 @@ type runtimeKey struct {
 }
 
 type runtimes struct {
-	cfg Config
+	cfg     Config
+	flushes sync.Map // see flushTraces
 
 	mu   sync.Mutex
 	open map[runtimeKey]*runtimeEntry
@@ -146,7 +152,11 @@ func (rs *runtimes) acquire(ctx context.Context, uid string, generation uint64, 
 
 func (rs *runtimes) buildRuntime(ctx context.Context, spec *route.Spec) (*runtime, error) {
 	b := runtimeBuilder{cfg: &rs.cfg, rt: &runtime{spec: spec}}
-	b.rt.close = sync.OnceFunc(b.closeAll)
+	b.rt.close = sync.OnceFunc(func() {
+		rs.flushTraces(b.rt.tracer)
+		b.closeAll()
+	})
+
 	if err := b.openRoute(ctx); err != nil {
 		b.rt.close()
 		return nil, err
@@ -164,6 +174,8 @@ type runtimeBuilder struct {
 	rt     *runtime
 	opened []interface{ Close() error }
 	names  []string // of uniqueName
+	// traceStep has the settings of the traces, if the route has any.
+	traceStep *route.Middleware
 }
 
 func (b *runtimeBuilder) closeAll() {
@@ -216,6 +228,7 @@ func (b *runtimeBuilder) openRoute(ctx context.Context) (err error) {
 			return err
 		}
 
+		leg.traced = b.traceOutput(output, output.Name)
 		rt.legs = append(rt.legs, leg)
 	}
 
@@ -224,10 +237,12 @@ func (b *runtimeBuilder) openRoute(ctx context.Context) (err error) {
 	}
 
 	if outputs[0].Through != nil {
-		rt.output, err = b.openBranch(&rt.spec.Output, nil)
+		if rt.output, err = b.openBranch(&rt.spec.Output, nil); err != nil {
+			return err
+		}
 	}
 
-	return err
+	return b.openTracer()
 }
 
 // openStores opens the stores of the records. A transactional leg keeps its own record. All
@@ -355,6 +370,7 @@ func (b *runtimeBuilder) openRequest(branch *branchRuntime, service route.Output
 
 	stages, err := b.openStages(service.Endpoint.Middlewares, service.DeadLetters())
 	branch.stages = append(branch.stages, stages...)
+	branch.tracedRequest = b.traceOutput(service, cmp.Or(branch.requestLeg, "request.to"))
 	branch.requestPolicy = b.cfg.Registry.WritePolicy(b.rt.spec, service)
 	return err
 }
@@ -398,8 +414,10 @@ func (b *runtimeBuilder) openDeadLetters(e *route.Endpoint) (deadLetterSink, err
 	return deadLetterSink{Sink: sink, endpoint: e, stages: stages}, err
 }
 
-// close closes runtimes that are still in use by attempts that never ended.
+// close closes runtimes that are still in use by attempts that never ended, and waits for the last spans.
 func (rs *runtimes) close() {
+	defer rs.awaitFlushes()
+
 	rs.mu.Lock()
 	open := rs.open
 	rs.open = map[runtimeKey]*runtimeEntry{}

@@ -1,7 +1,16 @@
 package middleware
 
 import (
+	"errors"
+	"log/slog"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/tracing"
+	"github.com/mqbridge/mqb/internal/tracing/otlp"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -11,15 +20,85 @@ func otelType() connectors.MiddlewareType {
 	return connectors.MiddlewareType{MiddlewareType: t, ConfigureWrites: func(any, *connectors.WritePolicy) {}}
 }
 
-// OtelConfig has no keys.
-type OtelConfig struct{}
+// OtelConfig configures otel.
+type OtelConfig struct {
+	Endpoint string `yaml:"endpoint" names:"url" doc:"The collector, such as http://collector:4318. The default is OTEL_EXPORTER_OTLP_ENDPOINT."`
+	Protocol string `yaml:"protocol" enum:"http/protobuf|grpc" doc:"The default is http/protobuf. Without endpoint, it is OTEL_EXPORTER_OTLP_PROTOCOL."`
+	// Headers is a pointer so that the struct stays comparable.
+	Headers     *map[string]string `yaml:"headers" secret:"true" doc:"Headers of each request to the collector, for example Authorization."`
+	ServiceName string             `yaml:"service_name" doc:"The default is OTEL_SERVICE_NAME, or mqb."`
+	SampleRatio *float64           `yaml:"sample_ratio" min:"0" max:"1" doc:"The share of records without a traceparent that are traced. Others follow their sender. The default is OTEL_TRACES_SAMPLER, or 1."`
+	TLS         connectors.TLS     `yaml:"tls" doc:"Certificates for an https:// endpoint."`
+}
+
+var _ tracing.Step = (*OtelConfig)(nil)
 
 // Summary implements route.Summarizer.
 func (*OtelConfig) Summary() string {
-	return "Accepted for compatibility, without effect: mqb exports no traces. The metadata `traceparent` passes unchanged, as in mq-bridge without a collector."
+	return "Exports [traces](howto/trace.md) over OTLP: a span for each record, and one for each write. The metadata `traceparent` joins the spans of all hops. " +
+		"List it once, at any place. `otel: {}` uses the standard `OTEL_*` variables. Without a collector, it has no effect."
 }
 
-// Remarks warns that there are no traces.
-func (*OtelConfig) Remarks(route.Side) []string {
-	return []string{"has no effect, because mqb exports no traces (use the middleware metrics to measure calls)"}
+func (c *OtelConfig) resolve(getenv func(string) string) (*otlp.Settings, error) {
+	keys := otlp.Keys{Endpoint: c.Endpoint, Protocol: c.Protocol, ServiceName: c.ServiceName, SampleRatio: c.SampleRatio, TLS: c.TLS}
+	if c.Headers != nil {
+		keys.Headers = *c.Headers
+	}
+
+	return otlp.Resolve(keys, getenv)
+}
+
+// Validate checks the keys. It ignores the variables, because a stored route must be valid on each node.
+func (c *OtelConfig) Validate(route.Side) []error {
+	errs := c.TLS.Validate()
+	if _, err := c.resolve(func(string) string { return "" }); err != nil && !errors.Is(err, otlp.ErrOff) {
+		errs = append(errs, err)
+	}
+
+	return errs
+}
+
+// Remarks warns if this process would export nothing, or would refuse its variables.
+func (c *OtelConfig) Remarks(route.Side) []string {
+	if _, err := c.resolve(os.Getenv); err != nil {
+		return []string{err.Error()}
+	}
+
+	return nil
+}
+
+// HasSettings reports whether any key is set.
+func (c *OtelConfig) HasSettings() bool { return *c != OtelConfig{} }
+
+// Contradicts reports whether other is an otel with different settings.
+func (c *OtelConfig) Contradicts(other any) bool {
+	otel, ok := other.(*OtelConfig)
+	return ok && c.HasSettings() && otel.HasSettings() && !reflect.DeepEqual(c, otel)
+}
+
+// OpenTracer is called by the node. It returns nil if there is no collector.
+func (c *OtelConfig) OpenTracer(site connectors.Site, log *slog.Logger) (*tracing.Tracer, error) {
+	settings, err := c.resolve(os.Getenv)
+	if errors.Is(err, otlp.ErrOff) {
+		log.Info("otel: " + err.Error())
+		return nil, nil
+	}
+
+	if err != nil {
+		return nil, err
+	}
+
+	settings.Tracer.KeepsParents = site.Spec.FaithfulCopy || slices.ContainsFunc(site.Spec.Outputs(), authenticatesParent)
+
+	return settings.Open(site, log)
+}
+
+// authenticatesParent reports whether a new traceparent would make the messages of an output undecryptable.
+func authenticatesParent(leg route.OutputLeg) bool {
+	return slices.ContainsFunc(leg.Middlewares(), func(m route.Middleware) bool {
+		config, ok := m.Config.(*EncryptionConfig)
+		return ok && slices.ContainsFunc(config.AuthenticateMetadata, func(name string) bool {
+			return strings.EqualFold(name, tracing.ParentKey) || strings.EqualFold(name, tracing.StateKey)
+		})
+	})
 }

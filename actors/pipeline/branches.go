@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -78,6 +79,8 @@ type Branch struct {
 	// Request may answer differently.
 	Varies bool
 	To     []*Branch
+	// Traced describes Leg or Request in traces. It may be nil.
+	Traced *tracing.Endpoint
 
 	// refusals is nil for a leg, and choices without a ChoiceKey.
 	refusals  *refusalLog
@@ -272,6 +275,8 @@ func (r *refuser) request(ctx context.Context, branch *Branch, batch *message.Ba
 		service = r.newRetrier(branch.Request, &branch.RequestPolicy)
 	}
 
+	r.trace.Send(batch)
+	service.trace = r.trace
 	service.answerWith(answers.AppendAll)
 	err = service.writeWithRetries(ctx, batch, 0, batch.Len())
 	branch.writers.Put(service)

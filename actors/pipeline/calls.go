@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -41,6 +42,7 @@ type call struct {
 	mu      sync.Mutex
 	replies *message.Batch
 	refused connectors.RowsError
+	trace   *tracing.Run
 	// The outcomes of its messages, summed over all branches.
 	arrived, deadLettered, dropped atomic.Int64
 }
@@ -81,7 +83,7 @@ func (r *run) directOutput() *Branch {
 		return r.Output
 	}
 
-	return &Branch{Entries: Entries{End: r.DeadLetters.routeEntries().End}, Leg: &Leg{Claim: r.Claim, Writer: r.Writer, WritePolicy: r.WritePolicy, DeadLetters: r.DeadLetters, Stats: r.Stats}}
+	return &Branch{Traced: r.Traced, Entries: Entries{End: r.DeadLetters.routeEntries().End}, Leg: &Leg{Claim: r.Claim, Writer: r.Writer, WritePolicy: r.WritePolicy, DeadLetters: r.DeadLetters, Stats: r.Stats}}
 }
 
 // serveCalls runs until ctx ends or a drain begins. It then waits for the calls in progress.
@@ -125,13 +127,15 @@ func (r *run) serveCalls(ctx context.Context, server connectors.CallServer, clos
 func (d *directCalls) handle(ctx context.Context, batch, replies *message.Batch) (err error) {
 	stats, n := d.run.Stats, int64(batch.Len())
 	stats.Read.Add(n)
-	c := &call{replies: replies}
+	c := &call{replies: replies, trace: d.run.Trace.BeginCall()}
+	c.trace.Read(batch)
 	defer func() {
 		if v := recover(); v != nil {
 			err = &connectors.Error{Class: connectors.ClassBug, Err: &PanicError{Value: v, Stack: debug.Stack()}}
 			d.run.Claim.Log.Error("a call panicked", "panic", v, "stack", string(debug.Stack()))
 		}
 
+		d.run.Trace.EndCall(c.trace, err)
 		if err != nil {
 			stats.Returned.Add(n)
 			return
@@ -192,16 +196,20 @@ func (d *directCalls) refuse(ctx context.Context, err error, step Entries, batch
 	letters := make([]deadLetter, 0, len(rows.Rows))
 	for i, row := range rows.Rows {
 		drop[i] = row.Index
+		trace, ordinal := c.trace.To(nil), batch.Msg(row.Index).Ordinal
 		switch {
 		case dlq != nil:
 			c.deadLettered.Add(1)
+			trace.Refused(ordinal, tracing.DeadLettered, step.End)
 			letters = append(letters, d.run.out.atEntry(step).copyDeadLetter(batch, row.Index, row.Err, false))
 		case d.run.Claim.Spec.OnError == route.OnErrorDrop:
 			c.dropped.Add(1)
-			if err := d.run.out.rejectRecord(batch.Msg(row.Index).Ordinal, batch.Payload(row.Index), row.Err); err != nil {
+			trace.Refused(ordinal, tracing.Dropped, "")
+			if err := d.run.out.rejectRecord(ordinal, batch.Payload(row.Index), row.Err); err != nil {
 				return err
 			}
 		default:
+			trace.Refused(ordinal, tracing.Failed, "")
 			c.refuse(row)
 		}
 	}
@@ -261,6 +269,9 @@ func (d *directCalls) deliver(ctx context.Context, branch *Branch, batch *messag
 			writer.answerWith(c.answer)
 		}
 
+		writer.trace = c.trace.To(branch.Traced)
+		writer.trace.Send(batch)
+
 		n := int64(batch.Len())
 		c.arrived.Add(n)
 		err := d.refuse(ctx, writer.writeWithRetries(ctx, batch, 0, batch.Len()), branch.Entries, batch, dlq, c)
@@ -271,7 +282,8 @@ func (d *directCalls) deliver(ctx context.Context, branch *Branch, batch *messag
 		return err
 	}
 
-	splitter := refuser{Claim: &d.run.Claim, Stats: &d.branchStats, DeadLetters: dlq, caller: c, isQueue: d.run.Prompt, entries: branch.Entries}
+	splitter := refuser{Claim: &d.run.Claim, Stats: &d.branchStats, DeadLetters: dlq, caller: c, isQueue: d.run.Prompt, entries: branch.Entries,
+		trace: c.trace.To(branch.Traced)}
 	parts, err := splitter.split(ctx, branch, batch, d.copies)
 	if err != nil {
 		return err

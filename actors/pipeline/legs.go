@@ -64,7 +64,7 @@ func newLegsCommitter(r *run) (*legsCommitter, error) {
 func (c *legsCommitter) refuserAt(b *Branch, claim *connectors.Claim, stats *Stats, dlq *DeadLetters) refuser {
 	route := &c.run.out.refuser
 	return refuser{Claim: claim, Stats: stats, DeadLetters: dlq, caller: route.caller, ledger: &c.ledger,
-		isQueue: route.isQueue, varies: b.Varies && !c.run.Unpositioned, entries: b.Entries}
+		isQueue: route.isQueue, varies: b.Varies && !c.run.Unpositioned, entries: b.Entries, trace: c.run.Trace.To(b.Traced)}
 }
 
 func (c *legsCommitter) openLeg(b *Branch, answers bool) (l *legRun, err error) {
@@ -227,6 +227,7 @@ func (c *legsCommitter) sendToLeg(ctx context.Context, branch *Branch, batch *me
 		stop = l.describeError(l.out.runMiddlewares(ctx, branch.Middlewares, &it))
 	}
 
+	l.out.trace.Send(batch)
 	if l.Ordered {
 		c.ordered = append(c.ordered, orderedBatch{leg: l, item: it})
 		return stop
@@ -268,6 +269,7 @@ func (c *legsCommitter) pendingDecisions() (n int) {
 
 // legDurable notes what a leg has made durable.
 func (c *legsCommitter) legDurable(l *legRun, position message.Position) {
+	l.out.trace.Durable(position)
 	c.mu.Lock()
 	l.durable = position
 	c.mu.Unlock()

@@ -22,6 +22,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -63,6 +64,9 @@ type Config struct {
 	// OnEnd is called with true when everything up to the end of the input is durable,
 	// and with false when the input has grown again. It may be nil.
 	OnEnd func(ended bool)
+	// Trace is nil without traces. Traced describes Writer in them.
+	Trace  *tracing.Run
+	Traced *tracing.Endpoint
 }
 
 // ErrNoCommitter means that the writer implements none of the known interfaces.
@@ -176,6 +180,7 @@ func Run(ctx context.Context, cfg Config) error {
 		err = nil
 	}
 
+	r.Trace.End(err)
 	endSettling()
 	<-settled
 	if err == nil || r.Unpositioned {
@@ -210,9 +215,10 @@ func Run(ctx context.Context, cfg Config) error {
 
 func (r *run) newOutputRun() *outputRun {
 	out := &outputRun{
-		refuser:     refuser{Claim: &r.Claim, Stats: r.Stats, DeadLetters: r.DeadLetters, isQueue: r.Prompt, varies: r.Varies && !r.Unpositioned, entries: r.DeadLetters.routeEntries()},
+		refuser: refuser{Claim: &r.Claim, Stats: r.Stats, DeadLetters: r.DeadLetters, isQueue: r.Prompt, varies: r.Varies && !r.Unpositioned, entries: r.DeadLetters.routeEntries(),
+			trace: r.Trace.To(r.Traced)},
 		WritePolicy: r.WritePolicy, Store: r.Store, FinishOnly: r.FinishOnly, Unpositioned: r.Unpositioned, Varies: r.Varies,
-		drain: r.Drain, markDurable: r.settler.markDurable,
+		drain: r.Drain, markDurable: r.markDurable,
 	}
 	if reader, ok := connectors.As[connectors.CallReader](r.Reader); ok {
 		out.caller = reader
@@ -223,6 +229,11 @@ func (r *run) newOutputRun() *outputRun {
 	}
 
 	return out
+}
+
+func (r *run) markDurable(position message.Position) {
+	r.Trace.Durable(position)
+	r.settler.markDurable(position)
 }
 
 func (r *run) newCommitter() (committer, error) {
@@ -315,7 +326,7 @@ func (r *run) readLoop(ctx context.Context, out chan<- item) error {
 				r.ends.inputGrew()
 			}
 
-			if err := r.sendItem(ctx, out, item{batch: batch, letters: r.DeadLetters.takeRejected()}); err != nil {
+			if err := r.sendItem(ctx, out, r.newItem(batch)); err != nil {
 				return err
 			}
 		case errors.Is(err, connectors.ErrEndOfInput):
@@ -337,6 +348,17 @@ func (r *run) readLoop(ctx context.Context, out chan<- item) error {
 			return r.sendItem(ctx, out, item{err: err})
 		}
 	}
+}
+
+// newItem joins a batch that was just read with the letters of its unreadable records, and starts their spans.
+func (r *run) newItem(batch *message.Batch) item {
+	it := item{batch: batch, letters: r.DeadLetters.takeRejected()}
+	r.Trace.Read(batch)
+	for _, letter := range it.letters {
+		r.Trace.Unreadable(batch, letter.Ordinal, letter.entry)
+	}
+
+	return it
 }
 
 // endTracker calls OnEnd. The writer loop reports an end of the input when all records
@@ -444,6 +466,7 @@ func (r *run) writeLoop(ctx context.Context, in <-chan item) error {
 				// It must not choose again if this run ends during its first records.
 				chosen := it.batch.Read == 0 && r.Claim.Record.Position.IsZero()
 				isLast = !r.Until.IsZero() && it.batch.End.Compare(r.Until) >= 0
+				r.out.trace.Send(it.batch)
 				if err := r.committer.takeBatch(ctx, it.batch, it.letters); err != nil {
 					return err
 				}

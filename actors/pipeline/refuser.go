@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/internal/typed/registry/wire"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -32,6 +33,7 @@ type refuser struct {
 	varies bool
 	// entries names the steps of this part. Its letters get End, see atEntry.
 	entries Entries
+	trace   tracing.Output
 }
 
 // atEntry returns a refuser whose letters name another step.
@@ -132,6 +134,7 @@ func (r *refuser) handleRefused(batch *message.Batch, rows []connectors.RowError
 // A caller that waits for an answer decides itself what to do about its record.
 func (r *refuser) rejectRecord(ordinal int64, payload []byte, err error) error {
 	err = r.hintAtRegistry(err, wire.BeginsWithID(payload))
+	r.trace.Refused(ordinal, tracing.Failed, "")
 	if r.caller != nil {
 		r.caller.Refuse(ordinal, err)
 		if r.Claim.Spec.OnError == route.OnErrorStop {
@@ -147,6 +150,7 @@ func (r *refuser) rejectRecord(ordinal int64, payload []byte, err error) error {
 		Payload: payload,
 	})
 	if stop == nil {
+		r.trace.Refused(ordinal, tracing.Dropped, "")
 		r.ledger.noteRefused(ordinal, false)
 	}
 
@@ -169,6 +173,7 @@ func (r *refuser) copyDeadLetter(batch *message.Batch, i int, err error, verdict
 	letter := deadLetter{Verdict: verdictOn(batch, i), place: r.recordPlace(n), cause: err.Error(), entry: r.entries.End, idSuffix: r.entries.IDSuffix,
 		needsVerdict: verdict || r.varies, record: message.NewBatch()}
 	letter.record.AppendFrom(batch, i)
+	r.trace.Refused(n, tracing.DeadLettered, letter.entry)
 	r.ledger.noteRefused(n, true)
 	return letter
 }

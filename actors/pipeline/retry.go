@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
+	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -21,6 +22,7 @@ type retrier struct {
 	policy *connectors.WritePolicy
 	claim  *connectors.Claim
 	stats  *Stats
+	trace  tracing.Output
 	// hasDLQ means that a message becomes a dead letter when all its attempts have failed.
 	hasDLQ     bool
 	isStateful bool // writer is a StatefulWriter
@@ -33,7 +35,7 @@ type retrier struct {
 // newRetrier returns a retrier whose refusals r will handle.
 func (r *refuser) newRetrier(writer connectors.PlainWriter, policy *connectors.WritePolicy) *retrier {
 	_, isStateful := writer.(connectors.StatefulWriter)
-	return &retrier{writer: writer, policy: policy, claim: r.Claim, stats: r.Stats, hasDLQ: r.DeadLetters != nil, isStateful: isStateful}
+	return &retrier{writer: writer, policy: policy, claim: r.Claim, stats: r.Stats, trace: r.trace, hasDLQ: r.DeadLetters != nil, isStateful: isStateful}
 }
 
 // answerWith passes the replies of the output to answer, if it has any.
@@ -186,7 +188,10 @@ func withFollowers(failed, others []connectors.RowError, batch *message.Batch, e
 // writeOnce makes one attempt to write a range.
 func (r *retrier) writeOnce(ctx context.Context, batch *message.Batch, s rowRange) (err error) {
 	began := r.stats.startWrite()
-	defer func() { r.stats.finishWrite(began, s.to-s.from, err, r.isStateful) }()
+	defer func() {
+		r.stats.finishWrite(began, s.to-s.from, err, r.isStateful)
+		r.trace.Attempted(batch, s.from, s.to, err)
+	}()
 
 	limit := r.policy.AttemptTimeout
 	if limit == 0 {

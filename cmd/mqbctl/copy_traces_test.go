@@ -1,0 +1,31 @@
+package main
+
+import (
+	"bytes"
+	"compress/gzip"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+)
+
+func TestACopySendsItsSpansBeforeItExits(t *testing.T) {
+	t.Parallel()
+	var spans atomic.Int64
+	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if plain, err := gzip.NewReader(r.Body); err == nil && r.Header.Get("Content-Encoding") == "gzip" {
+			body, _ := io.ReadAll(plain)
+			spans.Add(int64(bytes.Count(body, []byte("mqb.outcome"))))
+		}
+	}))
+	defer collector.Close()
+
+	dir := t.TempDir()
+	cmd := ctlProcess(t, "copy", "--data-dir", filepath.Join(dir, "state"), csvFile(t, dir, 5000)+"|otel", filepath.Join(dir, "out.jsonl"))
+	cmd.Env = append(cmd.Env, "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT="+collector.URL, "OTEL_EXPORTER_OTLP_COMPRESSION=gzip")
+	if err := cmd.Run(); err != nil || spans.Load() != 10_000 {
+		t.Errorf("%d spans, %v", spans.Load(), err)
+	}
+}
