@@ -1,53 +1,111 @@
 package builtin_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/route"
 )
 
-// In a list of middlewares, the last one runs first. On a command line, the first one does.
-func TestStepsAreShownInTheOrderInWhichTheyRun(t *testing.T) {
+// storedRoute decodes a file, and then its first route as a cluster stores it.
+func storedRoute(t *testing.T, text string, overrides ...route.Override) *route.Spec {
+	t.Helper()
+	file, err := route.Decode("r.yaml", []byte(text), builtin.Registry(), route.Options{Overrides: overrides})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	spec, err := route.DecodeRoute("r", file.Routes[0].Normalized(), builtin.Registry())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	return spec
+}
+
+func runningOrder(spec *route.Spec) string {
+	return strings.Join(route.Infer(spec, builtin.Registry()).Steps, " ")
+}
+
+func TestStepsAndMiddlewaresMixInReferences(t *testing.T) {
 	t.Parallel()
-	f, err := route.Decode("r.yaml", []byte(`
-input: {file: {path: in}, middlewares: [{id: "${payload:id}"}, {filter: a > 1}]}
-output: {file: {path: out}, middlewares: [{retry: {}}, {delay: {delay_ms: 1}}, {transform: {mapping: {a: a}}}]}
-`), builtin.Registry(), route.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	const want = "file → filter → id → transform → delay → file (retry)"
-	if got := strings.Join(route.Infer(f.Routes[0], builtin.Registry()).Steps, " → "); got != want {
-		t.Errorf("got %s", got)
-	}
-
-	spec, err := route.Copy{Name: "c", Source: "in|filter?a > 1|id?${payload:id}", Destination: "out|transform?mapping={\"a\":\"a\"}|delay?delay_ms=1|retry"}.Spec(builtin.Registry())
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	if got := strings.Join(route.Infer(spec, builtin.Registry()).Steps, " → "); got != want {
-		t.Errorf("of a copy: %s", got)
+	for _, shared := range []string{"steps: [{filter: a}, compression]", "middlewares: [compression, {filter: a}]"} {
+		for _, own := range []string{"steps: [{transform: {expression: a}}, {delay: {delay_ms: 1}}]", "middlewares: {1: {transform: {expression: a}}, 0: {delay: {delay_ms: 1}}}"} {
+			spec := storedRoute(t, fmt.Sprintf("publishers: {i: {static: x, %s}, o: {null: {}, %[1]s}}\nr: {input: {ref: i, %s}, output: {ref: o, %[2]s}}", shared, own))
+			if got := runningOrder(spec); got != "static filter compression transform delay transform delay filter compression null" {
+				t.Errorf("%s and %s: %s", shared, own, got)
+			}
+		}
 	}
 }
 
-// Hazard: an archive turns out to be unreadable only when it is needed.
-func TestBinaryPayloadsInRawFilesGetAWarning(t *testing.T) {
+func TestTheStepsOfACopyRunFromLeftToRight(t *testing.T) {
 	t.Parallel()
-	for _, step := range []string{"compression: {}", "pack: {}", "encryption: {key: " + strings.Repeat("A", 43) + "=}"} {
-		for _, format := range []string{"raw", "normal"} {
-			text := "r: {input: {static: x}, output: {file: {path: out, format: " + format + "}, middlewares: [{" + step + "}]}}"
-			file, err := route.Decode("r.yaml", []byte(text), builtin.Registry(), route.Options{})
-			if err != nil {
-				t.Fatal(err)
-			}
+	spec, err := route.Copy{Name: "r", Source: "a|compression|unpack", Destination: "b|pack|compression", Filter: "a"}.Spec(builtin.Registry())
+	if err != nil {
+		t.Fatal(err)
+	}
 
-			if strings.Contains(strings.Join(file.Warnings, ""), "unreadable") != (format == "raw") {
-				t.Errorf("%s into %s: warnings %q", step, format, file.Warnings)
-			}
+	for key, text := range map[string]string{"steps:": spec.Masked(), "middlewares:": spec.Normalized()} {
+		if got := runningOrder(storedRoute(t, text)); got != "file compression unpack filter pack compression file" || !strings.Contains(text, key) {
+			t.Errorf("%s of\n%s", got, text)
 		}
+	}
+}
+
+func TestErrorsNameTheStepAsItIsWritten(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{
+		"input: {static: x, steps: [{filter: a}, {filter: b}, {filter: a >}]}":                 "input.steps[2].filter: ",
+		"input: {static: x, steps: [], middlewares: []}":                                       "input.middlewares: cannot be used together with steps",
+		"input: {static: x, step: []}":                                                         `did you mean "steps"`,
+		"input: {static: x}\noutput: {reader: {static: x, steps: [{filter: a}]}}":              "output.reader.steps: cannot be used on an input inside",
+		"input: {static: x}\noutput: {fanout: [{null: {}, steps: [retry, {dlq: {}}]}]}":        "output.fanout[0].steps[1].dlq",
+		"publishers: {i: {static: x, middlewares: [], steps: []}}\ninput: {ref: i, steps: []}": "input.steps: cannot be used together with middlewares",
+	} {
+		if _, err := route.Decode("r.yaml", []byte(text), builtin.Registry(), route.Options{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
+func TestRetryAndDLQWorkInAnyOrderAndTimeoutLimitsWhatFollows(t *testing.T) {
+	t.Parallel()
+	for steps, perAttempt := range map[string]time.Duration{"retry, timeout, {dlq: {endpoint: null}}": time.Second, "{dlq: {endpoint: null}}, timeout, retry": 0} {
+		spec := storedRoute(t, "input: {static: x}\noutput: {null: {}, steps: ["+steps+"]}", route.Override{Name: "MQB__R__OUTPUT__STEPS__1__TIMEOUT__TIMEOUT_MS", Value: "1000"})
+		policy := builtin.Registry().WritePolicy(spec, spec.Outputs()[0])
+		if policy.Retry == nil || policy.DeadLetters == nil || policy.AttemptTimeout != perAttempt || policy.Timeout != time.Second-perAttempt {
+			t.Errorf("%s: %+v", steps, policy)
+		}
+	}
+}
+
+func TestADiffComparesStepsInTheirRunningOrder(t *testing.T) {
+	t.Parallel()
+	old := storedRoute(t, "input: {static: x, middlewares: [{otel: {headers: {a: sesame}}}, {filter: b}, {filter: a}]}")
+	next := storedRoute(t, "input: {static: x, steps: [{filter: a}, {filter: b}, {otel: {headers: {a: simsim}}}]}", route.Override{Name: "MQB__R__INPUT__STEPS__0__FILTER", Value: "c"})
+
+	if got := fmt.Sprint(route.Diff(old, next)); got != `[{input middlewares steps} {input.steps[0].filter a c} {input.steps[2].otel.headers "***" "***"}]` {
+		t.Error(got)
+	}
+}
+
+func TestStoredHashesDoNotDependOnTheKeyOfTheList(t *testing.T) {
+	t.Parallel()
+	hashes := func(first, second string) (text string) {
+		spec := storedRoute(t, fmt.Sprintf("input: {file: {path: in}, %s}\noutput: {switch: {metadata_key: k, cases: {a: {file: {path: out}, %[1]s}, b: {file: {path: out}, %s}}}}", first, second))
+		for _, leg := range spec.Outputs() {
+			text += fmt.Sprintln(leg.Name, spec.Output.Fingerprint(), leg.Endpoint.ContentFingerprint(), leg.Conditions(spec, builtin.Registry()))
+		}
+
+		return text
+	}
+
+	const steps, middlewares = "steps: [{transform: {expression: a}}, compression]", "middlewares: [compression, {transform: {expression: a}}]"
+	if old, next := hashes(middlewares, middlewares), hashes(steps, middlewares); old != next {
+		t.Errorf("%s became %s", old, next)
 	}
 }
