@@ -45,6 +45,7 @@ type deferredCommitter struct {
 	timer             optionalTimer
 
 	hasWritten bool // this run has written a record
+	completion
 }
 
 // bulkPause is how long a BulkWriter waits for the next batch. It is enough for an input with a backlog. It
@@ -68,6 +69,10 @@ func newDeferredCommitter(r *outputRun, writer connectors.PlainWriter, rec check
 	if r.answer != nil {
 		committer.writer.answerWith(r.answer)
 	}
+
+	committer.completer, _ = writer.(completer)
+	committer.restUntil = time.Now()
+	committer.scheduleCompletion() // an earlier run may have crashed
 
 	return committer
 }
@@ -157,7 +162,7 @@ func (c *deferredCommitter) writeBatch(ctx context.Context, batch *message.Batch
 			return err
 		}
 
-		return stop
+		return cmp.Or(c.complete(ctx), stop)
 	}
 
 	if c.deadLetters.isFull() || c.record.isVolatile {
@@ -270,11 +275,13 @@ func (c *deferredCommitter) keepFinished(unwritten *unwrittenError, batch *messa
 	return cmp.Or(c.out.handleRefused(batch, refused, letters, true), unwritten.err)
 }
 
-// setTimer sets the timer to the earlier of writeAt and commitAt.
+// setTimer sets the timer to the earliest of writeAt, commitAt and completeAt.
 func (c *deferredCommitter) setTimer() {
 	at := c.writeAt
-	if at.IsZero() || !c.commitAt.IsZero() && c.commitAt.Before(at) {
-		at = c.commitAt
+	for _, other := range [...]time.Time{c.commitAt, c.completeAt} {
+		if at.IsZero() || !other.IsZero() && other.Before(at) {
+			at = other
+		}
 	}
 
 	if at.IsZero() {
@@ -293,6 +300,10 @@ func (c *deferredCommitter) onTimer(ctx context.Context) error {
 		if err := c.writeBuffered(ctx); err != nil {
 			return err
 		}
+	}
+
+	if !c.completeAt.IsZero() && !now.Before(c.completeAt) {
+		return c.complete(ctx)
 	}
 
 	if !c.commitAt.IsZero() && !now.Before(c.commitAt) {
@@ -354,6 +365,7 @@ func (c *deferredCommitter) commit(ctx context.Context) error {
 	hook.At("after.position-committed")
 	c.out.Stats.countDurable(c.written)
 	c.written = tally{}
+	c.scheduleCompletion()
 	return nil
 }
 

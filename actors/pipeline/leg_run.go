@@ -125,7 +125,7 @@ func (l *legRun) writeLoop(ctx context.Context, otherFailed <-chan struct{}) err
 				return ctx.Err()
 			}
 
-			return l.committer.flush(ctx)
+			return flushAndComplete(ctx, l.committer)
 		case <-l.committer.timerC():
 			if err := l.committer.onTimer(ctx); err != nil {
 				return err

@@ -150,7 +150,7 @@ func (c *legsCommitter) takeBatch(ctx context.Context, batch *message.Batch, let
 		}
 
 		// A rule stops the route at a record. Commit everything before it.
-		return cmp.Or(c.flush(ctx), err)
+		return cmp.Or(flushAndComplete(ctx, c), err)
 	}
 
 	if c.pendingDecisions() >= maxPendingDecisions {

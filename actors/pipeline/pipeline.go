@@ -417,6 +417,12 @@ func (r *run) finishInput(ctx context.Context, endNumber int) error {
 		}
 	}
 
+	if r.Claim.Spec.ExitOnEmpty {
+		if err := completeOutput(ctx, r.committer); err != nil {
+			return err
+		}
+	}
+
 	r.ends.endReached(endNumber)
 	return nil
 }
@@ -434,7 +440,7 @@ func (r *run) writeLoop(ctx context.Context, in <-chan item) error {
 					return ctx.Err()
 				}
 
-				if err := r.committer.flush(ctx); err != nil {
+				if err := flushAndComplete(ctx, r.committer); err != nil {
 					return err
 				}
 
@@ -479,7 +485,7 @@ func (r *run) writeLoop(ctx context.Context, in <-chan item) error {
 			}
 
 			if (r.FinishOnly || isLast) && r.committer.inheritedDone() {
-				if err := r.committer.flush(ctx); err != nil {
+				if err := flushAndComplete(ctx, r.committer); err != nil {
 					return err
 				}
 
