@@ -44,8 +44,9 @@ type typedState struct {
 // For a pipe, the spool has no name, and Complete writes to the pipe.
 type typedWriter struct {
 	ownedFile
-	isPipe bool
-	life   wait.Lifetime
+	isPipe    bool
+	isClaimed bool // the file and its spool belong to this run
+	life      wait.Lifetime
 
 	mu     sync.Mutex // each call holds it, so that Close waits
 	spool  *container.Spool
@@ -298,7 +299,7 @@ func (w *typedWriter) replaceVisible(ctx context.Context, spooled container.Spoo
 	}
 
 	hook.At("append.joined")
-	if err := commit(w.encodeState(stat, container.SpoolState{Schema: spooled.Schema})); err != nil {
+	if err := commit(w.encodeState(stat, spooled.Cleared())); err != nil {
 		return err
 	}
 
@@ -386,7 +387,7 @@ func (w *typedWriter) Close() error {
 
 // removeEmpty removes files without committed records. Without bytes, the visible one is not valid.
 func (w *typedWriter) removeEmpty() {
-	if w.isPipe || w.synced > 0 || w.checkVisible() != nil {
+	if !w.isClaimed || w.synced > 0 || w.checkVisible() != nil {
 		return
 	}
 

@@ -38,18 +38,17 @@ func (w *typedWriter) open(ctx context.Context) error {
 	}
 
 	if w.isPipe {
-		err = w.openPipe(ctx, &state)
-	} else {
-		err = w.restoreFiles(ctx, &state)
+		return w.openPipe(ctx, state)
 	}
 
-	if err != nil {
-		return err
-	}
+	return w.restoreFiles(ctx, state)
+}
 
+// openSpool also checks that records can be added to the visible file.
+func (w *typedWriter) openSpool(ctx context.Context, state container.SpoolState) (err error) {
 	cfg := w.sink.cfg
 	options := container.Options{Format: container.Format(cfg.Format), Compression: cfg.Compression, Settings: cfg.SchemaConfig, Log: w.claim.Log}
-	if w.spool, err = container.NewSpool(ctx, options, &w.stored, state.Spool, w.visible()); err != nil && ctx.Err() == nil {
+	if w.spool, err = container.NewSpool(ctx, options, &w.stored, state, w.visible()); err != nil && ctx.Err() == nil {
 		return connectors.Permanent(w.wrapError("append to", err), "write to another file")
 	}
 
@@ -75,7 +74,7 @@ func (w *typedWriter) readState() (state typedState, _ error) {
 	return state, nil
 }
 
-func (w *typedWriter) openPipe(ctx context.Context, state *typedState) (err error) {
+func (w *typedWriter) openPipe(ctx context.Context, state typedState) (err error) {
 	switch {
 	case !w.claim.Spec.ExitOnEmpty:
 		return connectors.Permanent(w.wrapError("write", errors.New("a pipe gets its file at the end of the input")), "set exit_on_empty, or copy with --drain")
@@ -83,13 +82,15 @@ func (w *typedWriter) openPipe(ctx context.Context, state *typedState) (err erro
 		return connectors.Permanent(w.wrapError("write", errors.New("an earlier run has ended before it wrote its records")), "reset the position, or copy with --no-resume")
 	}
 
-	*state = typedState{}
-	w.file, err = w.sink.openPipe(ctx, w.claim, w.claim.Spec)
-	return err
+	if w.file, err = w.sink.openPipe(ctx, w.claim, w.claim.Spec); err != nil {
+		return err
+	}
+
+	return w.openSpool(ctx, container.SpoolState{})
 }
 
 // restoreFiles locks the file, and returns it and its spool to their committed state.
-func (w *typedWriter) restoreFiles(ctx context.Context, state *typedState) error {
+func (w *typedWriter) restoreFiles(ctx context.Context, state typedState) error {
 	if w.claim.Spec.SharedStorage {
 		return errSharedAppend
 	}
@@ -111,16 +112,20 @@ func (w *typedWriter) restoreFiles(ctx context.Context, state *typedState) error
 	}
 
 	if isOwn && hasRecords {
-		if err := w.restoreVisible(*state); err != nil {
+		if err := w.restoreVisible(state); err != nil {
 			return err
 		}
 	} else {
-		*state = typedState{}
+		state = typedState{}
 	}
 
 	// Whoever deleted the file has given up its spool too.
 	if info, err := os.Stat(w.spoolPath()); err == nil && info.Size() > 0 && !isOwn && !w.nameDirty {
 		return connectors.Permanent(w.wrapError("write", errors.New("an earlier copy or route has not finished it")), "resume that one, or delete "+w.spoolPath()+" to give up its records")
+	}
+
+	if err := w.openSpool(ctx, state.Spool); err != nil {
+		return err
 	}
 
 	if err := w.claimFile(own, state.V != 0, w.stat.Size, w.claim.Spec.ExistingParts == "skip" || letter.IsReplay(w.claim.Partition)); err != nil {
@@ -156,7 +161,7 @@ func (w *typedWriter) restoreVisible(state typedState) error {
 // restoreSpool cuts off what was not committed. It removes an empty spool instead, which may be another
 // name of the visible file.
 func (w *typedWriter) restoreSpool(length int64) error {
-	w.synced = length
+	w.synced, w.isClaimed = length, true
 	if err := removeIfExists(w.nextPath()); err != nil {
 		return classifyError(err)
 	}

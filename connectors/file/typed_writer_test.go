@@ -140,6 +140,21 @@ func TestTypedFileGetsTheLastSchema(t *testing.T) {
 	})
 }
 
+func TestExistingParquetFileKeepsItsTypes(t *testing.T) {
+	cfg := Config{Path: filepath.Join(t.TempDir(), "a"), Format: format.Parquet}
+	write(t, cfg.Path, encodeTyped(t, cfg.Format, `{"n":1,"unset":null,"list":[1]}`))
+	r := newTypedRig(t, cfg)
+	for range 2 {
+		wantFailure(t, r.writer.Write(t.Context(), batchOf(`{"n":1.5}`, `{"n":"x"}`, `{"list":["x"]}`), 0, 3), connectors.ClassData, "3 records refused")
+		r.commit(`{"n":"2","unset":"x","new":true}`)
+		r.complete()
+		must(t, r.restart())
+	}
+
+	const added = `{"n":2,"unset":"x","list":null,"new":true}`
+	wantRecords(t, r.complete(), []string{`{"n":1,"unset":null,"list":[1],"new":null}`, added, added})
+}
+
 func TestParquetRowGroupsOutgrowCommits(t *testing.T) {
 	r := newTypedRig(t, Config{Path: filepath.Join(t.TempDir(), "a"), Format: format.Parquet})
 	for i := range 100 {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/typed"
+	"github.com/mqbridge/mqb/internal/typed/tabular"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -35,6 +36,13 @@ type SpoolState struct {
 	First Segment `json:"first,omitzero"`
 	// Schema is the State of the encoder.
 	Schema []byte `json:"schema,omitempty"`
+	// KeepsTypes means that the file existed before. One odd value must not turn its numbers into text.
+	KeepsTypes bool `json:"keeps_types,omitempty"`
+}
+
+// Cleared returns the state without its records.
+func (s SpoolState) Cleared() SpoolState {
+	return SpoolState{Schema: s.Schema, KeepsTypes: s.KeepsTypes}
 }
 
 // IsOneFile reports whether the spool needs no Join.
@@ -68,6 +76,7 @@ type recentSegment struct {
 // NewSpool continues a spool. base is the file that the records will be added to, and may be empty.
 func NewSpool(ctx context.Context, options Options, file SpoolFile, state SpoolState, base *io.SectionReader) (_ *Spool, err error) {
 	if base.Size() > 0 && len(state.Schema) == 0 {
+		state.KeepsTypes = true
 		if options, state.Schema, err = options.adopt(ctx, base); err != nil {
 			return nil, err
 		}
@@ -76,6 +85,10 @@ func NewSpool(ctx context.Context, options Options, file SpoolFile, state SpoolS
 	encoder, err := options.NewEncoder(state.Schema)
 	if err != nil {
 		return nil, err
+	}
+
+	if widening, ok := encoder.(*tabular.Encoder); ok && state.KeepsTypes {
+		widening.PinTypes()
 	}
 
 	return &Spool{options: options, file: file, encoder: encoder, state: state}, nil
@@ -213,7 +226,7 @@ func (s *Spool) Flush() (SpoolState, error) {
 }
 
 // Clear forgets the flushed records, but not their schema.
-func (s *Spool) Clear() { s.state = SpoolState{Schema: s.state.Schema} }
+func (s *Spool) Clear() { s.state = s.state.Cleared() }
 
 // Close ends the goroutines of the encoder.
 func (s *Spool) Close() { s.encoder.Discard() }
