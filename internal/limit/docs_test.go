@@ -53,6 +53,7 @@ var constants = map[string]string{
 	"the header of a CSV output":                          "connectors/format/append.go:MaxHeader",
 	"levels of `csv.nested: flatten`":                     "connectors/format/csv_encoder.go:maxFlatten",
 	"a `delimiter`":                                       "connectors/format/format.go:maxDelimiter",
+	"a Parquet or Avro file in a pipe or in `.gz`":        "connectors/file/typed_unpack.go:maxUnpackedBytes",
 	"the window of a zstd file, with enough `--memory`":   "internal/codec/reader.go:MaxWindow",
 	"a batch after `compression`, `unpack` or `debezium`": "middleware/compression.go:maxBatchBytes",
 	"a row that `debezium` decodes":                       "middleware/internal/debezium/decoder_values.go:maxRowBytes",
