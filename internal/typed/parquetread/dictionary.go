@@ -8,6 +8,8 @@ import (
 	"github.com/mqbridge/mqb/internal/wording"
 )
 
+const plainDictionary = format.PlainDictionary //nolint:staticcheck // many writers still use it
+
 // maxSpelledBytes limits the JSON that the dictionaries of all columns keep together.
 const maxSpelledBytes = 8 << 20
 
@@ -28,7 +30,7 @@ type dictionary struct {
 
 func (c *column) readDictionary(h *pageHeader) {
 	d := &c.dictionary
-	if h.encoding != format.Plain && h.encoding != format.PlainDictionary {
+	if h.encoding != format.Plain && h.encoding != plainDictionary {
 		failEncoding(h.encoding)
 	}
 

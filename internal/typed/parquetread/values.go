@@ -29,7 +29,7 @@ func (c *column) openValues(encoding format.Encoding, data cursor) valueDecoder 
 	case len(data) == 0, encoding == format.Plain && !isBool: // a page of nulls may lack even its encoding's header
 		d.plain = plainValues{rest: data, width: c.width}
 		return &d.plain
-	case encoding == format.RLEDictionary, encoding == format.PlainDictionary:
+	case encoding == format.RLEDictionary, encoding == plainDictionary:
 		c.dictionary.indexes.reset(data[1:], int(data[0]))
 		c.isSpelled = c.dictionary.isSpelled
 		return &c.dictionary
