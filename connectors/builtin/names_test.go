@@ -33,7 +33,7 @@ var otherMeanings = map[string][]string{
 	"cluster/host/host.go":         {"metrics"},                         // a server
 	"route/infer":                  {"dlq", "memory"},                   // that leg, and a store that doesn't exist
 	"route/store.go":               {"kafka", "memory"},                 // stores that don't exist
-	"route/spec.go":                {"dlq"},                             // a value of on_error
+	"route/spec.go":                {"dlq", "drop"},                     // values of on_error
 	"middleware/random_panic.go":   {"timeout"},                         // a mode
 	"route/access.go":              {"file"},                            // a tag of fields
 	"route/application.go":         {"id", "response"},                  // keys of mq-bridge
@@ -46,6 +46,9 @@ var otherMeanings = map[string][]string{
 	"cluster/api/client/client.go": {"http"},                            // the scheme of the API
 
 	"route/internal/expr/definitions.go": {"filter", "replace", "set", "split"}, // functions of expressions
+	"route/capabilities.go":              {"drop", "split"},                     // shapes
+	"middleware/":                        {"drop"},                              // a value of on_error
+	"cluster/catalog/apply.go":           {"keep"},                              // a position
 }
 
 func mayName(file, name string) bool {
