@@ -201,9 +201,18 @@ func TestGivenTypesComeFirstAndReplaceStoredOnes(t *testing.T) {
 	}
 }
 
+func TestCastFieldsKeepTheirPlaces(t *testing.T) {
+	t.Parallel()
+	cast := &message.Table{Rest: cells.Rest, Columns: []message.Column{{Name: "c", Type: message.TypeText}, {Name: "a", Type: message.TypeBool}}}
+	encoder := newTestEncoder(t, given(""), nil)
+	if encoder.writeAll(batchOf(cast, `{"a":true,"b":"1","c":"2"}`)); encoder.spy.types != "a: boolean, b: int64, c: string" {
+		t.Errorf("got %s", encoder.spy.types)
+	}
+}
+
 func TestChangesAreRowsWithWarnings(t *testing.T) {
 	t.Parallel()
-	table := &message.Table{Columns: []message.Column{{Name: "doc", Type: message.TypeJSON}, {Name: "id", Type: message.TypeInt, Size: 32}}}
+	table := &message.Table{System: message.SystemPostgres, Columns: []message.Column{{Name: "doc", Type: message.TypeJSON}, {Name: "id", Type: message.TypeInt, Size: 32}}}
 	batch := message.NewBatch()
 	for range 2 {
 		add(batch, table, `{"id":1}`).Describe(table, message.OpDelete)

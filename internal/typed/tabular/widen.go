@@ -23,6 +23,13 @@ var errTooManyFields = fmt.Errorf("the record's new fields would exceed the limi
 func widen(root *field, payload []byte, table *message.Table) (*field, error) {
 	var w widener
 	root = root.clone()
+	if table != nil && table.System == "" {
+		// Only steps have typed these columns, so their order means nothing.
+		for members, _ := jsontext.NewMembers(payload); w.added <= maxFields && members.Next(); {
+			w.member(root, string(jsontext.AppendUnescaped(nil, members.Name)))
+		}
+	}
+
 	if err := w.addMembers(root, payload, tableSource(table), 0); err != nil {
 		return nil, err
 	}
