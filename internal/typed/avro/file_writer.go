@@ -94,14 +94,6 @@ func (s *fileSet) End() error {
 
 func (s *fileSet) Discard() { s.files = nil }
 
-// EmptyFile returns a container file without records.
-func EmptyFile(schema *Schema, compression string) ([]byte, error) {
-	set, err := newFileSet(compression)
-	set.header.Schema = schema
-
-	return set.header.append(nil), err
-}
-
 type schemaEncoder struct {
 	fileSet
 	encoder encoder

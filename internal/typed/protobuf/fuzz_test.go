@@ -45,6 +45,8 @@ func FuzzDecode(f *testing.F) {
 }
 
 func libraryReads(data []byte, target proto.Message) bool {
+	defer func() { _ = recover() }() // it panics if the key of a map entry repeats with another wire type
+
 	return proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(data, target) == nil
 }
 
