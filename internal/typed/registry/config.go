@@ -7,6 +7,7 @@ package registry
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"net/url"
 	"slices"
 	"strconv"
@@ -58,7 +59,7 @@ type OAuth2 struct {
 type Choice struct {
 	Subject     string      `yaml:"subject" doc:"The subject, instead of one by subject_strategy. On an output it may be a template."`
 	Strategy    string      `yaml:"subject_strategy" default:"topic" enum:"topic|record|topic_record" doc:"How subjects are named. topic: TOPIC-value or TOPIC-key. record: the full name of the record. topic_record: TOPIC-NAME."`
-	Version     string      `yaml:"version" doc:"A version of the subject: a number or latest. On an input, all records get the form of this version."`
+	Version     any         `yaml:"version" doc:"A version of the subject: a number or latest. On an input, all records get the form of this version."`
 	Schema      any         `yaml:"schema" doc:"A schema, as text or YAML. On an input, all records get its form."`
 	SchemaFile  string      `yaml:"schema_file" names:"file" doc:"A file with the schema. Each node reads it when the route starts."`
 	Type        string      `yaml:"type" default:"auto" enum:"auto|avro|protobuf|json" doc:"The type of schema or schema_file."`
@@ -190,8 +191,8 @@ func (c *Config) UseEndpoint(settings map[string]string, outputs []route.SinkCap
 	encodesKeys := isOutput && c.keyMode() == keysEncoded
 
 	const noTopic = "is required, because this endpoint has no topic to name it after"
-	refuse(c.topic == "" && c.needsTopic() && (isOutput || c.Version != ""), "subject", noTopic, "for example orders-value")
-	refuse(c.topic == "" && c.Key.needsTopic() && (encodesKeys || c.Key.Version != ""), "key.subject", noTopic, "for example orders-key")
+	refuse(c.topic == "" && c.needsTopic() && (isOutput || c.version() != ""), "subject", noTopic, "for example orders-value")
+	refuse(c.topic == "" && c.Key.needsTopic() && (encodesKeys || c.Key.version() != ""), "key.subject", noTopic, "for example orders-key")
 	refuse(encodesKeys && ownKey != "", "key", "has no effect, because partition_key replaces the key", "remove partition_key, and name the fields in key.fields")
 
 	return cmp.Or(errs...)
@@ -202,7 +203,7 @@ func (c *Config) CheckFiles() error { return cmp.Or(c.check(), c.Key.check()) }
 
 func (c *Config) choosesKeySchema() bool {
 	key := &c.Key
-	return key.isGiven() || key.Version != "" || key.Message != "" || key.namesSubject() || c.side == route.Output && len(key.Fields) > 0
+	return key.isGiven() || key.version() != "" || key.Message != "" || key.namesSubject() || c.side == route.Output && len(key.Fields) > 0
 }
 
 func (c *Config) keyMode() string {
@@ -231,9 +232,18 @@ func (c *Choice) isGiven() bool      { return c.Schema != nil || c.SchemaFile !=
 func (c *Choice) namesSubject() bool { return c.Subject != "" || c.Strategy != byTopic }
 func (c *Choice) needsTopic() bool   { return c.Subject == "" && c.Strategy != byRecord }
 
+// version returns "" if none is set.
+func (c *Choice) version() string {
+	if c.Version == nil {
+		return ""
+	}
+
+	return fmt.Sprint(c.Version)
+}
+
 // varies reports whether another run may use another schema.
 func (c *Choice) varies(isWritten bool) bool {
-	return c.SchemaFile != "" || len(c.ImportPaths) > 0 || c.Version == latest || isWritten && c.Version == "" && !c.isGiven()
+	return c.SchemaFile != "" || len(c.ImportPaths) > 0 || c.version() == latest || isWritten && c.version() == "" && !c.isGiven()
 }
 
 // subjectOf returns the subject for a topic, which is the result of Subject if that is set. role is key or value.
@@ -251,9 +261,9 @@ func (c *Choice) subjectOf(topic, role, record string) string {
 }
 
 func (c *Choice) validate(refuse route.Refuser, side route.Side, path string) {
-	number, err := strconv.ParseUint(c.Version, 10, 31)
-	refuse(c.Version != "" && c.Version != latest && (err != nil || number == 0), path+"version", "must be latest or a number from 1", "")
-	refuse(c.Version != "" && c.isGiven(), path+"version", "cannot be combined with a given schema", "remove one of them")
+	number, err := strconv.ParseUint(c.version(), 10, 31)
+	refuse(c.version() != "" && c.version() != latest && (err != nil || number == 0), path+"version", "must be latest or a number from 1", "")
+	refuse(c.version() != "" && c.isGiven(), path+"version", "cannot be combined with a given schema", "remove one of them")
 	refuse(c.Schema != nil && c.SchemaFile != "", path+"schema_file", "cannot be combined with schema", "remove one of them")
 	refuse(c.Subject != "" && c.Strategy != byTopic, path+"subject_strategy", "cannot be combined with subject", "remove one of them")
 	refuse(c.Strategy != byTopic && c.Message == "" && !c.isGiven(), path+"subject_strategy", "needs the name of the record", "set message, schema or schema_file")
@@ -265,9 +275,9 @@ func (c *Choice) validate(refuse route.Refuser, side route.Side, path string) {
 
 	if side == route.Input {
 		const hint = "remove it, since each message names its schema; for a reader's schema, add version"
-		refuse(c.Version == "" && c.Subject != "", path+"subject", "has no effect on an input without version", hint)
-		refuse(c.Version == "" && c.Strategy != byTopic, path+"subject_strategy", "has no effect on an input without version", hint)
-		refuse(c.Version == "" && c.Message != "" && !c.isGiven(), path+"message", "has no effect on an input without a reader's schema", hint)
+		refuse(c.version() == "" && c.Subject != "", path+"subject", "has no effect on an input without version", hint)
+		refuse(c.version() == "" && c.Strategy != byTopic, path+"subject_strategy", "has no effect on an input without version", hint)
+		refuse(c.version() == "" && c.Message != "" && !c.isGiven(), path+"message", "has no effect on an input without a reader's schema", hint)
 		refuse(destination.RefuseTemplate("subject", c.Subject) != nil, path+"subject", "cannot be a template on an input", "")
 	} else if _, err := route.CompileTemplate(c.Subject); err != nil {
 		refuse(true, path+"subject", err.Error(), "")

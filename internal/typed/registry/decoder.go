@@ -335,12 +335,12 @@ func (p *partDecoder) findReader(ctx context.Context) (*entry, error) {
 	switch {
 	case p.choice.isGiven():
 		return p.client.compileGiven(ctx, p.choice, p.role)
-	case p.choice.Version == "":
+	case p.choice.version() == "":
 		return new(entry), nil
 	}
 
 	subject := p.choice.subjectOf(cmp.Or(p.choice.Subject, p.client.config.topic), p.role, p.choice.Message)
-	reader, err := p.client.requireVersion(ctx, subject, p.choice.Version)
+	reader, err := p.client.requireVersion(ctx, subject, p.choice.version())
 	if err != nil {
 		return nil, err
 	}

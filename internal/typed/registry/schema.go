@@ -98,7 +98,9 @@ type recordType struct {
 func (s *schema) recordNamed(name string) (record recordType, err error) {
 	record.schema = s
 	if s.protobuf != nil {
-		record.message, err = s.protobuf.Message(name)
+		if record.message, err = s.protobuf.Message(name); err == nil && record.message.Indexes() == nil {
+			err = fmt.Errorf("message %s is in an imported file (use that file as the schema)", name)
+		}
 	} else if own := record.name(); name != "" && own != "" && own != name {
 		err = fmt.Errorf("message is %s, but the schema describes %s", name, own)
 	}

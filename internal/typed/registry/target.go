@@ -67,7 +67,7 @@ func (p *partEncoder) encode(ctx context.Context, dst []byte, topic string, payl
 	}
 
 	out, misfit := p.encodeWith(current, dst, payload, row)
-	if misfit == nil || p.choice.isGiven() || cmp.Or(p.choice.Version, latest) != latest {
+	if misfit == nil || p.choice.isGiven() || cmp.Or(p.choice.version(), latest) != latest {
 		return out, current, misfit
 	}
 
@@ -126,8 +126,8 @@ func (p *partEncoder) firstTarget(ctx context.Context, topic string, payload []b
 	}
 
 	subject := p.choice.subjectOf(topic, p.role, p.choice.Message)
-	if p.choice.Version != "" {
-		return p.targetIn(subject)(p.client.requireVersion(ctx, subject, p.choice.Version))
+	if p.choice.version() != "" {
+		return p.targetIn(subject)(p.client.requireVersion(ctx, subject, p.choice.version()))
 	}
 
 	found, err := p.client.byVersion(ctx, subject, latest, freshness{missing: p.began})
@@ -175,7 +175,7 @@ func (p *partEncoder) nextTarget(ctx context.Context, current *target, payload [
 		}
 	}
 
-	if p.choice.Version != "" || !p.client.config.Register || found.avro == nil || !strings.HasPrefix(found.avro.Name(), derivedNamespace) || fits(current.codec, payload, row) {
+	if p.choice.version() != "" || !p.client.config.Register || found.avro == nil || !strings.HasPrefix(found.avro.Name(), derivedNamespace) || fits(current.codec, payload, row) {
 		return current, nil
 	}
 
