@@ -1,11 +1,11 @@
 package harness
 
 import (
+	"bytes"
 	"context"
-	"encoding/base64"
 	"encoding/binary"
-	"encoding/json"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -14,11 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bufbuild/protocompile/parser"
-	"github.com/bufbuild/protocompile/reporter"
 	"github.com/twmb/franz-go/pkg/sr"
 	"github.com/twmb/franz-go/pkg/sr/srfake"
-	"google.golang.org/protobuf/proto"
 )
 
 // RegistryServer is a stand-in for a schema registry: franz-go's srfake on loopback.
@@ -90,42 +87,21 @@ func (r *RegistryServer) serve(w http.ResponseWriter, request *http.Request) {
 	switch handler := *r.answer.Load(); {
 	case handler != nil:
 		handler(w, request)
-	case request.URL.Query().Get("format") == "serialized":
-		r.serveDescriptor(w, request)
+	case request.URL.Query().Has("normalize") && strings.HasSuffix(request.URL.Path, "/versions"):
+		r.registerWithGUID(w, request)
 	default:
 		r.Store.Handler().ServeHTTP(w, request)
 	}
 }
 
-// serveDescriptor answers with a descriptor in place of Protobuf text. Python's client asks for that, and
-// srfake can't do it.
-func (r *RegistryServer) serveDescriptor(w http.ResponseWriter, request *http.Request) {
-	ordinary := httptest.NewRecorder()
-	r.Store.Handler().ServeHTTP(ordinary, request)
-
-	var answer map[string]any
-	_ = json.Unmarshal(ordinary.Body.Bytes(), &answer)
-	if text, ok := answer["schema"].(string); ok {
-		if descriptor, err := parseProto(text); err == nil {
-			answer["schema"] = base64.StdEncoding.EncodeToString(descriptor)
-		}
+// registerWithGUID answers a registration like a look-up. Python's client needs the GUID for a header, and
+// srfake gives only the id.
+func (r *RegistryServer) registerWithGUID(w http.ResponseWriter, request *http.Request) {
+	schema, _ := io.ReadAll(request.Body)
+	post := func(w http.ResponseWriter, path string) {
+		r.Store.Handler().ServeHTTP(w, httptest.NewRequestWithContext(request.Context(), request.Method, path, bytes.NewReader(schema)))
 	}
 
-	w.WriteHeader(ordinary.Code)
-	_ = json.NewEncoder(w).Encode(answer)
-}
-
-func parseProto(text string) ([]byte, error) {
-	problems := reporter.NewHandler(nil)
-	tree, err := parser.Parse("default", strings.NewReader(text), problems)
-	if err != nil {
-		return nil, err
-	}
-
-	parsed, err := parser.ResultFromAST(tree, true, problems)
-	if err != nil {
-		return nil, err
-	}
-
-	return proto.Marshal(parsed.FileDescriptorProto())
+	post(httptest.NewRecorder(), request.URL.EscapedPath())
+	post(w, strings.TrimSuffix(request.URL.EscapedPath(), "/versions"))
 }
