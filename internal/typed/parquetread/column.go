@@ -36,8 +36,9 @@ type column struct {
 	chunk       chunk
 	leftInChunk int64 // entries after the current page
 	input       window
-	page        []byte // decompressed
-	scratch     []byte // for the value decoder
+	page        []byte      // decompressed
+	scratch     []byte      // for the value decoder
+	stream      *pageStream // instead of page, if that is too large
 }
 
 func (c *column) openChunk(rows, dataEnd int64) {
@@ -55,6 +56,8 @@ func (c *column) openChunk(rows, dataEnd int64) {
 
 // trimBuffers frees the buffers beyond some bytes. It also drops the decoders, which point into them.
 func (c *column) trimBuffers(kept int64) {
+	c.closeStream()
+
 	d := &c.dictionary
 	for _, buffer := range [...]*[]byte{&c.input.buffer, &c.page, &c.scratch, &d.page, &d.offsets, &d.spelled, &d.spelledOffsets} {
 		if kept -= int64(cap(*buffer)); kept < 0 {

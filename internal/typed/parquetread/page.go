@@ -92,9 +92,16 @@ func (h *pageHeader) readVersion2(t *thriftReader) {
 	})
 }
 
+func (h *pageHeader) check(checksum uint32, offset int64) {
+	if checksum != h.checksum {
+		failDamaged("the page at byte %d has a wrong checksum", offset)
+	}
+}
+
 // readPage reads the next page of any kind. It skips a data page of at most maxSkipped entries, and
 // returns their number.
 func (c *column) readPage(maxSkipped int64) (skipped int64) {
+	c.closeStream()
 	h := readPageHeader(&c.input)
 
 	switch h.kind {
@@ -107,7 +114,10 @@ func (c *column) readPage(maxSkipped int64) (skipped int64) {
 		}
 
 		if skipped = int64(h.count); skipped > maxSkipped {
-			c.readData(&h)
+			if !c.streamPage(&h) {
+				c.readData(&h)
+			}
+
 			return 0
 		}
 	}
@@ -120,8 +130,8 @@ func (c *column) readPage(maxSkipped int64) (skipped int64) {
 func (c *column) readStored(h *pageHeader) cursor {
 	offset := c.input.offset
 	stored := c.input.take(int64(h.storedSize))
-	if h.hasChecksum && crc32.ChecksumIEEE(stored) != h.checksum {
-		failDamaged("the page at byte %d has a wrong checksum", offset)
+	if h.hasChecksum {
+		h.check(crc32.ChecksumIEEE(stored), offset)
 	}
 
 	return stored

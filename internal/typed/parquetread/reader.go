@@ -1,7 +1,7 @@
 // Package parquetread reads the records of a Parquet file as JSON.
 //
 // Each column is a cursor over one page, and a record takes its values straight from these cursors. So a
-// reader holds one page and one dictionary for each column, however large the row groups are.
+// reader holds at most one page and one dictionary for each column, however large the row groups are.
 //
 // The decoders are our own, because those of parquet-go expand whole pages and footers, and so can't keep
 // to a memory limit.

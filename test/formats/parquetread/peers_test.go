@@ -40,6 +40,31 @@ func TestFilesOfPyarrowAndDuckDB(t *testing.T) {
 	}
 }
 
+func TestPagesOfDuckDBThatExceedTheMemoryLimit(t *testing.T) {
+	t.Parallel()
+	directory := t.TempDir()
+	if out, err := exec.CommandContext(t.Context(), harness.FormatPeers(t), "testdata/write_large_pages.py", directory).CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+
+	want := bytes.Fields(readFile(t, filepath.Join(directory, "expected.json")))
+	for codec, from := range map[string]int{"snappy": 0, "zstd": 1, "gzip": 5000, "uncompressed": 9999} {
+		file := readFile(t, filepath.Join(directory, codec))
+		reader, err := parquetread.Open(bytes.NewReader(file), int64(len(file)), typed.Place{Record: int64(from)}, parquetread.Options{MaxMemory: 12 << 20})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		for _, record := range want[from:] {
+			if got, err := reader.Next(nil); err != nil || !bytes.Equal(got, record) {
+				t.Fatalf("%s: got %.100s (%v), want %.100s", codec, got, err, record)
+			}
+		}
+
+		reader.Close()
+	}
+}
+
 func checkFile(t *testing.T, path string) {
 	var want struct {
 		Types   string
