@@ -66,6 +66,7 @@ SRC and DST are paths or URIs. The scheme selects the endpoint:
   orders.csv, data/*.jsonl.gz            files; - is standard input or output
                                          (file:-?format=csv sets its format)
   out/                                   a directory of immutable part files
+  s3://bucket/prefix, gs://bucket/prefix objects; also az://container/prefix?account=a
   kafka://broker:9092/topic?group_id=g   separate brokers with commas
   nats://host:4222/subject?stream=s      JetStream
   amqp://user:pw@host?queue=q            RabbitMQ; amqps:// for TLS
