@@ -176,20 +176,17 @@ func splitMiddlewares(text string) (endpoint string, stages []string) {
 func (d *decoder) uriMiddleware(text string, line int) *node {
 	name, query, _ := strings.Cut(text, "?")
 	config := &node{line: line}
+	short, isShort := d.shortFieldOf(name)
 	switch {
 	case query == "":
+	case isShort:
+		config = d.shortQuery(short, query, line)
 	case d.takesText(name, query):
 		config.kind, config.text, config.replaced = scalarNode, d.uriValue(query, line), true
 	default:
 		config.kind = mappingNode
-		t, isKnown := d.types.Middleware(name)
-		isFree := isKnown && isFreeMapping(reflect.TypeOf(t.NewConfig()).Elem())
 		for key, value := range queryParameters(query) {
-			if isFree { // a dot is part of the key
-				d.addParameter(config, d.uriValue(key, line), textNode(d.uriValue(value, line), line))
-			} else {
-				d.setParameter(config, key, value, line)
-			}
+			d.setParameter(config, key, value, line)
 		}
 	}
 
@@ -210,11 +207,7 @@ func (d *decoder) takesText(name, query string) bool {
 	}
 
 	typ := reflect.TypeOf(config).Elem()
-	key, _, hasValue := strings.Cut(query, "=")
-	if _, isList := shortField(typ); isList {
-		return !hasValue
-	}
-
+	key, _, _ := strings.Cut(query, "=")
 	return typ.Kind() != reflect.Struct || !slices.Contains(keysOf(typ), key)
 }
 
