@@ -58,6 +58,15 @@ var packedRecords sync.Map
 
 // packRecord lets the real middleware pack the messages of a record.
 func (g *generated) packRecord(id messageID) ([]byte, error) {
+	if g.first.isList {
+		var list []byte
+		for i := range packedMessages {
+			list = append(append(list, ','), messageID{id.P, id.N, i}.payload()...)
+		}
+
+		return fmt.Appendf(nil, "[%s]", list[1:]), nil
+	}
+
 	if packed, ok := packedRecords.Load(id); ok {
 		return packed.([]byte), nil
 	}

@@ -12,6 +12,7 @@ type routePlan struct {
 	isQueue    bool
 	partitions int
 	isPacked   bool
+	isList     bool // a packed record is a JSON list
 	batchSize  int
 	workers    int
 
@@ -103,6 +104,7 @@ func (d *drawer) drawRoute() routePlan {
 		dlq:       d.oneOf("", "", "", "same", "same", "unique", "plain"),
 		isFanout:  d.oneIn(2),
 	}
+	plan.isList = plan.isPacked && plan.batchSize%2 == 0
 	plan.drops = plan.dlq == "" && d.oneIn(4)
 	plan.filtersCounts = plan.aggregate != "" && plan.partitions == 1 && d.oneIn(3)
 
@@ -147,7 +149,7 @@ func (d *drawer) drawOutput(plan *routePlan, group *groupPlan) outputPlan {
 		writeRule: d.oneOf("", "", "", "retry: {max_attempts: 2}", "buffer: {max_messages: 6, max_delay_ms: 300}"),
 	}
 	// Most of these would only be refused.
-	forbidsParts := plan.isQueue || plan.isPacked || plan.hasLookup || plan.aggregate != "" || plan.dedupKey != ""
+	forbidsParts := plan.isQueue || plan.isPacked && !plan.isList || plan.hasLookup || plan.aggregate != "" || plan.dedupKey != ""
 	if output.kind == "parts" && forbidsParts && !d.oneIn(10) {
 		output.kind = "table"
 	}
@@ -221,7 +223,8 @@ func (p *routePlan) inputMiddlewares() (list []string) {
 		stamp = `d().format("%H:%M:%S%.3f")`
 	}
 
-	add(p.isPacked, "unpack: {}")
+	add(p.isPacked && !p.isList, "unpack: {}")
+	add(p.isList, "split: {}")
 	add(p.filter == byNumber, "filter: 'n %% 7 != 3'")
 	add(p.dedupKey != "", "deduplication: {store: 'postgres://state/keys', key: '${payload:%s}', ttl_seconds: 86400}", p.dedupKey)
 	add(p.filter == byChance, "filter: 'n %% 3 != 0 or rand(100) < 50'")

@@ -163,7 +163,7 @@ func (e *editor) editMessage(dst []byte, b *message.Batch, i int) ([]byte, error
 	out = oneLine(out, len(dst))
 	if hasNewKey := e.rows.describe(r, out[len(dst):]); r.isInKey && !hasNewKey && !e.hasWarnedOfKey {
 		e.hasWarnedOfKey = true
-		e.warn("key has value", "the key of a message still contains the value of a field (add set_key or remove_key)")
+		e.warn("key has value", "the key of a message still contains the value of a field (add set_key or remove_key, and remove_metadata if the metadata repeats it)")
 	}
 
 	return out, nil

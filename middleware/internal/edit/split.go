@@ -14,7 +14,7 @@ import (
 )
 
 type splitConfig struct {
-	Field       string `yaml:"field" doc:"The field with the list. Without it, the payload is the list."`
+	Field       string `yaml:"field" short:"true" doc:"The field with the list. Without it, the payload is the list."`
 	Flatten     bool   `yaml:"flatten" default:"false" doc:"Remove the field, and add the fields of each element to the top level. If a name is taken, the record is bad."`
 	Index       string `yaml:"index" doc:"A new field for the number of the element, from 0."`
 	OnEmpty     string `yaml:"on_empty" default:"drop" enum:"drop|keep|fail" doc:"If the list is empty or null. drop: count the record as filtered. keep: make one record, with null as its element."`
