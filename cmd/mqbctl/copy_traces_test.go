@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 )
@@ -27,5 +28,17 @@ func TestACopySendsItsSpansBeforeItExits(t *testing.T) {
 	cmd.Env = append(cmd.Env, "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT="+collector.URL, "OTEL_EXPORTER_OTLP_COMPRESSION=gzip")
 	if err := cmd.Run(); err != nil || spans.Load() != 10_000 {
 		t.Errorf("%d spans, %v", spans.Load(), err)
+	}
+}
+
+func TestACopyWarnsAboutLostSpans(t *testing.T) {
+	t.Parallel()
+	collector := httptest.NewServer(http.NotFoundHandler())
+	defer collector.Close()
+
+	dir := t.TempDir()
+	r := mqbctl(t, "", "copy", "--data-dir", filepath.Join(dir, "state"), csvFile(t, dir, 2)+"|otel?endpoint="+collector.URL, filepath.Join(dir, "out.jsonl"))
+	if r.code != 0 || !strings.Contains(r.err, "otel: spans not exported") || !strings.Contains(r.err, "HTTP status 404") {
+		t.Errorf("%+v", r)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -135,9 +136,9 @@ func (t *Tracer) exportLoop(ctx context.Context) {
 func (t *Tracer) warn(problem error) bool {
 	dropped := t.dropped.Swap(0)
 	if problem != nil {
-		t.log.Warn("otel: spans not exported; records are not affected (check the collector, its endpoint and its protocol)", "dropped", dropped, "error", problem)
+		t.log.Warn("otel: spans not exported: "+problem.Error()+" (check the collector and its protocol; records are not affected)", "dropped", dropped, logging.Surprise)
 	} else if dropped > 0 {
-		t.log.Warn("otel: too many spans, so some were dropped (lower sample_ratio, or raise OTEL_BSP_MAX_QUEUE_SIZE)", "dropped", dropped)
+		t.log.Warn("otel: too many spans, so some were dropped (lower sample_ratio, or raise OTEL_BSP_MAX_QUEUE_SIZE)", "dropped", dropped, logging.Surprise)
 	}
 
 	return problem != nil || dropped > 0

@@ -109,7 +109,7 @@ func TestABoundedQueueOutlastsAnOutage(t *testing.T) {
 		pass(run, fill(message.NewBatch(), 1))
 		run.tracer.Close()
 
-		if log := r.log.String(); len(r.spans) != 52 || !strings.Contains(log, "dropped=150 error=away") || strings.Count(log, "\n") > 2 {
+		if log := r.log.String(); len(r.spans) != 52 || !strings.Contains(log, "dropped=150") || strings.Count(log, "\n") > 2 {
 			t.Errorf("%d spans, log:\n%s", len(r.spans), log)
 		}
 	})
