@@ -52,6 +52,11 @@ type source struct {
 	filling filling
 	// twoPhases is set if the first records are read in another way than later ones.
 	twoPhases bool
+	// firstPhase is the number of those records, if it isn't firstRecords.
+	firstPhase int
+	// steps come before the limiter. scale multiplies the records and the pace with -all.
+	steps []string
+	scale int
 	// unsettled returns how many messages a queue still has. It is nil for other inputs.
 	unsettled func() int
 	// change alters the input during strike n, which counts from 0. It is nil if the input only grows.

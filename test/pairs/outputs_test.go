@@ -203,7 +203,11 @@ func intoS3(t *testing.T) sink {
 
 // readObjects returns a function that reads the ids of all parts in a bucket.
 func readObjects(t *testing.T, server *harness.S3Server, bucket string, idsOf func(object []byte) []int) func() []int {
-	client, prefix := server.Client(t, bucket).API, "out/part-"
+	return readPrefix(t, server, bucket, "out/part-", func(_ string, object []byte) []int { return idsOf(object) })
+}
+
+func readPrefix(t *testing.T, server *harness.S3Server, bucket, prefix string, idsOf func(key string, object []byte) []int) func() []int {
+	client := server.Client(t, bucket).API
 	known := map[string][]int{} // by key and ETag
 	return func() (ids []int) {
 		for pages := s3.NewListObjectsV2Paginator(client, &s3.ListObjectsV2Input{Bucket: &bucket, Prefix: &prefix}); pages.HasMorePages(); {
@@ -216,7 +220,7 @@ func readObjects(t *testing.T, server *harness.S3Server, bucket string, idsOf fu
 					fleettest.Must(t, err)
 					text, err := io.ReadAll(reply.Body)
 					fleettest.Must(t, errors.Join(err, reply.Body.Close()))
-					known[version] = idsOf(text)
+					known[version] = idsOf(*object.Key, text)
 				}
 
 				ids = append(ids, known[version]...)

@@ -132,6 +132,8 @@ make pairs PAIRS=kafka-to-mysql     # only the rows of the matching pairs
 - **Strikes.** The owner stops or kills itself at a [named place](testing.md#kill-a-process-at-a-named-place), such as just before or after a commit.
 - **Freeze.** The owner sleeps past its lease of %g s, until its successor has written new records. Then it wakes up and continues its write.
 - **Changing inputs** have 50 times the records and the pace. Rows between the counted ones are deleted and updated during each strike. Their encrypted parts are read back through the input ` + "`object_store`" + `.
+- **Avro into Parquet** has 125 times the records and the pace. In the middle, a field is added and another one widened. About every ninth record is days late.
+  DuckDB reads a download of the bucket, and checks each type, value and folder. The registry is a stand-in.
 - **Local files.** An appended file has one node, which wakes up or restarts. A node that freezes inside a SQLite transaction keeps its lock, so it wakes when its lease has ended.
 - **Count.** When all records have arrived and a queue is empty, the nodes stop. The system's own client reads the output, and each id must be there once.
 - **Servers.** They are real and local, and are not struck. SQS is ElasticMQ, S3 is versitygw, and ClickHouse is its embedded engine.

@@ -1,6 +1,7 @@
 package pairs
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -8,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -85,6 +87,8 @@ func newStorm(t *testing.T, p pair) *storm {
 	s := &storm{t: t, pair: p, source: p.input.create(t), sink: p.output.create(t), workers: []string{"b", "c"}, orders: t.TempDir()}
 	if s.scale = 1; *all && s.source.change != nil {
 		s.scale = fullScale
+	} else if *all {
+		s.scale = max(1, s.source.scale)
 	}
 
 	s.struck = filepath.Join(s.orders, "struck")
@@ -124,7 +128,7 @@ func (s *storm) run() result {
 
 	for i, strike := range strikes {
 		if s.source.twoPhases && i == len(strikes)/2 {
-			s.awaitMoreThan(firstRecords * s.scale)
+			s.awaitMoreThan(cmp.Or(s.source.firstPhase, firstRecords*s.scale))
 		}
 
 		s.strike(i, strike)
@@ -144,20 +148,21 @@ func (s *storm) start() {
 	s.awaitLease("the route runs", func(lease fleet.Lease) bool { return lease.State == "running" })
 }
 
-func limiter(perSecond int) string {
-	return fmt.Sprintf(", middlewares: [{limiter: {messages_per_second: %d}}]", perSecond)
+func limiter(perSecond int) []string {
+	return []string{fmt.Sprintf("{limiter: {messages_per_second: %d}}", perSecond)}
 }
 
-func (s *storm) apply(middlewares string, batchSize int) {
+func (s *storm) apply(limit []string, batchSize int) {
+	steps := strings.Join(slices.Concat(s.source.steps, limit), ", ")
 	fleettest.Apply(s.t, s.fleet, fmt.Sprintf(`routes:
   r:
-    input: {%s%s}
+    input: {%s, steps: [%s]}
     output: {%s}
     required_delivery: %s
     batch_size: %d
     shared_storage: %t
     placement: {exclude: [%s]}
-%s`, s.source.yaml, middlewares, s.sink.yaml, s.result.claim, batchSize, len(s.workers) > 1, coordinator, s.sink.routeKeys))
+%s`, s.source.yaml, steps, s.sink.yaml, s.result.claim, batchSize, len(s.workers) > 1, coordinator, s.sink.routeKeys))
 }
 
 // feed adds records to the input, if it can still take them.
@@ -250,7 +255,7 @@ func (s *storm) finish() {
 		s.fed = s.arrived() + runningRecords
 		s.apply(limiter(20*pace), 100)
 	} else {
-		s.apply("", 100*s.scale)
+		s.apply(nil, 100*s.scale)
 	}
 
 	// If records are lost, this runs out of time, and the count says how many.

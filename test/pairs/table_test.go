@@ -26,11 +26,12 @@ type pair struct {
 
 func (p pair) name() string { return p.input.id + "-to-" + p.output.id }
 
-// quickPairs run in every test. They have outputs of each kind: transaction, key and parts.
+// quickPairs run in every test. They have outputs of each kind: transaction, key, parts and sets of parts.
 var quickPairs = []pair{
 	{postgresCursor, toSQLite},
 	{jetStream, toNATS},
 	{changingTable, toEncryptedS3},
+	{avroTopic, toLake},
 }
 
 var otherPairs = []pair{
@@ -66,6 +67,7 @@ var otherPairs = []pair{
 	{mysqlAll, toParts},
 	{mariadbSnapshot, toSQLite},
 
+	{changingTable, toFolders},
 	{postgresCursor, toMongoServer},
 	{mysqlCursor, toKafka},
 	{mariadbCursor, toAppendedFile},
