@@ -19,6 +19,8 @@ type job struct {
 	before func(ctx context.Context) error
 	count  func(ctx context.Context) (int, error)
 	lines  func(ctx context.Context, yield func(line []byte)) error
+	// file is the output, if its size is reported.
+	file string
 	// left lists the peers that cannot do the job.
 	left []skippedJob
 }
@@ -58,6 +60,7 @@ func (j job) runVariants(ctx context.Context, n int) ([]result, error) {
 			}
 
 			if i == 0 {
+				j.variants[k].name += j.sizeNote()
 				switch {
 				case len(j.variants) == 1:
 				case k == 0:

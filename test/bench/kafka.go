@@ -49,11 +49,16 @@ func (s *servers) startKafka() error {
 
 // sourceTopic returns a topic with the test data.
 func (w *work) sourceTopic(ctx context.Context) (string, error) {
+	return w.fillTopic(ctx, "orders", func(o order) []byte { return []byte(o.json()) })
+}
+
+// fillTopic returns a topic with the test data in some encoding.
+func (w *work) fillTopic(ctx context.Context, name string, encode func(order) []byte) (string, error) {
 	if err := w.startKafka(); err != nil {
 		return "", err
 	}
 
-	topic := fmt.Sprintf("orders-%d", w.rows)
+	topic := fmt.Sprintf("%s-%d", name, w.rows)
 	if w.topics[topic] {
 		return topic, nil
 	}
@@ -69,7 +74,7 @@ func (w *work) sourceTopic(ctx context.Context) (string, error) {
 
 	var failed error
 	generateOrders(w.rows, func(o order) {
-		client.Produce(ctx, &kgo.Record{Topic: topic, Value: []byte(o.json())}, func(_ *kgo.Record, err error) {
+		client.Produce(ctx, &kgo.Record{Topic: topic, Value: encode(o)}, func(_ *kgo.Record, err error) {
 			if err != nil {
 				failed = err
 			}

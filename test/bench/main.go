@@ -34,7 +34,7 @@ var (
 	runs   = flag.Int("n", 5, "number of timed runs per variant")
 	rows   = flag.Int("rows", defaultRows, "rows in the test data; Kafka jobs without peers use six times as many")
 	moves  = flag.Int("moves", 30, "number of kills and of drains in the failover benchmark")
-	only   = flag.String("only", "", "benchmarks to run, separated by commas: "+strings.Join(kindNames[:fromSystem], ", ")+", kafka-parts, "+systemNames()+", sync (or one of "+syncJobNames()+"), scale, growth (or one of its jobs, such as growth-copy) or failover; NAME-long uses ten times the rows (default: all, and jsonl-long)")
+	only   = flag.String("only", "", "benchmarks to run, separated by commas: "+strings.Join(kindNames[:fromSystem], ", ")+", kafka-parts, kafka-avro, csv-parquet, csv-parquet-zstd, parquet-jsonl, "+systemNames()+", sync (or one of "+syncJobNames()+"), scale, growth (or one of its jobs, such as growth-copy) or failover; NAME-long uses ten times the rows (default: all, and jsonl-long)")
 	built  = flag.String("bin", "", "directory with the programs to measure, such as those of an older commit (default: build them)")
 	before = flag.String("before", "", "directory with the programs of an older commit, which take turns with these in place of the other variants")
 	names  peerNames
@@ -143,6 +143,10 @@ func (w *work) runJobs(ctx context.Context, peers []peer) (left []skippedJob, er
 		entry{name: tableToJSONL.String(), make: w.exportTable},
 		entry{name: jsonlUpserted.String(), make: w.jsonlPostgres(jsonlUpserted, "JSONL → PostgreSQL, upsert by id")},
 		entry{name: "kafka-parts", make: w.kafkaFiles(kafkaToJSONL, "Kafka → parts"), alone: true},
+		entry{name: "kafka-avro", make: w.avroToJSONL, alone: true},
+		entry{name: "csv-parquet", make: w.csvToParquet("snappy")},
+		entry{name: "csv-parquet-zstd", make: w.csvToParquet("zstd")},
+		entry{name: "parquet-jsonl", make: w.parquetToJSONL},
 		entry{name: kafkaCopied.String(), make: w.kafkaPostgres, alone: true},
 	)
 	for _, s := range systems {
