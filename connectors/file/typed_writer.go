@@ -317,6 +317,7 @@ func (w *typedWriter) buildNext(ctx context.Context, spooled container.SpoolStat
 		if next, err = createHidden(w.nextPath()); err != nil {
 			return stat, err
 		}
+
 		defer next.Close()
 
 		if err := w.join(ctx, io.NewOffsetWriter(&spoolFile{File: next}, 0), filepath.Dir(w.path)); err != nil {
