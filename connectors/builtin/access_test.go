@@ -56,7 +56,7 @@ func TestEveryKeyThatNamesAFileOrAnAddressSaysSo(t *testing.T) {
 			switch names {
 			case "file", "certificate", "url", "address", "options":
 				named++
-				if f.Type != reflect.TypeFor[string]() && f.Type != reflect.TypeFor[[][2]string]() {
+				if f.Type != reflect.TypeFor[string]() && f.Type != reflect.TypeFor[[]string]() && f.Type != reflect.TypeFor[[][2]string]() {
 					t.Errorf("%s.%s: the decoder ignores the tag names on a %s: extend checkAccess", path, key, f.Type)
 				}
 			case "nothing":
