@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -133,13 +134,20 @@ func TestARouteWaitsForTheRegistryAndLosesNothing(t *testing.T) {
 			w := newWorkplace(t)
 			v1, v2 := w.registry.Register(t, "s", orderV1), w.registry.Register(t, "s", orderV2)
 			topic := w.topicWith(framed(v1, "\x02"), framed(v2, "\x04\x00"), framed(v1, "\x06"))
+
+			var asked atomic.Int64
 			w.registry.Answer(func(answer http.ResponseWriter, r *http.Request) {
-				switch w.registry.Requests() {
-				case 2, 3: // net/http repeats a request once by itself
+				var attempt int64
+				if r.URL.Path == fmt.Sprint("/schemas/ids/", v2) {
+					attempt = asked.Add(1)
+				}
+
+				switch attempt {
+				case 1, 2: // net/http repeats a request once by itself
 					panic(http.ErrAbortHandler)
-				case 4:
+				case 3:
 					http.NotFound(answer, r)
-				case 5:
+				case 4:
 					answer.WriteHeader(http.StatusServiceUnavailable)
 				default:
 					w.registry.Store.Handler().ServeHTTP(answer, r)
@@ -147,7 +155,7 @@ func TestARouteWaitsForTheRegistryAndLosesNothing(t *testing.T) {
 			})
 
 			log := w.run(append([]string{"copy", "--drain", w.uri(topic) + w.step}, args...)...)
-			if got := w.read("out.jsonl"); got != "{\"id\":1}\n{\"id\":2,\"note\":\"\"}\n{\"id\":3}\n" || w.read("bad.jsonl") != "" || w.registry.Requests() < 6 {
+			if got := w.read("out.jsonl"); got != "{\"id\":1}\n{\"id\":2,\"note\":\"\"}\n{\"id\":3}\n" || w.read("bad.jsonl") != "" || asked.Load() != 5 {
 				t.Errorf("output %q, letters %q, %d requests\n%s", got, w.read("bad.jsonl"), w.registry.Requests(), log)
 			}
 		})
