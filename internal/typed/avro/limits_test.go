@@ -50,6 +50,7 @@ func TestHugeSchemasAreRefused(t *testing.T) {
 		"defaults expand":   doubling(`"int","default":1`, `,"default":{}`),
 		"larger than 4 MiB": strings.Repeat(" ", maxSchemaBytes) + `"int"`,
 		"longer than":       recordOf(strings.Repeat("a.", 600) + "R"),
+		"100000 strings":    "[" + strings.Repeat(`"int",`, maxSchemaValues) + `"long"]`,
 		"1000 digits":       `{"type":"bytes","logicalType":"decimal","precision":50000,"scale":50000}`,
 		"invalid Avro":      strings.Repeat(`{"type":"array","items":`, 20_000) + `"int"` + strings.Repeat("}", 20_000),
 	} {

@@ -20,7 +20,9 @@ import (
 const (
 	// maxSchemaBytes limits a schema together with its references.
 	maxSchemaBytes = 4 << 20
-	maxNameBytes   = 1000
+	// maxSchemaValues counts strings, objects and arrays, each of which costs the parser up to 2 KiB.
+	maxSchemaValues = 100_000
+	maxNameBytes    = 1000
 	// maxMessageBytes limits the result of decoding or encoding one message.
 	maxMessageBytes = 64 << 20
 	maxDepth        = jsontext.MaxDepth
@@ -40,11 +42,20 @@ type Schema struct {
 // those schemas, although their data is fine. So it sees defaults under another key, and we check them.
 const hiddenDefault = "mqb.hidden.default"
 
+// schemaBudget counts a schema together with its references.
+type schemaBudget struct{ bytes, values int }
+
 // prepare hides the defaults. It also limits names, since each type gets a copy of its namespace.
-func prepare(text []byte) (string, error) {
+func (b *schemaBudget) prepare(text []byte) (string, error) {
+	if b.bytes += len(text); b.bytes > maxSchemaBytes {
+		return "", fmt.Errorf("it is larger than %d MiB", maxSchemaBytes>>20)
+	}
+
 	if at, problem := jsontext.Check(text); problem != jsontext.OK {
 		return "", fmt.Errorf("it is not JSON: %s at byte %d", problem, at)
 	}
+
+	b.values += bytes.Count(text, []byte("{")) + bytes.Count(text, []byte("["))
 
 	var out, key []byte
 	for start := bytes.IndexByte(text, '"'); start >= 0; start = bytes.IndexByte(text, '"') {
@@ -55,11 +66,15 @@ func prepare(text []byte) (string, error) {
 			if key, _, _ = jsontext.AppendContent(key[:0], quoted, 0); string(key) == "default" {
 				quoted = []byte(quote(hiddenDefault))
 			}
-		} else if len(quoted)-len(`""`) > maxNameBytes && (string(key) == "name" || string(key) == "namespace") {
+		} else if b.values++; len(quoted)-len(`""`) > maxNameBytes && (string(key) == "name" || string(key) == "namespace") {
 			return "", fmt.Errorf(`the name %.40s…" is longer than %d bytes`, quoted, maxNameBytes)
 		}
 
 		out, text = append(append(out, text[:start]...), quoted...), text[end:]
+	}
+
+	if b.values > maxSchemaValues {
+		return "", fmt.Errorf("it has more than %d strings, objects and arrays", maxSchemaValues)
 	}
 
 	return string(append(out, text...)), nil
@@ -68,13 +83,9 @@ func prepare(text []byte) (string, error) {
 // Parse compiles a schema. The references define the named types that it uses, dependencies first.
 func Parse(text string, references ...string) (*Schema, error) {
 	var cache library.SchemaCache
-	size := 0
+	var budget schemaBudget
 	parse := func(text string) (*library.Schema, error) {
-		if size += len(text); size > maxSchemaBytes {
-			return nil, fmt.Errorf("it is larger than %d MiB", maxSchemaBytes>>20)
-		}
-
-		prepared, err := prepare([]byte(text))
+		prepared, err := budget.prepare([]byte(text))
 		if err != nil {
 			return nil, err
 		}
