@@ -62,8 +62,12 @@ func inferColumns(cfg *Config, messages *message.Batch) ([]inferredColumn, error
 		table := messages.Row(i).Table
 		described := finder.addTable(table)
 		gjson.ParseBytes(messages.Payload(i)).ForEach(func(name, value gjson.Result) bool {
-			if column := finder.column(name.Str, false); column != nil && value.Type != gjson.Null {
-				finder.addValue(column, value, table, described[name.Str])
+			switch column, source := finder.column(name.Str, false), described[name.Str]; {
+			case column == nil:
+			case value.Type != gjson.Null:
+				finder.addValue(column, value, table, source)
+			case source != nil && table.System == "" && !column.hasTypedValue:
+				column.source = *source // see addTable
 			}
 
 			return true

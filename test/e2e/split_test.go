@@ -116,6 +116,17 @@ func TestSplitWritesEachElementOnceThroughKills(t *testing.T) {
 		})
 	}
 
+	t.Run("Parquet in folders", func(t *testing.T) {
+		t.Parallel()
+		r := newSplitRig(t, "1.5") // which its column refuses, in the middle of a record
+		routes := r.route(strings.Replace(splitSteps, "{cast: {n: int}}", `{set: {half: {expression: "number(id) % 2"}}}`, 1),
+			`file: {path: DIR/lake, format: parquet, name_by: source_position, folders: [half], schema: {ref: bigint, id: text, n: bigint, half: bigint}}`)
+		runWithKills(t, "part.intent-committed", r.command(routes+"    on_error: drop\n"), nil)
+
+		runShell(t, r.dir, `mqbctl copy 'lake/half=*/*.parquet' 'file/out-${partition}.jsonl'`)
+		r.check("file", splitItems, splitBadItem)
+	})
+
 	t.Run("fanout with a dead letter", func(t *testing.T) {
 		t.Parallel()
 		r := newSplitRig(t, `"x"`)

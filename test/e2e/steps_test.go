@@ -57,10 +57,10 @@ func TestStepsGiveDocumentsTheirTypes(t *testing.T) {
 	t.Parallel()
 	server := harness.Mongo(t)
 	dir, db := t.TempDir(), server.NewDatabase(t)
-	collection := server.URL("") + "&database=" + db.Name() + "&collection="
+	collection := server.URL("") + "&database=" + db.Name() + "&format=raw&collection="
 	fleettest.Write(t, dir, "in.jsonl", `{"at":0,"n":"1","prices":["1.5","2.5"]}`+"\n")
 	runShell(t, dir, `mqbctl copy 'in.jsonl|split?prices&index=i|parse_date?at&format=unix|cast?n=int' '`+collection+`a'
-		mqbctl copy '`+collection+`a|rename?n=m|cast?prices=decimal' '`+collection+`b'`)
+		mqbctl copy --drain '`+collection+`a|rename?n=m|cast?prices=decimal' '`+collection+`b'`)
 
 	typed := bson.M{"at": bson.M{"$type": "date"}, "m": bson.M{"$type": "long"}, "prices": bson.M{"$type": "decimal"}}
 	if n, err := db.Collection("b").CountDocuments(t.Context(), typed); n != 2 {
