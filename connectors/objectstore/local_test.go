@@ -70,7 +70,7 @@ func testChangedWhileOpen(t *testing.T, store testStore) {
 	_, err := r.readBatch()
 	check(t, err)
 
-	check(t, os.WriteFile(p.path+"/a", []byte("rewritten in place\n"), 0o600))
+	check(t, os.WriteFile(p.path+"/a", []byte(numberedLines("%0999d", 1, 20_001)), 0o600))
 	r.expectError(connectors.ClassGap, "was replaced before it was read to its end")
 }
 

@@ -314,8 +314,8 @@ func TestAReplayHasOtherGeneratedIDs(t *testing.T) {
 		id     string
 		isSame bool
 	}{
-		"generated":       {inputCapabilities(nil), "%032x", true},
-		"of a producer":   {inputCapabilities(nil), "order-%d", false},
+		"generated":       {inputCapabilities(new(Config)), "%032x", true},
+		"of a producer":   {inputCapabilities(new(Config)), "order-%d", false},
 		"read from a log": {route.SourceCapabilities{Resume: route.ResumeAtPosition, StableIdentity: true, NumberedPosition: true, Locality: route.Shared}, "%032x", false},
 	} {
 		r := newPartsRig(t, server, "name_by: auto")

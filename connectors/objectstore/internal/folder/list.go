@@ -129,6 +129,7 @@ func (s *store) eachEntry(path string, fn func(fs.DirEntry)) error {
 	if err != nil {
 		return err
 	}
+
 	defer dir.Close()
 
 	for err == nil {

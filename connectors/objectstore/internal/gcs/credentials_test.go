@@ -1,9 +1,12 @@
 package gcs
 
 import (
+	"crypto"
 	"crypto/rand"
 	"crypto/rsa"
+	"crypto/sha256"
 	"crypto/x509"
+	"encoding/base64"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -16,8 +19,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-
-	"golang.org/x/oauth2/jws"
 
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/internal/access"
@@ -66,13 +67,20 @@ func (s *standIn) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	case r.URL.Path == "/computeMetadata/v1/instance/service-accounts/default/token":
 		token = "machine"
-	case jws.Verify(r.FormValue("assertion"), &s.key.PublicKey) == nil:
+	case s.hasSigned(r.FormValue("assertion")):
 		token = "account"
 	}
 
 	s.signIns.Add(1)
 	w.Header().Set("Content-Type", "application/json")
 	fmt.Fprintf(w, `{"access_token": %q, "token_type": "Bearer", "expires_in": 3600}`, token)
+}
+
+func (s *standIn) hasSigned(jwt string) bool {
+	ending := filepath.Ext(jwt)
+	signature, _ := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(ending, "."))
+	sum := sha256.Sum256([]byte(strings.TrimSuffix(jwt, ending)))
+	return rsa.VerifyPKCS1v15(&s.key.PublicKey, crypto.SHA256, sum[:], signature) == nil
 }
 
 func (s *standIn) accountKey() string {

@@ -57,7 +57,7 @@ func explainRefusal(ctx context.Context, store blob.Store, u blob.Upload, err er
 	switch _, missing := store.Stat(ctx, u.Key); {
 	case missing == nil:
 		return fs.ErrExist
-	case errors.Is(missing, fs.ErrNotExist):
+	case errors.Is(missing, fs.ErrNotExist), AnswerOf(missing).Status == answer.Status:
 		return err
 	default:
 		return fmt.Errorf("look for the object after %s: %w", answer.Error(), missing)
