@@ -11,7 +11,7 @@ import (
 )
 
 // pendingBytes is how much of a part waits in memory for more.
-const pendingBytes = 8 << 10
+const pendingBytes = 2 << 10
 
 // scratch keeps all unfinished parts of a set in one spool, so that an open part needs neither a file
 // descriptor nor a compressor.
