@@ -146,3 +146,23 @@ func TestErrorsOfTheFileStayRecognizable(t *testing.T) {
 		}
 	}
 }
+
+func TestOneLargeColumnKeepsItsBuffer(t *testing.T) {
+	shape, pageBytes := grid{20, 50, 1, 1}, 200<<10
+	built := oneColumn(number, 1, plainPage(1, make([]byte, pageBytes)))
+	built.groups = shape.groups
+	for i := range shape.columns - 1 {
+		built.schema = append(built.schema, intLeaf(fmt.Sprint("c", i), required))
+		built.columns = append(built.columns, []testPage{plainPage(1, int32s(0))})
+	}
+
+	file := &remoteFile{data: built.bytes()}
+	allocated := allocatedBy(func() {
+		if err := shape.read(file, 0, Options{MaxMemory: 4 << 20}); err != nil {
+			t.Fatal(err)
+		}
+	})
+	if allocated > int64(10*pageBytes) {
+		t.Errorf("%d bytes were allocated for %d pages", allocated, shape.groups)
+	}
+}

@@ -133,7 +133,10 @@ func (r *reader) openGroup() {
 
 	for _, c := range r.root.columns {
 		// A column keeps its buffers for the next row group, unless they could crowd out those of the others.
-		c.trimBuffers(r.memory.limit / 4 / int64(len(r.root.columns)))
+		if r.memory.used > r.memory.limit/4 {
+			c.trimBuffers(r.memory.limit / 4 / int64(len(r.root.columns)))
+		}
+
 		r.record.current = c
 		c.openChunk(rows, r.footer.start)
 	}
