@@ -111,6 +111,7 @@ soak:
 	MQB_EVENT_STRIKES=20 MQB_OUTBOX_OUTAGE=1m MQB_CLICKHOUSE_STRIKES=12 $(GO) test -count 1 -timeout 0 -v \
 		-run 'TestKafkaHasExactlyTheCommittedEventsInAStorm|TestASharedOutboxBridges|TestChangesReachClickHouseOnce' ./test/seeds
 	MQB_SYNC_STRIKES=10 MQB_SYNC_RATE=400 MQB_SYNC_BRANCHES=5 MQB_SYNC_READS=10 $(GO) test -count 1 -timeout 0 -parallel 1 -v ./test/dbsync/storm
+	MQB_PARQUET_SEEDS=400 MQB_PARQUET_READ_SEEDS=200 MQB_CODEC_SEEDS=400 MQB_REGISTRY_SCHEMAS=40 $(GO) test -count 1 -timeout 0 ./test/formats/...
 	$(MAKE) rows
 	$(MAKE) pairs
 
