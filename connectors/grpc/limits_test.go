@@ -88,3 +88,14 @@ func TestClientsThatStopInTheMiddleAreCutOff(t *testing.T) {
 		}
 	}
 }
+
+// Hazard: the library panics if the key of a map entry repeats with another wire type.
+func TestADamagedMapIsRefused(t *testing.T) {
+	t.Parallel()
+	address := fmt.Sprint("127.0.0.1:", harness.FreePort(t))
+	_, set := descriptors(t)
+	startRoute(t, 1, fmt.Sprintf("input: {grpc: {url: %q, server_mode: true, descriptor_set_path: %q, service_name: mqbridge.Bridge, method_name: Publish}}\noutput: {response: {}}\n", address, set))
+	if got := misbehave(t, address, "/mqbridge.Bridge/Publish", 1<<16, []byte("\x00\x00\x00\x00\x07\x1a\x05\x0a\x01k\x08\x01")); got != "status 3" {
+		t.Errorf("got %s, want INVALID_ARGUMENT", got)
+	}
+}

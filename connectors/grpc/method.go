@@ -135,7 +135,14 @@ func (m *method) encode(kind protoreflect.MessageDescriptor, text []byte) ([]byt
 }
 
 // decode returns the JSON form of an encoded message.
-func (m *method) decode(kind protoreflect.MessageDescriptor, encoded []byte) ([]byte, error) {
+func (m *method) decode(kind protoreflect.MessageDescriptor, encoded []byte) (_ []byte, err error) {
+	// The library panics if the key of a map entry repeats with another wire type, also inside an Any.
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = &connectors.Error{Class: connectors.ClassData, Err: fmt.Errorf("not a %s: %v", kind.FullName(), cause)}
+		}
+	}()
+
 	decoded := dynamicpb.NewMessage(kind)
 	if err := (proto.UnmarshalOptions{Resolver: m.types}).Unmarshal(encoded, decoded); err != nil {
 		return nil, &connectors.Error{Class: connectors.ClassData, Err: fmt.Errorf("not a %s: %w", kind.FullName(), err)}
