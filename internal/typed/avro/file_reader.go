@@ -12,7 +12,7 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// ErrMemoryLimit says that a block of a file is too large for Options.MaxMemory.
+// ErrMemoryLimit says that the schema or a block of a file is too large for Options.MaxMemory.
 var ErrMemoryLimit = errors.New("it needs more memory than the limit allows")
 
 const defaultMaxMemory = 1 << 30
@@ -47,7 +47,8 @@ type fileReader struct {
 // OpenFile returns a reader that begins at a place of a container file.
 func OpenFile(file io.ReaderAt, size int64, at typed.Place, options Options) (_ typed.FileReader, err error) {
 	r := &fileReader{file: window{file: file, size: size}, maxRecordBytes: cmp.Or(options.MaxRecordBytes, maxMessageBytes)}
-	if r.header, err = readHeader(&r.file); err != nil {
+	maxMemory := cmp.Or(options.MaxMemory, defaultMaxMemory)
+	if r.header, err = readHeader(&r.file, maxMemory); err != nil {
 		return nil, err
 	}
 
@@ -56,7 +57,7 @@ func OpenFile(file io.ReaderAt, size int64, at typed.Place, options Options) (_ 
 		return nil, err
 	}
 
-	if r.decompressor, err = newDecompressor(r.header.Compression, int(cmp.Or(options.MaxMemory, defaultMaxMemory)/4)); err != nil {
+	if r.decompressor, err = newDecompressor(r.header.Compression, int(maxMemory/4)); err != nil {
 		return nil, err
 	}
 

@@ -31,10 +31,10 @@ type Header struct {
 
 // ReadHeader reads the header of a container file.
 func ReadHeader(file io.ReaderAt, size int64) (*Header, error) {
-	return readHeader(&window{file: file, size: size})
+	return readHeader(&window{file: file, size: size}, maxSchemaMemory)
 }
 
-func readHeader(file *window) (*Header, error) {
+func readHeader(file *window, maxMemory int64) (*Header, error) {
 	for length := int64(16 << 10); ; length *= 4 {
 		data, err := file.read(0, min(length, file.size))
 		if err != nil {
@@ -45,7 +45,7 @@ func readHeader(file *window) (*Header, error) {
 			return nil, errors.New("not an Avro container file: it doesn't begin with Obj (check the format)")
 		}
 
-		switch header, err := parseHeader(data); {
+		switch header, err := parseHeader(data, maxMemory); {
 		case !errors.Is(err, errTruncated):
 			return header, err
 		case length >= file.size:
@@ -56,7 +56,7 @@ func readHeader(file *window) (*Header, error) {
 	}
 }
 
-func parseHeader(data []byte) (*Header, error) {
+func parseHeader(data []byte, maxMemory int64) (*Header, error) {
 	in := cursor{data: data}
 	in.readFixed(int64(len(Magic)))
 
@@ -77,7 +77,8 @@ func parseHeader(data []byte) (*Header, error) {
 		return nil, fmt.Errorf("the header of the Avro file is damaged: %w", in.err)
 	}
 
-	schema, err := Parse(string(text))
+	text = text[:min(len(text), maxSchemaBytes+1)] // enough to refuse it
+	schema, err := parseWithin(maxMemory, string(text), nil)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package avro
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -51,6 +52,7 @@ func TestHugeSchemasAreRefused(t *testing.T) {
 		"larger than 4 MiB": strings.Repeat(" ", maxSchemaBytes) + `"int"`,
 		"longer than":       recordOf(strings.Repeat("a.", 600) + "R"),
 		"100000 strings":    "[" + strings.Repeat(`"int",`, maxSchemaValues) + `"long"]`,
+		"more than 512 MiB": `{"type":"int","x":[` + strings.Repeat("1,", 1_500_000) + `1]}`,
 		"1000 digits":       `{"type":"bytes","logicalType":"decimal","precision":50000,"scale":50000}`,
 		"invalid Avro":      strings.Repeat(`{"type":"array","items":`, 20_000) + `"int"` + strings.Repeat("}", 20_000),
 	} {
@@ -88,4 +90,43 @@ func TestHugeBlocksAreRefusedWithinTheMemoryLimit(t *testing.T) {
 	refuses("damaged", fileOf(t, `"int"`, "none", randomSync, block{1 << 62, "\x00"}))
 	refuses("ends inside", append(fileOf(t, `"int"`, "none", randomSync), "\x02"+long(1<<63-1)...))
 	refuses("ends inside", []byte(Magic+"\x02"+long(1<<40)))
+}
+
+// Each shape grows until it is refused. The file ends inside its first block.
+func TestSchemasOfFilesStayWithinTheMemoryLimit(t *testing.T) {
+	const limitMiB = 8
+	numbered := func(count int, pattern string) (fields []string) {
+		for i := range count {
+			fields = append(fields, fmt.Sprintf(pattern, i))
+		}
+
+		return fields
+	}
+
+	for name, schemaOf := range map[string]func(size int) string{
+		"fields":  func(size int) string { return recordOf("R", numbered(size, `f%d ["null","int"]`)...) },
+		"numbers": func(size int) string { return `{"type":"int","x":[` + strings.Repeat("1,", 20*size) + `1]}` },
+		"namespace": func(size int) string {
+			return recordOf(strings.Repeat("n", 990)+".R", numbered(size, `f%d ["null","R"]`)...)
+		},
+		"depth": func(size int) string {
+			schema := recordOf("R", numbered(size, `f%d "int"`)...)
+			for _, name := range numbered(200, "R%d") {
+				schema = recordOf(name, "a "+schema)
+			}
+
+			return schema
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var err error
+			for size := 50; !errors.Is(err, ErrMemoryLimit) && !t.Failed(); size += size / 2 {
+				file := append((&Header{Schema: &Schema{text: schemaOf(size)}}).append(nil), 2)
+				codectest.Refuses(t, "the Avro", limitMiB, func() error {
+					_, _, err = readFile(file, typed.Place{}, Options{MaxMemory: limitMiB << 20})
+					return err
+				})
+			}
+		})
+	}
 }

@@ -7,6 +7,7 @@ package avro
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -22,6 +23,7 @@ const (
 	maxSchemaBytes = 4 << 20
 	// maxSchemaValues counts strings, objects and arrays, each of which costs the parser up to 2 KiB.
 	maxSchemaValues = 100_000
+	maxSchemaMemory = 512 << 20
 	maxNameBytes    = 1000
 	// maxMessageBytes limits the result of decoding or encoding one message.
 	maxMessageBytes = 64 << 20
@@ -43,7 +45,16 @@ type Schema struct {
 const hiddenDefault = "mqb.hidden.default"
 
 // schemaBudget counts a schema together with its references.
-type schemaBudget struct{ bytes, values int }
+type schemaBudget struct {
+	maxMemory                          int64
+	bytes, values, commas, longestName int
+}
+
+// memory estimates what compiling allocates. The factors are measured. Commas stand for numbers, and each
+// use of a type copies its namespace.
+func (b *schemaBudget) memory() int64 {
+	return 32*int64(b.bytes) + 400*int64(b.commas) + int64(b.values)*int64(2000+12*b.longestName)
+}
 
 // prepare hides the defaults. It also limits names, since each type gets a copy of its namespace.
 func (b *schemaBudget) prepare(text []byte) (string, error) {
@@ -56,8 +67,10 @@ func (b *schemaBudget) prepare(text []byte) (string, error) {
 	}
 
 	b.values += bytes.Count(text, []byte("{")) + bytes.Count(text, []byte("["))
+	b.commas += bytes.Count(text, []byte(","))
 
-	var out, key []byte
+	var key []byte
+	out := make([]byte, 0, len(text))
 	for start := bytes.IndexByte(text, '"'); start >= 0; start = bytes.IndexByte(text, '"') {
 		end, _ := jsontext.SkipString(text, start)
 		quoted := text[start:end]
@@ -66,8 +79,10 @@ func (b *schemaBudget) prepare(text []byte) (string, error) {
 			if key, _, _ = jsontext.AppendContent(key[:0], quoted, 0); string(key) == "default" {
 				quoted = []byte(quote(hiddenDefault))
 			}
-		} else if b.values++; len(quoted)-len(`""`) > maxNameBytes && (string(key) == "name" || string(key) == "namespace") {
-			return "", fmt.Errorf(`the name %.40s…" is longer than %d bytes`, quoted, maxNameBytes)
+		} else if b.values++; string(key) == "name" || string(key) == "namespace" {
+			if b.longestName = max(b.longestName, len(quoted)-len(`""`)); b.longestName > maxNameBytes {
+				return "", fmt.Errorf(`the name %.40s…" is longer than %d bytes`, quoted, maxNameBytes)
+			}
 		}
 
 		out, text = append(append(out, text[:start]...), quoted...), text[end:]
@@ -77,20 +92,35 @@ func (b *schemaBudget) prepare(text []byte) (string, error) {
 		return "", fmt.Errorf("it has more than %d strings, objects and arrays", maxSchemaValues)
 	}
 
+	switch memory := b.memory(); {
+	case memory > maxSchemaMemory:
+		return "", fmt.Errorf("compiling it would take more than %d MiB", maxSchemaMemory>>20)
+	case memory > b.maxMemory:
+		return "", fmt.Errorf("%w: about %d MiB", ErrMemoryLimit, memory>>20)
+	}
+
 	return string(append(out, text...)), nil
 }
 
 // Parse compiles a schema. The references define the named types that it uses, dependencies first.
 func Parse(text string, references ...string) (*Schema, error) {
-	var cache library.SchemaCache
-	var budget schemaBudget
+	return parseWithin(maxSchemaMemory, text, references)
+}
+
+func parseWithin(maxMemory int64, text string, references []string) (*Schema, error) {
+	parsePrepared := library.Parse
+	if len(references) > 0 { // the cache copies a type once for each record around it
+		parsePrepared = new(library.SchemaCache).Parse
+	}
+
+	budget := schemaBudget{maxMemory: maxMemory}
 	parse := func(text string) (*library.Schema, error) {
 		prepared, err := budget.prepare([]byte(text))
 		if err != nil {
 			return nil, err
 		}
 
-		return cache.Parse(prepared, library.WithLaxNames(nil))
+		return parsePrepared(prepared, library.WithLaxNames(nil))
 	}
 
 	isParsed := map[string]bool{}
@@ -107,7 +137,9 @@ func Parse(text string, references ...string) (*Schema, error) {
 
 	text = strings.TrimPrefix(text, "\ufeff")
 	parsed, err := parse(text)
-	if err != nil {
+	if errors.Is(err, ErrMemoryLimit) {
+		return nil, fmt.Errorf("the Avro schema: %w", err)
+	} else if err != nil {
 		return nil, fmt.Errorf("invalid Avro schema: %w", err)
 	}
 
