@@ -45,6 +45,7 @@ type api struct {
 	servers []*url.URL
 
 	preferred atomic.Int64 // the server that answered last
+	failedAt  atomic.Int64 // when any server failed last, in Unix seconds
 	token     atomic.Pointer[oauth2.Token]
 	pause     atomic.Pointer[pause]
 }
@@ -88,13 +89,22 @@ func (a *api) call(ctx context.Context, path string, posted *definition) (found 
 		return nil, asked.cause
 	}
 
-	first := int(a.preferred.Load())
+	first, isMissing := int(a.preferred.Load()), false
 	for n := range a.servers {
 		at := (first + n) % len(a.servers)
-		if found, err = a.callServer(ctx, a.servers[at], path, posted); connectors.Classify(err) != connectors.ClassConnection {
-			a.preferred.Store(int64(at))
+		if found, err = a.callServer(ctx, a.servers[at], path, posted); connectors.Classify(err) == connectors.ClassConnection {
+			a.failedAt.Store(time.Now().Unix())
+			continue
+		}
+
+		a.preferred.Store(int64(at))
+		if isMissing = errors.Is(err, errNotFound); !isMissing || !a.asksOthers(path) {
 			return found, err
 		}
+	}
+
+	if isMissing {
+		return nil, errNotFound
 	}
 
 	if wait := connectors.PauseOf(err); wait > 0 {
@@ -102,6 +112,12 @@ func (a *api) call(ctx context.Context, path string, posted *definition) (found 
 	}
 
 	return nil, err
+}
+
+// asksOthers reports whether "not found" needs a second opinion, since a follower may lack a new id. While
+// a server is away, that would cost a timeout for each unknown id.
+func (a *api) asksOthers(path string) bool {
+	return strings.HasPrefix(path, "/schemas/") && time.Since(time.Unix(a.failedAt.Load(), 0)) > time.Minute
 }
 
 func (a *api) callServer(ctx context.Context, server *url.URL, path string, posted *definition) (*answer, error) {
@@ -182,6 +198,7 @@ func (a *api) newRequest(ctx context.Context, server *url.URL, path string, post
 	const mediaType = "application/vnd.schemaregistry.v1+json"
 	request.Header.Set("Accept", mediaType+", application/json")
 	request.Header.Set("Content-Type", mediaType)
+	request.Header.Set("Confluent-Accept-Unknown-Properties", "true") // otherwise Confluent Cloud hides GUIDs
 	for name, value := range a.config.Headers {
 		request.Header.Set(name, value)
 	}

@@ -141,3 +141,42 @@ func TestTLSChecksBothSides(t *testing.T) {
 	settings := fmt.Sprintf("tls: {ca_file: %q, cert_file: %q, key_file: %q}", identity.CA, identity.Cert, identity.Key)
 	check(t, openStep(t, readingRoute, registryStep(server, settings)), batchOf(record), `{"id":1}`)
 }
+
+// Confluent Cloud shows GUIDs only to clients that ask for them.
+func TestGUIDsAreAskedFor(t *testing.T) {
+	server := harness.SchemaRegistry(t)
+	server.Register(t, "orders-value", orderV1)
+	server.Answer(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Confluent-Accept-Unknown-Properties") == "true" {
+			server.Store.Handler().ServeHTTP(w, r)
+		} else {
+			fmt.Fprintf(w, `{"id":1,"version":1,"schema":%q}`, orderV1)
+		}
+	})
+
+	check(t, openStep(t, writingRoute, registryStep(server, "id_in: header, keys: plain")), batchOf(`{"id":1}`), "\x02")
+}
+
+// Followers answer from their own copy, which may lack the newest schemas.
+func TestAnIDIsUnknownOnlyIfNoServerHasIt(t *testing.T) {
+	follower, leader := harness.SchemaRegistry(t), harness.SchemaRegistry(t)
+	step := openStep(t, readingRoute, fmt.Sprintf("{schema_registry: {url: '%s,%s'}}", follower.URL, leader.URL))
+	check(t, step, batchOf(framed(leader.Register(t, "s", orderV1), "\x02"), framed(7, "\x02")), `{"id":1}`, "!not found")
+
+	leader.Answer(answerWith(503, ""))
+	before := leader.Requests()
+	check(t, step, batchOf(framed(8, "\x02"), framed(9, "\x02")), "!not found", "!not found")
+	if asked := leader.Requests() - before; asked != 1 {
+		t.Errorf("a failing server got %d requests", asked)
+	}
+}
+
+func TestTheURLNamesAContext(t *testing.T) {
+	server := harness.SchemaRegistry(t)
+	server.Register(t, "orders-value", `"boolean"`)
+	record := framed(server.Register(t, ":.eu:orders-value", orderV1), "\x02")
+	step := fmt.Sprintf("{schema_registry: {url: '%s/contexts/.eu'}}", server.URL)
+
+	check(t, openStep(t, readingRoute, step), batchOf(record), `{"id":1}`)
+	check(t, openStep(t, writingRoute, step), batchOf(`{"id":1}`), record)
+}
