@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/typed/registry"
@@ -22,20 +23,33 @@ func schemaRegistryType() connectors.MiddlewareType {
 		},
 		New: func(config any, site connectors.Site) (connectors.Stage, error) {
 			c := config.(*registry.Config)
+			hasEvents := precedesDebezium(c, site.Spec)
+			if err := c.CheckEvents(); hasEvents && err != nil {
+				return nil, err
+			}
+
 			client, err := registry.NewClient(c, site)
 			if err != nil {
 				return nil, err
 			}
 
-			return schemaRegistryStage{Client: client, config: c, stop: site.OnError == route.OnErrorStop}, nil
+			return schemaRegistryStage{Client: client, config: c, hasEvents: hasEvents, stop: site.OnError == route.OnErrorStop}, nil
 		},
 	}
 }
 
+func precedesDebezium(config *registry.Config, spec *route.Spec) bool {
+	steps := spec.Input.Middlewares // from last to first
+	at := slices.IndexFunc(steps, func(step route.Middleware) bool { return step.Config == config })
+
+	return at > 0 && steps[at-1].Type == debeziumType().Name
+}
+
 type schemaRegistryStage struct {
 	*registry.Client
-	config *registry.Config
-	stop   bool
+	config    *registry.Config
+	stop      bool
+	hasEvents bool
 }
 
 // Open implements connectors.Stage.
@@ -44,6 +58,10 @@ func (s schemaRegistryStage) Open(_ context.Context, claim connectors.Claim) (co
 	s.config.TLS.WarnInsecure(log, schemaRegistryName)
 	if s.config.IsInput() {
 		decoder := s.NewDecoder(log)
+		if s.hasEvents {
+			decoder.ExpectEvents()
+		}
+
 		return &codecStep{name: schemaRegistryName, converter: decoder, stop: s.stop, skipsTombstones: decoder.SkipsTombstones()}, nil
 	}
 

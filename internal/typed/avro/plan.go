@@ -81,6 +81,8 @@ type node struct {
 
 	readerFields []readerField // of a kindResolvedRecord
 	mismatch     error         // of a kindMismatch
+
+	connect connectType
 }
 
 type field struct {
@@ -130,7 +132,7 @@ func (c *compiler) compileType(source *library.SchemaNode, namespace string) (*n
 		return c.lookUp(source.Type, namespace)
 	}
 
-	n := &node{kind: base, base: base, size: source.Size, column: baseColumns[base]}
+	n := &node{kind: base, base: base, size: source.Size, column: baseColumns[base], connect: connectTypeOf(base, source.Props)}
 	if base == kindRecord || base == kindEnum || base == kindFixed {
 		n.name, n.aliases, n.indexes = fullName(source.Name, source.Namespace), source.Aliases, map[string]int{}
 		namespace, _ = splitName(n.name)

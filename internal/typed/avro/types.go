@@ -86,14 +86,13 @@ var connectSizes = map[string]int{"int8": 8, "int16": 16}
 
 // applyLogicalType ignores annotations that are unknown or misplaced, as the specification demands.
 func (n *node) applyLogicalType(source *library.SchemaNode) error {
-	if size, ok := connectSizes[fmt.Sprint(source.Props["connect.type"])]; ok && n.base == kindInt {
+	if size, ok := connectSizes[n.connect.Type]; ok && n.base == kindInt {
 		n.column.Size = size
 	}
 
-	connectName, _ := source.Props["connect.name"].(string)
 	sqlType, _ := source.Props["sqlType"].(string)
 
-	for _, name := range []string{source.LogicalType, connectName, sqlType} {
+	for _, name := range []string{source.LogicalType, n.connect.Name, sqlType} {
 		logical, ok := logicalTypes[annotation{name, n.base}]
 		if !ok || !n.hasShapeOf(logical.kind) {
 			continue
@@ -101,7 +100,7 @@ func (n *node) applyLogicalType(source *library.SchemaNode) error {
 
 		column := message.Column{Type: logical.columnType, Scale: logical.scale, Native: name}
 		if logical.kind == kindDecimal {
-			if column.Size, column.Scale, ok = decimalDigits(name, source); !ok {
+			if column.Size, column.Scale, ok = n.decimalDigits(name, source); !ok {
 				continue
 			}
 
@@ -134,12 +133,12 @@ func (n *node) hasShapeOf(logical kind) bool {
 }
 
 // decimalDigits returns the precision 0 if Kafka Connect doesn't know it.
-func decimalDigits(name string, source *library.SchemaNode) (precision, scale int, ok bool) {
+func (n *node) decimalDigits(name string, source *library.SchemaNode) (precision, scale int, ok bool) {
 	if name == "decimal" {
 		return source.Precision, source.Scale, source.OkLogicalType()
 	}
 
-	parameters, _ := source.Props["connect.parameters"].(map[string]any)
+	parameters := n.connect.Parameters
 	precision, _ = strconv.Atoi(fmt.Sprint(parameters["connect.decimal.precision"]))
 	scale, err := strconv.Atoi(fmt.Sprint(parameters["scale"]))
 	if precision < scale {

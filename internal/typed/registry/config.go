@@ -198,6 +198,18 @@ func (c *Config) UseEndpoint(settings map[string]string, outputs []route.SinkCap
 	return cmp.Or(errs...)
 }
 
+// CheckEvents refuses the settings that don't go with Decoder.ExpectEvents.
+func (c *Config) CheckEvents() error {
+	switch {
+	case c.isGiven() || c.version() != "":
+		return errors.New("debezium needs each event with its own schema (remove version, schema and schema_file)")
+	case c.Tombstones != auto && c.Tombstones != tombstonesSkip:
+		return errors.New("debezium takes deletes from events, and skips tombstones (remove tombstones)")
+	}
+
+	return nil
+}
+
 // CheckFiles implements route.FileChecker.
 func (c *Config) CheckFiles() error { return cmp.Or(c.check(), c.Key.check()) }
 

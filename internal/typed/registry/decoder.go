@@ -72,6 +72,9 @@ func (c *Client) NewDecoder(log *slog.Logger) *Decoder {
 	}
 }
 
+// ExpectEvents prepares values for the step debezium. A tombstone only repeats the event before it.
+func (d *Decoder) ExpectEvents() { d.values.expectsEvents, d.tombstones = true, tombstonesKeep }
+
 // Begin starts a batch.
 func (d *Decoder) Begin() { d.began = time.Now() }
 
@@ -218,9 +221,10 @@ func isObject(text []byte) bool {
 
 // partDecoder decodes keys or values.
 type partDecoder struct {
-	client       *Client
-	choice       *Choice
-	role, header string
+	client        *Client
+	choice        *Choice
+	role, header  string
+	expectsEvents bool
 
 	writers *boundedMap[wire.ID, *writerSchema]
 	last    *writerSchema
@@ -353,6 +357,11 @@ func (p *partDecoder) findReader(ctx context.Context) (*entry, error) {
 }
 
 func (p *partDecoder) resolve(record recordType, reader *schema) resolution {
+	if p.expectsEvents && record.avro != nil {
+		codec, err := record.avro.NewEventCodec()
+		return resolution{codec, err}
+	}
+
 	if reader == nil {
 		return resolution{codec: record.newCodec()}
 	}

@@ -61,6 +61,10 @@ func (d *Decoder) Decode(out, in *message.Batch, i int) error {
 		return nil
 	}
 
+	if from := in.Row(i).Table; from != nil && (from.System == message.SystemAvro || from.System == message.SystemProtobuf) {
+		return fmt.Errorf("the event was decoded as plain %s, without Debezium's types (use Avro, and put debezium directly after schema_registry)", from.System)
+	}
+
 	schema, payload, err := d.values.unwrap(in.Payload(i))
 	if err != nil {
 		return err

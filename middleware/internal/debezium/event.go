@@ -34,7 +34,7 @@ func (u *unwrapper) unwrap(text []byte) (schema, payload []byte, err error) {
 	}
 
 	if at, problem := jsontext.Check(text); problem != jsontext.OK {
-		return nil, nil, fmt.Errorf("the message is not JSON: %v at byte %d (Debezium must use the JsonConverter)", problem, at)
+		return nil, nil, fmt.Errorf("the message is not JSON: %v at byte %d (Debezium must use the JsonConverter; for Avro, put schema_registry before debezium)", problem, at)
 	}
 
 	var schemaEnd, payloadStart, count int
