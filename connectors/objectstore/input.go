@@ -74,6 +74,10 @@ func (c *Config) inputRemarks() []string {
 // validateInput checks an input.
 func (c *Config) validateInput() []error {
 	c.isInput = true
+	if named, isFolder := c.namedFormat(); named != "" && !isFolder {
+		c.Format = named
+	}
+
 	errs := c.fileConfig().Validate(route.Input)
 	if _, parameters, _ := blob.ParseURL(c.URL); parameters["permissions"] != "" {
 		errs = append(errs, &route.ConfigError{Field: "url", Msg: "permissions is supported only on outputs", Hint: "remove it"})

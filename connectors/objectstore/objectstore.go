@@ -4,6 +4,7 @@ package objectstore
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -46,7 +47,7 @@ func (c *Config) Remarks(side route.Side) []string {
 		return append(c.Encryption.Remarks(), c.inputRemarks()...)
 	}
 
-	return append(c.Encryption.Remarks(), c.namingRemarks()...)
+	return slices.Concat(c.Encryption.Remarks(), c.namingRemarks(), c.formatRemarks())
 }
 
 // Summary implements route.Summarizer.
@@ -79,7 +80,6 @@ func (c *Config) Validate(side route.Side) []error {
 		return []error{&route.ConfigError{Field: "url", Msg: "is a template, which this setting doesn't take", Hint: "use a fixed prefix, or several outputs with switch"}}
 	}
 
-	c.implyFormat()
 	if side == route.Input {
 		return append(c.validateInput(), c.checkFolders(side)...)
 	}

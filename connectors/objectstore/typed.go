@@ -18,16 +18,23 @@ import (
 
 func (c *Config) isTyped() bool { return format.Config{Format: c.Format}.IsTyped() }
 
-// implyFormat lets a URL that ends like a.parquet replace the default format.
-func (c *Config) implyFormat() {
+// namedFormat returns the format in a URL that ends like a.parquet, or "" if the key format is set.
+func (c *Config) namedFormat() (name string, isFolder bool) {
 	at, err := parseLocation(c.URL)
-	if err != nil || at.IsFolder || c.hasFormat {
-		return
+	if err != nil || c.hasFormat {
+		return "", false
 	}
 
-	if named := container.OfPath(contentExtension(at.Prefix)); named != "" {
-		c.Format = string(named)
+	return string(container.OfPath(contentExtension(at.Prefix))), at.IsFolder
+}
+
+// formatRemarks warns that the URL of an output doesn't choose its format, unlike that of an input.
+func (c *Config) formatRemarks() []string {
+	if named, _ := c.namedFormat(); named != "" {
+		return []string{fmt.Sprintf("the URL ends in .%[1]s, but the objects under it are JSON lines (set format: %[1]s, or format: normal to keep them)", named)}
 	}
+
+	return nil
 }
 
 // givenCompression returns "" for the default, which differs between formats.

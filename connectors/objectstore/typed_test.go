@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -96,6 +97,24 @@ func TestTypedObjectsHaveSnappyUnlessCompressionIsSet(t *testing.T) {
 		check(t, err)
 		if options := spec.Output.Config.(*Config).partOptions(); options.Format.Compression != want || options.Extension() != "parquet" {
 			t.Errorf("%s %+v", keys, options)
+		}
+	}
+}
+
+func TestAnOutputNamedLikeATypedFileKeepsTheDefaultFormat(t *testing.T) {
+	for keys, warning := range map[string]string{
+		"url: 's3://b/a.parquet'":                 "format: parquet",
+		"url: 's3://b/a.avro/?region=x'":          "format: avro",
+		"url: 's3://b/a.parquet', format: normal": "",
+		"url: 's3://b/parquet'":                   "",
+	} {
+		spec, _, err := decodeTestRoute("input: {file: {path: in}}\noutput: {object_store: {" + keys + "}}")
+		check(t, err)
+
+		config := spec.Output.Config.(*Config)
+		extension, remarks := config.partOptions().Extension(), strings.Join(config.Remarks(route.Output), "")
+		if extension != "jsonl" || !strings.Contains(remarks, warning) || (remarks == "") != (warning == "") {
+			t.Errorf("%s: writes %s, and warns %q", keys, extension, remarks)
 		}
 	}
 }
