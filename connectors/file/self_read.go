@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/parts"
 	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/folders"
 )
 
 // Reads reports whether this input would read what the output writes. Such a route never ends.
@@ -26,7 +27,7 @@ func (c *Config) Reads(output any) bool {
 	name := strings.ReplaceAll(out.Path, partitionToken, "x")
 	if out.NameBy == "source_position" {
 		compression, _ := out.compressionOf(out.Path) // Validate refuses an unknown one
-		name = filepath.Join(name, parts.Options{Format: out.contentFormat(), Codec: compression}.SampleName())
+		name = filepath.Join(name, folders.Sample(out.FolderConfig), parts.Options{Format: out.contentFormat(), Codec: compression}.SampleName())
 		if out.Encryption != nil {
 			name += crypt.Extension
 		}
@@ -45,7 +46,7 @@ func (c *Config) readsPath(name string) bool {
 		return false // wildcards don't match hidden files and directories
 	}
 
-	matches, err := doublestar.Match(from, to)
+	matches, err := doublestar.Match(folders.WithAnyValues(from, to), to)
 	return err == nil && matches
 }
 

@@ -16,6 +16,7 @@ func TestARouteThatReadsWhatItWritesIsRefused(t *testing.T) {
 	for _, c := range []struct {
 		in, out string
 		parts   bool
+		folders string
 		refused bool
 	}{
 		{in: "a.csv", out: "a.csv", refused: true},
@@ -32,12 +33,20 @@ func TestARouteThatReadsWhatItWritesIsRefused(t *testing.T) {
 		{in: "data/**/*.csv", out: "data/.done/a.csv"},
 		{in: ".data/**/*.csv", out: ".data/a.csv", refused: true},
 		{in: "data/**/.*.csv", out: "data/x/.a.csv", refused: true},
+		{in: "out/*/*.bin", out: "out", folders: "city", refused: true},
+		{in: "out/day=2026-*/city={a,b}/*", out: "out", folders: "day(at), city", refused: true},
+		{in: "out/d*/**", out: "out", folders: "day(at), city", refused: true},
+		{in: "out/*.bin", out: "out", folders: "city"},
+		{in: "out/town=*/*", out: "out", folders: "city"},
+		{in: "in/city=*/*", out: "out", folders: "city"},
 		{in: "-", out: "-"},
 		{in: "a.csv", out: "a.csv.d", parts: true},
 	} {
 		text := fmt.Sprintf("routes:\n  r:\n    input: {file: {path: %q, format: raw}}\n    output: {file: {path: %q, format: raw", c.in, c.out)
 		if c.parts {
 			text += ", name_by: source_position"
+		} else if c.folders != "" {
+			text += ", folders: [" + c.folders + "]"
 		}
 
 		_, err := route.Decode("r.yaml", []byte(text+"}}\n"), types, route.Options{})

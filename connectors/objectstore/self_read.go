@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/file"
 	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/folders"
 )
 
 // Reads reports whether this input would read what the output writes. Such a route never ends.
@@ -52,7 +53,7 @@ func (c *Config) sampleNames(folder string) []string {
 		name += crypt.Extension
 	}
 
-	return []string{folder + name, folder + cmp.Or(strings.Repeat("field=value/", len(c.Folders)), c.directoryOf(time.Time{})) + name}
+	return []string{folder + name, folder + cmp.Or(folders.Sample(c.FolderConfig), c.directoryOf(time.Time{})) + name}
 }
 
 // SamplePaths returns paths like those that an output creates on the disk. With them, the input "file" finds a loop.

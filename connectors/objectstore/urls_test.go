@@ -95,6 +95,8 @@ func TestLoopsThroughStores(t *testing.T) {
 		{store("'file:///a'"), "file: {path: /a/b/out.jsonl}"}:               true,
 		{store("'file:///a'"), "file: {path: /ab/out.jsonl}"}:                false,
 		{"file: {path: '/a/**/*.jsonl'}", store("'file:///a/out'")}:          true,
+		{"file: {path: /a/f=x/*}", store("'file:///a', folders: [f]")}:       true,
+		{store("'file:///a/f=x'"), "file: {path: /a, folders: [f]}"}:         true,
 		{"file: {path: '/a/*.csv'}", store("'file:///a'")}:                   false,
 	} {
 		_, _, err := decodeTestRoute("input: {" + pair[0] + "}\noutput: {" + pair[1] + "}")
