@@ -145,7 +145,7 @@ func (b *bucket) Classify(err error) error {
 	switch {
 	case access.IsDenied(err):
 		return connectors.Permanent(err, "")
-	case errors.Is(err, context.Canceled):
+	case errors.Is(err, context.Canceled), isFinal(err):
 		return err
 	case durable.IsDiskFull(err) && failure.Remedy == "":
 		return &connectors.Error{Class: connectors.ClassRetryable, Err: err, Hint: "parts wait on the disk for their end: free space, or set TMPDIR"}
@@ -157,4 +157,10 @@ func (b *bucket) Classify(err error) error {
 
 	pause := connectors.RetryAfter(failure.RetryAfter)
 	return &connectors.Error{Class: connectors.ClassConnection, Err: connectors.Unavailable(err, pause), Hint: failure.Remedy}
+}
+
+// isFinal reports whether an error says itself that waiting won't help, as that of a damaged receipt does.
+func isFinal(err error) bool {
+	classified, ok := errors.AsType[*connectors.Error](err)
+	return ok && classified.Class == connectors.ClassPermanent
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"log/slog"
 	"os"
 	"strings"
 	"sync"
@@ -34,8 +35,9 @@ type partBucket struct {
 	isAuto bool
 	// weakness is why conditional writes can't be relied on, or nil.
 	weakness error
-	// gate is that of a run. Each run has a copy of the partBucket.
+	// gate and log are those of a run. Each run has a copy of the partBucket.
 	gate func() error
+	log  *slog.Logger
 }
 
 var _ parts.FolderPlace = (*partBucket)(nil)
@@ -67,32 +69,31 @@ func (s *sink) openParts(ctx context.Context, claim connectors.Claim, b *partBuc
 	}
 
 	place := *b
-	place.gate = claim.Gate
-	if err := place.abortLeftovers(ctx, claim); err != nil {
-		return nil, err
+	place.gate, place.log = claim.Gate, claim.Log
+	for _, promise := range claim.Record.Intents { // a part is promised before its upload begins
+		if err := place.AbortUploads(ctx, promise.Name, promise.Bytes); err != nil {
+			return nil, err
+		}
 	}
 
 	return parts.Open(ctx, claim, &place, options)
 }
 
-// abortLeftovers aborts the multipart uploads of earlier runs. A part is promised before its upload begins,
-// so the record has their names.
-func (b *partBucket) abortLeftovers(ctx context.Context, claim connectors.Claim) error {
+// AbortUploads aborts the multipart uploads of a part that earlier runs have left.
+func (b *partBucket) AbortUploads(ctx context.Context, name string, size int64) error {
 	store, ok := b.store.(blob.Aborter)
 	if !ok {
 		return nil
 	}
 
-	for _, promise := range claim.Record.Intents {
-		err := store.AbortUploads(ctx, b.prefix+promise.Name, promise.Bytes, claim.Gate)
-		if errors.Is(err, connectors.ErrGateClosed) {
-			return err
-		}
+	err := store.AbortUploads(ctx, b.prefix+name, size, b.gate)
+	if errors.Is(err, connectors.ErrGateClosed) {
+		return err
+	}
 
-		if err != nil && claim.Log != nil {
-			claim.Log.Warn("an unfinished upload may be left in the bucket (allow ListBucketMultipartUploads and AbortMultipartUpload, or add a lifecycle rule that aborts it)",
-				"part", promise.Name, "error", err, logging.Surprise)
-		}
+	if err != nil && b.log != nil {
+		b.log.Warn("an unfinished upload may be left in the bucket (allow ListBucketMultipartUploads and AbortMultipartUpload, or add a lifecycle rule that aborts it)",
+			"part", name, "error", err, logging.Surprise)
 	}
 
 	return nil

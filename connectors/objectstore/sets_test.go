@@ -3,6 +3,7 @@ package objectstore
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"path"
 	"slices"
@@ -24,8 +25,9 @@ import (
 // setsRig writes records such as a1 and b2 into the folders of their letters.
 type setsRig struct {
 	*partsRig
-	refusesB atomic.Bool
-	uploads  atomic.Int64 // of receipts
+	refusesB   atomic.Bool
+	uploads    atomic.Int64 // of receipts
+	uploadsOfA atomic.Int64
 }
 
 func newSetsRig(t *testing.T, server *harness.S3Server, keys string, isChanging bool) *setsRig {
@@ -48,6 +50,10 @@ func newSetsRig(t *testing.T, server *harness.S3Server, keys string, isChanging 
 
 		if puts(".receipt") {
 			r.uploads.Add(1)
+		}
+
+		if puts("f=a") {
+			r.uploadsOfA.Add(1)
 		}
 
 		if store.ServeHTTP(w, request); puts("f=a") {
@@ -92,8 +98,15 @@ func (r *setsRig) publishHalf(writer connectors.PartWriter) checkpoint.Intent {
 	}
 
 	r.refusesB.Store(false)
-	r.expectParts("a1a3")
+	r.expectCount(1)
 	return in
+}
+
+func (r *setsRig) expectCount(want int) {
+	r.Helper()
+	if stored := storedObjects(r.T, r.server, r.bucket); len(stored) != want {
+		r.Errorf("the parts are %q, want %d", slices.Sorted(maps.Keys(stored)), want)
+	}
 }
 
 func (r *setsRig) expectParts(want string) {
@@ -140,6 +153,9 @@ func TestSetsOfParts(t *testing.T) {
 			r.must(errors.Join(owner.Publish(t.Context(), in), zombie.Publish(t.Context(), in)))
 			r.succeed("a", in, connectors.PromiseKept)
 			r.expectParts("a1a3 b2")
+			if n := r.uploadsOfA.Load(); n != 1 {
+				t.Errorf("a part was uploaded %d times", n)
+			}
 		})
 
 		t.Run("the missing parts of a table come from the receipt, "+nameBy, func(t *testing.T) {
@@ -218,6 +234,79 @@ func TestSetsOfParts(t *testing.T) {
 		if covered := r.open("c").Covered(); !slices.Equal(covered, []connectors.Range{setRange}) {
 			t.Errorf("%v is covered", covered)
 		}
+	})
+
+	t.Run("a replay with a new key restores only missing parts", func(t *testing.T) {
+		r := newSetsRig(t, server, "encryption: {key_id: old, key: '"+testKey+"'}", false)
+		r.publishHalf(r.open("a"))
+		r.keys = "folders: [f], encryption: {key: '" + strings.Repeat("B", 42) + "A=', decrypt_keys: {old: '" + testKey + "'}}"
+		replay := r.open("b")
+		r.expectRepeat(replay, false)
+		r.must(replay.Publish(t.Context(), r.seal(replay, "", "")))
+		r.expectCount(2)
+	})
+
+	t.Run("a replay warns if it divides half a set differently", func(t *testing.T) {
+		r := newSetsRig(t, server, "", false)
+		r.publishHalf(r.open("a"))
+		r.keys += "max_open_parts: 1"
+		replay := r.open("b")
+		r.expectRepeat(replay, false)
+		if r.seal(replay, "", ""); !strings.Contains(r.log.String(), "the new records are written too") {
+			t.Errorf("the log is %q", &r.log)
+		}
+	})
+
+	t.Run("plain text doesn't complete an encrypted set", func(t *testing.T) {
+		r := newSetsRig(t, server, "encryption: {key: '"+testKey+"'}", false)
+		in := r.publishHalf(r.open("a"))
+		r.keys = "folders: [f]"
+		owner := r.succeed("a", in, connectors.PromiseOpen)
+		r.seal(owner, "a1 b2 a3", in.Name)
+		expectClass(t, owner.Publish(t.Context(), in), connectors.ClassPermanent, "was promised with encryption")
+		r.expectCount(1)
+	})
+
+	t.Run("other formats and folders in the prefix have their own receipts", func(t *testing.T) {
+		r := newSetsRig(t, server, "", false)
+		lines := r.open("a")
+		r.format = "parquet"
+		byLetter := r.open("b")
+		r.keys = "folders: [n]"
+		for _, writer := range []connectors.PartWriter{lines, byLetter, r.open("c")} {
+			r.must(writer.Publish(t.Context(), r.seal(writer, "a1", "")))
+		}
+
+		r.expectCount(3)
+	})
+
+	t.Run("an owner doesn't skip the records of a guest", func(t *testing.T) {
+		r := newSetsRig(t, server, "", false)
+		r.format, r.keys = "parquet", "date_partition: false"
+		guest := r.open("a")
+		r.must(guest.Publish(t.Context(), r.seal(guest, "a1", "")))
+		r.format, r.keys, r.routeKeys = "raw", "name_by: source_position", "existing_parts: skip"
+		if covered := r.open("b").Covered(); len(covered) > 0 {
+			t.Errorf("%v is covered", covered)
+		}
+	})
+
+	t.Run("the next run aborts the unfinished upload of a part", func(t *testing.T) {
+		r := newSetsRig(t, server, "", true)
+		dead := r.openChunked(func(w http.ResponseWriter, request *http.Request, store http.Handler) {
+			if strings.Contains(request.URL.Path, "f=a") && request.URL.Query().Has("uploadId") {
+				refuse(w, request, http.StatusForbidden, "AccessDenied")
+			} else {
+				store.ServeHTTP(w, request)
+			}
+		})
+		in := r.seal(dead, "a"+strings.Repeat("1", len(largeRow)), "")
+		expectClass(t, dead.Publish(t.Context(), in), connectors.ClassConnection, "AccessDenied")
+		r.expectUploads(1)
+
+		r.through(forward)
+		r.succeed("a", in, connectors.PromiseKept)
+		r.expectUploads(0)
 	})
 
 	t.Run("one folder too many ends the open parts", func(t *testing.T) {

@@ -95,10 +95,16 @@ func (w *inventory) nameIn(folder string, r connectors.Range, extension string) 
 	}
 
 	name := folder + partName(partStem+w.key+"-", r.First, r.Last, extension)
-	if w.earlier.hasDiffered && !w.earlier.hasWarned && w.claim.Log != nil {
-		w.earlier.hasWarned = true
-		w.claim.Log.Warn("existing parts have the same positions, but are not known to have the same records: the new records are written too", "first", name, logging.Surprise)
+	if w.earlier.hasDiffered {
+		w.warnOfDifference(name)
 	}
 
 	return name
+}
+
+func (w *inventory) warnOfDifference(name string) {
+	if !w.earlier.hasWarned && w.claim.Log != nil {
+		w.earlier.hasWarned = true
+		w.claim.Log.Warn("existing parts have the same positions, but are not known to have the same records: the new records are written too", "first", name, logging.Surprise)
+	}
 }

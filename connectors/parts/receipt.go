@@ -34,6 +34,11 @@ type FolderPlace interface {
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
 }
 
+// uploadAborter is a FolderPlace that keeps the unfinished uploads of a dead run.
+type uploadAborter interface {
+	AbortUploads(ctx context.Context, name string, size int64) error
+}
+
 // receipt is the first line of a file that stands for a set of parts. Creating that file decides that the
 // parts will exist. An empty file blocks its name.
 type receipt struct {
@@ -96,9 +101,17 @@ func isReceipt(name string) bool {
 	return folder == receiptFolder && path.Ext(base) == "."+receiptExtension
 }
 
-// setMark begins the extension of a part in a set. Later rounds sort after earlier ones.
-func setMark(digest string, round int) string {
-	sum := sha256.Sum256([]byte(digest))
+// layoutMark begins the extension of a receipt. With it, outputs of other formats or folders in the same
+// place don't compete for a name.
+func (o Options) layoutMark() string {
+	sum := sha256.Sum256(fmt.Append(nil, o.Extension(), o.Folders.Folders, o.DateLayout))
+	return fmt.Sprintf("%x.", sum[:4])
+}
+
+// setMark begins the extension of a part in a set. Later rounds sort after earlier ones. Each folder has
+// another mark, since a file system that ignores case makes one folder of two.
+func setMark(digest, folder string, round int) string {
+	sum := sha256.Sum256([]byte(digest + folder))
 	if round == 0 {
 		return fmt.Sprintf("s%x.", sum[:8])
 	}

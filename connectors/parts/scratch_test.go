@@ -45,7 +45,7 @@ func TestPartsShareOneSpool(t *testing.T) {
 }
 
 func FuzzAReceiptNamesOnlyPartsInsideItsPlace(f *testing.F) {
-	name := partName("part-t-0000000000-", 0, 1, setMark("", 0)+"csv")
+	name := partName("part-t-0000000000-", 0, 1, setMark("", "", 0)+"csv")
 	for _, folder := range []string{"a=1/", "../", "/"} {
 		f.Add(string((&receipt{V: 1, Parts: []string{folder + name}}).line()))
 	}

@@ -26,6 +26,9 @@ const parallelParts = 8
 // partSource writes part k of a set as it is stored. It is called for one part after the other.
 type partSource func(to io.Writer, k int) error
 
+// partCreator gives a spool the name of a part.
+type partCreator func(ctx context.Context, spool *os.File, name string) error
+
 // Publish implements connectors.PartWriter. It creates the receipt, and then the parts.
 func (w *setWriter) Publish(ctx context.Context, in checkpoint.Intent) error {
 	hook.At("part.before-publish")
@@ -56,7 +59,7 @@ func (w *setWriter) publishSet(ctx context.Context, in checkpoint.Intent, set *p
 
 	own, source := set.receipt, set.packedParts(packer)
 	if w.options.Unconditional {
-		return w.createParts(ctx, own.Parts, source) // a receipt that can be replaced decides nothing
+		return w.createParts(ctx, own.Parts, source, w.createFile) // a receipt that can be replaced decides nothing
 	}
 
 	spool, err := w.newSpool()
@@ -78,10 +81,10 @@ func (w *setWriter) publishSet(ctx context.Context, in checkpoint.Intent, set *p
 	case err != nil:
 		return err
 	case own.HasCopies:
-		return w.unpack(ctx, in.Name, own, io.NewSectionReader(spool, int64(len(own.line())), math.MaxInt64))
+		return w.unpack(ctx, in.Name, own, io.NewSectionReader(spool, int64(len(own.line())), math.MaxInt64), w.createFile)
 	}
 
-	return w.createParts(ctx, own.Parts, source)
+	return w.createParts(ctx, own.Parts, source, w.createFile)
 }
 
 // followReceipt creates the parts of the receipt that an earlier run, or a repeated request, has created.
@@ -98,7 +101,14 @@ func (w *setWriter) followReceipt(ctx context.Context, in checkpoint.Intent, own
 		return errors.New("the receipt lists other records (restore the input and the route as they were)")
 	}
 
-	return w.createParts(ctx, stored.Parts, source)
+	// Without the key of the promise, the digest proves nothing.
+	for _, name := range stored.Parts {
+		if err := w.checkEncryption(name); err != nil {
+			return err
+		}
+	}
+
+	return w.createParts(ctx, stored.Parts, source, w.createMissing)
 }
 
 // packedParts compresses and encrypts the parts of a sealed set. packer may be nil.
@@ -147,8 +157,8 @@ func writeReceipt(file *os.File, own *receipt, source partSource) error {
 
 // unpack creates the parts from their copies, and then removes those from the receipt. The receipt itself
 // must stay, or a former owner could create one with other parts.
-func (w *setWriter) unpack(ctx context.Context, name string, stored *receipt, copies io.Reader) error {
-	err := w.createParts(ctx, stored.Parts, func(to io.Writer, _ int) error {
+func (w *setWriter) unpack(ctx context.Context, name string, stored *receipt, copies io.Reader, create partCreator) error {
+	nextCopy := func(to io.Writer, _ int) error {
 		var size int64
 		if err := binary.Read(copies, binary.BigEndian, &size); err != nil {
 			return err
@@ -160,14 +170,14 @@ func (w *setWriter) unpack(ctx context.Context, name string, stored *receipt, co
 
 		_, err := io.CopyN(to, copies, size)
 		return err
-	})
-	if err != nil {
+	}
+	if err := w.createParts(ctx, stored.Parts, nextCopy, create); err != nil {
 		return err
 	}
 
 	trimmed := *stored
 	trimmed.HasCopies, trimmed.IsComplete = false, true
-	err = w.place.Replace(ctx, name, trimmed.line())
+	err := w.place.Replace(ctx, name, trimmed.line())
 	if err != nil && ctx.Err() == nil && w.claim.Log != nil {
 		w.claim.Log.Warn("a receipt keeps copies of its parts, which costs storage (allow replacing objects under "+receiptFolder+")", "receipt", name, "error", err, logging.Surprise)
 	}
@@ -188,11 +198,11 @@ func (w *setWriter) unpackStored(ctx context.Context, name string) error {
 		return err
 	}
 
-	return w.unpack(ctx, name, stored, content)
+	return w.unpack(ctx, name, stored, content, w.createMissing)
 }
 
 // createParts creates the parts that don't exist yet.
-func (w *setWriter) createParts(ctx context.Context, names []string, source partSource) error {
+func (w *setWriter) createParts(ctx context.Context, names []string, source partSource, create partCreator) error {
 	group, creating := errgroup.WithContext(ctx)
 	group.SetLimit(parallelParts)
 	for k := 0; k < len(names) && creating.Err() == nil; k++ {
@@ -209,7 +219,7 @@ func (w *setWriter) createParts(ctx context.Context, names []string, source part
 		group.Go(func() error {
 			defer removeFile(spool)
 
-			err := w.createFile(creating, spool, names[k])
+			err := create(creating, spool, names[k])
 			if errors.Is(err, fs.ErrExist) {
 				_, err = w.place.Size(creating, names[k]) // its creator may have died before the name was durable
 			}
@@ -232,4 +242,25 @@ func (w *setWriter) createFile(ctx context.Context, spool *os.File, name string)
 	}
 
 	return w.place.Publish(ctx, spool, name)
+}
+
+// createMissing is createFile for a set that another run has begun. Uploading its parts again might take
+// all the time that a write has, in each run.
+func (w *setWriter) createMissing(ctx context.Context, spool *os.File, name string) error {
+	if _, err := w.place.Size(ctx, name); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+
+	if place, ok := w.place.(uploadAborter); ok {
+		info, err := spool.Stat()
+		if err != nil {
+			return err
+		}
+
+		if err := place.AbortUploads(ctx, name, info.Size()); err != nil {
+			return err
+		}
+	}
+
+	return w.createFile(ctx, spool, name)
 }

@@ -182,7 +182,7 @@ func (w *setWriter) Seal(_ context.Context, from, end message.Position, name str
 
 	span := connectors.Range{First: first, Last: last}
 	if name == "" {
-		name = w.nameIn(receiptFolder, span, receiptExtension)
+		name = w.nameIn(receiptFolder, span, w.options.layoutMark()+receiptExtension)
 	} else if !isReceipt(name) {
 		return checkpoint.Intent{}, w.otherKindError(name)
 	}
@@ -235,17 +235,27 @@ func (w *setWriter) newReceipt(set *partSet, name string, span connectors.Range)
 		fmt.Fprintln(hash, part.folder, part.round, part.records)
 	}
 
-	made := &receipt{V: manifestFormat, Digest: w.hideDigest(w.key, name, fmt.Sprintf("sha256:%x", hash.Sum(nil)))}
+	digest := fmt.Sprintf("sha256:%x", hash.Sum(nil))
+	made := &receipt{V: manifestFormat, Digest: w.hideDigest(w.key, name, digest)}
 	made.Content, _ = w.contentLabel("")
-	if w.twin != nil && w.twin.Digest == made.Digest && len(w.twin.Parts) == len(set.parts) {
-		made.Parts = w.twin.Parts // they may be in the folder of another day
-		return made
+	if twin := w.twin; twin != nil {
+		if own, ok := w.options.Keys.HideDigest(w.key, digest, twin.Digest); ok && own == twin.Digest && len(twin.Parts) == len(set.parts) {
+			made.Digest, made.Parts = twin.Digest, twin.Parts // they may be from another key and another day
+			return made
+		}
+
+		w.warnOfDifference(name)
+	}
+
+	extension := w.options.Extension()
+	if w.isGuest && w.namer == nil { // an owner doesn't look into the folders of records
+		extension = guestMark + extension
 	}
 
 	today := time.Now().UTC().Format(w.options.DateLayout)
 	for _, part := range set.parts {
-		extension := setMark(made.Digest, part.round) + w.options.Extension()
-		made.Parts = append(made.Parts, today+part.folder+partName(partStem+w.key+"-", span.First, span.Last, extension))
+		mark := setMark(made.Digest, part.folder, part.round)
+		made.Parts = append(made.Parts, today+part.folder+partName(partStem+w.key+"-", span.First, span.Last, mark+extension))
 	}
 
 	return made
