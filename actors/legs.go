@@ -100,7 +100,12 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 	}
 
 	for i, leg := range legs {
-		if err := leg.startAt(ctx, start, previous[i], current[i], claim.Record.SinkState); err != nil {
+		single := singleOutput{state: claim.Record.SinkState}
+		if current[i].Target == a.route.FormerOutput {
+			single.schema = claim.Record.Schema
+		}
+
+		if err := leg.startAt(ctx, start, previous[i], current[i], single); err != nil {
 			return leg.describeError(fmt.Errorf("start at the position of the route: %w", err))
 		}
 	}
@@ -110,7 +115,7 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 		next.MergedAt = passed.Sort
 	}
 
-	next.Legs, next.SinkState = current, nil // the state of a former single output has moved to its leg
+	next.Legs, next.SinkState, next.Schema = current, nil, nil // the state of a former single output has moved to its leg
 	for _, leg := range removed[:min(len(removed), maxRemovedLegs)] {
 		leg.Removed, leg.Sole = true, false
 		next.Legs = append(next.Legs, leg)
@@ -329,9 +334,11 @@ func isInsidePromise(record checkpoint.Record, position message.Position) bool {
 	return record.Position.Compare(position) < 0 && position.Compare(record.PromisedEnd()) < 0
 }
 
+// singleOutput is what the record of a route knows about its output, if it had only one until now.
+type singleOutput struct{ state, schema []byte }
+
 // startAt advances a leg whose position is before the route's, because it is new or was removed for a while.
-// singleState is the state of the route's output, if it had only one until now.
-func (l *openLeg) startAt(ctx context.Context, start message.Position, previous, current checkpoint.Leg, singleState []byte) error {
+func (l *openLeg) startAt(ctx context.Context, start message.Position, previous, current checkpoint.Leg, single singleOutput) error {
 	next := l.claim.Record
 	if previous.Record == "" || previous.Merged {
 		next.SinkState = nil // left by an older leg with this name; it would truncate what others have appended since
@@ -341,8 +348,12 @@ func (l *openLeg) startAt(ctx context.Context, start message.Position, previous,
 		next.Lettered = nil
 	}
 
-	if l.ownsState(l.claim.Partition, singleState) {
-		next.Position, next.SinkState = start, singleState
+	if l.ownsState(l.claim.Partition, single.state) {
+		next.Position, next.SinkState = start, single.state
+	}
+
+	if single.schema != nil {
+		next.Schema = single.schema
 	}
 
 	if l.rereads && len(next.Intents) == 0 && next.Position.Compare(start) > 0 {

@@ -2,6 +2,7 @@
 package lake
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -138,4 +139,29 @@ func TestReadersGetTheValuesBackFromTheFolders(t *testing.T) {
 	l.finish()
 	l.expect("SELECT count_if(city IS NOT DISTINCT FROM place) FROM "+parquetParts, "10")
 	l.expectPython("10", "import pyarrow.dataset as d; print(sum(r['city'] == r['place'] for r in d.dataset('out', partitioning='hive').to_table().to_pylist()))")
+}
+
+// The link stands for a file system that ignores case, as on macOS.
+func TestTwoNamesOfOneFolderLoseNoRecord(t *testing.T) {
+	t.Parallel()
+	l := newLake(t, `{"f":"de"}`+"\n"+`{"f":"DE"}`+"\n", "", "format: parquet, folders: [land=f]", "")
+	folder := filepath.Join(l.dir, "out", "land=")
+	if err := errors.Join(os.MkdirAll(folder+"de", 0o700), os.Symlink("land=de", folder+"DE")); err != nil && !errors.Is(err, os.ErrExist) {
+		t.Fatal(err)
+	}
+
+	l.finish()
+	l.expect("SELECT string_agg(f, ' ' ORDER BY f) FROM 'out/land=de/*.parquet'", "DE de")
+}
+
+func TestTheSchemaSurvivesASecondOutput(t *testing.T) {
+	t.Parallel()
+	const first, output = `{"n":0.5}` + "\n", "format: parquet, name_by: source_position"
+	l := newLake(t, first, "", output, "")
+	l.finish()
+
+	fleettest.Write(t, l.dir, "in.jsonl", first+`{"n":1}`+"\n")
+	fleettest.Write(t, l.dir, "route.yaml", "{input: {file: {path: in.jsonl, format: raw}}, output: {fanout: [{file: {path: new, "+output+"}}, {file: {path: out, "+output+"}}]}}")
+	l.finish()
+	l.expect("SELECT string_agg(type, ' ' ORDER BY file_name) FROM parquet_schema(['new/*.parquet', 'out/*.parquet'])", "INT64 DOUBLE DOUBLE")
 }
