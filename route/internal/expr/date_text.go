@@ -105,6 +105,10 @@ func formatMoment(m moment, a []any) (_ any, err error) {
 		return nil, wrongArgument("a text", a[0])
 	}
 
+	if m.isAbsent {
+		return nil, nil
+	}
+
 	text := formatDirective.ReplaceAllStringFunc(format, func(directive string) string {
 		part := formatPart(m.Time, directive[1:])
 		if strings.Contains(part, "%") && directive != "%%" {

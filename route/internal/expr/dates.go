@@ -12,10 +12,12 @@ import (
 )
 
 // moment is the result of d("2024-02-29"). A date that cannot be parsed gives an
-// invalid moment, so that isValid can test it. Any other use is an error, see invalid_date.go.
+// invalid moment, so that isValid can test it. For other uses, see invalid_date.go.
 type moment struct {
 	time.Time
 	valid bool
+	// isAbsent marks an invalid moment that was made of null or an empty text. Its time is zero, so it comes first.
+	isAbsent bool
 }
 
 func (m moment) String() string { return m.Format(time.RFC3339) }
@@ -49,6 +51,10 @@ func dateArgument(v any) (time.Time, error) {
 
 		return time.Time{}, errNoDate
 	case moment:
+		if !v.valid {
+			return time.Time{}, errNoDate
+		}
+
 		return dateArgument(v.String())
 	}
 
@@ -253,7 +259,7 @@ func edgeFunction(f func(time.Time, string) time.Time) func([]any) (any, error) 
 func newMoment(a []any) (any, error) {
 	switch len(a) {
 	case 0:
-		return moment{time.Now().UTC(), true}, nil
+		return moment{Time: time.Now().UTC(), valid: true}, nil
 	case 2:
 		zone, err := zoneArgument(a[1])
 		if err != nil {
@@ -261,13 +267,15 @@ func newMoment(a []any) (any, error) {
 		}
 
 		m := momentOf(a[0], zone)
-		return moment{m.In(zone), m.valid}, nil
+		m.Time = m.In(zone)
+
+		return m, nil
 	}
 
 	m := momentOf(a[0], time.UTC)
 	if !m.valid {
 		if zone, err := zoneArgument(a[0]); err == nil {
-			m = moment{time.Now().In(zone), true}
+			m = moment{Time: time.Now().In(zone), valid: true}
 		}
 	}
 
@@ -277,11 +285,13 @@ func newMoment(a []any) (any, error) {
 // momentOf converts a text, or milliseconds since 1970.
 func momentOf(v any, zone *time.Location) moment {
 	switch v := v.(type) {
+	case nil:
+		return moment{isAbsent: true}
 	case moment:
 		return v
 	case string:
 		t, err := parseDate(v, zone)
-		return moment{t, err == nil}
+		return moment{Time: t, valid: err == nil, isAbsent: v == ""}
 	}
 
 	d, ok, err := toDecimal(v)
@@ -289,7 +299,7 @@ func momentOf(v any, zone *time.Location) moment {
 		return moment{}
 	}
 
-	return moment{time.UnixMilli(d.IntPart()).In(zone), true}
+	return moment{Time: time.UnixMilli(d.IntPart()).In(zone), valid: true}
 }
 
 // orderOfDates compares a date with a date or with its text. ok is false for other values.
@@ -308,7 +318,7 @@ func orderOfDates(a, b any) (order int, ok bool) {
 		return m.Compare(b.Time), true
 	case string:
 		other, err := parseDate(b, time.UTC)
-		return m.Compare(other), err == nil
+		return m.Compare(other), m.valid && err == nil
 	}
 
 	return 0, false
@@ -323,15 +333,27 @@ func callMethod(a []any) (any, error) {
 
 	name := a[1].(string)
 	result, err := dateMethods[name](m, a[2:])
-	if _, isDate := result.(moment); err == nil && !m.valid && !isDate && name != "isValid" {
-		return nil, errInvalidDate
+	switch {
+	case err != nil || m.valid || name == "isValid":
+		return result, err
+	case isMoment(result):
+		return m, nil
+	case m.isAbsent:
+		return result, nil
 	}
 
-	return result, err
+	return nil, errInvalidDate
 }
 
+// datePart returns a method that gives null for an absent date.
 func datePart[T any](f func(time.Time) T) dateMethod {
-	return func(m moment, _ []any) (any, error) { return f(m.Time), nil }
+	return func(m moment, _ []any) (any, error) {
+		if m.isAbsent {
+			return nil, nil
+		}
+
+		return f(m.Time), nil
+	}
 }
 
 // isDaysFromNow compares calendar days in the zone of the date.
@@ -378,7 +400,7 @@ func moveDate(sign int64) dateMethod {
 			}
 		}
 
-		return moment{addMonths(time.Unix(seconds, int64(m.Nanosecond())).In(m.Location()), months), true}, nil
+		return moment{Time: addMonths(time.Unix(seconds, int64(m.Nanosecond())).In(m.Location()), months), valid: true}, nil
 	}
 }
 
@@ -397,7 +419,7 @@ func unitEdge(f func(time.Time, string) time.Time) dateMethod {
 			return m, err
 		}
 
-		return moment{f(m.Time, unit), true}, nil
+		return moment{Time: f(m.Time, unit), valid: true}, nil
 	}
 }
 
@@ -426,7 +448,7 @@ func setDatePart(m moment, a []any) (any, error) {
 		return moment{}, nil
 	}
 
-	return moment{to, true}, nil
+	return moment{Time: to, valid: true}, nil
 }
 
 // zoneName calls the default zone Etc/UTC, as mq-bridge does.
@@ -444,7 +466,7 @@ func dateAndUnit(a []any) (other moment, unit string, err error) {
 		unit, err = unitOf(a[1])
 	}
 
-	if other = momentOf(firstArgument(a), time.UTC); !other.valid && err == nil {
+	if other = momentOf(firstArgument(a), time.UTC); isInvalidDate(other, 0) && err == nil {
 		err = errInvalidDate
 	}
 
@@ -456,7 +478,7 @@ func compareDates(holds func(order int) bool) dateMethod {
 	return func(m moment, a []any) (any, error) {
 		other, unit, err := dateAndUnit(a)
 		switch {
-		case err != nil:
+		case err != nil || m.isAbsent || other.isAbsent:
 			return false, err
 		case unit == "":
 			return holds(m.Compare(other.Time)), nil
@@ -469,7 +491,7 @@ func compareDates(holds func(order int) bool) dateMethod {
 // dateDifference is in milliseconds, or in whole units.
 func dateDifference(m moment, a []any) (any, error) {
 	other, unit, err := dateAndUnit(a)
-	if err != nil {
+	if err != nil || m.isAbsent || other.isAbsent {
 		return nil, err
 	}
 

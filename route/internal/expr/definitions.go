@@ -148,7 +148,7 @@ var listDefinitions = []definition{
 
 var dateDefinitions = []definition{
 	{"d", "value?, zone?", function{0, 2, newMoment},
-		"A date; without a value, the current time", `d("2024-02-29 10:00", "Europe/Berlin")`, `"2024-02-29T10:00:00+01:00"`},
+		"A date; without a value, or with only a zone, the current time", `d("2024-02-29 10:00", "Europe/Berlin")`, `"2024-02-29T10:00:00+01:00"`},
 	{"add", "duration or number, unit?", moveDate(1),
 		"A later date; a day has 24 hours", `d("2024-01-31").add(1, "month")`, `"2024-02-29T00:00:00Z"`},
 	{"day", "", datePart(time.Time.Day),

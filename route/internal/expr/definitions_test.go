@@ -2,6 +2,7 @@ package expr
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -44,7 +45,10 @@ func TestEachFunctionHasAnExampleThatGivesItsResult(t *testing.T) {
 	})
 }
 
-var withoutDates = []string{`{"at": "31.12.1990"}`, `{"at": "2023-02-29"}`, `{"at": ""}`, `{"at": "Japan"}`, `{"at": 1e20}`, `{"at": true}`, `{"at": null}`, `{}`}
+var (
+	unreadableDates = []string{`{"at": "31.12.1990"}`, `{"at": "2023-02-29"}`, `{"at": 1e20}`, `{"at": true}`}
+	absentDates     = []string{`{"at": ""}`, `{"at": null}`, `{}`}
+)
 
 func TestAnyUseOfAnUnreadableDateIsAnError(t *testing.T) {
 	t.Parallel()
@@ -66,7 +70,7 @@ func TestAnyUseOfAnUnreadableDateIsAnError(t *testing.T) {
 			t.Errorf("%s of a date: %v", expression, err)
 		}
 
-		for _, payload := range withoutDates {
+		for _, payload := range unreadableDates {
 			if got, err := evaluateText(t, expression, payload); err == nil || !strings.Contains(err.Error(), "needs a date") || !regexp.MustCompile(`\bat\b`).MatchString(err.Error()) {
 				t.Errorf("%s of %s: got %s, %v", expression, payload, got, err)
 			}
@@ -83,7 +87,7 @@ func TestAnUnreadableDateCanBeTested(t *testing.T) {
 		`born = d(at); born.isValid() ? born : "no"`:   `"no"`,
 		`filter(map([at, "2024"], d(#)), #.isValid())`: `["2024-01-01T00:00:00Z"]`,
 	} {
-		for _, payload := range withoutDates {
+		for _, payload := range slices.Concat(unreadableDates, absentDates) {
 			if got, err := evaluateText(t, expression, payload); err != nil || got != want {
 				t.Errorf("%s of %s: got %s, %v", expression, payload, got, err)
 			}
@@ -91,18 +95,51 @@ func TestAnUnreadableDateCanBeTested(t *testing.T) {
 	}
 }
 
-func TestAFilterRefusesAnUnreadableDateAndSkipsAMissingOne(t *testing.T) {
+func TestAnAbsentDateIsNotABadRecord(t *testing.T) {
 	t.Parallel()
-	filter, err := CompileFilter(`d(at) < d("2000-01-01")`)
+	for expression, want := range map[string]string{
+		// The first release gave the same results.
+		`d(at).year() ?? 0`: "0", `d(at, "Japan").set("day", 1).add("1d").isToday()`: "null", `d(at).diff("2024")`: "null", `d().diff(at)`: "null",
+		`d(at).isBefore("2024")`: "false", `d().isAfter(at)`: "false", `d("2024") > d(at)`: "true", `d(at) == "0001-01-01"`: "false",
+		`max([d(at), d("2024")]).year()`: "2024", `d(at) in [d("2024")..d()]`: "false",
+		// It gave the text "Invalid date".
+		`{a: [d(at)]}`: `{"a":[null]}`, `d(at).tz("UTC").format("%Y")`: "null", `at != null ? d(at) : null`: "null", `upper(d(at) ?? "none")`: `"NONE"`,
+	} {
+		for _, payload := range absentDates {
+			if got, err := evaluateText(t, expression, payload); err != nil || got != want {
+				t.Errorf("%s of %s: got %s, %v", expression, payload, got, err)
+			}
+		}
+	}
+
+	for _, expression := range []string{`string(d(at))`, "`on ${d(at)}`", `"on " + d(at)`, `upper(d(at))`, `d(at)[0:3]`, `year(d(at))`, `{[d(at)]: 1}`} {
+		if got, err := evaluateText(t, expression, `{}`); err == nil {
+			t.Errorf("%s: got %s", expression, got)
+		}
+	}
+}
+
+func TestAFieldMayNameTheZoneOfTheCurrentTime(t *testing.T) {
+	t.Parallel()
+	if got, err := evaluateText(t, `d(zone).format("%z")`, `{"zone": "Asia/Tokyo"}`); got != `"+0900"` {
+		t.Errorf("got %s, %v", got, err)
+	}
+}
+
+func TestAFilterRefusesOnlyUnreadableDates(t *testing.T) {
+	t.Parallel()
+	filter, err := CompileFilter(`deleted == null and not d(expires).isBefore("2000-01-01")`)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	for payload, isBad := range map[string]bool{`{"at": "31.12.2020"}`: true, `{}`: false} {
+	for payload, want := range map[string]struct{ keeps, isBad bool }{
+		`{}`: {keeps: true}, `{"expires": ""}`: {keeps: true}, `{"expires": "1999"}`: {}, `{"expires": "31.12.2020"}`: {isBad: true},
+	} {
 		batch := message.NewBatch()
 		batch.Append([]byte(payload), 0, 1)
-		if keep, err := filter.Match(batch, 0); keep || (err != nil) != isBad {
-			t.Errorf("%s: got %v, %v", payload, keep, err)
+		if keeps, err := filter.Match(batch, 0); keeps != want.keeps || (err != nil) != want.isBad {
+			t.Errorf("%s: got %v, %v", payload, keeps, err)
 		}
 	}
 }

@@ -99,6 +99,7 @@ func (f *Filter) Match(b *message.Batch, i int) (bool, error) {
 		return v.truth, nil
 	case err == nil:
 		return false, fmt.Errorf("the expression is %s, not true or false: compare it, as in ok == true", v.kind)
+	case errors.Is(err, errInvalidDate): // a missing field is never its cause
 	case slices.ContainsFunc(f.fields, func(field programField) bool { return field.isUnusable(in) }):
 		return false, nil
 	}

@@ -7,6 +7,8 @@ import (
 
 // An invalid date may be kept in a variable, a list or an object until isValid tests it. It is an error
 // as soon as a function or an operator uses it, and in the result of a program.
+//
+// An absent date is exempt, because optional dates are common. It becomes null in a result.
 
 var errInvalidDate = fmt.Errorf("%w (to allow other values, test d(…).isValid())", errNoDate)
 
@@ -14,7 +16,7 @@ var errInvalidDate = fmt.Errorf("%w (to allow other values, test d(…).isValid(
 // passes them on, and 2 if it also uses the items of a list.
 func usedDepth(name string) int {
 	switch name {
-	case "d", "moment", "method", "object", "assign", "value":
+	case "d", "method", "object", "assign", "value", "optional":
 		return 0
 	case "min", "max", "contains", "in", "fuzzyMatch":
 		return 2
@@ -33,7 +35,7 @@ func hasInvalidDate(values []any, depth int) bool {
 func isInvalidDate(v any, depth int) bool {
 	switch v := v.(type) {
 	case moment:
-		return !v.valid
+		return !v.valid && !v.isAbsent
 	case []any:
 		return hasInvalidDate(v, depth)
 	case *objectValue:
@@ -46,4 +48,13 @@ func isInvalidDate(v any, depth int) bool {
 func isMoment(v any) bool {
 	_, ok := v.(moment)
 	return ok
+}
+
+// absentAsNull returns nil for an absent date, and otherwise v.
+func absentAsNull(v any) any {
+	if m, ok := v.(moment); ok && m.isAbsent {
+		return nil
+	}
+
+	return v
 }

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 	"unicode/utf8"
 
 	"github.com/expr-lang/expr/ast"
@@ -152,6 +151,10 @@ func (c *programCompiler) rewrite(n ast.Node) ast.Node {
 		case "and", "or":
 			return &ast.BinaryNode{Operator: n.Operator, Left: callNode("truth", n.Left, left), Right: callNode("value", n.Right, right)}
 		case "??":
+			if c.makesDates {
+				left = callNode("optional", n.Left, left)
+			}
+
 			return &ast.BinaryNode{Operator: n.Operator, Left: left, Right: right}
 		}
 
@@ -159,7 +162,8 @@ func (c *programCompiler) rewrite(n ast.Node) ast.Node {
 	case *ast.ConditionalNode:
 		return &ast.ConditionalNode{Cond: callNode("truth", n.Cond, c.rewrite(n.Cond)), Exp1: c.rewrite(n.Exp1), Exp2: c.rewrite(n.Exp2)}
 	case *ast.CallNode:
-		return c.rewriteCall(n)
+		c.makesDates = c.makesDates || calleeName(n) == "d"
+		return callNode(calleeName(n), n, c.rewriteAll(n.Arguments)...)
 	case *ast.BuiltinNode:
 		predicate := n.Arguments[1].(*ast.PredicateNode).Node
 		body := c.rewrite(predicate)
@@ -190,20 +194,6 @@ func (c *programCompiler) rewrite(n ast.Node) ast.Node {
 	}
 
 	return n
-}
-
-func (c *programCompiler) rewriteCall(n *ast.CallNode) ast.Node {
-	name := calleeName(n)
-	c.makesDates = c.makesDates || name == "d"
-
-	// d("Japan") is the current time there. But in a field, "Japan" is a date that can't be read.
-	if name == "d" && len(n.Arguments) == 1 {
-		if _, isLiteral := n.Arguments[0].(*ast.StringNode); !isLiteral {
-			name = "moment"
-		}
-	}
-
-	return callNode(name, n, c.rewriteAll(n.Arguments)...)
 }
 
 func (c *programCompiler) rewriteAll(nodes []ast.Node) []ast.Node {
@@ -266,11 +256,16 @@ func describeError(source string, err error) error {
 		return err
 	}
 
-	if from, to := at.From, at.To; from < to && to <= len(source) {
-		return fmt.Errorf("%s: %s", source[from:to], at.Message)
+	cause := errors.New(at.Message)
+	if errors.Is(err, errInvalidDate) {
+		cause = errInvalidDate
 	}
 
-	return errors.New(at.Message)
+	if from, to := at.From, at.To; from < to && to <= len(source) {
+		return fmt.Errorf("%s: %w", source[from:to], cause)
+	}
+
+	return cause
 }
 
 func (f programField) value(in evalInput) (any, error) {
@@ -328,7 +323,7 @@ var operators = map[string]function{
 	"get":       {2, 2, memberOf},
 	"slice":     {2, 3, sliceOf},
 	"text":      {0, 0, concatTexts},
-	"moment":    {1, 1, func(a []any) (any, error) { return momentOf(a[0], time.UTC), nil }},
+	"optional":  {1, 1, func(a []any) (any, error) { return absentAsNull(a[0]), nil }},
 	"method":    {0, 0, callMethod},
 	"truth":     {1, 1, requireBool},
 	"value":     {1, 1, func(a []any) (any, error) { return a[0], nil }},

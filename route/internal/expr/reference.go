@@ -19,8 +19,9 @@ var sections = []struct {
 	{"Lists and objects", "In the second argument, `#` is the item. `items as item` gives it a name.", listDefinitions},
 	{"Dates", "`d` reads milliseconds since 1970, or a text that starts with the year, such as `2024-02-29T10:11:12+01:00`, `2024/02/29 10:11` or `20240229`. " +
 		"The default zone is UTC. Units are `second`, `minute`, `hour`, `day`, `week`, `month`, `quarter` and `year`.\n\n" +
-		"A value that can't be read as a date makes a bad record, and so does null. In a filter, a record whose field is missing or null doesn't match. " +
-		"To allow such values, test them first: `d(born).isValid() ? d(born) : null`.", dateDefinitions},
+		"A value that can't be read as a date makes a bad record, also in a filter. " +
+		"To allow such values, test them first: `d(born).isValid() ? d(born) : null`.\n\n" +
+		"If the value is missing, null or empty, the date and its parts are null. Methods such as `isBefore` are then false, and for `<` and `max` it is the earliest date.", dateDefinitions},
 	{"Dates as seconds", "These functions read seconds since 1970, an ISO date or `\"now\"`, and calculate in UTC.", secondsDefinitions},
 }
 

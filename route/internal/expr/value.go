@@ -161,6 +161,10 @@ func textOf(v any) (string, error) {
 	case string:
 		return v, nil
 	case moment:
+		if !v.valid {
+			return "", errNoDate
+		}
+
 		return v.String(), nil
 	}
 
@@ -195,7 +199,7 @@ func equalValues(a, b any) bool {
 
 // appendValue appends a value as JSON. Numbers of the payload keep their text.
 func appendValue(dst []byte, v any) []byte {
-	switch v := v.(type) {
+	switch v := absentAsNull(v).(type) {
 	case nil:
 		return append(dst, "null"...)
 	case bool:
