@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/internal/tracing/otlp"
 	"github.com/mqbridge/mqb/route"
@@ -58,7 +59,7 @@ func (c *OtelConfig) Validate(route.Side) []error {
 	return errs
 }
 
-// Remarks warns if this process would export nothing, or would refuse its variables.
+// Remarks warns if this process would export nothing.
 func (c *OtelConfig) Remarks(route.Side) []string {
 	if _, err := c.resolve(os.Getenv); err != nil {
 		return []string{err.Error()}
@@ -76,7 +77,8 @@ func (c *OtelConfig) Contradicts(other any) bool {
 	return ok && c.HasSettings() && otel.HasSettings() && !reflect.DeepEqual(c, otel)
 }
 
-// OpenTracer is called by the node. It returns nil if there is no collector.
+// OpenTracer is called by the node. It returns nil if there is no collector, or if the variables are
+// unusable: a platform may set them for all its programs, so they must not stop a route.
 func (c *OtelConfig) OpenTracer(site connectors.Site, log *slog.Logger) (*tracing.Tracer, error) {
 	settings, err := c.resolve(os.Getenv)
 	if errors.Is(err, otlp.ErrOff) {
@@ -84,13 +86,19 @@ func (c *OtelConfig) OpenTracer(site connectors.Site, log *slog.Logger) (*tracin
 		return nil, nil
 	}
 
-	if err != nil {
-		return nil, err
+	var tracer *tracing.Tracer
+	if err == nil {
+		settings.Tracer.KeepsParents = site.Spec.FaithfulCopy || slices.ContainsFunc(site.Spec.Outputs(), authenticatesParent)
+		if tracer, err = settings.Open(site, log); c.TLS.Given() {
+			return tracer, err // the route names these files itself
+		}
 	}
 
-	settings.Tracer.KeepsParents = site.Spec.FaithfulCopy || slices.ContainsFunc(site.Spec.Outputs(), authenticatesParent)
+	if err != nil {
+		log.Warn("otel: exports no traces: "+err.Error()+" (check the OTEL_* variables; records are not affected)", logging.Surprise)
+	}
 
-	return settings.Open(site, log)
+	return tracer, nil
 }
 
 // authenticatesParent reports whether a new traceparent would make the messages of an output undecryptable.

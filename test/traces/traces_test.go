@@ -279,6 +279,7 @@ func TestAccessRulesApplyToTheCollector(t *testing.T) {
 }
 
 func TestWrongSettingsAreRefused(t *testing.T) {
+	t.Parallel()
 	c, n := newCollector(t), startNode(t, "{}\n")
 	for steps, want := range map[string]string{
 		"{otel: {protocol: http/json}}":                            "steps[0].otel.protocol",
@@ -290,10 +291,47 @@ func TestWrongSettingsAreRefused(t *testing.T) {
 			t.Errorf("%s: %v", steps, err)
 		}
 	}
+}
 
-	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", c.URL)
-	t.Setenv("OTEL_EXPORTER_OTLP_PROTOCOL", "http/json")
-	if err := n.copyInput(t, "otel", "null"); err == nil || !strings.Contains(err.Error(), "OTEL_EXPORTER_OTLP_PROTOCOL must be http/protobuf or grpc") {
-		t.Error(err)
+func TestWrongVariablesDoNotStopARoute(t *testing.T) {
+	for name, value := range map[string]string{"PROTOCOL": "http/json", "TIMEOUT": "10s", "CERTIFICATE": filepath.Join(t.TempDir(), "missing.pem")} {
+		t.Run(name, func(t *testing.T) {
+			t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "https://"+newCollector(t).Listener.Addr().String())
+			t.Setenv("OTEL_EXPORTER_OTLP_"+name, value)
+			n := startNode(t, "{}\n")
+			check(t, n.copyInput(t, "otel", "{file: {path: DIR/out, format: raw}}"))
+
+			n.expectLog(t, "otel: exports no traces: ")
+			if got := n.read(t, "out"); got != "{}\n" {
+				t.Errorf("got %q", got)
+			}
+		})
+	}
+}
+
+func TestAFaithfulCopyKeepsItsTraceparent(t *testing.T) {
+	t.Parallel()
+	broker, c := harness.NATS(t), newCollector(t)
+	streams, err := broker.Client(t).JetStream()
+	check(t, err)
+
+	from := fmt.Sprint("faithful", time.Now().UnixNano())
+	for _, name := range []string{from, from + "copy"} {
+		_, err = streams.AddStream(&nats.StreamConfig{Name: name})
+		check(t, err)
+	}
+
+	parent := "00-" + traceID + "-" + callerID + "-01"
+	_, err = streams.PublishMsg(&nats.Msg{Subject: from, Header: nats.Header{"traceparent": {parent}}})
+	check(t, err)
+	startNode(t, "").apply(t, `r: {faithful_copy: true, input: {nats: {url: %q, stream: %s, subject: %[2]s}, steps: [%s]},
+  output: {nats: {url: %[1]q, stream: %[2]scopy, subject: %[2]scopy}}}`, broker.URL(), from, c.step())
+
+	spans := c.await(t, 2)
+	copied, err := streams.GetMsg(from+"copy", 1)
+	check(t, err)
+
+	if copied.Header.Get("traceparent") != parent || spans[0]["trace"] != traceID {
+		t.Errorf("the copy has %v: %v", copied.Header, spans)
 	}
 }
