@@ -16,13 +16,7 @@ import (
 // Normalized returns the route as YAML, with variables and aliases resolved, keys in
 // the order of the documentation, and no comments. DecodeRoute returns an equal Spec
 // for it. It contains secrets in plain text, for the coordinator.
-func (s *Spec) Normalized() string {
-	if s.isCopy { // all releases store the same text for a command, so each can resume the copies of another
-		return (&Spec{source: s.source.asMiddlewares()}).Normalized()
-	}
-
-	return s.emitYAML(emitter{})
-}
+func (s *Spec) Normalized() string { return s.emitYAML(emitter{}) }
 
 // Masked is Normalized without secrets and passwords, for people (invariant 11).
 func (s *Spec) Masked() string { return s.emitYAML(emitter{mask: true}) }

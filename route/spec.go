@@ -61,8 +61,6 @@ type Spec struct {
 	secrets *secretReferences
 	// source is the route as it was decoded, for Normalized and Masked.
 	source *node
-	// isCopy: the route was made from a Copy.
-	isCopy bool
 }
 
 // Endpoint is one side of a route: the type's name, its decoded config and the

@@ -79,7 +79,9 @@ func (c Copy) Spec(types Types) (*Spec, error) {
 		return nil, d.errs
 	}
 
-	d.routes[0].isCopy = true
+	// All releases store and print the same text for a command, so each can resume the copies of another.
+	d.routes[0].source = d.routes[0].source.asMiddlewares()
+
 	return d.routes[0], nil
 }
 

@@ -49,8 +49,8 @@ func TestTheStepsOfACopyRunFromLeftToRight(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for key, text := range map[string]string{"steps:": spec.Masked(), "middlewares:": spec.Normalized()} {
-		if got := runningOrder(storedRoute(t, text)); got != "file compression unpack filter pack compression file" || !strings.Contains(text, key) {
+	for _, text := range []string{spec.Masked(), spec.Normalized()} {
+		if got := runningOrder(storedRoute(t, text)); got != "file compression unpack filter pack compression file" || !strings.Contains(text, "middlewares:") {
 			t.Errorf("%s of\n%s", got, text)
 		}
 	}
