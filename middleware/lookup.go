@@ -2,6 +2,7 @@ package middleware
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
@@ -420,6 +421,7 @@ func (q *question) buildRequest(b *message.Batch) {
 			}
 		}
 
+		q.addPartID(b, i)
 		for _, field := range q.entry.metadata {
 			q.scratch, _ = field.value.Append(q.scratch[:0], b, i, options)
 			q.request.PutMeta(q.request.Len()-1, field.name, q.scratch)
@@ -432,6 +434,17 @@ func (q *question) buildRequest(b *message.Batch) {
 		if q.scratch = q.entry.target.appendQuery(q.scratch[:0], b, i, options); len(q.scratch) > 0 {
 			q.request.PutMeta(q.request.Len()-1, metaQuery, q.scratch)
 		}
+	}
+}
+
+// addPartID gives the last request an id if message i is part of a record. An id from its number in the
+// batch would repeat in the next one, and a service would send the answer that it has cached for it.
+func (q *question) addPartID(b *message.Batch, i int) {
+	_, isPart := b.Meta(i, route.PartKey)
+	if _, hasID := b.Meta(i, route.MessageIDKey); isPart && !hasID {
+		id := route.MessageID(b, i, q.identity)
+		q.scratch = hex.AppendEncode(q.scratch[:0], id[:])
+		q.request.AddMeta(route.MessageIDKey, q.scratch)
 	}
 }
 

@@ -1,9 +1,13 @@
 package main
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -40,5 +44,44 @@ func TestARouteKeepsItsPositionAndStateWhenItChangesToSteps(t *testing.T) {
 
 	if explained[0] != explained[1] || !strings.Contains(explained[1], "transform → deduplication") {
 		t.Error(explained)
+	}
+}
+
+func TestACopyPrintsItsStepsAsTheFirstReleaseDid(t *testing.T) {
+	t.Parallel()
+	r := mqbctl(t, "", "copy", "--print-config", "-o", "json", "in.jsonl|unpack", "out.jsonl", "--filter", "ok")
+	if !strings.Contains(strings.Join(strings.Fields(r.out), ""), `"middlewares":[{"filter":`) {
+		t.Errorf("%+v", r)
+	}
+}
+
+// A service answers a repeated key from its cache.
+func TestRequestsForElementsHaveTheirOwnIdempotencyKeys(t *testing.T) {
+	t.Parallel()
+	for name, steps := range map[string]string{
+		"the key of the sender": `split: n, set_metadata: {idempotency-key: "${payload:id}"}`,
+		"lookups":               `lookup: {from: {http: {url: URL}}, into: found}, split: n`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var keys sync.Map
+			service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if _, isRepeat := keys.LoadOrStore(r.Header.Get("Idempotency-Key"), true); isRepeat {
+					w.WriteHeader(http.StatusUnprocessableEntity)
+				}
+
+				fmt.Fprint(w, "{}")
+			}))
+			defer service.Close()
+
+			var input strings.Builder
+			for id := range 60 { // two batches
+				fmt.Fprintf(&input, `{"id":%d,"n":[1,2]}`+"\n", id)
+			}
+
+			r := newMendedRoute(t, input.String())
+			r.define(strings.Replace(steps, "URL", `"`+service.URL+`"`, 1), `http: {url: "`+service.URL+`"}`)
+			r.run()
+		})
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"strconv"
+	"strings"
 
 	"github.com/zeebo/xxh3"
 
@@ -50,7 +51,7 @@ func (e *elementIDs) addMetadata(out, b *message.Batch, i, index int) {
 		case len(value) == 0:
 		case string(name) == route.IDKey, string(name) == route.InboxKey:
 			value = e.withIndex(value, index)
-		case string(name) == route.MessageIDKey:
+		case string(name) == route.MessageIDKey, strings.EqualFold(view(name), "Idempotency-Key"): // http passes that of a sender on
 			value = e.messageID(value, index)
 		}
 
