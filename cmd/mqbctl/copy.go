@@ -93,7 +93,6 @@ Files named .parquet or .avro have those formats. Types come from the input, or 
 'out.parquet?schema={"id":"int64"}'. For a directory, write 'out/?format=parquet'.
 
 Steps run from left to right: 'orders.csv|filter?amount > 10|limiter?messages_per_second=5'.
-They run in this order.
 
 DST can have several outputs, each of which is a URI. Write %26 for & and %7C for | in them:
 

@@ -92,13 +92,13 @@ func (d *typedDecoder) readBatch(ctx context.Context, pool *message.Pool) (*mess
 		return nil, err
 	}
 
+	batch.DescribeAll(d.folders.table)
 	if d.failure = d.fillBatch(ctx, batch); batch.Read == 0 {
 		batch.Release()
 		return nil, d.failure
 	}
 
 	batch.MarkFramed()
-	batch.DescribeAll(d.folders.table)
 	if d.cfg.SourceMetadata {
 		addSourceMetadata(batch, d.name)
 	}
@@ -123,6 +123,9 @@ func (d *typedDecoder) fillBatch(ctx context.Context, batch *message.Batch) erro
 			arena = d.folders.appendTo(arena, start)
 			batch.Arena = append(arena, '\n')
 			batch.Add(start, len(arena)-start, d.place.Record, next.Offset)
+			for _, column := range d.records.JSONNulls() {
+				batch.NoteJSONNull(column)
+			}
 		}
 
 		d.place = next

@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/letter"
 	"github.com/mqbridge/mqb/connectors/parts"
+	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/container"
 	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -132,7 +133,16 @@ func (w *typedWriter) restoreFiles(ctx context.Context, state typedState) error 
 		return err
 	}
 
-	return w.restoreSpool(state.Spool.Length)
+	if err := w.restoreSpool(state.Spool.Length); err != nil {
+		return err
+	}
+
+	err := w.spool.CheckEarlier(ctx, w.visible())
+	if _, isUnfit := errors.AsType[*typed.RecordError](err); isUnfit {
+		return connectors.Permanent(w.wrapError("append to", err), "give the setting schema the types that earlier records were written with")
+	}
+
+	return classifyError(err)
 }
 
 var errUnfinishedOutput = connectors.Permanent(errors.New("file sink: the previous output of the route has committed records that are not in its file yet"),

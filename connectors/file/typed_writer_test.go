@@ -66,7 +66,7 @@ func (r *typedRig) commit(payloads ...string) {
 func (r *typedRig) complete() []string {
 	r.t.Helper()
 	must(r.t, r.writer.Complete(r.t.Context(), r.store))
-	return readTyped(r.t, r.cfg)
+	return readTyped(r.t, Config{Path: r.cfg.Path, Format: r.cfg.Format})
 }
 
 func TestTypedFileHasEachCommittedRecordOnce(t *testing.T) {
@@ -153,6 +153,26 @@ func TestExistingParquetFileKeepsItsTypes(t *testing.T) {
 
 	const added = `{"n":2,"unset":"x","list":null,"new":true}`
 	wantRecords(t, r.complete(), []string{`{"n":1,"unset":null,"list":[1],"new":null}`, added, added})
+}
+
+func TestTypedFileFollowsNewSettingsOrRefusesThem(t *testing.T) {
+	eachTypedFormat(t, func(t *testing.T, cfg Config) {
+		text := route.Ordered{{Key: "zip", Value: "string"}}
+		cfg.Schema = text
+		r := newTypedRig(t, cfg)
+		r.commit(`{"zip":"01067","n":1}`)
+		r.commit(`{"n":2}`)
+
+		for range 2 { // the records are in the spool, and then in the file
+			for _, r.cfg.Schema = range []route.Ordered{nil, {{Key: "zip", Value: "date"}}} {
+				wantFailure(t, r.restart(), connectors.ClassPermanent, "setting schema")
+			}
+
+			r.cfg.Schema, r.cfg.Compression = append(text, route.Ordered{{Key: "n", Value: "string"}}...), "zstd"
+			must(t, r.restart())
+			wantRecords(t, r.complete(), []string{`{"zip":"01067","n":"1"}`, `{"zip":null,"n":"2"}`})
+		}
+	})
 }
 
 func TestParquetRowGroupsOutgrowCommits(t *testing.T) {

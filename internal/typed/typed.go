@@ -50,6 +50,8 @@ type FileReader interface {
 	// Next appends the JSON of the next record, or returns io.EOF. After a *RecordError it continues with
 	// the following record. Other errors are final, and wrap those of the file.
 	Next(dst []byte) ([]byte, error)
+	// JSONNulls returns the columns whose null in the last record is the JSON value. See message.Row.IsJSONNull.
+	JSONNulls() []int
 	// Place returns the place of the next record. A new reader can begin there.
 	Place() Place
 	Close()

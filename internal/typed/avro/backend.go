@@ -35,9 +35,6 @@ func NewBackend(compression string, log *slog.Logger) (tabular.Backend, error) {
 	return &backend{fileSet: set, log: cmp.Or(log, slog.Default())}, nil
 }
 
-// HoldsInfinity implements tabular.InfinityHolder, so that all that OpenFile reads can be written again.
-func (b *backend) HoldsInfinity() {}
-
 func (b *backend) Begin(columns []message.Column) (err error) {
 	d := deriver{hasNullColumns: true}
 	if b.header.Schema, err = d.derive(columns, defaultRecordName); err != nil {

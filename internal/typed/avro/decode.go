@@ -20,11 +20,18 @@ type decoder struct {
 	emptyItems int64
 	// offsets is a stack with the starts of the fields of all open resolved records.
 	offsets []int
+	// field is the index of the field that was begun last, or -1. jsonNulls has those of the outermost record
+	// whose null is the JSON value.
+	field     int
+	jsonNulls []int
 }
 
 // decode appends at most maxBytes of JSON for the value at the start of data, and returns the value's size.
 func (d *decoder) decode(dst, data []byte, plan *node, maxBytes int) (_ []byte, size int, _ error) {
-	*d = decoder{cursor: cursor{data: data}, maxBytes: maxBytes, maxLength: len(dst) + min(maxBytes, math.MaxInt-len(dst)), offsets: d.offsets[:0]}
+	*d = decoder{
+		cursor: cursor{data: data}, maxBytes: maxBytes, maxLength: len(dst) + min(maxBytes, math.MaxInt-len(dst)),
+		offsets: d.offsets[:0], jsonNulls: d.jsonNulls[:0], field: -1,
+	}
 	out := d.appendValue(dst, plan)
 	if d.hasFailed(len(out)) {
 		out = dst
@@ -134,7 +141,19 @@ func (d *decoder) appendJSON(dst, text []byte) []byte {
 		return d.appendText(dst, text)
 	}
 
+	if d.depth == 1 && d.field >= 0 && text[jsontext.SkipSpace(text, 0)] == 'n' {
+		d.jsonNulls = append(d.jsonNulls, d.field)
+	}
+
 	return jsontext.AppendCompact(dst, text)
+}
+
+func (r *fileReader) JSONNulls() []int {
+	if r.table == nil {
+		return nil
+	}
+
+	return r.decoder.jsonNulls
 }
 
 func (d *decoder) appendSymbol(dst []byte, n *node) []byte {
@@ -173,15 +192,18 @@ func (d *decoder) appendDecimal(dst []byte, n *node) []byte {
 	return dst
 }
 
+// hasInfinity follows package scalar, except that Debezium also has infinite nanoseconds.
+func (n *node) hasInfinity() bool { return n.kind != kindTime && (n.isDebezium || n.perSecond < 1e9) }
+
 func appendTime(dst []byte, n *node, units int64) []byte {
 	seconds, nanos := units/n.perSecond, units%n.perSecond*(1e9/n.perSecond)
 
 	switch negative, positive := n.infinities(); {
 	case n.kind == kindTime:
 		return spell.Time(dst, seconds, nanos)
-	case units == positive:
+	case units == positive && n.hasInfinity():
 		return append(dst, `"infinity"`...)
-	case units == negative:
+	case units == negative && n.hasInfinity():
 		return append(dst, `"-infinity"`...)
 	case n.kind == kindDate:
 		return spell.Date(dst, units)
@@ -235,6 +257,7 @@ func (d *decoder) appendNested(dst []byte, n *node) []byte {
 func (d *decoder) appendFields(dst []byte, record *node) []byte {
 	for i := range record.fields {
 		f := &record.fields[i]
+		d.field = i
 		if dst = d.appendValue(append(dst, f.prefix...), f.node); d.hasFailed(len(dst)) {
 			d.err = fields.InField(f.name, d.err)
 			break
@@ -256,7 +279,8 @@ func (d *decoder) appendReaderFields(dst []byte, record *node) []byte {
 	}
 
 	data, end := d.data, d.at
-	for _, f := range record.readerFields {
+	for i, f := range record.readerFields {
+		d.field = i
 		if f.writerIndex < 0 {
 			d.data, d.at = f.encodedDefault, 0
 		} else {

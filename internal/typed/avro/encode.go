@@ -258,11 +258,12 @@ func (e *encoder) appendTime(dst []byte, n *node, value fields.Value) ([]byte, e
 	}
 
 	converted, err := e.reader.Scalar(value, &n.column)
-	switch string(value.JSON) {
-	case `"-infinity"`:
-		converted.Int, _ = n.infinities()
-	case `"infinity"`:
-		_, converted.Int = n.infinities()
+	switch negative, positive := n.infinities(); {
+	case !n.hasInfinity():
+	case string(value.JSON) == `"-infinity"`:
+		converted.Int, err = negative, nil
+	case string(value.JSON) == `"infinity"`:
+		converted.Int, err = positive, nil
 	}
 
 	if n.base == kindString {

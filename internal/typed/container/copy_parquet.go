@@ -48,9 +48,8 @@ func newParquetCopier(out io.Writer, model, base *io.SectionReader) (copier, err
 }
 
 func inheritMetadata(footer *format.FileMetaData, model, base *io.SectionReader) error {
-	before, beforeErr := Parquet.readTable(base)
-	after, afterErr := Parquet.readTable(model)
-	if err := errors.Join(beforeErr, afterErr); err != nil {
+	isSame, err := Parquet.haveSameColumns(base, model)
+	if err != nil {
 		return err
 	}
 
@@ -60,7 +59,7 @@ func inheritMetadata(footer *format.FileMetaData, model, base *io.SectionReader)
 	}
 
 	for _, entry := range existing.KeyValueMetadata {
-		isStale := slices.Contains(schemaKeys, entry.Key) && !hasSameColumns(before.Columns, after.Columns)
+		isStale := slices.Contains(schemaKeys, entry.Key) && !isSame
 		if !isStale && !slices.ContainsFunc(footer.KeyValueMetadata, func(own format.KeyValue) bool { return own.Key == entry.Key }) {
 			footer.KeyValueMetadata = append(footer.KeyValueMetadata, entry)
 		}

@@ -105,9 +105,19 @@ func (f Format) readTable(file *io.SectionReader) (*message.Table, error) {
 	return records.Table(), nil
 }
 
+func (f Format) haveSameColumns(a, b *io.SectionReader) (bool, error) {
+	first, firstErr := f.readTable(a)
+	second, secondErr := f.readTable(b)
+	if first == nil || second == nil {
+		return first == second, cmp.Or(firstErr, secondErr)
+	}
+
+	return hasSameColumns(first.Columns, second.Columns), nil
+}
+
 // adoptColumns returns the state of an encoder with the columns of a Parquet file.
 func (o Options) adoptColumns(ctx context.Context, base *io.SectionReader, table *message.Table) ([]byte, error) {
-	sample, state, err := o.encodeNulls(table)
+	sample, state, err := o.encodeNulls(nil, table)
 	if err != nil {
 		return nil, err
 	}
@@ -132,19 +142,31 @@ func (o Options) adoptColumns(ctx context.Context, base *io.SectionReader, table
 		return state, err
 	}
 
+	return state, o.tryRecoding(ctx, state, segmentFile{base, allRecords})
+}
+
+// tryRecoding checks that all records of some files fit a schema.
+func (o Options) tryRecoding(ctx context.Context, state []byte, files ...segmentFile) error {
 	recoder, err := o.newRecoder(state)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer recoder.Discard()
 
 	recoder.AddFile(io.Discard)
-	return state, o.Format.recode(ctx, segmentFile{base, allRecords}, 0, recoder)
+	for _, file := range files {
+		if err := o.Format.recode(ctx, file, 0, recoder); err != nil {
+			return err
+		}
+	}
+
+	return nil
 }
 
-// encodeNulls returns a file with the columns of a table, and one record.
-func (o Options) encodeNulls(table *message.Table) (file *io.SectionReader, state []byte, _ error) {
-	encoder, err := o.NewEncoder(nil)
+// encodeNulls returns a file with one record. It has the columns of an earlier state and of a table.
+func (o Options) encodeNulls(earlier []byte, table *message.Table) (file *io.SectionReader, state []byte, _ error) {
+	o.Log = slog.New(slog.DiscardHandler)
+	encoder, err := o.NewEncoder(earlier)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -25,11 +25,9 @@ type copier interface {
 // Join writes one file with the records of base and the flushed ones of the spool, which must have some.
 // It has the last schema. Records that have to be encoded again pass through scratch.
 func (s *Spool) Join(ctx context.Context, w io.Writer, base *io.SectionReader, scratch SpoolFile) error {
-	var last segmentFile
-	for file, err := range s.segments() {
-		if last = file; err != nil {
-			return err
-		}
+	model, err := s.model(base)
+	if err != nil {
+		return err
 	}
 
 	encoder, err := s.options.newRecoder(s.state.Schema)
@@ -45,7 +43,7 @@ func (s *Spool) Join(ctx context.Context, w io.Writer, base *io.SectionReader, s
 	}
 
 	j := joiner{format: s.options.Format, encoder: encoder, scratch: scratch}
-	if j.copier, err = newCopier(out, last.SectionReader, base); err != nil {
+	if j.copier, err = newCopier(out, model, base); err != nil {
 		return err
 	}
 
@@ -54,6 +52,47 @@ func (s *Spool) Join(ctx context.Context, w io.Writer, base *io.SectionReader, s
 	}
 
 	return errors.Join(j.copier.finish(), out.Flush())
+}
+
+// model returns a file with the schema and the compression of the joined one. The last segment may be from
+// a run with other settings.
+func (s *Spool) model(base *io.SectionReader) (*io.SectionReader, error) {
+	if s.options.avroSchema != nil {
+		return base, nil
+	}
+
+	model, _, err := s.options.encodeNulls(s.state.Schema, nil)
+	return model, err
+}
+
+// CheckEarlier checks that the records of earlier runs fit the types of this one, whose setting schema may
+// differ. Join would find that out only after more records were committed.
+func (s *Spool) CheckEarlier(ctx context.Context, base *io.SectionReader) error {
+	var files []segmentFile
+	if base.Size() > 0 {
+		files = append(files, segmentFile{base, allRecords})
+	}
+
+	for file, err := range s.segments() {
+		if files = append(files, file); err != nil {
+			return err
+		}
+	}
+
+	if len(files) == 0 {
+		return nil
+	}
+
+	model, err := s.model(base)
+	if err != nil {
+		return err
+	}
+
+	if isSame, err := s.options.Format.haveSameColumns(files[len(files)-1].SectionReader, model); err != nil || isSame {
+		return err
+	}
+
+	return s.options.tryRecoding(ctx, s.state.Schema, files...)
 }
 
 type cancelableWriter struct {
@@ -166,6 +205,10 @@ func (f Format) recode(ctx context.Context, file segmentFile, first int64, encod
 		if err == nil {
 			batch.Add(0, len(batch.Arena), number, 0)
 			batch.DescribeAll(records.Table())
+			for _, column := range records.JSONNulls() {
+				batch.NoteJSONNull(column)
+			}
+
 			_, err = encoder.Append(0, batch, 0, 1)
 		}
 

@@ -240,7 +240,7 @@ type segmentFile struct {
 // segments lists the flushed segments. An error ends the list.
 func (s *Spool) segments() iter.Seq2[segmentFile, error] {
 	return func(yield func(segmentFile, error) bool) {
-		for segment, offset := s.state.First, int64(0); ; offset += segmentHeaderBytes {
+		for segment, offset := s.state.First, int64(0); s.state.Length > 0; offset += segmentHeaderBytes {
 			if segment.Size <= 0 || segment.Size > s.state.Length-offset || segment.Keep < 0 {
 				yield(segmentFile{}, errors.New("the spool is damaged"))
 				return

@@ -77,6 +77,8 @@ func Open(file io.ReaderAt, size int64, at typed.Place, options Options) (_ type
 
 func (r *reader) Table() *message.Table { return r.table }
 
+func (r *reader) JSONNulls() []int { return r.record.jsonNulls }
+
 // Place spreads the records evenly over the file, since a record has no bytes of its own.
 func (r *reader) Place() typed.Place {
 	if r.next == r.footer.rows {

@@ -26,10 +26,12 @@ type assembler struct {
 	problem  error
 	skipped  int64        // entries of lists since then
 	metadata variantNames // of the variant that is being read
+
+	jsonNulls []int // see typed.FileReader
 }
 
 func (a *assembler) appendRecord(dst []byte, root *node) ([]byte, error) {
-	a.limit, a.problem, a.skipped = len(dst)+a.maxBytes, nil, 0
+	a.limit, a.problem, a.skipped, a.jsonNulls = len(dst)+a.maxBytes, nil, 0, a.jsonNulls[:0]
 	out := a.appendStruct(dst, root, 0)
 	if !a.hasRoom(out, 0) {
 		return dst, &typed.RecordError{Err: a.problem}
@@ -164,15 +166,31 @@ func failLevels(found levels) {
 
 func (a *assembler) appendStruct(dst []byte, n *node, repetition int32) []byte {
 	start := len(dst)
-	for _, field := range n.children {
-		if dst = append(dst, field.label...); field.kind == nodeScalar {
+	for i, field := range n.children {
+		switch dst = append(dst, field.label...); field.kind {
+		case nodeScalar:
 			dst = a.appendScalar(dst, field, repetition) // saves a call for most values
-		} else {
+		case nodeDocument:
+			dst = a.appendDocument(dst, field, i)
+		default:
 			dst = a.appendValue(dst, field, repetition)
 		}
 	}
 
 	return jsontext.CloseObject(dst, start)
+}
+
+func (a *assembler) appendDocument(dst []byte, n *node, index int) []byte {
+	if a.takeNull(n, 0) {
+		return append(dst, "null"...)
+	}
+
+	out := a.appendScalar(dst, n, 0)
+	if string(out[len(dst):]) == "null" {
+		a.jsonNulls = append(a.jsonNulls, index)
+	}
+
+	return out
 }
 
 // appendEntries appends the inside of a list or a map.

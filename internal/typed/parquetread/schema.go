@@ -36,6 +36,7 @@ const (
 	nodeList
 	nodeMap
 	nodeVariant
+	nodeDocument // a scalar field of the record with the type JSON
 )
 
 type schemaBuilder struct {
@@ -59,6 +60,11 @@ func buildSchema(f *footer, memory *budget) *node {
 
 	record := b.buildStruct(root)
 	record.columns = b.columns
+	for _, field := range record.children {
+		if field.kind == nodeScalar && field.description.Type == message.TypeJSON {
+			field.kind = nodeDocument
+		}
+	}
 
 	return record
 }

@@ -59,8 +59,6 @@ type job struct {
 	isLast bool
 }
 
-func (*backend) HoldsInfinity() {}
-
 func (b *backend) Begin(columns []message.Column) error {
 	b.schema = newSchema(columns)
 	b.jobs, b.done, b.err = make(chan job), make(chan struct{}), nil

@@ -76,6 +76,9 @@ var typeExamples = []struct {
 	{tables{declared(message.TypeDecimal, 65, 2)}, `"1.50"`, "string", ""},
 	{tables{declared(message.TypeDecimal, 2, -3)}, `"12000"`, "decimal(5,0)", ""},
 	{tables{declared(message.TypeInstant, 0, 6)}, `"infinity" "-infinity"`, "timestamptz(us)", ""},
+	{tables{tableOf(message.Column{Type: message.TypeBits, Size: 5, Spelling: message.SpellingHex})}, `"10"`, "uint8", `16`},
+	{tables{tableOf(message.Column{Type: message.TypeBits, Size: 64, Spelling: message.SpellingNumber})}, `18446744073709551615`, "uint64", ""},
+	{tables{declared(message.TypeBits, 4, 0)}, `"0010"`, "string", ""},
 	{tables{declared(message.TypeJSON, 0, 0)}, `"1" 1 {"b":[]}`, "json", ""},
 	{tables{intArray}, `[1] "{2,NULL}"`, "list<int32>", `[1] [2,null]`},
 	{tables{intArray}, `[1] [[2],[3]]`, "list<json>", ""},
@@ -125,6 +128,8 @@ func TestBadRecordsLeaveNoTrace(t *testing.T) {
 		{"", `{"a":"x"}`, `{"a":5}`, `has the value 5, which doesn't fit string`},
 		{"", `{"a":[1]}`, `{"a":{}}`, `doesn't fit list<int64>`},
 		{"decimal(4,2)", `{"a":1}`, `{"new":1,"a":1.005}`, `on_inexact: round); the type is from the setting schema`},
+		{"timestamp(ns)", `{"a":"2024-01-31"}`, `{"a":"infinity"}`, `doesn't fit timestamp(ns)`},
+		{"json", `{"a":["\ud83d\ude00\\ud83d\ufffd"]}`, `{"a":["\u00e9\ud83d"]}`, `half of a surrogate pair`},
 		{"list<int8>", `{"a":[1]}`, `{"a":1}`, `doesn't fit list<int8>`},
 		{"map<int8, int8>", `{"a":{}}`, `{"a":{"1":1,"2":1,"01":1}}`, `repeats a key`},
 		{"", `{"a":1}`, `[1]`, `not a JSON object`},
@@ -143,6 +148,32 @@ func TestBadRecordsLeaveNoTrace(t *testing.T) {
 		if !slices.Equal(got.file, want.file) || !slices.Equal(dirty.State(), clean.State()) {
 			t.Errorf("%.60s has changed the file or the state", example.bad)
 		}
+	}
+}
+
+func TestFarYearNamesATypeThatHoldsIt(t *testing.T) {
+	t.Parallel()
+	const record = `{"a":"0001-01-01T00:00:00Z"}`
+	batch := batchOf(declared(message.TypeInstant, 0, 9), record)
+	refused := newTestEncoder(t, given(""), nil).writeAll(batch).refused
+	got, _ := readBack(t, newTestEncoder(t, given("timestamptz(us)"), nil).writeAll(batch).file)
+	if !strings.Contains(fmt.Sprint(refused), "timestamptz(us)") || !slices.Equal(got, []string{record}) {
+		t.Errorf("got %q, then %s", refused, got)
+	}
+}
+
+func TestLosingATypeWarnsOnce(t *testing.T) {
+	t.Parallel()
+	var log strings.Builder
+	encoder := newTestEncoder(t, given(""), nil)
+	encoder.Log = slog.New(slog.NewTextHandler(&log, nil))
+	encoder.writeAll(batchOf(german, `{"price":"1,234","n":"1","unset":"","in":{"keys":{"k0":1}}}`))
+	for range 2 {
+		encoder.writeAll(batchOf(german, `{"price":"-","n":"1,5","unset":"x","in":{"keys":`+wideObject(300)+`}}`))
+	}
+
+	if got := log.String(); strings.Count(got, "WARN") != 2 || !strings.Contains(got, "column=price") || !strings.Contains(got, "column=in.keys") {
+		t.Errorf("got %s", got)
 	}
 }
 

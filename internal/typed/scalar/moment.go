@@ -143,12 +143,13 @@ func parseClock(text []byte, scale int) (int64, bool) {
 	return min(seconds*perSecond+(nanos+unit/2)/unit, secondsPerDay*perSecond-1), ok && len(rest) == 0
 }
 
-// infinity returns the number that stands for an infinite date or timestamp.
+// infinity returns the number that stands for an infinite date or timestamp. Nanoseconds have none: their
+// greatest number is a time in 2262, which users of pandas store.
 func infinity(text []byte, to *message.Column) (number int64, ok bool) {
-	switch to.Type {
-	case message.TypeDate:
+	switch {
+	case to.Type == message.TypeDate:
 		number = math.MaxInt32
-	case message.TypeTimestamp, message.TypeInstant:
+	case (to.Type == message.TypeTimestamp || to.Type == message.TypeInstant) && to.Scale < nanoDigits:
 		number = math.MaxInt64
 	default:
 		return 0, false

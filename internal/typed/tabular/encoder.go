@@ -50,9 +50,6 @@ type sampledRecord struct {
 	jsonNulls        []uint32
 }
 
-// InfinityHolder is a Backend whose readers know infinite dates. See scalar.Converter.
-type InfinityHolder interface{ HoldsInfinity() }
-
 // NewEncoder continues with the State of an earlier encoder, if there is one. The types in the settings
 // replace those in the state.
 func NewEncoder(backend Backend, settings Settings, state []byte) (*Encoder, error) {
@@ -75,8 +72,7 @@ func NewEncoder(backend Backend, settings Settings, state []byte) (*Encoder, err
 	}
 
 	initial := &schema{root: root}
-	_, holdsInfinity := backend.(InfinityHolder)
-	parser := newParser(convert.Settings{Bytes: settings.Bytes, OnInexact: settings.OnInexact}, holdsInfinity)
+	parser := newParser(convert.Settings{Bytes: settings.Bytes, OnInexact: settings.OnInexact})
 
 	return &Encoder{backend: backend, parser: parser, ended: initial, current: initial}, nil
 }
@@ -181,7 +177,7 @@ func (e *Encoder) sampleFits(wider *schema) bool {
 		return true
 	}
 
-	trial := newParser(e.parser.given.Settings, e.parser.given.HoldsInfinity)
+	trial := newParser(e.parser.given.Settings)
 	for _, record := range e.sample.records {
 		if trial.parse(&wider.bind(record.table).root, e.sample.payloads[record.start:record.end]) != nil {
 			return false
@@ -228,6 +224,21 @@ func (e *Encoder) warnOnce(hasWarned *bool, text string, attributes ...any) {
 	*hasWarned = true
 }
 
+// warnOfLostTypes names the fields that become text or JSON after files have stored their values in another
+// type. Those have lost their spelling: the cell 5 of a decimal is now "5.00".
+func (e *Encoder) warnOfLostTypes(earlier, now *field, prefix string) {
+	for i, before := range earlier.children {
+		after := now.children[i]
+		switch typ := after.column.Type; {
+		case after.nesting() != 0:
+			e.warnOfLostTypes(before, after, prefix+after.name+".")
+		case before.shape.kinds() != 0 && !after.hasSameType(before) && (typ == message.TypeText || typ == message.TypeJSON):
+			e.Log.Warn("a column becomes "+after.column.Native+", but earlier records keep the spelling of its old type (to avoid that, give its type with the setting schema)",
+				"column", prefix+after.name, "old_type", shorten(before.describe().Native), logging.Surprise)
+		}
+	}
+}
+
 // write passes the parsed record to the backend.
 func (e *Encoder) write(file int, jsonNulls []uint32) error {
 	for _, column := range jsonNulls {
@@ -241,6 +252,10 @@ func (e *Encoder) write(file int, jsonNulls []uint32) error {
 func (e *Encoder) begin() error {
 	if err := e.backend.Begin(e.current.root.describe().Nested.Fields); err != nil {
 		return err
+	}
+
+	if e.Log != nil {
+		e.warnOfLostTypes(e.ended.root, e.current.root, "")
 	}
 
 	e.hasBegun = true

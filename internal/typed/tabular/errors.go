@@ -1,9 +1,13 @@
 package tabular
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
+	"unicode"
+	"unicode/utf16"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
 )
@@ -36,12 +40,20 @@ func unfit(raw []byte, target *field) error {
 		name = "a struct"
 	}
 
-	return &fieldError{problem: fmt.Sprintf("has the value %s, which doesn't fit %s (%s)", shorten(string(raw)), shorten(name), schemaAdvice)}
+	advice := schemaAdvice
+	switch {
+	case target.isPinned:
+		advice = "the type is from the existing file: change the value, or write to another file"
+	case target.shape.has(kindTimestamp|kindInstant) && target.column.Scale == nanoseconds && isFarYear(unquoted(raw)):
+		advice = "nanoseconds reach from 1677 to 2262: give the field the type " + strings.Replace(name, "(ns)", "(us)", 1) + " with the setting schema"
+	}
+
+	return &fieldError{problem: fmt.Sprintf("has the value %s, which doesn't fit %s (%s)", shorten(string(raw)), shorten(name), advice)}
 }
 
 // unconvertible adds our advice to that of a conversion. Only given types follow the settings that it names.
 func unconvertible(raw []byte, target *field, cause error) error {
-	if !target.isGiven {
+	if !target.isGiven || target.isPinned {
 		return unfit(raw, target)
 	}
 
@@ -68,4 +80,31 @@ func checkObject(payload []byte) error {
 	}
 
 	return nil
+}
+
+// hasLoneSurrogate reports whether valid JSON has an escape such as \ud83d without its other half.
+func hasLoneSurrogate(text []byte) bool {
+	for at := bytes.IndexByte(text, '\\'); at >= 0; at = bytes.IndexByte(text, '\\') {
+		size := len(`\n`)
+		if first := escapedUnit(text[at:]); utf16.IsSurrogate(first) {
+			if size = len(`\ud83d\ude00`); utf16.DecodeRune(first, escapedUnit(text[at+size/2:])) == unicode.ReplacementChar {
+				return true
+			}
+		}
+
+		text = text[at+size:]
+	}
+
+	return false
+}
+
+// escapedUnit returns the number of a \u escape at the start of a text, or 0.
+func escapedUnit(text []byte) rune {
+	if !hasPrefix(text, `\u`) {
+		return 0
+	}
+
+	unit, _ := strconv.ParseUint(string(text[2:6]), 16, 16) // the JSON is valid
+
+	return rune(unit)
 }

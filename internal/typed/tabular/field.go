@@ -23,6 +23,8 @@ type field struct {
 	// column is the type. It follows from the shape, unless the settings have given it.
 	column  message.Column
 	isGiven bool
+	// isPinned means that an existing file has given the type, and not the settings.
+	isPinned bool
 	// children are the members of a struct, the element of a list, or the key and the value of a map.
 	children []*field
 	indexes  map[string]int // of the members

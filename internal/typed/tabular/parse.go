@@ -39,8 +39,8 @@ type parser struct {
 	keys     []*Value
 }
 
-func newParser(settings convert.Settings, holdsInfinity bool) parser {
-	return parser{given: scalar.Converter{Settings: settings, HoldsInfinity: holdsInfinity}, exact: scalar.Converter{HoldsInfinity: holdsInfinity}}
+func newParser(settings convert.Settings) parser {
+	return parser{given: scalar.Converter{Settings: settings, HoldsInfinity: true}, exact: scalar.Converter{HoldsInfinity: true}}
 }
 
 func (p *parser) parse(root *binding, payload []byte) error {
@@ -154,7 +154,7 @@ func (p *parser) parseString(target *binding, slot uint32, text []byte, at int) 
 		return end, errSyntax
 	}
 
-	isSet := target.isGiven || !isNull(text[at:end], target.from)
+	isSet := target.isGiven && !target.isPinned || !isNull(text[at:end], target.from)
 	p.record.values[slot] = Value{IsSet: isSet, start: uint32(len(p.record.data)), end: uint32(len(data))}
 	p.record.data = data
 
@@ -184,6 +184,8 @@ func (p *parser) convert(target *binding, slot uint32, raw []byte) error {
 	switch {
 	case err != nil:
 		return unconvertible(raw, target.field, err)
+	case target.column.Type == message.TypeJSON && hasLoneSurrogate(value.Bytes): // DuckDB would refuse the whole file
+		return &fieldError{problem: "has half of a surrogate pair, which readers refuse in json (give the field the type string with the setting schema)"}
 	case len(value.Bytes) > 0:
 		p.setBytes(slot, value.Bytes)
 	case target.column.Type == message.TypeFloat:

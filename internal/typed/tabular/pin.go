@@ -5,7 +5,10 @@ package tabular
 func (e *Encoder) PinTypes() { e.ended.root.pin() }
 
 func (f *field) pin() {
-	f.isGiven = f.isGiven || f.shape.kinds() != 0
+	if !f.isGiven && f.shape.kinds() != 0 {
+		f.isGiven, f.isPinned = true, true
+	}
+
 	for _, child := range f.children {
 		child.pin()
 	}

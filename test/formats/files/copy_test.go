@@ -65,6 +65,21 @@ func TestPostgresSurvivesAFile(t *testing.T) {
 	}
 }
 
+func TestEdgeValuesSurviveRewriting(t *testing.T) {
+	s := newShell(t)
+	const header, rows = "at,doc,note\n", "2262-04-11T23:47:16.854775807,null,x\n1677-09-21T00:12:43.145224193,,\n"
+	s.write("in.csv", header+rows)
+	s.copy("in.csv", `a.parquet?schema={"at":"timestamp(ns)","doc":"json"}`)
+	s.copy("in.csv", "a.parquet", "--append")
+	s.equal(s.peer("sql", "SELECT count(doc), count(note) FROM 'a.parquet'"), "[[2,2]]")
+
+	s.copy("a.parquet", "b.avro")
+	s.equal(s.copy("b.avro", "file:-?format=csv"), header+rows+rows)
+
+	s.write("odd.csv", "at\nnever\n")
+	s.copyFails("the type is from the existing file", "odd.csv", "a.parquet", "--append")
+}
+
 func TestKilledCopyWritesEachRecordOnce(t *testing.T) {
 	s := newShell(t)
 	s.write("in.jsonl", numberedLines(`{"id":%d}`, 0, 8000)+numberedLines(`{"id":%d,"late":"x"}`, 8000, 12_000))
@@ -84,6 +99,21 @@ func TestKilledCopyWritesEachRecordOnce(t *testing.T) {
 	}
 
 	s.equal(s.peer("sql", "SELECT count(*), count(DISTINCT id), count(late) FROM '*.parquet'"), "[[40000,20000,24000]]")
+}
+
+func TestInterruptedCopyLeavesAValidFileAndResumes(t *testing.T) {
+	s := newShell(t)
+	s.write("in.jsonl", numberedLines(`{"id":%d}`, 0, 1))
+	waiting := s.copyCommand("in.jsonl", "a.parquet", "--resume", "--wait", "1h")
+	fleettest.Must(t, waiting.Start())
+	fleettest.AwaitFile(t, s.dir+"/.a.parquet.mqb.rows", time.Minute)
+	fleettest.Must(t, waiting.Process.Signal(os.Interrupt))
+	_ = waiting.Wait()
+	s.equal(s.copy("a.parquet", "-"), s.read("in.jsonl"))
+
+	s.write("in.jsonl", numberedLines(`{"id":%d}`, 0, 3))
+	s.copy("in.jsonl", "a.parquet", "--resume")
+	s.equal(s.copy("a.parquet", "-"), s.read("in.jsonl"))
 }
 
 // DuckDB skips row groups by their statistics, so those must survive the join.
