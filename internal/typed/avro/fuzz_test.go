@@ -51,6 +51,9 @@ func FuzzSchemas(f *testing.F) {
 		f.Add(test.writer, test.reader, []byte(test.json))
 	}
 
+	row := recordOf("Value", "total "+money+`,"default":"a"`, "next "+arrayOf(`["null","Value"]`))
+	f.Add(`{"connect.name":"Envelope",`+recordOf("Envelope", "after "+row)[1:], "", []byte(`{"after":{"total":"1.50","next":[null]}}`))
+
 	f.Fuzz(func(t *testing.T, writerText, readerText string, input []byte) {
 		writer, err := Parse(writerText)
 		if err != nil {
@@ -70,6 +73,8 @@ func FuzzSchemas(f *testing.F) {
 			if codec, err = NewResolvingCodec(writer, reader); err != nil {
 				return
 			}
+		} else if events, err := writer.NewEventCodec(); err == nil {
+			codec = events
 		}
 
 		if decoded, err := codec.Decode(nil, input); err == nil && !json.Valid(decoded) {
