@@ -201,6 +201,15 @@ func TestUnknownKeyOfAnyMiddlewareIsRefused(t *testing.T) {
 			side = "input"
 		}
 
+		switch m.Name {
+		case "rename", "set", "cast", "set_metadata": // each of their keys names a field
+			if got := refused(t, side, m.Name+": {a: {fromat: 1}}"); !strings.Contains(got, m.Name+".a:") {
+				t.Errorf("%s: %s", m.Name, got)
+			}
+
+			continue
+		}
+
 		got := refused(t, side, m.Name+": {fromat: 1}")
 		if !strings.Contains(got, m.Name) || !strings.Contains(got, "unknown key") && !strings.Contains(got, "must be a single value") {
 			t.Errorf("%s: %s", m.Name, got)
