@@ -35,12 +35,7 @@ func (d *directory) EachIn(ctx context.Context, folder, stem string, fn func(str
 	return err
 }
 
-// Open makes the name durable first, like Size.
-func (d *directory) Open(ctx context.Context, name string) (io.ReadCloser, error) {
-	if _, err := d.Size(ctx, name); err != nil {
-		return nil, err
-	}
-
+func (d *directory) Open(_ context.Context, name string) (io.ReadCloser, error) {
 	return d.rules.OpenFile(filepath.Join(d.path, name), os.O_RDONLY, 0)
 }
 

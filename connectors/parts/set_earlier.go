@@ -82,6 +82,11 @@ func (w *setWriter) finishSet(ctx context.Context, name string, stored *receipt)
 }
 
 func (w *setWriter) readReceipt(ctx context.Context, name string) (*receipt, error) {
+	// On a disk, Size makes the name durable. Its creator may have died before that.
+	if _, err := w.place.Size(ctx, name); err != nil {
+		return nil, err
+	}
+
 	file, err := w.tree.Open(ctx, name)
 	if err != nil {
 		return nil, err
