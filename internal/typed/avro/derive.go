@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/typed/fields"
+	"github.com/mqbridge/mqb/internal/typed/scalar"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -155,6 +156,10 @@ func scalarType(column *message.Column) any {
 		return "boolean"
 	case message.TypeInt:
 		return integerType(column)
+	case message.TypeBits:
+		if number := scalar.BitsAsNumber(column); number != nil {
+			return integerType(number)
+		}
 	case message.TypeFloat:
 		if column.Size == 32 {
 			return "float"

@@ -80,3 +80,19 @@ func TestDerivedSchemaHoldsTheRows(t *testing.T) {
 	_, err = Derive(table, "")
 	wantError(t, err, `field name "unit price"`)
 }
+
+func TestABitOfMySQLIsDerivedAsANumber(t *testing.T) {
+	table := &message.Table{Columns: []message.Column{
+		{Name: "byte", Type: message.TypeBits, Size: 8, Spelling: message.SpellingHex},
+		{Name: "word", Type: message.TypeBits, Size: 64, Spelling: message.SpellingHex},
+	}}
+	schema, err := Derive(table, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	data, err := schema.NewCodec().Encode(nil, []byte(`{"byte":"10","word":"ffffffffffffffff"}`), message.Row{Table: table})
+	if got, _ := schema.NewCodec().Decode(nil, data); string(got) != `{"byte":16,"word":"18446744073709551615"}` {
+		t.Errorf("got %s, %v", got, err)
+	}
+}

@@ -159,3 +159,13 @@ func AppendDecimal(dst []byte, value Value, size int) []byte {
 
 	return append(dst, number...)
 }
+
+// BitsAsNumber returns the integer type for a BIT of MySQL, or nil for a string of bits. As text, its
+// hexadecimal 10 would return as ten.
+func BitsAsNumber(bits *message.Column) *message.Column {
+	if bits.Spelling == message.SpellingPlain || bits.Spelling == message.SpellingQuoted || bits.Size <= 0 || bits.Size > 64 {
+		return nil
+	}
+
+	return &message.Column{Type: message.TypeInt, Size: bits.Size, Unsigned: true}
+}

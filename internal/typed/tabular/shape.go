@@ -176,9 +176,8 @@ func declaredShape(from *message.Column) shape {
 	declared := shape{traits: kindOf(from) | fromTable}
 	switch from.Type {
 	case message.TypeBits:
-		// A BIT of MySQL is a number. As text, its hexadecimal 10 would return as ten.
-		if from.Spelling != message.SpellingPlain && from.Spelling != message.SpellingQuoted && 0 < from.Size && from.Size <= 64 {
-			return declaredShape(&message.Column{Type: message.TypeInt, Size: from.Size, Unsigned: true}).with(beyondDouble)
+		if number := scalar.BitsAsNumber(from); number != nil {
+			return declaredShape(number).with(beyondDouble)
 		}
 	case message.TypeInt:
 		size := from.Size
