@@ -73,6 +73,7 @@ var constants = map[string]string{
 	"levels of a VARIANT":                                                             "internal/typed/parquetread/schema.go:maxDepth",
 	"a schema with its references or imports":                                         "internal/typed/avro/schema.go:maxSchemaBytes internal/typed/protobuf/compile.go:maxSchemaBytes",
 	"strings, objects and arrays in an Avro schema":                                   "internal/typed/avro/schema.go:maxSchemaValues",
+	"the estimated memory to compile it":                                              "internal/typed/avro/schema.go:maxSchemaMemory",
 	"bytes in the name of a type":                                                     "internal/typed/avro/schema.go:maxNameBytes internal/typed/protobuf/compile.go:maxNameBytes",
 	"files of a Protobuf schema":                                                      "internal/typed/protobuf/compile.go:maxFiles",
 	"levels of brackets in them":                                                      "internal/typed/protobuf/compile.go:maxBrackets",
