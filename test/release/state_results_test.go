@@ -98,8 +98,9 @@ func compareResults(t *testing.T, got, want fixture) {
 			got[name] = letterEntry.ReplaceAll(got[name], nil)
 		}
 
-		if !bytes.Equal(got[name], want[name]) {
-			t.Errorf("%s is\n%s\nbut without the upgrade\n%s", name, decompress(t, name, got[name]), decompress(t, name, want[name]))
+		// The versions of a compressor make other bytes of the same content.
+		if now, before := decompress(t, name, got[name]), decompress(t, name, want[name]); !bytes.Equal(now, before) {
+			t.Errorf("%s is\n%s\nbut without the upgrade\n%s", name, now, before)
 		}
 	}
 }
