@@ -43,9 +43,9 @@ func (c *Cloud) hasLogin(authority, query string) bool {
 	return slices.ContainsFunc(c.logins, func(name string) bool { return strings.Contains("&"+query, "&"+name+"=") })
 }
 
-// CheckCloudIdentity reports whether a route without credentials of its own may send those of the
+// CheckIdentity reports whether a route without credentials of its own may send those of the
 // node to an endpoint that it names.
-func (r *Rules) CheckCloudIdentity(c *Cloud) error {
+func (c *Cloud) CheckIdentity(r *Rules) error {
 	if r.CheckVariable(c.variable) == nil {
 		return nil
 	}
@@ -56,7 +56,8 @@ func (r *Rules) CheckCloudIdentity(c *Cloud) error {
 	}
 }
 
-// CheckIdentity is CheckCloudIdentity for AWS. remedy says how to write credentials into the route.
+// CheckIdentity is [Cloud.CheckIdentity] for AWS. remedy says how to write credentials into the route.
 func (r *Rules) CheckIdentity(remedy string) error {
-	return r.CheckCloudIdentity(&Cloud{name: aws.name, variable: aws.variable, remedy: remedy})
+	cloud := Cloud{name: aws.name, variable: aws.variable, remedy: remedy}
+	return cloud.CheckIdentity(r)
 }

@@ -66,7 +66,7 @@ func (r *Rules) CheckURL(rawURL string) error {
 		}
 
 		if name == "endpoint" && provider != nil && !provider.hasLogin(authority, query) {
-			if err := r.CheckCloudIdentity(provider); err != nil {
+			if err := provider.CheckIdentity(r); err != nil {
 				return err
 			}
 		}

@@ -32,7 +32,7 @@ type settings struct {
 
 // complete adds the environment to the settings of a URL.
 func (s *settings) complete(rules *access.Rules) (err error) {
-	if err := rules.CheckCloudIdentity(access.Azure); err != nil && s.endpoint != "" && !s.hasOwnLogin {
+	if err := access.Azure.CheckIdentity(rules); err != nil && s.endpoint != "" && !s.hasOwnLogin {
 		return err
 	}
 

@@ -48,7 +48,7 @@ func (s *store) configure(ctx context.Context, parameters blob.Parameters, rules
 		s.tokens = &tokenCache{client: s.client.ForSignIn(true), find: func(ctx context.Context) (oauth2.TokenSource, error) { return serviceAccount(ctx, key) }}
 	case parameters["anonymous"] != "", emulator != "", rest.IsOn("GOOGLE_SKIP_SIGNATURE"):
 	default:
-		if err := rules.CheckCloudIdentity(access.Google); err != nil && s.at.Server != "" {
+		if err := access.Google.CheckIdentity(rules); err != nil && s.at.Server != "" {
 			return err
 		}
 
