@@ -145,5 +145,5 @@ func (s *sink) openParts(ctx context.Context, claim connectors.Claim, spec *rout
 
 	claim.Spec = spec
 	place := &directory{path: s.dir, rules: s.spec.Access, mode: s.cfg.fileMode()}
-	return parts.Open(ctx, claim, place, parts.Options{Sink: "file sink", Format: s.cfg.contentFormat(), Codec: s.codec, Keys: s.keys, Folders: s.cfg.FolderConfig})
+	return parts.Open(ctx, claim, place, parts.Options{Sink: "file sink", Format: s.cfg.contentFormat(), Codec: s.codec, Keys: s.keys, Folders: &s.cfg.FolderConfig})
 }

@@ -61,7 +61,7 @@ func (s *sink) probe(ctx context.Context, b *partBucket) error {
 
 func (s *sink) openParts(ctx context.Context, claim connectors.Claim, b *partBucket) (connectors.Writer, error) {
 	options := s.options
-	options.Folders = s.config.FolderConfig
+	options.Folders = &s.config.FolderConfig
 	options.DateLayout, options.Shared, options.Unconditional = b.dateLayout, b.isAuto, b.weakness != nil
 	if b.weakness != nil && claim.Log != nil {
 		claim.Log.Warn("the route is at-least-once: the store fails the test of conditional writes (use a store that has them and allow GetObject, or set name_by: write_time)",

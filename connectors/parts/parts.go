@@ -54,14 +54,23 @@ type Options struct {
 	// former owner may repeat records.
 	Unconditional bool
 	// Folders puts each record into a folder that is named after its fields. It needs a FolderPlace.
-	Folders FolderConfig
+	// It may be nil, and is a pointer so that Options stays comparable.
+	Folders *FolderConfig
 }
 
 // FolderConfig has the keys of an output that name folders after the fields of records.
 type FolderConfig = folders.Config
 
+func (o Options) folderConfig() FolderConfig {
+	if o.Folders == nil {
+		return FolderConfig{}
+	}
+
+	return *o.Folders
+}
+
 // writesSets reports whether a range of records may need several parts.
-func (o Options) writesSets() bool { return len(o.Folders.Folders) > 0 || o.Format.IsTyped() }
+func (o Options) writesSets() bool { return len(o.folderConfig().Folders) > 0 || o.Format.IsTyped() }
 
 // Extension returns the extension of the parts, such as jsonl.gz.
 func (o Options) Extension() string {

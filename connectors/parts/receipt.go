@@ -104,7 +104,7 @@ func isReceipt(name string) bool {
 // layoutMark begins the extension of a receipt. With it, outputs of other formats or folders in the same
 // place don't compete for a name.
 func (o Options) layoutMark() string {
-	sum := sha256.Sum256(fmt.Append(nil, o.Extension(), o.Folders.Folders, o.DateLayout))
+	sum := sha256.Sum256(fmt.Append(nil, o.Extension(), o.folderConfig().Folders, o.DateLayout))
 	return fmt.Sprintf("%x.", sum[:4])
 }
 

@@ -52,7 +52,7 @@ func openSetWriter(ctx context.Context, known *inventory) (connectors.PartWriter
 		return nil, connectors.Permanent(fmt.Errorf("%s: %s has no folders", known.options.Sink, known.place), "use a text format, without folders")
 	}
 
-	layout, err := folders.Compile(known.options.Folders)
+	layout, err := folders.Compile(known.options.folderConfig())
 	if err != nil {
 		return nil, connectors.Permanent(fmt.Errorf("%s: %w", known.options.Sink, err), "")
 	}
