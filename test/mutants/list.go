@@ -113,7 +113,7 @@ var mutants = []mutant{
 	{"the spec of an intent's generation is kept", "cluster/catalog/apply.go",
 		`named[in.Generation] = true`, `_ = in`,
 		"cluster/catalog", "TestOlderSpecsStayWhileARecordNamesThem"},
-	{"a part is never replaced", "connectors/file/create_linux.go",
+	{"a part is never replaced", "internal/durable/create_linux.go",
 		`err := os.Link(tmp, final)`, `err := os.Rename(tmp, final)`,
 		"connectors/file", "TestPartThatIsThereIsKept"},
 
@@ -122,7 +122,7 @@ var mutants = []mutant{
 		`if err := w.file.Truncate(state.Length); err != nil {`, `if err := error(nil); err != nil {`,
 		"connectors/file", "TestATornTailIsCutOffAtRestart"},
 	{"append: the file of the record and no other", "connectors/file/append_open.go",
-		`case !state.describesFile(w):`, `case false:`,
+		`case !state.describesFile(w.stat):`, `case false:`,
 		"connectors/file", "TestAnotherFileUnderTheSameNameIsRefused"},
 	{"append: never longer than it is", "connectors/file/append_open.go",
 		`case size < state.Length:`, `case false:`,

@@ -82,6 +82,7 @@ var told = map[string]string{
 	"lease/since.go":                 "the time at which a route starts, as data",
 	"middleware/aggregate_stage.go":  "the time of messages that have none",
 	"middleware/internal/debezium":   "the times of events and of columns, as data",
+	"middleware/internal/edit":       "the dates in records, as data",
 	"lease/leasetest":                "a suite",
 	"checkpoint/storetest":           "a suite",
 }
