@@ -40,7 +40,9 @@ func openGRPC(settings *Settings, site connectors.Site) (transport, error) {
 	}
 	options := []grpc.DialOption{grpc.WithTransportCredentials(security), grpc.WithContextDialer(dial), grpc.WithNoProxy()}
 	if settings.compresses {
-		options = append(options, grpc.WithCompressor(grpc.NewGZIPCompressor())) //nolint:staticcheck // its successor changes all gRPC servers of the process
+		// A collector compresses its answer if the request was compressed.
+		//nolint:staticcheck // their successor changes all gRPC servers of the process
+		options = append(options, grpc.WithCompressor(grpc.NewGZIPCompressor()), grpc.WithDecompressor(grpc.NewGZIPDecompressor()))
 	}
 
 	// With passthrough, the access rules see the name of the host.
