@@ -56,8 +56,6 @@ func (c *column) openChunk(rows, dataEnd int64) {
 
 // trimBuffers frees the buffers beyond some bytes. It also drops the decoders, which point into them.
 func (c *column) trimBuffers(kept int64) {
-	c.closeStream()
-
 	d := &c.dictionary
 	for _, buffer := range [...]*[]byte{&c.input.buffer, &c.page, &c.scratch, &d.page, &d.offsets, &d.spelled, &d.spelledOffsets} {
 		if kept -= int64(cap(*buffer)); kept < 0 {

@@ -33,6 +33,18 @@ func TestPageLargerThanTheLimit(t *testing.T) {
 	}
 }
 
+func TestRowGroupAfterAStreamedPage(t *testing.T) {
+	small := plainPage(1, snappy.Encode(nil, int32s(7))).with(fields{2: 4})
+	large := plainPage(1, snappy.Encode(nil, make([]byte, 3<<20))).with(fields{2: 3 << 20})
+	built := oneRecord([]fields{intLeaf("a", required), number}, small, large).withChunk(fields{4: int(format.Snappy)})
+	built.groups = 2
+
+	// The page is streamed, and leaves so much memory that the columns keep their buffers.
+	if err := (grid{2, 2, 1, 1}).read(&remoteFile{data: built.bytes()}, 0, Options{MaxMemory: 6 << 20}); err != nil {
+		t.Error(err)
+	}
+}
+
 func FuzzSnappyStreamAgreesWithTheLibrary(f *testing.F) {
 	f.Add(snappy.Encode(nil, []byte(strings.Repeat("abcabcabd and more", 500))))
 	f.Add([]byte("\x09\xf0\x01ab\x01\x02\x0b\x01\x00\x00\x00"))

@@ -134,6 +134,9 @@ func (r *reader) openGroup() {
 	}
 
 	for _, c := range r.root.columns {
+		// Closing a stream moves the input to the end of its page, so it must happen before openChunks.
+		c.closeStream()
+
 		// A column keeps its buffers for the next row group, unless they could crowd out those of the others.
 		if r.memory.used > r.memory.limit/4 {
 			c.trimBuffers(r.memory.limit / 4 / int64(len(r.root.columns)))
