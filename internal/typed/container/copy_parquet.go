@@ -20,7 +20,7 @@ const (
 )
 
 // schemaKeys are the metadata in which other writers repeat the schema. Their readers would hide a new column.
-var schemaKeys = []string{"ARROW:schema", "org.apache.spark.sql.parquet.row.metadata", "parquet.avro.schema", "avro.schema", "iceberg.schema"}
+var schemaKeys = []string{arrowSchemaKey, "org.apache.spark.sql.parquet.row.metadata", "parquet.avro.schema", "avro.schema", "iceberg.schema"}
 
 // parquetCopier writes the row groups of several files under one footer.
 type parquetCopier struct {

@@ -117,6 +117,10 @@ func (f Format) haveSameColumns(a, b *io.SectionReader) (bool, error) {
 
 // adoptColumns returns the state of an encoder with the columns of a Parquet file.
 func (o Options) adoptColumns(ctx context.Context, base *io.SectionReader, table *message.Table) ([]byte, error) {
+	if err := checkArrowTypes(base); err != nil {
+		return nil, err
+	}
+
 	sample, state, err := o.encodeNulls(nil, table)
 	if err != nil {
 		return nil, err

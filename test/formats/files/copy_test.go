@@ -131,6 +131,7 @@ func TestExistingFileKeepsItsContent(t *testing.T) {
 	s := newShell(t)
 	s.write("in.csv", "note,id\nnew,1\n")
 	s.peer("create", "a.parquet", "create", "a.avro", "sql", "COPY (SELECT INTERVAL 1 DAY AS span) TO 'interval.parquet'")
+	s.peer("arrow", "category", "arrow", "vector", "arrow", "duration")
 	s.write("cut.avro", s.read("a.avro")[:len(s.read("a.avro"))-1])
 	s.write("text.parquet", "id\n1\n")
 
@@ -146,7 +147,10 @@ func TestExistingFileKeepsItsContent(t *testing.T) {
 		s.equal(info.Mode().String(), "-rw-r-----")
 	}
 
-	for name, reason := range map[string]string{"cut.avro": "cut off", "text.parquet": "not Parquet", "interval.parquet": `"span" would get another type`} {
+	for name, reason := range map[string]string{
+		"cut.avro": "cut off", "text.parquet": "not Parquet", "interval.parquet": `"span" would get another type`,
+		"category.parquet": `"category" has a categorical`, "vector.parquet": `"vector" has a fixed-size list`, "duration.parquet": `"duration" has a duration`,
+	} {
 		before := s.read(name)
 		s.copyFails(reason, "in.csv", name)
 		s.copyFails(reason, "in.csv", name)

@@ -23,6 +23,16 @@ def create(path: str) -> None:
         fastavro.writer(out, schema, rows, codec="deflate", metadata={"owner": "sales"})
 
 
+def create_arrow(name: str) -> None:
+    """Write NAME.parquet, with a type that only the Arrow schema in its metadata has."""
+    column = {
+        "category": pa.array(["a"]).dictionary_encode(),
+        "vector": pa.array([{"xy": [1, 2]}], pa.struct({"xy": pa.list_(pa.int64(), 2)})),
+        "duration": pa.array([1], pa.duration("s")),
+    }[name]
+    pq.write_table(pa.table({"id": [-1], name: column}), f"{name}.parquet")
+
+
 def show(path: str) -> list[object]:
     """Return the metadata of create, and all records."""
     if path.endswith(".parquet"):
@@ -40,5 +50,5 @@ def sql(text: str) -> object:
 
 
 for command, argument in zip(sys.argv[1::2], sys.argv[2::2], strict=True):
-    result = {"create": create, "show": show, "sql": sql}[command](argument)
+    result = {"create": create, "arrow": create_arrow, "show": show, "sql": sql}[command](argument)
     sys.stdout.write(json.dumps(result, separators=(",", ":"), default=str))
