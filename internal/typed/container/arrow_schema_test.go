@@ -16,7 +16,7 @@ func FuzzArrowSchemasGetAShortVerdict(f *testing.F) {
 	}
 
 	for length := range seed {
-		f.Add(seed[:length+1 : length+1])
+		f.Add(seed[: length+1 : length+1])
 	}
 
 	f.Fuzz(func(t *testing.T, encoded []byte) {
