@@ -180,6 +180,7 @@ func (r *typedReader) openDecoder(ctx context.Context) (err error) {
 	}
 
 	r.pool, r.decoder.place = message.NewPool(r.claim.Budget, blockBytes), typed.Place{Offset: r.position.Offset, Record: r.position.Record}
+	r.pool.SetReadAhead(2) // the queues between the stages hold one batch each
 	if err := r.decoder.open(content, size); err != nil || r.source.isPipe {
 		return err
 	}
