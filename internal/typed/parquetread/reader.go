@@ -66,7 +66,7 @@ func Open(file io.ReaderAt, size int64, at typed.Place, options Options) (_ type
 	r.root = buildSchema(&r.footer, &r.memory)
 	r.table = &message.Table{System: message.SystemParquet, Columns: r.root.description.Nested.Fields}
 	r.fetcher = newFetcher(&r.source, &r.memory, r.root.columns, r.footer.start)
-	r.record = assembler{memory: &r.memory, maxBytes: cmp.Or(options.MaxRecordBytes, int(r.memory.limit/16))}
+	r.record = assembler{memory: &r.memory, maxBytes: cmp.Or(options.MaxRecordBytes, int(r.memory.limit/16)), primitives: primitivesOf(r.footer.createdBy)}
 	for _, c := range r.root.columns {
 		c.memory, c.codecs = &r.memory, &r.codecs
 		c.dictionary.maxSpelled = int(min(maxSpelledBytes, r.memory.limit/16)) / len(r.root.columns)

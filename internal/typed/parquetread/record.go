@@ -17,8 +17,9 @@ var errNullKey = errors.New("is null, but it is the key of a map")
 // Its methods get the repetition level that the next entry of each column must have. They check all levels,
 // so that a damaged column can't move its values into other records.
 type assembler struct {
-	memory   *budget
-	maxBytes int
+	memory     *budget
+	maxBytes   int
+	primitives []primitiveType // of variants
 
 	current *column // for errors
 	limit   int     // of the length of dst

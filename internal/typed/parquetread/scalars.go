@@ -151,7 +151,8 @@ func timeSpeller(appendTime func(dst []byte, seconds, nanos int64) []byte, scale
 	}
 }
 
-func withInfinity(finite speller, infinity int64) speller {
+func withInfinity(finite speller, width int) speller {
+	infinity := int64(math.MaxInt64) >> (64 - 8*width)
 	return func(dst, value []byte) ([]byte, error) {
 		switch signed(value) {
 		case infinity:

@@ -3,7 +3,6 @@ package parquetread
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"strings"
 
 	"github.com/parquet-go/parquet-go/format"
@@ -54,7 +53,7 @@ func scalarType(e *element, createdBy string) (message.Column, speller) {
 	}
 
 	if hasInfinity(e.logical, createdBy) {
-		speller = withInfinity(speller, math.MaxInt64>>(64-8*widthOf(e)))
+		speller = withInfinity(speller, widthOf(e))
 	}
 
 	description.Native = cmp.Or(e.logical.String(), e.physical.String())

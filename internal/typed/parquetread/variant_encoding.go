@@ -21,11 +21,13 @@ var errVariant = fmt.Errorf("has a VARIANT that is invalid, of a newer version, 
 
 const sizedWidth = -1
 
-// variantPrimitives is indexed by the other six bits.
-var variantPrimitives = [...]struct {
+type primitiveType struct {
 	width int
 	spell speller
-}{
+}
+
+// variantPrimitives is indexed by the other six bits.
+var variantPrimitives = []primitiveType{
 	{0, constantSpeller("null")},
 	{0, constantSpeller("true")},
 	{0, constantSpeller("false")},
@@ -47,6 +49,27 @@ var variantPrimitives = [...]struct {
 	{8, timeSpeller(spell.Instant, 9)},
 	{8, timeSpeller(spell.Timestamp, 9)},
 	{16, spellUUID},
+}
+
+// variantMoments has the dates and timestamps of variantPrimitives, by their index.
+var variantMoments = map[int]logicalType{
+	11: {kind: logicalDate},
+	12: {kind: logicalTimestamp, scale: 6},
+	13: {kind: logicalTimestamp, scale: 6},
+	18: {kind: logicalTimestamp, scale: 9},
+	19: {kind: logicalTimestamp, scale: 9},
+}
+
+// primitivesOf returns variantPrimitives with the infinite values of a writer.
+func primitivesOf(createdBy string) []primitiveType {
+	primitives := slices.Clone(variantPrimitives)
+	for i, moment := range variantMoments {
+		if hasInfinity(moment, createdBy) {
+			primitives[i].spell = withInfinity(primitives[i].spell, primitives[i].width)
+		}
+	}
+
+	return primitives
 }
 
 func constantSpeller(text string) speller {
@@ -139,11 +162,11 @@ func (a *assembler) appendEncoded(dst, data []byte, depth int) []byte {
 		return append(a.appendEncodedItems(append(dst, '['), data, depth), ']')
 	case variantShortText:
 	case variantPrimitive:
-		if header >= uint64(len(variantPrimitives)) {
+		if header >= uint64(len(a.primitives)) {
 			return a.refuseVariant(dst)
 		}
 
-		primitive := variantPrimitives[header]
+		primitive := a.primitives[header]
 		if size, speller = uint64(primitive.width), primitive.spell; primitive.width == sizedWidth {
 			size = c.takeNumber(lengthBytes)
 		}

@@ -267,14 +267,16 @@ def write_literals(directory: Path) -> None:
         ("TIMESTAMP '2024-01-31 12:00:00'", "timestamp(0,6)", "2024-01-31T12:00:00"),
         ("TIMESTAMP_NS '2024-01-31 12:00:00.000000001'", "timestamp(0,9)", "2024-01-31T12:00:00.000000001"),
         ("TIMESTAMPTZ '2024-01-31 12:00:00+01'", "timestamp with time zone(0,6)", "2024-01-31T11:00:00Z"),
+        ("DATE 'infinity'", "date", "infinity"),
+        ("TIMESTAMP '-infinity'", "timestamp(0,6)", "-infinity"),
+        ("TIMESTAMP_NS 'infinity'", "timestamp(0,9)", "infinity"),
+        ("TIMESTAMPTZ 'infinity'", "timestamp with time zone(0,6)", "infinity"),
     ]
     literals = [
         *in_variants,
         ("INTERVAL '14 months 3 days 1.5 seconds'", "interval(0,3)", "1 year 2 mons 3 days 00:00:01.5"),
         ("'b'::ENUM('a', 'b')", "text", "b"),
         ("' {\"a\":\n [1]} '::JSON", "json", {"a": [1]}),
-        ("DATE 'infinity'", "date", "infinity"),
-        ("TIMESTAMP '-infinity'", "timestamp(0,6)", "-infinity"),
         (f"[{', '.join(f'({sql})::VARIANT' for sql, _, _ in in_variants)}]::VARIANT", "json", [v for _, _, v in in_variants]),
     ]
     for i, (sql, name, value) in enumerate(literals):
