@@ -73,10 +73,10 @@ type lagMeter struct {
 
 // storedPosition is a position that was read from the route's store.
 type storedPosition struct {
-	position   message.Position
-	known      bool
-	wasRunning bool // this node ran the partition, which may have moved it
-	loaded     time.Time
+	position message.Position
+	known    bool
+	state    lease.State // of its lagTarget
+	loaded   time.Time
 }
 
 // lagTarget is one partition to measure. view is nil if it is idle.
@@ -354,10 +354,11 @@ func (m *lagMeter) openSource() (connectors.Backlogger, error) {
 // findPositions returns the durable positions. Running partitions know theirs, the others are
 // read from the store. Partitions with an unknown position are omitted.
 func (m *lagMeter) findPositions(ctx context.Context, list []lagTarget) (known []lagTarget, from []connectors.Committed) {
+	m.forgetMoved(list)
+
 	var missing []lagTarget
 	for _, target := range list {
-		last := m.stored[target.partition.ID]
-		if target.currentRecord() == nil && (last.wasRunning != (target.view != nil) || time.Since(last.loaded) > positionMaxAge) {
+		if target.currentRecord() == nil && time.Since(m.stored[target.partition.ID].loaded) > positionMaxAge {
 			missing = append(missing, target)
 		}
 	}
@@ -383,6 +384,19 @@ func (m *lagMeter) findPositions(ctx context.Context, list []lagTarget) (known [
 	return known, from
 }
 
+// forgetMoved removes the stored positions that a run may have moved: on this node, on another one, or
+// between two measurements.
+func (m *lagMeter) forgetMoved(list []lagTarget) {
+	kept := map[string]storedPosition{}
+	for _, target := range list {
+		if last, ok := m.stored[target.partition.ID]; ok && last.state == target.state && target.currentRecord() == nil {
+			kept[target.partition.ID] = last
+		}
+	}
+
+	m.stored = kept
+}
+
 // currentRecord returns the last committed record of a run, or nil before its first claim.
 func (t lagTarget) currentRecord() *checkpoint.Record {
 	if t.view == nil {
@@ -397,7 +411,7 @@ func (m *lagMeter) loadPositions(ctx context.Context, list []lagTarget) error {
 	// If the store doesn't answer, ask again after positionMaxAge, not at each measurement.
 	for _, target := range list {
 		last := m.stored[target.partition.ID]
-		last.wasRunning, last.loaded = target.view != nil, time.Now()
+		last.state, last.loaded = target.state, time.Now()
 		m.stored[target.partition.ID] = last
 	}
 
@@ -419,7 +433,7 @@ func (m *lagMeter) loadPositions(ctx context.Context, list []lagTarget) error {
 			return err
 		}
 
-		m.stored[id] = storedPosition{position: rec.Position, known: true, wasRunning: target.view != nil, loaded: time.Now()}
+		m.stored[id] = storedPosition{position: rec.Position, known: true, state: target.state, loaded: time.Now()}
 	}
 
 	return nil

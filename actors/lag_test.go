@@ -71,3 +71,37 @@ func TestLagGrowsWhileNobodyRunsThePartition(t *testing.T) {
 		return status.Lag == 1000 && status.State == lease.StatePaused
 	})
 }
+
+func TestLagForgetsAPositionFromBeforeARun(t *testing.T) {
+	b := setup(t, Timing{})
+	b.route("r", 100, "")
+	b.state("r", lease.StateDone)
+	running := b.node.lags.collectTargets()[runtimeKey{uid: b.routes["r"].UID, generation: b.routes["r"].Generation}]
+	paused := lagTarget{partition: running[0].partition, state: lease.StatePaused}
+	unassigned := lagTarget{partition: paused.partition, state: lease.StateUnassigned}
+
+	for name, test := range map[string]struct {
+		first   lagTarget
+		between [][]lagTarget
+		want    string
+	}{
+		"on this node":             {paused, [][]lagTarget{running}, "100"},
+		"on another node":          {paused, [][]lagTarget{nil}, "100"},
+		"between two measurements": {unassigned, nil, "100"},
+		"no run, so no query":      {paused, [][]lagTarget{{paused}}, ""},
+	} {
+		// Under another uid, the store answers as it did before the run.
+		meter := &lagMeter{meters: &lagMeters{node: b.node}, route: b.routes["r"], stored: map[string]storedPosition{}}
+		meter.route.UID = "new"
+		meter.findPositions(t.Context(), []lagTarget{test.first})
+		meter.route = b.routes["r"]
+		for _, targets := range test.between {
+			meter.findPositions(t.Context(), targets)
+		}
+
+		_, from := meter.findPositions(t.Context(), []lagTarget{paused})
+		if len(from) != 1 || positionText(from[0].Position) != test.want {
+			t.Errorf("%s: measured from %+v, want %q", name, from, test.want)
+		}
+	}
+}
