@@ -55,10 +55,10 @@ build:
 # Packages with uncommitted changes. Linting all that depend on them would take minutes.
 CHANGED = $(filter-out ./test/deploy/schema/,$(sort $(dir $(wildcard $(addprefix ./,$(shell git diff --name-only HEAD -- '*.go'; git ls-files -o --exclude-standard '*.go'))))))
 
-# The tests mostly wait, so more of them run at once than there are cores.
+# The tests mostly wait, so more of them run at once than there are cores. The slowest package starts first.
 check:
 	$(if $(CHANGED),$(GOLANGCI) run $(CHANGED))
-	$(GO) test -short -p 4 $$($(GO) list ./... | grep -vE "/test/|$(NEED_SERVERS)")
+	$(GO) test -short -p 4 ./lease/raft $$($(GO) list ./... | grep -vE "/test/|$(NEED_SERVERS)")
 
 lint: lint-code lint-api lint-security
 
