@@ -95,7 +95,17 @@ func (b *bucket) Read(ctx context.Context, name string) ([]byte, error) {
 // put creates an object under the prefix. The Key of u is its name.
 func (b *bucket) put(ctx context.Context, u blob.Upload) error {
 	u.Key = b.prefix + u.Key
-	return b.store.Put(ctx, u)
+	err := b.store.Put(ctx, u)
+
+	// A store may refuse an upload before it has read the content, and hang up. The reset of the connection
+	// then discards its answer. Probes don't come here: for them, a hang-up must not count as a refusal.
+	if u.OnlyIfAbsent && b.failsAs(err, blob.Interrupted) {
+		if _, missing := b.store.Stat(ctx, u.Key); missing == nil {
+			return fs.ErrExist
+		}
+	}
+
+	return err
 }
 
 func (b *bucket) Create(ctx context.Context, name string, content []byte) error {

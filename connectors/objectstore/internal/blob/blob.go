@@ -7,10 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"strings"
 	"time"
 
 	"github.com/zeebo/xxh3"
+
+	"github.com/mqbridge/mqb/internal/dial/watchdog"
 )
 
 // Store is a bucket, a container or a folder. Keys include the prefix of its URL. An object appears with
@@ -184,4 +187,16 @@ const (
 	Unsafe
 	// Unusable means that waiting won't help: the route or the store must change.
 	Unusable
+	// Interrupted is an outage in which the store has hung up during a request, on us or on a proxy.
+	Interrupted
 )
+
+// IsHangUp reports whether a request got no answer because its connection broke. That isn't so if the store
+// is silent or can't be reached.
+func IsHangUp(unanswered error) bool {
+	if failed, ok := errors.AsType[*net.OpError](unanswered); ok && failed.Op == "dial" {
+		return false
+	}
+
+	return !errors.As(unanswered, new(watchdog.SilenceError))
+}

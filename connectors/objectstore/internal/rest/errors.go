@@ -58,6 +58,8 @@ func Explain(err error, failure blob.Failure) blob.Failure {
 		failure = blob.Failure{Kind: blob.Unsafe, Remedy: "use a store with conditional writes, or name_by: write_time"}
 	case answer.Status == http.StatusRequestEntityTooLarge:
 		failure = blob.Failure{Kind: blob.TooLarge, Remedy: "let the store and its proxies accept requests of 4 MiB"}
+	case answer.Status == http.StatusBadGateway, errors.As(err, new(transportError)) && blob.IsHangUp(err):
+		failure.Kind = blob.Interrupted
 	}
 
 	failure.RetryAfter = answer.RetryAfter

@@ -11,6 +11,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	api "github.com/aws/aws-sdk-go-v2/service/s3"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/s3"
@@ -117,6 +118,8 @@ func (*Store) Explain(err error) blob.Failure {
 		failure.Kind = blob.Denied
 	case dial.IsRefusal(err):
 		failure.Kind = blob.Unsupported
+	case dial.Status(err) == http.StatusBadGateway, errors.As(err, new(*smithyhttp.RequestSendError)) && blob.IsHangUp(err):
+		failure.Kind = blob.Interrupted
 	}
 
 	return failure
