@@ -15,7 +15,8 @@ import (
 // when the route has caught up.
 func TestTablesAndChangeStreamsHaveALagInSeconds(t *testing.T) {
 	t.Parallel()
-	pg, maria, mongo := harness.Postgres(t), harness.MariaDB(t), harness.Mongo(t)
+	pg := harness.StartPostgres(t) // the slots would stay on a shared server
+	maria, mongo := harness.MariaDB(t), harness.Mongo(t)
 	db, synced, mariaName, documents := pg.NewDatabase(t), pg.NewDatabase(t), maria.NewDatabase(t), mongo.NewDatabase(t)
 	mariaConn := maria.Connect(t, mariaName)
 	harness.PostgresExec(t, db, `CREATE TABLE orders (id int PRIMARY KEY); CREATE TABLE outbox (id int PRIMARY KEY);
