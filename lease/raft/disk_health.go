@@ -34,6 +34,24 @@ func (c *yieldingConn) Write(data []byte) (int, error) {
 	return c.Conn.Write(data)
 }
 
+// abstainingConn is a connection on which this member answers requests. With a bad disk, it is silent
+// during an election. A pre-vote needs no write, so it would promise a vote that it can't store. The
+// candidate would then start a term before the others are ready, lose it, and wait longer for the next.
+type abstainingConn struct {
+	net.Conn
+	engine *Engine
+}
+
+func (c *abstainingConn) Write(data []byte) (int, error) {
+	if err := c.engine.stepAsideReason(); err != nil {
+		if _, leader := c.engine.raft.Load().LeaderWithID(); leader == "" {
+			return 0, err
+		}
+	}
+
+	return c.Conn.Write(data)
+}
+
 // diskHealth logs when the disk fails and when it recovers.
 type diskHealth struct{ bad bool }
 

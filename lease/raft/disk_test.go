@@ -155,6 +155,31 @@ func TestALeaderWhoseDiskIsFullIsReplacedAndDoesNotPanic(t *testing.T) {
 	}
 }
 
+func TestAMemberWithAFullDiskGrantsNoPreVote(t *testing.T) {
+	t.Parallel()
+	nodes := newCluster(t, 3, Options{wrapStorage: newFaultyDisk, HeartbeatTimeout: 500 * time.Millisecond, WriteTimeout: time.Minute})
+	old, rest := waitForLeader(t, nodes)
+	faultyDiskOf(old).setFailure(syscall.ENOSPC)
+	defer faultyDiskOf(old).setFailure(nil)
+
+	proposeWrite(t, old)
+	library := old.raft.Load()
+	waitUntil(t, "the leader resigns", func() bool { return old.disk.healthError() != nil && library.State() != hraft.Leader })
+
+	candidate := rest[0]
+	request := hraft.RequestPreVoteRequest{
+		RPCHeader: hraft.RPCHeader{ProtocolVersion: hraft.ProtocolVersionMax, ID: []byte(candidate.options.Node), Addr: []byte(candidate.options.Advertise)},
+		Term:      library.CurrentTerm() + 1, LastLogTerm: library.CurrentTerm(), LastLogIndex: library.LastIndex(),
+	}
+	var answer hraft.RequestPreVoteResponse
+	err := candidate.transport.RequestPreVote(hraft.ServerID(old.options.Node), hraft.ServerAddress(old.options.Advertise), &request, &answer)
+	if err == nil && answer.Granted {
+		t.Error("the member has promised a vote that it can't store")
+	}
+
+	putUntilCommitted(t, candidate, "/x", "1")
+}
+
 func TestAMemberWithAFullDiskCloses(t *testing.T) {
 	t.Parallel()
 	nodes := newCluster(t, 3, Options{wrapStorage: newFaultyDisk, HeartbeatTimeout: 500 * time.Millisecond, WriteTimeout: time.Second})

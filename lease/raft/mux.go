@@ -198,7 +198,7 @@ func (e *Engine) serveMember(kind string, conn net.Conn) {
 		}
 
 		select {
-		case e.stream.accepted <- tracked:
+		case e.stream.accepted <- &abstainingConn{Conn: tracked, engine: e}:
 		case <-e.ctx.Done():
 			_ = tracked.Close()
 		}
