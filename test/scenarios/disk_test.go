@@ -81,8 +81,10 @@ func failDisk(t *testing.T, cluster *fleet.Fleet, faults, node, fault string, pa
 	}
 
 	fleettest.Must(t, os.Remove(path))
-	cluster.Thaw(node)
 	_, err = cluster.Ctl(t.Context(), "undrain", node)
 	fleettest.Must(t, err)
+
+	// The node answers only once it has caught up, and the leader pauses up to 10 s between its attempts.
+	cluster.Thaw(node)
 	fleettest.Members(t, cluster, 3)
 }
