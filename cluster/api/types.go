@@ -96,6 +96,10 @@ type Route struct {
 	FailingSince time.Time `json:"failing_since,omitzero"`
 	// Stale is true if the status of a partition is stale.
 	Stale bool `json:"stale,omitempty"`
+	// Trouble is nil for a healthy or paused route.
+	Trouble *Trouble `json:"trouble,omitempty"`
+	// Checks are set only by GET /v1/routes/{route}.
+	Checks []HealthCheck `json:"checks,omitempty"`
 }
 
 // Routes is the answer of GET /v1/routes.
