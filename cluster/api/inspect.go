@@ -26,6 +26,16 @@ type Run struct {
 	Until time.Time `json:"until,omitzero"`
 	// End is why the run ended; "" while it runs.
 	End string `json:"end,omitempty"`
+	// Refusal is set if the run tried to write after it had lost the partition.
+	Refusal *Refusal `json:"refusal,omitempty"`
+}
+
+// Refusal is a write of a stale owner that a store or an output refused.
+type Refusal struct {
+	// Time uses the clock of the node that was refused.
+	Time time.Time `json:"time"`
+	// Epoch is the higher epoch that the record held; 0 if unknown.
+	Epoch uint64 `json:"epoch"`
 }
 
 // History is the answer of GET /v1/routes/{route}/history: the last runs of each
