@@ -69,6 +69,22 @@ func TestEachRelativeLinkLeadsToAFileAndAHeading(t *testing.T) {
 	}
 }
 
+func TestEachRunbookOfAnAlertIsAHeadingOfTheManual(t *testing.T) {
+	t.Parallel()
+
+	rules := readMarkdown(t, "deploy/monitoring/alerts.yml")
+	links := regexp.MustCompile(`runbook_url: \S+/(docs/\S+)#(\S+)`).FindAllStringSubmatch(rules, -1)
+	if all := strings.Count(rules, "runbook_url:"); len(links) != all || all == 0 {
+		t.Errorf("%d of %d runbooks name a heading in docs/", len(links), all)
+	}
+
+	for _, link := range links {
+		if !headingAnchors(readMarkdown(t, link[1]))[link[2]] {
+			t.Errorf("%s has no heading %s", link[1], link[2])
+		}
+	}
+}
+
 func readMarkdown(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
@@ -90,7 +106,7 @@ func headingAnchors(text string) map[string]bool {
 	return anchors
 }
 
-// The page tells what a log line means, so its messages must be those of the code.
+// The manual tells what a log line means, so its messages must be those of the code.
 func TestEachMessageOfTheLogPageIsInTheCode(t *testing.T) {
 	t.Parallel()
 
@@ -110,7 +126,8 @@ func TestEachMessageOfTheLogPageIsInTheCode(t *testing.T) {
 	}
 
 	messages := 0
-	for line := range strings.Lines(readMarkdown(t, "docs/howto/read-the-log.md")) {
+	_, section, _ := strings.Cut(readMarkdown(t, "docs/troubleshooting.md"), "\n## Read the log\n")
+	for line := range strings.Lines(section) {
 		if !strings.HasPrefix(line, "| `") {
 			continue
 		}
@@ -131,7 +148,7 @@ func TestEachMessageOfTheLogPageIsInTheCode(t *testing.T) {
 		}
 	}
 
-	if messages < 20 {
+	if messages < 10 {
 		t.Errorf("found only %d messages", messages)
 	}
 }

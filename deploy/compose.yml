@@ -1,5 +1,5 @@
 # A cluster on one machine: three etcd, three mqbd, and what the routes of
-# routes.yaml speak to. It needs only Docker; docs/howto/containers.md says more.
+# routes.yaml speak to. It needs only Docker; docs/deploy.md says more.
 #
 #   docker compose -f deploy/compose.yml up -d --build
 #   docker compose -f deploy/compose.yml exec mqbd mqbctl leases

@@ -36,7 +36,7 @@ var _ tracing.Step = (*OtelConfig)(nil)
 
 // Summary implements route.Summarizer.
 func (*OtelConfig) Summary() string {
-	return "Exports [traces](howto/trace.md) over OTLP: a span for each record, and one for each write. The metadata `traceparent` joins the spans of all hops. " +
+	return "Exports [traces](operations.md#trace-records) over OTLP: a span for each record, and one for each write. The metadata `traceparent` joins the spans of all hops. " +
 		"List it once, at any place. `otel: {}` uses the standard `OTEL_*` variables. Without a collector, it has no effect."
 }
 

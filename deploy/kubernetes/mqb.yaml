@@ -1,5 +1,6 @@
 # Three nodes on an etcd that is there already. Pods need no port of each other:
-# they meet in etcd, and listen on loopback inside the pod.
+# they meet in etcd, and listen on loopback inside the pod. So after a crash, partitions wait
+# for the lease to expire. For Prometheus, set MQBD_METRICS_LISTEN to :9090.
 #
 #   kubectl create secret generic mqb --from-literal=coordinator='etcd://etcd-0.etcd:2379,etcd-1.etcd:2379,etcd-2.etcd:2379'
 #   kubectl create configmap mqb-routes --from-file=routes.yaml

@@ -61,6 +61,7 @@ tests:
               summary: An error stops route password.
               description: password authentication failed
               action: Run mqbctl doctor for the cause and the next step.
+              runbook_url: https://github.com/mqbridge/mqb/blob/main/docs/troubleshooting.md#a-partition-doesnt-run
 
   # The state changes between retries, and one scrape finds no error.
   - name: locked table

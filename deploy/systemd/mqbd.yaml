@@ -15,7 +15,9 @@ secret-dir: [/etc/mqb/secrets]
 #tls-key: /run/credentials/mqbd.service/node.key
 #tls-server-name: mqbd
 
-# For tokens, write them into /etc/mqb/token.
+# For tokens, write them into /etc/mqb/token. systemd 247 or newer copies the key and the tokens
+# at the start. To change them without a restart, give them the group mqb and the mode 640, and
+# write their real paths here.
 #token-file: /run/credentials/mqbd.service/token
 
 #join: [n1.example.com:7070]

@@ -17,122 +17,120 @@ import (
 
 const root = "../.."
 
-// constants names the constants behind each fixed limit in docs/limits.md.
-var constants = map[string]string{
-	"a file of routes": "route/yaml.go:MaxFileBytes",
-	"`mqbd --config`":  "daemon/options.go:maxConfigBytes",
-	"a certificate, key, schema or descriptor set": "internal/limit/limit.go:SettingsBytes",
-	"a token file":        "internal/auth/file.go:maxFileBytes",
-	"tokens in that file": "internal/auth/token.go:maxTokens",
-	"a token":             "internal/auth/token.go:maxTokenBytes",
-	"a manifest of parts or of an appended file": "connectors/file/directory.go:maxManifestBytes connectors/objectstore/bucket.go:maxManifestBytes",
+// constants names the constants behind the figures in each row of docs/limits.md, in their order.
+// Several constants of one figure are separated by spaces.
+var constants = map[string][]string{
+	"a file of routes": {
+		"route/yaml.go:MaxFileBytes",
+		"route/yaml.go:maxTokens",
+		"route/yaml.go:maxNodes",
+		"route/yaml.go:maxKeys",
+		"route/yaml.go:maxDepth",
+	},
+	"a route":                            {"route/decode.go:MaxNameBytes", "cluster/catalog/apply.go:maxOlderSpecs"},
+	"a `sequence`":                       {"connectors/sequence/sequence.go:maxPhases"},
+	"a `switch` that stores its choices": {"route/choices.go:maxChoiceBatch"},
+	"an expression":                      {"route/internal/expr/syntax.go:MaxLength", "route/internal/expr/syntax.go:maxNesting"},
+	"a regular expression":               {"route/internal/expr/pattern.go:maxPatternBytes", "route/internal/expr/pattern.go:maxPatternSize"},
+	"other files":                        {"daemon/options.go:maxConfigBytes", "internal/limit/limit.go:SettingsBytes"},
+	"a token file":                       {"internal/auth/file.go:maxFileBytes", "internal/auth/token.go:maxTokens", "internal/auth/token.go:maxTokenBytes"},
+	"CSV":                                {"connectors/format/append.go:MaxHeader", "connectors/format/format.go:maxDelimiter"},
+	"an Avro schema": {
+		"internal/typed/avro/schema.go:maxSchemaBytes",
+		"internal/typed/avro/schema.go:maxSchemaValues",
+		"internal/typed/avro/schema.go:maxNameBytes",
+		"internal/typed/avro/schema.go:maxSchemaMemory",
+	},
+	"a Protobuf schema": {
+		"internal/typed/protobuf/compile.go:maxSchemaBytes",
+		"internal/typed/protobuf/compile.go:maxFiles",
+		"internal/typed/protobuf/compile.go:maxBrackets",
+		"internal/typed/protobuf/compile.go:maxNameBytes",
+	},
+	"an Avro file":  {"internal/typed/avro/header.go:maxHeaderBytes"},
+	"an AMQP queue": {"connectors/amqp/client.go:maxShortString"},
+	"HTTP headers": {
+		"connectors/listen/listen.go:maxHeaderBytes",
+		"internal/dial/httpclient/http1.go:maxResponseHeader",
+		"cluster/api/server.go:maxHeaderBytes",
+	},
+	"answers": {
+		"internal/dial/clickhouse/clickhouse.go:maxAnswerBytes",
+		"internal/typed/registry/api.go:maxSchemaBytes",
+		"cluster/api/client/client.go:maxAnswerBytes",
+		"cluster/api/peers.go:maxPeerBytes",
+	},
+	"the API":         {"cluster/api/server.go:maxBodyBytes", "cluster/api/server.go:maxRequests", "cluster/api/server.go:maxConnections"},
+	"the coordinator": {"lease/kv/store.go:MaxTxnBytes", "cluster/catalog/atomic.go:maxAtomicOps"},
+	"`mqbctl`":        {"cmd/mqbctl/preview.go:maxPreviewRecords", "cmd/mqbctl/dlq_edit.go:maxEditedBytes"},
 
-	"words and signs in a file":                          "route/yaml.go:maxTokens",
-	"values, with aliases expanded":                      "route/yaml.go:maxNodes",
-	"keys in one mapping":                                "route/yaml.go:maxKeys",
-	"levels of YAML":                                     "route/yaml.go:maxDepth",
-	"the name of a route":                                "route/decode.go:MaxNameBytes",
-	"endpoints of a `sequence`":                          "connectors/sequence/sequence.go:maxPhases",
-	"`batch_size` of a `switch` that stores its choices": "route/choices.go:maxChoiceBatch",
-	"workers of a partition":                             "connectors/registry.go:maxWorkers",
-	"versions of a route":                                "cluster/catalog/versions.go:MaxVersions",
-	"an earlier version":                                 "cluster/catalog/versions.go:maxVersionBytes",
-	"generations with unfinished parts":                  "cluster/catalog/apply.go:maxOlderSpecs",
+	"levels of a value": {
+		"internal/jsontext/valid.go:MaxDepth",
+		"internal/typed/protobuf/file.go:maxDepth",
+		"internal/typed/parquetread/schema.go:maxDepth",
+		"connectors/mongodb/json.go:maxDepth",
+		"middleware/internal/edit/walk.go:maxDepth",
+	},
+	"levels of an array": {"internal/clickhousejson/clickhousejson.go:maxDimensions", "connectors/sqlx/values.go:maxDimensions"},
+	"bytes": {
+		"internal/typed/avro/schema.go:maxMessageBytes internal/typed/protobuf/file.go:maxMessageBytes",
+		"connectors/mongodb/documents.go:maxDocumentBytes",
+		"middleware/internal/debezium/decoder_values.go:maxRowBytes",
+		"middleware/internal/edit/edit.go:maxRecordGrowth",
+	},
+	"values": {"internal/typed/protobuf/scan.go:maxOpenValues", "internal/typed/avro/schema.go:maxEmptyItems", "route/internal/expr/value.go:maxItems"},
+	"calculations": {
+		"route/internal/expr/value.go:maxWholeDigits",
+		"route/internal/expr/value.go:maxNumberBytes",
+		"route/internal/expr/value.go:maxPlaces",
+	},
+	"digits": {"internal/typed/fields/values.go:MaxDecimalDigits", "internal/typed/jsonschema/library.go:maxDigits"},
+	"names":  {"internal/folders/namer.go:maxNameBytes", "internal/folders/namer.go:maxPathBytes", "checkpoint/once/entry.go:MaxKeyBytes"},
 
-	"an expression":                              "route/internal/expr/syntax.go:MaxLength",
-	"levels of an expression":                    "route/internal/expr/syntax.go:maxNesting",
-	"a regular expression":                       "route/internal/expr/pattern.go:maxPatternBytes",
-	"its elements, with repetitions written out": "route/internal/expr/pattern.go:maxPatternSize",
-	"numbers in an interval":                     "route/internal/expr/value.go:maxItems",
-	"digits before the point, in calculations":   "route/internal/expr/value.go:maxWholeDigits",
-	"digits after the point, in calculations":    "route/internal/expr/value.go:maxPlaces",
-	"the text of a number, in calculations":      "route/internal/expr/value.go:maxNumberBytes",
+	"a batch":                            {"middleware/compression.go:maxBatchBytes", "middleware/internal/edit/edit.go:maxGrowth"},
+	"a Parquet schema":                   {"internal/typed/parquetread/schema.go:maxDepth", "internal/typed/parquetread/types.go:maxDecimalDigits"},
+	"Parquet or Avro in a pipe or `.gz`": {"connectors/file/typed_unpack.go:maxUnpackedBytes"},
+	"the window of a zstd file":          {"internal/codec/reader.go:MaxWindow"},
+	"state": {
+		"checkpoint/checkpoint.go:MaxRecordBytes",
+		"connectors/file/directory.go:maxManifestBytes connectors/objectstore/bucket.go:maxManifestBytes",
+		"input.go:maxPositionBytes",
+	},
+	"a schema registry": {"internal/typed/registry/client.go:maxReferences", "internal/typed/registry/client.go:maxRegistered"},
 
-	"levels of JSON": "internal/jsontext/valid.go:MaxDepth",
-	"digits of a number that a schema compares":           "internal/typed/jsonschema/library.go:maxDigits",
-	"the header of a CSV output":                          "connectors/format/append.go:MaxHeader",
-	"levels of `csv.nested: flatten`":                     "connectors/format/csv_encoder.go:maxFlatten",
-	"a `delimiter`":                                       "connectors/format/format.go:maxDelimiter",
-	"a Parquet or Avro file in a pipe or in `.gz`":        "connectors/file/typed_unpack.go:maxUnpackedBytes",
-	"the window of a zstd file, with enough `--memory`":   "internal/codec/reader.go:MaxWindow",
-	"a batch after `compression`, `unpack` or `debezium`": "middleware/compression.go:maxBatchBytes",
-	"a row that `debezium` decodes":                       "middleware/internal/debezium/decoder_values.go:maxRowBytes",
-	"messages that wait in `weak_join`, per partition":    "middleware/weak_join.go:maxHeldBytes",
-	"the `Position` of a simple input":                    "input.go:maxPositionBytes",
-	"a key of `Once`":                                     "checkpoint/once/entry.go:MaxKeyBytes",
-	"a result of `Once`":                                  "checkpoint/once/entry.go:MaxResultBytes",
-	"records that `mqbctl preview` shows":                 "cmd/mqbctl/preview.go:maxPreviewRecords",
-
-	"the fields that `split` copies for one record":                                   "middleware/internal/edit/edit.go:maxRecordGrowth",
-	"the growth of a batch in `split`, `set` and [similar steps](howto/transform.md)": "middleware/internal/edit/edit.go:maxGrowth",
-	"levels that a path of these steps passes":                                        "middleware/internal/edit/walk.go:maxDepth",
-	"bytes in the name of a [folder](folders.md)":                                     "internal/folders/namer.go:maxNameBytes",
-	"bytes in all folders of a record":                                                "internal/folders/namer.go:maxPathBytes",
-	"levels of a schema; a list or map takes two":                                     "internal/typed/parquetread/schema.go:maxDepth",
-	"digits of a decimal column":                                                      "internal/typed/parquetread/types.go:maxDecimalDigits",
-	"levels of a VARIANT":                                                             "internal/typed/parquetread/schema.go:maxDepth",
-	"a schema with its references or imports":                                         "internal/typed/avro/schema.go:maxSchemaBytes internal/typed/protobuf/compile.go:maxSchemaBytes",
-	"strings, objects and arrays in an Avro schema":                                   "internal/typed/avro/schema.go:maxSchemaValues",
-	"the estimated memory to compile it":                                              "internal/typed/avro/schema.go:maxSchemaMemory",
-	"bytes in the name of a type":                                                     "internal/typed/avro/schema.go:maxNameBytes internal/typed/protobuf/compile.go:maxNameBytes",
-	"files of a Protobuf schema":                                                      "internal/typed/protobuf/compile.go:maxFiles",
-	"levels of brackets in them":                                                      "internal/typed/protobuf/compile.go:maxBrackets",
-	"nested columns of a schema":                                                      "internal/typed/fields/values.go:MaxNestedColumns",
-	"their levels":                                                                    "internal/typed/fields/values.go:MaxNestedDepth",
-	"a message after decoding or encoding":                                            "internal/typed/avro/schema.go:maxMessageBytes internal/typed/protobuf/file.go:maxMessageBytes",
-	"digits of a decimal":                                                             "internal/typed/fields/values.go:MaxDecimalDigits",
-	"levels of an Avro value":                                                         "internal/jsontext/valid.go:MaxDepth",
-	"Avro items without bytes, in a record or block":                                  "internal/typed/avro/schema.go:maxEmptyItems",
-	"levels of Protobuf messages":                                                     "internal/typed/protobuf/file.go:maxDepth",
-	"values of a Protobuf message; a packed list is one":                              "internal/typed/protobuf/scan.go:maxOpenValues",
-	"the header of an Avro file":                                                      "internal/typed/avro/header.go:maxHeaderBytes",
-	"an answer of a [schema registry](schema-registry.md#limits)":                     "internal/typed/registry/api.go:maxSchemaBytes",
-	"references of a schema, which share that size":                                   "internal/typed/registry/client.go:maxReferences",
-	"schemas that one step registers":                                                 "internal/typed/registry/client.go:maxRegistered",
-	"questions about unknown schema ids, per second":                                  "internal/typed/registry/cache.go:missesPerSecond",
-
-	"letters of one command":         "cluster/dlq/list.go:MaxListed",
-	"letters in a round of a replay": "actors/replay.go:RoundLetters",
-	"bytes in a round":               "actors/replay.go:roundBytes",
-	"letters for `show` or `--edit`": "cluster/dlq/list.go:MaxShown",
-	"their bytes":                    "cluster/dlq/list.go:maxShownBytes",
-	"the file that the editor saves": "cmd/mqbctl/dlq_edit.go:maxEditedBytes",
-	"reasons in `list`":              "cluster/dlq/list.go:maxGroups",
-
-	"headers of a request to an input":                 "connectors/listen/listen.go:maxHeaderBytes",
-	"headers of an HTTP answer":                        "internal/dial/httpclient/http1.go:maxResponseHeader",
-	"an answer to `http_bulk`":                         "connectors/httpbulk/sink.go:maxAnswerBytes",
-	"connections to a gRPC input":                      "connectors/grpc/server.go:maxConnections",
-	"unacknowledged messages of a gRPC stream":         "connectors/grpc/server.go:maxPending",
-	"an answer of ClickHouse":                          "internal/dial/clickhouse/clickhouse.go:maxAnswerBytes",
-	"levels of an array in ClickHouse":                 "internal/clickhousejson/clickhousejson.go:maxDimensions",
-	"levels of an array in PostgreSQL":                 "connectors/sqlx/values.go:maxDimensions",
-	"levels of a MongoDB document":                     "connectors/mongodb/json.go:maxDepth",
-	"a MongoDB document":                               "connectors/mongodb/documents.go:maxDocumentBytes",
-	"the name of an AMQP queue":                        "connectors/amqp/client.go:maxShortString",
-	"attributes of an SQS or SNS message":              "connectors/aws/encode.go:maxAttributes",
-	"peers of a ZeroMQ socket":                         "connectors/zeromq/socket.go:maxPeers",
-	"subscriptions of a ZeroMQ peer":                   "connectors/zeromq/socket.go:maxTopics",
-	"frames of a ZeroMQ message":                       "connectors/zeromq/zmtp.go:maxFrames",
-	"a partition of a `memory` topic":                  "connectors/memory/topic.go:maxTopicBytes",
-	"a message on a `memory` socket":                   "connectors/memory/socket.go:maxFrame",
-	"recent objects in a partition of an object store": "connectors/objectstore/progress.go:maxRecent",
-
-	"a checkpoint record":                    "checkpoint/checkpoint.go:MaxRecordBytes",
-	"a transaction of the coordinator":       "lease/kv/store.go:MaxTxnBytes",
-	"writes of `apply --atomic`":             "cluster/catalog/atomic.go:maxAtomicOps",
-	"a request to the API":                   "cluster/api/server.go:maxBodyBytes",
-	"its headers":                            "cluster/api/server.go:maxHeaderBytes",
-	"requests to a node at once":             "cluster/api/server.go:maxRequests",
-	"connections to the API":                 "cluster/api/server.go:maxConnections",
-	"connections that haven't authenticated": "internal/auth/listener.go:maxUnauthenticated",
-	"those from one address":                 "internal/auth/listener.go:maxUnauthenticatedPerAddress",
-	"an answer to `mqbctl`":                  "cluster/api/client/client.go:maxAnswerBytes",
-	"an answer of another node":              "cluster/api/peers.go:maxPeerBytes",
+	"versions of a route":    {"cluster/catalog/versions.go:MaxVersions", "cluster/catalog/versions.go:maxVersionBytes"},
+	"workers of a partition": {"connectors/registry.go:maxWorkers"},
+	"nested columns": {
+		"connectors/format/csv_encoder.go:maxFlatten",
+		"internal/typed/fields/values.go:MaxNestedDepth",
+		"internal/typed/fields/values.go:MaxNestedColumns",
+	},
+	"`weak_join`":        {"middleware/weak_join.go:maxHeldBytes"},
+	"a result of `Once`": {"checkpoint/once/entry.go:MaxResultBytes"},
+	"`mqbctl dlq`": {
+		"cluster/dlq/list.go:MaxListed",
+		"actors/replay.go:RoundLetters",
+		"actors/replay.go:roundBytes",
+		"cluster/dlq/list.go:MaxShown",
+		"cluster/dlq/list.go:maxShownBytes",
+		"cluster/dlq/list.go:maxGroups",
+	},
+	"an answer to `http_bulk`": {"connectors/httpbulk/sink.go:maxAnswerBytes"},
+	"a gRPC input":             {"connectors/grpc/server.go:maxConnections", "connectors/grpc/server.go:maxPending"},
+	"SQS and SNS":              {"connectors/aws/encode.go:maxAttributes"},
+	"ZeroMQ":                   {"connectors/zeromq/socket.go:maxPeers", "connectors/zeromq/socket.go:maxTopics", "connectors/zeromq/zmtp.go:maxFrames"},
+	"`memory`":                 {"connectors/memory/topic.go:maxTopicBytes", "connectors/memory/socket.go:maxFrame"},
+	"an object store":          {"connectors/objectstore/progress.go:maxRecent"},
+	"unknown schema ids":       {"internal/typed/registry/cache.go:missesPerSecond"},
+	"API clients without a token, or with `read`": {
+		"internal/auth/listener.go:maxUnauthenticated",
+		"internal/auth/listener.go:maxUnauthenticatedPerAddress",
+	},
 }
 
 var (
-	fixedRow   = regexp.MustCompile(`(?m)^\| ([^|]+) \| (\d[^|]*) \| [^|]+ \|$`)
+	fixedRow   = regexp.MustCompile(`(?m)^\| ([^|]+) \| ([^|]*\d[^|]*) \|$`)
+	figure     = regexp.MustCompile(`\d+(,\d{3})*( [KMG]iB)?`)
 	settingRow = regexp.MustCompile("(?m)^\\| \\[(`\\w+`)\\]\\(([^)#]+)[^|]* \\| ([^|]+) \\|")
 	// unboundedRead matches calls that read without a limit.
 	unboundedRead = regexp.MustCompile(`os\.ReadFile\(|tls\.LoadX509KeyPair\(|\bio\.ReadAll\([\w.]+\)`)
@@ -144,18 +142,22 @@ func TestThePageOfLimitsHasTheFiguresOfTheCode(t *testing.T) {
 
 	rows := fixedRow.FindAllStringSubmatch(fixed, -1)
 	if len(rows) != len(constants) {
-		t.Errorf("the page has %d fixed limits, and this test knows %d", len(rows), len(constants))
+		t.Errorf("the page has %d rows of fixed limits, and this test knows %d", len(rows), len(constants))
 	}
 
 	for _, row := range rows {
-		if constants[row[1]] == "" {
-			t.Errorf("%s: add its constant to this test", row[1])
+		what, figures := row[1], figure.FindAllString(row[2], -1)
+		if len(figures) != len(constants[what]) {
+			t.Errorf("%s: the page has %d figures, and this test knows %d constants", what, len(figures), len(constants[what]))
+			continue
 		}
 
-		for place := range strings.FieldsSeq(constants[row[1]]) {
-			file, name, _ := strings.Cut(place, ":")
-			if value := constantIn(t, file, name); row[2] != Size(value) && strings.ReplaceAll(row[2], ",", "") != strconv.FormatInt(value, 10) {
-				t.Errorf("%s: the page says %s, but %s is %d", row[1], row[2], place, value)
+		for i, stated := range figures {
+			for place := range strings.FieldsSeq(constants[what][i]) {
+				file, name, _ := strings.Cut(place, ":")
+				if value := constantIn(t, file, name); stated != Size(value) && strings.ReplaceAll(stated, ",", "") != strconv.FormatInt(value, 10) {
+					t.Errorf("%s: the page says %s, but %s is %d", what, stated, place, value)
+				}
 			}
 		}
 	}

@@ -1,5 +1,15 @@
 // Package version refuses state that a newer release stored. Each kind of state declares the
-// version of its format next to the code that reads it. docs/howto/upgrade.md lists them all.
+// version of its format next to the code that reads it:
+//
+//   - a route and its older generations: the key format
+//   - message ids, also in __mqb_inbox: id_format of the route
+//   - the keys of the coordinator: /mqb/CLUSTER/format
+//   - the raft directory: each snapshot and log entry
+//   - a backup: its first 8 bytes
+//   - checkpoint records, manifests and receipts of parts: the key v
+//   - the schema of a Parquet or Avro output: its first byte
+//   - the state of deduplication and aggregate: the key mqb:format
+//   - the id of a copy: copy-HASH, and later copy-v2-HASH
 package version
 
 import "fmt"

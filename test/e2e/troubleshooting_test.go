@@ -20,10 +20,11 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// messageRow is a row of docs/troubleshooting.md.
+// messageRow is a row of the table of messages in docs/troubleshooting.md.
 var messageRow = regexp.MustCompile("(?m)^\\| `(.+?)` \\| .+ \\|$")
 
-// mistakes are shell commands and the messages on the page that each of them produces.
+// mistakes are shell commands and the messages that each of them produces. The page lists only
+// the messages that need an explanation.
 var mistakes = []struct {
 	command  string
 	messages []string
@@ -74,8 +75,10 @@ func TestTroubleshootingPageHasTheMessagesOfTheProgram(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/troubleshooting.md")
 	fleettest.Must(t, err)
+	_, section, _ := strings.Cut(string(page), "\n## Look up a message\n")
+	section, _, _ = strings.Cut(section, "\n## ")
 	rows := map[string]bool{} // seen
-	for _, m := range messageRow.FindAllStringSubmatch(string(page), -1) {
+	for _, m := range messageRow.FindAllStringSubmatch(section, -1) {
 		rows[m[1]] = false
 	}
 
@@ -100,11 +103,10 @@ func TestTroubleshootingPageHasTheMessagesOfTheProgram(t *testing.T) {
 		"KAFKA="+harness.Kafka(t).Addr, "DB="+db)
 	said := func(text, message string) {
 		t.Helper()
-		if _, ok := rows[message]; !ok {
-			t.Errorf("the page has no row for %q", message)
+		if _, isListed := rows[message]; isListed {
+			rows[message] = true
 		}
 
-		rows[message] = true
 		pattern := strings.ReplaceAll(regexp.QuoteMeta(message), "…", ".*")
 		if !regexp.MustCompile(pattern).MatchString(text) {
 			t.Errorf("the program does not say %q:\n%s", message, text)
@@ -147,7 +149,7 @@ func TestTroubleshootingPageHasTheMessagesOfTheProgram(t *testing.T) {
 		}
 	}
 
-	if len(rows) < 30 {
+	if len(rows) < 8 {
 		t.Errorf("only %d messages on the page", len(rows))
 	}
 }

@@ -1,4 +1,4 @@
-# docs/howto/kubernetes.md explains the common cases.
+# docs/deploy.md explains the common cases.
 
 image:
   repository: mqb
@@ -29,7 +29,8 @@ coordinator:
 
 tls:
   # A Secret with ca.crt, tls.crt and tls.key. The certificate needs the names mqbd and localhost,
-  # and the usages "server auth" and "client auth". By default, the chart creates one.
+  # and the usages "server auth" and "client auth". `mqbd certificates` makes such files.
+  # By default, the chart creates one. It keeps it in upgrades, but not with `helm template`.
   existingSecret: ""
 
 # The state of each node, at /data. The coordinator raft needs it.
