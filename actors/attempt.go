@@ -113,6 +113,10 @@ func (a *attempt) runToEnd(ctx context.Context) (out outcome) {
 		a.view.noteFailure()
 	}
 
+	if out.class == connectors.ClassFenced && a.owned != nil {
+		a.noteRefusal(out.err)
+	}
+
 	a.settleOwnership(&out)
 	return out
 }

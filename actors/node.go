@@ -108,6 +108,8 @@ type Node struct {
 	ctx      context.Context // parent of all attempts' contexts
 	cancel   context.CancelFunc
 
+	unsavedRefusals chan unsavedRefusal
+
 	mu             sync.Mutex
 	routes         map[string]Route
 	desired        []Desired
@@ -127,7 +129,7 @@ func New(cfg Config) (*Node, error) {
 		return nil, err
 	}
 
-	node := &Node{cfg: cfg, engine: e, runtimes: newRuntimes(cfg),
+	node := &Node{cfg: cfg, engine: e, runtimes: newRuntimes(cfg), unsavedRefusals: make(chan unsavedRefusal, maxUnsavedRefusals),
 		views: map[partitionKey]*partitionView{}, activeAttempts: map[partitionKey]chan struct{}{}}
 	node.ctx, node.cancel = context.WithCancel(context.Background())
 	a := &nodeActor{node: node, children: map[string]*routeChild{}}

@@ -241,6 +241,9 @@ func TestSuspendedIsShownUntilTheGateOpens(t *testing.T) {
 	b.setFault(func(context.Context, *message.Batch) error { return nil })
 	b.c.SetAvailable(true)
 	b.state("r", lease.StateDone)
+	if refusals := b.refusals("r"); len(refusals) > 0 {
+		t.Errorf("the gate stopped the run before it wrote, but it has refusals: %+v", refusals)
+	}
 }
 
 // Between a panic and the next attempt nothing runs, and the status must show that.

@@ -2,6 +2,7 @@ package actors
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -148,13 +149,13 @@ func (v *partitionView) isNews(kind EventKind, err error) bool {
 }
 
 // SaveTotals writes the totals of this node's partitions to the coordinator, if they have changed.
-// A partition also saves them when it is released.
+// A partition also saves them when it is released. It also writes the refusals that could not be saved at once.
 func (n *Node) SaveTotals(ctx context.Context) error {
 	n.mu.Lock()
 	views := slices.Collect(maps.Values(n.views))
 	n.mu.Unlock()
 
-	return n.saveTotals(ctx, views...)
+	return errors.Join(n.saveTotals(ctx, views...), n.retryRefusals(ctx))
 }
 
 func (n *Node) saveTotals(ctx context.Context, views ...*partitionView) error {

@@ -86,10 +86,11 @@ func (k Keys) Epoch(routeUID, p string) string {
 // History holds a History, the last runs of a partition.
 func (k Keys) History(routeUID, p string) string { return k.Histories(routeUID) + escapeName(p) }
 
-// Histories is the prefix of a route's History keys.
-func (k Keys) Histories(routeUID string) string {
-	return k.prefix + "history/" + escapeName(routeUID) + "/"
-}
+// Histories is the prefix of a route's History and Refusals keys.
+func (k Keys) Histories(routeUID string) string { return k.AllHistories() + escapeName(routeUID) + "/" }
+
+// AllHistories is the prefix of the Histories of all routes.
+func (k Keys) AllHistories() string { return k.prefix + "history/" }
 
 // Probe is a key to which a node writes when it measures the coordinator's latency.
 func (k Keys) Probe(node string) string { return k.prefix + "probe/" + escapeName(node) }

@@ -55,7 +55,7 @@ func (r *run) runDirect(ctx context.Context, writer connectors.DirectWriter) err
 
 	switch err = group.Wait(); {
 	case ctx.Err() != nil:
-		return context.Cause(ctx)
+		return r.endCause(ctx, ctx.Err())
 	case err != nil && (!wait.IsClosed(r.Drain) || r.panicked.Load() != nil):
 		return err
 	case err == nil:

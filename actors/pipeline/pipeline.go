@@ -107,14 +107,15 @@ type run struct {
 	settler   settler
 	ends      endTracker
 	panicked  atomic.Pointer[error] // of the first loop that panicked
+	fenced    atomic.Pointer[error] // of the first loop whose write the fence refused
 	// closeWriter also ends blocked writes. It may be called several times.
 	closeWriter func()
 }
 
 // Run moves batches until the input ends (exit_on_empty), Drain is closed, ctx is
 // cancelled or something fails. It returns nil if everything read is durable, the
-// cause of ctx if that was cancelled, and a *PanicError whenever a loop panicked. When
-// it returns, everything is closed and every record read is counted.
+// cause of ctx if that was cancelled and no write was fenced, and a *PanicError whenever a
+// loop panicked. When it returns, everything is closed and every record read is counted.
 func Run(ctx context.Context, cfg Config) error {
 	r := &run{Config: cfg, settler: settler{wake: make(chan struct{}, 1), isPrompt: cfg.Prompt, failures: &cfg.Stats.settlements}, ends: endTracker{notify: cfg.OnEnd}}
 	defer r.settler.failures.note(nil) // the next run has other messages to acknowledge
@@ -206,7 +207,18 @@ func Run(ctx context.Context, cfg Config) error {
 		return *p
 	}
 
-	if err != nil && ctx.Err() != nil {
+	return r.endCause(ctx, err)
+}
+
+// endCause returns why a run has ended whose loops returned err. A stale owner often finds its gate
+// closed while the fence refuses its write. The refusal says more, so it wins.
+func (r *run) endCause(ctx context.Context, err error) error {
+	switch fenced := r.fenced.Load(); {
+	case err == nil || errors.Is(err, checkpoint.ErrFenced):
+		return err
+	case fenced != nil:
+		return *fenced
+	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	}
 
@@ -259,7 +271,7 @@ func (cfg *Config) closeRest() {
 	}
 }
 
-// recoverPanic turns a panic of a loop into an error of the run.
+// recoverPanic turns a panic of a loop into an error of the run. It also remembers a refusal by the fence.
 func (r *run) recoverPanic(f func() error) func() error {
 	return func() (err error) {
 		defer func() {
@@ -268,7 +280,11 @@ func (r *run) recoverPanic(f func() error) func() error {
 				r.panicked.CompareAndSwap(nil, &err)
 			}
 		}()
-		return f()
+		if err = f(); errors.Is(err, checkpoint.ErrFenced) {
+			r.fenced.CompareAndSwap(nil, &err)
+		}
+
+		return err
 	}
 }
 

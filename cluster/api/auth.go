@@ -29,6 +29,7 @@ var roleOf = map[string]auth.Role{
 	"GET /v1/routes/{route}/once":        auth.Read,
 	"GET /v1/routes/{route}/versions":    auth.Read,
 	"GET /v1/routes/{route}/leftovers":   auth.Read,
+	"GET /v1/history":                    auth.Read,
 	"GET /v1/events":                     auth.Read,
 	"GET /v1/doctor":                     auth.Read,
 

@@ -2,92 +2,14 @@ package api
 
 import (
 	"cmp"
-	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/events"
-	"github.com/mqbridge/mqb/lease"
 )
-
-// Run is one epoch of a partition, with its owner and the reason why it ended.
-type Run struct {
-	Route     string `json:"route"`
-	Partition string `json:"partition"`
-	Epoch     uint64 `json:"epoch"`
-	Node      string `json:"node"`
-	// From and Until use the clocks of the nodes that wrote them.
-	From  time.Time `json:"from"`
-	Until time.Time `json:"until,omitzero"`
-	// End is why the run ended; "" while it runs.
-	End string `json:"end,omitempty"`
-	// Refusal is set if the run tried to write after it had lost the partition.
-	Refusal *Refusal `json:"refusal,omitempty"`
-}
-
-// Refusal is a write of a stale owner that a store or an output refused.
-type Refusal struct {
-	// Time uses the clock of the node that was refused.
-	Time time.Time `json:"time"`
-	// Epoch is the higher epoch that the record held; 0 if unknown.
-	Epoch uint64 `json:"epoch"`
-}
-
-// History is the answer of GET /v1/routes/{route}/history: the last runs of each
-// partition, newest first.
-type History struct {
-	Runs []Run `json:"runs"`
-}
-
-func (s *Server) listHistory(r *http.Request) (any, error) {
-	name, only := r.PathValue("route"), r.URL.Query().Get("partition")
-	e, err := s.cfg.Catalog.Get(r.Context(), name)
-	if err != nil {
-		return nil, err
-	}
-
-	kvs, _, err := s.cfg.Coordinator.List(r.Context(), s.cfg.Keys.Histories(e.Route.UID))
-	if err != nil {
-		return nil, fmt.Errorf("read history: %w", err)
-	}
-
-	owners, err := listByPartition[lease.Owner](r.Context(), s.cfg.Coordinator, s.cfg.Keys, s.cfg.Keys.Owners(name))
-	if err != nil {
-		return nil, fmt.Errorf("read owners: %w", err)
-	}
-
-	out := History{Runs: []Run{}}
-	for _, kv := range kvs {
-		h, err := lease.Decode[lease.History](kv.Value)
-		partition, ok := s.cfg.Keys.SplitName(kv.Key)
-		if err != nil || !ok || only != "" && partition != only {
-			continue
-		}
-
-		for i, t := range h {
-			run := Run{Route: name, Partition: partition, Epoch: t.Epoch, Node: t.Node, From: t.From, Until: t.Until, End: t.End}
-			if i == len(h)-1 && run.End == "" && owners[partitionKey{name, partition}].Epoch != t.Epoch {
-				run.End = lease.EndLost // the next owner will record it
-			}
-
-			out.Runs = append(out.Runs, run)
-		}
-	}
-
-	if only != "" && len(out.Runs) == 0 {
-		return nil, fmt.Errorf("route %s: history of partition %s: %w", name, only, catalog.ErrNotFound)
-	}
-
-	slices.SortStableFunc(out.Runs, func(a, b Run) int {
-		return cmp.Or(comparePartitions(a.Partition, b.Partition), cmp.Compare(b.Epoch, a.Epoch))
-	})
-	return out, nil
-}
 
 // Events is the answer of GET /v1/events: the recent events of all nodes that answered,
 // oldest first.

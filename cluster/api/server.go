@@ -177,6 +177,7 @@ func (s *Server) Handler() http.Handler {
 		"POST /v1/routes/{route}/resume":  s.resumeRoute,
 
 		"GET /v1/routes/{route}/history":            s.listHistory,
+		"GET /v1/history":                           s.listHistories,
 		"GET /v1/events":                            s.listEvents,
 		"GET /v1/doctor":                            s.runDoctor,
 		"POST /v1/routes/{route}/checkpoints/set":   withBody(s.setCheckpoint),

@@ -42,10 +42,23 @@ func historyTable(w io.Writer, v api.History, now time.Time) {
 			held = ""
 		}
 
+		if r.Refusal != nil {
+			end += "; " + describeRefusal(r.Refusal)
+		}
+
 		rows = append(rows, []string{r.Route, r.Partition, fmt.Sprint(r.Epoch), r.Node, formatTime(r.From), until, held, end})
 	}
 
 	writeTable(w, "ROUTE PARTITION EPOCH NODE FROM UNTIL HELD ENDED", rows)
+}
+
+func describeRefusal(refusal *api.Refusal) string {
+	text := "write refused at " + formatTime(refusal.Time)
+	if refusal.Epoch > 0 {
+		text += fmt.Sprintf(", fenced by epoch %d", refusal.Epoch)
+	}
+
+	return text
 }
 
 // formatTime formats a time for tables; "" if there is none.

@@ -22,6 +22,8 @@ func TestHistoryTable(t *testing.T) {
 		{Route: "r", Partition: "p", Epoch: 3, Node: "n2", From: from.Add(time.Minute)},
 		{Route: "r", Partition: "p", Epoch: 2, Node: "n1", From: from, Until: from.Add(30 * time.Second), End: "drained: the node stopped"},
 		{Route: "r", Partition: "p", Epoch: 1, Node: "n\x1b1", From: from, End: lease.EndLost},
+		{Route: "r", Partition: "q", Epoch: 2, Node: "n2", From: from, End: lease.EndLost, Refusal: &api.Refusal{Time: from.Add(time.Minute), Epoch: 3}},
+		{Route: "r", Partition: "q", Epoch: 1, Node: "n1", From: from, End: lease.EndLost, Refusal: &api.Refusal{Time: from.Add(time.Minute)}},
 	}}, from.Add(2*time.Minute))
 	compareGolden(t, "history.txt", b.String())
 }

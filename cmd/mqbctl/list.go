@@ -24,7 +24,7 @@ func (c *cli) leasesCommand() *cobra.Command {
 		Use:   "leases [ROUTE]",
 		Short: "Show the owner and state of each partition",
 		Long: `Show the owner and state of each partition. With --history, show the last twenty owners
-of each partition of a route, and why they stopped.`,
+of each partition of a route, why they stopped, and which of them the fence refused.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: c.withClient(func(cmd *cobra.Command, args []string, cl *client.Client) error {
 			name := cmp.Or(route, strings.Join(args, ""))

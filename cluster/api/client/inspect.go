@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"github.com/mqbridge/mqb/cluster/api"
 )
@@ -19,6 +20,12 @@ func (c *Client) History(ctx context.Context, route, partition string) (v api.Hi
 	}
 
 	return v, c.call(ctx, http.MethodGet, path, nil, &v)
+}
+
+// Histories lists the last runs of all partitions of these routes; without any, of all routes.
+func (c *Client) Histories(ctx context.Context, routes ...string) (v api.History, err error) {
+	q := url.Values{"routes": {strings.Join(routes, ",")}}
+	return v, c.call(ctx, http.MethodGet, "/v1/history?"+q.Encode(), nil, &v)
 }
 
 // Events lists recent events of a route; "" is all routes. With the cursor of an earlier
