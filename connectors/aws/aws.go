@@ -33,9 +33,9 @@ type Config struct {
 	WaitTimeSeconds int32 `yaml:"wait_time_seconds" default:"20" min:"0" max:"20" doc:"Input: how long one request waits for messages. Short waits cost more requests."`
 
 	BinaryPayload  bool   `yaml:"binary_payload_mode" default:"false" doc:"Output: encode payloads as base64, because messages can only contain text. The attribute aws_binary_encoded tells readers, and the input decodes them."`
-	MessageGroupID string `yaml:"message_group_id" doc:"Output: template for the message group, such as ${payload:customer}. A FIFO queue keeps the order within a group. The default is the key of the message, else one group for the route."`
+	MessageGroupID string `yaml:"message_group_id" doc:"Output: template for the message group, such as ${payload:customer}. A FIFO queue keeps the order within a group. The default is the key of the message, else one group for the route. An invalid value is replaced by its hash."`
 
-	DeduplicationID string                 `yaml:"message_deduplication_id" doc:"Output, FIFO: template for the id by which AWS drops repeats for five minutes, such as ${payload:event_id}. The default is an id of the record."`
+	DeduplicationID string                 `yaml:"message_deduplication_id" doc:"Output, FIFO: template for the id by which AWS drops repeats for five minutes, such as ${payload:event_id}. The default is an id of the record. A missing value makes a bad record, and an invalid one is replaced by its hash."`
 	Headers         *destination.Templates `yaml:"headers" doc:"Output: more message attributes. Values may be templates, such as {tenant: \"${payload:tenant}\"}. They replace metadata with the same name."`
 	MaxDestinations int                    `yaml:"max_destinations" min:"0" doc:"Output: how many queues or topics a template may name on a node. A record for one more is a bad record. The default is no limit, since mqb creates none."`
 
@@ -46,7 +46,7 @@ type Config struct {
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
 	return "Metadata becomes message attributes. Entries that AWS doesn't accept, or that exceed its limit of ten, go into the attribute `mqb_metadata` as JSON.\n\n" +
-		"With `faithful_copy`, a message keeps its body, its attributes with their types, its group and its trace header. See [SQS and SNS](../aws.md).\n\n" +
+		"With `faithful_copy`, a message keeps its body, its attributes with their types, its group and its trace header. Headers that are empty, repeated or beyond ten, or that have names such as `a:b`, are then dropped and counted. See [SQS and SNS](../brokers.md#sqs-and-sns).\n\n" +
 		"The visibility timeout of the queue says how soon the messages of a dead node are redelivered. While a node works on messages, it extends the time. More `partitions` read faster.\n\n" +
 		"An input needs the permissions `sqs:ReceiveMessage`, `sqs:DeleteMessage` and `sqs:ChangeMessageVisibility`; an output needs `sqs:SendMessage` or `sns:Publish`."
 }

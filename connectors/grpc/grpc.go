@@ -38,7 +38,7 @@ type Config struct {
 	Metadata           map[string]string `yaml:"metadata" doc:"Metadata of each call of a method."`
 	BinaryMetadata     map[string][]int  `yaml:"binary_metadata" doc:"Metadata whose values are lists of bytes. The names end in -bin."`
 	BadRecordCodes     []string          `yaml:"bad_record_codes" doc:"Output: statuses that always mean a bad record, such as [NOT_FOUND]. It is refused at once, even if no other one passes."`
-	BearerToken        string            `yaml:"bearer_token" secret:"true" doc:"A token for the server. Needs TLS. With server_mode: the token that clients must send."`
+	BearerToken        string            `yaml:"bearer_token" secret:"true" doc:"A token for the server. Needs TLS. With server_mode: the token that clients must send. An empty one admits everybody, with a warning."`
 	APIKey             string            `yaml:"api_key" secret:"true" doc:"A key for the service. Needs TLS."`
 	APIKeyName         string            `yaml:"api_key_name" default:"x-api-key" doc:"The metadata key that carries api_key."`
 

@@ -30,7 +30,7 @@ type Config struct {
 
 	ClientID       string         `yaml:"client_id" doc:"Client id for the logs and quotas of the brokers. The default is mqb."`
 	ConnectTimeout time.Duration  `yaml:"connect_timeout" doc:"Maximum time for one attempt to connect." default:"5s"`
-	Username       string         `yaml:"username" doc:"User name for SASL, which uses TLS unless the options set security.protocol to sasl_plaintext. The option sasl.mechanism selects PLAIN (default), SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or AWS_MSK_IAM. For AWS_MSK_IAM, it is the access key id, and the default is the AWS identity of the node."`
+	Username       string         `yaml:"username" doc:"User name for SASL, which uses TLS unless the options set security.protocol to sasl_plaintext. The option sasl.mechanism selects PLAIN (default), SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or AWS_MSK_IAM. For AWS_MSK_IAM, it is the access key id, and the default is the AWS identity of the node. The region comes from the broker's name, or else from AWS_REGION."`
 	Password       string         `yaml:"password" secret:"true" doc:"Password for SASL, or the secret key for AWS_MSK_IAM."`
 	Token          string         `yaml:"token" secret:"true" doc:"Token for OAUTHBEARER, or the session token for AWS_MSK_IAM. To get tokens from an identity provider, use the options sasl.oauthbearer.* instead."`
 	TokenFile      string         `yaml:"token_file" names:"file" doc:"File with a token for OAUTHBEARER. It is read for each login, so another program may renew it."`
@@ -40,7 +40,7 @@ type Config struct {
 	// committed.
 	GroupID         string      `yaml:"group_id" doc:"Inputs: the consumer group. The first start resumes at the committed offsets of the group, or at the earliest record if there are none. Progress is committed to the group. Without a group, the first start reads only new records."`
 	SourceMetadata  bool        `yaml:"source_metadata" doc:"Inputs: add the topic, partition, offset and timestamp as metadata named mqb.src.*." default:"false"`
-	ConsumerOptions [][2]string `yaml:"consumer_options" names:"options" doc:"Inputs: a list of [name, value] pairs with the names of librdkafka: auto.offset.reset, isolation.level, security.protocol, sasl.*, ssl.*."`
+	ConsumerOptions [][2]string `yaml:"consumer_options" names:"options" doc:"Inputs: a list of [name, value] pairs with the names of librdkafka: auto.offset.reset, isolation.level, security.protocol, sasl.*, ssl.*. An identity provider also takes sasl.oauthbearer.scope, sasl.oauthbearer.extensions (such as logicalCluster=lkc-1,identityPoolId=pool-1) and https.ca.location."`
 
 	PartitionKey    string                 `yaml:"partition_key" doc:"Outputs: the record key: the name of a metadata field, or a template such as ${payload:customer}. A message without a value of the template is bad. The default is the original key of the message, else its id, or no key with faithful_copy."`
 	Headers         *destination.Templates `yaml:"headers" doc:"Outputs: headers to set, by name. A value may be a template such as ${payload:tenant}. It replaces metadata with the same name."`
@@ -54,7 +54,8 @@ type Config struct {
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "[Kafka](../kafka.md) explains logins, faithful copies, templates and the size limit."
+	return "Metadata becomes headers, and the message id the header `mq_bridge.message_id`. Tombstones and repeated headers are kept. " +
+		"A record may have 64 MiB before compression. [Kafka](../brokers.md#kafka) explains logins and faithful copies."
 }
 
 // Validate reports all errors of the configuration.

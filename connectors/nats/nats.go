@@ -36,7 +36,7 @@ type Config struct {
 	RequestReply   bool          `yaml:"request_reply" default:"false" doc:"Output: send each message as a request; its answer goes to the caller of the route. Input: reply to requests. Needs no_jetstream."`
 	RequestTimeout time.Duration `yaml:"request_timeout_ms" default:"30000" min:"1ms" doc:"With request_reply: the timeout for a request and its response."`
 
-	Consumer       string `yaml:"consumer" doc:"Input: read the stream like a queue, through a durable consumer of this name, which the first run creates. All clients that use the name share the messages, and so do the partitions of the route. Needed for a stream with the retention workqueue or interest."`
+	Consumer       string `yaml:"consumer" doc:"Input: read the stream like a queue, through a durable consumer of this name, which the first run creates. All clients that use the name share the messages, and so do the partitions of the route. Needed for a stream with the retention workqueue or interest. Push consumers, and those with headers_only or priority groups, are refused."`
 	SubscriberMode bool   `yaml:"subscriber_mode" default:"false" doc:"Input: get all messages, and share them with no other reader. Every route without consumer does that."`
 	DeliverPolicy  string `yaml:"deliver_policy" default:"all" enum:"all|new|last|last_per_subject" doc:"Input: where the first start begins: at the oldest message, after the newest, at the newest, or at the newest of each subject. last_per_subject needs consumer and subject."`
 	PrefetchCount  int    `yaml:"prefetch_count" default:"10000" min:"1" doc:"Input: maximum number of messages of a stream to request at once, or to hold unacknowledged with consumer. Large messages are limited to about 20 MiB."`
@@ -56,7 +56,7 @@ type Config struct {
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
 	return "A stream is read like a log and needs the limits retention, which is the default. With `consumer` it is read like a queue. Metadata becomes headers, in which a line break becomes a space.\n\n" +
-		"[Connect NATS](../howto/nats.md) explains logins, domains, gaps, key-value buckets, subjects by record and faithful copies.\n\n" +
+		"[NATS](../brokers.md#nats) explains full streams, key-value buckets and the order of messages.\n\n" +
 		"With `request_reply`, an input is a service: its callers get the answer of the route (see `response` and `request`), or an empty one when the message is written. " +
 		"The header `Nats-Service-Error-Code` is 422 if the message was refused, and 503 if the caller should try again. An output waits after 401, 408, 429, 502 to 504 and 507, as long as `Retry-After` says. It retries other codes from 500 on, and the rest refuse the message. " +
 		"Its requests have a `Nats-Msg-Id` that stays the same when a message is sent again."

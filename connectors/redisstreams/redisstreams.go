@@ -14,12 +14,12 @@ import (
 
 // Config is the endpoint as written in a spec.
 type Config struct {
-	URL      string         `yaml:"url" names:"address" required:"true" doc:"The server and its database: redis://host:6379/0, or rediss:// for TLS. Commas separate several nodes of a cluster, or several Sentinels."`
+	URL      string         `yaml:"url" names:"address" required:"true" doc:"The server and its database: redis://host:6379/0, or rediss:// for TLS. Commas separate several nodes of a cluster, or several Sentinels. A request may take 10 s, unless you add ?write_timeout=30s."`
 	Username string         `yaml:"username" doc:"The user to log in as, instead of the one in url."`
 	Password string         `yaml:"password" secret:"true" doc:"The password."`
 	TLS      connectors.TLS `yaml:"tls" doc:"TLS settings."`
 
-	MasterSet        string `yaml:"master_set" doc:"The name under which Sentinels monitor the primary, such as mymaster. url then names the Sentinels."`
+	MasterSet        string `yaml:"master_set" doc:"The name under which Sentinels monitor the primary, such as mymaster. url then names the Sentinels. The store of deduplication takes master_set and sentinel_password as parameters of its URL."`
 	SentinelUsername string `yaml:"sentinel_username" doc:"The user of the Sentinels. username and password are for the primary."`
 	SentinelPassword string `yaml:"sentinel_password" secret:"true" doc:"The password of the Sentinels."`
 
@@ -45,9 +45,10 @@ type Config struct {
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
 	return "An entry has the payload in the field `payload`, the message id in `mqb_message_id`, and each metadata entry in a field of its own. " +
-		"If an entry has no field `payload`, the payload is a JSON object of all its fields.\n\n" +
+		"If an entry has no field `payload`, the payload is a JSON object of all its fields. " +
+		"In it, a repeated field is a list, and a value that isn't UTF-8 is an object with the field `base64`.\n\n" +
 		"Redis is safe only with `appendonly yes` and `appendfsync always`. Otherwise a crash of the server loses entries that it has acknowledged, and mqb logs a warning.\n\n" +
-		"[Connect to Redis](../howto/redis.md) explains Cluster, Sentinel, managed servers, templates and faithful copies."
+		"[Redis Streams](../brokers.md#redis-streams) explains Cluster, Sentinel, managed servers and rights."
 }
 
 // Type is the endpoint type.

@@ -11,13 +11,13 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// The test runs the commands of the page, with the names of its own table.
+// The test runs the commands under "Export a table and import it again", with the names of its own table.
 func TestAnExportedTableIsImportedAsItWas(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/howto/export-and-import.md")
+	page, err := os.ReadFile("../../docs/copy.md")
 	must(t, err)
 
-	sections := regexp.MustCompile("(?s)## ([^\n]+)\n\n```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
+	sections := regexp.MustCompile("(?s)### ([^\n]+)\n\n```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	if len(sections) != 2 {
 		t.Fatalf("the page has %d sections with commands, want one for CSV and one for JSON lines", len(sections))
 	}

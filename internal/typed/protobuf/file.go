@@ -1,5 +1,5 @@
-// Package protobuf converts between Protobuf messages and the JSON of package typed. docs/schema-types.md
-// has the mapping of the types.
+// Package protobuf converts between Protobuf messages and the JSON of package typed. docs/files.md
+// shows the JSON of each type.
 //
 // A library compiles schemas. The codec is ours, since dynamicpb and protojson allocate for each value,
 // and vary their output on purpose.

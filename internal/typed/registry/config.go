@@ -33,11 +33,11 @@ type Config struct {
 
 	Choice
 
-	Keys       string    `yaml:"keys" default:"auto" enum:"auto|plain|encoded" doc:"Whether keys have a schema. auto: an input decodes those that have one, and an output encodes them if key is set or the subject TOPIC-key exists."`
+	Keys       string    `yaml:"keys" default:"auto" enum:"auto|plain|encoded" doc:"Whether keys have a schema. auto: an input decodes those that have one, and an output encodes them if key is set or the subject TOPIC-key exists. A key of 8 bytes may be a plain number, so an input decodes it only if that subject exists."`
 	Key        KeyChoice `yaml:"key" doc:"The schema of keys, with the same settings as for values."`
-	Register   bool      `yaml:"register" default:"true" doc:"Outputs: add a given or derived schema to its subject, if it is missing there."`
+	Register   bool      `yaml:"register" default:"true" doc:"Outputs: add a given or derived schema to its subject, if it is missing there. A derived schema has optional fields, and gets a new version when its table gets a column."`
 	IDIn       string    `yaml:"id_in" default:"prefix" enum:"prefix|header" doc:"Outputs: where a message names its schema. Inputs read both."`
-	Tombstones string    `yaml:"tombstones" default:"auto" enum:"auto|keep|skip|delete" doc:"Inputs: what becomes of a Kafka record without a value. delete: a delete of the row with its key. auto: keep it for a broker, refuse it for a table with a key, and skip it otherwise."`
+	Tombstones string    `yaml:"tombstones" default:"auto" enum:"auto|keep|skip|delete" doc:"Inputs: what becomes of a Kafka record without a value. delete: a delete of the row with its key. auto: keep it for a broker, refuse it for a table with a key, and skip it otherwise. With delete, create the table yourself if the topic may begin with only tombstones."`
 
 	side route.Side
 	// topic is that of the endpoint, or "".
@@ -59,7 +59,7 @@ type OAuth2 struct {
 type Choice struct {
 	Subject     string      `yaml:"subject" doc:"The subject, instead of one by subject_strategy. On an output it may be a template."`
 	Strategy    string      `yaml:"subject_strategy" default:"topic" enum:"topic|record|topic_record" doc:"How subjects are named. topic: TOPIC-value or TOPIC-key. record: the full name of the record. topic_record: TOPIC-NAME."`
-	Version     any         `yaml:"version" doc:"A version of the subject: a number or latest. On an input, all records get the form of this version."`
+	Version     any         `yaml:"version" doc:"A version of the subject: a number or latest. On an input, all records get the form of this version. An output looks for a newer latest version when it starts, and before it refuses a record."`
 	Schema      any         `yaml:"schema" doc:"A schema, as text or YAML. On an input, all records get its form."`
 	SchemaFile  string      `yaml:"schema_file" names:"file" doc:"A file with the schema. Each node reads it when the route starts."`
 	Type        string      `yaml:"type" default:"auto" enum:"auto|avro|protobuf|json" doc:"The type of schema or schema_file."`
@@ -102,7 +102,7 @@ const (
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
 	return "Decodes Avro, Protobuf and JSON Schema messages on an input, and encodes them on an output, with the schemas of a registry. " +
-		"A decoded record is JSON, and keeps its types for Parquet and SQL outputs. While the registry is away, the route waits. See [Schema registry](schema-registry.md)."
+		"A decoded record is JSON, and keeps its types for Parquet and SQL outputs. While the registry is away, the route waits. See [Schema registry](brokers.md#use-a-schema-registry)."
 }
 
 // Capabilities returns what the step declares.

@@ -1,7 +1,7 @@
 // Package tabular turns JSON payloads into the typed records of files with a schema. It chooses the
 // schema, widens it, and converts the values. A Backend writes the bytes of one format.
 //
-// docs/parquet-types.md has the rules.
+// docs/files.md has the rules.
 package tabular
 
 import (
