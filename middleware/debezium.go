@@ -56,7 +56,7 @@ type DebeziumConfig struct {
 // Summary implements route.Summarizer.
 func (*DebeziumConfig) Summary() string {
 	return "Reads Debezium's JSON change events on an input, and writes them on an output. An event that is read becomes a row with its types and its operation, which an output with a `key` applies. " +
-		"It has the metadata `debezium.operation`, `debezium.schema` and `debezium.table`. Tombstones, heartbeats, schema changes and transaction markers are skipped. See docs/howto/debezium.md."
+		"It has the metadata `debezium.operation`, `debezium.schema` and `debezium.table`. Tombstones, heartbeats, schema changes and transaction markers are skipped. See [Debezium](cdc.md#replace-one-end-of-debezium)."
 }
 
 // Validate checks the configuration.
@@ -83,7 +83,7 @@ func (c *DebeziumConfig) Validate(side route.Side) (errs []error) {
 	for _, name := range slices.Sorted(maps.Keys(c.ColumnTypes)) {
 		var err error
 		if c.columnTypes[name], err = debezium.ParseColumnType(c.ColumnTypes[name]); err != nil {
-			refuse(true, "column_types", name+": "+err.Error(), "docs/howto/debezium.md lists the types")
+			refuse(true, "column_types", name+": "+err.Error(), "docs/cdc.md lists the types")
 		}
 	}
 

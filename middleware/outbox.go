@@ -47,7 +47,7 @@ type OutboxConfig struct {
 // Summary implements route.Summarizer.
 func (*OutboxConfig) Summary() string {
 	return "Turns each new row of an application's outbox table into an event, for example `outbox: {key: aggregate_id}`. One column is the payload, and the others become metadata, which brokers send as headers. " +
-		"So an output can choose its topic by a column: `topic: \"orders.${metadata:aggregate_type}\"`. Updates, deletes and truncates are skipped. See docs/howto/outbox.md."
+		"So an output can choose its topic by a column: `topic: \"orders.${metadata:aggregate_type}\"`. Updates, deletes and truncates are skipped. See [the example](cdc.md#publish-events-from-an-outbox)."
 }
 
 // UnpacksRows tells the input to keep the line breaks of json columns. See route.Spec.MayKeepLineBreaks.

@@ -313,7 +313,8 @@ func (c SwitchCase) varies() bool {
 
 // Summary implements Summarizer.
 func (*SwitchConfig) Summary() string {
-	return "Sends each message to one of several outputs, by its metadata (`metadata_key` and `cases`) or by expressions (`when`). Several of them may write to one file, if its keys and steps are written identically."
+	return "Sends each message to one of several outputs, by its metadata (`metadata_key` and `cases`) or by expressions (`when`). Several of them may write to one file, if its keys and steps are written identically. " +
+		"A switch on the answer of a request or on an aggregate keeps its first choice after a crash."
 }
 
 // Validate compiles the conditions.
@@ -416,7 +417,8 @@ type RequestConfig struct {
 
 // Summary implements Summarizer.
 func (*RequestConfig) Summary() string {
-	return "Sends each message to an output that answers, and the answer to another output. A crash between the two repeats the request. An http request has an `Idempotency-Key` that stays the same, so a service can give the same answer again."
+	return "Sends each message to an output that answers, and the answer to another output. A crash between the two repeats the request. An http request has an `Idempotency-Key` that stays the same, so a service can give the same answer again. " +
+		"If the service refuses a request, `forward_to` gets the message itself with the metadata `mqb.request.error`, unless `to` has a `dlq`."
 }
 
 // Validate checks the configuration.

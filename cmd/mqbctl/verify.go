@@ -29,7 +29,11 @@ Both sides may be in use. A row that differs is read again after the sync has pa
 moment. Rows that change all the time are counted as too busy to compare.
 
 Without flags for tables, verify takes those of the sync. It also works without a sync.
-It ignores tables and columns that only TARGET has.`,
+It ignores tables and columns that only TARGET has.
+
+A row that keeps flipping between two values can cause a false alarm. After about 160,000
+differences in a table, or with swapped unique values, use sync recopy instead of --repair.
+If the sync has --on-inexact round, give it here and to sync finish too.`,
 		Example: `  mqbctl verify postgres://app@old/shop postgres://app@new/shop
   mqbctl verify mysql://app@db/shop postgres://app@new/shop --tables orders --repair`,
 		Args: exactArgs(2),

@@ -85,7 +85,7 @@ type Upsert struct {
 
 // Delete is the request that deletes documents.
 type Delete struct {
-	Path     string `yaml:"path" names:"nothing" required:"true" doc:"Path and query. The ids, separated by commas, replace {ids}. Otherwise they are in the body."`
+	Path     string `yaml:"path" names:"nothing" required:"true" doc:"Path and query. The ids, separated by commas, replace {ids}. Otherwise they are in the body. In the path, an id with a comma, * or ../ is refused."`
 	Method   string `yaml:"method" default:"POST" doc:"The HTTP method."`
 	IDField  string `yaml:"id_field" default:"id" doc:"The field with the id, such as id or key.id. A retry also uses it to keep the order of each document."`
 	MaxIDs   int    `yaml:"max_ids" default:"1000" min:"1" doc:"Maximum number of ids in one request."`
@@ -133,7 +133,7 @@ func (*Config) Summary() string {
 
 // failureSummary is part of the summary of each endpoint that writes documents.
 const failureSummary = "A message whose payload isn't a JSON object is refused, as is a document that the service refuses. " +
-	"If the service is in trouble, the route waits. The changes of each document keep their order. See [search engines](../search-engines.md)."
+	"If the service is in trouble, the route waits. The changes of each document keep their order. See [search engines](../databases.md#write-to-a-search-engine)."
 
 // Validate reports every mistake in the endpoint.
 func (c *Config) Validate(route.Side) (errs []error) {

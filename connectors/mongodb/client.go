@@ -142,7 +142,7 @@ func hasCode(err error, codes ...int) bool {
 
 // remedies say what to do about an error.
 var remedies = map[int]string{
-	codeUnauthorized:        "give the user the role readWrite on the database, or the rights in docs/mongodb.md",
+	codeUnauthorized:        "give the user the role readWrite on the database, or the rights in docs/connectors/mongodb.md",
 	codeAuthenticationFails: "check the user, the password, and authSource in url",
 	codeIllegalOperation:    "the server is no member of a replica set; remove replicaSet from url",
 	codeIndexDiffers:        "drop the index on created_at, or set ttl_seconds as before",

@@ -34,7 +34,7 @@ type Config struct {
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "Each change is the row as a JSON object. The metadata mysql.operation is insert, update, delete or truncate; mysql.schema, mysql.table, mysql.gtid, mysql.key and mysql.old_key give the details. mqb.version rises with each change of a row. See docs/mysql-cdc.md."
+	return "Each change is the row as a JSON object. The metadata mysql.operation is insert, update, delete or truncate; mysql.schema, mysql.table, mysql.gtid, mysql.key and mysql.old_key give the details. mqb.version rises with each change of a row. See [Capture changes](../cdc.md)."
 }
 
 // Validate reports every mistake in the endpoint.

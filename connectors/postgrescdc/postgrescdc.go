@@ -41,7 +41,7 @@ type Config struct {
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "Each change is the row as a JSON object. The metadata postgres.operation is insert, update, delete or truncate; postgres.schema, postgres.table, postgres.lsn, postgres.key, postgres.old_key and postgres.key_columns give the details. mqb.version rises with each change of a row. See docs/postgres-cdc.md."
+	return "Each change is the row as a JSON object. The metadata postgres.operation is insert, update, delete or truncate; postgres.schema, postgres.table, postgres.lsn, postgres.key, postgres.old_key and postgres.key_columns give the details. mqb.version rises with each change of a row. See [Capture changes](../cdc.md)."
 }
 
 // slotName is what the server accepts.

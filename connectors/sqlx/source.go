@@ -20,8 +20,8 @@ import (
 
 // inputConfig has the keys of an input.
 type inputConfig struct {
-	CursorColumn       string        `yaml:"cursor_column" doc:"Input: read the rows in the order of this column, which must only grow, such as an id. It needs an index. Without it and order_column, the table is a queue with the columns id, payload and locked_until."`
-	OrderColumn        string        `yaml:"order_column" doc:"Input: read any table with a primary key, such as an outbox, in the order of this column, and delete each row when it is durable in the output. Rows that commit late are not missed. It needs delete_after_read: true, and should have an index."`
+	CursorColumn       string        `yaml:"cursor_column" doc:"Input: read the rows in the order of this column, which must only grow, such as an id. It needs an index, and a type that sorts: not json, vector or a geometry. Without it and order_column, the table is a queue with the columns id, payload and locked_until."`
+	OrderColumn        string        `yaml:"order_column" doc:"Input: read any table with a primary key, such as an outbox, in the order of this column, and delete each row when it is durable in the output. Rows that commit late are not missed. It needs delete_after_read: true, and should have an index. Rows with NULL in it are not read."`
 	SelectQuery        string        `yaml:"select_query" doc:"Input: read the result of this SELECT instead of the table. cursor_column must be unique in it. table names the table whose writers to wait for."`
 	Partitions         int           `yaml:"partitions" default:"1" min:"1" max:"64" doc:"Input with cursor_column, or with order_column and exit_on_empty: split the table into this many key ranges, which spread over the nodes. Rows of different ranges have no common order. To change the number, the route must read all rows again. Not for SQLite."`
 	PollingInterval    time.Duration `yaml:"polling_interval_ms" default:"100" min:"1ms" doc:"Input: how often to look for new rows."`

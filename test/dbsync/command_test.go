@@ -47,23 +47,23 @@ func wantText(t *testing.T, text string, parts ...string) {
 	}
 }
 
-// printedGrants returns the statements of the how-to that follow a comment.
+// printedGrants returns the statements of docs/sync.md that follow a comment.
 func printedGrants(t *testing.T, comment string) string {
-	page, err := os.ReadFile("../../docs/howto/sync.md")
+	page, err := os.ReadFile("../../docs/sync.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	_, rest, isThere := strings.Cut(string(page), "-- "+comment+"\n")
 	if !isThere {
-		t.Fatalf("the how-to has no statements for %s", comment)
+		t.Fatalf("the page has no statements for %s", comment)
 	}
 
 	statements, _, _ := strings.Cut(rest, "```")
 	return statements
 }
 
-func TestTheGrantsOfTheHowToAreEnoughForPostgres(t *testing.T) {
+func TestTheGrantsOfTheManualAreEnoughForPostgres(t *testing.T) {
 	t.Parallel()
 	mqbctl := newCommand(t)
 	var superusers, urls [2]string
