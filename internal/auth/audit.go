@@ -50,9 +50,3 @@ func truncateText(s string) string {
 
 	return s
 }
-
-// Client is an authenticated client of a node.
-type Client struct {
-	Name string
-	Role Role
-}
