@@ -32,6 +32,7 @@ var roleOf = map[string]auth.Role{
 	"GET /v1/history":                    auth.Read,
 	"GET /v1/events":                     auth.Read,
 	"GET /v1/doctor":                     auth.Read,
+	"GET /v1/dead-letters":               auth.Read,
 
 	"POST /v1/leave":                            auth.Operate,
 	"POST /v1/nodes/{node}/drain":               auth.Operate,
@@ -106,8 +107,23 @@ func (s *Server) authorize(mux *http.ServeMux, next http.Handler) http.Handler {
 	})
 }
 
-// authenticate returns the client that sent a request.
+// identify adds the client to the context of a request, if the request has valid credentials.
+func (s *Server) identify(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if client, err := s.authenticate(r); err == nil {
+			r = r.WithContext(auth.WithClient(r.Context(), client))
+		}
+
+		next.ServeHTTP(w, r)
+	})
+}
+
+// authenticate returns the client that sent a request. The console's calls have theirs in the context.
 func (s *Server) authenticate(r *http.Request) (auth.Client, error) {
+	if client, ok := auth.ClientFrom(r.Context()); ok {
+		return client, nil
+	}
+
 	if s.cfg.Tokens == nil && !s.cfg.ClientCertificates {
 		return auth.Client{Name: "anybody", Role: auth.Admin}, nil
 	}
@@ -137,7 +153,7 @@ func (s *Server) authenticate(r *http.Request) (auth.Client, error) {
 			auth.Trust(conn)
 		}
 
-		return auth.Client{Name: token.String(), Role: token.Role}, nil
+		return token.Client(), nil
 	case sent:
 		return auth.Client{}, errors.New("unknown token")
 	}

@@ -13,8 +13,9 @@ import (
 // DLQTimeout limits the calls about dead letters. They read a whole dlq, and a replay may be rate-limited.
 const DLQTimeout = time.Hour
 
-// handleDLQ registers the calls about dead letters. All are POST, since their filters may contain data.
+// handleDLQ registers the calls about dead letters. Those with a filter are POST, since it may contain data.
 func (s *Server) handleDLQ(mux *http.ServeMux) {
+	mux.HandleFunc("GET /v1/dead-letters", s.handleJSON(s.listWaitingLetters))
 	mux.HandleFunc("POST /v1/routes/{route}/dlq/list", serveDLQ(s, (*dlq.Queue).List))
 	mux.HandleFunc("POST /v1/routes/{route}/dlq/show", serveDLQ(s, (*dlq.Queue).Show))
 	mux.HandleFunc("POST /v1/routes/{route}/dlq/replay", serveDLQ(s, (*dlq.Queue).Replay))
@@ -40,10 +41,23 @@ func serveDLQ[Request, Answer any](s *Server, call func(*dlq.Queue, context.Cont
 
 			answer, err := call(queue, ctx, req)
 			auditLetters(r, answer)
+			if changesLetters(answer) {
+				s.letters.forget(r.PathValue("route"))
+				s.lettersOnNode.forget(r.PathValue("route"))
+			}
 
 			return answer, DLQError(err)
 		}))(w, r)
 	}
+}
+
+func changesLetters(answer any) bool {
+	switch answer.(type) {
+	case dlq.Changed, actors.ReplayResult:
+		return true
+	}
+
+	return false
 }
 
 func auditLetters(r *http.Request, answer any) {

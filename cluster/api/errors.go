@@ -64,7 +64,8 @@ func (e *Error) ExitCode() int {
 	return 1
 }
 
-func (e *Error) httpStatus() int {
+// HTTPStatus is the status of an answer with this error.
+func (e *Error) HTTPStatus() int {
 	switch e.Code {
 	case CodeUsage:
 		return http.StatusBadRequest

@@ -70,6 +70,9 @@ type Config struct {
 	Metrics http.Handler
 	// Lifeline serves lifeline.Path; nil turns it off.
 	Lifeline http.Handler
+	// Console returns the web console, given the handler of the API. The console passes on the requests
+	// that aren't for its pages. nil turns it off.
+	Console func(calls http.Handler) http.Handler
 	// Events has the recent events of this node; nil for none.
 	Events *events.Ring
 	// Pulses measures the age of statuses; nil if nothing does.
@@ -90,9 +93,10 @@ type Config struct {
 
 // Server is the HTTP API of a node.
 type Server struct {
-	cfg          Config
-	about        aboutCache
-	requestSlots chan struct{}
+	cfg                    Config
+	about                  aboutCache
+	letters, lettersOnNode letterCounter
+	requestSlots           chan struct{}
 }
 
 // New returns a server. It need not be closed.
@@ -101,7 +105,7 @@ func New(cfg Config) *Server {
 		cfg.Audit = NewAudit(cfg.Log)
 	}
 
-	return &Server{cfg: cfg, requestSlots: make(chan struct{}, maxRequests)}
+	return &Server{cfg: cfg, lettersOnNode: letterCounter{onlyOnNode: true}, requestSlots: make(chan struct{}, maxRequests)}
 }
 
 // HTTP returns an HTTP server with limits for time, size and connections. The caller starts
@@ -206,7 +210,12 @@ func (s *Server) Handler() http.Handler {
 	})
 	// A web page in an operator's browser must not control the cluster. It could use a name
 	// that resolves to this node, or send requests from another origin.
-	return s.limitRequests(s.checkHost(s.authorize(mux, http.NewCrossOriginProtection().Handler(mux))))
+	handler := s.authorize(mux, http.NewCrossOriginProtection().Handler(mux))
+	if s.cfg.Console != nil {
+		handler = s.identify(s.cfg.Console(handler))
+	}
+
+	return s.limitRequests(s.checkHost(handler))
 }
 
 // limitRequests limits the number of concurrent requests.
@@ -289,7 +298,7 @@ func withBody[T any](handle func(*http.Request, T) (any, error)) func(*http.Requ
 	}
 }
 
-func writeError(w http.ResponseWriter, e *Error) { writeJSON(w, e.httpStatus(), e) }
+func writeError(w http.ResponseWriter, e *Error) { writeJSON(w, e.HTTPStatus(), e) }
 
 func writeJSON(w http.ResponseWriter, status int, v any) {
 	w.Header().Set("Content-Type", "application/json")

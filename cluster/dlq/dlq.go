@@ -51,6 +51,8 @@ type place struct {
 	letter.Store
 	sink connectors.Sink
 	name string
+	// node is set if the dlq is on the disk of this node.
+	node string
 	// editor is a middleware of the dlq that changes letters, or "".
 	editor string
 }
@@ -115,7 +117,8 @@ func (q *Queue) addPlace(e *route.Endpoint) error {
 	}
 
 	if q.isOnNode(e) {
-		p.name += " on node " + q.cfg.Env.Node
+		p.node = q.cfg.Env.Node
+		p.name += " on node " + p.node
 	}
 
 	if slices.ContainsFunc(q.places, func(other *place) bool { return other.name == p.name }) {

@@ -24,6 +24,7 @@ import (
 	"github.com/mqbridge/mqb/cluster"
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/cluster/internal/console"
 	"github.com/mqbridge/mqb/cluster/lifeline"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/listen"
@@ -297,6 +298,7 @@ func (n *Node) createServers() error {
 		config.Tokens, config.ClientCertificates = n.access.validTokens(), c.clientCertificates()
 		config.Audit, config.Peer = n.access.audit, n.access.peer
 		config.Lifeline = lifeline.Handler(n.ctx, config.Instance)
+		config.Console = console.Config{Node: c.Name, Cluster: c.Cluster, Version: cluster.Version, Tokens: config.Tokens, Audit: config.Audit, Log: c.Log}.Handler
 	}
 
 	service := api.New(config)

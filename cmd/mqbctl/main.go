@@ -129,7 +129,7 @@ Exit codes:
 		c.applyCommand(), c.deleteCommand(), c.versionsCommand(), c.rollbackCommand(), c.validateCommand(), c.explainCommand(), c.previewCommand(), c.runCommand(), c.copyCommand(), c.syncCommand(), c.verifyCommand(), c.schemaCommand(),
 		c.routesCommand(), c.leasesCommand(), c.nodesCommand(),
 		c.drainCommand(), c.undrainCommand(), c.excludeCommand(), c.includeCommand(), c.moveCommand(), c.pauseCommand(), c.resumeCommand(),
-		c.checkpointCommand(), c.dlqCommand(), c.onceCommand(), c.eventsCommand(), c.topCommand(), c.doctorCommand(), c.backupCommand(), c.versionCommand(),
+		c.checkpointCommand(), c.dlqCommand(), c.onceCommand(), c.eventsCommand(), c.topCommand(), c.consoleCommand(), c.doctorCommand(), c.backupCommand(), c.versionCommand(),
 	)
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]cobra.Completion{"table", "json", "yaml"}, cobra.ShellCompDirectiveNoFileComp))
 	c.addCompletions(root)

@@ -1,0 +1,149 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/lease"
+)
+
+const routesPerPage = 50
+
+type overviewPage struct {
+	Headline headline
+	Search   string
+	Routes   int
+	Rows     []routeRow
+	Pager    pager
+	// The rest is about the whole cluster, whatever the search.
+	Nodes, MissingNodes, Partitions int
+	Rate                            float64
+	Letters                         int64
+}
+
+// headline answers in one sentence whether everything moves.
+type headline struct {
+	Tone, Text string
+	// Since continues the sentence, unless it is zero.
+	Since time.Time
+}
+
+func showOverview(v *visit) error {
+	var rows []routeRow
+	var nodes api.Nodes
+	var calls errgroup.Group
+	calls.Go(func() (err error) { rows, err = v.listRoutes(); return err })
+	calls.Go(func() (err error) { nodes, err = v.api.Nodes(v.ctx); return err })
+	if err := calls.Wait(); err != nil {
+		return err
+	}
+
+	content := overviewPage{Headline: summarizeRoutes(rows), Search: v.query("q"), Routes: len(rows), Nodes: len(nodes.Nodes)}
+	for _, row := range rows {
+		content.Partitions += row.Partitions
+		content.Rate += row.Rate
+		content.Letters += max(row.Letters.Count, 0)
+	}
+
+	content.MissingNodes = countIf(nodes.Nodes, isMissing)
+	search := strings.ToLower(content.Search)
+	rows = slices.DeleteFunc(rows, func(row routeRow) bool { return !strings.Contains(strings.ToLower(row.Name), search) })
+	content.Rows, content.Pager = paginate(v.r.URL, rows, routesPerPage)
+
+	title := "Overview"
+	if content.Headline.Tone == toneFailed {
+		title = fmt.Sprintf("Overview: %s", content.Headline.Text)
+	}
+
+	v.render(page{Template: "overview", Title: title, Section: "overview", IsLive: true, Content: content})
+	return nil
+}
+
+// listRoutes returns all routes, the most urgent first.
+func (v *visit) listRoutes() ([]routeRow, error) {
+	var routes api.Routes
+	var letters api.WaitingLetters
+	var calls errgroup.Group
+	calls.Go(func() (err error) { routes, err = v.api.Routes(v.ctx); return err })
+	calls.Go(func() (err error) { letters, err = v.api.WaitingLetters(v.ctx); return err })
+	if err := calls.Wait(); err != nil {
+		return nil, err
+	}
+
+	rows := lists.Map(routes.Routes, func(route api.Route) routeRow { return newRouteRow(route, letters) })
+	slices.SortStableFunc(rows, func(a, b routeRow) int { return cmp.Compare(a.urgency(), b.urgency()) })
+	return rows, nil
+}
+
+func summarizeRoutes(rows []routeRow) headline {
+	for _, kind := range []struct {
+		tone, predicate string
+		matches         func(routeRow) bool
+	}{
+		{toneFailed, "stopped", routeRow.IsStopped},
+		{toneWarning, "degraded", func(row routeRow) bool { return row.Trouble != nil }},
+	} {
+		var since time.Time
+		for _, row := range rows {
+			if kind.matches(row) && !row.Trouble.Since.IsZero() && (since.IsZero() || row.Trouble.Since.Before(since)) {
+				since = row.Trouble.Since
+			}
+		}
+
+		switch n := countIf(rows, kind.matches); {
+		case n == 1 && !since.IsZero():
+			return headline{kind.tone, shareOf(n, len(rows), "has", "have") + " been " + kind.predicate, since}
+		case n > 1 && !since.IsZero():
+			return headline{kind.tone, shareOf(n, len(rows), "is", "are") + " " + kind.predicate + ", the first", since}
+		case n > 0:
+			return headline{Tone: kind.tone, Text: shareOf(n, len(rows), "is", "are") + " " + kind.predicate}
+		}
+	}
+
+	if n := countIf(rows, func(row routeRow) bool { return row.Letters.Count > 0 }); n > 0 {
+		return headline{Tone: toneWarning, Text: "Nothing is stopped, but " + strings.ToLower(shareOf(n, len(rows), "has", "have")) + " dead letters"}
+	}
+
+	running := countIf(rows, func(row routeRow) bool { return row.State == lease.StateRunning })
+	if running == 0 {
+		return headline{Tone: toneIdle, Text: "No route is running, and none is broken"}
+	}
+
+	text := shareOf(running, len(rows), "is", "are") + " running"
+	if running < len(rows) {
+		text += ", and none is broken"
+	}
+
+	return headline{Tone: toneOK, Text: text}
+}
+
+// shareOf returns the subject and the verb of a sentence about n routes, such as "1 of 12 routes has".
+func shareOf(n, total int, singular, plural string) string {
+	switch {
+	case total == 1:
+		return "The route " + singular
+	case n == total:
+		return "All " + formatCount(total, "route") + " " + plural
+	case n == 1:
+		return "1 of " + formatCount(total, "route") + " " + singular
+	}
+
+	return formatNumber(int64(n)) + " of " + formatCount(total, "route") + " " + plural
+}
+
+func countIf[T any](items []T, matches func(T) bool) (n int) {
+	for _, item := range items {
+		if matches(item) {
+			n++
+		}
+	}
+
+	return n
+}
