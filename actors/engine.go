@@ -1,16 +1,3 @@
-// Package actors runs partitions. It is a tree of supervised actors on hollywood's local
-// engine.
-//
-//	nodeActor ─ routeActor/<route> ─ partitionActor/<route>/<partition>
-//	                                     └ one attempt at a time: a goroutine group
-//
-// Actors only exchange small control messages. Each names the attempt it belongs to. Payload
-// never passes through a mailbox. We don't use the engine's supervision: its restart limit
-// ends the process, its mailboxes are unbounded, and its Poison loses messages. Instead,
-// actors recover their own panics, do no I/O, and stop work with contexts. The ID of an actor
-// is never reused.
-//
-// The package is part of mqb's engine. To run routes in a program, use the package mqb.
 package actors
 
 import (

@@ -44,7 +44,7 @@ type ReplayConfig struct {
 	Log        *slog.Logger
 }
 
-// Replayer sends dead letters through the rest of their route (docs/protocol.md, replay). It runs beside
+// Replayer sends dead letters through the rest of their route (see doc.go). It runs beside
 // the partitions of the route, and needs no lease. One goroutine uses it.
 type Replayer struct {
 	owner *runtimes

@@ -1,9 +1,3 @@
-// Package checkpoint stores how far each partition was read, and fences off old owners
-// of the partition. A Store implements three calls. Claim and Commit exist only here
-// and work with every store. docs/protocol.md explains each rule with the failure that
-// it prevents.
-//
-// It is part of the engine. To run routes in a program, use the package mqb.
 package checkpoint
 
 import (
@@ -95,7 +89,7 @@ func (k Key) Prefix() string {
 	return url.PathEscape(k.Cluster) + "/" + url.PathEscape(k.RouteUID) + "/"
 }
 
-// Intent announces a part before the part is created (docs/protocol.md, parts). After a
+// Intent announces a part before the part is created (see package parts). After a
 // crash, the next owner finishes the part exactly as announced, or blocks its name.
 type Intent struct {
 	From message.Position `json:"from"`
@@ -141,13 +135,12 @@ type Record struct {
 	// doesn't match its SinkState is then taken as it is.
 	WasSet bool `json:"was_set,omitempty"`
 	// Verdicts lists records after Position that become dead letters. The decision is
-	// stored before it is carried out, so that it is made only once (docs/protocol.md,
-	// verdicts).
+	// stored before it is carried out, so that it is made only once.
 	Verdicts  *Verdicts `json:"verdicts,omitempty"`
 	MovedTo   string    `json:"moved_to,omitempty"`
 	Tombstone bool      `json:"tombstone,omitempty"`
 	// Legs lists the outputs of a route that has several. Choices has what its switches decided
-	// about records after Position (docs/protocol.md, several outputs).
+	// about records after Position (see package actors).
 	Legs    []Leg             `json:"legs,omitempty"`
 	Choices map[string][]byte `json:"choices,omitempty"`
 	// MergedAt is the sort key of the position that the remaining outputs had passed when others were

@@ -182,7 +182,7 @@ func recordAfterClaim(ctx context.Context, store Store, req ClaimRequest, old Re
 	next.Version = old.Version + 1
 	next.Source = source
 	// An announced part must be finished by the generation that announced it, so the
-	// generation changes only when no intent is left (docs/protocol.md, generations).
+	// generation changes only when no intent is left.
 	if len(next.Intents) == 0 {
 		next.Generation = req.Generation
 	}

@@ -1,9 +1,3 @@
-// Package cluster implements a node. It keeps the node's lease, takes part in the
-// election of the scheduler, lists partitions, runs the assigned ones and reports their
-// status. Package actors runs the partitions, and cluster/plan decides which node gets
-// which.
-//
-// It is part of the engine. To run routes in a program, use the package mqb.
 package cluster
 
 import (

@@ -315,7 +315,7 @@ type BulkWriter interface {
 }
 
 // StatefulWriter is a PlainWriter whose sink needs more than the position to resume, such
-// as the length of a file (docs/protocol.md, append). The result of State is committed with
+// as the length of a file (see package file). The result of State is committed with
 // the position, as SinkState. The next run gets it in Claim.Record and removes everything
 // that was written later. A *RowsError of its Write means that none of [i, j) was written,
 // since the state must not cover messages after one that stops the run.
@@ -418,7 +418,7 @@ type DeadLetterTxn interface {
 	AddDeadLetters(batch *message.Batch, i, j int) error
 }
 
-// PartWriter writes immutable parts (T2, docs/protocol.md, parts). The committer decides
+// PartWriter writes immutable parts (see package parts). The committer decides
 // where a part ends. The writer spools, names and publishes it. One goroutine calls Stage
 // and Seal, another one Publish and Exists.
 type PartWriter interface {

@@ -274,7 +274,7 @@ type Owner struct {
 }
 
 // Claimed is the claimed mark of a checkpoint record. If a claim finds an older record,
-// the store lost data (docs/protocol.md, stores).
+// the store lost data.
 type Claimed struct {
 	Store   string `json:"store"`
 	Epoch   uint64 `json:"epoch"`

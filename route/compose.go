@@ -242,7 +242,7 @@ func OutputCapabilities(spec *Spec, types Types) SinkCapabilities {
 func ComposedTypes() []EndpointType {
 	compose := func(name string, config func() any, example string) EndpointType {
 		return EndpointType{
-			Name: name, NewConfig: config, Outputs: []Example{{YAML: name + ": " + example}},
+			Name: name, NewConfig: config, Outputs: []Example{{YAML: name + ": " + example}}, ManualPage: "routes.md",
 			Sink: func(any) SinkCapabilities { return SinkCapabilities{Locality: Shared} },
 		}
 	}

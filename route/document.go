@@ -21,10 +21,16 @@ type Summarizer interface{ Summary() string }
 // middlewares, the functions, and a page for each endpoint. They come from the types that the decoder uses.
 // It fails if the decoder refuses an example.
 func Document(types Types) (map[string]string, error) {
-	pages := map[string]string{"configuration.md": routePage(types), "middlewares.md": middlewarePage(types), "functions.md": expr.Reference(generatedNote)}
+	shared := findSharedMappings(types)
+	pages := map[string]string{
+		"configuration.md": routePage(types, shared),
+		"middlewares.md":   middlewarePage(types, shared),
+		"functions.md":     expr.Reference(generatedNote),
+	}
+
 	for _, name := range types.EndpointNames() {
 		endpoint, _ := types.Endpoint(name)
-		text, err := endpointPage(endpoint, types)
+		text, err := endpointPage(endpoint, types, shared)
 		if err != nil {
 			return nil, fmt.Errorf("example of %s: %w", name, err)
 		}
@@ -35,16 +41,19 @@ func Document(types Types) (map[string]string, error) {
 	return pages, nil
 }
 
-const generatedNote = "<!-- Generated from the Go types; see route.Document. -->"
+const (
+	generatedNote = "<!-- Generated from the Go types; see route.Document. -->"
+	keysHeader    = "| Key | Takes | Default | Meaning |\n|---|---|---|---|"
+)
 
-func routePage(types Types) string {
-	var p page
+func routePage(types Types, shared sharedMappings) string {
+	p := page{shared: shared}
 	p.text(documentHead)
-	p.text("## Route keys\n\n| Key | Takes | Default | Meaning |\n|---|---|---|---|")
+	p.text("## Route keys\n\n" + keysHeader)
 	p.row("`input`", "an endpoint", "required", "Where records come from: one of the [endpoints](#endpoints).")
-	p.row("`handler`", "a name, or a name with its keys", "", handlerDoc+" See [handlers](howto/handlers.md).")
+	p.row("`handler`", "a name, or a name with its keys", "", handlerDoc+" See [handlers](extend.md).")
 	p.row("`output`", "an endpoint", "`null`", "Where records go. Without an output they are discarded.")
-	p.writeFields(reflect.TypeFor[routeKeys](), "")
+	p.writeFields(fieldsOf(reflect.TypeFor[routeKeys]()), "")
 	p.writeIgnored(tuningRouteKeys)
 	p.text("\n" + storesDocument(types))
 
@@ -55,11 +64,13 @@ func routePage(types Types) string {
 	}
 
 	p.writeUnsupported("Endpoints", missingNames(unbuiltEndpoints, types.EndpointNames()))
+	p.writeSharedMappings()
+
 	return p.b.String()
 }
 
-func middlewarePage(types Types) string {
-	var p page
+func middlewarePage(types Types, shared sharedMappings) string {
+	p := page{shared: shared}
 	p.text("# Steps\n\n" + generatedNote)
 	p.text("\nList steps under `steps` next to the name of an endpoint, as in [this route](configuration.md). A record passes them from first to last: those of the input, then those of the output.")
 	p.text("\n`retry` and `dlq` apply to the whole output, wherever you list them. So `steps: [retry, {dlq: …}]` retries a write, and then makes a dead letter.")
@@ -74,13 +85,17 @@ func middlewarePage(types Types) string {
 	return p.b.String()
 }
 
-func endpointPage(t EndpointType, types Types) (string, error) {
-	var p page
+func endpointPage(t EndpointType, types Types, shared sharedMappings) (string, error) {
+	p := page{shared: shared, docsDir: "../"}
 	p.text(fmt.Sprintf("# `%s`\n\n%s", t.Name, generatedNote))
+	if t.ManualPage != "" {
+		p.text(fmt.Sprintf("\nThis page lists the keys. For common tasks and limits, see [%s](../%[1]s).", t.ManualPage))
+	}
+
 	err := errors.Join(p.writeExamples(Input, t.Inputs, types), p.writeExamples(Output, t.Outputs, types))
 
 	p.text("\n## Reference\n\n" + sidesText(t.Source != nil, t.Sink != nil) +
-		" See also the [keys of a route](../configuration.md), and the [guarantees](../guarantees.md) with other endpoints.")
+		" See also the [keys of a route](../configuration.md), and the [guarantees](../ratings.md) with other endpoints.")
 	if t.TestedAgainst != "" {
 		p.text("\nTested against " + t.TestedAgainst + ".")
 	} else {
@@ -129,7 +144,12 @@ func (e Example) routeText(side Side) string {
 //go:embed document.md
 var documentHead string
 
-type page struct{ b strings.Builder }
+type page struct {
+	b      strings.Builder
+	shared sharedMappings
+	// docsDir leads from the page to docs/, for links.
+	docsDir string
+}
 
 func (p *page) text(s string) { p.b.WriteString(s + "\n") }
 
@@ -152,8 +172,8 @@ func (p *page) writeConfig(name string, config any, reserved []string) {
 			p.text(fmt.Sprintf("\nShort form: `%s: <%s>`", name, fieldsOf(t)[0].name))
 		}
 
-		p.text("\n| Key | Takes | Default | Meaning |\n|---|---|---|---|")
-		p.writeFields(t, "")
+		p.text("\n" + keysHeader)
+		p.writeFields(fieldsOf(t), "")
 	}
 
 	p.writeUnsupported("Keys", reservedNames(slices.DeleteFunc(slices.Clone(reserved), isIgnored)))
@@ -172,20 +192,25 @@ func (p *page) writeUnsupported(what string, names []string) {
 	}
 }
 
-func (p *page) writeFields(t reflect.Type, prefix string) {
-	for _, f := range fieldsOf(t) {
-		inner := f.typ
-		if inner.Kind() == reflect.Pointer {
-			inner = inner.Elem()
-		}
+func (p *page) writeMapping(f field, key string) {
+	doc := endSentence(f.doc)
+	sharedKey, fields := p.shared.split(indirect(f.typ))
+	if sharedKey != "" {
+		doc += fmt.Sprintf(" It takes the [shared keys of `%s`](%sconfiguration.md#%[1]s).", sharedKey, p.docsDir)
+	}
 
+	if doc != "" {
+		p.row("`"+key+"`", "a mapping", "", strings.TrimSpace(doc))
+	}
+
+	p.writeFields(fields, key+".")
+}
+
+func (p *page) writeFields(fields []field, prefix string) {
+	for _, f := range fields {
 		key := prefix + f.name
-		if inner.Kind() == reflect.Struct && !reflect.PointerTo(inner).Implements(textType) && len(fieldsOf(inner)) > 0 {
-			if f.doc != "" {
-				p.row("`"+key+"`", "a mapping", "", endSentence(f.doc))
-			}
-
-			p.writeFields(inner, key+".")
+		if len(nestedFields(f.typ)) > 0 {
+			p.writeMapping(f, key)
 			continue
 		}
 

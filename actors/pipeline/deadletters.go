@@ -217,8 +217,8 @@ func (p *pendingLetters) add(letters []deadLetter) {
 func (p *pendingLetters) isFull() bool { return p.bytes >= maxPendingBytes }
 
 // writeDeadLetters makes letters durable before the position moves past their records.
-// If another run might accept a record, the verdict is committed first (docs/protocol.md,
-// verdicts). Otherwise, a crash after the write could leave a record that is in the dlq
+// If another run might accept a record, the verdict is committed first.
+// Otherwise, a crash after the write could leave a record that is in the dlq
 // and also, written by the next owner, in the output.
 func (c *checkpointState) writeDeadLetters(ctx context.Context, p *pendingLetters) error {
 	if p.letters = c.lettered.without(p.letters); len(p.letters) == 0 {

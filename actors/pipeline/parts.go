@@ -15,7 +15,7 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// partCommitter publishes immutable parts (T2, docs/protocol.md "parts"):
+// partCommitter publishes immutable parts (T2 in docs/design.md):
 //
 //  1. commit a promise to the record: the part's range, name and generation,
 //  2. create the part, if it doesn't exist,

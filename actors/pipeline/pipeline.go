@@ -1,12 +1,3 @@
-// Package pipeline is one run of a partition: a reader, a middleware and a writer loop
-// in one group. If one fails, the run ends. A loop is never restarted alone, since an
-// epoch belongs to one run (invariant 6).
-//
-//	reader ═batch═▶ middleware ═batch═▶ writer + committer ─▶ settler
-//
-// Batches travel over channels of one slot, and the process's budget bounds their bytes
-// (invariant 8). Each tier of sinks has its own committer. The writer loop treats all
-// committers alike.
 package pipeline
 
 import (

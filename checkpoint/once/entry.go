@@ -1,5 +1,3 @@
-// Package once remembers the effects of handlers in the coordinator, so that none runs twice.
-// It is part of the engine; programs use mqb.Once. docs/protocol.md explains the steps.
 package once
 
 import (

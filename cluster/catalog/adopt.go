@@ -275,7 +275,7 @@ func (c *Catalog) adoptRecord(ctx context.Context, store checkpoint.Store, entry
 	return nil
 }
 
-// moveStore moves all records of a route to another store (docs/protocol.md, stores).
+// moveStore moves all records of a route to another store.
 // It claims each old record and writes the new store's name into it, then creates the
 // new record. The route is paused during the move. One transaction then updates the
 // claimed marks and the route's spec. After a failure, a second call completes the

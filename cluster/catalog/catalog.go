@@ -1,6 +1,12 @@
 // Package catalog stores the routes of a cluster in its coordinator. It implements
 // apply, delete, pause and changes of checkpoints. It only writes to the coordinator
 // and to checkpoint stores; the nodes follow these changes.
+//
+// A reset writes the route with its new series first, and then rewinds each record under a new epoch. From the
+// first step on, each claim starts at the beginning, so a crash can't leave half a reset.
+//
+// For --routes, the catalog remembers the definition of each route, not the file. Otherwise a change to one
+// route would revive another that an operator has deleted.
 package catalog
 
 import (

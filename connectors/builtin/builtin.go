@@ -40,7 +40,7 @@ func Registry() *connectors.Registry { return registry() }
 
 var registry = sync.OnceValue(func() *connectors.Registry {
 	return connectors.NewRegistry(
-		withTestedServers(append([]connectors.Type{
+		withDocs(append([]connectors.Type{
 			amqp.Type(),
 			aws.Type(),
 			clickhouse.Type(),

@@ -25,21 +25,27 @@ func generatedPages(t *testing.T) map[string]string {
 	return pages
 }
 
+// checkPage compares a generated page below docs/, or writes it.
+func checkPage(t *testing.T, name, want string) {
+	t.Helper()
+	page := filepath.Join("..", "..", "docs", name)
+	if *update {
+		if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	got, err := os.ReadFile(page)
+	if err != nil || string(got) != want {
+		t.Errorf("%s is not current (%v): run go generate ./connectors/builtin", page, err)
+	}
+}
+
 // The pages are generated from the types, so that they always match the decoder.
 func TestConfigurationPageIsCurrent(t *testing.T) {
 	docs, pages := filepath.Join("..", "..", "docs"), generatedPages(t)
 	for name, want := range pages {
-		page := filepath.Join(docs, name)
-		if *update {
-			if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
-				t.Fatal(err)
-			}
-		}
-
-		got, err := os.ReadFile(page)
-		if err != nil || string(got) != want {
-			t.Errorf("%s is not current (%v): run go generate ./connectors/builtin", page, err)
-		}
+		checkPage(t, name, want)
 	}
 
 	entries, err := os.ReadDir(filepath.Join(docs, "connectors"))
@@ -50,6 +56,28 @@ func TestConfigurationPageIsCurrent(t *testing.T) {
 	for _, entry := range entries {
 		if name := "connectors/" + entry.Name(); pages[name] == "" {
 			t.Errorf("docs/%s describes no endpoint: delete it", name)
+		}
+	}
+}
+
+func TestTheKeysOfTLSAreDescribedOnce(t *testing.T) {
+	pages := generatedPages(t)
+	for name, text := range pages {
+		if has := strings.Contains(text, "tls.ca_file` |"); has != (name == "configuration.md") {
+			t.Errorf("%s describes tls.ca_file: %v", name, has)
+		}
+	}
+
+	// The block of ibmmq has a key of its own.
+	for name, want := range map[string][]string{
+		"connectors/kafka.md": {"](../configuration.md#tls)"},
+		"connectors/ibmmq.md": {"](../configuration.md#tls)", "| `tls.cipher_spec` |"},
+		"middlewares.md":      {"](configuration.md#tls)"},
+	} {
+		for _, text := range want {
+			if !strings.Contains(pages[name], text) {
+				t.Errorf("%s lacks %s", name, text)
+			}
 		}
 	}
 }

@@ -1,7 +1,5 @@
 package builtin
 
-import "github.com/mqbridge/mqb/connectors"
-
 // The servers that several endpoints are tested against.
 const (
 	postgresServers = "PostgreSQL 12, 15 and 18"
@@ -37,12 +35,4 @@ var testedServers = map[string]string{
 	"typesense":         ownService,
 	"websocket":         "real clients and servers of coder/websocket",
 	"zeromq":            "libzmq, through pyzmq 27.3",
-}
-
-func withTestedServers(types []connectors.Type) []connectors.Type {
-	for k := range types {
-		types[k].TestedAgainst = testedServers[types[k].Name]
-	}
-
-	return types
 }

@@ -1,6 +1,10 @@
 // Package delivery reads systems that acknowledge one message at a time, such as queues. They
 // have no position to resume from. A connector implements Queue; the reader fills batches,
 // numbers the messages, and acknowledges them when they are durable in the output.
+//
+// A run keeps its records in order, so a position settles a queue as well as a list of outcomes would. The
+// price is that a message which stops a run also holds back later ones. A failed run leaves its messages to the
+// next one (connectors.Carryover), because some queues delete a message that is redelivered too often.
 package delivery
 
 import (

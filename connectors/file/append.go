@@ -24,7 +24,7 @@ import (
 // writeBytes is how much is collected before it is compressed.
 const writeBytes = 256 << 10
 
-// appendState is what the checkpoint record holds about the file (docs/protocol.md, append). Bytes
+// appendState is what the checkpoint record holds about the file (see doc.go). Bytes
 // after Length were not committed, and the next run cuts them off.
 type appendState struct {
 	V int `json:"v"`

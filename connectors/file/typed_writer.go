@@ -37,7 +37,7 @@ type typedState struct {
 	Spool  container.SpoolState `json:"spool"`
 }
 
-// typedWriter adds records to one Parquet or Avro file (docs/protocol.md, append). It never writes into that
+// typedWriter adds records to one Parquet or Avro file (see doc.go). It never writes into that
 // file. Records go to a hidden spool, whose length is committed with the position. Complete then replaces
 // the file by one that also has these records.
 //

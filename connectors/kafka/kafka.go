@@ -7,6 +7,16 @@
 //
 // The output uses an idempotent producer with acks=all. The position is stored after
 // the records, so the route is at-least-once. With transactions, both are written together.
+//
+// # Order after failures
+//
+// A refused batch also fails the messages after it. They are sent again in halves, in order, to find the bad
+// one. After a failed try, the same producer continues under a later epoch, so brokers refuse late messages of
+// that try. A cancelled write, a restart or a topic that was created again needs a new producer. A late batch
+// may then arrive after its repeat.
+//
+// With compression, only the broker knows whether a record fits. So the writer sends at most the topic's limit
+// at a time, and a larger record alone.
 package kafka
 
 import (

@@ -1,5 +1,3 @@
-// Package parts writes immutable parts, whose names are their ranges of records. A part that is
-// written twice exists once (docs/protocol.md). A connector supplies the Place and calls Open.
 package parts
 
 import (

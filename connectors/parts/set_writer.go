@@ -20,7 +20,7 @@ import (
 )
 
 // setWriter is the PartWriter for folders and for formats with a schema. It writes a set of parts for each
-// range, and promises their receipt (docs/protocol.md, sets of parts).
+// range, and promises their receipt (see doc.go).
 type setWriter struct {
 	*inventory
 	tree    FolderPlace    // the same place

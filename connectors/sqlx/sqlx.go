@@ -1,6 +1,3 @@
-// Package sqlx is the endpoint for SQL databases: PostgreSQL, MySQL, MariaDB and SQLite. As an
-// output it commits rows, position and fence in one transaction (tier 1). PostgreSQL has a
-// writer of its own, which uses COPY. The others share one, which writes literals.
 package sqlx
 
 import (

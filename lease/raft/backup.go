@@ -37,7 +37,7 @@ var ErrNotEmpty = errors.New("raft: the directory holds a member's state")
 //
 // Restore drops all leases, because their owners are gone. The epoch counters are those
 // of the backup. If a checkpoint store has seen a higher epoch, its refusal raises the
-// counter (docs/protocol.md, being fenced).
+// counter (see package checkpoint).
 func Restore(dir, node, address string, r io.Reader) error {
 	if err := restoreState(dir, node, address, r); err != nil {
 		return fmt.Errorf("raft: restore into %s: %w", dir, err)

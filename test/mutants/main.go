@@ -3,7 +3,6 @@
 // edited copy of one file.
 //
 //	go run ./test/mutants            all of them, as a table
-//	go run ./test/mutants -write     and the table into docs/testing.md
 //	go run ./test/mutants -only gate those whose guard matches
 package main
 
@@ -24,12 +23,7 @@ import (
 	"time"
 )
 
-var (
-	only  = flag.String("only", "", "a regular `expression` that the guard must match")
-	write = flag.Bool("write", false, "put the table into "+page)
-)
-
-const page = "docs/testing.md"
+var only = flag.String("only", "", "a regular `expression` that the guard must match")
 
 func main() {
 	flag.Parse()
@@ -77,10 +71,6 @@ func run(ctx context.Context) error {
 	fmt.Printf("\n%s\n\n%.0f s\n", strings.Join(lines, "\n"), time.Since(began).Seconds())
 	if len(survived) > 0 {
 		return fmt.Errorf("nothing turned red without: %s", strings.Join(survived, "; "))
-	}
-
-	if *write {
-		return insert(strings.Join(lines, "\n"))
 	}
 
 	return nil
@@ -174,21 +164,4 @@ func pattern(test string) string {
 	}
 
 	return strings.Join(levels, "/")
-}
-
-// insert replaces the text between the marks in the page.
-func insert(table string) error {
-	const from, to = "<!-- mutants -->\n", "<!-- /mutants -->"
-	text, err := os.ReadFile(page)
-	if err != nil {
-		return err
-	}
-
-	before, rest, ok := strings.Cut(string(text), from)
-	_, after, ok2 := strings.Cut(rest, to)
-	if !ok || !ok2 {
-		return fmt.Errorf("%s has no place for the table between %q and %q", page, strings.TrimSpace(from), to)
-	}
-
-	return os.WriteFile(page, []byte(before+from+"\n"+table+"\n\n"+to+after), 0o644)
 }

@@ -1,5 +1,14 @@
 // Package release tests that what was released keeps working. Each directory in testdata has
 // what record.sh recorded of one release.
+//
+// TestGoAPI compares all importable packages with api.txt. A type may move if it leaves an alias of the same
+// name. TestSurface compares commands, flags, keys, JSON fields, metrics and HTTP routes with surface.txt. It
+// sees the defaults that --help and the schema show, not those that code applies later.
+//
+// Each archive in state has the files and databases of a route in which the release was killed, and the outputs
+// after the release had continued from there. The present build must write the same. Stored routes contain
+// paths and addresses, so the test works in /tmp/mqb-release and forwards 127.0.77.1 to its servers. It
+// replaces inodes and the id of the Kafka cluster in the records.
 package release
 
 import (

@@ -1,7 +1,17 @@
 // Package rows_test shows that a row arrives as it left, for each pair of database input and output.
 //
 // Values are written with the literals of the source, and both tables are read back with plain drivers. So the
-// comparison uses none of mqb's conversions. See docs/testing.md.
+// comparison uses none of mqb's conversions.
+//
+// Within one product, the server's text of each value must be the same, and nothing may be refused. Between
+// products, values must mean the same. A dead letter must name the column, and its value must exceed a limit of
+// types_test.go.
+//
+// To repeat one random table with the seed that a failure printed, and to write docs/types.md after adding a
+// type or a value:
+//
+//	MQB_ROWS_SEED=17 MQB_ROWS_TABLES=200 go test ./test/rows -run 'TestRandomTables/mysql_cdc-MariaDB/^42$' -all
+//	go test ./test/rows -run TestEachValue -write
 package rows_test
 
 import (

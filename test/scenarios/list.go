@@ -180,15 +180,20 @@ var List = []Group{
 	}},
 }
 
-// Page returns the part of docs/scenarios.md that is generated from List.
+const pageHead = `# Scenarios
+
+<!-- Generated from test/scenarios/list.go by go run ./test/scenarios/run -write. -->
+
+These are the failures that mqb has to survive, what must hold in each, and the tests that show it. ` + "`make scenarios`" + ` runs them.
+A name after a slash is a subtest. Every implementation runs the conformance suites, but the tables name only one.
+`
+
+// Page returns docs/scenarios.md.
 func Page() string {
 	var text strings.Builder
-	for i, group := range List {
-		if i > 0 {
-			text.WriteString("\n")
-		}
-
-		fmt.Fprintf(&text, "## %s\n\n| # | Scenario | Must hold | Test |\n|---|---|---|---|\n", group.Title)
+	text.WriteString(pageHead)
+	for _, group := range List {
+		fmt.Fprintf(&text, "\n## %s\n\n| # | Scenario | Must hold | Test |\n|---|---|---|---|\n", group.Title)
 		for _, scenario := range group.Rows {
 			var tests []string
 			for _, test := range scenario.Tests {

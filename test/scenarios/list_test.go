@@ -53,7 +53,7 @@ func TestPageIsCurrent(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if !strings.Contains(string(text), Page()) {
+	if string(text) != Page() {
 		t.Error("docs/scenarios.md is not what the list says: go run ./test/scenarios/run -write")
 	}
 }

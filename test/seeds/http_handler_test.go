@@ -14,21 +14,16 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// The route and the service are those of the page, so the page is tested.
 func TestAnHTTPServiceChargesOnceThroughACrash(t *testing.T) {
-	page, dir, port := readText(t, "../../docs/howto/http-handler.md"), t.TempDir(), harness.FreePort(t)
-	codeOf := func(language string) string {
-		_, rest, _ := strings.Cut(page, "```"+language+"\n")
-		code, _, _ := strings.Cut(rest, "```")
-		return code
-	}
-	r := newRoute(t, fleettest.Write(t, dir, "charges.yaml", codeOf("yaml")), fmt.Sprint("PORT=", port), fmt.Sprint("SERVICE=http://127.0.0.1:", port))
+	const example = "../../examples/http-service/"
+	dir, port := t.TempDir(), harness.FreePort(t)
+	r := newRoute(t, example+"charges.yaml", fmt.Sprint("PORT=", port), fmt.Sprint("SERVICE=http://127.0.0.1:", port))
 
 	charges, err := os.Create(filepath.Join(r.dir, "charges"))
 	fleettest.Must(t, err)
 	defer charges.Close()
 
-	service := exec.Command("python3", "-c", codeOf("python"))
+	service := exec.Command("python3", "-c", readText(t, example+"service.py"))
 	service.Dir, service.Env, service.Stdout = dir, append(os.Environ(), r.env...), charges
 	fleettest.Must(t, service.Start())
 	defer func() { _, _ = service.Process.Kill(), service.Wait() }()

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // check is a model with its switches, separated by spaces.
 type check struct{ model, switches string }
 
-// validModels must hold. docs/spec/README.md shows the size of each search.
+// validModels must hold.
 var validModels = []check{
 	{"fencing", ""},
 	{"intents", ""},

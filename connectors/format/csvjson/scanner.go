@@ -180,6 +180,8 @@ func (s *Scanner) HasCarriageReturn(record []byte) bool {
 // Next reads the record at the beginning of src, which must not be empty. It appends the record's
 // object and a '\n' to dst. final means that nothing follows src, so its end also ends a record. If
 // nothing is appended, dst keeps its content but may have grown.
+//
+// It is one long function because calls for each field made it slower.
 func (s *Scanner) Next(dst, src []byte, final bool) ([]byte, Result) {
 	if s.startsFast[src[0]] {
 		if n, end := s.convertFast(dst[:cap(dst)], len(dst), src); n > 0 {

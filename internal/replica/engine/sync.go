@@ -1,9 +1,3 @@
-// Package engine runs a sync between any replica.Source and replica.Target.
-//
-// The target keeps all state, in the transactions that write the rows. A table is first copied into
-// a staging table. The changes since its snapshot are then replayed there, and it is published once it
-// has reached the position of all others. Commits end only where a transaction of the source ends.
-// docs/protocol.md gives the reasons.
 package engine
 
 import (

@@ -37,7 +37,7 @@ func main() {
 	defer stop()
 	err := error(nil)
 	if *write {
-		err = rewrite()
+		err = os.WriteFile(page, []byte(scenarios.Page()), 0o644)
 	} else {
 		err = run(ctx)
 	}
@@ -158,21 +158,4 @@ func test(ctx context.Context, pkg string, names []string, results map[scenarios
 	}
 
 	return ctx.Err()
-}
-
-// rewrite puts the list between the marks of the page.
-func rewrite() error {
-	const from, to = "<!-- list -->\n", "<!-- /list -->"
-	text, err := os.ReadFile(page)
-	if err != nil {
-		return err
-	}
-
-	before, rest, ok := strings.Cut(string(text), from)
-	_, after, ok2 := strings.Cut(rest, to)
-	if !ok || !ok2 {
-		return fmt.Errorf("%s has no place for the list", page)
-	}
-
-	return os.WriteFile(page, []byte(before+from+"\n"+scenarios.Page()+"\n"+to+after), 0o644)
 }

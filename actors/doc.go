@@ -1,0 +1,60 @@
+// Package actors runs partitions. It is a tree of supervised actors on hollywood's local
+// engine.
+//
+//	nodeActor ─ routeActor/<route> ─ partitionActor/<route>/<partition>
+//	                                     └ one attempt at a time: a goroutine group
+//
+// Actors only exchange small control messages. Each names the attempt it belongs to. Payload
+// never passes through a mailbox. We don't use the engine's supervision: its restart limit
+// ends the process, its mailboxes are unbounded, and its Poison loses messages. Instead,
+// actors recover their own panics, do no I/O, and stop work with contexts. The ID of an actor
+// is never reused.
+//
+// The package is part of mqb's engine. To run routes in a program, use the package mqb.
+//
+// # Several outputs
+//
+// Each output (leg) has its own record, and the route's record has the position of the slowest leg. Reading
+// resumes there, and the other legs skip what they have passed. That is safe only if each record takes the same
+// path again:
+//
+//   - If a switch may choose differently, its choices are committed before a leg gets the batch, and later runs
+//     follow them. That applies after request, lookup or aggregate, to expressions that vary, and to rows that
+//     may be updated.
+//   - If such records have no stable numbers, or come after pack, split or unpack, the legs skip nothing and
+//     are at-least-once. Each moves its record back to the route's position before anything is read.
+//   - If a record may be refused only the first time, its verdict and its letter are written before a leg gets
+//     the batch.
+//
+// Legs that change the same table take turns: one gets a message only when all earlier ones are durable in the
+// others. A lookup or a random filter may leave a record out and accept it after a crash. So the legs of a
+// switch after it commit the end of a turn before it begins. Those of a fanout don't, and may write that record
+// late.
+//
+// If a leg fails, the whole run fails, since a queue can't repeat a message for one output only.
+//
+// # Changed routes
+//
+// A changed route is a new generation. The old one first finishes the part that it has promised. It runs on
+// only if the change would otherwise skip or repeat records of a leg that is ahead (leg_changes.go), because
+// people often change a route whose old output is broken.
+//
+// A leg keeps its record, the ids of its messages and its inbox through a change. It is recognized by its
+// endpoint, by its target (the keys with free text, such as url and table), or by its name. A database may
+// still have the record of an earlier leg with the same name. So each leg stores the epoch of its first run,
+// and doesn't take an older record as a sign that its database has moved.
+//
+// A single transactional output keeps the route's record itself, and several outputs share one in the route's
+// store. The first run after such a change claims the old record, copies it, and then moves the claimed mark.
+//
+// # Replays
+//
+// A replay of dead letters is a run without a lease. It works in rounds, with a record that belongs to the dlq:
+//
+//  1. Claim the record with the next epoch, which fences any other replay.
+//  2. Read the letters, and commit their keys as the plan. They are then a source with positions.
+//  3. Run them with the usual committers. Each refusal gets a verdict, and becomes a new letter.
+//  4. Remove the letters from the dlq, then clear the plan.
+//
+// A claim that finds a plan finishes it first, so another selection can't repeat a letter.
+package actors

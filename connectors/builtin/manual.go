@@ -1,0 +1,32 @@
+package builtin
+
+import (
+	"slices"
+
+	"github.com/mqbridge/mqb/connectors"
+)
+
+// manualPages lists the endpoints that each page of the manual shows.
+var manualPages = map[string][]string{
+	"brokers.md":       {"amqp", "aws", "ibmmq", "kafka", "mqtt", "nats", "redis_streams", "zeromq"},
+	"cdc.md":           {"mysql_cdc", "postgres_cdc"},
+	"databases.md":     {"clickhouse", "elasticsearch", "http_bulk", "meilisearch", "mongodb", "qdrant", "sqlx", "typesense"},
+	"files.md":         {"file"},
+	"http.md":          {"grpc", "http", "response", "websocket"},
+	"object-stores.md": {"object_store"},
+	"sync.md":          {"sync"},
+}
+
+// withDocs adds what the generated page of each endpoint says beside its keys.
+func withDocs(types []connectors.Type) []connectors.Type {
+	for i := range types {
+		types[i].TestedAgainst = testedServers[types[i].Name]
+		for page, names := range manualPages {
+			if slices.Contains(names, types[i].Name) {
+				types[i].ManualPage = page
+			}
+		}
+	}
+
+	return types
+}
