@@ -30,6 +30,8 @@ func (s *servers) stopServers() {
 	for i := len(s.stops) - 1; i >= 0; i-- {
 		s.stops[i]()
 	}
+
+	*s = servers{}
 }
 
 func (s *servers) startKafka() error {

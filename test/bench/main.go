@@ -11,6 +11,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,7 +22,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime"
-	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -34,7 +35,7 @@ var (
 	runs   = flag.Int("n", 5, "number of timed runs per variant")
 	rows   = flag.Int("rows", defaultRows, "rows in the test data; Kafka jobs without peers use six times as many")
 	moves  = flag.Int("moves", 30, "number of kills and of drains in the failover benchmark")
-	only   = flag.String("only", "", "benchmarks to run, separated by commas: "+strings.Join(kindNames[:fromSystem], ", ")+", kafka-parts, kafka-avro, csv-parquet, csv-parquet-zstd, parquet-jsonl, "+systemNames()+", sync (or one of "+syncJobNames()+"), scale, growth (or one of its jobs, such as growth-copy) or failover; NAME-long uses ten times the rows (default: all, and jsonl-long)")
+	only   = flag.String("only", "", "benchmarks to run, separated by commas: "+strings.Join(kindNames[:fromSystem], ", ")+", kafka-parts, kafka-avro, csv-parquet, csv-parquet-zstd, parquet-jsonl, "+systemNames()+", sync (or one of "+syncJobNames()+"), scale, growth (or one of its jobs, such as growth-copy) or failover (or failover-raft, failover-etcd); NAME-long uses ten times the rows, and NAME:ROWS replaces -rows for one job (default: all, and jsonl-long)")
 	built  = flag.String("bin", "", "directory with the programs to measure, such as those of an older commit (default: build them)")
 	before = flag.String("before", "", "directory with the programs of an older commit, which take turns with these in place of the other variants")
 	names  peerNames
@@ -56,8 +57,32 @@ func isSelected(name string) bool {
 		return !strings.HasSuffix(name, "-long") || name == "jsonl-long"
 	}
 
-	return slices.Contains(strings.Split(*only, ","), name)
+	_, found := selection[name]
+	return found
 }
+
+// selection has the names of -only, with the rows of each.
+var selection = map[string]int{}
+
+func parseSelection() error {
+	for item := range strings.FieldsFuncSeq(*only, func(r rune) bool { return r == ',' }) {
+		name, size, hasSize := strings.Cut(item, ":")
+		count := *rows
+		if hasSize {
+			var err error
+			if count, err = strconv.Atoi(size); err != nil || count < 1 {
+				return fmt.Errorf("-only %s: the rows must be a positive number", item)
+			}
+		}
+
+		selection[name] = count
+	}
+
+	return nil
+}
+
+// rowsOf returns the rows of a job. group is the name that selects it with others, or "".
+func rowsOf(name, group string) int { return cmp.Or(selection[name], selection[group], *rows) }
 
 // jobTitle adds the number of rows to a job's title, unless it is the default.
 func (w *work) jobTitle(name string) string {
@@ -69,6 +94,10 @@ func (w *work) jobTitle(name string) string {
 }
 
 func runBenchmarks(ctx context.Context) error {
+	if err := parseSelection(); err != nil {
+		return err
+	}
+
 	dir, err := os.MkdirTemp("", "mqb-bench-")
 	if err != nil {
 		return err
@@ -89,39 +118,41 @@ func runBenchmarks(ctx context.Context) error {
 	}
 
 	fmt.Printf("%s, %d CPUs, %s\n\n%s\n", cpuModel(), runtime.NumCPU(), runtime.Version(), tableHead)
-	left, err := w.runJobs(ctx, installed)
-	if err != nil {
-		return err
-	}
-
+	left, failed := w.runJobs(ctx, installed)
 	printLeft(left)
+	w.stopServers() // idle servers would take CPU from the rest
+
+	// A job that fails or is over its limit doesn't keep the others from running.
 	w.measureSync(ctx)
 	if isSelected("scale") {
-		if err := w.measureScale(ctx); err != nil {
-			return err
-		}
+		failed = errors.Join(failed, w.measureScale(ctx))
 	}
 
-	if err := w.measureGrowth(ctx); err != nil {
-		return err
-	}
+	return errors.Join(failed, w.measureMoves(ctx), w.measureGrowth(ctx))
+}
 
-	if isSelected("failover") {
+// measureMoves runs the failover benchmark with the selected coordinators.
+func (w *work) measureMoves(ctx context.Context) (failed error) {
+	raft, etcd := isSelected("failover") || isSelected("failover-raft"), isSelected("failover") || isSelected("failover-etcd")
+	if raft || etcd {
 		fmt.Printf("\n| move, TTL %v | partitions moved | standstill s, median [min..max] |\n|---|---|---|\n", failoverTTL)
-		if err := w.measureFailover(ctx, *moves, "raft", ""); err != nil {
-			return err
-		}
+	}
 
+	if raft {
+		failed = w.measureFailover(ctx, *moves, "raft", "")
+	}
+
+	if etcd {
 		servers := &program{ctx: ctx}
 		defer servers.runCleanups()
-		return w.measureFailover(ctx, *moves, "etcd, 3 members", harness.Etcd(servers, 3).URL())
+		failed = errors.Join(failed, w.measureFailover(ctx, *moves, "etcd, 3 members", harness.Etcd(servers, 3).URL()))
 	}
 
-	return nil
+	return failed
 }
 
 // runJobs runs the selected jobs. It returns the jobs that peers cannot do.
-func (w *work) runJobs(ctx context.Context, peers []peer) (left []skippedJob, err error) {
+func (w *work) runJobs(ctx context.Context, peers []peer) (left []skippedJob, failed error) {
 	type entry struct {
 		name string
 		make func(context.Context) (job, error)
@@ -159,40 +190,46 @@ func (w *work) runJobs(ctx context.Context, peers []peer) (left []skippedJob, er
 
 	for _, e := range list {
 		for _, long := range []bool{false, true} {
-			name := e.name
-			w.rows, w.peers = *rows, peers
+			name, factor := e.name, 1
+			w.peers = peers
 			if e.alone {
-				w.rows, w.peers = 6**rows, nil
+				factor, w.peers = 6, nil
 			}
 
 			if long {
-				name += "-long"
-				w.rows, w.peers = 10*w.rows, nil
+				name, factor, w.peers = name+"-long", 10*factor, nil
 			}
 
-			if !isSelected(name) {
+			if !isSelected(name) || ctx.Err() != nil {
 				continue
 			}
 
-			j, err := e.make(ctx)
+			w.rows = factor * rowsOf(name, "")
+			skipped, err := runJob(ctx, e.make)
 			if err != nil {
-				return nil, fmt.Errorf("%s: %w", name, err)
+				failed = errors.Join(failed, fmt.Errorf("%s: %w", name, err))
 			}
 
-			results, err := j.runVariants(ctx, *runs)
-			if err != nil {
-				return nil, err
-			}
-
-			for _, r := range results {
-				fmt.Println(r)
-			}
-
-			left = append(left, j.left...)
+			left = append(left, skipped...)
 		}
 	}
 
-	return left, nil
+	return left, errors.Join(failed, ctx.Err())
+}
+
+// runJob prints the results of a job. It returns the peers that cannot do it.
+func runJob(ctx context.Context, newJob func(context.Context) (job, error)) ([]skippedJob, error) {
+	j, err := newJob(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	results, err := j.runVariants(ctx, *runs)
+	for _, r := range results {
+		fmt.Println(r)
+	}
+
+	return j.left, err
 }
 
 // printLeft prints the jobs that peers cannot do, with one line per reason.

@@ -36,6 +36,7 @@ func syncJobNames() string {
 type syncBench struct {
 	*program
 	mqbctl         string
+	rows           int
 	source, target *harness.PostgresServer
 	// from is the URL of the source's database.
 	from string
@@ -49,13 +50,13 @@ var syncSettings = []string{"shared_buffers=128MB", "max_wal_size=1GB", "wal_ret
 func (w *work) measureSync(ctx context.Context) {
 	for _, job := range syncJobs {
 		if isSelected(job.name) || isSelected("sync") {
-			w.runSyncJob(ctx, job.run)
+			w.runSyncJob(ctx, rowsOf(job.name, "sync"), job.run)
 		}
 	}
 }
 
-func (w *work) runSyncJob(ctx context.Context, run func(*syncBench)) {
-	b := &syncBench{program: &program{ctx: ctx}, mqbctl: filepath.Join(w.fenced, "mqbctl")}
+func (w *work) runSyncJob(ctx context.Context, rows int, run func(*syncBench)) {
+	b := &syncBench{program: &program{ctx: ctx}, mqbctl: filepath.Join(w.fenced, "mqbctl"), rows: rows}
 	defer b.runCleanups()
 
 	b.source, b.target = harness.StartPostgres(b, syncSettings...), harness.StartPostgres(b, syncSettings...)
@@ -84,7 +85,7 @@ func insertOrders(table string, rows int) string {
 }
 
 func (b *syncBench) fillOrders() {
-	b.exec(b.from, keyedTable, insertOrders("orders", *rows), "VACUUM ANALYZE orders")
+	b.exec(b.from, keyedTable, insertOrders("orders", b.rows), "VACUUM ANALYZE orders")
 }
 
 // checksumSQL counts the rows of a table, and adds up their hashes.
@@ -177,9 +178,9 @@ func (b *syncBench) measureCopy() {
 		return measured.wall.Seconds()
 	})
 
-	fmt.Printf("\n| first copy of %d rows, with the primary key | rows/s, median [min..max] | mqb ÷ this |\n|---|---|---|\n", *rows)
+	fmt.Printf("\n| first copy of %d rows, with the primary key | rows/s, median [min..max] | mqb ÷ this |\n|---|---|---|\n", b.rows)
 	for variant, name := range names {
-		fmt.Printf("| %s | %s |\n", name, rateCells(*rows, seconds[variant], seconds[0]))
+		fmt.Printf("| %s | %s |\n", name, rateCells(b.rows, seconds[variant], seconds[0]))
 	}
 }
 
@@ -191,7 +192,7 @@ func printMemory(step string, measured sample) {
 
 // measureLargeTransaction reports the memory for a transaction that comes through the log.
 func (b *syncBench) measureLargeTransaction() {
-	to, count := b.target.NewDatabase(b), 5**rows
+	to, count := b.target.NewDatabase(b), 5*b.rows
 	b.exec(b.from, keyedTable)
 	b.drain(to)
 
@@ -205,7 +206,7 @@ func (b *syncBench) measureLargeTransaction() {
 
 // measureManyTables reports the memory for the copy of many tables, and for changes to all of them.
 func (b *syncBench) measureManyTables() {
-	to, count := b.target.NewDatabase(b), max(*rows/1000, 1)
+	to, count := b.target.NewDatabase(b), max(b.rows/1000, 1)
 	forEachTable := func(sql string) string {
 		return fmt.Sprintf("DO $do$ BEGIN FOR n IN 1..%d LOOP EXECUTE replace($sql$%s$sql$, 'orders', 'orders' || n); COMMIT; END LOOP; END $do$", count, sql)
 	}

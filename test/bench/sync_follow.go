@@ -106,7 +106,7 @@ func (b *syncBench) settle(f follower, stop func()) {
 // measureCatchUp times a backlog of updates. No row is updated twice, so mqb can't leave any change out.
 func (b *syncBench) measureCatchUp() {
 	b.fillOrders()
-	followers, updates := b.newFollowers(), max(*rows/5, 1)
+	followers, updates := b.newFollowers(), max(b.rows/5, 1)
 
 	fmt.Printf("\n| catching up with %d updates | variant | updates/s, median [min..max] | mqb ÷ this | start-up s, not included |\n|---|---|---|---|---|\n", updates)
 	for _, size := range []int{1000, 10} {
@@ -164,7 +164,7 @@ type delays struct {
 // measureDelay measures the time from the end of a commit in the source until a reader of the target sees it.
 func (b *syncBench) measureDelay() {
 	b.exec(b.from, keyedTable)
-	followers, commits, first := b.newFollowers(), max(*rows/100, 1), 0
+	followers, commits, first := b.newFollowers(), max(b.rows/100, 1), 0
 	results := alternate(func() {}, func(variant int) delays {
 		f := followers[variant]
 		b.flush()
