@@ -15,8 +15,8 @@ import (
 )
 
 // http1Listener answers ordinary requests itself, on one goroutine for each connection. That takes
-// far less CPU time than net/http. The first other request on a connection, for example one with a
-// chunked body, moves the connection to net/http for good.
+// far less CPU time than net/http (BenchmarkProxy of connectors/http). The first other request on a
+// connection, for example one with a chunked body, moves the connection to net/http for good.
 type http1Listener struct {
 	*limitedListener
 	server *server

@@ -34,7 +34,7 @@ const (
 var errNotOrdinary = errors.New("not an ordinary request")
 
 // http1Transport sends small requests without TLS. Each uses only the goroutine of its caller,
-// which takes far less CPU time than net/http.
+// which takes far less CPU time than net/http (BenchmarkClient of connectors/http).
 type http1Transport struct {
 	dial        func(ctx context.Context) (net.Conn, error)
 	idleTimeout time.Duration
