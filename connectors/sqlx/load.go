@@ -46,7 +46,7 @@ func (c *Config) deleteRows(table string, claim *connectors.Claim) (string, erro
 		return "", nil
 	case !claim.Record.Position.IsZero():
 		return "", connectors.Permanent(fmt.Errorf("table %s has the rows of an earlier load, and the input continues after them: replace would keep only the new rows", table),
-			"to load everything again, reset the position with mqbctl checkpoint reset, or start mqbctl run with --position earliest; to keep the earlier rows, set load_mode: atomic_append")
+			"to load everything again, reset the position with mqbctl checkpoint reset, or start mqbctl run with another --data-dir; to keep the earlier rows, set load_mode: atomic_append")
 	}
 
 	return "DELETE FROM " + table, nil
