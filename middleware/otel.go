@@ -37,7 +37,20 @@ var _ tracing.Step = (*OtelConfig)(nil)
 // Summary implements route.Summarizer.
 func (*OtelConfig) Summary() string {
 	return "Exports [traces](operations.md#trace-records) over OTLP: a span for each record, and one for each write. The metadata `traceparent` joins the spans of all hops. " +
-		"List it once, at any place. `otel: {}` uses the standard `OTEL_*` variables. Without a collector, it has no effect."
+		"List it once, at any place. `otel: {}` uses the standard `OTEL_*` variables. Without a collector, it has no effect.\n\n" +
+		"A record has a consumer span such as `process orders`, and a producer span such as `send http` for each output. They are named after the endpoint's " +
+		"topic, queue or table, or else its type. Further attributes are `messaging.system`, `messaging.destination.name`, `mqb.epoch`, `mqb.ordinal`, " +
+		"`mqb.output`, `mqb.failed_attempts` and `mqb.dlq.entry`. On one of several outputs, the step leaves the others untraced.\n\n" +
+		"| Variables | Set |\n" +
+		"|---|---|\n" +
+		"| `OTEL_EXPORTER_OTLP_` with `ENDPOINT`, `PROTOCOL`, `HEADERS`, `COMPRESSION`, `TIMEOUT` | the requests |\n" +
+		"| `OTEL_EXPORTER_OTLP_` with `CERTIFICATE`, `CLIENT_CERTIFICATE`, `CLIENT_KEY`, `INSECURE` | TLS |\n" +
+		"| `OTEL_SERVICE_NAME`, `OTEL_RESOURCE_ATTRIBUTES` | the resource |\n" +
+		"| `OTEL_TRACES_SAMPLER`, `OTEL_TRACES_SAMPLER_ARG` | the sampler |\n" +
+		"| `OTEL_BSP_` with `MAX_QUEUE_SIZE`, `MAX_EXPORT_BATCH_SIZE`, `SCHEDULE_DELAY` | the batches |\n" +
+		"| `OTEL_SDK_DISABLED=true`, `OTEL_TRACES_EXPORTER=none` | no traces |\n\n" +
+		"`OTEL_EXPORTER_OTLP_TRACES_…` overrides `OTEL_EXPORTER_OTLP_…`, and other variables aren't read. With an invalid value, such as the protocol " +
+		"`http/json`, the route warns and runs without traces."
 }
 
 func (c *OtelConfig) resolve(getenv func(string) string) (*otlp.Settings, error) {

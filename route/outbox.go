@@ -21,7 +21,7 @@ const raiseByPositions = "an input that resumes at a position, such as kafka or 
 // OutboxSettings are the keys under outbox.
 type OutboxSettings struct {
 	URL       string        `yaml:"url" names:"url" doc:"The database: postgres://user:password@host:5432/database, mysql:// or mariadb:// in the same form, or sqlite:///path/file.db. The default is a SQLite file in the data directory, which ties the partitions to one node."`
-	Table     string        `yaml:"table" default:"__mqb_outbox" doc:"The table of the messages. A second one has this name with _partitions. Both are created if they are missing, and routes can share them."`
+	Table     string        `yaml:"table" default:"__mqb_outbox" doc:"The table of the messages. A second one has this name with _partitions. Both are created if they are missing, and routes can share them. The user needs SELECT, INSERT, UPDATE and DELETE on both."`
 	Retention time.Duration `yaml:"retention" default:"1h" min:"1s" doc:"How long the id of a sent message stays. Within this time, the message is dropped if the input delivers it again."`
 	MaxDepth  int64         `yaml:"max_depth" default:"10000" min:"1" doc:"Reading stops while this many messages of a partition wait. The last batch may exceed the number."`
 }

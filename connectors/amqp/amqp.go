@@ -46,7 +46,18 @@ type Config struct {
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
 	return "Metadata becomes headers. The message id, `correlation_id` and `reply_to` become properties. With `faithful_copy`, " +
-		"the other properties and the types of headers are kept too. [RabbitMQ](../brokers.md#rabbitmq) explains streams, routing and slow routes."
+		"the other properties and the types of headers are kept too. [RabbitMQ](../brokers.md#rabbitmq) explains streams, routing and slow routes.\n\n" +
+		"| Cause | The message |\n" +
+		"|---|---|\n" +
+		"| too large, or invalid properties | is a bad record |\n" +
+		"| no binding or exchange for the result of a template, or no match in a headers exchange | is retried, and may become a dead letter |\n" +
+		"| no binding for a fixed routing key | waits |\n" +
+		"| a full queue, an alarm, missing rights, no answer for 10 s | waits |\n\n" +
+		"A faithful copy drops and counts what AMQP has no place for: a key, milliseconds, and repeats of a header. An empty property and priority 0 count as " +
+		"absent, and a header that a step changes becomes text. To keep the `user_id` of another user, the output's user needs the tag `impersonator` and the " +
+		"right to write to `amq.default`.\n\n" +
+		"A replaced stream is recognized by a checksum of the last message that was read. After a part or an offset that you have set, only a shorter stream is " +
+		"noticed. A gap of one offset may be just the server's own entry at the start of a segment."
 }
 
 // address is the URL for the client library.

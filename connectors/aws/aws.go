@@ -48,7 +48,15 @@ func (*Config) Summary() string {
 	return "Metadata becomes message attributes. Entries that AWS doesn't accept, or that exceed its limit of ten, go into the attribute `mqb_metadata` as JSON.\n\n" +
 		"With `faithful_copy`, a message keeps its body, its attributes with their types, its group and its trace header. Headers that are empty, repeated or beyond ten, or that have names such as `a:b`, are then dropped and counted. See [SQS and SNS](../brokers.md#sqs-and-sns).\n\n" +
 		"The visibility timeout of the queue says how soon the messages of a dead node are redelivered. While a node works on messages, it extends the time. More `partitions` read faster.\n\n" +
-		"An input needs the permissions `sqs:ReceiveMessage`, `sqs:DeleteMessage` and `sqs:ChangeMessageVisibility`; an output needs `sqs:SendMessage` or `sns:Publish`."
+		"An input needs the permissions `sqs:ReceiveMessage`, `sqs:DeleteMessage` and `sqs:ChangeMessageVisibility`; an output needs `sqs:SendMessage` or `sns:Publish`.\n\n" +
+		"| AWS answers | The messages |\n" +
+		"|---|---|\n" +
+		"| throttled, denied, KMS key disabled, server error | wait, for at least `Retry-After` |\n" +
+		"| no result, a wrong checksum, or nothing for 10 s | are sent again, so they may repeat |\n" +
+		"| the request is too large | are split |\n" +
+		"| a message is invalid | that one is a bad record |\n" +
+		"| a parameter is invalid | are split; one that fails while others pass is a bad record |\n\n" +
+		"A template can't change the server, the region or the account. The route waits for a missing or forbidden queue that has taken messages before."
 }
 
 // awsHost matches the hosts of queue URLs, new and old.

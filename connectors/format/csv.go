@@ -25,9 +25,9 @@ type CSVConfig struct {
 	SkipRows       *int   `yaml:"skip_rows" min:"0" doc:"Sources: how many lines to skip above the header, such as a title. Empty lines count, but a first line such as sep=; doesn't. Without this key, a file that seems to begin with a title or a comment is refused. 0 says that the first line is the header."`
 	TrimSpaces     string `yaml:"trim_spaces" enum:"auto|always|never" doc:"Sources: auto (the default) drops the spaces around names in the header. It also drops those around cells, if the header and the first record have a space after each separator. Spaces inside quotes always stay."`
 	EmptyAsNull    bool   `yaml:"empty_as_null" doc:"Sources: an empty cell is null, and two quotes are an empty text, as in PostgreSQL's CSV and in the files that mqb writes. A row of empty cells is then a record."`
-	DecimalComma   bool   `yaml:"decimal_comma" doc:"Sources: numbers are written like 1.234,5. This applies to the numeric columns of database outputs. Payloads keep the text of the file."`
-	DateFormat     string `yaml:"date_format" doc:"Sources: the order of day and month, such as DD.MM.YYYY or MM/DD/YYYY. This applies to the date and timestamp columns of database outputs. Payloads keep the text of the file."`
-	EscapeFormulas bool   `yaml:"escape_formulas" doc:"Sinks: put an apostrophe before a text that begins with =, +, - or @, so that spreadsheets don't run it as a formula. Numbers stay as they are."`
+	DecimalComma   bool   `yaml:"decimal_comma" doc:"Sources: numbers are written like 1.234,5. This applies to the numeric columns of databases, Parquet and Avro. Payloads keep the text of the file."`
+	DateFormat     string `yaml:"date_format" doc:"Sources: the order of day and month, such as DD.MM.YYYY or MM/DD/YYYY. This applies to the date and timestamp columns of databases, Parquet and Avro. Payloads keep the text of the file."`
+	EscapeFormulas bool   `yaml:"escape_formulas" doc:"Sinks: put an apostrophe before a text that begins with =, +, - or @, so that spreadsheets don't run it as a formula. Numbers stay as they are. Other programs, and mqb, read the apostrophe as part of the text."`
 }
 
 func (c *CSVConfig) validate(side route.Side) []error {

@@ -128,7 +128,10 @@ type JobResult struct {
 func (*Config) Summary() string {
 	return "Writes JSON documents to a service that takes many at a time, such as a search engine. For some services there are shorter forms: " +
 		"`elasticsearch` (also for OpenSearch), `meilisearch`, `qdrant` and `typesense`.\n\n" +
-		failureSummary
+		failureSummary + "\n\n" +
+		"An unknown 400, 409, 422 or failed job may blame a document or the service. The request is split, and a record is bad if it fails while others pass, " +
+		"or if it is alone in its batch. 404 and 410 count the same if `delete.path` names the document. Without `delete`, a retry repeats all later documents " +
+		"of its request."
 }
 
 // failureSummary is part of the summary of each endpoint that writes documents.

@@ -95,7 +95,9 @@ type Elasticsearch struct {
 
 // Summary implements route.Summarizer.
 func (*Elasticsearch) Summary() string {
-	return "Writes and deletes documents in Elasticsearch or OpenSearch.\n\n" + failureSummary
+	return "Writes and deletes documents in Elasticsearch or OpenSearch.\n\n" + failureSummary + "\n\n" +
+		"A failure of the ingest processors `fail` and `script` makes a bad record, despite its 5xx. So does a template that gives a hidden index, such as " +
+		"`.security`. A delete from a missing index counts as done."
 }
 
 func (c *Elasticsearch) names() map[string]string { return map[string]string{"id_field": c.IDField} }

@@ -48,7 +48,7 @@ type Config struct {
 
 	// GroupID is the group whose offsets the first start uses, and to which offsets are
 	// committed.
-	GroupID         string      `yaml:"group_id" doc:"Inputs: the consumer group. The first start resumes at the committed offsets of the group, or at the earliest record if there are none. Progress is committed to the group. Without a group, the first start reads only new records."`
+	GroupID         string      `yaml:"group_id" doc:"Inputs: the consumer group. The first start resumes at the committed offsets of the group, or at the earliest record if there are none. Progress is committed to the group. Without a group, the first start reads only new records. A reset or a start time overrides its offsets."`
 	SourceMetadata  bool        `yaml:"source_metadata" doc:"Inputs: add the topic, partition, offset and timestamp as metadata named mqb.src.*." default:"false"`
 	ConsumerOptions [][2]string `yaml:"consumer_options" names:"options" doc:"Inputs: a list of [name, value] pairs with the names of librdkafka: auto.offset.reset, isolation.level, security.protocol, sasl.*, ssl.*. An identity provider also takes sasl.oauthbearer.scope, sasl.oauthbearer.extensions (such as logicalCluster=lkc-1,identityPoolId=pool-1) and https.ca.location."`
 
@@ -65,7 +65,16 @@ type Config struct {
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
 	return "Metadata becomes headers, and the message id the header `mq_bridge.message_id`. Tombstones and repeated headers are kept. " +
-		"A record may have 64 MiB before compression. [Kafka](../brokers.md#kafka) explains logins and faithful copies."
+		"A record may have 64 MiB before compression. [Kafka](../brokers.md#kafka) explains logins and faithful copies.\n\n" +
+		"| The brokers answer | The output |\n" +
+		"|---|---|\n" +
+		"| a record is too large or invalid | refuses that record |\n" +
+		"| a batch is too large | sends smaller ones |\n" +
+		"| no leader, too few replicas, a disk error, the node's clock is too far off | waits |\n" +
+		"| nothing within `delivery.timeout.ms` plus `request.timeout.ms` (40 s) | waits, with a new connection |\n" +
+		"| wrong credentials, a missing permission | stops the partition, and retries every minute |\n\n" +
+		"Without `faithful_copy`, a record has the time of the write, and a null header becomes empty. Dead letters are always written that way. A faithful copy " +
+		"drops and counts headers with mqb's own names, such as `mqb.src.*`."
 }
 
 // Validate reports all errors of the configuration.

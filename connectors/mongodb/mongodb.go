@@ -60,7 +60,12 @@ func (c *Config) hasIDTemplate() bool { return strings.Contains(c.IDField, "${")
 func (*Config) Summary() string {
 	return "An input copies a collection and follows its changes, or consumes it as a queue. Changes need a replica set (one member is enough). An output applies the rows and changes of a database by key. For other messages, a document whose `_id` exists stays as it is and counts as written. See [MongoDB](../databases.md#read-and-write-mongodb).\n\n" +
 		"An input needs at least `find` and `changeStream` on the collection, and `listCollections`. A queue needs `find`, `update` and `remove`, and an output also `insert`. " +
-		"Transactions need `find`, `insert` and `update` on `mqb_checkpoints`, and `key` needs `listIndexes` and `createIndex`."
+		"Transactions need `find`, `insert` and `update` on `mqb_checkpoints`, and `key` needs `listIndexes` and `createIndex`.\n\n" +
+		"An update from SQL sets only its fields, which needs `format: raw` or `json`. If it lacks unchanged values and its document is missing, it is a bad " +
+		"record. Without transactions, mqb stores the incomplete document and warns. A copy removes no documents that the source lacks. If rows swap keys under " +
+		"a deferred constraint, a restart within that transaction can lose one of them.\n\n" +
+		"`infinity` and `0000-00-00` need `value_types: json`. Fields that came through a broker, or that a step has changed, are read as Extended JSON, so a " +
+		"small int64 becomes an int32. After an interrupted copy, an input may send the delete of a document that it never delivered."
 }
 
 // Validate checks the configuration.

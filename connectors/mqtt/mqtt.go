@@ -48,7 +48,17 @@ func (*Config) Summary() string {
 		"Mosquitto 2.0 forgets shared subscriptions when it restarts, and drops what is published before a consumer is back. Without `partitions`, it keeps the messages.\n\n" +
 		"Metadata becomes user properties, except for `correlation_id` and `reply_to`, which have MQTT properties of their own. " +
 		"An entry that MQTT can't carry, such as bytes or text with a line break, is left out and counted. Its message is still published.\n\n" +
-		"[MQTT](../brokers.md#mqtt) explains bridges, `faithful_copy`, and when Mosquitto loses messages."
+		"[MQTT](../brokers.md#mqtt) explains bridges, `faithful_copy`, and when Mosquitto loses messages.\n\n" +
+		"| Cause | The message |\n" +
+		"|---|---|\n" +
+		"| too large, an invalid payload, or a template gives an invalid topic | is a bad record |\n" +
+		"| a template gives a forbidden topic, or the broker names no reason | is a bad record if others pass |\n" +
+		"| a fixed topic is invalid or forbidden | waits |\n" +
+		"| a quota, a lost connection, no answer for 10 s | waits |\n\n" +
+		"A broker of MQTT 3.1.1 closes the connection instead. The output then asks for its limits in a short connection with MQTT 5, which has a random client " +
+		"id.\n\n" +
+		"A faithful copy keeps the retain flag, QoS, content type, expiry, payload format, correlation data, response topic and the order of user properties. " +
+		"The QoS is at most what both brokers support. With `qos: 0` or MQTT 3.1.1, it is at most `qos`."
 }
 
 // schemes maps each URL scheme to whether it uses TLS.

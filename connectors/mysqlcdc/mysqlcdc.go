@@ -25,7 +25,7 @@ type Config struct {
 	ServerID       int64         `yaml:"server_id" min:"0" max:"4294967295" doc:"How the reader identifies itself. It must differ from the server_id of all servers and replicas. By default, it is derived from the route."`
 	Consume        string        `yaml:"consume" default:"capture_new" enum:"capture_new|capture_all|snapshot" doc:"capture_new: all changes since the first start. capture_all: first the existing rows, then all changes. snapshot: only the existing rows."`
 	Partitions     int           `yaml:"partitions" default:"1" min:"1" max:"64" doc:"With consume: snapshot: split big tables into this many key ranges, which spread over the nodes. Ranges have no common order and no common snapshot. To change the number, the route must read all rows again."`
-	OnRewrite      string        `yaml:"on_rewrite" default:"stop" enum:"stop|warn" doc:"What happens if rows come or go without changes in the log: another table is renamed to one of the tables, a partition is dropped, truncated or exchanged, or the database is dropped. warn suits gh-ost and pt-online-schema-change, which keep the rows."`
+	OnRewrite      string        `yaml:"on_rewrite" default:"stop" enum:"stop|warn" doc:"What happens if rows come or go without changes in the log: another table is renamed to one of the tables, a partition is dropped, truncated or exchanged, or the database is dropped. warn suits gh-ost and pt-online-schema-change, which keep the rows. ALTER IGNORE, and importing or discarding a tablespace, count too."`
 	StatusInterval time.Duration `yaml:"status_interval_ms" default:"10000" min:"10ms" doc:"How often an idle server sends a heartbeat. The position then advances past changes to other tables."`
 	SourceMetadata bool          `yaml:"source_metadata" default:"false" doc:"Add the metadata mqb.src.mysql_gtid and mqb.src.mysql_ordinal."`
 
@@ -34,7 +34,19 @@ type Config struct {
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "Each change is the row as a JSON object. The metadata mysql.operation is insert, update, delete or truncate; mysql.schema, mysql.table, mysql.gtid, mysql.key and mysql.old_key give the details. mqb.version rises with each change of a row. See [Capture changes](../cdc.md)."
+	return "Each change is the row as a JSON object. The metadata mysql.operation is insert, update, delete or truncate; mysql.schema, mysql.table, mysql.gtid, mysql.key, mysql.old_key and mysql.key_columns give the details. mqb.version rises with each change of a row. See [Capture changes](../cdc.md).\n\n" +
+		"A truncate has the payload `{}` and no key. Invisible and generated columns are included.\n\n" +
+		"| Type | In the payload |\n" +
+		"|---|---|\n" +
+		"| integers, `year`, `float`, `double`, `bit` | a number |\n" +
+		"| `decimal` | a string |\n" +
+		"| dates and times | the server's text, also `0000-00-00`; `timestamp` in UTC |\n" +
+		"| text, `enum`, `set` | a string in UTF-8 |\n" +
+		"| binary types, geometry, `vector` | the stored bytes in base64 |\n" +
+		"| `json` of MySQL | the value itself |\n" +
+		"| `json`, `uuid`, `inet4`, `inet6` of MariaDB | a string |\n\n" +
+		"`DROP TABLE` sends no messages, only a warning. `capture_all` briefly locks the tables, so it needs `LOCK TABLES`. The server must keep its logs until " +
+		"the copy ends. Tables with system versioning or with a geometry in their key can't be copied."
 }
 
 // Validate reports every mistake in the endpoint.

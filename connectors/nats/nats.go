@@ -21,7 +21,7 @@ import (
 type Config struct {
 	URL         string `yaml:"url" names:"address" required:"true" doc:"Servers to try, comma separated: nats://host:4222, or tls://host:4222."`
 	Stream      string `yaml:"stream" doc:"The JetStream stream. The default is the one that takes the subject. An output creates a missing stream, for its subject and for all that begin with the name of the stream and a dot. Its default name is the first word of the subject."`
-	Subject     string `yaml:"subject" doc:"Output: where to publish. It may be a template, such as orders.${payload:region}; a record whose subject no stream takes is refused. Input: what to read, with wildcards if you like; the default is the whole stream."`
+	Subject     string `yaml:"subject" doc:"Output: where to publish. It may be a template, such as orders.${payload:region}; a record whose subject no stream takes is refused. Input: what to read, with wildcards if you like; the default is the whole stream. Without JetStream, a record with a forbidden subject waits for the permission."`
 	Domain      string `yaml:"domain" doc:"The JetStream domain of the stream, if the server in url has another one, as a leaf node does."`
 	NoJetStream bool   `yaml:"no_jetstream" default:"false" doc:"Use core NATS. It stores nothing: a message reaches only current subscribers."`
 
@@ -59,7 +59,12 @@ func (*Config) Summary() string {
 		"[NATS](../brokers.md#nats) explains full streams, key-value buckets and the order of messages.\n\n" +
 		"With `request_reply`, an input is a service: its callers get the answer of the route (see `response` and `request`), or an empty one when the message is written. " +
 		"The header `Nats-Service-Error-Code` is 422 if the message was refused, and 503 if the caller should try again. An output waits after 401, 408, 429, 502 to 504 and 507, as long as `Retry-After` says. It retries other codes from 500 on, and the rest refuse the message. " +
-		"Its requests have a `Nats-Msg-Id` that stays the same when a message is sent again."
+		"Its requests have a `Nats-Msg-Id` that stays the same when a message is sent again.\n\n" +
+		"Single messages or subjects that are deleted from a stream are skipped without a gap. A mirror with a filter, like a key-value bucket, lacks sequences " +
+		"although nothing was lost. There, missing ones are a gap only if the stream is full, or if they may have reached `max_age`. A `consumer` with a " +
+		"filter warns only if messages were waiting for it, and never on a work queue or an interest stream.\n\n" +
+		"A faithful copy drops and counts header values with a line break, or with a space at one end. If a different message of the target has the same " +
+		"`Nats-Msg-Id`, the copy is stored without it, and later messages of its subject may repeat."
 }
 
 // Validate reports every mistake in the endpoint.

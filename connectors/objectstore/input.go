@@ -16,9 +16,9 @@ import (
 type InputConfig struct {
 	Partitions      int           `yaml:"partitions" default:"1" min:"1" max:"256" doc:"Inputs: into how many partitions the objects are divided, by a hash of their keys. Partitions spread over the nodes. If you change the number, all objects are read again."`
 	PollingInterval time.Duration `yaml:"polling_interval_ms" min:"1ms" doc:"Inputs: the time between listings, for each 1,000 objects under the prefix. The default is 1000."`
-	MaxUpload       time.Duration `yaml:"max_upload_ms" default:"60000" min:"0ms" doc:"Inputs: how long after its modification time an object may become visible. Later ones are found too, but many of them at once stop the partition."`
+	MaxUpload       time.Duration `yaml:"max_upload_ms" default:"60000" min:"0ms" doc:"Inputs: how long after its modification time an object may become visible. Later ones are found too, but many of them at once stop the partition. A partition that gets more than 1,024 objects within this time reads the rest when they are older."`
 	MaxObjectBytes  route.Bytes   `yaml:"max_object_bytes" doc:"Inputs: a larger object stops its partition. By default there is no limit, because objects are streamed."`
-	OnDecodeError   string        `yaml:"on_decode_error" enum:"fail|skip" doc:"Inputs: what to do if an object cannot be decrypted, decompressed or split into records. fail, the default, stops its partition. skip drops the rest of the object with a warning. Single bad records follow on_error."`
+	OnDecodeError   string        `yaml:"on_decode_error" enum:"fail|skip" doc:"Inputs: what to do if an object cannot be decrypted, decompressed or split into records. fail, the default, stops its partition. skip drops the rest of the object with a warning. Single bad records follow on_error. In mq-bridge, the default is skip."`
 	Encoding        string        `yaml:"encoding" doc:"Inputs: the encoding of the text, as for file."`
 	Delimiter       string        `yaml:"delimiter" doc:"Inputs: what ends a record, as for file. The default is a newline."`
 	SourceMetadata  bool          `yaml:"source_metadata" doc:"Inputs: add the metadata mqb.src.file_path, such as s3://bucket/key, and mqb.src.file_record, which counts from 0 in each object."`

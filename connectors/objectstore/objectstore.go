@@ -1,4 +1,3 @@
-// Package objectstore reads and writes objects in S3, Google Cloud Storage, Azure Blob Storage or a local folder.
 package objectstore
 
 import (
@@ -54,7 +53,23 @@ func (c *Config) Remarks(side route.Side) []string {
 func (*Config) Summary() string {
 	return "Reads and writes objects in S3, Google Cloud Storage, Azure Blob Storage or a local folder. An input [follows a prefix](../object-stores.md#read-objects), and reads each object like a file. " +
 		"With positional names, a part ends as for `file` (see the route's `roll`), " +
-		"and each record is in one part. An unfinished part is kept in the node's temporary directory."
+		"and each record is in one part. An unfinished part is kept in the node's temporary directory.\n\n" +
+		"These variables of the node apply besides those for [credentials](../object-stores.md#connect):\n\n" +
+		"| Variable | Meaning |\n" +
+		"|---|---|\n" +
+		"| `GOOGLE_BASE_URL`, `AZURE_STORAGE_ENDPOINT` | another server |\n" +
+		"| `GOOGLE_SKIP_SIGNATURE=true`, `AZURE_SKIP_SIGNATURE=true` | send no credentials |\n" +
+		"| `GOOGLE_SERVICE_ACCOUNT_PATH` | the same as `GOOGLE_SERVICE_ACCOUNT` |\n" +
+		"| `AZURE_STORAGE_ACCOUNT_NAME` | the account, if the URL names none |\n" +
+		"| `AZURE_STORAGE_USE_EMULATOR=true` | use Azurite |\n" +
+		"| `AZURE_USE_AZURE_CLI=true` | use `az login`, and no managed identity |\n" +
+		"| `AZURE_CLIENT_ID` alone | choose a managed identity |\n\n" +
+		"mq-bridge's other names that begin with `AZURE_` work too, except those for time-outs, proxies, `AZURE_MSI_ENDPOINT` and Fabric's token service. The " +
+		"key, SAS and endpoint of one account aren't used for a URL that names another. You can paste a SAS as the query of the URL.\n\n" +
+		"Each upload to a cloud has a checksum. A default retention of the bucket also locks the test objects under `.mqb-probe/`, less than 1 MB for each " +
+		"start of a node. If `TMPDIR` isn't writable, `name_by: auto` on Linux keeps up to three parts of each partition in memory, outside of `--memory`.\n\n" +
+		"In a folder, an input follows links to files, but not to directories. A killed node may leave a hidden file `.spool-upload-…`, which a later upload " +
+		"removes after an hour."
 }
 
 // IsRaw tells the decoder that payloads are written without escapes.

@@ -29,10 +29,10 @@ type Config struct {
 	BulkCopy    bool   `yaml:"bulk_copy" default:"false" doc:"PostgreSQL with insert_query: write with COPY, which is faster. The query must have the form INSERT INTO t (a, b) VALUES (${payload:a}, ${payload:b}), without functions or ON CONFLICT. Without insert_query, COPY is always used."`
 
 	Columns         string   `yaml:"columns" enum:"auto" doc:"auto: write each top-level field of a JSON payload to the column with the same name, or with one that differs only in letter case and spaces. Missing fields get the column's default, or NULL. When key updates a row, columns with a default keep their value if the field is missing."`
-	Key             []string `yaml:"key" scalar:"true" doc:"With columns: auto. One or more columns with a unique index. If a row with the same key exists, it is updated. The last message of a key wins. Changes of a database are applied: a delete deletes, and a changed key moves the row."`
-	ExtraColumn     string   `yaml:"extra_column" doc:"With columns: auto. A json, jsonb or text column for all fields without a column, as one object. Without it, on_mismatch applies."`
+	Key             []string `yaml:"key" scalar:"true" doc:"With columns: auto. One or more columns with a unique index. If a row with the same key exists, it is updated. The last message of a key wins. Changes of a database are applied: a delete deletes, and a changed key moves the row. A record fails if it lacks its key, or collides with another row in a second unique index."`
+	ExtraColumn     string   `yaml:"extra_column" doc:"With columns: auto. A json, jsonb or text column for all fields without a column, as one object. Without it, on_mismatch applies. After a broker, an update replaces the whole object."`
 	OnMismatch      string   `yaml:"on_mismatch" default:"warn" enum:"warn|fail" doc:"With columns: auto. What to do with a field without a column: warn drops the field, logs its name once and counts it (mqb_dropped_fields_total); fail applies on_error to the record."`
-	AutoCreateTable bool     `yaml:"auto_create_table" default:"false" doc:"Create a missing table. With columns: auto, rows of a database input get their own types, or the closest exact ones in another system. Other fields of the first transaction get bigint, numeric, double precision, boolean, jsonb or text. key becomes the primary key. Without columns, the table is a queue for an input without cursor_column."`
+	AutoCreateTable bool     `yaml:"auto_create_table" default:"false" doc:"Create a missing table. With columns: auto, rows of a database input get their own types, or the closest exact ones in another system. Other fields of the first transaction get bigint, numeric, double precision, boolean, jsonb or text. key becomes the primary key. Without columns, the table is a queue for an input without cursor_column. Defaults, NOT NULL and collations aren't copied. After a broker, create the table yourself if the first message may be an update without its large values."`
 
 	changes.ApplySettings
 	convert.Settings
@@ -43,7 +43,7 @@ type Config struct {
 
 	TLS connectors.TLS `yaml:"tls" doc:"TLS settings. They replace sslmode and similar parameters of url."`
 
-	MaxConnections    int32         `yaml:"max_connections" default:"10" min:"1" max:"1000" doc:"How many connections the partitions of this endpoint share on each node. All routes of a node together open at most the highest value among those that use the server."`
+	MaxConnections    int32         `yaml:"max_connections" default:"10" min:"1" max:"1000" doc:"How many connections the partitions of this endpoint share on each node. All routes of a node together open at most the highest value among those that use the server. A server is known by the host and port in url. Checkpoint stores, outboxes and the stores of steps use the same connections."`
 	MinConnections    int32         `yaml:"min_connections" default:"0" min:"0" max:"1000" doc:"How many connections stay open after idle_timeout_ms."`
 	AcquireTimeout    time.Duration `yaml:"acquire_timeout_ms" default:"30000" min:"1ms" doc:"Timeout of one attempt to connect."`
 	IdleTimeout       time.Duration `yaml:"idle_timeout_ms" default:"600000" min:"1ms" doc:"Close a pooled connection when it has been idle for this time."`
@@ -96,6 +96,21 @@ func Type() connectors.Type {
 		NewSource: newSource,
 		NewSink:   newSink,
 	}
+}
+
+// Summary implements route.Summarizer.
+func (*Config) Summary() string {
+	return "An input spells values like this, whatever the settings of the session are:\n\n" +
+		"| Type | In JSON |\n" +
+		"|---|---|\n" +
+		"| integers, floats, booleans; `json` and arrays of PostgreSQL | as they are |\n" +
+		"| decimals, dates, `uuid`; `json` of MySQL | a string |\n" +
+		"| `bytea` | a string such as `\\x6869` |\n" +
+		"| `blob`; `bit` of MySQL | a string such as `6869` |\n\n" +
+		"SQLite's texts in `date`, `datetime` and `timestamp` columns get the form `2026-10-04 09:15:23`, except with `value_format: text` and in a copy to " +
+		"SQLite.\n\n" +
+		"An output reads a time without a zone in the session's zone for `timestamptz`, and in UTC for MySQL's `timestamp`. `jsonb` and MySQL's `json` sort " +
+		"keys, and keep the last of a repeated one. SQLite takes any value in any column, unless the table is `STRICT`, but refuses NaN."
 }
 
 func (c *Config) capabilities() route.SinkCapabilities {

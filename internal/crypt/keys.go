@@ -33,7 +33,7 @@ type Config struct {
 	Key         string            `yaml:"key" required:"true" secret:"true" doc:"32 bytes in base64, for example from openssl rand -base64 32."`
 	KeyID       string            `yaml:"key_id" default:"default" doc:"Name of the key. Readers find the key by it, so a new key needs a new name."`
 	Cipher      string            `yaml:"cipher" default:"xchacha20poly1305" enum:"xchacha20poly1305|aes256gcm" doc:"Cipher of an output. Inputs read both."`
-	DecryptKeys map[string]string `yaml:"decrypt_keys" secret:"true" doc:"Other keys by name, for data that was encrypted before the key changed."`
+	DecryptKeys map[string]string `yaml:"decrypt_keys" secret:"true" doc:"Other keys by name, for data that was encrypted before the key changed. A part that was begun before the change may still get the old key."`
 }
 
 // Validate reports the mistakes that don't depend on the values of the keys. Those may not be

@@ -1,7 +1,3 @@
-// Package avro converts between Avro and the JSON of package typed, for single messages and for container
-// files. docs/files.md shows the JSON of each type.
-//
-// A library parses and checks schemas. The codecs are ours, since the library's allocate for each value.
 package avro
 
 import (

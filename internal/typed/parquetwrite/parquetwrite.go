@@ -3,6 +3,9 @@
 // An open file only collects its rows. One goroutine for the whole set turns them into row groups. The
 // Writer of parquet-go has buffers for each column of each file, which a thousand open files can't afford,
 // so only its metadata, encodings and codecs are used.
+//
+// Each column of a row group has a null count, a minimum and a maximum. The bounds are cut at 64 bytes. Columns
+// of json, and floats with a NaN, have none.
 package parquetwrite
 
 import (

@@ -1,8 +1,3 @@
-// Package protobuf converts between Protobuf messages and the JSON of package typed. docs/files.md
-// shows the JSON of each type.
-//
-// A library compiles schemas. The codec is ours, since dynamicpb and protojson allocate for each value,
-// and vary their output on purpose.
 package protobuf
 
 import (

@@ -24,7 +24,9 @@ type splitConfig struct {
 
 func (*splitConfig) Summary() string {
 	return "Makes a record of each element of a list, for example `split: items`. The element takes the place of the list. " +
-		"The other fields, the key and the metadata are copied, and each record gets its own id." + seeGuide
+		"The other fields, the key and the metadata are copied, and each record gets its own id." + seeGuide + "\n\n" +
+		"A part has all elements of a record, so it may exceed `roll`. Each element gets its own `Idempotency-Key`. If one is bad, an HTTP caller gets 422, and " +
+		"the others are still written."
 }
 
 func (c *splitConfig) FromScalar(text string) error {
