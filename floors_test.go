@@ -20,7 +20,7 @@ var floors = [][]string{
 	{"checkpoint"},
 	{"clickhousejson", "connectors", "crypt", "folders", "middleware", "mysqlcapture", "pgbinary", "replica", "sqlconns", "tracing", "typed"},
 	{"actors"},
-	{"cluster"},
+	{"cluster", "preview"},
 	{"."},
 	{"daemon"},
 	{"cmd", "examples"},

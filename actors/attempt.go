@@ -372,6 +372,7 @@ func (a *attempt) openRun(ctx context.Context, rt *runtime, legs []*openLeg, run
 		run.Unpositioned = false
 	}
 
+	a.view.countSteps(rt, run)
 	return nil
 }
 

@@ -46,6 +46,7 @@ func (v *partitionView) setOwned(owned lease.Owned) {
 	// A route that is deleted and created again at once keeps its actors, but not its totals.
 	if v.owned != nil && v.owned.RouteUID != owned.RouteUID {
 		v.writtenElsewhere, v.epoch, v.failure = -v.stats.Written.Load(), 0, failureSeries{}
+		v.lettersElsewhere = -v.stats.DeadLettered.Load()
 	}
 
 	if v.epoch == 0 && !owned.Totals.FailingSince.IsZero() {
@@ -54,6 +55,7 @@ func (v *partitionView) setOwned(owned lease.Owned) {
 
 	// After a lost lease, this node may know more than it could save. Each of the two counts is a lower bound.
 	v.writtenElsewhere = max(v.writtenElsewhere, owned.Totals.Written-v.stats.Written.Load())
+	v.lettersElsewhere = max(v.lettersElsewhere, owned.Totals.DeadLettered-v.stats.DeadLettered.Load())
 	v.owned, v.epoch, v.failure.calmSince = &owned, owned.Epoch, time.Time{}
 }
 
@@ -75,7 +77,7 @@ func (v *partitionView) lastRun() (run lease.Owned, ok bool) {
 	}
 
 	run = *v.owned
-	run.Totals = lease.Totals{Written: v.writtenElsewhere + v.stats.Written.Load()}
+	run.Totals = lease.Totals{Written: v.writtenElsewhere + v.stats.Written.Load(), DeadLettered: v.lettersElsewhere + v.stats.DeadLettered.Load()}
 	if since := v.failingSince(); !since.IsZero() {
 		run.Totals.FailingSince, run.Totals.FailingEpoch = since, v.failure.epoch
 	}

@@ -8,10 +8,11 @@ import (
 
 func TestNewRouteWithAnOldNameStartsWithoutTotals(t *testing.T) {
 	view := &partitionView{}
-	view.setOwned(lease.Owned{RouteUID: "old", Epoch: 5, Totals: lease.Totals{Written: 100}})
+	view.setOwned(lease.Owned{RouteUID: "old", Epoch: 5, Totals: lease.Totals{Written: 100, DeadLettered: 7}})
 	view.stats.Written.Add(10)
+	view.stats.DeadLettered.Add(1)
 	view.noteFailure()
-	if run, _ := view.lastRun(); run.Totals.Written != 110 || run.Totals.FailingSince.IsZero() {
+	if run, _ := view.lastRun(); run.Totals.Written != 110 || run.Totals.DeadLettered != 8 || run.Totals.FailingSince.IsZero() {
 		t.Errorf("the old route: %+v", run.Totals)
 	}
 

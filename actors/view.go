@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mqbridge/mqb/actors/pipeline"
@@ -18,6 +19,7 @@ type partitionView struct {
 	node  *Node
 	key   partitionKey
 	stats pipeline.Stats
+	steps atomic.Pointer[partitionSteps] // nil before the first run
 
 	mu            sync.Mutex
 	state         lease.State
@@ -35,6 +37,7 @@ type partitionView struct {
 
 	owned            *lease.Owned // the last run; nil before the first
 	writtenElsewhere int64        // by earlier owners
+	lettersElsewhere int64
 	failure          failureSeries
 }
 

@@ -131,6 +131,9 @@ func (f StageFunc) Close() error { return nil }
 type MiddlewareType struct {
 	route.MiddlewareType
 	New func(config any, site Site) (Stage, error)
+	// NewPreview is New for a preview, beside the running route. Its stage must change nothing outside of
+	// site.Env.Scope. Without it, the records of a preview stop before the middleware.
+	NewPreview func(config any, site Site) (Stage, error)
 	// ConfigureWrites is called in the order in which the output lists its middlewares,
 	// innermost first.
 	ConfigureWrites func(config any, s *WritePolicy)

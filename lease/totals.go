@@ -20,6 +20,8 @@ type Totals struct {
 	// Written counts the records that all owners have written. It lacks those that an owner wrote
 	// between its last save and the end of its lease.
 	Written int64 `json:"written,omitempty"`
+	// DeadLettered counts their dead letters in the same way.
+	DeadLettered int64 `json:"dead_lettered,omitempty"`
 	// FailingSince is when the partition began to fail, by the clock of its owner at that time. It is
 	// zero if the partition works.
 	FailingSince time.Time `json:"failing_since,omitzero"`
@@ -28,7 +30,7 @@ type Totals struct {
 }
 
 func (t Totals) isEqual(other Totals) bool {
-	return t.Written == other.Written && t.FailingSince.Equal(other.FailingSince) && t.FailingEpoch == other.FailingEpoch
+	return t.Written == other.Written && t.DeadLettered == other.DeadLettered && t.FailingSince.Equal(other.FailingSince) && t.FailingEpoch == other.FailingEpoch
 }
 
 // savedRun is what the coordinator knows about a run, besides its owner.

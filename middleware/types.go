@@ -18,6 +18,8 @@ package middleware
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/middleware/internal/edit"
@@ -32,6 +34,20 @@ type StateOpener func(ctx context.Context, url string, options state.Options) (s
 
 // TypesWithState is Types for a program that opens the stores of aggregate and deduplication itself.
 func TypesWithState(open StateOpener) []connectors.MiddlewareType {
+	types := listTypes(open)
+	for i, isolated := range listTypes(openInMemory) {
+		types[i].NewPreview = isolated.New
+	}
+
+	return types
+}
+
+// openInMemory replaces a store by an empty one in the memory of the scope.
+func openInMemory(ctx context.Context, url string, options state.Options) (state.Store, error) {
+	return state.Open(ctx, fmt.Sprintf("memory://%x", sha256.Sum256([]byte(url))), options)
+}
+
+func listTypes(open StateOpener) []connectors.MiddlewareType {
 	types := []connectors.MiddlewareType{aggregateType(open), avroType(), bufferType(), compressionType(), cookieJarType(), debeziumType(), deduplicationType(open), delayType(), dlqType(), encryptionType(), filterType(), idType(), limiterType(), lookupType(), metricsType(), otelType(), outboxType(), packType(), parallelType(), protobufType(), randomPanicType(), retryType(), schemaRegistryType(), timeoutType(), transformType(), unpackType(), weakJoinType()}
 
 	return append(types, edit.Types()...)

@@ -58,6 +58,11 @@ const minSecretBytes = 4
 // in more, and all that MaskURL finds. It also finds a secret that is escaped for a URL or by %q,
 // but not one in another encoding, or one of fewer than 4 bytes.
 func (s *Spec) MaskText(text string, more ...Secret) string {
+	return MaskURL(s.MaskSecrets(text, more...))
+}
+
+// MaskSecrets is MaskText without MaskURL, which would damage a payload.
+func (s *Spec) MaskSecrets(text string, more ...Secret) string {
 	secrets := slices.Clone(more)
 	if s.source != nil {
 		secrets = s.source.appendSecrets(secrets, false)
@@ -81,7 +86,7 @@ func (s *Spec) MaskText(text string, more ...Secret) string {
 		text = strings.ReplaceAll(text, spelling, Mask)
 	}
 
-	return MaskURL(text)
+	return text
 }
 
 // MaskedAnswerBytes is how much of an answer Excerpt looks at.

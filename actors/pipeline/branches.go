@@ -171,6 +171,7 @@ type splitBatch struct {
 // answers instead. After an error, the batches end before the record that caused it.
 func (r *refuser) split(ctx context.Context, branch *Branch, batch *message.Batch, copies *message.Pool) (out splitBatch, err error) {
 	var choices []int
+	var unmatched int64
 	switch {
 	case branch.Request != nil:
 		var replies *message.Batch
@@ -179,9 +180,10 @@ func (r *refuser) split(ctx context.Context, branch *Branch, batch *message.Batc
 		}
 	case branch.Choose != nil:
 		choices, err = r.choose(branch, batch, &out.letters)
-		r.countUnmatched(branch, choices)
+		unmatched = r.countUnmatched(branch, choices)
 	}
 
+	branch.Entries.Counts.End.addOut(batch.Len() - int(unmatched))
 	isFor := func(m, i int) bool { return choices == nil || choices[m] == i }
 	last := len(branch.To) - 1
 	for i := range last {
@@ -213,8 +215,7 @@ func resetCounters(batch *message.Batch) {
 }
 
 // countUnmatched counts the messages that match no case. It logs the first and every thousandth one.
-func (r *refuser) countUnmatched(branch *Branch, choices []int) {
-	var n int64
+func (r *refuser) countUnmatched(branch *Branch, choices []int) (n int64) {
 	for _, choice := range choices {
 		if choice < 0 {
 			n++
@@ -222,12 +223,14 @@ func (r *refuser) countUnmatched(branch *Branch, choices []int) {
 	}
 
 	if n == 0 {
-		return
+		return 0
 	}
 
 	if total := branch.unmatched.Add(n); total == n || (total-n)/1000 != total/1000 {
 		r.Claim.Log.Warn("no case of the switch matches, so messages are skipped (add a default)", "skipped", total)
 	}
+
+	return n
 }
 
 // choose returns the branch of each message. Messages without a decision are refused.

@@ -83,7 +83,7 @@ func (r *run) directOutput() *Branch {
 		return r.Output
 	}
 
-	return &Branch{Traced: r.Traced, Entries: Entries{End: r.DeadLetters.routeEntries().End}, Leg: &Leg{Claim: r.Claim, Writer: r.Writer, WritePolicy: r.WritePolicy, DeadLetters: r.DeadLetters, Stats: r.Stats}}
+	return &Branch{Traced: r.Traced, Entries: Entries{End: r.DeadLetters.routeEntries().End, Counts: StepCounts{End: r.Counts.End}}, Leg: &Leg{Claim: r.Claim, Writer: r.Writer, WritePolicy: r.WritePolicy, DeadLetters: r.DeadLetters, Stats: r.Stats}}
 }
 
 // serveCalls runs until ctx ends or a drain begins. It then waits for the calls in progress.
@@ -127,6 +127,8 @@ func (r *run) serveCalls(ctx context.Context, server connectors.CallServer, clos
 func (d *directCalls) handle(ctx context.Context, batch, replies *message.Batch) (err error) {
 	stats, n := d.run.Stats, int64(batch.Len())
 	stats.Read.Add(n)
+	d.run.InputCount.addIn(batch.Len())
+	d.run.InputCount.addOut(batch.Len())
 	c := &call{replies: replies, trace: d.run.Trace.BeginCall()}
 	c.trace.Read(batch)
 	defer func() {
@@ -177,9 +179,13 @@ func (d *directCalls) processBranch(ctx context.Context, branch *Branch, batch *
 // process runs middlewares over a batch.
 func (d *directCalls) process(ctx context.Context, chain []connectors.Middleware, entries Entries, batch *message.Batch, dlq *DeadLetters, c *call) error {
 	for i, middleware := range chain {
+		count := entries.Counts.ofMiddleware(i)
+		count.addIn(batch.Len())
 		if err := d.refuse(ctx, middleware.Process(ctx, batch), entries.at(i), batch, dlq, c); err != nil {
 			return err
 		}
+
+		count.addOut(batch.Len())
 	}
 
 	return nil
@@ -205,11 +211,12 @@ func (d *directCalls) refuse(ctx context.Context, err error, step Entries, batch
 		case d.run.Claim.Spec.OnError == route.OnErrorDrop:
 			c.dropped.Add(1)
 			trace.Refused(ordinal, tracing.Dropped, "")
-			if err := d.run.out.rejectRecord(ordinal, batch.Payload(row.Index), row.Err); err != nil {
+			if err := d.run.out.atEntry(step).rejectRecord(ordinal, batch.Payload(row.Index), row.Err); err != nil {
 				return err
 			}
 		default:
 			trace.Refused(ordinal, tracing.Failed, "")
+			step.Counts.End.addRefused(1)
 			c.refuse(row)
 		}
 	}
@@ -258,6 +265,7 @@ func (d *directCalls) deliver(ctx context.Context, branch *Branch, batch *messag
 		return nil
 	}
 
+	branch.Entries.Counts.End.addIn(batch.Len())
 	if leg := branch.Leg; leg != nil {
 		writer, ok := branch.writers.Get().(*retrier)
 		if !ok {

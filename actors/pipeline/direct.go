@@ -26,6 +26,9 @@ func (r *run) runDirect(ctx context.Context, writer connectors.DirectWriter) err
 	var position atomic.Pointer[string]
 	committed := func(rows int64, reached string) {
 		r.Stats.Read.Add(rows)
+		r.InputCount.addIn(int(rows))
+		r.InputCount.addOut(int(rows))
+		r.Counts.End.addIn(int(rows))
 		r.Stats.countDurable(tally{read: rows, rows: rows})
 		if reached != "" {
 			position.Store(&reached)

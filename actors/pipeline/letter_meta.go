@@ -19,6 +19,7 @@ type Entries struct {
 	// IDSuffix ends the ids of the letters. It keeps them apart from those that other branches make of
 	// the same record.
 	IDSuffix string
+	Counts   StepCounts
 }
 
 // at returns entries that end at middleware i.
@@ -27,6 +28,7 @@ func (e Entries) at(i int) Entries {
 		e.Middlewares, e.End = e.Middlewares[:i], e.Middlewares[i]
 	}
 
+	e.Counts.End = e.Counts.ofMiddleware(i)
 	return e
 }
 

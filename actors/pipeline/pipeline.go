@@ -34,6 +34,9 @@ type Config struct {
 	// Store keeps the checkpoint record, unless the writer is transactional.
 	Store checkpoint.Store
 	Stats *Stats
+	// InputCount may be nil. Counts are those of Middlewares, and of Writer if the output isn't composed.
+	InputCount *StepCount
+	Counts     StepCounts
 	// Output replaces Writer if the output is composed. Store then keeps the position from
 	// which all legs can continue.
 	Output *Branch
@@ -223,6 +226,7 @@ func (r *run) newOutputRun() *outputRun {
 		WritePolicy: r.WritePolicy, Store: r.Store, FinishOnly: r.FinishOnly, Unpositioned: r.Unpositioned, Varies: r.Varies,
 		drain: r.Drain, markDurable: r.markDurable,
 	}
+	out.entries.Counts = r.Counts
 	if reader, ok := connectors.As[connectors.CallReader](r.Reader); ok {
 		out.caller = reader
 	}
@@ -327,6 +331,7 @@ func (r *run) readLoop(ctx context.Context, out chan<- item) error {
 		case err == nil:
 			r.warnEncoded(batch)
 			r.Stats.Read.Add(int64(batch.Read))
+			r.InputCount.addRead(batch)
 			r.Stats.Lag.Store(r.Reader.Lag())
 			if ended {
 				ended = false

@@ -54,10 +54,13 @@ type refusedCaller interface {
 // chain, too.
 func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middleware, it *item) (stop error) {
 	for i, middleware := range chain {
+		count := r.entries.Counts.ofMiddleware(i)
+		count.addIn(it.batch.Len())
 		err := middleware.Process(ctx, it.batch)
 		r.passReplies(middleware)
 		if halt, ok := errors.AsType[*connectors.HaltError](err); ok {
 			stop = r.atEntry(r.entries.at(i)).haltBatch(it, halt)
+			count.addOut(it.batch.Len())
 			continue
 		}
 
@@ -77,11 +80,13 @@ func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middlew
 			r.Stats.Returned.Add(int64(n + it.batch.CutBefore(0)))
 		}
 
+		count.addOut(it.batch.Len())
 		if stop = cmp.Or(err, stop); err != nil && !isRefusal {
 			break
 		}
 	}
 
+	r.entries.Counts.End.addIn(it.batch.Len())
 	return stop
 }
 
@@ -135,6 +140,7 @@ func (r *refuser) handleRefused(batch *message.Batch, rows []connectors.RowError
 func (r *refuser) rejectRecord(ordinal int64, payload []byte, err error) error {
 	err = r.hintAtRegistry(err, wire.BeginsWithID(payload))
 	r.trace.Refused(ordinal, tracing.Failed, "")
+	r.entries.Counts.End.addRefused(1)
 	if r.caller != nil {
 		r.caller.Refuse(ordinal, err)
 		if r.Claim.Spec.OnError == route.OnErrorStop {
@@ -174,6 +180,7 @@ func (r *refuser) copyDeadLetter(batch *message.Batch, i int, err error, verdict
 		needsVerdict: verdict || r.varies, record: message.NewBatch()}
 	letter.record.AppendFrom(batch, i)
 	r.trace.Refused(n, tracing.DeadLettered, letter.entry)
+	r.entries.Counts.End.addRefused(1)
 	r.ledger.noteRefused(n, true)
 	return letter
 }

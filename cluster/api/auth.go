@@ -30,6 +30,8 @@ var roleOf = map[string]auth.Role{
 	"GET /v1/routes/{route}/versions":    auth.Read,
 	"GET /v1/routes/{route}/leftovers":   auth.Read,
 	"GET /v1/history":                    auth.Read,
+	"GET /v1/routes/{route}/steps":       auth.Read,
+	"GET /v1/routes/{route}/sync":        auth.Read,
 	"GET /v1/events":                     auth.Read,
 	"GET /v1/doctor":                     auth.Read,
 	"GET /v1/dead-letters":               auth.Read,
@@ -47,10 +49,11 @@ var roleOf = map[string]auth.Role{
 	"POST /v1/routes/{route}/checkpoints/set":   auth.Operate,
 	"POST /v1/routes/{route}/once/resolve":      auth.Operate,
 
-	// Letters contain records, so the role Read is not enough.
+	// Letters and previews contain records, so the role Read is not enough.
 	"POST /v1/routes/{route}/dlq/list":   auth.Operate,
 	"POST /v1/routes/{route}/dlq/show":   auth.Operate,
 	"POST /v1/routes/{route}/dlq/replay": auth.Operate,
+	"POST /v1/routes/{route}/preview":    auth.Operate,
 }
 
 // lifelinePattern needs Admin, like all that only nodes do. It changes nothing, so it isn't audited.

@@ -9,6 +9,7 @@ import (
 	"mime"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/internal/lists"
@@ -68,7 +69,15 @@ func (s *Server) listRoutes(r *http.Request) (any, error) {
 		return nil, err
 	}
 
-	return snap.RoutesView(about), nil
+	return s.viewRoutes(snap, about), nil
+}
+
+// viewRoutes adds to Snapshot.RoutesView what this node has measured over time.
+func (s *Server) viewRoutes(snap *Snapshot, about map[string]About) Routes {
+	view := snap.RoutesView(about)
+	s.cfg.Rates.fill(view.Routes, snap)
+	s.lags.fill(view.Routes, snap, time.Now())
+	return view
 }
 
 func (s *Server) getRoute(r *http.Request) (any, error) {
@@ -78,7 +87,7 @@ func (s *Server) getRoute(r *http.Request) (any, error) {
 		return nil, err
 	}
 
-	for _, v := range snap.RoutesView(about).Routes {
+	for _, v := range s.viewRoutes(snap, about).Routes {
 		if v.Name == name {
 			stored := snap.Routes[name]
 			spec, _, err := s.cfg.Catalog.Describe(name, stored.Spec)

@@ -1,8 +1,35 @@
 package api
 
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/preview"
+	"github.com/mqbridge/mqb/message"
+)
+
+// Limits of previews on a node (invariant 8).
+const (
+	defaultPreviewRecords, maxPreviewRecords = 10, 100
+	maxPreviews                              = 2
+	previewBudget                            = 32 << 20
+	// previewWait is how long a preview waits for records, and previewTimeout limits all of it.
+	previewWait, previewTimeout = 5 * time.Second, 12 * time.Second
+)
+
 // PreviewRequest is the body of POST /v1/routes/{route}/preview.
 type PreviewRequest struct {
-	// Limit is the highest number of records; 0 means 10.
+	// Limit is the highest number of records, at most 100; 0 means 10.
 	Limit int `json:"limit,omitempty"`
 	// Since is a time or a duration, as for mqbctl preview --since. Without it, the oldest records are read.
 	Since string `json:"since,omitempty"`
@@ -26,7 +53,7 @@ type PreviewRecord struct {
 	Ordinal   int64          `json:"ordinal"`
 	Before    PreviewMessage `json:"before"`
 	// Steps are in running order, and include the outputs that the record reaches. A step appears several
-	// times if the record has been split.
+	// times if the record has been split. Steps that only set the pace, such as limiter, are left out.
 	Steps []PreviewStep `json:"steps"`
 }
 
@@ -56,4 +83,139 @@ type PreviewMessage struct {
 	Truncated bool              `json:"truncated,omitempty"`
 	Key       string            `json:"key,omitempty"`
 	Metadata  map[string]string `json:"metadata,omitempty"`
+}
+
+// previewRoute runs a preview on a node that has the input.
+func (s *Server) previewRoute(r *http.Request, req PreviewRequest) (any, error) {
+	ctx, name := r.Context(), r.PathValue("route")
+	options, err := req.options()
+	if err != nil {
+		return nil, err
+	}
+
+	path := routePath(name) + "/preview/local?" + url.Values{"limit": {strconv.Itoa(options.Limit)}, "since": {req.Since}}.Encode()
+	answer, err := callAtRoute(ctx, s, name, path, previewTimeout+peerTimeout, func() (Preview, error) { return s.runPreview(ctx, name, options) })
+	addAuditAttrs(r, "records", len(answer.Records))
+
+	return answer, err
+}
+
+// previewForPeer runs a preview for another node. Like all that only nodes do, it is a GET and needs Admin.
+func (s *Server) previewForPeer(r *http.Request) (any, error) {
+	q := r.URL.Query()
+	limit, err := strconv.Atoi(q.Get("limit"))
+	if err != nil {
+		return nil, &Error{Message: "limit must be a number", Code: CodeUsage}
+	}
+
+	options, err := PreviewRequest{Limit: limit, Since: q.Get("since")}.options()
+	if err != nil {
+		return nil, err
+	}
+
+	return s.runPreview(r.Context(), r.PathValue("route"), options)
+}
+
+func (req PreviewRequest) options() (options preview.Options, err error) {
+	options = preview.Options{Limit: cmp.Or(req.Limit, defaultPreviewRecords), Timeout: previewWait, Trace: true}
+	if options.Limit < 1 || options.Limit > maxPreviewRecords {
+		return options, &Error{Message: fmt.Sprintf("limit must be from 1 to %d", maxPreviewRecords), Code: CodeUsage}
+	}
+
+	if req.Since == "" {
+		return options, nil
+	}
+
+	now := time.Now()
+	if options.Since, err = catalog.ParseTime(req.Since, now); err == nil {
+		err = catalog.CheckSince(options.Since, now)
+	}
+
+	if err != nil {
+		return options, &Error{Message: "since: " + err.Error(), Code: CodeUsage, Hint: "use " + catalog.TimeForms}
+	}
+
+	return options, nil
+}
+
+func (s *Server) runPreview(ctx context.Context, name string, options preview.Options) (Preview, error) {
+	select {
+	case s.previewSlots <- struct{}{}:
+		defer func() { <-s.previewSlots }()
+	default:
+		return Preview{}, &Error{Message: fmt.Sprintf("node %s already runs %d previews", s.cfg.Node, maxPreviews), Code: CodeUnreachable, Hint: "try again"}
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
+	defer cancel()
+
+	_, spec, err := s.cfg.Catalog.Spec(ctx, name)
+	if err == nil {
+		spec, err = connectors.WithSecrets(spec)
+	}
+
+	if err != nil {
+		return Preview{}, err
+	}
+
+	// A route with a slow output may hold the whole budget of the node.
+	options.Registry, options.Env = s.cfg.Catalog.Connectors()
+	options.Env.Budget, options.Log = message.NewBudget(previewBudget), slog.New(slog.DiscardHandler)
+	report, err := preview.Run(ctx, spec, options)
+
+	out := Preview{Route: name, Node: s.cfg.Node, Records: make([]PreviewRecord, 0, len(report.Records)), Notes: report.Notes}
+	for _, record := range report.Records {
+		out.Records = append(out.Records, previewRecord(record))
+	}
+
+	if err == nil {
+		return out, nil
+	}
+
+	failure := *AsError(err)
+	failure.Message = spec.MaskText(failure.Message)
+	if len(out.Records) == 0 {
+		return Preview{}, &failure
+	}
+
+	out.Error = failure.Message
+	return out, nil
+}
+
+func previewRecord(record *preview.Record) PreviewRecord {
+	out := PreviewRecord{Partition: record.Partition, Ordinal: record.Ordinal, Before: *previewMessage(&record.Before), Steps: []PreviewStep{}}
+	for _, step := range record.Steps {
+		out.Steps = append(out.Steps, PreviewStep{
+			Kind: string(step.Kind), Type: step.By, Output: step.Output, Outcome: string(step.Outcome), Reason: step.Reason,
+			After: previewMessage(step.After), Changed: step.Changed,
+		})
+	}
+
+	return out
+}
+
+// previewMessage returns nil for nil.
+func previewMessage(m *preview.Message) *PreviewMessage {
+	if m == nil {
+		return nil
+	}
+
+	out := &PreviewMessage{Payload: string(m.Payload), Size: m.Size, Truncated: len(m.Payload) < m.Size, Key: quoteBinary(m.Key), Metadata: map[string]string{}}
+	if !utf8.ValidString(out.Payload) {
+		out.Payload, out.Base64 = base64.StdEncoding.EncodeToString([]byte(m.Payload)), true
+	}
+
+	for name, value := range m.Metadata {
+		out.Metadata[name] = quoteBinary(value)
+	}
+
+	return out
+}
+
+func quoteBinary(value preview.Bytes) string {
+	if utf8.ValidString(string(value)) {
+		return string(value)
+	}
+
+	return strconv.Quote(string(value))
 }

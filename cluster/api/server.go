@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/events"
 	"github.com/mqbridge/mqb/lease"
@@ -77,6 +78,10 @@ type Config struct {
 	Events *events.Ring
 	// Pulses measures the age of statuses; nil if nothing does.
 	Pulses *lease.PulseWatch
+	// Rates measures how fast routes write; nil if nothing does.
+	Rates *RateWatch
+	// StepCounts is actors.Node.StepCounts; nil if this node runs no partitions.
+	StepCounts func(route, uid string, generation uint64) []actors.StepCount
 	// Vitals measures this node for doctor; nil turns that off.
 	Vitals func(ctx context.Context) Vitals
 	// Members lists the members of the embedded raft; nil without one.
@@ -93,10 +98,12 @@ type Config struct {
 
 // Server is the HTTP API of a node.
 type Server struct {
-	cfg                    Config
-	about                  aboutCache
-	letters, lettersOnNode letterCounter
-	requestSlots           chan struct{}
+	cfg                     Config
+	about                   aboutCache
+	letters, lettersOnNode  letterCounter
+	requestSlots            chan struct{}
+	lags                    lagMeter
+	syncSlots, previewSlots chan struct{}
 }
 
 // New returns a server. It need not be closed.
@@ -105,7 +112,8 @@ func New(cfg Config) *Server {
 		cfg.Audit = NewAudit(cfg.Log)
 	}
 
-	return &Server{cfg: cfg, lettersOnNode: letterCounter{onlyOnNode: true}, requestSlots: make(chan struct{}, maxRequests)}
+	return &Server{cfg: cfg, lettersOnNode: letterCounter{onlyOnNode: true}, requestSlots: make(chan struct{}, maxRequests),
+		syncSlots: make(chan struct{}, maxSyncReads), previewSlots: make(chan struct{}, maxPreviews)}
 }
 
 // HTTP returns an HTTP server with limits for time, size and connections. The caller starts
@@ -191,6 +199,11 @@ func (s *Server) Handler() http.Handler {
 		"POST /v1/routes/{route}/rollback": withBody(s.rollBack),
 		"GET /v1/routes/{route}/leftovers": s.listLeftovers,
 		"POST /v1/routes/{route}/purge":    withBody(s.purgeRoute),
+
+		"GET /v1/routes/{route}/steps":         s.listSteps,
+		"GET /v1/routes/{route}/sync":          s.getSync,
+		"POST /v1/routes/{route}/preview":      withBody(s.previewRoute),
+		"GET /v1/routes/{route}/preview/local": s.previewForPeer,
 
 		"GET /v1/routes/{route}/once":          s.listDoubts,
 		"POST /v1/routes/{route}/once/resolve": withBody(s.resolveDoubt),

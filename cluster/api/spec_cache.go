@@ -55,6 +55,7 @@ func describeRoute(cat *catalog.Catalog, name, text string) About {
 	return About{
 		Enabled: spec.Enabled, Input: spec.Input.Type, Output: spec.Output.Type,
 		Guarantee: string(inferred.Guarantee), LagInBytes: cat.LagInBytes(spec), HoldsLog: cat.HoldsLog(spec),
+		HasDLQ: spec.HasAnyDLQ(), IsSync: cat.IsSync(spec),
 	}
 }
 

@@ -1,5 +1,19 @@
 package api
 
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/mqbridge/mqb/internal/wait"
+)
+
+const (
+	syncTimeout = 10 * time.Second
+	// maxSyncReads limits the connections that clients with the role read can cause.
+	maxSyncReads = 4
+)
+
 // SyncProgress is the answer of GET /v1/routes/{route}/sync.
 type SyncProgress struct {
 	Tables []SyncTable `json:"tables"`
@@ -12,10 +26,45 @@ type SyncProgress struct {
 // SyncTable is the progress of one table.
 type SyncTable struct {
 	Name string `json:"name"`
-	// State is the phase that mqbctl sync status shows, such as waiting, copying or following.
+	// State is waiting, copying, indexing, catching up, following, refused or gone.
 	State string `json:"state"`
-	// Rows have been copied, of an estimated Total; -1 is unknown.
+	// Rows have been copied, of an estimated Total. Each is -1 if it is unknown, as it is outside of a copy.
 	Rows  int64  `json:"rows"`
 	Total int64  `json:"total"`
 	Error string `json:"error,omitempty"`
+}
+
+// getSync asks a node that runs the sync, unless local=true.
+func (s *Server) getSync(r *http.Request) (any, error) {
+	ctx, name := r.Context(), r.PathValue("route")
+	isLocal, err := parseBool(r.URL.Query(), "local")
+	if err != nil {
+		return nil, err
+	}
+
+	local := func() (SyncProgress, error) { return s.readSync(ctx, name) }
+	if isLocal {
+		return local()
+	}
+
+	return callAtRoute(ctx, s, name, routePath(name)+"/sync?local=true", syncTimeout+peerTimeout, local)
+}
+
+func (s *Server) readSync(ctx context.Context, name string) (SyncProgress, error) {
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+
+	if wait.Send(ctx, s.syncSlots, struct{}{}) != nil {
+		return SyncProgress{}, &Error{Message: "other requests for the progress of a sync wait for their databases", Code: CodeUnreachable, Hint: "try again"}
+	}
+
+	defer func() { <-s.syncSlots }()
+
+	progress, err := s.cfg.Catalog.SyncProgress(ctx, name)
+	out := SyncProgress{Tables: make([]SyncTable, 0, len(progress.Tables)), Slot: progress.Slot, SlotBytes: progress.SlotBytes}
+	for _, table := range progress.Tables {
+		out.Tables = append(out.Tables, SyncTable{Name: table.Name, State: table.Phase, Rows: table.Copied, Total: table.Estimate, Error: table.Reason})
+	}
+
+	return out, err
 }

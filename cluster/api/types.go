@@ -98,11 +98,12 @@ type Route struct {
 	// IsSync is true if GET /v1/routes/{route}/sync has the progress of its tables.
 	IsSync bool `json:"is_sync,omitempty"`
 	// Rates are the records written per second during the last two minutes, oldest first and 4 seconds
-	// apart. There are fewer or none if the node that answers has not watched the route for so long.
+	// apart. There are fewer or none if the node that answers has not run for so long.
 	Rates []float64 `json:"rates,omitempty"`
 	// Rate is the current number of records written per second. It is unknown if Rates is empty.
 	Rate float64 `json:"rate"`
-	// CatchUpSeconds estimates when Lag will be 0. It is -1 if the lag is unknown or doesn't shrink.
+	// CatchUpSeconds estimates when Lag will be 0, from the answers of this node in the last minute. It is -1
+	// if there were none, or if the lag is unknown or doesn't shrink.
 	CatchUpSeconds int64 `json:"catch_up_seconds"`
 	// FailingSince is the earliest of all partitions.
 	FailingSince time.Time `json:"failing_since,omitzero"`

@@ -19,8 +19,9 @@ type About struct {
 	// LagInBytes is true if lag counts bytes, not records.
 	LagInBytes bool
 	// HoldsLog is true if the source keeps these bytes on its disk for the route.
-	HoldsLog bool
-	Error    string
+	HoldsLog       bool
+	HasDLQ, IsSync bool
+	Error          string
 }
 
 // Leases lists all partitions that are discovered, assigned or owned, with their reported
@@ -359,9 +360,10 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 	}
 
 	// Partitions that the input no longer has still count.
-	written := map[string]int64{}
+	written, letters := map[string]int64{}, map[string]int64{}
 	for p, totals := range s.totals {
 		written[p.route] += totals.Written
+		letters[p.route] += totals.DeadLettered
 	}
 
 	problems := s.routeErrors()
@@ -372,6 +374,7 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 			Name: name, UID: r.UID, Series: r.Series, Generation: r.Generation,
 			Input: a.Input, Output: a.Output, Guarantee: a.Guarantee, Lag: -1, LagInBytes: a.LagInBytes, LagSeconds: -1, Error: cmp.Or(a.Error, problems[name].Error),
 			State: lease.StateUnassigned, Written: written[r.UID], FailingSince: problems[name].FailingSince,
+			DeadLettered: letters[r.UID], HasDLQ: a.HasDLQ, IsSync: a.IsSync,
 		}
 		if r.Paused || !a.Enabled {
 			v.State = lease.StatePaused
@@ -406,6 +409,10 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 			if v.Error == "" && l.Broken || l.Stale {
 				v.Error = l.Reason
 			}
+		}
+
+		if v.Lag != 0 {
+			v.CatchUpSeconds = -1
 		}
 
 		out.Routes = append(out.Routes, v)

@@ -1,6 +1,8 @@
 package catalog
 
 import (
+	"context"
+
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/route"
 )
@@ -47,4 +49,15 @@ func (c *Catalog) HoldsLog(spec *route.Spec) bool {
 // Explain is like the function Explain, with the registry of the catalog.
 func (c *Catalog) Explain(file []byte, name string, env route.LookupEnv, overrides []route.Override) ([]Explanation, []string, error) {
 	return Explain(c.cfg.Registry, file, name, env, overrides)
+}
+
+// Spec returns a route with its decoded spec, which lacks the secrets that it refers to.
+func (c *Catalog) Spec(ctx context.Context, name string) (Entry, *route.Spec, error) {
+	entry, def, err := c.getDefinition(ctx, name)
+	return entry, def.Spec, err
+}
+
+// Connectors returns the types that routes may use on this node, with its access limits, and what they get.
+func (c *Catalog) Connectors() (*connectors.Registry, connectors.Env) {
+	return c.cfg.Registry, c.cfg.Env
 }

@@ -58,6 +58,7 @@ type Node struct {
 	listener    net.Listener // nil if the node is alone
 	address     string
 	servers     []server
+	rates       *api.RateWatch // nil if the node is alone
 	routesFile  atomic.Pointer[appliedFile]
 
 	hard     context.Context // of Run
@@ -299,6 +300,8 @@ func (n *Node) createServers() error {
 		config.Audit, config.Peer = n.access.audit, n.access.peer
 		config.Lifeline = lifeline.Handler(n.ctx, config.Instance)
 		config.Console = console.Config{Node: c.Name, Cluster: c.Cluster, Version: cluster.Version, Tokens: config.Tokens, Audit: config.Audit, Log: c.Log}.Handler
+		n.rates = api.NewRateWatch(n.coordinator, n.keys)
+		config.Rates, config.StepCounts = n.rates, n.runner.stepCounts
 	}
 
 	service := api.New(config)
@@ -326,6 +329,7 @@ func (n *Node) Run(ctx context.Context) {
 		c.Log.Info("node started", "node", c.Name, "address", n.address, "cluster", c.Cluster, "data_dir", c.DataDir, "version", cluster.Version)
 		watcher := lifeline.Watcher{Node: c.Name, Coordinator: n.coordinator, Keys: n.keys, Peer: n.access.peer, Log: c.Log}
 		n.running.Go(func() { watcher.Run(n.ctx) })
+		n.running.Go(func() { n.rates.Run(n.ctx) })
 	}
 
 	n.hard = ctx

@@ -34,6 +34,14 @@ func (r *partitionRunner) runs() []actors.Run {
 	return nil
 }
 
+func (r *partitionRunner) stepCounts(route, uid string, generation uint64) []actors.StepCount {
+	if n := r.node.Load(); n != nil {
+		return n.StepCounts(route, uid, generation)
+	}
+
+	return nil
+}
+
 func (r *partitionRunner) idle() []lease.PartitionStatus {
 	if n := r.node.Load(); n != nil {
 		return n.Idle()

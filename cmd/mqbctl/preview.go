@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/base64"
 	"fmt"
 	"io"
 	"maps"
@@ -19,8 +18,8 @@ import (
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/preview"
 	"github.com/mqbridge/mqb/internal/wording"
-	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -119,96 +118,34 @@ func (c *cli) runPreview(ctx context.Context, spec *route.Spec, o previewOptions
 		return err
 	}
 
-	p, err := newPreviewer(spec, o, log)
-	if err != nil {
-		return err
-	}
-
 	// The records before an error may explain it.
-	err = p.run(ctx)
-	if err != nil && len(p.view.Records) == 0 {
+	report, err := preview.Run(ctx, spec, preview.Options{
+		Registry: builtin.Registry(), Env: localEnv(), Log: log,
+		Limit: o.limit, Since: o.since.Time, Timeout: o.timeout, Lookups: o.lookups, NamesFlags: true,
+	})
+	if err != nil && len(report.Records) == 0 {
 		return err
 	}
 
-	for _, note := range p.view.Notes {
+	for _, note := range report.Notes {
 		fmt.Fprintln(c.err, "note:", note)
 	}
 
-	return cmp.Or(c.print(p.view, p.view.writeText), err)
+	return cmp.Or(c.print(report, func(w io.Writer) { writePreview(w, report) }), err)
 }
 
-// previewView is the result of a preview.
-type previewView struct {
-	Route   string           `json:"route"`
-	Records []*previewRecord `json:"records"`
-	// Notes say how the preview differs from a run.
-	Notes []string `json:"notes,omitempty"`
-}
-
-// previewRecord is a record of the input. It has several results if it is split, or has several outputs.
-type previewRecord struct {
-	Partition string          `json:"partition"`
-	Ordinal   int64           `json:"ordinal"`
-	Before    previewMessage  `json:"before"`
-	Results   []previewResult `json:"results"`
-}
-
-type previewResult struct {
-	Outcome previewOutcome `json:"outcome"`
-	// Output names one of several outputs. By is the step that has decided the outcome.
-	Output string          `json:"output,omitempty"`
-	By     string          `json:"by,omitempty"`
-	Reason string          `json:"reason,omitempty"`
-	After  *previewMessage `json:"after,omitempty"`
-}
-
-type previewOutcome string
-
-const (
-	outcomePassed     previewOutcome = "passed"
-	outcomeFiltered   previewOutcome = "filtered"
-	outcomeMerged     previewOutcome = "merged" // into the message of another record
-	outcomeDeadLetter previewOutcome = "dead_letter"
-	outcomeDropped    previewOutcome = "dropped"
-	outcomeStops      previewOutcome = "stops_route"
-	outcomeNotRun     previewOutcome = "not_run" // After is the message before that step
-)
-
-var outcomeLabels = map[previewOutcome]string{
-	outcomePassed: "after", outcomeFiltered: "filtered", outcomeMerged: "merged", outcomeDeadLetter: "dead letter",
-	outcomeDropped: "dropped", outcomeStops: "stops route", outcomeNotRun: "so far",
-}
-
-type previewMessage struct {
-	Payload  previewBytes            `json:"payload"`
-	Key      previewBytes            `json:"key,omitempty"`
-	Metadata map[string]previewBytes `json:"metadata,omitempty"`
-}
-
-// previewBytes is a string in JSON, or {"base64": …} if it isn't UTF-8.
-type previewBytes string
-
-// MarshalJSON implements json.Marshaler.
-func (b previewBytes) MarshalJSON() ([]byte, error) {
-	if utf8.ValidString(string(b)) {
-		return asJSON(string(b))
-	}
-
-	return asJSON(map[string]string{"base64": base64.StdEncoding.EncodeToString([]byte(b))})
+var outcomeLabels = map[preview.Outcome]string{
+	preview.Passed: "after", preview.Filtered: "filtered", preview.Merged: "merged", preview.DeadLetter: "dead letter",
+	preview.Dropped: "dropped", preview.Stops: "stops route", preview.NotRun: "so far",
 }
 
 // maxShownBytes is how much of a value the text shows. JSON has all of it.
 const maxShownBytes = 2000
 
-func (b previewBytes) String() string {
-	text, rest := string(b), ""
-	if len(text) > maxShownBytes {
-		end := maxShownBytes
-		for end > maxShownBytes-utf8.UTFMax && !utf8.RuneStart(text[end]) {
-			end--
-		}
-
-		text, rest = text[:end], fmt.Sprintf("… (%d bytes; -o json shows all)", len(text))
+func previewText(value preview.Bytes) string {
+	text, rest := string(value.Start(maxShownBytes)), ""
+	if len(text) < len(value) {
+		rest = fmt.Sprintf("… (%d bytes; -o json shows all)", len(value))
 	}
 
 	if text == "" || !utf8.ValidString(text) || strings.ContainsFunc(text, isControl) {
@@ -218,22 +155,12 @@ func (b previewBytes) String() string {
 	return text + rest
 }
 
-func newPreviewMessage(batch *message.Batch, i int) *previewMessage {
-	m := &previewMessage{Payload: previewBytes(batch.Payload(i)), Key: previewBytes(batch.Key(i)), Metadata: map[string]previewBytes{}}
-	for j := range batch.MetaLen(i) {
-		name, value := batch.MetaAt(i, j)
-		m.Metadata[string(name)] = previewBytes(value)
-	}
-
-	return m
-}
-
-func (v *previewView) writeText(w io.Writer) {
+func writePreview(w io.Writer, v preview.Report) {
 	for _, record := range v.Records {
 		fmt.Fprintf(w, "%s, record %d\n", safeText(record.Partition), record.Ordinal)
-		record.Before.writeText(w, "before", previewMessage{})
+		writePreviewMessage(w, record.Before, "before", preview.Message{})
 		for _, result := range record.Results {
-			result.writeText(w, record.Before)
+			writePreviewResult(w, result, record.Before)
 		}
 
 		fmt.Fprintln(w)
@@ -244,14 +171,14 @@ func (v *previewView) writeText(w io.Writer) {
 
 func writePreviewLine(w io.Writer, label, text string) { fmt.Fprintf(w, "  %-12s %s\n", label, text) }
 
-func (r *previewResult) writeText(w io.Writer, before previewMessage) {
+func writePreviewResult(w io.Writer, r preview.Result, before preview.Message) {
 	if r.Output != "" {
 		writePreviewLine(w, "output", safeText(r.Output))
 	}
 
 	label := outcomeLabels[r.Outcome]
 	if r.After != nil {
-		r.After.writeText(w, label, before)
+		writePreviewMessage(w, *r.After, label, before)
 		label = "not run"
 	}
 
@@ -264,15 +191,15 @@ func (r *previewResult) writeText(w io.Writer, before previewMessage) {
 	}
 }
 
-// writeText shows the payload, and what else differs from an earlier message.
-func (m *previewMessage) writeText(w io.Writer, label string, earlier previewMessage) {
-	writePreviewLine(w, label, m.Payload.String())
+// writePreviewMessage shows the payload, and what else differs from an earlier message.
+func writePreviewMessage(w io.Writer, m preview.Message, label string, earlier preview.Message) {
+	writePreviewLine(w, label, previewText(m.Payload))
 	if m.Key != earlier.Key {
-		writePreviewLine(w, "  key", m.Key.String())
+		writePreviewLine(w, "  key", previewText(m.Key))
 	}
 
 	if !maps.Equal(m.Metadata, earlier.Metadata) {
-		pairs := lists.Map(slices.Sorted(maps.Keys(m.Metadata)), func(name string) string { return safeText(name) + "=" + m.Metadata[name].String() })
+		pairs := lists.Map(slices.Sorted(maps.Keys(m.Metadata)), func(name string) string { return safeText(name) + "=" + previewText(m.Metadata[name]) })
 		writePreviewLine(w, "  metadata", cmp.Or(strings.Join(pairs, " "), "none"))
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/mqbridge/mqb/internal/preview"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -21,7 +22,7 @@ import (
 func previewOutcomes(t *testing.T, file string, args ...string) (outcomes []string) {
 	t.Helper()
 	r := mqbctl(t, "", append([]string{"preview", file, "-o", "json", "--timeout", "1m"}, args...)...)
-	var view previewView
+	var view preview.Report
 	if err := json.Unmarshal([]byte(r.out), &view); err != nil || r.code != 0 {
 		t.Fatalf("%v: %+v", err, r)
 	}

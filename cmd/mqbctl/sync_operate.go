@@ -27,7 +27,7 @@ func (c *cli) syncStatusCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.withSync(cmd.Context(), &o, args, func(_ *cli, sync *engine.Sync) (err error) {
 				status := syncStatus{LagBytes: -1}
-				if status.Status, err = readSyncStatus(cmd.Context(), sync); err != nil {
+				if status.Status, err = sync.Status(cmd.Context()); err != nil {
 					return err
 				}
 

@@ -119,19 +119,9 @@ func (o *syncOptions) inheritScope(ctx context.Context) error {
 	}
 	defer sync.Close()
 
-	status, err := readSyncStatus(ctx, sync)
+	status, err := sync.Status(ctx)
 	o.Scope = status.Scope
 	return err
-}
-
-func readSyncStatus(ctx context.Context, sync *engine.Sync) (engine.Status, error) {
-	session, err := sync.Target.Connect(ctx, 0)
-	if err != nil {
-		return engine.Status{}, err
-	}
-	defer session.Close()
-
-	return engine.ReadStatus(ctx, session)
 }
 
 // printSyncConfig prints a route that continues where the command has stopped. Variables stay as they are.

@@ -52,7 +52,7 @@ func (c *cli) showSyncProgress(ctx context.Context, sync *engine.Sync, rows *ato
 		defer p.screen.showLine("")
 		for pause := time.Second; wait.Sleep(ctx, pause) == nil; {
 			began := time.Now()
-			if status, err := readSyncStatus(ctx, sync); err == nil { // the sync reports its own errors
+			if status, err := sync.Status(ctx); err == nil { // the sync reports its own errors
 				p.update(status, rows.Load(), time.Now())
 			}
 

@@ -127,14 +127,16 @@ func (w *world) start(names ...string) {
 			LeaseTTL: w.ttl, Now: func() time.Duration { return time.Since(w.began) }})
 		w.must(err)
 
+		rates := api.NewRateWatch(w.store.Client(), w.keys)
 		n.api = api.New(api.Config{Catalog: w.catalog, Coordinator: w.store.Client(), Keys: w.keys, Node: name, Log: log,
-			Events: n.Events(), Pulses: n.Pulses()}).Handler()
+			Events: n.Events(), Pulses: n.Pulses(), Rates: rates}).Handler()
 		var ctx context.Context
 		ctx, n.cancel = context.WithCancel(context.Background())
 		go func() {
 			defer close(n.done)
 			_ = n.Run(ctx)
 		}()
+		go rates.Run(ctx)
 		w.nodes[name] = n
 	}
 }

@@ -71,6 +71,17 @@ func ReadStatus(ctx context.Context, session replica.Session) (Status, error) {
 	return status, nil
 }
 
+// Status is ReadStatus with a session of its own.
+func (s *Sync) Status(ctx context.Context) (Status, error) {
+	session, err := s.Target.Connect(ctx, 0)
+	if err != nil {
+		return Status{}, err
+	}
+	defer session.Close()
+
+	return ReadStatus(ctx, session)
+}
+
 // ReadPosition returns only Status.Position, which is much cheaper.
 func ReadPosition(ctx context.Context, session replica.Session) (replica.Position, error) {
 	known, err := loadState(ctx, session, headItem)

@@ -43,6 +43,11 @@ func (m *SlotMeter) RetainedLog(ctx context.Context) (int64, error) {
 	return bytes, err
 }
 
+// MeasureSlot is SlotMeter.RetainedLog for the slot of a Status.
+func (s *Sync) MeasureSlot(ctx context.Context, slot string) (int64, error) {
+	return (&SlotMeter{Sync: s, slot: slot}).RetainedLog(ctx)
+}
+
 func (m *SlotMeter) readSlotName(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, slotNameTimeout)
 	defer cancel()

@@ -1,67 +1,65 @@
-package main
+package preview
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/internal/typed/registry/wire"
 	"github.com/mqbridge/mqb/message"
-	"github.com/mqbridge/mqb/middleware"
-	"github.com/mqbridge/mqb/middleware/state"
 	"github.com/mqbridge/mqb/route"
 )
 
-// isolatedRegistry returns middlewares that can reach nothing: their states are in memory, and
-// there are no endpoints.
-func isolatedRegistry() *connectors.Registry {
-	return connectors.NewRegistry(nil, middleware.TypesWithState(func(ctx context.Context, url string, options state.Options) (state.Store, error) {
-		return state.Open(ctx, fmt.Sprintf("memory://%x", sha256.Sum256([]byte(url))), options)
-	}))
-}
-
-// previewPlace says where in a route a step is.
-type previewPlace struct {
+// stepPlace says where in a route a step is.
+type stepPlace struct {
 	output string // the name of one of several outputs, or ""
 	dlq    *route.Endpoint
 }
 
-func (p *previewPartition) addResult(ordinal int64, result previewResult) {
+func (p *partitionPreview) addResult(ordinal int64, kind actors.StepKind, result Result) {
+	if p.Trace {
+		p.addStep(ordinal, Step{Result: result, Kind: kind})
+		return
+	}
+
+	if result.Outcome == Passed {
+		result.By = "" // the output has decided nothing
+	}
+
 	if record := p.records[ordinal]; record != nil {
 		record.Results = append(record.Results, result)
 	}
 }
 
 // refusal returns what the route does with a record that a step refuses.
-func (p *previewer) refusal(dlq *route.Endpoint, by string, err error) previewResult {
-	result := previewResult{Outcome: outcomeStops, By: by, Reason: strings.TrimPrefix(err.Error(), by+": ")}
+func (p *previewer) refusal(dlq *route.Endpoint, by string, err error) Result {
+	result := Result{Outcome: Stops, By: by, Reason: strings.TrimPrefix(err.Error(), by+": ")}
 	if dlq != nil {
-		result.Outcome = outcomeDeadLetter
+		result.Outcome = DeadLetter
 	} else if p.spec.OnError == route.OnErrorDrop {
-		result.Outcome = outcomeDropped
+		result.Outcome = Dropped
 	}
 
 	return result
 }
 
 // endAll gives all messages of a batch a result, and removes them.
-func (p *previewPartition) endAll(batch *message.Batch, result previewResult) {
+func (p *partitionPreview) endAll(batch *message.Batch, kind actors.StepKind, result Result) {
 	for i := range batch.Len() {
-		result.After = newPreviewMessage(batch, i)
-		p.addResult(batch.Msg(i).Ordinal, result)
+		result.After = newMessage(batch, i)
+		p.addResult(batch.Msg(i).Ordinal, kind, result)
 	}
 
 	batch.Truncate(0)
 }
 
 // runOutput follows messages from an output to those below it. through lists the outputs above it.
-func (p *previewPartition) runOutput(ctx context.Context, batch *message.Batch, output *route.Endpoint, through []*route.Endpoint) error {
-	place := previewPlace{dlq: route.OutputLeg{Endpoint: output, Through: through}.DeadLetters()}
+func (p *partitionPreview) runOutput(ctx context.Context, batch *message.Batch, output *route.Endpoint, through []*route.Endpoint) error {
+	place := stepPlace{dlq: route.OutputLeg{Endpoint: output, Through: through}.DeadLetters()}
 	for _, leg := range p.spec.Outputs() {
 		if leg.Endpoint == output && leg.Through != nil {
 			place.output = leg.Name
@@ -74,7 +72,7 @@ func (p *previewPartition) runOutput(ctx context.Context, batch *message.Batch, 
 
 	switch config := output.Config.(type) {
 	case route.Requester:
-		p.endAll(batch, previewResult{Outcome: outcomeNotRun, By: output.Type, Reason: "a preview opens no output"})
+		p.endAll(batch, actors.StepOutput, Result{Outcome: NotRun, By: output.Type, Reason: "a preview opens no output"})
 	case route.Composed:
 		for i, share := range p.distribute(batch, output, place) {
 			if err := p.runOutput(ctx, share, config.Branches()[i].Endpoint, append(slices.Clip(through), output)); err != nil {
@@ -82,14 +80,14 @@ func (p *previewPartition) runOutput(ctx context.Context, batch *message.Batch, 
 			}
 		}
 	default:
-		p.endAll(batch, previewResult{Outcome: outcomePassed, Output: place.output})
+		p.endAll(batch, actors.StepOutput, Result{Outcome: Passed, Output: place.output, By: output.Type})
 	}
 
 	return nil
 }
 
 // distribute returns the messages of each branch of a composed output.
-func (p *previewPartition) distribute(batch *message.Batch, output *route.Endpoint, place previewPlace) []*message.Batch {
+func (p *partitionPreview) distribute(batch *message.Batch, output *route.Endpoint, place stepPlace) []*message.Batch {
 	shares := make([]*message.Batch, len(output.Config.(route.Composed).Branches()))
 	for i := range shares {
 		shares[i] = emptyBatchLike(batch)
@@ -100,10 +98,10 @@ func (p *previewPartition) distribute(batch *message.Batch, output *route.Endpoi
 		if chooser, ok := output.Config.(route.Chooser); ok {
 			switch chosen, err := chooser.Choose(batch, i); {
 			case err != nil:
-				p.addResult(batch.Msg(i).Ordinal, p.refusal(place.dlq, output.Type, err))
+				p.addResult(batch.Msg(i).Ordinal, actors.StepOutput, p.refusal(place.dlq, output.Type, err))
 				continue
 			case chosen < 0:
-				p.addResult(batch.Msg(i).Ordinal, previewResult{Outcome: outcomeFiltered, By: output.Type, Reason: "no case matches"})
+				p.addResult(batch.Msg(i).Ordinal, actors.StepOutput, Result{Outcome: Filtered, By: output.Type, Reason: "no case matches"})
 				continue
 			default:
 				takers = shares[chosen : chosen+1]
@@ -126,7 +124,7 @@ func emptyBatchLike(batch *message.Batch) *message.Batch {
 }
 
 // runMiddlewares runs a list in the order of a route, which begins with the last one.
-func (p *previewPartition) runMiddlewares(ctx context.Context, batch *message.Batch, list []route.Middleware, place previewPlace) error {
+func (p *partitionPreview) runMiddlewares(ctx context.Context, batch *message.Batch, list []route.Middleware, place stepPlace) error {
 	for i := range batch.Len() {
 		if wire.LooksEncoded(batch, i) && !p.spec.HasCodec() {
 			p.note(wire.Hint)
@@ -134,16 +132,24 @@ func (p *previewPartition) runMiddlewares(ctx context.Context, batch *message.Ba
 	}
 
 	for _, m := range slices.Backward(list) {
-		declared, _ := builtin.Registry().Middleware(m.Type)
+		declared, _ := p.Registry.Middleware(m.Type)
 		capabilities := declared.Capabilities(m.Config)
+		_, isIsolated := p.isolated.Middleware(m.Type)
+		stop := func(reason string) {
+			p.endAll(batch, actors.StepMiddleware, Result{Outcome: NotRun, Output: place.output, By: m.Type, Reason: reason})
+		}
+
 		switch {
 		case batch.Len() == 0:
 			return nil
-		case capabilities.CallsOut && !p.lookups:
-			p.endAll(batch, previewResult{Outcome: outcomeNotRun, Output: place.output, By: m.Type, Reason: "its requests may have effects (--lookups sends them)"})
+		case capabilities.CallsOut && !p.Lookups:
+			stop("its requests may have effects" + p.advise(" (--lookups sends them)", ""))
 		case capabilities.Codec && capabilities.Binary:
-			p.endAll(batch, previewResult{Outcome: outcomeNotRun, Output: place.output, By: m.Type, Reason: "a preview doesn't encode, and registers no schema"})
-		case capabilities.Edits || capabilities.Drops: // the others only set the pace, or control writes
+			stop("a preview doesn't encode, and registers no schema")
+		case !capabilities.Edits && !capabilities.Drops: // it only sets the pace, or controls writes
+		case !isIsolated:
+			stop("it is code of your own program, which may have effects")
+		default:
 			if err := p.runMiddleware(ctx, batch, m, capabilities, place); err != nil {
 				return fmt.Errorf("route %s: %w", p.spec.Name, err)
 			}
@@ -154,10 +160,10 @@ func (p *previewPartition) runMiddlewares(ctx context.Context, batch *message.Ba
 }
 
 // runMiddleware notes the messages that a middleware refuses or removes.
-func (p *previewPartition) runMiddleware(ctx context.Context, batch *message.Batch, m route.Middleware, capabilities route.MiddlewareCapabilities, place previewPlace) error {
-	registry := isolatedRegistry()
+func (p *partitionPreview) runMiddleware(ctx context.Context, batch *message.Batch, m route.Middleware, capabilities route.MiddlewareCapabilities, place stepPlace) error {
+	registry := p.isolated
 	if capabilities.CallsOut {
-		registry = builtin.Registry()
+		registry = p.Registry
 	}
 
 	if capabilities.Remembers || capabilities.InboxTTL > 0 {
@@ -165,6 +171,7 @@ func (p *previewPartition) runMiddleware(ctx context.Context, batch *message.Bat
 	}
 
 	removed, deduplicated := countOrdinals(batch), batch.Deduplicated
+	before := p.fingerprints(batch)
 	refused, err := p.callMiddleware(ctx, registry, batch, m, place)
 	if err != nil {
 		return err
@@ -174,16 +181,16 @@ func (p *previewPartition) runMiddleware(ctx context.Context, batch *message.Bat
 		removed[ordinal] -= n
 	}
 
-	result := previewResult{Outcome: outcomeFiltered, Output: place.output, By: m.Type}
+	result := Result{Outcome: Filtered, Output: place.output, By: m.Type}
 	if capabilities.Packs || capabilities.Shape == route.ShapeHold {
-		result.Outcome = outcomeMerged
+		result.Outcome = Merged
 	} else if batch.Deduplicated > deduplicated {
 		result.Reason = "an earlier record has the same key"
 	}
 
 	for ordinal, n := range removed {
 		for range n {
-			p.addResult(ordinal, result)
+			p.addResult(ordinal, actors.StepMiddleware, result)
 		}
 	}
 
@@ -191,11 +198,12 @@ func (p *previewPartition) runMiddleware(ctx context.Context, batch *message.Bat
 	for _, row := range refused {
 		result = p.refusal(place.dlq, m.Type, row.Err)
 		result.Output = place.output
-		p.addResult(batch.Msg(row.Index).Ordinal, result)
+		p.addResult(batch.Msg(row.Index).Ordinal, actors.StepMiddleware, result)
 		rows = append(rows, row.Index)
 	}
 
 	batch.DropRows(rows)
+	p.tracePassed(batch, Result{Outcome: Passed, Output: place.output, By: m.Type}, before)
 	return nil
 }
 
@@ -209,14 +217,14 @@ func countOrdinals(batch *message.Batch) map[int64]int {
 }
 
 // callMiddleware lets a middleware process a batch as if that were the whole partition.
-func (p *previewPartition) callMiddleware(ctx context.Context, registry *connectors.Registry, batch *message.Batch, m route.Middleware, place previewPlace) (refused []connectors.RowError, err error) {
-	ctx, cancel := context.WithTimeout(ctx, p.timeout)
+func (p *partitionPreview) callMiddleware(ctx context.Context, registry *connectors.Registry, batch *message.Batch, m route.Middleware, place stepPlace) (refused []connectors.RowError, err error) {
+	ctx, cancel := context.WithTimeout(ctx, p.Timeout)
 	defer cancel()
 
 	// With on_error: stop, a middleware would leave out the records after a bad one.
 	spec := *p.spec
 	spec.OnError = route.OnErrorDrop
-	stages, err := registry.Stages(&spec, []route.Middleware{m}, place.dlq, p.env)
+	stages, err := registry.Stages(&spec, []route.Middleware{m}, place.dlq, p.Env)
 	if len(stages) == 0 {
 		return nil, err
 	}

@@ -1,0 +1,53 @@
+package dbsync
+
+import (
+	"context"
+	"time"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/engine"
+)
+
+// slotTimeout keeps a source that hangs from hiding the tables, which the target knows.
+const slotTimeout = 3 * time.Second
+
+var _ connectors.SyncReporter = (*source)(nil)
+
+// SyncProgress implements connectors.SyncReporter.
+func (s *source) SyncProgress(ctx context.Context) (connectors.SyncProgress, error) {
+	progress := connectors.SyncProgress{SlotBytes: -1}
+	status, err := s.sync.Status(ctx)
+	if err != nil {
+		return progress, err
+	}
+
+	for _, table := range status.Tables {
+		progress.Tables = append(progress.Tables, describeTable(table))
+	}
+
+	if _, hasSlots := s.sync.Source.(replica.Retainer); hasSlots && status.Slot != "" && !status.IsFinished {
+		ctx, cancel := context.WithTimeout(ctx, slotTimeout)
+		defer cancel()
+
+		progress.Slot = status.Slot
+		if bytes, err := s.sync.MeasureSlot(ctx, status.Slot); err == nil {
+			progress.SlotBytes = bytes
+		}
+	}
+
+	return progress, nil
+}
+
+func describeTable(table engine.TableStatus) connectors.SyncTable {
+	out := connectors.SyncTable{Name: table.Name.String(), Phase: string(table.Phase), Copied: -1, Estimate: -1, Reason: table.Reason}
+	switch table.Phase {
+	case engine.PhaseCopying, engine.PhaseIndexing, engine.PhaseCatchingUp:
+		out.Copied = table.Copied
+		if table.Estimate > 0 || table.Phase != engine.PhaseCopying {
+			out.Estimate = table.Estimate
+		}
+	}
+
+	return out
+}
