@@ -128,7 +128,7 @@ bench:
 	$(GO) run ./test/bench $(BENCH)
 
 demo: build
-	$(GO) run ./test/demo -bin bin
+	bin/mqbctl demo
 
 # The image has no system that could be built in: its programs come from here.
 # $(call build-image,PROGRAMS,FLAGS OF DOCKER BUILD)

@@ -130,6 +130,7 @@ Exit codes:
 		c.routesCommand(), c.leasesCommand(), c.nodesCommand(),
 		c.drainCommand(), c.undrainCommand(), c.excludeCommand(), c.includeCommand(), c.moveCommand(), c.pauseCommand(), c.resumeCommand(),
 		c.checkpointCommand(), c.dlqCommand(), c.onceCommand(), c.eventsCommand(), c.topCommand(), c.consoleCommand(), c.doctorCommand(), c.backupCommand(), c.versionCommand(),
+		c.demoCommand(), demoChildCommand(),
 	)
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]cobra.Completion{"table", "json", "yaml"}, cobra.ShellCompDirectiveNoFileComp))
 	c.addCompletions(root)

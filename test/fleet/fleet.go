@@ -1,5 +1,5 @@
 // Package fleet runs mqbd processes and controls them with mqbctl, like an operator.
-// The demo, the end-to-end tests and the benchmarks use it. It shares no code with the
+// The end-to-end tests and the benchmarks use it. It shares no code with the
 // product and uses only its commands and their JSON output.
 package fleet
 
