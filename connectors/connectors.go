@@ -138,7 +138,8 @@ func (k RepeatKeys) Of(batch *message.Batch, i int) string {
 // BadRecord is a record that can't be read or written.
 type BadRecord struct {
 	Ordinal int64
-	// Place tells a person where the record is: "orders.csv:17 (byte 2034)", "orders[3]@8812".
+	// Place tells a person where the record is: "orders.csv:17 (byte 2034)", "orders[3]@8812". Values of the
+	// record must follow a comma, as in "orders, id = 17": the cause of a stopped route shows only the part before it.
 	Place string
 	Err   error
 	// Payload holds the raw bytes that were read. It is valid during the call.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -36,6 +37,9 @@ type Type struct {
 	route.EndpointType
 	NewSource func(config any, site Site) (Source, error)
 	NewSink   func(config any, site Site) (Sink, error)
+	// Diagnose recognizes the errors of the type's driver by their types and codes, for Registry.Diagnose. It
+	// also gets the errors of all other systems. It may be nil.
+	Diagnose func(err error) cause.Cause
 }
 
 // Site says where a component is used: in which route, and in which role. Its methods connect and

@@ -203,6 +203,7 @@ func Type() connectors.Type {
 			s := &sink{client{config: config.(*Config), spec: site.Spec}, targets}
 			return &connectors.ConnectionSink[*connection]{Connect: s.connectOutput, Disconnect: (*connection).close, OpenWriter: s.openWriter}, nil
 		},
+		Diagnose: diagnose,
 	}
 }
 

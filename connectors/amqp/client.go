@@ -15,6 +15,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/dial/buffered"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/route"
@@ -291,4 +292,23 @@ func (c *client) wrapError(operation string, err error) error {
 	}
 
 	return connectors.Explain(fmt.Errorf("route %s: amqp: %s: %w", c.spec.Name, operation, err), remedies)
+}
+
+// diagnose implements connectors.Type.Diagnose.
+func diagnose(err error) cause.Cause {
+	// Both have the code of a missing permission.
+	if errors.Is(err, amqp091.ErrCredentials) || errors.Is(err, amqp091.ErrSASL) {
+		return cause.Cause{Kind: cause.Login}
+	}
+
+	return cause.Match(err, causes)
+}
+
+var causes = []cause.Rule{
+	{Err: errNoQueue, Kind: cause.Missing, Object: "queue"},
+	{Err: errQueueDeleted, Kind: cause.Missing, Object: "queue"},
+	{Err: errBlocked, Kind: cause.Full},
+	{Err: code(amqp091.AccessRefused), Kind: cause.Permission},
+	{Err: code(amqp091.NotFound), Kind: cause.Missing, Object: "queue or exchange"},
+	{Err: code(amqp091.ResourceLocked), Kind: cause.Locked, Object: "queue"},
 }

@@ -241,6 +241,7 @@ func Type() connectors.Type {
 			c := config.(*Config)
 			return &sink{client: client{config: c, spec: site.Spec}, limit: destination.NewLimit(c.MaxDestinations)}, nil
 		},
+		Diagnose: diagnose,
 	}
 }
 

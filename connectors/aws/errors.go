@@ -9,12 +9,14 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 
 	"github.com/aws/smithy-go"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/dial/awsclient"
 	"github.com/mqbridge/mqb/internal/dial/watchdog"
 )
@@ -96,6 +98,10 @@ func (c *client) wrapError(operation string, err error) error {
 		return wrapped
 	}
 
+	if isMissing(err) {
+		wrapped = cause.Mark(wrapped, cause.Cause{Kind: cause.Missing, Object: "queue or topic"})
+	}
+
 	wrapped = connectors.Unavailable(wrapped, connectors.RetryAfter(awsclient.RetryAfter(err)))
 	code := codeOf(err)
 	for _, remedy := range remedies {
@@ -148,4 +154,20 @@ func shorten(err error) error {
 	}
 
 	return err
+}
+
+// diagnose implements connectors.Type.Diagnose.
+func diagnose(err error) cause.Cause {
+	code := codeOf(err)
+	isCode := func(name string) bool { return strings.HasPrefix(code, name) }
+	switch {
+	case slices.ContainsFunc(strings.Fields(wrongKeyCodes+" "+expiredKeyCodes), isCode):
+		return cause.Cause{Kind: cause.Login}
+	case isDenied(err):
+		return cause.Cause{Kind: cause.Permission}
+	case isCode("Throttl"):
+		return cause.Cause{Kind: cause.Overloaded}
+	}
+
+	return cause.Cause{}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/dial/clickhouse"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -113,7 +114,8 @@ func Type() connectors.Type {
 
 			return &source{client}, nil
 		},
-		NewSink: newSink,
+		NewSink:  newSink,
+		Diagnose: clickhouse.Diagnose,
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/clickhousejson"
 	"github.com/mqbridge/mqb/internal/dial/clickhouse"
 	"github.com/mqbridge/mqb/internal/jsontext"
@@ -234,7 +235,7 @@ func (e *rowEncoder) appendField(dst []byte, row message.Row, value field, to *t
 	}
 
 	if err != nil {
-		return dst, fmt.Errorf("field %q %w", to.Name, err)
+		return dst, cause.InField(to.Name, fmt.Errorf("field %q %w", to.Name, err))
 	}
 
 	return append(dst, ','), nil
@@ -324,7 +325,7 @@ func (e *rowEncoder) dropFields(fields []fieldRoute, matched int) error {
 		}
 
 		if e.writer.config.OnMismatch == "fail" {
-			return fmt.Errorf("field %q has no column in table %s (add the column, or drop such fields with on_mismatch: warn)", to.name, e.writer.config.Table)
+			return cause.InField(to.name, fmt.Errorf("field %q has no column in table %s (add the column, or drop such fields with on_mismatch: warn)", to.name, e.writer.config.Table))
 		}
 
 		if to.dropped == nil {

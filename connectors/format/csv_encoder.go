@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format/csvjson"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
@@ -291,7 +292,7 @@ func (e *csvEncoder) appendByName(p []byte) error {
 }
 
 func missingField(name string) error {
-	return fmt.Errorf("field %q is missing (csv.on_mismatch: fail)", name)
+	return cause.InField(name, fmt.Errorf("field %q is missing (csv.on_mismatch: fail)", name))
 }
 
 // errOrder means that appendByName has to write the record.
@@ -463,9 +464,9 @@ func (e *csvEncoder) dropField(name, v []byte) error {
 	case e.inColumn, e.emptyObject(v):
 		return nil
 	case e.strict && len(e.configured) == 0: // csv.columns leaves out other fields on purpose
-		return fmt.Errorf("field %q has no column in the file (csv.on_mismatch: fail)", name)
+		return cause.InField(string(name), fmt.Errorf("field %q has no column in the file (csv.on_mismatch: fail)", name))
 	case e.keepsFields && len(e.configured) == 0:
-		return fmt.Errorf("field %q has no column in the file (move the file away and set csv.columns, or use format: normal)", name)
+		return cause.InField(string(name), fmt.Errorf("field %q has no column in the file (move the file away and set csv.columns, or use format: normal)", name))
 	}
 
 	dropped := e.dropCounters[string(name)]

@@ -20,6 +20,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/route"
 )
@@ -187,7 +188,14 @@ func (c *client) callError(ctx context.Context, path string, err error) error {
 	}
 
 	class, hint := classify(status.Code(err))
-	return &connectors.Error{Class: class, Err: wrapped, Hint: hint}
+	return &connectors.Error{Class: class, Err: cause.Mark(wrapped, causes[status.Code(err)]), Hint: hint}
+}
+
+var causes = map[codes.Code]cause.Cause{
+	codes.Unauthenticated:  {Kind: cause.Login},
+	codes.PermissionDenied: {Kind: cause.Permission},
+	codes.Unimplemented:    {Kind: cause.Missing, Object: "method"},
+	codes.Unavailable:      {Kind: cause.Unreachable},
 }
 
 // classify returns what a status means for the message that was sent.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
 	"github.com/mqbridge/mqb/route"
 )
@@ -34,6 +35,7 @@ func (w *writer) statusError(req *http.Request, response *http.Response) error {
 		return &connectors.Error{Class: connectors.ClassData, Err: err}
 	}
 
+	err = cause.Mark(err, cause.OfStatus(response.StatusCode, "path"))
 	class, isDoubtful := classifyStatus(response.StatusCode)
 	err = &connectors.Error{Class: class, Err: err, Hint: w.statusHint(response, class, isDoubtful)}
 

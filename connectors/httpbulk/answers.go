@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
 	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/route"
@@ -152,7 +153,7 @@ func (s *sink) describe(a *answer) error {
 		text += ": " + excerpt
 	}
 
-	return errors.New(text)
+	return cause.Mark(errors.New(text), cause.OfStatus(a.status, "path or index"))
 }
 
 // excerpt returns the beginning of a text from the service on one line, without secrets.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -221,4 +222,15 @@ func (c *client) wrapError(operation string, err error) error {
 	}
 
 	return connectors.Explain(fmt.Errorf("route %s: ibmmq: %s: %w", c.spec.Name, operation, err), remedies)
+}
+
+// diagnose implements connectors.Type.Diagnose.
+func diagnose(err error) cause.Cause { return cause.Match(err, causes) }
+
+var causes = []cause.Rule{
+	{Err: errLogin, Kind: cause.Login},
+	{Err: condition(amqp.ErrCondUnauthorizedAccess), Kind: cause.Permission},
+	{Err: condition(amqp.ErrCondNotFound), Kind: cause.Missing, Object: "queue or topic"},
+	{Err: condition(amqp.ErrCondResourceDeleted), Kind: cause.Missing, Object: "queue or topic"},
+	{Err: condition(amqp.ErrCondResourceLimitExceeded), Kind: cause.Full},
 }

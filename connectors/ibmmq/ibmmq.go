@@ -181,7 +181,8 @@ func Type() connectors.Type {
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			return &source{client{config: config.(*Config), spec: site.Spec}}, nil
 		},
-		NewSink: newSink,
+		NewSink:  newSink,
+		Diagnose: diagnose,
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	dial "github.com/mqbridge/mqb/internal/dial/kafka"
 )
 
@@ -24,6 +25,10 @@ func (e *endpoint) wrapError(op string, err error) error {
 // wrapTopicError is wrapError for a topic that a template may have chosen.
 func (e *endpoint) wrapTopicError(topic, op string, err error) error {
 	err = fmt.Errorf("route %s: kafka %s: topic %s: %s: %w", e.spec.Name, e.config.URL, topic, op, err)
+	if dial.Diagnose(err).Object == "topic" {
+		err = cause.Mark(err, cause.Cause{Object: cause.Named("topic", topic)})
+	}
+
 	var classified *connectors.Error
 	var login *dial.LoginError
 	var broker *kerr.Error

@@ -214,5 +214,6 @@ func Type() connectors.Type {
 
 			return sink, err
 		},
+		Diagnose: dial.Diagnose,
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/faithful"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -204,7 +205,8 @@ func (r *reader) classifyError(err error) error {
 	case errors.As(err, &loss):
 		return r.wrapError("fetch", fmt.Errorf("the log was truncated to offset %d after offset %d was read: %w", loss.ResetTo, loss.ConsumedTo, connectors.ErrGap))
 	case errors.Is(err, kerr.UnknownTopicID), errors.Is(err, kerr.InconsistentTopicID):
-		return r.wrapError("fetch", fmt.Errorf("the topic was deleted: %w", connectors.ErrGap))
+		deleted := cause.Cause{Kind: cause.Missing, Object: cause.Named("topic", r.source.config.Topic), Hint: deletedHint}
+		return r.wrapError("fetch", cause.Mark(fmt.Errorf("the topic was deleted: %w", connectors.ErrGap), deleted))
 	}
 
 	at := r.next
@@ -214,6 +216,9 @@ func (r *reader) classifyError(err error) error {
 
 	return r.wrapError(fmt.Sprintf("fetch from offset %d of", at), err)
 }
+
+// deletedHint is for a topic in which the route has a position.
+const deletedHint = "create the topic again, then run mqbctl checkpoint reset ROUTE: the stored position belongs to the deleted topic"
 
 var errReaderClosed = fmt.Errorf("reader is closed: %w", context.Canceled)
 

@@ -7,12 +7,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -21,6 +23,8 @@ type source struct {
 	endpoint
 	// observed is the last state that Backlogs saw, by partition.
 	observed map[int32]observation
+	// wasListed means that Partitions has seen the topic.
+	wasListed atomic.Bool
 }
 
 func newSource(config *Config, spec *route.Spec) (*source, error) {
@@ -39,10 +43,15 @@ func (s *source) Partitions(ctx context.Context) ([]connectors.Partition, error)
 	ctx, cancel := s.withQueryTimeout(ctx)
 	defer cancel()
 	_, t, err := s.describeTopic(ctx)
+	if errors.Is(err, kerr.UnknownTopicOrPartition) && s.wasListed.Load() {
+		return nil, cause.Mark(err, cause.Cause{Hint: deletedHint})
+	}
+
 	if err != nil {
 		return nil, err
 	}
 
+	s.wasListed.Store(true)
 	out := make([]connectors.Partition, 0, len(t.leaders))
 	for n := range t.leaders {
 		out = append(out, connectors.Partition{
@@ -71,7 +80,7 @@ func (s *source) Identify(ctx context.Context, p connectors.Partition, recorded 
 		// once the topic is re-created with a new id (ErrGap, below).
 		return "", s.wrapError("identify "+p.ID, &connectors.Error{
 			Class: connectors.ClassRetryable,
-			Err:   fmt.Errorf("the topic does not exist any more: %w", kerr.UnknownTopicOrPartition),
+			Err:   cause.Mark(fmt.Errorf("the topic does not exist any more: %w", kerr.UnknownTopicOrPartition), cause.Cause{Hint: deletedHint}),
 			Hint:  "the stored position belongs to this topic; if it was deleted, create it again and reset the position (mqbctl checkpoint reset)",
 		})
 	}

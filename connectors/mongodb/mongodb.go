@@ -195,7 +195,8 @@ func Type() connectors.Type {
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			return &source{client: client{config: config.(*Config), spec: site.Spec}}, nil
 		},
-		NewSink: newSink,
+		NewSink:  newSink,
+		Diagnose: dial.Diagnose,
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
@@ -94,7 +95,7 @@ func (r *rowFields) isUnchanged(field []byte) bool {
 func (r *rowFields) appendValue(dst, name, raw []byte, depth int) (out []byte, typ bson.Type, err error) {
 	if column := r.findColumn(name); column != nil && (r.table.System != message.SystemMongoDB || isTypedByStep(*column)) {
 		if dst, typ, err = r.values.appendColumn(dst, raw, column, depth); err != nil {
-			err = fmt.Errorf("field %q %w", string(name), err)
+			err = cause.InField(string(name), fmt.Errorf("field %q %w", string(name), err))
 		}
 
 		return dst, typ, err

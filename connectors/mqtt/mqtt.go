@@ -239,7 +239,8 @@ func Type() connectors.Type {
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			return &source{client{config: config.(*Config), spec: site.Spec}, site.Env.ConsumerID}, nil
 		},
-		NewSink: newSink,
+		NewSink:  newSink,
+		Diagnose: diagnose,
 	}
 }
 

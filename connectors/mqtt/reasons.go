@@ -9,6 +9,7 @@ import (
 	"github.com/eclipse/paho.golang/packets"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 )
 
 // refusal is a reason code of the broker that doesn't mean success.
@@ -111,4 +112,24 @@ func (c *client) classify(class connectors.Class, operation string, err error) e
 	}
 
 	return classed
+}
+
+// diagnose implements connectors.Type.Diagnose.
+func diagnose(err error) cause.Cause {
+	if refused, ok := errors.AsType[*refusal](err); ok {
+		return cause.Cause{Kind: kinds[refused.code]}
+	}
+
+	return cause.Cause{}
+}
+
+var kinds = map[byte]cause.Kind{
+	packets.ConnackBadUsernameOrPassword:   cause.Password,
+	packets.ConnackBanned:                  cause.Login,
+	packets.ConnackBadAuthenticationMethod: cause.Login,
+	packets.PubackNotAuthorized:            cause.Permission,
+	packets.PubackQuotaExceeded:            cause.Full,
+	packets.ConnackServerBusy:              cause.Overloaded,
+	packets.DisconnectMessageRateTooHigh:   cause.Overloaded,
+	packets.ConnackServerUnavailable:       cause.Unreachable,
 }

@@ -93,6 +93,7 @@ func Type() connectors.Type {
 			URIs:   []route.URI{{Scheme: "mysql-cdc", Driver: true}},
 		},
 		NewSource: newSource,
+		Diagnose:  dial.Diagnose,
 	}
 }
 

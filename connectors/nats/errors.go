@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 )
 
 var (
@@ -115,4 +116,19 @@ func (c *connection) wrapError(operation string, err error) error {
 	}
 
 	return c.client.wrapError(operation, err)
+}
+
+// diagnose implements connectors.Type.Diagnose.
+func diagnose(err error) cause.Cause { return cause.Match(err, causes) }
+
+var causes = []cause.Rule{
+	{Err: nats.ErrAuthorization, Kind: cause.Login},
+	{Err: nats.ErrAuthExpired, Kind: cause.Login},
+	{Err: nats.ErrAuthRevoked, Kind: cause.Login},
+	{Err: nats.ErrPermissionViolation, Kind: cause.Permission},
+	{Err: nats.ErrNoServers, Kind: cause.Unreachable},
+	{Err: jetstream.ErrStreamNotFound, Kind: cause.Missing, Object: "stream"},
+	{Err: apiError(10002), Kind: cause.Full},
+	{Err: apiError(10023), Kind: cause.Full},
+	{Err: apiError(10167), Kind: cause.Overloaded},
 }

@@ -203,6 +203,7 @@ func Type() connectors.Type {
 		NewSink: func(config any, site connectors.Site) (connectors.Sink, error) {
 			return newSink(config.(*Config), site)
 		},
+		Diagnose: diagnose,
 	}
 }
 

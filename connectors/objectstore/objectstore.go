@@ -147,5 +147,6 @@ func Type() connectors.Type {
 			objects.bucket.Open = objects.openBucket
 			return objects, nil
 		},
+		Diagnose: diagnose,
 	}
 }

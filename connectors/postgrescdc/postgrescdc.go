@@ -104,6 +104,7 @@ func Type() connectors.Type {
 			Reserved:    []string{"checkpoint_store", "id_hash=fnv1a|sha256", "split_key_change=false", "temporary_slot=false"},
 		},
 		NewSource: newSource,
+		Diagnose:  dial.Diagnose,
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/destination"
+	dial "github.com/mqbridge/mqb/internal/dial/redis"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -111,5 +112,6 @@ func Type() connectors.Type {
 
 			return s, nil
 		},
+		Diagnose: dial.Diagnose,
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/cause"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 )
 
@@ -59,7 +60,7 @@ func (w *writer) nameField(err error) error {
 
 	n, _ := strconv.Atoi(match[1])
 	token := w.stmt.tokens[max(0, n-1)%len(w.stmt.tokens)]
-	return fmt.Errorf("table %s: ${%s:%s}: %w", w.stmt.table, token.Namespace, token.Selector, err)
+	return cause.InField(token.Selector, fmt.Errorf("table %s: ${%s:%s}: %w", w.stmt.table, token.Namespace, token.Selector, err))
 }
 
 // findBadRows finds the rows that the server refuses, with about log n statements for each.

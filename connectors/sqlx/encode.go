@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/pgbinary"
 	"github.com/mqbridge/mqb/message"
@@ -157,7 +158,7 @@ func (e *statementEncoder) AppendRow(dst []byte, batch *message.Batch, i int) ([
 		}
 
 		if err != nil {
-			return dst[:start], 0, fmt.Errorf("%s %w", column.name, err)
+			return dst[:start], 0, cause.InField(column.name, fmt.Errorf("%s %w", column.name, err))
 		}
 	}
 
@@ -205,7 +206,7 @@ func (e *statementEncoder) appendBinary(dst []byte, row message.Row) (out []byte
 	for n := range e.columns {
 		column := &e.columns[n]
 		if dst, ok, err = e.appendBinaryField(dst, e.valueOf(column.field, row), &column.typ, e.codecs[n]); err != nil {
-			return dst[:start], false, fmt.Errorf("%s %w", column.name, err)
+			return dst[:start], false, cause.InField(column.name, fmt.Errorf("%s %w", column.name, err))
 		} else if !ok {
 			return dst[:start], false, nil
 		}

@@ -468,7 +468,7 @@ func (s *literalSink) readTable(ctx context.Context, conn *sql.Conn, name tableN
 
 	t.columns = slices.DeleteFunc(slices.Clone(t.insertColumns), func(c tableColumn) bool { return c.isComputed })
 	if len(t.columns) == 0 {
-		return nil, errNoTable
+		return nil, missingTable(name)
 	}
 
 	t.source, t.shape = name, shape{table: t.name, digest: int64(digest.Sum64())}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -292,6 +293,10 @@ func (r *drainReader) Read(ctx context.Context) (*message.Batch, error) {
 		}
 	}
 
+	watch := cause.WatchOf(ctx)
+	watch.Begin()
+	defer watch.End()
+
 	for {
 		batch, err := r.poll(ctx)
 		switch {
@@ -306,7 +311,7 @@ func (r *drainReader) Read(ctx context.Context) (*message.Batch, error) {
 		}
 
 		r.pause = r.source.rows.cfg.nextPause(r.pause)
-		if err := wait.Sleep(ctx, r.pause); err != nil {
+		if err := sleepUnwatched(ctx, r.pause); err != nil {
 			return nil, err
 		}
 	}

@@ -70,7 +70,7 @@ func (t *postgresTable) describe(ctx context.Context) error {
 		FROM pg_class c WHERE c.oid = to_regclass($1)`, t.from, t.cfg.CursorColumn).Scan(&t.oid, &t.schema, &t.name, &kind, &t.isUnique, &t.primaryKey)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
-		return errNoTable
+		return missingTable(t.cfg.table)
 	case err != nil:
 		return err
 	case t.cfg.SelectQuery != "":

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -184,10 +185,8 @@ func (r *cursorReader) Read(ctx context.Context) (*message.Batch, error) {
 	ctx, cancel := r.life.Limit(ctx)
 	defer cancel()
 
-	for !r.held {
-		if err := r.findRow(ctx); err != nil && (r.failed != nil || !isLockTimeout(err)) {
-			return nil, r.wrapError("read "+r.cfg.Table, err)
-		}
+	if err := r.holdRow(ctx); err != nil {
+		return nil, r.wrapError("read "+r.cfg.Table, err)
 	}
 
 	batch, err := r.pool.Get(ctx)
@@ -211,6 +210,21 @@ func (r *cursorReader) Read(ctx context.Context) (*message.Batch, error) {
 	}
 
 	return batch, nil
+}
+
+// holdRow waits for the next row, and for locks.
+func (r *cursorReader) holdRow(ctx context.Context) error {
+	watch := cause.WatchOf(ctx)
+	watch.Begin()
+	defer watch.End()
+
+	for !r.held {
+		if err := r.findRow(ctx); err != nil && (r.failed != nil || !isLockTimeout(err)) {
+			return err
+		}
+	}
+
+	return nil
 }
 
 // findRow moves to the next row. It looks for a new end first, if all rows up to the last one
@@ -241,7 +255,7 @@ func (r *cursorReader) findRow(ctx context.Context) (err error) {
 		}
 
 		r.pause = 0
-		if err := wait.Sleep(ctx, r.cfg.SettleDelay); err != nil {
+		if err := sleepUnwatched(ctx, r.cfg.SettleDelay); err != nil {
 			r.hasUntil = false
 			return err
 		}
@@ -323,7 +337,7 @@ func (r *cursorReader) nextRow() {
 // awaitRows waits between two polls of a table without new rows.
 func (r *cursorReader) awaitRows(ctx context.Context) error {
 	r.pause = r.cfg.nextPause(r.pause)
-	return wait.Sleep(ctx, r.pause)
+	return sleepUnwatched(ctx, r.pause)
 }
 
 // fillBatch moves rows into the batch until it is full or the query ends.

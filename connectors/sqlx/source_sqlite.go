@@ -40,7 +40,7 @@ func (t *sqlTable) describeSQLite(ctx context.Context, keepsTimes bool) error {
 	fields, placeFields, err := t.describeResult(ctx, names)
 	if err != nil {
 		if strings.Contains(err.Error(), "no such table") {
-			return errNoTable
+			return missingTable(t.cfg.table)
 		}
 
 		return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
@@ -83,7 +84,7 @@ func (r *sqlRows) appendValues(dst []byte, values []any) (_ []byte, err error) {
 		}
 
 		if !utf8.Valid(text) && err == nil {
-			err = fmt.Errorf("column %s has the text %.40q, which is not valid UTF-8 (correct it, or cast the column to bytes in a select_query)", column.Name, text)
+			err = cause.InField(column.Name, fmt.Errorf("column %s has the text %.40q, which is not valid UTF-8 (correct it, or cast the column to bytes in a select_query)", column.Name, text))
 		}
 
 		r.types[i], r.isOdd = byte(typ), r.isOdd || typ != column.Type

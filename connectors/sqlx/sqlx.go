@@ -95,6 +95,7 @@ func Type() connectors.Type {
 		},
 		NewSource: newSource,
 		NewSink:   newSink,
+		Diagnose:  diagnose,
 	}
 }
 

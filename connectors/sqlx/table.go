@@ -92,9 +92,6 @@ func (t *table) hasColumn(column string) bool {
 	return slices.ContainsFunc(t.columns, func(c tableColumn) bool { return c.name == column })
 }
 
-// errNoTable means that the table doesn't exist.
-var errNoTable = errors.New("no such table")
-
 // readTable reads the description of a table, without columns that the server computes.
 func readTable(ctx context.Context, conn *pgx.Conn, name tableName) (*table, error) {
 	var t table
@@ -102,7 +99,7 @@ func readTable(ctx context.Context, conn *pgx.Conn, name tableName) (*table, err
 	err := conn.QueryRow(ctx, `SELECT c.oid, n.nspname, c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 		WHERE c.oid = to_regclass($1)`, name.quotedName()).Scan(&t.oid, &schema, &relation)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return nil, errNoTable
+		return nil, missingTable(name)
 	}
 
 	if err != nil {

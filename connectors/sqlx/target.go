@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/pgbinary"
 	"github.com/mqbridge/mqb/message"
@@ -191,7 +192,7 @@ func (x *target) insertInto(columns []int, d dialect) string {
 
 // fieldError adds the name of a field to an error.
 func (x *target) fieldError(column int, err error) error {
-	return fmt.Errorf("field %q %w", x.columns[column].name, err)
+	return cause.InField(x.columns[column].name, fmt.Errorf("field %q %w", x.columns[column].name, err))
 }
 
 func (x *target) columnNames(columns []int) []string {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/message"
 )
@@ -83,7 +84,7 @@ func (f *follower) move(ctx context.Context, table *followed, to *destination, c
 		return err
 	}
 
-	err := f.session.Apply(ctx, []*replica.Set{{Placement: to.Placement, Moves: []replica.Move{{Old: c.old, New: c.new}}}})
+	err := f.applySets(ctx, []*replica.Set{{Placement: to.Placement, Moves: []replica.Move{{Old: c.old, New: c.new}}}})
 	if errors.Is(err, replica.ErrOrder) && !to.isStaging {
 		// A repair may have written the row with its new key already.
 		return f.copyAgain(table, "the target refuses the new key of a row")
@@ -129,11 +130,20 @@ func (f *follower) flush(ctx context.Context) error {
 	return f.applyWrites(ctx, writes)
 }
 
+// applySets lets a route notice a target that doesn't answer.
+func (f *follower) applySets(ctx context.Context, sets []*replica.Set) error {
+	watch := cause.WatchOf(ctx)
+	watch.Begin()
+	defer watch.End()
+
+	return cause.At(cause.Output, f.session.Apply(ctx, sets))
+}
+
 // applyWrites applies writes as sets. If a constraint refuses that, it halves them until their order is that of
 // the source again, as far as it matters.
 func (f *follower) applyWrites(ctx context.Context, writes []write) error {
 	sets := f.collapser.collapse(writes)
-	err := f.session.Apply(ctx, sets)
+	err := f.applySets(ctx, sets)
 	if errors.Is(err, replica.ErrOrder) && len(writes) > 1 {
 		if err := f.applyWrites(ctx, writes[:len(writes)/2]); err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/replica"
 )
@@ -264,7 +265,11 @@ func (r *run) commitIn(ctx context.Context, session replica.Session, term uint64
 
 	// The process can be paused for any time after the gate. Only the comparison inside the commit fences it.
 	hook.At("sync.before-commit")
-	return session.Commit(ctx, replica.Update{Term: term, Items: items})
+	watch := cause.WatchOf(ctx)
+	watch.Begin()
+	defer watch.End()
+
+	return cause.At(cause.Output, session.Commit(ctx, replica.Update{Term: term, Items: items}))
 }
 
 // commit commits the writes of the run's own session, with the state.

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/replica"
 )
@@ -87,6 +88,8 @@ var remedies = map[string]string{
 	"53400":      "drop unused replication slots, or raise max_replication_slots",
 }
 
+var routeSides = map[string]cause.Side{"source": cause.Input, "target": cause.Output}
+
 // wrapError adds the side, the operation, the class and a hint to an error.
 func (s *server) wrapError(operation string, err error) error {
 	if _, ok := errors.AsType[*connectors.Error](err); err == nil || ok || errors.Is(err, context.Canceled) {
@@ -97,6 +100,7 @@ func (s *server) wrapError(operation string, err error) error {
 	hint := remedies[code]
 	isMissing := code == dial.CodeUndefinedTable || code == codeUndefinedColumn
 	err = fmt.Errorf("%s: %s: %w%s", s.side, operation, dial.ShortenConnectError(err), describePlace(err))
+	err = cause.At(routeSides[s.side], err)
 	switch {
 	case errors.Is(err, replica.ErrValue):
 		return connectors.Permanent(err, "change the value in the source and copy the table again, give the target's column another type, or leave the column out")

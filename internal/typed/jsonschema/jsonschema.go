@@ -10,6 +10,7 @@ import (
 
 	library "github.com/santhosh-tekuri/jsonschema/v6"
 
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
@@ -86,7 +87,7 @@ func (s *Schema) Decode(dst, data []byte) ([]byte, error) {
 			return dst, errors.New("the payload " + problem)
 		}
 
-		return dst, fmt.Errorf("field %.200q %s", field, problem)
+		return dst, cause.InField(field, fmt.Errorf("field %.200q %s", field, problem))
 	}
 
 	return jsontext.AppendCompact(dst, bytes.TrimSpace(data)), nil

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/wording"
@@ -58,7 +59,7 @@ func (a *assembler) refuseSize() {
 
 func (a *assembler) refuse(err error) {
 	if a.problem == nil {
-		a.problem = fmt.Errorf("the field %q %w", a.current.path, err)
+		a.problem = cause.InField(a.current.path, fmt.Errorf("the field %q %w", a.current.path, err))
 	}
 }
 

@@ -23,6 +23,9 @@ func (e *fieldError) Error() string {
 	return fmt.Sprintf("field %q %s", strings.Join(e.path, "."), e.problem)
 }
 
+// BadField names the field in the cause of a stopped route.
+func (e *fieldError) BadField() string { return strings.Join(e.path, ".") }
+
 // inField adds the name of the enclosing field to an error about a value.
 func inField(name string, err error) error {
 	if refused, ok := errors.AsType[*fieldError](err); ok {

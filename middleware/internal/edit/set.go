@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/route"
@@ -67,7 +68,7 @@ func (s *setter) apply(dst []byte, r *record) ([]byte, error) {
 	for k := range s.sources {
 		value, err := s.evaluator.asJSON(&s.sources[k], r.batch, r.index)
 		if err != nil && !r.isLenient {
-			return out, fmt.Errorf("field %s: %w", s.targets[k].text, err)
+			return out, cause.InField(s.targets[k].text, fmt.Errorf("field %s: %w", s.targets[k].text, err))
 		}
 
 		if r.found[k] = value != nil; value == nil || err != nil {

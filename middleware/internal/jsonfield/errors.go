@@ -24,6 +24,9 @@ func (e *fieldError) Error() string {
 	return "field " + e.field + " " + e.msg
 }
 
+// BadField names the field in the cause of a stopped route.
+func (e *fieldError) BadField() string { return e.field }
+
 // Error reports a problem such as "is missing". The field "" is the whole payload.
 func Error(field, problem string) error { return &fieldError{field, problem} }
 

@@ -1,0 +1,71 @@
+package connectors
+
+import (
+	"cmp"
+	"errors"
+	"strings"
+
+	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/lease"
+)
+
+// kindByClass has the classes that say more than any code of a server.
+var kindByClass = map[Class]cause.Kind{
+	ClassData: cause.BadRecord, ClassGap: cause.Gap, ClassRegressed: cause.Regressed, ClassForeign: cause.Foreign, ClassBug: cause.Bug,
+}
+
+// maxHintBytes bounds the hint that each failing partition has in its status.
+const maxHintBytes = 300
+
+// Diagnose says why a route fails with an error. It asks all types, because a route also meets the errors of
+// other systems than its endpoints, for example in its checkpoint store.
+func (r *Registry) Diagnose(err error) cause.Cause {
+	found, class := cause.Of(err), Classify(err)
+	found.Kind = cmp.Or(found.Kind, kindByClass[class])
+	if errors.Is(err, lease.ErrUnavailable) {
+		return cause.Cause{Kind: cause.Unreachable, Side: cause.Coordinator}
+	}
+
+	var recognized cause.Cause
+	for _, t := range r.endpoints {
+		if t.Diagnose != nil {
+			recognized = recognized.Or(t.Diagnose(err))
+		}
+	}
+
+	if recognized.Kind == "" {
+		recognized = recognized.Or(cause.OfSystem(err))
+	}
+
+	if found.Kind == "" || found.Kind == recognized.Kind || found.Kind == cause.BadRecord && recognized.Kind == "" {
+		found = found.Or(recognized)
+	}
+
+	if class == ClassPermanent {
+		found.Kind = cmp.Or(found.Kind, cause.Refused)
+	}
+
+	found.Kind = cmp.Or(found.Kind, cause.Failing)
+	if found.Kind != cause.BadRecord { // its hint may quote the record
+		found.Hint = cmp.Or(found.Hint, findHint(err))
+	}
+
+	return found
+}
+
+// findHint returns the outermost hint of an error. If the text of the error lacks a hint, a secret in it was masked.
+func findHint(err error) string {
+	text := err.Error()
+	for {
+		classed, ok := errors.AsType[*Error](err)
+		if !ok {
+			return ""
+		}
+
+		if classed.Hint != "" && len(classed.Hint) <= maxHintBytes && strings.Contains(text, classed.Hint) {
+			return classed.Hint
+		}
+
+		err = classed.Err
+	}
+}
