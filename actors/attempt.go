@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
@@ -50,15 +52,20 @@ type attempt struct {
 	drainOnce       sync.Once
 	pipelineStarted atomic.Bool // the pipeline runs, and handles drain itself
 
-	acquireSent bool         // an acquire request was sent
-	owned       *lease.Owned // set once acquired
-	hasClaimed  bool         // the records are claimed
+	acquireSent     bool         // an acquire request was sent
+	owned           *lease.Owned // set once acquired
+	hasClaimed      bool         // the records are claimed
+	couldNotConnect bool
 }
 
 // outcome is the result of an attempt.
 type outcome struct {
 	class connectors.Class
 	err   error
+	// cause is set if the attempt has failed. retryConnected means that it was a retry, which connected and then
+	// failed without progress.
+	cause          cause.Cause
+	retryConnected bool
 	// keyKept means that this node holds the owner key, or may hold it.
 	keyKept bool
 	// inputEnded means that the input ended and the route is set to exit at that point.
@@ -109,8 +116,10 @@ func (a *attempt) runToEnd(ctx context.Context) (out outcome) {
 		out.err = a.acquireAndRun(ctx, &out)
 	}()
 	out.class = connectors.Classify(out.err)
+	a.view.setLockFinders(nil)
 	if out.isFailure() {
-		a.view.noteFailure()
+		out.cause, out.retryConnected = a.node.cfg.Registry.Diagnose(out.err), a.retry.isRetry && !a.couldNotConnect && !out.progressed
+		a.view.noteFailure(out.cause)
 	}
 
 	if out.class == connectors.ClassFenced && a.owned != nil {
@@ -318,7 +327,7 @@ func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, starte
 
 	hook.At("run.claimed")
 	if err := a.openWriters(opening, rt, legs, &claim); err != nil {
-		return err
+		return cause.At(cause.Output, err)
 	}
 
 	hasPromise := slices.ContainsFunc(legs, func(leg *openLeg) bool { return len(leg.claim.Record.Intents) > 0 })
@@ -351,7 +360,7 @@ func (a *attempt) openRun(ctx context.Context, rt *runtime, legs []*openLeg, run
 	}
 
 	if run.Middlewares, err = rt.openChains(ctx, run.Claim); err != nil {
-		return err
+		return cause.At(cause.Step, err)
 	}
 
 	if rt.output == nil {
@@ -365,7 +374,7 @@ func (a *attempt) openRun(ctx context.Context, rt *runtime, legs []*openLeg, run
 	if run.Reader, err = a.node.cfg.Registry.OpenReader(ctx, rt.spec, rt.source, run.Claim); err != nil {
 		run.Output.Close()
 		closeChains(run.Middlewares)
-		return fmt.Errorf("open source: %w", err)
+		return cause.At(cause.Input, fmt.Errorf("open source: %w", err))
 	}
 
 	if _, ok := connectors.As[checkpointedReader](run.Reader); ok {
@@ -470,7 +479,11 @@ func (a *attempt) runPipeline(ctx context.Context, rt *runtime, cfg pipeline.Con
 		out.inputEnded = !out.promisesKept && cfg.Claim.Spec.ExitOnEmpty && !a.draining()
 	}
 
-	return err
+	if _, isDirect := cfg.Writer.(connectors.DirectWriter); isDirect {
+		return err // it also reads
+	}
+
+	return cause.At(cause.Output, err) // the pipeline has marked the errors of all other parts
 }
 
 // measureProgress returns a number that grows while a partition makes progress. Each run of a queue
@@ -560,7 +573,9 @@ func (a *attempt) newRejecter(spec *route.Spec) func(context.Context, connectors
 	var dropped int64
 	return func(_ context.Context, bad connectors.BadRecord) error {
 		if spec.OnError != route.OnErrorDrop {
-			return &connectors.Error{Class: connectors.ClassData, Err: fmt.Errorf("%s: %w", bad.Place, bad.Err),
+			place, _, _ := strings.Cut(bad.Place, ", ")
+			refused := cause.Mark(fmt.Errorf("%s: %w", bad.Place, bad.Err), cause.Cause{Kind: cause.BadRecord, Place: place})
+			return &connectors.Error{Class: connectors.ClassData, Err: refused,
 				Hint: "send bad records to a dlq, or skip them with on_error: drop; in a copy, --dlq FILE or --on-error drop"}
 		}
 

@@ -9,6 +9,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/once"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -20,7 +21,8 @@ func (a *attempt) claimRecords(ctx context.Context, rt *runtime, legs []*openLeg
 	}
 
 	options := claimOptions{identify: func(ctx context.Context, recorded string) (string, error) {
-		return rt.source.Identify(ctx, claim.Partition, recorded)
+		identity, err := rt.source.Identify(ctx, claim.Partition, recorded)
+		return identity, cause.At(cause.Input, err)
 	}}
 	if rt.output == nil {
 		options.session = legs[0].prepared.Session()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -88,18 +89,21 @@ func (a *attempt) claimGeneration(ctx context.Context, c *claimedRun, gate func(
 
 // connect connects to the systems of a generation. It doesn't disturb the owner of the partition.
 func (a *attempt) connect(ctx context.Context, c *claimedRun, generation uint64, spec *route.Spec) (err error) {
+	defer func() { a.couldNotConnect = err != nil && generation == a.route.Generation }()
+
 	if c.rt, c.release, err = a.node.runtimes.acquire(ctx, a.route.UID, generation, spec); err != nil {
 		return err
 	}
 
 	a.view.setGuarantee(string(c.rt.inference.Guarantee))
+	a.view.setLockFinders(c.rt)
 	if c.legs, err = prepareLegs(ctx, c.rt, connectorPartition(a.want.Partition)); err != nil {
-		return err
+		return cause.At(cause.Output, err)
 	}
 
 	if source, ok := connectors.As[connectors.Connector](c.rt.source); ok {
 		if err := source.Connect(ctx); err != nil {
-			return fmt.Errorf("connect source: %w", err)
+			return cause.At(cause.Input, fmt.Errorf("connect source: %w", err))
 		}
 	}
 
@@ -113,12 +117,12 @@ func (a *attempt) claimFor(ctx context.Context, c *claimedRun, generation uint64
 	}
 
 	if err := a.node.cfg.Registry.CheckLoad(ctx, spec, c.rt.source); err != nil {
-		return err
+		return cause.At(cause.Input, err)
 	}
 
 	c.claim = a.newClaim(connectors.LegOut, connectorPartition(a.want.Partition), spec, gate)
 	c.claim.Generation = generation
-	return a.claimRecords(ctx, c.rt, c.legs, &c.claim)
+	return cause.At(c.rt.storeSide(), a.claimRecords(ctx, c.rt, c.legs, &c.claim))
 }
 
 // finishOlderPromise changes the run to an older generation, if that has promised a part.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -391,5 +392,14 @@ func (l *legRuntime) describeError(err error) error {
 		return err
 	}
 
-	return fmt.Errorf("output %s: %w", l.Name, err)
+	return cause.Mark(fmt.Errorf("output %s: %w", l.Name, err), cause.Cause{Leg: l.Name})
+}
+
+// shownName returns the name of the leg, or "" if it is the only output.
+func (l *legRuntime) shownName() string {
+	if l.Through == nil {
+		return ""
+	}
+
+	return l.Name
 }

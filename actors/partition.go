@@ -225,7 +225,11 @@ func (a *partitionActor) handleEnd(out outcome) {
 		a.watchLease()
 	default:
 		a.handleFailure(out)
-		a.watchSecrets(out.secrets)
+		if a.run.attempt == nil {
+			ctx := a.newContext()
+			a.watchSecrets(ctx, out.secrets)
+			a.watchRepair(ctx, out)
+		}
 	}
 }
 

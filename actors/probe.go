@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -71,5 +72,5 @@ func (a *attempt) probeStore(ctx context.Context, rt *runtime) error {
 		return nil
 	}
 
-	return err
+	return cause.At(rt.storeSide(), err)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -197,14 +198,14 @@ func (b *runtimeBuilder) openRoute(ctx context.Context) (err error) {
 	rt, registry, env := b.rt, b.cfg.Registry, b.cfg.Env
 	source, err := registry.Source(rt.spec, env)
 	if rt.source, err = keep(b, source, err); err != nil {
-		return err
+		return cause.At(cause.Input, err)
 	}
 
 	dlq := rt.spec.DeadLetters()
 	for _, side := range [][]route.Middleware{rt.spec.Input.Middlewares, rt.spec.Output.Middlewares} {
 		stages, err := b.openStages(side, dlq)
 		if err != nil {
-			return err
+			return cause.At(cause.Step, err)
 		}
 
 		rt.stages = append(rt.stages, stages...)
@@ -221,7 +222,7 @@ func (b *runtimeBuilder) openRoute(ctx context.Context) (err error) {
 		leg := &legRuntime{OutputLeg: output, writePolicy: registry.WritePolicy(rt.spec, output), isOrdered: output.IsOrdered(rt.spec, registry)}
 		sink, err := registry.Sink(rt.spec, output, env)
 		if leg.sink, err = keep(b, sink, err); err != nil {
-			return err
+			return cause.Mark(err, cause.Cause{Side: cause.Output, Leg: leg.shownName()})
 		}
 
 		if leg.deadLetters, err = b.openDeadLetters(leg.DeadLetters()); err != nil {
@@ -233,7 +234,7 @@ func (b *runtimeBuilder) openRoute(ctx context.Context) (err error) {
 	}
 
 	if err := b.openStores(ctx); err != nil {
-		return fmt.Errorf("open checkpoint store: %w", err)
+		return cause.At(cause.Store, fmt.Errorf("open checkpoint store: %w", err))
 	}
 
 	if outputs[0].Through != nil {
@@ -259,7 +260,7 @@ func (b *runtimeBuilder) openStores(ctx context.Context) (err error) {
 		leg.store = rt.store
 		if tx, ok := leg.sink.(connectors.TxSink); ok {
 			if leg.store, err = tx.Store(ctx); err != nil {
-				return err
+				return cause.Mark(err, cause.Cause{Side: cause.Output, Leg: leg.shownName()})
 			}
 
 			rt.stores = append(rt.stores, leg.store)
@@ -271,6 +272,15 @@ func (b *runtimeBuilder) openStores(ctx context.Context) (err error) {
 	}
 
 	return nil
+}
+
+// storeSide returns the part of the route that keeps its record.
+func (rt *runtime) storeSide() cause.Side {
+	if _, isOwnStore := rt.legs[0].sink.(connectors.TxSink); isOwnStore && rt.output == nil {
+		return cause.Output
+	}
+
+	return cause.Store
 }
 
 // openBranch opens a part of a composed output. through lists the outputs above it.
@@ -407,7 +417,7 @@ func (b *runtimeBuilder) openDeadLetters(e *route.Endpoint) (deadLetterSink, err
 
 	sink, err := b.cfg.Registry.DeadLetterSink(*e, b.rt.spec, b.cfg.Env)
 	if sink, err = keep(b, sink, err); err != nil {
-		return deadLetterSink{}, fmt.Errorf("dlq: %w", err)
+		return deadLetterSink{}, cause.At(cause.DeadLetters, fmt.Errorf("dlq: %w", err))
 	}
 
 	stages, err := b.openStages(e.Middlewares, nil)

@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"context"
 	"time"
 
 	"github.com/mqbridge/mqb/internal/wait"
@@ -13,13 +14,13 @@ const secretsInterval = time.Second
 // watchSecrets ends the pause after a failure when a secret of the route has changed. So a partition
 // whose login failed doesn't stay in quarantine although the new password is there. used is the version
 // that the failed attempt had.
-func (a *partitionActor) watchSecrets(used route.SecretsVersion) {
+func (a *partitionActor) watchSecrets(ctx context.Context, used route.SecretsVersion) {
 	spec := a.route.Spec
-	if a.run.attempt != nil || !spec.HasSecretReferences() {
+	if !spec.HasSecretReferences() {
 		return
 	}
 
-	ctx, wakeup, e, self, log := a.newContext(), a.wakeup, a.node.engine, a.self, a.log
+	wakeup, e, self, log := a.wakeup, a.node.engine, a.self, a.log
 	go func() {
 		for range wait.Poll(ctx, secretsInterval) {
 			if current := spec.SecretsVersion(); current != used && current != (route.SecretsVersion{}) {

@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
 )
@@ -25,9 +27,10 @@ const (
 // owners. Its zero value is a partition that works.
 type failureSeries struct {
 	since    time.Time
-	epoch    uint64   // at since
-	progress int64    // of the partition, at the last error
-	reported []string // gists of its events
+	epoch    uint64      // at since
+	progress int64       // of the partition, at the last error
+	reported []string    // gists of its events
+	cause    cause.Cause // of the last error
 	// calmSince is when the current run started or last had an obstacle. It is zero between runs.
 	calmSince time.Time
 }
@@ -51,6 +54,7 @@ func (v *partitionView) setOwned(owned lease.Owned) {
 
 	if v.epoch == 0 && !owned.Totals.FailingSince.IsZero() {
 		v.failure.since, v.failure.epoch, v.failure.progress = owned.Totals.FailingSince, owned.Totals.FailingEpoch, v.progress()
+		v.failure.cause = owned.Totals.Cause
 	}
 
 	// After a lost lease, this node may know more than it could save. Each of the two counts is a lower bound.
@@ -79,28 +83,37 @@ func (v *partitionView) lastRun() (run lease.Owned, ok bool) {
 	run = *v.owned
 	run.Totals = lease.Totals{Written: v.writtenElsewhere + v.stats.Written.Load(), DeadLettered: v.lettersElsewhere + v.stats.DeadLettered.Load()}
 	if since := v.failingSince(); !since.IsZero() {
-		run.Totals.FailingSince, run.Totals.FailingEpoch = since, v.failure.epoch
+		run.Totals.FailingSince, run.Totals.FailingEpoch, run.Totals.Cause = since, v.failure.epoch, v.failure.cause
 	}
 
 	return run, true
 }
 
 // noteFailure starts or continues a failure after an attempt has ended with an error.
-func (v *partitionView) noteFailure() {
+func (v *partitionView) noteFailure(why cause.Cause) {
+	v.mu.Lock()
+	waited := v.waits.seen // the error may have ended a long call
+	v.mu.Unlock()
 	v.checkFailure()
 
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.continueFailure()
+	v.continueFailure(why, waited)
 	v.failure.calmSince = time.Time{}
 }
 
-// continueFailure needs v.mu.
-func (v *partitionView) continueFailure() {
+// continueFailure notes an error. waited is the start of the late call that led to it, or zero. It needs v.mu.
+func (v *partitionView) continueFailure(why cause.Cause, waited time.Time) {
 	if v.failure.since.IsZero() {
-		v.failure.since, v.failure.epoch = time.Now(), v.epoch
+		v.failure.since, v.failure.epoch = cmp.Or(waited, time.Now()), v.epoch
 	}
 
+	// A server that gives up on a lock doesn't say who has it.
+	if was := v.failure.cause; why.Kind == cause.Locked && was.Kind == why.Kind && was.Side == why.Side && was.Leg == why.Leg {
+		why = why.Or(was)
+	}
+
+	v.failure.cause = why
 	v.failure.progress = v.progress()
 }
 
@@ -111,9 +124,10 @@ func (v *partitionView) checkFailure() {
 	failure, epoch := v.failure, v.epoch
 	isRunning := !failure.calmSince.IsZero()
 	hasRecovered := false
-	switch {
-	case isRunning && v.obstacle() != nil:
-		v.continueFailure()
+	v.checkWaits()
+	switch obstacle := v.obstacle(); {
+	case isRunning && obstacle != nil:
+		v.continueFailure(v.node.cfg.Registry.Diagnose(obstacle), v.waits.seen)
 		v.failure.calmSince = time.Now()
 	case failure.since.IsZero():
 	case v.progress() > failure.progress, isRunning && (v.state == lease.StateDone || time.Since(failure.calmSince) >= recoveredAfter):

@@ -3,6 +3,7 @@ package actors
 import (
 	"testing"
 
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -11,7 +12,7 @@ func TestNewRouteWithAnOldNameStartsWithoutTotals(t *testing.T) {
 	view.setOwned(lease.Owned{RouteUID: "old", Epoch: 5, Totals: lease.Totals{Written: 100, DeadLettered: 7}})
 	view.stats.Written.Add(10)
 	view.stats.DeadLettered.Add(1)
-	view.noteFailure()
+	view.noteFailure(cause.Cause{Kind: cause.Full})
 	if run, _ := view.lastRun(); run.Totals.Written != 110 || run.Totals.DeadLettered != 8 || run.Totals.FailingSince.IsZero() {
 		t.Errorf("the old route: %+v", run.Totals)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 )
@@ -39,6 +40,7 @@ type partitionView struct {
 	writtenElsewhere int64        // by earlier owners
 	lettersElsewhere int64
 	failure          failureSeries
+	waits            waitState
 }
 
 // legView is the readable state of a leg. stats counts over all its runs.
@@ -182,6 +184,13 @@ func (v *partitionView) status() lease.PartitionStatus {
 		status.Error = obstacle.Error()
 	}
 
+	// A slow read may be a large query, so only a lock counts there.
+	if !status.FailingSince.IsZero() {
+		status.Cause = v.failure.cause
+	} else if late, since := v.lateCall(); late.Side != cause.Input {
+		status.Cause, status.WaitingSince = late, since
+	}
+
 	return status
 }
 
@@ -191,9 +200,9 @@ func (v *partitionView) obstacle() error {
 		return nil
 	}
 
-	obstacle := v.stats.Obstacle()
+	obstacle := cmp.Or(v.lockError(), v.stats.Obstacle())
 	for _, leg := range v.legs {
-		obstacle = cmp.Or(obstacle, leg.stats.Obstacle())
+		obstacle = cmp.Or(obstacle, cause.Mark(leg.stats.Obstacle(), cause.Cause{Leg: leg.name}))
 	}
 
 	return obstacle

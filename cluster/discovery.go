@@ -18,6 +18,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
@@ -286,6 +287,7 @@ func (d *discovery) recordResult(lister *lister, err error, next time.Duration) 
 	now := lease.RouteStatus{}
 	if err != nil {
 		now = lease.RouteStatus{Route: lister.target.name, Error: "list partitions: " + err.Error(), Since: was.Since, NextTry: time.Now().Add(next)}
+		now.Cause = d.registry.Diagnose(cause.At(cause.Input, err))
 		if was.Error == "" {
 			now.Since = time.Now()
 		}

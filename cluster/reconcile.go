@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/plan"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
@@ -62,9 +63,9 @@ func (n *Node) runnableRoutes(tables *tables) map[string]actors.Route {
 		switch {
 		case lacksType(decoded.err):
 			reason := "this node lacks a type of the route, so only nodes with a program that has it can run the route: "
-			failed[name] = lease.RouteStatus{Route: name, Error: readSpecPrefix + reason + decoded.err.Error(), Since: time.Now()}
+			failed[name] = lease.RouteStatus{Route: name, Error: readSpecPrefix + reason + decoded.err.Error(), Since: time.Now(), Cause: cause.Cause{Kind: cause.Invalid}}
 		case decoded.err != nil:
-			failed[name] = lease.RouteStatus{Route: name, Error: readSpecPrefix + decoded.err.Error(), Since: time.Now()}
+			failed[name] = lease.RouteStatus{Route: name, Error: readSpecPrefix + decoded.err.Error(), Since: time.Now(), Cause: cause.Cause{Kind: cause.Invalid}}
 		case !row.value.Paused && decoded.spec.Enabled:
 			out[name] = actors.Route{Route: row.value, Name: name, Rev: row.ModRevision, Spec: decoded.spec, Older: decoded.older}
 		}

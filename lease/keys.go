@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/mqbridge/mqb/internal/cause"
 )
 
 // Keys returns the keys of one cluster in the coordinator. Names of routes, partitions
@@ -344,6 +346,10 @@ type PartitionStatus struct {
 	Counters  Counters  `json:"counters"`
 	// FailingSince is when the partition began to fail, also on another node; zero if it works.
 	FailingSince time.Time `json:"failing_since,omitzero"`
+	// Cause says why the partition fails or waits. It stays during retries.
+	Cause cause.Cause `json:"cause,omitzero"`
+	// WaitingSince is the start of a call that is late, but hasn't failed.
+	WaitingSince time.Time `json:"waiting_since,omitzero"`
 	// Legs are the outputs of a route that has several.
 	Legs []LegStatus `json:"legs,omitempty"`
 	// RouteRevision is the revision of the route for which the partition is done or waits for a
@@ -366,10 +372,11 @@ type LegStatus struct {
 
 // RouteStatus reports that a node cannot read a route's spec or list its partitions.
 type RouteStatus struct {
-	Route   string    `json:"route"`
-	Error   string    `json:"error"`
-	Since   time.Time `json:"since"`
-	NextTry time.Time `json:"next_try,omitzero"`
+	Route   string      `json:"route"`
+	Error   string      `json:"error"`
+	Since   time.Time   `json:"since"`
+	NextTry time.Time   `json:"next_try,omitzero"`
+	Cause   cause.Cause `json:"cause,omitzero"`
 }
 
 // Listing is the result of listing the partitions of one generation of a route.

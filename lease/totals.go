@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/mqbridge/mqb/internal/cause"
 )
 
 // AllTotals is the prefix of all Totals, or of those of one route's uid.
@@ -27,10 +29,13 @@ type Totals struct {
 	FailingSince time.Time `json:"failing_since,omitzero"`
 	// FailingEpoch is the epoch at FailingSince.
 	FailingEpoch uint64 `json:"failing_epoch,omitempty"`
+	// Cause says why it fails, for the time between two owners.
+	Cause cause.Cause `json:"cause,omitzero"`
 }
 
 func (t Totals) isEqual(other Totals) bool {
-	return t.Written == other.Written && t.DeadLettered == other.DeadLettered && t.FailingSince.Equal(other.FailingSince) && t.FailingEpoch == other.FailingEpoch
+	return t.Written == other.Written && t.DeadLettered == other.DeadLettered && t.FailingSince.Equal(other.FailingSince) && t.FailingEpoch == other.FailingEpoch &&
+		t.Cause == other.Cause
 }
 
 // savedRun is what the coordinator knows about a run, besides its owner.

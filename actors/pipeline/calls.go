@@ -93,6 +93,7 @@ func (r *run) serveCalls(ctx context.Context, server connectors.CallServer, clos
 	d := &directCalls{run: r, output: r.directOutput(), legs: map[*Leg]*refuser{}, answers: map[*Leg]bool{},
 		copies: message.NewPool(message.NewBudget(math.MaxInt64), 4<<10)}
 	d.copies.SetReadAhead(idleCopies)
+	d.branchStats.route = r.Stats
 	d.output.walk(func(b *Branch) {
 		if leg := b.Leg; leg != nil {
 			d.legs[leg] = &refuser{Claim: &leg.Claim, Stats: leg.Stats, DeadLetters: leg.DeadLetters}

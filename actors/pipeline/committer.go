@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/message"
 )
@@ -141,13 +142,16 @@ func (c *checkpointState) commit(ctx context.Context, next checkpoint.Record) er
 	// The process can be paused for any time between the gate check above and the
 	// write below. Only the comparison inside the write fences a stale owner.
 	hook.At("commit.before-write")
-	rec, err := checkpoint.Commit(ctx, c.out.Store, c.out.Claim.Key, c.stored, next)
-	if err != nil && isTransient(err) {
-		rec, err = c.retryCommit(ctx, next, rec, err)
-	}
+	rec, err := watched(&c.out.Stats.watches.store, func() (checkpoint.Record, error) {
+		rec, err := checkpoint.Commit(ctx, c.out.Store, c.out.Claim.Key, c.stored, next)
+		if err != nil && isTransient(err) {
+			return c.retryCommit(ctx, next, rec, err)
+		}
 
+		return rec, err
+	})
 	if err != nil {
-		return err
+		return cause.At(cause.Store, err)
 	}
 
 	c.stored = rec

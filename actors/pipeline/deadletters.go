@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/letter"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -136,7 +137,9 @@ func (d *DeadLetters) processLetters(ctx context.Context, claim *connectors.Clai
 }
 
 // write returns when the letters are as durable as the dlq makes them.
-func (d *DeadLetters) write(ctx context.Context, claim *connectors.Claim, letters []deadLetter) error {
+func (d *DeadLetters) write(ctx context.Context, claim *connectors.Claim, letters []deadLetter) (err error) {
+	defer func() { err = cause.At(cause.DeadLetters, err) }()
+
 	if d.writer == nil {
 		writer, err := d.Open(ctx)
 		if err != nil {
@@ -240,7 +243,7 @@ func (c *checkpointState) writeDeadLetters(ctx context.Context, p *pendingLetter
 		return err
 	}
 
-	if err := c.out.DeadLetters.write(ctx, c.out.Claim, p.letters); err != nil {
+	if err := watchedCall(&c.out.Stats.watches.deadLetters, func() error { return c.out.DeadLetters.write(ctx, c.out.Claim, p.letters) }); err != nil {
 		return err
 	}
 

@@ -185,7 +185,7 @@ func (c *deferredCommitter) commitFirstState(ctx context.Context) error {
 		return nil
 	}
 
-	state, err := c.statefulWriter.State(ctx)
+	state, err := c.syncState(ctx)
 	if err != nil || bytes.Equal(state, c.record.stored.SinkState) {
 		return err
 	}
@@ -195,6 +195,10 @@ func (c *deferredCommitter) commitFirstState(ctx context.Context) error {
 	started := time.Now()
 	defer c.out.Stats.AddFenceWait(started)
 	return c.record.commit(ctx, next)
+}
+
+func (c *deferredCommitter) syncState(ctx context.Context) ([]byte, error) {
+	return watched(&c.out.Stats.watches.output, func() ([]byte, error) { return c.statefulWriter.State(ctx) })
 }
 
 // writeRows writes batch and applies on_error to the rows that the sink refuses. stop
@@ -333,7 +337,7 @@ func (c *deferredCommitter) commit(ctx context.Context) error {
 	var state []byte
 	if c.statefulWriter != nil && c.hasWritten {
 		var err error
-		if state, err = c.statefulWriter.State(ctx); err != nil {
+		if state, err = c.syncState(ctx); err != nil {
 			return err
 		}
 

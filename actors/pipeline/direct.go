@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -44,7 +45,7 @@ func (r *run) runDirect(ctx context.Context, writer connectors.DirectWriter) err
 	group, running := errgroup.WithContext(running)
 	group.Go(r.recoverPanic(func() error {
 		defer stop()
-		return writer.Run(running, committed)
+		return writer.Run(cause.WithWatch(running, &r.Stats.watches.output), committed)
 	}))
 	group.Go(func() error {
 		for range wait.Ticks(running, r.Claim.Spec.CheckpointInterval) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -69,7 +70,7 @@ func (l *legRun) describeError(err error) error {
 		return nil
 	}
 
-	return fmt.Errorf("output %s: %w", l.Name, err)
+	return cause.Mark(fmt.Errorf("output %s: %w", l.Name, err), cause.Cause{Leg: l.Name})
 }
 
 // send passes a batch to the leg, unless it ends before the leg's position.
@@ -92,6 +93,7 @@ func (l *legRun) send(ctx context.Context, it item) error {
 // has written, so that the next run doesn't repeat it.
 func (l *legRun) writeLoop(ctx context.Context, otherFailed <-chan struct{}) error {
 	defer l.committer.finish()
+	defer l.Stats.watches.reset()
 	for {
 		select {
 		case it, ok := <-l.items:

@@ -104,7 +104,7 @@ func (c *legsCommitter) openBranch(b *Branch, depth int) (err error) {
 	}
 
 	b.unmatched = &c.run.Stats.Unmatched
-	r := c.refuserAt(b, &c.run.Claim, &Stats{}, cmp.Or(b.DeadLetters, c.run.DeadLetters))
+	r := c.refuserAt(b, &c.run.Claim, &Stats{route: c.run.Stats}, cmp.Or(b.DeadLetters, c.run.DeadLetters))
 	if b.refusals, err = c.openRefusals(branchScope(b, depth), &r); err != nil {
 		return err
 	}

@@ -35,7 +35,8 @@ func (c *txCommitter) commitLoad(ctx context.Context) error {
 	next := c.record.stored
 	next.Position, next.Verdicts = c.load.end, c.record.verdictsAfter(c.load.end)
 	next.Version++
-	if err := c.load.writer.CommitLoad(ctx, connectors.Swap{Key: c.out.Claim.Key, Expected: c.record.stored.Version, Record: next}); err != nil {
+	swap := connectors.Swap{Key: c.out.Claim.Key, Expected: c.record.stored.Version, Record: next}
+	if err := watchedCall(&c.out.Stats.watches.output, func() error { return c.load.writer.CommitLoad(ctx, swap) }); err != nil {
 		return err
 	}
 

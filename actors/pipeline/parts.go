@@ -111,7 +111,7 @@ func (c *partCommitter) takeBatch(ctx context.Context, batch *message.Batch, let
 	for i := 0; i < batch.Len(); {
 		j, seal := c.findPartEnd(batch, i)
 		if j > i {
-			err := c.writer.Stage(ctx, batch, i, j)
+			err := watchedCall(&c.out.Stats.watches.output, func() error { return c.writer.Stage(ctx, batch, i, j) })
 			var rows *connectors.RowsError
 			switch {
 			case errors.As(err, &rows):
@@ -318,7 +318,7 @@ func (c *partCommitter) sealPart(ctx context.Context, flushed chan struct{}) err
 	c.sealTimer.stop()
 	part := sealedPart{end: c.end, deadLetters: c.deadLetters, flushed: flushed}
 	if in := c.inherited; in != nil {
-		got, err := c.writer.Seal(ctx, in.From, in.End, in.Name)
+		got, err := watched(&c.out.Stats.watches.output, func() (checkpoint.Intent, error) { return c.writer.Seal(ctx, in.From, in.End, in.Name) })
 		if err != nil {
 			return err
 		}
@@ -380,7 +380,7 @@ func (c *partCommitter) promiseOpenPart(ctx context.Context) (*checkpoint.Intent
 	}
 
 	schema := c.sets.schema()
-	in, err := c.writer.Seal(ctx, from, end, "")
+	in, err := watched(&c.out.Stats.watches.output, func() (checkpoint.Intent, error) { return c.writer.Seal(ctx, from, end, "") })
 	in.From, in.End, in.Schema = c.from, c.end, c.sets.schemaSince(schema)
 	in.Generation = c.out.Claim.Generation
 	return &in, err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -113,6 +114,7 @@ type run struct {
 func Run(ctx context.Context, cfg Config) error {
 	r := &run{Config: cfg, settler: settler{wake: make(chan struct{}, 1), isPrompt: cfg.Prompt, failures: &cfg.Stats.settlements}, ends: endTracker{notify: cfg.OnEnd}}
 	defer r.settler.failures.note(nil) // the next run has other messages to acknowledge
+	defer cfg.Stats.watches.reset()
 	r.out, r.settler.settle = r.newOutputRun(), r.settle
 
 	closeWriter := sync.OnceFunc(func() {
@@ -311,7 +313,7 @@ func (r *run) sendItem(ctx context.Context, out chan<- item, it item) error {
 // before it, so that those are committed first (invariant 12).
 func (r *run) readLoop(ctx context.Context, out chan<- item) error {
 	defer close(out)
-	readCtx, stop := r.stopOnDrain(ctx)
+	readCtx, stop := r.stopOnDrain(cause.WithWatch(ctx, &r.Stats.watches.input))
 	defer stop()
 	ended := false
 	for {
@@ -357,7 +359,7 @@ func (r *run) readLoop(ctx context.Context, out chan<- item) error {
 			_ = wait.Sleep(readCtx, growthPoll)
 		case readCtx.Err() != nil: // handled at the start of the loop
 		default:
-			return r.sendItem(ctx, out, item{err: err})
+			return r.sendItem(ctx, out, item{err: cause.At(cause.Input, err)})
 		}
 	}
 }

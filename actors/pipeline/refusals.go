@@ -105,7 +105,7 @@ func (c *legsCommitter) storeLetters(ctx context.Context, log *refusalLog, lette
 		return err
 	}
 
-	if err := log.refuser.DeadLetters.write(ctx, &c.run.Claim, letters); err != nil {
+	if err := watchedCall(&c.run.Stats.watches.deadLetters, func() error { return log.refuser.DeadLetters.write(ctx, &c.run.Claim, letters) }); err != nil {
 		return err
 	}
 

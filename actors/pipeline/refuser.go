@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/internal/typed/registry/wire"
 	"github.com/mqbridge/mqb/message"
@@ -87,7 +88,7 @@ func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middlew
 	}
 
 	r.entries.Counts.End.addIn(it.batch.Len())
-	return stop
+	return cause.At(cause.Step, stop)
 }
 
 // haltBatch counts what a middleware has cut off a batch. The letters of those records go back with

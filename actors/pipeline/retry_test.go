@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -441,7 +442,7 @@ func TestAWriteThatHangsIsAnObstacleUntilItEnds(t *testing.T) {
 		l := w.claim(plain)
 		var early, late error
 		hang := sync.OnceFunc(func() {
-			time.Sleep(hangLimit - time.Second)
+			time.Sleep(cause.HangsAfter - time.Second)
 			early = l.stats.Obstacle()
 			time.Sleep(2 * time.Second)
 			late = l.stats.Obstacle()

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 )
@@ -39,9 +39,9 @@ type Stats struct {
 
 	writes, settlements failureStreak
 	hasSeenEncoded      atomic.Bool // see warnEncoded
-
-	writeMu      sync.Mutex
-	writingSince time.Time // zero between writes
+	watches             watches
+	// route is set for the counts of a branch, which nobody reads. It notices the late requests of the branch.
+	route *Stats
 }
 
 // failureStreak remembers calls that fail in a row.
@@ -90,32 +90,15 @@ func (f *failureStreak) lastError(isWaiting bool) error {
 	return nil
 }
 
-// hangLimit is how long a write may take before it is reported.
-const hangLimit = time.Minute
-
-var errWriteHangs = errors.New("the output has not answered a write for over a minute (check that it runs, and that nothing locks or fills it)")
-
-func (s *Stats) setWritingSince(since time.Time) {
-	s.writeMu.Lock()
-	defer s.writeMu.Unlock()
-	s.writingSince = since
-}
-
-func (s *Stats) isWriteHanging() bool {
-	s.writeMu.Lock()
-	defer s.writeMu.Unlock()
-	return !s.writingSince.IsZero() && time.Since(s.writingSince) > hangLimit
-}
-
 // startWrite notes a call of the output. Its result is for finishWrite.
 func (s *Stats) startWrite() time.Time {
-	s.setWritingSince(time.Now())
+	s.writeWatch().Begin()
 	return s.Output.startCall()
 }
 
 // finishWrite notes the result of a write. An output that refuses only bad records works.
 func (s *Stats) finishWrite(began time.Time, rows int, err error, whole bool) {
-	s.setWritingSince(time.Time{})
+	s.writeWatch().End()
 	s.Output.finishCall(began, rows, err, whole)
 	if refused, ok := errors.AsType[*connectors.RowsError](err); ok {
 		err = nil
@@ -138,7 +121,7 @@ func (s *Stats) Obstacle() error {
 		err = errWriteHangs
 	}
 
-	return cmp.Or(err, s.settlements.lastError(true))
+	return cmp.Or(cause.At(cause.Output, err), cause.Mark(s.settlements.lastError(true), cause.Cause{Kind: cause.Unacknowledged, Side: cause.Input}))
 }
 
 // Counters returns a snapshot for a status report.

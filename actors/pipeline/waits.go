@@ -1,0 +1,57 @@
+package pipeline
+
+import (
+	"cmp"
+	"errors"
+	"time"
+
+	"github.com/mqbridge/mqb/internal/cause"
+)
+
+var errWriteHangs = cause.Mark(errors.New("the output has not answered a write for over a minute (check that it runs, and that nothing locks or fills it)"),
+	cause.Cause{Kind: cause.Waiting})
+
+// watches notice the calls of a run that get no answer.
+type watches struct{ input, output, deadLetters, store cause.Watch }
+
+func (w *watches) reset() {
+	for _, watch := range []*cause.Watch{&w.input, &w.output, &w.deadLetters, &w.store} {
+		watch.Reset()
+	}
+}
+
+// LateCall returns which part of the route has left a call without an answer, and since when. The time is zero if
+// no call is late. The input comes last, since it may wait for the others.
+func (s *Stats) LateCall() (cause.Side, time.Time) {
+	for _, part := range []struct {
+		side  cause.Side
+		watch *cause.Watch
+	}{{cause.Output, &s.watches.output}, {cause.DeadLetters, &s.watches.deadLetters}, {cause.Store, &s.watches.store}, {cause.Input, &s.watches.input}} {
+		if since := part.watch.Late(); !since.IsZero() {
+			return part.side, since
+		}
+	}
+
+	return "", time.Time{}
+}
+
+func (s *Stats) writeWatch() *cause.Watch { return &cmp.Or(s.route, s).watches.output }
+
+func (s *Stats) isWriteHanging() bool {
+	since := s.watches.output.Late()
+	return !since.IsZero() && time.Since(since) > cause.HangsAfter
+}
+
+// watched makes a call while a Watch looks at it.
+func watched[T any](watch *cause.Watch, call func() (T, error)) (T, error) {
+	watch.Begin()
+	defer watch.End()
+	return call()
+}
+
+// watchedCall is watched for a call without a result.
+func watchedCall(watch *cause.Watch, call func() error) error {
+	watch.Begin()
+	defer watch.End()
+	return call()
+}

@@ -1,0 +1,150 @@
+package actors
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
+)
+
+// lockFinder is a source or a sink that can ask its server why the route's calls wait.
+type lockFinder interface {
+	// FindLock returns a cause of the kind Locked, or none. It must not disturb the call that waits.
+	FindLock(ctx context.Context) (cause.Cause, error)
+}
+
+// The server is asked at lockInterval. The question may have to wait for a connection that a locked call holds.
+const lockInterval, lockTimeout = 5 * time.Second, 15 * time.Second
+
+// routePart is the input or an output.
+type routePart struct {
+	side cause.Side
+	leg  string
+}
+
+// waitState is what a partitionView knows about calls without an answer.
+type waitState struct {
+	finders map[routePart]lockFinder // nil between attempts
+	// seen is the start of the call that was late at the last look, or zero.
+	seen time.Time
+	// lock is the last answer of a finder, to a question that was asked at askedAt.
+	lock    cause.Cause
+	askedAt time.Time
+	nextAsk time.Time
+}
+
+// setLockFinders tells the view whom to ask about locks. rt is nil when the attempt has ended.
+func (v *partitionView) setLockFinders(rt *runtime) {
+	var finders map[routePart]lockFinder
+	add := func(part routePart, component any) {
+		if finder, ok := connectors.As[lockFinder](component); ok {
+			if finders == nil {
+				finders = map[routePart]lockFinder{}
+			}
+
+			finders[part] = finder
+		}
+	}
+
+	if rt != nil {
+		add(routePart{side: cause.Input}, rt.source)
+		for _, leg := range rt.legs {
+			add(routePart{cause.Output, leg.shownName()}, leg.sink)
+		}
+	}
+
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.waits.finders = finders
+}
+
+// lateCall describes the call that has been without an answer since a time, which is zero if there is none.
+// It needs v.mu.
+func (v *partitionView) lateCall() (late cause.Cause, since time.Time) {
+	late.Side, since = v.stats.LateCall()
+	for _, leg := range v.legs {
+		if side, began := leg.stats.LateCall(); !began.IsZero() {
+			late.Side, late.Leg, since = side, leg.name, began
+			break
+		}
+	}
+
+	if since.IsZero() {
+		return cause.Cause{}, since
+	}
+
+	if lock := v.waits.lock; lock.Side == late.Side && lock.Leg == late.Leg && v.waits.askedAt.After(since) {
+		return lock, since
+	}
+
+	late.Kind = cause.Waiting
+	return late, since
+}
+
+// checkWaits asks the server for the lock if a call is late, or if retries keep meeting a lock. It needs v.mu.
+func (v *partitionView) checkWaits() {
+	var late cause.Cause
+	if late, v.waits.seen = v.lateCall(); v.waits.seen.IsZero() {
+		if late = v.failure.cause; late.Kind != cause.Locked || v.failingSince().IsZero() {
+			return
+		}
+	}
+
+	part := routePart{late.Side, late.Leg}
+	if finder, now := v.waits.finders[part], time.Now(); finder != nil && now.After(v.waits.nextAsk) {
+		v.waits.nextAsk = now.Add(lockTimeout)
+		go v.askForLock(finder, part)
+	}
+}
+
+func (v *partitionView) askForLock(finder lockFinder, part routePart) {
+	ctx, cancel := context.WithTimeout(v.node.ctx, lockTimeout)
+	defer cancel()
+
+	asked := time.Now()
+	lock, err := finder.FindLock(ctx)
+	if err != nil {
+		v.node.cfg.Log.Debug("cannot look for locks", "route", v.key.route, "error", err)
+	}
+
+	v.mu.Lock()
+	defer v.node.changed.Notify()
+	defer v.mu.Unlock()
+
+	v.waits.nextAsk = time.Now().Add(lockInterval)
+	if lock.Kind == "" {
+		if err == nil {
+			v.waits.lock = cause.Cause{}
+		}
+
+		return
+	}
+
+	lock.Side, lock.Leg = part.side, part.leg
+	v.waits.lock, v.waits.askedAt = lock, asked
+	if v.failure.cause.Kind == cause.Locked {
+		v.failure.cause = lock
+	}
+}
+
+// lockError returns an error if a call waits for a lock. It needs v.mu.
+func (v *partitionView) lockError() error {
+	lock, _ := v.lateCall()
+	if lock.Kind != cause.Locked {
+		return nil
+	}
+
+	err := errors.New("waiting for a lock")
+	if lock.Object != "" {
+		err = fmt.Errorf("%w on %s", err, lock.Object)
+	}
+
+	if lock.Holder != "" {
+		err = fmt.Errorf("%w, which %s holds", err, lock.Holder)
+	}
+
+	return cause.Mark(fmt.Errorf("%s: %w", lock.Side, err), lock)
+}
