@@ -28,6 +28,7 @@ func (s *Server) readSnapshot(ctx context.Context) (*Snapshot, map[string]About,
 		return nil, nil, err
 	}
 
+	snap.details = &s.details
 	return snap, s.about.describeRoutes(s.cfg.Catalog, snap.Routes), nil
 }
 
@@ -89,6 +90,7 @@ func (s *Server) getRoute(r *http.Request) (any, error) {
 
 	for _, v := range s.viewRoutes(snap, about).Routes {
 		if v.Name == name {
+			v.Checks = snap.healthChecks(&v, about)
 			stored := snap.Routes[name]
 			spec, _, err := s.cfg.Catalog.Describe(name, stored.Spec)
 			if err == nil && stored.CheckFormat(name) == nil {

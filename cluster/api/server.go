@@ -100,6 +100,7 @@ type Config struct {
 type Server struct {
 	cfg                     Config
 	about                   aboutCache
+	details                 detailCache
 	letters, lettersOnNode  letterCounter
 	requestSlots            chan struct{}
 	lags                    lagMeter

@@ -25,6 +25,8 @@ type Snapshot struct {
 
 	pulses map[string]nodePulse
 	totals map[partitionKey]lease.Totals // by the uid of the route, not its name
+
+	details *detailCache // may be nil
 }
 
 // Read reads a Snapshot. It skips values that it cannot decode, since a newer version may have

@@ -4,13 +4,16 @@ import "time"
 
 // Trouble says in plain words why a route doesn't move, and what to do about it.
 type Trouble struct {
+	// Kind is a word for programs, such as password, missing, locked or bad_record. Releases may add others.
+	Kind string `json:"kind"`
 	// Cause is one short sentence. It has no values from records.
 	Cause string `json:"cause"`
 	// Next says what to do. Commands stand in backticks. It has no values from records.
 	Next string `json:"next"`
 	// Since uses the clock of the node that reports the trouble. It is zero if nobody knows.
 	Since time.Time `json:"since,omitzero"`
-	// Detail is the error in the server's own words, with masked secrets.
+	// Detail is the error in the server's own words, with masked secrets. Like Route.Error, it may quote a value
+	// of a record.
 	Detail string `json:"detail,omitempty"`
 	// Stopped is false if records still flow, for example in other partitions.
 	Stopped bool `json:"stopped"`

@@ -366,7 +366,7 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 		letters[p.route] += totals.DeadLettered
 	}
 
-	problems := s.routeErrors()
+	problems, troubles := s.routeErrors(), s.newTroubleFinder()
 	out := Routes{Routes: make([]Route, 0, len(s.Routes))}
 	for _, name := range slices.Sorted(maps.Keys(s.Routes)) {
 		r, a := s.Routes[name], about[name]
@@ -415,6 +415,7 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 			v.CatchUpSeconds = -1
 		}
 
+		v.Trouble = troubles.trouble(name, a, byRoute[name])
 		out.Routes = append(out.Routes, v)
 	}
 

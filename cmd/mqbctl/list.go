@@ -218,9 +218,7 @@ func routesTable(w io.Writer, routes []api.Route) {
 	}
 
 	for _, r := range routes {
-		if r.Error != "" {
-			fmt.Fprintf(w, "\n%s: %s%s\n", safeText(r.Name), safeText(r.Error), failureTimes(r.FailingSince, time.Time{}, time.Now()))
-		}
+		printTrouble(w, r, time.Now())
 	}
 }
 

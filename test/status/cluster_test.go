@@ -21,6 +21,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/memory"
@@ -43,7 +44,9 @@ type world struct {
 	grown      wait.Signal
 	fault      atomic.Pointer[fault]
 	ports      atomic.Int64
-	slowTotals atomic.Bool // the coordinator doesn't answer writes of totals
+	known      atomic.Pointer[cause.Cause] // what the database knows about its fault
+	writeTime  atomic.Int64                // how long a write takes
+	slowTotals atomic.Bool                 // the coordinator doesn't answer writes of totals
 
 	mu    sync.Mutex
 	bytes map[string]int // written to the coordinator, by the kind of key
@@ -66,7 +69,12 @@ func (w *world) fail(step string) error {
 	}
 
 	// Real errors differ in such details.
-	return &connectors.Error{Class: f.class, Err: fmt.Errorf("%s, from port %d", f.text, 40000+w.ports.Add(1))}
+	err := fmt.Errorf("%s, from port %d", f.text, 40000+w.ports.Add(1))
+	if known := w.known.Load(); known != nil {
+		err = cause.Mark(err, *known)
+	}
+
+	return &connectors.Error{Class: f.class, Err: err}
 }
 
 func inWorld(t *testing.T, partitions int, run func(w *world)) {
@@ -244,8 +252,17 @@ func (w *world) registry() *connectors.Registry {
 
 type database struct{ w *world }
 
-func (d database) Write(context.Context, *message.Batch, int, int) error { return d.w.fail("write") }
-func (database) Close() error                                            { return nil }
+func (d database) Write(ctx context.Context, _ *message.Batch, _, _ int) error {
+	if took := time.Duration(d.w.writeTime.Load()); took > 0 {
+		if err := wait.Sleep(ctx, took); err != nil {
+			return err
+		}
+	}
+
+	return d.w.fail("write")
+}
+
+func (database) Close() error { return nil }
 
 type topic struct{ w *world }
 

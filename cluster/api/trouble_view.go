@@ -1,0 +1,236 @@
+package api
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/lease"
+)
+
+// Kinds of Trouble that the cluster has, and not a part of the route.
+const (
+	kindStale      cause.Kind = "stale"
+	kindWedged     cause.Kind = "wedged"
+	kindSuspended  cause.Kind = "suspended"
+	kindUnassigned cause.Kind = "unassigned"
+)
+
+// finding is the trouble of a partition, or of a whole route.
+type finding struct {
+	cause.Cause
+	since time.Time
+	// text is the error, or the reason why no node runs the partition.
+	text string
+	node string
+}
+
+// rank orders findings by how much they explain.
+func (f *finding) rank() int {
+	switch {
+	case f.Kind == kindStale: // all else that its node has said is out of date
+		return 3
+	case f.Kind.IsVague():
+		return 1
+	}
+
+	return 2
+}
+
+// nodePartition is a partition in the status of a node.
+type nodePartition struct {
+	node string
+	partitionKey
+}
+
+// troubleFinder finds the trouble of routes in a Snapshot.
+type troubleFinder struct {
+	*Snapshot
+	causes   map[nodePartition]*lease.PartitionStatus // only those with a cause
+	problems map[string]*finding                      // by route
+}
+
+func (s *Snapshot) newTroubleFinder() *troubleFinder {
+	f := &troubleFinder{Snapshot: s, causes: map[nodePartition]*lease.PartitionStatus{}, problems: map[string]*finding{}}
+	for _, node := range slices.Sorted(maps.Keys(s.Statuses)) {
+		status := s.Statuses[node]
+		for i := range status.Partitions {
+			if p := &status.Partitions[i]; p.Cause.Kind != "" {
+				f.causes[nodePartition{node, partitionKey{p.Route, p.Partition}}] = p
+			}
+		}
+
+		for _, problem := range status.Routes {
+			if f.problems[problem.Route] == nil {
+				f.problems[problem.Route] = &finding{Cause: problem.Cause.Or(cause.Cause{Kind: cause.Failing}), since: problem.Since, text: problem.Error, node: node}
+			}
+		}
+	}
+
+	return f
+}
+
+// ofPartition returns the trouble of a partition, or nil.
+func (f *troubleFinder) ofPartition(row *Lease) *finding {
+	key := partitionKey{row.Route, row.Partition}
+	node := cmp.Or(row.Owner, f.Assignments[key].Node)
+	found := finding{since: row.FailingSince, node: node}
+	if row.Broken {
+		found.text = row.Reason
+	}
+
+	switch status := f.causes[nodePartition{node, key}]; {
+	case row.Stale:
+		found = finding{Cause: cause.Cause{Kind: kindStale}, since: time.Now().Add(-f.pulses[node].age).Truncate(time.Second), node: node}
+	case row.State == lease.StateWedged:
+		found.Kind, found.since = kindWedged, row.Since
+	case row.State == lease.StateSuspended:
+		found.Kind, found.since = kindSuspended, row.Since
+	case status != nil:
+		found.Cause, found.since = status.Cause, cmp.Or(status.FailingSince, status.WaitingSince)
+	case row.State == lease.StateUnassigned && row.Broken:
+		found.Kind = kindUnassigned
+	case !row.FailingSince.IsZero(): // its new owner hasn't tried yet
+		found.Cause = f.totals[partitionKey{f.Routes[row.Route].UID, row.Partition}].Cause.Or(cause.Cause{Kind: cause.Failing})
+	case row.Broken:
+		found.Kind, found.since = cause.Failing, row.Since
+	default:
+		return nil
+	}
+
+	return new(found)
+}
+
+// ofRoute returns all trouble of a route, and whether some partition works.
+func (f *troubleFinder) ofRoute(name string, about About, rows []Lease) (findings []*finding, isFlowing bool) {
+	var lastStart time.Time
+	for i := range rows {
+		found := f.ofPartition(&rows[i])
+		if found != nil {
+			findings = append(findings, found)
+		}
+
+		if rows[i].State == lease.StateRunning && (found == nil || found.Kind == cause.Unacknowledged) {
+			isFlowing = true
+			if rows[i].Since.After(lastStart) {
+				lastStart = rows[i].Since
+			}
+		}
+	}
+
+	problem := f.problems[name]
+	if about.Error != "" && problem == nil {
+		problem = &finding{Cause: cause.Cause{Kind: cause.Invalid}, text: about.Error}
+	}
+
+	// A listing that has failed is repeated only after a long pause. A later start shows that the input is back.
+	if problem == nil || len(findings) == 0 && lastStart.After(problem.since) && failsEachStart(problem.Kind) {
+		return findings, isFlowing
+	}
+
+	// Readers may take a while to notice that their input is gone.
+	return append(findings, problem), isFlowing && problem.Kind != cause.Missing
+}
+
+func failsEachStart(kind cause.Kind) bool {
+	return kind == cause.Password || kind == cause.Login || kind == cause.Missing || kind == cause.Unreachable
+}
+
+// trouble returns the Trouble of a route, or nil.
+func (f *troubleFinder) trouble(name string, about About, rows []Lease) *Trouble {
+	if f.Routes[name].Paused || !about.Enabled {
+		return nil
+	}
+
+	findings, isFlowing := f.ofRoute(name, about, rows)
+	if len(findings) == 0 {
+		return nil
+	}
+
+	chief := mostTelling(findings)
+	trouble := &Trouble{Kind: string(chief.Kind), Stopped: !isFlowing}
+	trouble.Cause, trouble.Next = chief.describe(name)
+	if chief.Kind != kindUnassigned {
+		trouble.Detail = f.details.brief(name, chief.text)
+	}
+
+	for _, found := range findings {
+		if !found.since.IsZero() && (trouble.Since.IsZero() || found.since.Before(trouble.Since)) {
+			trouble.Since = found.since
+		}
+	}
+
+	return trouble
+}
+
+// mostTelling returns the first of the findings that explain most.
+func mostTelling(findings []*finding) *finding {
+	return slices.MaxFunc(findings, func(a, b *finding) int { return a.rank() - b.rank() })
+}
+
+func (f *finding) describe(route string) (sentence, next string) {
+	switch f.Kind {
+	case kindStale:
+		return "Node " + f.node + " has stopped reporting.",
+			"Check whether it is frozen or cut off, with `mqbctl nodes`. Its partitions move to other nodes when its lease ends."
+	case kindWedged:
+		return "A run on node " + f.node + " doesn't stop.", "Restart mqbd on " + f.node + ". If the route has a handler, check that it returns when its context ends."
+	case kindSuspended:
+		return "Node " + f.node + " can't prove its lease, so it doesn't write.",
+			"Check its connection to the coordinator with `mqbctl doctor`. The route continues when the lease is renewed."
+	case kindUnassigned:
+		return "No node can run a partition: " + f.text + ".", "Look at `mqbctl nodes`. Start a node that can run the route, or take one back with `mqbctl undrain NODE`."
+	}
+
+	return describeCause(route, f.Cause)
+}
+
+// detailCache keeps shortened errors. Shortening those of a thousand routes would slow each overview down.
+type detailCache struct {
+	mu     sync.Mutex
+	byText map[string]string
+}
+
+// maxDetails bounds a detailCache, and maxDetailRunes each of its results.
+const maxDetails, maxDetailRunes = 4096, 500
+
+// brief returns the error of a route for people. A nil cache remembers nothing.
+func (c *detailCache) brief(route, text string) string {
+	// Without the name, the routes of one outage have the same text.
+	text = strings.ReplaceAll(text, "route "+route+": ", "")
+	if runes := []rune(text); len(runes) > 2*maxDetailRunes {
+		text = string(runes[:2*maxDetailRunes])
+	}
+
+	if c == nil {
+		return briefDetail(text)
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	detail, ok := c.byText[text]
+	if !ok {
+		if c.byText == nil || len(c.byText) == maxDetails {
+			c.byText = map[string]string{}
+		}
+
+		detail = briefDetail(text)
+		c.byText[text] = detail
+	}
+
+	return detail
+}
+
+func briefDetail(text string) string {
+	detail := []rune(wording.Brief(text))
+	if len(detail) > maxDetailRunes {
+		return string(detail[:maxDetailRunes]) + "…"
+	}
+
+	return string(detail)
+}

@@ -1,0 +1,211 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/mqbridge/mqb/internal/cause"
+)
+
+// causeWords has the sentences for a kind of cause. fillWords has their placeholders, and ROUTE is the name of the route.
+type causeWords struct {
+	// cause is for a cause without an Object, and withObject for one that has it. withObject may be "".
+	cause, withObject string
+	// next is the advice unless the connector has a hint. ownNext is used even then.
+	next, ownNext string
+	// then follows the advice.
+	then string
+}
+
+const (
+	continues = "The route then continues by itself."
+	retries   = "The route tries again at least once a minute, and `mqbctl resume ROUTE` makes it try now."
+	reapply   = "and run `mqbctl apply FILE`"
+)
+
+var wordsByKind = map[cause.Kind]causeWords{
+	cause.Password: {
+		cause: "{who} refuses the password.", withObject: "{who} refuses the password of {object}.",
+		ownNext: "Put the current password into the route file " + reapply + ", or update the secret that the route names.", then: retries,
+	},
+	cause.Login: {
+		cause: "{who} refuses the login.", withObject: "{who} refuses the login of {object}.",
+		next: "Check the user and the password in the route, and that the server lets this user connect.", then: retries,
+	},
+	cause.Permission: {
+		cause: "{who} denies a permission that the route needs.", withObject: "{who} denies access to {the object}.",
+		next: "Give the route's user the permission that the error names.", then: retries,
+	},
+	cause.Certificate: {
+		cause: "{who} shows a certificate that the node doesn't trust.",
+		next:  "Renew the server's certificate, or set tls.ca_file to its authority " + reapply + ".", then: retries,
+	},
+	cause.Missing: {
+		cause: "{who} lacks something that the route names.", withObject: "{the object} of {who} does not exist.",
+		next: "Create it, or correct its name in the route " + reapply + ".", then: continues,
+	},
+	cause.Locked: {
+		cause: "{who} waits for a lock that {holder} holds.", withObject: "{the object} of {who} is locked by {holder}.",
+		next: "Find the session that holds the lock, and let it finish or end it.", then: continues,
+	},
+	cause.Waiting: {
+		cause: "{who} has stopped answering.",
+		next:  "Check that its server runs, and that nothing locks or fills it.", then: continues,
+	},
+	cause.Unreachable: {
+		cause:   "{who} can't be reached.",
+		ownNext: "Check that its server runs, and the address and the network.", then: continues,
+	},
+	cause.Full:       {cause: "{who} is full.", next: "Free some space, or raise its limits.", then: continues},
+	cause.ReadOnly:   {cause: "{who} is read-only.", next: "Make it writable, or point the route at the primary " + reapply + ".", then: retries},
+	cause.Overloaded: {cause: "{who} is overloaded.", next: "Lower the load on it, or raise its limits.", then: continues},
+	cause.Unacknowledged: {
+		cause: "{who} doesn't take the acknowledgements of written records.",
+		next:  "Fix what the error names, or the input keeps these records and may deliver them again.",
+	},
+	cause.BadRecord: {
+		ownNext: "Add a dlq to the route, which sets bad records aside, " + reapply + ". Or fix the record or what refuses it, and run `mqbctl resume ROUTE`.",
+	},
+	cause.Gap: {
+		cause: "{who} has lost or replaced records that the route had not read.",
+		next:  "Find out which records are missing. To continue without them, run `mqbctl checkpoint reset ROUTE`.",
+	},
+	cause.Regressed: {
+		cause: "The stored position or the output is older than it was, as after a restore.",
+		next:  "Restore the newer state, or compare it with `mqbctl checkpoint show ROUTE` and choose a position with `mqbctl checkpoint set`.",
+	},
+	cause.Foreign: {
+		cause: "The stored position belongs to another input, cluster or release.",
+		next:  "Look at it with `mqbctl checkpoint show ROUTE`. Correct the route, or start again with `mqbctl checkpoint reset ROUTE`.",
+	},
+	cause.Bug: {
+		cause:   "The route has crashed in mqb or in a handler.",
+		ownNext: "Find the stack trace in the log of the node. Fix the handler, or report the bug.",
+	},
+	cause.Invalid: {
+		cause:   "A node can't read the configuration of the route.",
+		ownNext: "Correct the route " + reapply + ". If it needs a newer release or a plugin, start the nodes with that program.",
+	},
+	cause.Refused: {
+		cause: "{who} has an error that a retry doesn't fix.",
+		next:  "Fix what the error names, on the server or in the route.", then: retries,
+	},
+	cause.Failing: {
+		cause: "{who} keeps failing.",
+		next:  "If this lasts, check the server that the error names, and run `mqbctl doctor`.", then: "The route keeps trying.",
+	},
+}
+
+var nameBySide = map[cause.Side]string{
+	cause.Input: "the input", cause.Step: "a middleware", cause.Output: "the output", cause.DeadLetters: "the dlq",
+	cause.Store: "the checkpoint store", cause.Coordinator: "the coordinator",
+}
+
+// describeCause returns the sentences of a Trouble.
+func describeCause(route string, why cause.Cause) (sentence, next string) {
+	words, isKnown := wordsByKind[why.Kind]
+	if !isKnown {
+		words = wordsByKind[cause.Failing]
+	}
+
+	who := cmp.Or(nameBySide[why.Side], "a server of the route")
+	switch {
+	case why.Side == cause.Output && why.Leg != "":
+		who += " " + why.Leg
+	case why.Side == "" && (why.Kind.IsVague() || !isKnown) && why.Kind != cause.Waiting:
+		who = "the route"
+	case why.Side == "" && why.Kind == cause.Gap:
+		who = nameBySide[cause.Input]
+	}
+
+	switch {
+	case why.Kind == cause.BadRecord:
+		sentence = describeBadRecord(who, why)
+	case why.Object != "" && words.withObject != "":
+		sentence = fillWords(words.withObject, who, why)
+	default:
+		sentence = fillWords(words.cause, who, why)
+	}
+
+	next = cmp.Or(words.ownNext, words.next)
+	if words.ownNext == "" && why.Hint != "" {
+		next = capitalize(quoteCommands(why.Hint, route)) + "."
+		if strings.Contains(why.Hint, "mqbctl") {
+			words.then = "" // the command is what makes the route continue
+		}
+	}
+
+	return capitalize(sentence), strings.ReplaceAll(strings.TrimSpace(next+" "+words.then), " ROUTE", " "+route)
+}
+
+// fillWords replaces the placeholders of a sentence. It doesn't look into the names that it inserts.
+func fillWords(template, who string, why cause.Cause) string {
+	var out strings.Builder
+	for {
+		before, rest, hasMore := strings.Cut(template, "{")
+		out.WriteString(before)
+		if !hasMore {
+			return out.String()
+		}
+
+		var placeholder string
+		switch placeholder, template, _ = strings.Cut(rest, "}"); placeholder {
+		case "who":
+			out.WriteString(who)
+		case "object":
+			out.WriteString(why.Object)
+		case "the object":
+			out.WriteString("the " + why.Object)
+		case "holder":
+			out.WriteString(cmp.Or(why.Holder, "another session"))
+		}
+	}
+}
+
+func describeBadRecord(who string, why cause.Cause) string {
+	verb, what := "refuses", "a bad record"
+	if why.Side == cause.Input {
+		verb = "can't read"
+	}
+
+	if why.Field != "" {
+		what = fmt.Sprintf("the field %q of a record", why.Field)
+	}
+
+	if why.Place != "" {
+		what += ": " + why.Place
+	}
+
+	return who + " " + verb + " " + what + "."
+}
+
+// hintCommand matches a command in a hint, with its placeholders and flags, and the word after it.
+var hintCommand = regexp.MustCompile(`(mqbctl (?:(?:checkpoint|dlq|once) [a-z]+|sync(?: (?:recopy|drop|finish|status))?|[a-z]+))( [\w.-]+)?((?: (?:[A-Z]+\b|--[a-z-]+))*)`)
+
+// quoteCommands puts the commands of a hint in backticks.
+func quoteCommands(hint, route string) string {
+	if !strings.Contains(hint, "mqbctl") {
+		return hint
+	}
+
+	return hintCommand.ReplaceAllStringFunc(hint, func(match string) string {
+		groups := hintCommand.FindStringSubmatch(match)
+		if word := strings.TrimSpace(groups[2]); word == route || word == strings.ToUpper(word) || strings.HasPrefix(word, "--") {
+			return "`" + match + "`"
+		}
+
+		return "`" + groups[1] + "`" + groups[2] + groups[3]
+	})
+}
+
+// capitalize leaves a first word alone that is the name of a setting or a program.
+func capitalize(text string) string {
+	first, _, _ := strings.Cut(text, " ")
+	if first == "" || first == "mqb" || strings.Trim(first, "abcdefghijklmnopqrstuvwxyz,:") != "" {
+		return text
+	}
+
+	return strings.ToUpper(text[:1]) + text[1:]
+}

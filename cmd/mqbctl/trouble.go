@@ -1,0 +1,27 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/mqbridge/mqb/cluster/api"
+)
+
+// printTrouble prints why a route fails, its error, and the next step. Older nodes send only the error.
+func printTrouble(w io.Writer, r api.Route, now time.Time) {
+	since, detail := r.FailingSince, r.Error
+	if r.Trouble == nil {
+		if detail != "" {
+			fmt.Fprintf(w, "\n%s: %s%s\n", safeText(r.Name), safeText(detail), failureTimes(since, time.Time{}, now))
+		}
+
+		return
+	}
+
+	// The error comes first, as with older nodes, because scripts look for it there.
+	since, detail = cmp.Or(r.Trouble.Since, since), cmp.Or(detail, r.Trouble.Detail, "it makes no progress")
+	fmt.Fprintf(w, "\n%s: %s%s\n", safeText(r.Name), safeText(detail), failureTimes(since, time.Time{}, now))
+	fmt.Fprintf(w, "  cause: %s\n  next:  %s\n", safeText(r.Trouble.Cause), safeText(r.Trouble.Next))
+}
