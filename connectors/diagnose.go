@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/lease"
 )
@@ -27,6 +28,10 @@ func (r *Registry) Diagnose(err error) cause.Cause {
 	}
 
 	var recognized cause.Cause
+	if errors.Is(err, checkpoint.ErrLocked) {
+		recognized = cause.Cause{Kind: cause.Locked, Object: "checkpoint record"}
+	}
+
 	for _, t := range r.endpoints {
 		if t.Diagnose != nil {
 			recognized = recognized.Or(t.Diagnose(err))

@@ -65,6 +65,13 @@ func TestTroubleComesFromCausesAndStates(t *testing.T) {
 				s.Owners, s.Assignments, s.Cordons = nil, nil, map[string]lease.Cordon{"n1": {Drain: true}}
 			},
 		},
+		"a failing partition between two schedulers": {
+			partitions: partitions{running}, cause: "The output is full.", isStopped: true,
+			change: func(s *Snapshot, _ map[string]About) {
+				s.Owners, s.Assignments, s.Leader = nil, nil, lease.Leader{}
+				s.totals = map[partitionKey]lease.Totals{{"r", "0"}: {FailingSince: at, Cause: cause.Cause{Kind: cause.Full, Side: cause.Output}}}
+			},
+		},
 		"invalid": {
 			partitions: partitions{running}, cause: "A node can't read the configuration of the route.",
 			change: func(_ *Snapshot, about map[string]About) { about["r"] = About{Enabled: true, Error: "unknown key"} },

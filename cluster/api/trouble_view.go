@@ -93,7 +93,7 @@ func (f *troubleFinder) ofPartition(row *Lease) *finding {
 		found.Kind, found.since = kindSuspended, row.Since
 	case status != nil:
 		found.Cause, found.since = status.Cause, cmp.Or(status.FailingSince, status.WaitingSince)
-	case row.State == lease.StateUnassigned && row.Broken:
+	case row.State == lease.StateUnassigned && row.Broken && (row.FailingSince.IsZero() || !isMoving(row)):
 		found.Kind = kindUnassigned
 	case !row.FailingSince.IsZero(): // its new owner hasn't tried yet
 		found.Cause = f.totals[partitionKey{f.Routes[row.Route].UID, row.Partition}].Cause.Or(cause.Cause{Kind: cause.Failing})
@@ -104,6 +104,11 @@ func (f *troubleFinder) ofPartition(row *Lease) *finding {
 	}
 
 	return new(found)
+}
+
+// isMoving reports whether a partition without an owner only waits for the scheduler.
+func isMoving(row *Lease) bool {
+	return strings.HasSuffix(row.Reason, waitingForScheduler) || strings.HasSuffix(row.Reason, noScheduler)
 }
 
 // ofRoute returns all trouble of a route, and whether some partition works.

@@ -238,13 +238,13 @@ func (s *Snapshot) unassignedReason(p partitionKey, about About) (lease.State, s
 	}
 
 	if s.Leader.Node == "" {
-		return lease.StateUnassigned, "no scheduler is elected"
+		return lease.StateUnassigned, noScheduler
 	}
 
 	return lease.StateUnassigned, waitingForScheduler
 }
 
-const waitingForScheduler = "waiting for the scheduler"
+const waitingForScheduler, noScheduler = "waiting for the scheduler", "no scheduler is elected"
 
 func (s *Snapshot) countSchedulable() (n int) {
 	for name := range s.Nodes {

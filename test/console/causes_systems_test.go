@@ -172,7 +172,7 @@ func revokeMongoRight(side string) breakage {
 		}
 
 		return brokenRoute{
-			cause: `^The ` + strings.ToLower(side) + ` denies a permission`, next: "^Give the user", check: side,
+			cause: `^The ` + strings.ToLower(side) + ` denies a permission`, next: "^Give the .*user", check: side,
 			breakIt: func() { change("revokeRolesFromUser"); add(2) },
 			repair:  func() { change("grantRolesToUser") },
 		}
