@@ -67,3 +67,9 @@ func TestNoCommandPrintsThePasswordOfABroker(t *testing.T) {
 		}
 	}
 }
+
+func TestSyncRefusesASecretReference(t *testing.T) {
+	t.Parallel()
+	r := mqbctl(t, "", "sync", "postgres://app:${secret:env:HOME}@127.0.0.1:1/a", "postgres://app@127.0.0.1:1/b", "--check")
+	wantFailure(t, r, 2, "write ${NAME}")
+}

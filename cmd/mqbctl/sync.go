@@ -52,8 +52,14 @@ sync finish or sync drop, or the disk of SOURCE fills up.`,
 			}
 
 			return c.withSync(cmd.Context(), &o, args, func(inner *cli, sync *engine.Sync) error {
-				if err := inner.checkSync(cmd.Context(), sync); err != nil || onlyChecks {
+				inner.warn(o.unusedPatterns(cmd.Context()))
+				if err := inner.checkSync(cmd.Context(), sync); err != nil {
 					return err
+				}
+
+				if onlyChecks {
+					fmt.Fprintln(inner.err, "the sync can start")
+					return nil
 				}
 
 				return inner.runSync(cmd.Context(), sync, drains)
@@ -179,6 +185,10 @@ func explainSyncError(err error) error {
 
 // expandVariables replaces each ${NAME} in a URL.
 func expandVariables(url string) (string, error) {
+	if strings.Contains(url, "${secret:") {
+		return "", &api.Error{Message: "only routes can refer to a ${secret:…}", Code: api.CodeUsage, Hint: "put the password into a variable, and write ${NAME}"}
+	}
+
 	var err error
 	expanded := variable.ReplaceAllStringFunc(url, func(match string) string {
 		value, ok := os.LookupEnv(match[2 : len(match)-1])

@@ -134,3 +134,15 @@ func TestTheCheckPrintsStatementsThatFixAllProblems(t *testing.T) {
 	mqbctl.want(0, "sync", "drop", sync[1], sync[2])
 	wantText(t, mqbctl.want(1, "sync", "status", sync[1], sync[2]), "no sync")
 }
+
+func TestTheCheckNamesPatternsThatMatchNothing(t *testing.T) {
+	t.Parallel()
+	mqbctl := newCommand(t)
+	p := newPostgresPair(t, "CREATE TABLE users (id int PRIMARY KEY, password text); CREATE TABLE user_logs (id int PRIMARY KEY)")
+	report := mqbctl.want(0, "sync", p.SourceURL, p.TargetURL, "--check", "--tables", "user*,order",
+		"--exclude-tables", "user_logs,tmp", "--exclude-columns", "users.password,users.Password")
+	wantText(t, report, "--tables: order matches no table", "--exclude-tables: tmp matches no", "--exclude-columns: users.Password matches no", "the sync can start")
+	if strings.Count(report, "matches no") != 3 {
+		t.Errorf("want three warnings:\n%s", report)
+	}
+}
