@@ -262,7 +262,7 @@ func (m *outbox) findField(name string) int {
 func (m *outbox) columnValue(setting, name string) (value []byte, isNull bool, err error) {
 	at := m.findField(name)
 	if at < 0 {
-		return nil, false, connectors.Permanent(fmt.Errorf("table %s has no column %q", m.row.Table.QualifiedName(), name), "correct "+setting)
+		return nil, false, connectors.Permanent(fmt.Errorf("table %s has no column %q", m.row.Table.QualifiedName(), name), "name the right column with "+setting+" in the step outbox")
 	}
 
 	return m.fieldValue(&m.fields[at])

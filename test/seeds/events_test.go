@@ -400,7 +400,7 @@ func TestAWrongOutboxIsRefusedBeforeARowIsLost(t *testing.T) {
 		strings.Replace(outbox, ": seq", ": sec", 1):              "correct order_column",
 		strings.Replace(outbox, "true", "false", 1):               "needs delete_after_read",
 		outbox + ", middlewares: [{outbox: {table: outbux}}]":     "table is outbux, but the input reads public.outbox",
-		outbox + ", middlewares: [{outbox: {key: aggregate}}]":    `has no column "aggregate" (correct key)`,
+		outbox + ", middlewares: [{outbox: {key: aggregate}}]":    `has no column "aggregate" (name the right column with key in the step outbox)`,
 	} {
 		newTextRoute(t, "routes: {r: {input: {"+input+"}, output: {file: {path: out}}, on_error: drop}}").failWith(cause)
 	}
