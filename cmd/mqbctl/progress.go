@@ -3,12 +3,16 @@ package main
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/mqbridge/mqb/actors"
+	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/route"
 )
 
 const (
@@ -86,6 +90,10 @@ type progress struct {
 	inputs map[partitionKey]*inputProgress
 	// hidden is text to remove from lines; "" removes nothing.
 	hidden string
+	// follows means that the run waits for new records.
+	follows bool
+	// rollAges has the roll.age of each route that writes parts.
+	rollAges map[string]time.Duration
 
 	settled int64     // records read and no longer in flight
 	moved   time.Time // when settled last changed
@@ -136,7 +144,7 @@ func (p *progress) update(s summary, runs []actors.Run, now time.Time) {
 		p.next = now.Add(progressLines)
 	}
 
-	line := s.progressLine()
+	line := s.progressLine(p.follows)
 	trouble := s.firstError()
 	if done := p.percentDone(now, trouble == "" && now.Sub(p.moved) < stallAfter); done != "" {
 		line += ", " + done
@@ -149,11 +157,44 @@ func (p *progress) update(s summary, runs []actors.Run, now time.Time) {
 		}
 
 		line += "; " + trouble
-	} else if still := now.Sub(p.moved); still >= stallAfter {
+	} else if still, age := now.Sub(p.moved), p.expectedWait(runs); age > 0 && still >= stallAfter && still < age+stallAfter {
+		line += fmt.Sprintf("; collecting %s for the next part (roll.age is %s)", wording.Count(waiting, "record"), age)
+	} else if still >= stallAfter {
 		line += fmt.Sprintf("; nothing committed for %s, %s in flight", still.Truncate(time.Second), wording.Count(waiting, "record"))
 	}
 
 	p.screen.showLine(line)
+}
+
+// expectedWait returns how long all records in flight may wait for the end of their parts. It is 0 if some of
+// them belong to a route without parts.
+func (p *progress) expectedWait(runs []actors.Run) time.Duration {
+	var ages []time.Duration
+	for _, r := range runs {
+		if r.Status.Counters.InFlight() > 0 {
+			ages = append(ages, p.rollAges[r.Status.Route])
+		}
+	}
+
+	if len(ages) == 0 {
+		return 0
+	}
+
+	return slices.Min(ages)
+}
+
+// rollAgesOf returns the roll.age of each route that writes parts.
+func rollAgesOf(registry *connectors.Registry, list []catalog.Explanation) map[string]time.Duration {
+	ages := map[string]time.Duration{}
+	for _, e := range list {
+		for _, leg := range e.Spec.Outputs() {
+			if registry.DeclaredOutput(leg).Sink.Repeat == route.RepeatByName {
+				ages[e.Spec.Name] = e.Spec.Roll.Age
+			}
+		}
+	}
+
+	return ages
 }
 
 // percentDone returns how much of the input is read and, if paced, how long the rest will take;

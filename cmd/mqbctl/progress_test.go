@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/actors"
+	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -74,6 +76,39 @@ func TestProgressSaysThatNothingIsCommittedAnyMore(t *testing.T) {
 
 	if got := at(41*time.Second, 90, 60); strings.Contains(got, "wait") {
 		t.Errorf("%q", got)
+	}
+}
+
+func TestProgressExpectsRecordsToWaitForTheirPart(t *testing.T) {
+	t.Parallel()
+	registry := builtin.Registry()
+	list, _, err := catalog.Explain(registry, []byte(`routes:
+  parts: {input: {file: {path: in}}, output: {file: {path: a, name_by: source_position}}, roll: {age: 1m}}
+  plain: {input: {file: {path: in}}, output: {file: {path: b}}, roll: {age: 1m}}`), "r.yaml", nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, c := range []struct {
+		route string
+		after time.Duration
+		want  string
+	}{
+		{"parts", 50 * time.Second, "collecting 7 records for the next part (roll.age is 1m0s)"},
+		{"parts", 70 * time.Second, "nothing committed for 1m10s, 7 records in flight"},
+		{"plain", 50 * time.Second, "nothing committed for 50s, 7 records in flight"},
+	} {
+		var b bytes.Buffer
+		start := time.Unix(1000, 0)
+		p := newProgress(&screen{w: &b}, start)
+		p.follows, p.rollAges = true, rollAgesOf(registry, list)
+		runs := []actors.Run{laggingRun("a", 7, 0), laggingRun("b", 0, 0)}
+		runs[0].Status.Route, runs[0].Status.Counters.Written = c.route, 0
+		p.update(summarizeRuns(runs, 0), runs, start)
+		p.update(summarizeRuns(runs, c.after), runs, start.Add(c.after))
+		if !strings.HasSuffix(b.String(), ", following 2 partitions; "+c.want+"\n") {
+			t.Errorf("%s after %s: %q", c.route, c.after, b.String())
+		}
 	}
 }
 

@@ -62,7 +62,7 @@ func (c *cli) runCommand() *cobra.Command {
 has read all inputs to their end. With --follow, it waits for new records instead.
 
 Positions are kept in --data-dir. To continue after an interrupt, run the same command
-again.`,
+again. To read records again, use mqbctl checkpoint reset or set with --data-dir.`,
 		Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error { return c.runFile(cmd.Context(), args[0], o) },
 	}
@@ -156,7 +156,7 @@ func (c *cli) runJob(ctx context.Context, j job) (moved bool, err error) {
 	c.warn(warnings)
 	l := &localRun{
 		cli: c, job: j, log: log, level: level, started: started, follow: j.options.follow, screen: scr,
-		expected: map[string][]string{},
+		expected: map[string][]string{}, rollAges: rollAgesOf(j.registry, list),
 	}
 	node, err := l.openNode(ctx, int64(budget))
 	if err != nil {
@@ -215,8 +215,9 @@ type localRun struct {
 	screen  *screen
 	// expected has the names of the partitions that each route must complete.
 	expected map[string][]string
-	linked   map[string]memory.Link // by route
-	intakes  []string               // the routes with an outbox
+	linked   map[string]memory.Link   // by route
+	intakes  []string                 // the routes with an outbox
+	rollAges map[string]time.Duration // see progress
 	catalog  *catalog.Catalog
 
 	mu       sync.Mutex
@@ -311,7 +312,7 @@ const (
 // watchProgress shows progress until the run ends.
 func (l *localRun) watchProgress(ctx context.Context, node *host.Node, tree *actors.Node) (s summary, end endReason) {
 	p := newProgress(l.screen, l.started)
-	p.hidden = l.hidden
+	p.hidden, p.follows, p.rollAges = l.hidden, l.follow, l.rollAges
 	ticker := time.NewTicker(progressTerminal)
 	defer ticker.Stop()
 	defer l.screen.showLine("")

@@ -132,9 +132,12 @@ func (s summary) isComplete(expected map[string][]string) bool {
 	return true
 }
 
-func (s summary) progressLine() string {
+// progressLine returns the counts. A run that follows its inputs doesn't expect partitions to end.
+func (s summary) progressLine(follows bool) string {
 	line := fmt.Sprintf("%s, %s, %.0f/s", wording.Count(s.Records, "record"), wording.Size(s.Bytes), s.Rate)
-	if s.Partitions > 1 {
+	if s.Partitions > 1 && follows {
+		line += ", following " + wording.Count(s.Partitions-s.Done, "partition")
+	} else if s.Partitions > 1 {
 		line += fmt.Sprintf(", %d of %d partitions done", s.Done, s.Partitions)
 	}
 
