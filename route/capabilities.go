@@ -58,6 +58,8 @@ type SourceCapabilities struct {
 	// Changing: a range of positions may have other records, or other content, when it is read again. Its
 	// parts are never made again, but given up and promised anew. They need no NumberedPosition.
 	Changing bool
+	// StartsAtEnd: a new route skips the records that exist already. A reset reads them.
+	StartsAtEnd bool
 	// EndsItself: the source has an end (files, static); exit_on_empty ends there.
 	EndsItself bool
 	// Split names the way in which the source divides its data by looking at it, such as "4 ranges of

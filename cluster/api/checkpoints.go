@@ -48,22 +48,7 @@ type AdoptResult struct {
 }
 
 func (s *Server) setCheckpoint(r *http.Request, req SetRequest) (any, error) {
-	name := r.PathValue("route")
-	if _, err := catalog.ParseTime(req.Value, time.Now()); err == nil && req.Partition == "" {
-		before, since, err := s.cfg.Catalog.ResetToTime(r.Context(), name, req.Value, req.DryRun)
-		return SetResult{Before: CheckpointsView(name, "", before).Checkpoints, Position: catalog.FormatTime(since), DryRun: req.DryRun}, err
-	}
-
-	if req.Partition == "" || req.Value == "" {
-		return nil, &Error{Message: "partition and value are required", Code: CodeUsage, Hint: "only a time needs no partition"}
-	}
-
-	before, at, err := s.cfg.Catalog.SetPosition(r.Context(), name, req.Partition, req.Value, req.DryRun)
-	if err != nil {
-		return nil, err
-	}
-
-	return SetResult{Before: CheckpointsView(name, "", before).Checkpoints, Position: PositionText(at), DryRun: req.DryRun}, nil
+	return Positions{s.cfg.Catalog}.SetCheckpoint(r.Context(), r.PathValue("route"), req)
 }
 
 func (s *Server) adoptCheckpoints(r *http.Request, req AdoptRequest) (any, error) {

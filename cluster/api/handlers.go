@@ -105,23 +105,11 @@ func (s *Server) getRoute(r *http.Request) (any, error) {
 }
 
 func (s *Server) listCheckpoints(r *http.Request) (any, error) {
-	name := r.PathValue("route")
-	list, store, err := s.cfg.Catalog.Checkpoints(r.Context(), name)
-	if err != nil {
-		return nil, err
-	}
-
-	return CheckpointsView(name, store, list), nil
+	return Positions{s.cfg.Catalog}.Checkpoints(r.Context(), r.PathValue("route"))
 }
 
 func (s *Server) resetCheckpoints(r *http.Request, req ResetRequest) (any, error) {
-	name := r.PathValue("route")
-	before, err := s.cfg.Catalog.Reset(r.Context(), name, req.Partition)
-	if err != nil {
-		return nil, err
-	}
-
-	return CheckpointsView(name, "", before), nil
+	return Positions{s.cfg.Catalog}.ResetCheckpoints(r.Context(), r.PathValue("route"), req.Partition)
 }
 
 // CheckpointsView formats checkpoint records for display, ordered by partition.

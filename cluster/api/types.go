@@ -183,6 +183,8 @@ type Checkpoint struct {
 // records.
 type Checkpoints struct {
 	Checkpoints []Checkpoint `json:"checkpoints"`
+	// ResetWarning says why the route would stop if all its partitions were reset or moved to a time.
+	ResetWarning string `json:"reset_warning,omitempty"`
 }
 
 // Applied is the result of an apply for one route.

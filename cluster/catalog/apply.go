@@ -233,6 +233,8 @@ func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, 
 			res := Result{Route: name, Outcome: Unchanged, Generation: entry.Route.Generation}
 			if !opts.since.IsZero() {
 				res.Position = "keeps its position; mqbctl checkpoint set moves it"
+			} else if opts.Position == PositionEarliest {
+				res.Position = "keeps its position; mqbctl checkpoint reset moves it"
 			}
 
 			return res, nil
@@ -252,6 +254,8 @@ func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, 
 			res := Result{Route: name, Outcome: Created, Generation: 1, Position: "starts at the beginning"}
 			if !opts.since.IsZero() {
 				res.Position = "starts at " + FormatTime(opts.since)
+			} else if c.cfg.Registry.DeclaredInput(def.Spec).Source.StartsAtEnd {
+				res.Position = "starts with new records; mqbctl checkpoint reset reads all"
 			}
 
 			if opts.DryRun {

@@ -457,3 +457,29 @@ func (c *Catalog) epochAbove(ctx context.Context, entry Entry, partition string,
 
 	return c.epochs.NextEpoch(ctx, entry.Route.UID, partition)
 }
+
+// ResetWarning says why a route would stop after Reset or ResetToTime of all its partitions, and what to do
+// instead. It is "" if the outputs accept a new series.
+func (c *Catalog) ResetWarning(ctx context.Context, name string) (string, error) {
+	_, def, err := c.getDefinition(ctx, name)
+	if err != nil || def.Spec.ExistingParts == "skip" {
+		return "", err
+	}
+
+	for _, leg := range def.Spec.Outputs() {
+		var withSkip string
+		switch sink := c.cfg.Registry.DeclaredOutput(leg).Sink; {
+		case sink.Repeat == route.RepeatByTruncation:
+			withSkip = "append to them"
+		case sink.Repeat == route.RepeatByName && !sink.MatchesParts:
+			withSkip = "add only the records that they lack"
+		default:
+			continue
+		}
+
+		return fmt.Sprintf("after this move, route %s stops at the files that it has written "+
+			"(give it a new path and use --position instead, or first set existing_parts: skip to %s)", name, withSkip), nil
+	}
+
+	return "", nil
+}

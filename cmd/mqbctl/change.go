@@ -298,36 +298,19 @@ with --resume. Give the same SRC, DST and --filter, in the same directory.`,
 				return &api.Error{Message: "--filter needs SRC and DST", Code: api.CodeUsage}
 			}
 
-			v, err := c.fetchCheckpoints(cmd.Context(), dir, name)
-			if err != nil {
-				return err
-			}
+			return c.withPositions(&dir, func(cmd *cobra.Command, _ []string, store positionStore) error {
+				v, err := store.Checkpoints(cmd.Context(), name)
+				if err != nil {
+					return err
+				}
 
-			return c.print(v, func(w io.Writer) { checkpointsTable(w, v) })
+				return c.print(v, func(w io.Writer) { checkpointsTable(w, v) })
+			})(cmd, args)
 		},
 	}
 	cmd.Flags().StringVar(&dir, "data-dir", "", "`directory` with the positions of mqbctl run or copy; the default for a copy is .mqb")
 	cmd.Flags().StringVar(&copied.filter, "filter", "", "the `expression` that the copy used")
 	return cmd
-}
-
-func (c *cli) fetchCheckpoints(ctx context.Context, dir, name string) (api.Checkpoints, error) {
-	if dir != "" {
-		return localCheckpoints(ctx, dir, name)
-	}
-
-	cl, err := c.connect()
-	if err != nil {
-		return api.Checkpoints{}, err
-	}
-	defer cl.Close()
-	v, err := cl.Checkpoints(ctx, name)
-	if e := api.AsError(err); err != nil && e.Code == api.CodeUnreachable && hasState(defaultDataDir) {
-		e.Hint = fmt.Sprintf("start mqbd, or choose another node with --server; for a route of mqbctl run, use mqbctl checkpoint show %s --data-dir %s", name, defaultDataDir)
-		return v, e
-	}
-
-	return v, err
 }
 
 func checkpointsTable(w io.Writer, v api.Checkpoints) {
@@ -349,7 +332,7 @@ func checkpointsTable(w io.Writer, v api.Checkpoints) {
 
 func (c *cli) resetCommand() *cobra.Command {
 	var yes bool
-	var partition string
+	var partition, dir string
 	cmd := &cobra.Command{
 		Use:   "reset ROUTE",
 		Short: "Read the input of a route again from the start",
@@ -357,20 +340,22 @@ func (c *cli) resetCommand() *cobra.Command {
 restart there.
 
 Without --partition, all records are written again as a new series. A table keeps
-its existing rows. A directory with parts of an earlier series is refused, unless the
-output has existing_parts: skip.`,
+its existing rows. A file or a directory of parts from an earlier series is refused,
+unless the route has existing_parts: skip.`,
 		Args: exactArgs(1),
-		RunE: c.withClient(func(cmd *cobra.Command, args []string, cl *client.Client) error {
+		RunE: c.withPositions(&dir, func(cmd *cobra.Command, args []string, store positionStore) error {
 			what := "route " + args[0]
 			if partition != "" {
 				what += " partition " + partition
+			} else {
+				c.warnBeforeReset(cmd.Context(), store, args[0])
 			}
 
 			if !yes && !c.confirm("Read "+what+" again from the start and write its records again?") {
 				return notConfirmed()
 			}
 
-			v, err := cl.ResetCheckpoints(cmd.Context(), args[0], partition)
+			v, err := store.ResetCheckpoints(cmd.Context(), args[0], partition)
 			if err != nil {
 				return err
 			}
@@ -384,6 +369,7 @@ output has existing_parts: skip.`,
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask for confirmation")
 	cmd.Flags().StringVar(&partition, "partition", "", "only this `partition`")
+	cmd.Flags().StringVar(&dir, "data-dir", "", runDirUsage)
 	return cmd
 }
 

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/host"
 	"github.com/mqbridge/mqb/connectors/builtin"
@@ -21,30 +20,6 @@ import (
 // openLocalState opens the state that run or copy left in dir.
 func openLocalState(dir string) (*catalog.Catalog, func(), error) {
 	return host.OpenCatalog(host.Config{Registry: builtin.Registry(), DataDir: cmp.Or(dir, "."), Log: slog.New(slog.DiscardHandler)})
-}
-
-// localCheckpoints reads the positions of run or copy from dir. It fails while a run
-// uses dir.
-func localCheckpoints(ctx context.Context, dir, name string) (api.Checkpoints, error) {
-	if !hasState(dir) {
-		return api.Checkpoints{}, &api.Error{
-			Message: fmt.Sprintf("%s has no state of mqbctl run or copy", dir), Code: api.CodeNotFound,
-			Hint: "use the --data-dir of the run; the default was .mqb in its working directory",
-		}
-	}
-
-	cat, closeState, err := openLocalState(dir)
-	if err != nil {
-		return api.Checkpoints{}, err
-	}
-
-	defer closeState()
-	list, store, err := cat.Checkpoints(ctx, name)
-	if err != nil {
-		return api.Checkpoints{}, err
-	}
-
-	return api.CheckpointsView(name, store, list), nil
 }
 
 func hasState(dir string) bool {
@@ -151,11 +126,21 @@ func (l *localRun) applyFile(ctx context.Context, cat *catalog.Catalog) error {
 		}
 
 		if r.Outcome == catalog.Unchanged && r.Position != "" {
-			fmt.Fprintf(l.err, "note: route %s is unchanged, so it keeps its position (to start at that time, use another --data-dir)\n", r.Route)
+			fmt.Fprintf(l.err, "note: route %s is unchanged, so it keeps its position (move it with %s)\n", r.Route, l.moveCommand(r.Route))
 		}
 	}
 
 	return nil
+}
+
+// moveCommand returns the command that moves an unchanged route to --position.
+func (l *localRun) moveCommand(name string) string {
+	move := "set " + name + " " + l.options.position
+	if catalog.Position(l.options.position) == catalog.PositionEarliest {
+		move = "reset " + name
+	}
+
+	return "mqbctl checkpoint " + move + " --data-dir " + cmp.Or(l.options.dataDir, ".")
 }
 
 // hasCommitted reports whether a run did more than claim the record.

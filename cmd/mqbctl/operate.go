@@ -21,6 +21,7 @@ func notConfirmed() error {
 
 func (c *cli) setCommand() *cobra.Command {
 	var yes, dry bool
+	var dir string
 	cmd := &cobra.Command{
 		Use:   "set ROUTE (PARTITION VALUE | TIME)",
 		Short: "Set the position of a partition, or move a route to a time",
@@ -35,15 +36,19 @@ ago such as 90m or 7d. A time without a zone is in UTC.
 With an output of part files, a partition can only move forward. To go back, use
 mqbctl checkpoint reset.`,
 		Args: cobra.RangeArgs(2, 3),
-		RunE: c.withClient(func(cmd *cobra.Command, args []string, cl *client.Client) error {
+		RunE: c.withPositions(&dir, func(cmd *cobra.Command, args []string, store positionStore) error {
 			req, err := newSetRequest(args[1:], time.Now())
 			if err != nil {
 				return err
 			}
 
-			v, err := cl.SetCheckpoint(cmd.Context(), args[0], req)
+			v, err := store.SetCheckpoint(cmd.Context(), args[0], req)
 			if err != nil {
 				return err
+			}
+
+			if req.Partition == "" {
+				c.warnBeforeReset(cmd.Context(), store, args[0])
 			}
 
 			if !dry {
@@ -62,7 +67,7 @@ mqbctl checkpoint reset.`,
 				}
 
 				req.DryRun = false
-				if v, err = cl.SetCheckpoint(cmd.Context(), args[0], req); err != nil {
+				if v, err = store.SetCheckpoint(cmd.Context(), args[0], req); err != nil {
 					return err
 				}
 			}
@@ -77,6 +82,7 @@ mqbctl checkpoint reset.`,
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask for confirmation")
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "show what would happen, but change nothing")
+	cmd.Flags().StringVar(&dir, "data-dir", "", runDirUsage)
 	return cmd
 }
 

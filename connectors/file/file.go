@@ -242,7 +242,7 @@ func (c *Config) sourceCapabilities() route.SourceCapabilities {
 
 	return route.SourceCapabilities{
 		StableIdentity: true, Resume: route.ResumeAtPosition, NumberedPosition: true, Previewable: true,
-		EndsItself: true, LagInBytes: true, Locality: route.NodeLocal,
+		StartsAtEnd: c.startsAtEnd(), EndsItself: true, LagInBytes: true, Locality: route.NodeLocal,
 	}
 }
 

@@ -172,6 +172,12 @@ func (c *Config) settings(side route.Side) (settings, []error) {
 	return s, s.readOptions("consumer_options", c.ConsumerOptions, consumerOptions, unusedByConsumer)
 }
 
+// startsAtEnd reports whether a new input always skips the existing records. With a group, its offsets decide.
+func (c *Config) startsAtEnd() bool {
+	parsed, _ := c.settings(route.Input) // validation reports the errors
+	return c.GroupID == "" && parsed.first != "earliest"
+}
+
 // defaultPartitions is the number of partitions of a new topic.
 const defaultPartitions = 6
 
@@ -186,8 +192,9 @@ func Type() connectors.Type {
 				{YAML: `kafka: {url: "b:9092", topic: u}`},
 				{Title: "`transactions`", YAML: `kafka: {url: "b:9092", topic: u, transactions: true}`},
 			},
-			Source: func(any) route.SourceCapabilities {
+			Source: func(config any) route.SourceCapabilities {
 				return route.SourceCapabilities{
+					StartsAtEnd:      config.(*Config).startsAtEnd(),
 					StableIdentity:   true,
 					Resume:           route.ResumeAtPosition,
 					NumberedPosition: true,

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/faithful"
+	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -118,6 +119,9 @@ func (r *reader) startPosition(ctx context.Context, adm *kadm.Client, topic kadm
 	if first == "latest" || first == "" && r.source.config.GroupID == "" {
 		if !r.claim.Late && !r.claim.Rewound {
 			start.offset = log.end
+			if first == "" && log.end > log.start {
+				r.claim.Log.Warn("kafka: the input has no group_id, so it skips the records that the topic has already (mqbctl checkpoint reset reads them)", logging.Surprise)
+			}
 		}
 	}
 

@@ -1,0 +1,52 @@
+package api
+
+import (
+	"context"
+	"time"
+
+	"github.com/mqbridge/mqb/cluster/catalog"
+)
+
+// Positions shows and moves the positions of routes. It answers the calls of a node, and also works on a data
+// directory without one.
+type Positions struct{ Catalog *catalog.Catalog }
+
+// Checkpoints returns the records of a route.
+func (p Positions) Checkpoints(ctx context.Context, name string) (Checkpoints, error) {
+	list, store, err := p.Catalog.Checkpoints(ctx, name)
+	if err != nil {
+		return Checkpoints{}, err
+	}
+
+	view := CheckpointsView(name, store, list)
+	if len(list) > 0 { // otherwise the route has never opened its output
+		view.ResetWarning, err = p.Catalog.ResetWarning(ctx, name)
+	}
+
+	return view, err
+}
+
+// ResetCheckpoints moves a route, or one of its partitions, back to the start. It returns the earlier records.
+func (p Positions) ResetCheckpoints(ctx context.Context, name, partition string) (Checkpoints, error) {
+	before, err := p.Catalog.Reset(ctx, name, partition)
+	return CheckpointsView(name, "", before), err
+}
+
+// SetCheckpoint moves a partition to a position, or a whole route to a time.
+func (p Positions) SetCheckpoint(ctx context.Context, name string, req SetRequest) (SetResult, error) {
+	if _, err := catalog.ParseTime(req.Value, time.Now()); err == nil && req.Partition == "" {
+		before, since, err := p.Catalog.ResetToTime(ctx, name, req.Value, req.DryRun)
+		return SetResult{Before: CheckpointsView(name, "", before).Checkpoints, Position: catalog.FormatTime(since), DryRun: req.DryRun}, err
+	}
+
+	if req.Partition == "" || req.Value == "" {
+		return SetResult{}, &Error{Message: "partition and value are required", Code: CodeUsage, Hint: "only a time needs no partition"}
+	}
+
+	before, at, err := p.Catalog.SetPosition(ctx, name, req.Partition, req.Value, req.DryRun)
+	if err != nil {
+		return SetResult{}, err
+	}
+
+	return SetResult{Before: CheckpointsView(name, "", before).Checkpoints, Position: PositionText(at), DryRun: req.DryRun}, nil
+}

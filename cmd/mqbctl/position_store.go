@@ -1,0 +1,71 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mqbridge/mqb/cluster/api"
+)
+
+// runDirUsage describes the flag --data-dir of the commands that move positions.
+const runDirUsage = "`directory` of an mqbctl run that has ended, instead of a cluster"
+
+// positionStore has the positions of routes. It is a cluster, or the directory of run or copy.
+type positionStore interface {
+	Checkpoints(ctx context.Context, route string) (api.Checkpoints, error)
+	ResetCheckpoints(ctx context.Context, route, partition string) (api.Checkpoints, error)
+	SetCheckpoint(ctx context.Context, route string, req api.SetRequest) (api.SetResult, error)
+}
+
+// withPositions is like withClient, but uses the directory of a flag if that is set.
+func (c *cli) withPositions(dir *string, run func(*cobra.Command, []string, positionStore) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		if *dir != "" {
+			return withLocalPositions(*dir, func(store positionStore) error { return run(cmd, args, store) })
+		}
+
+		cl, err := c.connect()
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+
+		err = run(cmd, args, cl)
+		if e := api.AsError(err); err != nil && e.Code == api.CodeUnreachable && hasState(defaultDataDir) {
+			e.Hint = strings.TrimPrefix(fmt.Sprintf("%s; for a route of mqbctl run, use mqbctl checkpoint %s %s --data-dir %s",
+				e.Hint, cmd.Name(), strings.Join(args, " "), defaultDataDir), "; ")
+			return e
+		}
+
+		return err
+	}
+}
+
+// withLocalPositions opens the positions that run or copy left in dir. It fails while a run uses dir.
+func withLocalPositions(dir string, use func(positionStore) error) error {
+	if !hasState(dir) {
+		return &api.Error{
+			Message: dir + " has no state of mqbctl run or copy", Code: api.CodeNotFound,
+			Hint: "use the --data-dir of the run; the default was .mqb in its working directory",
+		}
+	}
+
+	cat, closeState, err := openLocalState(dir)
+	if err != nil {
+		return err
+	}
+	defer closeState()
+
+	return use(api.Positions{Catalog: cat})
+}
+
+// warnBeforeReset warns if a route would stop after all its partitions have moved. Errors are left to the move,
+// which may work although the old positions can't be read.
+func (c *cli) warnBeforeReset(ctx context.Context, store positionStore, route string) {
+	if positions, _ := store.Checkpoints(ctx, route); positions.ResetWarning != "" {
+		c.warn([]string{safeText(positions.ResetWarning)})
+	}
+}

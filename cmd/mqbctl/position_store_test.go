@@ -1,0 +1,80 @@
+package main
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestRunNamesTheCommandThatMovesAnUnchangedRoute(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	out := filepath.Join(dir, "out.txt")
+	text := fmt.Sprintf("routes: {r: {input: {file: {path: %q, format: raw}}, output: {file: {path: %q, format: raw}}", writeFile(t, "in.txt", "a\n"), out)
+	file := writeFile(t, "r.yaml", text+"}}")
+	runFile(t, file, dir)
+
+	_, r := runFile(t, file, dir, "--position", "earliest")
+	_, command, ok := strings.Cut(r.err, "keeps its position (move it with mqbctl ")
+	command, _, _ = strings.Cut(command, ")\n")
+	if !ok || r.code != 0 {
+		t.Fatalf("the position was ignored silently: %+v", r)
+	}
+
+	// The warning comes before the question, and its advice works.
+	r = mqbctl(t, "n\n", strings.Fields(command)...)
+	wantFailure(t, r, 5, "warning: after this move, route r stops", "existing_parts: skip to append to them)\nRead route r again")
+
+	file = writeFile(t, "r.yaml", text+", existing_parts: skip}}")
+	runFile(t, file, dir)
+	if r := mqbctl(t, "y\n", strings.Fields(command)...); r.code != 0 || strings.Contains(r.err, "warning") {
+		t.Errorf("%+v", r)
+	}
+
+	if _, r := runFile(t, file, dir); r.code != 0 || string(wholeFile(t, out)) != "a\na\n" {
+		t.Errorf("got %q: %+v", wholeFile(t, out), r)
+	}
+}
+
+func TestMoveToATimeWarnsOfWrittenFiles(t *testing.T) {
+	t.Parallel()
+	broker, topic := topicOfDays(t)
+	for output, warning := range map[string]string{
+		`file: {path: "%s/${partition}.txt"}`:          "to append to them",
+		`file: {path: "%s", name_by: source_position}`: "to add only the records that they lack",
+		`object_store: {url: "file://%s"}`:             "",
+	} {
+		dir := t.TempDir()
+		output = fmt.Sprintf(output, t.TempDir())
+		file := writeFile(t, "r.yaml", fmt.Sprintf("routes: {r: {input: {kafka: {url: %q, topic: %s}}, output: {%s}}}", broker.Addr, topic, output))
+		runFile(t, file, dir, "--position", "2020-03-04")
+
+		r := mqbctl(t, "", "checkpoint", "set", "r", "2020-03-02", "--yes", "--data-dir", filepath.Join(dir, "state"))
+		if r.code != 0 || !strings.Contains(r.err, warning) || (r.err == "") != (warning == "") {
+			t.Errorf("%s: want the warning %q: %+v", output, warning, r)
+		}
+
+		if _, r := runFile(t, file, dir); (r.code == 0) != (warning == "") {
+			t.Errorf("%s: the warning %q was wrong: %+v", output, warning, r)
+		}
+	}
+}
+
+func TestKafkaWithoutAGroupSaysThatItSkipsRecords(t *testing.T) {
+	t.Parallel()
+	broker, topic := topicOfDays(t)
+	text := fmt.Sprintf("routes: {r: {input: {kafka: {url: %q, topic: %s}}, output: null}}", broker.Addr, topic)
+	if s, r := runFile(t, writeFile(t, "r.yaml", text), t.TempDir()); s.Read != 0 || strings.Count(r.err, "has no group_id") != 1 {
+		t.Errorf("%+v", r)
+	}
+
+	n := newNode(t)
+	if r := n.runCtl(t, text, "apply", "-"); !strings.Contains(r.out, "starts with new records") {
+		t.Errorf("a new route: %+v", r)
+	}
+
+	if r := n.runCtl(t, text, "apply", "-", "--position", "earliest"); !strings.Contains(r.out, "keeps its position; mqbctl checkpoint reset") {
+		t.Errorf("an unchanged route: %+v", r)
+	}
+}
