@@ -154,7 +154,28 @@ func (c *cli) checkInput(ctx context.Context, spec *route.Spec) error {
 		c.warn(warnings)
 	}
 
+	if err == nil {
+		c.warnOfSingleFile(ctx, spec, s)
+	}
+
 	return errors.Join(err, s.Close())
+}
+
+// warnOfSingleFile warns of a route that run would refuse, and that a cluster would run only in part. It lists the
+// partitions only if reading the input changes nothing.
+func (c *cli) warnOfSingleFile(ctx context.Context, spec *route.Spec, source connectors.Source) {
+	if !builtin.Registry().DeclaredInput(spec).Source.Previewable {
+		return
+	}
+
+	partitions, err := source.Partitions(ctx)
+	if err != nil {
+		return
+	}
+
+	if refusal, ok := errors.AsType[*api.Error](checkSingleFile(spec, len(partitions))); ok {
+		c.warn([]string{strings.TrimSuffix(refusal.Message+"; "+refusal.Hint, "; ")})
+	}
 }
 
 // checkOutput connects to the outputs and their dlqs. A run would open a dlq only for its

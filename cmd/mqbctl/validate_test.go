@@ -55,3 +55,15 @@ func TestAnUnsetVariableIsReportedOnce(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestValidateWarnsOfSeveralPartitionsForOneFile(t *testing.T) {
+	t.Parallel()
+	broker, topic := topicOfDays(t)
+	for name, warns := range map[string]bool{"out.txt": true, "${partition}.txt": false} {
+		text := "routes: {r: {input: {kafka: {url: '" + broker.Addr + "', topic: " + topic + "}}, output: {file: {path: '" + t.TempDir() + "/" + name + "'}}}}"
+		r := mqbctl(t, text, "validate", "-", "--connect")
+		if r.code != 0 || strings.Contains(r.err, "only one partition can append") != warns {
+			t.Errorf("%s: %+v", name, r)
+		}
+	}
+}
