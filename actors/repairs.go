@@ -21,8 +21,7 @@ func (a *partitionActor) watchRepair(ctx context.Context, out outcome) {
 		return
 	}
 
-	look := &attempt{node: a.node, view: a.view, route: a.route, want: a.want, log: a.log}
-	wakeup, e, self := a.wakeup, a.node.engine, a.self
+	look, wakeup, e, self := a.newLook(), a.wakeup, a.node.engine, a.self
 	go func() {
 		for wait.Sleep(ctx, repairInterval) == nil {
 			if look.hasChanged(ctx, out.cause.Kind) && ctx.Err() == nil {
@@ -31,6 +30,12 @@ func (a *partitionActor) watchRepair(ctx context.Context, out outcome) {
 			}
 		}
 	}()
+}
+
+// newLook returns an attempt that only connects. It has a view of its own, because nobody waits for its end:
+// it may still be connecting when the next generation runs.
+func (a *partitionActor) newLook() *attempt {
+	return &attempt{node: a.node, view: &partitionView{node: a.node, key: a.view.key}, route: a.route, want: a.want, log: a.log}
 }
 
 func isRepairedOnServer(kind cause.Kind) bool {
