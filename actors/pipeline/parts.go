@@ -497,9 +497,7 @@ func (c *partCommitter) runBackground(ctx context.Context) error {
 
 		if part.intent != nil {
 			try, cancel := c.out.withTimeout(ctx)
-			began := c.out.Stats.startWrite()
-			err := c.writer.Publish(try, *part.intent)
-			c.out.Stats.finishWrite(began, int(part.tally.rows), err, true)
+			err := c.out.Stats.notePublish(int(part.tally.rows), func() error { return c.writer.Publish(try, *part.intent) })
 			cancel()
 			if err != nil {
 				c.uncommitted.add(part.tally)

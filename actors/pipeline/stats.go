@@ -96,9 +96,22 @@ func (s *Stats) startWrite() time.Time {
 	return s.Output.startCall()
 }
 
-// finishWrite notes the result of a write. An output that refuses only bad records works.
+// finishWrite ends the call of startWrite.
 func (s *Stats) finishWrite(began time.Time, rows int, err error, whole bool) {
 	s.writeWatch().End()
+	s.noteWritten(began, rows, err, whole)
+}
+
+// notePublish is startWrite and finishWrite around the call that publishes a part.
+func (s *Stats) notePublish(rows int, publish func() error) error {
+	began := s.Output.startCall()
+	err := watchedCall(&s.watches.publish, publish)
+	s.noteWritten(began, rows, err, true)
+	return err
+}
+
+// noteWritten notes the result of a write. An output that refuses only bad records works.
+func (s *Stats) noteWritten(began time.Time, rows int, err error, whole bool) {
 	s.Output.finishCall(began, rows, err, whole)
 	if refused, ok := errors.AsType[*connectors.RowsError](err); ok {
 		err = nil

@@ -12,10 +12,14 @@ var errWriteHangs = cause.Mark(errors.New("the output has not answered a write f
 	cause.Cause{Kind: cause.Waiting})
 
 // watches notice the calls of a run that get no answer.
-type watches struct{ input, output, deadLetters, store cause.Watch }
+type watches struct {
+	input, output, deadLetters, store cause.Watch
+	// publish has the uploads of parts. Compared with the quick calls that stage records, each would be late.
+	publish cause.Watch
+}
 
 func (w *watches) reset() {
-	for _, watch := range []*cause.Watch{&w.input, &w.output, &w.deadLetters, &w.store} {
+	for _, watch := range []*cause.Watch{&w.input, &w.output, &w.deadLetters, &w.store, &w.publish} {
 		watch.Reset()
 	}
 }
@@ -26,7 +30,10 @@ func (s *Stats) LateCall() (cause.Side, time.Time) {
 	for _, part := range []struct {
 		side  cause.Side
 		watch *cause.Watch
-	}{{cause.Output, &s.watches.output}, {cause.DeadLetters, &s.watches.deadLetters}, {cause.Store, &s.watches.store}, {cause.Input, &s.watches.input}} {
+	}{
+		{cause.Output, &s.watches.output}, {cause.Output, &s.watches.publish},
+		{cause.DeadLetters, &s.watches.deadLetters}, {cause.Store, &s.watches.store}, {cause.Input, &s.watches.input},
+	} {
 		if since := part.watch.Late(); !since.IsZero() {
 			return part.side, since
 		}
@@ -38,7 +45,11 @@ func (s *Stats) LateCall() (cause.Side, time.Time) {
 func (s *Stats) writeWatch() *cause.Watch { return &cmp.Or(s.route, s).watches.output }
 
 func (s *Stats) isWriteHanging() bool {
-	since := s.watches.output.Late()
+	return isHanging(&s.watches.output) || isHanging(&s.watches.publish)
+}
+
+func isHanging(watch *cause.Watch) bool {
+	since := watch.Late()
 	return !since.IsZero() && time.Since(since) > cause.HangsAfter
 }
 
