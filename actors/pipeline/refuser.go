@@ -141,10 +141,10 @@ func (r *refuser) handleRefused(batch *message.Batch, rows []connectors.RowError
 func (r *refuser) rejectRecord(ordinal int64, payload []byte, err error) error {
 	err = r.hintAtRegistry(err, wire.BeginsWithID(payload))
 	r.trace.Refused(ordinal, tracing.Failed, "")
-	r.entries.Counts.End.addRefused(1)
 	if r.caller != nil {
 		r.caller.Refuse(ordinal, err)
 		if r.Claim.Spec.OnError == route.OnErrorStop {
+			r.entries.Counts.End.addRefused(1)
 			r.ledger.noteRefused(ordinal, false)
 			return nil
 		}
@@ -158,6 +158,7 @@ func (r *refuser) rejectRecord(ordinal int64, payload []byte, err error) error {
 	})
 	if stop == nil {
 		r.trace.Refused(ordinal, tracing.Dropped, "")
+		r.entries.Counts.End.addRefused(1)
 		r.ledger.noteRefused(ordinal, false)
 	}
 
