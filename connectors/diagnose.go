@@ -42,6 +42,10 @@ func (r *Registry) Diagnose(err error) cause.Cause {
 		recognized = recognized.Or(cause.OfSystem(err))
 	}
 
+	if errors.As(err, new(*maskedError)) { // the names in the errors below it may have the secret
+		recognized = cause.Cause{Kind: recognized.Kind}
+	}
+
 	if found.Kind == "" || found.Kind == recognized.Kind || found.Kind == cause.BadRecord && recognized.Kind == "" {
 		found = found.Or(recognized)
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log"
 	"net/http"
 	"net/http/httptest"
@@ -15,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -123,5 +125,15 @@ func TestAMaskedErrorKeepsItsClassAndItsRows(t *testing.T) {
 	got, ok := errors.AsType[*connectors.RowsError](err)
 	if !ok || connectors.Classify(got.Rows[0].Err) != connectors.ClassConnection || strings.Contains(fmt.Sprint(err, got), "hunter2") {
 		t.Errorf("got %v with the rows %v", err, got)
+	}
+}
+
+func TestTheCauseOfAMaskedErrorDoesNotUnmaskIt(t *testing.T) {
+	t.Parallel()
+	missing := &fs.PathError{Op: "open", Path: "ftp://me:hunter2@host/in", Err: fs.ErrNotExist}
+	err := limitedSite(t, route.AccessOptions{}).MaskError(missing)
+
+	if got := connectors.NewRegistry(nil, nil).Diagnose(cause.At(cause.Input, err)); got != (cause.Cause{Kind: cause.Missing, Side: cause.Input}) {
+		t.Errorf("got %+v for %q", got, err)
 	}
 }
