@@ -164,6 +164,11 @@ func (s *Server) authenticate(r *http.Request) (auth.Client, error) {
 	return auth.Client{}, errors.New("no token")
 }
 
+func (s *Server) maySeeRecords(r *http.Request) bool {
+	client, err := s.authenticate(r)
+	return err == nil && client.Role >= auth.Operate
+}
+
 func (s *Server) accessHint() string {
 	const token = "use the token of the node: --token-file or MQBCTL_TOKEN_FILE"
 	const certificate = "use a client certificate: --cert and --key, or MQBCTL_CERT and MQBCTL_KEY"

@@ -12,7 +12,7 @@ type Trouble struct {
 	Next string `json:"next"`
 	// Since uses the clock of the node that reports the trouble. It is zero if nobody knows.
 	Since time.Time `json:"since,omitzero"`
-	// Detail is the error in the server's own words, with masked secrets. Like Route.Error, it may quote a value
+	// Detail is the error in the server's own words, with masked secrets. The role read doesn't get it. Like Route.Error, it may quote a value
 	// of a record.
 	Detail string `json:"detail,omitempty"`
 	// Stopped is false if records still flow, for example in other partitions.

@@ -95,6 +95,8 @@ type Route struct {
 	// DeadLettered counts the dead letters that all owners have made. Replays don't lower it.
 	DeadLettered int64 `json:"dead_lettered"`
 	HasDLQ       bool  `json:"has_dlq,omitempty"`
+	// Disabled is true if the route is paused by enabled: false, which resuming doesn't change.
+	Disabled bool `json:"disabled,omitempty"`
 	// IsSync is true if GET /v1/routes/{route}/sync has the progress of its tables.
 	IsSync bool `json:"is_sync,omitempty"`
 	// Rates are the records written per second during the last two minutes, oldest first and 4 seconds

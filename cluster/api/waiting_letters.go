@@ -10,25 +10,28 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/dlq"
-	"github.com/mqbridge/mqb/internal/auth"
 )
 
 // Counting reads a whole dlq, so the node counts in the background, and only while somebody asks.
 const (
 	// recountAfter is how long a count is valid while its route makes no new letters. Another node may replay them.
 	recountAfter = 30 * time.Second
-	// countPause is the shortest pause between two rounds. After a slow round, it is countPauseFactor times the round.
-	countPause       = time.Second
-	countPauseFactor = 4
-	// countRound ends a round after the dlq that is being read, and countTimeout ends that reading.
+	// recountEmptyAfter replaces it for an empty dlq. Its route's total shows new letters sooner.
+	recountEmptyAfter = 10 * time.Minute
+	// restFactor times the duration of a count passes before its route is counted again.
+	restFactor = 4
+	// A round of counts ends with the first one after countRound. countTimeout ends that count.
 	countRound   = time.Second
 	countTimeout = 30 * time.Second
+	countPause   = time.Second
 	// countPatience is how long a request waits for a round that it has started.
 	countPatience = 50 * time.Millisecond
+	// keepSilentPeer is how long the letters on the disk of a node that doesn't answer are still shown.
+	keepSilentPeer = 24 * time.Hour
 )
 
-// WaitingLetters is the answer of GET /v1/dead-letters. It has the routes that have made dead letters and are
-// counted already, by name. Its counts may be half a minute old, or older if the dlqs are slow to read.
+// WaitingLetters is the answer of GET /v1/dead-letters. It has the routes with a dlq that are counted already,
+// by name. Its counts may be half a minute old, or older if the dlqs are slow to read.
 type WaitingLetters struct {
 	Routes map[string]RouteLetters `json:"routes"`
 }
@@ -47,8 +50,8 @@ type letterCounter struct {
 
 	mu     sync.Mutex
 	routes map[string]countedLetters
-	// peers has the dlqs on the disks of other nodes, by route.
-	peers map[string][]dlq.Count
+	// peers has the dlqs on the disks of other nodes, by node.
+	peers map[string]peerLetters
 	// changes rises with each change of letters through this node. A count that began before one is outdated.
 	changes    uint64
 	isCounting bool
@@ -57,8 +60,14 @@ type letterCounter struct {
 
 type countedLetters struct {
 	RouteLetters
-	made int64 // Route.DeadLettered at that time
-	at   time.Time
+	made      int64 // Route.DeadLettered at that time
+	at        time.Time
+	restUntil time.Time
+}
+
+type peerLetters struct {
+	WaitingLetters
+	at time.Time
 }
 
 // forget drops the count of a route whose letters have changed.
@@ -78,11 +87,6 @@ func (s *Server) listWaitingLetters(r *http.Request) (any, error) {
 		return nil, err
 	}
 
-	client, err := s.authenticate(r)
-	if err != nil {
-		return nil, err
-	}
-
 	counter := &s.letters
 	if local {
 		counter = &s.lettersOnNode
@@ -95,16 +99,21 @@ func (s *Server) listWaitingLetters(r *http.Request) (any, error) {
 		}
 	}
 
-	return counter.view(client.Role >= auth.Operate), nil
+	return counter.view(s.maySeeRecords(r)), nil
 }
 
 func (c *letterCounter) view(withReasons bool) WaitingLetters {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	peers := slices.Sorted(maps.Keys(c.peers))
 	out := WaitingLetters{Routes: map[string]RouteLetters{}}
 	for name, counted := range c.routes {
-		letters := RouteLetters{DLQs: slices.Concat(counted.DLQs, c.peers[name]), Error: counted.Error}
+		letters := RouteLetters{DLQs: slices.Clone(counted.DLQs), Error: counted.Error}
+		for _, peer := range peers {
+			letters.DLQs = append(letters.DLQs, c.peers[peer].Routes[name].DLQs...)
+		}
+
 		for i := range letters.DLQs {
 			if !withReasons {
 				letters.DLQs[i].Reason = ""
@@ -131,34 +140,32 @@ func (s *Server) startCounting(ctx context.Context, c *letterCounter) <-chan str
 	go func() {
 		defer close(done)
 
-		ctx, cancel := context.WithTimeout(ctx, countRound+countTimeout)
-		defer cancel()
-
-		began := time.Now()
-		hasLetters := s.countRoutes(ctx, c, changes)
-		pause := max(countPause, countPauseFactor*time.Since(began))
-		if hasLetters && !c.onlyOnNode {
-			s.countOnPeers(ctx)
+		if hasDLQs := s.countRoutes(ctx, c, changes); hasDLQs && !c.onlyOnNode {
+			answers, _ := askPeers[WaitingLetters](ctx, s, peerTimeout, "/v1/dead-letters?local=true")
+			c.storePeers(answers)
 		}
 
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if c.isCounting = false; c.changes == changes {
-			c.nextRound = time.Now().Add(pause)
+			c.nextRound = time.Now().Add(countPause)
 		}
 	}()
 
 	return done
 }
 
-// countRoutes counts the routes whose counts are outdated, the oldest first. It reports whether any route has made letters.
+// countRoutes counts the routes whose counts are outdated. It reports whether any route has a dlq.
 func (s *Server) countRoutes(ctx context.Context, c *letterCounter, changes uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, countRound+countTimeout)
+	defer cancel()
+
 	snap, about, err := s.readSnapshot(ctx)
 	if err != nil {
 		return false // the caller sees the outage in its other calls
 	}
 
-	routes := slices.DeleteFunc(snap.RoutesView(about).Routes, func(r Route) bool { return !r.HasDLQ || r.DeadLettered == 0 })
+	routes := slices.DeleteFunc(snap.RoutesView(about).Routes, func(r Route) bool { return !r.HasDLQ })
 	end := time.Now().Add(countRound)
 	for _, r := range c.selectOutdated(routes) {
 		counted := countedLetters{made: r.DeadLettered, at: time.Now()}
@@ -166,6 +173,7 @@ func (s *Server) countRoutes(ctx context.Context, c *letterCounter, changes uint
 			counted.Error = err.Error()
 		}
 
+		counted.restUntil = time.Now().Add(restFactor * time.Since(counted.at))
 		if !c.store(r.Name, counted, changes) || time.Now().After(end) {
 			break
 		}
@@ -184,28 +192,41 @@ func (s *Server) countLetters(ctx context.Context, route string, onlyOnNode bool
 	return queue.Count(ctx, onlyOnNode)
 }
 
-// selectOutdated also drops the counts of all other routes.
-func (c *letterCounter) selectOutdated(routes []Route) (outdated []Route) {
+// selectOutdated puts routes with new letters first, and then the oldest counts. It drops the counts of routes that aren't given.
+func (c *letterCounter) selectOutdated(routes []Route) []Route {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	var grown, aged []Route
 	kept := map[string]countedLetters{}
 	for _, r := range routes {
-		counted, ok := c.routes[r.Name]
-		if ok {
+		counted, isCounted := c.routes[r.Name]
+		if isCounted {
 			kept[r.Name] = counted
 		}
 
-		if !ok || counted.made != r.DeadLettered || time.Since(counted.at) > recountAfter {
-			outdated = append(outdated, r)
+		validFor := recountAfter
+		if len(counted.DLQs) == 0 && (counted.Error == "" || r.DeadLettered == 0) {
+			validFor = recountEmptyAfter
+		}
+
+		switch {
+		case time.Now().Before(counted.restUntil):
+		case counted.made != r.DeadLettered:
+			grown = append(grown, r)
+		case time.Since(counted.at) > validFor:
+			aged = append(aged, r)
 		}
 	}
 
 	c.routes = kept
-	slices.SortFunc(outdated, func(a, b Route) int {
+	byAge := func(a, b Route) int {
 		return cmp.Or(kept[a.Name].at.Compare(kept[b.Name].at), cmp.Compare(a.Name, b.Name))
-	})
-	return outdated
+	}
+
+	slices.SortFunc(grown, byAge)
+	slices.SortFunc(aged, byAge)
+	return append(grown, aged...)
 }
 
 // store reports false, and stores nothing, if letters were changed during the round.
@@ -221,17 +242,17 @@ func (c *letterCounter) store(route string, counted countedLetters, changes uint
 	return true
 }
 
-func (s *Server) countOnPeers(ctx context.Context) {
-	answers, _ := askPeers[WaitingLetters](ctx, s, peerTimeout, "/v1/dead-letters?local=true")
+// storePeers keeps the last answer of a node that doesn't answer, since its letters still wait.
+func (c *letterCounter) storePeers(answers map[string]WaitingLetters) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 
-	peers := map[string][]dlq.Count{}
-	for _, node := range slices.Sorted(maps.Keys(answers)) {
-		for route, letters := range answers[node].Routes {
-			peers[route] = append(peers[route], letters.DLQs...)
-		}
+	peers := map[string]peerLetters{}
+	maps.Copy(peers, c.peers)
+	maps.DeleteFunc(peers, func(_ string, peer peerLetters) bool { return time.Since(peer.at) > keepSilentPeer })
+	for node, answer := range answers {
+		peers[node] = peerLetters{answer, time.Now()}
 	}
 
-	s.letters.mu.Lock()
-	defer s.letters.mu.Unlock()
-	s.letters.peers = peers
+	c.peers = peers
 }

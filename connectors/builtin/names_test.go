@@ -49,6 +49,7 @@ var otherMeanings = map[string][]string{
 	"route/capabilities.go":              {"drop", "split"},                     // shapes
 	"middleware/":                        {"drop"},                              // a value of on_error
 	"cluster/catalog/apply.go":           {"keep"},                              // a position
+	"cluster/internal/console/":          {"filter", "id"},                      // a field of a form, and a function of templates
 }
 
 func mayName(file, name string) bool {

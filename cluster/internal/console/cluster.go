@@ -70,7 +70,7 @@ func showCluster(v *visit) error {
 		content.Nodes = append(content.Nodes, card)
 	}
 
-	v.render(page{Template: "cluster", Title: "Cluster", Section: "cluster", IsLive: true, Content: content})
+	v.render(page{Template: "cluster", Title: "Cluster", Section: "cluster", Refresh: live, Content: content})
 	return nil
 }
 

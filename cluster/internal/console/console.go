@@ -37,11 +37,13 @@ type console struct {
 	Config
 	calls    http.Handler
 	sessions *auth.Sessions
+	// logins has a value for each login form that is being read.
+	logins chan struct{}
 }
 
 // Handler serves the console, and passes all other requests on to calls. It fits api.Config.Console.
 func (cfg Config) Handler(calls http.Handler) http.Handler {
-	c := &console{Config: cfg, calls: calls, sessions: auth.NewSessions(cfg.Tokens)}
+	c := &console{Config: cfg, calls: calls, sessions: auth.NewSessions(cfg.Tokens), logins: make(chan struct{}, maxLogins)}
 
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /assets/{name}", serveAsset)
@@ -87,6 +89,11 @@ func (cfg Config) Handler(calls http.Handler) http.Handler {
 		header.Set("X-Content-Type-Options", "nosniff")
 		header.Set("Referrer-Policy", "same-origin")
 		header.Set("Cache-Control", "no-store")
+
+		// The server would otherwise wait for a body that nobody has read, while the request counts against its limit.
+		if r.ContentLength != 0 {
+			header.Set("Connection", "close")
+		}
 
 		r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 		pages.ServeHTTP(w, r)

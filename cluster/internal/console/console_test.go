@@ -3,11 +3,13 @@ package console
 import (
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/mqbridge/mqb/checkpoint"
@@ -232,5 +234,49 @@ func TestALongListHasPages(t *testing.T) {
 
 	if strings.Count(last, "<tbody") != 1 || !strings.Contains(last, "51–51 of 51") {
 		t.Errorf("the last page is\n%s", last)
+	}
+}
+
+// stalledBody is the form of a client that sends nothing.
+type stalledBody struct{ began, end chan struct{} }
+
+func (b stalledBody) Read([]byte) (int, error) {
+	b.began <- struct{}{}
+	<-b.end
+	return 0, io.ErrUnexpectedEOF
+}
+
+func TestStalledLoginsLeaveTheNodeToOthers(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, 1)
+	reader, body := f.signIn(readToken), stalledBody{make(chan struct{}), make(chan struct{})}
+
+	var logins sync.WaitGroup
+	defer logins.Wait()
+	defer close(body.end)
+
+	for range 100 {
+		request := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "http://127.0.0.1:7070/login", body)
+		request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		answered := make(chan struct{})
+		logins.Go(func() { defer close(answered); f.handler.ServeHTTP(httptest.NewRecorder(), request) })
+
+		select {
+		case <-body.began:
+		case <-answered:
+		}
+	}
+
+	if answer := f.ask("GET /", reader); answer.Code != http.StatusOK {
+		t.Errorf("a client that is signed in gets %d: %s", answer.Code, answer.Body)
+	}
+}
+
+func TestAnEditThatCannotBeStoredIsShownAgain(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, 1) // its route has no dlq
+	answer := f.ask("POST /dead-letters/replay?"+someLetter+"&payload=my+long+edit", f.signIn(adminToken))
+	if body := answer.Body.String(); !strings.Contains(body, "my long edit") || strings.Contains(body, "0 dead letters") {
+		t.Errorf("the page is\n%s", body)
 	}
 }

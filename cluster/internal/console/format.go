@@ -103,13 +103,18 @@ func elementID(kind string, names ...string) string {
 	return fmt.Sprintf("%s-%x", kind, digest[:8])
 }
 
-// shortPartition leaves out the directory of a file.
+// shortPartition leaves out the directory of a file, and the middle of a long name. The end often has the partition's number.
 func shortPartition(name string) string {
-	if !strings.HasPrefix(name, "/") {
-		return name
+	if strings.HasPrefix(name, "/") {
+		name = path.Base(name)
 	}
 
-	return path.Base(name)
+	const head, tail = 10, 9
+	if runes := []rune(name); len(runes) > head+tail+1 {
+		return string(runes[:head]) + "…" + string(runes[len(runes)-tail:])
+	}
+
+	return name
 }
 
 // textPart is plain text, or a command.

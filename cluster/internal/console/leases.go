@@ -69,7 +69,7 @@ type handOff struct {
 }
 
 func showLeases(v *visit) error {
-	content := leasesPage{Route: v.query("route")}
+	content := leasesPage{Route: v.routeName()}
 	nodes, partitions, err := v.listRuns(content.Route)
 	if err != nil {
 		return err
@@ -89,7 +89,7 @@ func showLeases(v *visit) error {
 	content.Spans = spanLinks(content.Route, v.query("span"), until.IsZero())
 	content.drawLanes(nodes, partitions)
 
-	v.render(page{Template: "leases", Title: "Leases", Section: "leases", IsLive: true, Content: content})
+	v.render(page{Template: "leases", Title: "Leases", Section: "leases", Refresh: live, Content: content})
 	return nil
 }
 

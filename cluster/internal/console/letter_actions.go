@@ -3,10 +3,8 @@ package console
 import (
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/api"
@@ -35,7 +33,7 @@ func confirmLetters(v *visit) error {
 	request.IDs = strings.Fields(v.query("letter"))
 
 	var err error
-	if content.Listing, err = v.api.DLQ(content.Query.Route).List(v.ctx, request); err != nil {
+	if content.Listing, err = v.dlq().List(v.ctx, request); err != nil {
 		return err
 	}
 
@@ -46,11 +44,8 @@ func confirmLetters(v *visit) error {
 	return nil
 }
 
-// selectedLetters returns the ids of a form, and gives the action as much time as the API does.
+// selectedLetters returns the ids of a form.
 func (v *visit) selectedLetters() ([]letter.Key, error) {
-	deadlines, end := http.NewResponseController(v.w), time.Now().Add(api.DLQTimeout)
-	_, _ = deadlines.SetReadDeadline(end), deadlines.SetWriteDeadline(end)
-
 	fields := strings.Fields(v.r.PostForm.Get("ids"))
 	if len(fields) == 0 {
 		return nil, &api.Error{Message: "no dead letter is selected", Code: api.CodeUsage}
@@ -87,7 +82,7 @@ func replayLetters(v *visit) error {
 }
 
 func (v *visit) replay(ids []letter.Key) (total actors.ReplayResult, err error) {
-	queue := v.api.DLQ(v.letterQuery().Route)
+	queue := v.dlq()
 
 	// An interrupted replay comes first. Some of its letters are written already, so an edit would be lost.
 	if total, err = queue.Replay(v.ctx, dlq.ReplayRequest{}); err != nil {
@@ -120,7 +115,7 @@ func (v *visit) storeEdit(id letter.Key) error {
 		return &api.Error{Message: fmt.Sprintf("the payload is larger than %d KiB", maxEditedBytes>>10), Code: api.CodeUsage}
 	}
 
-	changed, err := v.api.DLQ(v.letterQuery().Route).Edit(v.ctx, dlq.EditRequest{Payloads: map[letter.Key]string{id: payload}})
+	changed, err := v.dlq().Edit(v.ctx, dlq.EditRequest{Payloads: map[letter.Key]string{id: payload}})
 	if err == nil && changed.Letters == 0 {
 		return &api.Error{Message: "the edit was not stored: the letter has been replayed or deleted meanwhile", Code: api.CodeRefused}
 	}
@@ -159,7 +154,7 @@ func purgeLetters(v *visit) error {
 
 	purged := 0
 	for round := range slices.Chunk(ids, dlq.MaxChanged) {
-		changed, err := v.api.DLQ(v.letterQuery().Route).Purge(v.ctx, dlq.PurgeRequest{IDs: round})
+		changed, err := v.dlq().Purge(v.ctx, dlq.PurgeRequest{IDs: round})
 		if err != nil {
 			return err
 		}

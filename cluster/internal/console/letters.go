@@ -3,10 +3,13 @@ package console
 import (
 	"bytes"
 	"cmp"
+	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/cluster/api/client"
 	"github.com/mqbridge/mqb/cluster/dlq"
 	"github.com/mqbridge/mqb/internal/auth"
 )
@@ -25,7 +28,15 @@ type letterQuery struct {
 }
 
 func (v *visit) letterQuery() letterQuery {
-	return letterQuery{v.r.Form.Get("route"), v.query("reason"), v.query("filter")}
+	return letterQuery{v.routeName(), v.query("reason"), v.query("filter")}
+}
+
+// dlq returns the letters of the query's route, and gives the request as much time as the API does.
+func (v *visit) dlq() client.DLQ {
+	deadlines, end := http.NewResponseController(v.w), time.Now().Add(api.DLQTimeout)
+	_, _ = deadlines.SetReadDeadline(end), deadlines.SetWriteDeadline(end)
+
+	return v.api.DLQ(v.routeName())
 }
 
 func (q letterQuery) selection() dlq.Selection {
@@ -41,6 +52,8 @@ type letterIndexPage struct {
 	Rows    []routeRow
 	Pager   pager
 	Letters int64
+	// IsPartial is true if a route has letters, but no count.
+	IsPartial bool
 }
 
 type lettersPage struct {
@@ -51,7 +64,9 @@ type lettersPage struct {
 	// Elsewhere has the dlqs on the disks of other nodes.
 	Elsewhere []dlq.Count
 	Panel     *letterPanel
-	Error     *api.Error
+	// UnsavedDraft is the text of the editor, if its letter can't be read any more.
+	UnsavedDraft string
+	Error        *api.Error
 }
 
 type letterRow struct {
@@ -88,10 +103,11 @@ func showLetterIndex(v *visit) error {
 	var content letterIndexPage
 	for _, row := range rows {
 		content.Letters += max(row.Letters.Count, 0)
+		content.IsPartial = content.IsPartial || row.Letters.Count < 0
 	}
 
 	content.Rows, content.Pager = paginate(v.r.URL, rows, routesPerPage)
-	v.render(page{Template: "letter_index", Title: "Dead letters", Section: "letters", IsLive: true, Content: content})
+	v.render(page{Template: "letter_index", Title: "Dead letters", Section: "letters", Refresh: live, Content: content})
 	return nil
 }
 
@@ -110,6 +126,8 @@ func (v *visit) renderLetters(failure error) error {
 
 	if draft, isSent := v.r.PostForm["payload"]; isSent && content.Panel != nil {
 		content.Panel.Draft = draft[0]
+	} else if isSent {
+		content.UnsavedDraft = draft[0]
 	}
 
 	v.render(page{Template: "letters", Title: "Dead letters of " + content.Query.Route, Section: "letters", Status: status, Content: content})
@@ -117,7 +135,7 @@ func (v *visit) renderLetters(failure error) error {
 }
 
 func (v *visit) readLetters(content *lettersPage) (err error) {
-	queue, selection := v.api.DLQ(content.Query.Route), content.Query.selection()
+	queue, selection := v.dlq(), content.Query.selection()
 	if content.Listing, err = queue.List(v.ctx, dlq.ListRequest{Selection: selection}); err != nil {
 		return err
 	}
@@ -133,7 +151,7 @@ func (v *visit) readLetters(content *lettersPage) (err error) {
 	}
 
 	if id := v.query("letter"); id != "" {
-		if content.Panel, err = v.openLetter(content.Query.Route, id); err != nil {
+		if content.Panel, err = v.openLetter(id); err != nil {
 			return err
 		}
 	}
@@ -144,8 +162,8 @@ func (v *visit) readLetters(content *lettersPage) (err error) {
 }
 
 // openLetter returns nil if the dlq has no such letter.
-func (v *visit) openLetter(route, id string) (*letterPanel, error) {
-	shown, err := v.api.DLQ(route).Show(v.ctx, dlq.ShowRequest{Selection: dlq.Selection{IDs: []string{id}}, Limit: 1})
+func (v *visit) openLetter(id string) (*letterPanel, error) {
+	shown, err := v.dlq().Show(v.ctx, dlq.ShowRequest{Selection: dlq.Selection{IDs: []string{id}}, Limit: 1})
 	if err != nil || len(shown.Letters) == 0 {
 		return nil, err
 	}

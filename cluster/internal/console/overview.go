@@ -2,7 +2,6 @@ package console
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -52,17 +51,18 @@ func showOverview(v *visit) error {
 		content.Letters += max(row.Letters.Count, 0)
 	}
 
+	// The title shows trouble in the browser's tab.
+	title := "Overview"
+	if stopped := countIf(rows, routeRow.IsStopped); stopped > 0 {
+		title = formatCount(stopped, "route") + " stopped"
+	}
+
 	content.MissingNodes = countIf(nodes.Nodes, isMissing)
 	search := strings.ToLower(content.Search)
 	rows = slices.DeleteFunc(rows, func(row routeRow) bool { return !strings.Contains(strings.ToLower(row.Name), search) })
 	content.Rows, content.Pager = paginate(v.r.URL, rows, routesPerPage)
 
-	title := "Overview"
-	if content.Headline.Tone == toneFailed {
-		title = fmt.Sprintf("Overview: %s", content.Headline.Text)
-	}
-
-	v.render(page{Template: "overview", Title: title, Section: "overview", IsLive: true, Content: content})
+	v.render(page{Template: "overview", Title: title, Section: "overview", Refresh: live, Content: content})
 	return nil
 }
 
@@ -111,13 +111,26 @@ func summarizeRoutes(rows []routeRow) headline {
 		return headline{Tone: toneWarning, Text: "Nothing is stopped, but " + strings.ToLower(shareOf(n, len(rows), "has", "have")) + " dead letters"}
 	}
 
+	return summarizeHealthyRoutes(rows)
+}
+
+func summarizeHealthyRoutes(rows []routeRow) headline {
 	running := countIf(rows, func(row routeRow) bool { return row.State == lease.StateRunning })
-	if running == 0 {
+	done := countIf(rows, func(row routeRow) bool { return row.State == lease.StateDone })
+
+	text := shareOf(running+done, len(rows), "is", "are")
+	switch {
+	case running+done == 0:
 		return headline{Tone: toneIdle, Text: "No route is running, and none is broken"}
+	case done == 0:
+		text += " running"
+	case running == 0:
+		text += " done"
+	default:
+		text += " running or done"
 	}
 
-	text := shareOf(running, len(rows), "is", "are") + " running"
-	if running < len(rows) {
+	if running+done < len(rows) {
 		text += ", and none is broken"
 	}
 

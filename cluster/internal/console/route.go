@@ -13,6 +13,8 @@ import (
 
 const (
 	tablesPerPage = 50
+	// syncRefresh is slow, since each update connects to both databases.
+	syncRefresh = 10
 	// syncTimeout keeps the page quick if the databases of a sync don't answer.
 	syncTimeout = 3 * time.Second
 )
@@ -46,7 +48,10 @@ func showRoute(v *visit) error {
 	calls.Go(func() (err error) { letters, err = v.api.WaitingLetters(v.ctx); return err })
 	calls.Go(func() error { content.Steps, content.StepsError = v.api.Steps(v.ctx, name); return nil })
 	calls.Go(func() error { versions, content.VersionsError = v.api.Versions(v.ctx, name); return nil })
+
+	refresh := live
 	if route.IsSync {
+		refresh = syncRefresh
 		ctx, cancel := context.WithTimeout(v.ctx, syncTimeout)
 		defer cancel()
 
@@ -64,7 +69,7 @@ func showRoute(v *visit) error {
 		content.Most = max(content.Most, step.In, step.Out)
 	}
 
-	v.render(page{Template: "route", Title: name, Section: "overview", IsLive: true, Content: content})
+	v.render(page{Template: "route", Title: name, Section: "overview", Refresh: refresh, Content: content})
 	return nil
 }
 

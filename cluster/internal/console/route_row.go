@@ -89,7 +89,7 @@ func describeState(state lease.State) (label, tone string) {
 	case lease.StateRunning:
 		return "Running", toneOK
 	case lease.StateDone:
-		return "Done", toneIdle
+		return "Done", toneOK
 	case lease.StatePaused:
 		return "Paused", toneIdle
 	case lease.StateDraining:

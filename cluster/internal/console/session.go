@@ -13,10 +13,13 @@ import (
 	"github.com/mqbridge/mqb/internal/auth"
 )
 
+const sessionCookie = "mqb_session"
+
+// Anybody can send a login form. These limits keep slow ones from taking the node's requests away from others.
 const (
-	sessionCookie = "mqb_session"
-	// maxLoginBytes limits the form of a client that is not signed in yet.
 	maxLoginBytes = 32 << 10
+	maxLogins     = 8
+	loginTimeout  = 5 * time.Second
 )
 
 // cookieName adds the port. Browsers share cookies between the ports of a host, which may belong to several clusters.
@@ -105,6 +108,15 @@ func (c *console) renderLogin(w http.ResponseWriter, r *http.Request, status int
 }
 
 func (c *console) signIn(w http.ResponseWriter, r *http.Request) {
+	select {
+	case c.logins <- struct{}{}:
+		defer func() { <-c.logins }()
+	default:
+		http.Error(w, "too many logins at once (try again)", http.StatusTooManyRequests)
+		return
+	}
+
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(loginTimeout))
 	r.Body = http.MaxBytesReader(w, r.Body, maxLoginBytes)
 	next := localPath(r.PostFormValue("next"))
 

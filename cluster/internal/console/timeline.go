@@ -29,6 +29,8 @@ const (
 	endingClean  = "clean"
 	endingLost   = "lost"
 	endingFailed = "failed"
+	// endingUnknown is that of a lost run without a successor, which would record the time.
+	endingUnknown = "unknown"
 )
 
 // window is the time that the lanes show. All times come from the clocks of the nodes.
@@ -69,6 +71,8 @@ type refusalMark struct {
 type tick struct {
 	Time time.Time
 	Left float64
+	// FitsPhone is true for every other tick, if it is far from the edges.
+	FitsPhone bool
 }
 
 // chooseWindow fits the window to the runs, unless span is given. until may be zero.
@@ -110,7 +114,7 @@ func (w window) Ticks() (ticks []tick) {
 	step := tickSteps[slices.IndexFunc(tickSteps, func(step time.Duration) bool { return step*maxTicks >= w.Until.Sub(w.From) })]
 	for t := w.From.Truncate(step).Add(step); t.Before(w.Until); t = t.Add(step) {
 		if left := w.place(t); left > 5 && left < 90 {
-			ticks = append(ticks, tick{t, left})
+			ticks = append(ticks, tick{t, left, left > 10 && left < 78 && t.Truncate(2*step).Equal(t)})
 		}
 	}
 
@@ -132,7 +136,9 @@ func (w window) drawLane(p partitionRuns, tint func(node string) int) lane {
 
 		if place, ok := w.cover(run.From, until); ok {
 			ending := endingOf(run)
-			if until.After(w.Until) {
+			if run.End != "" && run.Until.IsZero() {
+				ending = endingUnknown
+			} else if until.After(w.Until) {
 				ending = endingOpen
 			}
 

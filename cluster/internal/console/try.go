@@ -51,7 +51,7 @@ func (v *visit) renderTry(readsRecords bool) error {
 		return err
 	}
 
-	content := tryPage{Route: v.query("route"), Since: v.query("since")}
+	content := tryPage{Route: v.routeName(), Since: v.query("since")}
 	for _, route := range routes.Routes {
 		if !route.IsSync {
 			content.Routes = append(content.Routes, route.Name)

@@ -48,13 +48,16 @@ type visit struct {
 	hasSession bool
 }
 
+// live is the Refresh of pages that show the state of the cluster.
+const live = 2
+
 // page is what a handler shows.
 type page struct {
 	Template, Title string
 	// Section is the entry of the navigation that the page belongs to.
 	Section string
-	// IsLive makes the browser load the page again every two seconds.
-	IsLive bool
+	// Refresh is the number of seconds after which the browser updates the page; 0 is never.
+	Refresh int
 	// Status is 200 by default.
 	Status  int
 	Content any
@@ -78,6 +81,9 @@ func (f frame) CanOperate() bool { return f.Who.Role >= auth.Operate }
 func (f frame) IsAdmin() bool { return f.Who.Role >= auth.Admin }
 
 func (v *visit) query(name string) string { return strings.TrimSpace(v.r.Form.Get(name)) }
+
+// routeName is not trimmed, since a name may end with a space.
+func (v *visit) routeName() string { return v.r.Form.Get("route") }
 
 // isPoll reports whether a live page asks for its next state.
 func (v *visit) isPoll() bool { return v.r.Header.Get("Hx-Request") != "" }
@@ -108,8 +114,12 @@ func (v *visit) fail(err error) {
 		return
 	}
 
-	isOutage := failure.Code == api.CodeUnreachable && v.r.Method == http.MethodGet
-	v.render(page{Template: "error", Title: errorTitle(failure.Code), IsLive: isOutage, Status: failure.HTTPStatus(), Content: failure})
+	shown := page{Template: "error", Title: errorTitle(failure.Code), Status: failure.HTTPStatus(), Content: failure}
+	if failure.Code == api.CodeUnreachable && v.r.Method == http.MethodGet {
+		shown.Refresh = live
+	}
+
+	v.render(shown)
 }
 
 func errorTitle(code api.Code) string {

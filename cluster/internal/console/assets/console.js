@@ -73,8 +73,9 @@ function onHtmx(name, handle) {
   document.addEventListener("htmx:" + name, /** @type {EventListener} */ (handle));
 }
 
+// A tab in the background needs only its title, which says whether routes are stopped.
 onHtmx("before:request", (event) => {
-  if (document.hidden) event.preventDefault();
+  if (document.hidden && Date.now() - updatedAt < 30_000) event.preventDefault();
 });
 
 onHtmx("after:request", (event) => {
@@ -94,7 +95,7 @@ onHtmx("after:request", (event) => {
   }
 });
 
-onHtmx("error", () => showStale("The node that serves this page doesn't answer. Routes continue on the other nodes, and each of them has a console."));
+onHtmx("error", () => showStale("The node that serves this page doesn't answer. If the cluster has other nodes, open one of their consoles."));
 
 onHtmx("after:swap", () => {
   updatedAt = Date.now();
