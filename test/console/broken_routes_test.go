@@ -28,6 +28,11 @@ func startNode(t *testing.T) *testNode {
 	f.TTL = 0
 	fleettest.Start(t, f, "n1")
 
+	return connectNode(t, f)
+}
+
+func connectNode(t *testing.T, f *fleet.Fleet) *testNode {
+	t.Helper()
 	settings, err := os.UserConfigDir()
 	fleettest.Must(t, err)
 	c, err := client.New(f.Addr("n1"), client.Access{TokenFile: filepath.Join(settings, "mqb", "token")})
@@ -79,6 +84,8 @@ type brokenRoute struct {
 	cause, next, check string
 	// breakIt leaves a second record waiting. After repair, the route has written it or another one.
 	breakIt, repair func()
+	// quantityOf reads a row of the output. Only the route with the bad record has it.
+	quantityOf func(id int) int
 }
 
 // breakage starts the route of a name.
@@ -215,6 +222,9 @@ func (s orderServers) sendBadRecord(t *testing.T, node *testNode, name string) b
 		},
 		repair: func() {
 			r.apply("first-password", fmt.Sprintf("{dlq: {endpoint: {file: {path: %q}}}}", filepath.Join(t.TempDir(), "letters.jsonl")))
+		},
+		quantityOf: func(id int) int {
+			return harness.PostgresValue[int](t, r.adminURL, fmt.Sprint("SELECT quantity FROM orders WHERE id = ", id))
 		},
 	}
 }

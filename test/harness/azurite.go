@@ -2,7 +2,6 @@ package harness
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"testing"
@@ -36,25 +35,7 @@ func StartAzure(t testing.TB) *AzureServer {
 	return &AzureServer{azurite.Start(t)}
 }
 
-// installAzurite installs the packages that test/servers/azurite pins.
 func installAzurite(t testing.TB) string {
 	t.Helper()
-	if _, err := exec.LookPath("npm"); err != nil {
-		Install(t, "nodejs", "npm")
-	}
-
-	return filepath.Join(Cached(t, "azurite-"+azuriteVersion, func(dir string) error {
-		module, err := serverModule("azurite")
-		if err != nil {
-			return err
-		}
-
-		if err := os.CopyFS(dir, os.DirFS(module)); err != nil {
-			return err
-		}
-
-		install := exec.Command("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund")
-		install.Dir = dir
-		return runQuietly(install)
-	}), "node_modules", ".bin", "azurite-blob")
+	return filepath.Join(installNPM(t, "azurite", azuriteVersion), ".bin", "azurite-blob")
 }

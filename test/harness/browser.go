@@ -1,0 +1,37 @@
+package harness
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+)
+
+// axeVersion is the one that test/servers/axe-core pins.
+const axeVersion = "4.14.1"
+
+// Chromium returns the path of the browser, which it installs if necessary.
+func Chromium(t testing.TB) string {
+	t.Helper()
+	if _, err := exec.LookPath("chromium"); err != nil {
+		Install(t, "chromium", "fonts-dejavu-core")
+	}
+
+	path, err := exec.LookPath("chromium")
+	if err != nil {
+		t.Fatalf("harness: %v", err)
+	}
+
+	return path
+}
+
+// AxeCore returns the script of axe-core, which checks a page for accessibility.
+func AxeCore(t testing.TB) string {
+	t.Helper()
+	script, err := os.ReadFile(filepath.Join(installNPM(t, "axe-core", axeVersion), "axe-core", "axe.min.js"))
+	if err != nil {
+		t.Fatalf("harness: %v", err)
+	}
+
+	return string(script)
+}
