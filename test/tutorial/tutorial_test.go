@@ -1,5 +1,5 @@
-// Package tutorial runs the commands of docs/tutorial.md on a real server and compares
-// their output with the page.
+// Package tutorial checks the manual. It runs the commands of the README and of docs/tutorial.md
+// on real servers, and validates the routes of all pages.
 package tutorial
 
 import (
@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -25,7 +26,8 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // rewrite updates the page: go test ./test/tutorial -rewrite.
 var rewrite = flag.Bool("rewrite", false, "write the answers into docs/tutorial.md")
 
-const page = "../../docs/tutorial.md"
+// root is the directory of the project.
+const root = "../../"
 
 // Comments on the page that control the test.
 var (
@@ -66,6 +68,18 @@ func normalizeAnswer(text string, vary bool) string {
 
 // New users read this page first, so all commands and messages must be correct.
 func TestEveryMessageOfTheTutorialIsTheOneThatThisProgramGives(t *testing.T) {
+	t.Parallel()
+	checkTranscript(t, root+"docs/tutorial.md")
+}
+
+func TestCommonMistakesGetTheirMessages(t *testing.T) {
+	t.Parallel()
+	checkTranscript(t, "testdata/mistakes.txt")
+}
+
+// checkTranscript runs the commands in the console blocks of a page, and compares their output with it.
+func checkTranscript(t *testing.T, page string) {
+	t.Helper()
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
@@ -115,7 +129,7 @@ func TestEveryMessageOfTheTutorialIsTheOneThatThisProgramGives(t *testing.T) {
 		}
 	}
 
-	if ran < 40 {
+	if ran < 20 {
 		t.Errorf("only %d commands were found on the page", ran)
 	}
 
@@ -165,9 +179,7 @@ func newSession(t *testing.T) *session {
 
 	harness.PostgresExec(t, admin, "SELECT pg_reload_conf()")
 
-	bin := t.TempDir()
-	harness.BuildPrograms(t, "", bin)
-
+	bin := fleettest.Build(t, "")
 	port := strconv.Itoa(harness.FreePort(t))
 	node := "127.0.0.1:" + port
 	ctx, cancel := context.WithCancel(context.Background())

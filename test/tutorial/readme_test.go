@@ -1,0 +1,71 @@
+package tutorial
+
+import (
+	"fmt"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/mqbridge/mqb/test/fleet/fleettest"
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+var comment = regexp.MustCompile(` +#.*`)
+
+// readmeCommands returns the lines of the README's sh blocks. test/deploy runs its console block, with a release.
+func readmeCommands(t *testing.T) (commands []string) {
+	t.Helper()
+	for _, block := range codeBlocks(readPage(t, "README.md"), "sh") {
+		commands = append(commands, strings.Split(comment.ReplaceAllString(strings.TrimSpace(block), ""), "\n")...)
+	}
+
+	return commands
+}
+
+func TestTheFirstCommandOfTheReadmeBuildsAndRunsTheDemo(t *testing.T) {
+	commands := readmeCommands(t)
+	if !strings.Contains(readPage(t, ".ci/run"), "exec "+commands[1]+"\n") {
+		t.Errorf("the second command is %q, which CI doesn't run", commands[1])
+	}
+
+	demo := exec.CommandContext(t.Context(), "bash", "-c", commands[0])
+	demo.Dir = root
+	out, err := demo.CombinedOutput()
+	if err != nil || !regexp.MustCompile(`(?s)[Kk]ill.*refused.*1,200,000 records, 0 lost, 0 doubled`).Match(out) {
+		t.Errorf("%s: %v\n%s", commands[0], err, out)
+	}
+}
+
+func TestTheOtherCommandsOfTheReadmeSyncADatabaseAndRunARoute(t *testing.T) {
+	t.Parallel()
+	kafka, s := harness.Kafka(t), newSession(t)
+	kafka.CreateTopic(t, "payments", 1)
+	kafka.Produce(t, &kgo.Record{Topic: "payments", Value: []byte(`{"id": 2}`)})
+
+	harness.PostgresExec(t, s.server.URL("postgres"), "ALTER ROLE app REPLICATION")
+	harness.PostgresExec(t, s.server.URL("postgres"), "CREATE DATABASE replica OWNER app")
+	s.run("export PGHOST=127.0.0.1 PGUSER=app PGDATABASE=shop PGPASSWORD=secret")
+	s.run("psql -c 'CREATE TABLE payments (id int PRIMARY KEY); INSERT INTO payments VALUES (1)'")
+
+	route := strings.ReplaceAll(codeBlocks(readPage(t, "README.md"), "yaml")[0], "localhost:9092", kafka.Addr)
+	s.run(fmt.Sprintf("cp %q .", fleettest.Write(t, t.TempDir(), "route.yaml", route)))
+
+	for _, command := range readmeCommands(t)[2:] {
+		out := s.run(command)
+		if status := s.run("echo $?"); status != "0\n" {
+			t.Fatalf("%s ends with %s%s", command, status, out)
+		}
+
+		if strings.HasPrefix(command, "mqbd") {
+			s.waitUntil("mqbctl nodes")
+		}
+	}
+
+	s.waitUntil("psql -Atc 'SELECT id FROM payments' | grep 2")
+	if rows := s.run("psql -d replica -Atc 'SELECT id FROM payments'"); rows != "1\n" {
+		t.Errorf("the replica has %q", rows)
+	}
+}
