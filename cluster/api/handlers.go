@@ -99,7 +99,7 @@ func (s *Server) getRoute(r *http.Request) (any, error) {
 
 	for _, v := range s.viewRoutes(r, snap, about).Routes {
 		if v.Name == name {
-			v.Checks = snap.healthChecks(&v, about)
+			v.Health = &Health{snap.healthChecks(&v, about)}
 			stored := snap.Routes[name]
 			spec, _, err := s.cfg.Catalog.Describe(name, stored.Spec)
 			if err == nil && stored.CheckFormat(name) == nil {

@@ -198,23 +198,23 @@ func (w *RateWatch) fill(routes []Route, snap *Snapshot) {
 	byUID, unknown := make(map[string]*Route, len(routes)), snap.routesWithoutTotals()
 	for i := range routes {
 		if r := &routes[i]; !unknown[r.Name] {
-			r.Rates, byUID[r.UID] = make([]float64, points), r
+			r.Recent, byUID[r.UID] = &RecentRates{make([]float64, points)}, r
 		}
 	}
 
 	for key, trail := range w.trails {
 		if r := byUID[key.route]; r != nil {
 			isStopped := r.State == lease.StateDone || r.State == lease.StatePaused || !snap.totals[key].FailingSince.IsZero()
-			trail.addTo(r.Rates, now, delay, !isStopped)
+			trail.addTo(r.Recent.Rates, now, delay, !isStopped)
 		}
 	}
 
 	for _, r := range byUID {
-		for i, rate := range r.Rates {
-			r.Rates[i] = math.Round(100*rate) / 100
+		for i, rate := range r.Recent.Rates {
+			r.Recent.Rates[i] = math.Round(100*rate) / 100
 		}
 
-		r.Rate = r.Rates[points-1]
+		r.Rate = r.Recent.Rates[points-1]
 	}
 }
 

@@ -19,6 +19,11 @@ type Trouble struct {
 	Stopped bool `json:"stopped"`
 }
 
+// Health has the checks of a route.
+type Health struct {
+	Checks []HealthCheck `json:"checks"`
+}
+
 // HealthCheck is what the statuses of the nodes say about one part of a route.
 type HealthCheck struct {
 	Name  string      `json:"name"`

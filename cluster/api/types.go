@@ -99,10 +99,9 @@ type Route struct {
 	Disabled bool `json:"disabled,omitempty"`
 	// IsSync is true if GET /v1/routes/{route}/sync has the progress of its tables.
 	IsSync bool `json:"is_sync,omitempty"`
-	// Rates are the records written per second during the last two minutes, oldest first and 4 seconds
-	// apart. There are fewer or none if the node that answers has not run for so long.
-	Rates []float64 `json:"rates,omitempty"`
-	// Rate is the current number of records written per second. It is unknown if Rates is empty.
+	// Recent is nil in the first seconds of the node that answers.
+	Recent *RecentRates `json:"recent,omitempty"`
+	// Rate is the current number of records written per second. It is unknown if Recent is nil.
 	Rate float64 `json:"rate"`
 	// CatchUpSeconds estimates when Lag will be 0, from the answers of this node in the last minute. It is -1
 	// if there were none, or if the lag is unknown or doesn't shrink.
@@ -113,8 +112,23 @@ type Route struct {
 	Stale bool `json:"stale,omitempty"`
 	// Trouble is nil for a healthy or paused route.
 	Trouble *Trouble `json:"trouble,omitempty"`
-	// Checks are set only by GET /v1/routes/{route}.
-	Checks []HealthCheck `json:"checks,omitempty"`
+	// Health is set only by GET /v1/routes/{route}.
+	Health *Health `json:"health,omitempty"`
+}
+
+// RecentRates has the records written per second during the last two minutes, oldest first and 4 seconds apart.
+// There are fewer if the node that answers has not run for so long. Like Health, it keeps Route comparable.
+type RecentRates struct {
+	Rates []float64 `json:"rates"`
+}
+
+// Rates returns those of Recent, or none.
+func (r Route) Rates() []float64 {
+	if r.Recent == nil {
+		return nil
+	}
+
+	return r.Recent.Rates
 }
 
 // Routes is the answer of GET /v1/routes.

@@ -49,9 +49,9 @@ func checkBreakage(t *testing.T, node *testNode, name string, broken brokenRoute
 
 	detailed, err := node.api.Route(t.Context(), name)
 	fleettest.Must(t, err)
-	for _, check := range detailed.Checks {
+	for _, check := range detailed.Health.Checks {
 		if (check.State == api.HealthFailed) != (check.Name == broken.check) {
-			t.Errorf("only the check %s should fail: %+v", broken.check, detailed.Checks)
+			t.Errorf("only the check %s should fail: %+v", broken.check, detailed.Health.Checks)
 		}
 	}
 

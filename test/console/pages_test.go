@@ -72,7 +72,7 @@ func TestEachPageInEachStateOfACluster(t *testing.T) {
 	payments.add(`{"id": 1, "quantity": 1}`)
 	node.awaitHealthy(t, "payments", 1)
 	if *screenshots != "" {
-		node.awaitRoute(t, "orders", "its graph has some points", func(r api.Route) bool { return len(r.Rates) > 8 })
+		node.awaitRoute(t, "orders", "its graph has some points", func(r api.Route) bool { return len(r.Rates()) > 8 })
 	}
 
 	b.visit("healthy", map[string]string{

@@ -31,33 +31,33 @@ func TestRatesAreEvenWhateverTheIntervalOfSaves(t *testing.T) {
 				want := 10 * float64(partitions)
 				w.start("n1")
 				w.apply()
-				if r := w.route("n1"); len(r.Rates) > 0 {
-					w.t.Errorf("a new node knows the rates %v", r.Rates)
+				if r := w.route("n1"); len(r.Rates()) > 0 {
+					w.t.Errorf("a new node knows the rates %v", r.Rates())
 				}
 
 				w.flow(30 * time.Second)
 				for range 8 {
 					w.flow(1300 * time.Millisecond)
 					r := w.route("n1")
-					wantRates(w, "while records flow", append(r.Rates[len(r.Rates)-4:], r.Rate), want, 0.15)
+					wantRates(w, "while records flow", append(r.Rates()[len(r.Rates())-4:], r.Rate), want, 0.15)
 				}
 
 				w.pass(40 * time.Second)
 				r := w.route("n1")
-				wantRates(w, "after the last record", append(r.Rates[len(r.Rates)-6:], r.Rate), 0, 0)
+				wantRates(w, "after the last record", append(r.Rates()[len(r.Rates())-6:], r.Rate), 0, 0)
 
 				var records float64
-				for _, rate := range r.Rates {
+				for _, rate := range r.Rates() {
 					records += 4 * rate
 				}
 
 				if written := float64(r.Written); records > 1.01*written || records < 0.6*written {
-					w.t.Errorf("the rates add up to %v of %v records: %v", records, written, r.Rates)
+					w.t.Errorf("the rates add up to %v of %v records: %v", records, written, r.Rates())
 				}
 
 				w.pass(2 * time.Minute)
-				if r = w.route("n1"); len(r.Rates) != 30 || slices.Max(r.Rates) != 0 {
-					w.t.Errorf("idle for two minutes: %v", r.Rates)
+				if r = w.route("n1"); len(r.Rates()) != 30 || slices.Max(r.Rates()) != 0 {
+					w.t.Errorf("idle for two minutes: %v", r.Rates())
 				}
 			})
 		})
@@ -80,14 +80,14 @@ func TestRatesIgnoreMovesAndWhatANewNodeHasMissed(t *testing.T) {
 			}
 		}
 
-		wantRates(w, "on the old node", w.route("n1").Rates[2:], 20, 0.3)
-		wantRates(w, "on the new node", w.route("n2").Rates, 20, 0.3)
+		wantRates(w, "on the old node", w.route("n1").Rates()[2:], 20, 0.3)
+		wantRates(w, "on the new node", w.route("n2").Rates(), 20, 0.3)
 
 		w.must(w.catalog.Delete(w.t.Context(), "r"))
 		w.records.Store(0)
 		w.pass(time.Second)
 		w.apply()
 		w.pass(5 * time.Second)
-		wantRates(w, "of a new route with the old name", w.route("n2").Rates, 0, 0)
+		wantRates(w, "of a new route with the old name", w.route("n2").Rates(), 0, 0)
 	})
 }

@@ -111,7 +111,7 @@ func TestChecksClaimOnlyWhatTheStatusesShow(t *testing.T) {
 		expect := func(when, want string) {
 			w.t.Helper()
 			var got []string
-			checks := get[api.Route](w, "n1", "routes/r").Checks
+			checks := get[api.Route](w, "n1", "routes/r").Health.Checks
 			for _, check := range checks {
 				got = append(got, check.Name+" "+string(check.State))
 			}
@@ -125,7 +125,7 @@ func TestChecksClaimOnlyWhatTheStatusesShow(t *testing.T) {
 		w.apply()
 		w.pass(20 * time.Second)
 		expect("healthy", "Configuration ok, Owners ok, Input ok, Steps ok, Output ok, Guarantee ok, Status is fresh ok")
-		if w.route("n1").Checks != nil {
+		if w.route("n1").Health != nil {
 			w.t.Error("the list of routes has checks")
 		}
 
