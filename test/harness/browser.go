@@ -7,8 +7,11 @@ import (
 	"testing"
 )
 
-// axeVersion is the one that test/servers/axe-core pins.
-const axeVersion = "4.14.1"
+// The versions that test/servers pins. The second has those of ESLint and TypeScript.
+const (
+	axeVersion          = "4.14.1"
+	scriptChecksVersion = "9.39.5-5.9.3"
+)
 
 // Chromium returns the path of the browser, which it installs if necessary.
 func Chromium(t testing.TB) string {
@@ -34,4 +37,10 @@ func AxeCore(t testing.TB) string {
 	}
 
 	return string(script)
+}
+
+// ScriptChecks returns a directory with the programs eslint and tsc in node_modules/.bin, and the settings of eslint.
+func ScriptChecks(t testing.TB) string {
+	t.Helper()
+	return filepath.Dir(installNPM(t, "script-checks", scriptChecksVersion))
 }
