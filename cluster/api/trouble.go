@@ -8,7 +8,7 @@ type Trouble struct {
 	Kind string `json:"kind"`
 	// Cause is one short sentence. It has no values from records.
 	Cause string `json:"cause"`
-	// Next says what to do. Commands stand in backticks. It has no values from records.
+	// Next says what to do. Commands are in backticks. It has no values from records.
 	Next string `json:"next"`
 	// Since uses the clock of the node that reports the trouble. It is zero if nobody knows.
 	Since time.Time `json:"since,omitzero"`

@@ -141,7 +141,7 @@ func TestARouteIsFoundPausedTriedAndRolledBack(t *testing.T) {
 	b.await("h1", "Paused")
 	node.awaitRoute(t, "orders", "it is paused", func(r api.Route) bool { return r.State == lease.StatePaused })
 	b.activate("#resume button")
-	b.await("h1", "Running|Done")
+	b.await("h1", "Running|Up to date")
 
 	b.activate("#try")
 	b.activate("#read button")

@@ -123,7 +123,7 @@ type textPart struct {
 	IsCommand bool
 }
 
-// splitCommands finds the commands of a next step, which stand in backticks.
+// splitCommands finds the commands of a next step, which are in backticks.
 func splitCommands(text string) (parts []textPart) {
 	pieces := strings.Split(text, "`")
 	if len(pieces)%2 == 0 {

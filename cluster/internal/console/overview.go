@@ -125,9 +125,9 @@ func summarizeHealthyRoutes(rows []routeRow) headline {
 	case done == 0:
 		text += " running"
 	case running == 0:
-		text += " done"
+		text += " up to date"
 	default:
-		text += " running or done"
+		text += " running or up to date"
 	}
 
 	if running+done < len(rows) {

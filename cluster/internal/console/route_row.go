@@ -26,6 +26,11 @@ type waitingLetters struct {
 }
 
 func newRouteRow(route api.Route, letters api.WaitingLetters) routeRow {
+	// A route that follows a file is done after each of its writes.
+	if route.State == lease.StateDone && route.Rate > 0 {
+		route.State = lease.StateRunning
+	}
+
 	row := routeRow{Route: route}
 	row.Label, row.Tone = describeState(route.State)
 
@@ -89,7 +94,7 @@ func describeState(state lease.State) (label, tone string) {
 	case lease.StateRunning:
 		return "Running", toneOK
 	case lease.StateDone:
-		return "Done", toneOK
+		return "Up to date", toneOK
 	case lease.StatePaused:
 		return "Paused", toneIdle
 	case lease.StateDraining:

@@ -148,7 +148,7 @@ func (c *console) signOut(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, "/login", http.StatusSeeOther)
 }
 
-// serveCode needs a token or a certificate. A session could otherwise renew itself for ever.
+// serveCode needs a token or a certificate. A session could otherwise renew itself forever.
 func (c *console) serveCode(w http.ResponseWriter, r *http.Request) {
 	who, ok := auth.ClientFrom(r.Context())
 	if !ok {

@@ -64,9 +64,10 @@ type bar struct {
 type refusalMark struct {
 	api.Run
 	extent
-	// IsAtRight puts the label before the mark.
-	IsAtRight bool
 }
+
+// End is the place of the refusal. If it is too far to the right, the label comes before it.
+func (m refusalMark) End() float64 { return m.Left + m.Width }
 
 type tick struct {
 	Time time.Time
@@ -153,7 +154,7 @@ func (w window) drawLane(p partitionRuns, tint func(node string) int) lane {
 			}
 
 			if place, ok := w.cover(stale, run.Refusal.Time); ok {
-				drawn.Marks = append(drawn.Marks, refusalMark{run, place, place.Left+place.Width > 50})
+				drawn.Marks = append(drawn.Marks, refusalMark{run, place})
 			}
 		}
 	}

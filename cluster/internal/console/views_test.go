@@ -25,7 +25,7 @@ func TestTheHeadlineNamesTheWorstState(t *testing.T) {
 		want headline
 	}{
 		{[]routeRow{running, running}, headline{Tone: toneOK, Text: "All 2 routes are running"}},
-		{[]routeRow{running, {Route: api.Route{State: lease.StateDone}}}, headline{Tone: toneOK, Text: "All 2 routes are running or done"}},
+		{[]routeRow{running, {Route: api.Route{State: lease.StateDone}}}, headline{Tone: toneOK, Text: "All 2 routes are running or up to date"}},
 		{[]routeRow{running, paused}, headline{Tone: toneOK, Text: "1 of 2 routes is running, and none is broken"}},
 		{[]routeRow{paused}, headline{Tone: toneIdle, Text: "No route is running, and none is broken"}},
 		{[]routeRow{running, {Letters: waitingLetters{Count: 2}}}, headline{Tone: toneWarning, Text: "Nothing is stopped, but 1 of 2 routes has dead letters"}},
