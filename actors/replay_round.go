@@ -339,6 +339,11 @@ func (r *round) run(ctx context.Context, rest *runtime) error {
 		Reader: newLetterReader(r.plan.First, r.letters, r.claim), Trace: rest.beginTrace(&r.claim, route.SourceCapabilities{}),
 	}
 
+	legs, legStats := r.legs, map[string]*pipeline.Stats{}
+	for _, leg := range legs {
+		legStats[leg.Name] = new(pipeline.Stats)
+	}
+
 	var err error
 	if run.Middlewares, err = rest.openChains(ctx, r.claim); err != nil {
 		return err
@@ -346,7 +351,8 @@ func (r *round) run(ctx context.Context, rest *runtime) error {
 
 	if rest.output == nil {
 		run.Writer, run.WritePolicy, run.Traced = r.legs[0].writer, r.legs[0].writePolicy, r.legs[0].traced
-	} else if run.Output, err = rest.output.open(ctx, r.legs, r.claim, func(string) *pipeline.Stats { return new(pipeline.Stats) }); err != nil {
+		legStats[legs[0].Name] = stats
+	} else if run.Output, err = rest.output.open(ctx, r.legs, r.claim, func(name string) *pipeline.Stats { return legStats[name] }); err != nil {
 		run.Output.Close()
 		closeChains(run.Middlewares)
 		return err
@@ -362,8 +368,23 @@ func (r *round) run(ctx context.Context, rest *runtime) error {
 
 	counts := stats.Counters()
 	r.Result.Add(ReplayResult{Failed: counts.DeadLettered, Filtered: counts.Filtered + counts.Deduplicated + counts.Dropped})
+	for _, leg := range legs {
+		r.noteTarget(leg, legStats[leg.Name])
+	}
 
 	return err
+}
+
+// noteTarget names the place that has got the records of a leg, unless that is its usual output.
+func (r *round) noteTarget(leg *openLeg, stats *pipeline.Stats) {
+	sink, ok := leg.sink.(letter.Diverter)
+	if !ok || stats.Written.Load()+stats.Covered.Load() == 0 {
+		return
+	}
+
+	if target := sink.ReplayTarget(r.partition()); target != "" {
+		r.Result.Add(ReplayResult{Targets: []string{target}})
+	}
 }
 
 // requireVerdicts makes each refusal final before its letter is written, as Config.Varies does above the
@@ -398,10 +419,6 @@ func (r *round) openWriters(ctx context.Context, rest *runtime) (err error) {
 		leg.prepared = nil
 		if leg.claim.Record, err = pipeline.Recover(ctx, leg.claim, leg.writer, leg.store); err != nil {
 			return leg.describeError(err)
-		}
-
-		if sink, ok := leg.sink.(letter.Diverter); ok && sink.ReplayTarget(r.partition()) != "" {
-			r.Result.Add(ReplayResult{Targets: []string{sink.ReplayTarget(r.partition())}})
 		}
 	}
 

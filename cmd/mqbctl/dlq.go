@@ -335,17 +335,7 @@ func replayError(ctx context.Context, err error, done actors.ReplayResult) error
 
 func (d *dlqCommands) reportReplay(result actors.ReplayResult) error {
 	err := d.print(result, func(w io.Writer) {
-		line := countLetters(result.Replayed) + " replayed"
-		for _, part := range []struct {
-			n    int64
-			text string
-		}{{result.Resumed, "from an interrupted replay"}, {result.Filtered, "filtered"}, {result.Failed, "failed again"}} {
-			if part.n > 0 {
-				line += fmt.Sprintf(", %d %s", part.n, part.text)
-			}
-		}
-
-		fmt.Fprintln(w, line)
+		fmt.Fprintln(w, describeReplay(result))
 		for _, target := range result.Targets {
 			fmt.Fprintf(w, "the records are in %s, since only the route itself can append to its file\n", safeText(target))
 		}
@@ -368,4 +358,31 @@ func (d *dlqCommands) reportReplay(result actors.ReplayResult) error {
 
 	left.Message = "the dlq still has " + countLetters(count) + " of this replay"
 	return left
+}
+
+// describeReplay returns the counts of a replay as one line.
+func describeReplay(result actors.ReplayResult) string {
+	line := countLetters(result.Replayed) + " replayed"
+	if result.Resumed > 0 {
+		line += fmt.Sprintf(" (%d from an interrupted replay)", result.Resumed)
+	}
+
+	var outcomes []string
+	if result.Filtered > 0 {
+		outcomes = append(outcomes, fmt.Sprintf("the route filtered out %d", result.Filtered))
+	}
+
+	if result.Failed > 0 {
+		outcomes = append(outcomes, fmt.Sprintf("%d failed again", result.Failed))
+	}
+
+	if outcomes == nil {
+		return line
+	}
+
+	if result.Filtered+result.Failed > result.Replayed { // a step has split the letters
+		line += " as several messages"
+	}
+
+	return line + ", of which " + strings.Join(outcomes, " and ")
 }

@@ -122,7 +122,7 @@ func TestAKilledReplayWritesEachLetterOnce(t *testing.T) {
 			b.killInTheMiddle(ctlProcess(t, b.dlqArgs("replay", "--filter", "n < 800")...))
 			b.release()
 
-			b.dlq(0, "\n900 dead letters replayed, 800 from an interrupted replay", "replay", "--filter", "n % 2 == 0")
+			b.dlq(0, "\n900 dead letters replayed (800 from an interrupted replay)", "replay", "--filter", "n % 2 == 0")
 			b.dlq(0, "\n100 dead letters replayed\n", "replay")
 			b.wantEachRowOnce(tables...)
 			if len(tables) > 1 {
@@ -141,7 +141,7 @@ func TestALetterThatFailedAgainBeforeAKillIsWrittenOnceAfterAFix(t *testing.T) {
 	b.release()
 	b.dlq(0, "\n1001 dead letters in", "list")
 
-	b.dlq(0, "\n1001 dead letters replayed, 1000 from an interrupted replay\n", "replay")
+	b.dlq(0, "\n1001 dead letters replayed (1000 from an interrupted replay)\n", "replay")
 	b.wantEachRowOnce("a")
 }
 

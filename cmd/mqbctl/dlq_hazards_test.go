@@ -97,7 +97,7 @@ func TestANodeFinishesTheKilledReplayOfAnotherProcess(t *testing.T) {
 	b.write("in", "")
 	node := startLetterNode(b.mendedRoute)
 	node.apply()
-	wantResult(t, node.dlq("operate", "replay", "r"), 0, "\n1000 dead letters replayed, 1000 from an interrupted replay\n")
+	wantResult(t, node.dlq("operate", "replay", "r"), 0, "\n1000 dead letters replayed (1000 from an interrupted replay)\n")
 	b.wantEachRowOnce("a")
 }
 
@@ -147,7 +147,7 @@ func TestAReplayOfSeveralRoundsWritesEachLetterOnce(t *testing.T) {
 	r.write("dead.jsonl", text.String())
 	r.refuse("a", "new.n = 7", "no")
 	r.write("r.yaml", "r: {input: {file: {path: DIR/in}}, output: {"+toColumns("a")+", middlewares: ["+dlqTo(letterFile)+"]}}")
-	r.dlq(1, fmt.Sprintf("\n%d dead letters replayed, 1 failed again", letters), "replay")
+	r.dlq(1, fmt.Sprintf("\n%d dead letters replayed, of which 1 failed again", letters), "replay")
 
 	r.wantLetters(`output {"n":7}`)
 	if got := harness.SQLiteValue[string](t, r.path("a.db"), "SELECT count(*) || ' ' || count(DISTINCT n) FROM a"); got != fmt.Sprint(letters-1, letters-1) {

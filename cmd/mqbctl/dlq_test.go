@@ -161,7 +161,7 @@ func TestEachKindOfDLQListsEditsReplaysAndPurges(t *testing.T) {
 
 			first := r.letters("--filter", "n == 5")[0]
 			r.refuse("a", "new.n = 5", "five is odd")
-			r.dlq(1, "\n2 dead letters replayed, 1 failed again", "replay", "--filter", "n > 3", "--edit")
+			r.dlq(1, "\n2 dead letters replayed, of which 1 failed again", "replay", "--filter", "n > 3", "--edit")
 			r.wantRows("a", "0,40")
 			r.wantLetters(`output {"n":1}`, `output {"n":2}`, `output {"n":5}`)
 			if again := r.letters("--id", first.ID.String()[:12]); len(again) != 1 || !strings.Contains(again[0].Reason, "five is odd") || again[0].Place != first.Place {
@@ -211,7 +211,7 @@ func TestALetterEntersAtTheStepThatRefusedIt(t *testing.T) {
 	define(0)
 	r.refuse("a", "0", "")
 	r.refuse("b", "new.n = 111", "no")
-	r.dlq(1, "\n3 dead letters replayed, 1 failed again", "replay")
+	r.dlq(1, "\n3 dead letters replayed, of which 1 failed again", "replay")
 	r.wantLetters(`output/b {"n":111}`)
 
 	r.refuse("b", "0", "")
@@ -356,4 +356,25 @@ func FuzzEditedLetters(f *testing.F) {
 			t.Errorf("%q was read as %v, %v", text, parsed, err)
 		}
 	})
+}
+
+func TestAReplayNamesOnlyFilesThatGotRecords(t *testing.T) {
+	t.Parallel()
+	const toInteger = `{cast: {n: integer}}`
+	for name, output := range map[string]string{
+		"one output": "file: {path: DIR/out.jsonl}, middlewares: [" + dlqTo(letterFile) + ", " + toInteger + "]",
+		"fanout":     "fanout: [{name: a, file: {path: DIR/out.jsonl}}, {name: b, file: {path: DIR/b.jsonl}}], middlewares: [" + dlqTo(letterFile) + ", " + toInteger + "]",
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newMendedRoute(t, `{"n":"x"}`+"\n")
+			r.define("", output)
+			r.run()
+			if got := r.dlq(1, "\n1 dead letter replayed, of which 1 failed again\n", "replay"); strings.Contains(got.out, "the records are in") {
+				t.Errorf("no record was written: %s", got.out)
+			}
+
+			r.define("", strings.Replace(output, "integer", "string", 1))
+			r.dlq(0, "the records are in "+r.path("out.replay-"), "replay")
+		})
+	}
 }
