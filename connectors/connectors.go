@@ -187,6 +187,19 @@ type Warner interface {
 	Warnings(ctx context.Context) ([]string, error)
 }
 
+// ColumnLister is a Source of rows that can name the columns of a table before it reads.
+type ColumnLister interface {
+	// TableColumns connects and changes nothing. The name may lack its schema, or be "" for the only table
+	// of the input. The result has the columns of all tables that match, so it is empty if none does.
+	TableColumns(ctx context.Context, name string) ([]string, error)
+}
+
+// InputChecker is the config of a middleware that needs something from the input, such as a column.
+type InputChecker interface {
+	// InputWarnings says what the source lacks. validate --connect calls it unless an earlier step edits the records.
+	InputWarnings(ctx context.Context, source Source) ([]string, error)
+}
+
 // RowCounter is a Source with SourceCapabilities.CountsRows that can tell when its row numbers are stable.
 type RowCounter interface {
 	// CountsRows reports whether rows may be renumbered when they are read again from start. false means

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"unsafe"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -66,6 +67,39 @@ func (c *OutboxConfig) Validate(route.Side) (errs []error) {
 	}
 
 	return errs
+}
+
+// InputWarnings implements connectors.InputChecker. It names the columns that the table lacks.
+func (c *OutboxConfig) InputWarnings(ctx context.Context, source connectors.Source) (warnings []string, err error) {
+	lister, ok := connectors.As[connectors.ColumnLister](source)
+	if !ok {
+		return nil, nil
+	}
+
+	columns, err := lister.TableColumns(ctx, c.Table)
+	if len(columns) == 0 {
+		return nil, err
+	}
+
+	check := func(setting, column string) {
+		if column != "" && !slices.Contains(columns, column) {
+			warnings = append(warnings, fmt.Sprintf("outbox: the first event would stop the route: there is no column %q (%s; the table has %s)",
+				column, columnHint(setting), strings.Join(columns, ", ")))
+		}
+	}
+
+	check("payload", c.Payload)
+	check("key", c.Key)
+	check("headers_column", c.HeadersColumn)
+	for _, name := range slices.Sorted(maps.Keys(c.Headers)) {
+		check("headers", c.Headers[name])
+	}
+
+	return warnings, nil
+}
+
+func columnHint(setting string) string {
+	return "name the right column with " + setting + " in the step outbox"
 }
 
 // isOwnMetadata reports whether mqb gives a meaning to metadata with this name.
@@ -262,7 +296,7 @@ func (m *outbox) findField(name string) int {
 func (m *outbox) columnValue(setting, name string) (value []byte, isNull bool, err error) {
 	at := m.findField(name)
 	if at < 0 {
-		return nil, false, connectors.Permanent(fmt.Errorf("table %s has no column %q", m.row.Table.QualifiedName(), name), "name the right column with "+setting+" in the step outbox")
+		return nil, false, connectors.Permanent(fmt.Errorf("table %s has no column %q", m.row.Table.QualifiedName(), name), columnHint(setting))
 	}
 
 	return m.fieldValue(&m.fields[at])

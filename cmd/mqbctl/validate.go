@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/host"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -156,9 +157,31 @@ func (c *cli) checkInput(ctx context.Context, spec *route.Spec) error {
 
 	if err == nil {
 		c.warnOfSingleFile(ctx, spec, s)
+		err = c.warnOfSteps(ctx, spec, s)
 	}
 
 	return errors.Join(err, s.Close())
+}
+
+// warnOfSteps warns of steps that need something which the input lacks. It ends at the first step that edits
+// the records, since that may add it.
+func (c *cli) warnOfSteps(ctx context.Context, spec *route.Spec, source connectors.Source) error {
+	for _, step := range slices.Backward(spec.Input.Middlewares) {
+		if checker, ok := step.Config.(connectors.InputChecker); ok {
+			warnings, err := checker.InputWarnings(ctx, source)
+			if err != nil {
+				return err
+			}
+
+			c.warn(lists.Map(warnings, func(warning string) string { return "route " + spec.Name + ": " + safeText(warning) }))
+		}
+
+		if step.Capabilities().Edits {
+			break
+		}
+	}
+
+	return nil
 }
 
 // warnOfSingleFile warns of a route that run would refuse, and that a cluster would run only in part. It lists the

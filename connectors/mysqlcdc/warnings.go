@@ -30,6 +30,37 @@ func (s *source) Warnings(ctx context.Context) ([]string, error) {
 	return warnings, err
 }
 
+// TableColumns implements connectors.ColumnLister.
+func (s *source) TableColumns(ctx context.Context, name string) (columns []string, err error) {
+	server, err := s.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer server.DB.Close()
+
+	listed, err := server.listTables(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, candidate := range listed {
+		if name != candidate.Table && name != candidate.String() {
+			continue
+		}
+
+		table, err := server.ReadTable(ctx, candidate.Name)
+		if err != nil {
+			return nil, err
+		}
+
+		for _, column := range table.Columns {
+			columns = append(columns, column.Name)
+		}
+	}
+
+	return columns, nil
+}
+
 func (s *server) warnings(ctx context.Context, listed []mysqlcapture.Listed) (warnings []string, err error) {
 	if s.config.Consume != "capture_new" && len(s.config.Tables) == 0 && s.HidesTables(ctx) {
 		warnings = append(warnings, "the copy leaves out the tables that the user may not read (GRANT SELECT on the whole database, or set tables)")

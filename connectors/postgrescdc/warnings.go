@@ -78,3 +78,21 @@ func (s *source) Warnings(ctx context.Context) (warnings []string, err error) {
 
 	return warnings, nil
 }
+
+// TableColumns implements connectors.ColumnLister. It ignores the publication, which may not exist yet.
+func (s *source) TableColumns(ctx context.Context, name string) (columns []string, err error) {
+	conn, err := s.connectForQueries(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close(ctx)
+
+	err = conn.QueryRow(ctx, `SELECT array_agg(attname::text ORDER BY attrelid, attnum)
+		FROM pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
+		WHERE $1::text IN (relname::text, nspname || '.' || relname) AND relkind IN ('r', 'p') AND attnum > 0 AND NOT attisdropped`, name).Scan(&columns)
+	if err != nil {
+		return nil, s.wrapError("read the columns of "+name, err)
+	}
+
+	return columns, nil
+}

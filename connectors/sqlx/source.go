@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/internal/dial/mysql"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -193,6 +194,21 @@ func (s *source) Warnings(ctx context.Context) ([]string, error) {
 
 	warnings = lists.Map(warnings, func(warning string) string { return "route " + s.spec.Name + ": sqlx: " + warning })
 	return warnings, s.wrapError("read "+s.cfg.Table, err)
+}
+
+// TableColumns implements connectors.ColumnLister. The input has one table.
+func (s *source) TableColumns(ctx context.Context, _ string) ([]string, error) {
+	if s.cfg.CursorColumn == "" {
+		return nil, nil
+	}
+
+	table, err := s.openTable(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer table.close()
+
+	return lists.Map(table.rowsTable().Columns, func(column message.Column) string { return column.Name }), nil
 }
 
 func (s *source) tableWarnings(table cursorTable) []string {

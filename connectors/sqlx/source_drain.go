@@ -106,6 +106,11 @@ func (s *drainSource) Warnings(ctx context.Context) ([]string, error) {
 	return warnings, err
 }
 
+// TableColumns implements connectors.ColumnLister.
+func (s *drainSource) TableColumns(ctx context.Context, name string) ([]string, error) {
+	return s.rows.TableColumns(ctx, name)
+}
+
 // Close implements connectors.Source.
 func (s *drainSource) Close() error { return s.rows.Close() }
 
