@@ -60,6 +60,8 @@ type SourceCapabilities struct {
 	Changing bool
 	// StartsAtEnd: a new route skips the records that exist already. A reset reads them.
 	StartsAtEnd bool
+	// StartsAtGroup: a new route starts at the offsets of its consumer group, if there are any. A reset ignores them.
+	StartsAtGroup bool
 	// EndsItself: the source has an end (files, static); exit_on_empty ends there.
 	EndsItself bool
 	// Split names the way in which the source divides its data by looking at it, such as "4 ranges of

@@ -85,6 +85,8 @@ type Result struct {
 	Guarantee  route.Guarantee
 	// Position says where the route resumes, for display; "" if it is unchanged.
 	Position string
+	// IgnoredEarliest is set if PositionEarliest had no effect on a new route. It says where the route starts instead.
+	IgnoredEarliest string
 	// Changes lists the changes that may give the position another meaning.
 	Changes []string
 	// Err is set if the outcome is Refused.
@@ -251,13 +253,8 @@ func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, 
 		}
 
 		if entry == nil {
-			res := Result{Route: name, Outcome: Created, Generation: 1, Position: "starts at the beginning"}
-			if !opts.since.IsZero() {
-				res.Position = "starts at " + FormatTime(opts.since)
-			} else if c.cfg.Registry.DeclaredInput(def.Spec).Source.StartsAtEnd {
-				res.Position = "starts with new records; mqbctl checkpoint reset reads all"
-			}
-
+			res := Result{Route: name, Outcome: Created, Generation: 1}
+			res.Position, res.IgnoredEarliest = c.describeStart(def.Spec, opts)
 			if opts.DryRun {
 				return res, nil
 			}
@@ -282,6 +279,28 @@ func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, 
 	}
 
 	return Result{}, fmt.Errorf("apply route %s: %w", name, ErrContended)
+}
+
+// describeStart returns Result.Position and Result.IgnoredEarliest for a new route.
+func (c *Catalog) describeStart(spec *route.Spec, opts ApplyOptions) (position, ignoredEarliest string) {
+	var start string
+	switch source := c.cfg.Registry.DeclaredInput(spec).Source; {
+	case !opts.since.IsZero():
+		return "starts at " + FormatTime(opts.since), ""
+	case source.StartsAtEnd:
+		start = "starts with new records"
+	case source.StartsAtGroup:
+		start = "starts at its group's offsets, if it has any"
+	default:
+		return "starts at the beginning", ""
+	}
+
+	const advice = "; mqbctl checkpoint reset reads all"
+	if opts.Position == PositionEarliest {
+		return start + " (earliest has no effect on a new route)" + advice, start
+	}
+
+	return start + advice, ""
 }
 
 // changeRoute writes a new generation of entry. ok is false if another writer was

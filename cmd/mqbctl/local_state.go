@@ -128,6 +128,11 @@ func (l *localRun) applyFile(ctx context.Context, cat *catalog.Catalog) error {
 		if r.Outcome == catalog.Unchanged && r.Position != "" {
 			fmt.Fprintf(l.err, "note: route %s is unchanged, so it keeps its position (move it with %s)\n", r.Route, l.moveCommand(r.Route))
 		}
+
+		if r.IgnoredEarliest != "" {
+			fmt.Fprintf(l.err, "note: --position earliest has no effect on the new route %s, which %s (to read all, run %s after this run, and run again)\n",
+				r.Route, r.IgnoredEarliest, l.moveCommand(r.Route))
+		}
 	}
 
 	return nil

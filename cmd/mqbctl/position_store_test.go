@@ -78,3 +78,26 @@ func TestKafkaWithoutAGroupSaysThatItSkipsRecords(t *testing.T) {
 		t.Errorf("an unchanged route: %+v", r)
 	}
 }
+
+func TestEarliestSaysThatItHasNoEffectOnANewKafkaRoute(t *testing.T) {
+	t.Parallel()
+	broker, topic := topicOfDays(t)
+	for settings, start := range map[string]string{
+		"":                     "starts with new records",
+		", group_id: " + topic: "starts at its group's offsets, if it has any",
+		", consumer_options: [[auto.offset.reset, earliest]]": "",
+	} {
+		text := fmt.Sprintf("routes: {r: {input: {kafka: {url: %q, topic: %s%s}}, output: null}}", broker.Addr, topic, settings)
+		says := func(answer string) bool {
+			return strings.Contains(answer, start) && strings.Contains(answer, "no effect") && strings.Contains(answer, "mqbctl checkpoint reset")
+		}
+
+		if r := newNode(t).runCtl(t, text, "apply", "-", "--position", "earliest"); r.code != 0 || says(r.out) != (start != "") {
+			t.Errorf("apply with %q: %+v", settings, r)
+		}
+
+		if _, r := runFile(t, writeFile(t, "r.yaml", text), t.TempDir(), "--position", "earliest"); r.code != 0 || says(r.err) != (start != "") {
+			t.Errorf("run with %q: %+v", settings, r)
+		}
+	}
+}

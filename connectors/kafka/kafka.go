@@ -195,6 +195,7 @@ func Type() connectors.Type {
 			Source: func(config any) route.SourceCapabilities {
 				return route.SourceCapabilities{
 					StartsAtEnd:      config.(*Config).startsAtEnd(),
+					StartsAtGroup:    config.(*Config).GroupID != "",
 					StableIdentity:   true,
 					Resume:           route.ResumeAtPosition,
 					NumberedPosition: true,
