@@ -3,12 +3,15 @@ package actors
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/route"
 )
 
 // EventKind says what happened to a partition. The values are stable.
@@ -23,6 +26,7 @@ const (
 	EventFailed      EventKind = "failed"
 	EventQuarantined EventKind = "quarantined"
 	EventRecovered   EventKind = "recovered"
+	EventWarning     EventKind = "warning"
 )
 
 // Event is one thing that happened to a partition of this node.
@@ -40,6 +44,16 @@ func (n *Node) emitEvent(e Event) {
 		e.Time = time.Now()
 		n.cfg.Observe(e)
 	}
+}
+
+// claimLog returns the log of connectors and middlewares. Its warnings with logging.Event also become events.
+func (a *attempt) claimLog(spec *route.Spec) *slog.Logger {
+	event := Event{Kind: EventWarning, Route: a.route.Name, Partition: a.want.Partition.ID, Epoch: a.owned.Epoch}
+	return slog.New(logging.Observe(a.log.Handler(), logging.Event, func(message string) {
+		warning := event
+		warning.Text = shortError(errors.New(spec.MaskText(message)))
+		a.node.emitEvent(warning)
+	}))
 }
 
 // emitRunEnd reports the end of a run and stores its text for the history. It ignores

@@ -8,14 +8,17 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"time"
 	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/preview"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 // Limits of previews on a node (invariant 8).
@@ -41,7 +44,7 @@ type Preview struct {
 	// Node has read the records.
 	Node    string          `json:"node"`
 	Records []PreviewRecord `json:"records"`
-	// Notes say how the preview differs from a run.
+	// Notes say how the preview differs from a run, and what the input and the steps warn of.
 	Notes []string `json:"notes,omitempty"`
 	// Error ended the preview after the first record.
 	Error string `json:"error,omitempty"`
@@ -160,8 +163,8 @@ func (s *Server) runPreview(ctx context.Context, name string, options preview.Op
 
 	// A route with a slow output may hold the whole budget of the node.
 	options.Registry, options.Env = s.cfg.Catalog.Connectors()
-	options.Env.Budget, options.Log = message.NewBudget(previewBudget), slog.New(slog.DiscardHandler)
-	report, err := preview.Run(ctx, spec, options)
+	options.Env.Budget = message.NewBudget(previewBudget)
+	report, err := previewWithWarnings(ctx, spec, options)
 
 	out := Preview{Route: name, Node: s.cfg.Node, Records: make([]PreviewRecord, 0, len(report.Records)), Notes: report.Notes}
 	for _, record := range report.Records {
@@ -180,6 +183,27 @@ func (s *Server) runPreview(ctx context.Context, name string, options preview.Op
 
 	out.Error = failure.Message
 	return out, nil
+}
+
+// previewWithWarnings adds to the notes what mqbctl preview prints as warnings, such as a misspelled field.
+func previewWithWarnings(ctx context.Context, spec *route.Spec, options preview.Options) (preview.Report, error) {
+	const maxWarnings = 32
+	warnings := make(chan string, maxWarnings)
+	options.Log = slog.New(logging.Observe(slog.DiscardHandler, logging.Surprise, func(message string) {
+		select {
+		case warnings <- message:
+		default:
+		}
+	}))
+
+	report, err := preview.Run(ctx, spec, options)
+	for range len(warnings) {
+		if note := spec.MaskText(<-warnings); !slices.Contains(report.Notes, note) {
+			report.Notes = append(report.Notes, note)
+		}
+	}
+
+	return report, err
 }
 
 func previewRecord(record *preview.Record) PreviewRecord {

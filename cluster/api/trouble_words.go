@@ -65,6 +65,10 @@ var wordsByKind = map[cause.Kind]causeWords{
 		cause: "{who} doesn't take the acknowledgements of written records.",
 		next:  "Fix what the error names, or the input keeps these records and may deliver them again.",
 	},
+	cause.SharedFile: {
+		cause:   "{who} is one file, to which only one partition can append, and the input has several.",
+		ownNext: "Put ${partition} into its path for a file per partition, or set name_by: source_position for parts, " + reapply + ".",
+	},
 	cause.BadRecord: {
 		ownNext: "Add a dlq to the route, which sets bad records aside, " + reapply + ". Or fix the record or what refuses it, and run `mqbctl resume ROUTE`.",
 	},

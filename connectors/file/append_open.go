@@ -22,6 +22,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/letter"
 	"github.com/mqbridge/mqb/connectors/parts"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/hook"
@@ -259,8 +260,8 @@ func (c *Config) OnePartition() bool {
 }
 
 func (w *ownedFile) partitionError(there *ownership) error {
-	return connectors.Permanent(
-		fmt.Errorf("file sink: route %s: partition %s cannot append to %s, which partition %s appends to", w.claim.Route, w.claim.Partition.ID, w.path, there.Partition),
+	err := fmt.Errorf("file sink: route %s: partition %s cannot append to %s, which partition %s appends to", w.claim.Route, w.claim.Partition.ID, w.path, there.Partition)
+	return connectors.Permanent(cause.Mark(err, cause.Cause{Kind: cause.SharedFile}),
 		"put "+partitionToken+" into the path, so that each partition has its own file, or use name_by: source_position")
 }
 

@@ -30,6 +30,8 @@ const (
 	Bug         Kind = "bug"
 	// Invalid is a configuration that a node can't read.
 	Invalid Kind = "invalid"
+	// SharedFile means that several partitions try to append to one file.
+	SharedFile Kind = "shared_file"
 	// Unacknowledged means that records are written, but the input doesn't learn of it.
 	Unacknowledged Kind = "unacknowledged"
 )

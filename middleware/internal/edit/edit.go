@@ -83,7 +83,7 @@ func (*worker) Close() error { return nil }
 // warn logs one warning on a subject for all partitions of the node.
 func (w *worker) warn(subject, text string) {
 	if _, isRepeat := w.stage.warned.LoadOrStore(subject, true); !isRepeat && w.log != nil {
-		w.log.Warn(w.stage.name+": "+text, logging.Surprise)
+		w.log.Warn(w.stage.name+": "+text, logging.Surprise, logging.Event)
 	}
 }
 
