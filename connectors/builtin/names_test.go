@@ -50,6 +50,8 @@ var otherMeanings = map[string][]string{
 	"middleware/":                        {"drop"},                              // a value of on_error
 	"cluster/catalog/apply.go":           {"keep"},                              // a position
 	"cluster/internal/console/":          {"filter", "id"},                      // a field of a form, and a function of templates
+	"actors/steps.go":                    {"dlq"},                               // a kind of step
+	"cmd/mqbctl/internal/demo/":          {"file"},                              // the route of the demo
 }
 
 func mayName(file, name string) bool {

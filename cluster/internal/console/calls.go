@@ -20,6 +20,7 @@ func (t localTransport) RoundTrip(request *http.Request) (*http.Response, error)
 	if call.Body == nil {
 		call.Body = http.NoBody
 	}
+
 	defer call.Body.Close()
 
 	answer := &localAnswer{header: http.Header{}}
