@@ -163,11 +163,11 @@ func (s *Server) getJSON(ctx context.Context, address, path string, v any) (http
 
 // requestPeer sends a request without TLS. It keeps no connections, since calls are rare.
 func requestPeer(ctx context.Context, address, path string) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil) // #nosec G704 -- the address is that of a member, and callers escape the path
 	if err != nil {
 		return nil, err
 	}
 
 	req.Close = true
-	return (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(req)
+	return (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(req) // #nosec G704 -- as above
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/api/client"
+	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -144,8 +145,11 @@ func (d *demo) startProcess(n *node) (_ *os.Process, lifeline *os.File, err erro
 	return cmd.Process, lifeline, nil
 }
 
+// maxLogBytes is far more than a node writes before it fails to start.
+const maxLogBytes = 16 << 20
+
 func (d *demo) lastLogLine(n *node) string {
-	log, _ := os.ReadFile(d.workspace.path(n.name + ".log"))
+	log, _ := limit.ReadFile(d.workspace.path(n.name + ".log"), maxLogBytes)
 	text := strings.TrimSpace(string(log))
 	return text[strings.LastIndexByte(text, '\n')+1:]
 }

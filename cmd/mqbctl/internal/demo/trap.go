@@ -71,7 +71,7 @@ func (t trap) spring(commit trappedCommit) error {
 
 // takeCommit returns the commit of a stopped node, or nil if something else has stopped it.
 func (t trap) takeCommit() (commit *trappedCommit) {
-	text, err := os.ReadFile(t.commitPath())
+	text, err := os.ReadFile(t.commitPath()) // limited by the node, which writes one commit
 	if err != nil || os.Remove(t.commitPath()) != nil || json.Unmarshal(text, &commit) != nil {
 		return nil
 	}

@@ -65,7 +65,7 @@ func (c *Counter) Update() error {
 }
 
 func (c *Counter) readPart(name string) error {
-	text, err := os.ReadFile(filepath.Join(c.dir, name))
+	text, err := os.ReadFile(filepath.Join(c.dir, name)) // limited by the input of the demo
 	if err != nil {
 		return err
 	}
