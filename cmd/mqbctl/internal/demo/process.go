@@ -149,7 +149,7 @@ func (d *demo) startProcess(n *node) (_ *os.Process, lifeline *os.File, err erro
 const maxLogBytes = 16 << 20
 
 func (d *demo) lastLogLine(n *node) string {
-	log, _ := limit.ReadFile(d.workspace.path(n.name + ".log"), maxLogBytes)
+	log, _ := limit.ReadFile(d.workspace.path(n.name+".log"), maxLogBytes)
 	text := strings.TrimSpace(string(log))
 	return text[strings.LastIndexByte(text, '\n')+1:]
 }
