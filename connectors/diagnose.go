@@ -10,6 +10,15 @@ import (
 	"github.com/mqbridge/mqb/lease"
 )
 
+type (
+	// Cause is what Type.Diagnose knows about an error. Its zero value says nothing.
+	Cause = cause.Cause
+	// CauseKind is a word such as "password", "permission", "missing", "locked", "unreachable" or "full".
+	CauseKind = cause.Kind
+	// CauseSide is the part of a route that fails. The run knows it, so Type.Diagnose leaves it empty.
+	CauseSide = cause.Side
+)
+
 // kindByClass has the classes that say more than any code of a server.
 var kindByClass = map[Class]cause.Kind{
 	ClassData: cause.BadRecord, ClassGap: cause.Gap, ClassRegressed: cause.Regressed, ClassForeign: cause.Foreign, ClassBug: cause.Bug,

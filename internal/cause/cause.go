@@ -60,7 +60,8 @@ const (
 	Coordinator Side = "coordinator"
 )
 
-// Cause describes trouble. Each field may be empty. None holds a secret or a value from a record.
+// Cause describes trouble. Each field may be empty. None holds a secret or quotes a record, but the name
+// of a field, or of a topic that a template has made, may come from one.
 type Cause struct {
 	Kind Kind `json:"kind,omitempty"`
 	Side Side `json:"side,omitempty"`
