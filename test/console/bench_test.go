@@ -28,7 +28,7 @@ func BenchmarkPages(b *testing.B) {
 	}
 
 	fleettest.Apply(b, f, file.String())
-	fleettest.Must(b, f.Until(b.Context(), 3*patience, "all routes run", func(l fleet.Leases) bool { return l.Count("running", "") == routes }))
+	fleettest.Must(b, f.Until(b.Context(), patience, "all routes wait for more", func(l fleet.Leases) bool { return l.Count("done", "") == routes }))
 
 	client := &http.Client{Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()

@@ -78,6 +78,8 @@ var told = map[string]string{
 	"cluster/catalog/versions.go":    "when a route was changed, for people",
 	"cluster/events":                 "when something happened, for people",
 	"lease/owners.go":                "a partition's history, for people",
+	"lease/refusals.go":              "when a write was refused, for people",
+	"cluster/internal/console":       "pages for people",
 	"lease/raft/mux.go":              "a deadline that has passed, whatever the clock says",
 	"lease/since.go":                 "the time at which a route starts, as data",
 	"middleware/aggregate_stage.go":  "the time of messages that have none",
