@@ -77,7 +77,7 @@ func (r routeRow) urgency() int {
 // CatchUp says when the lag will be gone.
 func (r routeRow) CatchUp() string {
 	switch {
-	case r.Lag == 0:
+	case r.Lag == 0 && !r.IsStopped():
 		return "caught up"
 	case r.CatchUpSeconds > 0:
 		return fmt.Sprintf("in %s", formatDuration(time.Duration(r.CatchUpSeconds)*time.Second))
