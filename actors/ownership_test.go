@@ -354,32 +354,16 @@ func (p *shyPrepared) end() {
 	p.open.Add(-1)
 }
 
-// A promise of an older generation has to be finished, but its sink doesn't answer at first. That
-// is a connection error, not a panic, and each connection is closed once.
-func TestConnectionErrorOfTheOlderGenerationsSinkIsTriedAgain(t *testing.T) {
-	var open, bad, failures atomic.Int64
-	shy := file.Type()
-	shy.Name, shy.Source = "shy", nil
-	newSink := shy.NewSink
-	b := setup(t, Timing{Backoff: time.Millisecond, BackoffMax: 5 * time.Millisecond, Intensity: 1, Quarantine: time.Hour}, func(types []connectors.Type) []connectors.Type {
-		shy.NewSink = func(config any, site connectors.Site) (connectors.Sink, error) {
-			s, err := newSink(config, site)
-			return shySink{Sink: s, spec: site.Spec, open: &open, bad: &bad, fail: func(spec *route.Spec) error {
-				if spec.BatchSize == 7 && failures.Add(1) <= 3 {
-					return connectors.Connection(errors.New("refused"))
-				}
-
-				return nil
-			}}, err
-		}
-		return append(types, shy)
-	})
+// leavePromise runs the route r over 20 rows. It leaves the record as it is after a crash between the intent
+// and the part, and returns the route.
+func (b *bench) leavePromise() lease.Route {
+	t := b.t
+	t.Helper()
 	b.route("r", 20, "batch_size: 8")
 	b.state("r", lease.StateDone)
 	b.node.SetDesired(nil, nil)
 	b.ownerBecomes("r", false)
-	old := b.routes["r"].Route
-	// This is the record after a crash between the intent and the part.
+
 	store := coordinator.New(b.c, b.keys)
 	key := checkpoint.Key{Cluster: "test", RouteUID: "uid-r", Partitioning: partitioning, Partition: "r.csv", Leg: connectors.LegOut}.String()
 	now, err := store.Load(t.Context(), key)
@@ -404,6 +388,30 @@ func TestConnectionErrorOfTheOlderGenerationsSinkIsTriedAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	return b.routes["r"].Route
+}
+
+// A promise of an older generation has to be finished, but its sink doesn't answer at first. That
+// is a connection error, not a panic, and each connection is closed once.
+func TestConnectionErrorOfTheOlderGenerationsSinkIsTriedAgain(t *testing.T) {
+	var open, bad, failures atomic.Int64
+	shy := file.Type()
+	shy.Name, shy.Source = "shy", nil
+	newSink := shy.NewSink
+	b := setup(t, Timing{Backoff: time.Millisecond, BackoffMax: 5 * time.Millisecond, Intensity: 1, Quarantine: time.Hour}, func(types []connectors.Type) []connectors.Type {
+		shy.NewSink = func(config any, site connectors.Site) (connectors.Sink, error) {
+			s, err := newSink(config, site)
+			return shySink{Sink: s, spec: site.Spec, open: &open, bad: &bad, fail: func(spec *route.Spec) error {
+				if spec.BatchSize == 7 && failures.Add(1) <= 3 {
+					return connectors.Connection(errors.New("refused"))
+				}
+
+				return nil
+			}}, err
+		}
+		return append(types, shy)
+	})
+	old := b.leavePromise()
 	yaml := strings.Replace(old.Spec, "output:\n  file:", "output:\n  shy:", 1)
 	b.put("r", lease.Route{UID: old.UID, Series: old.Series, Generation: 2, Spec: yaml,
 		Older: map[uint64]string{1: strings.Replace(yaml, "batch_size: 8", "batch_size: 7", 1)}})

@@ -23,6 +23,8 @@ func formatNumber(n int64) string { return strconv.FormatInt(n, 10) }
 // runtime holds what the partitions of one route generation share on this node: clients and
 // stores. The first partition creates it, the last one closes it.
 type runtime struct {
+	// key has the generation of spec. The claim of a run may be of a later one, see finishOlderPromise.
+	key     runtimeKey
 	spec    *route.Spec
 	source  connectors.Source
 	stages  []connectors.Stage // before the output
@@ -145,7 +147,7 @@ func (rs *runtimes) acquire(ctx context.Context, uid string, generation uint64, 
 			return nil, nil, err
 		}
 
-		entry.rt = rt
+		rt.key, entry.rt = key, rt
 	}
 
 	return entry.rt, sync.OnceFunc(release), nil

@@ -35,7 +35,9 @@ func (n *Node) StepCounts(name, uid string, generation uint64) (sums []StepCount
 			sums = make([]StepCount, len(counts.steps))
 		}
 
-		counts.addTo(sums)
+		if len(counts.steps) == len(sums) {
+			counts.addTo(sums)
+		}
 	}
 
 	return sums
@@ -78,11 +80,12 @@ func (p *partitionSteps) addTo(sums []StepCount) {
 	}
 }
 
-// countSteps makes a run count the messages at each of its steps.
+// countSteps makes a run count the messages at each of its steps. After a restore of the coordinator, the
+// number of a generation may come again with other steps.
 func (v *partitionView) countSteps(rt *runtime, run *pipeline.Config) {
 	binder := stepBinder{listed: ListSteps(rt.spec), counts: v.steps.Load()}
-	if c := binder.counts; c == nil || c.uid != run.Claim.RouteUID || c.generation != run.Claim.Generation {
-		binder.begin(run.Claim)
+	if c := binder.counts; c == nil || c.uid != rt.key.uid || c.generation != rt.key.generation || len(c.steps) != len(binder.listed) {
+		binder.begin(rt.key)
 	}
 
 	run.InputCount = binder.bindEndpoint(&rt.spec.Input, nil)
@@ -104,8 +107,8 @@ type stepBinder struct {
 	isNew  bool // nobody else reads counts yet
 }
 
-func (b *stepBinder) begin(claim connectors.Claim) {
-	b.counts, b.isNew = &partitionSteps{uid: claim.RouteUID, generation: claim.Generation, steps: make([]countedStep, len(b.listed))}, true
+func (b *stepBinder) begin(key runtimeKey) {
+	b.counts, b.isNew = &partitionSteps{uid: key.uid, generation: key.generation, steps: make([]countedStep, len(b.listed))}, true
 	for i, step := range b.listed {
 		counted := &b.counts.steps[i]
 		counted.isCounted, counted.dlq = step.Kind == StepDLQ, -1

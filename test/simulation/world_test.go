@@ -278,8 +278,11 @@ func (j *journal) WithAttrs(attrs []slog.Attr) slog.Handler {
 func (j *journal) Handle(_ context.Context, record slog.Record) error {
 	text := strings.Builder{}
 	fmt.Fprintf(&text, "%s %s", record.Level, record.Message)
+	stack := ""
 	add := func(attr slog.Attr) bool {
-		if attr.Key != "stack" {
+		if attr.Key == "stack" {
+			stack = "\n" + attr.Value.String()
+		} else {
 			fmt.Fprintf(&text, " %s=%v", attr.Key, attr.Value)
 		}
 
@@ -306,7 +309,7 @@ func (j *journal) Handle(_ context.Context, record slog.Record) error {
 	case record.Message == "partition stopped" && j.w.generated != nil: // its outputs break
 	case record.Message == "partition stopped" && (strings.Contains(line, "class=regressed") || strings.Contains(line, "class=gap")) && !j.w.faulty.Load():
 	default:
-		j.w.failf("logged as an error (invariant 5): %s", line)
+		j.w.failf("logged as an error (invariant 5): %s%s", line, stack)
 	}
 
 	return nil
