@@ -27,3 +27,16 @@ func TestNewRouteWithAnOldNameStartsWithoutTotals(t *testing.T) {
 		t.Errorf("after three records: %+v", run.Totals)
 	}
 }
+
+func TestRunTimeGrowsDuringARun(t *testing.T) {
+	b := setup(t, Timing{})
+	b.route("r", 10, "")
+	b.state("r", lease.StateDone)
+
+	first := b.node.Runs()[0].RunTime
+	if first <= 0 {
+		t.Fatalf("a run that waits for new rows has run for %v", first)
+	}
+
+	b.await("r", "running for longer", func(lease.PartitionStatus) bool { return b.node.Runs()[0].RunTime > first })
+}

@@ -223,7 +223,7 @@ func (v *partitionView) runInfo() Run {
 		Bytes:     v.stats.Bytes.Load(),
 		Commits:   v.stats.Commits.Load(),
 		FenceWait: time.Duration(v.stats.FenceWait.Load()),
-		RunTime:   time.Duration(v.stats.RunTime.Load()),
+		RunTime:   v.stats.TimeRunning(),
 		Input:     v.stats.Input.Counts(),
 		Output:    v.stats.Output.Counts(),
 

@@ -3,7 +3,6 @@ package pipeline
 import (
 	"context"
 	"sync/atomic"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -21,8 +20,7 @@ func (r *run) runDirect(ctx context.Context, writer connectors.DirectWriter) err
 		return err
 	}
 
-	started := time.Now()
-	defer func() { r.Stats.RunTime.Add(int64(time.Since(started))) }()
+	defer r.Stats.timeRun()()
 
 	var position atomic.Pointer[string]
 	committed := func(rows int64, reached string) {

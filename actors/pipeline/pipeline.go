@@ -146,8 +146,8 @@ func Run(ctx context.Context, cfg Config) error {
 
 	cfg.Stats.Input.enabled.Store(cfg.WritePolicy.MeasureInput)
 	cfg.Stats.Output.enabled.Store(cfg.WritePolicy.MeasureOutput)
-	started, before := time.Now(), cfg.Stats.Counters()
-	defer func() { cfg.Stats.RunTime.Add(int64(time.Since(started))) }()
+	before := cfg.Stats.Counters()
+	defer cfg.Stats.timeRun()()
 	if server, ok := r.directServer(); ok {
 		return r.serveCalls(ctx, server, closeWriter)
 	}

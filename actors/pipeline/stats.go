@@ -25,7 +25,7 @@ type Stats struct {
 	// Bytes counts the payload bytes of durable messages.
 	Bytes atomic.Int64
 	// FenceWait is the time in nanoseconds that a writer loop waited for a claim or for
-	// a commit of only the record. RunTime is the total duration of all runs.
+	// a commit of only the record. RunTime is the total duration of the runs that have ended.
 	FenceWait, RunTime atomic.Int64
 	// Commits counts commits of the record.
 	Commits atomic.Int64
@@ -40,6 +40,7 @@ type Stats struct {
 	writes, settlements failureStreak
 	hasSeenEncoded      atomic.Bool // see warnEncoded
 	watches             watches
+	runClock            runClock
 	// route is set for the counts of a branch, which nobody reads. It notices the late requests of the branch.
 	route *Stats
 }
