@@ -62,6 +62,9 @@ type SourceCapabilities struct {
 	StartsAtEnd bool
 	// StartsAtGroup: a new route starts at the offsets of its consumer group, if there are any. A reset ignores them.
 	StartsAtGroup bool
+	// Start describes any other start of a new route that skips records, and the setting that reads them. An
+	// example is "with changes only; consume: capture_all also reads existing rows".
+	Start string
 	// EndsItself: the source has an end (files, static); exit_on_empty ends there.
 	EndsItself bool
 	// Split names the way in which the source divides its data by looking at it, such as "4 ranges of

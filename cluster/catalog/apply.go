@@ -87,6 +87,8 @@ type Result struct {
 	Position string
 	// IgnoredEarliest is set if PositionEarliest had no effect on a new route. It says where the route starts instead.
 	IgnoredEarliest string
+	// ResetReadsAll means that a new route skips records, which it reads after a reset.
+	ResetReadsAll bool
 	// Changes lists the changes that may give the position another meaning.
 	Changes []string
 	// Err is set if the outcome is Refused.
@@ -254,7 +256,7 @@ func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, 
 
 		if entry == nil {
 			res := Result{Route: name, Outcome: Created, Generation: 1}
-			res.Position, res.IgnoredEarliest = c.describeStart(def.Spec, opts)
+			c.describeStart(&res, def.Spec, opts)
 			if opts.DryRun {
 				return res, nil
 			}
@@ -281,26 +283,32 @@ func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, 
 	return Result{}, fmt.Errorf("apply route %s: %w", name, ErrContended)
 }
 
-// describeStart returns Result.Position and Result.IgnoredEarliest for a new route.
-func (c *Catalog) describeStart(spec *route.Spec, opts ApplyOptions) (position, ignoredEarliest string) {
+// describeStart tells in res where a new route starts.
+func (c *Catalog) describeStart(res *Result, spec *route.Spec, opts ApplyOptions) {
 	var start string
 	switch source := c.cfg.Registry.DeclaredInput(spec).Source; {
 	case !opts.since.IsZero():
-		return "starts at " + FormatTime(opts.since), ""
+		res.Position = "starts at " + FormatTime(opts.since)
+		return
 	case source.StartsAtEnd:
-		start = "starts with new records"
+		start, res.ResetReadsAll = "starts with new records", true
 	case source.StartsAtGroup:
-		start = "starts at its group's offsets, if it has any"
+		start, res.ResetReadsAll = "starts at its group's offsets, if it has any", true
+	case source.Start != "":
+		start = "starts " + source.Start
 	default:
-		return "starts at the beginning", ""
+		res.Position = "starts at the beginning"
+		return
 	}
 
-	const advice = "; mqbctl checkpoint reset reads all"
+	res.Position = start
 	if opts.Position == PositionEarliest {
-		return start + " (earliest has no effect on a new route)" + advice, start
+		res.Position, res.IgnoredEarliest = start+" (earliest has no effect on a new route)", start
 	}
 
-	return start + advice, ""
+	if res.ResetReadsAll {
+		res.Position += "; mqbctl checkpoint reset reads all"
+	}
 }
 
 // changeRoute writes a new generation of entry. ok is false if another writer was

@@ -130,8 +130,12 @@ func (l *localRun) applyFile(ctx context.Context, cat *catalog.Catalog) error {
 		}
 
 		if r.IgnoredEarliest != "" {
-			fmt.Fprintf(l.err, "note: --position earliest has no effect on the new route %s, which %s (to read all, run %s after this run, and run again)\n",
-				r.Route, r.IgnoredEarliest, l.moveCommand(r.Route))
+			var advice string
+			if r.ResetReadsAll {
+				advice = " (to read all, run " + l.moveCommand(r.Route) + " after this run, and run again)"
+			}
+
+			fmt.Fprintf(l.err, "note: --position earliest has no effect on the new route %s, which %s%s\n", r.Route, r.IgnoredEarliest, advice)
 		}
 	}
 

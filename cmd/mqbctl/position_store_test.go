@@ -101,3 +101,36 @@ func TestEarliestSaysThatItHasNoEffectOnANewKafkaRoute(t *testing.T) {
 		}
 	}
 }
+
+func TestApplySaysWhichRecordsANewRouteSkips(t *testing.T) {
+	t.Parallel()
+	const (
+		beginning = "starts at the beginning"
+		changes   = "starts with changes only; consume: capture_all also reads existing "
+		postgres  = `postgres_cdc: {url: "postgres://u@127.0.0.1:1/d", publication: p`
+		mysql     = `mysql_cdc: {url: "mysql://u@127.0.0.1:1/d"`
+		mongodb   = `mongodb: {url: "mongodb://127.0.0.1:1", database: d, collection: c`
+		nats      = `nats: {url: "nats://127.0.0.1:1", stream: s`
+		redis     = `redis_streams: {url: "redis://127.0.0.1:1", stream: s`
+	)
+
+	n := newNode(t)
+	for input, want := range map[string]string{
+		postgres:                            changes + "rows",
+		postgres + ", consume: capture_all": beginning,
+		mysql:                               changes + "rows",
+		mongodb:                             beginning,
+		mongodb + ", consume: capture_new":  changes + "documents",
+		nats:                                beginning,
+		nats + ", deliver_policy: last":     "starts at the newest message; deliver_policy: all reads all",
+		nats + ", deliver_policy: new, consumer: c": "starts with new messages, unless its consumer exists; deliver_policy: all reads all",
+		redis:                             "starts with new entries, unless its group exists; read_from_start: true reads all",
+		redis + ", read_from_start: true": beginning,
+		`sequence: {endpoints: [{kafka: {url: "127.0.0.1:1", topic: a}}, {kafka: {url: "127.0.0.1:1", topic: b}}]`: "starts with new records; mqbctl checkpoint reset reads all",
+	} {
+		r := n.runCtl(t, "routes: {r: {input: {"+input+"}}, output: null}}", "apply", "-", "--dry-run", "-o", "json")
+		if r.code != 0 || !strings.Contains(r.out, `"`+want+`"`) {
+			t.Errorf("%s: want %q: %+v", input, want, r)
+		}
+	}
+}

@@ -23,7 +23,9 @@ func Capabilities(consume string) route.SourceCapabilities {
 		Resume: route.ResumeAtPosition, StableIdentity: true, NumberedPosition: true,
 		EndsItself: consume == "snapshot", Versioned: true, Locality: route.Shared,
 	}
-	if consume != "capture_new" {
+	if consume == "capture_new" {
+		capabilities.Start = "with changes only; consume: capture_all also reads existing rows"
+	} else {
 		capabilities.StableIdentity, capabilities.NumberedPosition = false, false
 		capabilities.CountsRows, capabilities.Changing = true, true
 		capabilities.Why = "a row that is copied again may have changed"

@@ -206,7 +206,13 @@ func sourceCapabilities(config any) route.SourceCapabilities {
 		return route.SourceCapabilities{Resume: route.ResumeByRedelivery, StableIdentity: true, Locality: route.Shared, Why: "a document stays until it is written"}
 	}
 
+	var start string
+	if c.Consume == consumeNew {
+		start = "with changes only; consume: capture_all also reads existing documents"
+	}
+
 	return route.SourceCapabilities{
+		Start:  start,
 		Resume: route.ResumeAtPosition, EndsItself: c.Consume == consumeSnapshot, Versioned: true, Locality: route.Shared,
 		// Documents have no numbers, so a document that is read again gets another one.
 		StableIdentity: c.Consume == consumeNew,

@@ -223,13 +223,34 @@ func sourceCapabilities(config any) route.SourceCapabilities {
 
 	if c.Consumer != "" {
 		return route.SourceCapabilities{
-			StableIdentity: true, Resume: route.ResumeByRedelivery, Faithful: true, Locality: route.Shared,
+			StableIdentity: true, Resume: route.ResumeByRedelivery, Start: c.describeStart(), Faithful: true, Locality: route.Shared,
 			Why:      "a consumer has no positions: it delivers unacknowledged messages again",
 			TimeHint: "remove consumer, to read the stream like a log",
 		}
 	}
 
-	return route.SourceCapabilities{StableIdentity: true, Resume: route.ResumeAtPosition, NumberedPosition: true, Timed: true, Previewable: true, Faithful: true, Locality: route.Shared}
+	return route.SourceCapabilities{
+		StableIdentity: true, Resume: route.ResumeAtPosition, NumberedPosition: true, Start: c.describeStart(),
+		Timed: true, Previewable: true, Faithful: true, Locality: route.Shared,
+	}
+}
+
+// describeStart returns route.SourceCapabilities.Start for an input with JetStream.
+func (c *Config) describeStart() string {
+	start, skips := map[string]string{
+		"new":              "with new messages",
+		"last":             "at the newest message",
+		"last_per_subject": "at the newest message of each subject",
+	}[c.DeliverPolicy]
+	if !skips {
+		return ""
+	}
+
+	if c.Consumer != "" {
+		start += ", unless its consumer exists"
+	}
+
+	return start + "; deliver_policy: all reads all"
 }
 
 func sinkCapabilities(config any) route.SinkCapabilities {

@@ -78,7 +78,13 @@ func Type() connectors.Type {
 					return route.SourceCapabilities{Locality: route.Shared, Faithful: true, Why: "subscriber_mode gets only what is added while the route runs", TimeHint: timeHint}
 				}
 
+				var start string
+				if !config.(*Config).ReadFromStart {
+					start = "with new entries, unless its group exists; read_from_start: true reads all"
+				}
+
 				return route.SourceCapabilities{
+					Start:          start,
 					Resume:         route.ResumeByRedelivery,
 					StableIdentity: true,
 					Faithful:       true,

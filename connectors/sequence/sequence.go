@@ -84,7 +84,11 @@ func (c *Config) ForPreview() (config any, note string) {
 
 func (c *Config) capabilities() route.SourceCapabilities {
 	out := route.SourceCapabilities{Resume: route.ResumeAtPosition, StableIdentity: true, Previewable: true, Locality: route.Shared}
-	for _, e := range c.Endpoints {
+	for i, e := range c.Endpoints {
+		if i == 0 {
+			out.StartsAtEnd, out.StartsAtGroup, out.Start = e.Capabilities.StartsAtEnd, e.Capabilities.StartsAtGroup, e.Capabilities.Start
+		}
+
 		out.StableIdentity = out.StableIdentity && e.Capabilities.StableIdentity
 		out.Previewable = out.Previewable && e.Capabilities.Previewable
 		out.CountsRows = out.CountsRows || e.Capabilities.CountsRows
