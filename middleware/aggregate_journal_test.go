@@ -77,6 +77,18 @@ func TestTwoRunsOfAPartitionAgreeOnTheResults(t *testing.T) {
 	}
 }
 
+// A filter with rand may pass a record only when it is read again. A switch then stores a choice for its result.
+func TestARecordThatArrivesAfterALaterOneKeepsItsResult(t *testing.T) {
+	t.Parallel()
+	stage, _ := countingStage(t)
+	p, other := &partition{stage: stage, id: "p"}, &partition{stage: stage, id: "q"}
+
+	pass(t, p.open(t, 0), records(1, `{"k":1}`), counted(1))
+	pass(t, p.open(t, 0), records(0, `{"k":1}`), counted(1))
+	pass(t, other.open(t, 0), records(0, `{"k":1}`), counted(2))
+	pass(t, p.open(t, 0), records(0, `{"k":1}`, `{"k":1}`, `{"k":1}`), counted(1)+" "+counted(1)+" "+counted(3))
+}
+
 func TestLargeResultsAreReadAgainFromSeveralPages(t *testing.T) {
 	t.Parallel()
 	stage := stageOf(t, `aggregate: {store: "sled://`+t.TempDir()+`", key: "${payload:k}", into: s, expression: "(state ?? '') + text"}`, "stop")

@@ -262,6 +262,11 @@ func (m *aggregate) foldMessage(b *message.Batch, i int, keys []string, states m
 			}
 
 			m.journal.add(name, results[k])
+			if !isKnown && s.hasCounted(end) && m.journal.hasBegun {
+				// The run that counted a later record didn't see this one. Its result is found again only
+				// if the state is saved with the new length of the journal.
+				s.markCounted(m.partition, s.counted)
+			}
 		}
 
 		if results[k].err != nil && m.config.OnError != aggregateSkip {
