@@ -105,7 +105,7 @@ func (v *partitionView) askForLock(finder lockFinder, part routePart) {
 	defer cancel()
 
 	asked := time.Now()
-	lock, err := finder.FindLock(ctx)
+	lock, err := findLock(ctx, finder)
 	if err != nil {
 		v.node.cfg.Log.Debug("cannot look for locks", "route", v.key.route, "error", err)
 	}
@@ -128,6 +128,17 @@ func (v *partitionView) askForLock(finder lockFinder, part routePart) {
 	if v.failure.cause.Kind == cause.Locked {
 		v.failure.cause = lock
 	}
+}
+
+// findLock turns a panic of the connector into an error, since no run supervises this call.
+func findLock(ctx context.Context, finder lockFinder) (lock cause.Cause, err error) {
+	defer func() {
+		if v := recover(); v != nil {
+			err = fmt.Errorf("panic: %v", v)
+		}
+	}()
+
+	return finder.FindLock(ctx)
 }
 
 // lockError returns an error if a call waits for a lock. It needs v.mu.

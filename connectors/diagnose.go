@@ -43,7 +43,7 @@ func (r *Registry) Diagnose(err error) cause.Cause {
 
 	for _, t := range r.endpoints {
 		if t.Diagnose != nil {
-			recognized = recognized.Or(t.Diagnose(err))
+			recognized = recognized.Or(askType(t.Diagnose, err))
 		}
 	}
 
@@ -69,6 +69,13 @@ func (r *Registry) Diagnose(err error) cause.Cause {
 	}
 
 	return found
+}
+
+// askType calls a Type.Diagnose. It meets errors that its author never saw, and its panic must not end the node.
+func askType(diagnose func(error) Cause, err error) Cause {
+	defer func() { _ = recover() }()
+
+	return diagnose(err)
 }
 
 // findHint returns the outermost hint of an error. If the text of the error lacks a hint, a secret in it was masked.

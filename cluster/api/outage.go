@@ -42,7 +42,9 @@ func probeCoordinator(ctx context.Context, c lease.Coordinator, keys lease.Keys,
 
 // callWatched calls a handler, and cancels it if the coordinator stops answering. Its calls to the coordinator
 // would otherwise wait for as long as the slowest request may take.
-func (s *Server) callWatched(r *http.Request, handle func(*http.Request) (any, error)) (any, error) {
+func (s *Server) callWatched(r *http.Request, handle func(*http.Request) (any, error)) (_ any, err error) {
+	defer s.catchPanic(&err)
+
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
 

@@ -182,7 +182,9 @@ func (s *Server) countRoutes(ctx context.Context, c *letterCounter, changes uint
 	return len(routes) > 0
 }
 
-func (s *Server) countLetters(ctx context.Context, route string, onlyOnNode bool) ([]dlq.Count, error) {
+func (s *Server) countLetters(ctx context.Context, route string, onlyOnNode bool) (_ []dlq.Count, err error) {
+	defer s.catchPanic(&err)
+
 	queue, err := s.cfg.Catalog.OpenDLQ(ctx, route, s.cfg.Log)
 	if err != nil {
 		return nil, err
