@@ -115,6 +115,7 @@ var constants = map[string][]string{
 		"cluster/dlq/list.go:maxShownBytes",
 		"cluster/dlq/list.go:maxGroups",
 	},
+	"a preview on a node":      {"cluster/api/preview.go:maxPreviewRecords", "internal/preview/trace.go:maxValueBytes"},
 	"an answer to `http_bulk`": {"connectors/httpbulk/sink.go:maxAnswerBytes"},
 	"a gRPC input":             {"connectors/grpc/server.go:maxConnections", "connectors/grpc/server.go:maxPending"},
 	"SQS and SNS":              {"connectors/aws/encode.go:maxAttributes"},
