@@ -3,6 +3,8 @@ package dlq
 import (
 	"context"
 	"time"
+
+	"github.com/mqbridge/mqb/connectors/letter"
 )
 
 // Count describes the letters of a route that wait in one dlq.
@@ -22,7 +24,12 @@ func (q *Queue) Count(ctx context.Context, onlyOnNode bool) (counts []Count, err
 			continue
 		}
 
-		single := Queue{cfg: q.cfg, places: []*place{p}}
+		counted := *p
+		if scanner, ok := p.Store.(letter.Scanner); ok {
+			counted.Store = scannedStore{p.Store, scanner}
+		}
+
+		single := Queue{cfg: q.cfg, places: []*place{&counted}}
 		listing, err := single.List(ctx, ListRequest{})
 		if err != nil {
 			return nil, err
@@ -43,4 +50,14 @@ func (q *Queue) Count(ctx context.Context, onlyOnNode bool) (counts []Count, err
 	}
 
 	return counts, nil
+}
+
+// scannedStore reads only what a count needs.
+type scannedStore struct {
+	letter.Store
+	scanner letter.Scanner
+}
+
+func (s scannedStore) ReadLetters(ctx context.Context, visit func(*letter.Letter) error) error {
+	return s.scanner.ScanLetters(ctx, visit)
 }

@@ -72,6 +72,13 @@ type Identifier interface {
 	LetterStoreID(ctx context.Context) (string, error)
 }
 
+// Scanner is a Store that has a cheaper way to count its letters.
+type Scanner interface {
+	// ScanLetters is like ReadLetters, but the letters have no payloads and come in any order. Nodes call it
+	// while routes run, so it must not make writers wait.
+	ScanLetters(ctx context.Context, visit func(*Letter) error) error
+}
+
 // Change removes a letter, or replaces its payload.
 type Change struct {
 	Remove  bool

@@ -66,9 +66,14 @@ func (s *literalSink) ChangeLetters(ctx context.Context, changes letter.Changes)
 
 func (s *literalSink) withLetterTable(ctx context.Context, use func(*letterTable) error) error {
 	db, err := s.db.connectAlone()
+	if errors.Is(err, errNoTable) && s.cfg.AutoCreateTable {
+		return nil
+	}
+
 	if err != nil {
 		return s.wrapError("connect", err)
 	}
+
 	defer db.Close()
 
 	conn, err := db.Conn(ctx)
@@ -132,7 +137,7 @@ var letterFacts = [...]struct{ column, meta string }{
 	{"place", letter.MetaPlace}, {"error", letter.MetaError},
 }
 
-func (t *letterTable) selectSQL(withPayload bool) string {
+func (t *letterTable) selectSQL(withPayload bool, more ...string) string {
 	optional := func(name string) string {
 		if !t.hasColumn(name) || name == "payload" && !withPayload {
 			return "NULL"
@@ -146,7 +151,7 @@ func (t *letterTable) selectSQL(withPayload bool) string {
 		columns = append(columns, optional(fact.column))
 	}
 
-	query := "SELECT " + strings.Join(columns, ", ") + " FROM " + t.name
+	query := "SELECT " + strings.Join(append(columns, more...), ", ") + " FROM " + t.name
 	if !withPayload {
 		return query
 	}
@@ -177,7 +182,8 @@ func (t *letterTable) read(ctx context.Context, withPayload bool, visit func(*le
 	return rows.Err()
 }
 
-func scanLetter(rows *sql.Rows) (*letter.Letter, error) {
+// scanLetter reads a row of selectSQL. more takes the columns that follow those of the letter.
+func scanLetter(rows *sql.Rows, more ...any) (*letter.Letter, error) {
 	var l letter.Letter
 	var metadata []byte
 	var facts [len(letterFacts)]sql.NullString
@@ -186,7 +192,7 @@ func scanLetter(rows *sql.Rows) (*letter.Letter, error) {
 		targets = append(targets, &facts[i])
 	}
 
-	if err := rows.Scan(targets...); err != nil {
+	if err := rows.Scan(append(targets, more...)...); err != nil {
 		return nil, err
 	}
 

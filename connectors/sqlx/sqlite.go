@@ -3,6 +3,8 @@ package sqlx
 import (
 	"context"
 	"database/sql"
+	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -35,7 +37,15 @@ func newSQLite(cfg *Config, spec *route.Spec) (database, error) {
 
 func (db *sqliteDatabase) connect() (*sql.DB, error) { return db.writer.Pool() }
 
-func (db *sqliteDatabase) connectAlone() (*sql.DB, error) { return db.connect() }
+// connectAlone doesn't create the file, because any node may look into a dlq.
+func (db *sqliteDatabase) connectAlone() (*sql.DB, error) {
+	pool, err := db.store.Pool()
+	if err == nil && db.store.WouldCreate() {
+		return nil, errors.Join(fmt.Errorf("%w: %s is missing", errNoTable, db.store.Path()), pool.Close())
+	}
+
+	return pool, err
+}
 
 func (db *sqliteDatabase) openStore(ctx context.Context) (recordStore, error) {
 	return ckpt.OpenWith(ctx, db.store, ckpt.DefaultTable)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -89,6 +90,12 @@ func Parse(rawURL string, opt Options) (*Config, error) {
 
 // Path returns the absolute path of the file.
 func (c *Config) Path() string { return c.path }
+
+// WouldCreate reports whether the file is missing, and a connection would create it.
+func (c *Config) WouldCreate() bool {
+	_, err := os.Stat(c.path)
+	return c.mode == "rwc" && errors.Is(err, os.ErrNotExist)
+}
 
 // Pool returns a pool that opens the file when it is first used. Transactions take the
 // write lock when they begin, even if they read first. A commit is on disk before it is
