@@ -42,19 +42,20 @@ func TestTheFirstCommandOfTheReadmeBuildsAndRunsTheDemo(t *testing.T) {
 func TestTheOtherCommandsOfTheReadmeSyncADatabaseAndRunARoute(t *testing.T) {
 	t.Parallel()
 	kafka, s := harness.Kafka(t), newSession(t)
-	kafka.CreateTopic(t, "payments", 1)
-	kafka.Produce(t, &kgo.Record{Topic: "payments", Value: []byte(`{"id": 2}`)})
+	topic := kafka.Topic(t, 1)
+	kafka.Produce(t, &kgo.Record{Topic: topic, Value: []byte(`{"id": 2}`)})
 
 	harness.PostgresExec(t, s.server.URL("postgres"), "ALTER ROLE app REPLICATION")
 	harness.PostgresExec(t, s.server.URL("postgres"), "CREATE DATABASE replica OWNER app")
 	s.run("export PGHOST=127.0.0.1 PGUSER=app PGDATABASE=shop PGPASSWORD=secret")
 	s.run("psql -c 'CREATE TABLE payments (id int PRIMARY KEY); INSERT INTO payments VALUES (1)'")
 
-	route := strings.ReplaceAll(codeBlocks(readPage(t, "README.md"), "yaml")[0], "localhost:9092", kafka.Addr)
+	route := strings.NewReplacer("localhost:9092", kafka.Addr, "topic: payments", "topic: "+topic).Replace(codeBlocks(readPage(t, "README.md"), "yaml")[0])
 	s.run(fmt.Sprintf("cp %q .", fleettest.Write(t, t.TempDir(), "route.yaml", route)))
 
 	for _, command := range readmeCommands(t)[2:] {
-		out := s.run(command)
+		// The log of a node would otherwise land in the answers of later commands.
+		out := s.run(strings.Replace(command, "mqbd &", "mqbd 2>mqbd.log &", 1))
 		if status := s.run("echo $?"); status != "0\n" {
 			t.Fatalf("%s ends with %s%s", command, status, out)
 		}
