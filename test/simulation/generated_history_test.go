@@ -368,10 +368,44 @@ func (g *generated) waitDone() bool {
 		if !slices.ContainsFunc(g.inputs, func(p *inputPartition) bool { return !p.isDone(series) }) && g.runsCurrentPlan() {
 			return true
 		}
+
+		if g.oracle.lostGroup && g.asksForName() {
+			g.nameAddedOutputs()
+		}
 	}
 
 	g.w.failf("the route stalls\n%s", g.w.describe())
 	return false
+}
+
+// asksForName reports whether a partition has stopped because an added output may replace a removed one. It
+// sees both changes at once if it didn't run between them.
+func (g *generated) asksForName() bool {
+	for _, process := range g.w.alive {
+		for _, status := range process.status() {
+			if strings.Contains(status.Error, "it replaces an output that is ahead") {
+				return true
+			}
+		}
+	}
+
+	return false
+}
+
+// nameAddedOutputs follows the hint of that error.
+func (g *generated) nameAddedOutputs() {
+	next, hasNamed := g.plan.clone(), false
+	for _, group := range next.groups {
+		for i, output := range group.outputs {
+			if output.name == "" && (g.oracle.added[group.id] || g.oracle.gotCase[group.id]) {
+				group.outputs[i].name, hasNamed = g.newID("name"), true
+			}
+		}
+	}
+
+	if hasNamed {
+		g.apply(next, catalog.PositionKeep)
+	}
 }
 
 // runsCurrentPlan reports whether all partitions run, and have their owner from the current generation.

@@ -29,6 +29,7 @@ type oracle struct {
 	skipped map[messageID]bool // records
 	// wasReshaped means that a single output became one of several, or the other way round.
 	wasReshaped, wasRestarted bool
+	lostGroup                 bool
 }
 
 func newOracle() oracle {
@@ -54,6 +55,7 @@ func (o *oracle) notePlan(before, after routePlan, spec *route.Spec, explained r
 	}
 
 	o.wasReshaped = o.wasReshaped || before.isFanout != after.isFanout
+	o.lostGroup = o.lostGroup || len(after.groups) < len(before.groups)
 	for _, group := range after.groups {
 		at := slices.IndexFunc(before.groups, func(old groupPlan) bool { return old.id == group.id })
 		o.added[group.id] = o.added[group.id] || at < 0
