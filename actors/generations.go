@@ -121,6 +121,7 @@ func (a *attempt) claimFor(ctx context.Context, c *claimedRun, generation uint64
 	}
 
 	c.claim = a.newClaim(connectors.LegOut, connectorPartition(a.want.Partition), spec, gate)
+	c.claim.Rounded = c.rt.newRoundingReport(&a.view.rounded, c.claim.Log)
 	c.claim.Generation = generation
 	return cause.At(c.rt.storeSide(), a.claimRecords(ctx, c.rt, c.legs, &c.claim))
 }

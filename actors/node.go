@@ -191,6 +191,8 @@ type Run struct {
 	Input, Output *pipeline.CallCounts
 	// DroppedFields counts fields that were left out of records, by name.
 	DroppedFields map[string]int64
+	// RoundedValues counts values that outputs rounded without on_inexact, by column.
+	RoundedValues map[string]int64
 }
 
 // Changed returns a channel that is closed when a status changes. Call it before reading

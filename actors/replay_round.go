@@ -164,6 +164,7 @@ func (r *round) claimRecord(ctx context.Context, store checkpoint.Store, leg, se
 		Route: r.rt.spec.Name, RouteUID: r.cfg.RouteUID, Series: r.cfg.Series, Generation: 1, Leg: leg, Node: r.cfg.Env.Node,
 		Partition: r.partition(), Epoch: r.epoch, Run: r.runID, Key: r.recordKey(leg), Record: claimed.Record, Resumed: claimed.Resumed,
 		Spec: r.rt.spec, Budget: r.cfg.Env.Budget, Gate: r.noteWrite, Reject: r.reject, Dropped: new(connectors.DroppedFields), Log: r.cfg.Log,
+		Rounded: r.rt.newRoundingReport(new(roundedValues), r.cfg.Log),
 	}, err
 }
 

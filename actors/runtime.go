@@ -38,6 +38,8 @@ type runtime struct {
 	varies    bool            // see pipeline.Config
 	tracer    *tracing.Tracer // nil without traces
 
+	loggedRounding roundedValues // counts partitions
+
 	// deadLetters takes records that are refused before the output.
 	deadLetters deadLetterSink
 	entries     []replayEntry // in the order of the route

@@ -22,6 +22,8 @@ type partitionView struct {
 	stats pipeline.Stats
 	steps atomic.Pointer[partitionSteps] // nil before the first run
 
+	rounded roundedValues
+
 	mu            sync.Mutex
 	state         lease.State
 	epoch         uint64
@@ -227,6 +229,6 @@ func (v *partitionView) runInfo() Run {
 		Input:     v.stats.Input.Counts(),
 		Output:    v.stats.Output.Counts(),
 
-		DroppedFields: v.stats.DroppedFields.Counts(),
+		DroppedFields: v.stats.DroppedFields.Counts(), RoundedValues: v.rounded.snapshot(),
 	}
 }

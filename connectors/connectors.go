@@ -87,6 +87,9 @@ type Claim struct {
 	MayResume func(ctx context.Context, routeUID, partition string) (bool, error)
 	// Dropped counts the fields that readers and writers leave out of records.
 	Dropped *DroppedFields
+	// Rounded counts a value whose negligible digits an output has rounded, and logs its column once. It is
+	// safe for concurrent use, and may be nil.
+	Rounded func(column string)
 	// Effects has the effects of the route's handler, see mqb.Once. It may be nil.
 	Effects *once.Journal
 	// Carryover is for the next run of the partition on this node. It may be nil.

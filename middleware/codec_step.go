@@ -130,9 +130,11 @@ type fixedSchemaStage struct {
 
 // Open implements connectors.Stage.
 func (s fixedSchemaStage) Open(_ context.Context, claim connectors.Claim) (connectors.Middleware, error) {
-	decodes := s.side == route.Input
+	codec, decodes := s.newCodec(claim), s.side == route.Input
+	typed.Tolerance{IsOn: true, Report: claim.Rounded}.Apply(codec)
+
 	return &codecStep{
-		name: s.name, converter: payloadConverter{s.newCodec(claim), decodes},
+		name: s.name, converter: payloadConverter{codec, decodes},
 		stop: s.onError == route.OnErrorStop, skipsTombstones: decodes && !s.keepsTombstones,
 	}, nil
 }

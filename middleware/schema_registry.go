@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/registry"
 	"github.com/mqbridge/mqb/route"
 )
@@ -70,5 +71,6 @@ func (s schemaRegistryStage) Open(_ context.Context, claim connectors.Claim) (co
 		return nil, err
 	}
 
+	encoder.SetTolerance(typed.Tolerance{IsOn: true, Report: claim.Rounded})
 	return &codecStep{name: schemaRegistryName, converter: encoder, stop: s.stop}, nil
 }

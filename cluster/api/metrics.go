@@ -59,6 +59,9 @@ var (
 	descDroppedFields = prometheus.NewDesc("mqb_dropped_fields_total",
 		"Fields dropped from records because the output has no place for them, by name, since this node took the partition.",
 		append(partitionLabels, "field"), nil)
+	descRoundedValues = prometheus.NewDesc("mqb_rounded_values_total",
+		"Values whose negligible digits an output without on_inexact rounded, by column, since this node took the partition.",
+		append(partitionLabels, "column"), nil)
 	descRunTime = prometheus.NewDesc("mqb_run_seconds_total",
 		"Time that the partition ran on this node.", partitionLabels, nil)
 )
@@ -73,7 +76,7 @@ type collector struct {
 func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descRecords, descLegRecords, descUnmatched, descState, descEpoch, descLag, descLagSeconds, descProblem, descBytes, descCommits, descFenceWait, descRunTime,
-		descMessages, descErrors, descCalls, descDroppedFields,
+		descMessages, descErrors, descCalls, descDroppedFields, descRoundedValues,
 	} {
 		ch <- d
 	}
@@ -129,6 +132,10 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 
 		for field, n := range r.DroppedFields {
 			ch <- counter(descDroppedFields, float64(n), p.Route, p.Partition, field)
+		}
+
+		for column, n := range r.RoundedValues {
+			ch <- counter(descRoundedValues, float64(n), p.Route, p.Partition, column)
 		}
 
 		collectCalls(ch, p.Route, p.Partition, "input", r.Input)

@@ -60,6 +60,7 @@ func (s *sink) inspectTable(ctx context.Context, table *target, columns []clickh
 		return "", err
 	}
 
+	table.markKey(found.sortingKey, columns)
 	if !found.isReplacing() {
 		return fmt.Sprintf("its engine is %q, not ReplacingMergeTree", found.name), nil
 	}
@@ -79,6 +80,21 @@ func (s *sink) inspectTable(ctx context.Context, table *target, columns []clickh
 
 	trace := &keyTrace{sink: s, table: table, columns: columns}
 	return trace.findObstacle(found, shardingKey), nil
+}
+
+// markKey marks the columns that a sorting key reads, also through the expressions of other columns.
+func (t *target) markKey(sortingKey []string, columns []clickhouse.Column) {
+	names, _ := readNames(sortingKey)
+	for i := 0; i < len(names); i++ {
+		if at := slices.Index(t.names, names[i]); at >= 0 {
+			t.columns[at].field.IsKey = true
+		}
+
+		if at := slices.IndexFunc(columns, func(c clickhouse.Column) bool { return c.Name == names[i] }); at >= 0 {
+			sources, _ := readNames(splitWords(columns[at].Expression))
+			names = append(names, slices.DeleteFunc(sources, func(name string) bool { return slices.Contains(names, name) })...)
+		}
+	}
 }
 
 // isAboutAccess reports whether the user may not see a table, or this server doesn't have it.

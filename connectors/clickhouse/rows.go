@@ -38,6 +38,7 @@ type targetColumn struct {
 	message.Column
 	key        []byte // "name":
 	hasDefault bool
+	field      convert.Field
 }
 
 // readTarget returns the present columns of the table. Each insert asks, since the server would skip a
@@ -92,7 +93,7 @@ func (s *sink) newTarget(ctx context.Context, description []byte) (*target, erro
 	for _, sent := range columns {
 		if sent.Default != "MATERIALIZED" && sent.Default != "ALIAS" {
 			key := append(jsontext.AppendString(nil, []byte(sent.Name)), ':')
-			table.columns = append(table.columns, targetColumn{clickhouse.DescribeColumn(sent.Name, sent.Type), key, sent.Default != ""})
+			table.columns = append(table.columns, targetColumn{clickhouse.DescribeColumn(sent.Name, sent.Type), key, sent.Default != "", convert.Field{Name: sent.Name}})
 			table.names = append(table.names, sent.Name)
 		}
 	}
@@ -231,6 +232,7 @@ func (e *rowEncoder) appendField(dst []byte, row message.Row, value field, to *t
 	}
 
 	if err == nil {
+		e.Field = &to.field
 		dst, err = e.AppendValue(append(dst, to.key...), read, &to.Column, 0)
 	}
 

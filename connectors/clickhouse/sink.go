@@ -160,6 +160,7 @@ func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) erro
 	if r == nil {
 		r = &rows{encoder: rowEncoder{writer: w}}
 		r.encoder.Target, r.encoder.OnInexact = message.SystemClickHouse, w.config.OnInexact
+		r.encoder.Rounded.Report = w.claim.Rounded
 	}
 
 	defer w.spare.Put(r)
@@ -170,6 +171,7 @@ func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) erro
 	for ; i < j; i++ {
 		from := len(r.text)
 		text, err := r.encoder.appendRow(r.text, batch, i)
+		r.encoder.Rounded.End(err)
 		if err != nil {
 			r.text = text[:from]
 			refused.Add(i, dataError(err))

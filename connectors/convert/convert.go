@@ -1,7 +1,8 @@
 // Package convert carries a value from a payload to a column of an output, exactly or not at all.
 //
 // Read turns the many spellings of the inputs into one text for each type. Fit converts that to the
-// type of a column. So an output only has to know how its own server reads each type.
+// type of a column. So an output only has to know how its own server reads each type. FitField
+// also rounds negligible digits.
 //
 // The errors continue a sentence that begins with the name of the field.
 package convert
@@ -17,7 +18,7 @@ import (
 // Settings are the keys that outputs with typed columns share.
 type Settings struct {
 	Bytes     string `yaml:"bytes" default:"text" enum:"text|base64|hex" doc:"Output: how a string spells the value of a binary column, if it comes through a broker or a file. text: the string's own bytes. hex may begin with \\x. Database inputs need no setting."`
-	OnInexact string `yaml:"on_inexact" default:"fail" enum:"fail|round" doc:"Output: what to do with a value that its column would change, such as 1.005 in numeric(12,2). fail applies on_error to the record. round stores the nearest value."`
+	OnInexact string `yaml:"on_inexact" enum:"fail|round" doc:"Output: what to do with a value that its column would change, such as 1.005 in numeric(12,2). fail applies on_error to the record. round stores the nearest value. Unset, only negligible digits are rounded."`
 }
 
 // Value is a value of a known type. Its texts are valid until the next call of Read.
@@ -126,7 +127,10 @@ type Converter struct {
 	Target message.System
 	// HasDateOrder means that the user has told the server how to read 03.04.2026.
 	HasDateOrder bool
+	// Rounded has the values that FitField has rounded.
+	Rounded RoundedFields
 
+	tolerance                                 tolerance
 	content, decoded, fitted, digits, printed []byte
 	inner                                     *Converter // see forParts
 }

@@ -126,7 +126,7 @@ func (c *Converter) fitJSONScalar(v Value, to *message.Column) (Value, error) {
 		return c.Fit(v.forServer(), to)
 	}
 
-	return c.forParts().Convert(text, nil, to)
+	return c.convertPart(text, to)
 }
 
 func fitBool(v Value, to *message.Column) (Value, error) {

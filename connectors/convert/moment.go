@@ -264,6 +264,10 @@ func (c *Converter) fitMoment(v Value, to *message.Column) (Value, error) {
 
 	at, ok := parseMoment(text, v.notation().DateOrder)
 	if !ok {
+		at, ok = parseMoment(text, c.inferDateOrder(v, text))
+	}
+
+	if !ok {
 		return c.fitOddMoment(v, text, to)
 	}
 
@@ -286,7 +290,7 @@ func (c *Converter) fitMoment(v Value, to *message.Column) (Value, error) {
 	}
 
 	isExact := !at.isFiner && fractionDigits(at.Nanosecond) <= to.Scale && (to.Type != message.TypeDate || !at.HasClock())
-	if !isExact && !c.rounds() {
+	if !isExact && !c.rounds() && (to.Type == message.TypeDate || !c.tolerateSeconds(to.Scale)) {
 		return Value{}, Inexact(v, to)
 	}
 
@@ -294,8 +298,12 @@ func (c *Converter) fitMoment(v Value, to *message.Column) (Value, error) {
 		at = at.inUTC()
 	}
 
-	if !isExact && to.Type != message.TypeDate {
+	switch {
+	case isExact || to.Type == message.TypeDate:
+	case c.rounds():
 		at = at.rounded(to.Scale) // some servers would cut the digits
+	default:
+		at = c.withFinestDigits(v, at)
 	}
 
 	return c.spellMoment(v, at, typ, to)
@@ -343,13 +351,16 @@ func (c *Converter) spellMoment(v Value, at Moment, typ message.Type, to *messag
 
 // fitOddMoment leaves a text such as "Jan 5, 2026" to the server, unless that would guess or cut.
 func (c *Converter) fitOddMoment(v Value, text []byte, to *message.Column) (Value, error) {
+	// PostgreSQL reads such a date rightly or not at all. Other servers may take its first number for the year.
+	isClear := c.Target == message.SystemPostgres && c.inferDateOrder(v, text) != ""
+
 	switch order := v.notation().DateOrder; {
 	case needsOrder(text) && order != "":
 		return Value{}, fmt.Errorf("has the value %s, which is not a date with a year of four digits in the order %s (correct it, or csv.date_format)", v.shown(), order)
-	case needsOrder(text) && !c.HasDateOrder:
+	case needsOrder(text) && !c.HasDateOrder && !isClear:
 		return Value{}, fmt.Errorf("has the value %s, in which day and month could be swapped (set csv.date_format on the input, such as DD.MM.YYYY, or write dates as YYYY-MM-DD)", v.shown())
 	case c.rounds():
-	case to.Type == message.TypeDate && hasClockText(text), writtenFraction(text) > to.Scale:
+	case to.Type == message.TypeDate && hasClockText(text), writtenFraction(text) > to.Scale && !c.tolerateSeconds(to.Scale):
 		return Value{}, Inexact(v, to)
 	case to.Type != message.TypeInstant && hasZoneText(text):
 		return Value{}, lostOffset(v, to)
@@ -420,7 +431,7 @@ func (c *Converter) fitClock(v Value, to *message.Column) (Value, error) {
 	switch {
 	case !isClock && !v.isText() && !v.isNumber():
 		return Value{}, Unfit(v, to)
-	case writtenFraction(v.Text) > to.Scale && !c.rounds():
+	case writtenFraction(v.Text) > to.Scale && !c.rounds() && !c.tolerateSeconds(to.Scale):
 		return Value{}, Inexact(v, to)
 	case v.isNumber():
 		return v.forServer(), nil

@@ -102,14 +102,19 @@ func (d decimal) append(dst []byte, scale int) []byte {
 			dst = append(dst, '.')
 		}
 
-		if i >= 0 && i < len(d.digits) {
-			dst = append(dst, d.digits[i])
-		} else {
-			dst = append(dst, '0')
-		}
+		dst = append(dst, d.digitAt(i))
 	}
 
 	return dst
+}
+
+// digitAt also returns the zeros before and after the digits.
+func (d decimal) digitAt(i int) byte {
+	if i < 0 || i >= len(d.digits) {
+		return '0'
+	}
+
+	return d.digits[i]
 }
 
 func (d decimal) equals(other decimal) bool {
@@ -138,7 +143,7 @@ func (c *Converter) fitNumber(v Value, to *message.Column) (Value, error) {
 	}
 
 	if number.fraction() > scale {
-		if !c.rounds() {
+		if !c.rounds() && !c.tolerateNoise(text, number, scale) {
 			return Value{}, Inexact(v, to)
 		}
 
@@ -307,9 +312,9 @@ func inWideRange(text []byte, to *message.Column) bool {
 // fitFloat accepts a number if the column gives it back with the same digits. So 0.1 fits, although no
 // binary fraction equals it.
 func (c *Converter) fitFloat(v Value, text []byte, number decimal, to *message.Column) (Value, error) {
-	bits, safeDigits := 64, 15
+	bits, safeDigits := 64, doubleDigits
 	if to.Size == 32 {
-		bits, safeDigits = 32, 6
+		bits, safeDigits = 32, floatDigits
 	}
 
 	float, err := strconv.ParseFloat(string(text), bits)
@@ -323,12 +328,17 @@ func (c *Converter) fitFloat(v Value, text []byte, number decimal, to *message.C
 		isExact = c.printsAs(float, number.point-1, bits, number)
 	}
 
-	if c.Target == message.SystemMySQL && !v.comesFrom(to) {
-		isExact = isExact && number.fraction() <= mysqlFloatScale(to)
-	}
-
-	if !isExact && !c.rounds() {
+	switch {
+	case c.rounds():
+	case c.Target == message.SystemMySQL && !v.comesFrom(to) && number.fraction() > mysqlFloatScale(to):
+		if !c.tolerateNoise(text, number, mysqlFloatScale(to)) {
+			return Value{}, Inexact(v, to)
+		}
+	case isExact:
+	case to.Type != message.TypeFloat || number.fraction() <= 0 || float == 0 || !c.tolerate():
 		return Value{}, Inexact(v, to)
+	case c.Target == message.SystemMySQL: // the server rounds to a double first
+		float, _ = strconv.ParseFloat(string(text), 64)
 	}
 
 	c.fitted = strconv.AppendFloat(c.fitted[:0], float, 'g', -1, bits)
@@ -337,7 +347,12 @@ func (c *Converter) fitFloat(v Value, text []byte, number decimal, to *message.C
 
 // printsAs reports whether a float is the number when it is printed with a precision.
 func (c *Converter) printsAs(float float64, precision, bits int, number decimal) bool {
+	return c.printFloat(float, precision, bits).equals(number)
+}
+
+// printFloat returns a float with a precision. Its digits are in c.fitted.
+func (c *Converter) printFloat(float float64, precision, bits int) decimal {
 	c.fitted = strconv.AppendFloat(c.fitted[:0], float, 'e', precision, bits)
 	printed, _ := parseDecimal(c.fitted[:0], c.fitted) // it writes no further than it has read
-	return printed.equals(number)
+	return printed
 }

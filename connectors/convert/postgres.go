@@ -25,7 +25,7 @@ func (c *Converter) checkPostgres(v Value, to *message.Column) error {
 	case c.rounds():
 	case to.Type == message.TypeInterval && dropsIntervalField(v.Text, to.Native):
 		return Inexact(v, to)
-	case to.Type == message.TypeOther && writtenFraction(v.Text) > zonedTimeScale(to.Native):
+	case to.Type == message.TypeOther && writtenFraction(v.Text) > zonedTimeScale(to.Native) && !c.tolerateSeconds(zonedTimeScale(to.Native)):
 		return Inexact(v, to)
 	}
 
@@ -116,7 +116,7 @@ func (c *Converter) checkArrayText(text []byte, element *message.Column) error {
 		}
 
 		end, _ := jsontext.SkipString(rest, start)
-		if _, err := c.forParts().Convert(rest[start:end], nil, element); err != nil {
+		if _, err := c.convertPart(rest[start:end], element); err != nil {
 			return fmt.Errorf("has an element that %w", err)
 		}
 

@@ -38,7 +38,7 @@ func (c *Converter) fitSQLite(v Value, to *message.Column) (Value, error) {
 	case message.TypeInt, message.TypeDecimal, message.TypeFloat:
 		return c.fitNumeric(v, to)
 	case message.TypeDate, message.TypeTimestamp, message.TypeInstant:
-		if needsRespelling(v) {
+		if c.needsRespelling(v) {
 			return c.fitMoment(v, to)
 		}
 	case message.TypeJSON:
@@ -124,7 +124,7 @@ func (c *Converter) storeNumber(v Value, text []byte, number decimal, to *messag
 		return Value{}, fmt.Errorf("has the value %s, which is larger than the 64 bits of SQLite's integers (use the type text, or set on_inexact: round)", v.shown())
 	}
 
-	return c.fitFloat(v, text, number, &message.Column{Type: message.TypeFloat, Size: 64, Native: sqliteNumberName(to)})
+	return c.fitFloat(v, text, number, &message.Column{Type: to.Type, Size: 64, Native: sqliteNumberName(to)})
 }
 
 // sqliteNumberName names a column's type in the error for a number that a double can't hold.
@@ -137,12 +137,13 @@ func sqliteNumberName(to *message.Column) string {
 }
 
 // needsRespelling reports whether the date functions of SQLite can't read a value. Other dates and times are
-// stored as they are written.
-func needsRespelling(v Value) bool {
+// stored as they are written. So is 03/25/2026 without csv.date_format, since existing tables have that spelling.
+func (c *Converter) needsRespelling(v Value) bool {
 	if v.Type == message.TypeInstant {
 		sign := len(v.spelled) - len("+01")
 		return sign > 0 && (v.spelled[sign] == '+' || v.spelled[sign] == '-') && bytes.IndexByte(v.spelled, ':') > 0
 	}
 
-	return v.isText() && needsOrder(bytes.TrimSpace(v.Text))
+	text := bytes.TrimSpace(v.Text)
+	return v.isText() && needsOrder(text) && c.inferDateOrder(v, text) == ""
 }

@@ -48,7 +48,7 @@ func (w *typedWriter) open(ctx context.Context) error {
 // openSpool also checks that records can be added to the visible file.
 func (w *typedWriter) openSpool(ctx context.Context, state container.SpoolState) (err error) {
 	cfg := w.sink.cfg
-	options := container.Options{Format: container.Format(cfg.Format), Compression: cfg.Compression, Settings: cfg.SchemaConfig, Log: w.claim.Log}
+	options := container.Options{Format: container.Format(cfg.Format), Compression: cfg.Compression, Settings: cfg.SchemaConfig, Log: w.claim.Log, Rounded: w.claim.Rounded}
 	if w.spool, err = container.NewSpool(ctx, options, &w.stored, state, w.visible()); err != nil && ctx.Err() == nil {
 		return connectors.Permanent(w.wrapError("append to", err), "write to another file")
 	}

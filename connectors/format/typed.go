@@ -29,7 +29,7 @@ func (c Config) IsTyped() bool { return c.Format == Parquet || c.Format == Avro 
 
 // NewFileEncoder returns the FileEncoder of a run. state is the State of an earlier one, or nil.
 func NewFileEncoder(cfg Config, claim connectors.Claim, state []byte) (FileEncoder, error) {
-	options := container.Options{Format: container.Format(cfg.Format), Compression: cfg.Compression, Settings: cfg.schema(), Log: claim.Log}
+	options := container.Options{Format: container.Format(cfg.Format), Compression: cfg.Compression, Settings: cfg.schema(), Log: claim.Log, Rounded: claim.Rounded}
 	encoder, err := options.NewEncoder(state)
 	if err != nil {
 		return nil, connectors.Permanent(fmt.Errorf("format %s: %w", cfg.Format, err), "")

@@ -131,6 +131,7 @@ const (
 	codeIndexNameTaken      = 86
 	codeTransactionExpired  = 290
 	codeTransactionTooLarge = 388
+	codeAtlasRefusal        = 8000
 	codeDuplicateKey        = 11000
 )
 

@@ -86,6 +86,9 @@ type encoding struct {
 	identity   message.Identity
 	// warnOfLog reports that updates and deletes become new documents. It is nil if that is certainly wanted.
 	warnOfLog func()
+
+	exactFields   []string // see findExactFields
+	reportRounded func(field string)
 }
 
 func newEncoder(c *Config, claim connectors.Claim) (*encoder, error) {
@@ -95,6 +98,7 @@ func newEncoder(c *Config, claim connectors.Claim) (*encoder, error) {
 		return e, nil
 	}
 
+	e.reportRounded = claim.Rounded
 	e.addsRecord = c.ReportOutcome && c.IDField != ""
 	if input, ok := claim.Spec.Input.Config.(*Config); ok {
 		e.readsQueue = input.isQueue()
@@ -121,7 +125,8 @@ func newEncoder(c *Config, claim connectors.Claim) (*encoder, error) {
 func (e *encoder) clone() *encoder {
 	clone := &encoder{encoding: e.encoding}
 	clone.fields.usesColumns = e.config.hasNativeTypes() && !e.isLetters
-	clone.fields.values.rounds = e.config.OnInexact == "round"
+	clone.fields.values = typedValues{rounds: e.config.OnInexact == "round", roundsTimes: e.config.OnInexact == "", exactFields: e.exactFields}
+	clone.fields.values.rounded.Report = e.reportRounded
 	if e.changes != nil {
 		clone.changes = e.changes.Clone()
 	}
@@ -141,6 +146,7 @@ func (e *encoder) add(docs *documents, batch *message.Batch, i, j int, refuse fu
 			err = fmt.Errorf("the document has %d bytes, more than the 16 MiB of MongoDB", size)
 		}
 
+		e.fields.values.rounded.End(err)
 		if err != nil {
 			refuse(i, err)
 			continue

@@ -48,7 +48,7 @@ type Config struct {
 	Key *[]string `yaml:"key" scalar:"true" doc:"Output, with format: raw. One or more top-level fields that identify a document, instead of its _id. The last message of a key wins. A missing unique index on them is created."`
 	changes.ApplySettings
 	ValueTypes string `yaml:"value_types" default:"native" enum:"native|json" doc:"Output, with format: raw: how values of SQL columns are stored. native: as dates, decimals, binary data and so on. json: as the payload spells them, so mostly as strings."`
-	OnInexact  string `yaml:"on_inexact" default:"fail" enum:"fail|round" doc:"Output, with format: raw: what to do with a time that has microseconds, or a decimal with more than 34 digits. fail applies on_error to the record. round stores the nearest value."`
+	OnInexact  string `yaml:"on_inexact" enum:"fail|round" doc:"Output, with format: raw: what to do with a time that has microseconds, or a decimal with more than 34 digits. fail applies on_error to the record. round stores the nearest value. Unset, times outside keys are cut to milliseconds."`
 }
 
 // hasNativeTypes reports whether the columns of rows decide the BSON types.
@@ -60,7 +60,8 @@ func (c *Config) hasIDTemplate() bool { return strings.Contains(c.IDField, "${")
 func (*Config) Summary() string {
 	return "An input copies a collection and follows its changes, or consumes it as a queue. Changes need a replica set (one member is enough). An output applies the rows and changes of a database by key. For other messages, a document whose `_id` exists stays as it is and counts as written. See [MongoDB](../databases.md#read-and-write-mongodb).\n\n" +
 		"An input needs at least `find` and `changeStream` on the collection, and `listCollections`. A queue needs `find`, `update` and `remove`, and an output also `insert`. " +
-		"Transactions need `find`, `insert` and `update` on `mqb_checkpoints`, and `key` needs `listIndexes` and `createIndex`.\n\n" +
+		"Transactions need `find`, `insert` and `update` on `mqb_checkpoints`, and `key` needs `listIndexes` and `createIndex`. " +
+		"Without `listIndexes`, an output also cuts the times of other unique indexes to milliseconds.\n\n" +
 		"An update from SQL sets only its fields, which needs `format: raw` or `json`. If it lacks unchanged values and its document is missing, it is a bad " +
 		"record. Without transactions, mqb stores the incomplete document and warns. A copy removes no documents that the source lacks. If rows swap keys under " +
 		"a deferred constraint, a restart within that transaction can lose one of them.\n\n" +

@@ -94,6 +94,7 @@ func (r *rowFields) isUnchanged(field []byte) bool {
 // appendValue appends the value of a top-level field, which raw spells as JSON.
 func (r *rowFields) appendValue(dst, name, raw []byte, depth int) (out []byte, typ bson.Type, err error) {
 	if column := r.findColumn(name); column != nil && (r.table.System != message.SystemMongoDB || isTypedByStep(*column)) {
+		r.values.field = column.Name
 		if dst, typ, err = r.values.appendColumn(dst, raw, column, depth); err != nil {
 			err = cause.InField(string(name), fmt.Errorf("field %q %w", string(name), err))
 		}

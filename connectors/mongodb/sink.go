@@ -50,6 +50,10 @@ func (s *sink) openWriter(ctx context.Context, coll *mongo.Collection, claim con
 		return nil, connectors.Permanent(s.wrapError("id_field", err), "")
 	}
 
+	if err := encoder.findExactFields(ctx, coll); err != nil {
+		return nil, s.wrapError("list the indexes of "+coll.Name(), err)
+	}
+
 	w := &writer{sink: s, coll: coll, encoder: encoder, gate: claim.Gate, life: wait.NewLifetime()}
 	w.warnOfPart = sync.OnceFunc(func() {
 		claim.Log.Warn("an update had only a part of a document that the collection lacks, so the document has only that part",

@@ -90,6 +90,10 @@ func (p *txPrepared) Open(ctx context.Context, claim connectors.Claim) (connecto
 		return nil, connectors.Permanent(p.sink.wrapError("id_field", err), "")
 	}
 
+	if err := encoder.findExactFields(ctx, p.coll); err != nil {
+		return nil, p.sink.wrapError("list the indexes of "+p.coll.Name(), err)
+	}
+
 	store, err := p.sink.store.Get(ctx)
 	if err != nil {
 		return nil, err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"math/big"
+	"slices"
 	"strconv"
 	"time"
 
@@ -22,6 +23,12 @@ type typedValues struct {
 	// rounds is on_inexact: round. The converters never round.
 	rounds             bool
 	converter, doubles convert.Converter
+
+	// roundsTimes means that on_inexact is not set. The times of exactFields are still refused.
+	roundsTimes bool
+	exactFields []string
+	field       string // that is being appended
+	rounded     convert.RoundedFields
 }
 
 // appendColumn appends the value of a column, which raw spells as JSON.
@@ -208,8 +215,14 @@ func (t *typedValues) appendDate(dst []byte, v convert.Value, raw []byte) ([]byt
 	switch {
 	case !isFinite || !exists:
 		return dst, unfitError(string(raw), "a MongoDB date")
-	case at.Nanosecond()%int(time.Millisecond) != 0 && !t.rounds:
+	case at.Nanosecond()%int(time.Millisecond) == 0 || t.rounds:
+	case !t.roundsTimes:
 		return dst, inexactError(string(raw), "a MongoDB date has only milliseconds")
+	case slices.Contains(t.exactFields, t.field):
+		return dst, inexactError(string(raw), "a MongoDB date has only milliseconds, and rounding a key could merge documents")
+	default:
+		t.rounded.Add(t.field)
+		at = at.Truncate(time.Millisecond) // so that 23:59:59.999999 keeps its day
 	}
 
 	return binary.LittleEndian.AppendUint64(dst, uint64(at.Add(time.Millisecond/2).UnixMilli())), nil

@@ -6,6 +6,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/mqbridge/mqb/connectors/convert"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
@@ -17,6 +18,8 @@ type columnType struct {
 	oid uint32
 	// column is nil if the type is unknown. Values are then written as the payload spells them.
 	column *message.Column
+	// field is empty for a value without a column.
+	field convert.Field
 	// inExpression means that the statement computes with the value. Its casts may round.
 	inExpression bool
 	// hasDecimalComma means that the server reads 10.50 as 1050. It is so for money, depending on lc_monetary.

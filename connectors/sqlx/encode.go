@@ -116,6 +116,13 @@ func (e *statementEncoder) useBinary() {
 
 // AppendRow implements tx.Encoder.
 func (e *statementEncoder) AppendRow(dst []byte, batch *message.Batch, i int) ([]byte, rowKind, error) {
+	dst, kind, err := e.encodeRow(dst, batch, i)
+	e.converter.Rounded.End(err)
+
+	return dst, kind, err
+}
+
+func (e *statementEncoder) encodeRow(dst []byte, batch *message.Batch, i int) ([]byte, rowKind, error) {
 	start := len(dst)
 	payload, row := batch.Payload(i), batch.Row(i)
 	if e.fields != nil {
@@ -133,6 +140,7 @@ func (e *statementEncoder) AppendRow(dst []byte, batch *message.Batch, i int) ([
 		}
 
 		e.textRowsLeft = rowsAsText
+		e.converter.Rounded.Truncate(0)
 	}
 
 	if e.textRowsLeft > 0 {

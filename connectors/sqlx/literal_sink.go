@@ -329,6 +329,7 @@ func (s *literalSink) newPlan(ctx context.Context, conn *sql.Conn) (*literalPlan
 		return nil, s.wrapError(op, err)
 	}
 
+	t.describeFields(keys)
 	if s.cfg.Columns == "auto" {
 		return s.planColumns(ctx, conn, t, keys)
 	}

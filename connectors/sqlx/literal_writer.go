@@ -64,7 +64,7 @@ func (w *literalWriter) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 
 	enc := newStatementEncoder(plan.stmt, plan.types, false, w.claim.Identity())
 	enc.literals, enc.around = w.sink.dialect, plan.around
-	enc.configure(w.sink.cfg)
+	enc.configure(w.sink.cfg, w.claim.Rounded)
 	return tableEncoder{enc, plan.table.name}, false
 }
 
@@ -73,7 +73,7 @@ func (w *literalWriter) newObjectEncoder(target *target) *objectEncoder {
 		return w.loggedFields.Counter(&w.claim, target.table.name, name, droppedFieldHint)
 	})
 	enc.copy, enc.literals = false, w.sink.dialect
-	enc.configure(w.sink.cfg)
+	enc.configure(w.sink.cfg, w.claim.Rounded)
 	if w.edits != nil {
 		enc.edits = w.edits.Clone()
 	}

@@ -130,7 +130,7 @@ func (l *postgresLookup) Open(_ context.Context, claim connectors.Claim) (connec
 	l.claim = claim
 	if l.types != nil {
 		l.encoder = newStatementEncoder(l.sink.cfg.stmt, l.types, false, claim.Identity())
-		l.encoder.configure(l.sink.cfg)
+		l.encoder.configure(l.sink.cfg, nil)
 	}
 
 	return l, nil

@@ -72,6 +72,13 @@ func newObjectEncoder(x *target, drop func(string) *atomic.Int64) *objectEncoder
 }
 
 func (e *objectEncoder) AppendRow(dst []byte, batch *message.Batch, i int) ([]byte, rowKind, error) {
+	dst, kind, err := e.encodeRow(dst, batch, i)
+	e.converter.Rounded.End(err)
+
+	return dst, kind, err
+}
+
+func (e *objectEncoder) encodeRow(dst []byte, batch *message.Batch, i int) ([]byte, rowKind, error) {
 	e.useRow(batch.Row(i))
 	if e.edits != nil {
 		return e.appendEdit(dst, batch, i)
@@ -227,6 +234,7 @@ func (e *objectEncoder) appendFound(dst, payload []byte) ([]byte, rowKind, error
 		}
 
 		e.textRowsLeft = rowsAsText
+		e.converter.Rounded.Truncate(0)
 	}
 
 	if e.textRowsLeft > 0 {

@@ -92,6 +92,17 @@ func (t *table) hasColumn(column string) bool {
 	return slices.ContainsFunc(t.columns, func(c tableColumn) bool { return c.name == column })
 }
 
+// describeFields tells the types of MySQL or SQLite the names of their columns, and which are in a key.
+func (t *table) describeFields(keys []uniqueKey) {
+	for _, columns := range [][]tableColumn{t.columns, t.insertColumns} {
+		for i := range columns {
+			field := &columns[i].typ.field
+			field.Name = columns[i].name
+			field.IsKey = slices.ContainsFunc(keys, func(key uniqueKey) bool { return slices.Contains(key.covered, field.Name) })
+		}
+	}
+}
+
 // readTable reads the description of a table, without columns that the server computes.
 func readTable(ctx context.Context, conn *pgx.Conn, name tableName) (*table, error) {
 	var t table
@@ -120,7 +131,9 @@ func readTable(ctx context.Context, conn *pgx.Conn, name tableName) (*table, err
 
 // readColumns reads all columns of a table, whose name is SQL.
 func readColumns(ctx context.Context, conn *pgx.Conn, table string) ([]tableColumn, error) {
-	rows, err := conn.Query(ctx, `SELECT attname, atttypid, atttypmod, NOT atthasdef AND attidentity = '', attidentity = 'a', attgenerated <> ''
+	rows, err := conn.Query(ctx, `SELECT attname, atttypid, atttypmod, NOT atthasdef AND attidentity = '', attidentity = 'a', attgenerated <> '',
+			EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND (indisunique OR indisexclusion)
+				AND (attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]) OR indexprs::text LIKE '%:varattno ' || attnum || ' %'))
 		FROM pg_attribute WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped ORDER BY attnum`, table)
 	if err != nil {
 		return nil, err
@@ -129,7 +142,7 @@ func readColumns(ctx context.Context, conn *pgx.Conn, table string) ([]tableColu
 	var declared []dial.ColumnType
 	columns, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (column tableColumn, err error) {
 		var typ dial.ColumnType
-		err = row.Scan(&typ.Name, &typ.OID, &typ.Modifier, &column.noDefault, &column.isIdentity, &column.isComputed)
+		err = row.Scan(&typ.Name, &typ.OID, &typ.Modifier, &column.noDefault, &column.isIdentity, &column.isComputed, &column.typ.field.IsKey)
 		column.name, declared = typ.Name, append(declared, typ)
 		return column, err
 	})
@@ -139,6 +152,7 @@ func readColumns(ctx context.Context, conn *pgx.Conn, table string) ([]tableColu
 
 	types, err := describeTypes(ctx, conn, declared)
 	for i, typ := range types {
+		typ.field.Name, typ.field.IsKey = columns[i].name, columns[i].typ.field.IsKey
 		columns[i].typ = typ
 	}
 

@@ -65,14 +65,15 @@ func (c *Config) checkConversion(side route.Side) (errs []error) {
 	return errs
 }
 
-// configure applies the settings of an output.
-func (e *values) configure(cfg *Config) {
+// configure applies the settings of an output. reportRounded may be nil.
+func (e *values) configure(cfg *Config, reportRounded func(column string)) {
 	_, parameters, _ := strings.Cut(cfg.URL, "?")
 	parameters, _ = url.QueryUnescape(parameters)
 
 	e.converter = convert.Converter{Settings: cfg.Settings, Target: systems[cfg.dialect()], HasDateOrder: dateOrder.MatchString(parameters)}
 	e.rounding = e.converter
 	e.rounding.OnInexact = "round"
+	e.converter.Rounded.Report = reportRounded
 }
 
 // appendField appends a value for a column: as a field of COPY's text format, as a parameter
@@ -142,11 +143,14 @@ func (e *values) convert(v fieldValue, to *columnType) (convert.Value, error) {
 }
 
 func (e *values) fit(v convert.Value, to *columnType) (convert.Value, error) {
-	if to.inExpression && !to.is(message.TypeInt) { // PostgreSQL never rounds a text to an integer
-		return e.rounding.Fit(v, to.column)
+	switch {
+	case !to.inExpression:
+		return e.converter.FitField(v, to.column, to.field)
+	case to.is(message.TypeInt): // PostgreSQL never rounds a text to an integer
+		return e.converter.Fit(v, to.column)
 	}
 
-	return e.converter.Fit(v, to.column)
+	return e.rounding.FitField(v, to.column, to.field)
 }
 
 // appendValue appends a value that was converted for a column.
@@ -161,7 +165,7 @@ func (e *values) appendValue(dst []byte, v convert.Value, to *columnType) (_ []b
 		return e.appendChecked(dst, text, true), nil
 	case v.Type == message.TypeArray:
 		e.elements = append(e.elements[:0], text...) // converting an element may overwrite the text
-		element := columnType{column: to.column.Element, inExpression: to.inExpression, hasDecimalComma: to.hasDecimalComma}
+		element := columnType{column: to.column.Element, field: to.field, inExpression: to.inExpression, hasDecimalComma: to.hasDecimalComma}
 		if e.array, err = e.appendArray(e.array[:0], e.elements, v.Element(), &element, 1); err != nil {
 			return dst, err
 		}

@@ -75,7 +75,7 @@ func (w *writer) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 		}
 
 		encoder := newStatementEncoder(w.stmt, w.types, w.copy, w.claim.Identity())
-		encoder.configure(w.sink.cfg)
+		encoder.configure(w.sink.cfg, w.claim.Rounded)
 		if w.copy {
 			encoder.useBinary()
 		}
@@ -92,7 +92,7 @@ func (w *writer) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 
 func (w *writer) newObjectEncoder(target *target) *objectEncoder {
 	encoder := newObjectEncoder(target, w.countDropped)
-	encoder.configure(w.sink.cfg)
+	encoder.configure(w.sink.cfg, w.claim.Rounded)
 	if w.edits != nil {
 		encoder.edits = w.edits.Clone()
 	}

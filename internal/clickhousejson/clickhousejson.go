@@ -19,6 +19,16 @@ type Encoder struct {
 	convert.Converter
 	// IsFromClickHouse means that the native types of the values are those of ClickHouse.
 	IsFromClickHouse bool
+	// Field is the place of the next value in the output of a route. It is nil in a sync.
+	Field *convert.Field
+}
+
+func (e *Encoder) fit(value convert.Value, to *message.Column) (convert.Value, error) {
+	if e.Field == nil {
+		return e.Fit(value, to)
+	}
+
+	return e.FitField(value, to, *e.Field)
 }
 
 // maxDimensions bounds the recursion into arrays.
@@ -36,7 +46,7 @@ func (e *Encoder) AppendValue(dst []byte, value convert.Value, to *message.Colum
 		target = &asBytes
 	}
 
-	fitted, err := e.Fit(value, target)
+	fitted, err := e.fit(value, target)
 	switch {
 	case err != nil:
 		return dst, err

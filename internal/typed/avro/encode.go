@@ -38,6 +38,8 @@ func (e *encoder) encode(dst, payload []byte, root *node, row message.Row) ([]by
 
 	e.maxLength, e.trialBytes = len(dst)+maxMessageBytes, minTrialBytes+maxTrials*len(payload)
 	out, err := e.appendValue(dst, root, value)
+	e.reader.Rounded().End(err)
+
 	switch {
 	case e.trialBytes < 0:
 		return dst, errAmbiguous
@@ -76,6 +78,7 @@ func (e *encoder) appendRecord(dst []byte, record *node, object fields.Value) ([
 
 	for i, value := range values {
 		f := &record.fields[i]
+		value.Name = f.name
 		switch {
 		case len(dst) > e.maxLength:
 			err = errTooLarge

@@ -112,6 +112,11 @@ func NewSchemaEncoder(schema *Schema, compression string) (typed.FileEncoder, er
 	return &schemaEncoder{fileSet: set}, nil
 }
 
+// SetTolerance implements typed.Tolerant.
+func (e *schemaEncoder) SetTolerance(tolerance typed.Tolerance) {
+	e.encoder.reader.SetTolerance(tolerance)
+}
+
 func (e *schemaEncoder) AddFile(w io.Writer) int {
 	e.fileSet.AddFile(w)
 	return len(e.files) - 1

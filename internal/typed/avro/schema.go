@@ -223,3 +223,8 @@ func (c *messageCodec) Decode(dst, data []byte) ([]byte, error) {
 func (c *messageCodec) Encode(dst, payload []byte, row message.Row) ([]byte, error) {
 	return c.encoder.encode(dst, payload, c.schema.root, row)
 }
+
+// SetTolerance implements typed.Tolerant.
+func (c *messageCodec) SetTolerance(tolerance typed.Tolerance) {
+	c.encoder.reader.SetTolerance(tolerance)
+}

@@ -67,9 +67,14 @@ func (e *encoder) appendBestBranch(dst []byte, union *node, value fields.Value) 
 		value.From = nil
 	}
 
-	required, wasQuiet := e.fidelity, e.reader.IsQuiet
-	e.reader.IsQuiet = true
+	// A branch that holds the value exactly wins over one that rounds it.
+	required, wasQuiet, wasTolerant := e.fidelity, e.reader.IsQuiet, e.reader.IsTolerant
+	e.reader.IsQuiet, e.reader.IsTolerant = true, false
 	out := e.tryBranches(dst, union, value, required)
+	if e.reader.IsTolerant = wasTolerant; out == nil && wasTolerant {
+		out = e.tryBranches(dst, union, value, required)
+	}
+
 	e.fidelity, e.reader.IsQuiet = required, wasQuiet
 	if out != nil {
 		return out, nil
@@ -97,6 +102,7 @@ func (e *encoder) tryBranches(dst []byte, union *node, value fields.Value, requi
 		}
 	}
 
+	rounded := e.reader.Rounded().Len()
 	for e.fidelity = sameText; e.fidelity >= required; e.fidelity-- {
 		for _, index := range union.candidates {
 			branch := union.branches[index]
@@ -108,6 +114,7 @@ func (e *encoder) tryBranches(dst []byte, union *node, value fields.Value, requi
 				return out
 			}
 
+			e.reader.Rounded().Truncate(rounded)
 			e.trialBytes -= len(value.JSON)
 		}
 	}

@@ -25,6 +25,8 @@ type Options struct {
 	Settings    tabular.Settings
 	// Log may be nil.
 	Log *slog.Logger
+	// Rounded is connectors.Claim.Rounded.
+	Rounded func(column string)
 
 	avroSchema *avro.Schema // of an existing file, or nil
 }
@@ -32,7 +34,10 @@ type Options struct {
 // NewEncoder returns an encoder that continues with the State of an earlier one, if there is one.
 func (o Options) NewEncoder(state []byte) (typed.FileEncoder, error) {
 	if o.avroSchema != nil {
-		return avro.NewSchemaEncoder(o.avroSchema, o.Compression)
+		encoder, err := avro.NewSchemaEncoder(o.avroSchema, o.Compression)
+		typed.Tolerance{IsOn: o.Settings.OnInexact != "fail", Report: o.Rounded}.Apply(encoder)
+
+		return encoder, err
 	}
 
 	encoder, err := o.newTabular(state)
@@ -41,6 +46,8 @@ func (o Options) NewEncoder(state []byte) (typed.FileEncoder, error) {
 	}
 
 	encoder.Log = o.Log
+	encoder.ReportRounded(o.Rounded)
+
 	return encoder, nil
 }
 
@@ -60,7 +67,7 @@ func (o Options) newTabular(state []byte) (*tabular.Encoder, error) {
 
 // newRecoder returns an encoder for records that were written before. It changes neither the schema nor a value.
 func (o Options) newRecoder(state []byte) (typed.FileEncoder, error) {
-	o.Settings.OnInexact, o.Log = "", slog.New(slog.DiscardHandler)
+	o.Settings.OnInexact, o.Log = "fail", slog.New(slog.DiscardHandler)
 	encoder, err := o.NewEncoder(state)
 	if widening, ok := encoder.(*tabular.Encoder); ok {
 		widening.Freeze()
@@ -91,7 +98,7 @@ func (o Options) adopt(ctx context.Context, base *io.SectionReader) (_ Options, 
 		o.Log.Warn("an existing Avro file keeps its own schema and compression", logging.Surprise)
 	}
 
-	o.avroSchema, o.Compression, o.Settings = header.Schema, header.Compression, tabular.Settings{}
+	o.avroSchema, o.Compression, o.Settings = header.Schema, header.Compression, tabular.Settings{OnInexact: o.Settings.OnInexact}
 	return o, nil, copyBlocks(cancelableWriter{io.Discard, ctx.Err}, base, header, nil)
 }
 

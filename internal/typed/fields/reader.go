@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/scalar"
 	"github.com/mqbridge/mqb/message"
 )
@@ -33,6 +34,8 @@ type Value struct {
 	From *message.Column
 	// IsJSONNull means that null is the content of a JSON column, and not SQL's NULL.
 	IsJSONNull bool
+	// Name is that of the innermost field. A value without one, such as the key of a map, is never rounded.
+	Name string
 }
 
 // IsNull reports whether the value is null or missing.
@@ -45,7 +48,7 @@ func (v Value) IsEmptyCell() bool {
 
 // Part returns an element of an array, or a value of a map.
 func (v Value) Part(text []byte) Value {
-	part := Value{JSON: text}
+	part := Value{JSON: text, Name: v.Name}
 	switch from := v.From; {
 	case from == nil:
 	case from.Nested != nil:
@@ -63,6 +66,8 @@ func (v Value) Part(text []byte) Value {
 type Reader struct {
 	// IsQuiet avoids making errors that nobody will read, while an encoder tries the branches of a union.
 	IsQuiet bool
+	// IsTolerant allows what convert.Converter.FitField allows.
+	IsTolerant bool
 
 	converter  scalar.Converter
 	general    convert.Converter
@@ -84,7 +89,7 @@ func (r *Reader) Begin(payload []byte, row message.Row) (Value, error) {
 	r.converter.Bytes, r.converter.HoldsInfinity = "base64", true
 	r.row, r.members, r.containers = row, r.members[:0], r.containers[:0]
 	if row.Table == nil {
-		return Value{JSON: bytes.TrimSpace(payload)}, nil
+		return Value{JSON: bytes.TrimSpace(payload), Name: "payload"}, nil
 	}
 
 	for i := 0; row.HasNotes() && i < len(row.Table.Columns); i++ {
@@ -97,12 +102,28 @@ func (r *Reader) Begin(payload []byte, row message.Row) (Value, error) {
 		return Value{}, InField(string(column), errUnchanged)
 	}
 
-	return Value{JSON: bytes.TrimSpace(payload), From: &r.root}, nil
+	return Value{JSON: bytes.TrimSpace(payload), From: &r.root, Name: "payload"}, nil
+}
+
+// Rounded has the values that a tolerant reader has rounded.
+func (r *Reader) Rounded() *convert.RoundedFields { return r.converter.Rounded() }
+
+// SetTolerance implements typed.Tolerant for an encoder.
+func (r *Reader) SetTolerance(tolerance typed.Tolerance) {
+	r.IsTolerant, r.Rounded().Report = tolerance.IsOn, tolerance.Report
+}
+
+func (r *Reader) tolerantName(value Value) string {
+	if !r.IsTolerant {
+		return ""
+	}
+
+	return value.Name
 }
 
 // Scalar converts a value, or returns ErrNull. Its bytes are valid until the next call of a method.
 func (r *Reader) Scalar(value Value, to *message.Column) (scalar.Value, error) {
-	converted, err := r.converter.Convert(value.JSON, value.From, to)
+	converted, err := r.converter.ConvertField(value.JSON, value.From, to, r.tolerantName(value))
 	switch {
 	case converted.IsNull:
 		err = ErrNull

@@ -108,8 +108,12 @@ func (r *Reader) Moment(value Value, to *message.Column) (scalar.Moment, error) 
 		return at, nil
 	}
 
-	r.general.Target = message.SystemMongoDB // as in package scalar
-	fitted, err := r.general.Convert(value.JSON, value.From, to)
+	read, err := r.general.Read(value.JSON, value.From)
+	if err != nil {
+		return scalar.Moment{}, err
+	}
+
+	fitted, err := r.converter.Fit(read, to, r.tolerantName(value))
 	if err != nil {
 		return scalar.Moment{}, err
 	}

@@ -41,6 +41,8 @@ func (e *encoder) encode(dst, payload []byte, root *plan, row message.Row) ([]by
 
 	e.depth, e.chosen, e.maxLength = 0, e.chosen[:0], len(dst)+maxMessageBytes
 	out, err := e.appendMessage(dst, root, &root.column, value)
+	e.reader.Rounded().End(err)
+
 	switch {
 	case errors.Is(err, errTooLarge) || len(out) > e.maxLength:
 		return dst, errTooLarge
@@ -79,6 +81,7 @@ func (e *encoder) appendFields(dst []byte, p *plan, values []fields.Value) ([]by
 	e.chosen = append(e.chosen, make([]*field, p.oneofs)...)
 
 	for _, f := range p.byNumber {
+		values[f.index].Name = f.name
 		out, err := e.appendField(dst, f, values[f.index])
 		switch {
 		case err != nil && !fields.IsNull(err):

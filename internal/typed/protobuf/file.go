@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -183,3 +184,6 @@ func (c *Codec) Decode(dst, data []byte) ([]byte, error) {
 func (c *Codec) Encode(dst, payload []byte, row message.Row) ([]byte, error) {
 	return c.encoder.encode(dst, payload, c.message.root, row)
 }
+
+// SetTolerance implements typed.Tolerant.
+func (c *Codec) SetTolerance(tolerance typed.Tolerance) { c.encoder.reader.SetTolerance(tolerance) }

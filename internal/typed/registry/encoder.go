@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/destination"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/registry/wire"
 	"github.com/mqbridge/mqb/message"
 )
@@ -59,6 +60,9 @@ func (c *Client) NewEncoder(identity message.Identity) (*Encoder, error) {
 
 	return e, nil
 }
+
+// SetTolerance sets the tolerance of values. Keys stay exact.
+func (e *Encoder) SetTolerance(tolerance typed.Tolerance) { e.values.tolerance = tolerance }
 
 // Begin starts a batch.
 func (e *Encoder) Begin() {

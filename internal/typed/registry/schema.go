@@ -171,6 +171,8 @@ func (r recordType) newCodecFor(reader *schema, messageName string) (typed.Codec
 // bareBytes is the Avro schema "bytes", which Confluent's serializers write without a length.
 type bareBytes struct{ typed.Codec }
 
+func (b bareBytes) SetTolerance(tolerance typed.Tolerance) { tolerance.Apply(b.Codec) }
+
 func (bareBytes) Decode(dst, data []byte) ([]byte, error) { return spell.Base64(dst, data), nil }
 
 func (b bareBytes) Encode(dst, payload []byte, row message.Row) ([]byte, error) {

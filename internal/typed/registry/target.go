@@ -33,6 +33,7 @@ type partEncoder struct {
 	role, header string
 	topics       *destination.Names
 	targets      *boundedMap[targetKey, *target]
+	tolerance    typed.Tolerance // off for keys
 
 	began time.Time // of the batch
 	// isText means that the next input is the key of a message, in which a string has no quotes.
@@ -66,9 +67,14 @@ func (p *partEncoder) encode(ctx context.Context, dst []byte, topic string, payl
 		p.targets.put(key, current, current.size)
 	}
 
-	out, misfit := p.encodeWith(current, dst, payload, row)
-	if misfit == nil || p.choice.isGiven() || cmp.Or(p.choice.version(), latest) != latest {
-		return out, current, misfit
+	if p.choice.isGiven() || cmp.Or(p.choice.version(), latest) != latest {
+		out, err := p.encodeTolerantly(current, dst, payload, row)
+		return out, current, err
+	}
+
+	// Nothing is rounded yet, since a newer version may hold the value exactly.
+	if out, misfit := p.encodeWith(current, dst, payload, row); misfit == nil {
+		return out, current, nil
 	}
 
 	next, err := p.nextTarget(ctx, current, payload, row)
@@ -77,9 +83,16 @@ func (p *partEncoder) encode(ctx context.Context, dst []byte, topic string, payl
 	}
 
 	p.targets.put(key, next, next.size)
-	out, err = p.encodeWith(next, dst, payload, row)
+	out, err := p.encodeTolerantly(next, dst, payload, row)
 
 	return out, next, err
+}
+
+func (p *partEncoder) encodeTolerantly(used *target, dst, payload []byte, row message.Row) ([]byte, error) {
+	p.tolerance.Apply(used.codec)
+	defer typed.Tolerance{}.Apply(used.codec)
+
+	return p.encodeWith(used, dst, payload, row)
 }
 
 func (p *partEncoder) encodeWith(used *target, dst, payload []byte, row message.Row) (out []byte, err error) {

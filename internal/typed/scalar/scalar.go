@@ -39,6 +39,14 @@ type Converter struct {
 // Convert converts raw, which is valid JSON, or empty for a missing field. from is nil for a field without
 // a column. A time without a zone is in UTC if the target is an Instant.
 func (c *Converter) Convert(raw []byte, from, to *message.Column) (Value, error) {
+	return c.ConvertField(raw, from, to, "")
+}
+
+// Rounded has the values that ConvertField has rounded.
+func (c *Converter) Rounded() *convert.RoundedFields { return &c.general.Rounded }
+
+// ConvertField is Convert with the tolerance of convert.Converter.FitField, unless the name is "".
+func (c *Converter) ConvertField(raw []byte, from, to *message.Column, name string) (Value, error) {
 	if len(raw) == 0 || raw[0] == 'n' {
 		return Value{IsNull: true}, nil
 	}
@@ -49,7 +57,7 @@ func (c *Converter) Convert(raw []byte, from, to *message.Column) (Value, error)
 		}
 	}
 
-	return c.convertGeneral(raw, from, to)
+	return c.convertGeneral(raw, from, to, name)
 }
 
 // isPlain reports whether the common spellings of the target's type have their usual meaning in a column.
@@ -96,10 +104,7 @@ func (c *Converter) convertCommon(raw []byte, to *message.Column) (value Value, 
 	return value, ok
 }
 
-func (c *Converter) convertGeneral(raw []byte, from, to *message.Column) (Value, error) {
-	// The binary formats have the range of BSON: any year, NaN, and NUL in texts.
-	c.general.Settings, c.general.Target = c.Settings, message.SystemMongoDB
-
+func (c *Converter) convertGeneral(raw []byte, from, to *message.Column, name string) (Value, error) {
 	read, err := c.general.Read(raw, from)
 	if err != nil {
 		return Value{}, err
@@ -109,7 +114,7 @@ func (c *Converter) convertGeneral(raw []byte, from, to *message.Column) (Value,
 		return Value{Int: number}, nil
 	}
 
-	fitted, err := c.general.Fit(read, to)
+	fitted, err := c.Fit(read, to, name)
 	if err != nil || fitted.IsNull() {
 		return Value{IsNull: err == nil}, err
 	}
@@ -120,6 +125,17 @@ func (c *Converter) convertGeneral(raw []byte, from, to *message.Column) (Value,
 	}
 
 	return value, nil
+}
+
+// Fit returns the text from which ConvertField makes its result.
+func (c *Converter) Fit(value convert.Value, to *message.Column, name string) (convert.Value, error) {
+	// The binary formats have the range of BSON: any year, NaN, and NUL in texts.
+	c.general.Settings, c.general.Target = c.Settings, message.SystemMongoDB
+	if name == "" {
+		return c.general.Fit(value, to)
+	}
+
+	return c.general.FitField(value, to, convert.Field{Name: name})
 }
 
 func (c *Converter) toBinary(fitted convert.Value, raw []byte, to *message.Column) (value Value, ok bool) {
@@ -182,7 +198,7 @@ func (c *Converter) Container(raw []byte, from *message.Column) []byte {
 		return raw
 	}
 
-	value, err := c.convertGeneral(raw, from, anyJSON)
+	value, err := c.convertGeneral(raw, from, anyJSON, "")
 	if text := bytes.TrimSpace(value.Bytes); err == nil && len(text) > 0 && (text[0] == '[' || text[0] == '{') {
 		return text
 	}

@@ -77,6 +77,9 @@ func NewEncoder(backend Backend, settings Settings, state []byte) (*Encoder, err
 	return &Encoder{backend: backend, parser: parser, ended: initial, current: initial}, nil
 }
 
+// ReportRounded sets the function that gets the column of each value that is rounded without on_inexact.
+func (e *Encoder) ReportRounded(report func(column string)) { e.parser.given.Rounded().Report = report }
+
 // Freeze keeps the schema as it is, for rewriting the records of files with an earlier schema. Their
 // values fit, although their declared types may not. Call it before Append.
 func (e *Encoder) Freeze() { e.isFrozen = true }
@@ -114,6 +117,7 @@ func (e *Encoder) appendRecord(file int, payload []byte, row message.Row) error 
 		return &typed.RecordError{Err: errNoColumns}
 	}
 
+	e.parser.given.Rounded().End(nil)
 	jsonNulls := e.readNotes(row)
 	if e.hasBegun {
 		return e.write(file, jsonNulls)
@@ -338,6 +342,7 @@ func (s *schema) bind(table *message.Table) *tableBinding {
 
 	s.last = &tableBinding{table: table}
 	s.last.root, s.last.isCovered = bind(s.root, nil, tableSource(table))
+	s.last.root.nameParts()
 	if s.tables == nil || len(s.tables)*s.last.root.size > maxBoundFields {
 		s.tables = map[*message.Table]*tableBinding{}
 	}

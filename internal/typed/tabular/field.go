@@ -217,6 +217,26 @@ type binding struct {
 	takesStrings bool
 	// takesCommonCells allows parseCommonCell.
 	takesCommonCells bool
+	// roundedName is the path under which rounded values count. It is "" for the keys of maps, which stay exact.
+	roundedName string
+}
+
+// nameParts sets roundedName below a binding.
+func (b *binding) nameParts() {
+	for i := range b.parts {
+		part := &b.parts[i]
+		switch {
+		case b.nesting() == kindMap && i == 0:
+		case b.nesting() != kindStruct:
+			part.roundedName = b.roundedName
+		case b.roundedName == "":
+			part.roundedName = part.name
+		default:
+			part.roundedName = b.roundedName + "." + part.name
+		}
+
+		part.nameParts()
+	}
 }
 
 // bind returns false if the column declares something that the field lacks.

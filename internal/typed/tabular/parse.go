@@ -46,6 +46,7 @@ func newParser(settings convert.Settings) parser {
 func (p *parser) parse(root *binding, payload []byte) error {
 	p.record.values, p.record.data, p.unpacked = p.record.values[:0], p.record.data[:0], p.unpacked[:0]
 	p.elements, p.listValues = 0, 0
+	p.given.Rounded().Truncate(0)
 
 	at := jsontext.SkipSpace(payload, 0)
 	if byteAt(payload, at) != '{' {
@@ -175,12 +176,12 @@ func (p *parser) convert(target *binding, slot uint32, raw []byte) error {
 		return errNotCovered
 	}
 
-	converter := &p.exact
+	converter, name := &p.exact, ""
 	if target.isGiven {
-		converter = &p.given
+		converter, name = &p.given, target.roundedName
 	}
 
-	value, err := converter.Convert(raw, target.from, &target.column)
+	value, err := converter.ConvertField(raw, target.from, &target.column, name)
 	switch {
 	case err != nil:
 		return unconvertible(raw, target.field, err)

@@ -13,7 +13,7 @@ import (
 type Settings struct {
 	Schema    route.Ordered `yaml:"schema" doc:"Output: the types of fields, in the order of their columns, such as {id: int64, price: \"decimal(12,2)\"}. Other fields get their types from the input or from their values."`
 	Bytes     string        `yaml:"bytes" default:"text" enum:"text|base64|hex" doc:"Output: how a string spells a field that has the type bytes in schema. text: the string's own bytes. Inputs with types need no setting."`
-	OnInexact string        `yaml:"on_inexact" default:"fail" enum:"fail|round" doc:"Output: what to do with a value that its type in schema would change, such as 1.005 in decimal(12,2). fail applies on_error to the record. round stores the nearest value."`
+	OnInexact string        `yaml:"on_inexact" enum:"fail|round" doc:"Output: what to do with a value that its type in schema would change, such as 1.005 in decimal(12,2). fail applies on_error to the record. round stores the nearest value. Unset, only negligible digits are rounded."`
 }
 
 // Keys returns the keys that differ from their defaults.

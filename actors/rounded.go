@@ -1,0 +1,58 @@
+package actors
+
+import (
+	"fmt"
+	"log/slog"
+	"maps"
+	"strings"
+	"sync"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/logging"
+)
+
+// maxRoundedColumns bounds the memory and the series of a metric, since the input may control the names.
+const maxRoundedColumns = 200
+
+// roundedValues counts the values that outputs have rounded without on_inexact, by column. The zero value
+// is ready to use, and safe for concurrent use.
+type roundedValues struct {
+	mu     sync.Mutex
+	counts map[string]int64
+}
+
+func (r *roundedValues) add(column string) (isFirst bool) {
+	column = strings.ToValidUTF8(column, "") // it becomes a label
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.counts == nil {
+		r.counts = map[string]int64{}
+	}
+
+	if len(r.counts) >= maxRoundedColumns && r.counts[column] == 0 {
+		column = connectors.OtherFields
+	}
+
+	known := len(r.counts)
+	r.counts[column]++
+
+	return len(r.counts) > known
+}
+
+func (r *roundedValues) snapshot() map[string]int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	return maps.Clone(r.counts)
+}
+
+// newRoundingReport returns connectors.Claim.Rounded for a partition. Of all partitions of the route on this
+// node, only the first one logs a column.
+func (rt *runtime) newRoundingReport(partition *roundedValues, log *slog.Logger) func(column string) {
+	return func(column string) {
+		if partition.add(column) && rt.loggedRounding.add(column) {
+			log.Warn(fmt.Sprintf("values of %q are rounded: they have more digits than the output can store", column), "column", column, logging.Surprise)
+		}
+	}
+}
