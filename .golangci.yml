@@ -1,13 +1,22 @@
 # What make lint looks for. golangci-lint run --fix repairs blank lines and imports.
 version: "2"
 run:
-  build-tags: [mqbhooks]
+  build-tags: [mqbhooks, servers, soak]
 linters:
   default: none
-  enable: [errorlint, govet, misspell, revive, staticcheck, unused, wsl_v5]
+  enable: [errorlint, gosec, govet, misspell, revive, staticcheck, unused, wsl_v5]
   settings:
     errorlint:
       errorf: false # %v hides errors on purpose that must not decide what happens next
+    gosec: # single lines have "#nosec RULE -- reason"
+      excludes:
+        - G101 # the URLs in help texts and examples have passwords on purpose
+        - G103 # unsafe views of bytes keep the hot path free of allocations; the race tests use them
+        - G104 # errors of clean-up after another error
+        - G115 # sizes and offsets are bounded where they are read
+        - G118 # go vet finds contexts that nobody cancels
+        - G202 # names in SQL are quoted, and values are bound or quoted for their type
+        - G304 # the paths of routes go through internal/access, the others are the operator's
     misspell:
       ignore-rules: [mosquitto]
     revive:
@@ -25,6 +34,8 @@ linters:
     rules:
       - path: _test\.go # misspelled keys, and errors that must be exactly these
         linters: [errorlint, misspell]
+      - path: _test\.go|^test/|(lease|source|sink|store)test/ # they run on the machine of a developer
+        linters: [gosec]
 formatters:
   enable: [gci, gofmt]
   settings:

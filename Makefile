@@ -1,17 +1,17 @@
 # mqb. The targets that people use:
-#   make demo    three nodes, a kill and a freeze, and a checker that counts every row
-#   make check   golangci-lint for changed packages, and the short tests: the loop while working
-#   make lint    golangci-lint, apidiff against the release, gosec and govulncheck
-#   make test    everything, with real servers; what CI runs
+#   make demo       three nodes, a kill and a freeze, and a checker that counts every row
+#   make build      bin/mqbd and bin/mqbctl
+#   make test       all tests that need only Go
+#   make test-all   also lint, the race detector and real servers; it names what it lacks
+#   make test-kafka the tests of one system with its real server, or of any package with that name
+#   make check      the loop while working: lint and tests of the packages with uncommitted changes
+#   make lint       golangci-lint with gosec, apidiff against the releases, and govulncheck
+#   make soak       long storms, full matrices and packaging; test/soak.mk lists the parts
 #   make scenarios  each scenario of docs/scenarios.md by name, with its result
 #   make mutants    each guard taken out, one at a time, and the test that turns red
-#   make soak    the cluster in simulation: new seeds for SECONDS=600 and 100,000 generated routes; more histories of each checkpoint store; then 100,000 messages through each broker in a storm, and the storms of Once, of the outboxes and of sync
-#   make rows    a part of make soak: TABLES=200 random tables from each database input, with a new SEED
-#   make pairs   the end of make soak: inputs and outputs in pairs, frozen and killed; writes docs/proven-pairs.md
-#   make bench   throughput, failover and fence cost, with their spread; BENCH=-peers beside other programs
-#   make release archives, .deb packages and images in dist/; nothing is published
-#   make build   bin/mqbd and bin/mqbctl
-#   make image   the container image $(IMAGE); make up, make down: deploy/compose.yml
+#   make bench      throughput, failover and fence cost, with their spread; BENCH=-peers beside other programs
+#   make release    archives, .deb packages and images in dist/; nothing is published
+#   make image      the container image $(IMAGE); make up, make down: deploy/compose.yml
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 GO ?= go
@@ -30,16 +30,12 @@ DOCKER ?= docker
 # The plugin of the docker command, or the program of its own that Debian has.
 COMPOSE ?= $(shell $(DOCKER) compose version >/dev/null 2>&1 && echo $(DOCKER) compose || echo docker-compose)
 IMAGE ?= mqb
-GOSEC := github.com/securego/gosec/v2/cmd/gosec@v2.30.0
 GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 VULNDB_VERSION ?= v0.0.0-20261105234957-e22db6528018
 # An installed golangci-lint of any version 2 serves as well: make lint GOLANGCI=golangci-lint
-GOLANGCI ?= $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
-
-# Packages whose tests start servers; make check leaves them to make test. They call a function of the
-# harness that returns a server.
-NEED_SERVERS = $$(grep -rlE "harness\.($$(sed -nE 's/^func ([A-Z]\w*)\(t testing\.TB.*\) \*\w+(Server|Broker|Cluster|ReplicaSet) \{.*/\1/p' test/harness/*.go | paste -sd'|'))\(" \
-	--include='*_test.go' . | xargs -n1 dirname | sort -u | sed 's/^\.//; s/$$/$$/' | paste -sd'|')
+GOLANGCI_VERSION := 2.12.2
+GOLANGCI_DIR := $(or $(MQB_TEST_CACHE),$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/mqb-test)/golangci-lint-$(GOLANGCI_VERSION)
+GOLANGCI ?= $(GOLANGCI_DIR)/bin/golangci-lint
 
 # An installed goreleaser serves as well, and saves minutes: make release GORELEASER=goreleaser
 GORELEASER ?= $(GO) run github.com/goreleaser/goreleaser/v2@v2.18.2
@@ -47,7 +43,7 @@ GORELEASER ?= $(GO) run github.com/goreleaser/goreleaser/v2@v2.18.2
 RELEASE = $(if $(filter v%,$(VERSION)),$(VERSION:v%=%),0.0.0-$(VERSION))
 DIST ?= dist
 
-.PHONY: release packages build check test scenarios mutants soak rows pairs bench demo lint lint-code lint-api lint-security image up down clean
+.PHONY: release packages build check test test-all tools scenarios mutants bench demo lint lint-code lint-api lint-security image up down clean
 
 build:
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/mqbd ./cmd/mqbctl
@@ -55,41 +51,59 @@ build:
 # Packages with uncommitted changes. Linting all that depend on them would take minutes.
 CHANGED = $(filter-out ./test/deploy/schema/,$(sort $(dir $(wildcard $(addprefix ./,$(shell git diff --name-only HEAD -- '*.go'; git ls-files -o --exclude-standard '*.go'))))))
 
-# The tests mostly wait, so more of them run at once than there are cores. The slowest package starts first.
-check:
+check: $(filter $(GOLANGCI_DIR)/%,$(GOLANGCI))
 	$(if $(CHANGED),$(GOLANGCI) run $(CHANGED))
-	$(GO) test -short -p 4 ./lease/raft $$($(GO) list ./... | grep -vE "/test/|$(NEED_SERVERS)")
+	$(if $(CHANGED),$(GO) test -short $(addsuffix ...,$(filter-out ./,$(CHANGED))) .)
+
+$(GOLANGCI_DIR)/bin/golangci-lint:
+	micromamba create -q -y -p $(GOLANGCI_DIR) -c conda-forge golangci-lint=$(GOLANGCI_VERSION)
 
 lint: lint-code lint-api lint-security
 
-lint-code:
+lint-code: $(filter $(GOLANGCI_DIR)/%,$(GOLANGCI))
 	$(GOLANGCI) run
-	$(GO) vet -tags mqbhooks,mqbnofence ./checkpoint/... ./connectors/...
+	$(GO) vet -tags mqbhooks,mqbnofence ./checkpoint ./internal/hook
 
 # The test runs test/release/apidiff, and applies the exceptions of the release.
 lint-api:
 	$(GO) test -count 1 -run '^TestGoAPI$$' ./test/release
 
-# What gosec does not look for, and why; single lines have "#nosec RULE -- reason":
-#   G101  the URLs in help texts and examples have passwords on purpose
-#   G103  unsafe views of bytes keep the hot path free of allocations; the race tests use them
-#   G104  errors of clean-up after another error; golangci-lint sees to the rest
-#   G115  sizes and offsets are bounded where they are read
-#   G118  go vet finds contexts that nobody cancels
-#   G202  names in SQL are quoted, and values are bound or quoted for their type
-#   G304  the paths of routes go through internal/access, the others are the operator's
-# Tools and servers of tests are left out: they run on the machine of a developer.
 # The database of govulncheck is a Go module, so it needs nothing but the module proxy.
 # make lint-security VULNDB_VERSION=latest looks for the newest findings.
 lint-security:
-	$(GO) run $(GOSEC) -quiet -exclude=G101,G103,G104,G115,G118,G202,G304 -exclude-dir=test -exclude-dir=leasetest -exclude-dir=sourcetest -exclude-dir=sinktest -exclude-dir=storetest ./...
 	@module=$$($(GO) mod download -json golang.org/x/vulndb@$(VULNDB_VERSION) | sed -n 's/.*"Dir": "\(.*\)",/\1/p'); \
 	rm -rf bin/vulndb; \
 	$(GO) run golang.org/x/vulndb/cmd/indexdb@$(VULNDB_VERSION) -vulns "$$module/data/osv" -out bin/vulndb
 	$(GO) run $(GOVULNCHECK) -db "file://$(CURDIR)/bin/vulndb" ./cmd/...
 
-test:
-	./test/run.sh
+# Root may test what belongs to somebody else, and git refuses to look at that.
+test test-all: GOFLAGS += -buildvcs=false
+
+# Together with test-all, test omits the tests that would run again with the race detector or with more systems.
+WITH_ALL = $(filter test-all,$(MAKECMDGOALS))
+test: $(if $(WITH_ALL),tools)
+	$(GO) -C test/deploy/schema test -vet=off -count 1 ./...
+	$(GO) run ./test/suite $(if $(WITH_ALL),-all) plain
+
+# test/release covers lint-api.
+test-all: test lint-code lint-security
+	$(GO) run ./test/suite -all race servers
+
+tools:
+	@test/tools.sh check
+
+# Systems whose packages have other names too.
+PACKAGES_postgres := postgres|sqlx
+PACKAGES_mysql := mysql|sqlx
+PACKAGES_mariadb := $(PACKAGES_mysql)
+PACKAGES_rabbitmq := amqp
+PACKAGES_s3 := s3|objectstore
+PACKAGES_sqs := aws
+PACKAGES_sync := dbsync|replica
+test-%:
+	$(GO) run ./test/suite -all -only '$(or $(PACKAGES_$*),$*)' plain race servers
+
+include test/soak.mk
 
 scenarios:
 	$(GO) run ./test/scenarios/run $(SCENARIOS)
@@ -97,35 +111,8 @@ scenarios:
 mutants:
 	$(GO) run ./test/mutants $(MUTANTS)
 
-SECONDS ?= 600
-soak:
-	MQB_SIM_SECONDS=$(SECONDS) $(GO) test -count 1 -timeout 0 -run TestSeeds -v ./test/simulation
-	MQB_SIM_COUNT=100000 $(GO) test -count 1 -timeout 0 -run TestGeneratedRoutes ./test/simulation
-	$(GO) test -count 20 -timeout 0 -run '^TestStore$$' ./checkpoint/...
-	$(GO) test -count 1 -timeout 0 ./test/differential -all
-	MQB_STORM_MESSAGES=100000 $(GO) test -count 1 -timeout 0 -p 1 -run InAStorm -v ./connectors/...
-	MQB_OBJECTS=1000000 $(GO) test -count 1 -timeout 0 -run TestManyObjects -v ./connectors/objectstore
-	MQB_ONCE_CHARGES=10000 $(GO) test -count 1 -timeout 0 -run InAStorm -v ./test/library
-	MQB_VERIFY_ROWS=1000000 MQB_VERIFY_PAIRS=all $(GO) test -count 1 -timeout 0 -run 'TestVerifyFindsAndRepairs|TestVerifyIsClean' -v ./test/dbsync
-	MQB_SYNC_POSTGRES=18 $(GO) test -count 1 -timeout 0 -run 'TestPostgres|TestTheCheck' ./test/dbsync
-	MQB_EVENT_STRIKES=20 MQB_OUTBOX_OUTAGE=1m MQB_CLICKHOUSE_STRIKES=12 $(GO) test -count 1 -timeout 0 -v \
-		-run 'TestKafkaHasExactlyTheCommittedEventsInAStorm|TestASharedOutboxBridges|TestChangesReachClickHouseOnce' ./test/seeds
-	MQB_SYNC_STRIKES=10 MQB_SYNC_RATE=400 MQB_SYNC_BRANCHES=5 MQB_SYNC_READS=10 $(GO) test -count 1 -timeout 0 -parallel 1 -v ./test/dbsync/storm
-	MQB_PARQUET_SEEDS=400 MQB_PARQUET_READ_SEEDS=200 MQB_CODEC_SEEDS=400 MQB_REGISTRY_SCHEMAS=40 $(GO) test -count 1 -timeout 0 ./test/formats/...
-	$(MAKE) rows
-	$(MAKE) pairs
-
-TABLES ?= 200
-SEED ?= $(shell date +%s)
-rows:
-	MQB_ROWS_TABLES=$(TABLES) MQB_ROWS_SEED=$(SEED) $(GO) test -count 1 -timeout 0 -parallel 6 -run 'TestRandomTables/$(INPUTS)' ./test/rows -all
-
-# The pairs mostly wait, so several run at once.
-pairs:
-	$(GO) test -count 1 -timeout 0 -parallel 6 -run 'TestPairsInAStorm/$(PAIRS)' -v ./test/pairs -all -write
-
 bench:
-	$(GO) run ./test/bench $(BENCH)
+	$(GO) run -tags servers ./test/bench $(BENCH)
 
 demo: build
 	bin/mqbctl demo

@@ -55,8 +55,8 @@ func TestSearchesOfContributingFindSomething(t *testing.T) {
 	}
 
 	for _, entry := range entries {
-		// With --no-index, it also works in a copy without a repository.
-		out, err := exec.CommandContext(t.Context(), "sh", "-c", "git grep --no-index "+entry[1]).Output()
+		// grep stands in for git, which make test doesn't need.
+		out, err := exec.CommandContext(t.Context(), "sh", "-c", "grep -r --include='*.go' "+strings.TrimSuffix(entry[1], " '*.go'")).Output()
 		if err != nil || !strings.Contains(string(out), ".go:") {
 			t.Errorf("git grep %s finds nothing: %v", entry[1], err)
 		}

@@ -127,6 +127,7 @@ func dlqTo(endpoint string) string { return "{dlq: {endpoint: {" + endpoint + "}
 const letterFile = "file: {path: DIR/dead.jsonl, format: json}"
 
 func TestEachKindOfDLQListsEditsReplaysAndPurges(t *testing.T) {
+	harness.LocalCases(t, "file|sqlite")
 	t.Setenv("EDITOR", `sed -i 's/"n":4/"n":40/'`)
 	kinds := map[string]func(t *testing.T) string{
 		"file":               func(*testing.T) string { return letterFile },
@@ -148,7 +149,7 @@ func TestEachKindOfDLQListsEditsReplaysAndPurges(t *testing.T) {
 	}
 
 	for name, endpoint := range kinds {
-		t.Run(name, func(t *testing.T) {
+		harness.RunCase(t, name, func(t *testing.T) {
 			r := newMendedRoute(t, numbered(0, 6))
 			r.refuse("a", "new.n > 0", "closed")
 			r.define("", toColumns("a")+", middlewares: ["+dlqTo(endpoint(t))+"]")

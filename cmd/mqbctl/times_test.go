@@ -217,6 +217,7 @@ func TestTimeIsStoredWithTheSeries(t *testing.T) {
 }
 
 func TestCopyOfATableByTime(t *testing.T) {
+	harness.LocalCases(t, "sqlite")
 	t.Parallel()
 	const rows = `INSERT INTO t VALUES (1, '2020-03-01 23:59:59.999'), (2, '2020-03-02 00:00:00'), (3, '2020-03-02 00:00:00'), (4, '2020-03-03 00:00:00')`
 	postgres := func(columnType string) func(*testing.T) string {
@@ -241,7 +242,7 @@ func TestCopyOfATableByTime(t *testing.T) {
 			return "sqlite://" + path
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		harness.RunCase(t, name, func(t *testing.T) {
 			t.Parallel()
 			from := "sqlx:?table=t&url=" + url.QueryEscape(create(t))
 			const onlyID = `|transform?mapping={"id":"id"}`

@@ -171,7 +171,7 @@ func TestADLQThatCannotHoldALetterIsRefusedBeforeTheFirstBadRecord(t *testing.T)
 	}
 }
 
-// inputsToCombine returns all inputs, or only a few for make check.
+// inputsToCombine returns all inputs, or only a few with -short.
 func inputsToCombine() []endpoint {
 	if testing.Short() {
 		return inputs[:3]

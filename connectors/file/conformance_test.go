@@ -190,10 +190,11 @@ func fileSize(t testing.TB, path string) int64 {
 }
 
 func TestSinkConformance(t *testing.T) {
-	for _, x := range []struct{ format, compression string }{
-		{"json", ""}, {"raw", ""}, {"text", ""}, {"normal", ""}, {"envelope_json", ""}, {"csv", ""},
-		{"raw", "gzip"}, {"json", "zstd"}, {"csv", "zstd"}, {"normal", "lz4"},
-	} {
+	checkSinkConformance(t, []fileForm{{"json", ""}, {"raw", ""}, {"text", ""}, {"normal", ""}, {"envelope_json", ""}, {"csv", ""}, {"raw", "gzip"}})
+}
+
+func checkSinkConformance(t *testing.T, forms []fileForm) {
+	for _, x := range forms {
 		t.Run(x.format+x.compression, func(t *testing.T) {
 			sinktest.Run(t, sinktest.Harness{New: func(t *testing.T) *sinktest.Subject {
 				dir := filepath.Join(t.TempDir(), "not", "there", "yet")

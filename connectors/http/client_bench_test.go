@@ -21,7 +21,7 @@ const (
 
 // BenchmarkClient sends the lines of a file to nginx, with our HTTP/1.1 client and with net/http.
 // The programs take turns, and ours runs twice in each round to show the noise. Ratios are those
-// within a round: go test -bench Client -benchtime 9x.
+// within a round: go test -tags servers -bench Client -benchtime 9x.
 func BenchmarkClient(b *testing.B) {
 	service := startNginx(b)
 	own := filepath.Join(fleettest.Build(b, ""), "mqbctl")

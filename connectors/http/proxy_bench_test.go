@@ -37,7 +37,7 @@ end`
 
 // BenchmarkProxy passes requests from wrk to nginx: through mqbctl, through mq-bridge, and through
 // the reverse proxy of the standard library. They take turns, since figures depend on the load of
-// the machine. Each iteration takes six seconds: go test -bench Proxy -benchtime 10x.
+// the machine. Each iteration takes six seconds: go test -tags servers -bench Proxy -benchtime 10x.
 func BenchmarkProxy(b *testing.B) {
 	harness.Install(b, "wrk")
 	python := harness.PythonProgram(b, "mq-bridge-1.2.0", "python", "mq-bridge==1.2.0")

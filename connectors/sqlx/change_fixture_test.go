@@ -28,7 +28,7 @@ type mirror struct {
 func eachMirror(t *testing.T, test func(t *testing.T, db mirror)) {
 	t.Parallel()
 	for _, system := range []string{"PostgreSQL", "MySQL", "MariaDB", "SQLite"} {
-		t.Run(system, func(t *testing.T) {
+		harness.RunCase(t, system, func(t *testing.T) {
 			t.Parallel()
 			test(t, newMirror(t, system))
 		})

@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/sqlx"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/test/harness"
 )
 
 func applying(settings changes.ApplySettings) sqlx.Config {
@@ -21,6 +22,7 @@ func applying(settings changes.ApplySettings) sqlx.Config {
 }
 
 func TestChangesAreApplied(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (id int PRIMARY KEY, n int NOT NULL, big text NOT NULL, note text)")
 		r, f := db.start(sqlx.Config{}, "id"), newFeed("id", "n", "big")
@@ -45,6 +47,7 @@ func TestChangesAreApplied(t *testing.T) {
 }
 
 func TestWithoutAKeyEachChangeIsANewRow(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (id int, n int)")
 		db.start(sqlx.Config{}).apply(t, newFeed("id", "n").insert(`{"id":1,"n":1}`).remove(`{"id":2,"n":null}`).truncate())
@@ -53,6 +56,7 @@ func TestWithoutAKeyEachChangeIsANewRow(t *testing.T) {
 }
 
 func TestDeletesCanBeMarkedOrIgnored(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (id int PRIMARY KEY, n int NOT NULL, gone boolean)")
 		const columns = "id, n, CASE WHEN gone THEN 'gone' WHEN NOT gone THEN 'here' END"
@@ -76,6 +80,7 @@ func TestDeletesCanBeMarkedOrIgnored(t *testing.T) {
 }
 
 func TestAChangeThatCannotBeAppliedIsABadRecord(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (mail varchar(20) PRIMARY KEY, n int CHECK (n < 100), big text)")
 		r, f := db.start(sqlx.Config{}, "mail"), newFeed("id", "mail", "n", "big")
@@ -100,6 +105,7 @@ func TestAChangeThatCannotBeAppliedIsABadRecord(t *testing.T) {
 }
 
 func TestSwappedKeysKeepTheirRows(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (seat int PRIMARY KEY, id int UNIQUE, note text, price double precision)")
 		db.exec("INSERT INTO t VALUES (1, 10, 'it''s', 0.1), (2, 20, 'two', 1e-7), (3, 30, NULL, 3)")
@@ -130,6 +136,7 @@ func TestSwappedKeysKeepTheirRows(t *testing.T) {
 }
 
 func TestASwappedRowKeepsValuesOfAllTypes(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		columns, values := "b blob, bits bit(9), f float, j json, at datetime(6)", `x'00ff275c', b'100100111', 0.12345679, '{"a": "\\\\"}', '2024-01-31 12:00:00.000001'`
 		same := "CONCAT(HEX(b), bits + 0, f + 0e0, j, at)"
@@ -157,6 +164,7 @@ func TestASwappedRowKeepsValuesOfAllTypes(t *testing.T) {
 }
 
 func TestChangesThroughABroker(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (tenant int, id int, n int, big text NOT NULL, PRIMARY KEY (tenant, id))")
 		r, f := db.start(applying(changes.ApplySettings{Operation: "postgres.operation"}), "id", "tenant"), newFeed()
@@ -195,6 +203,7 @@ func TestChangesWithoutTheSettingOperationGetOneWarning(t *testing.T) {
 
 // The model is a map. Long runs of upserts, both formats of COPY and a second unique index take different paths.
 func TestRandomChangesGiveTheTableOfTheSource(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (id int PRIMARY KEY, n int NOT NULL UNIQUE, big text NOT NULL)")
 		r, f := db.start(sqlx.Config{}, "id"), newFeed("id", "n", "big")
@@ -291,6 +300,7 @@ func TestChangesNeedFewRoundTrips(t *testing.T) {
 }
 
 func TestALoadAppliesChanges(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (id int PRIMARY KEY, big text)")
 		db.exec("INSERT INTO t VALUES (1, 'a'), (2, 'b')")
@@ -310,6 +320,7 @@ func TestALoadAppliesChanges(t *testing.T) {
 }
 
 func TestARepeatedDeleteIsCoveredByTheInbox(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (id int PRIMARY KEY)")
 		cfg := applying(changes.ApplySettings{Operation: "op"})
@@ -329,6 +340,7 @@ func TestARepeatedDeleteIsCoveredByTheInbox(t *testing.T) {
 }
 
 func TestTheFirstChangesCreateTheTable(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		cfg := applying(changes.ApplySettings{OnDelete: "mark", DeletedColumn: "gone"})
 		cfg.AutoCreateTable = true

@@ -67,6 +67,7 @@ func (d testDatabase) expect(t testing.TB, query, want string) {
 }
 
 func TestLiteralSink(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	t.Parallel()
 	const object = `'{"id":', id, ',"text":"', text, '"}'`
 	systems := maps.Clone(databases)
@@ -107,7 +108,7 @@ func TestLiteralSink(t *testing.T) {
 				sqlx.Config{Table: "t"}, "payload",
 			},
 		} {
-			t.Run(system+" "+name, func(t *testing.T) {
+			harness.RunCase(t, system+" "+name, func(t *testing.T) {
 				t.Parallel()
 				sinktest.Run(t, sinktest.Harness{New: func(t *testing.T) *sinktest.Subject {
 					db := newDatabase(t)

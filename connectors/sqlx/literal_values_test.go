@@ -20,6 +20,7 @@ var hostile = []string{`'`, `"`, "`", `\`, `\'`, `''`, `\\`, `--`, `#`, `/*`, `*
 
 // A payload must never become SQL.
 func TestHostileTextComesBackAsItWas(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
 	var texts []string
@@ -33,7 +34,7 @@ func TestHostileTextComesBackAsItWas(t *testing.T) {
 	}
 
 	for system, newDatabase := range databases {
-		t.Run(system, func(t *testing.T) {
+		harness.RunCase(t, system, func(t *testing.T) {
 			t.Parallel()
 			for name, cfg := range map[string]sqlx.Config{
 				"columns":      {Table: "t", Columns: "auto"},
@@ -151,6 +152,7 @@ func TestUpsertsOfTheDialect(t *testing.T) {
 }
 
 func TestBadRowsOfMySQLAndSQLiteSayWhy(t *testing.T) {
+	harness.LocalCases(t, "a check|SQLite|NUL|an integer|strict")
 	t.Parallel()
 	for name, c := range map[string]struct{ system, table, payload, want string }{
 		"text in a number":     {"MariaDB", "id int", `{"id":"abc"}`, `"abc", which doesn't fit int`},
@@ -167,7 +169,7 @@ func TestBadRowsOfMySQLAndSQLiteSayWhy(t *testing.T) {
 		"no value in SQLite":   {"SQLite", "id int NOT NULL", `{"id":null}`, "NOT NULL constraint failed"},
 		"a check":              {"SQLite", "id int CHECK (id < 5)", `{"id":9}`, "CHECK constraint failed"},
 	} {
-		t.Run(name, func(t *testing.T) {
+		harness.RunCase(t, name, func(t *testing.T) {
 			t.Parallel()
 			db := databases[c.system](t)
 			db.exec(t, "CREATE TABLE t ("+c.table+")")

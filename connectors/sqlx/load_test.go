@@ -81,6 +81,7 @@ func (r *run) endLoad(ctx context.Context) error {
 }
 
 func TestReadersSeeALoadAtOnce(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	t.Parallel()
 	const summary = "SELECT CONCAT(count(*), ' ', sum(id), ' ', min(v))"
 	for system, newDatabase := range loadDatabases(t) {
@@ -93,7 +94,7 @@ func TestReadersSeeALoadAtOnce(t *testing.T) {
 			"replace through query":  {sqlx.Config{LoadMode: "replace", InsertQuery: "INSERT INTO t (id, v) VALUES (${payload:id}, ${payload:v})"}, "5999 18002334 2"},
 			"atomic_append by a key": {sqlx.Config{LoadMode: "atomic_append", Table: "t", Columns: "auto", Key: []string{"id"}}, "6000 18002334 1"},
 		} {
-			t.Run(system+" "+name, func(t *testing.T) {
+			harness.RunCase(t, system+" "+name, func(t *testing.T) {
 				t.Parallel()
 				db := newDatabase(t)
 				db.exec("CREATE TABLE t (id int PRIMARY KEY CHECK (id <> 666), v int)")
@@ -165,9 +166,10 @@ func TestAnOwnerThatWakesInItsLoadIsFenced(t *testing.T) {
 
 // A load into a staging table and the statement that merges it are one transaction.
 func TestStatementsBeforeAndAfterALoadArePartOfIt(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	t.Parallel()
 	for system, newDatabase := range loadDatabases(t) {
-		t.Run(system, func(t *testing.T) {
+		harness.RunCase(t, system, func(t *testing.T) {
 			t.Parallel()
 			db := newDatabase(t)
 			db.exec("CREATE TABLE staging (id int)")
@@ -202,9 +204,10 @@ func TestStatementsBeforeAndAfterALoadArePartOfIt(t *testing.T) {
 }
 
 func TestALoadWithoutRowsLeavesTheTableAndMovesThePosition(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	t.Parallel()
 	for system, newDatabase := range loadDatabases(t) {
-		t.Run(system, func(t *testing.T) {
+		harness.RunCase(t, system, func(t *testing.T) {
 			t.Parallel()
 			db := newDatabase(t)
 			db.exec("CREATE TABLE t (id int)")

@@ -4,9 +4,11 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors/sqlx"
+	"github.com/mqbridge/mqb/test/harness"
 )
 
 func TestNamesMayDifferInCaseAndSpaces(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (id int PRIMARY KEY, first_name text)")
 		f := newFeed().brokered(`{"ID":1,"First Name":"Ann"}`).brokered(`{"id":2," first_name":"Bob"}`)
@@ -26,6 +28,7 @@ func TestASimilarNameMatchesNeitherOfTwoColumns(t *testing.T) {
 }
 
 func TestRecordsWithoutAColumnReplaceNothing(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (id int, name text)")
 		db.exec("INSERT INTO t VALUES (1, 'old')")

@@ -186,9 +186,10 @@ func TestNewRowsOfAnEmptiedQueueHaveNewIDs(t *testing.T) {
 }
 
 func TestADrainWaitsForTheRowsOfAKilledConsumer(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	t.Parallel()
 	for name, soon := range map[string]string{"PostgreSQL": "now() + interval '2 s'", "MariaDB": "now() + interval 2 second", "SQLite": "datetime('now', '+2 seconds')"} {
-		t.Run(name, func(t *testing.T) {
+		harness.RunCase(t, name, func(t *testing.T) {
 			t.Parallel()
 			db := newQueueTable(t, name)
 			reader := openDraining(t, db.url, "table: jobs")

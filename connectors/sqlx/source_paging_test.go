@@ -214,9 +214,10 @@ var (
 
 // Each row is a batch. MySQL and SQLite then query again after each row, and PostgreSQL is resumed there.
 func TestPagingLosesAndRepeatsNothingWithAnyTypeOfKey(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	t.Parallel()
 	for system, types := range keyTypes {
-		t.Run(system, func(t *testing.T) {
+		harness.RunCase(t, system, func(t *testing.T) {
 			t.Parallel()
 			db := newInputDatabase(t, system)
 			if system == "PostgreSQL" {

@@ -59,8 +59,9 @@ func (db *sourceDatabase) enqueue(t *testing.T, from, n int) {
 func jobOf(i int) []byte { return fmt.Appendf(nil, "job %d %s", i, strings.Repeat("x", 500)) }
 
 func TestQueueTableAsSource(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	for _, name := range databaseNames {
-		t.Run(name, func(t *testing.T) {
+		harness.RunCase(t, name, func(t *testing.T) {
 			t.Parallel()
 			sourcetest.Run(t, sourcetest.Harness{
 				Records: 30, Blocked: 300 * time.Millisecond,
@@ -83,8 +84,9 @@ func TestQueueTableAsSource(t *testing.T) {
 // closes.
 // An output and an input of mq-bridge share a table that neither of them describes.
 func TestOutputCreatesTheQueueThatAnInputReads(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	for _, name := range databaseNames {
-		t.Run(name, func(t *testing.T) {
+		harness.RunCase(t, name, func(t *testing.T) {
 			db := newQueueTable(t, name)
 			db.exec(t, "DROP TABLE jobs")
 			cfg := sqlx.Config{URL: db.url, Table: "jobs", AutoCreateTable: true}

@@ -123,8 +123,9 @@ func TestPostgresTableAsSource(t *testing.T) {
 }
 
 func TestOtherTablesAsSource(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	for name, open := range map[string]func(testing.TB) *sourceDatabase{"SQLite": newSQLite, "MariaDB": newMariaDB} {
-		t.Run(name, func(t *testing.T) {
+		harness.RunCase(t, name, func(t *testing.T) {
 			t.Parallel()
 			sourcetest.Run(t, sourcetest.Harness{
 				Records: 20, Blocked: 400 * time.Millisecond,

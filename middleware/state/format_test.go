@@ -6,11 +6,13 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/middleware/state"
+	"github.com/mqbridge/mqb/test/harness"
 )
 
 func TestTableOfANewerFormatIsRefused(t *testing.T) {
+	harness.LocalCases(t, "memory|sled|sqlite")
 	for kind, newURL := range stores(t) {
-		t.Run(kind, func(t *testing.T) {
+		harness.RunCase(t, kind, func(t *testing.T) {
 			t.Parallel()
 			url := newURL(t)
 			newer := open(t, url)

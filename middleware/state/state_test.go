@@ -40,8 +40,9 @@ func open(t *testing.T, url string) state.Store {
 }
 
 func TestStore(t *testing.T) {
+	harness.LocalCases(t, "memory|sled|sqlite")
 	for kind, newURL := range stores(t) {
-		t.Run(kind, func(t *testing.T) {
+		harness.RunCase(t, kind, func(t *testing.T) {
 			t.Parallel()
 			url := newURL(t)
 			s, other := open(t, url), open(t, url)
@@ -79,8 +80,9 @@ func TestStore(t *testing.T) {
 
 // A batch has no keys if none of its messages can be counted.
 func TestLoadOfNoKeysIsEmpty(t *testing.T) {
+	harness.LocalCases(t, "memory|sled|sqlite")
 	for kind, newURL := range stores(t) {
-		t.Run(kind, func(t *testing.T) {
+		harness.RunCase(t, kind, func(t *testing.T) {
 			t.Parallel()
 			if values, err := open(t, newURL(t)).Load(t.Context(), nil); err != nil || len(values) > 0 {
 				t.Fatalf("got %v, %v", values, err)
@@ -90,8 +92,9 @@ func TestLoadOfNoKeysIsEmpty(t *testing.T) {
 }
 
 func TestValuesExpire(t *testing.T) {
+	harness.LocalCases(t, "memory|sled|sqlite")
 	for kind, newURL := range stores(t) {
-		t.Run(kind, func(t *testing.T) {
+		harness.RunCase(t, kind, func(t *testing.T) {
 			t.Parallel()
 			s := open(t, newURL(t))
 			if err := s.Save(t.Context(), map[string]state.Value{"k:a": {Data: []byte("1")}}, time.Second); err != nil {
@@ -116,8 +119,9 @@ func TestValuesExpire(t *testing.T) {
 
 // Hazard: two processes that count in the same states lose updates, or wait for each other.
 func TestConcurrentChangesAreNotLost(t *testing.T) {
+	harness.LocalCases(t, "memory|sled|sqlite")
 	for kind, newURL := range stores(t) {
-		t.Run(kind, func(t *testing.T) {
+		harness.RunCase(t, kind, func(t *testing.T) {
 			t.Parallel()
 			url, keys := newURL(t), []string{"a", "b", "c"}
 			if kind == "mongodb" {

@@ -234,13 +234,14 @@ model:
 }
 
 func TestConfigurationsOfMQBridgeRun(t *testing.T) {
+	harness.LocalCases(t, "search|file|grpc|http|memory|openai|qdrant|reader|stream.buffer|typesense|websocket|zeromq")
 	t.Parallel()
 	// mq-bridge has no mysql_cdc and no sync. TestKillAroundObjects… reads the objects of object_store, and the
 	// package of ibmmq has a test like this one.
 	tested := []string{"ibmmq", "mysql_cdc", "object_store", "sync"}
 	for _, c := range bridgeConfigurations {
 		tested = append(tested, strings.Fields(c.endpoints)...)
-		t.Run(c.endpoints, c.run)
+		harness.RunCase(t, c.endpoints, c.run)
 	}
 
 	for _, name := range builtin.Registry().EndpointNames() {

@@ -13,9 +13,11 @@ const (
 	scriptChecksVersion = "9.39.5-5.9.3"
 )
 
-// Chromium returns the path of the browser, which it installs if necessary.
+// Chromium returns the path of the browser.
 func Chromium(t testing.TB) string {
 	t.Helper()
+	needServers(t)
+
 	if _, err := exec.LookPath("chromium"); err != nil {
 		Install(t, "chromium", "fonts-dejavu-core")
 	}

@@ -115,6 +115,10 @@ func StartKafka(t testing.TB, opts KafkaOptions) *KafkaBroker {
 }
 
 func newKafka(dir string, opts KafkaOptions) (*KafkaBroker, error) {
+	if !hasServers {
+		return nil, errNoServers
+	}
+
 	lib, err := cachedDir("kafka-"+kafkaVersion, downloadKafka)
 	if err != nil {
 		return nil, err

@@ -18,6 +18,8 @@ var condaPostgres = map[int]string{12: "12.3", 18: "18.6"}
 // one that Debian has installed.
 func installPostgres(t testing.TB, major int) string {
 	t.Helper()
+	needServers(t)
+
 	// All versions run as the system user of Debian's package.
 	if debianPostgres() == "" {
 		Install(t, "postgresql")

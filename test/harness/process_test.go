@@ -139,7 +139,9 @@ func TestCachedIsBuiltOnceAndNeverHalf(t *testing.T) {
 
 	built := 0
 	for range 2 {
-		Cached(t, "thing-1", func(dir string) error { built++; return os.WriteFile(dir+"/x", nil, 0o644) })
+		if _, err := cachedDir("thing-1", func(dir string) error { built++; return os.WriteFile(dir+"/x", nil, 0o644) }); err != nil {
+			t.Fatal(err)
+		}
 	}
 
 	if built != 1 {

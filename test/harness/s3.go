@@ -102,6 +102,10 @@ func startS3(t testing.TB, version string, options ...string) *S3Server {
 }
 
 func newS3(dir, version string, options ...string) (*S3Server, error) {
+	if !hasServers {
+		return nil, errNoServers
+	}
+
 	bin, err := cachedDir("versitygw-"+version, func(dir string) error { return buildVersitygw(dir, version) })
 	if err != nil {
 		return nil, err

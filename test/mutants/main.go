@@ -89,9 +89,9 @@ func (m mutant) run(ctx context.Context, dir string) (string, error) {
 	}
 
 	var out, failed bytes.Buffer
-	cmd := exec.CommandContext(ctx, "go", "test", "-count=1", "-vet=off", "-json", "-timeout", "4m", "-run", pattern(m.test), "./"+m.pkg)
+	cmd := exec.CommandContext(ctx, "go", "test", "-tags=servers", "-count=1", "-vet=off", "-json", "-timeout", "4m", "-run", pattern(m.test), "./"+m.pkg)
 	// Use the environment, so that tests that build the product build the mutant.
-	cmd.Env = append(os.Environ(), "GOFLAGS=-overlay="+overlay)
+	cmd.Env = append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlay)
 	cmd.Stdout, cmd.Stderr = &out, &failed
 	runErr := cmd.Run()
 	if ctx.Err() != nil {

@@ -10,8 +10,8 @@
 // To repeat one random table with the seed that a failure printed, and to write docs/types.md after adding a
 // type or a value:
 //
-//	MQB_ROWS_SEED=17 MQB_ROWS_TABLES=200 go test ./test/rows -run 'TestRandomTables/mysql_cdc-MariaDB/^42$' -all
-//	go test ./test/rows -run TestEachValue -write
+//	MQB_ROWS_SEED=17 MQB_ROWS_TABLES=200 go test -tags servers ./test/rows -run 'TestRandomTables/mysql_cdc-MariaDB/^42$' -all
+//	go test -tags servers ./test/rows -run TestEachValue -write
 package rows_test
 
 import (

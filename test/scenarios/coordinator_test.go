@@ -48,10 +48,11 @@ func leases(t *testing.T, cluster *fleet.Fleet) fleet.Leases {
 // closes, and write nothing after that. When the coordinator returns, new runs resume
 // at the old positions. No record is lost or written twice.
 func TestCoordinatorOutageOf30SecondsSuspendsAndLosesAndDoublesNothing(t *testing.T) {
+	harness.LocalCases(t, "raft")
 	t.Parallel()
 	const files, rows = 6, 6000
 	for _, kind := range []string{"etcd", "raft"} {
-		t.Run(kind, func(t *testing.T) {
+		harness.RunCase(t, kind, func(t *testing.T) {
 			t.Parallel()
 			cluster := fleettest.New(t, fleettest.Hooks)
 			freeze, thaw := func() { cluster.Freeze("n2"); cluster.Freeze("n3") }, func() { cluster.Thaw("n2"); cluster.Thaw("n3") }

@@ -27,7 +27,7 @@ func readmeCommands(t *testing.T) (commands []string) {
 
 func TestTheFirstCommandOfTheReadmeBuildsAndRunsTheDemo(t *testing.T) {
 	commands := readmeCommands(t)
-	if !strings.Contains(readPage(t, ".ci/run"), "exec "+commands[1]+"\n") {
+	if !strings.Contains(readPage(t, ".ci/run"), "exec "+commands[1]+" test-all\n") {
 		t.Errorf("the second command is %q, which CI doesn't run", commands[1])
 	}
 

@@ -23,7 +23,7 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// rewrite updates the page: go test ./test/tutorial -rewrite.
+// rewrite updates the page: go test -tags servers ./test/tutorial -rewrite.
 var rewrite = flag.Bool("rewrite", false, "write the answers into docs/tutorial.md")
 
 // root is the directory of the project.

@@ -19,6 +19,7 @@ func onAllSystems(t *testing.T, test func(f *fixture)) {
 }
 
 func TestReplaceKeepsOwnColumnsWhenUniqueValuesAreSwapped(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	onAllSystems(t, func(f *fixture) {
 		f.exec(`CREATE TABLE seats (id int PRIMARY KEY, seat int UNIQUE, price int, note varchar(9));
 			INSERT INTO seats VALUES (1, 10, 0, 'a'), (2, 20, 0, 'b'), (3, 30, 0, 'kept'), (4, 40, 0, 'extra')`)
@@ -32,6 +33,7 @@ func TestReplaceKeepsOwnColumnsWhenUniqueValuesAreSwapped(t *testing.T) {
 }
 
 func TestDeletesWithoutAKeyKeepOwnColumns(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
 	onAllSystems(t, func(f *fixture) {
 		table := postgresTable("log", 0, "line int")
 		f.create(table, slices.Concat(slices.Repeat([]replica.Row{row("1")}, 2*manyEqualRows), slices.Repeat([]replica.Row{row("2")}, 3))...)

@@ -122,7 +122,7 @@ type storm struct {
 	hooksFired, struck int
 }
 
-// newStorm takes the number of branches for make test.
+// newStorm takes the number of branches for make test-all.
 func newStorm(t *testing.T, branches int) *storm {
 	t.Parallel()
 	s := &storm{size: readSize(t, branches), t: t, target: harness.StartPostgres(t), orders: t.TempDir()}

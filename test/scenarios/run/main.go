@@ -129,7 +129,7 @@ func sorted(packages map[string][]string) (names []string) {
 // test runs some tests of a package and adds the results of all their subtests.
 func test(ctx context.Context, pkg string, names []string, results map[scenarios.Test]result) error {
 	var out bytes.Buffer
-	cmd := exec.CommandContext(ctx, "go", "test", "-count=1", "-json", "-timeout", "20m", "-run", "^("+strings.Join(names, "|")+")$", "./"+pkg)
+	cmd := exec.CommandContext(ctx, "go", "test", "-tags=servers,soak", "-count=1", "-json", "-timeout", "20m", "-run", "^("+strings.Join(names, "|")+")$", "./"+pkg)
 	cmd.Stdout, cmd.Stderr = &out, os.Stderr
 	runErr := cmd.Run()
 	var exit *exec.ExitError

@@ -1,0 +1,75 @@
+package harness
+
+import (
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"syscall"
+	"testing"
+)
+
+// ports keeps the reservations of FreePort until the test binary ends.
+var ports struct {
+	mu   sync.Mutex
+	next int
+	held []io.Closer
+}
+
+const firstPort, portCount = 18000, 12000
+
+// FreePort reserves a loopback port until this test binary ends, so that a server can restart on
+// it. The ports are below the range that Linux uses for outgoing connections.
+func FreePort(t testing.TB) int {
+	t.Helper()
+	port, err := freePort()
+	if err != nil {
+		t.Fatalf("harness: %v", err)
+	}
+
+	return port
+}
+
+func freePort() (int, error) {
+	ports.mu.Lock()
+	defer ports.mu.Unlock()
+	if ports.next == 0 {
+		h := fnv.New32a()
+		fmt.Fprint(h, os.Getpid())
+		ports.next = 1 + int(h.Sum32()%portCount)
+	}
+
+	for range portCount {
+		port := firstPort + ports.next%portCount
+		ports.next++
+		f, err := reserve(fmt.Sprintf("port-%d", port))
+		if errors.Is(err, syscall.EADDRINUSE) {
+			continue
+		}
+
+		if err != nil {
+			return 0, err
+		}
+
+		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
+		if err != nil {
+			_ = f.Close()
+			continue
+		}
+
+		_ = l.Close()
+		ports.held = append(ports.held, f)
+		return port, nil
+	}
+
+	return 0, errors.New("no free port")
+}
+
+// reserve takes a name that only one process of the machine can have, or fails with EADDRINUSE. It is
+// an abstract socket, so it leaves no file, and the kernel releases it if the process dies.
+func reserve(name string) (io.Closer, error) {
+	return net.Listen("unix", "@mqb-test-"+name)
+}

@@ -1,0 +1,5 @@
+//go:build servers
+
+package harness
+
+const hasServers = true

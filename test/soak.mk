@@ -1,0 +1,64 @@
+# The parts of make soak. Each takes at most 20 minutes on two cores, and runs alone as make soak-NAME.
+SOAK_PARTS := simulation routes stores brokers files outboxes verify sync rows pairs packaging upgrade
+SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
+
+.PHONY: soak rows pairs $(SOAK_PARTS:%=soak-%)
+
+soak:
+	@test/tools.sh check soak
+	$(MAKE) --keep-going $(SOAK_PARTS:%=soak-%)
+
+# The cluster in simulation, with new seeds.
+SECONDS ?= 600
+soak-simulation:
+	MQB_SIM_SECONDS=$(SECONDS) $(SOAK_TEST) -run TestSeeds ./test/simulation
+
+# Generated routes in simulation.
+soak-routes:
+	MQB_SIM_COUNT=100000 $(SOAK_TEST) -run TestGeneratedRoutes ./test/simulation
+
+# More histories of each checkpoint store.
+soak-stores:
+	$(SOAK_TEST) -count 20 -p 4 -run '^TestStore$$' ./checkpoint/...
+
+# A long storm through each broker.
+soak-brokers:
+	MQB_STORM_MESSAGES=100000 $(SOAK_TEST) -run InAStorm $$(grep -rl 'InAStorm(' ./connectors | xargs dirname | sort -u)
+
+# Large files and random schemas beside other programs, and a bucket with a million objects.
+soak-files:
+	$(SOAK_TEST) ./test/differential -all
+	MQB_PARQUET_SEEDS=400 MQB_PARQUET_READ_SEEDS=200 MQB_CODEC_SEEDS=400 MQB_REGISTRY_SCHEMAS=40 $(SOAK_TEST) ./test/formats/...
+	MQB_OBJECTS=1000000 $(SOAK_TEST) -run TestManyObjects ./connectors/objectstore
+
+# Storms of Once, of the outboxes, and of changes into ClickHouse.
+soak-outboxes:
+	MQB_ONCE_CHARGES=10000 MQB_EVENT_STRIKES=20 MQB_OUTBOX_OUTAGE=1m MQB_CLICKHOUSE_STRIKES=12 $(SOAK_TEST) \
+		-run 'InAStorm|TestASharedOutboxBridges|TestChangesReachClickHouseOnce' ./test/library ./test/seeds
+
+# verify with a million rows, and between all systems.
+soak-verify:
+	MQB_VERIFY_ROWS=1000000 MQB_VERIFY_PAIRS=all $(SOAK_TEST) -run 'TestVerifyFindsAndRepairs|TestVerifyIsClean' ./test/dbsync
+
+# sync from the newest PostgreSQL, and in long storms.
+soak-sync:
+	MQB_SYNC_POSTGRES=18 $(SOAK_TEST) -run 'TestPostgres|TestTheCheck' ./test/dbsync
+	MQB_SYNC_STRIKES=10 MQB_SYNC_RATE=400 MQB_SYNC_BRANCHES=5 MQB_SYNC_READS=10 $(SOAK_TEST) -parallel 1 ./test/dbsync/storm
+
+# Random tables from each database input that matches INPUTS.
+TABLES ?= 200
+SEED ?= $(shell date +%s)
+soak-rows rows:
+	MQB_ROWS_TABLES=$(TABLES) MQB_ROWS_SEED=$(SEED) $(SOAK_TEST) -parallel 6 -run 'TestRandomTables/$(INPUTS)' ./test/rows -all
+
+# The inputs and outputs that match PAIRS, frozen and killed. It writes docs/proven-pairs.md.
+soak-pairs pairs:
+	$(SOAK_TEST) -parallel 6 -run 'TestPairsInAStorm/$(PAIRS)' ./test/pairs -all -write
+
+# A release as an archive, a .deb and an image, with compose and with the chart.
+soak-packaging:
+	$(SOAK_TEST) -run TestRelease ./test/deploy
+
+# Three nodes go from the last release to this one and back, under load. It needs the git history.
+soak-upgrade:
+	$(SOAK_TEST) -run Upgrade ./test/e2e
