@@ -1,3 +1,5 @@
+//go:build servers
+
 package mysql
 
 // InUse returns the number of connections that are in use.

@@ -6,15 +6,12 @@ import (
 	"encoding/binary"
 	"encoding/csv"
 	"encoding/json"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"unicode/utf16"
-
-	"github.com/mqbridge/mqb/test/harness"
 )
 
 var cleanRows = [][]string{
@@ -158,29 +155,6 @@ func TestSavedFilesAreCopiedLikeTheCleanOne(t *testing.T) {
 
 			if !slices.EqualFunc(rows, cleanRows, slices.Equal) {
 				t.Errorf("%q", rows)
-			}
-		})
-	}
-}
-
-func TestSavedFilesFillATableLikeTheCleanOne(t *testing.T) {
-	t.Parallel()
-	admin := harness.Postgres(t).NewDatabase(t)
-	writer := harness.PostgresRole(t, admin, harness.PostgresWriter)
-	if !strings.Contains(writer, "?") {
-		writer += "?application_name=saved"
-	}
-
-	for i, file := range savedFiles() {
-		t.Run(file.name+" "+file.way, func(t *testing.T) {
-			table := fmt.Sprintf("t%d", i)
-			harness.PostgresExec(t, admin, "CREATE TABLE "+table+" (id bigint, name text, amount numeric(12,2), day date)")
-			if _, isRead := copySaved(t, file, writer+"&columns=auto&table="+table); !isRead {
-				return
-			}
-
-			if got := harness.PostgresValue[string](t, admin, "SELECT string_agg(t::text, ' ' ORDER BY id) FROM "+table+" t"); got != cleanTable {
-				t.Error(got)
 			}
 		})
 	}

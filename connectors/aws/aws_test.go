@@ -1,3 +1,5 @@
+//go:build servers
+
 package aws_test
 
 import (
@@ -22,11 +24,6 @@ import (
 	"github.com/mqbridge/mqb/test/runs"
 	"github.com/mqbridge/mqb/test/storm"
 )
-
-func TestMain(m *testing.M) {
-	storm.Main()
-	harness.Main(m)
-}
 
 // queue is a queue that belongs to a single test.
 type queue struct {

@@ -1,3 +1,5 @@
+//go:build servers
+
 package aws_test
 
 import (
@@ -17,9 +19,6 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 	"github.com/mqbridge/mqb/test/runs"
 )
-
-// with adds keys to an endpoint.
-func with(endpoint, keys string) string { return strings.TrimSuffix(endpoint, "}") + ", " + keys + "}" }
 
 func (q *queue) name() string { return q.url[strings.LastIndexByte(q.url, '/')+1:] }
 

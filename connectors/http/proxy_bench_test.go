@@ -1,10 +1,10 @@
+//go:build servers
+
 package http_test
 
 import (
 	"fmt"
 	"net/http"
-	"net/http/httputil"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,9 +16,6 @@ import (
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
 )
-
-// proxyRole is set in the process that runs the proxy of the standard library.
-const proxyRole = "MQB_BENCH_PROXY"
 
 const (
 	// proxyRoute is in the syntax that mq-bridge shares.
@@ -123,13 +120,4 @@ func (s *benchServer) usedCPU(b *testing.B) time.Duration {
 	user, _ := strconv.Atoi(fields[12])
 	system, _ := strconv.Atoi(fields[13])
 	return time.Duration(user+system) * 10 * time.Millisecond
-}
-
-// runBareProxy is the main function of the process with proxyRole.
-func runBareProxy(address, service string) {
-	target := &url.URL{Scheme: "http", Host: service}
-	panic(http.ListenAndServe(address, &httputil.ReverseProxy{
-		Rewrite:   func(r *httputil.ProxyRequest) { r.SetURL(target) },
-		Transport: &http.Transport{MaxIdleConnsPerHost: 1000},
-	}))
 }

@@ -1,3 +1,5 @@
+//go:build servers
+
 package ibmmq_test
 
 import (
@@ -18,11 +20,6 @@ import (
 	"github.com/mqbridge/mqb/test/runs"
 	"github.com/mqbridge/mqb/test/storm"
 )
-
-func TestMain(m *testing.M) {
-	storm.Main()
-	harness.Main(m)
-}
 
 // blocked is longer than a round trip on a busy machine.
 const blocked = 200 * time.Millisecond

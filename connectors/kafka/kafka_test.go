@@ -1,3 +1,5 @@
+//go:build servers
+
 package kafka
 
 import (
@@ -17,10 +19,6 @@ import (
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
 )
-
-func TestMain(m *testing.M) { harness.Main(m) }
-
-type option func(*Config, *route.Spec)
 
 func group(id string) option { return func(c *Config, _ *route.Spec) { c.GroupID = id } }
 

@@ -1,3 +1,5 @@
+//go:build servers
+
 package mongodb_test
 
 import (
@@ -114,13 +116,6 @@ func (o *target) expect(want string, without ...string) {
 	slices.Sort(docs)
 	if got := strings.Join(docs, " "); got != want {
 		o.t.Errorf("documents:\n%s\nwant\n%s", got, want)
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 

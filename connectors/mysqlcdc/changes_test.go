@@ -1,3 +1,5 @@
+//go:build servers
+
 package mysqlcdc_test
 
 import (

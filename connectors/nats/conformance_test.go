@@ -1,3 +1,5 @@
+//go:build servers
+
 package nats_test
 
 import (
@@ -73,16 +75,6 @@ func (s liveSource) Open(ctx context.Context, claim connectors.Claim) (connector
 	reader, err := s.Source.Open(ctx, claim)
 	s.published.start()
 	return reader, err
-}
-
-type publisher struct {
-	t       *testing.T
-	conn    *natsgo.Conn
-	subject string
-
-	mu      sync.Mutex
-	started bool
-	waiting [][]byte
 }
 
 func (p *publisher) publish(payloads ...[]byte) {

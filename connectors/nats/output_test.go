@@ -1,3 +1,5 @@
+//go:build servers
+
 package nats_test
 
 import (
@@ -22,26 +24,6 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 	"github.com/mqbridge/mqb/test/runs"
 )
-
-// messages returns what the stream holds, oldest first.
-func (s *testStream) messages(t *testing.T) (out []*jetstream.RawStreamMsg) {
-	t.Helper()
-	info, err := s.Info(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	for seq := max(1, info.State.FirstSeq); seq <= info.State.LastSeq; seq++ {
-		msg, err := s.GetMsg(t.Context(), seq)
-		if err != nil {
-			t.Fatal(err)
-		}
-
-		out = append(out, msg)
-	}
-
-	return out
-}
 
 // batchTo returns one message for each value of the metadata "to".
 func batchTo(values ...string) *message.Batch {

@@ -32,14 +32,6 @@ func runStoreSuite(t *testing.T, store testStore, more ...storeTests) {
 		}
 	}
 }
-
-func TestStoreS3(t *testing.T) { runStoreSuite(t, startS3Store(t), remoteTests) }
-func TestStoreGCS(t *testing.T) {
-	runStoreSuite(t, startGCSStore(t), remoteTests, cloudTests, gcsTests)
-}
-func TestStoreAzure(t *testing.T) {
-	runStoreSuite(t, startAzureStore(t), remoteTests, cloudTests, azureTests)
-}
 func TestStoreFolder(t *testing.T) { runStoreSuite(t, folderStore, folderTests) }
 
 func testNamesAndListings(t *testing.T, store testStore) {

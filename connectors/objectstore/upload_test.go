@@ -1,3 +1,5 @@
+//go:build servers
+
 package objectstore
 
 import (
@@ -5,7 +7,6 @@ import (
 	"errors"
 	"io"
 	"io/fs"
-	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -22,20 +23,6 @@ import (
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/s3store"
 	"github.com/mqbridge/mqb/test/harness"
 )
-
-// largeRow needs two chunks of the smallest size.
-var largeRow = func() string {
-	row := make([]byte, s3store.MinChunkBytes+1000)
-	_, _ = rand.NewChaCha8([32]byte{}).Read(row)
-	return strings.ReplaceAll(string(row), "\n", " ")
-}()
-
-type handler = func(w http.ResponseWriter, r *http.Request, store http.Handler)
-
-// through sends the requests of the next writers through a proxy.
-func (r *partsRig) through(handle handler) {
-	r.url = harness.S3URL(r.server.Front(r.T, handle), r.bucket+"/some/where")
-}
 
 // openChunked opens a writer that uploads largeRow in chunks, because its requests are limited.
 func (r *partsRig) openChunked(handle handler) connectors.PartRevoker {
@@ -76,11 +63,6 @@ func (r *partsRig) expectLargeRow(name string) {
 }
 
 func forward(w http.ResponseWriter, r *http.Request, store http.Handler) { store.ServeHTTP(w, r) }
-
-func refuse(w http.ResponseWriter, r *http.Request, status int, code string) {
-	_, _ = io.Copy(io.Discard, r.Body)
-	http.Error(w, "<Error><Code>"+code+"</Code></Error>", status)
-}
 
 func isOfPart(r *http.Request) bool { return strings.Contains(r.URL.Path, "/part-") }
 

@@ -1,3 +1,5 @@
+//go:build servers
+
 package postgrescdc_test
 
 import (
@@ -14,8 +16,6 @@ import (
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
 )
-
-func TestMain(m *testing.M) { harness.Main(m) }
 
 // database is an empty database with a slot of its own, and the publication p for all tables.
 type database struct {

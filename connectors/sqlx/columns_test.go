@@ -1,3 +1,5 @@
+//go:build servers
+
 package sqlx_test
 
 import (
@@ -14,21 +16,6 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx"
 	"github.com/mqbridge/mqb/test/harness"
 )
-
-// expect compares a query of one value with what it should give.
-func expect(t *testing.T, url, query, want string) {
-	t.Helper()
-	if got := harness.PostgresValue[string](t, url, "SELECT coalesce(("+query+")::text, 'NULL')"); got != want {
-		t.Errorf("%s:\ngot  %s\nwant %s", query, got, want)
-	}
-}
-
-func commitAll(t *testing.T, r *run, payloads ...string) {
-	t.Helper()
-	if err := r.commit(t.Context(), batchOf(len(payloads), func(i int) string { return payloads[i] })); err != nil {
-		t.Fatal(err)
-	}
-}
 
 // The columns method writes what the other ways do, typed the same.
 func TestColumnsAutoWritesTheSameRowsAsTokens(t *testing.T) {

@@ -1,3 +1,5 @@
+//go:build servers
+
 package sqlx_test
 
 import (
@@ -7,21 +9,8 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors/sqlx"
-	"github.com/mqbridge/mqb/internal/dial/sqlrows"
 	"github.com/mqbridge/mqb/message"
 )
-
-// texts returns the first column of a query's rows.
-func (db *inputDatabase) texts(t *testing.T, query string) string {
-	t.Helper()
-	var texts []string
-	var text string
-	if err := sqlrows.Query(t.Context(), db.admin, query).Each([]any{&text}, func() { texts = append(texts, text) }); err != nil {
-		t.Fatal(err)
-	}
-
-	return strings.Join(texts, ", ")
-}
 
 // createdColumns returns the columns of the table "copy". The widths of integers are left out.
 func (db *inputDatabase) createdColumns(t *testing.T) string {
@@ -36,15 +25,6 @@ func (db *inputDatabase) createdColumns(t *testing.T) string {
 	columns := db.texts(t, `SELECT concat(column_name, ' ', column_type) FROM information_schema.columns
 		WHERE table_schema = database() AND table_name = 'copy' ORDER BY ordinal_position`)
 	return regexp.MustCompile(`int\(\d+\)`).ReplaceAllString(columns, "int")
-}
-
-// copyInto writes rows into a new table "copy".
-func (db *inputDatabase) copyInto(t *testing.T, rows *message.Batch, key ...string) {
-	t.Helper()
-	output := start(t, sqlx.Config{URL: db.writerURL, Table: "copy", Columns: "auto", Key: key, AutoCreateTable: true}, 1)
-	if err := output.commit(t.Context(), rows); err != nil {
-		t.Fatal(err)
-	}
 }
 
 func TestCreatedTablesHaveTheClosestTypes(t *testing.T) {

@@ -1,126 +1,23 @@
+//go:build servers
+
 package sqlx_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net"
-	"os"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	ckpt "github.com/mqbridge/mqb/checkpoint/postgres"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/sqlx"
-	dial "github.com/mqbridge/mqb/internal/dial/postgres"
-	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
 )
-
-// These two variables turn this test binary into the other process.
-const childMode, childURL = "MQB_SQLX_CHILD", "MQB_SQLX_URL"
-
-const keyed = "INSERT INTO t (id) VALUES (${payload:id})"
-
-func ids(from int) func(int) string {
-	return func(i int) string { return fmt.Sprintf(`{"id":%d}`, from+i) }
-}
-
-// child is an owner with epoch 1. It freezes itself while its transaction locks rows 0 to 999. When it
-// continues, it reports the result of its commit.
-func child(mode, url string) int {
-	freeze := func() {
-		// Signal this thread. Otherwise it runs until another thread takes the signal.
-		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
-		_ = syscall.Tgkill(os.Getpid(), syscall.Gettid(), syscall.SIGSTOP)
-	}
-	ctx := context.Background()
-	var err error
-	switch mode {
-	case "before fence", "before BEGIN":
-		// The gate is checked between the rows and the fence, and is open.
-		cfg := &sqlx.Config{URL: url, InsertQuery: keyed, BulkCopy: strings.HasPrefix(url, "postgres:")}
-		var sink connectors.Sink
-		if sink, err = sqlx.Type().NewSink(cfg, connectors.Site{Spec: &route.Spec{Name: "r"}}); err != nil {
-			break
-		}
-
-		var r *run
-		if r, err = openRun(ctx, sink, 1); err != nil {
-			break
-		}
-
-		if mode == "before BEGIN" {
-			freeze()
-		} else {
-			r.gate = func() error { freeze(); return nil }
-		}
-
-		err = r.commit(ctx, batchOf(1000, ids(0)))
-	case "inside COPY":
-		err = freezeInsideCopy(ctx, url, freeze)
-	}
-
-	fmt.Printf("class %s: %v\n", connectors.Classify(err), err)
-	return 0
-}
-
-func freezeInsideCopy(ctx context.Context, url string, freeze func()) error {
-	cfg, err := dial.Parse(url, dial.Options{})
-	if err != nil {
-		return err
-	}
-
-	conn, err := cfg.Connect(ctx)
-	if err != nil {
-		return err
-	}
-
-	session, err := dial.Session(ctx, conn)
-	if err != nil {
-		return err
-	}
-
-	store, err := ckpt.Open(ctx, url, "")
-	if err != nil {
-		return err
-	}
-
-	if _, err := checkpoint.Claim(ctx, store, checkpoint.ClaimRequest{
-		Key: recordKey, ClusterUID: "c", RouteUID: "uid", Series: "s", Generation: 1, Epoch: 1, Run: "run-1", Session: session,
-	}); err != nil {
-		return err
-	}
-
-	var rows bytes.Buffer
-	for i := range 1000 {
-		fmt.Fprintf(&rows, "%d\n", i)
-	}
-
-	// The second read comes after the first rows were sent.
-	reads := 0
-	_, err = conn.PgConn().CopyFrom(ctx, readerFunc(func(p []byte) (int, error) {
-		if reads++; reads == 2 {
-			freeze()
-		}
-
-		return rows.Read(p)
-	}), "BEGIN; COPY t (id) FROM STDIN")
-	return err
-}
-
-type readerFunc func([]byte) (int, error)
-
-func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
 // A stopped process keeps its connection and its row locks forever. The server's timeouts don't end a COPY
 // that waits for its client.
@@ -149,23 +46,6 @@ func TestFrozenOwnerIsEndedByItsSuccessorAndWritesNothingWhenItWakes(t *testing.
 			harness.ReportOutcome(t, "PostgreSQL", "owner frozen "+mode+", woken after its successor wrote", 500, n, n)
 		})
 	}
-}
-
-// startFrozenOwner returns a process that has frozen itself in a transaction.
-func startFrozenOwner(t *testing.T, mode, url string) *harness.Process {
-	t.Helper()
-	owner := harness.Start(t, harness.Spec{
-		Path: os.Args[0], Env: []string{childMode + "=" + mode, childURL + "=" + url},
-	})
-	harness.Eventually(t, 30*time.Second, func() error {
-		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", owner.Pid()))
-		if err == nil && !strings.Contains(string(stat), ") T ") {
-			err = fmt.Errorf("the owner has not stopped: %s", owner.Log())
-		}
-
-		return err
-	})
-	return owner
 }
 
 // The record and the rows stay consistent whenever the server dies.

@@ -1,8 +1,9 @@
+//go:build servers
+
 package sqlx_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -54,32 +55,6 @@ func delivered(numbers ...int) *message.Batch {
 	}
 
 	return batch
-}
-
-// commitNew commits a batch like a pipeline, which drops covered rows. It returns how many there were.
-func (r *run) commitNew(ctx context.Context, batch *message.Batch) (covered int, err error) {
-	txn := r.writer.Begin()
-	defer txn.Discard()
-	if err := txn.Add(batch, 0, batch.Len()); err != nil {
-		return 0, err
-	}
-
-	for {
-		err := r.commitTxn(ctx, txn)
-		var rows *connectors.RowsError
-		if !errors.As(err, &rows) {
-			return covered, err
-		}
-
-		for n, row := range rows.Rows {
-			if !errors.Is(row.Err, connectors.ErrCovered) {
-				return covered, err
-			}
-
-			txn.Drop(row.Index - n)
-			covered++
-		}
-	}
 }
 
 func TestMessagesThatAreDeliveredAgainAreWrittenOnce(t *testing.T) {

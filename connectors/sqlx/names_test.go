@@ -19,14 +19,6 @@ func TestNamesMayDifferInCaseAndSpaces(t *testing.T) {
 	})
 }
 
-func TestASimilarNameMatchesNeitherOfTwoColumns(t *testing.T) {
-	t.Parallel()
-	db := newMirror(t, "PostgreSQL")
-	db.exec(`CREATE TABLE t (name text, "Name" text)`)
-	db.start(sqlx.Config{}).apply(t, newFeed().brokered(`{"NAME":"a"}`).brokered(`{"Name":"b"}`), "no field has a column")
-	db.expect(`name, "Name"`, "-|b")
-}
-
 func TestRecordsWithoutAColumnReplaceNothing(t *testing.T) {
 	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {

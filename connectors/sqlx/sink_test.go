@@ -1,11 +1,10 @@
+//go:build servers
+
 package sqlx_test
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"os"
 	"testing"
 
 	ckpt "github.com/mqbridge/mqb/checkpoint/postgres"
@@ -13,45 +12,8 @@ import (
 	"github.com/mqbridge/mqb/connectors/sinktest"
 	"github.com/mqbridge/mqb/connectors/sqlx"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
-	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
 )
-
-func TestMain(m *testing.M) {
-	if mode := os.Getenv(childMode); mode != "" {
-		os.Exit(child(mode, os.Getenv(childURL)))
-	}
-
-	harness.Main(m)
-}
-
-// newSink builds a sink from a config, with the defaults of its tags.
-func newSink(t testing.TB, cfg sqlx.Config) connectors.Sink {
-	t.Helper()
-	c := sqlx.Type().NewConfig().(*sqlx.Config)
-	route.SetDefaults(c)
-	c.URL, c.Table, c.InsertQuery, c.BulkCopy = cfg.URL, cfg.Table, cfg.InsertQuery, cfg.BulkCopy
-	c.Columns, c.Key, c.ExtraColumn, c.AutoCreateTable, c.TLS = cfg.Columns, cfg.Key, cfg.ExtraColumn, cfg.AutoCreateTable, cfg.TLS
-	c.Bytes, c.OnInexact = cmp.Or(cfg.Bytes, c.Bytes), cmp.Or(cfg.OnInexact, c.OnInexact)
-	c.OnMismatch, c.LoadMode = cmp.Or(cfg.OnMismatch, c.OnMismatch), cmp.Or(cfg.LoadMode, c.LoadMode)
-	c.BeforeLoad, c.AfterLoad, c.Username, c.Password = cfg.BeforeLoad, cfg.AfterLoad, cfg.Username, cfg.Password
-	c.Operation, c.DeletedColumn = cfg.Operation, cfg.DeletedColumn
-	c.OnDelete, c.OnTruncate = cmp.Or(cfg.OnDelete, c.OnDelete), cmp.Or(cfg.OnTruncate, c.OnTruncate)
-	if v, ok := any(c).(interface{ Validate(route.Side) []error }); ok {
-		if err := errors.Join(v.Validate(route.Output)...); err != nil {
-			t.Fatal(err)
-		}
-	}
-
-	sinktest.Declare(t, sqlx.Type().DeclaredOutput(c, connectors.LegOut))
-	s, err := sqlx.Type().NewSink(c, connectors.Site{Spec: &route.Spec{Name: "r"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	t.Cleanup(func() { _ = s.Close() }) // a sink keeps idle connections, also after a Check
-	return s
-}
 
 // The three ways to write: COPY of fields, pipelined INSERTs, and whole payloads.
 var ways = map[string]struct {

@@ -1,7 +1,8 @@
+//go:build servers
+
 package sqlx_test
 
 import (
-	"database/sql"
 	"fmt"
 	"strings"
 	"testing"
@@ -41,23 +42,6 @@ func postgresTroubles(url string, isDirect bool) []sinktest.Trouble {
 		raise(t, "(SELECT backend_start FROM pg_stat_get_activity(pg_backend_pid())) < '"+now+"'", "read_only_sql_transaction")
 		return func() {}
 	}})
-}
-
-func mysqlTroubles(open func(t testing.TB) *sql.Conn) []sinktest.Trouble {
-	return []sinktest.Trouble{{Name: "the open connections lead to a replica", Begin: func(t *testing.T) func() {
-		var newest int
-		conn := open(t)
-		if err := conn.QueryRowContext(t.Context(), "SELECT max(id) FROM information_schema.processlist").Scan(&newest); err != nil {
-			t.Fatal(err)
-		}
-
-		for n, event := range []string{"INSERT ON t", "UPDATE ON " + ckpt.DefaultTable} {
-			harness.MariaDBExec(t, conn, fmt.Sprintf(`CREATE TRIGGER trouble%d BEFORE %s FOR EACH ROW
-				IF connection_id() <= %d THEN SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1290; END IF`, n, event, newest))
-		}
-
-		return func() {}
-	}}}
 }
 
 // Hazard: only the server enforces statement_timeout, and a frozen one keeps its connections alive.

@@ -1,3 +1,5 @@
+//go:build servers
+
 package etcd
 
 import (
@@ -15,8 +17,6 @@ import (
 	"github.com/mqbridge/mqb/lease/leasetest"
 	"github.com/mqbridge/mqb/test/harness"
 )
-
-func TestMain(m *testing.M) { harness.Main(m) }
 
 // testHistory is small so that a slow watcher overflows quickly.
 const testHistory = 4_000

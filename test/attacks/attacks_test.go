@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package attacks starts a node with default settings, and attacks it as another user of the same
 // machine.
 package attacks

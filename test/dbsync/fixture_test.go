@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package dbsync tests whole syncs between real databases.
 package dbsync
 

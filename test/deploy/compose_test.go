@@ -1,3 +1,5 @@
+//go:build servers && soak
+
 package deploy
 
 import (

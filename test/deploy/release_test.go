@@ -1,3 +1,5 @@
+//go:build servers && soak
+
 package deploy
 
 import (
@@ -182,13 +184,5 @@ func runFirstCommands(t *testing.T, shell func(script string) (string, error)) {
 	must(t, err)
 	if timings.ReplaceAllString(progress.ReplaceAllString(got, ""), "") != timings.ReplaceAllString(want, "") {
 		t.Errorf("the commands printed\n%s\nbut the README says\n%s", got, want)
-	}
-}
-
-// go install PACKAGE@VERSION refuses a module with these directives.
-func TestModuleAllowsGoInstall(t *testing.T) {
-	t.Parallel()
-	if found := regexp.MustCompile(`(?m)^(replace|exclude)\b.*`).FindString(readFile(t, projectRoot(t), "go.mod")); found != "" {
-		t.Errorf("go.mod has %q", found)
 	}
 }

@@ -1,3 +1,5 @@
+//go:build servers
+
 package e2e
 
 import (
@@ -19,20 +21,6 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// table is an empty table of a new database, with the column id.
-type table struct {
-	output string // of a route
-	// count returns the number of rows, and that of different ids.
-	count func() (rows, ids int)
-}
-
-func newTable(url string, value func(query string) int) table {
-	return table{
-		fmt.Sprintf("sqlx: {url: %q, table: t, columns: auto, auto_create_table: true}", url),
-		func() (int, int) { return value("SELECT count(*) FROM t"), value("SELECT count(DISTINCT id) FROM t") },
-	}
-}
-
 func postgresTable(t *testing.T, server *harness.PostgresServer) table {
 	t.Helper()
 	db := server.NewDatabase(t)
@@ -45,13 +33,6 @@ func mariadbTable(t *testing.T, server *harness.MariaDBServer) table {
 	name := server.NewDatabase(t)
 	harness.MariaDBExec(t, server.Connect(t, name), "CREATE TABLE t (id int)")
 	return newTable(server.URL(name), func(query string) int { return harness.MariaDBValue[int](t, server.Connect(t, name), query) })
-}
-
-// sqliteTable leaves it to the route to create the table.
-func sqliteTable(t *testing.T) table {
-	t.Helper()
-	file := filepath.Join(t.TempDir(), "t.db")
-	return newTable("sqlite://"+file+"?mode=rwc", func(query string) int { return harness.SQLiteValue[int](t, file, query) })
 }
 
 func mongoTable(t *testing.T, server *harness.MongoServer) table {

@@ -1,3 +1,5 @@
+//go:build servers && soak
+
 package e2e
 
 import (

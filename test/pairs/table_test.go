@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package pairs proves the claims above at-least-once. For each pair of an input and an output, real
 // nodes move records between real servers while the owner of the route is frozen and killed.
 package pairs

@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package rows_test shows that a row arrives as it left, for each pair of database input and output.
 //
 // Values are written with the literals of the source, and both tables are read back with plain drivers. So the

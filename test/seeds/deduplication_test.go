@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
-	"github.com/mqbridge/mqb/test/harness"
 )
 
 // repeatedOrders has the order A-1 twice.
@@ -56,16 +55,4 @@ func TestDeduplicationBeforeTheIDIsRefused(t *testing.T) {
 	}
 
 	expect(t, "handled orders", r.lines("handled.jsonl"), "")
-}
-
-func TestDeduplicationInMongoDBSkipsOrdersThatAreSentAgain(t *testing.T) {
-	server := harness.Mongo(t)
-	r, send := newKafkaRoute(t, "deduplicate-in-mongodb.yaml", "deduplicate-in-mongodb", "MONGODB=mongodb://"+server.Addr)
-	send(repeatedOrders...)
-	r.crash()
-	send(repeatedOrders...)
-	r.run()
-	send(repeatedOrders...)
-	r.run()
-	expect(t, "handled orders", r.lines("handled.jsonl"), distinctOrders)
 }

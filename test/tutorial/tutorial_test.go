@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package tutorial checks the manual. It runs the commands of the README and of docs/tutorial.md
 // on real servers, and validates the routes of all pages.
 package tutorial
@@ -21,13 +23,8 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-func TestMain(m *testing.M) { harness.Main(m) }
-
 // rewrite updates the page: go test -tags servers ./test/tutorial -rewrite.
 var rewrite = flag.Bool("rewrite", false, "write the answers into docs/tutorial.md")
-
-// root is the directory of the project.
-const root = "../../"
 
 // Comments on the page that control the test.
 var (

@@ -41,21 +41,3 @@ func TestURLErrorsShowNoPassword(t *testing.T) {
 		t.Errorf("the error does not name the wrong option: %v", err)
 	}
 }
-
-func TestServerAloneIsNotReplicated(t *testing.T) {
-	server := harness.StartStandaloneMongo(t)
-	c, err := mongodb.Parse(server.URL("db"), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	client, err := c.Connect()
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	defer func() { _ = client.Disconnect(t.Context()) }()
-	if replicated, err := mongodb.IsReplicated(t.Context(), client); err != nil || replicated {
-		t.Fatalf("%v, %v", replicated, err)
-	}
-}

@@ -1,3 +1,5 @@
+//go:build servers
+
 package clickhouse
 
 import (
@@ -9,8 +11,6 @@ import (
 	"github.com/mqbridge/mqb/internal/replica/targettest"
 	"github.com/mqbridge/mqb/test/harness"
 )
-
-func TestMain(m *testing.M) { harness.Main(m) }
 
 var databases atomic.Int64
 

@@ -1,3 +1,5 @@
+//go:build servers
+
 package sqltarget
 
 import (
@@ -14,10 +16,6 @@ import (
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/harness"
 )
-
-func onMySQL(t *testing.T, test func(f *fixture)) {
-	onServers(t, func(t *testing.T, server *harness.MySQLAccess) { test(newMySQLFixture(t, server)) })
-}
 
 func (f *fixture) definition(name string) string {
 	return must(f.session.(*mysqlSession).showCreate(f.ctx, &table{quoted: name}))(f)

@@ -38,14 +38,6 @@ func must[T any](value T, err error) func(testing.TB) T {
 	}
 }
 
-func TestMySQLKeepsTheContract(t *testing.T) {
-	onServers(t, func(t *testing.T, server *harness.MySQLAccess) {
-		targettest.Run(t, func(t *testing.T) replica.Target {
-			return must(NewMySQL(replica.Options{URL: server.UserURL(t, server.NewDatabase(t), ordinaryRights), Sync: "test"}))(t)
-		})
-	})
-}
-
 func TestSQLiteKeepsTheContract(t *testing.T) {
 	t.Parallel()
 	targettest.Run(t, func(t *testing.T) replica.Target {

@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package storm tests the promise of a sync on three real nodes: whatever is killed or frozen, a reader of the
 // target sees only states that the source had at one commit.
 package storm

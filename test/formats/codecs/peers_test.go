@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package codecs_test compares Avro with fastavro, and Protobuf with Python's protobuf, on random schemas.
 package codecs_test
 

@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package lake runs mqbctl into folders of parts, and reads them with DuckDB and pyarrow.
 package lake
 

@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package parquetread_test reads Parquet files that pyarrow and DuckDB have written.
 package parquetread_test
 

@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package parquetwrite_test has pyarrow and DuckDB read our Parquet files.
 package parquetwrite_test
 
