@@ -273,7 +273,7 @@ func (n *Node) stopHard(ctx context.Context, runner Runner) {
 
 // clusterUID returns the cluster's random id. The first node of a cluster creates it.
 // It retries until ctx ends, because the coordinator may start later. It refuses a cluster of a
-// newer format.
+// newer format, and prepares one of an earlier release.
 func (n *Node) clusterUID(ctx context.Context) (string, error) {
 	return backoff.Retry(ctx, func() (string, error) {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -281,6 +281,10 @@ func (n *Node) clusterUID(ctx context.Context) (string, error) {
 		err := n.keys.CheckFormat(ctx, n.cfg.Coordinator)
 		if errors.As(err, new(*version.TooNewError)) {
 			return "", backoff.Permanent(err)
+		}
+
+		if err == nil {
+			err = n.keys.SettleDefaults(ctx, n.cfg.Coordinator)
 		}
 
 		key := n.keys.ClusterUID()

@@ -79,13 +79,13 @@ func (s *specCache) decodeRoute(name string, row row[lease.Route]) decodedRoute 
 		return known
 	}
 
-	if known.spec, known.err = route.DecodeRoute(name, row.value.Spec, s.types); known.err == nil {
+	if known.spec, known.err = route.DecodeStored(name, row.value.Spec, s.types, row.value.HasFirstDefaults()); known.err == nil {
 		known.spec.BindOutbox(row.value.UID)
 		known.placement = placementOf(known.spec, s.types)
 	}
 
 	for generation, text := range row.value.Older {
-		if old, err := route.DecodeRoute(name, text, s.types); err == nil {
+		if old, err := route.DecodeStored(name, text, s.types, row.value.HasFirstDefaults()); err == nil {
 			old.BindOutbox(row.value.UID)
 			known.older[generation] = old
 		}

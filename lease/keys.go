@@ -105,8 +105,10 @@ func (k Keys) Claimed(routeUID, p, leg string) string {
 
 // ClaimedBy is the prefix of a route's Claimed marks.
 func (k Keys) ClaimedBy(routeUID string) string {
-	return k.prefix + "claimed/" + escapeName(routeUID) + "/"
+	return k.allClaimed() + escapeName(routeUID) + "/"
 }
+
+func (k Keys) allClaimed() string { return k.prefix + "claimed/" }
 
 // Statuses is the prefix of Status.
 func (k Keys) Statuses() string { return k.prefix + "status/" }
@@ -201,7 +203,7 @@ type Pin struct {
 // name in the routes map).
 type Route struct {
 	// Format is the RouteFormat of Spec and Older, and IDFormat the message.IDFormat of the route's
-	// messages. Both are set when the route is created, and a change keeps them. 0 means 1.
+	// messages. Both are set when the route is created, and a change keeps them. 0 means 1, but see HasFirstDefaults.
 	Format   int `json:"format,omitempty"`
 	IDFormat int `json:"id_format,omitempty"`
 

@@ -56,12 +56,12 @@ func Decode(file string, data []byte, types Types, opts Options) (*File, error) 
 // DecodeRoute decodes the result of Spec.Normalized. Its variables are already
 // resolved.
 func DecodeRoute(name string, text string, types Types) (*Spec, error) {
-	return decodeStored(name, text, types, nil)
+	return decodeStored(name, text, types, nil, false)
 }
 
 // decodeStored is DecodeRoute with the values of secrets, or nil for placeholders.
-func decodeStored(name, text string, types Types, secrets map[secretReference]string) (*Spec, error) {
-	d := &decoder{types: types, file: "route " + name, access: accessOf(types), secretValues: secrets}
+func decodeStored(name, text string, types Types, secrets map[secretReference]string, hasFirstDefaults bool) (*Spec, error) {
+	d := &decoder{types: types, file: "route " + name, access: accessOf(types), secretValues: secrets, hasFirstDefaults: hasFirstDefaults}
 	if root := d.parseYAML([]byte(text)); root != nil {
 		d.decodeRoute(writtenName(name, root), root)
 	}
@@ -99,6 +99,11 @@ type decoder struct {
 	// secrets are the references of the route being decoded. secretValues is nil if they aren't read.
 	secrets      []secretReference
 	secretValues map[secretReference]string
+	// hasFirstDefaults: the route keeps the defaults of the first release. keptDefaults are those that apply.
+	hasFirstDefaults bool
+	keptDefaults     []string
+	// dlqDepth counts the dlqs that are being decoded.
+	dlqDepth int
 }
 
 func (d *decoder) fail(n *node, field, msg, hint string) {
@@ -314,7 +319,7 @@ func (d *decoder) decodeRoute(name string, n *node) {
 	}
 
 	n.entries = append(sides, n.entries...)
-	spec.source = n
+	spec.source, spec.keptDefaults = n, d.keptDefaults
 	if len(d.errs) == before {
 		d.checkSecretsFilled(n, "")
 	}

@@ -260,6 +260,11 @@ func (d *decoder) decodeConfig(e *entry, config any, side Side, path string, res
 		d.parseStructured(e.value)
 	}
 
+	if _, isDLQ := config.(DeadLetterer); isDLQ {
+		d.dlqDepth++
+		defer func() { d.dlqDepth-- }()
+	}
+
 	wrapper, wraps := config.(InputWrapper)
 	switch {
 	case wraps:
@@ -319,6 +324,10 @@ func (d *decoder) decodeConfig(e *entry, config any, side Side, path string, res
 		if err := val.Validate(); err != nil {
 			d.configError(e, path, err)
 		}
+	}
+
+	if len(d.errs) == before {
+		d.keepFirstDefaults(config, e.value, side, path)
 	}
 
 	if r, ok := config.(remarker); ok && len(d.errs) == before {

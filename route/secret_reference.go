@@ -194,7 +194,7 @@ func (s *Spec) WithSecrets() (*Spec, error) {
 		return nil, err
 	}
 
-	spec, err := decodeStored(s.Name, s.Normalized(), s.secrets.types, values)
+	spec, err := decodeStored(s.Name, s.Normalized(), s.secrets.types, values, len(s.keptDefaults) > 0)
 	if err != nil {
 		return nil, errors.New(s.MaskText("a secret has an invalid value: "+err.Error(), secretsOf(values)...))
 	}

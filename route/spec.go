@@ -57,6 +57,8 @@ type Spec struct {
 	hasLocalStore bool
 	// inputCapabilities are those of Input.
 	inputCapabilities SourceCapabilities
+	// keptDefaults is the result of KeptDefaults.
+	keptDefaults []string
 	// secrets is nil if the route refers to none.
 	secrets *secretReferences
 	// source is the route as it was decoded, for Normalized and Masked.

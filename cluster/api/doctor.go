@@ -185,11 +185,12 @@ const (
 	checkStore       = "checkpoint-store"
 	checkRoute       = "route"
 	checkSlot        = "slot"
+	checkDefaults    = "defaults"
 )
 
 var checkOrder = []string{
 	checkQuorum, checkCoordinator, checkSize, checkAlarm, checkCompaction, checkWrite, checkScheduler, checkNode, checkAddress,
-	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkRoutesFile, checkRoute, checkSlot,
+	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkRoutesFile, checkRoute, checkSlot, checkDefaults,
 }
 
 // checkMembers checks the quorum of the embedded raft.

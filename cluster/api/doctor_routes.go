@@ -27,7 +27,7 @@ func (s *Server) checkRoutes(ctx context.Context) []Check {
 	}
 
 	leases := snap.Leases(about)
-	return append(routeChecks(leases, slices.Sorted(maps.Keys(snap.Routes)), time.Now()), slotChecks(leases, about)...)
+	return slices.Concat(routeChecks(leases, slices.Sorted(maps.Keys(snap.Routes)), time.Now()), slotChecks(leases, about), s.checkKeptDefaults(snap.Routes))
 }
 
 // slotBound is the size of a source's unread log at which the doctor warns.

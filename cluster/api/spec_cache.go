@@ -19,8 +19,9 @@ type aboutCache struct {
 }
 
 type aboutEntry struct {
-	spec  string
-	about About
+	spec   string
+	format int
+	about  About
 }
 
 func (c *aboutCache) describeRoutes(cat *catalog.Catalog, routes map[string]lease.Route) map[string]About {
@@ -35,8 +36,8 @@ func (c *aboutCache) describeRoutes(cat *catalog.Catalog, routes map[string]leas
 		}
 
 		e, ok := c.entries[name]
-		if !ok || e.spec != r.Spec {
-			e = aboutEntry{spec: r.Spec, about: describeRoute(cat, name, r.Spec)}
+		if !ok || e.spec != r.Spec || e.format != r.Format {
+			e = aboutEntry{spec: r.Spec, format: r.Format, about: describeRoute(cat, catalog.Entry{Name: name, Route: r})}
 		}
 
 		known[name], out[name] = e, e.about
@@ -46,12 +47,13 @@ func (c *aboutCache) describeRoutes(cat *catalog.Catalog, routes map[string]leas
 	return out
 }
 
-func describeRoute(cat *catalog.Catalog, name, text string) About {
-	spec, inferred, err := cat.Describe(name, text)
+func describeRoute(cat *catalog.Catalog, entry catalog.Entry) About {
+	explained, err := cat.ExplainStored(entry)
 	if err != nil {
 		return About{Enabled: true, Error: err.Error()}
 	}
 
+	spec, inferred := explained.Spec, explained.Inference
 	return About{
 		Enabled: spec.Enabled, Input: spec.Input.Type, Output: spec.Output.Type,
 		Guarantee: string(inferred.Guarantee), LagInBytes: cat.LagInBytes(spec), HoldsLog: cat.HoldsLog(spec),

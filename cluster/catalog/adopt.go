@@ -285,7 +285,7 @@ func (c *Catalog) moveStore(ctx context.Context, entry Entry, def definition, op
 		return nil, &Refusal{Route: entry.Name, Reason: def.Spec.Output.Type + " stores its position in its own transaction", Hint: "its positions cannot be moved"}
 	}
 
-	spec, err := c.decodeStored(entry.Name, withKey(def.YAML, "checkpoint_store", strconv.Quote(opts.Store)))
+	spec, err := c.decodeStored(entry, withKey(def.YAML, "checkpoint_store", strconv.Quote(opts.Store)))
 	if err != nil {
 		return nil, err
 	}

@@ -137,7 +137,7 @@ func (c *Catalog) Apply(ctx context.Context, file []byte, opts ApplyOptions) ([]
 	defs = slices.DeleteFunc(defs, func(def definition) bool { return def.Spec.IsDrainer() }) // their intakes store them
 	for i, def := range defs {
 		if opts.ExitOnEmpty != nil && opts.ExitOnEmpty(def.Spec) {
-			if defs[i], err = c.decodeStored(def.Spec.Name, withKey(def.YAML, "exit_on_empty", "true")); err != nil {
+			if defs[i], err = c.decodeNew(def.Spec.Name, withKey(def.YAML, "exit_on_empty", "true")); err != nil {
 				return nil, err
 			}
 		}
@@ -173,7 +173,7 @@ func applyEach(ctx context.Context, defs []definition, apply func(i int) (Result
 				res = Result{Route: def.Spec.Name, Outcome: Refused, Err: asOutOfTime(ctx, def.Spec.Name, err), Diff: res.Diff, Weaker: res.Weaker}
 			}
 
-			res.Guarantee = def.inferred.Guarantee
+			res.Guarantee = cmp.Or(res.Guarantee, def.inferred.Guarantee)
 			out[i] = res
 			return nil
 		})
@@ -197,8 +197,12 @@ func asOutOfTime(ctx context.Context, name string, err error) error {
 }
 
 func (c *Catalog) applyOne(ctx context.Context, def definition, holders sessionHolders, opts ApplyOptions) (res Result, err error) {
-	entry, err := c.findRoute(ctx, def.Spec.Name)
+	entry, err := c.findSettled(ctx, def.Spec.Name)
 	if err != nil {
+		return Result{}, err
+	}
+
+	if def, err = c.withKeptDefaults(entry, def); err != nil {
 		return Result{}, err
 	}
 
@@ -208,6 +212,7 @@ func (c *Catalog) applyOne(ctx context.Context, def definition, holders sessionH
 		res, err = c.storeRoute(ctx, entry, def, holders, opts)
 	}
 
+	res.Guarantee = def.inferred.Guarantee
 	if res.Outcome != Unchanged {
 		c.describeChange(&res, entry, def)
 	}
@@ -320,7 +325,7 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 	next.Older = nil
 	res = Result{Route: entry.Name, Outcome: Changed, Generation: next.Generation, Position: "resumes at its position"}
 
-	old, err := c.decodeStored(entry.Name, entry.Route.Spec)
+	old, err := c.decodeStored(entry, entry.Route.Spec)
 	if err != nil {
 		// It was written by a newer version of mqb.
 		res.Changes = []string{"the old spec cannot be read"}

@@ -9,7 +9,6 @@ import (
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/kv"
-	"github.com/mqbridge/mqb/route"
 )
 
 // maxAtomicOps is the default of etcd's --max-txn-ops. It applies to all coordinators, so that they accept the same files.
@@ -146,7 +145,7 @@ func (c *Catalog) planDrainer(ctx context.Context, stored *Entry, intake definit
 	case err != nil:
 		return err
 	case entry == nil:
-		_, err = c.putRoute(ctx, Entry{Name: name}, c.newRoute(ctx, route.DrainerUID(stored.Route.UID, randomID()), intake.YAML), opts)
+		_, err = c.putRoute(ctx, Entry{Name: name}, c.newDrainer(ctx, stored.Route, intake.YAML), opts)
 		return err
 	case old == nil || old.Outbox.ID != stored.Route.UID:
 		return refuseAtomicOutbox(intake.Spec.Name)
@@ -154,7 +153,7 @@ func (c *Catalog) planDrainer(ctx context.Context, stored *Entry, intake definit
 		return nil
 	}
 
-	def, err := c.decodeStored(name, intake.YAML)
+	def, err := c.decodeStored(*entry, intake.YAML)
 	if err != nil {
 		return err
 	}

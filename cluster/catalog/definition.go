@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -86,18 +87,23 @@ func (c *Catalog) getDefinition(ctx context.Context, name string) (Entry, defini
 		return entry, definition{}, err
 	}
 
-	def, err := c.decodeStored(name, entry.Route.Spec)
+	def, err := c.decodeStored(entry, entry.Route.Spec)
 	return entry, def, err
 }
 
-// decodeStored decodes the spec of a stored route.
-func (c *Catalog) decodeStored(name, text string) (definition, error) {
-	spec, err := route.DecodeRoute(name, text, c.cfg.Registry)
+// decodeStored decodes a spec of a stored route, with the defaults that the route keeps.
+func (c *Catalog) decodeStored(entry Entry, text string) (definition, error) {
+	spec, err := route.DecodeStored(entry.Name, text, c.cfg.Registry, entry.Route.HasFirstDefaults())
 	if err != nil {
-		return definition{}, fmt.Errorf("stored spec of route %s: %w", name, AsInvalid(err))
+		return definition{}, fmt.Errorf("stored spec of route %s: %w", entry.Name, AsInvalid(err))
 	}
 
 	return newDefinition(c.cfg.Registry, spec), nil
+}
+
+// decodeNew decodes a normalized spec as that of a new route.
+func (c *Catalog) decodeNew(name, text string) (definition, error) {
+	return c.decodeStored(Entry{Name: name, Route: lease.Route{Format: lease.RouteFormat}}, text)
 }
 
 // withKey sets a key of a normalized spec.

@@ -29,9 +29,9 @@ func Explain(registry *connectors.Registry, file []byte, name string, env route.
 	return out, warnings, nil
 }
 
-// Describe decodes a stored spec and infers its guarantee.
+// Describe decodes a stored spec with the current defaults, and infers its guarantee. See also ExplainStored.
 func (c *Catalog) Describe(name, text string) (*route.Spec, route.Inference, error) {
-	def, err := c.decodeStored(name, text)
+	def, err := c.decodeNew(name, text)
 	return def.Spec, def.inferred, err
 }
 

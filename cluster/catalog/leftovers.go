@@ -278,7 +278,7 @@ func (c *Catalog) inspectEnded(ctx context.Context, name string) (*inventory, er
 	}
 
 	names := []string{name}
-	def, err := c.decodeStored(name, entry.Route.Spec)
+	def, err := c.decodeStored(entry, entry.Route.Spec)
 	if err != nil {
 		ended.problem = err.Error()
 	} else if !def.Spec.IsDrainer() {
@@ -392,7 +392,7 @@ func (c *Catalog) inspectOthers(ctx context.Context, ended *inventory) (others i
 			continue
 		}
 
-		def, err := c.decodeStored(entry.Name, entry.Route.Spec)
+		def, err := c.decodeStored(entry, entry.Route.Spec)
 		other := &inventory{entry: entry}
 		if err != nil {
 			other.problem = err.Error()

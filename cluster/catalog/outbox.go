@@ -35,7 +35,7 @@ func (c *Catalog) storedOutboxSpec(entry *Entry) *route.Spec {
 		return nil
 	}
 
-	def, err := c.decodeStored(entry.Name, entry.Route.Spec)
+	def, err := c.decodeStored(*entry, entry.Route.Spec)
 	if err != nil || def.Spec.Outbox == nil {
 		return nil
 	}
@@ -169,7 +169,7 @@ func (c *Catalog) applyDrainer(ctx context.Context, intake definition) error {
 		isDone := false
 		switch old := c.storedOutboxSpec(entry); {
 		case entry == nil:
-			isDone, _, err = c.writeRoute(ctx, name, 0, c.newRoute(ctx, route.DrainerUID(owner.Route.UID, randomID()), owner.Route.Spec))
+			isDone, _, err = c.writeRoute(ctx, name, 0, c.newDrainer(ctx, owner.Route, owner.Route.Spec))
 		case old != nil && old.Outbox.ID != owner.Route.UID: // left by a route that is deleted
 			err = c.deleteRoutes(ctx, name)
 		case entry.Route.Spec == owner.Route.Spec:
@@ -186,10 +186,17 @@ func (c *Catalog) applyDrainer(ctx context.Context, intake definition) error {
 	return fmt.Errorf("apply route %s: %w", name, ErrContended)
 }
 
+// newDrainer returns the first generation of a drainer. It has the defaults of its intake.
+func (c *Catalog) newDrainer(ctx context.Context, intake lease.Route, spec string) lease.Route {
+	drainer := c.newRoute(ctx, route.DrainerUID(intake.UID, randomID()), spec)
+	drainer.Format = intake.Format
+	return drainer
+}
+
 // changeDrainer keeps the series if it can, since an output may use it to drop repeats. A drainer has no
 // position to lose: a new series sends only the messages that wait.
 func (c *Catalog) changeDrainer(ctx context.Context, entry Entry, text string) (ok bool, err error) {
-	def, err := c.decodeStored(entry.Name, text)
+	def, err := c.decodeStored(entry, text)
 	if err != nil {
 		return false, err
 	}

@@ -26,7 +26,7 @@ func (c *Catalog) Probe(ctx context.Context, entry Entry) (store string, err err
 		return "", err
 	}
 
-	def, err := c.decodeStored(entry.Name, entry.Route.Spec)
+	def, err := c.decodeStored(entry, entry.Route.Spec)
 	if err != nil {
 		return "", err
 	}

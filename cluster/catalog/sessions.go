@@ -40,7 +40,7 @@ func (c *Catalog) findSessionHolders(ctx context.Context, defs ...definition) (s
 		}
 
 		// A route that this node can't read must not block all others.
-		if stored, err := c.decodeStored(entry.Name, entry.Route.Spec); err == nil {
+		if stored, err := c.decodeStored(entry, entry.Route.Spec); err == nil {
 			holders.add(stored)
 		}
 	}

@@ -125,7 +125,7 @@ func (c *Catalog) Versions(ctx context.Context, name string) ([]Version, error) 
 	var previous *route.Spec
 	for i, version := range stored {
 		versions[i].Change = version.Change
-		def, err := c.decodeStored(name, version.Spec)
+		def, err := c.decodeStored(entry, version.Spec)
 		if err == nil {
 			versions[i].Spec, versions[i].Guarantee = def.Spec.Masked(), def.inferred.Guarantee
 		}
@@ -190,7 +190,7 @@ func (c *Catalog) describeChange(res *Result, entry *Entry, def definition) {
 		return
 	}
 
-	if old, err := c.decodeStored(entry.Name, entry.Route.Spec); err == nil {
+	if old, err := c.decodeStored(*entry, entry.Route.Spec); err == nil {
 		res.Diff, res.Weaker = route.Diff(old.Spec, def.Spec), weakerGuarantees(old.inferred, def.inferred)
 	}
 }

@@ -79,7 +79,7 @@ func (l *localRun) applyRoutes(ctx context.Context, cat *catalog.Catalog, list [
 		}
 	}
 
-	return nil
+	return l.useKeptDefaults(ctx, cat, list)
 }
 
 // applyFile applies the file. A change that makes a position meaningless is refused. But if

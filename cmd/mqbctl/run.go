@@ -156,7 +156,7 @@ func (c *cli) runJob(ctx context.Context, j job) (moved bool, err error) {
 	c.warn(warnings)
 	l := &localRun{
 		cli: c, job: j, log: log, level: level, started: started, follow: j.options.follow, screen: scr,
-		expected: map[string][]string{}, rollAges: rollAgesOf(j.registry, list),
+		expected: map[string][]string{},
 	}
 	node, err := l.openNode(ctx, int64(budget))
 	if err != nil {
@@ -170,6 +170,7 @@ func (c *cli) runJob(ctx context.Context, j job) (moved bool, err error) {
 		return false, err
 	}
 
+	l.rollAges = rollAgesOf(j.registry, list)
 	if j.onApplied != nil {
 		if err := j.onApplied(); err != nil {
 			return false, err

@@ -39,6 +39,9 @@ type Config struct {
 	WaitForAsync   bool              `yaml:"wait_for_async_insert" default:"true" doc:"Output, with async_insert: wait until the server has written the rows. Without it, a crash of the server loses rows, and bad rows aren't reported."`
 	ConnectTimeout time.Duration     `yaml:"connect_timeout_ms" default:"10000" min:"1ms" doc:"Timeout of one attempt to connect."`
 	RequestTimeout time.Duration     `yaml:"request_timeout_ms" min:"1ms" doc:"Timeout of one request. The default is 5 minutes for outputs, and an hour for inputs."`
+
+	// waitsForever: requests have no timeout, as in the first release.
+	waitsForever bool
 }
 
 // Summary implements route.Summarizer.

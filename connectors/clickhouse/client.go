@@ -53,6 +53,10 @@ func newClient(c *Config, spec *route.Spec, timeout time.Duration) (*client, err
 		return fail(err)
 	}
 
+	if c.waitsForever {
+		timeout = 0
+	}
+
 	connections.DisableCompression = c.Compression == "none" // net/http decompresses the answers
 	return &client{config: c, spec: spec, Client: clickhouse.Client{
 		Transport: connections.Transport, Address: target.String(), User: user, Password: password, Database: c.Database,

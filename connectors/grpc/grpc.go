@@ -57,6 +57,9 @@ type Config struct {
 	given []string
 	// hasEmptyToken: bearer_token is written without a value. lostToken: a variable should have given one.
 	hasEmptyToken, lostToken bool
+
+	// waitsForever: requests have no timeout, as in the first release.
+	waitsForever bool
 }
 
 // Summary implements route.Summarizer.
@@ -270,7 +273,13 @@ func (c *Config) requestTimeout() time.Duration { return cmp.Or(c.RequestTimeout
 
 // callTimeout returns the longest time for a call that isn't an endless stream. The default is above that of
 // a server, so that its answer arrives first.
-func (c *Config) callTimeout() time.Duration { return cmp.Or(c.requestTimeout(), 2*answerTimeout) }
+func (c *Config) callTimeout() time.Duration {
+	if c.waitsForever {
+		return 0
+	}
+
+	return cmp.Or(c.requestTimeout(), 2*answerTimeout)
+}
 
 // Type is the endpoint type.
 func Type() connectors.Type {

@@ -57,6 +57,9 @@ type Config struct {
 	isLookup bool
 	// given are the keys that the route has set.
 	given []string
+
+	// blamesRecords: a doubtful status counts against its record, as in the first release.
+	blamesRecords bool
 }
 
 // Summary implements route.Summarizer.

@@ -46,7 +46,7 @@ func (w *writer) statusError(req *http.Request, response *http.Response) error {
 	switch {
 	case class == connectors.ClassConnection || isTemporary:
 		return connectors.Unavailable(err, pause)
-	case isDoubtful:
+	case isDoubtful && !w.config.blamesRecords:
 		return batches.Doubtful(err)
 	}
 

@@ -262,9 +262,24 @@ func (a *applier) insert(ctx context.Context, rows []int) (err error) {
 func (a *applier) withoutExisting(ctx context.Context, rows []int) ([]int, error) {
 	ids := lists.Map(rows, func(row int) bson.RawValue { return idOf(a.docs.at(row)) })
 
+	known, err := findExisting(ctx, a.coll, ids)
+	if err != nil {
+		return nil, err
+	}
+
+	return slices.DeleteFunc(slices.Clone(rows), func(row int) bool {
+		id := comparableID(idOf(a.docs.at(row)))
+		exists := known[id]
+		known[id] = true
+		return exists
+	}), nil
+}
+
+// findExisting returns those of ids that a collection has, by their comparableID.
+func findExisting(ctx context.Context, coll *mongo.Collection, ids []bson.RawValue) (map[string]bool, error) {
 	known := map[string]bool{}
 	for chunk := range slices.Chunk(ids, 10_000) {
-		cursor, err := a.coll.Find(ctx, bson.D{{Key: "_id", Value: bson.D{{Key: "$in", Value: chunk}}}}, options.Find().SetProjection(bson.D{{Key: "_id", Value: 1}}))
+		cursor, err := coll.Find(ctx, bson.D{{Key: "_id", Value: bson.D{{Key: "$in", Value: chunk}}}}, options.Find().SetProjection(bson.D{{Key: "_id", Value: 1}}))
 		if err != nil {
 			return nil, err
 		}
@@ -278,12 +293,7 @@ func (a *applier) withoutExisting(ctx context.Context, rows []int) ([]int, error
 		}
 	}
 
-	return slices.DeleteFunc(slices.Clone(rows), func(row int) bool {
-		id := comparableID(idOf(a.docs.at(row)))
-		exists := known[id]
-		known[id] = true
-		return exists
-	}), nil
+	return known, nil
 }
 
 // comparableID returns the same text for equal ids. The server compares numbers by value. If

@@ -2,6 +2,8 @@ package mongodb
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -11,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
+	"go.mongodb.org/mongo-driver/v2/mongo"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
@@ -70,6 +73,8 @@ type encoder struct {
 	id, own element
 	name    []byte
 	now     int64
+	// rounded has the field of each rounded value. Only the last encoding of a batch counts.
+	rounded []string
 }
 
 // encoding is what the encoders of one writer share. It is immutable.
@@ -86,12 +91,14 @@ type encoding struct {
 	identity   message.Identity
 	// warnOfLog reports that updates and deletes become new documents. It is nil if that is certainly wanted.
 	warnOfLog func()
+	// ids is nil if an _id has only one spelling.
+	ids *collectionIDs
 
 	exactFields   []string // see findExactFields
 	reportRounded func(field string)
 }
 
-func newEncoder(c *Config, claim connectors.Claim) (*encoder, error) {
+func newEncoder(c *Config, coll *mongo.Collection, claim connectors.Claim) (*encoder, error) {
 	e := &encoder{encoding: &encoding{config: c, identity: claim.Identity(), isLetters: claim.Leg == connectors.LegDeadLetters}}
 	if e.isLetters {
 		e.config = &Config{Format: c.Format}
@@ -114,6 +121,16 @@ func newEncoder(c *Config, claim connectors.Claim) (*encoder, error) {
 		})
 	}
 
+	if c.onlyInserts {
+		e.warnOfLog = sync.OnceFunc(func() {
+			claim.Log.Warn("the output changes no existing document, as in release ec8e20a", "hint", "to apply updates and deletes, set on_delete: delete")
+		})
+	}
+
+	if c.Format == formatRaw && !c.hasIDTemplate() {
+		e.ids = &collectionIDs{coll: coll, log: claim.Log}
+	}
+
 	var err error
 	if c.hasIDTemplate() {
 		e.idTemplate, err = route.CompileTemplate(c.IDField)
@@ -126,7 +143,11 @@ func (e *encoder) clone() *encoder {
 	clone := &encoder{encoding: e.encoding}
 	clone.fields.usesColumns = e.config.hasNativeTypes() && !e.isLetters
 	clone.fields.values = typedValues{rounds: e.config.OnInexact == "round", roundsTimes: e.config.OnInexact == "", exactFields: e.exactFields}
-	clone.fields.values.rounded.Report = e.reportRounded
+	if e.reportRounded != nil {
+		clone.fields.values.rounded.Report = func(field string) { clone.rounded = append(clone.rounded, field) }
+	}
+
+	clone.fields.id = idSpeller{collectionIDs: e.ids, field: cmp.Or(e.config.IDField, "_id"), isNative: clone.fields.usesColumns}
 	if e.changes != nil {
 		clone.changes = e.changes.Clone()
 	}
@@ -134,9 +155,30 @@ func (e *encoder) clone() *encoder {
 	return clone
 }
 
-// add appends messages [i, j) of a batch to docs, and calls refuse for those that can't be
-// stored.
-func (e *encoder) add(docs *documents, batch *message.Batch, i, j int, refuse func(i int, err error)) {
+// add appends messages [i, j) of a batch to docs, and returns those that can't be stored. If it has to ask
+// the server how ids are spelled, it encodes the messages again.
+func (e *encoder) add(ctx context.Context, docs *documents, batch *message.Batch, i, j int) (refused connectors.RowsError, err error) {
+	size, rows, id := len(docs.buf), len(docs.rows), &e.fields.id
+	id.usesOther = nil
+	for {
+		id.questions, e.rounded, refused = nil, e.rounded[:0], connectors.RowsError{}
+		e.encode(docs, batch, i, j, func(i int, err error) { refused.Add(i, &connectors.Error{Class: connectors.ClassData, Err: err}) })
+		if len(id.questions) == 0 {
+			for _, field := range e.rounded {
+				e.reportRounded(field)
+			}
+
+			return refused, nil
+		}
+
+		docs.buf, docs.rows = docs.buf[:size], docs.rows[:rows]
+		if err := id.answer(ctx); err != nil {
+			return refused, err
+		}
+	}
+}
+
+func (e *encoder) encode(docs *documents, batch *message.Batch, i, j int, refuse func(i int, err error)) {
 	e.now = time.Now().UnixMilli()
 	docs.rows = slices.Grow(docs.rows, j-i)
 	for ; i < j; i++ {

@@ -57,7 +57,7 @@ func (d *documents) oldFilter(i int) bson.Raw { return d.buf[d.rows[i].filterEnd
 // one more document.
 func (c *Config) changeKey() []string {
 	switch {
-	case c.ReportOutcome || c.answers():
+	case c.ReportOutcome || c.answers() || c.onlyInserts:
 		return nil
 	case c.Key != nil:
 		return *c.Key

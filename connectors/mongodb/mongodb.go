@@ -47,8 +47,11 @@ type Config struct {
 	// Key is a pointer so that Config stays comparable.
 	Key *[]string `yaml:"key" scalar:"true" doc:"Output, with format: raw. One or more top-level fields that identify a document, instead of its _id. The last message of a key wins. A missing unique index on them is created."`
 	changes.ApplySettings
-	ValueTypes string `yaml:"value_types" default:"native" enum:"native|json" doc:"Output, with format: raw: how values of SQL columns are stored. native: as dates, decimals, binary data and so on. json: as the payload spells them, so mostly as strings."`
+	ValueTypes string `yaml:"value_types" default:"native" enum:"native|json" doc:"Output, with format: raw: how values of SQL columns are stored. native: as dates, decimals, binary data and so on. json: as the payload spells them, so mostly as strings. An _id keeps the spelling that the collection has, but the fields of key don't."`
 	OnInexact  string `yaml:"on_inexact" enum:"fail|round" doc:"Output, with format: raw: what to do with a time that has microseconds, or a decimal with more than 34 digits. fail applies on_error to the record. round stores the nearest value. Unset, times outside keys are cut to milliseconds."`
+
+	// onlyInserts: rows and their changes are messages like any other, as in the first release.
+	onlyInserts bool
 }
 
 // hasNativeTypes reports whether the columns of rows decide the BSON types.

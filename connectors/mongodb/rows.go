@@ -18,6 +18,7 @@ type rowFields struct {
 	// usesColumns: SQL columns decide the BSON types.
 	usesColumns bool
 	values      typedValues
+	id          idSpeller
 
 	table    *message.Table // nil unless its columns are used
 	original []byte         // see decoder.noteOriginal
@@ -30,8 +31,10 @@ type rowFields struct {
 // use prepares for the fields of a message.
 func (r *rowFields) use(row message.Row) {
 	r.table, r.original, r.unchanged, r.next = nil, nil, nil, 0
+	r.id.use(row.Table)
 	switch {
 	case row.Table == nil, row.Table.System == "" && (row.Table.Name != "" || len(row.Table.Columns) == 0):
+		r.id.use(nil)
 	case row.Table.System == message.SystemMongoDB:
 		r.original = row.Original()
 		if r.usesColumns && slices.ContainsFunc(row.Table.Columns, isTypedByStep) {
@@ -50,7 +53,7 @@ func isTypedByStep(column message.Column) bool {
 // appendObject is like the function appendObject, for the payload. It leaves out unchanged fields, and
 // the field skipped unless that is "".
 func (r *rowFields) appendObject(dst, payload []byte, depth int, id *element, skipped string) (out []byte, err error) {
-	if r.table == nil && r.original == nil && len(r.unchanged) == 0 && skipped == "" {
+	if r.table == nil && r.id.column == nil && r.original == nil && len(r.unchanged) == 0 && skipped == "" {
 		dst, _, err = appendObject(dst, payload, jsontext.SkipSpace(payload, 0), depth, id)
 		return dst, err
 	}
@@ -93,6 +96,24 @@ func (r *rowFields) isUnchanged(field []byte) bool {
 
 // appendValue appends the value of a top-level field, which raw spells as JSON.
 func (r *rowFields) appendValue(dst, name, raw []byte, depth int) (out []byte, typ bson.Type, err error) {
+	out, typ, err = r.appendOwnSpelling(dst, name, raw, depth)
+	if r.id.column == nil || string(name) != r.id.field {
+		return out, typ, err
+	}
+
+	own := bson.RawValue{Type: typ}
+	if err == nil {
+		own.Value = out[len(dst):]
+	}
+
+	if other, isChosen := r.id.choose(raw, own); isChosen {
+		return append(dst, other.Value...), other.Type, nil
+	}
+
+	return out, typ, err
+}
+
+func (r *rowFields) appendOwnSpelling(dst, name, raw []byte, depth int) (out []byte, typ bson.Type, err error) {
 	if column := r.findColumn(name); column != nil && (r.table.System != message.SystemMongoDB || isTypedByStep(*column)) {
 		r.values.field = column.Name
 		if dst, typ, err = r.values.appendColumn(dst, raw, column, depth); err != nil {

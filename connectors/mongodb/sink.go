@@ -45,7 +45,7 @@ func (s *sink) openWriter(ctx context.Context, coll *mongo.Collection, claim con
 		return nil, err
 	}
 
-	encoder, err := newEncoder(s.config, claim)
+	encoder, err := newEncoder(s.config, coll, claim)
 	if err != nil {
 		return nil, connectors.Permanent(s.wrapError("id_field", err), "")
 	}
@@ -183,10 +183,10 @@ func (w *writer) writeDocuments(ctx context.Context, docs *workspace, batch *mes
 	defer cancel()
 	defer context.AfterFunc(w.life, cancel)()
 
-	var refused connectors.RowsError
-	docs.encoder.add(&docs.documents, batch, i, j, func(i int, err error) {
-		refused.Add(i, w.sink.dataError(err))
-	})
+	refused, err := docs.encoder.add(ctx, &docs.documents, batch, i, j)
+	if err != nil {
+		return nil, w.sink.wrapError("read ids of "+w.coll.Name(), err)
+	}
 
 	hook.At("keyed.before-send")
 	a := applier{sink: w.sink, coll: w.coll, docs: &docs.documents, displaced: &w.displaced, warnOfPart: w.warnOfPart}

@@ -85,7 +85,7 @@ func (p *txPrepared) Open(ctx context.Context, claim connectors.Claim) (connecto
 		return nil, err
 	}
 
-	encoder, err := newEncoder(p.sink.config, claim)
+	encoder, err := newEncoder(p.sink.config, p.coll, claim)
 	if err != nil {
 		return nil, connectors.Permanent(p.sink.wrapError("id_field", err), "")
 	}
@@ -151,10 +151,11 @@ type txn struct {
 
 // Add implements connectors.Txn.
 func (t *txn) Add(batch *message.Batch, i, j int) error {
-	var refused connectors.RowsError
-	t.encoder.add(&t.docs, batch, i, j, func(i int, err error) {
-		refused.Add(i, t.writer.sink.dataError(err))
-	})
+	refused, err := t.encoder.add(t.writer.life, &t.docs, batch, i, j)
+	if err != nil {
+		return t.writer.sink.wrapError("read ids of "+t.writer.coll.Name(), err)
+	}
+
 	return refused.AsError()
 }
 

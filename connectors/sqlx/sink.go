@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -357,6 +358,10 @@ func (s *sink) findTarget(ctx context.Context, conn *pgx.Conn) (*target, error) 
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx %s: %w", s.spec.Name, op, err), "create the table, correct its name, or set auto_create_table")
 	case err != nil:
 		return nil, s.wrapError(op, err)
+	}
+
+	if s.cfg.IdentityColumns == "generate" {
+		table.columns = slices.DeleteFunc(table.columns, func(column tableColumn) bool { return column.isIdentity })
 	}
 
 	x, err := newTarget(table, s.cfg)

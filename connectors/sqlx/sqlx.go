@@ -32,6 +32,7 @@ type Config struct {
 	Key             []string `yaml:"key" scalar:"true" doc:"With columns: auto. One or more columns with a unique index. If a row with the same key exists, it is updated. The last message of a key wins. Changes of a database are applied: a delete deletes, and a changed key moves the row. A record fails if it lacks its key, or collides with another row in a second unique index."`
 	ExtraColumn     string   `yaml:"extra_column" doc:"With columns: auto. A json, jsonb or text column for all fields without a column, as one object. Without it, on_mismatch applies. After a broker, an update replaces the whole object."`
 	OnMismatch      string   `yaml:"on_mismatch" default:"warn" enum:"warn|fail" doc:"With columns: auto. What to do with a field without a column: warn drops the field, logs its name once and counts it (mqb_dropped_fields_total); fail applies on_error to the record."`
+	IdentityColumns string   `yaml:"identity_columns" default:"write" enum:"write|generate" doc:"PostgreSQL with columns: auto. write stores a field in its GENERATED ALWAYS AS IDENTITY column. generate treats it as a field without a column."`
 	AutoCreateTable bool     `yaml:"auto_create_table" default:"false" doc:"Create a missing table. With columns: auto, rows of a database input get their own types, or the closest exact ones in another system. Other fields of the first transaction get bigint, numeric, double precision, boolean, jsonb or text. key becomes the primary key. Without columns, the table is a queue for an input without cursor_column. Defaults, NOT NULL and collations aren't copied. After a broker, create the table yourself if the first message may be an update without its large values."`
 
 	changes.ApplySettings
@@ -54,6 +55,9 @@ type Config struct {
 
 	stmt  *statement // nil with columns: auto
 	table tableName  // "" parts with an insert_query
+
+	// usesServerDateOrder: the server decides how to read 03/04/2026, as in the first release.
+	usesServerDateOrder bool
 }
 
 // reservedKeys are keys of mq-bridge that are not supported yet.

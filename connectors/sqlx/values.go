@@ -50,11 +50,22 @@ func (v fieldValue) isNull() bool { return len(v.raw) == 0 || v.raw[0] == 'n' &&
 // dateOrder matches a DateStyle that says whether the day or the month comes first.
 var dateOrder = regexp.MustCompile(`(?i)datestyle=[^&]*\b(dmy|mdy|ymd|us|german|(non)?euro)`)
 
+// hasDateOrder reports whether the server may decide which of day and month comes first.
+func (c *Config) hasDateOrder() bool {
+	_, parameters, _ := strings.Cut(c.URL, "?")
+	parameters, _ = url.QueryUnescape(parameters)
+
+	return c.usesServerDateOrder || dateOrder.MatchString(parameters)
+}
+
 var systems = [...]message.System{dialectPostgres: message.SystemPostgres, dialectMySQL: message.SystemMySQL, dialectSQLite: message.SystemSQLite}
 
 // checkConversion refuses the settings for values where they would have no effect.
 func (c *Config) checkConversion(side route.Side) (errs []error) {
 	refuse := route.NewRefuser(&errs)
+	refuse(c.IdentityColumns == "generate" && (side == route.Input || c.Columns == "" || c.dialect() != dialectPostgres), "identity_columns",
+		"needs a PostgreSQL output with columns: auto", "remove it")
+
 	decodes := c.Bytes == "hex" || c.Bytes == "base64"
 	refuse(side == route.Input && decodes, "bytes", "is a setting of outputs", "move it to the output")
 	refuse(side == route.Input && c.OnInexact == "round", "on_inexact", "is a setting of outputs", "move it to the output")
@@ -67,10 +78,7 @@ func (c *Config) checkConversion(side route.Side) (errs []error) {
 
 // configure applies the settings of an output. reportRounded may be nil.
 func (e *values) configure(cfg *Config, reportRounded func(column string)) {
-	_, parameters, _ := strings.Cut(cfg.URL, "?")
-	parameters, _ = url.QueryUnescape(parameters)
-
-	e.converter = convert.Converter{Settings: cfg.Settings, Target: systems[cfg.dialect()], HasDateOrder: dateOrder.MatchString(parameters)}
+	e.converter = convert.Converter{Settings: cfg.Settings, Target: systems[cfg.dialect()], HasDateOrder: cfg.hasDateOrder()}
 	e.rounding = e.converter
 	e.rounding.OnInexact = "round"
 	e.converter.Rounded.Report = reportRounded

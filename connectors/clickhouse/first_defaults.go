@@ -1,0 +1,15 @@
+package clickhouse
+
+import "github.com/mqbridge/mqb/route"
+
+// KeepFirstDefaults implements route.FirstDefaultsKeeper.
+func (c *Config) KeepFirstDefaults(first route.FirstDefaults) {
+	if first.Side == route.Output {
+		first.Keep("on_inexact", &c.OnInexact, "round")
+	}
+
+	if c.RequestTimeout == 0 {
+		c.waitsForever = true
+		first.Note("request_timeout_ms", "no limit")
+	}
+}
