@@ -170,7 +170,7 @@ func TestRowsAreStoredWithTheTypesOfTheirColumns(t *testing.T) {
 	batch := batchOf(`{"id":"1.0","at":"2026-01-02T03:04:05.006001Z","computed":"x"}`)
 	batch.DescribeAll(table)
 	for keys, want := range map[string]string{
-		"":                  "",
+		"on_inexact: fail":  "",
 		"on_inexact: round": `{"_id":{"$numberDecimal":"1.0"},"at":{"$date":"2026-01-02T03:04:05.006Z"},"computed":"x"}`,
 		"value_types: json": `{"_id":"1.0","at":"2026-01-02T03:04:05.006001Z","computed":"x"}`,
 	} {

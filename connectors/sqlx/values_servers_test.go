@@ -93,7 +93,7 @@ var binaryExamples = []valueExample{
 	{"timestamptz", `"2024-06-01 12:00:00"`, fromInstant, `2024-06-01 12:00:00+00`},
 	{"timestamptz", `"2024-06-01 12:00:00.5+02"`, fromInstant, `2024-06-01 10:00:00.5+00`},
 	{"timestamptz", `{"$date":"2024-06-01T12:00:00Z"}`, fromDocument, `2024-06-01 12:00:00+00`},
-	{"timestamptz", `"2024-06-01T12:00:00.123456789Z"`, nil, inexact},
+	{"timestamptz", `"2024-06-01T12:00:00.123456789Z"`, nil, `2024-06-01 12:00:00.123457+00`},
 	{"timestamp(0)", `"2024-06-01T12:00:00.5"`, nil, inexact},
 	{"timestamp(0)", `"2024-06-01T12:00:00+02:00"`, nil, "refused: offset"},
 	{"timestamp(0)", `"2024-06-01 12:00:00+02"`, fromInstant, `2024-06-01 10:00:00`},

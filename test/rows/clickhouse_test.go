@@ -130,7 +130,7 @@ func (d *clickHouseDatabase) input(_ *testing.T, _ string, source *table, _ bool
 }
 
 func (d *clickHouseDatabase) output(_ *testing.T, name string, _ *table, _ bool) settings {
-	return settings{"clickhouse": settings{"url": d.url, "table": name}}
+	return settings{"clickhouse": settings{"url": d.url, "table": name, "on_inexact": "fail"}}
 }
 
 var (

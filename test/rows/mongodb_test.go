@@ -192,7 +192,7 @@ func (d *mongoDatabase) input(t *testing.T, _ string, source *table, _ bool) set
 }
 
 func (d *mongoDatabase) output(t *testing.T, name string, source *table, _ bool) settings {
-	output := settings{"database": d.Name(), "collection": name, "format": "raw"}
+	output := settings{"database": d.Name(), "collection": name, "format": "raw", "on_inexact": "fail"}
 	if source.key[0].name == "_id" {
 		output["url"] = d.server.OutputURL(t, d.Database, name)
 	} else {

@@ -185,7 +185,7 @@ func (d *sqlxDatabase) input(_ *testing.T, _ string, source *table, _ bool) sett
 }
 
 func (d *sqlxDatabase) output(_ *testing.T, name string, source *table, createsTable bool) settings {
-	return settings{"sqlx": settings{"url": d.url, "table": name, "columns": "auto", "key": source.keyNames(), "auto_create_table": createsTable}}
+	return settings{"sqlx": settings{"url": d.url, "table": name, "columns": "auto", "key": source.keyNames(), "auto_create_table": createsTable, "on_inexact": "fail"}}
 }
 
 // createTable returns a CREATE TABLE with a primary key.

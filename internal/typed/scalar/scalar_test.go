@@ -130,7 +130,7 @@ func FuzzFastPathAgreesWithGeneralPath(f *testing.F) {
 		var fast, general Converter
 		for _, example := range examples {
 			got, err := fast.Convert(raw, example.from, example.to)
-			want, wantErr := general.convertGeneral(raw, example.from, example.to)
+			want, wantErr := general.convertGeneral(raw, example.from, example.to, "")
 			if fmt.Sprint(got, err) != fmt.Sprint(want, wantErr) {
 				t.Fatalf("%s as %v: got %v, %v, want %v, %v", raw, example.to.Type, got, err, want, wantErr)
 			}
