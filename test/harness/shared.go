@@ -15,6 +15,11 @@ import (
 // Main runs the tests of a package and then stops their shared servers. It fails if goroutines
 // still run after that. Call it from TestMain; it does not return.
 func Main(m *testing.M, leaks ...goleak.Option) {
+	if err := useOwnConfigDir(); err != nil {
+		fmt.Fprintf(os.Stderr, "harness: %v\n", err)
+		os.Exit(1)
+	}
+
 	code := m.Run()
 	shared.mu.Lock()
 	for i := len(shared.stop) - 1; i >= 0; i-- {
