@@ -112,7 +112,7 @@ mutants:
 	$(GO) run ./test/mutants $(MUTANTS)
 
 bench:
-	$(GO) run -tags servers ./test/bench $(BENCH)
+	$(GO) run ./test/bench $(BENCH)
 
 demo: build
 	bin/mqbctl demo

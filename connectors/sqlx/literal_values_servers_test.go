@@ -234,3 +234,12 @@ func TestARowLargerThanTheServerTakesIsRefused(t *testing.T) {
 
 	db.expect(t, "SELECT count(*) FROM t", "2")
 }
+
+// Other bridges stored NULL.
+func TestMySQLStoresATextWithNUL(t *testing.T) {
+	t.Parallel()
+	db := databases["MariaDB"](t)
+	db.exec(t, "CREATE TABLE t (s text)")
+	commitAll(t, start(t, sqlx.Config{URL: db.url, Table: "t", Columns: "auto"}, 1), `{"s":"a\u0000b"}`)
+	db.expect(t, "SELECT hex(s) FROM t", "610062")
+}

@@ -118,10 +118,4 @@ func TestBadRowsOfMySQLAndSQLiteSayWhy(t *testing.T) {
 			db.expect(t, "SELECT count(*) FROM t", "2")
 		})
 	}
-
-	// MySQL can store it. Other bridges stored NULL.
-	db := databases["MariaDB"](t)
-	db.exec(t, "CREATE TABLE t (s text)")
-	commitAll(t, start(t, sqlx.Config{URL: db.url, Table: "t", Columns: "auto"}, 1), `{"s":"a\u0000b"}`)
-	db.expect(t, "SELECT hex(s) FROM t", "610062")
 }

@@ -2,10 +2,20 @@ package harness
 
 import (
 	"errors"
+	"os"
 	"os/exec"
+	"runtime/debug"
 	"strings"
 	"testing"
 )
+
+// hasServers says whether tests may use outside programs. Those of other modules need no build tag for that.
+var hasServers = hasServersTag || !isOwnTest()
+
+func isOwnTest() bool {
+	build, ok := debug.ReadBuildInfo()
+	return ok && testing.Testing() && build.Main.Path == "github.com/mqbridge/mqb"
+}
 
 var errNoServers = errors.New("this test needs more than Go (put it into a file with //go:build servers)")
 
@@ -17,21 +27,59 @@ func needServers(t testing.TB) {
 	}
 }
 
-// Install fails the test with the command that installs these Debian packages, if any is missing.
-// List them in test/tools.sh too. Tests never change the system themselves.
+// Install installs missing Debian packages. Without root on a Debian system, it fails the test.
+// List them in test/tools.sh too.
 func Install(t testing.TB, packages ...string) {
 	t.Helper()
 	needServers(t)
 
-	var missing []string
-	for _, name := range packages {
-		status, err := exec.Command("dpkg-query", "-W", "-f", "${db:Status-Status}", name).Output()
-		if err != nil || string(status) != "installed" {
-			missing = append(missing, name)
+	missing := notInstalled(packages)
+	if len(missing) == 0 {
+		return
+	}
+
+	cmd := "apt-get install --no-install-recommends " + strings.Join(missing, " ")
+	if _, err := exec.LookPath("apt-get"); err != nil || os.Geteuid() != 0 {
+		t.Fatalf("harness: this test needs Debian packages that are not installed; as root: %s", cmd)
+	}
+
+	unlock, err := acquireLock("apt")
+	if err != nil {
+		t.Fatalf("harness: %v", err)
+	}
+	defer unlock()
+	if missing = notInstalled(packages); len(missing) == 0 {
+		return
+	}
+
+	// If the package lists are missing or old, the first try fails quickly.
+	if _, err := runApt(append([]string{"install", "-y", "--no-install-recommends"}, missing...)...); err == nil {
+		return
+	}
+
+	if out, err := runApt("update"); err != nil {
+		t.Fatalf("harness: apt-get update: %v\n%s", err, out)
+	}
+
+	if out, err := runApt(append([]string{"install", "-y", "--no-install-recommends"}, missing...)...); err != nil {
+		t.Fatalf("harness: %s: %v\n%s", cmd, err, out)
+	}
+}
+
+func runApt(args ...string) ([]byte, error) {
+	cmd := exec.Command("apt-get", append([]string{"-q", "-o", "DPkg::Lock::Timeout=300"}, args...)...)
+	// RUNLEVEL prevents the packages from starting their services.
+	cmd.Env = append(os.Environ(), "RUNLEVEL=1", "DEBIAN_FRONTEND=noninteractive")
+	return cmd.CombinedOutput()
+}
+
+func notInstalled(packages []string) (missing []string) {
+	for _, p := range packages {
+		out, err := exec.Command("dpkg-query", "-W", "-f", "${db:Status-Status}", p).Output()
+		if err != nil || string(out) != "installed" {
+			missing = append(missing, p)
 		}
 	}
 
-	if len(missing) > 0 {
-		t.Fatalf("harness: packages are missing; as root: apt-get install --no-install-recommends %s", strings.Join(missing, " "))
-	}
+	return missing
 }

@@ -2,4 +2,4 @@
 
 package harness
 
-const hasServers = true
+const hasServersTag = true

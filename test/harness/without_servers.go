@@ -2,4 +2,4 @@
 
 package harness
 
-const hasServers = false
+const hasServersTag = false

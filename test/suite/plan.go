@@ -78,7 +78,7 @@ func packageJobs(dir string, isAll bool) ([]job, error) {
 	}
 
 	stages := map[string][]string{}
-	for _, name := range all {
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(append(all, untagged...)))) {
 		stage := "plain"
 		switch {
 		case !slices.Contains(untagged, name), isAll && slices.Contains(mixed, name):

@@ -22,7 +22,7 @@ type report struct {
 	mu                      sync.Mutex
 	passed, failed, skipped int
 	problems                []string
-	outcomes                []string // see harness.ReportOutcome
+	outcomes                []string
 }
 
 func (r *report) add(ended result) {
@@ -51,7 +51,7 @@ func (r *report) add(ended result) {
 			r.skipped++
 			r.problems = append(r.problems, ended.dir+": "+next.Test+" was skipped, which no test may be")
 		case next.Key == "outcome":
-			r.outcomes = append(r.outcomes, next.Value)
+			r.outcomes = append(r.outcomes, outcomeRow(next.Value))
 		}
 	}
 
@@ -74,6 +74,20 @@ func (r *report) add(ended result) {
 	}
 
 	fmt.Fprintf(r.out, "%-4s  %-10s  %-38s %4.0f s, %3.0f s of CPU\n", verdict, ended.stage, ended.dir, ended.elapsed.Seconds(), ended.cpu.Seconds())
+}
+
+// outcomeRow formats a harness.Outcome. Importing the harness would link the clients of all servers.
+func outcomeRow(value string) string {
+	var outcome struct {
+		Output, Faults         string
+		Records, Lost, Doubled int
+	}
+
+	if json.Unmarshal([]byte(value), &outcome) != nil {
+		return value
+	}
+
+	return fmt.Sprintf("%s\t%s\t%d\t%d\t%d", outcome.Output, outcome.Faults, outcome.Records, outcome.Lost, outcome.Doubled)
 }
 
 // finish prints the sums, and returns an error unless all tests have passed.
