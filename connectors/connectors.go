@@ -221,12 +221,29 @@ type Reader interface {
 	// Settle tells the source that everything before p is durable (invariant 2). It is
 	// called in order: at once for queues and callers, else at most once a second and at the
 	// end of the run. An error doesn't end the run: it is logged, and the next call makes up
-	// for it.
+	// for it. Only a run with exit_on_empty fails if its last position can't be settled.
 	Settle(ctx context.Context, position message.Position) error
 	// Lag returns the distance between the last Read and the end of the input, in records,
 	// or in bytes for some sources. -1 means unknown. It must not block.
 	Lag() int64
 	Close() error
+}
+
+// Finisher is a Reader whose Settle may return before it has taken effect, for example because the server
+// doesn't answer acknowledgements.
+type Finisher interface {
+	// Finish returns nil once all settlements have taken effect. A run with exit_on_empty calls it after
+	// its last Read and Settle, and may call it again after an error.
+	Finish(ctx context.Context) error
+}
+
+// Finish calls the Finisher of a reader, if it has one.
+func Finish(ctx context.Context, reader Reader) error {
+	if finisher, ok := As[Finisher](reader); ok {
+		return finisher.Finish(ctx)
+	}
+
+	return nil
 }
 
 // AnswerReader is a Reader whose records may come from callers that wait for an answer. Settle tells

@@ -7,7 +7,7 @@ package connectors
 // These are all optional interfaces. Those with a capability must agree with it, see Declared.
 //
 //	Source      Connector, Warner, RowCounter, Backlogger, Seeker, TimeSeeker, TimeChecker, Splitter (Split), LeftoverLister
-//	Reader      AnswerReader, CallReader (Callers), CallServer
+//	Reader      AnswerReader, CallReader (Callers), CallServer, Finisher
 //	Sink        TxSink (RepeatByTransaction), StateOwner, LeftoverLister
 //	Writer      TxWriter (RepeatByTransaction), LoadWriter (Load), PartWriter (RepeatByName),
 //	            PlainWriter, StatefulWriter (RepeatByTruncation), ReplyWriter (Answers),

@@ -57,7 +57,8 @@ type Config struct {
 	// Drain asks for a soft stop: stop reading, and commit everything read so far.
 	Drain <-chan struct{}
 	// OnEnd is called with true when everything up to the end of the input is durable,
-	// and with false when the input has grown again. It may be nil.
+	// and with false when the input has grown again. A run that exits there first settles and
+	// closes its input. It may be nil.
 	OnEnd func(ended bool)
 	// Trace is nil without traces. Traced describes Writer in them.
 	Trace  *tracing.Run
@@ -103,6 +104,8 @@ type run struct {
 	ends      endTracker
 	panicked  atomic.Pointer[error] // of the first loop that panicked
 	fenced    atomic.Pointer[error] // of the first loop whose write the fence refused
+	// lastEnd is the number of the end of the input at which the run exits, or 0.
+	lastEnd int
 	// closeWriter also ends blocked writes. It may be called several times.
 	closeWriter func()
 }
@@ -112,6 +115,7 @@ type run struct {
 // cause of ctx if that was cancelled and no write was fenced, and a *PanicError whenever a
 // loop panicked. When it returns, everything is closed and every record read is counted.
 func Run(ctx context.Context, cfg Config) error {
+	isFinished := false
 	r := &run{Config: cfg, settler: settler{wake: make(chan struct{}, 1), isPrompt: cfg.Prompt, failures: &cfg.Stats.settlements}, ends: endTracker{notify: cfg.OnEnd}}
 	defer r.settler.failures.note(nil) // the next run has other messages to acknowledge
 	defer cfg.Stats.watches.reset()
@@ -127,6 +131,9 @@ func Run(ctx context.Context, cfg Config) error {
 	defer func() {
 		closeWriter()
 		cfg.closeRest()
+		if isFinished { // the process may exit as soon as it hears this
+			r.ends.endReached(r.lastEnd)
+		}
 	}()
 	if writer, ok := cfg.Writer.(connectors.DirectWriter); ok {
 		return r.runDirect(ctx, writer)
@@ -180,10 +187,13 @@ func Run(ctx context.Context, cfg Config) error {
 	r.Trace.End(err)
 	endSettling()
 	<-settled
-	if err == nil || r.Unpositioned {
+	switch {
+	case err == nil && r.lastEnd > 0:
+		isFinished, err = r.settleEnd(ctx)
+	case err == nil || r.Unpositioned:
 		// A source without positions would deliver these records again.
 		r.settler.settlePending(context.WithoutCancel(ctx), r.Claim.Log)
-	} else if len(r.settlers()) > 0 && ctx.Err() == nil {
+	case len(r.settlers()) > 0 && ctx.Err() == nil:
 		// There may be no next run to tell them, for example if the route is deleted.
 		r.settler.settlePending(ctx, r.Claim.Log)
 	}
@@ -419,9 +429,15 @@ func (e *endTracker) reportEnd(ended bool) {
 	}
 }
 
-// finishInput reports an end of the input. If the run exits there, it first waits until an outbox is empty.
+// finishInput reports an end of the input. If the run exits there, it waits until an outbox is empty,
+// completes the output, and leaves the report to Run.
 func (r *run) finishInput(ctx context.Context, endNumber int) error {
-	if outbox, ok := r.Writer.(connectors.OutboxWriter); ok && r.Claim.Spec.ExitOnEmpty {
+	if !r.Claim.Spec.ExitOnEmpty {
+		r.ends.endReached(endNumber)
+		return nil
+	}
+
+	if outbox, ok := r.Writer.(connectors.OutboxWriter); ok {
 		waiting, stop := r.stopOnDrain(ctx)
 		defer stop()
 		if err := outbox.AwaitSent(waiting); waiting.Err() != nil {
@@ -431,14 +447,8 @@ func (r *run) finishInput(ctx context.Context, endNumber int) error {
 		}
 	}
 
-	if r.Claim.Spec.ExitOnEmpty {
-		if err := completeOutput(ctx, r.committer); err != nil {
-			return err
-		}
-	}
-
-	r.ends.endReached(endNumber)
-	return nil
+	r.lastEnd = endNumber
+	return completeOutput(ctx, r.committer)
 }
 
 // writeLoop passes batches to the committer. When its channel is closed or delivers an error, it first

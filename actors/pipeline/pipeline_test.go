@@ -220,8 +220,8 @@ func TestSuccessorTellsTheSourceWhatIsDurableAlready(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		first := reads(0, 10, 10)
 		first.settle = func(context.Context, message.Position) error { return errors.New("broker away") }
-		if _, err := w.claim(tx).run(t.Context(), first); err != nil {
-			t.Fatal(err)
+		if _, err := w.claim(tx).run(t.Context(), first); err == nil {
+			t.Fatal("the run ended well without settling")
 		}
 
 		second := &scriptedReader{}

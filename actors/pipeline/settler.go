@@ -2,15 +2,20 @@ package pipeline
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
+
+// settleTimeout limits a call of Settle that a later one can make up for.
+const settleTimeout = 2 * time.Second
 
 // settler tells the source the durable position, outside of the write path and at most
 // once per settleInterval. It only gets positions that a committer made durable
@@ -35,6 +40,57 @@ func (r *run) settle(ctx context.Context, position message.Position) error {
 	}
 
 	return r.Reader.Settle(ctx, position)
+}
+
+// settleEnd settles an input at whose end the run exits. No later run would make up for a failure, so it
+// retries for give_up_after, and then fails. A drain ends it without an error.
+func (r *run) settleEnd(ctx context.Context) (isFinished bool, _ error) {
+	trying, cancel := context.WithTimeout(ctx, max(r.Claim.Spec.GiveUpAfter, settleTimeout))
+	defer cancel()
+	trying, stop := r.stopOnDrain(trying)
+	defer stop()
+
+	var err error
+	for {
+		failure := r.finishReader(trying)
+		if failure == nil {
+			return true, nil
+		}
+
+		if err == nil || trying.Err() == nil { // the deadline says less than an earlier error
+			err = cause.At(cause.Input, fmt.Errorf("the records are written, but not acknowledged to the input: %w", failure))
+		}
+
+		// A new run can reconnect and settle a position. From a queue, it would write the records again.
+		class := connectors.Classify(failure)
+		canRetry := class == connectors.ClassRetryable || class == connectors.ClassConnection && r.Unpositioned
+		if !canRetry && trying.Err() == nil {
+			return false, err
+		}
+
+		if wait.Sleep(trying, settleInterval) != nil {
+			break
+		}
+	}
+
+	if wait.IsClosed(r.Drain) || ctx.Err() != nil {
+		r.settler.settlePending(context.WithoutCancel(ctx), r.Claim.Log)
+		return false, ctx.Err()
+	}
+
+	return false, connectors.Permanent(err, "")
+}
+
+// finishReader settles the queued position, and waits until all settlements have taken effect.
+func (r *run) finishReader(ctx context.Context) error {
+	if position, ok := r.settler.takePending(); ok {
+		if err := r.settle(ctx, position); err != nil {
+			r.settler.restorePending(position)
+			return err
+		}
+	}
+
+	return connectors.Finish(ctx, r.Reader)
 }
 
 // settlers returns the middlewares that have to know what is durable.
@@ -101,7 +157,7 @@ func (s *settler) settlePending(ctx context.Context, log *slog.Logger) bool {
 		return true
 	}
 
-	try, cancel := context.WithTimeout(ctx, 2*time.Second)
+	try, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	err := s.settle(try, position)
 	if s.isPrompt { // other sources keep delivering without it

@@ -266,6 +266,16 @@ func (c *consumer) Acknowledge(ctx context.Context, tags []uint64) error {
 	return nil
 }
 
+// Finish implements connectors.Finisher. The server handles the requests of a channel in order, so it has all
+// acknowledgements when it answers another request.
+func (c *consumer) Finish(ctx context.Context) error {
+	if _, err := c.feed.inspect(ctx); err != nil {
+		return c.source.wrapError("acknowledge messages of "+c.queue, err)
+	}
+
+	return nil
+}
+
 // ProbeEnd implements delivery.Prober.
 func (c *consumer) ProbeEnd(ctx context.Context) (bool, error) {
 	queue, err := c.feed.inspect(ctx)

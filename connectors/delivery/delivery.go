@@ -444,6 +444,15 @@ func (r *Reader[Tag]) Settle(ctx context.Context, position message.Position) err
 	return nil
 }
 
+// Finish implements connectors.Finisher. A queue whose Acknowledge gets no answer implements it too.
+func (r *Reader[Tag]) Finish(ctx context.Context) error {
+	if queue, ok := r.queue.(connectors.Finisher); ok {
+		return queue.Finish(ctx)
+	}
+
+	return nil
+}
+
 // Lag implements connectors.Reader.
 func (r *Reader[Tag]) Lag() int64 { return r.queue.Waiting() }
 

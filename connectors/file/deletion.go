@@ -38,6 +38,13 @@ func (r *reader) Settle(_ context.Context, p message.Position) error {
 	return r.deleteFinished()
 }
 
+// Finish implements connectors.Finisher. Read only logs it if it can't delete the file.
+func (r *reader) Finish(context.Context) error {
+	r.deletion.mu.Lock()
+	defer r.deletion.mu.Unlock()
+	return r.deleteFinished()
+}
+
 // markEnd notes whether the file ends at the reader's position.
 func (r *reader) markEnd(ended bool) {
 	if !r.source.cfg.Delete {
@@ -74,8 +81,8 @@ func (r *reader) deleteFinished() error {
 	return err
 }
 
-// deleteFile deletes the file at a path if wasRead recognizes it. isDone means that another attempt is useless.
-func deleteFile(claim connectors.Claim, name string, wasRead func(there fs.FileInfo) bool) (isDone bool, _ error) {
+// deleteFile deletes the file at a path if wasRead recognizes it.
+func deleteFile(claim connectors.Claim, name string, wasRead func(there fs.FileInfo) bool) (isDeleted bool, _ error) {
 	if claim.Gate != nil {
 		if err := claim.Gate(); err != nil {
 			return false, err
@@ -86,7 +93,7 @@ func deleteFile(claim connectors.Claim, name string, wasRead func(there fs.FileI
 	switch {
 	case err != nil:
 	case !there.Mode().IsRegular():
-		return true, connectors.Permanent(fmt.Errorf("file source: %s was not deleted: it is a link", name), "")
+		return false, connectors.Permanent(fmt.Errorf("file source: %s was not deleted: it is a link", name), "name the file itself, or remove delete: true")
 	case !wasRead(there):
 		return false, nil // it has grown, or another file has replaced it
 	default:

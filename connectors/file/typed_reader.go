@@ -311,6 +311,13 @@ func (r *typedReader) Settle(_ context.Context, position message.Position) error
 	return r.deleteFinished()
 }
 
+// Finish implements connectors.Finisher. Read only logs it if it can't delete the file.
+func (r *typedReader) Finish(context.Context) error {
+	r.deletion.mu.Lock()
+	defer r.deletion.mu.Unlock()
+	return r.deleteFinished()
+}
+
 func (r *typedReader) markFinished() {
 	r.deletion.mu.Lock()
 	defer r.deletion.mu.Unlock()
@@ -329,8 +336,8 @@ func (r *typedReader) deleteFinished() error {
 		return nil
 	}
 
-	isDone, err := deleteFile(r.claim, r.path, func(there fs.FileInfo) bool { return isUnchanged(state.finished, there) })
-	if isDone {
+	isDeleted, err := deleteFile(r.claim, r.path, func(there fs.FileInfo) bool { return isUnchanged(state.finished, there) })
+	if isDeleted {
 		state.finished = nil
 	}
 

@@ -185,6 +185,16 @@ func (c *consumer) Acknowledge(ctx context.Context, messages []*amqp.Message) er
 	return nil
 }
 
+// Finish implements connectors.Finisher. The queue manager ends the link after it has seen all acknowledgements.
+func (c *consumer) Finish(ctx context.Context) error {
+	c.detached = true
+	if err := c.receiver.Close(ctx); err != nil {
+		return c.client.wrapError("acknowledge messages of "+c.client.describeTarget(), err)
+	}
+
+	return nil
+}
+
 // ProbeEnd implements delivery.Prober. The protocol can't count messages, so any answer is enough.
 func (c *consumer) ProbeEnd(ctx context.Context) (bool, error) {
 	conn, err := c.client.connect(ctx)

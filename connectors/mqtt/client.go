@@ -210,16 +210,27 @@ func (c *connection) abort() { _ = c.socket.Close() }
 // close closes the connection gracefully, if the broker responds in time. It waits until the broker
 // has ended it: a client that takes over the session at once would overtake our last acknowledgements.
 func (c *connection) close() {
-	_ = c.socket.SetWriteDeadline(time.Now().Add(closeTimeout))
-	if _, err := new(packets.Disconnect).WriteTo(c.conn); err == nil {
-		select {
-		case <-c.Done():
-		case <-time.After(closeTimeout):
-		}
-	}
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
 
+	_ = c.disconnect(ctx)
 	_ = c.Disconnect(&paho.Disconnect{})
 	_ = c.session.Close()
+}
+
+// disconnect asks the broker to end the connection, and waits until it has.
+func (c *connection) disconnect(ctx context.Context) error {
+	_ = c.socket.SetWriteDeadline(time.Now().Add(closeTimeout))
+	if _, err := new(packets.Disconnect).WriteTo(c.conn); err != nil {
+		return err
+	}
+
+	select {
+	case <-c.Done():
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // isLost reports whether the connection has ended.

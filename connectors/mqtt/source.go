@@ -333,6 +333,16 @@ func (c *consumer) Acknowledge(_ context.Context, tags []*packets.Publish) error
 	return nil
 }
 
+// Finish implements connectors.Finisher. The broker ends the connection after it has read all acknowledgements.
+func (c *consumer) Finish(ctx context.Context) error {
+	c.life.End()
+	if err := c.conn.disconnect(ctx); err != nil {
+		return c.client.wrapError("acknowledge messages", err)
+	}
+
+	return nil
+}
+
 // ProbeEnd implements delivery.Prober. MQTT can't count messages, so any answer is enough.
 func (c *consumer) ProbeEnd(ctx context.Context) (bool, error) {
 	conn, err := c.client.connectAsGuest(ctx)

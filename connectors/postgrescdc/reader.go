@@ -25,6 +25,9 @@ import (
 // closeTimeout is how long a closing reader waits for the server to take its last report.
 const closeTimeout = 500 * time.Millisecond
 
+// confirmPoll is how often Finish looks at the slot.
+const confirmPoll = 20 * time.Millisecond
+
 // A reader that is more than backlogAge behind lets changes gather for backlogPause. Otherwise the
 // server would spend most of its time on waking the reader for each small transaction.
 const backlogAge, backlogPause = 100 * time.Millisecond, time.Millisecond
@@ -420,6 +423,36 @@ func (r *reader) Settle(_ context.Context, settled message.Position) error {
 	}
 
 	return r.report(false)
+}
+
+// Finish implements connectors.Finisher. The server doesn't answer a report, so it waits until the slot has moved.
+func (r *reader) Finish(ctx context.Context) error {
+	if !r.isStreaming.Load() {
+		return nil
+	}
+
+	r.reading.Lock()
+	defer r.reading.Unlock()
+
+	const query = `SELECT confirmed_flush_lsn >= $2::text::pg_lsn FROM pg_replication_slots WHERE slot_name = $1`
+	action, durable := "confirm slot "+r.config.SlotName, pglogrepl.LSN(r.confirmed.Load()).String()
+	for {
+		var hasMoved bool
+		err := r.withCatalog(ctx, func(conn *pgx.Conn) error {
+			return conn.QueryRow(ctx, query, r.config.SlotName, durable).Scan(&hasMoved)
+		})
+		if err != nil || hasMoved {
+			return r.wrapError(action, err)
+		}
+
+		if err := r.report(false); err != nil {
+			return err
+		}
+
+		if err := wait.Sleep(ctx, confirmPoll); err != nil {
+			return r.wrapError(action, err)
+		}
+	}
 }
 
 // report tells the server what is durable. The server answers on request with the end of its

@@ -177,6 +177,10 @@ func (r *reader) Settle(ctx context.Context, durable message.Position) error {
 			return r.source.describe(ended.number, err)
 		}
 
+		if err := connectors.Finish(ctx, ended.Reader); err != nil {
+			return r.source.describe(ended.number, err)
+		}
+
 		_ = ended.Close()
 		r.ended = r.ended[1:]
 	}
@@ -184,6 +188,19 @@ func (r *reader) Settle(ctx context.Context, durable message.Position) error {
 	for _, p := range append(r.ended, r.current) {
 		if p.number == at.phase {
 			return p.Settle(ctx, at.inner)
+		}
+	}
+
+	return nil
+}
+
+// Finish implements connectors.Finisher.
+func (r *reader) Finish(ctx context.Context) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, p := range append(r.ended, r.current) {
+		if err := connectors.Finish(ctx, p.Reader); err != nil {
+			return r.source.describe(p.number, err)
 		}
 	}
 

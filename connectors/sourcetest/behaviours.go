@@ -251,6 +251,10 @@ func settlePrefix(r *rig) {
 		r.Fatalf("settle: %v", err)
 	}
 
+	if err := connectors.Finish(r.timeoutContext(), run.reader); err != nil {
+		r.Fatalf("finish: %v", err)
+	}
+
 	id := run.claim.Record.Source
 	run.close()
 	if r.subject.Held != nil {
@@ -288,6 +292,10 @@ func redelivered(r *rig) {
 		}
 
 		batch.Release()
+	}
+
+	if err := connectors.Finish(r.timeoutContext(), run.reader); err != nil {
+		r.Fatalf("finish: %v", err)
 	}
 
 	run.close()

@@ -512,31 +512,43 @@ func (r *drainReader) Settle(_ context.Context, position message.Position) error
 	return nil
 }
 
+// Finish implements connectors.Finisher. It deletes the durable rows that no Read has deleted.
+func (r *drainReader) Finish(ctx context.Context) (err error) {
+	r.reading.Lock()
+	defer r.reading.Unlock()
+
+	if r.sent == nil || r.durableRows() == 0 {
+		return nil
+	}
+
+	if r.table == nil {
+		if r.table, err = r.source.openTable(ctx, r.keys); err != nil {
+			return err
+		}
+	}
+
+	if err = r.deleteDurable(ctx); err != nil {
+		r.table.close()
+		r.table = nil
+	}
+
+	return err
+}
+
 // Lag is unknown, since counting the rows would read them.
 func (r *drainReader) Lag() int64 { return -1 }
 
 // Close implements connectors.Reader. It deletes the durable rows, since there may be no next run.
-func (r *drainReader) Close() (err error) {
+func (r *drainReader) Close() error {
 	r.life.End()
-	r.reading.Lock()
-	defer r.reading.Unlock()
-
-	if r.sent != nil && r.durableRows() > 0 {
-		ctx, cancel := context.WithTimeout(context.Background(), lastDeleteTimeout)
-		defer cancel()
-		if r.table == nil {
-			r.table, err = r.source.openTable(ctx, r.keys)
-		}
-
-		if err == nil {
-			err = r.deleteDurable(ctx)
-		}
-
-		if err != nil {
-			r.claim.Log.Warn("sent rows stay in the table until the next run", "error", err)
-		}
+	ctx, cancel := context.WithTimeout(context.Background(), lastDeleteTimeout)
+	defer cancel()
+	if err := r.Finish(ctx); err != nil {
+		r.claim.Log.Warn("sent rows stay in the table until the next run", "error", err)
 	}
 
+	r.reading.Lock()
+	defer r.reading.Unlock()
 	if r.table != nil {
 		r.table.close()
 	}
