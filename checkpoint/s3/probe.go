@@ -37,16 +37,42 @@ func (e *UnsafeError) Is(target error) bool { return target == checkpoint.ErrUns
 // failed is probed again, since it may have been upgraded.
 var probedStores = struct {
 	sync.Mutex
-	stores map[string]chan bool // holds one value while no probe runs: whether the store passed
-}{stores: map[string]chan bool{}}
+	stores map[probeKey]chan bool // holds one value while no probe runs: whether the store passed
+}{stores: map[probeKey]chan bool{}}
 
-func (s *Store) probeOnce(ctx context.Context) error {
+type probeKey struct {
+	store string
+	use   storeUse
+}
+
+// storeUse says which conditions a store must honour.
+type storeUse int
+
+const (
+	createOnly    storeUse = iota // If-None-Match
+	createAndSwap                 // also If-Match
+)
+
+// ProbeCreate returns *UnsafeError unless the store of a URL honours If-None-Match. That is enough for objects
+// that are never replaced.
+func ProbeCreate(ctx context.Context, url string) error {
+	s, err := openUnprobed(ctx, url)
+	if err != nil {
+		return err
+	}
+	defer s.client.Close()
+
+	return s.probeOnce(ctx, createOnly)
+}
+
+func (s *Store) probeOnce(ctx context.Context, use storeUse) error {
+	key := probeKey{s.Identity(), use}
 	probedStores.Lock()
-	result, ok := probedStores.stores[s.Identity()]
+	result, ok := probedStores.stores[key]
 	if !ok {
 		result = make(chan bool, 1)
 		result <- false
-		probedStores.stores[s.Identity()] = result
+		probedStores.stores[key] = result
 	}
 
 	probedStores.Unlock()
@@ -54,7 +80,7 @@ func (s *Store) probeOnce(ctx context.Context) error {
 	case passed := <-result:
 		var err error
 		if !passed {
-			err = s.probeConditions(ctx)
+			err = s.probeConditions(ctx, use)
 		}
 
 		result <- err == nil
@@ -79,19 +105,22 @@ const (
 	probeTimeout = 15 * time.Second
 )
 
-// probeConditions checks that the store honours the conditions that Swap relies on.
+// probeConditions checks that the store honours the conditions that a use relies on.
 //
 // Sequential requests are not enough. A store may compare when a PUT begins and write
 // when it ends, so that a delayed PUT overwrites a newer object. The probe therefore
 // pauses one PUT half-way while another one completes. It takes about 250 ms and a
-// dozen requests, and tests both conditions at once.
-func (s *Store) probeConditions(ctx context.Context) error {
+// dozen requests, and tests the conditions at once.
+func (s *Store) probeConditions(ctx context.Context, use storeUse) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	name := s.prefix + ".mqb-probe/" + rand.Text()
 	group, probing := errgroup.WithContext(ctx)
 	group.Go(func() error { return (&conditionProbe{Store: s, object: name + "-create"}).probeCreate(probing) })
-	group.Go(func() error { return (&conditionProbe{Store: s, object: name + "-swap"}).probeSwap(probing) })
+	if use == createAndSwap {
+		group.Go(func() error { return (&conditionProbe{Store: s, object: name + "-swap"}).probeSwap(probing) })
+	}
+
 	return group.Wait()
 }
 

@@ -78,7 +78,7 @@ func Open(ctx context.Context, url string) (*Store, error) {
 		return nil, err
 	}
 
-	if err := s.probeOnce(ctx); err != nil {
+	if err := s.probeOnce(ctx, createAndSwap); err != nil {
 		s.client.Close()
 		return nil, err
 	}

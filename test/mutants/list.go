@@ -52,7 +52,7 @@ var mutants = []mutant{
 		`case !checkpoint.FenceEnabled:`, `case true:`,
 		"checkpoint/s3", suite},
 	{"s3 store: the probe of the server", "checkpoint/s3/s3.go",
-		`if err := s.probeOnce(ctx); err != nil {`, `if err := error(nil); err != nil {`,
+		`if err := s.probeOnce(ctx, createAndSwap); err != nil {`, `if err := error(nil); err != nil {`,
 		"checkpoint/s3", "TestStoreThatComparesWhenThePutBeginsIsRefused"},
 
 	// Claim and commit, which all stores share.

@@ -80,14 +80,9 @@ func (s *Store) Delete(ctx context.Context, key string) error {
 	return err
 }
 
-// Probe implements blob.Store with the probe of checkpoint stores, which knows the faults of compatible stores.
+// Probe implements blob.Store. Parts are only created, so the store needs no If-Match.
 func (s *Store) Probe(ctx context.Context) error {
-	store, err := s3.Open(access.NewContext(ctx, s.rules), s.url)
-	if err != nil {
-		return err
-	}
-
-	return store.Close()
+	return s3.ProbeCreate(access.NewContext(ctx, s.rules), s.url)
 }
 
 // remedies are errors that an operator has to fix.
