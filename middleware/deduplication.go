@@ -26,12 +26,12 @@ func deduplicationType(open StateOpener) connectors.MiddlewareType {
 			Capabilities: func(config any) route.MiddlewareCapabilities {
 				c := config.(*DeduplicationConfig)
 				if c.Store == storeOutput {
-					return route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, ReadsFields: true, ReplaySame: true, InboxTTL: c.TTL, SetsID: c.keysByContent()}
+					return route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, ReadsFields: true, ReplaySame: true, InboxTTL: c.TTL, SetsID: c.keysByContent(), NeedsID: c.needsID()}
 				}
 
 				place, _ := state.Parse(c.storeURL())
 				// Serial, so that the first message with a key is the one that passes.
-				return route.MiddlewareCapabilities{Shape: route.ShapeDrop, Drops: true, Remembers: true, ReadsFields: true, Serial: true, Stateful: place == state.Memory, Local: place == state.Local, Condition: c.storeCondition()}
+				return route.MiddlewareCapabilities{Shape: route.ShapeDrop, Drops: true, Remembers: true, ReadsFields: true, Serial: true, Stateful: place == state.Memory, Local: place == state.Local, Condition: c.storeCondition(), NeedsID: c.needsID()}
 			},
 			Input:    true, // on the output it would be too late to skip a message
 			Reserved: []string{"replay_response=false"},
@@ -98,6 +98,10 @@ func (c *DeduplicationConfig) storeURL() string {
 	}
 
 	return c.Store
+}
+
+func (c *DeduplicationConfig) needsID() bool {
+	return c.key != nil && slices.Contains(route.KeyPartsOf(c.key.Tokens()), route.KeyPart{Namespace: "metadata", Name: route.IDKey})
 }
 
 // States implements route.StateKeeper.

@@ -209,6 +209,8 @@ type MiddlewareCapabilities struct {
 	Codec bool
 	// SetsID: it sets the id of each message (IDKey or InboxKey) from its content.
 	SetsID bool
+	// NeedsID: it tells messages apart by the metadata IDKey, so it belongs after the middleware that sets it.
+	NeedsID bool
 	// InboxTTL: it sets InboxKey, and the output must remember each key for this time.
 	InboxTTL time.Duration
 	// ReadsFields: it looks at the fields of payloads, so it has no use for the blank lines of a file.

@@ -381,6 +381,10 @@ func (d *decoder) checkOutputs(spec *Spec, output *entry) {
 		d.checkDeadLetters(leg, output)
 	}
 
+	if err := spec.CheckStepOrder(d.types); err != nil {
+		d.warnings = append(d.warnings, err.Error())
+	}
+
 	d.checkCodecs(spec)
 	d.warnUnusedNotation(spec, output)
 	for _, conflict := range Infer(spec, d.types).Conflicts {

@@ -23,14 +23,19 @@ import (
 )
 
 // explainFile checks a file without a cluster. If the file has types that mqbctl lacks and the user
-// has named a server, that node checks it, and there is only the view.
-func (c *cli) explainFile(ctx context.Context, path string) (list []catalog.Explanation, view api.Explanations, err error) {
+// has named a server, that node checks it, and there is only the view. With isStrict, steps in the wrong
+// order are an error instead of a warning.
+func (c *cli) explainFile(ctx context.Context, path string, isStrict bool) (list []catalog.Explanation, view api.Explanations, err error) {
 	f, err := c.readRouteFile(path)
 	if err != nil {
 		return nil, view, err
 	}
 
 	list, warnings, err := catalog.Explain(builtin.Registry(), []byte(f.Text), f.Name, f.lookupEnv, f.overrides)
+	if err := checkStepOrder(list); err != nil && isStrict {
+		return nil, view, err
+	}
+
 	switch {
 	case !f.needsNode(err):
 		c.warn(warnings)
@@ -42,6 +47,22 @@ func (c *cli) explainFile(ctx context.Context, path string) (list []catalog.Expl
 	}
 
 	return list, view, err
+}
+
+func checkStepOrder(list []catalog.Explanation) error {
+	var problems []error
+	registry := builtin.Registry()
+	for _, e := range list {
+		if err := e.Spec.CheckStepOrder(registry); err != nil {
+			problems = append(problems, err)
+		}
+	}
+
+	if problems != nil {
+		return &catalog.Invalid{Problems: problems}
+	}
+
+	return nil
 }
 
 // checkedRoute is the result of validate for one route.
@@ -66,7 +87,7 @@ also connect to its inputs and outputs. This changes nothing there.
 If the file has types that only your nodes have, the node at --server checks it.`,
 		Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			list, view, err := c.explainFile(cmd.Context(), args[0])
+			list, view, err := c.explainFile(cmd.Context(), args[0], true)
 			if err != nil {
 				return err
 			}
@@ -272,7 +293,7 @@ func (c *cli) explainCommand() *cobra.Command {
 		Short: "Explain the delivery guarantees of the routes in a file",
 		Args:  exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			_, v, err := c.explainFile(cmd.Context(), args[0])
+			_, v, err := c.explainFile(cmd.Context(), args[0], false)
 			if err != nil {
 				return err
 			}
