@@ -181,6 +181,7 @@ func (c *cli) runJob(ctx context.Context, j job) (moved bool, err error) {
 		return false, err
 	}
 
+	l.reportGuarantees(list)
 	read, err := l.runNode(ctx, node)
 	return read > 0, err
 }
@@ -224,6 +225,20 @@ type localRun struct {
 	mu       sync.Mutex
 	draining bool
 	left     []actors.Run // partitions that stopped while draining
+}
+
+// reportGuarantees names the guarantee of each route on standard error. A copy only logs it, and so does a run
+// whose output a program reads.
+func (l *localRun) reportGuarantees(list []catalog.Explanation) {
+	for _, e := range list {
+		switch {
+		case !e.Spec.Enabled || e.Spec.IsDrainer():
+		case l.hidden != "" || l.format == "json" || l.format == "yaml":
+			l.log.Info("route starts", "route", e.Spec.Name, "guarantee", e.Inference.Guarantee)
+		default:
+			fmt.Fprintf(l.err, "route %s: %s\n", e.Spec.Name, e.Inference.Guarantee)
+		}
+	}
 }
 
 func (l *localRun) openNode(ctx context.Context, memory int64) (*host.Node, error) {
