@@ -78,6 +78,7 @@ services:
     depends_on:
       certificates: {condition: service_completed_successfully}
       topic: {condition: service_completed_successfully}
+      sample-topic: {condition: service_completed_successfully}
       etcd1: {condition: service_started}
       etcd2: {condition: service_started}
       etcd3: {condition: service_started}
@@ -91,13 +92,16 @@ services:
     # A new volume gets the owner of /data in the image.
     volumes: ["tls:/data"]
 
-  # Creates the topic by copying an empty input into it, and exits.
-  topic:
+  # Each creates a topic by copying an empty input into it, and exits.
+  topic: &topic
     <<: *mqb
     pull_policy: never
     entrypoint: [mqbctl, copy, "-", "kafka://kafka:9092/payments?partitions=12", --data-dir, /tmp/copy]
     depends_on:
       kafka: {condition: service_healthy}
+  sample-topic:
+    <<: *topic
+    entrypoint: [mqbctl, copy, "-", "kafka://kafka:9092/sample_payments?partitions=12", --data-dir, /tmp/copy]
 
   etcd1:
     <<: *etcd
