@@ -102,8 +102,22 @@ func endpointPage(t EndpointType, types Types, shared sharedMappings) (string, e
 		p.text("\nIt needs no server, and is tested as it is.")
 	}
 
-	p.writeConfig(t.Name, t.NewConfig(), t.Reserved)
+	reserved := t.Reserved
+	if t.Source != nil {
+		reserved = withoutStoreKey(reserved)
+	}
+
+	p.writeConfig(t.Name, t.NewConfig(), reserved)
+	if len(reserved) < len(t.Reserved) {
+		p.text("\nOn an input, `checkpoint_store` sets that of the route.")
+	}
+
 	return p.b.String(), err
+}
+
+// withoutStoreKey removes the reserved key that every input takes, see liftCheckpointStore.
+func withoutStoreKey(reserved []string) []string {
+	return slices.DeleteFunc(slices.Clone(reserved), func(key string) bool { return key == "checkpoint_store" })
 }
 
 // writeExamples shows the first example as a whole route and the others in a table, each with

@@ -181,7 +181,7 @@ func (s schemaMaker) liftStore(config object) {
 	}
 
 	for _, f := range forms {
-		if p, ok := f.(object)["properties"].(object); ok && p["checkpoint_store"] == nil {
+		if p, ok := f.(object)["properties"].(object); ok {
 			p["checkpoint_store"] = object{"type": []any{"string", "null"}, "description": "The route's checkpoint_store."}
 		}
 	}
