@@ -31,10 +31,13 @@ func RepeatsCopied(spec *route.Spec) bool {
 }
 
 // transactionKeys are the metadata keys whose value all changes of a transaction share.
-var transactionKeys = []string{"postgres.lsn", route.SourcePrefix + "postgres_lsn", "mysql.gtid", route.SourcePrefix + "mysql_gtid"}
+var transactionKeys = []string{"postgres.lsn", route.SourcePrefix + "postgres_lsn", "mysql.gtid", route.SourcePrefix + "mysql_gtid", route.SourcePrefix + "mongodb_cluster_time"}
 
 // changeKeys are the metadata keys that tell the changes of a transaction apart.
-var changeKeys = []string{route.VersionKey, route.SourcePrefix + "postgres_ordinal", route.SourcePrefix + "mysql_ordinal"}
+var changeKeys = []string{
+	route.VersionKey, route.SourcePrefix + "postgres_ordinal", route.SourcePrefix + "mysql_ordinal",
+	route.SourcePrefix + "mongodb_ordinal", route.SourcePrefix + "mongodb_resume_token",
+}
 
 // NamesTransaction reports whether all changes of a transaction have the same value for a part.
 func NamesTransaction(part route.KeyPart) bool {

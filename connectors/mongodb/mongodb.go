@@ -34,6 +34,7 @@ type Config struct {
 	ReceiveQuery    string        `yaml:"receive_query" doc:"Input, with snapshot and consumer: read only documents that match this query, such as {\"type\": \"mail\"}."`
 	Partitions      int           `yaml:"partitions" default:"1" min:"1" max:"64" doc:"Input, with snapshot: split the collection into this many ranges of _id, which spread over the nodes. Documents of different ranges have no common order. To change the number, the route must read all documents again. Not for views and time series."`
 	PollingInterval time.Duration `yaml:"polling_interval_ms" default:"100" min:"1ms" doc:"Input, with consumer: how often to look for new documents."`
+	SourceMetadata  bool          `yaml:"source_metadata" default:"false" doc:"Input, except with consumer: add the metadata mqb.src.mongodb_namespace and mqb.src.mongodb_document_id, the _id as JSON. Changes also get mqb.src.mongodb_cluster_time, mqb.src.mongodb_ordinal and mqb.src.mongodb_resume_token."`
 	CursorID        string        `yaml:"cursor_id" doc:"Accepted for compatibility, without effect: the route keeps the position."`
 
 	Format        string        `yaml:"format" default:"normal" enum:"normal|json|text|raw" doc:"Output: what a document looks like. raw: the payload itself, which must be a JSON object. json, text and normal: {_id, payload, metadata, created_at}, where the payload is a JSON value, text or binary. A payload that does not fit is stored like normal. Input: with raw, only documents with a binary payload are unwrapped."`
@@ -77,6 +78,7 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 	refuse := route.NewRefuser(&errs)
 	_, err := dial.Hosts(c.URL)
 	refuse(err != nil, "url", "is not a list of hosts", "mongodb://host:27017")
+	refuse(c.SourceMetadata && (side == route.Output || c.isQueue()), "source_metadata", "needs an input with a position", "use it with capture_all, capture_new or snapshot")
 	refuse(c.Password != "" && c.Username == "", "username", "is missing, but there is a password", "")
 	if c.hasIDTemplate() {
 		_, err := route.CompileTemplate(c.IDField)
@@ -192,7 +194,7 @@ func Type() connectors.Type {
 			Sink:   sinkCapabilities,
 			URIs:   []route.URI{{Scheme: "mongodb", Driver: true}, {Scheme: "mongodb+srv", Driver: true}},
 			Reserved: []string{
-				"change_stream=false", "checkpoint_store", "meta_collection", "reply_polling_ms=50", "request_reply=false", "request_timeout_ms=30000", "shared=*", "source_metadata=false",
+				"change_stream=false", "checkpoint_store", "meta_collection", "reply_polling_ms=50", "request_reply=false", "request_timeout_ms=30000", "shared=*",
 				"update", "update_batch_field",
 			},
 		},

@@ -169,6 +169,7 @@ type reader struct {
 	pool    *message.Pool
 	fetcher *fetcher
 	decoder *decoder
+	scratch []byte // for a value of metadata
 
 	at      position
 	end     message.Position // of the last batch
@@ -311,7 +312,7 @@ func (r *reader) fillBatch(ctx context.Context, batch *message.Batch, positions 
 
 func (r *reader) addScanned(ctx context.Context, batch *message.Batch, positions *batchPositions, doc bson.Raw) error {
 	id := doc.Lookup("_id")
-	if err := r.addMessage(ctx, batch, doc, id, "insert", message.OpRead, r.scanned, viewVersion(r.chunk.view)); err != nil {
+	if err := r.addMessage(ctx, batch, doc, nil, id, "insert", message.OpRead, r.scanned, viewVersion(r.chunk.view)); err != nil {
 		return err
 	}
 
@@ -367,7 +368,7 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, positions 
 		// The document has since been deleted. Its delete event follows.
 		batch.Read++
 		batch.Filtered++
-	} else if err := r.addMessage(ctx, batch, doc, key.Lookup("_id"), operation, op, number, r.at.Version); err != nil {
+	} else if err := r.addMessage(ctx, batch, doc, change, key.Lookup("_id"), operation, op, number, r.at.Version); err != nil {
 		return err
 	}
 
@@ -377,8 +378,8 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, positions 
 	return nil
 }
 
-// addMessage adds a document to the batch.
-func (r *reader) addMessage(ctx context.Context, batch *message.Batch, doc bson.Raw, id bson.RawValue, operation string, op message.Op, number, version int64) error {
+// addMessage adds a document to the batch. change is nil in the first pass.
+func (r *reader) addMessage(ctx context.Context, batch *message.Batch, doc, change bson.Raw, id bson.RawValue, operation string, op message.Op, number, version int64) error {
 	batch.Read++
 	if size := int64(len(doc)); size > r.claim.Spec.MaxRecordBytes {
 		err := r.claim.Reject(ctx, connectors.BadRecord{
@@ -399,6 +400,10 @@ func (r *reader) addMessage(ctx context.Context, batch *message.Batch, doc bson.
 	batch.AddText("mongodb.operation", operation)
 	batch.AddMeta(metaDocumentID, idText(id))
 	changes.AddVersion(batch, version)
+	if r.source.config.SourceMetadata {
+		r.addSourceMetadata(batch, change, id, version)
+	}
+
 	return nil
 }
 

@@ -31,6 +31,7 @@ type inputConfig struct {
 	Timestamps         string        `yaml:"timestamps" default:"text" enum:"text|rfc3339" doc:"Input: text writes timestamps as the database does, rfc3339 as 2026-10-04T09:15:23Z."`
 	ValueFormat        string        `yaml:"value_format" default:"json" enum:"json|text" doc:"Input: json writes numbers, booleans, and the JSON and arrays of PostgreSQL as JSON values. text writes each value as a string with the database's text, so that a file keeps it exactly."`
 	DeleteAfterRead    bool          `yaml:"delete_after_read" default:"false" doc:"Input without cursor_column: delete a message when it is durable in the output. Otherwise its row stays, and is hidden by locked_until."`
+	SourceMetadata     bool          `yaml:"source_metadata" default:"false" doc:"Input with cursor_column or order_column: add the metadata mqb.src.sqlx_table, and the value of that column as mqb.src.sqlx_cursor."`
 	CursorID           string        `yaml:"cursor_id" doc:"Input: accepted for compatibility, without effect. Each route has its own position."`
 }
 
@@ -52,6 +53,7 @@ func (c *Config) validateInput() []error {
 	refuse(c.OrderColumn != "" && !c.DeleteAfterRead, "order_column", "needs delete_after_read: true", "to keep the rows, use cursor_column")
 	refuse(c.OrderColumn != "" && c.SettleDelay > 0, "settle_delay", "has no effect with order_column, which finds late rows anyway", "remove it")
 	refuse(c.CursorColumn == "" && c.OrderColumn == "" && c.isText(), "value_format", "needs cursor_column", "remove it: a queue has payloads, not rows")
+	refuse(c.CursorColumn == "" && c.OrderColumn == "" && c.SourceMetadata, "source_metadata", "needs cursor_column or order_column", "remove it: a queue has no position")
 	refuse(c.isText() && c.Timestamps == "rfc3339", "timestamps", "excludes value_format: text", "keep one of them")
 	refuse(c.Table == "", "table", "is missing", "the table to read, such as ?table=orders")
 	refuse(strings.Contains(c.SelectQuery, "$1"), "select_query", "has a parameter", "remove LIMIT $1: cursor_column limits the rows")

@@ -460,6 +460,7 @@ func (r *drainReader) fillBatch(ctx context.Context, batch *message.Batch) (err 
 			id := identity.HashText(place)
 			batch.Add(start, size, number, number+1)
 			r.table.describeRow(batch)
+			r.source.rows.cfg.addSourceMetadata(batch, place)
 			batch.AddMeta(route.MessageIDKey, id[:])
 		}
 

@@ -382,6 +382,7 @@ func (r *cursorReader) fillBatch(ctx context.Context, batch *message.Batch) erro
 			batch.Arena = append(batch.Arena, '\n')
 			batch.Add(start, size, r.number, r.number+1)
 			r.table.describeRow(batch)
+			r.cfg.addSourceMetadata(batch, places[placeStart:])
 			if hasKey || !isNumber || r.number != value {
 				// The number of such a row changes when others are deleted. Its id must not.
 				hasIDs = true
@@ -400,7 +401,7 @@ func (r *cursorReader) fillBatch(ctx context.Context, batch *message.Batch) erro
 		}
 	}
 
-	if !hasIDs {
+	if !hasIDs && !r.cfg.SourceMetadata {
 		batch.MarkFramed()
 	}
 

@@ -65,7 +65,7 @@ var reservedKeys = []string{
 	"shared=*",
 	"checkpoint_store",
 	"create_publication=false", "publication", "slot_name=mq_bridge_slot",
-	"report_outcome", "source_metadata=false",
+	"report_outcome",
 }
 
 // Type is the endpoint type "sqlx".
@@ -188,6 +188,7 @@ func (c *Config) Validate(side route.Side) []error {
 
 	errs := append(c.validateURL(), c.checkConversion(side)...)
 	errs = append(errs, c.checkPartitions(side)...)
+	route.NewRefuser(&errs)(c.SourceMetadata, "source_metadata", "has no effect on an output", "set it on the input")
 	if err := c.parseConfig(); err != nil {
 		errs = append(errs, err)
 	}
