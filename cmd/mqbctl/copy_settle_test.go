@@ -35,7 +35,7 @@ func TestCopyWithALimitFailsIfItCannotDeleteItsRows(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	database := writeInput(t, dir, "shop.db", "")
-	harness.SQLiteExec(t, database, `CREATE TABLE events (id integer PRIMARY KEY); INSERT INTO events VALUES (1), (2), (3), (4), (5);
+	harness.SQLiteExec(t, database, `CREATE TABLE events (id integer PRIMARY KEY AUTOINCREMENT); INSERT INTO events VALUES (1), (2), (3), (4), (5);
 		CREATE TRIGGER keep BEFORE DELETE ON events WHEN old.id > 2 BEGIN SELECT raise(ABORT, 'on hold'); END`)
 
 	for _, code := range []int{0, 1} {

@@ -491,6 +491,7 @@ func TestADrainOutlastsASlowOutputAndASilentServer(t *testing.T) {
 	proxy.Still(harness.Replies)
 	defer proxy.Heal()
 	p.WantNoEnd(reader)
+	p.WantNoFinish(reader)
 }
 
 // Hazard: with retry and a dlq the run never ends, so nobody created the queue again.

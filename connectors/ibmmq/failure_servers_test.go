@@ -267,4 +267,5 @@ func TestADrainOutlastsASlowOutputAndASilentServer(t *testing.T) {
 	proxy.Still(harness.Replies)
 	defer proxy.Heal()
 	p.WantNoEnd(reader)
+	p.WantNoFinish(reader)
 }

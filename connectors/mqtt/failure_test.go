@@ -399,6 +399,8 @@ func TestADrainOutlastsASlowOutputAndASilentServer(t *testing.T) {
 	proxy.Still(harness.Replies)
 	defer proxy.Heal()
 	p.WantNoEnd(reader)
+	proxy.Still(harness.Requests)
+	p.WantNoFinish(reader)
 }
 
 // Hazard: the broker ends the connection at a line break in a property, and Kafka has binary headers.

@@ -149,6 +149,10 @@ func positionAfter(r *rig) {
 		}
 	}
 
+	if err := connectors.Finish(r.timeoutContext(), run.reader); err != nil {
+		r.Errorf("finish: %v", err)
+	}
+
 	if !inside {
 		r.Error("no batch had more than one message")
 	}
@@ -251,10 +255,6 @@ func settlePrefix(r *rig) {
 		r.Fatalf("settle: %v", err)
 	}
 
-	if err := connectors.Finish(r.timeoutContext(), run.reader); err != nil {
-		r.Fatalf("finish: %v", err)
-	}
-
 	id := run.claim.Record.Source
 	run.close()
 	if r.subject.Held != nil {
@@ -292,10 +292,6 @@ func redelivered(r *rig) {
 		}
 
 		batch.Release()
-	}
-
-	if err := connectors.Finish(r.timeoutContext(), run.reader); err != nil {
-		r.Fatalf("finish: %v", err)
 	}
 
 	run.close()

@@ -163,6 +163,16 @@ func (p *Partition) DrainSlowly(reader connectors.Reader, n int) {
 	}
 }
 
+// WantNoFinish fails if a reader says that a silent server has its acknowledgements.
+func (p *Partition) WantNoFinish(reader connectors.Reader) {
+	p.Helper()
+	ctx, cancel := context.WithTimeout(p.Context(), 200*time.Millisecond)
+	defer cancel()
+	if connectors.Finish(ctx, reader) == nil {
+		p.Error("the reader has finished, although its server is silent")
+	}
+}
+
 // WantNoEnd fails if a reader with exit_on_empty mistakes a silent server for an empty one.
 func (p *Partition) WantNoEnd(reader connectors.Reader) {
 	p.Helper()
