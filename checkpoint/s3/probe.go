@@ -101,6 +101,8 @@ const (
 	// settleTime is how long a PUT pauses half-way before the other one is made. A
 	// store that compares too early has done so by then.
 	settleTime = 200 * time.Millisecond
+	// lockTime is how long a PUT may take before the probe suspects a lock.
+	lockTime = time.Second
 	// probeTimeout bounds the probe.
 	probeTimeout = 15 * time.Second
 )
@@ -199,8 +201,16 @@ func (t *conditionProbe) racePuts(ctx context.Context, c condition) error {
 		answered = true
 	}
 
-	_, second := t.putObject(ctx, c, wholeBody('2'))
+	var second error
+	overtaken := make(chan struct{})
+	go func() {
+		defer close(overtaken)
+		_, second = t.putObject(ctx, c, wholeBody('2'))
+	}()
+
+	t.awaitUnlessLocked(ctx, overtaken)
 	close(paused.release)
+	<-overtaken
 	if !answered {
 		early = <-first
 	}
@@ -227,6 +237,29 @@ func (t *conditionProbe) racePuts(ctx context.Context, c condition) error {
 	}
 
 	return t.mustHold(ctx, c, winner)
+}
+
+// awaitUnlessLocked waits until a PUT is answered, or is found to wait for the paused one. MinIO locks an object
+// during its upload, which is safe. A store that is only slow must not pass for one that locks, so it has to
+// write another object in far less time.
+func (t *conditionProbe) awaitUnlessLocked(ctx context.Context, answered <-chan struct{}) {
+	isAnswered := func(within time.Duration) bool {
+		waiting, cancel := context.WithTimeout(ctx, within)
+		defer cancel()
+		return wait.For(waiting, answered) == nil
+	}
+	if isAnswered(lockTime) {
+		return
+	}
+
+	other, began := &conditionProbe{Store: t.Store, object: t.object + "-other"}, time.Now()
+	defer other.removeObject(ctx)
+	if _, err := other.putObject(ctx, condition{ifNoneMatch, "*"}, wholeBody('4')); err != nil {
+		<-answered
+		return
+	}
+
+	isAnswered(lockTime + 2*time.Since(began))
 }
 
 // mustRefuse makes a PUT that the store has to refuse.
