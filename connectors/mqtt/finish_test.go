@@ -14,7 +14,7 @@ import (
 // A copy with a limit ends while the broker still sends.
 func TestAReaderFinishesWithUnreadMessages(t *testing.T) {
 	t.Parallel()
-	server := harness.StartMosquitto(t)
+	server, p := harness.StartMosquitto(t), runs.NewPartition(t)
 	p.Claim.Spec.ExitOnEmpty = true
 	reader := p.Open(newSource(t, "url: %q, topic: a, max_inflight: 5", server.Addr))
 	defer reader.Close()
