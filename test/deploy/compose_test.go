@@ -31,8 +31,8 @@ type stack struct {
 const (
 	project = "mqbtest"
 	inputs  = 20
-	// topicPartitions are those of the topic payments. The route samples has one more.
-	topicPartitions = 12
+	// topicPartitions are those of the topics payments and sample_payments. The route sample-source has one more.
+	topicPartitions = 2 * 12
 )
 
 func (s *stack) runCompose(t *testing.T, args ...string) (string, error) {
@@ -156,10 +156,10 @@ func (s *stack) awaitHealthy(t *testing.T) {
 }
 
 // awaitSamples waits until the table has more than that many samples and none is missing, and
-// returns their number. The primary key refuses repeats.
+// returns their number. None may be repeated, or be in the table payments.
 func (s *stack) awaitSamples(t *testing.T, above int) (count int) {
 	t.Helper()
-	const query = `SELECT count(*), coalesce(max(n) - min(n) + 1, 0) FROM (SELECT substr(id::text, 5)::int AS n FROM payments) AS samples`
+	const query = `SELECT count(*), count(DISTINCT id), coalesce(max(id) - min(id) + 1, 0), (SELECT count(*) FROM payments) FROM sample_payments`
 	postgres := s.containers(t, "postgres")[0]
 	must(t, fleet.Eventually(t.Context(), time.Minute, func() error {
 		out, err := s.runDocker(t, "exec", postgres, "psql", "-h", "/var/lib/postgresql/data", "-U", "mqb", "-Atc", query)
@@ -167,9 +167,10 @@ func (s *stack) awaitSamples(t *testing.T, above int) (count int) {
 			return err
 		}
 
-		var span int
-		if _, err := fmt.Sscanf(out, "%d|%d", &count, &span); err != nil || count <= above || count != span {
-			return fmt.Errorf("rows and span of their ids: %s", out)
+		var distinct, span, payments int
+		_, err = fmt.Sscanf(out, "%d|%d|%d|%d", &count, &distinct, &span, &payments)
+		if err != nil || count <= above || count != distinct || count != span || payments > 0 {
+			return fmt.Errorf("samples, distinct ids, their span, and payments: %s", out)
 		}
 
 		return nil
@@ -231,7 +232,7 @@ func startStack(t *testing.T, e *engine) *stack {
 func routesAreExactlyOnce(t *testing.T, built *release) {
 	out, err := runCommand(t, time.Minute, nil, built.program(t, "mqbctl"), "explain", "deploy/routes.yaml")
 	must(t, err)
-	for _, line := range []string{"samples: exactly-once\n", "payments: exactly-once\n", "orders: exactly-once\n"} {
+	for _, line := range []string{"sample-source: exactly-once\n", "sample-payments: exactly-once\n", "\npayments: exactly-once\n", "orders: exactly-once\n"} {
 		if !strings.Contains(out, line) {
 			t.Errorf("no %q in\n%s", line, out)
 		}
@@ -312,7 +313,7 @@ func scaledCluster(t *testing.T, e *engine) {
 	nodes, err := s.runDocker(t, "exec", five[0], "mqbctl", "nodes")
 	must(t, err)
 	for _, n := range five {
-		if !slices.ContainsFunc(spread, func(l fleet.Lease) bool { return l.Route == "payments" && l.Owner == n }) {
+		if !slices.ContainsFunc(spread, func(l fleet.Lease) bool { return l.Route == "sample-payments" && l.Owner == n }) {
 			t.Errorf("%s reads no partition of the topic: %v", n, spread)
 		}
 
