@@ -15,8 +15,8 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// previousRelease is the commit of the last release.
-const previousRelease = "cb9be0a"
+// The commits of the last release, and of the oldest build whose nodes can share a cluster with this one.
+const lastRelease, oldestBuild = "93ac0d1", "cb9be0a"
 
 // buildRelease returns the directory of mqbd and mqbctl as they were at a commit.
 func buildRelease(t *testing.T, commit string) string {
@@ -45,7 +45,7 @@ func TestRollingUpgradeAndBackLosesAndDoublesNothing(t *testing.T) {
 	t.Parallel()
 	const files, rows = 6, 20_000
 	f := fleettest.New(t, fleettest.Hooks)
-	current, previous := f.Bin, buildRelease(t, previousRelease)
+	current, previous := f.Bin, buildRelease(t, oldestBuild)
 	in, out := filepath.Join(f.Dir, "in"), filepath.Join(f.Dir, "out")
 	for i := range files {
 		fleettest.CSV(t, in, fmt.Sprintf("%d.csv", i), 1+i*rows, rows)
@@ -59,17 +59,109 @@ func TestRollingUpgradeAndBackLosesAndDoublesNothing(t *testing.T) {
 	fleettest.AwaitParts(t, out, files)
 	for _, f.Bin = range []string{current, previous} {
 		for _, name := range nodes {
-			f.Terminate(name)
-			<-f.Exited(name)
-			fleettest.Must(t, f.Start(name))
-			fleettest.Members(t, f, len(nodes))
-			fleettest.Must(t, f.Until(t.Context(), time.Minute, name+" works again", func(l fleet.Leases) bool {
-				return l.Count("running", name) > 0 && l.Count("running", "") == files
-			}))
+			replaceNode(t, f, name, len(nodes), files)
 		}
 	}
 
 	fleettest.Apply(t, f, spec) // without the pace
 	fleettest.Done(t, f, files, 2*time.Minute)
 	fleettest.CheckParts(t, out, files*rows)
+}
+
+// replaceNode restarts a node with the program in f.Bin.
+func replaceNode(t *testing.T, f *fleet.Fleet, name string, nodes, partitions int) {
+	t.Helper()
+	f.Terminate(name)
+	<-f.Exited(name)
+	fleettest.Must(t, f.Start(name))
+	awaitRejoined(t, f, name, nodes, partitions)
+}
+
+func awaitRejoined(t *testing.T, f *fleet.Fleet, name string, nodes, partitions int) {
+	t.Helper()
+	fleettest.Members(t, f, nodes)
+	fleettest.Must(t, f.Until(t.Context(), time.Minute, name+" works again", func(l fleet.Leases) bool {
+		return l.Count("running", name) > 0 && l.Count("running", "") == partitions
+	}))
+}
+
+// Hazard: a node can't take over from a frozen node of the other release, or doesn't fence it.
+func TestRollingUpgradeWithFreezesLosesAndDoublesNothing(t *testing.T) {
+	t.Parallel()
+	t.Run("raft", func(t *testing.T) { upgradeWithFreezes(t, "") })
+	t.Run("etcd", func(t *testing.T) { upgradeWithFreezes(t, harness.Etcd(t, 1).URL()) })
+}
+
+func upgradeWithFreezes(t *testing.T, coordinator string) {
+	const files, rows, partitions = 3, 100_000, 6
+	f := fleettest.New(t, fleettest.Hooks)
+	current, previous := f.Bin, buildRelease(t, lastRelease)
+	in, out := filepath.Join(f.Dir, "in"), filepath.Join(f.Dir, "out")
+	for i := range files {
+		fleettest.CSV(t, in, fmt.Sprintf("%d.csv", i), 1+i*rows, rows)
+	}
+
+	// The table has no key, which would hide a repeat.
+	database := harness.Postgres(t).NewDatabase(t)
+	harness.PostgresExec(t, database, "CREATE TABLE orders (id bigint, note text)")
+	specs := []string{fleettest.Parts("parts", in+"/*.csv", out, "batch_size: 50", "roll: {age: 200ms}"), fmt.Sprintf(`routes:
+  table:
+    input:
+      file: {path: "%s/*.csv", format: csv}
+    output:
+      sqlx: {url: %q, table: orders, columns: auto}
+    shared_storage: true
+    batch_size: 50
+`, in, database)}
+
+	nodes := []string{"n1", "n2", "n3"}
+	f.Bin, f.Coordinator = previous, coordinator
+	fleettest.Start(t, f, nodes...)
+	for _, spec := range specs {
+		fleettest.Apply(t, f, fleettest.Paced(spec, 200))
+	}
+
+	awaitAllPositionsMove(t, f, partitions)
+	for _, f.Bin = range []string{current, previous} {
+		for _, name := range nodes {
+			replaceNode(t, f, name, len(nodes), partitions)
+			awaitAllPositionsMove(t, f, partitions)
+
+			// Freeze the only node of its release, so that the other release takes over.
+			if alone, isMixed := map[string]string{"n1": "n1", "n2": "n3"}[name]; isMixed {
+				f.Freeze(alone)
+				fleettest.Must(t, f.MovedFrom(t.Context(), alone, partitions))
+				awaitAllPositionsMove(t, f, partitions)
+				f.Thaw(alone)
+				awaitRejoined(t, f, alone, len(nodes), partitions)
+			}
+		}
+	}
+
+	for _, spec := range specs {
+		fleettest.Apply(t, f, spec) // without the pace
+	}
+
+	fleettest.Done(t, f, partitions, 3*time.Minute)
+	fleettest.CheckParts(t, out, files*rows)
+	got := harness.PostgresValue[string](t, database, "SELECT format('%s rows, %s ids from %s to %s', count(*), count(DISTINCT id), min(id), max(id)) FROM orders")
+	if want := fmt.Sprintf("%d rows, %[1]d ids from 1 to %[1]d", files*rows); got != want {
+		t.Errorf("the table has %s, want %s", got, want)
+	}
+}
+
+func awaitAllPositionsMove(t *testing.T, f *fleet.Fleet, partitions int) {
+	t.Helper()
+	first, moved := map[string]string{}, map[string]bool{}
+	fleettest.Must(t, f.Until(t.Context(), time.Minute, "each partition commits", func(leases fleet.Leases) bool {
+		for _, lease := range leases {
+			if key := lease.Route + "/" + lease.Partition; first[key] == "" {
+				first[key] = lease.Position
+			} else if lease.Position != "" && lease.Position != first[key] {
+				moved[key] = true
+			}
+		}
+
+		return len(moved) == partitions
+	}))
 }
