@@ -251,4 +251,7 @@ var mutants = []mutant{
 	{"release: message ids stay", "message/identity.go",
 		`xxh3.Hash128(id.AppendRecord(buf[:0], number))`, `xxh3.Hash128(id.AppendRecord(buf[:1], number))`,
 		"test/release", "TestStateOfTheReleaseContinuesToTheEnd/ec8e20a/transaction-sqlite"},
+	{"release: a default that code applies late stays", "connectors/httpbulk/encoder.go",
+		`cmp.Or(u.ContentType, typeJSON)`, `cmp.Or(u.ContentType, typeNDJSON)`,
+		"test/release", "TestRoutesWriteWhatTheReleaseWrote/93ac0d1/docs.connectors.http_bulk.1"},
 }

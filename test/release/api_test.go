@@ -13,6 +13,7 @@ func isGoChange(change string) bool { return strings.HasPrefix(change, goPrefix)
 
 // Hazard: a program that imports mqb no longer compiles.
 func TestGoAPI(t *testing.T) {
+	t.Parallel()
 	root, err := filepath.Abs(moduleRoot)
 	must(t, err)
 	if *recordInto != "" {

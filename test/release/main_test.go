@@ -9,6 +9,10 @@
 // after the release had continued from there. The present build must write the same. Stored routes contain
 // paths and addresses, so the test works in /tmp/mqb-release and forwards 127.0.77.1 to its servers. It
 // replaces inodes and the id of the Kafka cluster in the records.
+//
+// results.tar.gz has each example and documented route of the release, and what its mqbctl wrote for the same
+// untidy records. The present build must write the same, unless exceptions.txt lists the new result. Each route
+// starts without state. not-run.txt lists the routes that can't be run, with the reasons.
 package release
 
 import (
@@ -27,7 +31,11 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-var recordInto = flag.String("record", "", "`directory` to record this source in, instead of testing it; see record.sh")
+var (
+	recordInto  = flag.String("record", "", "`directory` to record this source in, instead of testing it; see record.sh")
+	sourceDir   = flag.String("source", moduleRoot, "`directory` whose examples and documents are recorded")
+	programsDir = flag.String("programs", "", "`directory` of the mqbctl to run, instead of building this source")
+)
 
 const (
 	moduleRoot = "../.."
@@ -37,7 +45,14 @@ const (
 
 var must = fleettest.Must
 
-func TestMain(m *testing.M) { harness.Main(m) }
+func TestMain(m *testing.M) {
+	if crashAt, ok := os.LookupEnv(onceVariable); ok {
+		os.Exit(onceMain(crashAt))
+	}
+
+	harness.RunAtOnce(6)
+	harness.Main(m)
+}
 
 // releases returns the directories of the recorded releases.
 func releases(t *testing.T) []string {
@@ -73,10 +88,18 @@ type outcome struct {
 	code           int
 }
 
+func programPath(t *testing.T, program string) string {
+	if *programsDir != "" {
+		return filepath.Join(*programsDir, program)
+	}
+
+	return filepath.Join(fleettest.Build(t, fleettest.Hooks), program)
+}
+
 // runProgram runs mqbd or mqbctl in dir, which is also its home. It inherits no variables.
 func runProgram(t *testing.T, dir string, env []string, program string, args ...string) outcome {
 	t.Helper()
-	path := filepath.Join(fleettest.Build(t, fleettest.Hooks), program)
+	path := programPath(t, program)
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()
 

@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
-# Records what a release offers and stores, in testdata/COMMIT. It runs the tests of this
-# directory with -record inside the source of that commit, so it needs the git history.
+# Records what a release offers, stores and writes, in testdata/COMMIT. It needs the git history and the test servers.
 #
-#   test/release/record.sh COMMIT [arguments of go test, such as -run TestSurface]
+#   test/release/record.sh COMMIT [the tests to record, such as TestSurface or TestRoutes/examples]
+#
+# For a new release, adapt not-run.txt of the one before.
 set -euo pipefail
 cd "$(dirname "$0")"
-commit=$(git rev-parse --short=7 "${1:?usage: record.sh COMMIT [arguments of go test]}^{commit}")
-shift
+commit=$(git rev-parse --short=7 "${1:?usage: record.sh COMMIT [TESTS]}^{commit}")
+tests=${2:-TestGoAPI|TestSurface|TestState|TestRoutes}
 
 tree=$(mktemp -d)
 trap 'rm -rf "$tree"' EXIT
@@ -15,4 +16,13 @@ rm -rf "$tree/test/release"
 cp -r . "$tree/test/release"
 
 mkdir -p "testdata/$commit"
-go -C "$tree" test -buildvcs=false -count 1 -timeout 30m ./test/release "$@" -record "$PWD/testdata/$commit"
+touch "testdata/$commit"/{exceptions,not-run}.txt
+record=(-buildvcs=false -tags servers -count 1 -timeout 30m ./test/release -run "$tests" -record "$PWD/testdata/$commit")
+
+if [[ $tests == TestRoutes* || $tests == TestState/defaults* ]]; then
+	# These need only the program, so they also work for a release in whose source the tests don't compile.
+	go -C "$tree" build -buildvcs=false -o bin/ ./cmd/mqbctl
+	go -C ../.. test "${record[@]}" -source "$tree" -programs "$tree/bin"
+else
+	go -C "$tree" test "${record[@]}"
+fi

@@ -68,7 +68,11 @@ func readFixture(t *testing.T, path string) fixture {
 	t.Helper()
 	plain, err := gzip.NewReader(strings.NewReader(readFile(t, path)))
 	must(t, err)
+	return readArchive(t, plain)
+}
 
+func readArchive(t *testing.T, plain io.Reader) fixture {
+	t.Helper()
 	f, archive := fixture{}, tar.NewReader(plain)
 	for {
 		header, err := archive.Next()
@@ -82,19 +86,27 @@ func readFixture(t *testing.T, path string) fixture {
 	}
 }
 
-func (f fixture) write(t *testing.T, path string) {
+func (f fixture) archive(t *testing.T) []byte {
 	t.Helper()
-	var packed bytes.Buffer
-	compressor, err := gzip.NewWriterLevel(&packed, gzip.BestCompression)
-	must(t, err)
-
-	archive := tar.NewWriter(compressor)
+	var plain bytes.Buffer
+	archive := tar.NewWriter(&plain)
 	for _, name := range slices.Sorted(maps.Keys(f)) {
 		must(t, archive.WriteHeader(&tar.Header{Name: name, Size: int64(len(f[name])), Mode: 0o700}))
 		_, err := archive.Write(f[name])
 		must(t, err)
 	}
 
-	must(t, errors.Join(archive.Close(), compressor.Close(), os.MkdirAll(filepath.Dir(path), 0o755)))
+	must(t, archive.Close())
+	return plain.Bytes()
+}
+
+func (f fixture) write(t *testing.T, path string) {
+	t.Helper()
+	var packed bytes.Buffer
+	compressor, err := gzip.NewWriterLevel(&packed, gzip.BestCompression)
+	must(t, err)
+
+	_, err = compressor.Write(f.archive(t))
+	must(t, errors.Join(err, compressor.Close(), os.MkdirAll(filepath.Dir(path), 0o755)))
 	must(t, os.WriteFile(path, packed.Bytes(), 0o644))
 }

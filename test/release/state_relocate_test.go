@@ -33,7 +33,7 @@ func (s *site) identities() map[string]string {
 		}
 	}
 
-	if broker, ok := s.servers["KAFKA"].(kafkaServer); ok {
+	if broker, ok := s.servers["KAFKA"].(interface{ clusterID(t *testing.T) string }); ok {
 		identities["kafka"] = broker.clusterID(s.t)
 	}
 
@@ -118,13 +118,14 @@ func (s *site) relocateFiles(moved relocator) {
 }
 
 func rewriteSQLite(t *testing.T, path string, rewrite func([]byte) []byte) {
-	if harness.SQLiteValue[int](t, path, "SELECT count(*) FROM sqlite_schema WHERE name = 'mqb_checkpoints'") == 0 {
-		return
-	}
-
 	db, err := sql.Open("sqlite", path)
 	must(t, err)
 	defer db.Close()
+
+	// Only a connection that may write can roll back the journal of a killed process.
+	if queryRows(t, db, "SELECT name FROM sqlite_schema WHERE name = 'mqb_checkpoints'") == nil {
+		return
+	}
 
 	for _, row := range queryRows(t, db, "SELECT key, record FROM mqb_checkpoints") {
 		_, err := db.ExecContext(t.Context(), "UPDATE mqb_checkpoints SET record = ? WHERE key = ?", rewrite([]byte(row[1])), row[0])

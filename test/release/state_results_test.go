@@ -26,7 +26,7 @@ func (s *site) results() fixture {
 	results := fixture{}
 	for name, data := range readTree(s.t, s.dir) {
 		switch {
-		case !strings.HasPrefix(name, "out"), strings.HasSuffix(name, "/"), strings.Contains(name, "_mqb-manifest"), strings.Contains(name, ".db-"):
+		case !strings.HasPrefix(name, "out"), strings.HasSuffix(name, "/"), strings.Contains(name, "_mqb"), strings.Contains(name, ".db-"):
 		case strings.HasSuffix(name, ".db"):
 			const query = `SELECT group_concat(id || ' ' || message_id || ' ' || note, char(10) ORDER BY id) FROM orders`
 			results[name] = []byte(harness.SQLiteValue[string](s.t, s.path(name), query))

@@ -2,8 +2,11 @@ package release
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/mqbridge/mqb/test/harness"
 )
 
 // scenario is a route or a copy that a release was killed in. A fixture contains its route.
@@ -25,6 +28,25 @@ type scenario struct {
 
 	onNode, viaBackup bool
 	coordinator       string
+
+	// begin and resume replace the first and the second run, if they are set. resume may add results.
+	begin  func(*site)
+	resume func(s *site, results fixture)
+	// uses names the servers that they need, such as $POSTGRES.
+	uses string
+	// onlyRelease is set if other releases don't record the scenario.
+	onlyRelease string
+}
+
+// serverNames returns the servers of the scenario, each once.
+func (s scenario) serverNames() (names []string) {
+	for _, word := range regexp.MustCompile(`\$[A-Z0-9]+`).FindAllString(fmt.Sprintln(s.route, s.coordinator, s.copy, s.uses), -1) {
+		if name := word[1:]; name != "DIR" && name != "DATABASE" && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+
+	return names
 }
 
 // distinctKeys is how many records pass deduplication.
@@ -81,7 +103,8 @@ func uncommittedEnd(name, middlewares, output string) scenario {
 }
 
 func scenarios() []scenario {
-	return slices.Concat(fileScenarios(), coordinatorScenarios(), storeScenarios(), middlewareScenarios(), legScenarios(), letterScenarios(), copyScenarios())
+	return slices.Concat(fileScenarios(), coordinatorScenarios(), storeScenarios(), middlewareScenarios(), legScenarios(), letterScenarios(), copyScenarios(),
+		folderScenarios(), outboxScenarios(), replayScenarios(), onceScenarios(), logScenarios(), defaultScenarios())
 }
 
 func fileScenarios() (list []scenario) {
@@ -248,14 +271,16 @@ func legScenarios() (list []scenario) {
 	return list
 }
 
+const createRefusingOrders = createOrders + `; CREATE TRIGGER refuse BEFORE INSERT ON orders
+	WHEN new.id IN (12, 14) BEGIN SELECT raise(ABORT, 'refused'); END`
+
 // The table refuses some rows only in the first run, so only the verdicts keep them in the dlq.
 func letterScenarios() []scenario {
 	const dlq = ", middlewares: [{dlq: {endpoint: {file: {path: $DIR/out-letters.jsonl, format: json}}}}]"
 	verdicts := scenario{
 		name: "verdicts", route: routeText("", sqliteOutput+dlq), hook: "dlq.verdicts-committed", stores: []string{`"verdicts":\{`},
-		sqlBefore: map[string]string{"out.db": createOrders + `; CREATE TRIGGER refuse BEFORE INSERT ON orders
-			WHEN new.id IN (12, 14) BEGIN SELECT raise(ABORT, 'refused'); END`},
-		sqlAfter: map[string]string{"out.db": "DROP TRIGGER refuse"},
+		sqlBefore: map[string]string{"out.db": createRefusingOrders},
+		sqlAfter:  map[string]string{"out.db": "DROP TRIGGER refuse"},
 	}
 
 	ofLeg := verdicts
@@ -274,4 +299,67 @@ func copyScenarios() []scenario {
 		{name: "copy-switch", copy: []string{"in.jsonl", "switch:?when=id > 9&to=out-a.jsonl&default=out-b.jsonl"}, hook: committed, stores: position},
 		{name: "copy-postgres", input: "in.csv", copy: []string{"in.csv", "$POSTGRES?table=orders&columns=auto"}, hook: "tx.committed", stores: position},
 	}
+}
+
+// The receipt of a table has copies of its parts, because the rows may change.
+func folderScenarios() []scenario {
+	const keys = "name_by: source_position, format: json, folders: [kind]"
+	const receipt = "part.receipt-created@2"
+	local, stores := routeText("", "file: {path: $DIR/out, "+keys+"}"), []string{aPosition, aPromise}
+	return []scenario{
+		{name: "folders-promised", route: local, hook: secondPromise, stores: stores},
+		{name: "folders-receipt", route: local, hook: receipt, stores: stores},
+		{name: "folders-receipt-s3", route: routeText("", `object_store: {url: "$S3", `+keys+"}"), hook: receipt, stores: stores},
+		{
+			name: "folders-receipt-with-copies", input: "in.db", hook: receipt, stores: stores,
+			route: fromTable(`cursor_column: id, select_query: "SELECT id, payload ->> 'kind' AS kind, payload ->> 'note' AS note FROM source"`, local),
+		},
+	}
+}
+
+func outboxScenarios() (list []scenario) {
+	for _, store := range [][2]string{{"local", ""}, {"postgres", `, url: "$POSTGRES"`}, {"mysql", `, url: "$MYSQL"`}} {
+		for _, moment := range []string{"stored", "sent"} {
+			list = append(list, scenario{
+				name: "outbox-" + moment + "-" + store[0], sqlBefore: sqliteOrders, hook: "outbox." + moment + "@2", stores: []string{"__mqb_outbox"},
+				route: routeText("", sqliteOutput, "delivery_mode: shared_outbox", "outbox: {retention: 876000h"+store[1]+"}"),
+			})
+		}
+	}
+
+	return append(list, scenario{
+		name: "outbox-of-an-application", input: "in.db", sqlBefore: sqliteOrders, hook: "drain.before-delete@2", stores: []string{aPosition},
+		route: fromTable("order_column: id, delete_after_read: true", routeText("{outbox: {key: id}}", sqliteOutput)),
+	})
+}
+
+// The release leaves dead letters, or is killed while it replays them. Each must reach the table once.
+func replayScenarios() (list []scenario) {
+	output := strings.Replace(sqliteOutput, "${message:id}", "''", 1) // each replay makes new ids
+	replay := []string{"dlq", "replay", "orders", "--file", "route.yaml"}
+	for _, dlq := range [][2]string{
+		{"file", "file: {path: $DIR/letters.jsonl, format: json}"},
+		{"table", `sqlx: {url: "sqlite://$DIR/letters.db", table: letters}`},
+	} {
+		for _, moment := range []string{"waiting", "planned", "written"} {
+			list = append(list, scenario{
+				name: "letters-" + moment + "-" + dlq[0], stores: []string{`mqb\.dlq\.entry`},
+				route:     routeText("", output+", middlewares: [{dlq: {endpoint: {"+dlq[1]+"}}}]"),
+				sqlBefore: map[string]string{"out.db": createRefusingOrders, "letters.db": "CREATE TABLE letters (id text PRIMARY KEY, payload blob, metadata text)"},
+				begin: func(s *site) {
+					s.runCommand(0, nil)
+					harness.SQLiteExec(s.t, s.path("out.db"), "DROP TRIGGER refuse")
+					if moment != "waiting" {
+						s.ctl(-1, killAt("replay."+moment), replay...)
+					}
+				},
+				resume: func(s *site, _ fixture) {
+					s.ctl(0, nil, replay...)
+					s.runCommand(0, nil)
+				},
+			})
+		}
+	}
+
+	return list
 }

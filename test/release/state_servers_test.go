@@ -1,3 +1,5 @@
+//go:build servers
+
 package release
 
 import (
@@ -31,18 +33,24 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// server is the part of a real server that one scenario uses. Its output is named orders.
-type server interface {
-	url() string
-	dump(t *testing.T) []byte
-	// restore loads a dump, and passes what may be a checkpoint record through relocate.
-	restore(t *testing.T, dump []byte, relocate func([]byte) []byte)
-	results(t *testing.T) fixture
+// Hazard: after an upgrade, a route or a sync stops at its old state in a server, or writes other bytes or ids.
+func TestStateInServersContinuesToTheEnd(t *testing.T) {
+	t.Parallel()
+	lockStateRoot(t)
+	addresses, kinds := newForwarder(t), serverKinds{}
+	for name, open := range map[string]func(t *testing.T, scenario string, addresses *forwarder) server{
+		"POSTGRES": openPostgres, "MYSQL": openMySQL, "MONGODB": openMongo, "REDIS": openRedis, "S3": openS3, "KAFKA": openKafka, "ETCD": openEtcd,
+		"CLICKHOUSE": openClickHouse, "WAL": openWAL, "BINLOG": openBinlog, "OPLOG": openOplog,
+	} {
+		kinds[name] = func(t *testing.T, scenario string) server { return open(t, scenario, addresses) }
+	}
+
+	testScenarios(t, kinds)
 }
 
-// serverKinds are the servers by the names that scenarios use in place of a URL.
-var serverKinds = map[string]func(t *testing.T, scenario string, addresses *forwarder) server{
-	"POSTGRES": openPostgres, "MYSQL": openMySQL, "MONGODB": openMongo, "REDIS": openRedis, "S3": openS3, "KAFKA": openKafka, "ETCD": openEtcd,
+func fromJSON[T any](t *testing.T, data []byte) (v T) {
+	must(t, json.Unmarshal(data, &v))
+	return v
 }
 
 // fixedURL is the URL of a server through the forwarder.
@@ -54,35 +62,6 @@ func forwardURL(t *testing.T, addresses *forwarder, port int, url string) fixedU
 	target := regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(url)
 	return fixedURL(strings.Replace(url, target, addresses.forward(t, port, target), 1))
 }
-
-func databaseName(scenario string) string { return strings.ReplaceAll(scenario, "-", "_") }
-
-func toJSON(t *testing.T, v any) []byte {
-	data, err := json.Marshal(v)
-	must(t, err)
-	return data
-}
-
-func fromJSON[T any](t *testing.T, data []byte) (v T) {
-	must(t, json.Unmarshal(data, &v))
-	return v
-}
-
-// readableDump removes the escapes and the base64 from the strings of a dump in JSON.
-func readableDump(dump []byte) []byte {
-	if !json.Valid(dump) {
-		return dump
-	}
-
-	return regexp.MustCompile(`"(\\.|[^"])*"`).ReplaceAllFunc(dump, func(quoted []byte) []byte {
-		var text string
-		var decoded []byte
-		_, _ = json.Unmarshal(quoted, &text), json.Unmarshal(quoted, &decoded) // not all are base64
-		return append(decoded, text...)
-	})
-}
-
-const createOrders = "CREATE TABLE orders (id integer, message_id text, note text)"
 
 type postgresServer struct{ fixedURL }
 
@@ -107,6 +86,10 @@ func (s postgresServer) restore(t *testing.T, dump []byte, relocate func([]byte)
 func (s postgresServer) results(t *testing.T) fixture {
 	const query = `SELECT coalesce(string_agg(concat_ws(' ', id, message_id, note), E'\n' ORDER BY id), '') FROM orders`
 	return fixture{"orders": []byte(harness.PostgresValue[string](t, s.url(), query))}
+}
+
+func (s postgresServer) rows(t *testing.T, table string) string {
+	return harness.PostgresValue[string](t, s.url()+"?timezone=UTC", `SELECT coalesce(string_agg(r::text, E'\n' ORDER BY id), '') FROM `+table+" r")
 }
 
 type mysqlServer struct {
@@ -144,7 +127,13 @@ func (s mysqlServer) restore(t *testing.T, dump []byte, relocate func([]byte) []
 	for _, table := range fromJSON[[]mysqlTable](t, dump) {
 		harness.MariaDBExec(t, s.conn, "DROP TABLE IF EXISTS "+table.Name+"; "+table.Create)
 		for _, row := range table.Rows {
-			cells := lists.Map(row, func(cell []byte) any { return relocate(cell) })
+			cells := lists.Map(row, func(cell []byte) any {
+				if string(cell) == nullCell {
+					return nil
+				}
+
+				return relocate(cell)
+			})
 			harness.MariaDBExec(t, s.conn, "INSERT INTO "+table.Name+" VALUES (?"+strings.Repeat(", ?", len(row)-1)+")", cells...)
 		}
 	}
@@ -154,29 +143,44 @@ func (s mysqlServer) results(t *testing.T) fixture {
 	return fixture{"orders": fmt.Append(nil, queryRows(t, s.conn, "SELECT * FROM orders ORDER BY id"))}
 }
 
-type querier interface {
-	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+func (s mysqlServer) rows(t *testing.T, table string) string { return tableText(t, s.conn, table) }
+
+type clickHouseServer struct {
+	fixedURL
+	shared   *harness.ClickHouseServer
+	database string
 }
 
-func queryRows(t *testing.T, db querier, query string) (table [][]string) {
-	rows, err := db.QueryContext(t.Context(), query)
-	must(t, err)
-	defer rows.Close()
+func openClickHouse(t *testing.T, scenario string, addresses *forwarder) server {
+	shared, name := harness.ClickHouse(t), databaseName(scenario)
+	shared.Query(t, "DROP DATABASE IF EXISTS "+name+" SYNC")
+	shared.Query(t, "CREATE DATABASE "+name+" ENGINE = Atomic")
+	return clickHouseServer{forwardURL(t, addresses, 17007, "clickhouse://"+shared.Addr+"/"+name), shared, name}
+}
 
-	columns, err := rows.Columns()
-	must(t, err)
-	for rows.Next() {
-		row, cells := make([]string, len(columns)), make([]any, len(columns))
-		for i := range row {
-			cells[i] = &row[i]
+func (s clickHouseServer) dump(t *testing.T) []byte {
+	var statements []string
+	for name := range strings.FieldsSeq(s.shared.Query(t, "SHOW TABLES FROM "+s.database)) {
+		table := s.database + ".`" + name + "`"
+		statements = append(statements, s.shared.Query(t, "SHOW CREATE TABLE "+table+" FORMAT TSVRaw"))
+		if rows := s.shared.Query(t, "SELECT * FROM "+table+" FORMAT Values"); rows != "" {
+			statements = append(statements, "INSERT INTO "+table+" VALUES "+rows)
 		}
-
-		must(t, rows.Scan(cells...))
-		table = append(table, row)
 	}
 
-	must(t, rows.Err())
-	return table
+	return toJSON(t, statements)
+}
+
+func (s clickHouseServer) restore(t *testing.T, dump []byte, _ func([]byte) []byte) {
+	for _, statement := range fromJSON[[]string](t, dump) {
+		s.shared.Query(t, statement)
+	}
+}
+
+func (clickHouseServer) results(*testing.T) fixture { return nil }
+
+func (s clickHouseServer) rows(t *testing.T, table string) string {
+	return s.shared.Query(t, "SELECT id, note, price, created FROM "+s.database+"."+table+" FINAL ORDER BY id")
 }
 
 type mongoServer struct {
@@ -316,7 +320,12 @@ func (s s3Server) restore(t *testing.T, dump []byte, relocate func([]byte) []byt
 	}
 }
 
-func (s s3Server) results(t *testing.T) fixture { return s.objects(t).below("orders/part-") }
+func (s s3Server) results(t *testing.T) fixture {
+	objects := s.objects(t)
+	parts := objects.below("orders/part-")
+	parts.add("kind=", objects.below("orders/kind="))
+	return parts
+}
 
 // kafkaServer serves one scenario, because a broker has one topic for all positions.
 type kafkaServer struct {

@@ -2,6 +2,7 @@ package release
 
 import (
 	"cmp"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
@@ -36,10 +38,18 @@ const (
 // Hazard: after an upgrade, a route stops at its old state, or writes other bytes or ids.
 func TestStateOfTheReleaseContinuesToTheEnd(t *testing.T) {
 	lockStateRoot(t)
-	addresses := newForwarder(t)
+	testScenarios(t, nil)
+}
+
+// testScenarios tests or records the scenarios that need servers. Without kinds, it takes the others.
+func testScenarios(t *testing.T, kinds serverKinds) {
+	all := scenarios()
+	isSelected := func(s scenario) bool { return (len(s.serverNames()) > 0) == (kinds != nil) }
 	if *recordInto != "" {
-		for _, s := range scenarios() {
-			t.Run(s.name, func(t *testing.T) { recordScenario(t, s, addresses) })
+		for _, s := range all {
+			if isSelected(s) && strings.HasSuffix(*recordInto, s.onlyRelease) {
+				t.Run(s.name, func(t *testing.T) { recordScenario(t, s, kinds) })
+			}
 		}
 
 		return
@@ -56,12 +66,17 @@ func TestStateOfTheReleaseContinuesToTheEnd(t *testing.T) {
 
 		t.Run(filepath.Base(release), func(t *testing.T) {
 			for _, path := range paths {
-				t.Run(fixtureName(path), func(t *testing.T) { testFixture(t, path, addresses) })
+				i := slices.IndexFunc(all, func(s scenario) bool { return s.name == fixtureName(path) })
+				if i < 0 {
+					t.Errorf("%s has no scenario", path)
+				} else if isSelected(all[i]) {
+					t.Run(all[i].name, func(t *testing.T) { testFixture(t, path, all[i], kinds) })
+				}
 			}
 		})
 	}
 
-	for _, s := range scenarios() {
+	for _, s := range all {
 		if !isRecorded[s.name] {
 			t.Errorf("no release has the scenario %s (record it with test/release/record.sh)", s.name)
 		}
@@ -70,29 +85,24 @@ func TestStateOfTheReleaseContinuesToTheEnd(t *testing.T) {
 
 func fixtureName(path string) string { return strings.TrimSuffix(filepath.Base(path), fixtureSuffix) }
 
-func testFixture(t *testing.T, path string, addresses *forwarder) {
+func testFixture(t *testing.T, path string, s scenario, kinds serverKinds) {
 	t.Parallel()
-	all := scenarios()
-	i := slices.IndexFunc(all, func(s scenario) bool { return s.name == fixtureName(path) })
-	if i < 0 {
-		t.Fatalf("%s has no scenario", path)
-	}
-
 	recorded := readFixture(t, path)
-	compareResults(t, newSite(t, all[i], addresses).continueFrom(recorded), recorded.below(resultsPrefix))
+	compareResults(t, newSite(t, s, kinds).continueFrom(recorded), recorded.below(resultsPrefix))
 }
 
 // recordScenario kills the release and saves its state. Then the same release continues from
 // the saved state, which gives the results of a run without an upgrade.
-func recordScenario(t *testing.T, s scenario, addresses *forwarder) {
+func recordScenario(t *testing.T, s scenario, kinds serverKinds) {
+	t.Parallel()
 	var recorded fixture
-	isSaved := t.Run("kill", func(t *testing.T) { recorded = newSite(t, s, addresses).interrupt() })
+	isSaved := t.Run("kill", func(t *testing.T) { recorded = newSite(t, s, kinds).interrupt() })
 	if !isSaved {
 		return
 	}
 
 	t.Run("continue", func(t *testing.T) {
-		recorded.add(resultsPrefix, newSite(t, s, addresses).continueFrom(recorded))
+		recorded.add(resultsPrefix, newSite(t, s, kinds).continueFrom(recorded))
 		recorded.write(t, filepath.Join(*recordInto, "state", s.name+fixtureSuffix))
 	})
 }
@@ -122,15 +132,13 @@ type site struct {
 	servers map[string]server
 }
 
-func newSite(t *testing.T, s scenario, addresses *forwarder) *site {
+func newSite(t *testing.T, s scenario, kinds serverKinds) *site {
 	at := &site{scenario: s, t: t, dir: filepath.Join(stateRoot, s.name), servers: map[string]server{}}
 	must(t, os.Mkdir(at.dir, 0o700))
 	t.Cleanup(func() { _ = os.RemoveAll(at.dir) })
 
-	for name, open := range serverKinds {
-		if strings.Contains(s.route+s.coordinator+strings.Join(s.copy, " "), "$"+name) {
-			at.servers[name] = open(t, s.name, addresses)
-		}
+	for _, name := range s.serverNames() {
+		at.servers[name] = kinds[name](t, s.name)
 	}
 
 	return at
@@ -161,12 +169,14 @@ func (s *site) interrupt() fixture {
 	}
 
 	switch {
+	case s.begin != nil:
+		s.begin(s)
 	case s.onNode:
 		s.interruptNode()
 	case s.hook == "":
 		s.runCommand(0, nil)
 	default:
-		s.runCommand(-1, []string{"MQB_HOOK=" + s.hook + "=kill"})
+		s.runCommand(-1, killAt(s.hook))
 	}
 
 	s.addInput(firstRecords+1, allRecords)
@@ -204,6 +214,10 @@ func (s *site) checkStored(recorded fixture) {
 		stored = append(stored, rewriteRaft(s.t, dir, s.onNode, func(value []byte) []byte { return value })...)
 	}
 
+	for _, field := range encodedField.FindAllSubmatch(stored, -1) {
+		stored, _ = base64.StdEncoding.AppendDecode(stored, field[2]) // a database may have split it
+	}
+
 	for _, pattern := range s.stores {
 		if !regexp.MustCompile(pattern).Match(stored) {
 			s.t.Errorf("the state has no %s; its records are\n%s", pattern, slices.Concat(recordPattern.FindAll(stored, -1)...))
@@ -233,16 +247,20 @@ func (s *site) continueFrom(recorded fixture) fixture {
 		s.relocateFiles(moved)
 	}
 
-	if s.onNode {
+	results := fixture{}
+	switch {
+	case s.resume != nil:
+		s.resume(s, results)
+	case s.onNode:
 		f := s.newFleet()
 		must(t, f.Start(nodeName))
 		fleettest.Done(t, f, 1, deadline)
 		f.StopAll()
-	} else {
+	default:
 		s.runCommand(0, []string{"SIDE=right"}, "--resume")
 	}
 
-	results := s.results()
+	results.add("", s.results())
 	s.checkRecords(results)
 	return results
 }
@@ -252,12 +270,18 @@ func (s *site) runCommand(wantCode int, env []string, copyFlags ...string) {
 	args := []string{"run", "route.yaml"}
 	if s.copy != nil {
 		args = append([]string{"copy"}, copyFlags...)
-		for _, arg := range s.copy {
-			args = append(args, s.expand(arg))
-		}
+		args = append(args, s.copy...)
 	}
 
-	if got := runProgram(s.t, s.dir, append([]string{"SIDE=left"}, env...), "mqbctl", args...); got.code != wantCode {
+	s.ctl(wantCode, append([]string{"SIDE=left"}, env...), args...)
+}
+
+func killAt(hook string) []string { return []string{"MQB_HOOK=" + hook + "=kill"} }
+
+// ctl expands the arguments, runs mqbctl, and checks its exit code.
+func (s *site) ctl(wantCode int, env []string, args ...string) {
+	s.t.Helper()
+	if got := runProgram(s.t, s.dir, env, "mqbctl", lists.Map(args, s.expand)...); got.code != wantCode {
 		s.t.Fatalf("mqbctl %q ended with %d, want %d\n%s%s", args, got.code, wantCode, got.stdout, got.stderr)
 	}
 }
@@ -310,7 +334,7 @@ func (s *site) addInput(first, last int) {
 	}
 
 	if s.input == "in.db" {
-		harness.SQLiteExec(s.t, s.path(s.input), "CREATE TABLE IF NOT EXISTS source (id integer PRIMARY KEY, payload text, locked_until text);"+text.String())
+		harness.SQLiteExec(s.t, s.path(s.input), "CREATE TABLE IF NOT EXISTS source (id integer PRIMARY KEY AUTOINCREMENT, payload text, locked_until text);"+text.String())
 		return
 	}
 

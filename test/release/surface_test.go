@@ -16,6 +16,7 @@ type surface map[string]string
 
 // Hazard: a script, a configuration or a dashboard stops working after an upgrade.
 func TestSurface(t *testing.T) {
+	t.Parallel()
 	present := surface{}
 	for _, collect := range []func(surface, *testing.T){
 		surface.addSource, surface.addCommands, surface.addNodeSettings, surface.addExitCodes, surface.addRunningNode,
@@ -31,7 +32,7 @@ func TestSurface(t *testing.T) {
 
 	for _, release := range releases(t) {
 		released := parseSurface(readFile(t, filepath.Join(release, "surface.txt")))
-		checkChanges(t, release, present.breaks(released), func(change string) bool { return !isGoChange(change) })
+		checkChanges(t, release, present.breaks(released), func(change string) bool { return !isGoChange(change) && !strings.HasPrefix(change, resultPrefix) })
 	}
 }
 
