@@ -42,7 +42,7 @@ func (k Keys) settleRoutes(ctx context.Context, coordinator Coordinator) error {
 		return err
 	}
 
-	formats, err := k.readRunFormats(ctx, coordinator)
+	marks, err := k.readDecidingMarks(ctx, coordinator)
 	if err != nil {
 		return err
 	}
@@ -54,8 +54,12 @@ func (k Keys) settleRoutes(ctx context.Context, coordinator Coordinator) error {
 			continue // its status reports that
 		}
 
-		format, hasRun := formats[route.UID]
-		if !hasRun || format == route.Format {
+		format, err := readRunFormat(ctx, coordinator, marks[route.UID], route.Format)
+		if err != nil {
+			return err
+		}
+
+		if format == route.Format {
 			continue
 		}
 
@@ -74,34 +78,54 @@ func (k Keys) settleRoutes(ctx context.Context, coordinator Coordinator) error {
 	return err
 }
 
-// readRunFormats returns the Format that each route has run with, by its uid. The checkpoint records of both
-// releases are alike, but only 93ac0d1 writes the series into a claimed mark. It decides if a route has marks
-// of both, since the mark of a partition that has ended stays forever.
-func (k Keys) readRunFormats(ctx context.Context, coordinator Coordinator) (map[string]int, error) {
-	histories, _, historyErr := coordinator.List(ctx, k.AllHistories())
-	marks, _, markErr := coordinator.List(ctx, k.allClaimed())
-	if err := errors.Join(historyErr, markErr); err != nil {
+// decidingMark is the claimed mark that tells which release has run a route.
+type decidingMark struct {
+	Claimed
+	revision   int64
+	historyKey string
+}
+
+// readDecidingMarks returns the newest mark of each route, by its uid. The checkpoint records of both
+// releases are alike, but only 93ac0d1 writes the series into a mark. Such a mark wins over all others.
+func (k Keys) readDecidingMarks(ctx context.Context, coordinator Coordinator) (map[string]decidingMark, error) {
+	stored, _, err := coordinator.List(ctx, k.allClaimed())
+	if err != nil {
 		return nil, err
 	}
 
-	runs := map[string]History{}
-	for _, kv := range histories {
-		runs[kv.Key], _ = Decode[History](kv.Value) // a damaged value tells nothing
-	}
-
-	formats := map[string]int{}
-	for _, kv := range marks {
+	marks := map[string]decidingMark{}
+	for _, kv := range stored {
 		uid, partition, _ := k.SplitPartition(kv.Key[:strings.LastIndexByte(kv.Key, '/')])
-		mark, _ := Decode[Claimed](kv.Value)
-
-		// A reset or an adopt also leaves a mark without a series, but no run has its epoch.
-		isOfRun := slices.ContainsFunc(runs[k.History(uid, partition)], func(run Tenure) bool { return run.Epoch == mark.Epoch })
-		if mark.Series != "" {
-			formats[uid] = 1
-		} else if isOfRun && formats[uid] != 1 {
-			formats[uid] = 0
+		mark, _ := Decode[Claimed](kv.Value) // a damaged value tells nothing
+		if best := marks[uid]; best.Series == "" && (mark.Series != "" || kv.ModRevision > best.revision) {
+			marks[uid] = decidingMark{mark, kv.ModRevision, k.History(uid, partition)}
 		}
 	}
 
-	return formats, nil
+	return marks, nil
+}
+
+// readRunFormat returns the Format that a route has run with, or else its stored one. It reads at most one
+// history, since those of a large cluster are too much for one call, and the node can't start before.
+func readRunFormat(ctx context.Context, coordinator Coordinator, mark decidingMark, stored int) (int, error) {
+	if mark.Series != "" {
+		return 1, nil
+	}
+
+	if stored == 0 || mark.historyKey == "" {
+		return stored, nil
+	}
+
+	kv, _, err := coordinator.Get(ctx, mark.historyKey)
+	if err != nil {
+		return 0, err
+	}
+
+	// A reset or an adopt also leaves a mark without a series, but no run has its epoch.
+	runs, _ := decodeKV[History](kv)
+	if slices.ContainsFunc(runs, func(run Tenure) bool { return run.Epoch == mark.Epoch }) {
+		return 0, nil
+	}
+
+	return stored, nil
 }

@@ -1,11 +1,28 @@
 package lease_test
 
 import (
+	"context"
+	"errors"
+	"strings"
 	"testing"
 
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/memory"
 )
+
+// largeCluster has too many histories for one call.
+type largeCluster struct {
+	lease.Coordinator
+	keys lease.Keys
+}
+
+func (c largeCluster) List(ctx context.Context, prefix string) ([]lease.KV, int64, error) {
+	if strings.HasPrefix(prefix, c.keys.AllHistories()) {
+		return nil, 0, errors.New("too many histories")
+	}
+
+	return c.Coordinator.List(ctx, prefix)
+}
 
 func TestRouteKeepsTheDefaultsThatItLastRanWith(t *testing.T) {
 	const (
@@ -45,7 +62,7 @@ func TestRouteKeepsTheDefaultsThatItLastRanWith(t *testing.T) {
 			put(keys.Claimed("u", "a/b", "out"), test.mark)
 
 			for _, when := range []string{"at the first start", "after our own run"} {
-				if err := keys.SettleDefaults(t.Context(), coordinator); err != nil {
+				if err := keys.SettleDefaults(t.Context(), largeCluster{coordinator, keys}); err != nil {
 					t.Fatal(err)
 				}
 

@@ -11,8 +11,8 @@ import (
 // HistoryLength is the maximum length of a History.
 const HistoryLength = 20
 
-// History lists the last runs of a partition, oldest first. It is for people; no
-// decision depends on it. It leaves out retries that fail like an earlier run, so that they
+// History lists the last runs of a partition, oldest first. It is for people; only
+// SettleDefaults depends on it. It leaves out retries that fail like an earlier run, so that they
 // neither push out the first error nor fill the coordinator.
 type History []Tenure
 
