@@ -262,7 +262,7 @@ func (a *applier) insert(ctx context.Context, rows []int) (err error) {
 func (a *applier) withoutExisting(ctx context.Context, rows []int) ([]int, error) {
 	ids := lists.Map(rows, func(row int) bson.RawValue { return idOf(a.docs.at(row)) })
 
-	known, err := findExisting(ctx, a.coll, ids)
+	known, err := findExisting(ctx, a.coll, "_id", ids)
 	if err != nil {
 		return nil, err
 	}
@@ -275,17 +275,17 @@ func (a *applier) withoutExisting(ctx context.Context, rows []int) ([]int, error
 	}), nil
 }
 
-// findExisting returns those of ids that a collection has, by their comparableID.
-func findExisting(ctx context.Context, coll *mongo.Collection, ids []bson.RawValue) (map[string]bool, error) {
+// findExisting returns those of ids that a collection has in a field, by their comparableID.
+func findExisting(ctx context.Context, coll *mongo.Collection, field string, ids []bson.RawValue) (map[string]bool, error) {
 	known := map[string]bool{}
 	for chunk := range slices.Chunk(ids, 10_000) {
-		cursor, err := coll.Find(ctx, bson.D{{Key: "_id", Value: bson.D{{Key: "$in", Value: chunk}}}}, options.Find().SetProjection(bson.D{{Key: "_id", Value: 1}}))
+		cursor, err := coll.Find(ctx, bson.D{{Key: field, Value: bson.D{{Key: "$in", Value: chunk}}}}, options.Find().SetProjection(bson.D{{Key: field, Value: 1}}))
 		if err != nil {
 			return nil, err
 		}
 
 		for cursor.Next(ctx) {
-			known[comparableID(idOf(cursor.Current))] = true
+			known[comparableID(cursor.Current.Lookup(field))] = true
 		}
 
 		if err := errors.Join(cursor.Err(), cursor.Close(ctx)); err != nil {

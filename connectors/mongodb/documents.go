@@ -2,7 +2,6 @@ package mongodb
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -128,7 +127,7 @@ func newEncoder(c *Config, coll *mongo.Collection, claim connectors.Claim) (*enc
 	}
 
 	if c.Format == formatRaw && !c.hasIDTemplate() {
-		e.ids = &collectionIDs{coll: coll, log: claim.Log}
+		e.ids = newCollectionIDs(c, coll, claim.Log)
 	}
 
 	var err error
@@ -147,7 +146,7 @@ func (e *encoder) clone() *encoder {
 		clone.fields.values.rounded.Report = func(field string) { clone.rounded = append(clone.rounded, field) }
 	}
 
-	clone.fields.id = idSpeller{collectionIDs: e.ids, field: cmp.Or(e.config.IDField, "_id"), isNative: clone.fields.usesColumns}
+	clone.fields.id = idSpeller{collectionIDs: e.ids, isNative: clone.fields.usesColumns}
 	if e.changes != nil {
 		clone.changes = e.changes.Clone()
 	}

@@ -1,6 +1,7 @@
 package mongodb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,6 +37,9 @@ const maxRecentIDs = 1 << 18
 
 // collectionIDs is what a writer knows about the ids of its collection. It is safe for concurrent use.
 type collectionIDs struct {
+	// field has the id in a payload, and stored has it in a document.
+	field, stored string
+
 	coll   *mongo.Collection
 	log    *slog.Logger
 	rules  sync.Map // idRule by message.Type
@@ -47,6 +51,17 @@ type collectionIDs struct {
 	recent, earlier map[string]bool
 }
 
+// newCollectionIDs takes a key of one field for the id. The index of a longer key can't be searched by the
+// type of each field.
+func newCollectionIDs(c *Config, coll *mongo.Collection, log *slog.Logger) *collectionIDs {
+	ids := &collectionIDs{field: cmp.Or(c.IDField, "_id"), stored: "_id", coll: coll, log: log}
+	if c.Key != nil && len(*c.Key) == 1 {
+		ids.field, ids.stored = (*c.Key)[0], (*c.Key)[0]
+	}
+
+	return ids
+}
+
 // idQuestion is an id whose spelling only the server can tell. own has no Value if the value doesn't fit.
 type idQuestion struct {
 	column     *message.Column
@@ -56,8 +71,6 @@ type idQuestion struct {
 // idSpeller chooses the spelling of ids for one encoder.
 type idSpeller struct {
 	*collectionIDs
-	// field is that of the payload which becomes the _id.
-	field    string
 	isNative bool
 	// column describes field in the current message, or is nil.
 	column *message.Column
@@ -132,7 +145,7 @@ func (s *idSpeller) answer(ctx context.Context) error {
 		if s.ruleOf(question.column) == ruleUnknown {
 			rule, err := s.findRule(ctx, question)
 			if hasCode(err, codeUnauthorized, codeAtlasRefusal) {
-				s.log.Warn("the output may not read how the collection spells _id, so it follows value_types", "collection", s.coll.Name(), "hint", "grant the action find")
+				s.log.Warn("the output may not read how the collection spells "+s.stored+", so it follows value_types", "collection", s.coll.Name(), "hint", "grant the action find")
 			} else if err != nil {
 				return err
 			}
@@ -162,7 +175,7 @@ func (s *idSpeller) findRule(ctx context.Context, question idQuestion) (idRule, 
 	case own.Equal(other), !isValueOf(question.column, other):
 		return rulePerRow, nil // the index can't tell the two apart, or the collection has foreign documents
 	case own.IsZero():
-		s.log.Info("the output keeps the spelling of _id that the collection has", "collection", s.coll.Name(), "type", other.Type.String())
+		s.log.Info("the output keeps the spelling of "+s.stored+" that the collection has", "collection", s.coll.Name(), "type", other.Type.String())
 		return ruleOther, nil
 	case isValueOf(question.column, own):
 		s.warnOfBoth(own, other)
@@ -171,7 +184,7 @@ func (s *idSpeller) findRule(ctx context.Context, question idQuestion) (idRule, 
 	return rulePerRow, nil
 }
 
-// findIDLike returns the first _id with the type of example, or the zero value. The index has all numbers in
+// findIDLike returns the first id with the type of example, or the zero value. The index has all numbers in
 // one range, so a search for one type of them would read the whole collection.
 func (c *collectionIDs) findIDLike(ctx context.Context, example bson.RawValue) (bson.RawValue, error) {
 	var typ any = int32(example.Type)
@@ -181,10 +194,10 @@ func (c *collectionIDs) findIDLike(ctx context.Context, example bson.RawValue) (
 		return bson.RawValue{}, nil
 	}
 
-	filter := bson.D{{Key: "_id", Value: bson.D{{Key: "$type", Value: typ}}}}
-	doc, err := c.coll.FindOne(ctx, filter, options.FindOne().SetProjection(bson.D{{Key: "_id", Value: 1}})).Raw()
+	filter := bson.D{{Key: c.stored, Value: bson.D{{Key: "$type", Value: typ}}}}
+	doc, err := c.coll.FindOne(ctx, filter, options.FindOne().SetProjection(bson.D{{Key: c.stored, Value: 1}})).Raw()
 	if err == nil {
-		return idOf(doc), nil
+		return doc.Lookup(c.stored), nil
 	} else if errors.Is(err, mongo.ErrNoDocuments) {
 		err = nil
 	}
@@ -211,7 +224,7 @@ func (s *idSpeller) answerPerRow(ctx context.Context, questions []idQuestion) er
 		}
 	}
 
-	exists, err := findExisting(ctx, s.coll, ids)
+	exists, err := findExisting(ctx, s.coll, s.stored, ids)
 	if err != nil {
 		return err
 	}
@@ -242,8 +255,8 @@ func (s *idSpeller) answerPerRow(ctx context.Context, questions []idQuestion) er
 
 func (c *collectionIDs) warnOfBoth(own, other bson.RawValue) {
 	c.warned.Do(func() {
-		c.log.Warn(fmt.Sprintf("collection %s spells _id in two ways, such as %s and %s; if a row has both documents, the second is no longer updated "+
-			"(to clean up, if the input can read all rows again: stop the route, run deleteMany({_id: {$type: %d}}) on the collection, then mqbctl checkpoint reset)",
-			c.coll.Name(), appendJSON(nil, own), appendJSON(nil, other), other.Type), logging.Surprise)
+		c.log.Warn(fmt.Sprintf("collection %s spells %s in two ways, such as %s and %s; if a row has both documents, the second is no longer updated "+
+			"(to clean up, if the input can read all rows again: stop the route, run deleteMany({%s: {$type: %d}}) on the collection, then mqbctl checkpoint reset)",
+			c.coll.Name(), c.stored, appendJSON(nil, own), appendJSON(nil, other), c.stored, other.Type), logging.Surprise)
 	})
 }

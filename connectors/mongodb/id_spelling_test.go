@@ -97,3 +97,18 @@ func TestForeignDocumentDoesNotChangeTheSpellingOfIDs(t *testing.T) {
 	output.mustWrite(changesOf(tableWithID(message.Column{Name: "id", Type: message.TypeUUID}), "insert "+uuidText(1)+" b x"))
 	output.expect(`{"_id":"settings"} {"_id":{"$binary":{"base64":"AAAAAAAAQACAAAAAAAAAAQ==","subType":"04"}}}`, "id", "v", "big")
 }
+
+func TestKeyFindsDocumentsInEitherSpelling(t *testing.T) {
+	inBothModes(t, func(t *testing.T, inTransactions bool) {
+		table := tableWithID(message.Column{Name: "id", Type: message.TypeUUID})
+		for _, firstTable := range []*message.Table{nil, table} { // without a table, the id is a string
+			output := newTarget(t, inTransactions, "format: raw, key: id")
+			output.mustWrite(changesOf(firstTable, "read "+uuidText(1)+" old x"))
+			output.mustWrite(changesOf(nil, "read "+uuidText(2)+" old x", "read "+uuidText(3)+" old x"))
+
+			output.writer = openWriter(t, output.sink, newClaim(connectors.LegOut))
+			output.mustWrite(changesOf(table, "update "+uuidText(1)+" a x", "update "+uuidText(2)+" b x", "delete "+uuidText(3)))
+			output.expect(`{"v":"a"} {"v":"b"}`, "_id", "id", "big")
+		}
+	})
+}
