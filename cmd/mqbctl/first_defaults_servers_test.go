@@ -46,3 +46,26 @@ func TestFirstDefaultsOfAMongoOutput(t *testing.T) {
 		}
 	}
 }
+
+func TestFirstDefaultsIgnoreDeletesUntilTheKeyIsSet(t *testing.T) {
+	url := harness.Postgres(t).NewDatabase(t)
+	harness.PostgresExec(t, url, "CREATE TABLE src (id int PRIMARY KEY, v text); CREATE TABLE dst (LIKE src INCLUDING ALL); CREATE PUBLICATION p FOR TABLE src")
+	specWith := func(keys string) string {
+		return fmt.Sprintf("input: {postgres_cdc: {url: %q, publication: p, slot_name: first_deletes, consume: capture_all}}\n"+
+			"output: {sqlx: {url: %[1]q, table: dst, columns: auto, key: id, %s}}\nexit_on_empty: true\n", url, keys)
+	}
+
+	dir := firstReleaseState(t, specWith(""))
+	for _, step := range []struct{ keys, change, want string }{
+		{"", "INSERT INTO src VALUES (1, 'a'), (2, 'b'), (3, 'c')", "abc"},
+		{"", "DELETE FROM src WHERE id = 1; INSERT INTO src VALUES (4, 'd')", "abcd"},
+		{"on_delete: delete", "DELETE FROM src WHERE id = 2; TRUNCATE src", "acd"},
+	} {
+		harness.PostgresExec(t, url, step.change)
+		runSpecIn(t, dir, specWith(step.keys))
+
+		if got := harness.PostgresValue[string](t, url, "SELECT string_agg(v, '' ORDER BY id) FROM dst"); got != step.want {
+			t.Errorf("%+v: got %s", step, got)
+		}
+	}
+}

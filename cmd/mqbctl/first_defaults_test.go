@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -15,6 +16,7 @@ import (
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/raft"
 	"github.com/mqbridge/mqb/route"
+	"github.com/mqbridge/mqb/test/harness"
 )
 
 // firstReleaseRoute returns a route as ec8e20a stores it.
@@ -66,6 +68,35 @@ func TestRunKeepsFirstDefaultsUntilTheKeyIsSet(t *testing.T) {
 	}
 }
 
+// runFirstRoute runs a route of ec8e20a that writes the records to an output, and drops bad ones.
+func runFirstRoute(t *testing.T, output string, records ...string) {
+	t.Helper()
+	in := writeFile(t, "in.jsonl", strings.Join(records, "\n")+"\n")
+	spec := fmt.Sprintf("input: {file: {path: %q, format: raw}}\noutput: {%s}\non_error: drop\n", in, output)
+	runSpecIn(t, firstReleaseState(t, spec), spec)
+}
+
+func TestFirstDefaultsOfASQLiteOutput(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "db")
+	harness.SQLiteExec(t, path, "CREATE TABLE t (day date, n integer)")
+	runFirstRoute(t, fmt.Sprintf(`sqlx: {url: "sqlite://%s", table: t, columns: auto}`, path), `{"day":"03/04/2026"}`, `{"n":12345678901234567890}`)
+
+	if got := harness.SQLiteValue[string](t, path, "SELECT group_concat(coalesce(day, n)) FROM t"); got != "03/04/2026" {
+		t.Errorf("values %s", got)
+	}
+}
+
+func TestFirstDefaultsNameObjectsByWriteTime(t *testing.T) {
+	for keys, pattern := range map[string]string{"": "2*/*/*/*", "name_by: auto": "2*/*/*/*", "idempotency: true": "part-*", "name_by: source_position": "part-*"} {
+		dir := t.TempDir()
+		runFirstRoute(t, fmt.Sprintf(`object_store: {url: "file://%s", %s}`, dir, keys), "{}")
+
+		if objects, err := fs.Glob(os.DirFS(dir), pattern); len(objects) != 1 {
+			t.Errorf("with %q, %s matches %q (%v)", keys, pattern, objects, err)
+		}
+	}
+}
+
 func TestFirstDefaultsRefuseALoneRecordOn404(t *testing.T) {
 	service := httptest.NewServer(http.NotFoundHandler())
 	defer service.Close()
@@ -89,7 +120,7 @@ func TestDoctorListsFirstDefaults(t *testing.T) {
 	for spec, want := range map[string]string{
 		in + "output: {" + table + ", on_inexact: fail, on_delete: delete}}":                  "output.sqlx.on_truncate: ignore",
 		in + `output: {object_store: {url: "s3://b/p", name_by: auto}}`:                       "output.object_store.name_by: write_time",
-		in + `output: {clickhouse: {url: "http://127.0.0.1:1", table: t}}`:                    "output.clickhouse.on_inexact: round; output.clickhouse.request_timeout_ms: no limit",
+		in + `output: {clickhouse: {url: "http://127.0.0.1:1", table: t}}`:                    "output.clickhouse.on_inexact: the server's rounding; output.clickhouse.request_timeout_ms: no limit",
 		in + `output: {grpc: {url: "http://127.0.0.1:1"}}`:                                    "output.grpc.request_timeout_ms: no limit",
 		`input: {mysql_cdc: {url: "mysql://127.0.0.1:1/d"}}`:                                  "input.mysql_cdc.on_rewrite: warn",
 		in + "output: {file: {path: /out}, middlewares: [dlq: {endpoint: {" + table + "}}}]}": "",

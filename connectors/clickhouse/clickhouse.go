@@ -42,6 +42,8 @@ type Config struct {
 
 	// waitsForever: requests have no timeout, as in the first release.
 	waitsForever bool
+	// hasFirstRounding is convert.Converter.HasFirstRounding.
+	hasFirstRounding bool
 }
 
 // Summary implements route.Summarizer.

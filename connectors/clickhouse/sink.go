@@ -160,6 +160,7 @@ func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) erro
 	if r == nil {
 		r = &rows{encoder: rowEncoder{writer: w}}
 		r.encoder.Target, r.encoder.OnInexact = message.SystemClickHouse, w.config.OnInexact
+		r.encoder.HasFirstRounding = w.config.hasFirstRounding
 		r.encoder.Rounded.Report = w.claim.Rounded
 	}
 

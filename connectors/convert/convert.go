@@ -127,6 +127,8 @@ type Converter struct {
 	Target message.System
 	// HasDateOrder means that the user has told the server how to read 03.04.2026.
 	HasDateOrder bool
+	// HasFirstRounding makes on_inexact: round give the results of the first release, ec8e20a.
+	HasFirstRounding bool
 	// Rounded has the values that FitField has rounded.
 	Rounded RoundedFields
 
@@ -152,6 +154,7 @@ func (c *Converter) forParts() *Converter {
 	}
 
 	c.inner.Settings, c.inner.Target, c.inner.HasDateOrder = c.Settings, c.Target, c.HasDateOrder
+	c.inner.HasFirstRounding = c.HasFirstRounding
 	return c.inner
 }
 

@@ -299,6 +299,8 @@ func (c *Converter) fitMoment(v Value, to *message.Column) (Value, error) {
 	}
 
 	switch {
+	case c.HasFirstRounding && c.Target != message.SystemSQLite:
+		return c.fitFirstMoment(v, at, typ, to)
 	case isExact || to.Type == message.TypeDate:
 	case c.rounds():
 		at = at.rounded(to.Scale) // some servers would cut the digits

@@ -68,15 +68,20 @@ func (d decimal) fraction() int {
 	return len(d.digits) - d.point
 }
 
+// truncated drops the digits beyond scale. The number must have some.
+func (d decimal) truncated(scale int) decimal {
+	d.digits, d.scale = bytes.TrimRight(d.digits[:max(d.point+scale, 0)], "0"), scale
+	return d
+}
+
 // rounded rounds half away from zero, to scale digits after the point. It changes the digits in place.
 func (d decimal) rounded(scale int) decimal {
 	kept := d.point + scale
-	d.scale = scale
 	if kept < 0 || d.digits[kept] < '5' {
-		d.digits = bytes.TrimRight(d.digits[:max(kept, 0)], "0")
-		return d
+		return d.truncated(scale)
 	}
 
+	d.scale = scale
 	if d.digits = bytes.TrimRight(d.digits[:kept:kept], "9"); len(d.digits) == 0 {
 		d.digits, d.point = textOne, d.point+1
 	} else {
@@ -143,11 +148,15 @@ func (c *Converter) fitNumber(v Value, to *message.Column) (Value, error) {
 	}
 
 	if number.fraction() > scale {
-		if !c.rounds() && !c.tolerateNoise(text, number, scale) {
+		if !c.rounds() && !c.tolerateNoise(text, number, scale) || c.needsExactInteger(v, to) {
 			return Value{}, Inexact(v, to)
 		}
 
-		number = number.rounded(scale)
+		if c.HasFirstRounding && c.Target == message.SystemClickHouse {
+			number = number.truncated(scale)
+		} else {
+			number = number.rounded(scale)
+		}
 	}
 
 	c.fitted = number.append(c.fitted[:0], min(scale, number.scale))

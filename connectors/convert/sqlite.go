@@ -120,7 +120,8 @@ func (c *Converter) storeNumber(v Value, text []byte, number decimal, to *messag
 		}
 	}
 
-	if !isFloat && to.Type == message.TypeInt && v.Type != message.TypeFloat && number.fraction() <= 0 && !c.rounds() {
+	isStrict := !c.rounds() || c.needsExactInteger(v, to) && !bytes.ContainsAny(text, ".eE")
+	if !isFloat && to.Type == message.TypeInt && v.Type != message.TypeFloat && number.fraction() <= 0 && isStrict {
 		return Value{}, fmt.Errorf("has the value %s, which is larger than the 64 bits of SQLite's integers (use the type text, or set on_inexact: round)", v.shown())
 	}
 
@@ -139,6 +140,10 @@ func sqliteNumberName(to *message.Column) string {
 // needsRespelling reports whether the date functions of SQLite can't read a value. Other dates and times are
 // stored as they are written. So is 03/25/2026 without csv.date_format, since existing tables have that spelling.
 func (c *Converter) needsRespelling(v Value) bool {
+	if c.HasFirstRounding && v.notation().DateOrder == "" {
+		return false
+	}
+
 	if v.Type == message.TypeInstant {
 		sign := len(v.spelled) - len("+01")
 		return sign > 0 && (v.spelled[sign] == '+' || v.spelled[sign] == '-') && bytes.IndexByte(v.spelled, ':') > 0

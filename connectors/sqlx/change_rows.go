@@ -229,6 +229,7 @@ func (e *objectEncoder) appendCell(dst []byte, value fieldValue, column int) (ou
 		out, err = e.appendField(dst, value, typ)
 		e.copy = true
 	} else if out, err = e.appendField(append(dst, 0, 0, 0, 0), value, typ); err == nil {
+		out = e.castFirstKey(out, len(dst)+4, typ)
 		binary.BigEndian.PutUint32(out[len(dst):], uint32(len(out)-len(dst)-4))
 	}
 

@@ -58,6 +58,8 @@ type Config struct {
 
 	// usesServerDateOrder: the server decides how to read 03/04/2026, as in the first release.
 	usesServerDateOrder bool
+	// hasFirstRounding is convert.Converter.HasFirstRounding.
+	hasFirstRounding bool
 }
 
 // reservedKeys are keys of mq-bridge that are not supported yet.

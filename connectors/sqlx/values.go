@@ -78,7 +78,7 @@ func (c *Config) checkConversion(side route.Side) (errs []error) {
 
 // configure applies the settings of an output. reportRounded may be nil.
 func (e *values) configure(cfg *Config, reportRounded func(column string)) {
-	e.converter = convert.Converter{Settings: cfg.Settings, Target: systems[cfg.dialect()], HasDateOrder: cfg.hasDateOrder()}
+	e.converter = convert.Converter{Settings: cfg.Settings, Target: systems[cfg.dialect()], HasDateOrder: cfg.hasDateOrder(), HasFirstRounding: cfg.hasFirstRounding}
 	e.rounding = e.converter
 	e.rounding.OnInexact = "round"
 	e.converter.Rounded.Report = reportRounded
