@@ -37,7 +37,7 @@ command -v dpkg-query >/dev/null || missing+=("Debian: docker run -it --privileg
 [ ${#packages[@]} = 0 ] || missing+=("packages: sudo apt-get install --no-install-recommends ${packages[*]}")
 command -v micromamba >/dev/null ||
   missing+=("micromamba: curl -Ls https://micro.mamba.pm/api/micromamba/linux-64/latest | sudo tar -xj -C /usr/local bin/micromamba")
-[ "$(id -u)" = 0 ] || missing+=("root, to fill disks and to act as other users: sudo env \"PATH=\$PATH\" make ${2:-test-all}")
+[ "$EUID" = 0 ] || missing+=("root, to fill disks and to act as other users: sudo env \"PATH=\$PATH\" make ${2:-test-all}")
 
 if [ ${#missing[@]} -gt 0 ]; then
   echo "The tests with real servers need the following (make test needs only Go):"

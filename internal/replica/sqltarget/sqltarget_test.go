@@ -17,11 +17,11 @@ var ordinaryRights = harness.MySQLRights{Database: "SELECT, INSERT, UPDATE, DELE
 // onServers runs a test with MariaDB and with MySQL.
 func onServers(t *testing.T, test func(t *testing.T, server *harness.MySQLAccess)) {
 	t.Parallel()
-	t.Run("MariaDB", func(t *testing.T) {
+	harness.RunCase(t, "MariaDB", func(t *testing.T) {
 		t.Parallel()
 		test(t, &harness.MariaDB(t).MySQLAccess)
 	})
-	t.Run("MySQL", func(t *testing.T) {
+	harness.RunCase(t, "MySQL", func(t *testing.T) {
 		t.Parallel()
 		test(t, &harness.MySQL(t).MySQLAccess)
 	})
