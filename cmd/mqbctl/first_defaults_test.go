@@ -87,7 +87,7 @@ func TestFirstDefaultsOfASQLiteOutput(t *testing.T) {
 }
 
 func TestFirstDefaultsNameObjectsByWriteTime(t *testing.T) {
-	for keys, pattern := range map[string]string{"": "2*/*/*/*", "name_by: auto": "2*/*/*/*", "idempotency: true": "part-*", "name_by: source_position": "part-*"} {
+	for keys, pattern := range map[string]string{"": "2*/*/*/[0-9]*", "name_by: auto": "2*/*/*/[0-9]*", "idempotency: true": "part-*", "name_by: source_position": "part-*"} {
 		dir := t.TempDir()
 		runFirstRoute(t, fmt.Sprintf(`object_store: {url: "file://%s", %s}`, dir, keys), "{}")
 
