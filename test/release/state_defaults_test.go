@@ -29,6 +29,13 @@ func defaultScenarios() []scenario {
 			},
 		},
 		{
+			name: "defaults-on-inexact-mysql", onlyRelease: release, route: routeText(nanoseconds, `sqlx: {url: "$MYSQL", table: orders, columns: auto}`),
+			begin: func(s *site) {
+				s.servers["MYSQL"].restore(s.t, []byte(`[{"Name": "orders", "Create": "CREATE TABLE orders (id integer, note text, created datetime(6))"}]`), nil)
+				s.runCommand(0, nil)
+			},
+		},
+		{
 			name: "defaults-name-by", onlyRelease: release,
 			route: strings.Replace(routeText("", `object_store: {url: "$S3"}`), "roll: {records: 10, age: 24h}", "", 1),
 			resume: func(s *site, results fixture) {
