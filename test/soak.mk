@@ -13,9 +13,9 @@ SECONDS ?= 600
 soak-simulation:
 	MQB_SIM_SECONDS=$(SECONDS) $(SOAK_TEST) -run TestSeeds ./test/simulation
 
-# Generated routes in simulation.
+# Generated routes in simulation, with new seeds.
 soak-routes:
-	MQB_SIM_COUNT=100000 $(SOAK_TEST) -run TestGeneratedRoutes ./test/simulation
+	MQB_SIM_SECONDS=$(SECONDS) $(SOAK_TEST) -run TestGeneratedRoutes ./test/simulation
 
 # More histories of each checkpoint store.
 soak-stores:
