@@ -22,9 +22,6 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// buildFlags includes the helpers of tests that start servers, which are part of the API.
-var buildFlags = []string{"-tags=servers"}
-
 func main() {
 	isRecording := flag.Bool("record", false, "write the baseline")
 	flag.Parse()
@@ -133,7 +130,7 @@ func isInternal(path string) bool { return slices.Contains(strings.Split(path, "
 
 // listPublic returns the packages that other modules can import.
 func listPublic(dir string) (module string, paths []string, err error) {
-	listed, err := packages.Load(&packages.Config{Dir: dir, BuildFlags: buildFlags, Mode: packages.NeedName | packages.NeedFiles | packages.NeedModule}, "./...")
+	listed, err := packages.Load(&packages.Config{Dir: dir, Mode: packages.NeedName | packages.NeedFiles | packages.NeedModule}, "./...")
 	if err != nil {
 		return "", nil, err
 	}
@@ -152,7 +149,7 @@ func listPublic(dir string) (module string, paths []string, err error) {
 }
 
 func loadTypes(dir string, paths []string) (map[string]*types.Package, error) {
-	loaded, err := packages.Load(&packages.Config{Dir: dir, BuildFlags: buildFlags, Mode: packages.NeedName | packages.NeedTypes}, paths...)
+	loaded, err := packages.Load(&packages.Config{Dir: dir, Mode: packages.NeedName | packages.NeedTypes}, paths...)
 	if err != nil {
 		return nil, err
 	}
