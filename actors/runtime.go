@@ -38,7 +38,7 @@ type runtime struct {
 	varies    bool            // see pipeline.Config
 	tracer    *tracing.Tracer // nil without traces
 
-	loggedRounding roundedValues // counts partitions
+	loggedRounding *roundedValues // counts partitions; copies of the runtime share it
 
 	// deadLetters takes records that are refused before the output.
 	deadLetters deadLetterSink
@@ -156,7 +156,7 @@ func (rs *runtimes) acquire(ctx context.Context, uid string, generation uint64, 
 }
 
 func (rs *runtimes) buildRuntime(ctx context.Context, spec *route.Spec) (*runtime, error) {
-	b := runtimeBuilder{cfg: &rs.cfg, rt: &runtime{spec: spec}}
+	b := runtimeBuilder{cfg: &rs.cfg, rt: &runtime{loggedRounding: new(roundedValues), spec: spec}}
 	b.rt.close = sync.OnceFunc(func() {
 		rs.flushTraces(b.rt.tracer)
 		b.closeAll()
