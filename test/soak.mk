@@ -1,5 +1,5 @@
-# The parts of make soak. Each takes at most 20 minutes on two cores, and runs alone as make soak-NAME.
-SOAK_PARTS := simulation routes stores brokers files outboxes verify sync rows pairs packaging upgrade
+# The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
+SOAK_PARTS := simulation routes stores brokers sqs files outboxes verify sync rows pairs packaging upgrade
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -23,7 +23,11 @@ soak-stores:
 
 # A long storm through each broker.
 soak-brokers:
-	MQB_STORM_MESSAGES=100000 $(SOAK_TEST) -run InAStorm $$(grep -rl 'InAStorm(' ./connectors | xargs dirname | sort -u)
+	MQB_STORM_MESSAGES=100000 $(SOAK_TEST) -run InAStorm $$(grep -rl 'InAStorm(' ./connectors | xargs dirname | sort -u | grep -v /aws)
+
+# The stand-in for SQS is slow, so its storms are shorter.
+soak-sqs:
+	MQB_STORM_MESSAGES=25000 $(SOAK_TEST) -run InAStorm ./connectors/aws
 
 # Large files and random schemas beside other programs, and a bucket with a million objects.
 soak-files:

@@ -20,10 +20,11 @@ import (
 func TestMain(m *testing.M) { harness.Main(m) }
 
 func TestStore(t *testing.T) {
+	// With -count, the shared broker would still have the records of the last run.
+	broker := harness.StartKafka(t, harness.KafkaOptions{})
 	storetest.Run(t, storetest.Harness{
 		Histories: 20, Steps: 10, Workers: 4, Timeout: 2 * time.Minute,
 		New: func(t *testing.T) *storetest.Subject {
-			broker := harness.Kafka(t)
 			tampering := open(t, broker)
 			t.Cleanup(func() { _ = tampering.Close() })
 			return &storetest.Subject{
