@@ -84,7 +84,7 @@ func At(point string) {
 	}
 
 	if path := os.Getenv("MQB_HOOK_FILE"); path != "" {
-		if f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644); err == nil { // #nosec G302 -- only builds for tests have this file
+		if f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644); err == nil {
 			_, _ = f.WriteString(point + " " + strconv.Itoa(os.Getpid()) + "\n")
 			_ = f.Close()
 		}
