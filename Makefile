@@ -32,10 +32,9 @@ COMPOSE ?= $(shell $(DOCKER) compose version >/dev/null 2>&1 && echo $(DOCKER) c
 IMAGE ?= mqb
 GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 VULNDB_VERSION ?= v0.0.0-20261105234957-e22db6528018
-# An installed golangci-lint of any version 2 serves as well: make lint GOLANGCI=golangci-lint
-GOLANGCI_VERSION := 2.12.2
-GOLANGCI_DIR := $(or $(MQB_TEST_CACHE),$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/mqb-test)/golangci-lint-$(GOLANGCI_VERSION)
-GOLANGCI ?= $(GOLANGCI_DIR)/bin/golangci-lint
+# An installed golangci-lint serves as well: make lint GOLANGCI=golangci-lint
+# Avoid 2.12, which conda-forge has: its cache gives findings the paths of another checkout, so exceptions don't match.
+GOLANGCI ?= $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 
 # An installed goreleaser serves as well, and saves minutes: make release GORELEASER=goreleaser
 GORELEASER ?= $(GO) run github.com/goreleaser/goreleaser/v2@v2.18.2
@@ -51,16 +50,13 @@ build:
 # Packages with uncommitted changes. Linting all that depend on them would take minutes.
 CHANGED = $(filter-out ./test/deploy/schema/,$(sort $(dir $(wildcard $(addprefix ./,$(shell git diff --name-only HEAD -- '*.go'; git ls-files -o --exclude-standard '*.go'))))))
 
-check: $(filter $(GOLANGCI_DIR)/%,$(GOLANGCI))
+check:
 	$(if $(CHANGED),$(GOLANGCI) run $(CHANGED))
 	$(if $(CHANGED),$(GO) test -short $(addsuffix ...,$(filter-out ./,$(CHANGED))) .)
 
-$(GOLANGCI_DIR)/bin/golangci-lint:
-	micromamba create -q -y -p $(GOLANGCI_DIR) -c conda-forge golangci-lint=$(GOLANGCI_VERSION)
-
 lint: lint-code lint-api lint-security
 
-lint-code: $(filter $(GOLANGCI_DIR)/%,$(GOLANGCI))
+lint-code:
 	$(GOLANGCI) run
 	$(GO) vet -tags mqbhooks,mqbnofence ./checkpoint ./internal/hook
 
