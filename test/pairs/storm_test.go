@@ -26,7 +26,7 @@ const (
 	// The input has firstRecords at the start, and gets runningRecords when the route runs. During each
 	// strike it gets strikeRecords.
 	firstRecords, runningRecords, strikeRecords = 400, 1600, 500
-	// pace is the records per second until the last strike. It leaves records for each strike.
+	// pace is the most records per second until the last strike. It leaves records for each strike.
 	pace = 40
 	// patience is longer than a queue hides the messages of a dead consumer.
 	patience = 3 * time.Minute
@@ -114,15 +114,18 @@ func newStorm(t *testing.T, p pair) *storm {
 }
 
 func (s *storm) run() result {
-	strikes := s.pair.output.strikes
+	strikes, perSecond := s.pair.output.strikes, pace*s.scale
 	switch s.source.filling {
 	case atStart:
 		s.feed(firstRecords + runningRecords + len(strikes)*strikeRecords)
 	case always:
+		// A route that reads faster than a slow input is fed would leave no records for the strikes.
+		began := time.Now()
 		s.feed(firstRecords)
+		perSecond = min(perSecond, 1+int(float64(s.fed)/time.Since(began).Seconds()/2))
 	}
 
-	s.start()
+	s.start(perSecond)
 	s.feed(runningRecords)
 	if s.source.filling == whileRunning {
 		s.feed(firstRecords)
@@ -140,13 +143,13 @@ func (s *storm) run() result {
 	return s.result
 }
 
-func (s *storm) start() {
+func (s *storm) start(perSecond int) {
 	for i, name := range append([]string{coordinator}, s.workers...) {
 		fleettest.Must(s.t, s.fleet.Start(name))
 		s.await(name+" is a member", func() error { return s.fleet.Active(s.t.Context(), i+1) })
 	}
 
-	s.apply(limiter(pace*s.scale), 10*s.scale)
+	s.apply(limiter(perSecond), 10*s.scale)
 	s.awaitLease("the route runs", func(lease fleet.Lease) bool { return lease.State == "running" })
 }
 
