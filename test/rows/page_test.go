@@ -52,7 +52,7 @@ func checkPageOfTypes(t *testing.T, trials []*trial) {
 			page += "As from MySQL, except for these types:\n\n"
 			lines = without(lines, sections[mysqlSystem])
 		case sqlite:
-			page += "A value of another type in the first rows widens the created column, for example to text.\n\n"
+			page += "A value of another type in the first rows widens the created column, for example to text. If they hold only blobs, the column is binary, and later numbers are stored as their digits.\n\n"
 		case clickHouse:
 			page += "A `String` becomes a binary column if one of its first values isn't UTF-8.\n\n"
 		case mongoDB:

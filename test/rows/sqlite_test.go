@@ -16,10 +16,12 @@ var sqliteSystem = &system{
 	cursorInput: "sqlx", connect: connectSQLite,
 }
 
+const strayBlob = "x'00ff'"
+
 var sqliteTypes = []*columnType{
 	integerType("INTEGER", 64, true),
 	integerType("SMALLINT", 64, true), // SQLite ignores sizes
-	newType("INT", "1", "-2").with(otherType, "1.5", "'text'", "x'00ff'").bare().into("Int64"),
+	newType("INT", "1", "-2").with(otherType, "1.5", "'text'", strayBlob).bare().into("Int64"),
 	newType("BOOLEAN", "0", "1").with(otherType, "2").key().into("Bool"),
 	newType("REAL", edgeFloats64...).with(notFinite, "9e999", "-9e999").bare().or(randomFloat(64)).key().into("Float64"),
 	newType("FLOAT", "0.1", "0.30000000000000004", "1e300").bare().into("Float64"),

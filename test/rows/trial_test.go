@@ -201,7 +201,12 @@ func (tr *trial) checkRows(t *testing.T, to *target, sourceRows []row, report re
 		}
 
 		for _, c := range tr.table.columns {
-			if !isEqual(sourceRow[c.name], targetRow[c.name]) {
+			arrived := targetRow[c.name]
+			if arrived.kind == kindBytes && sourceRow[c.name].kind != kindBytes && tr.hasAcceptedBlob(to, c) {
+				arrived.kind = kindText
+			}
+
+			if !isEqual(sourceRow[c.name], arrived) {
 				report("differs "+c.id, "row %d, column %s: %s %s became %s %s", number, c.id, c.typ.name, sourceRow[c.name], to.types[c.name], targetRow[c.name])
 			}
 		}
@@ -210,6 +215,21 @@ func (tr *trial) checkRows(t *testing.T, to *target, sourceRows []row, report re
 	for number, r := range byNumber {
 		report("extra", "the target has row %q, which the source doesn't have; its key is %s", number, tr.table.keyOf(r))
 	}
+}
+
+// hasAcceptedBlob reports whether a blob among other values of SQLite has made a created column binary.
+func (tr *trial) hasAcceptedBlob(to *target, c *column) bool {
+	if to.system.product&(sqlite|mongoDB) != 0 {
+		return false // each value has its own type
+	}
+
+	for number, unfit := range tr.table.unfit {
+		if unfit.column == c && unfit.sample.text == strayBlob && !to.refused[number] {
+			return true
+		}
+	}
+
+	return false
 }
 
 // definitionFor returns the table as the test creates it in an output.
