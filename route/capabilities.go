@@ -162,6 +162,8 @@ type SinkCapabilities struct {
 	Faithful bool
 	// Answers: it can be the service of a request.
 	Answers bool
+	// OnlyAnswers: it is a query, which runs only if its answer is used.
+	OnlyAnswers bool
 	// Replies: it sends each message to the caller of the input, as the reply.
 	Replies bool
 	// OneWriter: its target, such as a path, takes only one writer. Cases of a switch with

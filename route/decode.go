@@ -347,7 +347,12 @@ func (d *decoder) decodeRoute(name string, n *node) {
 
 // checkOutputs checks what the outputs of a route mean together with its other parts.
 func (d *decoder) checkOutputs(spec *Spec, output *entry) {
-	if t, ok := d.types.Endpoint(spec.Input.Type); ok && spec.Partitions > 1 && t.Source(spec.Input.Config).Resume == ResumeAtPosition {
+	var source SourceCapabilities
+	if t, ok := d.types.Endpoint(spec.Input.Type); ok && t.Source != nil {
+		source = t.Source(spec.Input.Config)
+	}
+
+	if spec.Partitions > 1 && source.Resume == ResumeAtPosition {
 		d.failAt(output.line, output.col, "partitions", spec.Input.Type+" has partitions of its own", "remove the key, or move it into the input if that has such a key")
 	}
 
@@ -370,6 +375,10 @@ func (d *decoder) checkOutputs(spec *Spec, output *entry) {
 
 		if sink.Repeat == RepeatByTransaction || sink.Repeat == RepeatByName {
 			d.warnUnusedMiddlewares(leg)
+		}
+
+		if sink.OnlyAnswers && !source.Callers {
+			d.warnAt(output, fmt.Sprintf("route %s discards each record whose sender wants no reply: this %s only answers queries (to keep the answers, put it into request.to or the step lookup)", d.route, leg.Endpoint.Type))
 		}
 
 		d.warnBinaryLines(leg)

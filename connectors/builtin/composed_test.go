@@ -267,3 +267,30 @@ func TestARequestNeedsAnOutputThatAnswers(t *testing.T) {
 		}
 	}
 }
+
+func TestAQueryWhoseAnswersNobodyGetsIsWarnedAbout(t *testing.T) {
+	t.Parallel()
+	for _, query := range []string{
+		`clickhouse: {url: "http://h", table: t, lookup_query: "SELECT ${payload:a}"}`,
+		`mongodb: {url: "mongodb://h", database: d, collection: c, find: "{}"}`,
+		`openai_chat: {model: m, prompt: p}`,
+		`openai_embeddings: {model: m, input: p}`,
+	} {
+		for form, want := range map[string]bool{
+			`{input: {file: {path: a}}, output: {QUERY}}`:                                                 true,
+			`{input: {file: {path: a}}, output: {fanout: [file: {path: b}, QUERY]}}`:                      true,
+			`{input: {file: {path: a}}, output: {request: {to: {QUERY}, forward_to: {file: {path: b}}}}}`: false,
+			`{input: {http: {url: "127.0.0.1:8080"}}, output: {QUERY}}`:                                   false,
+		} {
+			text := strings.Replace(form, "QUERY", query, 1)
+			file, err := route.Decode("r.yaml", []byte(text), builtin.Registry(), route.Options{})
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			if strings.Contains(strings.Join(file.Warnings, "\n"), "only answers queries") != want {
+				t.Errorf("%s: warnings %q", text, file.Warnings)
+			}
+		}
+	}
+}

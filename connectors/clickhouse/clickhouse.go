@@ -127,7 +127,7 @@ func Type() connectors.Type {
 func sinkCapabilities(config any) route.SinkCapabilities {
 	c := config.(*Config)
 	capabilities := route.SinkCapabilities{
-		Answers: c.LookupQuery != "", Typed: c.LookupQuery == "", Durable: true, Locality: route.Shared,
+		Answers: c.LookupQuery != "", OnlyAnswers: c.LookupQuery != "", Typed: c.LookupQuery == "", Durable: true, Locality: route.Shared,
 		Why:   "only a ReplacingMergeTree merges a repeat, which required_delivery: effectively-once checks",
 		Raise: "an output with transactions",
 	}

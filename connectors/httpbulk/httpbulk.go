@@ -266,7 +266,7 @@ func (r *Result) validate(field string, refuse route.Refuser) {
 
 func (c *Config) capabilities() route.SinkCapabilities {
 	if c.Query != nil {
-		return route.SinkCapabilities{Answers: true, Durable: true, Locality: route.Shared, Why: "it only answers requests and stores nothing"}
+		return route.SinkCapabilities{Answers: true, OnlyAnswers: true, Durable: true, Locality: route.Shared, Why: "it only answers requests and stores nothing"}
 	}
 
 	return route.SinkCapabilities{Durable: true, Locality: route.Shared, Why: "a repeated document replaces itself only if it has an id"}

@@ -247,6 +247,10 @@ func ShortTypes() []connectors.Type {
 	resolve := func(config any) *Config { return config.(resolver).resolve() }
 	chat := newType("openai_chat", func() any { return new(Chat) }, resolve, `openai_chat: {model: m, prompt: "${payload:text}"}`)
 	chat.Reserved = []string{"cancel_from", "messages_per_request", "stream_to"}
+	embeddings := newType("openai_embeddings", func() any { return new(Embeddings) }, resolve, `openai_embeddings: {model: m, input: "${payload:text}"}`)
+
+	const callers = `http: {url: "127.0.0.1:8080"}`
+	chat.Outputs[0].OtherSide, embeddings.Outputs[0].OtherSide = callers, callers
 
 	meilisearch := newType("meilisearch", func() any { return new(Meilisearch) }, resolve, `meilisearch: {url: "http://h:7700", index: i}`)
 	meilisearch.Reserved = []string{
@@ -257,9 +261,8 @@ func ShortTypes() []connectors.Type {
 	qdrant.Reserved = []string{"checkpoint_store", "cursor_id", "wait=true"}
 
 	return []connectors.Type{
-		chat, meilisearch, qdrant,
+		chat, embeddings, meilisearch, qdrant,
 		newType("elasticsearch", func() any { return new(Elasticsearch) }, resolve, `elasticsearch: {url: "http://h:9200", index: i}`),
-		newType("openai_embeddings", func() any { return new(Embeddings) }, resolve, `openai_embeddings: {model: m, input: "${payload:text}"}`),
 		newType("typesense", func() any { return new(Typesense) }, resolve, `typesense: {url: "http://h:8108", collection: c}`),
 	}
 }

@@ -48,7 +48,7 @@ type Config struct {
 	// Key is a pointer so that Config stays comparable.
 	Key *[]string `yaml:"key" scalar:"true" doc:"Output, with format: raw. One or more top-level fields that identify a document, instead of its _id. The last message of a key wins. A missing unique index on them is created."`
 	changes.ApplySettings
-	ValueTypes string `yaml:"value_types" default:"native" enum:"native|json" doc:"Output, with format: raw: how values of SQL columns are stored. native: as dates, decimals, binary data and so on. json: as the payload spells them, so mostly as strings. An _id keeps the spelling that the collection has, but the fields of key don't."`
+	ValueTypes string `yaml:"value_types" default:"native" enum:"native|json" doc:"Output, with format: raw: how values of SQL columns are stored. native: as dates, decimals, binary data and so on. json: as the payload spells them, so mostly as strings. An _id or a key of one field keeps the spelling that the collection has."`
 	OnInexact  string `yaml:"on_inexact" enum:"fail|round" doc:"Output, with format: raw: what to do with a time that has microseconds, or a decimal with more than 34 digits. fail applies on_error to the record. round stores the nearest value. Unset, times outside keys are cut to milliseconds."`
 
 	// onlyInserts: rows and their changes are messages like any other, as in the first release.
@@ -234,7 +234,7 @@ func sinkCapabilities(config any) route.SinkCapabilities {
 	c := config.(*Config)
 	capabilities := route.SinkCapabilities{
 		Answers: c.answers() || c.ReportOutcome, Repeat: route.RepeatByKey, LettersOnce: true, Durable: true, Locality: route.Shared,
-		Typed: c.hasNativeTypes() && !c.answers(), Schemaless: true,
+		Typed: c.hasNativeTypes() && !c.answers(), Schemaless: true, OnlyAnswers: c.answers(),
 		Why:   "a document whose _id exists stays as it is",
 		Raise: "replicaSet in the url, for transactions",
 	}
