@@ -110,7 +110,7 @@ func TestNoSettingIsIgnored(t *testing.T) {
 		`openai_embeddings: {model: "${payload:m}", input: i}`:                                     "model: takes no template",
 		`openai_chat: {model: m, system: s, messages_from_payload: true}`:                          "system has no effect",
 	} {
-		file, err := route.Decode("f", []byte("r:\n  input: {static: x}\n  output: {"+output+"}\n"), builtin.Registry(), route.Options{})
+		file, err := route.Decode("f", []byte("r:\n  input: {http: {url: '127.0.0.1:8080'}}\n  output: {"+output+"}\n"), builtin.Registry(), route.Options{})
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = strings.Join(file.Warnings, "\n")
