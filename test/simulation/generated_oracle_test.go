@@ -30,6 +30,8 @@ type oracle struct {
 	// wasReshaped means that a single output became one of several, or the other way round.
 	wasReshaped, wasRestarted bool
 	lostGroup                 bool
+	// formerCases are the outputs of switches that were removed.
+	formerCases []string
 }
 
 func newOracle() oracle {
@@ -56,6 +58,14 @@ func (o *oracle) notePlan(before, after routePlan, spec *route.Spec, explained r
 
 	o.wasReshaped = o.wasReshaped || before.isFanout != after.isFanout
 	o.lostGroup = o.lostGroup || len(after.groups) < len(before.groups)
+	for _, old := range before.groups {
+		if old.switchBy != "" && !slices.ContainsFunc(after.groups, func(group groupPlan) bool { return group.id == old.id }) {
+			for _, output := range old.outputs {
+				o.formerCases = append(o.formerCases, output.id)
+			}
+		}
+	}
+
 	for _, group := range after.groups {
 		at := slices.IndexFunc(before.groups, func(old groupPlan) bool { return old.id == group.id })
 		o.added[group.id] = o.added[group.id] || at < 0
@@ -292,14 +302,25 @@ func (c *groupCheck) checkNothingLost(expected []*expectation, rows, letters hol
 		}
 	}
 
+	inherited := c.inheritedRows()
 	for _, e := range expected {
 		refusers := c.refusersOf(e)
 		wasRefused := slices.ContainsFunc(refusers, c.isOnWay) || c.oracle.added[c.group.id] && len(refusers) > 0
 		isBefore := slices.ContainsFunc(e.messages, func(m messageID) bool { return m.N < first[m.P] })
-		if len(rows.of(e)) == 0 && !e.isFiltered && !e.mayLack && !isBefore && !(wasRefused && (c.first.drops || len(letters.of(e)) > 0)) {
+		if len(rows.of(e))+len(inherited.of(e)) == 0 && !e.isFiltered && !e.mayLack && !isBefore && !(wasRefused && (c.first.drops || len(letters.of(e)) > 0)) {
 			c.w.failf("%s has lost %v, which was refused by %v", c.group.id, e.messages, refusers)
 		}
 	}
+}
+
+// inheritedRows returns the rows of removed switches, if the group is an added one. A partition that didn't run
+// between the two changes sees one switch with other targets, and each case resumes at its position.
+func (c *groupCheck) inheritedRows() holdings {
+	if !c.oracle.added[c.group.id] || c.group.switchBy == "" {
+		return nil
+	}
+
+	return c.holdingsOf(c.series(), c.oracle.formerCases...)
 }
 
 func (c *groupCheck) checkMessage(e *expectation) {
