@@ -438,7 +438,7 @@ func (c *Catalog) checkSameStore(ctx context.Context, entry Entry, old, def defi
 		return &Refusal{Route: name, Reason: fmt.Sprintf("its position is in %s, but the new spec uses %s", before, after), Hint: way + ", or " + hint}
 	}
 
-	return nil
+	return c.checkFormerOutput(ctx, entry, old, def)
 }
 
 // checkFormerOutput refuses to remove the output that was the only one while it still has a position.

@@ -286,3 +286,23 @@ func TestTheAnswersForAPackedRecordHaveDifferentIDs(t *testing.T) {
 	plan.groups[0].hasRequest = true
 	runScript(t, plan, route.AtLeastOnce, func(script) {})
 }
+
+// The case of the switch gets the name of the removed output, so the change looks like a new address.
+func TestAnOutputStaysUntilThePositionHasLeftItsDatabase(t *testing.T) {
+	runScript(t, routePlan{groups: single(toTable("old"))}, route.ExactlyOnce, func(s script) {
+		for _, name := range generatedNodes {
+			s.w.crashNode(name)
+			defer s.w.startNode(name)
+		}
+
+		added := between(byNumber)
+		added[0].outputs[0].database, added[0].outputs[1].database = "second", "second"
+		s.change(func(plan *routePlan) { plan.groups, plan.isFanout = append(plan.groups, added...), true })
+
+		next := s.plan.clone()
+		next.groups, next.isFanout = next.groups[1:], false
+		if s.apply(next, catalog.PositionKeep) {
+			s.w.failf("the output was removed while its database had the position")
+		}
+	})
+}
