@@ -4,6 +4,8 @@ package kafka
 
 import "context"
 
+const MarkerWait = markerWait
+
 // Body returns the stored bytes of a record, nil if there is none.
 func (s *Store) Body(ctx context.Context, key string) ([]byte, error) {
 	return s.logs[PartitionOf(key)].load(ctx, key)

@@ -134,9 +134,11 @@ func (s *Store) Load(ctx context.Context, key string) (checkpoint.Record, error)
 func (s *Store) List(ctx context.Context, prefix string) ([]checkpoint.Entry, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+
 	var entries []checkpoint.Entry
+	markersDue := time.Now().Add(markerWait)
 	for n := range s.logs {
-		found, err := s.logs[n].list(ctx, prefix)
+		found, err := s.logs[n].list(ctx, prefix, markersDue)
 		if err != nil {
 			return nil, fmt.Errorf("list %s: %w", prefix, err)
 		}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -18,7 +19,7 @@ import (
 	dial "github.com/mqbridge/mqb/internal/dial/kafka"
 )
 
-// markerWait is how long Load waits for the end of a transaction. Its marker usually comes
+// markerWait is how long Load and List wait for the end of a transaction. Its marker usually comes
 // within milliseconds.
 const markerWait = time.Second
 
@@ -79,11 +80,26 @@ func (l *partitionLog) load(ctx context.Context, key string) ([]byte, error) {
 	return nil, locked
 }
 
-func (l *partitionLog) list(ctx context.Context, prefix string) (entries []checkpoint.Entry, err error) {
+// list returns the committed records. Brokers confirm a commit before they write its marker, so it waits for
+// open transactions. It begins no wait after markersDue, or each frozen writer would cost markerWait.
+func (l *partitionLog) list(ctx context.Context, prefix string, markersDue time.Time) (entries []checkpoint.Entry, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.update(ctx, ""); err != nil {
 		return nil, err
+	}
+
+	var openKeys []string
+	for _, records := range l.open {
+		openKeys = slices.AppendSeq(openKeys, maps.Keys(records))
+	}
+
+	for _, key := range openKeys {
+		if strings.HasPrefix(key, prefix) && l.isOpen(key) && time.Now().Before(markersDue) {
+			if err := l.update(ctx, key); err != nil {
+				return nil, err
+			}
+		}
 	}
 
 	for key, body := range l.committed {

@@ -103,3 +103,19 @@ func TestALostEndOfATransactionIsNamed(t *testing.T) {
 		t.Errorf("after its end: %v, want the remedy", err)
 	}
 }
+
+// Brokers confirm a commit before they write its marker. Without one, List must wait as long as Load.
+func TestListWaitsForTheMarkerOfATransaction(t *testing.T) {
+	t.Parallel()
+	broker := harness.Kafka(t)
+	store, key := open(t, broker), "late/marker"
+	defer store.Close()
+	_, lock := lockRecord(t, broker)
+	lock(key)
+
+	began := time.Now()
+	entries, err := store.List(t.Context(), key)
+	if waited := time.Since(began); err != nil || len(entries) > 0 || waited < kafka.MarkerWait {
+		t.Errorf("%v, %v after %v; want no record after at least %v", entries, err, waited, kafka.MarkerWait)
+	}
+}
