@@ -48,8 +48,8 @@ func (s *fakeServer) client(t *testing.T, login string, opt pool.Options) *pool.
 			}
 
 			s.logins.Add(1)
-			for open := s.open.Add(1); open > s.most.Load(); {
-				s.most.CompareAndSwap(s.most.Load(), open)
+			for open, most := s.open.Add(1), s.most.Load(); open > most; most = s.most.Load() {
+				s.most.CompareAndSwap(most, open)
 			}
 
 			return &fakeConn{server: s, login: login}, nil
@@ -92,8 +92,9 @@ func TestClientsOfAllLoginsShareTheBound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var server fakeServer
 		var group sync.WaitGroup
-		for i, login := range []string{"a", "a", "b", "c"} {
-			client := server.client(t, login, pool.Options{Max: 2 + i})
+		// The last connection is for a client that has none, so it takes five to reach the bound in any order.
+		for i, login := range []string{"a", "a", "b", "c", "c"} {
+			client := server.client(t, login, pool.Options{Max: 1 + i})
 			for n := range 100 {
 				group.Go(func() {
 					// Some give up at the moment of their turn.
