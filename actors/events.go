@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/route"
@@ -37,6 +38,8 @@ type Event struct {
 	Epoch            uint64
 	// Text describes the event without secrets (invariant 11).
 	Text string
+	// Cause is set if the event reports a failure.
+	Cause cause.Cause
 }
 
 func (n *Node) emitEvent(e Event) {
@@ -87,7 +90,7 @@ func (a *partitionActor) emitRunEnd(out outcome) {
 		_, text, _ = strings.Cut(text, ": ")
 	}
 
-	a.node.emitEvent(Event{Kind: kind, Route: a.route.Name, Partition: a.view.key.partition, Epoch: a.run.attempt.owned.Epoch, Text: text})
+	a.node.emitEvent(Event{Kind: kind, Route: a.route.Name, Partition: a.view.key.partition, Epoch: a.run.attempt.owned.Epoch, Text: text, Cause: out.cause})
 }
 
 // describeEnd says why the run ended.

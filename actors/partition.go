@@ -329,8 +329,9 @@ func (a *partitionActor) scheduleRetry(d time.Duration, quarantine error) {
 	}
 
 	if quarantine != nil && a.view.isNews(EventQuarantined, quarantine) {
+		status := a.view.status()
 		a.node.emitEvent(Event{Kind: EventQuarantined, Route: a.route.Name, Partition: a.view.key.partition,
-			Epoch: a.view.status().Epoch, Text: shortError(quarantine) + "; next try in " + d.Round(time.Second).String()})
+			Epoch: status.Epoch, Cause: status.Cause, Text: shortError(quarantine) + "; next try in " + d.Round(time.Second).String()})
 	}
 
 	a.wakeup++

@@ -15,6 +15,7 @@ func (n *Node) Events() *events.Ring { return n.cfg.events }
 func (n *Node) recordPartition(event actors.Event) {
 	n.cfg.events.Add(events.Event{
 		Kind: events.Kind(event.Kind), Time: event.Time, Route: event.Route, Partition: event.Partition, Epoch: event.Epoch, Text: event.Text,
+		Cause: event.Cause.Outline(),
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/wording"
 )
 
@@ -26,6 +27,8 @@ type Tenure struct {
 	Until time.Time `json:"until,omitzero"`
 	// End says why the run ended; "" if it has not ended or nobody knows.
 	End string `json:"end,omitempty"`
+	// Cause is the outline of the failure that ended the run, for those who may not see End.
+	Cause cause.Cause `json:"cause,omitzero"`
 }
 
 // EndLost is the End of a run that did not report why it ended.

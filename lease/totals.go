@@ -88,7 +88,7 @@ func (o *Owners) newUpdate(owned Owned) runUpdate {
 	if update.hasHistory {
 		tenure := saved.tenure
 		if owned.End != "" {
-			tenure.Until, tenure.End = displayTime(), owned.End
+			tenure.Until, tenure.End, tenure.Cause = displayTime(), owned.End, owned.Totals.Cause.Outline()
 		}
 
 		update.ops = append(update.ops, Put(historyKey, Encode(saved.earlier.addRun(tenure))))

@@ -36,9 +36,13 @@ func listPulses(ctx context.Context, c lease.Coordinator, k lease.Keys) (map[str
 	return pulses, err
 }
 
-// readCluster reads a Snapshot with the ages of its statuses.
+// readCluster reads a Snapshot with the ages of its statuses. It is redacted unless the client may see records.
 func (s *Server) readCluster(ctx context.Context) (*Snapshot, error) {
 	snap, err := Read(ctx, s.cfg.Coordinator, s.cfg.Keys)
+	if err == nil && !hasFullText(ctx) {
+		snap.redact()
+	}
+
 	if err != nil || s.cfg.Pulses == nil {
 		return snap, err
 	}

@@ -70,23 +70,14 @@ func (s *Server) listRoutes(r *http.Request) (any, error) {
 		return nil, err
 	}
 
-	return s.viewRoutes(r, snap, about), nil
+	return s.viewRoutes(snap, about), nil
 }
 
-// viewRoutes adds to Snapshot.RoutesView what this node has measured over time. The role read gets no
-// details of a trouble, since a server's words may quote a record.
-func (s *Server) viewRoutes(r *http.Request, snap *Snapshot, about map[string]About) Routes {
+// viewRoutes adds to Snapshot.RoutesView what this node has measured over time.
+func (s *Server) viewRoutes(snap *Snapshot, about map[string]About) Routes {
 	view := snap.RoutesView(about)
 	s.cfg.Rates.fill(view.Routes, snap)
 	s.lags.fill(view.Routes, snap, time.Now())
-
-	maySeeRecords := s.maySeeRecords(r)
-	for _, route := range view.Routes {
-		if route.Trouble != nil && !maySeeRecords {
-			route.Trouble.Detail = ""
-		}
-	}
-
 	return view
 }
 
@@ -97,7 +88,7 @@ func (s *Server) getRoute(r *http.Request) (any, error) {
 		return nil, err
 	}
 
-	for _, v := range s.viewRoutes(r, snap, about).Routes {
+	for _, v := range s.viewRoutes(snap, about).Routes {
 		if v.Name == name {
 			v.Health = &Health{snap.healthChecks(&v, about)}
 			stored := snap.Routes[name]

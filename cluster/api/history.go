@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -27,6 +28,8 @@ type Run struct {
 	End string `json:"end,omitempty"`
 	// Refusal is set if the run tried to write after it had lost the partition.
 	Refusal *Refusal `json:"refusal,omitempty"`
+
+	cause cause.Cause
 }
 
 // Refusal is a write of a stale owner that a store or an output refused.
@@ -115,7 +118,7 @@ func (s *Server) readHistory(ctx context.Context, names map[string]string, histo
 	out := History{Runs: []Run{}}
 	for key, history := range histories {
 		for i, t := range history {
-			run := Run{Route: key.route, Partition: key.partition, Epoch: t.Epoch, Node: t.Node, From: t.From, Until: t.Until, End: t.End}
+			run := Run{Route: key.route, Partition: key.partition, Epoch: t.Epoch, Node: t.Node, From: t.From, Until: t.Until, End: t.End, cause: t.Cause}
 			if i == len(history)-1 && run.End == "" && owners[key].Epoch != t.Epoch {
 				run.End = lease.EndLost // the next owner will record it
 			}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/actors/pipeline"
-	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -34,7 +33,7 @@ var (
 		"Age of the oldest record that waits in the input. It is an estimate for tables and most change streams. Absent while unknown.",
 		partitionLabels, nil)
 	descProblem = prometheus.NewDesc("mqb_partition_problem",
-		"1 while the partition does not run because of an error; reason is the message.",
+		"1 while the partition does not run because of an error; reason is its cause, without values of records.",
 		append(partitionLabels, "state", "reason"), nil)
 	descBytes = prometheus.NewDesc("mqb_bytes_total",
 		"Payload bytes written, since this node took the partition.", partitionLabels, nil)
@@ -67,7 +66,7 @@ var (
 )
 
 // collector reads the counters of the partitions at each scrape. So it keeps no metrics of
-// partitions that have left the node.
+// partitions that have left the node. Its statuses must be redacted.
 type collector struct {
 	runs func() []actors.Run
 	idle func() []lease.PartitionStatus
@@ -110,7 +109,7 @@ func collectRecords(ch chan<- prometheus.Metric, desc *prometheus.Desc, n lease.
 }
 
 func (c collector) Collect(ch chan<- prometheus.Metric) {
-	held, labels := map[partitionKey]bool{}, reasonLabels{}
+	held := map[partitionKey]bool{}
 	for _, r := range c.runs() {
 		p, n := r.Status, r.Status.Counters
 		held[partitionKey{p.Route, p.Partition}] = true
@@ -141,7 +140,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		collectCalls(ch, p.Route, p.Partition, "input", r.Input)
 		collectCalls(ch, p.Route, p.Partition, "output", r.Output)
 		collectLag(ch, p)
-		labels.collectProblem(ch, p)
+		collectProblem(ch, p)
 	}
 
 	for _, p := range c.idle() {
@@ -151,23 +150,14 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 
 		ch <- gauge(descState, 1, p.Route, p.Partition, string(p.State))
 		collectLag(ch, p)
-		labels.collectProblem(ch, p)
+		collectProblem(ch, p)
 	}
 }
 
-// reasonLabels has the label of each error of a scrape, since thousands of partitions may have the same one.
-type reasonLabels map[string]string
-
-func (l reasonLabels) collectProblem(ch chan<- prometheus.Metric, p lease.PartitionStatus) {
-	if p.Error == "" {
-		return
+func collectProblem(ch chan<- prometheus.Metric, p lease.PartitionStatus) {
+	if p.Error != "" {
+		ch <- gauge(descProblem, 1, p.Route, p.Partition, string(p.State), strings.ToValidUTF8(p.Error, "?"))
 	}
-
-	if l[p.Error] == "" {
-		l[p.Error] = reasonLabel(p.Error)
-	}
-
-	ch <- gauge(descProblem, 1, p.Route, p.Partition, string(p.State), l[p.Error])
 }
 
 func collectLag(ch chan<- prometheus.Metric, p lease.PartitionStatus) {
@@ -178,23 +168,6 @@ func collectLag(ch chan<- prometheus.Metric, p lease.PartitionStatus) {
 	if s := lagSeconds(p); s >= 0 {
 		ch <- gauge(descLagSeconds, float64(s), p.Route, p.Partition)
 	}
-}
-
-// reasonBytes is the maximum length of the reason label.
-const reasonBytes = 200
-
-// reasonLabel removes the steps of a long chain before it cuts the end, which has the cause.
-func reasonLabel(reason string) string {
-	reason = strings.ToValidUTF8(reason, "?")
-	if len(reason) > reasonBytes {
-		reason = wording.Brief(reason)
-	}
-
-	if len(reason) <= reasonBytes {
-		return reason
-	}
-
-	return strings.ToValidUTF8(reason[:reasonBytes], "") + "…"
 }
 
 // collectCalls writes the call metrics of one side of a partition, if it has any.
@@ -213,7 +186,10 @@ func collectCalls(ch chan<- prometheus.Metric, route, partition, side string, c 
 // partitions that run here, idle those of which this node only measures the lag. Both are
 // called at each scrape and must not block. Monitor adds the metrics of the cluster.
 func Metrics(runs func() []actors.Run, idle func() []lease.PartitionStatus) http.Handler {
-	return serveMetrics(collector{runs, idle})
+	return serveMetrics(collector{
+		runs: func() []actors.Run { return redactRuns(runs()) },
+		idle: func() []lease.PartitionStatus { return redactStatuses(idle()) },
+	})
 }
 
 func serveMetrics(own prometheus.Collector) http.Handler {

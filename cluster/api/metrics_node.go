@@ -45,7 +45,7 @@ var (
 	descEtcdAlarm = prometheus.NewDesc("mqb_etcd_alarm",
 		"1 while etcd has this alarm.", []string{"alarm"}, nil)
 	descRouteProblem = prometheus.NewDesc("mqb_route_problem",
-		"1 while this node cannot read a route or list its partitions; reason is the message.", []string{"route", "reason"}, nil)
+		"1 while this node cannot read a route or list its partitions; reason is the cause, without values of records.", []string{"route", "reason"}, nil)
 	descLagAge = prometheus.NewDesc("mqb_lag_age_seconds",
 		"Time since this node last measured the lag of a route. If it grows, mqb_lag and mqb_lag_seconds are stale.", []string{"route"}, nil)
 	descRetained = prometheus.NewDesc("mqb_retained_log_bytes",
@@ -99,8 +99,8 @@ func (c *nodeCollector) Collect(ch chan<- prometheus.Metric) {
 	c.collectRoutes(ch, health)
 
 	collector{
-		runs: func() []actors.Run { return explainSuspension(c.Runs(), health, sample.isUp) },
-		idle: func() []lease.PartitionStatus { return withUnplaced(c.Idle(), health.Unplaced) },
+		runs: func() []actors.Run { return explainSuspension(redactRuns(c.Runs()), health, sample.isUp) },
+		idle: func() []lease.PartitionStatus { return withUnplaced(redactStatuses(c.Idle()), health.Unplaced) },
 	}.Collect(ch)
 }
 
@@ -181,7 +181,7 @@ func (c *nodeCollector) collectRoutes(ch chan<- prometheus.Metric, health member
 	for _, status := range health.Routes {
 		if !reported[status.Route] {
 			reported[status.Route] = true
-			ch <- gauge(descRouteProblem, 1, status.Route, reasonLabel(status.Error))
+			ch <- gauge(descRouteProblem, 1, status.Route, new(statusRedactor).redactProblem(status).Error)
 		}
 	}
 

@@ -283,20 +283,25 @@ func (s *Server) handleJSON(f func(*http.Request) (any, error)) http.HandlerFunc
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
+		if s.maySeeRecords(r) {
+			ctx = withFullText(ctx)
+		}
+
 		r = r.WithContext(ctx)
 		s.signAnswer(w)
 		v, err := s.callWatched(r, f)
-		if err != nil {
-			e := AsError(err)
-			if e.Code == CodeFailed {
-				s.cfg.Log.Warn("request failed", "method", r.Method, "path", r.URL.Path, "error", e.Message)
-			}
-
-			writeError(w, e)
-			return
+		if e := AsError(err); e != nil && e.Code == CodeFailed {
+			s.cfg.Log.Warn("request failed", "method", r.Method, "path", r.URL.Path, "error", e.Message)
 		}
 
-		writeJSON(w, http.StatusOK, v)
+		switch {
+		case !hasFullText(ctx):
+			writeRedacted(w, v, err)
+		case err != nil:
+			writeError(w, AsError(err))
+		default:
+			writeJSON(w, http.StatusOK, v)
+		}
 	}
 }
 

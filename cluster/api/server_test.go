@@ -450,7 +450,7 @@ func TestHealthReadinessAndMetrics(t *testing.T) {
 		`mqb_endpoint_call_seconds_bucket{partition="p",route="r",side="output",le="0.1"} 2`,
 		`mqb_endpoint_call_seconds_count{partition="p",route="r",side="output"} 3`,
 		`mqb_lag{partition="q",route="r"} 7`, `mqb_lag_seconds{partition="q",route="r"} 36`,
-		`mqb_partition_problem{partition="p",reason="no such table",route="r",state="running"} 1`,
+		`mqb_partition_problem{partition="p",reason="the route keeps failing (the role operate sees the full error)",route="r",state="running"} 1`,
 		"go_goroutines", "process_resident_memory_bytes",
 	} {
 		if !strings.Contains(body, want) {

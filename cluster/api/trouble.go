@@ -6,14 +6,13 @@ import "time"
 type Trouble struct {
 	// Kind is a word for programs, such as password, missing, locked or bad_record. Releases may add others.
 	Kind string `json:"kind"`
-	// Cause is one short sentence. It has no values from records.
+	// Cause is one short sentence.
 	Cause string `json:"cause"`
-	// Next says what to do. Commands are in backticks. It has no values from records.
+	// Next says what to do. Commands are in backticks.
 	Next string `json:"next"`
 	// Since uses the clock of the node that reports the trouble. It is zero if nobody knows.
 	Since time.Time `json:"since,omitzero"`
-	// Detail is the error in the server's own words, with masked secrets. The role read doesn't get it. Like Route.Error, it may quote a value
-	// of a record.
+	// Detail is the error in the server's own words, with masked secrets. It may quote a record, so the role read doesn't get it.
 	Detail string `json:"detail,omitempty"`
 	// Stopped is false if records still flow, for example in other partitions.
 	Stopped bool `json:"stopped"`

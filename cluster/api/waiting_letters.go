@@ -99,10 +99,10 @@ func (s *Server) listWaitingLetters(r *http.Request) (any, error) {
 		}
 	}
 
-	return counter.view(s.maySeeRecords(r)), nil
+	return counter.view(), nil
 }
 
-func (c *letterCounter) view(withReasons bool) WaitingLetters {
+func (c *letterCounter) view() WaitingLetters {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -112,12 +112,6 @@ func (c *letterCounter) view(withReasons bool) WaitingLetters {
 		letters := RouteLetters{DLQs: slices.Clone(counted.DLQs), Error: counted.Error}
 		for _, peer := range peers {
 			letters.DLQs = append(letters.DLQs, c.peers[peer].Routes[name].DLQs...)
-		}
-
-		for i := range letters.DLQs {
-			if !withReasons {
-				letters.DLQs[i].Reason = ""
-			}
 		}
 
 		out.Routes[name] = letters

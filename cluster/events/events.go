@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/mqbridge/mqb/internal/cause"
 )
 
 // Kind is the type of an event. The values are part of the API. Partition events use
@@ -39,6 +41,8 @@ type Event struct {
 	// event, and clients use Subject to show it once.
 	Subject string `json:"subject,omitempty"`
 	Text    string `json:"text"`
+	// Cause is the outline of a failure, for those who may not see Text.
+	Cause cause.Cause `json:"cause,omitzero"`
 }
 
 // RingSize is the capacity of a Ring, about 300 KiB (invariant 8).

@@ -60,8 +60,8 @@ const (
 	Coordinator Side = "coordinator"
 )
 
-// Cause describes trouble. Each field may be empty. None holds a secret or quotes a record, but the name
-// of a field, or of a topic that a template has made, may come from one.
+// Cause describes trouble. Each field may be empty. None holds a secret. None should quote a record, but a name
+// that a template has made or a server has reported may come from one.
 type Cause struct {
 	Kind Kind `json:"kind,omitempty"`
 	Side Side `json:"side,omitempty"`
@@ -86,6 +86,9 @@ func (c Cause) Or(other Cause) Cause {
 		Place: cmp.Or(c.Place, other.Place), Field: cmp.Or(c.Field, other.Field), Hint: cmp.Or(c.Hint, other.Hint),
 	}
 }
+
+// Outline returns the parts that have no value of a record, whichever connector or server has failed.
+func (c Cause) Outline() Cause { return Cause{Kind: c.Kind, Side: c.Side, Leg: c.Leg, Field: c.Field} }
 
 // markedError has the text of the error that it wraps.
 type markedError struct {

@@ -77,8 +77,8 @@ func TestEachRealFaultFiresItsAlert(t *testing.T) {
 	expectRealInput(t, before, "healthy cluster")
 
 	faults := awaitScrape(t, f,
-		exactly(1, "mqb_partition_problem", ofRoute("password"), "password authentication failed"),
-		exactly(1, "mqb_partition_problem", ofRoute("locked"), "lock timeout"),
+		exactly(1, "mqb_partition_problem", ofRoute("password"), "the output refuses the password"),
+		exactly(1, "mqb_partition_problem", ofRoute("locked"), "lock"),
 		exactly(1, "mqb_partition_problem", ofRoute("bad"), `state="quarantined"`),
 		exactly(1, "mqb_records_total", ofRoute("letters"), `"dead_lettered"`),
 		exactly(1, "mqb_route_problem", ofRoute("deleted"), "does not exist"),

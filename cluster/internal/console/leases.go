@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/api"
-	"github.com/mqbridge/mqb/internal/auth"
 )
 
 const (
@@ -109,10 +108,6 @@ func (v *visit) listRuns(route string) ([]api.Node, []partitionRuns, error) {
 
 	runs := map[[2]string][]api.Run{}
 	for _, run := range slices.Backward(history.Runs) {
-		if endingOf(run) == endingFailed && v.who.Role < auth.Operate {
-			run.End = "error" // its text may quote a record
-		}
-
 		key := [2]string{run.Route, run.Partition}
 		runs[key] = append(runs[key], run)
 	}

@@ -1,0 +1,153 @@
+package api
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/cluster/dlq"
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/lease"
+)
+
+// plant sets each text below v to a marker with the name of its field.
+func plant(v reflect.Value, field string) {
+	switch v.Kind() {
+	case reflect.String:
+		v.SetString("@" + field + "@")
+	case reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+		plant(v.Elem(), field)
+	case reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+		plant(v.Index(0), field)
+	case reflect.Map:
+		element := reflect.New(v.Type().Elem()).Elem()
+		plant(element, field)
+		v.Set(reflect.MakeMap(v.Type()))
+		v.SetMapIndex(reflect.Zero(v.Type().Key()), element)
+	case reflect.Struct:
+		for i := range v.NumField() {
+			if v.Field(i).CanSet() {
+				plant(v.Field(i), v.Type().Name()+"."+v.Type().Field(i).Name)
+			}
+		}
+	}
+}
+
+func planted[T any]() (value T) {
+	plant(reflect.ValueOf(&value).Elem(), "")
+	return value
+}
+
+// markersIn returns the names of the fields whose text is in a value.
+func markersIn(t *testing.T, value any) (fields []string) {
+	t.Helper()
+	text, err := json.Marshal(value)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, match := range regexp.MustCompile(`@([\w.]+)@`).FindAllSubmatch(text, -1) {
+		fields = append(fields, string(match[1]))
+	}
+
+	return fields
+}
+
+// shownFields never have a text of a connector or a server, except the names of partitions and fields.
+var shownFields = strings.Fields(`
+	Cause.Kind Cause.Side Cause.Leg Cause.Field
+	PartitionStatus.Route PartitionStatus.Partition PartitionStatus.State PartitionStatus.Guarantee LegStatus.Name LegStatus.Guarantee RouteStatus.Route
+	Run.Route Run.Partition Run.Node
+	Event.Node Event.Instance Event.Kind Event.Route Event.Partition Event.Subject Events.Cursor Unreachable.Node Unreachable.Error
+	Checkpoint.Route Checkpoint.Key Checkpoint.Partition Checkpoint.Leg Checkpoint.Series Checkpoint.Run Checkpoint.Store Checkpoints.ResetWarning
+	Doubts.Route Doubt.Partition Doubt.Node SyncProgress.Slot SyncTable.Name SyncTable.State Count.Node
+	Check.Verdict Check.Check Check.Subject Check.Advice
+	Vitals.Node Vitals.Version Vitals.NotReady Vitals.WriteError Vitals.DataDir RoutesFile.Path RoutesFile.Skipped`)
+
+// Hazard: a new field passes the text of a connector on. An older node or a plugin may put a value into any text.
+func TestEachTextIsRedactedOrKnownToHaveNoValues(t *testing.T) {
+	status := lease.NodeStatus{Partitions: planted[[]lease.PartitionStatus](), Idle: planted[[]lease.PartitionStatus](), Routes: planted[[]lease.RouteStatus]()}
+	snap := Snapshot{Statuses: map[string]lease.NodeStatus{"n1": status}, totals: map[partitionKey]lease.Totals{{}: planted[lease.Totals]()}}
+	snap.redact()
+	redacted := []any{snap.Statuses, snap.totals[partitionKey{}], redactStatuses(status.Partitions)}
+
+	for _, answer := range []any{
+		planted[History](), planted[Events](), planted[Checkpoints](), planted[Doubts](), planted[SyncProgress](),
+		planted[WaitingLetters](), planted[Report](), planted[Vitals](),
+	} {
+		before := markersIn(t, answer)
+		shown, ok := redactAnswer(answer)
+		if !ok || !slices.Equal(markersIn(t, answer), before) {
+			t.Errorf("%T is unknown, or was changed in place", answer)
+		}
+
+		redacted = append(redacted, shown)
+	}
+
+	for _, field := range markersIn(t, redacted) {
+		if !slices.Contains(shownFields, field) {
+			t.Errorf("the role read gets %s: redact it, or add it to shownFields if it can't quote a record", field)
+		}
+	}
+}
+
+func TestAnAnswerOfANewTypeIsNotSentToTheRoleRead(t *testing.T) {
+	answer := httptest.NewRecorder()
+	writeRedacted(answer, dlq.Count{Reason: "4000123412341234"}, nil)
+	if answer.Code != http.StatusForbidden || strings.Contains(answer.Body.String(), "4000") {
+		t.Errorf("got %d %s", answer.Code, answer.Body)
+	}
+}
+
+func TestAFailedCallKeepsItsCodeButNoWordsOfAServer(t *testing.T) {
+	quoting := errors.New("Wert »4000123412341234« ist ungültig")
+	for _, err := range []error{
+		quoting, connectors.Connection(quoting), &catalog.Refusal{Route: "r", Reason: quoting.Error()}, errors.Join(lease.ErrUnavailable, quoting),
+		&Error{Message: quoting.Error(), Details: []string{quoting.Error()}, Code: CodeFailed}, // from another node
+	} {
+		if got := redactError(err); got.Code != AsError(err).Code || strings.Contains(got.Error(), "4000") || !strings.Contains(got.Message, "role operate") {
+			t.Errorf("%v became %+v", err, got)
+		}
+	}
+
+	if got := redactError(fmt.Errorf("route r: %w", catalog.ErrNotFound)); !strings.Contains(got.Message, "route r") {
+		t.Errorf("an unknown route became %+v", got)
+	}
+}
+
+func TestARedactedErrorSaysWhatHasFailed(t *testing.T) {
+	redactor := statusRedactor{spec: "output: {sqlx: {url: mysql://app@db/shop, table: orders}}"}
+	for want, why := range map[string]cause.Cause{
+		`the output archive refuses the field "age" of a record`: {Kind: cause.BadRecord, Side: cause.Output, Leg: "archive", Field: "age", Place: "id 17"},
+		"the table shop.orders of the output does not exist":     {Kind: cause.Missing, Side: cause.Output, Object: "table shop.orders"},
+		"the topic of the output does not exist":                 {Kind: cause.Missing, Side: cause.Output, Object: "topic orders.ann"},
+		"the input lacks something that the route names":         {Kind: cause.Missing, Side: cause.Input, Object: "ann"},
+		"the output refuses the password of user app":            {Kind: cause.Password, Side: cause.Output, Object: "user app"},
+		"the output refuses the password":                        {Kind: cause.Password, Side: cause.Output, Object: "user ann"},
+		"the route keeps failing":                                {},
+	} {
+		if got := redactor.redactPartition(lease.PartitionStatus{Error: "ann", Cause: why}).Error; got != want+whoSeesMore {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	}
+}
+
+func TestOnlyPositionsThatCountAreShown(t *testing.T) {
+	for position, want := range map[string]string{"": "", "17": "17", "001!00000000000000000017": "001!00000000000000000017",
+		"#02616e6e": hidden, "00004000123412341234 00000001": hidden, "001!#02616e6e": hidden} {
+		if got := redactPosition(position); got != want {
+			t.Errorf("%q became %q", position, got)
+		}
+	}
+}
