@@ -1,6 +1,11 @@
 package cluster
 
-import "github.com/mqbridge/mqb/lease"
+import (
+	"context"
+
+	"github.com/mqbridge/mqb/lease"
+	"github.com/mqbridge/mqb/route"
+)
 
 // Health is what a node knows about its place in the cluster, for metrics.
 type Health struct {
@@ -28,4 +33,14 @@ func (n *Node) Health() Health {
 	}
 
 	return health
+}
+
+// InCoordinator reports whether a route that this node knows keeps its checkpoint records in the
+// coordinator. It doesn't call the coordinator.
+func (n *Node) InCoordinator(_ context.Context, name string) bool {
+	n.specs.mu.Lock()
+	spec := n.specs.routes[name].spec
+	n.specs.mu.Unlock()
+
+	return spec != nil && route.StoresInCoordinator(spec, n.specs.types)
 }

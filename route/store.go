@@ -85,6 +85,11 @@ func (s *Spec) StoreLocality() Locality {
 	return Shared
 }
 
+// StoresInCoordinator reports whether a route keeps its checkpoint records in the coordinator.
+func StoresInCoordinator(spec *Spec, types Types) bool {
+	return OutputCapabilities(spec, types).Repeat != RepeatByTransaction && (spec.CheckpointStore == "" || spec.CheckpointStore == "coordinator")
+}
+
 // storesDocument lists what checkpoint_store takes.
 func storesDocument(types Types) string {
 	var b strings.Builder

@@ -17,9 +17,12 @@ import (
 // problemsPerRoute is the maximum number of reported problems for one route.
 const problemsPerRoute = 5
 
+// routesTimeout limits reading the state of all partitions, which takes longer the more there are.
+const routesTimeout = 20 * time.Second
+
 // checkRoutes checks whether the partitions of each route run.
 func (s *Server) checkRoutes(ctx context.Context) []Check {
-	ctx, cancel := context.WithTimeout(ctx, vitalsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, routesTimeout)
 	defer cancel()
 	snap, about, err := s.readSnapshot(ctx)
 	if err != nil {

@@ -19,7 +19,8 @@ type Measure struct {
 	Lease         func() lease.Margins
 	// Runs lists the partitions of this node.
 	Runs func() []actors.Run
-	// InCoordinator reports whether a route keeps its checkpoints in the coordinator.
+	// InCoordinator reports whether a route keeps its checkpoints in the coordinator. It is called
+	// for each route of the node, so it should answer from memory.
 	InCoordinator func(ctx context.Context, route string) bool
 	// RoutesFile returns the state of --routes, or nil. It may be nil.
 	RoutesFile func(context.Context) *RoutesFile
@@ -52,7 +53,7 @@ func (m Measure) Vitals(ctx context.Context) Vitals {
 
 // measureWrite writes and deletes a key in the coordinator, and returns how long the write took.
 func (m Measure) measureWrite(ctx context.Context) (time.Duration, string) {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout/2)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	key := m.Keys.Probe(m.Node)
 	began := time.Now()

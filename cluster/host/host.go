@@ -289,7 +289,7 @@ func (n *Node) createServers() error {
 		Voters: n.coordinator.voters, RemoveMember: n.coordinator.remove, Members: n.coordinator.members, Backup: n.coordinator.backup,
 		Vitals: api.Measure{
 			Node: c.Name, Version: cluster.Version, DataDir: c.DataDir, Coordinator: n.coordinator, Keys: n.keys,
-			Ready: ready, Lease: n.member.Margins, Runs: n.runner.runs, InCoordinator: n.catalog.InCoordinator, RoutesFile: n.routesFileNow,
+			Ready: ready, Lease: n.member.Margins, Runs: n.runner.runs, InCoordinator: n.member.InCoordinator, RoutesFile: n.routesFileNow,
 		}.Vitals,
 		Log: c.Log,
 	}
