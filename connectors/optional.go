@@ -6,6 +6,7 @@ package connectors
 //
 // These are all optional interfaces. Those with a capability must agree with it, see Declared.
 //
+//	Config      StoreSharer
 //	Source      Connector, Warner, RowCounter, Backlogger, Seeker, TimeSeeker, TimeChecker, Splitter (Split), LeftoverLister
 //	Reader      AnswerReader, CallReader (Callers), CallServer, Finisher
 //	Sink        TxSink (RepeatByTransaction), StateOwner, LeftoverLister
@@ -31,4 +32,12 @@ func As[T any](component any) (found T, ok bool) {
 			return found, false
 		}
 	}
+}
+
+// StoreSharer is the configuration of a TxSink whose checkpoint store also serves other outputs, such as
+// those to other tables of a database. The doctor tests such a store once for all of them.
+type StoreSharer interface {
+	// StoreSettings returns the values that decide which store it is, and how to log in. They are compared
+	// with reflect.DeepEqual, and never shown.
+	StoreSettings() any
 }

@@ -12,9 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
-	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
 )
@@ -88,11 +85,8 @@ const (
 	diskWarn, diskFail = 1 << 30, 100 << 20
 )
 
-const (
-	storeTimeout = 15 * time.Second
-	// vitalsTimeout is longer than a node needs if its coordinator does not answer.
-	vitalsTimeout = 5 * time.Second
-)
+// vitalsTimeout is longer than a node needs if its coordinator does not answer.
+const vitalsTimeout = 5 * time.Second
 
 // runDoctor runs all checks. With local=true, it returns only the vitals of this node.
 func (s *Server) runDoctor(r *http.Request) (any, error) {
@@ -401,45 +395,6 @@ func (s *Server) checkScheduler(ctx context.Context) Check {
 	}
 
 	return c
-}
-
-// checkStores tests the checkpoint store of each route from this node.
-func (s *Server) checkStores(ctx context.Context) []Check {
-	list, err := s.cfg.Catalog.List(ctx)
-	if err != nil {
-		return []Check{{VerdictFail, checkStore, "", "cannot read the routes: " + err.Error(), ""}}
-	}
-
-	out := make([]Check, len(list))
-	var group errgroup.Group
-	group.SetLimit(8)
-	for i, e := range list {
-		group.Go(func() error {
-			probing, cancel := context.WithTimeout(ctx, storeTimeout)
-			defer cancel()
-			out[i] = s.checkStore(probing, e)
-			return nil
-		})
-	}
-
-	_ = group.Wait()
-	return out
-}
-
-func (s *Server) checkStore(ctx context.Context, e catalog.Entry) Check {
-	began := time.Now()
-	store, err := s.cfg.Catalog.Probe(ctx, e)
-	var unsafe *catalog.UnsafeStoreError
-	switch {
-	case err == nil:
-		return Check{VerdictOK, checkStore, e.Name, fmt.Sprintf("%s supports conditional writes (%s)", store, roundDuration(time.Since(began))), ""}
-	case errors.Is(err, catalog.ErrLocalStore):
-		return Check{VerdictOK, checkStore, e.Name, store + " is on the disk of one node, so it was not tested", ""}
-	case errors.As(err, &unsafe):
-		return Check{VerdictFail, checkStore, e.Name, err.Error(), "this store cannot protect against old owners: upgrade it, or use another one"}
-	}
-
-	return Check{VerdictFail, checkStore, e.Name, AsError(err).Message, "the route cannot commit until its store answers"}
 }
 
 func roundDuration(d time.Duration) time.Duration {

@@ -22,34 +22,27 @@ func (e *UnsafeStoreError) Error() string { return e.Store + " " + e.What }
 // separate record and returns the store's name. It returns ErrLocalStore for a store
 // that it cannot test.
 func (c *Catalog) Probe(ctx context.Context, entry Entry) (store string, err error) {
-	if err := entry.Route.CheckFormat(entry.Name); err != nil {
-		return "", err
+	group := c.GroupByStore([]Entry{entry})[0]
+	if group.Err != nil {
+		return group.Local, group.Err
 	}
 
-	def, err := c.decodeStored(entry, entry.Route.Spec)
-	if err != nil {
-		return "", err
-	}
+	return c.ProbeRoute(ctx, group.Routes[0])
+}
 
-	if def.Spec.StoreLocality() == route.NodeLocal {
-		return route.MaskURL(def.Spec.CheckpointStore), ErrLocalStore
-	}
-
-	if def.sink.Repeat == route.RepeatByTransaction && def.sink.Locality == route.NodeLocal && !def.Spec.SharedStorage {
-		return def.Spec.Output.Type, ErrLocalStore
-	}
-
-	err = c.withStore(ctx, def.Spec, func(opened checkpoint.Store) error {
+// ProbeRoute is Probe for a route of a StoreGroup. The name is "" if the store could not be opened.
+func (c *Catalog) ProbeRoute(ctx context.Context, spec *route.Spec) (store string, err error) {
+	err = c.withStore(ctx, spec, func(opened checkpoint.Store) error {
 		store = opened.Identity()
-		return c.probeStore(ctx, opened, entry.Name)
+		return c.probeStore(ctx, opened, spec.Name)
 	})
 	return store, err
 }
 
 // probeStore replaces the probe record. Then it repeats the same write, and tries to
 // create the record: both must fail with a conflict. The record stays as a tombstone,
-// because stores cannot delete records. Each route has its own, because routes that share
-// a store are probed at the same time.
+// because stores cannot delete records. It is named after the route, because routes that reach
+// one store with different settings are probed at the same time.
 func (c *Catalog) probeStore(ctx context.Context, store checkpoint.Store, routeName string) error {
 	key := checkpoint.Key{Cluster: c.cfg.Cluster, RouteUID: "-doctor", Partitioning: "1", Partition: "probe-" + routeName, Leg: "out"}.String()
 	unsafe := func(format string, args ...any) error {
@@ -104,5 +97,5 @@ func (c *Catalog) probeStore(ctx context.Context, store checkpoint.Store, routeN
 // coordinator. It returns false for a route that cannot be read.
 func (c *Catalog) InCoordinator(ctx context.Context, name string) bool {
 	_, def, err := c.getDefinition(ctx, name)
-	return err == nil && def.sink.Repeat != route.RepeatByTransaction && (def.Spec.CheckpointStore == "" || def.Spec.CheckpointStore == "coordinator")
+	return err == nil && route.StoresInCoordinator(def.Spec, c.cfg.Registry)
 }

@@ -1,0 +1,10 @@
+package mongodb
+
+import "github.com/mqbridge/mqb/connectors"
+
+var _ connectors.StoreSharer = (*Config)(nil)
+
+// StoreSettings implements connectors.StoreSharer.
+func (c *Config) StoreSettings() any {
+	return []any{c.URL, c.Database, c.Username, c.Password, c.TLS}
+}
