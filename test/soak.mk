@@ -8,10 +8,11 @@ soak:
 	@test/tools.sh check soak
 	$(MAKE) --keep-going $(SOAK_PARTS:%=soak-%)
 
-# The cluster in simulation, with new seeds.
+# The cluster in simulation, with new seeds, and an hour of load on 100 nodes.
 SECONDS ?= 600
 soak-simulation:
 	MQB_SIM_SECONDS=$(SECONDS) $(SOAK_TEST) -run TestSeeds ./test/simulation
+	$(SOAK_TEST) -run TestAHundredNodes ./cluster/plan
 
 # Generated routes in simulation, with new seeds.
 soak-routes:

@@ -19,11 +19,12 @@ type candidateSet struct {
 	// if none has settled.
 	receivers  []int
 	hasSettled bool // whether the receivers have settled
+	isMeasured bool // whether all receivers report their load
 
 	unplacedReason string // result of explainNoReceiver
 
-	// The receiver with the least load, and the round of balanceLoad that found it.
-	lightest, lightestRound int
+	// The best receiver for the next move, and the planner's search that found it.
+	best, bestSearch int
 }
 
 // candidateSets returns the candidateSet of each route.
@@ -90,7 +91,7 @@ func (r Rule) Violation(node Node) string {
 }
 
 func newCandidateSet(nodes []Node, rule Rule) *candidateSet {
-	set := &candidateSet{violations: make([]string, len(nodes)), excluded: make([]bool, len(nodes)), lightestRound: -1}
+	set := &candidateSet{violations: make([]string, len(nodes)), excluded: make([]bool, len(nodes))}
 	var open []int
 	for i, node := range nodes {
 		set.violations[i] = rule.Violation(node)
@@ -109,7 +110,25 @@ func newCandidateSet(nodes []Node, rule Rule) *candidateSet {
 		set.receivers = open
 	}
 
+	set.isMeasured = !slices.ContainsFunc(set.receivers, func(node int) bool { return nodes[node].Capacity == 0 })
 	return set
+}
+
+// bestReceiver returns the least of the receivers that mayTake accepts, or noNode. It looks once per search,
+// which counts from 1.
+func (s *candidateSet) bestReceiver(search int, mayTake func(node int) bool, compare func(a, b int) int) int {
+	if s.bestSearch == search {
+		return s.best
+	}
+
+	s.best, s.bestSearch = noNode, search
+	for _, node := range s.receivers {
+		if mayTake(node) && (s.best == noNode || compare(node, s.best) < 0) {
+			s.best = node
+		}
+	}
+
+	return s.best
 }
 
 // refusalReason says why a node gets no more partitions, for example "is draining". It

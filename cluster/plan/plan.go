@@ -11,14 +11,19 @@
 //  3. A pinned partition is on the node of its pin, if that node can hold it.
 //  4. Excluded nodes get no new partitions, and keep the ones they have.
 //  5. Every other partition is assigned to some node.
-//  6. A partition moves from a to b only if load(a) − load(b) > weight. So without
-//     rules, pins and exclusions, loads differ by at most one partition. When one
-//     of N nodes joins or leaves, at most ⌈P/N⌉+1 of P partitions move.
+//  6. A partition that is Unresumable or Resting doesn't move for balance.
+//  7. Partitions that work move from a busy node to one with clearly less load, and to a
+//     node without work (load.go). A Tracker decides when such a gain has lasted.
+//  8. The others even out the number of partitions (count.go). So on quiet nodes without
+//     rules, pins and exclusions, the numbers differ by at most one. When one of N such
+//     nodes joins or leaves, about P/N of P partitions move.
 package plan
 
 import (
 	"cmp"
 	"slices"
+
+	"github.com/mqbridge/mqb/internal/lists"
 )
 
 // DefaultMaxMoves is the default of Input.MaxMoves. A hand-off costs a drain, a commit
@@ -48,6 +53,16 @@ type Node struct {
 	Excluded bool
 	// Labels of the node, for rules.
 	Labels map[string]string
+
+	// Capacity is the number of CPUs that the node may use. It is 0 if the node reports no
+	// load, and then only the number of its partitions counts.
+	Capacity float64
+	// Overhead is the number of CPUs that it uses apart from the Cost of its partitions.
+	Overhead float64
+	// Overloaded nodes have been in Plan.Overloaded for long enough to give work away.
+	Overloaded bool
+	// Fresh nodes have just become able to take partitions. They get work from any node.
+	Fresh bool
 }
 
 // Rule says which nodes may hold the partitions of a route.
@@ -71,8 +86,14 @@ type Partition struct {
 	// Pin is the node to which an operator moved the partition; "" means none. It has
 	// no effect while that node is away, draining or forbidden by the rule.
 	Pin string
-	// Weight in the balance; 0 means 1.
+	// Weight is how many partitions it counts as; 0 means 1.
 	Weight int
+	// Cost is the number of CPUs that it uses.
+	Cost float64
+	// Unresumable partitions are in a copy that would start again after a move.
+	Unresumable bool
+	// Resting partitions have recently moved because of their cost.
+	Resting bool
 }
 
 // Input is the cluster as the scheduler sees it.
@@ -110,8 +131,10 @@ const (
 	ReasonPlacement Reason = "placement"
 	// ReasonMove: an operator moved it.
 	ReasonMove Reason = "move"
-	// ReasonBalance: another node has less load.
+	// ReasonBalance: another node has fewer partitions.
 	ReasonBalance Reason = "balance"
+	// ReasonLoad: another node has more CPU time to spare.
+	ReasonLoad Reason = "load"
 	// ReasonWedged: its run hangs on its old node.
 	ReasonWedged Reason = "wedged"
 	// ReasonUnwanted: the partition is gone, or its route is paused or deleted.
@@ -123,6 +146,8 @@ type Change struct {
 	Key
 	From, To string
 	Reason   Reason
+	// Detail has the figures of ReasonBalance and ReasonLoad, for people.
+	Detail string
 }
 
 // Unplaced is a partition that no node can hold.
@@ -140,6 +165,8 @@ type Plan struct {
 	// Deferred is true if MaxMoves prevented more moves. Plan again when an owner
 	// changes.
 	Deferred bool
+	// Overloaded has the nodes that would clearly gain by giving more work away, in order.
+	Overloaded []string
 }
 
 // noNode marks a partition without a node.
@@ -152,6 +179,7 @@ type partition struct {
 	node           int // planned node, or noNode
 	previous       string
 	reason         Reason
+	detail         string
 	owner          int // the live node that holds it, or noNode
 	wedgedOn       int // the live node on which it hangs, or noNode
 	unplacedReason string
@@ -161,16 +189,20 @@ type planner struct {
 	nodes         []Node
 	nodeIndex     map[string]int
 	partitions    []partition
-	candidateSets int     // number of different sets
-	load          []int   // weight per node
+	candidateSets int       // number of different sets
+	weight        []int     // of the partitions of each node
+	used          []float64 // CPUs per node
+	working       []int     // partitions that work, per node
+	overloaded    []string
 	routeCounts   [][]int // partitions per node and route
+	search        int     // counts the searches for a move
 	movesLeft     int     // how many more may start
 	isDeferred    bool    // MaxMoves prevented a move
 }
 
 // Compute returns the plan for in, which it neither keeps nor changes. After a plan
 // that is not Deferred was applied, the next one is empty until a node, a partition or
-// an owner changes.
+// an owner changes, or the load does.
 func Compute(in Input) Plan {
 	planner := newPlanner(in)
 	var waiting []int
@@ -185,6 +217,7 @@ func Compute(in Input) Plan {
 	planner.applyPins()
 	planner.evacuate()
 	planner.balanceLoad()
+	planner.balanceCounts()
 	return planner.buildPlan(in)
 }
 
@@ -218,7 +251,8 @@ func newPlanner(in Input) *planner {
 	}
 
 	planner.candidateSets = len(sets.byRule)
-	planner.load = make([]int, len(planner.nodes))
+	planner.weight, planner.working = make([]int, len(planner.nodes)), make([]int, len(planner.nodes))
+	planner.used = lists.Map(planner.nodes, func(node Node) float64 { return node.Overhead })
 	planner.routeCounts = make([][]int, len(planner.nodes))
 	for node := range planner.routeCounts {
 		planner.routeCounts[node] = make([]int, routes+1)
@@ -297,7 +331,7 @@ func (p *planner) pinnedNode(part *partition) int {
 // the lighter ones can even out the load.
 func (p *planner) placeAll(waiting []int) {
 	slices.SortStableFunc(waiting, func(a, b int) int {
-		return cmp.Compare(p.partitions[b].Weight, p.partitions[a].Weight)
+		return cmp.Or(cmp.Compare(p.partitions[b].Cost, p.partitions[a].Cost), cmp.Compare(p.partitions[b].Weight, p.partitions[a].Weight))
 	})
 	for _, i := range waiting {
 		part := &p.partitions[i]
@@ -330,9 +364,9 @@ func (p *planner) placeAll(waiting []int) {
 	}
 }
 
-// assignLightest assigns a partition to the receiver with the least load. If several
-// are equal, it takes the one with the fewest partitions of the route, then the first
-// by name. The node on which the partition hangs comes last.
+// assignLightest assigns a partition to the receiver with the least pressure. If several
+// are equal, it takes the one with the fewest partitions, the fewest of the route, then the
+// first by name. The node on which the partition hangs comes last.
 func (p *planner) assignLightest(i int) {
 	part := &p.partitions[i]
 	if len(part.candidates.receivers) == 0 {
@@ -348,7 +382,7 @@ func (p *planner) assignLightest(i int) {
 		return 0
 	}
 	p.assignNode(i, slices.MinFunc(part.candidates.receivers, func(a, b int) int {
-		return cmp.Or(cmp.Compare(hangs(a), hangs(b)), cmp.Compare(p.load[a], p.load[b]),
+		return cmp.Or(cmp.Compare(hangs(a), hangs(b)), cmp.Compare(p.pressure(part, a), p.pressure(part, b)), cmp.Compare(p.weight[a], p.weight[b]),
 			cmp.Compare(p.routeCounts[a][part.routeIndex], p.routeCounts[b][part.routeIndex]))
 	}))
 }
@@ -419,19 +453,48 @@ func (p *planner) useMove() bool {
 
 func (p *planner) assignNode(i, node int) {
 	p.partitions[i].node = node
-	p.load[node] += p.partitions[i].Weight
-	p.routeCounts[node][p.partitions[i].routeIndex]++
+	p.addToNode(&p.partitions[i], 1)
 }
 
 func (p *planner) unassign(i int) {
-	node := p.partitions[i].node
+	p.addToNode(&p.partitions[i], -1)
 	p.partitions[i].node = noNode
-	p.load[node] -= p.partitions[i].Weight
-	p.routeCounts[node][p.partitions[i].routeIndex]--
+}
+
+func (p *planner) addToNode(part *partition, sign int) {
+	p.weight[part.node] += sign * part.Weight
+	p.used[part.node] += float64(sign) * part.Cost
+	p.routeCounts[part.node][part.routeIndex] += sign
+	if part.isWorking() {
+		p.working[part.node] += sign
+	}
+}
+
+// canBalance reports whether a partition may move for the sake of balance.
+func (p *planner) canBalance(part *partition) bool {
+	return part.node != noNode && part.Node == "" && p.pinnedNode(part) == noNode && part.wedgedOn == noNode && !part.isHandingOff() &&
+		!p.mustLeave(part, part.node) && !part.candidates.excluded[part.node] && !part.Unresumable && !part.Resting
+}
+
+// rebalance moves a partition for the sake of balance. It returns false if MaxMoves prevents that.
+func (p *planner) rebalance(i, to int, reason Reason, detail string) bool {
+	part := &p.partitions[i]
+	// A partition that this plan placed and that has no owner moves without a hand-off.
+	if (part.reason == "" || part.owner != noNode) && !p.useMove() {
+		return false
+	}
+
+	p.unassign(i)
+	p.assignNode(i, to)
+	if part.reason == "" {
+		part.reason, part.detail = reason, detail
+	}
+
+	return true
 }
 
 func (p *planner) buildPlan(in Input) Plan {
-	out := Plan{Deferred: p.isDeferred}
+	out := Plan{Deferred: p.isDeferred, Overloaded: p.overloaded}
 	wanted := make(map[Key]struct{}, len(p.partitions))
 	for i := range p.partitions {
 		part := &p.partitions[i]
@@ -444,7 +507,7 @@ func (p *planner) buildPlan(in Input) Plan {
 		}
 
 		if to != part.previous {
-			out.Changes = append(out.Changes, Change{Key: part.Key, From: part.previous, To: to, Reason: part.reason})
+			out.Changes = append(out.Changes, Change{Key: part.Key, From: part.previous, To: to, Reason: part.reason, Detail: part.detail})
 		}
 	}
 
