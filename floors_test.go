@@ -12,7 +12,7 @@ import (
 // package imports only packages of a lower floor or of its own entry. Packages under
 // internal/ are listed by the name after it.
 var floors = [][]string{
-	{"access", "auth", "cause", "codec", "durable", "heap", "hook", "jsontext", "limit", "lists", "logging", "version", "wait", "wording"},
+	{"access", "auth", "cause", "codec", "cpu", "durable", "heap", "hook", "jsontext", "limit", "lists", "logging", "version", "wait", "wording"},
 	{"message"},
 	{"route"},
 	{"dial"},

@@ -108,6 +108,7 @@ func (a *attempt) newClaim(leg string, partition connectors.Partition, spec *rou
 		Late: a.want.Partition.Late, Rewound: a.route.IsRewound(a.want.Partition.ID), Spec: spec, Budget: cfg.Budget.Share(),
 		Times:     connectors.TimeRange{Since: a.route.SinceOf(a.want.Partition.ID)},
 		MayResume: a.mayResume, Gate: gate, Reject: a.newRejecter(spec), Dropped: &a.view.stats.DroppedFields, Carryover: a.carryover, Log: a.claimLog(spec),
+		SetUnresumable: a.view.stats.Unresumable.Store,
 		Effects: &once.Journal{
 			Store: once.Store{Coordinator: cfg.Coordinator, Keys: cfg.Keys, Route: a.route.Name, Lineage: once.Lineage(a.route.UID, a.route.Series)},
 			Node:  cfg.Name, Partition: partition.ID, Epoch: a.owned.Epoch, Fence: cfg.Owners.Fence(*a.owned), Gate: gate, Log: a.log,

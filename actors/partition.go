@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cpu"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 )
@@ -124,6 +125,7 @@ func (a *partitionActor) startAttempt() {
 	a.run.attempt = at
 	self := a.self
 	go func() {
+		cpu.ChargeTo(at.route.Name)
 		out := at.runToEnd(ctx)
 		cancel()
 		a.node.engine.send(self, attemptEnded{at, out})

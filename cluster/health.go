@@ -16,11 +16,17 @@ type Health struct {
 	Leases uint64
 	// ActiveNodes and DrainingNodes count the live nodes, as last seen in the coordinator.
 	ActiveNodes, DrainingNodes int
+	// Load has no capacity if the node doesn't measure it.
+	Load lease.Load
+	// NodesWanted is how many nodes the work of the cluster could use. Only the scheduler knows it, others have 0.
+	NodesWanted int
 }
 
 // Health returns the current health of the node. It doesn't call the coordinator.
 func (n *Node) Health() Health {
 	health := Health{Status: n.Status(), Version: n.cfg.Version, Lease: n.session.Margins(), Leases: n.session.Generation()}
+	told, _ := n.scheduler.currentReport()
+	health.Load, health.NodesWanted = n.load.current(), told.nodesWanted
 
 	tables := newTables(n.mirrors, n.keys)
 	tables.updateMembers()

@@ -16,6 +16,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/events"
 	"github.com/mqbridge/mqb/cluster/plan"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cpu"
 	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
@@ -62,6 +63,10 @@ type Config struct {
 	Timing actors.Timing
 	// MeasureLag is how often lag is measured; if zero, only runs measure it.
 	MeasureLag time.Duration
+	// MeasureCPU returns the usage of the process since its last call. Without it, the node reports no load.
+	MeasureCPU func() cpu.Usage
+	// LoadInterval is how often the load is measured; default 5 s. The times of plan.Tracker depend on it.
+	LoadInterval time.Duration
 	// Now is the clock of the lease's gate; default lease.Boottime. Simulations replace
 	// it.
 	Now func() time.Duration
@@ -96,6 +101,7 @@ func (c *Config) setDefaults() error {
 
 	c.Instance = cmp.Or(c.Instance, rand.Text())
 	c.SettleAfter = cmp.Or(c.SettleAfter, 3*time.Second)
+	c.LoadInterval = cmp.Or(c.LoadInterval, 5*time.Second)
 	c.Moves = cmp.Or(c.Moves, plan.DefaultMaxMoves)
 	c.EvictAfter = cmp.Or(c.EvictAfter, cmp.Or(c.Timing.Drain, 10*time.Second)+2*time.Second)
 	c.Log = cmp.Or(c.Log, slog.Default())
@@ -122,6 +128,7 @@ type Node struct {
 	specs     *specCache
 	scheduler *scheduler
 	local     *discovery // of partitions on this node's disk
+	load      loadMeter
 	started   time.Time
 
 	ctx        context.Context // of Run
@@ -244,6 +251,7 @@ func (n *Node) Run(ctx context.Context) error {
 	group.Go(func() { n.watchMembers(ctx) })
 	group.Go(func() { n.scheduler.run(ctx) })
 	group.Go(func() { n.reconcile(steering, runner) })
+	group.Go(func() { n.measureLoad(ctx, runner) })
 	group.Go(func() { n.reportStatus(ctx, runner) })
 	<-ctx.Done()
 	n.stopHard(ctx, runner)

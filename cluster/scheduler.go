@@ -58,6 +58,7 @@ type scheduler struct {
 	stopLeading context.CancelFunc
 	leaderTasks sync.WaitGroup
 	wedgedRuns  *wedgedRuns
+	balance     *balance
 
 	mu          sync.Mutex
 	leaderSince time.Time // start of this leadership
@@ -70,6 +71,8 @@ type report struct {
 	unplaced []plan.Unplaced
 	// settling has the nodes that have not settled, and when they will.
 	settling map[string]time.Time
+	// nodesWanted is the result of plan.NodesWanted.
+	nodesWanted int
 }
 
 // run runs the scheduler until ctx ends.
@@ -78,12 +81,18 @@ func (s *scheduler) run(ctx context.Context) {
 	defer s.becomeFollower()
 	for ctx.Err() == nil {
 		changed, session := s.mirrors.Changed(), s.session.Changed()
-		var hung <-chan struct{}
-		if s.wedgedRuns != nil {
+		var hung, loaded <-chan struct{}
+		leadership := s.leaderCtx
+		if leadership != nil {
 			_, hung = s.wedgedRuns.current()
+			loaded = s.balance.changed.Changed()
 		}
 
 		wake := s.runOnce(ctx)
+		if s.leaderCtx != nil && s.leaderCtx != leadership {
+			continue // a new leadership has new channels
+		}
+
 		ended := time.Now()
 		var timer <-chan time.Time
 		if !wake.IsZero() {
@@ -94,6 +103,7 @@ func (s *scheduler) run(ctx context.Context) {
 		case <-changed:
 			_ = wait.Sleep(ctx, max(debounceTime, time.Until(ended.Add(s.tables.restTime()))))
 		case <-hung:
+		case <-loaded:
 		case <-session:
 		case <-timer:
 		case done := <-s.resignRequests:
@@ -150,6 +160,7 @@ func (s *scheduler) runOnce(ctx context.Context) (wake time.Time) {
 
 	s.startLeading(now)
 	s.tables.update()
+	s.balance.loads.update()
 	if behind := s.mirrorDeadline(now); !behind.IsZero() {
 		return behind
 	}
@@ -159,7 +170,12 @@ func (s *scheduler) runOnce(ctx context.Context) (wake time.Time) {
 		return now.Add(retryInterval)
 	}
 
-	return earlierTime(s.tenure.nextChange(now), s.handoffs.nextDeadline(now))
+	wake = earlierTime(s.tenure.nextChange(now), s.handoffs.nextDeadline(now))
+	if s.balance == nil { // a write has found that another node leads
+		return wake
+	}
+
+	return earlierTime(wake, s.balance.nextPlan(now))
 }
 
 func earlierTime(a, b time.Time) time.Time {
@@ -210,8 +226,10 @@ func (s *scheduler) startLeading(now time.Time) {
 	s.leaderSince = now
 	s.leaderCtx, s.stopLeading = context.WithCancel(context.Background())
 	s.wedgedRuns = newWedgedRuns(s.cfg.Coordinator, s.keys, s.log)
-	ctx, runs := s.leaderCtx, s.wedgedRuns
+	s.balance = newBalance(s.cfg, s.keys, s.log)
+	ctx, runs, balance := s.leaderCtx, s.wedgedRuns, s.balance
 	s.leaderTasks.Go(func() { runs.run(ctx) })
+	s.leaderTasks.Go(func() { balance.run(ctx) })
 	s.handoffs = handoffs{}
 	s.wroteAssignments, s.wrotePartitions = 0, 0
 }
@@ -225,16 +243,16 @@ func (s *scheduler) becomeFollower() {
 	s.stopLeading()
 	s.discovery.stopListers()
 	s.leaderTasks.Wait()
-	s.leaderCtx, s.stopLeading, s.wedgedRuns = nil, nil, nil
+	s.leaderCtx, s.stopLeading, s.wedgedRuns, s.balance = nil, nil, nil, nil
 	s.publishReport(report{})
 }
 
 // mirrorDeadline returns until when to wait for the mirrors to show this node's last
 // writes; zero means that no wait is needed. A plan with old assignments would move
 // partitions again. A plan without this node's own key would remove the partitions that
-// it runs.
+// it runs, and one without the loads would move the busy ones.
 func (s *scheduler) mirrorDeadline(now time.Time) time.Time {
-	if here, ok := s.tables.nodes.rows[s.cfg.Name]; !ok || here.Lease != s.session.Lease() {
+	if here, ok := s.tables.nodes.rows[s.cfg.Name]; !ok || here.Lease != s.session.Lease() || !s.balance.loads.listed {
 		if until := s.leaderSince.Add(maxMirrorWait); now.Before(until) {
 			return until
 		}
@@ -257,11 +275,15 @@ func (s *scheduler) applyPlan(ctx context.Context, now time.Time) error {
 	s.discovery.setTargets(s.leaderCtx, s.election.guard(), s.discoveryTargets(now))
 	hung, _ := s.wedgedRuns.current()
 	in := s.planInput(now, hung)
+	s.balance.complete(now, in)
 	result := plan.Compute(in)
-	s.publishReport(report{unplaced: result.Unplaced, settling: s.tenure.listSettling(now)})
+	s.publishReport(report{unplaced: result.Unplaced, settling: s.tenure.listSettling(now), nodesWanted: plan.NodesWanted(in)})
 	if err := s.writeAssignments(ctx, result); err != nil || !s.election.isLeader() {
 		return err
 	}
+
+	s.balance.tracker.Record(now, result)
+	recordMoves(s.cfg.events, result.Changes)
 
 	if err := s.removeStale(ctx, now); err != nil || !s.election.isLeader() {
 		return err
@@ -523,6 +545,7 @@ func (s *scheduler) homeNode(now time.Time, name string, homes homeTable) string
 func (s *scheduler) publishReport(report report) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.published.nodesWanted = report.nodesWanted // it isn't part of the stored status
 	if slices.Equal(report.unplaced, s.published.unplaced) && maps.Equal(report.settling, s.published.settling) {
 		return
 	}

@@ -87,6 +87,8 @@ type statusReporter struct {
 	writtenAt time.Time
 	currentAt time.Time // when value was last known to be up to date
 	pulsedAt  time.Time
+	load      []byte // as stored with loadLease
+	loadLease lease.LeaseID
 
 	hasUnsavedTotals bool
 }
@@ -171,13 +173,21 @@ func (r *statusReporter) writeStatus(ctx context.Context, id lease.LeaseID, valu
 	return nil
 }
 
+// writePulse also writes the load if it has changed, so that the load costs no transaction of its own.
 func (r *statusReporter) writePulse(ctx context.Context, id lease.LeaseID, pulse lease.Pulse, with ...lease.Op) error {
 	put := lease.PutLeased(r.node.keys.Pulse(r.node.cfg.Name), lease.Encode(pulse), id)
+	load := r.node.load.current()
+	encoded := lease.Encode(load)
+	if load.Capacity > 0 && (id != r.loadLease || !bytes.Equal(encoded, r.load)) {
+		with = append(with, lease.PutLeased(r.node.keys.Load(r.node.cfg.Name), encoded, id))
+	}
+
+	r.load = nil // a write that fails may have taken effect
 	if _, err := r.node.cfg.Coordinator.Txn(ctx, nil, append(with, put)); err != nil {
 		return err
 	}
 
-	r.pulsedAt = r.lookedAt
+	r.pulsedAt, r.load, r.loadLease = r.lookedAt, encoded, id
 	return nil
 }
 

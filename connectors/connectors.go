@@ -90,6 +90,9 @@ type Claim struct {
 	// Rounded counts a value whose negligible digits an output has rounded, and logs its column once. It is
 	// safe for concurrent use, and may be nil.
 	Rounded func(column string)
+	// SetUnresumable says whether the run is in a long copy that the next run would start again. The scheduler
+	// then doesn't move the partition for balance. It is false at the start of each run, and may be nil.
+	SetUnresumable func(isUnresumable bool)
 	// Effects has the effects of the route's handler, see mqb.Once. It may be nil.
 	Effects *once.Journal
 	// Carryover is for the next run of the partition on this node. It may be nil.

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"net/http"
+	"net/url"
+	"strings"
 	"sync"
 
 	"github.com/mqbridge/mqb/cluster/host"
@@ -19,7 +22,7 @@ func runNode(soft, hard context.Context, o options, logTo io.Writer) error {
 	slog.SetDefault(log)
 	heap.Limit(o.Memory)
 
-	o.Log = log
+	o.Log, o.MayProfile = log, !servesProfiles()
 	o.Limits.Private = []string{o.config, o.Routes}
 	node, err := host.Open(soft, o.Config)
 	if err != nil {
@@ -64,6 +67,13 @@ func runNode(soft, hard context.Context, o options, logTo io.Writer) error {
 	err = errors.Join(err, node.Close())
 	log.Info("stopped", "node", o.Name)
 	return err
+}
+
+// servesProfiles reports whether the program has imported net/http/pprof, which needs the CPU profiler.
+func servesProfiles() bool {
+	const path = "/debug/pprof/profile"
+	_, pattern := http.DefaultServeMux.Handler(&http.Request{Method: http.MethodGet, URL: &url.URL{Path: path}})
+	return strings.HasSuffix(pattern, path)
 }
 
 func newLogger(o options, w io.Writer) *slog.Logger {

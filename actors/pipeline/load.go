@@ -41,6 +41,7 @@ func (c *txCommitter) commitLoad(ctx context.Context) error {
 	}
 
 	c.record.stored = next
+	c.out.Stats.Unresumable.Store(false)
 	c.record.dropPassedVerdicts(c.load.end)
 	c.out.Stats.countDurable(c.load.tally)
 	c.record.announceCommit(next)

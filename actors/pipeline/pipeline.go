@@ -119,6 +119,7 @@ func Run(ctx context.Context, cfg Config) error {
 	r := &run{Config: cfg, settler: settler{wake: make(chan struct{}, 1), isPrompt: cfg.Prompt, failures: &cfg.Stats.settlements}, ends: endTracker{notify: cfg.OnEnd}}
 	defer r.settler.failures.note(nil) // the next run has other messages to acknowledge
 	defer cfg.Stats.watches.reset()
+	defer cfg.Stats.Unresumable.Store(false)
 	r.out, r.settler.settle = r.newOutputRun(), r.settle
 
 	closeWriter := sync.OnceFunc(func() {

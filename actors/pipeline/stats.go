@@ -29,6 +29,8 @@ type Stats struct {
 	FenceWait, RunTime atomic.Int64
 	// Commits counts commits of the record.
 	Commits atomic.Int64
+	// Unresumable is set while the next run would have to start a copy again.
+	Unresumable atomic.Bool
 	// DroppedFields counts fields that connectors left out of records.
 	DroppedFields connectors.DroppedFields
 	// Input and Output measure single calls, if the route has the middleware metrics.

@@ -287,6 +287,7 @@ func (c *txCommitter) commit(ctx context.Context, open *openTxn) error {
 		c.out.Stats.finishWrite(began, len(open.rows), err, true)
 		if err == nil && c.load != nil {
 			c.load.add(open)
+			c.out.Stats.Unresumable.Store(true)
 			return open.stopError
 		}
 

@@ -42,6 +42,11 @@ func (s *Stats) LateCall() (cause.Side, time.Time) {
 	return "", time.Time{}
 }
 
+// TimeWriting returns how long the output has had a call to answer, over all runs.
+func (s *Stats) TimeWriting() time.Duration {
+	return s.watches.output.Busy() + s.watches.publish.Busy()
+}
+
 func (s *Stats) writeWatch() *cause.Watch { return &cmp.Or(s.route, s).watches.output }
 
 func (s *Stats) isWriteHanging() bool {

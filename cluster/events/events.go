@@ -22,6 +22,8 @@ const (
 	// wedged.
 	OwnershipRemoved Kind = "taken_away"
 	Scheduler        Kind = "scheduler"
+	// Moved: the scheduler assigned a partition to another node. The text says why.
+	Moved Kind = "moved"
 )
 
 // Event is a change of the cluster, or of a partition.

@@ -74,6 +74,9 @@ type Config struct {
 
 	// NamesFlags makes errors name the flags of mqbd instead of these fields.
 	NamesFlags bool
+	// MayProfile lets the node use the CPU profiler of the process, to learn what each route costs. Without it,
+	// all records are assumed to cost the same.
+	MayProfile bool
 	// OnLeave receives the final counts of each partition that the node stops. It may be nil.
 	OnLeave func(actors.Run)
 

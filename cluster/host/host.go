@@ -29,6 +29,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/listen"
 	"github.com/mqbridge/mqb/internal/auth"
+	"github.com/mqbridge/mqb/internal/cpu"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
@@ -54,6 +55,7 @@ type Node struct {
 	catalog     *catalog.Catalog
 	member      *cluster.Node
 	runner      partitionRunner
+	cpu         cpu.Meter
 	access      *nodeAccess  // nil if the node is alone
 	listener    net.Listener // nil if the node is alone
 	address     string
@@ -260,7 +262,8 @@ func (n *Node) createMember() (err error) {
 		LeaseTTL: c.LeaseTTL, Moves: c.Moves, NewRunner: n.runner.create,
 	}
 	if n.hasServers() {
-		member.MeasureLag = lagInterval
+		n.cpu.MayProfile = c.MayProfile
+		member.MeasureLag, member.MeasureCPU = lagInterval, n.cpu.Measure
 	}
 
 	n.member, err = cluster.NewNode(member)
@@ -436,6 +439,7 @@ func (n *Node) Close() error {
 	n.closeOnce.Do(func() {
 		n.cancel()
 		n.running.Wait()
+		n.cpu.Close()
 		closing, cancel := context.WithTimeout(n.hard, closeTimeout)
 		defer cancel()
 		listen.ShutdownScope(closing, n.env.Scope)

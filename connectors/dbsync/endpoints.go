@@ -117,7 +117,7 @@ type writer struct {
 func (w *writer) Run(ctx context.Context, committed func(rows int64, position string)) error {
 	return w.sync.Run(ctx, engine.Job{
 		Owner:  engine.Owner{ID: w.claim.RouteUID, Epoch: w.claim.Epoch, Series: w.claim.Series},
-		Drains: w.claim.Spec.ExitOnEmpty, Gate: w.claim.Gate,
+		Drains: w.claim.Spec.ExitOnEmpty, Gate: w.claim.Gate, SetUnresumable: w.claim.SetUnresumable,
 		OnCommit: func(rows int64, position replica.Position) { committed(rows, string(position)) },
 	})
 }

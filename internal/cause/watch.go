@@ -20,6 +20,7 @@ type Watch struct {
 	calls int
 	since time.Time     // when the first of the calls began, or another one ended
 	usual time.Duration // the longest recent call; it halves with each shorter one
+	busy  time.Duration // with at least one call, before since
 }
 
 // Begin notes the start of a call.
@@ -44,7 +45,22 @@ func (w *Watch) End() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
+	if w.calls > 0 {
+		w.busy += now.Sub(w.since)
+	}
+
 	w.calls, w.usual, w.since = max(0, w.calls-1), max(w.usual/2, min(now.Sub(w.since), HangsAfter)), now
+}
+
+// Busy returns how long there has been a call without an answer, in sum.
+func (w *Watch) Busy() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.calls == 0 {
+		return w.busy
+	}
+
+	return w.busy + time.Since(w.since)
 }
 
 // Reset forgets calls that a panic has kept from ending.

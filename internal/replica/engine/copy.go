@@ -121,6 +121,10 @@ func (c *copier) add(table *tableState, staged replica.Staged) {
 	copied.missing.Store(int32(len(c.tasks) - before))
 }
 
+func (c *copier) hasKeylessTable() bool {
+	return slices.ContainsFunc(c.tasks, func(task copyTask) bool { return len(task.table.From.Key) == 0 })
+}
+
 func (r *run) prepareTable(ctx context.Context, snapshot replica.Snapshot, table *tableState, version *replica.Table) error {
 	resumes, err := r.canResume(ctx, table, version)
 	if err != nil {

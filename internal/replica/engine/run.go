@@ -40,6 +40,8 @@ type Job struct {
 	// OnCommit gets the rows that were copied or changed, and the position unless they are of a copy. Several
 	// goroutines call it.
 	OnCommit func(rows int64, position replica.Position)
+	// SetUnresumable learns whether a table is being copied that the next run would start again.
+	SetUnresumable func(isUnresumable bool)
 }
 
 // run is one term of a sync.
@@ -301,6 +303,11 @@ func (r *run) runRound(ctx context.Context) error {
 	copier, err := r.prepareCopy(ctx, pending)
 	if err != nil {
 		return err
+	}
+
+	if r.SetUnresumable != nil && copier.hasKeylessTable() {
+		r.SetUnresumable(true)
+		defer r.SetUnresumable(false)
 	}
 
 	ctx, cancel := context.WithCancel(ctx)

@@ -1,0 +1,29 @@
+package actors
+
+import "time"
+
+// Activity is what a partition has done since it came to this node.
+type Activity struct {
+	Route, Partition string
+	Read             int64
+	// Writing is how long the output has had a call to answer.
+	Writing time.Duration
+	// Unresumable means that a move would make the partition start its copy again.
+	Unresumable bool
+}
+
+// Activities lists the partitions of this node. It is much cheaper than Status.
+func (n *Node) Activities() []Activity {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	activities := make([]Activity, 0, len(n.views))
+	for key, view := range n.views {
+		activities = append(activities, Activity{
+			Route: key.route, Partition: key.partition,
+			Read: view.stats.Read.Load(), Writing: view.stats.TimeWriting(), Unresumable: view.stats.Unresumable.Load(),
+		})
+	}
+
+	return activities
+}
