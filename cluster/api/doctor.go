@@ -180,11 +180,13 @@ const (
 	checkRoute       = "route"
 	checkSlot        = "slot"
 	checkDefaults    = "defaults"
+	checkScale       = "scale"
 )
 
 var checkOrder = []string{
 	checkQuorum, checkCoordinator, checkSize, checkAlarm, checkCompaction, checkWrite, checkScheduler, checkNode, checkAddress,
 	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkRoutesFile, checkRoute, checkSlot, checkDefaults,
+	checkScale,
 }
 
 // checkMembers checks the quorum of the embedded raft.

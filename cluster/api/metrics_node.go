@@ -34,6 +34,12 @@ var (
 		"1 if this node is the scheduler and can prove its lease.", nil, nil)
 	descTerm = prometheus.NewDesc("mqb_scheduler_term",
 		"Term of the scheduler, which rises with each election. Absent while this node knows of none.", nil, nil)
+	descCPUCapacity = prometheus.NewDesc("mqb_node_cpu_capacity",
+		"CPUs that this node may use, within the limit of its container.", nil, nil)
+	descCPUUsed = prometheus.NewDesc("mqb_node_cpu_used",
+		"CPUs that this node has recently used.", nil, nil)
+	descNodesWanted = prometheus.NewDesc("mqb_nodes_wanted",
+		"Nodes that the work of the cluster could use, each with a load of up to 70%. Only the scheduler has it.", nil, nil)
 	descCoordinatorUp = prometheus.NewDesc("mqb_coordinator_up",
 		"1 if the coordinator has answered a read at this scrape.", nil, nil)
 	descCoordinatorRead = prometheus.NewDesc("mqb_coordinator_read_seconds",
@@ -168,6 +174,15 @@ func collectHealth(ch chan<- prometheus.Metric, health member.Health, hasCoordin
 	ch <- boolGauge(descLeader, health.Leader.Node == health.Node && health.Lease.Left > 0)
 	if health.Leader.Node != "" {
 		ch <- gauge(descTerm, float64(health.Leader.Term))
+	}
+
+	if health.Load.Capacity > 0 {
+		ch <- gauge(descCPUCapacity, health.Load.Capacity)
+		ch <- gauge(descCPUUsed, health.Load.Used())
+	}
+
+	if health.NodesWanted > 0 && health.Lease.Left > 0 {
+		ch <- gauge(descNodesWanted, float64(health.NodesWanted))
 	}
 
 	if hasCoordinator {

@@ -24,6 +24,7 @@ type Snapshot struct {
 	Leader      lease.Leader
 
 	pulses map[string]nodePulse
+	loads  map[string]lease.Load
 	totals map[partitionKey]lease.Totals // by the uid of the route, not its name
 
 	details *detailCache // may be nil
@@ -46,6 +47,7 @@ func Read(ctx context.Context, c lease.Coordinator, k lease.Keys) (*Snapshot, er
 	load("routes", func() (e error) { s.Routes, e = listByName[lease.Route](ctx, c, k, k.Routes()); return })
 	load("statuses", func() (e error) { s.Statuses, e = listByName[lease.NodeStatus](ctx, c, k, k.Statuses()); return })
 	load("pulses", func() (e error) { s.pulses, e = listPulses(ctx, c, k); return })
+	load("loads", func() (e error) { s.loads, e = listByName[lease.Load](ctx, c, k, k.Loads()); return })
 	// After the statuses and pulses, for Snapshot.savesNoTotals.
 	load("nodes", func() (e error) { s.Nodes, e = listByName[lease.Node](ctx, c, k, k.Nodes()); return })
 	load("totals", func() (e error) { s.totals, e = listByPartition[lease.Totals](ctx, c, k, k.AllTotals()); return })

@@ -39,6 +39,8 @@ type Lease struct {
 	Written int64 `json:"written"`
 	// FailingSince is when the partition began to fail, by the clock of its owner at that time.
 	FailingSince time.Time `json:"failing_since,omitzero"`
+	// Load is the share of its owner's CPUs that the partition uses, from 0 to 1. It is nil if the owner reports none.
+	Load *float64 `json:"load,omitempty"`
 	Freshness
 }
 
@@ -156,6 +158,10 @@ type Node struct {
 	// Settles is when the scheduler will start to move partitions to a new or unstable node, by
 	// the scheduler's clock. It is zero for a stable node.
 	Settles time.Time `json:"settles,omitzero"`
+	// CPUs is how many the node may use, and Load the share of them that it uses, from 0 to 1. Nodes of older releases
+	// have neither.
+	CPUs float64  `json:"cpus,omitempty"`
+	Load *float64 `json:"load,omitempty"`
 	Freshness
 }
 

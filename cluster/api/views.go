@@ -132,6 +132,9 @@ func (s *Snapshot) reportsByNode() map[string]map[partitionKey]lease.PartitionSt
 
 func (s *Snapshot) leaseRow(p partitionKey, reports map[string]map[partitionKey]lease.PartitionStatus, about About) Lease {
 	row := s.reportedRow(p, reports, about)
+	load := s.loads[row.Owner]
+	row.Load = shareOf(load, load.Routes[p.route][p.partition].CPU)
+
 	node := cmp.Or(row.Owner, s.Assignments[p].Node)
 	if row.Freshness = s.freshness(node); row.Stale {
 		row.markStale(node)
@@ -310,6 +313,7 @@ func (s *Snapshot) NodesView(voters map[string]bool) Nodes {
 			Labels: n.Labels, Started: n.Started, State: NodeActive,
 			Partitions: held[name], Scheduler: s.Leader.Node == name, Voter: voters[name],
 			Settles: s.Statuses[s.Leader.Node].Settling[name], Freshness: s.freshness(name),
+			CPUs: s.loads[name].Capacity, Load: shareOf(s.loads[name], s.loads[name].Used()),
 		}
 		switch {
 		case s.Cordons[name].Drain && held[name] == 0 && !wanted[name]:

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/api/client"
+	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -66,14 +67,14 @@ func leasesTable(w io.Writer, v api.Leases, now time.Time) {
 
 		rows = append(rows, []string{
 			l.Route, l.Partition, l.Owner, epoch, shownState(l.State, l.Stale), l.Position, formatLag(l.Lag, l.LagInBytes), formatDelay(l.Lag, l.LagSeconds), l.Guarantee,
-			formatAge(cmp.Or(l.FailingSince, l.Since), now), formatStatusAge(l.Freshness),
+			formatAge(cmp.Or(l.FailingSince, l.Since), now), formatStatusAge(l.Freshness), formatLoad(l.Load),
 		})
 		for _, leg := range l.Legs {
-			rows = append(rows, []string{"", "→ " + leg.Name, "", "", "", leg.Position, "", "", leg.Guarantee, "", ""})
+			rows = append(rows, []string{"", "→ " + leg.Name, "", "", "", leg.Position, "", "", leg.Guarantee, "", "", ""})
 		}
 	}
 
-	writeTable(w, "ROUTE PARTITION OWNER EPOCH STATE POSITION LAG BEHIND GUARANTEE SINCE STATUS_AGE", rows)
+	writeTable(w, "ROUTE PARTITION OWNER EPOCH STATE POSITION LAG BEHIND GUARANTEE SINCE STATUS_AGE LOAD", rows)
 	printReasons(w, v.Leases, now)
 	printPins(w, v.Leases)
 	for _, p := range v.Problems {
@@ -101,6 +102,22 @@ func formatStatusAge(f api.Freshness) string {
 	}
 
 	return (time.Duration(*f.StatusAge) * time.Second).String()
+}
+
+func formatLoad(load *float64) string {
+	if load == nil {
+		return ""
+	}
+
+	return wording.Percent(*load)
+}
+
+func formatCPUs(cpus float64) string {
+	if cpus == 0 {
+		return ""
+	}
+
+	return fmt.Sprintf("%.4g", cpus)
 }
 
 // failureTimes says how long something has failed, and when it is tried again. Each time may be zero.
@@ -256,11 +273,11 @@ func nodesTable(w io.Writer, v api.Nodes, now time.Time) {
 
 		rows = append(rows, []string{
 			n.Name, n.Address, nodeState(n, now), fmt.Sprint(n.Partitions), strings.Join(roles, ","), n.Version, formatAge(n.Started, now), strings.Join(labels, ","),
-			formatStatusAge(n.Freshness),
+			formatStatusAge(n.Freshness), formatCPUs(n.CPUs), formatLoad(n.Load),
 		})
 	}
 
-	writeTable(w, "NODE ADDRESS STATE PARTITIONS ROLE VERSION UPTIME LABELS STATUS_AGE", rows)
+	writeTable(w, "NODE ADDRESS STATE PARTITIONS ROLE VERSION UPTIME LABELS STATUS_AGE CPUS LOAD", rows)
 	for _, n := range v.Nodes {
 		if len(n.ExcludedRoutes) > 0 {
 			fmt.Fprintf(w, "\n%s is excluded for %s\n", safeText(n.Name), safeText(strings.Join(n.ExcludedRoutes, ", ")))

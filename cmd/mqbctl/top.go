@@ -61,6 +61,8 @@ type TopRow struct {
 	LagInBytes bool  `json:"lag_in_bytes,omitempty"`
 	// LagSeconds is the maximum of all partitions; -1 is unknown.
 	LagSeconds int64 `json:"lag_seconds"`
+	// Load is the sum of api.Lease.Load, so 1 is all CPUs of one node. It is nil if no owner reports it.
+	Load *float64 `json:"load,omitempty"`
 	// Legs are the outputs of a partition that has several.
 	Legs []TopLeg `json:"legs,omitempty"`
 
@@ -78,8 +80,8 @@ func (c *cli) topCommand() *cobra.Command {
 	var once bool
 	cmd := &cobra.Command{
 		Use:   "top",
-		Short: "Show live rates and lag of routes, nodes and partitions",
-		Long: `Show live rates and lag of routes, nodes and partitions. Press q to quit.
+		Short: "Show live rates, lag and load of routes, nodes and partitions",
+		Long: `Show live rates, lag and load of routes, nodes and partitions. Press q to quit.
 
 With --once, -o json or -o yaml, or without a terminal, the command measures until each
 node has reported, 2 to 10 seconds, and prints the result once.`,
@@ -166,14 +168,14 @@ func topTable(w io.Writer, top Top, limit int) {
 	}
 
 	rate := func(r TopRow) []string {
-		return []string{fmt.Sprintf("%.0f", r.Read), fmt.Sprintf("%.0f", r.Written), formatLag(r.Lag, r.LagInBytes), formatDelay(r.Lag, r.LagSeconds)}
+		return []string{fmt.Sprintf("%.0f", r.Read), fmt.Sprintf("%.0f", r.Written), formatLag(r.Lag, r.LagInBytes), formatDelay(r.Lag, r.LagSeconds), formatLoad(r.Load)}
 	}
 	rows := func(list []TopRow, head func(TopRow) []string) [][]string {
 		out := make([][]string, 0, len(list))
 		for _, r := range list {
 			out = append(out, append(head(r), rate(r)...))
 			for _, leg := range r.Legs {
-				out = append(out, []string{"", "→ " + leg.Name, "", "", fmt.Sprintf("%.0f", leg.Read), fmt.Sprintf("%.0f", leg.Written), "", ""})
+				out = append(out, []string{"", "→ " + leg.Name, "", "", fmt.Sprintf("%.0f", leg.Read), fmt.Sprintf("%.0f", leg.Written), "", "", ""})
 			}
 		}
 
@@ -189,11 +191,11 @@ func topTable(w io.Writer, top Top, limit int) {
 
 		return string(r.State)
 	}
-	writeTable(&b, "ROUTE STATE READ/S WRITTEN/S LAG BEHIND", rows(top.Routes, func(r TopRow) []string { return []string{r.Route, share(r)} }))
+	writeTable(&b, "ROUTE STATE READ/S WRITTEN/S LAG BEHIND LOAD", rows(top.Routes, func(r TopRow) []string { return []string{r.Route, share(r)} }))
 	fmt.Fprintln(&b)
-	writeTable(&b, "NODE STATE READ/S WRITTEN/S LAG BEHIND", rows(top.Nodes, func(r TopRow) []string { return []string{r.Node, share(r)} }))
+	writeTable(&b, "NODE STATE READ/S WRITTEN/S LAG BEHIND LOAD", rows(top.Nodes, func(r TopRow) []string { return []string{r.Node, share(r)} }))
 	fmt.Fprintln(&b)
-	writeTable(&b, "ROUTE PARTITION NODE STATE READ/S WRITTEN/S LAG BEHIND", rows(top.Partitions, func(r TopRow) []string {
+	writeTable(&b, "ROUTE PARTITION NODE STATE READ/S WRITTEN/S LAG BEHIND LOAD", rows(top.Partitions, func(r TopRow) []string {
 		return []string{r.Route, r.Partition, r.Node, shownState(r.State, r.Stale)}
 	}))
 	lines := strings.SplitAfter(b.String(), "\n")
@@ -260,6 +262,10 @@ func (m *rateMeter) addSample(v api.Leases, now time.Time) Top {
 
 		t.Read += r.Read
 		t.Written += r.Written
+		if r.Load != nil {
+			t.Load = new(*cmp.Or(t.Load, new(0.0)) + *r.Load)
+		}
+
 		switch {
 		case r.Lag < 0:
 		case t.Lag >= 0 && t.LagInBytes != r.LagInBytes:
@@ -271,7 +277,7 @@ func (m *rateMeter) addSample(v api.Leases, now time.Time) Top {
 		t.LagSeconds = max(t.LagSeconds, r.LagSeconds)
 	}
 	for _, l := range v.Leases {
-		r := TopRow{Route: l.Route, Partition: l.Partition, Node: l.Owner, State: l.State, Stale: l.Stale, Total: 1, Lag: l.Lag, LagInBytes: l.LagInBytes, LagSeconds: l.LagSeconds}
+		r := TopRow{Route: l.Route, Partition: l.Partition, Node: l.Owner, State: l.State, Stale: l.Stale, Total: 1, Lag: l.Lag, LagInBytes: l.LagInBytes, LagSeconds: l.LagSeconds, Load: l.Load}
 		if l.State == lease.StateRunning && !l.Stale {
 			r.Running = 1
 		}

@@ -42,6 +42,11 @@ type chip struct {
 	ID, Label, Tone string
 }
 
+func (c chip) Share() float64 { return *cmp.Or(c.Load, new(0.0)) }
+func (c chip) IsBusy() bool   { return c.Share() >= 0.01 }
+
+func (c nodeCard) Share() float64  { return *cmp.Or(c.Load, new(0.0)) }
+func (c nodeCard) Percent() int    { return int(100 * c.Share()) }
 func (c nodeCard) IsDrained() bool { return c.State == api.NodeDrained || c.State == api.NodeDraining }
 func (c nodeCard) IsGone() bool    { return c.State == api.NodeGone }
 
@@ -84,10 +89,12 @@ func (v *visit) listNodesAndLeases(route string) (nodes api.Nodes, leases api.Le
 	return nodes, leases, err
 }
 
-// newChipList puts broken partitions first, so that none of them is left out.
+// newChipList puts broken partitions first, and then busy ones, so that none of them is left out.
 func newChipList(leases []api.Lease) (list chipList) {
 	rank := map[bool]int{false: 1}
-	slices.SortStableFunc(leases, func(a, b api.Lease) int { return cmp.Compare(rank[a.Broken], rank[b.Broken]) })
+	slices.SortStableFunc(leases, func(a, b api.Lease) int {
+		return cmp.Or(rank[a.Broken]-rank[b.Broken], rank[chip{Lease: a}.IsBusy()]-rank[chip{Lease: b}.IsBusy()])
+	})
 
 	list.More = max(0, len(leases)-maxChips)
 	for _, l := range leases[:len(leases)-list.More] {

@@ -38,6 +38,7 @@ var templateFuncs = template.FuncMap{
 	"lag":       formatLag,
 	"age":       func(t time.Time) string { return formatDuration(time.Since(t)) },
 	"percent":   percentOf,
+	"load":      wording.Percent,
 	"sentences": splitCommands,
 	"graph":     newGraph,
 	"id":        elementID,
