@@ -149,7 +149,7 @@ func redactRun(run Run) Run {
 
 // plainEvents are the kinds of events whose text has no part from a connector or a middleware.
 var plainEvents = []events.Kind{
-	events.NodeJoined, events.NodeLeft, events.OwnershipRemoved, events.Scheduler,
+	events.NodeJoined, events.NodeLeft, events.OwnershipRemoved, events.Scheduler, events.Moved,
 	events.Kind(actors.EventAcquired), events.Kind(actors.EventHandedOff), events.Kind(actors.EventDone),
 	events.Kind(actors.EventSuspended), events.Kind(actors.EventFenced), events.Kind(actors.EventRecovered),
 }
@@ -205,7 +205,7 @@ func redactLetters(all WaitingLetters) WaitingLetters {
 // plainChecks ask no connector. Those about routes use a redacted Snapshot.
 var plainChecks = []string{
 	checkQuorum, checkCoordinator, checkSize, checkAlarm, checkCompaction, checkWrite, checkScheduler, checkNode, checkAddress,
-	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkRoute, checkSlot, checkDefaults,
+	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkRoute, checkSlot, checkDefaults, checkScale,
 }
 
 // redactCheck keeps the advice, so a check must put errors only into its detail.
