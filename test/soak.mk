@@ -60,9 +60,9 @@ soak-rows rows:
 soak-pairs pairs:
 	$(SOAK_TEST) -parallel 6 -run 'TestPairsInAStorm/$(PAIRS)' ./test/pairs -all -write
 
-# A release as an archive, a .deb and an image, with compose and with the chart.
+# A release as an archive, a .deb and an image, with compose and with the chart, which Kubernetes must accept.
 soak-packaging:
-	$(SOAK_TEST) -run TestRelease ./test/deploy
+	$(SOAK_TEST) -run 'TestRelease|TestKubernetes' ./test/deploy
 
 # Three nodes go from the last release to this one and back, under load. It needs the git history.
 soak-upgrade:

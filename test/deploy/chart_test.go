@@ -15,6 +15,11 @@ import (
 
 const chart = "deploy/helm/mqb"
 
+// chartVariants are the names of the files in testdata/values.
+var chartVariants = []string{"defaults", "everything", "etcd", "autoscaling"}
+
+func valuesFile(variant string) string { return "test/deploy/testdata/values/" + variant + ".yaml" }
+
 func helmProgram(t *testing.T) string {
 	t.Helper()
 	return harness.CondaProgram(t, "helm", "kubernetes-helm=4.2.0")
@@ -29,8 +34,8 @@ func runHelm(t *testing.T, args ...string) (string, error) {
 func TestChartPassesLintAndTheSchemas(t *testing.T) {
 	t.Parallel()
 	rendered := t.TempDir()
-	for _, name := range []string{"defaults", "everything", "etcd"} {
-		values := "test/deploy/testdata/values/" + name + ".yaml"
+	for _, name := range chartVariants {
+		values := valuesFile(name)
 		_, err := runHelm(t, "lint", "--strict", "--values", values, chart)
 		must(t, err)
 
@@ -46,6 +51,7 @@ func TestChartPassesLintAndTheSchemas(t *testing.T) {
 
 func TestChartRefusesValuesThatCannotWork(t *testing.T) {
 	t.Parallel()
+	const autoscaling = "coordinator.type=etcd,coordinator.etcd.url=etcd://a:1,autoscaling.enabled=true,"
 	for values, want := range map[string]string{
 		"replica=5":                        "replica",
 		"coordinator.type=consul":          "raft",
@@ -55,10 +61,45 @@ func TestChartRefusesValuesThatCannotWork(t *testing.T) {
 		"routes=routes:,existingRoutes=my": "either routes or existingRoutes",
 		"coordinator.type=etcd,coordinator.etcd.url=etcd://user:password@a:1": "has a password",
 		"metrics.enabled=false,metrics.podMonitor.enabled=true":               "has nothing to read",
+
+		"autoscaling.enabled=true":            "would remove voters",
+		autoscaling + "metrics.enabled=false": "needs the metric",
+		autoscaling + "replicas=0":            "from 1 to autoscaling.maxReplicas",
+		autoscaling + "replicas=11":           "from 1 to autoscaling.maxReplicas",
+		"memory=plenty":                       "not a size",
 	} {
 		_, err := runHelm(t, "template", chart, "--set", values)
 		if _, message, _ := strings.Cut(fmt.Sprint(err), "Error:"); !strings.Contains(message, want) {
 			t.Errorf("%s: want an error with %q, got %v", values, want, err)
+		}
+	}
+}
+
+// mqbd and Kubernetes write sizes differently, and YAML reads some of them as numbers.
+func TestChartRefusesMemoryAboveTheLimit(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		memory, limit string
+		isAbove       bool
+	}{
+		{"256MiB", "256Mi", false},
+		{"257MiB", "256Mi", true},
+		{"256MiB", "256M", true},
+		{"268 mb", "256Mi", false},
+		{"1.5GiB", "1535Mi", true},
+		{"1,024KiB", "0.5Gi", false},
+		{"268435457", "268435456", true},
+		{"128MiB", "135e6", false},
+		{"128MiB", "256m", true},
+		{"1TiB", "null", false},
+	} {
+		// An upgrade from an earlier chart with --reuse-values has no key autoscaling.
+		values := filepath.Join(t.TempDir(), "values.yaml")
+		writeFile(t, values, fmt.Sprintf("{memory: %q, resources: {limits: {memory: %s}}, autoscaling: null}", test.memory, test.limit))
+
+		_, err := runHelm(t, "template", chart, "--values", values)
+		if test.isAbove != (err != nil) || err != nil && !strings.Contains(err.Error(), "is above resources.limits.memory") {
+			t.Errorf("%+v: %v", test, err)
 		}
 	}
 }

@@ -8,6 +8,21 @@ imagePullSecrets: []
 
 replicas: 3
 
+# Keeps as many pods as the work can use, from replicas to maxReplicas. It needs the coordinator etcd.
+# After 15 minutes with less work, it removes one pod every 5 minutes. When you turn it on, Kubernetes
+# may go down to one pod for a moment.
+#
+# Add this rule to the externalRules of prometheus-adapter (rules.external in its chart):
+#
+#   - seriesQuery: mqb_nodes_wanted{namespace!=""}
+#     resources: {overrides: {namespace: {resource: namespace}}}
+#     metricsQuery: max(<<.Series>>{<<.LabelMatchers>>})
+#
+# The metric needs the labels namespace and app_kubernetes_io_instance. metrics.podMonitor adds them.
+autoscaling:
+  enabled: false
+  maxReplicas: 10
+
 # The text of a routes file: --set-file routes=routes.yaml. A change restarts no pod.
 routes: ""
 # Or the name of your own ConfigMap with the key routes.yaml.

@@ -38,7 +38,7 @@ func readFile(t *testing.T, path string) []byte {
 
 func TestChartFollowsTheTypesOfKubernetes(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"defaults", "everything", "etcd"} {
+	for _, name := range []string{"defaults", "everything", "etcd", "autoscaling"} {
 		t.Run(name, func(t *testing.T) {
 			m := rendered(t, name)
 			checkObjects(t, m)

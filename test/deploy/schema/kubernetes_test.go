@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	apps "k8s.io/api/apps/v1"
+	autoscaling "k8s.io/api/autoscaling/v2"
 	core "k8s.io/api/core/v1"
 	policy "k8s.io/api/policy/v1"
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -36,6 +37,7 @@ type customResource[Spec any] struct {
 // podMonitor has the fields of the Prometheus Operator's type that the chart uses.
 type podMonitor = customResource[struct {
 	Selector            meta.LabelSelector
+	PodTargetLabels     []string
 	PodMetricsEndpoints []struct {
 		Port, Interval string
 		Relabelings    []struct {
@@ -68,6 +70,8 @@ func decode(text []byte) (m manifests, err error) {
 		case core.SchemeGroupVersion.WithKind("Secret"):
 			m.secrets = append(m.secrets, core.Secret{})
 			into = &m.secrets[len(m.secrets)-1]
+		case autoscaling.SchemeGroupVersion.WithKind("HorizontalPodAutoscaler"):
+			into = &autoscaling.HorizontalPodAutoscaler{}
 		case operator.WithKind("PodMonitor"):
 			into = &m.monitor
 		case operator.WithKind("PrometheusRule"):

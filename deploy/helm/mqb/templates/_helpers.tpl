@@ -26,6 +26,15 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 {{- end -}}
 
+{{/* The bytes of a size as mqbd or Kubernetes writes it, such as 128MiB, 1.5G or 129e6. It is empty for other text. */}}
+{{- define "mqb.bytes" -}}
+{{- $text := toString . | lower | nospace | replace "," "" -}}
+{{- $number := regexFind "^[+]?[0-9.]+(e[+-]?[0-9]+)?" $text -}}
+{{- $units := dict "" 1 "k" 1e3 "m" 1e6 "g" 1e9 "t" 1e12 "p" 1e15 "e" 1e18 "ki" 0x1p10 "mi" 0x1p20 "gi" 0x1p30 "ti" 0x1p40 "pi" 0x1p50 "ei" 0x1p60 -}}
+{{- $unit := get $units (trimPrefix $number $text | trimSuffix "b") -}}
+{{- if and $number $unit }}{{ mulf $number $unit }}{{ end -}}
+{{- end -}}
+
 {{/* Refuses values that contradict each other, or that would have no effect. */}}
 {{- define "mqb.validate" -}}
 {{- $etcd := .Values.coordinator.etcd -}}
@@ -46,5 +55,35 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 {{- if and .Values.metrics.podMonitor.enabled (not .Values.metrics.enabled) -}}
   {{- fail "metrics.podMonitor has nothing to read (set metrics.enabled=true)" -}}
+{{- end -}}
+{{- include "mqb.validateMemory" . -}}
+{{- /* The key is missing after an upgrade from an earlier chart with --reuse-values. */ -}}
+{{- if (.Values.autoscaling).enabled }}{{ include "mqb.validateAutoscaling" . }}{{ end -}}
+{{- end -}}
+
+{{- define "mqb.validateMemory" -}}
+{{- $memory := include "mqb.bytes" .Values.memory -}}
+{{- if not $memory -}}
+  {{- fail (printf "memory is %q, which is not a size (write it like 128MiB)" .Values.memory) -}}
+{{- end -}}
+{{- with ((.Values.resources).limits).memory -}}
+  {{- $limit := float64 (include "mqb.bytes" .) -}}
+  {{- /* To Kubernetes, m means a thousandth of a byte. */ -}}
+  {{- if hasSuffix "m" (toString .) }}{{ $limit = divf $limit 1e9 }}{{ end -}}
+  {{- if and $limit (gt (float64 $memory) $limit) -}}
+    {{- fail (printf "memory (%s) is above resources.limits.memory (%v), so a busy pod would be killed (set the limit 128Mi above memory)" $.Values.memory .) -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "mqb.validateAutoscaling" -}}
+{{- if eq .Values.coordinator.type "raft" -}}
+  {{- fail "autoscaling would remove voters of the coordinator raft, which then loses its majority (set coordinator.type=etcd)" -}}
+{{- end -}}
+{{- if not .Values.metrics.enabled -}}
+  {{- fail "autoscaling needs the metric mqb_nodes_wanted (set metrics.enabled=true)" -}}
+{{- end -}}
+{{- if or (lt (int .Values.replicas) 1) (gt (int .Values.replicas) (int .Values.autoscaling.maxReplicas)) -}}
+  {{- fail "autoscaling starts at replicas, which must be from 1 to autoscaling.maxReplicas (change one of them)" -}}
 {{- end -}}
 {{- end -}}

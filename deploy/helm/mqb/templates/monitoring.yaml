@@ -11,6 +11,10 @@ metadata:
 spec:
   selector:
     matchLabels: {{- include "mqb.selector" . | nindent 6 }}
+  {{- if (.Values.autoscaling).enabled }}
+  # The autoscaler finds the metric of its own release by this label.
+  podTargetLabels: [app.kubernetes.io/instance]
+  {{- end }}
   podMetricsEndpoints:
     - port: metrics
       interval: {{ $metrics.podMonitor.interval }}

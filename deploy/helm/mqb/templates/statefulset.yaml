@@ -14,7 +14,10 @@ metadata:
   labels: {{- include "mqb.labels" . | nindent 4 }}
 spec:
   serviceName: {{ $name }}
+  {{- /* With a number here, each upgrade would undo what the autoscaler has decided. */}}
+  {{- if not (.Values.autoscaling).enabled }}
   replicas: {{ .Values.replicas }}
+  {{- end }}
   # With raft, no pod is ready until most of them run. Updates still go one by one.
   podManagementPolicy: Parallel
   selector:
