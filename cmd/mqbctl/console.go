@@ -16,6 +16,7 @@ import (
 
 func (c *cli) consoleCommand() *cobra.Command {
 	var onlyPrints bool
+	var listen string
 	cmd := &cobra.Command{
 		Use:   "console",
 		Short: "Open the web console, signed in",
@@ -23,24 +24,34 @@ func (c *cli) consoleCommand() *cobra.Command {
 the role of your token or certificate. It works once, within %.0f minutes, so you can send it to your phone.`, auth.CodeLife.Minutes()),
 		Args: cobra.NoArgs,
 		RunE: c.withClient(func(cmd *cobra.Command, _ []string, cl *client.Client) error {
+			show := func(address string) error { return c.showConsole(address, onlyPrints) }
+			if listen != "" {
+				return c.relayConsole(cmd.Context(), cl, listen, show)
+			}
+
 			address, err := cl.ConsoleURL(cmd.Context())
 			if err != nil {
 				return err
 			}
 
-			if err := c.print(map[string]string{"url": address}, func(w io.Writer) { fmt.Fprintln(w, address) }); err != nil {
-				return err
-			}
-
-			if !onlyPrints && isTerminal(c.out) && openInBrowser(address) != nil {
-				fmt.Fprintln(c.err, "No browser has started. Open this address yourself.")
-			}
-
-			return nil
+			return show(address)
 		}),
 	}
 	cmd.Flags().BoolVar(&onlyPrints, "no-browser", false, "only print the address")
+	cmd.Flags().StringVar(&listen, "listen", "", "relay the console to this `address` until interrupted, without TLS: 127.0.0.1:PORT, or :PORT in a container")
 	return cmd
+}
+
+func (c *cli) showConsole(address string, onlyPrints bool) error {
+	if err := c.print(map[string]string{"url": address}, func(w io.Writer) { fmt.Fprintln(w, address) }); err != nil {
+		return err
+	}
+
+	if !onlyPrints && isTerminal(c.out) && openInBrowser(address) != nil {
+		fmt.Fprintln(c.err, "No browser has started. Open this address yourself.")
+	}
+
+	return nil
 }
 
 // openInBrowser passes the address in a private file, since all users of a machine can read command lines.
