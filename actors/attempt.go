@@ -209,8 +209,7 @@ func (a *attempt) acquire(ctx context.Context) error {
 
 	a.view.setState(lease.StateAcquiring) // it may have been suspended until now
 	for {
-		a.acquireSent = true
-		owned, err := cfg.Owners.Acquire(ctx, lease.AcquireRequest{
+		owned, err := a.acquireInTurn(ctx, lease.AcquireRequest{
 			Route: a.route.Name, RouteUID: a.route.UID, Generation: a.route.Generation,
 			Partition: a.want.Partition.ID, AssignmentRev: a.want.AssignmentRev, RouteRev: a.route.Rev,
 			Before: a.previousEnd, IsRetry: a.retry.isRetry,

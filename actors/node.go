@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mqbridge/mqb/actors/pipeline"
@@ -109,6 +110,8 @@ type Node struct {
 	cancel   context.CancelFunc
 
 	unsavedRefusals chan unsavedRefusal
+	acquiring       chan struct{} // has a token for each acquire in progress
+	acquires        atomic.Int64  // in progress or waiting
 
 	mu             sync.Mutex
 	routes         map[string]Route
@@ -131,6 +134,7 @@ func New(cfg Config) (*Node, error) {
 
 	node := &Node{cfg: cfg, engine: e, runtimes: newRuntimes(cfg), unsavedRefusals: make(chan unsavedRefusal, maxUnsavedRefusals),
 		views: map[partitionKey]*partitionView{}, activeAttempts: map[partitionKey]chan struct{}{}}
+	node.acquiring = make(chan struct{}, maxAcquiring)
 	node.ctx, node.cancel = context.WithCancel(context.Background())
 	a := &nodeActor{node: node, children: map[string]*routeChild{}}
 	node.root = e.spawn("node", a.receive)

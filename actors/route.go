@@ -1,5 +1,10 @@
 package actors
 
+import (
+	"maps"
+	"reflect"
+)
+
 // routeActor manages the partitions of one route on this node. It isolates routes, so that
 // panics in one don't affect the others.
 type routeActor struct {
@@ -18,8 +23,9 @@ type partitionChild struct {
 func (a *routeActor) receive(self pid, msg any) {
 	switch msg := msg.(type) {
 	case routeWanted:
+		before := a.last
 		a.last = msg
-		a.reconcile(self)
+		a.reconcile(self, before)
 	case partitionGone:
 		if child := a.children[msg.partition]; child != nil && child.pid == msg.pid {
 			delete(a.children, msg.partition)
@@ -39,14 +45,15 @@ func (a *routeActor) receive(self pid, msg any) {
 
 // reconcile starts and stops partitions as desired. If a partition is desired again while its
 // old actor is stopping, it waits for that, so that a node never runs a partition twice.
-func (a *routeActor) reconcile(self pid) {
-	e := a.node.engine
+// Of the others, it only wakes those for which something has changed since before.
+func (a *routeActor) reconcile(self pid, before routeWanted) {
+	e, isSameRoute := a.node.engine, a.last.route.isSame(before.route)
 	for id, desired := range a.last.want {
 		child := a.children[id]
 		switch {
 		case child == nil:
 			a.startChild(self, desired)
-		case !child.stopping:
+		case !child.stopping && (!isSameRoute || !reflect.DeepEqual(desired, before.want[id])):
 			e.send(child.pid, updatePartition{route: a.last.route, want: desired})
 		}
 	}
@@ -64,4 +71,8 @@ func (a *routeActor) startChild(self pid, desired Desired) {
 	child := &partitionChild{pid: a.node.engine.spawn("partition/"+a.name+"/"+id, actor.receive)}
 	a.children[id] = child
 	a.node.engine.send(child.pid, startPartition{})
+}
+
+func (r Route) isSame(other Route) bool {
+	return r.Rev == other.Rev && r.Spec == other.Spec && maps.Equal(r.Older, other.Older) && reflect.DeepEqual(r.Route, other.Route)
 }

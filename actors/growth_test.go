@@ -1,0 +1,91 @@
+package actors
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/mqbridge/mqb/lease"
+)
+
+// heldCoordinator counts the reads of keys with a prefix, and holds them until release is closed.
+type heldCoordinator struct {
+	lease.Coordinator
+	prefix  string
+	reads   atomic.Int64
+	release chan struct{}
+}
+
+func (c *heldCoordinator) Get(ctx context.Context, key string) (*lease.KV, int64, error) {
+	if strings.HasPrefix(key, c.prefix) {
+		c.reads.Add(1)
+		<-c.release
+	}
+
+	return c.Coordinator.Get(ctx, key)
+}
+
+func TestManyPartitionsAreAcquiredInTurns(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const partitions = 2 * maxAcquiring
+		b := setup(t, Timing{})
+		held := &heldCoordinator{Coordinator: b.c, prefix: b.keys.Owners(), release: make(chan struct{})}
+		b.node.cfg.Owners = lease.NewOwners(held, b.keys, "n1", "i1", b.session)
+		b.route("r", 1, "")
+
+		want := slices.Clone(b.want)
+		for i := range partitions - 1 {
+			want = append(want, Desired{Route: "r", Partition: lease.Partition{ID: fmt.Sprint(i)}})
+		}
+
+		b.node.SetDesired(b.routes, want)
+		synctest.Wait()
+		if got := held.reads.Load(); got != maxAcquiring {
+			t.Errorf("%d acquires at once, want %d", got, maxAcquiring)
+		}
+
+		if got := b.node.Waiting(); got != partitions-maxAcquiring {
+			t.Errorf("%d partitions wait, want %d", got, partitions-maxAcquiring)
+		}
+
+		close(held.release)
+		synctest.Wait()
+		if got := held.reads.Load(); got < partitions {
+			t.Errorf("only %d of %d partitions had their turn", got, partitions)
+		}
+	})
+}
+
+// Hazard: each new partition wakes all others, so the cost grows with the square of their number.
+func TestOnlyPartitionsWithAChangeAreWoken(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		engine, err := newEngine(slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		var woken atomic.Int64
+		child := engine.spawn("partition", func(pid, any) { woken.Add(1) })
+		actor := &routeActor{node: &Node{engine: engine}, children: map[string]*partitionChild{"a": {pid: child}, "b": {pid: child}}}
+
+		for _, step := range []struct {
+			what                    string
+			routeRev, assignmentOfA int64
+			woken                   int64
+		}{{"the start", 1, 1, 2}, {"no change", 1, 1, 0}, {"a new assignment", 1, 2, 1}, {"a new route", 2, 2, 2}} {
+			want := map[string]Desired{"a": {AssignmentRev: step.assignmentOfA}, "b": {AssignmentRev: 1}}
+			actor.receive(nil, routeWanted{route: Route{Rev: step.routeRev}, want: want})
+			synctest.Wait()
+			if got := woken.Swap(0); got != step.woken {
+				t.Errorf("%s woke %d partitions, want %d", step.what, got, step.woken)
+			}
+		}
+	})
+}
