@@ -6,9 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"log/slog"
-	"maps"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -19,7 +17,6 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
@@ -32,6 +29,8 @@ const (
 	listInterval    = 5 * time.Second
 	initialPeriod   = 10 * time.Second // how long initialInterval applies
 	listTimeout     = 10 * time.Second
+	// restPerPartition lengthens initialInterval for a route with thousands of partitions.
+	restPerPartition = time.Millisecond
 	// stopTimeout is how long close waits for sources that are listing.
 	stopTimeout = 2 * time.Second
 )
@@ -43,9 +42,6 @@ const (
 	minRetry, maxRetry                   = time.Second, 30 * time.Second
 	minPermanentRetry, maxPermanentRetry = 5 * time.Second, 80 * time.Second
 )
-
-// maxTxnOps limits the operations of one transaction; etcd allows 128.
-const maxTxnOps = 100
 
 // target is a route whose partitions are listed.
 type target struct {
@@ -206,7 +202,7 @@ func (d *discovery) runLister(ctx context.Context, lister *lister, guard []lease
 	began := time.Now()
 	passing, permanent := newBackOff(minRetry, maxRetry), newBackOff(minPermanentRetry, maxPermanentRetry)
 	for ctx.Err() == nil {
-		err := d.listPartitions(ctx, lister.target, &source, guard)
+		count, err := d.listPartitions(ctx, lister.target, &source, guard)
 		if ctx.Err() != nil {
 			return
 		}
@@ -217,7 +213,7 @@ func (d *discovery) runLister(ctx context.Context, lister *lister, guard []lease
 			passing.Reset()
 			permanent.Reset()
 			if time.Since(began) < initialPeriod {
-				next = initialInterval
+				next = min(max(initialInterval, time.Duration(count)*restPerPartition), listInterval)
 			}
 		case connectors.Classify(err) == connectors.ClassPermanent:
 			next = permanent.NextBackOff()
@@ -241,8 +237,8 @@ func newBackOff(first, most time.Duration) *backoff.ExponentialBackOff {
 	return backOff
 }
 
-// listPartitions asks the source once. It returns a panic of the connector as an error.
-func (d *discovery) listPartitions(ctx context.Context, target target, source *connectors.Source, guard []lease.Compare) (err error) {
+// listPartitions asks the source once, and returns the number of partitions. It returns a panic of the connector as an error.
+func (d *discovery) listPartitions(ctx context.Context, target target, source *connectors.Source, guard []lease.Compare) (count int, err error) {
 	split, timeout := d.registry.DeclaredInput(target.spec).Source.Split, listTimeout
 	if split != "" {
 		timeout = splitTimeout
@@ -258,7 +254,7 @@ func (d *discovery) listPartitions(ctx context.Context, target target, source *c
 	}()
 	if *source == nil {
 		if *source, err = d.registry.Source(target.spec, d.env); err != nil {
-			return err
+			return 0, err
 		}
 	}
 
@@ -274,10 +270,10 @@ func (d *discovery) listPartitions(ctx context.Context, target target, source *c
 	}
 
 	if err != nil {
-		return err
+		return 0, err
 	}
 
-	return d.savePartitions(ctx, target, found, guard)
+	return len(found), d.savePartitions(ctx, target, found, guard)
 }
 
 // recordResult stores the error for the node's status, and logs it if it is new.
@@ -319,26 +315,34 @@ func (d *discovery) savePartitions(ctx context.Context, target target, found []c
 	stored := d.partitions.Snapshot()
 	prefix := d.keys.Partitions(target.name)
 	ops := map[string]lease.Op{}
-	listed := map[string]bool{}
+	listed := make(map[string]bool, len(found))
 	// A partition that appears after the first listing is new. Its records from before
 	// the discovery must not be skipped.
 	known := false
 	for kv := range stored.All(prefix) {
-		known = known || kv.ModRevision >= target.routeRevision
+		if known = kv.ModRevision >= target.routeRevision; known {
+			break
+		}
 	}
 
 	for _, partition := range found {
 		p := target.newPartition(partition)
 		key := d.keys.Partition(target.name, p.ID)
 		listed[key] = true
-		p.Late = known
-		if kv, ok := stored.Get(key); ok && kv.ModRevision >= target.routeRevision {
-			was, err := lease.Decode[lease.Partition](kv.Value)
-			p.Late = err == nil && was.Late
+		kv, isStored := stored.Get(key)
+		if !isStored || kv.ModRevision < target.routeRevision {
+			p.Late = known
+			ops[key] = lease.Put(key, lease.Encode(p))
+			continue
 		}
 
-		value := lease.Encode(p)
-		if kv, ok := stored.Get(key); !ok || kv.ModRevision < target.routeRevision || !bytes.Equal(kv.Value, value) {
+		if bytes.Equal(kv.Value, lease.Encode(p)) {
+			continue // most are unchanged, and decoding them costs more than listing them
+		}
+
+		was, err := lease.Decode[lease.Partition](kv.Value)
+		p.Late = err == nil && was.Late
+		if value := lease.Encode(p); !bytes.Equal(kv.Value, value) {
 			ops[key] = lease.Put(key, value)
 		}
 	}
@@ -361,15 +365,13 @@ func (d *discovery) savePartitions(ctx context.Context, target target, found []c
 	// The route must not have been deleted and created again since its source was
 	// asked.
 	guard = append(slices.Clone(guard), lease.CreateRevisionIs(d.keys.Route(target.name), target.routeRevision))
-	for batch := range opBatches(ops) {
-		res, err := d.coordinator.Txn(ctx, guard, batch)
-		if err != nil {
-			return fmt.Errorf("write partitions: %w", err)
-		}
+	res, err := writeBatches(ctx, d.coordinator, guard, ops)
+	if err != nil {
+		return fmt.Errorf("write partitions: %w", err)
+	}
 
-		if !res.Succeeded {
-			return errStale
-		}
+	if !res.Succeeded {
+		return errStale
 	}
 
 	d.log.Info("partitions written", "route", target.name, "changes", len(ops))
@@ -389,10 +391,4 @@ func (t target) newPartition(partition connectors.Partition) lease.Partition {
 	stored := storedPartition(partition)
 	stored.Node, stored.Generation = cmp.Or(partition.Node, t.pinnedNode), t.generation
 	return stored
-}
-
-// opBatches yields the operations in key order, in batches that fit into a transaction.
-func opBatches(ops map[string]lease.Op) iter.Seq[[]lease.Op] {
-	sorted := lists.Map(slices.Sorted(maps.Keys(ops)), func(key string) lease.Op { return ops[key] })
-	return slices.Chunk(sorted, maxTxnOps)
 }

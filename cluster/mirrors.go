@@ -56,6 +56,10 @@ func (m *mirrors) relayChanges(ctx context.Context, mirror *lease.Mirror, change
 	for wait.For(ctx, changed) == nil {
 		changed = mirror.Changed()
 		m.Notify()
+		if mirror == m.owners {
+			// Each partition that starts changes the owners, and the scheduler then looks at all of them.
+			awaitStarts(ctx, func() int { return m.assignments.Snapshot().Len() - mirror.Snapshot().Len() }, func() {})
+		}
 	}
 }
 

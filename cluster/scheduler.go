@@ -394,13 +394,17 @@ func (s *scheduler) writeAssignments(ctx context.Context, result plan.Plan) erro
 		return nil
 	}
 
-	for batch := range opBatches(ops) {
-		rev, err := s.guardedWrite(ctx, nil, batch)
-		if err != nil || rev == 0 {
-			return err
-		}
+	res, err := writeBatches(ctx, s.cfg.Coordinator, s.election.guard(), ops)
+	if res.Revision != 0 {
+		s.wroteAssignments, s.wroteAt = res.Revision, time.Now()
+	}
 
-		s.wroteAssignments, s.wroteAt = rev, time.Now()
+	if err != nil {
+		return err
+	}
+
+	if !res.Succeeded {
+		return s.checkLeadership(ctx)
 	}
 
 	if len(reasons) > 0 {
@@ -473,9 +477,14 @@ func (s *scheduler) guardedWrite(ctx context.Context, compares []lease.Compare, 
 		return res.Revision, nil
 	}
 
+	return 0, s.checkLeadership(ctx)
+}
+
+// checkLeadership ends this leadership if the coordinator has another leader.
+func (s *scheduler) checkLeadership(ctx context.Context) error {
 	kv, _, err := s.cfg.Coordinator.Get(ctx, s.keys.Scheduler())
 	if err != nil {
-		return 0, err
+		return err
 	}
 
 	if kv == nil || kv.ModRevision != s.election.rev {
@@ -483,7 +492,7 @@ func (s *scheduler) guardedWrite(ctx context.Context, compares []lease.Compare, 
 		s.becomeFollower()
 	}
 
-	return 0, nil
+	return nil
 }
 
 // discoveryTargets returns the routes whose partitions the leader lists: all except

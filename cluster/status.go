@@ -88,15 +88,15 @@ func (n *Node) nodeStatus(runner Runner) lease.NodeStatus {
 // encodeStatus omits partitions until the status fits, healthy ones first. Their owners
 // are still in the coordinator.
 func encodeStatus(nodeStatus lease.NodeStatus) []byte {
-	value := lease.Encode(nodeStatus)
-	if len(value) <= maxStatusBytes {
+	value, size := tryEncode(nodeStatus)
+	if size <= maxStatusBytes {
 		return value
 	}
 
 	// Their lag is also in this node's metrics.
 	nodeStatus.Omitted += len(nodeStatus.Idle)
 	nodeStatus.Idle = nil
-	value = lease.Encode(nodeStatus)
+	value, size = tryEncode(nodeStatus)
 	loudFirst := func(a, b lease.PartitionStatus) int {
 		quiet := func(partition lease.PartitionStatus) int {
 			if partition.Error == "" && (partition.State == lease.StateRunning || partition.State == lease.StateDone) {
@@ -109,13 +109,29 @@ func encodeStatus(nodeStatus lease.NodeStatus) []byte {
 	}
 	nodeStatus.Partitions = slices.Clone(nodeStatus.Partitions)
 	slices.SortStableFunc(nodeStatus.Partitions, loudFirst)
-	for len(value) > maxStatusBytes && len(nodeStatus.Partitions)+len(nodeStatus.Unplaced) > 0 {
-		keep := func(size int) int { return size * maxStatusBytes / (len(value) + 1) }
+	for size > maxStatusBytes && len(nodeStatus.Partitions)+len(nodeStatus.Unplaced) > 0 {
+		keep := func(count int) int { return count * maxStatusBytes / (size + size/64) }
 		partitions, unplaced := keep(len(nodeStatus.Partitions)), keep(len(nodeStatus.Unplaced))
 		nodeStatus.Omitted += len(nodeStatus.Partitions) - partitions + len(nodeStatus.Unplaced) - unplaced
 		nodeStatus.Partitions, nodeStatus.Unplaced = nodeStatus.Partitions[:partitions], nodeStatus.Unplaced[:unplaced]
-		value = lease.Encode(nodeStatus)
+		value, size = tryEncode(nodeStatus)
 	}
 
 	return value
+}
+
+// tryEncode returns an encoded status and its size. If a sample of the partitions shows that it is far too
+// large, it returns only the estimated size.
+func tryEncode(nodeStatus lease.NodeStatus) (value []byte, size int) {
+	const stride = 100
+	for i := stride - 1; i < len(nodeStatus.Partitions); i += stride {
+		size += stride * len(lease.Encode(nodeStatus.Partitions[i]))
+	}
+
+	if size > 2*maxStatusBytes {
+		return nil, size
+	}
+
+	value = lease.Encode(nodeStatus)
+	return value, len(value)
 }

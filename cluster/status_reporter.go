@@ -69,6 +69,9 @@ func (n *Node) reportStatus(ctx context.Context, runner Runner) {
 		}
 
 		_ = wait.Sleep(ctx, newsPace.interval(len(reporter.value))-time.Since(reporter.lookedAt))
+		if queue, ok := runner.(startQueue); ok {
+			awaitStarts(ctx, queue.Waiting, func() { reporter.keepPulse(ctx) })
+		}
 	}
 }
 

@@ -84,6 +84,10 @@ func (o *Owners) newUpdate(owned Owned) runUpdate {
 		update.hasHistory = !saved.earlier.isRepeat(owned.Totals, owned.End)
 	}
 
+	if len(update.ops) == 0 && !update.hasHistory {
+		return update
+	}
+
 	historyKey := o.keys.History(owned.RouteUID, owned.Partition)
 	if update.hasHistory {
 		tenure := saved.tenure

@@ -97,7 +97,7 @@ var mutants = []mutant{
 		`ModRevisionIs(epochKey, modRevision(counter)), //`, `//`,
 		"lease", "TestAcquireComparesEverythingItRead"},
 	{"the scheduler's writes compare its term", "cluster/scheduler.go",
-		`append(s.election.guard(), compares...)`, `append([]lease.Compare(nil), compares...)`,
+		`s.cfg.Coordinator, s.election.guard(), ops)`, `s.cfg.Coordinator, nil, ops)`,
 		"cluster", "TestFrozenLeadersWriteIsRefusedAfterItWokeUp"},
 
 	// Parts.
