@@ -4,9 +4,10 @@ import "github.com/mqbridge/mqb/message"
 
 // A small file gets small buffers. Otherwise a pattern with many of them keeps the collector busy.
 const (
-	minBuffer  = 4 << 10
-	smallFile  = 8 << 10 // bytes that are left to read
-	smallArena = 4 * smallFile
+	minBuffer = 4 << 10
+	smallFile = 8 << 10 // bytes that are left to read
+	// arenaPerByte is the room in a batch for each byte of a small file. JSON is longer than CSV.
+	arenaPerByte = 4
 )
 
 // isIdle reports whether the file hasn't grown since the last Read found its end.
@@ -48,12 +49,17 @@ func (r *reader) usefulBuffer(offset int64, limit int) int {
 
 // batchPool returns the pool for the next batch.
 func (r *reader) batchPool() *message.Pool {
-	if r.lag.Load() > smallFile || r.usefulBuffer(r.position.Offset, blockBytes) > smallFile {
+	if r.lag.Load() > smallFile || !r.isPlainFile() {
 		return r.pool
 	}
 
-	if r.smallPool == nil {
-		r.smallPool = message.NewPool(r.budget, smallArena)
+	left := r.content.bytesLeft(r.position.Offset)
+	if left >= smallFile {
+		return r.pool
+	}
+
+	if size := max(arenaPerByte*int(left), minBuffer); r.smallPool == nil || r.smallArena < size {
+		r.smallPool, r.smallArena = message.NewPool(r.budget, size), size
 	}
 
 	return r.smallPool

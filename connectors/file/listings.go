@@ -9,8 +9,8 @@ import (
 
 // After a listing, the next one waits for listingRest times as long as that took, but at most for maxListingRest.
 const (
-	listingRest    = 20
-	maxListingRest = 250 * time.Millisecond
+	listingRest    = 50
+	maxListingRest = time.Second
 )
 
 // listings find the rotated files of logs. That takes a listing of the whole directory. If each of its

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/mqbridge/mqb/internal/access"
@@ -30,9 +31,17 @@ var errMoved = errors.New("the log is being rotated")
 // rotatedSuffix is what rotation adds to a name, such as .1, -20261217 or .2026-12-17.gz.
 var rotatedSuffix = regexp.MustCompile(`[-._]\d[-._:\d]*(\.gz|\.zst|\.lz4)?$`)
 
+// rotatedEndings has the characters with which a rotatedSuffix can end.
+const rotatedEndings = "0123456789-._:zt"
+
 // logName returns the name that a rotated file had while it was live, or "" if the name doesn't
 // come from a rotation.
 func logName(name string) string {
+	// A listing may have thousands of other names, and the expression is slow.
+	if name == "" || !strings.ContainsRune(rotatedEndings, rune(name[len(name)-1])) {
+		return ""
+	}
+
 	if at := rotatedSuffix.FindStringIndex(name); at != nil {
 		return name[:at[0]]
 	}

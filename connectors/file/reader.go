@@ -51,7 +51,8 @@ type reader struct {
 	budget  *message.Budget
 	pool    *message.Pool
 	// smallPool replaces pool near the end of the file; nil until then.
-	smallPool *message.Pool
+	smallPool  *message.Pool
+	smallArena int // the size of the batches of smallPool
 
 	isPipe          bool  // the content arrives over time, and only once
 	isObject        bool  // the content is complete, and never changes
