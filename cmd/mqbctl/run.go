@@ -325,6 +325,24 @@ const (
 	neverConnected                  // nothing was delivered within --connect-timeout
 )
 
+// awaitTurns waits while the queue of partitions that have yet to start gets shorter, because the run
+// can't end before it is empty. After a second, it also returns if the next progress line is due.
+func awaitTurns(ctx context.Context, tree *actors.Node, lineDue time.Time) {
+	began := time.Now()
+	for last := tree.Waiting(); last > 0 && (time.Since(began) < time.Second || time.Now().Before(lineDue)); {
+		if wait.Sleep(ctx, wait.Rest(4*last)) != nil {
+			return
+		}
+
+		waiting := tree.Waiting()
+		if waiting >= last {
+			return
+		}
+
+		last = waiting
+	}
+}
+
 // watchProgress shows progress until the run ends.
 func (l *localRun) watchProgress(ctx context.Context, node *host.Node, tree *actors.Node) (s summary, end endReason) {
 	p := newProgress(l.screen, l.started)
@@ -349,6 +367,7 @@ func (l *localRun) watchProgress(ctx context.Context, node *host.Node, tree *act
 
 		// Each partition changes several times, and each round looks at all of them.
 		_ = wait.Sleep(ctx, wait.Rest(len(runs)))
+		awaitTurns(ctx, tree, p.next)
 
 		select {
 		case <-changed:

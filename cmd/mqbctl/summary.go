@@ -44,10 +44,8 @@ type summary struct {
 type partitionKey struct{ route, partition string }
 
 func summarizeRuns(runs []actors.Run, elapsed time.Duration) summary {
-	s := summary{Seconds: elapsed.Seconds(), Partitions: len(runs), ended: map[partitionKey]bool{}}
-	slices.SortFunc(runs, func(a, b actors.Run) int {
-		return cmp.Or(cmp.Compare(a.Status.Route, b.Status.Route), cmp.Compare(a.Status.Partition, b.Status.Partition))
-	})
+	s := summary{Seconds: elapsed.Seconds(), Partitions: len(runs), ended: make(map[partitionKey]bool, len(runs))}
+	var troubled []lease.PartitionStatus
 	for _, r := range runs {
 		st, n := r.Status, r.Status.Counters
 		s.Records += n.Written
@@ -64,26 +62,41 @@ func summarizeRuns(runs []actors.Run, elapsed time.Duration) summary {
 		s.Bytes += r.Bytes
 		s.FenceSeconds += r.FenceWait.Seconds()
 		s.RunSeconds += r.RunTime.Seconds()
-		reason := st.Reason()
-		trouble := fmt.Sprintf("route %s partition %s: %s", st.Route, st.Partition, reason)
 		s.running = s.running || st.State == lease.StateRunning || st.State == lease.StateDone
 		s.ended[partitionKey{st.Route, st.Partition}] = st.State == lease.StateDone || st.State == lease.StateQuarantined
 		switch {
 		case st.State == lease.StateDone:
 			s.Done++
-		case st.State == lease.StateQuarantined:
-			s.Errors = append(s.Errors, trouble)
-			s.stopped = append(s.stopped, api.Lease{Route: st.Route, Partition: st.Partition, State: "stopped", Reason: reason})
-		case st.Error != "":
-			s.lastRetry = trouble
+		case st.State == lease.StateQuarantined, st.Error != "":
+			troubled = append(troubled, st)
 		}
 	}
 
+	s.addTroubles(troubled)
 	if s.Seconds > 0 {
 		s.Rate = float64(s.Records) / s.Seconds
 	}
 
 	return s
+}
+
+// addTroubles notes the errors of partitions that have stopped or retry, in the order of their names.
+func (s *summary) addTroubles(troubled []lease.PartitionStatus) {
+	slices.SortFunc(troubled, func(a, b lease.PartitionStatus) int {
+		return cmp.Or(cmp.Compare(a.Route, b.Route), cmp.Compare(a.Partition, b.Partition))
+	})
+
+	for _, st := range troubled {
+		reason := st.Reason()
+		trouble := fmt.Sprintf("route %s partition %s: %s", st.Route, st.Partition, reason)
+		if st.State != lease.StateQuarantined {
+			s.lastRetry = trouble
+			continue
+		}
+
+		s.Errors = append(s.Errors, trouble)
+		s.stopped = append(s.stopped, api.Lease{Route: st.Route, Partition: st.Partition, State: "stopped", Reason: reason})
+	}
 }
 
 // stopUnlisted counts expected partitions as stopped if they can't start, because their listing has failed.

@@ -12,7 +12,7 @@ import (
 )
 
 // maxGrowth is how many times the CPU time a job may take if it is ten times as large.
-const maxGrowth = 15
+const maxGrowth = 12
 
 // growthJob is work whose size can be chosen.
 type growthJob struct {
