@@ -143,11 +143,12 @@ func (b *loadBalancer) relieveNodes() {
 
 func (b *loadBalancer) describe(donor int, move relief) string {
 	from, to := b.nodes[donor].Name, b.nodes[move.to].Name
+	percent := func(node int) string { return wording.Percent(min(b.load(node), 1)) }
 	if b.working[move.to] == 0 {
-		return fmt.Sprintf("%s had %d partitions that work and a load of %s, and %s had no work", from, b.working[donor], wording.Percent(b.load(donor)), to)
+		return fmt.Sprintf("%s had %d partitions that work and a load of %s, and %s had no work", from, b.working[donor], percent(donor), to)
 	}
 
-	return fmt.Sprintf("%s had a load of %s, and %s of %s", from, wording.Percent(b.load(donor)), to, wording.Percent(b.load(move.to)))
+	return fmt.Sprintf("%s had a load of %s, and %s of %s", from, percent(donor), to, percent(move.to))
 }
 
 // findRelief returns the best move from a donor to a node that mayTake accepts. Unless hasBegun, the donor must
@@ -166,7 +167,7 @@ func (b *loadBalancer) findRelief(donor int, hasBegun bool, mayTake func(node in
 			continue
 		}
 
-		isClear, after := b.isClearlyAbove(load, b.load(to)), b.loadWith(to, part.Cost)
+		isClear, after := b.isClearlyAbove(load, b.load(to)), b.loadWith(to, b.movingCost(part))
 		switch {
 		case b.working[to] == 0 && b.working[donor] > 1 && after <= max(load, quietLoad):
 			isSpreading = true
@@ -191,6 +192,16 @@ func (b *loadBalancer) findRelief(donor int, hasBegun bool, mayTake func(node in
 	return b.findDisplacement(donor, tooLarge, mayTake)
 }
 
+// movingCost returns what a partition would add to another node. If it is the only one that works, the overhead of its
+// node may be due to it, and follow it.
+func (b *loadBalancer) movingCost(part *partition) float64 {
+	if b.working[part.node] == 1 {
+		return b.used[part.node]
+	}
+
+	return part.Cost
+}
+
 // isClearlyAbove asks twice the gap of a node near the average, because one of many others always has a dip.
 func (b *loadBalancer) isClearlyAbove(load, other float64) bool {
 	gap := clearGap(load)
@@ -212,14 +223,14 @@ func (b *loadBalancer) findDisplacement(donor int, tooLarge []int, mayTake func(
 	best.peak = b.load(donor) - clearGap(b.load(donor))
 	for _, index := range tooLarge {
 		part := &b.partitions[b.movable[donor][index]]
-		rest := b.loadWith(donor, -part.Cost)
+		rest, cost := b.loadWith(donor, -part.Cost), b.movingCost(part)
 		for _, to := range part.candidates.receivers {
 			shared := (b.used[donor] + b.used[to]) / (b.nodes[donor].Capacity + b.nodes[to].Capacity)
 			if !mayTake(to) || max(rest, shared) >= best.peak {
 				continue
 			}
 
-			if peak := max(rest, shared, b.loadWith(to, part.Cost-b.smallCosts(to, part.Cost/2))); peak < best.peak {
+			if peak := max(rest, shared, b.loadWith(to, cost-b.smallCosts(to, part.Cost/2))); peak < best.peak {
 				best, found = relief{index: index, to: to, peak: peak, displaces: true}, true
 			}
 		}

@@ -250,6 +250,17 @@ func TestOnlyAClearAndLastingGainMovesAPartition(t *testing.T) {
 	}
 }
 
+func TestTheOverheadOfANodeDoesNotDriveAwayItsOnlyWork(t *testing.T) {
+	t.Parallel()
+	cluster := newLoadedCluster(nil, 1, 1)
+	cluster.in.Nodes[0].Overhead = 0.25
+	cluster.place(0, 0.2)
+	cluster.place(1, 0.18)
+	if moves := cluster.run(10 * time.Minute); len(moves) > 0 {
+		t.Fatalf("got %+v", moves)
+	}
+}
+
 func TestAMovedPartitionRests(t *testing.T) {
 	t.Parallel()
 	cluster := newLoadedCluster(nil, 1, 1)

@@ -88,16 +88,21 @@ func divideByRoute(used float64, encoded []byte) map[string]float64 {
 		return nil
 	}
 
-	var total int64
-	for _, sample := range parsed.Sample {
-		total += sample.Value[0]
-	}
-
+	var all, labeled float64
 	routes := map[string]float64{}
 	for _, sample := range parsed.Sample {
+		count := float64(sample.Value[0])
+		all += count
 		if names := sample.Label[routeLabel]; len(names) > 0 {
-			routes[names[0]] += used * float64(sample.Value[0]) / float64(total)
+			routes[names[0]] += count
+			labeled += count
 		}
+	}
+
+	// Routes also cause work without a label, such as garbage collection and commits. So they are charged with the
+	// rest, up to as much again as their own.
+	for name := range routes {
+		routes[name] *= used / max(labeled, all/2)
 	}
 
 	return routes
