@@ -5,6 +5,7 @@
 //   - mqbctl sync, compared with pg_dump and with a subscription
 //   - the cost of planning and of an idle cluster at scale
 //   - how the CPU time grows with the number of files, keys and routes
+//   - how much throughput three more nodes add
 //   - how long a partition writes nothing during a failover and a drain
 //
 // The variants of a job take turns, since absolute figures depend on the load of the machine.
@@ -35,7 +36,7 @@ var (
 	runs   = flag.Int("n", 5, "number of timed runs per variant")
 	rows   = flag.Int("rows", defaultRows, "rows in the test data; Kafka jobs without peers use six times as many")
 	moves  = flag.Int("moves", 30, "number of kills and of drains in the failover benchmark")
-	only   = flag.String("only", "", "benchmarks to run, separated by commas: "+strings.Join(kindNames[:fromSystem], ", ")+", kafka-parts, kafka-avro, csv-parquet, csv-parquet-zstd, parquet-jsonl, "+systemNames()+", sync (or one of "+syncJobNames()+"), scale, growth (or one of its jobs, such as growth-copy) or failover (or failover-raft, failover-etcd); NAME-long uses ten times the rows, and NAME:ROWS replaces -rows for one job (default: all, and jsonl-long)")
+	only   = flag.String("only", "", "benchmarks to run, separated by commas: "+strings.Join(kindNames[:fromSystem], ", ")+", kafka-parts, kafka-avro, csv-parquet, csv-parquet-zstd, parquet-jsonl, "+systemNames()+", sync (or one of "+syncJobNames()+"), scale, nodes (or nodes-routes, nodes-kafka; these need root), growth (or one of its jobs, such as growth-copy) or failover (or failover-raft, failover-etcd); NAME-long uses ten times the rows, and NAME:ROWS replaces -rows for one job (default: all, and jsonl-long)")
 	built  = flag.String("bin", "", "directory with the programs to measure, such as those of an older commit (default: build them)")
 	before = flag.String("before", "", "directory with the programs of an older commit, which take turns with these in place of the other variants")
 	names  peerNames
@@ -128,7 +129,7 @@ func runBenchmarks(ctx context.Context) error {
 		failed = errors.Join(failed, w.measureScale(ctx))
 	}
 
-	return errors.Join(failed, w.measureMoves(ctx), w.measureGrowth(ctx))
+	return errors.Join(failed, w.measureMoves(ctx), w.measureGrowth(ctx), w.measureNodes(ctx))
 }
 
 // measureMoves runs the failover benchmark with the selected coordinators.

@@ -36,6 +36,8 @@ type Fleet struct {
 	// NewPort reserves the port of a node. Without it, the kernel chooses one, which another
 	// program may take while the node is down.
 	NewPort func() int
+	// Launcher returns the words before mqbd in the command line of a node. It may be nil.
+	Launcher func(name string) []string
 
 	mu    sync.Mutex
 	nodes map[string]*node
@@ -107,7 +109,12 @@ func (f *Fleet) StartAt(name, coordinator string, env ...string) error {
 		return err
 	}
 	defer log.Close()
-	cmd := exec.Command(filepath.Join(f.Bin, "mqbd"), append(args, f.Args...)...)
+	line := slices.Concat([]string{filepath.Join(f.Bin, "mqbd")}, args, f.Args)
+	if f.Launcher != nil {
+		line = append(f.Launcher(name), line...)
+	}
+
+	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Stdout, cmd.Stderr = log, log
 	// Tests use files in any directory.
 	cmd.Env = append(append(append(os.Environ(), "MQBD_FILE_ROOT=/"), f.Env...), env...)
