@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
@@ -83,5 +84,25 @@ func TestALoadIsDurableOnlyAtTheEndOfTheInput(t *testing.T) {
 		}
 
 		w.at(30)
+	})
+}
+
+func TestALoadIsUnresumableUntilItsRunEnds(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		l, drain := w.claim(tx), make(chan struct{})
+		l.cfg.Writer, l.cfg.Drain = &loadWriter{txWriter: txWriter{w}}, drain
+
+		var during bool
+		s := reads(0, 20, 10)
+		s.steps = append(s.steps, func(ctx context.Context) (*message.Batch, error) {
+			<-time.After(time.Minute)
+			during = l.cfg.Stats.Unresumable.Load()
+			close(drain)
+			<-ctx.Done()
+			return nil, ctx.Err()
+		})
+		if _, err := l.run(t.Context(), s); err != nil || !during || l.cfg.Stats.Unresumable.Load() {
+			t.Fatalf("%v; unresumable during the load %v, and afterwards %v", err, during, l.cfg.Stats.Unresumable.Load())
+		}
 	})
 }

@@ -68,6 +68,10 @@ func (w *world) startNode(name string) {
 			return node, err
 		},
 	}
+	if w.seed%2 == 0 {
+		cfg.MeasureCPU, cfg.LoadInterval = process.measureCPU, 200*time.Millisecond
+	}
+
 	n, err := cluster.NewNode(cfg)
 	if err != nil {
 		w.t.Fatal(err)

@@ -39,11 +39,17 @@ func TestMain(m *testing.M) {
 const atOnce = 2
 
 func TestSeeds(t *testing.T) {
+	var loadMoves atomic.Int64
 	runSeeds(t, 500, func(t *testing.T, seed uint64) {
 		world := newWorld(t, seed)
 		defer world.reportFailures()
 		world.runHistory()
+		loadMoves.Add(world.countLoadMoves())
 	})
+
+	if t.Logf("%d moves because of load", loadMoves.Load()); loadMoves.Load() == 0 && os.Getenv("MQB_SIM_SEED")+os.Getenv("MQB_SIM_COUNT") == "" {
+		t.Error("the load has moved no partition")
+	}
 }
 
 // TestGeneratedRoutes draws a route, failures and an operator's actions from each seed. Every record

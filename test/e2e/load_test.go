@@ -1,0 +1,106 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mqbridge/mqb/test/fleet"
+	"github.com/mqbridge/mqb/test/fleet/fleettest"
+)
+
+// awaitOutput waits until a command prints text.
+func awaitOutput(t *testing.T, f *fleet.Fleet, text string, args ...string) {
+	t.Helper()
+	fleettest.Must(t, fleet.Eventually(t.Context(), 2*time.Minute, func() error {
+		out, err := f.Ctl(t.Context(), args...)
+		if !strings.Contains(string(out), text) {
+			return fmt.Errorf("mqbctl %s doesn't print %q: %v\n%s", args[0], text, err, out)
+		}
+
+		return nil
+	}))
+}
+
+// awaitLoads waits until that many partitions have a load.
+func awaitLoads(t *testing.T, f *fleet.Fleet, want int) {
+	t.Helper()
+	fleettest.Must(t, fleet.Eventually(t.Context(), 2*time.Minute, func() error {
+		var answer struct{ Leases []struct{ Load float64 } }
+		out, _ := f.Ctl(t.Context(), "leases", "-o", "json")
+		_ = json.Unmarshal(out, &answer)
+
+		working := 0
+		for _, lease := range answer.Leases {
+			if lease.Load > 0 {
+				working++
+			}
+		}
+
+		if working != want {
+			return fmt.Errorf("%d partitions have a load: %s", working, out)
+		}
+
+		return nil
+	}))
+}
+
+// Each node that joins or returns takes a busy route, while others are killed and frozen.
+func TestRecordsArriveOnceWhileLoadMovesPartitionsInAStorm(t *testing.T) {
+	t.Parallel()
+	const rows = 400_000 // enough for the whole storm at its pace
+	f := fleettest.New(t, "")
+	fleettest.Start(t, f, "n1")
+
+	busy, in := []string{"b0", "b1", "b2"}, fleettest.CSV(t, f.Dir, "in.csv", 1, rows)
+	for _, name := range busy {
+		fleettest.Apply(t, f, fleettest.Paced(fleettest.Parts(name, in, filepath.Join(f.Dir, name), "batch_size: 100", "roll: {age: 300ms}"), 1000))
+	}
+
+	for i := range 6 {
+		fleettest.CSV(t, f.Dir, fmt.Sprintf("idle/%d.csv", i), 1, 0)
+	}
+
+	fleettest.Apply(t, f, fleettest.Parts("idle", filepath.Join(f.Dir, "idle/*.csv"), filepath.Join(f.Dir, "nothing")))
+	awaitLoads(t, f, len(busy))
+	awaitOutput(t, f, "would another node help? no", "doctor")
+
+	awaitSpread := func() {
+		t.Helper()
+		fleettest.Must(t, f.Until(t.Context(), 3*time.Minute, "each node has a busy route", func(leases fleet.Leases) bool {
+			owners := map[string]bool{}
+			for _, lease := range leases {
+				if lease.Route != "idle" && lease.State == "running" {
+					owners[lease.Owner] = true
+				}
+			}
+
+			return len(owners) == 3
+		}))
+	}
+	fleettest.Must(t, f.Start("n2"))
+	fleettest.Must(t, f.Start("n3"))
+	fleettest.Members(t, f, 3)
+	awaitSpread()
+	awaitOutput(t, f, "had no work", "events")
+
+	f.Freeze("n2")
+	fleettest.Must(t, f.MovedFrom(t.Context(), "n2", 9))
+	f.Thaw("n2")
+	f.Kill("n3")
+	fleettest.Must(t, f.Start("n3"))
+	fleettest.Members(t, f, 3)
+	awaitSpread()
+
+	for _, name := range busy {
+		fleettest.Apply(t, f, fleettest.Parts(name, in, filepath.Join(f.Dir, name)))
+	}
+
+	fleettest.Done(t, f, 9, 2*time.Minute)
+	for _, name := range busy {
+		fleettest.CheckParts(t, filepath.Join(f.Dir, name), rows)
+	}
+}
