@@ -14,6 +14,8 @@
 //     dies.
 //   - A stopping node announces it first. Its partitions move as each becomes free, so a stop doesn't wait for
 //     the slowest one.
+//   - Only the leader follows the nodes' loads. It waits for them before its first plan, and plans at most once per
+//     measurement for them.
 //   - Only a wedged run or a lost node loses its ownership. A slow node releases its partitions itself.
 //   - A partition that has vanished stays until its route changes. Its owner may have read records that aren't
 //     committed yet.
