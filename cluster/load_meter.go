@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"cmp"
-	"context"
 	"maps"
 	"math"
 	"slices"
@@ -12,7 +11,6 @@ import (
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/plan"
 	"github.com/mqbridge/mqb/internal/cpu"
-	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -49,17 +47,15 @@ type meteredPartition struct {
 	idleFor         int // intervals
 }
 
-// measureLoad measures until ctx ends.
-func (n *Node) measureLoad(ctx context.Context, runner Runner) {
+// measureLoad measures the interval since its last call.
+func (n *Node) measureLoad(runner Runner) {
 	lister, ok := runner.(activityLister)
 	if !ok || n.cfg.MeasureCPU == nil {
 		return
 	}
 
-	for range wait.Poll(ctx, n.cfg.LoadInterval) {
-		if usage := n.cfg.MeasureCPU(); usage.Capacity > 0 {
-			n.load.add(time.Now(), usage, lister.Activities())
-		}
+	if usage := n.cfg.MeasureCPU(); usage.Capacity > 0 {
+		n.load.add(time.Now(), usage, lister.Activities())
 	}
 }
 

@@ -244,6 +244,7 @@ func (n *Node) Run(ctx context.Context) error {
 
 	n.mu.Unlock()
 
+	n.measureLoad(runner) // so that the first pulse has the capacity
 	var group sync.WaitGroup
 	group.Go(func() { _ = n.session.Run(ctx) })
 	group.Go(func() { n.mirrors.run(ctx) })
@@ -251,7 +252,11 @@ func (n *Node) Run(ctx context.Context) error {
 	group.Go(func() { n.watchMembers(ctx) })
 	group.Go(func() { n.scheduler.run(ctx) })
 	group.Go(func() { n.reconcile(steering, runner) })
-	group.Go(func() { n.measureLoad(ctx, runner) })
+	group.Go(func() {
+		for range wait.Ticks(ctx, n.cfg.LoadInterval) {
+			n.measureLoad(runner)
+		}
+	})
 	group.Go(func() { n.reportStatus(ctx, runner) })
 	<-ctx.Done()
 	n.stopHard(ctx, runner)

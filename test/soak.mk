@@ -1,5 +1,5 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
-SOAK_PARTS := simulation routes stores brokers sqs files outboxes verify sync rows pairs packaging upgrade
+SOAK_PARTS := simulation load routes stores brokers sqs files outboxes verify sync rows pairs packaging upgrade
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -8,11 +8,14 @@ soak:
 	@test/tools.sh check soak
 	$(MAKE) --keep-going $(SOAK_PARTS:%=soak-%)
 
-# The cluster in simulation, with new seeds, and an hour of load on 100 nodes.
+# The cluster in simulation, with new seeds.
 SECONDS ?= 600
 soak-simulation:
 	MQB_SIM_SECONDS=$(SECONDS) $(SOAK_TEST) -run TestSeeds ./test/simulation
-	$(SOAK_TEST) -run TestAHundredNodes ./cluster/plan
+
+# An hour of noisy load on 100 simulated nodes, and a storm in which load moves partitions.
+soak-load:
+	MQB_LOAD_STRIKES=3 $(SOAK_TEST) -v -run 'TestAHundredNodes|WhileLoadMoves' ./cluster/plan ./test/e2e
 
 # Generated routes in simulation, with new seeds.
 soak-routes:

@@ -130,7 +130,7 @@ func TestTables(t *testing.T) {
 	var b bytes.Buffer
 	leasesTable(&b, api.Leases{
 		Leases: []api.Lease{
-			{Route: "orders", Partition: "orders-2", Owner: "n1", Epoch: 4, State: lease.StateRunning, Position: "1200", Lag: 7, Guarantee: "exactly-once", Since: now.Add(-95 * time.Second)},
+			{Route: "orders", Partition: "orders-2", Owner: "n1", Epoch: 4, State: lease.StateRunning, Position: "1200", Lag: 7, Guarantee: "exactly-once", Since: now.Add(-95 * time.Second), Load: new(0.254)},
 			{Route: "orders", Partition: "orders-10", Owner: "n2", Epoch: 1, State: lease.StateDone, Position: "88", Lag: 0, Guarantee: "exactly-once", Since: now.Add(-26 * time.Hour), Freshness: api.Freshness{StatusAge: new(1.7)}},
 			{Route: "orders", Partition: "orders-11", Epoch: 9, State: lease.StateQuarantined, Lag: -1, Reason: "no such table", Since: now.Add(-time.Second),
 				FailingSince: now.Add(-2 * time.Hour), NextTry: now.Add(59 * time.Second)},
@@ -149,7 +149,7 @@ func TestTables(t *testing.T) {
 
 	b.Reset()
 	nodesTable(&b, api.Nodes{Nodes: []api.Node{
-		{Name: "n1", Address: "127.0.0.1:7070", State: api.NodeActive, Partitions: 3, Scheduler: true, Voter: true, Version: "v1", Started: now.Add(-time.Minute), Labels: map[string]string{"zone": "b", "disk": "ssd"}},
+		{Name: "n1", Address: "127.0.0.1:7070", State: api.NodeActive, Partitions: 3, CPUs: 0.5, Load: new(0.004), Scheduler: true, Voter: true, Version: "v1", Started: now.Add(-time.Minute), Labels: map[string]string{"zone": "b", "disk": "ssd"}},
 		{Name: "n3", State: api.NodeActive, Freshness: api.Freshness{StatusAge: new(41.0), Stale: true}},
 		{Name: "n9", State: api.NodeGone},
 	}}, now)

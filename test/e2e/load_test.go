@@ -3,7 +3,9 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -48,16 +50,17 @@ func awaitLoads(t *testing.T, f *fleet.Fleet, want int) {
 	}))
 }
 
-// Each node that joins or returns takes a busy route, while others are killed and frozen.
-func TestRecordsArriveOnceWhileLoadMovesPartitionsInAStorm(t *testing.T) {
+// Each node that joins or returns takes a busy route. In the soak, nodes are also frozen and killed.
+func TestRecordsArriveOnceWhileLoadMovesPartitions(t *testing.T) {
 	t.Parallel()
-	const rows = 400_000 // enough for the whole storm at its pace
+	strikes, _ := strconv.Atoi(os.Getenv("MQB_LOAD_STRIKES"))
+	rows := 90_000 * (1 + strikes) // five minutes for each
 	f := fleettest.New(t, "")
 	fleettest.Start(t, f, "n1")
 
 	busy, in := []string{"b0", "b1", "b2"}, fleettest.CSV(t, f.Dir, "in.csv", 1, rows)
 	for _, name := range busy {
-		fleettest.Apply(t, f, fleettest.Paced(fleettest.Parts(name, in, filepath.Join(f.Dir, name), "batch_size: 100", "roll: {age: 300ms}"), 1000))
+		fleettest.Apply(t, f, fleettest.Paced(fleettest.Parts(name, in, filepath.Join(f.Dir, name), "batch_size: 100", "roll: {age: 500ms}"), 300))
 	}
 
 	for i := range 6 {
@@ -87,13 +90,16 @@ func TestRecordsArriveOnceWhileLoadMovesPartitionsInAStorm(t *testing.T) {
 	awaitSpread()
 	awaitOutput(t, f, "had no work", "events")
 
-	f.Freeze("n2")
-	fleettest.Must(t, f.MovedFrom(t.Context(), "n2", 9))
-	f.Thaw("n2")
-	f.Kill("n3")
-	fleettest.Must(t, f.Start("n3"))
-	fleettest.Members(t, f, 3)
-	awaitSpread()
+	for strike := range strikes {
+		frozen, killed := fmt.Sprint("n", 1+(strike+1)%3), fmt.Sprint("n", 1+(strike+2)%3)
+		f.Freeze(frozen)
+		fleettest.Must(t, f.MovedFrom(t.Context(), frozen, 9))
+		f.Thaw(frozen)
+		f.Kill(killed)
+		fleettest.Must(t, f.Start(killed))
+		fleettest.Members(t, f, 3)
+		awaitSpread()
+	}
 
 	for _, name := range busy {
 		fleettest.Apply(t, f, fleettest.Parts(name, in, filepath.Join(f.Dir, name)))
@@ -101,6 +107,6 @@ func TestRecordsArriveOnceWhileLoadMovesPartitionsInAStorm(t *testing.T) {
 
 	fleettest.Done(t, f, 9, 2*time.Minute)
 	for _, name := range busy {
-		fleettest.CheckParts(t, filepath.Join(f.Dir, name), rows)
+		fleettest.CheckParts(t, filepath.Join(f.Dir, name), int64(rows))
 	}
 }

@@ -41,6 +41,7 @@ var volatile = []struct {
 	{regexp.MustCompile(`(?m)^\d+ records, [^,\n]+, \d+/s\b[^\n]*\n`), ""}, // progress, which a terminal overwrites
 	{regexp.MustCompile(`in \d+\.\d\d s: \d+ records/s`), "in T s: R records/s"},
 	{regexp.MustCompile(`\b[a-z2-7]{16}\b`), "UID"},
+	{regexp.MustCompile(`<1%`), "0%"},
 	{regexp.MustCompile(`copy-[0-9a-f]{12}`), "copy-ID"},
 	{regexp.MustCompile(`timestamp_ms":"\d{13}`), `timestamp_ms":"T`},
 	{regexp.MustCompile(`\[\d+\] \d+\n`), ""}, // background jobs of the shell
