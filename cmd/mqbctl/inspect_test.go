@@ -240,3 +240,16 @@ func TestTopShowsBrokenPartitionsFirst(t *testing.T) {
 		}
 	}
 }
+
+func TestTopAddsUpTheLoadOfPartitions(t *testing.T) {
+	t.Parallel()
+	top := new(rateMeter).addSample(api.Leases{Leases: []api.Lease{
+		{Route: "a", Partition: "0", Owner: "n1", Load: new(0.5)},
+		{Route: "a", Partition: "1", Owner: "n1", Load: new(0.25)},
+		{Route: "b", Partition: "0", Owner: "old"},
+	}}, time.Unix(1000, 0))
+
+	if *top.Routes[0].Load != 0.75 || *top.Nodes[0].Load != 0.75 || top.Routes[1].Load != nil || *top.Partitions[0].Load != 0.5 {
+		t.Errorf("got %+v", top)
+	}
+}
