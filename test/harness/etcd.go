@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -40,6 +41,8 @@ type EtcdMember struct {
 
 	cluster      *EtcdCluster
 	peer, health string // URLs
+	listenPeer   string // URL; peer leads to it
+	peerProxy    *Proxy // nil unless the cluster can be cut
 
 	mu   sync.Mutex
 	proc *Process
@@ -49,6 +52,40 @@ type EtcdMember struct {
 // member. If they include --cert-file, clients must use TLS.
 func Etcd(t testing.TB, members int, args ...string) *EtcdCluster {
 	t.Helper()
+	c := newEtcd(t, members, args)
+	c.Start(t)
+	return c
+}
+
+// EtcdBehindProxies is Etcd with a proxy before the peer port of each member, for CutFromPeers.
+func EtcdBehindProxies(t testing.TB, members int, args ...string) *EtcdCluster {
+	t.Helper()
+	c := newEtcd(t, members, args)
+	for _, m := range c.Members {
+		m.peerProxy = NewProxy(t, strings.TrimPrefix(m.listenPeer, "http://"))
+		m.peer = "http://" + m.peerProxy.Addr
+	}
+
+	c.Start(t)
+	return c
+}
+
+// CutFromPeers stalls the raft messages from and to the member. It still accepts clients.
+func (m *EtcdMember) CutFromPeers() (heal func()) {
+	for _, other := range m.cluster.Members {
+		// Each request names the peer URL of its sender in a header.
+		other.peerProxy.StillIf(func(opening []byte) bool { return other == m || bytes.Contains(opening, []byte(m.peer+"\r\n")) })
+	}
+
+	return func() {
+		for _, other := range m.cluster.Members {
+			other.peerProxy.Heal()
+		}
+	}
+}
+
+func newEtcd(t testing.TB, members int, args []string) *EtcdCluster {
+	t.Helper()
 	bin := Cached(t, "etcd-"+etcdModule(t), buildEtcd)
 	c := &EtcdCluster{bin: bin, dir: t.TempDir(), args: args, scheme: "http"}
 	if slices.ContainsFunc(args, func(a string) bool { return strings.HasPrefix(a, "--cert-file") }) {
@@ -56,12 +93,14 @@ func Etcd(t testing.TB, members int, args ...string) *EtcdCluster {
 	}
 
 	for i := range members {
+		peer := fmt.Sprintf("http://127.0.0.1:%d", FreePort(t))
 		c.Members = append(c.Members, &EtcdMember{
-			Name:    fmt.Sprintf("m%d", i),
-			Addr:    fmt.Sprintf("127.0.0.1:%d", FreePort(t)),
-			cluster: c,
-			peer:    fmt.Sprintf("http://127.0.0.1:%d", FreePort(t)),
-			health:  fmt.Sprintf("http://127.0.0.1:%d", FreePort(t)),
+			Name:       fmt.Sprintf("m%d", i),
+			Addr:       fmt.Sprintf("127.0.0.1:%d", FreePort(t)),
+			cluster:    c,
+			peer:       peer,
+			listenPeer: peer,
+			health:     fmt.Sprintf("http://127.0.0.1:%d", FreePort(t)),
 		})
 	}
 
@@ -78,7 +117,6 @@ func Etcd(t testing.TB, members int, args ...string) *EtcdCluster {
 			}
 		}
 	})
-	c.Start(t)
 	return c
 }
 
@@ -310,7 +348,7 @@ func (m *EtcdMember) Start(t testing.TB) {
 		Args: append([]string{
 			"--name=" + m.Name, "--data-dir=" + m.dataDir(), "--initial-cluster=" + m.cluster.initialCluster(),
 			"--listen-client-urls=" + clients, "--advertise-client-urls=" + clients,
-			"--listen-peer-urls=" + m.peer, "--initial-advertise-peer-urls=" + m.peer,
+			"--listen-peer-urls=" + m.listenPeer, "--initial-advertise-peer-urls=" + m.peer,
 			"--listen-metrics-urls=" + m.health, "--log-level=warn",
 			"--heartbeat-interval=50", "--election-timeout=500",
 		}, m.cluster.args...),

@@ -21,7 +21,8 @@ type Proxy struct {
 
 	mu      sync.Mutex
 	conns   map[net.Conn]bool
-	stalled [2]chan struct{} // per direction; nil if bytes pass, closed by Heal
+	stalled [2]chan struct{}          // per direction; nil if bytes pass, closed by Heal
+	only    func(opening []byte) bool // limits stalled to some connections
 	catch   func(chunk []byte) bool
 	caught  chan struct{}
 	release chan struct{} // delays the matched request; nil loses its reply instead
@@ -72,10 +73,20 @@ func (p *Proxy) Still(directions ...Direction) {
 	}
 }
 
+// StillIf is Still in both directions, for connections whose first request match accepts.
+func (p *Proxy) StillIf(match func(opening []byte) bool) {
+	p.mu.Lock()
+	p.only = match
+	p.mu.Unlock()
+
+	p.Still(Requests, Replies)
+}
+
 // Heal lets all bytes pass again, and delivers the delayed ones.
 func (p *Proxy) Heal() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.only = nil
 	for d, c := range p.stalled {
 		if c != nil {
 			close(c)
@@ -141,14 +152,20 @@ func (p *Proxy) acceptLoop() {
 		p.mu.Lock()
 		p.conns[client], p.conns[server] = true, true
 		p.mu.Unlock()
-		mute := make(chan struct{}) // closed to lose the replies of this connection
-		p.wg.Go(func() { p.copyChunks(Requests, client, server, mute) })
-		p.wg.Go(func() { p.copyChunks(Replies, server, client, mute) })
+		link := &proxyLink{mute: make(chan struct{})}
+		p.wg.Go(func() { p.copyChunks(Requests, client, server, link) })
+		p.wg.Go(func() { p.copyChunks(Replies, server, client, link) })
 	}
 }
 
+// proxyLink is what the two directions of a connection share.
+type proxyLink struct {
+	mute    chan struct{} // closed to lose the replies
+	opening []byte        // the beginning of the first request; Proxy.mu guards it
+}
+
 // copyChunks copies one direction of a connection, and closes the receiving end at the end.
-func (p *Proxy) copyChunks(d Direction, from, to net.Conn, mute chan struct{}) {
+func (p *Proxy) copyChunks(d Direction, from, to net.Conn, link *proxyLink) {
 	defer func() {
 		_ = to.Close()
 		p.mu.Lock()
@@ -158,7 +175,7 @@ func (p *Proxy) copyChunks(d Direction, from, to net.Conn, mute chan struct{}) {
 	buf := make([]byte, 256<<10)
 	for {
 		n, err := from.Read(buf)
-		if n > 0 && !p.passChunk(d, slices.Clip(buf[:n]), mute) {
+		if n > 0 && !p.passChunk(d, slices.Clip(buf[:n]), link) {
 			_ = from.Close()
 			return
 		}
@@ -176,14 +193,22 @@ func (p *Proxy) copyChunks(d Direction, from, to net.Conn, mute chan struct{}) {
 }
 
 // passChunk waits until a chunk may pass. It returns false if the chunk is lost.
-func (p *Proxy) passChunk(d Direction, chunk []byte, mute chan struct{}) bool {
+func (p *Proxy) passChunk(d Direction, chunk []byte, link *proxyLink) bool {
 	p.mu.Lock()
+	if d == Requests && link.opening == nil {
+		link.opening = slices.Clone(chunk[:min(len(chunk), 4<<10)])
+	}
+
 	stalled := p.stalled[d]
+	if p.only != nil && !p.only(link.opening) {
+		stalled = nil
+	}
+
 	var hold chan struct{}
 	if d == Requests && p.catch != nil && p.catch(chunk) {
 		p.catch, hold = nil, p.release
 		if hold == nil {
-			close(mute)
+			close(link.mute)
 		}
 
 		close(p.caught)
@@ -192,7 +217,7 @@ func (p *Proxy) passChunk(d Direction, chunk []byte, mute chan struct{}) bool {
 	p.mu.Unlock()
 	if d == Replies {
 		select {
-		case <-mute:
+		case <-link.mute:
 			return false
 		default:
 		}
