@@ -326,7 +326,8 @@ func (s *Session) keepAlive(ctx context.Context, id LeaseID, sent time.Duration)
 				s.options.Log.Debug("lease not kept alive", "lease", id, "error", err)
 			}
 
-			next = pause.NextBackOff()
+			// A try that has timed out was pause enough. After an election, the gate has little time left.
+			next = max(0, pause.NextBackOff()-(s.options.Now()-sent))
 		}
 	}
 }
