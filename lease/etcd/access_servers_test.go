@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -75,6 +76,7 @@ func TestTLSWithClientCertificates(t *testing.T) {
 func TestUserAndPassword(t *testing.T) {
 	t.Parallel()
 	cluster := harness.Etcd(t, 3)
+	leader := cluster.Leader(t) // later, only root may ask
 	root, err := clientv3.New(clientv3.Config{Endpoints: cluster.Endpoints()})
 	if err != nil {
 		t.Fatal(err)
@@ -114,6 +116,16 @@ func TestUserAndPassword(t *testing.T) {
 	m := mirror(t, c, "/")
 	put(t, c, "/x", "1")
 	awaitMirror(t, m, shows("/x", "1"))
+
+	// A node logs in and works while a follower is frozen.
+	follower := followersOf(cluster, leader)[0]
+	follower.Process().Freeze()
+	o := ours("etcd://mqb:mqbsecret@" + hosts + "/ours")
+	o.Endpoints = append(slices.Repeat([]string{follower.Addr}, 8), leader.Addr) // so that it likely begins there
+	late := open(t, o)
+	put(t, late, "/late", "here")
+	awaitMirror(t, m, shows("/late", "here"))
+	_ = late.Close()
 
 	// Members forget logins when they restart. The client must log in again.
 	cluster.Kill()
@@ -202,36 +214,4 @@ func TestLeasesLiveWholeSeconds(t *testing.T) {
 	if ttl, err := c.KeepAlive(within(t), id); err != nil || ttl != 3*time.Second {
 		t.Errorf("%v, %v", ttl, err)
 	}
-}
-
-// The connections of a frozen member stay open, but nothing answers.
-func TestAFrozenMemberIsLeftBehind(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("takes as long as gRPC's pings")
-	}
-
-	cluster := harness.Etcd(t, 3)
-	c := open(t, Options{Endpoints: cluster.Endpoints()})
-	leader := cluster.Leader(t)
-	s := session(t, c, "/node")
-	m := mirror(t, c, "/")
-	for _, member := range cluster.Members {
-		if member != leader {
-			member.Process().Freeze()
-			defer member.Process().Thaw()
-			break
-		}
-	}
-
-	begin := time.Now()
-	put(t, open(t, Options{Endpoints: []string{leader.Addr}}), "/n", "1")
-	awaitMirror(t, m, shows("/n", "1"))
-	took := time.Since(begin)
-	t.Logf("the mirror was behind for %v", took.Round(time.Millisecond))
-	if took > pingEvery+pingTimeout+30*time.Second {
-		t.Errorf("the mirror was behind for %v", took)
-	}
-
-	awaitGate(t, s, true)
 }

@@ -12,9 +12,12 @@
 //   - A lease lives a whole number of seconds, rounded up, and at least one and a half
 //     election timeouts of the server (2 s with etcd's defaults). A new leader restarts
 //     the time of every lease.
-//   - A watch ends with ErrCompacted when its connection breaks. The next server may
-//     have been restored from a backup and count other revisions. Listing again is
-//     correct in either case.
+//   - No call waits for a member that is silent, slow or cut off while another endpoint
+//     answers. Reads of one key and keepalives move on after 0.1 s, and other calls after
+//     about a second. A transaction then ends with ErrUnavailable.
+//   - A watch ends with ErrCompacted when its connection breaks or its member is silent.
+//     The next server may have been restored from a backup and count other revisions.
+//     Listing again is correct in either case.
 //
 // The servers limit transactions with --max-txn-ops (128 operations and 128 compares)
 // and --max-request-bytes (1.5 MiB). Larger ones fail with an error that names the
@@ -28,15 +31,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
+	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/lease"
@@ -45,15 +46,16 @@ import (
 
 // Coordinator is a connection to an etcd cluster. Safe for concurrent use.
 type Coordinator struct {
-	client  *clientv3.Client
-	options Options
+	options   Options
+	members   []*member // in the order of options.Endpoints
+	preferred atomic.Pointer[member]
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
 
-	mu      sync.Mutex // protects closed while a Watch begins
-	closed  bool
-	watches sync.WaitGroup
+	mu     sync.Mutex // protects closed while a Watch begins
+	closed bool
+	tasks  sync.WaitGroup // watches and monitors
 }
 
 var _ lease.Coordinator = (*Coordinator)(nil)
@@ -78,51 +80,40 @@ func Open(ctx context.Context, o Options) (*Coordinator, error) {
 		o.WatchBytes = defaultWatchBytes
 	}
 
-	scheme := "http://"
-	if o.TLS != nil {
-		scheme = "https://"
+	c := &Coordinator{options: o}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	for _, endpoint := range o.Endpoints {
+		m, err := newMember(c.ctx, endpoint, &c.options)
+		if err != nil {
+			return nil, errors.Join(fmt.Errorf("etcd: %s: %w", endpoint, err), c.Close())
+		}
+
+		c.members = append(c.members, m)
 	}
 
-	endpoints := lists.Map(o.Endpoints, func(e string) string { return scheme + e })
-	dial := []grpc.DialOption{
-		grpc.WithConnectParams(grpc.ConnectParams{
-			// gRPC's own back-off grows to two minutes. The node would stay
-			// disconnected long after etcd is back.
-			Backoff:           backoff.Config{BaseDelay: reconnectFirst, Multiplier: 1.6, Jitter: 0.2, MaxDelay: reconnectEvery},
-			MinConnectTimeout: connectTimeout,
-		}),
-		grpc.WithChainStreamInterceptor(endWithConnection),
-	}
-	if o.Dial != nil {
-		dial = append(dial, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return o.Dial(ctx, addr) }))
+	// Nodes start at different members, so that these share the load.
+	c.preferred.Store(c.members[rand.IntN(len(c.members))])
+	if err := c.logIn(ctx); err != nil {
+		return nil, errors.Join(classifyError("log in", err), c.Close())
 	}
 
-	life, cancel := context.WithCancel(context.Background())
-	// The client logs in with a context that lasts as long as the client does. ctx may end that context
-	// only during the login.
-	stop := context.AfterFunc(ctx, cancel)
-	client, err := clientv3.New(clientv3.Config{
-		Endpoints:            endpoints,
-		Context:              life,
-		TLS:                  o.TLS,
-		Username:             o.Username,
-		Password:             o.Password,
-		DialTimeout:          loginTimeout,
-		DialKeepAliveTime:    pingEvery,
-		DialKeepAliveTimeout: pingTimeout,
-		DialOptions:          dial,
-		Logger:               zap.NewNop(), // the client also returns every failure as an error
-	})
-	if !stop() && err == nil {
-		err = errors.Join(ctx.Err(), client.Close())
+	if len(c.members) > 1 {
+		for _, m := range c.members {
+			c.tasks.Go(func() { c.monitor(m) })
+		}
 	}
 
-	if err != nil {
-		cancel()
-		return nil, classifyError("log in", err)
-	}
+	return c, nil
+}
 
-	return &Coordinator{client: client, options: o, ctx: life, cancel: cancel}, nil
+// logIn checks the credentials at any member.
+func (c *Coordinator) logIn(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
+	defer cancel()
+
+	// Each call logs in first, so this one has nothing left to do.
+	_, err := race(ctx, c, func(context.Context, *member) (struct{}, error) { return struct{}{}, nil })
+	return err
 }
 
 // checkOpen returns an error if the coordinator is closed or ctx has ended.
@@ -162,7 +153,7 @@ func (c *Coordinator) Get(ctx context.Context, key string) (*lease.KV, int64, er
 		return nil, 0, err
 	}
 
-	response, err := c.client.Get(ctx, c.fullKey(key))
+	response, err := race(ctx, c, read(c.fullKey(key)))
 	if err != nil {
 		return nil, 0, c.callError("get", err)
 	}
@@ -180,7 +171,7 @@ func (c *Coordinator) List(ctx context.Context, prefix string) ([]lease.KV, int6
 		return nil, 0, err
 	}
 
-	response, err := c.client.Get(ctx, c.fullKey(prefix), clientv3.WithPrefix())
+	response, err := sendInTurn(ctx, c, read(c.fullKey(prefix), clientv3.WithPrefix()))
 	if err != nil {
 		return nil, 0, c.callError("list", err)
 	}
@@ -189,8 +180,8 @@ func (c *Coordinator) List(ctx context.Context, prefix string) ([]lease.KV, int6
 	return kvs, response.Header.Revision, nil
 }
 
-// Txn sends the transaction once. The client repeats it only if etcd says that it did
-// not process it, for example after a login expired.
+// Txn sends the transaction once. It is repeated only if etcd says that it did not
+// process it, because a login has expired.
 func (c *Coordinator) Txn(ctx context.Context, compares []lease.Compare, ops []lease.Op) (lease.Result, error) {
 	if err := c.checkOpen(ctx, "txn"); err != nil {
 		return lease.Result{}, err
@@ -202,7 +193,9 @@ func (c *Coordinator) Txn(ctx context.Context, compares []lease.Compare, ops []l
 
 	ifs, thens := lists.Map(compares, c.toCompare), lists.Map(ops, c.toOp)
 
-	response, err := c.client.Txn(ctx).If(ifs...).Then(thens...).Commit()
+	response, err := sendOnce(ctx, c, func(ctx context.Context, m *member) (*clientv3.TxnResponse, error) {
+		return m.client.Txn(ctx).If(ifs...).Then(thens...).Commit()
+	})
 	if err != nil {
 		return lease.Result{}, c.callError("txn", err)
 	}
@@ -248,7 +241,9 @@ func (c *Coordinator) Grant(ctx context.Context, ttl time.Duration) (lease.Lease
 		return 0, fmt.Errorf("etcd: grant: invalid TTL %v", ttl)
 	}
 
-	response, err := c.client.Grant(ctx, int64((ttl+time.Second-1)/time.Second))
+	response, err := sendInTurn(ctx, c, func(ctx context.Context, m *member) (*clientv3.LeaseGrantResponse, error) {
+		return m.client.Grant(ctx, int64((ttl+time.Second-1)/time.Second))
+	})
 	if err != nil {
 		return 0, c.callError("grant", err)
 	}
@@ -262,7 +257,9 @@ func (c *Coordinator) KeepAlive(ctx context.Context, id lease.LeaseID) (time.Dur
 		return 0, err
 	}
 
-	response, err := c.client.KeepAliveOnce(ctx, clientv3.LeaseID(id))
+	response, err := race(ctx, c, func(ctx context.Context, m *member) (*clientv3.LeaseKeepAliveResponse, error) {
+		return m.client.KeepAliveOnce(ctx, clientv3.LeaseID(id))
+	})
 	if err != nil {
 		return 0, c.callError("keepalive", err)
 	}
@@ -276,7 +273,10 @@ func (c *Coordinator) Revoke(ctx context.Context, id lease.LeaseID) error {
 		return err
 	}
 
-	if _, err := c.client.Revoke(ctx, clientv3.LeaseID(id)); err != nil {
+	_, err := sendInTurn(ctx, c, func(ctx context.Context, m *member) (*clientv3.LeaseRevokeResponse, error) {
+		return m.client.Revoke(ctx, clientv3.LeaseID(id))
+	})
+	if err != nil {
 		if err = c.callError("revoke", err); !errors.Is(err, lease.ErrLeaseNotFound) {
 			return err
 		}
@@ -296,11 +296,14 @@ func (c *Coordinator) Close() error {
 	c.closed = true
 	c.mu.Unlock()
 	c.cancel()
-	err := c.client.Close()
-	c.watches.Wait()
-	if err != nil && !errors.Is(err, context.Canceled) {
-		return fmt.Errorf("etcd: close: %w", err)
+
+	var failures []error
+	for _, m := range c.members {
+		if err := m.client.Close(); err != nil && !errors.Is(err, context.Canceled) {
+			failures = append(failures, fmt.Errorf("etcd: close: %w", err))
+		}
 	}
 
-	return nil
+	c.tasks.Wait()
+	return errors.Join(failures...)
 }

@@ -21,7 +21,7 @@ import (
 // Options configures the connection to an etcd cluster.
 type Options struct {
 	// Endpoints are members, as host:port. One is enough. With all of them, calls
-	// succeed while one member is down.
+	// succeed while a minority is down, silent or slow.
 	Endpoints []string
 	// Namespace is prepended to every key, so that several programs can share an etcd.
 	Namespace string
@@ -44,8 +44,8 @@ const (
 
 	// loginTimeout bounds the login in Open.
 	loginTimeout = 5 * time.Second
-	// A frozen or dead member that did not close its connections is detected after
-	// pingEvery + pingTimeout. gRPC does not allow more frequent pings.
+	// A connection that is dead but not closed is replaced after pingEvery + pingTimeout.
+	// gRPC does not allow more frequent pings.
 	pingEvery   = 10 * time.Second
 	pingTimeout = 3 * time.Second
 	// connectTimeout bounds each attempt to connect. A member that is back is found

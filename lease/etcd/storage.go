@@ -36,9 +36,9 @@ type Storage struct {
 func (c *Coordinator) Storages(ctx context.Context) []Storage {
 	storages := make([]Storage, len(c.options.Endpoints))
 	var group sync.WaitGroup
-	for i, url := range c.client.Endpoints() {
+	for i, m := range c.members {
 		group.Go(func() {
-			storages[i] = c.readStorage(ctx, url)
+			storages[i] = m.readStorage(ctx)
 			storages[i].Endpoint = c.options.Endpoints[i]
 		})
 	}
@@ -47,8 +47,10 @@ func (c *Coordinator) Storages(ctx context.Context) []Storage {
 	return storages
 }
 
-func (c *Coordinator) readStorage(ctx context.Context, url string) Storage {
-	status, err := c.client.Status(ctx, url)
+func (m *member) readStorage(ctx context.Context) Storage {
+	status, err := callMember(ctx, m, func(ctx context.Context, m *member) (*clientv3.StatusResponse, error) {
+		return m.client.Status(ctx, m.client.Endpoints()[0])
+	})
 	if errorCode(err) == codes.PermissionDenied {
 		return Storage{Err: ErrNeedsRoot}
 	}
@@ -87,7 +89,7 @@ func (c *Coordinator) History(ctx context.Context, key string) (History, error) 
 	low, high := int64(1), newest
 	for low < high {
 		middle := low + (high-low)/2
-		_, err := c.client.Get(ctx, c.fullKey(key), clientv3.WithRev(middle), clientv3.WithCountOnly())
+		_, err := race(ctx, c, read(c.fullKey(key), clientv3.WithRev(middle), clientv3.WithCountOnly()))
 		switch {
 		case err == nil:
 			high = middle

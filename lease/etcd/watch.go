@@ -27,7 +27,7 @@ func (c *Coordinator) Watch(ctx context.Context, prefix string, from int64) <-ch
 		return out
 	}
 
-	c.watches.Go(func() {
+	c.tasks.Go(func() {
 		defer close(out)
 		c.runWatch(ctx, prefix, max(from, 1), out)
 	})
@@ -35,11 +35,9 @@ func (c *Coordinator) Watch(ctx context.Context, prefix string, from int64) <-ch
 }
 
 func (c *Coordinator) runWatch(ctx context.Context, prefix string, from int64, out chan<- lease.WatchResponse) {
-	// A member without a leader ends the watch, so that the mirror can watch again at
-	// another member.
-	watchCtx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
+	watchCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	in := c.client.Watch(watchCtx, c.fullKey(prefix), clientv3.WithPrefix(), clientv3.WithRev(from))
+	in := c.openWatch(watchCtx, prefix, from)
 	pending := queue{maxEvents: c.options.WatchEvents, maxBytes: c.options.WatchBytes}
 	for {
 		var to chan<- lease.WatchResponse
@@ -78,6 +76,31 @@ func (c *Coordinator) runWatch(ctx context.Context, prefix string, from int64, o
 
 		return
 	}
+}
+
+// openWatch returns a channel that is closed if the watch can't begin, or if its member is given up.
+// The caller must end ctx.
+func (c *Coordinator) openWatch(ctx context.Context, prefix string, from int64) clientv3.WatchChan {
+	closed := make(chan clientv3.WatchResponse)
+	close(closed)
+
+	m, err := c.chooseMember(ctx)
+	if err != nil {
+		return closed
+	}
+
+	ctx, release := m.health.bindWatch(ctx)
+	context.AfterFunc(ctx, release)
+
+	in, err := callMember(ctx, m, func(ctx context.Context, m *member) (clientv3.WatchChan, error) {
+		// A member without a leader ends the watch, even if it is the only endpoint.
+		return m.client.Watch(clientv3.WithRequireLeader(ctx), c.fullKey(prefix), clientv3.WithPrefix(), clientv3.WithRev(from)), nil
+	})
+	if err != nil {
+		return closed
+	}
+
+	return in
 }
 
 var (
@@ -151,7 +174,7 @@ func eventBytes(r *lease.WatchResponse) (n int) {
 }
 
 // endWithConnection makes a watch end when its connection breaks. By default the client
-// silently continues at another member, from the same revision. If that store was
+// silently connects again and continues from the same revision. If that store was
 // restored from a backup, the revision has another meaning there, and the watch would
 // miss changes.
 func endWithConnection(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
