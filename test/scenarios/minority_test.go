@@ -1,0 +1,222 @@
+//go:build servers
+
+package scenarios
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/test/fleet"
+	"github.com/mqbridge/mqb/test/fleet/fleettest"
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+// freezeCount returns how often a test freezes a member. make soak-freezes raises it.
+func freezeCount() int {
+	count, _ := strconv.Atoi(os.Getenv("MQB_FREEZES"))
+	return max(count, 2)
+}
+
+// The followers freeze in turn. A node that starts meanwhile joins.
+func TestFrozenEtcdFollowerCostsNoEpoch(t *testing.T) {
+	t.Parallel()
+	etcd := harness.Etcd(t, 3, "--heartbeat-interval=100", "--election-timeout=1000") // etcd's defaults
+	cluster := newPinnedCluster(t, etcd.URL())
+
+	cluster.freezeInTurn(func(round int) (string, func()) {
+		leader := etcd.Leader(t)
+		follower := slices.DeleteFunc(slices.Clone(etcd.Members), func(m *harness.EtcdMember) bool { return m == leader })[round%2]
+		follower.Process().Freeze()
+		if round == 0 {
+			fleettest.Must(t, cluster.Start("newcomer"))
+			fleettest.Members(t, cluster.Fleet, len(pinnedNodes)+1)
+		}
+
+		return "", func() {
+			follower.Process().Thaw()
+			follower.AwaitHealthy(t)
+		}
+	})
+}
+
+// The frozen node loses its own lease. It wakes up without a leader, and must not start an election.
+func TestFrozenRaftFollowerCostsOtherNodesNoEpoch(t *testing.T) {
+	t.Parallel()
+	cluster := newPinnedCluster(t, "")
+
+	cluster.freezeInTurn(func(round int) (string, func()) {
+		leader := cluster.raftLeader()
+		follower := slices.DeleteFunc(slices.Clone(pinnedNodes), func(name string) bool { return name == leader })[round%2]
+		cluster.Freeze(follower)
+		return follower, func() { cluster.Thaw(follower) }
+	})
+}
+
+var pinnedNodes = []string{"n1", "n2", "n3"}
+
+// pinnedCluster runs one route on each node, named after it. No route may move, so each new epoch is a
+// loss. The routes commit each part to the coordinator.
+type pinnedCluster struct {
+	*fleet.Fleet
+	t *testing.T
+}
+
+func newPinnedCluster(t *testing.T, coordinator string) pinnedCluster {
+	cluster := pinnedCluster{fleettest.New(t, fleettest.Hooks), t}
+	cluster.Coordinator = coordinator
+	for _, name := range pinnedNodes {
+		fleettest.Must(t, cluster.Start(name, "MQBD_LABEL=home="+name))
+	}
+
+	fleettest.Members(t, cluster.Fleet, len(pinnedNodes))
+	for _, name := range pinnedNodes {
+		in := fleettest.CSV(t, cluster.Dir, name+".csv", 1, 100_000)
+		spec := fleettest.Parts(name, in, cluster.output(name), "batch_size: 2", "roll: {age: 100ms}", "placement: {labels: {home: "+name+"}}")
+		fleettest.Apply(t, cluster.Fleet, fleettest.Paced(spec, 20))
+	}
+
+	return cluster
+}
+
+func (c pinnedCluster) output(node string) string { return filepath.Join(c.Dir, "out-"+node) }
+
+var leaderLine = regexp.MustCompile(`msg="coordinator leader".* leader=(\w+)`)
+
+func (c pinnedCluster) raftLeader() string {
+	lines := leaderLine.FindAllStringSubmatch(c.Log(pinnedNodes[0]), -1)
+	return lines[len(lines)-1][1]
+}
+
+// awaitParts waits until the routes of all nodes but one have committed another part.
+func (c pinnedCluster) awaitParts(except string) {
+	c.t.Helper()
+	for _, name := range pinnedNodes {
+		if name != except {
+			// The second part proves that the first one was committed.
+			fleettest.AwaitParts(c.t, c.output(name), partsIn(c.t, c.output(name))+1)
+		}
+	}
+}
+
+// epochs returns the epoch of each route, once all of them write.
+func (c pinnedCluster) epochs() map[string]uint64 {
+	c.t.Helper()
+	c.awaitParts("")
+
+	epochs := map[string]uint64{}
+	for _, name := range pinnedNodes {
+		epochs[name] = fleettest.RecordOf(c.t, c.Fleet, name).Epoch
+	}
+
+	return epochs
+}
+
+// freezeInTurn keeps a member frozen for longer than a lease lives, again and again. All routes must write
+// meanwhile and keep their epochs, except that of a frozen node.
+func (c pinnedCluster) freezeInTurn(freeze func(round int) (node string, thaw func())) {
+	t := c.t
+	stalls := watchStalls(t)
+	before := c.epochs()
+	for round, repeats := 0, 0; round < freezeCount(); {
+		stalls.takeLongest()
+		began := time.Now()
+		frozen, thaw := freeze(round)
+		await(t, 2*fleettest.TTL)
+		c.awaitParts(frozen)
+		thaw()
+		await(t, time.Second) // for the harm that a member does when it wakes
+
+		after, stall := c.epochs(), stalls.takeLongest()
+		var losers []string
+		var pause time.Duration
+		for _, name := range pinnedNodes {
+			if name == frozen {
+				continue
+			}
+
+			pause = max(pause, longestPause(t, c.output(name), began))
+			if after[name] != before[name] {
+				losers = append(losers, fmt.Sprintf("%s (%d, then %d)", name, before[name], after[name]))
+			}
+		}
+
+		before = after
+		t.Logf("freeze %d: %d routes lost their epoch; writes paused for %v; the machine stalled for %v",
+			round+1, len(losers), pause.Round(time.Millisecond), stall.Round(time.Millisecond))
+		switch {
+		case len(losers) == 0:
+			round++
+		case stall > fleettest.TTL/3 && repeats < freezeCount():
+			repeats++ // such a stall can end a lease without any fault
+		default:
+			t.Errorf("freeze %d cost the epochs of %s", round+1, strings.Join(losers, ", "))
+			round++
+		}
+	}
+}
+
+// longestPause returns the longest time between two parts, of which the second was written after since.
+func longestPause(t *testing.T, dir string, since time.Time) (longest time.Duration) {
+	parts, err := filepath.Glob(filepath.Join(dir, "part-*"))
+	fleettest.Must(t, err)
+
+	var previous time.Time
+	for _, part := range parts {
+		info, err := os.Stat(part)
+		fleettest.Must(t, err)
+		if !previous.IsZero() && info.ModTime().After(since) {
+			longest = max(longest, info.ModTime().Sub(previous))
+		}
+
+		previous = info.ModTime()
+	}
+
+	return longest
+}
+
+// stallWatch measures how long this machine keeps a process from its CPU or its disk.
+type stallWatch struct {
+	mu      sync.Mutex
+	longest time.Duration
+}
+
+func watchStalls(t *testing.T) *stallWatch {
+	file, err := os.Create(filepath.Join(t.TempDir(), "stalls"))
+	fleettest.Must(t, err)
+
+	watch, done := &stallWatch{}, make(chan struct{})
+	t.Cleanup(func() { <-done })
+	go func() {
+		defer close(done)
+		defer file.Close()
+
+		last := time.Now()
+		for range wait.Ticks(t.Context(), 50*time.Millisecond) {
+			_, _ = file.WriteAt([]byte{0}, 0)
+			_ = file.Sync()
+
+			watch.mu.Lock()
+			watch.longest, last = max(watch.longest, time.Since(last)), time.Now()
+			watch.mu.Unlock()
+		}
+	}()
+
+	return watch
+}
+
+func (w *stallWatch) takeLongest() (longest time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	longest, w.longest = w.longest, 0
+	return longest
+}
