@@ -11,7 +11,8 @@ import (
 )
 
 type (
-	// Cause is what Type.Diagnose knows about an error. Its zero value says nothing.
+	// Cause is what Type.Diagnose knows about an error. Its zero value says nothing. Metrics show Kind and
+	// Field to everybody, so these must not have a value of a record.
 	Cause = cause.Cause
 	// CauseKind is a word such as "password", "permission", "missing", "locked", "unreachable" or "full".
 	CauseKind = cause.Kind

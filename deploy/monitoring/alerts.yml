@@ -20,7 +20,7 @@ groups:
           summary: An error stops route {{ $labels.route }}.
           description: >-
             {{ with printf "mqb_partition_problem{route=%q} or mqb_route_problem{route=%q}" $labels.route $labels.route | query }}{{ . | first | label "reason" }}{{ end }}
-          action: Run mqbctl doctor for the cause and the next step.
+          action: Run mqbctl doctor with the role operate for the full error and the next step.
           runbook_url: https://github.com/mqbridge/mqb/blob/main/docs/troubleshooting.md#a-partition-doesnt-run
 
       - alert: MqbRouteStuck

@@ -45,7 +45,7 @@ tests:
     input_series:
       - series: 'up{job="mqb", instance="n1"}'
         values: 1+0x120
-      - series: 'mqb_partition_problem{job="mqb", instance="n1", route="password", partition="orders-0", state="quarantined", reason="password authentication failed"}'
+      - series: 'mqb_partition_problem{job="mqb", instance="n1", route="password", partition="orders-0", state="quarantined", reason="the output refuses the password (the role operate sees the full error)"}'
         values: _ _ 1+0x20
     promql_expr_test:
       - expr: max by (alertname, route) (ALERTS{alertstate="firing"})
@@ -59,8 +59,8 @@ tests:
           - exp_labels: {job: mqb, route: password, severity: critical}
             exp_annotations:
               summary: An error stops route password.
-              description: password authentication failed
-              action: Run mqbctl doctor for the cause and the next step.
+              description: the output refuses the password (the role operate sees the full error)
+              action: Run mqbctl doctor with the role operate for the full error and the next step.
               runbook_url: https://github.com/mqbridge/mqb/blob/main/docs/troubleshooting.md#a-partition-doesnt-run
 
   # The state changes between retries, and one scrape finds no error.
@@ -69,9 +69,9 @@ tests:
     input_series:
       - series: 'up{job="mqb", instance="n1"}'
         values: 1+0x120
-      - series: 'mqb_partition_problem{job="mqb", instance="n1", route="locked", partition="orders-0", state="running", reason="canceling statement due to lock timeout"}'
+      - series: 'mqb_partition_problem{job="mqb", instance="n1", route="locked", partition="orders-0", state="running", reason="the table of the output is locked by another session (the role operate sees the full error)"}'
         values: _ _ 1 1 stale _ _ 1 1
-      - series: 'mqb_partition_problem{job="mqb", instance="n1", route="locked", partition="orders-0", state="acquiring", reason="canceling statement due to lock timeout"}'
+      - series: 'mqb_partition_problem{job="mqb", instance="n1", route="locked", partition="orders-0", state="acquiring", reason="the table of the output is locked by another session (the role operate sees the full error)"}'
         values: _ _ _ _ 1 1 stale
     promql_expr_test:
       - expr: max by (alertname, route) (ALERTS{alertstate="firing"})
@@ -84,7 +84,7 @@ tests:
     input_series:
       - series: 'up{job="mqb", instance="n1"}'
         values: 1+0x120
-      - series: 'mqb_partition_problem{job="mqb", instance="n1", route="bad", partition="orders-0", state="quarantined", reason="invalid input syntax for type integer"}'
+      - series: 'mqb_partition_problem{job="mqb", instance="n1", route="bad", partition="orders-0", state="quarantined", reason="the output refuses a bad record (the role operate sees the full error)"}'
         values: _ _ 1+0x20
     promql_expr_test:
       - expr: max by (alertname, route) (ALERTS{alertstate="firing"})
@@ -110,7 +110,7 @@ tests:
     input_series:
       - series: 'up{job="mqb", instance="n1"}'
         values: 1+0x120
-      - series: 'mqb_route_problem{job="mqb", instance="n1", route="deleted", reason="the topic does not exist"}'
+      - series: 'mqb_route_problem{job="mqb", instance="n1", route="deleted", reason="the topic of the input does not exist (the role operate sees the full error)"}'
         values: _ _ 1+0x20
     promql_expr_test:
       - expr: max by (alertname, route) (ALERTS{alertstate="firing"})
@@ -174,7 +174,7 @@ tests:
     input_series:
       - series: 'up{job="mqb", instance="n1"}'
         values: 1+0x120
-      - series: 'mqb_partition_problem{job="mqb", instance="n1", route="orders", partition="orders-0", state="acquiring", reason="connection refused"}'
+      - series: 'mqb_partition_problem{job="mqb", instance="n1", route="orders", partition="orders-0", state="acquiring", reason="the output can''t be reached (the role operate sees the full error)"}'
         values: _ _ 1 1 stale
     promql_expr_test:
       - expr: max by (alertname, route) (ALERTS{alertstate="firing"})
