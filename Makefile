@@ -119,7 +119,7 @@ build-image = rm -rf bin/image; \
 	mkdir -p bin/image/volumes/data bin/image/volumes/files/in; \
 	mkdir -m 1777 bin/image/volumes/tmp; \
 	cp $(1) bin/image/; \
-	$(DOCKER) build -f deploy/Dockerfile --target prebuilt $(2) bin/image
+	$(DOCKER) build -f deploy/Dockerfile.prebuilt $(2) bin/image
 
 image: build
 	$(call build-image,bin/mqbd bin/mqbctl,-t $(IMAGE))
