@@ -84,6 +84,7 @@ func TestEachRealFaultFiresItsAlert(t *testing.T) {
 		exactly(1, "mqb_route_problem", ofRoute("deleted"), "does not exist"),
 		exactly(1, "mqb_partition_state", ofRoute("slot"), `state="paused"`),
 		atLeast(16<<20, "mqb_retained_log_bytes", ofRoute("slot")),
+		atLeast(0, "mqb_node_cpu_used"), atLeast(1, "mqb_nodes_wanted"),
 	)
 	failing := []string{"MqbRouteFailing password", "MqbRouteFailing locked", "MqbRouteFailing bad", "MqbRouteFailing deleted"}
 	tests := []object{
