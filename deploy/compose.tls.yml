@@ -14,6 +14,10 @@ services:
       # For `exec mqbd mqbctl`.
       MQBCTL_TOKEN_FILE: *token
     # The directory, and not its files: a container keeps a replaced file's old content.
-    volumes: ["${MQB_TLS_DIR:-./tls}:/run/mqb:ro"]
+    volumes: &files ["${MQB_TLS_DIR:-./tls}:/run/mqb:ro"]
     # One port of the range for each container, on the host's loopback.
     ports: ["127.0.0.1:7070-7079:7070"]
+  console:
+    environment:
+      MQBCTL_TOKEN_FILE: *token
+    volumes: *files

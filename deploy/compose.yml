@@ -1,13 +1,16 @@
 # A cluster on one machine: three etcd, three mqbd, and what the routes of
 # routes.yaml speak to. It needs only Docker; docs/deploy.md says more.
 #
-#   docker compose -f deploy/compose.yml up -d --build
-#   docker compose -f deploy/compose.yml exec mqbd mqbctl leases
-#   docker compose -f deploy/compose.yml up -d --scale mqbd=5
-#   docker compose -f deploy/compose.yml --profile monitoring up -d
+# In the root of the repository, or elsewhere with -f and the path of this file:
 #
-# The passwords are for trying it out: set MQB_DB_PASSWORD and MQB_S3_SECRET for
-# anything else. Only Prometheus and Grafana are published, on the host's loopback.
+#   docker compose up -d --build
+#   docker compose up -d --scale mqbd=5
+#   docker compose exec mqbd mqbctl leases
+#   docker compose run --rm --service-ports console
+#   docker compose --profile monitoring up -d
+#
+# The passwords are for trying it out: set MQB_DB_PASSWORD and MQB_S3_SECRET for anything
+# else. Only the console, Prometheus and Grafana are published, on the host's loopback.
 # compose.tls.yml publishes the nodes too.
 
 x-mqb: &mqb
@@ -83,6 +86,22 @@ services:
       etcd2: {condition: service_started}
       etcd3: {condition: service_started}
       postgres: {condition: service_healthy}
+
+  # Prints an address that signs you in, and relays the console of one node until Ctrl-C.
+  # It has no depends_on, because compose would then scale mqbd back to three.
+  console:
+    <<: *mqb
+    profiles: [console]
+    pull_policy: never
+    entrypoint: [mqbctl, console, --no-browser, --listen, ":7080"]
+    environment:
+      MQBCTL_SERVER: https://mqbd:7070
+      MQBCTL_CERT: *cert
+      MQBCTL_KEY: *key
+      MQBCTL_CA: *ca
+    volumes: ["tls:/run/mqb:ro"]
+    ports: ["127.0.0.1:7080:7080"]
+    healthcheck: {disable: true} # that of the image asks a node
 
   # Creates the TLS files of the nodes at the first start, and exits.
   certificates:

@@ -24,13 +24,13 @@ import (
 // stack is deploy/compose.yml with an override file for tests.
 type stack struct {
 	*engine
+	project  string
 	next     int64    // the id of the next row
 	programs []string // the variables of the override file
 }
 
 const (
-	project = "mqbtest"
-	inputs  = 20
+	inputs = 20
 	// topicPartitions are those of the topics payments and sample_payments. The route sample-source has one more.
 	topicPartitions = 2 * 12
 )
@@ -38,7 +38,10 @@ const (
 func (s *stack) runCompose(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	env := slices.Concat([]string{"MQB_IMAGE=" + releaseImage}, s.programs, s.env)
-	files := []string{"-p", project, "-f", "deploy/compose.yml", "-f", "test/deploy/testdata/override.yml", "--profile", "monitoring"}
+	files := []string{
+		"-p", s.project, "--profile", "monitoring",
+		"-f", "deploy/compose.yml", "-f", "test/deploy/testdata/override.yml", "-f", "test/deploy/testdata/internal.yml",
+	}
 	return runCommand(t, 4*time.Minute, env, dockerCompose, append(files, args...)...)
 }
 
@@ -59,7 +62,7 @@ func (s *stack) scaleNodes(t *testing.T, n int) []string {
 // containers returns the ids of the running containers of a service.
 func (s *stack) containers(t *testing.T, service string, filters ...string) []string {
 	t.Helper()
-	args := []string{"ps", "-q", "--filter", "label=com.docker.compose.service=" + service, "--filter", "label=com.docker.compose.project=" + project}
+	args := []string{"ps", "-q", "--filter", "label=com.docker.compose.service=" + service, "--filter", "label=com.docker.compose.project=" + s.project}
 	for _, f := range filters {
 		args = append(args, "--filter", f)
 	}
@@ -77,7 +80,7 @@ func (s *stack) containers(t *testing.T, service string, filters ...string) []st
 func (s *stack) appendRows(t *testing.T, rows int64) {
 	t.Helper()
 	for i := range inputs {
-		path := filepath.Join(s.volumeDir(project+"_files"), "in", fmt.Sprintf("orders-%02d.csv", i))
+		path := filepath.Join(s.volumeDir(s.project+"_files"), "in", fmt.Sprintf("orders-%02d.csv", i))
 		var b strings.Builder
 		if _, err := os.Stat(path); err != nil {
 			b.WriteString("id,customer\n")
@@ -139,7 +142,7 @@ func (s *stack) awaitSpread(t *testing.T, nodes []string, files int) fleet.Lease
 func (s *stack) awaitHealthy(t *testing.T) {
 	t.Helper()
 	harness.Eventually(t, time.Minute, func() error {
-		out, err := s.runDocker(t, "ps", "-a", "--filter", "label=com.docker.compose.project="+project, "--format", "{{.Names}} {{.Status}}")
+		out, err := s.runDocker(t, "ps", "-a", "--filter", "label=com.docker.compose.project="+s.project, "--format", "{{.Names}} {{.Status}}")
 		if err != nil {
 			return err
 		}
@@ -199,8 +202,8 @@ func (s *stack) awaitPrometheus(t *testing.T, nodes int) {
 	expect("rules", `"name":"Mqb`)
 }
 
-// startStack builds the images of the other services, and removes the containers after the test.
-func startStack(t *testing.T, e *engine) *stack {
+// newStack builds the images of the other services.
+func newStack(t *testing.T, e *engine, project string) *stack {
 	t.Helper()
 	harness.Install(t, "postgresql", "prometheus", "wget")
 	jars, data := harness.KafkaFiles(t)
@@ -209,12 +212,20 @@ func startStack(t *testing.T, e *engine) *stack {
 	java, err = filepath.EvalSymlinks(java)
 	must(t, err)
 
-	s := &stack{engine: e, next: 1, programs: []string{
+	s := &stack{engine: e, project: project, next: 1, programs: []string{
 		"MQB_TEST_JAVA=" + filepath.Dir(filepath.Dir(java)), "MQB_TEST_KAFKA_JARS=" + jars, "MQB_TEST_KAFKA_DATA=" + data,
+		"MQB_TEST_DATA=" + filepath.Join(projectRoot(t), "test/deploy/testdata"),
 	}}
 	s.buildImage(t, "mqb-test-versitygw", harness.S3Binary(t))
 	s.buildSystemImage(t, "mqb-test-system")
 
+	return s
+}
+
+// startStack removes the containers after the test.
+func startStack(t *testing.T, e *engine) *stack {
+	t.Helper()
+	s := newStack(t, e, "mqbtest")
 	t.Cleanup(func() {
 		if t.Failed() {
 			out, _ := s.runCompose(t, "logs", "--no-color", "--tail=30")
@@ -365,7 +376,7 @@ func scaledCluster(t *testing.T, e *engine) {
 	t.Log("after the kill of " + victim + ":\n" + table)
 
 	s.appendRows(t, 500)
-	parts := filepath.Join(s.volumeDir(project+"_files"), "out")
+	parts := filepath.Join(s.volumeDir(s.project+"_files"), "out")
 	var report checker.Report
 	must(t, fleet.Eventually(t.Context(), 90*time.Second, func() (err error) {
 		report, err = checker.Parts(parts, s.next-1)
@@ -384,7 +395,7 @@ func scaledCluster(t *testing.T, e *engine) {
 
 	// While the server replaces a record, it keeps a temporary file beside it.
 	var records []string
-	must(t, filepath.WalkDir(s.volumeDir(project+"_s3"), func(path string, _ fs.DirEntry, err error) error {
+	must(t, filepath.WalkDir(s.volumeDir(s.project+"_s3"), func(path string, _ fs.DirEntry, err error) error {
 		if strings.Contains(path, "/orders-") && strings.HasSuffix(path, ".json") {
 			records = append(records, path)
 		}

@@ -7,13 +7,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/harness"
@@ -25,6 +29,7 @@ import (
 type engine struct {
 	dir string
 	env []string // the environment for its clients
+	pid int      // a process in its network namespace
 }
 
 // The programs of Debian's packages, since $PATH may have others.
@@ -32,7 +37,7 @@ const docker, dockerCompose = "/usr/bin/docker", "/usr/bin/docker-compose"
 
 func startEngine(t *testing.T) *engine {
 	t.Helper()
-	harness.Install(t, "docker.io", "docker-compose", "make")
+	harness.Install(t, "docker.io", "docker-compose", "iproute2", "make")
 	dir, err := os.MkdirTemp("", "mqb-engine-") // t.TempDir is too long for sockets
 	must(t, err)
 	t.Cleanup(func() {
@@ -47,23 +52,26 @@ func startEngine(t *testing.T) *engine {
 	}}
 	config := filepath.Join(dir, "daemon.json")
 	must(t, os.WriteFile(config, []byte(`{"deprecated-key-path": "`+filepath.Join(dir, "key.json")+`"}`), 0o600))
-	group := filepath.Base(dir)
+	group, programs := filepath.Base(dir), filepath.Join(dir, "bin")
+	writeRuntime(t, programs)
 	// An empty /run hides the files of other engines. It also hides systemd, so that the engine
 	// manages the control groups itself.
 	p := harness.Start(t, harness.Spec{
 		Name: "dockerd",
 		Path: "unshare",
+		Env:  []string{"PATH=" + programs + ":" + os.Getenv("PATH")},
 		Args: []string{"--mount", "--net", "--pid", "--fork", "--mount-proc", "--kill-child",
-			"sh", "-c", `mount -t tmpfs tmpfs /run && exec dockerd "$@"`, "dockerd",
+			"sh", "-c", `mount -t tmpfs tmpfs /run && ip link set lo up && exec dockerd "$@"`, "dockerd",
 			"--config-file", config, "--data-root", filepath.Join(dir, "data"), "--exec-root", filepath.Join(dir, "exec"),
 			"--pidfile", filepath.Join(dir, "pid"), "--host", "unix://" + filepath.Join(dir, "docker.sock"),
-			"--bridge", "none", "--cgroup-parent", group, "--log-level", "warn"},
+			"--cgroup-parent", group, "--log-level", "warn"},
 		Ready: func(ctx context.Context) error {
 			cmd := exec.CommandContext(ctx, docker, "version")
 			cmd.Env = append(os.Environ(), e.env...)
 			return cmd.Run()
 		},
 	})
+	e.pid = p.Pid()
 	t.Cleanup(func() {
 		// unshare ignores SIGTERM. Killing it kills every process of the engine.
 		p.Kill()
@@ -99,6 +107,35 @@ func (e *engine) runDocker(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	out, err := runCommand(t, 2*time.Minute, e.env, docker, args...)
 	return strings.TrimSpace(out), err
+}
+
+// dialFromHost connects from the engine's network namespace, where it publishes ports.
+func (e *engine) dialFromHost(ctx context.Context, network, address string) (conn net.Conn, err error) {
+	namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", e.pid))
+	if err != nil {
+		return nil, err
+	}
+	defer namespace.Close()
+
+	original, err := os.Open("/proc/thread-self/ns/net")
+	if err != nil {
+		return nil, err
+	}
+	defer original.Close()
+
+	runtime.LockOSThread()
+	if err := unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET); err != nil {
+		return nil, err
+	}
+
+	conn, err = new(net.Dialer).DialContext(ctx, network, address)
+	if err := unix.Setns(int(original.Fd()), unix.CLONE_NEWNET); err != nil {
+		return nil, err // the thread stays locked, so no other goroutine gets it
+	}
+
+	runtime.UnlockOSThread()
+
+	return conn, err
 }
 
 // awaitDoctor waits until doctor, in the first container, calls all nodes ready. It does so only if

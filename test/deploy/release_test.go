@@ -79,11 +79,14 @@ func TestRelease(t *testing.T) {
 	_, err := e.runDocker(t, "load", "-i", built.file(".image.tar.gz"))
 	must(t, err)
 	e.buildImage(t, "mqb-test-etcd", harness.EtcdBinary(t))
+	e.buildGoImage(t)
 
 	for _, test := range []struct {
 		name string
 		run  func(t *testing.T)
 	}{
+		{"the commands of the README", func(t *testing.T) { readmeCluster(t, e) }},
+		{"an image from source", func(t *testing.T) { imageFromSource(t, e) }},
 		{"compose starts with samples, scales and survives a kill", func(t *testing.T) { scaledCluster(t, e) }},
 		{"compose has exactly-once routes", func(t *testing.T) { routesAreExactlyOnce(t, built) }},
 		{"one node comes back on its volume", func(t *testing.T) { oneNode(t, e) }},

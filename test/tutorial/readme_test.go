@@ -9,10 +9,14 @@ import (
 
 var comment = regexp.MustCompile(` +#.*`)
 
-// readmeCommands returns the lines of the README's sh blocks. test/deploy runs its console block, with a release.
+// readmeCommands returns the lines of the README's sh blocks. test/deploy runs its console block, and the commands for Docker.
 func readmeCommands(t *testing.T) (commands []string) {
 	t.Helper()
 	for _, block := range codeBlocks(readPage(t, "README.md"), "sh") {
+		if strings.HasPrefix(block, "docker ") {
+			continue
+		}
+
 		commands = append(commands, strings.Split(comment.ReplaceAllString(strings.TrimSpace(block), ""), "\n")...)
 	}
 

@@ -3,7 +3,7 @@ package schema
 import (
 	"os"
 	"path/filepath"
-	"slices"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -48,7 +48,7 @@ func TestComposeFilesFollowTheSchema(t *testing.T) {
 		}
 		for name, s := range p.Services {
 			// These do their job and exit.
-			if mqbd.DependsOn[name].Condition == types.ServiceConditionCompletedSuccessfully {
+			if name == "console" || mqbd.DependsOn[name].Condition == types.ServiceConditionCompletedSuccessfully {
 				continue
 			}
 			// The image of mqbd has a health check.
@@ -77,12 +77,36 @@ func TestComposeClusterIsWhole(t *testing.T) {
 			t.Errorf("%s is not there or keeps nothing", name)
 		}
 	}
-	over, err := load(t, deploy+"/compose.yml", "../testdata/override.yml")
+	over, err := load(t, deploy+"/compose.yml", "../testdata/internal.yml")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !over.Networks["default"].Internal {
 		t.Error("the test's network reaches out")
+	}
+}
+
+// Compose names containers and volumes after the project, so another name would lose a user's data.
+func TestTheRootHasTheSameProject(t *testing.T) {
+	t.Parallel()
+	var projects []*types.Project
+	for _, files := range [][]string{{deploy + "/../compose.yaml"}, {deploy + "/compose.yml"}} {
+		options, err := cli.NewProjectOptions(files, cli.WithProfiles([]string{"*"}))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		project, err := options.LoadProject(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		projects = append(projects, project)
+	}
+
+	root, inner := projects[0], projects[1]
+	if root.Name != "deploy" || inner.Name != "deploy" || !reflect.DeepEqual(root.Services, inner.Services) || !reflect.DeepEqual(root.Volumes, inner.Volumes) {
+		t.Errorf("the projects %s and %s differ", root.Name, inner.Name)
 	}
 }
 
@@ -108,12 +132,15 @@ func TestPublishedPortsAreGuarded(t *testing.T) {
 			t.Errorf("%s is not in a directory that is mounted", name)
 		}
 	}
+	if console := p.Services["console"]; console.Volumes[0].Type != types.VolumeTypeBind || console.Environment["MQBCTL_TOKEN_FILE"] == nil {
+		t.Errorf("the console lacks the files of the nodes: %+v", console.Volumes)
+	}
 	if v := mqbd.Environment["MQBD_COORDINATOR"]; v == nil {
 		t.Error("the settings of compose.yml are gone")
 	}
 	for name, s := range p.Services {
 		for _, port := range s.Ports {
-			if name != "mqbd" && (!slices.Contains(s.Profiles, "monitoring") || port.HostIP != "127.0.0.1") {
+			if name != "mqbd" && (len(s.Profiles) == 0 || port.HostIP != "127.0.0.1") {
 				t.Errorf("%s is published as %+v", name, port)
 			}
 		}

@@ -1,4 +1,4 @@
-# Laid over deploy/compose.dev.yml: the network reaches nothing outside.
+# Laid over a compose file: the network reaches nothing outside.
 networks:
   default:
     internal: true

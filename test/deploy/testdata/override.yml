@@ -10,7 +10,7 @@ x-etcd: &etcd
 x-system:
   - &usr /usr:/usr:ro
   - &etc /etc:/etc:ro
-  - &testdata ../test/deploy/testdata:/testdata:ro
+  - &testdata ${MQB_TEST_DATA:-/testdata}:/testdata:ro
 
 services:
   mqbd:
@@ -51,7 +51,3 @@ services:
   grafana:
     image: mqb-test-system
     command: [sh]
-
-networks:
-  default:
-    internal: true
