@@ -115,12 +115,12 @@ services:
   topic: &topic
     <<: *mqb
     pull_policy: never
-    entrypoint: [mqbctl, copy, "-", "kafka://kafka:9092/payments?partitions=12", --data-dir, /tmp/copy]
+    entrypoint: [mqbctl, copy, "-", "kafka://kafka:9092/payments?partitions=12", --data-dir, /tmp/copy, --connect-timeout, 2m]
     depends_on:
       kafka: {condition: service_healthy}
   sample-topic:
     <<: *topic
-    entrypoint: [mqbctl, copy, "-", "kafka://kafka:9092/sample_payments?partitions=12", --data-dir, /tmp/copy]
+    entrypoint: [mqbctl, copy, "-", "kafka://kafka:9092/sample_payments?partitions=12", --data-dir, /tmp/copy, --connect-timeout, 2m]
 
   etcd1:
     <<: *etcd
