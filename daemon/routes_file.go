@@ -234,10 +234,10 @@ func (f *routesFile) saveState(state catalog.FileState) {
 
 	f.state = state
 	encoded, _ := json.Marshal(state)
-	_ = os.MkdirAll(f.dataDir, 0o700) // with etcd it may be missing; a failure shows in the next step
+	_ = durable.MkdirAll(f.dataDir) // with etcd it may be missing; a failure shows in the next step
 	temp, err := durable.WriteTemp(f.dataDir, routesStateFile+"-*", encoded, 0o600)
 	if err == nil {
-		err = os.Rename(temp, filepath.Join(f.dataDir, routesStateFile))
+		err = errors.Join(os.Rename(temp, filepath.Join(f.dataDir, routesStateFile)), durable.SyncDir(f.dataDir))
 	}
 
 	if err != nil {

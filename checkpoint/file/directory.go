@@ -112,28 +112,6 @@ func parseTemp(name string) (uint64, bool) {
 	return v, err == nil
 }
 
-// makeDurableDir creates a directory and its missing parents, and flushes them.
-func makeDurableDir(dir string) error {
-	if info, err := os.Stat(dir); err == nil {
-		if !info.IsDir() {
-			return &fs.PathError{Op: "mkdir", Path: dir, Err: errors.New("a file has this name")}
-		}
-
-		return nil
-	}
-
-	parent := filepath.Dir(dir)
-	if err := makeDurableDir(parent); err != nil {
-		return err
-	}
-
-	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-
-	return durable.SyncDir(parent)
-}
-
 // makeRecordDir creates the directory of a record. It flushes the parents even if the
 // directory exists, since the process that created it may have died before the flush.
 func (s *Store) makeRecordDir(dir string) error {

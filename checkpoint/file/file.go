@@ -60,7 +60,7 @@ func Open(ctx context.Context, rawURL string) (*Store, error) {
 		return nil, fmt.Errorf("checkpoint store: %w", err)
 	}
 
-	if err := makeDurableDir(root); err != nil {
+	if err := durable.MkdirAll(root); err != nil {
 		return nil, fmt.Errorf("checkpoint store file://%s: %w", root, err)
 	}
 

@@ -78,7 +78,7 @@ func withConsumerID(registry *connectors.Registry, dir string, leaveNothing bool
 // createConsumerID makes a new id durable before a broker keeps messages for it.
 func createConsumerID(path string) ([]byte, error) {
 	dir := filepath.Dir(path)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := durable.MkdirAll(dir); err != nil {
 		return nil, err
 	}
 

@@ -10,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/mqbridge/mqb/internal/durable"
 )
 
 // maxFileBytes is the maximum size of a token file.
@@ -86,7 +88,7 @@ func CreateFile(path string) error {
 // createToken writes a token to a temporary file and links it to path. If several nodes start
 // at the same time, only the first link succeeds, and all nodes use that token.
 func createToken(path string) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+	if err := durable.MkdirAll(filepath.Dir(path)); err != nil {
 		return err
 	}
 

@@ -1,10 +1,11 @@
-// Package durable writes files that survive a crash of the machine.
+// Package durable writes files that survive a crash of the machine, and describes the state that mqb keeps in servers.
 package durable
 
 import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 )
@@ -17,6 +18,28 @@ func SyncDir(dir string) error {
 	}
 
 	return errors.Join(d.Sync(), d.Close())
+}
+
+// MkdirAll creates a directory and its missing parents for this user alone, and flushes them.
+func MkdirAll(dir string) error {
+	if info, err := os.Stat(dir); err == nil {
+		if !info.IsDir() {
+			return &fs.PathError{Op: "mkdir", Path: dir, Err: errors.New("a file has this name")}
+		}
+
+		return nil
+	}
+
+	parent := filepath.Dir(dir)
+	if err := MkdirAll(parent); err != nil {
+		return err
+	}
+
+	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+
+	return SyncDir(parent)
 }
 
 // WriteTemp writes a new file with a name as by os.CreateTemp. The caller links or renames it.

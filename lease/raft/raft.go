@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -22,6 +21,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
+	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/kv"
@@ -185,7 +185,7 @@ func Open(options Options) (*Engine, error) {
 }
 
 func (e *Engine) startMember() error {
-	if err := os.MkdirAll(e.options.DataDir, 0o700); err != nil {
+	if err := durable.MkdirAll(e.options.DataDir); err != nil {
 		return err
 	}
 
@@ -209,6 +209,11 @@ func (e *Engine) startMember() error {
 	e.disk = &disk{storage: bolt, ctx: e.ctx, hangTimeout: e.options.WriteTimeout}
 	if e.options.wrapStorage != nil {
 		e.disk.storage = e.options.wrapStorage(bolt)
+	}
+
+	// bbolt flushes the content of a new file, but not its name.
+	if err := durable.SyncDir(e.options.DataDir); err != nil {
+		return err
 	}
 
 	logger := newLogger(e.ctx, e.log)
