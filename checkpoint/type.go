@@ -3,6 +3,7 @@ package checkpoint
 import (
 	"context"
 
+	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -11,6 +12,8 @@ type Type struct {
 	route.StoreType
 	// Open connects to a store. The caller closes it.
 	Open func(ctx context.Context, url string) (Store, error)
+	// OwnState is as in connectors.Type.
+	OwnState func(url string, rules *route.Access) durable.Server
 }
 
 // NewType returns the type of the stores that open returns.

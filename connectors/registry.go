@@ -40,6 +40,9 @@ type Type struct {
 	// Diagnose recognizes the errors of the type's driver by their types and codes, for Registry.Diagnose. It
 	// also gets the errors of all other systems. It may be nil.
 	Diagnose func(err error) cause.Cause
+	// OwnState names what an endpoint keeps for mqb in a server, such as a table of positions, so that mqbctl doctor
+	// can check its durability. It doesn't connect, and may be nil.
+	OwnState func(config any, site Site) []StateServer
 }
 
 // Site says where a component is used: in which route, and in which role. Its methods connect and
@@ -141,6 +144,8 @@ type MiddlewareType struct {
 	// ConfigureWrites is called in the order in which the output lists its middlewares,
 	// innermost first.
 	ConfigureWrites func(config any, s *WritePolicy)
+	// OwnState is as in Type.
+	OwnState func(config any, site Site) []StateServer
 }
 
 // Registry holds all endpoint and middleware types of the binary. It doesn't change after

@@ -50,6 +50,9 @@ func aggregateType(open StateOpener) connectors.MiddlewareType {
 
 			return newAggregateStage(c, url, scope, site, open), nil
 		},
+		OwnState: func(config any, site connectors.Site) []connectors.StateServer {
+			return state.Servers(config.(*AggregateConfig).Store, storeOptions(aggregatePrefix, site))
+		},
 	}
 }
 

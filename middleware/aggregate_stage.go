@@ -31,7 +31,7 @@ type aggregateStage struct {
 }
 
 func newAggregateStage(c *AggregateConfig, url string, scope route.StateScope, site connectors.Site, open StateOpener) *aggregateStage {
-	s := &aggregateStage{config: c, scope: scope, site: site, store: open.newStore(url, "mqb_aggregate_", site), turn: make(chan struct{}, 1)}
+	s := &aggregateStage{config: c, scope: scope, site: site, store: open.newStore(url, aggregatePrefix, site), turn: make(chan struct{}, 1)}
 	if place, _ := state.Parse(url); place == state.Memory {
 		name, _, _ := strings.Cut(url, "?")
 		s.results = open.newStore(name+"/results/"+site.Spec.Name+"?max_keys=65536", "", site)

@@ -42,7 +42,10 @@ func deduplicationType(open StateOpener) connectors.MiddlewareType {
 				return inboxKeyStage{c}, nil
 			}
 
-			return &deduplicationStage{config: c, replays: site.Replays, stop: site.OnError == route.OnErrorStop, store: open.newStore(c.storeURL(), "mqb_dedup_", site)}, nil
+			return &deduplicationStage{config: c, replays: site.Replays, stop: site.OnError == route.OnErrorStop, store: open.newStore(c.storeURL(), deduplicationPrefix, site)}, nil
+		},
+		OwnState: func(config any, site connectors.Site) []connectors.StateServer {
+			return state.Servers(config.(*DeduplicationConfig).Store, storeOptions(deduplicationPrefix, site))
 		},
 	}
 }

@@ -55,6 +55,13 @@ func listTypes(open StateOpener) []connectors.MiddlewareType {
 
 // newStore returns the store of a stage, which opens when its first run begins.
 func (open StateOpener) newStore(url, prefix string, site connectors.Site) *connectors.Shared[state.Store] {
-	options := state.Options{Table: state.TableName(prefix, site.Spec.Name), Access: site.Spec.Access, Scope: site.Env.Scope}
+	options := storeOptions(prefix, site)
 	return &connectors.Shared[state.Store]{Open: func(ctx context.Context) (state.Store, error) { return open(ctx, url, options) }}
+}
+
+// The tables of a route begin with these prefixes, unless the URL of the store names one.
+const aggregatePrefix, deduplicationPrefix = "mqb_aggregate_", "mqb_dedup_"
+
+func storeOptions(prefix string, site connectors.Site) state.Options {
+	return state.Options{Table: state.TableName(prefix, site.Spec.Name), Access: site.Spec.Access, Scope: site.Env.Scope}
 }

@@ -28,6 +28,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	dial "github.com/mqbridge/mqb/internal/dial/kafka"
+	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -64,7 +65,11 @@ var (
 
 // Open connects to a cluster. It creates the topic if it doesn't exist, and refuses one whose
 // settings could lose records.
-func Open(ctx context.Context, config Config) (*Store, error) {
+func Open(ctx context.Context, config Config) (*Store, error) { return OpenFor(ctx, config, "") }
+
+// OpenFor is Open for an output. A new topic is at least as durable as the topic of that output, whose name may
+// have the wildcard *.
+func OpenFor(ctx context.Context, config Config, outputTopic string) (*Store, error) {
 	config = config.WithCredentialCache() // each Swap makes a client
 	client, err := dial.Client(config)
 	if err != nil {
@@ -74,7 +79,7 @@ func Open(ctx context.Context, config Config) (*Store, error) {
 	s := &Store{config: config, client: client}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if err := s.prepareTopic(ctx); err != nil {
+	if err := s.prepareTopic(ctx, outputTopic); err != nil {
 		client.Close()
 		return nil, fmt.Errorf("topic %s: %w", Topic, err)
 	}
@@ -318,13 +323,8 @@ var wantedSettings = map[string]string{
 // essentialSettings are those without which records can get lost.
 var essentialSettings = []string{"cleanup.policy", "unclean.leader.election.enable"}
 
-func (s *Store) prepareTopic(ctx context.Context) error {
+func (s *Store) prepareTopic(ctx context.Context, outputTopic string) error {
 	admin := kadm.NewClient(s.client)
-	settings := map[string]*string{}
-	for name, value := range wantedSettings {
-		settings[name] = kadm.StringPtr(value)
-	}
-
 	for {
 		found, err := admin.Metadata(ctx, Topic)
 		if err != nil {
@@ -335,8 +335,7 @@ func (s *Store) prepareTopic(ctx context.Context) error {
 		topic := found.Topics[Topic]
 		switch {
 		case errors.Is(topic.Err, kerr.UnknownTopicOrPartition):
-			// Replication factor -1 is the brokers' default.
-			if _, err := admin.CreateTopic(ctx, partitions, -1, settings, Topic); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
+			if err := dial.CreateStateTopic(ctx, s.client, durable.State{Name: Topic, Guards: outputTopic}, partitions, wantedSettings); err != nil {
 				return fmt.Errorf("create it: %w", err)
 			}
 		case topic.Err != nil:

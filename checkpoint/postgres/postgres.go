@@ -18,6 +18,7 @@ import (
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/pool"
 	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -48,7 +49,13 @@ var (
 
 // Type is the type of these stores.
 func Type() checkpoint.Type {
-	return checkpoint.NewType(route.StoreType{Schemes: []string{"postgres", "postgresql"}, Example: "postgres://user:password@host/database[/table]"}, openURL)
+	t := checkpoint.NewType(route.StoreType{Schemes: []string{"postgres", "postgresql"}, Example: "postgres://user:password@host/database[/table]"}, openURL)
+	t.OwnState = func(rawURL string, rules *route.Access) durable.Server {
+		rawURL, table, _ := splitTable(rawURL) // Open reports the error
+		return dial.Login{URL: rawURL, Access: rules}.Tables(durable.State{Name: quoteTable(cmp.Or(table, DefaultTable))})
+	}
+
+	return t
 }
 
 // Open connects to the database and creates the table if it is missing; "" is
@@ -58,19 +65,27 @@ func Open(ctx context.Context, url, table string) (*Store, error) {
 	return OpenWith(ctx, url, table, dial.Options{})
 }
 
-// openURL opens postgres://host/database/table, which names the table after the database.
 func openURL(ctx context.Context, rawURL string) (*Store, error) {
-	u, err := url.Parse(rawURL)
+	rawURL, table, err := splitTable(rawURL)
 	if err != nil {
-		return nil, errors.New("checkpoint_store is not a URL")
+		return nil, err
 	}
 
-	table := ""
+	return Open(ctx, rawURL, table)
+}
+
+// splitTable removes the table from postgres://host/database/table.
+func splitTable(rawURL string) (withoutTable, table string, err error) {
+	u, err := url.Parse(rawURL)
+	if err != nil {
+		return "", "", errors.New("checkpoint_store is not a URL")
+	}
+
 	if database, name, ok := strings.Cut(strings.TrimPrefix(u.Path, "/"), "/"); ok {
 		u.Path, table = "/"+database, name
 	}
 
-	return Open(ctx, u.String(), table)
+	return u.String(), table, nil
 }
 
 // OpenWith is Open with pool settings. The store sets the timeouts of statements

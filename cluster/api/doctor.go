@@ -109,7 +109,7 @@ func (s *Server) runDoctor(r *http.Request) (any, error) {
 
 // runChecks checks the cluster. Without the coordinator, it checks only this node and the quorum.
 func (s *Server) runChecks(ctx context.Context) []Check {
-	var members, nodes, storage, stores, routes []Check
+	var members, nodes, storage, stores, ownState, routes []Check
 	var wg sync.WaitGroup
 	ownVitals := sync.OnceValue(func() map[string]Vitals { return s.measureSelf(ctx) })
 	wg.Go(func() { ownVitals() })
@@ -128,10 +128,11 @@ func (s *Server) runChecks(ctx context.Context) []Check {
 	wg.Go(func() { nodes = s.checkNodes(ctx, ownVitals) })
 	wg.Go(func() { storage = s.checkEtcd(ctx) })
 	wg.Go(func() { stores = s.checkStores(ctx) })
+	wg.Go(func() { ownState = s.checkOwnState(ctx) })
 	wg.Go(func() { routes = s.checkRoutes(ctx) })
 	wg.Wait()
 
-	return slices.Concat(members, nodes, storage, stores, routes)
+	return slices.Concat(members, nodes, storage, stores, ownState, routes)
 }
 
 // measureSelf returns the vitals of this node by its name, or nothing if they are turned off.
@@ -177,6 +178,7 @@ const (
 	checkDisk        = "disk"
 	checkLoad        = "checkpoint-load"
 	checkStore       = "checkpoint-store"
+	checkDurability  = "durability"
 	checkRoute       = "route"
 	checkSlot        = "slot"
 	checkDefaults    = "defaults"
@@ -185,8 +187,8 @@ const (
 
 var checkOrder = []string{
 	checkQuorum, checkCoordinator, checkSize, checkAlarm, checkCompaction, checkWrite, checkScheduler, checkNode, checkAddress,
-	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkRoutesFile, checkRoute, checkSlot, checkDefaults,
-	checkScale,
+	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkDurability, checkRoutesFile, checkRoute, checkSlot,
+	checkDefaults, checkScale,
 }
 
 // checkMembers checks the quorum of the embedded raft.

@@ -29,6 +29,7 @@ func startWorkingNode(t *testing.T) workingNode {
 	dir := t.TempDir()
 	config := host.Config{
 		Name: "n1", Listen: "127.0.0.1:0", DataDir: dir, LeaseTTL: time.Minute, Registry: builtin.Registry(), Log: slog.New(slog.DiscardHandler),
+		Limits: &host.Limits{FileRoots: []string{os.TempDir()}},
 	}
 	config.Access.TokenFile = filepath.Join(dir, "token")
 	if err := os.WriteFile(config.Access.TokenFile, []byte(strings.Repeat("0123456789abcdef", 4)+"\n"), 0o600); err != nil {

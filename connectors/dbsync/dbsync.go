@@ -122,6 +122,7 @@ func Type() connectors.Type {
 		},
 		NewSource: newSource,
 		NewSink:   newSink,
+		OwnState:  ownState,
 	}
 }
 

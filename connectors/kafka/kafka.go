@@ -223,5 +223,6 @@ func Type() connectors.Type {
 			return sink, err
 		},
 		Diagnose: dial.Diagnose,
+		OwnState: ownState,
 	}
 }

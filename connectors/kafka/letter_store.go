@@ -194,8 +194,7 @@ func (s *sink) writeMarks(ctx context.Context, marks []*kgo.Record) error {
 	defer client.Close()
 
 	if _, _, err := s.describeNamed(ctx, topic); err != nil {
-		_, err := kadm.NewClient(client).CreateTopic(ctx, 1, -1, map[string]*string{"cleanup.policy": kadm.StringPtr("compact")}, topic)
-		if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
+		if err := dial.CreateStateTopic(ctx, client, s.config.marksState(), 1, map[string]string{"cleanup.policy": "compact"}); err != nil {
 			return s.wrapTopicError(topic, "create topic", err)
 		}
 	}

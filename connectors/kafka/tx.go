@@ -36,7 +36,10 @@ var _ connectors.TxSink = (*txSink)(nil)
 
 func newTransactionSink(s *sink) *txSink {
 	t := &txSink{sink: s}
-	t.store.Open = func(ctx context.Context) (*ckpt.Store, error) { return ckpt.Open(ctx, s.settings.dial) }
+	t.store.Open = func(ctx context.Context) (*ckpt.Store, error) {
+		return ckpt.OpenFor(ctx, s.settings.dial, s.config.topicPattern())
+	}
+
 	return t
 }
 

@@ -105,6 +105,10 @@ func Type() connectors.Type {
 		},
 		NewSource: newSource,
 		Diagnose:  dial.Diagnose,
+		OwnState: func(config any, site connectors.Site) []connectors.StateServer {
+			c := config.(*Config)
+			return []connectors.StateServer{dial.Login{URL: c.serverURL(), TLS: c.TLS, Access: site.Spec.Access}.Slot(c.SlotName)}
+		},
 	}
 }
 

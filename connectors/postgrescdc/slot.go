@@ -195,8 +195,12 @@ func (s *session) createSlot(ctx context.Context) (*slotState, error) {
 		return nil, err
 	}
 
-	var start string
-	if err := s.conn.QueryRow(ctx, "SELECT lsn::text FROM pg_create_logical_replication_slot($1, 'pgoutput')", s.config.SlotName).Scan(&start); err != nil {
+	var start, failover string
+	if majorVersion(s.conn) >= 17 {
+		failover = ", failover => " + dial.WaitsForStandbysSQL
+	}
+
+	if err := s.conn.QueryRow(ctx, "SELECT lsn::text FROM pg_create_logical_replication_slot($1, 'pgoutput'"+failover+")", s.config.SlotName).Scan(&start); err != nil {
 		return nil, s.wrapError("create slot "+s.config.SlotName, err)
 	}
 

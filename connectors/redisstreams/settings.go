@@ -5,10 +5,8 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"maps"
 	"math"
 	"strconv"
-	"strings"
 	"sync"
 
 	"github.com/redis/rueidis"
@@ -17,9 +15,6 @@ import (
 	dial "github.com/mqbridge/mqb/internal/dial/redis"
 	"github.com/mqbridge/mqb/route"
 )
-
-// durableSettings make a server keep what it has acknowledged.
-var durableSettings = []struct{ name, value string }{{"appendonly", "yes"}, {"appendfsync", "always"}, {"maxmemory-policy", "noeviction"}}
 
 // sizeSettings limit one value. The server closes a connection that sends a larger one.
 var sizeSettings = []string{"proto-max-bulk-len", "client-query-buffer-limit"}
@@ -44,7 +39,7 @@ func (s *sink) readSettings(ctx context.Context, redis *dial.Session) ([]serverS
 
 	for _, node := range nodes {
 		readers.Go(func() {
-			settings, err := readServerSettings(ctx, node, s.stream)
+			settings, err := dial.ReadSettings(ctx, node, s.stream, sizeSettings...)
 
 			mu.Lock()
 			defer mu.Unlock()
@@ -61,58 +56,6 @@ func (s *sink) readSettings(ctx context.Context, redis *dial.Session) ([]serverS
 	}
 
 	return all, nil
-}
-
-// readServerSettings asks the server that has the stream. Managed servers have no CONFIG, but INFO shows
-// some of the settings.
-func readServerSettings(ctx context.Context, redis rueidis.Client, stream string) (serverSettings, error) {
-	var commands rueidis.Commands // Redis 6 takes one pattern in a command.
-	for _, pattern := range append([]string{"append*", "maxmemory-policy"}, sizeSettings...) {
-		commands = append(commands, redis.B().ConfigGet().Parameter(pattern).Build().SetSlot(stream))
-	}
-
-	settings := serverSettings{}
-	for _, result := range redis.DoMulti(ctx, commands...) {
-		values, err := result.AsStrMap()
-		if isTemporary(result) {
-			return nil, err
-		}
-
-		maps.Copy(settings, values)
-	}
-
-	if settings["appendonly"] != "" && settings["maxmemory-policy"] != "" {
-		return settings, nil
-	}
-
-	result := redis.Do(ctx, redis.B().Info().Build().SetSlot(stream))
-	info, err := result.ToString()
-	if isTemporary(result) {
-		return nil, err
-	}
-
-	for line := range strings.Lines(info) {
-		switch name, value, _ := strings.Cut(strings.TrimSpace(line), ":"); {
-		case name == "maxmemory_policy":
-			settings["maxmemory-policy"] = value
-		case name == "aof_enabled" && value == "0":
-			settings["appendonly"] = "no"
-		case name == "aof_enabled":
-			settings["appendonly"] = "yes"
-		}
-	}
-
-	return settings, nil
-}
-
-// isTemporary reports whether a command has failed, but not because the server lacks or forbids it.
-func isTemporary(result rueidis.RedisResult) bool {
-	switch dial.ErrorCode(result.Error()) {
-	case "LOADING", "BUSY", "MASTERDOWN", "CLUSTERDOWN", "NOAUTH", "WRONGPASS":
-		return true
-	}
-
-	return result.NonRedisError() != nil
 }
 
 // The range of sizeSettings.
@@ -159,13 +102,13 @@ func (s *sink) checkDurability(servers []serverSettings, failsOver bool, log *sl
 // findDurabilityProblem returns "" if all servers are known to be durable.
 func findDurabilityProblem(servers []serverSettings) (problem, hint string) {
 	for _, settings := range servers {
-		for _, want := range durableSettings {
-			switch value, isKnown := settings[want.name]; {
+		for _, want := range dial.DurableSettings {
+			switch value, isKnown := settings[want.Name]; {
 			case !isKnown:
-				problem = "the server doesn't show " + want.name + " with CONFIG GET, so mqb can't tell whether a crash loses entries"
+				problem = "the server doesn't show " + want.Name + " with CONFIG GET, so mqb can't tell whether a crash loses entries"
 				hint = "if the server syncs each write and evicts no keys, set assume_durable: true"
-			case value != want.value:
-				return "the server can lose entries that it acknowledged, since " + want.name + " is " + value,
+			case value != want.Value:
+				return "the server can lose entries that it acknowledged, since " + want.Name + " is " + value,
 					"set appendonly yes, appendfsync always and maxmemory-policy noeviction; if the service is durable in another way, set assume_durable: true"
 			}
 		}

@@ -69,6 +69,7 @@ func SharedOutboxType() connectors.Type {
 
 			return intakeSink{store}, nil
 		},
+		OwnState: outboxState,
 	}
 }
 
@@ -246,7 +247,7 @@ func (s *outboxStore) ensureTables(ctx context.Context) error {
 
 	statements := s.definitions()
 	if s.URL == "" {
-		if err := s.createDirectory(); err != nil {
+		if err := durable.MkdirAll(filepath.Dir(s.file)); err != nil {
 			return s.wrapError("create", err)
 		}
 
@@ -270,15 +271,6 @@ func (s *outboxStore) ensureTables(ctx context.Context) error {
 	}
 
 	return nil
-}
-
-func (s *outboxStore) createDirectory() error {
-	dir := filepath.Dir(s.file)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-
-	return durable.SyncDir(filepath.Dir(dir))
 }
 
 // definitions returns the statements that create the tables. The unique key of three columns is

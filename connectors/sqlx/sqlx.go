@@ -101,6 +101,7 @@ func Type() connectors.Type {
 		},
 		NewSource: newSource,
 		NewSink:   newSink,
+		OwnState:  ownState,
 		Diagnose:  diagnose,
 	}
 }

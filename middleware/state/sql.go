@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -22,6 +21,7 @@ import (
 	"github.com/mqbridge/mqb/internal/dial/postgres"
 	"github.com/mqbridge/mqb/internal/dial/sqlite"
 	"github.com/mqbridge/mqb/internal/dial/sqlrows"
+	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/sqlconns"
 )
 
@@ -44,6 +44,10 @@ type dialect struct {
 	create   []string // with %[1]s for the table and %[2]s for the index
 	// isConflict reports that another transaction came first.
 	isConflict func(error) bool
+}
+
+func (d dialect) quoteName(name string) string {
+	return d.quote + strings.ReplaceAll(name, d.quote, d.quote+d.quote) + d.quote
 }
 
 const replaceOnConflict = ` ON CONFLICT (id) DO UPDATE SET data = excluded.data, version = excluded.version, expires_at = excluded.expires_at`
@@ -131,9 +135,10 @@ func openDirectory(ctx context.Context, dir string, opt Options) (Store, error) 
 	}
 
 	if opt.Access == nil {
-		err = os.MkdirAll(dir, 0o700)
+		err = durable.MkdirAll(dir)
 	} else {
 		err = opt.Access.MkdirAll(dir, 0o700)
+		_ = durable.SyncDir(filepath.Dir(dir)) // the parent of an allowed directory may be unreadable
 	}
 
 	if err != nil {
@@ -159,10 +164,7 @@ func openFile(ctx context.Context, cfg *sqlite.Config, opt Options) (Store, erro
 }
 
 func newSQLStore(ctx context.Context, d dialect, db *sql.DB, table string) (Store, error) {
-	quote := func(name string) string {
-		return d.quote + strings.ReplaceAll(name, d.quote, d.quote+d.quote) + d.quote
-	}
-	s := &sqlStore{dialect: d, db: db, table: quote(table)}
+	s := &sqlStore{dialect: d, db: db, table: d.quoteName(table)}
 	// Check for the table before CREATE: the user may not have that privilege, and another process may
 	// create the table at the same time.
 	exists := func() error {
@@ -175,7 +177,7 @@ func newSQLStore(ctx context.Context, d dialect, db *sql.DB, table string) (Stor
 
 	var err error
 	for _, statement := range d.create {
-		_, createErr := db.ExecContext(ctx, fmt.Sprintf(statement, s.table, quote(table+"_expires_at")))
+		_, createErr := db.ExecContext(ctx, fmt.Sprintf(statement, s.table, d.quoteName(table+"_expires_at")))
 		err = errors.Join(err, createErr)
 	}
 

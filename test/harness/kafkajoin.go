@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 )
 
 // Join starts another broker in the cluster of b, for one test. If the test kills it, its
@@ -61,4 +62,20 @@ func (b *KafkaBroker) Join(t testing.TB, node int, properties map[string]string)
 		}
 	})
 	return joined
+}
+
+// ReplicatedTopic creates a topic with one partition and several replicas. It waits until so many brokers have
+// joined, and until b knows the topic.
+func (b *KafkaBroker) ReplicatedTopic(t testing.TB, name string, replicas int16, settings map[string]*string) {
+	t.Helper()
+	admin := b.Admin(t)
+	Eventually(t, time.Minute, func() error {
+		if found, err := admin.BrokerMetadata(t.Context()); err != nil || len(found.Brokers) < int(replicas) {
+			return fmt.Errorf("%d brokers: %w", len(found.Brokers), err)
+		}
+
+		_, err := admin.CreateTopic(t.Context(), 1, replicas, settings, name)
+		return err
+	})
+	b.awaitLeaders(t, admin, name, 1)
 }

@@ -1,0 +1,29 @@
+package dbsync
+
+import (
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/dial/postgres"
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/systems"
+	"github.com/mqbridge/mqb/message"
+)
+
+// ownState implements connectors.Type.OwnState. The target has all state of a sync.
+func ownState(config any, site connectors.Site) []connectors.StateServer {
+	c := config.(*Config)
+	if site.Leg == "" {
+		return nil
+	}
+
+	switch system, _ := systems.FindTarget(c.URL); system.Name {
+	case message.SystemPostgres:
+		login := postgres.Login{URL: c.URL, TLS: c.TLS, Access: site.Spec.Access}
+		return []connectors.StateServer{login.Tables(connectors.OwnState{Name: replica.StateTable})}
+	case message.SystemMySQL:
+		login := mysql.Login{URL: c.URL, TLS: c.TLS, Access: site.Spec.Access}
+		return []connectors.StateServer{login.Tables(connectors.OwnState{Name: "`" + replica.StateTable + "`"})}
+	}
+
+	return nil
+}
