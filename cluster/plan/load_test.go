@@ -148,6 +148,24 @@ func TestBusyPartitionsSpreadWhateverTheirNamesAndTheOrderOfJoining(t *testing.T
 	})
 }
 
+func TestANodeThatJoinsDuringHandOffsGetsWorkRightAfterThem(t *testing.T) {
+	t.Parallel()
+	cluster := newLoadedCluster(nil, 1, 1)
+	cluster.place(0, 5)
+	moving := []plan.Key{cluster.place(1, 5), cluster.place(1, 5)}
+	cluster.run(interval)
+	for _, key := range moving {
+		cluster.in.Owners[key] = nodeName(0)
+	}
+
+	cluster.join(1)
+	cluster.run(interval)
+	cluster.syncOwners()
+	if moves := cluster.run(interval); len(moves) != 1 || moves[0].To != nodeName(2) {
+		t.Fatalf("got %+v", moves)
+	}
+}
+
 func TestAPartitionThatFillsANodeGetsOneForItselfAndStays(t *testing.T) {
 	t.Parallel()
 	cluster := newLoadedCluster(nil, 1, 1, 1, 1)

@@ -27,10 +27,12 @@ const maxNoise = 1.4
 type Tracker struct {
 	interval time.Duration
 	// open has the nodes that can take work, and whether each is fresh. It is nil before the first input.
-	open       map[string]bool
-	givesAfter map[string]time.Time // by overloaded node
-	restsUntil map[Key]time.Time
-	costs      map[Key]measuredCost
+	open map[string]bool
+	// hasHandOffs means that the last input had partitions that couldn't move, because they were moving already.
+	hasHandOffs bool
+	givesAfter  map[string]time.Time // by overloaded node
+	restsUntil  map[Key]time.Time
+	costs       map[Key]measuredCost
 }
 
 // measuredCost is what one node has reported about a partition.
@@ -57,9 +59,13 @@ func (t *Tracker) Complete(now time.Time, in Input) {
 		isReporting[node.Name] = node.Capacity > 0
 	}
 
+	t.hasHandOffs = false
 	for i := range in.Partitions {
 		part := &in.Partitions[i]
 		_, part.Resting = t.restsUntil[part.Key]
+		if owner := in.Owners[part.Key]; owner != "" && owner != in.Assigned[part.Key] {
+			t.hasHandOffs = true
+		}
 
 		switch node, known := in.Assigned[part.Key], t.costs[part.Key]; {
 		case part.Cost > 0:
@@ -143,7 +149,7 @@ func (t *Tracker) Record(now time.Time, applied Plan) {
 
 	t.givesAfter = givesAfter
 	for node := range t.open {
-		t.open[node] = t.open[node] && applied.Deferred
+		t.open[node] = t.open[node] && (applied.Deferred || t.hasHandOffs)
 	}
 }
 
