@@ -75,7 +75,7 @@ func findWeakEngines(ctx context.Context, db *sql.DB, database string, states []
 			if table := quote(schema) + "." + quote(name); isOwn[table] {
 				found = append(found, durable.Weakness{
 					Problem: fmt.Sprintf("table %s.%s has the engine %s, which can lose rows in a crash", schema, name, engine),
-					Advice:  "run", Fix: "ALTER TABLE " + table + " ENGINE = InnoDB;",
+					Advice:  "run", Fix: "ALTER TABLE " + table + " ENGINE = InnoDB ROW_FORMAT = DYNAMIC;",
 				})
 			}
 		})
