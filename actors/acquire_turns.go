@@ -26,6 +26,7 @@ func (a *attempt) acquireInTurn(ctx context.Context, request lease.AcquireReques
 	case <-ctx.Done():
 		return lease.Owned{}, ctx.Err()
 	}
+
 	defer func() { <-a.node.acquiring }()
 
 	a.acquireSent = true

@@ -103,6 +103,7 @@ func TestTheProfilerIsLeftToTheProgram(t *testing.T) {
 	if err := pprof.StartCPUProfile(io.Discard); err != nil {
 		t.Fatal(err)
 	}
+
 	defer pprof.StopCPUProfile()
 
 	// A meter that may use it must not end the profile of another.

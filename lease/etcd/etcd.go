@@ -92,7 +92,7 @@ func Open(ctx context.Context, o Options) (*Coordinator, error) {
 	}
 
 	// Nodes start at different members, so that these share the load.
-	c.preferred.Store(c.members[rand.IntN(len(c.members))])
+	c.preferred.Store(c.members[rand.IntN(len(c.members))]) // #nosec G404 -- any member will do
 	if err := c.logIn(ctx); err != nil {
 		return nil, errors.Join(classifyError("log in", err), c.Close())
 	}

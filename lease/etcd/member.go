@@ -110,6 +110,7 @@ func (m *member) logIn(ctx context.Context, refused *login) (*login, error) {
 	if err := wait.Send(ctx, m.loginTurn, struct{}{}); err != nil {
 		return nil, err
 	}
+
 	defer func() { <-m.loginTurn }()
 
 	if m.login != nil && m.login != refused {

@@ -113,7 +113,9 @@ func (s *stack) awaitSamplesOnEach(t *testing.T, nodes []string) {
 		}
 
 		for _, node := range nodes {
-			if !slices.ContainsFunc(leases, func(l fleet.Lease) bool { return l.Route == "sample-payments" && l.Owner == node && l.Counters["written"] > 0 }) {
+			if !slices.ContainsFunc(leases, func(l fleet.Lease) bool {
+				return l.Route == "sample-payments" && l.Owner == node && l.Counters["written"] > 0
+			}) {
 				return fmt.Errorf("%s writes no samples: %v", node, leases)
 			}
 		}
