@@ -64,7 +64,7 @@ type Config struct {
 	// MeasureLag is how often lag is measured; if zero, only runs measure it.
 	MeasureLag time.Duration
 	// MeasureCPU returns the usage of the process since its last call. Without it, the node reports no load.
-	MeasureCPU func() cpu.Usage
+	MeasureCPU func() CPUUsage
 	// LoadInterval is how often the load is measured; default 5 s. The times of plan.Tracker depend on it.
 	LoadInterval time.Duration
 	// Now is the clock of the lease's gate; default lease.Boottime. Simulations replace
@@ -76,6 +76,9 @@ type Config struct {
 
 	events *events.Ring // made by NewNode
 }
+
+// CPUUsage is the result of Config.MeasureCPU.
+type CPUUsage = cpu.Usage
 
 // Runner runs the partitions of this node. *actors.Node implements it.
 type Runner interface {
