@@ -141,7 +141,9 @@ func (s surface) addMetrics(t *testing.T) {
 	}
 
 	for _, sample := range regexp.MustCompile(`(?m)^(mqb_\w+)\{(.*)\}`).FindAllStringSubmatch(scraped.Body.String(), -1) {
-		for label := range strings.SplitSeq(sample[2], ",") {
+		// A reason is free text, so only its name counts.
+		labels := regexp.MustCompile(`reason="(\\.|[^"])+"`).ReplaceAllString(sample[2], "reason")
+		for label := range strings.SplitSeq(labels, ",") {
 			s["metric "+sample[1]+" label "+strings.TrimSuffix(label, `="`+filler+`"`)] = ""
 		}
 	}
