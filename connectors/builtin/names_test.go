@@ -44,6 +44,7 @@ var otherMeanings = map[string][]string{
 	"cmd/mqbctl/dlq":               {"dlq", "filter", "id"},             // a command and its flags
 	"cmd/mqbctl/dlq_target.go":     {"file"},                            // the scheme of a checkpoint store in the data directory
 	"cluster/api/client/client.go": {"http"},                            // the scheme of the API
+	"cmd/mqbctl/console_relay.go":  {"http"},                            // and of the console
 
 	"route/internal/expr/definitions.go": {"filter", "replace", "set", "split"}, // functions of expressions
 	"route/capabilities.go":              {"drop", "split"},                     // shapes
