@@ -15,18 +15,19 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
 const (
-	nodeShare = 0.25 // of a CPU
+	nodeShare = 0.2 // of a CPU
 	// The throughput of four nodes is measured in the window that ends at scaleDeadline after the first has joined.
 	scaleDeadline, rateWindow = time.Minute, 20 * time.Second
 	minSpeedUp, minOfBest     = 3.0, 0.9
 	// hotRecords in each hot partition of Kafka outlast a round.
-	hotRecords = 1_000_000
+	hotRecords = 600_000
 )
 
 // costlyRecord and costlyStep make a route that only the CPU limits.
@@ -37,7 +38,7 @@ const costlyStep = `steps: [{set: {similarity: {expression: "fuzzyMatch(a, b)"}}
 // workload is a file of routes with four partitions that always have work.
 type workload struct {
 	routes, layout string
-	busy           []string // as route/partition, or only the route if it has one
+	busy           []string // as route/partition
 }
 
 // measureNodes measures the throughput of one node, of four, and of four with the best placement by hand. Each round
@@ -83,7 +84,7 @@ func (w *work) busyRoutes(_ context.Context, round int) (workload, error) {
 	for i := range 16 {
 		name, input := fmt.Sprintf("r%02d", i), fmt.Sprintf("file: {path: %q, format: raw}", quiet)
 		if slices.Contains(busy, i) {
-			input, load.busy = fmt.Sprintf("static: '%s', %s", costlyRecord, costlyStep), append(load.busy, name)
+			input, load.busy = fmt.Sprintf("static: '%s', %s", costlyRecord, costlyStep), append(load.busy, name+"/0")
 		}
 
 		load.routes += fmt.Sprintf("  %s: {input: {%s}, output: \"null\", shared_storage: true, batch_size: 100}\n", name, input)
@@ -128,36 +129,53 @@ type cappedFleet struct {
 	metrics []string // addresses
 }
 
+// start starts some nodes, and applies the routes. The nodes end with servers.
+func (c *cappedFleet) start(ctx context.Context, nodes int, routes string) error {
+	c.Launcher = func(string) []string {
+		defer c.servers.Cleanup(c.KillAll) // runs before the group is removed
+		return harness.LimitCPU(c.servers, nodeShare)
+	}
+
+	spec := filepath.Join(c.Dir, "routes.yaml")
+	err := errors.Join(os.MkdirAll(c.Dir, 0o755), os.WriteFile(spec, []byte(routes), 0o644))
+	for range nodes {
+		err = errors.Join(err, c.startNode())
+	}
+
+	if err = errors.Join(err, c.Active(ctx, nodes)); err == nil {
+		_, err = c.Ctl(ctx, "apply", spec)
+	}
+
+	return err
+}
+
 func (c *cappedFleet) startNode() error {
 	address := fmt.Sprintf("127.0.0.1:%d", harness.FreePort(c.servers))
 	c.metrics = append(c.metrics, address)
 	return c.Start(fmt.Sprint("n", len(c.metrics)), "MQBD_METRICS_LISTEN="+address)
 }
 
-// addNodes runs one round.
+// addNodes runs one round. The cluster with the placement by hand runs beside the one that grows, because the speed of
+// a shared CPU changes from minute to minute.
 func (w *work) addNodes(ctx context.Context, name string, load workload, oneByOne bool) error {
-	c := &cappedFleet{Fleet: fleet.Fleet{Bin: w.fenced, Dir: w.filePath(name)}, servers: &program{ctx: ctx}}
-	defer c.servers.runCleanups()
-	defer c.KillAll()
-	c.Launcher = func(string) []string { return harness.LimitCPU(c.servers, nodeShare) }
+	servers := &program{ctx: ctx}
+	defer servers.runCleanups()
+	growing := &cappedFleet{Fleet: fleet.Fleet{Bin: w.fenced, Dir: w.filePath(name)}, servers: servers}
+	byHand := &cappedFleet{Fleet: fleet.Fleet{Bin: w.fenced, Dir: w.filePath(name + "-by-hand")}, servers: servers}
 
-	spec := filepath.Join(c.Dir, "routes.yaml")
-	if err := errors.Join(os.MkdirAll(c.Dir, 0o755), os.WriteFile(spec, []byte(load.routes), 0o644), c.startNode(), c.Active(ctx, 1)); err != nil {
+	err := errors.Join(byHand.start(ctx, 4, strings.ReplaceAll(load.routes, "group_id: ", "group_id: by-hand-")), growing.start(ctx, 1, load.routes))
+	if err = errors.Join(err, byHand.separate(ctx, load.busy)); err != nil {
 		return err
 	}
 
-	if _, err := c.Ctl(ctx, "apply", spec); err != nil {
-		return err
-	}
-
-	one, err := c.rateUntil(ctx, time.Now().Add(rateWindow+5*time.Second))
+	before, err := ratesUntil(ctx, time.Now().Add(rateWindow+5*time.Second), growing)
 	if err != nil {
 		return err
 	}
 
 	joining, deadline := "together", time.Now().Add(scaleDeadline)
 	for range 3 {
-		if err := c.startNode(); err != nil {
+		if err := growing.startNode(); err != nil {
 			return err
 		}
 
@@ -167,64 +185,55 @@ func (w *work) addNodes(ctx context.Context, name string, load workload, oneByOn
 		}
 	}
 
-	four, err := c.rateUntil(ctx, deadline)
+	after, err := ratesUntil(ctx, deadline, growing, byHand)
 	if err != nil {
 		return err
 	}
 
-	nodes, _ := c.Ctl(ctx, "nodes")
-	events, _ := c.Ctl(ctx, "events")
-	best, err := c.rateByHand(ctx, load.busy)
-	if err != nil {
-		return err
-	}
-
+	one, four, best := before[0], after[0], after[1]
 	fmt.Printf("| %s | %s | %.0f | %.0f | %.2f | %.0f | %.0f%% |\n", load.layout, joining, one, four, four/one, best, 100*four/best)
 	if four < minSpeedUp*one || four < minOfBest*best {
+		nodes, _ := growing.Ctl(ctx, "nodes")
+		events, _ := growing.Ctl(ctx, "events")
 		return fmt.Errorf("want %v times the throughput of one node, and %v of that by hand\n%s\n%s", minSpeedUp, minOfBest, nodes, events)
 	}
 
 	return nil
 }
 
-// rateByHand gives each busy partition its own node.
-func (c *cappedFleet) rateByHand(ctx context.Context, busy []string) (float64, error) {
-	leases, err := c.Leases(ctx)
-	if err != nil {
-		return 0, err
+// separate gives each busy partition its own node, as soon as it was found.
+func (c *cappedFleet) separate(ctx context.Context, busy []string) (err error) {
+	for i, partition := range busy {
+		err = errors.Join(err, fleet.Eventually(ctx, time.Minute, func() error {
+			_, err := c.Ctl(ctx, "move", partition, "--to", fmt.Sprint("n", i+1))
+			return err
+		}))
 	}
 
-	for i, name := range busy {
-		if at := slices.IndexFunc(leases, func(l fleet.Lease) bool { return l.Route == name }); at >= 0 {
-			name += "/" + leases[at].Partition
-		}
-
-		if _, err := c.Ctl(ctx, "move", name, "--to", fmt.Sprint("n", i+1)); err != nil {
-			return 0, err
-		}
-	}
-
-	return c.rateUntil(ctx, time.Now().Add(rateWindow+5*time.Second))
+	return err
 }
 
-// rateUntil returns the records per second in the rateWindow before end.
-func (c *cappedFleet) rateUntil(ctx context.Context, end time.Time) (float64, error) {
-	sleepContext(ctx, time.Until(end)-rateWindow)
-	before, err := c.scrapeWritten(ctx)
-	if err != nil {
-		return 0, err
+// ratesUntil returns the records per second of each fleet in the rateWindow before end.
+func ratesUntil(ctx context.Context, end time.Time, fleets ...*cappedFleet) ([]float64, error) {
+	rates := make([]float64, len(fleets))
+	var group errgroup.Group
+	for i, c := range fleets {
+		group.Go(func() error {
+			sleepContext(ctx, time.Until(end)-rateWindow)
+			before, err := c.scrapeWritten(ctx)
+			began := time.Now()
+			sleepContext(ctx, time.Until(end))
+			after, laterErr := c.scrapeWritten(ctx)
+
+			for series, count := range after {
+				rates[i] += max(count-before[series], 0) / time.Since(began).Seconds()
+			}
+
+			return errors.Join(err, laterErr)
+		})
 	}
 
-	began := time.Now()
-	sleepContext(ctx, time.Until(end))
-	after, err := c.scrapeWritten(ctx)
-
-	var records float64
-	for series, count := range after {
-		records += max(count-before[series], 0)
-	}
-
-	return records / time.Since(began).Seconds(), err
+	return rates, group.Wait()
 }
 
 // scrapeWritten returns the counters of written records, by node and partition.
