@@ -13,12 +13,12 @@ import (
 // internal/ are listed by the name after it.
 var floors = [][]string{
 	{"access", "auth", "cause", "codec", "cpu", "durable", "heap", "hook", "jsontext", "limit", "lists", "logging", "version", "wait", "wording"},
-	{"message"},
+	{"fault", "message"},
 	{"route"},
-	{"dial"},
+	{"convert", "dial"},
 	{"lease"},
 	{"checkpoint"},
-	{"clickhousejson", "connectors", "crypt", "folders", "middleware", "mysqlcapture", "pgbinary", "replica", "sqlconns", "tracing", "typed"},
+	{"connectors", "crypt", "folders", "middleware", "mysqlcapture", "replica", "sqlconns", "tracing", "typed"},
 	{"actors"},
 	{"cluster", "preview"},
 	{"."},

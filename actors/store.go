@@ -9,7 +9,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint/coordinator"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/dial/pool"
+	"github.com/mqbridge/mqb/internal/db/pool"
 	"github.com/mqbridge/mqb/internal/sqlconns"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"

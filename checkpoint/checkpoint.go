@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -20,18 +21,18 @@ var (
 	ErrLocked = errors.New("checkpoint: record locked")
 	// ErrRegressed means that the record is torn, missing, or older than a record that
 	// is known to have existed. Only an operator can resume from there.
-	ErrRegressed = errors.New("checkpoint: record went back")
+	ErrRegressed = fault.ErrRegressed
 	// ErrForeign means that the record belongs to another cluster, route or source.
-	ErrForeign = errors.New("checkpoint: record belongs to another")
+	ErrForeign = fault.ErrForeign
 	// ErrMoved means that the record was moved to another store.
-	ErrMoved = errors.New("checkpoint: record was moved to another store")
+	ErrMoved = fault.ErrMoved
 	// ErrStaleGeneration means that the record was claimed for a newer generation of
 	// the route. The claimer must read the route again.
 	ErrStaleGeneration = errors.New("checkpoint: record belongs to a newer generation of the route")
 	// ErrTooLarge means that the encoded record exceeds MaxRecordBytes.
-	ErrTooLarge = errors.New("checkpoint: record too large")
+	ErrTooLarge = fault.ErrTooLarge
 	// ErrUnsafe means that the store can't compare and write in one step.
-	ErrUnsafe = errors.New("checkpoint: unsafe store")
+	ErrUnsafe = fault.ErrUnsafe
 )
 
 // FencedError says that a higher epoch, or another run of the same epoch, holds the
@@ -43,7 +44,7 @@ type FencedError struct {
 }
 
 // ErrFenced matches every FencedError.
-var ErrFenced = errors.New("checkpoint: fenced")
+var ErrFenced = fault.ErrFenced
 
 func (e *FencedError) Error() string {
 	return fmt.Sprintf("checkpoint %s: epoch %d is fenced by epoch %d", e.Key, e.Epoch, e.Stored)

@@ -10,6 +10,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 var (
@@ -25,7 +27,7 @@ var (
 	ErrUnavailable = errors.New("lease: coordinator unavailable")
 	// ErrGateClosed means that this node cannot prove that its lease is alive. It must
 	// not write any more.
-	ErrGateClosed = errors.New("lease: cannot be proven alive")
+	ErrGateClosed = fault.ErrGateClosed
 	// ErrClosed means that this process closed the coordinator.
 	ErrClosed = errors.New("lease: coordinator closed")
 )

@@ -1,7 +1,7 @@
 package mongodb
 
 import (
-	dial "github.com/mqbridge/mqb/internal/dial/mongodb"
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/route"
 )
 

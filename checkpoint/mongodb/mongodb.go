@@ -17,7 +17,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/access"
-	dial "github.com/mqbridge/mqb/internal/dial/mongodb"
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/route"
 )
 

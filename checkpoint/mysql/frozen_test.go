@@ -15,7 +15,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/mysql"
-	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/test/freeze"
 	"github.com/mqbridge/mqb/test/harness"
 )

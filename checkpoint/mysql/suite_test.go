@@ -11,7 +11,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/mysql"
 	"github.com/mqbridge/mqb/checkpoint/storetest"
-	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/test/harness"
 )
 

@@ -1,6 +1,6 @@
 package postgres
 
-import dial "github.com/mqbridge/mqb/internal/dial/postgres"
+import dial "github.com/mqbridge/mqb/internal/db/postgres"
 
 // Options are the settings of a pool of connections. For its fields, see [dial.Options].
 type Options = dial.Options

@@ -12,7 +12,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/postgres"
 	"github.com/mqbridge/mqb/checkpoint/storetest"
-	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+	dial "github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/test/harness"
 )
 

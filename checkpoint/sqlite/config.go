@@ -1,7 +1,7 @@
 package sqlite
 
 import (
-	dial "github.com/mqbridge/mqb/internal/dial/sqlite"
+	dial "github.com/mqbridge/mqb/internal/db/sqlite"
 	"github.com/mqbridge/mqb/route"
 )
 

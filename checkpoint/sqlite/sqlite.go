@@ -26,7 +26,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/sqltable"
 	"github.com/mqbridge/mqb/internal/access"
-	dial "github.com/mqbridge/mqb/internal/dial/sqlite"
+	dial "github.com/mqbridge/mqb/internal/db/sqlite"
 	"github.com/mqbridge/mqb/route"
 )
 

@@ -9,7 +9,7 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/dial/sqlrows"
+	"github.com/mqbridge/mqb/internal/db/sqlrows"
 )
 
 // Table implements checkpoint.Store. It owns DB.

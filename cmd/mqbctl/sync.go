@@ -17,8 +17,8 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/internal/wording"
 )
@@ -51,7 +51,7 @@ sync finish or sync drop, or the disk of SOURCE fills up.`,
 				return c.printSyncConfig(&o, args, drains)
 			}
 
-			return c.withSync(cmd.Context(), &o, args, func(inner *cli, sync *engine.Sync) error {
+			return c.withSync(cmd.Context(), &o, args, func(inner *cli, sync *replica.Sync) error {
 				inner.warn(o.unusedPatterns(cmd.Context()))
 				if err := inner.checkSync(cmd.Context(), sync); err != nil {
 					return err
@@ -79,7 +79,7 @@ sync finish or sync drop, or the disk of SOURCE fills up.`,
 }
 
 // checkSync prints all problems with their fixes, and fails if one would stop the sync.
-func (c *cli) checkSync(ctx context.Context, sync *engine.Sync) error {
+func (c *cli) checkSync(ctx context.Context, sync *replica.Sync) error {
 	problems, err := sync.Check(ctx)
 	if err != nil {
 		return explainSyncError(err)
@@ -112,7 +112,7 @@ type syncSummary struct {
 	CaughtUp bool    `json:"caught_up"`
 }
 
-func (c *cli) runSync(ctx context.Context, sync *engine.Sync, drains bool) error {
+func (c *cli) runSync(ctx context.Context, sync *replica.Sync, drains bool) error {
 	started := time.Now()
 	rows, err := c.followSource(ctx, sync, drains)
 	if err != nil && ctx.Err() == nil {
@@ -140,12 +140,12 @@ const drainPatience = 30 * time.Second
 
 // followSource runs a sync with its progress, and starts it again after errors that may pass. It returns the rows
 // that were copied or changed.
-func (c *cli) followSource(ctx context.Context, sync *engine.Sync, drains bool) (int64, error) {
+func (c *cli) followSource(ctx context.Context, sync *replica.Sync, drains bool) (int64, error) {
 	var rows atomic.Int64
-	job := engine.Job{Owner: engine.Owner{ID: rand.Text()}, Drains: drains, IsChecked: true}
+	job := replica.Job{Owner: replica.Owner{ID: rand.Text()}, Drains: drains, IsChecked: true}
 	hasClaimed := false
 	job.OnClaim = func() { hasClaimed = true }
-	job.OnCommit = func(committed int64, _ replica.Position) { rows.Add(committed) }
+	job.OnCommit = func(committed int64, _ db.Position) { rows.Add(committed) }
 	defer c.showSyncProgress(ctx, sync, &rows)()
 
 	pace := backoff.NewExponentialBackOff()
@@ -176,7 +176,7 @@ func mayPass(err error) bool {
 }
 
 func explainSyncError(err error) error {
-	if errors.Is(err, engine.ErrTakenOver) || errors.Is(err, engine.ErrFinished) {
+	if errors.Is(err, replica.ErrTakenOver) || errors.Is(err, replica.ErrFinished) {
 		return &api.Error{Message: err.Error(), Code: api.CodeRefused}
 	}
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mqbridge/mqb/internal/replica/engine"
+	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/verify"
 )
 
@@ -25,7 +25,7 @@ sequences, verifies all rows, and drops the slot. If a step fails, fix its cause
 command again. Views, functions, triggers, roles and rights are not copied.`,
 		Args: exactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.withSync(cmd.Context(), &o, args, func(inner *cli, sync *engine.Sync) error {
+			return c.withSync(cmd.Context(), &o, args, func(inner *cli, sync *replica.Sync) error {
 				if isDry {
 					return inner.printFinishingSteps(cmd.Context(), sync)
 				}
@@ -40,7 +40,7 @@ command again. Views, functions, triggers, roles and rights are not copied.`,
 	return cmd
 }
 
-func (c *cli) printFinishingSteps(ctx context.Context, sync *engine.Sync) error {
+func (c *cli) printFinishingSteps(ctx context.Context, sync *replica.Sync) error {
 	steps, err := sync.FinishingSteps(ctx)
 	if err != nil {
 		return err
@@ -53,8 +53,8 @@ func (c *cli) printFinishingSteps(ctx context.Context, sync *engine.Sync) error 
 	})
 }
 
-func (c *cli) finishSync(ctx context.Context, sync *engine.Sync, options verify.Options) error {
-	err := sync.Finish(ctx, engine.Handover{
+func (c *cli) finishSync(ctx context.Context, sync *replica.Sync, options verify.Options) error {
+	err := sync.Finish(ctx, replica.Handover{
 		Drain:  func(ctx context.Context) (int64, error) { return c.followSource(ctx, sync, true) },
 		Verify: func(ctx context.Context) error { return c.runVerify(ctx, sync, options) },
 		OnStep: func(statement string) { fmt.Fprintln(c.err, statement+";") },

@@ -7,13 +7,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 )
 
 // syncStatus is what sync status prints.
 type syncStatus struct {
-	engine.Status
+	replica.Status
 	// LagBytes is the source's log after the position, or -1 if that is unknown.
 	LagBytes int64 `json:"lag_bytes"`
 }
@@ -25,17 +25,17 @@ func (c *cli) syncStatusCommand() *cobra.Command {
 		Short: "Show how far each table of a sync is, wherever it runs",
 		Args:  exactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.withSync(cmd.Context(), &o, args, func(_ *cli, sync *engine.Sync) (err error) {
+			return c.withSync(cmd.Context(), &o, args, func(_ *cli, sync *replica.Sync) (err error) {
 				status := syncStatus{LagBytes: -1}
 				if status.Status, err = sync.Status(cmd.Context()); err != nil {
 					return err
 				}
 
 				if status.Slot == "" {
-					return &api.Error{Message: engine.ErrNoSync.Error() + ": " + sync.Name, Code: api.CodeNotFound, Hint: "check both URLs and --name"}
+					return &api.Error{Message: replica.ErrNoSync.Error() + ": " + sync.Name, Code: api.CodeNotFound, Hint: "check both URLs and --name"}
 				}
 
-				if measurer, ok := sync.Source.(replica.Measurer); ok && status.Position != "" && !status.IsFinished {
+				if measurer, ok := sync.Source.(db.Measurer); ok && status.Position != "" && !status.IsFinished {
 					now, err := sync.Source.Now(cmd.Context())
 					if err != nil {
 						return err
@@ -54,7 +54,7 @@ func (c *cli) syncStatusCommand() *cobra.Command {
 
 func (s syncStatus) write(w io.Writer) {
 	if s.IsFinished {
-		fmt.Fprintln(w, engine.ErrFinished)
+		fmt.Fprintln(w, replica.ErrFinished)
 		return
 	}
 
@@ -88,7 +88,7 @@ With --all, the sync also gives up its position. Use that after SOURCE has lost 
 				return &api.Error{Message: "recopy needs either tables or --all", Code: api.CodeUsage}
 			}
 
-			return c.withSync(cmd.Context(), &o, args, func(inner *cli, sync *engine.Sync) error {
+			return c.withSync(cmd.Context(), &o, args, func(inner *cli, sync *replica.Sync) error {
 				err := sync.Recopy(cmd.Context(), args[2:])
 				if err == nil {
 					fmt.Fprintln(inner.err, "the sync will copy them again; mqbctl sync status shows how far it is")
@@ -112,7 +112,7 @@ func (c *cli) syncDropCommand() *cobra.Command {
 Delete the route of the sync first, if it has one.`,
 		Args: exactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.withSync(cmd.Context(), &o, args, func(inner *cli, sync *engine.Sync) error {
+			return c.withSync(cmd.Context(), &o, args, func(inner *cli, sync *replica.Sync) error {
 				err := sync.End(cmd.Context(), false)
 				if err == nil {
 					fmt.Fprintln(inner.err, "the sync is removed; the target keeps its tables")

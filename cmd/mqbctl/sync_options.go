@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/internal/replica/systems"
 	"github.com/mqbridge/mqb/route"
 )
@@ -62,8 +62,8 @@ func (o *syncOptions) check(args []string) error {
 		return usage("--name %v", nameErr)
 	case args[0] == args[1] && len(o.Schemas) == 0:
 		return usage("SOURCE and TARGET are the same database")
-	case o.Connections < 1 || o.Connections >= replica.MaxSessions:
-		return usage("--connections must be between 1 and %d", replica.MaxSessions-1)
+	case o.Connections < 1 || o.Connections >= db.MaxSessions:
+		return usage("--connections must be between 1 and %d", db.MaxSessions-1)
 	case o.Values.OnInexact != "" && o.Values.OnInexact != "fail" && o.Values.OnInexact != "round":
 		return usage("--on-inexact must be fail or round")
 	}
@@ -73,7 +73,7 @@ func (o *syncOptions) check(args []string) error {
 
 // withSync calls a function with the sync between the first two arguments. The messages of its cli go above
 // the line of progress.
-func (c *cli) withSync(ctx context.Context, o *syncOptions, args []string, run func(*cli, *engine.Sync) error) (err error) {
+func (c *cli) withSync(ctx context.Context, o *syncOptions, args []string, run func(*cli, *replica.Sync) error) (err error) {
 	if o.SourceURL, err = expandVariables(args[0]); err == nil {
 		o.TargetURL, err = expandVariables(args[1])
 	}

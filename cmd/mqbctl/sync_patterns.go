@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica/systems"
 	"github.com/mqbridge/mqb/message"
 )
@@ -20,7 +20,7 @@ func (o *syncOptions) unusedPatterns(ctx context.Context) (warnings []string) {
 	}
 
 	config := o.Config
-	config.Selection = replica.Selection{Tables: o.Selection.Tables}
+	config.Selection = db.Selection{Tables: o.Selection.Tables}
 	unfiltered, err := systems.Open(config)
 	if err != nil {
 		return nil
@@ -50,7 +50,7 @@ func (o *syncOptions) unusedPatterns(ctx context.Context) (warnings []string) {
 
 	check := func(flag, kind string, patterns []string, names [][]string) {
 		for _, pattern := range patterns {
-			if !slices.ContainsFunc(names, func(name []string) bool { return replica.Matches(fold(pattern), name...) }) {
+			if !slices.ContainsFunc(names, func(name []string) bool { return db.Matches(fold(pattern), name...) }) {
 				warnings = append(warnings, fmt.Sprintf("%s: %s matches no %s (check its spelling)", flag, pattern, kind))
 			}
 		}

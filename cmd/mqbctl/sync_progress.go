@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/internal/wording"
 )
@@ -20,7 +20,7 @@ const shownTables = 3
 type syncProgress struct {
 	screen *screen
 	// copies has the first sight of each table that is being copied, and whole that of all of them.
-	copies map[replica.Name]*copyPace
+	copies map[db.Name]*copyPace
 	whole  *copyPace
 	// follows means that the last status had no copy.
 	follows bool
@@ -43,8 +43,8 @@ func (p *copyPace) timeLeft(copied, all int64, now time.Time) string {
 }
 
 // showSyncProgress shows the status until the returned function is called.
-func (c *cli) showSyncProgress(ctx context.Context, sync *engine.Sync, rows *atomic.Int64) (stop func()) {
-	p := &syncProgress{screen: c.err.(*screen), copies: map[replica.Name]*copyPace{}}
+func (c *cli) showSyncProgress(ctx context.Context, sync *replica.Sync, rows *atomic.Int64) (stop func()) {
+	p := &syncProgress{screen: c.err.(*screen), copies: map[db.Name]*copyPace{}}
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
@@ -68,26 +68,26 @@ func (c *cli) showSyncProgress(ctx context.Context, sync *engine.Sync, rows *ato
 	}
 }
 
-func copiedText(table engine.TableStatus) string {
+func copiedText(table replica.TableStatus) string {
 	switch {
-	case table.Phase == engine.PhaseCopying && table.Estimate > 0:
+	case table.Phase == replica.PhaseCopying && table.Estimate > 0:
 		return fmt.Sprintf("%d%% of about %s", min(99, 100*table.Copied/table.Estimate), wording.Count(table.Estimate, "row"))
-	case table.Phase == engine.PhaseIndexing || table.Phase == engine.PhaseCatchingUp:
+	case table.Phase == replica.PhaseIndexing || table.Phase == replica.PhaseCatchingUp:
 		return wording.Count(table.Copied, "row")
 	}
 
 	return ""
 }
 
-func (p *syncProgress) update(status engine.Status, rows int64, now time.Time) {
+func (p *syncProgress) update(status replica.Status, rows int64, now time.Time) {
 	var busy []string
 	var following, open int
 	var copied, all int64
 	for _, table := range status.Tables {
 		copied, all = copied+table.Copied, all+table.Estimate
 		switch table.Phase {
-		case engine.PhaseGone, engine.PhaseRefused:
-		case engine.PhaseFollowing:
+		case replica.PhaseGone, replica.PhaseRefused:
+		case replica.PhaseFollowing:
 			following++
 			delete(p.copies, table.Name)
 		default:
@@ -120,15 +120,15 @@ func (p *syncProgress) update(status engine.Status, rows int64, now time.Time) {
 }
 
 // describe returns "" for a table on which nobody works.
-func (p *syncProgress) describe(table engine.TableStatus, now time.Time) string {
+func (p *syncProgress) describe(table replica.TableStatus, now time.Time) string {
 	if p.copies[table.Name] == nil || table.Copied == 0 {
 		p.copies[table.Name] = &copyPace{since: now, first: table.Copied}
 	}
 
 	switch {
-	case table.Phase == engine.PhaseIndexing:
+	case table.Phase == replica.PhaseIndexing:
 		return table.Name.String() + ": indexing"
-	case table.Phase == engine.PhaseCopying && table.Copied > 0:
+	case table.Phase == replica.PhaseCopying && table.Copied > 0:
 		return table.Name.String() + ": " + copiedText(table) + p.copies[table.Name].timeLeft(table.Copied, table.Estimate, now)
 	}
 

@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/internal/replica/verify"
 	"github.com/mqbridge/mqb/internal/wording"
 )
@@ -43,7 +43,7 @@ If the sync has --on-inexact round, give it here and to sync finish too.`,
 			}
 
 			options.Values = o.Values
-			return c.withSync(cmd.Context(), &o, args, func(inner *cli, sync *engine.Sync) error {
+			return c.withSync(cmd.Context(), &o, args, func(inner *cli, sync *replica.Sync) error {
 				return inner.runVerify(cmd.Context(), sync, options)
 			})
 		},
@@ -64,13 +64,13 @@ type verifyResult struct {
 }
 
 // runVerify prints how the two sides differ, and fails unless they are equal in the end.
-func (c *cli) runVerify(ctx context.Context, sync *engine.Sync, options verify.Options) error {
+func (c *cli) runVerify(ctx context.Context, sync *replica.Sync, options verify.Options) error {
 	showLine := func(string) {}
 	if screen, ok := c.err.(*screen); ok && screen.terminal {
 		showLine = screen.showLine
 	}
 
-	options.OnTable = func(name replica.Name, done, all int) {
+	options.OnTable = func(name db.Name, done, all int) {
 		showLine(safeText(fmt.Sprintf("comparing %s, table %d of %d", name, done+1, all)))
 	}
 

@@ -11,10 +11,10 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
-	"github.com/mqbridge/mqb/connectors/convert"
 	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/clickhousejson"
-	"github.com/mqbridge/mqb/internal/dial/clickhouse"
+	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/db/clickhouse"
+	"github.com/mqbridge/mqb/internal/db/clickhouse/clickhousejson"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
 )
 
 var _ connectors.LogHolder = (*source)(nil)
@@ -19,8 +19,8 @@ func (s *source) Backlogs(ctx context.Context, from []connectors.Committed) ([]c
 
 	backlogs := make([]connectors.Backlog, len(from))
 	for i, committed := range from {
-		position := replica.Position(committed.Position.Token) // empty during the first copy
-		isWaiting := func(end replica.Position) (bool, error) {
+		position := db.Position(committed.Position.Token) // empty during the first copy
+		isWaiting := func(end db.Position) (bool, error) {
 			return position == "" || !s.sync.Source.HasReached(position, end), nil
 		}
 		if waits, _ := isWaiting(end); !waits {
@@ -30,7 +30,7 @@ func (s *source) Backlogs(ctx context.Context, from []connectors.Committed) ([]c
 
 		backlogs[i].Count = -1
 		backlogs[i].Since, _ = s.trails.Of(committed.Partition.ID).Since(end, isWaiting)
-		if measurer, ok := s.sync.Source.(replica.Measurer); ok && position != "" {
+		if measurer, ok := s.sync.Source.(db.Measurer); ok && position != "" {
 			backlogs[i].Count = measurer.Distance(position, end)
 		}
 	}

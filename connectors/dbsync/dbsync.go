@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/internal/replica/systems"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -77,7 +77,7 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 
 // checkURL lets the system parse its URL.
 func (c *Config) checkURL(side route.Side) error {
-	options := replica.Options{URL: c.URL, Sync: "validate", Log: slog.New(slog.DiscardHandler)}
+	options := db.Options{URL: c.URL, Sync: "validate", Log: slog.New(slog.DiscardHandler)}
 	if side == route.Input {
 		system, err := systems.FindSource(c.URL)
 		if err != nil {
@@ -151,7 +151,7 @@ func sinkCapabilities(config any) route.SinkCapabilities {
 }
 
 // open returns the sync of a route.
-func open(spec *route.Spec, log *slog.Logger) (_ *engine.Sync, err error) {
+func open(spec *route.Spec, log *slog.Logger) (_ *replica.Sync, err error) {
 	input, isInput := spec.Input.Config.(*Config)
 	output, isOutput := spec.Output.Config.(*Config)
 	if !isInput || !isOutput {
@@ -160,8 +160,8 @@ func open(spec *route.Spec, log *slog.Logger) (_ *engine.Sync, err error) {
 
 	config := systems.Config{
 		SourceURL: input.URL, TargetURL: output.URL, Values: convert.Settings{OnInexact: output.OnInexact}, Access: spec.Access, Log: log,
-		Settings: engine.Settings{Name: output.Name, Connections: output.Connections, Overwrite: output.Overwrite, Scope: engine.Scope{
-			Selection: replica.Selection{Tables: input.Tables, ExcludedTables: input.ExcludeTables, ExcludedColumns: input.ExcludeColumns},
+		Settings: replica.Settings{Name: output.Name, Connections: output.Connections, Overwrite: output.Overwrite, Scope: replica.Scope{
+			Selection: db.Selection{Tables: input.Tables, ExcludedTables: input.ExcludeTables, ExcludedColumns: input.ExcludeColumns},
 			Schemas:   output.RenameSchemas,
 		}},
 	}

@@ -8,8 +8,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/lagtrail"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -19,9 +19,9 @@ var errAlone = connectors.Permanent(errors.New("sync must be both the input and 
 // source checks the route and measures its lag. The writer does the reading.
 type source struct {
 	spec   *route.Spec
-	sync   *engine.Sync
-	trails lagtrail.Set[replica.Position]
-	slot   engine.SlotMeter
+	sync   *replica.Sync
+	trails lagtrail.Set[db.Position]
+	slot   replica.SlotMeter
 }
 
 var (
@@ -41,7 +41,7 @@ func newSource(_ any, site connectors.Site) (connectors.Source, error) {
 		return nil, err
 	}
 
-	return &source{spec: site.Spec, sync: sync, slot: engine.SlotMeter{Sync: sync}}, nil
+	return &source{spec: site.Spec, sync: sync, slot: replica.SlotMeter{Sync: sync}}, nil
 }
 
 // Partitions returns one partition: a log has one order.
@@ -61,8 +61,8 @@ func (s *source) Connect(ctx context.Context) error {
 
 func (s *source) Check(ctx context.Context) error {
 	problems, err := s.sync.Check(ctx)
-	if problems = slices.DeleteFunc(problems, func(problem replica.Problem) bool { return problem.IsWarning }); len(problems) > 0 {
-		return connectors.Permanent(&engine.ProblemsError{Problems: problems}, "")
+	if problems = slices.DeleteFunc(problems, func(problem db.Problem) bool { return problem.IsWarning }); len(problems) > 0 {
+		return connectors.Permanent(&replica.ProblemsError{Problems: problems}, "")
 	}
 
 	return err
@@ -72,7 +72,7 @@ func (s *source) Warnings(ctx context.Context) (warnings []string, err error) {
 	problems, err := s.sync.Check(ctx)
 	for _, problem := range problems {
 		if problem.IsWarning {
-			warnings = append(warnings, (&engine.ProblemsError{Problems: []replica.Problem{problem}}).Error())
+			warnings = append(warnings, (&replica.ProblemsError{Problems: []db.Problem{problem}}).Error())
 		}
 	}
 
@@ -110,15 +110,15 @@ func newSink(_ any, site connectors.Site) (connectors.Sink, error) {
 
 // writer is one run of the sync, with its own connections.
 type writer struct {
-	sync  *engine.Sync
+	sync  *replica.Sync
 	claim connectors.Claim
 }
 
 func (w *writer) Run(ctx context.Context, committed func(rows int64, position string)) error {
-	return w.sync.Run(ctx, engine.Job{
-		Owner:  engine.Owner{ID: w.claim.RouteUID, Epoch: w.claim.Epoch, Series: w.claim.Series},
+	return w.sync.Run(ctx, replica.Job{
+		Owner:  replica.Owner{ID: w.claim.RouteUID, Epoch: w.claim.Epoch, Series: w.claim.Series},
 		Drains: w.claim.Spec.ExitOnEmpty, Gate: w.claim.Gate, SetUnresumable: w.claim.SetUnresumable,
-		OnCommit: func(rows int64, position replica.Position) { committed(rows, string(position)) },
+		OnCommit: func(rows int64, position db.Position) { committed(rows, string(position)) },
 	})
 }
 

@@ -2,9 +2,9 @@ package dbsync
 
 import (
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/dial/mysql"
-	"github.com/mqbridge/mqb/internal/dial/postgres"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/replica/systems"
 	"github.com/mqbridge/mqb/message"
 )
@@ -19,10 +19,10 @@ func ownState(config any, site connectors.Site) []connectors.StateServer {
 	switch system, _ := systems.FindTarget(c.URL); system.Name {
 	case message.SystemPostgres:
 		login := postgres.Login{URL: c.URL, TLS: c.TLS, Access: site.Spec.Access}
-		return []connectors.StateServer{login.Tables(connectors.OwnState{Name: replica.StateTable})}
+		return []connectors.StateServer{login.Tables(connectors.OwnState{Name: db.StateTable})}
 	case message.SystemMySQL:
 		login := mysql.Login{URL: c.URL, TLS: c.TLS, Access: site.Spec.Access}
-		return []connectors.StateServer{login.Tables(connectors.OwnState{Name: "`" + replica.StateTable + "`"})}
+		return []connectors.StateServer{login.Tables(connectors.OwnState{Name: "`" + db.StateTable + "`"})}
 	}
 
 	return nil

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 )
 
 // slotTimeout keeps a source that hangs from hiding the tables, which the target knows.
@@ -26,7 +26,7 @@ func (s *source) SyncProgress(ctx context.Context) (connectors.SyncProgress, err
 		progress.Tables = append(progress.Tables, describeTable(table))
 	}
 
-	if _, hasSlots := s.sync.Source.(replica.Retainer); hasSlots && status.Slot != "" && !status.IsFinished {
+	if _, hasSlots := s.sync.Source.(db.Retainer); hasSlots && status.Slot != "" && !status.IsFinished {
 		ctx, cancel := context.WithTimeout(ctx, slotTimeout)
 		defer cancel()
 
@@ -39,12 +39,12 @@ func (s *source) SyncProgress(ctx context.Context) (connectors.SyncProgress, err
 	return progress, nil
 }
 
-func describeTable(table engine.TableStatus) connectors.SyncTable {
+func describeTable(table replica.TableStatus) connectors.SyncTable {
 	out := connectors.SyncTable{Name: table.Name.String(), Phase: string(table.Phase), Copied: -1, Estimate: -1, Reason: table.Reason}
 	switch table.Phase {
-	case engine.PhaseCopying, engine.PhaseIndexing, engine.PhaseCatchingUp:
+	case replica.PhaseCopying, replica.PhaseIndexing, replica.PhaseCatchingUp:
 		out.Copied = table.Copied
-		if table.Estimate > 0 || table.Phase != engine.PhaseCopying {
+		if table.Estimate > 0 || table.Phase != replica.PhaseCopying {
 			out.Estimate = table.Estimate
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 )
 
 func (s *server) checkVersion() error {

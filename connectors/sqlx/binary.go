@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/mqbridge/mqb/internal/pgbinary"
+	"github.com/mqbridge/mqb/internal/db/postgres/pgbinary"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/tx"
-	"github.com/mqbridge/mqb/internal/dial/mysql"
+	"github.com/mqbridge/mqb/internal/db/mysql"
 )
 
 // script is the statementQueue of MySQL and SQLite.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+	dial "github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/message"
 )
 

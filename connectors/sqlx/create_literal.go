@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors/tx"
-	"github.com/mqbridge/mqb/internal/dial/mysql"
-	"github.com/mqbridge/mqb/internal/dial/sqlite"
+	"github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/sqlite"
 	"github.com/mqbridge/mqb/message"
 )
 

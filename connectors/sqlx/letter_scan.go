@@ -7,7 +7,7 @@ import (
 	lib "modernc.org/sqlite/lib"
 
 	"github.com/mqbridge/mqb/connectors/letter"
-	dial "github.com/mqbridge/mqb/internal/dial/sqlite"
+	dial "github.com/mqbridge/mqb/internal/db/sqlite"
 )
 
 var _, _ letter.Scanner = (*sink)(nil), (*literalSink)(nil)

@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors/letter"
-	"github.com/mqbridge/mqb/internal/dial/pool"
-	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+	"github.com/mqbridge/mqb/internal/db/pool"
+	dial "github.com/mqbridge/mqb/internal/db/postgres"
 )
 
 var _, _ letter.Store = (*sink)(nil), (*literalSink)(nil)

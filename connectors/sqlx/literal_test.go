@@ -12,7 +12,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/sinktest"
 	"github.com/mqbridge/mqb/connectors/sqlx"
-	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/test/harness"
 )
 

@@ -13,9 +13,9 @@ import (
 	ckpt "github.com/mqbridge/mqb/checkpoint/mysql"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/tx"
-	dial "github.com/mqbridge/mqb/internal/dial/mysql"
-	"github.com/mqbridge/mqb/internal/dial/pool"
-	"github.com/mqbridge/mqb/internal/dial/sqlrows"
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/pool"
+	"github.com/mqbridge/mqb/internal/db/sqlrows"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )

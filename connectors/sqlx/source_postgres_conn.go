@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+	dial "github.com/mqbridge/mqb/internal/db/postgres"
 )
 
 // postgresQueries borrows a connection for each query of a postgresTable, and keeps it while the result is open.

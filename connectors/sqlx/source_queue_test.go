@@ -9,7 +9,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/sourcetest"
 	"github.com/mqbridge/mqb/connectors/sqlx"
-	"github.com/mqbridge/mqb/internal/dial/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/test/harness"
 )
 

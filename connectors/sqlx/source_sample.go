@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors/changes"
-	dial "github.com/mqbridge/mqb/internal/dial/postgres"
+	dial "github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/lists"
 )
 

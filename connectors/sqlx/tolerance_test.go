@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqbridge/mqb/connectors/convert"
 	"github.com/mqbridge/mqb/connectors/sqlx"
+	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/test/harness"
 )
 

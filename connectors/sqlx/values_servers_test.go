@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqbridge/mqb/connectors/convert"
 	"github.com/mqbridge/mqb/connectors/sqlx"
+	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/harness"
 )

@@ -1,5 +1,5 @@
 // Package cause says why a route fails, in a form that programs can read: the kind of trouble, the part of the
-// route that has it, and the names involved. It is for display only. connectors.Classify decides what a run does.
+// route that has it, and the names involved. It is for display only. fault.Classify decides what a run does.
 package cause
 
 import (

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 const testWindow = 8 << 20
@@ -198,7 +198,7 @@ func TestErrorsNameTheirCause(t *testing.T) {
 		{keys, codec.LZ4, file, "", "cannot decompress"},
 	} {
 		got, err := unpack(c.keys, c.codec, bytes.NewReader(c.data))
-		if got != c.text || err == nil || !strings.Contains(err.Error(), c.want) || connectors.Classify(err) != connectors.ClassPermanent || errors.Is(err, io.ErrUnexpectedEOF) {
+		if got != c.text || err == nil || !strings.Contains(err.Error(), c.want) || fault.Classify(err) != fault.ClassPermanent || errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Errorf("%s: %q, %v; want %q", c.codec, got, err, c.want)
 		}
 	}

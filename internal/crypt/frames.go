@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 // HeadBytes is how much of the beginning of a file CheckPlain needs.
@@ -19,7 +19,7 @@ const HeadBytes = lengthBytes + 3
 // A single envelope counts only if the name ends with .enc, because it may be a raw payload.
 func CheckPlain(name string, head []byte) error {
 	if BeginsFrame(head) || strings.HasSuffix(name, Extension) && beginsEnvelope(head) {
-		return connectors.Permanent(fmt.Errorf("%s is encrypted", name), "set encryption, with the key that it was written with")
+		return fault.Permanent(fmt.Errorf("%s is encrypted", name), "set encryption, with the key that it was written with")
 	}
 
 	return nil
@@ -101,7 +101,7 @@ func (r *frameReader) readFrame() error {
 	case len(head) < HeadBytes && (len(head) == 0 || head[0] == 0):
 		return r.cutOffError()
 	case !BeginsFrame(head) && isFirst:
-		return connectors.Permanent(errors.New("the data is not encrypted, or its first bytes were changed"), "use encryption only for encrypted files")
+		return fault.Permanent(errors.New("the data is not encrypted, or its first bytes were changed"), "use encryption only for encrypted files")
 	case !BeginsFrame(head):
 		return damageError("no encrypted frame begins at byte %d: the data was changed, or plain text was appended", r.place.offset)
 	}
@@ -183,9 +183,9 @@ func (r *frameReader) open(data []byte) error {
 	case errors.Is(err, ErrNotAuthentic) && bytes.Equal(id, r.provenKey):
 		return damageError("cannot decrypt the frame at byte %d: it was changed or moved, or written with another key named %q", at, id)
 	case errors.Is(err, ErrNotAuthentic):
-		return connectors.Permanent(fmt.Errorf("cannot decrypt the data at byte %d: the key %q is wrong, or the data was changed or cut off", at, id), "check encryption.key and decrypt_keys")
+		return fault.Permanent(fmt.Errorf("cannot decrypt the data at byte %d: the key %q is wrong, or the data was changed or cut off", at, id), "check encryption.key and decrypt_keys")
 	case err != nil:
-		return connectors.Permanent(fmt.Errorf("cannot decrypt the data at byte %d: %w", at, err), "")
+		return fault.Permanent(fmt.Errorf("cannot decrypt the data at byte %d: %w", at, err), "")
 	}
 
 	r.content, r.provenKey = content, append(r.provenKey[:0], envelope.KeyID()...)
@@ -200,10 +200,10 @@ func (r *frameReader) cutOffError() error {
 }
 
 func (r *frameReader) tooLargeError() error {
-	return connectors.Permanent(fmt.Errorf("the encrypted data at byte %d is damaged, or has more than %d MiB in one piece, which must fit into memory", r.place.offset, r.limit>>20),
+	return fault.Permanent(fmt.Errorf("the encrypted data at byte %d is damaged, or has more than %d MiB in one piece, which must fit into memory", r.place.offset, r.limit>>20),
 		"raise --memory, or let the other program write smaller batches")
 }
 
 func damageError(format string, args ...any) error {
-	return connectors.Permanent(fmt.Errorf(format, args...), "restore it from a backup")
+	return fault.Permanent(fmt.Errorf(format, args...), "restore it from a backup")
 }

@@ -21,7 +21,7 @@ import (
 
 	"golang.org/x/crypto/chacha20poly1305"
 
-	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -79,7 +79,7 @@ func (c *Config) Keys() (*Keys, error) {
 	}
 
 	if err != nil {
-		return nil, connectors.Permanent(fmt.Errorf("encryption: %w", err), "")
+		return nil, fault.Permanent(fmt.Errorf("encryption: %w", err), "")
 	}
 
 	return keys, nil

@@ -6,15 +6,15 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 // NewReader is codec.NewReader for a file or an object that is encrypted, unless keys is nil. r begins
 // at its first byte. window also limits the size of an envelope, and should be at least 8 MiB.
 //
 // If the data ends inside a frame, Read returns an error that wraps io.ErrUnexpectedEOF. Data that
-// can't be decrypted gives a permanent *connectors.Error. Errors of r are passed on. In each case, all
+// can't be decrypted gives a permanent *fault.Error. Errors of r are passed on. In each case, all
 // frames before the error are delivered.
 //
 // Reset continues a file that has grown. Its argument begins where Read last returned io.EOF, or
@@ -83,7 +83,7 @@ func (d *reader) nextMember() error {
 	}
 
 	if c := compressionOf(content); isFirst && d.decoder == nil && c != codec.None {
-		d.frames.err = connectors.Permanent(fmt.Errorf("the decrypted data is compressed with %s", c), "set compression: "+string(c))
+		d.frames.err = fault.Permanent(fmt.Errorf("the decrypted data is compressed with %s", c), "set compression: "+string(c))
 		return d.frames.err
 	}
 
@@ -104,7 +104,7 @@ func (d *reader) readMember(p []byte) (int, error) {
 	n, err := d.decoder.Read(p)
 	if err != nil && !errors.Is(err, io.EOF) {
 		// The frame is complete, so the error must not look like that of a file that is cut off.
-		err = connectors.Permanent(errors.New("cannot decompress the decrypted data: "+err.Error()), "set the compression that it was written with")
+		err = fault.Permanent(errors.New("cannot decompress the decrypted data: "+err.Error()), "set the compression that it was written with")
 	}
 
 	return n, err

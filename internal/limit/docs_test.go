@@ -55,7 +55,7 @@ var constants = map[string][]string{
 		"cluster/api/server.go:maxHeaderBytes",
 	},
 	"answers": {
-		"internal/dial/clickhouse/clickhouse.go:maxAnswerBytes",
+		"internal/db/clickhouse/clickhouse.go:maxAnswerBytes",
 		"internal/typed/registry/api.go:maxSchemaBytes",
 		"cluster/api/client/client.go:maxAnswerBytes",
 		"cluster/api/peers.go:maxPeerBytes",
@@ -71,7 +71,7 @@ var constants = map[string][]string{
 		"connectors/mongodb/json.go:maxDepth",
 		"middleware/internal/edit/walk.go:maxDepth",
 	},
-	"levels of an array": {"internal/clickhousejson/clickhousejson.go:maxDimensions", "connectors/sqlx/values.go:maxDimensions"},
+	"levels of an array": {"internal/db/clickhouse/clickhousejson/clickhousejson.go:maxDimensions", "connectors/sqlx/values.go:maxDimensions"},
 	"bytes": {
 		"internal/typed/avro/schema.go:maxMessageBytes internal/typed/protobuf/file.go:maxMessageBytes",
 		"connectors/mongodb/documents.go:maxDocumentBytes",

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/dial/sqlrows"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db/sqlrows"
 )
 
 type collation struct{ name, charset string }

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/mqbridge/mqb/connectors"
-	dial "github.com/mqbridge/mqb/internal/dial/mysql"
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 // Reporter gives errors their class, and the words of one reader.
@@ -28,7 +28,7 @@ func (r Reporter) Gap(err error) error { return r.GapOr(err, "") }
 
 // GapOr is Gap with another remedy at the start of the hint.
 func (r Reporter) GapOr(err error, remedy string) error {
-	return &connectors.Error{Class: connectors.Classify(err), Err: r.Describe("read the binary log", err), Hint: remedy + r.GapHint}
+	return &fault.Error{Class: fault.Classify(err), Err: r.Describe("read the binary log", err), Hint: remedy + r.GapHint}
 }
 
 // CodeTableDenied means that the user may not read a table.
@@ -51,7 +51,7 @@ var remedies = map[uint16]string{
 
 // WrapError adds the operation, the class and a hint to an error.
 func (r Reporter) WrapError(operation string, err error) error {
-	if _, ok := errors.AsType[*connectors.Error](err); err == nil || ok || errors.Is(err, context.Canceled) {
+	if _, ok := errors.AsType[*fault.Error](err); err == nil || ok || errors.Is(err, context.Canceled) {
 		return err
 	}
 
@@ -61,12 +61,12 @@ func (r Reporter) WrapError(operation string, err error) error {
 	case code == codeReadBinlog:
 		return r.explainRefusal(err)
 	case remedies[code] != "":
-		return connectors.Permanent(described, remedies[code])
+		return fault.Permanent(described, remedies[code])
 	case dial.IsReplicationLost(err):
-		return connectors.Connection(described)
+		return fault.Connection(described)
 	}
 
-	return &connectors.Error{Class: connectors.Classify(err), Err: described}
+	return &fault.Error{Class: fault.Classify(err), Err: described}
 }
 
 // explainRefusal tells why the server doesn't send its binary log.
@@ -74,12 +74,12 @@ func (r Reporter) explainRefusal(err error) error {
 	said := err.Error()
 	switch {
 	case strings.Contains(said, "same server_"):
-		return fmt.Errorf("%w: %w", connectors.ErrSuspect, r.Describe("read the binary log", fmt.Errorf("%w (%s)", err, r.RivalHint)))
+		return fmt.Errorf("%w: %w", fault.ErrSuspect, r.Describe("read the binary log", fmt.Errorf("%w (%s)", err, r.RivalHint)))
 	case strings.Contains(said, "max_allowed_packet"):
-		return connectors.Permanent(r.Describe("read the binary log", err), "raise max_allowed_packet of the server")
+		return fault.Permanent(r.Describe("read the binary log", err), "raise max_allowed_packet of the server")
 	case strings.Contains(said, "purged"):
-		return r.Gap(fmt.Errorf("the server has deleted changes that were not read yet; it keeps its binary logs for too short a time: %w", connectors.ErrGap))
+		return r.Gap(fmt.Errorf("the server has deleted changes that were not read yet; it keeps its binary logs for too short a time: %w", fault.ErrGap))
 	}
 
-	return r.Gap(fmt.Errorf("%w: %w", err, connectors.ErrGap))
+	return r.Gap(fmt.Errorf("%w: %w", err, fault.ErrGap))
 }

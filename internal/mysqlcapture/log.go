@@ -12,9 +12,9 @@ import (
 	"github.com/go-mysql-org/go-mysql/client"
 	"github.com/go-mysql-org/go-mysql/replication"
 
-	"github.com/mqbridge/mqb/connectors"
-	dial "github.com/mqbridge/mqb/internal/dial/mysql"
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 const (
@@ -124,11 +124,11 @@ func (s *Server) ReadBegin(event *replication.BinlogEvent) (binlog.Begin, error)
 		problem, remedy = "a transaction has no GTID", "set gtid_mode = ON"
 	}
 
-	return binlog.Begin{}, connectors.Permanent(s.report.Describe("read the binary log", errors.New(problem)), remedy)
+	return binlog.Begin{}, fault.Permanent(s.report.Describe("read the binary log", errors.New(problem)), remedy)
 }
 
 // ErrIncident is the meaning of an incident event.
-var ErrIncident = fmt.Errorf("the server reports that changes are missing in its log, for example since they exceeded max_binlog_stmt_cache_size: %w", connectors.ErrGap)
+var ErrIncident = fmt.Errorf("the server reports that changes are missing in its log, for example since they exceeded max_binlog_stmt_cache_size: %w", fault.ErrGap)
 
 // ReadQuery returns a statement in UTF-8, and the settings of its session.
 func (s *Server) ReadQuery(ctx context.Context, sent *replication.QueryEvent) (string, binlog.Session, error) {

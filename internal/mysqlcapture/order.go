@@ -12,7 +12,7 @@ import (
 
 	gomysql "github.com/go-mysql-org/go-mysql/mysql"
 
-	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/lists"
 )
 
@@ -192,7 +192,7 @@ func (c *Column) literal(value string) (literal string, ok bool) {
 }
 
 func (t Ordered) alteredKey() error {
-	return fmt.Errorf("the key of %s was altered while its first copy was interrupted: %w", t.Name, connectors.ErrGap)
+	return fmt.Errorf("the key of %s was altered while its first copy was interrupted: %w", t.Name, fault.ErrGap)
 }
 
 // IsDate reports whether the column has a date, with or without a time.

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/mqbridge/mqb/connectors"
-	dial "github.com/mqbridge/mqb/internal/dial/mysql"
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/dial/sqlrows"
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db/sqlrows"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 // Server is a pool of connections for statements. It is safe for concurrent use.
@@ -94,7 +94,7 @@ func (s *Server) CheckSettings() error {
 		return nil
 	}
 
-	return connectors.Permanent(s.report.Describe("check the server", fmt.Errorf("%s is %s", unmet[0].Name, s.Settings[unmet[0].Name])), unmet[0].Remedy)
+	return fault.Permanent(s.report.Describe("check the server", fmt.Errorf("%s is %s", unmet[0].Name, s.Settings[unmet[0].Name])), unmet[0].Remedy)
 }
 
 // Fold returns a name in the spelling that the server compares.
@@ -125,7 +125,7 @@ func (s *Server) readHistory(ctx context.Context, variable string) (binlog.Histo
 	}
 
 	if !s.IsMariaDB && hasTags(text) {
-		return binlog.History{}, connectors.Permanent(s.report.Describe("read "+variable, ErrTags), "read from a server without them")
+		return binlog.History{}, fault.Permanent(s.report.Describe("read "+variable, ErrTags), "read from a server without them")
 	}
 
 	set, err := binlog.ParseHistory(text, s.IsMariaDB)
@@ -160,7 +160,7 @@ func (s *Server) CheckPosition(ctx context.Context, from binlog.History) error {
 		}
 
 		if last, found := from.FindUnknown(state); found {
-			return s.report.Gap(fmt.Errorf("the server has never had transaction %s: it has another history, or a server without the last changes has taken over: %w", last, connectors.ErrGap))
+			return s.report.Gap(fmt.Errorf("the server has never had transaction %s: it has another history, or a server without the last changes has taken over: %w", last, fault.ErrGap))
 		}
 
 		return nil
@@ -176,9 +176,9 @@ func (s *Server) CheckPosition(ctx context.Context, from binlog.History) error {
 	case err != nil:
 		return err
 	case !executed.Contains(from):
-		return s.report.Gap(fmt.Errorf("the server has only the transactions %s, and the position is after %s: it has another history, or a server without the last changes has taken over: %w", executed, from, connectors.ErrGap))
+		return s.report.Gap(fmt.Errorf("the server has only the transactions %s, and the position is after %s: it has another history, or a server without the last changes has taken over: %w", executed, from, fault.ErrGap))
 	case !from.Contains(purged):
-		return s.report.Gap(fmt.Errorf("the server has deleted changes that were not read yet; binlog_expire_logs_seconds is too small: %w", connectors.ErrGap))
+		return s.report.Gap(fmt.Errorf("the server has deleted changes that were not read yet; binlog_expire_logs_seconds is too small: %w", fault.ErrGap))
 	}
 
 	return nil

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 

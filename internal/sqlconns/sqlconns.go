@@ -3,7 +3,7 @@ package sqlconns
 
 import (
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/dial/pool"
+	"github.com/mqbridge/mqb/internal/db/pool"
 )
 
 var servers connectors.Scoped[pool.Servers]

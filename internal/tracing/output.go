@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -110,8 +110,8 @@ func (o Output) Attempted(batch *message.Batch, from, to int, err error) {
 		return
 	}
 
-	var failed []connectors.RowError
-	if rows, ok := errors.AsType[*connectors.RowsError](err); ok {
+	var failed []fault.RowError
+	if rows, ok := errors.AsType[*fault.RowsError](err); ok {
 		failed, err = rows.Rows, nil
 	}
 
@@ -136,8 +136,8 @@ func (s *Span) noteAttempt(err error, isBadRecord bool, now time.Time) {
 	}
 
 	s.FailedAttempts++
-	if s.Outcome, s.ErrorClass = Failed, string(connectors.Classify(err)); isBadRecord {
-		s.ErrorClass = string(connectors.ClassData)
+	if s.Outcome, s.ErrorClass = Failed, string(fault.Classify(err)); isBadRecord {
+		s.ErrorClass = string(fault.ClassData)
 	}
 }
 
@@ -150,7 +150,7 @@ func (o Output) Refused(ordinal int64, outcome Outcome, step string) {
 	o.run.mu.Lock()
 	defer o.run.mu.Unlock()
 
-	class := string(connectors.ClassData)
+	class := string(fault.ClassData)
 	for _, endpoint := range [...]*Endpoint{o.endpoint, o.run.input} {
 		if span := o.run.spans[endpoint].find(ordinal); span != nil {
 			class = cmp.Or(span.ErrorClass, class)

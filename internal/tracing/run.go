@@ -12,7 +12,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -166,7 +166,7 @@ func (r *Run) End(err error) {
 
 	class := ""
 	if err != nil && !errors.Is(err, context.Canceled) {
-		class = string(connectors.Classify(err))
+		class = string(fault.Classify(err))
 	}
 
 	r.export(Returned, class, allSpans)

@@ -10,7 +10,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
-	"github.com/mqbridge/mqb/internal/dial/mongodb"
+	"github.com/mqbridge/mqb/internal/db/mongodb"
 )
 
 // mongoStore is a collection. Each value is a document.

@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/internal/replica/verify"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -111,7 +111,7 @@ func TestClickHouseGetsValuesExactlyOrNotAtAll(t *testing.T) {
 
 	p.change(`UPDATE kinds SET d = '9999-12-31' WHERE id = 1`)
 	err := p.tryDrain()
-	if !errors.Is(err, replica.ErrValue) || connectors.Classify(err) != connectors.ClassPermanent || !strings.Contains(err.Error(), "column d of public.kinds has the value") {
+	if !errors.Is(err, db.ErrValue) || connectors.Classify(err) != connectors.ClassPermanent || !strings.Contains(err.Error(), "column d of public.kinds has the value") {
 		t.Fatalf("the sync returned %v, want an error that names the value", err)
 	}
 }
@@ -122,7 +122,7 @@ func wantRepair(p *pair, want string) {
 	defer p.follow()()
 
 	var report verify.Report
-	err := p.with(func(s *engine.Sync) (err error) {
+	err := p.with(func(s *replica.Sync) (err error) {
 		report, err = verify.Run(p.t.Context(), s, verify.Options{Repairs: true, Patience: patience})
 		return err
 	})
@@ -152,7 +152,7 @@ func TestClickHouseSurvivesACrashAfterSwappedKeys(t *testing.T) {
 
 	const columns, swapped = "id, name, left(body, 1)", "1|b|b 2|a|a"
 	crash := errors.New("crash")
-	err := p.run(t.Context(), engine.Job{Drains: true, Gate: func() error {
+	err := p.run(t.Context(), replica.Job{Drains: true, Gate: func() error {
 		if p.rows("docs", columns) == swapped {
 			return crash
 		}
@@ -183,7 +183,7 @@ func freezeAtCommit(p *pair, isDue func() bool) (thaw func() error) {
 		}
 	})
 	go func() {
-		ended <- p.run(ctx, engine.Job{Gate: func() error {
+		ended <- p.run(ctx, replica.Job{Gate: func() error {
 			if isDue() {
 				freeze()
 			}

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/replica/engine"
+	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/systems"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -54,7 +54,7 @@ func (l *syncLog) String() string {
 
 // newPair removes what the sync has created in the source when the test ends.
 func newPair(t *testing.T, sourceURL, targetURL string) *pair {
-	p := &pair{t: t, Config: systems.Config{SourceURL: sourceURL, TargetURL: targetURL, Settings: engine.Settings{Connections: 2}}}
+	p := &pair{t: t, Config: systems.Config{SourceURL: sourceURL, TargetURL: targetURL, Settings: replica.Settings{Connections: 2}}}
 	p.Log = slog.New(slog.NewTextHandler(&p.log, nil))
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -63,7 +63,7 @@ func newPair(t *testing.T, sourceURL, targetURL string) *pair {
 
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()
-		if err := p.with(func(s *engine.Sync) error { return s.End(ctx, false) }); err != nil && !errors.Is(err, engine.ErrNoSync) {
+		if err := p.with(func(s *replica.Sync) error { return s.End(ctx, false) }); err != nil && !errors.Is(err, replica.ErrNoSync) {
 			t.Log("end the sync:", err)
 		}
 	})
@@ -71,7 +71,7 @@ func newPair(t *testing.T, sourceURL, targetURL string) *pair {
 }
 
 // with calls a function with new connections, as a new process would have.
-func (p *pair) with(use func(*engine.Sync) error) error {
+func (p *pair) with(use func(*replica.Sync) error) error {
 	opened, err := systems.Open(p.Config)
 	if err != nil {
 		return err
@@ -81,16 +81,16 @@ func (p *pair) with(use func(*engine.Sync) error) error {
 	return use(opened)
 }
 
-func (p *pair) run(ctx context.Context, job engine.Job) error {
+func (p *pair) run(ctx context.Context, job replica.Job) error {
 	job.Owner.ID = rand.Text()
-	return p.with(func(s *engine.Sync) error { return s.Run(ctx, job) })
+	return p.with(func(s *replica.Sync) error { return s.Run(ctx, job) })
 }
 
 // tryDrain runs the sync until the target has caught up.
 func (p *pair) tryDrain() error {
 	ctx, cancel := context.WithTimeout(p.t.Context(), patience)
 	defer cancel()
-	return p.run(ctx, engine.Job{Drains: true})
+	return p.run(ctx, replica.Job{Drains: true})
 }
 
 func (p *pair) drain() {
@@ -106,7 +106,7 @@ func (p *pair) follow() (stop func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if err := p.run(ctx, engine.Job{}); ctx.Err() == nil {
+		if err := p.run(ctx, replica.Job{}); ctx.Err() == nil {
 			p.t.Error("sync:", err)
 		}
 	}()
@@ -119,16 +119,16 @@ func (p *pair) follow() (stop func()) {
 	return stop
 }
 
-func (p *pair) status() (status engine.Status) {
+func (p *pair) status() (status replica.Status) {
 	p.t.Helper()
-	err := p.with(func(s *engine.Sync) error {
+	err := p.with(func(s *replica.Sync) error {
 		session, err := s.Target.Connect(p.t.Context(), 0)
 		if err != nil {
 			return err
 		}
 		defer session.Close()
 
-		status, err = engine.ReadStatus(p.t.Context(), session)
+		status, err = replica.ReadStatus(p.t.Context(), session)
 		return err
 	})
 	if err != nil {

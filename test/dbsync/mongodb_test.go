@@ -16,8 +16,8 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo"
 
 	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -163,7 +163,7 @@ func TestMongoCopyResumesWhileDocumentsChange(t *testing.T) {
 	defer cancel()
 
 	var ranges atomic.Int32
-	_ = p.run(ctx, engine.Job{Drains: true, OnCommit: func(rows int64, _ replica.Position) {
+	_ = p.run(ctx, replica.Job{Drains: true, OnCommit: func(rows int64, _ db.Position) {
 		if rows > 0 && ranges.Add(1) == 3 {
 			cancel()
 		}
@@ -237,16 +237,16 @@ func TestMongoConstraintsArriveWhenTheSyncIsFinished(t *testing.T) {
 func (p *mongoPair) finishSteps() (count int) {
 	p.t.Helper()
 	ctx := p.t.Context()
-	p.check(nil, p.with(func(s *engine.Sync) error {
+	p.check(nil, p.with(func(s *replica.Sync) error {
 		placements, err := s.Placements(ctx)
 		p.check(nil, err)
 		session, err := s.Target.Connect(ctx, 0)
 		p.check(nil, err)
 		defer session.Close()
 
-		steps, err := s.Source.(replica.Finisher).FinishingSteps(ctx, session, placements)
+		steps, err := s.Source.(db.Finisher).FinishingSteps(ctx, session, placements)
 		for _, step := range steps {
-			p.check(nil, session.(replica.Executor).Execute(ctx, step))
+			p.check(nil, session.(db.Executor).Execute(ctx, step))
 		}
 
 		count = len(steps)

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -145,7 +145,7 @@ func TestMySQLTargetShowsOnlyWholeTransactions(t *testing.T) {
 
 		stop := p.follow()
 		harness.Eventually(t, patience, func() error {
-			if tables := p.status().Tables; len(tables) != 2 || tables[0].Phase != engine.PhaseFollowing || tables[1].Phase != engine.PhaseFollowing {
+			if tables := p.status().Tables; len(tables) != 2 || tables[0].Phase != replica.PhaseFollowing || tables[1].Phase != replica.PhaseFollowing {
 				return fmt.Errorf("the tables are %v", tables)
 			}
 
@@ -186,7 +186,7 @@ func TestMySQLTargetCanTakeOverAfterTheFinishingSteps(t *testing.T) {
 			CREATE TABLE b (a int, FOREIGN KEY (a) REFERENCES a (id));
 			SET sql_mode = 'NO_AUTO_VALUE_ON_ZERO'; INSERT INTO a (id, n) VALUES (0, 1), (70, 2); DELETE FROM a WHERE id = 70; INSERT INTO b VALUES (0)`)
 		p.drain()
-		if err := p.with(func(s *engine.Sync) error { return runFinishingSteps(t.Context(), s) }); err != nil {
+		if err := p.with(func(s *replica.Sync) error { return runFinishingSteps(t.Context(), s) }); err != nil {
 			t.Fatal(err)
 		}
 
@@ -204,7 +204,7 @@ func TestMySQLTargetCanTakeOverAfterTheFinishingSteps(t *testing.T) {
 }
 
 // runFinishingSteps also makes sure that no steps are left afterwards.
-func runFinishingSteps(ctx context.Context, s *engine.Sync) error {
+func runFinishingSteps(ctx context.Context, s *replica.Sync) error {
 	placements, err := s.Placements(ctx)
 	if err != nil {
 		return err
@@ -216,16 +216,16 @@ func runFinishingSteps(ctx context.Context, s *engine.Sync) error {
 	}
 	defer session.Close()
 
-	steps, err := s.Source.(replica.Finisher).FinishingSteps(ctx, session, placements)
+	steps, err := s.Source.(db.Finisher).FinishingSteps(ctx, session, placements)
 	for i := 0; err == nil && i < len(steps); i++ {
-		err = session.(replica.Executor).Execute(ctx, steps[i])
+		err = session.(db.Executor).Execute(ctx, steps[i])
 	}
 
 	if err != nil {
 		return err
 	}
 
-	if steps, err = s.Source.(replica.Finisher).FinishingSteps(ctx, session, placements); len(steps) > 0 {
+	if steps, err = s.Source.(db.Finisher).FinishingSteps(ctx, session, placements); len(steps) > 0 {
 		return fmt.Errorf("these steps are left: %q", steps)
 	}
 

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -79,7 +79,7 @@ func TestPostgresRunThatFrozeBeforeItHadASlotLeavesTheNextOneAlone(t *testing.T)
 	var commits atomic.Int32
 	frozen, thaw, done := make(chan struct{}), make(chan struct{}), make(chan error)
 	go func() {
-		done <- p.run(t.Context(), engine.Job{OnCommit: func(int64, replica.Position) {
+		done <- p.run(t.Context(), replica.Job{OnCommit: func(int64, db.Position) {
 			if commits.Add(1) == 2 {
 				close(frozen)
 				<-thaw
@@ -121,7 +121,7 @@ func TestPostgresNewTableThatIsBeingLoadedWaitsAlone(t *testing.T) {
 	var isLoaded atomic.Bool
 	followed, drained := make(chan struct{}, 1), make(chan error, 1)
 	go func() {
-		drained <- p.run(ctx, engine.Job{Drains: true, OnCommit: func(rows int64, position replica.Position) {
+		drained <- p.run(ctx, replica.Job{Drains: true, OnCommit: func(rows int64, position db.Position) {
 			if rows > 0 && position != "" && !isLoaded.Swap(true) {
 				followed <- struct{}{}
 			}
@@ -149,7 +149,7 @@ func TestPostgresTablesThatWereReplacedTogetherAppearTogether(t *testing.T) {
 	p.drain()
 
 	p.inSource("DROP TABLE a, b;" + fmt.Sprintf(tables, 2))
-	err := p.run(t.Context(), engine.Job{Drains: true, OnCommit: func(int64, replica.Position) { p.wantInTarget("SELECT a.id - b.id FROM a, b", "0") }})
+	err := p.run(t.Context(), replica.Job{Drains: true, OnCommit: func(int64, db.Position) { p.wantInTarget("SELECT a.id - b.id FROM a, b", "0") }})
 	if err != nil {
 		t.Fatal(err)
 	}

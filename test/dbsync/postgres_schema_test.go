@@ -7,8 +7,8 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -95,7 +95,7 @@ func TestPostgresOthersWaitForATableThatIsCopiedAgain(t *testing.T) {
 	p := newPostgresPair(t, "CREATE TABLE a (id int PRIMARY KEY, v int); CREATE TABLE b (LIKE a INCLUDING ALL); INSERT INTO a VALUES (1, 1); INSERT INTO b VALUES (1, 1)")
 	p.drain()
 	p.inSource("ALTER TABLE a ALTER v TYPE int USING v * 2; UPDATE b SET v = v * 2; UPDATE a SET v = v", "UPDATE a SET v = v + 1; UPDATE b SET v = v + 1")
-	err := p.run(t.Context(), engine.Job{Drains: true, OnCommit: func(int64, replica.Position) { p.wantInTarget("SELECT a.v - b.v FROM a, b", "0") }})
+	err := p.run(t.Context(), replica.Job{Drains: true, OnCommit: func(int64, db.Position) { p.wantInTarget("SELECT a.v - b.v FROM a, b", "0") }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -196,10 +196,10 @@ func TestPostgresFinishMakesTheTargetADatabaseOfItsOwn(t *testing.T) {
 	p.inSource("CREATE INDEX late ON s.orders (at)")
 
 	finish := func(duringVerify string) error {
-		return p.with(func(s *engine.Sync) error {
-			return s.Finish(t.Context(), engine.Handover{
+		return p.with(func(s *replica.Sync) error {
+			return s.Finish(t.Context(), replica.Handover{
 				Drain: func(ctx context.Context) (rows int64, err error) {
-					err = p.run(ctx, engine.Job{Drains: true, OnCommit: func(n int64, _ replica.Position) { rows += n }})
+					err = p.run(ctx, replica.Job{Drains: true, OnCommit: func(n int64, _ db.Position) { rows += n }})
 					return rows, err
 				},
 				Verify: func(context.Context) error { p.inSource(duringVerify); return nil },
@@ -207,7 +207,7 @@ func TestPostgresFinishMakesTheTargetADatabaseOfItsOwn(t *testing.T) {
 			})
 		})
 	}
-	if err := finish("INSERT INTO s.users (mail) VALUES ('c'); INSERT INTO s.orders (users) VALUES (102)"); !errors.Is(err, engine.ErrStillWritten) {
+	if err := finish("INSERT INTO s.users (mail) VALUES ('c'); INSERT INTO s.orders (users) VALUES (102)"); !errors.Is(err, replica.ErrStillWritten) {
 		t.Fatalf("a source that is still written got %v", err)
 	}
 
@@ -215,7 +215,7 @@ func TestPostgresFinishMakesTheTargetADatabaseOfItsOwn(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if err := p.tryDrain(); !errors.Is(err, engine.ErrFinished) {
+	if err := p.tryDrain(); !errors.Is(err, replica.ErrFinished) {
 		t.Errorf("a run after the finish got %v", err)
 	}
 

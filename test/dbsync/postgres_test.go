@@ -11,8 +11,8 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -61,7 +61,7 @@ func TestPostgresTablesAndColumnsAreSelectedAndRenamed(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, `CREATE SCHEMA sales; CREATE TABLE sales.users (id int PRIMARY KEY, password text NOT NULL, name text); INSERT INTO sales.users VALUES (1, 'secret', 'Ada');
 		CREATE INDEX ON sales.users (password); CREATE TABLE sales.tmp_1 (id int PRIMARY KEY); CREATE TABLE other (id int PRIMARY KEY)`)
-	p.Selection = replica.Selection{Tables: []string{"sales.*"}, ExcludedTables: []string{"tmp_*"}, ExcludedColumns: []string{"users.password"}}
+	p.Selection = db.Selection{Tables: []string{"sales.*"}, ExcludedTables: []string{"tmp_*"}, ExcludedColumns: []string{"users.password"}}
 	p.Schemas = map[string]string{"sales": "archive"}
 	p.drain()
 	p.inSource("INSERT INTO sales.users VALUES (2, 'secret', 'Bo'); UPDATE sales.users SET password = 'x'; INSERT INTO other VALUES (1)")
@@ -111,7 +111,7 @@ func withUser(url, user, password string) string {
 
 func (p *pair) recopy(tables ...string) {
 	p.t.Helper()
-	if err := p.with(func(s *engine.Sync) error { return s.Recopy(p.t.Context(), tables) }); err != nil {
+	if err := p.with(func(s *replica.Sync) error { return s.Recopy(p.t.Context(), tables) }); err != nil {
 		p.t.Fatal(err)
 	}
 }
@@ -123,7 +123,7 @@ func (p *pair) interruptCopy(ranges int64) int64 {
 	defer cancel()
 
 	var seen, copied atomic.Int64
-	err := p.run(ctx, engine.Job{Drains: true, OnCommit: func(rows int64, position replica.Position) {
+	err := p.run(ctx, replica.Job{Drains: true, OnCommit: func(rows int64, position db.Position) {
 		if position == "" && rows > 0 && copied.Add(rows) > 0 && seen.Add(1) == ranges {
 			cancel()
 		}
@@ -167,7 +167,7 @@ func TestPostgresNewTableJoinsWhileTheOthersGoOn(t *testing.T) {
 	done := make(chan error)
 	p.inSource("CREATE TABLE new (n int); INSERT INTO new VALUES (1)")
 	go func() {
-		done <- p.run(ctx, engine.Job{OnCommit: func(rows int64, position replica.Position) {
+		done <- p.run(ctx, replica.Job{OnCommit: func(rows int64, position db.Position) {
 			if position == "" {
 				close(copying)
 				<-release
@@ -200,7 +200,7 @@ func TestPostgresNewTableWithAProblemStopsOnlyItself(t *testing.T) {
 		t.Error(err)
 	}
 
-	if tables := p.status().Tables; tables[len(tables)-1].Phase != engine.PhaseRefused {
+	if tables := p.status().Tables; tables[len(tables)-1].Phase != replica.PhaseRefused {
 		t.Errorf("the status is %+v", tables)
 	}
 
@@ -213,7 +213,7 @@ func TestPostgresFrozenCopyHoldsNoLocksAfterATakeover(t *testing.T) {
 	p := newPostgresPair(t, "CREATE TABLE t AS SELECT 1 AS n")
 	frozen, thaw, done := make(chan struct{}), make(chan struct{}), make(chan error)
 	go func() {
-		done <- p.run(t.Context(), engine.Job{OnCommit: func(rows int64, _ replica.Position) {
+		done <- p.run(t.Context(), replica.Job{OnCommit: func(rows int64, _ db.Position) {
 			if rows > 0 {
 				close(frozen)
 				<-thaw
@@ -285,16 +285,16 @@ func TestPostgresAnOldRunIsFenced(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, "CREATE TABLE log (n int)")
 	p.drain()
-	runAs := func(job engine.Job) error {
+	runAs := func(job replica.Job) error {
 		job.Drains = true
-		return p.with(func(s *engine.Sync) error { return s.Run(t.Context(), job) })
+		return p.with(func(s *replica.Sync) error { return s.Run(t.Context(), job) })
 	}
 
 	// The first run freezes with a written row, just before its commit.
 	p.inSource("INSERT INTO log VALUES (1)")
 	frozen, thaw, done := make(chan struct{}), make(chan struct{}), make(chan error)
 	go func() {
-		done <- runAs(engine.Job{Owner: engine.Owner{ID: "route", Epoch: 1}, Gate: func() error {
+		done <- runAs(replica.Job{Owner: replica.Owner{ID: "route", Epoch: 1}, Gate: func() error {
 			if harness.PostgresValue[bool](t, p.TargetURL, "SELECT EXISTS (SELECT FROM pg_locks WHERE relation = 'log'::regclass AND mode = 'RowExclusiveLock' AND database = (SELECT oid FROM pg_database WHERE datname = current_database()))") {
 				close(frozen)
 				<-thaw
@@ -305,7 +305,7 @@ func TestPostgresAnOldRunIsFenced(t *testing.T) {
 	}()
 
 	<-frozen
-	if err := runAs(engine.Job{Owner: engine.Owner{ID: "route", Epoch: 2}}); err != nil {
+	if err := runAs(replica.Job{Owner: replica.Owner{ID: "route", Epoch: 2}}); err != nil {
 		t.Fatal(err)
 	}
 
@@ -314,11 +314,11 @@ func TestPostgresAnOldRunIsFenced(t *testing.T) {
 	}
 
 	p.wantInTarget("SELECT count(*) FROM log", "1")
-	if err := runAs(engine.Job{Owner: engine.Owner{ID: "route", Epoch: 1}}); !errors.Is(err, checkpoint.ErrFenced) {
+	if err := runAs(replica.Job{Owner: replica.Owner{ID: "route", Epoch: 1}}); !errors.Is(err, checkpoint.ErrFenced) {
 		t.Errorf("a lower epoch got %v", err)
 	}
 
-	if err := runAs(engine.Job{Owner: engine.Owner{ID: "command"}, Yields: true}); !errors.Is(err, engine.ErrTakenOver) {
+	if err := runAs(replica.Job{Owner: replica.Owner{ID: "command"}, Yields: true}); !errors.Is(err, replica.ErrTakenOver) {
 		t.Errorf("a displaced command got %v", err)
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/dbsync"
 	"github.com/mqbridge/mqb/connectors/memory"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -87,7 +87,7 @@ func TestEachNodeTellsTheProgressOfAPostgresSync(t *testing.T) {
 	resume := sync.OnceFunc(func() { close(thaw) })
 	defer resume()
 	go func() {
-		done <- p.run(t.Context(), engine.Job{Drains: true, OnCommit: func(rows int64, _ replica.Position) {
+		done <- p.run(t.Context(), replica.Job{Drains: true, OnCommit: func(rows int64, _ db.Position) {
 			if rows > 0 {
 				<-thaw
 			}

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/internal/replica/verify"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -17,16 +17,16 @@ import (
 var errCrash = errors.New("the process has ended")
 
 // crashingTarget ends a run between the rename of a staging table and the commit.
-type crashingTarget struct{ replica.Target }
+type crashingTarget struct{ db.Target }
 
-func (t crashingTarget) Connect(ctx context.Context, term uint64) (replica.Session, error) {
+func (t crashingTarget) Connect(ctx context.Context, term uint64) (db.Session, error) {
 	session, err := t.Target.Connect(ctx, term)
 	return crashingSession{session}, err
 }
 
-type crashingSession struct{ replica.Session }
+type crashingSession struct{ db.Session }
 
-func (s crashingSession) Reveal(ctx context.Context, table replica.Staged) error {
+func (s crashingSession) Reveal(ctx context.Context, table db.Staged) error {
 	return errors.Join(s.Session.Reveal(ctx, table), errCrash)
 }
 
@@ -34,16 +34,16 @@ func TestOthersWaitForATableThatAppearedJustBeforeACrash(t *testing.T) {
 	intoSQLTargets(t, []string{"MariaDB"}, func(t *testing.T, p *sqlTargetPair) {
 		p.change("CREATE TABLE a (id int PRIMARY KEY, v int); INSERT INTO a VALUES (1, 1)")
 		p.inSource("CREATE TABLE b (LIKE a INCLUDING ALL); INSERT INTO b VALUES (1, 1)")
-		err := p.with(func(s *engine.Sync) error {
+		err := p.with(func(s *replica.Sync) error {
 			s.Target = crashingTarget{s.Target}
-			return s.Run(t.Context(), engine.Job{Drains: true})
+			return s.Run(t.Context(), replica.Job{Drains: true})
 		})
 		if !errors.Is(err, errCrash) {
 			t.Fatal(err)
 		}
 
 		p.inSource("UPDATE a SET v = 2; UPDATE b SET v = 2")
-		err = p.run(t.Context(), engine.Job{Drains: true, OnCommit: func(_ int64, position replica.Position) {
+		err = p.run(t.Context(), replica.Job{Drains: true, OnCommit: func(_ int64, position db.Position) {
 			if position != "" { // the owner's connection is not for the goroutines of a copy
 				p.wantLines("SELECT a.v - b.v FROM a, b", "0")
 			}
@@ -117,8 +117,8 @@ func TestResetOfARouteCopiesAllTablesWithANewSlot(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
 	drainAs := func(epoch uint64, series string) {
-		job := engine.Job{Owner: engine.Owner{ID: "route", Epoch: epoch, Series: series}, Drains: true}
-		if err := p.with(func(s *engine.Sync) error { return s.Run(t.Context(), job) }); err != nil {
+		job := replica.Job{Owner: replica.Owner{ID: "route", Epoch: epoch, Series: series}, Drains: true}
+		if err := p.with(func(s *replica.Sync) error { return s.Run(t.Context(), job) }); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -7,13 +7,13 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 )
 
-type absentTarget struct{ replica.Target }
+type absentTarget struct{ db.Target }
 
-func (absentTarget) Connect(context.Context, uint64) (replica.Session, error) {
+func (absentTarget) Connect(context.Context, uint64) (db.Session, error) {
 	return nil, errors.New("connection refused")
 }
 
@@ -23,12 +23,12 @@ func TestPostgresSlotIsMeasuredWithoutTheTarget(t *testing.T) {
 	p := newPostgresPair(t, `CREATE TABLE t (id int PRIMARY KEY)`)
 	measure := func(hasTarget bool) (bytes int64) {
 		t.Helper()
-		err := p.with(func(s *engine.Sync) (err error) {
+		err := p.with(func(s *replica.Sync) (err error) {
 			if !hasTarget {
 				s.Target = absentTarget{s.Target}
 			}
 
-			bytes, err = (&engine.SlotMeter{Sync: s}).RetainedLog(t.Context())
+			bytes, err = (&replica.SlotMeter{Sync: s}).RetainedLog(t.Context())
 			return err
 		})
 		if err != nil {

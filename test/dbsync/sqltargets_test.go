@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/dial/sqlrows"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/sqlrows"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -181,7 +181,7 @@ func TestSQLTargetsStopAtAValueThatTheyCannotHold(t *testing.T) {
 		harness.PostgresExec(t, p.SourceURL, "INSERT INTO readings VALUES (1, 1), (2, 'NaN')")
 
 		err := p.tryDrain()
-		if !errors.Is(err, replica.ErrValue) || !strings.Contains(err.Error(), `column level of public.readings has the value "NaN"`) {
+		if !errors.Is(err, db.ErrValue) || !strings.Contains(err.Error(), `column level of public.readings has the value "NaN"`) {
 			t.Errorf("the sync returned %v", err)
 		}
 

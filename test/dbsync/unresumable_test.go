@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/replica/engine"
+	"github.com/mqbridge/mqb/internal/replica"
 )
 
 func TestPostgresCopyIsUnresumableOnlyWithATableWithoutAKey(t *testing.T) {
@@ -17,7 +17,7 @@ func TestPostgresCopyIsUnresumableOnlyWithATableWithoutAKey(t *testing.T) {
 	} {
 		var got []bool
 		p := newPostgresPair(t, table+"; INSERT INTO t VALUES (1)")
-		err := p.run(t.Context(), engine.Job{Drains: true, SetUnresumable: func(is bool) { got = append(got, is) }})
+		err := p.run(t.Context(), replica.Job{Drains: true, SetUnresumable: func(is bool) { got = append(got, is) }})
 		if err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: got %v, want %v: %v", table, got, want, err)
 		}

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/internal/replica/verify"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -54,7 +54,7 @@ type verifiedPair struct {
 	*pair
 	source, target verifiedDatabase
 	// beforeApply is called with the writes of a repair. It may be nil.
-	beforeApply func([]*replica.Set)
+	beforeApply func([]*db.Set)
 }
 
 // newVerifiedPair takes systems such as "PostgreSQL to SQLite".
@@ -70,7 +70,7 @@ func newVerifiedPair(t *testing.T, systems string) *verifiedPair {
 func (p *verifiedPair) copyOnce() {
 	p.t.Helper()
 	p.drain()
-	if err := p.with(func(s *engine.Sync) error { return s.End(p.t.Context(), false) }); err != nil {
+	if err := p.with(func(s *replica.Sync) error { return s.End(p.t.Context(), false) }); err != nil {
 		p.t.Fatal(err)
 	}
 }
@@ -80,7 +80,7 @@ func (p *verifiedPair) verify(options verify.Options) (report verify.Report) {
 	ctx, cancel := context.WithTimeout(p.t.Context(), 2*patience)
 	defer cancel()
 
-	err := p.with(func(s *engine.Sync) (err error) {
+	err := p.with(func(s *replica.Sync) (err error) {
 		if p.beforeApply != nil {
 			s.Target = observedTarget{s.Target, p.beforeApply}
 		}
@@ -124,31 +124,31 @@ func (p *verifiedPair) wantClean() verify.Report {
 }
 
 type observedTarget struct {
-	replica.Target
-	beforeApply func([]*replica.Set)
+	db.Target
+	beforeApply func([]*db.Set)
 }
 
-func (t observedTarget) Connect(ctx context.Context, term uint64) (replica.Session, error) {
+func (t observedTarget) Connect(ctx context.Context, term uint64) (db.Session, error) {
 	session, err := t.Target.Connect(ctx, term)
 	return observedSession{session, t.beforeApply}, err
 }
 
 type observedSession struct {
-	replica.Session
-	beforeApply func([]*replica.Set)
+	db.Session
+	beforeApply func([]*db.Set)
 }
 
-func (s observedSession) Apply(ctx context.Context, sets []*replica.Set) error {
+func (s observedSession) Apply(ctx context.Context, sets []*db.Set) error {
 	s.beforeApply(sets)
 	return s.Session.Apply(ctx, sets)
 }
 
 type observedSource struct {
-	replica.Source
+	db.Source
 	beforeLookup func()
 }
 
-func (s observedSource) Lookup(ctx context.Context, table *replica.Table, keys []replica.Row, each func(replica.Row) error) error {
+func (s observedSource) Lookup(ctx context.Context, table *db.Table, keys []db.Row, each func(db.Row) error) error {
 	s.beforeLookup()
 	return s.Source.Lookup(ctx, table, keys, each)
 }

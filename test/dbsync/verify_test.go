@@ -16,8 +16,8 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/internal/replica/verify"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -55,7 +55,7 @@ func TestVerifyFindsAndRepairsExactlyThreeRows(t *testing.T) {
 			t.Logf("found them among %d rows in %s", rows, time.Since(began))
 
 			var written []string
-			p.beforeApply = func(sets []*replica.Set) {
+			p.beforeApply = func(sets []*db.Set) {
 				for _, row := range slices.Concat(sets[0].Deletes, sets[0].Inserts, sets[0].Updates) {
 					written = append(written, string(row[0]))
 				}
@@ -159,7 +159,7 @@ func TestVerifyCountsARowThatNeverStandsStillAsBusy(t *testing.T) {
 	p.target.exec(table + "(1, 0)")
 
 	var report verify.Report
-	err := p.with(func(s *engine.Sync) (err error) {
+	err := p.with(func(s *replica.Sync) (err error) {
 		s.Source = observedSource{s.Source, func() { p.source.exec("UPDATE branches SET balance = balance + 1") }}
 		report, err = verify.Run(t.Context(), s, withRepair)
 		return err
@@ -190,7 +190,7 @@ func TestVerifyRepairsAgainWhatItHasOverwritten(t *testing.T) {
 		p.source.exec("UPDATE items SET name = 'new'")
 		harness.Eventually(t, patience, isNew)
 	})
-	p.beforeApply = func([]*replica.Set) { overtake() }
+	p.beforeApply = func([]*db.Set) { overtake() }
 	p.wantFindings(withRepair, true, "items: 1 changed id=1 name")
 	if err := isNew(); err != nil {
 		t.Error(err)
@@ -219,7 +219,7 @@ func TestVerifySkipsATableThatIsBeingCopied(t *testing.T) {
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	_ = p.run(ctx, engine.Job{Gate: func() error {
+	_ = p.run(ctx, replica.Job{Gate: func() error {
 		if len(p.status().Tables) > 0 {
 			cancel()
 		}

@@ -9,23 +9,23 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/connectors"
-	dial "github.com/mqbridge/mqb/internal/dial/clickhouse"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/clickhouse"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/message"
 )
 
-// Alter implements replica.Session.
-func (s *session) Alter(ctx context.Context, placement replica.Placement, change replica.Alteration) error {
+// Alter implements db.Session.
+func (s *session) Alter(ctx context.Context, placement db.Placement, change db.Alteration) error {
 	return wrapError("alter table "+placement.Name.String(), s.alter(ctx, placement, change))
 }
 
-func (s *session) alter(ctx context.Context, placement replica.Placement, change replica.Alteration) error {
+func (s *session) alter(ctx context.Context, placement db.Placement, change db.Alteration) error {
 	switch change.Kind {
-	case replica.DropIndex:
+	case db.DropIndex:
 		return nil
-	case replica.RenameTable:
-		return s.renameTable(ctx, replica.Name{Schema: placement.Name.Schema, Table: change.Name}, placement.Name)
+	case db.RenameTable:
+		return s.renameTable(ctx, db.Name{Schema: placement.Name.Schema, Table: change.Name}, placement.Name)
 	}
 
 	existing, err := s.readTable(ctx, placement.Name)
@@ -37,10 +37,10 @@ func (s *session) alter(ctx context.Context, placement replica.Placement, change
 
 	at := findColumn(existing.columns, alteredColumn(placement, change))
 	var present *dial.Column
-	if at >= 0 && change.Kind != replica.AddColumn {
+	if at >= 0 && change.Kind != db.AddColumn {
 		present = &existing.columns[at]
 		switch isKey := slices.Contains(existing.key(), at); { // the server can't alter the sorting key
-		case isKey && change.Kind == replica.AllowNull:
+		case isKey && change.Kind == db.AllowNull:
 			return nil
 		case isKey || losesZeros(placement, change, *present):
 			return s.replaceColumn(ctx, placement, change, existing, at)
@@ -56,22 +56,22 @@ func (s *session) alter(ctx context.Context, placement replica.Placement, change
 }
 
 // alteredColumn returns the present name of the column that a change is about.
-func alteredColumn(placement replica.Placement, change replica.Alteration) string {
-	if change.Kind == replica.RenameColumn || change.Kind == replica.AllowNull {
+func alteredColumn(placement db.Placement, change db.Alteration) string {
+	if change.Kind == db.RenameColumn || change.Kind == db.AllowNull {
 		return change.Name
 	}
 
 	return placement.From.Columns[change.Column].Name
 }
 
-// Explain implements replica.Session.
-func (s *session) Explain(placement replica.Placement, change replica.Alteration) string {
+// Explain implements db.Session.
+func (s *session) Explain(placement db.Placement, change db.Alteration) string {
 	switch change.Kind {
-	case replica.DropIndex:
+	case db.DropIndex:
 		return ""
-	case replica.RenameTable:
-		return "RENAME TABLE " + s.quoteTable(replica.Name{Schema: placement.Name.Schema, Table: change.Name}) + " TO " + s.quoteTable(placement.Name)
-	case replica.RenameColumn, replica.ChangeType:
+	case db.RenameTable:
+		return "RENAME TABLE " + s.quoteTable(db.Name{Schema: placement.Name.Schema, Table: change.Name}) + " TO " + s.quoteTable(placement.Name)
+	case db.RenameColumn, db.ChangeType:
 		if slices.Contains(placement.From.Key, change.Column) { // the server can't alter it
 			return strings.TrimSuffix(s.moveAside(placement.Name), ";")
 		}
@@ -86,15 +86,15 @@ func (s *session) Explain(placement replica.Placement, change replica.Alteration
 }
 
 // alterStatement returns the statement for a change of a column. present is nil if that is missing or unknown.
-func (s *session) alterStatement(placement replica.Placement, change replica.Alteration, present *dial.Column) (string, error) {
+func (s *session) alterStatement(placement db.Placement, change db.Alteration, present *dial.Column) (string, error) {
 	from, prefix := placement.From, "ALTER TABLE "+s.quoteTable(placement.Name)
 	switch change.Kind {
-	case replica.AddColumn:
+	case db.AddColumn:
 		definition, err := s.defineAddedColumn(from, change.Column)
 		return prefix + " ADD COLUMN IF NOT EXISTS " + definition, err
-	case replica.RenameColumn:
+	case db.RenameColumn:
 		return prefix + " RENAME COLUMN IF EXISTS " + quoteName(change.Name) + " TO " + quoteName(from.Columns[change.Column].Name), nil
-	case replica.ChangeType:
+	case db.ChangeType:
 		source := &from.Columns[change.Column].Column
 		isNullable := source.Nullable
 		if present != nil {
@@ -116,7 +116,7 @@ func (s *session) alterStatement(placement replica.Placement, change replica.Alt
 
 // defineAddedColumn gives a column its Fill as the default. The server uses that for the parts that lack the
 // column, so it rewrites nothing.
-func (s *session) defineAddedColumn(from *replica.Table, index int) (string, error) {
+func (s *session) defineAddedColumn(from *db.Table, index int) (string, error) {
 	source := &from.Columns[index]
 	column := newColumn(&source.Column, true)
 	if !source.HasFill || source.Fill == nil {
@@ -147,10 +147,10 @@ func (s *session) defineAddedColumn(from *replica.Table, index int) (string, err
 }
 
 // replaceColumn renames or retypes a column by moving the rows to a new table.
-func (s *session) replaceColumn(ctx context.Context, placement replica.Placement, change replica.Alteration, existing *table, at int) error {
+func (s *session) replaceColumn(ctx context.Context, placement db.Placement, change db.Alteration, existing *table, at int) error {
 	old, source := existing.columns[at], &placement.From.Columns[change.Column].Column
 	wanted := dial.Column{Name: source.Name, Type: old.Type}
-	if change.Kind == replica.ChangeType {
+	if change.Kind == db.ChangeType {
 		wanted.Type = newColumn(source, describeColumn(old).Nullable).Type
 	}
 
@@ -160,7 +160,7 @@ func (s *session) replaceColumn(ctx context.Context, placement replica.Placement
 
 	definition, ok := existing.withColumn(old, wanted)
 	if !ok {
-		return connectors.Permanent(fmt.Errorf("ClickHouse can't change the column %s", old.Name), s.moveAside(placement.Name))
+		return fault.Permanent(fmt.Errorf("ClickHouse can't change the column %s", old.Name), s.moveAside(placement.Name))
 	}
 
 	var values, names []string
@@ -177,8 +177,8 @@ func (s *session) replaceColumn(ctx context.Context, placement replica.Placement
 }
 
 // losesZeros reports whether the server's own conversion would make "1.5" of 1.50.
-func losesZeros(placement replica.Placement, change replica.Alteration, old dial.Column) bool {
-	return change.Kind == replica.ChangeType && describeColumn(old).Type == message.TypeDecimal && typeOf(&placement.From.Columns[change.Column].Column) == "String"
+func losesZeros(placement db.Placement, change db.Alteration, old dial.Column) bool {
+	return change.Kind == db.ChangeType && describeColumn(old).Type == message.TypeDecimal && typeOf(&placement.From.Columns[change.Column].Column) == "String"
 }
 
 // withColumn returns the table's definition after its name, with another name or type for a column.
@@ -210,17 +210,17 @@ func (t *table) withColumn(old, wanted dial.Column) (definition string, ok bool)
 }
 
 // rebuild copies a table's rows with their versions to a table with another definition, and swaps the two.
-func (s *session) rebuild(ctx context.Context, name replica.Name, definition string, values, columns []string) error {
+func (s *session) rebuild(ctx context.Context, name db.Name, definition string, values, columns []string) error {
 	hash := fnv.New64a()
 	hash.Write([]byte(name.Table))
-	prefix := fmt.Sprintf("%srebuild_%016x_", replica.OwnPrefix, hash.Sum64())
-	spare := replica.Name{Schema: name.Schema, Table: fmt.Sprint(prefix, s.term)}
+	prefix := fmt.Sprintf("%srebuild_%016x_", db.OwnPrefix, hash.Sum64())
+	spare := db.Name{Schema: name.Schema, Table: fmt.Sprint(prefix, s.term)}
 
 	// Without its table, the late EXCHANGE of an earlier term fails.
-	var leftovers []replica.Name
+	var leftovers []db.Name
 	tables := fmt.Sprintf("FROM system.tables WHERE database = %s AND startsWith(name, %s)", quoteText(s.databaseOf(name)), quoteText(prefix))
-	err := s.selectRows(ctx, []string{"name"}, tables, func(row replica.Row) error {
-		leftovers = append(leftovers, replica.Name{Schema: name.Schema, Table: string(unquote(row[0]))})
+	err := s.selectRows(ctx, []string{"name"}, tables, func(row db.Row) error {
+		leftovers = append(leftovers, db.Name{Schema: name.Schema, Table: string(unquote(row[0]))})
 		return nil
 	})
 	if err != nil {

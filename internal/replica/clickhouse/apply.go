@@ -7,15 +7,15 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/message"
 )
 
 // statementBytes is the size of rows at which a statement is sent.
 const statementBytes = 4 << 20
 
-// Apply implements replica.Session.
-func (s *session) Apply(ctx context.Context, sets []*replica.Set) error {
+// Apply implements db.Session.
+func (s *session) Apply(ctx context.Context, sets []*db.Set) error {
 	for _, set := range sets {
 		if err := s.applySet(ctx, set); err != nil {
 			return wrapError("write to table "+set.Name.String(), err)
@@ -26,8 +26,8 @@ func (s *session) Apply(ctx context.Context, sets []*replica.Set) error {
 }
 
 // readLayout is called for each write, since the server would squeeze values into a column that somebody has narrowed.
-func (t *target) readLayout(ctx context.Context, from *replica.Table, name replica.Name) (*layout, error) {
-	if err := refuse(t.checkTable(replica.Placement{From: from, Name: name}, nil)); err != nil {
+func (t *target) readLayout(ctx context.Context, from *db.Table, name db.Name) (*layout, error) {
+	if err := refuse(t.checkTable(db.Placement{From: from, Name: name}, nil)); err != nil {
 		return nil, err
 	}
 
@@ -39,7 +39,7 @@ func (t *target) readLayout(ctx context.Context, from *replica.Table, name repli
 	return newLayout(from, name, columns)
 }
 
-func (s *session) applySet(ctx context.Context, set *replica.Set) error {
+func (s *session) applySet(ctx context.Context, set *db.Set) error {
 	l, err := s.readLayout(ctx, set.From, set.Name)
 	if err != nil {
 		return err
@@ -75,7 +75,7 @@ func (s *session) deleteRows(ctx context.Context, l *layout, condition string, v
 }
 
 // applyRows writes deletes, patches, updates and inserts. Their keys differ, so they share a version.
-func (s *session) applyRows(ctx context.Context, l *layout, set *replica.Set) (missing int, err error) {
+func (s *session) applyRows(ctx context.Context, l *layout, set *db.Set) (missing int, err error) {
 	version, err := s.nextVersion(ctx, l.name)
 	if err != nil {
 		return 0, err
@@ -125,10 +125,10 @@ func (s *session) applyRows(ctx context.Context, l *layout, set *replica.Set) (m
 }
 
 // mergeRows writes rows over the stored ones with their keys. It reports which of them exist.
-func (s *session) mergeRows(ctx context.Context, l *layout, rows []replica.Row, version uint64) (isFound []bool, err error) {
+func (s *session) mergeRows(ctx context.Context, l *layout, rows []db.Row, version uint64) (isFound []bool, err error) {
 	isFound = make([]bool, len(rows))
 	out := s.newInsert(l.name, l.columns)
-	err = s.lookUp(ctx, l, quoteColumns(l.columns), rows, func(i int, stored replica.Row) (err error) {
+	err = s.lookUp(ctx, l, quoteColumns(l.columns), rows, func(i int, stored db.Row) (err error) {
 		isFound[i] = true
 		if out.rows, err = s.encoder.appendRow(out.rows, l, rows[i], stored, version); err != nil {
 			return err
@@ -144,12 +144,12 @@ func (s *session) mergeRows(ctx context.Context, l *layout, rows []replica.Row, 
 }
 
 // applyMove deletes the old key and writes the new one in one insert, so no crash loses the unchanged values.
-func (s *session) applyMove(ctx context.Context, l *layout, move replica.Move) error {
-	isPartial := slices.ContainsFunc(move.New, replica.IsUnchanged)
-	var stored replica.Row
+func (s *session) applyMove(ctx context.Context, l *layout, move db.Move) error {
+	isPartial := slices.ContainsFunc(move.New, db.IsUnchanged)
+	var stored db.Row
 	if isPartial || l.hasOtherColumns() {
-		err := s.lookUp(ctx, l, quoteColumns(l.columns), []replica.Row{move.Old}, func(_ int, row replica.Row) error {
-			stored = make(replica.Row, len(row))
+		err := s.lookUp(ctx, l, quoteColumns(l.columns), []db.Row{move.Old}, func(_ int, row db.Row) error {
+			stored = make(db.Row, len(row))
 			for i, value := range row {
 				stored[i] = bytes.Clone(value)
 			}
@@ -161,7 +161,7 @@ func (s *session) applyMove(ctx context.Context, l *layout, move replica.Move) e
 		}
 
 		if stored == nil { // an earlier term may have moved the row, with the other columns
-			_, err := s.applyRows(ctx, l, &replica.Set{Updates: []replica.Row{move.New}})
+			_, err := s.applyRows(ctx, l, &db.Set{Updates: []db.Row{move.New}})
 			return err
 		}
 	}
@@ -187,12 +187,12 @@ func (s *session) applyMove(ctx context.Context, l *layout, move replica.Move) e
 // insert collects encoded rows, and sends them with a fence.
 type insert struct {
 	session *session
-	table   replica.Name
+	table   db.Name
 	columns []message.Column
 	rows    []byte
 }
 
-func (s *session) newInsert(table replica.Name, columns []message.Column) *insert {
+func (s *session) newInsert(table db.Name, columns []message.Column) *insert {
 	return &insert{session: s, table: table, columns: columns}
 }
 

@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/connectors"
-	dial "github.com/mqbridge/mqb/internal/dial/clickhouse"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/clickhouse"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
-// Check implements replica.Target.
-func (t *target) Check(ctx context.Context, tables []replica.Placement) ([]replica.Problem, error) {
+// Check implements db.Target.
+func (t *target) Check(ctx context.Context, tables []db.Placement) ([]db.Problem, error) {
 	problems, err := t.checkDatabases(ctx, tables)
 	if err != nil {
 		return nil, wrapError("check the databases", err)
@@ -43,7 +43,7 @@ func (t *target) Check(ctx context.Context, tables []replica.Placement) ([]repli
 	return problems, nil
 }
 
-func (t *target) checkDatabases(ctx context.Context, tables []replica.Placement) (problems []replica.Problem, err error) {
+func (t *target) checkDatabases(ctx context.Context, tables []db.Placement) (problems []db.Problem, err error) {
 	databases := []string{t.database}
 	for _, placement := range tables {
 		if database := t.databaseOf(placement.Name); !slices.Contains(databases, database) {
@@ -60,7 +60,7 @@ func (t *target) checkDatabases(ctx context.Context, tables []replica.Placement)
 
 		rights = append(rights, "SELECT, INSERT, ALTER TABLE, CREATE TABLE, DROP TABLE ON "+quoteName(database)+".*")
 		if !exists && database == t.database {
-			problems = append(problems, replica.Problem{What: "the database " + database + " doesn't exist", Fix: "CREATE DATABASE " + quoteName(database) + ";"})
+			problems = append(problems, db.Problem{What: "the database " + database + " doesn't exist", Fix: "CREATE DATABASE " + quoteName(database) + ";"})
 		} else if !exists {
 			rights = append(rights, "CREATE DATABASE ON "+quoteName(database)+".*")
 		}
@@ -70,7 +70,7 @@ func (t *target) checkDatabases(ctx context.Context, tables []replica.Placement)
 	return append(problems, missing...), err
 }
 
-func (t *target) checkRights(ctx context.Context, rights []string) (problems []replica.Problem, err error) {
+func (t *target) checkRights(ctx context.Context, rights []string) (problems []db.Problem, err error) {
 	user := t.client.User
 	if user == "" {
 		user = "default"
@@ -84,7 +84,7 @@ func (t *target) checkRights(ctx context.Context, rights []string) (problems []r
 		case err != nil:
 			return nil, err
 		case granted == 0:
-			problems = append(problems, replica.Problem{What: "the user " + user + " lacks " + right, Fix: "GRANT " + right + " TO " + quoteName(user) + ";"})
+			problems = append(problems, db.Problem{What: "the user " + user + " lacks " + right, Fix: "GRANT " + right + " TO " + quoteName(user) + ";"})
 		}
 	}
 
@@ -92,11 +92,11 @@ func (t *target) checkRights(ctx context.Context, rights []string) (problems []r
 }
 
 // checkTable returns what keeps a table from getting each row once. existing may be nil.
-func (t *target) checkTable(placement replica.Placement, existing *table) (problems []replica.Problem) {
+func (t *target) checkTable(placement db.Placement, existing *table) (problems []db.Problem) {
 	from := placement.From
 	for _, own := range []string{versionColumn, deletedColumn} {
 		if from.Find(own) >= 0 {
-			problems = append(problems, replica.Problem{
+			problems = append(problems, db.Problem{
 				What: fmt.Sprintf("table %s has a column %s, which mqb needs for itself", from.Name, own),
 				Fix:  "-- Rename the column in the source, or exclude it.",
 			})
@@ -104,7 +104,7 @@ func (t *target) checkTable(placement replica.Placement, existing *table) (probl
 	}
 
 	if len(from.Key) == 0 {
-		return append(problems, replica.Problem{
+		return append(problems, db.Problem{
 			What: fmt.Sprintf("table %s has no key, so ClickHouse can't tell a repeated insert from a new row", from.Name),
 			Fix:  fmt.Sprintf("-- Give %s a primary key in the source, or exclude the table.", from.Name),
 		})
@@ -122,15 +122,15 @@ func (t *target) checkTable(placement replica.Placement, existing *table) (probl
 	}
 
 	if what != "" {
-		problems = append(problems, replica.Problem{What: what, Fix: t.moveAside(placement.Name)})
+		problems = append(problems, db.Problem{What: what, Fix: t.moveAside(placement.Name)})
 	}
 
 	return problems
 }
 
 // moveAside returns a statement after which the sync creates a table itself.
-func (t *target) moveAside(name replica.Name) string {
-	return "RENAME TABLE " + t.quoteTable(name) + " TO " + t.quoteTable(replica.Name{Schema: name.Schema, Table: name.Table + "_old"}) + ";"
+func (t *target) moveAside(name db.Name) string {
+	return "RENAME TABLE " + t.quoteTable(name) + " TO " + t.quoteTable(db.Name{Schema: name.Schema, Table: name.Table + "_old"}) + ";"
 }
 
 // isReplacing also accepts the replicated engines, which have more arguments before ours.
@@ -139,7 +139,7 @@ func (t *table) isReplacing() bool {
 	return strings.HasSuffix(name, "ReplacingMergeTree") && strings.Contains(t.engine, versionColumn+", "+deletedColumn+")")
 }
 
-func (t *table) hasKeyOf(from *replica.Table) bool {
+func (t *table) hasKeyOf(from *db.Table) bool {
 	key := t.key()
 	return len(key) == len(from.Key) && !slices.ContainsFunc(from.Key, func(column int) bool {
 		return !slices.Contains(key, findColumn(t.columns, from.Columns[column].Name))
@@ -147,23 +147,23 @@ func (t *table) hasKeyOf(from *replica.Table) bool {
 }
 
 // checkVersions finds rows that a term couldn't replace. They remain from a sync whose state is gone.
-func (t *target) checkVersions(ctx context.Context, name replica.Name, term uint64) ([]replica.Problem, error) {
+func (t *target) checkVersions(ctx context.Context, name db.Name, term uint64) ([]db.Problem, error) {
 	version, err := t.highestVersion(ctx, name)
 	if err != nil || version>>counterBits <= term {
 		return nil, err
 	}
 
-	return []replica.Problem{{
+	return []db.Problem{{
 		What: fmt.Sprintf("table %s has rows of another sync, whose versions would hide the new ones", name),
 		Fix:  t.moveAside(name),
 	}}, nil
 }
 
 // refuse returns the first of some problems as an error, or nil.
-func refuse(problems []replica.Problem) error {
+func refuse(problems []db.Problem) error {
 	if len(problems) == 0 {
 		return nil
 	}
 
-	return connectors.Permanent(errors.New(problems[0].What), strings.TrimPrefix(problems[0].Fix, "-- "))
+	return fault.Permanent(errors.New(problems[0].What), strings.TrimPrefix(problems[0].Fix, "-- "))
 }

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/targettest"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/dbtest"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -19,7 +19,7 @@ func newTarget(t *testing.T) *target {
 	server, database := harness.ClickHouse(t), fmt.Sprint("sync", databases.Add(1))
 	server.Query(t, "CREATE DATABASE "+database)
 
-	created, err := NewTarget(replica.Options{URL: "clickhouse://" + server.Addr + "/" + database, Sync: "test"})
+	created, err := NewTarget(db.Options{URL: "clickhouse://" + server.Addr + "/" + database, Sync: "test"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,5 +29,5 @@ func newTarget(t *testing.T) *target {
 
 func TestConformance(t *testing.T) {
 	t.Parallel()
-	targettest.Run(t, func(t *testing.T) replica.Target { return newTarget(t) })
+	dbtest.Run(t, func(t *testing.T) db.Target { return newTarget(t) })
 }

@@ -6,20 +6,20 @@ import (
 	"slices"
 	"strings"
 
-	dial "github.com/mqbridge/mqb/internal/dial/clickhouse"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/clickhouse"
 )
 
 // termConstraint makes a staging table refuse the rows of earlier terms, which were meant for an earlier
 // copy. Load can't have the usual fence, because it sends its rows as the data of an insert, which is faster.
-const termConstraint = replica.OwnPrefix + "term"
+const termConstraint = db.OwnPrefix + "term"
 
-// Stage implements replica.Session.
-func (s *session) Stage(ctx context.Context, staged replica.Staged) error {
+// Stage implements db.Session.
+func (s *session) Stage(ctx context.Context, staged db.Staged) error {
 	return wrapError("create a copy of table "+staged.Name.String(), s.stage(ctx, staged))
 }
 
-func (s *session) stage(ctx context.Context, staged replica.Staged) error {
+func (s *session) stage(ctx context.Context, staged db.Staged) error {
 	existing, err := s.readTable(ctx, staged.Name)
 	if err != nil {
 		return err
@@ -54,7 +54,7 @@ func (s *session) stage(ctx context.Context, staged replica.Staged) error {
 
 // defineColumns returns the columns for a table of the source, with the types of an existing table, which may be nil.
 // structure has only their names and types.
-func defineColumns(from *replica.Table, existing *table) (definitions, structure string) {
+func defineColumns(from *db.Table, existing *table) (definitions, structure string) {
 	for i := range from.Columns {
 		source := &from.Columns[i].Column
 		column := newColumn(source, source.Nullable && !slices.Contains(from.Key, i))
@@ -74,8 +74,8 @@ func defineColumns(from *replica.Table, existing *table) (definitions, structure
 // loadBytes is the size of an insert. Each one makes a part, which the server has to merge.
 const loadBytes = 8 << 20
 
-// Load implements replica.Session.
-func (s *session) Load(ctx context.Context, staged replica.Staged, rows replica.Rows) (count int64, err error) {
+// Load implements db.Session.
+func (s *session) Load(ctx context.Context, staged db.Staged, rows db.Rows) (count int64, err error) {
 	operation := "copy into table " + staged.Name.String()
 	l, err := s.readLayout(ctx, staged.From, staged.Staging)
 	if err != nil {
@@ -96,7 +96,7 @@ func (s *session) Load(ctx context.Context, staged replica.Staged, rows replica.
 		return err
 	}
 
-	err = rows.Each(ctx, func(row replica.Row) (err error) {
+	err = rows.Each(ctx, func(row db.Row) (err error) {
 		count++
 		if encoded, err = s.encoder.appendRow(encoded, l, row, nil, version); err == nil && len(encoded) >= loadBytes {
 			err = send()
@@ -111,11 +111,11 @@ func (s *session) Load(ctx context.Context, staged replica.Staged, rows replica.
 	return count, wrapError(operation, send())
 }
 
-// Index implements replica.Session. A table is sorted by its key from the start, and gets no other indexes.
-func (*session) Index(context.Context, replica.Staged) error { return nil }
+// Index implements db.Session. A table is sorted by its key from the start, and gets no other indexes.
+func (*session) Index(context.Context, db.Staged) error { return nil }
 
-// Reveal implements replica.Session.
-func (s *session) Reveal(ctx context.Context, staged replica.Staged) error {
+// Reveal implements db.Session.
+func (s *session) Reveal(ctx context.Context, staged db.Staged) error {
 	err := s.executeDDL(ctx, "ALTER TABLE "+s.quoteTable(staged.Staging)+" DROP CONSTRAINT IF EXISTS "+termConstraint)
 	if err == nil || isMissing(err) {
 		err = s.renameTable(ctx, staged.Staging, staged.Name)
@@ -125,7 +125,7 @@ func (s *session) Reveal(ctx context.Context, staged replica.Staged) error {
 }
 
 // renameTable succeeds if an earlier term has renamed the table.
-func (s *session) renameTable(ctx context.Context, from, to replica.Name) error {
+func (s *session) renameTable(ctx context.Context, from, to db.Name) error {
 	err := s.executeDDL(ctx, "RENAME TABLE "+s.quoteTable(from)+" TO "+s.quoteTable(to))
 	if err == nil {
 		return nil
@@ -140,9 +140,9 @@ func (s *session) renameTable(ctx context.Context, from, to replica.Name) error 
 	return err
 }
 
-// Replace implements replica.Session. It writes all rows again, and then deletes those with an older version.
+// Replace implements db.Session. It writes all rows again, and then deletes those with an older version.
 // So readers never miss a row, and the server needs no list of all keys.
-func (s *session) Replace(ctx context.Context, tables []replica.Staged) error {
+func (s *session) Replace(ctx context.Context, tables []db.Staged) error {
 	for _, staged := range tables {
 		if err := s.replace(ctx, staged); err != nil {
 			return wrapError("replace the rows of table "+staged.Name.String(), err)
@@ -152,7 +152,7 @@ func (s *session) Replace(ctx context.Context, tables []replica.Staged) error {
 	return nil
 }
 
-func (s *session) replace(ctx context.Context, staged replica.Staged) error {
+func (s *session) replace(ctx context.Context, staged db.Staged) error {
 	l, err := s.readLayout(ctx, staged.From, staged.Name)
 	if err != nil {
 		return err
@@ -183,11 +183,11 @@ func (s *session) replace(ctx context.Context, staged replica.Staged) error {
 	return s.deleteRows(ctx, l, fmt.Sprintf("%s < %d", versionColumn, version), version)
 }
 
-// Drop implements replica.Session.
-func (s *session) Drop(ctx context.Context, staging replica.Name) error {
+// Drop implements db.Session.
+func (s *session) Drop(ctx context.Context, staging db.Name) error {
 	return wrapError("drop table "+staging.String(), s.dropTable(ctx, staging))
 }
 
-func (s *session) dropTable(ctx context.Context, name replica.Name) error {
+func (s *session) dropTable(ctx context.Context, name db.Name) error {
 	return s.executeDDL(ctx, "DROP TABLE IF EXISTS "+s.quoteTable(name))
 }

@@ -6,28 +6,28 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/convert"
-	"github.com/mqbridge/mqb/internal/clickhousejson"
-	dial "github.com/mqbridge/mqb/internal/dial/clickhouse"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/clickhouse"
+	"github.com/mqbridge/mqb/internal/db/clickhouse/clickhousejson"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/message"
 )
 
 // layout relates a table of the source to one of the target.
 type layout struct {
-	from *replica.Table
-	name replica.Name
+	from *db.Table
+	name db.Name
 	// columns has the counterpart of each column of from, and then those that only the target has.
 	columns []message.Column
 }
 
-func newLayout(from *replica.Table, name replica.Name, existing []dial.Column) (*layout, error) {
+func newLayout(from *db.Table, name db.Name, existing []dial.Column) (*layout, error) {
 	l := &layout{from: from, name: name}
 	for _, column := range from.Columns {
 		at := findColumn(existing, column.Name)
 		if at < 0 {
-			return nil, connectors.Permanent(fmt.Errorf("the table has no column %s that can be written", column.Name), "add the column, or exclude it")
+			return nil, fault.Permanent(fmt.Errorf("the table has no column %s that can be written", column.Name), "add the column, or exclude it")
 		}
 
 		l.columns = append(l.columns, dial.DescribeColumn(column.Name, existing[at].Type))
@@ -57,23 +57,23 @@ func quoteColumns(columns []message.Column) []string {
 }
 
 // insertInto begins an insert of some columns, which the version and the delete mark follow.
-func (t *target) insertInto(name replica.Name, columns ...string) string {
+func (t *target) insertInto(name db.Name, columns ...string) string {
 	return "INSERT INTO " + t.quoteTable(name) + " (" + strings.Join(columns, ", ") + ", " + versionColumn + ", " + deletedColumn + ")"
 }
 
 // encoder writes rows in the rowFormat.
 type encoder struct {
-	reader *replica.Converter
+	reader *db.Converter
 	writer clickhousejson.Encoder
 }
 
 func newEncoder(settings convert.Settings) *encoder {
-	e := &encoder{reader: replica.NewConverter(message.SystemClickHouse, settings)}
+	e := &encoder{reader: db.NewConverter(message.SystemClickHouse, settings)}
 	e.writer.Target, e.writer.Settings = message.SystemClickHouse, settings
 	return e
 }
 
-func (e *encoder) appendValue(dst []byte, from *replica.Table, column int, raw []byte, to *message.Column) ([]byte, error) {
+func (e *encoder) appendValue(dst []byte, from *db.Table, column int, raw []byte, to *message.Column) ([]byte, error) {
 	value, err := e.reader.Value(from, column, raw)
 	if err != nil {
 		return dst, err
@@ -90,7 +90,7 @@ func (e *encoder) appendValue(dst []byte, from *replica.Table, column int, raw [
 	}
 
 	if err != nil {
-		return dst, fmt.Errorf("%w: column %s of %s %w", replica.ErrValue, to.Name, from.Name, err)
+		return dst, fmt.Errorf("%w: column %s of %s %w", db.ErrValue, to.Name, from.Name, err)
 	}
 
 	return dst, nil
@@ -98,11 +98,11 @@ func (e *encoder) appendValue(dst []byte, from *replica.Table, column int, raw [
 
 // appendRow appends the shared columns of a row. With the stored row that it replaces, it appends all
 // columns, and takes those from it that the change doesn't have.
-func (e *encoder) appendRow(dst []byte, l *layout, row, stored replica.Row, version uint64) (_ []byte, err error) {
+func (e *encoder) appendRow(dst []byte, l *layout, row, stored db.Row, version uint64) (_ []byte, err error) {
 	dst = append(dst, '[')
 	for i := range max(len(row), len(stored)) {
 		switch {
-		case i < len(row) && !replica.IsUnchanged(row[i]):
+		case i < len(row) && !db.IsUnchanged(row[i]):
 			if dst, err = e.appendValue(dst, l.from, i, row[i], &l.columns[i]); err != nil {
 				return dst, err
 			}
@@ -119,7 +119,7 @@ func (e *encoder) appendRow(dst []byte, l *layout, row, stored replica.Row, vers
 }
 
 // appendDelete appends a row of that many columns, which marks a key as deleted.
-func (e *encoder) appendDelete(dst []byte, l *layout, row replica.Row, columns int, version uint64) (_ []byte, err error) {
+func (e *encoder) appendDelete(dst []byte, l *layout, row db.Row, columns int, version uint64) (_ []byte, err error) {
 	dst = append(dst, '[')
 	for i := range columns {
 		if !slices.Contains(l.from.Key, i) {
@@ -135,7 +135,7 @@ func (e *encoder) appendDelete(dst []byte, l *layout, row replica.Row, columns i
 }
 
 // appendKey appends a row with the key of a row, and a number.
-func (e *encoder) appendKey(dst []byte, l *layout, row replica.Row, number int) (_ []byte, err error) {
+func (e *encoder) appendKey(dst []byte, l *layout, row db.Row, number int) (_ []byte, err error) {
 	dst = append(dst, '[')
 	for _, i := range l.from.Key {
 		if dst, err = e.appendValue(dst, l.from, i, row[i], &l.columns[i]); err != nil {

@@ -10,13 +10,13 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	dial "github.com/mqbridge/mqb/internal/dial/clickhouse"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/clickhouse"
 	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/replica"
 )
 
-// Scan implements replica.Session. The values are JSON, except that strings may have any bytes.
-func (s *session) Scan(ctx context.Context, table, from *replica.Table, keys []replica.Row, each func(replica.Row) error) error {
+// Scan implements db.Session. The values are JSON, except that strings may have any bytes.
+func (s *session) Scan(ctx context.Context, table, from *db.Table, keys []db.Row, each func(db.Row) error) error {
 	var columns []dial.Column
 	var names []string
 	for _, column := range table.Columns {
@@ -24,7 +24,7 @@ func (s *session) Scan(ctx context.Context, table, from *replica.Table, keys []r
 	}
 
 	var callerErr, err error
-	pass := func(row replica.Row) error {
+	pass := func(row db.Row) error {
 		callerErr = each(row)
 		return callerErr
 	}
@@ -34,7 +34,7 @@ func (s *session) Scan(ctx context.Context, table, from *replica.Table, keys []r
 	} else {
 		var l *layout
 		if l, err = newLayout(from, table.Name, columns); err == nil {
-			err = s.lookUp(ctx, l, names, keys, func(_ int, row replica.Row) error { return pass(row) })
+			err = s.lookUp(ctx, l, names, keys, func(_ int, row db.Row) error { return pass(row) })
 		}
 	}
 
@@ -47,8 +47,8 @@ func (s *session) Scan(ctx context.Context, table, from *replica.Table, keys []r
 
 // lookUp reads some columns of the rows that have the keys of other rows. each gets the index of the
 // latter. The server matches them, since it may spell a key in another way than we do.
-func (s *session) lookUp(ctx context.Context, l *layout, columns []string, keys []replica.Row, each func(int, replica.Row) error) error {
-	const number = replica.OwnPrefix + "number"
+func (s *session) lookUp(ctx context.Context, l *layout, columns []string, keys []db.Row, each func(int, db.Row) error) error {
+	const number = db.OwnPrefix + "number"
 	var structure string
 	for _, i := range l.from.Key {
 		structure += quoteName(l.columns[i].Name) + " " + l.columns[i].Native + ", "
@@ -68,7 +68,7 @@ func (s *session) lookUp(ctx context.Context, l *layout, columns []string, keys 
 		wanted := rowsAsTable(structure+number+" UInt32", encoded)
 		rows := fmt.Sprintf("FROM (SELECT * FROM %[1]s FINAL WHERE (%[2]s) IN (SELECT %[2]s FROM %[3]s)) AS stored ALL INNER JOIN %[3]s AS wanted USING (%[2]s)",
 			s.quoteTable(l.name), key, wanted)
-		err := s.selectRows(ctx, append([]string{number}, columns...), rows, func(row replica.Row) error {
+		err := s.selectRows(ctx, append([]string{number}, columns...), rows, func(row db.Row) error {
 			index, err := strconv.Atoi(string(row[0]))
 			if err != nil || index < 0 || index >= len(keys) {
 				return fmt.Errorf("the server answers with the unknown key number %.20s", row[0])
@@ -85,7 +85,7 @@ func (s *session) lookUp(ctx context.Context, l *layout, columns []string, keys 
 }
 
 // selectRows streams the result of a query. rest begins with FROM. A row is valid during the call.
-func (t *target) selectRows(ctx context.Context, columns []string, rest string, each func(replica.Row) error) error {
+func (t *target) selectRows(ctx context.Context, columns []string, rest string, each func(db.Row) error) error {
 	// A late error comes as a line of text, or as a row with one value. The extra column tells it from a row.
 	answer, err := t.post(ctx, "SELECT "+strings.Join(columns, ", ")+", 0 "+rest+" FORMAT "+rowFormat, newSettings())
 	if err != nil {
@@ -96,7 +96,7 @@ func (t *target) selectRows(ctx context.Context, columns []string, rest string, 
 	lines := bufio.NewScanner(answer)
 	lines.Buffer(nil, math.MaxInt32)
 
-	var row replica.Row
+	var row db.Row
 	for lines.Scan() {
 		if row = splitRow(row[:0], lines.Bytes()); len(row) != len(columns)+1 {
 			return brokenAnswer(lines)
@@ -122,7 +122,7 @@ func brokenAnswer(lines *bufio.Scanner) error {
 }
 
 // splitRow appends the values of a line.
-func splitRow(row replica.Row, line []byte) replica.Row {
+func splitRow(row db.Row, line []byte) db.Row {
 	valid := line
 	if !utf8.Valid(line) {
 		// With ASCII in place of other bytes, the values are JSON and at the same places.

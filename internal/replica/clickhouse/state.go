@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/clickhousejson"
-	dial "github.com/mqbridge/mqb/internal/dial/clickhouse"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/clickhouse"
+	"github.com/mqbridge/mqb/internal/db/clickhouse/clickhousejson"
 	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/replica"
 )
 
 // The kinds of rows in the state table.
@@ -29,7 +29,7 @@ const (
 	durability = "fsync_after_insert = 1, fsync_part_directory = 1"
 )
 
-var stateName = replica.Name{Table: replica.StateTable}
+var stateName = db.Name{Table: db.StateTable}
 
 // stateRows returns the FROM and WHERE for the sync's rows of a kind, with those that were replaced.
 func (t *target) stateRows(kind string) string {
@@ -69,7 +69,7 @@ func (t *target) readTerm(ctx context.Context) (uint64, error) {
 	return term, err
 }
 
-// State implements replica.Session.
+// State implements db.Session.
 func (s *session) State(ctx context.Context, names ...string) (term uint64, items map[string][]byte, err error) {
 	rows := fmt.Sprintf("FROM %s FINAL WHERE sync = %s AND kind != '%s'", s.quoteTable(stateName), quoteText(s.options.Sync), kindClaim)
 	if len(names) > 0 {
@@ -77,7 +77,7 @@ func (s *session) State(ctx context.Context, names ...string) (term uint64, item
 	}
 
 	items = map[string][]byte{}
-	err = s.selectRows(ctx, []string{"kind", "name", "value", versionColumn}, rows, func(row replica.Row) error {
+	err = s.selectRows(ctx, []string{"kind", "name", "value", versionColumn}, rows, func(row db.Row) error {
 		if string(unquote(row[0])) == kindItem {
 			items[string(unquote(row[1]))] = unquote(row[2])
 			return nil
@@ -97,8 +97,8 @@ func (s *session) State(ctx context.Context, names ...string) (term uint64, item
 // unquote returns a copy of the content of a JSON string. It is never nil.
 func unquote(value []byte) []byte { return jsontext.AppendUnescaped([]byte{}, value[1:len(value)-1]) }
 
-// Commit implements replica.Session. The rows are durable already.
-func (s *session) Commit(ctx context.Context, update replica.Update) error {
+// Commit implements db.Session. The rows are durable already.
+func (s *session) Commit(ctx context.Context, update db.Update) error {
 	term := update.Term
 	if update.IsClaim {
 		term++

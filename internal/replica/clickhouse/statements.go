@@ -14,9 +14,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/connectors"
-	dial "github.com/mqbridge/mqb/internal/dial/clickhouse"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/clickhouse"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 // rowFormat has a JSON array on each line.
@@ -115,9 +115,9 @@ func quoteText(text string) string { return string(appendLiteral(nil, []byte(tex
 
 func quoteName(name string) string { return strings.ReplaceAll(dial.QuoteName(name), "\n", `\n`) }
 
-func (t *target) databaseOf(name replica.Name) string { return cmp.Or(name.Schema, t.database) }
+func (t *target) databaseOf(name db.Name) string { return cmp.Or(name.Schema, t.database) }
 
-func (t *target) quoteTable(name replica.Name) string {
+func (t *target) quoteTable(name db.Name) string {
 	return quoteName(t.databaseOf(name)) + "." + quoteName(name.Table)
 }
 
@@ -157,18 +157,18 @@ func wrapError(operation string, err error) error {
 	if code == codeThrown && strings.Contains(err.Error(), fenceMessage) || code == codeConstraint && strings.Contains(err.Error(), termConstraint) {
 		err = checkpoint.ErrFenced
 	} else if dial.IsDataError(err) {
-		err = fmt.Errorf("%w: %w", replica.ErrValue, err)
+		err = fmt.Errorf("%w: %w", db.ErrValue, err)
 	}
 
 	err = fmt.Errorf("clickhouse: %s: %w", operation, err)
 	switch {
-	case connectors.Classify(err) != connectors.ClassRetryable:
+	case fault.Classify(err) != fault.ClassRetryable:
 		return err
-	case errors.Is(err, replica.ErrValue):
-		return connectors.Permanent(err, "give the target's column a type that holds the value, such as String, or exclude the column")
+	case errors.Is(err, db.ErrValue):
+		return fault.Permanent(err, "give the target's column a type that holds the value, such as String, or exclude the column")
 	case code != 0:
-		return &connectors.Error{Class: connectors.ClassRetryable, Err: err, Hint: remedies[code]}
+		return &fault.Error{Class: fault.ClassRetryable, Err: err, Hint: remedies[code]}
 	}
 
-	return connectors.Connection(err)
+	return fault.Connection(err)
 }

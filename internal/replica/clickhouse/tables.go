@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	dial "github.com/mqbridge/mqb/internal/dial/clickhouse"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/clickhouse"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -19,7 +19,7 @@ type table struct {
 }
 
 // readColumns returns the columns that an insert can write, without our own.
-func (t *target) readColumns(ctx context.Context, name replica.Name) ([]dial.Column, error) {
+func (t *target) readColumns(ctx context.Context, name db.Name) ([]dial.Column, error) {
 	text, err := t.query(ctx, "DESCRIBE TABLE "+t.quoteTable(name)+" FORMAT JSONEachRow")
 	if err != nil {
 		return nil, err
@@ -32,7 +32,7 @@ func (t *target) readColumns(ctx context.Context, name replica.Name) ([]dial.Col
 }
 
 // readTable returns nil if there is no such table.
-func (t *target) readTable(ctx context.Context, name replica.Name) (found *table, err error) {
+func (t *target) readTable(ctx context.Context, name db.Name) (found *table, err error) {
 	columns, err := t.readColumns(ctx, name)
 	if isMissing(err) {
 		return nil, nil
@@ -41,7 +41,7 @@ func (t *target) readTable(ctx context.Context, name replica.Name) (found *table
 	}
 
 	rows := fmt.Sprintf("FROM system.tables WHERE database = %s AND name = %s", quoteText(t.databaseOf(name)), quoteText(name.Table))
-	err = t.selectRows(ctx, []string{"engine_full", "sorting_key", "create_table_query"}, rows, func(row replica.Row) error {
+	err = t.selectRows(ctx, []string{"engine_full", "sorting_key", "create_table_query"}, rows, func(row db.Row) error {
 		found = &table{columns: columns, engine: string(unquote(row[0])), sortingKey: string(unquote(row[1])), definition: string(unquote(row[2]))}
 		return nil
 	})
@@ -49,7 +49,7 @@ func (t *target) readTable(ctx context.Context, name replica.Name) (found *table
 	return found, err
 }
 
-func (t *target) hasTable(ctx context.Context, name replica.Name) (bool, error) {
+func (t *target) hasTable(ctx context.Context, name db.Name) (bool, error) {
 	count, err := t.queryNumber(ctx, fmt.Sprintf("SELECT count() FROM system.tables WHERE database = %s AND name = %s", quoteText(t.databaseOf(name)), quoteText(name.Table)))
 	return count > 0, err
 }
@@ -91,29 +91,29 @@ func (t *table) key() (key []int) {
 	return key
 }
 
-// Describe implements replica.Session.
-func (s *session) Describe(ctx context.Context, name replica.Name) (*replica.Table, error) {
+// Describe implements db.Session.
+func (s *session) Describe(ctx context.Context, name db.Name) (*db.Table, error) {
 	found, err := s.readTable(ctx, name)
 	if err != nil || found == nil {
 		return nil, wrapError("look at table "+name.String(), err)
 	}
 
-	described := &replica.Table{ID: name.String(), Name: name, System: message.SystemClickHouse, Key: found.key()}
+	described := &db.Table{ID: name.String(), Name: name, System: message.SystemClickHouse, Key: found.key()}
 	for _, column := range found.columns {
-		described.Columns = append(described.Columns, replica.Column{Column: describeColumn(column)})
+		described.Columns = append(described.Columns, db.Column{Column: describeColumn(column)})
 	}
 
 	return described, nil
 }
 
-// HasRows implements replica.Session.
-func (s *session) HasRows(ctx context.Context, name replica.Name) (bool, error) {
+// HasRows implements db.Session.
+func (s *session) HasRows(ctx context.Context, name db.Name) (bool, error) {
 	found, err := s.query(ctx, "SELECT 1 FROM "+s.quoteTable(name)+" FINAL LIMIT 1")
 	return len(found) > 0, wrapError("read table "+name.String(), err)
 }
 
 // keyNames returns the quoted columns of a table's key, in its order.
-func keyNames(from *replica.Table) string {
+func keyNames(from *db.Table) string {
 	names := make([]string, len(from.Key))
 	for i, column := range from.Key {
 		names[i] = quoteName(from.Columns[column].Name)

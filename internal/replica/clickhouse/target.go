@@ -18,17 +18,17 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/mqbridge/mqb/connectors"
-	dial "github.com/mqbridge/mqb/internal/dial/clickhouse"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/clickhouse"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/message"
 )
 
 // The columns that each table has besides those of the source.
 const (
-	versionColumn = replica.OwnPrefix + "version"
-	deletedColumn = replica.OwnPrefix + "deleted"
+	versionColumn = db.OwnPrefix + "version"
+	deletedColumn = db.OwnPrefix + "deleted"
 )
 
 const (
@@ -38,7 +38,7 @@ const (
 )
 
 type target struct {
-	options  replica.Options
+	options  db.Options
 	client   dial.Client
 	database string
 	// counter is shared by the sessions of a term, since several may write to one table.
@@ -47,11 +47,11 @@ type target struct {
 
 // NewTarget returns the target at clickhouse://user:password@host:8123/database, which is the HTTP
 // interface. clickhouses:// uses TLS. The parameters of the URL are settings of the server.
-func NewTarget(options replica.Options) (replica.Target, error) {
+func NewTarget(options db.Options) (db.Target, error) {
 	parsed, err := url.Parse(options.URL)
 	if err != nil || parsed.Scheme != "clickhouse" && parsed.Scheme != "clickhouses" || parsed.Hostname() == "" {
 		// The parser's error would quote the password.
-		return nil, connectors.Permanent(errors.New("clickhouse: the URL is malformed"), "write clickhouse://user:password@host:8123/database")
+		return nil, fault.Permanent(errors.New("clickhouse: the URL is malformed"), "write clickhouse://user:password@host:8123/database")
 	}
 
 	scheme, port := "http", "8123"
@@ -62,7 +62,7 @@ func NewTarget(options replica.Options) (replica.Target, error) {
 	address := &url.URL{Scheme: scheme, Host: net.JoinHostPort(parsed.Hostname(), cmp.Or(parsed.Port(), port)), Path: "/", RawQuery: parsed.RawQuery}
 	connections, err := httpclient.New(httpclient.Settings{Target: address, Rules: options.Access})
 	if err != nil {
-		return nil, connectors.Permanent(fmt.Errorf("clickhouse: %w", err), "")
+		return nil, fault.Permanent(fmt.Errorf("clickhouse: %w", err), "")
 	}
 
 	if options.TLS != nil {
@@ -78,19 +78,19 @@ func NewTarget(options replica.Options) (replica.Target, error) {
 	}, nil
 }
 
-// Traits implements replica.Target.
-func (*target) Traits() replica.Traits { return replica.Traits{System: message.SystemClickHouse} }
+// Traits implements db.Target.
+func (*target) Traits() db.Traits { return db.Traits{System: message.SystemClickHouse} }
 
-// Connect implements replica.Target. HTTP has no lasting session, so it sends nothing.
-func (t *target) Connect(_ context.Context, term uint64) (replica.Session, error) {
+// Connect implements db.Target. HTTP has no lasting session, so it sends nothing.
+func (t *target) Connect(_ context.Context, term uint64) (db.Session, error) {
 	if term > maxTerm {
-		return nil, connectors.Permanent(fmt.Errorf("clickhouse: term %d doesn't fit into the version of a row", term), "sync into a new database")
+		return nil, fault.Permanent(fmt.Errorf("clickhouse: term %d doesn't fit into the version of a row", term), "sync into a new database")
 	}
 
 	return &session{target: t, term: term, encoder: newEncoder(t.options.Values)}, nil
 }
 
-// EndSessions implements replica.Target. It waits for the end of the statements that are running. The
+// EndSessions implements db.Target. It waits for the end of the statements that are running. The
 // next claim makes the server refuse further ones.
 func (t *target) EndSessions(ctx context.Context, term uint64) error {
 	_, err := t.query(ctx, fmt.Sprintf("KILL QUERY WHERE user = currentUser() AND Settings['log_comment'] BETWEEN %s AND %s SYNC",
@@ -107,7 +107,7 @@ func (t *target) label(term uint64) string {
 	return fmt.Sprintf("mqb sync %s into %q, term %020d", t.options.Sync, t.database, term)
 }
 
-// Close implements replica.Target.
+// Close implements db.Target.
 func (t *target) Close() error {
 	t.client.Transport.CloseIdleConnections()
 	return nil
@@ -119,17 +119,17 @@ type session struct {
 	encoder *encoder
 }
 
-// Rollback implements replica.Session. Writes can't be undone.
+// Rollback implements db.Session. Writes can't be undone.
 func (*session) Rollback(context.Context) error { return nil }
 
-// Close implements replica.Session.
+// Close implements db.Session.
 func (*session) Close() error { return nil }
 
 // nextVersion returns the version for the next write to a table.
 //
 // A session without a term must replace all present rows, and lose against the owner's next write. It
 // repeats the table's highest version, since the later of two equal ones wins.
-func (s *session) nextVersion(ctx context.Context, table replica.Name) (uint64, error) {
+func (s *session) nextVersion(ctx context.Context, table db.Name) (uint64, error) {
 	if s.term == 0 {
 		return s.highestVersion(ctx, table)
 	}
@@ -137,6 +137,6 @@ func (s *session) nextVersion(ctx context.Context, table replica.Name) (uint64, 
 	return s.term<<counterBits | s.counter.Add(1), nil
 }
 
-func (t *target) highestVersion(ctx context.Context, table replica.Name) (uint64, error) {
+func (t *target) highestVersion(ctx context.Context, table db.Name) (uint64, error) {
 	return t.queryNumber(ctx, "SELECT max("+versionColumn+") FROM "+t.quoteTable(table))
 }

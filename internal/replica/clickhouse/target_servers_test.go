@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -22,17 +22,17 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func claim(t *testing.T, to *target, term uint64) replica.Session {
+func claim(t *testing.T, to *target, term uint64) db.Session {
 	t.Helper()
 	claimed, err := to.Connect(t.Context(), term)
 	must(t, err)
-	must(t, claimed.Commit(t.Context(), replica.Update{Term: term - 1, IsClaim: true}))
+	must(t, claimed.Commit(t.Context(), db.Update{Term: term - 1, IsClaim: true}))
 	return claimed
 }
 
 // newPeople returns a table with the key id, and a name.
-func newPeople(edits ...func(*replica.Table)) replica.Staged {
-	from := &replica.Table{Name: replica.Name{Table: "people"}, Key: []int{0}, Columns: []replica.Column{
+func newPeople(edits ...func(*db.Table)) db.Staged {
+	from := &db.Table{Name: db.Name{Table: "people"}, Key: []int{0}, Columns: []db.Column{
 		{Column: message.Column{Name: "id", Type: message.TypeInt, Size: 32}},
 		{Column: message.Column{Name: "name", Type: message.TypeText, Nullable: true}},
 	}}
@@ -40,13 +40,13 @@ func newPeople(edits ...func(*replica.Table)) replica.Staged {
 		edit(from)
 	}
 
-	return replica.Staged{Placement: replica.Placement{From: from, Name: from.Name}, Staging: replica.Name{Table: replica.OwnPrefix + "copy"}}
+	return db.Staged{Placement: db.Placement{From: from, Name: from.Name}, Staging: db.Name{Table: db.OwnPrefix + "copy"}}
 }
 
 // rowList has rows of JSON values.
-type rowList []replica.Row
+type rowList []db.Row
 
-func (l rowList) Each(_ context.Context, each func(replica.Row) error) error {
+func (l rowList) Each(_ context.Context, each func(db.Row) error) error {
 	for _, row := range l {
 		if err := each(row); err != nil {
 			return err
@@ -57,7 +57,7 @@ func (l rowList) Each(_ context.Context, each func(replica.Row) error) error {
 }
 
 func oneRow(values ...string) rowList {
-	var row replica.Row
+	var row db.Row
 	for _, value := range values {
 		row = append(row, []byte(value))
 	}
@@ -65,7 +65,7 @@ func oneRow(values ...string) rowList {
 	return rowList{row}
 }
 
-func create(t *testing.T, writer replica.Session, table replica.Staged, rows rowList) {
+func create(t *testing.T, writer db.Session, table db.Staged, rows rowList) {
 	t.Helper()
 	must(t, writer.Stage(t.Context(), table))
 	_, err := writer.Load(t.Context(), table, rows)
@@ -95,9 +95,9 @@ func TestTheServerRefusesLateWrites(t *testing.T) {
 	for step, err := range map[string]error{
 		"Stage":    stale.Stage(ctx, table),
 		"Drop":     stale.Drop(ctx, table.Staging),
-		"Replace":  stale.Replace(ctx, []replica.Staged{table}),
-		"truncate": stale.Apply(ctx, []*replica.Set{{Placement: table.Placement, Truncate: true}}),
-		"insert":   stale.Apply(ctx, []*replica.Set{{Placement: table.Placement, Inserts: oneRow("4", `"late"`)}}),
+		"Replace":  stale.Replace(ctx, []db.Staged{table}),
+		"truncate": stale.Apply(ctx, []*db.Set{{Placement: table.Placement, Truncate: true}}),
+		"insert":   stale.Apply(ctx, []*db.Set{{Placement: table.Placement, Inserts: oneRow("4", `"late"`)}}),
 	} {
 		if !errors.Is(err, checkpoint.ErrFenced) {
 			t.Errorf("%s returned %v, want ErrFenced", step, err)
@@ -105,7 +105,7 @@ func TestTheServerRefusesLateWrites(t *testing.T) {
 	}
 
 	wantPeople(t, to, "id, name", "1\told")
-	must(t, next.Replace(ctx, []replica.Staged{table}))
+	must(t, next.Replace(ctx, []db.Staged{table}))
 	wantPeople(t, to, "id, name", "2\tnew")
 }
 
@@ -137,11 +137,11 @@ func TestARepairRanksBetweenTheOwnersWrites(t *testing.T) {
 	repair, err := to.Connect(t.Context(), 0)
 	must(t, err)
 	for _, name := range []string{`"first"`, `"repaired"`} {
-		must(t, repair.Apply(t.Context(), []*replica.Set{{Placement: table.Placement, Updates: oneRow("1", name)}}))
+		must(t, repair.Apply(t.Context(), []*db.Set{{Placement: table.Placement, Updates: oneRow("1", name)}}))
 	}
 
 	wantPeople(t, to, "name", "repaired")
-	must(t, owner.Apply(t.Context(), []*replica.Set{{Placement: table.Placement, Updates: oneRow("1", `"later"`)}}))
+	must(t, owner.Apply(t.Context(), []*db.Set{{Placement: table.Placement, Updates: oneRow("1", `"later"`)}}))
 	wantPeople(t, to, "name", "later")
 }
 
@@ -151,15 +151,15 @@ func TestAKeyColumnIsWidenedAndRenamed(t *testing.T) {
 	writer := claim(t, to, 1)
 	create(t, writer, newPeople(), oneRow("1", `"a"`))
 
-	widen, rename := func(from *replica.Table) { from.Columns[0].Size = 64 }, func(from *replica.Table) { from.Columns[0].Name = "the id" }
-	must(t, writer.Alter(t.Context(), newPeople(widen).Placement, replica.Alteration{Kind: replica.ChangeType}))
+	widen, rename := func(from *db.Table) { from.Columns[0].Size = 64 }, func(from *db.Table) { from.Columns[0].Name = "the id" }
+	must(t, writer.Alter(t.Context(), newPeople(widen).Placement, db.Alteration{Kind: db.ChangeType}))
 
 	table := newPeople(widen, rename).Placement
-	must(t, writer.Alter(t.Context(), table, replica.Alteration{Kind: replica.RenameColumn, Name: "id"}))
-	must(t, writer.Apply(t.Context(), []*replica.Set{{Placement: table, Inserts: oneRow("5000000000", `"b"`)}}))
+	must(t, writer.Alter(t.Context(), table, db.Alteration{Kind: db.RenameColumn, Name: "id"}))
+	must(t, writer.Apply(t.Context(), []*db.Set{{Placement: table, Inserts: oneRow("5000000000", `"b"`)}}))
 	wantPeople(t, to, "`the id`, name", "1\ta\n5000000000\tb")
 
-	if problems, err := to.Check(t.Context(), []replica.Placement{table}); err != nil || problems != nil {
+	if problems, err := to.Check(t.Context(), []db.Placement{table}); err != nil || problems != nil {
 		t.Fatalf("Check finds %v, %v in the new table", problems, err)
 	}
 }
@@ -167,14 +167,14 @@ func TestAKeyColumnIsWidenedAndRenamed(t *testing.T) {
 func TestCheckReportsAllProblems(t *testing.T) {
 	t.Parallel()
 	to, server := newTarget(t), harness.ClickHouse(t)
-	var tables []replica.Placement
+	var tables []db.Placement
 	for name, definition := range map[string]string{
 		"keyless": "",
 		"plain":   "ENGINE = MergeTree ORDER BY id",
 		"sorted":  "ENGINE = " + engine + " ORDER BY (id, name)",
 		"used":    "ENGINE = " + engine + " ORDER BY id AS SELECT 1, '', bitShiftLeft(toUInt64(7), 40), 0",
 	} {
-		table := newPeople(func(from *replica.Table) { from.Name.Table = name }).Placement
+		table := newPeople(func(from *db.Table) { from.Name.Table = name }).Placement
 		if tables = append(tables, table); definition == "" {
 			table.From.Key = nil
 		} else {
@@ -185,7 +185,7 @@ func TestCheckReportsAllProblems(t *testing.T) {
 	problems, err := to.Check(t.Context(), tables)
 	must(t, err)
 	for _, want := range []string{"keyless has no key", "plain is not a Replacing", "sorted is ordered by (id, name)", "used has rows of another sync"} {
-		if !slices.ContainsFunc(problems, func(problem replica.Problem) bool { return strings.Contains(problem.What, want) }) {
+		if !slices.ContainsFunc(problems, func(problem db.Problem) bool { return strings.Contains(problem.What, want) }) {
 			t.Errorf("%q is missing in %v", want, problems)
 		}
 	}

@@ -4,14 +4,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 func TestAMalformedURLIsNotQuoted(t *testing.T) {
 	t.Parallel()
-	_, err := NewTarget(replica.Options{URL: "clickhouse://user:secret%zz@127.0.0.1/db"})
-	if connectors.Classify(err) != connectors.ClassPermanent || strings.Contains(err.Error(), "secret") {
+	_, err := NewTarget(db.Options{URL: "clickhouse://user:secret%zz@127.0.0.1/db"})
+	if fault.Classify(err) != fault.ClassPermanent || strings.Contains(err.Error(), "secret") {
 		t.Fatal(err)
 	}
 }

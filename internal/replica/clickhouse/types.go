@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
-	dial "github.com/mqbridge/mqb/internal/dial/clickhouse"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/clickhouse"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -109,8 +109,8 @@ func describeColumn(column dial.Column) message.Column {
 	return described
 }
 
-// Holds implements replica.Session.
-func (*session) Holds(from *replica.Table, column int, existing *replica.Column) bool {
+// Holds implements db.Session.
+func (*session) Holds(from *db.Table, column int, existing *db.Column) bool {
 	wanted := describeColumn(newColumn(&from.Columns[column].Column, false))
 	return wanted.Type == existing.Type && wanted.Size == existing.Size && wanted.Scale == existing.Scale && wanted.Unsigned == existing.Unsigned &&
 		dial.BaseType(&wanted) == dial.BaseType(&existing.Column)

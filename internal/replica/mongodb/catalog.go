@@ -8,7 +8,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
 
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
 )
 
 // collection is an entry of listCollections.
@@ -22,8 +22,8 @@ type collection struct {
 	} `bson:"info"`
 }
 
-func listCollections(ctx context.Context, db *mongo.Database, filter bson.M) (collections []collection, err error) {
-	cursor, err := db.ListCollections(ctx, filter)
+func listCollections(ctx context.Context, database *mongo.Database, filter bson.M) (collections []collection, err error) {
+	cursor, err := database.ListCollections(ctx, filter)
 	if err != nil {
 		return nil, err
 	}
@@ -34,8 +34,8 @@ func listCollections(ctx context.Context, db *mongo.Database, filter bson.M) (co
 }
 
 // findCollection returns nil if there is none with the name.
-func findCollection(ctx context.Context, db *mongo.Database, name string) (*collection, error) {
-	found, err := listCollections(ctx, db, bson.M{"name": name})
+func findCollection(ctx context.Context, database *mongo.Database, name string) (*collection, error) {
+	found, err := listCollections(ctx, database, bson.M{"name": name})
 	if err != nil || len(found) == 0 {
 		return nil, err
 	}
@@ -77,19 +77,19 @@ func (c *collection) obstacle() string {
 }
 
 // describe returns a collection as a table. The Details of _id have the options that can't be changed later.
-func (c *collection) describe(ctx context.Context, db *mongo.Database, name replica.Name) (table *replica.Table, err error) {
+func (c *collection) describe(ctx context.Context, database *mongo.Database, name db.Name) (table *db.Table, err error) {
 	table = newTable(name)
 	table.Columns[idColumn].Details = formatJSON(c.pick("collation", "clusteredIndex"))
 	if c.obstacle() == "" {
-		table.Indexes, err = c.listIndexes(ctx, db)
+		table.Indexes, err = c.listIndexes(ctx, database)
 	}
 
 	return table, err
 }
 
-func (c *collection) listIndexes(ctx context.Context, db *mongo.Database) (indexes []replica.Index, err error) {
+func (c *collection) listIndexes(ctx context.Context, database *mongo.Database) (indexes []db.Index, err error) {
 	var specifications []bson.Raw
-	cursor, err := db.Collection(c.Name).Indexes().List(ctx)
+	cursor, err := database.Collection(c.Name).Indexes().List(ctx)
 	if err == nil {
 		err = cursor.All(ctx, &specifications)
 	}
@@ -113,7 +113,7 @@ func (c *collection) listIndexes(ctx context.Context, db *mongo.Database) (index
 		}
 
 		slices.SortFunc(definition, func(a, b bson.E) int { return cmp.Compare(a.Key, b.Key) })
-		indexes = append(indexes, replica.Index{Name: name, IsUnique: isTrue(specification.Lookup("unique")), Native: formatJSON(definition)})
+		indexes = append(indexes, db.Index{Name: name, IsUnique: isTrue(specification.Lookup("unique")), Native: formatJSON(definition)})
 	}
 
 	return indexes, err

@@ -10,30 +10,30 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
 
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/message"
 )
 
-// Check implements replica.Source.
-func (s *source) Check(ctx context.Context, _ string, tables []*replica.Table) ([]replica.Problem, error) {
-	db, collections, err := s.listSelected(ctx)
+// Check implements db.Source.
+func (s *source) Check(ctx context.Context, _ string, tables []*db.Table) ([]db.Problem, error) {
+	database, collections, err := s.listSelected(ctx)
 	if err != nil {
 		return nil, wrapError("list the collections", err)
 	}
 
-	problems, err := checkServer(ctx, db, "source")
+	problems, err := checkServer(ctx, database, "source")
 	if err != nil {
 		return nil, wrapError("check the server", err)
 	}
 
-	missing, err := checkRole(ctx, db, "read", "find", "changeStream", "listCollections", "listIndexes")
+	missing, err := checkRole(ctx, database, "read", "find", "changeStream", "listCollections", "listIndexes")
 	if err != nil {
 		return nil, wrapError("check the rights", err)
 	}
 
 	problems = append(problems, missing...)
 	for _, found := range collections {
-		at := slices.IndexFunc(tables, func(table *replica.Table) bool { return table.Name.Table == found.Name })
+		at := slices.IndexFunc(tables, func(table *db.Table) bool { return table.Name.Table == found.Name })
 		switch {
 		case found.isView():
 			problems = append(problems, deferred("the view "+found.Name))
@@ -45,13 +45,13 @@ func (s *source) Check(ctx context.Context, _ string, tables []*replica.Table) (
 	return problems, nil
 }
 
-func (s *source) checkCollection(found *collection, table *replica.Table) (problems []replica.Problem) {
+func (s *source) checkCollection(found *collection, table *db.Table) (problems []db.Problem) {
 	if obstacle := found.obstacle(); obstacle != "" {
-		return []replica.Problem{{What: "the collection " + found.Name + " is " + obstacle, Fix: "-- Exclude it from the sync."}}
+		return []db.Problem{{What: "the collection " + found.Name + " is " + obstacle, Fix: "-- Exclude it from the sync."}}
 	}
 
 	if !s.options.Selection.HasColumn(table.Name, "_id") {
-		problems = append(problems, replica.Problem{What: "the field _id of " + found.Name + " is excluded", Fix: "-- Exclude only other fields."})
+		problems = append(problems, db.Problem{What: "the field _id of " + found.Name + " is excluded", Fix: "-- Exclude only other fields."})
 	}
 
 	for _, index := range table.Indexes {
@@ -71,14 +71,14 @@ func (s *source) checkCollection(found *collection, table *replica.Table) (probl
 	return problems
 }
 
-func deferred(what string) replica.Problem {
-	return replica.Problem{
+func deferred(what string) db.Problem {
+	return db.Problem{
 		What: what + " reaches the target only when the sync is finished", IsWarning: true,
 		Fix: "-- Run mqbctl sync finish before applications write to the target.",
 	}
 }
 
-func expires(index replica.Index) bool {
+func expires(index db.Index) bool {
 	definition, _ := parseJSON(index.Native)
 	return hasField(definition, "expireAfterSeconds")
 }
@@ -86,21 +86,21 @@ func expires(index replica.Index) bool {
 // wireVersion6 is MongoDB 6.0, the first that can tie a drop or a rename to the id of a collection.
 const wireVersion6 = 17
 
-func checkServer(ctx context.Context, db *mongo.Database, side string) (problems []replica.Problem, err error) {
-	answer, err := askServer(ctx, db)
+func checkServer(ctx context.Context, database *mongo.Database, side string) (problems []db.Problem, err error) {
+	answer, err := askServer(ctx, database)
 	switch {
 	case err != nil:
 		return nil, err
 	case answer.Kind == "isdbgrid":
-		problems = append(problems, replica.Problem{What: "the " + side + " is a sharded cluster", Fix: "-- Use a replica set."})
+		problems = append(problems, db.Problem{What: "the " + side + " is a sharded cluster", Fix: "-- Use a replica set."})
 	case answer.SetName == "":
-		problems = append(problems, replica.Problem{
+		problems = append(problems, db.Problem{
 			What: "the " + side + " is not in a replica set", Fix: "-- Start mongod with --replSet rs0, and run rs.initiate(). One member is enough.",
 		})
 	}
 
 	if answer.WireVersion < wireVersion6 {
-		problems = append(problems, replica.Problem{What: "the " + side + " is older than MongoDB 6.0", Fix: "-- Upgrade the server."})
+		problems = append(problems, db.Problem{What: "the " + side + " is older than MongoDB 6.0", Fix: "-- Upgrade the server."})
 	}
 
 	return problems, nil
@@ -133,39 +133,39 @@ func (l *login) may(action, database string) bool {
 }
 
 // checkRole finds the actions that the user lacks. The role has them all.
-func checkRole(ctx context.Context, db *mongo.Database, role string, actions ...string) ([]replica.Problem, error) {
+func checkRole(ctx context.Context, database *mongo.Database, role string, actions ...string) ([]db.Problem, error) {
 	var status struct {
 		Login login `bson:"authInfo"`
 	}
-	if err := db.RunCommand(ctx, bson.D{{Key: "connectionStatus", Value: 1}, {Key: "showPrivileges", Value: true}}).Decode(&status); err != nil {
+	if err := database.RunCommand(ctx, bson.D{{Key: "connectionStatus", Value: 1}, {Key: "showPrivileges", Value: true}}).Decode(&status); err != nil {
 		return nil, err
 	}
 
-	missing := slices.DeleteFunc(actions, func(action string) bool { return status.Login.may(action, db.Name()) })
+	missing := slices.DeleteFunc(actions, func(action string) bool { return status.Login.may(action, database.Name()) })
 	if len(missing) == 0 {
 		return nil, nil
 	}
 
 	user := status.Login.Users[0]
-	return []replica.Problem{{
-		What: fmt.Sprintf("the user %s lacks %s on the database %s", user.User, strings.Join(missing, ", "), db.Name()),
-		Fix:  fmt.Sprintf("db.getSiblingDB(%q).grantRolesToUser(%q, [{role: %q, db: %q}]);", user.DB, user.User, role, db.Name()),
+	return []db.Problem{{
+		What: fmt.Sprintf("the user %s lacks %s on the database %s", user.User, strings.Join(missing, ", "), database.Name()),
+		Fix:  fmt.Sprintf("db.getSiblingDB(%q).grantRolesToUser(%q, [{role: %q, db: %q}]);", user.DB, user.User, role, database.Name()),
 	}}, nil
 }
 
-// Check implements replica.Target.
-func (t *target) Check(ctx context.Context, tables []replica.Placement) ([]replica.Problem, error) {
-	db, err := t.connect("")
+// Check implements db.Target.
+func (t *target) Check(ctx context.Context, tables []db.Placement) ([]db.Problem, error) {
+	database, err := t.connect("")
 	if err != nil {
 		return nil, wrapError("connect", err)
 	}
 
-	problems, err := checkServer(ctx, db, "target")
+	problems, err := checkServer(ctx, database, "target")
 	if err != nil {
 		return nil, wrapError("check the server", err)
 	}
 
-	databases := []string{db.Name()}
+	databases := []string{database.Name()}
 	for _, placement := range tables {
 		if name := placement.Name.Schema; name != "" && !slices.Contains(databases, name) {
 			databases = append(databases, name)
@@ -173,7 +173,7 @@ func (t *target) Check(ctx context.Context, tables []replica.Placement) ([]repli
 	}
 
 	for _, name := range databases {
-		missing, err := checkRole(ctx, db.Client().Database(name), "readWrite", "find", "insert", "update", "remove", "listCollections", "listIndexes",
+		missing, err := checkRole(ctx, database.Client().Database(name), "readWrite", "find", "insert", "update", "remove", "listCollections", "listIndexes",
 			"createCollection", "dropCollection", "renameCollectionSameDB", "createIndex", "dropIndex")
 		if err != nil {
 			return nil, wrapError("check the rights", err)
@@ -195,44 +195,44 @@ func (t *target) Check(ctx context.Context, tables []replica.Placement) ([]repli
 }
 
 // checkExisting returns what keeps a collection of the target from getting each document.
-func (t *target) checkExisting(ctx context.Context, placement replica.Placement) (problems []replica.Problem, err error) {
+func (t *target) checkExisting(ctx context.Context, placement db.Placement) (problems []db.Problem, err error) {
 	name := placement.Name
 	if placement.From.System != message.SystemMongoDB {
-		return []replica.Problem{{What: name.String() + " is not a collection of MongoDB", Fix: "-- Use a route with a mongodb output."}}, nil
+		return []db.Problem{{What: name.String() + " is not a collection of MongoDB", Fix: "-- Use a route with a mongodb output."}}, nil
 	}
 
-	db, found, err := t.find(ctx, name)
+	database, found, err := t.find(ctx, name)
 	if err != nil || found == nil {
 		return nil, err
 	}
 
-	shell := fmt.Sprintf("db.getSiblingDB(%q).getCollection(%q)", db.Name(), name.Table)
+	shell := fmt.Sprintf("db.getSiblingDB(%q).getCollection(%q)", database.Name(), name.Table)
 	moveAside := shell + ".renameCollection(" + strconv.Quote(name.Table+"_old") + ");"
 	if obstacle := found.obstacle(); obstacle != "" {
-		return []replica.Problem{{What: name.String() + " of the target is " + obstacle, Fix: "-- Drop it in the target, or exclude it from the sync."}}, nil
+		return []db.Problem{{What: name.String() + " of the target is " + obstacle, Fix: "-- Drop it in the target, or exclude it from the sync."}}, nil
 	}
 
-	existing, err := found.describe(ctx, db, name)
+	existing, err := found.describe(ctx, database, name)
 	if err != nil {
 		return nil, err
 	}
 
 	if !hasSameCollation(&placement.From.Columns[idColumn], &existing.Columns[idColumn]) {
-		problems = append(problems, replica.Problem{What: name.String() + " of the target has another collation, which would tell ids apart differently", Fix: moveAside})
+		problems = append(problems, db.Problem{What: name.String() + " of the target has another collation, which would tell ids apart differently", Fix: moveAside})
 	}
 
 	for _, index := range existing.Indexes {
 		drop := shell + ".dropIndex(" + strconv.Quote(index.Name) + ");"
 		if index.IsUnique {
-			problems = append(problems, replica.Problem{What: fmt.Sprintf("the unique index %s of %s would refuse documents that arrive in another order", index.Name, name), Fix: drop})
+			problems = append(problems, db.Problem{What: fmt.Sprintf("the unique index %s of %s would refuse documents that arrive in another order", index.Name, name), Fix: drop})
 		} else if expires(index) {
-			problems = append(problems, replica.Problem{What: fmt.Sprintf("the index %s of %s deletes documents in the target", index.Name, name), Fix: drop, IsWarning: true})
+			problems = append(problems, db.Problem{What: fmt.Sprintf("the index %s of %s deletes documents in the target", index.Name, name), Fix: drop, IsWarning: true})
 		}
 	}
 
 	return problems, nil
 }
 
-func hasSameCollation(a, b *replica.Column) bool {
+func hasSameCollation(a, b *db.Column) bool {
 	return fieldOf(a.Details, "collation") == fieldOf(b.Details, "collation")
 }

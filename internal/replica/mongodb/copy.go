@@ -10,16 +10,16 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
-	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
-// Stage implements replica.Session.
-func (s *session) Stage(ctx context.Context, staged replica.Staged) error {
+// Stage implements db.Session.
+func (s *session) Stage(ctx context.Context, staged db.Staged) error {
 	return wrapError("create a copy of "+staged.Name.String(), s.stage(ctx, staged))
 }
 
-func (s *session) stage(ctx context.Context, staged replica.Staged) error {
+func (s *session) stage(ctx context.Context, staged db.Staged) error {
 	problems, err := s.checkExisting(ctx, staged.Placement)
 	if err != nil {
 		return err
@@ -27,7 +27,7 @@ func (s *session) stage(ctx context.Context, staged replica.Staged) error {
 
 	for _, problem := range problems {
 		if !problem.IsWarning {
-			return connectors.Permanent(errors.New(problem.What), strings.TrimPrefix(problem.Fix, "-- "))
+			return fault.Permanent(errors.New(problem.What), strings.TrimPrefix(problem.Fix, "-- "))
 		}
 	}
 
@@ -43,13 +43,13 @@ func (s *session) stage(ctx context.Context, staged replica.Staged) error {
 	return s.runDDL(ctx, s.collection(staged.Staging).Database(), append(bson.D{{Key: "create", Value: staged.Staging.Table}}, settings...))
 }
 
-// Drop implements replica.Session.
-func (s *session) Drop(ctx context.Context, staging replica.Name) error {
+// Drop implements db.Session.
+func (s *session) Drop(ctx context.Context, staging db.Name) error {
 	return wrapError("drop "+staging.String(), s.drop(ctx, staging))
 }
 
 // drop names the id of the collection, so that a late command doesn't hit the next term's copy.
-func (s *session) drop(ctx context.Context, name replica.Name) error {
+func (s *session) drop(ctx context.Context, name db.Name) error {
 	db, found, err := s.find(ctx, name)
 	if err != nil || found == nil {
 		return err
@@ -58,10 +58,10 @@ func (s *session) drop(ctx context.Context, name replica.Name) error {
 	return s.runDDL(ctx, db, bson.D{{Key: "drop", Value: name.Table}, {Key: "collectionUUID", Value: found.Info.UUID}})
 }
 
-// Load implements replica.Session.
-func (s *session) Load(ctx context.Context, staged replica.Staged, rows replica.Rows) (count int64, err error) {
+// Load implements db.Session.
+func (s *session) Load(ctx context.Context, staged db.Staged, rows db.Rows) (count int64, err error) {
 	writer := batchWriter{session: s, name: staged.Staging, isNew: true}
-	err = rows.Each(ctx, func(row replica.Row) error {
+	err = rows.Each(ctx, func(row db.Row) error {
 		count++
 		return writer.write(ctx, row, row[documentColumn])
 	})
@@ -73,12 +73,12 @@ func (s *session) Load(ctx context.Context, staged replica.Staged, rows replica.
 // and collide with one whose change is still to come. And expired documents are deleted by the source.
 var deferredOptions = []string{"unique", "prepareUnique", "expireAfterSeconds"}
 
-// Index implements replica.Session.
-func (s *session) Index(ctx context.Context, staged replica.Staged) error {
+// Index implements db.Session.
+func (s *session) Index(ctx context.Context, staged db.Staged) error {
 	return wrapError("create the indexes of "+staged.Name.String(), s.index(ctx, staged))
 }
 
-func (s *session) index(ctx context.Context, staged replica.Staged) error {
+func (s *session) index(ctx context.Context, staged db.Staged) error {
 	db, existing, err := s.find(ctx, staged.Name)
 	if err != nil || existing != nil || len(staged.From.Indexes) == 0 {
 		return err
@@ -101,12 +101,12 @@ func (s *session) index(ctx context.Context, staged replica.Staged) error {
 	return s.runDDL(ctx, db, bson.D{{Key: "createIndexes", Value: staged.Staging.Table}, {Key: "indexes", Value: indexes}})
 }
 
-// Reveal implements replica.Session.
-func (s *session) Reveal(ctx context.Context, staged replica.Staged) error {
+// Reveal implements db.Session.
+func (s *session) Reveal(ctx context.Context, staged db.Staged) error {
 	return wrapError("create "+staged.Name.String(), s.reveal(ctx, staged))
 }
 
-func (s *session) reveal(ctx context.Context, staged replica.Staged) error {
+func (s *session) reveal(ctx context.Context, staged db.Staged) error {
 	db, staging, err := s.find(ctx, staged.Staging)
 	if err != nil {
 		return err
@@ -127,8 +127,8 @@ func (s *session) reveal(ctx context.Context, staged replica.Staged) error {
 	})
 }
 
-// Replace implements replica.Session. A rename would be faster, but the collection would lose its own indexes.
-func (s *session) Replace(ctx context.Context, tables []replica.Staged) error {
+// Replace implements db.Session. A rename would be faster, but the collection would lose its own indexes.
+func (s *session) Replace(ctx context.Context, tables []db.Staged) error {
 	if err := s.flush(ctx); err != nil {
 		return wrapError("write", err)
 	}
@@ -139,7 +139,7 @@ func (s *session) Replace(ctx context.Context, tables []replica.Staged) error {
 		}
 
 		writer := batchWriter{session: s, name: staged.Name}
-		err := readAll(ctx, s.collection(staged.Staging), options.Find(), func(row replica.Row) error { return writer.write(ctx, row, row[documentColumn]) })
+		err := readAll(ctx, s.collection(staged.Staging), options.Find(), func(row db.Row) error { return writer.write(ctx, row, row[documentColumn]) })
 		if err != nil {
 			return err
 		}
@@ -149,12 +149,12 @@ func (s *session) Replace(ctx context.Context, tables []replica.Staged) error {
 }
 
 // deleteSurplus deletes the documents that a staging collection lacks.
-func (s *session) deleteSurplus(ctx context.Context, staged replica.Staged) error {
+func (s *session) deleteSurplus(ctx context.Context, staged db.Staged) error {
 	writer := batchWriter{session: s, name: staged.Name}
-	var keys []replica.Row
+	var keys []db.Row
 	settle := func() error {
 		isKept := make(map[string]bool, len(keys))
-		err := new(rowMaker).readKeys(ctx, s.collection(staged.Staging), keys, func(row replica.Row) error {
+		err := new(rowMaker).readKeys(ctx, s.collection(staged.Staging), keys, func(row db.Row) error {
 			isKept[string(row[idColumn])] = true
 			return nil
 		})
@@ -168,8 +168,8 @@ func (s *session) deleteSurplus(ctx context.Context, staged replica.Staged) erro
 		return err
 	}
 
-	err := readAll(ctx, s.collection(staged.Name), options.Find().SetProjection(bson.M{"_id": 1}), func(row replica.Row) error {
-		if keys = append(keys, replica.Row{bytes.Clone(row[idColumn])}); len(keys) < batchRows {
+	err := readAll(ctx, s.collection(staged.Name), options.Find().SetProjection(bson.M{"_id": 1}), func(row db.Row) error {
+		if keys = append(keys, db.Row{bytes.Clone(row[idColumn])}); len(keys) < batchRows {
 			return nil
 		}
 

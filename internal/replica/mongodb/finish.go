@@ -7,20 +7,20 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
-	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 var (
-	_ replica.Finisher = (*source)(nil)
-	_ replica.Executor = (*session)(nil)
+	_ db.Finisher = (*source)(nil)
+	_ db.Executor = (*session)(nil)
 )
 
-// FinishingSteps implements replica.Finisher. A step is a command in extended JSON, with its database in $db.
-func (s *source) FinishingSteps(ctx context.Context, target replica.Session, tables []replica.Placement) ([]string, error) {
+// FinishingSteps implements db.Finisher. A step is a command in extended JSON, with its database in $db.
+func (s *source) FinishingSteps(ctx context.Context, target db.Session, tables []db.Placement) ([]string, error) {
 	to, ok := target.(*session)
 	if !ok {
-		return nil, connectors.Permanent(errors.New("mongodb: the target is another system"), "")
+		return nil, fault.Permanent(errors.New("mongodb: the target is another system"), "")
 	}
 
 	_, collections, err := s.listSelected(ctx)
@@ -30,8 +30,8 @@ func (s *source) FinishingSteps(ctx context.Context, target replica.Session, tab
 
 	var steps []string
 	for _, found := range collections {
-		placement := replica.Placement{Name: replica.Name{Schema: tables[0].Name.Schema, Table: found.Name}}
-		if at := slices.IndexFunc(tables, func(table replica.Placement) bool { return table.From.Name.Table == found.Name }); at >= 0 {
+		placement := db.Placement{Name: db.Name{Schema: tables[0].Name.Schema, Table: found.Name}}
+		if at := slices.IndexFunc(tables, func(table db.Placement) bool { return table.From.Name.Table == found.Name }); at >= 0 {
 			placement = tables[at]
 		} else if !found.isView() {
 			continue
@@ -51,9 +51,9 @@ func (s *source) FinishingSteps(ctx context.Context, target replica.Session, tab
 }
 
 // finishingCommands returns what the target lacks of a collection or a view. For a view, placement has only the name.
-func (s *session) finishingCommands(ctx context.Context, from *collection, placement replica.Placement) (commands []bson.D, err error) {
+func (s *session) finishingCommands(ctx context.Context, from *collection, placement db.Placement) (commands []bson.D, err error) {
 	name := placement.Name
-	db, existing, err := s.find(ctx, name)
+	database, existing, err := s.find(ctx, name)
 	switch {
 	case err != nil, from.isView() && existing != nil:
 		return nil, err
@@ -63,14 +63,14 @@ func (s *session) finishingCommands(ctx context.Context, from *collection, place
 		return nil, errors.New("the target doesn't have it")
 	}
 
-	present, err := existing.listIndexes(ctx, db)
+	present, err := existing.listIndexes(ctx, database)
 	if err != nil {
 		return nil, err
 	}
 
 	for _, index := range placement.From.Indexes {
-		at := slices.IndexFunc(present, func(other replica.Index) bool { return other.Name == index.Name })
-		if slices.ContainsFunc(present, func(other replica.Index) bool { return other.Native == index.Native }) {
+		at := slices.IndexFunc(present, func(other db.Index) bool { return other.Name == index.Name })
+		if slices.ContainsFunc(present, func(other db.Index) bool { return other.Native == index.Native }) {
 			continue
 		} else if at >= 0 {
 			commands = append(commands, dropIndex(name, index.Name))
@@ -96,18 +96,18 @@ func (s *session) finishingCommands(ctx context.Context, from *collection, place
 	return commands, nil
 }
 
-// Execute implements replica.Executor.
+// Execute implements db.Executor.
 func (s *session) Execute(ctx context.Context, statement string) error {
 	command, err := parseJSON(statement)
 	if err != nil || len(command) < 2 || command[len(command)-1].Key != "$db" {
-		return connectors.Permanent(errors.New("mongodb: the step is not a command that ends with $db"), "")
+		return fault.Permanent(errors.New("mongodb: the step is not a command that ends with $db"), "")
 	}
 
 	last := len(command) - 1
 	database, _ := command[last].Value.(string)
 	err = s.runDDL(ctx, s.state.Database().Client().Database(database), command[:last])
 	if hasCode(err, codeUnauthorized) {
-		err = connectors.Permanent(err, "give the user the role dbAdmin in the target")
+		err = fault.Permanent(err, "give the user the role dbAdmin in the target")
 	}
 
 	return wrapError("finish", err)

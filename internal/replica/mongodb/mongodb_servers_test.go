@@ -16,7 +16,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -26,18 +26,18 @@ type fixture struct {
 	*testing.T
 	ctx    context.Context
 	db     *mongo.Database
-	source replica.Source
-	target replica.Target
+	source db.Source
+	target db.Target
 }
 
-func newFixture(t *testing.T, selection replica.Selection) *fixture {
+func newFixture(t *testing.T, selection db.Selection) *fixture {
 	t.Parallel()
 	server := harness.Mongo(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 45*time.Second) // less than the life of a transaction
 	t.Cleanup(cancel)
 
 	f := &fixture{T: t, ctx: ctx, db: server.NewDatabase(t)}
-	settings := replica.Options{URL: server.URL(f.db.Name()), Sync: "test", Selection: selection}
+	settings := db.Options{URL: server.URL(f.db.Name()), Sync: "test", Selection: selection}
 	f.source, f.target = must(NewSource(settings)), must(NewTarget(settings))
 	t.Cleanup(func() { f.check(errors.Join(f.source.Close(), f.target.Close())) })
 	return f
@@ -62,7 +62,7 @@ func (f *fixture) claim(term uint64) *session {
 	f.Helper()
 	claimed := must(f.target.Connect(f.ctx, term))
 	f.Cleanup(func() { _ = claimed.Close() })
-	f.check(claimed.Commit(f.ctx, replica.Update{Term: term - 1, IsClaim: true}))
+	f.check(claimed.Commit(f.ctx, db.Update{Term: term - 1, IsClaim: true}))
 	return claimed.(*session)
 }
 
@@ -70,13 +70,13 @@ func (f *fixture) insert(collection string, documents ...any) {
 	must(f.db.Collection(collection).InsertMany(f.ctx, documents))
 }
 
-func insertOf(id int) []*replica.Set {
-	document, name := must(bson.Marshal(bson.M{"_id": id})), replica.Name{Table: "people"}
-	return []*replica.Set{{Placement: replica.Placement{From: newTable(name), Name: name}, Inserts: []replica.Row{must(new(rowMaker).makeRow(document, document))}}}
+func insertOf(id int) []*db.Set {
+	document, name := must(bson.Marshal(bson.M{"_id": id})), db.Name{Table: "people"}
+	return []*db.Set{{Placement: db.Placement{From: newTable(name), Name: name}, Inserts: []db.Row{must(new(rowMaker).makeRow(document, document))}}}
 }
 
 func TestRangesCoverMixedIDsOnce(t *testing.T) {
-	f := newFixture(t, replica.Selection{})
+	f := newFixture(t, db.Selection{})
 	f.check(f.db.CreateCollection(f.ctx, "mixed", options.CreateCollection().SetCollation(&options.Collation{Locale: "en", Strength: 2})))
 	documents := []any{bson.M{"_id": bson.MinKey{}}, bson.M{"_id": bson.MaxKey{}}, bson.M{"_id": nil}}
 	for i := range 30 {
@@ -90,7 +90,7 @@ func TestRangesCoverMixedIDsOnce(t *testing.T) {
 	table, seen := taken.Tables()[0], map[string]bool{}
 	ranges := must(taken.Split(f.ctx, table, 10))
 	for _, part := range ranges {
-		f.check(taken.Rows(table, part).Each(f.ctx, func(row replica.Row) error {
+		f.check(taken.Rows(table, part).Each(f.ctx, func(row db.Row) error {
 			id := string(spell(nil, idColumn, row[idColumn]))
 			if seen[id] {
 				t.Errorf("two ranges have %s", id)
@@ -107,17 +107,17 @@ func TestRangesCoverMixedIDsOnce(t *testing.T) {
 }
 
 // readUntilNow describes the events after a position, and returns the last position.
-func (f *fixture) readUntilNow(from replica.Position) (events []string, reached replica.Position) {
+func (f *fixture) readUntilNow(from db.Position) (events []string, reached db.Position) {
 	goal, changes := must(f.source.Now(f.ctx)), must(f.source.Follow(f.ctx, "", from))
 	defer changes.Close()
 
 	for !f.source.HasReached(reached, goal) {
 		switch event := must(changes.Next(f.ctx)); {
-		case event.Kind == replica.EventCommit:
-			reached = replica.Position(event.Position)
-		case changes.IsIn(replica.View(from)) || reached != "" && changes.IsIn(replica.View(reached)) || !changes.IsIn(replica.View(goal)):
+		case event.Kind == db.EventCommit:
+			reached = db.Position(event.Position)
+		case changes.IsIn(db.View(from)) || reached != "" && changes.IsIn(db.View(reached)) || !changes.IsIn(db.View(goal)):
 			f.Errorf("the event after %v is in the wrong views", events)
-		case event.Kind == replica.EventRewritten:
+		case event.Kind == db.EventRewritten:
 			events = append(events, "rewritten "+event.Table.ID)
 		case event.Op == message.OpDelete:
 			events = append(events, "delete "+event.Table.ID)
@@ -130,7 +130,7 @@ func (f *fixture) readUntilNow(from replica.Position) (events []string, reached 
 }
 
 func TestTheStreamHasEachChangeAfterItsPosition(t *testing.T) {
-	f := newFixture(t, replica.Selection{ExcludedTables: []string{"skipped"}, ExcludedColumns: []string{"people.secret"}})
+	f := newFixture(t, db.Selection{ExcludedTables: []string{"skipped"}, ExcludedColumns: []string{"people.secret"}})
 	f.insert("people", bson.M{"_id": 0})
 	start := must(f.source.Start(f.ctx, ""))
 
@@ -158,10 +158,10 @@ func TestTheStreamHasEachChangeAfterItsPosition(t *testing.T) {
 }
 
 func TestAClaimEndsTheTransactionOfAFrozenOwner(t *testing.T) {
-	f := newFixture(t, replica.Selection{})
+	f := newFixture(t, db.Selection{})
 	f.insert("people", bson.M{"_id": 0})
 	stale := f.claim(1)
-	f.check(stale.Commit(f.ctx, replica.Update{Term: 1, Items: map[string][]byte{"position": []byte("1"), "empty": {}}}))
+	f.check(stale.Commit(f.ctx, db.Update{Term: 1, Items: map[string][]byte{"position": []byte("1"), "empty": {}}}))
 
 	var next *session
 	f.check(stale.Apply(f.ctx, insertOf(1)))
@@ -177,8 +177,8 @@ func TestAClaimEndsTheTransactionOfAFrozenOwner(t *testing.T) {
 	f.check(late.Apply(f.ctx, insertOf(2)))
 	for step, err := range map[string]error{
 		"a write": late.flush(f.ctx),
-		"a drop":  late.Drop(f.ctx, replica.Name{Table: "people"}),
-		"a claim": must(f.target.Connect(f.ctx, 2)).Commit(f.ctx, replica.Update{Term: 1, IsClaim: true}),
+		"a drop":  late.Drop(f.ctx, db.Name{Table: "people"}),
+		"a claim": must(f.target.Connect(f.ctx, 2)).Commit(f.ctx, db.Update{Term: 1, IsClaim: true}),
 	} {
 		if !errors.Is(err, checkpoint.ErrFenced) {
 			t.Errorf("%s of a late session returned %v, want ErrFenced", step, err)
@@ -193,7 +193,7 @@ func TestAClaimEndsTheTransactionOfAFrozenOwner(t *testing.T) {
 }
 
 func TestCheckReportsAllProblems(t *testing.T) {
-	f := newFixture(t, replica.Selection{ExcludedColumns: []string{"people._id"}})
+	f := newFixture(t, db.Selection{ExcludedColumns: []string{"people._id"}})
 	f.check(f.db.CreateCollection(f.ctx, "log", options.CreateCollection().SetCapped(true).SetSizeInBytes(4096)))
 	f.check(f.db.CreateCollection(f.ctx, "weather", options.CreateCollection().SetTimeSeriesOptions(options.TimeSeries().SetTimeField("at"))))
 	f.check(f.db.CreateCollection(f.ctx, "words", options.CreateCollection().SetCollation(&options.Collation{Locale: "fr"})))
@@ -201,15 +201,15 @@ func TestCheckReportsAllProblems(t *testing.T) {
 	must(f.db.Collection("people").Indexes().CreateOne(f.ctx, mongo.IndexModel{Keys: bson.M{"mail": 1}, Options: options.Index().SetUnique(true)}))
 
 	tables := must(f.source.Tables(f.ctx))
-	people := tables[slices.IndexFunc(tables, func(table *replica.Table) bool { return table.ID == "people" })]
-	placements := []replica.Placement{{From: people, Name: replica.Name{Table: "people"}}, {From: people, Name: replica.Name{Table: "words"}}}
+	people := tables[slices.IndexFunc(tables, func(table *db.Table) bool { return table.ID == "people" })]
+	placements := []db.Placement{{From: people, Name: db.Name{Table: "people"}}, {From: people, Name: db.Name{Table: "words"}}}
 	problems := append(must(f.source.Check(f.ctx, "", tables)), must(f.target.Check(f.ctx, placements))...)
 
 	for want, isWarning := range map[string]bool{
 		"log is capped": false, "weather is a time series": false, "_id of people": false, "view adults": true, "uniqueness of index mail_1": true,
 		"unique index mail_1 of people": false, "words of the target has another collation": false,
 	} {
-		if !slices.ContainsFunc(problems, func(problem replica.Problem) bool {
+		if !slices.ContainsFunc(problems, func(problem db.Problem) bool {
 			return strings.Contains(problem.What, want) && problem.IsWarning == isWarning && problem.Fix != ""
 		}) {
 			t.Errorf("%q is missing in %v", want, problems)

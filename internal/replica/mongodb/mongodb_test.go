@@ -5,7 +5,7 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/mongo"
 
-	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -13,7 +13,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 
 func TestALostOplogIsAGap(t *testing.T) {
 	t.Parallel()
-	if err := wrapError("read", mongo.CommandError{Code: codeHistoryLost}); connectors.Classify(err) != connectors.ClassGap {
+	if err := wrapError("read", mongo.CommandError{Code: codeHistoryLost}); fault.Classify(err) != fault.ClassGap {
 		t.Fatal(err)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/x/bsonx/bsoncore"
 
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -24,10 +24,10 @@ const (
 
 // newTable returns a collection without what only the catalog knows. The columns are text, since the order
 // of fields means nothing in JSON.
-func newTable(name replica.Name) *replica.Table {
-	return &replica.Table{
+func newTable(name db.Name) *db.Table {
+	return &db.Table{
 		ID: name.Table, Name: name, System: message.SystemMongoDB, Key: []int{idColumn}, Spell: spell,
-		Columns: []replica.Column{
+		Columns: []db.Column{
 			{Column: message.Column{Name: "_id", Type: message.TypeText}},
 			{Column: message.Column{Name: "document", Type: message.TypeText}},
 		},
@@ -74,7 +74,7 @@ type rowMaker struct {
 }
 
 // makeRow returns the row with the _id of key. document is nil for a delete.
-func (m *rowMaker) makeRow(key, document []byte) (replica.Row, error) {
+func (m *rowMaker) makeRow(key, document []byte) (db.Row, error) {
 	id, err := bsoncore.Document(key).LookupErr("_id")
 	if err != nil {
 		return nil, fmt.Errorf("a document has no _id: %w", err)
@@ -98,7 +98,7 @@ func (m *rowMaker) makeRow(key, document []byte) (replica.Row, error) {
 }
 
 // readRows closes the cursor. It returns an error of each as it is.
-func (m *rowMaker) readRows(ctx context.Context, collection string, cursor *mongo.Cursor, err error, each func(replica.Row) error) error {
+func (m *rowMaker) readRows(ctx context.Context, collection string, cursor *mongo.Cursor, err error, each func(db.Row) error) error {
 	if err != nil {
 		return wrapError("read "+collection, err)
 	}
@@ -125,7 +125,7 @@ const (
 )
 
 // readKeys reads the documents that have the keys of some rows.
-func (m *rowMaker) readKeys(ctx context.Context, collection *mongo.Collection, keys []replica.Row, each func(replica.Row) error) error {
+func (m *rowMaker) readKeys(ctx context.Context, collection *mongo.Collection, keys []db.Row, each func(db.Row) error) error {
 	for len(keys) > 0 {
 		var ids array
 		for ; len(keys) > 0 && ids.count < batchRows && len(ids.elements) < batchBytes; keys = keys[1:] {
@@ -153,7 +153,7 @@ func (a *array) add(typ byte, value []byte) {
 	a.count++
 }
 
-func (a *array) addID(row replica.Row) { a.add(row[idColumn][0], row[idColumn][1:]) }
+func (a *array) addID(row db.Row) { a.add(row[idColumn][0], row[idColumn][1:]) }
 
 func (a *array) value() bson.RawValue {
 	return bson.RawValue{Type: bson.TypeArray, Value: bsoncore.BuildDocument(nil, a.elements)}

@@ -19,14 +19,14 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 	"go.mongodb.org/mongo-driver/v2/mongo/readconcern"
 
-	"github.com/mqbridge/mqb/connectors"
-	dial "github.com/mqbridge/mqb/internal/dial/mongodb"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 // server is what a source and a target have in common.
 type server struct {
-	options replica.Options
+	options db.Options
 
 	mu       sync.Mutex
 	database *mongo.Database // nil until the first use
@@ -36,7 +36,7 @@ type server struct {
 // checkURL doesn't ask the DNS, as parsing a mongodb+srv URL would.
 func checkURL(rawURL string) error {
 	if _, err := dial.Hosts(rawURL); err != nil {
-		return connectors.Permanent(err, "")
+		return fault.Permanent(err, "")
 	}
 
 	return nil
@@ -61,7 +61,7 @@ func (s *server) connect(name string) (*mongo.Database, error) {
 		}
 
 		if config.Collection != "" {
-			return nil, connectors.Permanent(errors.New("the URL names a collection"), "name only the database, and select collections with --tables")
+			return nil, fault.Permanent(errors.New("the URL names a collection"), "name only the database, and select collections with --tables")
 		}
 
 		client, err := config.Connect()
@@ -84,7 +84,7 @@ func cleanUp(end func(context.Context) error) {
 	_ = end(ctx) // the server forgets it after a while
 }
 
-// Close implements replica.Source and replica.Target.
+// Close implements db.Source and db.Target.
 func (s *server) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -123,21 +123,21 @@ func wrapError(operation string, err error) error {
 
 	err = fmt.Errorf("mongodb: %s: %w", operation, err)
 	switch {
-	case connectors.Classify(err) != connectors.ClassRetryable:
+	case fault.Classify(err) != fault.ClassRetryable:
 		return err
 	case hasCode(err, codeHistoryLost, codeStreamFatal):
-		return fmt.Errorf("%w: the oplog no longer has the changes after the position: %v", connectors.ErrGap, err)
+		return fmt.Errorf("%w: the oplog no longer has the changes after the position: %v", fault.ErrGap, err)
 	case hasCode(err, codeDuplicateKey):
-		return connectors.Permanent(err, "drop the unique index in the target; mqbctl sync finish creates those of the source")
+		return fault.Permanent(err, "drop the unique index in the target; mqbctl sync finish creates those of the source")
 	case hasCode(err, codeInvalid):
-		return connectors.Permanent(err, "remove the validator in the target; mqbctl sync finish sets that of the source")
+		return fault.Permanent(err, "remove the validator in the target; mqbctl sync finish sets that of the source")
 	case hasCode(err, codeUnauthorized):
-		return &connectors.Error{Class: connectors.ClassRetryable, Err: err, Hint: "give the user the role read in the source, and readWrite in the target"}
+		return &fault.Error{Class: fault.ClassRetryable, Err: err, Hint: "give the user the role read in the source, and readWrite in the target"}
 	case hasCode(err, codeAuthentication):
-		return &connectors.Error{Class: connectors.ClassRetryable, Err: err, Hint: "check the user, the password, and authSource in the URL"}
+		return &fault.Error{Class: fault.ClassRetryable, Err: err, Hint: "check the user, the password, and authSource in the URL"}
 	}
 
-	return connectors.Connection(err)
+	return fault.Connection(err)
 }
 
 // hello is what a server says about itself.

@@ -9,8 +9,8 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
-	dial "github.com/mqbridge/mqb/internal/dial/mongodb"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 )
 
 // snapshot reads documents as they are at its time or later. The server would keep a real snapshot for
@@ -19,11 +19,11 @@ type snapshot struct {
 	source *source
 	db     *mongo.Database
 	at     clusterTime
-	tables []*replica.Table
+	tables []*db.Table
 }
 
-// Snapshot implements replica.Source.
-func (s *source) Snapshot(ctx context.Context, tables []*replica.Table, _ int) (replica.Snapshot, error) {
+// Snapshot implements db.Source.
+func (s *source) Snapshot(ctx context.Context, tables []*db.Table, _ int) (db.Snapshot, error) {
 	db, err := s.connect("")
 	if err != nil {
 		return nil, wrapError("connect", err)
@@ -52,13 +52,13 @@ func (s *source) Snapshot(ctx context.Context, tables []*replica.Table, _ int) (
 	return taken, nil
 }
 
-// Tables implements replica.Snapshot.
-func (s *snapshot) Tables() []*replica.Table { return s.tables }
+// Tables implements db.Snapshot.
+func (s *snapshot) Tables() []*db.Table { return s.tables }
 
-// View implements replica.Snapshot.
-func (s *snapshot) View() replica.View { return replica.View(s.at.append(nil)) }
+// View implements db.Snapshot.
+func (s *snapshot) View() db.View { return db.View(s.at.append(nil)) }
 
-// Close implements replica.Snapshot.
+// Close implements db.Snapshot.
 func (*snapshot) Close() error { return nil }
 
 const (
@@ -67,12 +67,12 @@ const (
 	maxRanges       = 2000
 )
 
-// Split implements replica.Snapshot.
-func (s *snapshot) Split(ctx context.Context, table *replica.Table, rows int64) ([]replica.Range, error) {
+// Split implements db.Snapshot.
+func (s *snapshot) Split(ctx context.Context, table *db.Table, rows int64) ([]db.Range, error) {
 	count := min((table.Rows+rows-1)/max(rows, 1), maxRanges)
 	settings, _ := parseJSON(table.Columns[idColumn].Details)
 	if count < 2 || hasField(settings, "clusteredIndex") { // it has no index on _id, so an older server may read everything for each range
-		return []replica.Range{""}, nil
+		return []db.Range{""}, nil
 	}
 
 	sample, err := dial.SampleIDs(ctx, s.db.Collection(table.Name.Table), count*samplesPerRange)
@@ -80,7 +80,7 @@ func (s *snapshot) Split(ctx context.Context, table *replica.Table, rows int64) 
 		return nil, wrapError("split "+table.Name.Table, err)
 	}
 
-	var ranges []replica.Range
+	var ranges []db.Range
 	var from bson.RawValue
 	step := max(len(sample)/int(count), 1)
 	for i := step; i < len(sample); i += step {
@@ -90,12 +90,12 @@ func (s *snapshot) Split(ctx context.Context, table *replica.Table, rows int64) 
 	return append(ranges, encodeRange(dial.IDRange{From: from})), nil
 }
 
-func encodeRange(ids dial.IDRange) replica.Range {
+func encodeRange(ids dial.IDRange) db.Range {
 	encoded, _ := bson.Marshal(ids) // its values come from the server
-	return replica.Range(base64.StdEncoding.EncodeToString(encoded))
+	return db.Range(base64.StdEncoding.EncodeToString(encoded))
 }
 
-func rangeFilter(part replica.Range) (bson.M, error) {
+func rangeFilter(part db.Range) (bson.M, error) {
 	if part == "" {
 		return bson.M{}, nil
 	}
@@ -113,19 +113,19 @@ func rangeFilter(part replica.Range) (bson.M, error) {
 	return ids.Filter(), nil
 }
 
-// Rows implements replica.Snapshot.
-func (s *snapshot) Rows(table *replica.Table, part replica.Range) replica.Rows {
+// Rows implements db.Snapshot.
+func (s *snapshot) Rows(table *db.Table, part db.Range) db.Rows {
 	return rangeRows{s, table.Name, part}
 }
 
 type rangeRows struct {
 	*snapshot
-	name replica.Name
-	part replica.Range
+	name db.Name
+	part db.Range
 }
 
-// Each implements replica.Rows.
-func (r rangeRows) Each(ctx context.Context, each func(replica.Row) error) error {
+// Each implements db.Rows.
+func (r rangeRows) Each(ctx context.Context, each func(db.Row) error) error {
 	filter, err := rangeFilter(r.part)
 	if err != nil {
 		return wrapError("read "+r.name.Table, err)

@@ -10,14 +10,14 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
 
-	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 type source struct{ server }
 
 // NewSource returns the source at a URL that names a database of a replica set.
-func NewSource(options replica.Options) (replica.Source, error) {
+func NewSource(options db.Options) (db.Source, error) {
 	if err := checkURL(options.URL); err != nil {
 		return nil, err
 	}
@@ -25,40 +25,40 @@ func NewSource(options replica.Options) (replica.Source, error) {
 	return &source{server{options: options}}, nil
 }
 
-// Identify implements replica.Source. Only administrators may read the id of a replica set. Another set with
+// Identify implements db.Source. Only administrators may read the id of a replica set. Another set with
 // the same name has other collections, which Rewritten finds.
 func (s *source) Identify(ctx context.Context) (identity, defaultSchema string, err error) {
-	db, err := s.connect("")
+	database, err := s.connect("")
 	if err != nil {
 		return "", "", wrapError("connect", err)
 	}
 
-	answer, err := askServer(ctx, db)
-	return "mongodb:" + answer.SetName + "/" + db.Name(), db.Name(), wrapError("connect", err)
+	answer, err := askServer(ctx, database)
+	return "mongodb:" + answer.SetName + "/" + database.Name(), database.Name(), wrapError("connect", err)
 }
 
-func (s *source) isSelected(name replica.Name) bool {
+func (s *source) isSelected(name db.Name) bool {
 	return !strings.HasPrefix(name.Table, "system.") && s.options.Selection.HasTable(name)
 }
 
 // listSelected returns the selected collections and views.
 func (s *source) listSelected(ctx context.Context) (*mongo.Database, []collection, error) {
-	db, err := s.connect("")
+	database, err := s.connect("")
 	if err != nil {
 		return nil, nil, err
 	}
 
-	all, err := listCollections(ctx, db, bson.M{})
-	return db, slices.DeleteFunc(all, func(c collection) bool { return !s.isSelected(replica.Name{Schema: db.Name(), Table: c.Name}) }), err
+	all, err := listCollections(ctx, database, bson.M{})
+	return database, slices.DeleteFunc(all, func(c collection) bool { return !s.isSelected(db.Name{Schema: database.Name(), Table: c.Name}) }), err
 }
 
-// Tables implements replica.Source.
-func (s *source) Tables(ctx context.Context) ([]*replica.Table, error) {
+// Tables implements db.Source.
+func (s *source) Tables(ctx context.Context) ([]*db.Table, error) {
 	return s.describe(ctx, func(string) bool { return true })
 }
 
-func (s *source) describe(ctx context.Context, isWanted func(name string) bool) (tables []*replica.Table, err error) {
-	db, collections, err := s.listSelected(ctx)
+func (s *source) describe(ctx context.Context, isWanted func(name string) bool) (tables []*db.Table, err error) {
+	database, collections, err := s.listSelected(ctx)
 	if err != nil {
 		return nil, wrapError("list the collections", err)
 	}
@@ -68,7 +68,7 @@ func (s *source) describe(ctx context.Context, isWanted func(name string) bool) 
 			continue
 		}
 
-		table, err := found.describe(ctx, db, replica.Name{Schema: db.Name(), Table: found.Name})
+		table, err := found.describe(ctx, database, db.Name{Schema: database.Name(), Table: found.Name})
 		if err != nil {
 			return nil, wrapError("list the indexes of "+found.Name, err)
 		}
@@ -81,10 +81,10 @@ func (s *source) describe(ctx context.Context, isWanted func(name string) bool) 
 }
 
 // excludedFields returns the patterns for columns that are about a collection.
-func (s *source) excludedFields(name replica.Name) (patterns []string) {
+func (s *source) excludedFields(name db.Name) (patterns []string) {
 	for _, pattern := range s.options.Selection.ExcludedColumns {
 		parts := strings.SplitN(pattern, ".", 3)
-		if replica.Matches(pattern, name.Schema, name.Table, parts[len(parts)-1]) {
+		if db.Matches(pattern, name.Schema, name.Table, parts[len(parts)-1]) {
 			patterns = append(patterns, pattern)
 		}
 	}
@@ -93,8 +93,8 @@ func (s *source) excludedFields(name replica.Name) (patterns []string) {
 	return patterns
 }
 
-func (s *source) newRowMaker(name replica.Name) *rowMaker {
-	excluded := replica.Selection{ExcludedColumns: s.excludedFields(name)}
+func (s *source) newRowMaker(name db.Name) *rowMaker {
+	excluded := db.Selection{ExcludedColumns: s.excludedFields(name)}
 	if excluded.ExcludedColumns == nil {
 		return &rowMaker{}
 	}
@@ -102,8 +102,8 @@ func (s *source) newRowMaker(name replica.Name) *rowMaker {
 	return &rowMaker{hasField: func(field string) bool { return excluded.HasColumn(name, field) }}
 }
 
-// Rewritten implements replica.Source.
-func (*source) Rewritten(before, after *replica.Table) string {
+// Rewritten implements db.Source.
+func (*source) Rewritten(before, after *db.Table) string {
 	oldID, oldFields, _ := strings.Cut(before.Storage, " ")
 	newID, newFields, _ := strings.Cut(after.Storage, " ")
 	switch {
@@ -116,44 +116,44 @@ func (*source) Rewritten(before, after *replica.Table) string {
 	return ""
 }
 
-// Capture implements replica.Source. The oplog has all changes.
-func (*source) Capture(context.Context, string, []*replica.Table) error { return nil }
+// Capture implements db.Source. The oplog has all changes.
+func (*source) Capture(context.Context, string, []*db.Table) error { return nil }
 
-// Start implements replica.Source. The size of the oplog decides how long the server keeps a change.
-func (s *source) Start(ctx context.Context, _ string) (replica.Position, error) { return s.Now(ctx) }
+// Start implements db.Source. The size of the oplog decides how long the server keeps a change.
+func (s *source) Start(ctx context.Context, _ string) (db.Position, error) { return s.Now(ctx) }
 
-// Release implements replica.Source.
+// Release implements db.Source.
 func (*source) Release(context.Context, string) error { return nil }
 
-// Now implements replica.Source.
-func (s *source) Now(ctx context.Context) (replica.Position, error) {
+// Now implements db.Source.
+func (s *source) Now(ctx context.Context) (db.Position, error) {
 	now, err := s.now(ctx)
-	return replica.Position(now.append(nil)), err
+	return db.Position(now.append(nil)), err
 }
 
 func (s *source) now(ctx context.Context) (clusterTime, error) {
-	db, err := s.connect("")
+	database, err := s.connect("")
 	if err != nil {
 		return 0, wrapError("connect", err)
 	}
 
-	answer, err := askServer(ctx, db)
+	answer, err := askServer(ctx, database)
 	if err == nil && answer.Time.IsZero() {
-		err = connectors.Permanent(errors.New("the server has no changes to read"), "make it a replica set")
+		err = fault.Permanent(errors.New("the server has no changes to read"), "make it a replica set")
 	}
 
 	return timeOf(answer.Time), wrapError("ask for the cluster time", err)
 }
 
-// HasReached implements replica.Source.
-func (*source) HasReached(position, goal replica.Position) bool { return position >= goal }
+// HasReached implements db.Source.
+func (*source) HasReached(position, goal db.Position) bool { return position >= goal }
 
-// Lookup implements replica.Source.
-func (s *source) Lookup(ctx context.Context, table *replica.Table, keys []replica.Row, each func(replica.Row) error) error {
-	db, err := s.connect("")
+// Lookup implements db.Source.
+func (s *source) Lookup(ctx context.Context, table *db.Table, keys []db.Row, each func(db.Row) error) error {
+	database, err := s.connect("")
 	if err != nil {
 		return wrapError("connect", err)
 	}
 
-	return s.newRowMaker(table.Name).readKeys(ctx, db.Collection(table.Name.Table), keys, each)
+	return s.newRowMaker(table.Name).readKeys(ctx, database.Collection(table.Name.Table), keys, each)
 }

@@ -11,8 +11,8 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 // stateDocument is a document of the state collection. Its _id is SYNC/term, SYNC/item/NAME or SYNC/session/ID.
@@ -85,22 +85,22 @@ func (s *session) fence(ctx context.Context) error {
 		return checkpoint.ErrFenced
 	}
 
-	return fmt.Errorf("the session was ended: %w", connectors.ErrSuspect)
+	return fmt.Errorf("the session was ended: %w", fault.ErrSuspect)
 }
 
-// EndSessions implements replica.Target.
+// EndSessions implements db.Target.
 func (t *target) EndSessions(ctx context.Context, term uint64) error {
 	return wrapError("end the sessions of earlier runs", t.endSessions(ctx, term))
 }
 
 func (t *target) endSessions(ctx context.Context, term uint64) error {
-	db, err := t.connect("")
+	database, err := t.connect("")
 	if err != nil {
 		return err
 	}
 
 	var sessions []stateDocument
-	state, filter := db.Collection(replica.StateTable), bson.M{"_id": t.allOf("session"), "term": bson.M{"$lte": stored(term)}}
+	state, filter := database.Collection(db.StateTable), bson.M{"_id": t.allOf("session"), "term": bson.M{"$lte": stored(term)}}
 	cursor, err := state.Find(ctx, filter)
 	if err == nil {
 		err = cursor.All(ctx, &sessions)
@@ -116,7 +116,7 @@ func (t *target) endSessions(ctx context.Context, term uint64) error {
 		ids = append(ids, found.Session)
 	}
 
-	if err := db.Client().Database("admin").RunCommand(ctx, bson.D{{Key: "killSessions", Value: ids}}).Err(); err != nil {
+	if err := database.Client().Database("admin").RunCommand(ctx, bson.D{{Key: "killSessions", Value: ids}}).Err(); err != nil {
 		return err
 	}
 
@@ -124,7 +124,7 @@ func (t *target) endSessions(ctx context.Context, term uint64) error {
 	return err
 }
 
-// State implements replica.Session.
+// State implements db.Session.
 func (s *session) State(ctx context.Context, names ...string) (term uint64, items map[string][]byte, err error) {
 	wanted := s.allOf("item")
 	if len(names) > 0 {
@@ -138,7 +138,7 @@ func (s *session) State(ctx context.Context, names ...string) (term uint64, item
 
 	var documents []stateDocument
 	cursor, err := s.state.Database().RunCommandCursor(ctx, bson.D{
-		{Key: "find", Value: replica.StateTable},
+		{Key: "find", Value: db.StateTable},
 		{Key: "filter", Value: bson.M{"$or": bson.A{bson.M{"_id": s.termID()}, bson.M{"_id": wanted}}}},
 		{Key: "readConcern", Value: bson.M{"level": "snapshot"}},
 	})
@@ -160,8 +160,8 @@ func (s *session) State(ctx context.Context, names ...string) (term uint64, item
 	return term, items, wrapError("read the state", err)
 }
 
-// Commit implements replica.Session.
-func (s *session) Commit(ctx context.Context, update replica.Update) error {
+// Commit implements db.Session.
+func (s *session) Commit(ctx context.Context, update db.Update) error {
 	term := update.Term
 	if update.IsClaim {
 		term++

@@ -10,7 +10,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 	"go.mongodb.org/mongo-driver/v2/x/bsonx/bsoncore"
 
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -35,18 +35,18 @@ type stream struct {
 
 	collections map[string]*streamed // nil for those that aren't selected
 	// queue has the events of the current change. They are views into it.
-	queue     []replica.Event
+	queue     []db.Event
 	delivered int
 	position  []byte
 }
 
 type streamed struct {
-	table *replica.Table
+	table *db.Table
 	rows  *rowMaker
 }
 
-// Follow implements replica.Source. Streams don't disturb each other, so an earlier one may stay.
-func (s *source) Follow(ctx context.Context, _ string, from replica.Position) (replica.Stream, error) {
+// Follow implements db.Source. Streams don't disturb each other, so an earlier one may stay.
+func (s *source) Follow(ctx context.Context, _ string, from db.Position) (db.Stream, error) {
 	start, err := parseTime(string(from))
 	if err != nil {
 		return nil, err
@@ -73,7 +73,7 @@ func (s *stream) open(ctx context.Context, at clusterTime) error {
 
 	excluded := bson.A{}
 	for _, name := range names {
-		if !s.source.isSelected(replica.Name{Schema: s.db.Name(), Table: name}) {
+		if !s.source.isSelected(db.Name{Schema: s.db.Name(), Table: name}) {
 			excluded = append(excluded, name)
 		}
 	}
@@ -95,8 +95,8 @@ func (s *stream) open(ctx context.Context, at clusterTime) error {
 	return nil
 }
 
-// Next implements replica.Stream.
-func (s *stream) Next(ctx context.Context) (*replica.Event, error) {
+// Next implements db.Stream.
+func (s *stream) Next(ctx context.Context) (*db.Event, error) {
 	for s.delivered == len(s.queue) {
 		s.queue, s.delivered = s.queue[:0], 0
 		if err := s.read(ctx); err != nil {
@@ -157,12 +157,12 @@ func (s *stream) read(ctx context.Context) error {
 func (s *stream) queueCommit(at clusterTime) {
 	s.reached = max(s.reached, at)
 	s.position = s.reached.append(s.position[:0])
-	s.queue = append(s.queue, replica.Event{Kind: replica.EventCommit, Position: s.position})
+	s.queue = append(s.queue, db.Event{Kind: db.EventCommit, Position: s.position})
 }
 
 func (s *stream) queueChange(change bsoncore.Document, operation []byte) (err error) {
 	changed := s.findCollection(change.Lookup("ns"))
-	event := replica.Event{Kind: replica.EventChange, Op: message.OpUpdate}
+	event := db.Event{Kind: db.EventChange, Op: message.OpUpdate}
 	switch string(operation) {
 	case "insert":
 		event.Op = message.OpInsert
@@ -200,7 +200,7 @@ func (s *stream) queueChange(change bsoncore.Document, operation []byte) (err er
 
 func (s *stream) queueRewrite(changed *streamed, reason string) {
 	if changed != nil {
-		s.queue = append(s.queue, replica.Event{Kind: replica.EventRewritten, Table: changed.table, Reason: reason})
+		s.queue = append(s.queue, db.Event{Kind: db.EventRewritten, Table: changed.table, Reason: reason})
 	}
 }
 
@@ -220,7 +220,7 @@ func (s *stream) findCollection(value bsoncore.Value) *streamed {
 		return found
 	}
 
-	name := replica.Name{Schema: s.db.Name(), Table: string(text)}
+	name := db.Name{Schema: s.db.Name(), Table: string(text)}
 	if s.source.isSelected(name) {
 		found = &streamed{table: newTable(name), rows: s.source.newRowMaker(name)}
 	}
@@ -242,13 +242,13 @@ func textOf(value bsoncore.Value) []byte {
 	return value.Data[4 : len(value.Data)-1]
 }
 
-// IsIn implements replica.Stream.
-func (s *stream) IsIn(view replica.View) bool { return string(s.at) <= string(view) }
+// IsIn implements db.Stream.
+func (s *stream) IsIn(view db.View) bool { return string(s.at) <= string(view) }
 
-// Confirm implements replica.Stream. The server keeps no position for us.
-func (*stream) Confirm(replica.Position) {}
+// Confirm implements db.Stream. The server keeps no position for us.
+func (*stream) Confirm(db.Position) {}
 
-// Close implements replica.Stream.
+// Close implements db.Stream.
 func (s *stream) Close() error {
 	if s.changes != nil {
 		cleanUp(s.changes.Close)

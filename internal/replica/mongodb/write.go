@@ -11,8 +11,8 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/readconcern"
 	"go.mongodb.org/mongo-driver/v2/x/bsonx/bsoncore"
 
-	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -27,7 +27,7 @@ type transaction struct {
 // That is also how a document is replaced. An update would refuse fields that begin with $, and an _id that is
 // equal in another spelling, such as 1.0 for 1.
 type batch struct {
-	name           replica.Name
+	name           db.Name
 	ids, documents array
 	// isNew means that the ids are most likely missing, so the first try deletes nothing.
 	isNew bool
@@ -38,13 +38,13 @@ type batch struct {
 // batchWriter adds rows of one collection to the pending transaction. No key may occur twice.
 type batchWriter struct {
 	session *session
-	name    replica.Name
+	name    db.Name
 	isNew   bool
 	open    *batch
 }
 
 // write replaces the document with the key of a row, or deletes it if document is nil.
-func (w *batchWriter) write(ctx context.Context, row replica.Row, document []byte) error {
+func (w *batchWriter) write(ctx context.Context, row db.Row, document []byte) error {
 	pending, size := &w.session.pending, len(row[idColumn])+len(document)
 	if pending.rows >= batchRows || pending.bytes+size > batchBytes {
 		if err := w.session.flush(ctx); err != nil {
@@ -80,11 +80,11 @@ func hasEmptyTimestamp(document []byte) bool {
 	return false
 }
 
-// Apply implements replica.Session. The writes are sent when they fill a transaction, or with the commit.
-func (s *session) Apply(ctx context.Context, sets []*replica.Set) error {
+// Apply implements db.Session. The writes are sent when they fill a transaction, or with the commit.
+func (s *session) Apply(ctx context.Context, sets []*db.Set) error {
 	for _, set := range sets {
 		if set.Truncate || len(set.Moves)+len(set.Patches) > 0 { // a change stream has none of them
-			return wrapError("write to "+set.Name.String(), connectors.Permanent(errors.ErrUnsupported, ""))
+			return wrapError("write to "+set.Name.String(), fault.Permanent(errors.ErrUnsupported, ""))
 		}
 
 		writer := batchWriter{session: s, name: set.Name}
@@ -94,7 +94,7 @@ func (s *session) Apply(ctx context.Context, sets []*replica.Set) error {
 			}
 		}
 
-		for _, rows := range [][]replica.Row{set.Updates, set.Inserts} {
+		for _, rows := range [][]db.Row{set.Updates, set.Inserts} {
 			for _, row := range rows {
 				if err := writer.write(ctx, row, row[documentColumn]); err != nil {
 					return err
@@ -106,7 +106,7 @@ func (s *session) Apply(ctx context.Context, sets []*replica.Set) error {
 	return nil
 }
 
-// Rollback implements replica.Session. Transactions that were full have been committed.
+// Rollback implements db.Session. Transactions that were full have been committed.
 func (s *session) Rollback(context.Context) error {
 	s.pending = transaction{}
 	return nil

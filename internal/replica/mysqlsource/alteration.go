@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/mysqlcapture"
-	"github.com/mqbridge/mqb/internal/replica"
 )
 
 // alteration sums up the ALTER TABLE statements of a table whose result isn't known yet.
@@ -17,7 +17,7 @@ import (
 // result is reported with the table's next row, or when the stream has passed the moment at which it read the catalog.
 // Until then, each position carries the alteration, so that a restart doesn't lose it.
 type alteration struct {
-	Table replica.Name `json:"table"`
+	Table db.Name `json:"table"`
 	// Columns has what is known about the present columns. All keys and lists have lower-case names.
 	Columns map[string]columnHistory `json:"columns,omitempty"`
 	// Freed has the names that columns have lost.
@@ -142,7 +142,7 @@ func (v *version) spell(name string) string {
 }
 
 // annotate adds to a new Table what the statements have shown.
-func (a *alteration) annotate(table *replica.Table) {
+func (a *alteration) annotate(table *db.Table) {
 	for i := range table.Columns {
 		column := &table.Columns[i]
 		known := a.Columns[strings.ToLower(column.Name)]
@@ -156,7 +156,7 @@ func (a *alteration) annotate(table *replica.Table) {
 	}
 
 	// An index with the same name may be another one, or be created again only after some duplicates.
-	table.Indexes = slices.DeleteFunc(slices.Clone(table.Indexes), func(index replica.Index) bool {
+	table.Indexes = slices.DeleteFunc(slices.Clone(table.Indexes), func(index db.Index) bool {
 		return slices.Contains(a.DroppedIndexes, strings.ToLower(index.Name))
 	})
 }
@@ -202,7 +202,7 @@ func (s *stream) reportAlterations() {
 			s.rewrite(table, "it was altered, and can no longer be read")
 		default:
 			s.adopt(table, s.presentVersion(pending.present))
-			s.queue = append(s.queue, replica.Event{Kind: replica.EventAltered, Table: table.version.Table})
+			s.queue = append(s.queue, db.Event{Kind: db.EventAltered, Table: table.version.Table})
 		}
 	}
 }

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-
-	"github.com/mqbridge/mqb/internal/replica"
 )
 
 func TestAlterationsArriveWithWhatTheStatementsProve(t *testing.T) {
@@ -50,7 +48,7 @@ func TestUnreportedAlterationSurvivesARestart(t *testing.T) {
 		}
 
 		db.check(f.Close())
-		db.choose(replica.Selection{})
+		db.choose(db.Selection{})
 		db.follow(f.position).expect("", `altered t[id b<a c="x"]`)
 	})
 }
@@ -84,9 +82,9 @@ func TestFillIsWhatTheOldRowsHave(t *testing.T) {
 		f.catchUp()
 
 		snapshot := db.snapshot(1)
-		db.check(snapshot.Rows(snapshot.Tables()[0], "").Each(t.Context(), func(row replica.Row) error {
+		db.check(snapshot.Rows(snapshot.Tables()[0], "").Each(t.Context(), func(row db.Row) error {
 			for i, column := range f.versions["t"].Columns[1:] {
-				fill, value := spellRow(replica.Row{column.Fill}), spellRow(row[i+1:i+2])
+				fill, value := spellRow(db.Row{column.Fill}), spellRow(row[i+1:i+2])
 				if column.HasFill != (i < len(provenFills)) || column.HasFill && fill != value {
 					t.Errorf("%s: the fill is %s (%v), and the row has %s", definitions[i], fill, column.HasFill, value)
 				}
@@ -117,7 +115,7 @@ func TestOnlyWiderTypesKeepTheRows(t *testing.T) {
 		db.exec("CREATE TABLE a (" + strings.Join(before, ", ") + "); CREATE TABLE b (" + strings.Join(after, ", ") + ")")
 		tables := db.tables()
 		for i, change := range order {
-			if reason := db.Rewritten(tables[0], &replica.Table{Columns: tables[1].Columns[i : i+1]}); (reason == "") != changes[change] {
+			if reason := db.Rewritten(tables[0], &db.Table{Columns: tables[1].Columns[i : i+1]}); (reason == "") != changes[change] {
 				t.Errorf("%s to %s: %q", change[0], change[1], reason)
 			}
 		}

@@ -9,12 +9,12 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mqbridge/mqb/connectors"
-	dial "github.com/mqbridge/mqb/internal/dial/mysql"
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/mysqlcapture"
-	"github.com/mqbridge/mqb/internal/replica"
 )
 
 // Errors of the server for missing privileges.
@@ -36,22 +36,22 @@ type checker struct {
 	settings mysqlcapture.Settings
 	// user is the account, for GRANT.
 	user     string
-	problems []replica.Problem
+	problems []db.Problem
 }
 
 func (c *checker) refuse(what, fix string) {
-	c.problems = append(c.problems, replica.Problem{What: what, Fix: fix})
+	c.problems = append(c.problems, db.Problem{What: what, Fix: fix})
 }
 
 func (c *checker) warn(what, fix string) {
-	c.problems = append(c.problems, replica.Problem{What: what, Fix: fix, IsWarning: true})
+	c.problems = append(c.problems, db.Problem{What: what, Fix: fix, IsWarning: true})
 }
 
 // asError returns the first problem that isn't a warning.
 func (c *checker) asError(operation string) error {
 	for _, problem := range c.problems {
 		if !problem.IsWarning {
-			return connectors.Permanent(report.Describe(operation, errors.New(problem.What)), strings.TrimPrefix(problem.Fix, "-- "))
+			return fault.Permanent(report.Describe(operation, errors.New(problem.What)), strings.TrimPrefix(problem.Fix, "-- "))
 		}
 	}
 
@@ -75,7 +75,7 @@ func (s *server) newChecker(ctx context.Context) (c *checker, err error) {
 	return c, nil
 }
 
-func (s *source) Check(ctx context.Context, _ string, tables []*replica.Table) ([]replica.Problem, error) {
+func (s *source) Check(ctx context.Context, _ string, tables []*db.Table) ([]db.Problem, error) {
 	server, err := s.connect(ctx)
 	if err != nil {
 		return nil, err
@@ -210,7 +210,7 @@ func (c *checker) checkRights(ctx context.Context, tables []mysqlcapture.Listed)
 		}
 
 		// The server checks the privilege before it looks for the table, so this locks nothing.
-		missing := mysqlcapture.QuoteTable(binlog.Name{Schema: table.Schema, Table: replica.OwnPrefix + "no such table"})
+		missing := mysqlcapture.QuoteTable(binlog.Name{Schema: table.Schema, Table: db.OwnPrefix + "no such table"})
 		_, err := c.DB.ExecContext(ctx, "LOCK TABLES "+missing+" READ")
 		if dial.Code(err) == codeDatabaseDenied {
 			c.refuse("the user may not lock the tables of "+table.Schema+", which a copy does for a moment", grant("LOCK TABLES", table.Schema))

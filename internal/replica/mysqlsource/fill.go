@@ -9,10 +9,10 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	dial "github.com/mqbridge/mqb/internal/dial/mysql"
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -24,7 +24,7 @@ var (
 
 // fillOf returns the value that the existing rows have in a new column, as a Row spells it. It has no answer if the
 // server may have rounded or converted the default, since a new copy is better than a wrong value.
-func fillOf(column *replica.Column, given binlog.Default) (fill []byte, ok bool) {
+func fillOf(column *db.Column, given binlog.Default) (fill []byte, ok bool) {
 	if given.Kind == binlog.DefaultNull || given.Kind == binlog.DefaultMissing && column.Nullable {
 		return nil, column.Nullable
 	}
@@ -47,7 +47,7 @@ func fillOf(column *replica.Column, given binlog.Default) (fill []byte, ok bool)
 }
 
 // zeroOf returns the value of a column without a default that can't be NULL.
-func zeroOf(column *replica.Column) binlog.Default {
+func zeroOf(column *db.Column) binlog.Default {
 	switch column.Type {
 	case message.TypeInt, message.TypeDecimal, message.TypeFloat, message.TypeBits:
 		return binlog.Default{Kind: binlog.DefaultNumber, Text: "0"}
@@ -62,7 +62,7 @@ func zeroOf(column *replica.Column) binlog.Default {
 	return binlog.Default{}
 }
 
-func fillNumber(column *replica.Column, given binlog.Default) (fill []byte, ok bool) {
+func fillNumber(column *db.Column, given binlog.Default) (fill []byte, ok bool) {
 	// For a BIT, a text stands for its bytes.
 	if !plainNumber.MatchString(given.Text) || column.Type == message.TypeBits && given.Kind != binlog.DefaultNumber {
 		return nil, false
@@ -96,7 +96,7 @@ func fillNumber(column *replica.Column, given binlog.Default) (fill []byte, ok b
 	return []byte(text), true
 }
 
-func fillText(column *replica.Column, text string) (spelled string, ok bool) {
+func fillText(column *db.Column, text string) (spelled string, ok bool) {
 	if !isASCII(text) && !strings.HasPrefix(column.Details, "CHARACTER SET utf8mb4 ") || strings.HasPrefix(column.Details, "CHARACTER SET binary ") {
 		return "", false
 	}

@@ -9,27 +9,27 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/mysqlcapture"
-	"github.com/mqbridge/mqb/internal/replica"
 )
 
 // FinishingSteps compares SHOW CREATE TABLE of both sides. Each table gets one ALTER TABLE, so that it is rebuilt at
 // most once for its columns and indexes. The foreign keys follow, since they need the indexes of other tables.
-func (s *source) FinishingSteps(ctx context.Context, target replica.Session, tables []replica.Placement) ([]string, error) {
+func (s *source) FinishingSteps(ctx context.Context, target db.Session, tables []db.Placement) ([]string, error) {
 	server, err := s.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	definer, ok := target.(replica.Definer)
+	definer, ok := target.(db.Definer)
 	if !ok {
-		return nil, connectors.Permanent(report.Describe("finish", errors.New("the target is not MySQL or MariaDB")), "")
+		return nil, fault.Permanent(report.Describe("finish", errors.New("the target is not MySQL or MariaDB")), "")
 	}
 
-	placed := map[binlog.Name]replica.Name{}
+	placed := map[binlog.Name]db.Name{}
 	for _, table := range tables {
 		placed[binlog.Name(table.From.Name)] = table.Name
 	}
@@ -51,16 +51,16 @@ func (s *source) FinishingSteps(ctx context.Context, target replica.Session, tab
 // finisher compares one table.
 type finisher struct {
 	*server
-	replica.Placement
+	db.Placement
 	log    *slog.Logger
-	placed map[binlog.Name]replica.Name
+	placed map[binlog.Name]db.Name
 
 	wanted, existing binlog.Definition
 	// replaced has the columns that are dropped and added again.
 	replaced []string
 }
 
-func (f *finisher) readDefinitions(ctx context.Context, target replica.Definer) error {
+func (f *finisher) readDefinitions(ctx context.Context, target db.Definer) error {
 	create, err := f.ShowCreate(ctx, binlog.Name(f.From.Name))
 	if err == nil && create == "" {
 		err = errors.New("it was dropped, or the user may not read it")
@@ -76,7 +76,7 @@ func (f *finisher) readDefinitions(ctx context.Context, target replica.Definer) 
 	return err
 }
 
-func quotePlaced(name replica.Name) string {
+func quotePlaced(name db.Name) string {
 	if name.Schema == "" {
 		return mysqlcapture.QuoteName(name.Table)
 	}
@@ -171,7 +171,7 @@ func (f *finisher) columns() (parts []string) {
 	return parts
 }
 
-func hasLostEmoji(column *replica.Column) bool { return strings.Contains(column.Native, "?") }
+func hasLostEmoji(column *db.Column) bool { return strings.Contains(column.Native, "?") }
 
 func (f *finisher) foreignKeys() (parts []string) {
 	for _, key := range f.items(binlog.ItemForeignKey) {
@@ -195,5 +195,5 @@ func (f *finisher) foreignKeys() (parts []string) {
 func foreignKeyText(key binlog.Item) string {
 	quote := func(names []string) string { return strings.Join(lists.Map(names, mysqlcapture.QuoteName), ", ") }
 	return fmt.Sprintf("CONSTRAINT %s FOREIGN KEY (%s) REFERENCES %s (%s)%s",
-		mysqlcapture.QuoteName(key.Name), quote(key.Uses), quotePlaced(replica.Name(key.Parent)), quote(key.ParentColumns), key.Actions)
+		mysqlcapture.QuoteName(key.Name), quote(key.Uses), quotePlaced(db.Name(key.Parent)), quote(key.ParentColumns), key.Actions)
 }

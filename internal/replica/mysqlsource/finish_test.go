@@ -8,17 +8,17 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 )
 
 // definer is a target that can only show its tables.
 type definer struct {
-	replica.Session
+	db.Session
 	db *database
 }
 
-func (d definer) Definition(ctx context.Context, name replica.Name) (create string, err error) {
+func (d definer) Definition(ctx context.Context, name db.Name) (create string, err error) {
 	err = d.db.conn.QueryRowContext(ctx, "SHOW CREATE TABLE "+name.Table).Scan(new(string), &create)
 	return create, err
 }
@@ -29,17 +29,17 @@ func TestFinishingStepsGiveTheTargetTheSameDefinitions(t *testing.T) {
 				at timestamp NOT NULL DEFAULT CURRENT_TIMESTAMP ON UPDATE CURRENT_TIMESTAMP, n int, twice int AS (n * 2), thrice int AS (n * 3) STORED,
 				KEY twice (twice, n), UNIQUE name (name), KEY secret (secret), CONSTRAINT positive CHECK (n > 0)) AUTO_INCREMENT = 70 COLLATE latin1_bin;
 			CREATE TABLE b (a int, c int, CONSTRAINT to_a FOREIGN KEY (a) REFERENCES a (id) ON UPDATE NO ACTION)`)
-		db.choose(replica.Selection{ExcludedColumns: []string{"a.secret"}})
+		db.choose(db.Selection{ExcludedColumns: []string{"a.secret"}})
 		target := newDatabase(t, db.server)
 		target.exec(`CREATE TABLE a (id int PRIMARY KEY, name varchar(9) COLLATE latin1_bin, at timestamp NULL, n int, twice int, thrice int, KEY twice (twice, n)) CHARSET utf8mb4;
 			CREATE TABLE b (a int, c int); INSERT INTO a VALUES (0, 'ä', '2024-02-03', 1, 2, 3); SET sql_mode = 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO'`)
 
-		var placements []replica.Placement
+		var placements []db.Placement
 		for _, table := range db.tables() {
-			placements = append(placements, replica.Placement{From: table, Name: replica.Name{Table: table.Name.Table}})
+			placements = append(placements, db.Placement{From: table, Name: db.Name{Table: table.Name.Table}})
 		}
 
-		finisher := db.Source.(replica.Finisher)
+		finisher := db.Source.(db.Finisher)
 		steps, err := finisher.FinishingSteps(t.Context(), definer{db: target}, placements)
 		db.check(err)
 		target.exec(strings.Join(steps, "; "))
@@ -58,7 +58,7 @@ func TestFinishingStepsGiveTheTargetTheSameDefinitions(t *testing.T) {
 }
 
 // definition returns the sorted items and the options of a table.
-func (db *database) definition(name replica.Name) (lines []string) {
+func (db *database) definition(name db.Name) (lines []string) {
 	create, err := definer{db: db}.Definition(db.t.Context(), name)
 	db.check(err)
 	for _, item := range binlog.ParseDefinition(create, "").Items {

@@ -6,15 +6,15 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/mysqlcapture"
-	"github.com/mqbridge/mqb/internal/replica"
 )
 
 // lookupKeys is how many keys one query asks for.
 const lookupKeys = 500
 
-func (s *source) Lookup(ctx context.Context, table *replica.Table, keys []replica.Row, each func(replica.Row) error) error {
+func (s *source) Lookup(ctx context.Context, table *db.Table, keys []db.Row, each func(db.Row) error) error {
 	server, err := s.connect(ctx)
 	if err != nil {
 		return err
@@ -62,7 +62,7 @@ func (s *source) Lookup(ctx context.Context, table *replica.Table, keys []replic
 }
 
 // matchKeys returns the condition for the keys of some rows.
-func matchKeys(table *mysqlcapture.Table, columns []mysqlcapture.Column, key []int, rows []replica.Row) (string, error) {
+func matchKeys(table *mysqlcapture.Table, columns []mysqlcapture.Column, key []int, rows []db.Row) (string, error) {
 	if len(key) == 0 {
 		return "", fmt.Errorf("%s has no key", table.Name)
 	}
@@ -73,7 +73,7 @@ func matchKeys(table *mysqlcapture.Table, columns []mysqlcapture.Column, key []i
 			column := &columns[at]
 			condition, ok := column.Equals(row[at])
 			if !ok {
-				return "", fmt.Errorf("%w: a key doesn't have the type of column %s", replica.ErrValue, column.Name)
+				return "", fmt.Errorf("%w: a key doesn't have the type of column %s", db.ErrValue, column.Name)
 			}
 
 			equal[i] = condition

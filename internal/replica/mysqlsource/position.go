@@ -9,8 +9,8 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 )
 
 // A position is "mysql/GTIDs" or "mariadb/GTIDs". A space and a note may follow. In a position of a stream, the note
@@ -72,7 +72,7 @@ func (s *stream) appendPrepared(position []byte) []byte {
 }
 
 // resumePrepared ignores the transactions of another scope, since they may have changed a table that is synced now.
-func (s *stream) resumePrepared(from replica.Position) {
+func (s *stream) resumePrepared(from db.Position) {
 	head, _, _ := strings.Cut(string(from), " ")
 	if _, xids, found := strings.Cut(head, "|"+s.scope+"|"); found {
 		for xid := range strings.SplitSeq(xids, "|") {
@@ -83,7 +83,7 @@ func (s *stream) resumePrepared(from replica.Position) {
 
 // HasReached also waits for unreported alterations if the goal comes from Now. Otherwise a caller would take the
 // target for complete while it still lacks a column.
-func (*source) HasReached(position, goal replica.Position) bool {
+func (*source) HasReached(position, goal db.Position) bool {
 	reached, note, err := parsePosition(string(position))
 	wanted, kind, goalErr := parsePosition(string(goal))
 	if err != nil || goalErr != nil || reached.IsMariaDB() != wanted.IsMariaDB() {

@@ -10,13 +10,13 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/mqbridge/mqb/connectors"
-	dial "github.com/mqbridge/mqb/internal/dial/mysql"
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/dial/sqlrows"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db/sqlrows"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/mysqlcapture"
-	"github.com/mqbridge/mqb/internal/replica"
 )
 
 // snapshot has several sessions that see all transactions of its view. In tables that weren't locked when they
@@ -25,8 +25,8 @@ type snapshot struct {
 	// skipsLocks means that no table is locked, so the view may be wrong.
 	skipsLocks bool
 
-	view   replica.View
-	tables []*replica.Table
+	view   db.View
+	tables []*db.Table
 	copied map[string]*copiedTable // by ID
 
 	sessions []*sql.Conn
@@ -39,16 +39,16 @@ type copiedTable struct {
 	columns []mysqlcapture.Column // that are synced
 }
 
-func (s *source) Snapshot(ctx context.Context, tables []*replica.Table, readers int) (replica.Snapshot, error) {
+func (s *source) Snapshot(ctx context.Context, tables []*db.Table, readers int) (db.Snapshot, error) {
 	return s.openSnapshot(ctx, tables, readers, false)
 }
 
 // SnapshotWithoutView is Snapshot for a caller that doesn't use View. It waits for no writer.
-func (s *source) SnapshotWithoutView(ctx context.Context, tables []*replica.Table, readers int) (replica.Snapshot, error) {
+func (s *source) SnapshotWithoutView(ctx context.Context, tables []*db.Table, readers int) (db.Snapshot, error) {
 	return s.openSnapshot(ctx, tables, readers, true)
 }
 
-func (s *source) openSnapshot(ctx context.Context, tables []*replica.Table, readers int, skipsLocks bool) (replica.Snapshot, error) {
+func (s *source) openSnapshot(ctx context.Context, tables []*db.Table, readers int, skipsLocks bool) (db.Snapshot, error) {
 	server, err := s.connect(ctx)
 	if err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func (s *source) openSnapshot(ctx context.Context, tables []*replica.Table, read
 	return opened, nil
 }
 
-func (s *snapshot) open(ctx context.Context, server *server, tables []*replica.Table, readers int) error {
+func (s *snapshot) open(ctx context.Context, server *server, tables []*db.Table, readers int) error {
 	listed, err := server.listAmong(ctx, tables)
 	if err != nil {
 		return err
@@ -235,7 +235,7 @@ func (s *snapshot) begin(ctx context.Context, server *server) error {
 		return err
 	}
 
-	s.view = replica.View(appendHistory(nil, seen))
+	s.view = db.View(appendHistory(nil, seen))
 	for _, session := range s.sessions {
 		if err := mysqlcapture.BeginSnapshot(ctx, session); err != nil {
 			return err
@@ -245,9 +245,9 @@ func (s *snapshot) begin(ctx context.Context, server *server) error {
 	return nil
 }
 
-func (s *snapshot) Tables() []*replica.Table { return s.tables }
+func (s *snapshot) Tables() []*db.Table { return s.tables }
 
-func (s *snapshot) View() replica.View { return s.view }
+func (s *snapshot) View() db.View { return s.view }
 
 func (s *snapshot) Close() error {
 	s.closing.Do(func() {
@@ -260,10 +260,10 @@ func (s *snapshot) Close() error {
 }
 
 // use lends a session to a function that reads a table.
-func (s *snapshot) use(ctx context.Context, table *replica.Table, read func(*sql.Conn, *copiedTable) error) error {
+func (s *snapshot) use(ctx context.Context, table *db.Table, read func(*sql.Conn, *copiedTable) error) error {
 	copied := s.copied[table.ID]
 	if copied == nil {
-		return connectors.Permanent(report.Describe("copy "+table.ID, errors.New("the snapshot doesn't have the table")), "")
+		return fault.Permanent(report.Describe("copy "+table.ID, errors.New("the snapshot doesn't have the table")), "")
 	}
 
 	select {
@@ -275,26 +275,26 @@ func (s *snapshot) use(ctx context.Context, table *replica.Table, read func(*sql
 	}
 }
 
-// keyRange is the form of a replica.Range. A key has a binlog.Row.SortValue for the name of each column.
+// keyRange is the form of a db.Range. A key has a binlog.Row.SortValue for the name of each column.
 type keyRange struct {
 	After   map[string]string `json:"after,omitempty"`
 	Through map[string]string `json:"through,omitempty"`
 }
 
-func (r keyRange) encode() replica.Range {
+func (r keyRange) encode() db.Range {
 	if r.After == nil && r.Through == nil {
 		return ""
 	}
 
 	text, _ := json.Marshal(r) // it has only strings
-	return replica.Range(text)
+	return db.Range(text)
 }
 
 // Split walks along the index of the key, which gives even ranges however the keys are spread.
-func (s *snapshot) Split(ctx context.Context, table *replica.Table, rows int64) (ranges []replica.Range, err error) {
+func (s *snapshot) Split(ctx context.Context, table *db.Table, rows int64) (ranges []db.Range, err error) {
 	err = s.use(ctx, table, func(session *sql.Conn, copied *copiedTable) error {
 		if len(copied.Key) == 0 || copied.IsOnePage() || copied.HasGeometryInKey() {
-			ranges = []replica.Range{""}
+			ranges = []db.Range{""}
 			return nil
 		}
 
@@ -332,17 +332,17 @@ func (t *copiedTable) findEnd(ctx context.Context, session *sql.Conn, open keyRa
 	return key, err
 }
 
-func (s *snapshot) Rows(table *replica.Table, part replica.Range) replica.Rows {
+func (s *snapshot) Rows(table *db.Table, part db.Range) db.Rows {
 	return &rangeRows{snapshot: s, table: table, part: part}
 }
 
 type rangeRows struct {
 	snapshot *snapshot
-	table    *replica.Table
-	part     replica.Range
+	table    *db.Table
+	part     db.Range
 }
 
-func (r *rangeRows) Each(ctx context.Context, each func(replica.Row) error) error {
+func (r *rangeRows) Each(ctx context.Context, each func(db.Row) error) error {
 	return r.snapshot.use(ctx, r.table, func(session *sql.Conn, table *copiedTable) error {
 		query, err := table.rangeQuery(r.part)
 		if err != nil {
@@ -353,14 +353,14 @@ func (r *rangeRows) Each(ctx context.Context, each func(replica.Row) error) erro
 	})
 }
 
-func (t *copiedTable) rangeQuery(text replica.Range) (string, error) {
+func (t *copiedTable) rangeQuery(text db.Range) (string, error) {
 	if text == "" {
 		return "SELECT " + mysqlcapture.Selected(t.columns) + " FROM " + mysqlcapture.QuoteTable(t.Name), nil
 	}
 
 	var part keyRange
 	if err := json.Unmarshal([]byte(text), &part); err != nil {
-		return "", fmt.Errorf("a range of %s is malformed: %w: %w", t.Name, err, connectors.ErrGap)
+		return "", fmt.Errorf("a range of %s is malformed: %w: %w", t.Name, err, fault.ErrGap)
 	}
 
 	where, err := t.Between(part.After, part.Through)
@@ -368,7 +368,7 @@ func (t *copiedTable) rangeQuery(text replica.Range) (string, error) {
 }
 
 // readRows runs a query for some columns. It returns the errors of each as they are. Such an error ends the session.
-func readRows(ctx context.Context, session *sql.Conn, table binlog.Name, columns []mysqlcapture.Column, query string, each func(replica.Row) error) error {
+func readRows(ctx context.Context, session *sql.Conn, table binlog.Name, columns []mysqlcapture.Column, query string, each func(db.Row) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
@@ -379,7 +379,7 @@ func readRows(ctx context.Context, session *sql.Conn, table binlog.Name, columns
 	defer rows.Close()
 
 	var row binlog.Row
-	var values replica.Row
+	var values db.Row
 	targets, all := row.Targets(mysqlcapture.Stored(columns)), make([]int, len(columns))
 	for i := range all {
 		all[i] = i

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -33,7 +32,7 @@ func TestSnapshotHasExactlyTheTransactionsOfItsView(t *testing.T) {
 		f, tables := db.follow(db.now()), db.tables()
 		db.exec("BEGIN; INSERT INTO t VALUES (1)")
 
-		var snapshot replica.Snapshot
+		var snapshot db.Snapshot
 		done := make(chan error)
 		go func() {
 			var err error
@@ -123,8 +122,8 @@ func TestRangesAndLookupsFindEachKeyOnce(t *testing.T) {
 				divided = append(divided, db.read(later.Rows(table, part))...)
 			}
 
-			db.check(first.Rows(table, "").Each(t.Context(), func(row replica.Row) error {
-				return db.Lookup(t.Context(), table, []replica.Row{row}, func(row replica.Row) error {
+			db.check(first.Rows(table, "").Each(t.Context(), func(row db.Row) error {
+				return db.Lookup(t.Context(), table, []db.Row{row}, func(row db.Row) error {
 					found = append(found, spellRow(row))
 					return nil
 				})
@@ -191,7 +190,7 @@ func BenchmarkSnapshot(b *testing.B) {
 	ranges, err := snapshot.Split(b.Context(), table, 100_000)
 	db.check(err)
 	for _, part := range ranges {
-		db.check(snapshot.Rows(table, part).Each(b.Context(), func(replica.Row) error { return nil }))
+		db.check(snapshot.Rows(table, part).Each(b.Context(), func(db.Row) error { return nil }))
 	}
 }
 

@@ -7,11 +7,11 @@ import (
 	"log/slog"
 	"sync"
 
-	"github.com/mqbridge/mqb/connectors"
-	dial "github.com/mqbridge/mqb/internal/dial/mysql"
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/mysqlcapture"
-	"github.com/mqbridge/mqb/internal/replica"
 )
 
 var report = mysqlcapture.Reporter{
@@ -21,7 +21,7 @@ var report = mysqlcapture.Reporter{
 }
 
 type source struct {
-	options replica.Options
+	options db.Options
 	config  *dial.Config
 	log     *slog.Logger
 
@@ -31,21 +31,21 @@ type source struct {
 	reported map[binlog.Name]bool
 }
 
-var _ replica.Finisher = (*source)(nil)
+var _ db.Finisher = (*source)(nil)
 
 // server is a source that has connected.
 type server struct {
 	*mysqlcapture.Server
 	// selection and database are in the spelling that the server compares.
-	selection replica.Selection
+	selection db.Selection
 	database  string
 }
 
 // NewSource returns the source for a mysql:// or mariadb:// URL. It doesn't connect.
-func NewSource(options replica.Options) (replica.Source, error) {
+func NewSource(options db.Options) (db.Source, error) {
 	config, err := dial.Parse(options.URL, dial.Options{TLS: options.TLS, Access: options.Access})
 	if err != nil {
-		return nil, connectors.Permanent(report.Describe("connect", err), "")
+		return nil, fault.Permanent(report.Describe("connect", err), "")
 	}
 
 	s := &source{options: options, config: config.WithQuotedNames(), log: options.Log, reported: map[binlog.Name]bool{}}
@@ -95,13 +95,13 @@ func (s *source) Identify(ctx context.Context) (identity, defaultSchema string, 
 }
 
 // Capture has nothing to do, since the log has all tables.
-func (*source) Capture(context.Context, string, []*replica.Table) error { return nil }
+func (*source) Capture(context.Context, string, []*db.Table) error { return nil }
 
 // Release has nothing to do.
 func (*source) Release(context.Context, string) error { return nil }
 
 // Start returns the end of the log. The server keeps its log by age, and not for a reader.
-func (s *source) Start(ctx context.Context, _ string) (replica.Position, error) {
+func (s *source) Start(ctx context.Context, _ string) (db.Position, error) {
 	server, err := s.connect(ctx)
 	if err != nil {
 		return "", err
@@ -112,10 +112,10 @@ func (s *source) Start(ctx context.Context, _ string) (replica.Position, error) 
 		return "", err
 	}
 
-	return replica.Position(appendHistory(nil, present)), nil
+	return db.Position(appendHistory(nil, present)), nil
 }
 
-func (s *source) Now(ctx context.Context) (replica.Position, error) {
+func (s *source) Now(ctx context.Context) (db.Position, error) {
 	end, err := s.Start(ctx, "")
 	if err != nil {
 		return "", err

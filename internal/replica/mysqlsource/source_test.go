@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica/mysqlsource"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/harness"
@@ -22,7 +22,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 
 // database is a new database, with a source whose user has the least rights.
 type database struct {
-	replica.Source
+	db.Source
 	t         testing.TB
 	server    *harness.MySQLAccess
 	isMariaDB bool
@@ -49,13 +49,13 @@ func newDatabase(t testing.TB, server *harness.MySQLAccess) *database {
 	db.isMariaDB = strings.Contains(harness.MariaDBValue[string](t, db.conn, "SELECT version()"), "MariaDB")
 	db.exec("SET GLOBAL binlog_row_metadata = 'FULL', GLOBAL sync_binlog = 0, GLOBAL innodb_flush_log_at_trx_commit = 0")
 	db.exec("SET sql_mode = 'ALLOW_INVALID_DATES', time_zone = '+00:00'")
-	db.choose(replica.Selection{})
+	db.choose(db.Selection{})
 	return db
 }
 
 // choose replaces the source by one that remembers nothing.
-func (db *database) choose(selection replica.Selection) {
-	source, err := mysqlsource.NewSource(replica.Options{URL: db.url, Selection: selection})
+func (db *database) choose(selection db.Selection) {
+	source, err := mysqlsource.NewSource(db.Options{URL: db.url, Selection: selection})
 	db.check(err)
 	db.t.Cleanup(func() { _ = source.Close() })
 	db.Source = source
@@ -73,21 +73,21 @@ func (db *database) exec(query string) {
 	harness.MariaDBExec(db.t, db.conn, query)
 }
 
-func (db *database) now() replica.Position {
+func (db *database) now() db.Position {
 	db.t.Helper()
 	position, err := db.Now(db.t.Context())
 	db.check(err)
 	return position
 }
 
-func (db *database) tables() []*replica.Table {
+func (db *database) tables() []*db.Table {
 	db.t.Helper()
 	tables, err := db.Tables(db.t.Context())
 	db.check(err)
 	return tables
 }
 
-func (db *database) snapshot(readers int) replica.Snapshot {
+func (db *database) snapshot(readers int) db.Snapshot {
 	db.t.Helper()
 	snapshot, err := db.Snapshot(db.t.Context(), db.tables(), readers)
 	db.check(err)
@@ -95,7 +95,7 @@ func (db *database) snapshot(readers int) replica.Snapshot {
 	return snapshot
 }
 
-func spellRow(row replica.Row) string {
+func spellRow(row db.Row) string {
 	values := slices.Clone(row)
 	for i := range values {
 		if values[i] == nil {
@@ -106,9 +106,9 @@ func spellRow(row replica.Row) string {
 	return "(" + string(bytes.Join(values, []byte(" "))) + ")"
 }
 
-func (db *database) read(rows replica.Rows) (spelled []string) {
+func (db *database) read(rows db.Rows) (spelled []string) {
 	db.t.Helper()
-	db.check(rows.Each(db.t.Context(), func(row replica.Row) error {
+	db.check(rows.Each(db.t.Context(), func(row db.Row) error {
 		spelled = append(spelled, spellRow(row))
 		return nil
 	}))
@@ -118,22 +118,22 @@ func (db *database) read(rows replica.Rows) (spelled []string) {
 
 // follower reads a stream as text.
 type follower struct {
-	replica.Stream
+	db.Stream
 	db       *database
 	ctx      context.Context
-	position replica.Position
+	position db.Position
 	// versions has the last Table of each name.
-	versions map[string]*replica.Table
+	versions map[string]*db.Table
 }
 
-func (db *database) follow(from replica.Position) *follower {
+func (db *database) follow(from db.Position) *follower {
 	db.t.Helper()
 	ctx, cancel := context.WithTimeout(db.t.Context(), time.Minute)
 	db.t.Cleanup(cancel)
 	stream, err := db.Follow(ctx, db.name, from)
 	db.check(err)
 	db.t.Cleanup(func() { _ = stream.Close() })
-	return &follower{Stream: stream, db: db, ctx: ctx, position: from, versions: map[string]*replica.Table{}}
+	return &follower{Stream: stream, db: db, ctx: ctx, position: from, versions: map[string]*db.Table{}}
 }
 
 var opNames = map[message.Op]string{message.OpInsert: "insert", message.OpUpdate: "update", message.OpDelete: "delete", message.OpTruncate: "truncate"}
@@ -144,10 +144,10 @@ func (f *follower) next() string {
 	event, err := f.Next(f.ctx)
 	f.db.check(err)
 	switch event.Kind {
-	case replica.EventCommit:
-		f.position = replica.Position(event.Position)
+	case db.EventCommit:
+		f.position = db.Position(event.Position)
 		return ""
-	case replica.EventRewritten:
+	case db.EventRewritten:
 		return "rewritten " + event.Table.Name.Table
 	}
 
@@ -157,11 +157,11 @@ func (f *follower) next() string {
 		text, f.versions[name] = text+spellColumns(event.Table), event.Table
 	}
 
-	if event.Kind == replica.EventAltered {
+	if event.Kind == db.EventAltered {
 		return "altered " + text
 	}
 
-	for _, row := range []replica.Row{event.Old, event.New} {
+	for _, row := range []db.Row{event.Old, event.New} {
 		if len(row) > 0 {
 			text += " " + spellRow(row)
 		}
@@ -170,7 +170,7 @@ func (f *follower) next() string {
 	return opNames[event.Op] + " " + text
 }
 
-func spellColumns(table *replica.Table) string {
+func spellColumns(table *db.Table) string {
 	var columns []string
 	for _, column := range table.Columns {
 		text := column.Name
@@ -179,7 +179,7 @@ func spellColumns(table *replica.Table) string {
 		}
 
 		if column.HasFill {
-			text += "=" + strings.Trim(spellRow(replica.Row{column.Fill}), "()")
+			text += "=" + strings.Trim(spellRow(db.Row{column.Fill}), "()")
 		}
 
 		columns = append(columns, text)

@@ -9,8 +9,8 @@ import (
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -161,7 +161,7 @@ func (s *stream) truncate(ctx context.Context, table *followed) error {
 		s.adopt(table, s.presentVersion(present))
 	}
 
-	s.queue = append(s.queue, replica.Event{Kind: replica.EventChange, Table: table.version.Table, Op: message.OpTruncate})
+	s.queue = append(s.queue, db.Event{Kind: db.EventChange, Table: table.version.Table, Op: message.OpTruncate})
 	return nil
 }
 
@@ -175,7 +175,7 @@ func (s *stream) alter(ctx context.Context, statement *binlog.Alteration, query 
 		return err
 	}
 
-	pending := cmp.Or(table.pending, &alteration{Table: replica.Name(table.name)})
+	pending := cmp.Or(table.pending, &alteration{Table: db.Name(table.name)})
 	reason := cmp.Or(statement.Rewrite, pending.add(statement, table.version))
 	if binlog.HasCascade(query) && !s.Settings.LogsCascades() { // the copy refuses the table while it has this key
 		reason = "it got a foreign key whose changes the server doesn't log"

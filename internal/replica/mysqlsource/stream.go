@@ -11,11 +11,11 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/connectors"
-	dial "github.com/mqbridge/mqb/internal/dial/mysql"
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/mysqlcapture"
-	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -37,7 +37,7 @@ type stream struct {
 
 	history     binlog.History // without the open transaction
 	transaction transaction
-	views       map[replica.View]*knownView
+	views       map[db.View]*knownView
 
 	tables map[binlog.Name]*followed
 	// logged finds tables by their names as the log spells them. It has nil for those that aren't synced.
@@ -52,14 +52,14 @@ type stream struct {
 	hasWarned bool
 
 	// Next returns the queued events first, and then the rows.
-	queue    []replica.Event
+	queue    []db.Event
 	returned int
 	rows     pendingRows
 
 	// These are reused for each event.
-	event         replica.Event
+	event         db.Event
 	before, after binlog.Row
-	old, new      replica.Row
+	old, new      db.Row
 	position      []byte
 }
 
@@ -90,7 +90,7 @@ type pendingRows struct {
 }
 
 // Follow leaves the stream of an earlier run alone in MySQL, where any number of them may read. MariaDB ends it.
-func (s *source) Follow(ctx context.Context, slot string, from replica.Position) (replica.Stream, error) {
+func (s *source) Follow(ctx context.Context, slot string, from db.Position) (db.Stream, error) {
 	server, err := s.connect(ctx)
 	if err != nil {
 		return nil, err
@@ -110,7 +110,7 @@ func (s *source) Follow(ctx context.Context, slot string, from replica.Position)
 	}
 
 	st := &stream{
-		server: server, source: s, history: history, views: map[replica.View]*knownView{}, tables: map[binlog.Name]*followed{},
+		server: server, source: s, history: history, views: map[db.View]*knownView{}, tables: map[binlog.Name]*followed{},
 		logged: map[string]*followed{}, altered: map[binlog.Name]*followed{}, prepared: map[string][]*followed{}, scope: scopeOf(server),
 	}
 	st.resumePrepared(from)
@@ -149,7 +149,7 @@ func (s *stream) resumeAlterations(ctx context.Context, note string) error {
 	return nil
 }
 
-func (s *stream) Next(ctx context.Context) (*replica.Event, error) {
+func (s *stream) Next(ctx context.Context) (*db.Event, error) {
 	for {
 		if s.returned < len(s.queue) {
 			s.returned++
@@ -247,7 +247,7 @@ func (s *stream) commit() {
 func (s *stream) endStep() {
 	s.reportAlterations()
 	s.position = s.appendNote(s.appendPrepared(appendHistory(s.position[:0], s.history)))
-	s.queue = append(s.queue, replica.Event{Kind: replica.EventCommit, Position: s.position})
+	s.queue = append(s.queue, db.Event{Kind: db.EventCommit, Position: s.position})
 }
 
 var operations = map[replication.EnumRowsEventType]message.Op{
@@ -286,13 +286,13 @@ func (s *stream) handleRows(ctx context.Context, kind replication.EventType, sen
 	return err
 }
 
-func (s *stream) nextChange() (*replica.Event, error) {
+func (s *stream) nextChange() (*db.Event, error) {
 	rows, version := &s.rows, s.rows.table.version
 	if err := s.decodeChange(); err != nil {
-		return nil, connectors.Permanent(report.Describe(fmt.Sprintf("read a row of %s in transaction %s", version.Name, s.transaction.GTID), err), "")
+		return nil, fault.Permanent(report.Describe(fmt.Sprintf("read a row of %s in transaction %s", version.Name, s.transaction.GTID), err), "")
 	}
 
-	s.event = replica.Event{Kind: replica.EventChange, Table: version.Table, Op: rows.op}
+	s.event = db.Event{Kind: db.EventChange, Table: version.Table, Op: rows.op}
 	if rows.op != message.OpDelete {
 		s.new = appendValues(s.new[:0], &s.after, version.picks)
 		s.event.New = s.new
@@ -335,7 +335,7 @@ func (s *stream) mayMove(v *version) bool {
 }
 
 // appendValues appends some columns of a row. One that the log has left out becomes NULL.
-func appendValues(dst replica.Row, row *binlog.Row, columns []int) replica.Row {
+func appendValues(dst db.Row, row *binlog.Row, columns []int) db.Row {
 	for _, i := range columns {
 		value := row.Value(i)
 		if row.IsNull(i) || len(value) == 0 {
@@ -348,7 +348,7 @@ func appendValues(dst replica.Row, row *binlog.Row, columns []int) replica.Row {
 	return dst
 }
 
-func (s *stream) IsIn(view replica.View) bool {
+func (s *stream) IsIn(view db.View) bool {
 	known := s.views[view]
 	if known == nil {
 		if len(s.views) >= maxCached {
@@ -369,7 +369,7 @@ func (s *stream) IsIn(view replica.View) bool {
 }
 
 // Confirm has nothing to do, since the server deletes its log by age.
-func (*stream) Confirm(replica.Position) {}
+func (*stream) Confirm(db.Position) {}
 
 func (s *stream) Close() error {
 	s.log.Close()

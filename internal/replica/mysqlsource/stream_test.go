@@ -9,15 +9,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
 func TestChangesHaveTheSelectedColumns(t *testing.T) {
 	onBoth(t, func(t *testing.T, db *database) {
 		db.exec("CREATE TABLE t (secret int, id int PRIMARY KEY, v text); CREATE TABLE keyless (v int); CREATE TABLE other (v int)")
-		db.choose(replica.Selection{ExcludedTables: []string{"other"}, ExcludedColumns: []string{"t.secret"}})
+		db.choose(db.Selection{ExcludedTables: []string{"other"}, ExcludedColumns: []string{"t.secret"}})
 		f := db.follow(db.now())
 		f.expect("INSERT INTO t VALUES (9, 1, 'null'), (9, 2, NULL); INSERT INTO other VALUES (1)", `insert t[id v] (1 "null")`, "insert t (2 NULL)")
 		f.expect("FLUSH TABLES; UPDATE t SET v = '' WHERE id = 1", `update t (1 "")`)
@@ -34,7 +33,7 @@ func TestOtherDatabasesNeedAPatternWithTheirName(t *testing.T) {
 		other := db.server.NewDatabase(t)
 		db.url = db.server.URL(db.name)
 		db.exec(fmt.Sprintf("CREATE TABLE a (v int); CREATE TABLE %[1]s.a (v int); CREATE TABLE %[1]s.b (v int); CREATE VIEW b AS SELECT 1", other))
-		db.choose(replica.Selection{Tables: []string{"*", other + ".b"}})
+		db.choose(db.Selection{Tables: []string{"*", other + ".b"}})
 		if tables := db.tables(); len(tables) != 2 || tables[0].ID+tables[1].ID != db.name+".a"+other+".b" && tables[1].ID+tables[0].ID != db.name+".a"+other+".b" {
 			t.Errorf("the tables are %v", tables)
 		}
@@ -47,7 +46,7 @@ func TestRowsThatChangeWithoutEventsAreRewritten(t *testing.T) {
 	onBoth(t, func(t *testing.T, db *database) {
 		db.exec(`CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE spare LIKE t; CREATE VIEW w AS SELECT * FROM t; CREATE TABLE log (v int) ENGINE = MyISAM;
 			CREATE TABLE p (id int) PARTITION BY RANGE (id) (PARTITION a VALUES LESS THAN (5), PARTITION b VALUES LESS THAN (9))`)
-		db.choose(replica.Selection{Tables: []string{"t", "p"}})
+		db.choose(db.Selection{Tables: []string{"t", "p"}})
 		f := db.follow(db.now())
 		f.expect("CREATE TABLE IF NOT EXISTS t (id int)")
 		f.expect("RENAME TABLE t TO old, spare TO t", "rewritten t")
@@ -86,7 +85,7 @@ func TestSettingThatHidesEachChangeStopsTheStream(t *testing.T) {
 		db.exec("CREATE TABLE t (v int)")
 		f := db.follow(db.now())
 		db.exec("SET GLOBAL binlog_row_metadata = 'MINIMAL'; INSERT INTO t VALUES (1)")
-		if _, err := f.Next(f.ctx); connectors.Classify(err) != connectors.ClassPermanent || !strings.Contains(err.Error(), "binlog_row_metadata = 'FULL'") {
+		if _, err := f.Next(f.ctx); fault.Classify(err) != fault.ClassPermanent || !strings.Contains(err.Error(), "binlog_row_metadata = 'FULL'") {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -104,14 +103,14 @@ func TestDeletedLogIsAGap(t *testing.T) {
 				_, err = stream.Next(t.Context())
 			}
 
-			if !errors.Is(err, connectors.ErrGap) {
+			if !errors.Is(err, fault.ErrGap) {
 				return errors.Join(errors.New("no gap"), err)
 			}
 
 			return nil
 		})
 
-		if _, err := db.Follow(t.Context(), db.name, "0/16B3748"); connectors.Classify(err) != connectors.ClassForeign {
+		if _, err := db.Follow(t.Context(), db.name, "0/16B3748"); fault.Classify(err) != fault.ClassForeign {
 			t.Errorf("with a position of PostgreSQL: %v", err)
 		}
 	})
@@ -129,9 +128,9 @@ func TestRowsOfAStreamAllocateNothing(t *testing.T) {
 	db := newDatabase(t, &harness.MariaDB(t).MySQLAccess)
 	f := fill(db, 10_001)
 	f.next()
-	view := replica.View(f.position)
+	view := db.View(f.position)
 	allocations := testing.AllocsPerRun(9_999, func() { // rounded down, since the library allocates for each 8 KiB
-		if event, err := f.Next(f.ctx); err != nil || event.Kind != replica.EventChange || f.IsIn(view) {
+		if event, err := f.Next(f.ctx); err != nil || event.Kind != db.EventChange || f.IsIn(view) {
 			t.Fatal(event, err)
 		}
 	})
@@ -153,7 +152,7 @@ func BenchmarkStream(b *testing.B) {
 func TestXATransactionOfOtherTablesIsRememberedByThePosition(t *testing.T) {
 	onBoth(t, func(t *testing.T, db *database) {
 		db.exec("CREATE TABLE t (v int); CREATE TABLE other (v int)")
-		db.choose(replica.Selection{Tables: []string{"t"}})
+		db.choose(db.Selection{Tables: []string{"t"}})
 		f := db.follow(db.now())
 		f.expect("XA START 'a |'; INSERT INTO other VALUES (1); XA END 'a |'; XA PREPARE 'a |'")
 		prepared := f.position
@@ -164,7 +163,7 @@ func TestXATransactionOfOtherTablesIsRememberedByThePosition(t *testing.T) {
 		db.check(f.Close())
 
 		// With another selection, it may have changed a synced table.
-		db.choose(replica.Selection{})
+		db.choose(db.Selection{})
 		db.follow(prepared).expect("", "rewritten other", "rewritten t")
 	})
 }

@@ -9,19 +9,19 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	dial "github.com/mqbridge/mqb/internal/dial/mysql"
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/dial/sqlrows"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db/sqlrows"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/mysqlcapture"
-	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/message"
 )
 
 var systemSchemas = []string{"mysql", "information_schema", "performance_schema", "sys"}
 
-func lowerSelection(s replica.Selection) replica.Selection {
-	return replica.Selection{
+func lowerSelection(s db.Selection) db.Selection {
+	return db.Selection{
 		Tables: lists.Map(s.Tables, strings.ToLower), ExcludedTables: lists.Map(s.ExcludedTables, strings.ToLower),
 		ExcludedColumns: lists.Map(s.ExcludedColumns, strings.ToLower),
 	}
@@ -31,18 +31,18 @@ func lowerSelection(s replica.Selection) replica.Selection {
 func (s *server) hasSchema(schema string) bool {
 	return schema == s.database || !slices.Contains(systemSchemas, schema) && slices.ContainsFunc(s.selection.Tables, func(pattern string) bool {
 		part, _, isQualified := strings.Cut(pattern, ".")
-		return isQualified && replica.Matches(part, schema)
+		return isQualified && db.Matches(part, schema)
 	})
 }
 
 // hasTable reports whether a table is synced. Outside the database of the URL, a pattern has to name the schema.
 func (s *server) hasTable(name binlog.Name) bool {
-	if !s.hasSchema(name.Schema) || !s.selection.HasTable(replica.Name(name)) {
+	if !s.hasSchema(name.Schema) || !s.selection.HasTable(db.Name(name)) {
 		return false
 	}
 
 	return name.Schema == s.database || slices.ContainsFunc(s.selection.Tables, func(pattern string) bool {
-		return strings.Contains(pattern, ".") && replica.Matches(pattern, name.Schema, name.Table)
+		return strings.Contains(pattern, ".") && db.Matches(pattern, name.Schema, name.Table)
 	})
 }
 
@@ -51,7 +51,7 @@ func (s *server) hasColumn(table binlog.Name, column string) bool {
 		column = strings.ToLower(column)
 	}
 
-	return s.selection.HasColumn(replica.Name(table), column)
+	return s.selection.HasColumn(db.Name(table), column)
 }
 
 func (s *server) listSchemas(ctx context.Context) (schemas []string, err error) {
@@ -85,7 +85,7 @@ func (s *server) listTables(ctx context.Context) (tables []mysqlcapture.Listed, 
 		tables = append(tables, s.keepSynced(listed)...)
 	}
 
-	slices.SortFunc(tables, func(a, b mysqlcapture.Listed) int { return replica.Name(a.Name).Compare(replica.Name(b.Name)) })
+	slices.SortFunc(tables, func(a, b mysqlcapture.Listed) int { return db.Name(a.Name).Compare(db.Name(b.Name)) })
 	return tables, nil
 }
 
@@ -101,7 +101,7 @@ func (s *server) keepSynced(listed []mysqlcapture.Listed) (tables []mysqlcapture
 }
 
 // listAmong returns those of some tables that still exist.
-func (s *server) listAmong(ctx context.Context, tables []*replica.Table) (listed []mysqlcapture.Listed, err error) {
+func (s *server) listAmong(ctx context.Context, tables []*db.Table) (listed []mysqlcapture.Listed, err error) {
 	isWanted := make(map[binlog.Name]bool, len(tables))
 	for _, table := range tables {
 		isWanted[binlog.Name(table.Name)] = true
@@ -121,7 +121,7 @@ func namesOf(tables []mysqlcapture.Listed) []binlog.Name {
 	return lists.Map(tables, func(table mysqlcapture.Listed) binlog.Name { return table.Name })
 }
 
-func (s *source) Tables(ctx context.Context) (tables []*replica.Table, err error) {
+func (s *source) Tables(ctx context.Context) (tables []*db.Table, err error) {
 	server, err := s.connect(ctx)
 	if err != nil {
 		return nil, err
@@ -150,7 +150,7 @@ func (s *source) Tables(ctx context.Context) (tables []*replica.Table, err error
 
 // version is a Table with what it takes to read its rows.
 type version struct {
-	*replica.Table
+	*db.Table
 	// all also has the columns that are left out. picks has the index in all for each column of Table.
 	all   []mysqlcapture.Column
 	picks []int
@@ -160,9 +160,9 @@ func (s *server) presentVersion(present *mysqlcapture.Table) *version {
 	return s.newVersion(present.Name, present.Columns, present.KeyColumns(), s.describeIndexes(present))
 }
 
-func (s *server) newVersion(name binlog.Name, columns []mysqlcapture.Column, key []int, indexes []replica.Index) *version {
+func (s *server) newVersion(name binlog.Name, columns []mysqlcapture.Column, key []int, indexes []db.Index) *version {
 	v := &version{
-		Table: &replica.Table{ID: name.String(), Name: replica.Name(name), System: message.SystemMySQL, Indexes: indexes},
+		Table: &db.Table{ID: name.String(), Name: db.Name(name), System: message.SystemMySQL, Indexes: indexes},
 		all:   columns,
 	}
 	storage := xxh3.New()
@@ -191,8 +191,8 @@ func (v *version) picked() []mysqlcapture.Column {
 	return lists.Map(v.picks, func(i int) mysqlcapture.Column { return v.all[i] })
 }
 
-func describeColumn(from *mysqlcapture.Column) replica.Column {
-	column := replica.Column{Column: mysqlcapture.Describe(&from.Column, from.ColumnType)}
+func describeColumn(from *mysqlcapture.Column) db.Column {
+	column := db.Column{Column: mysqlcapture.Describe(&from.Column, from.ColumnType)}
 	if from.CharsetName != "" {
 		column.Details = "CHARACTER SET " + from.CharsetName + " COLLATE " + from.CollationName
 	}
@@ -201,7 +201,7 @@ func describeColumn(from *mysqlcapture.Column) replica.Column {
 }
 
 // describeIndexes leaves out those on expressions and vectors, which only FinishingSteps creates.
-func (s *server) describeIndexes(table *mysqlcapture.Table) (indexes []replica.Index) {
+func (s *server) describeIndexes(table *mysqlcapture.Table) (indexes []db.Index) {
 	isMissing := func(part mysqlcapture.KeyPart) bool {
 		return part.Column < 0 || !s.hasColumn(table.Name, table.Columns[part.Column].Name)
 	}
@@ -214,8 +214,8 @@ func (s *server) describeIndexes(table *mysqlcapture.Table) (indexes []replica.I
 	return indexes
 }
 
-func describeIndex(table *mysqlcapture.Table, index mysqlcapture.Index) replica.Index {
-	described := replica.Index{Name: index.Name, IsUnique: index.IsUnique}
+func describeIndex(table *mysqlcapture.Table, index mysqlcapture.Index) db.Index {
+	described := db.Index{Name: index.Name, IsUnique: index.IsUnique}
 	isSpecial := index.Type == "FULLTEXT" || index.Type == "SPATIAL"
 	isPortable := !isSpecial
 	var parts []string

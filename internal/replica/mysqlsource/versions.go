@@ -10,11 +10,11 @@ import (
 	gomysql "github.com/go-mysql-org/go-mysql/mysql"
 	"github.com/go-mysql-org/go-mysql/replication"
 
-	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/dial/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/mysqlcapture"
-	"github.com/mqbridge/mqb/internal/replica"
 )
 
 // followed is what a stream knows about a synced table.
@@ -84,7 +84,7 @@ func (t *followed) identifies(logged []byte) bool {
 func (s *stream) describeLogged(ctx context.Context, table *followed) error {
 	logged, err := binlog.ParseTable(table.tableMap, table.raw, s.IsMariaDB)
 	if err != nil {
-		return connectors.Permanent(report.Describe("read the columns of "+table.name.String(), err), "")
+		return fault.Permanent(report.Describe("read the columns of "+table.name.String(), err), "")
 	}
 
 	if !logged.HasNames {
@@ -189,7 +189,7 @@ func (s *stream) adopt(table *followed, next *version) {
 	table.version, table.stored = next, nil
 }
 
-func isSameVersion(a, b *replica.Table) bool {
+func isSameVersion(a, b *db.Table) bool {
 	return a.Storage == b.Storage && slices.Equal(a.Key, b.Key) && reflect.DeepEqual(a.Indexes, b.Indexes)
 }
 
@@ -202,7 +202,7 @@ func (s *stream) rewrite(table *followed, reason string) {
 	s.setPending(table, nil)
 	table.version, table.stored, table.rewrittenIn = nil, nil, s.transaction.number
 	named := s.newVersion(table.name, nil, nil, nil).Table
-	s.queue = append(s.queue, replica.Event{Kind: replica.EventRewritten, Table: named, Reason: reason})
+	s.queue = append(s.queue, db.Event{Kind: db.EventRewritten, Table: named, Reason: reason})
 }
 
 // rewriteUnlessMisconfigured stops if the settings of the server are the cause. Each further change would need

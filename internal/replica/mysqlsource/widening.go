@@ -6,14 +6,14 @@ import (
 	"slices"
 	"strings"
 
-	dial "github.com/mqbridge/mqb/internal/dial/mysql"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/message"
 )
 
 // Rewritten finds columns whose new definition may have changed their values. Outside of strict mode, ALTER TABLE
 // cuts what doesn't fit and replaces NULL. After a restart, only the caller knows the previous definition.
-func (*source) Rewritten(before, after *replica.Table) string {
+func (*source) Rewritten(before, after *db.Table) string {
 	for i := range after.Columns {
 		is := &after.Columns[i]
 		at := before.Find(is.Name)
@@ -46,8 +46,8 @@ var blobBytes = map[string]int64{
 
 const maxCharBytes = 4
 
-func keepsCharacters(was, is *replica.Column) bool {
-	charset := func(column *replica.Column) string {
+func keepsCharacters(was, is *db.Column) bool {
+	charset := func(column *db.Column) string {
 		name, _, _ := strings.Cut(strings.TrimPrefix(column.Details, "CHARACTER SET "), " ")
 		return name
 	}

@@ -12,16 +12,17 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/convert"
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/db"
+	pgcapture "github.com/mqbridge/mqb/internal/db/postgres/capture"
+	pgtarget "github.com/mqbridge/mqb/internal/db/postgres/target"
+	"github.com/mqbridge/mqb/internal/db/sqltarget"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/clickhouse"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/internal/replica/mongodb"
 	"github.com/mqbridge/mqb/internal/replica/mysqlsource"
-	"github.com/mqbridge/mqb/internal/replica/postgres"
-	"github.com/mqbridge/mqb/internal/replica/sqltarget"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -29,12 +30,12 @@ import (
 type System struct {
 	Name      message.System
 	Schemes   []string
-	NewSource func(replica.Options) (replica.Source, error)
-	NewTarget func(replica.Options) (replica.Target, error)
+	NewSource func(db.Options) (db.Source, error)
+	NewTarget func(db.Options) (db.Target, error)
 }
 
 var all = []System{
-	{Name: message.SystemPostgres, Schemes: []string{"postgres", "postgresql"}, NewSource: postgres.NewSource, NewTarget: postgres.NewTarget},
+	{Name: message.SystemPostgres, Schemes: []string{"postgres", "postgresql"}, NewSource: pgcapture.NewSource, NewTarget: pgtarget.New},
 	{Name: message.SystemMySQL, Schemes: []string{"mysql", "mariadb"}, NewSource: mysqlsource.NewSource, NewTarget: sqltarget.NewMySQL},
 	{Name: message.SystemSQLite, Schemes: []string{"sqlite"}, NewTarget: sqltarget.NewSQLite},
 	{Name: message.SystemClickHouse, Schemes: []string{"clickhouse", "clickhouses"}, NewTarget: clickhouse.NewTarget},
@@ -83,10 +84,11 @@ func CheckPair(sourceURL, targetURL string) error {
 
 // Config is everything that makes a sync.
 type Config struct {
-	engine.Settings
+	replica.Settings
 	SourceURL, TargetURL string
 	SourceTLS, TargetTLS *tls.Config
 	Values               convert.Settings
+	SetsIdentity         bool
 	Access               *access.Rules
 	Log                  *slog.Logger
 }
@@ -121,13 +123,13 @@ func defaultName(sourceURL string) string {
 }
 
 // Open returns a sync, which hasn't connected yet. The caller closes it.
-func Open(config Config) (*engine.Sync, error) {
+func Open(config Config) (*replica.Sync, error) {
 	if err := CheckPair(config.SourceURL, config.TargetURL); err != nil {
-		return nil, connectors.Permanent(err, "")
+		return nil, fault.Permanent(err, "")
 	}
 
 	config.Name = cmp.Or(config.Name, defaultName(config.SourceURL))
-	options := replica.Options{Sync: config.Name, Access: config.Access, Log: config.Log, Selection: config.Selection, Values: config.Values}
+	options := db.Options{Sync: config.Name, Access: config.Access, Log: config.Log, Selection: config.Selection, Values: config.Values, SetsIdentity: config.SetsIdentity}
 	system, _ := FindSource(config.SourceURL)
 	options.URL, options.TLS = config.SourceURL, config.SourceTLS
 	source, err := system.NewSource(options)
@@ -142,5 +144,5 @@ func Open(config Config) (*engine.Sync, error) {
 		return nil, errors.Join(err, source.Close())
 	}
 
-	return &engine.Sync{Source: source, Target: target, Settings: config.Settings, Log: config.Log}, nil
+	return &replica.Sync{Source: source, Target: target, Settings: config.Settings, Log: config.Log}, nil
 }

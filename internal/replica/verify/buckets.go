@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
 )
 
 const (
@@ -40,7 +40,7 @@ type buckets struct {
 
 func bucketOf(id keyID, count int) int { return int(id.Hi % uint64(count)) }
 
-func (s *side) addTo(buckets []bucket, row replica.Row) {
+func (s *side) addTo(buckets []bucket, row db.Row) {
 	id := s.identify(row)
 	b := &buckets[bucketOf(id, len(buckets))]
 	b.add(s.hash(id, row))
@@ -51,8 +51,8 @@ func (s *side) addTo(buckets []bucket, row replica.Row) {
 func (c *comparison) findBuckets(ctx context.Context) (*buckets, error) {
 	count := min(max(c.From.Rows/rowsPerBucket, minBuckets), maxBuckets)
 	b := &buckets{source: make([]bucket, count), target: make([]bucket, count)}
-	err := c.withSnapshot(ctx, func(rows replica.Rows) error {
-		return c.scanBoth(ctx, rows, func(row replica.Row) { c.source.addTo(b.source, row) }, func(row replica.Row) { c.target.addTo(b.target, row) })
+	err := c.withSnapshot(ctx, func(rows db.Rows) error {
+		return c.scanBoth(ctx, rows, func(row db.Row) { c.source.addTo(b.source, row) }, func(row db.Row) { c.target.addTo(b.target, row) })
 	})
 
 	for i := range b.source {
@@ -80,8 +80,8 @@ func (b *buckets) take(memory int64) (isTaken []bool) {
 func (c *comparison) findSuspects(ctx context.Context, isTaken []bool) ([]*suspect, error) {
 	var mu sync.Mutex
 	found := map[keyID]*suspect{}
-	collect := func(from *side) func(replica.Row) {
-		return func(row replica.Row) {
+	collect := func(from *side) func(db.Row) {
+		return func(row db.Row) {
 			id := from.identify(row)
 			if !isTaken[bucketOf(id, len(isTaken))] {
 				return
@@ -97,6 +97,6 @@ func (c *comparison) findSuspects(ctx context.Context, isTaken []bool) ([]*suspe
 		}
 	}
 
-	err := c.withSnapshot(ctx, func(rows replica.Rows) error { return c.scanBoth(ctx, rows, collect(c.source), collect(c.target)) })
+	err := c.withSnapshot(ctx, func(rows db.Rows) error { return c.scanBoth(ctx, rows, collect(c.source), collect(c.target)) })
 	return slices.DeleteFunc(slices.Collect(maps.Values(found)), (*suspect).isEqual), err
 }

@@ -10,9 +10,9 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -24,7 +24,7 @@ type rule struct {
 	isSameType, isVerbatim bool
 }
 
-func newRule(from, to *replica.Table, column int) rule {
+func newRule(from, to *db.Table, column int) rule {
 	source, target := &from.Columns[column].Column, &to.Columns[column].Column
 	isSameType := from.System == to.System && source.Type == target.Type && source.Native == target.Native
 	return rule{to: target, isSameType: isSameType, isVerbatim: isSameType && from.Spell != nil && to.Spell != nil}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -50,7 +50,7 @@ func (s *suspect) on(from *side) *sighting {
 	return &s.target
 }
 
-func (s *suspect) see(from *side, row replica.Row) {
+func (s *suspect) see(from *side, row db.Row) {
 	seen := s.on(from)
 	seen.add(from.hash(s.id, row))
 	if seen.bytes = rowBytes(row); seen.key == nil {
@@ -179,7 +179,7 @@ func (c *comparison) refresh(ctx context.Context, from *side, suspects []*suspec
 		read = c.readSource
 	}
 
-	err := read(ctx, suspects, func(s *suspect, row replica.Row) { s.see(from, row) })
+	err := read(ctx, suspects, func(s *suspect, row db.Row) { s.see(from, row) })
 	for i, s := range suspects {
 		if s.on(from).checksum != before[i] {
 			s.still = 0

@@ -9,7 +9,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
 )
 
 // The most bytes that a report shows of a value, and of a key.
@@ -57,12 +57,12 @@ func (c *comparison) findChangedColumns(ctx context.Context, suspects []*suspect
 	})
 
 	hashes := map[*suspect][]uint64{}
-	if err := c.readSource(ctx, changed, func(s *suspect, row replica.Row) { hashes[s] = c.source.hashColumns(row) }); err != nil {
+	if err := c.readSource(ctx, changed, func(s *suspect, row db.Row) { hashes[s] = c.source.hashColumns(row) }); err != nil {
 		return nil, err
 	}
 
 	names := map[*suspect][]string{}
-	return names, c.readTarget(ctx, changed, func(s *suspect, row replica.Row) {
+	return names, c.readTarget(ctx, changed, func(s *suspect, row db.Row) {
 		ofTarget := c.target.hashColumns(row)
 		for i, hash := range hashes[s] {
 			if hash != ofTarget[i] {
@@ -72,7 +72,7 @@ func (c *comparison) findChangedColumns(ctx context.Context, suspects []*suspect
 	})
 }
 
-func (s *side) hashColumns(row replica.Row) []uint64 {
+func (s *side) hashColumns(row db.Row) []uint64 {
 	hashes := make([]uint64, len(row))
 	for i := range row {
 		s.encoded = s.appendValue(s.encoded[:0], i, row[i])

@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -18,18 +18,18 @@ const lookupKeys = 5000
 
 // lockingSource is a source that locks tables to learn the View of a snapshot, which verify doesn't need.
 type lockingSource interface {
-	SnapshotWithoutView(ctx context.Context, tables []*replica.Table, readers int) (replica.Snapshot, error)
+	SnapshotWithoutView(ctx context.Context, tables []*db.Table, readers int) (db.Snapshot, error)
 }
 
 // withSnapshot calls a function with the rows of the source. A snapshot blocks ALTER TABLE, so it covers only
 // one table and one pass, and never a wait for the sync.
-func (c *comparison) withSnapshot(ctx context.Context, use func(replica.Rows) error) error {
+func (c *comparison) withSnapshot(ctx context.Context, use func(db.Rows) error) error {
 	open := c.sync.Source.Snapshot
 	if source, ok := c.sync.Source.(lockingSource); ok {
 		open = source.SnapshotWithoutView
 	}
 
-	snapshot, err := open(ctx, []*replica.Table{c.From}, 1)
+	snapshot, err := open(ctx, []*db.Table{c.From}, 1)
 	if err != nil {
 		return c.explainSourceError(ctx, err)
 	}
@@ -50,14 +50,14 @@ func (c *comparison) withSnapshot(ctx context.Context, use func(replica.Rows) er
 	return use(snapshot.Rows(tables[0], ""))
 }
 
-func hasSameColumns(a, b *replica.Table) bool {
-	return slices.Equal(a.Key, b.Key) && slices.EqualFunc(a.Columns, b.Columns, func(a, b replica.Column) bool { return a.Name == b.Name && a.Native == b.Native })
+func hasSameColumns(a, b *db.Table) bool {
+	return slices.Equal(a.Key, b.Key) && slices.EqualFunc(a.Columns, b.Columns, func(a, b db.Column) bool { return a.Name == b.Name && a.Native == b.Native })
 }
 
 // explainSourceError returns errAltered if that is why the table can't be read.
 func (c *comparison) explainSourceError(ctx context.Context, err error) error {
 	tables, listErr := c.sync.Source.Tables(ctx)
-	isSame := func(table *replica.Table) bool { return table.Name == c.From.Name && hasSameColumns(table, c.From) }
+	isSame := func(table *db.Table) bool { return table.Name == c.From.Name && hasSameColumns(table, c.From) }
 	if listErr == nil && !slices.ContainsFunc(tables, isSame) {
 		return errAltered
 	}
@@ -80,7 +80,7 @@ func (c *comparison) matchColumns(ctx context.Context) (err error) {
 	for _, column := range c.From.Columns {
 		at := c.described.Find(column.Name)
 		if at < 0 && (system == message.SystemMySQL || system == message.SystemSQLite) {
-			at = slices.IndexFunc(c.described.Columns, func(other replica.Column) bool { return strings.EqualFold(other.Name, column.Name) })
+			at = slices.IndexFunc(c.described.Columns, func(other db.Column) bool { return strings.EqualFold(other.Name, column.Name) })
 		}
 
 		if c.positions = append(c.positions, at); at < 0 {
@@ -98,7 +98,7 @@ func (c *comparison) matchColumns(ctx context.Context) (err error) {
 
 // project returns a table of the target with the columns and the key of the source. Its rows can name keys that
 // the source doesn't have, for which there is no row in the source's form.
-func project(table *replica.Table, positions, key []int) *replica.Table {
+func project(table *db.Table, positions, key []int) *db.Table {
 	projected := *table
 	projected.Columns, projected.Key, projected.Indexes = nil, key, nil
 	for _, at := range positions {
@@ -113,9 +113,9 @@ func project(table *replica.Table, positions, key []int) *replica.Table {
 }
 
 // scanTarget is Session.Scan, with rows in the order of the source's columns.
-func (c *comparison) scanTarget(ctx context.Context, from *replica.Table, keys []replica.Row, each func(replica.Row)) error {
-	projected := make(replica.Row, len(c.positions))
-	return c.session.Scan(ctx, c.described, from, keys, func(row replica.Row) error {
+func (c *comparison) scanTarget(ctx context.Context, from *db.Table, keys []db.Row, each func(db.Row)) error {
+	projected := make(db.Row, len(c.positions))
+	return c.session.Scan(ctx, c.described, from, keys, func(row db.Row) error {
 		for i, at := range c.positions {
 			projected[i] = row[at]
 		}
@@ -126,15 +126,15 @@ func (c *comparison) scanTarget(ctx context.Context, from *replica.Table, keys [
 }
 
 // scanBoth reads all rows of both sides at the same time.
-func (c *comparison) scanBoth(ctx context.Context, source replica.Rows, ofSource, ofTarget func(replica.Row)) error {
+func (c *comparison) scanBoth(ctx context.Context, source db.Rows, ofSource, ofTarget func(db.Row)) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return source.Each(ctx, neverFail(ofSource)) })
 	group.Go(func() error { return c.scanTarget(ctx, c.From, nil, ofTarget) })
 	return group.Wait()
 }
 
-func neverFail(each func(replica.Row)) func(replica.Row) error {
-	return func(row replica.Row) error {
+func neverFail(each func(db.Row)) func(db.Row) error {
+	return func(row db.Row) error {
 		each(row)
 		return nil
 	}
@@ -146,14 +146,14 @@ func (c *comparison) hasKey() bool { return len(c.From.Key) > 0 }
 func (c *comparison) canLookUp(s *suspect) bool { return c.hasKey() && s.source.key != nil }
 
 // readSource calls a function for the rows that the source has for some suspects.
-func (c *comparison) readSource(ctx context.Context, suspects []*suspect, each func(*suspect, replica.Row)) error {
+func (c *comparison) readSource(ctx context.Context, suspects []*suspect, each func(*suspect, db.Row)) error {
 	visit := neverFail(onlySuspects(c.source, suspects, each))
 	if slices.ContainsFunc(suspects, func(s *suspect) bool { return !c.canLookUp(s) }) {
-		return c.withSnapshot(ctx, func(rows replica.Rows) error { return rows.Each(ctx, visit) })
+		return c.withSnapshot(ctx, func(rows db.Rows) error { return rows.Each(ctx, visit) })
 	}
 
 	for some := range slices.Chunk(suspects, lookupKeys) {
-		keys := make([]replica.Row, len(some))
+		keys := make([]db.Row, len(some))
 		for i, s := range some {
 			keys[i] = c.source.unpackKey(s.source.key)
 		}
@@ -167,7 +167,7 @@ func (c *comparison) readSource(ctx context.Context, suspects []*suspect, each f
 }
 
 // readTarget calls a function for the rows that the target has for some suspects.
-func (c *comparison) readTarget(ctx context.Context, suspects []*suspect, each func(*suspect, replica.Row)) error {
+func (c *comparison) readTarget(ctx context.Context, suspects []*suspect, each func(*suspect, db.Row)) error {
 	for len(suspects) > 0 && c.hasKey() && !c.scansTarget {
 		// The target's own form of a key is the safer one, but only rows that it once had have that.
 		isOwn := suspects[0].target.key != nil
@@ -202,15 +202,15 @@ func (c *comparison) readTarget(ctx context.Context, suspects []*suspect, each f
 }
 
 // lookUpTarget reads the whole table if a key of the source doesn't fit the target's column.
-func (c *comparison) lookUpTarget(ctx context.Context, from *side, suspects []*suspect, each func(*suspect, replica.Row)) error {
-	keys := make([]replica.Row, len(suspects))
+func (c *comparison) lookUpTarget(ctx context.Context, from *side, suspects []*suspect, each func(*suspect, db.Row)) error {
+	keys := make([]db.Row, len(suspects))
 	for i, s := range suspects {
 		keys[i] = from.unpackKey(s.on(from).key)
 	}
 
 	visit := onlySuspects(c.target, suspects, each)
 	err := c.scanTarget(ctx, from.table, keys, visit)
-	if !errors.Is(err, replica.ErrValue) && connectors.Classify(err) != connectors.ClassData {
+	if !errors.Is(err, db.ErrValue) && fault.Classify(err) != fault.ClassData {
 		return err
 	}
 
@@ -223,13 +223,13 @@ func (c *comparison) lookUpTarget(ctx context.Context, from *side, suspects []*s
 }
 
 // onlySuspects also filters the result of a lookup, since a server may take 'a' and 'A' for the same key.
-func onlySuspects(from *side, suspects []*suspect, each func(*suspect, replica.Row)) func(replica.Row) {
+func onlySuspects(from *side, suspects []*suspect, each func(*suspect, db.Row)) func(db.Row) {
 	byID := make(map[keyID]*suspect, len(suspects))
 	for _, s := range suspects {
 		byID[s.id] = s
 	}
 
-	return func(row replica.Row) {
+	return func(row db.Row) {
 		if s := byID[from.identify(row)]; s != nil {
 			each(s, row)
 		}

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 const (
@@ -92,7 +92,7 @@ func (c *comparison) checkRepair(ctx context.Context) (err error) {
 // write is one step of a repair. A delete has a row in the target's form, and all others one in the source's.
 type write struct {
 	table *comparison
-	row   replica.Row
+	row   db.Row
 }
 
 // repairer collects writes of several tables, and applies them in batches.
@@ -157,7 +157,7 @@ func (r *repairer) addRowsOfSource(ctx context.Context, c *comparison, wanted []
 			r.bytes += wanted[count].source.bytes
 		}
 
-		err := c.readSource(ctx, wanted[:count], func(_ *suspect, row replica.Row) { r.upserts = append(r.upserts, write{c, cloneRow(row)}) })
+		err := c.readSource(ctx, wanted[:count], func(_ *suspect, row db.Row) { r.upserts = append(r.upserts, write{c, cloneRow(row)}) })
 		if wanted = wanted[count:]; err == nil && len(wanted) > 0 {
 			err = r.flush(ctx)
 		}
@@ -170,8 +170,8 @@ func (r *repairer) addRowsOfSource(ctx context.Context, c *comparison, wanted []
 	return nil
 }
 
-func cloneRow(row replica.Row) replica.Row {
-	cloned := make(replica.Row, len(row))
+func cloneRow(row db.Row) db.Row {
+	cloned := make(db.Row, len(row))
 	for i, value := range row {
 		cloned[i] = bytes.Clone(value)
 	}
@@ -206,7 +206,7 @@ func (r *repairer) apply(ctx context.Context, writes []write, areDeletes bool) (
 	}
 
 	if err = r.session.Apply(ctx, makeSets(writes, areDeletes)); err == nil {
-		err = r.session.Commit(ctx, replica.Update{})
+		err = r.session.Commit(ctx, db.Update{})
 	}
 
 	if !isRefusal(err) {
@@ -238,15 +238,15 @@ func isRefusal(err error) bool {
 		return false
 	}
 
-	class := connectors.Classify(err)
-	return errors.Is(err, replica.ErrOrder) || errors.Is(err, replica.ErrValue) || class == connectors.ClassData || class == connectors.ClassRetryable
+	class := fault.Classify(err)
+	return errors.Is(err, db.ErrOrder) || errors.Is(err, db.ErrValue) || class == fault.ClassData || class == fault.ClassRetryable
 }
 
 // makeSets takes writes that are grouped by table.
-func makeSets(writes []write, areDeletes bool) (sets []*replica.Set) {
+func makeSets(writes []write, areDeletes bool) (sets []*db.Set) {
 	for i, w := range writes {
 		if i == 0 || w.table != writes[i-1].table {
-			sets = append(sets, &replica.Set{Placement: w.table.Placement})
+			sets = append(sets, &db.Set{Placement: w.table.Placement})
 		}
 
 		if set := sets[len(sets)-1]; areDeletes {

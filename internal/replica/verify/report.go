@@ -3,7 +3,7 @@ package verify
 import (
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
 )
 
 // Report is the result of Run.
@@ -29,7 +29,7 @@ const (
 // TableReport is the result for one table.
 type TableReport struct {
 	// Name is that in the target.
-	Name replica.Name `json:"name"`
+	Name db.Name `json:"name"`
 	// Problem says why the rows were not compared, such as "the target has no column total".
 	Problem string `json:"problem,omitempty"`
 	// Rows counts those of the source.

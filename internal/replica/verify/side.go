@@ -6,8 +6,8 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/mqbridge/mqb/connectors/convert"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/db"
 )
 
 // keyID is the hash of a canonical key, which is the same on both sides. It is long enough to stand for the key.
@@ -16,18 +16,18 @@ type keyID = xxh3.Uint128
 // side hashes the rows of the source or of the target. It is for one goroutine.
 type side struct {
 	isSource bool
-	table    *replica.Table
+	table    *db.Table
 	// key has all columns if the table has no key. others has the rest.
 	key, others []int
 	rules       []rule
 
-	converter *replica.Converter
+	converter *db.Converter
 	canonical canonicalizer
 	encoded   []byte
 }
 
 // newSides takes two tables with the same columns and key.
-func newSides(from, to *replica.Table, settings convert.Settings) (source, target *side) {
+func newSides(from, to *db.Table, settings convert.Settings) (source, target *side) {
 	key := slices.Clone(from.Key)
 	var others []int
 	var rules []rule
@@ -40,8 +40,8 @@ func newSides(from, to *replica.Table, settings convert.Settings) (source, targe
 		}
 	}
 
-	newSide := func(table *replica.Table, isSource bool) *side {
-		s := &side{isSource: isSource, table: table, key: key, others: others, rules: rules, converter: replica.NewConverter(to.System, settings)}
+	newSide := func(table *db.Table, isSource bool) *side {
+		s := &side{isSource: isSource, table: table, key: key, others: others, rules: rules, converter: db.NewConverter(to.System, settings)}
 		s.canonical.converter = s.converter.Converter
 		return s
 	}
@@ -49,16 +49,16 @@ func newSides(from, to *replica.Table, settings convert.Settings) (source, targe
 	return newSide(from, true), newSide(to, false)
 }
 
-func (s *side) identify(row replica.Row) keyID { return xxh3.Hash128(s.encode(row, s.key)) }
+func (s *side) identify(row db.Row) keyID { return xxh3.Hash128(s.encode(row, s.key)) }
 
 // hash covers the whole row, of which id is the key.
-func (s *side) hash(id keyID, row replica.Row) uint64 {
+func (s *side) hash(id keyID, row db.Row) uint64 {
 	s.encoded = binary.LittleEndian.AppendUint64(s.encode(row, s.others), id.Lo)
 	return xxh3.Hash(s.encoded)
 }
 
 // encode follows each value with its length, so that no bytes can move from one column to the next.
-func (s *side) encode(row replica.Row, columns []int) []byte {
+func (s *side) encode(row db.Row, columns []int) []byte {
 	s.encoded = s.encoded[:0]
 	for _, i := range columns {
 		start := len(s.encoded)
@@ -103,7 +103,7 @@ func (s *side) appendValue(dst []byte, column int, raw []byte) []byte {
 	return s.canonical.append(dst, value, rule.to, rule.isSameType)
 }
 
-func (s *side) keyBytes(row replica.Row) (bytes int64) {
+func (s *side) keyBytes(row db.Row) (bytes int64) {
 	for _, i := range s.key {
 		bytes += int64(len(row[i])) + 1
 	}
@@ -111,7 +111,7 @@ func (s *side) keyBytes(row replica.Row) (bytes int64) {
 	return bytes
 }
 
-func rowBytes(row replica.Row) (bytes int64) {
+func rowBytes(row db.Row) (bytes int64) {
 	const sliceBytes = 24
 	for _, value := range row {
 		bytes += int64(len(value)) + sliceBytes
@@ -121,7 +121,7 @@ func rowBytes(row replica.Row) (bytes int64) {
 }
 
 // packKey copies the key of a row. A Row would need a slice for each column, also outside the key.
-func (s *side) packKey(row replica.Row) []byte {
+func (s *side) packKey(row db.Row) []byte {
 	packed := make([]byte, 0, s.keyBytes(row))
 	for _, i := range s.key {
 		if row[i] == nil {
@@ -135,8 +135,8 @@ func (s *side) packKey(row replica.Row) []byte {
 }
 
 // unpackKey returns a row that is NULL outside the key.
-func (s *side) unpackKey(packed []byte) replica.Row {
-	row := make(replica.Row, len(s.table.Columns))
+func (s *side) unpackKey(packed []byte) db.Row {
+	row := make(db.Row, len(s.table.Columns))
 	for _, i := range s.key {
 		size, used := binary.Uvarint(packed)
 		if packed = packed[used:]; size > 0 {

@@ -3,20 +3,20 @@ package verify
 import (
 	"testing"
 
-	"github.com/mqbridge/mqb/connectors/convert"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/message"
 )
 
 func TestTheFirstPassAllocatesNothingForARow(t *testing.T) {
-	from := &replica.Table{System: message.SystemPostgres, Key: []int{0}}
-	var row replica.Row
+	from := &db.Table{System: message.SystemPostgres, Key: []int{0}}
+	var row db.Row
 	for typ, value := range map[message.Type]string{
 		message.TypeInt: "7", message.TypeDecimal: `"1.50"`, message.TypeFloat: "1.5e-7", message.TypeBool: "true", message.TypeText: `"a\nb"`,
 		message.TypeInstant: `"2024-01-31 12:00:00+01"`, message.TypeTime: `"12:00:00"`, message.TypeUUID: `"0b5e2a1c-0000-4000-8000-00000000000f"`,
 		message.TypeJSON: `{"b": [1.5, "x"], "a": {"c": null}}`,
 	} {
-		from.Columns, row = append(from.Columns, replica.Column{Column: message.Column{Type: typ, Native: typ.String()}}), append(row, []byte(value))
+		from.Columns, row = append(from.Columns, db.Column{Column: message.Column{Type: typ, Native: typ.String()}}), append(row, []byte(value))
 	}
 
 	to := *from

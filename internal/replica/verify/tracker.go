@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -17,15 +17,15 @@ const (
 
 // tracker waits for the sync, wherever that runs.
 type tracker struct {
-	source   replica.Source
-	session  replica.Session
+	source   db.Source
+	session  db.Session
 	patience time.Duration
 
 	// state and position are from the end of the last wait. lapse is the last state after a wait in vain.
 	state, lapse SyncState
-	position     replica.Position
+	position     db.Position
 	// missed is the goal of the last wait in vain.
-	missed replica.Position
+	missed db.Position
 }
 
 // catchUp waits until the target has all that the source has committed by now. After a wait in vain, it waits
@@ -35,7 +35,7 @@ func (t *tracker) catchUp(ctx context.Context) (SyncState, error) {
 		return SyncNone, nil
 	}
 
-	position, err := engine.ReadPosition(ctx, t.session)
+	position, err := replica.ReadPosition(ctx, t.session)
 	if err != nil {
 		return "", err
 	}
@@ -57,11 +57,11 @@ func (t *tracker) catchUp(ctx context.Context) (SyncState, error) {
 	return t.state, err
 }
 
-func (t *tracker) hasReached(position, goal replica.Position) bool {
+func (t *tracker) hasReached(position, goal db.Position) bool {
 	return position != "" && t.source.HasReached(position, goal)
 }
 
-func (t *tracker) await(ctx context.Context, goal replica.Position) (SyncState, error) {
+func (t *tracker) await(ctx context.Context, goal db.Position) (SyncState, error) {
 	began := time.Now()
 	for moved := began; !t.hasReached(t.position, goal); {
 		switch {
@@ -75,7 +75,7 @@ func (t *tracker) await(ctx context.Context, goal replica.Position) (SyncState, 
 			return "", err
 		}
 
-		position, err := engine.ReadPosition(ctx, t.session)
+		position, err := replica.ReadPosition(ctx, t.session)
 		if err != nil {
 			return "", err
 		}

@@ -7,12 +7,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/db"
 )
 
 // slowSync has a position that moves by 1 each second, in a log that ends at 100.
 type slowSync struct {
-	replica.Session
+	db.Session
 	began time.Time
 }
 
@@ -20,10 +20,10 @@ func (s slowSync) State(context.Context, ...string) (uint64, map[string][]byte, 
 	return 1, map[string][]byte{"head": fmt.Appendf(nil, `{"position": "%03d"}`, time.Since(s.began)/time.Second)}, nil
 }
 
-type shortLog struct{ replica.Source }
+type shortLog struct{ db.Source }
 
-func (shortLog) Now(context.Context) (replica.Position, error)   { return "100", nil }
-func (shortLog) HasReached(position, goal replica.Position) bool { return position >= goal }
+func (shortLog) Now(context.Context) (db.Position, error)   { return "100", nil }
+func (shortLog) HasReached(position, goal db.Position) bool { return position >= goal }
 
 func TestASyncThatIsBehindIsAwaitedOnlyOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -13,10 +13,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/engine"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -46,23 +46,23 @@ type Options struct {
 	// Memory is about how many bytes the keys of one pass may take.
 	Memory int64
 	// OnTable is called before a table is compared. It may be nil.
-	OnTable func(name replica.Name, done, all int)
+	OnTable func(name db.Name, done, all int)
 }
 
 // verifier is one call of Run.
 type verifier struct {
 	Options
-	sync    *engine.Sync
-	session replica.Session
+	sync    *replica.Sync
+	session db.Session
 	tracker tracker
-	phases  map[replica.Name]engine.Phase
+	phases  map[db.Name]replica.Phase
 	// damaged has the tables that wait for their repair. Linked tables have to be repaired together.
 	damaged []*comparison
 }
 
 // Run compares all selected tables. It needs no sync between the two sides, and creates nothing in the source.
 // Differences are not an error. It ignores the tables and columns that only the target has.
-func Run(ctx context.Context, sync *engine.Sync, options Options) (Report, error) {
+func Run(ctx context.Context, sync *replica.Sync, options Options) (Report, error) {
 	options.Listed, options.Patience = cmp.Or(options.Listed, DefaultListed), cmp.Or(options.Patience, DefaultPatience)
 	options.Memory = cmp.Or(options.Memory, defaultMemory)
 
@@ -72,7 +72,7 @@ func Run(ctx context.Context, sync *engine.Sync, options Options) (Report, error
 	}
 
 	if len(placements) == 0 {
-		return Report{}, connectors.Permanent(errors.New("no table of the source is selected, or the user can't see any"), "check the patterns for tables, and the database in the URL")
+		return Report{}, fault.Permanent(errors.New("no table of the source is selected, or the user can't see any"), "check the patterns for tables, and the database in the URL")
 	}
 
 	session, err := sync.Target.Connect(ctx, 0)
@@ -100,9 +100,9 @@ func Run(ctx context.Context, sync *engine.Sync, options Options) (Report, error
 	return Report{Sync: cmp.Or(v.tracker.lapse, v.tracker.state), Tables: tables}, err
 }
 
-func (v *verifier) readPhases(ctx context.Context) (engine.Status, error) {
-	status, err := engine.ReadStatus(ctx, v.session)
-	v.phases = map[replica.Name]engine.Phase{}
+func (v *verifier) readPhases(ctx context.Context) (replica.Status, error) {
+	status, err := replica.ReadStatus(ctx, v.session)
+	v.phases = map[db.Name]replica.Phase{}
 	for _, table := range status.Tables {
 		if !status.IsFinished {
 			v.phases[table.Name] = table.Phase
@@ -112,16 +112,16 @@ func (v *verifier) readPhases(ctx context.Context) (engine.Status, error) {
 	return status, err
 }
 
-func (v *verifier) isCopying(name replica.Name) bool {
+func (v *verifier) isCopying(name db.Name) bool {
 	phase, isKnown := v.phases[name]
-	return isKnown && phase != engine.PhaseFollowing && phase != engine.PhaseGone
+	return isKnown && phase != replica.PhaseFollowing && phase != replica.PhaseGone
 }
 
 // schemaDelay is about how long a sync takes to notice a new table or column that the log doesn't announce.
 const schemaDelay = 2 * time.Second
 
 // compareAll gives the tables with a problem a second chance, since the sync may be about to solve it.
-func (v *verifier) compareAll(ctx context.Context, placements []replica.Placement) ([]TableReport, error) {
+func (v *verifier) compareAll(ctx context.Context, placements []db.Placement) ([]TableReport, error) {
 	reports := make([]TableReport, len(placements))
 	var lastProblem time.Time
 	for i, placement := range placements {
@@ -183,7 +183,7 @@ const (
 	errNoTable problem = "the target has no such table"
 )
 
-func (v *verifier) compareTable(ctx context.Context, placement replica.Placement, report *TableReport) error {
+func (v *verifier) compareTable(ctx context.Context, placement db.Placement, report *TableReport) error {
 	*report = TableReport{Name: placement.Name}
 	c := &comparison{verifier: v, Placement: placement, report: report}
 
@@ -221,11 +221,11 @@ func (v *verifier) compareTable(ctx context.Context, placement replica.Placement
 // comparison is the work on one table.
 type comparison struct {
 	*verifier
-	replica.Placement
+	db.Placement
 	report *TableReport
 
 	// described is the table of the target, and positions has its column for each one of the source.
-	described      *replica.Table
+	described      *db.Table
 	positions      []int
 	source, target *side
 	// scansTarget means that the target can't look up some key.

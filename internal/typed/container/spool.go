@@ -10,7 +10,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/tabular"
 	"github.com/mqbridge/mqb/message"
@@ -94,7 +94,7 @@ func NewSpool(ctx context.Context, options Options, file SpoolFile, state SpoolS
 	return &Spool{options: options, file: file, encoder: encoder, state: state}, nil
 }
 
-// Write adds messages [i, j). After a *connectors.RowsError, it has added none. Other errors are final.
+// Write adds messages [i, j). After a *fault.RowsError, it has added none. Other errors are final.
 //
 // An encoder can't give records back. But the next Write usually has the same messages without the refused
 // ones, so they stay in the encoder until it is clear that they don't count.
@@ -108,7 +108,7 @@ func (s *Spool) Write(batch *message.Batch, i, j int) error {
 		return err
 	}
 
-	var refused connectors.RowsError
+	var refused fault.RowsError
 	for next < j {
 		s.beginSegment()
 		n, err := s.encoder.Append(0, batch, next, j)
@@ -134,7 +134,7 @@ func (s *Spool) Write(batch *message.Batch, i, j int) error {
 	return refused.AsError()
 }
 
-func (s *Spool) hold(batch *message.Batch, i, j int, refused []connectors.RowError) {
+func (s *Spool) hold(batch *message.Batch, i, j int, refused []fault.RowError) {
 	for ; i < j; i++ {
 		if len(refused) > 0 && refused[0].Index == i {
 			refused = refused[1:]

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/oauth2/clientcredentials"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/route"
 )
@@ -83,7 +84,7 @@ func subjectPath(subject string) string {
 	return "/subjects/" + url.PathEscape(subject)
 }
 
-// call gets a path, or posts a schema to it. The error is errNotFound or a *connectors.Error.
+// call gets a path, or posts a schema to it. The error is errNotFound or a *fault.Error.
 func (a *api) call(ctx context.Context, path string, posted *definition) (found *answer, err error) {
 	if asked := a.pause.Load(); asked != nil && time.Now().Before(asked.until) {
 		return nil, asked.cause
@@ -92,7 +93,7 @@ func (a *api) call(ctx context.Context, path string, posted *definition) (found 
 	first, isMissing := int(a.preferred.Load()), false
 	for n := range a.servers {
 		at := (first + n) % len(a.servers)
-		if found, err = a.callServer(ctx, a.servers[at], path, posted); connectors.Classify(err) == connectors.ClassConnection {
+		if found, err = a.callServer(ctx, a.servers[at], path, posted); fault.Classify(err) == fault.ClassConnection {
 			a.failedAt.Store(time.Now().Unix())
 			continue
 		}
@@ -107,7 +108,7 @@ func (a *api) call(ctx context.Context, path string, posted *definition) (found 
 		return nil, errNotFound
 	}
 
-	if wait := connectors.PauseOf(err); wait > 0 {
+	if wait := fault.PauseOf(err); wait > 0 {
 		a.pause.Store(&pause{time.Now().Add(wait), err})
 	}
 
@@ -126,18 +127,18 @@ func (a *api) callServer(ctx context.Context, server *url.URL, path string, post
 
 	request, err := a.newRequest(ctx, server, path, posted)
 	if err != nil {
-		return nil, connectors.Connection(a.site.MaskError(err))
+		return nil, fault.Connection(a.site.MaskError(err))
 	}
 
 	response, err := a.http.Do(request)
 	if err != nil {
-		return nil, connectors.Connection(a.site.MaskError(fmt.Errorf("the registry is unreachable: %w", err)))
+		return nil, fault.Connection(a.site.MaskError(fmt.Errorf("the registry is unreachable: %w", err)))
 	}
 	defer response.Body.Close()
 
 	body, err := limit.ReadAll(response.Body, maxSchemaBytes)
 	if err != nil {
-		return nil, connectors.Connection(a.site.MaskError(fmt.Errorf("read the answer of %s: %w", request.URL, err)))
+		return nil, fault.Connection(a.site.MaskError(fmt.Errorf("read the answer of %s: %w", request.URL, err)))
 	}
 
 	found := new(answer)
@@ -166,9 +167,9 @@ func (a *api) explain(request *http.Request, response *http.Response, body []byt
 	case status == http.StatusNotFound && refusal.Code >= codeNoSubject && refusal.Code <= codeNoSchema:
 		return errNotFound
 	case status == http.StatusConflict && refusal.Code != 0:
-		return connectors.Permanent(err, "make the schema compatible with the earlier versions, or use another subject")
+		return fault.Permanent(err, "make the schema compatible with the earlier versions, or use another subject")
 	case status == http.StatusUnprocessableEntity && refusal.Code != 0:
-		return connectors.Permanent(err, "")
+		return fault.Permanent(err, "")
 	case status == http.StatusUnauthorized:
 		a.token.Store(nil)
 		err = fmt.Errorf("%w (check username and password, token or oauth2)", err)
@@ -178,7 +179,7 @@ func (a *api) explain(request *http.Request, response *http.Response, body []byt
 		err = fmt.Errorf("%w (this is not the answer of a schema registry: check url)", err)
 	}
 
-	return connectors.Unavailable(err, connectors.RetryAfter(response.Header.Get("Retry-After")))
+	return fault.Unavailable(err, fault.RetryAfter(response.Header.Get("Retry-After")))
 }
 
 func (a *api) newRequest(ctx context.Context, server *url.URL, path string, posted *definition) (*http.Request, error) {

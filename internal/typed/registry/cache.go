@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/singleflight"
 	"golang.org/x/time/rate"
 
-	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 const (
@@ -101,7 +101,7 @@ func (c *cache) get(ctx context.Context, key string, wanted freshness, fetch fet
 	for !isKnown || !known.meets(wanted) { // a shared request may have begun too early
 		select {
 		case <-ctx.Done():
-			return nil, &connectors.Error{Class: connectors.Classify(ctx.Err()), Err: ctx.Err()}
+			return nil, &fault.Error{Class: fault.Classify(ctx.Err()), Err: ctx.Err()}
 		case result := <-c.flights.DoChan(key, func() (any, error) { return c.ask(key, wanted, fetch) }):
 			if result.Err != nil {
 				return nil, result.Err
@@ -132,7 +132,7 @@ func (c *cache) ask(key string, wanted freshness, fetch fetchFunc) (result outco
 	// Nobody supervises this goroutine, and a parser's panic must not end the node.
 	defer func() {
 		if cause := recover(); cause != nil {
-			err = &connectors.Error{Class: connectors.ClassBug, Err: fmt.Errorf("panic while loading a schema: %v", cause)}
+			err = &fault.Error{Class: fault.ClassBug, Err: fmt.Errorf("panic while loading a schema: %v", cause)}
 		}
 	}()
 

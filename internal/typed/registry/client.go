@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/internal/typed/protobuf"
 	"github.com/mqbridge/mqb/internal/typed/registry/wire"
@@ -94,7 +95,7 @@ func (c *Client) byVersion(ctx context.Context, subject, version string, wanted 
 func (c *Client) requireVersion(ctx context.Context, subject, version string) (*entry, error) {
 	found, err := c.byVersion(ctx, subject, version, freshness{missing: time.Now()})
 	if errors.Is(err, errNotFound) {
-		return nil, connectors.Permanent(fmt.Errorf("the registry has no version %s of subject %q", version, subject), "register it, or correct subject and version")
+		return nil, fault.Permanent(fmt.Errorf("the registry has no version %s of subject %q", version, subject), "register it, or correct subject and version")
 	}
 
 	return found, err
@@ -131,7 +132,7 @@ func (c *Client) load(ctx context.Context, path string, wanted freshness) (*entr
 
 		compiled, err := compile(found.definition, used.list, nil)
 		if err != nil {
-			return nil, connectors.Permanent(fmt.Errorf("the schema at %s can't be used: %w", path, err), "")
+			return nil, fault.Permanent(fmt.Errorf("the schema at %s can't be used: %w", path, err), "")
 		}
 
 		return found.entryOf(compiled), nil
@@ -154,13 +155,13 @@ func (d *dependencies) add(ctx context.Context, c *Client, references []Referenc
 		// Old messages still need a version that was deleted softly.
 		found, err := c.call(ctx, fmt.Sprintf("%s/versions/%d?deleted=true", subjectPath(reference.Subject), reference.Version), nil)
 		if errors.Is(err, errNotFound) {
-			return connectors.Permanent(fmt.Errorf("a schema refers to version %d of subject %q, which the registry lacks", reference.Version, reference.Subject), "register it")
+			return fault.Permanent(fmt.Errorf("a schema refers to version %d of subject %q, which the registry lacks", reference.Version, reference.Subject), "register it")
 		} else if err != nil {
 			return err
 		}
 
 		if d.seen, d.size = append(d.seen, reference), d.size+len(found.Text); len(d.seen) > maxReferences || d.size > maxSchemaBytes {
-			return connectors.Permanent(fmt.Errorf("a schema refers to more than %d others, or to more than %s", maxReferences, limit.Size(maxSchemaBytes)), "")
+			return fault.Permanent(fmt.Errorf("a schema refers to more than %d others, or to more than %s", maxReferences, limit.Size(maxSchemaBytes)), "")
 		}
 
 		if err := d.add(ctx, c, found.References); err != nil {
@@ -183,7 +184,7 @@ func (c *Client) compileGiven(ctx context.Context, choice *Choice, role string) 
 
 		compiled, err := choice.compile(c.site.Spec.Access, c.given[choice], used.list)
 		if err != nil {
-			return nil, connectors.Permanent(err, "")
+			return nil, fault.Permanent(err, "")
 		}
 
 		return &entry{schema: compiled}, nil
@@ -220,7 +221,7 @@ func (c *Client) register(ctx context.Context, subject string, compiled *schema)
 func (c *Client) registerImports(ctx context.Context, root *schema, name string, known map[string]Reference) (references []Reference, err error) {
 	file, err := protobuf.Compile(name, root.readText)
 	if err != nil {
-		return nil, connectors.Permanent(err, "")
+		return nil, fault.Permanent(err, "")
 	}
 
 	for _, path := range file.Imports() {
@@ -256,11 +257,11 @@ func (c *Client) findOrAdd(ctx context.Context, subject string, posted *definiti
 	}
 
 	if !c.config.Register {
-		return nil, connectors.Permanent(fmt.Errorf("subject %q doesn't have this schema", subject), "register it, or remove register: false")
+		return nil, fault.Permanent(fmt.Errorf("subject %q doesn't have this schema", subject), "register it, or remove register: false")
 	}
 
 	if c.registered.Load() >= maxRegistered {
-		return nil, connectors.Permanent(fmt.Errorf("subject %q is new, and the step has registered %d schemas already", subject, maxRegistered), "check the template of the subject or the topic")
+		return nil, fault.Permanent(fmt.Errorf("subject %q is new, and the step has registered %d schemas already", subject, maxRegistered), "check the template of the subject or the topic")
 	}
 
 	if found, err = c.call(ctx, subjectPath(subject)+"/versions", posted); err == nil && found.Version == 0 {
@@ -268,7 +269,7 @@ func (c *Client) findOrAdd(ctx context.Context, subject string, posted *definiti
 	}
 
 	if errors.Is(err, errNotFound) {
-		return nil, connectors.Connection(fmt.Errorf("subject %q doesn't show the new schema yet", subject))
+		return nil, fault.Connection(fmt.Errorf("subject %q doesn't show the new schema yet", subject))
 	} else if err == nil {
 		c.registered.Add(1)
 	}

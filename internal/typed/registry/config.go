@@ -1,6 +1,6 @@
 // Package registry decodes and encodes messages whose schemas are in a registry with Confluent's API.
 //
-// An error that is a *connectors.Error says nothing about the message: the registry is away, or a setting
+// An error that is a *fault.Error says nothing about the message: the registry is away, or a setting
 // is wrong. Any other error refuses the message.
 package registry
 

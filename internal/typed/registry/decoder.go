@@ -9,7 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/typed"
@@ -44,8 +44,8 @@ func removeHeader(batch *message.Batch, i int, header string) {
 
 // IsBadRecord reports whether an error of Convert refuses only its message.
 func IsBadRecord(err error) bool {
-	classed, ok := errors.AsType[*connectors.Error](err)
-	return err != nil && (!ok || classed.Class == connectors.ClassData)
+	classed, ok := errors.AsType[*fault.Error](err)
+	return err != nil && (!ok || classed.Class == fault.ClassData)
 }
 
 // Decoder turns messages into JSON. Only one goroutine may use it.
@@ -350,7 +350,7 @@ func (p *partDecoder) findReader(ctx context.Context) (*entry, error) {
 	}
 
 	if _, err := reader.recordNamed(p.choice.Message); err != nil {
-		return nil, connectors.Permanent(fmt.Errorf("subject %q: %w", subject, err), "")
+		return nil, fault.Permanent(fmt.Errorf("subject %q: %w", subject, err), "")
 	}
 
 	return reader, nil

@@ -9,8 +9,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/destination"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/typed"
@@ -52,7 +52,7 @@ func (c *Client) NewEncoder(identity message.Identity) (*Encoder, error) {
 	for _, part := range []*partEncoder{e.keys, e.values} {
 		topic, err := destination.Compile("subject", cmp.Or(part.choice.Subject, config.topic), destination.Rule{})
 		if err != nil {
-			return nil, connectors.Permanent(err, "")
+			return nil, fault.Permanent(err, "")
 		}
 
 		part.client, part.topics, part.targets = c, topic.NewNames(identity, nil), newBoundedMap[targetKey, *target]()

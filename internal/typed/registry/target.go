@@ -11,8 +11,8 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/destination"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/avro"
@@ -150,7 +150,7 @@ func (p *partEncoder) firstTarget(ctx context.Context, topic string, payload []b
 
 	derived, err := p.derive(payload, row, p.choice.Message)
 	if err != nil {
-		return nil, connectors.Permanent(fmt.Errorf("the registry has no subject %q, and no schema can be derived: %w", subject, err),
+		return nil, fault.Permanent(fmt.Errorf("the registry has no subject %q, and no schema can be derived: %w", subject, err),
 			"register a schema, or set "+strings.TrimPrefix(p.role+".schema_file", "value."))
 	}
 
@@ -166,7 +166,7 @@ func (p *partEncoder) givenTarget(ctx context.Context, topic string) (*target, e
 	record, _ := given.recordNamed(p.choice.Message) // compileGiven has checked it
 	name := cmp.Or(record.name(), p.choice.Message)
 	if name == "" && p.choice.Strategy != byTopic {
-		return nil, connectors.Permanent(errors.New("subject_strategy needs a name, and the schema has none"), "set message")
+		return nil, fault.Permanent(errors.New("subject_strategy needs a name, and the schema has none"), "set message")
 	}
 
 	subject := p.choice.subjectOf(topic, p.role, name)
@@ -239,7 +239,7 @@ func (p *partEncoder) targetIn(subject string) func(*entry, error) (*target, err
 
 		made, err := p.newTarget(subject, found)
 		if err != nil {
-			return nil, connectors.Permanent(fmt.Errorf("subject %q: %w", subject, err), "")
+			return nil, fault.Permanent(fmt.Errorf("subject %q: %w", subject, err), "")
 		}
 
 		return made, nil

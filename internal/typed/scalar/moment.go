@@ -3,7 +3,7 @@ package scalar
 import (
 	"math"
 
-	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -1,6 +1,6 @@
 // Package scalar converts a value of a JSON payload to the binary value of a column, exactly or not at all.
 //
-// The rules are those of connectors/convert. As there, errors continue a sentence that begins with the
+// The rules are those of internal/convert. As there, errors continue a sentence that begins with the
 // name of the field.
 package scalar
 
@@ -8,7 +8,7 @@ import (
 	"bytes"
 	"strconv"
 
-	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"

@@ -2,7 +2,7 @@ package edit
 
 import (
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/convert"
+	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 )

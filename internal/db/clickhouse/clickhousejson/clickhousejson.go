@@ -1,0 +1,215 @@
+// Package clickhousejson writes values for the JSON formats of ClickHouse, exactly or not at all.
+package clickhousejson
+
+import (
+	"bytes"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/db/clickhouse"
+	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/message"
+)
+
+// Encoder writes values for JSONEachRow. It checks them first, because the server refuses
+// little: 256 wraps around in a UInt8, 1960 becomes 1970 in a DateTime, and null becomes 0.
+type Encoder struct {
+	convert.Converter
+	// IsFromClickHouse means that the native types of the values are those of ClickHouse.
+	IsFromClickHouse bool
+	// Field is the place of the next value in the output of a route. It is nil in a sync.
+	Field *convert.Field
+}
+
+func (e *Encoder) fit(value convert.Value, to *message.Column) (convert.Value, error) {
+	if e.Field == nil {
+		return e.Fit(value, to)
+	}
+
+	return e.FitField(value, to, *e.Field)
+}
+
+// maxDimensions bounds the recursion into arrays.
+const maxDimensions = 32
+
+// AppendValue appends a value for a column, or for an element of it at a depth.
+func (e *Encoder) AppendValue(dst []byte, value convert.Value, to *message.Column, depth int) ([]byte, error) {
+	if value.Type == message.TypeBits && to.Type == message.TypeText && to.Size == 0 {
+		return AppendString(dst, value.Text), nil // there is no type for bits, and the inputs spell them differently
+	}
+
+	target := to
+	if to.Type == message.TypeText {
+		asBytes := stringColumn(to, value)
+		target = &asBytes
+	}
+
+	fitted, err := e.fit(value, target)
+	switch {
+	case err != nil:
+		return dst, err
+	case fitted.IsNull() && !to.Nullable && e.OnInexact != "round":
+		return dst, fmt.Errorf("is null, which %s would store as its default (make the column Nullable, give it a DEFAULT, or set on_inexact: round)", to.Native)
+	case fitted.IsNull():
+		return append(dst, "null"...), nil
+	}
+
+	switch to.Type {
+	case message.TypeBool, message.TypeInt, message.TypeDecimal, message.TypeFloat, message.TypeArray:
+		if fitted.Type != to.Type {
+			return dst, convert.Unfit(value, to)
+		}
+	case message.TypeDate, message.TypeInstant:
+		return e.appendMoment(dst, fitted, to)
+	}
+
+	switch {
+	case fitted.Type == message.TypeArray:
+		return e.appendArray(dst, fitted.Text, fitted.Element(), to, depth+1)
+	case fitted.Type == message.TypeFloat && !fitted.IsFinite():
+		return jsontext.AppendString(dst, fitted.Text), nil
+	case fitted.Type == message.TypeJSON, fitted.Type == message.TypeBool, fitted.Type == message.TypeInt,
+		fitted.Type == message.TypeDecimal, fitted.Type == message.TypeFloat:
+		return append(dst, fitted.Text...), nil
+	case to.Type == message.TypeJSON && len(fitted.Text) > 0 && !to.Nullable && jsontext.Valid(fitted.Text):
+		return append(dst, fitted.Text...), nil // a text that contains the map or tuple
+	}
+
+	return AppendString(dst, fitted.Text), nil
+}
+
+// IsNull reports whether a value is NULL for a column, as an empty cell is unless the column has text.
+func (e *Encoder) IsNull(value convert.Value, to *message.Column) bool {
+	if len(bytes.TrimSpace(value.Text)) > 0 {
+		return false
+	}
+
+	fitted, err := e.Fit(value, to)
+	return err == nil && fitted.IsNull()
+}
+
+// stringColumn returns what a String or FixedString is for a value. They hold bytes, whether text or not.
+func stringColumn(to *message.Column, value convert.Value) message.Column {
+	column := *to
+	if to.Size > 0 || value.Type == message.TypeBytes {
+		column.Type, column.Padded = message.TypeBytes, to.Size > 0
+	}
+
+	return column
+}
+
+// AppendString appends any bytes as a string. The server doesn't ask for UTF-8.
+func AppendString(dst, text []byte) []byte {
+	dst = append(dst, '"')
+	for _, b := range text {
+		if b < ' ' || b == '"' || b == '\\' {
+			dst = jsontext.AppendEscape(dst, b)
+		} else {
+			dst = append(dst, b)
+		}
+	}
+
+	return append(dst, '"')
+}
+
+func (e *Encoder) appendArray(dst, array []byte, from, to *message.Column, depth int) ([]byte, error) {
+	if depth > maxDimensions {
+		return dst, fmt.Errorf("is an array with more than %d levels", maxDimensions)
+	}
+
+	dst = append(dst, '[')
+	// Arrays that aren't dimensions are tuples or texts.
+	hasDimensions := to.Element.Type != message.TypeJSON && (from == nil || from.Type != message.TypeJSON)
+	elements, _ := jsontext.NewElements(array)
+	for n := 0; elements.Next(); n++ {
+		if n > 0 {
+			dst = append(dst, ',')
+		}
+
+		var err error
+		if elements.Value[0] == '[' && hasDimensions {
+			dst, err = e.appendArray(dst, elements.Value, from, to, depth+1)
+		} else if element, readErr := e.Read(elements.Value, from); readErr != nil {
+			err = readErr
+		} else {
+			dst, err = e.AppendValue(dst, element, to.Element, depth)
+		}
+
+		if err != nil {
+			return dst, err
+		}
+	}
+
+	return append(dst, ']'), nil
+}
+
+// TimeRange returns the first and the last second of a type in all supported versions.
+func TimeRange(column *message.Column) (first, last int64) {
+	const day, year1900, year2300 = 24 * 60 * 60, -2208988800, 10413792000
+	switch base := clickhouse.BaseType(column); {
+	case base == "Date":
+		return 0, 1<<16*day - 1
+	case base == "DateTime":
+		return 0, 1<<32 - 1
+	case column.Scale == 9:
+		return year1900, (1<<63-1)/int64(time.Second) - 1
+	}
+
+	return year1900, year2300 - 1
+}
+
+// appendMoment appends a date or a time. The server would move one outside the range of its type to the
+// end of that range.
+func (e *Encoder) appendMoment(dst []byte, value convert.Value, to *message.Column) ([]byte, error) {
+	if value.Type == message.TypeUnknown {
+		return e.appendSinceEpoch(dst, value, to)
+	}
+
+	moment, _ := value.Moment()
+	at, _ := moment.Time()
+	isOwn := e.IsFromClickHouse && value.From != nil && value.From.Native == to.Native // newer servers have wider ranges
+	if first, last := TimeRange(to); !isOwn && (at.Unix() < first || at.Unix() > last) {
+		return dst, convert.Unfit(value, to)
+	}
+
+	dst = append(append(dst, '"'), value.Text...)
+	if value.Type == message.TypeInstant {
+		dst = append(dst, 'Z')
+	}
+
+	return append(dst, '"'), nil
+}
+
+// appendSinceEpoch appends a number of days or seconds since 1970. A whole number that is too large for
+// seconds counts the ticks of a DateTime64.
+func (e *Encoder) appendSinceEpoch(dst []byte, value convert.Value, to *message.Column) ([]byte, error) {
+	whole, fraction, _ := bytes.Cut(value.Text, []byte("."))
+	first, last := TimeRange(to)
+	if len(fraction) == 0 && len(whole) > max(to.Scale, len("10413792000")) {
+		whole, fraction = whole[:len(whole)-to.Scale], whole[len(whole)-to.Scale:]
+	}
+
+	number, err := strconv.ParseInt(string(whole), 10, 40)
+	seconds := number
+	if to.Type == message.TypeDate {
+		seconds *= 24 * 60 * 60
+	}
+
+	switch fraction = bytes.TrimRight(fraction, "0"); {
+	case err != nil || seconds < first || seconds > last || len(bytes.Trim(fraction, "0123456789")) > 0 || whole[0] == '-' && len(fraction) > 0:
+		return dst, fmt.Errorf("%w; write times as YYYY-MM-DD hh:mm:ss", convert.Unfit(value, to))
+	case len(fraction) > to.Scale && e.OnInexact != "round":
+		return dst, convert.Inexact(value, to)
+	case to.Type == message.TypeDate:
+		return append(time.Unix(seconds, 0).UTC().AppendFormat(append(dst, '"'), time.DateOnly), '"'), nil
+	}
+
+	dst = time.Unix(seconds, 0).UTC().AppendFormat(append(dst, '"'), time.DateTime)
+	if len(fraction) > 0 {
+		dst = append(append(dst, '.'), fraction...)
+	}
+
+	return append(dst, 'Z', '"'), nil
+}

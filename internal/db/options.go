@@ -1,0 +1,134 @@
+package db
+
+import (
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/convert"
+)
+
+var (
+	// ErrOrder means that a constraint refused changes, perhaps because they were reordered.
+	ErrOrder = errors.New("a constraint of the target refuses a change")
+	// ErrTouched means that a table can't be altered until the transaction ends.
+	ErrTouched = errors.New("the transaction has changed the table, or one that a foreign key links to it")
+	// ErrValue means that the target can't hold a value.
+	ErrValue = errors.New("a value doesn't fit")
+)
+
+// Options configure a Source or a Target. Each system has the functions NewSource(Options) and
+// NewTarget(Options), which don't connect.
+type Options struct {
+	URL string
+	// Sync names the sync in its target. It has at most 40 lower-case letters, digits and underscores.
+	Sync   string
+	TLS    *tls.Config
+	Access *access.Rules
+	Log    *slog.Logger
+	// Selection is for a source, and Values for a target.
+	Selection Selection
+	Values    convert.Settings
+	// SetsIdentity lets a source alter a table so that the log has its updates and deletes.
+	SetsIdentity bool
+}
+
+// Problem is something that a check has found.
+type Problem struct {
+	// What is a sentence without its full stop, such as "wal_level is replica".
+	What string `json:"what"`
+	// Fix is SQL that can be run as it is, or a comment that begins with "-- ".
+	Fix string `json:"fix,omitempty"`
+	// IsWarning means that the sync can run.
+	IsWarning bool `json:"warning,omitempty"`
+}
+
+// Problems collects what a check finds. Each fix is listed once.
+type Problems []Problem
+
+// Add adds a problem if it is there.
+func (p *Problems) Add(isThere bool, what, fix string) {
+	if isThere && !slices.ContainsFunc(*p, func(other Problem) bool { return other.What == what }) {
+		*p = append(*p, Problem{What: what, Fix: fix})
+	}
+}
+
+// Warn adds a warning if it is there.
+func (p *Problems) Warn(isThere bool, what, fix string) {
+	if isThere {
+		*p = append(*p, Problem{What: what, Fix: fix, IsWarning: true})
+	}
+}
+
+// Selection says which tables and columns are synced. In its patterns, * stands for any text.
+type Selection struct {
+	// Tables and ExcludedTables have patterns for "table" or "schema.table". Without Tables, all are included.
+	Tables         []string `json:"tables,omitempty"`
+	ExcludedTables []string `json:"exclude_tables,omitempty"`
+	// ExcludedColumns has patterns for "table.column" or "schema.table.column".
+	ExcludedColumns []string `json:"exclude_columns,omitempty"`
+}
+
+// HasTable reports whether a table is synced.
+func (s Selection) HasTable(name Name) bool {
+	if strings.HasPrefix(name.Table, OwnPrefix) || name.Table == "mqb_checkpoints" {
+		return false
+	}
+
+	return (len(s.Tables) == 0 || matchesAny(s.Tables, name.Schema, name.Table)) && !matchesAny(s.ExcludedTables, name.Schema, name.Table)
+}
+
+// HasColumn reports whether a column of a synced table is synced.
+func (s Selection) HasColumn(table Name, column string) bool {
+	return !matchesAny(s.ExcludedColumns, table.Schema, table.Table, column)
+}
+
+func matchesAny(patterns []string, names ...string) bool {
+	for _, pattern := range patterns {
+		if Matches(pattern, names...) {
+			return true
+		}
+	}
+
+	return false
+}
+
+// Matches reports whether a pattern matches a qualified name. The pattern may leave out the first of the names.
+func Matches(pattern string, names ...string) bool {
+	parts := strings.SplitN(pattern, ".", len(names))
+	if len(parts) < len(names)-1 {
+		return false
+	}
+
+	for i, part := range parts {
+		if !matchesPart(part, names[len(names)-len(parts)+i]) {
+			return false
+		}
+	}
+
+	return true
+}
+
+func matchesPart(pattern, name string) bool {
+	prefix, pattern, hasStar := strings.Cut(pattern, "*")
+	name, ok := strings.CutPrefix(name, prefix)
+	if !ok || !hasStar {
+		return ok && name == ""
+	}
+
+	for {
+		part, rest, hasStar := strings.Cut(pattern, "*")
+		if !hasStar {
+			return strings.HasSuffix(name, part)
+		}
+
+		if _, name, ok = strings.Cut(name, part); !ok {
+			return false
+		}
+
+		pattern = rest
+	}
+}

@@ -1,0 +1,137 @@
+package target
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/postgres"
+)
+
+const targetSchemasSQL = `SELECT quote_ident(current_user) AS role, quote_ident(current_database()) AS database, pg_is_in_recovery() AS isstandby, quote_ident(name) AS schema,
+		n.oid IS NOT NULL AS exists, coalesce(has_schema_privilege(n.oid, 'CREATE') AND has_schema_privilege(n.oid, 'USAGE'), has_database_privilege(current_database(), 'CREATE')) AS creates
+	FROM (SELECT DISTINCT unnest($1::text[]) AS name) u LEFT JOIN pg_namespace n ON nspname = name ORDER BY name`
+
+const targetTablesSQL = `SELECT format('%I.%I', nspname, relname) AS name, relkind IN ('r', 'p') AS istable, pg_has_role(relowner, 'USAGE') AS owns, row_security_active(c.oid) AS hidesrows,
+		(SELECT bool_and(has_table_privilege(c.oid, p)) FROM unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p) AS writes,
+		EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND NOT tgisinternal AND tgenabled = 'O') AS hastriggers
+	FROM unnest($1::text[], $2::text[]) u(schema, name) JOIN pg_namespace n ON nspname = schema JOIN pg_class c ON relnamespace = n.oid AND relname = name::name ORDER BY 1`
+
+// cascadesSQL lists the foreign keys that change rows of their table. Deleting one twice is harmless.
+const cascadesSQL = `SELECT format('%I.%I', nspname, relname) AS name, quote_ident(conname) AS key
+	FROM unnest($1::text[], $2::text[]) u(schema, name) JOIN pg_namespace n ON nspname = schema JOIN pg_class c ON relnamespace = n.oid AND relname = name::name
+	JOIN pg_constraint k ON conrelid = c.oid WHERE contype = 'f' AND conparentid = 0 AND (confupdtype IN ('c', 'n', 'd') OR confdeltype IN ('n', 'd')) ORDER BY 1, 2`
+
+func (t *target) Check(ctx context.Context, tables []db.Placement) ([]db.Problem, error) {
+	opened, err := t.Connect(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer opened.Close()
+
+	var found db.Problems
+	s := opened.(*session)
+	for _, check := range []func(context.Context, []db.Placement, *db.Problems) error{s.checkRights, s.checkColumns, s.checkCascades} {
+		if err := check(ctx, tables, &found); err != nil {
+			return nil, t.WrapError("check the server", err)
+		}
+	}
+
+	return found, nil
+}
+
+func (s *session) splitNames(tables []db.Placement) (schemaNames, tableNames []string) {
+	for _, table := range tables {
+		schemaNames, tableNames = append(schemaNames, s.Resolve(table.Name).Schema), append(tableNames, table.Name.Table)
+	}
+
+	return schemaNames, tableNames
+}
+
+// checkCascades finds foreign keys that change a row before the logged change does. Without a key, that one
+// can't find the row, and adds a second.
+func (s *session) checkCascades(ctx context.Context, tables []db.Placement, found *db.Problems) error {
+	if s.skipsTriggers {
+		return nil
+	}
+
+	schemaNames, tableNames := s.splitNames(slices.DeleteFunc(slices.Clone(tables), func(table db.Placement) bool { return len(table.From.Key) > 0 }))
+	var cascades []struct{ Name, Key string }
+	err := postgres.QueryJSON(ctx, s.conn, &cascades, cascadesSQL, schemaNames, tableNames)
+	for _, cascade := range cascades {
+		found.Add(true, "the foreign key "+cascade.Key+" of the target would change rows of "+cascade.Name+", which has no key, so the sync would double them",
+			"ALTER TABLE "+cascade.Name+" DROP CONSTRAINT "+cascade.Key+"; -- sync finish adds it again")
+	}
+
+	return err
+}
+
+func (s *session) checkRights(ctx context.Context, tables []db.Placement, found *db.Problems) error {
+	schemaNames, tableNames := s.splitNames(tables)
+	var schemas []struct {
+		Role, Database, Schema     string
+		IsStandby, Exists, Creates bool
+	}
+	if err := postgres.QueryJSON(ctx, s.conn, &schemas, targetSchemasSQL, append([]string{s.defaultSchema}, schemaNames...)); err != nil {
+		return err
+	}
+
+	role := schemas[0].Role
+	who := "the target's role " + role
+	found.Add(schemas[0].IsStandby, "the target is a standby", "-- Use the URL of its primary.")
+	for _, schema := range schemas {
+		found.Add(schema.Exists && !schema.Creates, who+" may not create tables in the schema "+schema.Schema, "GRANT USAGE, CREATE ON SCHEMA "+schema.Schema+" TO "+role+";")
+		found.Add(!schema.Exists && !schema.Creates, who+" may not create schemas", "GRANT CREATE ON DATABASE "+schema.Database+" TO "+role+";")
+	}
+
+	var existing []struct {
+		Name                                          string
+		IsTable, Owns, HidesRows, Writes, HasTriggers bool
+	}
+	if err := postgres.QueryJSON(ctx, s.conn, &existing, targetTablesSQL, schemaNames, tableNames); err != nil {
+		return err
+	}
+
+	for _, table := range existing {
+		name := table.Name
+		found.Add(!table.IsTable, name+" of the target is not a table", "-- Rename it, or leave the table out.")
+		found.Add(table.IsTable && !table.Writes, who+" may not write "+name, "GRANT SELECT, INSERT, UPDATE, DELETE ON "+name+" TO "+role+";")
+		found.Add(table.HidesRows, "row-level security hides rows of "+name+" from "+who, "ALTER ROLE "+role+" BYPASSRLS;")
+		found.Warn(table.IsTable && !table.Owns, who+" may not alter "+name+", so a new column will stop the sync", "ALTER TABLE "+name+" OWNER TO "+role+";")
+		found.Add(table.HasTriggers && !s.skipsTriggers, "the triggers of "+name+" in the target would run for each change, although they have run in the source",
+			"ALTER TABLE "+name+" DISABLE TRIGGER USER; -- or keep one with ENABLE ALWAYS TRIGGER")
+	}
+
+	return nil
+}
+
+func (s *session) checkColumns(ctx context.Context, tables []db.Placement, found *db.Problems) error {
+	isChecked := map[string]bool{}
+	for _, table := range tables {
+		found.Add(len(table.Name.Table) > maxNameBytes, fmt.Sprintf("the name of %s has more than %d bytes", table.From.Name, maxNameBytes), "-- Rename the table, or leave it out.")
+		for i, column := range table.From.Columns {
+			found.Add(len(column.Name) > maxNameBytes, fmt.Sprintf("the name of column %s of %s has more than %d bytes", column.Name, table.From.Name, maxNameBytes), "-- Rename the column, or leave it out.")
+			for _, needed := range postgres.DetailsOf(table.From, i).Needs {
+				if isChecked[needed.Name] || needed.Create != "" && needed.Extension == "" {
+					continue
+				}
+
+				isChecked[needed.Name] = true
+				exists, err := hasType(ctx, s.conn, needed)
+				if err != nil {
+					return err
+				}
+
+				fix := "-- Create it as in the source, for example with pg_dump --schema-only."
+				if needed.Extension != "" {
+					fix = "CREATE EXTENSION " + postgres.Quote(needed.Extension) + " SCHEMA " + postgres.Quote(needed.Schema) + ";"
+				}
+
+				found.Add(!exists, "the target lacks the type "+needed.Name, fix)
+			}
+		}
+	}
+
+	return nil
+}

@@ -1,0 +1,73 @@
+package db
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/message"
+)
+
+// Row has a value for each column of a Table, in the form that is cheapest for its system. nil is
+// NULL. A value has the same bytes whether it was copied or came with a change. A Converter gives
+// it a meaning.
+type Row [][]byte
+
+var unchanged [1]byte
+
+// Unchanged returns the value of a column that an update left out, because it kept its value.
+func Unchanged() []byte { return unchanged[:] }
+
+// IsUnchanged reports whether a value is the result of Unchanged.
+func IsUnchanged(value []byte) bool { return len(value) == 1 && &value[0] == &unchanged[0] }
+
+// Converter carries the values of rows to the columns of another table, exactly or not at all. It is
+// not safe for concurrent use. A result is valid until the next call.
+type Converter struct {
+	convert.Converter
+	spelled []byte
+}
+
+// NewConverter returns a converter for a target of a system.
+func NewConverter(target message.System, settings convert.Settings) *Converter {
+	return &Converter{Converter: convert.Converter{Settings: settings, Target: target}}
+}
+
+// Value returns a value of a row in the type of its own column.
+func (c *Converter) Value(from *Table, column int, value []byte) (convert.Value, error) {
+	described := &from.Columns[column].Column
+	if value == nil {
+		return c.Read(nil, described)
+	}
+
+	if from.Spell != nil {
+		c.spelled = from.Spell(c.spelled[:0], column, value)
+		value = c.spelled
+	}
+
+	if described.Type == message.TypeJSON && string(bytes.TrimSpace(value)) == "null" {
+		return convert.JSONNull(described), nil
+	}
+
+	read, err := c.Read(value, described)
+	return read, nameColumn(from, column, err)
+}
+
+// ValueFor returns a value of a row in the type of a target's column.
+func (c *Converter) ValueFor(from *Table, column int, value []byte, to *message.Column) (convert.Value, error) {
+	read, err := c.Value(from, column, value)
+	if err != nil {
+		return read, err
+	}
+
+	fitted, err := c.Fit(read, to)
+	return fitted, nameColumn(from, column, err)
+}
+
+func nameColumn(from *Table, column int, err error) error {
+	if err == nil {
+		return nil
+	}
+
+	return fmt.Errorf("%w: column %s of %s %w", ErrValue, from.Columns[column].Name, from.Name, err)
+}

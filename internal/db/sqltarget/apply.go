@@ -1,0 +1,159 @@
+package sqltarget
+
+import (
+	"context"
+	"slices"
+
+	"github.com/mqbridge/mqb/internal/db"
+)
+
+// Apply implements db.Session.
+func (s *session) Apply(ctx context.Context, sets []*db.Set) error {
+	var current db.Name
+	err := s.tryWrites(ctx, func() error {
+		for _, set := range sets {
+			current = set.Name
+			if err := s.applySet(ctx, set); err != nil {
+				return err
+			}
+		}
+
+		return nil
+	})
+
+	return s.wrap(err, "write to table", current)
+}
+
+func (s *session) applySet(ctx context.Context, set *db.Set) error {
+	set.Missing = 0
+	p, err := s.planWrites(ctx, set.From, set.Name)
+	if err != nil {
+		return err
+	}
+
+	if set.Truncate { // TRUNCATE would commit
+		if err := s.exec(ctx, "DELETE FROM "+p.table.quoted); err != nil {
+			return err
+		}
+	}
+
+	if err := s.deleteRows(ctx, p, set); err != nil {
+		return err
+	}
+
+	for _, move := range set.Moves {
+		if err := s.moveRow(ctx, p, move); err != nil {
+			return err
+		}
+	}
+
+	if err := s.patchRows(ctx, p, set); err != nil {
+		return err
+	}
+
+	return s.upsertRows(ctx, p, set.Updates, set.Inserts)
+}
+
+func (s *session) deleteRows(ctx context.Context, p *plan, set *db.Set) error {
+	switch {
+	case len(set.Deletes) == 0:
+		return nil
+	case len(p.from.Key) > 0:
+		return s.forKeys(ctx, p, set.Deletes, "DELETE FROM "+p.table.quoted+" WHERE ", nil)
+	}
+
+	deleted, err := s.db.deleteEqual(ctx, p, set.Deletes)
+	set.Missing += len(set.Deletes) - int(deleted)
+	return err
+}
+
+func (s *session) moveRow(ctx context.Context, p *plan, move db.Move) (err error) {
+	if s.item, err = s.appendUpdate(s.item[:0], p, move.Old, move.New, true); err != nil {
+		return err
+	}
+
+	update := batch{session: s}
+	if err := update.addRow(ctx, p.from, move.New); err != nil {
+		return err
+	}
+
+	if err := update.flush(ctx); err != nil || update.matched > 0 || slices.ContainsFunc(move.New, db.IsUnchanged) {
+		return err
+	}
+
+	return s.upsertRows(ctx, p, []db.Row{move.New})
+}
+
+// patchRows sends many UPDATEs at once. A join with a list of rows would give the values types other than those
+// of their columns.
+func (s *session) patchRows(ctx context.Context, p *plan, set *db.Set) (err error) {
+	updates := batch{session: s, separator: ";"}
+	if !s.isMySQL() { // SQLite has no round trips, and counts only the rows of the last statement
+		updates.maxItems = 1
+	}
+
+	for _, row := range set.Patches {
+		if s.item, err = s.appendUpdate(s.item[:0], p, row, row, false); err != nil {
+			return err
+		}
+
+		if err := updates.addRow(ctx, p.from, row); err != nil {
+			return err
+		}
+	}
+
+	err = updates.flush(ctx)
+	set.Missing += len(set.Patches) - int(updates.matched)
+	return err
+}
+
+// appendUpdate appends a statement that gives the row with the key of old the values of row.
+func (s *session) appendUpdate(dst []byte, p *plan, old, row db.Row, setsKey bool) (_ []byte, err error) {
+	dst = append(append(append(dst, s.update...), p.table.quoted...), " SET "...)
+	start := len(dst)
+	for _, i := range p.written {
+		if db.IsUnchanged(row[i]) || !setsKey && p.isKey(i) {
+			continue
+		}
+
+		if len(dst) > start {
+			dst = append(dst, ',')
+		}
+
+		if dst, err = s.appendValue(append(append(dst, p.to[i].quoted...), '='), p.from, i, row[i], p.to[i]); err != nil {
+			return dst, err
+		}
+	}
+
+	if len(dst) == start { // the statement still tells whether the row exists
+		first := p.to[p.written[0]].quoted
+		dst = append(append(append(dst, first...), '='), first...)
+	}
+
+	return s.appendKeyCondition(append(dst, " WHERE "...), p, old)
+}
+
+func (s *session) upsertRows(ctx context.Context, p *plan, lists ...[]db.Row) error {
+	inserts := s.newInserts(p, p.table.quoted, p.upsert)
+	for _, rows := range lists {
+		for _, row := range rows {
+			if err := s.insertRow(ctx, &inserts, p, row); err != nil {
+				return err
+			}
+		}
+	}
+
+	return inserts.flush(ctx)
+}
+
+func (s *session) newInserts(p *plan, table, tail string) batch {
+	return batch{session: s, head: s.insert + table + " (" + p.columnList + ") VALUES ", separator: ",", tail: tail}
+}
+
+func (s *session) insertRow(ctx context.Context, inserts *batch, p *plan, row db.Row) (err error) {
+	if s.item, err = s.appendRow(s.item[:0], p, row); err != nil {
+		return err
+	}
+
+	return inserts.addRow(ctx, p.from, row)
+}

@@ -1,0 +1,239 @@
+package sqltarget
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/sqlrows"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/message"
+)
+
+func (s *mysqlSession) Alter(ctx context.Context, placed db.Placement, change db.Alteration) error {
+	return s.changeSchema(ctx, "alter table", placed.Name, func() error {
+		existing, err := s.tableToAlter(ctx, placed, change)
+		if existing == nil {
+			return err
+		}
+
+		if err := s.checkLinkedTables(ctx, existing.name); err != nil {
+			return err
+		}
+
+		for _, isNarrow := range []bool{false, true} {
+			var clause string
+			if clause, err = s.alterClause(ctx, existing, placed, change, isNarrow); clause == "" {
+				break
+			}
+
+			if err = s.define(ctx, existing.name, "ALTER TABLE "+existing.quoted+" "+clause); dial.Code(err) != codeRowTooLarge {
+				break
+			}
+		}
+
+		if isCollationRefused(err) && s.changesOnlyCollation(existing, placed.From, change) {
+			s.log.Warn("a column keeps its collation in the target", "table", placed.Name.String(), "column", placed.From.Columns[change.Column].Name, "reason", err.Error())
+			return nil
+		}
+
+		return err
+	})
+}
+
+// isCollationRefused reports whether rows or foreign keys don't allow a collation. The target may still have
+// rows that the source has deleted. The old collation is safe, since upsertClause then compares keys exactly.
+func isCollationRefused(err error) bool {
+	switch dial.Code(err) {
+	case dial.CodeDuplicate, codeDuplicateInName, 1366, 1832, 1833, 3780: // keys, characters, foreign keys
+		return true
+	}
+
+	return false
+}
+
+func (s *mysqlSession) changesOnlyCollation(existing *table, from *db.Table, change db.Alteration) bool {
+	if change.Kind != db.ChangeType {
+		return false
+	}
+
+	present := existing.find(from.Columns[change.Column].Name)
+	return present != nil && isSameType(&present.Column.Column, new(s.server.typeOf(from, change.Column, false).Column))
+}
+
+// checkLinkedTables returns db.ErrTouched if a foreign key links a table to one in the transaction.
+// ALTER TABLE locks both, so it would wait for our own transaction.
+func (s *mysqlSession) checkLinkedTables(ctx context.Context, name db.Name) error {
+	if len(s.touched) == 0 {
+		return nil
+	}
+
+	qualified := func(name db.Name) string { return strings.ToLower(s.databaseOf(name) + "." + name.Table) }
+	touched := map[string]bool{}
+	for table := range s.touched {
+		touched[qualified(table)] = true
+	}
+
+	var child, parent db.Name
+	isLocked := false
+	err := sqlrows.Query(ctx, s.schema, `SELECT constraint_schema, table_name, unique_constraint_schema, referenced_table_name
+		FROM information_schema.referential_constraints WHERE table_name = ? OR referenced_table_name = ?`, name.Table, name.Table).
+		Each([]any{&child.Schema, &child.Table, &parent.Schema, &parent.Table}, func() {
+			child, parent, altered := qualified(child), qualified(parent), qualified(name)
+			isLocked = isLocked || child == altered && touched[parent] || parent == altered && touched[child]
+		})
+	if isLocked {
+		return db.ErrTouched
+	}
+
+	return err
+}
+
+func (s *mysqlSession) alterStatements(ctx context.Context, existing *table, placed db.Placement, change db.Alteration) ([]string, error) {
+	clause, err := s.alterClause(ctx, existing, placed, change, false)
+	if clause == "" {
+		return nil, err
+	}
+
+	return []string{"ALTER TABLE " + existing.quoted + " " + clause}, nil
+}
+
+// alterClause returns what follows the table's name in ALTER TABLE, or "" if there is nothing to do.
+func (s *mysqlSession) alterClause(ctx context.Context, existing *table, placed db.Placement, change db.Alteration, isNarrow bool) (string, error) {
+	switch change.Kind {
+	case db.AddColumn:
+		return s.addColumnClause(placed.From, change.Column, isNarrow)
+	case db.RenameColumn:
+		return "RENAME COLUMN " + s.quote(change.Name) + " TO " + s.quote(placed.From.Columns[change.Column].Name), nil
+	case db.ChangeType:
+		return s.changeTypeClause(ctx, existing, placed, change.Column, isNarrow)
+	case db.AllowNull:
+		return s.allowNullClause(ctx, existing, change.Name)
+	case db.DropIndex:
+		if !existing.hasIndex(shortName(change.Name)) {
+			return "", nil
+		}
+
+		return "DROP INDEX " + s.quote(shortName(change.Name)), nil
+	case db.RenameTable:
+		return "RENAME TO " + s.quote(s.databaseOf(placed.Name)) + "." + s.quote(placed.Name.Table), nil
+	}
+
+	return "", unknownAlterationError(change)
+}
+
+// addColumnClause fills the column through its default, so that one statement does it all.
+func (s *mysqlSession) addColumnClause(from *db.Table, i int, isNarrow bool) (string, error) {
+	typ := s.server.typeOf(from, i, isNarrow)
+	add := "ADD COLUMN " + s.quote(from.Columns[i].Name) + " " + typ.withNullability(true)
+
+	fill, err := s.fillOf(from, i, typ.Column)
+	switch {
+	case err != nil:
+		return "", err
+	case fill == "":
+		return add, nil
+	case !isFlexible(&typ.Column) || typ.Size > 0:
+		return add + " DEFAULT " + fill, nil
+	}
+
+	// A long type takes only an expression. The server stores that as text, and damages quotes and backslashes in it.
+	value, err := s.converter.ValueFor(from, i, from.Columns[i].Fill, &typ.Column)
+	if typ.Type == message.TypeBytes {
+		return fmt.Sprintf("%s DEFAULT (UNHEX('%x'))", add, value.Text), err
+	}
+
+	return fmt.Sprintf("%s DEFAULT (CONVERT(UNHEX('%x') USING utf8mb4))", add, value.Text), err
+}
+
+func (s *mysqlSession) changeTypeClause(ctx context.Context, existing *table, placed db.Placement, i int, isNarrow bool) (string, error) {
+	name, typ := placed.From.Columns[i].Name, s.server.typeOf(placed.From, i, isNarrow)
+	present := existing.find(name)
+	if present == nil {
+		return "MODIFY COLUMN " + s.quote(name) + " " + typ.withNullability(placed.From.Columns[i].Nullable), nil
+	}
+
+	attributes, err := s.attributesOf(ctx, existing, present)
+	if err != nil {
+		return "", err
+	}
+
+	// Another system has no say in the collation that the target's owner has chosen.
+	if placed.From.System != s.system && present.Type == typ.Type && present.Details != "" && typ.details != "" {
+		typ.details = present.Details
+	}
+
+	attributes = strings.Replace(attributes, jsonCheck(present), "", 1)
+	if isFlexible(&typ.Column) && typ.Size == 0 {
+		attributes = literalDefault.ReplaceAllString(attributes, "$1 DEFAULT ($2)")
+	}
+
+	clause := "MODIFY COLUMN " + present.quoted + " " + typ.String() + attributes
+	if !isFlexible(&typ.Column) {
+		return clause, nil
+	}
+
+	// An index may no longer have room for the whole column.
+	changed := *existing
+	changed.columns = slices.Clone(existing.columns)
+	column := changed.find(name)
+	typ.Name = column.Name
+	column.Column = db.Column{Column: typ.Column, Details: typ.details}
+
+	for _, index := range placed.From.Indexes {
+		if !containsName(index.Columns, name) || !existing.hasIndex(shortName(index.Name)) {
+			continue
+		}
+
+		clause += ", DROP INDEX " + s.quote(shortName(index.Name))
+		if definition, err := s.indexDefinition(&changed, placed, index); err != nil {
+			s.warnOfIndex(placed.Name, index, err)
+		} else {
+			clause += ", ADD " + definition
+		}
+	}
+
+	return clause, nil
+}
+
+func (s *mysqlSession) allowNullClause(ctx context.Context, existing *table, name string) (string, error) {
+	present := existing.find(name)
+	if present == nil {
+		return "", missingColumnError(name)
+	}
+
+	attributes, err := s.attributesOf(ctx, existing, present)
+	if err != nil {
+		return "", err
+	}
+
+	typ := mysqlType{Column: present.Column.Column, details: present.Details}
+	return "MODIFY COLUMN " + present.quoted + " " + typ.String() + strings.Replace(attributes, " NOT NULL", " NULL", 1), nil
+}
+
+var (
+	leadingDetails = regexp.MustCompile(`^( CHARACTER SET \w+)?( COLLATE \w+)?`)
+	// literalDefault matches a default that a long type takes only in parentheses.
+	literalDefault = regexp.MustCompile(`^((?: NOT NULL| NULL)?) DEFAULT ('(?:[^'\\]|''|\\.)*')`)
+)
+
+// attributesOf returns what follows the type in the definition of a column, such as its default and its
+// comment. MODIFY COLUMN removes what it doesn't repeat.
+func (s *mysqlSession) attributesOf(ctx context.Context, t *table, of *column) (string, error) {
+	definition, err := s.showCreate(ctx, t)
+	if err != nil {
+		return "", err
+	}
+
+	_, rest, ok := strings.Cut(definition, "\n  "+of.quoted+" "+of.Native)
+	if !ok {
+		return "", fault.Permanent(fmt.Errorf("can't find column %s in the table's definition", of.Name), "change the column by hand")
+	}
+
+	line, _, _ := strings.Cut(rest, "\n")
+	return leadingDetails.ReplaceAllString(strings.TrimSuffix(line, ","), ""), nil
+}

@@ -1,0 +1,165 @@
+package sqltarget
+
+import (
+	"context"
+	"encoding/hex"
+	"fmt"
+	"math"
+	"strconv"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/message"
+)
+
+// spellingOf returns how Scan spells the values of a type.
+func spellingOf(typ message.Type) message.Spelling {
+	if typ == message.TypeBytes || typ == message.TypeBits {
+		return message.SpellingHex
+	}
+
+	return message.SpellingPlain
+}
+
+// HasRows implements db.Session.
+func (s *session) HasRows(ctx context.Context, name db.Name) (bool, error) {
+	rows, err := s.db.query(ctx, name, "SELECT 1 FROM "+s.quoteTable(name)+" LIMIT 1")
+	if err != nil {
+		return false, s.wrap(err, "read table", name)
+	}
+	defer rows.Close()
+
+	return rows.Next(), s.wrap(rows.Err(), "read table", name)
+}
+
+// Scan implements db.Session. Its rows are spelled as JSON.
+func (s *session) Scan(ctx context.Context, described, from *db.Table, keys []db.Row, each func(db.Row) error) error {
+	query := "SELECT " + joinEach(described.Columns, ", ", s.selectColumn) + " FROM " + s.quoteTable(described.Name)
+	scan := func(query string) error { return s.scanRows(ctx, described, query, each) }
+	if keys == nil {
+		return scan(query)
+	}
+
+	p, err := s.planLookups(ctx, from, described.Name)
+	if err != nil {
+		return s.wrap(err, "read table", described.Name)
+	}
+
+	return s.forKeys(ctx, p, keys, query+" WHERE ", scan)
+}
+
+// planLookups returns a plan that has only the columns of the key.
+func (s *session) planLookups(ctx context.Context, from *db.Table, name db.Name) (*plan, error) {
+	existing, err := s.describeExisting(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+
+	p := &plan{from: from, table: existing, to: make([]*column, len(from.Columns))}
+	for _, i := range from.Key {
+		if p.to[i] = existing.find(from.Columns[i].Name); p.to[i] == nil {
+			return nil, missingColumnError(from.Columns[i].Name)
+		}
+	}
+
+	return p, nil
+}
+
+func missingColumnError(name string) error {
+	return fault.Permanent(fmt.Errorf("the target has no column %s", name), "add it, or leave it out of the sync")
+}
+
+func (s *session) selectColumn(column db.Column) string {
+	switch {
+	case !s.isMySQL(): // the driver parses texts in columns that are declared as times, but not in expressions
+		return "+" + s.quote(column.Name)
+	case column.Type == message.TypeFloat: // the text of a float has only six digits
+		return s.quote(column.Name) + " + 0e0"
+	}
+
+	return s.quote(column.Name)
+}
+
+func (s *session) scanRows(ctx context.Context, described *db.Table, query string, each func(db.Row) error) error {
+	rows, err := s.db.query(ctx, described.Name, query)
+	if err != nil {
+		return s.wrap(err, "read table", described.Name)
+	}
+	defer rows.Close()
+
+	row := make(db.Row, len(described.Columns))
+	targets := make([]any, len(row))
+	for i := range targets {
+		targets[i] = &cell{column: &described.Columns[i].Column, value: &row[i]}
+	}
+
+	for rows.Next() {
+		if err := rows.Scan(targets...); err != nil {
+			return s.wrap(err, "read table", described.Name)
+		}
+
+		if err := each(row); err != nil {
+			return err
+		}
+	}
+
+	return s.wrap(rows.Err(), "read table", described.Name)
+}
+
+// cell spells the values of a column as JSON. In SQLite, a value may have another type than its column.
+type cell struct {
+	column        *message.Column
+	value         *[]byte
+	spelled, text []byte
+}
+
+// Scan implements sql.Scanner.
+func (c *cell) Scan(value any) error {
+	dst := c.spelled[:0]
+	switch value := value.(type) {
+	case nil:
+		*c.value = nil
+		return nil
+	case int64:
+		dst = strconv.AppendInt(dst, value, 10)
+	case uint64:
+		dst = strconv.AppendUint(dst, value, 10)
+	case float64:
+		dst = c.appendFloat(dst, value)
+	case string:
+		c.text = append(c.text[:0], value...)
+		dst = c.appendText(dst, c.text)
+	case []byte:
+		dst = c.appendText(dst, value)
+	default:
+		return fmt.Errorf("unexpected value of type %T", value)
+	}
+
+	c.spelled, *c.value = dst, dst
+	return nil
+}
+
+func (c *cell) appendFloat(dst []byte, number float64) []byte {
+	switch {
+	case math.IsInf(number, 1):
+		return append(dst, `"Infinity"`...)
+	case math.IsInf(number, -1):
+		return append(dst, `"-Infinity"`...)
+	case c.column.Size == 32:
+		return strconv.AppendFloat(dst, number, 'g', -1, 32)
+	}
+
+	return strconv.AppendFloat(dst, number, 'g', -1, 64)
+}
+
+func (c *cell) appendText(dst, text []byte) []byte {
+	switch {
+	case c.column.Spelling == message.SpellingHex:
+		return append(hex.AppendEncode(append(dst, '"'), text), '"')
+	case c.column.Type == message.TypeJSON && jsontext.Valid(text):
+		return append(dst, text[jsontext.SkipSpace(text, 0):]...)
+	}
+
+	return jsontext.AppendString(dst, text)
+}

@@ -1,0 +1,177 @@
+package sqltarget
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+)
+
+// The state table has a row for each item of each sync. The row with the empty name is the fence. It has the term.
+var stateTable = db.Name{Table: db.StateTable}
+
+// findStateTable reports whether the state table exists.
+func (s *session) findStateTable(ctx context.Context) (bool, error) {
+	if s.hasStateTable {
+		return true, nil
+	}
+
+	existing, err := s.db.describe(ctx, stateTable)
+	s.hasStateTable = existing != nil
+	return s.hasStateTable, err
+}
+
+func (s *session) ownRows() string { return " WHERE sync = " + s.text(s.sync) }
+
+func (s *session) selectTerm() string {
+	return "SELECT term FROM " + db.StateTable + s.ownRows() + " AND name = ''"
+}
+
+// State implements db.Session.
+func (s *session) State(ctx context.Context, names ...string) (term uint64, items map[string][]byte, err error) {
+	term, items, err = s.readState(ctx, names)
+	return term, items, s.wrap(err, "read table", stateTable)
+}
+
+func (s *session) readState(ctx context.Context, names []string) (term uint64, items map[string][]byte, err error) {
+	items = map[string][]byte{}
+	if exists, err := s.findStateTable(ctx); !exists {
+		return 0, items, err
+	}
+
+	query := "SELECT name, term, value FROM " + db.StateTable + s.ownRows()
+	if len(names) > 0 {
+		query += " AND name IN ('', " + joinEach(names, ", ", s.text) + ")"
+	}
+
+	rows, err := s.db.query(ctx, stateTable, query)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer rows.Close()
+
+	for rows.Next() {
+		var name, value string
+		var rowTerm uint64
+		if err := rows.Scan(&name, &rowTerm, &value); err != nil {
+			return 0, nil, err
+		}
+
+		if name == "" {
+			term = rowTerm
+		} else {
+			items[name] = []byte(value)
+		}
+	}
+
+	return term, items, rows.Err()
+}
+
+// Commit implements db.Session.
+func (s *session) Commit(ctx context.Context, update db.Update) error {
+	err := s.writeState(ctx, update)
+	if err == nil {
+		err = s.db.end(ctx, "COMMIT")
+	}
+
+	if errors.Is(err, checkpoint.ErrFenced) { // the new owner may be waiting for our locks
+		_ = s.Rollback(ctx)
+	}
+
+	return s.wrap(err, "commit", db.Name{})
+}
+
+func (s *session) writeState(ctx context.Context, update db.Update) error {
+	if update.Term == 0 && !update.IsClaim && len(update.Items) == 0 {
+		return nil
+	}
+
+	exists, err := s.findStateTable(ctx)
+	if err == nil && !exists {
+		err = s.db.createStateTable(ctx)
+	}
+
+	if err != nil {
+		return err
+	}
+
+	// All sessions lock the fence first, and then the items by name, so they can't deadlock.
+	if err := s.passFence(ctx, update); err != nil {
+		return err
+	}
+
+	return s.writeItems(ctx, update.Items)
+}
+
+func (s *session) passFence(ctx context.Context, update db.Update) (err error) {
+	isHeld := true
+	switch {
+	case update.IsClaim && update.Term == 0:
+		err = s.exec(ctx, s.insert+db.StateTable+" (sync, name, term, value) VALUES ("+s.text(s.sync)+", '', 1, '')")
+		if s.db.isConflict(err) {
+			isHeld, err = false, nil
+		}
+	case update.IsClaim:
+		var matched int64
+		matched, err = s.db.write(ctx, "UPDATE "+db.StateTable+" SET term = term + 1"+s.ownRows()+" AND name = '' AND term = "+strconv.FormatUint(update.Term, 10))
+		isHeld = matched == 1
+	case update.Term != 0:
+		var term uint64
+		term, err = s.db.lockTerm(ctx)
+		isHeld = term == update.Term
+	}
+
+	if err == nil && !isHeld {
+		return fencedError(update.Term)
+	}
+
+	return err
+}
+
+func fencedError(term uint64) error {
+	return fmt.Errorf("%w: another run of the sync has followed term %d", checkpoint.ErrFenced, term)
+}
+
+func (s *session) writeItems(ctx context.Context, items map[string][]byte) error {
+	names := slices.Sorted(maps.Keys(items))
+	removals := batch{session: s, head: "DELETE FROM " + db.StateTable + s.ownRows() + " AND name IN (", separator: ",", tail: ")", maxItems: maxKeysInList}
+	for _, name := range names {
+		if items[name] != nil {
+			continue
+		}
+
+		if err := removals.add(ctx, []byte(s.text(name))); err != nil {
+			return err
+		}
+	}
+
+	if err := removals.flush(ctx); err != nil {
+		return err
+	}
+
+	upserts := batch{session: s, head: s.insert + db.StateTable + " (sync, name, term, value) VALUES ", separator: ",", tail: " ON CONFLICT DO UPDATE SET value = excluded.value"}
+	if s.isMySQL() {
+		upserts.tail = " ON DUPLICATE KEY UPDATE value = VALUES(value)"
+	}
+
+	for _, name := range names {
+		if items[name] == nil {
+			continue
+		}
+
+		s.item = append(s.appendText(fmt.Appendf(s.item[:0], "(%s,%s,0,", s.text(s.sync), s.text(name)), items[name]), ')')
+		if err := upserts.add(ctx, s.item); errors.Is(err, errTooLarge) {
+			return fault.Permanent(fmt.Errorf("the item %s has %d bytes, which is more than the target accepts", name, len(s.item)), "raise max_allowed_packet")
+		} else if err != nil {
+			return err
+		}
+	}
+
+	return upserts.flush(ctx)
+}

@@ -1,0 +1,94 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+)
+
+// The pause between two checks of the refused tables doubles each time, within these bounds.
+const minRecheckPace, maxRecheckPace = time.Second, time.Minute
+
+// admit adds new tables. One with a problem waits, since somebody's new table must not stop all others.
+func (r *run) admit(ctx context.Context, added []db.Placement) error {
+	if len(r.refused) == 0 {
+		r.recheckPace = 0
+	}
+
+	r.refused, r.plannedAt = nil, time.Now()
+	r.recheckPace = min(max(2*r.recheckPace, minRecheckPace), maxRecheckPace)
+	r.unsaved[refusedItem] = nil
+	return r.admitChecked(ctx, added)
+}
+
+// admitChecked halves a list with problems until it has found the tables that have them.
+func (r *run) admitChecked(ctx context.Context, tables []db.Placement) (err error) {
+	var problems []db.Problem
+	if len(tables) > 0 && r.Position != "" { // those of the start were checked before the claim
+		problems, err = r.findProblems(ctx, r.session, tables)
+	}
+
+	switch half := len(tables) / 2; {
+	case err != nil:
+		return err
+	case len(problems) > 0 && half > 0:
+		return errors.Join(r.admitChecked(ctx, tables[:half]), r.admitChecked(ctx, tables[half:]))
+	case len(problems) > 0:
+		r.refuse(refusal{Name: tables[0].Name, Problem: (&ProblemsError{problems}).Error()})
+		return nil
+	}
+
+	for _, table := range tables {
+		if r.tables[table.Name] != nil {
+			return fault.Permanent(fmt.Errorf("two tables of the source would be written to %s", table.Name), "rename a schema, or leave one table out")
+		}
+
+		r.saveTable(&tableState{Name: table.Name, NeedsCopy: true})
+	}
+
+	return nil
+}
+
+// refuseBusy takes the error of a capture. A new table that somebody is still loading waits alone.
+func (r *run) refuseBusy(err error) error {
+	busy, ok := errors.AsType[*db.BusyError](err)
+	if !ok {
+		return err
+	}
+
+	for _, version := range busy.Tables {
+		table := r.tables[r.place(version, r.defaultSchema)]
+		if table == nil || table.Live != nil || table.copy != nil {
+			return &db.BusyError{Tables: []*db.Table{version}}
+		}
+
+		r.removeTable(table)
+		r.refuse(refusal{Name: table.Name, Problem: "a transaction that has written it is still open", IsBusy: true})
+	}
+
+	return nil
+}
+
+func (r *run) refuse(table refusal) {
+	r.Log.Warn("a new table is not synced yet", "table", table.Name.String(), "problem", table.Problem)
+	r.refused = append(r.refused, table)
+	r.unsaved[refusedItem] = encode(r.refused)
+}
+
+// drainResult returns the error that ends a drain, or nil if it has to wait for a busy table.
+func (r *run) drainResult() error {
+	if len(r.refused) == 0 {
+		return errDrained
+	}
+
+	if at := slices.IndexFunc(r.refused, func(table refusal) bool { return !table.IsBusy }); at >= 0 {
+		return fault.Permanent(fmt.Errorf("%s is not synced: %s", r.refused[at].Name, r.refused[at].Problem), "")
+	}
+
+	return nil
+}

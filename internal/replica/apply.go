@@ -1,0 +1,176 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/message"
+)
+
+// applyChanges writes changes to the tables that lack them. It commits nothing.
+func (f *follower) applyChanges(ctx context.Context, changes []change) error {
+	for i := range changes {
+		c := &changes[i]
+		table := f.byID[c.table.ID]
+		if c.isForLive && table.live != nil {
+			if err := f.applyChange(ctx, table, table.live, c); err != nil {
+				return err
+			}
+		}
+
+		if c.isForStaging {
+			if err := f.applyChange(ctx, table, table.staging, c); err != nil {
+				return err
+			}
+		}
+
+		if c.kind == db.EventChange {
+			f.rows++
+		}
+	}
+
+	return f.flush(ctx)
+}
+
+func (f *follower) applyChange(ctx context.Context, table *followed, to *destination, c *change) error {
+	if c.kind == db.EventRewritten {
+		return f.copyAgain(table, c.reason)
+	}
+
+	if to.From != c.table {
+		if err := f.adopt(ctx, table, to, c.table); err != nil {
+			return err
+		}
+	}
+
+	if c.kind != db.EventChange {
+		return nil
+	}
+
+	if !to.isTouched {
+		to.isTouched, f.touched = true, append(f.touched, to)
+	}
+
+	key := c.table.Key
+	if c.op == message.OpUpdate && len(key) > 0 && len(c.old) > 0 && !isSameRow(key, c.old, c.new) {
+		return f.move(ctx, table, to, c)
+	}
+
+	f.writes = append(f.writes, write{to: to, op: c.op, old: c.old, new: c.new})
+	return nil
+}
+
+// move changes the key of a row. A published table gets an update in its place among the other changes, so
+// that its foreign keys and its own columns follow.
+func (f *follower) move(ctx context.Context, table *followed, to *destination, c *change) error {
+	switch isWhole := !slices.ContainsFunc(c.new, db.IsUnchanged); {
+	case to.isStaging && isWhole:
+		f.writes = append(f.writes, write{to: to, op: message.OpDelete, old: c.old}, write{to: to, op: message.OpInsert, new: c.new})
+		return nil
+	case to.isStaging && table.copy.IsMixed:
+		// The old key may be from a snapshot after the change, and the new one from a snapshot before it.
+		return f.copyAgain(table, "a row with a large value changed its key while the copy was interrupted")
+	case !isWhole && !f.Target.Traits().IsAtomic:
+		if err := f.forbidRepeat(ctx, table); err != nil {
+			return err
+		}
+	}
+
+	if err := f.flush(ctx); err != nil {
+		return err
+	}
+
+	err := f.applySets(ctx, []*db.Set{{Placement: to.Placement, Moves: []db.Move{{Old: c.old, New: c.new}}}})
+	if errors.Is(err, db.ErrOrder) && !to.isStaging {
+		// A repair may have written the row with its new key already.
+		return f.copyAgain(table, "the target refuses the new key of a row")
+	}
+
+	return explainOrder(err)
+}
+
+// forbidRepeat marks a table for a new copy until the next commit. A repeated move would take its unchanged
+// values from whichever row has the old key by then.
+func (f *follower) forbidRepeat(ctx context.Context, table *followed) error {
+	marked := *table.tableState
+	if marked.NeedsCopy = true; marked.Live != nil {
+		marked.Stale = "a run ended while a row with a large value changed its key"
+	}
+
+	f.saveTable(table.tableState)
+	return f.commitIn(ctx, f.session, f.term, map[string][]byte{tablePrefix + table.hash(): encode(&marked)})
+}
+
+// copyAgain ends the round. The open transaction is given up, since the table can't be part of it.
+func (f *follower) copyAgain(table *followed, reason string) error {
+	f.staleTables[table.Name] = reason
+	return errReplan
+}
+
+// noteRewrites marks all tables that a chunk wants to have copied again, so that they take one round together.
+func (f *follower) noteRewrites(taken *chunk) {
+	for i := range taken.changes {
+		c := &taken.changes[i]
+		if table := f.byID[c.table.ID]; c.kind == db.EventRewritten && (c.isForStaging || table.live != nil) {
+			f.staleTables[table.Name] = c.reason
+		}
+	}
+}
+
+func (f *follower) flush(ctx context.Context) error {
+	writes := f.writes
+	if f.writes = f.writes[:0]; len(writes) == 0 {
+		return nil
+	}
+
+	return f.applyWrites(ctx, writes)
+}
+
+// applySets lets a route notice a target that doesn't answer.
+func (f *follower) applySets(ctx context.Context, sets []*db.Set) error {
+	watch := cause.WatchOf(ctx)
+	watch.Begin()
+	defer watch.End()
+
+	return cause.At(cause.Output, f.session.Apply(ctx, sets))
+}
+
+// applyWrites applies writes as sets. If a constraint refuses that, it halves them until their order is that of
+// the source again, as far as it matters.
+func (f *follower) applyWrites(ctx context.Context, writes []write) error {
+	sets := f.collapser.collapse(writes)
+	err := f.applySets(ctx, sets)
+	if errors.Is(err, db.ErrOrder) && len(writes) > 1 {
+		if err := f.applyWrites(ctx, writes[:len(writes)/2]); err != nil {
+			return err
+		}
+
+		return f.applyWrites(ctx, writes[len(writes)/2:])
+	}
+
+	// The changes of a stale table go to its staging table, so a foreign key can't see them.
+	if to := writes[0].to; errors.Is(err, db.ErrOrder) && f.waits && !to.isStaging {
+		return f.copyAgain(f.byID[to.From.ID], "the target refuses its changes while another table is copied again")
+	}
+
+	for _, set := range sets {
+		if table := f.byID[set.From.ID]; set.Missing > 0 && set.Name == table.Name && !table.hasWarned {
+			f.Log.Warn("the target lacks rows that the source has changed (run mqbctl verify --repair)", "table", table.Name.String())
+			table.hasWarned = true
+		}
+	}
+
+	return explainOrder(err)
+}
+
+func explainOrder(err error) error {
+	if !errors.Is(err, db.ErrOrder) {
+		return err
+	}
+
+	return fault.Permanent(err, "drop the constraint in the target; or, if the target has wrong rows, run mqbctl sync recopy SOURCE TARGET TABLE")
+}

@@ -1,0 +1,272 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/hook"
+)
+
+const (
+	// defaultRangeRows is about how many rows a crash makes each connection copy again.
+	defaultRangeRows = 100_000
+	// snapshotTables bounds the locks that a snapshot holds. Each table has its own view, so the others get a later one.
+	snapshotTables = 500
+)
+
+// copier loads staging tables from one snapshot. It owns their items until it ends, and touches nothing
+// else of the state, so the other tables can follow the log meanwhile.
+type copier struct {
+	owner    *run
+	term     uint64
+	snapshot db.Snapshot
+	workers  int
+	tasks    []copyTask
+}
+
+// copyTask is a range, or only the last step if all ranges of its table are loaded.
+type copyTask struct {
+	table  *tableCopy
+	number int // -1 for none
+}
+
+type tableCopy struct {
+	db.Staged
+	items   *tableState // only for the names of its items
+	state   copyState
+	missing atomic.Int32 // tasks that aren't done
+}
+
+// prepareCopy takes a snapshot, and creates or resumes the staging tables.
+func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copier, err error) {
+	c := &copier{owner: r, term: r.term, workers: min(max(r.Connections, 1), db.MaxSessions-1)}
+	if limit := r.Target.Traits().Writers; limit > 0 {
+		c.workers = min(c.workers, limit)
+	}
+
+	tables := make([]*db.Table, min(len(pending), snapshotTables))
+	for i := range tables {
+		tables[i] = pending[i].From
+	}
+
+	if err := r.awaitVisible(ctx); err != nil {
+		return nil, err
+	}
+
+	if c.snapshot, err = r.Source.Snapshot(ctx, tables, c.workers); err != nil {
+		return nil, err
+	}
+
+	defer func() {
+		if err != nil {
+			_ = c.snapshot.Close()
+		}
+	}()
+
+	// The largest table goes first, so that the others are copied while its indexes are built.
+	versions := slices.SortedStableFunc(slices.Values(c.snapshot.Tables()), func(a, b *db.Table) int { return cmp.Compare(b.Rows, a.Rows) })
+	for _, version := range versions {
+		table := r.tables[r.place(version, r.defaultSchema)]
+		if table == nil || !table.isPending() {
+			continue // it was renamed a moment ago
+		}
+
+		if err := r.prepareTable(ctx, c.snapshot, table, version); err != nil {
+			return nil, err
+		}
+
+		c.add(table, r.staged(table, version))
+	}
+
+	return c, nil
+}
+
+// awaitVisible returns when the source shows the transactions before the position. A copy gets only later ones from
+// the log, so its snapshot must have them.
+func (r *run) awaitVisible(ctx context.Context) error {
+	now, err := r.Source.Now(ctx)
+	if err != nil || r.Source.HasReached(now, r.Position) {
+		return err
+	}
+
+	r.Log.Info("a copy waits for a transaction that is not visible in the source yet")
+	stream, err := r.Source.Follow(ctx, r.Slot, r.Position)
+	if err != nil {
+		return err
+	}
+
+	return stream.Close()
+}
+
+func (c *copier) add(table *tableState, staged db.Staged) {
+	copied := &tableCopy{Staged: staged, items: &tableState{Name: table.Name}, state: *table.copy}
+	before := len(c.tasks)
+	for number := range table.copy.Ranges {
+		if _, isDone := table.copy.done[number]; !isDone {
+			c.tasks = append(c.tasks, copyTask{copied, number})
+		}
+	}
+
+	if len(c.tasks) == before {
+		c.tasks = append(c.tasks, copyTask{copied, -1})
+	}
+
+	copied.missing.Store(int32(len(c.tasks) - before))
+}
+
+func (c *copier) hasKeylessTable() bool {
+	return slices.ContainsFunc(c.tasks, func(task copyTask) bool { return len(task.table.From.Key) == 0 })
+}
+
+func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *tableState, version *db.Table) error {
+	resumes, err := r.canResume(ctx, table, version)
+	if err != nil {
+		return err
+	}
+
+	if resumes {
+		table.copy.IsMixed = true
+		r.saveCopy(table)
+		return r.commit(ctx, 0)
+	}
+
+	ranges, err := snapshot.Split(ctx, version, cmp.Or(r.RangeRows, defaultRangeRows))
+	if err != nil {
+		return err
+	}
+
+	// Forget the earlier copy first, since the target may not undo Stage after a crash.
+	if table.copy != nil {
+		r.removeCopy(table)
+		table.NeedsCopy = true
+		r.saveTable(table)
+		if err := r.commit(ctx, 0); err != nil {
+			return err
+		}
+	}
+
+	if err := r.fitExisting(ctx, table, version); err != nil {
+		return err
+	}
+
+	if err := r.session.Stage(ctx, r.staged(table, version)); err != nil {
+		return err
+	}
+
+	table.NeedsCopy, table.copy = false, &copyState{Table: version, View: snapshot.View(), Ranges: ranges, Estimate: version.Rows}
+	r.saveTable(table)
+	r.saveCopy(table)
+	return r.commit(ctx, 0)
+}
+
+// canResume reports whether the loaded ranges of a table may stay. Changes that both they and the log have
+// are applied twice, which only a key makes harmless.
+func (r *run) canResume(ctx context.Context, table *tableState, version *db.Table) (bool, error) {
+	if table.NeedsCopy || len(version.Key) == 0 || !r.compare(table.copy.Table, version).isEmpty() {
+		return false, nil
+	}
+
+	staging, err := r.session.Describe(ctx, r.stagingName(table))
+	return staging != nil, err
+}
+
+// fitExisting gives a table that the target has already the columns of a new copy.
+func (r *run) fitExisting(ctx context.Context, table *tableState, version *db.Table) error {
+	existing, err := r.session.Describe(ctx, table.Name)
+	if err != nil || existing == nil {
+		table.Live, table.Stale, table.Kept = nil, "", nil
+		return err
+	}
+
+	changes := r.compare(cmp.Or(table.Live, version), version)
+	if table.Live != nil && !changes.isEmpty() && !isStale(table) {
+		table.Stale = "it was altered before its copy"
+	}
+
+	if _, err := r.alterTable(ctx, table.Name, changes, &table.Kept); err != nil {
+		return err
+	}
+
+	if table.Live != nil {
+		table.Live = version
+	}
+
+	r.saveTable(table)
+	if err := r.commit(ctx, 0); err != nil {
+		return err
+	}
+
+	if existing, err = r.session.Describe(ctx, table.Name); err != nil || existing == nil {
+		return err
+	}
+
+	if problem := checkKey(db.Placement{From: version, Name: table.Name}, existing); problem != nil {
+		return fault.Permanent(&ProblemsError{[]db.Problem{*problem}}, "")
+	}
+
+	return nil
+}
+
+// run loads all ranges, and closes the snapshot.
+func (c *copier) run(ctx context.Context) error {
+	defer c.snapshot.Close()
+
+	var next atomic.Int64
+	group, ctx := errgroup.WithContext(ctx)
+	for range min(c.workers, len(c.tasks)) {
+		group.Go(func() error {
+			session, err := c.owner.connect(ctx, c.term)
+			if err != nil {
+				return err
+			}
+			defer session.Close()
+
+			for i := next.Add(1) - 1; i < int64(len(c.tasks)); i = next.Add(1) - 1 {
+				if err := c.runTask(ctx, session, c.tasks[i]); err != nil {
+					return err
+				}
+			}
+
+			return nil
+		})
+	}
+
+	return group.Wait()
+}
+
+func (c *copier) runTask(ctx context.Context, session db.Session, task copyTask) error {
+	table := task.table
+	if task.number >= 0 {
+		rows, err := session.Load(ctx, table.Staged, c.snapshot.Rows(table.From, table.state.Ranges[task.number]))
+		if err != nil {
+			return err
+		}
+
+		if err := c.owner.commitIn(ctx, session, c.term, map[string][]byte{table.items.rangeItem(task.number): strconv.AppendInt(nil, rows, 10)}); err != nil {
+			return err
+		}
+
+		hook.At("sync.after-range")
+		if c.owner.OnCommit != nil {
+			c.owner.OnCommit(rows, "")
+		}
+	}
+
+	if table.missing.Add(-1) > 0 {
+		return nil
+	}
+
+	if err := session.Index(ctx, table.Staged); err != nil {
+		return err
+	}
+
+	table.state.IsLoaded = true
+	return c.owner.commitIn(ctx, session, c.term, map[string][]byte{copyPrefix + table.items.hash(): encode(table.state)})
+}

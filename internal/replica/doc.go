@@ -1,0 +1,52 @@
+// Package replica runs a sync between any db.Source and db.Target.
+//
+// The target keeps all state, in the transactions that write the rows. A table is first copied into
+// a staging table. The changes since its snapshot are then replayed there, and it is published once it
+// has reached the position of all others. Commits end only where a transaction of the source ends.
+//
+// A sync doesn't use the pipeline, whose batches have one order, one connection and JSON. It needs binary COPY
+// on several connections, changes to tables inside a commit, and state for thousands of tables.
+//
+// # The fence
+//
+// The target keeps a term. Each run raises it, and each commit compares it in the same transaction. The run's
+// epoch is stored beside it, so a lower epoch of the same route can't claim it.
+//
+//   - Sessions carry their term. A new run ends those of earlier terms before and after its claim, which frees
+//     the locks of a frozen owner.
+//   - A session never connects again, and a new one first compares the term. That fences the statements that
+//     MySQL can't roll back.
+//   - Each attempt to create a slot has a new name. The source can't compare terms, so a run that wakes up late
+//     can then only touch a slot that was given up.
+//
+// # Applying changes
+//
+// A large transaction is applied in chunks, inside one transaction of the target. The changes of one key are
+// collapsed, and each table is written as sets. If a constraint refuses that order, the changes are halved
+// until it doesn't.
+//
+// Rows travel to PostgreSQL as arrays. Temporary tables would need a privilege, and be cleaned at each commit.
+//
+// # Copying a table
+//
+//  1. The copy stores the view of its snapshot, which says what transactions it has. Each range is a commit.
+//  2. After a crash, the other ranges come from a later snapshot. Applying a change twice is harmless if there
+//     is a key. A table without one starts again.
+//  3. The other tables follow meanwhile, but the source keeps its log from the start of the copy.
+//  4. The stream is read again from there. The staging table gets what its view lacks, and the others get only
+//     what is new to them.
+//  5. When the stream has passed the end of the copy and the position of the others, the table is published.
+//
+// A snapshot must see all transactions before the position. But servers send a commit before a synchronous
+// standby confirms it, and show it only afterwards. In MySQL, a copy waits until gtid_executed has the
+// position. In PostgreSQL, it waits a second for the writers of its tables. If some remain, it waits until the
+// standbys have replayed the log, and then for one more second. That assumes that no backend stalls for longer
+// between its commit and showing it.
+//
+// A table is stale if its rows have changed without changes in the log. The others then stop, and steps 4 and 5
+// are one transaction, so that no reader sees the stale table beside newer ones.
+//
+// PostgreSQL's log describes a table without the numbers of its columns, and the catalog may be newer than the
+// log. Numbers and defaults come from the catalog only if the logged columns are its first ones. Any other
+// difference makes the table stale, except a drop or a wider type.
+package replica

@@ -1,0 +1,318 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/wait"
+)
+
+const (
+	// commitPace is the shortest time between two commits of a few changes. It spreads the cost of a commit.
+	commitPace = 10 * time.Millisecond
+	// idlePace is the same for commits that only move the position, and for commits during a backlog.
+	idlePace = 500 * time.Millisecond
+)
+
+// errDrained ends a run with Job.Drains.
+var errDrained = errors.New("the target has caught up")
+
+// follower applies one stream.
+type follower struct {
+	*run
+	inbox *inbox
+	// copied is closed when the copy in the background ends. It is nil without one.
+	copied <-chan struct{}
+	// byID has the tables that get changes, by their ID in the source.
+	byID map[string]*followed
+	// isJoining means that the staging tables get changes. waits means that no commit is possible before
+	// they are published, since a stale table would then be older than the others.
+	isJoining, waits bool
+
+	// reached is the position after the last whole transaction. isInside means that later changes were applied.
+	reached    db.Position
+	isInside   bool
+	rows       int64 // since the last commit
+	lastCommit time.Time
+
+	writes    []write
+	collapser collapser
+	touched   []*destination
+	observed  *observation // waits until the stream has passed it
+}
+
+// followed is a table with its destinations. Each may be nil.
+type followed struct {
+	*tableState
+	live, staging *destination
+	// alteredAt is when the stream last brought a new version.
+	alteredAt time.Time
+	hasWarned bool
+}
+
+// follow applies changes until the tables change, or until copied is closed. It returns nil only if the run drains.
+func (r *run) follow(ctx context.Context, copied <-chan struct{}) error {
+	f := &follower{run: r, copied: copied, byID: map[string]*followed{}, isJoining: copied == nil && r.Until != "", reached: r.Position}
+	if f.isJoining {
+		f.reached, f.waits = r.Rewind, r.has(isStale)
+	}
+
+	group, streaming := errgroup.WithContext(ctx)
+	stream, err := r.Source.Follow(streaming, r.Slot, f.reached)
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+
+	f.inbox = newInbox(stream)
+	f.addTables()
+
+	observations := make(chan *observation)
+	group.Go(func() error { return f.inbox.read(streaming) })
+	group.Go(func() error { return r.watch(streaming, observations) })
+	group.Go(func() error { return f.explainRefusal(f.applyAll(streaming, observations)) })
+	if err = group.Wait(); errors.Is(err, errDrained) {
+		return nil
+	}
+
+	return err
+}
+
+func (f *follower) addTables() {
+	if f.reached != f.Position {
+		f.inbox.applied = db.View(f.Position)
+	}
+
+	for _, table := range f.tables {
+		entry := &followed{tableState: table}
+		if table.isFollowed() {
+			entry.live = &destination{Placement: db.Placement{Name: table.Name}}
+			f.byID[table.Live.ID], f.inbox.versions[table.Live.ID] = entry, table.Live
+		}
+
+		if f.isJoining && table.copy != nil {
+			version := table.copy.Table
+			entry.staging = &destination{Placement: db.Placement{Name: f.stagingName(table)}, isStaging: true}
+			f.byID[version.ID], f.inbox.versions[version.ID], f.inbox.copied[version.ID] = entry, version, table.copy.View
+		}
+	}
+}
+
+// explainRefusal decides what follows if the target refuses a change. A new stream describes the tables again, which
+// brings what the log doesn't announce, such as a new label of an enum. And a table that is being copied again
+// may be the broken one.
+func (f *follower) explainRefusal(err error) error {
+	class := fault.Classify(err)
+	if class != fault.ClassPermanent && class != fault.ClassData || f.lastRefusal == err.Error() {
+		return err
+	}
+
+	f.lastRefusal = err.Error()
+	for _, table := range f.sorted(func(table *tableState) bool { return table.isFollowed() && hasCopy(table) }) {
+		f.staleTables[table.Name] = "the target refuses changes"
+	}
+
+	return errReplan
+}
+
+func (f *follower) applyAll(ctx context.Context, observations <-chan *observation) error {
+	idle, pace := time.NewTicker(idlePace), time.NewTimer(0)
+	defer idle.Stop()
+	defer pace.Stop()
+
+	taken := &chunk{}
+	for {
+		// A commit waits for the disk, and the target does nothing else meanwhile.
+		if time.Since(f.lastCommit) >= idlePace || !f.inbox.hasBacklog() {
+			if err := f.commitIfDue(ctx); err != nil {
+				return err
+			}
+		}
+
+		next := observations
+		if f.observed != nil {
+			next = nil
+		}
+
+		select {
+		case <-f.inbox.arrived:
+			select {
+			case <-pace.C:
+			case <-f.inbox.full:
+			}
+
+			pace.Reset(commitPace)
+			taken = f.inbox.take(taken)
+			if err := f.applyChunk(ctx, taken); err != nil {
+				f.noteRewrites(taken)
+				return err
+			}
+		case f.observed = <-next:
+		case <-idle.C:
+		case <-f.copied:
+			return errReplan
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+func (f *follower) applyChunk(ctx context.Context, taken *chunk) error {
+	done := 0
+	applyUntil := func(end boundary) error {
+		if err := f.applyChanges(ctx, taken.changes[done:end.changes]); err != nil {
+			return err
+		}
+
+		done, f.isInside = end.changes, false
+		if reached := db.Position(end.position); f.Source.HasReached(reached, f.reached) {
+			f.reached = reached
+		}
+
+		return nil
+	}
+
+	for _, cut := range taken.cuts {
+		if err := applyUntil(cut); err != nil {
+			return err
+		}
+
+		if err := f.commitIfDue(ctx); err != nil {
+			return err
+		}
+	}
+
+	if len(taken.last.position) > 0 {
+		if err := applyUntil(taken.last); err != nil {
+			return err
+		}
+	}
+
+	if done == len(taken.changes) {
+		return nil
+	}
+
+	// The rest is the beginning of a large transaction.
+	if err := f.commitIfDue(ctx); err != nil {
+		return err
+	}
+
+	f.isInside = true
+	return f.applyChanges(ctx, taken.changes[done:])
+}
+
+// commitIfDue does what is only possible between two transactions of the source.
+func (f *follower) commitIfDue(ctx context.Context) error {
+	if f.isInside {
+		return nil
+	}
+
+	if f.isJoining && f.Source.HasReached(f.reached, f.Until) && f.Source.HasReached(f.reached, f.Position) {
+		return f.publish(ctx)
+	}
+
+	if f.waits {
+		return nil
+	}
+
+	stored := f.Position
+	if f.isJoining {
+		stored = f.Rewind
+	}
+
+	isObserved := f.observed != nil && !f.isJoining && f.Source.HasReached(f.reached, f.observed.mark)
+	if len(f.touched) > 0 || len(f.unsaved) > 0 || f.reached != stored && (isObserved || time.Since(f.lastCommit) >= idlePace) {
+		if err := f.commitReached(ctx); err != nil {
+			return err
+		}
+	}
+
+	if isObserved {
+		return f.reconcile(ctx)
+	}
+
+	return nil
+}
+
+func (f *follower) commitReached(ctx context.Context) error {
+	if f.isJoining {
+		f.Rewind = f.reached
+	}
+
+	if f.Source.HasReached(f.reached, f.Position) {
+		f.Position = f.reached
+	}
+
+	if err := f.commit(ctx, f.rows); err != nil {
+		return err
+	}
+
+	for _, to := range f.touched {
+		to.isTouched = false
+	}
+
+	if f.rows > 0 && !f.isJoining {
+		f.lastRefusal = ""
+	}
+
+	f.rows, f.touched, f.lastCommit = 0, f.touched[:0], time.Now()
+	if f.Rewind != "" {
+		f.inbox.stream.Confirm(f.Rewind)
+	} else {
+		f.inbox.stream.Confirm(f.Position)
+	}
+
+	return nil
+}
+
+// observation is what the source and the operator said before the log reached mark.
+type observation struct {
+	began   time.Time
+	tables  []*db.Table
+	request string
+	mark    db.Position
+}
+
+// watchPace is the shortest time between two observations. With many tables it is longer, to leave the
+// time to the changes.
+const watchPace = time.Second
+
+// watch looks for what the log doesn't tell: new tables, and tables that were altered but not written since.
+func (r *run) watch(ctx context.Context, observations chan<- *observation) error {
+	session, err := r.Target.Connect(ctx, 0)
+	if err != nil {
+		return err
+	}
+	defer session.Close()
+
+	for {
+		seen := &observation{began: time.Now()}
+		asked, err := loadState(ctx, session, requestItem)
+		if err != nil {
+			return err
+		}
+
+		seen.request = asked.request.ID
+		if seen.tables, err = r.Source.Tables(ctx); err != nil {
+			return err
+		}
+
+		took := time.Since(seen.began)
+		if seen.mark, err = r.Source.Now(ctx); err != nil {
+			return err
+		}
+
+		if err := wait.Send(ctx, observations, seen); err != nil {
+			return err
+		}
+
+		if err := wait.Sleep(ctx, max(watchPace, min(20*took, time.Minute))); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,205 @@
+package replica
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+)
+
+// ErrNoSync means that the target knows no sync with this name.
+var ErrNoSync = errors.New("the target has no sync with this name")
+
+// Phase says how far a table is.
+type Phase string
+
+// The phases of a table, in their order.
+const (
+	PhaseWaiting    Phase = "waiting"
+	PhaseCopying    Phase = "copying"
+	PhaseIndexing   Phase = "indexing"
+	PhaseCatchingUp Phase = "catching up"
+	PhaseFollowing  Phase = "following"
+	// PhasePartial replaces PhaseFollowing while the log lacks some changes of a table.
+	PhasePartial Phase = "partial"
+	// PhaseRefused means that a new table has a problem.
+	PhaseRefused Phase = "refused"
+	// PhaseGone means that the source no longer has the table.
+	PhaseGone Phase = "gone"
+)
+
+// Status is what the target says about a sync.
+type Status struct {
+	// Slot is empty if there is no sync.
+	Slot string `json:"slot"`
+	// Position is that of the tables that are following.
+	Position   db.Position   `json:"position"`
+	IsFinished bool          `json:"finished"`
+	Scope      Scope         `json:"scope"`
+	Tables     []TableStatus `json:"tables"`
+}
+
+// TableStatus is a table in a Status.
+type TableStatus struct {
+	// Name is that in the target.
+	Name  db.Name `json:"name"`
+	Phase Phase   `json:"phase"`
+	// Copied counts the rows of a copy so far, and Estimate all of them.
+	Copied   int64 `json:"copied,omitempty"`
+	Estimate int64 `json:"estimate,omitempty"`
+	// Reason says why it is refused, or why all tables wait for its copy.
+	Reason string `json:"reason,omitempty"`
+	// Unlogged says which of its changes can't be followed, in any phase.
+	Unlogged *db.Problem `json:"unlogged,omitempty"`
+}
+
+// ReadStatus reads the status through a session of the target.
+func ReadStatus(ctx context.Context, session db.Session) (Status, error) {
+	known, err := loadState(ctx, session)
+	if err != nil {
+		return Status{}, err
+	}
+
+	status := Status{Slot: known.Slot, Position: known.Position, IsFinished: known.IsFinished, Scope: known.scope}
+	for _, table := range known.sorted(func(*tableState) bool { return true }) {
+		status.Tables = append(status.Tables, table.status())
+	}
+
+	for _, table := range known.refused {
+		status.Tables = append(status.Tables, TableStatus{Name: table.Name, Phase: PhaseRefused, Reason: table.Problem})
+	}
+
+	return status, nil
+}
+
+// Status is ReadStatus with a session of its own.
+func (s *Sync) Status(ctx context.Context) (Status, error) {
+	session, err := s.Target.Connect(ctx, 0)
+	if err != nil {
+		return Status{}, err
+	}
+	defer session.Close()
+
+	return ReadStatus(ctx, session)
+}
+
+// ReadPosition returns only Status.Position, which is much cheaper.
+func ReadPosition(ctx context.Context, session db.Session) (db.Position, error) {
+	known, err := loadState(ctx, session, headItem)
+	if err != nil {
+		return "", err
+	}
+
+	return known.Position, nil
+}
+
+func (t *tableState) status() TableStatus {
+	status := TableStatus{Name: t.Name, Phase: PhaseFollowing, Reason: t.Stale}
+	switch {
+	case t.IsGone:
+		status.Phase = PhaseGone
+	case t.NeedsCopy:
+		status.Phase = PhaseWaiting
+	case t.copy != nil:
+		for _, rows := range t.copy.done {
+			status.Copied += rows
+		}
+
+		status.Phase, status.Estimate = PhaseCopying, max(t.copy.Estimate, status.Copied)
+		if len(t.copy.done) == len(t.copy.Ranges) {
+			status.Phase, status.Estimate = PhaseIndexing, status.Copied
+		}
+
+		if t.copy.IsLoaded {
+			status.Phase = PhaseCatchingUp
+		}
+	}
+
+	return status
+}
+
+// withState calls a function with the state of a sync that exists.
+func (s *Sync) withState(ctx context.Context, use func(db.Session, *state) error) error {
+	session, err := s.Target.Connect(ctx, 0)
+	if err != nil {
+		return err
+	}
+	defer session.Close()
+
+	known, err := loadState(ctx, session)
+	if err != nil {
+		return err
+	}
+
+	if known.Slot == "" {
+		return fault.Permanent(fmt.Errorf("%w: %s", ErrNoSync, s.Name), "check both URLs and --name")
+	}
+
+	return use(session, known)
+}
+
+// Recopy asks the present or the next run to copy the tables that match some patterns again. Without
+// patterns, it asks for all tables and a new start in the log, which closes a gap.
+func (s *Sync) Recopy(ctx context.Context, patterns []string) error {
+	return s.withState(ctx, func(session db.Session, known *state) error {
+		for _, pattern := range patterns {
+			if !known.has(func(t *tableState) bool {
+				return t.Live != nil && !t.IsGone && matchesAny([]string{pattern}, t.Live.Name)
+			}) {
+				return fault.Permanent(fmt.Errorf("no table that was copied matches %q", pattern), "mqbctl sync status lists the tables")
+			}
+		}
+
+		asked := request{ID: rand.Text(), Patterns: patterns, StartsOver: len(patterns) == 0}
+		if open := known.request; open.ID != known.Request {
+			asked.Patterns, asked.StartsOver = append(open.Patterns, patterns...), asked.StartsOver || open.StartsOver
+		}
+
+		return session.Commit(ctx, db.Update{Items: map[string][]byte{requestItem: encode(asked)}})
+	})
+}
+
+// End ends a sync for good, and lets the source delete its log. The target keeps its tables. With isFinished,
+// it also keeps a mark that stops each later run. Otherwise a later run begins a new sync.
+func (s *Sync) End(ctx context.Context, isFinished bool) error {
+	return s.withState(ctx, func(_ db.Session, known *state) error {
+		r := &run{Sync: s, Job: Job{Owner: Owner{ID: rand.Text()}}, state: known}
+		defer r.closeSession()
+		if err := r.takeTerm(ctx); err != nil {
+			return err
+		}
+
+		// The mark comes first, so that a route that is still there doesn't create the slot again.
+		r.IsFinished = true
+		if err := r.commit(ctx, 0); err != nil {
+			return err
+		}
+
+		if err := errors.Join(r.releaseFormerSlots(ctx), s.Source.Release(ctx, r.Slot)); err != nil {
+			return err
+		}
+
+		for _, table := range r.sorted(func(*tableState) bool { return true }) {
+			if table.copy != nil || table.HasLeftover {
+				if err := r.session.Drop(ctx, s.stagingName(table)); err != nil {
+					return err
+				}
+			}
+
+			r.removeCopy(table)
+			r.removeTable(table)
+			if err := r.commit(ctx, 0); err != nil {
+				return err
+			}
+		}
+
+		if isFinished {
+			return nil
+		}
+
+		return r.commitIn(ctx, r.session, r.term, map[string][]byte{headItem: nil, scopeItem: nil, refusedItem: nil, requestItem: nil})
+	})
+}

@@ -1,0 +1,237 @@
+package replica
+
+import (
+	"context"
+	"slices"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/message"
+)
+
+// plan brings the state in line with the tables of the source, and returns those that have to be copied.
+func (r *run) plan(ctx context.Context) (pending []db.Placement, err error) {
+	if err := r.dropLeftovers(ctx); err != nil {
+		return nil, err
+	}
+
+	r.takeRequest()
+	for name, reason := range r.staleTables {
+		if table := r.tables[name]; table != nil {
+			r.markStale(table, reason)
+		}
+	}
+
+	clear(r.staleTables)
+	placements, err := r.Placements(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	if err := r.addTables(ctx, placements); err != nil {
+		return nil, err
+	}
+
+	placements = slices.DeleteFunc(placements, func(table db.Placement) bool { return r.isRefused(table.Name) })
+	if err := r.refuseBusy(r.capture(ctx, placements)); err != nil {
+		return nil, err
+	}
+
+	if err := r.markRewritten(ctx); err != nil {
+		return nil, err
+	}
+
+	isPresent := map[db.Name]bool{}
+	for _, placement := range placements {
+		isPresent[placement.Name] = true
+		if table := r.tables[placement.Name]; table != nil && table.isPending() {
+			pending = append(pending, placement)
+		}
+	}
+
+	// A table that follows the log stays until the log has passed its end.
+	for _, table := range r.sorted(func(table *tableState) bool { return !isPresent[table.Name] && (table.isPending() || hasCopy(table)) }) {
+		if err := r.abandonCopy(ctx, table); err != nil {
+			return nil, err
+		}
+	}
+
+	if err := r.markPositions(ctx, len(pending) > 0); err != nil {
+		return nil, err
+	}
+
+	return pending, r.commit(ctx, 0)
+}
+
+func (t *tableState) isPending() bool { return t.NeedsCopy || t.copy != nil && !t.copy.IsLoaded }
+
+// markPositions sets where the changes for staging tables begin, and where these may be published.
+func (r *run) markPositions(ctx context.Context, isCopying bool) (err error) {
+	switch {
+	case isCopying && r.Rewind == "":
+		r.Rewind, r.Until = r.Position, ""
+	case isCopying:
+		r.Until = ""
+	case !r.has(hasCopy):
+		r.Rewind, r.Until = "", ""
+	case r.Until == "":
+		r.Until, err = r.Source.Now(ctx)
+	}
+
+	return err
+}
+
+// takeRequest marks the tables that an operator wants to have copied again.
+func (r *run) takeRequest() {
+	if r.request.ID == r.Request {
+		return
+	}
+
+	if r.request.StartsOver {
+		r.startOver()
+		r.renameSlot()
+	}
+
+	r.Request = r.request.ID
+	for _, table := range r.tables {
+		if table.Live != nil && !table.IsGone && matchesAny(r.request.Patterns, table.Live.Name) {
+			table.NeedsCopy = true
+			r.saveTable(table)
+		}
+	}
+}
+
+func matchesAny(patterns []string, name db.Name) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool { return db.Matches(pattern, name.Schema, name.Table) })
+}
+
+// startOver gives up the position. The tables keep their rows until all new copies replace them together.
+func (r *run) startOver() {
+	r.Position, r.Rewind, r.Until, r.Request = "", "", "", r.request.ID
+	for _, table := range r.tables {
+		if !table.IsGone {
+			r.markStale(table, "an operator asked for a new start")
+		}
+	}
+}
+
+func (r *run) markStale(table *tableState, reason string) {
+	if table.NeedsCopy = true; table.Live != nil {
+		r.Log.Warn("a table is copied again, and the others wait for it", "table", table.Name.String(), "reason", reason)
+		table.Stale = reason
+	}
+
+	r.saveTable(table)
+}
+
+// addTables adds the tables that the state lacks, and marks those that another table has replaced.
+func (r *run) addTables(ctx context.Context, placements []db.Placement) error {
+	followed := r.followedByID()
+	var added []db.Placement
+	for _, placement := range placements {
+		table, renamed := r.tables[placement.Name], followed[placement.From.ID]
+		switch {
+		case table == nil && renamed == nil:
+			added = append(added, placement)
+		case table == nil: // the log will tell the new name
+		case table.IsGone:
+			table.IsGone = false
+			r.markStale(table, "the source has a table with this name again")
+		case table.copy != nil && table.copy.Table.ID != placement.From.ID:
+			r.markStale(table, "another table has got its name")
+		case table.isLoaded():
+			if err := r.checkStaging(ctx, table); err != nil {
+				return err
+			}
+		}
+	}
+
+	return r.admit(ctx, added)
+}
+
+// checkStaging asks for a new copy if a loaded staging table is missing. A target without transactions for names
+// may have revealed it just before a crash. Readers can see it then, so the others must not get ahead of it.
+func (r *run) checkStaging(ctx context.Context, table *tableState) error {
+	if staging, err := r.session.Describe(ctx, r.stagingName(table)); err != nil || staging != nil {
+		return err
+	}
+
+	revealed, err := r.session.Describe(ctx, table.Name)
+	if err != nil {
+		return err
+	}
+
+	if revealed != nil && table.Live == nil {
+		table.Live = table.copy.Table
+		r.markStale(table, "a run ended just after the table had appeared")
+	}
+
+	table.NeedsCopy = true
+	r.saveTable(table)
+	return nil
+}
+
+// markRewritten finds all tables that need a new copy, once one does. A transaction may have rewritten several, and
+// their copies must appear together.
+func (r *run) markRewritten(ctx context.Context) error {
+	if !r.has(isStale) {
+		return nil
+	}
+
+	// The description of a table may depend on the last Capture.
+	placements, err := r.Placements(ctx)
+	for _, placement := range placements {
+		// The log of MySQL has its rewrites, and its catalog would make a renamed column look like a new one.
+		if table := r.tables[placement.Name]; table != nil && table.isFollowed() && placement.From.System != message.SystemMySQL {
+			if reason := r.compare(table.Live, placement.From).rewrite; reason != "" {
+				r.markStale(table, reason)
+			}
+		}
+	}
+
+	return err
+}
+
+func (s *state) followedByID() map[string]*tableState {
+	tables := map[string]*tableState{}
+	for _, table := range s.tables {
+		if table.isFollowed() {
+			tables[table.Live.ID] = table
+		}
+	}
+
+	return tables
+}
+
+// abandonCopy ends the copy of a table that the source no longer has.
+func (r *run) abandonCopy(ctx context.Context, table *tableState) error {
+	if err := r.session.Drop(ctx, r.stagingName(table)); err != nil {
+		return err
+	}
+
+	r.removeCopy(table)
+	table.NeedsCopy = false
+	switch {
+	case table.Live == nil:
+		r.removeTable(table)
+	case isStale(table):
+		r.markGone(table)
+	default:
+		r.saveTable(table)
+	}
+
+	return r.commit(ctx, 0)
+}
+
+func (r *run) markGone(table *tableState) {
+	r.Log.Warn("the source no longer has a table, or it is left out now; the target keeps it", "table", table.Name.String())
+	table.IsGone, table.Stale = true, ""
+	r.saveTable(table)
+}
+
+func (s *Sync) stagingName(table *tableState) db.Name {
+	return db.Name{Schema: table.Name.Schema, Table: db.OwnPrefix + "copy_" + table.hash()}
+}
+
+func (s *Sync) staged(table *tableState, version *db.Table) db.Staged {
+	return db.Staged{Placement: db.Placement{From: version, Name: table.Name}, Staging: s.stagingName(table)}
+}

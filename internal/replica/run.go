@@ -1,0 +1,342 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/hook"
+)
+
+var (
+	// ErrTakenOver means that another owner has claimed the sync since the last run of this one.
+	ErrTakenOver = errors.New("another process has taken the sync over")
+	// ErrFinished means that the target has become a database of its own.
+	ErrFinished = errors.New("this sync was finished, and the target no longer follows the source")
+
+	errAlreadyFinished = fault.Permanent(ErrFinished, "to begin a new one, run mqbctl sync drop first")
+	// errReplan ends a round. The next one begins with what was committed.
+	errReplan = errors.New("the tables have changed")
+)
+
+// Job describes one run.
+type Job struct {
+	Owner Owner
+	// Yields makes the run end with ErrTakenOver if the last claim was that of another owner.
+	Yields bool
+	// Drains makes the run end when the target has everything that the source had at its start.
+	Drains bool
+	// IsChecked means that the caller has shown the warnings of Sync.Check.
+	IsChecked bool
+	// Gate returns an error if this process may no longer write. It may be nil, like the others.
+	Gate func() error
+	// OnClaim is called when the run owns the sync.
+	OnClaim func()
+	// OnCommit gets the rows that were copied or changed, and the position unless they are of a copy. Several
+	// goroutines call it.
+	OnCommit func(rows int64, position db.Position)
+	// SetUnresumable learns whether a table is being copied that the next run would start again.
+	SetUnresumable func(isUnresumable bool)
+}
+
+// run is one term of a sync.
+type run struct {
+	*Sync
+	Job
+	*state
+	session       db.Session
+	defaultSchema string
+
+	// staleTables has what the last round found out, by the name in the target.
+	staleTables map[db.Name]string
+	// lastRefusal is the text of the last error for which a round was repeated.
+	lastRefusal string
+	// plannedAt is when the tables with problems were last checked, and recheckPace the time until the next check.
+	plannedAt   time.Time
+	recheckPace time.Duration
+}
+
+// Run claims the sync, and then copies and follows until ctx ends or something fails. It makes no
+// retries. A later Run continues after the last commit.
+func (s *Sync) Run(ctx context.Context, job Job) error {
+	r := &run{Sync: s, Job: job, staleTables: map[db.Name]string{}}
+	defer r.closeSession()
+
+	err := r.claim(ctx)
+	for err == nil {
+		if err = r.runRound(ctx); !errors.Is(err, errReplan) {
+			break
+		}
+
+		err = r.reload(ctx)
+	}
+
+	if fault.Classify(err) == fault.ClassGap {
+		return &fault.Error{Class: fault.ClassGap, Err: err, Hint: "to copy all tables again, run mqbctl sync recopy SOURCE TARGET --all"}
+	}
+
+	return err
+}
+
+func (r *run) closeSession() {
+	if r.session != nil {
+		_ = r.session.Close()
+	}
+}
+
+func (r *run) claim(ctx context.Context) error {
+	identity, defaultSchema, err := r.Source.Identify(ctx)
+	if err != nil {
+		return err
+	}
+
+	r.defaultSchema = defaultSchema
+	if err := r.inspect(ctx, identity); err != nil {
+		return err
+	}
+
+	if err := r.takeTerm(ctx); err != nil {
+		return err
+	}
+
+	return r.begin(ctx, identity)
+}
+
+// takeTerm begins the next term. From then on, the target refuses the commits of all earlier ones.
+func (r *run) takeTerm(ctx context.Context) (err error) {
+	// A frozen owner may hold the lock of the term, and so may a frozen process that tried to claim it.
+	if err := r.Target.EndSessions(ctx, r.term+1); err != nil {
+		return err
+	}
+
+	if r.session, err = r.Target.Connect(ctx, r.term+1); err != nil {
+		return err
+	}
+
+	// The previous owner may commit until the claim is stored, so the claim itself writes no position.
+	if err := r.session.Commit(ctx, db.Update{Term: r.term, IsClaim: true, Items: map[string][]byte{ownerItem: encode(r.Owner)}}); err != nil {
+		return err
+	}
+
+	r.term++
+	if err := r.Target.EndSessions(ctx, r.term-1); err != nil {
+		return err
+	}
+
+	if r.OnClaim != nil {
+		r.OnClaim()
+	}
+
+	return r.reload(ctx)
+}
+
+// inspect reads the state without disturbing its owner, and decides whether this run may claim it.
+func (r *run) inspect(ctx context.Context, identity string) error {
+	session, err := r.Target.Connect(ctx, 0)
+	if err != nil {
+		return err
+	}
+	defer session.Close()
+
+	if r.state, err = loadState(ctx, session); err != nil {
+		return err
+	}
+
+	switch last := r.owner; {
+	case r.IsFinished:
+		return errAlreadyFinished
+	case last.ID == r.Owner.ID && last.Epoch > r.Owner.Epoch:
+		return &checkpoint.FencedError{Key: r.Name, Epoch: r.Owner.Epoch, Stored: last.Epoch}
+	case last.ID != r.Owner.ID && r.Yields:
+		return fault.Permanent(ErrTakenOver, "stop the other process, or pause its route")
+	case r.Identity != "" && r.Identity != identity && !r.startsOver():
+		return &fault.Error{
+			Class: fault.ClassForeign, Err: fmt.Errorf("the target follows %s, and the source is %s", r.Identity, identity),
+			Hint: "give this sync another name; or, to replace the rows, run mqbctl sync recopy SOURCE TARGET --all",
+		}
+	case r.Position != "":
+		return nil
+	}
+
+	placements, err := r.Placements(ctx)
+	if err != nil {
+		return err
+	}
+
+	grave, err := r.findProblems(ctx, session, placements)
+	if len(grave) > 0 {
+		return fault.Permanent(&ProblemsError{grave}, "")
+	}
+
+	return err
+}
+
+// findProblems logs the warnings about some tables, and returns their other problems.
+func (r *run) findProblems(ctx context.Context, session db.Session, placements []db.Placement) (grave []db.Problem, err error) {
+	problems, err := r.check(ctx, session, r.state, placements)
+	for _, problem := range problems {
+		if !problem.IsWarning {
+			grave = append(grave, problem)
+		} else if !r.IsChecked || r.Position != "" {
+			r.Log.Warn(problem.What, "fix", problem.Fix)
+		}
+	}
+
+	return grave, err
+}
+
+// startsOver reports whether an operator has asked for a new start: with a request, or with a reset of the route.
+func (r *run) startsOver() bool {
+	isReset := r.Route == r.Owner.ID && r.Series != r.Owner.Series
+	return isReset || r.request.StartsOver && r.request.ID != r.Request
+}
+
+// begin stores the name of the slot before the source creates it.
+func (r *run) begin(ctx context.Context, identity string) error {
+	if r.startsOver() {
+		r.startOver()
+	}
+
+	if r.Position == "" {
+		r.renameSlot()
+	}
+
+	r.Format, r.Identity, r.Route, r.Series = format, identity, r.Owner.ID, r.Owner.Series
+	r.unsaved[scopeItem] = encode(r.Scope)
+	return r.commit(ctx, 0)
+}
+
+// connect opens another session of this term. A later owner ends the sessions that exist when it has claimed the
+// sync, and the comparison finds those that came afterwards. That fences the steps that no rollback undoes.
+func (r *run) connect(ctx context.Context, term uint64) (db.Session, error) {
+	session, err := r.Target.Connect(ctx, term)
+	if err != nil {
+		return nil, err
+	}
+
+	stored, _, err := session.State(ctx, ownerItem)
+	if err == nil && stored != term {
+		err = &checkpoint.FencedError{Key: r.Name, Epoch: term, Stored: stored}
+	}
+
+	if err != nil {
+		_ = session.Close()
+		return nil, err
+	}
+
+	return session, nil
+}
+
+// reload forgets everything that wasn't committed.
+func (r *run) reload(ctx context.Context) error {
+	if err := r.session.Rollback(ctx); err != nil {
+		return err
+	}
+
+	loaded, err := loadState(ctx, r.session)
+	if err != nil {
+		return err
+	}
+
+	if loaded.term != r.term {
+		return &checkpoint.FencedError{Key: r.Name, Epoch: r.term, Stored: loaded.term}
+	}
+
+	r.state = loaded
+	return nil
+}
+
+func (r *run) checkGate() error {
+	if r.Gate == nil {
+		return nil
+	}
+
+	return r.Gate()
+}
+
+// commitIn commits a session of this term.
+func (r *run) commitIn(ctx context.Context, session db.Session, term uint64, items map[string][]byte) error {
+	if err := r.checkGate(); err != nil {
+		return err
+	}
+
+	// The process can be paused for any time after the gate. Only the comparison inside the commit fences it.
+	hook.At("sync.before-commit")
+	watch := cause.WatchOf(ctx)
+	watch.Begin()
+	defer watch.End()
+
+	return cause.At(cause.Output, session.Commit(ctx, db.Update{Term: term, Items: items}))
+}
+
+// commit commits the writes of the run's own session, with the state.
+func (r *run) commit(ctx context.Context, rows int64) error {
+	r.unsaved[headItem] = encode(r.head)
+	if err := r.commitIn(ctx, r.session, r.term, r.unsaved); err != nil {
+		return err
+	}
+
+	clear(r.unsaved)
+	if r.OnCommit != nil {
+		r.OnCommit(rows, r.Position)
+	}
+
+	return nil
+}
+
+// runRound copies or follows until the set of tables changes.
+func (r *run) runRound(ctx context.Context) error {
+	pending, err := r.plan(ctx)
+	if err != nil {
+		return err
+	}
+
+	if len(pending) == 0 {
+		return r.follow(ctx, nil)
+	}
+
+	copier, err := r.prepareCopy(ctx, pending)
+	if err != nil {
+		return err
+	}
+
+	if r.SetUnresumable != nil && copier.hasKeylessTable() {
+		r.SetUnresumable(true)
+		defer r.SetUnresumable(false)
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	var copyErr error
+	copied := make(chan struct{})
+	go func() {
+		defer close(copied)
+		copyErr = copier.run(ctx)
+	}()
+
+	if r.has((*tableState).isFollowed) && !r.has(isStale) {
+		if err = r.follow(ctx, copied); errors.Is(err, errReplan) {
+			err = r.session.Rollback(ctx) // the copy may need its locks
+		}
+	}
+
+	if err != nil {
+		cancel()
+	}
+
+	if <-copied; err != nil {
+		return err
+	}
+
+	if copyErr != nil {
+		return copyErr
+	}
+
+	return errReplan
+}

@@ -1,0 +1,234 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/message"
+)
+
+// Sync is a source with its target. Its methods may run at the same time, also in several processes.
+type Sync struct {
+	Source db.Source
+	Target db.Target
+	Settings
+	Log *slog.Logger
+}
+
+// Settings are what a user decides about a Sync.
+type Settings struct {
+	// Name is db.Options.Sync.
+	Name string
+	Scope
+	// Connections is how many ranges are copied at the same time.
+	Connections int
+	// Overwrite allows to replace rows that the target had before the sync.
+	Overwrite bool
+	// RangeRows is the size of a range of the copy. 0 means defaultRangeRows.
+	RangeRows int64
+}
+
+// Scope says what is synced, and where to. The target remembers it for commands that look at the sync.
+type Scope struct {
+	// Selection is that of the source.
+	Selection db.Selection `json:"selection"`
+	// Schemas has the target's name for a schema of the source, if it differs.
+	Schemas map[string]string `json:"schemas,omitempty"`
+}
+
+// Close closes both sides.
+func (s *Sync) Close() error { return errors.Join(s.Source.Close(), s.Target.Close()) }
+
+// Placements returns the selected tables as they are now, with their names in the target.
+func (s *Sync) Placements(ctx context.Context) ([]db.Placement, error) {
+	_, defaultSchema, err := s.Source.Identify(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	tables, err := s.Source.Tables(ctx)
+	placements := make([]db.Placement, len(tables))
+	for i, table := range tables {
+		placements[i] = db.Placement{From: table, Name: s.place(table, defaultSchema)}
+	}
+
+	return placements, err
+}
+
+// place returns the name of a table in the target.
+func (s *Sync) place(table *db.Table, defaultSchema string) db.Name {
+	name := table.Name
+	keepsSchemas := table.System == message.SystemPostgres && s.Target.Traits().System == message.SystemPostgres
+	if renamed, ok := s.Schemas[name.Schema]; ok {
+		name.Schema = renamed
+	} else if name.Schema == defaultSchema && !keepsSchemas {
+		name.Schema = ""
+	}
+
+	return name
+}
+
+// Check returns all problems of both sides. It changes nothing.
+func (s *Sync) Check(ctx context.Context) ([]db.Problem, error) {
+	placements, err := s.Placements(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	session, err := s.Target.Connect(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer session.Close()
+
+	known, err := loadState(ctx, session)
+	if err != nil {
+		return nil, err
+	}
+
+	if known.IsFinished {
+		return nil, errAlreadyFinished
+	}
+
+	// Once the sync has begun, a new table with a problem stops only itself.
+	var followed, added []db.Placement
+	for _, placement := range placements {
+		if known.Position == "" || known.tables[placement.Name] != nil {
+			followed = append(followed, placement)
+		} else {
+			added = append(added, placement)
+		}
+	}
+
+	problems, err := s.check(ctx, session, known, followed)
+	if err != nil || len(added) == 0 {
+		return problems, err
+	}
+
+	later, err := s.check(ctx, session, known, added)
+	for _, problem := range later {
+		if !slices.Contains(problems, problem) {
+			problem.IsWarning = true
+			problems = append(problems, problem)
+		}
+	}
+
+	return problems, err
+}
+
+func (s *Sync) check(ctx context.Context, session db.Session, known *state, placements []db.Placement) ([]db.Problem, error) {
+	tables := make([]*db.Table, len(placements))
+	for i, placement := range placements {
+		tables[i] = placement.From
+	}
+
+	problems, err := s.Source.Check(ctx, known.Slot, tables)
+	if err != nil {
+		return nil, err
+	}
+
+	ofTarget, err := s.Target.Check(ctx, placements)
+	if err != nil {
+		return nil, err
+	}
+
+	problems = append(problems, ofTarget...)
+	if len(placements) == 0 && known.Position == "" {
+		problems = append(problems, db.Problem{What: "no table of the source is selected, or the user can't see any", Fix: "-- Check the patterns for tables, and the database in the URL."})
+	}
+
+	sources := map[db.Name]db.Name{}
+	for _, placement := range placements {
+		if other, isTaken := sources[placement.Name]; isTaken {
+			problems = append(problems, db.Problem{
+				What: fmt.Sprintf("%s and %s would both be written to %s", other, placement.From.Name, placement.Name), Fix: "-- Rename a schema, or leave one table out.",
+			})
+		}
+
+		sources[placement.Name] = placement.From.Name
+		if known.tables[placement.Name] != nil {
+			continue
+		}
+
+		// A missing right is among the problems already, with the statement that grants it.
+		found, err := s.checkExisting(ctx, session, placement)
+		if err != nil && (fault.Classify(err) != fault.ClassPermanent || !slices.ContainsFunc(ofTarget, isGrave)) {
+			return nil, err
+		}
+
+		problems = append(problems, found...)
+	}
+
+	return problems, nil
+}
+
+func isGrave(problem db.Problem) bool { return !problem.IsWarning }
+
+// checkExisting checks a table that the target had before the sync knew it.
+func (s *Sync) checkExisting(ctx context.Context, session db.Session, table db.Placement) (problems []db.Problem, err error) {
+	existing, err := session.Describe(ctx, table.Name)
+	if err != nil || existing == nil {
+		return nil, err
+	}
+
+	if problem := checkKey(table, existing); problem != nil {
+		problems = append(problems, *problem)
+	}
+
+	hasRows, err := session.HasRows(ctx, table.Name)
+	if hasRows && !s.Overwrite {
+		problems = append(problems, db.Problem{
+			What: fmt.Sprintf("%s of the target has rows, which the sync would replace", table.Name), Fix: "-- Empty or rename the table, or allow this with --overwrite (overwrite: true).",
+		})
+	}
+
+	return problems, err
+}
+
+// checkKey returns a problem unless the target finds rows by the key of the source.
+func checkKey(table db.Placement, existing *db.Table) *db.Problem {
+	want := keyNames(table.From)
+	isSame := func(names []string) bool {
+		return slices.Equal(slices.Sorted(slices.Values(names)), slices.Sorted(slices.Values(want)))
+	}
+	isIndexed := slices.ContainsFunc(existing.Indexes, func(index db.Index) bool { return index.IsUnique && isSame(index.Columns) })
+	if len(want) == 0 || isSame(keyNames(existing)) || isIndexed {
+		return nil
+	}
+
+	columns := strings.Join(want, ", ")
+	return &db.Problem{
+		What: fmt.Sprintf("%s of the target doesn't have the key of the source (%s)", table.Name, columns),
+		Fix:  fmt.Sprintf("-- Run ALTER TABLE %s ADD PRIMARY KEY (%s), or drop the table so that it is created again.", table.Name, columns),
+	}
+}
+
+func keyNames(table *db.Table) []string {
+	names := make([]string, len(table.Key))
+	for i, column := range table.Key {
+		names[i] = table.Columns[column].Name
+	}
+
+	return names
+}
+
+// ProblemsError lists the problems that stop a sync.
+type ProblemsError struct{ Problems []db.Problem }
+
+func (e *ProblemsError) Error() string {
+	texts := make([]string, len(e.Problems))
+	for i, problem := range e.Problems {
+		texts[i] = problem.What
+		if problem.Fix != "" {
+			texts[i] += " (" + strings.TrimPrefix(problem.Fix, "-- ") + ")"
+		}
+	}
+
+	return strings.Join(texts, "; ")
+}
