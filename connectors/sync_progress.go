@@ -24,4 +24,6 @@ type SyncTable struct {
 	Copied, Estimate int64
 	// Reason says why the table is refused, or why the others wait for it.
 	Reason string
+	// Unlogged says which changes of the table the log of the source lacks, and Fix what to do about it.
+	Unlogged, Fix string
 }
