@@ -48,11 +48,11 @@ build:
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/mqbd ./cmd/mqbctl
 
 # Packages with uncommitted changes. Linting all that depend on them would take minutes.
-CHANGED = $(filter-out ./test/deploy/schema/,$(sort $(dir $(wildcard $(addprefix ./,$(shell git diff --name-only HEAD -- '*.go'; git ls-files -o --exclude-standard '*.go'))))))
+CHANGED = $(filter-out ./test/system/deploy/schema/,$(sort $(dir $(wildcard $(addprefix ./,$(shell git diff --name-only HEAD -- '*.go'; git ls-files -o --exclude-standard '*.go'))))))
 
 check:
 	$(if $(CHANGED),$(GOLANGCI) run $(CHANGED))
-	$(if $(CHANGED),$(GO) test -short $(addsuffix ...,$(filter-out ./,$(CHANGED))) .)
+	$(if $(CHANGED),$(GO) test -short $(addsuffix ...,$(filter-out ./,$(CHANGED))) . ./test/repository)
 
 lint: lint-code lint-api lint-security
 
@@ -78,7 +78,7 @@ test test-all: GOFLAGS += -buildvcs=false
 # Together with test-all, test omits the tests that would run again with the race detector or with more systems.
 WITH_ALL = $(filter test-all,$(MAKECMDGOALS))
 test: $(if $(WITH_ALL),tools)
-	$(GO) -C test/deploy/schema test -vet=off -count 1 ./...
+	$(GO) -C test/system/deploy/schema test -vet=off -count 1 ./...
 	$(GO) run ./test/suite $(if $(WITH_ALL),-all) plain
 
 # test/release covers lint-api.

@@ -15,7 +15,7 @@ soak-simulation:
 
 # An hour of noisy load on 100 simulated nodes, and a storm in which load moves partitions.
 soak-load:
-	MQB_LOAD_STRIKES=3 $(SOAK_TEST) -v -run 'TestAHundredNodes|WhileLoadMoves' ./cluster/plan ./test/e2e
+	MQB_LOAD_STRIKES=3 $(SOAK_TEST) -v -run 'TestAHundredNodes|WhileLoadMoves' ./cluster/plan ./test/system/e2e
 
 # Generated routes in simulation, with new seeds.
 soak-routes:
@@ -23,7 +23,7 @@ soak-routes:
 
 # Twenty freezes of a follower, with etcd and with raft.
 soak-freezes:
-	MQB_FREEZES=20 $(SOAK_TEST) -run 'TestFrozen(Etcd|Raft)' ./test/scenarios
+	MQB_FREEZES=20 $(SOAK_TEST) -run 'TestFrozen(Etcd|Raft)' ./test/system/scenarios
 
 # More histories of each checkpoint store.
 soak-stores:
@@ -39,38 +39,38 @@ soak-sqs:
 
 # Large files and random schemas beside other programs, and a bucket with a million objects.
 soak-files:
-	$(SOAK_TEST) ./test/differential -all
-	MQB_PARQUET_SEEDS=400 MQB_PARQUET_READ_SEEDS=200 MQB_CODEC_SEEDS=400 MQB_REGISTRY_SCHEMAS=40 $(SOAK_TEST) ./test/formats/...
+	$(SOAK_TEST) ./test/system/differential -all
+	MQB_PARQUET_SEEDS=400 MQB_PARQUET_READ_SEEDS=200 MQB_CODEC_SEEDS=400 MQB_REGISTRY_SCHEMAS=40 $(SOAK_TEST) ./test/system/formats/...
 	MQB_OBJECTS=1000000 $(SOAK_TEST) -run TestManyObjects ./connectors/objectstore
 
 # Storms of Once, of the outboxes, and of changes into ClickHouse.
 soak-outboxes:
 	MQB_ONCE_CHARGES=10000 MQB_EVENT_STRIKES=20 MQB_OUTBOX_OUTAGE=1m MQB_CLICKHOUSE_STRIKES=12 $(SOAK_TEST) \
-		-run 'InAStorm|TestASharedOutboxBridges|TestChangesReachClickHouseOnce' ./test/library ./test/seeds
+		-run 'InAStorm|TestASharedOutboxBridges|TestChangesReachClickHouseOnce' ./test/system/library ./test/system/seeds
 
 # verify with a million rows, and between all systems.
 soak-verify:
-	MQB_VERIFY_ROWS=1000000 MQB_VERIFY_PAIRS=all $(SOAK_TEST) -run 'TestVerifyFindsAndRepairs|TestVerifyIsClean' ./test/dbsync
+	MQB_VERIFY_ROWS=1000000 MQB_VERIFY_PAIRS=all $(SOAK_TEST) -run 'TestVerifyFindsAndRepairs|TestVerifyIsClean' ./test/system/dbsync
 
 # sync from the newest PostgreSQL, and in long storms.
 soak-sync:
-	MQB_SYNC_POSTGRES=18 $(SOAK_TEST) -run 'TestPostgres|TestTheCheck' ./test/dbsync
-	MQB_SYNC_STRIKES=10 MQB_SYNC_RATE=400 MQB_SYNC_BRANCHES=5 MQB_SYNC_READS=10 $(SOAK_TEST) -parallel 1 ./test/dbsync/storm
+	MQB_SYNC_POSTGRES=18 $(SOAK_TEST) -run 'TestPostgres|TestTheCheck' ./test/system/dbsync
+	MQB_SYNC_STRIKES=10 MQB_SYNC_RATE=400 MQB_SYNC_BRANCHES=5 MQB_SYNC_READS=10 $(SOAK_TEST) -parallel 1 ./test/system/dbsync/storm
 
 # Random tables from each database input that matches INPUTS.
 TABLES ?= 200
 SEED ?= $(shell date +%s)
 soak-rows rows:
-	MQB_ROWS_TABLES=$(TABLES) MQB_ROWS_SEED=$(SEED) $(SOAK_TEST) -parallel 6 -run 'TestRandomTables/$(INPUTS)' ./test/rows -all
+	MQB_ROWS_TABLES=$(TABLES) MQB_ROWS_SEED=$(SEED) $(SOAK_TEST) -parallel 6 -run 'TestRandomTables/$(INPUTS)' ./test/system/rows -all
 
 # The inputs and outputs that match PAIRS, frozen and killed. It writes docs/proven-pairs.md.
 soak-pairs pairs:
-	$(SOAK_TEST) -parallel 6 -run 'TestPairsInAStorm/$(PAIRS)' ./test/pairs -all -write
+	$(SOAK_TEST) -parallel 6 -run 'TestPairsInAStorm/$(PAIRS)' ./test/system/pairs -all -write
 
 # A release as an archive, a .deb and an image, with compose and with the chart, which Kubernetes must accept.
 soak-packaging:
-	$(SOAK_TEST) -run 'TestRelease|TestKubernetes' ./test/deploy
+	$(SOAK_TEST) -run 'TestRelease|TestKubernetes' ./test/system/deploy
 
 # Three nodes go from the last release to this one and back, under load. It needs the git history.
 soak-upgrade:
-	$(SOAK_TEST) -run Upgrade ./test/e2e
+	$(SOAK_TEST) -run Upgrade ./test/system/e2e

@@ -72,11 +72,11 @@ func TestEveryExampleIsValidByDecoderAndSchema(t *testing.T) {
 			}
 
 			if strings.Contains(text, "\nroutes: |") {
-				continue // values of the Helm chart, which test/deploy renders
+				continue // values of the Helm chart, which test/system/deploy renders
 			}
 
 			if strings.Contains(text, "handler:") {
-				continue // needs a program with that handler; test/library runs the example
+				continue // needs a program with that handler; test/system/library runs the example
 			}
 
 			seen++

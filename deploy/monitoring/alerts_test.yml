@@ -1,5 +1,5 @@
 # Tests of alerts.yml: promtool test rules alerts_test.yml
-# test/monitoring causes these faults on a live node, and checks that it exports these series.
+# test/system/monitoring causes these faults on a live node, and checks that it exports these series.
 rule_files: [alerts.yml]
 evaluation_interval: 30s
 

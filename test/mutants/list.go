@@ -77,7 +77,7 @@ var mutants = []mutant{
 		"checkpoint/memory", "TestStore/record_below_the_floor"},
 	{"the claimed mark reaches the claim", "actors/claims.go",
 		`if mark != nil && (!options.isNew`, `if false && (!options.isNew`,
-		"test/scenarios", "TestStoreThatFellBackToAnOlderCopyStopsThePartition"},
+		"test/system/scenarios", "TestStoreThatFellBackToAnOlderCopyStopsThePartition"},
 	{"claim: the session before is ended", "checkpoint/claim.go",
 		`if session == "" || session == own {`, `if true || session == "" || session == own {`,
 		"connectors/sqlx", "TestFrozenOwnerIsEndedByItsSuccessorAndWritesNothingWhenItWakes"},

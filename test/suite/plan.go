@@ -25,8 +25,9 @@ var withoutRace = []string{
 
 // slowest start first, so that none of them runs alone at the end.
 var slowest = []string{
-	"test/e2e", "connectors/sqlx", "connectors/kafka", "cmd/mqbctl", "connectors/amqp", "test/seeds", "test/scenarios", "connectors/aws",
-	"lease/raft", "test/dbsync", "test/release", "test/pairs", "test/rows", "test/console", "test/simulation", "test/tutorial",
+	"test/system/e2e", "connectors/sqlx", "connectors/kafka", "cmd/mqbctl", "connectors/amqp", "test/system/seeds",
+	"test/system/scenarios", "connectors/aws", "lease/raft", "test/system/dbsync", "test/release",
+	"test/system/pairs", "test/system/rows", "test/system/console", "test/simulation", "test/system/tutorial",
 }
 
 var testFunction = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Example)\w*)\(.*(\n\tharness\.LocalCases\()?`)
