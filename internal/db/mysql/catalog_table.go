@@ -62,6 +62,12 @@ func (c Catalog) Table(ctx context.Context, schema, name string) (*Table, error)
 	return table, c.readTables(ctx, schema, name, func(string) *Table { return table })
 }
 
+// Columns is Table without the indexes, which takes one query.
+func (c Catalog) Columns(ctx context.Context, schema, name string) (*Table, error) {
+	table := &Table{}
+	return table, c.readColumns(ctx, schema, name, func(string) *Table { return table })
+}
+
 // Tables describes the tables of a schema with two queries. find returns the empty Table to fill for a name, or nil.
 func (c Catalog) Tables(ctx context.Context, schema string, find func(name string) *Table) error {
 	return c.readTables(ctx, schema, "", find)
