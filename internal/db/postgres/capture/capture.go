@@ -2,12 +2,9 @@ package capture
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"time"
 
-	"github.com/cenkalti/backoff/v5"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mqbridge/mqb/internal/db"
@@ -110,12 +107,9 @@ func publish(ctx context.Context, conn *pgx.Conn, slot, publication, changes str
 // Start waits for all transactions that are running.
 func (s *source) Start(ctx context.Context, slot string) (position db.Position, err error) {
 	err = s.query(ctx, "create slot "+slot, func(conn *pgx.Conn) error {
-		failover := ""
-		if postgres.MajorVersion(conn) >= 17 {
-			failover = ", failover => true"
-		}
-
-		return conn.QueryRow(ctx, "SELECT lsn::text FROM pg_create_logical_replication_slot($1, 'pgoutput'"+failover+")", slot).Scan(&position)
+		start, err := Slot{Name: slot}.Create(ctx, conn)
+		position = db.Position(start.String())
+		return err
 	})
 	return position, err
 }
@@ -126,63 +120,12 @@ func (s *source) Release(ctx context.Context, slot string) error {
 			return err
 		}
 
-		err := whenSlotIsFree(ctx, conn, slot, func() error {
-			_, err := conn.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1", slot)
-			return err
-		})
-		if err != nil {
+		if err := (Slot{Name: slot}).Drop(ctx, conn); err != nil {
 			return err
 		}
 
 		names := publicationNames(slot)
-		_, err = conn.Exec(ctx, "DROP PUBLICATION IF EXISTS "+postgres.Quote(names[0])+", "+postgres.Quote(names[1]))
+		_, err := conn.Exec(ctx, "DROP PUBLICATION IF EXISTS "+postgres.Quote(names[0])+", "+postgres.Quote(names[1]))
 		return err
 	})
-}
-
-// slotTimeout bounds the wait for a slot that is still in use.
-const slotTimeout = 10 * time.Second
-
-// whenSlotIsFree ends the reader of a slot and then calls a function. A frozen reader would keep the slot for a minute.
-func whenSlotIsFree(ctx context.Context, conn *pgx.Conn, slot string, use func() error) error {
-	pace := backoff.NewExponentialBackOff()
-	pace.InitialInterval, pace.MaxInterval = 5*time.Millisecond, 200*time.Millisecond
-	_, err := backoff.Retry(ctx, func() (struct{}, error) {
-		reader, _, err := postgres.SlotSession(ctx, conn, slot)
-		if err == nil && reader != "" {
-			err = postgres.EndSession(ctx, conn, reader)
-		}
-
-		if err == nil {
-			err = use()
-		}
-
-		if err != nil && postgres.Code(err) != postgres.CodeInUse {
-			err = backoff.Permanent(err)
-		}
-
-		return struct{}{}, err
-	}, backoff.WithBackOff(pace), backoff.WithMaxElapsedTime(slotTimeout))
-	return err
-}
-
-// checkSlot returns a gap unless the slot has all changes after a position.
-func checkSlot(ctx context.Context, conn *pgx.Conn, slot string, from db.Position) error {
-	var status, confirmed, end string
-	err := conn.QueryRow(ctx, `SELECT coalesce(wal_status, ''), coalesce(confirmed_flush_lsn::text, ''), pg_current_wal_flush_lsn()::text
-		FROM pg_replication_slots WHERE slot_name = $1`, slot).Scan(&status, &confirmed, &end)
-	switch position := parseLSN(string(from)); {
-	case errors.Is(err, pgx.ErrNoRows):
-		return fmt.Errorf("the slot was dropped, and with it the changes since %s: %w", from, fault.ErrGap)
-	case err != nil:
-		return err
-	case status == "lost":
-		return fmt.Errorf("the server has deleted changes that were not read yet; max_slot_wal_keep_size is too small: %w", fault.ErrGap)
-	case parseLSN(confirmed) > position:
-		return fmt.Errorf("the slot is at %s, after the target's position %s: the target was restored, or another program has read the slot: %w", confirmed, from, fault.ErrGap)
-	case parseLSN(end) < position:
-		return fmt.Errorf("the log ends at %s, before the target's position %s: a server without the last changes has taken over: %w", end, from, fault.ErrGap)
-	}
-
-	return nil
 }

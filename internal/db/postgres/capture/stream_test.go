@@ -1,21 +1,6 @@
 package capture
 
-import (
-	"slices"
-	"testing"
-
-	"github.com/mqbridge/mqb/internal/db"
-)
-
-func FuzzReadRows(f *testing.F) {
-	f.Add([]byte("K\x00\x02t\x00\x00\x00\x011nN\x00\x02t\x00\x00\x00\x012u"), 2)
-	f.Fuzz(func(t *testing.T, data []byte, columns int) {
-		before, after, err := new(stream).readRows(data, columns)
-		if err == nil && slices.ContainsFunc([]db.Row{before, after}, func(row db.Row) bool { return len(row) != 0 && len(row) != columns }) {
-			t.Errorf("rows of %d and %d values for %d columns", len(before), len(after), columns)
-		}
-	})
-}
+import "testing"
 
 func TestAViewKnowsItsTransactionsAcrossAWraparound(t *testing.T) {
 	t.Parallel()

@@ -1,0 +1,211 @@
+package capture
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/wait"
+)
+
+const (
+	// gatherPause lets changes gather while the reader is behind by more than backlogAge. Otherwise the server
+	// would spend much of its time on waking the reader.
+	backlogAge, gatherPause = 100 * time.Millisecond, time.Millisecond
+	// answerPause is the least time between two answers. A server that shuts down asks again at once.
+	answerPause = 20 * time.Millisecond
+	// reportTimeout ends a report that the server doesn't take.
+	reportTimeout = 2 * time.Minute
+)
+
+var (
+	// ErrNoPublication says that a publication didn't exist at the time of a change.
+	ErrNoPublication = fmt.Errorf("its publication was dropped: %w", fault.ErrGap)
+	// ErrDisconnected says that the server has ended the stream, or has stopped answering.
+	ErrDisconnected = errors.New("the server ended the stream")
+)
+
+// LogOptions say what a Log reads.
+type LogOptions struct {
+	Slot         Slot
+	Publications []string
+	From         LSN
+	// ReportPace is how often the server learns what is durable. It answers with the end of its log.
+	ReportPace time.Duration
+	// SilenceLimit, unless it is 0, ends a Log whose server has stopped answering.
+	SilenceLimit time.Duration
+}
+
+// Log reads the transactions of a slot. Other goroutines than its reader may call Confirm and Report.
+type Log struct {
+	options LogOptions
+	conn    *pgconn.PgConn
+	buffer  *bufio.Reader
+	decoder Decoder
+
+	writing    sync.Mutex
+	confirmed  atomic.Uint64
+	lastAnswer time.Time
+	// waits counts each start and each end of a wait for the server, so it is odd while the reader waits.
+	waits      atomic.Uint64
+	isSilent   atomic.Bool
+	life       wait.Lifetime
+	background sync.WaitGroup
+}
+
+// OpenLog ends the slot's previous reader, and returns fault.ErrGap unless the slot has all changes after From.
+// conn and buffer are from postgres.Config.ConnectReplication. After a success, they belong to the Log.
+func OpenLog(ctx context.Context, conn *pgx.Conn, buffer *bufio.Reader, options LogOptions) (*Log, error) {
+	names := strings.Join(lists.Map(options.Publications, func(name string) string { return postgres.Quote(name) }), ",")
+	start := pglogrepl.StartReplicationOptions{PluginArgs: []string{"proto_version '1'", "publication_names " + postgres.QuoteText(names)}}
+	err := options.Slot.whenFree(ctx, conn, func() error {
+		if err := options.Slot.Check(ctx, conn, options.From); err != nil {
+			return err
+		}
+
+		return pglogrepl.StartReplication(ctx, conn.PgConn(), options.Slot.Name, options.From, start)
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	log := &Log{options: options, conn: conn.PgConn(), buffer: buffer, life: wait.NewLifetime()}
+	log.background.Go(log.keepReporting)
+	return log, nil
+}
+
+// Next waits for an entry. Only after an interruption may it be called again despite an error.
+func (l *Log) Next() (*Entry, error) {
+	if l.decoder.age > backlogAge && !l.HasBuffered() {
+		time.Sleep(gatherPause)
+	}
+
+	l.waits.Add(1)
+	received, err := l.conn.Frontend().Receive()
+	l.waits.Add(1)
+
+	switch received := received.(type) {
+	case *pgproto3.CopyData:
+		entry, err := l.decoder.Decode(received.Data)
+		if err == nil && l.decoder.wantsReport {
+			err = l.answer()
+		}
+
+		return entry, err
+	case *pgproto3.NoticeResponse:
+		if received.Routine == "LoadPublications" { // since version 18, the server skips the changes of a missing one
+			err = ErrNoPublication
+		}
+	case *pgproto3.ErrorResponse:
+		if err = pgconn.ErrorResponseToPgError(received); received.Code == postgres.CodeUndefinedObject {
+			err = ErrNoPublication
+		}
+	case *pgproto3.CopyDone, *pgproto3.CommandComplete:
+		err = ErrDisconnected
+	}
+
+	if err != nil && l.isSilent.Load() {
+		err = fmt.Errorf("%w: it has sent nothing for %v", ErrDisconnected, l.options.SilenceLimit)
+	}
+
+	l.decoder.entry.Kind = EntryOther
+	return &l.decoder.entry, err
+}
+
+// HasBuffered reports whether at least a part of the next entry has arrived.
+func (l *Log) HasBuffered() bool {
+	return l.buffer.Buffered() > 0 || l.conn.Frontend().ReadBufferLen() > 0
+}
+
+// InterruptWith makes a waiting Next return a timeout when ctx ends. An entry that has arrived in part is not lost.
+// Call restore before the next InterruptWith, and before Close.
+func (l *Log) InterruptWith(ctx context.Context) (restore func()) {
+	interrupted := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() {
+		defer close(interrupted)
+		_ = l.conn.Conn().SetReadDeadline(time.Unix(1, 0))
+	})
+
+	return func() {
+		if !stop() {
+			<-interrupted
+			_ = l.conn.Conn().SetReadDeadline(time.Time{})
+		}
+	}
+}
+
+// Confirm lets the server delete its log before a place, with the next report. Until the first call, reports
+// name no place: the caller may still need changes from before From.
+func (l *Log) Confirm(durable LSN) { l.confirmed.Store(uint64(durable)) }
+
+// Report tells the server at once what is confirmed.
+func (l *Log) Report() error { return l.sendReport(false) }
+
+func (l *Log) answer() error {
+	time.Sleep(answerPause - min(answerPause, time.Since(l.lastAnswer)))
+	l.decoder.wantsReport, l.lastAnswer = false, time.Now()
+	return l.Report()
+}
+
+func (l *Log) sendReport(wantsAnswer bool) error {
+	l.writing.Lock()
+	defer l.writing.Unlock()
+
+	_ = l.conn.Conn().SetWriteDeadline(time.Now().Add(reportTimeout))
+	return pglogrepl.SendStandbyStatusUpdate(context.Background(), l.conn,
+		pglogrepl.StandbyStatusUpdate{WALWritePosition: LSN(l.confirmed.Load()), ReplyRequested: wantsAnswer})
+}
+
+// keepReporting keeps the connection alive while the reader is busy, and asks where the log ends while the tables are idle.
+func (l *Log) keepReporting() {
+	waits, since := l.waits.Load(), time.Now()
+	for range wait.Poll(l.life, l.options.ReportPace) {
+		if now := l.waits.Load(); now != waits || now%2 == 0 {
+			waits, since = now, time.Now()
+		}
+
+		if limit := l.options.SilenceLimit; limit > 0 && time.Since(since) > limit {
+			l.isSilent.Store(true)
+			_ = l.conn.Conn().Close()
+			return
+		}
+
+		_ = l.sendReport(true) // Next fails too, and may have the server's reason
+	}
+}
+
+// Close waits up to a timeout until the server has taken the last report and has freed the slot. Next must have returned.
+func (l *Log) Close(timeout time.Duration) {
+	l.life.End()
+	socket := l.conn.Conn()
+	cut := time.AfterFunc(timeout, func() { _ = socket.Close() })
+	defer cut.Stop()
+	defer socket.Close()
+
+	l.background.Wait()
+	if l.Report() != nil {
+		return
+	}
+
+	l.writing.Lock()
+	defer l.writing.Unlock()
+
+	l.conn.Frontend().Send(&pgproto3.Terminate{})
+	if l.conn.Frontend().Flush() == nil {
+		_, _ = io.Copy(io.Discard, socket)
+	}
+}
