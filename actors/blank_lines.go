@@ -16,7 +16,7 @@ type blankFilter struct{}
 var blankFilterStage connectors.Stage = connectors.StageFunc(func() connectors.Middleware { return blankFilter{} })
 
 func needsBlankFilter(spec *route.Spec, branch *route.Endpoint, through []*route.Endpoint) bool {
-	input, ok := spec.Input.Config.(interface{ HasBlankLines() bool })
+	input, ok := spec.Input.Config.(route.BlankLineReporter)
 	return ok && input.HasBlankLines() && branch.ReadsFields(route.Output) && !(route.OutputLeg{Through: through}).HasRequest()
 }
 

@@ -23,7 +23,7 @@ func (b *runtimeBuilder) traceOutput(leg route.OutputLeg, name string) *tracing.
 
 	var output *tracing.Endpoint
 	for i, m := range steps {
-		step, ok := m.Config.(tracing.Step)
+		step, ok := m.Config.(tracing.Step[connectors.Site])
 		if !ok {
 			continue
 		}
@@ -74,7 +74,7 @@ func (b *runtimeBuilder) openTracer() (err error) {
 
 	spec := b.rt.spec
 	log := cmp.Or(b.cfg.Log, slog.Default()).With("route", spec.Name)
-	if b.rt.tracer, err = b.traceStep.Config.(tracing.Step).OpenTracer(connectors.Site{Spec: spec, Env: b.cfg.Env}, log); err != nil {
+	if b.rt.tracer, err = b.traceStep.Config.(tracing.Step[connectors.Site]).OpenTracer(connectors.Site{Spec: spec, Env: b.cfg.Env}, log); err != nil {
 		return connectors.Permanent(fmt.Errorf("%s: %w", b.traceStep.Type, err), "")
 	}
 

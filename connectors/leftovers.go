@@ -1,6 +1,10 @@
 package connectors
 
-import "context"
+import (
+	"context"
+
+	"github.com/mqbridge/mqb/internal/fault"
+)
 
 // LeftoverLister is a Source or a Sink whose runs leave something in its system that outlasts the route.
 // Data that the route has written is not a leftover.
@@ -34,6 +38,4 @@ type EndedRoute struct {
 }
 
 // KeptError says why Leftover.Remove has left something in place, such as "mqb did not create it".
-type KeptError string
-
-func (e KeptError) Error() string { return string(e) }
+type KeptError = fault.KeptError

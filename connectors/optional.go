@@ -8,7 +8,7 @@ package connectors
 //
 //	Config      StoreSharer
 //	Source      Connector, Warner, RowCounter, Backlogger, Seeker, TimeSeeker, TimeChecker, Splitter (Split), LeftoverLister
-//	Reader      AnswerReader, CallReader (Callers), CallServer, Finisher
+//	Reader      AnswerReader, CallReader (Callers), CallServer, Finisher, WaitCounter
 //	Sink        TxSink (RepeatByTransaction), StateOwner, LeftoverLister
 //	Writer      TxWriter (RepeatByTransaction), LoadWriter (Load), PartWriter (RepeatByName),
 //	            PlainWriter, StatefulWriter (RepeatByTruncation), ReplyWriter (Answers),
@@ -24,14 +24,26 @@ func As[T any](component any) (found T, ok bool) {
 		}
 
 		switch wrapper := component.(type) {
-		case interface{ Unwrap() Source }:
+		case SourceWrapper:
 			component = wrapper.Unwrap()
-		case interface{ Unwrap() Reader }:
+		case ReaderWrapper:
 			component = wrapper.Unwrap()
 		default:
 			return found, false
 		}
 	}
+}
+
+// SourceWrapper is a Source that lets As find the optional interfaces of the source inside it.
+type SourceWrapper interface{ Unwrap() Source }
+
+// ReaderWrapper is a Reader that lets As find the optional interfaces of the reader inside it.
+type ReaderWrapper interface{ Unwrap() Reader }
+
+// WaitCounter is a Reader with a memory limit of its own. While it waits for that limit, the input is not idle.
+type WaitCounter interface {
+	// Waits counts like message.Budget.Waits.
+	Waits() (begun, ended int64)
 }
 
 // StoreSharer is the configuration of a TxSink whose checkpoint store also serves other outputs, such as

@@ -54,7 +54,7 @@ type stateFinder struct {
 // addInput also adds the inputs inside of an input.
 func (f *stateFinder) addInput(input *route.Endpoint) {
 	f.addEndpoint(input, "")
-	if composed, ok := input.Config.(interface{ Inputs() []route.InputEndpoint }); ok {
+	if composed, ok := input.Config.(route.InputLister); ok {
 		for _, inner := range composed.Inputs() {
 			f.addInput(&inner.Endpoint)
 		}

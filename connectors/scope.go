@@ -1,18 +1,11 @@
 package connectors
 
-import (
-	"cmp"
-	"sync"
-)
+import "github.com/mqbridge/mqb/internal/scope"
 
 // Scope holds what the routes of one node share and what outlives their runs, such as open ports
 // and topics in memory. Each node has its own, so that several can run in one process. The zero
 // value is ready for use. A nil *Scope stands for one default scope of the process.
-type Scope struct {
-	values sync.Map // by *Scoped
-}
-
-var defaultScope Scope
+type Scope = scope.Scope
 
 // Scoped is a variable that has its own value in each scope. Declare it at package level:
 //
@@ -26,17 +19,4 @@ type Scoped[T any] struct {
 
 // In returns the value of a scope, which may be nil. All callers get the same value, so it must be
 // safe for concurrent use.
-func (s *Scoped[T]) In(scope *Scope) *T {
-	values := &cmp.Or(scope, &defaultScope).values
-	value, ok := values.Load(s)
-	if !ok {
-		fresh := new(T)
-		if s.New != nil {
-			fresh = s.New()
-		}
-
-		value, _ = values.LoadOrStore(s, fresh)
-	}
-
-	return value.(*T)
-}
+func (s *Scoped[T]) In(node *Scope) *T { return scope.Value(node, s, s.New) }

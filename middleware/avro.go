@@ -7,8 +7,8 @@ import (
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/avro"
-	"github.com/mqbridge/mqb/internal/typed/registry"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/middleware/internal/registry"
 	"github.com/mqbridge/mqb/route"
 )
 

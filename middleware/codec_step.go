@@ -6,9 +6,9 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/typed"
-	"github.com/mqbridge/mqb/internal/typed/registry"
-	"github.com/mqbridge/mqb/internal/typed/registry/wire"
+	"github.com/mqbridge/mqb/internal/typed/wire"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/middleware/internal/registry"
 	"github.com/mqbridge/mqb/route"
 )
 

@@ -46,7 +46,7 @@ func (c *DLQConfig) Validate(route.Side) (errs []error) {
 
 // Remarks warns about middlewares without an effect, and about a format that can't keep all letters.
 func (c *DLQConfig) Remarks(route.Side) (remarks []string) {
-	if output, ok := c.Endpoint.Config.(interface{ IsCSV() bool }); ok && output.IsCSV() {
+	if output, ok := c.Endpoint.Config.(route.CSVReporter); ok && output.IsCSV() {
 		remarks = append(remarks, "csv doesn't keep the reason of a dead letter, and a letter that doesn't fit the columns stops the route (use format: normal)")
 	}
 

@@ -11,7 +11,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/tracing"
-	"github.com/mqbridge/mqb/internal/tracing/otlp"
+	"github.com/mqbridge/mqb/middleware/internal/otlp"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -32,7 +32,7 @@ type OtelConfig struct {
 	TLS         connectors.TLS     `yaml:"tls" doc:"Certificates for an https:// endpoint."`
 }
 
-var _ tracing.Step = (*OtelConfig)(nil)
+var _ tracing.Step[connectors.Site] = (*OtelConfig)(nil)
 
 // Summary implements route.Summarizer.
 func (*OtelConfig) Summary() string {

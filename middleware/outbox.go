@@ -45,6 +45,8 @@ type OutboxConfig struct {
 	HeadersColumn string            `yaml:"headers_column" doc:"A column with a JSON object, whose fields become further headers. They never replace the header of a column."`
 }
 
+var _ route.RowUnpacker = (*OutboxConfig)(nil)
+
 // Summary implements route.Summarizer.
 func (*OutboxConfig) Summary() string {
 	return "Turns each new row of an application's outbox table into an event, for example `outbox: {key: aggregate_id}`. One column is the payload, and the others become metadata, which brokers send as headers. " +

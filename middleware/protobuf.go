@@ -11,7 +11,7 @@ import (
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/protobuf"
-	"github.com/mqbridge/mqb/internal/typed/registry"
+	"github.com/mqbridge/mqb/middleware/internal/registry"
 	"github.com/mqbridge/mqb/route"
 )
 

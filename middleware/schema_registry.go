@@ -8,7 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/typed"
-	"github.com/mqbridge/mqb/internal/typed/registry"
+	"github.com/mqbridge/mqb/middleware/internal/registry"
 	"github.com/mqbridge/mqb/route"
 )
 

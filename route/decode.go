@@ -436,7 +436,7 @@ func (d *decoder) setOnError(n *node, spec *Spec) {
 // refuseLoop refuses a route that reads its own output. It would run until the disk is
 // full.
 func (d *decoder) refuseLoop(spec *Spec, leg OutputLeg, output *entry) {
-	in, ok := spec.Input.Config.(reader)
+	in, ok := spec.Input.Config.(LoopDetector)
 	if !ok {
 		return
 	}
@@ -482,7 +482,7 @@ func (d *decoder) warnUnusedMiddlewares(leg OutputLeg) {
 
 // warnBinaryLines warns about binary payloads in an output that doesn't escape its delimiter.
 func (d *decoder) warnBinaryLines(leg OutputLeg) {
-	if output, ok := leg.Endpoint.Config.(interface{ IsRaw() bool }); !ok || !output.IsRaw() || leg.HasRequest() {
+	if output, ok := leg.Endpoint.Config.(RawReporter); !ok || !output.IsRaw() || leg.HasRequest() {
 		return
 	}
 

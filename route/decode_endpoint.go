@@ -245,9 +245,6 @@ type plainValidator interface{ Validate() error }
 // remarker is a config that can warn about settings without an effect.
 type remarker interface{ Remarks(side Side) []string }
 
-// reader is the config of an input that might read what an output writes.
-type reader interface{ Reads(output any) bool }
-
 // letterTaker is the config of an output that cannot be the dlq of every route.
 type letterTaker interface{ TakesLetters(output any) *ConfigError }
 
@@ -393,10 +390,8 @@ func (d *decoder) locationOf(e *entry) string {
 
 // noteKeys tells a config which of its keys have a value, if it needs to tell them from defaults.
 func noteKeys(config any, n *node) {
-	noter, _ := config.(interface{ NoteKey(key string) })
-	emptyNoter, _ := config.(interface {
-		NoteEmptyKey(key string, isVariable bool)
-	})
+	noter, _ := config.(KeyNoter)
+	emptyNoter, _ := config.(EmptyKeyNoter)
 
 	for _, e := range n.entries {
 		if emptyNoter != nil && (e.value.kind == nullNode || e.value.kind == scalarNode && e.value.text == "") {

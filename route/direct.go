@@ -25,7 +25,7 @@ func (j *legJudge) judgeDirect() {
 	refuse(len(j.spec.Input.Middlewares)+len(j.spec.Output.Middlewares) > 0, "takes no middlewares and no handler, since the target must equal the source", otherWay)
 	refuse(j.spec.OnError == OnErrorDrop, "can't leave rows out, since the target must equal the source", "remove on_error")
 	refuse(j.spec.CheckpointStore != "" || j.spec.Commit == CommitSeparate, "keeps its position in the target", "remove checkpoint_store and commit")
-	if pair, ok := j.spec.Input.Config.(interface{ CheckOutput(output any) error }); ok {
+	if pair, ok := j.spec.Input.Config.(OutputChecker); ok {
 		if err := pair.CheckOutput(j.output.Endpoint.Config); err != nil {
 			j.conflicts = append(j.conflicts, err.Error())
 		}

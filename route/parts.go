@@ -68,7 +68,7 @@ func (d *decoder) findPartsObstacle(spec *Spec, leg OutputLeg, source SourceCapa
 
 // sharesFiles reports whether two outputs would write the same files.
 func sharesFiles(leg, other OutputLeg) bool {
-	file, isFile := leg.Endpoint.Config.(reader)
+	file, isFile := leg.Endpoint.Config.(LoopDetector)
 	return leg.Endpoint.Same(other.Endpoint) || isFile && file.Reads(other.Endpoint.Config)
 }
 

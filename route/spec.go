@@ -174,7 +174,7 @@ func (s *Spec) WritesCSV() bool {
 }
 
 func (e *Endpoint) isCSV() bool {
-	config, ok := e.Config.(interface{ IsCSV() bool })
+	config, ok := e.Config.(CSVReporter)
 	return ok && config.IsCSV()
 }
 

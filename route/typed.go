@@ -13,10 +13,10 @@ func (s *Spec) HasOnlyTypedOutputs() bool {
 }
 
 // MayKeepLineBreaks reports whether a row need not be one line, because no other program reads it.
-// The config of a middleware that takes rows apart has the method UnpacksRows().
+// The config of a middleware that takes rows apart is a RowUnpacker.
 func (s *Spec) MayKeepLineBreaks() bool {
 	return s.HasOnlyTypedOutputs() || slices.ContainsFunc(s.Input.Middlewares, func(m Middleware) bool {
-		_, unpacks := m.Config.(interface{ UnpacksRows() })
+		_, unpacks := m.Config.(RowUnpacker)
 		return unpacks
 	})
 }
@@ -25,7 +25,7 @@ func (s *Spec) MayKeepLineBreaks() bool {
 // converts them.
 func (d *decoder) warnUnusedNotation(spec *Spec, output *entry) {
 	hasColumns := func(leg OutputLeg) bool { return leg.Endpoint.sink.Typed && !leg.Endpoint.sink.Schemaless }
-	if input, ok := spec.Input.Config.(interface{ NotationKeys() []string }); ok && !slices.ContainsFunc(spec.Outputs(), hasColumns) {
+	if input, ok := spec.Input.Config.(NotationReporter); ok && !slices.ContainsFunc(spec.Outputs(), hasColumns) {
 		for _, key := range input.NotationKeys() {
 			d.warnAt(output, fmt.Sprintf("%s has no effect, because no output has typed columns: cells keep their text (write to a table, for example with columns: auto)", key))
 		}

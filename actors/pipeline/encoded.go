@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/typed/registry/wire"
+	"github.com/mqbridge/mqb/internal/typed/wire"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )

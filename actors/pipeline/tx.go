@@ -8,7 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/typed/registry/wire"
+	"github.com/mqbridge/mqb/internal/typed/wire"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )

@@ -14,9 +14,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/cluster/preview"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/preview"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )

@@ -16,9 +16,9 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/cluster/preview"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/preview"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/route"
 )

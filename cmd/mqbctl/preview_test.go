@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/preview"
+	"github.com/mqbridge/mqb/cluster/preview"
 )
 
 // previewOutcomes returns the results of a preview as "outcome:payload".

@@ -46,6 +46,8 @@ type Config struct {
 	hasFirstRounding bool
 }
 
+var _ route.LoopDetector = (*Config)(nil)
+
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
 	return "It needs ClickHouse 23.8 or later. Values arrive [exactly](../databases.md#keep-values-exact), or their record fails. An insert has up to about 16,384 rows if the input has a backlog; the middleware `buffer` or a lower `batch_size` sets another size. Each insert has an `insert_deduplication_token`, so a retry after a lost reply changes nothing if the table keeps tokens: replicated tables do, others need `non_replicated_deduplication_window`. A crash may change the batch boundaries, which repeats rows. A ReplacingMergeTree merges them: with `required_delivery: effectively-once`, the route checks the table at each start. It also [applies the changes of a database](../databases.md#write-to-clickhouse). In other tables, each change becomes one new row.\n\n" +

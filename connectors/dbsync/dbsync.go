@@ -35,6 +35,11 @@ type Config struct {
 	keys []string
 }
 
+var (
+	_ route.KeyNoter      = (*Config)(nil)
+	_ route.OutputChecker = (*Config)(nil)
+)
+
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
 	return "Creates the tables of a database in another one, copies them, and follows their changes. It is both the input and the output of its route. See [Keep a database in sync](../sync.md)."

@@ -41,6 +41,15 @@ type Config struct {
 	parts.FolderConfig
 }
 
+var (
+	_ route.BlankLineReporter = (*Config)(nil)
+	_ route.CSVReporter       = (*Config)(nil)
+	_ route.KeyNoter          = (*Config)(nil)
+	_ route.LoopDetector      = (*Config)(nil)
+	_ route.NotationReporter  = (*Config)(nil)
+	_ route.RawReporter       = (*Config)(nil)
+)
+
 // CSVConfig says how to read and write csv.
 type CSVConfig = format.CSVConfig
 

@@ -14,6 +14,8 @@ type tailReader struct {
 	start message.Position // zero after the first batch
 }
 
+var _ connectors.ReaderWrapper = (*tailReader)(nil)
+
 // openAtEnd opens a file after its last complete record. It has to read the file for that, because
 // positions count records, and a line end in CSV may be inside a field.
 func (s *source) openAtEnd(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {

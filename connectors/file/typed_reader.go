@@ -47,6 +47,8 @@ type typedReader struct {
 	deletion typedDeletion
 }
 
+var _ connectors.WaitCounter = (*typedReader)(nil)
+
 // typedDeletion is the deletionState of a typedReader.
 type typedDeletion struct {
 	mu       sync.Mutex

@@ -62,6 +62,11 @@ type Config struct {
 	waitsForever bool
 }
 
+var (
+	_ route.EmptyKeyNoter = (*Config)(nil)
+	_ route.KeyNoter      = (*Config)(nil)
+)
+
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
 	return "**With `service_name` and `method_name`**, an input calls a unary or server-streaming method once, and each response is a record. " +

@@ -62,6 +62,8 @@ type Config struct {
 	blamesRecords bool
 }
 
+var _ route.KeyNoter = (*Config)(nil)
+
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
 	return "The input is a server. Its clients get the answer of the route (see `response` and `request`), or 202 when the message is written. " +

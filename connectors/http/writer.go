@@ -21,7 +21,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/connectors/listen"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
-	"github.com/mqbridge/mqb/internal/dial/urltemplate"
+	"github.com/mqbridge/mqb/internal/urltemplate"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"

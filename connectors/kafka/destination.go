@@ -256,7 +256,7 @@ func kafkaInputs(input any) (configs []*Config) {
 		return []*Config{input}
 	case route.InputWrapper:
 		return kafkaInputs(input.WrappedInput().Config)
-	case interface{ Inputs() []route.InputEndpoint }:
+	case route.InputLister:
 		for _, inner := range input.Inputs() {
 			configs = append(configs, kafkaInputs(inner.Config)...)
 		}

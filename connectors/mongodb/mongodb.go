@@ -55,6 +55,8 @@ type Config struct {
 	onlyInserts bool
 }
 
+var _ route.LoopDetector = (*Config)(nil)
+
 // hasNativeTypes reports whether the columns of rows decide the BSON types.
 func (c *Config) hasNativeTypes() bool { return c.Format == formatRaw && c.ValueTypes != "json" }
 

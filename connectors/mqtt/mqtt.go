@@ -42,6 +42,8 @@ type Config struct {
 	MaxDestinations int                    `yaml:"max_destinations" default:"0" min:"0" doc:"Output: how many different topics a template may give on one node. A message for one more is a bad record. 0 means no limit."`
 }
 
+var _ route.LoopDetector = (*Config)(nil)
+
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
 	return "With `partitions`, the consumers share a subscription. The broker keeps messages for each of them, so the number can only be raised, and only from 2 or more. For other changes, start a second route and then delete the first. " +

@@ -37,6 +37,15 @@ type Config struct {
 	silence time.Duration
 }
 
+var (
+	_ route.BlankLineReporter = (*Config)(nil)
+	_ route.CSVReporter       = (*Config)(nil)
+	_ route.KeyNoter          = (*Config)(nil)
+	_ route.LoopDetector      = (*Config)(nil)
+	_ route.NotationReporter  = (*Config)(nil)
+	_ route.RawReporter       = (*Config)(nil)
+)
+
 // EncryptionConfig holds the keys of encrypted objects.
 type EncryptionConfig = crypt.Config
 

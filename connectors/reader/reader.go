@@ -86,7 +86,7 @@ func Type() connectors.Type {
 // writesInto reports whether the route also writes what the input reads, such as a file that is
 // used as a queue.
 func writesInto(spec *route.Spec, input route.InputEndpoint) bool {
-	reads, ok := input.Config.(interface{ Reads(output any) bool })
+	reads, ok := input.Config.(route.LoopDetector)
 	return ok && slices.ContainsFunc(spec.Outputs(), func(leg route.OutputLeg) bool { return reads.Reads(leg.Endpoint.Config) })
 }
 

@@ -24,6 +24,11 @@ type Config struct {
 	CursorID  string                `yaml:"cursor_id" doc:"Accepted for compatibility, without effect: the route stores the position under its own name."`
 }
 
+var (
+	_ route.InputLister  = (*Config)(nil)
+	_ route.LoopDetector = (*Config)(nil)
+)
+
 // maxPhases limits the number of endpoints, since each record number includes the index of its endpoint.
 const (
 	maxPhases = 1000
@@ -60,7 +65,7 @@ func (c *Config) Inputs() []route.InputEndpoint { return c.Endpoints }
 // Reads reports whether one of the inputs would read what an output writes.
 func (c *Config) Reads(output any) bool {
 	for _, e := range c.Endpoints {
-		if reads, ok := e.Config.(interface{ Reads(output any) bool }); ok && reads.Reads(output) {
+		if reads, ok := e.Config.(route.LoopDetector); ok && reads.Reads(output) {
 			return true
 		}
 	}

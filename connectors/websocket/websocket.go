@@ -30,6 +30,8 @@ type Config struct {
 	inputKeys []string
 }
 
+var _ route.KeyNoter = (*Config)(nil)
+
 // NoteKey notes that the route has set a key.
 func (c *Config) NoteKey(key string) {
 	if key == "path" || key == "max_connections" || key == "routed_queue_capacity" {

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 // FindSlot returns the name of the sync's slot, which no other sync has. It is "" if the target has no such sync.
@@ -21,12 +21,12 @@ func (s *Sync) FindSlot(ctx context.Context) (slot string, err error) {
 	return slot, err
 }
 
-// EndRoute is End for a sync that a route has run last. It returns a connectors.KeptError if another route or
+// EndRoute is End for a sync that a route has run last. It returns a fault.KeptError if another route or
 // a command has taken the sync over.
 func (s *Sync) EndRoute(ctx context.Context, routeUID string) error {
 	err := s.withState(ctx, func(_ db.Session, known *state) error {
 		if known.Route != routeUID {
-			return connectors.KeptError("another route or mqbctl sync has run it last")
+			return fault.KeptError("another route or mqbctl sync has run it last")
 		}
 
 		return nil
@@ -34,7 +34,7 @@ func (s *Sync) EndRoute(ctx context.Context, routeUID string) error {
 
 	switch {
 	case errors.Is(err, ErrNoSync):
-		return connectors.KeptError("the target has no state of it")
+		return fault.KeptError("the target has no state of it")
 	case err != nil:
 		return err
 	}

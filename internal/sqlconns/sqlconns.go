@@ -2,11 +2,11 @@
 package sqlconns
 
 import (
-	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/db/pool"
+	"github.com/mqbridge/mqb/internal/scope"
 )
 
-var servers connectors.Scoped[pool.Servers]
+type serversKey struct{}
 
 // Of returns the connections of a node.
-func Of(scope *connectors.Scope) *pool.Servers { return servers.In(scope) }
+func Of(node *scope.Scope) *pool.Servers { return scope.Value[pool.Servers](node, serversKey{}, nil) }

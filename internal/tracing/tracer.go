@@ -13,7 +13,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/wait"
 )
@@ -28,12 +27,12 @@ type Exporter interface {
 // ErrRejected means that the collector will never accept the spans.
 var ErrRejected = errors.New("the collector rejected spans")
 
-// Step is the config of a middleware that turns tracing on.
-type Step interface {
+// Step is the config of a middleware that turns tracing on. Site is connectors.Site, which lies above this package.
+type Step[Site any] interface {
 	// HasSettings reports whether any key is set. All such steps of a route are equal.
 	HasSettings() bool
 	// OpenTracer returns nil if there is nowhere to send spans. It doesn't connect.
-	OpenTracer(site connectors.Site, log *slog.Logger) (*Tracer, error)
+	OpenTracer(site Site, log *slog.Logger) (*Tracer, error)
 }
 
 // Options of a Tracer.

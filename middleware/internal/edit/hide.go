@@ -19,6 +19,11 @@ type hashConfig struct {
 	hasKey bool
 }
 
+var (
+	_ route.EmptyKeyNoter = (*hashConfig)(nil)
+	_ route.KeyNoter      = (*hashConfig)(nil)
+)
+
 func (*hashConfig) Summary() string {
 	return "Replaces values by their SHA-256 or HMAC in hex, for example `hash: {fields: [email], key: \"${HASH_KEY}\"}`. " +
 		"It hashes the text of a value, so `42` and `\"42\"` are equal, or the bytes of a binary column. Null and empty cells stay." + seeGuide

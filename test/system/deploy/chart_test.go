@@ -18,7 +18,9 @@ const chart = "deploy/helm/mqb"
 // chartVariants are the names of the files in testdata/values.
 var chartVariants = []string{"defaults", "everything", "etcd", "autoscaling"}
 
-func valuesFile(variant string) string { return "test/system/deploy/testdata/values/" + variant + ".yaml" }
+func valuesFile(variant string) string {
+	return "test/system/deploy/testdata/values/" + variant + ".yaml"
+}
 
 func helmProgram(t *testing.T) string {
 	t.Helper()

@@ -12,7 +12,7 @@ import (
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/internal/typed/protobuf"
-	"github.com/mqbridge/mqb/internal/typed/registry/wire"
+	"github.com/mqbridge/mqb/internal/typed/wire"
 )
 
 // maxReferences bounds the schemas that one schema refers to, also through others.

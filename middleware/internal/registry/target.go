@@ -16,7 +16,7 @@ import (
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/avro"
-	"github.com/mqbridge/mqb/internal/typed/registry/wire"
+	"github.com/mqbridge/mqb/internal/typed/wire"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/dial/urltemplate"
+	"github.com/mqbridge/mqb/internal/urltemplate"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
