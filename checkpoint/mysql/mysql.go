@@ -73,7 +73,7 @@ func OpenWith(ctx context.Context, rawURL, table string, opt Options) (*Store, e
 	}
 
 	return &Store{&sqltable.Table{
-		DB: db, Name: quoteName(table), Address: "mysql://" + cfg.Address() + "/" + table, Lock: " FOR UPDATE",
+		DB: db, Name: dial.QuoteName(table), Address: "mysql://" + cfg.Address() + "/" + table, Lock: " FOR UPDATE",
 		Classify: classifyError, IsDeadlock: func(err error) bool { return dial.Code(err) == dial.CodeDeadlock },
 	}}, nil
 }
@@ -94,18 +94,16 @@ func splitTable(rawURL string) (withoutTable, table string) {
 	return u.String(), table
 }
 
-func quoteName(table string) string { return "`" + strings.ReplaceAll(table, "`", "``") + "`" }
-
 func prepareTable(ctx context.Context, db *sql.DB, table string) error {
 	if err := dial.CheckDurability(ctx, db); err != nil {
 		return err
 	}
 
 	// Check for the table before CREATE: if an administrator made the table, the user may not have that privilege.
-	_, err := db.ExecContext(ctx, "SELECT 1 FROM "+quoteName(table)+" LIMIT 0")
+	_, err := db.ExecContext(ctx, "SELECT 1 FROM "+dial.QuoteName(table)+" LIMIT 0")
 	if dial.Code(err) == dial.CodeNoSuchTable {
 		// Keys are binary, because a collation would treat "a", "A" and "a " as equal.
-		_, err = db.ExecContext(ctx, "CREATE TABLE IF NOT EXISTS "+quoteName(table)+" ("+
+		_, err = db.ExecContext(ctx, "CREATE TABLE IF NOT EXISTS "+dial.QuoteName(table)+" ("+
 			"`key`   VARBINARY(2048) PRIMARY KEY,"+
 			"epoch   BIGINT UNSIGNED NOT NULL,"+
 			"run     VARCHAR(255) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL,"+
@@ -117,15 +115,14 @@ func prepareTable(ctx context.Context, db *sql.DB, table string) error {
 		return err
 	}
 
-	var engine string
-	err = db.QueryRowContext(ctx, `SELECT COALESCE(engine, '') FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = ?`, table).Scan(&engine)
-	switch {
-	case errors.Is(err, sql.ErrNoRows):
-		return errors.New("information_schema does not list the table")
+	found, err := dial.Catalog{DB: db}.Find(ctx, "", table)
+	switch engine := found.Engine; {
 	case err != nil:
 		return err
+	case found.Kind == "":
+		return errors.New("information_schema does not list the table")
 	case engine != "InnoDB":
-		return fmt.Errorf("its engine is %q, which can lose records in a crash (run ALTER TABLE %s ENGINE = InnoDB)", engine, quoteName(table))
+		return fmt.Errorf("its engine is %q, which can lose records in a crash (run ALTER TABLE %s ENGINE = InnoDB)", engine, dial.QuoteName(table))
 	}
 
 	return nil

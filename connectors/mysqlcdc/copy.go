@@ -11,14 +11,14 @@ import (
 	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db/mysql/capture"
 	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/mysqlcapture"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
 
 // checkCopy finds what would stop a copy.
-func (s *server) checkCopy(ctx context.Context, listed []mysqlcapture.Listed) error {
+func (s *server) checkCopy(ctx context.Context, listed []capture.Listed) error {
 	for _, table := range listed {
 		if !table.HasRows() {
 			continue
@@ -33,9 +33,9 @@ func (s *server) checkCopy(ctx context.Context, listed []mysqlcapture.Listed) er
 }
 
 // checkAdded reports tables with rows that were added to the route after the copy had passed them.
-func (r *reader) checkAdded(ctx context.Context, added []mysqlcapture.Listed) error {
+func (r *reader) checkAdded(ctx context.Context, added []capture.Listed) error {
 	for _, table := range added {
-		name := mysqlcapture.QuoteTable(table.Name)
+		name := capture.QuoteTable(table.Name)
 		if !table.HasRows() || r.next.backfill.IsCopying() && name > r.next.backfill.Table {
 			continue
 		}
@@ -55,9 +55,9 @@ func (r *reader) checkAdded(ctx context.Context, added []mysqlcapture.Listed) er
 
 // describeCopied returns a table that can be copied. If db is in a transaction, the table can't be
 // altered or replaced until its end.
-func (s *server) describeCopied(ctx context.Context, db dial.Querier, table mysqlcapture.Listed) (*mysqlcapture.Table, error) {
+func (s *server) describeCopied(ctx context.Context, db dial.Querier, table capture.Listed) (*capture.Table, error) {
 	// This also fails if the user may read only some columns. information_schema would hide the others.
-	name := mysqlcapture.QuoteTable(table.Name)
+	name := capture.QuoteTable(table.Name)
 	if _, err := db.ExecContext(ctx, "SELECT * FROM "+name+" LIMIT 0"); err != nil {
 		return nil, s.WrapError("copy "+name, err)
 	}
@@ -67,11 +67,11 @@ func (s *server) describeCopied(ctx context.Context, db dial.Querier, table mysq
 		return nil, err
 	}
 
-	refuse := func(why, remedy string) (*mysqlcapture.Table, error) {
+	refuse := func(why, remedy string) (*capture.Table, error) {
 		return nil, connectors.Permanent(s.Describe("copy the tables", errors.New(name+" "+why)), remedy+", leave it out of tables, or set consume: capture_new")
 	}
 	switch {
-	case table.Kind == mysqlcapture.KindVersioned:
+	case table.Kind == dial.KindVersioned:
 		return refuse("has system versioning, so its changes include its history", "read it with the sqlx input")
 	case len(present.Key) == 0:
 		return refuse("has no primary key, so the copy could not resume", "add a primary key")
@@ -103,7 +103,7 @@ const copyAttempts = 5
 var errTableCreated = errors.New("a table was created while the copy began")
 
 // listCopied returns the tables of the copy, in its order.
-func (s *server) listCopied(ctx context.Context) ([]mysqlcapture.Listed, error) {
+func (s *server) listCopied(ctx context.Context) ([]capture.Listed, error) {
 	tables, err := s.listTables(ctx)
 	if err != nil {
 		return nil, err
@@ -113,7 +113,7 @@ func (s *server) listCopied(ctx context.Context) ([]mysqlcapture.Listed, error) 
 		return nil, err
 	}
 
-	return slices.DeleteFunc(tables, func(t mysqlcapture.Listed) bool { return !t.HasRows() }), nil
+	return slices.DeleteFunc(tables, func(t capture.Listed) bool { return !t.HasRows() }), nil
 }
 
 // openCopier begins a transaction and adds its view to the position.
@@ -131,7 +131,7 @@ func (r *reader) openCopier(ctx context.Context) error {
 	r.copier = &copier{conn: conn, life: wait.LifetimeWithin(r.life)}
 	seen := r.next.history
 	if r.config.Consume == "snapshot" {
-		err = mysqlcapture.BeginSnapshot(ctx, conn)
+		err = capture.BeginSnapshot(ctx, conn)
 	} else {
 		seen, err = r.beginKnownSnapshot(ctx, conn, tables)
 	}
@@ -164,9 +164,9 @@ func (r *reader) openCopier(ctx context.Context) error {
 }
 
 // remainingTables holds and describes the tables of the partition that are not finished.
-func (r *reader) remainingTables(ctx context.Context, conn *sql.Conn, listed []mysqlcapture.Listed) (tables []copiedTable, err error) {
+func (r *reader) remainingTables(ctx context.Context, conn *sql.Conn, listed []capture.Listed) (tables []copiedTable, err error) {
 	split, state := r.split(), r.next.backfill
-	names := lists.Map(listed, func(table mysqlcapture.Listed) string { return mysqlcapture.QuoteTable(table.Name) })
+	names := lists.Map(listed, func(table capture.Listed) string { return capture.QuoteTable(table.Name) })
 	if err := split.CheckTables(r.share, state, names); err != nil {
 		return nil, err
 	}
@@ -201,9 +201,9 @@ func (r *reader) wrapCopyError(operation string, err error) error {
 }
 
 // beginKnownSnapshot begins a transaction, and returns the transactions that are visible to it.
-func (r *reader) beginKnownSnapshot(ctx context.Context, conn *sql.Conn, tables []mysqlcapture.Listed) (seen binlog.History, err error) {
-	err = r.WhileLocked(ctx, lists.Map(tables, func(table mysqlcapture.Listed) binlog.Name { return table.Name }), func() (err error) {
-		if err := mysqlcapture.BeginSnapshot(ctx, conn); err != nil {
+func (r *reader) beginKnownSnapshot(ctx context.Context, conn *sql.Conn, tables []capture.Listed) (seen binlog.History, err error) {
+	err = r.WhileLocked(ctx, lists.Map(tables, func(table capture.Listed) binlog.Name { return table.Name }), func() (err error) {
+		if err := capture.BeginSnapshot(ctx, conn); err != nil {
 			return err
 		}
 
@@ -234,7 +234,7 @@ func (r *reader) closeCopier() {
 		_ = r.copier.page.Close()
 	}
 
-	mysqlcapture.Discard(r.copier.conn)
+	capture.Discard(r.copier.conn)
 	r.copier = nil
 }
 
@@ -372,7 +372,7 @@ func (r *reader) isSeen(ctx context.Context, row *binlog.Row) (bool, error) {
 func (r *reader) isAfter(ctx context.Context, row *binlog.Row, view *changes.View) (bool, error) {
 	table := r.pending.table
 	name := binlog.Name{Schema: table.description.Schema, Table: table.description.Name}
-	if quoted := mysqlcapture.QuoteTable(name); quoted != view.Table {
+	if quoted := capture.QuoteTable(name); quoted != view.Table {
 		return quoted > view.Table, nil
 	}
 

@@ -10,7 +10,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/mysqlcapture"
+	"github.com/mqbridge/mqb/internal/db/mysql/capture"
 )
 
 // handleEvent follows the transactions. Changes of our tables become pending.
@@ -45,7 +45,7 @@ func (r *reader) handleEvent(ctx context.Context, event *replication.BinlogEvent
 		case replication.XA_PREPARE_LOG_EVENT:
 			r.commit()
 		case replication.INCIDENT_EVENT:
-			return r.Gap(mysqlcapture.ErrIncident)
+			return r.Gap(capture.ErrIncident)
 		}
 	}
 
@@ -106,7 +106,7 @@ func (r *reader) handleRows(ctx context.Context, kind replication.EventType, sen
 		return err
 	}
 
-	if mysqlcapture.LacksValues(sent, len(table.prefixes)) {
+	if capture.LacksValues(sent, len(table.prefixes)) {
 		return r.Gap(fmt.Errorf("transaction %s changed %s.%s in a session whose binlog_row_image isn't FULL, so the log has only a part of its rows: %w", r.transaction.gtid, sent.Table.Schema, sent.Table.Table, connectors.ErrGap))
 	}
 

@@ -10,8 +10,9 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors/changes"
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/mysql/capture"
 	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/mysqlcapture"
 )
 
 // pageRows is how many rows one query returns.
@@ -19,23 +20,23 @@ const pageRows = 10_000
 
 // copiedTable is a table whose existing rows are read.
 type copiedTable struct {
-	mysqlcapture.Ordered
+	capture.Ordered
 	name   string         // quoted, with its schema
 	bounds changes.Bounds // of the partition
 }
 
 // newCopiedTable orders the rows as the index does, or as position.isByColumns says.
-func newCopiedTable(t *mysqlcapture.Table, isByColumns bool) copiedTable {
-	copied := copiedTable{Ordered: mysqlcapture.Ordered{Table: t, Order: t.Key}, name: mysqlcapture.QuoteTable(t.Name)}
+func newCopiedTable(t *capture.Table, isByColumns bool) copiedTable {
+	copied := copiedTable{Ordered: capture.Ordered{Table: t, Order: t.Key}, name: capture.QuoteTable(t.Name)}
 	if isByColumns {
-		copied.Order = lists.Map(slices.Sorted(slices.Values(t.KeyColumns())), func(column int) mysqlcapture.KeyPart { return mysqlcapture.KeyPart{Column: column} })
+		copied.Order = lists.Map(slices.Sorted(slices.Values(t.KeyColumns())), func(column int) dial.KeyPart { return dial.KeyPart{Column: column} })
 	}
 
 	return copied
 }
 
 func (t copiedTable) nameAndKey() changes.Table {
-	return changes.Table{Name: t.name, Key: lists.Map(t.Order, func(part mysqlcapture.KeyPart) string { return t.Columns[part.Column].Name })}
+	return changes.Table{Name: t.name, Key: lists.Map(t.Order, func(part dial.KeyPart) string { return t.Columns[part.Column].Name })}
 }
 
 // pageQuery reads the rows within the bounds that follow a key, or the first ones.
@@ -73,7 +74,7 @@ func (s *server) compareKeys(ctx context.Context, t copiedTable, a, b changes.Ro
 	return order, err
 }
 
-func (s *server) compareValues(ctx context.Context, t copiedTable, column *mysqlcapture.Column, a, b changes.RowKey) (order int, err error) {
+func (s *server) compareValues(ctx context.Context, t copiedTable, column *capture.Column, a, b changes.RowKey) (order int, err error) {
 	left, leftErr := t.Literal(column, a)
 	right, rightErr := t.Literal(column, b)
 	switch err := cmp.Or(leftErr, rightErr); {

@@ -8,9 +8,9 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db/mysql/capture"
 	"github.com/mqbridge/mqb/internal/db/sqlrows"
 	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/mysqlcapture"
 )
 
 func (c *Config) splitName() string { return changes.SplitName(c.Partitions, "a snapshot", c.Tables) }
@@ -70,9 +70,8 @@ func (s *server) splittableTables(ctx context.Context) (tables []changes.SplitTa
 
 // estimateRows counts the rows of a table that seems small, because the statistics may be a day old.
 func (s *server) estimateRows(ctx context.Context, table copiedTable) (rows float64, err error) {
-	const query = "SELECT coalesce(max(table_rows), 0) FROM information_schema.tables WHERE table_schema = ? AND table_name = ?"
-	err = s.DB.QueryRowContext(ctx, query, table.Name.Schema, table.Name.Table).Scan(&rows)
-	if err == nil && rows < changes.MinSplitRows {
+	estimate, err := s.Catalog.EstimateRows(ctx, table.Name.Schema, table.Name.Table)
+	if rows = float64(estimate); err == nil && rows < changes.MinSplitRows {
 		err = s.DB.QueryRowContext(ctx, "SELECT count(*) FROM "+table.name).Scan(&rows)
 	}
 
@@ -86,16 +85,16 @@ func (t copiedTable) sampler(ctx context.Context, db *sql.DB) changes.Sampler {
 		if err != nil {
 			return err
 		}
-		defer mysqlcapture.Discard(conn)
+		defer capture.Discard(conn)
 
-		if err := mysqlcapture.PrepareReading(ctx, conn); err != nil {
+		if err := capture.PrepareReading(ctx, conn); err != nil {
 			return err
 		}
 
 		var row binlog.Row
-		columns := lists.Map(t.KeyColumns(), func(i int) mysqlcapture.Column { return t.Columns[i] })
+		columns := lists.Map(t.KeyColumns(), func(i int) capture.Column { return t.Columns[i] })
 		query := t.SortedQuery(columns, fmt.Sprintf("RAND() < %e", fraction))
-		return sqlrows.Query(ctx, conn, query).Each(row.Targets(mysqlcapture.Stored(columns)), func() {
+		return sqlrows.Query(ctx, conn, query).Each(row.Targets(capture.Stored(columns)), func() {
 			key := make([]string, len(columns))
 			for i := range key {
 				key[i] = string(row.SortValue(i))

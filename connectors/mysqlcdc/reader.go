@@ -14,7 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/mysqlcapture"
+	"github.com/mqbridge/mqb/internal/db/mysql/capture"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -28,12 +28,12 @@ type reader struct {
 	adder *changes.Adder
 	share changes.Share // of a snapshot
 
-	stream *mysqlcapture.Log
+	stream *capture.Log
 
 	reading       sync.Mutex
 	events        []*replication.BinlogEvent // received
 	mapped        map[uint64]*mappedTable    // by their numbers in the log
-	catalog       map[binlog.Name]*mysqlcapture.Table
+	catalog       map[binlog.Name]*capture.Table
 	next          position // of the next change
 	begun         bool     // the first batch was returned
 	transaction   transaction
@@ -82,7 +82,7 @@ type pendingRows struct {
 func newReader(server *server, claim connectors.Claim, from position) *reader {
 	return &reader{
 		server: server, claim: claim, pool: message.NewPool(claim.Budget, changes.BatchBytes), adder: changes.NewAdder(claim, "mysql."),
-		mapped: map[uint64]*mappedTable{}, catalog: map[binlog.Name]*mysqlcapture.Table{}, next: from, begun: !claim.Record.Position.IsZero(),
+		mapped: map[uint64]*mappedTable{}, catalog: map[binlog.Name]*capture.Table{}, next: from, begun: !claim.Record.Position.IsZero(),
 		life: wait.NewLifetime(),
 	}
 }
@@ -149,7 +149,7 @@ func (r *reader) checkTables(ctx context.Context, reads map[string][]string) err
 		return err
 	}
 
-	listed = slices.DeleteFunc(listed, func(t mysqlcapture.Listed) bool {
+	listed = slices.DeleteFunc(listed, func(t capture.Listed) bool {
 		name := r.Fold(t.Name)
 		return known.has([]byte(name.Schema), []byte(name.Table))
 	})

@@ -14,13 +14,13 @@ import (
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/internal/lagtrail"
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
-	"github.com/mqbridge/mqb/internal/mysqlcapture"
+	"github.com/mqbridge/mqb/internal/db/mysql/capture"
 	"github.com/mqbridge/mqb/route"
 )
 
 // source is a connectors.Source. Each run has its own connections.
 type source struct {
-	mysqlcapture.Reporter
+	capture.Reporter
 	config *Config
 	spec   *route.Spec
 	dial   *dial.Config
@@ -263,13 +263,13 @@ func (s *source) serverID(claim connectors.Claim) uint32 {
 	return uint32(xxh3.HashString(claim.RouteUID+"/"+claim.Route)) | 1<<31
 }
 
-func newReporter(route string, config *Config) mysqlcapture.Reporter {
+func newReporter(route string, config *Config) capture.Reporter {
 	hint := "to continue with the changes from now on, run mqbctl checkpoint reset " + route + "; the output lacks those in between"
 	if config.Consume != "capture_new" {
 		hint = "to copy all tables again, empty the output and run mqbctl checkpoint reset " + route
 	}
 
-	return mysqlcapture.Reporter{
+	return capture.Reporter{
 		Prefix: "route " + route + ": mysql_cdc", GapHint: hint, RivalHint: "if no other run of this route has taken over, set another server_id",
 	}
 }
@@ -277,13 +277,13 @@ func newReporter(route string, config *Config) mysqlcapture.Reporter {
 // server is a connection for statements.
 type server struct {
 	*source
-	*mysqlcapture.Server
+	*capture.Server
 	// tables are those of source, in the spelling that the server compares.
 	tables tableFilter
 }
 
 func (s *source) connect(ctx context.Context) (*server, error) {
-	connected, err := mysqlcapture.Connect(ctx, s.dial, s.Reporter)
+	connected, err := capture.Connect(ctx, s.dial, s.Reporter)
 	if err != nil {
 		return nil, err
 	}

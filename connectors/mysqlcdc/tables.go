@@ -11,9 +11,9 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db/mysql/capture"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/mysqlcapture"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -37,7 +37,7 @@ func newTable(name binlog.Name, columns []binlog.Column, sqlTypes []string, key 
 	for i, sqlType := range sqlTypes {
 		columns[i].IsKey = slices.Contains(key, i)
 		t.prefixes = append(t.prefixes, append(jsontext.AppendString([]byte{','}, []byte(columns[i].Name)), ':'))
-		described[i] = mysqlcapture.Describe(&columns[i], sqlType)
+		described[i] = capture.Describe(&columns[i], sqlType)
 	}
 
 	describe := func(fullBefore bool) *message.Table {
@@ -47,8 +47,8 @@ func newTable(name binlog.Name, columns []binlog.Column, sqlTypes []string, key 
 	return t
 }
 
-func tableOfPresent(t *mysqlcapture.Table) *table {
-	return newTable(t.Name, mysqlcapture.Stored(t.Columns), lists.Map(t.Columns, func(c mysqlcapture.Column) string { return c.ColumnType }), t.KeyColumns())
+func tableOfPresent(t *capture.Table) *table {
+	return newTable(t.Name, capture.Stored(t.Columns), lists.Map(t.Columns, func(c capture.Column) string { return c.ColumnType }), t.KeyColumns())
 }
 
 // maxMapped bounds the tables that a reader remembers. The server numbers a table anew whenever it opens it.
@@ -86,7 +86,7 @@ func (r *reader) tableOf(ctx context.Context, sent *replication.TableMapEvent) (
 }
 
 // presentTable returns a table as it is now, or was after the last statement in the log that altered one.
-func (r *reader) presentTable(ctx context.Context, name binlog.Name) (*mysqlcapture.Table, error) {
+func (r *reader) presentTable(ctx context.Context, name binlog.Name) (*capture.Table, error) {
 	if known := r.catalog[name]; known != nil {
 		return known, nil
 	}
@@ -130,7 +130,7 @@ func (r *reader) describeLogged(ctx context.Context, name binlog.Name, logged bi
 		case at >= 0 && column.Type != column.PlainType() && present.Columns[at].Scale > 0:
 			return nil, connectors.Permanent(
 				r.Describe("read the binary log", fmt.Errorf("column %s of %s has the format of MariaDB 5.3, whose size the log doesn't say", column.Name, name)),
-				"run ALTER TABLE "+mysqlcapture.QuoteTable(name)+" FORCE, then mqbctl checkpoint reset "+r.spec.Name)
+				"run ALTER TABLE "+capture.QuoteTable(name)+" FORCE, then mqbctl checkpoint reset "+r.spec.Name)
 		case at >= 0 && column.IsLike(&present.Columns[at].Column):
 			column.Alias, sqlTypes = present.Columns[at].Alias, append(sqlTypes, present.Columns[at].ColumnType)
 		default:
@@ -142,14 +142,14 @@ func (r *reader) describeLogged(ctx context.Context, name binlog.Name, logged bi
 }
 
 // complete fills in what a log without names lacks. It returns false if the columns differ.
-func complete(logged *binlog.Table, t *mysqlcapture.Table) bool {
+func complete(logged *binlog.Table, t *capture.Table) bool {
 	if extra := len(logged.Columns) - len(t.Columns); extra != 0 && extra != t.Hashes {
 		return false
 	}
 
 	for i := range logged.Columns {
 		column := &logged.Columns[i]
-		present := binlog.Column{Name: mysqlcapture.HashPrefix, Type: gomysql.MYSQL_TYPE_LONGLONG}
+		present := binlog.Column{Name: capture.HashPrefix, Type: gomysql.MYSQL_TYPE_LONGLONG}
 		if i < len(t.Columns) {
 			present = t.Columns[i].Column
 		}

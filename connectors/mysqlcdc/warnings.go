@@ -5,8 +5,9 @@ import (
 	"fmt"
 	"strings"
 
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/mysqlcapture"
+	"github.com/mqbridge/mqb/internal/db/mysql/capture"
 )
 
 // Warnings implements connectors.Warner.
@@ -61,7 +62,7 @@ func (s *source) TableColumns(ctx context.Context, name string) (columns []strin
 	return columns, nil
 }
 
-func (s *server) warnings(ctx context.Context, listed []mysqlcapture.Listed) (warnings []string, err error) {
+func (s *server) warnings(ctx context.Context, listed []capture.Listed) (warnings []string, err error) {
 	if s.config.Consume != "capture_new" && len(s.config.Tables) == 0 && s.HidesTables(ctx) {
 		warnings = append(warnings, "the copy leaves out the tables that the user may not read (GRANT SELECT on the whole database, or set tables)")
 	}
@@ -71,7 +72,7 @@ func (s *server) warnings(ctx context.Context, listed []mysqlcapture.Listed) (wa
 	}
 
 	for _, table := range listed {
-		if s.config.Consume == "snapshot" || table.Kind == mysqlcapture.KindView {
+		if s.config.Consume == "snapshot" || table.Kind == dial.KindView {
 			continue
 		}
 
@@ -87,7 +88,7 @@ func (s *server) warnings(ctx context.Context, listed []mysqlcapture.Listed) (wa
 }
 
 // tableWarnings returns what the log lacks for a table.
-func (s *server) tableWarnings(ctx context.Context, table mysqlcapture.Listed) (warnings []string, err error) {
+func (s *server) tableWarnings(ctx context.Context, table capture.Listed) (warnings []string, err error) {
 	create, err := s.ShowCreate(ctx, table.Name)
 	if err != nil {
 		return nil, err
@@ -99,7 +100,7 @@ func (s *server) tableWarnings(ctx context.Context, table mysqlcapture.Listed) (
 			" (change them in the application, or use MySQL 9.6 or later with innodb_native_foreign_keys = OFF)")
 	}
 
-	if table.Kind == mysqlcapture.KindVersioned {
+	if table.Kind == dial.KindVersioned {
 		warn("has system versioning, so its deletes arrive as updates and its history as inserts (filter them by the end of their period)")
 	}
 

@@ -4,11 +4,11 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/db/pool"
-	"github.com/mqbridge/mqb/internal/db/sqlrows"
 	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
 	"github.com/mqbridge/mqb/internal/durable"
 )
@@ -57,28 +57,32 @@ func (l Login) inspect(ctx context.Context, states []durable.State) (report dura
 
 // findWeakEngines finds the tables whose engine has no transactions, such as MyISAM and MEMORY.
 func findWeakEngines(ctx context.Context, db *sql.DB, database string, states []durable.State) (found []durable.Weakness, err error) {
-	quote := func(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
-
-	isOwn, schemas := map[string]bool{}, []any{database}
+	isOwn, schemas := map[string]bool{}, []string{database}
 	for _, state := range states {
 		if schema, _, ok := strings.Cut(state.Name, "`.`"); ok {
 			isOwn[state.Name], schemas = true, append(schemas, strings.ReplaceAll(schema[1:], "``", "`"))
 		} else {
-			isOwn[quote(database)+"."+state.Name] = true
+			isOwn[QuoteName(database)+"."+state.Name] = true
 		}
 	}
 
-	var schema, name, engine string
-	err = sqlrows.Query(ctx, db, `SELECT t.table_schema, t.table_name, t.engine FROM information_schema.tables t JOIN information_schema.engines e ON e.engine = t.engine
-		WHERE t.table_schema IN (?`+strings.Repeat(", ?", len(schemas)-1)+`) AND e.transactions <> 'YES' ORDER BY 1, 2`, schemas...).
-		Each([]any{&schema, &name, &engine}, func() {
-			if table := quote(schema) + "." + quote(name); isOwn[table] {
+	slices.Sort(schemas)
+	for _, schema := range slices.Compact(schemas) {
+		tables, err := Catalog{DB: db}.List(ctx, schema, "")
+		if err != nil {
+			return nil, err
+		}
+
+		slices.SortFunc(tables, func(a, b Listed) int { return strings.Compare(a.Table, b.Table) })
+		for _, table := range tables {
+			if quoted := QuoteTable(table.Schema, table.Table); table.LacksTransactions && isOwn[quoted] {
 				found = append(found, durable.Weakness{
-					Problem: fmt.Sprintf("table %s.%s has the engine %s, which can lose rows in a crash", schema, name, engine),
-					Advice:  "run", Fix: "ALTER TABLE " + table + " ENGINE = InnoDB ROW_FORMAT = DYNAMIC;",
+					Problem: fmt.Sprintf("table %s.%s has the engine %s, which can lose rows in a crash", table.Schema, table.Table, table.Engine),
+					Advice:  "run", Fix: "ALTER TABLE " + quoted + " ENGINE = InnoDB ROW_FORMAT = DYNAMIC;",
 				})
 			}
-		})
+		}
+	}
 
-	return found, err
+	return found, nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
+	mysqlcapture "github.com/mqbridge/mqb/internal/db/mysql/capture"
 	pgcapture "github.com/mqbridge/mqb/internal/db/postgres/capture"
 	pgtarget "github.com/mqbridge/mqb/internal/db/postgres/target"
 	"github.com/mqbridge/mqb/internal/db/sqltarget"
@@ -22,7 +23,6 @@ import (
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/clickhouse"
 	"github.com/mqbridge/mqb/internal/replica/mongodb"
-	"github.com/mqbridge/mqb/internal/replica/mysqlsource"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -36,7 +36,7 @@ type System struct {
 
 var all = []System{
 	{Name: message.SystemPostgres, Schemes: []string{"postgres", "postgresql"}, NewSource: pgcapture.NewSource, NewTarget: pgtarget.New},
-	{Name: message.SystemMySQL, Schemes: []string{"mysql", "mariadb"}, NewSource: mysqlsource.NewSource, NewTarget: sqltarget.NewMySQL},
+	{Name: message.SystemMySQL, Schemes: []string{"mysql", "mariadb"}, NewSource: mysqlcapture.NewSource, NewTarget: sqltarget.NewMySQL},
 	{Name: message.SystemSQLite, Schemes: []string{"sqlite"}, NewTarget: sqltarget.NewSQLite},
 	{Name: message.SystemClickHouse, Schemes: []string{"clickhouse", "clickhouses"}, NewTarget: clickhouse.NewTarget},
 	{Name: message.SystemMongoDB, Schemes: []string{"mongodb", "mongodb+srv"}, NewSource: mongodb.NewSource, NewTarget: mongodb.NewTarget},

@@ -1,4 +1,4 @@
-package mysqlsource
+package capture
 
 import (
 	"bytes"
@@ -15,7 +15,6 @@ import (
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/mysqlcapture"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -30,7 +29,7 @@ const (
 type stream struct {
 	*server
 	source *source
-	log    *mysqlcapture.Log
+	log    *Log
 	// checksumBytes end each event, except those in unpacked.
 	checksumBytes int
 	unpacked      []*replication.BinlogEvent
@@ -211,7 +210,7 @@ func (s *stream) handleEvent(ctx context.Context, event *replication.BinlogEvent
 		case replication.XA_PREPARE_LOG_EVENT:
 			s.prepareXA(len(sent.Data) > 0 && sent.Data[0] != 0)
 		case replication.INCIDENT_EVENT:
-			return report.Gap(mysqlcapture.ErrIncident)
+			return report.Gap(ErrIncident)
 		}
 	}
 
@@ -277,7 +276,7 @@ func (s *stream) handleRows(ctx context.Context, kind replication.EventType, sen
 	}
 
 	op := operations[sent.Type()]
-	if kind == replication.PARTIAL_UPDATE_ROWS_EVENT || mysqlcapture.LacksValues(sent, len(table.version.all)) || op != message.OpInsert && !table.identifies(sent.ColumnBitmap1) {
+	if kind == replication.PARTIAL_UPDATE_ROWS_EVENT || LacksValues(sent, len(table.version.all)) || op != message.OpInsert && !table.identifies(sent.ColumnBitmap1) {
 		return s.rewriteUnlessMisconfigured(ctx, table, "a session logged only a part of its rows")
 	}
 

@@ -1,6 +1,6 @@
 //go:build servers
 
-package mysqlsource_test
+package capture_test
 
 import (
 	"bytes"
@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/replica/mysqlsource"
+	"github.com/mqbridge/mqb/internal/db/mysql/capture"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -31,7 +31,7 @@ type database struct {
 }
 
 // onBoth runs a test on MariaDB and on MySQL. The tests take turns on each server, since some change its settings.
-func onBoth(t *testing.T, test func(t *testing.T, db *database)) {
+func onBoth(t *testing.T, test func(t *testing.T, d *database)) {
 	t.Run("MariaDB", func(t *testing.T) {
 		t.Parallel()
 		test(t, newDatabase(t, &harness.MariaDB(t).MySQLAccess))
@@ -44,54 +44,54 @@ func onBoth(t *testing.T, test func(t *testing.T, db *database)) {
 
 func newDatabase(t testing.TB, server *harness.MySQLAccess) *database {
 	t.Helper()
-	db := &database{t: t, server: server, name: server.NewDatabase(t)}
-	db.url, db.conn = server.UserURL(t, db.name, harness.MySQLCopyingChangeReader), server.Connect(t, db.name)
-	db.isMariaDB = strings.Contains(harness.MariaDBValue[string](t, db.conn, "SELECT version()"), "MariaDB")
-	db.exec("SET GLOBAL binlog_row_metadata = 'FULL', GLOBAL sync_binlog = 0, GLOBAL innodb_flush_log_at_trx_commit = 0")
-	db.exec("SET sql_mode = 'ALLOW_INVALID_DATES', time_zone = '+00:00'")
-	db.choose(db.Selection{})
-	return db
+	d := &database{t: t, server: server, name: server.NewDatabase(t)}
+	d.url, d.conn = server.UserURL(t, d.name, harness.MySQLCopyingChangeReader), server.Connect(t, d.name)
+	d.isMariaDB = strings.Contains(harness.MariaDBValue[string](t, d.conn, "SELECT version()"), "MariaDB")
+	d.exec("SET GLOBAL binlog_row_metadata = 'FULL', GLOBAL sync_binlog = 0, GLOBAL innodb_flush_log_at_trx_commit = 0")
+	d.exec("SET sql_mode = 'ALLOW_INVALID_DATES', time_zone = '+00:00'")
+	d.choose(db.Selection{})
+	return d
 }
 
 // choose replaces the source by one that remembers nothing.
-func (db *database) choose(selection db.Selection) {
-	source, err := mysqlsource.NewSource(db.Options{URL: db.url, Selection: selection})
-	db.check(err)
-	db.t.Cleanup(func() { _ = source.Close() })
-	db.Source = source
+func (d *database) choose(selection db.Selection) {
+	source, err := capture.NewSource(db.Options{URL: d.url, Selection: selection})
+	d.check(err)
+	d.t.Cleanup(func() { _ = source.Close() })
+	d.Source = source
 }
 
-func (db *database) check(err error) {
-	db.t.Helper()
+func (d *database) check(err error) {
+	d.t.Helper()
 	if err != nil {
-		db.t.Fatal(err)
+		d.t.Fatal(err)
 	}
 }
 
-func (db *database) exec(query string) {
-	db.t.Helper()
-	harness.MariaDBExec(db.t, db.conn, query)
+func (d *database) exec(query string) {
+	d.t.Helper()
+	harness.MariaDBExec(d.t, d.conn, query)
 }
 
-func (db *database) now() db.Position {
-	db.t.Helper()
-	position, err := db.Now(db.t.Context())
-	db.check(err)
+func (d *database) now() db.Position {
+	d.t.Helper()
+	position, err := d.Now(d.t.Context())
+	d.check(err)
 	return position
 }
 
-func (db *database) tables() []*db.Table {
-	db.t.Helper()
-	tables, err := db.Tables(db.t.Context())
-	db.check(err)
+func (d *database) tables() []*db.Table {
+	d.t.Helper()
+	tables, err := d.Tables(d.t.Context())
+	d.check(err)
 	return tables
 }
 
-func (db *database) snapshot(readers int) db.Snapshot {
-	db.t.Helper()
-	snapshot, err := db.Snapshot(db.t.Context(), db.tables(), readers)
-	db.check(err)
-	db.t.Cleanup(func() { _ = snapshot.Close() })
+func (d *database) snapshot(readers int) db.Snapshot {
+	d.t.Helper()
+	snapshot, err := d.Snapshot(d.t.Context(), d.tables(), readers)
+	d.check(err)
+	d.t.Cleanup(func() { _ = snapshot.Close() })
 	return snapshot
 }
 
@@ -106,9 +106,9 @@ func spellRow(row db.Row) string {
 	return "(" + string(bytes.Join(values, []byte(" "))) + ")"
 }
 
-func (db *database) read(rows db.Rows) (spelled []string) {
-	db.t.Helper()
-	db.check(rows.Each(db.t.Context(), func(row db.Row) error {
+func (d *database) read(rows db.Rows) (spelled []string) {
+	d.t.Helper()
+	d.check(rows.Each(d.t.Context(), func(row db.Row) error {
 		spelled = append(spelled, spellRow(row))
 		return nil
 	}))
@@ -119,30 +119,30 @@ func (db *database) read(rows db.Rows) (spelled []string) {
 // follower reads a stream as text.
 type follower struct {
 	db.Stream
-	db       *database
+	d        *database
 	ctx      context.Context
 	position db.Position
 	// versions has the last Table of each name.
 	versions map[string]*db.Table
 }
 
-func (db *database) follow(from db.Position) *follower {
-	db.t.Helper()
-	ctx, cancel := context.WithTimeout(db.t.Context(), time.Minute)
-	db.t.Cleanup(cancel)
-	stream, err := db.Follow(ctx, db.name, from)
-	db.check(err)
-	db.t.Cleanup(func() { _ = stream.Close() })
-	return &follower{Stream: stream, db: db, ctx: ctx, position: from, versions: map[string]*db.Table{}}
+func (d *database) follow(from db.Position) *follower {
+	d.t.Helper()
+	ctx, cancel := context.WithTimeout(d.t.Context(), time.Minute)
+	d.t.Cleanup(cancel)
+	stream, err := d.Follow(ctx, d.name, from)
+	d.check(err)
+	d.t.Cleanup(func() { _ = stream.Close() })
+	return &follower{Stream: stream, d: d, ctx: ctx, position: from, versions: map[string]*db.Table{}}
 }
 
 var opNames = map[message.Op]string{message.OpInsert: "insert", message.OpUpdate: "update", message.OpDelete: "delete", message.OpTruncate: "truncate"}
 
 // next returns "" for a commit. A new version follows the name of its table, such as t[id b<a c=5].
 func (f *follower) next() string {
-	f.db.t.Helper()
+	f.d.t.Helper()
 	event, err := f.Next(f.ctx)
-	f.db.check(err)
+	f.d.check(err)
 	switch event.Kind {
 	case db.EventCommit:
 		f.position = db.Position(event.Position)
@@ -190,8 +190,8 @@ func spellColumns(table *db.Table) string {
 
 // catchUp returns the events until now, without commits.
 func (f *follower) catchUp() (events []string) {
-	f.db.t.Helper()
-	for goal := f.db.now(); !f.db.HasReached(f.position, goal); {
+	f.d.t.Helper()
+	for goal := f.d.now(); !f.d.HasReached(f.position, goal); {
 		if event := f.next(); event != "" {
 			events = append(events, event)
 		}
@@ -202,12 +202,12 @@ func (f *follower) catchUp() (events []string) {
 
 // expect runs statements, if there are any, and compares the events until now.
 func (f *follower) expect(statements string, want ...string) {
-	f.db.t.Helper()
+	f.d.t.Helper()
 	if statements != "" {
-		f.db.exec(statements)
+		f.d.exec(statements)
 	}
 
 	if got := f.catchUp(); !slices.Equal(got, want) {
-		f.db.t.Errorf("%s\n got: %q\nwant: %q", statements, got, want)
+		f.d.t.Errorf("%s\n got: %q\nwant: %q", statements, got, want)
 	}
 }

@@ -1,17 +1,19 @@
 //go:build servers
 
-package mysqlsource_test
+package capture_test
 
 import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/mqbridge/mqb/internal/db"
 )
 
 func TestAlterationsArriveWithWhatTheStatementsProve(t *testing.T) {
-	onBoth(t, func(t *testing.T, db *database) {
-		db.exec("CREATE TABLE t (id int PRIMARY KEY, A int)")
-		f := db.follow(db.now())
+	onBoth(t, func(t *testing.T, d *database) {
+		d.exec("CREATE TABLE t (id int PRIMARY KEY, A int)")
+		f := d.follow(d.now())
 		f.expect("ALTER TABLE t ADD b int DEFAULT 5", "altered t[id A b=5]")
 		f.expect("INSERT INTO t VALUES (1, 2, 3)", "insert t (1 2 3)")
 		f.expect("ALTER TABLE t CHANGE a c bigint", "altered t[id c<A b]")
@@ -25,7 +27,7 @@ func TestAlterationsArriveWithWhatTheStatementsProve(t *testing.T) {
 		f.expect("ALTER TABLE t ADD g int; ALTER TABLE t MODIFY g int NOT NULL DEFAULT 1", "altered t[id e c g]")
 		f.expect("SET NAMES latin1; ALTER TABLE t ADD h varchar(9) CHARACTER SET utf8mb4 DEFAULT 'ä'", "altered t[id e c g h]")
 
-		db.exec("CREATE UNIQUE INDEX u ON t (c)")
+		d.exec("CREATE UNIQUE INDEX u ON t (c)")
 		f.catchUp()
 		f.expect("DROP INDEX u ON t; CREATE UNIQUE INDEX u ON t (c, e)", "altered t[id e c g h]")
 		if indexes := f.versions["t"].Indexes; len(indexes) != 0 {
@@ -35,21 +37,21 @@ func TestAlterationsArriveWithWhatTheStatementsProve(t *testing.T) {
 }
 
 func TestUnreportedAlterationSurvivesARestart(t *testing.T) {
-	onBoth(t, func(t *testing.T, db *database) {
-		db.exec("CREATE TABLE t (id int PRIMARY KEY, a int)")
-		from := db.now()
-		db.exec("ALTER TABLE t RENAME COLUMN a TO b, ADD c char(3) DEFAULT 'x'")
-		altered := db.now()
-		db.exec("CREATE VIEW later AS SELECT 1")
+	onBoth(t, func(t *testing.T, d *database) {
+		d.exec("CREATE TABLE t (id int PRIMARY KEY, a int)")
+		from := d.now()
+		d.exec("ALTER TABLE t RENAME COLUMN a TO b, ADD c char(3) DEFAULT 'x'")
+		altered := d.now()
+		d.exec("CREATE VIEW later AS SELECT 1")
 
-		f := db.follow(from)
-		if event := f.next(); event != "" || db.HasReached(f.position, altered) || !db.HasReached(f.position, f.position) {
+		f := d.follow(from)
+		if event := f.next(); event != "" || d.HasReached(f.position, altered) || !d.HasReached(f.position, f.position) {
 			t.Fatalf("got %q, and the position %s", event, f.position)
 		}
 
-		db.check(f.Close())
-		db.choose(db.Selection{})
-		db.follow(f.position).expect("", `altered t[id b<a c="x"]`)
+		d.check(f.Close())
+		d.choose(db.Selection{})
+		d.follow(f.position).expect("", `altered t[id b<a c="x"]`)
 	})
 }
 
@@ -69,20 +71,20 @@ var (
 )
 
 func TestFillIsWhatTheOldRowsHave(t *testing.T) {
-	onBoth(t, func(t *testing.T, db *database) {
+	onBoth(t, func(t *testing.T, d *database) {
 		definitions := append(provenFills[:len(provenFills):len(provenFills)], unprovenFills...)
 		var added []string
 		for i, definition := range definitions {
 			added = append(added, fmt.Sprintf("c%d %s", i, definition))
 		}
 
-		db.exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
-		f := db.follow(db.now())
-		db.exec("ALTER TABLE t ADD (" + strings.Join(added, ", ") + ")")
+		d.exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+		f := d.follow(d.now())
+		d.exec("ALTER TABLE t ADD (" + strings.Join(added, ", ") + ")")
 		f.catchUp()
 
-		snapshot := db.snapshot(1)
-		db.check(snapshot.Rows(snapshot.Tables()[0], "").Each(t.Context(), func(row db.Row) error {
+		snapshot := d.snapshot(1)
+		d.check(snapshot.Rows(snapshot.Tables()[0], "").Each(t.Context(), func(row db.Row) error {
 			for i, column := range f.versions["t"].Columns[1:] {
 				fill, value := spellRow(db.Row{column.Fill}), spellRow(row[i+1:i+2])
 				if column.HasFill != (i < len(provenFills)) || column.HasFill && fill != value {
@@ -104,7 +106,7 @@ func TestOnlyWiderTypesKeepTheRows(t *testing.T) {
 		{"binary(2)", "binary(4)"}: false, {"varchar(3)", "char(3)"}: false, {"set('a','b')", "set('b','a')"}: false, {"double", "double(5,1)"}: false,
 		{"char(3) CHARSET utf8mb4", "char(3) CHARSET latin1"}: false, {"text CHARSET latin1", "text CHARSET utf8mb4"}: false, {"datetime(3)", "datetime"}: false,
 	}
-	onBoth(t, func(t *testing.T, db *database) {
+	onBoth(t, func(t *testing.T, d *database) {
 		var order [][2]string
 		var before, after []string
 		for change := range changes {
@@ -112,10 +114,10 @@ func TestOnlyWiderTypesKeepTheRows(t *testing.T) {
 			order = append(order, change)
 		}
 
-		db.exec("CREATE TABLE a (" + strings.Join(before, ", ") + "); CREATE TABLE b (" + strings.Join(after, ", ") + ")")
-		tables := db.tables()
+		d.exec("CREATE TABLE a (" + strings.Join(before, ", ") + "); CREATE TABLE b (" + strings.Join(after, ", ") + ")")
+		tables := d.tables()
 		for i, change := range order {
-			if reason := db.Rewritten(tables[0], &db.Table{Columns: tables[1].Columns[i : i+1]}); (reason == "") != changes[change] {
+			if reason := d.Rewritten(tables[0], &db.Table{Columns: tables[1].Columns[i : i+1]}); (reason == "") != changes[change] {
 				t.Errorf("%s to %s: %q", change[0], change[1], reason)
 			}
 		}

@@ -1,4 +1,4 @@
-package mysqlsource
+package capture
 
 import (
 	"context"
@@ -10,10 +10,10 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/mysqlcapture"
 )
 
 // FinishingSteps compares SHOW CREATE TABLE of both sides. Each table gets one ALTER TABLE, so that it is rebuilt at
@@ -78,10 +78,10 @@ func (f *finisher) readDefinitions(ctx context.Context, target db.Definer) error
 
 func quotePlaced(name db.Name) string {
 	if name.Schema == "" {
-		return mysqlcapture.QuoteName(name.Table)
+		return dial.QuoteName(name.Table)
 	}
 
-	return mysqlcapture.QuoteTable(binlog.Name(name))
+	return QuoteTable(binlog.Name(name))
 }
 
 func (f *finisher) appendStep(steps, parts []string) []string {
@@ -120,7 +120,7 @@ func (f *finisher) changes() []string {
 		case existing == nil:
 			parts = append(parts, "ADD "+index.Text)
 		case slices.ContainsFunc(existing.Uses, func(column string) bool { return slices.Contains(f.replaced, column) }):
-			parts = append(parts, "DROP INDEX "+mysqlcapture.QuoteName(index.Name), "ADD "+index.Text)
+			parts = append(parts, "DROP INDEX "+dial.QuoteName(index.Name), "ADD "+index.Text)
 		}
 	}
 
@@ -151,7 +151,7 @@ func (f *finisher) changes() []string {
 func (f *finisher) columns() (parts []string) {
 	place := "FIRST"
 	for _, column := range f.items(binlog.ItemColumn) {
-		name, existing, at := mysqlcapture.QuoteName(column.Name), f.existing.Find(binlog.ItemColumn, column.Name), f.From.Find(column.Name)
+		name, existing, at := dial.QuoteName(column.Name), f.existing.Find(binlog.ItemColumn, column.Name), f.From.Find(column.Name)
 		switch {
 		case existing == nil || at < 0:
 			f.skip(column, "the target doesn't have the column yet")
@@ -193,7 +193,7 @@ func (f *finisher) foreignKeys() (parts []string) {
 }
 
 func foreignKeyText(key binlog.Item) string {
-	quote := func(names []string) string { return strings.Join(lists.Map(names, mysqlcapture.QuoteName), ", ") }
+	quote := func(names []string) string { return strings.Join(lists.Map(names, dial.QuoteName), ", ") }
 	return fmt.Sprintf("CONSTRAINT %s FOREIGN KEY (%s) REFERENCES %s (%s)%s",
-		mysqlcapture.QuoteName(key.Name), quote(key.Uses), quotePlaced(db.Name(key.Parent)), quote(key.ParentColumns), key.Actions)
+		dial.QuoteName(key.Name), quote(key.Uses), quotePlaced(db.Name(key.Parent)), quote(key.ParentColumns), key.Actions)
 }

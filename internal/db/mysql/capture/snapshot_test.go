@@ -1,6 +1,6 @@
 //go:build servers
 
-package mysqlsource_test
+package capture_test
 
 import (
 	"fmt"
@@ -10,15 +10,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
 // awaitBlocked waits until a statement waits for the lock of a table.
-func (db *database) awaitBlocked(verb string) {
-	db.t.Helper()
-	watcher := db.server.Connect(db.t, db.name)
-	harness.Eventually(db.t, 30*time.Second, func() error {
-		if harness.MariaDBValue[int](db.t, watcher, "SELECT count(*) FROM information_schema.processlist WHERE state LIKE 'Waiting for table%' AND info LIKE ?", verb+"%") == 0 {
+func (d *database) awaitBlocked(verb string) {
+	d.t.Helper()
+	watcher := d.server.Connect(d.t, d.name)
+	harness.Eventually(d.t, 30*time.Second, func() error {
+		if harness.MariaDBValue[int](d.t, watcher, "SELECT count(*) FROM information_schema.processlist WHERE state LIKE 'Waiting for table%' AND info LIKE ?", verb+"%") == 0 {
 			return fmt.Errorf("no %s waits", verb)
 		}
 
@@ -27,24 +28,24 @@ func (db *database) awaitBlocked(verb string) {
 }
 
 func TestSnapshotHasExactlyTheTransactionsOfItsView(t *testing.T) {
-	onBoth(t, func(t *testing.T, db *database) {
-		db.exec("CREATE TABLE t (v int)")
-		f, tables := db.follow(db.now()), db.tables()
-		db.exec("BEGIN; INSERT INTO t VALUES (1)")
+	onBoth(t, func(t *testing.T, d *database) {
+		d.exec("CREATE TABLE t (v int)")
+		f, tables := d.follow(d.now()), d.tables()
+		d.exec("BEGIN; INSERT INTO t VALUES (1)")
 
 		var snapshot db.Snapshot
 		done := make(chan error)
 		go func() {
 			var err error
-			snapshot, err = db.Snapshot(t.Context(), tables, 3)
+			snapshot, err = d.Snapshot(t.Context(), tables, 3)
 			done <- err
 		}()
-		db.awaitBlocked("LOCK")
-		db.exec("COMMIT")
-		db.check(<-done)
+		d.awaitBlocked("LOCK")
+		d.exec("COMMIT")
+		d.check(<-done)
 		defer snapshot.Close()
 
-		db.exec("INSERT INTO t VALUES (2)")
+		d.exec("INSERT INTO t VALUES (2)")
 		for _, want := range []bool{true, false} {
 			if event := f.next(); f.IsIn(snapshot.View()) != want || f.next() != "" {
 				t.Errorf("%s: in the view is not %v", event, want)
@@ -53,30 +54,30 @@ func TestSnapshotHasExactlyTheTransactionsOfItsView(t *testing.T) {
 
 		// Each reader can still read while an ALTER TABLE waits.
 		go func() {
-			_, err := db.conn.ExecContext(t.Context(), "ALTER TABLE t ADD w int")
+			_, err := d.conn.ExecContext(t.Context(), "ALTER TABLE t ADD w int")
 			done <- err
 		}()
-		db.awaitBlocked("ALTER")
+		d.awaitBlocked("ALTER")
 		for range 3 {
-			if rows := db.read(snapshot.Rows(tables[0], "")); !slices.Equal(rows, []string{"(1)"}) {
+			if rows := d.read(snapshot.Rows(tables[0], "")); !slices.Equal(rows, []string{"(1)"}) {
 				t.Errorf("the rows are %v", rows)
 			}
 		}
 
-		db.check(snapshot.Close())
-		db.check(<-done)
+		d.check(snapshot.Close())
+		d.check(<-done)
 	})
 }
 
 func TestSnapshotOfMySQLDoesNotWaitForTheWritersOfATableWithAKey(t *testing.T) {
-	db := newDatabase(t, &harness.MySQL(t).MySQLAccess)
-	db.exec("CREATE TABLE t (id int PRIMARY KEY)")
-	f := db.follow(db.now())
-	db.exec("INSERT INTO t VALUES (1); BEGIN; INSERT INTO t VALUES (2)")
+	d := newDatabase(t, &harness.MySQL(t).MySQLAccess)
+	d.exec("CREATE TABLE t (id int PRIMARY KEY)")
+	f := d.follow(d.now())
+	d.exec("INSERT INTO t VALUES (1); BEGIN; INSERT INTO t VALUES (2)")
 
-	snapshot := db.snapshot(2)
-	db.exec("COMMIT")
-	if rows := db.read(snapshot.Rows(snapshot.Tables()[0], "")); !slices.Equal(rows, []string{"(1)"}) {
+	snapshot := d.snapshot(2)
+	d.exec("COMMIT")
+	if rows := d.read(snapshot.Rows(snapshot.Tables()[0], "")); !slices.Equal(rows, []string{"(1)"}) {
 		t.Errorf("the rows are %v", rows)
 	}
 
@@ -104,26 +105,26 @@ var keys = [][2]string{
 }
 
 func TestRangesAndLookupsFindEachKeyOnce(t *testing.T) {
-	onBoth(t, func(t *testing.T, db *database) {
+	onBoth(t, func(t *testing.T, d *database) {
 		for i, key := range keys {
 			values := strings.Split(key[1], "|")
-			db.exec(fmt.Sprintf("CREATE TABLE t%02d (n int, k %s, PRIMARY KEY (k %s, n)); INSERT INTO t%02[1]d VALUES (1, %[4]s), (2, %[5]s)",
+			d.exec(fmt.Sprintf("CREATE TABLE t%02d (n int, k %s, PRIMARY KEY (k %s, n)); INSERT INTO t%02[1]d VALUES (1, %[4]s), (2, %[5]s)",
 				i, key[0], []string{"ASC", "DESC"}[i%2], strings.Join(values, "), (1, "), strings.Join(values, "), (2, ")))
 		}
 
-		first, later := db.snapshot(1), db.snapshot(1)
+		first, later := d.snapshot(1), d.snapshot(1)
 		for i, table := range first.Tables() {
-			all := db.read(first.Rows(table, ""))
+			all := d.read(first.Rows(table, ""))
 			ranges, err := first.Split(t.Context(), table, 1)
-			db.check(err)
+			d.check(err)
 
 			var divided, found []string
 			for _, part := range ranges {
-				divided = append(divided, db.read(later.Rows(table, part))...)
+				divided = append(divided, d.read(later.Rows(table, part))...)
 			}
 
-			db.check(first.Rows(table, "").Each(t.Context(), func(row db.Row) error {
-				return db.Lookup(t.Context(), table, []db.Row{row}, func(row db.Row) error {
+			d.check(first.Rows(table, "").Each(t.Context(), func(row db.Row) error {
+				return d.Lookup(t.Context(), table, []db.Row{row}, func(row db.Row) error {
 					found = append(found, spellRow(row))
 					return nil
 				})
@@ -138,14 +139,14 @@ func TestRangesAndLookupsFindEachKeyOnce(t *testing.T) {
 }
 
 func TestCatalogAndLogDescribeTheSameTableAndRows(t *testing.T) {
-	onBoth(t, func(t *testing.T, db *database) {
+	onBoth(t, func(t *testing.T, d *database) {
 		columns := [][2]string{
 			{"int(7) zerofill", "7"}, {"tinyint(1)", "2"}, {"float(7,2)", "1.14"}, {"year", "2000"}, {"bit(3)", "5"}, {"point NOT NULL", "POINT(1, 2)"},
 			{"varchar(9) CHARACTER SET latin1 COLLATE latin1_bin", "'ä'"}, {"enum('🙂','a') CHARACTER SET utf8mb4", "1"}, {"text", "''"},
 			{"json", "'null'"}, {"binary(16)", "'a'"}, {"timestamp(2) NULL", "NULL"}, {"int AS (id + 1)", "DEFAULT"},
 			{"set('a') COLLATE utf8mb4_bin", "1"}, {"char(2) CHARACTER SET utf8mb3", "''"}, {"enum('a') CHARACTER SET binary", "1"},
 		}
-		if db.isMariaDB {
+		if d.isMariaDB {
 			columns = append(columns, [][2]string{{"uuid", "UUID()"}, {"inet6", "'::1'"}, {"varchar(99) COMPRESSED", "'a'"}, {"blob UNIQUE", "'a'"}}...)
 		}
 
@@ -154,12 +155,12 @@ func TestCatalogAndLogDescribeTheSameTableAndRows(t *testing.T) {
 			definitions, values = definitions+fmt.Sprintf(", c%d %s", i, column[0]), values+", "+column[1]
 		}
 
-		db.exec("CREATE TABLE t (id int NOT NULL" + definitions + ", UNIQUE k (id), KEY a (c0, c1 DESC), UNIQUE b (c8(3)), FULLTEXT c (c8), SPATIAL d (c5))")
-		f := db.follow(db.now())
-		db.exec("INSERT INTO t VALUES (1" + values + ")")
-		events, snapshot := f.catchUp(), db.snapshot(1)
-		table := db.tables()[0]
-		if rows := db.read(snapshot.Rows(table, "")); len(events) != 1 || !strings.HasSuffix(events[0], rows[0]) {
+		d.exec("CREATE TABLE t (id int NOT NULL" + definitions + ", UNIQUE k (id), KEY a (c0, c1 DESC), UNIQUE b (c8(3)), FULLTEXT c (c8), SPATIAL d (c5))")
+		f := d.follow(d.now())
+		d.exec("INSERT INTO t VALUES (1" + values + ")")
+		events, snapshot := f.catchUp(), d.snapshot(1)
+		table := d.tables()[0]
+		if rows := d.read(snapshot.Rows(table, "")); len(events) != 1 || !strings.HasSuffix(events[0], rows[0]) {
 			t.Errorf("the log has %s, and the copy %s", events, rows)
 		}
 
@@ -175,52 +176,52 @@ func TestCatalogAndLogDescribeTheSameTableAndRows(t *testing.T) {
 }
 
 func TestDroppedUUIDIsNotTakenForBytes(t *testing.T) {
-	db := newDatabase(t, &harness.MariaDB(t).MySQLAccess)
-	db.exec("CREATE TABLE t (id int PRIMARY KEY, u uuid)")
-	db.follow(db.now()).expect("INSERT INTO t VALUES (1, UUID()); ALTER TABLE t DROP u", "rewritten t", "altered t[id]")
+	d := newDatabase(t, &harness.MariaDB(t).MySQLAccess)
+	d.exec("CREATE TABLE t (id int PRIMARY KEY, u uuid)")
+	d.follow(d.now()).expect("INSERT INTO t VALUES (1, UUID()); ALTER TABLE t DROP u", "rewritten t", "altered t[id]")
 }
 
 func BenchmarkSnapshot(b *testing.B) {
-	db := newDatabase(b, &harness.MariaDB(b).MySQLAccess)
-	db.check(fill(db, b.N).Close())
-	snapshot := db.snapshot(1)
+	d := newDatabase(b, &harness.MariaDB(b).MySQLAccess)
+	d.check(fill(d, b.N).Close())
+	snapshot := d.snapshot(1)
 	table := snapshot.Tables()[0]
 	b.ReportAllocs()
 	b.ResetTimer()
 	ranges, err := snapshot.Split(b.Context(), table, 100_000)
-	db.check(err)
+	d.check(err)
 	for _, part := range ranges {
-		db.check(snapshot.Rows(table, part).Each(b.Context(), func(db.Row) error { return nil }))
+		d.check(snapshot.Rows(table, part).Each(b.Context(), func(db.Row) error { return nil }))
 	}
 }
 
 func BenchmarkThousandTables(b *testing.B) {
 	for name, server := range map[string]*harness.MySQLAccess{"MariaDB": &harness.MariaDB(b).MySQLAccess, "MySQL": &harness.MySQL(b).MySQLAccess} {
-		db := newDatabase(b, server)
+		d := newDatabase(b, server)
 		for i := range 1000 {
-			db.exec(fmt.Sprintf("CREATE TABLE t%d (id int PRIMARY KEY, name varchar(40), amount decimal(10, 2), at datetime, KEY (at))", i))
+			d.exec(fmt.Sprintf("CREATE TABLE t%d (id int PRIMARY KEY, name varchar(40), amount decimal(10, 2), at datetime, KEY (at))", i))
 		}
 
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
-				db.tables()
+				d.tables()
 			}
 		})
 	}
 }
 
 func TestSnapshotOfOneTableReadsNothingAboutTheOthers(t *testing.T) {
-	onBoth(t, func(t *testing.T, db *database) {
-		db.exec("CREATE TABLE t (id int PRIMARY KEY)")
-		tables := db.tables()
+	onBoth(t, func(t *testing.T, d *database) {
+		d.exec("CREATE TABLE t (id int PRIMARY KEY)")
+		tables := d.tables()
 		sentBytes := func() (bytes int) {
-			db.check(db.conn.QueryRowContext(t.Context(), "SHOW GLOBAL STATUS LIKE 'Bytes_sent'").Scan(new(string), &bytes))
+			d.check(d.conn.QueryRowContext(t.Context(), "SHOW GLOBAL STATUS LIKE 'Bytes_sent'").Scan(new(string), &bytes))
 			return bytes
 		}
 		measure := func() int {
 			before := sentBytes()
-			snapshot, err := db.Snapshot(t.Context(), tables, 1)
-			db.check(err)
+			snapshot, err := d.Snapshot(t.Context(), tables, 1)
+			d.check(err)
 			defer snapshot.Close()
 
 			return sentBytes() - before
@@ -230,7 +231,7 @@ func TestSnapshotOfOneTableReadsNothingAboutTheOthers(t *testing.T) {
 		const others, nameBytes = 30, 60
 		alone := min(measure(), measure(), measure())
 		for i := range others {
-			db.exec(fmt.Sprintf("CREATE TABLE t%0*d (id int)", nameBytes, i))
+			d.exec(fmt.Sprintf("CREATE TABLE t%0*d (id int)", nameBytes, i))
 		}
 
 		if among := min(measure(), measure(), measure()); among-alone >= others*nameBytes {

@@ -1,4 +1,4 @@
-package mysqlsource
+package capture
 
 import (
 	"bytes"
@@ -14,7 +14,6 @@ import (
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/mysqlcapture"
 )
 
 // followed is what a stream knows about a synced table.
@@ -100,7 +99,7 @@ func (s *stream) describeLogged(ctx context.Context, table *followed) error {
 		return err
 	}
 
-	var columns []mysqlcapture.Column
+	var columns []Column
 	for i := 0; i < len(logged.Columns) && !s.IsHidden(logged.Columns[i:], present); i++ {
 		column, isCertain, err := s.completeColumn(ctx, table, present, logged.Columns, i)
 		if err != nil {
@@ -127,9 +126,9 @@ func (s *stream) describeLogged(ctx context.Context, table *followed) error {
 
 // completeColumn adds what the log doesn't say about a type, such as ZEROFILL. That comes from the present
 // table, unless the column was altered or dropped since.
-func (s *stream) completeColumn(ctx context.Context, table *followed, present *mysqlcapture.Table, all []binlog.Column, i int) (column mysqlcapture.Column, isCertain bool, err error) {
+func (s *stream) completeColumn(ctx context.Context, table *followed, present *Table, all []binlog.Column, i int) (column Column, isCertain bool, err error) {
 	logged := &all[i]
-	var candidates []mysqlcapture.Column
+	var candidates []Column
 	if at := present.Find(logged.Name); at >= 0 {
 		if candidates = append(candidates, present.Columns[at]); logged.Type != logged.PlainType() && present.Columns[at].Scale > 0 {
 			return present.Columns[at], false, nil // the format of MariaDB 5.3, which is a Problem
@@ -138,7 +137,7 @@ func (s *stream) completeColumn(ctx context.Context, table *followed, present *m
 
 	if table.version != nil {
 		name := table.pending.formerName(logged.Name)
-		candidates = append(candidates, slices.DeleteFunc(slices.Clone(table.version.all), func(c mysqlcapture.Column) bool { return c.Name != name })...)
+		candidates = append(candidates, slices.DeleteFunc(slices.Clone(table.version.all), func(c Column) bool { return c.Name != name })...)
 	}
 
 	// MariaDB logs a UUID or an address as BINARY, and their values are spelled differently.
@@ -149,12 +148,12 @@ func (s *stream) completeColumn(ctx context.Context, table *followed, present *m
 
 	masked := *logged
 	masked.Labels = lists.Map(logged.Labels, maskEmoji)
-	at := slices.IndexFunc(candidates, func(c mysqlcapture.Column) bool { return masked.IsLike(&c.Column) || logged.IsLike(&c.Column) })
+	at := slices.IndexFunc(candidates, func(c Column) bool { return masked.IsLike(&c.Column) || logged.IsLike(&c.Column) })
 	if at >= 0 {
 		column = candidates[at]
 		column.Name, column.IsNullable = logged.Name, logged.IsNullable
 	} else {
-		column = mysqlcapture.Column{Column: masked, ColumnType: masked.SQLType()}
+		column = Column{Column: masked, ColumnType: masked.SQLType()}
 	}
 
 	// The present collation may take two of the logged keys for equal.

@@ -1,4 +1,4 @@
-package mysqlsource
+package capture
 
 import (
 	"cmp"
@@ -14,26 +14,24 @@ import (
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/mysqlcapture"
 )
 
 // Errors of the server for missing privileges.
 const (
 	codeDatabaseDenied  = 1044
-	codeAccessDenied    = 1045
 	codeColumnDenied    = 1143
 	codePrivilegeDenied = 1227
 )
 
 func isDenied(err error) bool {
 	code := max(dial.Code(err), dial.ReplicationCode(err))
-	return slices.Contains([]uint16{codeDatabaseDenied, codeAccessDenied, mysqlcapture.CodeTableDenied, codeColumnDenied, codePrivilegeDenied}, code)
+	return slices.Contains([]uint16{codeDatabaseDenied, codeAccessDenied, dial.CodeTableDenied, codeColumnDenied, codePrivilegeDenied}, code)
 }
 
 // checker collects problems.
 type checker struct {
 	*server
-	settings mysqlcapture.Settings
+	settings Settings
 	// user is the account, for GRANT.
 	user     string
 	problems []db.Problem
@@ -69,7 +67,7 @@ func (s *server) newChecker(ctx context.Context) (c *checker, err error) {
 	}
 
 	if at := strings.LastIndexByte(c.user, '@'); at >= 0 {
-		c.user = mysqlcapture.QuoteName(c.user[:at]) + "@" + mysqlcapture.QuoteName(c.user[at+1:])
+		c.user = dial.QuoteName(c.user[:at]) + "@" + dial.QuoteName(c.user[at+1:])
 	}
 
 	return c, nil
@@ -175,8 +173,8 @@ func (c *checker) enableGTIDs() string {
 // checkLog tries to read the log.
 func (c *checker) checkLog(ctx context.Context) error {
 	present, err := c.Present(ctx)
-	if errors.Is(err, mysqlcapture.ErrTags) {
-		c.refuse(mysqlcapture.ErrTags.Error(), "-- read from a server without them")
+	if errors.Is(err, ErrTags) {
+		c.refuse(ErrTags.Error(), "-- read from a server without them")
 		return nil
 	} else if err != nil {
 		return err
@@ -191,9 +189,9 @@ func (c *checker) checkLog(ctx context.Context) error {
 	return nil
 }
 
-func (c *checker) checkRights(ctx context.Context, tables []mysqlcapture.Listed) error {
+func (c *checker) checkRights(ctx context.Context, tables []Listed) error {
 	grant := func(privilege, schema string) string {
-		return fmt.Sprintf("GRANT %s ON %s.* TO %s;", privilege, mysqlcapture.QuoteName(schema), c.user)
+		return fmt.Sprintf("GRANT %s ON %s.* TO %s;", privilege, dial.QuoteName(schema), c.user)
 	}
 	if c.HidesTables(ctx) {
 		c.warn("the sync leaves out the tables of "+c.database+" that the user may not read", grant("SELECT", c.database))
@@ -210,7 +208,7 @@ func (c *checker) checkRights(ctx context.Context, tables []mysqlcapture.Listed)
 		}
 
 		// The server checks the privilege before it looks for the table, so this locks nothing.
-		missing := mysqlcapture.QuoteTable(binlog.Name{Schema: table.Schema, Table: db.OwnPrefix + "no such table"})
+		missing := QuoteTable(binlog.Name{Schema: table.Schema, Table: db.OwnPrefix + "no such table"})
 		_, err := c.DB.ExecContext(ctx, "LOCK TABLES "+missing+" READ")
 		if dial.Code(err) == codeDatabaseDenied {
 			c.refuse("the user may not lock the tables of "+table.Schema+", which a copy does for a moment", grant("LOCK TABLES", table.Schema))
@@ -251,7 +249,7 @@ func (c *checker) readFilters(ctx context.Context) (filters logFilters) {
 
 // checkTables also returns the tables as they are now. If a session holds the tables, it has to be the one that
 // reads them. Another one would queue behind an ALTER TABLE that waits for the first.
-func (c *checker) checkTables(ctx context.Context, session dial.Querier, listed []mysqlcapture.Listed) ([]*mysqlcapture.Table, error) {
+func (c *checker) checkTables(ctx context.Context, session dial.Querier, listed []Listed) ([]*Table, error) {
 	tables, err := c.ReadTables(ctx, namesOf(listed))
 	if err != nil {
 		return nil, err
@@ -264,7 +262,7 @@ func (c *checker) checkTables(ctx context.Context, session dial.Querier, listed 
 		}
 
 		// This also fails if the user may read only some columns. information_schema would hide the others.
-		quoted := mysqlcapture.QuoteTable(table.Name)
+		quoted := QuoteTable(table.Name)
 		if _, err := session.ExecContext(ctx, "SELECT * FROM "+quoted+" LIMIT 0"); isDenied(err) || err == nil && create == "" {
 			c.refuse("the user may not read all columns of "+table.String(), "GRANT SELECT ON "+quoted+" TO "+c.user+";")
 		} else if err != nil && dial.Code(err) != dial.CodeNoSuchTable {
@@ -279,8 +277,8 @@ func (c *checker) checkTables(ctx context.Context, session dial.Querier, listed 
 	return tables, nil
 }
 
-func (c *checker) checkColumns(table *mysqlcapture.Table) {
-	isSynced := func(column mysqlcapture.Column) bool { return c.hasColumn(table.Name, column.Name) }
+func (c *checker) checkColumns(table *Table) {
+	isSynced := func(column Column) bool { return c.hasColumn(table.Name, column.Name) }
 	if len(table.Columns) > 0 && len(table.Key) == 0 && !slices.ContainsFunc(table.Columns, isSynced) {
 		c.refuse("all columns of "+table.String()+" are left out", "-- leave out the table instead")
 	}
@@ -294,16 +292,16 @@ func (c *checker) checkColumns(table *mysqlcapture.Table) {
 	for _, column := range table.Columns {
 		if column.Scale > 0 && strings.Contains(column.ColumnType, "mariadb-5.3") {
 			c.refuse("column "+column.Name+" of "+table.String()+" has the format of MariaDB 5.3, whose size the log doesn't say",
-				"ALTER TABLE "+mysqlcapture.QuoteTable(table.Name)+" FORCE;")
+				"ALTER TABLE "+QuoteTable(table.Name)+" FORCE;")
 		}
 	}
 }
 
-func (c *checker) checkStorage(table *mysqlcapture.Table, listed mysqlcapture.Listed) {
-	toInnoDB := "ALTER TABLE " + mysqlcapture.QuoteTable(table.Name) + " ENGINE = InnoDB;"
+func (c *checker) checkStorage(table *Table, listed Listed) {
+	toInnoDB := "ALTER TABLE " + QuoteTable(table.Name) + " ENGINE = InnoDB;"
 	hasEngine := table.String() + " has the engine " + listed.Engine
 	switch {
-	case listed.Kind == mysqlcapture.KindVersioned:
+	case listed.Kind == dial.KindVersioned:
 		c.refuse(table.String()+" has system versioning, so its changes include its history", "-- leave out the table")
 	case slices.Contains([]string{"FEDERATED", "MRG_MYISAM", "BLACKHOLE", "CONNECT", "SPIDER"}, strings.ToUpper(listed.Engine)):
 		c.refuse(hasEngine+", so its rows and its changes in the log may differ", "-- leave out the table")
@@ -325,8 +323,8 @@ func (c *checker) checkForeignKeys(table binlog.Name, create string) {
 		}
 
 		key.Actions = ""
-		alter := "ALTER TABLE " + mysqlcapture.QuoteTable(table)
-		fix := fmt.Sprintf("%s DROP FOREIGN KEY %s; %[1]s ADD %[3]s;", alter, mysqlcapture.QuoteName(key.Name), foreignKeyText(key))
+		alter := "ALTER TABLE " + QuoteTable(table)
+		fix := fmt.Sprintf("%s DROP FOREIGN KEY %s; %[1]s ADD %[3]s;", alter, dial.QuoteName(key.Name), foreignKeyText(key))
 		restart := ""
 		if c.settings["innodb_native_foreign_keys"] != "" {
 			restart = "-- restart the server with innodb_native_foreign_keys = OFF"

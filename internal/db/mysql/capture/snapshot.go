@@ -1,4 +1,4 @@
-package mysqlsource
+package capture
 
 import (
 	"context"
@@ -16,7 +16,6 @@ import (
 	"github.com/mqbridge/mqb/internal/db/sqlrows"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/mysqlcapture"
 )
 
 // snapshot has several sessions that see all transactions of its view. In tables that weren't locked when they
@@ -35,8 +34,8 @@ type snapshot struct {
 }
 
 type copiedTable struct {
-	mysqlcapture.Ordered
-	columns []mysqlcapture.Column // that are synced
+	Ordered
+	columns []Column // that are synced
 }
 
 func (s *source) Snapshot(ctx context.Context, tables []*db.Table, readers int) (db.Snapshot, error) {
@@ -75,7 +74,7 @@ func (s *snapshot) open(ctx context.Context, server *server, tables []*db.Table,
 	if err != nil {
 		return err
 	}
-	defer mysqlcapture.Discard(keeper)
+	defer Discard(keeper)
 
 	if _, err := keeper.ExecContext(ctx, "START TRANSACTION READ ONLY"); err != nil {
 		return err
@@ -128,11 +127,11 @@ func openSession(ctx context.Context, server *server) (*sql.Conn, error) {
 	}
 
 	if _, err = session.ExecContext(ctx, "SET SESSION wait_timeout = 86400, "+limits); err == nil {
-		err = mysqlcapture.LimitLockWaits(ctx, session)
+		err = LimitLockWaits(ctx, session)
 	}
 
 	if err != nil {
-		mysqlcapture.Discard(session)
+		Discard(session)
 		return nil, err
 	}
 
@@ -143,7 +142,7 @@ func openSession(ctx context.Context, server *server) (*sql.Conn, error) {
 func holdTables(ctx context.Context, session *sql.Conn, tables []binlog.Name) error {
 	for some := range slices.Chunk(tables, 50) {
 		queries := lists.Map(some, func(table binlog.Name) string {
-			return "SELECT 1 FROM " + mysqlcapture.QuoteTable(table) + " WHERE FALSE"
+			return "SELECT 1 FROM " + QuoteTable(table) + " WHERE FALSE"
 		})
 		if _, err := session.ExecContext(ctx, strings.Join(queries, " UNION ALL ")); dial.Code(err) == dial.CodeLockTimeout {
 			return fmt.Errorf("a table is being altered or is locked: %w", err)
@@ -156,7 +155,7 @@ func holdTables(ctx context.Context, session *sql.Conn, tables []binlog.Name) er
 }
 
 // describe refuses tables with problems, since they may have been altered or replaced after Check.
-func (s *snapshot) describe(ctx context.Context, server *server, session *sql.Conn, listed []mysqlcapture.Listed) error {
+func (s *snapshot) describe(ctx context.Context, server *server, session *sql.Conn, listed []Listed) error {
 	c, err := server.newChecker(ctx)
 	if err != nil {
 		return err
@@ -180,7 +179,7 @@ func (s *snapshot) describe(ctx context.Context, server *server, session *sql.Co
 		version := server.presentVersion(present)
 		version.Rows = estimates[present.Name]
 		s.tables = append(s.tables, version.Table)
-		s.copied[version.ID] = &copiedTable{Ordered: mysqlcapture.Ordered{Table: present, Order: present.Key}, columns: version.picked()}
+		s.copied[version.ID] = &copiedTable{Ordered: Ordered{Table: present, Order: present.Key}, columns: version.picked()}
 	}
 
 	return nil
@@ -188,21 +187,25 @@ func (s *snapshot) describe(ctx context.Context, server *server, session *sql.Co
 
 // estimateRows needs names in the order of their schemas.
 func estimateRows(ctx context.Context, session *sql.Conn, tables []binlog.Name) (map[binlog.Name]int64, error) {
+	catalog := dial.Catalog{DB: session}
+	if len(tables) == 1 {
+		rows, err := catalog.EstimateRows(ctx, tables[0].Schema, tables[0].Table)
+		return map[binlog.Name]int64{tables[0]: rows}, err
+	}
+
 	estimates := map[binlog.Name]int64{}
 	for i, table := range tables {
 		if i > 0 && tables[i-1].Schema == table.Schema {
 			continue
 		}
 
-		where, args := "table_schema = ?", []any{table.Schema}
-		if len(tables) == 1 {
-			where, args = where+" AND table_name = ?", append(args, table.Table)
+		all, err := catalog.EstimateAllRows(ctx, table.Schema)
+		if err != nil {
+			return nil, err
 		}
 
-		var rows int64
-		result := sqlrows.Query(ctx, session, "SELECT table_name, coalesce(table_rows, 0) FROM information_schema.tables WHERE "+where, args...)
-		if err := result.Each([]any{&table.Table, &rows}, func() { estimates[table] = rows }); err != nil {
-			return nil, err
+		for name, rows := range all {
+			estimates[binlog.Name{Schema: table.Schema, Table: name}] = rows
 		}
 	}
 
@@ -237,7 +240,7 @@ func (s *snapshot) begin(ctx context.Context, server *server) error {
 
 	s.view = db.View(appendHistory(nil, seen))
 	for _, session := range s.sessions {
-		if err := mysqlcapture.BeginSnapshot(ctx, session); err != nil {
+		if err := BeginSnapshot(ctx, session); err != nil {
 			return err
 		}
 	}
@@ -252,7 +255,7 @@ func (s *snapshot) View() db.View { return s.view }
 func (s *snapshot) Close() error {
 	s.closing.Do(func() {
 		for _, session := range s.sessions {
-			mysqlcapture.Discard(session)
+			Discard(session)
 		}
 	})
 
@@ -319,10 +322,10 @@ func (t *copiedTable) findEnd(ctx context.Context, session *sql.Conn, open keyRa
 		return nil, err
 	}
 
-	columns := lists.Map(t.KeyColumns(), func(i int) mysqlcapture.Column { return t.Columns[i] })
+	columns := lists.Map(t.KeyColumns(), func(i int) Column { return t.Columns[i] })
 	var row binlog.Row
 	query := fmt.Sprintf("%s LIMIT 1 OFFSET %d", t.SortedQuery(columns, where), rows-1)
-	err = sqlrows.Query(ctx, session, query).Each(row.Targets(mysqlcapture.Stored(columns)), func() {
+	err = sqlrows.Query(ctx, session, query).Each(row.Targets(Stored(columns)), func() {
 		key = map[string]string{}
 		for i, column := range columns {
 			key[column.Name] = string(row.SortValue(i))
@@ -355,7 +358,7 @@ func (r *rangeRows) Each(ctx context.Context, each func(db.Row) error) error {
 
 func (t *copiedTable) rangeQuery(text db.Range) (string, error) {
 	if text == "" {
-		return "SELECT " + mysqlcapture.Selected(t.columns) + " FROM " + mysqlcapture.QuoteTable(t.Name), nil
+		return "SELECT " + Selected(t.columns) + " FROM " + QuoteTable(t.Name), nil
 	}
 
 	var part keyRange
@@ -368,7 +371,7 @@ func (t *copiedTable) rangeQuery(text db.Range) (string, error) {
 }
 
 // readRows runs a query for some columns. It returns the errors of each as they are. Such an error ends the session.
-func readRows(ctx context.Context, session *sql.Conn, table binlog.Name, columns []mysqlcapture.Column, query string, each func(db.Row) error) error {
+func readRows(ctx context.Context, session *sql.Conn, table binlog.Name, columns []Column, query string, each func(db.Row) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
@@ -380,7 +383,7 @@ func readRows(ctx context.Context, session *sql.Conn, table binlog.Name, columns
 
 	var row binlog.Row
 	var values db.Row
-	targets, all := row.Targets(mysqlcapture.Stored(columns)), make([]int, len(columns))
+	targets, all := row.Targets(Stored(columns)), make([]int, len(columns))
 	for i := range all {
 		all[i] = i
 	}

@@ -1,6 +1,6 @@
 //go:build servers
 
-package mysqlsource_test
+package capture_test
 
 import (
 	"context"
@@ -15,42 +15,42 @@ import (
 // definer is a target that can only show its tables.
 type definer struct {
 	db.Session
-	db *database
+	d *database
 }
 
 func (d definer) Definition(ctx context.Context, name db.Name) (create string, err error) {
-	err = d.db.conn.QueryRowContext(ctx, "SHOW CREATE TABLE "+name.Table).Scan(new(string), &create)
+	err = d.d.conn.QueryRowContext(ctx, "SHOW CREATE TABLE "+name.Table).Scan(new(string), &create)
 	return create, err
 }
 
 func TestFinishingStepsGiveTheTargetTheSameDefinitions(t *testing.T) {
-	onBoth(t, func(t *testing.T, db *database) {
-		db.exec(`CREATE TABLE a (id int AUTO_INCREMENT PRIMARY KEY, name varchar(9) NOT NULL DEFAULT 'it''s, (' COMMENT 'a\nb', secret int,
+	onBoth(t, func(t *testing.T, d *database) {
+		d.exec(`CREATE TABLE a (id int AUTO_INCREMENT PRIMARY KEY, name varchar(9) NOT NULL DEFAULT 'it''s, (' COMMENT 'a\nb', secret int,
 				at timestamp NOT NULL DEFAULT CURRENT_TIMESTAMP ON UPDATE CURRENT_TIMESTAMP, n int, twice int AS (n * 2), thrice int AS (n * 3) STORED,
 				KEY twice (twice, n), UNIQUE name (name), KEY secret (secret), CONSTRAINT positive CHECK (n > 0)) AUTO_INCREMENT = 70 COLLATE latin1_bin;
 			CREATE TABLE b (a int, c int, CONSTRAINT to_a FOREIGN KEY (a) REFERENCES a (id) ON UPDATE NO ACTION)`)
-		db.choose(db.Selection{ExcludedColumns: []string{"a.secret"}})
-		target := newDatabase(t, db.server)
+		d.choose(db.Selection{ExcludedColumns: []string{"a.secret"}})
+		target := newDatabase(t, d.server)
 		target.exec(`CREATE TABLE a (id int PRIMARY KEY, name varchar(9) COLLATE latin1_bin, at timestamp NULL, n int, twice int, thrice int, KEY twice (twice, n)) CHARSET utf8mb4;
 			CREATE TABLE b (a int, c int); INSERT INTO a VALUES (0, 'ä', '2024-02-03', 1, 2, 3); SET sql_mode = 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO'`)
 
 		var placements []db.Placement
-		for _, table := range db.tables() {
+		for _, table := range d.tables() {
 			placements = append(placements, db.Placement{From: table, Name: db.Name{Table: table.Name.Table}})
 		}
 
-		finisher := db.Source.(db.Finisher)
-		steps, err := finisher.FinishingSteps(t.Context(), definer{db: target}, placements)
-		db.check(err)
+		finisher := d.Source.(db.Finisher)
+		steps, err := finisher.FinishingSteps(t.Context(), definer{d: target}, placements)
+		d.check(err)
 		target.exec(strings.Join(steps, "; "))
 
-		if steps, err = finisher.FinishingSteps(t.Context(), definer{db: target}, placements); err != nil || len(steps) > 0 {
+		if steps, err = finisher.FinishingSteps(t.Context(), definer{d: target}, placements); err != nil || len(steps) > 0 {
 			t.Errorf("the second time: %q, %v", steps, err)
 		}
 
-		db.exec("ALTER TABLE a DROP secret")
+		d.exec("ALTER TABLE a DROP secret")
 		for _, table := range placements {
-			if got, want := target.definition(table.Name), db.definition(table.Name); !slices.Equal(got, want) {
+			if got, want := target.definition(table.Name), d.definition(table.Name); !slices.Equal(got, want) {
 				t.Errorf("got  %q\nwant %q", got, want)
 			}
 		}
@@ -58,9 +58,9 @@ func TestFinishingStepsGiveTheTargetTheSameDefinitions(t *testing.T) {
 }
 
 // definition returns the sorted items and the options of a table.
-func (db *database) definition(name db.Name) (lines []string) {
-	create, err := definer{db: db}.Definition(db.t.Context(), name)
-	db.check(err)
+func (d *database) definition(name db.Name) (lines []string) {
+	create, err := definer{d: d}.Definition(d.t.Context(), name)
+	d.check(err)
 	for _, item := range binlog.ParseDefinition(create, "").Items {
 		lines = append(lines, strings.Replace(item.Text, "CHARACTER SET latin1 ", "", 1))
 	}

@@ -1,4 +1,4 @@
-package mysqlcapture
+package capture
 
 import (
 	"context"
@@ -31,9 +31,6 @@ func (r Reporter) GapOr(err error, remedy string) error {
 	return &fault.Error{Class: fault.Classify(err), Err: r.Describe("read the binary log", err), Hint: remedy + r.GapHint}
 }
 
-// CodeTableDenied means that the user may not read a table.
-const CodeTableDenied = 1142
-
 const (
 	codeAccessDenied = 1045
 	codeReadBinlog   = 1236 // the server can't send the binary log
@@ -41,12 +38,12 @@ const (
 
 // remedies are hints for errors of the server.
 var remedies = map[uint16]string{
-	codeAccessDenied: "check the user and the password in url, and GRANT REPLICATION SLAVE ON *.* to the user",
-	1044:             "GRANT SELECT on the database to the user, and LOCK TABLES for the first copy",
-	1049:             "create the database, or correct url",
-	CodeTableDenied:  "GRANT SELECT on the tables to the user",
-	1143:             "GRANT SELECT on all columns of the tables to the user",
-	1227:             "GRANT REPLICATION SLAVE ON *.* to the user",
+	codeAccessDenied:     "check the user and the password in url, and GRANT REPLICATION SLAVE ON *.* to the user",
+	1044:                 "GRANT SELECT on the database to the user, and LOCK TABLES for the first copy",
+	1049:                 "create the database, or correct url",
+	dial.CodeTableDenied: "GRANT SELECT on the tables to the user",
+	1143:                 "GRANT SELECT on all columns of the tables to the user",
+	1227:                 "GRANT REPLICATION SLAVE ON *.* to the user",
 }
 
 // WrapError adds the operation, the class and a hint to an error.

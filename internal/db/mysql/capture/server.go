@@ -1,6 +1,8 @@
-// Package mysqlcapture has what the readers of MySQL's and MariaDB's changes share, which are the input mysql_cdc
-// and the source of a sync: the server's settings and catalog, the order of keys, snapshots and the stream of the log.
-package mysqlcapture
+// Package capture reads the rows and changes of MySQL and MariaDB. It follows the binary log by GTIDs, and creates
+// nothing on the server.
+//
+// A Server and its Log say what has happened, and serve both the input mysql_cdc and NewSource, the source of a sync.
+package capture
 
 import (
 	"context"
@@ -18,7 +20,8 @@ import (
 
 // Server is a pool of connections for statements. It is safe for concurrent use.
 type Server struct {
-	DB *sql.DB
+	DB      *sql.DB
+	Catalog dial.Catalog
 	// Settings are those at the time of Connect.
 	Settings               Settings
 	IsMariaDB, IgnoresCase bool
@@ -38,7 +41,7 @@ func Connect(ctx context.Context, config *dial.Config, report Reporter) (*Server
 		return nil, report.WrapError("connect", err)
 	}
 
-	s := &Server{DB: db, config: config, report: report, charsets: map[string]*binlog.Charset{}}
+	s := &Server{DB: db, Catalog: dial.Catalog{DB: db}, config: config, report: report, charsets: map[string]*binlog.Charset{}}
 	if s.Settings, err = s.ReadSettings(ctx); err != nil {
 		_ = db.Close()
 		return nil, report.WrapError("connect", err)

@@ -1,4 +1,4 @@
-package mysqlsource
+package capture
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/mysqlcapture"
 )
 
 // alteration sums up the ALTER TABLE statements of a table whose result isn't known yet.
@@ -26,7 +25,7 @@ type alteration struct {
 	IsConverted    bool     `json:"converted,omitempty"`
 
 	// present is the table as it was at some moment after the last statement, and not after horizon.
-	present *mysqlcapture.Table
+	present *Table
 	horizon binlog.History
 }
 

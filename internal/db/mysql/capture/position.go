@@ -1,4 +1,4 @@
-package mysqlsource
+package capture
 
 import (
 	"fmt"

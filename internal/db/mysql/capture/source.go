@@ -1,6 +1,4 @@
-// Package mysqlsource is the source of a sync from MySQL and MariaDB. It reads the binary log by GTIDs, and
-// creates nothing on the server.
-package mysqlsource
+package capture
 
 import (
 	"context"
@@ -11,10 +9,9 @@ import (
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/mysqlcapture"
 )
 
-var report = mysqlcapture.Reporter{
+var report = Reporter{
 	Prefix:    "source",
 	GapHint:   "copy all tables again with mqbctl sync recopy SOURCE TARGET --all",
 	RivalHint: "another run of this sync has taken over",
@@ -35,7 +32,7 @@ var _ db.Finisher = (*source)(nil)
 
 // server is a source that has connected.
 type server struct {
-	*mysqlcapture.Server
+	*Server
 	// selection and database are in the spelling that the server compares.
 	selection db.Selection
 	database  string
@@ -65,7 +62,7 @@ func (s *source) connect(ctx context.Context) (*server, error) {
 	}
 
 	// Without the lock, so that a server that doesn't answer holds up no caller beyond its own ctx.
-	connected, err := mysqlcapture.Connect(ctx, s.config, report)
+	connected, err := Connect(ctx, s.config, report)
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package mysqlsource
+package capture
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/mysqlcapture"
 )
 
 // lookupKeys is how many keys one query asks for.
@@ -26,7 +25,7 @@ func (s *source) Lookup(ctx context.Context, table *db.Table, keys []db.Row, eac
 	}
 
 	operation := "look up rows of " + table.ID
-	columns := make([]mysqlcapture.Column, len(table.Columns))
+	columns := make([]Column, len(table.Columns))
 	for i, column := range table.Columns {
 		at := present.Find(column.Name)
 		if at < 0 {
@@ -40,9 +39,9 @@ func (s *source) Lookup(ctx context.Context, table *db.Table, keys []db.Row, eac
 	if err != nil {
 		return report.WrapError(operation, err)
 	}
-	defer mysqlcapture.Discard(session)
+	defer Discard(session)
 
-	if err := mysqlcapture.PrepareReading(ctx, session); err != nil {
+	if err := PrepareReading(ctx, session); err != nil {
 		return report.WrapError(operation, err)
 	}
 
@@ -52,7 +51,7 @@ func (s *source) Lookup(ctx context.Context, table *db.Table, keys []db.Row, eac
 			return report.WrapError(operation, err)
 		}
 
-		query := "SELECT " + mysqlcapture.Selected(columns) + " FROM " + mysqlcapture.QuoteTable(present.Name) + " WHERE " + where
+		query := "SELECT " + Selected(columns) + " FROM " + QuoteTable(present.Name) + " WHERE " + where
 		if err := readRows(ctx, session, present.Name, columns, query, each); err != nil {
 			return err
 		}
@@ -62,7 +61,7 @@ func (s *source) Lookup(ctx context.Context, table *db.Table, keys []db.Row, eac
 }
 
 // matchKeys returns the condition for the keys of some rows.
-func matchKeys(table *mysqlcapture.Table, columns []mysqlcapture.Column, key []int, rows []db.Row) (string, error) {
+func matchKeys(table *Table, columns []Column, key []int, rows []db.Row) (string, error) {
 	if len(key) == 0 {
 		return "", fmt.Errorf("%s has no key", table.Name)
 	}

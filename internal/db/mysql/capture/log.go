@@ -1,4 +1,4 @@
-package mysqlcapture
+package capture
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package mysqlsource
+package capture
 
 import (
 	"context"
@@ -12,9 +12,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/db/sqlrows"
 	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/mysqlcapture"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -59,25 +57,25 @@ func (s *server) listSchemas(ctx context.Context) (schemas []string, err error) 
 		return []string{s.database}, nil
 	}
 
-	var name binlog.Name
-	err = sqlrows.Query(ctx, s.DB, "SELECT schema_name FROM information_schema.schemata").Each([]any{&name.Schema}, func() {
-		if schema := s.Fold(name).Schema; s.hasSchema(schema) {
+	all, err := s.Catalog.Schemas(ctx)
+	for _, schema := range all {
+		if schema = s.Fold(binlog.Name{Schema: schema}).Schema; s.hasSchema(schema) {
 			schemas = append(schemas, schema)
 		}
-	})
+	}
 
 	return schemas, report.WrapError("list the databases", err)
 }
 
 // listTables returns the synced tables with folded names, in their order.
-func (s *server) listTables(ctx context.Context) (tables []mysqlcapture.Listed, err error) {
+func (s *server) listTables(ctx context.Context) (tables []Listed, err error) {
 	schemas, err := s.listSchemas(ctx)
 	if err != nil {
 		return nil, err
 	}
 
 	for _, schema := range schemas {
-		listed, err := s.List(ctx, schema)
+		listed, err := s.List(ctx, binlog.Name{Schema: schema})
 		if err != nil {
 			return nil, err
 		}
@@ -85,12 +83,12 @@ func (s *server) listTables(ctx context.Context) (tables []mysqlcapture.Listed, 
 		tables = append(tables, s.keepSynced(listed)...)
 	}
 
-	slices.SortFunc(tables, func(a, b mysqlcapture.Listed) int { return db.Name(a.Name).Compare(db.Name(b.Name)) })
+	slices.SortFunc(tables, func(a, b Listed) int { return db.Name(a.Name).Compare(db.Name(b.Name)) })
 	return tables, nil
 }
 
 // keepSynced also folds the names.
-func (s *server) keepSynced(listed []mysqlcapture.Listed) (tables []mysqlcapture.Listed) {
+func (s *server) keepSynced(listed []Listed) (tables []Listed) {
 	for _, table := range listed {
 		if table.Name = s.Fold(table.Name); table.HasRows() && s.hasTable(table.Name) {
 			tables = append(tables, table)
@@ -101,24 +99,24 @@ func (s *server) keepSynced(listed []mysqlcapture.Listed) (tables []mysqlcapture
 }
 
 // listAmong returns those of some tables that still exist.
-func (s *server) listAmong(ctx context.Context, tables []*db.Table) (listed []mysqlcapture.Listed, err error) {
+func (s *server) listAmong(ctx context.Context, tables []*db.Table) (listed []Listed, err error) {
 	isWanted := make(map[binlog.Name]bool, len(tables))
 	for _, table := range tables {
 		isWanted[binlog.Name(table.Name)] = true
 	}
 
 	if len(tables) == 1 { // verify asks for each table in turn
-		listed, err = s.ListTable(ctx, binlog.Name(tables[0].Name))
+		listed, err = s.List(ctx, binlog.Name(tables[0].Name))
 		listed = s.keepSynced(listed)
 	} else {
 		listed, err = s.listTables(ctx)
 	}
 
-	return slices.DeleteFunc(listed, func(table mysqlcapture.Listed) bool { return !isWanted[table.Name] }), err
+	return slices.DeleteFunc(listed, func(table Listed) bool { return !isWanted[table.Name] }), err
 }
 
-func namesOf(tables []mysqlcapture.Listed) []binlog.Name {
-	return lists.Map(tables, func(table mysqlcapture.Listed) binlog.Name { return table.Name })
+func namesOf(tables []Listed) []binlog.Name {
+	return lists.Map(tables, func(table Listed) binlog.Name { return table.Name })
 }
 
 func (s *source) Tables(ctx context.Context) (tables []*db.Table, err error) {
@@ -152,15 +150,15 @@ func (s *source) Tables(ctx context.Context) (tables []*db.Table, err error) {
 type version struct {
 	*db.Table
 	// all also has the columns that are left out. picks has the index in all for each column of Table.
-	all   []mysqlcapture.Column
+	all   []Column
 	picks []int
 }
 
-func (s *server) presentVersion(present *mysqlcapture.Table) *version {
+func (s *server) presentVersion(present *Table) *version {
 	return s.newVersion(present.Name, present.Columns, present.KeyColumns(), s.describeIndexes(present))
 }
 
-func (s *server) newVersion(name binlog.Name, columns []mysqlcapture.Column, key []int, indexes []db.Index) *version {
+func (s *server) newVersion(name binlog.Name, columns []Column, key []int, indexes []db.Index) *version {
 	v := &version{
 		Table: &db.Table{ID: name.String(), Name: db.Name(name), System: message.SystemMySQL, Indexes: indexes},
 		all:   columns,
@@ -187,12 +185,12 @@ func (s *server) newVersion(name binlog.Name, columns []mysqlcapture.Column, key
 }
 
 // picked returns the columns of Table.
-func (v *version) picked() []mysqlcapture.Column {
-	return lists.Map(v.picks, func(i int) mysqlcapture.Column { return v.all[i] })
+func (v *version) picked() []Column {
+	return lists.Map(v.picks, func(i int) Column { return v.all[i] })
 }
 
-func describeColumn(from *mysqlcapture.Column) db.Column {
-	column := db.Column{Column: mysqlcapture.Describe(&from.Column, from.ColumnType)}
+func describeColumn(from *Column) db.Column {
+	column := db.Column{Column: Describe(&from.Column, from.ColumnType)}
 	if from.CharsetName != "" {
 		column.Details = "CHARACTER SET " + from.CharsetName + " COLLATE " + from.CollationName
 	}
@@ -201,8 +199,8 @@ func describeColumn(from *mysqlcapture.Column) db.Column {
 }
 
 // describeIndexes leaves out those on expressions and vectors, which only FinishingSteps creates.
-func (s *server) describeIndexes(table *mysqlcapture.Table) (indexes []db.Index) {
-	isMissing := func(part mysqlcapture.KeyPart) bool {
+func (s *server) describeIndexes(table *Table) (indexes []db.Index) {
+	isMissing := func(part dial.KeyPart) bool {
 		return part.Column < 0 || !s.hasColumn(table.Name, table.Columns[part.Column].Name)
 	}
 	for _, index := range table.Indexes {
@@ -214,14 +212,14 @@ func (s *server) describeIndexes(table *mysqlcapture.Table) (indexes []db.Index)
 	return indexes
 }
 
-func describeIndex(table *mysqlcapture.Table, index mysqlcapture.Index) db.Index {
+func describeIndex(table *Table, index dial.Index) db.Index {
 	described := db.Index{Name: index.Name, IsUnique: index.IsUnique}
 	isSpecial := index.Type == "FULLTEXT" || index.Type == "SPATIAL"
 	isPortable := !isSpecial
 	var parts []string
 	for _, part := range index.Parts {
 		column := &table.Columns[part.Column]
-		text := mysqlcapture.QuoteName(column.Name)
+		text := dial.QuoteName(column.Name)
 		if part.Prefix > 0 && !isSpecial {
 			text, isPortable = fmt.Sprintf("%s(%d)", text, part.Prefix), false
 		}

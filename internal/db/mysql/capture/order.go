@@ -1,4 +1,4 @@
-package mysqlcapture
+package capture
 
 import (
 	"encoding/base64"
@@ -12,6 +12,7 @@ import (
 
 	gomysql "github.com/go-mysql-org/go-mysql/mysql"
 
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/lists"
 )
@@ -19,12 +20,12 @@ import (
 // Ordered is a table with an order of its rows. A key has a binlog.Row.SortValue for the name of each column.
 type Ordered struct {
 	*Table
-	Order []KeyPart
+	Order []dial.KeyPart
 }
 
 // SortedQuery returns a query for some columns of the rows that meet a condition, in their order.
 func (t Ordered) SortedQuery(columns []Column, where string) string {
-	order := lists.Map(t.Order, func(part KeyPart) string {
+	order := lists.Map(t.Order, func(part dial.KeyPart) string {
 		if part.IsDescending {
 			return t.sorted(part) + " DESC"
 		}
@@ -32,17 +33,17 @@ func (t Ordered) SortedQuery(columns []Column, where string) string {
 		return t.sorted(part)
 	})
 
-	return fmt.Sprintf("SELECT %s FROM %s FORCE INDEX (%s) WHERE %s ORDER BY %s", Selected(columns), QuoteTable(t.Name), QuoteName(t.KeyIndex), where, strings.Join(order, ", "))
+	return fmt.Sprintf("SELECT %s FROM %s FORCE INDEX (%s) WHERE %s ORDER BY %s", Selected(columns), QuoteTable(t.Name), dial.QuoteName(t.KeyIndex), where, strings.Join(order, ", "))
 }
 
 // NeedsSort reports whether the index lacks the order of the rows.
 func (t Ordered) NeedsSort() bool {
-	return !slices.Equal(t.Order, t.Key) || slices.ContainsFunc(t.Key, func(part KeyPart) bool { return part.Prefix > 0 || t.isPaddedInIndex(part) })
+	return !slices.Equal(t.Order, t.Key) || slices.ContainsFunc(t.Key, func(part dial.KeyPart) bool { return part.Prefix > 0 || t.isPaddedInIndex(part) })
 }
 
 // isPaddedInIndex reports whether a column is a CHAR with a NO PAD collation of MariaDB. Its index puts "a"
 // after "a\t", and a comparison puts it before.
-func (t Ordered) isPaddedInIndex(part KeyPart) bool {
+func (t Ordered) isPaddedInIndex(part dial.KeyPart) bool {
 	column := &t.Columns[part.Column]
 	return column.Type == gomysql.MYSQL_TYPE_STRING && strings.Contains(column.CollationName, "nopad")
 }
@@ -50,12 +51,12 @@ func (t Ordered) isPaddedInIndex(part KeyPart) bool {
 // IsOnePage reports whether one query reads all rows, since each page would read the table again. The
 // server can't seek to an ENUM or SET.
 func (t Ordered) IsOnePage() bool {
-	return t.NeedsSort() || slices.ContainsFunc(t.Key, func(part KeyPart) bool { return t.Columns[part.Column].HasLabels() })
+	return t.NeedsSort() || slices.ContainsFunc(t.Key, func(part dial.KeyPart) bool { return t.Columns[part.Column].HasLabels() })
 }
 
 // sorted returns the expression by which a column is sorted.
-func (t Ordered) sorted(part KeyPart) string {
-	name := QuoteName(t.Columns[part.Column].Name)
+func (t Ordered) sorted(part dial.KeyPart) string {
+	name := dial.QuoteName(t.Columns[part.Column].Name)
 	if t.isPaddedInIndex(part) {
 		return "CONCAT(" + name + ")"
 	}
@@ -136,7 +137,7 @@ func (t Ordered) Literal(column *Column, key map[string]string) (string, error) 
 
 // Equals returns the condition that the column has a binlog.Row.Value. It fails for a value of another type.
 func (c *Column) Equals(value []byte) (condition string, ok bool) {
-	name := QuoteName(c.Name)
+	name := dial.QuoteName(c.Name)
 	text, isString := unquote(string(value))
 	switch {
 	case value == nil:
@@ -207,5 +208,5 @@ func isNumber(text string) bool {
 
 // HasGeometryInKey reports whether the key has a column without an order.
 func (t *Table) HasGeometryInKey() bool {
-	return slices.ContainsFunc(t.Key, func(part KeyPart) bool { return t.Columns[part.Column].Type == gomysql.MYSQL_TYPE_GEOMETRY })
+	return slices.ContainsFunc(t.Key, func(part dial.KeyPart) bool { return t.Columns[part.Column].Type == gomysql.MYSQL_TYPE_GEOMETRY })
 }
