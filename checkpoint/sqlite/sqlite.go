@@ -27,6 +27,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint/sqltable"
 	"github.com/mqbridge/mqb/internal/access"
 	dial "github.com/mqbridge/mqb/internal/db/sqlite"
+	"github.com/mqbridge/mqb/internal/db/sqltext"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -69,7 +70,7 @@ func OpenWith(ctx context.Context, cfg *Config, table string) (*Store, error) {
 	// With one connection, the calls of this store wait for each other in order. Only
 	// the locks of other processes are polled.
 	db.SetMaxOpenConns(1)
-	name := `"` + strings.ReplaceAll(table, `"`, `""`) + `"`
+	name := sqltext.SQLite.QuoteName(table)
 	_, err = db.ExecContext(ctx, `CREATE TABLE IF NOT EXISTS `+name+` (
 		key     TEXT PRIMARY KEY NOT NULL,
 		epoch   INTEGER NOT NULL,

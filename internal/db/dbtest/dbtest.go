@@ -37,6 +37,11 @@ func Run(t *testing.T, newTarget func(t *testing.T) db.Target) {
 		"OtherColumnsAreLeftAlone":     otherColumnsAreLeftAlone,
 		"NamesMayHaveQuotesAndSpaces":  namesMayHaveQuotesAndSpaces,
 		"AStagingTableTakesChangesToo": aStagingTableTakesChangesToo,
+		"StageBorrowsTypes":            stageBorrowsTypes,
+		"ARebuildChangesTypes":         aRebuildChangesTypes,
+		"ARebuildChangesTheKey":        aRebuildChangesTheKey,
+		"PurgeDeletesListsAndRanges":   purgeDeletesListsAndRanges,
+		"IndexesSurviveARebuild":       indexesSurviveARebuild,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

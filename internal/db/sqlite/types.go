@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mqbridge/mqb/internal/db/sqltext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -72,7 +73,7 @@ func TypeOf(from message.System, column message.Column) string {
 			return column.Native
 		}
 
-		return `"` + strings.ReplaceAll(column.Native, `"`, `""`) + `"`
+		return sqltext.SQLite.QuoteName(column.Native)
 	}
 
 	switch column.Type {

@@ -56,18 +56,24 @@ func (s *session) checkExisting(ctx context.Context, found *problems, placed db.
 		return nil, err
 	}
 
-	if from := placed.From; !existing.hasKeyOf(from) {
-		name, collation := s.quote(shortName(flatName(placed.Name)+"_key")), ""
+	if existing.hasKeyOf(placed.From) {
+		return existing, nil
+	}
+
+	// After the first run, another key may be a change that the engine is going to follow.
+	term, _, err := s.readState(ctx, []string{""})
+	if from := placed.From; err == nil && term == 0 {
+		name, collation := s.QuoteName(shortName(flatName(placed.Name)+"_key")), ""
 		if !s.isMySQL() {
 			collation = " COLLATE BINARY"
 		}
 
-		columns := joinEach(from.Key, ", ", func(i int) string { return s.quote(from.Columns[i].Name) + collation })
+		columns := joinEach(from.Key, ", ", func(i int) string { return s.QuoteName(from.Columns[i].Name) + collation })
 		found.add(fmt.Sprintf("CREATE UNIQUE INDEX %s ON %s (%s);", name, existing.quoted, columns),
 			"table %s has no unique index on exactly the key of the source (%s)", placed.Name, s.quoteColumns(from, from.Key))
 	}
 
-	return existing, nil
+	return existing, err
 }
 
 func (p *problems) warnOfTrigger(table db.Name, quotedTrigger string) {

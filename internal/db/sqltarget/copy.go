@@ -50,6 +50,10 @@ func (s *session) replaceRows(ctx context.Context, staged db.Staged) error {
 	}
 
 	s.db.touch(staged.Staging)
+	if err := s.checkNulls(ctx, p, staged.Staging); err != nil {
+		return err
+	}
+
 	staging := s.quoteTable(staged.Staging)
 	insert := s.insert + p.table.quoted + " (" + p.columnList + ") SELECT " + p.columnList + " FROM " + staging + " WHERE 1"
 	if len(p.from.Key) == 0 || len(p.table.columns) == len(p.from.Columns) {
@@ -74,6 +78,23 @@ func (s *session) replaceRows(ctx context.Context, staged db.Staged) error {
 	// Rows have exchanged unique values. No order of updates may exist, so these rows are inserted again.
 	unique := slices.DeleteFunc(slices.Clone(p.written), func(i int) bool { return !p.table.mayBeUnique(p.to[i].Name) })
 	return s.exec(ctx, deleteOthers(unique), insert+p.upsert)
+}
+
+// checkNulls refuses a NULL for a column that doesn't allow it. Some would make up a number or a time.
+func (s *session) checkNulls(ctx context.Context, p *plan, staging db.Name) error {
+	for _, i := range p.written {
+		if p.to[i].Nullable || !p.from.Columns[i].Nullable {
+			continue
+		}
+
+		if hasNull, err := s.hasRowWith(ctx, staging, p.to[i].quoted+" IS NULL"); err != nil {
+			return err
+		} else if hasNull {
+			return valueError(p.from, i, refusedNull)
+		}
+	}
+
+	return nil
 }
 
 // mayBeUnique reports whether a unique index has a column, or an expression that may use it.

@@ -90,7 +90,7 @@ func (s *sqliteSession) deleteEqual(ctx context.Context, p *plan, rows []db.Row)
 	// A table WITHOUT ROWID has a primary key instead.
 	id := "t._rowid_"
 	if i := slices.IndexFunc(p.table.indexes, func(i index) bool { return i.isPrimary }); i >= 0 {
-		id = joinEach(p.table.indexes[i].columns, ", ", func(name string) string { return "t." + s.quote(name) })
+		id = joinEach(p.table.indexes[i].columns, ", ", func(name string) string { return "t." + s.QuoteName(name) })
 	}
 
 	if err := s.fillWanted(ctx, p, rows); err != nil {

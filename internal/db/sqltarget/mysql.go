@@ -247,6 +247,14 @@ func (s *mysqlSession) upsertClause(p *plan) string {
 	return " ON DUPLICATE KEY UPDATE " + strings.Join(assignments, ", ")
 }
 
+func (s *mysqlSession) orderOf(_ context.Context, _ *table, to *column, _ message.Type, _ []string) (func(string) string, error) {
+	if to.Type == message.TypeText {
+		return nil, errors.ErrUnsupported
+	}
+
+	return func(value string) string { return value }, nil
+}
+
 func (s *mysqlSession) isConflict(err error) bool {
 	code := dial.Code(err)
 	return code == dial.CodeDuplicate || code == codeDuplicateInName || code == codeDivisionByZero

@@ -108,7 +108,7 @@ func (s *mysqlSession) alterClause(ctx context.Context, existing *table, placed 
 	case db.AddColumn:
 		return s.addColumnClause(placed.From, change.Column, isNarrow)
 	case db.RenameColumn:
-		return "RENAME COLUMN " + s.quote(change.Name) + " TO " + s.quote(placed.From.Columns[change.Column].Name), nil
+		return "RENAME COLUMN " + s.QuoteName(change.Name) + " TO " + s.QuoteName(placed.From.Columns[change.Column].Name), nil
 	case db.ChangeType:
 		return s.changeTypeClause(ctx, existing, placed, change.Column, isNarrow)
 	case db.AllowNull:
@@ -118,9 +118,9 @@ func (s *mysqlSession) alterClause(ctx context.Context, existing *table, placed 
 			return "", nil
 		}
 
-		return "DROP INDEX " + s.quote(shortName(change.Name)), nil
+		return "DROP INDEX " + s.QuoteName(shortName(change.Name)), nil
 	case db.RenameTable:
-		return "RENAME TO " + s.quote(s.databaseOf(placed.Name)) + "." + s.quote(placed.Name.Table), nil
+		return "RENAME TO " + s.QuoteName(s.databaseOf(placed.Name)) + "." + s.QuoteName(placed.Name.Table), nil
 	}
 
 	return "", unknownAlterationError(change)
@@ -129,7 +129,7 @@ func (s *mysqlSession) alterClause(ctx context.Context, existing *table, placed 
 // addColumnClause fills the column through its default, so that one statement does it all.
 func (s *mysqlSession) addColumnClause(from *db.Table, i int, isNarrow bool) (string, error) {
 	typ := s.server.typeOf(from, i, isNarrow)
-	add := "ADD COLUMN " + s.quote(from.Columns[i].Name) + " " + typ.withNullability(true)
+	add := "ADD COLUMN " + s.QuoteName(from.Columns[i].Name) + " " + typ.withNullability(true)
 
 	fill, err := s.fillOf(from, i, typ.Column)
 	switch {
@@ -154,7 +154,7 @@ func (s *mysqlSession) changeTypeClause(ctx context.Context, existing *table, pl
 	name, typ := placed.From.Columns[i].Name, s.server.typeOf(placed.From, i, isNarrow)
 	present := existing.find(name)
 	if present == nil {
-		return "MODIFY COLUMN " + s.quote(name) + " " + typ.withNullability(placed.From.Columns[i].Nullable), nil
+		return "MODIFY COLUMN " + s.QuoteName(name) + " " + typ.withNullability(placed.From.Columns[i].Nullable), nil
 	}
 
 	attributes, err := s.attributesOf(ctx, existing, present)
@@ -189,7 +189,7 @@ func (s *mysqlSession) changeTypeClause(ctx context.Context, existing *table, pl
 			continue
 		}
 
-		clause += ", DROP INDEX " + s.quote(shortName(index.Name))
+		clause += ", DROP INDEX " + s.QuoteName(shortName(index.Name))
 		if definition, err := s.indexDefinition(&changed, placed, index); err != nil {
 			s.warnOfIndex(placed.Name, index, err)
 		} else {

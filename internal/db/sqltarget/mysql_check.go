@@ -41,13 +41,13 @@ func neededRights() (rights []string) {
 func (t *mysqlTarget) Check(ctx context.Context, tables []db.Placement) ([]db.Problem, error) {
 	var found problems
 	s, err := t.connect(ctx, 0)
-	database := mysqlSyntax.quote(t.config.Database())
+	database := mysqlSyntax.QuoteName(t.config.Database())
 	switch dial.Code(err) {
 	case codeNoSuchDatabase:
 		found.add("CREATE DATABASE "+database+";", "the target has no database %s", t.config.Database())
 		return found, nil
 	case codeDatabaseDenied: // the server doesn't tell whether it exists
-		found.add(fmt.Sprintf("CREATE DATABASE IF NOT EXISTS %s; GRANT %s ON %[1]s.* TO %[3]s;", database, strings.Join(neededRights(), ", "), mysqlSyntax.quote(t.config.User())),
+		found.add(fmt.Sprintf("CREATE DATABASE IF NOT EXISTS %s; GRANT %s ON %[1]s.* TO %[3]s;", database, strings.Join(neededRights(), ", "), mysqlSyntax.QuoteName(t.config.User())),
 			"user %s may not use the target's database %s", t.config.User(), t.config.Database())
 		return found, nil
 	}
@@ -68,11 +68,11 @@ func (t *mysqlTarget) Check(ctx context.Context, tables []db.Placement) ([]db.Pr
 }
 
 func (s *mysqlSession) checkSettings(ctx context.Context, found *problems, tables []db.Placement) error {
-	var flush, syncBinlog, foldsNames int
+	var flush, syncBinlog int
 	var hasBinlog bool
 	var readOnly, format string
-	err := s.schema.QueryRowContext(ctx, "SELECT @@innodb_flush_log_at_trx_commit, @@sync_binlog, @@log_bin, @@binlog_format, @@read_only, @@lower_case_table_names").
-		Scan(&flush, &syncBinlog, &hasBinlog, &format, &readOnly, &foldsNames)
+	err := s.schema.QueryRowContext(ctx, "SELECT @@innodb_flush_log_at_trx_commit, @@sync_binlog, @@log_bin, @@binlog_format, @@read_only").
+		Scan(&flush, &syncBinlog, &hasBinlog, &format, &readOnly)
 	if err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func (s *mysqlSession) checkSettings(ctx context.Context, found *problems, table
 	}
 
 	found.checkNames(tables, func(name db.Name) string {
-		if name.Schema = s.databaseOf(name); foldsNames != 0 {
+		if name.Schema = s.databaseOf(name); s.server.foldsNames {
 			return strings.ToLower(s.quoteTable(name))
 		}
 
@@ -115,7 +115,7 @@ func (s *mysqlSession) checkRights(ctx context.Context, found *problems, tables 
 	}
 
 	at := max(strings.LastIndexByte(account, '@'), 0)
-	grantee := s.quote(account[:at]) + "@" + s.quote(strings.TrimPrefix(account[at:], "@"))
+	grantee := s.QuoteName(account[:at]) + "@" + s.QuoteName(strings.TrimPrefix(account[at:], "@"))
 
 	own := s.target.config.Database()
 	databases := []string{own}
@@ -145,7 +145,7 @@ func (s *mysqlSession) checkRights(ctx context.Context, found *problems, tables 
 		}
 
 		if rights := strings.Join(missing, ", "); rights != "" {
-			found.add(fmt.Sprintf("GRANT %s ON %s.* TO %s;", rights, s.quote(database), grantee), "user %s lacks %s on the target's database %s", account, rights, database)
+			found.add(fmt.Sprintf("GRANT %s ON %s.* TO %s;", rights, s.QuoteName(database), grantee), "user %s lacks %s on the target's database %s", account, rights, database)
 		}
 	}
 
@@ -215,5 +215,5 @@ func (s *mysqlSession) checkExistingTable(ctx context.Context, found *problems, 
 	}
 
 	return sqlrows.Query(ctx, s.schema, "SELECT trigger_name FROM information_schema.triggers WHERE event_object_schema = ? AND event_object_table = ?", database, name).
-		Each([]any{&trigger}, func() { found.warnOfTrigger(placed.Name, s.quote(database)+"."+s.quote(trigger)) })
+		Each([]any{&trigger}, func() { found.warnOfTrigger(placed.Name, s.QuoteName(database)+"."+s.QuoteName(trigger)) })
 }

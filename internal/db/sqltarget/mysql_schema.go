@@ -31,7 +31,7 @@ func (s *mysqlSession) databaseOf(name db.Name) string {
 
 func (s *mysqlSession) describe(ctx context.Context, name db.Name) (*table, error) {
 	t := &table{name: name, quoted: s.quoteTable(name)}
-	where := " WHERE table_schema = " + s.text(s.databaseOf(name)) + " AND table_name = " + s.text(name.Table)
+	where := " WHERE table_schema = " + s.QuoteText(s.databaseOf(name)) + " AND table_name = " + s.QuoteText(name.Table)
 
 	var columnName, native, charset, collation, extra string
 	var isNullable bool
@@ -45,7 +45,7 @@ func (s *mysqlSession) describe(ctx context.Context, name db.Name) (*table, erro
 			typ := describeType(native, "CHARACTER SET "+charset+" COLLATE "+collation)
 			typ.Name, typ.Nullable, typ.Spelling = columnName, isNullable, spellingOf(typ.Type)
 
-			added := column{Column: db.Column{Column: typ.Column, Details: typ.details}, quoted: s.quote(columnName), compared: s.quote(columnName)}
+			added := column{Column: db.Column{Column: typ.Column, Details: typ.details}, quoted: s.QuoteName(columnName), compared: s.QuoteName(columnName)}
 			added.isComputed = strings.Contains(extra, "VIRTUAL") || strings.Contains(extra, "STORED")
 			added.isLenient = typ.Type == message.TypeText && !slices.Contains(exactCollations, collation)
 			if charset == "" || strings.HasPrefix(charset, "utf8") { // the length in other character sets is unknown
@@ -131,14 +131,19 @@ func (s *mysqlSession) changeSchema(ctx context.Context, action string, name db.
 	return s.wrap(err, action, name)
 }
 
-// define runs a statement that changes the definition of a table.
-func (s *mysqlSession) define(ctx context.Context, table db.Name, statement string) error {
+// define runs statements that change the definition of a table.
+func (s *mysqlSession) define(ctx context.Context, table db.Name, statements ...string) error {
 	if s.touched[table] { // the statement would wait for our own transaction
 		return db.ErrTouched
 	}
 
-	_, err := s.schema.ExecContext(ctx, statement)
-	return err
+	for _, statement := range statements {
+		if _, err := s.schema.ExecContext(ctx, statement); err != nil {
+			return err
+		}
+	}
+
+	return nil
 }
 
 // Execute implements db.Executor.
@@ -189,33 +194,52 @@ func (s *mysqlSession) createDatabase(ctx context.Context, table db.Name) error 
 		return nil
 	}
 
-	return s.define(ctx, table, "CREATE DATABASE IF NOT EXISTS "+s.quote(table.Schema)+" CHARACTER SET utf8mb4")
+	return s.define(ctx, table, "CREATE DATABASE IF NOT EXISTS "+s.QuoteName(table.Schema)+" CHARACTER SET utf8mb4")
 }
 
 func (s *mysqlSession) createTable(staged db.Staged, existing *table, isNarrow bool) string {
-	from := staged.From
+	from, hasRoomForKey := staged.From, s.hasRoomForKey(staged, existing)
 	var parts []string
 	for i, source := range from.Columns {
-		typ, isNullable := s.server.typeOf(from, i, isNarrow), source.Nullable
-		if existing != nil && existing.find(source.Name) != nil {
-			present := existing.find(source.Name)
-			typ, isNullable = mysqlType{Column: present.Column.Column, details: present.Details}, present.Nullable
-			if typ.Type == message.TypeJSON {
-				typ.Native, typ.details = "json", ""
-			}
+		typ, isKey := s.server.typeOf(from, i, isNarrow), slices.Contains(from.Key, i)
+		if lender := existing.lender(staged, i); lender != nil && (!isKey || hasRoomForKey) {
+			typ = typeOfColumn(lender.Column)
 		}
 
-		parts = append(parts, s.quote(source.Name)+" "+typ.withNullability(isNullable && !slices.Contains(from.Key, i)))
+		parts = append(parts, s.QuoteName(source.Name)+" "+typ.withNullability(source.Nullable && !isKey))
 	}
 
-	switch {
-	case len(from.Key) > 0:
-		parts = append(parts, "PRIMARY KEY ("+s.quoteColumns(from, from.Key)+")")
-	case s.server.requiresKey:
-		parts = append(parts, rowNumberColumn+" bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY")
+	if key := s.keyDefinition(from); key != "" {
+		parts = append(parts, key)
 	}
 
 	return fmt.Sprintf("CREATE TABLE %s (%s) ENGINE = InnoDB ROW_FORMAT = DYNAMIC CHARACTER SET utf8mb4", s.quoteTable(staged.Staging), strings.Join(parts, ", "))
+}
+
+// hasRoomForKey reports whether the key of a staging table can have the types of its lenders.
+func (s *mysqlSession) hasRoomForKey(staged db.Staged, existing *table) bool {
+	size, isProven := 0, existing != nil && existing.hasKeyOf(staged.From)
+	for _, i := range staged.From.Key {
+		if lender := existing.lender(staged, i); lender != nil {
+			size += typeOfColumn(lender.Column).indexBytes()
+		} else {
+			size, isProven = size+s.server.typeOf(staged.From, i, false).indexBytes(), false
+		}
+	}
+
+	return isProven || size <= maxKeyBytes
+}
+
+// keyDefinition returns the primary key for a table of the source, or "".
+func (s *mysqlSession) keyDefinition(from *db.Table) string {
+	switch {
+	case len(from.Key) > 0:
+		return "PRIMARY KEY (" + s.quoteColumns(from, from.Key) + ")"
+	case s.server.requiresKey:
+		return rowNumberColumn + " bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY"
+	}
+
+	return ""
 }
 
 func (t mysqlType) withNullability(isNullable bool) string {
@@ -318,7 +342,7 @@ func isIndexRefused(err error) bool {
 
 // indexDefinition returns what follows ADD in the statement that creates an index.
 func (s *mysqlSession) indexDefinition(t *table, placed db.Placement, index db.Index) (string, error) {
-	name := s.quote(shortName(index.Name))
+	name := s.QuoteName(shortName(index.Name))
 	if placed.From.System == s.system && index.Native != "" && !t.needsPrefix(index) {
 		if kind, rest, _ := strings.Cut(index.Native, " "); kind == "FULLTEXT" || kind == "SPATIAL" {
 			return kind + " INDEX " + name + " " + rest, nil

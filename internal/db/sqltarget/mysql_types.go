@@ -30,6 +30,8 @@ var exactCollations = []string{"utf8mb4_nopad_bin", "utf8mb4_0900_bin"}
 type mysqlServer struct {
 	isMariaDB bool
 	maxPacket int
+	// foldsNames means that the letter case of a table's name doesn't matter.
+	foldsNames bool
 	// requiresKey means that the server refuses tables without a primary key.
 	requiresKey    bool
 	collations     map[string]bool
@@ -37,7 +39,7 @@ type mysqlServer struct {
 }
 
 func describeServer(ctx context.Context, conn *sql.Conn) (server mysqlServer, err error) {
-	err = conn.QueryRowContext(ctx, "SELECT VERSION() LIKE '%MariaDB%', @@max_allowed_packet").Scan(&server.isMariaDB, &server.maxPacket)
+	err = conn.QueryRowContext(ctx, "SELECT VERSION() LIKE '%MariaDB%', @@max_allowed_packet, @@lower_case_table_names != 0").Scan(&server.isMariaDB, &server.maxPacket, &server.foldsNames)
 	if err != nil {
 		return server, err
 	}
@@ -88,6 +90,15 @@ type mysqlType struct {
 }
 
 func (t mysqlType) String() string { return strings.TrimSpace(t.Native + " " + t.details) }
+
+// typeOfColumn returns the type that creates a column like one of the target.
+func typeOfColumn(like db.Column) mysqlType {
+	if like.Type == message.TypeJSON {
+		like.Native, like.Details = "json", ""
+	}
+
+	return mysqlType{Column: like.Column, details: like.Details}
+}
 
 // describeType describes a type as the server would.
 func describeType(native, details string) mysqlType {

@@ -24,13 +24,18 @@ func spellingOf(typ message.Type) message.Spelling {
 
 // HasRows implements db.Session.
 func (s *session) HasRows(ctx context.Context, name db.Name) (bool, error) {
-	rows, err := s.db.query(ctx, name, "SELECT 1 FROM "+s.quoteTable(name)+" LIMIT 1")
+	hasRows, err := s.hasRowWith(ctx, name, "1")
+	return hasRows, s.wrap(err, "read table", name)
+}
+
+func (s *session) hasRowWith(ctx context.Context, name db.Name, condition string) (bool, error) {
+	rows, err := s.db.query(ctx, name, "SELECT 1 FROM "+s.quoteTable(name)+" WHERE "+condition+" LIMIT 1")
 	if err != nil {
-		return false, s.wrap(err, "read table", name)
+		return false, err
 	}
 	defer rows.Close()
 
-	return rows.Next(), s.wrap(rows.Err(), "read table", name)
+	return rows.Next(), rows.Err()
 }
 
 // Scan implements db.Session. Its rows are spelled as JSON.
@@ -73,12 +78,12 @@ func missingColumnError(name string) error {
 func (s *session) selectColumn(column db.Column) string {
 	switch {
 	case !s.isMySQL(): // the driver parses texts in columns that are declared as times, but not in expressions
-		return "+" + s.quote(column.Name)
+		return "+" + s.QuoteName(column.Name)
 	case column.Type == message.TypeFloat: // the text of a float has only six digits
-		return s.quote(column.Name) + " + 0e0"
+		return s.QuoteName(column.Name) + " + 0e0"
 	}
 
-	return s.quote(column.Name)
+	return s.QuoteName(column.Name)
 }
 
 func (s *session) scanRows(ctx context.Context, described *db.Table, query string, each func(db.Row) error) error {

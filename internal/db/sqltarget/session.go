@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/message"
 )
 
 // database is what a session needs from its system.
@@ -41,6 +42,9 @@ type database interface {
 	upsertClause(p *plan) string
 	// deleteEqual deletes one equal row for each row of a table without a key. It returns how many it found.
 	deleteEqual(ctx context.Context, p *plan, rows []db.Row) (int64, error)
+	// orderOf returns a function that makes a column and the literals of two bounds compare as they do in the
+	// source. Otherwise it returns errors.ErrUnsupported.
+	orderOf(ctx context.Context, existing *table, to *column, source message.Type, bounds []string) (func(string) string, error)
 
 	// isConflict reports whether a unique index has refused a row.
 	isConflict(err error) bool

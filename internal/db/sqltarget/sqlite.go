@@ -178,11 +178,15 @@ func (s *sqliteSession) checkFile(ctx context.Context, found *problems, tables [
 			return err
 		}
 
-		var trigger string
-		err := s.readRows(ctx, "SELECT name FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = "+s.text(flatName(table.Name))+" COLLATE NOCASE").
-			Each([]any{&trigger}, func() { found.warnOfTrigger(table.Name, s.quote(trigger)) })
+		_, dependents, err := dial.ReadDefinition(ctx, s, "", flatName(table.Name))
 		if err != nil {
 			return err
+		}
+
+		for _, dependent := range dependents {
+			if dependent.Kind == "trigger" {
+				found.warnOfTrigger(table.Name, s.QuoteName(dependent.Name))
+			}
 		}
 	}
 

@@ -27,7 +27,7 @@ func (s *session) findStateTable(ctx context.Context) (bool, error) {
 	return s.hasStateTable, err
 }
 
-func (s *session) ownRows() string { return " WHERE sync = " + s.text(s.sync) }
+func (s *session) ownRows() string { return " WHERE sync = " + s.QuoteText(s.sync) }
 
 func (s *session) selectTerm() string {
 	return "SELECT term FROM " + db.StateTable + s.ownRows() + " AND name = ''"
@@ -47,7 +47,7 @@ func (s *session) readState(ctx context.Context, names []string) (term uint64, i
 
 	query := "SELECT name, term, value FROM " + db.StateTable + s.ownRows()
 	if len(names) > 0 {
-		query += " AND name IN ('', " + joinEach(names, ", ", s.text) + ")"
+		query += " AND name IN ('', " + joinEach(names, ", ", s.QuoteText) + ")"
 	}
 
 	rows, err := s.db.query(ctx, stateTable, query)
@@ -113,7 +113,7 @@ func (s *session) passFence(ctx context.Context, update db.Update) (err error) {
 	isHeld := true
 	switch {
 	case update.IsClaim && update.Term == 0:
-		err = s.exec(ctx, s.insert+db.StateTable+" (sync, name, term, value) VALUES ("+s.text(s.sync)+", '', 1, '')")
+		err = s.exec(ctx, s.insert+db.StateTable+" (sync, name, term, value) VALUES ("+s.QuoteText(s.sync)+", '', 1, '')")
 		if s.db.isConflict(err) {
 			isHeld, err = false, nil
 		}
@@ -146,7 +146,7 @@ func (s *session) writeItems(ctx context.Context, items map[string][]byte) error
 			continue
 		}
 
-		if err := removals.add(ctx, []byte(s.text(name))); err != nil {
+		if err := removals.add(ctx, []byte(s.QuoteText(name))); err != nil {
 			return err
 		}
 	}
@@ -155,17 +155,13 @@ func (s *session) writeItems(ctx context.Context, items map[string][]byte) error
 		return err
 	}
 
-	upserts := batch{session: s, head: s.insert + db.StateTable + " (sync, name, term, value) VALUES ", separator: ",", tail: " ON CONFLICT DO UPDATE SET value = excluded.value"}
-	if s.isMySQL() {
-		upserts.tail = " ON DUPLICATE KEY UPDATE value = VALUES(value)"
-	}
-
+	upserts := batch{session: s, head: s.insert + db.StateTable + " (sync, name, term, value) VALUES ", separator: ",", tail: s.OnConflict([]string{"sync", "name"}, []string{"value"})}
 	for _, name := range names {
 		if items[name] == nil {
 			continue
 		}
 
-		s.item = append(s.appendText(fmt.Appendf(s.item[:0], "(%s,%s,0,", s.text(s.sync), s.text(name)), items[name]), ')')
+		s.item = append(s.AppendText(fmt.Appendf(s.item[:0], "(%s,%s,0,", s.QuoteText(s.sync), s.QuoteText(name)), items[name]), ')')
 		if err := upserts.add(ctx, s.item); errors.Is(err, errTooLarge) {
 			return fault.Permanent(fmt.Errorf("the item %s has %d bytes, which is more than the target accepts", name, len(s.item)), "raise max_allowed_packet")
 		} else if err != nil {

@@ -72,6 +72,24 @@ func (t *table) hasIndex(name string) bool {
 	return slices.ContainsFunc(t.indexes, func(i index) bool { return strings.EqualFold(i.name, name) })
 }
 
+// primaryKey returns the columns of the primary key, or nil.
+func (t *table) primaryKey() []string {
+	if at := slices.IndexFunc(t.indexes, func(i index) bool { return i.isPrimary }); at >= 0 {
+		return t.indexes[at].columns
+	}
+
+	return nil
+}
+
+// lender returns the column whose type a column of a staging table gets, or nil. The table may be nil.
+func (t *table) lender(staged db.Staged, i int) *column {
+	if t == nil || staged.Lender(i) == "" {
+		return nil
+	}
+
+	return t.find(staged.Lender(i))
+}
+
 // addIndexPart adds a column to the last index, or begins a new one.
 func (t *table) addIndexPart(part index, column string) {
 	if len(t.indexes) == 0 || t.indexes[len(t.indexes)-1].name != part.name {
@@ -206,13 +224,15 @@ func (s *session) appendValue(dst []byte, from *db.Table, i int, raw []byte, to 
 	case err != nil:
 		return dst, err
 	case value.IsNull() && !to.Nullable: // for NULL, some columns would make up a number or a time
-		return dst, valueError(from, i, "has the value NULL, which the target doesn't allow (remove NOT NULL from the column)")
+		return dst, valueError(from, i, refusedNull)
 	case to.maxBytes > 0 && len(value.Text) > to.maxBytes: // the server's error wouldn't show the value
 		return dst, valueError(from, i, convert.Unfit(value, &to.Column.Column).Error())
 	}
 
-	return s.appendLiteral(dst, value, &to.Column.Column), nil
+	return s.AppendLiteral(dst, value, &to.Column.Column), nil
 }
+
+const refusedNull = "has the value NULL, which the target doesn't allow (remove NOT NULL from the column)"
 
 func valueError(from *db.Table, column int, predicate string) error {
 	return fmt.Errorf("%w: column %s of %s %s", db.ErrValue, from.Columns[column].Name, from.Name, predicate)

@@ -3,15 +3,12 @@ package clickhouse
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"hash/fnv"
 	"slices"
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/db"
 	dial "github.com/mqbridge/mqb/internal/db/clickhouse"
-	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -28,11 +25,9 @@ func (s *session) alter(ctx context.Context, placement db.Placement, change db.A
 		return s.renameTable(ctx, db.Name{Schema: placement.Name.Schema, Table: change.Name}, placement.Name)
 	}
 
-	existing, err := s.readTable(ctx, placement.Name)
+	existing, err := s.readExisting(ctx, placement.Name)
 	if err != nil {
 		return err
-	} else if existing == nil {
-		return errors.New("the table doesn't exist")
 	}
 
 	at := findColumn(existing.columns, alteredColumn(placement, change))
@@ -52,7 +47,7 @@ func (s *session) alter(ctx context.Context, placement db.Placement, change db.A
 		return err
 	}
 
-	return s.executeDDL(ctx, statement)
+	return explainRefusal(s.executeDDL(ctx, statement))
 }
 
 // alteredColumn returns the present name of the column that a change is about.
@@ -123,8 +118,14 @@ func (s *session) defineAddedColumn(from *db.Table, index int) (string, error) {
 		return defineColumn(column), nil
 	}
 
-	to := dial.DescribeColumn(column.Name, column.Type)
-	value, err := s.encoder.appendValue(nil, from, index, source.Fill, &to)
+	literal, err := s.literalOf(from, index, source.Fill, new(dial.DescribeColumn(column.Name, column.Type)))
+	column.Type += " DEFAULT " + literal
+	return defineColumn(column), err
+}
+
+// literalOf returns an expression for a value of the source, in the type of a column.
+func (s *session) literalOf(from *db.Table, index int, raw []byte, to *message.Column) (string, error) {
+	value, err := s.encoder.appendValue(nil, from, index, raw, to)
 	if err != nil {
 		return "", err
 	}
@@ -139,28 +140,22 @@ func (s *session) defineAddedColumn(from *db.Table, index int) (string, error) {
 	}
 
 	if to.Type != message.TypeFloat || literal[0] == '"' {
-		literal = "CAST(" + quoteText(string(value)) + " AS " + column.Type + ")"
+		literal = "CAST(" + quoteText(string(value)) + " AS " + to.Native + ")"
 	}
 
-	column.Type += " DEFAULT " + literal
-	return defineColumn(column), nil
+	return literal, nil
 }
 
 // replaceColumn renames or retypes a column by moving the rows to a new table.
 func (s *session) replaceColumn(ctx context.Context, placement db.Placement, change db.Alteration, existing *table, at int) error {
 	old, source := existing.columns[at], &placement.From.Columns[change.Column].Column
-	wanted := dial.Column{Name: source.Name, Type: old.Type}
+	wanted := dial.Column{Name: source.Name, Type: old.Type, Comment: old.Comment}
 	if change.Kind == db.ChangeType {
 		wanted.Type = newColumn(source, describeColumn(old).Nullable).Type
 	}
 
 	if wanted.Name == old.Name && wanted.Type == old.Type {
 		return nil
-	}
-
-	definition, ok := existing.withColumn(old, wanted)
-	if !ok {
-		return fault.Permanent(fmt.Errorf("ClickHouse can't change the column %s", old.Name), s.moveAside(placement.Name))
 	}
 
 	var values, names []string
@@ -173,75 +168,13 @@ func (s *session) replaceColumn(ctx context.Context, placement db.Placement, cha
 		values[at] = fmt.Sprintf("toDecimalString(%s, %d)", values[at], describeColumn(old).Scale)
 	}
 
-	return s.rebuild(ctx, placement.Name, definition, values, names)
+	replaced := map[string]dial.Column{old.Name: wanted}
+	return s.exchange(ctx, placement.Name, existing.redefine(replaced, existing.keyNames(replaced), true), func(spare db.Name) []string {
+		return []string{fmt.Sprintf("%s SELECT %s, %s, 0 FROM %s FINAL", s.insertInto(spare, names...), strings.Join(values, ", "), versionColumn, s.quoteTable(placement.Name))}
+	})
 }
 
 // losesZeros reports whether the server's own conversion would make "1.5" of 1.50.
 func losesZeros(placement db.Placement, change db.Alteration, old dial.Column) bool {
 	return change.Kind == db.ChangeType && describeColumn(old).Type == message.TypeDecimal && typeOf(&placement.From.Columns[change.Column].Column) == "String"
-}
-
-// withColumn returns the table's definition after its name, with another name or type for a column.
-// It keeps what a user has added, such as an index.
-func (t *table) withColumn(old, wanted dial.Column) (definition string, ok bool) {
-	first := "(" + quoteName(t.columns[0].Name) + " "
-	start, oldColumn := strings.Index(t.definition, " "+first), quoteName(old.Name)+" "+old.Type
-	if start < 0 || !strings.Contains(t.definition[start:], oldColumn) {
-		return "", false
-	}
-
-	var key []string
-	for _, at := range t.key() {
-		if name := t.columns[at].Name; name == old.Name {
-			key = append(key, quoteName(wanted.Name))
-		} else {
-			key = append(key, quoteName(name))
-		}
-	}
-
-	definition = strings.Replace(t.definition[start:], oldColumn, quoteName(wanted.Name)+" "+wanted.Type, 1)
-	for _, oldKey := range []string{"(" + t.sortingKey + ")", t.sortingKey} {
-		if before, after, ok := strings.Cut(definition, " ORDER BY "+oldKey+" "); ok {
-			return before + " ORDER BY (" + strings.Join(key, ", ") + ") " + after, true
-		}
-	}
-
-	return "", false
-}
-
-// rebuild copies a table's rows with their versions to a table with another definition, and swaps the two.
-func (s *session) rebuild(ctx context.Context, name db.Name, definition string, values, columns []string) error {
-	hash := fnv.New64a()
-	hash.Write([]byte(name.Table))
-	prefix := fmt.Sprintf("%srebuild_%016x_", db.OwnPrefix, hash.Sum64())
-	spare := db.Name{Schema: name.Schema, Table: fmt.Sprint(prefix, s.term)}
-
-	// Without its table, the late EXCHANGE of an earlier term fails.
-	var leftovers []db.Name
-	tables := fmt.Sprintf("FROM system.tables WHERE database = %s AND startsWith(name, %s)", quoteText(s.databaseOf(name)), quoteText(prefix))
-	err := s.selectRows(ctx, []string{"name"}, tables, func(row db.Row) error {
-		leftovers = append(leftovers, db.Name{Schema: name.Schema, Table: string(unquote(row[0]))})
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-
-	for _, leftover := range leftovers {
-		if err := s.dropTable(ctx, leftover); err != nil {
-			return err
-		}
-	}
-
-	for _, statement := range []string{
-		"CREATE TABLE " + s.quoteTable(spare) + definition,
-		fmt.Sprintf("%s SELECT %s, %s, 0 FROM %s FINAL", s.insertInto(spare, columns...), strings.Join(values, ", "), versionColumn, s.quoteTable(name)),
-		"EXCHANGE TABLES " + s.quoteTable(spare) + " AND " + s.quoteTable(name),
-	} {
-		if err := s.executeDDL(ctx, statement); err != nil {
-			return err
-		}
-	}
-
-	return s.dropTable(ctx, spare)
 }

@@ -24,13 +24,16 @@ func (t *target) Check(ctx context.Context, tables []db.Placement) ([]db.Problem
 		return nil, wrapError("read the state", err)
 	}
 
-	// Looking for the rows of another sync reads whole tables, so only the first run does it.
+	// Looking for the rows of another sync reads whole tables, so only the first run does it. Later, another key
+	// may be a change that the engine is going to follow.
 	isFirstRun := err == nil && term == 0
 	for _, placement := range tables {
 		existing, err := t.readTable(ctx, placement.Name)
 		found := t.checkTable(placement, existing)
 		if err == nil && existing != nil && found == nil && isFirstRun {
-			found, err = t.checkVersions(ctx, placement.Name, 0)
+			if found = t.checkKey(placement, existing); found == nil {
+				found, err = t.checkVersions(ctx, placement.Name, 0)
+			}
 		}
 
 		if err != nil && dial.Code(err) != codeAccessDenied {
@@ -110,22 +113,22 @@ func (t *target) checkTable(placement db.Placement, existing *table) (problems [
 		})
 	}
 
-	if existing == nil {
-		return problems
-	}
-
-	what := ""
-	if !existing.isReplacing() {
-		what = fmt.Sprintf("table %s is not a %s", placement.Name, engine)
-	} else if !existing.hasKeyOf(from) {
-		what = fmt.Sprintf("table %s is ordered by (%s), but the key of the source is (%s)", placement.Name, existing.sortingKey, keyNames(from))
-	}
-
-	if what != "" {
-		problems = append(problems, db.Problem{What: what, Fix: t.moveAside(placement.Name)})
+	if existing != nil && !existing.isReplacing() {
+		problems = append(problems, db.Problem{What: fmt.Sprintf("table %s is not a %s", placement.Name, engine), Fix: t.moveAside(placement.Name)})
 	}
 
 	return problems
+}
+
+func (t *target) checkKey(placement db.Placement, existing *table) []db.Problem {
+	if existing.hasKeyOf(placement.From) {
+		return nil
+	}
+
+	return []db.Problem{{
+		What: fmt.Sprintf("table %s is ordered by (%s), but the key of the source is (%s)", placement.Name, existing.sortingKey, keyNames(placement.From)),
+		Fix:  t.moveAside(placement.Name),
+	}}
 }
 
 // moveAside returns a statement after which the sync creates a table itself.

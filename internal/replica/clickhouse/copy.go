@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	dial "github.com/mqbridge/mqb/internal/db/clickhouse"
+	"github.com/mqbridge/mqb/message"
 )
 
 // termConstraint makes a staging table refuse the rows of earlier terms, which were meant for an earlier
@@ -30,7 +31,7 @@ func (s *session) stage(ctx context.Context, staged db.Staged) error {
 	}
 
 	// The SELECT has no rows. It carries the fence, so that a late statement doesn't empty the next term's copy.
-	definitions, structure := defineColumns(staged.From, existing)
+	definitions, structure := defineColumns(staged, existing)
 	create := fmt.Sprintf("CREATE OR REPLACE TABLE %s (%s, CONSTRAINT %s CHECK %s >= %d) ENGINE = %s ORDER BY (%s) SETTINGS %s AS SELECT * FROM %s WHERE %s",
 		s.quoteTable(staged.Staging), definitions, termConstraint, versionColumn, s.term<<counterBits,
 		engine, keyNames(staged.From), durability, rowsAsTable(structure, nil), s.fence())
@@ -54,13 +55,20 @@ func (s *session) stage(ctx context.Context, staged db.Staged) error {
 
 // defineColumns returns the columns for a table of the source, with the types of an existing table, which may be nil.
 // structure has only their names and types.
-func defineColumns(from *db.Table, existing *table) (definitions, structure string) {
-	for i := range from.Columns {
-		source := &from.Columns[i].Column
-		column := newColumn(source, source.Nullable && !slices.Contains(from.Key, i))
+func defineColumns(staged db.Staged, existing *table) (definitions, structure string) {
+	for i, source := range staged.From.Columns {
+		isNullable := source.Nullable && !slices.Contains(staged.From.Key, i)
+		column := newColumn(&source.Column, isNullable)
 		if existing != nil {
-			if at := findColumn(existing.columns, source.Name); at >= 0 {
-				column = existing.columns[at]
+			if at := findColumn(existing.columns, staged.Lender(i)); at >= 0 {
+				lender := existing.columns[at]
+				column.Type, column.Comment = lender.Type, lender.Comment
+
+				if slices.Contains(staged.From.Key, i) {
+					column.Type = requiredType(lender.Type)
+				} else if typ := describeColumn(lender).Type; isNullable && typ != message.TypeArray && typ != message.TypeJSON { // these can't be Nullable
+					column.Type = nullableType(lender.Type)
+				}
 			}
 		}
 
@@ -153,7 +161,16 @@ func (s *session) Replace(ctx context.Context, tables []db.Staged) error {
 }
 
 func (s *session) replace(ctx context.Context, staged db.Staged) error {
-	l, err := s.readLayout(ctx, staged.From, staged.Name)
+	existing, err := s.readExisting(ctx, staged.Name)
+	if err != nil {
+		return err
+	}
+
+	if err := refuse(s.checkKey(staged.Placement, existing)); err != nil {
+		return err
+	}
+
+	l, err := newLayout(staged.From, staged.Name, existing.columns)
 	if err != nil {
 		return err
 	}

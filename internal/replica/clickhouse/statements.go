@@ -35,6 +35,7 @@ func newSettings() url.Values {
 		"date_time_input_format":       {"best_effort"}, // for the Z of times in UTC
 		"precise_float_parsing":        {"1"},
 		"input_format_null_as_default": {"1"}, // for the values of deleted rows
+		"insert_null_as_default":       {"0"},
 
 		"date_time_output_format":                 {"iso"},
 		"output_format_json_quote_64bit_integers": {"0"},

@@ -2,6 +2,7 @@ package clickhouse
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -47,6 +48,15 @@ func (t *target) readTable(ctx context.Context, name db.Name) (found *table, err
 	})
 
 	return found, err
+}
+
+func (t *target) readExisting(ctx context.Context, name db.Name) (*table, error) {
+	existing, err := t.readTable(ctx, name)
+	if existing == nil && err == nil {
+		err = errors.New("the table doesn't exist")
+	}
+
+	return existing, err
 }
 
 func (t *target) hasTable(ctx context.Context, name db.Name) (bool, error) {

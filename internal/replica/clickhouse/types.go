@@ -88,6 +88,15 @@ func nullableType(typ string) string {
 	return "Nullable(" + typ + ")"
 }
 
+// requiredType is the opposite of nullableType.
+func requiredType(typ string) string {
+	if before, after, ok := strings.Cut(typ, "Nullable("); ok && (before == "" || before == "LowCardinality(") {
+		return before + strings.TrimSuffix(after, ")")
+	}
+
+	return typ
+}
+
 func defineColumn(column dial.Column) string {
 	definition := quoteName(column.Name) + " " + column.Type
 	if column.Comment != "" {
