@@ -44,6 +44,24 @@ type Index struct {
 
 // ReadTable returns nil if there is no such table or view. The schema may be "".
 func ReadTable(ctx context.Context, conn sqlrows.Querier, schema, name string) (*Table, error) {
+	table, err := ReadColumns(ctx, conn, schema, name)
+	if table == nil {
+		return nil, err
+	}
+
+	if table.Indexes, err = readIndexes(ctx, conn, cmp.Or(schema, "main"), name); err != nil {
+		return nil, err
+	}
+
+	if len(table.Key) > 0 && !slices.ContainsFunc(table.Indexes, func(index Index) bool { return index.IsPrimary }) {
+		table.Indexes = slices.Insert(table.Indexes, 0, Index{IsPrimary: true, IsUnique: true, Columns: table.Key})
+	}
+
+	return table, nil
+}
+
+// ReadColumns is ReadTable without the indexes, which takes one query.
+func ReadColumns(ctx context.Context, conn sqlrows.Querier, schema, name string) (*Table, error) {
 	schema = cmp.Or(schema, "main")
 	table, key := &Table{}, map[int]string{}
 
@@ -62,14 +80,6 @@ func ReadTable(ctx context.Context, conn sqlrows.Querier, schema, name string) (
 
 	for position := range len(key) {
 		table.Key = append(table.Key, key[position])
-	}
-
-	if table.Indexes, err = readIndexes(ctx, conn, schema, name); err != nil {
-		return nil, err
-	}
-
-	if len(key) > 0 && !slices.ContainsFunc(table.Indexes, func(index Index) bool { return index.IsPrimary }) {
-		table.Indexes = slices.Insert(table.Indexes, 0, Index{IsPrimary: true, IsUnique: true, Columns: table.Key})
 	}
 
 	return table, nil
