@@ -170,7 +170,7 @@ func FenceArgs(key string, expected uint64, rec checkpoint.Record) ([][]byte, er
 
 // quoteTable quotes "table" or "schema.table".
 func quoteTable(table string) string {
-	return pgx.Identifier(strings.SplitN(table, ".", 2)).Sanitize()
+	return dial.Quote(strings.SplitN(table, ".", 2)...)
 }
 
 // createTableLock is an advisory lock for creating the table: CREATE TABLE IF NOT

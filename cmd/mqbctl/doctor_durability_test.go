@@ -205,8 +205,9 @@ func TestASlotSurvivesAFailoverIfTheServerWaitsForItsStandbys(t *testing.T) {
 		return harness.PostgresValue[bool](t, url, "SELECT failover FROM pg_replication_slots WHERE slot_name = $1", slot)
 	}
 
+	harness.PostgresExec(t, url, "SELECT pg_create_logical_replication_slot('early', 'pgoutput')")
 	if start("early") {
-		t.Error("a failover slot could be ahead of the standbys")
+		t.Error("the user's slot was altered")
 	}
 
 	n.wantWeak()

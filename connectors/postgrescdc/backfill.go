@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -39,7 +38,7 @@ func (r *reader) openCopier(ctx context.Context) error {
 		return err
 	}
 
-	r.copier = &copier{conn: conn, life: r.life}
+	r.copier = &copier{conn: conn, life: r.Life}
 	if _, err := conn.Exec(ctx, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"); err != nil {
 		return r.wrapError("copy the tables", err)
 	}
@@ -63,13 +62,13 @@ func (r *reader) openCopier(ctx context.Context) error {
 	version := int64(parseLSN(until)) - 1 // the next change may begin where the log ends
 	r.next.backfill.Views[len(r.next.backfill.Views)-1].Version = version
 
-	start, tables := r.next.lsn, r.next.tables
+	start, notes := r.next.lsn, r.next.serverNotes
 	r.copier.batches = changes.Copy{
-		Pages: r.copier, PageRows: pageRows, Pool: r.pool, Adder: r.adder, WrapError: r.wrapError,
+		Pages: r.copier, PageRows: pageRows, Pool: r.Pool, Adder: r.Adder, WrapError: r.wrapError,
 		State: r.next.backfill, Number: r.next.number, Version: version,
 		Tables: lists.Map(r.copier.tables, copiedTable.nameAndKey),
 		At: func(state *changes.Backfill, number int64) message.Position {
-			return position{lsn: start, number: number, backfill: state, tables: tables}.encode()
+			return position{lsn: start, number: number, backfill: state, serverNotes: notes}.encode()
 		},
 	}
 
@@ -119,8 +118,8 @@ func (r *reader) closeCopier() {
 	}
 }
 
-// copyRows returns the next rows. After the last ones, the position says that the copy is done.
-func (r *reader) copyRows(ctx context.Context) (*message.Batch, error) {
+// CopyRows returns the next rows. After the last ones, the position says that the copy is done.
+func (r *reader) CopyRows(ctx context.Context) (*message.Batch, error) {
 	for attempt := 1; r.copier == nil; attempt++ {
 		if err := r.openCopier(ctx); err != nil {
 			r.closeCopier()
@@ -171,11 +170,6 @@ func (c *copier) AddKey(to *changes.RowPositions) {
 }
 
 func (c *copier) Change() changes.Change {
-	rows := &c.scratch
-	rows.after = rows.after[:0]
-	for _, text := range c.published() {
-		rows.after = append(rows.after, value{kind: pglogrepl.TupleDataTypeText, text: text})
-	}
-
-	return c.relation.change("", rows)
+	c.scratch.after = c.published()
+	return c.relation.change("", &c.scratch)
 }

@@ -2,12 +2,11 @@ package postgrescdc
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
-	"github.com/jackc/pglogrepl"
-	"github.com/jackc/pgx/v5/pgtype"
-
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/db/postgres/capture"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -18,17 +17,25 @@ func FuzzChanges(f *testing.F) {
 		f.Add(byte(1), []byte(seed))
 	}
 
+	// It has the column n bigint, and the key tags text[].
+	const table = "R\x00\x00\x00\x00public\x00t\x00d\x00\x02\x00n\x00\x00\x00\x00\x14\xff\xff\xff\xff\x01tags\x00\x00\x00\x03\xf1\xff\xff\xff\xff"
 	f.Fuzz(func(t *testing.T, operation byte, rows []byte) {
 		spec := &route.Spec{BatchSize: 10, MaxRecordBytes: 1 << 30}
 		r := newReader(&session{source: &source{config: &Config{}, spec: spec}}, connectors.Claim{Spec: spec, Budget: message.NewBudget(message.DefaultBudget)}, position{})
-		r.relations[0] = r.newRelation(&pglogrepl.RelationMessage{Columns: []*pglogrepl.RelationMessageColumn{
-			{Name: "n", DataType: pgtype.Int8OID}, {Name: "tags", DataType: pgtype.TextArrayOID, Flags: 1},
-		}})
-		r.relations[0].describe(make([]message.Column, 2), &catalogTable{}, false)
-		r.pending = append([]byte{"IUD"[operation%3], 0, 0, 0, 0}, rows...)
+		var decoder capture.Decoder
+		for _, text := range []string{table, string("IUD"[operation%3]) + "\x00\x00\x00\x00" + string(rows)} {
+			entry, err := decoder.Decode([]byte("w" + strings.Repeat("\x00", 24) + text))
+			if err != nil {
+				return
+			}
 
+			r.handleEntry(entry)
+		}
+
+		r.relations[0].describe(make([]message.Column, 2), &catalogTable{}, false)
 		batch := message.NewBatch()
-		if _, err := r.addPending(t.Context(), batch, newBatchPositions()); (err == nil) != (batch.Len() == 1) {
+		r.BeginBatch(batch)
+		if _, err := r.AddPending(t.Context(), batch); (err == nil) != (batch.Len() == 1) {
 			t.Errorf("%d messages, %v", batch.Len(), err)
 		}
 	})

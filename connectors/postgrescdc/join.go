@@ -8,12 +8,13 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/postgres"
 )
 
 // sees reports whether a transaction had been committed when a view began. The snapshot is that
@@ -79,7 +80,7 @@ func (r *reader) wasCopied(ctx context.Context, relation *relation, operation *s
 	case remaining == "delete":
 		rows.after = rows.after[:0]
 	case remaining == "insert":
-		if slices.ContainsFunc(rows.after, func(column value) bool { return column.kind == pglogrepl.TupleDataTypeToast }) {
+		if slices.ContainsFunc(rows.after, db.IsUnchanged) {
 			return false, r.copyGap(fmt.Errorf("a row of %s got another key while the first copy was interrupted, and the change lacks its large values: %w", relation.table, connectors.ErrGap))
 		}
 
@@ -91,10 +92,10 @@ func (r *reader) wasCopied(ctx context.Context, relation *relation, operation *s
 }
 
 // isSeen reports whether the view that covers a row sees the current transaction.
-func (r *reader) isSeen(ctx context.Context, relation *relation, row []value) (bool, error) {
+func (r *reader) isSeen(ctx context.Context, relation *relation, row db.Row) (bool, error) {
 	key := changes.RowKey{}
 	for _, i := range relation.key {
-		key[relation.columns[i].Name] = string(row[i].text)
+		key[relation.columns[i].Name] = string(row[i])
 	}
 
 	view, err := r.next.backfill.Covering(func(view *changes.View) (bool, error) { return r.isAfter(ctx, relation, key, view) })
@@ -138,7 +139,7 @@ func (r *reader) isAfter(ctx context.Context, relation *relation, key changes.Ro
 	}
 
 	sql := fmt.Sprintf("SELECT FROM (SELECT %s FROM %s WHERE false UNION ALL SELECT %s) changed WHERE %s",
-		quoteNames(table.keyNames()), table.from(), strings.Join(places, ", "), table.afterKey())
+		dial.QuoteList(table.keyNames()), table.from(), strings.Join(places, ", "), table.afterKey())
 	err = r.withCatalog(ctx, func(conn *pgx.Conn) error {
 		tag, err := conn.PgConn().ExecParams(ctx, sql, slices.Concat(start, row), slices.Concat(types, types), nil, nil).Close()
 		isAfter = tag.RowsAffected() > 0

@@ -3,13 +3,13 @@ package postgrescdc
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres/capture"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -30,7 +30,7 @@ func (s *source) Leftovers() (leftovers []connectors.Leftover) {
 
 	return append(leftovers, connectors.Leftover{
 		Kind: "publication", Name: s.config.Publication, Place: place, Locate: s.locate, Remove: s.dropPublication,
-		Advice: "if nothing else reads it, run DROP PUBLICATION " + quoteName(s.config.Publication),
+		Advice: "if nothing else reads it, run DROP PUBLICATION " + dial.Quote(s.config.Publication),
 	})
 }
 
@@ -55,7 +55,7 @@ func (s *source) locate(ctx context.Context) (identity string, err error) {
 // dropSlot drops a slot that the route has read. The server doesn't record who created a slot.
 func (s *source) dropSlot(ctx context.Context, ended connectors.EndedRoute) error {
 	return s.withConnection(ctx, "drop slot "+s.config.SlotName, func(conn *pgx.Conn) error {
-		slot, err := (&session{source: s, conn: conn}).findSlot(ctx)
+		slot, err := s.findSlot(ctx, conn, true)
 		switch {
 		case connectors.Classify(err) == connectors.ClassPermanent:
 			return connectors.KeptError("it belongs to another program")
@@ -67,17 +67,9 @@ func (s *source) dropSlot(ctx context.Context, ended connectors.EndedRoute) erro
 			return connectors.KeptError("the route has no position in it, so it may belong to another program")
 		}
 
-		reader, foreign, err := dial.SlotSession(ctx, conn, s.config.SlotName)
-		if foreign != "" {
-			return connectors.KeptError(fmt.Sprintf("%q is reading it", foreign))
-		}
-
-		if err == nil && reader != "" {
-			err = dial.EndSession(ctx, conn, reader) // a frozen run of this route
-		}
-
-		if err == nil {
-			_, err = conn.Exec(ctx, "SELECT pg_drop_replication_slot($1)", s.config.SlotName)
+		err = s.slot().Drop(ctx, conn)
+		if foreign, ok := errors.AsType[capture.ForeignReaderError](err); ok {
+			return connectors.KeptError(foreign.Error())
 		}
 
 		return err
@@ -92,7 +84,7 @@ func (s *source) dropPublication(ctx context.Context, _ connectors.EndedRoute) e
 		err := conn.QueryRow(ctx, `SELECT obj_description(oid, 'pg_publication') IS NOT DISTINCT FROM $2,
 				EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $3 AND database = current_database()),
 				EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'walsender' AND datname = current_database() AND strpos(query, $4) > 0)
-			FROM pg_publication WHERE pubname = $1`, name, publicationMark, s.config.SlotName, strings.ReplaceAll(pgx.Identifier{name}.Sanitize(), "'", "''"),
+			FROM pg_publication WHERE pubname = $1`, name, publicationMark, s.config.SlotName, strings.Trim(dial.QuoteText(dial.Quote(name)), "'"),
 		).Scan(&isMarked, &hasSlot, &isRead)
 
 		switch {
@@ -108,7 +100,7 @@ func (s *source) dropPublication(ctx context.Context, _ connectors.EndedRoute) e
 			return connectors.KeptError("another program is reading it")
 		}
 
-		_, err = conn.Exec(ctx, "DROP PUBLICATION "+quoteName(name))
+		_, err = conn.Exec(ctx, "DROP PUBLICATION "+dial.Quote(name))
 		return err
 	})
 }

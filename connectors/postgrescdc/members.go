@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	dial "github.com/mqbridge/mqb/internal/db/postgres"
 )
 
 // member is a table that the publication covers now.
@@ -58,7 +60,7 @@ const firstUserOID = "16384"
 // listMembers lists the tables of a publication, with their partitions.
 func listMembers(ctx context.Context, conn *pgx.Conn, publication string) ([]member, error) {
 	sql := membersSQL
-	if majorVersion(conn) >= 15 {
+	if dial.MajorVersion(conn) >= 15 {
 		sql = strings.Replace(sql, "/* schemas */", schemaMembersSQL, 1)
 	}
 

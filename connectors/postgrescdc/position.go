@@ -4,10 +4,9 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/jackc/pglogrepl"
-
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/db/postgres/capture"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -20,7 +19,7 @@ import (
 // log alone, and a change has the same one whenever it is read. They also leave room for positions
 // that move while the tables are idle.
 type position struct {
-	lsn     pglogrepl.LSN
+	lsn     capture.LSN
 	changes int64
 	number  int64
 	// version is the highest one before the transaction of the next change. A change gets its own place in
@@ -28,8 +27,29 @@ type position struct {
 	version int64
 	// backfill is nil if no copied rows have to be considered.
 	backfill *changes.Backfill
-	// tables is an encoded tableList.
-	tables string
+	serverNotes
+}
+
+// serverNotes are what the next run compares with the server, to find what the log doesn't tell.
+type serverNotes struct {
+	// Tables is an encoded tableList.
+	Tables string `json:"tables,omitempty"`
+	// Timeline is 0 unless the slot is a failover slot.
+	Timeline int32 `json:"timeline,omitempty"`
+}
+
+// readUntil returns the end of the log on which the output may depend.
+func (p position) readUntil() capture.LSN {
+	end := p.lsn
+	if p.changes > 0 {
+		end++ // the commit begins at lsn
+	}
+
+	if p.backfill != nil {
+		end = max(end, parseLSN(p.backfill.Until))
+	}
+
+	return end
 }
 
 // token holds everything in a position except its number.
@@ -39,11 +59,11 @@ type token struct {
 	Version int64  `json:"version,omitempty"`
 
 	Backfill *changes.Backfill `json:"backfill,omitempty"`
-	Tables   string            `json:"tables,omitempty"`
+	serverNotes
 }
 
 func (p position) encode() message.Position {
-	data, err := json.Marshal(token{LSN: p.lsn.String(), Changes: p.changes, Version: p.version, Backfill: p.backfill, Tables: p.tables})
+	data, err := json.Marshal(token{LSN: p.lsn.String(), Changes: p.changes, Version: p.version, Backfill: p.backfill, serverNotes: p.serverNotes})
 	if err != nil {
 		panic(err) // cannot fail: only strings and numbers
 	}
@@ -62,20 +82,20 @@ func decodePosition(encoded message.Position) (p position, err error) {
 		return p, fmt.Errorf("position %q is not one of PostgreSQL: %w", encoded.Sort, checkpoint.ErrForeign)
 	}
 
-	if p.lsn, err = pglogrepl.ParseLSN(t.LSN); err != nil {
+	if p.lsn, err = capture.ParseLSN(t.LSN); err != nil {
 		return p, fmt.Errorf("position %q has the LSN %q: %w", encoded.Sort, t.LSN, checkpoint.ErrForeign)
 	}
 
-	p.changes, p.number, p.version, p.backfill, p.tables = t.Changes, number, t.Version, t.Backfill, t.Tables
+	p.changes, p.number, p.version, p.backfill, p.serverNotes = t.Changes, number, t.Version, t.Backfill, t.serverNotes
 	return p, nil
 }
 
 // transactionPart is the transaction of some changes in a batch.
 type transactionPart struct {
-	lsn      pglogrepl.LSN
+	lsn      capture.LSN
 	version  int64 // of its position
 	backfill *changes.Backfill
-	tables   string
+	notes    serverNotes
 }
 
 // batchPositions makes the positions of a batch.
@@ -83,7 +103,7 @@ type batchPositions = changes.Positions[transactionPart]
 
 func newBatchPositions() *batchPositions {
 	return &batchPositions{At: func(part transactionPart, count, number int64) message.Position {
-		return position{lsn: part.lsn, changes: count, number: number, version: part.version, backfill: part.backfill, tables: part.tables}.encode()
+		return position{lsn: part.lsn, changes: count, number: number, version: part.version, backfill: part.backfill, serverNotes: part.notes}.encode()
 	}}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mqbridge/mqb/connectors"
+	dial "github.com/mqbridge/mqb/internal/db/postgres"
 )
 
 // findPublication returns the OID of the publication, or 0.
@@ -34,7 +35,7 @@ func (s *session) preparePublication(ctx context.Context, log *slog.Logger, from
 		return err
 	}
 
-	if known := decodeTableList(from.tables); oid == 0 && known.isOf(s.config.Publication) {
+	if known := decodeTableList(from.Tables); oid == 0 && known.isOf(s.config.Publication) {
 		return s.publicationGap()
 	}
 
@@ -43,7 +44,7 @@ func (s *session) preparePublication(ctx context.Context, log *slog.Logger, from
 		return err
 	}
 
-	name := quoteName(s.config.Publication)
+	name := dial.Quote(s.config.Publication)
 	statement := "CREATE PUBLICATION " + name + " FOR ALL TABLES"
 	switch {
 	case oid != 0:
@@ -73,7 +74,7 @@ func (s *session) checkPublication(ctx context.Context, exists bool) (missing []
 	if !s.config.CreatePublication {
 		if !exists {
 			err = connectors.Permanent(s.describe("find publication "+s.config.Publication, errors.New("it does not exist")),
-				cmp.Or(s.config.missingHint, "run CREATE PUBLICATION "+quoteName(s.config.Publication)+" FOR TABLE …, or set create_publication: true"))
+				cmp.Or(s.config.missingHint, "run CREATE PUBLICATION "+dial.Quote(s.config.Publication)+" FOR TABLE …, or set create_publication: true"))
 		}
 
 		return nil, err
@@ -85,7 +86,7 @@ func (s *session) checkPublication(ctx context.Context, exists bool) (missing []
 		err := s.conn.QueryRow(ctx, `SELECT c.oid::regclass::text, EXISTS (SELECT FROM pg_publication p WHERE p.pubname = $1
 				AND (p.puballtables OR EXISTS (SELECT FROM pg_publication_rel r WHERE r.prpubid = p.oid AND r.prrelid = c.oid)))
 			FROM pg_class c WHERE c.oid = to_regclass($2) AND c.relkind IN ('r', 'p') AND c.relpersistence = 'p'`,
-			s.config.Publication, pgx.Identifier(strings.Split(table, ".")).Sanitize()).Scan(&name, &isIncluded)
+			s.config.Publication, dial.Quote(strings.Split(table, ".")...)).Scan(&name, &isIncluded)
 		switch {
 		case errors.Is(err, pgx.ErrNoRows):
 			return nil, connectors.Permanent(s.describe("publication_tables", fmt.Errorf("table %s does not exist, or is a view or unlogged", table)),
@@ -145,7 +146,7 @@ var unsafeTables = []struct {
 func (s *session) checkIdentities(ctx context.Context, names []string) error {
 	operation := "prepare publication " + s.config.Publication
 	for _, unsafe := range unsafeTables {
-		if majorVersion(s.conn) < unsafe.minVersion {
+		if dial.MajorVersion(s.conn) < unsafe.minVersion {
 			continue
 		}
 

@@ -49,7 +49,7 @@ func (s *source) Split(ctx context.Context) ([]connectors.Partition, error) {
 			return nil, err
 		}
 
-		estimate, err := dial.EstimateQuery(ctx, session.conn.PgConn(), fmt.Sprintf("SELECT %s FROM %s WHERE %s", quoteNames(table.selected), table.from(), table.filter))
+		estimate, err := dial.EstimateQuery(ctx, session.conn.PgConn(), fmt.Sprintf("SELECT %s FROM %s WHERE %s", dial.QuoteList(table.selected), table.from(), table.filter))
 		if err != nil {
 			return nil, s.wrapError("split "+table.Name, err)
 		}
@@ -65,7 +65,7 @@ func (s *source) Split(ctx context.Context) ([]connectors.Partition, error) {
 func (t *copiedTable) sampler(ctx context.Context, conn *pgx.Conn, estimate dial.Estimate) changes.Sampler {
 	return func(fraction float64, add func([]string)) error {
 		pages, kept := estimate.SamplePages(fraction)
-		query := fmt.Sprintf("SELECT %s FROM %s %s WHERE (%s) AND random() < %g ORDER BY %[1]s", quoteNames(t.keyNames()), t.from(), pages, t.filter, kept)
+		query := fmt.Sprintf("SELECT %s FROM %s %s WHERE (%s) AND random() < %g ORDER BY %[1]s", dial.QuoteList(t.keyNames()), t.from(), pages, t.filter, kept)
 		result := conn.PgConn().ExecParams(ctx, query, nil, nil, nil, nil)
 		for result.NextRow() {
 			add(lists.Map(result.Values(), func(value []byte) string { return string(value) }))

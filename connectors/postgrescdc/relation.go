@@ -1,17 +1,18 @@
 package postgrescdc
 
 import (
+	"bytes"
 	"context"
-	"errors"
 	"reflect"
 	"slices"
 
-	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/db"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres/capture"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
@@ -42,7 +43,7 @@ type relationColumn struct {
 }
 
 // newRelation returns the table that the server has sent before its changes.
-func (r *reader) newRelation(sent *pglogrepl.RelationMessage) *relation {
+func (r *reader) newRelation(sent *capture.SentTable) *relation {
 	relation := &relation{oid: sent.RelationID, schema: []byte(sent.Namespace), table: []byte(sent.RelationName), isFull: sent.ReplicaIdentity == 'f'}
 	for _, column := range sent.Columns {
 		baseType, isDomain := r.domains[column.DataType]
@@ -61,7 +62,7 @@ func (r *reader) newRelation(sent *pglogrepl.RelationMessage) *relation {
 
 // addDomain remembers the base type of a domain, which the server names. It sends an empty
 // namespace for pg_catalog.
-func (r *reader) addDomain(sent *pglogrepl.TypeMessage) {
+func (r *reader) addDomain(sent *capture.SentType) {
 	if base, ok := pgtype.NewMap().TypeForName(sent.Name); ok && sent.Namespace == "" {
 		r.domains[sent.DataType] = base.OID
 	}
@@ -70,10 +71,7 @@ func (r *reader) addDomain(sent *pglogrepl.TypeMessage) {
 // findRelation returns the described table of a change.
 func (r *reader) findRelation(ctx context.Context, oid uint32) (*relation, error) {
 	relation := r.relations[oid]
-	switch {
-	case relation == nil:
-		return nil, r.wrapError("decode a change", errors.New("the server did not describe its table"))
-	case relation.description != nil:
+	if relation.description != nil {
 		return relation, nil
 	}
 
@@ -168,12 +166,7 @@ func (t *relation) change(operation string, rows *changeRows) changes.Change {
 	}
 
 	row := rows.current()
-	rows.texts = rows.texts[:0]
-	for _, column := range row {
-		rows.texts = append(rows.texts, column.text)
-	}
-
-	rows.jsonNulls = t.encoder.AppendJSONNulls(rows.jsonNulls[:0], rows.texts)
+	rows.jsonNulls = t.encoder.AppendJSONNulls(rows.jsonNulls[:0], row)
 	change.JSONNulls = rows.jsonNulls
 	if len(t.key) == 0 {
 		return change
@@ -193,11 +186,12 @@ func (t *relation) change(operation string, rows *changeRows) changes.Change {
 func (t *relation) addNotes(batch *message.Batch, rows *changeRows) {
 	for i, after := range rows.after {
 		switch {
-		case after.kind == pglogrepl.TupleDataTypeToast:
+		case db.IsUnchanged(after):
 			batch.NoteUnchanged(i)
-		case len(rows.before) == 0 || rows.before[i].kind == pglogrepl.TupleDataTypeToast || after.equal(rows.before[i]):
+		case len(rows.before) == 0 || db.IsUnchanged(rows.before[i]):
+		case bytes.Equal(after, rows.before[i]) && (after == nil) == (rows.before[i] == nil):
 		case t.description.FullBefore || slices.Contains(t.key, i): // otherwise its null means "not logged"
-			rows.old = t.encoder.AppendValue(rows.old[:0], i, rows.before[i].text)
+			rows.old = t.encoder.AppendValue(rows.old[:0], i, rows.before[i])
 			batch.NoteBefore(i, rows.old)
 		}
 	}
@@ -208,8 +202,8 @@ func (t *relation) addNotes(batch *message.Batch, rows *changeRows) {
 func (t *relation) appendPayload(dst []byte, rows *changeRows) []byte {
 	start := len(dst)
 	for i, column := range rows.current() {
-		if column.kind != pglogrepl.TupleDataTypeToast {
-			dst = t.encoder.AppendField(dst, i, column.text)
+		if !db.IsUnchanged(column) {
+			dst = t.encoder.AppendField(dst, i, column)
 		}
 	}
 
@@ -217,10 +211,15 @@ func (t *relation) appendPayload(dst []byte, rows *changeRows) []byte {
 }
 
 // appendKey appends the values of the key as a JSON array.
-func (t *relation) appendKey(dst []byte, row []value) []byte {
+func (t *relation) appendKey(dst []byte, row db.Row) []byte {
 	separator := byte('[')
 	for _, i := range t.key {
-		dst = t.encoder.AppendValue(append(dst, separator), i, row[i].text)
+		value := row[i]
+		if db.IsUnchanged(value) {
+			value = nil
+		}
+
+		dst = t.encoder.AppendValue(append(dst, separator), i, value)
 		separator = ','
 	}
 

@@ -5,16 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
-	"time"
 
-	"github.com/cenkalti/backoff/v5"
-	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres/capture"
 )
 
 // session is a replication connection, which also runs statements until it streams. See dialSession for
@@ -42,7 +39,7 @@ func (s *source) connect(ctx context.Context) (*session, error) {
 		return nil, s.wrapError("connect", err)
 	}
 
-	if major := majorVersion(conn); major < minVersion {
+	if major := dial.MajorVersion(conn); major < minVersion {
 		_ = conn.Close(ctx)
 		return nil, connectors.Permanent(s.describe("connect", fmt.Errorf("the server has version %d, and postgres_cdc needs PostgreSQL %d or later", major, minVersion)),
 			"upgrade the server, or read the table with sqlx")
@@ -53,12 +50,6 @@ func (s *source) connect(ctx context.Context) (*session, error) {
 
 // minVersion is the first version that says whether a slot has lost changes.
 const minVersion = 13
-
-// majorVersion reads a version such as "15.4 (Debian 15.4-1)" or "18beta1".
-func majorVersion(conn *pgx.Conn) (major int) {
-	_, _ = fmt.Sscanf(conn.PgConn().ParameterStatus("server_version"), "%d", &major)
-	return major
-}
 
 // prepare checks that everything after a position is still there. It replaces a zero position
 // by the first one.
@@ -89,122 +80,82 @@ func (s *session) prepare(ctx context.Context, claim connectors.Claim, from *pos
 	return nil
 }
 
-// stream lets the server send the changes after a position. end is where its log ends now.
-func (s *session) stream(ctx context.Context, from pglogrepl.LSN) (end pglogrepl.LSN, err error) {
-	if end, err = s.logEnd(ctx); err != nil {
-		return 0, err
-	}
-
-	if end < from {
-		return 0, s.gap(fmt.Errorf("the server's log ends at %s, before the position %s: a server without the last changes has taken over: %w", end, from, connectors.ErrGap))
-	}
-
-	names := strings.ReplaceAll(pgx.Identifier{s.config.Publication}.Sanitize(), "'", "''")
-	options := pglogrepl.StartReplicationOptions{PluginArgs: []string{"proto_version '1'", "publication_names '" + names + "'"}}
-	pace := backoff.NewExponentialBackOff()
-	pace.InitialInterval, pace.MaxInterval = 5*time.Millisecond, 200*time.Millisecond
-	_, err = backoff.Retry(ctx, func() (struct{}, error) {
-		if err := s.endPreviousReader(ctx); err != nil {
-			return struct{}{}, backoff.Permanent(err)
-		}
-
-		err := pglogrepl.StartReplication(ctx, s.conn.PgConn(), s.config.SlotName, from, options)
-		if err != nil && dial.Code(err) != codeInUse {
-			err = backoff.Permanent(err)
-		}
-
-		return struct{}{}, err
-	}, backoff.WithBackOff(pace), backoff.WithMaxElapsedTime(setupTimeout))
-	return end, s.wrapError("start reading slot "+s.config.SlotName, err)
+func (s *source) slot() capture.Slot {
+	return capture.Slot{Name: s.config.SlotName, MayBeForeign: true}
 }
 
-// endPreviousReader ends the session of the previous owner. A frozen one would keep the slot
-// for up to a minute.
-func (s *session) endPreviousReader(ctx context.Context) error {
-	reader, foreign, err := dial.SlotSession(ctx, s.conn, s.config.SlotName)
+// slotError is wrapError for what the slot and its log return. verb is what failed, such as "read".
+func (s *source) slotError(verb string, err error) error {
+	if err == nil {
+		return nil
+	}
+
+	operation := verb + " slot " + s.config.SlotName
+	switch _, isForeign := errors.AsType[capture.ForeignReaderError](err); {
+	case isForeign:
+		return connectors.Permanent(s.describe(operation, err), "stop the other program, or set another slot_name")
+	case errors.Is(err, capture.ErrNoPublication):
+		return s.publicationGap()
+	case errors.Is(err, connectors.ErrGap):
+		return s.gap(err)
+	case errors.Is(err, capture.ErrDisconnected):
+		return connectors.Connection(s.describe(operation, err))
+	}
+
+	return s.wrapError(operation, err)
+}
+
+// findSlot returns nil if the slot doesn't exist and may be missing.
+func (s *source) findSlot(ctx context.Context, conn *pgx.Conn, mayBeMissing bool) (*capture.SlotState, error) {
+	slot, err := s.slot().Find(ctx, conn)
 	switch {
-	case foreign != "":
-		return connectors.Permanent(s.describe("start reading slot "+s.config.SlotName, fmt.Errorf("%q is reading it", foreign)),
-			"stop the other program, or set another slot_name")
-	case err != nil || reader == "":
-		return err
-	}
-
-	return dial.EndSession(ctx, s.conn, reader)
-}
-
-// slotState is the slot as the server shows it.
-type slotState struct {
-	plugin, database, walStatus string
-	confirmed                   pglogrepl.LSN
-}
-
-// findSlot returns nil if the slot doesn't exist.
-func (s *session) findSlot(ctx context.Context) (*slotState, error) {
-	var slot slotState
-	var confirmed string
-	err := s.conn.QueryRow(ctx, `SELECT coalesce(plugin, ''), coalesce(database, ''), coalesce(wal_status, ''), coalesce(confirmed_flush_lsn::text, '')
-		FROM pg_replication_slots WHERE slot_name = $1`, s.config.SlotName).Scan(&slot.plugin, &slot.database, &slot.walStatus, &confirmed)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return nil, nil
-	}
-
-	slot.confirmed = parseLSN(confirmed)
-	if err == nil && (slot.plugin != "pgoutput" || slot.database != s.conn.Config().Database) {
-		return nil, connectors.Permanent(s.describe("read slot "+s.config.SlotName, fmt.Errorf("it has the plugin %q and the database %q", slot.plugin, slot.database)),
+	case err != nil:
+		return nil, s.slotError("find", err)
+	case slot == nil && !mayBeMissing:
+		return nil, connectors.Permanent(s.describe("find slot "+s.config.SlotName, errors.New("it does not exist")), "create it, or set create_slot: true")
+	case slot != nil && (slot.Plugin != "pgoutput" || slot.Database != conn.Config().Database):
+		return nil, connectors.Permanent(s.describe("read slot "+s.config.SlotName, fmt.Errorf("it has the plugin %q and the database %q", slot.Plugin, slot.Database)),
 			"set another slot_name")
 	}
 
-	return &slot, err
+	return slot, nil
 }
 
 // prepareSlot creates the slot at the first start, and checks later that it still has
 // everything after the position.
 func (s *session) prepareSlot(ctx context.Context, from *position) error {
-	slot, err := s.findSlot(ctx)
-	if err != nil {
-		return s.wrapError("find slot "+s.config.SlotName, err)
+	isFirst := from.number == 0
+	slot, err := s.findSlot(ctx, s.conn, s.config.CreateSlot || !isFirst)
+	if err == nil && slot == nil && isFirst {
+		slot, err = s.createSlot(ctx)
 	}
 
-	isFirst := from.number == 0
-	switch {
-	case slot == nil && !isFirst:
-		return s.gap(fmt.Errorf("the slot was dropped, and with it the changes since %s: %w", from.lsn, connectors.ErrGap))
-	case slot == nil && !s.config.CreateSlot:
-		return connectors.Permanent(s.describe("find slot "+s.config.SlotName, errors.New("it does not exist")), "create it, or set create_slot: true")
-	case slot == nil:
-		if slot, err = s.createSlot(ctx); err != nil {
-			return err
-		}
-	case slot.walStatus == "lost":
-		return s.gap(fmt.Errorf("the server has deleted changes that were not read yet; max_slot_wal_keep_size is too small: %w", connectors.ErrGap))
-	case !isFirst && slot.confirmed > from.lsn:
-		return s.gap(fmt.Errorf("the slot is at %s, after the position %s: another program has read it, or it was created again: %w", slot.confirmed, from.lsn, connectors.ErrGap))
+	if err != nil {
+		return err
 	}
 
 	if isFirst {
-		*from = position{lsn: slot.confirmed, number: int64(slot.confirmed)}
+		*from = position{lsn: slot.Confirmed, number: int64(slot.Confirmed)}
 	}
 
-	return nil
+	err = s.slot().Check(ctx, s.conn, from.lsn)
+	if err == nil && (slot != nil && slot.IsFailover || from.Timeline != 0) {
+		from.Timeline, err = capture.CheckTimeline(ctx, s.conn, from.Timeline, from.readUntil())
+	}
+
+	return s.slotError("check", err)
 }
 
-// createSlot waits for all transactions that are running.
-func (s *session) createSlot(ctx context.Context) (*slotState, error) {
+func (s *session) createSlot(ctx context.Context) (*capture.SlotState, error) {
 	if err := s.checkLogLevel(ctx); err != nil {
 		return nil, err
 	}
 
-	var start, failover string
-	if majorVersion(s.conn) >= 17 {
-		failover = ", failover => " + dial.WaitsForStandbysSQL
+	if _, err := s.slot().Create(ctx, s.conn); err != nil {
+		return nil, s.slotError("create", err)
 	}
 
-	if err := s.conn.QueryRow(ctx, "SELECT lsn::text FROM pg_create_logical_replication_slot($1, 'pgoutput'"+failover+")", s.config.SlotName).Scan(&start); err != nil {
-		return nil, s.wrapError("create slot "+s.config.SlotName, err)
-	}
-
-	return &slotState{confirmed: parseLSN(start)}, nil
+	return s.findSlot(ctx, s.conn, false)
 }
 
 func (s *session) checkLogLevel(ctx context.Context) error {
@@ -221,10 +172,9 @@ func (s *session) checkLogLevel(ctx context.Context) error {
 }
 
 // logEnd returns the end of the durable log.
-func (s *session) logEnd(ctx context.Context) (pglogrepl.LSN, error) {
-	var end string
-	err := s.conn.QueryRow(ctx, "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END::text").Scan(&end)
-	return parseLSN(end), s.wrapError("read the end of the log", err)
+func (s *session) logEnd(ctx context.Context) (capture.LSN, error) {
+	end, err := capture.LogEnd(ctx, s.conn)
+	return end, s.wrapError("read the end of the log", err)
 }
 
 // check finds what would stop a run or lose changes. It changes nothing.
@@ -233,13 +183,8 @@ func (s *session) check(ctx context.Context) error {
 		return err
 	}
 
-	slot, err := s.findSlot(ctx)
-	if err != nil {
-		return s.wrapError("find slot "+s.config.SlotName, err)
-	}
-
-	if slot == nil && !s.config.CreateSlot {
-		return connectors.Permanent(s.describe("find slot "+s.config.SlotName, errors.New("it does not exist")), "create it, or set create_slot: true")
+	if _, err := s.findSlot(ctx, s.conn, s.config.CreateSlot); err != nil {
+		return err
 	}
 
 	oid, err := s.findPublication(ctx, s.conn)

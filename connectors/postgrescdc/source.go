@@ -4,15 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
-
-	"github.com/jackc/pglogrepl"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/internal/lagtrail"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres/capture"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -136,7 +134,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 
 	err = reader.watchNow(ctx)
 	if err == nil && !from.backfill.IsCopying() {
-		err = reader.startStreaming(ctx)
+		err = reader.openLog(ctx)
 	}
 
 	if err != nil {
@@ -172,14 +170,6 @@ func (s *source) gapWithHint(err error, hint string) error {
 	return &connectors.Error{Class: connectors.Classify(err), Err: s.describe("read slot "+s.config.SlotName, err), Hint: hint}
 }
 
-// SQLSTATEs of the server.
-const (
-	codeNoRights        = "42501"
-	codeUndefinedColumn = "42703"
-	codeUndefinedObject = "42704"
-	codeInUse           = "55006" // another session has the slot
-)
-
 // remedies are hints for errors of the server, by SQLSTATE.
 var remedies = map[string]string{
 	"28000": "let the user connect for replication, in pg_hba.conf too",
@@ -210,11 +200,8 @@ func (s *source) wrapError(operation string, err error) error {
 	return &connectors.Error{Class: connectors.Classify(err), Err: err, Hint: hint}
 }
 
-// setupTimeout bounds the wait for a slot that is still in use.
-const setupTimeout = 10 * time.Second
-
 // parseLSN reads what the server wrote.
-func parseLSN(text string) pglogrepl.LSN {
-	lsn, _ := pglogrepl.ParseLSN(text)
+func parseLSN(text string) capture.LSN {
+	lsn, _ := capture.ParseLSN(text)
 	return lsn
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/internal/lists"
 )
 
 // copiedTable is a table of the publication, as the first copy reads it.
@@ -51,7 +50,7 @@ func (s *source) copiedTables(ctx context.Context, conn *pgx.Conn) ([]copiedTabl
 			return nil, s.wrapError("list the tables", err)
 		}
 
-		table.selectColumns(table.selected, majorVersion(conn) >= 18)
+		table.selectColumns(table.selected, dial.MajorVersion(conn) >= 18)
 	}
 
 	slices.SortFunc(tables, func(a, b copiedTable) int { return strings.Compare(a.Name, b.Name) })
@@ -93,16 +92,16 @@ func (s *source) lockTable(ctx context.Context, conn *pgx.Conn, table *copiedTab
 			"add one, or set consume: capture_new")
 	case table.HidesRows:
 		return connectors.Permanent(s.describe(operation, errors.New("row-level security may hide rows from the role")),
-			"run ALTER ROLE "+quoteName(s.dial.User())+" BYPASSRLS, or give it a policy with USING (true)")
+			"run ALTER ROLE "+dial.Quote(s.dial.User())+" BYPASSRLS, or give it a policy with USING (true)")
 	}
 
 	// LOCK TABLE would need rights on all columns, also on those that are not published.
-	_, err := conn.Exec(ctx, "SELECT "+quoteNames(table.selected)+" FROM "+table.from()+" LIMIT 0")
+	_, err := conn.Exec(ctx, "SELECT "+dial.QuoteList(table.selected)+" FROM "+table.from()+" LIMIT 0")
 	switch dial.Code(err) {
-	case codeNoRights:
+	case dial.CodeNoRights:
 		return connectors.Permanent(s.describe(operation, err),
-			fmt.Sprintf("run GRANT SELECT ON %s TO %s; the role also needs USAGE on the schema", table.Name, quoteName(s.dial.User())))
-	case dial.CodeUndefinedTable, codeUndefinedColumn:
+			fmt.Sprintf("run GRANT SELECT ON %s TO %s; the role also needs USAGE on the schema", table.Name, dial.Quote(s.dial.User())))
+	case dial.CodeUndefinedTable, dial.CodeUndefinedColumn:
 		return s.describe(operation, errAltered)
 	}
 
@@ -150,7 +149,7 @@ func (t *copiedTable) pageQuery(last changes.RowKey) (query string, values [][]b
 		values, types = append(values, untilValues...), append(types, untilTypes...)
 	}
 
-	query = fmt.Sprintf("SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d", quoteNames(t.selected), t.from(), where, quoteNames(t.keyNames()), pageRows)
+	query = fmt.Sprintf("SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d", dial.QuoteList(t.selected), t.from(), where, dial.QuoteList(t.keyNames()), pageRows)
 	return query, values, types
 }
 
@@ -171,7 +170,7 @@ func (t *catalogTable) afterKey() string { return t.compareKey(">", ">", 0) }
 func (t *catalogTable) compareKey(direction, comparison string, skipped int) string {
 	columns, places := make([]string, len(t.Key)), make([]string, len(t.Key))
 	for i, column := range t.Key {
-		columns[i], places[i] = quoteName(column.Name), "$"+strconv.Itoa(skipped+i+1)
+		columns[i], places[i] = dial.Quote(column.Name), "$"+strconv.Itoa(skipped+i+1)
 		if enum := t.column(column.Name).BaseEnum; enum != "" {
 			columns[i] += "::" + enum // the domain has no operators
 		}
@@ -208,9 +207,3 @@ func (t *catalogTable) bindKey(key changes.RowKey) (values [][]byte, types []uin
 
 	return values, types, len(key) == len(t.Key) && len(key) > 0
 }
-
-func quoteNames(names []string) string {
-	return strings.Join(lists.Map(names, quoteName), ", ")
-}
-
-func quoteName(name string) string { return pgx.Identifier{name}.Sanitize() }

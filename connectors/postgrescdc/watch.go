@@ -152,7 +152,7 @@ func (r *reader) watchTables(ctx context.Context, conn *pgx.Conn) error {
 	}
 
 	r.warnAboutMembers(members, len(now.tables))
-	r.tables, r.members, r.next.tables = now, members, now.encode()
+	r.tables, r.members, r.next.Tables = now, members, now.encode()
 	return nil
 }
 
@@ -304,7 +304,7 @@ func (r *reader) reportReplaced(m *member, known tableRecord) error {
 		return r.gap(err)
 	}
 
-	return r.gapWithHint(err, fmt.Sprintf("run ALTER PUBLICATION %s ADD TABLE %s, and then mqbctl checkpoint reset %s", quoteName(r.config.Publication), m.name, r.spec.Name))
+	return r.gapWithHint(err, fmt.Sprintf("run ALTER PUBLICATION %s ADD TABLE %s, and then mqbctl checkpoint reset %s", dial.Quote(r.config.Publication), m.name, r.spec.Name))
 }
 
 // reportMissingRows stops a route that promises all rows. One that promises only changes has lost none.

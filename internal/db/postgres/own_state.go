@@ -81,13 +81,13 @@ func findUnlogged(ctx context.Context, client *Client, names, guarded []string) 
 	return found, err
 }
 
-// WaitsForStandbysSQL is true if a failover slot gets only changes that the standbys have. Otherwise its reader
-// may be ahead of a new primary, and would skip changes there. Servers before version 17 have no such slots.
-const WaitsForStandbysSQL = `(coalesce(current_setting('synchronized_standby_slots', true), '') <> '' AND NOT pg_is_in_recovery())`
+// waitsForStandbysSQL is true if a failover slot gets only changes that the standbys have. Otherwise its reader
+// may be ahead of a new primary, and then stops there. Servers before version 17 have no such slots.
+const waitsForStandbysSQL = `(coalesce(current_setting('synchronized_standby_slots', true), '') <> '' AND NOT pg_is_in_recovery())`
 
 // localSlotsSQL reads the column failover from JSON, since older servers lack it.
 const localSlotsSQL = `SELECT slot_name::text, database::text FROM pg_replication_slots s
-	WHERE slot_name::text = ANY ($1::text[]) AND database = current_database() AND to_jsonb(s) ->> 'failover' = 'false' AND ` + WaitsForStandbysSQL + ` ORDER BY 1`
+	WHERE slot_name::text = ANY ($1::text[]) AND database = current_database() AND to_jsonb(s) ->> 'failover' = 'false' AND ` + waitsForStandbysSQL + ` ORDER BY 1`
 
 func findLocalSlots(ctx context.Context, client *Client, names, _ []string) (found []durable.Weakness, err error) {
 	_, err = client.Rows(ctx, func(rows pgx.Rows) error {

@@ -6,11 +6,17 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/lists"
 )
 
 func Quote(names ...string) string { return pgx.Identifier(names).Sanitize() }
 
 func QuoteName(name db.Name) string { return Quote(name.Schema, name.Table) }
+
+// QuoteList quotes names, with commas between them.
+func QuoteList(names []string) string {
+	return strings.Join(lists.Map(names, func(name string) string { return Quote(name) }), ", ")
+}
 
 // QuoteText needs standard_conforming_strings, which each connection has.
 func QuoteText(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }

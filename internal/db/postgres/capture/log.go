@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,7 +17,6 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -70,7 +68,7 @@ type Log struct {
 // OpenLog ends the slot's previous reader, and returns fault.ErrGap unless the slot has all changes after From.
 // conn and buffer are from postgres.Config.ConnectReplication. After a success, they belong to the Log.
 func OpenLog(ctx context.Context, conn *pgx.Conn, buffer *bufio.Reader, options LogOptions) (*Log, error) {
-	names := strings.Join(lists.Map(options.Publications, func(name string) string { return postgres.Quote(name) }), ",")
+	names := postgres.QuoteList(options.Publications)
 	start := pglogrepl.StartReplicationOptions{PluginArgs: []string{"proto_version '1'", "publication_names " + postgres.QuoteText(names)}}
 	err := options.Slot.whenFree(ctx, conn, func() error {
 		if err := options.Slot.Check(ctx, conn, options.From); err != nil {
@@ -140,12 +138,12 @@ func (l *Log) InterruptWith(ctx context.Context) (restore func()) {
 		_ = l.conn.Conn().SetReadDeadline(time.Unix(1, 0))
 	})
 
-	return func() {
+	return sync.OnceFunc(func() {
 		if !stop() {
 			<-interrupted
 			_ = l.conn.Conn().SetReadDeadline(time.Time{})
 		}
-	}
+	})
 }
 
 // Confirm lets the server delete its log before a place, with the next report. Until the first call, reports

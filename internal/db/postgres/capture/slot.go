@@ -30,14 +30,16 @@ func (e ForeignReaderError) Error() string { return fmt.Sprintf("%q is reading i
 type SlotState struct {
 	Plugin, Database string
 	Confirmed        LSN
+	IsFailover       bool
 	isLost           bool
 }
 
 // Find returns nil if the slot doesn't exist.
 func (s Slot) Find(ctx context.Context, conn *pgx.Conn) (*SlotState, error) {
 	var state SlotState
-	err := conn.QueryRow(ctx, `SELECT coalesce(plugin, ''), coalesce(database, ''), coalesce(confirmed_flush_lsn, '0/0')::text, coalesce(wal_status = 'lost', false)
-		FROM pg_replication_slots WHERE slot_name = $1`, s.Name).Scan(&state.Plugin, &state.Database, &state.Confirmed, &state.isLost)
+	err := conn.QueryRow(ctx, `SELECT coalesce(plugin, ''), coalesce(database, ''), coalesce(confirmed_flush_lsn, '0/0')::text, coalesce(wal_status = 'lost', false),
+		coalesce(to_jsonb(s) ->> 'failover' = 'true', false) FROM pg_replication_slots s WHERE slot_name = $1`, s.Name).
+		Scan(&state.Plugin, &state.Database, &state.Confirmed, &state.isLost, &state.IsFailover)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil, nil
