@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/lists"
 )
 
@@ -185,7 +186,7 @@ func (a *applier) lacksOld(row int) error {
 
 func (a *applier) deleteAll(ctx context.Context, row int) error {
 	_, err := a.runOrdered(ctx, verbDelete, []int{row}, func(dst []byte, _ int) []byte { return appendDelete(dst, allDocuments) })
-	if err != nil && a.inTransaction && (errors.Is(err, context.DeadlineExceeded) || hasCode(err, codeTransactionExpired, codeTransactionTooLarge)) {
+	if err != nil && a.inTransaction && (errors.Is(err, context.DeadlineExceeded) || dial.HasCode(err, codeTransactionExpired, codeTransactionTooLarge)) {
 		return &connectors.Error{Class: connectors.ClassRetryable, Err: err, Hint: "the truncate is too large for a transaction; empty the collection yourself"}
 	}
 

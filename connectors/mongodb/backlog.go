@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/lagtrail"
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -131,7 +132,7 @@ func (p *changePeek) findFirst(ctx context.Context, coll *mongo.Collection, enco
 	if err != nil {
 		return time.Time{}, err
 	}
-	defer closeCursor(changes)
+	defer dial.CleanUp(changes.Close)
 
 	// The first answer of a sharded cluster is always empty.
 	for range 2 {

@@ -2,27 +2,13 @@ package mongodb
 
 import (
 	"encoding/binary"
-	"iter"
 	"slices"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/x/bsonx/bsoncore"
+
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 )
-
-// elementsOf iterates over the fields of a document or an array, which may be nil. Unlike
-// bson.Raw.Elements, it doesn't allocate.
-func elementsOf(doc []byte) iter.Seq[bsoncore.Element] {
-	return func(yield func(bsoncore.Element) bool) {
-		for rest := doc[min(4, len(doc)):]; len(rest) > 1; {
-			e, next, ok := bsoncore.ReadElement(rest)
-			if !ok || !yield(e) {
-				return
-			}
-
-			rest = next
-		}
-	}
-}
 
 func valueOf(e bsoncore.Element) bson.RawValue {
 	return bson.RawValue{Type: bson.Type(e[0]), Value: e[len(e.KeyBytes())+2:]}
@@ -34,7 +20,7 @@ func isDollarName(name []byte) bool { return len(name) > 0 && name[0] == '$' }
 // withoutFields returns a copy of a document that lacks some fields.
 func withoutFields(doc bson.Raw, names ...string) bson.Raw {
 	out := make([]byte, 4, len(doc))
-	for e := range elementsOf(doc) {
+	for e := range dial.FieldsOf(doc) {
 		if !slices.Contains(names, string(e.KeyBytes())) {
 			out = append(out, e...)
 		}

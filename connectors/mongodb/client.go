@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -122,8 +121,6 @@ func (c *client) Close() error {
 
 // Codes of the server's errors.
 const (
-	codeUnauthorized        = 13
-	codeAuthenticationFails = 18
 	codeIllegalOperation    = 20
 	codeNamespaceExists     = 48
 	codeImmutableField      = 66
@@ -132,19 +129,12 @@ const (
 	codeTransactionExpired  = 290
 	codeTransactionTooLarge = 388
 	codeAtlasRefusal        = 8000
-	codeDuplicateKey        = 11000
 )
-
-// hasCode reports whether an error is the server's, with one of the codes.
-func hasCode(err error, codes ...int) bool {
-	server, ok := errors.AsType[mongo.ServerError](err)
-	return ok && slices.ContainsFunc(codes, server.HasErrorCode)
-}
 
 // remedies say what to do about an error.
 var remedies = map[int]string{
-	codeUnauthorized:        "give the user the role readWrite on the database, or the rights in docs/connectors/mongodb.md",
-	codeAuthenticationFails: "check the user, the password, and authSource in url",
+	dial.CodeUnauthorized:   "give the user the role readWrite on the database, or the rights in docs/connectors/mongodb.md",
+	dial.CodeAuthentication: "check the user, the password, and authSource in url",
 	codeIllegalOperation:    "the server is no member of a replica set; remove replicaSet from url",
 	codeIndexDiffers:        "drop the index on created_at, or set ttl_seconds as before",
 	codeIndexNameTaken:      "drop the index on created_at, or set ttl_seconds as before",

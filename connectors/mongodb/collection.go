@@ -11,6 +11,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"github.com/mqbridge/mqb/connectors"
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 )
 
 // collection is what the server says about the collection of an input.
@@ -39,7 +40,7 @@ func (s *source) Check(ctx context.Context) error {
 		return s.wrapError("read the changes of "+coll.Name(), err)
 	}
 
-	closeCursor(changes)
+	dial.CleanUp(changes.Close)
 	return nil
 }
 
@@ -123,13 +124,13 @@ func (s *source) findCollection(ctx context.Context, coll *mongo.Collection, rec
 	// A list of names needs no right of its own.
 	isQueue := s.config.isQueue()
 	o := options.ListCollections().SetNameOnly(isQueue).SetAuthorizedCollections(isQueue)
-	list, err := coll.Database().ListCollectionSpecifications(ctx, bson.D{{Key: "name", Value: coll.Name()}}, o)
+	list, err := dial.ListCollections(ctx, coll.Database(), bson.M{"name": coll.Name()}, o)
 	if err != nil {
 		return found, s.wrapError("look at "+coll.Name(), err)
 	}
 
-	if len(list) > 0 && list[0].UUID != nil {
-		found.identity = "mongodb:" + hex.EncodeToString(list[0].UUID.Data)
+	if len(list) > 0 && list[0].Info.UUID.Data != nil {
+		found.identity = "mongodb:" + hex.EncodeToString(list[0].Info.UUID.Data)
 		found.collation, _ = list[0].Options.Lookup("collation").DocumentOK()
 	}
 

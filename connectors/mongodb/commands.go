@@ -7,6 +7,8 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
+
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 )
 
 // Limits of one command. It is a document itself, so it may have 16 MiB.
@@ -65,7 +67,7 @@ func (a *applier) runWrites(ctx context.Context, v verb, rows []int, ordered boo
 		}
 
 		upserted, _ := reply.Lookup("upserted").ArrayOK()
-		for e := range elementsOf(upserted) {
+		for e := range dial.FieldsOf(upserted) {
 			out.upserted = append(out.upserted, rows[valueOf(e).Document().Lookup("index").AsInt64()])
 		}
 

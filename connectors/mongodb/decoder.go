@@ -6,6 +6,7 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -43,7 +44,7 @@ func (d *decoder) appendMessage(batch *message.Batch, doc bson.Raw, op message.O
 	if payload, metadata, ok := unwrap(doc); ok && (!d.isRaw || payload.Type == bson.TypeBinary) {
 		batch.Arena = appendPayload(batch.Arena, payload)
 		batch.Add(from, len(batch.Arena)-from, number, number+1)
-		for e := range elementsOf(metadata) {
+		for e := range dial.FieldsOf(metadata) {
 			if !bytes.HasPrefix(e.KeyBytes(), []byte(route.SourcePrefix)) {
 				batch.AddText(e.Key(), valueOf(e).StringValue())
 			}
@@ -64,7 +65,7 @@ func (d *decoder) appendMessage(batch *message.Batch, doc bson.Raw, op message.O
 // doesn't tell an int64 from an int32, or a date from an object with the field $date.
 func (d *decoder) noteOriginal(batch *message.Batch, doc bson.Raw) {
 	d.original = append(d.original[:0], 0, 0, 0, 0)
-	for e := range elementsOf(doc) {
+	for e := range dial.FieldsOf(doc) {
 		if !isPlainJSON(valueOf(e), 2) { // an envelope adds a level
 			d.original = append(d.original, e...)
 		}
@@ -84,7 +85,7 @@ var envelopeFields = [...]string{"_id", fieldPayload, fieldMetadata, fieldCreate
 func unwrap(doc bson.Raw) (payload bson.RawValue, metadata bson.Raw, ok bool) {
 	var values [len(envelopeFields)]bson.RawValue
 	n := 0
-	for e := range elementsOf(doc) {
+	for e := range dial.FieldsOf(doc) {
 		switch name := e.KeyBytes(); {
 		case n < len(values) && string(name) == envelopeFields[n]:
 			values[n] = valueOf(e)
@@ -100,7 +101,7 @@ func unwrap(doc bson.Raw) (payload bson.RawValue, metadata bson.Raw, ok bool) {
 		return payload, nil, false
 	}
 
-	for e := range elementsOf(metadata) {
+	for e := range dial.FieldsOf(metadata) {
 		if bson.Type(e[0]) != bson.TypeString {
 			return payload, nil, false
 		}

@@ -9,6 +9,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 
 	"github.com/mqbridge/mqb/connectors/changes"
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -209,7 +210,7 @@ func (e *encoder) actionOf(change *changes.Edit) (action, error) {
 // needsPipeline reports whether only a pipeline stores a document as it is. A replacement can't have
 // top-level names with $, and there as in an insert, the server sets an empty timestamp to the time.
 func needsPipeline(doc []byte) bool {
-	for e := range elementsOf(doc) {
+	for e := range dial.FieldsOf(doc) {
 		if t, i, ok := valueOf(e).TimestampOK(); ok && t == 0 && i == 0 || isDollarName(e.KeyBytes()) {
 			return true
 		}

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"go.mongodb.org/mongo-driver/v2/mongo"
+
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 )
 
 // findExactFields notes the fields that identify a document, so that only on_inexact: round may round them.
@@ -17,14 +19,14 @@ func (e *encoder) findExactFields(ctx context.Context, coll *mongo.Collection) e
 
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	indexes, err := coll.Indexes().ListSpecifications(ctx)
-	if hasCode(err, codeUnauthorized, codeAtlasRefusal) {
+	indexes, err := dial.ReadIndexes(ctx, coll)
+	if dial.HasCode(err, dial.CodeUnauthorized, codeAtlasRefusal) {
 		return nil
 	}
 
 	for _, index := range indexes {
-		if index.Unique != nil && *index.Unique {
-			for field := range elementsOf(index.KeysDocument) {
+		if dial.IsTrue(index.Lookup("unique")) {
+			for field := range dial.FieldsOf(index.Lookup("key").Value) {
 				e.exactFields = append(e.exactFields, field.Key())
 			}
 		}

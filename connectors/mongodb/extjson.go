@@ -8,6 +8,7 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/jsontext"
 )
 
@@ -62,7 +63,7 @@ func appendContainer(dst []byte, v bson.RawValue) []byte {
 
 	dst = append(dst, open)
 	start := len(dst)
-	for e := range elementsOf(v.Value) {
+	for e := range dial.FieldsOf(v.Value) {
 		if len(dst) > start {
 			dst = append(dst, ',')
 		}
@@ -90,7 +91,7 @@ func isPlainJSON(v bson.RawValue, depth int) bool {
 	case bson.TypeString:
 		return utf8.Valid(v.Value[4:])
 	case bson.TypeEmbeddedDocument, bson.TypeArray:
-		for e := range elementsOf(v.Value) {
+		for e := range dial.FieldsOf(v.Value) {
 			if isDollarName(e.KeyBytes()) || !utf8.Valid(e.KeyBytes()) || !isPlainJSON(valueOf(e), depth+1) {
 				return false
 			}

@@ -13,6 +13,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/readconcern"
 
 	"github.com/mqbridge/mqb/connectors"
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -84,7 +85,7 @@ func (f *fetcher) scan(ctx context.Context) error {
 	for {
 		last := f.at.Last
 		err := f.scanView(ctx)
-		if !hasCode(err, codeCursorNotFound, codeCursorKilled, codeSnapshotTooOld) || f.at.Last.Equal(last) {
+		if !dial.HasCode(err, codeCursorNotFound, codeCursorKilled, codeSnapshotTooOld) || f.at.Last.Equal(last) {
 			return err
 		}
 	}
@@ -109,7 +110,7 @@ func (f *fetcher) scanView(ctx context.Context) error {
 		return err
 	}
 
-	defer closeCursor(cursor)
+	defer dial.CleanUp(cursor.Close)
 
 	// An open cursor ends with its collection, but a new one would read the successor.
 	if _, err := f.source.findCollection(ctx, f.coll, f.found.identity); err != nil {
@@ -214,12 +215,6 @@ func (d *documents) add(doc bson.Raw) {
 	d.rows = append(d.rows, span{from: from, end: len(d.buf)})
 }
 
-func closeCursor(cursor interface{ Close(context.Context) error }) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	_ = cursor.Close(ctx)
-}
-
 // clusterTime returns the time of the last change of the cluster.
 func clusterTime(ctx context.Context, coll *mongo.Collection) (bson.Timestamp, error) {
 	reply, err := coll.Database().RunCommand(ctx, bson.D{{Key: "ping", Value: 1}}).Raw()
@@ -261,7 +256,7 @@ func (f *fetcher) follow(ctx context.Context) error {
 		return lostChanges(err)
 	}
 
-	defer closeCursor(changes)
+	defer dial.CleanUp(changes.Close)
 	c := &chunk{isChanges: true}
 	for {
 		if !changes.TryNext(ctx) {
@@ -314,14 +309,8 @@ func (f *fetcher) addChange(ctx context.Context, c *chunk, change bson.Raw) erro
 	return nil
 }
 
-// Codes of a change stream whose position the server no longer has.
-const (
-	codeStreamFatal = 280
-	codeHistoryLost = 286
-)
-
 func lostChanges(err error) error {
-	if hasCode(err, codeHistoryLost, codeStreamFatal) {
+	if dial.HasCode(err, dial.CodeHistoryLost, dial.CodeStreamFatal) {
 		return fmt.Errorf("%w: the oplog no longer has the changes after the position: %v (enlarge the oplog; then reset the route to read the whole collection again)", connectors.ErrGap, err)
 	}
 

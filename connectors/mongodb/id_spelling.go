@@ -13,6 +13,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/message"
 )
@@ -144,7 +145,7 @@ func (s *idSpeller) answer(ctx context.Context) error {
 	for _, question := range s.questions {
 		if s.ruleOf(question.column) == ruleUnknown {
 			rule, err := s.findRule(ctx, question)
-			if hasCode(err, codeUnauthorized, codeAtlasRefusal) {
+			if dial.HasCode(err, dial.CodeUnauthorized, codeAtlasRefusal) {
 				s.log.Warn("the output may not read how the collection spells "+s.stored+", so it follows value_types", "collection", s.coll.Name(), "hint", "grant the action find")
 			} else if err != nil {
 				return err

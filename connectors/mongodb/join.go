@@ -9,6 +9,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -88,7 +89,7 @@ func (j *join) answer(ctx context.Context, coll *mongo.Collection, queries []bso
 	if err != nil {
 		return
 	}
-	defer closeCursor(cursor)
+	defer dial.CleanUp(cursor.Close)
 
 	for cursor.Next(ctx) {
 		n := cursor.Current.Lookup("question", "n").AsInt64()

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
+
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 )
 
 // sortKey appends a key whose byte order is the server's order of the ids, without a collation. JSON can
@@ -62,7 +64,7 @@ func sortKey(dst []byte, id bson.RawValue) []byte {
 // fieldsKey appends the key of a document or an array. The server compares the type of a field first,
 // then its name, then its value.
 func fieldsKey(dst []byte, v bson.RawValue) []byte {
-	for e := range elementsOf(v.Value) {
+	for e := range dial.FieldsOf(v.Value) {
 		value := valueOf(e)
 		key := sortKey(nil, value)
 		if key[0] == '3' {

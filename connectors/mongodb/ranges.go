@@ -180,7 +180,7 @@ func (s *source) findRange(ctx context.Context, coll *mongo.Collection, partitio
 }
 
 // checkSplittable refuses what has no index on _id. Each range would read all of its documents.
-func checkSplittable(found *mongo.CollectionSpecification) error {
+func checkSplittable(found *dial.Collection) error {
 	var kind string
 	switch found.Type {
 	case "view":

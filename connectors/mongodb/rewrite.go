@@ -10,6 +10,8 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
+
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 )
 
 // displaced has the documents whose key another row has taken. With a deferred constraint, the source
@@ -133,7 +135,7 @@ func (a *applier) move(ctx context.Context, row int, doc bson.Raw, isSame bool) 
 			return err
 		case len(out.faults) == 0:
 			return deleteOld()
-		case out.faults[0].Code != codeDuplicateKey && out.faults[0].Code != codeImmutableField:
+		case out.faults[0].Code != dial.CodeDuplicateKey && out.faults[0].Code != codeImmutableField:
 			return a.refuse(out.faults[0])
 		}
 	}
@@ -183,7 +185,7 @@ func (a *applier) keepFields(base, doc bson.Raw) bson.Raw {
 // mergeFields is $mergeObjects: the fields of base with the values of doc, and then the other fields of doc.
 func mergeFields(base, doc bson.Raw) bson.Raw {
 	out := make([]byte, 4, len(base)+len(doc))
-	for e := range elementsOf(base) {
+	for e := range dial.FieldsOf(base) {
 		if value, err := doc.LookupErr(e.Key()); err == nil {
 			out = append(appendHeader(out, value.Type, e.Key()), value.Value...)
 		} else {
@@ -191,7 +193,7 @@ func mergeFields(base, doc bson.Raw) bson.Raw {
 		}
 	}
 
-	for e := range elementsOf(doc) {
+	for e := range dial.FieldsOf(doc) {
 		if base.Lookup(e.Key()).IsZero() {
 			out = append(out, e...)
 		}

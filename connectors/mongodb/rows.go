@@ -8,6 +8,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 
 	"github.com/mqbridge/mqb/internal/cause"
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
@@ -123,7 +124,7 @@ func (r *rowFields) appendOwnSpelling(dst, name, raw []byte, depth int) (out []b
 		return dst, typ, err
 	}
 
-	for e := range elementsOf(r.original) {
+	for e := range dial.FieldsOf(r.original) {
 		if !bytes.Equal(e.KeyBytes(), name) {
 			continue
 		}

@@ -12,7 +12,10 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
+	"go.mongodb.org/mongo-driver/v2/x/bsonx/bsoncore"
+
 	"github.com/mqbridge/mqb/connectors"
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -73,7 +76,7 @@ func (s *sink) createCollection(ctx context.Context, coll *mongo.Collection) err
 	defer cancel()
 	if size := s.config.CappedSize; size > 0 {
 		err := coll.Database().CreateCollection(ctx, coll.Name(), options.CreateCollection().SetCapped(true).SetSizeInBytes(size))
-		if err != nil && !hasCode(err, codeNamespaceExists) {
+		if err != nil && !dial.HasCode(err, codeNamespaceExists) {
 			return s.wrapError("create capped collection "+coll.Name(), err)
 		}
 	}
@@ -94,32 +97,24 @@ func (s *sink) createCollection(ctx context.Context, coll *mongo.Collection) err
 
 // createKeyIndex creates a unique index on the fields of key, unless there is one.
 func (s *sink) createKeyIndex(ctx context.Context, coll *mongo.Collection, key []string) error {
-	var indexes []struct {
-		Key     bson.D   `bson:"key"`
-		Unique  bool     `bson:"unique"`
-		Partial bson.Raw `bson:"partialFilterExpression"`
-	}
-	cursor, err := coll.Indexes().List(ctx)
-	if err == nil {
-		err = cursor.All(ctx, &indexes)
-	}
-
+	indexes, err := dial.ReadIndexes(ctx, coll)
 	if err != nil {
 		return s.wrapError("look for the index of key on "+coll.Name(), err)
 	}
 
 	for _, index := range indexes {
-		hasOther := slices.ContainsFunc(index.Key, func(field bson.E) bool { return !slices.Contains(key, field.Key) })
-		if index.Unique && index.Partial == nil && len(index.Key) == len(key) && !hasOther {
+		fields := slices.Collect(dial.FieldsOf(index.Lookup("key").Value))
+		hasOther := slices.ContainsFunc(fields, func(field bsoncore.Element) bool { return !slices.Contains(key, field.Key()) })
+		if dial.IsTrue(index.Lookup("unique")) && index.Lookup("partialFilterExpression").IsZero() && len(fields) == len(key) && !hasOther {
 			return nil
 		}
 	}
 
 	fields := lists.Map(key, func(field string) bson.E { return bson.E{Key: field, Value: 1} })
 	_, err = coll.Indexes().CreateOne(ctx, mongo.IndexModel{Keys: bson.D(fields), Options: options.Index().SetUnique(true)})
-	if hasCode(err, codeDuplicateKey) {
+	if dial.HasCode(err, dial.CodeDuplicateKey) {
 		err = connectors.Permanent(err, "documents share a key or lack it; remove them, or choose another key")
-	} else if hasCode(err, codeIndexDiffers, codeIndexNameTaken) {
+	} else if dial.HasCode(err, codeIndexDiffers, codeIndexNameTaken) {
 		err = connectors.Permanent(err, "make the existing index on these fields unique")
 	}
 
@@ -228,7 +223,7 @@ func (c *client) rowError(fault mongo.WriteError) error {
 
 // isRepeatedID reports whether a document was refused because its _id exists.
 func isRepeatedID(fault mongo.WriteError) bool {
-	if fault.Code != codeDuplicateKey {
+	if fault.Code != dial.CodeDuplicateKey {
 		return false
 	}
 

@@ -3,7 +3,6 @@ package mongodb
 import (
 	"context"
 	"math"
-	"strconv"
 	"time"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
@@ -11,6 +10,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"github.com/mqbridge/mqb/connectors"
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -52,11 +52,11 @@ func (s *source) startAt(ctx context.Context, coll *mongo.Collection, t time.Tim
 	if err == nil {
 		changes.TryNext(ctx)
 		err = changes.Err()
-		closeCursor(changes)
+		dial.CleanUp(changes.Close)
 	}
 
 	switch {
-	case hasCode(err, codeHistoryLost):
+	case dial.HasCode(err, dial.CodeHistoryLost):
 		return position{}, connectors.RefuseTime("the oplog no longer has the changes since "+t.UTC().Format(time.RFC3339), "choose a later time, or read all documents with consume: capture_all")
 	case err != nil:
 		return position{}, s.wrapError("find a time in the changes of "+coll.Name(), err)
@@ -103,12 +103,6 @@ func (r *reader) isPastUntil() bool {
 // isBeforeGoal reports whether the server is still searching the oplog. It then answers without changes
 // too, and only its resume token tells how far it is.
 func (r *reader) isBeforeGoal(token bson.Raw) bool {
-	const timestampMark = "82" // followed by 16 hex digits
-	data, _ := token.Lookup("_data").StringValueOK()
-	if len(data) < 18 || data[:2] != timestampMark {
-		return false
-	}
-
-	at, err := strconv.ParseUint(data[2:18], 16, 64)
-	return err == nil && at < uint64(r.goal.T)<<32|uint64(r.goal.I)
+	at, err := dial.TimeOfToken(token)
+	return err == nil && at.Before(r.goal)
 }

@@ -1,4 +1,4 @@
-// Package mongodb creates MongoDB clients for stores and connectors. It parses URLs
+// Package mongodb has the clients, the catalog and the errors of MongoDB, for stores, connectors and syncs. It parses URLs
 // that name a database and a collection, and makes acknowledged writes durable.
 package mongodb
 
@@ -199,17 +199,22 @@ func (c *Config) Connect() (*mongo.Client, error) {
 // codeCommandNotFound is the server's error code for an unknown command.
 const codeCommandNotFound = 59
 
-// hello is what a server says about itself.
-type hello struct {
-	SetName   string    `bson:"setName"`
-	Msg       string    `bson:"msg"`
-	LocalTime time.Time `bson:"localTime"`
+// Hello is what a server says about itself.
+type Hello struct {
+	SetName string `bson:"setName"`
+	// Kind is isdbgrid for the router of a sharded cluster.
+	Kind        string `bson:"msg"`
+	WireVersion int    `bson:"maxWireVersion"`
+	// Time is that of the last write.
+	Time      bson.Timestamp `bson:"operationTime"`
+	LocalTime time.Time      `bson:"localTime"`
 }
 
-func askServer(ctx context.Context, client *mongo.Client) (answer hello, err error) {
+// AskServer returns what the primary says about itself.
+func AskServer(ctx context.Context, client *mongo.Client) (answer Hello, err error) {
 	admin := client.Database("admin")
 	err = admin.RunCommand(ctx, bson.D{{Key: "hello", Value: 1}}).Decode(&answer)
-	if server, ok := errors.AsType[mongo.ServerError](err); ok && server.HasErrorCode(codeCommandNotFound) {
+	if HasCode(err, codeCommandNotFound) {
 		err = admin.RunCommand(ctx, bson.D{{Key: "isMaster", Value: 1}}).Decode(&answer)
 	}
 
@@ -219,14 +224,14 @@ func askServer(ctx context.Context, client *mongo.Client) (answer hello, err err
 // IsReplicated reports whether the server is a member of a replica set or a router.
 // Only those support read concerns above "local".
 func IsReplicated(ctx context.Context, client *mongo.Client) (bool, error) {
-	answer, err := askServer(ctx, client)
-	return answer.SetName != "" || answer.Msg == "isdbgrid", err
+	answer, err := AskServer(ctx, client)
+	return answer.SetName != "" || answer.Kind == "isdbgrid", err
 }
 
 // ClockOffset returns how far the server's clock is ahead of ours.
 func ClockOffset(ctx context.Context, client *mongo.Client) (time.Duration, error) {
 	asked := time.Now()
-	answer, err := askServer(ctx, client)
+	answer, err := AskServer(ctx, client)
 	if err != nil || answer.LocalTime.IsZero() {
 		return 0, err
 	}

@@ -15,6 +15,8 @@ import (
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
+	mongocapture "github.com/mqbridge/mqb/internal/db/mongodb/capture"
+	mongotarget "github.com/mqbridge/mqb/internal/db/mongodb/target"
 	mysqlcapture "github.com/mqbridge/mqb/internal/db/mysql/capture"
 	pgcapture "github.com/mqbridge/mqb/internal/db/postgres/capture"
 	pgtarget "github.com/mqbridge/mqb/internal/db/postgres/target"
@@ -22,7 +24,6 @@ import (
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/clickhouse"
-	"github.com/mqbridge/mqb/internal/replica/mongodb"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -39,7 +40,7 @@ var all = []System{
 	{Name: message.SystemMySQL, Schemes: []string{"mysql", "mariadb"}, NewSource: mysqlcapture.NewSource, NewTarget: sqltarget.NewMySQL},
 	{Name: message.SystemSQLite, Schemes: []string{"sqlite"}, NewTarget: sqltarget.NewSQLite},
 	{Name: message.SystemClickHouse, Schemes: []string{"clickhouse", "clickhouses"}, NewTarget: clickhouse.NewTarget},
-	{Name: message.SystemMongoDB, Schemes: []string{"mongodb", "mongodb+srv"}, NewSource: mongodb.NewSource, NewTarget: mongodb.NewTarget},
+	{Name: message.SystemMongoDB, Schemes: []string{"mongodb", "mongodb+srv"}, NewSource: mongocapture.NewSource, NewTarget: mongotarget.New},
 }
 
 // FindSource returns the system of a source's URL.

@@ -1,4 +1,4 @@
-package mongodb
+package capture
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"github.com/mqbridge/mqb/internal/db"
-	dial "github.com/mqbridge/mqb/internal/db/mongodb"
+	"github.com/mqbridge/mqb/internal/db/mongodb"
 )
 
 // snapshot reads documents as they are at its time or later. The server would keep a real snapshot for
@@ -24,9 +24,9 @@ type snapshot struct {
 
 // Snapshot implements db.Source.
 func (s *source) Snapshot(ctx context.Context, tables []*db.Table, _ int) (db.Snapshot, error) {
-	db, err := s.connect("")
+	db, err := s.Database("")
 	if err != nil {
-		return nil, wrapError("connect", err)
+		return nil, mongodb.WrapError("connect", err)
 	}
 
 	taken := &snapshot{source: s, db: db}
@@ -45,7 +45,7 @@ func (s *source) Snapshot(ctx context.Context, tables []*db.Table, _ int) (db.Sn
 
 	for _, table := range taken.tables {
 		if table.Rows, err = db.Collection(table.Name.Table).EstimatedDocumentCount(ctx); err != nil {
-			return nil, wrapError("count "+table.Name.Table, err)
+			return nil, mongodb.WrapError("count "+table.Name.Table, err)
 		}
 	}
 
@@ -70,27 +70,27 @@ const (
 // Split implements db.Snapshot.
 func (s *snapshot) Split(ctx context.Context, table *db.Table, rows int64) ([]db.Range, error) {
 	count := min((table.Rows+rows-1)/max(rows, 1), maxRanges)
-	settings, _ := parseJSON(table.Columns[idColumn].Details)
-	if count < 2 || hasField(settings, "clusteredIndex") { // it has no index on _id, so an older server may read everything for each range
+	settings, _ := mongodb.ParseJSON(table.Columns[mongodb.IDColumn].Details)
+	if count < 2 || mongodb.HasField(settings, "clusteredIndex") { // it has no index on _id, so an older server may read everything for each range
 		return []db.Range{""}, nil
 	}
 
-	sample, err := dial.SampleIDs(ctx, s.db.Collection(table.Name.Table), count*samplesPerRange)
+	sample, err := mongodb.SampleIDs(ctx, s.db.Collection(table.Name.Table), count*samplesPerRange)
 	if err != nil {
-		return nil, wrapError("split "+table.Name.Table, err)
+		return nil, mongodb.WrapError("split "+table.Name.Table, err)
 	}
 
 	var ranges []db.Range
 	var from bson.RawValue
 	step := max(len(sample)/int(count), 1)
 	for i := step; i < len(sample); i += step {
-		ranges, from = append(ranges, encodeRange(dial.IDRange{From: from, Before: sample[i]})), sample[i]
+		ranges, from = append(ranges, encodeRange(mongodb.IDRange{From: from, Before: sample[i]})), sample[i]
 	}
 
-	return append(ranges, encodeRange(dial.IDRange{From: from})), nil
+	return append(ranges, encodeRange(mongodb.IDRange{From: from})), nil
 }
 
-func encodeRange(ids dial.IDRange) db.Range {
+func encodeRange(ids mongodb.IDRange) db.Range {
 	encoded, _ := bson.Marshal(ids) // its values come from the server
 	return db.Range(base64.StdEncoding.EncodeToString(encoded))
 }
@@ -100,7 +100,7 @@ func rangeFilter(part db.Range) (bson.M, error) {
 		return bson.M{}, nil
 	}
 
-	var ids dial.IDRange
+	var ids mongodb.IDRange
 	encoded, err := base64.StdEncoding.DecodeString(string(part))
 	if err == nil {
 		err = bson.Unmarshal(encoded, &ids)
@@ -128,22 +128,22 @@ type rangeRows struct {
 func (r rangeRows) Each(ctx context.Context, each func(db.Row) error) error {
 	filter, err := rangeFilter(r.part)
 	if err != nil {
-		return wrapError("read "+r.name.Table, err)
+		return mongodb.WrapError("read "+r.name.Table, err)
 	}
 
 	// The session makes the read wait until a majority has the changes of the view.
 	causal, err := r.db.Client().StartSession()
 	if err != nil {
-		return wrapError("read "+r.name.Table, err)
+		return mongodb.WrapError("read "+r.name.Table, err)
 	}
 
 	defer causal.EndSession(ctx)
 	if err := causal.AdvanceOperationTime(r.at.timestamp()); err != nil {
-		return wrapError("read "+r.name.Table, err)
+		return mongodb.WrapError("read "+r.name.Table, err)
 	}
 
 	// In this order, a document that is deleted and inserted again doesn't come twice.
-	sorted := options.Find().SetSort(bson.M{"_id": 1}).SetBatchSize(batchRows)
+	sorted := options.Find().SetSort(bson.M{"_id": 1}).SetBatchSize(mongodb.BatchRows)
 	cursor, err := r.db.Collection(r.name.Table).Find(mongo.NewSessionContext(ctx, causal), filter, sorted)
-	return r.source.newRowMaker(r.name).readRows(ctx, r.name.Table, cursor, err, each)
+	return r.source.newRowMaker(r.name).ReadRows(ctx, r.name.Table, cursor, err, each)
 }

@@ -1,4 +1,4 @@
-package mongodb
+package target
 
 import (
 	"bytes"
@@ -11,12 +11,13 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/fault"
 )
 
 // Stage implements db.Session.
 func (s *session) Stage(ctx context.Context, staged db.Staged) error {
-	return wrapError("create a copy of "+staged.Name.String(), s.stage(ctx, staged))
+	return mongodb.WrapError("create a copy of "+staged.Name.String(), s.stage(ctx, staged))
 }
 
 func (s *session) stage(ctx context.Context, staged db.Staged) error {
@@ -31,7 +32,7 @@ func (s *session) stage(ctx context.Context, staged db.Staged) error {
 		}
 	}
 
-	settings, err := parseJSON(staged.From.Columns[idColumn].Details)
+	settings, err := mongodb.ParseJSON(staged.From.Columns[mongodb.IDColumn].Details)
 	if err != nil {
 		return err
 	}
@@ -45,12 +46,12 @@ func (s *session) stage(ctx context.Context, staged db.Staged) error {
 
 // Drop implements db.Session.
 func (s *session) Drop(ctx context.Context, staging db.Name) error {
-	return wrapError("drop "+staging.String(), s.drop(ctx, staging))
+	return mongodb.WrapError("drop "+staging.String(), s.drop(ctx, staging))
 }
 
 // drop names the id of the collection, so that a late command doesn't hit the next term's copy.
 func (s *session) drop(ctx context.Context, name db.Name) error {
-	db, found, err := s.find(ctx, name)
+	db, found, err := s.Find(ctx, name)
 	if err != nil || found == nil {
 		return err
 	}
@@ -63,7 +64,7 @@ func (s *session) Load(ctx context.Context, staged db.Staged, rows db.Rows) (cou
 	writer := batchWriter{session: s, name: staged.Staging, isNew: true}
 	err = rows.Each(ctx, func(row db.Row) error {
 		count++
-		return writer.write(ctx, row, row[documentColumn])
+		return writer.write(ctx, row, row[mongodb.DocumentColumn])
 	})
 
 	return count, err
@@ -75,11 +76,11 @@ var deferredOptions = []string{"unique", "prepareUnique", "expireAfterSeconds"}
 
 // Index implements db.Session.
 func (s *session) Index(ctx context.Context, staged db.Staged) error {
-	return wrapError("create the indexes of "+staged.Name.String(), s.index(ctx, staged))
+	return mongodb.WrapError("create the indexes of "+staged.Name.String(), s.index(ctx, staged))
 }
 
 func (s *session) index(ctx context.Context, staged db.Staged) error {
-	db, existing, err := s.find(ctx, staged.Name)
+	db, existing, err := s.Find(ctx, staged.Name)
 	if err != nil || existing != nil || len(staged.From.Indexes) == 0 {
 		return err
 	}
@@ -87,13 +88,13 @@ func (s *session) index(ctx context.Context, staged db.Staged) error {
 	var indexes bson.A
 	isCreated := map[string]bool{} // two indexes may differ only in deferred options
 	for _, index := range staged.From.Indexes {
-		definition, err := parseJSON(index.Native)
+		definition, err := mongodb.ParseJSON(index.Native)
 		if err != nil {
 			return err
 		}
 
 		definition = slices.DeleteFunc(definition, func(option bson.E) bool { return slices.Contains(deferredOptions, option.Key) })
-		if text := formatJSON(definition); !isCreated[text] {
+		if text := mongodb.FormatJSON(definition); !isCreated[text] {
 			indexes, isCreated[text] = append(indexes, append(definition, bson.E{Key: "name", Value: index.Name})), true
 		}
 	}
@@ -103,17 +104,17 @@ func (s *session) index(ctx context.Context, staged db.Staged) error {
 
 // Reveal implements db.Session.
 func (s *session) Reveal(ctx context.Context, staged db.Staged) error {
-	return wrapError("create "+staged.Name.String(), s.reveal(ctx, staged))
+	return mongodb.WrapError("create "+staged.Name.String(), s.reveal(ctx, staged))
 }
 
 func (s *session) reveal(ctx context.Context, staged db.Staged) error {
-	db, staging, err := s.find(ctx, staged.Staging)
+	db, staging, err := s.Find(ctx, staged.Staging)
 	if err != nil {
 		return err
 	}
 
 	if staging == nil { // an earlier term may have renamed it
-		if revealed, err := findCollection(ctx, db, staged.Name.Table); err != nil || revealed != nil {
+		if revealed, err := mongodb.FindCollection(ctx, db, staged.Name.Table); err != nil || revealed != nil {
 			return err
 		}
 
@@ -130,7 +131,7 @@ func (s *session) reveal(ctx context.Context, staged db.Staged) error {
 // Replace implements db.Session. A rename would be faster, but the collection would lose its own indexes.
 func (s *session) Replace(ctx context.Context, tables []db.Staged) error {
 	if err := s.flush(ctx); err != nil {
-		return wrapError("write", err)
+		return mongodb.WrapError("write", err)
 	}
 
 	for _, staged := range tables {
@@ -139,7 +140,7 @@ func (s *session) Replace(ctx context.Context, tables []db.Staged) error {
 		}
 
 		writer := batchWriter{session: s, name: staged.Name}
-		err := readAll(ctx, s.collection(staged.Staging), options.Find(), func(row db.Row) error { return writer.write(ctx, row, row[documentColumn]) })
+		err := readAll(ctx, s.collection(staged.Staging), options.Find(), func(row db.Row) error { return writer.write(ctx, row, row[mongodb.DocumentColumn]) })
 		if err != nil {
 			return err
 		}
@@ -154,13 +155,13 @@ func (s *session) deleteSurplus(ctx context.Context, staged db.Staged) error {
 	var keys []db.Row
 	settle := func() error {
 		isKept := make(map[string]bool, len(keys))
-		err := new(rowMaker).readKeys(ctx, s.collection(staged.Staging), keys, func(row db.Row) error {
-			isKept[string(row[idColumn])] = true
+		err := new(mongodb.RowMaker).ReadKeys(ctx, s.collection(staged.Staging), keys, func(row db.Row) error {
+			isKept[string(row[mongodb.IDColumn])] = true
 			return nil
 		})
 
 		for ; err == nil && len(keys) > 0; keys = keys[1:] {
-			if !isKept[string(keys[0][idColumn])] {
+			if !isKept[string(keys[0][mongodb.IDColumn])] {
 				err = writer.write(ctx, keys[0], nil)
 			}
 		}
@@ -169,7 +170,7 @@ func (s *session) deleteSurplus(ctx context.Context, staged db.Staged) error {
 	}
 
 	err := readAll(ctx, s.collection(staged.Name), options.Find().SetProjection(bson.M{"_id": 1}), func(row db.Row) error {
-		if keys = append(keys, db.Row{bytes.Clone(row[idColumn])}); len(keys) < batchRows {
+		if keys = append(keys, db.Row{bytes.Clone(row[mongodb.IDColumn])}); len(keys) < mongodb.BatchRows {
 			return nil
 		}
 

@@ -1,9 +1,6 @@
-package mongodb
+package capture
 
 import (
-	"encoding/binary"
-	"encoding/hex"
-	"errors"
 	"fmt"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
@@ -41,17 +38,4 @@ func parseTime(text string) (clusterTime, error) {
 	}
 
 	return timeOf(at), nil
-}
-
-// timeOfToken returns the time that begins a resume token. Nothing else says how far an idle stream has read.
-func timeOfToken(token bson.Raw) (clusterTime, error) {
-	const timestampType = 0x82
-	var head [9]byte
-	if text, _ := token.Lookup("_data").StringValueOK(); len(text) >= 2*len(head) {
-		if _, err := hex.Decode(head[:], []byte(text[:2*len(head)])); err == nil && head[0] == timestampType {
-			return clusterTime(binary.BigEndian.Uint64(head[1:])), nil
-		}
-	}
-
-	return 0, errors.New("the server's resume token has an unknown format")
 }

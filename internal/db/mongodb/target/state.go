@@ -1,4 +1,4 @@
-package mongodb
+package target
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/fault"
 )
 
@@ -30,18 +31,18 @@ type stateDocument struct {
 // stored converts a term to the integer of BSON.
 func stored(term uint64) int64 { return int64(term) } // #nosec G115 -- terms are counted from 1
 
-func (t *target) termID() string            { return t.options.Sync + "/term" }
-func (t *target) itemID(name string) string { return t.options.Sync + "/item/" + name }
+func (t *target) termID() string            { return t.Options.Sync + "/term" }
+func (t *target) itemID(name string) string { return t.Options.Sync + "/item/" + name }
 
 // allOf matches the ids of the items or the sessions.
 func (t *target) allOf(kind string) bson.M {
-	prefix := t.options.Sync + "/" + kind
+	prefix := t.Options.Sync + "/" + kind
 	return bson.M{"$gte": prefix + "/", "$lt": prefix + "0"}
 }
 
 func (s *session) ownDocument() bson.M {
 	_, id := s.logical.ID().Lookup("id").Binary()
-	return bson.M{"_id": fmt.Sprintf("%s/session/%x", s.options.Sync, id)}
+	return bson.M{"_id": fmt.Sprintf("%s/session/%x", s.Options.Sync, id)}
 }
 
 // register lets the session write until a later term begins. It writes before it reads, and so does a
@@ -90,11 +91,11 @@ func (s *session) fence(ctx context.Context) error {
 
 // EndSessions implements db.Target.
 func (t *target) EndSessions(ctx context.Context, term uint64) error {
-	return wrapError("end the sessions of earlier runs", t.endSessions(ctx, term))
+	return mongodb.WrapError("end the sessions of earlier runs", t.endSessions(ctx, term))
 }
 
 func (t *target) endSessions(ctx context.Context, term uint64) error {
-	database, err := t.connect("")
+	database, err := t.Database("")
 	if err != nil {
 		return err
 	}
@@ -142,7 +143,7 @@ func (s *session) State(ctx context.Context, names ...string) (term uint64, item
 		{Key: "filter", Value: bson.M{"$or": bson.A{bson.M{"_id": s.termID()}, bson.M{"_id": wanted}}}},
 		{Key: "readConcern", Value: bson.M{"level": "snapshot"}},
 	})
-	if hasCode(err, codeNotReplicated) {
+	if mongodb.HasCode(err, mongodb.CodeNotReplicated) {
 		return 0, nil, nil // no sync can have run here, and Check says why
 	} else if err == nil {
 		err = cursor.All(ctx, &documents)
@@ -157,7 +158,7 @@ func (s *session) State(ctx context.Context, names ...string) (term uint64, item
 		}
 	}
 
-	return term, items, wrapError("read the state", err)
+	return term, items, mongodb.WrapError("read the state", err)
 }
 
 // Commit implements db.Session.
@@ -166,11 +167,11 @@ func (s *session) Commit(ctx context.Context, update db.Update) error {
 	if update.IsClaim {
 		term++
 		if err := s.claim(ctx, term); err != nil {
-			return wrapError("claim the sync", err)
+			return mongodb.WrapError("claim the sync", err)
 		}
 	}
 
-	return wrapError("commit", s.transact(ctx, func(ctx context.Context) error { return s.storeItems(ctx, term, update.Items) }))
+	return mongodb.WrapError("commit", s.transact(ctx, func(ctx context.Context) error { return s.storeItems(ctx, term, update.Items) }))
 }
 
 // claim uses no transaction, so a claimant that freezes holds no lock on the term.
@@ -182,7 +183,7 @@ func (s *session) claim(ctx context.Context, term uint64) error {
 	filter, change := bson.M{"_id": s.termID(), "term": stored(term - 1)}, bson.M{"$set": bson.M{"term": stored(term)}}
 	result, err := s.state.UpdateOne(ctx, filter, change, options.UpdateOne().SetUpsert(term == 1))
 	switch {
-	case hasCode(err, codeDuplicateKey), err == nil && result.MatchedCount+result.UpsertedCount == 0:
+	case mongodb.HasCode(err, mongodb.CodeDuplicateKey), err == nil && result.MatchedCount+result.UpsertedCount == 0:
 		return checkpoint.ErrFenced
 	case err != nil:
 		return err

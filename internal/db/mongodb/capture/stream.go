@@ -1,4 +1,4 @@
-package mongodb
+package capture
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/x/bsonx/bsoncore"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -42,7 +43,7 @@ type stream struct {
 
 type streamed struct {
 	table *db.Table
-	rows  *rowMaker
+	rows  *mongodb.RowMaker
 }
 
 // Follow implements db.Source. Streams don't disturb each other, so an earlier one may stay.
@@ -52,14 +53,14 @@ func (s *source) Follow(ctx context.Context, _ string, from db.Position) (db.Str
 		return nil, err
 	}
 
-	db, err := s.connect("")
+	db, err := s.Database("")
 	if err != nil {
-		return nil, wrapError("connect", err)
+		return nil, mongodb.WrapError("connect", err)
 	}
 
 	opened := &stream{source: s, db: db, from: start, reached: start, collections: map[string]*streamed{}}
 	if err := opened.open(ctx, start); err != nil {
-		return nil, wrapError("read the changes", err)
+		return nil, mongodb.WrapError("read the changes", err)
 	}
 
 	return opened, nil
@@ -84,7 +85,7 @@ func (s *stream) open(ctx context.Context, at clusterTime) error {
 		{"$unset": "updateDescription"},
 	}
 	settings := options.ChangeStream().SetFullDocument(options.UpdateLookup).SetStartAtOperationTime(at.timestamp()).
-		SetMaxAwaitTime(changeWait).SetBatchSize(batchRows)
+		SetMaxAwaitTime(changeWait).SetBatchSize(mongodb.BatchRows)
 	changes, err := s.db.Watch(ctx, stages, settings)
 	if err != nil {
 		return err
@@ -100,7 +101,7 @@ func (s *stream) Next(ctx context.Context) (*db.Event, error) {
 	for s.delivered == len(s.queue) {
 		s.queue, s.delivered = s.queue[:0], 0
 		if err := s.read(ctx); err != nil {
-			return nil, wrapError("read the changes", err)
+			return nil, mongodb.WrapError("read the changes", err)
 		}
 	}
 
@@ -119,8 +120,8 @@ func (s *stream) read(ctx context.Context) error {
 			return errors.New("the server has ended the change stream")
 		}
 
-		scanned, err := timeOfToken(s.changes.ResumeToken())
-		if scanned > max(s.reached, s.openedAt) {
+		at, err := mongodb.TimeOfToken(s.changes.ResumeToken())
+		if scanned := timeOf(at); scanned > max(s.reached, s.openedAt) {
 			s.queueCommit(scanned)
 		}
 
@@ -186,9 +187,9 @@ func (s *stream) queueChange(change bsoncore.Document, operation []byte) (err er
 	case changed == nil:
 		return nil
 	case event.Op == message.OpDelete:
-		event.Old, err = changed.rows.makeRow(key, nil)
+		event.Old, err = changed.rows.MakeRow(key, nil)
 	case exists:
-		event.New, err = changed.rows.makeRow(key, document)
+		event.New, err = changed.rows.MakeRow(key, document)
 	default:
 		return nil // it has been deleted since, and that change follows
 	}
@@ -207,7 +208,7 @@ func (s *stream) queueRewrite(changed *streamed, reason string) {
 // maxCollections bounds the memory for names, since $out makes a new one each time.
 const maxCollections = 1 << 16
 
-// findCollection returns nil unless a namespace is a selected collection.
+// FindCollection returns nil unless a namespace is a selected collection.
 func (s *stream) findCollection(value bsoncore.Value) *streamed {
 	namespace, ok := value.DocumentOK()
 	if !ok || string(textOf(namespace.Lookup("db"))) != s.db.Name() {
@@ -222,7 +223,7 @@ func (s *stream) findCollection(value bsoncore.Value) *streamed {
 
 	name := db.Name{Schema: s.db.Name(), Table: string(text)}
 	if s.source.isSelected(name) {
-		found = &streamed{table: newTable(name), rows: s.source.newRowMaker(name)}
+		found = &streamed{table: mongodb.NewTable(name), rows: s.source.newRowMaker(name)}
 	}
 
 	if len(s.collections) == maxCollections {
@@ -251,7 +252,7 @@ func (*stream) Confirm(db.Position) {}
 // Close implements db.Stream.
 func (s *stream) Close() error {
 	if s.changes != nil {
-		cleanUp(s.changes.Close)
+		mongodb.CleanUp(s.changes.Close)
 	}
 
 	return nil

@@ -1,4 +1,4 @@
-package mongodb
+package capture
 
 import (
 	"context"
@@ -7,25 +7,30 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
+	"go.mongodb.org/mongo-driver/v2/mongo"
+
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/fault"
 )
 
-var (
-	_ db.Finisher = (*source)(nil)
-	_ db.Executor = (*session)(nil)
-)
+var _ db.Finisher = (*source)(nil)
+
+// finder is a session of a target in MongoDB.
+type finder interface {
+	Find(ctx context.Context, name db.Name) (*mongo.Database, *mongodb.Collection, error)
+}
 
 // FinishingSteps implements db.Finisher. A step is a command in extended JSON, with its database in $db.
 func (s *source) FinishingSteps(ctx context.Context, target db.Session, tables []db.Placement) ([]string, error) {
-	to, ok := target.(*session)
+	to, ok := target.(finder)
 	if !ok {
 		return nil, fault.Permanent(errors.New("mongodb: the target is another system"), "")
 	}
 
 	_, collections, err := s.listSelected(ctx)
 	if err != nil || len(tables) == 0 {
-		return nil, wrapError("list the collections", err)
+		return nil, mongodb.WrapError("list the collections", err)
 	}
 
 	var steps []string
@@ -33,17 +38,22 @@ func (s *source) FinishingSteps(ctx context.Context, target db.Session, tables [
 		placement := db.Placement{Name: db.Name{Schema: tables[0].Name.Schema, Table: found.Name}}
 		if at := slices.IndexFunc(tables, func(table db.Placement) bool { return table.From.Name.Table == found.Name }); at >= 0 {
 			placement = tables[at]
-		} else if !found.isView() {
+		} else if !found.IsView() {
 			continue
 		}
 
-		commands, err := to.finishingCommands(ctx, &found, placement)
+		database, existing, err := to.Find(ctx, placement.Name)
 		if err != nil {
-			return nil, wrapError("look at "+placement.Name.String(), err)
+			return nil, mongodb.WrapError("look at "+placement.Name.String(), err)
+		}
+
+		commands, err := finishingCommands(ctx, database, &found, existing, placement)
+		if err != nil {
+			return nil, mongodb.WrapError("look at "+placement.Name.String(), err)
 		}
 
 		for _, command := range commands {
-			steps = append(steps, formatJSON(append(command, bson.E{Key: "$db", Value: to.collection(placement.Name).Database().Name()})))
+			steps = append(steps, mongodb.FormatJSON(append(command, bson.E{Key: "$db", Value: database.Name()})))
 		}
 	}
 
@@ -51,19 +61,18 @@ func (s *source) FinishingSteps(ctx context.Context, target db.Session, tables [
 }
 
 // finishingCommands returns what the target lacks of a collection or a view. For a view, placement has only the name.
-func (s *session) finishingCommands(ctx context.Context, from *collection, placement db.Placement) (commands []bson.D, err error) {
+func finishingCommands(ctx context.Context, database *mongo.Database, from, existing *mongodb.Collection, placement db.Placement) (commands []bson.D, err error) {
 	name := placement.Name
-	database, existing, err := s.find(ctx, name)
 	switch {
-	case err != nil, from.isView() && existing != nil:
-		return nil, err
-	case from.isView():
-		return []bson.D{append(bson.D{{Key: "create", Value: name.Table}}, from.pick("viewOn", "pipeline", "collation")...)}, nil
+	case from.IsView() && existing != nil:
+		return nil, nil
+	case from.IsView():
+		return []bson.D{append(bson.D{{Key: "create", Value: name.Table}}, from.Pick("viewOn", "pipeline", "collation")...)}, nil
 	case existing == nil:
 		return nil, errors.New("the target doesn't have it")
 	}
 
-	present, err := existing.listIndexes(ctx, database)
+	present, err := existing.ListIndexes(ctx, database)
 	if err != nil {
 		return nil, err
 	}
@@ -73,10 +82,10 @@ func (s *session) finishingCommands(ctx context.Context, from *collection, place
 		if slices.ContainsFunc(present, func(other db.Index) bool { return other.Native == index.Native }) {
 			continue
 		} else if at >= 0 {
-			commands = append(commands, dropIndex(name, index.Name))
+			commands = append(commands, mongodb.DropIndex(name, index.Name))
 		}
 
-		definition, err := parseJSON(index.Native)
+		definition, err := mongodb.ParseJSON(index.Native)
 		if err != nil {
 			return nil, err
 		}
@@ -85,7 +94,7 @@ func (s *session) finishingCommands(ctx context.Context, from *collection, place
 		commands = append(commands, bson.D{{Key: "createIndexes", Value: name.Table}, {Key: "indexes", Value: bson.A{definition}}})
 	}
 
-	changed := slices.DeleteFunc(from.pick("validator", "validationLevel", "validationAction", "expireAfterSeconds", "changeStreamPreAndPostImages"),
+	changed := slices.DeleteFunc(from.Pick("validator", "validationLevel", "validationAction", "expireAfterSeconds", "changeStreamPreAndPostImages"),
 		func(option bson.E) bool {
 			return from.Options.Lookup(option.Key).Equal(existing.Options.Lookup(option.Key))
 		})
@@ -94,21 +103,4 @@ func (s *session) finishingCommands(ctx context.Context, from *collection, place
 	}
 
 	return commands, nil
-}
-
-// Execute implements db.Executor.
-func (s *session) Execute(ctx context.Context, statement string) error {
-	command, err := parseJSON(statement)
-	if err != nil || len(command) < 2 || command[len(command)-1].Key != "$db" {
-		return fault.Permanent(errors.New("mongodb: the step is not a command that ends with $db"), "")
-	}
-
-	last := len(command) - 1
-	database, _ := command[last].Value.(string)
-	err = s.runDDL(ctx, s.state.Database().Client().Database(database), command[:last])
-	if hasCode(err, codeUnauthorized) {
-		err = fault.Permanent(err, "give the user the role dbAdmin in the target")
-	}
-
-	return wrapError("finish", err)
 }

@@ -1,4 +1,5 @@
-package mongodb
+// Package target is the target of a sync from MongoDB into MongoDB.
+package target
 
 import (
 	"context"
@@ -9,35 +10,25 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/message"
 )
 
-type target struct{ server }
+type target struct{ mongodb.Server }
 
-// NewTarget returns the target at a URL that names a database of a replica set.
-func NewTarget(options db.Options) (db.Target, error) {
-	if err := checkURL(options.URL); err != nil {
+// New returns the target at a URL that names a database of a replica set.
+func New(options db.Options) (db.Target, error) {
+	if err := mongodb.CheckURL(options.URL); err != nil {
 		return nil, err
 	}
 
-	return &target{server{options: options}}, nil
+	return &target{mongodb.Server{Options: options}}, nil
 }
 
 // Traits implements db.Target. A transaction must end within a minute and fit into the server's cache, so
 // a large commit takes several.
 func (*target) Traits() db.Traits { return db.Traits{System: message.SystemMongoDB} }
-
-// find returns the database of a name, and its collection or nil.
-func (t *target) find(ctx context.Context, name db.Name) (*mongo.Database, *collection, error) {
-	database, err := t.connect(name.Schema)
-	if err != nil {
-		return nil, nil, err
-	}
-
-	found, err := findCollection(ctx, database, name.Table)
-	return database, found, err
-}
 
 type session struct {
 	*target
@@ -50,14 +41,14 @@ type session struct {
 
 // Connect implements db.Target.
 func (t *target) Connect(ctx context.Context, term uint64) (db.Session, error) {
-	database, err := t.connect("")
+	database, err := t.Database("")
 	if err != nil {
-		return nil, wrapError("connect", err)
+		return nil, mongodb.WrapError("connect", err)
 	}
 
 	logical, err := database.Client().StartSession()
 	if err != nil {
-		return nil, wrapError("connect", err)
+		return nil, mongodb.WrapError("connect", err)
 	}
 
 	s := &session{target: t, state: database.Collection(db.StateTable), logical: logical}
@@ -67,7 +58,7 @@ func (t *target) Connect(ctx context.Context, term uint64) (db.Session, error) {
 
 	if err := s.register(ctx, term); err != nil {
 		_ = s.Close()
-		return nil, wrapError("connect", err)
+		return nil, mongodb.WrapError("connect", err)
 	}
 
 	return s, nil
@@ -75,7 +66,7 @@ func (t *target) Connect(ctx context.Context, term uint64) (db.Session, error) {
 
 // Close implements db.Session.
 func (s *session) Close() error {
-	cleanUp(func(ctx context.Context) (err error) {
+	mongodb.CleanUp(func(ctx context.Context) (err error) {
 		defer s.logical.EndSession(ctx)
 		if s.term > 0 {
 			_, err = s.state.DeleteOne(ctx, s.ownDocument())
@@ -90,7 +81,7 @@ func (s *session) Close() error {
 func (s *session) collection(name db.Name) *mongo.Collection {
 	database := s.state.Database()
 	if name.Schema != "" {
-		database = database.Client().Database(name.Schema, majority)
+		database = database.Client().Database(name.Schema, mongodb.Majority)
 	}
 
 	return database.Collection(name.Table)
@@ -98,25 +89,25 @@ func (s *session) collection(name db.Name) *mongo.Collection {
 
 // Describe implements db.Session.
 func (s *session) Describe(ctx context.Context, name db.Name) (*db.Table, error) {
-	database, found, err := s.find(ctx, name)
+	database, found, err := s.Find(ctx, name)
 	if err != nil || found == nil {
-		return nil, wrapError("look at "+name.String(), err)
+		return nil, mongodb.WrapError("look at "+name.String(), err)
 	}
 
-	table, err := found.describe(ctx, database, name)
-	return table, wrapError("look at "+name.String(), err)
+	table, err := found.Describe(ctx, database, name)
+	return table, mongodb.WrapError("look at "+name.String(), err)
 }
 
 // HasRows implements db.Session.
 func (s *session) HasRows(ctx context.Context, name db.Name) (bool, error) {
 	count, err := s.collection(name).CountDocuments(ctx, bson.M{}, options.Count().SetLimit(1))
-	return count > 0, wrapError("read "+name.String(), err)
+	return count > 0, mongodb.WrapError("read "+name.String(), err)
 }
 
 // Scan implements db.Session.
 func (s *session) Scan(ctx context.Context, table, _ *db.Table, keys []db.Row, each func(db.Row) error) error {
 	if keys != nil {
-		return new(rowMaker).readKeys(ctx, s.collection(table.Name), keys, each)
+		return new(mongodb.RowMaker).ReadKeys(ctx, s.collection(table.Name), keys, each)
 	}
 
 	return readAll(ctx, s.collection(table.Name), options.Find(), each)
@@ -124,8 +115,8 @@ func (s *session) Scan(ctx context.Context, table, _ *db.Table, keys []db.Row, e
 
 // readAll reads in the order of _id, since a write moves a document to the end of the natural order.
 func readAll(ctx context.Context, collection *mongo.Collection, settings *options.FindOptionsBuilder, each func(db.Row) error) error {
-	cursor, err := collection.Find(ctx, bson.M{}, settings.SetSort(bson.M{"_id": 1}).SetBatchSize(batchRows))
-	return new(rowMaker).readRows(ctx, collection.Name(), cursor, err, each)
+	cursor, err := collection.Find(ctx, bson.M{}, settings.SetSort(bson.M{"_id": 1}).SetBatchSize(mongodb.BatchRows))
+	return new(mongodb.RowMaker).ReadRows(ctx, collection.Name(), cursor, err, each)
 }
 
 // Holds implements db.Session. All collections have the same columns.
@@ -134,15 +125,15 @@ func (*session) Holds(*db.Table, int, *db.Column) bool { return true }
 // Alter implements db.Session. The source has no columns, and a renamed collection is copied again.
 func (s *session) Alter(ctx context.Context, table db.Placement, change db.Alteration) error {
 	if change.Kind != db.DropIndex {
-		return wrapError("alter "+table.Name.String(), fault.Permanent(errors.ErrUnsupported, ""))
+		return mongodb.WrapError("alter "+table.Name.String(), fault.Permanent(errors.ErrUnsupported, ""))
 	}
 
-	err := s.runDDL(ctx, s.collection(table.Name).Database(), dropIndex(table.Name, change.Name))
-	if hasCode(err, codeNoIndex, codeNoNamespace) {
+	err := s.runDDL(ctx, s.collection(table.Name).Database(), mongodb.DropIndex(table.Name, change.Name))
+	if mongodb.HasCode(err, mongodb.CodeNoIndex, mongodb.CodeNoNamespace) {
 		return nil
 	}
 
-	return wrapError("drop the index "+change.Name, err)
+	return mongodb.WrapError("drop the index "+change.Name, err)
 }
 
 // Explain implements db.Session.
@@ -151,9 +142,24 @@ func (*session) Explain(table db.Placement, change db.Alteration) string {
 		return ""
 	}
 
-	return "db.runCommand(" + formatJSON(dropIndex(table.Name, change.Name)) + ")"
+	return "db.runCommand(" + mongodb.FormatJSON(mongodb.DropIndex(table.Name, change.Name)) + ")"
 }
 
-func dropIndex(table db.Name, index string) bson.D {
-	return bson.D{{Key: "dropIndexes", Value: table.Table}, {Key: "index", Value: index}}
+var _ db.Executor = (*session)(nil)
+
+// Execute implements db.Executor.
+func (s *session) Execute(ctx context.Context, statement string) error {
+	command, err := mongodb.ParseJSON(statement)
+	if err != nil || len(command) < 2 || command[len(command)-1].Key != "$db" {
+		return fault.Permanent(errors.New("mongodb: the step is not a command that ends with $db"), "")
+	}
+
+	last := len(command) - 1
+	database, _ := command[last].Value.(string)
+	err = s.runDDL(ctx, s.state.Database().Client().Database(database), command[:last])
+	if mongodb.HasCode(err, mongodb.CodeUnauthorized) {
+		err = fault.Permanent(err, "give the user the role dbAdmin in the target")
+	}
+
+	return mongodb.WrapError("finish", err)
 }

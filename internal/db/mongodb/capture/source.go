@@ -1,4 +1,9 @@
-package mongodb
+// Package capture is the source of a sync from MongoDB into MongoDB.
+//
+// A collection is a table with the columns _id and document. Both are raw BSON, so every type and the order
+// of fields survive. An update carries the document as it is when the change is read, which may be later than
+// the change. So the target converges, but may pass through states that the source never had.
+package capture
 
 import (
 	"context"
@@ -11,45 +16,46 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/fault"
 )
 
-type source struct{ server }
+type source struct{ mongodb.Server }
 
 // NewSource returns the source at a URL that names a database of a replica set.
 func NewSource(options db.Options) (db.Source, error) {
-	if err := checkURL(options.URL); err != nil {
+	if err := mongodb.CheckURL(options.URL); err != nil {
 		return nil, err
 	}
 
-	return &source{server{options: options}}, nil
+	return &source{mongodb.Server{Options: options}}, nil
 }
 
 // Identify implements db.Source. Only administrators may read the id of a replica set. Another set with
 // the same name has other collections, which Rewritten finds.
 func (s *source) Identify(ctx context.Context) (identity, defaultSchema string, err error) {
-	database, err := s.connect("")
+	database, err := s.Database("")
 	if err != nil {
-		return "", "", wrapError("connect", err)
+		return "", "", mongodb.WrapError("connect", err)
 	}
 
-	answer, err := askServer(ctx, database)
-	return "mongodb:" + answer.SetName + "/" + database.Name(), database.Name(), wrapError("connect", err)
+	answer, err := mongodb.AskServer(ctx, database.Client())
+	return "mongodb:" + answer.SetName + "/" + database.Name(), database.Name(), mongodb.WrapError("connect", err)
 }
 
 func (s *source) isSelected(name db.Name) bool {
-	return !strings.HasPrefix(name.Table, "system.") && s.options.Selection.HasTable(name)
+	return !strings.HasPrefix(name.Table, "system.") && s.Options.Selection.HasTable(name)
 }
 
 // listSelected returns the selected collections and views.
-func (s *source) listSelected(ctx context.Context) (*mongo.Database, []collection, error) {
-	database, err := s.connect("")
+func (s *source) listSelected(ctx context.Context) (*mongo.Database, []mongodb.Collection, error) {
+	database, err := s.Database("")
 	if err != nil {
 		return nil, nil, err
 	}
 
-	all, err := listCollections(ctx, database, bson.M{})
-	return database, slices.DeleteFunc(all, func(c collection) bool { return !s.isSelected(db.Name{Schema: database.Name(), Table: c.Name}) }), err
+	all, err := mongodb.ListCollections(ctx, database, bson.M{})
+	return database, slices.DeleteFunc(all, func(c mongodb.Collection) bool { return !s.isSelected(db.Name{Schema: database.Name(), Table: c.Name}) }), err
 }
 
 // Tables implements db.Source.
@@ -60,17 +66,17 @@ func (s *source) Tables(ctx context.Context) ([]*db.Table, error) {
 func (s *source) describe(ctx context.Context, isWanted func(name string) bool) (tables []*db.Table, err error) {
 	database, collections, err := s.listSelected(ctx)
 	if err != nil {
-		return nil, wrapError("list the collections", err)
+		return nil, mongodb.WrapError("list the collections", err)
 	}
 
 	for _, found := range collections {
-		if found.isView() || !isWanted(found.Name) {
+		if found.IsView() || !isWanted(found.Name) {
 			continue
 		}
 
-		table, err := found.describe(ctx, database, db.Name{Schema: database.Name(), Table: found.Name})
+		table, err := found.Describe(ctx, database, db.Name{Schema: database.Name(), Table: found.Name})
 		if err != nil {
-			return nil, wrapError("list the indexes of "+found.Name, err)
+			return nil, mongodb.WrapError("list the indexes of "+found.Name, err)
 		}
 
 		table.Storage = fmt.Sprintf("%x %q", found.Info.UUID.Data, s.excludedFields(table.Name))
@@ -82,7 +88,7 @@ func (s *source) describe(ctx context.Context, isWanted func(name string) bool) 
 
 // excludedFields returns the patterns for columns that are about a collection.
 func (s *source) excludedFields(name db.Name) (patterns []string) {
-	for _, pattern := range s.options.Selection.ExcludedColumns {
+	for _, pattern := range s.Options.Selection.ExcludedColumns {
 		parts := strings.SplitN(pattern, ".", 3)
 		if db.Matches(pattern, name.Schema, name.Table, parts[len(parts)-1]) {
 			patterns = append(patterns, pattern)
@@ -93,13 +99,13 @@ func (s *source) excludedFields(name db.Name) (patterns []string) {
 	return patterns
 }
 
-func (s *source) newRowMaker(name db.Name) *rowMaker {
+func (s *source) newRowMaker(name db.Name) *mongodb.RowMaker {
 	excluded := db.Selection{ExcludedColumns: s.excludedFields(name)}
 	if excluded.ExcludedColumns == nil {
-		return &rowMaker{}
+		return &mongodb.RowMaker{}
 	}
 
-	return &rowMaker{hasField: func(field string) bool { return excluded.HasColumn(name, field) }}
+	return &mongodb.RowMaker{KeepsField: func(field string) bool { return excluded.HasColumn(name, field) }}
 }
 
 // Rewritten implements db.Source.
@@ -132,17 +138,17 @@ func (s *source) Now(ctx context.Context) (db.Position, error) {
 }
 
 func (s *source) now(ctx context.Context) (clusterTime, error) {
-	database, err := s.connect("")
+	database, err := s.Database("")
 	if err != nil {
-		return 0, wrapError("connect", err)
+		return 0, mongodb.WrapError("connect", err)
 	}
 
-	answer, err := askServer(ctx, database)
+	answer, err := mongodb.AskServer(ctx, database.Client())
 	if err == nil && answer.Time.IsZero() {
 		err = fault.Permanent(errors.New("the server has no changes to read"), "make it a replica set")
 	}
 
-	return timeOf(answer.Time), wrapError("ask for the cluster time", err)
+	return timeOf(answer.Time), mongodb.WrapError("ask for the cluster time", err)
 }
 
 // HasReached implements db.Source.
@@ -150,10 +156,10 @@ func (*source) HasReached(position, goal db.Position) bool { return position >= 
 
 // Lookup implements db.Source.
 func (s *source) Lookup(ctx context.Context, table *db.Table, keys []db.Row, each func(db.Row) error) error {
-	database, err := s.connect("")
+	database, err := s.Database("")
 	if err != nil {
-		return wrapError("connect", err)
+		return mongodb.WrapError("connect", err)
 	}
 
-	return s.newRowMaker(table.Name).readKeys(ctx, database.Collection(table.Name.Table), keys, each)
+	return s.newRowMaker(table.Name).ReadKeys(ctx, database.Collection(table.Name.Table), keys, each)
 }

@@ -1,4 +1,4 @@
-package mongodb
+package target
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/x/bsonx/bsoncore"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/wait"
 )
@@ -28,7 +29,7 @@ type transaction struct {
 // equal in another spelling, such as 1.0 for 1.
 type batch struct {
 	name           db.Name
-	ids, documents array
+	ids, documents mongodb.Array
 	// isNew means that the ids are most likely missing, so the first try deletes nothing.
 	isNew bool
 	// hasEmptyTimestamp means that the server would put the present time into a field.
@@ -45,10 +46,10 @@ type batchWriter struct {
 
 // write replaces the document with the key of a row, or deletes it if document is nil.
 func (w *batchWriter) write(ctx context.Context, row db.Row, document []byte) error {
-	pending, size := &w.session.pending, len(row[idColumn])+len(document)
-	if pending.rows >= batchRows || pending.bytes+size > batchBytes {
+	pending, size := &w.session.pending, len(row[mongodb.IDColumn])+len(document)
+	if pending.rows >= mongodb.BatchRows || pending.bytes+size > mongodb.BatchBytes {
 		if err := w.session.flush(ctx); err != nil {
-			return wrapError("write", err)
+			return mongodb.WrapError("write", err)
 		}
 	}
 
@@ -58,8 +59,8 @@ func (w *batchWriter) write(ctx context.Context, row db.Row, document []byte) er
 	}
 
 	pending.rows, pending.bytes = pending.rows+1, pending.bytes+size
-	if w.open.ids.addID(row); document != nil {
-		w.open.documents.add(byte(bson.TypeEmbeddedDocument), document)
+	if w.open.ids.AddID(row); document != nil {
+		w.open.documents.Add(byte(bson.TypeEmbeddedDocument), document)
 		w.open.hasEmptyTimestamp = w.open.hasEmptyTimestamp || hasEmptyTimestamp(document)
 	}
 
@@ -67,7 +68,7 @@ func (w *batchWriter) write(ctx context.Context, row db.Row, document []byte) er
 }
 
 func hasEmptyTimestamp(document []byte) bool {
-	for field := range fieldsOf(document) {
+	for field := range mongodb.FieldsOf(document) {
 		if bsoncore.Type(field[0]) != bsoncore.TypeTimestamp {
 			continue
 		}
@@ -84,7 +85,7 @@ func hasEmptyTimestamp(document []byte) bool {
 func (s *session) Apply(ctx context.Context, sets []*db.Set) error {
 	for _, set := range sets {
 		if set.Truncate || len(set.Moves)+len(set.Patches) > 0 { // a change stream has none of them
-			return wrapError("write to "+set.Name.String(), fault.Permanent(errors.ErrUnsupported, ""))
+			return mongodb.WrapError("write to "+set.Name.String(), fault.Permanent(errors.ErrUnsupported, ""))
 		}
 
 		writer := batchWriter{session: s, name: set.Name}
@@ -96,7 +97,7 @@ func (s *session) Apply(ctx context.Context, sets []*db.Set) error {
 
 		for _, rows := range [][]db.Row{set.Updates, set.Inserts} {
 			for _, row := range rows {
-				if err := writer.write(ctx, row, row[documentColumn]); err != nil {
+				if err := writer.write(ctx, row, row[mongodb.DocumentColumn]); err != nil {
 					return err
 				}
 			}
@@ -133,7 +134,7 @@ func (s *session) transact(ctx context.Context, last func(context.Context) error
 		err := s.transactOnce(ctx, batches, last)
 		labeled, hasLabels := errors.AsType[mongo.LabeledError](err)
 		switch {
-		case hasCode(err, codeDuplicateKey) && expectExisting(batches):
+		case mongodb.HasCode(err, mongodb.CodeDuplicateKey) && expectExisting(batches):
 		case hasLabels && labeled.HasErrorLabel("TransientTransactionError") && try < conflictTries:
 			if err := wait.Sleep(ctx, time.Millisecond<<try); err != nil {
 				return err
@@ -160,7 +161,7 @@ func (s *session) transactOnce(ctx context.Context, batches []*batch, last func(
 
 	defer func() {
 		if err != nil {
-			cleanUp(s.logical.AbortTransaction)
+			mongodb.CleanUp(s.logical.AbortTransaction)
 		}
 	}()
 
@@ -185,16 +186,16 @@ func (s *session) transactOnce(ctx context.Context, batches []*batch, last func(
 func (s *session) send(ctx context.Context, b *batch) error {
 	collection := s.collection(b.name)
 	if !b.isNew {
-		if _, err := collection.DeleteMany(ctx, b.ids.filter()); err != nil {
+		if _, err := collection.DeleteMany(ctx, b.ids.Filter()); err != nil {
 			return err
 		}
 	}
 
-	if b.documents.count == 0 {
+	if b.documents.Count == 0 {
 		return nil
 	}
 
-	insert := bson.D{{Key: "insert", Value: b.name.Table}, {Key: "documents", Value: b.documents.value()}}
+	insert := bson.D{{Key: "insert", Value: b.name.Table}, {Key: "documents", Value: b.documents.Value()}}
 	if b.hasEmptyTimestamp { // older servers refuse the option
 		insert = append(insert, bson.E{Key: "bypassEmptyTsReplacement", Value: true})
 	}

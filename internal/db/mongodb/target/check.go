@@ -1,0 +1,104 @@
+package target
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"go.mongodb.org/mongo-driver/v2/bson"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/mongodb"
+	"github.com/mqbridge/mqb/message"
+)
+
+// Check implements db.Target.
+func (t *target) Check(ctx context.Context, tables []db.Placement) ([]db.Problem, error) {
+	database, err := t.Database("")
+	if err != nil {
+		return nil, mongodb.WrapError("connect", err)
+	}
+
+	problems, err := mongodb.CheckServer(ctx, database, "target")
+	if err != nil {
+		return nil, mongodb.WrapError("check the server", err)
+	}
+
+	databases := []string{database.Name()}
+	for _, placement := range tables {
+		if name := placement.Name.Schema; name != "" && !slices.Contains(databases, name) {
+			databases = append(databases, name)
+		}
+	}
+
+	for _, name := range databases {
+		missing, err := mongodb.CheckRole(ctx, database.Client().Database(name), "readWrite", "find", "insert", "update", "remove", "listCollections", "listIndexes",
+			"createCollection", "dropCollection", "renameCollectionSameDB", "createIndex", "dropIndex")
+		if err != nil {
+			return nil, mongodb.WrapError("check the rights", err)
+		}
+
+		problems = append(problems, missing...)
+	}
+
+	for _, placement := range tables {
+		found, err := t.checkExisting(ctx, placement)
+		if err != nil && !mongodb.HasCode(err, mongodb.CodeUnauthorized) {
+			return nil, mongodb.WrapError("check "+placement.Name.String(), err)
+		}
+
+		problems = append(problems, found...)
+	}
+
+	return problems, nil
+}
+
+// checkExisting returns what keeps a collection of the target from getting each document.
+func (t *target) checkExisting(ctx context.Context, placement db.Placement) (problems []db.Problem, err error) {
+	name := placement.Name
+	if placement.From.System != message.SystemMongoDB {
+		return []db.Problem{{What: name.String() + " is not a collection of MongoDB", Fix: "-- Use a route with a mongodb output."}}, nil
+	}
+
+	database, found, err := t.Find(ctx, name)
+	if err != nil || found == nil {
+		return nil, err
+	}
+
+	shell := fmt.Sprintf("db.getSiblingDB(%q).getCollection(%q)", database.Name(), name.Table)
+	moveAside := shell + ".renameCollection(" + strconv.Quote(name.Table+"_old") + ");"
+	if obstacle := found.Obstacle(); obstacle != "" {
+		return []db.Problem{{What: name.String() + " of the target is " + obstacle, Fix: "-- Drop it in the target, or exclude it from the sync."}}, nil
+	}
+
+	existing, err := found.Describe(ctx, database, name)
+	if err != nil {
+		return nil, err
+	}
+
+	if !hasSameCollation(&placement.From.Columns[mongodb.IDColumn], &existing.Columns[mongodb.IDColumn]) {
+		problems = append(problems, db.Problem{What: name.String() + " of the target has another collation, which would tell ids apart differently", Fix: moveAside})
+	}
+
+	for _, index := range existing.Indexes {
+		drop := shell + ".dropIndex(" + strconv.Quote(index.Name) + ");"
+		if index.IsUnique {
+			problems = append(problems, db.Problem{What: fmt.Sprintf("the unique index %s of %s would refuse documents that arrive in another order", index.Name, name), Fix: drop})
+		} else if mongodb.Expires(index) {
+			problems = append(problems, db.Problem{What: fmt.Sprintf("the index %s of %s deletes documents in the target", index.Name, name), Fix: drop, IsWarning: true})
+		}
+	}
+
+	return problems, nil
+}
+
+func hasSameCollation(a, b *db.Column) bool {
+	return fieldOf(a.Details, "collation") == fieldOf(b.Details, "collation")
+}
+
+// fieldOf returns one field of a result of FormatJSON, in a form that can be compared.
+func fieldOf(text, name string) string {
+	document, _ := mongodb.ParseJSON(text)
+	return mongodb.FormatJSON(slices.DeleteFunc(document, func(field bson.E) bool { return field.Key != name }))
+}
