@@ -80,11 +80,6 @@ func (c *client) Check(ctx context.Context) error {
 	return response.Close()
 }
 
-// describe returns the server's description of a table, or of a query in parentheses.
-func (c *client) describe(ctx context.Context, subject string) ([]byte, error) {
-	return c.Query(ctx, "DESCRIBE TABLE "+subject+" FORMAT JSONEachRow", url.Values{})
-}
-
 // compressor is reused, since it has large tables.
 type compressor struct {
 	gzip codec.Converter

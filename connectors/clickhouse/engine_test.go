@@ -3,6 +3,8 @@ package clickhouse
 import (
 	"fmt"
 	"testing"
+
+	"github.com/mqbridge/mqb/internal/db/clickhouse"
 )
 
 // The server of the tests has no replicated tables.
@@ -15,11 +17,11 @@ var definitions = map[string]string{
 }
 
 func describeEngine(definition string) string {
-	found := parseEngine(definition)
-	version, deleted := found.replacingColumns()
-	names, _ := readNames(found.sortingKey)
-	shard, _, _ := found.shardTable()
-	return fmt.Sprintf("%t %s,%s %v %s", found.isReplacing(), version, deleted, names, shard)
+	found := clickhouse.ParseEngine(definition)
+	version, deleted := found.ReplacingColumns()
+	names, _ := readNames(found.SortingKey)
+	shard, _, _ := found.ShardTable()
+	return fmt.Sprintf("%t %s,%s %v %s", found.IsReplacing(), version, deleted, names, shard)
 }
 
 func TestEngines(t *testing.T) {

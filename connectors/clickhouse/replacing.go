@@ -48,8 +48,8 @@ func (r *replacing) describeOwnVersion(table *target) string {
 // inspectTable sets what the engine means for a table. It returns why the table may keep a repeated record,
 // or "".
 func (s *sink) inspectTable(ctx context.Context, table *target, columns []clickhouse.Column) (obstacle string, err error) {
-	found, err := s.readEngine(ctx, s.config.tableName())
-	shard, shardingKey, isDistributed := found.shardTable()
+	found, err := s.ReadEngine(ctx, s.config.tableName())
+	shard, shardingKey, isDistributed := found.ShardTable()
 	if err == nil && isDistributed {
 		found, columns, err = s.readShard(ctx, shard, columns)
 	}
@@ -60,12 +60,12 @@ func (s *sink) inspectTable(ctx context.Context, table *target, columns []clickh
 		return "", err
 	}
 
-	table.markKey(found.sortingKey, columns)
-	if !found.isReplacing() {
-		return fmt.Sprintf("its engine is %q, not ReplacingMergeTree", found.name), nil
+	table.markKey(found.SortingKey, columns)
+	if !found.IsReplacing() {
+		return fmt.Sprintf("its engine is %q, not ReplacingMergeTree", found.Name), nil
 	}
 
-	version, deleted := found.replacingColumns()
+	version, deleted := found.ReplacingColumns()
 	r := &replacing{version: slices.Index(table.names, version), deleted: slices.Index(table.names, deleted), isDistributed: isDistributed}
 	table.replacing = r
 	if r.version >= 0 {
@@ -91,7 +91,7 @@ func (t *target) markKey(sortingKey []string, columns []clickhouse.Column) {
 		}
 
 		if at := slices.IndexFunc(columns, func(c clickhouse.Column) bool { return c.Name == names[i] }); at >= 0 {
-			sources, _ := readNames(splitWords(columns[at].Expression))
+			sources, _ := readNames(clickhouse.SplitWords(columns[at].Expression))
 			names = append(names, slices.DeleteFunc(sources, func(name string) bool { return slices.Contains(names, name) })...)
 		}
 	}
@@ -104,18 +104,18 @@ func isAboutAccess(err error) bool {
 }
 
 // readShard reads the table behind a Distributed one. It adds the columns that only this table has.
-func (s *sink) readShard(ctx context.Context, table string, front []clickhouse.Column) (engine, []clickhouse.Column, error) {
-	description, err := s.describe(ctx, table)
+func (s *sink) readShard(ctx context.Context, table string, front []clickhouse.Column) (clickhouse.Engine, []clickhouse.Column, error) {
+	description, err := s.Describe(ctx, table)
 	if err != nil {
-		return engine{}, nil, err
+		return clickhouse.Engine{}, nil, err
 	}
 
 	columns, err := clickhouse.ParseDescription(description)
 	if err != nil {
-		return engine{}, nil, err
+		return clickhouse.Engine{}, nil, err
 	}
 
-	found, err := s.readEngine(ctx, table)
+	found, err := s.ReadEngine(ctx, table)
 	return found, slices.Concat(front, columns), err
 }
 
@@ -156,8 +156,8 @@ const (
 // maxTraceSteps bounds the work for defaults that read other columns.
 const maxTraceSteps = 1000
 
-func (t *keyTrace) findObstacle(found engine, shardingKey []string) string {
-	if obstacle := t.traceExpression(found.sortingKey, inSortingKey); obstacle != "" {
+func (t *keyTrace) findObstacle(found clickhouse.Engine, shardingKey []string) string {
+	if obstacle := t.traceExpression(found.SortingKey, inSortingKey); obstacle != "" {
 		return "its sorting key depends on " + obstacle
 	}
 
@@ -169,11 +169,11 @@ func (t *keyTrace) findObstacle(found engine, shardingKey []string) string {
 		return remarks[0]
 	}
 
-	if obstacle := t.traceExpression(found.partitionKey, inPartitionKey); obstacle != "" {
+	if obstacle := t.traceExpression(found.PartitionKey, inPartitionKey); obstacle != "" {
 		return "its partition key depends on " + obstacle
 	}
 
-	sorted, _ := readNames(found.sortingKey)
+	sorted, _ := readNames(found.SortingKey)
 	sharded, varying := readNames(shardingKey)
 	if varying != "" || slices.ContainsFunc(sharded, func(name string) bool { return t.findColumn(name) != nil && !slices.Contains(sorted, name) }) {
 		return "the sharding key is not made of the sorting key, so rows with one key may go to different shards"
@@ -233,7 +233,7 @@ func (t *keyTrace) traceColumn(column *clickhouse.Column, use keyUse) string {
 	case template != nil:
 		t.parts = append(t.parts, route.KeyPartsOf(template.value.Tokens())...)
 	case column.Default != "":
-		if obstacle := t.traceExpression(splitWords(column.Expression), use); obstacle != "" {
+		if obstacle := t.traceExpression(clickhouse.SplitWords(column.Expression), use); obstacle != "" {
 			return fmt.Sprintf("column %s, which depends on %s", column.Name, obstacle)
 		}
 

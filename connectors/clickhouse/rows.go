@@ -44,7 +44,7 @@ type targetColumn struct {
 // readTarget returns the present columns of the table. Each insert asks, since the server would skip a
 // dropped column and squeeze values into a narrowed one.
 func (w *writer) readTarget(ctx context.Context) (*target, error) {
-	description, err := w.describe(ctx, w.config.tableName())
+	description, err := w.Describe(ctx, w.config.tableName())
 	known := w.target.Load()
 	if err != nil || known != nil && bytes.Equal(known.description, description) && time.Since(known.readAt) < engineAge {
 		return known, err

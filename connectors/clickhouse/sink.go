@@ -61,7 +61,7 @@ func (s *sink) Check(ctx context.Context) error {
 		return s.client.Check(ctx)
 	}
 
-	description, err := s.describe(ctx, s.config.tableName())
+	description, err := s.Describe(ctx, s.config.tableName())
 	if err == nil {
 		_, err = s.newTarget(ctx, description)
 	}

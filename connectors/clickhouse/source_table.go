@@ -30,7 +30,7 @@ type rowTable struct {
 
 // readTable describes the selected columns. It reports whether they have changed.
 func (r *reader) readTable(ctx context.Context) (hasChanged bool, err error) {
-	description, err := r.describe(ctx, "(SELECT "+r.config.SelectColumns+" FROM "+r.config.tableName()+")")
+	description, err := r.Describe(ctx, "(SELECT "+r.config.SelectColumns+" FROM "+r.config.tableName()+")")
 	if err != nil || r.rows.table != nil && bytes.Equal(description, r.rows.description) {
 		return false, err
 	}

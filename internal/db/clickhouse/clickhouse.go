@@ -152,16 +152,6 @@ func (a *answer) Close() error {
 	return a.ReadCloser.Close()
 }
 
-// QuoteName returns a name of a database, a table or a column as a statement needs it.
-func QuoteName(name string) string {
-	return "`" + strings.NewReplacer(`\`, `\\`, "`", "\\`").Replace(name) + "`"
-}
-
-var textEscapes = strings.NewReplacer(`\`, `\\`, `'`, `\'`)
-
-// QuoteText returns a literal with a text.
-func QuoteText(text string) string { return "'" + textEscapes.Replace(text) + "'" }
-
 // ServerError is an error that ClickHouse reports.
 type ServerError struct {
 	Status, Code int

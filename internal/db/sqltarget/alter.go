@@ -15,20 +15,21 @@ import (
 // explainTimeout bounds the time in which Explain looks at the table.
 const explainTimeout = 10 * time.Second
 
-var errOtherSystem = errors.New("it is not a plain index on synced columns")
+// ErrOtherSystem says why an index of the source is left out.
+var ErrOtherSystem = errors.New("it is not a plain index on synced columns")
 
-// tableToAlter describes the table of a change. It returns nil if the change has been made already.
-func (s *session) tableToAlter(ctx context.Context, placed db.Placement, change db.Alteration) (*table, error) {
+// TableToAlter describes the table of a change. It returns nil if the change has been made already.
+func (s *Session) TableToAlter(ctx context.Context, placed db.Placement, change db.Alteration) (*Table, error) {
 	if change.Kind == db.RenameTable {
-		existing, err := s.db.describe(ctx, formerName(placed, change))
+		existing, err := s.db.ReadTable(ctx, formerName(placed, change))
 		if existing == nil && err == nil {
-			_, err = s.describeExisting(ctx, placed.Name)
+			_, err = s.DescribeExisting(ctx, placed.Name)
 		}
 
 		return existing, err
 	}
 
-	existing, err := s.describeExisting(ctx, placed.Name)
+	existing, err := s.DescribeExisting(ctx, placed.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -36,11 +37,11 @@ func (s *session) tableToAlter(ctx context.Context, placed db.Placement, change 
 	isDone := false
 	switch change.Kind {
 	case db.AddColumn:
-		isDone = existing.find(placed.From.Columns[change.Column].Name) != nil
+		isDone = existing.Find(placed.From.Columns[change.Column].Name) != nil
 	case db.RenameColumn:
-		isDone = existing.find(change.Name) == nil && existing.find(placed.From.Columns[change.Column].Name) != nil
+		isDone = existing.Find(change.Name) == nil && existing.Find(placed.From.Columns[change.Column].Name) != nil
 	case db.AllowNull:
-		present := existing.find(change.Name)
+		present := existing.Find(change.Name)
 		isDone = present == nil || present.Nullable
 	}
 
@@ -61,17 +62,17 @@ func formerName(placed db.Placement, change db.Alteration) db.Name {
 }
 
 // Explain implements db.Session. It reads the table if it can, since some statements repeat its definition.
-func (s *session) Explain(placed db.Placement, change db.Alteration) string {
+func (s *Session) Explain(placed db.Placement, change db.Alteration) string {
 	ctx, cancel := context.WithTimeout(context.Background(), explainTimeout)
 	defer cancel()
 
 	name := formerName(placed, change)
-	existing, _ := s.db.describe(ctx, name)
+	existing, _ := s.db.ReadTable(ctx, name)
 	if existing == nil {
-		existing = &table{name: name, quoted: s.quoteTable(name)}
+		existing = &Table{Name: name, Quoted: s.QuotePlaced(name)}
 	}
 
-	switch statements, err := s.db.alterStatements(ctx, existing, placed, change); {
+	switch statements, err := s.db.AlterStatements(ctx, existing, placed, change); {
 	case err != nil:
 		return "-- " + err.Error()
 	case len(statements) == 0:
@@ -81,22 +82,24 @@ func (s *session) Explain(placed db.Placement, change db.Alteration) string {
 	}
 }
 
-// fillOf returns the literal that existing rows get in a new column, or "" for NULL.
-func (s *session) fillOf(from *db.Table, i int, to message.Column) (string, error) {
+// FillOf returns the literal that existing rows get in a new column, or "" for NULL.
+func (s *Session) FillOf(from *db.Table, i int, to message.Column) (string, error) {
 	source := &from.Columns[i]
 	if !source.HasFill || source.Fill == nil {
 		return "", nil
 	}
 
-	fill, err := s.appendValue(nil, from, i, source.Fill, &column{Column: db.Column{Column: to}})
+	fill, err := s.appendValue(nil, from, i, source.Fill, &Column{Column: db.Column{Column: to}})
 	return string(fill), err
 }
 
-func unknownAlterationError(change db.Alteration) error {
+// UnknownAlterationError refuses a change.
+func UnknownAlterationError(change db.Alteration) error {
 	return fault.Permanent(fmt.Errorf("unknown kind of alteration %d", change.Kind), "")
 }
 
-func uniqueWord(isUnique bool) string {
+// UniqueWord returns what precedes INDEX in a statement.
+func UniqueWord(isUnique bool) string {
 	if isUnique {
 		return "UNIQUE "
 	}
@@ -104,6 +107,7 @@ func uniqueWord(isUnique bool) string {
 	return ""
 }
 
-func (s *session) warnOfIndex(table db.Name, index db.Index, reason error) {
-	s.log.Warn("index left out", "table", table.String(), "index", index.Name, "reason", reason.Error())
+// WarnOfIndex logs that an index of the source is left out.
+func (s *Session) WarnOfIndex(table db.Name, index db.Index, reason error) {
+	s.Log.Warn("index left out", "table", table.String(), "index", index.Name, "reason", reason.Error())
 }

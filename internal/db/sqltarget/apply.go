@@ -8,7 +8,7 @@ import (
 )
 
 // Apply implements db.Session.
-func (s *session) Apply(ctx context.Context, sets []*db.Set) error {
+func (s *Session) Apply(ctx context.Context, sets []*db.Set) error {
 	var current db.Name
 	err := s.tryWrites(ctx, func() error {
 		for _, set := range sets {
@@ -21,10 +21,10 @@ func (s *session) Apply(ctx context.Context, sets []*db.Set) error {
 		return nil
 	})
 
-	return s.wrap(err, "write to table", current)
+	return s.Wrap(err, "write to table", current)
 }
 
-func (s *session) applySet(ctx context.Context, set *db.Set) error {
+func (s *Session) applySet(ctx context.Context, set *db.Set) error {
 	set.Missing = 0
 	p, err := s.planWrites(ctx, set.From, set.Name)
 	if err != nil {
@@ -32,7 +32,7 @@ func (s *session) applySet(ctx context.Context, set *db.Set) error {
 	}
 
 	if set.Truncate { // TRUNCATE would commit
-		if err := s.exec(ctx, "DELETE FROM "+p.table.quoted); err != nil {
+		if err := s.Exec(ctx, "DELETE FROM "+p.Table.Quoted); err != nil {
 			return err
 		}
 	}
@@ -54,26 +54,26 @@ func (s *session) applySet(ctx context.Context, set *db.Set) error {
 	return s.upsertRows(ctx, p, set.Updates, set.Inserts)
 }
 
-func (s *session) deleteRows(ctx context.Context, p *plan, set *db.Set) error {
+func (s *Session) deleteRows(ctx context.Context, p *Plan, set *db.Set) error {
 	switch {
 	case len(set.Deletes) == 0:
 		return nil
-	case len(p.from.Key) > 0:
-		return s.forKeys(ctx, p, set.Deletes, "DELETE FROM "+p.table.quoted+" WHERE ", nil)
+	case len(p.From.Key) > 0:
+		return s.forKeys(ctx, p, set.Deletes, "DELETE FROM "+p.Table.Quoted+" WHERE ", nil)
 	}
 
-	deleted, err := s.db.deleteEqual(ctx, p, set.Deletes)
+	deleted, err := s.db.DeleteEqual(ctx, p, set.Deletes)
 	set.Missing += len(set.Deletes) - int(deleted)
 	return err
 }
 
-func (s *session) moveRow(ctx context.Context, p *plan, move db.Move) (err error) {
+func (s *Session) moveRow(ctx context.Context, p *Plan, move db.Move) (err error) {
 	if s.item, err = s.appendUpdate(s.item[:0], p, move.Old, move.New, true); err != nil {
 		return err
 	}
 
 	update := batch{session: s}
-	if err := update.addRow(ctx, p.from, move.New); err != nil {
+	if err := update.addRow(ctx, p.From, move.New); err != nil {
 		return err
 	}
 
@@ -86,7 +86,7 @@ func (s *session) moveRow(ctx context.Context, p *plan, move db.Move) (err error
 
 // patchRows sends many UPDATEs at once. A join with a list of rows would give the values types other than those
 // of their columns.
-func (s *session) patchRows(ctx context.Context, p *plan, set *db.Set) (err error) {
+func (s *Session) patchRows(ctx context.Context, p *Plan, set *db.Set) (err error) {
 	updates := batch{session: s, separator: ";"}
 	if !s.isMySQL() { // SQLite has no round trips, and counts only the rows of the last statement
 		updates.maxItems = 1
@@ -97,7 +97,7 @@ func (s *session) patchRows(ctx context.Context, p *plan, set *db.Set) (err erro
 			return err
 		}
 
-		if err := updates.addRow(ctx, p.from, row); err != nil {
+		if err := updates.addRow(ctx, p.From, row); err != nil {
 			return err
 		}
 	}
@@ -108,11 +108,11 @@ func (s *session) patchRows(ctx context.Context, p *plan, set *db.Set) (err erro
 }
 
 // appendUpdate appends a statement that gives the row with the key of old the values of row.
-func (s *session) appendUpdate(dst []byte, p *plan, old, row db.Row, setsKey bool) (_ []byte, err error) {
-	dst = append(append(append(dst, s.update...), p.table.quoted...), " SET "...)
+func (s *Session) appendUpdate(dst []byte, p *Plan, old, row db.Row, setsKey bool) (_ []byte, err error) {
+	dst = append(append(append(dst, s.update...), p.Table.Quoted...), " SET "...)
 	start := len(dst)
-	for _, i := range p.written {
-		if db.IsUnchanged(row[i]) || !setsKey && p.isKey(i) {
+	for _, i := range p.Written {
+		if db.IsUnchanged(row[i]) || !setsKey && p.IsKey(i) {
 			continue
 		}
 
@@ -120,21 +120,21 @@ func (s *session) appendUpdate(dst []byte, p *plan, old, row db.Row, setsKey boo
 			dst = append(dst, ',')
 		}
 
-		if dst, err = s.appendValue(append(append(dst, p.to[i].quoted...), '='), p.from, i, row[i], p.to[i]); err != nil {
+		if dst, err = s.appendValue(append(append(dst, p.To[i].Quoted...), '='), p.From, i, row[i], p.To[i]); err != nil {
 			return dst, err
 		}
 	}
 
 	if len(dst) == start { // the statement still tells whether the row exists
-		first := p.to[p.written[0]].quoted
+		first := p.To[p.Written[0]].Quoted
 		dst = append(append(append(dst, first...), '='), first...)
 	}
 
 	return s.appendKeyCondition(append(dst, " WHERE "...), p, old)
 }
 
-func (s *session) upsertRows(ctx context.Context, p *plan, lists ...[]db.Row) error {
-	inserts := s.newInserts(p, p.table.quoted, p.upsert)
+func (s *Session) upsertRows(ctx context.Context, p *Plan, lists ...[]db.Row) error {
+	inserts := s.newInserts(p, p.Table.Quoted, p.upsert)
 	for _, rows := range lists {
 		for _, row := range rows {
 			if err := s.insertRow(ctx, &inserts, p, row); err != nil {
@@ -146,14 +146,14 @@ func (s *session) upsertRows(ctx context.Context, p *plan, lists ...[]db.Row) er
 	return inserts.flush(ctx)
 }
 
-func (s *session) newInserts(p *plan, table, tail string) batch {
-	return batch{session: s, head: s.insert + table + " (" + p.columnList + ") VALUES ", separator: ",", tail: tail}
+func (s *Session) newInserts(p *Plan, table, tail string) batch {
+	return batch{session: s, head: s.insert + table + " (" + p.ColumnList + ") VALUES ", separator: ",", tail: tail}
 }
 
-func (s *session) insertRow(ctx context.Context, inserts *batch, p *plan, row db.Row) (err error) {
+func (s *Session) insertRow(ctx context.Context, inserts *batch, p *Plan, row db.Row) (err error) {
 	if s.item, err = s.appendRow(s.item[:0], p, row); err != nil {
 		return err
 	}
 
-	return inserts.addRow(ctx, p.from, row)
+	return inserts.addRow(ctx, p.From, row)
 }

@@ -20,7 +20,7 @@ var errTooLarge = errors.New("the statement is too large")
 
 // batch joins items, such as rows, into statements of a limited size. A session has one batch at a time.
 type batch struct {
-	session               *session
+	session               *Session
 	head, separator, tail string
 	// maxItems limits the items of a statement. 0 means no limit.
 	maxItems int
@@ -35,12 +35,12 @@ type batch struct {
 // add adds an item. It returns errTooLarge if no statement can hold it.
 func (b *batch) add(ctx context.Context, item []byte) error {
 	s := b.session
-	if len(b.head)+len(item)+len(b.tail) > s.maxStatement {
+	if len(b.head)+len(item)+len(b.tail) > s.MaxStatement {
 		return errTooLarge
 	}
 
 	size := len(s.statement) + len(b.separator) + len(item) + len(b.tail)
-	if b.items == b.maxItems || size > min(usualStatementBytes, s.maxStatement) {
+	if b.items == b.maxItems || size > min(usualStatementBytes, s.MaxStatement) {
 		if err := b.flush(ctx); err != nil {
 			return err
 		}
@@ -71,7 +71,7 @@ func (b *batch) flush(ctx context.Context) error {
 		return b.run(statement)
 	}
 
-	matched, err := s.db.write(ctx, statement)
+	matched, err := s.db.Write(ctx, statement)
 	b.matched += matched
 	return err
 }
@@ -96,22 +96,22 @@ func (b *batch) addRow(ctx context.Context, from *db.Table, row db.Row) error {
 	}
 
 	return fault.Permanent(valueError(from, longest,
-		fmt.Sprintf("has the value %.40q…, whose row takes %d bytes, but the target accepts only %d", row[longest], len(s.item), s.maxStatement)), hint)
+		fmt.Sprintf("has the value %.40q…, whose row takes %d bytes, but the target accepts only %d", row[longest], len(s.item), s.MaxStatement)), hint)
 }
 
 // forKeys runs statements that begin with head and continue with a condition for the keys of some rows. It
 // skips keys that don't fit their columns, since no row has them.
-func (s *session) forKeys(ctx context.Context, p *plan, rows []db.Row, head string, run func(statement string) error) (err error) {
-	key := p.from.Key
-	isList := len(key) == 1 && len(p.lenientKey) == 0
+func (s *Session) forKeys(ctx context.Context, p *Plan, rows []db.Row, head string, run func(statement string) error) (err error) {
+	key := p.From.Key
+	isList := len(key) == 1 && len(p.LenientKey) == 0
 	keys := batch{session: s, head: head, separator: " OR ", maxItems: maxKeysInConditions, run: run}
 	if isList {
-		keys = batch{session: s, head: head + p.to[key[0]].compared + " IN (", separator: ",", tail: ")", maxItems: maxKeysInList, run: run}
+		keys = batch{session: s, head: head + p.To[key[0]].Compared + " IN (", separator: ",", tail: ")", maxItems: maxKeysInList, run: run}
 	}
 
 	for _, row := range rows {
 		if isList {
-			s.item, err = s.appendValue(s.item[:0], p.from, key[0], row[key[0]], p.to[key[0]])
+			s.item, err = s.appendValue(s.item[:0], p.From, key[0], row[key[0]], p.To[key[0]])
 		} else if s.item, err = s.appendKeyCondition(s.item[:0], p, row); err == nil {
 			s.item, err = s.appendExactKey(s.item, p, row)
 		}
@@ -120,7 +120,7 @@ func (s *session) forKeys(ctx context.Context, p *plan, rows []db.Row, head stri
 			continue
 		}
 
-		if err := keys.addRow(ctx, p.from, row); err != nil {
+		if err := keys.addRow(ctx, p.From, row); err != nil {
 			return err
 		}
 	}

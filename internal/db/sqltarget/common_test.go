@@ -1,4 +1,4 @@
-package sqltarget
+package sqltarget_test
 
 import (
 	"testing"

@@ -1,4 +1,4 @@
-package sqltarget
+package sqltarget_test
 
 import (
 	"bytes"
@@ -10,6 +10,9 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
+	mysqltarget "github.com/mqbridge/mqb/internal/db/mysql/target"
+	sqlitetarget "github.com/mqbridge/mqb/internal/db/sqlite/target"
+	"github.com/mqbridge/mqb/internal/db/sqltarget"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -34,7 +37,7 @@ func newMySQLFixture(t testing.TB, server *harness.MySQLAccess) *fixture {
 		value: func(query string) string { t.Helper(); return harness.MariaDBValue[string](t, owner, query) },
 	}
 
-	return f.open(t, NewMySQL, server.UserURL(t, database, ordinaryRights))
+	return f.open(t, mysqltarget.New, server.UserURL(t, database, ordinaryRights))
 }
 
 func newSQLiteFixture(t testing.TB) (f *fixture, path string) {
@@ -44,7 +47,7 @@ func newSQLiteFixture(t testing.TB) (f *fixture, path string) {
 		value: func(query string) string { t.Helper(); return harness.SQLiteValue[string](t, path, query) },
 	}
 
-	return f.open(t, NewSQLite, "sqlite://"+path), path
+	return f.open(t, sqlitetarget.New, "sqlite://"+path), path
 }
 
 func (f *fixture) open(t testing.TB, newTarget func(db.Options) (db.Target, error), url string) *fixture {
@@ -98,7 +101,12 @@ func (f *fixture) alter(table db.Placement, change db.Alteration) {
 
 func (f *fixture) stage(table db.Placement, rows ...db.Row) db.Staged {
 	f.Helper()
-	staged := db.Staged{Placement: table, Staging: db.Name{Schema: table.Name.Schema, Table: db.OwnPrefix + "copy"}}
+	return f.stageWith(nil, table, rows...)
+}
+
+func (f *fixture) stageWith(lenders []string, table db.Placement, rows ...db.Row) db.Staged {
+	f.Helper()
+	staged := db.Staged{Placement: table, Staging: db.Name{Schema: table.Name.Schema, Table: db.OwnPrefix + "copy"}, Lenders: lenders}
 	f.must(f.session.Stage(f.ctx, staged))
 	must(f.session.Load(f.ctx, staged, rowList(rows)))(f)
 	f.commit()
@@ -134,7 +142,7 @@ func (f *fixture) wantParts(text string, parts ...string) {
 func (f *fixture) fixAll(tables []db.Placement, want ...string) {
 	f.Helper()
 	found := must(f.target.Check(f.ctx, tables))(f)
-	f.wantParts(joinEach(found, "\n", func(problem db.Problem) string { return problem.What }), want...)
+	f.wantParts(sqltarget.JoinEach(found, "\n", func(problem db.Problem) string { return problem.What }), want...)
 	for _, problem := range found {
 		f.exec(problem.Fix)
 	}
@@ -181,7 +189,7 @@ func sourceTable(system message.System, name string, keyColumns int, columns ...
 			column.Details = "CHARACTER SET " + details
 		}
 
-		column.Nullable, column.Spelling = i >= keyColumns, spellingOf(column.Type)
+		column.Nullable, column.Spelling = i >= keyColumns, sqltarget.SpellingOf(column.Type)
 		if from.Columns = append(from.Columns, column); i < keyColumns {
 			from.Key = append(from.Key, i)
 		}

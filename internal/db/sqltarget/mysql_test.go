@@ -1,6 +1,6 @@
 //go:build servers
 
-package sqltarget
+package sqltarget_test
 
 import (
 	"context"
@@ -12,13 +12,15 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/db"
+	mysqltarget "github.com/mqbridge/mqb/internal/db/mysql/target"
+	"github.com/mqbridge/mqb/internal/db/sqltarget"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
 func (f *fixture) definition(name string) string {
-	return must(f.session.(*mysqlSession).showCreate(f.ctx, &table{quoted: name}))(f)
+	return must(f.session.(db.Definer).Definition(f.ctx, db.Name{Table: name}))(f)
 }
 
 func TestMySQLCheckNamesAllProblemsWithTheirFixes(t *testing.T) {
@@ -35,7 +37,7 @@ func TestMySQLCheckNamesAllProblemsWithTheirFixes(t *testing.T) {
 			postgresTable("words", 1, "id text"), postgresTable("log", 0, "line text"), elsewhere,
 		}
 
-		f.open(t, NewMySQL, server.UserURL(t, database, harness.MySQLRights{Database: "SELECT"}))
+		f.open(t, mysqltarget.New, server.UserURL(t, database, harness.MySQLRights{Database: "SELECT"}))
 		f.fixAll(tables, "lacks INSERT, UPDATE, DELETE, CREATE, DROP, ALTER, CREATE TEMPORARY TABLES on",
 			"lacks SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, ALTER on the target's database "+elsewhere.Name.Schema,
 			"flat has the engine MyISAM", "loose has no unique index", "seen is a view", "words takes some different texts for equal")
@@ -45,7 +47,7 @@ func TestMySQLCheckNamesAllProblemsWithTheirFixes(t *testing.T) {
 		f.want("SELECT id FROM "+elsewhere.Name.String(), "7")
 
 		for _, url := range []string{server.URL(database + "_missing"), server.UserURL(t, database+"_denied", harness.MySQLRights{})} {
-			f.target = must(NewMySQL(db.Options{URL: url}))(t)
+			f.target = must(mysqltarget.New(db.Options{URL: url}))(t)
 			f.fixAll(tables[:1], "database "+database)
 			f.must(f.target.Close())
 		}
@@ -55,7 +57,7 @@ func TestMySQLCheckNamesAllProblemsWithTheirFixes(t *testing.T) {
 func TestMySQLCommitHoldsTheFence(t *testing.T) {
 	onMySQL(t, func(f *fixture) {
 		f.must(f.session.Commit(f.ctx, db.Update{IsClaim: true}))
-		f.must(f.session.(*mysqlSession).writeState(f.ctx, db.Update{Term: 1})) // frozen before its COMMIT
+		f.must(f.session.(sqltarget.Internals).WriteState(f.ctx, db.Update{Term: 1})) // frozen before its COMMIT
 		f.must(f.connect(1).Commit(f.ctx, db.Update{Term: 1}))
 
 		short, cancel := context.WithTimeout(f.ctx, 200*time.Millisecond)
@@ -67,7 +69,7 @@ func TestMySQLCommitHoldsTheFence(t *testing.T) {
 		// Another process ends the sessions of this sync only.
 		otherOptions := f.options
 		otherOptions.Sync = "other"
-		next, other := must(NewMySQL(f.options))(f), must(NewMySQL(otherOptions))(f)
+		next, other := must(mysqltarget.New(f.options))(f), must(mysqltarget.New(otherOptions))(f)
 		defer next.Close()
 		defer other.Close()
 
@@ -168,7 +170,7 @@ func TestMySQLNamesValuesThatItCannotHold(t *testing.T) {
 	onMySQL(t, func(f *fixture) {
 		f.exec("CREATE TABLE items (id int PRIMARY KEY, day date, ratio double, short tinytext CHARACTER SET utf8mb4, western text CHARACTER SET latin1, serial int AUTO_INCREMENT UNIQUE, body longtext)")
 		table := postgresTable("items", 1, "id int", "day date", "ratio double", "short text", "western text", "serial int", "body text")
-		f.session.(*mysqlSession).maxStatement = 2000
+		f.session.(sqltarget.Internals).LimitStatements(2000)
 
 		for _, bad := range []struct {
 			column       int
@@ -201,31 +203,6 @@ func TestMySQLCreatesWhatItsLimitsAllow(t *testing.T) {
 	})
 }
 
-func TestMySQLMayRequireAKeyInEachTable(t *testing.T) {
-	onServers(t, func(t *testing.T, server *harness.MySQLAccess) {
-		f := newMySQLFixture(t, server)
-		f.open(t, NewMySQL, server.URL(f.value("SELECT DATABASE()")))
-
-		// MariaDB has the setting only for the whole server, which other tests share.
-		s := f.session.(*mysqlSession)
-		if s.server.isMariaDB {
-			s.server.requiresKey = true
-		} else {
-			harness.MariaDBExec(t, s.rows, "SET sql_require_primary_key = ON")
-			harness.MariaDBExec(t, s.schema, "SET sql_require_primary_key = ON")
-			s.server = must(describeServer(f.ctx, s.schema))(t)
-		}
-
-		log := postgresTable("log", 0, "line text")
-		f.create(log, row(`"a"`), row(`"a"`))
-		f.apply(db.Set{Placement: log, Deletes: []db.Row{row(`"a"`)}})
-		f.want("SELECT COUNT("+rowNumberColumn+") FROM log", "1")
-		if described := must(f.session.Describe(f.ctx, log.Name))(f); len(described.Columns) != 1 || described.Key != nil {
-			f.Errorf("the table is described as %+v", described)
-		}
-	})
-}
-
 func TestMySQLAltersOnlyWhatItMust(t *testing.T) {
 	onMySQL(t, func(f *fixture) {
 		f.exec(`CREATE TABLE people (id int AUTO_INCREMENT PRIMARY KEY, name varchar(9) COLLATE utf8mb4_general_ci NOT NULL DEFAULT 'nobody' COMMENT 'is NOT NULL', KEY by_name (name));
@@ -251,5 +228,63 @@ func TestMySQLAltersOnlyWhatItMust(t *testing.T) {
 		f.alter(people, db.Alteration{Kind: db.AllowNull, Name: "name"})
 		f.wantParts(f.definition("people"), "`name` longtext", "nobody", "COMMENT 'is NOT NULL'", "(`name`(255))")
 		f.want("SELECT CONCAT(collation_name, is_nullable) FROM information_schema.columns WHERE table_schema = DATABASE() AND column_name = 'name'", "utf8mb4_general_ciYES")
+	})
+}
+
+// The setting is for the whole server, so this test doesn't run beside others.
+func TestMySQLMayRequireAKeyInEachTable(t *testing.T) {
+	for setting, server := range map[string]*harness.MySQLAccess{"innodb_force_primary_key": &harness.MariaDB(t).MySQLAccess, "sql_require_primary_key": &harness.MySQL(t).MySQLAccess} {
+		t.Run(setting, func(t *testing.T) {
+			f := newMySQLFixture(t, server)
+			f.exec("SET GLOBAL " + setting + " = ON")
+			defer f.exec("SET GLOBAL " + setting + " = OFF")
+			f.session = f.connect(1)
+
+			log := postgresTable("log", 0, "line text")
+			f.create(log, row(`"a"`), row(`"a"`))
+			f.apply(db.Set{Placement: log, Deletes: []db.Row{row(`"a"`)}})
+			f.want("SELECT COUNT(__mqb_row) FROM log", "1")
+			if described := must(f.session.Describe(f.ctx, log.Name))(f); len(described.Columns) != 1 || described.Key != nil {
+				f.Errorf("the table is described as %+v", described)
+			}
+
+			f.must(f.rebuild(postgresTable("log", 1, "line text"), row(`"a"`)))
+			f.must(f.rebuild(log, row("null"), row("null")))
+			f.want("SELECT COUNT(__mqb_row) FROM log", "2")
+		})
+	}
+}
+
+func TestMySQLFinishesAnInterruptedRebuildAtTheNextClaim(t *testing.T) {
+	onMySQL(t, func(f *fixture) {
+		f.must(f.session.Commit(f.ctx, db.Update{IsClaim: true}))
+		f.create(postgresTable("people", 1, "id int", "age text"), row("1", `"old"`))
+
+		// The trigger ends the rebuild between its two swaps.
+		f.exec("CREATE TABLE seen (id int PRIMARY KEY); INSERT INTO seen VALUES (1); CREATE TRIGGER note AFTER INSERT ON people FOR EACH ROW INSERT INTO seen VALUES (new.id)")
+		f.wantParts(fmt.Sprint(f.rebuild(postgresTable("people", 1, "id int", "age int"), row("1", "30"))), "triggers")
+		f.want("SELECT age FROM people", "30")
+
+		f.exec("DELETE FROM seen")
+		f.must(f.connect(2).Commit(f.ctx, db.Update{Term: 1, IsClaim: true}))
+		f.exec("INSERT INTO people VALUES (2, 40)")
+		f.want("SELECT SUM(age) FROM people JOIN seen USING (id)", "70")
+		f.want("SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name LIKE '%rebuild%'", "0")
+	})
+}
+
+func TestMySQLRebuildWeakensOnlyItsOwnIndexes(t *testing.T) {
+	onMySQL(t, func(f *fixture) {
+		before, after := postgresTable("people", 1, "id int", "code int"), postgresTable("people", 1, "id int", "code text")
+		before.From.Indexes = []db.Index{{Name: "one_code", IsUnique: true, Columns: []string{"code"}}}
+		after.From.Indexes = before.From.Indexes
+		f.create(before)
+
+		f.exec("CREATE UNIQUE INDEX mine ON people (code, id)")
+		f.wantParts(fmt.Sprint(f.rebuild(after)), "index mine")
+
+		f.exec("DROP INDEX mine ON people")
+		f.must(f.rebuild(after))
+		f.wantParts(f.definition("people"), "  KEY `one_code` (`code`(255))")
 	})
 }

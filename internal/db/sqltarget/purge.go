@@ -11,37 +11,37 @@ import (
 )
 
 // Purge implements db.Purger.
-func (s *session) Purge(ctx context.Context, placed db.Placement, conditions []db.Condition) (int64, error) {
-	s.db.touch(placed.Name)
-	existing, err := s.describeExisting(ctx, placed.Name)
+func (s *Session) Purge(ctx context.Context, placed db.Placement, conditions []db.Condition) (int64, error) {
+	s.db.Touch(placed.Name)
+	existing, err := s.DescribeExisting(ctx, placed.Name)
 	if err != nil {
-		return 0, s.wrap(err, "delete from table", placed.Name)
+		return 0, s.Wrap(err, "delete from table", placed.Name)
 	}
 
-	statement := "DELETE FROM " + existing.quoted + " WHERE 1"
+	statement := "DELETE FROM " + existing.Quoted + " WHERE 1"
 	for _, condition := range conditions {
 		clause, err := s.conditionClause(ctx, existing, placed.From, condition)
 		if err != nil {
-			return 0, s.wrap(err, "delete from table", placed.Name)
+			return 0, s.Wrap(err, "delete from table", placed.Name)
 		}
 
 		statement += " AND (" + clause + ")"
 	}
 
-	count, err := s.db.write(ctx, statement)
-	return count, s.wrap(err, "delete from table", placed.Name)
+	count, err := s.db.Write(ctx, statement)
+	return count, s.Wrap(err, "delete from table", placed.Name)
 }
 
-func (s *session) conditionClause(ctx context.Context, existing *table, from *db.Table, condition db.Condition) (string, error) {
+func (s *Session) conditionClause(ctx context.Context, existing *Table, from *db.Table, condition db.Condition) (string, error) {
 	source := &from.Columns[condition.Column]
-	to := existing.find(source.Name)
+	to := existing.Find(source.Name)
 	if to == nil || !source.HasOneSpelling() {
 		return "", errors.ErrUnsupported
 	}
 
 	var literals []string
 	for _, value := range append([][]byte{condition.From, condition.To}, condition.Values...) {
-		converted, err := s.converter.ValueFor(from, condition.Column, value, &to.Column.Column)
+		converted, err := s.Converter.ValueFor(from, condition.Column, value, &to.Column.Column)
 		if err != nil {
 			return "", errors.ErrUnsupported
 		}
@@ -53,36 +53,36 @@ func (s *session) conditionClause(ctx context.Context, existing *table, from *db
 		return s.listClause(to, literals[2:]), nil
 	}
 
-	ordered, err := s.db.orderOf(ctx, existing, to, source.Type, literals)
+	ordered, err := s.db.OrderOf(ctx, existing, to, source.Type, literals)
 	if err != nil {
 		return "", err
 	}
 
-	clause := to.quoted + " IS NOT NULL"
+	clause := to.Quoted + " IS NOT NULL"
 	if condition.From != nil {
-		clause += " AND " + ordered(to.quoted) + " >= " + ordered(literals[0])
+		clause += " AND " + ordered(to.Quoted) + " >= " + ordered(literals[0])
 	}
 
 	if condition.To != nil {
-		clause += " AND " + ordered(to.quoted) + " < " + ordered(literals[1])
+		clause += " AND " + ordered(to.Quoted) + " < " + ordered(literals[1])
 	}
 
 	return clause, nil
 }
 
 // listClause compares texts byte by byte.
-func (s *session) listClause(to *column, literals []string) string {
-	value := to.quoted
+func (s *Session) listClause(to *Column, literals []string) string {
+	value := to.Quoted
 	switch {
 	case !s.isMySQL():
 		value += " COLLATE BINARY"
-	case to.isLenient, to.Type == message.TypeEnum:
+	case to.IsLenient, to.Type == message.TypeEnum:
 		value = "CAST(CONVERT(" + value + " USING utf8mb4) AS BINARY)"
 	}
 
 	clause := value + " IN (" + strings.Join(literals, ", ") + ")"
 	if slices.Contains(literals, "NULL") {
-		clause += " OR " + to.quoted + " IS NULL"
+		clause += " OR " + to.Quoted + " IS NULL"
 	}
 
 	return clause

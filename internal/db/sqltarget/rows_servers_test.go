@@ -1,6 +1,6 @@
 //go:build servers
 
-package sqltarget
+package sqltarget_test
 
 import (
 	"testing"

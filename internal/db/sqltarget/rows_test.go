@@ -1,4 +1,4 @@
-package sqltarget
+package sqltarget_test
 
 import (
 	"slices"
@@ -31,6 +31,9 @@ func TestReplaceKeepsOwnColumnsWhenUniqueValuesAreSwapped(t *testing.T) {
 		f.want("SELECT note FROM seats WHERE id = 3", "kept")
 	})
 }
+
+// manyEqualRows makes the target for MySQL delete with LIMIT.
+const manyEqualRows = 100
 
 func TestDeletesWithoutAKeyKeepOwnColumns(t *testing.T) {
 	harness.LocalCases(t, "SQLite")

@@ -13,8 +13,8 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// spellingOf returns how Scan spells the values of a type.
-func spellingOf(typ message.Type) message.Spelling {
+// SpellingOf returns how Scan spells the values of a type.
+func SpellingOf(typ message.Type) message.Spelling {
 	if typ == message.TypeBytes || typ == message.TypeBits {
 		return message.SpellingHex
 	}
@@ -23,13 +23,14 @@ func spellingOf(typ message.Type) message.Spelling {
 }
 
 // HasRows implements db.Session.
-func (s *session) HasRows(ctx context.Context, name db.Name) (bool, error) {
-	hasRows, err := s.hasRowWith(ctx, name, "1")
-	return hasRows, s.wrap(err, "read table", name)
+func (s *Session) HasRows(ctx context.Context, name db.Name) (bool, error) {
+	hasRows, err := s.HasRowWith(ctx, name, "1")
+	return hasRows, s.Wrap(err, "read table", name)
 }
 
-func (s *session) hasRowWith(ctx context.Context, name db.Name, condition string) (bool, error) {
-	rows, err := s.db.query(ctx, name, "SELECT 1 FROM "+s.quoteTable(name)+" WHERE "+condition+" LIMIT 1")
+// HasRowWith reports whether a row of a table meets a condition.
+func (s *Session) HasRowWith(ctx context.Context, name db.Name, condition string) (bool, error) {
+	rows, err := s.db.Query(ctx, name, "SELECT 1 FROM "+s.QuotePlaced(name)+" WHERE "+condition+" LIMIT 1")
 	if err != nil {
 		return false, err
 	}
@@ -39,8 +40,8 @@ func (s *session) hasRowWith(ctx context.Context, name db.Name, condition string
 }
 
 // Scan implements db.Session. Its rows are spelled as JSON.
-func (s *session) Scan(ctx context.Context, described, from *db.Table, keys []db.Row, each func(db.Row) error) error {
-	query := "SELECT " + joinEach(described.Columns, ", ", s.selectColumn) + " FROM " + s.quoteTable(described.Name)
+func (s *Session) Scan(ctx context.Context, described, from *db.Table, keys []db.Row, each func(db.Row) error) error {
+	query := "SELECT " + JoinEach(described.Columns, ", ", s.selectColumn) + " FROM " + s.QuotePlaced(described.Name)
 	scan := func(query string) error { return s.scanRows(ctx, described, query, each) }
 	if keys == nil {
 		return scan(query)
@@ -48,34 +49,35 @@ func (s *session) Scan(ctx context.Context, described, from *db.Table, keys []db
 
 	p, err := s.planLookups(ctx, from, described.Name)
 	if err != nil {
-		return s.wrap(err, "read table", described.Name)
+		return s.Wrap(err, "read table", described.Name)
 	}
 
 	return s.forKeys(ctx, p, keys, query+" WHERE ", scan)
 }
 
 // planLookups returns a plan that has only the columns of the key.
-func (s *session) planLookups(ctx context.Context, from *db.Table, name db.Name) (*plan, error) {
-	existing, err := s.describeExisting(ctx, name)
+func (s *Session) planLookups(ctx context.Context, from *db.Table, name db.Name) (*Plan, error) {
+	existing, err := s.DescribeExisting(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 
-	p := &plan{from: from, table: existing, to: make([]*column, len(from.Columns))}
+	p := &Plan{From: from, Table: existing, To: make([]*Column, len(from.Columns))}
 	for _, i := range from.Key {
-		if p.to[i] = existing.find(from.Columns[i].Name); p.to[i] == nil {
-			return nil, missingColumnError(from.Columns[i].Name)
+		if p.To[i] = existing.Find(from.Columns[i].Name); p.To[i] == nil {
+			return nil, MissingColumnError(from.Columns[i].Name)
 		}
 	}
 
 	return p, nil
 }
 
-func missingColumnError(name string) error {
+// MissingColumnError says that the target lacks a column.
+func MissingColumnError(name string) error {
 	return fault.Permanent(fmt.Errorf("the target has no column %s", name), "add it, or leave it out of the sync")
 }
 
-func (s *session) selectColumn(column db.Column) string {
+func (s *Session) selectColumn(column db.Column) string {
 	switch {
 	case !s.isMySQL(): // the driver parses texts in columns that are declared as times, but not in expressions
 		return "+" + s.QuoteName(column.Name)
@@ -86,10 +88,10 @@ func (s *session) selectColumn(column db.Column) string {
 	return s.QuoteName(column.Name)
 }
 
-func (s *session) scanRows(ctx context.Context, described *db.Table, query string, each func(db.Row) error) error {
-	rows, err := s.db.query(ctx, described.Name, query)
+func (s *Session) scanRows(ctx context.Context, described *db.Table, query string, each func(db.Row) error) error {
+	rows, err := s.db.Query(ctx, described.Name, query)
 	if err != nil {
-		return s.wrap(err, "read table", described.Name)
+		return s.Wrap(err, "read table", described.Name)
 	}
 	defer rows.Close()
 
@@ -101,7 +103,7 @@ func (s *session) scanRows(ctx context.Context, described *db.Table, query strin
 
 	for rows.Next() {
 		if err := rows.Scan(targets...); err != nil {
-			return s.wrap(err, "read table", described.Name)
+			return s.Wrap(err, "read table", described.Name)
 		}
 
 		if err := each(row); err != nil {
@@ -109,7 +111,7 @@ func (s *session) scanRows(ctx context.Context, described *db.Table, query strin
 		}
 	}
 
-	return s.wrap(rows.Err(), "read table", described.Name)
+	return s.Wrap(rows.Err(), "read table", described.Name)
 }
 
 // cell spells the values of a column as JSON. In SQLite, a value may have another type than its column.

@@ -1,7 +1,7 @@
-// Package sqltarget has the targets of a sync for MySQL, MariaDB and SQLite.
+// Package sqltarget has the session that the sync's targets for MySQL and SQLite share.
 //
-// Both kinds of database get rows as statements with many literals, so they share one session type for
-// rows and state. Each has its own code for connections, types and schema changes.
+// Both kinds of database get rows as statements with many literals, so one type handles their rows and state.
+// The packages mysql/target and sqlite/target add connections, types and schema changes. The tests of both are here.
 package sqltarget
 
 import (
@@ -18,70 +18,71 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// database is what a session needs from its system.
-type database interface {
-	// write runs statements in the transaction, which it begins if needed. It returns how many rows they matched.
-	write(ctx context.Context, statements string) (int64, error)
-	// end runs COMMIT or ROLLBACK, if there is a transaction.
-	end(ctx context.Context, statement string) error
-	// query reads a table, with the session's own changes.
-	query(ctx context.Context, table db.Name, query string) (*sql.Rows, error)
-	// touch announces that the transaction is going to use a table.
-	touch(table db.Name)
+// Database is what a session needs from its system.
+type Database interface {
+	// Write runs statements in the transaction, which it begins if needed. It returns how many rows they matched.
+	Write(ctx context.Context, statements string) (int64, error)
+	// End runs COMMIT or ROLLBACK, if there is a transaction.
+	End(ctx context.Context, statement string) error
+	// Query reads a table, with the session's own changes.
+	Query(ctx context.Context, table db.Name, query string) (*sql.Rows, error)
+	// Touch announces that the transaction is going to use a table.
+	Touch(table db.Name)
 
-	// describe returns nil if there is no such table.
-	describe(ctx context.Context, name db.Name) (*table, error)
-	isView(ctx context.Context, name db.Name) (bool, error)
-	// alterStatements returns the statements for a change of a table.
-	alterStatements(ctx context.Context, existing *table, placed db.Placement, change db.Alteration) ([]string, error)
-	createStateTable(ctx context.Context) error
-	// lockTerm returns the term, which can't change until the transaction ends.
-	lockTerm(ctx context.Context) (uint64, error)
+	// ReadTable returns nil if there is no such table.
+	ReadTable(ctx context.Context, name db.Name) (*Table, error)
+	IsView(ctx context.Context, name db.Name) (bool, error)
+	// AlterStatements returns the statements for a change of a table.
+	AlterStatements(ctx context.Context, existing *Table, placed db.Placement, change db.Alteration) ([]string, error)
+	CreateStateTable(ctx context.Context) error
+	// LockTerm returns the term, which can't change until the transaction ends.
+	LockTerm(ctx context.Context) (uint64, error)
 
-	// upsertClause follows an INSERT, and makes it update the row that has the same key.
-	upsertClause(p *plan) string
-	// deleteEqual deletes one equal row for each row of a table without a key. It returns how many it found.
-	deleteEqual(ctx context.Context, p *plan, rows []db.Row) (int64, error)
-	// orderOf returns a function that makes a column and the literals of two bounds compare as they do in the
+	// UpsertClause follows an INSERT, and makes it update the row that has the same key.
+	UpsertClause(p *Plan) string
+	// DeleteEqual deletes one equal row for each row of a table without a key. It returns how many it found.
+	DeleteEqual(ctx context.Context, p *Plan, rows []db.Row) (int64, error)
+	// OrderOf returns a function that makes a column and the literals of two bounds compare as they do in the
 	// source. Otherwise it returns errors.ErrUnsupported.
-	orderOf(ctx context.Context, existing *table, to *column, source message.Type, bounds []string) (func(string) string, error)
+	OrderOf(ctx context.Context, existing *Table, to *Column, source message.Type, bounds []string) (func(string) string, error)
 
-	// isConflict reports whether a unique index has refused a row.
-	isConflict(err error) bool
-	// classify gives an error of the driver its class and a hint.
-	classify(err error) error
+	// IsConflict reports whether a unique index has refused a row.
+	IsConflict(err error) bool
+	// Classify gives an error of the driver its class and a hint.
+	Classify(err error) error
 }
 
-// session has the parts of a db.Session that all systems share.
-type session struct {
-	syntax
-	db        database
-	sync      string
-	log       *slog.Logger
-	converter *db.Converter
-	// maxStatement is the size of the largest statement that the database takes.
-	maxStatement int
+// Session has the parts of a db.Session that all systems share.
+type Session struct {
+	Syntax
+	db        Database
+	Sync      string
+	Log       *slog.Logger
+	Converter *db.Converter
+	// MaxStatement is the size of the largest statement that the database takes.
+	MaxStatement int
 
-	plans         map[db.Name]*plan
+	Plans         map[db.Name]*Plan
 	hasStateTable bool
 	// statement and item are reused for each statement, and for each of its rows.
 	statement, item []byte
 }
 
-func newSession(server database, dialect syntax, options db.Options) *session {
+// NewSession returns the shared part of a session of a database.
+func NewSession(server Database, dialect Syntax, options db.Options) *Session {
 	log := options.Log
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
 
-	return &session{
-		syntax: dialect, db: server, sync: options.Sync, log: log,
-		converter: db.NewConverter(dialect.system, options.Values), plans: map[db.Name]*plan{},
+	return &Session{
+		Syntax: dialect, db: server, Sync: options.Sync, Log: log,
+		Converter: db.NewConverter(dialect.System, options.Values), Plans: map[db.Name]*Plan{},
 	}
 }
 
-// wrap says what has failed, and makes sure that the error has a class. It returns nil for nil.
-func (s *session) wrap(err error, action string, table db.Name) error {
+// Wrap says what has failed, and makes sure that the error has a class. It returns nil for nil.
+func (s *Session) Wrap(err error, action string, table db.Name) error {
 	if err == nil {
 		return nil
 	}
@@ -90,10 +91,11 @@ func (s *session) wrap(err error, action string, table db.Name) error {
 		action += " " + table.String()
 	}
 
-	return fmt.Errorf("%s: %w", action, classified(err, s.db.classify))
+	return fmt.Errorf("%s: %w", action, Classified(err, s.db.Classify))
 }
 
-func classified(err error, classify func(error) error) error {
+// Classified gives an error a class, unless it has one.
+func Classified(err error, classify func(error) error) error {
 	switch {
 	case err == nil, errors.As(err, new(*fault.Error)), errors.Is(err, checkpoint.ErrFenced), errors.Is(err, context.Canceled):
 		return err
@@ -104,10 +106,10 @@ func classified(err error, classify func(error) error) error {
 	return classify(err)
 }
 
-// exec runs statements in the transaction, one after the other.
-func (s *session) exec(ctx context.Context, statements ...string) error {
+// Exec runs statements in the transaction, one after the other.
+func (s *Session) Exec(ctx context.Context, statements ...string) error {
 	for _, statement := range statements {
-		if _, err := s.db.write(ctx, statement); err != nil {
+		if _, err := s.db.Write(ctx, statement); err != nil {
 			return err
 		}
 	}
@@ -115,21 +117,24 @@ func (s *session) exec(ctx context.Context, statements ...string) error {
 	return nil
 }
 
+// CodeDivisionByZero is the error by which the UpsertClause of MySQL refuses a row.
+const CodeDivisionByZero = 1365
+
 // tryWrites undoes the writes of a function if a unique index refuses one. Then it returns db.ErrOrder.
-func (s *session) tryWrites(ctx context.Context, writes func() error) error {
-	if err := s.exec(ctx, "SAVEPOINT mqb"); err != nil {
+func (s *Session) tryWrites(ctx context.Context, writes func() error) error {
+	if err := s.Exec(ctx, "SAVEPOINT mqb"); err != nil {
 		return err
 	}
 
 	err := writes()
 	switch {
 	case err == nil:
-	case s.db.isConflict(err):
-		if err := s.exec(ctx, "ROLLBACK TO SAVEPOINT mqb"); err != nil {
+	case s.db.IsConflict(err):
+		if err := s.Exec(ctx, "ROLLBACK TO SAVEPOINT mqb"); err != nil {
 			return err
 		}
 
-		if mysql.Code(err) == codeDivisionByZero { // see upsertClause
+		if mysql.Code(err) == CodeDivisionByZero { // see UpsertClause
 			err = errors.New("a row with another key has the same value in a unique index")
 		}
 
@@ -140,7 +145,7 @@ func (s *session) tryWrites(ctx context.Context, writes func() error) error {
 
 	// In MySQL, the next savepoint replaces this one, which saves a round trip.
 	if !s.isMySQL() {
-		if err := s.exec(ctx, "RELEASE SAVEPOINT mqb"); err != nil {
+		if err := s.Exec(ctx, "RELEASE SAVEPOINT mqb"); err != nil {
 			return err
 		}
 	}
@@ -149,8 +154,8 @@ func (s *session) tryWrites(ctx context.Context, writes func() error) error {
 }
 
 // Rollback implements db.Session.
-func (s *session) Rollback(ctx context.Context) error {
-	clear(s.plans)
+func (s *Session) Rollback(ctx context.Context) error {
+	clear(s.Plans)
 	s.hasStateTable = false
-	return s.wrap(s.db.end(ctx, "ROLLBACK"), "roll back", db.Name{})
+	return s.Wrap(s.db.End(ctx, "ROLLBACK"), "roll back", db.Name{})
 }

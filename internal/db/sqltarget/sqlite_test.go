@@ -1,4 +1,4 @@
-package sqltarget
+package sqltarget_test
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/sqltarget"
 )
 
 func TestSQLiteCreatesTheFileOnlyToWrite(t *testing.T) {
@@ -33,7 +34,7 @@ func TestSQLiteCreatesTheFileOnlyToWrite(t *testing.T) {
 	f.want("PRAGMA journal_mode", "wal")
 
 	clash := must(f.target.Check(f.ctx, []db.Placement{table, postgresTable("Sales_Orders", 1, "id int", "ID int")}))(t)
-	f.wantParts(joinEach(clash, "\n", func(problem db.Problem) string { return problem.What }), "the tables orders and Sales_Orders", "the columns id and ID")
+	f.wantParts(sqltarget.JoinEach(clash, "\n", func(problem db.Problem) string { return problem.What }), "the tables orders and Sales_Orders", "the columns id and ID")
 }
 
 func TestSQLiteCheckNamesAllProblemsWithTheirFixes(t *testing.T) {
@@ -54,6 +55,7 @@ func TestSQLiteCheckNamesAllProblemsWithTheirFixes(t *testing.T) {
 
 func TestSQLiteWaitsForAnotherProgram(t *testing.T) {
 	t.Parallel()
+	const busyTimeout = 100 * time.Millisecond // of the target
 	f, path := newSQLiteFixture(t)
 	table := postgresTable("items", 1, "id int")
 	f.create(table)

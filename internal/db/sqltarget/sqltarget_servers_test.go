@@ -1,19 +1,20 @@
 //go:build servers
 
-package sqltarget
+package sqltarget_test
 
 import (
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/dbtest"
+	mysqltarget "github.com/mqbridge/mqb/internal/db/mysql/target"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
 func TestMySQLKeepsTheContract(t *testing.T) {
 	onServers(t, func(t *testing.T, server *harness.MySQLAccess) {
 		dbtest.Run(t, func(t *testing.T) db.Target {
-			return must(NewMySQL(db.Options{URL: server.UserURL(t, server.NewDatabase(t), ordinaryRights), Sync: "test"}))(t)
+			return must(mysqltarget.New(db.Options{URL: server.UserURL(t, server.NewDatabase(t), ordinaryRights), Sync: "test"}))(t)
 		})
 	})
 }

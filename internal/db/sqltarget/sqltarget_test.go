@@ -1,4 +1,4 @@
-package sqltarget
+package sqltarget_test
 
 import (
 	"path/filepath"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/dbtest"
+	sqlitetarget "github.com/mqbridge/mqb/internal/db/sqlite/target"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -41,6 +42,6 @@ func must[T any](value T, err error) func(testing.TB) T {
 func TestSQLiteKeepsTheContract(t *testing.T) {
 	t.Parallel()
 	dbtest.Run(t, func(t *testing.T) db.Target {
-		return must(NewSQLite(db.Options{URL: "sqlite://" + filepath.Join(t.TempDir(), "target.db"), Sync: "test"}))(t)
+		return must(sqlitetarget.New(db.Options{URL: "sqlite://" + filepath.Join(t.TempDir(), "target.db"), Sync: "test"}))(t)
 	})
 }

@@ -17,29 +17,31 @@ import (
 var stateTable = db.Name{Table: db.StateTable}
 
 // findStateTable reports whether the state table exists.
-func (s *session) findStateTable(ctx context.Context) (bool, error) {
+func (s *Session) findStateTable(ctx context.Context) (bool, error) {
 	if s.hasStateTable {
 		return true, nil
 	}
 
-	existing, err := s.db.describe(ctx, stateTable)
+	existing, err := s.db.ReadTable(ctx, stateTable)
 	s.hasStateTable = existing != nil
 	return s.hasStateTable, err
 }
 
-func (s *session) ownRows() string { return " WHERE sync = " + s.QuoteText(s.sync) }
+func (s *Session) ownRows() string { return " WHERE sync = " + s.QuoteText(s.Sync) }
 
-func (s *session) selectTerm() string {
+// SelectTerm returns the query for the term.
+func (s *Session) SelectTerm() string {
 	return "SELECT term FROM " + db.StateTable + s.ownRows() + " AND name = ''"
 }
 
 // State implements db.Session.
-func (s *session) State(ctx context.Context, names ...string) (term uint64, items map[string][]byte, err error) {
-	term, items, err = s.readState(ctx, names)
-	return term, items, s.wrap(err, "read table", stateTable)
+func (s *Session) State(ctx context.Context, names ...string) (term uint64, items map[string][]byte, err error) {
+	term, items, err = s.ReadState(ctx, names)
+	return term, items, s.Wrap(err, "read table", stateTable)
 }
 
-func (s *session) readState(ctx context.Context, names []string) (term uint64, items map[string][]byte, err error) {
+// ReadState is State with the errors of the driver.
+func (s *Session) ReadState(ctx context.Context, names []string) (term uint64, items map[string][]byte, err error) {
 	items = map[string][]byte{}
 	if exists, err := s.findStateTable(ctx); !exists {
 		return 0, items, err
@@ -47,10 +49,10 @@ func (s *session) readState(ctx context.Context, names []string) (term uint64, i
 
 	query := "SELECT name, term, value FROM " + db.StateTable + s.ownRows()
 	if len(names) > 0 {
-		query += " AND name IN ('', " + joinEach(names, ", ", s.QuoteText) + ")"
+		query += " AND name IN ('', " + JoinEach(names, ", ", s.QuoteText) + ")"
 	}
 
-	rows, err := s.db.query(ctx, stateTable, query)
+	rows, err := s.db.Query(ctx, stateTable, query)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -74,27 +76,27 @@ func (s *session) readState(ctx context.Context, names []string) (term uint64, i
 }
 
 // Commit implements db.Session.
-func (s *session) Commit(ctx context.Context, update db.Update) error {
+func (s *Session) Commit(ctx context.Context, update db.Update) error {
 	err := s.writeState(ctx, update)
 	if err == nil {
-		err = s.db.end(ctx, "COMMIT")
+		err = s.db.End(ctx, "COMMIT")
 	}
 
 	if errors.Is(err, checkpoint.ErrFenced) { // the new owner may be waiting for our locks
 		_ = s.Rollback(ctx)
 	}
 
-	return s.wrap(err, "commit", db.Name{})
+	return s.Wrap(err, "commit", db.Name{})
 }
 
-func (s *session) writeState(ctx context.Context, update db.Update) error {
+func (s *Session) writeState(ctx context.Context, update db.Update) error {
 	if update.Term == 0 && !update.IsClaim && len(update.Items) == 0 {
 		return nil
 	}
 
 	exists, err := s.findStateTable(ctx)
 	if err == nil && !exists {
-		err = s.db.createStateTable(ctx)
+		err = s.db.CreateStateTable(ctx)
 	}
 
 	if err != nil {
@@ -109,36 +111,37 @@ func (s *session) writeState(ctx context.Context, update db.Update) error {
 	return s.writeItems(ctx, update.Items)
 }
 
-func (s *session) passFence(ctx context.Context, update db.Update) (err error) {
+func (s *Session) passFence(ctx context.Context, update db.Update) (err error) {
 	isHeld := true
 	switch {
 	case update.IsClaim && update.Term == 0:
-		err = s.exec(ctx, s.insert+db.StateTable+" (sync, name, term, value) VALUES ("+s.QuoteText(s.sync)+", '', 1, '')")
-		if s.db.isConflict(err) {
+		err = s.Exec(ctx, s.insert+db.StateTable+" (sync, name, term, value) VALUES ("+s.QuoteText(s.Sync)+", '', 1, '')")
+		if s.db.IsConflict(err) {
 			isHeld, err = false, nil
 		}
 	case update.IsClaim:
 		var matched int64
-		matched, err = s.db.write(ctx, "UPDATE "+db.StateTable+" SET term = term + 1"+s.ownRows()+" AND name = '' AND term = "+strconv.FormatUint(update.Term, 10))
+		matched, err = s.db.Write(ctx, "UPDATE "+db.StateTable+" SET term = term + 1"+s.ownRows()+" AND name = '' AND term = "+strconv.FormatUint(update.Term, 10))
 		isHeld = matched == 1
 	case update.Term != 0:
 		var term uint64
-		term, err = s.db.lockTerm(ctx)
+		term, err = s.db.LockTerm(ctx)
 		isHeld = term == update.Term
 	}
 
 	if err == nil && !isHeld {
-		return fencedError(update.Term)
+		return FencedError(update.Term)
 	}
 
 	return err
 }
 
-func fencedError(term uint64) error {
+// FencedError says that a term has ended.
+func FencedError(term uint64) error {
 	return fmt.Errorf("%w: another run of the sync has followed term %d", checkpoint.ErrFenced, term)
 }
 
-func (s *session) writeItems(ctx context.Context, items map[string][]byte) error {
+func (s *Session) writeItems(ctx context.Context, items map[string][]byte) error {
 	names := slices.Sorted(maps.Keys(items))
 	removals := batch{session: s, head: "DELETE FROM " + db.StateTable + s.ownRows() + " AND name IN (", separator: ",", tail: ")", maxItems: maxKeysInList}
 	for _, name := range names {
@@ -161,7 +164,7 @@ func (s *session) writeItems(ctx context.Context, items map[string][]byte) error
 			continue
 		}
 
-		s.item = append(s.AppendText(fmt.Appendf(s.item[:0], "(%s,%s,0,", s.QuoteText(s.sync), s.QuoteText(name)), items[name]), ')')
+		s.item = append(s.AppendText(fmt.Appendf(s.item[:0], "(%s,%s,0,", s.QuoteText(s.Sync), s.QuoteText(name)), items[name]), ')')
 		if err := upserts.add(ctx, s.item); errors.Is(err, errTooLarge) {
 			return fault.Permanent(fmt.Errorf("the item %s has %d bytes, which is more than the target accepts", name, len(s.item)), "raise max_allowed_packet")
 		} else if err != nil {

@@ -8,46 +8,40 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// syntax writes the names and values of a system.
-type syntax struct {
+// Syntax writes the names and values of a system.
+type Syntax struct {
 	sqltext.Dialect
-	system message.System
+	System message.System
 	// insert and update begin a statement that fails at a conflict. A table of SQLite may ask for something else.
 	insert, update string
 	// nullSafeEquals is the comparison for which NULL equals NULL.
 	nullSafeEquals string
 }
 
+// The syntax of each system.
 var (
-	mysqlSyntax  = syntax{Dialect: sqltext.MySQL, system: message.SystemMySQL, insert: "INSERT INTO ", update: "UPDATE ", nullSafeEquals: " <=> "}
-	sqliteSyntax = syntax{Dialect: sqltext.SQLite, system: message.SystemSQLite, insert: "INSERT OR ABORT INTO ", update: "UPDATE OR ABORT ", nullSafeEquals: " IS "}
+	MySQL  = Syntax{Dialect: sqltext.MySQL, System: message.SystemMySQL, insert: "INSERT INTO ", update: "UPDATE ", nullSafeEquals: " <=> "}
+	SQLite = Syntax{Dialect: sqltext.SQLite, System: message.SystemSQLite, insert: "INSERT OR ABORT INTO ", update: "UPDATE OR ABORT ", nullSafeEquals: " IS "}
 )
 
-func (s *syntax) isMySQL() bool { return s.system == message.SystemMySQL }
+func (s *Syntax) isMySQL() bool { return s.System == message.SystemMySQL }
 
-func (s *syntax) quoteTable(name db.Name) string {
+// QuotePlaced quotes the name that a table has in the target.
+func (s *Syntax) QuotePlaced(name db.Name) string {
 	if s.isMySQL() {
 		return s.QuoteTable(name.Schema, name.Table)
 	}
 
-	return s.QuoteName(flatName(name))
+	return s.QuoteName(FlatName(name))
 }
 
-// flatName returns the name of a table in a database without schemas.
-func flatName(name db.Name) string {
-	if name.Schema == "" {
-		return name.Table
-	}
-
-	return name.Schema + "_" + name.Table
+// QuoteColumns returns a list of some columns of a table.
+func (s *Syntax) QuoteColumns(from *db.Table, columns []int) string {
+	return JoinEach(columns, ", ", func(i int) string { return s.QuoteName(from.Columns[i].Name) })
 }
 
-// quoteColumns returns a list of some columns of a table.
-func (s *syntax) quoteColumns(from *db.Table, columns []int) string {
-	return joinEach(columns, ", ", func(i int) string { return s.QuoteName(from.Columns[i].Name) })
-}
-
-func joinEach[T any](list []T, separator string, format func(T) string) string {
+// JoinEach formats the elements of a list, and joins them.
+func JoinEach[T any](list []T, separator string, format func(T) string) string {
 	parts := make([]string, len(list))
 	for i, element := range list {
 		parts[i] = format(element)

@@ -12,126 +12,115 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// table describes a table of the target. It leaves out the columns that mqb has added for itself.
-type table struct {
-	name    db.Name
-	quoted  string
-	columns []column
-	// indexes include the primary key.
-	indexes []index
+// Table describes a table of the target. It leaves out the columns that mqb has added for itself.
+type Table struct {
+	Name    db.Name
+	Quoted  string
+	Columns []Column
+	// Indexes include the primary key.
+	Indexes []Index
 }
 
-type column struct {
+// Column is a column of a Table.
+type Column struct {
 	db.Column
-	quoted string
-	// compared is the column in a condition on the key.
-	compared string
-	// isComputed means that the database sets the values.
-	isComputed bool
-	// isLenient means that the column takes different texts for equal, such as 'a' and 'A'.
-	isLenient bool
-	// maxBytes is the limit of a type such as tinytext, or 0.
-	maxBytes int
+	Quoted string
+	// Compared is the column in a condition on the key.
+	Compared string
+	// IsComputed means that the database sets the values.
+	IsComputed bool
+	// IsLenient means that the column takes different texts for equal, such as 'a' and 'A'.
+	IsLenient bool
+	// MaxBytes is the limit of a type such as tinytext, or 0.
+	MaxBytes int
 }
 
-type index struct {
-	name                string
-	isPrimary, isUnique bool
-	// columns has "" for an expression.
-	columns []string
-	// isPartial means that the index can't identify a row, for example because it has only a prefix of a column.
-	isPartial bool
+// Index is an index of a Table.
+type Index struct {
+	Name                string
+	IsPrimary, IsUnique bool
+	// Columns has "" for an expression.
+	Columns []string
+	// IsPartial means that the index can't identify a row, for example because it has only a prefix of a column.
+	IsPartial bool
 }
 
-// find returns the column with a name, or nil. Both systems ignore the letter case.
-func (t *table) find(name string) *column {
-	i := slices.IndexFunc(t.columns, func(c column) bool { return c.Name == name })
+// Find returns the column with a name, or nil. Both systems ignore the letter case.
+func (t *Table) Find(name string) *Column {
+	i := slices.IndexFunc(t.Columns, func(c Column) bool { return c.Name == name })
 	if i < 0 {
-		i = slices.IndexFunc(t.columns, func(c column) bool { return strings.EqualFold(c.Name, name) })
+		i = slices.IndexFunc(t.Columns, func(c Column) bool { return strings.EqualFold(c.Name, name) })
 	}
 
 	if i < 0 {
 		return nil
 	}
 
-	return &t.columns[i]
+	return &t.Columns[i]
 }
 
-// hasColumns reports whether there are names, and the table has them all.
-func (t *table) hasColumns(names []string) bool {
-	return len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool { return t.find(name) == nil })
+// HasColumns reports whether there are names, and the table has them all.
+func (t *Table) HasColumns(names []string) bool {
+	return len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool { return t.Find(name) == nil })
 }
 
-// storedColumns returns a list of the columns that aren't computed.
-func (t *table) storedColumns() string {
-	stored := slices.DeleteFunc(slices.Clone(t.columns), func(c column) bool { return c.isComputed })
-	return joinEach(stored, ", ", func(c column) string { return c.quoted })
+// StoredColumns returns a list of the columns that aren't computed.
+func (t *Table) StoredColumns() string {
+	stored := slices.DeleteFunc(slices.Clone(t.Columns), func(c Column) bool { return c.IsComputed })
+	return JoinEach(stored, ", ", func(c Column) string { return c.Quoted })
 }
 
-func (t *table) hasIndex(name string) bool {
-	return slices.ContainsFunc(t.indexes, func(i index) bool { return strings.EqualFold(i.name, name) })
+// HasIndex reports whether an index has a name.
+func (t *Table) HasIndex(name string) bool {
+	return slices.ContainsFunc(t.Indexes, func(i Index) bool { return strings.EqualFold(i.Name, name) })
 }
 
-// primaryKey returns the columns of the primary key, or nil.
-func (t *table) primaryKey() []string {
-	if at := slices.IndexFunc(t.indexes, func(i index) bool { return i.isPrimary }); at >= 0 {
-		return t.indexes[at].columns
+// PrimaryKey returns the columns of the primary key, or nil.
+func (t *Table) PrimaryKey() []string {
+	if at := slices.IndexFunc(t.Indexes, func(i Index) bool { return i.IsPrimary }); at >= 0 {
+		return t.Indexes[at].Columns
 	}
 
 	return nil
 }
 
-// lender returns the column whose type a column of a staging table gets, or nil. The table may be nil.
-func (t *table) lender(staged db.Staged, i int) *column {
+// Lender returns the column whose type a column of a staging table gets, or nil. The table may be nil.
+func (t *Table) Lender(staged db.Staged, i int) *Column {
 	if t == nil || staged.Lender(i) == "" {
 		return nil
 	}
 
-	return t.find(staged.Lender(i))
+	return t.Find(staged.Lender(i))
 }
 
-// addIndexPart adds a column to the last index, or begins a new one.
-func (t *table) addIndexPart(part index, column string) {
-	if len(t.indexes) == 0 || t.indexes[len(t.indexes)-1].name != part.name {
-		t.indexes = append(t.indexes, part)
-	}
-
-	last := &t.indexes[len(t.indexes)-1]
-	last.columns, last.isPartial = append(last.columns, column), last.isPartial || part.isPartial
-}
-
-// hasKeyOf reports whether a unique index has exactly the key columns of a source's table.
-func (t *table) hasKeyOf(from *db.Table) bool {
-	return len(from.Key) == 0 || slices.ContainsFunc(t.indexes, func(i index) bool {
-		return i.isUnique && !i.isPartial && len(i.columns) == len(from.Key) &&
-			!slices.ContainsFunc(from.Key, func(k int) bool { return !containsName(i.columns, from.Columns[k].Name) })
+// HasKeyOf reports whether a unique index has exactly the key columns of a source's table.
+func (t *Table) HasKeyOf(from *db.Table) bool {
+	return len(from.Key) == 0 || slices.ContainsFunc(t.Indexes, func(i Index) bool {
+		return i.IsUnique && !i.IsPartial && len(i.Columns) == len(from.Key) &&
+			!slices.ContainsFunc(from.Key, func(k int) bool { return !ContainsName(i.Columns, from.Columns[k].Name) })
 	})
 }
 
-func containsName(names []string, name string) bool {
-	return slices.ContainsFunc(names, func(other string) bool { return strings.EqualFold(other, name) })
-}
-
 // Describe implements db.Session.
-func (s *session) Describe(ctx context.Context, name db.Name) (*db.Table, error) {
-	delete(s.plans, name)
-	existing, err := s.db.describe(ctx, name)
+func (s *Session) Describe(ctx context.Context, name db.Name) (*db.Table, error) {
+	delete(s.Plans, name)
+	existing, err := s.db.ReadTable(ctx, name)
 	if existing == nil {
-		return nil, s.wrap(err, "describe table", name)
+		return nil, s.Wrap(err, "describe table", name)
 	}
 
-	described := &db.Table{ID: name.String(), Name: name, System: s.system}
-	for _, column := range existing.columns {
+	described := &db.Table{ID: name.String(), Name: name, System: s.System}
+	for _, column := range existing.Columns {
 		described.Columns = append(described.Columns, column.Column)
 	}
 
-	for _, index := range existing.indexes {
-		if !index.isPrimary {
+	for _, index := range existing.Indexes {
+		if !index.IsPrimary {
 			described.Indexes = append(described.Indexes, s.describeIndex(index))
 			continue
 		}
 
-		for _, name := range index.columns {
+		for _, name := range index.Columns {
 			if i := described.Find(name); i >= 0 {
 				described.Key = append(described.Key, i)
 			}
@@ -141,21 +130,22 @@ func (s *session) Describe(ctx context.Context, name db.Name) (*db.Table, error)
 	return described, nil
 }
 
-func (s *session) describeIndex(index index) db.Index {
-	described := db.Index{Name: index.name, IsUnique: index.isUnique}
+func (s *Session) describeIndex(index Index) db.Index {
+	described := db.Index{Name: index.Name, IsUnique: index.IsUnique}
 	if !s.isMySQL() {
-		described.Name = sourceIndexName(index.name)
+		described.Name = SourceIndexName(index.Name)
 	}
 
-	if !index.isPartial && !slices.Contains(index.columns, "") {
-		described.Columns = index.columns
+	if !index.IsPartial && !slices.Contains(index.Columns, "") {
+		described.Columns = index.Columns
 	}
 
 	return described
 }
 
-func (s *session) describeExisting(ctx context.Context, name db.Name) (*table, error) {
-	existing, err := s.db.describe(ctx, name)
+// DescribeExisting describes a table that must exist.
+func (s *Session) DescribeExisting(ctx context.Context, name db.Name) (*Table, error) {
+	existing, err := s.db.ReadTable(ctx, name)
 	if existing == nil && err == nil {
 		err = fault.Permanent(fmt.Errorf("the target has no table %s", name), "create it, or copy the table again")
 	}
@@ -163,69 +153,70 @@ func (s *session) describeExisting(ctx context.Context, name db.Name) (*table, e
 	return existing, err
 }
 
-// plan says how the rows of one version of a source's table are written to a table of the target.
-type plan struct {
-	from  *db.Table
-	table *table
-	// to has the target's column for each column of the source.
-	to []*column
-	// written are the source's columns without those that the target computes, and columnList their names.
-	written    []int
-	columnList string
+// Plan says how the rows of one version of a source's table are written to a table of the target.
+type Plan struct {
+	From  *db.Table
+	Table *Table
+	// To has the target's column for each column of the source.
+	To []*Column
+	// Written are the source's columns without those that the target computes, and ColumnList their names.
+	Written    []int
+	ColumnList string
 	// upsert follows the rows of an INSERT. It is "" without a key.
 	upsert string
-	// lenientKey has the key's columns in which the target takes texts for equal that the source may tell apart.
-	lenientKey []int
+	// LenientKey has the key's columns in which the target takes texts for equal that the source may tell apart.
+	LenientKey []int
 }
 
 // planWrites returns the plan for a table that the transaction is going to use.
-func (s *session) planWrites(ctx context.Context, from *db.Table, name db.Name) (*plan, error) {
-	s.db.touch(name)
-	if known := s.plans[name]; known != nil && known.from == from {
+func (s *Session) planWrites(ctx context.Context, from *db.Table, name db.Name) (*Plan, error) {
+	s.db.Touch(name)
+	if known := s.Plans[name]; known != nil && known.From == from {
 		return known, nil
 	}
 
-	existing, err := s.describeExisting(ctx, name)
+	existing, err := s.DescribeExisting(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 
-	p := &plan{from: from, table: existing}
+	p := &Plan{From: from, Table: existing}
 	for i := range from.Columns {
-		to := existing.find(from.Columns[i].Name)
+		to := existing.Find(from.Columns[i].Name)
 		if to == nil {
-			return nil, missingColumnError(from.Columns[i].Name)
+			return nil, MissingColumnError(from.Columns[i].Name)
 		}
 
-		if p.to = append(p.to, to); !to.isComputed {
-			p.written = append(p.written, i)
+		if p.To = append(p.To, to); !to.IsComputed {
+			p.Written = append(p.Written, i)
 		}
 	}
 
-	if !existing.hasKeyOf(from) {
-		return nil, fault.Permanent(fmt.Errorf("the target has no unique index on the key (%s)", s.quoteColumns(from, from.Key)), "create one")
+	if !existing.HasKeyOf(from) {
+		return nil, fault.Permanent(fmt.Errorf("the target has no unique index on the key (%s)", s.QuoteColumns(from, from.Key)), "create one")
 	}
 
-	p.columnList = joinEach(p.written, ", ", func(i int) string { return p.to[i].quoted })
+	p.ColumnList = JoinEach(p.Written, ", ", func(i int) string { return p.To[i].Quoted })
 	if len(from.Key) > 0 {
-		p.upsert, p.lenientKey = s.db.upsertClause(p), s.lenientKey(p.from, existing)
+		p.upsert, p.LenientKey = s.db.UpsertClause(p), s.LenientKey(p.From, existing)
 	}
 
-	s.plans[name] = p
+	s.Plans[name] = p
 	return p, nil
 }
 
-func (p *plan) isKey(column int) bool { return slices.Contains(p.from.Key, column) }
+// IsKey reports whether a column of the source is in its key.
+func (p *Plan) IsKey(column int) bool { return slices.Contains(p.From.Key, column) }
 
 // appendValue appends a value of the source as a literal for a column.
-func (s *session) appendValue(dst []byte, from *db.Table, i int, raw []byte, to *column) ([]byte, error) {
-	value, err := s.converter.ValueFor(from, i, raw, &to.Column.Column)
+func (s *Session) appendValue(dst []byte, from *db.Table, i int, raw []byte, to *Column) ([]byte, error) {
+	value, err := s.Converter.ValueFor(from, i, raw, &to.Column.Column)
 	switch {
 	case err != nil:
 		return dst, err
 	case value.IsNull() && !to.Nullable: // for NULL, some columns would make up a number or a time
 		return dst, valueError(from, i, refusedNull)
-	case to.maxBytes > 0 && len(value.Text) > to.maxBytes: // the server's error wouldn't show the value
+	case to.MaxBytes > 0 && len(value.Text) > to.MaxBytes: // the server's error wouldn't show the value
 		return dst, valueError(from, i, convert.Unfit(value, &to.Column.Column).Error())
 	}
 
@@ -239,10 +230,10 @@ func valueError(from *db.Table, column int, predicate string) error {
 }
 
 // appendRow appends the written values of a row, in parentheses.
-func (s *session) appendRow(dst []byte, p *plan, row db.Row) (_ []byte, err error) {
+func (s *Session) appendRow(dst []byte, p *Plan, row db.Row) (_ []byte, err error) {
 	separator := byte('(')
-	for _, i := range p.written {
-		if dst, err = s.appendValue(append(dst, separator), p.from, i, row[i], p.to[i]); err != nil {
+	for _, i := range p.Written {
+		if dst, err = s.appendValue(append(dst, separator), p.From, i, row[i], p.To[i]); err != nil {
 			return dst, err
 		}
 
@@ -253,13 +244,13 @@ func (s *session) appendRow(dst []byte, p *plan, row db.Row) (_ []byte, err erro
 }
 
 // appendKeyCondition appends the condition for the key of a row.
-func (s *session) appendKeyCondition(dst []byte, p *plan, row db.Row) (_ []byte, err error) {
-	for n, i := range p.from.Key {
+func (s *Session) appendKeyCondition(dst []byte, p *Plan, row db.Row) (_ []byte, err error) {
+	for n, i := range p.From.Key {
 		if n > 0 {
 			dst = append(dst, " AND "...)
 		}
 
-		if dst, err = s.appendValue(append(append(dst, p.to[i].compared...), '='), p.from, i, row[i], p.to[i]); err != nil {
+		if dst, err = s.appendValue(append(append(dst, p.To[i].Compared...), '='), p.From, i, row[i], p.To[i]); err != nil {
 			return dst, err
 		}
 	}
@@ -267,36 +258,36 @@ func (s *session) appendKeyCondition(dst []byte, p *plan, row db.Row) (_ []byte,
 	return dst, nil
 }
 
-// sharesCollation reports whether a column of the source and one of the target take the same texts for equal.
-func (s *session) sharesCollation(from *db.Table, i int, to *column) bool {
-	_, source := splitDetails(from.Columns[i].Details)
-	_, target := splitDetails(to.Details)
-	return from.System == s.system && source == target
+// SharesCollation reports whether a column of the source and one of the target take the same texts for equal.
+func (s *Session) SharesCollation(from *db.Table, i int, to *Column) bool {
+	_, source := SplitDetails(from.Columns[i].Details)
+	_, target := SplitDetails(to.Details)
+	return from.System == s.System && source == target
 }
 
-// lenientKey returns the columns for plan.lenientKey.
-func (s *session) lenientKey(from *db.Table, existing *table) []int {
+// LenientKey returns the columns for plan.LenientKey.
+func (s *Session) LenientKey(from *db.Table, existing *Table) []int {
 	return slices.DeleteFunc(slices.Clone(from.Key), func(i int) bool {
-		to := existing.find(from.Columns[i].Name)
-		return to == nil || !to.isLenient || to.Labels != nil || from.Columns[i].Type != message.TypeText || s.sharesCollation(from, i, to)
+		to := existing.Find(from.Columns[i].Name)
+		return to == nil || !to.IsLenient || to.Labels != nil || from.Columns[i].Type != message.TypeText || s.SharesCollation(from, i, to)
 	})
 }
 
 // appendExactKey narrows the condition for a key. If the source inserts and deletes 'A' between two commits, only the
 // delete arrives, and it must not hit 'a'.
-func (s *session) appendExactKey(dst []byte, p *plan, row db.Row) (_ []byte, err error) {
-	for _, i := range p.lenientKey {
-		to, trim := p.to[i], ""
+func (s *Session) appendExactKey(dst []byte, p *Plan, row db.Row) (_ []byte, err error) {
+	for _, i := range p.LenientKey {
+		to, trim := p.To[i], ""
 		if to.Padded {
 			trim = "RTRIM"
 		}
 
-		dst = fmt.Appendf(dst, " AND CAST(%s AS BINARY)=CAST(CONVERT(%s(", to.quoted, trim)
-		if dst, err = s.appendValue(dst, p.from, i, row[i], to); err != nil {
+		dst = fmt.Appendf(dst, " AND CAST(%s AS BINARY)=CAST(CONVERT(%s(", to.Quoted, trim)
+		if dst, err = s.appendValue(dst, p.From, i, row[i], to); err != nil {
 			return dst, err
 		}
 
-		charset, _ := splitDetails(to.Details)
+		charset, _ := SplitDetails(to.Details)
 		dst = fmt.Appendf(dst, ") USING %s) AS BINARY)", charset)
 	}
 

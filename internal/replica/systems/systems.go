@@ -15,15 +15,16 @@ import (
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
+	clickhousetarget "github.com/mqbridge/mqb/internal/db/clickhouse/target"
 	mongocapture "github.com/mqbridge/mqb/internal/db/mongodb/capture"
 	mongotarget "github.com/mqbridge/mqb/internal/db/mongodb/target"
 	mysqlcapture "github.com/mqbridge/mqb/internal/db/mysql/capture"
+	mysqltarget "github.com/mqbridge/mqb/internal/db/mysql/target"
 	pgcapture "github.com/mqbridge/mqb/internal/db/postgres/capture"
 	pgtarget "github.com/mqbridge/mqb/internal/db/postgres/target"
-	"github.com/mqbridge/mqb/internal/db/sqltarget"
+	sqlitetarget "github.com/mqbridge/mqb/internal/db/sqlite/target"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/clickhouse"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -37,9 +38,9 @@ type System struct {
 
 var all = []System{
 	{Name: message.SystemPostgres, Schemes: []string{"postgres", "postgresql"}, NewSource: pgcapture.NewSource, NewTarget: pgtarget.New},
-	{Name: message.SystemMySQL, Schemes: []string{"mysql", "mariadb"}, NewSource: mysqlcapture.NewSource, NewTarget: sqltarget.NewMySQL},
-	{Name: message.SystemSQLite, Schemes: []string{"sqlite"}, NewTarget: sqltarget.NewSQLite},
-	{Name: message.SystemClickHouse, Schemes: []string{"clickhouse", "clickhouses"}, NewTarget: clickhouse.NewTarget},
+	{Name: message.SystemMySQL, Schemes: []string{"mysql", "mariadb"}, NewSource: mysqlcapture.NewSource, NewTarget: mysqltarget.New},
+	{Name: message.SystemSQLite, Schemes: []string{"sqlite"}, NewTarget: sqlitetarget.New},
+	{Name: message.SystemClickHouse, Schemes: []string{"clickhouse", "clickhouses"}, NewTarget: clickhousetarget.New},
 	{Name: message.SystemMongoDB, Schemes: []string{"mongodb", "mongodb+srv"}, NewSource: mongocapture.NewSource, NewTarget: mongotarget.New},
 }
 

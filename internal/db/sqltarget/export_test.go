@@ -1,0 +1,19 @@
+package sqltarget
+
+import (
+	"context"
+
+	"github.com/mqbridge/mqb/internal/db"
+)
+
+// Internals is implemented by the sessions of both systems.
+type Internals interface {
+	WriteState(ctx context.Context, update db.Update) error
+	LimitStatements(bytes int)
+}
+
+func (s *Session) WriteState(ctx context.Context, update db.Update) error {
+	return s.writeState(ctx, update)
+}
+
+func (s *Session) LimitStatements(bytes int) { s.MaxStatement = bytes }
