@@ -2,50 +2,59 @@ package sqlx
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/cause"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
 const savepoint = "SAVEPOINT mqb"
 
 // findRefusedRows handles an error of the rows. It rolls the transaction back. If the server
 // refused the content of a row, it finds all bad rows.
-func (w *writer) findRefusedRows(ctx context.Context, txn *tx.Txn, swap *connectors.Swap, op string, err error) error {
-	if rollback := w.rollback(ctx); rollback != nil {
+func (c *committer) findRefusedRows(ctx context.Context, txn *tx.Txn, swap *connectors.Swap, op string, err error) error {
+	if rollback := c.driver.Rollback(ctx); rollback != nil {
 		return rollback
 	}
 
-	if dial.Code(err) != "" && !w.pg.IsClosed() {
-		if altered := w.checkShapes(ctx, txn); altered != nil {
-			return w.checkTakeover(ctx, swap, op, altered)
-		}
+	if altered := c.driver.findAlteration(ctx, txn, err); altered != nil {
+		return c.checkTakeover(ctx, swap, op, altered)
 	}
 
-	if !isRefusal(err) {
-		return w.checkTakeover(ctx, swap, op, err)
+	if !c.driver.isRefusal(err) {
+		return c.checkTakeover(ctx, swap, op, err)
 	}
 
-	bad, searchErr := w.findBadRows(ctx, txn, op == opCommit)
+	bad, searchErr := c.driver.findBadRows(ctx, txn, op == opCommit)
 	if searchErr == nil {
-		searchErr = w.checkShapes(ctx, txn) // the table may have changed since
+		searchErr = c.driver.checkShapes(ctx, txn) // the table may have changed since
 	}
 
 	switch {
 	case searchErr != nil:
-		return w.checkTakeover(ctx, swap, "find the refused row", searchErr)
+		return c.checkTakeover(ctx, swap, "find the refused row", searchErr)
 	case len(bad) == 0:
 		// Another session caused the error, for example with a row that is gone now.
-		return fmt.Errorf("route %s: sqlx %s of partition %s: the server refused the rows once, then accepted them: %w", w.claim.Route, op, w.claim.Partition.ID, withDetail(err))
+		return fmt.Errorf("route %s: sqlx %s of partition %s: the server refused the rows once, then accepted them: %w", c.claim.Route, op, c.claim.Partition.ID, withDetail(err))
 	}
 
 	return &connectors.RowsError{Rows: bad}
+}
+
+func (w *writer) findAlteration(ctx context.Context, txn *tx.Txn, err error) error {
+	if postgres.Code(err) == "" || w.pg.IsClosed() {
+		return nil
+	}
+
+	return w.checkShapes(ctx, txn)
 }
 
 // parameterNumber is how the server names a value of an insert_query.
@@ -71,7 +80,7 @@ func (w *writer) findBadRows(ctx context.Context, txn *tx.Txn, deferred bool) (b
 	w.singleRowTxns = max(w.singleRowTxns, 1) // find a bad row, not a repeated key
 	w.displaced.rollBack()
 	defer func() {
-		if e := w.rollback(ctx); err == nil {
+		if e := w.Rollback(ctx); err == nil {
 			err = e
 		}
 	}()
@@ -100,7 +109,7 @@ func (w *writer) findBadRows(ctx context.Context, txn *tx.Txn, deferred bool) (b
 			return nil, err
 		}
 
-		if !isRefusal(err) {
+		if !w.isRefusal(err) {
 			return nil, err
 		}
 
@@ -126,4 +135,66 @@ func (w *writer) findBadRows(ctx context.Context, txn *tx.Txn, deferred bool) (b
 	}
 
 	return bad, err
+}
+
+// isRefusal reports whether the content of a row caused an error of PostgreSQL.
+func (w *writer) isRefusal(err error) bool {
+	return postgres.Classify(err) == postgres.ClassData || errors.Is(err, changes.ErrNoRow)
+}
+
+func (w *literalWriter) findAlteration(ctx context.Context, txn *tx.Txn, err error) error {
+	if !w.isRefusal(err) {
+		if altered := w.checkShapes(ctx, txn); errors.Is(altered, errAltered) {
+			return altered
+		}
+	}
+
+	return nil
+}
+
+// findBadRows finds the rows that the server refuses, in a transaction of its own.
+func (w *literalWriter) findBadRows(ctx context.Context, txn *tx.Txn, _ bool) (bad []connectors.RowError, err error) {
+	if err := w.beginNow(ctx); err != nil {
+		return nil, err
+	}
+
+	defer func() { err = errors.Join(err, w.Rollback(ctx)) }()
+	w.displaced.rollBack()
+	return tx.FindRefused(txn.Rows(), func(i, j int) (refusal, err error) {
+		if err := w.exec(ctx, savepoint); err != nil {
+			return nil, err
+		}
+
+		displaced := w.displaced.clone()
+		refusal = w.writeRows(ctx, txn, i, j)
+		if refusal != nil {
+			if !w.isRefusal(refusal) {
+				return nil, refusal
+			}
+
+			w.displaced.displacedState = displaced
+			if err := w.exec(ctx, "ROLLBACK TO SAVEPOINT mqb"); err != nil {
+				return nil, err
+			}
+		}
+
+		return explainRefusal(refusal), w.exec(ctx, "RELEASE SAVEPOINT mqb")
+	})
+}
+
+// isRefusal reports whether the content of a row caused an error.
+func (w *literalWriter) isRefusal(err error) bool {
+	return errors.Is(err, changes.ErrNoRow) || w.sink.db.isRefusal(err)
+}
+
+// zeroDate matches MySQL's refusal of a date without a month or a day.
+var zeroDate = regexp.MustCompile(`value: '\d{4}-(00|\d\d-00)`)
+
+// explainRefusal adds the setting to the refusal of a row, if the server doesn't name it.
+func explainRefusal(err error) error {
+	if mysql.Code(err) == 1292 && zeroDate.MatchString(err.Error()) {
+		return fmt.Errorf("%w (remove NO_ZERO_DATE and NO_ZERO_IN_DATE from the server's sql_mode, or change the value with transform)", err)
+	}
+
+	return err
 }

@@ -73,7 +73,7 @@ func (e *values) appendBinaryField(dst []byte, v fieldValue, to *columnType, c p
 		return append(dst, binaryNull...), true, nil
 	}
 
-	if v.from == nil || to.readsPlainly(v.from) {
+	if v.from == nil || readsPlainly(to, v.from) {
 		text := v.raw
 		if text[0] == '"' {
 			if text = text[1 : len(text)-1]; bytes.IndexByte(text, '\\') >= 0 {
@@ -88,7 +88,7 @@ func (e *values) appendBinaryField(dst []byte, v fieldValue, to *columnType, c p
 			if number, ok := parseDouble(text); ok {
 				return binary.BigEndian.AppendUint64(append(dst, 0, 0, 0, 8), math.Float64bits(number)), true, nil
 			}
-		} else if isExactFor(c, to.column) || to.keeps(text) {
+		} else if isExactFor(c, to.column) || keeps(to, text) {
 			if out, ok = c.Append(dst, text); ok {
 				return out, true, nil
 			}

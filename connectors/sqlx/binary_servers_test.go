@@ -12,8 +12,11 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/pgbinary"
+	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -110,7 +113,12 @@ func TestEnumTakesItsLabelsAndRefusesOthersByRow(t *testing.T) {
 		t.Fatalf("not in the binary form: %v", err)
 	}
 
-	if _, _, err := newObjectEncoder(target, uncounted).appendObject(nil, []byte(`{"id":5,"m":""}`)); err == nil {
+	encodeRow := func(payload string) ([]byte, tx.Kind, error) {
+		batch := message.NewBatch()
+		batch.Append([]byte(payload), 0, 1)
+		return newRowEncoder(target, &endpoint{URL: url}, &connectors.Claim{}, nil, nil).AppendRow(nil, batch, 0)
+	}
+	if _, _, err := encodeRow(`{"id":5,"m":""}`); err == nil {
 		t.Error("an empty label was accepted")
 	}
 
@@ -121,7 +129,7 @@ func TestEnumTakesItsLabelsAndRefusesOthersByRow(t *testing.T) {
 		`{"id":3,"m":"none"}`:                `22P02`,
 		`{"id":4,"d":"so so"}`:               `23514`,
 	} {
-		row, kind, err := newObjectEncoder(target, uncounted).appendObject(nil, []byte(payload))
+		row, kind, err := encodeRow(payload)
 		if err != nil || kind&textRow != 0 {
 			t.Fatalf("%s: %v", payload, err)
 		}
@@ -129,7 +137,7 @@ func TestEnumTakesItsLabelsAndRefusesOthersByRow(t *testing.T) {
 		got := "SELECT t::text FROM t"
 		_, err = conn.PgConn().CopyFrom(t.Context(), io.MultiReader(bytes.NewReader(binaryHeader), bytes.NewReader(row), bytes.NewReader(binaryTrailer)), "COPY t FROM STDIN (FORMAT binary)")
 		if err != nil {
-			got = dial.Code(err)
+			got = postgres.Code(err)
 		} else if err := conn.QueryRow(t.Context(), "DELETE FROM t RETURNING t::text").Scan(&got); err != nil {
 			t.Fatal(err)
 		}
@@ -147,5 +155,5 @@ func newTargetOf(t *testing.T, url string) (*target, error) {
 		return nil, err
 	}
 
-	return newTarget(table, &Config{})
+	return newTarget(table, &endpoint{})
 }

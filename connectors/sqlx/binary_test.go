@@ -24,7 +24,7 @@ func TestAUUIDWithMoreHyphensIsLeftToTheServer(t *testing.T) {
 // Rows that only the server can parse keep their place among the others.
 func TestRowsOfBothFormsKeepTheirOrder(t *testing.T) {
 	t.Parallel()
-	target, err := newTarget(&table{name: "t", columns: []tableColumn{{name: "a", typ: columnType{oid: pgtype.Int4OID}, noDefault: true}}}, &Config{})
+	target, err := newTarget(&table{name: "t", columns: []tableColumn{{name: "a", typ: columnType{oid: pgtype.Int4OID}, noDefault: true}}}, &endpoint{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func BenchmarkObjects(b *testing.B) {
 					t.columns[3].typ = typed(pgtype.NumericOID)[0]
 				}
 
-				target, err := newTarget(t, &Config{})
+				target, err := newTarget(t, &endpoint{})
 				if err != nil {
 					b.Fatal(err)
 				}

@@ -6,25 +6,15 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/pool"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/route"
 )
 
 // SharedConnections returns the address of the server, and how many connections each node may open for this endpoint.
 // It returns "" for a file.
 func (c *Config) SharedConnections() (server string, perNode int) {
-	switch c.dialect() {
-	case dialectPostgres:
-		if config, err := dial.Parse(c.URL, dial.Options{}); err == nil {
-			server = config.Server()
-		}
-	case dialectMySQL:
-		if config, err := mysql.Parse(c.URL, mysql.Options{}); err == nil {
-			server = config.Server()
-		}
-	}
-
-	return server, int(c.MaxConnections)
+	found, _ := dialectOf(c.URL).locate(c.URL, nil)
+	return found.server, int(c.MaxConnections)
 }
 
 // The queries return how many connections the user may have, and how many other programs take from them. MySQL doesn't
@@ -47,11 +37,11 @@ func (c *Config) AllowedConnections(ctx context.Context, spec *route.Spec) (allo
 		return 0, 0, err
 	}
 
-	if c.dialect() == dialectMySQL {
+	if dialectOf(c.URL) == dialectMySQL {
 		return mysqlCapacity(ctx, c.URL, mysql.Options{TLS: settings, Access: spec.Access})
 	}
 
-	config, err := dial.Parse(c.URL, dial.Options{TLS: settings, Access: spec.Access, ApplicationName: "mqb apply"})
+	config, err := postgres.Parse(c.URL, postgres.Options{TLS: settings, Access: spec.Access, ApplicationName: "mqb apply"})
 	if err != nil {
 		return 0, 0, err
 	}
@@ -61,7 +51,7 @@ func (c *Config) AllowedConnections(ctx context.Context, spec *route.Spec) (allo
 
 	const tooManyConnections = "53300"
 	conn, err := client.Acquire(ctx)
-	if dial.Code(err) == tooManyConnections {
+	if postgres.Code(err) == tooManyConnections {
 		return 0, 0, nil
 	} else if err != nil {
 		return 0, 0, err

@@ -37,6 +37,11 @@ type applier struct {
 	displaced *displacedRows
 }
 
+// newApplier returns an applier that sends its statements to the queue.
+func newApplier(to *target, d dialect, queue statementQueue, displaced *displacedRows) *applier {
+	return &applier{target: to, dialect: d, queue: queue, displaced: displaced}
+}
+
 // displacedRows are rows whose key a move has taken. A source that swaps keys reports one move after the
 // other, so the first one finds its new key taken. That row waits here for its own move, which is in the
 // same transaction of the source, but perhaps in a later one of the output.

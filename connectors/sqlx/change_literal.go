@@ -26,15 +26,10 @@ func (w *literalWriter) applyRows(ctx context.Context, txn *tx.Txn, i, j int) er
 	if w.applier == nil {
 		// A dlq may share the session of an output without a key, which takes only single statements.
 		queue := &script{writer: w, isBatched: w.sink.dialect == dialectMySQL && !w.sink.isDeadLetters}
-		w.applier = &applier{target: w.plan.Load().target, dialect: w.sink.dialect, queue: queue, displaced: &w.displaced}
+		w.applier = newApplier(w.plan.Load().target, w.sink.dialect, queue, &w.displaced)
 	}
 
 	return w.applier.applyRows(ctx, txn, i, j)
-}
-
-// isRefusal reports whether the content of a row caused an error.
-func (w *literalWriter) isRefusal(err error) bool {
-	return errors.Is(err, changes.ErrNoRow) || w.sink.db.isRefusal(err)
 }
 
 // fill returns a statement with its literals. It is valid until the next call.
@@ -111,7 +106,7 @@ func (s *script) queryRow(ctx context.Context, statement *changeStatement, cells
 		return nil, err
 	}
 
-	row := make([]string, len(s.writer.applier.target.columns))
+	row := make([]string, len(s.writer.plan.Load().target.columns))
 	pointers := make([]any, len(row))
 	for c := range row {
 		pointers[c] = &row[c]

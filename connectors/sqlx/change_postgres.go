@@ -3,7 +3,6 @@ package sqlx
 import (
 	"bytes"
 	"context"
-	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,7 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/tx"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/lists"
 )
 
@@ -38,7 +37,7 @@ type pipeline struct {
 func (w *writer) applyRows(ctx context.Context, x *target, txn *tx.Txn, i, j int, first string) error {
 	if w.applier == nil {
 		queue := &pipeline{writer: w, target: x}
-		w.applier = &applier{target: x, dialect: dialectPostgres, queue: queue, displaced: &w.displaced}
+		w.applier = newApplier(x, dialectPostgres, queue, &w.displaced)
 	}
 
 	if err := w.exec(ctx, first); err != nil {
@@ -48,15 +47,10 @@ func (w *writer) applyRows(ctx context.Context, x *target, txn *tx.Txn, i, j int
 	return w.applier.applyRows(ctx, txn, i, j)
 }
 
-// isRefusal reports whether the content of a row caused an error of PostgreSQL.
-func isRefusal(err error) bool {
-	return dial.Classify(err) == dial.ClassData || errors.Is(err, changes.ErrNoRow)
-}
-
 // mayDependOnOrder reports whether rows may have been refused only because an upsert sorted them by their key.
 func mayDependOnOrder(err error) bool {
 	const foreignKey, unique, exclusion = "23503", "23505", "23P01"
-	return slices.Contains([]string{foreignKey, unique, exclusion}, dial.Code(err))
+	return slices.Contains([]string{foreignKey, unique, exclusion}, postgres.Code(err))
 }
 
 func (p *pipeline) add(ctx context.Context, statement *changeStatement, cells [][]byte, needsRow bool) error {
@@ -79,7 +73,7 @@ const maxPreparedChanges = 200
 func (p *pipeline) send(ctx context.Context, statement *changeStatement, values [][]byte, formats []int16, needsRow bool) error {
 	if statement.prepared == nil && statement.isShared && p.prepared < maxPreparedChanges {
 		p.prepared++
-		statement.prepared = dial.NewStatement(numberPlaces(statement), p.typesOf(statement), nil)
+		statement.prepared = postgres.NewStatement(numberPlaces(statement), p.typesOf(statement), nil)
 	}
 
 	if p.batch == nil {
@@ -139,7 +133,7 @@ func (p *pipeline) flush(ctx context.Context) error {
 	results := p.writer.pg.ExecBatch(ctx, p.batch)
 	for n := 0; results.NextResult(); n++ {
 		if tag, err := results.ResultReader().Close(); err == nil && p.needsRows[n] && tag.RowsAffected() == 0 {
-			if err := results.Close(); err != nil && dial.Code(err) == "" { // an error of the server is about a later row
+			if err := results.Close(); err != nil && postgres.Code(err) == "" { // an error of the server is about a later row
 				return err
 			}
 
@@ -201,15 +195,14 @@ func (p *pipeline) addUpserts(ctx context.Context, txn *tx.Txn, i, j int) error 
 func (p *pipeline) upsertOf(kind rowKind) *changeStatement {
 	statement := p.upserts[kind]
 	if statement == nil {
-		builder := statementBuilder{target: p.target, dialect: dialectPostgres, columns: p.target.columnsOf(kind)}
-		statement = builder.build(formUpsert)
+		statement = upsertStatement(p.target, dialectPostgres, kind)
 		p.upserts.put(kind, statement)
 	}
 
 	return statement
 }
 
-// copyUnescape undoes the escapes of dial.AppendCopyText.
+// copyUnescape undoes the escapes of postgres.AppendCopyText.
 var copyUnescape = [256]byte{'\\': '\\', 'n': '\n', 'r': '\r', 't': '\t'}
 
 // splitCopyText sets the cells to the values of a row in COPY's text format.

@@ -224,7 +224,7 @@ func (e *objectEncoder) appendChange(dst, payload []byte, c change, oldKey []cha
 // appendCell appends a value with its length.
 func (e *objectEncoder) appendCell(dst []byte, value fieldValue, column int) (out []byte, err error) {
 	typ := &e.target.columns[column].typ
-	if e.literals == dialectUnknown {
+	if e.literals == nil {
 		e.copy = false
 		out, err = e.appendField(dst, value, typ)
 		e.copy = true

@@ -4,8 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
 // changeStatement is SQL with places for the cells of a change.
@@ -15,7 +14,7 @@ type changeStatement struct {
 	// isShared means that many changes use the statement, so it is worth preparing.
 	isShared bool
 	// prepared is set if PostgreSQL prepares it.
-	prepared *dial.Statement
+	prepared *postgres.Statement
 }
 
 // place is where a statement takes the value of a column from.
@@ -207,23 +206,14 @@ func (b *statementBuilder) isUnmarked() string {
 func (b *statementBuilder) selectLiterals() string {
 	var list []string
 	for c, column := range b.target.columns {
-		name := b.name(c)
-		switch typ := column.typ; {
-		case b.dialect == dialectPostgres:
-			list = append(list, "quote_nullable("+name+"::text)")
-		case b.dialect == dialectSQLite: // QUOTE ends a text at its first NUL
-			list = append(list, "CASE WHEN typeof("+name+") = 'text' AND instr("+name+", char(0)) THEN '(' || QUOTE(json_quote("+name+")) || '"+
-				strings.ReplaceAll(fromJSONString, "'", "''")+"' ELSE QUOTE("+name+") END")
-		case b.dialect == dialectMySQL && typ.isBytes():
-			list = append(list, "COALESCE(CONCAT('x''', HEX("+name+"), ''''), 'NULL')")
-		case b.dialect == dialectMySQL && (typ.is(message.TypeInt) || typ.is(message.TypeBits)):
-			list = append(list, "COALESCE(CONCAT("+name+" + 0), 'NULL')")
-		case b.dialect == dialectMySQL && typ.is(message.TypeFloat): // the text of a float has only six digits
-			list = append(list, "QUOTE("+name+" + 0e0)")
-		default:
-			list = append(list, "QUOTE("+name+")")
-		}
+		list = append(list, b.dialect.selectLiteral(b.name(c), column.typ.column.Type))
 	}
 
 	return "SELECT " + strings.Join(list, ", ") + " FROM " + b.target.table.name
+}
+
+// upsertStatement returns the statement for one row of a kind.
+func upsertStatement(to *target, d dialect, kind rowKind) *changeStatement {
+	builder := statementBuilder{target: to, dialect: d, columns: to.columnsOf(kind)}
+	return builder.build(formUpsert)
 }

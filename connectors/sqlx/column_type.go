@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/mqbridge/mqb/internal/convert"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
 )
@@ -44,8 +44,8 @@ func (t columnType) isBytes() bool { return t.oid == pgtype.ByteaOID || t.is(mes
 const moneyOID, moneyArrayOID = 790, 791
 
 // describeTypes looks up types of PostgreSQL.
-func describeTypes(ctx context.Context, conn *pgx.Conn, types []dial.ColumnType) ([]columnType, error) {
-	columns, err := dial.DescribeColumns(ctx, conn, types)
+func describeTypes(ctx context.Context, conn *pgx.Conn, types []postgres.ColumnType) ([]columnType, error) {
+	columns, err := postgres.DescribeColumns(ctx, conn, types)
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func describeTypes(ctx context.Context, conn *pgx.Conn, types []dial.ColumnType)
 			UNION ALL SELECT n, t.typbasetype FROM step JOIN pg_type t ON t.oid = step.oid WHERE t.typtype = 'd')
 		SELECT array_agg(step.oid ORDER BY n), scale(0::money::numeric), 0.5::money::text LIKE '%0,5%'
 		FROM step LEFT JOIN pg_type t ON t.oid = step.oid WHERE t.typtype IS DISTINCT FROM 'd'`,
-		lists.Map(types, func(typ dial.ColumnType) uint32 { return typ.OID })).Scan(&bases, &moneyScale, &moneyHasComma)
+		lists.Map(types, func(typ postgres.ColumnType) uint32 { return typ.OID })).Scan(&bases, &moneyScale, &moneyHasComma)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ func describeTypes(ctx context.Context, conn *pgx.Conn, types []dial.ColumnType)
 
 // readParameterTypes describes the parameters of a PostgreSQL statement as parts of expressions.
 func readParameterTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) ([]columnType, error) {
-	types, err := describeTypes(ctx, conn, lists.Map(oids, func(oid uint32) dial.ColumnType { return dial.ColumnType{OID: oid, Modifier: -1} }))
+	types, err := describeTypes(ctx, conn, lists.Map(oids, func(oid uint32) postgres.ColumnType { return postgres.ColumnType{OID: oid, Modifier: -1} }))
 	for i := range types {
 		types[i].inExpression = true
 	}
@@ -103,7 +103,7 @@ func readValueTypes(ctx context.Context, conn *pgx.Conn, stmt *statement, oids [
 		return nil, err
 	}
 
-	for i, use := range stmt.valueUses(columns, dialectPostgres) {
+	for i, use := range valueUses(stmt, columns, dialectPostgres) {
 		if use.column == nil || use.column.typ.oid != types[i].oid {
 			continue
 		}
@@ -119,9 +119,9 @@ func readValueTypes(ctx context.Context, conn *pgx.Conn, stmt *statement, oids [
 
 // valueTypes returns the types of the values of a statement for MySQL or SQLite. The type is unknown for a
 // value within an expression.
-func (s *statement) valueTypes(t *table, d dialect) []columnType {
+func valueTypes(s *statement, t *table, d dialect) []columnType {
 	types := make([]columnType, s.valueCount())
-	for i, use := range s.valueUses(t.insertColumns, d) {
+	for i, use := range valueUses(s, t.insertColumns, d) {
 		if use.column != nil {
 			types[i] = use.column.typ
 		}

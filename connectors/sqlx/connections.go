@@ -9,13 +9,13 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/pool"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/sqlite"
 	"github.com/mqbridge/mqb/internal/sqlconns"
 )
 
 // sharing returns how the endpoint uses the connections of its node.
-func (c *Config) sharing(site connectors.Site) pool.Options {
+func (c *endpoint) sharing(site connectors.Site) pool.Options {
 	return pool.Options{
 		Servers: sqlconns.Of(site.Env.Scope), Credentials: pool.Credentials(c.TLS, site.Spec.Access),
 		Max: int(c.MaxConnections), Min: int(c.MinConnections), MaxIdle: c.IdleTimeout, MaxLifetime: c.MaxLifetime,
@@ -24,7 +24,7 @@ func (c *Config) sharing(site connectors.Site) pool.Options {
 
 // writerSharing returns the options for the transactions of an output. A load has a connection of its own, outside of
 // the bound. It waits for its input within its transaction, and that may need one of the shared connections.
-func (c *Config) writerSharing(shared pool.Options) pool.Options {
+func (c *endpoint) writerSharing(shared pool.Options) pool.Options {
 	if c.loads() {
 		return pool.Options{MaxIdle: time.Second}
 	}
@@ -41,7 +41,7 @@ func (s *source) connectInput(site connectors.Site, settings *tls.Config) error 
 
 	switch s.cfg.dialect() {
 	case dialectPostgres:
-		server, err := dial.Parse(s.cfg.URL, dial.Options{
+		server, err := postgres.Parse(s.cfg.URL, postgres.Options{
 			TLS: settings, Access: s.spec.Access, ApplicationName: "mqb " + s.spec.Name, ConnectTimeout: s.cfg.AcquireTimeout, LockTimeout: lockTimeout,
 		})
 		if err != nil {
@@ -85,5 +85,5 @@ func (s *source) connectInput(site connectors.Site, settings *tls.Config) error 
 // isLockTimeout reports whether a statement has given up on a lock. A reader then tries again. It only had to
 // let others use its connection.
 func isLockTimeout(err error) bool {
-	return dial.Code(err) == dial.CodeLockTimeout || mysql.Code(err) == mysql.CodeLockTimeout
+	return postgres.Code(err) == postgres.CodeLockTimeout || mysql.Code(err) == mysql.CodeLockTimeout
 }

@@ -9,10 +9,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/tx"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -50,25 +52,14 @@ func (payloadEncoder) AppendRow(dst []byte, batch *message.Batch, i int) ([]byte
 	return append(dst, payload...), 0, nil
 }
 
-// encodePayloads converts the payloads of a transaction to rows. It creates the table if it
-// is missing. After an error, the transaction is unchanged. The caller holds connLock.
-func (w *writer) encodePayloads(ctx context.Context, txn *tx.Txn) error {
-	target := w.target.Load()
-	if target == nil {
-		var err error
-		if target, err = w.createTable(ctx, txn); err != nil {
-			return err
-		}
-
-		if target == nil {
-			txn.Truncate(0)
-			return nil
-		}
-
-		w.target.Store(target)
+func (w *writer) ensureTarget(ctx context.Context, txn *tx.Txn) (*target, error) {
+	if found := w.target.Load(); found != nil {
+		return found, nil
 	}
 
-	return txn.EncodeMessages(w.newObjectEncoder(target))
+	created, err := w.createTable(ctx, txn)
+	w.target.Store(created)
+	return created, err
 }
 
 // maxCreateTries is how often a missing table is created. Another partition may create it at
@@ -77,7 +68,7 @@ const maxCreateTries = 5
 
 // createTable returns the table, or nil if the transaction needs none (see waitsForRows).
 func (w *writer) createTable(ctx context.Context, txn *tx.Txn) (*target, error) {
-	op := "create table " + w.sink.cfg.table.quotedName()
+	op := "create table " + w.sink.cfg.quotedTable()
 	for try := 1; ; try++ {
 		target, err := w.sink.findTarget(ctx, w.conn)
 		if err != nil {
@@ -92,7 +83,7 @@ func (w *writer) createTable(ctx context.Context, txn *tx.Txn) (*target, error) 
 			return nil, nil
 		}
 
-		sql, err := w.createSQL(ctx, txn.Messages())
+		sql, err := postgresSQL(ctx, w.conn, w.sink.cfg, txn.Messages())
 		if err != nil {
 			return nil, w.wrapError(op, err)
 		}
@@ -113,10 +104,10 @@ func (w *writer) createTable(ctx context.Context, txn *tx.Txn) (*target, error) 
 	}
 }
 
-// createSQL returns the statement that creates a table for the messages. A domain, an enum or the type of
+// postgresSQL returns the statement that creates a table for the messages. A domain, an enum or the type of
 // an extension is replaced if this database lacks it.
-func (w *writer) createSQL(ctx context.Context, messages *message.Batch) (string, error) {
-	columns, err := inferColumns(w.sink.cfg, messages)
+func postgresSQL(ctx context.Context, conn *pgx.Conn, cfg *endpoint, messages *message.Batch) (string, error) {
+	columns, err := inferColumns(cfg, messages)
 	if err != nil {
 		return "", refuseCreate(err)
 	}
@@ -129,7 +120,7 @@ func (w *writer) createSQL(ctx context.Context, messages *message.Batch) (string
 		}
 
 		if _, isKnown := hasType[source.Native]; !isKnown {
-			if hasType[source.Native], err = dial.HasType(ctx, w.conn, source.Native); err != nil {
+			if hasType[source.Native], err = postgres.HasType(ctx, conn, source.Native); err != nil {
 				return "", err
 			}
 		}
@@ -139,7 +130,7 @@ func (w *writer) createSQL(ctx context.Context, messages *message.Batch) (string
 		}
 	}
 
-	sql, err := createSQL(w.sink.cfg, columns, postgresTypeOf)
+	sql, err := createSQL(cfg, columns, postgresTypeOf)
 	if err != nil {
 		return "", refuseCreate(err)
 	}
@@ -148,22 +139,22 @@ func (w *writer) createSQL(ctx context.Context, messages *message.Batch) (string
 }
 
 func postgresTypeOf(column *inferredColumn) string {
-	typ := dial.TypeOf(column.system, column.source)
+	typ := postgres.TypeOf(column.system, column.source)
 	if column.system == message.SystemPostgres && column.source.Native == "" && !column.isKey {
 		return cmp.Or(strings.Replace(typ, "jsonb", "json", 1), "text") // the domain may be one of json, whose text jsonb would change
 	}
 
-	return cmp.Or(typ, dialectPostgres.columnTypes()[column.kind])
+	return cmp.Or(typ, column.kind.typeIn(dialectPostgres))
 }
 
 // lostCreateRace reports whether another session created the table first.
 func lostCreateRace(err error) bool {
-	return slices.Contains([]string{"23505", "42P07", "42710"}, dial.Code(err))
+	return slices.Contains([]string{"23505", "42P07", "42710"}, postgres.Code(err))
 }
 
 // waitsForRows reports whether a transaction for a missing table only removes rows, and doesn't show the
 // table's columns. Then it has nothing to do, and a later one creates the table.
-func waitsForRows(cfg *Config, claim *connectors.Claim, txn *tx.Txn) bool {
+func waitsForRows(cfg *endpoint, claim *connectors.Claim, txn *tx.Txn) bool {
 	if cfg.Key == nil || txn.UsesInbox() { // an inbox needs the ids of the messages
 		return false
 	}
@@ -184,7 +175,7 @@ func waitsForRows(cfg *Config, claim *connectors.Claim, txn *tx.Txn) bool {
 }
 
 // createSQL returns the statement that creates the table. typeOf returns the type of a column.
-func createSQL(cfg *Config, columns []inferredColumn, typeOf func(*inferredColumn) string) (string, error) {
+func createSQL(cfg *endpoint, columns []inferredColumn, typeOf func(*inferredColumn) string) (string, error) {
 	d := cfg.dialect()
 	var definitions []string
 	for i := range columns {
@@ -192,7 +183,7 @@ func createSQL(cfg *Config, columns []inferredColumn, typeOf func(*inferredColum
 	}
 
 	if cfg.ExtraColumn != "" {
-		definitions = append(definitions, d.quoteNames(cfg.ExtraColumn)+" "+d.columnTypes()[kindJSON])
+		definitions = append(definitions, d.quoteNames(cfg.ExtraColumn)+" "+kindJSON.typeIn(d))
 	}
 
 	if cfg.DeletedColumn != "" {
@@ -207,27 +198,14 @@ func createSQL(cfg *Config, columns []inferredColumn, typeOf func(*inferredColum
 		return "", errors.New("no message of the first transaction has a field")
 	}
 
-	sql := "CREATE TABLE IF NOT EXISTS " + d.quoteTable(cfg.table) + " (" + strings.Join(definitions, ", ") + ")"
-	if d == dialectMySQL {
-		sql += " ENGINE = InnoDB DEFAULT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin" // "a" and "A" are two keys
-	}
-
-	return sql, nil
+	return "CREATE TABLE IF NOT EXISTS " + cfg.quotedTable() + " (" + strings.Join(definitions, ", ") + ")" + d.phrases().tableOptions, nil
 }
 
 func refuseCreate(err error) error {
 	return connectors.Permanent(err, "create the table yourself, or correct the route")
 }
 
-// queueSQL returns the statement that creates a queue (see queueSource).
-func (d dialect) queueSQL(table tableName) string {
-	columns := "id bigserial PRIMARY KEY, payload bytea NOT NULL, locked_until timestamptz"
-	switch d {
-	case dialectMySQL:
-		columns = "id bigint AUTO_INCREMENT PRIMARY KEY, payload longblob NOT NULL, locked_until datetime"
-	case dialectSQLite:
-		columns = "id integer PRIMARY KEY AUTOINCREMENT, payload blob NOT NULL, locked_until text"
-	}
-
-	return "CREATE TABLE IF NOT EXISTS " + d.quoteTable(table) + " (" + columns + ")"
+// queueSQL returns the statement that creates a table for whole payloads, which an input reads as a queue.
+func queueSQL(cfg *endpoint) string {
+	return "CREATE TABLE IF NOT EXISTS " + cfg.quotedTable() + cfg.dialect().phrases().queueTable
 }

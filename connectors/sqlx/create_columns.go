@@ -56,7 +56,7 @@ type columnFinder struct {
 
 // inferColumns returns the columns of the rows' tables and the other fields of the payloads, in the order of
 // their first use. Other strings become text even if they look like dates, since later ones may not.
-func inferColumns(cfg *Config, messages *message.Batch) ([]inferredColumn, error) {
+func inferColumns(cfg *endpoint, messages *message.Batch) ([]inferredColumn, error) {
 	finder := columnFinder{dialect: cfg.dialect(), byName: map[string]*inferredColumn{}, tables: map[*message.Table]map[string]*message.Column{}}
 	for i := range messages.Len() {
 		table := messages.Row(i).Table
@@ -275,4 +275,10 @@ func (k inferredKind) commonKind(o inferredKind) inferredKind {
 	}
 
 	return kindText
+}
+
+// typeIn returns the type of a column for values of this kind.
+func (k inferredKind) typeIn(d dialect) string {
+	types := d.phrases().plainTypes
+	return [...]string{kindNull: types.text, kindBoolean: types.boolean, kindBigint: types.bigint, kindNumeric: types.numeric, kindDouble: types.double, kindJSON: types.json, kindText: types.text}[k]
 }

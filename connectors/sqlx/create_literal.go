@@ -14,51 +14,61 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// encodePayloads converts the payloads of a transaction to rows. It creates the table if it
-// is missing.
-func (w *literalWriter) encodePayloads(ctx context.Context, txn *tx.Txn) error {
+func (w *literalWriter) ensureTarget(ctx context.Context, txn *tx.Txn) (_ *target, err error) {
 	plan := w.plan.Load()
 	if plan == nil {
 		// Another partition may have created it.
-		var err error
 		if plan, err = w.sink.newPlan(ctx, w.conn); err != nil {
-			return err
+			return nil, err
 		}
 	}
 
 	if plan == nil {
 		if waitsForRows(w.sink.cfg, &w.claim, txn) {
-			txn.Truncate(0)
-			return nil
+			return nil, nil
 		}
 
-		if err := w.claim.Gate(); err != nil {
-			return err
-		}
-
-		err := w.createTable(ctx, txn.Messages())
-		if err != nil {
-			return w.wrapError("create table "+w.sink.dialect.quoteTable(w.sink.cfg.table), err)
+		if err := w.createTable(ctx, txn.Messages()); err != nil {
+			return nil, err
 		}
 
 		if plan, err = w.sink.newPlan(ctx, w.conn); err != nil {
-			return err
+			return nil, err
 		}
 	}
 
 	w.plan.Store(plan)
-	return txn.EncodeMessages(w.newObjectEncoder(plan.target))
+	return plan.target, nil
 }
 
 func (w *literalWriter) createTable(ctx context.Context, messages *message.Batch) error {
-	columns, err := inferColumns(w.sink.cfg, messages)
+	if err := w.claim.Gate(); err != nil {
+		return err
+	}
+
+	var tried string
+	err := createLiteral(ctx, w.conn, w.sink.cfg, messages, func(statement string) error {
+		tried = statement
+		return w.retryBusy(ctx, statement)
+	})
+	if err != nil {
+		return w.wrapError("create table "+w.sink.cfg.quotedTable(), err)
+	}
+
+	w.claim.Log.Info("table created", "sql", tried)
+	return nil
+}
+
+// createLiteral creates a table of MySQL or SQLite for the messages. It calls exec with each statement that it tries.
+func createLiteral(ctx context.Context, conn *sql.Conn, cfg *endpoint, messages *message.Batch, exec func(statement string) error) error {
+	columns, err := inferColumns(cfg, messages)
 	if err != nil {
 		return refuseCreate(err)
 	}
 
 	typeOf, types := sqliteTypeOf, mysqlTypes{}
-	if w.sink.dialect == dialectMySQL {
-		if types, err = newMySQLTypes(ctx, w.conn, columns); err != nil {
+	if cfg.dialect() == dialectMySQL {
+		if types, err = newMySQLTypes(ctx, conn, columns); err != nil {
 			return err
 		}
 
@@ -66,17 +76,12 @@ func (w *literalWriter) createTable(ctx context.Context, messages *message.Batch
 	}
 
 	for {
-		statement, err := createSQL(w.sink.cfg, columns, typeOf)
+		statement, err := createSQL(cfg, columns, typeOf)
 		if err != nil {
 			return refuseCreate(err)
 		}
 
-		if err = w.retryBusy(ctx, statement); err == nil {
-			w.claim.Log.Info("table created", "sql", statement)
-			return nil
-		}
-
-		if !types.yieldTo(err) {
+		if err = exec(statement); err == nil || !types.yieldTo(err) {
 			return err
 		}
 	}
@@ -87,7 +92,7 @@ func sqliteTypeOf(column *inferredColumn) string {
 		return sqlite.TypeOf(column.system, column.source)
 	}
 
-	return dialectSQLite.columnTypes()[column.kind]
+	return column.kind.typeIn(dialectSQLite)
 }
 
 // mysqlTypes chooses the types of a table in MySQL or MariaDB. What these can create depends on their
@@ -140,7 +145,7 @@ func newMySQLTypes(ctx context.Context, conn *sql.Conn, columns []inferredColumn
 
 // closestMySQLType returns the type of a column, whatever the limits of its table.
 func closestMySQLType(column *inferredColumn) string {
-	return cmp.Or(mysql.TypeOf(column.system, column.source), dialectMySQL.columnTypes()[column.kind])
+	return cmp.Or(mysql.TypeOf(column.system, column.source), column.kind.typeIn(dialectMySQL))
 }
 
 // wantedKeyBytes returns how many bytes of an index a text or binary column can use, and 0 for others.

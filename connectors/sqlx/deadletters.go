@@ -30,7 +30,7 @@ func (s *sink) prepareDeadLetters(ctx context.Context, conn *pgx.Conn) (*deadLet
 	case s.cfg.Columns == "auto":
 		p.target, err = s.findTarget(ctx, conn)
 	case s.cfg.InsertQuery != "":
-		p.plan, err = s.planStatement(ctx, conn, s.cfg.stmt, s.cfg.BulkCopy)
+		p.plan, err = s.planStatement(ctx, conn, s.cfg.statement(), s.cfg.BulkCopy)
 	default:
 		p.plan, err = s.planDeadLetters(ctx, conn)
 	}
@@ -43,18 +43,14 @@ func (s *sink) prepareDeadLetters(ctx context.Context, conn *pgx.Conn) (*deadLet
 }
 
 func (s *sink) planDeadLetters(ctx context.Context, conn *pgx.Conn) (plan, error) {
-	op := "look at table " + s.cfg.table.quotedName()
-	permanent := func(err error) error {
-		return connectors.Permanent(fmt.Errorf("route %s: sqlx %s: %w", s.spec.Name, op, err),
-			"create a table for dead letters: "+dialectPostgres.letterTable(s.cfg.table))
-	}
-	table, err := readTable(ctx, conn, s.cfg.table)
+	op := "look at table " + s.cfg.quotedTable()
+	table, err := readTable(ctx, conn, s.cfg.tableName())
 	if errors.Is(err, errNoTable) && s.cfg.AutoCreateTable {
-		return plan{}, &missingLetterTable{s.cfg.table}
+		return plan{}, &missingLetterTable{s.cfg.tableName()}
 	}
 
 	if errors.Is(err, errNoTable) {
-		return plan{}, permanent(err)
+		return plan{}, letterTableError(&s.output, err)
 	}
 
 	if err != nil {
@@ -62,18 +58,13 @@ func (s *sink) planDeadLetters(ctx context.Context, conn *pgx.Conn) (plan, error
 	}
 
 	unique, err := table.isUnique(ctx, conn, []string{"id"})
-	switch {
-	case err != nil:
+	if err != nil {
 		return plan{}, s.wrapError(op, err)
-	case !unique:
-		return plan{}, permanent(errors.New("the column id with a unique index is missing; without it, dead letters may be stored twice"))
-	case !table.hasColumn("payload"):
-		return plan{}, permanent(errors.New("the column payload is missing"))
 	}
 
-	stmt, err := letterStatement(table, dialectPostgres)
+	stmt, err := letterStatement(&s.output, table, unique)
 	if err != nil {
-		return plan{}, permanent(err)
+		return plan{}, err
 	}
 
 	return s.planStatement(ctx, conn, stmt, false)
@@ -91,7 +82,22 @@ var letterColumns = []struct{ name, token string }{
 	{"metadata", "${message:id}"},
 }
 
-func letterStatement(t *table, d dialect) (*statement, error) {
+// letterTableError refuses the table of a dlq, and shows one that would do.
+func letterTableError(out *output, err error) error {
+	return connectors.Permanent(fmt.Errorf("route %s: sqlx look at table %s: %w", out.spec.Name, out.cfg.quotedTable(), err),
+		"create a table for dead letters: CREATE TABLE "+out.cfg.quotedTable()+out.dialect.phrases().letterTable)
+}
+
+// letterStatement returns the statement that gives each column with a known name its part of a letter.
+func letterStatement(out *output, t *table, hasUniqueID bool) (*statement, error) {
+	switch {
+	case !hasUniqueID:
+		return nil, letterTableError(out, errors.New("the column id with a unique index is missing; without it, dead letters may be stored twice"))
+	case !t.hasColumn("payload"):
+		return nil, letterTableError(out, errors.New("the column payload is missing"))
+	}
+
+	d := out.dialect
 	var columns, tokens []string
 	for _, c := range letterColumns {
 		if t.hasColumn(c.name) {
@@ -101,7 +107,7 @@ func letterStatement(t *table, d dialect) (*statement, error) {
 
 	stmt, err := parseStatement("INSERT INTO "+t.name+" ("+d.quoteNames(columns...)+") VALUES ("+strings.Join(tokens, ", ")+")"+d.onConflict([]string{"id"}, nil), d)
 	if err != nil {
-		return nil, err
+		return nil, letterTableError(out, err)
 	}
 
 	stmt.letters = true

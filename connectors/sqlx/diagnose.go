@@ -1,7 +1,6 @@
 package sqlx
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -25,35 +24,13 @@ func missingTable(name tableName) error {
 	return cause.Mark(errNoTable, cause.Cause{Kind: cause.Missing, Object: cause.Named("table", name.table)})
 }
 
-// FindLock tells a run why its write waits.
-func (s *sink) FindLock(ctx context.Context) (cause.Cause, error) { return s.client.FindLock(ctx) }
-
-// FindLock tells a run why its write waits. SQLite says so itself, when the write gives up.
-func (s *literalSink) FindLock(ctx context.Context) (cause.Cause, error) {
-	db, ok := s.db.(*mysqlDatabase)
-	if !ok {
-		return cause.Cause{}, nil
-	}
-
-	name := s.cfg.table
-	if s.cfg.stmt != nil {
-		name, _ = parseTableName(s.cfg.stmt.table)
-	}
-
-	if table := cmp.Or(name.table, s.cfg.table.table); table != "" {
-		return db.client.FindLock(ctx, table)
-	}
-
-	return cause.Cause{}, nil
-}
-
 // FindLock tells a run why its read waits.
 func (s *source) FindLock(ctx context.Context) (cause.Cause, error) {
 	switch client := s.client.(type) {
 	case *postgres.Client:
 		return client.FindLock(ctx)
 	case *mysql.Client:
-		return client.FindLock(ctx, s.cfg.table.table)
+		return client.FindLock(ctx, s.cfg.tableName().table)
 	}
 
 	return cause.Cause{}, nil

@@ -99,6 +99,9 @@ func newStatementEncoder(stmt *statement, types []columnType, copy bool, identit
 	return e
 }
 
+// useLiterals writes values as literals, between the texts of newInsertion.
+func (e *statementEncoder) useLiterals(d dialect, around []string) { e.literals, e.around = d, around }
+
 // useBinary writes rows in COPY's binary format if all of their values are fields of the payload. The
 // server parses it faster.
 func (e *statementEncoder) useBinary() {

@@ -149,7 +149,7 @@ func FuzzEncode(f *testing.F) {
 	types := typed(pgtype.TextOID, pgtype.TextOID)
 	byName, err := newTarget(&table{name: "t", columns: []tableColumn{
 		{name: "a", typ: types[0], noDefault: true}, {name: "b", typ: types[1], noDefault: true},
-	}}, &Config{})
+	}}, &endpoint{})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -293,8 +293,15 @@ func TestMessageIDsOfTwoMemoryTopicsDiffer(t *testing.T) {
 	batch := message.NewBatch()
 	batch.Append([]byte(`{}`), 0, 1)
 	row := func(routeUID string) string {
-		w := &writer{sink: &sink{cfg: &Config{}}, claim: connectors.Claim{RouteUID: routeUID, Series: "s1", Partition: connectors.Partition{ID: "n1/0"}}}
-		w.stmt, w.types = mustStatement(t, "INSERT INTO t (id) VALUES (${message:id})"), typed(pgtype.TextOID)
+		stmt, err := parseStatement("INSERT INTO t (id) VALUES (${message:id})", dialectPostgres)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		to := &sink{postgresOutput: &postgresOutput{output: output{cfg: &endpoint{}}}}
+		claim := connectors.Claim{RouteUID: routeUID, Series: "s1", Partition: connectors.Partition{ID: "n1/0"}}
+		types := []columnType{{oid: pgtype.TextOID, column: &message.Column{Type: message.TypeText}}}
+		w := new(session).newWriter(to, claim, plan{stmt: stmt, types: types}, nil)
 		enc, _ := w.NewEncoder()
 		got, _, err := enc.AppendRow(nil, batch, 0)
 		if err != nil {

@@ -15,7 +15,7 @@ func (c *Config) KeepFirstDefaults(first route.FirstDefaults) {
 		return
 	}
 
-	isPostgres, writesColumns := c.dialect() == dialectPostgres, c.Columns != "" || c.InsertQuery != ""
+	isPostgres, writesColumns := dialectOf(c.URL) == dialectPostgres, c.Columns != "" || c.InsertQuery != ""
 	if writesColumns && !first.IsSet("on_inexact") {
 		c.OnInexact, c.hasFirstRounding = "round", true
 		first.Note("on_inexact", "the server's rounding")
@@ -30,7 +30,7 @@ func (c *Config) KeepFirstDefaults(first route.FirstDefaults) {
 		first.Keep("identity_columns", &c.IdentityColumns, "generate")
 	}
 
-	if isPostgres && (writesColumns || c.LookupQuery != "") && !c.hasDateOrder() {
+	if isPostgres && (writesColumns || c.LookupQuery != "") && !(*endpoint)(c).hasDateOrder() {
 		c.usesServerDateOrder = true
 		first.Note("url", "the server's datestyle")
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mqbridge/mqb/connectors/tx"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
 var _ tx.Inbox = (*writer)(nil)
@@ -36,12 +36,12 @@ func (w *writer) begin(ctx context.Context, txn *tx.Txn) (string, error) {
 // partition does the same.
 func (w *writer) createInbox(ctx context.Context) error {
 	// CREATE needs its privilege even if an administrator has made the table.
-	if _, err := w.pg.Exec(ctx, "SELECT FROM "+tx.InboxTable+" LIMIT 0").ReadAll(); dial.Code(err) != dial.CodeUndefinedTable {
+	if _, err := w.pg.Exec(ctx, "SELECT FROM "+tx.InboxTable+" LIMIT 0").ReadAll(); postgres.Code(err) != postgres.CodeUndefinedTable {
 		return err
 	}
 
 	for try := 1; ; try++ {
-		_, err := w.pg.Exec(ctx, "CREATE TABLE IF NOT EXISTS "+tx.InboxTable+` (scope text, id text COLLATE "C", at timestamptz NOT NULL DEFAULT now(), PRIMARY KEY (scope, id))`).ReadAll()
+		_, err := w.pg.Exec(ctx, "CREATE TABLE IF NOT EXISTS "+tx.InboxTable+dialectPostgres.phrases().inboxTable).ReadAll()
 		if err == nil || try == maxCreateTries || !lostCreateRace(err) {
 			return err
 		}
@@ -53,9 +53,6 @@ func (w *writer) InsertIDs(ctx context.Context, ids []string) (added int, err er
 	tag, err := w.conn.Exec(ctx, "INSERT INTO "+tx.InboxTable+" (scope, id) SELECT $1, unnest($2::text[]) ON CONFLICT DO NOTHING", w.claim.Inbox, ids)
 	return int(tag.RowsAffected()), err
 }
-
-// Rollback implements tx.Inbox.
-func (w *writer) Rollback(ctx context.Context) error { return w.rollback(ctx) }
 
 // FindIDs implements tx.Inbox.
 func (w *writer) FindIDs(ctx context.Context, ids []string) ([]string, error) {

@@ -3,7 +3,13 @@ package sqlx
 import (
 	"context"
 	"errors"
-	"strings"
+
+	"github.com/mqbridge/mqb/connectors/letter"
+)
+
+var (
+	_, _ letter.Store   = (*sink)(nil), (*literalSink)(nil)
+	_, _ letter.Scanner = (*sink)(nil), (*literalSink)(nil)
 )
 
 // missingLetterTable means that a dlq with auto_create_table has no table yet. Prepare creates it, and Check accepts it.
@@ -12,7 +18,7 @@ type missingLetterTable struct{ name tableName }
 func (e *missingLetterTable) Error() string { return "the table of the dlq does not exist yet" }
 
 func (e *missingLetterTable) createSQL(d dialect) string {
-	return strings.Replace(d.letterTable(e.name), "CREATE TABLE", "CREATE TABLE IF NOT EXISTS", 1)
+	return "CREATE TABLE IF NOT EXISTS " + d.quoteTable(e.name) + d.phrases().letterTable
 }
 
 func lacksLetterTable(err error) bool { return errors.As(err, new(*missingLetterTable)) }
@@ -26,7 +32,7 @@ func (s *sink) prepareWithLetterTable(ctx context.Context) (*prepared, error) {
 	}
 
 	if _, err := s.client.Exec(ctx, missing.createSQL(dialectPostgres)); err != nil && !lostCreateRace(err) {
-		return nil, s.wrapError("create table "+missing.name.quotedName(), err)
+		return nil, s.wrapError("create table "+s.dialect.quoteTable(missing.name), err)
 	}
 
 	return s.newPrepared(ctx)

@@ -7,22 +7,15 @@ import (
 	lib "modernc.org/sqlite/lib"
 
 	"github.com/mqbridge/mqb/connectors/letter"
-	dial "github.com/mqbridge/mqb/internal/db/sqlite"
+	"github.com/mqbridge/mqb/internal/db/sqlite"
 )
-
-var _, _ letter.Scanner = (*sink)(nil), (*literalSink)(nil)
 
 // lettersPerPage keeps a read lock of SQLite to a few milliseconds.
 const lettersPerPage = 500
 
 // ScanLetters implements letter.Scanner.
-func (s *sink) ScanLetters(ctx context.Context, visit func(*letter.Letter) error) error {
-	return s.withLetterTable(ctx, func(t *letterTable) error { return t.read(ctx, false, visit) })
-}
-
-// ScanLetters implements letter.Scanner.
-func (s *literalSink) ScanLetters(ctx context.Context, visit func(*letter.Letter) error) error {
-	return s.withLetterTable(ctx, func(t *letterTable) error {
+func (s letterStore) ScanLetters(ctx context.Context, visit func(*letter.Letter) error) error {
+	return s.withTable(ctx, func(t *letterTable) error {
 		if t.dialect != dialectSQLite {
 			return t.read(ctx, false, visit)
 		}
@@ -36,7 +29,7 @@ func (t *letterTable) scanInPages(ctx context.Context, visit func(*letter.Letter
 	// A table WITHOUT ROWID has a primary key instead, which is the id of a letter.
 	key, last := "_rowid_", any(int64(math.MinInt64))
 	_, err := t.db.ExecContext(ctx, "SELECT _rowid_ FROM "+t.name+" LIMIT 0") // #nosec G202 -- the name is quoted
-	if dial.Code(err) == lib.SQLITE_ERROR {
+	if sqlite.Code(err) == lib.SQLITE_ERROR {
 		key = "id"
 	} else if err != nil {
 		return err

@@ -7,36 +7,47 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors/letter"
 	"github.com/mqbridge/mqb/internal/db/pool"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
-var _, _ letter.Store = (*sink)(nil), (*literalSink)(nil)
+// letterStore lets an operator list, edit and remove the letters of a table.
+type letterStore struct {
+	endpoint *endpoint
+	// withTable does nothing if the table is yet to be created.
+	withTable func(ctx context.Context, use func(*letterTable) error) error
+}
 
-// LetterPlace implements letter.Store.
-func (s *sink) LetterPlace() (string, error) { return s.cfg.letterPlace() }
+// postgresLetters returns the letters in a table of PostgreSQL.
+func postgresLetters(out *postgresOutput) letterStore {
+	return letterStore{out.cfg, func(ctx context.Context, use func(*letterTable) error) error { return withPostgresTable(ctx, out, use) }}
+}
+
+// literalLetters returns the letters in a table of MySQL or SQLite.
+func literalLetters(out *literalOutput) letterStore {
+	return letterStore{out.cfg, func(ctx context.Context, use func(*letterTable) error) error { return withLiteralTable(ctx, out, use) }}
+}
 
 // ReadLetters implements letter.Store.
-func (s *sink) ReadLetters(ctx context.Context, visit func(*letter.Letter) error) error {
-	return s.withLetterTable(ctx, func(t *letterTable) error { return t.read(ctx, true, visit) })
+func (s letterStore) ReadLetters(ctx context.Context, visit func(*letter.Letter) error) error {
+	return s.withTable(ctx, func(t *letterTable) error { return t.read(ctx, true, visit) })
 }
 
 // ChangeLetters implements letter.Store.
-func (s *sink) ChangeLetters(ctx context.Context, changes letter.Changes) error {
-	return s.withLetterTable(ctx, func(t *letterTable) error { return t.change(ctx, changes) })
+func (s letterStore) ChangeLetters(ctx context.Context, changes letter.Changes) error {
+	return s.withTable(ctx, func(t *letterTable) error { return t.change(ctx, changes) })
 }
 
-// withLetterTable doesn't use the connections of the node, since use may write to an output that needs one.
-func (s *sink) withLetterTable(ctx context.Context, use func(*letterTable) error) error {
-	t := &letterTable{db: s.server.NewClient(pool.Options{}).DB(), dialect: dialectPostgres, name: dialectPostgres.quoteTable(s.cfg.table)}
+// withPostgresTable doesn't use the connections of the node, since use may write to an output that needs one.
+func withPostgresTable(ctx context.Context, out *postgresOutput, use func(*letterTable) error) error {
+	t := &letterTable{db: out.server.NewClient(pool.Options{}).DB(), dialect: dialectPostgres, name: out.cfg.quotedTable()}
 	defer t.db.Close()
 
 	err := t.readColumns(ctx)
-	if dial.Code(err) == dial.CodeUndefinedTable && s.cfg.AutoCreateTable {
+	if postgres.Code(err) == postgres.CodeUndefinedTable && out.cfg.AutoCreateTable {
 		return nil
 	}
 
@@ -45,69 +56,58 @@ func (s *sink) withLetterTable(ctx context.Context, use func(*letterTable) error
 	}
 
 	if err != nil {
-		return s.wrapError("dlq "+t.name, err)
+		return out.wrapError("dlq "+t.name, err)
 	}
 
 	return nil
 }
 
-// LetterPlace implements letter.Store.
-func (s *literalSink) LetterPlace() (string, error) { return s.cfg.letterPlace() }
-
-// ReadLetters implements letter.Store.
-func (s *literalSink) ReadLetters(ctx context.Context, visit func(*letter.Letter) error) error {
-	return s.withLetterTable(ctx, func(t *letterTable) error { return t.read(ctx, true, visit) })
-}
-
-// ChangeLetters implements letter.Store.
-func (s *literalSink) ChangeLetters(ctx context.Context, changes letter.Changes) error {
-	return s.withLetterTable(ctx, func(t *letterTable) error { return t.change(ctx, changes) })
-}
-
-func (s *literalSink) withLetterTable(ctx context.Context, use func(*letterTable) error) error {
-	db, err := s.db.connectAlone()
-	if errors.Is(err, errNoTable) && s.cfg.AutoCreateTable {
+func withLiteralTable(ctx context.Context, out *literalOutput, use func(*letterTable) error) error {
+	db, err := out.db.connectAlone()
+	if errors.Is(err, errNoTable) && out.cfg.AutoCreateTable {
 		return nil
 	}
 
 	if err != nil {
-		return s.wrapError("connect", err)
+		return out.wrapError("connect", err)
 	}
 
 	defer db.Close()
 
 	conn, err := db.Conn(ctx)
 	if err != nil {
-		return s.wrapError("connect", err)
+		return out.wrapError("connect", err)
 	}
 
-	table, err := s.readTable(ctx, conn, s.cfg.table)
+	table, err := out.catalog.readTable(ctx, conn, out.cfg.tableName())
 	_ = conn.Close() // it returns to the pool
-	if errors.Is(err, errNoTable) && s.cfg.AutoCreateTable {
+	if errors.Is(err, errNoTable) && out.cfg.AutoCreateTable {
 		return nil
 	}
 
-	t := &letterTable{db: db, dialect: s.dialect, name: s.dialect.quoteTable(s.cfg.table)}
+	t := &letterTable{db: db, dialect: out.dialect, name: out.cfg.quotedTable()}
 	if err == nil {
 		t.hasColumn = table.hasColumn
 		err = use(t)
 	}
 
-	return s.wrapError("dlq "+t.name, err)
+	return out.wrapError("dlq "+t.name, err)
 }
 
-func (c *Config) letterPlace() (string, error) {
-	if c.Columns != "" || c.InsertQuery != "" {
+// LetterPlace implements letter.Store.
+func (s letterStore) LetterPlace() (string, error) {
+	cfg := s.endpoint
+	if cfg.Columns != "" || cfg.InsertQuery != "" {
 		return "", errors.New("with columns or insert_query, the table doesn't keep whole letters (set only url and table)")
 	}
 
-	system := c.systemName()
-	if user, address, hasUser := strings.Cut(system, "@"); hasUser && c.dialect() != dialectSQLite {
+	system := cfg.systemName()
+	if user, address, hasUser := strings.Cut(system, "@"); hasUser && cfg.dialect() != dialectSQLite {
 		scheme, _, _ := strings.Cut(user, "://")
 		system = scheme + "://" + address // all users see the same letters
 	}
 
-	return "table " + c.dialect().quoteTable(c.table) + " in " + system, nil
+	return "table " + cfg.quotedTable() + " in " + system, nil
 }
 
 // letterTable is a table with some of letterColumns.
@@ -237,7 +237,7 @@ func (t *letterTable) change(ctx context.Context, changes letter.Changes) error 
 	for ids := range slices.Chunk(removed, idsPerDelete) {
 		parameters := make([]string, len(ids))
 		for i := range ids {
-			parameters[i] = t.parameter(i + 1)
+			parameters[i] = t.dialect.parameter(i + 1)
 		}
 
 		// #nosec G202 -- the name is quoted, and the values are parameters
@@ -248,18 +248,10 @@ func (t *letterTable) change(ctx context.Context, changes letter.Changes) error 
 
 	for id, payload := range edited {
 		// #nosec G202 -- the name is quoted, and the values are parameters
-		if _, err := t.db.ExecContext(ctx, "UPDATE "+t.name+" SET payload = "+t.parameter(1)+" WHERE id = "+t.parameter(2), payload, id); err != nil {
+		if _, err := t.db.ExecContext(ctx, "UPDATE "+t.name+" SET payload = "+t.dialect.parameter(1)+" WHERE id = "+t.dialect.parameter(2), payload, id); err != nil {
 			return err
 		}
 	}
 
 	return nil
-}
-
-func (t *letterTable) parameter(n int) string {
-	if t.dialect == dialectPostgres {
-		return "$" + strconv.Itoa(n)
-	}
-
-	return "?"
 }

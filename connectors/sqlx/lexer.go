@@ -115,20 +115,6 @@ func nameLen(s string) int {
 	return n
 }
 
-func quoteLen(s string, prefix int, backslashes bool) int {
-	quote := s[prefix]
-	for i := prefix + 1; i < len(s); i++ {
-		switch {
-		case backslashes && s[i] == '\\', s[i] == quote && i+1 < len(s) && s[i+1] == quote:
-			i++
-		case s[i] == quote:
-			return i + 1
-		}
-	}
-
-	return len(s)
-}
-
 func isName(c byte) bool {
 	return c == '_' || c|0x20 >= 'a' && c|0x20 <= 'z' || c >= 0x80
 }

@@ -53,9 +53,6 @@ var (
 	errNULLite = errors.New("contains a NUL character, which SQLite can't store as text")
 )
 
-// fromJSONString ends an expression of SQLite that unquotes a JSON string. Its own literals can't contain a NUL.
-const fromJSONString = " ->> '$')"
-
 // appendLiteral appends a value as an SQL literal.
 func (e *values) appendLiteral(dst []byte, v convert.Value, to *columnType) ([]byte, error) {
 	switch v.Type {

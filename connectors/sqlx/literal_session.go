@@ -4,13 +4,10 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"sync"
-	"sync/atomic"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/pool"
-	"github.com/mqbridge/mqb/internal/wait"
 )
 
 // literalSession is the session of MySQL and SQLite. In MySQL, it borrows a connection for each commit. A file of SQLite
@@ -20,28 +17,8 @@ type literalSession struct {
 	// mark lets the next owner end a transaction. It is nil in SQLite.
 	mark *mysql.Writer
 
-	life   wait.Lifetime
-	closed atomic.Bool
-
-	connLock sync.Mutex // guards the rest, and is held during a commit
-	isOpen   bool       // the transaction of a load has begun, and keeps the connection
-	conn     *sql.Conn
-}
-
-// withConnection calls use with a connection. Close ends its context. An error of the connection itself is wrapped.
-func (w *literalWriter) withConnection(ctx context.Context, use func(ctx context.Context) error) error {
-	w.connLock.Lock()
-	defer w.connLock.Unlock()
-	ctx, cancel := w.life.Limit(ctx)
-	defer cancel()
-
-	if err := w.acquire(ctx); err != nil {
-		return w.wrapError("connect", err)
-	}
-
-	err := use(ctx)
-	w.release(ctx, err)
-	return err
+	sessionState
+	conn *sql.Conn
 }
 
 func (s *literalSession) acquire(ctx context.Context) (err error) {
@@ -58,9 +35,8 @@ func (s *literalSession) acquire(ctx context.Context) (err error) {
 	return err
 }
 
-// release returns the connection, unless a load needs it. It must come before each call of the store, which may
-// have to wait for this connection. The driver doesn't know whether a transaction is open, so only an outcome that
-// has certainly ended it lets others use the session.
+// release lets others use the session only after an outcome that has certainly ended the transaction. MySQL's driver
+// doesn't know whether one is open.
 func (s *literalSession) release(ctx context.Context, outcome error) {
 	if s.conn == nil || s.mark == nil || s.isOpen {
 		return

@@ -5,72 +5,20 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"slices"
 	"strings"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/tx"
-	"github.com/mqbridge/mqb/internal/db/mysql"
-	"github.com/mqbridge/mqb/internal/db/sqlrows"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
-	"github.com/mqbridge/mqb/route"
 )
-
-// database is what differs between MySQL and SQLite.
-type database interface {
-	// connect returns the database for one run, which closes it.
-	connect() (*sql.DB, error)
-	// connectAlone is connect without the connections of the node.
-	connectAlone() (*sql.DB, error)
-	close() error
-	openStore(ctx context.Context) (recordStore, error)
-	// newMark names a run, so that the next owner can end its transaction, or returns nil.
-	newMark(ctx context.Context, conn *sql.Conn) (*mysql.Writer, error)
-	// maxStatement returns the largest statement in bytes.
-	maxStatement(ctx context.Context, conn *sql.Conn) (int, error)
-	// columnsSQL selects the name, type, default and properties of the columns of a table.
-	// Its parameters are the schema, which may be "", and the table.
-	columnsSQL() string
-	// newColumn returns false for a column that no INSERT may list.
-	newColumn(name, typ, properties string, hasDefault bool) (tableColumn, bool)
-	// checkTable returns an error if rows of the table can't be rolled back.
-	checkTable(ctx context.Context, conn *sql.Conn, name tableName) error
-	// completeTypes adds to the types of a table what columnsSQL doesn't tell.
-	completeTypes(ctx context.Context, conn *sql.Conn, t *table) error
-	uniqueKeys(ctx context.Context, conn *sql.Conn, name tableName) ([]uniqueKey, error)
-	classify(err error) connectors.Class
-	// isRefusal reports whether the content of a row caused an error.
-	isRefusal(err error) bool
-	// isBusy reports whether another session has locked the whole database.
-	isBusy(err error) bool
-	hint(err error) string
-}
-
-// recordStore is a checkpoint store whose records can change in a transaction of the sink.
-type recordStore interface {
-	checkpoint.Store
-	SwapIn(ctx context.Context, transaction *sql.Conn, key string, expected uint64, rec checkpoint.Record) error
-}
-
-// uniqueKey is a unique index.
-type uniqueKey struct {
-	name    string
-	columns []string
-	// covered also names the columns of which MySQL indexes only the beginning.
-	covered []string
-	// generated means that a column of the key is auto-incremented.
-	generated bool
-}
 
 // literalSink is the connectors.TxSink of MySQL and SQLite.
 type literalSink struct {
-	cfg     *Config
-	spec    *route.Spec
-	db      database
-	dialect dialect
+	*literalOutput
+	letterStore
 	// deadLetters is the route's dlq, if it is in the same database.
 	deadLetters *literalSink
 	// isDeadLetters means that this is the endpoint of the dlq.
@@ -81,13 +29,13 @@ type literalSink struct {
 
 var _ connectors.TxSink = (*literalSink)(nil)
 
-func newLiteralSink(cfg *Config, site connectors.Site) (connectors.Sink, error) {
+func newLiteralSink(cfg *endpoint, site connectors.Site) (connectors.Sink, error) {
 	sink, err := openLiteralSink(cfg, site)
 	if err != nil {
 		return nil, err
 	}
 
-	if input, ok := site.Spec.Input.Config.(*Config); ok && cfg.loads() && sink.dialect == dialectSQLite && input.systemName() == cfg.systemName() {
+	if input := endpointOf(site.Spec.Input.Config); input != nil && cfg.loads() && sink.dialect == dialectSQLite && input.systemName() == cfg.systemName() {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: load_mode locks the SQLite file until the input has ended, but the input reads the same file", site.Spec.Name),
 			"write to another file, or remove load_mode")
 	}
@@ -104,20 +52,14 @@ func newLiteralSink(cfg *Config, site connectors.Site) (connectors.Sink, error) 
 	return sink, nil
 }
 
-func openLiteralSink(cfg *Config, site connectors.Site) (*literalSink, error) {
-	spec, err := site.Spec, cfg.parseConfig()
-	s := &literalSink{cfg: cfg, spec: spec, dialect: cfg.dialect()}
-	if err == nil && s.dialect == dialectMySQL {
-		s.db, err = newMySQL(cfg, site)
-	} else if err == nil {
-		s.db, err = newSQLite(cfg, spec)
-	}
-
+func openLiteralSink(cfg *endpoint, site connectors.Site) (*literalSink, error) {
+	out, err := newLiteralOutput(cfg, site)
 	if err != nil {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", spec.Name, err), "")
+		return nil, err
 	}
 
-	s.store.Open = s.db.openStore
+	s := &literalSink{literalOutput: out, letterStore: literalLetters(out)}
+	s.store.Open = out.db.openStore
 	return s, nil
 }
 
@@ -132,7 +74,7 @@ func (s *literalSink) Store(ctx context.Context) (checkpoint.Store, error) {
 }
 
 // Close implements connectors.Sink. The owners of the writers close those.
-func (s *literalSink) Close() error { return errors.Join(s.store.Close(), s.db.close()) }
+func (s *literalSink) Close() error { return errors.Join(s.store.Close(), s.literalOutput.Close()) }
 
 // Check implements connectors.Sink. It prepares the statements and writes nothing.
 func (s *literalSink) Check(ctx context.Context) error {
@@ -162,8 +104,8 @@ func (s *literalSink) Prepare(ctx context.Context, _ connectors.Partition) (conn
 		return p, nil
 	}
 
-	if _, err = p.conn.ExecContext(ctx, s.dialect.queueSQL(s.cfg.table)); err != nil {
-		err = s.wrapError("create table "+s.dialect.quoteTable(s.cfg.table), err)
+	if _, err = p.conn.ExecContext(ctx, queueSQL(s.cfg)); err != nil {
+		err = s.wrapError("create table "+s.cfg.quotedTable(), err)
 	} else {
 		p.rows, err = s.newPlan(ctx, p.conn)
 	}
@@ -184,12 +126,12 @@ func (s *literalSink) newPrepared(ctx context.Context) (*literalPrepared, error)
 		return nil, s.wrapError("connect", err)
 	}
 
-	if err := s.dialect.checkVersion(ctx, pool, outputVersions); err != nil {
+	if err := outputVersions.checkServer(ctx, s.dialect, pool); err != nil {
 		_ = pool.Close()
 		return nil, s.wrapError("connect", err)
 	}
 
-	p := &literalPrepared{sink: s, literalSession: &literalSession{db: pool, life: wait.NewLifetime()}}
+	p := &literalPrepared{sink: s, literalSession: &literalSession{db: pool, sessionState: sessionState{life: wait.NewLifetime()}}}
 	if p.conn, err = pool.Conn(ctx); err != nil {
 		_ = pool.Close()
 		return nil, s.wrapError("connect", err)
@@ -249,10 +191,11 @@ func (p *literalPrepared) Open(ctx context.Context, claim connectors.Claim) (con
 	}
 
 	var err error
-	if writer.store, err = p.sink.store.Get(ctx); err != nil {
+	if writer.records, err = p.sink.store.Get(ctx); err != nil {
 		return nil, p.sink.wrapError("open the checkpoint table", err)
 	}
 
+	writer.store = writer.records
 	if claim.Inbox != "" {
 		err := writer.withConnection(ctx, func(ctx context.Context) error {
 			return p.sink.wrapError("create table "+tx.InboxTable, writer.createInbox(ctx))
@@ -289,7 +232,7 @@ type literalPlan struct {
 
 // newPlan looks at the table. It returns nil if the table is missing and has to be created.
 func (s *literalSink) newPlan(ctx context.Context, conn *sql.Conn) (*literalPlan, error) {
-	stmt, name := s.cfg.stmt, s.cfg.table
+	stmt, name := s.cfg.statement(), s.cfg.tableName()
 	if s.cfg.InsertQuery != "" {
 		if name = s.statementTable(stmt); name.table == "" {
 			return s.planStatement(ctx, conn, stmt, &table{})
@@ -297,12 +240,12 @@ func (s *literalSink) newPlan(ctx context.Context, conn *sql.Conn) (*literalPlan
 	}
 
 	op := "look at table " + s.dialect.quoteTable(name)
-	t, err := s.readTable(ctx, conn, name)
+	t, err := s.catalog.readTable(ctx, conn, name)
 	switch {
 	case errors.Is(err, errNoTable) && s.isLetterTable() && s.cfg.AutoCreateTable:
 		return nil, &missingLetterTable{name}
 	case errors.Is(err, errNoTable) && s.isLetterTable():
-		return nil, s.letterTableError(err)
+		return nil, letterTableError(&s.output, err)
 	case errors.Is(err, errNoTable) && s.cfg.AutoCreateTable:
 		return nil, nil
 	case errors.Is(err, errNoTable):
@@ -316,13 +259,13 @@ func (s *literalSink) newPlan(ctx context.Context, conn *sql.Conn) (*literalPlan
 		return nil, s.wrapError(op, err)
 	}
 
-	keys, err := s.db.uniqueKeys(ctx, conn, name)
+	keys, err := s.catalog.uniqueKeys(ctx, conn, name)
 	if err == nil {
-		err = s.db.checkTable(ctx, conn, name)
+		err = s.catalog.checkTable(ctx, conn, name)
 	}
 
 	if err == nil {
-		err = s.db.completeTypes(ctx, conn, t)
+		err = s.catalog.completeTypes(ctx, conn, t)
 	}
 
 	if err != nil {
@@ -335,7 +278,7 @@ func (s *literalSink) newPlan(ctx context.Context, conn *sql.Conn) (*literalPlan
 	}
 
 	if s.isLetterTable() {
-		if stmt, err = s.newLetterStatement(t, keys); err != nil {
+		if stmt, err = letterStatement(&s.output, t, hasKey(keys, []string{"id"})); err != nil {
 			return nil, err
 		}
 	}
@@ -363,7 +306,7 @@ func (s *literalSink) statementTable(stmt *statement) (name tableName) {
 // planStatement lets the server check a statement. It finds the types of its values in the
 // table.
 func (s *literalSink) planStatement(ctx context.Context, conn *sql.Conn, stmt *statement, t *table) (*literalPlan, error) {
-	plan := &literalPlan{table: t, stmt: stmt, types: stmt.valueTypes(t, s.dialect)}
+	plan := &literalPlan{table: t, stmt: stmt, types: valueTypes(stmt, t, s.dialect)}
 	plan.insertion, plan.around = newInsertion(stmt, s.dialect)
 	if t.name != "" && stmt.tokens == nil && !t.hasColumn("payload") {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: table %s has no column payload", s.spec.Name, t.name),
@@ -389,8 +332,8 @@ func (s *literalSink) planColumns(ctx context.Context, conn *sql.Conn, t *table,
 	key := s.cfg.Key
 	if key == nil {
 		plan := &literalPlan{table: t, target: target}
-		if db, isMySQL := s.db.(*mysqlDatabase); isMySQL {
-			plan.allowsBulk, err = db.allowsBulk(ctx, conn, t)
+		if s.dialect == dialectMySQL {
+			plan.allowsBulk, err = allowsBulk(ctx, conn, t)
 		}
 
 		return plan, s.wrapError("look at table "+t.name, err)
@@ -398,7 +341,7 @@ func (s *literalSink) planColumns(ctx context.Context, conn *sql.Conn, t *table,
 
 	if !slices.ContainsFunc(keys, func(index uniqueKey) bool { return sameColumns(index.covered, key) }) {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: table %s has no unique index on exactly the key (%s)", s.spec.Name, t.name, strings.Join(key, ", ")),
-			"CREATE UNIQUE INDEX "+s.dialect.quoteNames(s.cfg.table.table+"_key")+" ON "+t.name+" ("+s.dialect.quoteNames(key...)+")")
+			"CREATE UNIQUE INDEX "+s.dialect.quoteNames(s.cfg.tableName().table+"_key")+" ON "+t.name+" ("+s.dialect.quoteNames(key...)+")")
 	}
 
 	for _, other := range keys {
@@ -427,71 +370,4 @@ func sameColumns(a, b []string) bool {
 // known names.
 func (s *literalSink) isLetterTable() bool {
 	return s.isDeadLetters && s.cfg.Columns == "" && s.cfg.InsertQuery == ""
-}
-
-func (s *literalSink) newLetterStatement(t *table, keys []uniqueKey) (*statement, error) {
-	switch {
-	case !hasKey(keys, []string{"id"}):
-		return nil, s.letterTableError(errors.New("the column id with a unique index is missing; without it, dead letters may be stored twice"))
-	case !t.hasColumn("payload"):
-		return nil, s.letterTableError(errors.New("the column payload is missing"))
-	}
-
-	stmt, err := letterStatement(t, s.dialect)
-	if err != nil {
-		return nil, s.letterTableError(err)
-	}
-
-	return stmt, nil
-}
-
-func (s *literalSink) letterTableError(err error) error {
-	return connectors.Permanent(fmt.Errorf("route %s: sqlx look at table %s: %w", s.spec.Name, s.dialect.quoteTable(s.cfg.table), err),
-		"create a table for dead letters: "+s.dialect.letterTable(s.cfg.table))
-}
-
-// readTable reads the columns of a table. Their digest reveals a later change.
-func (s *literalSink) readTable(ctx context.Context, conn *sql.Conn, name tableName) (*table, error) {
-	t := &table{name: s.dialect.quoteTable(name)}
-	digest := fnv.New64a()
-	var column, typ, properties string
-	var standard sql.NullString
-	rows := sqlrows.Query(ctx, conn, s.db.columnsSQL(), name.schema, name.table)
-	err := rows.Each([]any{&column, &typ, &standard, &properties}, func() {
-		fmt.Fprintf(digest, "%q %q %q %q\n", column, typ, standard.String, properties)
-		if c, ok := s.db.newColumn(column, typ, strings.ToLower(properties), standard.Valid && standard.String != "NULL"); ok {
-			t.insertColumns = append(t.insertColumns, c)
-		}
-	})
-	if err != nil {
-		return nil, err
-	}
-
-	t.columns = slices.DeleteFunc(slices.Clone(t.insertColumns), func(c tableColumn) bool { return c.isComputed })
-	if len(t.columns) == 0 {
-		return nil, missingTable(name)
-	}
-
-	t.source, t.shape = name, shape{table: t.name, digest: int64(digest.Sum64())}
-	return t, nil
-}
-
-// wrapError adds the class, the route and the operation to an error.
-func (s *literalSink) wrapError(op string, err error) error {
-	if err == nil {
-		return nil
-	}
-
-	class, hint := s.db.classify(err), s.db.hint(err)
-	err = fmt.Errorf("route %s: sqlx %s: %w", s.spec.Name, op, err)
-	switch class {
-	case connectors.ClassConnection:
-		return connectors.Connection(err)
-	case connectors.ClassPermanent, connectors.ClassData:
-		return connectors.Permanent(err, hint)
-	case connectors.ClassSuspect:
-		return fmt.Errorf("%w: %w", connectors.ErrSuspect, err)
-	}
-
-	return err
 }

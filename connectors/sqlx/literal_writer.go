@@ -8,9 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/sqlrows"
@@ -21,20 +19,16 @@ import (
 // by a comma.
 type literalWriter struct {
 	*literalSession
+	committer
 	sink         *literalSink
-	claim        connectors.Claim
-	store        recordStore
+	records      recordStore // the store
 	maxStatement int
 	// plan is nil until a missing table was created.
-	plan         atomic.Pointer[literalPlan]
-	loggedFields connectors.DroppedLog
-	edits        *changes.Reader // nil without a key, and for dead letters
+	plan atomic.Pointer[literalPlan]
 
 	statement  []byte // scratch; guarded by connLock
 	bulkPause  int    // transactions to write without LOAD DATA; guarded by connLock
 	insertions statementCache[tx.Kind, insertion]
-	applier    *applier      // nil until the first change; guarded by connLock
-	displaced  displacedRows // guarded by connLock
 }
 
 var (
@@ -43,7 +37,8 @@ var (
 )
 
 func newLiteralWriter(p *literalPrepared, to *literalSink, plan *literalPlan, claim connectors.Claim) *literalWriter {
-	w := &literalWriter{literalSession: p.literalSession, sink: to, claim: claim, maxStatement: p.maxStatement}
+	w := &literalWriter{literalSession: p.literalSession, sink: to, maxStatement: p.maxStatement}
+	w.committer = committer{driver: w, state: &p.sessionState, out: &to.output, claim: claim}
 	w.plan.Store(plan)
 	if !to.isDeadLetters {
 		w.edits = to.cfg.newEditReader(claim.Log)
@@ -59,83 +54,30 @@ func (w *literalWriter) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 	case plan == nil:
 		return payloadEncoder{}, true
 	case plan.target != nil:
-		return tableEncoder{w.newObjectEncoder(plan.target), plan.table.name}, false
+		return tableEncoder{Encoder: w.newRowEncoder(plan.target), table: plan.table.name}, false
 	}
 
 	enc := newStatementEncoder(plan.stmt, plan.types, false, w.claim.Identity())
-	enc.literals, enc.around = w.sink.dialect, plan.around
+	enc.useLiterals(w.sink.dialect, plan.around)
 	enc.configure(w.sink.cfg, w.claim.Rounded)
-	return tableEncoder{enc, plan.table.name}, false
+	return tableEncoder{Encoder: enc, table: plan.table.name}, false
 }
 
-func (w *literalWriter) newObjectEncoder(target *target) *objectEncoder {
-	enc := newObjectEncoder(target, func(name string) *atomic.Int64 {
-		return w.loggedFields.Counter(&w.claim, target.table.name, name, droppedFieldHint)
-	})
-	enc.copy, enc.literals = false, w.sink.dialect
-	enc.configure(w.sink.cfg, w.claim.Rounded)
-	if w.edits != nil {
-		enc.edits = w.edits.Clone()
-	}
-
-	return enc
-}
-
-// deadlockTries is how often a transaction is written if the server ends it because of a
-// deadlock. Partitions that write the same keys can deadlock again.
-const deadlockTries = 10
-
-// Commit implements tx.Session.
-func (w *literalWriter) Commit(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
-	return w.withConnection(ctx, func(ctx context.Context) error { return w.write(ctx, txn, swap) })
-}
-
-// write commits a transaction, or adds it to the load.
-func (w *literalWriter) write(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
-	if txn.Unencoded() {
-		if err := w.encodePayloads(ctx, txn); err != nil {
-			return err
-		}
-	}
-
-	letters := txn.DeadLetters()
-	if letters != nil && letters.Unencoded() {
-		if err := letters.Session().(*literalWriter).encodePayloads(ctx, letters); err != nil {
-			return txn.Writer().DeadLetterError(err)
-		}
-	}
-
+func (w *literalWriter) prepareTxn(_ context.Context, txn *tx.Txn, _ *connectors.Swap) error {
 	if err := w.checkSizes(txn); err != nil {
 		return err
 	}
 
 	w.bulkPause = max(0, w.bulkPause-1)
-	tries, commit := deadlockTries, func() error { return w.commit(ctx, txn, letters, swap) }
-	if w.sink.cfg.loads() {
-		tries, commit = 1, func() error { return w.addToLoad(ctx, txn, swap) }
-	}
-
-	for try := 1; ; try++ {
-		w.displaced.rollBack()
-		err := commit()
-		if err == nil {
-			w.displaced.commit()
-		}
-
-		if try == tries || !isDeadlock(err) || w.conn == nil {
-			return err
-		}
-	}
+	return nil
 }
 
-// commit runs one transaction: the rows first, then the fence and COMMIT. The record is
-// locked only briefly.
-func (w *literalWriter) commit(ctx context.Context, txn, letters *tx.Txn, swap *connectors.Swap) error {
-	if err := w.begin(ctx); err != nil {
+func (w *literalWriter) sendTxn(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
+	if err := w.beginNow(ctx); err != nil {
 		return w.checkTakeover(ctx, swap, "begin", err)
 	}
 
-	if txn.UsesInbox() {
+	if txn.UsesInbox() && !w.isOpen {
 		var covered *connectors.RowsError
 		if err := txn.StoreIDs(ctx, w); errors.As(err, &covered) {
 			return err
@@ -145,54 +87,51 @@ func (w *literalWriter) commit(ctx context.Context, txn, letters *tx.Txn, swap *
 	}
 
 	if err := w.writeRows(ctx, txn, 0, txn.Rows()); err != nil {
-		return w.findRefusedRows(ctx, txn, swap, err)
+		return w.findRefusedRows(ctx, txn, swap, opRows, err)
 	}
 
-	if letters != nil {
-		if err := letters.Session().(*literalWriter).writeRows(ctx, letters, 0, letters.Rows()); err != nil {
+	if dead := txn.DeadLetters(); dead != nil {
+		if err := dead.Session().(*literalWriter).writeRows(ctx, dead, 0, dead.Rows()); err != nil {
 			return w.abandon(ctx, swap, opLetters, err)
 		}
 	}
 
-	hook.At("tx.rows-sent")
+	return nil
+}
+
+func (w *literalWriter) finishTxn(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
+	if w.isOpen {
+		return w.keepInLoad(ctx, txn, swap)
+	}
+
 	if err := w.checkShapes(ctx, txn); err != nil {
 		return w.abandon(ctx, swap, opCommit, err)
 	}
 
-	return w.end(ctx, swap)
+	return w.end(ctx, nil, swap)
 }
 
-// end writes the record, if there is one, and commits.
-func (w *literalWriter) end(ctx context.Context, swap *connectors.Swap) error {
-	if err := w.claim.Gate(); err != nil {
-		return errors.Join(err, w.Rollback(ctx))
-	}
+func (w *literalWriter) mayRepeat(err error) bool {
+	return mysql.Code(err) == mysql.CodeDeadlock && w.conn != nil
+}
 
+func (w *literalWriter) fenceAndCommit(ctx context.Context, _ *tx.Txn, swap *connectors.Swap) error {
 	hook.At("tx.before-fence")
 	if swap != nil {
-		switch err := w.store.SwapIn(ctx, w.conn, swap.Key, swap.Expected, swap.Record); {
-		case errors.Is(err, checkpoint.ErrConflict):
-			if err := w.Rollback(ctx); err != nil {
-				return err
-			}
-
-			w.release(ctx, err)
-			return w.wrapError(opCommit, tx.FencedError(ctx, w.store, *swap))
-		case err != nil:
-			return w.abandon(ctx, swap, opCommit, err)
+		if err := w.records.SwapIn(ctx, w.conn, swap.Key, swap.Expected, swap.Record); err != nil {
+			return err
 		}
 	}
 
-	// If the reply is lost, the outcome is unknown. The next claim reads it.
 	if err := w.retryBusy(ctx, "COMMIT"); err != nil {
-		return w.abandon(ctx, swap, opCommit, err)
+		return err
 	}
 
 	hook.At("tx.committed")
 	return nil
 }
 
-func (w *literalWriter) begin(ctx context.Context) error {
+func (w *literalWriter) beginNow(ctx context.Context) error {
 	if w.isOpen {
 		return nil
 	}
@@ -235,7 +174,7 @@ func (w *literalWriter) Rollback(ctx context.Context) error {
 	}
 
 	err := w.exec(ctx, "ROLLBACK")
-	if err == nil || w.sink.db.classify(err) == connectors.ClassConnection || w.sink.db.isRefusal(err) {
+	if err == nil || w.sink.dialect.classify(err) == connectors.ClassConnection || w.sink.db.isRefusal(err) {
 		return nil // SQLite refuses it if an error has ended the transaction
 	}
 
@@ -244,35 +183,6 @@ func (w *literalWriter) Rollback(ctx context.Context) error {
 
 // replyTimeout bounds the end of a transaction after an error.
 const replyTimeout = 5 * time.Second
-
-// abandon rolls the transaction back after an error that no row caused.
-func (w *literalWriter) abandon(ctx context.Context, swap *connectors.Swap, op string, err error) error {
-	if rollback := w.Rollback(ctx); rollback != nil {
-		return rollback
-	}
-
-	return w.checkTakeover(ctx, swap, op, err)
-}
-
-// checkTakeover wraps an error. If the connection broke, the next owner may have ended our
-// session.
-func (w *literalWriter) checkTakeover(ctx context.Context, swap *connectors.Swap, op string, err error) error {
-	class := w.sink.db.classify(err)
-	if swap != nil && !w.closed.Load() && (class == connectors.ClassConnection || class == connectors.ClassSuspect) {
-		w.release(ctx, err)
-		err = tx.CheckOwner(ctx, w.store, *swap, err)
-	}
-
-	return w.wrapError(op, err)
-}
-
-func (w *literalWriter) wrapError(op string, err error) error {
-	if w.closed.Load() {
-		return fmt.Errorf("route %s: sqlx %s: closed: %w", w.claim.Route, op, context.Canceled)
-	}
-
-	return w.sink.wrapError(op+" of partition "+w.claim.Partition.ID, err)
-}
 
 // statementBytes is the size of an INSERT, which has as many rows as fit. Larger ones save
 // nothing, and the driver of MySQL keeps a buffer of 256 KiB.
@@ -353,67 +263,6 @@ func (w *literalWriter) insertionOf(kind tx.Kind) insertion {
 	return out
 }
 
-// findRefusedRows handles an error of the rows. It rolls the transaction back. If the server
-// refused the content of a row, it finds all bad rows.
-func (w *literalWriter) findRefusedRows(ctx context.Context, txn *tx.Txn, swap *connectors.Swap, err error) error {
-	if rollback := w.Rollback(ctx); rollback != nil {
-		return rollback
-	}
-
-	if !w.isRefusal(err) {
-		if altered := w.checkShapes(ctx, txn); errors.Is(altered, errAltered) {
-			err = altered
-		}
-
-		return w.checkTakeover(ctx, swap, opRows, err)
-	}
-
-	bad, searchErr := w.findBadRows(ctx, txn)
-	if searchErr == nil {
-		searchErr = w.checkShapes(ctx, txn)
-	}
-
-	switch {
-	case searchErr != nil:
-		return w.checkTakeover(ctx, swap, "find the refused row", searchErr)
-	case len(bad) == 0:
-		// Another session caused the error, for example with a row that is gone now.
-		return fmt.Errorf("route %s: sqlx %s of partition %s: the server refused the rows once, then accepted them: %w", w.claim.Route, opRows, w.claim.Partition.ID, err)
-	}
-
-	return &connectors.RowsError{Rows: bad}
-}
-
-// findBadRows finds the rows that the server refuses, in a transaction of its own.
-func (w *literalWriter) findBadRows(ctx context.Context, txn *tx.Txn) (bad []connectors.RowError, err error) {
-	if err := w.begin(ctx); err != nil {
-		return nil, err
-	}
-
-	defer func() { err = errors.Join(err, w.Rollback(ctx)) }()
-	w.displaced.rollBack()
-	return tx.FindRefused(txn.Rows(), func(i, j int) (refusal, err error) {
-		if err := w.exec(ctx, savepoint); err != nil {
-			return nil, err
-		}
-
-		displaced := w.displaced.clone()
-		refusal = w.writeRows(ctx, txn, i, j)
-		if refusal != nil {
-			if !w.isRefusal(refusal) {
-				return nil, refusal
-			}
-
-			w.displaced.displacedState = displaced
-			if err := w.exec(ctx, "ROLLBACK TO SAVEPOINT mqb"); err != nil {
-				return nil, err
-			}
-		}
-
-		return explainRefusal(refusal), w.exec(ctx, "RELEASE SAVEPOINT mqb")
-	})
-}
-
 // checkShapes returns an error if a table of the transaction has changed since its rows were
 // encoded. After the rows were written, MySQL and SQLite keep others from altering the table.
 func (w *literalWriter) checkShapes(ctx context.Context, txn *tx.Txn) error {
@@ -447,7 +296,7 @@ func (w *literalWriter) checkShape(ctx context.Context) error {
 		return nil
 	}
 
-	now, err := w.sink.readTable(ctx, w.conn, plan.table.source)
+	now, err := w.sink.catalog.readTable(ctx, w.conn, plan.table.source)
 	if errors.Is(err, errNoTable) || err == nil && now.shape != plan.table.shape {
 		return fmt.Errorf("table %s %w", plan.table.name, errAltered)
 	}
@@ -464,12 +313,7 @@ func (w *literalWriter) createInbox(ctx context.Context) error {
 		}
 	}
 
-	columns := "scope text NOT NULL, id text NOT NULL, at text NOT NULL DEFAULT current_timestamp, PRIMARY KEY (scope, id)) WITHOUT ROWID"
-	if w.sink.dialect == dialectMySQL {
-		columns = "scope varbinary(255) NOT NULL, id varbinary(255) NOT NULL, at timestamp NOT NULL DEFAULT current_timestamp, PRIMARY KEY (scope, id)) ENGINE = InnoDB"
-	}
-
-	return w.retryBusy(ctx, "CREATE TABLE IF NOT EXISTS "+tx.InboxTable+" ("+columns)
+	return w.retryBusy(ctx, "CREATE TABLE IF NOT EXISTS "+tx.InboxTable+w.sink.dialect.phrases().inboxTable)
 }
 
 // idsPerStatement bounds the statements of the inbox.

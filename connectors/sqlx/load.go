@@ -10,8 +10,6 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/tx"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -40,7 +38,7 @@ const (
 
 // deleteRows returns the statement that makes room for the load, or "". Readers would have to
 // wait for a TRUNCATE.
-func (c *Config) deleteRows(table string, claim *connectors.Claim) (string, error) {
+func deleteRows(c *endpoint, table string, claim *connectors.Claim) (string, error) {
 	switch {
 	case c.LoadMode != "replace":
 		return "", nil
@@ -81,150 +79,105 @@ func splitStatements(text string, d dialect) (statements []string, err error) {
 }
 
 // runStatements runs before_load or after_load. They were checked with the configuration.
-func (c *Config) runStatements(text string, exec func(statement string) error) error {
-	statements, err := splitStatements(text, c.dialect())
+func (c *committer) runStatements(ctx context.Context, text string) error {
+	statements, err := splitStatements(text, c.out.dialect)
 	for _, statement := range statements {
 		if err == nil {
-			err = exec(statement)
+			err = c.driver.exec(ctx, statement)
 		}
 	}
 
 	return err
 }
 
-func (w *writer) execute(ctx context.Context) func(string) error {
-	return func(statement string) error { return w.exec(ctx, statement) }
-}
-
-// openLoad begins the transaction of the load, unless it has begun. The caller holds connLock.
-func (w *writer) openLoad(ctx context.Context) error {
-	if w.isOpen {
+// openLoad begins the transaction of the load, unless it has begun.
+func (c *committer) openLoad(ctx context.Context) error {
+	if c.state.isOpen {
 		return nil
 	}
 
-	name := ""
-	if target := w.target.Load(); target != nil {
-		name = target.table.name
-	} else {
-		name = w.stmt.table
-	}
-
-	remove, err := w.sink.cfg.deleteRows(name, &w.claim)
+	remove, err := deleteRows(c.out.cfg, c.driver.loadedTable(), &c.claim)
 	if err != nil {
 		return err
 	}
 
-	w.stagedRows = 0
-	if err = w.beginNow(ctx); err == nil {
-		err = w.exec(ctx, remove)
+	if err = c.driver.beginNow(ctx); err == nil && remove != "" {
+		err = c.driver.exec(ctx, remove)
 	}
 
 	if err == nil {
-		err = w.sink.cfg.runStatements(w.sink.cfg.BeforeLoad, w.execute(ctx))
+		err = c.runStatements(ctx, c.out.cfg.BeforeLoad)
+	}
+
+	if err == nil {
+		err = c.driver.enterLoad(ctx)
 	}
 
 	if err != nil {
-		return errors.Join(err, w.rollback(ctx))
+		return errors.Join(err, c.driver.Rollback(ctx))
 	}
 
-	w.isOpen = true
+	c.state.isOpen = true
 	return nil
 }
 
 // CommitLoad implements tx.LoadSession.
-func (w *writer) CommitLoad(ctx context.Context, swap connectors.Swap) error {
-	return w.withConnection(ctx, func(ctx context.Context) error { return w.commitLoad(ctx, swap) })
+func (c *committer) CommitLoad(ctx context.Context, swap connectors.Swap) error {
+	return c.withConnection(ctx, func(ctx context.Context) error {
+		op, err := opCommit, c.driver.leaveLoad(ctx)
+		if err == nil && c.state.isOpen {
+			op, err = opAfterLoad, c.runStatements(ctx, c.out.cfg.AfterLoad)
+		}
+
+		c.state.isOpen = false // from now on, a rollback undoes the whole load
+		if err != nil {
+			return c.abandon(ctx, &swap, op, err)
+		}
+
+		return c.end(ctx, nil, &swap)
+	})
 }
 
-func (w *writer) commitLoad(ctx context.Context, swap connectors.Swap) error {
-	var err error
-	op := opCommit
-	if w.isOpen {
-		op = opAfterLoad
-		err = w.sink.cfg.runStatements(w.sink.cfg.AfterLoad, w.execute(ctx))
-	} else if err = w.equip(ctx, 0); err == nil { // there were no rows
-		err = w.beginNow(ctx)
+func (w *writer) loadedTable() string {
+	if to := w.target.Load(); to != nil {
+		return to.table.name
 	}
 
-	w.isOpen = false // from now on, a rollback undoes the whole load
-	if err != nil {
-		return w.abandon(ctx, &swap, op, err)
-	}
-
-	if err := w.claim.Gate(); err != nil {
-		return errors.Join(err, w.rollback(ctx))
-	}
-
-	_, err = w.end(ctx, nil, &swap)
-	switch {
-	case err == nil:
-		return nil
-	case dial.Code(err) == dial.CodeDivisionByZero:
-		return w.fencedError(ctx, swap)
-	}
-
-	return w.abandon(ctx, &swap, opCommit, err)
+	return w.stmt.table
 }
 
-// abandon rolls the load back.
-func (w *writer) abandon(ctx context.Context, swap *connectors.Swap, op string, err error) error {
-	if rollback := w.rollback(ctx); rollback != nil {
-		return rollback
-	}
-
-	return w.checkTakeover(ctx, swap, op, err)
-}
-
-// openLoad begins the transaction of the load, unless it has begun. The caller holds connLock.
-func (w *literalWriter) openLoad(ctx context.Context) error {
-	if w.isOpen {
-		return nil
-	}
-
-	remove, err := w.sink.cfg.deleteRows(w.plan.Load().table.name, &w.claim)
-	if err != nil {
-		return err
-	}
-
-	if err = w.begin(ctx); err == nil && remove != "" {
-		err = w.exec(ctx, remove)
-	}
-
-	if err == nil {
-		err = w.sink.cfg.runStatements(w.sink.cfg.BeforeLoad, func(statement string) error { return w.exec(ctx, statement) })
-	}
-
-	if err == nil {
-		err = w.exec(ctx, setLoadSavepoint)
-	}
-
-	if err != nil {
-		return errors.Join(err, w.Rollback(ctx))
-	}
-
-	w.isOpen = true
+// enterLoad sets no savepoint, since that is sent with the rows.
+func (w *writer) enterLoad(context.Context) error {
+	w.stagedRows = 0
 	return nil
 }
 
-// addToLoad writes the rows of a transaction.
-func (w *literalWriter) addToLoad(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
-	if txn.Rows() == 0 {
-		return nil // only CommitLoad moves the position
+func (w *writer) leaveLoad(ctx context.Context) error {
+	if w.isOpen {
+		return nil
 	}
 
-	if err := w.life.Err(); err != nil { // see returnToSavepoint
-		return w.wrapError(opRows, err)
+	if err := w.equip(ctx, 0); err != nil {
+		return err
 	}
 
-	if err := w.openLoad(ctx); err != nil {
-		return w.checkTakeover(ctx, swap, opOpenLoad, err)
+	return w.beginNow(ctx)
+}
+
+func (w *literalWriter) loadedTable() string { return w.plan.Load().table.name }
+
+func (w *literalWriter) enterLoad(ctx context.Context) error { return w.exec(ctx, setLoadSavepoint) }
+
+func (w *literalWriter) leaveLoad(ctx context.Context) error {
+	if w.isOpen {
+		return w.exec(ctx, releaseLoadSavepoint) // fails if the transaction has ended
 	}
 
-	if err := w.writeRows(ctx, txn, 0, txn.Rows()); err != nil {
-		return w.findRefusedRows(ctx, txn, swap, err)
-	}
+	return w.beginNow(ctx)
+}
 
-	hook.At("tx.rows-sent")
+// keepInLoad moves the savepoint after the rows of a transaction.
+func (w *literalWriter) keepInLoad(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
 	err := w.checkShapes(ctx, txn)
 	if err == nil {
 		err = w.exec(ctx, releaseLoadSavepoint)
@@ -244,35 +197,10 @@ func (w *literalWriter) addToLoad(ctx context.Context, txn *tx.Txn, swap *connec
 // returnToSavepoint undoes the last rows. Some errors, such as a deadlock in MySQL, end the
 // whole transaction. Later rows would then be committed one by one, so the session ends.
 func (w *literalWriter) returnToSavepoint(ctx context.Context) error {
-	if err := w.exec(ctx, returnToLoadSavepoint); err != nil && w.sink.db.classify(err) != connectors.ClassConnection {
+	if err := w.exec(ctx, returnToLoadSavepoint); err != nil && w.sink.dialect.classify(err) != connectors.ClassConnection {
 		w.life.End()
 		return fmt.Errorf("route %s: sqlx: the server ended the transaction of the load, so the load starts again: %v", w.claim.Route, err)
 	}
 
 	return nil
-}
-
-// CommitLoad implements tx.LoadSession.
-func (w *literalWriter) CommitLoad(ctx context.Context, swap connectors.Swap) error {
-	return w.withConnection(ctx, func(ctx context.Context) error { return w.commitLoad(ctx, swap) })
-}
-
-func (w *literalWriter) commitLoad(ctx context.Context, swap connectors.Swap) error {
-	var err error
-	op := opCommit
-	if w.isOpen {
-		if err = w.exec(ctx, releaseLoadSavepoint); err == nil { // fails if the transaction has ended
-			op = opAfterLoad
-			err = w.sink.cfg.runStatements(w.sink.cfg.AfterLoad, func(statement string) error { return w.exec(ctx, statement) })
-		}
-	} else {
-		err = w.begin(ctx)
-	}
-
-	w.isOpen = false // from now on, a rollback undoes the whole load
-	if err != nil {
-		return w.abandon(ctx, &swap, op, err)
-	}
-
-	return w.end(ctx, &swap)
 }

@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"strconv"
 	"strings"
@@ -16,7 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/mqbridge/mqb/connectors"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -25,24 +26,27 @@ import (
 // lookupSink answers each message with the first row of lookup_query, as a JSON object. It
 // writes nothing itself, and needs no record.
 type lookupSink struct {
-	postgres *sink
-	literal  *literalSink // of the other databases
+	io.Closer
+	prepare func(ctx context.Context) (connectors.Prepared, error)
 }
 
-func newLookupSink(cfg *Config, site connectors.Site) (connectors.Sink, error) {
-	var out lookupSink
-	var err error
+// newLookupSink returns the output for a lookup_query.
+func newLookupSink(cfg *endpoint, site connectors.Site) (connectors.Sink, error) {
 	if cfg.dialect() == dialectPostgres {
-		out.postgres, err = openSink(cfg, site)
-	} else {
-		out.literal, err = openLiteralSink(cfg, site)
+		out, err := newPostgresOutput(cfg, site)
+		if err != nil {
+			return nil, err
+		}
+
+		return lookupSink{out, func(ctx context.Context) (connectors.Prepared, error) { return preparePostgres(ctx, out) }}, nil
 	}
 
+	out, err := newLiteralOutput(cfg, site)
 	if err != nil {
 		return nil, err
 	}
 
-	return out, nil
+	return lookupSink{out, func(ctx context.Context) (connectors.Prepared, error) { return prepareLiteral(ctx, out) }}, nil
 }
 
 // Check implements connectors.Sink.
@@ -55,22 +59,9 @@ func (s lookupSink) Check(ctx context.Context) error {
 	return prepared.Close()
 }
 
-// Close implements connectors.Sink.
-func (s lookupSink) Close() error {
-	if s.postgres != nil {
-		return s.postgres.Close()
-	}
-
-	return s.literal.Close()
-}
-
 // Prepare implements connectors.Sink. The server checks the query.
 func (s lookupSink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.Prepared, error) {
-	if s.postgres != nil {
-		return s.postgres.prepareLookup(ctx)
-	}
-
-	return s.literal.prepareLookup(ctx)
+	return s.prepare(ctx)
 }
 
 // errNoAnswer ends a lookup whose results don't match its queries.
@@ -78,8 +69,8 @@ var errNoAnswer = errors.New("the server sent no result")
 
 // postgresLookup answers messages. It borrows a connection for each batch.
 type postgresLookup struct {
-	sink    *sink
-	query   *dial.Statement
+	out     *postgresOutput
+	query   *postgres.Statement
 	types   []columnType
 	formats []int16
 	shared  string // see sharedQuery
@@ -89,28 +80,28 @@ type postgresLookup struct {
 	life wait.Lifetime
 
 	busy   sync.Mutex // guards the rest
-	conn   *dial.Conn
+	conn   *postgres.Conn
 	row    []byte   // scratch
 	values [][]byte // scratch
 }
 
 var _ connectors.ReplyWriter = (*postgresLookup)(nil)
 
-func (s *sink) prepareLookup(ctx context.Context) (connectors.Prepared, error) {
-	l := &postgresLookup{sink: s, shared: sharedQuery(s.cfg.stmt), life: wait.NewLifetime()}
+func preparePostgres(ctx context.Context, out *postgresOutput) (connectors.Prepared, error) {
+	l := &postgresLookup{out: out, shared: sharedQuery(out.cfg.statement()), life: wait.NewLifetime()}
 	// A query that writes needs the WITH, too: it can't be a subquery.
-	query := "WITH answer AS (" + s.cfg.stmt.sql + "\n) SELECT row_to_json(answer)::text FROM answer LIMIT 1"
-	err := s.inspect(ctx, func(conn *pgx.Conn) error {
+	query := "WITH answer AS (" + out.cfg.statement().sql + "\n) SELECT row_to_json(answer)::text FROM answer LIMIT 1"
+	err := out.inspect(ctx, func(conn *pgx.Conn) error {
 		description, err := conn.PgConn().Prepare(ctx, "", query, nil)
 		if err == nil {
-			l.query = dial.NewStatement(query, description.ParamOIDs, nil)
+			l.query = postgres.NewStatement(query, description.ParamOIDs, nil)
 		}
 
 		if err == nil && len(description.ParamOIDs) > 0 {
 			l.types, err = readParameterTypes(ctx, conn, description.ParamOIDs)
 		}
 
-		return s.wrapError("prepare the lookup_query", err)
+		return out.wrapError("prepare the lookup_query", err)
 	})
 	if err != nil {
 		return nil, err
@@ -129,8 +120,8 @@ func (l *postgresLookup) Session() string { return "" }
 func (l *postgresLookup) Open(_ context.Context, claim connectors.Claim) (connectors.Writer, error) {
 	l.claim = claim
 	if l.types != nil {
-		l.encoder = newStatementEncoder(l.sink.cfg.stmt, l.types, false, claim.Identity())
-		l.encoder.configure(l.sink.cfg, nil)
+		l.encoder = newStatementEncoder(l.out.cfg.statement(), l.types, false, claim.Identity())
+		l.encoder.configure(l.out.cfg, nil)
 	}
 
 	return l, nil
@@ -153,8 +144,8 @@ func (l *postgresLookup) WriteReply(ctx context.Context, batch *message.Batch, i
 	defer cancel()
 
 	var err error
-	if l.conn, err = l.sink.client.Acquire(ctx); err != nil {
-		return l.sink.wrapError("connect", err)
+	if l.conn, err = l.out.client.Acquire(ctx); err != nil {
+		return l.out.wrapError("connect", err)
 	}
 
 	defer l.conn.Release()
@@ -171,7 +162,7 @@ func (l *postgresLookup) WriteReply(ctx context.Context, batch *message.Batch, i
 	errs := make([]error, j-i)
 	for n := l.askTogether(ctx, batch, i, j, replies); n < j; n += step {
 		if err := l.askEach(ctx, batch, n, min(n+step, j), replies, errs[n-i:]); err != nil {
-			return l.sink.wrapError("look up", err)
+			return l.out.wrapError("look up", err)
 		}
 	}
 
@@ -232,7 +223,7 @@ func readAnswer(pipeline *pgconn.Pipeline, msg *message.Message, replies *messag
 			}
 		}
 
-		if err != nil && dial.Classify(err) != dial.ClassData {
+		if err != nil && postgres.Classify(err) != postgres.ClassData {
 			return nil, err
 		}
 
@@ -256,7 +247,7 @@ func refusedRows(i int, errs []error) error {
 
 // literalLookup answers messages from MySQL or SQLite.
 type literalLookup struct {
-	sink      *literalSink
+	out       *literalOutput
 	db        *sql.DB
 	claim     connectors.Claim
 	insertion insertion
@@ -271,21 +262,21 @@ type literalLookup struct {
 
 var _ connectors.ReplyWriter = (*literalLookup)(nil)
 
-func (s *literalSink) prepareLookup(ctx context.Context) (connectors.Prepared, error) {
-	db, err := s.db.connect()
+func prepareLiteral(ctx context.Context, out *literalOutput) (connectors.Prepared, error) {
+	db, err := out.db.connect()
 	if err != nil {
-		return nil, s.wrapError("connect", err)
+		return nil, out.wrapError("connect", err)
 	}
 
-	l := &literalLookup{sink: s, db: db, branchEnd: unionBranchEnd(s.cfg.stmt, s.dialect), life: wait.NewLifetime()}
-	l.insertion, l.around = newInsertion(s.cfg.stmt, s.dialect)
+	l := &literalLookup{out: out, db: db, branchEnd: unionBranchEnd(out.cfg.statement(), out.dialect), life: wait.NewLifetime()}
+	l.insertion, l.around = newInsertion(out.cfg.statement(), out.dialect)
 	if err := db.PingContext(ctx); err != nil {
-		return nil, errors.Join(s.wrapError("connect", err), db.Close())
+		return nil, errors.Join(out.wrapError("connect", err), db.Close())
 	}
 
 	checked, err := db.PrepareContext(ctx, l.insertion.head+strings.Join(l.around, "?")+l.insertion.tail)
 	if err != nil {
-		return nil, errors.Join(s.wrapError("prepare the lookup_query", err), l.Close())
+		return nil, errors.Join(out.wrapError("prepare the lookup_query", err), l.Close())
 	}
 
 	return l, checked.Close()
@@ -296,9 +287,9 @@ func (l *literalLookup) Session() string { return "" }
 // Open implements connectors.Prepared.
 func (l *literalLookup) Open(_ context.Context, claim connectors.Claim) (connectors.Writer, error) {
 	l.claim = claim
-	if stmt := l.sink.cfg.stmt; len(stmt.tokens) > 0 {
+	if stmt := l.out.cfg.statement(); len(stmt.tokens) > 0 {
 		l.encoder = newStatementEncoder(stmt, make([]columnType, len(stmt.tokens)), false, claim.Identity())
-		l.encoder.literals, l.encoder.around = l.sink.dialect, l.around
+		l.encoder.useLiterals(l.out.dialect, l.around)
 	}
 
 	return l, nil
@@ -328,10 +319,10 @@ func (l *literalLookup) WriteReply(ctx context.Context, batch *message.Batch, i,
 	for n := l.askTogether(ctx, batch, i, j, replies); n < j; n++ {
 		found, err := l.ask(ctx, batch, n)
 		switch {
-		case errors.Is(err, errUnencodable), l.sink.db.isRefusal(err):
+		case errors.Is(err, errUnencodable), l.out.db.isRefusal(err):
 			errs[n-i] = err
 		case err != nil:
-			return l.sink.wrapError("look up", err)
+			return l.out.wrapError("look up", err)
 		case found:
 			replies.Append(l.answer, batch.Msg(n).Ordinal, batch.Msg(n).Next)
 		}

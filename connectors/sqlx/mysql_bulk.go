@@ -8,7 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/tx"
-	dial "github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -33,7 +33,7 @@ const (
 //   - MySQL, whose LOAD DATA has other rules, and is off by default
 //   - tables with AUTO_INCREMENT: LOAD DATA would lock the counter, and leave large gaps in it
 //   - views, which hide such a column
-func (db *mysqlDatabase) allowsBulk(ctx context.Context, conn *sql.Conn, t *table) (allows bool, err error) {
+func allowsBulk(ctx context.Context, conn *sql.Conn, t *table) (allows bool, err error) {
 	if slices.ContainsFunc(t.columns, func(column tableColumn) bool { return !loadsLikeInsert(column.typ.column) }) {
 		return false, nil
 	}
@@ -49,7 +49,7 @@ func (db *mysqlDatabase) allowsBulk(ctx context.Context, conn *sql.Conn, t *tabl
 func loadsLikeInsert(column *message.Column) bool {
 	switch column.Type {
 	case message.TypeInt:
-		return dial.BaseType(column.Native) != "year"
+		return mysql.BaseType(column.Native) != "year"
 	case message.TypeDecimal, message.TypeFloat, message.TypeText, message.TypeEnum, message.TypeJSON, message.TypeUUID,
 		message.TypeDate, message.TypeTime, message.TypeTimestamp, message.TypeInstant:
 		return true
@@ -85,11 +85,11 @@ func (w *literalWriter) tryLoadData(ctx context.Context, txn *tx.Txn, i, j int) 
 	target := w.plan.Load().target
 	columns := dialectMySQL.quoteNames(target.columnNames(target.columnsOf(txn.Kind(i)))...)
 	rows := txn.Encoded(i, j)
-	added, warnings, err := dial.LoadData(ctx, w.conn, rows, "INTO TABLE "+target.table.name+" CHARACTER SET "+charsetOf(rows)+literalFormat+"("+columns+")")
-	switch class := w.sink.db.classify(err); {
+	added, warnings, err := mysql.LoadData(ctx, w.conn, rows, "INTO TABLE "+target.table.name+" CHARACTER SET "+charsetOf(rows)+literalFormat+"("+columns+")")
+	switch class := w.sink.dialect.classify(err); {
 	case err == nil && warnings == 0 && added == int64(j-i):
 		return true, nil
-	case err != nil && class != connectors.ClassData && class != connectors.ClassPermanent && dial.Code(err) != dial.CodeLoadDisabled:
+	case err != nil && class != connectors.ClassData && class != connectors.ClassPermanent && mysql.Code(err) != mysql.CodeLoadDisabled:
 		return false, err // such as a deadlock, which has ended the transaction
 	}
 

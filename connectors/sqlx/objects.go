@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
@@ -63,6 +65,23 @@ type fieldTarget struct {
 }
 
 var errNoColumns = errors.New("no field of the payload has a column")
+
+// newRowEncoder returns the encoder of a transaction with columns: auto. edits is nil if each message is a new row.
+func newRowEncoder(x *target, cfg *endpoint, claim *connectors.Claim, dropped *connectors.DroppedLog, edits *changes.Reader) tx.Encoder {
+	e := newObjectEncoder(x, func(name string) *atomic.Int64 {
+		return dropped.Counter(claim, x.table.name, name, "add the column, or set extra_column")
+	})
+	e.configure(cfg, claim.Rounded)
+	if cfg.dialect() != dialectPostgres {
+		e.copy, e.literals = false, cfg.dialect()
+	}
+
+	if edits != nil {
+		e.edits = edits.Clone()
+	}
+
+	return e
+}
 
 func newObjectEncoder(x *target, drop func(string) *atomic.Int64) *objectEncoder {
 	return &objectEncoder{
@@ -279,7 +298,7 @@ func (e *objectEncoder) appendBinary(dst, payload []byte) (out []byte, ok bool, 
 func (e *objectEncoder) appendText(dst, payload []byte) ([]byte, error) {
 	start, target := len(dst), e.target
 	separator := byte('\t')
-	if e.literals != dialectUnknown {
+	if e.literals != nil {
 		dst, separator = append(dst, '('), ','
 	}
 
@@ -300,7 +319,7 @@ func (e *objectEncoder) appendText(dst, payload []byte) ([]byte, error) {
 		dst = append(dst, separator)
 	}
 
-	if e.literals != dialectUnknown {
+	if e.literals != nil {
 		dst[len(dst)-1] = ')'
 		return append(dst, ','), nil
 	}

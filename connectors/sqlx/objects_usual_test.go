@@ -17,7 +17,7 @@ func FuzzUsualFields(f *testing.F) {
 	}
 
 	types := typed(pgtype.TextOID, pgtype.TextOID)
-	target, err := newTarget(&table{name: "t", columns: []tableColumn{{name: "a", typ: types[0]}, {name: "b", typ: types[1]}}}, &Config{})
+	target, err := newTarget(&table{name: "t", columns: []tableColumn{{name: "a", typ: types[0]}, {name: "b", typ: types[1]}}}, &endpoint{})
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -4,19 +4,17 @@ import (
 	ckpt "github.com/mqbridge/mqb/checkpoint/postgres"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/tx"
-	"github.com/mqbridge/mqb/internal/db/mysql"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/route"
 )
 
 // ownState implements connectors.Type.OwnState. Only an output has tables of mqb's.
-func ownState(config any, site connectors.Site) []connectors.StateServer {
-	c := config.(*Config)
+func ownState(keys any, site connectors.Site) []connectors.StateServer {
+	c := endpointOf(keys)
 	if site.Leg == "" || site.Leg == connectors.LegDeadLetters || c.LookupQuery != "" {
 		return nil
 	}
 
-	return c.stateTables(site, c.table, tableName{table: ckpt.DefaultTable}, tableName{table: tx.InboxTable})
+	return c.stateTables(site, c.tableName(), tableName{table: ckpt.DefaultTable}, tableName{table: tx.InboxTable})
 }
 
 // outboxState implements connectors.Type.OwnState.
@@ -25,11 +23,11 @@ func outboxState(config any, site connectors.Site) []connectors.StateServer {
 	messages, _ := parseTableName(outbox.Table) // CheckOutbox has checked it
 	lanes := tableName{schema: messages.schema, table: messages.table + laneTableSuffix}
 
-	return (&Config{URL: outbox.URL}).stateTables(site, tableName{}, messages, lanes)
+	return (&endpoint{URL: outbox.URL}).stateTables(site, tableName{}, messages, lanes)
 }
 
-// stateTables returns nothing for SQLite, whose tables are all equally durable. guarded may be empty.
-func (c *Config) stateTables(site connectors.Site, guarded tableName, tables ...tableName) []connectors.StateServer {
+// stateTables describes mqb's own tables in the database. guarded may be empty.
+func (c *endpoint) stateTables(site connectors.Site, guarded tableName, tables ...tableName) []connectors.StateServer {
 	states := make([]connectors.OwnState, len(tables))
 	for i, table := range tables {
 		states[i].Name = c.dialect().quoteTable(table)
@@ -38,12 +36,5 @@ func (c *Config) stateTables(site connectors.Site, guarded tableName, tables ...
 		}
 	}
 
-	switch c.dialect() {
-	case dialectPostgres:
-		return []connectors.StateServer{dial.Login{URL: c.URL, TLS: c.TLS, Access: site.Spec.Access}.Tables(states...)}
-	case dialectMySQL:
-		return []connectors.StateServer{mysql.Login{URL: c.URL, TLS: c.TLS, Access: site.Spec.Access}.Tables(states...)}
-	}
-
-	return nil
+	return c.dialect().stateServers(c.URL, c.TLS, site.Spec.Access, states)
 }

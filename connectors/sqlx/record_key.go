@@ -24,7 +24,7 @@ func (c *Config) RecordKey() *route.RecordKey {
 		return nil
 	}
 
-	if u := parseUpsert(c.stmt, c.dialect()); u != nil && u.findsRow {
+	if u := parseUpsert(c.stmt, dialectOf(c.URL)); u != nil && u.findsRow {
 		return u.recordKey()
 	}
 
@@ -41,7 +41,7 @@ func (c *Config) Remarks(side route.Side) (remarks []string) {
 		remarks = append(remarks, "insert_query: "+c.stmt.guardRemark)
 	}
 
-	if u := parseUpsert(c.stmt, c.dialect()); u != nil && u.target != nil {
+	if u := parseUpsert(c.stmt, dialectOf(c.URL)); u != nil && u.target != nil {
 		remarks = append(remarks, changes.KeyRemarks("insert_query", u.recordKey().Parts)...)
 	}
 

@@ -3,67 +3,46 @@ package sqlx
 import (
 	"context"
 	"fmt"
-	"sync"
-	"sync/atomic"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
-// session is what the writers of one run have in common: that of the rows, and that of a dlq in the same
-// database. It borrows a connection for each commit.
+// session is the session of PostgreSQL. It borrows a connection for each commit.
 type session struct {
-	client *dial.Client
+	client *postgres.Client
 	// mark is in each transaction, so that the next owner can end it.
-	mark    dial.Writer
+	mark    postgres.Writer
 	writers []*writer
-	fence   *dial.Statement // nil if the run writes only dead letters
+	fence   *postgres.Statement // nil if the run writes only dead letters
 
-	life   wait.Lifetime
-	closed atomic.Bool
-
-	connLock sync.Mutex // guards the rest, and is held during a commit
-	isOpen   bool       // the transaction of a load has begun, and keeps the connection
+	sessionState
 	// These are the same connection, or nil between two commits.
-	borrowed *dial.Conn
+	borrowed *postgres.Conn
 	conn     *pgx.Conn
 	pg       *pgconn.PgConn
 }
 
-// withConnection calls use with a connection. Close ends its context. An error of the connection itself is wrapped.
-func (w *writer) withConnection(ctx context.Context, use func(ctx context.Context) error) error {
-	w.connLock.Lock()
-	defer w.connLock.Unlock()
-	ctx, cancel := w.life.Limit(ctx)
-	defer cancel()
-
-	if w.borrowed == nil {
-		if err := w.life.Err(); err != nil {
-			return w.wrapError("connect", err)
-		}
-
-		conn, err := w.client.Acquire(ctx)
-		if err != nil {
-			return w.wrapError("connect", err)
-		}
-
-		w.borrowed, w.conn, w.pg = conn, conn.Conn, conn.PgConn()
+func (s *session) acquire(ctx context.Context) error {
+	if s.borrowed != nil {
+		return nil
 	}
 
-	defer w.release()
+	if err := s.life.Err(); err != nil {
+		return err
+	}
 
-	ctx, stop := context.WithTimeout(ctx, w.sink.commitTimeout)
-	defer stop()
+	conn, err := s.client.Acquire(ctx)
+	if err == nil {
+		s.borrowed, s.conn, s.pg = conn, conn.Conn, conn.PgConn()
+	}
 
-	return use(ctx)
+	return err
 }
 
-// release returns the connection, unless a load needs it. It must come before each call of the store,
-// which may have to wait for this connection.
-func (s *session) release() {
+func (s *session) release(context.Context, error) {
 	if s.borrowed != nil && !s.isOpen {
 		s.borrowed.Release()
 		s.borrowed, s.conn, s.pg = nil, nil, nil
@@ -78,7 +57,7 @@ func (s *session) Close() error {
 	s.connLock.Lock()
 	defer s.connLock.Unlock()
 	s.isOpen = false
-	s.release()
+	s.release(s.life, nil)
 	return nil
 }
 
@@ -173,8 +152,8 @@ func (s *session) createStages(ctx context.Context, rows int) error {
 
 		x.table.shape.addCheck(&batch, s.borrowed)
 		err := s.pg.ExecBatch(ctx, &batch).Close()
-		switch code := dial.Code(err); {
-		case code == dial.CodeDivisionByZero, code == codeNoColumn:
+		switch code := postgres.Code(err); {
+		case code == postgres.CodeDivisionByZero, code == codeNoColumn:
 			return fmt.Errorf("table %s %w", x.table.name, errAltered)
 		case err != nil:
 			return err

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/mqbridge/mqb/connectors/tx"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
 // shape is a digest of what a run assumes about a table: which table the name means, its
@@ -32,10 +32,10 @@ const digestSQL = `SELECT coalesce(hashtextextended(string_agg(concat_ws(' ', at
 // after it in the same round trip commits nothing.
 const shapeSQL = `SELECT 1/CASE WHEN (` + digestSQL + `) = $2::text::bigint THEN 1 ELSE 0 END`
 
-var shapeCheck = dial.NewStatement(shapeSQL, nil, nil)
+var shapeCheck = postgres.NewStatement(shapeSQL, nil, nil)
 
 // addCheck adds the check to a batch.
-func (s shape) addCheck(batch *pgconn.Batch, conn *dial.Conn) {
+func (s shape) addCheck(batch *pgconn.Batch, conn *postgres.Conn) {
 	conn.Queue(batch, shapeCheck, s.checkArgs(), nil)
 }
 
@@ -89,7 +89,7 @@ func (w *writer) checkShapes(ctx context.Context, txn *tx.Txn) error {
 
 func (w *writer) checkShape(ctx context.Context, shape shape) error {
 	err := w.pg.ExecParams(ctx, shapeSQL, shape.checkArgs(), nil, nil, nil).Read().Err
-	if dial.Code(err) == dial.CodeDivisionByZero {
+	if postgres.Code(err) == postgres.CodeDivisionByZero {
 		return fmt.Errorf("table %s %w", shape.table, errAltered)
 	}
 

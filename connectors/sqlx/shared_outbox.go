@@ -19,7 +19,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/db/mysql"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/sqlite"
 	"github.com/mqbridge/mqb/internal/db/sqlrows"
 	"github.com/mqbridge/mqb/internal/durable"
@@ -47,7 +47,7 @@ func SharedOutboxType() connectors.Type {
 			NewConfig: func() any { return new(outboxChecker) },
 			Source: func(config any) route.SourceCapabilities {
 				return route.SourceCapabilities{
-					Resume: route.ResumeByRedelivery, StableIdentity: true, Locality: outboxLocality(config.(*route.Outbox)),
+					Resume: route.ResumeByRedelivery, StableIdentity: true, Locality: outboxDialect(config.(*route.Outbox).URL).locality(),
 					Why: "a message waits in the outbox until the output has confirmed it",
 				}
 			},
@@ -73,18 +73,10 @@ func SharedOutboxType() connectors.Type {
 	}
 }
 
-func outboxDialect(url string) dialect { return (&Config{URL: cmp.Or(url, "sqlite:")}).dialect() }
-
-func outboxLocality(outbox *route.Outbox) route.Locality {
-	if outboxDialect(outbox.URL) == dialectSQLite {
-		return route.NodeLocal
-	}
-
-	return route.Shared
-}
+func outboxDialect(url string) dialect { return dialectOf(cmp.Or(url, "sqlite:")) }
 
 func intakeCapabilities(outbox *route.Outbox) route.SinkCapabilities {
-	out := route.SinkCapabilities{Durable: true, Locality: outboxLocality(outbox), Raise: "delivery_mode: direct_hold, with an output that is transactional"}
+	out := route.SinkCapabilities{Durable: true, Locality: outboxDialect(outbox.URL).locality(), Raise: "delivery_mode: direct_hold, with an output that is transactional"}
 	if outboxDialect(outbox.URL) == dialectPostgres {
 		out.Condition = "PostgreSQL runs with fsync = on"
 	}
@@ -104,7 +96,7 @@ type outboxChecker struct{}
 // CheckOutbox implements route.OutboxChecker.
 func (*outboxChecker) CheckOutbox(settings route.OutboxSettings) (errs []error) {
 	if settings.URL != "" {
-		errs = (&Config{URL: settings.URL}).validateURL()
+		errs = (&endpoint{URL: settings.URL}).validateURL()
 	}
 
 	name, err := parseTableName(settings.Table)
@@ -155,10 +147,10 @@ func newOutboxStore(outbox *route.Outbox, site connectors.Site) (*outboxStore, e
 }
 
 func (s *outboxStore) newPool(site connectors.Site) (*sql.DB, error) {
-	rules, sharing := site.Spec.Access, (&Config{}).sharing(site)
+	rules, sharing := site.Spec.Access, (&endpoint{}).sharing(site)
 	switch {
 	case s.dialect == dialectPostgres:
-		server, err := dial.Parse(s.URL, dial.Options{Access: rules, ApplicationName: "mqb " + s.routeName})
+		server, err := postgres.Parse(s.URL, postgres.Options{Access: rules, ApplicationName: "mqb " + s.routeName})
 		if err != nil {
 			return nil, err
 		}
@@ -227,7 +219,7 @@ func (s *outboxStore) hasTables(ctx context.Context) (bool, error) {
 		_, err = s.exec(ctx, "SELECT lane, outbox, node, route, source_partition, epoch FROM "+s.lanes+" WHERE 1 = 0")
 	}
 
-	if dial.Code(err) == dial.CodeUndefinedTable || mysql.Code(err) == mysql.CodeNoSuchTable ||
+	if postgres.Code(err) == postgres.CodeUndefinedTable || mysql.Code(err) == mysql.CodeNoSuchTable ||
 		sqlite.Code(err) != 0 && strings.Contains(err.Error(), "no such table") { // SQLite has no code for it
 		return false, nil
 	}
@@ -276,43 +268,19 @@ func (s *outboxStore) ensureTables(ctx context.Context) error {
 // definitions returns the statements that create the tables. The unique key of three columns is
 // the index of all queries. As a constraint, it needs no statement of its own.
 func (s *outboxStore) definitions() []string {
-	id, hash, bytes, options := "bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY", `text COLLATE "C"`, "bytea", ""
-	switch s.dialect {
-	case dialectMySQL:
-		id, hash, bytes = "bigint AUTO_INCREMENT PRIMARY KEY", "varchar(64)", "longblob"
-		options = " ENGINE = InnoDB CHARACTER SET utf8mb4 COLLATE utf8mb4_bin"
-	case dialectSQLite:
-		id, hash, bytes = "integer PRIMARY KEY AUTOINCREMENT", "text", "blob"
-	}
-
+	types := s.dialect.phrases().outbox
 	return []string{
 		fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (id %s, lane %[3]s NOT NULL, message_id %[3]s NOT NULL UNIQUE, metadata %[4]s, payload %[4]s, "+
-			"created_at bigint NOT NULL, completed_at bigint NOT NULL DEFAULT 0, UNIQUE (lane, completed_at, id))%s", s.messages, id, hash, bytes, options),
+			"created_at bigint NOT NULL, completed_at bigint NOT NULL DEFAULT 0, UNIQUE (lane, completed_at, id))%s", s.messages, types.id, types.hash, types.bytes, types.options),
 		fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (lane %[2]s PRIMARY KEY, outbox %[2]s NOT NULL, node text NOT NULL, route text NOT NULL, source_partition text NOT NULL, "+
-			"epoch bigint NOT NULL DEFAULT 0)%s", s.lanes, hash, options),
+			"epoch bigint NOT NULL DEFAULT 0)%s", s.lanes, types.hash, types.options),
 	}
 }
 
 // now returns the SQL for the current time.
-func (s *outboxStore) now() string {
-	switch s.dialect {
-	case dialectPostgres:
-		return "(extract(epoch FROM now()) * 1000)::bigint"
-	case dialectMySQL:
-		return "CAST(unix_timestamp(now(3)) * 1000 AS SIGNED)"
-	}
+func (s *outboxStore) now() string { return s.dialect.phrases().nowMillis }
 
-	return "CAST(unixepoch('subsec') * 1000 AS integer)"
-}
-
-// param returns the nth parameter of a statement. Each must be used once, in rising order.
-func (s *outboxStore) param(n int) string {
-	if s.dialect == dialectPostgres {
-		return "$" + strconv.Itoa(n)
-	}
-
-	return "?"
-}
+func (s *outboxStore) param(n int) string { return s.dialect.parameter(n) }
 
 // unprepared keeps PostgreSQL from preparing a statement, since few have the same text.
 func (s *outboxStore) unprepared(args []any) []any {
@@ -380,7 +348,7 @@ func (s *outboxStore) skipDuplicates(key string) string {
 }
 
 func lacksOutboxRight(err error) bool {
-	return dial.Code(err) == "42501" || mysql.Code(err) == codeNoTableRight || mysql.Code(err) == codeNoColumnRight
+	return postgres.Code(err) == "42501" || mysql.Code(err) == codeNoTableRight || mysql.Code(err) == codeNoColumnRight
 }
 
 // wrapError adds the class, the route and the operation to an error.
@@ -389,16 +357,9 @@ func (s *outboxStore) wrapError(operation string, err error) error {
 		return err
 	}
 
-	out := &connectors.Error{Class: connectors.ClassRetryable, Err: fmt.Errorf("route %s: outbox: %s %s: %w", s.routeName, operation, s.Table, dial.ShortenConnectError(err))}
-	switch {
-	case s.dialect == dialectMySQL:
-		out.Class = new(mysqlDatabase).classify(err)
-	case s.dialect == dialectSQLite:
-		out.Class, out.Hint = new(sqliteDatabase).classify(err), new(sqliteDatabase).hint(err)
-	case dial.Classify(err) == dial.ClassPermanent:
-		out.Class = connectors.ClassPermanent
-	case dial.Classify(err) == dial.ClassConnection:
-		out.Class = connectors.ClassConnection
+	out := &connectors.Error{Class: s.dialect.classify(err), Hint: sqliteHint(err), Err: fmt.Errorf("route %s: outbox: %s %s: %w", s.routeName, operation, s.Table, postgres.ShortenConnectError(err))}
+	if s.dialect == dialectPostgres && out.Class != connectors.ClassPermanent && out.Class != connectors.ClassConnection {
+		out.Class = connectors.ClassRetryable
 	}
 
 	switch {

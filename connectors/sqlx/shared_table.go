@@ -7,7 +7,7 @@ import (
 
 // sharedTable returns route.SinkCapabilities.Rows and Updates. It leaves out the user and ignores case,
 // because outputs that differ in these may still share a table.
-func (c *Config) sharedTable() (rows string, updates bool) {
+func (c *endpoint) sharedTable() (rows string, updates bool) {
 	database, table, updates := c.systemName(), c.Table, c.Key != nil
 	if c.InsertQuery != "" {
 		table, updates = changedTable(splitWords(c.InsertQuery, c.dialect()))

@@ -1,9 +1,7 @@
 package sqlx
 
 import (
-	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"slices"
@@ -17,8 +15,7 @@ import (
 	ckpt "github.com/mqbridge/mqb/checkpoint/postgres"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/tx"
-	"github.com/mqbridge/mqb/internal/db/pool"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/route"
 )
@@ -38,30 +35,21 @@ const (
 // outputVersions are the oldest servers to write to. PostgreSQL's catalog must know generated columns.
 var outputVersions = lowestVersions{feature: "the sqlx output", postgres: "12", mysql: "5.7", mariadb: "10.3"}
 
-// sink is a connectors.TxSink.
+// sink is the connectors.TxSink of PostgreSQL.
 type sink struct {
-	cfg         *Config
-	spec        *route.Spec
-	server      *dial.Config
-	client      *dial.Client // of the writers
-	sharing     pool.Options
-	tls         *tls.Config // nil: use the settings of url
-	deadLetters *sink       // the route's dlq, if it is in the same database
+	*postgresOutput
+	letterStore
+	deadLetters *sink // the route's dlq, if it is in the same database
 	// isDeadLetters means that this is the endpoint of the dlq.
 	isDeadLetters bool
-	commitTimeout time.Duration
 
 	store connectors.Shared[*ckpt.Store]
 }
 
 var _ connectors.TxSink = (*sink)(nil)
 
-func newSink(config any, site connectors.Site) (connectors.Sink, error) {
-	cfg := config.(*Config)
-	if cfg.LookupQuery != "" {
-		return newLookupSink(cfg, site)
-	}
-
+// newSink returns the output that writes to a table.
+func newSink(cfg *endpoint, site connectors.Site) (connectors.Sink, error) {
 	if site.Leg == connectors.LegDeadLetters && cfg.CheckApply("key", nil) != nil {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: a dlq stores each dead letter as a row, and applies no changes", site.Spec.Name),
 			"remove operation, on_delete, deleted_column and on_truncate from the dlq")
@@ -87,47 +75,26 @@ func newSink(config any, site connectors.Site) (connectors.Sink, error) {
 }
 
 // letterConfig returns the configuration of the dlq if it is in the same database, else nil.
-func (c *Config) letterConfig(site connectors.Site) *Config {
+func (c *endpoint) letterConfig(site connectors.Site) *endpoint {
 	if site.DeadLetters == nil {
 		return nil
 	}
 
-	if letters, ok := site.DeadLetters.Config.(*Config); ok && letters.systemName() == c.systemName() {
+	if letters := endpointOf(site.DeadLetters.Config); letters != nil && letters.systemName() == c.systemName() {
 		return letters
 	}
 
 	return nil
 }
 
-func openSink(cfg *Config, site connectors.Site) (*sink, error) {
-	spec := site.Spec
-	if err := cfg.parseConfig(); err != nil {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", spec.Name, err), "")
-	}
-
-	settings, err := cfg.TLS.ClientIfGiven(spec.Access)
+func openSink(cfg *endpoint, site connectors.Site) (*sink, error) {
+	out, err := newPostgresOutput(cfg, site)
 	if err != nil {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", spec.Name, err), "")
+		return nil, err
 	}
 
-	s := &sink{cfg: cfg, spec: spec, tls: settings, sharing: cfg.sharing(site)}
-	s.store.Open = s.openStore
-	timeout, silence := statementTimeout, silentTimeout
-	if cfg.loads() {
-		timeout, silence = loadTimeout, loadTimeout
-	}
-
-	s.commitTimeout = statementsPerCommit * timeout
-	s.server, err = dial.Parse(cfg.URL, dial.Options{
-		TLS: s.tls, Access: spec.Access,
-		ApplicationName: "mqb " + spec.Name, ConnectTimeout: cfg.AcquireTimeout,
-		LockTimeout: lockTimeout, StatementTimeout: timeout, IdleInTransaction: silence,
-	})
-	if err != nil {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", spec.Name, err), "")
-	}
-
-	s.client = s.server.NewClient(cfg.writerSharing(s.sharing))
+	s := &sink{postgresOutput: out, letterStore: postgresLetters(out)}
+	s.store.Open = out.openStore
 	return s, nil
 }
 
@@ -141,12 +108,8 @@ func (s *sink) Store(ctx context.Context) (checkpoint.Store, error) {
 	return store, nil
 }
 
-func (s *sink) openStore(ctx context.Context) (*ckpt.Store, error) {
-	return ckpt.OpenWith(pool.NewContext(ctx, s.sharing), s.cfg.URL, ckpt.DefaultTable, dial.Options{TLS: s.tls, Access: s.spec.Access, ConnectTimeout: s.cfg.AcquireTimeout})
-}
-
 // Close implements connectors.Sink. The owners of the writers close those.
-func (s *sink) Close() error { return errors.Join(s.store.Close(), s.client.Close()) }
+func (s *sink) Close() error { return errors.Join(s.store.Close(), s.postgresOutput.Close()) }
 
 // Check implements connectors.Sink. It reads the table, its columns and the types of the
 // statement, and writes nothing.
@@ -170,8 +133,8 @@ func (s *sink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.
 		return prepared, err
 	}
 
-	if _, err := s.client.Exec(ctx, dialectPostgres.queueSQL(s.cfg.table)); err != nil && !lostCreateRace(err) {
-		return nil, s.wrapError("create table "+s.cfg.table.quotedName(), err)
+	if _, err := s.client.Exec(ctx, queueSQL(s.cfg)); err != nil && !lostCreateRace(err) {
+		return nil, s.wrapError("create table "+s.cfg.quotedTable(), err)
 	}
 
 	return s.prepareWithLetterTable(ctx)
@@ -179,11 +142,11 @@ func (s *sink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.
 
 // lacksQueue reports whether Prepare has to create the table.
 func (s *sink) lacksQueue(err error) bool {
-	return s.cfg.createsQueue() && !s.isDeadLetters && dial.Code(err) == dial.CodeUndefinedTable
+	return s.cfg.createsQueue() && !s.isDeadLetters && postgres.Code(err) == postgres.CodeUndefinedTable
 }
 
 func (s *sink) newPrepared(ctx context.Context) (*prepared, error) {
-	p := &prepared{sink: s, mark: dial.NewWriter()}
+	p := &prepared{sink: s, mark: postgres.NewWriter()}
 	if err := s.inspect(ctx, func(conn *pgx.Conn) error { return p.readTables(ctx, conn) }); err != nil {
 		return nil, err
 	}
@@ -191,27 +154,10 @@ func (s *sink) newPrepared(ctx context.Context) (*prepared, error) {
 	return p, nil
 }
 
-// inspect calls look with a connection, for statements that change nothing.
-func (s *sink) inspect(ctx context.Context, look func(*pgx.Conn) error) error {
-	conn, err := s.client.Acquire(ctx)
-	if err != nil {
-		return s.wrapError("connect", err)
-	}
-	defer conn.Release()
-
-	if conn.IsPooled() {
-		// lock_timeout would need a transaction, but some of the statements are expected to fail.
-		limit := time.AfterFunc(lockTimeout, func() { _ = conn.PgConn().CancelRequest(ctx) })
-		defer limit.Stop()
-	}
-
-	return look(conn.Conn)
-}
-
 // prepared is a run that knows the tables. It holds no connection.
 type prepared struct {
 	sink *sink
-	mark dial.Writer
+	mark postgres.Writer
 	plan
 	target      *target         // with columns: auto; nil if the table has to be created
 	deadLetters *deadLetterPlan // for the dlq, if this is it or it is in the same database
@@ -225,7 +171,7 @@ type plan struct {
 	types   []columnType // of the statement's values
 	formats []int16
 	// single is the statement for one row, and result its columns. COPY has neither.
-	single *dial.Statement
+	single *postgres.Statement
 	result []pgconn.FieldDescription
 	shape  shape // of the table that an INSERT writes to
 }
@@ -247,7 +193,7 @@ func (p *prepared) readTables(ctx context.Context, conn *pgx.Conn) error {
 	case cfg.Columns == "auto":
 		p.target, err = p.sink.findTarget(ctx, conn)
 	default:
-		p.plan, err = p.sink.planStatement(ctx, conn, cfg.stmt, cfg.useCopy())
+		p.plan, err = p.sink.planStatement(ctx, conn, cfg.statement(), cfg.useCopy())
 	}
 
 	if err != nil {
@@ -308,7 +254,7 @@ func (s *sink) planStatement(ctx context.Context, conn *pgx.Conn, stmt *statemen
 		}
 
 		oids, x.result = description.ParamOIDs, description.Fields
-		x.single = dial.NewStatement(stmt.sql, oids, x.result)
+		x.single = postgres.NewStatement(stmt.sql, oids, x.result)
 		if strings.Contains(strings.ToUpper(stmt.sql), "CONFLICT") {
 			if err := checkConflictKey(ctx, conn, stmt.sql, oids); err != nil {
 				return plan{}, s.wrapError("plan "+stmt.describeSource(), err)
@@ -336,7 +282,7 @@ func (s *sink) planStatement(ctx context.Context, conn *pgx.Conn, stmt *statemen
 // checkConflictKey lets the server plan a statement. Only then does it look for the unique index
 // for ON CONFLICT. Other errors may come from the missing values.
 func checkConflictKey(ctx context.Context, conn *pgx.Conn, sql string, types []uint32) error {
-	if err := conn.PgConn().ExecParams(ctx, "EXPLAIN "+sql, make([][]byte, len(types)), types, nil, nil).Read().Err; dial.Code(err) == codeNoConflictKey {
+	if err := conn.PgConn().ExecParams(ctx, "EXPLAIN "+sql, make([][]byte, len(types)), types, nil, nil).Read().Err; postgres.Code(err) == codeNoConflictKey {
 		return err
 	}
 
@@ -349,8 +295,8 @@ const codeNoConflictKey = "42P10"
 // findTarget matches the configuration with the table. It returns nil if the table is
 // missing and has to be created.
 func (s *sink) findTarget(ctx context.Context, conn *pgx.Conn) (*target, error) {
-	op := "look at table " + s.cfg.table.quotedName()
-	table, err := readTable(ctx, conn, s.cfg.table)
+	op := "look at table " + s.cfg.quotedTable()
+	table, err := readTable(ctx, conn, s.cfg.tableName())
 	switch {
 	case errors.Is(err, errNoTable) && s.cfg.AutoCreateTable:
 		return nil, nil
@@ -381,7 +327,7 @@ func (s *sink) findTarget(ctx context.Context, conn *pgx.Conn) (*target, error) 
 
 	if !unique {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: table %s has no unique index on exactly the key (%s)", s.spec.Name, table.name, strings.Join(key, ", ")),
-			fmt.Sprintf("CREATE UNIQUE INDEX ON %s (%s)", table.name, quoteNames(key...)))
+			fmt.Sprintf("CREATE UNIQUE INDEX ON %s (%s)", table.name, dialectPostgres.quoteNames(key...)))
 	}
 
 	return x, nil
@@ -410,7 +356,7 @@ func (p *prepared) Open(ctx context.Context, claim connectors.Claim) (connectors
 		claim.Log.Warn("the server may lose commits in a crash", "setting", p.unsafe)
 	}
 
-	run := &session{client: p.sink.client, mark: p.mark, life: wait.NewLifetime()}
+	run := &session{client: p.sink.client, mark: p.mark, sessionState: sessionState{life: wait.NewLifetime()}}
 	if claim.Leg == connectors.LegDeadLetters {
 		if p.deadLetters == nil {
 			err := p.sink.inspect(ctx, func(conn *pgx.Conn) (err error) {
@@ -442,7 +388,7 @@ func (p *prepared) Open(ctx context.Context, claim connectors.Claim) (connectors
 		return nil, p.sink.wrapError("open the checkpoint table", err)
 	}
 
-	run.fence = dial.NewStatement(ckpt.FenceSQL(ckpt.DefaultTable), nil, nil)
+	run.fence = postgres.NewStatement(ckpt.FenceSQL(ckpt.DefaultTable), nil, nil)
 	if err := writer.start(ctx); err != nil {
 		return nil, err
 	}
@@ -456,7 +402,8 @@ func (p *prepared) Open(ctx context.Context, claim connectors.Claim) (connectors
 
 // newWriter adds a writer for the sink to.
 func (s *session) newWriter(to *sink, claim connectors.Claim, rows plan, x *target) *writer {
-	w := &writer{session: s, sink: to, claim: claim, plan: rows, rowStatements: map[int]*dial.Statement{1: rows.single}}
+	w := &writer{session: s, sink: to, plan: rows, rowStatements: map[int]*postgres.Statement{1: rows.single}}
+	w.committer = committer{driver: w, state: &s.sessionState, out: &to.output, claim: claim}
 	w.target.Store(x)
 	s.writers = append(s.writers, w)
 	return w
@@ -475,70 +422,4 @@ func (w *writer) start(ctx context.Context) error {
 
 		return w.sink.wrapError("create table "+tx.InboxTable, w.createInbox(ctx))
 	})
-}
-
-// wrapError adds the class, the route and the operation to an error.
-func (s *sink) wrapError(op string, err error) error {
-	if err == nil {
-		return nil
-	}
-
-	class := dial.Classify(err)
-	err = fmt.Errorf("route %s: sqlx %s: %w", s.spec.Name, op, withDetail(dial.ShortenConnectError(err)))
-	switch class {
-	case dial.ClassConnection:
-		return connectors.Connection(err)
-	case dial.ClassPermanent, dial.ClassData:
-		return connectors.Permanent(err, s.errorHint(err))
-	case dial.ClassSuspect:
-		return fmt.Errorf("%w: %w", connectors.ErrSuspect, err)
-	}
-
-	return err
-}
-
-// withDetail adds the details that the server sent with its message.
-func withDetail(err error) error {
-	var pg *pgconn.PgError
-	if !errors.As(err, &pg) || pg.Detail == "" && pg.Where == "" {
-		return err
-	}
-
-	detail := cmp.Or(pg.Detail, pg.Where)
-	return fmt.Errorf("%w: %s", err, detail)
-}
-
-// wholePayload reports whether the sink writes each payload unchanged into one column.
-func (s *sink) wholePayload() bool { return s.cfg.InsertQuery == "" && s.cfg.Columns == "" }
-
-func (s *sink) errorHint(err error) string {
-	switch dial.Code(err) {
-	case dial.CodeUndefinedTable:
-		if s.wholePayload() {
-			return "create the table with a column payload, correct its name, or set auto_create_table: true"
-		}
-
-		return "create the table, or correct its name"
-	case codeNoColumn:
-		if s.wholePayload() {
-			return "set columns: auto to write each field to the column of its name, or add the column payload for whole records"
-		}
-
-		return "add the column, or correct its name"
-	case codeNoConflictKey:
-		return "create a unique index on exactly the columns after ON CONFLICT"
-	case "42704":
-		return "url contains a parameter that is neither a key of this output nor a setting of the server; remove it"
-	case "42501":
-		return "grant INSERT on the table (with a key also SELECT, UPDATE and DELETE, and TEMPORARY on the database), and SELECT, INSERT and UPDATE on " + ckpt.DefaultTable +
-			"; a route from a queue also needs SELECT and INSERT on " + tx.InboxTable + ", or CREATE on the schema"
-	case dial.CodeProtocol:
-		return "url leads to a connection pooler, which refuses this parameter; remove it from url, and set it with ALTER ROLE"
-	case "28P01", "28000":
-		return "check the user and the password in url"
-	case "3D000":
-		return "create the database, or correct url"
-	}
-
-	return ""
 }

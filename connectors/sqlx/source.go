@@ -13,38 +13,22 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/db/mysql"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
-// inputConfig has the keys of an input.
-type inputConfig struct {
-	CursorColumn       string        `yaml:"cursor_column" doc:"Input: read the rows in the order of this column, which must only grow, such as an id. It needs an index, and a type that sorts: not json, vector or a geometry. Without it and order_column, the table is a queue with the columns id, payload and locked_until."`
-	OrderColumn        string        `yaml:"order_column" doc:"Input: read any table with a primary key, such as an outbox, in the order of this column, and delete each row when it is durable in the output. Rows that commit late are not missed. It needs delete_after_read: true, and should have an index. Rows with NULL in it are not read. Not with load_mode, name_by: source_position, sequence or reader."`
-	SelectQuery        string        `yaml:"select_query" doc:"Input: read the result of this SELECT instead of the table. cursor_column must be unique in it. table names the table whose writers to wait for."`
-	Partitions         int           `yaml:"partitions" default:"1" min:"1" max:"64" doc:"Input with cursor_column, or with order_column and exit_on_empty: split the table into this many key ranges, which spread over the nodes. Rows of different ranges have no common order. To change the number, the route must read all rows again. Not for SQLite."`
-	PollingInterval    time.Duration `yaml:"polling_interval_ms" default:"100" min:"1ms" doc:"Input: how often to look for new rows."`
-	MaxPollingInterval time.Duration `yaml:"max_polling_interval_ms" default:"0" min:"0s" doc:"Input: while there are no new rows, increase the polling interval up to this value. 0 keeps polling_interval_ms."`
-	SettleDelay        time.Duration `yaml:"settle_delay" default:"0s" min:"0s" doc:"Input: read a row only after this time. Set it if values of cursor_column are chosen long before their row is written, for example by an ORM that reserves ids, or by now()."`
-	Timestamps         string        `yaml:"timestamps" default:"text" enum:"text|rfc3339" doc:"Input: text writes timestamps as the database does, rfc3339 as 2026-10-04T09:15:23Z."`
-	ValueFormat        string        `yaml:"value_format" default:"json" enum:"json|text" doc:"Input: json writes numbers, booleans, and the JSON and arrays of PostgreSQL as JSON values. text writes each value as a string with the database's text, so that a file keeps it exactly."`
-	DeleteAfterRead    bool          `yaml:"delete_after_read" default:"false" doc:"Input without cursor_column: delete a message when it is durable in the output. Otherwise its row stays, and is hidden by locked_until."`
-	SourceMetadata     bool          `yaml:"source_metadata" default:"false" doc:"Input with cursor_column or order_column: add the metadata mqb.src.sqlx_table, and the value of that column as mqb.src.sqlx_cursor."`
-	CursorID           string        `yaml:"cursor_id" doc:"Input: accepted for compatibility, without effect. Each route has its own position."`
-}
-
 // isText reports whether each value is written as a string.
-func (c *inputConfig) isText() bool { return c.ValueFormat == "text" }
+func (c *endpoint) isText() bool { return c.ValueFormat == "text" }
 
 // nextPause returns how long to wait after a poll without rows. last is 0 if the poll before had rows.
-func (c *inputConfig) nextPause(last time.Duration) time.Duration {
+func (c *endpoint) nextPause(last time.Duration) time.Duration {
 	return max(c.PollingInterval, min(2*last, c.MaxPollingInterval))
 }
 
 // validateInput checks the configuration of an input.
-func (c *Config) validateInput() []error {
+func (c *endpoint) validateInput() []error {
 	errs := append(c.validateURL(), c.checkPartitions(route.Input)...)
 	refuse := route.NewRefuser(&errs)
 	refuse(c.CursorColumn == "" && c.SelectQuery != "", "select_query", "needs cursor_column", "name a column that only grows, such as id")
@@ -66,12 +50,8 @@ func (c *Config) validateInput() []error {
 	return errs
 }
 
-func (c *Config) sourceCapabilities() route.SourceCapabilities {
-	out := route.SourceCapabilities{Resume: route.ResumeAtPosition, StableIdentity: true, Mutable: c.CursorColumn != "", CountsRows: c.CursorColumn != "", Locality: route.Shared}
-	if c.dialect() == dialectSQLite {
-		out.Locality = route.NodeLocal
-	}
-
+func (c *endpoint) sourceCapabilities() route.SourceCapabilities {
+	out := route.SourceCapabilities{Resume: route.ResumeAtPosition, StableIdentity: true, Mutable: c.CursorColumn != "", CountsRows: c.CursorColumn != "", Locality: c.dialect().locality()}
 	if c.OrderColumn != "" {
 		return drainCapabilities(out.Locality, c.splitName())
 	}
@@ -89,7 +69,7 @@ func (c *Config) sourceCapabilities() route.SourceCapabilities {
 
 // source reads a table in the order of a column.
 type source struct {
-	cfg     *Config
+	cfg     *endpoint
 	spec    *route.Spec
 	node    string
 	open    func(ctx context.Context) (cursorTable, error)
@@ -100,8 +80,8 @@ type source struct {
 	meter     backlogMeter
 }
 
-func newSource(config any, site connectors.Site) (connectors.Source, error) {
-	s := &source{cfg: config.(*Config), spec: site.Spec, node: site.Env.Node, isInteger: new(atomic.Bool)}
+func newSource(keys any, site connectors.Site) (connectors.Source, error) {
+	s := &source{cfg: endpointOf(keys), spec: site.Spec, node: site.Env.Node, isInteger: new(atomic.Bool)}
 	if site.Spec.SharedStorage && !site.IsNested { // a sequence has the node in the name of its stored position
 		s.node = ""
 	}
@@ -137,7 +117,7 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 // Partitions returns one partition, which keeps the order of the column, unless the table is split.
 func (s *source) Partitions(ctx context.Context) ([]connectors.Partition, error) {
 	if s.cfg.Partitions > 1 {
-		return s.cfg.rangePartitions(), s.Check(ctx) // no run would report that the table can't be opened
+		return rangePartitions(s.cfg), s.Check(ctx) // no run would report that the table can't be opened
 	}
 
 	partition := connectors.Partition{ID: s.cfg.Table, PartSource: s.cfg.Table}
@@ -191,7 +171,7 @@ func (s *source) Warnings(ctx context.Context) ([]string, error) {
 	warnings := s.tableWarnings(table)
 	hasNull, err := table.hasNullCursor(ctx)
 	if hasNull {
-		warnings = append(warnings, s.cfg.nullWarning())
+		warnings = append(warnings, nullWarning(s.cfg))
 	}
 
 	warnings = lists.Map(warnings, func(warning string) string { return "route " + s.spec.Name + ": sqlx: " + warning })
@@ -286,23 +266,23 @@ func (s *source) wrapError(operation string, err error) error {
 		return err
 	}
 
-	class, hint := dial.Classify(err), ""
-	err = fmt.Errorf("route %s: sqlx: %s: %w", s.spec.Name, operation, dial.ShortenConnectError(err))
+	class, hint := postgres.Classify(err), ""
+	err = fmt.Errorf("route %s: sqlx: %s: %w", s.spec.Name, operation, postgres.ShortenConnectError(err))
 	switch {
-	case errors.Is(err, errNoTable), dial.Code(err) == dial.CodeUndefinedTable, mysql.Code(err) == mysql.CodeNoSuchTable:
+	case errors.Is(err, errNoTable), postgres.Code(err) == postgres.CodeUndefinedTable, mysql.Code(err) == mysql.CodeNoSuchTable:
 		return connectors.Permanent(err, "create the table, or correct its name")
 	case mysql.Code(err) == codeNoTableRight, mysql.Code(err) == codeNoColumnRight:
 		return connectors.Permanent(err, "grant the user its rights on the whole table")
-	case dial.Code(err) == "42501":
+	case postgres.Code(err) == "42501":
 		hint = "grant SELECT on the table"
-	case dial.Code(err) == "28P01", dial.Code(err) == "28000":
+	case postgres.Code(err) == "28P01", postgres.Code(err) == "28000":
 		hint = "check the user and the password in url"
 	}
 
 	switch class {
-	case dial.ClassConnection:
+	case postgres.ClassConnection:
 		return connectors.Connection(err)
-	case dial.ClassPermanent, dial.ClassData:
+	case postgres.ClassPermanent, postgres.ClassData:
 		return connectors.Permanent(err, hint)
 	}
 

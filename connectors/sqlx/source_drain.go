@@ -416,7 +416,7 @@ func (r *drainReader) warnOfNulls(ctx context.Context) (err error) {
 	}
 
 	if r.hasNamedNulls, err = r.table.hasNullCursor(ctx); r.hasNamedNulls {
-		r.claim.Log.Warn(orderColumnWording.Replace(r.source.rows.cfg.nullWarning()), logging.Loss)
+		r.claim.Log.Warn(orderColumnWording.Replace(nullWarning(r.source.rows.cfg)), logging.Loss)
 	}
 
 	return err
@@ -460,7 +460,7 @@ func (r *drainReader) fillBatch(ctx context.Context, batch *message.Batch) (err 
 			id := identity.HashText(place)
 			batch.Add(start, size, number, number+1)
 			r.table.describeRow(batch)
-			r.source.rows.cfg.addSourceMetadata(batch, place)
+			addSourceMetadata(r.source.rows.cfg, batch, place)
 			batch.AddMeta(route.MessageIDKey, id[:])
 		}
 

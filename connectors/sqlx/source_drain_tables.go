@@ -119,7 +119,7 @@ func (t *sqlTable) checkDrainable(ctx context.Context) error {
 		return errNoPrimaryKey
 	}
 
-	if err := t.dialect.checkVersion(ctx, t.db, drainVersions); err != nil {
+	if err := drainVersions.checkServer(ctx, t.dialect, t.db); err != nil {
 		return err
 	}
 
@@ -140,11 +140,11 @@ func (t *sqlTable) checkDrainable(ctx context.Context) error {
 
 // checkRowIDs refuses a table of SQLite that gives the ids of deleted rows to new ones.
 func (t *sqlTable) checkRowIDs(ctx context.Context) error {
-	schema := cmp.Or(t.cfg.table.schema, "main")
+	schema := cmp.Or(t.cfg.tableName().schema, "main")
 	var reusesIDs bool
 	err := t.db.QueryRowContext(ctx, `SELECT count(*) > 0 FROM `+t.dialect.quoteNames(schema)+`.sqlite_master
 		WHERE type = 'table' AND name = ?1 COLLATE NOCASE AND sql NOT LIKE '%AUTOINCREMENT%'
-		AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?1, ?2) WHERE origin = 'pk')`, t.cfg.table.table, schema).Scan(&reusesIDs)
+		AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?1, ?2) WHERE origin = 'pk')`, t.cfg.tableName().table, schema).Scan(&reusesIDs)
 	if reusesIDs {
 		return connectors.Permanent(errors.New("it gives the ids of deleted rows to new ones, which could then be deleted unread"), "declare its key as INTEGER PRIMARY KEY AUTOINCREMENT")
 	}

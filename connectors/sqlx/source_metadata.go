@@ -10,7 +10,7 @@ import (
 
 // addSourceMetadata adds the table and the first value of its place to the last message. Bytes are in hex, and an
 // enum of MySQL is its number.
-func (c *Config) addSourceMetadata(batch *message.Batch, place []byte) {
+func addSourceMetadata(c *endpoint, batch *message.Batch, place []byte) {
 	if !c.SourceMetadata {
 		return
 	}

@@ -18,7 +18,7 @@ import (
 
 // describeMySQL finds the primary key and the types of the columns.
 func (t *sqlTable) describeMySQL(ctx context.Context) error {
-	if err := t.dialect.checkVersion(ctx, t.db, cursorVersions); err != nil {
+	if err := cursorVersions.checkServer(ctx, t.dialect, t.db); err != nil {
 		return err
 	}
 
@@ -26,7 +26,7 @@ func (t *sqlTable) describeMySQL(ctx context.Context) error {
 	if t.cfg.SelectQuery == "" {
 		var name string
 		rows := sqlrows.Query(ctx, t.db, `SELECT column_name FROM information_schema.key_column_usage WHERE constraint_name = 'PRIMARY'
-			AND table_name = ? AND table_schema = coalesce(nullif(?, ''), database()) ORDER BY ordinal_position`, t.cfg.table.table, t.cfg.table.schema)
+			AND table_name = ? AND table_schema = coalesce(nullif(?, ''), database()) ORDER BY ordinal_position`, t.cfg.tableName().table, t.cfg.tableName().schema)
 		if err := rows.Each([]any{&name}, func() { key = append(key, name) }); err != nil {
 			return err
 		}
@@ -43,7 +43,7 @@ func (t *sqlTable) describeMySQL(ctx context.Context) error {
 		return err
 	}
 
-	table := &message.Table{System: message.SystemMySQL, Schema: t.cfg.table.schema, Name: t.cfg.table.table}
+	table := &message.Table{System: message.SystemMySQL, Schema: t.cfg.tableName().schema, Name: t.cfg.tableName().table}
 	for _, field := range fields {
 		table.Columns = append(table.Columns, t.describeField(field, declared))
 	}
@@ -95,7 +95,7 @@ func (t *sqlTable) declaredColumns(ctx context.Context) (map[string]message.Colu
 	columns := map[string]message.Column{}
 	var name, columnType, nullable, extra string
 	var ignored any
-	rows := sqlrows.Query(ctx, t.db, "SHOW COLUMNS FROM "+t.dialect.quoteTable(t.cfg.table))
+	rows := sqlrows.Query(ctx, t.db, "SHOW COLUMNS FROM "+t.cfg.quotedTable())
 	err := rows.Each([]any{&name, &columnType, &nullable, &ignored, &ignored, &extra}, func() {
 		column := mysql.DescribeColumn(name, columnType)
 		column.Nullable = nullable == "YES"

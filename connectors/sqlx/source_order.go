@@ -10,7 +10,7 @@ import (
 var errInputAltered = errors.New("the table was altered (the next run reads its new columns)")
 
 // subquery returns select_query for a FROM clause. The line break ends a comment.
-func (c *inputConfig) subquery() string {
+func (c *endpoint) subquery() string {
 	return "(" + strings.TrimRight(c.SelectQuery, "; \n") + "\n)"
 }
 

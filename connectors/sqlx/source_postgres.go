@@ -11,7 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -21,7 +21,7 @@ import (
 // postgresTable is a cursorTable. It streams the result of a query, since that doesn't disturb
 // writers. If too many others do so, it reads pages, and has no connection between them.
 type postgresTable struct {
-	cfg          *Config
+	cfg          *endpoint
 	spec         *route.Spec
 	user         string
 	oid          uint32
@@ -40,8 +40,8 @@ type postgresTable struct {
 	jsonNulls []int // scratch
 }
 
-func openPostgresTable(ctx context.Context, cfg *Config, spec *route.Spec, client *dial.Client, user string) (cursorTable, error) {
-	t := &postgresTable{cfg: cfg, spec: spec, user: user, from: dialectPostgres.quoteTable(cfg.table)}
+func openPostgresTable(ctx context.Context, cfg *endpoint, spec *route.Spec, client *postgres.Client, user string) (cursorTable, error) {
+	t := &postgresTable{cfg: cfg, spec: spec, user: user, from: cfg.quotedTable()}
 	t.client = client
 	if err := t.withConnection(ctx, func() error { return t.describe(ctx) }); err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func (t *postgresTable) describe(ctx context.Context) error {
 		FROM pg_class c WHERE c.oid = to_regclass($1)`, t.from, t.cfg.CursorColumn).Scan(&t.oid, &t.schema, &t.name, &kind, &t.isUnique, &t.primaryKey)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
-		return missingTable(t.cfg.table)
+		return missingTable(t.cfg.tableName())
 	case err != nil:
 		return err
 	case t.cfg.SelectQuery != "":
@@ -99,7 +99,7 @@ func (t *postgresTable) findPolicies(ctx context.Context) error {
 	}
 
 	_, err := t.conn.PgConn().Exec(ctx, "SET LOCAL row_security = off; "+probe).ReadAll()
-	if dial.Code(err) != "42501" {
+	if postgres.Code(err) != "42501" {
 		return err
 	}
 

@@ -7,14 +7,14 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
 // postgresQueries borrows a connection for each query of a postgresTable, and keeps it while the result is open.
 type postgresQueries struct {
-	client *dial.Client
+	client *postgres.Client
 	// These are the same connection, or nil between two queries.
-	borrowed *dial.Conn
+	borrowed *postgres.Conn
 	conn     *pgx.Conn
 
 	result  *pgconn.ResultReader

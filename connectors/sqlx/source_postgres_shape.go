@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/mqbridge/mqb/connectors"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -18,7 +18,7 @@ import (
 type postgresShape struct {
 	fields    []pgconn.FieldDescription // the columns of table, and perhaps ctid
 	table     *message.Table
-	encoder   *dial.RowEncoder
+	encoder   *postgres.RowEncoder
 	place     []postgresPlaceColumn // the cursor column, then the key
 	isInteger bool                  // the cursor column
 }
@@ -60,15 +60,15 @@ func (t *postgresTable) describeShape(ctx context.Context) error {
 	}
 
 	shape.table.Key = keyIndexes(shape.table, t.primaryKey)
-	encoded := make([]dial.Column, len(fields))
+	encoded := make([]postgres.Column, len(fields))
 	for i, field := range fields {
-		encoded[i] = dial.Column{Name: field.Name, Type: field.DataTypeOID}
+		encoded[i] = postgres.Column{Name: field.Name, Type: field.DataTypeOID}
 		if t.cfg.isText() {
 			encoded[i].Type = pgtype.TextOID
 		}
 	}
 
-	shape.encoder = dial.NewRowEncoder(encoded, dial.RowFormat{RFC3339: t.cfg.Timestamps == "rfc3339", KeepsLineBreaks: t.spec.MayKeepLineBreaks()})
+	shape.encoder = postgres.NewRowEncoder(encoded, postgres.RowFormat{RFC3339: t.cfg.Timestamps == "rfc3339", KeepsLineBreaks: t.spec.MayKeepLineBreaks()})
 	shape.encoder.SetSpellings(shape.table.Columns)
 
 	for _, name := range append([]string{t.cfg.CursorColumn}, t.key...) {
@@ -88,17 +88,17 @@ func (t *postgresTable) describeShape(ctx context.Context) error {
 // describeFields describes the columns of a result. A result has the base type in place of a domain, so
 // fields that are columns of a table get their type from there.
 func (t *postgresTable) describeFields(ctx context.Context, fields []pgconn.FieldDescription) ([]message.Column, error) {
-	types := make([]dial.ColumnType, len(fields))
+	types := make([]postgres.ColumnType, len(fields))
 	tables, numbers := make([]uint32, len(fields)), make([]int16, len(fields))
 	for i, field := range fields {
-		types[i] = dial.ColumnType{Name: field.Name, OID: field.DataTypeOID, Modifier: field.TypeModifier}
+		types[i] = postgres.ColumnType{Name: field.Name, OID: field.DataTypeOID, Modifier: field.TypeModifier}
 		tables[i], numbers[i] = field.TableOID, int16(field.TableAttributeNumber)
 	}
 
 	rows, _ := t.conn.Query(ctx, `SELECT n - 1, atttypid, atttypmod, attnotnull FROM ROWS FROM (unnest($1::oid[]), unnest($2::int2[])) WITH ORDINALITY f(relation, number, n)
 		JOIN pg_attribute ON attrelid = relation AND attnum = number`, tables, numbers)
 	var i int
-	var declared dial.ColumnType
+	var declared postgres.ColumnType
 	var isNotNull bool
 	isRequired := make([]bool, len(fields))
 	_, err := pgx.ForEachRow(rows, []any{&i, &declared.OID, &declared.Modifier, &isNotNull}, func() error {
@@ -110,7 +110,7 @@ func (t *postgresTable) describeFields(ctx context.Context, fields []pgconn.Fiel
 		return nil, err
 	}
 
-	columns, err := dial.DescribeColumns(ctx, t.conn, types)
+	columns, err := postgres.DescribeColumns(ctx, t.conn, types)
 	for i := range columns {
 		columns[i].Nullable = !isRequired[i]
 	}

@@ -7,7 +7,6 @@ import (
 	"hash/crc32"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -17,7 +16,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/delivery"
 	"github.com/mqbridge/mqb/internal/db/mysql"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/sqlite"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -85,9 +84,9 @@ func (s *queueSource) openQueue(ctx context.Context) (*tableQueue, error) {
 	}
 
 	q := &tableQueue{source: s.source, db: db, dialect: s.cfg.dialect(), pending: map[*claimedRow]bool{}}
-	q.table = q.dialect.quoteTable(s.cfg.table)
+	q.table = s.cfg.quotedTable()
 	q.life = wait.NewLifetime()
-	if err := q.dialect.checkVersion(ctx, db, queueVersions); err != nil {
+	if err := queueVersions.checkServer(ctx, q.dialect, db); err != nil {
 		_ = q.Close()
 		return nil, s.wrapOpenError(err)
 	}
@@ -109,7 +108,7 @@ func (s *queueSource) openQueue(ctx context.Context) (*tableQueue, error) {
 // isMisnamed reports whether a statement names a table or a column that doesn't exist.
 func isMisnamed(err error) bool {
 	const postgresNoColumn, mysqlNoColumn = "42703", 1054
-	return dial.Code(err) == dial.CodeUndefinedTable || dial.Code(err) == postgresNoColumn ||
+	return postgres.Code(err) == postgres.CodeUndefinedTable || postgres.Code(err) == postgresNoColumn ||
 		mysql.Code(err) == mysql.CodeNoSuchTable || mysql.Code(err) == mysqlNoColumn || sqlite.Code(err) == lib.SQLITE_ERROR
 }
 
@@ -188,26 +187,14 @@ func (q *tableQueue) IsEmpty() (isEmpty bool) {
 
 // sqlTime returns the clock of the database, in whole seconds. All claims use this clock only.
 func (q *tableQueue) sqlTime(later time.Duration) string {
-	seconds := strconv.Itoa(int(later / time.Second))
-	switch q.dialect {
-	case dialectPostgres:
-		return "date_trunc('second', now()) + interval '" + seconds + " s'"
-	case dialectMySQL:
-		return "CAST(now() + interval " + seconds + " second AS CHAR)"
-	}
-
-	return "datetime('now', '+" + seconds + " seconds')"
+	return q.dialect.clockAfter(int(later / time.Second))
 }
 
 // bind writes the parameters of a statement as the database wants them.
 func (q *tableQueue) bind(statement string) string {
-	if q.dialect != dialectPostgres {
-		return statement
-	}
-
 	parts := strings.Split(statement, "?")
 	for i := range parts[1:] {
-		parts[i] += "$" + strconv.Itoa(i+1)
+		parts[i] += q.dialect.parameter(i + 1)
 	}
 
 	return strings.Join(parts, "")

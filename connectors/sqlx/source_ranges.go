@@ -70,7 +70,7 @@ const newRangesHint = "undo the change of the table, or delete the route and app
 
 // splitName is route.SourceCapabilities.Split. The cluster stores the ranges under this name, so its
 // wording must not change.
-func (c *Config) splitName() string {
+func (c *endpoint) splitName() string {
 	if c.Partitions <= 1 {
 		return ""
 	}
@@ -79,7 +79,7 @@ func (c *Config) splitName() string {
 }
 
 // checkPartitions refuses the key partitions where it has no effect.
-func (c *Config) checkPartitions(side route.Side) (errs []error) {
+func (c *endpoint) checkPartitions(side route.Side) (errs []error) {
 	refuse := route.NewRefuser(&errs)
 	switch {
 	case c.Partitions <= 1:
@@ -95,7 +95,7 @@ func (c *Config) checkPartitions(side route.Side) (errs []error) {
 }
 
 // rangePartitions returns the partitions of a table that is split, without their ranges.
-func (c *Config) rangePartitions() []connectors.Partition {
+func rangePartitions(c *endpoint) []connectors.Partition {
 	return changes.Split{Count: c.Partitions, IDPrefix: c.Table, PartSource: c.Table}.Partitions()
 }
 
@@ -112,7 +112,7 @@ func (s *source) Split(ctx context.Context) ([]connectors.Partition, error) {
 		return nil, s.wrapError("split "+s.cfg.Table, err)
 	}
 
-	partitions := s.cfg.rangePartitions()
+	partitions := rangePartitions(s.cfg)
 	for i := range partitions {
 		keys, isLast := keyRange{Split: s.cfg.splitName(), Columns: table.boundaryColumns()}, i == len(partitions)-1
 		if i > 0 && boundaries != nil {

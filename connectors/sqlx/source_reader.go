@@ -296,13 +296,13 @@ func (r *cursorReader) warnOfNulls(ctx context.Context) (err error) {
 	}
 
 	if r.hasNamedNulls, err = r.table.hasNullCursor(ctx); r.hasNamedNulls {
-		r.claim.Log.Warn(r.cfg.nullWarning(), logging.Loss)
+		r.claim.Log.Warn(nullWarning(r.cfg), logging.Loss)
 	}
 
 	return err
 }
 
-func (c *Config) nullWarning() string {
+func nullWarning(c *endpoint) string {
 	return fmt.Sprintf("table %s has rows in which %s is NULL, and they are not read (give them a value, or use another cursor_column)", c.Table, c.CursorColumn)
 }
 
@@ -382,7 +382,7 @@ func (r *cursorReader) fillBatch(ctx context.Context, batch *message.Batch) erro
 			batch.Arena = append(batch.Arena, '\n')
 			batch.Add(start, size, r.number, r.number+1)
 			r.table.describeRow(batch)
-			r.cfg.addSourceMetadata(batch, places[placeStart:])
+			addSourceMetadata(r.cfg, batch, places[placeStart:])
 			if hasKey || !isNumber || r.number != value {
 				// The number of such a row changes when others are deleted. Its id must not.
 				hasIDs = true

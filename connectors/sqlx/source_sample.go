@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors/changes"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/lists"
 )
 
@@ -44,9 +44,9 @@ func (t *postgresTable) boundaryColumns() []string {
 	return t.placeColumns()
 }
 
-func (t *postgresTable) estimate(ctx context.Context) (estimate dial.Estimate, err error) {
+func (t *postgresTable) estimate(ctx context.Context) (estimate postgres.Estimate, err error) {
 	err = t.withConnection(ctx, func() error {
-		estimate, err = dial.EstimateQuery(ctx, t.conn.PgConn(), "SELECT t.* FROM "+t.from+" t")
+		estimate, err = postgres.EstimateQuery(ctx, t.conn.PgConn(), "SELECT t.* FROM "+t.from+" t")
 		return err
 	})
 
@@ -89,7 +89,7 @@ func (t *sqlTable) boundaryColumns() []string { return t.placeColumns() }
 // estimateRows counts the rows if MySQL has no statistics, as for a view or a new table.
 func (t *sqlTable) estimateRows(ctx context.Context) (rows float64, err error) {
 	err = t.db.QueryRowContext(ctx, `SELECT coalesce(table_rows, 0) FROM information_schema.tables
-		WHERE table_name = ? AND table_schema = coalesce(nullif(?, ''), database())`, t.cfg.table.table, t.cfg.table.schema).Scan(&rows)
+		WHERE table_name = ? AND table_schema = coalesce(nullif(?, ''), database())`, t.cfg.tableName().table, t.cfg.tableName().schema).Scan(&rows)
 	if rows == 0 && (err == nil || errors.Is(err, sql.ErrNoRows)) {
 		err = t.db.QueryRowContext(ctx, "SELECT count(*) FROM "+t.from+" t").Scan(&rows)
 	}

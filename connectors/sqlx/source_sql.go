@@ -23,7 +23,7 @@ const pageRows = 1024
 
 // sqlTable is a cursorTable of MySQL, MariaDB or SQLite.
 type sqlTable struct {
-	cfg     *Config
+	cfg     *endpoint
 	dialect dialect
 	db      *sql.DB
 	from    string
@@ -62,7 +62,7 @@ type sqlPlaceColumn struct {
 	bind func(text string) (sql string, args []any, err error)
 }
 
-func openSQLTable(ctx context.Context, cfg *Config, spec *route.Spec, connect func() (*sql.DB, error)) (cursorTable, error) {
+func openSQLTable(ctx context.Context, cfg *endpoint, spec *route.Spec, connect func() (*sql.DB, error)) (cursorTable, error) {
 	db, err := connect()
 	if err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func openSQLTable(ctx context.Context, cfg *Config, spec *route.Spec, connect fu
 
 	t := &sqlTable{cfg: cfg, dialect: cfg.dialect(), db: db}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
-	t.from = t.dialect.quoteTable(cfg.table)
+	t.from = cfg.quotedTable()
 	if cfg.SelectQuery != "" {
 		t.from = cfg.subquery()
 	}

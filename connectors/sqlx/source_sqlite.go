@@ -18,8 +18,8 @@ import (
 // values there, and perhaps two keys.
 func writesOnlySQLite(spec *route.Spec) bool {
 	return spec.HasOnlyTypedOutputs() && !slices.ContainsFunc(spec.Outputs(), func(leg route.OutputLeg) bool {
-		output, ok := leg.Endpoint.Config.(*Config)
-		return !ok || output.dialect() != dialectSQLite
+		output := endpointOf(leg.Endpoint.Config)
+		return output == nil || output.dialect() != dialectSQLite
 	})
 }
 
@@ -40,13 +40,13 @@ func (t *sqlTable) describeSQLite(ctx context.Context, keepsTimes bool) error {
 	fields, placeFields, err := t.describeResult(ctx, names)
 	if err != nil {
 		if strings.Contains(err.Error(), "no such table") {
-			return missingTable(t.cfg.table)
+			return missingTable(t.cfg.tableName())
 		}
 
 		return err
 	}
 
-	table := &message.Table{System: message.SystemSQLite, Name: t.cfg.table.table}
+	table := &message.Table{System: message.SystemSQLite, Name: t.cfg.tableName().table}
 	for _, field := range fields {
 		column := sqlite.DescribeColumn(field.Name(), field.DatabaseTypeName())
 		column.Nullable = !slices.Contains(catalog.required, field.Name())
@@ -101,7 +101,7 @@ func (t *sqlTable) readSQLiteCatalog(ctx context.Context) (catalog sqliteCatalog
 	var name string
 	var isRequired, isKey, isView bool
 	rows := sqlrows.Query(ctx, t.db, `SELECT name, "notnull", pk > 0, (SELECT count(*) > 0 FROM pragma_table_list(?1) WHERE type = 'view')
-		FROM pragma_table_xinfo(?1, ?2) ORDER BY pk`, t.cfg.table.table, cmp.Or(t.cfg.table.schema, "main"))
+		FROM pragma_table_xinfo(?1, ?2) ORDER BY pk`, t.cfg.tableName().table, cmp.Or(t.cfg.tableName().schema, "main"))
 	err = rows.Each([]any{&name, &isRequired, &isKey, &isView}, func() {
 		rowIDs = slices.DeleteFunc(rowIDs, func(rowID string) bool { return strings.EqualFold(rowID, name) })
 		if isKey {

@@ -112,7 +112,7 @@ func (c *Config) ForPreview() (config any, note string) {
 		reading.CursorColumn, reading.OrderColumn, reading.DeleteAfterRead = c.OrderColumn, "", false
 	}
 
-	if c.dialect() == dialectSQLite {
+	if dialectOf(c.URL) == dialectSQLite {
 		reading.URL = strings.Replace(c.URL, "mode=rwc", "mode=rw", 1) // rwc creates a missing file
 	}
 

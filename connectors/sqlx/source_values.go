@@ -38,7 +38,7 @@ type sqlField struct {
 	index  int    // of its value in a row of the query
 }
 
-func newSQLRows(cfg *Config, table *message.Table) sqlRows {
+func newSQLRows(cfg *endpoint, table *message.Table) sqlRows {
 	rows := sqlRows{table: table, isText: cfg.isText(), rfc3339: cfg.Timestamps == "rfc3339", types: make([]byte, len(table.Columns))}
 	for i, column := range table.Columns {
 		rows.fields = append(rows.fields, sqlField{prefix: append(jsontext.AppendString([]byte{','}, []byte(column.Name)), ':'), index: i})

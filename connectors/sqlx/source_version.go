@@ -51,8 +51,8 @@ func (v lowestVersions) check(version string) error {
 	return connectors.Permanent(fmt.Errorf("%s needs %s %s or later, and the server has version %s", v.feature, server, lowest, match[2]), "upgrade the server")
 }
 
-// checkVersion asks the server for its version. SQLite is a part of this program.
-func (d dialect) checkVersion(ctx context.Context, db *sql.DB, lowest lowestVersions) error {
+// checkServer asks the server for its version. SQLite is a part of this program.
+func (v lowestVersions) checkServer(ctx context.Context, d dialect, db *sql.DB) error {
 	if d == dialectSQLite {
 		return nil
 	}
@@ -62,7 +62,7 @@ func (d dialect) checkVersion(ctx context.Context, db *sql.DB, lowest lowestVers
 		return err
 	}
 
-	return lowest.check(version)
+	return v.check(version)
 }
 
 func versionNumbers(version string) []int {

@@ -13,25 +13,24 @@ import (
 	ckpt "github.com/mqbridge/mqb/checkpoint/sqlite"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/db/mysql"
-	dial "github.com/mqbridge/mqb/internal/db/sqlite"
-	"github.com/mqbridge/mqb/internal/db/sqlrows"
+	"github.com/mqbridge/mqb/internal/db/sqlite"
 	"github.com/mqbridge/mqb/route"
 )
 
 // sqliteDatabase is a database file.
-type sqliteDatabase struct{ writer, store *dial.Config }
+type sqliteDatabase struct{ writer, store *sqlite.Config }
 
 // busyTimeout is how long a connection waits for a lock without an interruption, see
 // literalWriter.retryBusy.
 const busyTimeout = 100 * time.Millisecond
 
-func newSQLite(cfg *Config, spec *route.Spec) (database, error) {
-	writer, err := dial.Parse(cfg.URL, dial.Options{LockTimeout: busyTimeout, Access: spec.Access})
+func newSQLite(cfg *endpoint, spec *route.Spec) (database, error) {
+	writer, err := sqlite.Parse(cfg.URL, sqlite.Options{LockTimeout: busyTimeout, Access: spec.Access})
 	if err != nil {
 		return nil, err
 	}
 
-	store, err := dial.Parse(cfg.URL, dial.Options{LockTimeout: ckpt.LockTimeout, Access: spec.Access})
+	store, err := sqlite.Parse(cfg.URL, sqlite.Options{LockTimeout: ckpt.LockTimeout, Access: spec.Access})
 	return &sqliteDatabase{writer: writer, store: store}, err
 }
 
@@ -60,56 +59,20 @@ func (db *sqliteDatabase) maxStatement(context.Context, *sql.Conn) (int, error) 
 	return lib.SQLITE_MAX_SQL_LENGTH - statementBytes, nil
 }
 
-func (db *sqliteDatabase) columnsSQL() string {
-	return `SELECT name, type, dflt_value, hidden || ' ' || pk || ' ' || "notnull" FROM pragma_table_xinfo(?2, coalesce(nullif(?1, ''), 'main'))`
-}
-
-func (db *sqliteDatabase) newColumn(name, typ, properties string, hasDefault bool) (tableColumn, bool) {
-	described := dial.DescribeColumn(name, typ)
-	column := tableColumn{name: name, typ: columnType{column: &described}, noDefault: !hasDefault}
-	return column, strings.HasPrefix(properties, "0 ")
-}
-
-func (db *sqliteDatabase) completeTypes(context.Context, *sql.Conn, *table) error { return nil }
-
-func (db *sqliteDatabase) checkTable(context.Context, *sql.Conn, tableName) error { return nil }
-
-func (db *sqliteDatabase) uniqueKeys(ctx context.Context, conn *sql.Conn, name tableName) ([]uniqueKey, error) {
-	// An INTEGER PRIMARY KEY has no index.
-	return scanKeys(sqlrows.Query(ctx, conn, `SELECT l.name, coalesce(i.name, ''), 0, 0 FROM pragma_index_list(?2, coalesce(nullif(?1, ''), 'main')) l, pragma_index_info(l.name, coalesce(nullif(?1, ''), 'main')) i
-			WHERE l."unique" AND NOT l.partial
-		UNION ALL SELECT ' primary key', name, 0, 0 FROM pragma_table_xinfo(?2, coalesce(nullif(?1, ''), 'main')) WHERE pk > 0
-		ORDER BY 1`, name.schema, name.table))
-}
-
-func (db *sqliteDatabase) classify(err error) connectors.Class {
-	switch dial.Code(err) & 0xff {
-	case 0:
-		return connectors.Classify(err)
-	case lib.SQLITE_CONSTRAINT, lib.SQLITE_MISMATCH, lib.SQLITE_TOOBIG:
-		return connectors.ClassData
-	case lib.SQLITE_ERROR, lib.SQLITE_READONLY, lib.SQLITE_CANTOPEN, lib.SQLITE_PERM, lib.SQLITE_AUTH, lib.SQLITE_NOTADB, lib.SQLITE_CORRUPT:
-		return connectors.ClassPermanent
-	case lib.SQLITE_INTERRUPT:
-		return connectors.ClassStopped
-	}
-
-	return connectors.ClassRetryable
-}
-
 // isRefusal also accepts the general error, for example of json('{'). The statement itself was
 // checked at the start.
 func (db *sqliteDatabase) isRefusal(err error) bool {
-	return db.classify(err) == connectors.ClassData || dial.Code(err) == lib.SQLITE_ERROR
+	return dialectSQLite.classify(err) == connectors.ClassData || sqlite.Code(err) == lib.SQLITE_ERROR
 }
 
 func (db *sqliteDatabase) isBusy(err error) bool {
-	code := dial.Code(err) & 0xff
+	code := sqlite.Code(err) & 0xff
 	return code == lib.SQLITE_BUSY || code == lib.SQLITE_LOCKED
 }
 
-func (db *sqliteDatabase) hint(err error) string {
-	switch dial.Code(err) & 0xff {
+// sqliteHint says what to do about an error of a file that mqb writes to, or returns "".
+func sqliteHint(err error) string {
+	switch sqlite.Code(err) & 0xff {
 	case lib.SQLITE_CANTOPEN:
 		return "create the database, correct its path, or add ?mode=rwc to url"
 	case lib.SQLITE_READONLY:

@@ -3,7 +3,6 @@ package sqlx
 import (
 	"cmp"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/url"
@@ -12,9 +11,6 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/db/mysql"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/internal/db/sqlite"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -51,7 +47,18 @@ type Config struct {
 	MaxLifetime       time.Duration `yaml:"max_lifetime_ms" default:"1800000" min:"1ms" doc:"Close a pooled connection at this age."`
 	TestBeforeAcquire bool          `yaml:"test_before_acquire" default:"false" doc:"Accepted for compatibility, without effect: idle connections are always tested."`
 
-	inputConfig
+	CursorColumn       string        `yaml:"cursor_column" doc:"Input: read the rows in the order of this column, which must only grow, such as an id. It needs an index, and a type that sorts: not json, vector or a geometry. Without it and order_column, the table is a queue with the columns id, payload and locked_until."`
+	OrderColumn        string        `yaml:"order_column" doc:"Input: read any table with a primary key, such as an outbox, in the order of this column, and delete each row when it is durable in the output. Rows that commit late are not missed. It needs delete_after_read: true, and should have an index. Rows with NULL in it are not read. Not with load_mode, name_by: source_position, sequence or reader."`
+	SelectQuery        string        `yaml:"select_query" doc:"Input: read the result of this SELECT instead of the table. cursor_column must be unique in it. table names the table whose writers to wait for."`
+	Partitions         int           `yaml:"partitions" default:"1" min:"1" max:"64" doc:"Input with cursor_column, or with order_column and exit_on_empty: split the table into this many key ranges, which spread over the nodes. Rows of different ranges have no common order. To change the number, the route must read all rows again. Not for SQLite."`
+	PollingInterval    time.Duration `yaml:"polling_interval_ms" default:"100" min:"1ms" doc:"Input: how often to look for new rows."`
+	MaxPollingInterval time.Duration `yaml:"max_polling_interval_ms" default:"0" min:"0s" doc:"Input: while there are no new rows, increase the polling interval up to this value. 0 keeps polling_interval_ms."`
+	SettleDelay        time.Duration `yaml:"settle_delay" default:"0s" min:"0s" doc:"Input: read a row only after this time. Set it if values of cursor_column are chosen long before their row is written, for example by an ORM that reserves ids, or by now()."`
+	Timestamps         string        `yaml:"timestamps" default:"text" enum:"text|rfc3339" doc:"Input: text writes timestamps as the database does, rfc3339 as 2026-10-04T09:15:23Z."`
+	ValueFormat        string        `yaml:"value_format" default:"json" enum:"json|text" doc:"Input: json writes numbers, booleans, and the JSON and arrays of PostgreSQL as JSON values. text writes each value as a string with the database's text, so that a file keeps it exactly."`
+	DeleteAfterRead    bool          `yaml:"delete_after_read" default:"false" doc:"Input without cursor_column: delete a message when it is durable in the output. Otherwise its row stays, and is hidden by locked_until."`
+	SourceMetadata     bool          `yaml:"source_metadata" default:"false" doc:"Input with cursor_column or order_column: add the metadata mqb.src.sqlx_table, and the value of that column as mqb.src.sqlx_cursor."`
+	CursorID           string        `yaml:"cursor_id" doc:"Input: accepted for compatibility, without effect. Each route has its own position."`
 
 	stmt  *statement // nil with columns: auto
 	table tableName  // "" parts with an insert_query
@@ -86,8 +93,8 @@ func Type() connectors.Type {
 				{Title: "MySQL and MariaDB", YAML: `sqlx: {url: "mysql://h/d", table: t, columns: auto}`},
 				{Title: "SQLite", YAML: `sqlx: {url: "sqlite:///f.db", table: t, columns: auto}`},
 			},
-			Source: func(config any) route.SourceCapabilities { return config.(*Config).sourceCapabilities() },
-			Sink:   func(config any) route.SinkCapabilities { return config.(*Config).capabilities() },
+			Source: func(keys any) route.SourceCapabilities { return endpointOf(keys).sourceCapabilities() },
+			Sink:   func(keys any) route.SinkCapabilities { return endpointOf(keys).capabilities() },
 			CompleteURI: func(uri *route.URIConfig) {
 				if _, hasColumns := uri.Get("columns"); hasColumns && uri.Strict {
 					uri.SetDefault("on_mismatch", "fail")
@@ -100,7 +107,7 @@ func Type() connectors.Type {
 			Reserved: reservedKeys,
 		},
 		NewSource: newSource,
-		NewSink:   newSink,
+		NewSink:   newOutput,
 		OwnState:  ownState,
 		Diagnose:  diagnose,
 	}
@@ -121,12 +128,8 @@ func (*Config) Summary() string {
 		"keys, and keep the last of a repeated one. SQLite takes any value in any column, unless the table is `STRICT`, but refuses NaN."
 }
 
-func (c *Config) capabilities() route.SinkCapabilities {
-	locality := route.Shared
-	if c.dialect() == dialectSQLite {
-		locality = route.NodeLocal
-	}
-
+func (c *endpoint) capabilities() route.SinkCapabilities {
+	locality := c.dialect().locality()
 	if c.LookupQuery != "" {
 		return route.SinkCapabilities{Answers: true, Durable: true, Locality: locality, Why: "a repeated lookup_query runs again", Raise: "an output without lookup_query"}
 	}
@@ -135,42 +138,22 @@ func (c *Config) capabilities() route.SinkCapabilities {
 		Repeat: route.RepeatByTransaction, Durable: true, Locality: locality, System: c.systemName(), Inbox: true, Load: c.loads(),
 		// A dead-letter table has a unique id. With columns, the configured key prevents duplicates.
 		LettersOnce: c.InsertQuery == "" && (c.Columns == "" || c.Key != nil),
-		Why:         "rows, position and fence are one PostgreSQL transaction with synchronous_commit on",
+		Why:         c.dialect().phrases().commit,
 	}
 	out.Rows, out.Updates = c.sharedTable()
 	out.Typed = c.Columns == "auto" || c.InsertQuery != ""
-	switch c.dialect() {
-	case dialectMySQL:
-		out.Why = "rows, position and fence are one InnoDB transaction, and the server's logs are flushed at each commit"
-	case dialectSQLite:
-		out.Why = "rows, position and fence are one SQLite transaction with synchronous = EXTRA"
-	}
 
 	return out
 }
 
 // systemName identifies the database and its user. It is "" if the URL is invalid.
-func (c *Config) systemName() string {
-	switch c.dialect() {
-	case dialectPostgres:
-		if d, err := dial.Parse(c.URL, dial.Options{}); err == nil {
-			return "postgres://" + d.User() + "@" + d.Address()
-		}
-	case dialectMySQL:
-		if d, err := mysql.Parse(c.URL, mysql.Options{}); err == nil {
-			return "mysql://" + d.User() + "@" + d.Address()
-		}
-	case dialectSQLite:
-		if d, err := sqlite.Parse(c.URL, sqlite.Options{}); err == nil {
-			return "sqlite://" + d.Path()
-		}
-	}
-
-	return ""
+func (c *endpoint) systemName() string {
+	found, _ := c.dialect().locate(c.URL, nil)
+	return found.database
 }
 
 // applyLogin puts username and password into the URL. It leaves an invalid URL to validateURL.
-func (c *Config) applyLogin() {
+func (c *endpoint) applyLogin() {
 	if c.Username == "" && c.Password == "" || c.dialect() == dialectSQLite {
 		return
 	}
@@ -183,7 +166,9 @@ func (c *Config) applyLogin() {
 }
 
 // Validate checks the configuration, and applies Username and Password.
-func (c *Config) Validate(side route.Side) []error {
+func (c *Config) Validate(side route.Side) []error { return (*endpoint)(c).validate(side) }
+
+func (c *endpoint) validate(side route.Side) []error {
 	c.applyLogin()
 	if side == route.Input {
 		return append(c.validateInput(), c.checkConversion(side)...)
@@ -200,35 +185,23 @@ func (c *Config) Validate(side route.Side) []error {
 }
 
 // validateURL checks url and tls, without reading a file.
-func (c *Config) validateURL() (errs []error) {
+func (c *endpoint) validateURL() (errs []error) {
 	var settings *tls.Config
 	if c.TLS.Given() {
 		settings = &tls.Config{} // #nosec G402 -- never used: the files are read on the node that runs the route
 	}
 
-	var err error
-	switch c.dialect() {
-	case dialectPostgres:
-		_, err = dial.Parse(c.URL, dial.Options{TLS: settings})
-	case dialectMySQL:
-		_, err = mysql.Parse(c.URL, mysql.Options{TLS: settings})
-	case dialectSQLite:
-		if _, err = sqlite.Parse(c.URL, sqlite.Options{}); err == nil && settings != nil {
-			errs = append(errs, &route.ConfigError{Field: "tls", Msg: "a file has no connection to encrypt", Hint: "remove the block"})
-		}
-	default:
-		err = errors.New("must begin with postgres://, mysql://, mariadb:// or sqlite://")
-	}
-
-	if err != nil {
+	if _, err := c.dialect().locate(c.URL, settings); err != nil {
 		errs = append(errs, &route.ConfigError{Field: "url", Msg: err.Error()})
+	} else if c.dialect() == dialectSQLite && settings != nil {
+		errs = append(errs, &route.ConfigError{Field: "tls", Msg: "a file has no connection to encrypt", Hint: "remove the block"})
 	}
 
 	return append(errs, c.TLS.Validate()...)
 }
 
 // parseConfig parses the target table and the query. Its errors are *route.ConfigError.
-func (c *Config) parseConfig() error {
+func (c *endpoint) parseConfig() error {
 	if err := c.parseTarget(); err != nil {
 		return err
 	}
@@ -257,7 +230,7 @@ func (c *Config) parseConfig() error {
 	return nil
 }
 
-func (c *Config) parseTarget() error {
+func (c *endpoint) parseTarget() error {
 	if c.LookupQuery != "" {
 		return c.parseLookup()
 	}
@@ -313,7 +286,7 @@ func (c *Config) parseTarget() error {
 	return nil
 }
 
-func (c *Config) parseLookup() (err error) {
+func (c *endpoint) parseLookup() (err error) {
 	if c.InsertQuery != "" || c.Columns != "" {
 		return &route.ConfigError{Field: "lookup_query", Msg: "cannot be combined with insert_query or columns", Hint: "use two outputs"}
 	}
@@ -325,7 +298,7 @@ func (c *Config) parseLookup() (err error) {
 	return nil
 }
 
-func (c *Config) prepareAuto() error {
+func (c *endpoint) prepareAuto() error {
 	seen := map[string]bool{}
 	for _, k := range c.Key {
 		if k == "" || seen[k] || k == c.ExtraColumn {
@@ -348,7 +321,7 @@ func (c *Config) prepareAuto() error {
 }
 
 // newEditReader returns what tells a writer how to apply messages, or nil if each is a new row.
-func (c *Config) newEditReader(log *slog.Logger) *changes.Reader {
+func (c *endpoint) newEditReader(log *slog.Logger) *changes.Reader {
 	if c.Key == nil {
 		return nil
 	}
@@ -357,12 +330,21 @@ func (c *Config) newEditReader(log *slog.Logger) *changes.Reader {
 }
 
 // createsQueue reports whether a missing table becomes a queue, whose rows are whole payloads.
-func (c *Config) createsQueue() bool {
+func (c *endpoint) createsQueue() bool {
 	return c.AutoCreateTable && c.Columns == "" && c.InsertQuery == ""
 }
 
 // loads reports whether all rows become visible together.
-func (c *Config) loads() bool { return c.LoadMode == "atomic_append" || c.LoadMode == "replace" }
+func (c *endpoint) loads() bool { return c.LoadMode == "atomic_append" || c.LoadMode == "replace" }
 
 // useCopy reports whether COPY writes the same rows. Without insert_query it always does.
-func (c *Config) useCopy() bool { return c.BulkCopy || c.InsertQuery == "" }
+func (c *endpoint) useCopy() bool { return c.BulkCopy || c.InsertQuery == "" }
+
+func newOutput(keys any, site connectors.Site) (connectors.Sink, error) {
+	cfg := endpointOf(keys)
+	if cfg.LookupQuery != "" {
+		return newLookupSink(cfg, site)
+	}
+
+	return newSink(cfg, site)
+}

@@ -13,7 +13,7 @@ type valueUse struct {
 
 // valueUses finds the values that go straight to a column: those in the list after VALUES or SELECT, and
 // those in assignments such as SET a = $1.
-func (s *statement) valueUses(columns []tableColumn, d dialect) []valueUse {
+func valueUses(s *statement, columns []tableColumn, d dialect) []valueUse {
 	if s.table == "" {
 		return nil
 	}

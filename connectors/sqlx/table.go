@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
 // tableName is the name of a table in the spelling of the database.
@@ -58,11 +58,6 @@ func parseTableName(s string) (tableName, error) {
 	return tableName{schema: parts[0], table: parts[1]}, nil
 }
 
-func (n tableName) quotedName() string { return dialectPostgres.quoteTable(n) }
-
-// quoted quotes one name; a list of them is joined by commas.
-func quoteNames(names ...string) string { return dialectPostgres.quoteNames(names...) }
-
 // tableColumn is a column of a table.
 type tableColumn struct {
 	name string
@@ -108,7 +103,7 @@ func readTable(ctx context.Context, conn *pgx.Conn, name tableName) (*table, err
 	var t table
 	var schema, relation string
 	err := conn.QueryRow(ctx, `SELECT c.oid, n.nspname, c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-		WHERE c.oid = to_regclass($1)`, name.quotedName()).Scan(&t.oid, &schema, &relation)
+		WHERE c.oid = to_regclass($1)`, dialectPostgres.quoteTable(name)).Scan(&t.oid, &schema, &relation)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, missingTable(name)
 	}
@@ -117,7 +112,7 @@ func readTable(ctx context.Context, conn *pgx.Conn, name tableName) (*table, err
 		return nil, err
 	}
 
-	t.name = tableName{schema, relation}.quotedName()
+	t.name = postgres.Quote(schema, relation)
 	// Use the name with its schema, as the rows do. Without it, the name could mean a
 	// temporary table of the session.
 	if t.shape, err = readShape(ctx, conn, t.name); err != nil {
@@ -139,9 +134,9 @@ func readColumns(ctx context.Context, conn *pgx.Conn, table string) ([]tableColu
 		return nil, err
 	}
 
-	var declared []dial.ColumnType
+	var declared []postgres.ColumnType
 	columns, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (column tableColumn, err error) {
-		var typ dial.ColumnType
+		var typ postgres.ColumnType
 		err = row.Scan(&typ.Name, &typ.OID, &typ.Modifier, &column.noDefault, &column.isIdentity, &column.isComputed, &column.typ.field.IsKey)
 		column.name, declared = typ.Name, append(declared, typ)
 		return column, err
@@ -183,4 +178,18 @@ func (t *table) isUnique(ctx context.Context, conn *pgx.Conn, key []string) (uni
 		AND $2::text[] = (SELECT array_agg(a.attname::text ORDER BY a.attname) FROM pg_attribute a
 			WHERE a.attrelid = $1 AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1])))`, t.oid, sorted).Scan(&unique)
 	return unique, err
+}
+
+func quoteLen(s string, prefix int, backslashes bool) int {
+	quote := s[prefix]
+	for i := prefix + 1; i < len(s); i++ {
+		switch {
+		case backslashes && s[i] == '\\', s[i] == quote && i+1 < len(s) && s[i+1] == quote:
+			i++
+		case s[i] == quote:
+			return i + 1
+		}
+	}
+
+	return len(s)
 }

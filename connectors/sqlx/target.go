@@ -63,10 +63,12 @@ const (
 )
 
 // stageTable is the temporary table for upserts.
-func (x *target) stageTable() string { return "pg_temp." + quoteNames(x.stageName) }
+func (x *target) stageTable() string { return "pg_temp." + dialectPostgres.quoteNames(x.stageName) }
 
 // numberedTable is the temporary table for upserts whose keys may be repeated.
-func (x *target) numberedTable() string { return "pg_temp." + quoteNames(x.stageName+"_numbered") }
+func (x *target) numberedTable() string {
+	return "pg_temp." + dialectPostgres.quoteNames(x.stageName+"_numbered")
+}
 
 type copyStatementKey struct {
 	kind     rowKind
@@ -81,7 +83,7 @@ type copyStatement struct {
 }
 
 // newTarget matches the configuration with a table.
-func newTarget(t *table, cfg *Config) (*target, error) {
+func newTarget(t *table, cfg *endpoint) (*target, error) {
 	x := &target{table: t, extra: -1, deleted: -1, strict: cfg.OnMismatch == "fail", orderColumn: "mqb_order", index: map[string]int{}}
 	for _, k := range append(slices.Clone(cfg.Key), cfg.ExtraColumn, cfg.DeletedColumn) {
 		if k != "" && !t.hasColumn(k) {
@@ -237,7 +239,7 @@ func (x *target) copyStatement(kind rowKind, distinct bool) *copyStatement {
 	x.statements.put(at, f)
 
 	columns := x.columnsOf(kind)
-	list := quoteNames(x.columnNames(columns)...)
+	list := dialectPostgres.quoteNames(x.columnNames(columns)...)
 	from := " (" + list + ") FROM STDIN" + formatClause(kind)
 	if x.key == nil {
 		f.copy = "COPY " + x.table.name + from
@@ -249,12 +251,12 @@ func (x *target) copyStatement(kind rowKind, distinct bool) *copyStatement {
 		f.stage = x.numberedTable()
 	}
 
-	key := quoteNames(x.columnNames(x.key)...)
+	key := dialectPostgres.quoteNames(x.columnNames(x.key)...)
 	f.copy = "COPY " + f.stage + from
 	var b strings.Builder
 	b.WriteString("; " + x.insertInto(columns, dialectPostgres) + "SELECT ")
 	if distinct {
-		b.WriteString("DISTINCT ON (" + key + ") " + list + " FROM " + f.stage + " ORDER BY " + key + ", " + quoteNames(x.orderColumn) + " DESC")
+		b.WriteString("DISTINCT ON (" + key + ") " + list + " FROM " + f.stage + " ORDER BY " + key + ", " + dialectPostgres.quoteNames(x.orderColumn) + " DESC")
 	} else {
 		// Partitions that write the same keys lock them in the same order, so that they can't
 		// deadlock. Sorted keys also fill the index faster.
@@ -270,8 +272,8 @@ func (x *target) copyStatement(kind rowKind, distinct bool) *copyStatement {
 // target, but no constraints, so that errors come from the target.
 func (x *target) createStageSQL() []string {
 	return []string{
-		"CREATE TEMPORARY TABLE IF NOT EXISTS " + x.stageTable() + " ON COMMIT DELETE ROWS AS SELECT " + quoteNames(x.allNames()...) + " FROM " + x.table.name + " WITH NO DATA",
-		"CREATE TEMPORARY TABLE IF NOT EXISTS " + x.numberedTable() + " (LIKE " + x.stageTable() + ", " + quoteNames(x.orderColumn) + " bigint GENERATED ALWAYS AS IDENTITY (CACHE 1000)) ON COMMIT DELETE ROWS",
+		"CREATE TEMPORARY TABLE IF NOT EXISTS " + x.stageTable() + " ON COMMIT DELETE ROWS AS SELECT " + dialectPostgres.quoteNames(x.allNames()...) + " FROM " + x.table.name + " WITH NO DATA",
+		"CREATE TEMPORARY TABLE IF NOT EXISTS " + x.numberedTable() + " (LIKE " + x.stageTable() + ", " + dialectPostgres.quoteNames(x.orderColumn) + " bigint GENERATED ALWAYS AS IDENTITY (CACHE 1000)) ON COMMIT DELETE ROWS",
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/internal/convert"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -51,17 +51,15 @@ func (v fieldValue) isNull() bool { return len(v.raw) == 0 || v.raw[0] == 'n' &&
 var dateOrder = regexp.MustCompile(`(?i)datestyle=[^&]*\b(dmy|mdy|ymd|us|german|(non)?euro)`)
 
 // hasDateOrder reports whether the server may decide which of day and month comes first.
-func (c *Config) hasDateOrder() bool {
+func (c *endpoint) hasDateOrder() bool {
 	_, parameters, _ := strings.Cut(c.URL, "?")
 	parameters, _ = url.QueryUnescape(parameters)
 
 	return c.usesServerDateOrder || dateOrder.MatchString(parameters)
 }
 
-var systems = [...]message.System{dialectPostgres: message.SystemPostgres, dialectMySQL: message.SystemMySQL, dialectSQLite: message.SystemSQLite}
-
 // checkConversion refuses the settings for values where they would have no effect.
-func (c *Config) checkConversion(side route.Side) (errs []error) {
+func (c *endpoint) checkConversion(side route.Side) (errs []error) {
 	refuse := route.NewRefuser(&errs)
 	refuse(c.IdentityColumns == "generate" && (side == route.Input || c.Columns == "" || c.dialect() != dialectPostgres), "identity_columns",
 		"needs a PostgreSQL output with columns: auto", "remove it")
@@ -77,8 +75,8 @@ func (c *Config) checkConversion(side route.Side) (errs []error) {
 }
 
 // configure applies the settings of an output. reportRounded may be nil.
-func (e *values) configure(cfg *Config, reportRounded func(column string)) {
-	e.converter = convert.Converter{Settings: cfg.Settings, Target: systems[cfg.dialect()], HasDateOrder: cfg.hasDateOrder(), HasFirstRounding: cfg.hasFirstRounding}
+func (e *values) configure(cfg *endpoint, reportRounded func(column string)) {
+	e.converter = cfg.newConverter()
 	e.rounding = e.converter
 	e.rounding.OnInexact = "round"
 	e.converter.Rounded.Report = reportRounded
@@ -93,7 +91,7 @@ func (e *values) appendField(dst []byte, v fieldValue, to *columnType) ([]byte, 
 
 	if text, ok := e.plainText(v, to); ok {
 		switch {
-		case e.literals != dialectUnknown:
+		case e.literals != nil:
 			return appendQuoted(dst, text, e.literals), nil
 		case e.copy && v.raw[0] != '{' && v.raw[0] != '[':
 			return append(dst, text...), nil // valid JSON: no control characters either
@@ -118,7 +116,7 @@ func (e *values) appendField(dst []byte, v fieldValue, to *columnType) ([]byte, 
 
 // plainText returns the text of a value that needs no conversion. That is the common case, and much faster.
 func (e *values) plainText(v fieldValue, to *columnType) (text []byte, ok bool) {
-	if to.column == nil || to.hasDecimalComma || v.from != nil && !to.readsPlainly(v.from) || e.literals != dialectUnknown && !to.isShortText(v.raw) {
+	if to.column == nil || to.hasDecimalComma || v.from != nil && !readsPlainly(to, v.from) || e.literals != nil && !isShortText(to, v.raw) {
 		return nil, false
 	}
 
@@ -128,7 +126,7 @@ func (e *values) plainText(v fieldValue, to *columnType) (text []byte, ok bool) 
 		}
 	}
 
-	return text, to.keeps(text)
+	return text, keeps(to, text)
 }
 
 // convert returns the value that a column gets.
@@ -167,7 +165,7 @@ func (e *values) appendValue(dst []byte, v convert.Value, to *columnType) (_ []b
 	switch {
 	case v.IsNull():
 		return e.appendNull(dst), nil
-	case e.literals != dialectUnknown:
+	case e.literals != nil:
 		return e.appendLiteral(dst, v, to)
 	case to.isBytes():
 		return e.appendChecked(dst, text, true), nil
@@ -216,7 +214,7 @@ func (e *values) withDecimalComma(number []byte) []byte {
 }
 
 func (e *values) appendNull(dst []byte) []byte {
-	if e.literals != dialectUnknown {
+	if e.literals != nil {
 		return append(dst, "NULL"...)
 	}
 
@@ -230,7 +228,7 @@ func (e *values) appendNull(dst []byte) []byte {
 // appendBytes appends text or bytes that are not a field, such as metadata or the whole payload.
 func (e *values) appendBytes(dst, data []byte, to *columnType) (_ []byte, err error) {
 	switch {
-	case to.isBytes() && e.literals != dialectUnknown:
+	case to.isBytes() && e.literals != nil:
 		return appendBytesLiteral(dst, data, e.literals), nil
 	case to.isBytes():
 		return e.appendChecked(dst, data, true), nil
@@ -257,7 +255,7 @@ func (e *values) appendChecked(dst, v []byte, bytea bool) []byte {
 		return hex.AppendEncode(append(dst, `\\x`...), v)
 	}
 
-	return dial.AppendCopyText(dst, v)
+	return postgres.AppendCopyText(dst, v)
 }
 
 // maxDimensions is PostgreSQL's limit for nested arrays.

@@ -17,7 +17,7 @@ import (
 const floatDigits, doubleDigits = 6, 15
 
 // readsPlainly reports whether the column takes values of a source column like those of plain JSON.
-func (t *columnType) readsPlainly(from *message.Column) bool {
+func readsPlainly(t *columnType, from *message.Column) bool {
 	if from.Spelling == message.SpellingExtendedJSON || from.Notation != nil && from.Notation.DecimalComma && !t.isText() {
 		return false
 	}
@@ -33,7 +33,7 @@ func (t *columnType) readsPlainly(from *message.Column) bool {
 }
 
 // keeps reports whether a column of PostgreSQL holds a text exactly, if it accepts it.
-func (t *columnType) keeps(text []byte) bool {
+func keeps(t *columnType, text []byte) bool {
 	switch column := t.column; column.Type {
 	case message.TypeText:
 		return column.Size == 0 || len(text) <= column.Size
@@ -66,7 +66,7 @@ func (t *columnType) keeps(text []byte) bool {
 }
 
 // isShortText reports whether a JSON value fits each text type of MySQL and SQLite that has no size.
-func (t *columnType) isShortText(raw []byte) bool {
+func isShortText(t *columnType, raw []byte) bool {
 	const tinyText = 255
 	return t.column.Type == message.TypeText && t.column.Labels == nil && !t.column.Padded && len(raw) <= tinyText
 }
@@ -74,7 +74,7 @@ func (t *columnType) isShortText(raw []byte) bool {
 // appendPlainLiteral appends the usual numbers and short texts with escapes for MySQL. The literal is the
 // same as after package convert.
 func (e *values) appendPlainLiteral(dst []byte, v fieldValue, to *columnType) (out []byte, ok bool) {
-	if to.column == nil || to.inExpression || v.isJSONNull || v.from != nil && !to.readsPlainly(v.from) {
+	if to.column == nil || to.inExpression || v.isJSONNull || v.from != nil && !readsPlainly(to, v.from) {
 		return dst, false
 	}
 
@@ -92,8 +92,8 @@ func (e *values) appendPlainLiteral(dst []byte, v fieldValue, to *columnType) (o
 		if number, ok := parseDouble(text); ok {
 			return strconv.AppendFloat(dst, number, 'e', -1, 64), true
 		}
-	case v.raw[0] == '"' && to.isShortText(v.raw):
-		if e.text = appendUnescaped(e.text[:0], text); to.keeps(e.text) {
+	case v.raw[0] == '"' && isShortText(to, v.raw):
+		if e.text = appendUnescaped(e.text[:0], text); keeps(to, e.text) {
 			return appendQuoted(dst, e.text, dialectMySQL), true
 		}
 	}

@@ -37,7 +37,7 @@ func FuzzPlainValues(f *testing.F) {
 
 		converter := convert.Converter{Target: message.SystemPostgres}
 		for i := range columns {
-			if to := (columnType{column: &columns[i]}); bytes.IndexByte(raw, '\\') >= 0 || !to.keeps([]byte(text)) {
+			if to := (columnType{column: &columns[i]}); bytes.IndexByte(raw, '\\') >= 0 || !keeps(&to, []byte(text)) {
 				continue
 			}
 
@@ -97,7 +97,7 @@ func FuzzPlainLiterals(f *testing.F) {
 		quoted, _ := json.Marshal(text)
 		e := values{literals: dialectMySQL, converter: convert.Converter{Target: message.SystemMySQL}}
 		for _, typ := range types {
-			to, _ := new(mysqlDatabase).newColumn("c", typ, "", false)
+			to, _ := mysqlReader{}.newColumn("c", typ, "", false)
 			for _, raw := range [][]byte{quoted, bytes.TrimSpace([]byte(text))} {
 				if !jsontext.Valid(raw) || raw[0] == 'n' {
 					continue

@@ -52,7 +52,7 @@ func FuzzUpsert(f *testing.F) {
 	}
 
 	f.Fuzz(func(t *testing.T, query string, isMySQL bool) {
-		d := dialectPostgres
+		d := dialect(dialectPostgres)
 		if isMySQL {
 			d = dialectMySQL
 		}

@@ -13,11 +13,11 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/mqbridge/mqb/checkpoint"
 	ckpt "github.com/mqbridge/mqb/checkpoint/postgres"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/tx"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/pgbinary"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/lists"
@@ -26,35 +26,22 @@ import (
 // writer is the tx.Session of PostgreSQL.
 type writer struct {
 	*session
-	sink  *sink
-	claim connectors.Claim
-	store *ckpt.Store
+	committer
+	sink *sink
 	plan
 	// target is set with columns: auto. It is nil until a missing table was created.
-	target       atomic.Pointer[target]
-	loggedFields connectors.DroppedLog
-	edits        *changes.Reader // nil without a key, and for dead letters
+	target atomic.Pointer[target]
 
-	rowStatements map[int]*dial.Statement // by the number of rows; guarded by connLock
-	values        [][]byte                // scratch; guarded by connLock
-	rowFormats    []int16                 // formats for the longest statement; guarded by connLock
-	stagedRows    int                     // rows since the temporary tables were truncated; guarded by connLock
-	singleRowTxns int                     // transactions to write row by row; guarded by connLock
+	rowStatements map[int]*postgres.Statement // by the number of rows; guarded by connLock
+	values        [][]byte                    // scratch; guarded by connLock
+	rowFormats    []int16                     // formats for the longest statement; guarded by connLock
+	stagedRows    int                         // rows since the temporary tables were truncated; guarded by connLock
+	singleRowTxns int                         // transactions to write row by row; guarded by connLock
 
-	applier    *applier      // nil until the first change; guarded by connLock
-	displaced  displacedRows // guarded by connLock
-	keepsOrder bool          // the upserts of this transaction are written one by one; guarded by connLock
+	keepsOrder bool // the upserts of this transaction are written one by one; guarded by connLock
 }
 
 var _ tx.Session = (*writer)(nil)
-
-// Operations of a commit, as errors name them.
-const (
-	opRows   = "write rows"
-	opCommit = "commit"
-	// opLetters is part of opRows' round trip.
-	opLetters = "write dead letters"
-)
 
 // formatOf returns the format of a parameter: binary for bytea, text for all others.
 func formatOf(oid uint32) int16 {
@@ -70,7 +57,7 @@ func (w *writer) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 	if w.stmt != nil {
 		if w.copy && w.stmt.tokens == nil {
 			if c := wholeCodec(w.types[0]); c != pgbinary.None {
-				return wholePayloadEncoder{c}, false
+				return wholePayloadEncoder{codec: c}, false
 			}
 		}
 
@@ -80,67 +67,25 @@ func (w *writer) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 			encoder.useBinary()
 		}
 
-		return tableEncoder{encoder, w.stmt.table}, false
+		return tableEncoder{Encoder: encoder, table: w.stmt.table}, false
 	}
 
 	if target := w.target.Load(); target != nil {
-		return tableEncoder{w.newObjectEncoder(target), target.table.name}, false
+		return tableEncoder{Encoder: w.newRowEncoder(target), table: target.table.name}, false
 	}
 
 	return payloadEncoder{}, true
 }
 
-func (w *writer) newObjectEncoder(target *target) *objectEncoder {
-	encoder := newObjectEncoder(target, w.countDropped)
-	encoder.configure(w.sink.cfg, w.claim.Rounded)
-	if w.edits != nil {
-		encoder.edits = w.edits.Clone()
-	}
-
-	return encoder
-}
-
-const droppedFieldHint = "add the column, or set extra_column"
-
-func (w *writer) countDropped(name string) *atomic.Int64 {
-	return w.loggedFields.Counter(&w.claim, w.target.Load().table.name, name, droppedFieldHint)
-}
-
-// Commit implements tx.Session. It sends the rows first, then the fence and COMMIT in one
-// round trip. The record is locked only briefly, and a process that freezes in between
-// commits nothing.
-func (w *writer) Commit(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
-	return w.withConnection(ctx, func(ctx context.Context) error { return w.commit(ctx, txn, swap) })
-}
-
-func (w *writer) commit(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
-	letters := txn.DeadLetters()
-	if txn.Unencoded() {
-		if err := w.encodePayloads(ctx, txn); err != nil {
-			return err
-		}
-	}
-
-	if letters != nil && letters.Unencoded() {
-		if err := letters.Session().(*writer).encodePayloads(ctx, letters); err != nil {
-			return txn.Writer().DeadLetterError(err)
-		}
-	}
-
+func (w *writer) prepareTxn(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
 	if err := w.equip(ctx, txn.Rows()); err != nil {
 		return w.checkTakeover(ctx, swap, opPrepare, err)
 	}
 
-	if w.sink.cfg.loads() {
-		if txn.Rows() == 0 {
-			return nil // only CommitLoad moves the position
-		}
+	return nil
+}
 
-		if err := w.openLoad(ctx); err != nil {
-			return w.checkTakeover(ctx, swap, opOpenLoad, err)
-		}
-	}
-
+func (w *writer) sendTxn(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
 	var covered *connectors.RowsError
 	if err := w.writeRows(ctx, txn); errors.As(err, &covered) {
 		return err // rows that were written before
@@ -148,53 +93,64 @@ func (w *writer) commit(ctx context.Context, txn *tx.Txn, swap *connectors.Swap)
 		return w.findRefusedRows(ctx, txn, swap, opRows, err)
 	}
 
-	if letters != nil {
-		writer := letters.Session().(*writer)
-		writer.stagedRows = 0
-		writer.singleRowTxns = 1 // otherwise a repeated key would fail the rows as well
-		if err := writer.sendRows(ctx, letters, 0, letters.Rows(), ""); err != nil {
-			if rollback := w.rollback(ctx); rollback != nil {
-				return rollback
-			}
-
-			if altered := w.checkShapes(ctx, txn); altered != nil {
-				err = altered
-			}
-
-			return w.checkTakeover(ctx, swap, opLetters, err)
-		}
-	}
-
-	hook.At("tx.rows-sent")
-	if err := w.claim.Gate(); err != nil {
-		return errors.Join(err, w.rollback(ctx))
-	}
-
-	shapes, fence := w.writtenShapes(txn), swap
-	if w.isOpen {
-		fence = nil // CommitLoad has it
-	}
-
-	passed, err := w.end(ctx, shapes, fence)
-	switch {
-	case err == nil:
-		w.displaced.commit()
+	dead := txn.DeadLetters()
+	if dead == nil {
 		return nil
-	case dial.Code(err) == dial.CodeDivisionByZero && passed < len(shapes):
-		err = fmt.Errorf("table %s %w", shapes[passed].table, errAltered)
-	case fence != nil && dial.Code(err) == dial.CodeDivisionByZero && passed == len(shapes):
-		return w.fencedError(ctx, *swap)
-	case dial.Classify(err) == dial.ClassData:
-		return w.findRefusedRows(ctx, txn, swap, opCommit, err) // a deferred constraint
 	}
 
-	// If the reply was lost, the outcome is unknown. The next claim reads it.
-	return w.abandon(ctx, swap, opCommit, err)
+	letterWriter := dead.Session().(*writer)
+	letterWriter.stagedRows = 0
+	letterWriter.singleRowTxns = 1 // otherwise a repeated key would fail the rows as well
+	err := letterWriter.sendRows(ctx, dead, 0, dead.Rows(), "")
+	if err == nil {
+		return nil
+	}
+
+	if rollback := w.Rollback(ctx); rollback != nil {
+		return rollback
+	}
+
+	if altered := w.checkShapes(ctx, txn); altered != nil {
+		err = altered
+	}
+
+	return w.checkTakeover(ctx, swap, opLetters, err)
 }
 
-// end checks the shapes of the tables and the fence, if there is one, and commits. In a load
+func (w *writer) finishTxn(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
+	return w.end(ctx, txn, swap)
+}
+
+// mayRepeat leaves deadlocks to the retries of the run. They are rare, since upserts sort their keys.
+func (w *writer) mayRepeat(error) bool { return false }
+
+// fenceAndCommit needs one round trip, so a process can't freeze between the fence and COMMIT. Within a load, it only
+// keeps the rows. Each check fails with a division by zero.
+func (w *writer) fenceAndCommit(ctx context.Context, unchecked *tx.Txn, swap *connectors.Swap) error {
+	var shapes []shape
+	if unchecked != nil {
+		shapes = w.writtenShapes(unchecked)
+	}
+
+	if w.isOpen {
+		swap = nil // CommitLoad has it
+	}
+
+	passed, err := w.sendChecks(ctx, shapes, swap)
+	switch {
+	case postgres.Code(err) != postgres.CodeDivisionByZero:
+	case passed < len(shapes):
+		return fmt.Errorf("table %s %w", shapes[passed].table, errAltered)
+	case passed == len(shapes) && swap != nil:
+		return checkpoint.ErrConflict
+	}
+
+	return err
+}
+
+// sendChecks checks the shapes of the tables and the fence, if there is one, and commits. In a load
 // without a fence it only keeps the rows. passed is the number of checks that succeeded.
-func (w *writer) end(ctx context.Context, shapes []shape, swap *connectors.Swap) (passed int, err error) {
+func (w *writer) sendChecks(ctx context.Context, shapes []shape, swap *connectors.Swap) (passed int, err error) {
 	batch := &pgconn.Batch{}
 	for _, shape := range shapes {
 		shape.addCheck(batch, w.borrowed)
@@ -237,30 +193,9 @@ func (w *writer) end(ctx context.Context, shapes []shape, swap *connectors.Swap)
 	return want, nil
 }
 
-// checkTakeover wraps an error. If the connection broke, the next owner may have ended our
-// session. In that case, the record says so, and the result is a fencing error.
-func (w *writer) checkTakeover(ctx context.Context, swap *connectors.Swap, op string, err error) error {
-	if class := dial.Classify(err); swap == nil || w.closed.Load() || class != dial.ClassConnection && class != dial.ClassSuspect {
-		return w.wrapError(op, err)
-	}
-
-	w.release()
-	return w.wrapError(op, tx.CheckOwner(ctx, w.store, *swap, err))
-}
-
-// fencedError returns the error for a record that the fence did not match.
-func (w *writer) fencedError(ctx context.Context, swap connectors.Swap) error {
-	if err := w.rollback(ctx); err != nil {
-		return err
-	}
-
-	w.release()
-	return w.wrapError(opCommit, tx.FencedError(ctx, w.store, swap))
-}
-
-// rollback ends a failed transaction. It returns nil if the connection is lost, since the
+// Rollback implements tx.Inbox. It ends a failed transaction. It returns nil if the connection is lost, since the
 // transaction ended with it.
-func (w *writer) rollback(ctx context.Context) error {
+func (w *writer) Rollback(ctx context.Context) error {
 	if w.pg.IsClosed() || w.pg.TxStatus() == 'I' {
 		return nil
 	}
@@ -276,14 +211,6 @@ func (w *writer) rollback(ctx context.Context) error {
 	}
 
 	return nil
-}
-
-func (w *writer) wrapError(op string, err error) error {
-	if w.closed.Load() {
-		return fmt.Errorf("route %s: sqlx %s: closed: %w", w.claim.Route, op, context.Canceled)
-	}
-
-	return w.sink.wrapError(op+" of partition "+w.claim.Partition.ID, err)
 }
 
 // singleRowsAfterRepeat is how many transactions are written row by row after a key was
@@ -303,7 +230,7 @@ func (w *writer) writeRows(ctx context.Context, txn *tx.Txn) error {
 		}
 
 		switch once := w.stmt == nil || w.stmt.oncePerKey; {
-		case once && w.singleRowTxns == 0 && dial.Code(err) == dial.CodeCardinality:
+		case once && w.singleRowTxns == 0 && postgres.Code(err) == postgres.CodeCardinality:
 			w.singleRowTxns = singleRowsAfterRepeat
 		case w.edits != nil && !w.keepsOrder && mayDependOnOrder(err):
 			w.keepsOrder = true
@@ -311,7 +238,7 @@ func (w *writer) writeRows(ctx context.Context, txn *tx.Txn) error {
 			return err
 		}
 
-		if err := w.rollback(ctx); err != nil {
+		if err := w.Rollback(ctx); err != nil {
 			return err
 		}
 	}
@@ -434,7 +361,7 @@ func (w *writer) prepareRows(ctx context.Context, n int) error {
 		k := w.nextRowCount(n)
 		if w.rowStatements[k] == nil {
 			types := slices.Repeat(lists.Map(w.types, func(typ columnType) uint32 { return typ.oid }), k)
-			w.rowStatements[k] = dial.NewStatement(w.stmt.sqlForRows(k), types, w.result)
+			w.rowStatements[k] = postgres.NewStatement(w.stmt.sqlForRows(k), types, w.result)
 		}
 
 		if err := w.borrowed.Declare(ctx, w.rowStatements[k]); err != nil {
