@@ -13,6 +13,10 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/pgbinary"
@@ -109,14 +113,14 @@ func TestEnumTakesItsLabelsAndRefusesOthersByRow(t *testing.T) {
 	url := harness.Postgres(t).NewDatabase(t)
 	harness.PostgresExec(t, url, `CREATE TYPE mood AS ENUM ('so so', 'ä"\', '7'); CREATE DOMAIN lively AS mood CHECK (VALUE <> 'so so'); CREATE TABLE t (id int PRIMARY KEY, m mood, d lively)`)
 	target, err := newTargetOf(t, url)
-	if err != nil || target.codecs == nil {
+	if err != nil || target.Codecs == nil {
 		t.Fatalf("not in the binary form: %v", err)
 	}
 
 	encodeRow := func(payload string) ([]byte, tx.Kind, error) {
 		batch := message.NewBatch()
 		batch.Append([]byte(payload), 0, 1)
-		return newRowEncoder(target, &endpoint{URL: url}, &connectors.Claim{}, nil, nil).AppendRow(nil, batch, 0)
+		return encode.NewRowEncoder(target, &config.Endpoint{URL: url}, &connectors.Claim{}, nil, nil).AppendRow(nil, batch, 0)
 	}
 	if _, _, err := encodeRow(`{"id":5,"m":""}`); err == nil {
 		t.Error("an empty label was accepted")
@@ -130,12 +134,12 @@ func TestEnumTakesItsLabelsAndRefusesOthersByRow(t *testing.T) {
 		`{"id":4,"d":"so so"}`:               `23514`,
 	} {
 		row, kind, err := encodeRow(payload)
-		if err != nil || kind&textRow != 0 {
+		if err != nil || kind&encode.TextRow != 0 {
 			t.Fatalf("%s: %v", payload, err)
 		}
 
 		got := "SELECT t::text FROM t"
-		_, err = conn.PgConn().CopyFrom(t.Context(), io.MultiReader(bytes.NewReader(binaryHeader), bytes.NewReader(row), bytes.NewReader(binaryTrailer)), "COPY t FROM STDIN (FORMAT binary)")
+		_, err = conn.PgConn().CopyFrom(t.Context(), io.MultiReader(bytes.NewReader(encode.BinaryHeader), bytes.NewReader(row), bytes.NewReader(encode.BinaryTrailer)), "COPY t FROM STDIN (FORMAT binary)")
 		if err != nil {
 			got = postgres.Code(err)
 		} else if err := conn.QueryRow(t.Context(), "DELETE FROM t RETURNING t::text").Scan(&got); err != nil {
@@ -148,12 +152,12 @@ func TestEnumTakesItsLabelsAndRefusesOthersByRow(t *testing.T) {
 	}
 }
 
-func newTargetOf(t *testing.T, url string) (*target, error) {
+func newTargetOf(t *testing.T, url string) (*encode.Target, error) {
 	t.Helper()
-	table, err := readTable(t.Context(), harness.PostgresConnect(t, url), tableName{table: "t"})
+	table, err := catalog.ReadPostgresTable(t.Context(), harness.PostgresConnect(t, url), dialect.TableName{Table: "t"})
 	if err != nil {
 		return nil, err
 	}
 
-	return newTarget(table, &endpoint{})
+	return encode.NewTarget(table, &config.Endpoint{})
 }

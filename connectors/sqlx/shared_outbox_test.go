@@ -12,7 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/delivery"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/outbox"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
@@ -20,9 +20,9 @@ import (
 
 // testOutbox is one lane of an outbox.
 type testOutbox struct {
-	*outboxStore
+	*outbox.Store
 	t      *testing.T
-	writer *intakeWriter
+	writer *outbox.IntakeWriter
 	log    bytes.Buffer
 }
 
@@ -41,16 +41,16 @@ func openTestOutbox(t *testing.T, url, id string) *testOutbox {
 func openTestOutboxOn(t *testing.T, node, url, id string) *testOutbox {
 	t.Helper()
 	spec := &route.Spec{Name: "orders", BatchSize: 10}
-	outbox := &route.Outbox{Identity: route.OutboxByMessageID, Intake: spec, Drainer: spec, ID: id}
-	route.SetDefaults(&outbox.OutboxSettings)
-	outbox.URL, outbox.Table = url, "it's ? $1"
+	settings := &route.Outbox{Identity: route.OutboxByMessageID, Intake: spec, Drainer: spec, ID: id}
+	route.SetDefaults(&settings.OutboxSettings)
+	settings.URL, settings.Table = url, "it's ? $1"
 
 	o := &testOutbox{t: t}
 	var err error
-	o.outboxStore, err = newOutboxStore(outbox, connectors.Site{Spec: spec, Env: connectors.Env{Node: node}})
+	o.Store, err = outbox.NewStore(settings, connectors.Site{Spec: spec, Env: connectors.Env{Node: node}})
 	o.must(err)
 	t.Cleanup(func() { _ = o.Close() })
-	o.writer, err = connectors.OpenPlain[*intakeWriter](t.Context(), intakeSink{o.outboxStore}, o.claim(connectors.Partition{ID: "p"}, 1), "", "")
+	o.writer, err = connectors.OpenPlain[*outbox.IntakeWriter](t.Context(), outbox.IntakeSink{Store: o.Store}, o.claim(connectors.Partition{ID: "p"}, 1), "", "")
 	o.must(err)
 	return o
 }
@@ -75,9 +75,9 @@ func (o *testOutbox) write(ids ...string) {
 
 func (o *testOutbox) drain(epoch uint64) (connectors.Reader, error) {
 	o.t.Helper()
-	partitions, err := outboxSource{o.outboxStore}.Partitions(o.t.Context())
+	partitions, err := outbox.Source{Store: o.Store}.Partitions(o.t.Context())
 	o.must(err)
-	reader, err := outboxSource{o.outboxStore}.Open(o.t.Context(), o.claim(partitions[0], epoch))
+	reader, err := outbox.Source{Store: o.Store}.Open(o.t.Context(), o.claim(partitions[0], epoch))
 	if err == nil {
 		o.t.Cleanup(func() { _ = reader.Close() })
 	}
@@ -87,7 +87,7 @@ func (o *testOutbox) drain(epoch uint64) (connectors.Reader, error) {
 
 func (o *testOutbox) expectBatch(reader connectors.Reader, want string) *message.Batch {
 	o.t.Helper()
-	ctx, cancel := context.WithTimeout(o.t.Context(), outboxTimeout)
+	ctx, cancel := context.WithTimeout(o.t.Context(), outbox.Timeout)
 	defer cancel()
 	batch, err := reader.Read(ctx)
 	o.must(err)
@@ -106,7 +106,7 @@ func (o *testOutbox) expectBatch(reader connectors.Reader, want string) *message
 
 func (o *testOutbox) expectDepth(want int64) {
 	o.t.Helper()
-	got, _, err := intakeSink{o.outboxStore}.Depth(o.t.Context())
+	got, _, err := outbox.IntakeSink{Store: o.Store}.Depth(o.t.Context())
 	if err != nil || got != want {
 		o.t.Fatalf("%d messages wait, want %d: %v", got, want, err)
 	}
@@ -157,10 +157,10 @@ func testOutboxFence(o *testOutbox) {
 // A row becomes visible after one with a higher id was sent.
 func testOutboxLateRow(o *testOutbox) {
 	o.write("late", "early")
-	first, err := o.number(o.t.Context(), "SELECT min(id)"+o.waitingIn(), o.writer.lane)
+	first, err := o.Number(o.t.Context(), "SELECT min(id)"+o.WaitingIn(), o.writer.Lane)
 	o.must(err)
 	move := func(lane string) {
-		_, err := o.exec(o.t.Context(), fmt.Sprintf("UPDATE %s SET lane = '%s' WHERE id = %d", o.messages, lane, first))
+		_, err := o.Exec(o.t.Context(), fmt.Sprintf("UPDATE %s SET lane = '%s' WHERE id = %d", o.Messages, lane, first))
 		o.must(err)
 	}
 
@@ -168,7 +168,7 @@ func testOutboxLateRow(o *testOutbox) {
 	reader, err := o.drain(1)
 	o.must(err)
 	o.expectBatch(reader, "early")
-	move(o.writer.lane)
+	move(o.writer.Lane)
 	o.must(reader.Settle(o.t.Context(), o.expectBatch(reader, "late").End))
 	o.expectDepth(0)
 }
@@ -185,7 +185,7 @@ func testOutboxBytes(o *testOutbox) {
 	batch.Append(make([]byte, 101), 0, 0)
 	batch.Append(nil, 0, 0)
 
-	o.writer.maxRow = 100
+	o.writer.MaxRow = 100
 	if rows, ok := errors.AsType[*connectors.RowsError](o.writer.Write(o.t.Context(), batch, 0, batch.Len())); !ok || len(rows.Rows) != 1 || rows.Rows[0].Index != 2 {
 		o.t.Errorf("refused %v, want the large message", rows)
 	}
@@ -206,10 +206,10 @@ func testOutboxRetention(o *testOutbox) {
 	o.write("old", "recent")
 	reader, err := o.drain(1)
 	o.must(err)
-	first, err := o.number(o.t.Context(), "SELECT min(id)"+o.waitingIn(), o.writer.lane)
+	first, err := o.Number(o.t.Context(), "SELECT min(id)"+o.WaitingIn(), o.writer.Lane)
 	o.must(err)
 	o.must(reader.Settle(o.t.Context(), o.expectBatch(reader, "old recent").End))
-	_, err = o.exec(o.t.Context(), fmt.Sprintf("UPDATE %s SET completed_at = completed_at - %d WHERE id = %d", o.messages, o.Retention.Milliseconds()+1, first))
+	_, err = o.Exec(o.t.Context(), fmt.Sprintf("UPDATE %s SET completed_at = completed_at - %d WHERE id = %d", o.Messages, o.Retention.Milliseconds()+1, first))
 	o.must(err)
 
 	o.write("waiting")
@@ -227,11 +227,11 @@ func testOutboxStranded(t *testing.T, url string) {
 	former.write("a")
 	o := openTestOutbox(t, url, "next")
 	o.expectDepth(0)
-	if !strings.Contains(o.log.String(), fmt.Sprintf("SET lane = '%s' WHERE lane = '%s'", o.writer.lane, former.writer.lane)) {
+	if !strings.Contains(o.log.String(), fmt.Sprintf("SET lane = '%s' WHERE lane = '%s'", o.writer.Lane, former.writer.Lane)) {
 		t.Errorf("log: %s", &o.log)
 	}
 
-	o.must(intakeSink{o.outboxStore}.Discard(t.Context()))
+	o.must(outbox.IntakeSink{Store: o.Store}.Discard(t.Context()))
 	former.expectDepth(1)
 }
 
@@ -244,7 +244,7 @@ func TestSharedOutboxInOneFileHasADrainerForEachNode(t *testing.T) {
 	}
 
 	for name, o := range nodes {
-		if partitions, err := (outboxSource{o.outboxStore}).Partitions(t.Context()); err != nil || len(partitions) != 1 {
+		if partitions, err := (outbox.Source{Store: o.Store}).Partitions(t.Context()); err != nil || len(partitions) != 1 {
 			t.Fatalf("node %s lists %v: %v", name, partitions, err)
 		}
 
@@ -252,35 +252,4 @@ func TestSharedOutboxInOneFileHasADrainerForEachNode(t *testing.T) {
 		o.must(err)
 		o.expectBatch(reader, name)
 	}
-}
-
-func TestSharedOutboxStoresNoCredentialsOfCallers(t *testing.T) {
-	t.Parallel()
-	batch := message.NewBatch()
-	batch.Append(nil, 0, 0)
-	batch.AddText("token_count", "kept")
-	for _, header := range []string{"authorization", "proxy-authorization", "cookie", "x-api-key"} {
-		batch.AddText(route.SourcePrefix+"http_"+header, "hidden")
-	}
-
-	if stored := string(appendOutboxMetadata(nil, batch, 0)); strings.Contains(stored, "hidden") || !strings.Contains(stored, "kept") {
-		t.Errorf("stored %q", stored)
-	}
-}
-
-func FuzzOutboxMetadata(f *testing.F) {
-	f.Add([]byte("\x02\x01k\x01a\x01b"))
-	f.Add([]byte("\x01\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"))
-	f.Fuzz(func(t *testing.T, data []byte) {
-		_ = readOutboxMetadata(data, new(delivery.Message[int64]))
-
-		batch := message.NewBatch()
-		batch.Append(nil, 0, 0)
-		batch.SetKey(data)
-		batch.AddMeta("name", data)
-		var m delivery.Message[int64]
-		if err := readOutboxMetadata(appendOutboxMetadata(nil, batch, 0), &m); err != nil || !bytes.Equal(m.Key, data) || m.Metadata[0].Value != string(data) {
-			t.Errorf("%q became %+v: %v", data, m, err)
-		}
-	})
 }

@@ -71,7 +71,7 @@ var constants = map[string][]string{
 		"connectors/mongodb/json.go:maxDepth",
 		"middleware/internal/edit/walk.go:maxDepth",
 	},
-	"levels of an array": {"internal/db/clickhouse/clickhousejson/clickhousejson.go:maxDimensions", "connectors/sqlx/values.go:maxDimensions"},
+	"levels of an array": {"internal/db/clickhouse/clickhousejson/clickhousejson.go:maxDimensions", "connectors/sqlx/internal/encode/values.go:maxDimensions"},
 	"bytes": {
 		"internal/typed/avro/schema.go:maxMessageBytes internal/typed/protobuf/file.go:maxMessageBytes",
 		"connectors/mongodb/documents.go:maxDocumentBytes",

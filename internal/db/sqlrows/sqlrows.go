@@ -41,3 +41,13 @@ func (r Result) Each(targets []any, use func()) error {
 
 	return r.rows.Err()
 }
+
+// ScanTargets returns room for the values of a row, and pointers to them.
+func ScanTargets(columns int) (values, targets []any) {
+	values, targets = make([]any, columns), make([]any, columns)
+	for n := range values {
+		targets[n] = &values[n]
+	}
+
+	return values, targets
+}

@@ -1,0 +1,284 @@
+package apply
+
+import (
+	"context"
+	"encoding/binary"
+	"maps"
+	"slices"
+
+	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
+	"github.com/mqbridge/mqb/connectors/tx"
+)
+
+// Queue sends statements in their order, many in one round trip. Any call may return the error
+// of an earlier statement. After an error, the queue is empty.
+type Queue interface {
+	// Add queues a statement. If it needs a row and finds none, the error is changes.ErrNoRow.
+	Add(ctx context.Context, statement *Statement, cells [][]byte, needsRow bool) error
+	// AddUpserts queues rows [i, j), which have one kind and are not changes.
+	AddUpserts(ctx context.Context, txn *tx.Txn, i, j int) error
+	// QueryRow runs a statement after the queued ones. It returns nil if there is no row.
+	QueryRow(ctx context.Context, statement *Statement, cells [][]byte) ([]string, error)
+	Flush(ctx context.Context) error
+}
+
+// Applier writes the rows of a transaction with changes, strictly in their order. So unique indexes, foreign
+// keys and collations see what the source saw. The lock of the writer's connection guards it.
+type Applier struct {
+	target     *encode.Target
+	dialect    dialect.Dialect
+	queue      Queue
+	statements encode.Cache[string, *Statement] // by form and columns
+
+	change       encode.Change
+	cells        [][]byte // scratch
+	statementKey []byte   // scratch
+
+	displaced *DisplacedRows
+}
+
+// New returns an applier that sends its statements to the queue.
+func New(to *encode.Target, d dialect.Dialect, queue Queue, displaced *DisplacedRows) *Applier {
+	return &Applier{target: to, dialect: d, queue: queue, displaced: displaced}
+}
+
+// DisplacedRows are rows whose key a move has taken. A source that swaps keys reports one move after the
+// other, so the first one finds its new key taken. That row waits here for its own move, which is in the
+// same transaction of the source, but perhaps in a later one of the output.
+type DisplacedRows struct {
+	DisplacedState
+	committed DisplacedState
+}
+
+// DisplacedState is the displaced rows at one moment.
+type DisplacedState struct {
+	transaction string
+	rows        map[string][][]string // literals, by key; the oldest row first
+}
+
+// Clone returns a copy, to which the caller returns after a failed statement.
+func (s DisplacedState) Clone() DisplacedState {
+	return DisplacedState{s.transaction, maps.Clone(s.rows)}
+}
+
+// RollBack returns to the state of the last commit.
+func (d *DisplacedRows) RollBack() { d.DisplacedState = d.committed.Clone() }
+
+// Commit keeps the present state.
+func (d *DisplacedRows) Commit() {
+	if d.transaction == "" { // nothing would ever end it
+		d.rows = nil
+	}
+
+	d.committed = d.Clone()
+}
+
+// take removes the row that had a key when a transaction of the source began. It returns nil if there is none.
+func (d *DisplacedRows) take(transaction []byte, key [][]byte) []string {
+	if string(transaction) != d.transaction && len(d.rows) > 0 {
+		d.rows = nil // they were rows that the source didn't have
+	}
+
+	if len(d.rows) == 0 {
+		return nil
+	}
+
+	at := joinCells(key)
+	rows := d.rows[at]
+	if len(rows) == 0 {
+		return nil
+	}
+
+	if d.rows[at] = rows[1:]; len(rows) == 1 {
+		delete(d.rows, at)
+	}
+
+	return rows[0]
+}
+
+func (d *DisplacedRows) put(transaction []byte, key [][]byte, row []string) {
+	if d.rows == nil {
+		d.rows = map[string][][]string{}
+	}
+
+	at := joinCells(key)
+	d.transaction, d.rows[at] = string(transaction), append(slices.Clip(d.rows[at]), row)
+}
+
+func joinCells(cells [][]byte) string {
+	var joined []byte
+	for _, cell := range cells {
+		joined = append(binary.AppendUvarint(joined, uint64(len(cell))), cell...)
+	}
+
+	return string(joined)
+}
+
+// HasChanges reports whether any of rows [i, j) is a change.
+func HasChanges(txn *tx.Txn, i, j int) bool {
+	for ; i < j; i++ {
+		if txn.Kind(i) == encode.ChangeRow {
+			return true
+		}
+	}
+
+	return false
+}
+
+// ApplyRows writes rows [i, j).
+func (a *Applier) ApplyRows(ctx context.Context, txn *tx.Txn, i, j int) error {
+	for i < j {
+		var err error
+		end := i + 1
+		if txn.Kind(i) == encode.ChangeRow {
+			a.cells = a.change.Decode(txn.Encoded(i, end), a.cells)
+			err = a.applyChange(ctx)
+		} else {
+			end = txn.SameKind(i, j)
+			err = a.queue.AddUpserts(ctx, txn, i, end)
+		}
+
+		if err != nil {
+			return err
+		}
+
+		i = end
+	}
+
+	return a.queue.Flush(ctx)
+}
+
+func (a *Applier) applyChange(ctx context.Context) error {
+	switch change := &a.change; change.Action {
+	case changes.ActionWrite:
+		if change.Has(encode.FlagMoves) {
+			if err := a.move(ctx); err != nil {
+				return err
+			}
+		}
+
+		return a.write(ctx)
+	case changes.ActionDelete, changes.ActionMark:
+		if a.displaced.take(change.Transaction, a.key()) != nil {
+			return nil // the row that has its key now is another one
+		}
+
+		if change.Action == changes.ActionMark {
+			return a.run(ctx, formMark, false)
+		}
+
+		return a.run(ctx, formDelete, false)
+	case changes.ActionDeleteAll:
+		a.displaced.rows = nil
+		return a.run(ctx, formDeleteAll, false)
+	case changes.ActionMarkAll:
+		a.displaced.rows = nil
+		return a.run(ctx, formMarkAll, false)
+	}
+
+	return nil
+}
+
+func (a *Applier) key() [][]byte {
+	return a.change.Cells[a.change.ColumnCount():][:len(a.target.Key)]
+}
+
+func (a *Applier) oldKey() [][]byte {
+	return a.change.Cells[a.change.ColumnCount()+len(a.target.Key):]
+}
+
+// write updates the row with the change's key, or inserts it.
+func (a *Applier) write(ctx context.Context) error {
+	switch {
+	case a.change.Has(encode.FlagNeedsRow):
+		return a.run(ctx, formUpdate, true)
+	case !a.change.Has(encode.FlagTwoSteps):
+		return a.run(ctx, formUpsert, false)
+	}
+
+	if err := a.run(ctx, formUpdate, false); err != nil {
+		return err
+	}
+
+	return a.run(ctx, formInsertMissing, false)
+}
+
+// move gives the row with the old key the new one, if the table has it. It replaces a row with the new key.
+func (a *Applier) move(ctx context.Context) error {
+	change := &a.change
+	if row := a.displaced.take(change.Transaction, a.oldKey()); row != nil {
+		return a.restore(ctx, row)
+	}
+
+	if slices.ContainsFunc(a.target.Key, func(c int) bool { return a.target.Columns[c].IsIdentity }) {
+		return a.reinsert(ctx)
+	}
+
+	if err := a.makeRoom(ctx, formSelectOccupant, formDeleteOccupant); err != nil {
+		return err
+	}
+
+	return a.run(ctx, formMove, change.Has(encode.FlagNeedsOldRow))
+}
+
+// reinsert moves a row whose key no UPDATE may set.
+func (a *Applier) reinsert(ctx context.Context) error {
+	row, err := a.queue.QueryRow(ctx, a.statement(formSelectOld), a.change.Cells)
+	if err != nil {
+		return err
+	}
+
+	if err := a.run(ctx, formDeleteOld, a.change.Has(encode.FlagNeedsOldRow)); err != nil || row == nil {
+		return err
+	}
+
+	return a.restore(ctx, row)
+}
+
+// restore inserts a row that was taken out of the table, with the values of the change.
+func (a *Applier) restore(ctx context.Context, row []string) error {
+	if err := a.makeRoom(ctx, formSelect, formDelete); err != nil {
+		return err
+	}
+
+	return a.queue.Add(ctx, a.newBuilder().buildRestore(row), a.change.Cells, false)
+}
+
+// makeRoom deletes the row that has the new key of a move. It keeps a copy if that row may be moved, too.
+func (a *Applier) makeRoom(ctx context.Context, find, remove statementForm) error {
+	if a.change.Has(encode.FlagMaySwap) {
+		row, err := a.queue.QueryRow(ctx, a.statement(find), a.change.Cells)
+		if err != nil {
+			return err
+		}
+
+		if row != nil {
+			a.displaced.put(a.change.Transaction, a.key(), row)
+		}
+	}
+
+	return a.run(ctx, remove, false)
+}
+
+func (a *Applier) run(ctx context.Context, form statementForm, needsRow bool) error {
+	return a.queue.Add(ctx, a.statement(form), a.change.Cells, needsRow)
+}
+
+// statement returns the statement of a form for the columns of the present change.
+func (a *Applier) statement(form statementForm) *Statement {
+	a.statementKey = append(append(a.statementKey[:0], byte(form)), a.change.Columns...)
+	statement := a.statements[string(a.statementKey)]
+	if statement != nil {
+		return statement
+	}
+
+	statement = a.newBuilder().build(form)
+	a.statements.Put(string(a.statementKey), statement)
+	return statement
+}
+
+func (a *Applier) newBuilder() *statementBuilder {
+	return &statementBuilder{target: a.target, dialect: a.dialect, columns: a.change.ColumnIndexes()}
+}

@@ -1,0 +1,96 @@
+// Package create chooses the columns and types of a missing table from the first messages.
+package create
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
+	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/message"
+)
+
+// PostgresSQL returns the statement that creates a table for the messages. A domain, an enum or the type of
+// an extension is replaced if this database lacks it.
+func PostgresSQL(ctx context.Context, conn *pgx.Conn, cfg *config.Endpoint, messages *message.Batch) (string, error) {
+	columns, err := inferColumns(cfg, messages)
+	if err != nil {
+		return "", refuseCreate(err)
+	}
+
+	hasType := map[string]bool{}
+	for i := range columns {
+		source := &columns[i].source
+		if columns[i].system != message.SystemPostgres || source.Native == "" {
+			continue
+		}
+
+		if _, isKnown := hasType[source.Native]; !isKnown {
+			if hasType[source.Native], err = postgres.HasType(ctx, conn, source.Native); err != nil {
+				return "", err
+			}
+		}
+
+		if !hasType[source.Native] {
+			source.Native = ""
+		}
+	}
+
+	sql, err := createSQL(cfg, columns, postgresTypeOf)
+	if err != nil {
+		return "", refuseCreate(err)
+	}
+
+	return sql, nil
+}
+
+func postgresTypeOf(column *inferredColumn) string {
+	typ := postgres.TypeOf(column.system, column.source)
+	if column.system == message.SystemPostgres && column.source.Native == "" && !column.isKey {
+		return cmp.Or(strings.Replace(typ, "jsonb", "json", 1), "text") // the domain may be one of json, whose text jsonb would change
+	}
+
+	return cmp.Or(typ, column.kind.typeIn(dialect.Postgres))
+}
+
+// createSQL returns the statement that creates the table. typeOf returns the type of a column.
+func createSQL(cfg *config.Endpoint, columns []inferredColumn, typeOf func(*inferredColumn) string) (string, error) {
+	d := cfg.Dialect()
+	var definitions []string
+	for i := range columns {
+		definitions = append(definitions, strings.TrimSpace(d.QuoteNames(columns[i].name)+" "+typeOf(&columns[i])))
+	}
+
+	if cfg.ExtraColumn != "" {
+		definitions = append(definitions, d.QuoteNames(cfg.ExtraColumn)+" "+kindJSON.typeIn(d))
+	}
+
+	if cfg.DeletedColumn != "" {
+		definitions = append(definitions, d.QuoteNames(cfg.DeletedColumn)+" boolean NOT NULL DEFAULT false")
+	}
+
+	if cfg.Key != nil {
+		definitions = append(definitions, "PRIMARY KEY ("+d.QuoteNames(cfg.Key...)+")")
+	}
+
+	if definitions == nil {
+		return "", errors.New("no message of the first transaction has a field")
+	}
+
+	return "CREATE TABLE IF NOT EXISTS " + cfg.QuotedTable() + " (" + strings.Join(definitions, ", ") + ")" + d.Phrases().TableOptions, nil
+}
+
+func refuseCreate(err error) error {
+	return connectors.Permanent(err, "create the table yourself, or correct the route")
+}
+
+// QueueSQL returns the statement that creates a table for whole payloads, which an input reads as a queue.
+func QueueSQL(cfg *config.Endpoint) string {
+	return "CREATE TABLE IF NOT EXISTS " + cfg.QuotedTable() + cfg.Dialect().Phrases().QueueTable
+}

@@ -1,0 +1,88 @@
+package output
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"fmt"
+
+	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
+	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/db/mysql"
+)
+
+// Literal is a database of MySQL or SQLite, which get their values as literals.
+type Literal struct {
+	Output
+	DB      Database
+	Catalog catalog.Reader
+}
+
+// Database is what differs between MySQL and SQLite.
+type Database interface {
+	// Connect returns the database for one run, which closes it.
+	Connect() (*sql.DB, error)
+	// ConnectAlone is connect without the connections of the node.
+	ConnectAlone() (*sql.DB, error)
+	close() error
+	OpenStore(ctx context.Context) (RecordStore, error)
+	// NewMark names a run, so that the next owner can end its transaction, or returns nil.
+	NewMark(ctx context.Context, conn *sql.Conn) (*mysql.Writer, error)
+	// MaxStatement returns the largest statement in bytes.
+	MaxStatement(ctx context.Context, conn *sql.Conn) (int, error)
+	// IsRefusal reports whether the content of a row caused an error.
+	IsRefusal(err error) bool
+	// IsBusy reports whether another session has locked the whole database.
+	IsBusy(err error) bool
+}
+
+// RecordStore is a checkpoint store whose records can change in a transaction of the sink.
+type RecordStore interface {
+	checkpoint.Store
+	SwapIn(ctx context.Context, transaction *sql.Conn, key string, expected uint64, rec checkpoint.Record) error
+}
+
+// NewLiteral checks the configuration. It doesn't connect.
+func NewLiteral(cfg *config.Endpoint, site connectors.Site) (*Literal, error) {
+	o := &Literal{Output: Output{Config: cfg, Spec: site.Spec, Dialect: cfg.Dialect()}}
+	err := cfg.Parse()
+	if err == nil && o.Dialect == dialect.MySQL {
+		o.Catalog, o.hint = catalog.MySQL{}, mysqlHint
+		o.DB, err = newMySQL(cfg, site)
+	} else if err == nil {
+		o.Catalog, o.hint = catalog.SQLite{}, dialect.SQLiteHint
+		o.DB, err = newSQLite(cfg, site.Spec)
+	}
+
+	if err != nil {
+		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", site.Spec.Name, err), "")
+	}
+
+	return o, nil
+}
+
+// FindLock tells a run why its write waits. SQLite says so itself, when the write gives up.
+func (o *Literal) FindLock(ctx context.Context) (cause.Cause, error) {
+	db, ok := o.DB.(*mysqlDatabase)
+	if !ok {
+		return cause.Cause{}, nil
+	}
+
+	name := o.Config.TableName()
+	if o.Config.Statement() != nil {
+		name, _ = dialect.ParseTableName(o.Config.Statement().Table)
+	}
+
+	if table := cmp.Or(name.Table, o.Config.TableName().Table); table != "" {
+		return db.client.FindLock(ctx, table)
+	}
+
+	return cause.Cause{}, nil
+}
+
+// Close gives up the connections.
+func (o *Literal) Close() error { return o.DB.close() }

@@ -1,0 +1,201 @@
+package sink
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/output"
+	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/postgres"
+)
+
+const savepoint = "SAVEPOINT mqb"
+
+// findRefusedRows handles an error of the rows. It rolls the transaction back. If the server
+// refused the content of a row, it finds all bad rows.
+func (c *committer) findRefusedRows(ctx context.Context, txn *tx.Txn, swap *connectors.Swap, op string, err error) error {
+	if rollback := c.driver.Rollback(ctx); rollback != nil {
+		return rollback
+	}
+
+	if altered := c.driver.findAlteration(ctx, txn, err); altered != nil {
+		return c.checkTakeover(ctx, swap, op, altered)
+	}
+
+	if !c.driver.isRefusal(err) {
+		return c.checkTakeover(ctx, swap, op, err)
+	}
+
+	bad, searchErr := c.driver.findBadRows(ctx, txn, op == opCommit)
+	if searchErr == nil {
+		searchErr = c.driver.checkShapes(ctx, txn) // the table may have changed since
+	}
+
+	switch {
+	case searchErr != nil:
+		return c.checkTakeover(ctx, swap, "find the refused row", searchErr)
+	case len(bad) == 0:
+		// Another session caused the error, for example with a row that is gone now.
+		return fmt.Errorf("route %s: sqlx %s of partition %s: the server refused the rows once, then accepted them: %w", c.claim.Route, op, c.claim.Partition.ID, output.WithDetail(err))
+	}
+
+	return &connectors.RowsError{Rows: bad}
+}
+
+func (w *postgresWriter) findAlteration(ctx context.Context, txn *tx.Txn, err error) error {
+	if postgres.Code(err) == "" || w.pg.IsClosed() {
+		return nil
+	}
+
+	return w.checkShapes(ctx, txn)
+}
+
+// parameterNumber is how the server names a value of an insert_query.
+var parameterNumber = regexp.MustCompile(`parameter \$(\d+)`)
+
+// nameField adds the table and the token of the refused value, which the server doesn't know.
+func (w *postgresWriter) nameField(err error) error {
+	match := parameterNumber.FindStringSubmatch(err.Error())
+	if match == nil || w.stmt == nil || len(w.stmt.Tokens) == 0 {
+		return err
+	}
+
+	n, _ := strconv.Atoi(match[1])
+	token := w.stmt.Tokens[max(0, n-1)%len(w.stmt.Tokens)]
+	return cause.InField(token.Selector, fmt.Errorf("table %s: ${%s:%s}: %w", w.stmt.Table, token.Namespace, token.Selector, err))
+}
+
+// findBadRows finds the rows that the server refuses, with about log n statements for each.
+// It works in a new transaction and rolls it back. Savepoints keep the good rows, so that a
+// row which conflicts with an earlier one is found. deferred means that the error came with
+// COMMIT, from a deferred constraint.
+func (w *postgresWriter) findBadRows(ctx context.Context, txn *tx.Txn, deferred bool) (bad []connectors.RowError, err error) {
+	w.singleRowTxns = max(w.singleRowTxns, 1) // find a bad row, not a repeated key
+	w.displaced.RollBack()
+	defer func() {
+		if e := w.Rollback(ctx); err == nil {
+			err = e
+		}
+	}()
+
+	begin := setLoadSavepoint
+	if !w.isOpen {
+		if begin, err = w.beginSQL(ctx); err != nil {
+			return nil, err
+		}
+	}
+
+	if deferred {
+		begin = joinStatements(begin, "SET CONSTRAINTS ALL IMMEDIATE")
+	}
+
+	if err := w.exec(ctx, begin); err != nil {
+		return nil, err
+	}
+
+	// try writes rows [i, j) after the good ones. refusal is the server's error.
+	try := func(i, j int) (refusal, err error) {
+		displaced := w.displaced.Clone()
+		err = w.sendRows(ctx, txn, i, j, savepoint)
+		if err == nil {
+			_, err = w.pg.Exec(ctx, "RELEASE mqb").ReadAll()
+			return nil, err
+		}
+
+		if !w.isRefusal(err) {
+			return nil, err
+		}
+
+		w.displaced.DisplacedState = displaced
+		refusal = w.nameField(output.WithDetail(err))
+		_, err = w.pg.Exec(ctx, "ROLLBACK TO mqb; RELEASE mqb").ReadAll()
+		return refusal, err
+	}
+
+	bad, err = tx.FindRefused(txn.Rows(), try)
+
+	// A later row may satisfy a deferred constraint, for example if a child comes before
+	// its parent. Try the refused rows again, the last one first, now that all good rows
+	// exist.
+	for again := deferred; again && err == nil; {
+		again = false
+		for n := len(bad) - 1; n >= 0 && err == nil; n-- {
+			var refusal error
+			if refusal, err = try(bad[n].Index, bad[n].Index+1); refusal == nil && err == nil {
+				bad, again = slices.Delete(bad, n, n+1), true
+			}
+		}
+	}
+
+	return bad, err
+}
+
+// isRefusal reports whether the content of a row caused an error of PostgreSQL.
+func (w *postgresWriter) isRefusal(err error) bool {
+	return postgres.Classify(err) == postgres.ClassData || errors.Is(err, changes.ErrNoRow)
+}
+
+func (w *literalWriter) findAlteration(ctx context.Context, txn *tx.Txn, err error) error {
+	if !w.isRefusal(err) {
+		if altered := w.checkShapes(ctx, txn); errors.Is(altered, errAltered) {
+			return altered
+		}
+	}
+
+	return nil
+}
+
+// findBadRows finds the rows that the server refuses, in a transaction of its own.
+func (w *literalWriter) findBadRows(ctx context.Context, txn *tx.Txn, _ bool) (bad []connectors.RowError, err error) {
+	if err := w.beginNow(ctx); err != nil {
+		return nil, err
+	}
+
+	defer func() { err = errors.Join(err, w.Rollback(ctx)) }()
+	w.displaced.RollBack()
+	return tx.FindRefused(txn.Rows(), func(i, j int) (refusal, err error) {
+		if err := w.exec(ctx, savepoint); err != nil {
+			return nil, err
+		}
+
+		displaced := w.displaced.Clone()
+		refusal = w.writeRows(ctx, txn, i, j)
+		if refusal != nil {
+			if !w.isRefusal(refusal) {
+				return nil, refusal
+			}
+
+			w.displaced.DisplacedState = displaced
+			if err := w.exec(ctx, "ROLLBACK TO SAVEPOINT mqb"); err != nil {
+				return nil, err
+			}
+		}
+
+		return explainRefusal(refusal), w.exec(ctx, "RELEASE SAVEPOINT mqb")
+	})
+}
+
+// isRefusal reports whether the content of a row caused an error.
+func (w *literalWriter) isRefusal(err error) bool {
+	return errors.Is(err, changes.ErrNoRow) || w.sink.DB.IsRefusal(err)
+}
+
+// zeroDate matches MySQL's refusal of a date without a month or a day.
+var zeroDate = regexp.MustCompile(`value: '\d{4}-(00|\d\d-00)`)
+
+// explainRefusal adds the setting to the refusal of a row, if the server doesn't name it.
+func explainRefusal(err error) error {
+	if mysql.Code(err) == 1292 && zeroDate.MatchString(err.Error()) {
+		return fmt.Errorf("%w (remove NO_ZERO_DATE and NO_ZERO_IN_DATE from the server's sql_mode, or change the value with transform)", err)
+	}
+
+	return err
+}

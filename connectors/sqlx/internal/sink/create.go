@@ -1,0 +1,132 @@
+package sink
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/create"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
+	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
+)
+
+// waitsForRows reports whether a transaction for a missing table only removes rows, and doesn't show the
+// table's columns. Then it has nothing to do, and a later one creates the table.
+func waitsForRows(cfg *config.Endpoint, claim *connectors.Claim, txn *tx.Txn) bool {
+	if cfg.Key == nil || txn.UsesInbox() { // an inbox needs the ids of the messages
+		return false
+	}
+
+	// A middleware may compute fields, of which a delete shows nothing.
+	hasMiddlewares := len(claim.Spec.Input.Middlewares) > 0 ||
+		slices.ContainsFunc(claim.Spec.Outputs(), func(leg route.OutputLeg) bool { return len(leg.Middlewares()) > 0 })
+
+	messages, reader := txn.Messages(), changes.NewReader(cfg.ApplySettings, cfg.Key, slog.New(slog.DiscardHandler))
+	for i := range messages.Len() {
+		table := messages.Row(i).Table
+		if edit, err := reader.Read(messages, i); err != nil || edit.Action == changes.ActionWrite || table != nil && len(table.Columns) > 0 && !hasMiddlewares {
+			return false
+		}
+	}
+
+	return true
+}
+
+func (w *postgresWriter) ensureTarget(ctx context.Context, txn *tx.Txn) (*encode.Target, error) {
+	if found := w.target.Load(); found != nil {
+		return found, nil
+	}
+
+	created, err := w.createTable(ctx, txn)
+	w.target.Store(created)
+	return created, err
+}
+
+// createTable returns the table, or nil if the transaction needs none (see waitsForRows).
+func (w *postgresWriter) createTable(ctx context.Context, txn *tx.Txn) (*encode.Target, error) {
+	op := "create table " + w.sink.Config.QuotedTable()
+	for try := 1; ; try++ {
+		target, err := w.sink.findTarget(ctx, w.conn)
+		if err != nil {
+			return nil, err
+		}
+
+		if target != nil {
+			return target, nil
+		}
+
+		if waitsForRows(w.sink.Config, &w.claim, txn) {
+			return nil, nil
+		}
+
+		sql, err := create.PostgresSQL(ctx, w.conn, w.sink.Config, txn.Messages())
+		if err != nil {
+			return nil, w.wrapError(op, err)
+		}
+
+		if err := w.claim.Gate(); err != nil {
+			return nil, err
+		}
+
+		// Use a separate transaction, so that other partitions don't have to wait for the
+		// rows. An empty table is harmless.
+		if _, err = w.pg.Exec(ctx, sql).ReadAll(); err != nil && (try == dialect.MaxCreateTries || !dialect.LostCreateRace(err)) {
+			return nil, w.wrapError(op, err)
+		}
+
+		if err == nil {
+			w.claim.Log.Info("table created", "sql", sql)
+		}
+	}
+}
+
+func (w *literalWriter) ensureTarget(ctx context.Context, txn *tx.Txn) (_ *encode.Target, err error) {
+	plan := w.plan.Load()
+	if plan == nil {
+		// Another partition may have created it.
+		if plan, err = w.sink.newPlan(ctx, w.conn); err != nil {
+			return nil, err
+		}
+	}
+
+	if plan == nil {
+		if waitsForRows(w.sink.Config, &w.claim, txn) {
+			return nil, nil
+		}
+
+		if err := w.createTable(ctx, txn.Messages()); err != nil {
+			return nil, err
+		}
+
+		if plan, err = w.sink.newPlan(ctx, w.conn); err != nil {
+			return nil, err
+		}
+	}
+
+	w.plan.Store(plan)
+	return plan.target, nil
+}
+
+func (w *literalWriter) createTable(ctx context.Context, messages *message.Batch) error {
+	if err := w.claim.Gate(); err != nil {
+		return err
+	}
+
+	var tried string
+	err := create.LiteralTable(ctx, w.conn, w.sink.Config, messages, func(statement string) error {
+		tried = statement
+		return w.retryBusy(ctx, statement)
+	})
+	if err != nil {
+		return w.wrapError("create table "+w.sink.Config.QuotedTable(), err)
+	}
+
+	w.claim.Log.Info("table created", "sql", tried)
+	return nil
+}

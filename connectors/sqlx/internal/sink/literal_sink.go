@@ -1,0 +1,381 @@
+package sink
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/create"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/letters"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/output"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/syntax"
+	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/wait"
+)
+
+// literalSink is the connectors.TxSink of MySQL and SQLite.
+type literalSink struct {
+	*output.Literal
+	letters.Archive
+	// deadLetters is the route's dlq, if it is in the same database.
+	deadLetters *literalSink
+	// isDeadLetters means that this is the endpoint of the dlq.
+	isDeadLetters bool
+
+	store connectors.Shared[output.RecordStore]
+}
+
+var _ connectors.TxSink = (*literalSink)(nil)
+
+func newLiteralSink(cfg *config.Endpoint, site connectors.Site) (connectors.Sink, error) {
+	sink, err := openLiteralSink(cfg, site)
+	if err != nil {
+		return nil, err
+	}
+
+	if input := config.Of(site.Spec.Input.Config); input != nil && cfg.Loads() && sink.Dialect == dialect.SQLite && input.SystemName() == cfg.SystemName() {
+		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: load_mode locks the SQLite file until the input has ended, but the input reads the same file", site.Spec.Name),
+			"write to another file, or remove load_mode")
+	}
+
+	sink.isDeadLetters = site.Leg == connectors.LegDeadLetters
+	if letters := cfg.LetterConfig(site); letters != nil {
+		if sink.deadLetters, err = openLiteralSink(letters, site); err != nil {
+			return nil, fmt.Errorf("dlq: %w", err)
+		}
+
+		sink.deadLetters.isDeadLetters = true
+	}
+
+	return sink, nil
+}
+
+func openLiteralSink(cfg *config.Endpoint, site connectors.Site) (*literalSink, error) {
+	out, err := output.NewLiteral(cfg, site)
+	if err != nil {
+		return nil, err
+	}
+
+	s := &literalSink{Literal: out, Archive: letters.InLiteral(out)}
+	s.store.Open = out.DB.OpenStore
+	return s, nil
+}
+
+// Store implements connectors.TxSink.
+func (s *literalSink) Store(ctx context.Context) (checkpoint.Store, error) {
+	store, err := s.store.Get(ctx)
+	if err != nil {
+		return nil, s.WrapError("open the checkpoint table", err)
+	}
+
+	return store, nil
+}
+
+// Close implements connectors.Sink. The owners of the writers close those.
+func (s *literalSink) Close() error { return errors.Join(s.store.Close(), s.Literal.Close()) }
+
+// Check implements connectors.Sink. It prepares the statements and writes nothing.
+func (s *literalSink) Check(ctx context.Context) error {
+	prepared, err := s.newPrepared(ctx)
+	if lacksLetterTable(err) {
+		return nil
+	}
+
+	if err != nil {
+		return err
+	}
+
+	prepared.release(ctx, nil)
+	return prepared.Close()
+}
+
+// Prepare implements connectors.Sink. It connects and looks at the tables, without taking a
+// lock. It creates a missing queue.
+func (s *literalSink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.Prepared, error) {
+	p, err := s.prepareWithLetterTable(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	if p.rows != nil || !s.Config.CreatesQueue() {
+		p.release(ctx, nil)
+		return p, nil
+	}
+
+	if _, err = p.conn.ExecContext(ctx, create.QueueSQL(s.Config)); err != nil {
+		err = s.WrapError("create table "+s.Config.QuotedTable(), err)
+	} else {
+		p.rows, err = s.newPlan(ctx, p.conn)
+	}
+
+	if err != nil {
+		_ = p.Close()
+		return nil, err
+	}
+
+	p.release(ctx, nil)
+	return p, nil
+}
+
+// newPrepared returns a run that still has its connection.
+func (s *literalSink) newPrepared(ctx context.Context) (*literalPrepared, error) {
+	pool, err := s.DB.Connect()
+	if err != nil {
+		return nil, s.WrapError("connect", err)
+	}
+
+	if err := outputVersions.CheckServer(ctx, s.Dialect, pool); err != nil {
+		_ = pool.Close()
+		return nil, s.WrapError("connect", err)
+	}
+
+	p := &literalPrepared{sink: s, literalSession: &literalSession{db: pool, sessionState: sessionState{life: wait.NewLifetime()}}}
+	if p.conn, err = pool.Conn(ctx); err != nil {
+		_ = pool.Close()
+		return nil, s.WrapError("connect", err)
+	}
+
+	if err := p.prepare(ctx); err != nil {
+		_ = p.Close()
+		return nil, err
+	}
+
+	return p, nil
+}
+
+// literalPrepared is a run that knows the tables.
+type literalPrepared struct {
+	*literalSession
+	sink          *literalSink
+	maxStatement  int
+	rows, letters *literalPlan // nil for a table that has to be created
+}
+
+func (p *literalPrepared) prepare(ctx context.Context) (err error) {
+	if p.mark, err = p.sink.DB.NewMark(ctx, p.conn); err == nil {
+		p.maxStatement, err = p.sink.DB.MaxStatement(ctx, p.conn)
+	}
+
+	if err != nil {
+		return p.sink.WrapError("look at the server", err)
+	}
+
+	if p.rows, err = p.sink.newPlan(ctx, p.conn); err != nil {
+		return err
+	}
+
+	if p.sink.deadLetters != nil {
+		if p.letters, err = p.sink.deadLetters.newPlan(ctx, p.conn); err != nil {
+			return fmt.Errorf("dlq: %w", err)
+		}
+	}
+
+	return nil
+}
+
+func (p *literalPrepared) Session() string {
+	if p.mark == nil {
+		return ""
+	}
+
+	return p.mark.Session()
+}
+
+// Open implements connectors.Prepared.
+func (p *literalPrepared) Open(ctx context.Context, claim connectors.Claim) (connectors.Writer, error) {
+	writer := newLiteralWriter(p, p.sink, p.rows, claim)
+	if claim.Leg == connectors.LegDeadLetters {
+		return tx.NewDeadLetterWriter(writer, claim), nil
+	}
+
+	var err error
+	if writer.records, err = p.sink.store.Get(ctx); err != nil {
+		return nil, p.sink.WrapError("open the checkpoint table", err)
+	}
+
+	writer.store = writer.records
+	if claim.Inbox != "" {
+		err := writer.withConnection(ctx, func(ctx context.Context) error {
+			return p.sink.WrapError("create table "+tx.InboxTable, writer.createInbox(ctx))
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	var letters tx.Session
+	if p.sink.deadLetters != nil {
+		letters = newLiteralWriter(p, p.sink.deadLetters, p.letters, claim)
+	}
+
+	if p.sink.Config.Loads() {
+		return tx.NewLoadWriter(writer, claim), nil
+	}
+
+	return tx.NewWriter(writer, claim, letters), nil
+}
+
+// literalPlan says how the rows of a sink become statements.
+type literalPlan struct {
+	table  *catalog.Table
+	target *encode.Target // with columns: auto
+	// allowsBulk means that the rows of target may go through LOAD DATA.
+	allowsBulk bool
+	// The others are for the rows of a statement.
+	stmt      *syntax.Statement
+	types     []catalog.ColumnType
+	insertion syntax.Insertion
+	around    []string
+}
+
+// newPlan looks at the table. It returns nil if the table is missing and has to be created.
+func (s *literalSink) newPlan(ctx context.Context, conn *sql.Conn) (*literalPlan, error) {
+	stmt, name := s.Config.Statement(), s.Config.TableName()
+	if s.Config.InsertQuery != "" {
+		if name = s.statementTable(stmt); name.Table == "" {
+			return s.planStatement(ctx, conn, stmt, &catalog.Table{})
+		}
+	}
+
+	op := "look at table " + s.Dialect.QuoteTable(name)
+	t, err := s.Catalog.ReadTable(ctx, conn, name)
+	switch {
+	case errors.Is(err, dialect.ErrNoTable) && s.isLetterTable() && s.Config.AutoCreateTable:
+		return nil, &missingLetterTable{name}
+	case errors.Is(err, dialect.ErrNoTable) && s.isLetterTable():
+		return nil, letters.TableError(&s.Output, err)
+	case errors.Is(err, dialect.ErrNoTable) && s.Config.AutoCreateTable:
+		return nil, nil
+	case errors.Is(err, dialect.ErrNoTable):
+		hint := "create the table, or correct its name"
+		if s.Config.InsertQuery == "" {
+			hint = "create the table, correct its name, or set auto_create_table"
+		}
+
+		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx %s: %w", s.Spec.Name, op, err), hint)
+	case err != nil:
+		return nil, s.WrapError(op, err)
+	}
+
+	keys, err := s.Catalog.UniqueKeys(ctx, conn, name)
+	if err == nil {
+		err = s.Catalog.CheckTable(ctx, conn, name)
+	}
+
+	if err == nil {
+		err = s.Catalog.CompleteTypes(ctx, conn, t)
+	}
+
+	if err != nil {
+		return nil, s.WrapError(op, err)
+	}
+
+	t.DescribeFields(keys)
+	if s.Config.Columns == "auto" {
+		return s.planColumns(ctx, conn, t, keys)
+	}
+
+	if s.isLetterTable() {
+		if stmt, err = letters.Statement(&s.Output, t, hasKey(keys, []string{"id"})); err != nil {
+			return nil, err
+		}
+	}
+
+	if strings.Contains(strings.ToUpper(stmt.Tail), "ON DUPLICATE KEY") && !slices.ContainsFunc(keys, func(key catalog.UniqueKey) bool { return !key.Generated }) {
+		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: table %s has no unique index whose values come from messages, so ON DUPLICATE KEY would never find a row", s.Spec.Name, t.Name),
+			"CREATE UNIQUE INDEX … ON "+t.Name+" (…)")
+	}
+
+	return s.planStatement(ctx, conn, stmt, t)
+}
+
+// statementTable returns the table of an INSERT, or a name without a table.
+func (s *literalSink) statementTable(stmt *syntax.Statement) (name dialect.TableName) {
+	switch words := syntax.SplitWords(stmt.Table, s.Dialect); len(words) {
+	case 1:
+		name.Table = words[0].Name()
+	case 3:
+		name.Schema, name.Table = words[0].Name(), words[2].Name()
+	}
+
+	return name
+}
+
+// planStatement lets the server check a statement. It finds the types of its values in the
+// table.
+func (s *literalSink) planStatement(ctx context.Context, conn *sql.Conn, stmt *syntax.Statement, t *catalog.Table) (*literalPlan, error) {
+	plan := &literalPlan{table: t, stmt: stmt, types: catalog.ValueTypes(stmt, t, s.Dialect)}
+	plan.insertion, plan.around = syntax.NewInsertion(stmt, s.Dialect)
+	if t.Name != "" && stmt.Tokens == nil && !t.HasColumn("payload") {
+		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: table %s has no column payload", s.Spec.Name, t.Name),
+			"set columns: auto to write each field to the column of its name, or add the column payload for whole records")
+	}
+
+	prepared, err := conn.PrepareContext(ctx, plan.insertion.Head+strings.Join(plan.around, "?")+plan.insertion.Tail)
+	if err != nil {
+		return nil, s.WrapError("prepare "+stmt.DescribeSource(), err)
+	}
+
+	return plan, s.WrapError("prepare "+stmt.DescribeSource(), prepared.Close())
+}
+
+// planColumns matches the configuration with the table.
+func (s *literalSink) planColumns(ctx context.Context, conn *sql.Conn, t *catalog.Table, keys []catalog.UniqueKey) (*literalPlan, error) {
+	target, err := encode.NewTarget(t, s.Config)
+	if err != nil {
+		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", s.Spec.Name, err), "")
+	}
+
+	target.Codecs = nil // rows are text
+	key := s.Config.Key
+	if key == nil {
+		plan := &literalPlan{table: t, target: target}
+		if s.Dialect == dialect.MySQL {
+			plan.allowsBulk, err = allowsBulk(ctx, conn, t)
+		}
+
+		return plan, s.WrapError("look at table "+t.Name, err)
+	}
+
+	if !slices.ContainsFunc(keys, func(index catalog.UniqueKey) bool { return sameColumns(index.Covered, key) }) {
+		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: table %s has no unique index on exactly the key (%s)", s.Spec.Name, t.Name, strings.Join(key, ", ")),
+			"CREATE UNIQUE INDEX "+s.Dialect.QuoteNames(s.Config.TableName().Table+"_key")+" ON "+t.Name+" ("+s.Dialect.QuoteNames(key...)+")")
+	}
+
+	for _, other := range keys {
+		if s.Dialect == dialect.MySQL && !sameColumns(other.Columns, key) {
+			target.NoteOtherKey(other)
+		}
+	}
+
+	return &literalPlan{table: t, target: target}, nil
+}
+
+func hasKey(keys []catalog.UniqueKey, columns []string) bool {
+	return slices.ContainsFunc(keys, func(key catalog.UniqueKey) bool { return sameColumns(key.Columns, columns) })
+}
+
+// sameColumns compares names in any order. Columns of MySQL and SQLite ignore case.
+func sameColumns(a, b []string) bool {
+	lower := func(names []string) []string {
+		return slices.Sorted(slices.Values(lists.Map(names, strings.ToLower)))
+	}
+
+	return slices.Equal(lower(a), lower(b))
+}
+
+// isLetterTable reports whether the sink writes the parts of dead letters to the columns with
+// known names.
+func (s *literalSink) isLetterTable() bool {
+	return s.isDeadLetters && s.Config.Columns == "" && s.Config.InsertQuery == ""
+}

@@ -1,0 +1,121 @@
+package sink
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
+	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/db/postgres"
+)
+
+func (w *postgresWriter) tableShape() catalog.Shape {
+	if target := w.target.Load(); target != nil {
+		return target.Table.Shape
+	}
+
+	return w.plan.shape
+}
+
+// writtenShapes returns the shapes of all tables that a transaction writes to.
+func (w *postgresWriter) writtenShapes(txn *tx.Txn) []catalog.Shape {
+	var all []catalog.Shape
+	if shape := w.tableShape(); txn.Rows() > 0 && shape.Table != "" {
+		all = append(all, shape)
+	}
+
+	if letters := txn.DeadLetters(); letters != nil {
+		all = append(all, letters.Session().(*postgresWriter).writtenShapes(letters)...)
+	}
+
+	return all
+}
+
+var errAltered = errors.New("was altered while the route ran: this transaction was not written, and the route reads the table again")
+
+// checkShapes returns an error if a table of the transaction has changed since its rows were encoded. In
+// that case, an error of the server doesn't mean that a row is bad. It must be called
+// outside of a transaction.
+func (w *postgresWriter) checkShapes(ctx context.Context, txn *tx.Txn) error {
+	for _, shape := range w.writtenShapes(txn) {
+		if err := w.checkShape(ctx, shape); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+func (w *postgresWriter) checkShape(ctx context.Context, shape catalog.Shape) error {
+	err := w.pg.ExecParams(ctx, catalog.ShapeSQL, shape.CheckArgs(), nil, nil, nil).Read().Err
+	if postgres.Code(err) == postgres.CodeDivisionByZero {
+		return fmt.Errorf("table %s %w", shape.Table, errAltered)
+	}
+
+	return err
+}
+
+const opCheckTable = "look at the table"
+
+// CheckTable implements tx.TableChecker. Close interrupts it.
+func (w *postgresWriter) CheckTable() error {
+	shape := w.tableShape()
+	if shape.Table == "" {
+		return nil
+	}
+
+	return w.withConnection(context.Background(), func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, config.StatementTimeout)
+		defer cancel()
+
+		if err := w.checkShape(ctx, shape); err != nil {
+			return w.wrapError(opCheckTable, err)
+		}
+
+		return nil
+	})
+}
+
+// checkShapes returns an error if a table of the transaction has changed since its rows were
+// encoded. After the rows were written, MySQL and SQLite keep others from altering the table.
+func (w *literalWriter) checkShapes(ctx context.Context, txn *tx.Txn) error {
+	if letters := txn.DeadLetters(); letters != nil {
+		if err := letters.Session().(*literalWriter).checkShape(ctx); err != nil {
+			return err
+		}
+	}
+
+	if txn.Rows() == 0 {
+		return nil
+	}
+
+	return w.checkShape(ctx)
+}
+
+// CheckTable implements tx.TableChecker.
+func (w *literalWriter) CheckTable() error {
+	return w.withConnection(context.Background(), func(ctx context.Context) error {
+		if err := w.whileBusy(func() error { return w.checkShape(ctx) }); err != nil {
+			return w.wrapError(opCheckTable, err)
+		}
+
+		return nil
+	})
+}
+
+func (w *literalWriter) checkShape(ctx context.Context) error {
+	plan := w.plan.Load()
+	if plan == nil || plan.table.Name == "" {
+		return nil
+	}
+
+	now, err := w.sink.Catalog.ReadTable(ctx, w.conn, plan.table.Source)
+	if errors.Is(err, dialect.ErrNoTable) || err == nil && now.Shape != plan.table.Shape {
+		return fmt.Errorf("table %s %w", plan.table.Name, errAltered)
+	}
+
+	return err
+}
