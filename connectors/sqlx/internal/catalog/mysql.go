@@ -3,82 +3,95 @@ package catalog
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
-	"slices"
-	"strings"
+	"hash/fnv"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/db/mysql"
-	"github.com/mqbridge/mqb/internal/db/sqlrows"
-	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/internal/lists"
 )
 
-// MySQL is the Reader of MySQL.
+// MySQL is the Reader of MySQL and MariaDB.
 type MySQL struct{}
 
-func (r MySQL) ReadTable(ctx context.Context, conn *sql.Conn, name dialect.TableName) (*Table, error) {
-	return scanTable(ctx, conn, r, dialect.MySQL, name)
-}
-
-func (MySQL) columnsSQL() string {
-	return `SELECT column_name, column_type, column_default, extra FROM information_schema.columns
-		WHERE table_schema = COALESCE(NULLIF(?, ''), DATABASE()) AND table_name = ? ORDER BY ordinal_position`
-}
-
-func (MySQL) NewColumn(name, typ, properties string, hasDefault bool) (Column, bool) {
-	described := mysql.DescribeColumn(name, typ)
-	if members, isSet := strings.CutPrefix(typ, "set("); isSet {
-		described.Labels = mysql.DescribeColumn(name, "enum("+members).Labels
+// ReadTable implements Reader.
+func (MySQL) ReadTable(ctx context.Context, conn *sql.Conn, name dialect.TableName) (*Table, error) {
+	server := mysql.Catalog{DB: conn}
+	found, err := server.Table(ctx, name.Schema, name.Table)
+	if err != nil {
+		return nil, err
 	}
 
-	column := Column{Name: name, Type: ColumnType{Column: &described}, NoDefault: !hasDefault && !strings.Contains(properties, "auto_increment")}
-	column.isComputed = slices.ContainsFunc([]string{"virtual", "stored", "persistent"}, func(word string) bool { return strings.Contains(properties, word) })
-	column.isInvisible = strings.Contains(properties, "invisible")
-	return column, true
-}
-
-// CompleteTypes finds the JSON columns of MariaDB, which are longtext with a check.
-func (MySQL) CompleteTypes(ctx context.Context, conn *sql.Conn, t *Table) error {
-	if !slices.ContainsFunc(t.Columns, func(column Column) bool { return column.Type.Column.Native == "longtext" }) {
-		return nil
+	listed, err := server.Find(ctx, name.Schema, name.Table)
+	if err != nil {
+		return nil, err
 	}
 
-	var name, definition string
-	if err := conn.QueryRowContext(ctx, "SHOW CREATE TABLE "+t.Name).Scan(&name, &definition); mysql.IsLost(err) {
-		return err
-	} else if err != nil {
-		return nil // a view, or the user has rights only on columns: the check still refuses what isn't JSON
-	}
-
-	for _, column := range t.Columns {
-		if column.Type.Column.Native == "longtext" && strings.Contains(definition, "CHECK (json_valid("+dialect.MySQL.QuoteNames(column.Name)+"))") {
-			column.Type.Column.Type = message.TypeJSON
-		}
-	}
-
-	return nil
-}
-
-func (MySQL) CheckTable(ctx context.Context, conn *sql.Conn, name dialect.TableName) error {
-	var engine, transactions string
-	err := conn.QueryRowContext(ctx, `SELECT t.engine, e.transactions FROM information_schema.tables t JOIN information_schema.engines e ON e.engine = t.engine
-		WHERE t.table_schema = COALESCE(NULLIF(?, ''), DATABASE()) AND t.table_name = ?`, name.Schema, name.Table).Scan(&engine, &transactions)
-	switch {
-	case errors.Is(err, sql.ErrNoRows): // a view
-		return nil
-	case err == nil && transactions != "YES":
-		return connectors.Permanent(fmt.Errorf("the engine %s has no transactions, so a crash would leave half of a batch", engine),
+	if listed.LacksTransactions {
+		return nil, connectors.Permanent(fmt.Errorf("the engine %s has no transactions, so a crash would leave half of a batch", listed.Engine),
 			"ALTER TABLE "+dialect.MySQL.QuoteTable(name)+" ENGINE = InnoDB")
 	}
 
-	return err
+	// If the server doesn't show which columns are JSON, their checks still refuse other texts.
+	if err := server.FindJSON(ctx, name.Schema, name.Table, found); mysql.IsLost(err) {
+		return nil, err
+	}
+
+	return mysqlTable(name, found)
 }
 
-func (MySQL) UniqueKeys(ctx context.Context, conn *sql.Conn, name dialect.TableName) ([]UniqueKey, error) {
-	return scanKeys(sqlrows.Query(ctx, conn, `SELECT s.index_name, COALESCE(s.column_name, ''), s.sub_part IS NOT NULL, COALESCE(c.extra LIKE '%auto_increment%', 0)
-		FROM information_schema.statistics s LEFT JOIN information_schema.columns c
-			ON c.table_schema = s.table_schema AND c.table_name = s.table_name AND c.column_name = s.column_name
-		WHERE s.table_schema = COALESCE(NULLIF(?, ''), DATABASE()) AND s.table_name = ? AND s.non_unique = 0 ORDER BY s.index_name, s.seq_in_index`, name.Schema, name.Table))
+// ReadColumns implements Reader.
+func (MySQL) ReadColumns(ctx context.Context, conn *sql.Conn, name dialect.TableName) (*Table, error) {
+	found, err := mysql.Catalog{DB: conn}.Columns(ctx, name.Schema, name.Table)
+	if err != nil {
+		return nil, err
+	}
+
+	return mysqlTable(name, found)
+}
+
+func mysqlTable(name dialect.TableName, found *mysql.Table) (*Table, error) {
+	digest := fnv.New64a()
+	for _, c := range found.Columns {
+		fmt.Fprintf(digest, "%q %q %q %t %t %t\n", c.Name, c.Native, c.Default.String, c.IsAutoIncrement, c.IsComputed, c.IsInvisible)
+	}
+
+	var keys []UniqueKey
+	for _, index := range found.Indexes {
+		if index.IsUnique {
+			keys = append(keys, mysqlKey(found, index.Parts))
+		}
+	}
+
+	return newLiteralTable(dialect.MySQL, name, lists.Map(found.Columns, MySQLColumn), keys, digest.Sum64())
+}
+
+// MySQLColumn returns what the encoders need to know of a column.
+func MySQLColumn(c mysql.Column) Column {
+	if mysql.BaseType(c.Native) == "set" {
+		c.Labels = mysql.Labels(c.Native)
+	}
+
+	return Column{
+		Name: c.Name, Type: ColumnType{Column: &c.Column},
+		NoDefault: isNoDefault(c.Default) && !c.IsAutoIncrement, isComputed: c.IsComputed, isInvisible: c.IsInvisible,
+	}
+}
+
+func mysqlKey(table *mysql.Table, parts []mysql.KeyPart) UniqueKey {
+	key := UniqueKey{Columns: make([]string, len(parts)), Covered: make([]string, len(parts))}
+	for i, part := range parts {
+		if part.Column < 0 {
+			continue
+		}
+
+		column := &table.Columns[part.Column]
+		key.Covered[i], key.Generated = column.Name, key.Generated || column.IsAutoIncrement
+		if part.Prefix == 0 {
+			key.Columns[i] = column.Name
+		}
+	}
+
+	return key
 }

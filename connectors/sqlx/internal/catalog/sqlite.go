@@ -3,38 +3,57 @@ package catalog
 import (
 	"context"
 	"database/sql"
-	"strings"
+	"fmt"
+	"hash/fnv"
+	"slices"
 
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/db/sqlite"
-	"github.com/mqbridge/mqb/internal/db/sqlrows"
 )
 
 // SQLite is the Reader of SQLite.
 type SQLite struct{}
 
-func (r SQLite) ReadTable(ctx context.Context, conn *sql.Conn, name dialect.TableName) (*Table, error) {
-	return scanTable(ctx, conn, r, dialect.SQLite, name)
+// ReadTable implements Reader.
+func (SQLite) ReadTable(ctx context.Context, conn *sql.Conn, name dialect.TableName) (*Table, error) {
+	found, err := sqlite.ReadTable(ctx, conn, name.Schema, name.Table)
+	if err != nil {
+		return nil, err
+	}
+
+	return sqliteTable(name, found)
 }
 
-func (SQLite) columnsSQL() string {
-	return `SELECT name, type, dflt_value, hidden || ' ' || pk || ' ' || "notnull" FROM pragma_table_xinfo(?2, coalesce(nullif(?1, ''), 'main'))`
+// ReadColumns implements Reader.
+func (SQLite) ReadColumns(ctx context.Context, conn *sql.Conn, name dialect.TableName) (*Table, error) {
+	found, err := sqlite.ReadColumns(ctx, conn, name.Schema, name.Table)
+	if err != nil {
+		return nil, err
+	}
+
+	return sqliteTable(name, found)
 }
 
-func (SQLite) NewColumn(name, typ, properties string, hasDefault bool) (Column, bool) {
-	described := sqlite.DescribeColumn(name, typ)
-	column := Column{Name: name, Type: ColumnType{Column: &described}, NoDefault: !hasDefault}
-	return column, strings.HasPrefix(properties, "0 ")
-}
+func sqliteTable(name dialect.TableName, found *sqlite.Table) (*Table, error) {
+	if found == nil {
+		return nil, dialect.MissingTable(name)
+	}
 
-func (SQLite) CompleteTypes(context.Context, *sql.Conn, *Table) error { return nil }
+	var columns []Column
+	digest := fnv.New64a()
+	for _, c := range found.Columns {
+		fmt.Fprintf(digest, "%q %q %q %t %t %d\n", c.Name, c.Native, c.Default.String, c.IsComputed, c.IsRequired, slices.Index(found.Key, c.Name))
+		if !c.IsComputed {
+			columns = append(columns, Column{Name: c.Name, Type: ColumnType{Column: &c.Column}, NoDefault: isNoDefault(c.Default)})
+		}
+	}
 
-func (SQLite) CheckTable(context.Context, *sql.Conn, dialect.TableName) error { return nil }
+	var keys []UniqueKey
+	for _, index := range found.Indexes {
+		if index.IsUnique && !index.IsPartial {
+			keys = append(keys, UniqueKey{Columns: index.Columns, Covered: index.Columns})
+		}
+	}
 
-func (SQLite) UniqueKeys(ctx context.Context, conn *sql.Conn, name dialect.TableName) ([]UniqueKey, error) {
-	// An INTEGER PRIMARY KEY has no index.
-	return scanKeys(sqlrows.Query(ctx, conn, `SELECT l.name, coalesce(i.name, ''), 0, 0 FROM pragma_index_list(?2, coalesce(nullif(?1, ''), 'main')) l, pragma_index_info(l.name, coalesce(nullif(?1, ''), 'main')) i
-			WHERE l."unique" AND NOT l.partial
-		UNION ALL SELECT ' primary key', name, 0, 0 FROM pragma_table_xinfo(?2, coalesce(nullif(?1, ''), 'main')) WHERE pk > 0
-		ORDER BY 1`, name.Schema, name.Table))
+	return newLiteralTable(dialect.SQLite, name, columns, keys, digest.Sum64())
 }

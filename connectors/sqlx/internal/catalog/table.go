@@ -29,6 +29,7 @@ type Table struct {
 	Name    string // quoted, with its schema
 	oid     uint32
 	Columns []Column
+	Keys    []UniqueKey
 	Shape   Shape
 	Source  dialect.TableName // of MySQL and SQLite
 	// insertColumns are those that an INSERT of MySQL or SQLite may list. In MySQL, a computed one takes DEFAULT.
@@ -38,17 +39,6 @@ type Table struct {
 // HasColumn reports whether a writable column has exactly this name.
 func (t *Table) HasColumn(column string) bool {
 	return slices.ContainsFunc(t.Columns, func(c Column) bool { return c.Name == column })
-}
-
-// DescribeFields tells the types of MySQL or SQLite the names of their columns, and which are in a key.
-func (t *Table) DescribeFields(keys []UniqueKey) {
-	for _, columns := range [][]Column{t.Columns, t.insertColumns} {
-		for i := range columns {
-			field := &columns[i].Type.Field
-			field.Name = columns[i].Name
-			field.IsKey = slices.ContainsFunc(keys, func(key UniqueKey) bool { return slices.Contains(key.Covered, field.Name) })
-		}
-	}
 }
 
 // ColumnType has what the encoders need to know about a column, or about a value of a statement.
@@ -84,7 +74,7 @@ func (t ColumnType) IsBytes() bool { return t.OID == pgtype.ByteaOID || t.Is(mes
 
 // UniqueKey is a unique index.
 type UniqueKey struct {
-	name    string
+	// Columns has "" for an expression, and for the beginning of a column.
 	Columns []string
 	// Covered also names the columns of which MySQL indexes only the beginning.
 	Covered []string

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/db/sqltext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -28,6 +28,8 @@ type Dialect interface {
 	// QuoteNames quotes names and joins them with commas.
 	QuoteNames(names ...string) string
 	QuoteTable(name TableName) string
+	// Literals writes values into statements. It is 0 for PostgreSQL, which gets parameters.
+	Literals() sqltext.Dialect
 	// Parameter returns the nth parameter of a statement. Each must be used once, in rising order.
 	Parameter(n int) string
 	// OnConflict returns the end of an INSERT for rows whose key exists: update these columns, or
@@ -97,26 +99,4 @@ func (unknownDialect) String() string { return "" }
 
 func (unknownDialect) Locate(string, *tls.Config) (Location, error) {
 	return Location{}, errors.New("must begin with postgres://, mysql://, mariadb:// or sqlite://")
-}
-
-func quoteEach(names []string, quote func(string) string) string {
-	return strings.Join(lists.Map(names, quote), ", ")
-}
-
-func qualify(d Dialect, name TableName) string {
-	if name.Schema == "" {
-		return d.QuoteNames(name.Table)
-	}
-
-	return d.QuoteNames(name.Schema) + "." + d.QuoteNames(name.Table)
-}
-
-// conflictClause is the upsert of PostgreSQL and SQLite.
-func conflictClause(d Dialect, key, columns []string) string {
-	if len(columns) == 0 {
-		return " ON CONFLICT (" + d.QuoteNames(key...) + ") DO NOTHING"
-	}
-
-	set := lists.Map(columns, func(column string) string { return d.QuoteNames(column) + " = EXCLUDED." + d.QuoteNames(column) })
-	return " ON CONFLICT (" + d.QuoteNames(key...) + ") DO UPDATE SET " + strings.Join(set, ", ")
 }

@@ -3,12 +3,11 @@ package dialect
 import (
 	"crypto/tls"
 	"strconv"
-	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/db/mysql"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/db/sqltext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -47,19 +46,18 @@ func (mysqlDialect) StateServers(url string, settings connectors.TLS, rules *acc
 	return []connectors.StateServer{mysql.Login{URL: url, TLS: settings, Access: rules}.Tables(tables...)}
 }
 
-func (mysqlDialect) QuoteNames(names ...string) string { return quoteEach(names, mysql.QuoteName) }
+func (mysqlDialect) Literals() sqltext.Dialect { return sqltext.MySQL }
 
-func (d mysqlDialect) QuoteTable(name TableName) string { return qualify(d, name) }
+func (mysqlDialect) QuoteNames(names ...string) string { return sqltext.MySQL.QuoteNames(names...) }
+
+func (mysqlDialect) QuoteTable(name TableName) string {
+	return sqltext.MySQL.QuoteTable(name.Schema, name.Table)
+}
 
 func (mysqlDialect) Parameter(int) string { return "?" }
 
-func (d mysqlDialect) OnConflict(key, columns []string) string {
-	if len(columns) == 0 {
-		return " ON DUPLICATE KEY UPDATE " + d.QuoteNames(key[0]) + " = " + d.QuoteNames(key[0])
-	}
-
-	set := lists.Map(columns, func(column string) string { return d.QuoteNames(column) + " = VALUES(" + d.QuoteNames(column) + ")" })
-	return " ON DUPLICATE KEY UPDATE " + strings.Join(set, ", ")
+func (mysqlDialect) OnConflict(key, columns []string) string {
+	return sqltext.MySQL.OnConflict(key, columns)
 }
 
 func (mysqlDialect) SelectLiteral(column string, typ message.Type) string {

@@ -4,10 +4,13 @@ import (
 	"crypto/tls"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/sqltext"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -45,16 +48,25 @@ func (postgresDialect) StateServers(url string, settings connectors.TLS, rules *
 	return []connectors.StateServer{postgres.Login{URL: url, TLS: settings, Access: rules}.Tables(tables...)}
 }
 
+func (postgresDialect) Literals() sqltext.Dialect { return 0 }
+
 func (postgresDialect) QuoteNames(names ...string) string {
-	return quoteEach(names, func(name string) string { return postgres.Quote(name) })
+	return strings.Join(lists.Map(names, func(name string) string { return postgres.Quote(name) }), ", ")
 }
 
-func (d postgresDialect) QuoteTable(name TableName) string { return qualify(d, name) }
+func (postgresDialect) QuoteTable(name TableName) string {
+	if name.Schema == "" {
+		return postgres.Quote(name.Table)
+	}
+
+	return postgres.Quote(name.Schema, name.Table)
+}
 
 func (postgresDialect) Parameter(n int) string { return "$" + strconv.Itoa(n) }
 
-func (d postgresDialect) OnConflict(key, columns []string) string {
-	return conflictClause(d, key, columns)
+// OnConflict is the same as in SQLite, which has adopted this clause.
+func (postgresDialect) OnConflict(key, columns []string) string {
+	return SQLite.OnConflict(key, columns)
 }
 
 func (postgresDialect) SelectLiteral(column string, _ message.Type) string {

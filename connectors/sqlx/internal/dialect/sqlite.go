@@ -9,8 +9,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/sqlite"
+	"github.com/mqbridge/mqb/internal/db/sqltext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -50,25 +50,24 @@ func (sqliteDialect) StateServers(string, connectors.TLS, *access.Rules, []conne
 	return nil
 }
 
-func (sqliteDialect) QuoteNames(names ...string) string {
-	return quoteEach(names, func(name string) string { return postgres.Quote(name) })
-}
+func (sqliteDialect) Literals() sqltext.Dialect { return sqltext.SQLite }
 
-func (d sqliteDialect) QuoteTable(name TableName) string { return qualify(d, name) }
+func (sqliteDialect) QuoteNames(names ...string) string { return sqltext.SQLite.QuoteNames(names...) }
+
+func (sqliteDialect) QuoteTable(name TableName) string {
+	return sqltext.SQLite.QuoteTable(name.Schema, name.Table)
+}
 
 func (sqliteDialect) Parameter(int) string { return "?" }
 
-func (d sqliteDialect) OnConflict(key, columns []string) string {
-	return conflictClause(d, key, columns)
+func (sqliteDialect) OnConflict(key, columns []string) string {
+	return sqltext.SQLite.OnConflict(key, columns)
 }
-
-// FromJSONString ends an expression of SQLite that unquotes a JSON string. Its own literals can't contain a NUL.
-const FromJSONString = " ->> '$')"
 
 // SelectLiteral has a case for texts with a NUL, at which QUOTE would end them.
 func (sqliteDialect) SelectLiteral(column string, _ message.Type) string {
 	return "CASE WHEN typeof(" + column + ") = 'text' AND instr(" + column + ", char(0)) THEN '(' || QUOTE(json_quote(" + column + ")) || '" +
-		strings.ReplaceAll(FromJSONString, "'", "''") + "' ELSE QUOTE(" + column + ") END"
+		strings.ReplaceAll(sqltext.FromJSONString, "'", "''") + "' ELSE QUOTE(" + column + ") END"
 }
 
 func (sqliteDialect) ClockAfter(seconds int) string {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
+	"github.com/mqbridge/mqb/internal/db/sqltext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -38,7 +38,7 @@ const (
 	FlagMaySwap                             // see changes.Edit
 	FlagNeedsOldRow                         // see changes.Edit
 	FlagNeedsRow                            // the change has too few columns for a new row
-	FlagTwoSteps                            // see target.needsTwoSteps
+	FlagTwoSteps                            // see objectEncoder.needsTwoSteps
 )
 
 // Decode reads an encoded change. The result shares the memory of row. It returns scratch for the next call.
@@ -232,7 +232,7 @@ func (e *objectEncoder) appendChange(dst, payload []byte, c Change, oldKey []cha
 // appendCell appends a value with its length.
 func (e *objectEncoder) appendCell(dst []byte, value fieldValue, column int) (out []byte, err error) {
 	typ := &e.target.Columns[column].Type
-	if e.literals == nil {
+	if e.literals == 0 {
 		e.copy = false
 		out, err = e.appendField(dst, value, typ)
 		e.copy = true
@@ -251,7 +251,7 @@ func (e *objectEncoder) appendCell(dst []byte, value fieldValue, column int) (ou
 // castFirstKey wraps the literal dst[from:] in a cast, if it is a time in a key that MySQL or MariaDB
 // would round. Without the cast, a condition wouldn't find the row that the same literal has inserted.
 func (e *values) castFirstKey(dst []byte, from int, to *catalog.ColumnType) []byte {
-	if !e.converter.HasFirstRounding || e.literals != dialect.MySQL || !to.Field.IsKey || bytes.IndexByte(dst[from:], '.') < 0 {
+	if !e.converter.HasFirstRounding || e.literals != sqltext.MySQL || !to.Field.IsKey || bytes.IndexByte(dst[from:], '.') < 0 {
 		return dst
 	}
 

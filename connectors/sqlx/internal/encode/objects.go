@@ -42,7 +42,7 @@ type objectEncoder struct {
 	unmatched    []byte                 // first field without a column (on_mismatch: fail)
 	dropped      []*atomic.Int64        // counters of the fields without a column
 	hasColumn    bool                   // a field has a column
-	written      []byte                 // scratch for change.columns
+	written      []byte                 // scratch for Change.Columns
 	textRowsLeft int                    // rows to write as text without trying the binary format
 }
 
@@ -75,7 +75,7 @@ func NewRowEncoder(x *Target, cfg *config.Endpoint, claim *connectors.Claim, dro
 	})
 	e.Configure(cfg, claim.Rounded)
 	if cfg.Dialect() != dialect.Postgres {
-		e.copy, e.literals = false, cfg.Dialect()
+		e.copy, e.literals = false, cfg.Dialect().Literals()
 	}
 
 	if edits != nil {
@@ -300,7 +300,7 @@ func (e *objectEncoder) appendBinary(dst, payload []byte) (out []byte, ok bool, 
 func (e *objectEncoder) appendText(dst, payload []byte) ([]byte, error) {
 	start, target := len(dst), e.target
 	separator := byte('\t')
-	if e.literals != nil {
+	if e.literals != 0 {
 		dst, separator = append(dst, '('), ','
 	}
 
@@ -321,7 +321,7 @@ func (e *objectEncoder) appendText(dst, payload []byte) ([]byte, error) {
 		dst = append(dst, separator)
 	}
 
-	if e.literals != nil {
+	if e.literals != 0 {
 		dst[len(dst)-1] = ')'
 		return append(dst, ','), nil
 	}

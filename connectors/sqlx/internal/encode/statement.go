@@ -105,7 +105,7 @@ func NewStatementEncoder(stmt *syntax.Statement, types []catalog.ColumnType, cop
 
 // UseLiterals writes values as literals, between the texts of NewInsertion.
 func (e *StatementEncoder) UseLiterals(d dialect.Dialect, around []string) {
-	e.literals, e.around = d, around
+	e.literals, e.around = d.Literals(), around
 }
 
 // UseBinary writes rows in COPY's binary format if all of their values are fields of the payload. The

@@ -10,9 +10,9 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/sqltext"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
@@ -22,7 +22,7 @@ import (
 type values struct {
 	copy bool
 	// literals is set if values are SQL literals of this dialect.
-	literals dialect.Dialect
+	literals sqltext.Dialect
 
 	converter convert.Converter
 	// rounding is for values within expressions, where a cast such as ::date asks for it.
@@ -63,8 +63,8 @@ func (e *values) appendField(dst []byte, v fieldValue, to *catalog.ColumnType) (
 
 	if text, ok := e.plainText(v, to); ok {
 		switch {
-		case e.literals != nil:
-			return AppendQuoted(dst, text, e.literals), nil
+		case e.literals != 0:
+			return e.literals.AppendText(dst, text), nil
 		case e.copy && v.raw[0] != '{' && v.raw[0] != '[':
 			return append(dst, text...), nil // valid JSON: no control characters either
 		}
@@ -72,7 +72,7 @@ func (e *values) appendField(dst []byte, v fieldValue, to *catalog.ColumnType) (
 		return e.appendChecked(dst, text, false), nil
 	}
 
-	if e.literals == dialect.MySQL {
+	if e.literals == sqltext.MySQL {
 		if out, ok := e.appendPlainLiteral(dst, v, to); ok {
 			return out, nil
 		}
@@ -88,7 +88,7 @@ func (e *values) appendField(dst []byte, v fieldValue, to *catalog.ColumnType) (
 
 // plainText returns the text of a value that needs no conversion. That is the common case, and much faster.
 func (e *values) plainText(v fieldValue, to *catalog.ColumnType) (text []byte, ok bool) {
-	if to.Column == nil || to.HasDecimalComma || v.from != nil && !readsPlainly(to, v.from) || e.literals != nil && !isShortText(to, v.raw) {
+	if to.Column == nil || to.HasDecimalComma || v.from != nil && !readsPlainly(to, v.from) || e.literals != 0 && !isShortText(to, v.raw) {
 		return nil, false
 	}
 
@@ -137,7 +137,7 @@ func (e *values) appendValue(dst []byte, v convert.Value, to *catalog.ColumnType
 	switch {
 	case v.IsNull():
 		return e.appendNull(dst), nil
-	case e.literals != nil:
+	case e.literals != 0:
 		return e.appendLiteral(dst, v, to)
 	case to.IsBytes():
 		return e.appendChecked(dst, text, true), nil
@@ -186,7 +186,7 @@ func (e *values) withDecimalComma(number []byte) []byte {
 }
 
 func (e *values) appendNull(dst []byte) []byte {
-	if e.literals != nil {
+	if e.literals != 0 {
 		return append(dst, "NULL"...)
 	}
 
@@ -200,8 +200,8 @@ func (e *values) appendNull(dst []byte) []byte {
 // appendBytes appends text or bytes that are not a field, such as metadata or the whole payload.
 func (e *values) appendBytes(dst, data []byte, to *catalog.ColumnType) (_ []byte, err error) {
 	switch {
-	case to.IsBytes() && e.literals != nil:
-		return appendBytesLiteral(dst, data, e.literals), nil
+	case to.IsBytes() && e.literals != 0:
+		return e.literals.AppendBytes(dst, data), nil
 	case to.IsBytes():
 		return e.appendChecked(dst, data, true), nil
 	case !utf8.Valid(data):

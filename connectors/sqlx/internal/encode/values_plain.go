@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/db/postgres/pgbinary"
 	"github.com/mqbridge/mqb/message"
 )
@@ -96,7 +95,7 @@ func (e *values) appendPlainLiteral(dst []byte, v fieldValue, to *catalog.Column
 		}
 	case v.raw[0] == '"' && isShortText(to, v.raw):
 		if e.text = appendUnescaped(e.text[:0], text); keeps(to, e.text) {
-			return AppendQuoted(dst, e.text, dialect.MySQL), true
+			return e.literals.AppendText(dst, e.text), true
 		}
 	}
 

@@ -8,9 +8,10 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/postgres/pgbinary"
+	"github.com/mqbridge/mqb/internal/db/sqltext"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
@@ -97,9 +98,9 @@ func FuzzPlainLiterals(f *testing.F) {
 	types := []string{"tinyint(4)", "int(10) unsigned", "bigint(20)", "year(4)", "double", "double(5,2)", "double unsigned", "text", "varchar(3)", "char(9)", "set('a')"}
 	f.Fuzz(func(t *testing.T, text string) {
 		quoted, _ := json.Marshal(text)
-		e := values{literals: dialect.MySQL, converter: convert.Converter{Target: message.SystemMySQL}}
+		e := values{literals: sqltext.MySQL, converter: convert.Converter{Target: message.SystemMySQL}}
 		for _, typ := range types {
-			to, _ := catalog.MySQL{}.NewColumn("c", typ, "", false)
+			to := catalog.MySQLColumn(mysql.Column{Column: mysql.DescribeColumn("c", typ)})
 			for _, raw := range [][]byte{quoted, bytes.TrimSpace([]byte(text))} {
 				if !jsontext.Valid(raw) || raw[0] == 'n' {
 					continue

@@ -82,7 +82,7 @@ func withLiteralTable(ctx context.Context, out *output.Literal, use func(*letter
 		return out.WrapError("connect", err)
 	}
 
-	table, err := out.Catalog.ReadTable(ctx, conn, out.Config.TableName())
+	table, err := out.Catalog.ReadColumns(ctx, conn, out.Config.TableName())
 	_ = conn.Close() // it returns to the pool
 	if errors.Is(err, dialect.ErrNoTable) && out.Config.AutoCreateTable {
 		return nil

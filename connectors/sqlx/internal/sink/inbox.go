@@ -120,7 +120,7 @@ func (w *literalWriter) InsertIDs(ctx context.Context, ids []string) (added int,
 		ignore = "OR IGNORE"
 	}
 
-	scope := "(" + string(encode.AppendQuoted(nil, []byte(w.claim.Inbox), w.sink.Dialect)) + ","
+	scope := "(" + w.sink.Dialect.Literals().QuoteText(w.claim.Inbox) + ","
 	for chunk := range slices.Chunk(ids, idsPerStatement) {
 		statement := appendIDs([]byte("INSERT "+ignore+" INTO "+tx.InboxTable+" (scope, id) VALUES "), scope, chunk, ")", w.sink.Dialect)
 		result, err := w.conn.ExecContext(ctx, encode.ViewString(statement))
@@ -141,7 +141,7 @@ func (w *literalWriter) InsertIDs(ctx context.Context, ids []string) (added int,
 
 // FindIDs implements tx.Inbox.
 func (w *literalWriter) FindIDs(ctx context.Context, ids []string) (known []string, err error) {
-	scope := string(encode.AppendQuoted(nil, []byte(w.claim.Inbox), w.sink.Dialect))
+	scope := w.sink.Dialect.Literals().QuoteText(w.claim.Inbox)
 	for chunk := range slices.Chunk(ids, idsPerStatement) {
 		query := append(appendIDs([]byte("SELECT id FROM "+tx.InboxTable+" WHERE scope = "+scope+" AND id IN ("), "", chunk, "", w.sink.Dialect), ')')
 		var id string
@@ -160,7 +160,7 @@ func appendIDs(dst []byte, before string, ids []string, after string, d dialect.
 			dst = append(dst, ',')
 		}
 
-		dst = append(encode.AppendQuoted(append(dst, before...), []byte(id), d), after...)
+		dst = append(d.Literals().AppendText(append(dst, before...), []byte(id)), after...)
 	}
 
 	return dst

@@ -267,31 +267,17 @@ func (s *literalSink) newPlan(ctx context.Context, conn *sql.Conn) (*literalPlan
 		return nil, s.WrapError(op, err)
 	}
 
-	keys, err := s.Catalog.UniqueKeys(ctx, conn, name)
-	if err == nil {
-		err = s.Catalog.CheckTable(ctx, conn, name)
-	}
-
-	if err == nil {
-		err = s.Catalog.CompleteTypes(ctx, conn, t)
-	}
-
-	if err != nil {
-		return nil, s.WrapError(op, err)
-	}
-
-	t.DescribeFields(keys)
 	if s.Config.Columns == "auto" {
-		return s.planColumns(ctx, conn, t, keys)
+		return s.planColumns(ctx, conn, t)
 	}
 
 	if s.isLetterTable() {
-		if stmt, err = letters.Statement(&s.Output, t, hasKey(keys, []string{"id"})); err != nil {
+		if stmt, err = letters.Statement(&s.Output, t, hasKey(t.Keys, []string{"id"})); err != nil {
 			return nil, err
 		}
 	}
 
-	if strings.Contains(strings.ToUpper(stmt.Tail), "ON DUPLICATE KEY") && !slices.ContainsFunc(keys, func(key catalog.UniqueKey) bool { return !key.Generated }) {
+	if strings.Contains(strings.ToUpper(stmt.Tail), "ON DUPLICATE KEY") && !slices.ContainsFunc(t.Keys, func(key catalog.UniqueKey) bool { return !key.Generated }) {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: table %s has no unique index whose values come from messages, so ON DUPLICATE KEY would never find a row", s.Spec.Name, t.Name),
 			"CREATE UNIQUE INDEX … ON "+t.Name+" (…)")
 	}
@@ -330,7 +316,7 @@ func (s *literalSink) planStatement(ctx context.Context, conn *sql.Conn, stmt *s
 }
 
 // planColumns matches the configuration with the table.
-func (s *literalSink) planColumns(ctx context.Context, conn *sql.Conn, t *catalog.Table, keys []catalog.UniqueKey) (*literalPlan, error) {
+func (s *literalSink) planColumns(ctx context.Context, conn *sql.Conn, t *catalog.Table) (*literalPlan, error) {
 	target, err := encode.NewTarget(t, s.Config)
 	if err != nil {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", s.Spec.Name, err), "")
@@ -347,12 +333,12 @@ func (s *literalSink) planColumns(ctx context.Context, conn *sql.Conn, t *catalo
 		return plan, s.WrapError("look at table "+t.Name, err)
 	}
 
-	if !slices.ContainsFunc(keys, func(index catalog.UniqueKey) bool { return sameColumns(index.Covered, key) }) {
+	if !slices.ContainsFunc(t.Keys, func(index catalog.UniqueKey) bool { return sameColumns(index.Covered, key) }) {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: table %s has no unique index on exactly the key (%s)", s.Spec.Name, t.Name, strings.Join(key, ", ")),
 			"CREATE UNIQUE INDEX "+s.Dialect.QuoteNames(s.Config.TableName().Table+"_key")+" ON "+t.Name+" ("+s.Dialect.QuoteNames(key...)+")")
 	}
 
-	for _, other := range keys {
+	for _, other := range t.Keys {
 		if s.Dialect == dialect.MySQL && !sameColumns(other.Columns, key) {
 			target.NoteOtherKey(other)
 		}

@@ -112,7 +112,7 @@ func (w *literalWriter) checkShape(ctx context.Context) error {
 		return nil
 	}
 
-	now, err := w.sink.Catalog.ReadTable(ctx, w.conn, plan.table.Source)
+	now, err := w.sink.Catalog.ReadColumns(ctx, w.conn, plan.table.Source)
 	if errors.Is(err, dialect.ErrNoTable) || err == nil && now.Shape != plan.table.Shape {
 		return fmt.Errorf("table %s %w", plan.table.Name, errAltered)
 	}

@@ -2,7 +2,6 @@ package source
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/sqlite"
 	"github.com/mqbridge/mqb/internal/lists"
 )
 
@@ -141,12 +141,14 @@ func (t *sqlTable) checkDrainable(ctx context.Context) error {
 
 // checkRowIDs refuses a table of SQLite that gives the ids of deleted rows to new ones.
 func (t *sqlTable) checkRowIDs(ctx context.Context) error {
-	schema := cmp.Or(t.cfg.TableName().Schema, "main")
-	var reusesIDs bool
-	err := t.db.QueryRowContext(ctx, `SELECT count(*) > 0 FROM `+t.dialect.QuoteNames(schema)+`.sqlite_master
-		WHERE type = 'table' AND name = ?1 COLLATE NOCASE AND sql NOT LIKE '%AUTOINCREMENT%'
-		AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?1, ?2) WHERE origin = 'pk')`, t.cfg.TableName().Table, schema).Scan(&reusesIDs)
-	if reusesIDs {
+	found, err := sqlite.ReadTable(ctx, t.db, t.name.Schema, t.name.Table)
+	if found == nil {
+		return err
+	}
+
+	isKeyRowID := slices.ContainsFunc(found.Indexes, func(index sqlite.Index) bool { return index.IsPrimary && index.Name == "" })
+	definition, _, err := sqlite.ReadDefinition(ctx, t.db, t.name.Schema, t.name.Table)
+	if err == nil && isKeyRowID && !strings.Contains(strings.ToUpper(definition.SQL), "AUTOINCREMENT") {
 		return connectors.Permanent(errors.New("it gives the ids of deleted rows to new ones, which could then be deleted unread"), "declare its key as INTEGER PRIMARY KEY AUTOINCREMENT")
 	}
 

@@ -13,9 +13,11 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/db/mysql"
-	"github.com/mqbridge/mqb/internal/db/sqlrows"
+	"github.com/mqbridge/mqb/internal/db/sqltext"
 	"github.com/mqbridge/mqb/message"
 )
+
+func (t *sqlTable) mysqlCatalog() mysql.Catalog { return mysql.Catalog{DB: t.db} }
 
 // describeMySQL finds the primary key and the types of the columns.
 func (t *sqlTable) describeMySQL(ctx context.Context) error {
@@ -25,10 +27,8 @@ func (t *sqlTable) describeMySQL(ctx context.Context) error {
 
 	var key []string
 	if t.cfg.SelectQuery == "" {
-		var name string
-		rows := sqlrows.Query(ctx, t.db, `SELECT column_name FROM information_schema.key_column_usage WHERE constraint_name = 'PRIMARY'
-			AND table_name = ? AND table_schema = coalesce(nullif(?, ''), database()) ORDER BY ordinal_position`, t.cfg.TableName().Table, t.cfg.TableName().Schema)
-		if err := rows.Each([]any{&name}, func() { key = append(key, name) }); err != nil {
+		var err error
+		if key, err = t.mysqlCatalog().KeyColumns(ctx, t.name.Schema, t.name.Table); err != nil {
 			return err
 		}
 	}
@@ -44,7 +44,7 @@ func (t *sqlTable) describeMySQL(ctx context.Context) error {
 		return err
 	}
 
-	table := &message.Table{System: message.SystemMySQL, Schema: t.cfg.TableName().Schema, Name: t.cfg.TableName().Table}
+	table := &message.Table{System: message.SystemMySQL, Schema: t.name.Schema, Name: t.name.Table}
 	for _, field := range fields {
 		table.Columns = append(table.Columns, t.describeField(field, declared))
 	}
@@ -93,23 +93,20 @@ func (t *sqlTable) sortedAs(ctx context.Context, name string, field *sql.ColumnT
 
 // declaredColumns returns the columns of the table by their names in lower case. It warns of invisible ones.
 func (t *sqlTable) declaredColumns(ctx context.Context) (map[string]message.Column, error) {
-	columns := map[string]message.Column{}
-	var name, columnType, nullable, extra string
-	var ignored any
-	rows := sqlrows.Query(ctx, t.db, "SHOW COLUMNS FROM "+t.cfg.QuotedTable())
-	err := rows.Each([]any{&name, &columnType, &nullable, &ignored, &ignored, &extra}, func() {
-		column := mysql.DescribeColumn(name, columnType)
-		column.Nullable = nullable == "YES"
-		columns[strings.ToLower(name)] = column
-		if strings.Contains(extra, "INVISIBLE") && t.cfg.SelectQuery == "" {
-			t.hiddenColumns = append(t.hiddenColumns, fmt.Sprintf("column %s of table %s is invisible, and is not read (to read it, name it in a select_query)", name, t.cfg.Table))
-		}
-	})
-	if t.cfg.SelectQuery != "" && mysql.Code(err) != 0 { // the query need not read this table
-		err = nil
+	found, err := t.mysqlCatalog().Columns(ctx, t.name.Schema, t.name.Table)
+	if err != nil && (t.cfg.SelectQuery == "" || mysql.Code(err) == 0) { // a query need not read this table
+		return nil, err
 	}
 
-	return columns, err
+	columns := map[string]message.Column{}
+	for _, column := range found.Columns {
+		columns[strings.ToLower(column.Name)] = column.Column
+		if column.IsInvisible && t.cfg.SelectQuery == "" {
+			t.hiddenColumns = append(t.hiddenColumns, fmt.Sprintf("column %s of table %s is invisible, and is not read (to read it, name it in a select_query)", column.Name, t.cfg.Table))
+		}
+	}
+
+	return columns, nil
 }
 
 // describeField describes a column of the result. The result of a select_query has few details. A column
@@ -163,10 +160,7 @@ func resultType(field *sql.ColumnType) string {
 	return name
 }
 
-var (
-	decimalLiteral = regexp.MustCompile(`^-?\d+(\.\d+)?$`)
-	literalEscapes = strings.NewReplacer(`\`, `\\`, `'`, `\'`, "\x00", `\0`)
-)
+var decimalLiteral = regexp.MustCompile(`^-?\d+(\.\d+)?$`)
 
 // mysqlPlaceColumn writes the values of places as literals of the column's own type. The server compares
 // a number with a string as floats, and an enum with a string as texts, though it sorts it by its number.
@@ -218,7 +212,7 @@ func textLiteral(text string) (string, bool) {
 		text = string(value)
 	}
 
-	return "'" + literalEscapes.Replace(text) + "'", true
+	return sqltext.MySQL.QuoteText(text), true
 }
 
 // ordinalLiteral returns the number of an enum or a set. Older positions have its labels.

@@ -22,7 +22,7 @@ const rangeAttribute = "range"
 
 // keyRange is the part of a table that one partition reads. The zero value is the whole table.
 type keyRange struct {
-	// Split is the result of Config.SplitName when the range was chosen.
+	// Split is the result of Endpoint.SplitName when the range was chosen.
 	Split string `json:"split"`
 	// Columns are those of After and Until, as SQL. They are the first columns of the table's places.
 	Columns []string `json:"columns"`

@@ -2,8 +2,6 @@ package source
 
 import (
 	"context"
-	"database/sql"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -88,14 +86,13 @@ func (t *postgresTable) sample(ctx context.Context, fraction float64, add func(r
 func (t *sqlTable) boundaryColumns() []string { return t.placeColumns() }
 
 // estimateRows counts the rows if MySQL has no statistics, as for a view or a new table.
-func (t *sqlTable) estimateRows(ctx context.Context) (rows float64, err error) {
-	err = t.db.QueryRowContext(ctx, `SELECT coalesce(table_rows, 0) FROM information_schema.tables
-		WHERE table_name = ? AND table_schema = coalesce(nullif(?, ''), database())`, t.cfg.TableName().Table, t.cfg.TableName().Schema).Scan(&rows)
-	if rows == 0 && (err == nil || errors.Is(err, sql.ErrNoRows)) {
+func (t *sqlTable) estimateRows(ctx context.Context) (float64, error) {
+	rows, err := t.mysqlCatalog().EstimateRows(ctx, t.name.Schema, t.name.Table)
+	if rows == 0 && err == nil {
 		err = t.db.QueryRowContext(ctx, "SELECT count(*) FROM "+t.from+" t").Scan(&rows)
 	}
 
-	return rows, err
+	return float64(rows), err
 }
 
 // sample scans the index of the column, since MySQL can't sample pages.

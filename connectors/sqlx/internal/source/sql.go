@@ -29,6 +29,7 @@ type sqlTable struct {
 	cfg     *config.Endpoint
 	dialect dialect.Dialect
 	db      *sql.DB
+	name    dialect.TableName
 	from    string
 	keys    keyRange
 
@@ -71,7 +72,7 @@ func openSQLTable(ctx context.Context, cfg *config.Endpoint, spec *route.Spec, c
 		return nil, err
 	}
 
-	t := &sqlTable{cfg: cfg, dialect: cfg.Dialect(), db: db}
+	t := &sqlTable{cfg: cfg, dialect: cfg.Dialect(), db: db, name: cfg.TableName()}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.from = cfg.QuotedTable()
 	if cfg.SelectQuery != "" {

@@ -1,7 +1,6 @@
 package source
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"slices"
@@ -11,7 +10,6 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/db/sqlite"
-	"github.com/mqbridge/mqb/internal/db/sqlrows"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -42,13 +40,13 @@ func (t *sqlTable) describeSQLite(ctx context.Context, keepsTimes bool) error {
 	fields, placeFields, err := t.describeResult(ctx, names)
 	if err != nil {
 		if strings.Contains(err.Error(), "no such table") {
-			return dialect.MissingTable(t.cfg.TableName())
+			return dialect.MissingTable(t.name)
 		}
 
 		return err
 	}
 
-	table := &message.Table{System: message.SystemSQLite, Name: t.cfg.TableName().Table}
+	table := &message.Table{System: message.SystemSQLite, Name: t.name.Table}
 	for _, field := range fields {
 		column := sqlite.DescribeColumn(field.Name(), field.DatabaseTypeName())
 		column.Nullable = !slices.Contains(catalog.required, field.Name())
@@ -99,22 +97,22 @@ func (t *sqlTable) readSQLiteCatalog(ctx context.Context) (catalog sqliteCatalog
 		return catalog, nil
 	}
 
-	rowIDs := []string{"rowid", "_rowid_", "oid"}
-	var name string
-	var isRequired, isKey, isView bool
-	rows := sqlrows.Query(ctx, t.db, `SELECT name, "notnull", pk > 0, (SELECT count(*) > 0 FROM pragma_table_list(?1) WHERE type = 'view')
-		FROM pragma_table_xinfo(?1, ?2) ORDER BY pk`, t.cfg.TableName().Table, cmp.Or(t.cfg.TableName().Schema, "main"))
-	err = rows.Each([]any{&name, &isRequired, &isKey, &isView}, func() {
-		rowIDs = slices.DeleteFunc(rowIDs, func(rowID string) bool { return strings.EqualFold(rowID, name) })
-		if isKey {
-			catalog.primaryKey = append(catalog.primaryKey, name)
-		}
+	found, err := sqlite.ReadColumns(ctx, t.db, t.name.Schema, t.name.Table)
+	if found == nil {
+		return catalog, err
+	}
 
-		if isRequired {
-			catalog.required = append(catalog.required, name)
+	catalog.primaryKey = found.Key
+	rowIDs := []string{"rowid", "_rowid_", "oid"}
+	for _, column := range found.Columns {
+		rowIDs = slices.DeleteFunc(rowIDs, func(rowID string) bool { return strings.EqualFold(rowID, column.Name) })
+		if column.IsRequired {
+			catalog.required = append(catalog.required, column.Name)
 		}
-	})
-	if !isView && len(rowIDs) > 0 {
+	}
+
+	definition, _, err := sqlite.ReadDefinition(ctx, t.db, t.name.Schema, t.name.Table)
+	if definition.Kind != "view" && len(rowIDs) > 0 {
 		catalog.rowID = rowIDs[0]
 	}
 

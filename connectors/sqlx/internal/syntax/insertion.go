@@ -2,10 +2,6 @@ package syntax
 
 import "github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 
-// MySQL and SQLite get rows as SQL literals. The driver of MySQL turns parameters into literals
-// anyway, and allocates for each of them. Both databases limit how many parameters a statement
-// has. In SQLite, large statements of literals are about as fast as parameters.
-
 // Insertion is the text around the rows of a statement.
 type Insertion struct {
 	Head, Tail string
