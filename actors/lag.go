@@ -40,6 +40,8 @@ type InputStatus struct {
 	Measured time.Time
 	// RetainedLog is the last result of connectors.LogHolder; -1 is none.
 	RetainedLog int64
+	// PartialTables counts the tables of a sync whose changes can't all be followed. It is nil if they weren't counted.
+	PartialTables *int
 }
 
 // lagMeters measures how far behind partitions are, whether they run or not. Each route has
@@ -68,6 +70,7 @@ type lagMeter struct {
 	// Only the current measurement uses these fields.
 	source     connectors.Source
 	retainedAt time.Time
+	tablesDue  time.Time
 	stored     map[string]storedPosition
 }
 
@@ -271,6 +274,10 @@ func (m *lagMeter) measureLag(ctx context.Context, list []lagTarget) {
 	// This comes first, because it needs no position: the store may be the output that fails.
 	if err := m.measureRetainedLog(ctx); err != nil {
 		log.Debug("retained log not measured", "error", err)
+	}
+
+	if err := m.countPartialTables(ctx, list[0].view); err != nil { // a sync has one partition
+		log.Debug("partial tables not counted", "error", err)
 	}
 
 	list, from := m.findPositions(ctx, list)

@@ -22,7 +22,8 @@ type partitionView struct {
 	stats pipeline.Stats
 	steps atomic.Pointer[partitionSteps] // nil before the first run
 
-	rounded roundedValues
+	rounded   roundedValues
+	isPartial atomic.Bool // see CausePartial
 
 	mu            sync.Mutex
 	state         lease.State
@@ -191,6 +192,10 @@ func (v *partitionView) status() lease.PartitionStatus {
 		status.Cause = v.failure.cause
 	} else if late, since := v.lateCall(); late.Side != cause.Input {
 		status.Cause, status.WaitingSince = late, since
+	}
+
+	if status.Cause.Kind == "" && status.Error == "" && v.state == lease.StateRunning && v.isPartial.Load() {
+		status.Cause = cause.Cause{Kind: CausePartial, Side: cause.Input}
 	}
 
 	return status

@@ -181,6 +181,7 @@ const (
 	checkDurability  = "durability"
 	checkRoute       = "route"
 	checkSlot        = "slot"
+	checkTables      = "tables"
 	checkDefaults    = "defaults"
 	checkScale       = "scale"
 )
@@ -188,7 +189,7 @@ const (
 var checkOrder = []string{
 	checkQuorum, checkCoordinator, checkSize, checkAlarm, checkCompaction, checkWrite, checkScheduler, checkNode, checkAddress,
 	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkDurability, checkRoutesFile, checkRoute, checkSlot,
-	checkDefaults, checkScale,
+	checkTables, checkDefaults, checkScale,
 }
 
 // checkMembers checks the quorum of the embedded raft.

@@ -54,6 +54,8 @@ var (
 		"1 while this node cannot read a route or list its partitions; reason is the cause, without values of records.", []string{"route", "reason"}, nil)
 	descLagAge = prometheus.NewDesc("mqb_lag_age_seconds",
 		"Time since this node last measured the lag of a route. If it grows, mqb_lag and mqb_lag_seconds are stale.", []string{"route"}, nil)
+	descPartialTables = prometheus.NewDesc("mqb_sync_partial_tables",
+		"Tables of a sync whose changes can't all be followed, such as those without a key. mqbctl doctor prints the fix.", []string{"route"}, nil)
 	descRetained = prometheus.NewDesc("mqb_retained_log_bytes",
 		"WAL that PostgreSQL keeps for the slot of a route, also while the route is paused or failing.", []string{"route"}, nil)
 )
@@ -202,6 +204,10 @@ func (c *nodeCollector) collectRoutes(ch chan<- prometheus.Metric, health member
 
 	for _, input := range c.Inputs() {
 		ch <- gauge(descLagAge, time.Since(input.Measured).Seconds(), input.Route)
+		if input.PartialTables != nil {
+			ch <- gauge(descPartialTables, float64(*input.PartialTables), input.Route)
+		}
+
 		if input.RetainedLog >= 0 {
 			ch <- gauge(descRetained, float64(input.RetainedLog), input.Route)
 		}

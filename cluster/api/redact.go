@@ -185,6 +185,7 @@ func redactDoubt(d Doubt) Doubt {
 
 func redactTable(t SyncTable) SyncTable {
 	t.Error = replaceError(t.Error, "the table is refused, or must be copied again")
+	t.Unlogged, t.Fix = replaceError(t.Unlogged, "some changes of the table are not synced"), ""
 	return t
 }
 
@@ -202,10 +203,10 @@ func redactLetters(all WaitingLetters) WaitingLetters {
 	return out
 }
 
-// plainChecks ask no connector. Those about routes use a redacted Snapshot.
+// plainChecks have no text of a connector. Those about routes use a redacted Snapshot, and checkSync redacts its own.
 var plainChecks = []string{
 	checkQuorum, checkCoordinator, checkSize, checkAlarm, checkCompaction, checkWrite, checkScheduler, checkNode, checkAddress,
-	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkRoute, checkSlot, checkDefaults, checkScale,
+	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkRoute, checkSlot, checkTables, checkDefaults, checkScale,
 }
 
 // redactCheck keeps the advice, so a check must put errors only into its detail.

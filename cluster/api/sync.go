@@ -26,12 +26,15 @@ type SyncProgress struct {
 // SyncTable is the progress of one table.
 type SyncTable struct {
 	Name string `json:"name"`
-	// State is waiting, copying, indexing, catching up, following, refused or gone.
+	// State is waiting, copying, indexing, catching up, following, partial, refused or gone.
 	State string `json:"state"`
 	// Rows have been copied, of an estimated Total. Each is -1 if it is unknown, as it is outside of a copy.
 	Rows  int64  `json:"rows"`
 	Total int64  `json:"total"`
 	Error string `json:"error,omitempty"`
+	// Unlogged says which of its changes can't be followed, in any state. Fix is SQL for the source, or a comment.
+	Unlogged string `json:"unlogged,omitempty"`
+	Fix      string `json:"fix,omitempty"`
 }
 
 // getSync asks a node that runs the sync, unless local=true.
@@ -42,11 +45,15 @@ func (s *Server) getSync(r *http.Request) (any, error) {
 		return nil, err
 	}
 
-	local := func() (SyncProgress, error) { return s.readSync(ctx, name) }
 	if isLocal {
-		return local()
+		return s.readSync(ctx, name)
 	}
 
+	return s.askSync(ctx, name)
+}
+
+func (s *Server) askSync(ctx context.Context, name string) (SyncProgress, error) {
+	local := func() (SyncProgress, error) { return s.readSync(ctx, name) }
 	return callAtRoute(ctx, s, name, routePath(name)+"/sync?local=true", syncTimeout+peerTimeout, local)
 }
 
@@ -63,7 +70,9 @@ func (s *Server) readSync(ctx context.Context, name string) (SyncProgress, error
 	progress, err := s.cfg.Catalog.SyncProgress(ctx, name)
 	out := SyncProgress{Tables: make([]SyncTable, 0, len(progress.Tables)), Slot: progress.Slot, SlotBytes: progress.SlotBytes}
 	for _, table := range progress.Tables {
-		out.Tables = append(out.Tables, SyncTable{Name: table.Name, State: table.Phase, Rows: table.Copied, Total: table.Estimate, Error: table.Reason})
+		out.Tables = append(out.Tables, SyncTable{
+			Name: table.Name, State: table.Phase, Rows: table.Copied, Total: table.Estimate, Error: table.Reason, Unlogged: table.Unlogged, Fix: table.Fix,
+		})
 	}
 
 	return out, err

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
@@ -35,6 +36,8 @@ func (f *finding) rank() int {
 	switch {
 	case f.Kind == kindStale: // all else that its node has said is out of date
 		return 3
+	case f.Kind == actors.CausePartial: // it explains no failure
+		return 0
 	case f.Kind.IsVague():
 		return 1
 	}
@@ -120,7 +123,7 @@ func (f *troubleFinder) ofRoute(name string, about About, rows []Lease) (finding
 			findings = append(findings, found)
 		}
 
-		if rows[i].State == lease.StateRunning && (found == nil || found.Kind == cause.Unacknowledged) {
+		if rows[i].State == lease.StateRunning && (found == nil || found.Kind == cause.Unacknowledged || found.Kind == actors.CausePartial) {
 			isFlowing = true
 			if rows[i].Since.After(lastStart) {
 				lastStart = rows[i].Since
@@ -188,6 +191,8 @@ func (f *finding) describe(route string) (sentence, next string) {
 	case kindSuspended:
 		return "Node " + f.node + " can't prove its lease, so it doesn't write.",
 			"Check its connection to the coordinator with `mqbctl doctor`. The route continues when the lease is renewed."
+	case actors.CausePartial:
+		return "The sync can't follow all changes of some tables.", "Run `mqbctl doctor`, which names each table and the statement that fixes it."
 	case kindUnassigned:
 		return "No node can run a partition: " + f.text + ".", "Look at `mqbctl nodes`. Start a node that can run the route, or take one back with `mqbctl undrain NODE`."
 	}

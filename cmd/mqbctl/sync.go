@@ -73,6 +73,7 @@ sync finish or sync drop, or the disk of SOURCE fills up.`,
 	f.BoolVar(&onlyChecks, "check", false, "print all problems of both sides, and change nothing")
 	f.BoolVar(&printsConfig, "print-config", false, "print the same sync as a route for a cluster, with masked passwords")
 	f.BoolVar(&o.Overwrite, "overwrite", false, "replace the rows of tables that TARGET had before")
+	f.BoolVar(&o.SetsIdentity, "set-replica-identity", false, "alter tables without a key in a PostgreSQL SOURCE, so that their updates and deletes are synced")
 	f.IntVar(&o.Connections, "connections", defaultConnections, "how many ranges of rows are copied at the same time")
 	cmd.AddCommand(c.syncStatusCommand(), c.syncRecopyCommand(), c.syncFinishCommand(), c.syncDropCommand())
 	return cmd
@@ -82,23 +83,10 @@ sync finish or sync drop, or the disk of SOURCE fills up.`,
 func (c *cli) checkSync(ctx context.Context, sync *replica.Sync) error {
 	problems, err := sync.Check(ctx)
 	if err != nil {
-		return explainSyncError(err)
+		return c.explainSyncError(err)
 	}
 
-	grave := 0
-	for _, problem := range problems {
-		kind := "warning"
-		if !problem.IsWarning {
-			kind, grave = "problem", grave+1
-		}
-
-		fmt.Fprintf(c.err, "%s: %s\n", kind, problem.What)
-		if problem.Fix != "" {
-			fmt.Fprintf(c.err, "    %s\n", strings.TrimPrefix(problem.Fix, "-- "))
-		}
-	}
-
-	if grave > 0 {
+	if grave := writeProblems(c.err, problems); grave > 0 {
 		return &api.Error{Message: wording.Count(grave, "problem") + "; nothing was changed", Code: api.CodeRefused}
 	}
 
@@ -110,7 +98,12 @@ type syncSummary struct {
 	Rows     int64   `json:"rows"`
 	Seconds  float64 `json:"seconds"`
 	CaughtUp bool    `json:"caught_up"`
+	// Unlogged has an entry for each table whose changes can't all be followed.
+	Unlogged []db.Problem `json:"unlogged,omitempty"`
 }
+
+// lastLookTimeout limits the wait for the target after a sync has ended, even by an interrupt.
+const lastLookTimeout = 5 * time.Second
 
 func (c *cli) runSync(ctx context.Context, sync *replica.Sync, drains bool) error {
 	started := time.Now()
@@ -120,13 +113,23 @@ func (c *cli) runSync(ctx context.Context, sync *replica.Sync, drains bool) erro
 	}
 
 	summary := syncSummary{Rows: rows, Seconds: time.Since(started).Round(time.Millisecond).Seconds(), CaughtUp: err == nil}
+
+	looking, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastLookTimeout)
+	defer cancel()
+
+	status, err := sync.Status(looking)
+	if err != nil && summary.CaughtUp {
+		sync.Log.Warn("can't tell whether all tables are fully synced", "error", err)
+	}
+
+	summary.Unlogged = unloggedChanges(status)
 	printErr := c.print(summary, func(w io.Writer) {
 		end := "stopped; run the same command to continue"
 		if summary.CaughtUp {
 			end = "the target has caught up"
 		}
 
-		fmt.Fprintf(w, "%s copied or changed in %.1f s; %s\n", wording.Count(rows, "row"), summary.Seconds, end)
+		fmt.Fprintf(w, "%s copied or changed in %.1f s; %s\n", wording.Count(rows, "row"), summary.Seconds, end+partialNote(len(summary.Unlogged)))
 	})
 	if drains && !summary.CaughtUp {
 		return &api.Error{Message: "interrupted before the target had caught up", Code: api.CodeFailed}
@@ -160,7 +163,7 @@ func (c *cli) followSource(ctx context.Context, sync *replica.Sync, drains bool)
 		}
 
 		if err == nil || ctx.Err() != nil || !mayPass(err) || drains && time.Since(failingSince) > drainPatience {
-			return rows.Load(), explainSyncError(err)
+			return rows.Load(), c.explainSyncError(err)
 		}
 
 		sync.Log.Warn("trying again", "error", err)
@@ -175,7 +178,13 @@ func mayPass(err error) bool {
 	return slices.Contains([]connectors.Class{connectors.ClassConnection, connectors.ClassRetryable, connectors.ClassFenced, connectors.ClassSuspect}, connectors.Classify(err))
 }
 
-func explainSyncError(err error) error {
+// explainSyncError prints the problems of an error, if it has any, and returns the error for the last line.
+func (c *cli) explainSyncError(err error) error {
+	if stop, ok := errors.AsType[*replica.ProblemsError](err); ok {
+		grave := writeProblems(c.err, stop.Problems)
+		return &api.Error{Message: "the sync has stopped for " + wording.Count(grave, "problem"), Code: api.AsError(err).Code, Hint: "apply each fix above, and run the same command again"}
+	}
+
 	if errors.Is(err, replica.ErrTakenOver) || errors.Is(err, replica.ErrFinished) {
 		return &api.Error{Message: err.Error(), Code: api.CodeRefused}
 	}

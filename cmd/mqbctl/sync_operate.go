@@ -70,6 +70,7 @@ func (s syncStatus) write(w io.Writer) {
 	}
 
 	fmt.Fprintln(w)
+	writeProblems(safeWriter{w}, unloggedChanges(s.Status))
 }
 
 func (c *cli) syncRecopyCommand() *cobra.Command {

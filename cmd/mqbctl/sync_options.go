@@ -62,6 +62,8 @@ func (o *syncOptions) check(args []string) error {
 		return usage("--name %v", nameErr)
 	case args[0] == args[1] && len(o.Schemas) == 0:
 		return usage("SOURCE and TARGET are the same database")
+	case o.SetsIdentity && !systems.HasReplicaIdentity(args[0]):
+		return usage("--set-replica-identity is only for a PostgreSQL SOURCE")
 	case o.Connections < 1 || o.Connections >= db.MaxSessions:
 		return usage("--connections must be between 1 and %d", db.MaxSessions-1)
 	case o.Values.OnInexact != "" && o.Values.OnInexact != "fail" && o.Values.OnInexact != "round":
@@ -148,6 +150,7 @@ func (c *cli) printSyncConfig(o *syncOptions, args []string, drains bool) error 
 	add("tables", o.Selection.Tables, len(o.Selection.Tables) > 0)
 	add("exclude_tables", o.Selection.ExcludedTables, len(o.Selection.ExcludedTables) > 0)
 	add("exclude_columns", o.Selection.ExcludedColumns, len(o.Selection.ExcludedColumns) > 0)
+	add("set_replica_identity", true, o.SetsIdentity)
 	text := "routes:\n  sync:\n    input:\n" + endpoint()
 
 	add("url", maskUnlessVariable(args[1]), true)

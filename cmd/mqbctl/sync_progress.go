@@ -24,6 +24,8 @@ type syncProgress struct {
 	whole  *copyPace
 	// follows means that the last status had no copy.
 	follows bool
+	// partial counts its tables whose changes can't all be followed.
+	partial int
 	next    time.Time
 }
 
@@ -87,6 +89,8 @@ func (p *syncProgress) update(status replica.Status, rows int64, now time.Time) 
 		copied, all = copied+table.Copied, all+table.Estimate
 		switch table.Phase {
 		case replica.PhaseGone, replica.PhaseRefused:
+		case replica.PhasePartial:
+			delete(p.copies, table.Name)
 		case replica.PhaseFollowing:
 			following++
 			delete(p.copies, table.Name)
@@ -110,13 +114,14 @@ func (p *syncProgress) update(status replica.Status, rows int64, now time.Time) 
 	}
 
 	// A log gets a line now and then while tables are copied, and one when they are in sync.
-	follows := open == 0 && following > 0
-	if p.screen.terminal || follows != p.follows || open > 0 && !now.Before(p.next) {
-		p.screen.showLine(safeText(line))
+	partial := len(unloggedChanges(status))
+	follows := open == 0 && following+partial > 0
+	if p.screen.terminal || follows != p.follows || partial != p.partial || open > 0 && !now.Before(p.next) {
+		p.screen.showLine(safeText(line + partialNote(partial)))
 		p.next = now.Add(progressLines)
 	}
 
-	p.follows = follows
+	p.follows, p.partial = follows, partial
 }
 
 // describe returns "" for a table on which nobody works.

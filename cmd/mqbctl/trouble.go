@@ -6,6 +6,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/api"
 )
 
@@ -20,8 +21,13 @@ func printTrouble(w io.Writer, r api.Route, now time.Time) {
 		return
 	}
 
+	summary := "it makes no progress"
+	if r.Trouble.Kind == actors.CausePartial {
+		summary = "some tables are only partly synced"
+	}
+
 	// The error comes first, as with older nodes, because scripts look for it there.
-	since, detail = cmp.Or(r.Trouble.Since, since), cmp.Or(detail, r.Trouble.Detail, "it makes no progress")
+	since, detail = cmp.Or(r.Trouble.Since, since), cmp.Or(detail, r.Trouble.Detail, summary)
 	fmt.Fprintf(w, "\n%s: %s%s\n", safeText(r.Name), safeText(detail), failureTimes(since, time.Time{}, now))
 	fmt.Fprintf(w, "  cause: %s\n  next:  %s\n", safeText(r.Trouble.Cause), safeText(r.Trouble.Next))
 }

@@ -24,6 +24,8 @@ type Config struct {
 	ExcludeTables  []string `yaml:"exclude_tables" scalar:"true" doc:"Input: tables to leave out."`
 	ExcludeColumns []string `yaml:"exclude_columns" scalar:"true" doc:"Input: columns to leave out, such as users.password or *.notes."`
 
+	SetReplicaIdentity bool `yaml:"set_replica_identity" default:"false" doc:"Input: alter PostgreSQL tables without a key, so that their updates and deletes are synced."`
+
 	Name          string            `yaml:"name" doc:"Output: what the target calls this sync. By default, the name of the source's database."`
 	RenameSchemas map[string]string `yaml:"rename_schemas" doc:"Output: the target's name for a schema of the source."`
 	Connections   int               `yaml:"connections" default:"4" min:"1" max:"16" doc:"Output: how many ranges of rows are copied at the same time."`
@@ -49,7 +51,7 @@ func (*Config) Summary() string {
 func (c *Config) NoteKey(key string) { c.keys = append(c.keys, key) }
 
 var keysBySide = map[route.Side][]string{
-	route.Input:  {"tables", "exclude_tables", "exclude_columns"},
+	route.Input:  {"tables", "exclude_tables", "exclude_columns", "set_replica_identity"},
 	route.Output: {"name", "rename_schemas", "connections", "overwrite", "on_inexact"},
 }
 
@@ -75,6 +77,8 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 
 	if err := c.checkURL(side); err != nil {
 		refuse(true, "url", err.Error(), "")
+	} else if side == route.Input {
+		refuse(c.SetReplicaIdentity && !systems.HasReplicaIdentity(c.URL), "set_replica_identity", "is only for a PostgreSQL source", "remove it")
 	}
 
 	return append(errs, c.TLS.Validate()...)
@@ -165,6 +169,7 @@ func open(spec *route.Spec, log *slog.Logger) (_ *replica.Sync, err error) {
 
 	config := systems.Config{
 		SourceURL: input.URL, TargetURL: output.URL, Values: convert.Settings{OnInexact: output.OnInexact}, Access: spec.Access, Log: log,
+		SetsIdentity: input.SetReplicaIdentity,
 		Settings: replica.Settings{Name: output.Name, Connections: output.Connections, Overwrite: output.Overwrite, Scope: replica.Scope{
 			Selection: db.Selection{Tables: input.Tables, ExcludedTables: input.ExcludeTables, ExcludedColumns: input.ExcludeColumns},
 			Schemas:   output.RenameSchemas,

@@ -23,6 +23,8 @@ func TestSettingsWithoutAnEffectAreRefused(t *testing.T) {
 		{source, `sync: {url: "postgres://h/b", tables: t}`, "", "is a setting of the input"},
 		{`sync: {url: "postgres://h/a", exclude_columns: password}`, target, "", "names no table"},
 		{source, `sync: {url: "postgres://h/b", name: "My Sync"}`, "", "lower-case letters"},
+		{`sync: {url: "mysql://h/a", set_replica_identity: true}`, target, "", "is only for a PostgreSQL source"},
+		{source, `sync: {url: "postgres://h/b", set_replica_identity: true}`, "", "is a setting of the input"},
 		{`sync: {url: "sqlite:///a.db"}`, target, "", "must begin with one of postgres://"},
 		{source, `sync: {url: "mongodb://h/b"}`, "", "MongoDB can only be synced with MongoDB"},
 	} {

@@ -41,6 +41,10 @@ func (s *source) SyncProgress(ctx context.Context) (connectors.SyncProgress, err
 
 func describeTable(table replica.TableStatus) connectors.SyncTable {
 	out := connectors.SyncTable{Name: table.Name.String(), Phase: string(table.Phase), Copied: -1, Estimate: -1, Reason: table.Reason}
+	if table.Unlogged != nil {
+		out.Unlogged, out.Fix = table.Unlogged.What, table.Unlogged.Fix
+	}
+
 	switch table.Phase {
 	case replica.PhaseCopying, replica.PhaseIndexing, replica.PhaseCatchingUp:
 		out.Copied = table.Copied

@@ -84,6 +84,12 @@ func CheckPair(sourceURL, targetURL string) error {
 	return nil
 }
 
+// HasReplicaIdentity reports whether Config.SetsIdentity applies to a source.
+func HasReplicaIdentity(sourceURL string) bool {
+	source, _ := FindSource(sourceURL)
+	return source.Name == message.SystemPostgres
+}
+
 // Config is everything that makes a sync.
 type Config struct {
 	replica.Settings

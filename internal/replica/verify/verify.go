@@ -114,7 +114,7 @@ func (v *verifier) readPhases(ctx context.Context) (replica.Status, error) {
 
 func (v *verifier) isCopying(name db.Name) bool {
 	phase, isKnown := v.phases[name]
-	return isKnown && phase != replica.PhaseFollowing && phase != replica.PhaseGone
+	return isKnown && phase != replica.PhaseFollowing && phase != replica.PhasePartial && phase != replica.PhaseGone
 }
 
 // schemaDelay is about how long a sync takes to notice a new table or column that the log doesn't announce.
