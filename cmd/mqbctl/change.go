@@ -272,8 +272,7 @@ func (c *cli) checkpointCommand() *cobra.Command {
 }
 
 func (c *cli) showCheckpointsCommand() *cobra.Command {
-	var dir string
-	var copied copyOptions
+	var dir, filter string
 	cmd := &cobra.Command{
 		Use:   "show (ROUTE | SRC DST)",
 		Short: "Show the positions of a route or of a copy",
@@ -286,15 +285,14 @@ with --resume. Give the same SRC, DST and --filter, in the same directory.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
 			if len(args) == 2 {
-				copied.from, copied.to = args[0], args[1]
-				name, dir = copied.findState(cmp.Or(dir, defaultDataDir))
+				name, dir = findCopy(cmp.Or(dir, defaultDataDir), args[0], args[1], filter)
 				if !hasState(dir) {
 					return &api.Error{
 						Message: "no position of a copy with this SRC, DST and --filter in " + dir, Code: api.CodeNotFound,
 						Hint: "a copy that completed without --resume keeps no position",
 					}
 				}
-			} else if copied.filter != "" {
+			} else if filter != "" {
 				return &api.Error{Message: "--filter needs SRC and DST", Code: api.CodeUsage}
 			}
 
@@ -309,7 +307,7 @@ with --resume. Give the same SRC, DST and --filter, in the same directory.`,
 		},
 	}
 	cmd.Flags().StringVar(&dir, "data-dir", "", "`directory` with the positions of mqbctl run or copy; the default for a copy is .mqb")
-	cmd.Flags().StringVar(&copied.filter, "filter", "", "the `expression` that the copy used")
+	cmd.Flags().StringVar(&filter, "filter", "", "the `expression` that the copy used")
 	return cmd
 }
 

@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/api/client"
 )
 
@@ -23,7 +24,10 @@ const relayTimeout = 10 * time.Second
 func (c *cli) relayConsole(ctx context.Context, cl *client.Client, listen string, show func(address string) error) error {
 	host, _, err := net.SplitHostPort(client.Local(listen))
 	if err != nil || !isLoopback(host) {
-		return usageError("--listen %s: the console is relayed without TLS, so only to this machine (use 127.0.0.1:PORT, or :PORT in a container)", listen)
+		return &api.Error{
+			Message: "--listen " + listen + ": the console is relayed without TLS, so only to this machine (use 127.0.0.1:PORT, or :PORT in a container)",
+			Code:    api.CodeUsage, Hint: "see mqbctl help console",
+		}
 	}
 
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", listen)

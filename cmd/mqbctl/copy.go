@@ -204,7 +204,7 @@ func (o *copyOptions) parseArguments(args []string) error {
 
 func (c *cli) runCopy(ctx context.Context, o copyOptions) error {
 	registry := builtin.Registry()
-	id, stateDir := o.findState(o.dataDir)
+	id, stateDir := findCopy(o.dataDir, o.from, o.to, o.filter)
 	spec, err := o.buildSpec(id, registry)
 	if err != nil {
 		return catalog.AsInvalid(err)

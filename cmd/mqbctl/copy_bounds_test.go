@@ -13,6 +13,12 @@ import (
 // tensSource is a source that reads ten records at a time, starting at the claim's position.
 type tensSource struct{ connectors.Source }
 
+func newTensSource(bounds *copyBounds) connectors.Source {
+	build := bounds.wrapSource(func(any, connectors.Site) (connectors.Source, error) { return tensSource{}, nil })
+	source, _ := build(nil, connectors.Site{Spec: &route.Spec{}})
+	return source
+}
+
 func (tensSource) Open(_ context.Context, claim connectors.Claim) (connectors.Reader, error) {
 	n, _ := claim.Record.Position.Number()
 	return &tensReader{at: n, spec: claim.Spec}, nil
@@ -46,7 +52,7 @@ func (*tensReader) Settle(context.Context, message.Position) error { return nil 
 func TestALimitIsNotUsedUpByRecordsThatAreReadAgain(t *testing.T) {
 	t.Parallel()
 	b := newCopyBounds(42, 0, true)
-	s := &boundedSource{Source: tensSource{}, bounds: b}
+	s := newTensSource(b)
 	open := func(at int64) connectors.Reader {
 		t.Helper()
 		claim := connectors.Claim{Budget: message.NewBudget(1), Partition: connectors.Partition{ID: "p"}, Spec: &route.Spec{}}
@@ -100,7 +106,7 @@ func TestALimitIsNotUsedUpByRecordsThatAreReadAgain(t *testing.T) {
 // frees part of the limit. It would skip the dropped records.
 func TestAReaderThatWasCutByTheLimitDoesNotGoOnBehindTheCut(t *testing.T) {
 	t.Parallel()
-	s := &boundedSource{Source: tensSource{}, bounds: newCopyBounds(15, 0, true)}
+	s := newTensSource(newCopyBounds(15, 0, true))
 	open := func(partition string) connectors.Reader {
 		t.Helper()
 		r, err := s.Open(t.Context(), connectors.Claim{Budget: message.NewBudget(1), Partition: connectors.Partition{ID: partition}, Spec: &route.Spec{}})

@@ -122,12 +122,12 @@ func isSecretParameter(name string) bool {
 // copiesDir is the directory below --data-dir with the state of each copy.
 const copiesDir = "copies"
 
-// findState returns the id of the copy and the directory of its state below root. A copy that an
+// findCopy returns the id of a copy and the directory of its state below root. A copy that an
 // earlier build began keeps its id.
-func (o *copyOptions) findState(root string) (id, dir string) {
+func findCopy(root, from, to, filter string) (id, dir string) {
 	workDir, _ := os.Getwd()
-	id = releasedRules.copyID(workDir, o.from, o.to, o.filter)
-	earlier := previewRules.copyID(workDir, o.from, o.to, o.filter)
+	id = releasedRules.copyID(workDir, from, to, filter)
+	earlier := previewRules.copyID(workDir, from, to, filter)
 	if !hasState(filepath.Join(root, copiesDir, id)) && hasState(filepath.Join(root, copiesDir, earlier)) {
 		id = earlier
 	}

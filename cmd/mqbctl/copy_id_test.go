@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/cluster/host"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/raft"
 )
@@ -64,14 +65,14 @@ func TestResumeFindsACopyThatAnEarlyBuildNamed(t *testing.T) {
 func storeNewerRoute(t *testing.T, stateDir string) {
 	t.Helper()
 	engine, err := raft.Open(raft.Options{
-		Cluster: localNode, Node: localNode, DataDir: filepath.Join(stateDir, "raft"), Advertise: localNode, Log: slog.New(slog.DiscardHandler),
+		Cluster: host.Local, Node: host.Local, DataDir: filepath.Join(stateDir, "raft"), Advertise: host.Local, Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer engine.Close()
 
-	key := lease.NewKeys(localNode).Route(filepath.Base(stateDir))
+	key := lease.NewKeys(host.Local).Route(filepath.Base(stateDir))
 	if _, err := engine.Txn(t.Context(), nil, []lease.Op{lease.Put(key, []byte(`{"format":9}`))}); err != nil {
 		t.Fatal(err)
 	}
@@ -96,27 +97,27 @@ func TestCopyOfANewerReleaseIsRefusedAndKept(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			options := copyOptions{from: csvFile(t, dir, 10), to: filepath.Join(dir, "out.jsonl")}
-			if _, r := copyFiles(t, dir, options.from, options.to, "--limit", "4", "--resume"); r.code != 0 {
+			from, to := csvFile(t, dir, 10), filepath.Join(dir, "out.jsonl")
+			if _, r := copyFiles(t, dir, from, to, "--limit", "4", "--resume"); r.code != 0 {
 				t.Fatalf("%+v", r)
 			}
 
 			root := filepath.Join(dir, "state")
-			_, stateDir := options.findState(root)
+			_, stateDir := findCopy(root, from, to, "")
 			stateDir = makeNewer(t, stateDir)
 			if err := startExpiry(stateDir, true); err != nil {
 				t.Fatal(err)
 			}
 
 			for _, flag := range []string{"--resume", "--no-resume", "--append"} {
-				_, r := copyFiles(t, dir, options.from, options.to, flag)
+				_, r := copyFiles(t, dir, from, to, flag)
 				if r.code != 5 || !strings.Contains(r.err, what) || !strings.Contains(r.err, "has format version") {
 					t.Errorf("%s: %+v", flag, r)
 				}
 			}
 
 			forgetOldCopies(t.Context(), root, time.Now().Add(2*keepFinished))
-			if !hasState(stateDir) || !isFinished(stateDir) || strings.Count(string(wholeFile(t, options.to)), "\n") != 4 {
+			if !hasState(stateDir) || !isFinished(stateDir) || strings.Count(string(wholeFile(t, to)), "\n") != 4 {
 				t.Error("the state or the output was changed")
 			}
 		})

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/cluster/host"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/raft"
 )
@@ -18,7 +19,7 @@ func TestARunAfterAKilledOneDoesNotWaitForTheDeadLease(t *testing.T) {
 	file, dir := csvRoute(t, 10, "")
 	state := filepath.Join(dir, "state")
 	c, err := raft.Open(raft.Options{
-		Cluster: localNode, Node: localNode, DataDir: filepath.Join(state, "raft"), Advertise: localNode, Log: slog.New(slog.DiscardHandler),
+		Cluster: host.Local, Node: host.Local, DataDir: filepath.Join(state, "raft"), Advertise: host.Local, Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -34,7 +35,7 @@ func TestARunAfterAKilledOneDoesNotWaitForTheDeadLease(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if _, err := c.Txn(t.Context(), nil, []lease.Op{lease.PutLeased(lease.NewKeys(localNode).Node(localNode), dead, id)}); err != nil {
+	if _, err := c.Txn(t.Context(), nil, []lease.Op{lease.PutLeased(lease.NewKeys(host.Local).Node(host.Local), dead, id)}); err != nil {
 		t.Fatal(err)
 	}
 

@@ -31,12 +31,11 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-const (
-	// runDrain is how long an interrupted run may take to commit its records.
-	runDrain = 10 * time.Second
-	// defaultDataDir is the state directory, relative to the working directory.
-	defaultDataDir = ".mqb"
-)
+// runDrain is how long an interrupted run may take to commit its records.
+const runDrain = 10 * time.Second
+
+// defaultDataDir is the state directory, relative to the working directory.
+const defaultDataDir = ".mqb"
 
 // runOptions are the flags that run and copy share.
 type runOptions struct {

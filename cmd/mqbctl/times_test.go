@@ -169,7 +169,7 @@ func TestResumedCopyKeepsItsTimes(t *testing.T) {
 	wantFailure(t, r, 5, "the copy began with --since")
 
 	// As if the copy had begun two hours ago.
-	_, stateDir := (&copyOptions{from: from, to: out}).findState(filepath.Join(dir, "state"))
+	_, stateDir := findCopy(filepath.Join(dir, "state"), from, out, "")
 	var times copyTimes
 	err := times.resume(stateDir)
 	times.Until.Time = times.Until.Time.Add(-2 * time.Hour)
