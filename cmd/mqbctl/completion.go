@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/api/client"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/internal/lists"
 )
 
@@ -51,9 +53,9 @@ func partitionNames(ctx context.Context, cl *client.Client, route string) ([]str
 
 // addCompletions adds completions to the commands, based on their usage lines. Without an
 // answer from the cluster in time, there are none.
-func (c *cli) addCompletions(cmd *cobra.Command) {
+func addCompletions(c *cli.App, cmd *cobra.Command) {
 	for _, sub := range cmd.Commands() {
-		c.addCompletions(sub)
+		addCompletions(c, sub)
 	}
 
 	var words []string
@@ -77,7 +79,7 @@ func (c *cli) addCompletions(cmd *cobra.Command) {
 				return nil, cobra.ShellCompDirectiveDefault // DST in the second form of the usage
 			}
 
-			return c.completeNames(cmd.Context(), nameListers[words[len(args)]], args)
+			return completeNames(cmd.Context(), c, nameListers[words[len(args)]], args)
 		}
 	}
 
@@ -90,13 +92,13 @@ func (c *cli) addCompletions(cmd *cobra.Command) {
 					args = []string{route}
 				}
 
-				return c.completeNames(cmd.Context(), list, args)
+				return completeNames(cmd.Context(), c, list, args)
 			})
 		}
 	})
 }
 
-func (c *cli) completeNames(ctx context.Context, list nameLister, args []string) ([]cobra.Completion, cobra.ShellCompDirective) {
+func completeNames(ctx context.Context, c *cli.App, list nameLister, args []string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	if list == nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
@@ -107,7 +109,7 @@ func (c *cli) completeNames(ctx context.Context, list nameLister, args []string)
 
 	ctx, cancel := context.WithTimeout(ctx, completionTimeout)
 	defer cancel()
-	cl, err := c.connect()
+	cl, err := c.Connect()
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
@@ -118,4 +120,9 @@ func (c *cli) completeNames(ctx context.Context, list nameLister, args []string)
 	}
 
 	return found, cobra.ShellCompDirectiveNoFileComp
+}
+
+func generationNames(ctx context.Context, cl *client.Client, args []string) ([]string, error) {
+	v, err := cl.Versions(ctx, strings.Join(args, ""))
+	return lists.Map(v.Versions, func(version api.RouteVersion) string { return fmt.Sprint(version.Generation) }), err
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/datadir"
 )
 
 func TestARandomTransformBeforeASwitchLosesNoRecord(t *testing.T) {
@@ -116,7 +117,7 @@ func TestTheRecordOfATableAmongSeveralOutputsIsShownAndAdopted(t *testing.T) {
 	}
 
 	c.wantError(2, output, "no record")
-	routes, closeState, err := openLocalState(state)
+	routes, closeState, err := datadir.Open(state)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/datadir"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -166,7 +167,7 @@ func TestTheRecordsOfTablesAmongSeveralOutputsAreRemoved(t *testing.T) {
 	c := newComposedRoute(t)
 	c.run(3, "fanout: ["+toTable("a", "")+", "+toTable("b", "")+"]")
 	c.wantRows("mqb_checkpoints", 2)
-	if err := forgetPosition(t.Context(), filepath.Join(c.dir, "state"), "r"); err != nil {
+	if err := datadir.ForgetPosition(t.Context(), filepath.Join(c.dir, "state"), "r"); err != nil {
 		t.Fatal(err)
 	}
 
@@ -217,7 +218,7 @@ func TestAReaderKeepsItsProgressWhenOtherOutputsComeAndGo(t *testing.T) {
 		c.run(1, output, "--position", "keep")
 	}
 
-	routes, closeState, err := openLocalState(filepath.Join(c.dir, "state"))
+	routes, closeState, err := datadir.Open(filepath.Join(c.dir, "state"))
 	if err != nil {
 		t.Fatal(err)
 	}

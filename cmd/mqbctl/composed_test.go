@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/inspect"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/run"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -43,7 +45,7 @@ func numbered(from, to int) string {
 }
 
 // try adds records to the input and runs the route.
-func (c *composedRoute) try(more int, output string, args ...string) (summary, result) {
+func (c *composedRoute) try(more int, output string, args ...string) (run.Summary, result) {
 	c.Helper()
 	c.records += more
 	if err := os.WriteFile(filepath.Join(c.dir, "in"), []byte(numbered(0, c.records)), 0o644); err != nil {
@@ -54,7 +56,7 @@ func (c *composedRoute) try(more int, output string, args ...string) (summary, r
 	return runFile(c.T, writeFile(c.T, "r.yaml", strings.ReplaceAll(text, "DIR", c.dir)), c.dir, args...)
 }
 
-func (c *composedRoute) run(more int, output string, args ...string) summary {
+func (c *composedRoute) run(more int, output string, args ...string) run.Summary {
 	c.Helper()
 	s, r := c.try(more, output, args...)
 	if r.code != 0 {
@@ -253,15 +255,15 @@ func TestTwoRequestsForARecordHaveDifferentKeys(t *testing.T) {
 
 func TestTopShowsTheRateOfEachOutput(t *testing.T) {
 	t.Parallel()
-	var meter rateMeter
-	var top Top
+	var meter inspect.RateMeter
+	var top inspect.Top
 	for second := range int64(2) {
 		legs := []lease.LegStatus{{Name: "archive", Counters: lease.Counters{Read: 70 * second, Written: 50 * second}}}
-		top = meter.addSample(api.Leases{Leases: []api.Lease{{Route: "r", State: lease.StateRunning, Legs: legs}}}, time.Unix(second, 0))
+		top = meter.AddSample(api.Leases{Leases: []api.Lease{{Route: "r", State: lease.StateRunning, Legs: legs}}}, time.Unix(second, 0))
 	}
 
 	var table strings.Builder
-	topTable(&table, top, 0)
+	inspect.TopTable(&table, top, 0)
 	if _, row, _ := strings.Cut(table.String(), "→ archive"); !strings.Contains(strings.Join(strings.Fields(row), " "), "70 50") {
 		t.Error(table.String())
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/copycmd"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -13,8 +14,8 @@ import (
 // tensSource is a source that reads ten records at a time, starting at the claim's position.
 type tensSource struct{ connectors.Source }
 
-func newTensSource(bounds *copyBounds) connectors.Source {
-	build := bounds.wrapSource(func(any, connectors.Site) (connectors.Source, error) { return tensSource{}, nil })
+func newTensSource(bounds *copycmd.Bounds) connectors.Source {
+	build := bounds.WrapSource(func(any, connectors.Site) (connectors.Source, error) { return tensSource{}, nil })
 	source, _ := build(nil, connectors.Site{Spec: &route.Spec{}})
 	return source
 }
@@ -51,7 +52,7 @@ func (*tensReader) Settle(context.Context, message.Position) error { return nil 
 // count only once towards the limit.
 func TestALimitIsNotUsedUpByRecordsThatAreReadAgain(t *testing.T) {
 	t.Parallel()
-	b := newCopyBounds(42, 0, true)
+	b := copycmd.NewBounds(42, 0, true)
 	s := newTensSource(b)
 	open := func(at int64) connectors.Reader {
 		t.Helper()
@@ -106,7 +107,7 @@ func TestALimitIsNotUsedUpByRecordsThatAreReadAgain(t *testing.T) {
 // frees part of the limit. It would skip the dropped records.
 func TestAReaderThatWasCutByTheLimitDoesNotGoOnBehindTheCut(t *testing.T) {
 	t.Parallel()
-	s := newTensSource(newCopyBounds(15, 0, true))
+	s := newTensSource(copycmd.NewBounds(15, 0, true))
 	open := func(partition string) connectors.Reader {
 		t.Helper()
 		r, err := s.Open(t.Context(), connectors.Claim{Budget: message.NewBudget(1), Partition: connectors.Partition{ID: partition}, Spec: &route.Spec{}})

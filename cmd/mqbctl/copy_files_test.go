@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/run"
 )
 
 // writeInput writes an input file for a copy.
@@ -46,7 +48,7 @@ func TestFormatsThatAreNotBuiltAreRefused(t *testing.T) {
 }
 
 // copyTo copies text to a file and returns its content.
-func copyTo(t *testing.T, name, text, out string, args ...string) (string, summary, result) {
+func copyTo(t *testing.T, name, text, out string, args ...string) (string, run.Summary, result) {
 	t.Helper()
 	dir := t.TempDir()
 	name, query, _ := strings.Cut(name, "?")
@@ -105,8 +107,8 @@ func TestDroppedFieldsAreInTheSummaryAndStopAStrictCopy(t *testing.T) {
 		})
 	}
 
-	s := summary{DroppedFields: map[string]int64{"b": 1, "a": 1, "email": 7}}
-	if got := s.droppedFields(); got != "email (7 records), a (1 record), b (1 record)" {
+	s := run.Summary{DroppedFields: map[string]int64{"b": 1, "a": 1, "email": 7}}
+	if got := s.DescribeDropped(); got != "email (7 records), a (1 record), b (1 record)" {
 		t.Error(got)
 	}
 }

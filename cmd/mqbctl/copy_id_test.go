@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/host"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/datadir"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/raft"
 )
@@ -31,7 +32,7 @@ func TestCopyIDsNeverChange(t *testing.T) {
 		{"kafka://a:9092,b:9092/orders", "copy-624b0278e8a5", "copy-624b0278e8a5"},
 		{"out.jsonl|dlq?endpoint.file.path=file%3A%2F%2Fbad", "copy-65e43979cc68", "copy-3e9da54ffbf7"},
 	} {
-		released, preview := releasedRules.copyID("/", "in.csv", c.to, ""), previewRules.copyID("/", "in.csv", c.to, "")
+		released, preview := datadir.ReleasedRules.CopyID("/", "in.csv", c.to, ""), datadir.PreviewRules.CopyID("/", "in.csv", c.to, "")
 		if released != c.released || preview != c.preview {
 			t.Errorf("%s: got %s and %s, want %s and %s", c.to, released, preview, c.released, c.preview)
 		}
@@ -44,10 +45,10 @@ func TestResumeFindsACopyThatAnEarlyBuildNamed(t *testing.T) {
 	in := csvFile(t, dir, 10)
 	to := "sqlx:?url=" + url.QueryEscape("sqlite://"+filepath.Join(dir, "shop.db?mode=rwc")) + "&table=t&columns=auto&auto_create_table=true"
 
-	released := releasedRules
-	releasedRules = previewRules
+	released := datadir.ReleasedRules
+	datadir.ReleasedRules = datadir.PreviewRules
 	_, r := copyFiles(t, dir, in, to, "--limit", "4", "--resume")
-	releasedRules = released
+	datadir.ReleasedRules = released
 	if r.code != 0 {
 		t.Fatalf("%+v", r)
 	}
@@ -103,9 +104,9 @@ func TestCopyOfANewerReleaseIsRefusedAndKept(t *testing.T) {
 			}
 
 			root := filepath.Join(dir, "state")
-			_, stateDir := findCopy(root, from, to, "")
+			_, stateDir := datadir.FindCopy(root, from, to, "")
 			stateDir = makeNewer(t, stateDir)
-			if err := startExpiry(stateDir, true); err != nil {
+			if err := datadir.StartExpiry(stateDir, true); err != nil {
 				t.Fatal(err)
 			}
 
@@ -116,8 +117,8 @@ func TestCopyOfANewerReleaseIsRefusedAndKept(t *testing.T) {
 				}
 			}
 
-			forgetOldCopies(t.Context(), root, time.Now().Add(2*keepFinished))
-			if !hasState(stateDir) || !isFinished(stateDir) || strings.Count(string(wholeFile(t, to)), "\n") != 4 {
+			datadir.ForgetOldCopies(t.Context(), root, time.Now().Add(2*datadir.KeepFinished))
+			if !datadir.HasState(stateDir) || !datadir.IsFinished(stateDir) || strings.Count(string(wholeFile(t, to)), "\n") != 4 {
 				t.Error("the state or the output was changed")
 			}
 		})

@@ -12,16 +12,18 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/copycmd"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/run"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
 // copyFiles runs copy with --data-dir dir.
-func copyFiles(t *testing.T, dir string, args ...string) (summary, result) {
+func copyFiles(t *testing.T, dir string, args ...string) (run.Summary, result) {
 	t.Helper()
 	r := mqbctl(t, "", append([]string{"copy", "-o", "json", "--data-dir", filepath.Join(dir, "state")}, args...)...)
-	var s summary
+	var s run.Summary
 	if r.code == 0 {
 		if err := json.Unmarshal([]byte(r.out), &s); err != nil {
 			t.Fatalf("%v: %+v", err, r)
@@ -212,7 +214,7 @@ func TestCopyWaitDoesNotCountTheWaitForMemory(t *testing.T) {
 		time.AfterFunc(time.Minute, held.Release)
 
 		share := budget.Share()
-		r := boundedReader{Reader: poolReader{pool: message.NewPool(share, 1024)}, bounds: newCopyBounds(0, time.Second, false), budget: share}
+		r := copycmd.BoundedReader{Reader: poolReader{pool: message.NewPool(share, 1024)}, Bounds: copycmd.NewBounds(0, time.Second, false), Budget: share}
 		if _, err := r.Read(t.Context()); err != nil {
 			t.Error(err)
 		}

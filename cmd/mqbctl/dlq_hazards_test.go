@@ -11,6 +11,8 @@ import (
 
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/dlqcmd"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -204,7 +206,7 @@ func TestEditsAreNeitherChangedNorLostSilently(t *testing.T) {
 
 	interrupted, cancel := context.WithCancel(t.Context())
 	cancel()
-	if got := api.AsError(replayError(interrupted, withHint(interrupted.Err(), keptEdits+"FILE"), actors.ReplayResult{})); got.Hint != keptEdits+"FILE" {
+	if got := api.AsError(dlqcmd.ReplayError(interrupted, cli.WithHint(interrupted.Err(), dlqcmd.KeptEdits+"FILE"), actors.ReplayResult{})); got.Hint != dlqcmd.KeptEdits+"FILE" {
 		t.Errorf("after an interrupt: %v", got)
 	}
 }

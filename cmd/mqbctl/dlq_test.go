@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/cluster/dlq"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/dlqcmd"
 	"github.com/mqbridge/mqb/connectors/letter"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -91,7 +92,7 @@ func (r *mendedRoute) wantLetters(want ...string) {
 	r.Helper()
 	var got []string
 	for _, l := range r.letters() {
-		got = append(got, l.Entry+" "+formatValue(l.Payload))
+		got = append(got, l.Entry+" "+dlqcmd.FormatValue(l.Payload))
 	}
 
 	if slices.Sort(got); !slices.Equal(got, want) {
@@ -299,11 +300,11 @@ func FuzzEditedLetters(f *testing.F) {
 	f.Fuzz(func(t *testing.T, payload string) {
 		payload = strings.ToValidUTF8(payload, "")
 		letters := []dlq.Letter{{ID: letter.Key{0}, Reason: payload, Payload: dlq.Value{Text: &payload}}, {ID: letter.Key{1}, Payload: dlq.Value{Text: new("last")}}}
-		text, originals := formatForEditor(letters)
-		_, _ = parseEdited(payload, originals) // must not panic
+		text, originals := dlqcmd.FormatForEditor(letters)
+		_, _ = dlqcmd.ParseEdited(payload, originals) // must not panic
 
-		parsed, err := parseEdited(text, originals)
-		if err != nil || len(parsed) != len(originals) || slices.ContainsFunc(parsed, func(l editedLetter) bool { return l.payload != originals[l.id] }) {
+		parsed, err := dlqcmd.ParseEdited(text, originals)
+		if err != nil || len(parsed) != len(originals) || slices.ContainsFunc(parsed, func(l dlqcmd.EditedLetter) bool { return l.Payload != originals[l.ID] }) {
 			t.Errorf("%q was read as %v, %v", text, parsed, err)
 		}
 	})

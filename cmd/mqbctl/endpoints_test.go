@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/run"
 	"github.com/mqbridge/mqb/connectors"
 )
 
@@ -16,9 +18,9 @@ import (
 func TestAWaitForASystemOutOfReachIsNotSilent(t *testing.T) {
 	t.Parallel()
 	var told strings.Builder
-	l := &localRun{cli: &cli{err: &told}}
-	l.log, l.level, _ = l.newLogger("off")
-	_, err := retryUnreachable(t.Context(), l, "r", "output", time.Minute, func(context.Context) (struct{}, error) {
+	l := &run.LocalRun{App: &cli.App{Err: &told}}
+	l.Log, l.Level, _ = l.NewLogger("off")
+	_, err := run.RetryUnreachable(t.Context(), l, "r", "output", time.Minute, func(context.Context) (struct{}, error) {
 		if told.Len() > 0 {
 			return struct{}{}, nil
 		}
@@ -34,9 +36,9 @@ func TestAWaitForASystemOutOfReachIsNotSilent(t *testing.T) {
 func TestAnInterruptNamesTheSystemOutOfReach(t *testing.T) {
 	t.Parallel()
 	ctx, interrupt := context.WithCancelCause(t.Context())
-	l := &localRun{cli: &cli{err: io.Discard}}
-	l.log, l.level, _ = l.newLogger("off")
-	_, err := retryUnreachable(ctx, l, "r", "output", time.Minute, func(context.Context) (struct{}, error) {
+	l := &run.LocalRun{App: &cli.App{Err: io.Discard}}
+	l.Log, l.Level, _ = l.NewLogger("off")
+	_, err := run.RetryUnreachable(ctx, l, "r", "output", time.Minute, func(context.Context) (struct{}, error) {
 		interrupt(errors.New("terminated signal received"))
 		return struct{}{}, connectors.Connection(errors.New("connection refused"))
 	})

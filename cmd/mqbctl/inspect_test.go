@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/events"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/inspect"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -18,7 +19,7 @@ func TestHistoryTable(t *testing.T) {
 	t.Parallel()
 	from := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
 	var b bytes.Buffer
-	historyTable(&b, api.History{Runs: []api.Run{
+	inspect.HistoryTable(&b, api.History{Runs: []api.Run{
 		{Route: "r", Partition: "p", Epoch: 3, Node: "n2", From: from.Add(time.Minute)},
 		{Route: "r", Partition: "p", Epoch: 2, Node: "n1", From: from, Until: from.Add(30 * time.Second), End: "drained: the node stopped"},
 		{Route: "r", Partition: "p", Epoch: 1, Node: "n\x1b1", From: from, End: lease.EndLost},
@@ -31,7 +32,7 @@ func TestHistoryTable(t *testing.T) {
 func TestDoctorTable(t *testing.T) {
 	t.Parallel()
 	var b bytes.Buffer
-	doctorTable(&b, api.Report{Checks: []api.Check{
+	inspect.DoctorTable(&b, api.Report{Checks: []api.Check{
 		{Verdict: api.VerdictOK, Check: "quorum", Detail: "3 of 3 voters reachable, leader n1"},
 		{Verdict: api.VerdictWarn, Check: "disk", Subject: "n1", Detail: "900 MiB free", Advice: "make room"},
 		{Verdict: api.VerdictFail, Check: "checkpoint-store", Subject: "orders", Detail: "no answer", Advice: "start it"},
@@ -132,9 +133,9 @@ func TestRatesAreOfTheSameOwnersCounters(t *testing.T) {
 			{Route: "a", Partition: "p1", State: lease.StateUnassigned, Lag: -1},
 		}}
 	}
-	var m rateMeter
-	m.addSample(look("n1", 1000), at)
-	top := m.addSample(look("n1", 1300), at.Add(3*time.Second))
+	var m inspect.RateMeter
+	m.AddSample(look("n1", 1000), at)
+	top := m.AddSample(look("n1", 1300), at.Add(3*time.Second))
 	if r := top.Routes[0]; r.Written != 100 || r.Read != 200 || r.Running != 1 || r.Total != 2 || r.Lag != 5 {
 		t.Errorf("route %+v", r)
 	}
@@ -144,18 +145,18 @@ func TestRatesAreOfTheSameOwnersCounters(t *testing.T) {
 	}
 
 	// A new owner counts from 0, which must not give a negative rate.
-	top = m.addSample(look("n2", 10), at.Add(4*time.Second))
+	top = m.AddSample(look("n2", 10), at.Add(4*time.Second))
 	if top.Routes[0].Written != 0 {
 		t.Errorf("after a move %+v", top.Routes[0])
 	}
 
 	// Old samples leave the window.
 	for i := range 20 {
-		top = m.addSample(look("n2", 10), at.Add(time.Duration(5+i)*time.Second))
+		top = m.AddSample(look("n2", 10), at.Add(time.Duration(5+i)*time.Second))
 	}
 
-	if len(m.samples) > 9 || top.Routes[0].Written != 0 {
-		t.Errorf("%d samples, %+v", len(m.samples), top.Routes[0])
+	if len(m.Samples) > 9 || top.Routes[0].Written != 0 {
+		t.Errorf("%d samples, %+v", len(m.Samples), top.Routes[0])
 	}
 }
 
@@ -201,7 +202,7 @@ func TestAdoptAndSetAskFirst(t *testing.T) {
 func TestEventLinesCannotMoveTheCursor(t *testing.T) {
 	t.Parallel()
 	var b bytes.Buffer
-	eventLine(&b, events.Event{Node: "n1", Kind: "acquired", Route: "r", Partition: "p\x1b[2J", Epoch: 3})
+	inspect.EventLine(&b, events.Event{Node: "n1", Kind: "acquired", Route: "r", Partition: "p\x1b[2J", Epoch: 3})
 	if s := b.String(); strings.Contains(s, "\x1b") || !strings.Contains(s, "acquired (epoch 3)") {
 		t.Errorf("%q", s)
 	}
@@ -218,22 +219,22 @@ func TestTopShowsBrokenPartitionsFirst(t *testing.T) {
 			{Route: "stuck", Partition: "p7", State: lease.StateQuarantined, Broken: true, Reason: "no such table", Counters: counters},
 		}}
 	}
-	var m rateMeter
-	m.addSample(look(0), at)
-	top := m.addSample(look(8341), at.Add(time.Second))
+	var m inspect.RateMeter
+	m.AddSample(look(0), at)
+	top := m.AddSample(look(8341), at.Add(time.Second))
 	if top.Routes[0].Route != "stuck" || top.Partitions[0].Partition != "p7" || top.Partitions[0].Reason != "no such table" {
 		t.Errorf("the broken one is not first: %+v", top)
 	}
 
 	var b bytes.Buffer
-	topTable(&b, top, 4)
+	inspect.TopTable(&b, top, 4)
 	if !strings.Contains(b.String(), "stuck p7 quarantined: no such table") {
 		t.Errorf("a short screen does not say what is broken:\n%s", b.String())
 	}
 
 	// Regression: a finished partition was shown with the rate of its run.
 	b.Reset()
-	topTable(&b, top, 0)
+	inspect.TopTable(&b, top, 0)
 	for line := range strings.Lines(b.String()) {
 		if strings.HasPrefix(line, "over") && strings.Contains(line, "8341") || strings.Contains(line, "0/1") {
 			t.Errorf("a finished route seems to run: %s", line)
@@ -243,7 +244,7 @@ func TestTopShowsBrokenPartitionsFirst(t *testing.T) {
 
 func TestTopAddsUpTheLoadOfPartitions(t *testing.T) {
 	t.Parallel()
-	top := new(rateMeter).addSample(api.Leases{Leases: []api.Lease{
+	top := new(inspect.RateMeter).AddSample(api.Leases{Leases: []api.Lease{
 		{Route: "a", Partition: "0", Owner: "n1", Load: new(0.5)},
 		{Route: "a", Partition: "1", Owner: "n1", Load: new(0.25)},
 		{Route: "b", Partition: "0", Owner: "old"},

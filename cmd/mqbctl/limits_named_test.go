@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/synccmd"
 	"github.com/mqbridge/mqb/internal/replica/verify"
 	"github.com/mqbridge/mqb/route"
 )
@@ -20,7 +21,7 @@ func TestAnOversizedFileIsReportedWithTheLimit(t *testing.T) {
 func TestVerifyNamesTheLimitOfDifferences(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
-	writeTableReport(&out, verify.TableReport{HasMore: true})
+	synccmd.WriteTableReport(&out, verify.TableReport{HasMore: true})
 	if !strings.Contains(out.String(), "the limit is 16 MiB") {
 		t.Error(out.String())
 	}

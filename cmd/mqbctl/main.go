@@ -20,7 +20,18 @@ import (
 	"github.com/mqbridge/mqb/cluster"
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/api/client"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/console"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/copycmd"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/demo"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/dlqcmd"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/inspect"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/once"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/operate"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/positions"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/routes"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/run"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/synccmd"
 )
 
 func main() {
@@ -34,22 +45,10 @@ func main() {
 // signalGap is the longest time between two signals that count as one.
 const signalGap = 500 * time.Millisecond
 
-// cli has the streams and global flags of all commands.
-type cli struct {
-	in       io.Reader
-	out, err io.Writer
-	server   string
-	access   client.Access
-	format   string
-	verbose  bool // show the whole chain of each error
-	// began is set once the command runs. Earlier errors are usage errors.
-	began bool
-}
-
 // execute runs one command line and returns its exit code (see api.Error).
 func execute(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer) int {
-	c := &cli{in: in, out: out, err: safeWriter{errOut}}
-	root := c.rootCommand()
+	c := &cli.App{In: in, Out: out, Err: cli.SafeWriter{Writer: errOut}}
+	root := rootCommand(c)
 	root.SetArgs(moveVerboseFlag(root, args))
 	root.SetIn(in)
 	root.SetOut(out)
@@ -59,13 +58,13 @@ func execute(ctx context.Context, args []string, in io.Reader, out, errOut io.Wr
 		return 0
 	}
 
-	if !c.began {
+	if !c.Began {
 		err = &api.Error{Message: err.Error(), Code: api.CodeUsage, Hint: usageHint(cmd, args)}
 	}
 
 	e := api.AsError(err)
-	if !errors.As(err, &reportedError{}) {
-		fmt.Fprintln(c.err, "mqbctl:", c.briefFailure(e))
+	if !errors.As(err, &cli.ReportedError{}) {
+		fmt.Fprintln(c.Err, "mqbctl:", c.BriefFailure(e))
 	}
 
 	return e.ExitCode()
@@ -84,12 +83,7 @@ func usageHint(cmd *cobra.Command, args []string) string {
 	return fmt.Sprintf("%s (see %s --help)", strings.TrimSuffix(cmd.UseLine(), " [flags]"), cmd.CommandPath())
 }
 
-// reportedError is an error that was already printed.
-type reportedError struct{ error }
-
-func (r reportedError) Unwrap() error { return r.error }
-
-func (c *cli) rootCommand() *cobra.Command {
+func rootCommand(c *cli.App) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "mqbctl",
 		Short: "Operate an mqb cluster, or run routes without one",
@@ -107,47 +101,42 @@ Exit codes:
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if err := checkFormat(c.format); err != nil {
+			if err := cli.CheckFormat(c.Format); err != nil {
 				return err
 			}
 
-			c.began, c.verbose = true, isVerbose(cmd) || c.format != "table"
+			c.Began, c.Verbose = true, isVerbose(cmd) || c.Format != "table"
 			return nil
 		},
 	}
 	root.Version = cluster.Version
 	root.SetVersionTemplate("mqbctl {{.Version}}\n")
 	server := os.Getenv("MQBCTL_SERVER")
-	root.PersistentFlags().StringVar(&c.server, "server", server, "`address` of any node, as host:port or URL (MQBCTL_SERVER; default "+client.DefaultServer+")")
+	root.PersistentFlags().StringVar(&c.Server, "server", server, "`address` of any node, as host:port or URL (MQBCTL_SERVER; default "+client.DefaultServer+")")
 	root.PersistentFlags().Lookup("server").DefValue = "" // the text above names it
-	root.PersistentFlags().StringVar(&c.access.CAFile, "ca", os.Getenv("MQBCTL_CA"), "`file` with the CA of the nodes' certificates (MQBCTL_CA)")
-	root.PersistentFlags().StringVar(&c.access.TokenFile, "token-file", os.Getenv("MQBCTL_TOKEN_FILE"), "`file` with a token (MQBCTL_TOKEN_FILE; default for a node on this machine: your user's token)")
-	root.PersistentFlags().StringVar(&c.access.CertFile, "cert", os.Getenv("MQBCTL_CERT"), "`file` with a client certificate (MQBCTL_CERT)")
-	root.PersistentFlags().StringVar(&c.access.KeyFile, "key", os.Getenv("MQBCTL_KEY"), "`file` with the key of the client certificate (MQBCTL_KEY)")
-	root.PersistentFlags().StringVarP(&c.format, "output", "o", "table", "output `format`: table, json or yaml")
+	root.PersistentFlags().StringVar(&c.Access.CAFile, "ca", os.Getenv("MQBCTL_CA"), "`file` with the CA of the nodes' certificates (MQBCTL_CA)")
+	root.PersistentFlags().StringVar(&c.Access.TokenFile, "token-file", os.Getenv("MQBCTL_TOKEN_FILE"), "`file` with a token (MQBCTL_TOKEN_FILE; default for a node on this machine: your user's token)")
+	root.PersistentFlags().StringVar(&c.Access.CertFile, "cert", os.Getenv("MQBCTL_CERT"), "`file` with a client certificate (MQBCTL_CERT)")
+	root.PersistentFlags().StringVar(&c.Access.KeyFile, "key", os.Getenv("MQBCTL_KEY"), "`file` with the key of the client certificate (MQBCTL_KEY)")
+	root.PersistentFlags().StringVarP(&c.Format, "output", "o", "table", "output `format`: table, json or yaml")
+
+	nodes := inspect.NodesCommand(c)
+	nodes.AddCommand(operate.NodesRemoveCommand(c))
 	root.AddCommand(
-		c.applyCommand(), c.deleteCommand(), c.versionsCommand(), c.rollbackCommand(), c.validateCommand(), c.explainCommand(), c.previewCommand(), c.runCommand(), c.copyCommand(), c.syncCommand(), c.verifyCommand(), c.schemaCommand(),
-		c.routesCommand(), c.leasesCommand(), c.nodesCommand(),
-		c.drainCommand(), c.undrainCommand(), c.excludeCommand(), c.includeCommand(), c.moveCommand(), c.pauseCommand(), c.resumeCommand(),
-		c.checkpointCommand(), c.dlqCommand(), c.onceCommand(), c.eventsCommand(), c.topCommand(), c.consoleCommand(), c.doctorCommand(), c.backupCommand(), c.versionCommand(),
-		c.demoCommand(), demoChildCommand(),
+		routes.ApplyCommand(c), routes.DeleteCommand(c), routes.VersionsCommand(c), routes.RollbackCommand(c),
+		routes.ValidateCommand(c), routes.ExplainCommand(c), routes.PreviewCommand(c), routes.SchemaCommand(c),
+		run.Command(c), copycmd.Command(c), synccmd.Command(c), synccmd.VerifyCommand(c),
+		inspect.RoutesCommand(c), inspect.LeasesCommand(c), nodes, inspect.EventsCommand(c), inspect.TopCommand(c), inspect.DoctorCommand(c),
+		operate.DrainCommand(c), operate.UndrainCommand(c), operate.ExcludeCommand(c), operate.IncludeCommand(c),
+		operate.MoveCommand(c), operate.PauseCommand(c), operate.ResumeCommand(c), operate.BackupCommand(c),
+		positions.Command(c), dlqcmd.Command(c), once.Command(c), console.Command(c),
+		versionCommand(c), demo.Command(c), demo.HiddenCommand(),
 	)
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]cobra.Completion{"table", "json", "yaml"}, cobra.ShellCompDirectiveNoFileComp))
-	c.addCompletions(root)
+	addCompletions(c, root)
 	addVerboseFlags(root)
 	root.SetFlagErrorFunc(flagError)
 	return root
-}
-
-// exactArgs refuses any other number of arguments.
-func exactArgs(n int) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		if len(args) == n {
-			return nil
-		}
-
-		return fmt.Errorf("%s needs %s, not %d", cmd.Name(), wording.Count(n, "argument"), len(args))
-	}
 }
 
 // flagError explains a value that is not a number, and suggests flags with names similar to an
@@ -178,30 +167,13 @@ func flagError(cmd *cobra.Command, err error) error {
 	return err
 }
 
-// connect creates a client. The caller closes it.
-func (c *cli) connect() (*client.Client, error) {
-	return client.New(c.server, c.access.WithUserToken(c.server))
-}
-
-// withClient wraps a command that needs a client, and closes the client afterwards.
-func (c *cli) withClient(run func(cmd *cobra.Command, args []string, cl *client.Client) error) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, args []string) error {
-		cl, err := c.connect()
-		if err != nil {
-			return err
-		}
-		defer cl.Close()
-		return run(cmd, args, cl)
-	}
-}
-
-func (c *cli) versionCommand() *cobra.Command {
+func versionCommand(c *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
 		Short: "Print the version of mqbctl",
 		Args:  cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			return c.print(api.Version{Version: cluster.Version}, func(w io.Writer) { fmt.Fprintln(w, "mqbctl", cluster.Version) })
+			return c.Print(api.Version{Version: cluster.Version}, func(w io.Writer) { fmt.Fprintln(w, "mqbctl", cluster.Version) })
 		},
 	}
 }

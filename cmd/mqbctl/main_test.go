@@ -18,6 +18,10 @@ import (
 	"github.com/mqbridge/mqb/checkpoint/coordinator"
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/inspect"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/positions"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/routes"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/memory"
@@ -128,7 +132,7 @@ func TestTables(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	var b bytes.Buffer
-	leasesTable(&b, api.Leases{
+	inspect.LeasesTable(&b, api.Leases{
 		Leases: []api.Lease{
 			{Route: "orders", Partition: "orders-2", Owner: "n1", Epoch: 4, State: lease.StateRunning, Position: "1200", Lag: 7, Guarantee: "exactly-once", Since: now.Add(-95 * time.Second), Load: new(0.254)},
 			{Route: "orders", Partition: "orders-10", Owner: "n2", Epoch: 1, State: lease.StateDone, Position: "88", Lag: 0, Guarantee: "exactly-once", Since: now.Add(-26 * time.Hour), Freshness: api.Freshness{StatusAge: new(1.7)}},
@@ -148,7 +152,7 @@ func TestTables(t *testing.T) {
 	compareGolden(t, "leases.txt", b.String())
 
 	b.Reset()
-	nodesTable(&b, api.Nodes{Nodes: []api.Node{
+	inspect.NodesTable(&b, api.Nodes{Nodes: []api.Node{
 		{Name: "n1", Address: "127.0.0.1:7070", State: api.NodeActive, Partitions: 3, CPUs: 0.5, Load: new(0.004), Scheduler: true, Voter: true, Version: "v1", Started: now.Add(-time.Minute), Labels: map[string]string{"zone": "b", "disk": "ssd"}},
 		{Name: "n3", State: api.NodeActive, Freshness: api.Freshness{StatusAge: new(41.0), Stale: true}},
 		{Name: "n9", State: api.NodeGone},
@@ -156,20 +160,20 @@ func TestTables(t *testing.T) {
 	compareGolden(t, "nodes.txt", b.String())
 
 	b.Reset()
-	routesTable(&b, []api.Route{
+	inspect.RoutesTable(&b, []api.Route{
 		{Name: "orders", Input: "kafka", Output: "sqlx", Generation: 3, State: lease.StateRunning, Owned: 8, Partitions: 8, Written: 1000000, Lag: 12, Guarantee: "exactly-once"},
 		{Name: "files", Input: "file", Output: "file", Generation: 1, State: lease.StateQuarantined, Partitions: 1, Lag: -1, Error: "disk full"},
 	})
 	compareGolden(t, "routes.txt", b.String())
 
 	b.Reset()
-	checkpointsTable(&b, api.Checkpoints{Checkpoints: []api.Checkpoint{
+	positions.CheckpointsTable(&b, api.Checkpoints{Checkpoints: []api.Checkpoint{
 		{Partition: "orders-0", Leg: "out", Position: "1200", Epoch: 4, Generation: 3, Series: "abc", Version: 99, Store: "coordinator"},
 	}})
 	compareGolden(t, "checkpoints.txt", b.String())
 
 	b.Reset()
-	appliedTable(&b, api.ApplyResult{DryRun: true, Routes: []api.Applied{
+	routes.AppliedTable(&b, api.ApplyResult{DryRun: true, Routes: []api.Applied{
 		{Route: "orders", Outcome: "created", Generation: 1, Guarantee: "exactly-once", Position: "starts at the beginning"},
 		{Route: "files", Outcome: "refused", Guarantee: "at-least-once"},
 	}})
@@ -182,12 +186,12 @@ func TestAges(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		-time.Second: "0s", 1500 * time.Millisecond: "1s", 61 * time.Minute: "1h1m", 50 * time.Hour: "2d2h",
 	} {
-		if got := formatAge(now.Add(-d), now); got != want {
+		if got := cli.FormatAge(now.Add(-d), now); got != want {
 			t.Errorf("age of %s = %s", d, got)
 		}
 	}
 
-	if got := formatAge(time.Time{}, now); got != "" {
+	if got := cli.FormatAge(time.Time{}, now); got != "" {
 		t.Errorf("age of nothing = %s", got)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/inspect"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -14,13 +15,13 @@ func TestTablesShowOrdersAndWhatWaits(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	var out bytes.Buffer
-	nodesTable(&out, api.Nodes{Nodes: []api.Node{
+	inspect.NodesTable(&out, api.Nodes{Nodes: []api.Node{
 		{Name: "n1", State: api.NodeActive, Excluded: true},
 		{Name: "n2", State: api.NodeActive, Settles: now.Add(time.Second), ExcludedRoutes: []string{"orders"}},
 		{Name: "n3", State: api.NodeActive, Settles: now.Add(-time.Second)},
 		{Name: "n4", State: api.NodeDraining, Excluded: true},
 	}}, now)
-	leasesTable(&out, api.Leases{Leases: []api.Lease{
+	inspect.LeasesTable(&out, api.Leases{Leases: []api.Lease{
 		{Route: "orders", Partition: "a", Owner: "n2", State: lease.StateRunning, Pinned: "n2"},
 		{Route: "orders", Partition: "b", Owner: "n2", State: lease.StateQuarantined, Reason: "no such host", NextTry: now.Add(90 * time.Second)},
 		{Route: "orders", Partition: "c", Owner: "n2", State: lease.StateQuarantined, Reason: "no such host", NextTry: now.Add(30 * time.Second)},

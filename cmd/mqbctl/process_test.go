@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/run"
 )
 
 // ctlProcess returns a command that runs mqbctl in its own process, to test signals and streams.
@@ -181,7 +183,7 @@ func killAndResume(t *testing.T, dir, in string, n int) {
 }
 
 // cutShort interrupts a copy after a few lines, and returns its messages.
-func cutShort(t *testing.T, dir, in, out string, more ...string) (summary, string) {
+func cutShort(t *testing.T, dir, in, out string, more ...string) (run.Summary, string) {
 	t.Helper()
 	args := append([]string{"copy", in + "|limiter?messages_per_second=8000", out, "--batch-size", "100", "--data-dir", filepath.Join(dir, "state"), "-o", "json"}, more...)
 	cmd := ctlProcess(t, args...)
@@ -202,7 +204,7 @@ func cutShort(t *testing.T, dir, in, out string, more ...string) (summary, strin
 		t.Fatalf("%v: %s", err, errOut.String())
 	}
 
-	var s summary
+	var s run.Summary
 	if err := json.Unmarshal(printed.Bytes(), &s); err != nil {
 		t.Fatalf("%v: %s", err, printed.String())
 	}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/run"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/lease"
 )
@@ -24,15 +26,15 @@ func TestProgressIsALineOnATerminalAfterTwoSecondsAndLinesElsewhereEachTen(t *te
 	t.Parallel()
 	for _, terminal := range []bool{true, false} {
 		var b bytes.Buffer
-		scr := &screen{w: &b, terminal: terminal}
+		scr := &cli.Screen{Out: &b, Terminal: terminal}
 		start := time.Unix(1000, 0)
-		p := newProgress(scr, start)
+		p := run.NewProgress(scr, start)
 		shown := 0
 		for at := time.Duration(0); at <= 30*time.Second; at += 100 * time.Millisecond {
 			left := int64(30_000 - at/time.Millisecond)
 			runs := []actors.Run{laggingRun("a", 1+int64(at/time.Millisecond), left), laggingRun("b", 1, -1)}
 			before := b.Len()
-			p.update(summarizeRuns(runs, at), runs, start.Add(at))
+			p.Update(run.SummarizeRuns(runs, at), runs, start.Add(at))
 			if b.Len() > before {
 				shown++
 				if at < 2*time.Second {
@@ -45,9 +47,9 @@ func TestProgressIsALineOnATerminalAfterTwoSecondsAndLinesElsewhereEachTen(t *te
 			}
 		}
 
-		scr.showLine("")
+		scr.ShowLine("")
 		switch {
-		case terminal && (shown < 100 || !strings.HasSuffix(b.String(), clearLine+fmt.Sprintf(cutLine, ""))):
+		case terminal && (shown < 100 || !strings.HasSuffix(b.String(), cli.ClearLine+fmt.Sprintf(cli.CutLine, ""))):
 			t.Errorf("terminal: %d, %q", shown, b.String()[max(0, b.Len()-80):])
 		case !terminal && (shown != 3 || strings.Contains(b.String(), "\x1b") || strings.Count(b.String(), "\n") != 3):
 			t.Errorf("elsewhere: %d, %q", shown, b.String())
@@ -60,12 +62,12 @@ func TestProgressSaysThatNothingIsCommittedAnyMore(t *testing.T) {
 	t.Parallel()
 	var b bytes.Buffer
 	start := time.Unix(1000, 0)
-	p := newProgress(&screen{w: &b}, start)
+	p := run.NewProgress(&cli.Screen{Out: &b}, start)
 	at := func(after time.Duration, read, written int64) string {
 		b.Reset()
 		r := laggingRun("a", read, 1000)
 		r.Status.Counters.Written = written
-		p.update(summarizeRuns([]actors.Run{r}, after), []actors.Run{r}, start.Add(after))
+		p.Update(run.SummarizeRuns([]actors.Run{r}, after), []actors.Run{r}, start.Add(after))
 		return b.String()
 	}
 	at(9*time.Second, 50, 50) // an idle partition is not stalled
@@ -100,12 +102,12 @@ func TestProgressExpectsRecordsToWaitForTheirPart(t *testing.T) {
 	} {
 		var b bytes.Buffer
 		start := time.Unix(1000, 0)
-		p := newProgress(&screen{w: &b}, start)
-		p.follows, p.rollAges = true, rollAgesOf(registry, list)
+		p := run.NewProgress(&cli.Screen{Out: &b}, start)
+		p.Follows, p.RollAges = true, run.RollAgesOf(registry, list)
 		runs := []actors.Run{laggingRun("a", 7, 0), laggingRun("b", 0, 0)}
 		runs[0].Status.Route, runs[0].Status.Counters.Written = c.route, 0
-		p.update(summarizeRuns(runs, 0), runs, start)
-		p.update(summarizeRuns(runs, c.after), runs, start.Add(c.after))
+		p.Update(run.SummarizeRuns(runs, 0), runs, start)
+		p.Update(run.SummarizeRuns(runs, c.after), runs, start.Add(c.after))
 		if !strings.HasSuffix(b.String(), ", following 2 partitions; "+c.want+"\n") {
 			t.Errorf("%s after %s: %q", c.route, c.after, b.String())
 		}
@@ -116,11 +118,11 @@ func TestProgressExpectsRecordsToWaitForTheirPart(t *testing.T) {
 func TestALogDoesNotGarbleTheLineOfProgress(t *testing.T) {
 	t.Parallel()
 	var b bytes.Buffer
-	scr := &screen{w: &b, terminal: true}
-	scr.showLine("5 records")
+	scr := &cli.Screen{Out: &b, Terminal: true}
+	scr.ShowLine("5 records")
 	fmt.Fprintln(scr, "a log")
-	scr.showLine("6 records")
-	scr.showLine("")
+	scr.ShowLine("6 records")
+	scr.ShowLine("")
 	fmt.Fprintln(scr, "the end")
 	if got, want := screenOf(b.String()), "a log\nthe end\n"; got != want {
 		t.Errorf("%q, want %q", got, want)
@@ -132,8 +134,8 @@ func screenOf(s string) string {
 	s = strings.NewReplacer("\x1b[?7l", "", "\x1b[?7h", "").Replace(s)
 	var out []string
 	for _, line := range strings.SplitAfter(s, "\n") {
-		if i := strings.LastIndex(line, clearLine); i >= 0 {
-			line = line[i+len(clearLine):]
+		if i := strings.LastIndex(line, cli.ClearLine); i >= 0 {
+			line = line[i+len(cli.ClearLine):]
 		}
 
 		out = append(out, line)
@@ -146,10 +148,10 @@ func screenOf(s string) string {
 func TestProgressShowsTheTroubleOfAPartition(t *testing.T) {
 	t.Parallel()
 	var b bytes.Buffer
-	p := newProgress(&screen{w: &b}, time.Unix(0, 0))
-	run := laggingRun("a", 0, -1)
-	run.Status.State, run.Status.Error = lease.StateAcquiring, "no \x1b[2Jway"
-	p.update(summarizeRuns([]actors.Run{run}, time.Second), []actors.Run{run}, time.Unix(5, 0))
+	p := run.NewProgress(&cli.Screen{Out: &b}, time.Unix(0, 0))
+	troubled := laggingRun("a", 0, -1)
+	troubled.Status.State, troubled.Status.Error = lease.StateAcquiring, "no \x1b[2Jway"
+	p.Update(run.SummarizeRuns([]actors.Run{troubled}, time.Second), []actors.Run{troubled}, time.Unix(5, 0))
 	if got := b.String(); !strings.Contains(got, "route r partition a: no ?[2Jway") {
 		t.Errorf("%q", got)
 	}

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/datadir"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -180,7 +181,7 @@ func TestSettingThePositionAcceptsAFileThatWasReplaced(t *testing.T) {
 
 func (c *composedRoute) setPosition(value string) {
 	c.Helper()
-	routes, closeState, err := openLocalState(filepath.Join(c.dir, "state"))
+	routes, closeState, err := datadir.Open(filepath.Join(c.dir, "state"))
 	if err != nil {
 		c.Fatal(err)
 	}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/run"
 )
 
 // csvRoute writes a CSV file with n rows, and a route that writes them to part files.
@@ -34,10 +36,10 @@ func csvRoute(t *testing.T, n int, more string) (file, dir string) {
 	return file, dir
 }
 
-func runFile(t *testing.T, file, dir string, args ...string) (summary, result) {
+func runFile(t *testing.T, file, dir string, args ...string) (run.Summary, result) {
 	t.Helper()
 	r := mqbctl(t, "", append([]string{"run", file, "--data-dir", filepath.Join(dir, "state"), "-o", "json"}, args...)...)
-	var s summary
+	var s run.Summary
 	if err := json.Unmarshal([]byte(r.out), &s); err != nil && r.code == 0 {
 		t.Fatalf("%v: %+v", err, r)
 	}

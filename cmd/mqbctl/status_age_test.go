@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/inspect"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -21,9 +23,9 @@ func agedLeases(written int64, age float64) api.Leases {
 func TestRatesCountTheTimeBetweenTwoStatuses(t *testing.T) {
 	t.Parallel()
 	at := time.Unix(1000, 0)
-	var m rateMeter
-	m.addSample(agedLeases(0, 9), at)
-	if top := m.addSample(agedLeases(2000, 0), at.Add(11*time.Second)); top.Routes[0].Written != 100 {
+	var m inspect.RateMeter
+	m.AddSample(agedLeases(0, 9), at)
+	if top := m.AddSample(agedLeases(2000, 0), at.Add(11*time.Second)); top.Routes[0].Written != 100 {
 		t.Errorf("%+v", top.Routes[0])
 	}
 }
@@ -35,7 +37,7 @@ func TestWatchPrintsNothingIfOnlyTheAgeHasChanged(t *testing.T) {
 		defer cancel()
 		var out bytes.Buffer
 		polls := 0
-		err := showOrWatch(ctx, &cli{out: &out, format: "json"}, true, func(context.Context) (api.Leases, error) {
+		err := cli.ShowOrWatch(ctx, &cli.App{Out: &out, Format: "json"}, true, func(context.Context) (api.Leases, error) {
 			polls++
 			return agedLeases(int64(min(polls/10, 1)), float64(polls)/3), nil
 		}, func(io.Writer, api.Leases) {})

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/goccy/go-yaml"
+
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 )
 
 // Hazard: a file or route name with an escape sequence controls the operator's terminal.
@@ -19,14 +21,14 @@ func TestNamesDoNotControlTheTerminal(t *testing.T) {
 	for _, name := range []string{"\x1b]0;owned\x07", "\x1b[2J", "a\u009b2Jb", "a\u202eb", "a\rb\x7f"} {
 		for _, format := range []string{"table", "json", "yaml", "error"} {
 			var out bytes.Buffer
-			c := &cli{out: &out, err: safeWriter{&out}, format: format}
+			c := &cli.App{Out: &out, Err: cli.SafeWriter{Writer: &out}, Format: format}
 			if format == "error" {
-				fmt.Fprintln(c.err, "no such route:", name)
-			} else if err := c.print(view{name}, func(w io.Writer) { writeTable(w, "NAME", [][]string{{name}}) }); err != nil {
+				fmt.Fprintln(c.Err, "no such route:", name)
+			} else if err := c.Print(view{name}, func(w io.Writer) { cli.WriteTable(w, "NAME", [][]string{{name}}) }); err != nil {
 				t.Fatal(err)
 			}
 
-			if bytes.ContainsFunc(out.Bytes(), func(r rune) bool { return r != '\n' && isControl(r) }) {
+			if bytes.ContainsFunc(out.Bytes(), func(r rune) bool { return r != '\n' && cli.IsControl(r) }) {
 				t.Errorf("%s: %q", format, out.String())
 			}
 

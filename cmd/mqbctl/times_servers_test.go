@@ -19,6 +19,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/datadir"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -83,7 +84,7 @@ func TestRouteStartsAtATime(t *testing.T) {
 	}
 	change := func(do func(*catalog.Catalog) error) {
 		t.Helper()
-		cat, closeState, err := openLocalState(filepath.Join(dir, "state"))
+		cat, closeState, err := datadir.Open(filepath.Join(dir, "state"))
 		if err != nil {
 			t.Fatal(err)
 		}

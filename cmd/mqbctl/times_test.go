@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/copycmd"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/datadir"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
@@ -169,11 +171,11 @@ func TestResumedCopyKeepsItsTimes(t *testing.T) {
 	wantFailure(t, r, 5, "the copy began with --since")
 
 	// As if the copy had begun two hours ago.
-	_, stateDir := findCopy(filepath.Join(dir, "state"), from, out, "")
-	var times copyTimes
-	err := times.resume(stateDir)
+	_, stateDir := datadir.FindCopy(filepath.Join(dir, "state"), from, out, "")
+	var times copycmd.Times
+	err := times.Resume(stateDir)
 	times.Until.Time = times.Until.Time.Add(-2 * time.Hour)
-	if err := errors.Join(err, times.save(stateDir)); err != nil {
+	if err := errors.Join(err, times.Save(stateDir)); err != nil {
 		t.Fatal(err)
 	}
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/synccmd"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -33,7 +34,7 @@ compared 4 rows in 1 table: 5 differences
 	}
 
 	r := mqbctl(t, "", "verify", source, target, "--tables", "items", "--repair", "-o", "json")
-	var printed verifyResult
+	var printed synccmd.VerifyResult
 	if err := json.Unmarshal([]byte(r.out), &printed); err != nil || r.code != 0 || !printed.IsClean || printed.Tables[0].Repaired != 5 {
 		t.Errorf("the repair returned %+v: %v", r, err)
 	}

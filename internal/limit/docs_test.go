@@ -62,7 +62,7 @@ var constants = map[string][]string{
 	},
 	"the API":         {"cluster/api/server.go:maxBodyBytes", "cluster/api/server.go:maxRequests", "cluster/api/server.go:maxConnections"},
 	"the coordinator": {"lease/kv/store.go:MaxTxnBytes", "cluster/catalog/atomic.go:maxAtomicOps"},
-	"`mqbctl`":        {"cmd/mqbctl/preview.go:maxPreviewRecords", "cmd/mqbctl/dlq_edit.go:maxEditedBytes"},
+	"`mqbctl`":        {"cmd/mqbctl/internal/routes/preview.go:maxPreviewRecords", "cmd/mqbctl/internal/dlqcmd/edit.go:maxEditedBytes"},
 
 	"levels of a value": {
 		"internal/jsontext/valid.go:MaxDepth",

@@ -28,7 +28,7 @@ func (s surface) addCommands(t *testing.T) {
 	dir := t.TempDir()
 	host, _ := os.Hostname()
 	const markHidden = `MarkHidden\("([\w-]+)"\)`
-	hiddenFlags := slices.Concat(findInSource(t, markHidden, "cmd/*"), findInSource(t, markHidden, "daemon"))
+	hiddenFlags := slices.Concat(findInSource(t, markHidden, "cmd/*"), findInSource(t, markHidden, "cmd/*/internal/*"), findInSource(t, markHidden, "daemon"))
 
 	var visit func(words []string)
 	visit = func(words []string) {

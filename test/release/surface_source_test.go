@@ -44,7 +44,8 @@ func findInSource(t *testing.T, pattern, packages string) []string {
 // addSource asks the type checker for what no single run shows: all JSON fields, query parameters,
 // variables and error codes.
 func (s surface) addSource(t *testing.T) {
-	dirs := []string{"./cluster/api", "./cmd/mqbctl", "./daemon"}
+	dirs := strings.Fields(runGo(t, moduleRoot, "list", "-f", ".{{slice .ImportPath (len .Module.Path)}}", "./cluster/api", "./cmd/mqbctl/...", "./daemon"))
+	dirs = slices.DeleteFunc(dirs, func(dir string) bool { return strings.Contains(dir, "/demo") }) // it has no output for programs
 	exportFiles := map[string]string{}
 	for line := range strings.Lines(runGo(t, moduleRoot, append([]string{"list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}"}, dirs...)...)) {
 		path, file, _ := strings.Cut(strings.TrimSpace(line), " ")
@@ -64,8 +65,10 @@ func (s surface) addSource(t *testing.T) {
 		info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Defs: map[*ast.Ident]types.Object{}}
 		_, err := config.Check(dir, fset, files, info)
 		must(t, err)
-		s.addDeclarations(filepath.Base(dir), info)
-		s.addLookups(filepath.Base(dir), info)
+
+		owner, _, _ := strings.Cut(dir, "/internal/")
+		s.addDeclarations(filepath.Base(owner), info)
+		s.addLookups(filepath.Base(owner), info)
 	}
 }
 
@@ -82,9 +85,9 @@ func (s surface) addDeclarations(packageName string, info *types.Info) {
 				continue
 			}
 
-			// An unexported type may get another name.
+			// A type that users can't import may get another name. The releases have recorded those of top by name.
 			subject := "json " + packageName
-			if object.Exported() {
+			if object.Exported() && (packageName != "mqbctl" || strings.HasPrefix(object.Name(), "Top")) {
 				subject += "." + object.Name()
 			}
 

@@ -1,0 +1,34 @@
+package inspect
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/mqbridge/mqb/actors"
+	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
+)
+
+// printTrouble prints why a route fails, its error, and the next step. Older nodes send only the error.
+func printTrouble(w io.Writer, r api.Route, now time.Time) {
+	since, detail := r.FailingSince, r.Error
+	if r.Trouble == nil {
+		if detail != "" {
+			fmt.Fprintf(w, "\n%s: %s%s\n", cli.SafeText(r.Name), cli.SafeText(detail), cli.FailureTimes(since, time.Time{}, now))
+		}
+
+		return
+	}
+
+	summary := "it makes no progress"
+	if r.Trouble.Kind == actors.CausePartial {
+		summary = "some tables are only partly synced"
+	}
+
+	// The error comes first, as with older nodes, because scripts look for it there.
+	since, detail = cmp.Or(r.Trouble.Since, since), cmp.Or(detail, r.Trouble.Detail, summary)
+	fmt.Fprintf(w, "\n%s: %s%s\n", cli.SafeText(r.Name), cli.SafeText(detail), cli.FailureTimes(since, time.Time{}, now))
+	fmt.Fprintf(w, "  cause: %s\n  next:  %s\n", cli.SafeText(r.Trouble.Cause), cli.SafeText(r.Trouble.Next))
+}

@@ -1,0 +1,144 @@
+package run
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/datadir"
+	"github.com/mqbridge/mqb/internal/version"
+)
+
+// applyRoutes stores the routes of the file in the embedded coordinator. Routes of other files
+// that used the same directory stay there, but are paused.
+func (l *LocalRun) applyRoutes(ctx context.Context, cat *catalog.Catalog, list []catalog.Explanation) error {
+	if l.Fresh {
+		for _, e := range list {
+			// A new route has another uid, so nothing would ever use the old position in the
+			// destination. The destination may have changed, so errors are not fatal.
+			forgetting, cancel := context.WithTimeout(ctx, datadir.ForgetTimeout)
+			err := cat.RemoveCheckpoints(forgetting, e.Spec.Name)
+			cancel()
+			if errors.As(err, new(*version.TooNewError)) {
+				return err
+			}
+
+			if err != nil {
+				l.Log.Debug("could not remove an old position from the destination", "error", err)
+			}
+
+			if err := cat.Delete(ctx, e.Spec.Name); err != nil && !errors.Is(err, catalog.ErrNotFound) {
+				return err
+			}
+		}
+	}
+
+	stored, err := cat.List(ctx)
+	if err != nil {
+		return err
+	}
+
+	// The other routes are paused first, so that a route of this file may take over their sessions.
+	var paused []string
+	for _, entry := range stored {
+		isInFile := slices.ContainsFunc(list, func(e catalog.Explanation) bool { return e.Spec.Name == entry.Name })
+		if isInFile && entry.Route.Paused {
+			paused = append(paused, entry.Name)
+		} else if !isInFile && !entry.Route.Paused {
+			if err := cat.Pause(ctx, entry.Name); err != nil {
+				return err
+			}
+		}
+	}
+
+	if err := l.applyFile(ctx, cat); err != nil {
+		return err
+	}
+
+	for _, name := range paused {
+		if err := cat.Resume(ctx, name); err != nil {
+			return err
+		}
+	}
+
+	return l.useKeptDefaults(ctx, cat, list)
+}
+
+// applyFile applies the file. A change that makes a position meaningless is refused. But if
+// the route never committed anything, for example because its first configuration was
+// wrong, there is no position to lose and the route is created anew.
+func (l *LocalRun) applyFile(ctx context.Context, cat *catalog.Catalog) error {
+	apply := func() ([]catalog.Result, error) {
+		return cat.Apply(ctx, l.Text, catalog.ApplyOptions{
+			File: l.Name, LookupEnv: l.Job.env, Overrides: l.overrides, Position: catalog.Position(l.Options.Position), ExitOnEmpty: l.exitsOnEmpty,
+		})
+	}
+	results, err := apply()
+	anew := false
+	for _, r := range results {
+		var refused *catalog.Refusal
+		if !errors.As(r.Err, &refused) {
+			continue
+		}
+
+		if list, _, err := cat.Checkpoints(ctx, r.Route); err == nil && !slices.ContainsFunc(list, hasCommitted) {
+			// Messages in an outbox count as committed.
+			if err := cat.Delete(ctx, r.Route); err == nil {
+				anew = true
+				continue
+			} else if !errors.As(err, new(*catalog.Refusal)) {
+				return err
+			}
+		}
+
+		refused.Hint = strings.Replace(refused.Hint, "apply again with --position", "mqbctl run "+l.Name+" --position", 1)
+	}
+
+	if err == nil && anew {
+		results, err = apply()
+	}
+
+	if err != nil {
+		return err
+	}
+
+	for _, r := range results {
+		if r.Err != nil {
+			return r.Err
+		}
+
+		if r.Outcome == catalog.Unchanged && r.Position != "" {
+			fmt.Fprintf(l.Err, "note: route %s is unchanged, so it keeps its position (move it with %s)\n", r.Route, l.moveCommand(r.Route))
+		}
+
+		if r.IgnoredEarliest != "" {
+			var advice string
+			if r.ResetReadsAll {
+				advice = " (to read all, run " + l.moveCommand(r.Route) + " after this run, and run again)"
+			}
+
+			fmt.Fprintf(l.Err, "note: --position earliest has no effect on the new route %s, which %s%s\n", r.Route, r.IgnoredEarliest, advice)
+		}
+	}
+
+	return nil
+}
+
+// moveCommand returns the command that moves an unchanged route to --position.
+func (l *LocalRun) moveCommand(name string) string {
+	move := "set " + name + " " + l.Options.Position
+	if catalog.Position(l.Options.Position) == catalog.PositionEarliest {
+		move = "reset " + name
+	}
+
+	return "mqbctl checkpoint " + move + " --data-dir " + cmp.Or(l.Options.DataDir, ".")
+}
+
+// hasCommitted reports whether a run did more than claim the record.
+func hasCommitted(c catalog.Checkpoint) bool {
+	return c.Err != nil || c.Record.Version > 0 || len(c.Record.Intents) > 0
+}

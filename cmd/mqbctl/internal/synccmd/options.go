@@ -1,0 +1,181 @@
+package synccmd
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/systems"
+	"github.com/mqbridge/mqb/route"
+)
+
+const defaultConnections = 4
+
+var variable = regexp.MustCompile(`\$\{\w+\}`)
+
+// syncOptions are the flags that the commands of a sync share.
+type syncOptions struct {
+	systems.Config
+	isVerbose bool
+	// inheritsScope means that the command looks at an existing sync. Without flags, it takes that one's tables.
+	inheritsScope bool
+}
+
+func (o *syncOptions) addFlags(cmd *cobra.Command) {
+	o.Connections = defaultConnections
+	cmd.Flags().StringVar(&o.Name, "name", "", "what TARGET calls the sync (default: the database of SOURCE)")
+	cmd.Flags().BoolVarP(&o.isVerbose, "verbose", "v", false, "log each step")
+}
+
+func (o *syncOptions) addScopeFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringSliceVar(&o.Selection.Tables, "tables", nil, "only these `tables`, such as orders or 'sales.*'")
+	f.StringSliceVar(&o.Selection.ExcludedTables, "exclude-tables", nil, "`tables` to leave out")
+	f.StringSliceVar(&o.Selection.ExcludedColumns, "exclude-columns", nil, "`columns` to leave out, such as users.password or '*.notes'")
+	f.StringToStringVar(&o.Schemas, "rename-schemas", nil, "the names of schemas in TARGET, as `old=new`")
+	f.StringVar(&o.Values.OnInexact, "on-inexact", "fail", "`action` for a value that its column would change: fail or round")
+}
+
+func (o *syncOptions) check(args []string) error {
+	usage := func(format string, args ...any) error {
+		return &api.Error{Message: fmt.Sprintf(format, args...), Code: api.CodeUsage, Hint: "see mqbctl help sync"}
+	}
+
+	for _, pattern := range o.Selection.ExcludedColumns {
+		if !strings.Contains(pattern, ".") {
+			return usage("--exclude-columns: %s names no table; write table.column or '*.column'", pattern)
+		}
+	}
+
+	switch nameErr, pairErr := systems.CheckName(o.Name), systems.CheckPair(args[0], args[1]); {
+	case pairErr != nil:
+		return usage("%v", pairErr)
+	case nameErr != nil:
+		return usage("--name %v", nameErr)
+	case args[0] == args[1] && len(o.Schemas) == 0:
+		return usage("SOURCE and TARGET are the same database")
+	case o.SetsIdentity && !systems.HasReplicaIdentity(args[0]):
+		return usage("--set-replica-identity is only for a PostgreSQL SOURCE")
+	case o.Connections < 1 || o.Connections >= db.MaxSessions:
+		return usage("--connections must be between 1 and %d", db.MaxSessions-1)
+	case o.Values.OnInexact != "" && o.Values.OnInexact != "fail" && o.Values.OnInexact != "round":
+		return usage("--on-inexact must be fail or round")
+	}
+
+	return nil
+}
+
+// withSync calls a function with the sync between the first two arguments. The messages of its App go above
+// the line of progress.
+func withSync(ctx context.Context, c *cli.App, o *syncOptions, args []string, run func(*cli.App, *replica.Sync) error) (err error) {
+	if o.SourceURL, err = expandVariables(args[0]); err == nil {
+		o.TargetURL, err = expandVariables(args[1])
+	}
+
+	if err == nil {
+		err = o.check([]string{o.SourceURL, o.TargetURL})
+	}
+
+	if err != nil {
+		return err
+	}
+
+	inner := *c
+	inner.Err = cli.NewScreen(c.Err)
+	level := "warn"
+	if o.isVerbose {
+		level = "info"
+	}
+
+	if o.Log, _, err = inner.NewLogger(level); err != nil {
+		return err
+	}
+
+	if o.inheritsScope && reflect.ValueOf(o.Scope).IsZero() {
+		if err := o.inheritScope(ctx); err != nil {
+			return err
+		}
+	}
+
+	sync, err := systems.Open(o.Config)
+	if err != nil {
+		return err
+	}
+	defer sync.Close()
+
+	return run(&inner, sync)
+}
+
+func (o *syncOptions) inheritScope(ctx context.Context) error {
+	sync, err := systems.Open(o.Config)
+	if err != nil {
+		return err
+	}
+	defer sync.Close()
+
+	status, err := sync.Status(ctx)
+	o.Scope = status.Scope
+	return err
+}
+
+// printSyncConfig prints a route that continues where the command has stopped. Variables stay as they are.
+func printSyncConfig(c *cli.App, o *syncOptions, args []string, drains bool) error {
+	// A URL may be a variable as a whole.
+	if !strings.HasPrefix(args[0], "$") && !strings.HasPrefix(args[1], "$") {
+		if err := o.check(args); err != nil {
+			return err
+		}
+	}
+
+	var keys []string
+	add := func(key string, value any, isSet bool) {
+		if text, _ := json.Marshal(value); isSet {
+			keys = append(keys, key+": "+strings.NewReplacer(`\u0026`, "&", `":"`, `": "`, `","`, `", "`).Replace(string(text)))
+		}
+	}
+	endpoint := func() string {
+		defer func() { keys = nil }()
+		return "      sync: {" + strings.Join(keys, ", ") + "}\n"
+	}
+
+	add("url", maskUnlessVariable(args[0]), true)
+	add("tables", o.Selection.Tables, len(o.Selection.Tables) > 0)
+	add("exclude_tables", o.Selection.ExcludedTables, len(o.Selection.ExcludedTables) > 0)
+	add("exclude_columns", o.Selection.ExcludedColumns, len(o.Selection.ExcludedColumns) > 0)
+	add("set_replica_identity", true, o.SetsIdentity)
+	text := "routes:\n  sync:\n    input:\n" + endpoint()
+
+	add("url", maskUnlessVariable(args[1]), true)
+	add("name", o.Name, o.Name != "")
+	add("rename_schemas", o.Schemas, len(o.Schemas) > 0)
+	add("connections", o.Connections, o.Connections != defaultConnections)
+	add("overwrite", true, o.Overwrite)
+	add("on_inexact", o.Values.OnInexact, o.Values.OnInexact == "round")
+	if text += "    output:\n" + endpoint(); drains {
+		text += "    exit_on_empty: true\n"
+	}
+
+	_, err := fmt.Fprint(c.Out, text)
+	return err
+}
+
+var passwordVariable = regexp.MustCompile(`:\$\{\w+\}@`)
+
+// maskUnlessVariable keeps a password that is a variable.
+func maskUnlessVariable(url string) string {
+	password := passwordVariable.FindString(url)
+	if password == "" {
+		return route.MaskURL(url)
+	}
+
+	return strings.Replace(route.MaskURL(strings.Replace(url, password, "@", 1)), "@", password, 1)
+}
