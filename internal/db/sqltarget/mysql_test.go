@@ -288,3 +288,18 @@ func TestMySQLRebuildWeakensOnlyItsOwnIndexes(t *testing.T) {
 		f.wantParts(f.definition("people"), "  KEY `one_code` (`code`(255))")
 	})
 }
+
+func TestMySQLLeavesATypeToARebuildIfAnIndexNeedsAPrefix(t *testing.T) {
+	onMySQL(t, func(f *fixture) {
+		f.create(postgresTable("people", 1, "id int", "name varchar(9)"))
+		f.exec("CREATE INDEX mine ON people (name, id)")
+
+		wider := postgresTable("people", 1, "id int", "name text")
+		if err := f.session.Alter(f.ctx, wider, db.Alteration{Kind: db.ChangeType, Column: 1}); !errors.Is(err, errors.ErrUnsupported) {
+			f.Fatalf("Alter returned %v, want ErrUnsupported", err)
+		}
+
+		f.must(f.rebuild(wider))
+		f.wantParts(f.definition("people"), "KEY `mine` (`name`(255),`id`)")
+	})
+}

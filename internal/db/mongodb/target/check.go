@@ -2,14 +2,19 @@ package target
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
+	"go.mongodb.org/mongo-driver/v2/mongo"
+
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/mongodb"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -42,8 +47,14 @@ func (t *target) Check(ctx context.Context, tables []db.Placement) ([]db.Problem
 		problems = append(problems, missing...)
 	}
 
+	// After the first run, another collation may be a change that the engine is going to follow.
+	terms, err := database.Collection(db.StateTable).CountDocuments(ctx, bson.M{"_id": t.termID()})
+	if err != nil && !mongodb.HasCode(err, mongodb.CodeUnauthorized, mongodb.CodeNotReplicated) {
+		return nil, mongodb.WrapError("read the state", err)
+	}
+
 	for _, placement := range tables {
-		found, err := t.checkExisting(ctx, placement)
+		found, err := t.checkExisting(ctx, placement, terms == 0)
 		if err != nil && !mongodb.HasCode(err, mongodb.CodeUnauthorized) {
 			return nil, mongodb.WrapError("check "+placement.Name.String(), err)
 		}
@@ -55,7 +66,7 @@ func (t *target) Check(ctx context.Context, tables []db.Placement) ([]db.Problem
 }
 
 // checkExisting returns what keeps a collection of the target from getting each document.
-func (t *target) checkExisting(ctx context.Context, placement db.Placement) (problems []db.Problem, err error) {
+func (t *target) checkExisting(ctx context.Context, placement db.Placement, keepsCollation bool) (problems []db.Problem, err error) {
 	name := placement.Name
 	if placement.From.System != message.SystemMongoDB {
 		return []db.Problem{{What: name.String() + " is not a collection of MongoDB", Fix: "-- Use a route with a mongodb output."}}, nil
@@ -66,8 +77,6 @@ func (t *target) checkExisting(ctx context.Context, placement db.Placement) (pro
 		return nil, err
 	}
 
-	shell := fmt.Sprintf("db.getSiblingDB(%q).getCollection(%q)", database.Name(), name.Table)
-	moveAside := shell + ".renameCollection(" + strconv.Quote(name.Table+"_old") + ");"
 	if obstacle := found.Obstacle(); obstacle != "" {
 		return []db.Problem{{What: name.String() + " of the target is " + obstacle, Fix: "-- Drop it in the target, or exclude it from the sync."}}, nil
 	}
@@ -77,12 +86,12 @@ func (t *target) checkExisting(ctx context.Context, placement db.Placement) (pro
 		return nil, err
 	}
 
-	if !hasSameCollation(&placement.From.Columns[mongodb.IDColumn], &existing.Columns[mongodb.IDColumn]) {
-		problems = append(problems, db.Problem{What: name.String() + " of the target has another collation, which would tell ids apart differently", Fix: moveAside})
+	if keepsCollation && !hasSameCollation(&placement.From.Columns[mongodb.IDColumn], &existing.Columns[mongodb.IDColumn]) {
+		problems = append(problems, db.Problem{What: name.String() + " of the target has another collation, which would tell ids apart differently", Fix: moveAside(database.Collection(name.Table)) + ";"})
 	}
 
 	for _, index := range existing.Indexes {
-		drop := shell + ".dropIndex(" + strconv.Quote(index.Name) + ");"
+		drop := inShell(database.Collection(name.Table)) + ".dropIndex(" + strconv.Quote(index.Name) + ");"
 		if index.IsUnique {
 			problems = append(problems, db.Problem{What: fmt.Sprintf("the unique index %s of %s would refuse documents that arrive in another order", index.Name, name), Fix: drop})
 		} else if mongodb.Expires(index) {
@@ -101,4 +110,30 @@ func hasSameCollation(a, b *db.Column) bool {
 func fieldOf(text, name string) string {
 	document, _ := mongodb.ParseJSON(text)
 	return mongodb.FormatJSON(slices.DeleteFunc(document, func(field bson.E) bool { return field.Key != name }))
+}
+
+// refuseExisting returns the first problem of checkExisting as an error.
+func (s *session) refuseExisting(ctx context.Context, placement db.Placement, keepsCollation bool) error {
+	problems, err := s.checkExisting(ctx, placement, keepsCollation)
+	if err != nil {
+		return err
+	}
+
+	for _, problem := range problems {
+		if !problem.IsWarning {
+			return fault.Permanent(errors.New(problem.What), strings.TrimPrefix(problem.Fix, "-- "))
+		}
+	}
+
+	return nil
+}
+
+// inShell returns the expression of mongosh for a collection.
+func inShell(collection *mongo.Collection) string {
+	return fmt.Sprintf("db.getSiblingDB(%q).getCollection(%q)", collection.Database().Name(), collection.Name())
+}
+
+// moveAside returns a statement after which the sync creates a collection itself.
+func moveAside(collection *mongo.Collection) string {
+	return inShell(collection) + ".renameCollection(" + strconv.Quote(collection.Name()+"_old") + ")"
 }

@@ -5,14 +5,14 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
+	"go.mongodb.org/mongo-driver/v2/mongo"
+
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/mongodb"
-	"github.com/mqbridge/mqb/internal/fault"
 )
 
 // Stage implements db.Session.
@@ -21,15 +21,8 @@ func (s *session) Stage(ctx context.Context, staged db.Staged) error {
 }
 
 func (s *session) stage(ctx context.Context, staged db.Staged) error {
-	problems, err := s.checkExisting(ctx, staged.Placement)
-	if err != nil {
+	if err := s.refuseExisting(ctx, staged.Placement, false); err != nil {
 		return err
-	}
-
-	for _, problem := range problems {
-		if !problem.IsWarning {
-			return fault.Permanent(errors.New(problem.What), strings.TrimPrefix(problem.Fix, "-- "))
-		}
 	}
 
 	settings, err := mongodb.ParseJSON(staged.From.Columns[mongodb.IDColumn].Details)
@@ -121,10 +114,15 @@ func (s *session) reveal(ctx context.Context, staged db.Staged) error {
 		return errors.New("its copy was dropped")
 	}
 
-	return s.runDDL(ctx, db.Client().Database("admin"), bson.D{
-		{Key: "renameCollection", Value: db.Name() + "." + staged.Staging.Table},
-		{Key: "to", Value: db.Name() + "." + staged.Name.Table},
-		{Key: "collectionUUID", Value: staging.Info.UUID},
+	return s.rename(ctx, db, staging, staged.Name.Table, false)
+}
+
+func (s *session) rename(ctx context.Context, database *mongo.Database, from *mongodb.Collection, to string, replaces bool) error {
+	return s.runDDL(ctx, database.Client().Database("admin"), bson.D{
+		{Key: "renameCollection", Value: database.Name() + "." + from.Name},
+		{Key: "to", Value: database.Name() + "." + to},
+		{Key: "collectionUUID", Value: from.Info.UUID},
+		{Key: "dropTarget", Value: replaces},
 	})
 }
 
@@ -135,6 +133,10 @@ func (s *session) Replace(ctx context.Context, tables []db.Staged) error {
 	}
 
 	for _, staged := range tables {
+		if err := s.refuseExisting(ctx, staged.Placement, true); err != nil {
+			return mongodb.WrapError("replace "+staged.Name.String(), err)
+		}
+
 		if err := s.deleteSurplus(ctx, staged); err != nil {
 			return err
 		}

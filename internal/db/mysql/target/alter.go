@@ -2,6 +2,7 @@ package target
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -41,8 +42,22 @@ func (s *session) Alter(ctx context.Context, placed db.Placement, change db.Alte
 			return nil
 		}
 
+		if change.Kind == db.ChangeType && needsRebuild(err) {
+			return fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
+		}
+
 		return err
 	})
+}
+
+// needsRebuild reports whether a type was refused because of something that a rebuild adapts.
+func needsRebuild(err error) bool {
+	switch mysql.Code(err) {
+	case 1067, 1101, 1071, 1170: // the default, the length of an index
+		return true
+	}
+
+	return false
 }
 
 // isCollationRefused reports whether rows or foreign keys don't allow a collation. The target may still have
