@@ -1,26 +1,32 @@
 package repository
 
 import (
-	"go/build"
+	"go/parser"
+	"go/token"
 	"io/fs"
+	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// floors lists the packages from the ground up (docs/design.md, layout). A
-// package imports only packages of a lower floor or of its own entry. Packages under
-// internal/ are listed by the name after it.
+// floors lists the packages from the ground up (docs/design.md, layout). A package imports only packages of its
+// own floor or a lower one. Packages under internal/ are listed by the name after it. A name includes the
+// packages inside it, unless a higher floor lists them.
 var floors = [][]string{
-	{"access", "auth", "cause", "codec", "cpu", "durable", "heap", "hook", "jsontext", "limit", "lists", "logging", "version", "wait", "wording"},
+	{"access", "auth", "cause", "codec", "cpu", "durable", "heap", "hook", "jsontext", "limit", "lists", "logging", "scope", "version", "wait", "wording"},
 	{"fault", "message"},
 	{"route"},
-	{"convert", "dial"},
+	{"convert", "dial", "urltemplate"},
+	{"db", "sqlconns"},
 	{"lease"},
 	{"checkpoint"},
-	{"connectors", "crypt", "folders", "middleware", "mysqlcapture", "replica", "sqlconns", "tracing", "typed"},
+	{"db/*/capture", "db/*/target", "db/dbtest", "db/sqltarget"},
+	{"crypt", "folders", "replica", "tracing", "typed"},
+	{"connectors", "middleware"},
 	{"actors"},
-	{"cluster", "preview"},
+	{"cluster"},
 	{"."},
 	{"daemon"},
 	{"cmd", "examples"},
@@ -28,76 +34,114 @@ var floors = [][]string{
 
 const module = "github.com/mqbridge/mqb"
 
+// isInside reports whether a package or one of its parents matches a pattern.
+func isInside(pkg string, patterns ...string) bool {
+	for _, pattern := range patterns {
+		if matches, _ := path.Match(pattern, pkg); matches {
+			return true
+		}
+	}
+
+	return strings.Contains(pkg, "/") && isInside(path.Dir(pkg), patterns...)
+}
+
 func floorOf(pkg string) int {
-	top, _, _ := strings.Cut(strings.TrimPrefix(pkg, "internal/"), "/")
-	for i, names := range floors {
-		for _, n := range names {
-			if n == top {
-				return i
-			}
+	for i, names := range slices.Backward(floors) {
+		if isInside(strings.TrimPrefix(pkg, "internal/"), names...) {
+			return i
 		}
 	}
 
 	return -1
 }
 
-func TestPackagesImportOnlyLowerFloors(t *testing.T) {
-	t.Parallel()
-	seen := 0
-	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
+// goFile is a file of the product, or of its packages' tests.
+type goFile struct {
+	path, pkg string
+	isTest    bool
+	imports   []string // of this module, relative to it
+	libraries []string
+}
+
+// readImports reads the files of all platforms and build tags.
+func readImports(t *testing.T) (files []goFile) {
+	t.Helper()
+	err := filepath.WalkDir(".", func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
 			return err
-		}
-
-		if !d.IsDir() {
-			return nil
-		}
-
-		// Tests and tools are not part of the product.
-		if path == "test" || path == "tmp" || path == "docs" || path == "deploy" || path == "bin" || strings.HasPrefix(d.Name(), ".") && path != "." || d.Name() == "testdata" {
+		case entry.IsDir() && (isInside(name, "test", "tmp", "docs", "deploy", "bin", ".?*") || entry.Name() == "testdata"):
 			return filepath.SkipDir
-		}
-
-		p, err := build.ImportDir(path, 0)
-		if _, none := err.(*build.NoGoError); none {
+		case path.Ext(name) != ".go":
 			return nil
 		}
 
+		parsed, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ImportsOnly)
 		if err != nil {
 			return err
 		}
 
-		seen++
-		pkg := filepath.ToSlash(path)
-		mine := floorOf(pkg)
-		if mine < 0 {
-			t.Errorf("package %s stands on no floor: give it a place in docs/design.md and in this test", pkg)
-			return nil
-		}
-
-		for _, imp := range p.Imports {
-			rel, ours := strings.CutPrefix(imp, module)
-			if !ours {
-				continue
-			}
-
-			rel = strings.TrimPrefix(rel, "/")
-			if rel == "" {
-				rel = "."
-			}
-
-			if other := floorOf(rel); other > mine || other < 0 {
-				t.Errorf("%s imports %s, which stands above it", pkg, rel)
+		file := goFile{path: name, pkg: path.Dir(name), isTest: strings.HasSuffix(name, "_test.go")}
+		for _, spec := range parsed.Imports {
+			if imported, isOurs := strings.CutPrefix(strings.Trim(spec.Path.Value, `"`), module); isOurs {
+				file.imports = append(file.imports, path.Clean("."+imported))
+			} else {
+				file.libraries = append(file.libraries, imported)
 			}
 		}
+
+		files = append(files, file)
 
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
+	if err != nil || len(files) < 100 {
+		t.Fatalf("read %d files: %v", len(files), err)
 	}
 
-	if seen < 10 {
-		t.Fatalf("only %d packages seen", seen)
+	return files
+}
+
+func TestPackagesImportOnlyLowerFloors(t *testing.T) {
+	t.Parallel()
+	for _, file := range readImports(t) {
+		own := floorOf(file.pkg)
+		if own < 0 {
+			t.Errorf("%s is on no floor: give its package a place in docs/design.md and in this test", file.path)
+			continue
+		}
+
+		for _, imported := range file.imports {
+			if other := floorOf(imported); !file.isTest && (other > own || other < 0) {
+				t.Errorf("%s imports %s, which is above it", file.path, imported)
+			}
+		}
+	}
+}
+
+func TestInternalAndItsTestsStayBelowTheConnectors(t *testing.T) {
+	t.Parallel()
+	for _, file := range readImports(t) {
+		for _, imported := range file.imports {
+			if isInside(file.pkg, "internal") && floorOf(imported) >= floorOf("connectors") {
+				t.Errorf("%s imports %s: move the contract down, or the package to its user", file.path, imported)
+			}
+		}
+	}
+}
+
+// Each log has one decoder, so that a fix reaches routes and syncs.
+func TestOnlyTheDatabasesImportReplicationLibraries(t *testing.T) {
+	t.Parallel()
+	for _, library := range []string{"github.com/jackc/pglogrepl", "github.com/go-mysql-org/go-mysql/replication"} {
+		users := slices.DeleteFunc(readImports(t), func(file goFile) bool { return file.isTest || !slices.Contains(file.libraries, library) })
+		if len(users) == 0 {
+			t.Errorf("nothing imports %s", library)
+		}
+
+		for _, file := range users {
+			if !isInside(file.pkg, "internal/db") {
+				t.Errorf("%s imports %s: use the stream of internal/db", file.path, library)
+			}
+		}
 	}
 }
