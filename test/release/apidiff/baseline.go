@@ -47,19 +47,40 @@ func parseBaseline(text []byte) (_ *baseline, err error) {
 	return b, nil
 }
 
-// definedTypes lists the types of a package that are not aliases.
-func (b *baseline) definedTypes(path string) (names []string) {
-	if b.files[path] == nil {
-		return nil
+// definition follows the aliases of a released name. ok is false unless they lead to a type of the module.
+func (b *baseline) definition(of typeName) (_ typeName, ok bool) {
+	file := b.files[of.path]
+	if file == nil {
+		return of, false
 	}
 
-	for node := range ast.Preorder(b.files[path]) {
-		if spec, ok := node.(*ast.TypeSpec); ok && !spec.Assign.IsValid() {
-			names = append(names, spec.Name.Name)
+	for _, declaration := range file.Decls {
+		group, _ := declaration.(*ast.GenDecl)
+		if group == nil || group.Tok != token.TYPE {
+			continue
+		}
+
+		switch spec := group.Specs[0].(*ast.TypeSpec); {
+		case spec.Name.Name != of.name:
+		case spec.Assign.IsValid():
+			return b.definition(b.qualify(of.path, types.ExprString(spec.Type)))
+		default:
+			return of, true
 		}
 	}
 
-	return names
+	return of, false
+}
+
+// qualify resolves a name, such as Config or mysql.Config, as the package at path uses it.
+func (b *baseline) qualify(path, name string) typeName {
+	for _, spec := range b.files[path].Imports {
+		if rest, ok := strings.CutPrefix(name, spec.Name.Name+"."); ok {
+			return typeName{strings.Trim(spec.Path.Value, `"`), rest}
+		}
+	}
+
+	return typeName{path, name}
 }
 
 // foreignImports lists the packages of other modules that the baseline needs.

@@ -1,5 +1,5 @@
 // Apidiff compares the Go API of a module with a baseline, and prints each incompatible
-// change in a line. It leaves out commands and internal packages.
+// change in a line. It leaves out commands. Of internal packages, it compares the types that the API leads to.
 //
 //	apidiff MODULE_DIRECTORY BASELINE           compare
 //	apidiff -record MODULE_DIRECTORY BASELINE   write the baseline
@@ -48,7 +48,7 @@ func run(dir, baselinePath string, isRecording bool) error {
 	}
 
 	if isRecording {
-		if err := os.WriteFile(baselinePath, formatBaseline(module, present, nil), 0o644); err != nil {
+		if err := os.WriteFile(baselinePath, formatBaseline(module, present, moves{}), 0o644); err != nil {
 			return err
 		}
 	}
@@ -71,9 +71,12 @@ func run(dir, baselinePath string, isRecording bool) error {
 	}
 
 	released.loaded, unmoved.loaded = loaded, loaded
-	importPresent := func(path string) (*types.Package, error) { return loaded[path], nil }
-	if len(moved) > 0 {
-		importPresent = unmoved.Import
+	importPresent := func(path string) (*types.Package, error) {
+		if isRecording && !isInternal(path) {
+			return loaded[path], nil
+		}
+
+		return unmoved.Import(path)
 	}
 
 	changes, err := compare(released, importPresent)
@@ -98,10 +101,6 @@ func run(dir, baselinePath string, isRecording bool) error {
 func compare(released *baseline, importPresent func(path string) (*types.Package, error)) ([]apidiff.Change, error) {
 	var changes []apidiff.Change
 	for _, path := range slices.Sorted(maps.Keys(released.files)) {
-		if isInternal(path) {
-			continue
-		}
-
 		before, err := released.Import(path)
 		if err != nil {
 			return nil, err

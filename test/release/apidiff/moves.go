@@ -5,31 +5,42 @@ import (
 	"strings"
 )
 
-// moves maps types to their released packages. These are the types that have moved to another
-// package of the module, and have left an alias of the same name.
+// moves has the types that are defined elsewhere in the module than in the release, but that a released
+// public name still stands for. That name may have been an alias of an internal type already.
 //
 // Such a move breaks no program, but apidiff takes it for a change, and doesn't compare the members.
 // So the present API is written down with these types in their released packages.
-type moves map[typeName]string
+type moves struct {
+	releasedName map[typeName]typeName     // by present name
+	presentType  map[typeName]types.Object // by released name
+}
 
 type typeName struct{ path, name string }
 
 func findMoves(module string, released *baseline, present map[string]*types.Package) moves {
-	found := moves{}
+	found := moves{map[typeName]typeName{}, map[typeName]types.Object{}}
 	for path, pkg := range present {
-		for _, name := range released.definedTypes(path) {
+		for _, name := range pkg.Scope().Names() {
 			alias, ok := pkg.Scope().Lookup(name).(*types.TypeName)
 			if !ok || !alias.IsAlias() {
 				continue
 			}
 
+			from, wasReleased := released.definition(typeName{path, name})
 			target, ok := types.Unalias(alias.Type()).(*types.Named)
-			if !ok || target.Obj().Name() != name || target.Obj().Pkg() == nil {
+			if !wasReleased || !ok || target.Obj().Name() != from.name || target.Obj().Pkg() == nil {
 				continue
 			}
 
-			if to := target.Obj().Pkg().Path(); strings.HasPrefix(to+"/", module+"/") {
-				found[typeName{to, name}] = path
+			// In a public package, only the alias at the old place shows that the type is still the same.
+			if from.path != path && !isInternal(from.path) {
+				continue
+			}
+
+			// Two types can't both take the place of one.
+			to := typeName{target.Obj().Pkg().Path(), from.name}
+			if to != from && found.presentType[from] == nil && strings.HasPrefix(to.path+"/", module+"/") {
+				found.releasedName[to], found.presentType[from] = from, target.Obj()
 			}
 		}
 	}
@@ -37,22 +48,12 @@ func findMoves(module string, released *baseline, present map[string]*types.Pack
 	return found
 }
 
-// resolve returns the moved type if object is the alias that it has left, and otherwise object.
-func (m moves) resolve(object types.Object) types.Object {
-	target, ok := types.Unalias(object.Type()).(*types.Named)
-	if ok && target.Obj().Pkg() != nil && m[typeName{target.Obj().Pkg().Path(), object.Name()}] == object.Pkg().Path() {
-		return target.Obj()
-	}
-
-	return object
-}
-
 // rename gives the moved types in a declaration their released names.
 func (m moves) rename(declaration string) string {
 	return qualifiedName.ReplaceAllStringFunc(declaration, func(marked string) string {
 		match := qualifiedName.FindStringSubmatch(marked)
-		if path := m[typeName{match[1], match[2]}]; path != "" {
-			return "«" + path + "»." + match[2]
+		if from, ok := m.releasedName[typeName{match[1], match[2]}]; ok {
+			return "«" + from.path + "»." + from.name
 		}
 
 		return marked

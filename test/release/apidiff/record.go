@@ -56,7 +56,14 @@ func (r *recorder) add(path, name string) {
 		r.declarations[path] = map[string]string{}
 	}
 
-	text := r.moves.rename(r.declare(r.moves.resolve(r.packages[path].Scope().Lookup(name))))
+	object := r.moves.presentType[typeName{path, name}]
+	if object == nil {
+		object = r.packages[path].Scope().Lookup(name)
+	} else if r.packages[path] == nil { // the released package is gone
+		r.packages[path] = types.NewPackage(path, object.Pkg().Name())
+	}
+
+	text := r.moves.rename(r.declare(object))
 	r.declarations[path][name] = text
 	for _, match := range qualifiedName.FindAllStringSubmatch(text, -1) {
 		r.add(match[1], match[2])
