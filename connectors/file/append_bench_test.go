@@ -7,6 +7,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesink"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/route"
 )
@@ -14,7 +15,7 @@ import (
 // sinkBench writes the same batch of 1000 orders again and again.
 func sinkBench(b *testing.B, cfg Config, write func(rows int64, w connectors.Writer) (n int64)) {
 	cfg.Path = filepath.Join(b.TempDir(), "out")
-	s, err := newSink(&cfg, connectors.Site{Spec: &route.Spec{}})
+	s, err := filesink.New(&cfg, connectors.Site{Spec: &route.Spec{}})
 	must(b, err)
 	p, err := s.Prepare(b.Context(), connectors.Partition{})
 	must(b, err)

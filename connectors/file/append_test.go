@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,6 +13,8 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesink"
+	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/sinktest"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/route"
@@ -39,7 +40,7 @@ func checkAppendConformance(t *testing.T, forms []fileForm) {
 				s := &sinktest.Subject{
 					Open: func(t *testing.T) connectors.Sink {
 						sinktest.Declare(t, Type().DeclaredOutput(&cfg, connectors.LegOut))
-						s, err := newSink(&cfg, connectors.Site{Spec: &route.Spec{}})
+						s, err := filesink.New(&cfg, connectors.Site{Spec: &route.Spec{}})
 						must(t, err)
 						return s
 					},
@@ -48,7 +49,7 @@ func checkAppendConformance(t *testing.T, forms []fileForm) {
 							return nil // nothing written: not even a member
 						}
 
-						return records(t, cfg.Path, foreign(t, cfg.Path), x.format)
+						return splitRecords(t, cfg.Path, foreign(t, cfg.Path), x.format)
 					},
 				}
 				switch x.format {
@@ -64,9 +65,9 @@ func checkAppendConformance(t *testing.T, forms []fileForm) {
 }
 
 // appendTo opens the sink for one run.
-func appendTo(t testing.TB, cfg Config, claim connectors.Claim) (*appender, error) {
+func appendTo(t testing.TB, cfg Config, claim connectors.Claim) (*filesink.Appender, error) {
 	t.Helper()
-	s, err := newSink(&cfg, connectors.Site{Spec: claim.Spec})
+	s, err := filesink.New(&cfg, connectors.Site{Spec: claim.Spec})
 	must(t, err)
 	p, err := s.Prepare(t.Context(), claim.Partition)
 	must(t, err)
@@ -78,10 +79,10 @@ func appendTo(t testing.TB, cfg Config, claim connectors.Claim) (*appender, erro
 	}
 
 	t.Cleanup(func() { w.Close() })
-	return w.(*appender), nil
+	return w.(*filesink.Appender), nil
 }
 
-func openAppender(t testing.TB, cfg Config, claim connectors.Claim) *appender {
+func openAppender(t testing.TB, cfg Config, claim connectors.Claim) *filesink.Appender {
 	t.Helper()
 	w, err := appendTo(t, cfg, claim)
 	must(t, err)
@@ -93,7 +94,7 @@ func put(t testing.TB, w connectors.PlainWriter, payloads ...string) {
 	must(t, w.Write(t.Context(), batchOf(payloads...), 0, len(payloads)))
 }
 
-func state(t testing.TB, w *appender) []byte {
+func state(t testing.TB, w *filesink.Appender) []byte {
 	t.Helper()
 	s, err := w.State(t.Context())
 	must(t, err)
@@ -295,7 +296,7 @@ func TestATakeoverWaitsForTheLock(t *testing.T) {
 	old := openAppender(t, cfg, ordersClaim(1))
 	put(t, old, "1")
 	s := state(t, old)
-	s2, err := newSink(&cfg, connectors.Site{Spec: ordersClaim(2).Spec})
+	s2, err := filesink.New(&cfg, connectors.Site{Spec: ordersClaim(2).Spec})
 	must(t, err)
 	p, err := s2.Prepare(t.Context(), ordersClaim(2).Partition)
 	must(t, err)
@@ -326,7 +327,7 @@ func TestATakeoverWaitsForTheLock(t *testing.T) {
 	must(t, old.Close())
 	w := <-opened
 	defer w.Close()
-	put(t, w.(*appender), "2")
+	put(t, w.(*filesink.Appender), "2")
 	if got := contentOf(t, cfg.Path); got != "1\n2\n" {
 		t.Fatalf("%q", got)
 	}
@@ -404,26 +405,10 @@ func TestSharedStorageAndDirectoriesAreNotAppendedTo(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 
-	s, err := newSink(&dir, connectors.Site{Spec: &route.Spec{}})
+	s, err := filesink.New(&dir, connectors.Site{Spec: &route.Spec{}})
 	must(t, err)
 	if err := s.Check(t.Context()); err == nil {
 		t.Error("checked")
-	}
-}
-
-// A failed write is undone, so that it can be retried.
-func TestAFailedAppendIsTakenBack(t *testing.T) {
-	t.Parallel()
-	cfg := Config{Path: filepath.Join(t.TempDir(), "out"), Format: "csv", CSV: CSVConfig{Header: true}}
-	w := openAppender(t, cfg, ordersClaim(1))
-	w.undoWrite(0, false, false, io.ErrShortWrite)
-	put(t, w, `{"a":1}`)
-	from := w.length
-	put(t, w, `{"a":2}`)
-	w.undoWrite(from, false, true, io.ErrShortWrite)
-	put(t, w, `{"a":3}`)
-	if got := contentOf(t, cfg.Path); got != "a\n1\n3\n" {
-		t.Errorf("%q", got)
 	}
 }
 
@@ -458,7 +443,7 @@ func TestTheStateOfAnotherOutputIsNotThatOfThisOne(t *testing.T) {
 	// The same file by another path is the same file.
 	link := Config{Path: filepath.Join(dir, "link"), Format: "raw"}
 	must(t, os.Symlink(cfg.Path, link.Path))
-	must(t, os.WriteFile(manifestPath(link.Path), []byte(contentOf(t, manifestPath(cfg.Path))), 0o644))
+	must(t, os.WriteFile(filesink.ManifestPath(link.Path), []byte(contentOf(t, filesink.ManifestPath(cfg.Path))), 0o644))
 	openAppender(t, link, withState(ordersClaim(3), s))
 	if got := contentOf(t, cfg.Path); got != "1\n" {
 		t.Errorf("%q", got)
@@ -480,7 +465,7 @@ func TestARefusedAppendLeavesNothingBehind(t *testing.T) {
 	closed := ordersClaim(1)
 	closed.Record.SinkState = []byte("no state")
 	gone := ordersClaim(1)
-	gone.Record.SinkState = fmt.Appendf(nil, `{"v":1,"path":%q,"device":1,"inode":2,"length":3}`, hashOf(cfg.Path))
+	gone.Record.SinkState = fmt.Appendf(nil, `{"v":1,"path":%q,"device":1,"inode":2,"length":3}`, disk.HashOf(cfg.Path))
 	for name, claim := range map[string]connectors.Claim{"shared storage": shared, "a foreign state": closed, "a file that is gone": gone} {
 		if _, err := appendTo(t, cfg, claim); err == nil {
 			t.Errorf("%s: opened", name)

@@ -11,6 +11,9 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesink"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesource"
+	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -43,7 +46,7 @@ func benchFile(b *testing.B, format string, rows int) string {
 func benchReader(b testing.TB, path, format string) connectors.Reader {
 	b.Helper()
 	spec := &route.Spec{BatchSize: 1024, MaxRecordBytes: 16 << 20}
-	src, err := newSource(&Config{Path: path, Format: format, CSV: CSVConfig{Header: true}}, connectors.Site{Spec: spec, Env: connectors.Env{Node: "n"}})
+	src, err := filesource.New(&Config{Path: path, Format: format, CSV: CSVConfig{Header: true}}, connectors.Site{Spec: spec, Env: connectors.Env{Node: "n"}})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -89,13 +92,15 @@ func benchSource(b *testing.B, format string) {
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(rows), "ns/row")
 }
 
-func BenchmarkCSVSource(b *testing.B)  { benchSource(b, "csv") }
+func BenchmarkCSVSource(b *testing.B) { benchSource(b, "csv") }
+
 func BenchmarkJSONSource(b *testing.B) { benchSource(b, "json") }
-func BenchmarkRawSource(b *testing.B)  { benchSource(b, "raw") }
+
+func BenchmarkRawSource(b *testing.B) { benchSource(b, "raw") }
 
 func benchWriter(b testing.TB, format string) connectors.PartWriter {
 	b.Helper()
-	s, err := newSink(&Config{Path: b.TempDir(), Format: format, NameBy: "source_position"}, connectors.Site{Spec: &route.Spec{}})
+	s, err := filesink.New(&Config{Path: b.TempDir(), Format: format, NameBy: "source_position"}, connectors.Site{Spec: &route.Spec{}})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -183,5 +188,5 @@ func position(n int64) message.Position {
 		return message.Position{}
 	}
 
-	return filePosition{Record: n}.toPosition()
+	return records.Position{Record: n}.Encode()
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/records/content"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/message"
 )
@@ -49,7 +50,7 @@ func TestAFrameThatAsksForTooMuchMemoryIsRefused(t *testing.T) {
 func TestWindowsOfOpenFilesStayWithinTheMemory(t *testing.T) {
 	t.Parallel()
 	for memory, want := range map[int64]uint64{1 << 20: 8 << 20, 128 << 20: 8 << 20, 1 << 30: 64 << 20, 1 << 40: codec.MaxWindow} {
-		if got := windowLimit(message.NewBudget(memory)); got != want {
+		if got := content.WindowLimit(message.NewBudget(memory)); got != want {
 			t.Errorf("--memory %d MiB: a window of %d MiB, want %d", memory>>20, got>>20, want>>20)
 		}
 	}

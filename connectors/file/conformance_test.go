@@ -14,6 +14,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesink"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesource"
 	"github.com/mqbridge/mqb/connectors/sinktest"
 	"github.com/mqbridge/mqb/connectors/sourcetest"
 	"github.com/mqbridge/mqb/internal/codec"
@@ -95,7 +97,7 @@ func TestSourceConformance(t *testing.T) {
 			sourcetest.Run(t, sourcetest.Harness{New: func(t *testing.T) *sourcetest.Subject {
 				s := subject(t, f)
 				s.Dense = false
-				s.AppendBad = func(t *testing.T) { write(t, s.Open(t).(*source).cfg.Path, f.packed(t, f.bad)) }
+				s.AppendBad = func(t *testing.T) { write(t, s.Open(t).(*filesource.Source).Config.Path, f.packed(t, f.bad)) }
 				return s
 			}})
 		})
@@ -111,7 +113,7 @@ func subject(t *testing.T, f suiteFormat) *sourcetest.Subject {
 	s := &sourcetest.Subject{
 		Open: func(t *testing.T) connectors.Source {
 			sourcetest.Declare(t, Type().DeclaredInput(&cfg))
-			src, err := newSource(&cfg, connectors.Site{Spec: &route.Spec{}, Env: connectors.Env{Node: "n1"}})
+			src, err := filesource.New(&cfg, connectors.Site{Spec: &route.Spec{}, Env: connectors.Env{Node: "n1"}})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -204,7 +206,7 @@ func checkSinkConformance(t *testing.T, forms []fileForm) {
 							Path: dir, Format: x.format, Compression: x.compression, NameBy: "source_position", CSV: CSVConfig{Header: true},
 						}
 						sinktest.Declare(t, Type().DeclaredOutput(config, connectors.LegOut))
-						s, err := newSink(config, connectors.Site{Spec: &route.Spec{}})
+						s, err := filesink.New(config, connectors.Site{Spec: &route.Spec{}})
 						if err != nil {
 							t.Fatal(err)
 						}
@@ -267,14 +269,14 @@ func payloads(t testing.TB, dir, format string) (out [][]byte) {
 
 	sort.Strings(names)
 	for _, n := range names {
-		out = append(out, records(t, n, foreign(t, filepath.Join(dir, n)), format)...)
+		out = append(out, splitRecords(t, n, foreign(t, filepath.Join(dir, n)), format)...)
 	}
 
 	return out
 }
 
-// records splits the content of a file without using the product.
-func records(t testing.TB, name, content, format string) (out [][]byte) {
+// splitRecords splits the content of a file without using the product.
+func splitRecords(t testing.TB, name, content, format string) (out [][]byte) {
 	t.Helper()
 	for line := range strings.Lines(content) {
 		line, ok := strings.CutSuffix(line, "\n")

@@ -9,12 +9,13 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesink"
 	"github.com/mqbridge/mqb/route"
 )
 
 func openLetterWriter(t *testing.T, cfg Config) connectors.PlainWriter {
 	t.Helper()
-	s, err := newSink(&cfg, connectors.Site{Spec: &route.Spec{}})
+	s, err := filesink.New(&cfg, connectors.Site{Spec: &route.Spec{}})
 	must(t, err)
 	claim := ordersClaim(1)
 	claim.Leg = connectors.LegDeadLetters

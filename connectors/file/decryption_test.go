@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/message"
@@ -37,7 +38,7 @@ func TestDecryptionFollowsAFileAndResumes(t *testing.T) {
 		cfg, frame := encryptedLines(t, compression)
 		first, second := frame("a\nb\n"), frame("c\n")
 		r := newRig(t, cfg, first+second[:20])
-		expect := func(rd *reader, want ...string) message.Position {
+		expect := func(rd *records.Reader, want ...string) message.Position {
 			t.Helper()
 			got, end, err := drain(t, rd)
 			if !slices.Equal(got, want) || !errors.Is(err, connectors.ErrEndOfInput) {

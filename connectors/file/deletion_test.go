@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -20,7 +21,7 @@ func fileExists(t *testing.T, path string) bool {
 	return err == nil
 }
 
-func openDeleting(t *testing.T, content string) (*rig, *reader, message.Position) {
+func openDeleting(t *testing.T, content string) (*rig, *records.Reader, message.Position) {
 	t.Helper()
 	r := newRig(t, Config{Format: "raw", Delete: true}, content)
 	rd := r.mustOpen(message.Position{})
@@ -35,7 +36,7 @@ func openDeleting(t *testing.T, content string) (*rig, *reader, message.Position
 func TestFileIsDeletedOnlyWhenAllOfItIsDurable(t *testing.T) {
 	t.Parallel()
 	r, rd, at := openDeleting(t, "a\nb\nc\n")
-	for _, p := range []message.Position{filePosition{Offset: 2, Record: 1}.toPosition(), filePosition{Offset: 4, Record: 2}.toPosition()} {
+	for _, p := range []message.Position{records.Position{Offset: 2, Record: 1}.Encode(), records.Position{Offset: 4, Record: 2}.Encode()} {
 		if err := rd.Settle(t.Context(), p); err != nil || !fileExists(t, r.path) {
 			t.Fatalf("settled at %q: deleted (%v) (invariant 2)", p.Token, err)
 		}
@@ -85,7 +86,7 @@ func TestGrownOrReplacedFileIsNotDeleted(t *testing.T) {
 func TestFileIsNotDeletedWithoutALease(t *testing.T) {
 	t.Parallel()
 	r, rd, at := openDeleting(t, "a\n")
-	rd.claim.Gate = func() error { return connectors.ErrGateClosed }
+	r.gate = connectors.ErrGateClosed
 	if err := rd.Settle(t.Context(), at); !errors.Is(err, connectors.ErrGateClosed) || !fileExists(t, r.path) {
 		t.Fatalf("%v", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -22,7 +23,7 @@ func TestADelimiterAcrossTheEndOfABlockEndsARecord(t *testing.T) {
 		}
 
 		content := strings.Join(want, delimiter) + delimiter
-		if len(content) < 3*blockBytes {
+		if len(content) < 3*disk.BlockBytes {
 			t.Fatal("too small to cross blocks")
 		}
 
@@ -40,7 +41,7 @@ func TestADelimiterAcrossTheEndOfABlockEndsARecord(t *testing.T) {
 
 func TestARecordOverTheLimitEndsAtItsDelimiter(t *testing.T) {
 	t.Parallel()
-	for n := blockBytes - 5; n < blockBytes+5; n++ {
+	for n := disk.BlockBytes - 5; n < disk.BlockBytes+5; n++ {
 		r := newRig(t, Config{Format: "raw", Delimiter: "||"}, "a||"+strings.Repeat("x", n)+"||b||")
 		r.spec.MaxRecordBytes = 100
 		if r.expect("a", "b"); len(r.bad) != 1 {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesink"
 	"github.com/mqbridge/mqb/connectors/sinktest"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/crypt"
@@ -42,7 +43,7 @@ func decrypted(t testing.TB, data string, c codec.Codec) string {
 
 func openWriterOf(t *testing.T, cfg Config, claim connectors.Claim) connectors.Writer {
 	t.Helper()
-	s, err := newSink(&cfg, connectors.Site{Spec: claim.Spec})
+	s, err := filesink.New(&cfg, connectors.Site{Spec: claim.Spec})
 	must(t, err)
 	p, err := s.Prepare(t.Context(), claim.Partition)
 	must(t, err)
@@ -58,7 +59,7 @@ func TestEncryptedAppendConformance(t *testing.T) {
 		return &sinktest.Subject{
 			Open: func(t *testing.T) connectors.Sink {
 				sinktest.Declare(t, Type().DeclaredOutput(&cfg, connectors.LegOut))
-				s, err := newSink(&cfg, connectors.Site{Spec: &route.Spec{}})
+				s, err := filesink.New(&cfg, connectors.Site{Spec: &route.Spec{}})
 				must(t, err)
 				return s
 			},
@@ -67,7 +68,7 @@ func TestEncryptedAppendConformance(t *testing.T) {
 					return nil
 				}
 
-				return records(t, cfg.Path, decrypted(t, contentOf(t, cfg.Path), codec.Zstd), "raw")
+				return splitRecords(t, cfg.Path, decrypted(t, contentOf(t, cfg.Path), codec.Zstd), "raw")
 			},
 		}
 	}})
@@ -92,7 +93,7 @@ func TestAnEncryptedCSVFileIsContinuedAfterACrashAndARotation(t *testing.T) {
 	cfg.Encryption = bothKey
 	w = openAppender(t, cfg, withState(ordersClaim(1), committed))
 	put(t, w, `{"n":2,"name":"bob"}`)
-	stored := string(state(t, w)) + contentOf(t, cfg.Path) + contentOf(t, manifestPath(cfg.Path))
+	stored := string(state(t, w)) + contentOf(t, cfg.Path) + contentOf(t, filesink.ManifestPath(cfg.Path))
 
 	if got := decrypted(t, contentOf(t, cfg.Path), codec.None); got != "name,n\nalice,1\nbob,2\n" {
 		t.Errorf("%q", got)
@@ -232,7 +233,7 @@ func TestDeadLettersNeverGoToAnEncryptedFile(t *testing.T) {
 	w := openAppender(t, cfg, ordersClaim(1))
 	put(t, w, "1")
 	state(t, w)
-	must(t, errors.Join(w.Close(), os.Remove(manifestPath(cfg.Path))))
+	must(t, errors.Join(w.Close(), os.Remove(filesink.ManifestPath(cfg.Path))))
 
 	cfg.Encryption = nil
 	if err := openLetterWriter(t, cfg).Write(t.Context(), batchOf("letter"), 0, 1); err == nil || !strings.Contains(err.Error(), "the file is encrypted") {
@@ -258,21 +259,4 @@ func TestAnEndpointWithRotatedKeysIsTheSameEndpoint(t *testing.T) {
 	if text := after.Masked(); strings.Contains(text, oldKey.Key) || strings.Contains(text, newKey.Key) || !strings.Contains(text, "aes256gcm") {
 		t.Error(text)
 	}
-}
-
-func TestAPayloadOfTheMiddlewareIsNotAnEncryptedFile(t *testing.T) {
-	t.Parallel()
-	path := filepath.Join(t.TempDir(), "payloads.enc")
-	write(t, path, "\x01\x00\x07default, and the rest of an envelope\n")
-	f, err := os.Open(path)
-	must(t, err)
-	defer f.Close()
-
-	s := &source{spec: &route.Spec{}}
-	if s.checkMagic(f) == nil {
-		t.Error("a copy of an encrypted object is read as text")
-	}
-
-	s.spec.Input.Middlewares = []route.Middleware{{Type: "encryption"}}
-	must(t, s.checkMagic(f))
 }

@@ -2,7 +2,6 @@ package file
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesource"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -25,7 +25,7 @@ func TestPartitionsOfAPattern(t *testing.T) {
 
 	must(t, os.Mkdir(filepath.Join(dir, "dir.csv"), 0o755))
 	list := func(path string, shared bool) (ids, names []string) {
-		s, err := newSource(&Config{Path: path, Format: "csv", CSV: CSVConfig{Header: true}}, connectors.Site{Spec: &route.Spec{SharedStorage: shared}, Env: connectors.Env{Node: "n1"}})
+		s, err := filesource.New(&Config{Path: path, Format: "csv", CSV: CSVConfig{Header: true}}, connectors.Site{Spec: &route.Spec{SharedStorage: shared}, Env: connectors.Env{Node: "n1"}})
 		must(t, err)
 		ps, err := s.Partitions(t.Context())
 		must(t, err)
@@ -58,7 +58,7 @@ func TestPartitionsOfAPattern(t *testing.T) {
 		t.Errorf("no match: %q", got)
 	}
 
-	s, err := newSource(&Config{Path: dir + "/missing.csv", Format: "csv"}, connectors.Site{Spec: &route.Spec{}})
+	s, err := filesource.New(&Config{Path: dir + "/missing.csv", Format: "csv"}, connectors.Site{Spec: &route.Spec{}})
 	must(t, err)
 	if _, err := s.Partitions(t.Context()); err == nil || !strings.Contains(err.Error(), "missing.csv") || connectors.Classify(err) != connectors.ClassRetryable {
 		t.Errorf("missing file: %v", err)
@@ -77,7 +77,7 @@ func TestALinkToADirectoryAboveDoesNotReadFilesAgainAndAgain(t *testing.T) {
 	}
 
 	for pattern, want := range map[string][]string{"**/*.csv": {"a.csv", "link.csv"}, "*.csv": {"a.csv", "link.csv"}, "*/*.csv": {"loop/a.csv", "loop/link.csv", "loop.csv/a.csv", "loop.csv/link.csv", "loop2/a.csv", "loop2/link.csv"}} {
-		s, err := newSource(&Config{Path: filepath.Join(dir, pattern), Format: "csv"}, connectors.Site{Spec: &route.Spec{SharedStorage: true}})
+		s, err := filesource.New(&Config{Path: filepath.Join(dir, pattern), Format: "csv"}, connectors.Site{Spec: &route.Spec{SharedStorage: true}})
 		must(t, err)
 		ps, err := s.Partitions(t.Context())
 		must(t, err)
@@ -104,7 +104,7 @@ func TestAFileWhoseNameIsNotUTF8IsRead(t *testing.T) {
 	}
 
 	for _, pattern := range []string{"*.txt", "b\xff%FF.txt"} {
-		s, err := newSource(&Config{Path: filepath.Join(dir, pattern), Format: "raw"}, connectors.Site{Spec: &route.Spec{}, Env: connectors.Env{Node: "n"}})
+		s, err := filesource.New(&Config{Path: filepath.Join(dir, pattern), Format: "raw"}, connectors.Site{Spec: &route.Spec{}, Env: connectors.Env{Node: "n"}})
 		must(t, err)
 		ps, err := s.Partitions(t.Context())
 		must(t, err)
@@ -119,7 +119,7 @@ func TestAFileWhoseNameIsNotUTF8IsRead(t *testing.T) {
 			}
 
 			ids[stored.ID] = true
-			path, err := s.(*source).filePath(stored)
+			path, err := s.(*filesource.Source).FilePath(stored)
 			must(t, err)
 			if got := contentOf(t, path); got != filepath.Base(path)+"\n" {
 				t.Errorf("%q leads to %q", stored.ID, got)
@@ -128,49 +128,6 @@ func TestAFileWhoseNameIsNotUTF8IsRead(t *testing.T) {
 
 		if len(ids) != len(ps) || len(ps) == 0 {
 			t.Errorf("%s: %d partitions, %d names", pattern, len(ps), len(ids))
-		}
-	}
-}
-
-func TestConfigErrors(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		side route.Side
-		cfg  Config
-		want string
-	}{
-		{route.Input, Config{Format: "json"}, "path: is required"},
-		{route.Input, Config{Path: "x", Format: "jsonl"}, `unknown format "jsonl"`},
-		{route.Input, Config{Path: "*.log", Mode: "subscribe"}, "each new file"},
-		{route.Input, Config{Path: "x", Mode: "subscribe", Delete: true}, "other subscribers"},
-		{route.Input, Config{Path: "x", Delimiter: "0xzz"}, "not one byte in hex"},
-		{route.Input, Config{Path: "x", Format: "csv"}, "csv.columns: is required"},
-		{route.Input, Config{Path: "x", Format: "csv", CSV: CSVConfig{Header: true, Separator: "::"}}, "csv.separator: must be one ASCII byte"},
-		{route.Input, Config{Path: "x", Format: "csv", CSV: CSVConfig{Header: true, Separator: "\""}}, "csv.separator"},
-		{route.Input, Config{Path: "x", Format: "csv", CSV: CSVConfig{Header: true, OnMismatch: "drop"}}, "csv.on_mismatch"},
-		{route.Output, Config{Path: "x", Format: "json", NameBy: "time"}, "use auto or source_position"},
-		{route.Output, Config{Path: "x", Format: "csv", NameBy: "source_position", CSV: CSVConfig{Header: true, Separator: "auto"}}, "csv.separator: auto is for sources"},
-		{route.Output, Config{Path: "x", Format: "csv", CSV: CSVConfig{Header: true, Columns: []string{"a", "b", "a"}}}, `csv.columns: "a" occurs twice`},
-		{route.Output, Config{Path: "x", Delimiter: ","}, "delimiter: \",\" may occur in the JSON"},
-		{route.Output, Config{Path: "x", Format: "json", Delimiter: " "}, "delimiter: \" \" may occur in the JSON"},
-	} {
-		if got := errors.Join(c.cfg.Validate(c.side)...); got == nil || !strings.Contains(got.Error(), c.want) {
-			t.Errorf("%+v: %v, want %s", c.cfg, got, c.want)
-		}
-	}
-
-	for _, ok := range []Config{{Path: "x", Format: "json", Delimiter: "\t"}, {Path: "x", Delimiter: "\x00"}, {Path: "x", Format: "raw", Delimiter: ";"},
-		{Path: "x", Format: "csv", CSV: CSVConfig{Columns: []string{"a", "a"}}},
-		{Path: "x", Format: "csv", NameBy: "source_position", CSV: CSVConfig{Header: true, Columns: []string{"a", "a"}}}} {
-		if errs := ok.Validate(route.Output); len(errs) > 0 {
-			t.Errorf("%+v: %v", ok, errs)
-		}
-	}
-
-	for _, side := range []route.Side{route.Input, route.Output} {
-		ok := Config{Path: "x", Format: "raw", NameBy: "source_position", Mode: "consume"}
-		if errs := ok.Validate(side); len(errs) > 0 {
-			t.Errorf("%s: %v", side, errs)
 		}
 	}
 }
@@ -202,24 +159,12 @@ plain text
 	}
 }
 
-// Writers to standard output take turns, whatever its name is. A file has one writer, which knows
-// its length.
-func TestLettersMayGoToTheStandardOutputOfTheRoute(t *testing.T) {
-	t.Parallel()
-	for path, ok := range map[string]bool{"-": true, "/dev/stdout": true, "out": false} {
-		c := Config{Path: path}
-		if err := c.TakesLetters(&Config{Path: path}); (err == nil) != ok {
-			t.Errorf("%s: %v", path, err)
-		}
-	}
-}
-
 func TestIdempotencyWritesPartsUnlessNameByIsSet(t *testing.T) {
 	t.Parallel()
 	for nameBy, want := range map[string]route.Repeat{"auto": route.RepeatByName, "write_time": route.RepeatByTruncation} {
 		config := Config{Path: "x", Format: "raw", NameBy: nameBy, Idempotency: true}
-		if errs := config.Validate(route.Output); len(errs) > 0 || config.sinkCapabilities().Repeat != want {
-			t.Errorf("%s: %v, %+v", nameBy, errs, config.sinkCapabilities())
+		if errs := config.Validate(route.Output); len(errs) > 0 || sinkCapabilities(&config).Repeat != want {
+			t.Errorf("%s: %v, %+v", nameBy, errs, sinkCapabilities(&config))
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesink"
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/route"
 )
@@ -68,7 +69,7 @@ func writeUnderUmask(t *testing.T, umask int, kind, dir string, spec *route.Spec
 		claim.Leg = connectors.LegDeadLetters
 	}
 
-	sink, err := newSink(&cfg, connectors.Site{Spec: spec})
+	sink, err := filesink.New(&cfg, connectors.Site{Spec: spec})
 	must(t, err)
 	prepared, err := sink.Prepare(t.Context(), claim.Partition)
 	must(t, err)

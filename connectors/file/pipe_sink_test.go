@@ -19,6 +19,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesink"
 	"github.com/mqbridge/mqb/message/envelope"
 	"github.com/mqbridge/mqb/route"
 )
@@ -38,7 +39,7 @@ func TestAppendCapabilities(t *testing.T) {
 		{Config{Path: "-"}, route.SinkCapabilities{}},
 		{Config{Path: fifo}, route.SinkCapabilities{}},
 	} {
-		got := x.cfg.sinkCapabilities()
+		got := sinkCapabilities(&x.cfg)
 		if got.Why == "" || got.Locality != route.NodeLocal {
 			t.Errorf("%+v: %+v", x.cfg, got)
 		}
@@ -53,7 +54,7 @@ func TestAPipeIsWrittenTo(t *testing.T) {
 	t.Parallel()
 	fifo := filepath.Join(t.TempDir(), "fifo")
 	must(t, mkfifo(fifo))
-	s, err := newSink(&Config{Path: fifo, Format: "csv", CSV: CSVConfig{Header: true}}, connectors.Site{Spec: &route.Spec{}})
+	s, err := filesink.New(&Config{Path: fifo, Format: "csv", CSV: CSVConfig{Header: true}}, connectors.Site{Spec: &route.Spec{}})
 	must(t, err)
 	got := make(chan string, 1)
 	go func() {
@@ -98,7 +99,7 @@ func TestDeadLettersOfSeveralPartitions(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "new", "dead.jsonl")
 	must(t, os.Mkdir(filepath.Dir(path), 0o755))
 	write(t, path, `{"half":`)
-	s, err := newSink(&Config{Path: path, Format: "normal"}, connectors.Site{Spec: &route.Spec{}})
+	s, err := filesink.New(&Config{Path: path, Format: "normal"}, connectors.Site{Spec: &route.Spec{}})
 	must(t, err)
 	const writers, each = 6, 30
 	var wg sync.WaitGroup
@@ -146,7 +147,7 @@ func TestDeadLettersOfSeveralPartitions(t *testing.T) {
 	}
 
 	for _, cfg := range []Config{{Path: path, NameBy: "source_position"}, {Path: path + ".gz"}, {Path: path, Format: "csv"}} {
-		s, err := newSink(&cfg, connectors.Site{Spec: &route.Spec{}})
+		s, err := filesink.New(&cfg, connectors.Site{Spec: &route.Spec{}})
 		must(t, err)
 		p, err := s.Prepare(t.Context(), connectors.Partition{})
 		must(t, err)
@@ -207,7 +208,7 @@ func TestPartitionsThatShareAPipeHaveTheirOwnMessageIDs(t *testing.T) {
 	must(t, err)
 	defer pipe.Close()
 
-	s, err := newSink(&Config{Path: fifo}, connectors.Site{Spec: &route.Spec{}})
+	s, err := filesink.New(&Config{Path: fifo}, connectors.Site{Spec: &route.Spec{}})
 	must(t, err)
 	for _, partition := range []string{"a", "b"} {
 		claim := ordersClaim(1)

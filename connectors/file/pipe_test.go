@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/message"
 )
@@ -89,7 +90,7 @@ func readInSteps(t *testing.T, cfg Config, text string) []string {
 			}
 		}
 	}()
-	got, _, err := drain(t, rd.(*reader))
+	got, _, err := drain(t, rd.(*records.Reader))
 	if !errors.Is(err, connectors.ErrEndOfInput) {
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -30,7 +31,7 @@ func TestAnArenaThatAMiddlewareMadeLargerIsNotFilledBeyondItsRoom(t *testing.T) 
 		r := newRig(t, Config{Format: format, CSV: CSVConfig{Header: true}}, in.String())
 		r.spec.BatchSize = 4000
 		rd := r.mustOpen(message.Position{})
-		rd.source.minReadAhead = 1 << 40 // no reading ahead, which sizes its blocks itself
+		r.src.MinReadAhead = 1 << 40 // no reading ahead, which sizes its blocks itself
 		n := 0
 		for n < 4000 {
 			b, err := rd.Read(t.Context())
@@ -39,11 +40,11 @@ func TestAnArenaThatAMiddlewareMadeLargerIsNotFilledBeyondItsRoom(t *testing.T) 
 			}
 
 			n += b.Len()
-			if b.Bytes() > 2*blockBytes {
+			if b.Bytes() > 2*disk.BlockBytes {
 				t.Errorf("%s: a batch of %d bytes", format, b.Bytes())
 			}
 
-			b.Arena = make([]byte, 0, 3*blockBytes)
+			b.Arena = make([]byte, 0, 3*disk.BlockBytes)
 			b.Release()
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -17,7 +18,7 @@ import (
 
 // readToEnd returns everything that a reader reads: each record with its number and the position
 // after it, and bad records with their place.
-func readToEnd(t testing.TB, r *rig, rd *reader) (out []string, last error) {
+func readToEnd(t testing.TB, r *rig, rd *records.Reader) (out []string, last error) {
 	t.Helper()
 	for {
 		r.bad = nil
@@ -111,7 +112,7 @@ func TestReadAheadIsTheSameAsReadingInOrder(t *testing.T) {
 			r.spec = route.Spec{BatchSize: 1 + rng.IntN(20), MaxRecordBytes: 64, ExitOnEmpty: end}
 			rd := r.mustOpen(message.Position{})
 			defer rd.Close()
-			rd.source.minReadAhead = worth
+			r.src.MinReadAhead = worth
 			return readToEnd(t, r, rd)
 		}
 		want, wantErr := read(1<<40, codec.None)

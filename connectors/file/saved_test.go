@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -138,10 +139,7 @@ func TestTitleInTheNextFileOfALogIsRefused(t *testing.T) {
 
 	must(t, os.Rename(r.path, r.path+".1"))
 	write(t, r.path, "People\nid,name\n2,Bo\n")
-	log := &rotatedLog{source: r.src, claim: first.claim, path: r.path, current: first}
-	defer log.Close()
-
-	if _, err := log.Read(t.Context()); err == nil || !strings.Contains(err.Error(), "csv.skip_rows: 1,") {
+	if _, err := r.log.Read(t.Context()); err == nil || !strings.Contains(err.Error(), "csv.skip_rows: 1,") {
 		t.Error(err)
 	}
 }
@@ -191,8 +189,8 @@ func TestCSVPositionsOfTheFirstReleaseResume(t *testing.T) {
 		{"id,name\r\r\n1,Ann\r\r\n", "2,Bo\r\r\n", 1, `1 {"id":"2","name":"Bo"}`},
 		{"People\nid,name\n", "2,Bo\n", 1, `1 {"People":"2"}`},
 	} {
-		at := filePosition{Offset: int64(len(c.read)), Record: c.records}
-		b, err := newRig(t, csvFile, c.read+c.rest).mustOpen(at.toPosition()).Read(t.Context())
+		at := records.Position{Offset: int64(len(c.read)), Record: c.records}
+		b, err := newRig(t, csvFile, c.read+c.rest).mustOpen(at.Encode()).Read(t.Context())
 		must(t, err)
 		if got := fmt.Sprintf("%d %s", b.Msg(0).Ordinal, b.Payload(0)); got != c.want {
 			t.Errorf("%q: %s", c.read, got)
@@ -204,15 +202,16 @@ func TestCSVPositionsOfTheFirstReleaseResume(t *testing.T) {
 
 func TestCSVPartThatTheFirstReleasePromisedIsFinished(t *testing.T) {
 	t.Parallel()
-	claim := previewClaim("a,b,c\nnull,, \n", filePosition{Offset: 9, Record: 1, File: "v1:1:2:3:4"})
+	claim := previewClaim("a,b,c\nnull,, \n", records.Position{Offset: 9, Record: 1, File: "v1:1:2:3:4"})
 	for payload, want := range map[string]bool{`{"a":null,"b":"","c":" "}`: true, `{"a":1,"b":"","c":" "}`: false} {
 		if got := keepsPromise(t, Config{Format: "csv"}, claim, batchOf(payload)); got != want {
 			t.Errorf("%s keeps the promise: %v", payload, got)
 		}
 	}
 
-	rd := newRig(t, csvFile, "a,b\n,\n1,2\n,\n").mustOpen(message.Position{})
-	rd.claim.Record.Intents = []checkpoint.Intent{{Last: 1, Records: 2}}
+	r := newRig(t, csvFile, "a,b\n,\n1,2\n,\n")
+	r.intents = []checkpoint.Intent{{Last: 1, Records: 2}}
+	rd := r.mustOpen(message.Position{})
 	if got, _, _ := drain(t, rd); !slices.Equal(got, []string{`{"a":"","b":""}`, `{"a":"1","b":"2"}`}) {
 		t.Errorf("%q", got)
 	}
@@ -223,7 +222,7 @@ func TestEmptyRowsAreSkippedWhileReadingAhead(t *testing.T) {
 	const rows = 30_000
 	r := newRig(t, csvFile, "id,name\n"+strings.Repeat(strings.Repeat("1,Ann Miller of Rome\n", 999)+",\n", rows/1000))
 	rd := r.mustOpen(message.Position{})
-	r.src.minReadAhead = 1
+	r.src.MinReadAhead = 1
 	got, end, _ := drain(t, rd)
 	if number, _ := end.Number(); len(got) != rows-rows/1000 || number != rows {
 		t.Errorf("%d records, up to number %d", len(got), number)

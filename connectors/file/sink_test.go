@@ -18,6 +18,10 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesink"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesource"
+	"github.com/mqbridge/mqb/connectors/file/internal/partdir"
+	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/parts"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -34,7 +38,7 @@ func ordersClaim(epoch uint64) connectors.Claim {
 
 func tryWriter(t testing.TB, dir, format string, claim connectors.Claim) (connectors.PartWriter, error) {
 	t.Helper()
-	s, err := newSink(&Config{Path: dir, Format: format, NameBy: "source_position"}, connectors.Site{Spec: claim.Spec})
+	s, err := filesink.New(&Config{Path: dir, Format: format, NameBy: "source_position"}, connectors.Site{Spec: claim.Spec})
 	must(t, err)
 	p, err := s.Prepare(t.Context(), claim.Partition)
 	must(t, err)
@@ -290,7 +294,7 @@ func TestDirectoryThatIsAFileIsRefusedAndLeftAlone(t *testing.T) {
 			t.Errorf("%v", err)
 		}
 
-		s, serr := newSink(&Config{Path: dir, NameBy: "source_position"}, connectors.Site{Spec: &route.Spec{}})
+		s, serr := filesink.New(&Config{Path: dir, NameBy: "source_position"}, connectors.Site{Spec: &route.Spec{}})
 		must(t, serr)
 		if err := s.Check(t.Context()); err == nil {
 			t.Error("checked")
@@ -300,7 +304,7 @@ func TestDirectoryThatIsAFileIsRefusedAndLeftAlone(t *testing.T) {
 
 func TestFileSystemErrorsHaveTheirClass(t *testing.T) {
 	t.Parallel()
-	wrap := func(err error) error { return classifyError(fmt.Errorf("x: %w", &fs.PathError{Err: err})) }
+	wrap := func(err error) error { return disk.ClassifyError(fmt.Errorf("x: %w", &fs.PathError{Err: err})) }
 	for err, want := range map[error]connectors.Class{
 		syscall.EACCES: connectors.ClassPermanent, syscall.EPERM: connectors.ClassPermanent,
 		syscall.ENOSPC: connectors.ClassRetryable, syscall.EDQUOT: connectors.ClassRetryable, syscall.EIO: connectors.ClassRetryable,
@@ -396,7 +400,7 @@ func TestOutputsAreForTheirOwnerUnlessTheRouteSaysOtherwise(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "out")
 		cfg := &Config{Path: dir, Format: "raw", NameBy: "source_position", Permissions: permissions}
 		claim := ordersClaim(1)
-		s, err := newSink(cfg, connectors.Site{Spec: claim.Spec})
+		s, err := filesink.New(cfg, connectors.Site{Spec: claim.Spec})
 		must(t, err)
 		p, err := s.Prepare(t.Context(), claim.Partition)
 		must(t, err)
@@ -428,7 +432,7 @@ func TestOutputsAreForTheirOwnerUnlessTheRouteSaysOtherwise(t *testing.T) {
 func TestPartOfALongSourceFitsIntoAFileName(t *testing.T) {
 	t.Parallel()
 	claim := ordersClaim(1)
-	claim.Partition.PartSource = partSource("n1/" + strings.Repeat("ä", 120))
+	claim.Partition.PartSource = filesource.PartSource("n1/" + strings.Repeat("ä", 120))
 	if in := seal(t, writer(t, t.TempDir(), "json", claim), 0, 2); len(in.Name)+len(parts.SpoolStem)+40 > 255 {
 		t.Error("too long for a file name")
 	}
@@ -437,8 +441,8 @@ func TestPartOfALongSourceFitsIntoAFileName(t *testing.T) {
 // A failed listing must not look like a directory without parts, which hides a regressed record.
 func TestAListingThatFailsIsNotAnEmptyDirectory(t *testing.T) {
 	t.Parallel()
-	place := directory{path: filepath.Join(t.TempDir(), "file")}
-	write(t, place.path, "x")
+	place := partdir.Directory{Path: filepath.Join(t.TempDir(), "file")}
+	write(t, place.Path, "x")
 	if err := place.EachName(t.Context(), func(string) error { return nil }); !errors.Is(err, syscall.ENOTDIR) {
 		t.Errorf("got %v", err)
 	}

@@ -14,8 +14,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesource"
 	"github.com/mqbridge/mqb/connectors/format"
+	"github.com/mqbridge/mqb/connectors/internal/disk"
+	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -26,10 +30,14 @@ type rig struct {
 	path string
 	cfg  Config
 	spec route.Spec
-	src  *source
+	src  *filesource.Source
 	id   string
 	bad  []connectors.BadRecord
 	stop bool // on_error: stop
+
+	gate    error
+	intents []checkpoint.Intent
+	log     connectors.Reader // follows the last reader across rotations
 }
 
 func newRig(t testing.TB, cfg Config, content string) *rig {
@@ -41,16 +49,16 @@ func newRig(t testing.TB, cfg Config, content string) *rig {
 	return r
 }
 
-func (r *rig) open(at message.Position) (*reader, error) {
+func (r *rig) open(at message.Position) (*records.Reader, error) {
 	r.Helper()
-	s, err := newSource(&r.cfg, connectors.Site{Spec: &r.spec, Env: connectors.Env{Node: "n1"}})
+	s, err := filesource.New(&r.cfg, connectors.Site{Spec: &r.spec, Env: connectors.Env{Node: "n1"}})
 	if err != nil {
 		r.Fatal(err)
 	}
 
-	r.src = s.(*source)
-	r.src.quietPeriod = time.Millisecond
-	p := r.src.newPartition(filepath.Base(r.path))
+	r.src = s.(*filesource.Source)
+	r.src.QuietPeriod = time.Millisecond
+	p := r.src.NewPartition(filepath.Base(r.path))
 	id, err := s.Identify(r.Context(), p, r.id)
 	if err != nil {
 		return nil, err
@@ -70,24 +78,26 @@ func (r *rig) open(at message.Position) (*reader, error) {
 		},
 	}
 	claim.Record.Position, claim.Record.Source = at, id
+	claim.Gate, claim.Record.Intents = func() error { return r.gate }, r.intents
 	rd, err := s.Open(r.Context(), claim)
 	if err != nil {
 		return nil, err
 	}
 
 	r.Cleanup(func() { rd.Close() })
-	if _, ok := rd.(deletedFile); ok {
+	if _, ok := rd.(filesource.DeletedFile); ok {
 		return nil, errors.New("the file was deleted")
 	}
 
-	if l, ok := rd.(*rotatedLog); ok {
-		return l.current, nil
+	if l, ok := rd.(*filesource.RotatedLog); ok {
+		r.log = l
+		return l.Current(), nil
 	}
 
-	return rd.(*reader), nil
+	return rd.(*records.Reader), nil
 }
 
-func (r *rig) mustOpen(at message.Position) *reader {
+func (r *rig) mustOpen(at message.Position) *records.Reader {
 	r.Helper()
 	rd, err := r.open(at)
 	if err != nil {
@@ -98,7 +108,7 @@ func (r *rig) mustOpen(at message.Position) *reader {
 }
 
 // drain reads until an error. It returns the payloads, their end and the error.
-func drain(t testing.TB, rd *reader) (payloads []string, at message.Position, err error) {
+func drain(t testing.TB, rd *records.Reader) (payloads []string, at message.Position, err error) {
 	t.Helper()
 	for {
 		b, err := rd.Read(t.Context())
@@ -136,7 +146,9 @@ func (r *rig) expect(want ...string) {
 }
 
 var jsonLines = Config{Format: "strict_json"}
+
 var rawLines = Config{Format: "raw"}
+
 var csvFile = Config{Format: "csv", CSV: CSVConfig{Header: true}}
 
 func TestHalfWrittenLastLineWaits(t *testing.T) {
@@ -339,7 +351,7 @@ func TestBrokenHeaderStopsThePartition(t *testing.T) {
 
 func TestHugeRecords(t *testing.T) {
 	t.Parallel()
-	huge := strings.Repeat("x", 3*blockBytes+17)
+	huge := strings.Repeat("x", 3*disk.BlockBytes+17)
 	newRig(t, rawLines, "a\n"+huge+"\nb\n").expect("a", huge, "b")
 	newRig(t, jsonLines, "1\n\""+huge+"\"\r\n2\n").expect("1", `"`+huge+`"`, "2")
 	newRig(t, csvFile, "k\na\n"+huge+"\nb\n").expect(`{"k":"a"}`, `{"k":"`+huge+`"}`, `{"k":"b"}`)
@@ -347,7 +359,7 @@ func TestHugeRecords(t *testing.T) {
 
 func TestRecordOverTheLimitCostsItselfAlone(t *testing.T) {
 	t.Parallel()
-	for _, n := range []int{101, 1000, blockBytes, 3 * blockBytes} {
+	for _, n := range []int{101, 1000, disk.BlockBytes, 3 * disk.BlockBytes} {
 		for _, format := range []string{"raw", "csv"} {
 			for _, quote := range []string{"", `"`} {
 				cfg, huge := rawLines, quote+strings.Repeat("x", n)+quote
@@ -412,7 +424,7 @@ func TestQuotedLineEndsAcrossBlocks(t *testing.T) {
 	}
 
 	w.Flush()
-	if in.Len() < 3*blockBytes {
+	if in.Len() < 3*disk.BlockBytes {
 		t.Fatal("too small to cross blocks")
 	}
 

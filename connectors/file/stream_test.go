@@ -13,6 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesource"
+	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -147,7 +149,7 @@ func TestRecordThatNeverEndsInACompressedFileIsAnErrorNotAllTheMemory(t *testing
 }
 
 // fifo makes a named pipe and a rig that reads it.
-func fifo(t *testing.T, cfg Config) (*rig, *source) {
+func fifo(t *testing.T, cfg Config) (*rig, *filesource.Source) {
 	t.Helper()
 	r := &rig{TB: t, path: filepath.Join(t.TempDir(), "pipe"), cfg: cfg}
 	if err := unix.Mkfifo(r.path, 0o600); err != nil {
@@ -156,15 +158,15 @@ func fifo(t *testing.T, cfg Config) (*rig, *source) {
 
 	r.cfg.Path = r.path
 	r.spec = route.Spec{BatchSize: 1000, MaxRecordBytes: 1 << 20, ExitOnEmpty: true}
-	s, err := newSource(&r.cfg, connectors.Site{Spec: &r.spec, Env: connectors.Env{Node: "n1"}})
+	s, err := filesource.New(&r.cfg, connectors.Site{Spec: &r.spec, Env: connectors.Env{Node: "n1"}})
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	return r, s.(*source)
+	return r, s.(*filesource.Source)
 }
 
-func (r *rig) openPipe(s *source, at message.Position) (connectors.Reader, error) {
+func (r *rig) openPipe(s *filesource.Source, at message.Position) (connectors.Reader, error) {
 	parts, err := s.Partitions(r.Context())
 	if err != nil {
 		return nil, err
@@ -282,7 +284,7 @@ func TestLargePipeIsReadWhole(t *testing.T) {
 
 			done <- os.WriteFile(r.path, []byte(text), 0)
 		}()
-		got, _, err := drain(t, rd.(*reader))
+		got, _, err := drain(t, rd.(*records.Reader))
 		if !errors.Is(err, connectors.ErrEndOfInput) || !slices.Equal(got, want) {
 			t.Fatalf("%s: %d records of %d, %v", c, len(got), len(want), err)
 		}

@@ -3,14 +3,16 @@ package file
 import (
 	"slices"
 	"testing"
+
+	"github.com/mqbridge/mqb/connectors/internal/records"
 )
 
 func TestTheEndOfAFileIsBeforeItsUnfinishedRecord(t *testing.T) {
 	const before = "id\n1\n\"2\n"
 	for target, want := range map[string][]string{"latest": {`{"id":"2\n3"}`}, "earliest": {`{"id":"1"}`, `{"id":"2\n3"}`}} {
 		r := newRig(t, Config{Format: "csv", CSV: CSVConfig{Header: true}, Mode: "subscribe"}, before)
-		r.mustOpen(filePosition{}.toPosition())
-		start, err := r.src.Seek(t.Context(), r.src.newPartition("in.dat"), target)
+		r.mustOpen(records.Position{}.Encode())
+		start, err := r.src.Seek(t.Context(), r.src.NewPartition("in.dat"), target)
 		if err != nil {
 			t.Fatal(err)
 		}

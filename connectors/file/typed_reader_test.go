@@ -14,7 +14,9 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesource"
 	"github.com/mqbridge/mqb/connectors/format"
+	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/connectors/sourcetest"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/message"
@@ -50,7 +52,7 @@ func encodeTyped(t *testing.T, name string, payloads ...string) string {
 
 func typedSource(t *testing.T, cfg Config) connectors.Source {
 	t.Helper()
-	source, err := newSource(&cfg, connectors.Site{Spec: &route.Spec{BatchSize: 10}, Env: connectors.Env{Node: "n1", Budget: message.NewBudget(memoryPerTurn)}})
+	source, err := filesource.New(&cfg, connectors.Site{Spec: &route.Spec{BatchSize: 10}, Env: connectors.Env{Node: "n1", Budget: message.NewBudget(records.MemoryPerTurn)}})
 	must(t, err)
 	return source
 }
@@ -143,7 +145,7 @@ func TestAvroSourceConformance(t *testing.T) {
 	}
 	sourcetest.Run(t, sourcetest.Harness{New: func(t *testing.T) *sourcetest.Subject {
 		s := subject(t, blocks)
-		s.Dense, s.AppendBad = false, func(t *testing.T) { write(t, s.Open(t).(*source).cfg.Path, block("\xff")) }
+		s.Dense, s.AppendBad = false, func(t *testing.T) { write(t, s.Open(t).(*filesource.Source).Config.Path, block("\xff")) }
 		return s
 	}})
 }
@@ -193,8 +195,8 @@ func TestTypedFileIsDeletedWhenItsRecordsAreDurable(t *testing.T) {
 	eachTypedFormat(t, func(t *testing.T, cfg Config) {
 		write(t, cfg.Path, encodeTyped(t, cfg.Format, numberedObjects(0, 30)...))
 		cfg.Delete = true
-		input := typedSource(t, cfg).(*source)
-		partition := input.newPartition(filepath.Base(cfg.Path))
+		input := typedSource(t, cfg).(*filesource.Source)
+		partition := input.NewPartition(filepath.Base(cfg.Path))
 		middle, err := input.Seek(t.Context(), partition, "25")
 		must(t, err)
 
@@ -256,7 +258,7 @@ func TestTypedFilesTakeTurns(t *testing.T) {
 		second <- got
 	}()
 
-	for begun := int64(0); begun == 0; begun, _ = readers[1].(*typedReader).Waits() {
+	for begun := int64(0); begun == 0; begun, _ = readers[1].(connectors.WaitCounter).Waits() {
 		if len(second) > 0 {
 			t.Fatal("two files were decoded with the memory for one")
 		}
@@ -280,11 +282,4 @@ func TestTypedRecordThatIsTooLargeNamesItsPlace(t *testing.T) {
 		must(t, err)
 		wantRecords(t, append(got, places...), []string{`{"a":"x"}`, `{"a":"z"}`, cfg.Path + ": record 2"})
 	})
-}
-
-func TestTypedCopyOfAPipeHasALimit(t *testing.T) {
-	_, err := copyWithin(t.Context(), new(bytes.Buffer), strings.NewReader("12345"), "a", 5, "")
-	must(t, err)
-	_, err = copyWithin(t.Context(), new(bytes.Buffer), strings.NewReader("123456"), "a", 5, "")
-	wantFailure(t, err, connectors.ClassPermanent, "more than 5 bytes")
 }

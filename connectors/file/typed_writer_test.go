@@ -13,6 +13,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesink"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/sinktest"
 	"github.com/mqbridge/mqb/internal/lists"
@@ -24,7 +25,7 @@ type typedRig struct {
 	t      *testing.T
 	cfg    Config
 	claim  connectors.Claim
-	writer *typedWriter
+	writer *filesink.TypedWriter
 }
 
 func newTypedRig(t *testing.T, cfg Config) *typedRig {
@@ -40,11 +41,13 @@ func (r *typedRig) restart() error {
 		must(r.t, r.writer.Close())
 	}
 
-	output, err := newSink(&r.cfg, connectors.Site{Spec: &route.Spec{}})
+	output, err := filesink.New(&r.cfg, connectors.Site{Spec: &route.Spec{}})
 	must(r.t, err)
-	writer, err := output.(*sink).openWriter(r.t.Context(), r.claim)
+	prepared, err := output.Prepare(r.t.Context(), r.claim.Partition)
+	must(r.t, err)
+	writer, err := prepared.Open(r.t.Context(), r.claim)
 	if err == nil {
-		r.writer = writer.(*typedWriter)
+		r.writer = writer.(*filesink.TypedWriter)
 		r.commit()
 	}
 
@@ -196,7 +199,7 @@ func TestParquetRowGroupsOutgrowCommits(t *testing.T) {
 
 func TestTypedFileNoticesWhatOthersDid(t *testing.T) {
 	for want, change := range map[string]func(r *typedRig){
-		"has committed records":   func(r *typedRig) { must(t, os.Truncate(r.writer.spoolPath(), 3)) },
+		"has committed records":   func(r *typedRig) { must(t, os.Truncate(r.writer.SpoolPath(), 3)) },
 		"changed or replaced":     func(r *typedRig) { write(t, r.cfg.Path, "x") },
 		"was deleted":             func(r *typedRig) { must(t, os.Remove(r.cfg.Path)) },
 		"has not finished it":     func(r *typedRig) { r.claim.Record.SinkState = nil },
@@ -224,7 +227,7 @@ func TestTypedSinkConformance(t *testing.T) {
 			return &sinktest.Subject{
 				Open: func(t *testing.T) connectors.Sink {
 					sinktest.Declare(t, Type().DeclaredOutput(&output, connectors.LegOut))
-					sink, err := newSink(&output, connectors.Site{Spec: &route.Spec{}})
+					sink, err := filesink.New(&output, connectors.Site{Spec: &route.Spec{}})
 					must(t, err)
 					return sink
 				},

@@ -10,16 +10,18 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesink"
+	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
 // previewClaim is that of a run of commit a7d185f, which promised a part with this content and was killed.
-func previewClaim(content string, end filePosition) connectors.Claim {
+func previewClaim(content string, end records.Position) connectors.Claim {
 	claim := ordersClaim(2)
 	claim.RouteUID, claim.Series, claim.Partition.ID = "n3qowzgh2c6d6izw", "re2qj624ju3uyvim", "local/in.txt"
 	claim.Record.Intents = []checkpoint.Intent{{
-		End: end.toPosition(), Last: end.Record - 1, Name: "promised", Records: end.Record,
+		End: end.Encode(), Last: end.Record - 1, Name: "promised", Records: end.Record,
 		Digest: fmt.Sprintf("crc32c:%08x", crc32.Checksum([]byte(content), crc32.MakeTable(crc32.Castagnoli))),
 	}}
 	return claim
@@ -29,7 +31,7 @@ func previewClaim(content string, end filePosition) connectors.Claim {
 func keepsPromise(t *testing.T, cfg Config, claim connectors.Claim, records *message.Batch) bool {
 	t.Helper()
 	cfg.Path, cfg.NameBy, cfg.CSV.Header = t.TempDir(), "source_position", true
-	sink, err := newSink(&cfg, connectors.Site{Spec: claim.Spec})
+	sink, err := filesink.New(&cfg, connectors.Site{Spec: claim.Spec})
 	must(t, err)
 	prepared, err := sink.Prepare(t.Context(), claim.Partition)
 	must(t, err)
@@ -63,7 +65,7 @@ func TestPartThatAnEarlyBuildPromisedIsFinishedUnlessTheInputChanged(t *testing.
 		"csv":     {Config{Format: "csv"}, object, object, "id,z,a\n" + strings.Repeat(`0,,"{""b"":[1,2.50]}"`+"\n", 2)},
 		"flatten": {Config{Format: "csv", CSV: CSVConfig{Nested: "flatten"}}, object, object, "id,z,a.b\n" + strings.Repeat(`0,,"[1,2.50]"`+"\n", 2)},
 	} {
-		claim := previewClaim(c.content, filePosition{Offset: 9, Record: 2})
+		claim := previewClaim(c.content, records.Position{Offset: 9, Record: 2})
 		for payload, want := range map[string]bool{c.first: true, `{"id":7,"z":1,"a":{"b":2}}`: false} {
 			records := batchOf(payload, c.second)
 			records.AddMeta("k", []byte("v"))
@@ -77,7 +79,7 @@ func TestPartThatAnEarlyBuildPromisedIsFinishedUnlessTheInputChanged(t *testing.
 // A transform of an early build wrote its columns in another order.
 func TestOnlyAnEarlyPromiseMayGetOtherResultsOfMiddlewares(t *testing.T) {
 	t.Parallel()
-	for end, want := range map[filePosition]bool{{Offset: 9, Record: 1}: true, {Offset: 9, Record: 1, File: "v1:1:2:3:4"}: false} {
+	for end, want := range map[records.Position]bool{{Offset: 9, Record: 1}: true, {Offset: 9, Record: 1, File: "v1:1:2:3:4"}: false} {
 		claim := previewClaim("id,c\n1,x\n", end)
 		claim.Spec.Input.Middlewares = []route.Middleware{{Type: "transform"}}
 		if got := keepsPromise(t, Config{Format: "csv"}, claim, batchOf(`{"c":"x","id":1}`)); got != want {
@@ -93,7 +95,7 @@ func TestOutputOfANewerReleaseIsRefusedAndLeftAlone(t *testing.T) {
 	claim.Spec.ExistingParts = "skip"
 	dir := t.TempDir()
 	appended := Config{Path: filepath.Join(dir, "out"), Format: "raw"}
-	files := map[string]string{filepath.Join(dir, "_mqb-manifest.json"): newer, manifestPath(appended.Path): newer, appended.Path: "a\n"}
+	files := map[string]string{filepath.Join(dir, "_mqb-manifest.json"): newer, filesink.ManifestPath(appended.Path): newer, appended.Path: "a\n"}
 	for path, content := range files {
 		must(t, os.WriteFile(path, []byte(content), 0o600))
 	}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqbridge/mqb/connectors/file"
+	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/crypt"
@@ -40,8 +40,8 @@ func inputCapabilities(config any) route.SourceCapabilities {
 }
 
 // fileConfig returns the settings with which "file" would read the objects.
-func (c *Config) fileConfig() *file.Config {
-	config := &file.Config{
+func (c *Config) fileConfig() *fileconfig.Config {
+	config := &fileconfig.Config{
 		Path: "objects", Format: c.Format, Encoding: c.Encoding, Delimiter: c.Delimiter, CSV: c.CSV,
 		Encryption: c.Encryption, SourceMetadata: c.SourceMetadata, IgnoreFolders: c.IgnoreFolders, SchemaConfig: c.SchemaConfig,
 	}
@@ -111,7 +111,7 @@ func (c *Config) refuseInputKeys() (errs []error) {
 func completeInputURI(uri *route.URIConfig) {
 	raw, _ := uri.Get("url")
 	if at, err := parseLocation(raw); err == nil && uri.Side == route.Input && !at.IsFolder && hasRecordExtension(at.Prefix) {
-		file.CompleteURI(uri, at.Prefix)
+		fileconfig.CompleteURI(uri, at.Prefix)
 	}
 }
 

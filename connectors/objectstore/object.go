@@ -12,8 +12,8 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/file"
 	"github.com/mqbridge/mqb/connectors/format"
+	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/message"
@@ -25,9 +25,9 @@ type openObject struct {
 	blob.Object // after a resume, only its key is known
 	name        string
 	positions   *objectPositions
-	identity    message.Identity // of its records
-	place       file.ObjectPlace // after the last batch
-	records     *file.ObjectReader
+	identity    message.Identity    // of its records
+	place       records.ObjectPlace // after the last batch
+	records     *records.ObjectReader
 	bytesRead   int64
 	wasStop     bool // on_error has refused a bad record
 }
@@ -48,7 +48,7 @@ func (r *reader) resumedObject(t token) *openObject {
 		name:      r.source.selection.urlOf(t.Key),
 		positions: &objectPositions{token: t, first: r.number - t.Record},
 		identity:  r.claim.Identity() + message.Identity("/"+hex.EncodeToString(content[:])),
-		place:     file.ObjectPlace{Offset: t.Offset, Record: t.Record},
+		place:     records.ObjectPlace{Offset: t.Offset, Record: t.Record},
 	}
 }
 
@@ -127,7 +127,7 @@ func (r *reader) openRecords(ctx context.Context) error {
 	}
 	openRest := func(ctx context.Context, offset int64) (io.ReadCloser, error) { return openRange(ctx, offset, 0) }
 
-	o.records = r.decoder.Open(file.Object{Name: o.name, Size: o.Size, Open: openRest, OpenRange: openRange}, o.place)
+	o.records = r.decoder.Open(records.Object{Name: o.name, Size: o.Size, Open: openRest, OpenRange: openRange}, o.place)
 	return nil
 }
 

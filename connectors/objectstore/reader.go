@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/file"
+	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -21,7 +21,7 @@ type reader struct {
 	source  *source
 	store   objectStore
 	claim   connectors.Claim
-	decoder *file.ObjectDecoder
+	decoder *records.ObjectDecoder
 	lag     atomic.Int64
 	life    wait.Lifetime
 
@@ -73,7 +73,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 	}
 
 	claim.Reject = r.rejectRecord
-	if r.decoder, err = file.NewObjectDecoder(s.config.fileConfig(), claim); err != nil {
+	if r.decoder, err = records.NewObjectDecoder(s.config.fileConfig(), claim); err != nil {
 		return nil, fmt.Errorf("object_store: %w", err)
 	}
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqbridge/mqb/connectors/file"
+	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/folders"
 )
@@ -20,7 +20,7 @@ func (c *Config) Reads(output any) bool {
 
 	out, ok := output.(*Config)
 	if !ok {
-		readsAs := func(pattern string) bool { return (&file.Config{Path: "/" + pattern}).Reads(output) }
+		readsAs := func(pattern string) bool { return (&fileconfig.Config{Path: "/" + pattern}).Reads(output) }
 		return from.IsLocal && (readsAs(from.folder+cmp.Or(from.pattern, "**")) || readsAs(from.Prefix))
 	}
 
@@ -55,6 +55,8 @@ func (c *Config) sampleNames(folder string) []string {
 
 	return []string{folder + name, folder + cmp.Or(folders.Sample(c.FolderConfig), c.directoryOf(time.Time{})) + name}
 }
+
+var _ fileconfig.PathSampler = (*Config)(nil)
 
 // SamplePaths returns paths like those that an output creates on the disk. With them, the input "file" finds a loop.
 func (c *Config) SamplePaths() []string {

@@ -89,11 +89,11 @@ var constants = map[string][]string{
 
 	"a batch":                            {"middleware/compression.go:maxBatchBytes", "middleware/internal/edit/edit.go:maxGrowth"},
 	"a Parquet schema":                   {"internal/typed/parquetread/schema.go:maxDepth", "internal/typed/parquetread/types.go:maxDecimalDigits"},
-	"Parquet or Avro in a pipe or `.gz`": {"connectors/file/typed_unpack.go:maxUnpackedBytes"},
+	"Parquet or Avro in a pipe or `.gz`": {"connectors/internal/records/typed_unpack.go:maxUnpackedBytes"},
 	"the window of a zstd file":          {"internal/codec/reader.go:MaxWindow"},
 	"state": {
 		"checkpoint/checkpoint.go:MaxRecordBytes",
-		"connectors/file/directory.go:maxManifestBytes connectors/objectstore/bucket.go:maxManifestBytes",
+		"connectors/file/internal/partdir/directory.go:MaxManifestBytes connectors/objectstore/bucket.go:maxManifestBytes",
 		"input.go:maxPositionBytes",
 	},
 	"a schema registry": {"middleware/internal/registry/client.go:maxReferences", "middleware/internal/registry/client.go:maxRegistered"},

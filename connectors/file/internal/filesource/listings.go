@@ -1,0 +1,111 @@
+package filesource
+
+import (
+	"errors"
+	"os"
+	"sync"
+	"time"
+)
+
+// After a listing, the next one waits for listingRest times as long as that took, but at most for maxListingRest.
+const (
+	listingRest    = 50
+	maxListingRest = time.Second
+)
+
+// listings find the rotated files of logs. That takes a listing of the whole directory. If each of its
+// files listed it, the cost would grow with the square of their number, so callers share listings.
+//
+// A caller only gets a listing that began after its call, so it never misses a rotation. The zero
+// value is ready.
+type listings struct {
+	// readNames replaces readDirectory in tests.
+	readNames func(dir string) ([]string, error)
+
+	mu          sync.Mutex
+	directories map[string]*listingQueue
+}
+
+// listingQueue has the listings of one directory.
+type listingQueue struct {
+	next *listing // has not begun; guarded by listings.mu
+
+	turn      chan struct{} // holds a token during a listing and the rest before it
+	restUntil time.Time
+}
+
+type listing struct {
+	done    chan struct{}
+	rotated map[string][]string // names of files, by the name of their log
+	err     error
+}
+
+// findRotated returns the names of the files in dir that rotation has made from the log.
+func (r *listings) findRotated(dir, log string) ([]string, error) {
+	queue, shared, isFirst := r.join(dir)
+	if isFirst {
+		r.list(dir, queue, shared)
+	}
+
+	<-shared.done
+	return shared.rotated[log], shared.err
+}
+
+// join returns the next listing of dir. Its first caller must run it.
+func (r *listings) join(dir string) (queue *listingQueue, next *listing, isFirst bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if queue = r.directories[dir]; queue == nil {
+		if r.directories == nil {
+			r.directories = map[string]*listingQueue{}
+		}
+
+		queue = &listingQueue{turn: make(chan struct{}, 1)}
+		r.directories[dir] = queue
+	}
+
+	if isFirst = queue.next == nil; isFirst {
+		queue.next = &listing{done: make(chan struct{})}
+	}
+
+	return queue, queue.next, isFirst
+}
+
+func (r *listings) list(dir string, queue *listingQueue, result *listing) {
+	defer close(result.done)
+	queue.turn <- struct{}{}
+	defer func() { <-queue.turn }()
+
+	time.Sleep(time.Until(queue.restUntil))
+	r.mu.Lock()
+	queue.next = nil
+	r.mu.Unlock()
+
+	readNames, began := r.readNames, time.Now()
+	if readNames == nil {
+		readNames = readDirectory
+	}
+
+	var names []string
+	names, result.err = readNames(dir)
+	result.rotated = map[string][]string{}
+	for _, name := range names {
+		if log := logName(name); log != "" {
+			result.rotated[log] = append(result.rotated[log], name)
+		}
+	}
+
+	queue.restUntil = time.Now().Add(min(listingRest*time.Since(began), maxListingRest))
+}
+
+// readDirectory is cheaper than os.ReadDir, which sorts.
+func readDirectory(dir string) ([]string, error) {
+	opened, err := os.Open(dir) // #nosec G304 -- the files in it are opened through the access rules
+	if err != nil {
+		return nil, err
+	}
+
+	names, err := opened.Readdirnames(0)
+	return names, errors.Join(err, opened.Close())
+}

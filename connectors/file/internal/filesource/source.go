@@ -1,0 +1,381 @@
+// Package filesource is the input "file". It lists files as partitions, and follows logs across rotations.
+//
+// A log and its rotated files are one partition. Positions name the file, so a run finds it under its new name.
+// A new log whose first 4 KiB equal those of the old one looks like a log that grew.
+package filesource
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"unicode/utf8"
+
+	"github.com/bmatcuk/doublestar/v4"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/disk"
+	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
+	"github.com/mqbridge/mqb/connectors/internal/records"
+	"github.com/mqbridge/mqb/connectors/parts"
+	"github.com/mqbridge/mqb/internal/typed/container"
+	"github.com/mqbridge/mqb/message"
+)
+
+// attrPath is the partition attribute with the path relative to the root, with slashes. The root
+// comes from the configuration, so nodes can mount shared storage in different places.
+const attrPath = "path"
+
+// attrEscaped replaces attrPath if the path is not UTF-8. It is escaped as in a URL, because
+// partitions are stored as JSON, which cannot hold such a path.
+const attrEscaped = "path_escaped"
+
+// Source lists and opens the files of one input. It keeps no file open.
+type Source struct {
+	*records.Input
+	node      string      // this node's name
+	root      string      // static part of the path
+	glob      string      // the rest, with slashes; "" for a single file
+	opened    atomic.Bool // by an earlier run
+	knownLogs sync.Map    // names of logs that were listed; see withoutRotated
+	listings  listings
+}
+
+func New(config any, site connectors.Site) (connectors.Source, error) {
+	cfg := config.(*fileconfig.Config)
+	input, err := records.NewInput(cfg, site)
+	if err != nil {
+		return nil, fmt.Errorf("file source: %w", err)
+	}
+
+	s := &Source{Input: input, node: site.Env.Node}
+	p := filepath.ToSlash(filepath.Clean(cfg.Path))
+	if s.IsPipe {
+		s.root = path.Dir(p)
+		return s, nil
+	}
+
+	if disk.IsPattern(p) {
+		if !doublestar.ValidatePattern(p) {
+			return nil, connectors.Permanent(fmt.Errorf("file source: %q is not a valid pattern", cfg.Path), "")
+		}
+
+		s.root, s.glob = doublestar.SplitPattern(p)
+	} else {
+		s.root = path.Dir(p)
+	}
+
+	return s, nil
+}
+
+// Partitions implements connectors.Source. It skips hidden files, as shells do, and the manifests
+// of part directories. So a directory of parts can be read while it is written.
+func (s *Source) Partitions(ctx context.Context) ([]connectors.Partition, error) {
+	if s.IsPipe {
+		name := path.Base(filepath.ToSlash(s.Config.Path))
+		if disk.IsStdin(s.Config.Path) {
+			name = "stdin"
+		}
+
+		return []connectors.Partition{s.NewPartition(name)}, nil
+	}
+
+	if s.glob == "" {
+		st, err := os.Stat(s.Config.Path)
+		if err != nil {
+			return nil, fmt.Errorf("file source: %w", err)
+		}
+
+		if !st.Mode().IsRegular() {
+			return nil, connectors.Permanent(fmt.Errorf("file source: %s is not a regular file", s.Config.Path), "use a pattern such as "+path.Join(s.Config.Path, "*")+" for the files in a directory")
+		}
+
+		return []connectors.Partition{s.NewPartition(path.Base(filepath.ToSlash(s.Config.Path)))}, nil
+	}
+
+	if _, err := os.Stat(s.root); err != nil {
+		return nil, fmt.Errorf("file source: %w", err)
+	}
+
+	var names []string
+	options := []doublestar.GlobOption{doublestar.WithFilesOnly(), doublestar.WithNoHidden()}
+	if strings.Contains(s.glob, "**") {
+		// A link to a parent directory would be followed again and again, and its files would
+		// be read many times.
+		options = append(options, doublestar.WithNoFollow())
+	}
+
+	err := doublestar.GlobWalk(os.DirFS(s.root), s.glob, func(p string, d fs.DirEntry) error {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+
+		t := d.Type()
+		if t&fs.ModeSymlink != 0 {
+			// A broken link stays on the list, so that opening it reports the error.
+			if st, err := os.Stat(filepath.Join(s.root, filepath.FromSlash(p))); err == nil {
+				t = st.Mode().Type()
+			} else {
+				t = 0
+			}
+		}
+
+		if !t.IsRegular() || strings.Contains("/"+p, "/"+parts.ManifestStem) || s.Config.IsTyped() && container.IsMarker(p) {
+			return nil
+		}
+
+		names = append(names, p)
+		return nil
+	}, options...)
+	if err != nil {
+		return nil, fmt.Errorf("file source: list %s: %w", s.Config.Path, err)
+	}
+
+	if !s.Config.IsTyped() {
+		names = s.withoutRotated(names)
+	}
+
+	out := make([]connectors.Partition, len(names))
+	for i, name := range names {
+		out[i] = s.NewPartition(name)
+	}
+
+	return out, nil
+}
+
+func (s *Source) NewPartition(rel string) connectors.Partition {
+	p := connectors.Partition{ID: rel, Attributes: map[string]string{attrPath: rel}}
+	if !utf8.ValidString(rel) {
+		p.ID = strings.ToValidUTF8(rel, "\ufffd") + "#" + disk.HashOf(rel)
+		p.Attributes = map[string]string{attrEscaped: url.PathEscape(rel)}
+	}
+
+	if !s.Shared {
+		p.ID, p.Node = s.node+"/"+p.ID, s.node
+	}
+
+	p.PartSource = PartSource(p.ID)
+	return p
+}
+
+// PartSource names the source of parts. It has the base name of the file for people, and a hash of
+// the partition's id because base names repeat.
+func PartSource(id string) string {
+	base := path.Base(id)
+	// A part's name must fit into the 255 bytes of a file name.
+	for len(base) > 100 || !utf8.ValidString(base) && len(base) > 0 {
+		base = base[:len(base)-1]
+	}
+
+	return "file-" + base + "-" + disk.HashOf(id)
+}
+
+// FilePath returns the path of a partition's file.
+func (s *Source) FilePath(p connectors.Partition) (string, error) {
+	rel := p.Attributes[attrPath]
+	if escaped, ok := p.Attributes[attrEscaped]; ok {
+		rel, _ = url.PathUnescape(escaped) // the next check refuses ""
+	}
+
+	if rel = filepath.FromSlash(rel); !filepath.IsLocal(rel) {
+		return "", connectors.Permanent(fmt.Errorf("file source: partition %q has no usable path %q", p.ID, rel), "")
+	}
+
+	if p.Node != "" && p.Node != s.node {
+		return "", connectors.Permanent(fmt.Errorf("file source: partition %q is on node %q, this is %q", p.ID, p.Node, s.node), "set shared_storage: true if all nodes mount the same files")
+	}
+
+	return filepath.Join(filepath.FromSlash(s.root), rel), nil
+}
+
+// Identify implements connectors.Source. The identity grows with the file until it covers the first
+// 4 KiB.
+func (s *Source) Identify(_ context.Context, p connectors.Partition, recorded string) (string, error) {
+	name, err := s.FilePath(p)
+	if err != nil {
+		return "", err
+	}
+
+	if s.IsPipe || s.Config.IsTyped() { // the positions of a TypedReader identify its file
+		return "", nil
+	}
+
+	if recorded == "" {
+		name = s.firstFile(name)
+	}
+
+	f, err := disk.OpenRegular(s.Spec.Access, name)
+	if errors.Is(err, fs.ErrNotExist) {
+		if recorded != "" {
+			// Open knows from the position whether unread records were lost.
+			return recorded, nil
+		}
+
+		return "", disk.GapError(fmt.Errorf("%s was deleted before it was read", name))
+	}
+
+	if err != nil {
+		return "", err
+	}
+
+	defer f.Close()
+	if recorded != "" {
+		id, err := records.ParseIdentity(recorded)
+		if err != nil {
+			return "", err
+		}
+
+		if err := records.VerifyIdentity(f, id, s.Shared); err != nil {
+			// Open searches for the file under the name that a rotation gave it. If it finds
+			// none, it stops the partition.
+			return recorded, nil
+		}
+	}
+
+	id, err := records.ReadIdentity(f, s.Shared, records.HeadBytes)
+	return id.String(), err
+}
+
+// Open implements connectors.Source.
+func (s *Source) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
+	if claim.Record.Position.IsZero() && s.Config.StartsAtEnd() && !claim.Late && !claim.Rewound {
+		return s.openAtEnd(ctx, claim)
+	}
+
+	name, err := s.FilePath(claim.Partition)
+	if err != nil {
+		return nil, err
+	}
+
+	at, err := records.ParsePosition(claim.Record.Position)
+	if err != nil {
+		return nil, connectors.Permanent(err, "")
+	}
+
+	if s.IsPipe {
+		return s.openPipe(claim, at)
+	}
+
+	if s.Config.IsTyped() {
+		return s.NewTypedReader(claim, name, at, nil), nil
+	}
+
+	f, moved, err := s.locateFile(name, cmp.Or(at.File, claim.Record.Source))
+	if errors.Is(err, fs.ErrNotExist) {
+		if at.AtEnd {
+			return DeletedFile{}, nil
+		}
+
+		return nil, disk.GapError(fmt.Errorf("%s was deleted before it was read to its end: the position is record %d at byte %d", name, at.Record, at.Offset))
+	}
+
+	if err != nil {
+		return nil, err
+	}
+
+	if moved {
+		at.File, claim.Record.Source = "", ""
+	}
+
+	r, err := s.readFile(f, claim, at)
+	if err != nil || s.Config.Delete {
+		return r, err
+	}
+
+	return &RotatedLog{source: s, claim: claim, path: name, current: r.(*records.Reader)}, nil
+}
+
+// readFile returns a reader of f, which owns f. On an error it closes f.
+func (s *Source) readFile(f *os.File, claim connectors.Claim, at records.Position) (connectors.Reader, error) {
+	name, _ := s.FilePath(claim.Partition) // Open has checked it
+	r, err := s.NewReader(f, name, claim, at)
+	if err != nil {
+		f.Close()
+		return nil, err
+	}
+
+	return r, nil
+}
+
+// OpenPipe reads a pipe from its current place. A pipe cannot go back, so a second run would miss
+// what the first one read but did not commit. Only the first run may open it.
+func (s *Source) openPipe(claim connectors.Claim, at records.Position) (connectors.Reader, error) {
+	name := s.Config.Path
+	if disk.IsStdin(name) {
+		name = "standard input"
+	}
+
+	switch {
+	case at != records.Position{}:
+		return nil, connectors.Permanent(fmt.Errorf("file source: %s cannot be resumed at record %d: a pipe is read once, and records that the previous run read but did not commit are lost", name, at.Record),
+			"reset the position of this partition to read the rest of the pipe as a new input, or read from a file")
+	case s.opened.Swap(true):
+		return nil, connectors.Permanent(fmt.Errorf("file source: %s was read by a run that has ended: a pipe is read once", name), "start the command again, or read from a file")
+	}
+
+	f, err := disk.OpenPipe(s.Spec.Access, s.Config.Path, !cmp.Or(claim.Spec, s.Spec).ExitOnEmpty && !s.Config.IsTyped())
+	if err != nil {
+		return nil, err
+	}
+
+	if s.Config.IsTyped() {
+		return s.NewTypedReader(claim, name, at, f), nil
+	}
+
+	return s.readFile(f, claim, at)
+}
+
+// Check implements connectors.Source. It opens each file.
+func (s *Source) Check(ctx context.Context) error {
+	parts, err := s.Partitions(ctx)
+	if err != nil {
+		return err
+	}
+
+	for _, p := range parts {
+		name, err := s.FilePath(p)
+		if err != nil {
+			return err
+		}
+
+		if s.IsPipe {
+			return nil // reading would consume it
+		}
+
+		f, err := disk.OpenRegular(s.Spec.Access, name)
+		if err != nil {
+			return err
+		}
+
+		f.Close()
+	}
+
+	return nil
+}
+
+func (s *Source) Close() error { return nil }
+
+// DeletedFile is the reader of a file that was deleted after it was read to its end.
+type DeletedFile struct{}
+
+func (DeletedFile) Read(ctx context.Context) (*message.Batch, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+
+	return nil, connectors.ErrEndOfInput
+}
+
+func (DeletedFile) Settle(context.Context, message.Position) error { return nil }
+
+func (DeletedFile) Lag() int64 { return 0 }
+
+func (DeletedFile) Close() error { return nil }

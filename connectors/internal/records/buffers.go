@@ -1,0 +1,70 @@
+package records
+
+import (
+	"github.com/mqbridge/mqb/connectors/internal/disk"
+	"github.com/mqbridge/mqb/connectors/internal/records/content"
+	"github.com/mqbridge/mqb/message"
+)
+
+// A small file gets small buffers. Otherwise a pattern with many of them keeps the collector busy.
+const (
+	minBuffer = 4 << 10
+	smallFile = 8 << 10 // bytes that are left to read
+	// arenaPerByte is the room in a batch for each byte of a small file. JSON is longer than CSV.
+	arenaPerByte = 4
+)
+
+// isIdle reports whether the file hasn't grown since the last Read found its end.
+func (r *Reader) isIdle() bool {
+	return r.wasAtEnd && r.isPlainFile() && r.content.BytesLeft(r.position.Offset) == 0
+}
+
+func (r *Reader) isPlainFile() bool {
+	_, isPlain := r.content.(*content.PlainFile)
+	return isPlain && !r.isObject
+}
+
+// dropBuffers frees the memory of an idle reader. It is outside of --memory, and would add up to
+// gigabytes for a pattern with thousands of files.
+func (r *Reader) dropBuffers() {
+	if r.hasBuffers {
+		r.stopReadAhead()
+		r.records.dropBuffer()
+		r.pool, r.smallPool, r.hasBuffers = message.NewPool(r.budget, disk.BlockBytes), nil, false
+	}
+}
+
+func (l *lineRecords) dropBuffer() { l.envelopeBuffer = nil }
+
+func (c *csvRecords) dropBuffer() {
+	c.seekTo(c.position.Offset)
+	c.buffer = nil
+}
+
+// usefulBuffer returns the size of a buffer for the rest of the file from offset, but at most limit.
+func (r *Reader) usefulBuffer(offset int64, limit int) int {
+	if !r.isPlainFile() {
+		return limit
+	}
+
+	// One more byte lets the read see the end of the file.
+	return int(min(max(r.content.BytesLeft(offset)+1, minBuffer), int64(limit)))
+}
+
+// batchPool returns the pool for the next batch.
+func (r *Reader) batchPool() *message.Pool {
+	if r.lag.Load() > smallFile || !r.isPlainFile() {
+		return r.pool
+	}
+
+	left := r.content.BytesLeft(r.position.Offset)
+	if left >= smallFile {
+		return r.pool
+	}
+
+	if size := max(arenaPerByte*int(left), minBuffer); r.smallPool == nil || r.smallArena < size {
+		r.smallPool, r.smallArena = message.NewPool(r.budget, size), size
+	}
+
+	return r.smallPool
+}

@@ -1,0 +1,79 @@
+package records
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
+	"github.com/mqbridge/mqb/connectors/internal/records/content"
+	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/message"
+)
+
+func TestAnIdleFileHoldsNoBuffers(t *testing.T) {
+	t.Parallel()
+	rig := newRig(t, fileconfig.Config{Format: "csv", CSV: fileconfig.CSVConfig{Header: true}}, "id\n1\n")
+	reader := rig.mustOpen(message.Position{})
+	reader.exitOnEmpty = false
+	records, busyPool := reader.records.(*csvRecords), reader.pool
+	expect := func(want ...string) {
+		t.Helper()
+		if got, _, err := drain(t, reader); err != nil && !errors.Is(err, connectors.ErrEndOfInput) || !slices.Equal(got, want) {
+			t.Fatalf("read %q, %v, want %q", got, err, want)
+		}
+	}
+
+	expect(`{"id":"1"}`)
+	if len(records.buffer) != minBuffer || reader.smallPool == nil {
+		t.Errorf("a file of 5 bytes has a buffer of %d, or a large batch", len(records.buffer))
+	}
+
+	expect()
+	if records.buffer != nil || reader.pool == busyPool || reader.smallPool != nil {
+		t.Error("the idle reader keeps its memory")
+	}
+
+	must(t, os.WriteFile(reader.path, []byte("id\n1\n2\n"), 0o600))
+	expect(`{"id":"2"}`)
+}
+
+// Each open reader has its own buffers. One large record in each of many files must not leave all
+// buffers large (invariant 8).
+func TestALargeRecordDoesNotLeaveItsBufferToTheReader(t *testing.T) {
+	t.Parallel()
+	text := "a\n" + strings.Repeat("x", 6<<20) + "\n" + strings.Repeat("small\n", 200_000)
+	for _, format := range []string{"raw", "normal", "csv"} {
+		for _, c := range []codec.Codec{codec.None, codec.Zstd} {
+			stored := text
+			if c != codec.None {
+				stored = string(pack(t, c, text))
+			}
+
+			r := newRig(t, fileconfig.Config{Format: format, Compression: string(c), CSV: fileconfig.CSVConfig{Header: true}}, stored)
+			rd := r.mustOpen(message.Position{})
+			if _, _, err := drain(t, rd); !errors.Is(err, connectors.ErrEndOfInput) {
+				t.Fatal(err)
+			}
+
+			held := 0
+			switch f := rd.records.(type) {
+			case *csvRecords:
+				held = cap(f.buffer)
+			case *lineRecords:
+				held = cap(f.envelopeBuffer)
+			}
+
+			if s, ok := rd.content.(*content.Stream); ok {
+				held += s.BufferBytes()
+			}
+
+			if held > 2<<20 {
+				t.Errorf("%s, %s: %d bytes are held after the large record", format, c, held)
+			}
+		}
+	}
+}

@@ -1,0 +1,143 @@
+package records
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/connectors/internal/disk"
+)
+
+// HeadBytes is how much of the beginning of a file belongs to its identity. It is enough to tell a
+// rewritten file from one that grew.
+const HeadBytes = 4 << 10
+
+// Identity names a file: "v1:<device>:<inode>:<head length>:<head hash>". On shared storage the
+// device is "-", because each node has its own number for it.
+type Identity struct {
+	dev, inode string
+	HeadLen    int64
+	HeadHash   string
+}
+
+func (id Identity) String() string {
+	return fmt.Sprintf("v1:%s:%s:%d:%s", id.dev, id.inode, id.HeadLen, id.HeadHash)
+}
+
+func ParseIdentity(s string) (id Identity, err error) {
+	f := strings.Split(s, ":")
+	if len(f) != 5 || f[0] != "v1" {
+		return id, fmt.Errorf("%w: source identity %q is not that of a file", checkpoint.ErrForeign, s)
+	}
+
+	id.dev, id.inode, id.HeadHash = f[1], f[2], f[4]
+	if _, err := fmt.Sscanf(f[3], "%d", &id.HeadLen); err != nil || id.HeadLen < 0 || id.HeadLen > HeadBytes {
+		return id, fmt.Errorf("%w: source identity %q is not that of a file", checkpoint.ErrForeign, s)
+	}
+
+	return id, nil
+}
+
+// ReadIdentity reads the identity of an open file. Its head covers at most n bytes.
+func ReadIdentity(f *os.File, shared bool, n int64) (Identity, error) {
+	var st unix.Stat_t
+	if err := unix.Fstat(int(f.Fd()), &st); err != nil {
+		return Identity{}, fmt.Errorf("stat %s: %w", f.Name(), err)
+	}
+
+	id := Identity{dev: fmt.Sprint(st.Dev), inode: fmt.Sprint(st.Ino)}
+	if shared {
+		id.dev = "-"
+	}
+
+	head := make([]byte, n)
+	k, err := f.ReadAt(head, 0)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return Identity{}, fmt.Errorf("read %s: %w", f.Name(), err)
+	}
+
+	id.HeadLen, id.HeadHash = int64(k), disk.HashOf(head[:k])
+	return id, nil
+}
+
+// ErrRewritten means that the file was emptied, and perhaps filled again. ErrReplaced means that
+// the file was read to its end, and that its path now leads to another one. If a rotation caused
+// this, RotatedLog continues.
+var (
+	ErrRewritten = errors.New("truncated or rewritten")
+	ErrReplaced  = errors.New("replaced by another file")
+)
+
+// VerifyIdentity checks that f is the recorded file: it has the same inode and begins with the same
+// bytes. Otherwise it returns ErrGap.
+func VerifyIdentity(f *os.File, recorded Identity, shared bool) error {
+	now, err := ReadIdentity(f, shared, recorded.HeadLen)
+	if err != nil {
+		return err
+	}
+
+	switch {
+	case now.inode != recorded.inode, now.dev != recorded.dev && now.dev != "-" && recorded.dev != "-":
+		return disk.GapError(fmt.Errorf("%s is not the file that was read so far (inode %s:%s, now %s:%s)",
+			f.Name(), recorded.dev, recorded.inode, now.dev, now.inode))
+	case now.HeadLen < recorded.HeadLen:
+		return disk.GapError(fmt.Errorf("%s was %w: it has %d bytes, fewer than its first %d that were seen before", f.Name(), ErrRewritten, now.HeadLen, recorded.HeadLen))
+	case now.HeadHash != recorded.HeadHash:
+		return disk.GapError(fmt.Errorf("%s was %w: its first %d bytes have changed", f.Name(), ErrRewritten, recorded.HeadLen))
+	}
+
+	return nil
+}
+
+// checkHead returns an error if the file was emptied since it was opened, even if it was filled
+// again. Without an error, everything read before the call is from the original file. checkHead
+// also extends the identity while the file has less than HeadBytes.
+func (r *Reader) checkHead() error {
+	if r.isPipe || r.isObject {
+		return nil
+	}
+
+	n, err := r.file.ReadAt(r.head.buffer[:], 0)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return r.wrapError("read", err)
+	}
+
+	head := r.head.buffer[:n]
+	if !bytes.HasPrefix(head, r.head.bytes) {
+		return disk.GapError(fmt.Errorf("%s was %w: its first %d bytes have changed; the position is record %d at byte %d", r.file.Name(), ErrRewritten, len(r.head.bytes), r.position.Record, r.position.Offset))
+	}
+
+	if n > len(r.head.bytes) {
+		r.head.bytes = append(r.head.bytes, head[len(r.head.bytes):]...)
+		r.head.identity.HeadLen, r.head.identity.HeadHash = int64(n), disk.HashOf(head)
+		r.head.text = r.head.identity.String()
+	}
+
+	return nil
+}
+
+// checkPath returns an error if the path now leads to another file. We have read the old one to its
+// end, and its position means nothing in the new one.
+func (r *Reader) checkPath() error {
+	there, err := os.Stat(r.file.Name())
+	if err != nil {
+		return nil // deleted: the open file has all records
+	}
+
+	ours, err := r.file.Stat()
+	if err != nil {
+		return r.wrapError("stat", err)
+	}
+
+	if !os.SameFile(ours, there) {
+		return disk.GapError(fmt.Errorf("%s was %w, of which nothing has been read; the old one was read to its end (record %d, byte %d)", r.file.Name(), ErrReplaced, r.position.Record, r.position.Offset))
+	}
+
+	return nil
+}

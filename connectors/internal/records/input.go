@@ -1,0 +1,74 @@
+package records
+
+import (
+	"os"
+	"time"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/disk"
+	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
+	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
+)
+
+// Input has what all readers of one input share.
+type Input struct {
+	Config *fileconfig.Config
+	Spec   *route.Spec
+	Shared bool // all nodes mount the files
+	IsPipe bool // read once and in order: standard input, a named pipe
+	// QuietPeriod is how long an unfinished last record must stay unchanged until exit_on_empty
+	// treats it as finished.
+	QuietPeriod time.Duration
+	// MinReadAhead is how many bytes must be left in the file to start reading ahead.
+	MinReadAhead int64
+
+	Budget *message.Budget
+	keys   *crypt.Keys     // nil without encryption
+	table  *message.Table  // describes the records of csv; nil for other formats
+	turns  *message.Budget // counts the Parquet or Avro files that are being decoded
+}
+
+// NewInput prepares reading local files or a pipe.
+func NewInput(cfg *fileconfig.Config, site connectors.Site) (*Input, error) {
+	s := &Input{
+		Config: cfg, Spec: site.Spec, Budget: site.Env.Budget, Shared: site.Spec.SharedStorage, IsPipe: disk.IsPipe(cfg.Path),
+		QuietPeriod: 100 * time.Millisecond, MinReadAhead: minReadAhead,
+	}
+
+	memory := int64(message.DefaultBudget)
+	if s.Budget != nil {
+		memory = s.Budget.Size()
+	}
+
+	s.turns = message.NewBudget(max(memory/MemoryPerTurn, 1))
+
+	return s, s.prepareDecoding()
+}
+
+// BytesAfter returns how many bytes of a file follow a position, or -1 if only a reader can tell.
+func (s *Input) BytesAfter(name string, at Position) int64 {
+	compression, err := s.Config.CompressionOf(name)
+	if err != nil || s.IsPipe || (compression != codec.None || s.keys != nil) && at.Offset > 0 {
+		return -1
+	}
+
+	info, err := os.Stat(name)
+	if err != nil {
+		return -1
+	}
+
+	return max(0, info.Size()-at.Offset)
+}
+
+// prepareDecoding derives what all readers share from the configuration.
+func (s *Input) prepareDecoding() (err error) {
+	if s.Config.IsCSV() {
+		s.table = s.Config.CSV.Table()
+	}
+
+	s.keys, err = s.Config.Encryption.Keys()
+	return err
+}

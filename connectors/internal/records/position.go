@@ -1,0 +1,79 @@
+package records
+
+import (
+	"encoding/json"
+	"fmt"
+	"strconv"
+
+	"github.com/mqbridge/mqb/message"
+)
+
+// Position is where the next record begins. Its token is the JSON of this struct, and its sort
+// key is the number of the record.
+type Position struct {
+	Offset int64 `json:"offset"`
+	Record int64 `json:"record"`
+	// AtEnd: the file ended here when the position was made. If the file is deleted later,
+	// nothing is lost.
+	AtEnd bool `json:"end,omitempty"`
+	// Unterminated: the record before this position had no line end. It was delivered because
+	// exit_on_empty says that the file is complete.
+	Unterminated bool `json:"open,omitempty"`
+	// File is the identity of the file that Offset is in. Positions inside a reader don't have
+	// it.
+	File string `json:"file,omitempty"`
+	// Tail identifies the end of a Parquet file. Its beginning has only one column, and may stay the same
+	// when the file is written again.
+	Tail string `json:"tail,omitempty"`
+}
+
+func (p Position) Encode() message.Position {
+	b := make([]byte, 0, 128)
+	b = append(b, `{"offset":`...)
+	b = strconv.AppendInt(b, p.Offset, 10)
+	b = append(b, `,"record":`...)
+	b = strconv.AppendInt(b, p.Record, 10)
+	if p.AtEnd {
+		b = append(b, `,"end":true`...)
+	}
+
+	if p.Unterminated {
+		b = append(b, `,"open":true`...)
+	}
+
+	if p.File != "" {
+		b = append(b, `,"file":"`...)
+		b = append(b, p.File...) // letters, digits and colons
+		b = append(b, '"')
+	}
+
+	if p.Tail != "" {
+		b = append(append(append(b, `,"tail":"`...), p.Tail...), '"')
+	}
+
+	return message.Position{Token: append(b, '}'), Sort: message.SortKey(p.Record)}
+}
+
+func ParsePosition(p message.Position) (Position, error) {
+	var at Position
+	if p.IsZero() {
+		return at, nil
+	}
+
+	if err := json.Unmarshal(p.Token, &at); err != nil {
+		return at, fmt.Errorf("position %q of a file: %w", p.Token, err)
+	}
+
+	if n, ok := p.Number(); !ok || n != at.Record || at.Offset < 0 {
+		return at, fmt.Errorf("position %q of a file does not fit its sort key %q", p.Token, p.Sort)
+	}
+
+	return at, nil
+}
+
+// positioner returns the position after a message of a batch.
+type positioner struct{ file, tail string }
+
+func (p positioner) After(m *message.Message) message.Position {
+	return Position{Offset: m.Next, Record: m.Ordinal + 1, File: p.file, Tail: p.tail}.Encode()
+}
