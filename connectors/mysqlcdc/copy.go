@@ -128,7 +128,7 @@ func (r *reader) openCopier(ctx context.Context) error {
 		return r.WrapError("connect", err)
 	}
 
-	r.copier = &copier{conn: conn, life: wait.LifetimeWithin(r.life)}
+	r.copier = &copier{conn: conn, life: wait.LifetimeWithin(r.Life)}
 	seen := r.next.history
 	if r.config.Consume == "snapshot" {
 		err = capture.BeginSnapshot(ctx, conn)
@@ -152,7 +152,7 @@ func (r *reader) openCopier(ctx context.Context) error {
 	start := r.next
 	start.history = start.history.Clone() // the reader adds to its own while batches are in flight
 	r.copier.batches = changes.Copy{
-		Pages: r.copier, PageRows: pageRows, Pool: r.pool, Adder: r.adder, WrapError: r.wrapCopyError,
+		Pages: r.copier, PageRows: pageRows, Pool: r.Pool, Adder: r.Adder, WrapError: r.wrapCopyError,
 		State: r.next.backfill, Number: r.next.number, Version: firstNumber(seen),
 		Tables: lists.Map(r.copier.tables, copiedTable.nameAndKey),
 		At: func(state *changes.Backfill, number int64) message.Position {
@@ -238,8 +238,8 @@ func (r *reader) closeCopier() {
 	r.copier = nil
 }
 
-// copyRows returns the next rows of the first copy.
-func (r *reader) copyRows(ctx context.Context) (*message.Batch, error) {
+// CopyRows returns the next rows of the first copy.
+func (r *reader) CopyRows(ctx context.Context) (*message.Batch, error) {
 	for attempt := 1; r.copier == nil; attempt++ {
 		if err := r.openCopier(ctx); err != nil {
 			r.closeCopier()
@@ -343,7 +343,7 @@ func (r *reader) skipCopied() error {
 
 // remaining returns what is new in a change, or "" if the copied rows have all of it.
 func (r *reader) remaining(ctx context.Context, row, before *binlog.Row) (operation string, err error) {
-	operation = r.pending.operation
+	operation = r.pending.Op.String()
 	if !r.transaction.isPartlyCopied {
 		return operation, nil
 	}

@@ -5,55 +5,31 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/go-mysql-org/go-mysql/replication"
-
 	"github.com/mqbridge/mqb/connectors"
-	dial "github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/connectors/internal/cdc"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/db/mysql/capture"
 )
 
-// handleEvent follows the transactions. Changes of our tables become pending.
-func (r *reader) handleEvent(ctx context.Context, event *replication.BinlogEvent) error {
-	switch sent := event.Event.(type) {
-	case *replication.FormatDescriptionEvent:
-		r.stream.SetFormat(event.RawData)
-		clear(r.mapped) // the server has restarted, and renumbered its tables
-	case *replication.GTIDEvent, *replication.GtidTaggedLogEvent, *replication.MariadbGTIDEvent:
-		begin, err := r.ReadBegin(event)
-		if err != nil {
-			return err
-		}
-
-		return r.begin(begin)
-	case *replication.QueryEvent:
-		return r.handleStatement(ctx, sent)
-	case *replication.ExecuteLoadQueryEvent:
-		return r.handleStatement(ctx, binlog.LoadStatement(sent, event.RawData))
-	case *replication.TableMapEvent:
-		r.mapTable(sent, event.RawData)
-	case *replication.XIDEvent:
+// handleEntry follows the transactions. Changes of our tables become pending.
+func (r *reader) handleEntry(ctx context.Context, entry *capture.Entry) error {
+	switch entry.Kind {
+	case capture.EntryBegin:
+		return r.begin(entry.Transaction.GTID)
+	case capture.EntryRows:
+		return r.handleRows(ctx, &entry.Rows, entry.Transaction.IsXA)
+	case capture.EntryStatement:
+		return r.handleStatement(ctx, entry)
+	case capture.EntryUndo:
+		return r.Gap(fmt.Errorf("transaction %s took back changes that are in the log, since it also used a temporary table or one without transactions: %w", r.transaction.gtid, connectors.ErrGap))
+	case capture.EntryEnd:
 		r.commit()
-	case *replication.TransactionPayloadEvent:
-		unpacked, err := r.stream.Unpack(sent)
-		r.events = append(unpacked, r.events...)
-		return err
-	case *replication.RowsEvent:
-		return r.handleRows(ctx, event.Header.EventType, sent)
-	case *replication.GenericEvent:
-		switch event.Header.EventType {
-		case replication.XA_PREPARE_LOG_EVENT:
-			r.commit()
-		case replication.INCIDENT_EVENT:
-			return r.Gap(capture.ErrIncident)
-		}
 	}
 
 	return nil
 }
 
-func (r *reader) begin(begin binlog.Begin) error {
-	id := begin.GTID
+func (r *reader) begin(id binlog.GTID) error {
 	if r.next.changes > 0 && r.next.inside != id.String() {
 		return r.Gap(fmt.Errorf("the position is inside transaction %s, and the server continues with %s: %w", r.next.inside, id, connectors.ErrGap))
 	}
@@ -62,23 +38,19 @@ func (r *reader) begin(begin binlog.Begin) error {
 		clear(r.mapped)
 	}
 
-	r.transaction = transaction{isOpen: true, isBlock: begin.IsBlock, isXA: begin.IsXA, gtid: id, number: firstNumber(r.next.history), skip: r.next.changes, dropped: r.next.dropped}
+	r.transaction = transaction{isOpen: true, gtid: id, number: firstNumber(r.next.history), skip: r.next.changes, dropped: r.next.dropped}
 	if err := r.skipCopied(); err != nil {
 		return err
 	}
 
 	if r.positions != nil {
-		r.positions.transactions = append(r.positions.transactions, batchTransaction{id, r.next.backfill, r.next.dropped, r.next.version})
+		r.positions.begin(id, &r.next)
 	}
 
 	return nil
 }
 
 func (r *reader) commit() {
-	if !r.transaction.isOpen {
-		return
-	}
-
 	r.next.history.Add(r.transaction.gtid)
 	r.next.version = r.lastVersion()
 	r.next.inside, r.next.changes, r.next.dropped = "", 0, r.transaction.dropped
@@ -90,29 +62,27 @@ func (r *reader) lastVersion() int64 {
 	return max(r.next.version, r.transaction.number) + r.transaction.changes
 }
 
-func (r *reader) handleRows(ctx context.Context, kind replication.EventType, sent *replication.RowsEvent) error {
+func (r *reader) handleRows(ctx context.Context, rows *capture.Rows, isXA bool) error {
 	switch {
-	case !r.has(sent.Table.Schema, sent.Table.Table):
-		return nil
-	case kind == replication.PARTIAL_UPDATE_ROWS_EVENT:
+	case rows.HasPartialJSON:
 		return connectors.Permanent(r.Describe("read the binary log", fmt.Errorf("transaction %s has only parts of JSON values", r.transaction.gtid)), "set binlog_row_value_options = ''")
-	case r.transaction.isXA:
-		return connectors.Permanent(r.Describe("read the binary log", fmt.Errorf("%s.%s was changed in an XA transaction, of which the log doesn't say whether it is committed", sent.Table.Schema, sent.Table.Table)),
+	case isXA:
+		return connectors.Permanent(r.Describe("read the binary log", fmt.Errorf("%s was changed in an XA transaction, of which the log doesn't say whether it is committed", rows.Map.Name)),
 			"use plain transactions for this table, then run mqbctl checkpoint reset "+r.spec.Name)
 	}
 
-	table, err := r.tableOf(ctx, sent.Table)
+	table, err := r.tableOf(ctx, rows.Map)
 	if err != nil {
 		return err
 	}
 
-	if capture.LacksValues(sent, len(table.prefixes)) {
-		return r.Gap(fmt.Errorf("transaction %s changed %s.%s in a session whose binlog_row_image isn't FULL, so the log has only a part of its rows: %w", r.transaction.gtid, sent.Table.Schema, sent.Table.Table, connectors.ErrGap))
+	if rows.LacksValues(len(table.prefixes)) {
+		return r.Gap(fmt.Errorf("transaction %s changed %s in a session whose binlog_row_image isn't FULL, so the log has only a part of its rows: %w", r.transaction.gtid, rows.Map.Name, connectors.ErrGap))
 	}
 
 	if len(r.transaction.dropped) > 0 {
-		if name := r.Fold(binlog.Name{Schema: string(table.schema), Table: string(table.name)}); slices.Contains(r.transaction.dropped, name.String()) {
-			if err := r.reportRewrite("changed " + name.String() + ", which was replaced in a session without logging"); err != nil {
+		if name := rows.Map.Folded; slices.Contains(r.transaction.dropped, name.String()) {
+			if err := r.reportRewrite(cdc.Rewritten, "changed "+name.String()+", which was replaced in a session without logging"); err != nil {
 				return err
 			}
 
@@ -120,10 +90,9 @@ func (r *reader) handleRows(ctx context.Context, kind replication.EventType, sen
 		}
 	}
 
-	data, err := dial.RowData(kind, sent)
-	if len(data) > 0 {
-		r.pending = pendingRows{table: table, operation: sent.Type().String(), data: data, logged: sent.ColumnBitmap1, loggedAfter: sent.ColumnBitmap2}
+	if len(rows.Data) > 0 {
+		r.pending = pendingRows{table, *rows}
 	}
 
-	return err
+	return nil
 }

@@ -119,6 +119,10 @@ type batchTransaction struct {
 	version  int64 // of its position
 }
 
+func (p *batchPositions) begin(gtid binlog.GTID, at *position) {
+	p.transactions = append(p.transactions, batchTransaction{gtid, at.backfill, at.dropped, at.version})
+}
+
 func (s *source) newBatchPositions(start position) *batchPositions {
 	p := &batchPositions{start: start.history.Clone()}
 	p.At = func(transaction int, count, number int64) message.Position {

@@ -1,7 +1,6 @@
 package mysqlcdc
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -22,15 +21,6 @@ func (s *server) checkVersion() error {
 
 	problem := fmt.Errorf("mysql_cdc needs %s %d.%d or later, and the server has version %s", product, lowest[0], lowest[1], s.Settings["version"])
 	return connectors.Permanent(s.Describe("check the server", problem), "upgrade the server")
-}
-
-// has reports whether a table is one of ours.
-func (s *server) has(schema, table []byte) bool {
-	if s.IgnoresCase {
-		schema, table = bytes.ToLower(schema), bytes.ToLower(table)
-	}
-
-	return s.tables.has(schema, table)
 }
 
 // isOurs reports whether a folded name is that of one of our tables, or of a database that has one.

@@ -4,69 +4,25 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
-
-	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/cdc"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db/mysql/capture"
+	"github.com/mqbridge/mqb/message"
 )
 
 // maxDropped bounds the names of dropped tables in a position. The oldest ones are forgotten.
 const maxDropped = 100
 
-// handleStatement follows transactions, and finds changes that come as statements.
-func (r *reader) handleStatement(ctx context.Context, sent *replication.QueryEvent) error {
-	if string(sent.Query) == "BEGIN" {
-		r.transaction.isBlock = true
-		return nil
-	}
-
-	query, session, err := r.ReadQuery(ctx, sent)
-	if err != nil {
-		return err
-	}
-
-	statement := binlog.ParseStatement(query, string(sent.Schema), session)
-	switch statement.Verb {
-	case "COMMIT":
-		r.commit()
-	case "SAVEPOINT":
-		if r.transaction.savepoints == nil {
-			r.transaction.savepoints = map[string]int64{}
-		}
-
-		r.transaction.savepoints[strings.ToLower(statement.Savepoint)] = r.transaction.changes
-	case "ROLLBACK":
-		return r.rollBack(statement.Savepoint)
-	case "XA START":
-		r.transaction.isXA, r.transaction.isBlock = true, true
-	}
-
+// handleStatement finds changes that come as statements.
+func (r *reader) handleStatement(ctx context.Context, entry *capture.Entry) error {
 	before := r.transaction.dropped
-	for _, effect := range statement.Effects {
-		if err := r.handleEffect(ctx, effect.Kind, r.Fold(effect.Table)); err != nil {
+	for _, effect := range entry.Statement.Effects {
+		if err := r.handleEffect(ctx, effect.Kind, effect.Table); err != nil {
 			r.transaction.dropped = before // after an interruption, the statement is handled again
 			return err
 		}
-	}
-
-	if !r.transaction.isBlock && r.pending.table == nil {
-		r.commit()
-	}
-
-	return nil
-}
-
-// rollBack ends a transaction, or a part of it. The server logs changes that are taken back only if the
-// transaction has also done something that can't be undone.
-func (r *reader) rollBack(savepoint string) error {
-	if r.transaction.changes > r.transaction.savepoints[strings.ToLower(savepoint)] {
-		return r.Gap(fmt.Errorf("transaction %s took back changes that are in the log, since it also used a temporary table or one without transactions: %w", r.transaction.gtid, connectors.ErrGap))
-	}
-
-	if savepoint == "" {
-		r.commit()
 	}
 
 	return nil
@@ -97,7 +53,7 @@ func (r *reader) handleEffect(ctx context.Context, kind binlog.EffectKind, name 
 		}
 	case binlog.Drop:
 		if name.Table == "" {
-			return r.reportRewrite("dropped the database " + name.Schema)
+			return r.reportRewrite(cdc.Rewritten, "dropped the database "+name.Schema)
 		}
 
 		if kept := r.transaction.dropped; !wasDropped {
@@ -107,10 +63,10 @@ func (r *reader) handleEffect(ctx context.Context, kind binlog.EffectKind, name 
 	case binlog.Arrive:
 		// With capture_new, the existing rows of a new name aren't wanted.
 		if wasDropped || r.tables[name.Schema] != nil || r.config.Consume == "capture_all" {
-			return r.reportRewrite("renamed another table to " + name.String())
+			return r.reportRewrite(cdc.Rewritten, "renamed another table to "+name.String())
 		}
 	case binlog.Rewrite:
-		return r.reportRewrite("added or removed rows of " + name.String() + " with ALTER TABLE")
+		return r.reportRewrite(cdc.Rewritten, "added or removed rows of "+name.String()+" with ALTER TABLE")
 	case binlog.Alter:
 		r.claim.Log.Warn("columns were added or altered, which sends no changes for the existing rows", "table", name.String())
 	}
@@ -133,14 +89,14 @@ func (r *reader) truncate(ctx context.Context, name binlog.Name) error {
 		return err
 	}
 
-	r.pending = pendingRows{table: tableOfPresent(present), operation: "truncate"}
+	r.pending = pendingRows{table: tableOfPresent(present), Rows: capture.Rows{Op: message.OpTruncate}}
 	return nil
 }
 
 // reportRewrite applies on_rewrite to something that the transaction did.
-func (r *reader) reportRewrite(what string) error {
+func (r *reader) reportRewrite(fact cdc.Fact, what string) error {
 	problem := fmt.Sprintf("transaction %s %s, and the log doesn't have these rows", r.transaction.gtid, what)
-	if r.config.OnRewrite == "warn" {
+	if !fact.Stops(r.config.Consume, r.config.OnRewrite) {
 		r.claim.Log.Warn(problem)
 		return nil
 	}

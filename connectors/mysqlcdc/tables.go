@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	gomysql "github.com/go-mysql-org/go-mysql/mysql"
-	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
@@ -51,38 +50,18 @@ func tableOfPresent(t *capture.Table) *table {
 	return newTable(t.Name, capture.Stored(t.Columns), lists.Map(t.Columns, func(c capture.Column) string { return c.ColumnType }), t.KeyColumns())
 }
 
-// maxMapped bounds the tables that a reader remembers. The server numbers a table anew whenever it opens it.
+// maxMapped bounds the table maps that a reader remembers.
 const maxMapped = 4096
 
-// mappedTable is one of our tables, under the number that it has in the log.
-type mappedTable struct {
-	event []byte
-	table *table // nil before its first row
-}
-
-// mapTable remembers the table map of one of our tables.
-func (r *reader) mapTable(sent *replication.TableMapEvent, event []byte) {
-	if r.mapped[sent.TableID] == nil && r.has(sent.Schema, sent.Table) {
-		r.mapped[sent.TableID] = &mappedTable{event: event}
-	}
-}
-
 // tableOf returns the table of the next rows.
-func (r *reader) tableOf(ctx context.Context, sent *replication.TableMapEvent) (_ *table, err error) {
-	mapped := r.mapped[sent.TableID]
-	if mapped.table == nil {
-		name := binlog.Name{Schema: string(sent.Schema), Table: string(sent.Table)}
-		logged, err := binlog.ParseTable(sent, mapped.event, r.IsMariaDB)
-		if err != nil {
-			return nil, connectors.Permanent(r.Describe("read the columns of "+name.String(), err), "")
-		}
-
-		if mapped.table, err = r.describeLogged(ctx, name, logged); err != nil {
-			return nil, r.WrapError("read the columns of "+name.String(), err)
+func (r *reader) tableOf(ctx context.Context, mapped *capture.TableMap) (_ *table, err error) {
+	if r.mapped[mapped] == nil {
+		if r.mapped[mapped], err = r.describeLogged(ctx, mapped); err != nil {
+			return nil, r.WrapError("read the columns of "+mapped.Name.String(), err)
 		}
 	}
 
-	return mapped.table, nil
+	return r.mapped[mapped], nil
 }
 
 // presentTable returns a table as it is now, or was after the last statement in the log that altered one.
@@ -101,17 +80,19 @@ func (r *reader) presentTable(ctx context.Context, name binlog.Name) (*capture.T
 
 // describeLogged completes what the log says about a table. The log never has all of a column's type, so
 // that comes from the present table, unless the column was altered since.
-func (r *reader) describeLogged(ctx context.Context, name binlog.Name, logged binlog.Table) (*table, error) {
+func (r *reader) describeLogged(ctx context.Context, mapped *capture.TableMap) (*table, error) {
+	logged, err := r.ParseMap(ctx, mapped)
+	if err != nil {
+		return nil, err
+	}
+
+	name := mapped.Name
 	if !logged.HasNames {
 		delete(r.catalog, name) // names must be right even if the ALTER TABLE wasn't logged
 	}
 
 	present, err := r.presentTable(ctx, name)
 	if err != nil {
-		return nil, err
-	}
-
-	if err := r.FindCharsets(ctx, logged.Columns); err != nil {
 		return nil, err
 	}
 

@@ -67,7 +67,7 @@ func (s *server) warnings(ctx context.Context, listed []capture.Listed) (warning
 		warnings = append(warnings, "the copy leaves out the tables that the user may not read (GRANT SELECT on the whole database, or set tables)")
 	}
 
-	if s.config.Consume != "snapshot" && s.Settings["gtid_slave_pos"] != "" && s.Settings["log_slave_updates"] == "OFF" {
+	if s.config.Consume != "snapshot" && s.Settings.OmitsReplicated() {
 		warnings = append(warnings, "the server doesn't log what it gets from its primary (start it with log_slave_updates)")
 	}
 

@@ -14,8 +14,10 @@ func (n Name) String() string { return strings.TrimSuffix(n.Schema+"."+n.Table, 
 
 // Statement is what a statement in the log means for a reader of rows.
 type Statement struct {
-	// Verb is the first word, in capitals, or XA START.
+	// Verb is the first word, in capitals, or XA and the second one.
 	Verb string
+	// XID names the transaction of an XA statement.
+	XID string
 	// Savepoint is the one that the statement sets or returns to.
 	Savepoint string
 	// Effects are in the order in which they happen.
@@ -104,8 +106,8 @@ func ParseStatement(query, schema string, session Session) Statement {
 	statement := Statement{Verb: strings.ToUpper(p.next().text)}
 	switch statement.Verb {
 	case "XA":
-		if p.accept("START") {
-			statement.Verb = "XA START"
+		if words := strings.Fields(query); len(words) > 2 { // the server writes them in one form
+			statement.Verb, statement.XID = "XA "+words[1], words[2]
 		}
 	case "SAVEPOINT":
 		statement.Savepoint = p.next().text

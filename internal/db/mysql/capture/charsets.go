@@ -71,8 +71,8 @@ func (s *Server) readCollations(ctx context.Context, view, nameColumn string) (m
 	return known, rows.Each([]any{&id, &scanned.name, &scanned.charset}, func() { known[id] = scanned })
 }
 
-// FindCharsets gives the columns of a table map their character sets, and decodes their labels.
-func (s *Server) FindCharsets(ctx context.Context, columns []binlog.Column) (err error) {
+// findCharsets gives the columns of a table map their character sets, and decodes their labels.
+func (s *Server) findCharsets(ctx context.Context, columns []binlog.Column) (err error) {
 	for i := range columns {
 		column := &columns[i]
 		if column.Collation == 0 {

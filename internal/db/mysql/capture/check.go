@@ -149,7 +149,7 @@ func (c *checker) checkSettings() {
 		c.refuse(name+" is OFF, which hides generated primary keys", c.set(name, "ON"))
 	}
 
-	if c.settings["gtid_slave_pos"] != "" && c.settings["log_slave_updates"] == "OFF" || c.settings["log_replica_updates"] == "OFF" {
+	if c.settings.OmitsReplicated() || c.settings["log_replica_updates"] == "OFF" {
 		c.warn("if the server is a replica, it doesn't log what it gets from its primary", "-- restart it with the option log_slave_updates (MariaDB) or log_replica_updates (MySQL)")
 	}
 

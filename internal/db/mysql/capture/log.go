@@ -2,19 +2,15 @@ package capture
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"time"
-	"unicode/utf8"
 
 	"github.com/go-mysql-org/go-mysql/client"
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/fault"
 )
 
 const (
@@ -26,15 +22,14 @@ const (
 
 // Log is a session in which the server sends its binary log.
 type Log struct {
-	*replication.BinlogStreamer
-	server *Server
-	syncer *replication.BinlogSyncer
-	parser *replication.BinlogParser // for compressed transactions
-	format []byte                    // of the log, for parser
+	decoder
+	syncer   *replication.BinlogSyncer
+	streamer *replication.BinlogStreamer
 }
 
-// OpenLog lets the server send everything after some transactions.
-func (s *Server) OpenLog(ctx context.Context, serverID uint32, heartbeat time.Duration, after binlog.History) (*Log, error) {
+// OpenLog lets the server send everything after some transactions. isWanted picks the tables whose rows are read,
+// by their folded names.
+func (s *Server) OpenLog(ctx context.Context, serverID uint32, heartbeat time.Duration, after binlog.History, isWanted func(binlog.Name) bool) (*Log, error) {
 	config, err := s.config.Replication(ctx, s.DB, dial.ReplicationOptions{ServerID: serverID, IsMariaDB: s.IsMariaDB, Heartbeat: heartbeat, Events: eventsAhead})
 	if err != nil {
 		return nil, s.report.WrapError("connect", err)
@@ -46,8 +41,11 @@ func (s *Server) OpenLog(ctx context.Context, serverID uint32, heartbeat time.Du
 	}
 
 	config.Option = allowPauses
-	log := &Log{server: s, syncer: replication.NewBinlogSyncer(config)}
-	if log.BinlogStreamer, err = log.syncer.StartSyncGTID(set); err != nil {
+	log := &Log{
+		decoder: decoder{server: s, isWanted: isWanted, maps: map[string]*TableMap{}, savepoints: map[string]int{}},
+		syncer:  replication.NewBinlogSyncer(config),
+	}
+	if log.streamer, err = log.syncer.StartSyncGTID(set); err != nil {
 		log.Close()
 		return nil, s.report.WrapError("start reading the binary log", err)
 	}
@@ -64,7 +62,7 @@ func allowPauses(conn *client.Conn) error {
 // ProbeLog checks the replication privilege, for which the only way is to start a reader. This one has its own
 // server id, so that it doesn't disconnect another reader.
 func (s *Server) ProbeLog(ctx context.Context, heartbeat time.Duration, after binlog.History) error {
-	log, err := s.OpenLog(ctx, 1<<31|rand.Uint32(), heartbeat, after) // #nosec G404 -- the number only has to be rare
+	log, err := s.OpenLog(ctx, 1<<31|rand.Uint32(), heartbeat, after, nil) // #nosec G404 -- the number only has to be rare
 	if err == nil {
 		log.Close()
 	}
@@ -83,77 +81,34 @@ func (l *Log) Close() {
 	l.syncer.Close()
 }
 
-// SetFormat takes the bytes of a format description, which Unpack needs.
-func (l *Log) SetFormat(event []byte) { l.format, l.parser = event, nil }
+// HasArrived reports whether Next would not wait for the server.
+func (l *Log) HasArrived() bool {
+	if len(l.received) == 0 {
+		l.received = l.streamer.DumpEvents()
+	}
 
-// Unpack returns the events of a compressed transaction. The library decodes them without our
-// settings, so they are decoded again.
-func (l *Log) Unpack(sent *replication.TransactionPayloadEvent) ([]*replication.BinlogEvent, error) {
-	if l.parser == nil {
-		l.parser = replication.NewBinlogParser()
-		l.parser.SetRowsEventDecodeFunc(dial.KeepRowData)
-		format := slices.Clone(l.format)
-		format[len(format)-5] = byte(replication.BINLOG_CHECKSUM_ALG_OFF) // only the whole transaction has a checksum
-		if _, err := l.parser.Parse(format); err != nil {
+	return len(l.received) > 0 || l.isEnding
+}
+
+// Next waits for an entry, which is valid until the next call. If ctx ends, a later call continues at the same place.
+func (l *Log) Next(ctx context.Context) (*Entry, error) {
+	if l.isEnding {
+		l.entry.Kind = l.end()
+		return &l.entry, nil
+	}
+
+	if !l.HasArrived() {
+		event, err := l.streamer.GetEvent(ctx)
+		if err != nil {
 			return nil, err
 		}
+
+		l.received = append(l.received, event)
 	}
 
-	events := make([]*replication.BinlogEvent, len(sent.Events))
-	for i, event := range sent.Events {
-		var err error
-		if events[i], err = l.parser.Parse(event.RawData); err != nil {
-			return nil, err
-		}
+	if err := l.decodeNext(ctx); err != nil {
+		return nil, err
 	}
 
-	return events, nil
-}
-
-// ReadBegin reads an event with a GTID of any kind.
-func (s *Server) ReadBegin(event *replication.BinlogEvent) (binlog.Begin, error) {
-	problem, remedy := "a transaction has a GTID with a tag", "write without tags in gtid_next"
-	switch sent := event.Event.(type) {
-	case *replication.MariadbGTIDEvent:
-		return binlog.BeginOfMariaDB(sent), nil
-	case *replication.GTIDEvent:
-		if event.Header.EventType != replication.ANONYMOUS_GTID_EVENT {
-			return binlog.BeginOfMySQL(sent), nil
-		}
-
-		problem, remedy = "a transaction has no GTID", "set gtid_mode = ON"
-	}
-
-	return binlog.Begin{}, fault.Permanent(s.report.Describe("read the binary log", errors.New(problem)), remedy)
-}
-
-// ErrIncident is the meaning of an incident event.
-var ErrIncident = fmt.Errorf("the server reports that changes are missing in its log, for example since they exceeded max_binlog_stmt_cache_size: %w", fault.ErrGap)
-
-// ReadQuery returns a statement in UTF-8, and the settings of its session.
-func (s *Server) ReadQuery(ctx context.Context, sent *replication.QueryEvent) (string, binlog.Session, error) {
-	query, session := string(sent.Query), binlog.ParseSession(sent.StatusVars)
-	if session.Collation == 0 || utf8.ValidString(query) { // those that the server writes itself are always UTF-8
-		return query, session, nil
-	}
-
-	charset, err := s.CharsetOf(ctx, session.Collation)
-	return charset.Decode(query), session, err
-}
-
-// LacksValues reports whether a new row has columns that are neither logged with it nor with
-// the old one. Consumers would mistake them for NULL. A deleted row needs only its key.
-func LacksValues(sent *replication.RowsEvent, columns int) bool {
-	if sent.Type() == replication.EnumRowsEventTypeDelete {
-		return false
-	}
-
-	has := func(logged []byte, i int) bool { return i/8 < len(logged) && logged[i/8]&(1<<(i%8)) != 0 }
-	for i := range columns {
-		if !has(sent.ColumnBitmap1, i) && !has(sent.ColumnBitmap2, i) {
-			return true
-		}
-	}
-
-	return false
+	return &l.entry, nil
 }

@@ -90,6 +90,11 @@ func (s Settings) Unmet() (unmet []Requirement) {
 // LogsCascades reports whether the log has the rows that foreign keys change.
 func (s Settings) LogsCascades() bool { return s["innodb_native_foreign_keys"] == "OFF" }
 
+// OmitsReplicated reports whether a MariaDB replica doesn't log what it gets from its primary.
+func (s Settings) OmitsReplicated() bool {
+	return s["gtid_slave_pos"] != "" && s["log_slave_updates"] == "OFF"
+}
+
 // CheckSettings refuses a server whose binary log lacks something.
 func (s *Server) CheckSettings() error {
 	unmet := s.Settings.Unmet()

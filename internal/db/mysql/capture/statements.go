@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/go-mysql-org/go-mysql/replication"
-
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/message"
@@ -16,56 +14,29 @@ import (
 
 const rolledBack = "the log has changes that were rolled back"
 
-// handleStatement follows transactions, and finds what happens to tables without rows in the log.
-func (s *stream) handleStatement(ctx context.Context, sent *replication.QueryEvent) error {
-	if string(sent.Query) == "BEGIN" {
-		s.transaction.IsBlock = true
-		return nil
-	}
-
-	query, session, err := s.ReadQuery(ctx, sent)
-	if err != nil {
-		return err
-	}
-
-	statement := binlog.ParseStatement(query, string(sent.Schema), session)
+// handleStatement finds what happens to tables without rows in the log.
+func (s *stream) handleStatement(ctx context.Context, entry *Entry) error {
+	statement := &entry.Statement
 	for _, effect := range statement.Effects {
-		if err := s.handleEffect(ctx, effect.Kind, s.Fold(effect.Table), statement.IsConditional); err != nil {
-			return err
-		}
-	}
-
-	if statement.Alteration != nil {
-		if err := s.alter(ctx, statement.Alteration, query, session); err != nil {
+		if err := s.handleEffect(ctx, effect.Kind, effect.Table, statement.IsConditional); err != nil {
 			return err
 		}
 	}
 
 	switch statement.Verb {
-	case "COMMIT":
-		s.commit()
-	case "ROLLBACK":
-		// The server logs changes that are taken back only if the transaction has also done something that can't be undone.
-		for _, table := range s.transaction.touched {
-			s.rewrite(table, rolledBack)
-		}
-
-		if statement.Savepoint == "" {
-			s.commit()
-		}
-	case "XA START":
-		s.transaction.IsXA, s.transaction.IsBlock = true, true
-	case "XA":
-		if err := s.handleXA(ctx, query); err != nil {
-			return err
-		}
+	case "XA END":
+		s.transaction.xid = statement.XID
+	case "XA ROLLBACK":
+		delete(s.prepared, statement.XID)
+	case "XA COMMIT":
+		return s.commitXA(ctx, statement.XID)
 	}
 
-	if !s.transaction.IsBlock {
-		s.commit()
+	if statement.Alteration == nil {
+		return nil
 	}
 
-	return nil
+	return s.alter(ctx, statement.Alteration, entry.Query, entry.Session)
 }
 
 var rewriteReasons = map[binlog.EffectKind]string{
@@ -166,7 +137,7 @@ func (s *stream) truncate(ctx context.Context, table *followed) error {
 }
 
 func (s *stream) alter(ctx context.Context, statement *binlog.Alteration, query string, session binlog.Session) error {
-	table := s.find(s.Fold(statement.Table))
+	table := s.find(statement.Table)
 	if table == nil || table.rewrittenIn == s.transaction.number {
 		return nil
 	}
@@ -212,47 +183,22 @@ func (s *stream) doubtDefaults(ctx context.Context, statement *binlog.Alteration
 // to be kept until then, also across restarts. So their tables are copied again instead.
 const changedByXA = "an XA transaction changed it"
 
-// handleXA reads XA END, XA COMMIT and XA ROLLBACK, which the server writes in one form.
-func (s *stream) handleXA(ctx context.Context, query string) error {
-	words := strings.Fields(query)
-	if len(words) < 3 {
-		return nil
-	}
-
-	verb, xid := words[1], words[2]
-	if verb == "END" {
-		s.transaction.xid = xid
-		return nil
-	}
-
+func (s *stream) commitXA(ctx context.Context, xid string) error {
 	tables, isKnown := s.prepared[xid]
-	delete(s.prepared, xid)
-	if verb == "COMMIT" {
-		for _, table := range tables {
-			s.rewrite(table, changedByXA)
-		}
-
-		if !isKnown {
-			if err := s.rewriteAll(ctx, "", "an XA transaction may have changed it"); err != nil {
-				return err
-			}
-		}
+	if !isKnown {
+		return s.rewriteAll(ctx, "", "an XA transaction may have changed it")
 	}
 
-	s.commit()
+	delete(s.prepared, xid)
+	s.rewriteEach(tables, changedByXA)
 	return nil
 }
 
-// prepareXA ends the rows of an XA transaction. MySQL also logs XA COMMIT … ONE PHASE in this way.
 func (s *stream) prepareXA(isCommitted bool) {
 	switch {
 	case isCommitted:
-		for _, table := range s.transaction.touched {
-			s.rewrite(table, changedByXA)
-		}
+		s.rewriteEach(s.transaction.touched, changedByXA)
 	case len(s.prepared) < maxCached:
 		s.prepared[s.transaction.xid] = slices.Clone(s.transaction.touched)
 	}
-
-	s.commit()
 }

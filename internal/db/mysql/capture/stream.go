@@ -7,14 +7,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/go-mysql-org/go-mysql/replication"
 	"github.com/zeebo/xxh3"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/db"
-	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -25,23 +22,17 @@ const (
 	maxCached = 4096
 )
 
-// stream turns the events of the log into those of a sync. It keeps no rows, so a transaction may have any size.
+// stream turns the entries of the log into the events of a sync. It keeps no rows, so a transaction may have any size.
 type stream struct {
 	*server
 	source *source
 	log    *Log
-	// checksumBytes end each event, except those in unpacked.
-	checksumBytes int
-	unpacked      []*replication.BinlogEvent
 
 	history     binlog.History // without the open transaction
 	transaction transaction
 	views       map[db.View]*knownView
 
 	tables map[binlog.Name]*followed
-	// logged finds tables by their names as the log spells them. It has nil for those that aren't synced.
-	logged  map[string]*followed
-	nameKey []byte
 	// altered has the tables with an unreported alteration, and note the same for a position.
 	altered map[binlog.Name]*followed
 	note    []byte
@@ -63,7 +54,7 @@ type stream struct {
 }
 
 type transaction struct {
-	binlog.Begin
+	gtid binlog.GTID
 	// number counts the transactions of the stream from 1.
 	number uint64
 	isOpen bool
@@ -83,9 +74,7 @@ type knownView struct {
 // pendingRows are the rows of an event that Next hasn't returned yet.
 type pendingRows struct {
 	table *followed
-	op    message.Op
-	sent  *replication.RowsEvent
-	data  []byte
+	Rows
 }
 
 // Follow leaves the stream of an earlier run alone in MySQL, where any number of them may read. MariaDB ends it.
@@ -110,7 +99,7 @@ func (s *source) Follow(ctx context.Context, slot string, from db.Position) (db.
 
 	st := &stream{
 		server: server, source: s, history: history, views: map[db.View]*knownView{}, tables: map[binlog.Name]*followed{},
-		logged: map[string]*followed{}, altered: map[binlog.Name]*followed{}, prepared: map[string][]*followed{}, scope: scopeOf(server),
+		altered: map[binlog.Name]*followed{}, prepared: map[string][]*followed{}, scope: scopeOf(server),
 	}
 	st.resumePrepared(from)
 	if err := st.resumeAlterations(ctx, note); err != nil {
@@ -118,7 +107,7 @@ func (s *source) Follow(ctx context.Context, slot string, from db.Position) (db.
 	}
 
 	// Real servers usually have small ids.
-	if st.log, err = server.OpenLog(ctx, uint32(xxh3.HashString(slot))|1<<31, heartbeat, history); err != nil {
+	if st.log, err = server.OpenLog(ctx, uint32(xxh3.HashString(slot))|1<<31, heartbeat, history, server.hasTable); err != nil {
 		return nil, err
 	}
 
@@ -156,7 +145,7 @@ func (s *stream) Next(ctx context.Context) (*db.Event, error) {
 		}
 
 		s.queue, s.returned = s.queue[:0], 0
-		if len(s.rows.data) > 0 {
+		if len(s.rows.Data) > 0 {
 			return s.nextChange()
 		}
 
@@ -167,79 +156,33 @@ func (s *stream) Next(ctx context.Context) (*db.Event, error) {
 }
 
 func (s *stream) receive(ctx context.Context) error {
-	if len(s.unpacked) > 0 {
-		event := s.unpacked[0]
-		s.unpacked[0], s.unpacked = nil, s.unpacked[1:]
-		return s.handleEvent(ctx, event, 0)
-	}
-
-	event, err := s.log.GetEvent(ctx)
+	entry, err := s.log.Next(ctx)
 	if err != nil {
 		return err
 	}
 
-	return s.handleEvent(ctx, event, s.checksumBytes)
-}
-
-func (s *stream) handleEvent(ctx context.Context, event *replication.BinlogEvent, checksumBytes int) (err error) {
-	switch sent := event.Event.(type) {
-	case *replication.FormatDescriptionEvent:
-		if s.checksumBytes = 0; sent.ChecksumAlgorithm == replication.BINLOG_CHECKSUM_ALG_CRC32 {
-			s.checksumBytes = replication.BinlogChecksumLength
+	switch entry.Kind {
+	case EntryBegin:
+		previous := s.transaction
+		s.transaction = transaction{gtid: entry.Transaction.GTID, number: previous.number + 1, isOpen: true, touched: previous.touched[:0]}
+		if previous.isOpen {
+			s.rewriteEach(previous.touched, rolledBack)
 		}
-
-		s.log.SetFormat(event.RawData)
-	case *replication.GTIDEvent, *replication.GtidTaggedLogEvent, *replication.MariadbGTIDEvent:
-		return s.begin(event)
-	case *replication.QueryEvent:
-		return s.handleStatement(ctx, sent)
-	case *replication.ExecuteLoadQueryEvent:
-		return s.handleStatement(ctx, binlog.LoadStatement(sent, event.RawData))
-	case *replication.TableMapEvent:
-		if table := s.findLogged(sent); table != nil {
-			table.setMap(sent, event.RawData[:len(event.RawData)-checksumBytes])
-		}
-	case *replication.RowsEvent:
-		return s.handleRows(ctx, event.Header.EventType, sent)
-	case *replication.XIDEvent:
-		s.commit()
-	case *replication.TransactionPayloadEvent:
-		s.unpacked, err = s.log.Unpack(sent)
-	case *replication.GenericEvent:
-		switch event.Header.EventType {
-		case replication.XA_PREPARE_LOG_EVENT:
-			s.prepareXA(len(sent.Data) > 0 && sent.Data[0] != 0)
-		case replication.INCIDENT_EVENT:
-			return report.Gap(ErrIncident)
-		}
-	}
-
-	return err
-}
-
-func (s *stream) begin(event *replication.BinlogEvent) error {
-	begin, err := s.ReadBegin(event)
-	if err != nil {
-		return err
-	}
-
-	previous := s.transaction
-	s.transaction = transaction{Begin: begin, number: previous.number + 1, isOpen: true, touched: previous.touched[:0]}
-	if previous.isOpen { // a crash of the server has cut it, and rolled it back
-		for _, table := range previous.touched {
-			s.rewrite(table, rolledBack)
-		}
+	case EntryRows:
+		return s.handleRows(ctx, &entry.Rows, entry.Transaction.IsXA)
+	case EntryStatement:
+		return s.handleStatement(ctx, entry)
+	case EntryUndo:
+		s.rewriteEach(s.transaction.touched, rolledBack)
+	case EntryPrepare:
+		s.prepareXA(entry.IsCommitted)
+	case EntryEnd:
+		s.transaction.isOpen = false
+		s.history.Add(s.transaction.gtid)
+		s.endStep()
 	}
 
 	return nil
-}
-
-func (s *stream) commit() {
-	if s.transaction.isOpen {
-		s.transaction.isOpen = false
-		s.history.Add(s.transaction.GTID)
-		s.endStep()
-	}
 }
 
 // endStep queues the alterations whose result is certain by now, and a commit.
@@ -249,15 +192,9 @@ func (s *stream) endStep() {
 	s.queue = append(s.queue, db.Event{Kind: db.EventCommit, Position: s.position})
 }
 
-var operations = map[replication.EnumRowsEventType]message.Op{
-	replication.EnumRowsEventTypeInsert: message.OpInsert,
-	replication.EnumRowsEventTypeUpdate: message.OpUpdate,
-	replication.EnumRowsEventTypeDelete: message.OpDelete,
-}
-
-func (s *stream) handleRows(ctx context.Context, kind replication.EventType, sent *replication.RowsEvent) error {
-	table := s.findLogged(sent.Table)
-	if table == nil || table.rewrittenIn == s.transaction.number {
+func (s *stream) handleRows(ctx context.Context, rows *Rows, isXA bool) error {
+	table := s.find(rows.Map.Folded)
+	if table.rewrittenIn == s.transaction.number {
 		return nil
 	}
 
@@ -265,61 +202,42 @@ func (s *stream) handleRows(ctx context.Context, kind replication.EventType, sen
 		table.touchedIn, s.transaction.touched = s.transaction.number, append(s.transaction.touched, table)
 	}
 
-	if s.transaction.IsXA { // it may still be rolled back
+	if isXA { // it may still be rolled back
 		return nil
 	}
 
-	if table.stored == nil {
+	if table.setMap(rows.Map); table.stored == nil {
 		if err := s.describeLogged(ctx, table); err != nil || table.stored == nil {
 			return err
 		}
 	}
 
-	op := operations[sent.Type()]
-	if kind == replication.PARTIAL_UPDATE_ROWS_EVENT || LacksValues(sent, len(table.version.all)) || op != message.OpInsert && !table.identifies(sent.ColumnBitmap1) {
+	if rows.HasPartialJSON || rows.LacksValues(len(table.version.all)) || rows.Op != message.OpInsert && !table.identifies(rows.logged) {
 		return s.rewriteUnlessMisconfigured(ctx, table, "a session logged only a part of its rows")
 	}
 
-	data, err := dial.RowData(kind, sent)
-	s.rows = pendingRows{table: table, op: op, sent: sent, data: data}
-	return err
+	s.rows = pendingRows{table, *rows}
+	return nil
 }
 
-func (s *stream) nextChange() (*db.Event, error) {
+func (s *stream) nextChange() (_ *db.Event, err error) {
 	rows, version := &s.rows, s.rows.table.version
-	if err := s.decodeChange(); err != nil {
-		return nil, fault.Permanent(report.Describe(fmt.Sprintf("read a row of %s in transaction %s", version.Name, s.transaction.GTID), err), "")
+	if rows.Data, err = s.log.DecodeChange(&rows.Rows, rows.table.stored, &s.before, &s.after); err != nil {
+		return nil, err
 	}
 
-	s.event = db.Event{Kind: db.EventChange, Table: version.Table, Op: rows.op}
-	if rows.op != message.OpDelete {
+	s.event = db.Event{Kind: db.EventChange, Table: version.Table, Op: rows.Op}
+	if rows.Op != message.OpDelete {
 		s.new = appendValues(s.new[:0], &s.after, version.picks)
 		s.event.New = s.new
 	}
 
-	if rows.op == message.OpDelete || rows.op == message.OpUpdate && s.mayMove(version) {
+	if rows.Op == message.OpDelete || rows.Op == message.OpUpdate && s.mayMove(version) {
 		s.old = appendValues(s.old[:0], &s.before, version.picks)
 		s.event.Old = s.old
 	}
 
 	return &s.event, nil
-}
-
-func (s *stream) decodeChange() (err error) {
-	rows, first := &s.rows, &s.before
-	if rows.op == message.OpInsert {
-		first = &s.after
-	}
-
-	if rows.data, err = first.Decode(rows.table.stored, rows.sent.ColumnBitmap1, rows.data); err != nil || rows.op != message.OpUpdate {
-		return err
-	}
-
-	if rows.data, err = s.after.Decode(rows.table.stored, rows.sent.ColumnBitmap2, rows.data); err == nil {
-		s.after.Complete(&s.before) // a session may log only what has changed
-	}
-
-	return err
 }
 
 // mayMove reports whether the update needs its old row.
@@ -361,7 +279,7 @@ func (s *stream) IsIn(view db.View) bool {
 
 	// Before the first transaction, there are only the alterations of an earlier stream. They may be repeated.
 	if known.number != s.transaction.number {
-		known.number, known.isIn = s.transaction.number, known.isValid && known.history.Has(s.transaction.GTID)
+		known.number, known.isIn = s.transaction.number, known.isValid && known.history.Has(s.transaction.gtid)
 	}
 
 	return known.isIn

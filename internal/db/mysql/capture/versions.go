@@ -1,18 +1,15 @@
 package capture
 
 import (
-	"bytes"
 	"context"
 	"reflect"
 	"slices"
 	"strings"
 
 	gomysql "github.com/go-mysql-org/go-mysql/mysql"
-	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/lists"
 )
 
@@ -24,9 +21,8 @@ type followed struct {
 	// pending has what has happened to it since, or is nil.
 	pending *alteration
 
-	// tableMap is the last one in the log, and raw has its bytes.
-	tableMap *replication.TableMapEvent
-	raw      []byte
+	// tableMap is the last one in the log.
+	tableMap *TableMap
 	// stored has the columns of tableMap. It is nil until version describes them.
 	stored []binlog.Column
 
@@ -43,35 +39,19 @@ func (s *stream) find(name binlog.Name) *followed {
 	return s.tables[name]
 }
 
-// findLogged is find without allocations.
-func (s *stream) findLogged(sent *replication.TableMapEvent) *followed {
-	s.nameKey = append(append(append(s.nameKey[:0], sent.Schema...), 0), sent.Table...)
-	table, ok := s.logged[string(s.nameKey)]
-	if !ok {
-		if len(s.logged) >= maxCached {
-			clear(s.logged)
-		}
-
-		table = s.find(s.Fold(binlog.Name{Schema: string(sent.Schema), Table: string(sent.Table)}))
-		s.logged[string(s.nameKey)] = table
+// setMap keeps the columns if the server has only opened the table anew.
+func (t *followed) setMap(next *TableMap) {
+	if t.tableMap != next && (t.tableMap == nil || !t.tableMap.hasContent(next.raw)) {
+		t.stored = nil
 	}
 
-	return table
-}
-
-// setMap compares the content and not the id, since the server numbers a table anew whenever it opens it.
-func (t *followed) setMap(sent *replication.TableMapEvent, raw []byte) {
-	const beforeNames = replication.EventHeaderSize + 6 + 2 // the table's id and flags
-	if t.raw == nil || !bytes.Equal(t.raw[beforeNames:], raw[beforeNames:]) {
-		t.tableMap, t.raw, t.stored = sent, raw, nil
-	}
+	t.tableMap = next
 }
 
 // identifies reports whether an old row with some logged columns can be found in the target.
 func (t *followed) identifies(logged []byte) bool {
 	for i, column := range t.version.picks {
-		isLogged := column/8 < len(logged) && logged[column/8]&(1<<(column%8)) != 0
-		if !isLogged && (len(t.version.Key) == 0 || slices.Contains(t.version.Key, i)) {
+		if !isLogged(logged, column) && (len(t.version.Key) == 0 || slices.Contains(t.version.Key, i)) {
 			return false
 		}
 	}
@@ -81,9 +61,9 @@ func (t *followed) identifies(logged []byte) bool {
 
 // describeLogged finds the version of a table map. If it can't, it leaves stored empty and asks for a new copy.
 func (s *stream) describeLogged(ctx context.Context, table *followed) error {
-	logged, err := binlog.ParseTable(table.tableMap, table.raw, s.IsMariaDB)
+	logged, err := s.ParseMap(ctx, table.tableMap)
 	if err != nil {
-		return fault.Permanent(report.Describe("read the columns of "+table.name.String(), err), "")
+		return err
 	}
 
 	if !logged.HasNames {
@@ -92,10 +72,6 @@ func (s *stream) describeLogged(ctx context.Context, table *followed) error {
 
 	present, err := s.ReadTable(ctx, table.name)
 	if err != nil {
-		return err
-	}
-
-	if err := s.FindCharsets(ctx, logged.Columns); err != nil {
 		return err
 	}
 
@@ -202,6 +178,12 @@ func (s *stream) rewrite(table *followed, reason string) {
 	table.version, table.stored, table.rewrittenIn = nil, nil, s.transaction.number
 	named := s.newVersion(table.name, nil, nil, nil).Table
 	s.queue = append(s.queue, db.Event{Kind: db.EventRewritten, Table: named, Reason: reason})
+}
+
+func (s *stream) rewriteEach(tables []*followed, reason string) {
+	for _, table := range tables {
+		s.rewrite(table, reason)
+	}
 }
 
 // rewriteUnlessMisconfigured stops if the settings of the server are the cause. Each further change would need
