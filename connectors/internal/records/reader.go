@@ -422,7 +422,7 @@ func (r *Reader) logAssumption(what string) {
 	}
 }
 
-// ReadAt fills p from offset with as much content as there is. end means that nothing follows for
+// readAt fills p from offset with as much content as there is. end means that nothing follows for
 // now.
 func (r *Reader) readAt(ctx context.Context, p []byte, offset int64) (n int, end bool, err error) {
 	if n, end, err = r.content.ReadAt(ctx, p, offset); err != nil {

@@ -28,7 +28,7 @@ type typedDecoder struct {
 	cfg   *fileconfig.Config
 	claim connectors.Claim
 	name  string
-	// assumed may be nil; see reader.assumed.
+	// assumed may be nil; see Reader.assumed.
 	assumed assumptions
 
 	records typed.FileReader // nil while it is closed

@@ -52,7 +52,7 @@ func (s *sink) openStream(ctx context.Context, claim connectors.Claim, spec *rou
 	return w, nil
 }
 
-// OpenPipe opens a pipe, after waiting for a reader.
+// openPipe opens a pipe, after waiting for a reader.
 func (s *sink) openPipe(ctx context.Context, claim connectors.Claim, spec *route.Spec) (*os.File, error) {
 	if spec.RequiredDelivery.Compare(route.AtMostOnce) > 0 && spec.RequiredDelivery != "" {
 		return nil, connectors.Permanent(fmt.Errorf("file sink: %s cannot give required_delivery %s: it is a pipe or a device", s.cfg.Path, spec.RequiredDelivery), "write to a file")

@@ -9,7 +9,7 @@ import (
 
 var _ connectors.Backlogger = (*Source)(nil)
 
-// Backlogs implements connectors.Backlogger and counts bytes, like reader.Lag. Positions in a
+// Backlogs implements connectors.Backlogger and counts bytes, like Reader.Lag. Positions in a
 // compressed or encrypted file count bytes of its text, so only a reader can tell how much is left.
 func (s *Source) Backlogs(ctx context.Context, from []connectors.Committed) ([]connectors.Backlog, error) {
 	out := make([]connectors.Backlog, len(from))

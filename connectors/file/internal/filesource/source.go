@@ -305,7 +305,7 @@ func (s *Source) readFile(f *os.File, claim connectors.Claim, at records.Positio
 	return r, nil
 }
 
-// OpenPipe reads a pipe from its current place. A pipe cannot go back, so a second run would miss
+// openPipe reads a pipe from its current place. A pipe cannot go back, so a second run would miss
 // what the first one read but did not commit. Only the first run may open it.
 func (s *Source) openPipe(claim connectors.Claim, at records.Position) (connectors.Reader, error) {
 	name := s.Config.Path
