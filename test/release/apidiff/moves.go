@@ -5,8 +5,7 @@ import (
 	"strings"
 )
 
-// moves has the types that are defined elsewhere in the module than in the release, but that a released
-// public name still stands for. That name may have been an alias of an internal type already.
+// moves has the types that are defined elsewhere in the module than in the release, and that have a public alias.
 //
 // Such a move breaks no program, but apidiff takes it for a change, and doesn't compare the members.
 // So the present API is written down with these types in their released packages.
@@ -26,9 +25,17 @@ func findMoves(module string, released *baseline, present map[string]*types.Pack
 				continue
 			}
 
-			from, wasReleased := released.definition(typeName{path, name})
 			target, ok := types.Unalias(alias.Type()).(*types.Named)
-			if !wasReleased || !ok || target.Obj().Name() != from.name || target.Obj().Pkg() == nil {
+			if !ok || target.Obj().Pkg() == nil {
+				continue
+			}
+
+			from, wasReleased := released.definition(typeName{path, name})
+			if !wasReleased { // the package may have used the type without an alias, such as mysql.Options
+				from, wasReleased = released.definition(released.qualify(path, target.Obj().Pkg().Name()+"."+target.Obj().Name()))
+			}
+
+			if !wasReleased || target.Obj().Name() != from.name {
 				continue
 			}
 
