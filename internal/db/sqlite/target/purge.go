@@ -24,7 +24,7 @@ func (s *session) OrderOf(ctx context.Context, existing *sqltarget.Table, to *sq
 
 	seconds := func(value string) string { return "unixepoch(substr(" + value + ", 1, 19))" }
 	isOdd := sqltarget.JoinEach(append([]string{to.Quoted}, bounds...), " OR ", func(value string) string {
-		return fmt.Sprintf("%s IS NOT NULL AND coalesce(unixepoch(%[1]s) - %s, -1) NOT IN (0, 1)", value, seconds(value))
+		return fmt.Sprintf("%s IS NOT NULL AND (%s IS NULL OR ltrim(substr(%[1]s, 20), '.0123456789') NOT IN ('', 'Z', '+00', '+00:00'))", value, seconds(value))
 	})
 
 	hasOdd, err := s.HasRowWith(ctx, existing.Name, isOdd)
