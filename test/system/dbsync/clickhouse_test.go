@@ -68,6 +68,8 @@ func TestClickHouseFollowsChangesAndAlterations(t *testing.T) {
 	p.drain()
 
 	p.change(`UPDATE docs SET note = 'patched' WHERE id = 1; UPDATE docs SET id = 20 WHERE id = 2; DELETE FROM docs WHERE id = 3; INSERT INTO docs VALUES (5, NULL, 5, '')`)
+	p.drain()
+
 	p.change(`ALTER TABLE docs ADD ratio float8 DEFAULT 0.30000000000000004, ADD at timestamptz DEFAULT '1969-07-20 20:17:40.5Z', DROP gone; ALTER TABLE docs RENAME note TO title`)
 	p.change(`UPDATE docs SET title = 'later' WHERE id = 4`)
 	p.drain()

@@ -199,7 +199,8 @@ func TestSQLTargetsFollowRowsAndSchemas(t *testing.T) {
 
 		p.change("UPDATE words SET uses = 2 WHERE word = 'a'; DELETE FROM words WHERE word = 'A'; UPDATE words SET word = 'b' WHERE word = 'a '",
 			"DELETE FROM visits WHERE count = 1; UPDATE visits SET count = 20 WHERE count = 2; UPDATE visits SET at = at + '1 day', count = 30 WHERE count = 3",
-			`ALTER TABLE words ADD note text NOT NULL DEFAULT 'it''s \', ADD rank numeric(4,1) DEFAULT 1.5, DROP old, ALTER email TYPE text, ALTER email DROP NOT NULL`,
+			"ALTER TABLE words DROP old")
+		p.change(`ALTER TABLE words ADD note text NOT NULL DEFAULT 'it''s \', ADD rank numeric(4,1) DEFAULT 1.5, ALTER email TYPE text, ALTER email DROP NOT NULL`,
 			"ALTER TABLE words RENAME uses TO hits; INSERT INTO words (word, note) VALUES ('c', 'new'); UPDATE words SET email = repeat('x', 5000) WHERE word = 'b'")
 		p.wantEqual("words", "word", "email", "hits", "body", "note", "words.rank")
 		p.wantEqual("visits", "price", "page", "count")
