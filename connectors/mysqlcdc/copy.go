@@ -148,6 +148,10 @@ func (r *reader) openCopier(ctx context.Context) error {
 		r.next.history = seen.Clone() // the copied rows include all earlier changes
 	}
 
+	if len(r.next.backfill.Views) == 0 && r.config.watchesTypes() {
+		r.next.types = r.next.types.with(r.typesOf(lists.Map(r.copier.tables, func(t copiedTable) *capture.Table { return t.Table })))
+	}
+
 	r.next.backfill = r.next.backfill.Resume(seen.String(), "")
 	start := r.next
 	start.history = start.history.Clone() // the reader adds to its own while batches are in flight
@@ -156,7 +160,7 @@ func (r *reader) openCopier(ctx context.Context) error {
 		State: r.next.backfill, Number: r.next.number, Version: firstNumber(seen),
 		Tables: lists.Map(r.copier.tables, copiedTable.nameAndKey),
 		At: func(state *changes.Backfill, number int64) message.Position {
-			return r.encodePosition(position{history: start.history, number: number, backfill: state, isByColumns: start.isByColumns})
+			return r.encodePosition(position{history: start.history, number: number, backfill: state, isByColumns: start.isByColumns, types: start.types})
 		},
 	}
 

@@ -38,7 +38,7 @@ func (r *reader) begin(id binlog.GTID) error {
 		clear(r.mapped)
 	}
 
-	r.transaction = transaction{isOpen: true, gtid: id, number: firstNumber(r.next.history), skip: r.next.changes, dropped: r.next.dropped}
+	r.transaction = transaction{isOpen: true, gtid: id, number: firstNumber(r.next.history), skip: r.next.changes, dropped: r.next.dropped, types: r.next.types}
 	if err := r.skipCopied(); err != nil {
 		return err
 	}
@@ -54,7 +54,8 @@ func (r *reader) commit() {
 	r.next.history.Add(r.transaction.gtid)
 	r.next.version = r.lastVersion()
 	r.next.inside, r.next.changes, r.next.dropped = "", 0, r.transaction.dropped
-	r.transaction.isOpen = false
+	r.next.types, r.transaction.isOpen = r.transaction.types, false
+	r.confirmTypes()
 }
 
 // lastVersion returns the version of the last change that was received in the open transaction.

@@ -32,6 +32,7 @@ type position struct {
 	isByColumns bool
 	// dropped has the tables that were dropped or renamed, and not created again. It is immutable.
 	dropped []string
+	types   knownTypes
 }
 
 // firstNumber returns the lowest possible number of a change after some transactions.
@@ -58,12 +59,13 @@ type token struct {
 	// Reads has the tables of the route by schema. nil means all tables of a schema.
 	Reads   map[string][]string `json:"reads,omitempty"`
 	Dropped []string            `json:"dropped,omitempty"`
+	Types   []byte              `json:"types,omitempty"`
 }
 
 func (s *source) encodePosition(p position) message.Position {
 	t := token{
 		Server: "mysql", GTIDs: p.history.String(), Backfill: p.backfill, ByIndex: p.backfill != nil && !p.isByColumns,
-		Reads: s.tables.lists(), Dropped: p.dropped,
+		Reads: s.tables.lists(), Dropped: p.dropped, Types: p.types.pack(),
 	}
 	if p.history.IsMariaDB() {
 		t.Server = "mariadb"
@@ -99,6 +101,10 @@ func decodePosition(encoded message.Position) (p position, t token, err error) {
 		return p, t, fmt.Errorf("position %q: %w: %w", encoded.Sort, err, checkpoint.ErrForeign)
 	}
 
+	if p.types, err = unpackTypes(t.Types); err != nil {
+		return p, t, fmt.Errorf("position %q: %w: %w", encoded.Sort, err, checkpoint.ErrForeign)
+	}
+
 	p.inside, p.changes, p.number, p.version, p.backfill = t.Inside, t.Changes, number, t.Version, t.Backfill
 	p.isByColumns, p.dropped = t.Backfill != nil && len(t.Backfill.Views) > 0 && !t.ByIndex, t.Dropped
 	return p, t, nil
@@ -116,11 +122,12 @@ type batchTransaction struct {
 	gtid     binlog.GTID
 	backfill *changes.Backfill
 	dropped  []string
+	types    knownTypes
 	version  int64 // of its position
 }
 
 func (p *batchPositions) begin(gtid binlog.GTID, at *position) {
-	p.transactions = append(p.transactions, batchTransaction{gtid, at.backfill, at.dropped, at.version})
+	p.transactions = append(p.transactions, batchTransaction{gtid, at.backfill, at.dropped, at.types, at.version})
 }
 
 func (s *source) newBatchPositions(start position) *batchPositions {
@@ -134,7 +141,7 @@ func (s *source) newBatchPositions(start position) *batchPositions {
 		inside := p.transactions[transaction]
 		return s.encodePosition(position{
 			history: before, inside: inside.gtid.String(), changes: count, number: number, version: inside.version,
-			backfill: inside.backfill, isByColumns: start.isByColumns, dropped: inside.dropped,
+			backfill: inside.backfill, isByColumns: start.isByColumns, dropped: inside.dropped, types: inside.types,
 		})
 	}
 

@@ -42,6 +42,9 @@ type reader struct {
 	copier *copier          // while the tables are copied
 	views  []binlog.History // what the runs of the copy saw
 	target binlog.History   // where exit_on_empty ends
+
+	// typesAtTarget has what the catalog said about tables that the log has not altered since.
+	typesAtTarget map[string]capture.ColumnTypes
 }
 
 // transaction is the transaction whose changes are being received.
@@ -54,7 +57,8 @@ type transaction struct {
 	skip    int64  // the changes that an earlier run has read
 	// isPartlyCopied means that only some runs of the initial copy saw this transaction.
 	isPartlyCopied bool
-	dropped        []string // of the position after it
+	dropped        []string   // of the position after it
+	types          knownTypes // likewise
 }
 
 // pendingRows are changes that are not in a batch yet.
@@ -155,10 +159,15 @@ func (r *reader) Follow(ctx context.Context) (err error) {
 		return nil
 	}
 
+	if err := r.readMissingTypes(ctx); err != nil {
+		return err
+	}
+
 	if r.target, err = r.Present(ctx); err != nil {
 		return err
 	}
 
+	r.confirmTypes()
 	if metadata := r.Settings["binlog_row_metadata"]; metadata != "FULL" {
 		r.claim.Log.Warn("the binary log has no names of columns, so an ALTER TABLE may give older changes wrong ones (set binlog_row_metadata = FULL)", "binlog_row_metadata", metadata)
 	}

@@ -25,7 +25,7 @@ func (r *reader) handleStatement(ctx context.Context, entry *capture.Entry) erro
 		}
 	}
 
-	return nil
+	return r.followTypes(entry)
 }
 
 // handleEffect follows something for which the log has no rows, or reports it.

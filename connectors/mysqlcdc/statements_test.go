@@ -103,6 +103,43 @@ func TestRowsThatComeOrGoWithoutChangesAreAGap(t *testing.T) {
 	})
 }
 
+func TestAlterationThatRoundsCopiedValuesIsAGap(t *testing.T) {
+	onBoth(t, func(t *testing.T, server server) {
+		db := newDatabase(t, server, "CREATE TABLE t (n int PRIMARY KEY, v decimal(10, 2)); CREATE TABLE u (n int PRIMARY KEY); INSERT INTO t VALUES (1, 1.75)")
+		source := db.newSource(t, ", consume: capture_all")
+		reader := mustOpen(t, source, finishCopy(t, source, 1))
+		db.exec(t, "SET sql_mode = 'STRICT_TRANS_TABLES'; ALTER TABLE t CHANGE v w decimal(12, 3), MODIFY n smallint; INSERT INTO u VALUES (1)")
+		_, position := readChanges(t, reader, 1)
+		_ = reader.Close()
+
+		db.exec(t, "ALTER TABLE t MODIFY w decimal(12, 0); ALTER TABLE t MODIFY w decimal(12, 3); INSERT INTO u VALUES (2)")
+		if err := wantError(t, source, position, db.name+".t", "from decimal(12,3) to decimal(12,0)"); !errors.Is(err, connectors.ErrGap) {
+			t.Error(err)
+		}
+
+		for _, keys := range []string{"", ", consume: capture_all, on_rewrite: warn"} {
+			reader := mustOpen(t, db.newSource(t, keys), position)
+			wantChanges(t, reader, `insert u [2] {"n":2}`)
+			_ = reader.Close()
+		}
+	})
+}
+
+func TestEmojiInLabelsArriveFromALogWithoutLabels(t *testing.T) {
+	onBoth(t, func(t *testing.T, server server) {
+		db := newDatabase(t, server, "CREATE TABLE t (e enum('?', '🙂') NOT NULL, s set('a', 'b', '🙃!')) CHARACTER SET utf8mb4")
+		warnings := db.with(t, "binlog_row_metadata", "'MINIMAL'", "'FULL'", func() string {
+			reader := mustOpen(t, db.newSource(t, ""), message.Position{})
+			db.exec(t, "INSERT INTO t VALUES (1, 1), (2, 5)")
+			wantChanges(t, reader, `insert t {"e":"?","s":"a"}`, `insert t {"e":"🙂","s":"a,🙃!"}`)
+			return db.warnings(t, "")
+		})
+		if warnings != "" {
+			t.Error(warnings)
+		}
+	})
+}
+
 func TestChangesThatWereLoggedAndTakenBackAreAGap(t *testing.T) {
 	db := newDatabase(t, harness.MariaDB(t), "CREATE TABLE t (n int PRIMARY KEY); CREATE TABLE plain (n int) ENGINE = MyISAM")
 	source := db.newSource(t, ", tables: t")
@@ -191,7 +228,7 @@ const cascading = `CREATE TABLE parent (n int PRIMARY KEY, at timestamp NULL ON 
 
 func TestWarnsOfWhatTheServerDoesNotLog(t *testing.T) {
 	server := harness.MariaDB(t)
-	db := newDatabase(t, server, cascading+"; CREATE TABLE plain (n int PRIMARY KEY, mood enum('🙂') CHARACTER SET utf8mb4) ENGINE = MyISAM")
+	db := newDatabase(t, server, cascading+"; CREATE TABLE plain (n int PRIMARY KEY) ENGINE = MyISAM")
 	if got := db.warnings(t, ", tables: [parent, plain]"); got != "" {
 		t.Errorf("tables without a problem: %s", got)
 	}
@@ -199,7 +236,6 @@ func TestWarnsOfWhatTheServerDoesNotLog(t *testing.T) {
 	for said, got := range map[string]string{
 		"child has a foreign key with CASCADE": db.warnings(t, ""),
 		"plain has the engine MyISAM":          db.warnings(t, ", consume: capture_all"),
-		"labels of column mood":                db.with(t, "binlog_row_metadata", "'MINIMAL'", "'FULL'", func() string { return db.warnings(t, "") }),
 	} {
 		if !strings.Contains(got, said) {
 			t.Errorf("%q is missing in: %s", said, got)

@@ -59,6 +59,8 @@ func (r *reader) tableOf(ctx context.Context, mapped *capture.TableMap) (_ *tabl
 		if r.mapped[mapped], err = r.describeLogged(ctx, mapped); err != nil {
 			return nil, r.WrapError("read the columns of "+mapped.Name.String(), err)
 		}
+
+		r.noteLoggedTypes(mapped.Folded, r.mapped[mapped])
 	}
 
 	return r.mapped[mapped], nil
@@ -105,6 +107,12 @@ func (r *reader) describeLogged(ctx context.Context, mapped *capture.TableMap) (
 	var sqlTypes []string
 	for i := range logged.Columns {
 		column := &logged.Columns[i]
+		if !logged.HasNames {
+			if column.Labels, _, err = r.ReadLabels(ctx, name, column); err != nil {
+				return nil, err
+			}
+		}
+
 		at := present.Find(column.Name)
 		switch {
 		case r.IsHidden(logged.Columns[i:], present):

@@ -114,7 +114,9 @@ func (s *server) tableWarnings(ctx context.Context, table capture.Listed) (warni
 
 	present, err := s.ReadTable(ctx, table.Name)
 	for _, column := range present.Columns {
-		if column.HasLabels() && strings.Contains(column.ColumnType, "?") {
+		if _, isExact, err := s.ReadLabels(ctx, table.Name, &column.Column); err != nil {
+			return nil, err
+		} else if !isExact {
 			warn("has a ? in the labels of column " + column.Name + ", which is also how the server shows emoji (set binlog_row_metadata = FULL)")
 		}
 	}

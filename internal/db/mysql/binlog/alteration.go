@@ -5,15 +5,17 @@ import (
 	"strings"
 )
 
-// Alteration is what a statement does to the columns and indexes of a table. Names are spelled as in the
+// Alteration is what a statement does to the columns, indexes and partitions of a table. Names are spelled as in the
 // statement, and the server ignores their case.
 type Alteration struct {
-	Table   Name
-	Added   []AddedColumn
-	Renamed []Rename
-	// Modified has the new names of the columns that get a new definition. ModifiesAll is for CONVERT TO.
-	Modified    []string
-	ModifiesAll bool
+	Table    Name
+	Added    []AddedColumn
+	Renamed  []Rename
+	Modified []ModifiedColumn
+	// ModifiesAll is for CONVERT TO, which gives all texts the Charset.
+	ModifiesAll  bool
+	Charset      string
+	Partitioning Partitioning
 	// NewDefaults has the columns of ALTER COLUMN.
 	Dropped, NewDefaults, DroppedIndexes []string
 	// Rewrite says why values may change in a way that the types of the columns don't show, or is "".
@@ -23,7 +25,15 @@ type Alteration struct {
 // AddedColumn is a column of ADD COLUMN.
 type AddedColumn struct {
 	Name    string
+	Type    ColumnType
 	Default Default
+}
+
+// ModifiedColumn is a column that gets a new definition, under its new name.
+type ModifiedColumn struct {
+	Name        string
+	Type        ColumnType
+	IsGenerated bool
 }
 
 // Rename is a new name for a column.
@@ -71,7 +81,7 @@ func (a *Alteration) parsePart(p *parser) {
 	case p.accept("ALTER"):
 		a.NewDefaults = append(a.NewDefaults, p.column())
 	case p.accept("CONVERT", "TO"):
-		a.ModifiesAll = true
+		a.ModifiesAll, a.Charset = true, p.parseAttributes("").Charset
 	case p.accept("REORGANIZE") && p.has("IN"): // the server deletes the rows that no new list has
 		a.Rewrite = "its partitions got other lists of values"
 	case p.skipTo("ENGINE"):
@@ -96,7 +106,7 @@ func (p *parser) column() string {
 func (p *parser) isComputed() bool { return p.has("AS", "AUTO_INCREMENT", "SERIAL") }
 
 func (a *Alteration) modify(column string, definition *parser) {
-	a.Modified = append(a.Modified, column)
+	a.Modified = append(a.Modified, ModifiedColumn{column, definition.parseType(), definition.has("AS")})
 	if definition.isComputed() { // AUTO_INCREMENT may replace 0 and NULL
 		a.Rewrite = "column " + column + " got a definition that computes values"
 	}
@@ -140,7 +150,7 @@ func (a *Alteration) parseAdd(p *parser) {
 
 	for _, definition := range definitions {
 		if !definition.peek().is("INDEX", "KEY", "UNIQUE", "PRIMARY", "FOREIGN", "FULLTEXT", "SPATIAL", "CONSTRAINT", "CHECK", "PARTITION") {
-			a.Added = append(a.Added, AddedColumn{definition.column(), definition.parseDefault()})
+			a.Added = append(a.Added, AddedColumn{definition.column(), definition.parseType(), definition.parseDefault()})
 		}
 	}
 }

@@ -22,10 +22,15 @@ type Statement struct {
 	Savepoint string
 	// Effects are in the order in which they happen.
 	Effects []Effect
-	// Alteration has the details of ALTER TABLE and DROP INDEX. It is nil for other statements.
+	// Alteration has the details of ALTER TABLE, CREATE INDEX and DROP INDEX. It is nil for other statements.
 	Alteration *Alteration
 	// IsConditional is set for CREATE TABLE IF NOT EXISTS, which may be logged although the table exists.
 	IsConditional bool
+}
+
+// Purges reports whether the statement's Rewrite only empties some named partitions.
+func (s *Statement) Purges() bool {
+	return s.Alteration != nil && len(s.Alteration.Partitioning.Purged) > 0
 }
 
 // Effect is something that happens to a table, and for which the log has no rows.
@@ -51,7 +56,9 @@ const (
 // Session has the settings that decide how a statement is read.
 type Session struct {
 	// Collation is the number of a collation of the statement's character set, or 0.
-	Collation             uint64
+	Collation uint64
+	// IsStrict means that a statement fails if a value doesn't fit.
+	IsStrict              bool
 	ansiQuotes, noEscapes bool
 	// mayHaveEmptyNull is EMPTY_STRING_IS_NULL in MariaDB. MySQL uses its bit for something else.
 	mayHaveEmptyNull bool
@@ -67,7 +74,7 @@ func ParseSession(variables []byte) (session Session) {
 		case sqlMode:
 			mode := in.little(8)
 			session.ansiQuotes, session.noEscapes = mode&(1<<2) != 0, mode&(1<<20) != 0
-			session.mayHaveEmptyNull = mode&(1<<32) != 0
+			session.IsStrict, session.mayHaveEmptyNull = mode&(3<<21) != 0, mode&(1<<32) != 0
 		case catalog:
 			in.take(int(in.little(1)))
 		case charsets:
@@ -230,6 +237,11 @@ func (p *parser) parseCreate() {
 		p.add(Drop, Name{Schema: p.next().text})
 	}
 
+	if p.skipAny("UNIQUE", "FULLTEXT", "SPATIAL", "VECTOR"); p.accept("INDEX") {
+		p.parseIndex(replaces)
+		return
+	}
+
 	if !p.accept("TABLE") {
 		return
 	}
@@ -259,11 +271,16 @@ func (p *parser) parseDrop() {
 			p.add(Drop, p.table())
 		}
 	case object.is("INDEX"):
-		p.accept("IF", "EXISTS")
-		index := p.next().text
-		p.skipTo("ON")
-		p.next()
-		p.alteration = &Alteration{Table: p.table()}
+		p.parseIndex(true)
+	}
+}
+
+// parseIndex reads what follows CREATE INDEX or DROP INDEX.
+func (p *parser) parseIndex(isDropped bool) {
+	index := p.column()
+	p.skipTo("ON")
+	p.next()
+	if p.alteration = (&Alteration{Table: p.table()}); isDropped {
 		p.alteration.dropIndex(index)
 	}
 }
@@ -302,7 +319,7 @@ func (p *parser) parseAlter() {
 		p.next()
 	}
 
-	p.alteration = &Alteration{Table: table}
+	p.alteration = &Alteration{Table: table, Partitioning: parsePartitioning(*p)}
 	for _, part := range p.list() {
 		details := *part
 		p.alteration.parsePart(&details)

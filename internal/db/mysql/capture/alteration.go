@@ -62,7 +62,8 @@ func (a *alteration) add(statement *binlog.Alteration, last *version) (rewrite s
 
 	// A narrow type in between may have cut the values.
 	const twice = "a column was altered twice in a row"
-	for _, name := range statement.Modified {
+	for _, modified := range statement.Modified {
+		name := modified.Name
 		column := a.Columns[strings.ToLower(name)]
 		if column.IsModified || a.IsConverted {
 			return twice

@@ -169,7 +169,7 @@ func TestCatalogAndLogDescribeTheSameTableAndRows(t *testing.T) {
 		}
 
 		got := fmt.Sprint(table.Key, table.Columns[7].Details, table.Indexes[:3], table.Indexes[len(table.Indexes)-1])
-		if want := "[0]CHARACTER SET latin1 COLLATE latin1_bin[{a false [c0 c1] (`c0`, `c1` DESC)} {b true [] (`c8`(3))} {c false [] FULLTEXT (`c8`)}] {d false [] SPATIAL (`c5`)}"; got != want {
+		if want := "[0]CHARACTER SET latin1 COLLATE latin1_bin[{a false [c0 c1] (`c0`, `c1` DESC)  } {b true [] (`c8`(3))  } {c false [] FULLTEXT (`c8`)  }] {d false [] SPATIAL (`c5`)  }"; got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	})

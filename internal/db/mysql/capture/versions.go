@@ -4,7 +4,6 @@ import (
 	"context"
 	"reflect"
 	"slices"
-	"strings"
 
 	gomysql "github.com/go-mysql-org/go-mysql/mysql"
 
@@ -138,17 +137,6 @@ func (s *stream) completeColumn(ctx context.Context, table *followed, present *T
 	}
 
 	return column, at >= 0 || !mayHaveAlias, err
-}
-
-// maskEmoji returns a label as information_schema shows it.
-func maskEmoji(label string) string {
-	return strings.Map(func(char rune) rune {
-		if char > 0xFFFF {
-			return '?'
-		}
-
-		return char
-	}, label)
 }
 
 // adopt makes a version the present one, with what the pending alteration knows about it. An equal Table keeps

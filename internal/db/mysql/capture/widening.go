@@ -25,14 +25,23 @@ func (*source) Rewritten(before, after *db.Table) string {
 			continue
 		}
 
-		switch was := &before.Columns[at]; {
-		case was.Nullable && !is.Nullable:
-			return fmt.Sprintf("column %s became NOT NULL", is.Name)
-		case !keepsCharacters(was, is):
-			return fmt.Sprintf("column %s got another character set", is.Name)
-		case was.Native != is.Native && !keepsValues(&was.Column, &is.Column):
-			return fmt.Sprintf("column %s was changed from %s to %s", is.Name, was.Native, is.Native)
+		if loss := findLoss(&before.Columns[at], is); loss != "" {
+			return loss
 		}
+	}
+
+	return ""
+}
+
+// findLoss says why a new definition may not hold each value of the old one, or returns "".
+func findLoss(was, is *db.Column) string {
+	switch {
+	case was.Nullable && !is.Nullable:
+		return fmt.Sprintf("column %s became NOT NULL", is.Name)
+	case !keepsCharacters(was, is):
+		return fmt.Sprintf("column %s got another character set", is.Name)
+	case was.Native != is.Native && !keepsValues(&was.Column, &is.Column):
+		return fmt.Sprintf("column %s was changed from %s to %s", is.Name, was.Native, is.Native)
 	}
 
 	return ""
