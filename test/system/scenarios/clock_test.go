@@ -85,6 +85,8 @@ var told = map[string]string{
 	"middleware/aggregate_stage.go":  "the time of messages that have none",
 	"middleware/internal/debezium":   "the times of events and of columns, as data",
 	"middleware/internal/edit":       "the dates in records, as data",
+	"middleware/internal/otlp":       "the times of spans, as data",
+	"middleware/internal/registry":   "how long to avoid a registry server that has failed",
 	"lease/leasetest":                "a suite",
 	"checkpoint/storetest":           "a suite",
 }
