@@ -122,9 +122,6 @@ func TestEnumTakesItsLabelsAndRefusesOthersByRow(t *testing.T) {
 		batch.Append([]byte(payload), 0, 1)
 		return encode.NewRowEncoder(target, &config.Endpoint{URL: url}, &connectors.Claim{}, nil, nil).AppendRow(nil, batch, 0)
 	}
-	if _, _, err := encodeRow(`{"id":5,"m":""}`); err == nil {
-		t.Error("an empty label was accepted")
-	}
 
 	conn := harness.PostgresConnect(t, url)
 	for payload, want := range map[string]string{
@@ -132,6 +129,7 @@ func TestEnumTakesItsLabelsAndRefusesOthersByRow(t *testing.T) {
 		`{"id":2,"m":"\u00e4\"\\","d":null}`: `(2,"ä""\\",)`,
 		`{"id":3,"m":"none"}`:                `22P02`,
 		`{"id":4,"d":"so so"}`:               `23514`,
+		`{"id":5,"m":""}`:                    `22P02`,
 	} {
 		row, kind, err := encodeRow(payload)
 		if err != nil || kind&encode.TextRow != 0 {
