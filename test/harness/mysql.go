@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// mysqlVersion is the version of mysql-server in conda-forge. Debian has only MariaDB.
-const mysqlVersion = "9.6.0"
+// These are versions of mysql-server in conda-forge. Debian has only MariaDB.
+const mysqlVersion, mysql8Version = "9.6.0", "8.0.33"
 
 // MySQLServer is a MySQL server with GTIDs.
 type MySQLServer struct {
@@ -19,10 +19,8 @@ type MySQLServer struct {
 }
 
 var mysqlKind = ServerKind{
-	Name: "mysqld",
-	Install: func(t testing.TB) string {
-		return filepath.Join(Cached(t, "mysql-"+mysqlVersion, installMySQL), "bin", "mysqld")
-	},
+	Name:    "mysqld",
+	Install: mysqlInstaller(mysqlVersion),
 	Prepare: func(program string, s *Server) error {
 		if err := os.WriteFile(filepath.Join(s.Dir, "init.sql"), []byte(createUser), 0o644); err != nil {
 			return err
@@ -42,14 +40,23 @@ var mysqlKind = ServerKind{
 	},
 }
 
+var mysql8Kind = ServerKind{Name: "mysqld", Install: mysqlInstaller(mysql8Version), Prepare: mysqlKind.Prepare, Command: mysqlKind.Command}
+
+func mysqlInstaller(version string) func(testing.TB) string {
+	return func(t testing.TB) string {
+		dir := Cached(t, "mysql-"+version, func(dir string) error { return installMySQL(dir, version) })
+		return filepath.Join(dir, "bin", "mysqld")
+	}
+}
+
 // installMySQL puts the program into dir, and empty data into dir/data.
-func installMySQL(dir string) error {
+func installMySQL(dir, version string) error {
 	if _, err := exec.LookPath("micromamba"); err != nil {
 		return errors.New("micromamba is not on PATH; install it, because the MySQL server comes from conda-forge (https://mamba.readthedocs.io)")
 	}
 
 	for _, cmd := range []*exec.Cmd{
-		exec.Command("micromamba", "create", "-q", "-y", "-p", dir, "--override-channels", "-c", "conda-forge", "mysql-server="+mysqlVersion),
+		exec.Command("micromamba", "create", "-q", "-y", "-p", dir, "--override-channels", "-c", "conda-forge", "mysql-server="+version),
 		exec.Command(filepath.Join(dir, "bin", "mysqld"), append(mysqlOptions(dir, filepath.Join(dir, "data")), "--initialize-insecure")...),
 	} {
 		if err := runQuietly(cmd); err != nil {
@@ -79,5 +86,11 @@ func MySQL(t testing.TB) *MySQLServer {
 // StartMySQL starts a server that ends with the test. It gets args on its command line.
 func StartMySQL(t testing.TB, args ...string) *MySQLServer {
 	server := mysqlKind.Start(t, args...)
+	return &MySQLServer{MySQLAccess: MySQLAccess{Port: server.Port}, Server: server}
+}
+
+// StartMySQL8 is StartMySQL for version 8.0.
+func StartMySQL8(t testing.TB, args ...string) *MySQLServer {
+	server := mysql8Kind.Start(t, args...)
 	return &MySQLServer{MySQLAccess: MySQLAccess{Port: server.Port}, Server: server}
 }

@@ -71,7 +71,13 @@ func PostgresVersion(t testing.TB, major int) *PostgresServer {
 // Its settings, such as "wal_level=replica", replace those of the harness.
 func StartPostgres(t testing.TB, settings ...string) *PostgresServer {
 	t.Helper()
-	s, err := startPostgres(installPostgres(t, 0), settings)
+	return StartPostgresVersion(t, 0, settings...)
+}
+
+// StartPostgresVersion is StartPostgres for a major version, as in PostgresVersion.
+func StartPostgresVersion(t testing.TB, major int, settings ...string) *PostgresServer {
+	t.Helper()
+	s, err := startPostgres(installPostgres(t, major), settings)
 	if err != nil {
 		t.Fatalf("harness: %v", err)
 	}
