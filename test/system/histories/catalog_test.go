@@ -50,6 +50,8 @@ func (c column) is(prefixes ...string) bool { return startsWith(c.sqlType, prefi
 
 func (c column) isInteger() bool { return c.is("int", "bigint", "smallint") }
 
+func (c column) isEnum() bool { return c.is("enum") }
+
 func startsWith(text string, prefixes ...string) bool {
 	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(text, prefix) })
 }

@@ -44,11 +44,12 @@ func startServer(t *testing.T, kind system) func() *database {
 	switch {
 	case kind.isPostgres():
 		server := harness.StartPostgresVersion(quiet{t}, map[system]int{postgres18: 18}[kind], "fsync=off", "full_page_writes=off", "jit=off", "timezone=UTC",
-			"shared_buffers=128MB", "max_connections=400", "max_replication_slots=100", "max_wal_senders=100", "log_min_messages=fatal")
+			"shared_buffers=64MB", "max_connections=200", "log_min_messages=fatal",
+			"plan_cache_mode=force_generic_plan")
 
 		return func() *database {
-			url := server.NewDatabase(t)
-			return newDatabase(t, &database{system: kind, url: url, driver: "pgx", address: url + "?sslmode=disable&default_query_exec_mode=simple_protocol"})
+			url := server.NewDatabase(t) + "?sslmode=disable"
+			return newDatabase(t, &database{system: kind, url: url, driver: "pgx", address: url + "&default_query_exec_mode=simple_protocol"})
 		}
 	case kind.isMySQL():
 		server := startMySQL(quiet{t}, kind)

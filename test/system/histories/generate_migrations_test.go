@@ -44,7 +44,7 @@ func (g *generator) createTable(table) {
 
 	if created, exists := g.find(name); exists {
 		g.focusTable = name
-		if g.chance(35) {
+		if g.chance(60) {
 			g.createIndex(created, g.freeIndex(), []string{g.column(created).name})
 		}
 
@@ -255,7 +255,7 @@ func (g *generator) changeType(of table) {
 }
 
 func (g *generator) changeLabels(of table) {
-	enums := filter(of.stored(), func(c column) bool { return c.is("enum") })
+	enums := filter(of.stored(), column.isEnum)
 	if len(enums) == 0 {
 		g.add(of, g.enumType()+" DEFAULT 'l1'")
 		return
@@ -302,6 +302,8 @@ func (g *generator) changeKey(of table) {
 	default:
 		g.alter(of, "%s, %s", drop, add)
 	}
+
+	g.duplicate(of, namesOf(of.key()))
 }
 
 // index is one that the history has created. It may be gone.
@@ -347,5 +349,5 @@ func (g *generator) changeIndex(on table) {
 		g.createIndex(on, old.name, pick(g, append(old.columns, other), []string{other}))
 	}
 
-	g.duplicate(on)
+	g.duplicate(on, old.columns)
 }

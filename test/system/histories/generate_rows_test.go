@@ -5,6 +5,7 @@ package histories
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -93,18 +94,22 @@ func (g *generator) changeRows(of table) {
 	case draw < 35:
 		g.insert(of, 1+g.IntN(2))
 	case draw < 65:
-		changed := g.column(of)
-		g.do("UPDATE %s SET %s = %s WHERE %s", of.name, changed.name, g.value(changed), g.condition(of))
+		g.update(of)
 	case draw < 75:
 		key := append(of.key(), of.stored()...)[0]
 		g.do("UPDATE %s SET %s = %d - %[2]s WHERE %[4]s", of.name, key.name, valueRange-1, g.condition(of))
 	case draw < 87:
-		g.duplicate(of)
+		g.duplicate(of, []string{g.column(of).name})
 	case draw < 97:
 		g.do("DELETE FROM %s WHERE %s", of.name, g.condition(of))
 	default:
 		g.do("TRUNCATE TABLE %s", of.name)
 	}
+}
+
+func (g *generator) update(of table) {
+	changed := g.column(of)
+	g.do("UPDATE %s SET %s = %s WHERE %s", of.name, changed.name, g.value(changed), g.condition(of))
 }
 
 func list(items []string) string { return strings.Join(items, ", ") }
@@ -124,10 +129,10 @@ func (g *generator) insert(into table, count int) {
 }
 
 // duplicate inserts a row that shares values with another, which an earlier key or unique index may have forbidden.
-func (g *generator) duplicate(in table) {
+func (g *generator) duplicate(in table, shared []string) {
 	values := namesOf(in.stored())
 	for i, column := range in.stored() {
-		if column.isKey && g.chance(85) || g.chance(30) {
+		if !slices.Contains(shared, column.name) {
 			values[i] = g.constant(column)
 		}
 	}

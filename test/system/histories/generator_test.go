@@ -31,7 +31,7 @@ func generate(seed uint64) func(*player) {
 		g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), system: p.source.system, player: p}
 		g.setUp()
 
-		for range 2 + g.IntN(2) {
+		for range 1 + g.IntN(2) {
 			g.episode()
 		}
 	}
@@ -151,9 +151,13 @@ func (g *generator) action() {
 
 	g.undo = ""
 	pick(g, g.migrations...)(g, current)
+	if migrated, exists := g.find(g.focusTable); exists && len(migrated.stored()) > 0 && g.chance(50) {
+		g.update(migrated)
+	}
+
 	g.maybeWrite()
 
-	if g.undo != "" && g.chance(30) && g.player.do(g.undo) {
+	if g.undo != "" && g.chance(50) && g.player.do(g.undo) {
 		g.maybeWrite()
 		if g.chance(60) && g.player.do(g.redo) {
 			g.maybeWrite()
@@ -162,7 +166,7 @@ func (g *generator) action() {
 }
 
 func (g *generator) maybeWrite() {
-	for g.chance(50) {
+	for g.chance(40) {
 		if current, exists := g.table(); exists {
 			g.changeRows(current)
 		}
@@ -213,7 +217,7 @@ func (g *generator) column(of table) column {
 	}
 
 	index := slices.Index(namesOf(columns), g.focusColumn)
-	if index < 0 || g.chance(40) {
+	if index < 0 || g.chance(30) {
 		index = g.IntN(len(columns))
 	}
 

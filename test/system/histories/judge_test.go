@@ -10,12 +10,14 @@ import (
 
 // judge checks that the views of one target are states of the source, in their order.
 type judge struct {
-	// altersEarly is for a target that can't alter a table in a transaction.
-	altersEarly bool
+	// altersApart is for a target that can't alter a table in a transaction.
+	altersApart bool
 	// position is the earliest state that the last view can have been.
 	position int
 	// copied has the identities of the tables that the target has shown.
 	copied []string
+	// lastEqual has, for each name, the position at which the table last had the right rows.
+	lastEqual map[string]int
 }
 
 // check returns "" if the view is one of the states, and otherwise how it differs from the closest ones.
@@ -47,14 +49,14 @@ func (j *judge) objections(seen view, states []state, index int) (objections []s
 
 	for _, table := range states[index].tables {
 		difference := table.compare(seen)
-		if difference != "" && !j.awaitsCopy(table, seen, past) && !(j.altersEarly && isAhead(table, seen, future)) {
+		if difference != "" && !j.awaitsCopy(table, seen, past) && !(j.altersApart && (isAhead(table, seen, future) || isBehind(table, seen, past[j.lastEqual[table.name]:]))) {
 			objections = append(objections, table.name+": "+difference)
 		}
 	}
 
 	// The target keeps dropped tables, but it can't have future ones.
 	for name := range seen {
-		if !j.altersEarly && versions(past, name) == nil && versions(future, name) != nil {
+		if !j.altersApart && versions(past, name) == nil && versions(future, name) != nil {
 			objections = append(objections, name+": the table exists too early")
 		}
 	}
@@ -70,9 +72,7 @@ func (j *judge) awaitsCopy(table tableState, seen view, past []state) bool {
 
 // isAhead reports whether a coming migration explains a table: it has other columns, or is rebuilt already.
 func isAhead(table tableState, seen view, future []state) bool {
-	first := slices.IndexFunc(future, func(s state) bool {
-		return strings.Contains(s.migrations, table.name) || strings.Contains(s.migrations, "ALTER TYPE")
-	})
+	first := slices.IndexFunc(future, table.isMigratedIn)
 	if first < 0 {
 		return false
 	}
@@ -81,11 +81,30 @@ func isAhead(table tableState, seen view, future []state) bool {
 	return !exists || len(got.rows) == len(table.rows) || matchesAny(versions(future[first:], table.name), seen)
 }
 
+// isBehind reports whether a table waits to be swapped for its rebuilt version, with the rows from before a migration.
+func isBehind(table tableState, seen view, since []state) bool {
+	got, exists := seen[table.name]
+	return exists && slices.ContainsFunc(since[1:], table.isMigratedIn) &&
+		slices.ContainsFunc(versions(since, table.name), func(t tableState) bool { return len(t.rows) == len(got.rows) })
+}
+
+func (t tableState) isMigratedIn(commit state) bool {
+	return strings.Contains(commit.migrations, t.name) || strings.Contains(commit.migrations, "ALTER TYPE") && slices.ContainsFunc(t.columns, column.isEnum)
+}
+
 func (j *judge) advance(seen view, states []state, index int) {
 	j.position = index
+	if j.lastEqual == nil {
+		j.lastEqual = map[string]int{}
+	}
 
 	for _, table := range states[index].tables {
-		if slices.Contains(j.copied, table.identity) || table.compare(seen) != "" {
+		if table.compare(seen) != "" {
+			continue
+		}
+
+		j.lastEqual[table.name] = index
+		if slices.Contains(j.copied, table.identity) {
 			continue
 		}
 

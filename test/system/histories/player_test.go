@@ -90,7 +90,7 @@ func (s stage) play(script func(*player)) *player {
 
 	for _, target := range s.targets {
 		p.err = errors.Join(p.err, target.clear())
-		next := &follower{process: s.syncInto(target, string(target.system)), reader: reader{target: target}, judge: judge{altersEarly: target.isMySQL()}}
+		next := &follower{process: s.syncInto(target, string(target.system)), reader: reader{target: target}, judge: judge{altersApart: target.isMySQL()}}
 		p.followers = append(p.followers, next)
 		readers.Go(func() { next.poll(ctx) })
 	}

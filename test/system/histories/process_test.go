@@ -42,6 +42,7 @@ func (p *process) start(flags ...string) error {
 
 	cmd, done := exec.Command(p.program, slices.Concat(p.args, flags)...), make(chan struct{})
 	cmd.Dir, cmd.Stdout, cmd.Stderr = filepath.Dir(p.logPath), log, log
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // idle threads would spin
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		return err
@@ -109,7 +110,7 @@ func (p *process) fail(kind, detail string) error {
 var (
 	errorLine = regexp.MustCompile(`(?im)^(mqbctl|error|panic): .*`)
 	// particulars are the names and numbers in a message.
-	particulars = regexp.MustCompile(`"[^"]*"|'[^']*'|\S*\d\S*|\bid\b`)
+	particulars = regexp.MustCompile(`"[^"]*"|'[^']*'|\S*\d\S*|\bid\b|from .* to .*`)
 )
 
 // lastError returns the message with which the process has ended.
