@@ -1,5 +1,5 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
-SOAK_PARTS := simulation load routes freezes stores brokers sqs files outboxes verify sync histories rows pairs packaging upgrade
+SOAK_PARTS := simulation load routes freezes stores brokers sqs files outboxes verify sync histories migrations rows pairs packaging upgrade
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -64,11 +64,16 @@ soak-rows rows:
 	MQB_ROWS_TABLES=$(TABLES) MQB_ROWS_SEED=$(SEED) $(SOAK_TEST) -parallel 6 -run 'TestRandomTables/$(INPUTS)' ./test/system/rows -all
 
 # Random migrations through syncs and capture routes: 1,000 from PostgreSQL, and 500 from MySQL and MariaDB.
+# On two cores, each of the four takes about 20 minutes.
 HISTORIES := postgres:500 postgres18:500 mysql:250 mariadb:250
 soak-histories:
 	status=0; for run in $(HISTORIES); do \
 		MQB_HISTORY_SEEDS=$$(date +%s)000+$${run#*:} $(SOAK_TEST) -v -run "TestHistories/$${run%:*}$$" ./test/system/histories || status=1; \
 	done; exit $$status
+
+# All migrations of Wagtail, through a running and a stopped sync.
+soak-migrations:
+	$(SOAK_TEST) -v -run TestTheMigrationsOfWagtail ./test/system/histories
 
 # The inputs and outputs that match PAIRS, frozen and killed. It writes docs/proven-pairs.md.
 soak-pairs pairs:

@@ -27,7 +27,7 @@ var withoutRace = []string{
 var slowest = []string{
 	"test/system/e2e", "connectors/sqlx", "connectors/kafka", "cmd/mqbctl", "connectors/amqp", "test/system/seeds",
 	"test/system/scenarios", "connectors/aws", "lease/raft", "test/system/dbsync", "test/release",
-	"test/system/pairs", "test/system/rows", "test/system/console", "test/simulation", "test/system/tutorial",
+	"test/system/pairs", "test/system/rows", "test/system/console", "test/simulation", "test/system/tutorial", "test/system/histories",
 }
 
 var testFunction = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Example)\w*)\(.*(\n\tharness\.LocalCases\()?`)

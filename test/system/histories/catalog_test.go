@@ -58,7 +58,7 @@ func startsWith(text string, prefixes ...string) bool {
 
 // postgresCatalog spells an enum as MySQL does, followed by its name.
 const postgresCatalog = `SELECT relname, c.oid, coalesce((SELECT inhparent::regclass::text FROM pg_inherits WHERE inhrelid = c.oid), ''), (relkind = 'p')::int,
-	(relreplident <> 'f' AND pg_get_replica_identity_index(c.oid) IS NULL AND (relkind = 'r' OR relreplident <> 'd' OR conname IS NULL))::int, coalesce(conname, ''), attname,
+	(relreplident <> 'f' AND pg_get_replica_identity_index(c.oid) IS NULL AND relkind = 'r')::int, coalesce(conname, ''), attname,
 	concat((SELECT 'enum(' || string_agg(quote_literal(enumlabel), ',' ORDER BY enumsortorder) || ') ' FROM pg_enum WHERE enumtypid = atttypid), format_type(atttypid, atttypmod)),
 	(attgenerated <> '')::int, (attnum = ANY (conkey))::int, (NOT attnotnull)::int
 FROM pg_class c JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped LEFT JOIN pg_constraint ON conrelid = c.oid AND contype = 'p'

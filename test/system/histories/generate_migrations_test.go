@@ -36,7 +36,7 @@ func (g *generator) createTable(table) {
 		definition += ", PRIMARY KEY (id)"
 	}
 
-	if g.partitions && g.chance(65) {
+	if g.partitions && g.chance(65) && (g.isMySQL() || strings.Contains(definition, "KEY")) {
 		g.createPartitioned(name, definition)
 	} else {
 		g.do("CREATE TABLE %s (%s)", name, definition)

@@ -141,7 +141,7 @@ func fixed(text string) func(*player) {
 func newStages(t *testing.T, program string, source system, targets string, count int) []stage {
 	stages, newSource, patience := make([]stage, count), startServer(t, source), seconds(t, "PATIENCE", "60")
 	for i := range stages {
-		stages[i] = stage{number: i, program: program, dir: t.TempDir(), source: newSource(), patience: patience, awaitPatience: patience,
+		stages[i] = stage{number: i, program: program, dir: t.TempDir(), source: newSource(), patience: patience,
 			hasRoute: strings.Contains(targets, string(captureRoute))}
 	}
 

@@ -31,7 +31,8 @@ const (
 )
 
 const (
-	pauseLength = 40 * time.Millisecond
+	pauseLength   = 40 * time.Millisecond
+	stallPatience = 4 * time.Second
 	// lockPatience is how long a statement waits for the locks of a frozen sync, which is then thawed.
 	lockPatience = 500 * time.Millisecond
 )
@@ -54,8 +55,10 @@ type stage struct {
 	source       *database
 	targets      []*database
 	hasRoute     bool
-	// patience limits a run that should end, and awaitPatience the wait for one that follows.
-	patience, awaitPatience time.Duration
+	// patience limits each wait for mqb.
+	patience time.Duration
+	// ignoresStalls soon drains a sync that doesn't catch up, and continues.
+	ignoresStalls bool
 }
 
 // follower is a sync with the reader of its target.
@@ -260,9 +263,12 @@ func (p *player) inspect(f *follower) error {
 }
 
 func (p *player) await(f *follower) error {
-	var difference string
+	difference, patience := "", p.patience
+	if p.ignoresStalls {
+		patience = stallPatience
+	}
 
-	for deadline := time.Now().Add(p.awaitPatience); f.violation == "" && time.Now().Before(deadline); <-time.After(minReadPause) {
+	for deadline := time.Now().Add(patience); f.violation == "" && time.Now().Before(deadline); <-time.After(minReadPause) {
 		if err := p.inspect(f); err != nil {
 			return err
 		}
@@ -270,6 +276,10 @@ func (p *player) await(f *follower) error {
 		if difference = p.writer.latest().compare(f.latest); difference == "" {
 			return nil
 		}
+	}
+
+	if p.ignoresStalls {
+		return cmp.Or(p.drain(), p.control(start))
 	}
 
 	stall := f.fail(stalled, difference)

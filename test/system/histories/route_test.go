@@ -137,7 +137,7 @@ func (p *player) comparableColumns(final table) []column {
 	return columns
 }
 
-// hasWarned reports whether the route has said that the table, or a partition of it, was dropped or detached. With the
+// hasWarned reports whether the route has said that the table, or a partition of it, was dropped, detached or truncated. With the
 // default of on_rewrite, all other gaps must stop it.
 func (p *player) hasWarned(name string) bool {
 	names := []string{name}
@@ -147,7 +147,7 @@ func (p *player) hasWarned(name string) bool {
 		}
 	}
 
-	return regexp.MustCompile(`(dropped|detached).*\b(` + strings.Join(names, "|") + `)\b`).MatchString(p.route.log())
+	return regexp.MustCompile(`(dropped|detached|truncated).*\b(` + strings.Join(names, "|") + `)\b`).MatchString(p.route.log())
 }
 
 // change is a message of a capture route.

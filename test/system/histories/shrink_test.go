@@ -4,6 +4,7 @@ package histories
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -14,10 +15,7 @@ func (s stage) shrink(failed *player, cause *failure, limit time.Duration) *play
 		s.hasRoute = cause.target == captureRoute
 	}
 
-	// A wait that ends too early gives another kind of failure, so it can't mislead.
-	if cause.kind != stalled {
-		s.awaitPatience /= 10
-	}
+	s.ignoresStalls = cause.kind != stalled
 
 	deadline := time.Now().Add(limit)
 	try := func(steps []string) {
@@ -33,13 +31,13 @@ func (s stage) shrink(failed *player, cause *failure, limit time.Duration) *play
 		failed = result
 	}
 
-	// Most failures need only one table, and few controls.
+	// Most failures need only one table, and few kinds of steps.
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(tableName.FindAllString(list(failed.steps), -1)))) {
 		try(filter(failed.steps, func(step string) bool { return tableName.FindString(step) != name }))
 	}
 
-	for _, prefixes := range [][]string{{drainRoute, startRoute}, {pause}, {tick}, {"BEGIN"}} {
-		try(filter(failed.steps, func(step string) bool { return !startsWith(step, prefixes...) }))
+	for _, word := range []string{"route", "UPDATE tab", "DELETE", "INDEX", pause, tick, "BEGIN"} {
+		try(filter(failed.steps, func(step string) bool { return !strings.Contains(step, word) }))
 	}
 
 	for size := max(1, len(failed.steps)/4); size > 0; size /= 2 {

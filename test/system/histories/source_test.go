@@ -163,6 +163,11 @@ func (w *writer) readCatalog() error {
 	}
 
 	for _, table := range tables {
+		// A sync doesn't publish the updates of such a table, because a new partition would refuse them.
+		if w.isPostgres() && table.isPartitioned && len(table.key()) == 0 {
+			return errRefused
+		}
+
 		if table.lacksIdentity && !w.leavesIdentities {
 			if err := w.exec("ALTER TABLE " + table.name + " REPLICA IDENTITY FULL"); err != nil {
 				return err
