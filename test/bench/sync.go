@@ -161,14 +161,19 @@ func rateCells(count int, seconds, secondsOfMQB []float64) string {
 func (b *syncBench) measureCopy() {
 	b.fillOrders()
 	names := [2]string{"mqbctl sync --drain", `pg_dump \| psql`}
+	programs := [2]string{b.mqbctl}
+	if *before != "" {
+		names[1], programs[1] = "the older commit", filepath.Join(*before, "mqbctl")
+	}
+
 	seconds := alternate(func() {}, func(variant int) float64 {
 		b.exec(b.target.URL("postgres"), "DROP DATABASE IF EXISTS copied WITH (FORCE)", "CREATE DATABASE copied")
 		to := b.target.URL("copied")
 
 		var measured sample
-		if variant == 0 {
-			measured = b.drain(to)
-			b.run(b.mqbctl, "sync", "drop", b.from, to)
+		if mqbctl := programs[variant]; mqbctl != "" {
+			measured = b.run(mqbctl, "sync", b.from, to, "--drain")
+			b.run(mqbctl, "sync", "drop", b.from, to)
 		} else {
 			measured = b.run("bash", "-o", "pipefail", "-c", `"$0" "$1" | "$2" -X -q -v ON_ERROR_STOP=1 "$3"`, b.source.Program("pg_dump"), b.from, b.target.Program("psql"), to)
 		}

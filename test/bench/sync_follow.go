@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"syscall"
@@ -27,19 +28,23 @@ type follower struct {
 	start    func() (stop func())
 }
 
-// newFollowers returns mqb and a subscription. Both have copied the table orders, and are stopped.
-func (b *syncBench) newFollowers() [2]follower {
-	ours := follower{name: "mqbctl sync", to: b.target.NewDatabase(b)}
-	b.drain(ours.to)
-	ours.slot = harness.PostgresValue[string](b, b.from, "SELECT slot_name::text FROM pg_replication_slots")
+func (b *syncBench) newSync(name, mqbctl string) follower {
+	known := harness.PostgresValue[[]string](b, b.from, "SELECT ARRAY(SELECT slot_name::text FROM pg_replication_slots)")
+	ours := follower{name: name, to: b.target.NewDatabase(b)}
+	b.run(mqbctl, "sync", b.from, ours.to, "--drain")
+	ours.slot = harness.PostgresValue[string](b, b.from, "SELECT slot_name::text FROM pg_replication_slots WHERE slot_name <> ALL ($1::text[])", known)
 	ours.start = func() func() {
-		cmd := exec.CommandContext(b.ctx, b.mqbctl, "sync", b.from, ours.to)
+		cmd := exec.CommandContext(b.ctx, mqbctl, "sync", b.from, ours.to)
 		cmd.Stderr = os.Stderr
 		b.must(cmd.Start())
 		b.Cleanup(func() { _ = cmd.Process.Kill() })
 		return func() { b.must(errors.Join(cmd.Process.Signal(syscall.SIGTERM), cmd.Wait())) }
 	}
 
+	return ours
+}
+
+func (b *syncBench) newSubscription() follower {
 	// By default, a subscription doesn't wait for the disk when it commits.
 	theirs := follower{name: "CREATE SUBSCRIPTION", to: b.target.NewDatabase(b), slot: "bench"}
 	b.exec(b.from, "CREATE PUBLICATION bench FOR TABLE orders")
@@ -50,7 +55,18 @@ func (b *syncBench) newFollowers() [2]follower {
 	}
 
 	b.await(theirs.to, 10*time.Millisecond, "SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel")
-	followers := [2]follower{ours, theirs}
+	return theirs
+}
+
+// newFollowers returns mqb and a subscription, or an older mqb. Both have copied the table orders, and are stopped.
+func (b *syncBench) newFollowers() [2]follower {
+	followers := [2]follower{b.newSync("mqbctl sync", b.mqbctl)}
+	if *before != "" {
+		followers[1] = b.newSync("the older commit", filepath.Join(*before, "mqbctl"))
+	} else {
+		followers[1] = b.newSubscription()
+	}
+
 	for _, f := range slices.Backward(followers[:]) { // the subscription is running already
 		b.settle(f, f.start())
 	}
