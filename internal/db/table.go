@@ -55,6 +55,8 @@ type Table struct {
 	// Unlogged says which changes of its rows the log lacks, or is nil.
 	Unlogged *Problem `json:"unlogged,omitempty"`
 
+	// Logged is what the log of a Surveyor says about the table, for its Trace.
+	Logged any `json:"-"`
 	// Rows is an estimate, for showing progress.
 	Rows int64 `json:"-"`
 	// Spell appends a value that isn't NULL as payloads spell it, which is JSON. It is nil if rows have

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -15,20 +16,30 @@ import (
 // operator or an interrupted run may have taken the step already.
 type alterer struct {
 	*run
-	*difference
+	*db.Difference
 	table    db.Placement
 	existing *db.Table
-	// kept has the columns of the target that the source has dropped.
-	kept *[]string
+	facts    *targetFacts
 	// needsCopy says why the rows have to be copied again after all, or is "".
 	needsCopy string
 }
 
-// alterTable gives a table of the target the columns of a new version. It never drops one.
-func (r *run) alterTable(ctx context.Context, name db.Name, changes *difference, kept *[]string) (rewrite string, err error) {
-	a := &alterer{run: r, difference: changes, table: db.Placement{From: changes.after, Name: name}, kept: kept}
+// alterTable gives a table or its staging table the columns of a new version. It never drops one, and leaves a
+// new key and types that aren't wider to a rebuild. The caller saves the state.
+func (r *run) alterTable(ctx context.Context, table *tableState, name db.Name, changes *db.Difference) (rewrite string, err error) {
+	a := &alterer{run: r, Difference: changes, table: db.Placement{From: changes.After, Name: name}, facts: &table.targetFacts}
+	if name != table.Name {
+		a.facts = &targetFacts{IsCreated: true}
+	}
+
 	if a.existing, err = r.session.Describe(ctx, name); err != nil || a.existing == nil {
 		return "the target no longer has it", err
+	}
+
+	if changes.AltersColumns() {
+		if err := r.markUnsure(ctx, doubtIndexes(*table, changes)); err != nil {
+			return "", err
+		}
 	}
 
 	for _, step := range []func(context.Context) error{a.dropIndexes, a.keepDropped, a.renameColumns, a.addColumns, a.changeTypes, a.allowNulls} {
@@ -37,16 +48,44 @@ func (r *run) alterTable(ctx context.Context, name db.Name, changes *difference,
 		}
 	}
 
+	// A staging table becomes the table, with the columns that it has kept.
+	if name != table.Name && table.Live == nil {
+		table.Kept = append(table.Kept, a.facts.Kept...)
+	}
+
 	return a.needsCopy, nil
 }
 
-func (a *alterer) alter(ctx context.Context, table db.Placement, change db.Alteration) (err error) {
-	if err := a.checkGate(); err != nil {
+// doubtIndexes makes the indexes of a table look redefined if a column takes the name of another. After a crash in
+// between, nothing says which columns they have.
+func doubtIndexes(table tableState, changes *db.Difference) tableState {
+	takesName := func(i int) bool { return changes.Before.Find(changes.After.Columns[i].Name) >= 0 }
+	if table.Live == nil || !table.IsCreated || !slices.ContainsFunc(changes.Renamed, takesName) {
+		return table
+	}
+
+	table.Live = new(*table.Live)
+	table.Live.Indexes = slices.Clone(table.Live.Indexes)
+	for i := range table.Live.Indexes {
+		table.Live.Indexes[i].Rule = "unknown"
+	}
+
+	return table
+}
+
+func (r *run) runAlteration(ctx context.Context, table db.Placement, change db.Alteration) error {
+	if err := r.checkGate(); err != nil {
 		return err
 	}
 
-	a.Log.Info("a table is altered", "statement", a.session.Explain(table, change))
-	if err := a.session.Alter(ctx, table, change); err != nil {
+	r.Log.Info("a table is altered", "statement", r.session.Explain(table, change))
+	return r.session.Alter(ctx, table, change)
+}
+
+func (a *alterer) alter(ctx context.Context, table db.Placement, change db.Alteration) (err error) {
+	if err := a.runAlteration(ctx, table, change); errors.Is(err, errors.ErrUnsupported) {
+		a.needsCopy, a.facts.IsUnsure = "the target can't alter it in place", true
+	} else if err != nil {
 		return err
 	}
 
@@ -58,8 +97,14 @@ func (a *alterer) alter(ctx context.Context, table db.Placement, change db.Alter
 }
 
 func (a *alterer) dropIndexes(ctx context.Context) error {
-	for _, name := range a.droppedIndexes {
-		if err := a.alter(ctx, a.table, db.Alteration{Kind: db.DropIndex, Name: name}); err != nil {
+	a.facts.noteObsolete(a.Difference)
+	for _, index := range a.DroppedUnique {
+		if !a.facts.IsCreated && len(index.Columns) > 0 && slices.Equal(index.Columns, keyNames(a.After)) {
+			continue // it has become the key
+		}
+
+		// The name of an index may derive from the table for which it was created.
+		if err := a.alter(ctx, db.Placement{From: a.Before, Name: a.table.Name}, db.Alteration{Kind: db.DropIndex, Name: index.TargetName()}); err != nil {
 			return err
 		}
 	}
@@ -68,15 +113,15 @@ func (a *alterer) dropIndexes(ctx context.Context) error {
 }
 
 func (a *alterer) keepDropped(ctx context.Context) error {
-	for _, i := range a.dropped {
-		name := a.before.Columns[i].Name
+	for _, i := range a.Dropped {
+		name := a.Before.Columns[i].Name
 		at := a.existing.Find(name)
 		if at < 0 {
 			continue
 		}
 
 		a.Log.Warn("the source no longer has a column, or it is left out now; the target keeps it", "table", a.table.Name.String(), "column", name)
-		if *a.kept = append(*a.kept, name); !a.existing.Columns[at].Nullable && !slices.Contains(a.existing.Key, at) {
+		if a.facts.Kept = append(a.facts.Kept, name); !a.existing.Columns[at].Nullable && !slices.Contains(a.existing.Key, at) {
 			if err := a.alter(ctx, a.table, db.Alteration{Kind: db.AllowNull, Name: name}); err != nil {
 				return err
 			}
@@ -96,38 +141,39 @@ func (a *alterer) moveAside(ctx context.Context, name, suffix string) (string, e
 	}
 
 	free := stem + suffix
-	for n := 2; a.existing.Find(free) >= 0 || a.after.Find(free) >= 0; n++ {
+	for n := 2; a.existing.Find(free) >= 0 || a.After.Find(free) >= 0; n++ {
 		free = stem + suffix + strconv.Itoa(n)
 	}
 
-	renamed := &db.Table{System: a.existing.System, Name: a.after.Name, Columns: []db.Column{a.existing.Columns[a.existing.Find(name)]}}
+	renamed := &db.Table{System: a.existing.System, Name: a.After.Name, Columns: []db.Column{a.existing.Columns[a.existing.Find(name)]}}
 	renamed.Columns[0].Name = free
 	return free, a.alter(ctx, db.Placement{From: renamed, Name: a.table.Name}, db.Alteration{Kind: db.RenameColumn, Name: name})
 }
 
-// freeKeptName makes room for a column that gets the name of a dropped one.
-func (a *alterer) freeKeptName(ctx context.Context, name string) (err error) {
-	at := slices.Index(*a.kept, name)
-	if at < 0 {
+// freeName makes room for a column that gets the name of a dropped one. In a table that the sync has created, any
+// other column gives way too.
+func (a *alterer) freeName(ctx context.Context, name string) error {
+	if !slices.Contains(a.facts.Kept, name) && !a.facts.IsCreated {
 		return nil
 	}
 
+	a.facts.Kept = slices.DeleteFunc(a.facts.Kept, func(kept string) bool { return kept == name })
 	if a.existing.Find(name) < 0 {
-		*a.kept = slices.Delete(*a.kept, at, at+1)
 		return nil
 	}
 
-	(*a.kept)[at], err = a.moveAside(ctx, name, "_dropped")
-	a.Log.Warn("a dropped column was renamed, since the source uses its name again", "table", a.table.Name.String(), "column", name, "to", (*a.kept)[at])
+	moved, err := a.moveAside(ctx, name, "_dropped")
+	a.facts.Kept = append(a.facts.Kept, moved)
+	a.Log.Warn("a column was renamed, since the source uses its name for another", "table", a.table.Name.String(), "column", name, "to", moved)
 	return err
 }
 
 func (a *alterer) renameColumns(ctx context.Context) (err error) {
 	// Columns may have swapped their names, so those whose name another one needs get a temporary name first.
-	names := make([]string, len(a.renamed))
-	for n, i := range a.renamed {
-		names[n] = a.before.Columns[a.origins[i]].Name
-		isNeeded := slices.ContainsFunc(a.renamed, func(other int) bool { return a.after.Columns[other].Name == names[n] })
+	names := make([]string, len(a.Renamed))
+	for n, i := range a.Renamed {
+		names[n] = a.Before.Columns[a.Origins[i]].Name
+		isNeeded := slices.ContainsFunc(a.Renamed, func(other int) bool { return a.After.Columns[other].Name == names[n] })
 		if isNeeded && a.existing.Find(names[n]) >= 0 {
 			if names[n], err = a.moveAside(ctx, names[n], "_renamed"); err != nil {
 				return err
@@ -135,18 +181,22 @@ func (a *alterer) renameColumns(ctx context.Context) (err error) {
 		}
 	}
 
-	for n, i := range a.renamed {
+	for n, i := range a.Renamed {
 		if a.existing.Find(names[n]) < 0 {
 			continue
 		}
 
-		name := a.after.Columns[i].Name
-		if err := a.freeKeptName(ctx, name); err != nil {
+		name := a.After.Columns[i].Name
+		if err := a.freeName(ctx, name); err != nil {
 			return err
 		}
 
+		if a.existing.Find(name) >= 0 && a.facts.IsCreated { // it can't be renamed, so a rebuild follows
+			continue
+		}
+
 		if a.existing.Find(name) >= 0 {
-			return fault.Permanent(fmt.Errorf("column %s of %s was renamed to %s, and the target has both", names[n], a.after.Name, name), "drop one of them in the target")
+			return fault.Permanent(fmt.Errorf("column %s of %s was renamed to %s, and the target has both", names[n], a.After.Name, name), "drop one of them in the target")
 		}
 
 		if err := a.alter(ctx, a.table, db.Alteration{Kind: db.RenameColumn, Column: i, Name: names[n]}); err != nil {
@@ -158,17 +208,17 @@ func (a *alterer) renameColumns(ctx context.Context) (err error) {
 }
 
 func (a *alterer) addColumns(ctx context.Context) error {
-	for i, column := range a.after.Columns {
-		isNew := a.origins[i] < 0
-		if isNew {
-			if err := a.freeKeptName(ctx, column.Name); err != nil {
+	for i, column := range a.After.Columns {
+		isNew := a.Origins[i] < 0
+		if at := a.existing.Find(column.Name); isNew && (at < 0 || slices.Contains(a.facts.Kept, column.Name) || !a.session.Holds(a.After, i, &a.existing.Columns[at])) {
+			if err := a.freeName(ctx, column.Name); err != nil {
 				return err
 			}
 		}
 
 		exists := a.existing.Find(column.Name) >= 0
 		switch {
-		case exists && isNew && column.Fill != nil:
+		case exists && isNew && (column.Fill != nil || a.facts.IsCreated):
 			a.needsCopy = fmt.Sprintf("the target had its new column %s already, perhaps with other values", column.Name)
 		case !exists && !isNew:
 			a.needsCopy = fmt.Sprintf("the target lacked its column %s", column.Name)
@@ -192,24 +242,18 @@ func (a *alterer) addColumns(ctx context.Context) error {
 // changeTypes widens the columns that have the type of the source. One that the user gave another type stays
 // as it is, and each value is checked.
 func (a *alterer) changeTypes(ctx context.Context) error {
-	for _, i := range a.retyped {
-		was, is := &a.before.Columns[a.origins[i]], &a.after.Columns[i]
+	for _, i := range a.Retyped {
+		was, is := &a.Before.Columns[a.Origins[i]], &a.After.Columns[i]
 		existing := &a.existing.Columns[a.existing.Find(is.Name)]
 		if a.isRespelled(was, is, existing) {
 			a.needsCopy = fmt.Sprintf("column %s was changed from %s to %s, and the target has its values as text", is.Name, was.Native, is.Native)
 		}
 
-		if a.session.Holds(a.after, i, existing) || !a.session.Holds(a.before, a.origins[i], existing) {
+		if !a.IsWidened(i) || a.session.Holds(a.After, i, existing) || !a.session.Holds(a.Before, a.Origins[i], existing) {
 			continue
 		}
 
-		change := db.Alteration{Kind: db.ChangeType, Column: i, Name: is.Name}
-		if !isWider(&was.Column, &is.Column) {
-			return fault.Permanent(fmt.Errorf("column %s of %s was changed from %s to %s, which may change its values", is.Name, a.after.Name, was.Native, is.Native),
-				"run this in the target, and the table is copied again: "+a.session.Explain(a.table, change))
-		}
-
-		if err := a.alter(ctx, a.table, change); err != nil {
+		if err := a.alter(ctx, a.table, db.Alteration{Kind: db.ChangeType, Column: i, Name: is.Name}); err != nil {
 			return err
 		}
 	}
@@ -220,14 +264,15 @@ func (a *alterer) changeTypes(ctx context.Context) error {
 // isRespelled reports whether the target's texts differ from those that the source sends from now on. MySQL writes all
 // digits of a scale, so 1.50 becomes 1.5000. SQLite also keeps a time as text, whatever the type of its column.
 func (a *alterer) isRespelled(was, is, existing *db.Column) bool {
-	return a.after.System == message.SystemMySQL && was.Scale != is.Scale && (existing.Type == message.TypeText || a.existing.System == message.SystemSQLite)
+	return a.After.System == message.SystemMySQL && was.Scale != is.Scale && (existing.Type == message.TypeText || a.existing.System == message.SystemSQLite)
 }
 
 func (a *alterer) allowNulls(ctx context.Context) error {
-	for _, i := range a.relaxed {
-		name := a.after.Columns[i].Name
-		if at := a.existing.Find(name); !a.existing.Columns[at].Nullable && !slices.Contains(a.existing.Key, at) {
-			if err := a.alter(ctx, a.table, db.Alteration{Kind: db.AllowNull, Column: i, Name: name}); err != nil {
+	for at, column := range a.existing.Columns {
+		i := a.After.Find(column.Name)
+		isRelaxed := slices.Contains(a.Relaxed, i) || a.facts.IsCreated && a.facts.IsUnsure && (i < 0 || a.After.Columns[i].Nullable)
+		if isRelaxed && !column.Nullable && !slices.Contains(a.existing.Key, at) {
+			if err := a.alter(ctx, a.table, db.Alteration{Kind: db.AllowNull, Column: max(i, 0), Name: column.Name}); err != nil {
 				return err
 			}
 		}

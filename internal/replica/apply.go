@@ -13,22 +13,29 @@ import (
 
 // applyChanges writes changes to the tables that lack them. It commits nothing.
 func (f *follower) applyChanges(ctx context.Context, changes []change) error {
+	f.projected = f.projected[:0]
 	for i := range changes {
 		c := &changes[i]
 		table := f.byID[c.table.ID]
+		if table.IsGone && c.kind == db.EventRewritten {
+			if err := f.noticeReturn(ctx, table); err != nil {
+				return err
+			}
+		}
+
 		if c.isForLive && table.live != nil {
-			if err := f.applyChange(ctx, table, table.live, c); err != nil {
+			if err := f.applyChange(ctx, table.live, c); err != nil {
 				return err
 			}
 		}
 
 		if c.isForStaging {
-			if err := f.applyChange(ctx, table, table.staging, c); err != nil {
+			if err := f.applyChange(ctx, table.staging, c); err != nil {
 				return err
 			}
 		}
 
-		if c.kind == db.EventChange {
+		if c.kind == db.EventChange && !table.IsGone {
 			f.rows++
 		}
 	}
@@ -36,37 +43,42 @@ func (f *follower) applyChanges(ctx context.Context, changes []change) error {
 	return f.flush(ctx)
 }
 
-func (f *follower) applyChange(ctx context.Context, table *followed, to *destination, c *change) error {
-	if c.kind == db.EventRewritten {
-		return f.copyAgain(table, c.reason)
+func (f *follower) applyChange(ctx context.Context, to *destination, c *change) (err error) {
+	next := write{to: to, op: c.op, old: c.old, new: c.new}
+	switch {
+	case c.kind == db.EventRewritten:
+		return f.copyAgain(to.table, c.detail)
+	case c.kind == db.EventPurged:
+		return f.applyPurge(ctx, to, c)
+	case to.trace != nil:
+		next.old, next.new, err = f.project(ctx, to, c)
+	case to.From != c.table:
+		err = f.adopt(ctx, to, c.table)
 	}
 
-	if to.From != c.table {
-		if err := f.adopt(ctx, table, to, c.table); err != nil {
-			return err
-		}
+	if err != nil || c.kind != db.EventChange {
+		return err
 	}
 
-	if c.kind != db.EventChange {
-		return nil
+	f.touch(to)
+	if key := to.From.Key; c.op == message.OpUpdate && len(key) > 0 && len(next.old) > 0 && !isSameRow(key, next.old, next.new) {
+		return f.move(ctx, next)
 	}
 
+	f.writes = append(f.writes, next)
+	return nil
+}
+
+func (f *follower) touch(to *destination) {
 	if !to.isTouched {
 		to.isTouched, f.touched = true, append(f.touched, to)
 	}
-
-	key := c.table.Key
-	if c.op == message.OpUpdate && len(key) > 0 && len(c.old) > 0 && !isSameRow(key, c.old, c.new) {
-		return f.move(ctx, table, to, c)
-	}
-
-	f.writes = append(f.writes, write{to: to, op: c.op, old: c.old, new: c.new})
-	return nil
 }
 
 // move changes the key of a row. A published table gets an update in its place among the other changes, so
 // that its foreign keys and its own columns follow.
-func (f *follower) move(ctx context.Context, table *followed, to *destination, c *change) error {
+func (f *follower) move(ctx context.Context, c write) error {
+	to, table := c.to, c.to.table
 	switch isWhole := !slices.ContainsFunc(c.new, db.IsUnchanged); {
 	case to.isStaging && isWhole:
 		f.writes = append(f.writes, write{to: to, op: message.OpDelete, old: c.old}, write{to: to, op: message.OpInsert, new: c.new})
@@ -107,8 +119,17 @@ func (f *follower) forbidRepeat(ctx context.Context, table *followed) error {
 
 // copyAgain ends the round. The open transaction is given up, since the table can't be part of it.
 func (f *follower) copyAgain(table *followed, reason string) error {
-	f.staleTables[table.Name] = reason
+	f.noteStale(table, reason)
 	return errReplan
+}
+
+// noteStale uses the ID, because a rollback may take the table's name back.
+func (f *follower) noteStale(table *followed, reason string) {
+	if table.staging != nil && table.copy != nil {
+		f.staleTables[table.copy.Table.ID] = reason
+	} else {
+		f.staleTables[table.Live.ID] = reason
+	}
 }
 
 // noteRewrites marks all tables that a chunk wants to have copied again, so that they take one round together.
@@ -116,7 +137,7 @@ func (f *follower) noteRewrites(taken *chunk) {
 	for i := range taken.changes {
 		c := &taken.changes[i]
 		if table := f.byID[c.table.ID]; c.kind == db.EventRewritten && (c.isForStaging || table.live != nil) {
-			f.staleTables[table.Name] = c.reason
+			f.noteStale(table, c.detail)
 		}
 	}
 }
@@ -136,7 +157,17 @@ func (f *follower) applySets(ctx context.Context, sets []*db.Set) error {
 	watch.Begin()
 	defer watch.End()
 
-	return cause.At(cause.Output, f.session.Apply(ctx, sets))
+	if err := f.session.Apply(ctx, sets); err != nil {
+		return cause.At(cause.Output, err)
+	}
+
+	for _, set := range sets {
+		if table := f.byID[set.From.ID]; set.Missing > 0 && (table.live != nil && table.live.isAltered || table.staging != nil && table.staging.isAltered) {
+			return f.copyAgain(table, "it was altered, and the target lacks some of its rows")
+		}
+	}
+
+	return nil
 }
 
 // applyWrites applies writes as sets. If a constraint refuses that, it halves them until their order is that of
@@ -158,7 +189,7 @@ func (f *follower) applyWrites(ctx context.Context, writes []write) error {
 	}
 
 	for _, set := range sets {
-		if table := f.byID[set.From.ID]; set.Missing > 0 && set.Name == table.Name && !table.hasWarned {
+		if table := f.byID[set.From.ID]; err == nil && set.Missing > 0 && set.Name == table.Name && !table.hasWarned {
 			f.Log.Warn("the target lacks rows that the source has changed (run mqbctl verify --repair)", "table", table.Name.String())
 			table.hasWarned = true
 		}

@@ -13,11 +13,14 @@ import (
 // destination is a published table or a staging table. From is the version of the rows that it gets.
 type destination struct {
 	db.Placement
+	table     *followed
 	isStaging bool
 	// isTouched means that the open transaction has written to it.
 	isTouched bool
 	// set is the index of its Set in the collapser, if pass is the collapser's.
 	set, pass int
+
+	traced
 }
 
 // write is a change for one destination. Only moves and tables without a key have both rows.

@@ -52,8 +52,9 @@ func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copie
 	}
 
 	tables := make([]*db.Table, min(len(pending), snapshotTables))
+	states := map[db.Name]*tableState{}
 	for i := range tables {
-		tables[i] = pending[i].From
+		tables[i], states[pending[i].From.Name] = pending[i].From, r.tables[pending[i].Name]
 	}
 
 	if err := r.awaitVisible(ctx); err != nil {
@@ -73,7 +74,7 @@ func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copie
 	// The largest table goes first, so that the others are copied while its indexes are built.
 	versions := slices.SortedStableFunc(slices.Values(c.snapshot.Tables()), func(a, b *db.Table) int { return cmp.Compare(b.Rows, a.Rows) })
 	for _, version := range versions {
-		table := r.tables[r.place(version, r.defaultSchema)]
+		table := states[version.Name]
 		if table == nil || !table.isPending() {
 			continue // it was renamed a moment ago
 		}
@@ -152,11 +153,18 @@ func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *tab
 		}
 	}
 
-	if err := r.fitExisting(ctx, table, version); err != nil {
+	fitted, err := r.fitExisting(ctx, table, version)
+	if err != nil {
 		return err
 	}
 
-	if err := r.session.Stage(ctx, r.staged(table, version)); err != nil {
+	if fitted.problem != nil {
+		return fault.Permanent(&ProblemsError{[]db.Problem{*fitted.problem}}, "")
+	}
+
+	staged := r.staged(table, version)
+	staged.Lenders = fitted.lenders
+	if err := r.session.Stage(ctx, staged); err != nil {
 		return err
 	}
 
@@ -169,49 +177,12 @@ func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *tab
 // canResume reports whether the loaded ranges of a table may stay. Changes that both they and the log have
 // are applied twice, which only a key makes harmless.
 func (r *run) canResume(ctx context.Context, table *tableState, version *db.Table) (bool, error) {
-	if table.NeedsCopy || len(version.Key) == 0 || !r.compare(table.copy.Table, version).isEmpty() {
+	if table.NeedsCopy || len(version.Key) == 0 || !r.compare(table.copy.Table, version).IsEmpty() {
 		return false, nil
 	}
 
 	staging, err := r.session.Describe(ctx, r.stagingName(table))
 	return staging != nil, err
-}
-
-// fitExisting gives a table that the target has already the columns of a new copy.
-func (r *run) fitExisting(ctx context.Context, table *tableState, version *db.Table) error {
-	existing, err := r.session.Describe(ctx, table.Name)
-	if err != nil || existing == nil {
-		table.Live, table.Stale, table.Kept = nil, "", nil
-		return err
-	}
-
-	changes := r.compare(cmp.Or(table.Live, version), version)
-	if table.Live != nil && !changes.isEmpty() && !isStale(table) {
-		table.Stale = "it was altered before its copy"
-	}
-
-	if _, err := r.alterTable(ctx, table.Name, changes, &table.Kept); err != nil {
-		return err
-	}
-
-	if table.Live != nil {
-		table.Live = version
-	}
-
-	r.saveTable(table)
-	if err := r.commit(ctx, 0); err != nil {
-		return err
-	}
-
-	if existing, err = r.session.Describe(ctx, table.Name); err != nil || existing == nil {
-		return err
-	}
-
-	if problem := checkKey(db.Placement{From: version, Name: table.Name}, existing); problem != nil {
-		return fault.Permanent(&ProblemsError{[]db.Problem{*problem}}, "")
-	}
-
-	return nil
 }
 
 // run loads all ranges, and closes the snapshot.

@@ -46,7 +46,16 @@
 // A table is stale if its rows have changed without changes in the log. The others then stop, and steps 4 and 5
 // are one transaction, so that no reader sees the stale table beside newer ones.
 //
-// PostgreSQL's log describes a table without the numbers of its columns, and the catalog may be newer than the
-// log. Numbers and defaults come from the catalog only if the logged columns are its first ones. Any other
-// difference makes the table stale, except a drop or a wider type.
+// The table gets its new columns in that transaction too. If the sync has created it, it also takes the types and the key
+// of its staging table. A table of the user stops the sync instead, before the copy.
+//
+// # A log without migrations
+//
+// PostgreSQL doesn't log what ALTER TABLE does, and its catalog shows only the present. So a follower surveys the
+// catalog after a chunk has arrived, and before it is applied. Each change then lies between two known versions of its
+// table, and a db.Trace proves which columns it has. Without a proof, the table is stale.
+//
+// If the catalog has changed, nothing says where in the log that happened, only that it was before the present end.
+// That is the mark. The changes up to the mark and the new versions are one commit. So the target commits only where
+// the source is known to have had the same versions.
 package replica

@@ -8,8 +8,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/wait"
 )
 
 const (
@@ -17,6 +15,8 @@ const (
 	commitPace = 10 * time.Millisecond
 	// idlePace is the same for commits that only move the position, and for commits during a backlog.
 	idlePace = 500 * time.Millisecond
+	// surveyShare slows the commits down if the catalog is large, so that a survey takes at most this part of the time.
+	surveyShare = 5
 )
 
 // errDrained ends a run with Job.Drains.
@@ -29,10 +29,14 @@ type follower struct {
 	// copied is closed when the copy in the background ends. It is nil without one.
 	copied <-chan struct{}
 	// byID has the tables that get changes, by their ID in the source.
-	byID map[string]*followed
+	byID         map[string]*followed
+	destinations []*destination
 	// isJoining means that the staging tables get changes. waits means that no commit is possible before
 	// they are published, since a stale table would then be older than the others.
 	isJoining, waits bool
+	// These say which last step of the round has begun.
+	isPublishing, isDrained bool
+	survey                  survey
 
 	// reached is the position after the last whole transaction. isInside means that later changes were applied.
 	reached    db.Position
@@ -41,6 +45,7 @@ type follower struct {
 	lastCommit time.Time
 
 	writes    []write
+	projected [][]byte // the values of the rows that project has made
 	collapser collapser
 	touched   []*destination
 	observed  *observation // waits until the stream has passed it
@@ -91,39 +96,32 @@ func (f *follower) addTables() {
 	for _, table := range f.tables {
 		entry := &followed{tableState: table}
 		if table.isFollowed() {
-			entry.live = &destination{Placement: db.Placement{Name: table.Name}}
+			entry.live = &destination{Placement: db.Placement{Name: table.Name}, table: entry}
+			f.destinations = append(f.destinations, entry.live)
+			f.byID[table.Live.ID], f.inbox.versions[table.Live.ID] = entry, table.Live
+		}
+
+		if table.IsGone && !f.isSurveyed() && f.byID[table.Live.ID] == nil { // the log tells when its name returns
 			f.byID[table.Live.ID], f.inbox.versions[table.Live.ID] = entry, table.Live
 		}
 
 		if f.isJoining && table.copy != nil {
 			version := table.copy.Table
-			entry.staging = &destination{Placement: db.Placement{Name: f.stagingName(table)}, isStaging: true}
+			entry.staging = &destination{Placement: db.Placement{Name: f.stagingName(table)}, table: entry, isStaging: true}
+			f.destinations = append(f.destinations, entry.staging)
 			f.byID[version.ID], f.inbox.versions[version.ID], f.inbox.copied[version.ID] = entry, version, table.copy.View
 		}
 	}
-}
-
-// explainRefusal decides what follows if the target refuses a change. A new stream describes the tables again, which
-// brings what the log doesn't announce, such as a new label of an enum. And a table that is being copied again
-// may be the broken one.
-func (f *follower) explainRefusal(err error) error {
-	class := fault.Classify(err)
-	if class != fault.ClassPermanent && class != fault.ClassData || f.lastRefusal == err.Error() {
-		return err
-	}
-
-	f.lastRefusal = err.Error()
-	for _, table := range f.sorted(func(table *tableState) bool { return table.isFollowed() && hasCopy(table) }) {
-		f.staleTables[table.Name] = "the target refuses changes"
-	}
-
-	return errReplan
 }
 
 func (f *follower) applyAll(ctx context.Context, observations <-chan *observation) error {
 	idle, pace := time.NewTicker(idlePace), time.NewTimer(0)
 	defer idle.Stop()
 	defer pace.Stop()
+
+	if err := f.beginSurvey(ctx); err != nil {
+		return err
+	}
 
 	taken := &chunk{}
 	for {
@@ -146,7 +144,7 @@ func (f *follower) applyAll(ctx context.Context, observations <-chan *observatio
 			case <-f.inbox.full:
 			}
 
-			pace.Reset(commitPace)
+			pace.Reset(min(max(commitPace, surveyShare*f.survey.took), watchPace))
 			taken = f.inbox.take(taken)
 			if err := f.applyChunk(ctx, taken); err != nil {
 				f.noteRewrites(taken)
@@ -163,6 +161,13 @@ func (f *follower) applyAll(ctx context.Context, observations <-chan *observatio
 }
 
 func (f *follower) applyChunk(ctx context.Context, taken *chunk) error {
+	if len(taken.changes) > 0 {
+		if err := f.surveyCatalog(ctx); err != nil {
+			return err
+		}
+	}
+
+	f.survey.heldBytes += taken.size()
 	done := 0
 	applyUntil := func(end boundary) error {
 		if err := f.applyChanges(ctx, taken.changes[done:end.changes]); err != nil {
@@ -212,7 +217,20 @@ func (f *follower) commitIfDue(ctx context.Context) error {
 		return nil
 	}
 
-	if f.isJoining && f.Source.HasReached(f.reached, f.Until) && f.Source.HasReached(f.reached, f.Position) {
+	isJoined := f.isJoining && f.Source.HasReached(f.reached, f.Until) && f.Source.HasReached(f.reached, f.Position)
+	isObserved := f.observed != nil && !f.isJoining && f.Source.HasReached(f.reached, f.observed.mark)
+	if isJoined || isObserved {
+		if err := f.surveyCatalog(ctx); err != nil {
+			return err
+		}
+	}
+
+	if mayCommit, err := f.settle(ctx); err != nil || !mayCommit {
+		return err
+	}
+
+	isSettled := f.survey.mark == ""
+	if isJoined && isSettled {
 		return f.publish(ctx)
 	}
 
@@ -225,14 +243,13 @@ func (f *follower) commitIfDue(ctx context.Context) error {
 		stored = f.Rewind
 	}
 
-	isObserved := f.observed != nil && !f.isJoining && f.Source.HasReached(f.reached, f.observed.mark)
 	if len(f.touched) > 0 || len(f.unsaved) > 0 || f.reached != stored && (isObserved || time.Since(f.lastCommit) >= idlePace) {
 		if err := f.commitReached(ctx); err != nil {
 			return err
 		}
 	}
 
-	if isObserved {
+	if isObserved && isSettled {
 		return f.reconcile(ctx)
 	}
 
@@ -242,6 +259,11 @@ func (f *follower) commitIfDue(ctx context.Context) error {
 func (f *follower) commitReached(ctx context.Context) error {
 	if f.isJoining {
 		f.Rewind = f.reached
+	}
+
+	// The sync's own work moves the log of a surveyed source, so only rows count there.
+	if !f.Source.HasReached(f.Position, f.reached) && (f.rows > 0 || !f.isSurveyed()) {
+		f.noteProgress()
 	}
 
 	if f.Source.HasReached(f.reached, f.Position) {
@@ -268,51 +290,4 @@ func (f *follower) commitReached(ctx context.Context) error {
 	}
 
 	return nil
-}
-
-// observation is what the source and the operator said before the log reached mark.
-type observation struct {
-	began   time.Time
-	tables  []*db.Table
-	request string
-	mark    db.Position
-}
-
-// watchPace is the shortest time between two observations. With many tables it is longer, to leave the
-// time to the changes.
-const watchPace = time.Second
-
-// watch looks for what the log doesn't tell: new tables, and tables that were altered but not written since.
-func (r *run) watch(ctx context.Context, observations chan<- *observation) error {
-	session, err := r.Target.Connect(ctx, 0)
-	if err != nil {
-		return err
-	}
-	defer session.Close()
-
-	for {
-		seen := &observation{began: time.Now()}
-		asked, err := loadState(ctx, session, requestItem)
-		if err != nil {
-			return err
-		}
-
-		seen.request = asked.request.ID
-		if seen.tables, err = r.Source.Tables(ctx); err != nil {
-			return err
-		}
-
-		took := time.Since(seen.began)
-		if seen.mark, err = r.Source.Now(ctx); err != nil {
-			return err
-		}
-
-		if err := wait.Send(ctx, observations, seen); err != nil {
-			return err
-		}
-
-		if err := wait.Sleep(ctx, max(watchPace, min(20*took, time.Minute))); err != nil {
-			return err
-		}
-	}
 }

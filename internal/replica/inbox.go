@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"unsafe"
@@ -19,7 +20,7 @@ type change struct {
 	op       message.Op
 	table    *db.Table
 	old, new db.Row
-	reason   string
+	detail   string // the Reason or the Partition
 	// isForLive and isForStaging say which tables don't have its transaction yet.
 	isForLive, isForStaging bool
 }
@@ -182,7 +183,7 @@ func (in *inbox) add(event *db.Event) {
 
 	view, isStaged := in.copied[event.Table.ID]
 	added := change{
-		kind: event.Kind, op: event.Op, table: event.Table, reason: event.Reason,
+		kind: event.Kind, op: event.Op, table: event.Table, detail: cmp.Or(event.Partition, event.Reason),
 		isForLive: in.applied == "" || !in.stream.IsIn(in.applied), isForStaging: isStaged && !in.stream.IsIn(view),
 	}
 	if !added.isForLive && !added.isForStaging {
@@ -190,8 +191,8 @@ func (in *inbox) add(event *db.Event) {
 	}
 
 	c := in.filling
-	if known != event.Table {
-		isAltered := event.Kind == db.EventRewritten || !hasSameColumns(known, event.Table) || known.Name != event.Table.Name
+	if known != event.Table && event.Table.Logged == nil {
+		isAltered := event.Kind == db.EventRewritten || event.Kind == db.EventPurged || !db.HasSameColumns(known, event.Table) || known.Name != event.Table.Name
 		if c.hasAlteration = c.hasAlteration || isAltered; isAltered && len(c.last.position) > 0 {
 			c.cuts, c.last = append(c.cuts, c.last), boundary{}
 		}

@@ -97,10 +97,10 @@ func ReadPosition(ctx context.Context, session db.Session) (db.Position, error) 
 }
 
 func (t *tableState) status() TableStatus {
-	status := TableStatus{Name: t.Name, Phase: PhaseFollowing, Reason: t.Stale}
+	status := TableStatus{Name: t.Name, Phase: PhaseFollowing, Reason: t.Stale, Unlogged: t.Unlogged}
 	switch {
 	case t.IsGone:
-		status.Phase = PhaseGone
+		status.Phase, status.Unlogged = PhaseGone, nil
 	case t.NeedsCopy:
 		status.Phase = PhaseWaiting
 	case t.copy != nil:
@@ -116,6 +116,8 @@ func (t *tableState) status() TableStatus {
 		if t.copy.IsLoaded {
 			status.Phase = PhaseCatchingUp
 		}
+	case t.Unlogged != nil:
+		status.Phase = PhasePartial
 	}
 
 	return status

@@ -15,28 +15,16 @@ func (r *run) plan(ctx context.Context) (pending []db.Placement, err error) {
 	}
 
 	r.takeRequest()
-	for name, reason := range r.staleTables {
-		if table := r.tables[name]; table != nil {
-			r.markStale(table, reason)
-		}
+	if err := r.takeFindings(ctx); err != nil {
+		return nil, err
 	}
 
-	clear(r.staleTables)
-	placements, err := r.Placements(ctx)
+	placements, err := r.captureTables(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	if err := r.addTables(ctx, placements); err != nil {
-		return nil, err
-	}
-
-	placements = slices.DeleteFunc(placements, func(table db.Placement) bool { return r.isRefused(table.Name) })
-	if err := r.refuseBusy(r.capture(ctx, placements)); err != nil {
-		return nil, err
-	}
-
-	if err := r.markRewritten(ctx); err != nil {
+	if err := r.dropSuspectIndexes(ctx, placements); err != nil {
 		return nil, err
 	}
 
@@ -59,7 +47,86 @@ func (r *run) plan(ctx context.Context) (pending []db.Placement, err error) {
 		return nil, err
 	}
 
-	return pending, r.commit(ctx, 0)
+	if err := r.commit(ctx, 0); err != nil {
+		return nil, err
+	}
+
+	if err := r.checkUsersTables(ctx, placements); err != nil {
+		return nil, err
+	}
+
+	return pending, r.checkProgress(placements)
+}
+
+// takeFindings marks the tables that the last round, or a crash, has left in need of a new copy.
+func (r *run) takeFindings(ctx context.Context) error {
+	followed := r.followedByID()
+	for _, table := range r.sorted(hasCopy) {
+		if err := r.checkStaging(ctx, table); err != nil {
+			return err
+		}
+
+		if other := followed[table.copy.Table.ID]; other != nil && other != table {
+			r.markStale(other, "it was renamed to "+table.copy.Table.Name.String())
+		}
+
+		if reason := r.staleTables[table.copy.Table.ID]; reason != "" {
+			r.markStale(table, reason)
+		}
+	}
+
+	for id, reason := range r.staleTables {
+		if table := followed[id]; table != nil && !isStale(table) {
+			r.markStale(table, reason)
+		}
+	}
+
+	clear(r.staleTables)
+	return nil
+}
+
+// captureTables admits new tables, and returns all whose changes the log has from now on.
+func (r *run) captureTables(ctx context.Context) ([]db.Placement, error) {
+	placements, err := r.placeTables(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	if err := r.addTables(ctx, placements); err != nil {
+		return nil, err
+	}
+
+	placements = slices.DeleteFunc(placements, func(table db.Placement) bool { return r.isRefused(table.Name) })
+	if err := r.refuseBusy(r.capture(ctx, placements)); err != nil {
+		return nil, err
+	}
+
+	if r.has(isStale) || slices.ContainsFunc(placements, func(table db.Placement) bool { return table.From.Unlogged != nil }) {
+		if err := r.describeCaptured(ctx, placements); err != nil {
+			return nil, err
+		}
+	}
+
+	r.markRewritten(placements)
+	r.noteUnlogged(placements)
+	return placements, nil
+}
+
+// describeCaptured renews the versions, since a Capture may change them.
+func (r *run) describeCaptured(ctx context.Context, placements []db.Placement) error {
+	tables, err := r.Source.Tables(ctx)
+	byID := map[string]*db.Table{}
+	for _, version := range tables {
+		byID[version.ID] = version
+	}
+
+	for i, placement := range placements {
+		if version := byID[placement.From.ID]; version != nil && version.Name == placement.From.Name {
+			placements[i].From = version
+		}
+	}
+
+	return err
 }
 
 func (t *tableState) isPending() bool { return t.NeedsCopy || t.copy != nil && !t.copy.IsLoaded }
@@ -137,11 +204,7 @@ func (r *run) addTables(ctx context.Context, placements []db.Placement) error {
 			table.IsGone = false
 			r.markStale(table, "the source has a table with this name again")
 		case table.copy != nil && table.copy.Table.ID != placement.From.ID:
-			r.markStale(table, "another table has got its name")
-		case table.isLoaded():
-			if err := r.checkStaging(ctx, table); err != nil {
-				return err
-			}
+			r.markStale(table, replacedTable)
 		}
 	}
 
@@ -151,6 +214,10 @@ func (r *run) addTables(ctx context.Context, placements []db.Placement) error {
 // checkStaging asks for a new copy if a loaded staging table is missing. A target without transactions for names
 // may have revealed it just before a crash. Readers can see it then, so the others must not get ahead of it.
 func (r *run) checkStaging(ctx context.Context, table *tableState) error {
+	if !table.isLoaded() {
+		return nil
+	}
+
 	if staging, err := r.session.Describe(ctx, r.stagingName(table)); err != nil || staging != nil {
 		return err
 	}
@@ -165,30 +232,26 @@ func (r *run) checkStaging(ctx context.Context, table *tableState) error {
 		r.markStale(table, "a run ended just after the table had appeared")
 	}
 
-	table.NeedsCopy = true
+	table.NeedsCopy, table.IsUnsure = true, isStale(table) // a rebuild may have taken the staging table
 	r.saveTable(table)
 	return nil
 }
 
 // markRewritten finds all tables that need a new copy, once one does. A transaction may have rewritten several, and
 // their copies must appear together.
-func (r *run) markRewritten(ctx context.Context) error {
+func (r *run) markRewritten(placements []db.Placement) {
 	if !r.has(isStale) {
-		return nil
+		return
 	}
 
-	// The description of a table may depend on the last Capture.
-	placements, err := r.Placements(ctx)
 	for _, placement := range placements {
 		// The log of MySQL has its rewrites, and its catalog would make a renamed column look like a new one.
 		if table := r.tables[placement.Name]; table != nil && table.isFollowed() && placement.From.System != message.SystemMySQL {
-			if reason := r.compare(table.Live, placement.From).rewrite; reason != "" {
+			if reason := r.compare(table.Live, placement.From).Rewrite; reason != "" {
 				r.markStale(table, reason)
 			}
 		}
 	}
-
-	return err
 }
 
 func (s *state) followedByID() map[string]*tableState {

@@ -1,49 +1,119 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/hook"
 )
 
+// publication sorts the staging tables by the way in which their rows become visible.
+type publication struct{ replaced, rebuilt, revealed []*tableState }
+
 // publish makes the staging tables visible. They have reached the position of all others.
 func (f *follower) publish(ctx context.Context) error {
+	f.isPublishing = true
 	if !f.waits {
 		if err := f.commitReached(ctx); err != nil {
 			return err
 		}
 	}
 
-	var replaced []db.Staged
-	var revealed []*tableState
-	for _, table := range f.sorted(hasCopy) {
-		existing, err := f.session.Describe(ctx, table.Name)
-		if err != nil {
+	var p publication
+	tables := f.sorted(hasCopy)
+	for _, table := range tables {
+		if err := f.prepareToPublish(ctx, table, &p); err != nil {
+			return err
+		}
+	}
+
+	if err := f.publishTogether(ctx, &p); err != nil {
+		return err
+	}
+
+	// Each table has a commit of its own, since a transaction can lock only so many. The position stays the same.
+	for _, table := range append(p.rebuilt, p.revealed...) {
+		step := f.rebuild
+		if table.Live == nil {
+			step = f.reveal
+		}
+
+		if err := step(ctx, table); err != nil {
 			return err
 		}
 
-		if existing == nil {
-			revealed = append(revealed, table)
-			continue
-		}
-
-		// The stream may have altered the staging table.
-		before := table.Live
-		if before == nil {
-			before = table.copy.Table
-		}
-
-		if _, err := f.alterTable(ctx, table.Name, f.compare(before, table.copy.Table), &table.Kept); errors.Is(err, db.ErrTouched) {
-			return f.copyAgain(f.byID[table.copy.Table.ID], alteredWithLinkedRows)
-		} else if err != nil {
-			return err
-		}
-
-		replaced = append(replaced, f.staged(table, table.copy.Table))
-		table.HasLeftover = true
 		f.markPublished(table)
+		if err := f.commit(ctx, 0); err != nil {
+			return err
+		}
+	}
+
+	f.Log.Info("tables are copied, and follow the source", "tables", len(tables))
+	return errReplan
+}
+
+// prepareToPublish gives an existing table the columns of its staging table.
+func (f *follower) prepareToPublish(ctx context.Context, table *tableState, p *publication) error {
+	existing, err := f.session.Describe(ctx, table.Name)
+	if err != nil || existing == nil {
+		table.Live, table.IsCreated, p.revealed = nil, true, append(p.revealed, table)
+		return err
+	}
+
+	table.IsCreated = table.IsCreated && table.Live != nil
+	changes := db.Diff(cmp.Or(table.Live, table.copy.Table), table.copy.Table)
+	if _, err := f.alterTable(ctx, table, table.Name, changes); errors.Is(err, db.ErrTouched) {
+		return f.copyAgain(f.byID[table.copy.Table.ID], alteredWithLinkedRows)
+	} else if err != nil {
+		return err
+	}
+
+	table.Live = changes.Completed()
+	needsRebuild, err := f.needsRebuild(ctx, table)
+	if !needsRebuild {
+		p.replaced = append(p.replaced, table)
+		return err
+	}
+
+	table.IsUnsure, p.rebuilt = true, append(p.rebuilt, table) // Live is ahead of it until the rebuild
+	f.saveTable(table)
+	return nil
+}
+
+// needsRebuild reports whether a table may and must take the types or the key of its staging table.
+func (f *follower) needsRebuild(ctx context.Context, table *tableState) (bool, error) {
+	if _, ok := f.session.(db.Rebuilder); !ok || !table.IsCreated {
+		return false, nil
+	}
+
+	existing, err := f.session.Describe(ctx, table.Name)
+	if err != nil || existing == nil {
+		return false, err
+	}
+
+	staging, err := f.session.Describe(ctx, f.stagingName(table))
+	if err != nil || staging == nil {
+		return false, err
+	}
+
+	if checkKey(db.Placement{From: table.Live}, existing) != nil || (table.IsRekeyed || table.IsUnsure) && !slices.Equal(keyNames(existing), keyNames(staging)) {
+		return true, nil
+	}
+
+	return isStale(table) && slices.ContainsFunc(table.Live.Columns, func(column db.Column) bool {
+		has, wanted := existing.Find(column.Name), staging.Find(column.Name)
+		return has >= 0 && wanted >= 0 && !db.HasSameType(existing.System, &existing.Columns[has], &staging.Columns[wanted])
+	}), nil
+}
+
+// publishTogether commits the position with all tables that the target can change in a transaction.
+func (f *follower) publishTogether(ctx context.Context, p *publication) error {
+	var replaced []db.Staged
+	for _, table := range p.replaced {
+		replaced = append(replaced, f.staged(table, table.Live))
 	}
 
 	if len(replaced) > 0 {
@@ -52,29 +122,76 @@ func (f *follower) publish(ctx context.Context) error {
 		}
 	}
 
-	if err := f.commitReached(ctx); err != nil {
+	published := p.replaced
+	if f.Target.Traits().AltersInTransaction {
+		for _, table := range p.rebuilt {
+			if err := f.rebuild(ctx, table); err != nil {
+				return err
+			}
+		}
+
+		published, p.rebuilt = append(published, p.rebuilt...), nil
+	}
+
+	for _, table := range published {
+		table.HasLeftover = true
+		f.markPublished(table)
+		if err := f.takeNewName(ctx, table); err != nil {
+			return err
+		}
+	}
+
+	return f.commitReached(ctx)
+}
+
+// takeNewName renames a table for which placeTables has kept its former name.
+func (f *follower) takeNewName(ctx context.Context, table *tableState) error {
+	if f.place(table.Live, f.defaultSchema) == table.Name {
+		return nil
+	}
+
+	if err := f.session.Drop(ctx, f.stagingName(table)); err != nil {
 		return err
 	}
 
-	// Each table has a commit of its own, since a transaction can lock only so many. The position stays the same.
-	for _, table := range revealed {
-		if err := f.session.Reveal(ctx, f.staged(table, table.copy.Table)); err != nil {
-			return err
-		}
+	table.HasLeftover = false
+	return f.rename(ctx, f.byID[table.Live.ID], table.Live)
+}
 
-		hook.At("sync.after-reveal")
-		f.markPublished(table)
-		if err := f.commit(ctx, 0); err != nil {
-			return err
+func (f *follower) rebuild(ctx context.Context, table *tableState) error {
+	if err := f.dropObsolete(ctx, table, table.Live); err != nil {
+		return err
+	}
+
+	if err := f.checkGate(); err != nil {
+		return err
+	}
+
+	f.Log.Info("a table is rebuilt with new types or a new key", "table", table.Name.String())
+	table.HasLeftover = true
+	return explainOrder(f.session.(db.Rebuilder).Rebuild(ctx, f.staged(table, table.Live)))
+}
+
+func (f *follower) reveal(ctx context.Context, table *tableState) error {
+	// Unique indexes get their present names, since only Reveal creates them.
+	table.Live = new(*table.copy.Table)
+	table.Live.Indexes = slices.Clone(table.Live.Indexes)
+	for i, index := range table.Live.Indexes {
+		if index.IsUnique {
+			table.Live.Indexes[i].FirstName = ""
 		}
 	}
 
-	f.Log.Info("tables are copied, and follow the source", "tables", len(replaced)+len(revealed))
-	return errReplan
+	if err := f.session.Reveal(ctx, f.staged(table, table.Live)); err != nil {
+		return err
+	}
+
+	hook.At("sync.after-reveal")
+	return nil
 }
 
 func (f *follower) markPublished(table *tableState) {
-	table.Live, table.Stale = table.copy.Table, ""
+	table.Base, table.Stale, table.IsRekeyed, table.IsUnsure = nil, "", false, false
 	f.removeCopy(table)
 	f.saveTable(table)
 }

@@ -52,10 +52,13 @@ type run struct {
 	session       db.Session
 	defaultSchema string
 
-	// staleTables has what the last round found out, by the name in the target.
-	staleTables map[db.Name]string
+	// staleTables has what the last round found out, by the ID of the table.
+	staleTables map[string]string
 	// lastRefusal is the text of the last error for which a round was repeated.
-	lastRefusal string
+	lastRefusal     string
+	suspectsIndexes bool
+	// repeats counts the equal rounds since the last progress.
+	repeats map[uint64]int
 	// plannedAt is when the tables with problems were last checked, and recheckPace the time until the next check.
 	plannedAt   time.Time
 	recheckPace time.Duration
@@ -64,7 +67,7 @@ type run struct {
 // Run claims the sync, and then copies and follows until ctx ends or something fails. It makes no
 // retries. A later Run continues after the last commit.
 func (s *Sync) Run(ctx context.Context, job Job) error {
-	r := &run{Sync: s, Job: job, staleTables: map[db.Name]string{}}
+	r := &run{Sync: s, Job: job, staleTables: map[string]string{}, repeats: map[uint64]int{}}
 	defer r.closeSession()
 
 	err := r.claim(ctx)
@@ -324,6 +327,10 @@ func (r *run) runRound(ctx context.Context) error {
 		if err = r.follow(ctx, copied); errors.Is(err, errReplan) {
 			err = r.session.Rollback(ctx) // the copy may need its locks
 		}
+	}
+
+	if err == nil {
+		err = r.awaitCopy(ctx, copied)
 	}
 
 	if err != nil {

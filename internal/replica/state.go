@@ -86,6 +86,8 @@ type tableState struct {
 	Name db.Name `json:"name"`
 	// Live is the version that the published table has. It is nil until the first copy is published.
 	Live *db.Table `json:"live,omitempty"`
+	// Base is an earlier version, if Live may be newer than the next change in the log.
+	Base *db.Table `json:"base,omitempty"`
 	// Stale says why the published table can't follow the log. All others then wait for its new copy.
 	Stale string `json:"stale,omitempty"`
 	// NeedsCopy means that a copy has to begin, even if there is one.
@@ -94,15 +96,30 @@ type tableState struct {
 	IsGone bool `json:"gone,omitempty"`
 	// HasLeftover means that its staging table is no longer needed, but still there.
 	HasLeftover bool `json:"leftover,omitempty"`
-	// Kept has the columns that the source has dropped.
-	Kept []string `json:"kept,omitempty"`
+	// Unlogged says which of its changes the log lacks.
+	Unlogged *db.Problem `json:"unlogged,omitempty"`
+	targetFacts
 
 	copy *copyState
+}
+
+// targetFacts says how a published table differs from its version.
+type targetFacts struct {
+	// IsCreated means that the sync is known to have created it, and so may rebuild it.
+	IsCreated bool `json:"created,omitempty"`
+	// Kept has the columns that the source has dropped, and ObsoleteIndexes the indexes.
+	Kept            []string `json:"kept,omitempty"`
+	ObsoleteIndexes []string `json:"obsolete_indexes,omitempty"`
+	// IsRekeyed means that it may have an earlier key, and IsUnsure that it may have other columns. Both end with its next copy.
+	IsRekeyed bool `json:"rekeyed,omitempty"`
+	IsUnsure  bool `json:"unsure,omitempty"`
 }
 
 // copyState describes a staging table.
 type copyState struct {
 	Table *db.Table `json:"table"`
+	// Base is to Table what tableState.Base is to Live.
+	Base *db.Table `json:"base,omitempty"`
 	// View is that of the first snapshot. IsMixed means that some ranges are from later ones.
 	View    db.View    `json:"view"`
 	IsMixed bool       `json:"mixed,omitempty"`

@@ -45,6 +45,21 @@ type Scope struct {
 // Close closes both sides.
 func (s *Sync) Close() error { return errors.Join(s.Source.Close(), s.Target.Close()) }
 
+func (s *Sync) isSurveyed() bool {
+	_, ok := s.Source.(db.Surveyor)
+	return ok
+}
+
+// compare is db.Diff, with what the source knows about rewrites.
+func (s *Sync) compare(before, after *db.Table) *db.Difference {
+	changes := db.Diff(before, after)
+	if changes.Rewrite == "" && before.Storage != after.Storage && before.Storage != "" && after.Storage != "" {
+		changes.Rewrite = s.Source.Rewritten(before, after)
+	}
+
+	return changes
+}
+
 // Placements returns the selected tables as they are now, with their names in the target.
 func (s *Sync) Placements(ctx context.Context) ([]db.Placement, error) {
 	_, defaultSchema, err := s.Source.Identify(ctx)

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"time"
@@ -8,64 +9,88 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 )
 
-const alteredWithLinkedRows = "it was altered in a transaction that had changed the rows of a linked table"
+// Reasons for a new copy.
+const (
+	alteredWithLinkedRows = "it was altered in a transaction that had changed the rows of a linked table"
+	replacedTable         = "another table has got its name"
+)
+
+// versions returns the places of a destination's version and of its base in the state.
+func (d *destination) versions() (stored, base **db.Table) {
+	if d.isStaging {
+		return &d.table.copy.Table, &d.table.copy.Base
+	}
+
+	return &d.table.Live, &d.table.Base
+}
+
+func (f *follower) saveVersions(to *destination) {
+	if f.saveTable(to.table.tableState); to.isStaging {
+		f.saveCopy(to.table.tableState)
+	}
+}
 
 // adopt makes a destination ready for the rows of a version of its table.
-func (f *follower) adopt(ctx context.Context, table *followed, to *destination, version *db.Table) error {
-	stored, kept := &table.Live, &table.Kept
-	if to.isStaging {
-		stored, kept = &table.copy.Table, new([]string)
-	}
-
+func (f *follower) adopt(ctx context.Context, to *destination, version *db.Table) error {
+	stored, _ := to.versions()
 	changes := f.compare(*stored, version)
-	if changes.rewrite != "" {
-		return f.copyAgain(table, changes.rewrite)
+	if changes.Rewrite != "" {
+		return f.copyAgain(to.table, changes.Rewrite)
 	}
 
+	return f.adoptChanges(ctx, to, changes)
+}
+
+func (f *follower) adoptChanges(ctx context.Context, to *destination, changes *db.Difference) error {
 	// The writes so far have the previous version. If that has the same columns, they may need the next ones: a
 	// TRUNCATE of several tables brings a new version of each.
-	if to.From != nil && (!changes.isEmpty() || !hasSameColumns(to.From, version)) {
+	if to.From != nil && (!changes.IsEmpty() || !db.HasSameColumns(to.From, changes.After)) {
 		if err := f.flush(ctx); err != nil {
 			return err
 		}
 	}
 
-	if !changes.isEmpty() {
-		if err := f.alter(ctx, table, to, changes, kept); errors.Is(err, db.ErrTouched) {
-			return f.copyAgain(table, alteredWithLinkedRows)
+	if !changes.IsEmpty() {
+		if err := f.alter(ctx, to, changes); errors.Is(err, db.ErrTouched) {
+			return f.copyAgain(to.table, alteredWithLinkedRows)
 		} else if err != nil {
 			return err
 		}
 	}
 
-	to.From = version
-	if completed := changes.completed(); !changes.isEmpty() || completed.Storage != (*stored).Storage {
-		*stored, table.alteredAt = completed, time.Now()
-		if f.saveTable(table.tableState); to.isStaging {
-			f.saveCopy(table.tableState)
-		}
+	stored, _ := to.versions()
+	was, is := *stored, changes.Completed()
+	if !changes.IsEmpty() || was.Storage != is.Storage {
+		to.table.alteredAt = time.Now()
+	}
+
+	to.From, *stored = changes.After, is
+	if !bytes.Equal(encode(was), encode(is)) || !changes.IsEmpty() {
+		to.table.noteObsolete(changes)
+		f.saveVersions(to)
 	}
 
 	return nil
 }
 
-func (f *follower) alter(ctx context.Context, table *followed, to *destination, changes *difference, kept *[]string) error {
+func (f *follower) alter(ctx context.Context, to *destination, changes *db.Difference) error {
+	table := to.table
 	if to.isTouched && !f.Target.Traits().AltersInTransaction {
 		return f.copyAgain(table, "it was altered in a transaction that had changed its rows")
 	}
 
-	if to.isStaging && table.Live == nil && len(changes.renamed) > 0 {
-		// The target may have had the table before the sync, and nothing says which names it has.
-		return f.copyAgain(table, "a column was renamed during its first copy")
+	// The target's table may be older than the staging table, and only numbers tell which of its columns is meant.
+	if to.isStaging && len(changes.Renamed) > 0 && (table.Live == nil && !table.IsCreated || isStale(table.tableState) && !f.isSurveyed()) {
+		return f.copyAgain(table, "a column was renamed during its copy")
 	}
 
-	if changes.before.Name != changes.after.Name {
-		if err := f.rename(ctx, table, changes.after); err != nil {
+	if changes.Before.Name != changes.After.Name {
+		if err := f.rename(ctx, table, changes.After); err != nil {
 			return err
 		}
 	}
 
-	rewrite, err := f.alterTable(ctx, to.Name, changes, kept)
+	rewrite, err := f.alterTable(ctx, table.tableState, to.Name, changes)
 	if err == nil && rewrite != "" {
 		return f.copyAgain(table, rewrite)
 	}
@@ -73,90 +98,27 @@ func (f *follower) alter(ctx context.Context, table *followed, to *destination, 
 	return err
 }
 
-// rename follows the new name of a table if that is free. Otherwise the table is copied under its new name.
-func (f *follower) rename(ctx context.Context, table *followed, version *db.Table) error {
-	name := f.place(version, f.defaultSchema)
-	existing, err := f.session.Describe(ctx, name)
-	if err != nil {
-		return err
-	}
-
-	if existing != nil || f.tables[name] != nil || name.Schema != table.Name.Schema || table.copy != nil || table.NeedsCopy {
-		return f.copyAgain(table, "it was renamed to "+version.Name.String())
-	}
-
-	if err := f.session.Alter(ctx, db.Placement{From: version, Name: name}, db.Alteration{Kind: db.RenameTable, Name: table.Name.Table}); err != nil {
-		return err
-	}
-
-	f.Log.Info("a table was renamed", "table", table.Name.String(), "to", name.String())
-	f.removeTable(table.tableState)
-	table.Name, table.live.Name = name, name
-	return nil
-}
-
-// reconcile compares the tables with an observation that the stream has passed. Everything is committed.
-func (f *follower) reconcile(ctx context.Context) error {
-	seen := f.observed
-	f.observed = nil
-	isComplete, needsPlan := true, seen.request != f.Request && seen.request != f.request.ID
-	isPresent := make(map[*tableState]bool, len(seen.tables))
-	for _, version := range seen.tables {
-		table, namesake := f.byID[version.ID], f.tables[f.place(version, f.defaultSchema)]
-		switch {
-		case table == nil && namesake != nil && namesake.isFollowed():
-			f.staleTables[namesake.Name] = "another table has got its name"
-			return errReplan
-		case table == nil:
-			needsPlan = needsPlan || !f.isRefused(f.place(version, f.defaultSchema))
-		case table.alteredAt.After(seen.began) || table.copy != nil:
-			isPresent[table.tableState], isComplete = true, false
-		default:
-			isPresent[table.tableState] = true
-			if err := f.adoptObserved(ctx, table, version); err != nil {
-				return err
-			}
-		}
-	}
-
-	for _, table := range f.byID {
-		if !isPresent[table.tableState] && table.copy == nil && !table.NeedsCopy && !table.IsGone {
-			f.markGone(table.tableState)
-			table.live, needsPlan = nil, true
-		}
-	}
-
-	if len(f.unsaved) > 0 {
-		if err := f.commitReached(ctx); err != nil {
-			return err
-		}
-	}
-
-	switch drained := f.drainResult(); {
-	case f.copied != nil: // the plan follows the copy
-	case needsPlan:
-		return errReplan
-	case f.Drains && isComplete && drained != nil:
-		return drained
-	case len(f.refused) > 0 && time.Since(f.plannedAt) > f.recheckPace:
-		return errReplan
-	}
-
-	return nil
-}
-
-// adoptObserved is adopt for a version without rows. The stream's own version stays valid until it brings another,
-// which it doesn't for a new label of an enum.
-func (f *follower) adoptObserved(ctx context.Context, table *followed, version *db.Table) error {
-	if table.live == nil {
+// markUnsure comes before a step that no rollback undoes. It asks for new copies, unless the run gets to its next
+// commit. The changes before the step can't be applied again, since they are of another version.
+func (r *run) markUnsure(ctx context.Context, tables ...tableState) error {
+	if r.Target.Traits().AltersInTransaction {
 		return nil
 	}
 
-	streamed, alteredAt := table.live.From, table.alteredAt
-	if err := f.adopt(ctx, table, table.live, version); err != nil {
-		return err
+	items := map[string][]byte{}
+	for _, table := range tables {
+		if table.NeedsCopy = true; table.Live != nil {
+			table.Stale, table.IsUnsure = "it was being altered when a round ended", true
+		}
+
+		items[tablePrefix+table.hash()] = encode(&table)
 	}
 
-	table.live.From, table.alteredAt = streamed, alteredAt
-	return nil
+	session, err := r.connect(ctx, r.term)
+	if err != nil {
+		return err
+	}
+	defer session.Close()
+
+	return r.commitIn(ctx, session, r.term, items)
 }

@@ -23,6 +23,8 @@ type Relation struct {
 	Storage    Storage
 	Attributes []Attribute
 	Indexes    []Index
+	// Leaves has the partitions, if the query asks for them.
+	Leaves []Leaf
 	// HasForeignKeys counts both directions.
 	HasForeignKeys bool
 
@@ -36,6 +38,9 @@ type Attribute struct {
 	Modifier  int32
 	NotNull   bool
 	Generated bool
+	IsVirtual bool
+	// Writer is the transaction that has last altered it.
+	Writer uint32
 	// IsFixed means GENERATED ALWAYS AS IDENTITY, which no update may set.
 	IsFixed   bool
 	Collation string
@@ -44,6 +49,7 @@ type Attribute struct {
 }
 
 type Index struct {
+	OID                             uint32
 	Name                            string
 	IsUnique, IsPrimary, IsIdentity bool
 	// IsLate means that it belongs to a deferrable or an exclusion constraint.
@@ -51,6 +57,8 @@ type Index struct {
 	// Columns is nil unless it is a b-tree on plain columns of all rows.
 	Columns    []string
 	Definition string
+	// Rule is db.Index.Rule.
+	Rule string
 }
 
 // UserTablesSQL lists the tables that can be synced. Those of an extension come with it.
@@ -59,31 +67,40 @@ const UserTablesSQL = `SELECT c.oid::int8 AS oid, n.nspname AS schema, c.relname
 	AND NOT EXISTS (SELECT FROM pg_depend d WHERE d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e')`
 
 // relationsSQL describes the tables $1. $2 are the publications of the sync. Partitions are found without the
-// server's functions, which would wait for each ALTER TABLE.
+// server's functions, which would wait for each ALTER TABLE. The oldest has the missing values, since one that was attached
+// after a new column may have its own.
 const relationsSQL = `SELECT c.oid::int8 AS oid, n.nspname AS schema, c.relname AS name, c.relkind = 'p' AS ispartitioned, c.relpersistence = 'u' AS isunlogged,
 		c.relreplident AS identity, leaves.rows,
-		json_build_object('files', leaves.files, 'attached', leaves.attached,
+		json_build_object('files', leaves.files, 'attached', leaves.attached, 'last_number', c.relnatts,
+			'publishes_updates', EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE r.prrelid = c.oid AND p.pubname = ($2::text[])[1]),
 			'columns', (SELECT hashtext(string_agg(xmin::text, ',' ORDER BY attnum)) FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0),
 			'published', (SELECT sum(r.oid::int8) FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE r.prrelid = c.oid AND p.pubname = ANY ($2::text[]))) AS storage,
 		EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgconstrrelid <> 0 AND tgisinternal) AS hasforeignkeys,
 		(SELECT json_agg(a ORDER BY number) FROM (
 			SELECT attnum AS number, attname AS name, atttypid::int8 AS type, atttypmod AS modifier, attnotnull AS notnull, attgenerated <> '' AS generated, attidentity = 'a' AS isfixed,
+				attgenerated = 'v' AS isvirtual, a.xmin::text::int8 AS writer,
 				(SELECT format('%I.%I', collnamespace::regnamespace::text, collname) FROM pg_collation WHERE oid = attcollation
 					AND oid <> (SELECT typcollation FROM pg_type WHERE oid = atttypid)) AS collation,
-				(SELECT m.attmissingval::text FROM pg_attribute m WHERE m.attrelid = ANY (leaves.oids) AND m.attname = a.attname AND m.atthasmissing LIMIT 1) AS missing
+				(SELECT CASE WHEN m.atthasmissing THEN m.attmissingval::text END FROM pg_attribute m WHERE m.attrelid = leaves.oldest AND m.attname = a.attname) AS missing
 			FROM pg_attribute a WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) a) AS attributes,
 		(SELECT json_agg(i ORDER BY name) FROM (
 			SELECT x.relname AS name, indisunique AS isunique, indisprimary AS isprimary, indisreplident AS isidentity, NOT indimmediate OR indisexclusion AS islate,
+				x.oid::int8 AS oid, left(md5(concat(x.relam, to_jsonb(pg_index) ->> 'indnullsnotdistinct',
+					ARRAY(SELECT opcname FROM pg_opclass WHERE oid = ANY (indclass) AND NOT opcdefault ORDER BY 1),
+					ARRAY(SELECT collname FROM pg_collation WHERE oid = ANY (indcollation) AND NOT collisdeterministic ORDER BY 1),
+					CASE WHEN indexprs IS NOT NULL OR indpred IS NOT NULL OR x.relam <> 403
+						THEN regexp_replace(concat(indkey, indexprs, '/', indpred), ':(location|vartypmod) -?\d+', '', 'g') END)), 12) AS rule,
 				CASE WHEN indexprs IS NULL AND indpred IS NULL AND x.relam = 403 THEN (SELECT json_agg(attname ORDER BY n) FROM unnest(indkey) WITH ORDINALITY k(number, n)
 					JOIN pg_attribute ON attrelid = c.oid AND attnum = number WHERE n <= indnkeyatts) END AS columns,
 				CASE WHEN $3 THEN substr(pg_get_indexdef(x.oid), strpos(pg_get_indexdef(x.oid), '.' || quote_ident(c.relname) || ' USING ') + length(quote_ident(c.relname)) + 2) END AS definition
 			FROM pg_index JOIN pg_class x ON x.oid = indexrelid WHERE indrelid = c.oid AND indisvalid) i) AS indexes
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, LATERAL (
-		WITH RECURSIVE tree(oid, attached) AS (SELECT c.oid, 0::int8
-			UNION ALL SELECT inhrelid, attached + i.xmin::text::int8 FROM tree JOIN pg_inherits i ON inhparent = tree.oid WHERE c.relkind = 'p')
-		SELECT array_agg(oid) AS oids, json_object_agg(oid, relfilenode::int8) AS files, json_object_agg(oid, attached) FILTER (WHERE c.relkind = 'p') AS attached,
+		WITH RECURSIVE tree(oid, attached, age) AS (SELECT c.oid, 0::int8, NULL::int8
+			UNION ALL SELECT inhrelid, attached + i.xmin::text::int8, least(age, age(i.xmin)::int8 & 4294967295)
+			FROM tree JOIN pg_inherits i ON inhparent = tree.oid WHERE c.relkind = 'p' AND ` + isAttachedSQL + `)
+		SELECT (array_agg(oid ORDER BY age DESC, oid))[1] AS oldest, json_object_agg(oid, relfilenode::int8) AS files, json_object_agg(oid, attached) FILTER (WHERE c.relkind = 'p') AS attached,
 			sum(greatest(reltuples, pg_stat_get_live_tuples(oid))) AS rows
-		FROM (SELECT attached, (SELECT l FROM pg_class l WHERE l.oid = tree.oid) AS l FROM tree OFFSET 0) t, LATERAL (SELECT (l).oid, (l).relfilenode, (l).reltuples, (l).relkind) l WHERE relkind = 'r') leaves
+		FROM (SELECT attached, age, (SELECT l FROM pg_class l WHERE l.oid = tree.oid) AS l FROM tree OFFSET 0) t, LATERAL (SELECT (l).oid, (l).relfilenode, (l).reltuples, (l).relkind) l WHERE relkind = 'r') leaves
 	WHERE c.oid = ANY ($1::int8[]::oid[]) ORDER BY n.nspname, c.relname`
 
 // CatalogQuery says which tables to read, and how much of them.
@@ -92,11 +109,18 @@ type CatalogQuery struct {
 	Publications []string
 	// HasDefinitions adds those of the indexes. That waits for an ALTER TABLE.
 	HasDefinitions bool
+	HasLeaves      bool
 }
 
 func ReadRelations(ctx context.Context, conn *pgx.Conn, query CatalogQuery) (relations []*Relation, err error) {
 	if err := QueryJSON(ctx, conn, &relations, relationsSQL, query.OIDs, query.Publications, query.HasDefinitions); err != nil {
 		return nil, err
+	}
+
+	if query.HasLeaves {
+		if err := readLeaves(ctx, conn, relations); err != nil {
+			return nil, err
+		}
 	}
 
 	types := map[TypeKey]TypeFacts{}
@@ -134,15 +158,28 @@ func (r *Relation) KeyIndex() *Index {
 }
 
 // LogsUpdates reports whether the table may be published with its updates and deletes. Otherwise the server
-// would refuse them to the application. New partitions don't inherit a full identity, and version 18 wants
-// each generated column of one.
-func (r *Relation) LogsUpdates(version int) bool {
+// would refuse them to the application. New partitions don't inherit a full identity, and the server wants
+// each generated column of one, but can't publish a virtual one.
+func (r *Relation) LogsUpdates() bool {
+	if slices.ContainsFunc(r.Leaves, func(leaf Leaf) bool { return !leaf.LogsKey }) {
+		return false
+	}
+
 	if r.Identity != "f" {
 		return r.Identity != "n" && r.KeyIndex() != nil && (!r.IsPartitioned || r.KeyIndex().IsPrimary)
 	}
 
-	hasGenerated := slices.ContainsFunc(r.Attributes, func(column Attribute) bool { return column.Generated })
-	return (!r.IsPartitioned || r.KeyIndex() != nil) && (version < 18 || !hasGenerated)
+	return (!r.IsPartitioned || r.KeyIndex() != nil) && !r.HasVirtualColumn()
+}
+
+// HasVirtualColumn reports whether a generated column isn't stored.
+func (r *Relation) HasVirtualColumn() bool {
+	return slices.ContainsFunc(r.Attributes, func(column Attribute) bool { return column.IsVirtual })
+}
+
+// NewSyncEncoder returns the encoder behind db.Table.Spell.
+func NewSyncEncoder(columns []Column) *RowEncoder {
+	return NewRowEncoder(columns, RowFormat{KeepsLineBreaks: true})
 }
 
 // Table describes some attributes, with the key if they have all of it.
@@ -159,7 +196,7 @@ func (r *Relation) Table(attributes []Attribute, key *Index) *db.Table {
 		}
 	}
 
-	encoder := NewRowEncoder(encoded, RowFormat{KeepsLineBreaks: true})
+	encoder := NewSyncEncoder(encoded)
 	encoder.SetSpellings(described)
 	table.Spell = encoder.AppendValue
 	for i, column := range attributes {
@@ -175,7 +212,7 @@ func (r *Relation) Table(attributes []Attribute, key *Index) *db.Table {
 
 	for i := range r.Indexes {
 		if other := &r.Indexes[i]; other != key && !other.IsLate {
-			table.Indexes = append(table.Indexes, db.Index{Name: other.Name, IsUnique: other.IsUnique, Columns: other.Columns, Native: other.Definition})
+			table.Indexes = append(table.Indexes, db.Index{Name: other.Name, IsUnique: other.IsUnique, Columns: other.Columns, Native: other.Definition, Rule: other.Rule})
 		}
 	}
 

@@ -25,6 +25,8 @@ type TypeFacts struct {
 	Cast string
 	// Needs lists the types of the user from which it is made, in the order of their creation.
 	Needs []NeededType
+	// Labels is StoredColumn.Labels.
+	Labels map[string]uint32
 
 	column message.Column
 }
@@ -66,6 +68,7 @@ const typesSQL = `WITH RECURSIVE step(origin, depth, oid, is_element) AS (
 		FROM step JOIN pg_type USING (oid) WHERE typtype = 'd' OR typoutput = 'array_out'::regproc)
 	SELECT origin::int8 AS oid, (array_agg(oid::int8 ORDER BY depth DESC) FILTER (WHERE NOT is_element))[1] AS base,
 		(array_agg(format_type(oid, -1) ORDER BY depth DESC) FILTER (WHERE NOT is_element))[1] AS cast,
+		(array_agg((SELECT json_object_agg(enumlabel, e.xmin::text::int8) FROM pg_enum e WHERE enumtypid = t.oid) ORDER BY depth DESC))[1] AS labels,
 		json_agg(json_build_object('name', format_type(oid, NULL), 'schema', (SELECT nspname FROM pg_namespace WHERE oid = typnamespace),
 			'extension', (SELECT extname FROM pg_depend d JOIN pg_extension e ON e.oid = d.refobjid WHERE classid = 'pg_type'::regclass AND objid = t.oid AND deptype = 'e'),
 			'create', CASE typtype

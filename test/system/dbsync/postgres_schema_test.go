@@ -35,14 +35,23 @@ func TestPostgresSchemaChangesAreFollowed(t *testing.T) {
 			transactions: []string{"UPDATE t SET b = 'old'", "ALTER TABLE t RENAME a TO x; ALTER TABLE t RENAME b TO a; ALTER TABLE t RENAME x TO b", "UPDATE t SET a = 'new' WHERE id = 1"},
 		},
 		"two renames with changes between them": {
-			transactions: []string{"ALTER TABLE t RENAME a TO x", "UPDATE t SET x = 7", "ALTER TABLE t RENAME x TO y", "UPDATE t SET y = 8 WHERE id = 1"}, copiesAgain: 1,
+			transactions: []string{"ALTER TABLE t RENAME a TO x", "UPDATE t SET x = 7", "ALTER TABLE t RENAME x TO y", "UPDATE t SET y = 8 WHERE id = 1"},
 		},
 		"a dropped column": {
 			transactions: []string{"ALTER TABLE t DROP a", "INSERT INTO t VALUES (3, 'c')"}, compared: "SELECT id, b FROM t", inTarget: [2]string{"SELECT sum(a) FROM t", "3"},
 		},
 		"a column that replaces another": {
 			transactions: []string{"ALTER TABLE t ADD n text", "UPDATE t SET n = 'v' || a", "ALTER TABLE t DROP a; ALTER TABLE t RENAME n TO a"},
-			compared:     "SELECT id, a, b FROM t", inTarget: [2]string{"SELECT sum(a_dropped) FROM t", "3"}, copiesAgain: 1,
+			compared:     "SELECT id, a, b FROM t", inTarget: [2]string{"SELECT sum(a_dropped) FROM t", "3"},
+		},
+		"a migration that is taken back and runs again": {
+			transactions: []string{"ALTER TABLE t ADD c int DEFAULT 0", "UPDATE t SET c = 90", "ALTER TABLE t DROP c", "ALTER TABLE t ADD c int DEFAULT 0"}, copiesAgain: 1,
+		},
+		"a key that is gone for a while": {transactions: []string{
+			"ALTER TABLE t DROP CONSTRAINT t_pkey, REPLICA IDENTITY FULL", "INSERT INTO t VALUES (1, 5)", "DELETE FROM t WHERE a = 5", "ALTER TABLE t ADD PRIMARY KEY (id)",
+		}, copiesAgain: 1},
+		"NULL that is allowed for a while": {
+			transactions: []string{"ALTER TABLE t ALTER a DROP NOT NULL", "UPDATE t SET a = NULL, id = -id", "UPDATE t SET a = 3", "ALTER TABLE t ALTER a SET NOT NULL"}, copiesAgain: 1,
 		},
 		"looser rules": {transactions: []string{"ALTER TABLE t ALTER a DROP NOT NULL, DROP CONSTRAINT t_b_key", "INSERT INTO t VALUES (3, NULL, 'a')"}},
 		"a renamed table": {
@@ -79,7 +88,7 @@ func TestPostgresSchemaChangesAreFollowed(t *testing.T) {
 
 func TestPostgresAnotherTypeStopsWithTheStatement(t *testing.T) {
 	t.Parallel()
-	p := newPostgresPair(t, "CREATE TABLE t (id int PRIMARY KEY, v numeric); INSERT INTO t VALUES (1, 1.6)")
+	p := newConstrainedPair(t, "CREATE TABLE t (id int PRIMARY KEY, v numeric)", "INSERT INTO t VALUES (1, 1.6)")
 	p.drain()
 	p.inSource("ALTER TABLE t ALTER v TYPE int USING floor(v)")
 	const statement = `ALTER TABLE "public"."t" ALTER COLUMN "v" TYPE integer`

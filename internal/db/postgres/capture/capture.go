@@ -20,6 +20,19 @@ var publishedChanges = [...]string{"insert, update, delete, truncate", "insert, 
 // lockTimeout bounds how long the source's own statements queue up behind a lock that we wait for.
 const lockTimeout = "'1s'"
 
+const limitLockWait = "SET LOCAL lock_timeout = " + lockTimeout + "; "
+
+// lockSQL begins a text of statements, which is one transaction. So a frozen process can't keep the lock. It divides by
+// zero if another table has taken the name.
+func lockSQL(table *db.Table, mode string) string {
+	return "LOCK TABLE " + postgres.FromClause(table) + " IN " + mode + " MODE; SELECT 1 / (to_regclass(" + postgres.QuoteText(postgres.QuoteName(table.Name)) + ") = " + table.ID + ")::int; "
+}
+
+// hasMoved reports whether a statement has failed because its table was renamed or dropped a moment ago.
+func hasMoved(err error) bool {
+	return slices.Contains([]string{postgres.CodeDivisionByZero, postgres.CodeUndefinedTable, postgres.CodeUndefinedObject}, postgres.Code(err))
+}
+
 func (s *source) Capture(ctx context.Context, slot string, tables []*db.Table) error {
 	s.slot.Store(&slot)
 	var busy []*db.Table
@@ -28,17 +41,52 @@ func (s *source) Capture(ctx context.Context, slot string, tables []*db.Table) e
 			return err
 		}
 
+		wanted, err := s.dividePublished(ctx, conn, tables)
 		for i, publication := range publicationNames(slot) {
-			wanted := slices.DeleteFunc(slices.Clone(tables), func(table *db.Table) bool { return postgres.StorageOf(table).LogsUpdates != (i == 0) })
-			if err := publish(ctx, conn, slot, publication, publishedChanges[i], wanted, &busy); err != nil {
-				return err
+			if err == nil {
+				err = publish(ctx, conn, slot, publication, publishedChanges[i], wanted[i], &busy)
 			}
 		}
 
-		return nil
+		return err
 	})
 	if err == nil && len(busy) > 0 {
 		return &db.BusyError{Tables: busy}
+	}
+
+	return err
+}
+
+// dividePublished returns the tables for each publication.
+func (s *source) dividePublished(ctx context.Context, conn *pgx.Conn, tables []*db.Table) (wanted [2][]*db.Table, err error) {
+	for _, table := range tables {
+		logsUpdates := postgres.StorageOf(table).LogsUpdates
+		if !logsUpdates && s.SetsIdentity {
+			if logsUpdates, err = s.setIdentity(ctx, conn, table); err != nil {
+				return wanted, err
+			}
+		}
+
+		if logsUpdates {
+			wanted[0] = append(wanted[0], table)
+		} else {
+			wanted[1] = append(wanted[1], table)
+		}
+	}
+
+	return wanted, nil
+}
+
+// publishGenerated keeps version 18 from refusing the updates of a table with a full identity and a generated column.
+func publishGenerated(ctx context.Context, conn *pgx.Conn, publication string) error {
+	if postgres.MajorVersion(conn) < 18 {
+		return nil
+	}
+
+	var isSet bool
+	err := conn.QueryRow(ctx, "SELECT pubgencols = 's' OR NOT pubupdate FROM pg_publication WHERE pubname = $1", publication).Scan(&isSet)
+	if err == nil && !isSet {
+		_, err = conn.Exec(ctx, "ALTER PUBLICATION "+postgres.Quote(publication)+" SET (publish_generated_columns = stored)")
 	}
 
 	return err
@@ -65,6 +113,10 @@ func publish(ctx context.Context, conn *pgx.Conn, slot, publication, changes str
 		}
 	}
 
+	if err := publishGenerated(ctx, conn, publication); err != nil {
+		return err
+	}
+
 	rows, _ := conn.Query(ctx, "SELECT prrelid, prrelid::regclass::text FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE pubname = $1", publication)
 	published := map[uint32]string{}
 	var oid uint32
@@ -81,22 +133,22 @@ func publish(ctx context.Context, conn *pgx.Conn, slot, publication, changes str
 
 		// A transaction that has changed the table before would commit after the snapshot, and the log would lack
 		// these changes. A new slot waits for such transactions itself.
-		lock := ""
+		lock := lockSQL(table, "ACCESS SHARE")
 		if hasSlot {
-			lock = "SET LOCAL lock_timeout = " + lockTimeout + "; LOCK TABLE " + postgres.FromClause(table) + " IN SHARE MODE; "
+			lock = limitLockWait + lockSQL(table, "SHARE")
 		}
 
-		// The statements of one text are one transaction.
+		// The trace of a table notices if it is missing, or in the wrong publication.
 		_, err := conn.Exec(ctx, lock+"ALTER PUBLICATION "+postgres.Quote(publication)+" ADD TABLE ONLY "+postgres.QuoteName(table.Name))
 		if hasSlot && postgres.Code(err) == postgres.CodeLockTimeout {
 			*busy = append(*busy, table)
-		} else if err != nil {
+		} else if err != nil && !hasMoved(err) {
 			return fmt.Errorf("add %s: %w", table.Name, err)
 		}
 	}
 
 	for _, name := range published {
-		if _, err := conn.Exec(ctx, "ALTER PUBLICATION "+postgres.Quote(publication)+" DROP TABLE ONLY "+name); err != nil {
+		if _, err := conn.Exec(ctx, "ALTER PUBLICATION "+postgres.Quote(publication)+" DROP TABLE ONLY "+name); err != nil && !hasMoved(err) {
 			return err
 		}
 	}

@@ -83,10 +83,12 @@ func (s *snapshot) begin(ctx context.Context, tables []*db.Table) error {
 		return err
 	}
 
-	relations, err := postgres.ReadRelations(ctx, s.leader, postgres.CatalogQuery{OIDs: oids, Publications: s.publications(), HasDefinitions: true})
+	query := s.catalogQuery(oids...)
+	query.HasDefinitions = true
+	relations, err := postgres.ReadRelations(ctx, s.leader, query)
 	for _, relation := range relations {
 		if tables[slices.Index(oids, relation.OID)].Name == relation.FullName() { // otherwise another table is locked
-			s.tables = append(s.tables, s.describe(relation, relation.Attributes, postgres.MajorVersion(s.leader)))
+			s.tables = append(s.tables, s.describe(relation))
 		}
 	}
 

@@ -3,13 +3,10 @@ package capture
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
@@ -18,6 +15,8 @@ import (
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/fault"
 )
+
+var _ db.Surveyor = (*source)(nil)
 
 // source implements db.Source.
 type source struct {
@@ -60,21 +59,32 @@ func (s *source) Identify(ctx context.Context) (identity, defaultSchema string, 
 	return identity, "public", err
 }
 
-// selectedRelations also returns unlogged tables, which can't be synced.
-func (s *source) selectedRelations(ctx context.Context, conn *pgx.Conn) ([]*postgres.Relation, error) {
-	var listed []*postgres.Relation
-	if err := postgres.QueryJSON(ctx, conn, &listed, postgres.UserTablesSQL); err != nil {
-		return nil, err
-	}
+// beginCatalog lets the server end the snapshot of a frozen process.
+const beginCatalog = beginSnapshot + "SET LOCAL idle_in_transaction_session_timeout = '30s'"
 
-	var oids []uint32
-	for _, table := range listed {
-		if s.Selection.HasTable(table.FullName()) {
-			oids = append(oids, table.OID)
+// selectedRelations also returns unlogged tables, which can't be synced. All are of one moment.
+func (s *source) selectedRelations(ctx context.Context, conn *pgx.Conn) (relations []*postgres.Relation, err error) {
+	err = pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{BeginQuery: beginCatalog}, func(pgx.Tx) error {
+		var listed []*postgres.Relation
+		if err := postgres.QueryJSON(ctx, conn, &listed, postgres.UserTablesSQL); err != nil {
+			return err
 		}
-	}
 
-	return postgres.ReadRelations(ctx, conn, postgres.CatalogQuery{OIDs: oids, Publications: s.publications()})
+		var oids []uint32
+		for _, table := range listed {
+			if s.Selection.HasTable(table.FullName()) {
+				oids = append(oids, table.OID)
+			}
+		}
+
+		relations, err = postgres.ReadRelations(ctx, conn, s.catalogQuery(oids...))
+		return err
+	})
+	return relations, err
+}
+
+func (s *source) catalogQuery(oids ...uint32) postgres.CatalogQuery {
+	return postgres.CatalogQuery{OIDs: oids, Publications: s.publications(), HasLeaves: true}
 }
 
 func (s *source) publications() []string {
@@ -90,135 +100,13 @@ func (s *source) Tables(ctx context.Context) (tables []*db.Table, err error) {
 		relations, err := s.selectedRelations(ctx, conn)
 		for _, relation := range relations {
 			if !relation.IsUnlogged {
-				tables = append(tables, s.describe(relation, relation.Attributes, postgres.MajorVersion(conn)))
+				tables = append(tables, s.describe(relation))
 			}
 		}
 
 		return err
 	})
 	return tables, err
-}
-
-// isSynced reports whether a column is in the rows. The log doesn't have generated ones.
-func (s *source) isSynced(table *postgres.Relation, column postgres.Attribute) bool {
-	return !column.Generated && s.Selection.HasColumn(table.FullName(), column.Name)
-}
-
-// describe returns the version of a table that has some of its attributes.
-func (s *source) describe(from *postgres.Relation, attributes []postgres.Attribute, version int) *db.Table {
-	attributes = slices.DeleteFunc(slices.Clone(attributes), func(column postgres.Attribute) bool { return !s.isSynced(from, column) })
-	table := from.Table(attributes, from.KeyIndex())
-	for i, column := range attributes {
-		// Without a missing value, old rows have NULL, unless the table was rewritten. Rewritten finds that.
-		table.Columns[i].HasFill = true
-		if column.Missing != nil {
-			table.Columns[i].Fill = onlyElement(*column.Missing)
-		}
-	}
-
-	stored := from.Storage
-	stored.IsPartitioned, stored.LogsUpdates = from.IsPartitioned, from.LogsUpdates(version)
-	for _, column := range from.Attributes {
-		if s.isSynced(from, column) {
-			stored.Included = append(stored.Included, column.Number)
-		} else {
-			stored.Excluded = append(stored.Excluded, column.Number)
-		}
-	}
-
-	text, _ := json.Marshal(stored)
-	table.Storage = string(text)
-	return table
-}
-
-// onlyElement returns the text of the element in an array that has one.
-func onlyElement(array string) []byte {
-	text := array[1 : len(array)-1]
-	if !strings.HasPrefix(text, `"`) {
-		return []byte(text)
-	}
-
-	element := []byte{}
-	for i := 1; i < len(text)-1; i++ {
-		if text[i] == '\\' {
-			i++
-		}
-
-		element = append(element, text[i])
-	}
-
-	return element
-}
-
-const partitionDropped, partitionRewritten = "a partition was dropped or detached", "a partition was truncated or rewritten"
-
-func (s *source) Rewritten(before, after *db.Table) string {
-	was, is := postgres.StorageOf(before), postgres.StorageOf(after)
-	switch {
-	case was.LogsUpdates != is.LogsUpdates:
-		return "its replica identity has changed"
-	case was.Published != is.Published:
-		return "it was not in the publication all the time"
-	case slices.ContainsFunc(was.Excluded, func(number int) bool { return slices.Contains(is.Included, number) }):
-		return "a column is no longer left out or generated"
-	}
-
-	for oid, file := range was.Files {
-		switch now, isThere := is.Files[oid]; {
-		case !isThere || was.Attached[oid] != is.Attached[oid]:
-			return partitionDropped
-		case now != file && was.Columns != is.Columns:
-			return "ALTER TABLE has rewritten its rows"
-		case now != file && is.IsPartitioned:
-			return partitionRewritten
-		}
-	}
-
-	for oid, file := range is.Files {
-		switch _, isKnown := was.Files[oid]; {
-		case isKnown:
-		case file != oid: // the first file of a table has its number
-			return partitionRewritten
-		case s.mayHaveOlderRows(oid):
-			return "a partition with rows was attached"
-		}
-	}
-
-	return ""
-}
-
-// partitionTimeout bounds the look at a new partition.
-const partitionTimeout = time.Minute
-
-// mayHaveOlderRows reports whether a partition has rows from before it was attached, or the role can't tell.
-func (s *source) mayHaveOlderRows(partition uint32) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), partitionTimeout)
-	defer cancel()
-
-	found := true
-	_ = s.query(ctx, "look at a partition", func(conn *pgx.Conn) error {
-		// It is read through its parent, since the role may have no right to a new table.
-		var parent string
-		if err := conn.QueryRow(ctx, "SELECT pg_partition_root($1::int8::oid)::text", partition).Scan(&parent); err != nil {
-			return err
-		}
-
-		var own *string
-		if err := conn.QueryRow(ctx, "SELECT CASE WHEN has_table_privilege($1::int8::oid, 'SELECT') THEN $1::int8::oid::regclass::text END", partition).Scan(&own); err != nil {
-			return err
-		}
-
-		if own != nil {
-			parent = *own
-		}
-
-		// A negative age is that of a very old transaction.
-		return conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM `+parent+` r WHERE r.tableoid = $1::int8::oid AND age(r.xmin) NOT BETWEEN 0 AND
-			(WITH RECURSIVE up AS (SELECT inhparent, xmin FROM pg_inherits WHERE inhrelid = $1::int8::oid
-				UNION ALL SELECT i.inhparent, i.xmin FROM up JOIN pg_inherits i ON i.inhrelid = up.inhparent)
-			SELECT min(age(xmin)) FILTER (WHERE age(xmin) >= 0) - 1 FROM up))`, partition).Scan(&found)
-	})
-	return found
 }
 
 func (s *source) Now(ctx context.Context) (position db.Position, err error) {

@@ -43,7 +43,7 @@ func (s *source) Check(ctx context.Context, slot string, tables []*db.Table) ([]
 
 		for _, relation := range relations {
 			if isChecked[relation.OID] || relation.IsUnlogged {
-				s.checkTable(relation, postgres.MajorVersion(conn), &found)
+				s.checkTable(relation, &found)
 			}
 		}
 
@@ -98,7 +98,7 @@ func checkSourceRights(ctx context.Context, conn *pgx.Conn, role string, tables 
 	return nil
 }
 
-func (s *source) checkTable(table *postgres.Relation, version int, found *db.Problems) {
+func (s *source) checkTable(table *postgres.Relation, found *db.Problems) {
 	name, quoted := table.FullName().String(), postgres.QuoteName(table.FullName())
 	if table.IsUnlogged {
 		found.Warn(true, name+" is unlogged, so it is not synced", "ALTER TABLE "+quoted+" SET LOGGED;")
@@ -114,13 +114,8 @@ func (s *source) checkTable(table *postgres.Relation, version int, found *db.Pro
 
 	found.Add(!slices.ContainsFunc(table.Attributes, func(column postgres.Attribute) bool { return s.isSynced(table, column) }), name+" has no column to sync", "-- Leave the table out.")
 
-	fix := "ALTER TABLE " + quoted + " REPLICA IDENTITY FULL;"
-	switch {
-	case key != nil && key.IsPrimary:
-		fix = "ALTER TABLE " + quoted + " REPLICA IDENTITY DEFAULT;"
-	case table.IsPartitioned || table.Identity == "f":
-		fix = "-- Add a primary key."
+	problem := s.findUnlogged(table)
+	if problem != nil && (!s.SetsIdentity || problem.Fix != s.identitySQL(table)) {
+		*found = append(*found, *problem)
 	}
-
-	found.Warn(!table.LogsUpdates(version), name+" has no usable key, so only its inserts are synced, and not its updates and deletes", fix)
 }

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/fault"
@@ -23,12 +25,15 @@ type stream struct {
 	restore  func() // of Log.InterruptWith
 	entry    *Entry // the last one
 
-	relations map[uint32]*streamedTable
+	stamper stamper
+	// relations has the Table for the events of each table that was changed since its last description.
+	relations map[uint32]*db.Table
 	views     map[db.View]*view
 	event     db.Event
 	// truncated has the tables of a TRUNCATE that have no event yet.
 	truncated []*SentTable
-	selected  [2]db.Row
+	// hasChange means that entry is a change that has no event yet.
+	hasChange bool
 	position  []byte
 	received  LSN // everything before it was received
 }
@@ -41,7 +46,7 @@ func (s *source) Follow(ctx context.Context, slot string, from db.Position) (db.
 
 	opened := &stream{
 		source: s, slotName: slot, entry: &Entry{}, received: parseLSN(string(from)),
-		relations: map[uint32]*streamedTable{}, views: map[db.View]*view{},
+		relations: map[uint32]*db.Table{}, views: map[db.View]*view{},
 	}
 	if _, err = conn.Exec(ctx, postgres.SessionSettings); err == nil {
 		opened.log, err = OpenLog(ctx, conn, buffer, LogOptions{
@@ -59,6 +64,12 @@ func (s *source) Follow(ctx context.Context, slot string, from db.Position) (db.
 }
 
 func (s *stream) Confirm(position db.Position) { s.log.Confirm(parseLSN(string(position))) }
+
+// Stamp implements db.Stamper.
+func (s *stream) Stamp(ctx context.Context) (string, error) {
+	err := s.query(ctx, "look for altered tables", func(conn *pgx.Conn) error { return s.stamper.read(ctx, conn) })
+	return s.stamper.stamp, err
+}
 
 func (s *stream) Close() error {
 	s.restore()
@@ -78,7 +89,7 @@ func (s *stream) IsIn(text db.View) bool {
 
 func (s *stream) Next(ctx context.Context) (*db.Event, error) {
 	for {
-		isReady, err := s.step(ctx)
+		isReady, err := s.step()
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return nil, ctx.Err()
@@ -93,11 +104,18 @@ func (s *stream) Next(ctx context.Context) (*db.Event, error) {
 }
 
 // step handles one entry, and reports whether it has made an event.
-func (s *stream) step(ctx context.Context) (isReady bool, err error) {
+func (s *stream) step() (isReady bool, err error) {
+	if s.hasChange {
+		s.hasChange = false
+		s.makeChange(s.entry)
+		return true, nil
+	}
+
 	if len(s.truncated) > 0 {
 		table := s.truncated[0]
 		s.truncated = s.truncated[1:]
-		return true, s.makeChange(ctx, &Entry{Op: message.OpTruncate, Table: table})
+		s.makeChange(&Entry{Op: message.OpTruncate, Table: table})
+		return true, nil
 	}
 
 	entry, err := s.log.Next()
@@ -106,12 +124,21 @@ func (s *stream) step(ctx context.Context) (isReady bool, err error) {
 	}
 
 	switch s.entry = entry; entry.Kind {
+	case EntryBegin:
+		s.stamper.noteBegin(uint64(entry.Commit), entry.Transaction)
 	case EntryChange:
-		return true, s.makeChange(ctx, entry)
+		// The partition may be a synced table of its own before and after, whose rows then miss this change.
+		if s.hasChange = entry.Leaf != nil; s.hasChange {
+			s.event = db.Event{Kind: db.EventRewritten, Table: s.newLogged(entry.Leaf, nil), Reason: "it was attached to another table"}
+		} else {
+			s.makeChange(entry)
+		}
+
+		return true, nil
 	case EntryCommit, EntryKeepalive:
 		return s.makeCommit(entry.End) || entry.Kind == EntryCommit, nil
 	case EntryTable:
-		s.relations[entry.Table.RelationID] = &streamedTable{sent: entry.Table}
+		delete(s.relations, entry.Table.RelationID)
 	case EntryTruncate:
 		s.truncated = entry.Truncated
 	}
@@ -123,27 +150,23 @@ func (s *stream) step(ctx context.Context) (isReady bool, err error) {
 func (s *stream) makeCommit(end LSN) bool {
 	hasMoved := end > s.received
 	s.received = max(s.received, end)
+	s.stamper.noteEnd(uint64(s.received))
 	s.position = AppendLSN(s.position[:0], s.received)
 	s.event = db.Event{Kind: db.EventCommit, Position: s.position}
 	return hasMoved
 }
 
-func (s *stream) makeChange(ctx context.Context, change *Entry) error {
+func (s *stream) makeChange(change *Entry) {
 	table := s.relations[change.Table.RelationID]
-	if table.version == nil {
-		if err := s.describeStreamed(ctx, table); err != nil {
-			return err
+	if table == nil || change.Leaf != nil {
+		if table = s.newLogged(change.Table, change.Leaf); change.Leaf == nil {
+			s.relations[change.Table.RelationID] = table
 		}
 	}
 
-	switch {
-	case change.Leaf != nil && table.lacksPartition(change.Leaf.RelationID):
-		s.event = db.Event{Kind: db.EventRewritten, Table: table.version, Reason: partitionDropped}
-	case !table.isSelected:
-		s.event = db.Event{Kind: db.EventRewritten, Table: table.version, Reason: "it was renamed to a table that is left out"}
-	default:
-		s.event = db.Event{Kind: db.EventChange, Table: table.version, Op: change.Op, Old: table.pick(change.Old, &s.selected[0]), New: table.pick(change.New, &s.selected[1])}
-	}
+	s.event = db.Event{Kind: db.EventChange, Table: table, Op: change.Op, Old: change.Old, New: change.New}
+}
 
-	return nil
+func (s *stream) newLogged(table, leaf *SentTable) *db.Table {
+	return &db.Table{ID: formatOID(table.RelationID), Logged: &logged{SentTable: table, transaction: s.entry.Transaction, leaf: leaf}}
 }

@@ -40,14 +40,17 @@ func (s *session) findRelation(ctx context.Context, name db.Name) (*postgres.Rel
 	return found[0], nil
 }
 
-// targetTable describes a table of the target, with its primary key.
-func targetTable(r *postgres.Relation) *db.Table {
-	var key *postgres.Index
+func primaryKey(r *postgres.Relation) *postgres.Index {
 	if at := slices.IndexFunc(r.Indexes, func(i postgres.Index) bool { return i.IsPrimary && !i.IsLate }); at >= 0 {
-		key = &r.Indexes[at]
+		return &r.Indexes[at]
 	}
 
-	table := r.Table(r.Attributes, key)
+	return nil
+}
+
+// targetTable describes a table of the target, with its primary key.
+func targetTable(r *postgres.Relation) *db.Table {
+	table := r.Table(r.Attributes, primaryKey(r))
 	if r.IsPartitioned {
 		table.Storage = `{"partitioned":true}`
 	}
@@ -113,7 +116,7 @@ type field struct {
 func newField(from *db.Table, column int, to *db.Table) *field {
 	at := to.Find(from.Columns[column].Name)
 	f := &field{from: from, column: column, to: &to.Columns[at].Column, quoted: postgres.Quote(to.Columns[at].Name), cast: postgres.DetailsOf(to, at).Cast}
-	f.isSame = from.System == message.SystemPostgres && f.to.Native == from.Columns[column].Native
+	f.isSame = from.System == message.SystemPostgres && f.to.Native == from.Columns[column].Native && db.HasSameBase(f.to, &from.Columns[column].Column)
 	return f
 }
 
@@ -122,13 +125,9 @@ func (s *session) planFor(ctx context.Context, name db.Name, from *db.Table) (*p
 		return known, nil
 	}
 
-	found, err := s.findRelation(ctx, name)
+	found, err := s.findExisting(ctx, name)
 	if err != nil {
 		return nil, err
-	}
-
-	if found == nil {
-		return nil, fault.Permanent(fmt.Errorf("target: table %s does not exist", name), postgres.RecopyHint)
 	}
 
 	table := targetTable(found)

@@ -1,0 +1,103 @@
+package target
+
+import (
+	"context"
+	"slices"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/message"
+)
+
+func (s *session) Explain(table db.Placement, change db.Alteration) string {
+	alter := "ALTER TABLE " + s.quoted(table.Name)
+	switch change.Kind {
+	case db.AllowNull:
+		return alter + " ALTER COLUMN " + postgres.Quote(change.Name) + " DROP NOT NULL"
+	case db.DropIndex:
+		return "DROP INDEX " + postgres.Quote(s.Resolve(table.Name).Schema, indexNames(table, change.Name)[0])
+	case db.RenameTable:
+		return "ALTER TABLE " + s.quoted(db.Name{Schema: table.Name.Schema, Table: change.Name}) + " RENAME TO " + postgres.Quote(table.Name.Table)
+	}
+
+	described := &table.From.Columns[change.Column]
+	column := postgres.Quote(described.Name)
+	switch change.Kind {
+	case db.RenameColumn:
+		return alter + " RENAME COLUMN " + postgres.Quote(change.Name) + " TO " + column
+	case db.AddColumn:
+		return alter + " ADD COLUMN " + column + " " + typeOf(table.From, change.Column)
+	}
+
+	return alter + " ALTER COLUMN " + column + " TYPE " + typeOf(table.From, change.Column)
+}
+
+func (s *session) Alter(ctx context.Context, table db.Placement, change db.Alteration) (err error) {
+	clear(s.plans)
+	sql := s.Explain(table, change)
+	switch change.Kind {
+	case db.AddColumn:
+		err = s.addColumn(ctx, table, change.Column, sql)
+	case db.ChangeType:
+		err = s.changeType(ctx, table, change.Column, sql)
+	case db.DropIndex:
+		err = s.dropIndex(ctx, table, change.Name)
+	default:
+		err = s.exec(ctx, sql)
+	}
+
+	return s.WrapError(sql, err)
+}
+
+// addColumn gives the existing rows their value with a default, which rewrites none of them.
+func (s *session) addColumn(ctx context.Context, table db.Placement, column int, sql string) error {
+	if err := s.prepareType(ctx, table.From, column, true); err != nil {
+		return err
+	}
+
+	added := &table.From.Columns[column]
+	if added.Fill == nil {
+		return s.exec(ctx, sql)
+	}
+
+	// The type of the new column is known once it exists.
+	if err := s.exec(ctx, "SAVEPOINT attempt", sql); err != nil {
+		return err
+	}
+
+	probe, err := s.Describe(ctx, table.Name)
+	if err != nil {
+		return err
+	}
+
+	text, err := s.textOf(newField(table.From, column, probe), added.Fill)
+	if err != nil {
+		return err
+	}
+
+	return s.exec(ctx, "ROLLBACK TO attempt", "RELEASE attempt", sql+" DEFAULT "+postgres.QuoteText(string(text)),
+		"ALTER TABLE "+s.quoted(table.Name)+" ALTER COLUMN "+postgres.Quote(added.Name)+" DROP DEFAULT")
+}
+
+func (s *session) changeType(ctx context.Context, table db.Placement, column int, sql string) error {
+	if err := s.prepareType(ctx, table.From, column, true); err != nil {
+		return err
+	}
+
+	existing, err := s.Describe(ctx, table.Name)
+	if err != nil || s.Holds(table.From, column, &existing.Columns[existing.Find(table.From.Columns[column].Name)]) {
+		return err // only labels were missing
+	}
+
+	changed := &table.From.Columns[column]
+	if len(db.LabelsOf(&changed.Column)) > 0 && table.From.System == message.SystemPostgres { // there is no cast between two enums
+		sql += " USING " + postgres.Quote(changed.Name) + "::text::" + postgres.DetailsOf(table.From, column).Cast
+	}
+
+	dropViews, createViews, err := s.findDependents(ctx, viewsSQL, table.Name, []string{changed.Name}, false)
+	if err != nil {
+		return err
+	}
+
+	return s.reshape(ctx, table.Name, slices.Concat(dropViews, []string{sql}, createViews))
+}

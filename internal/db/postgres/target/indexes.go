@@ -1,0 +1,146 @@
+package target
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/zeebo/xxh3"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/message"
+)
+
+// indexNames returns the name for an index of the source, and one to use if that is taken. In other systems,
+// each table has names of its own.
+func indexNames(table db.Placement, name string) [2]string {
+	if table.From.System != message.SystemPostgres {
+		name = table.Name.Table + "_" + name
+	}
+
+	spare := fmt.Sprintf("%s_%08x", strings.ToValidUTF8(name[:min(len(name), maxNameBytes-9)], ""), uint32(xxh3.HashString(table.From.ID+"."+name)))
+	if len(name) > maxNameBytes {
+		name = spare
+	}
+
+	return [2]string{name, spare}
+}
+
+// freeName returns the first of some names that the schema doesn't have, quoted. It is "" if all are taken.
+func (s *session) freeName(ctx context.Context, schema string, names [2]string) (name string, err error) {
+	err = s.conn.QueryRow(ctx, `SELECT coalesce((SELECT quote_ident(name) FROM unnest($2::text[]) WITH ORDINALITY u(name, n) WHERE NOT EXISTS
+		(SELECT FROM pg_class c JOIN pg_namespace s ON s.oid = relnamespace WHERE nspname = $1 AND relname = name::name) ORDER BY n LIMIT 1), '')`, schema, names[:]).Scan(&name)
+	return name, err
+}
+
+func (s *session) Index(ctx context.Context, table db.Staged) error {
+	delete(s.plans, table.Staging)
+	existing, err := s.findRelation(ctx, table.Name)
+	if err != nil {
+		return err
+	}
+
+	if len(table.From.Key) > 0 {
+		err = s.addKey(ctx, table, existing == nil)
+	}
+
+	if err == nil && existing == nil {
+		err = s.createIndexes(ctx, table, false)
+	}
+
+	return s.WrapError("index "+table.Name.String(), err)
+}
+
+func (s *session) addKey(ctx context.Context, table db.Staged, isFinal bool) error {
+	constraint := ""
+	if isFinal {
+		own := db.Placement{From: &db.Table{ID: table.From.ID}, Name: table.Name}
+		name, err := s.freeName(ctx, s.Resolve(table.Name).Schema, indexNames(own, "pkey"))
+		if err != nil {
+			return err
+		}
+
+		if name != "" {
+			constraint = "CONSTRAINT " + name + " "
+		}
+	}
+
+	return s.exec(ctx, "ALTER TABLE "+s.quoted(table.Staging)+" ADD "+constraint+"PRIMARY KEY ("+postgres.QuoteColumns(table.From, table.From.Key)+")")
+}
+
+// indexSQL returns "" for an index that only the source's system can have.
+func indexSQL(from *db.Table, index db.Index, name, table string) string {
+	definition := index.Native
+	if from.System != message.SystemPostgres || definition == "" {
+		if len(index.Columns) == 0 {
+			return ""
+		}
+
+		quoted := make([]string, len(index.Columns))
+		for i, column := range index.Columns {
+			quoted[i] = postgres.Quote(column)
+		}
+
+		definition = "(" + strings.Join(quoted, ", ") + ")"
+	}
+
+	if index.IsUnique {
+		return "CREATE UNIQUE INDEX " + name + " ON " + table + " " + definition
+	}
+
+	return "CREATE INDEX " + name + " ON " + table + " " + definition
+}
+
+// createIndexes leaves out those that the target can't have, for example since it lacks a function or a column.
+func (s *session) createIndexes(ctx context.Context, table db.Staged, areUnique bool) error {
+	for _, index := range table.From.Indexes {
+		if index.IsUnique != areUnique {
+			continue
+		}
+
+		name, err := s.freeName(ctx, s.Resolve(table.Name).Schema, indexNames(table.Placement, index.Name))
+		if err != nil {
+			return err
+		}
+
+		reason := "only the source's system has this kind"
+		if sql := indexSQL(table.From, index, name, s.quoted(table.Staging)); sql != "" {
+			err = s.attempt(ctx, sql)
+			if code := postgres.Code(err); !strings.HasPrefix(code, "42") && !strings.HasPrefix(code, "54") && code != postgres.CodeNoSchema {
+				if err != nil {
+					return err
+				}
+
+				continue
+			}
+
+			reason = err.Error()
+		}
+
+		s.Log.Warn("an index is left out", "table", table.Name.String(), "index", index.Name, "reason", reason)
+	}
+
+	return nil
+}
+
+func (s *session) dropIndex(ctx context.Context, table db.Placement, name string) error {
+	// An index from another system begins with the name that its table had then.
+	names, suffix := indexNames(table, name), ""
+	if table.From.System != message.SystemPostgres {
+		suffix = "_" + name
+	}
+
+	rows, _ := s.conn.Query(ctx, `SELECT coalesce((SELECT format('ALTER TABLE %s DROP CONSTRAINT %I', indrelid::regclass, conname) FROM pg_constraint WHERE conindid = indexrelid AND conrelid = indrelid AND contype = 'u'),
+			'DROP INDEX ' || indexrelid::regclass)
+		FROM pg_index JOIN pg_class c ON c.oid = indexrelid WHERE indrelid = $1::text::regclass AND NOT indisprimary
+		AND (relname = ANY ($2::text[]) OR relname ~ '_[0-9a-f]{8}$' AND left(relname, -9) = $4 OR indisunique AND $3 <> '' AND right(relname, length($3)) = $3) ORDER BY length(relname) LIMIT 1`,
+		s.quoted(table.Name), names[:], suffix, names[0])
+	statements, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	if err != nil {
+		return err
+	}
+
+	return s.exec(ctx, statements...)
+}

@@ -1,0 +1,146 @@
+package replica
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/wait"
+)
+
+// observation is what the source and the operator said before the log reached mark.
+type observation struct {
+	began   time.Time
+	tables  []*db.Table
+	request string
+	mark    db.Position
+}
+
+// watchPace is the shortest time between two observations. With many tables it is longer, to leave the
+// time to the changes.
+const watchPace = time.Second
+
+func watchPause(took time.Duration) time.Duration { return max(watchPace, min(20*took, time.Minute)) }
+
+// watch looks for what the log doesn't tell: new tables, and tables that were altered but not written since.
+func (r *run) watch(ctx context.Context, observations chan<- *observation) error {
+	session, err := r.Target.Connect(ctx, 0)
+	if err != nil {
+		return err
+	}
+	defer session.Close()
+
+	for {
+		seen := &observation{began: time.Now()}
+		asked, err := loadState(ctx, session, requestItem)
+		if err != nil {
+			return err
+		}
+
+		seen.request = asked.request.ID
+		if !r.isSurveyed() {
+			if seen.tables, err = r.Source.Tables(ctx); err != nil {
+				return err
+			}
+		}
+
+		took := time.Since(seen.began)
+		if seen.mark, err = r.Source.Now(ctx); err != nil {
+			return err
+		}
+
+		if err := wait.Send(ctx, observations, seen); err != nil {
+			return err
+		}
+
+		if err := wait.Sleep(ctx, watchPause(took)); err != nil {
+			return err
+		}
+	}
+}
+
+// reconcile compares the tables with an observation that the stream has passed. Everything is committed.
+func (f *follower) reconcile(ctx context.Context) error {
+	seen := f.observed
+	if f.observed = nil; f.isSurveyed() {
+		seen.tables = f.survey.tables
+	}
+
+	isComplete, needsPlan := true, seen.request != f.Request && seen.request != f.request.ID
+	isPresent := make(map[*tableState]bool, len(seen.tables))
+	for _, version := range seen.tables {
+		table, namesake := f.byID[version.ID], f.tables[f.place(version, f.defaultSchema)]
+		switch {
+		case table == nil && namesake != nil && namesake.isFollowed():
+			f.staleTables[namesake.Live.ID] = replacedTable
+			return errReplan
+		case table == nil || table.IsGone:
+			needsPlan = needsPlan || !f.isRefused(f.place(version, f.defaultSchema))
+		case table.alteredAt.After(seen.began) && !f.isSurveyed() || table.copy != nil:
+			isPresent[table.tableState], isComplete = true, false
+		default:
+			isPresent[table.tableState] = true
+			if err := f.adoptObserved(ctx, table, version); err != nil {
+				return err
+			}
+		}
+	}
+
+	for _, table := range f.byID {
+		if !isPresent[table.tableState] && table.copy == nil && !table.NeedsCopy && !table.IsGone {
+			f.markGone(table.tableState)
+			table.live, needsPlan = nil, true
+		}
+	}
+
+	if len(f.unsaved) > 0 {
+		if err := f.commitReached(ctx); err != nil {
+			return err
+		}
+	}
+
+	if !needsPlan {
+		f.noteProgress()
+	}
+
+	switch drained := f.drainResult(); {
+	case f.copied != nil: // the plan follows the copy
+	case needsPlan:
+		return errReplan
+	case f.Drains && isComplete && drained != nil:
+		f.isDrained = true
+		return drained
+	case len(f.refused) > 0 && time.Since(f.plannedAt) > f.recheckPace:
+		return errReplan
+	}
+
+	return nil
+}
+
+// adoptObserved is adopt for a version without rows. The stream's own version stays valid until it brings another,
+// which it doesn't for a new label of an enum.
+func (f *follower) adoptObserved(ctx context.Context, table *followed, version *db.Table) error {
+	if table.live == nil || f.isSurveyed() {
+		return nil
+	}
+
+	streamed, alteredAt := table.live.From, table.alteredAt
+	if err := f.adopt(ctx, table.live, version); err != nil {
+		return err
+	}
+
+	table.live.From, table.alteredAt = streamed, alteredAt
+	return nil
+}
+
+// noticeReturn ends the round if the source has a table again that was gone. Readers still see its old rows, so
+// the other tables must not get ahead of it.
+func (f *follower) noticeReturn(ctx context.Context, table *followed) error {
+	placements, err := f.Placements(ctx)
+	if err == nil && slices.ContainsFunc(placements, func(placement db.Placement) bool { return placement.Name == table.Name }) {
+		return errReplan
+	}
+
+	return err
+}
