@@ -79,6 +79,15 @@ groups:
           summary: The replication slot of route {{ $labels.route }} keeps over 1 GiB of WAL, and it grows.
           action: Resume or fix the route, or delete it and drop its slot. Otherwise the disk of PostgreSQL fills up.
 
+      - alert: MqbSyncPartial
+        expr: max by (job, route) (mqb_sync_partial_tables and on (job, instance) mqb_coordinator_up == 1) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The sync {{ $labels.route }} can't follow all changes of some tables, so their rows go out of date.
+          action: Run mqbctl doctor, which names each table and the statement that fixes it.
+
   - name: mqb-cluster
     rules:
       - alert: MqbCoordinatorAway

@@ -39,6 +39,13 @@ func TestEachRealFaultFiresItsAlert(t *testing.T) {
 
 	routes := fmt.Sprintf("routes:\n  slot:\n    input: {postgres_cdc: {url: %q, publication: slot}}\n    output: {\"null\": {}}\n", db)
 	healthy := []want{atLeast(0, "mqb_retained_log_bytes", ofRoute("slot")), atLeast(0, "mqb_lag_seconds", ofRoute("slot")), exactly(1, "mqb_scheduler_leader")}
+
+	// The sync has another server, since a new slot waits for all open transactions of its own.
+	shop := harness.StartPostgres(t).NewDatabase(t)
+	harness.PostgresExec(t, shop, `CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)`)
+	routes += fmt.Sprintf("  keyless:\n    input: {sync: {url: %q}}\n    output: {sync: {url: %q}}\n", shop, "sqlite://"+filepath.Join(f.Dir, "shop.db"))
+	healthy = append(healthy, exactly(0, "mqb_sync_partial_tables", ofRoute("keyless")), exactly(1, "mqb_records_total", ofRoute("keyless"), `"written"`))
+
 	topics := map[string]string{}
 	produce := func(route, payload string) {
 		kafka.Produce(t, &kgo.Record{Topic: topics[route], Value: []byte(payload)})
@@ -67,6 +74,7 @@ func TestEachRealFaultFiresItsAlert(t *testing.T) {
 	harness.PostgresExec(t, db, `SELECT pg_switch_wal(); SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'writer'`)
 	_, err := harness.PostgresConnect(t, db).Exec(t.Context(), `BEGIN; LOCK TABLE locked`)
 	fleettest.Must(t, err)
+	harness.PostgresExec(t, shop, `ALTER TABLE t DROP CONSTRAINT t_pkey`)
 	produce("locked", `{"id":2}`)
 	produce("password", `{"id":2}`)
 	produce("bad", `{"id":"two"}`)
@@ -83,10 +91,11 @@ func TestEachRealFaultFiresItsAlert(t *testing.T) {
 		exactly(1, "mqb_records_total", ofRoute("letters"), `"dead_lettered"`),
 		exactly(1, "mqb_route_problem", ofRoute("deleted"), "does not exist"),
 		exactly(1, "mqb_partition_state", ofRoute("slot"), `state="paused"`),
+		exactly(1, "mqb_sync_partial_tables", ofRoute("keyless")),
 		atLeast(16<<20, "mqb_retained_log_bytes", ofRoute("slot")),
 		atLeast(0, "mqb_node_cpu_used"), atLeast(1, "mqb_nodes_wanted"),
 	)
-	failing := []string{"MqbRouteFailing password", "MqbRouteFailing locked", "MqbRouteFailing bad", "MqbRouteFailing deleted"}
+	failing := []string{"MqbRouteFailing password", "MqbRouteFailing locked", "MqbRouteFailing bad", "MqbRouteFailing deleted", "MqbSyncPartial keyless"}
 	tests := []object{
 		firing(3, append(slices.Clone(failing), "MqbRecordsRejected letters")...),
 		firing(100, append(slices.Clone(failing), "MqbSlotGrowing slot")...),
