@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	dial "github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
 )
@@ -83,11 +84,11 @@ func (r *reader) remainingTables(ctx context.Context, conn *pgx.Conn) ([]copiedT
 	}
 
 	state := r.next.backfill
-	if err := r.split().CheckTables(r.share, state, lists.Map(tables, func(t copiedTable) string { return t.Name })); err != nil {
+	if err := r.split().CheckTables(r.share, state, lists.Map(tables, func(t copiedTable) string { return t.QuotedName })); err != nil {
 		return nil, err
 	}
 
-	tables = slices.DeleteFunc(tables, func(t copiedTable) bool { return t.Name < state.Table || !r.share.Reads(t.Name) })
+	tables = slices.DeleteFunc(tables, func(t copiedTable) bool { return t.QuotedName < state.Table || !r.share.Reads(t.QuotedName) })
 	for i := range tables {
 		table := &tables[i]
 		if err := r.lockTable(ctx, conn, table); err != nil {
@@ -98,12 +99,12 @@ func (r *reader) remainingTables(ctx context.Context, conn *pgx.Conn) ([]copiedT
 			return nil, err
 		}
 
-		if _, _, ok := table.bindKey(state.Key); !ok && table.Name == state.Table {
-			return nil, r.copyGap(fmt.Errorf("the key of %s was changed while its first copy was interrupted: %w", table.Name, connectors.ErrGap))
+		if _, _, ok := table.bindKey(state.Key); !ok && table.QuotedName == state.Table {
+			return nil, r.copyGap(fmt.Errorf("the key of %s was changed while its first copy was interrupted: %w", table.QuotedName, connectors.ErrGap))
 		}
 
 		if err := r.describeRelation(ctx, conn, table.relation, table.catalogTable); err != nil {
-			return nil, r.wrapError("describe table "+table.Name, err)
+			return nil, r.wrapError("describe table "+table.QuotedName, err)
 		}
 	}
 
@@ -145,7 +146,7 @@ func (c *copier) OpenPage(index int, after changes.RowKey) error {
 	query, values, types := table.pageQuery(after)
 	c.page = c.conn.PgConn().ExecParams(c.life, query, values, types, nil, nil)
 	c.relation = table.relation
-	c.key = lists.Map(table.Key, func(column keyColumn) int { return slices.Index(table.selected, column.Name) })
+	c.key = lists.Map(table.Key, func(column dial.KeyColumn) int { return slices.Index(table.selected, column.Name) })
 	return nil
 }
 

@@ -52,6 +52,10 @@ func (r *reader) addRow(ctx context.Context, batch *message.Batch) (added bool, 
 	}
 
 	relation, err := r.findRelation(ctx, r.pending.Table.RelationID)
+	if err == nil {
+		err = r.checkSent(ctx, relation)
+	}
+
 	if err != nil {
 		return false, err
 	}

@@ -33,6 +33,7 @@ func FuzzChanges(f *testing.F) {
 		}
 
 		r.relations[0].describe(make([]message.Column, 2), &catalogTable{}, false)
+		r.relations[0].isChecked = true
 		batch := message.NewBatch()
 		r.BeginBatch(batch)
 		if _, err := r.AddPending(t.Context(), batch); (err == nil) != (batch.Len() == 1) {

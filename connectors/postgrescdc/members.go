@@ -19,14 +19,20 @@ type member struct {
 	isNamed       bool // the publication names it, and not only its schema or its parent
 	hasPartitions bool
 	isPartition   bool
+	isViaRoot     bool // the changes of partitions are sent as those of their root
+	isAltered     bool // a column was altered or added after its creation
 	lacksIdentity bool // so the server refuses updates and deletes
 
 	// paths are the ways in which it belongs to the publication. Each is a list of the catalog's rows
 	// that make it so, such as "740:3,812:0": the transaction and the command that wrote each row.
 	paths []string
+	// attachment is the path from its root, if all tables are published, and under the names of their roots.
+	attachment string
 	// definition changes with the publication's filter and list of columns, file with each rewrite or
 	// TRUNCATE, and columns with each change to a column.
 	definition, file, columns string
+
+	relation *dial.Relation // see readOutlines
 }
 
 // membersSQL reads only the catalog. pg_publication_tables would wait for each ALTER TABLE, and
@@ -41,8 +47,11 @@ const membersSQL = `WITH RECURSIVE p AS (SELECT * FROM pg_publication WHERE pubn
 		UNION ALL
 		SELECT c.oid, concat_ws(',', nullif(m.path, ''), concat(i.xmin, ':', i.cmin)), m.definition, false
 		FROM member m JOIN pg_inherits i ON i.inhparent = m.oid JOIN pg_class c ON c.oid = i.inhrelid AND c.relispartition)
-	SELECT c.oid, name, hashtext(name), c.relpersistence = 'p', m.is_named, c.relkind = 'p', c.relispartition,
+	SELECT c.oid, name, hashtext(name), c.relpersistence = 'p', m.is_named, c.relkind = 'p', c.relispartition, p.pubviaroot,
+		(SELECT count(DISTINCT xmin::text) > 1 FROM pg_attribute WHERE attrelid = c.oid),
 		(p.pubupdate OR p.pubdelete) AND c.relkind = 'r' AND c.relpersistence = 'p' AND ` + lacksIdentity + `,
+		(WITH RECURSIVE up(oid, step) AS (SELECT c.oid, NULL::text WHERE p.puballtables AND p.pubviaroot AND c.relispartition
+			UNION ALL SELECT inhparent, concat(i.xmin, ':', i.cmin) FROM up JOIN pg_inherits i ON inhrelid = up.oid) SELECT concat(string_agg(step, ',')) FROM up),
 		m.paths, m.definition, c.relfilenode::text,
 		(SELECT concat(string_agg(xmin::text, ',' ORDER BY attnum)) FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0)
 	FROM p, (SELECT oid, array_agg(path ORDER BY is_named DESC, path) AS paths, max(definition) AS definition, bool_or(is_named) AS is_named FROM member GROUP BY oid) m
@@ -66,8 +75,8 @@ func listMembers(ctx context.Context, conn *pgx.Conn, publication string) ([]mem
 
 	rows, _ := conn.Query(ctx, sql, publication)
 	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (m member, err error) {
-		err = row.Scan(&m.oid, &m.name, &m.nameHash, &m.isPublished, &m.isNamed, &m.hasPartitions, &m.isPartition, &m.lacksIdentity,
-			&m.paths, &m.definition, &m.file, &m.columns)
+		err = row.Scan(&m.oid, &m.name, &m.nameHash, &m.isPublished, &m.isNamed, &m.hasPartitions, &m.isPartition, &m.isViaRoot, &m.isAltered, &m.lacksIdentity,
+			&m.attachment, &m.paths, &m.definition, &m.file, &m.columns)
 		return m, err
 	})
 }
@@ -108,6 +117,9 @@ const (
 		WHEN r.xmin = writer THEN r.cmin::text::int8 < split_part(step, ':', 2)::int8
 		ELSE age(writer) >= 0 AND age(` + creatorSQL + `) NOT BETWEEN 0 AND age(writer) AND age(r.xmin) NOT BETWEEN 0 AND age(writer) END)`
 
+	// rowBeforeAlter is true unless the row was written after the last change to a column.
+	rowBeforeAlter = `age(r.xmin) NOT BETWEEN 0 AND (SELECT min(age(xmin)) - 1 FROM pg_attribute WHERE attrelid = $1 AND age(xmin) >= 0)`
+
 	// rewrittenRow is true if the row was written by a transaction that altered the table. VACUUM FULL and
 	// CLUSTER keep the transaction of each row.
 	rewrittenRow = `r.xmin <> ` + creatorSQL + ` AND r.xmin = ANY (ARRAY(SELECT xmin FROM pg_attribute WHERE attrelid = $1
@@ -118,7 +130,7 @@ const (
 func (m *member) mayHaveRow(ctx context.Context, conn *pgx.Conn, condition string, args ...any) (found bool, err error) {
 	var seesAll bool
 	err = conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM pg_class c WHERE c.oid = $1
-		AND has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(c.relnamespace, 'USAGE') AND NOT `+hidesRowsSQL+`)`, m.oid).Scan(&seesAll)
+		AND has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(c.relnamespace, 'USAGE') AND NOT `+dial.HidesRowsSQL+`)`, m.oid).Scan(&seesAll)
 	if err != nil || !seesAll {
 		return true, err
 	}

@@ -34,6 +34,8 @@ type position struct {
 type serverNotes struct {
 	// Tables is an encoded tableList.
 	Tables string `json:"tables,omitempty"`
+	// Outlines are encoded outlines.
+	Outlines string `json:"outlines,omitempty"`
 	// Timeline is 0 unless the slot is a failover slot.
 	Timeline int32 `json:"timeline,omitempty"`
 }

@@ -29,6 +29,7 @@ type Config struct {
 	CreateSlot bool   `yaml:"create_slot" default:"true" doc:"Create the slot at the first start if it is missing."`
 
 	Consume        string        `yaml:"consume" default:"capture_new" enum:"capture_new|capture_all|snapshot" doc:"capture_new: all changes since the slot was created. capture_all: first the existing rows, then all changes. snapshot: only the existing rows."`
+	OnRewrite      string        `yaml:"on_rewrite" enum:"stop|warn" doc:"What happens if rows change without changes in the log. The table above has the default. warn makes capture_all behave like capture_new. stop also stops at a dropped partition and at rows that join, and capture_all at a possible rewrite."`
 	Partitions     int           `yaml:"partitions" default:"1" min:"1" max:"64" doc:"With consume: snapshot: split big tables into this many key ranges, which spread over the nodes. Ranges have no common order and no common snapshot. To change the number, the route must read all rows again."`
 	StatusInterval time.Duration `yaml:"status_interval_ms" default:"10000" min:"10ms" doc:"How often to report to the server. It must be shorter than wal_sender_timeout of the server."`
 	SourceMetadata bool          `yaml:"source_metadata" default:"false" doc:"Add the metadata mqb.src.postgres_slot, mqb.src.postgres_lsn and mqb.src.postgres_ordinal."`
@@ -47,7 +48,8 @@ func (*Config) Summary() string {
 		"The server sends nothing for these events, so mqb looks for them at each start and every `status_interval_ms`:\n\n" +
 		"| Event | `capture_all` | `capture_new` |\n" +
 		"|---|---|---|\n" +
-		"| a table or partition joins with rows, or `ALTER TABLE` rewrites them | gap | warning |\n" +
+		"| a table or partition joins with rows, `ALTER TABLE` rewrites them, or an enum's label is renamed | gap | warning |\n" +
+		"| columns change, or rows may have been rewritten | warning | warning |\n" +
 		"| a table that the publication names is replaced, or leaves and comes back | gap | gap |\n" +
 		"| another table is replaced | gap | warning |\n" +
 		"| a table or partition is dropped, or leaves | warning | warning |\n" +
@@ -73,6 +75,7 @@ func (c *Config) Validate(route.Side) (errs []error) {
 	refuse := route.NewTextRefuser(&errs)
 	refuse(!slotName.MatchString(c.SlotName), "slot_name: must have 1 to 63 lower-case letters, digits and underscores")
 	refuse(len(c.PublicationTables) > 0 && !c.CreatePublication, "publication_tables: needs create_publication: true")
+	refuse(c.OnRewrite != "" && c.Consume == "snapshot", "on_rewrite: needs consume: capture_new or capture_all")
 	errs = append(errs, changes.CheckPartitions(c.Partitions, c.Consume)...)
 	return append(errs, c.TLS.Validate()...)
 }

@@ -4,7 +4,7 @@ package postgrescdc
 // reads rows.
 func (c *Config) ForPreview() (config any, note string) {
 	rows := *c
-	rows.Consume, rows.CreatePublication, rows.PublicationTables = "snapshot", false, nil
+	rows.Consume, rows.CreatePublication, rows.PublicationTables, rows.OnRewrite = "snapshot", false, nil, ""
 	if c.Consume != "snapshot" {
 		note = "the preview shows rows of the published tables instead of changes, which only the route's slot has"
 	}

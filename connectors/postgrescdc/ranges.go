@@ -51,10 +51,10 @@ func (s *source) Split(ctx context.Context) ([]connectors.Partition, error) {
 
 		estimate, err := dial.EstimateQuery(ctx, session.conn.PgConn(), fmt.Sprintf("SELECT %s FROM %s WHERE %s", dial.QuoteList(table.selected), table.from(), table.filter))
 		if err != nil {
-			return nil, s.wrapError("split "+table.Name, err)
+			return nil, s.wrapError("split "+table.QuotedName, err)
 		}
 
-		candidates[i] = changes.SplitTable{Name: table.Name, Order: table.keyOrder(), Rows: estimate.Rows, Sample: table.sampler(ctx, session.conn, estimate)}
+		candidates[i] = changes.SplitTable{Name: table.QuotedName, Order: table.keyOrder(), Rows: estimate.Rows, Sample: table.sampler(ctx, session.conn, estimate)}
 	}
 
 	partitions, err := s.split().Divide(candidates)
@@ -79,8 +79,7 @@ func (t *copiedTable) sampler(ctx context.Context, conn *pgx.Conn, estimate dial
 // keyOrder is changes.SplitTable.Order. Stored ranges depend on its wording.
 func (t *catalogTable) keyOrder() (order string) {
 	for _, key := range t.Key {
-		column := t.column(key.Name)
-		order += fmt.Sprintf("%q %d %d,", column.Name, column.BaseType, column.Collation)
+		order += fmt.Sprintf("%q %d %d,", key.Name, t.typeOf(key.Name).Base, key.Collation)
 	}
 
 	return order
@@ -88,7 +87,7 @@ func (t *catalogTable) keyOrder() (order string) {
 
 // restrictTable limits a locked table to the range of the partition, if it has one.
 func (r *reader) restrictTable(ctx context.Context, table *copiedTable) error {
-	if !r.share.IsSplit(table.Name) {
+	if !r.share.IsSplit(table.QuotedName) {
 		return nil
 	}
 
@@ -96,11 +95,11 @@ func (r *reader) restrictTable(ctx context.Context, table *copiedTable) error {
 	// rewrites no rows, so lockTable doesn't notice it. The other connection sees the present.
 	present, err := lookUpTable(ctx, r.conn, table.relation.oid)
 	if err != nil {
-		return r.wrapError("describe table "+table.Name, err)
+		return r.wrapError("describe table "+table.QuotedName, err)
 	}
 
 	if present.keyOrder() != table.keyOrder() {
-		return r.describe("copy "+table.Name, errAltered)
+		return r.describe("copy "+table.QuotedName, errAltered)
 	}
 
 	table.bounds, err = r.split().Bounds(r.share, table.nameAndKey(), table.keyOrder())

@@ -54,7 +54,11 @@ type reader struct {
 
 	tables    tableList
 	members   []member // that tables was made of
+	outlines  outlines
+	outdated  map[uint32]bool // the tables that checkSent has reported
 	nextWatch time.Time
+	// firstOutlines are the oldest that this run knows.
+	firstOutlines outlines
 	// sent is what the position of the last batch says about the server.
 	sent serverNotes
 }
@@ -76,6 +80,7 @@ type transaction struct {
 func newReader(session *session, claim connectors.Claim, from position) *reader {
 	r := &reader{
 		session: session, claim: claim, restore: func() {}, next: from, tables: decodeTableList(from.Tables), sent: from.serverNotes,
+		outlines: decodeOutlines(from.Outlines), outdated: map[uint32]bool{},
 		relations: map[uint32]*relation{}, descriptions: map[uint32]*message.Table{}, domains: map[uint32]uint32{},
 	}
 	r.Reader = cdc.NewReader(r, claim, cdc.Options{Prefix: "postgres.", Consume: r.config.Consume, StatusInterval: r.config.StatusInterval})
@@ -176,6 +181,10 @@ func (r *reader) Receive(ctx context.Context) error {
 func (r *reader) handleEntry(entry *capture.Entry) {
 	switch entry.Kind {
 	case capture.EntryChange:
+		if entry.Leaf != nil {
+			r.relations[entry.Table.RelationID].leaf = entry.Leaf
+		}
+
 		r.offerChanges(entry, 1)
 	case capture.EntryTruncate:
 		r.offerChanges(entry, int64(len(entry.Truncated)))

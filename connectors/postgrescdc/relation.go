@@ -33,6 +33,11 @@ type relation struct {
 	key         []int  // columns of the message key, in the order of the table
 	keyNames    []byte // of those columns
 
+	// These are for checkSent. leaf is the partition that the server has described with the table.
+	leaf      *capture.SentTable
+	enums     []sentEnum
+	isChecked bool
+
 	quotedName string // with the schema, once isAfter has needed it
 }
 
@@ -145,7 +150,7 @@ func (t *relation) describe(columns []message.Column, catalog *catalogTable, kee
 	t.keyNames = changes.NameKeyColumns(lists.Map(t.key, func(i int) string { return t.columns[i].Name }))
 	t.description = &message.Table{
 		System: message.SystemPostgres, Schema: string(t.schema), Name: string(t.table), Columns: columns,
-		FullBefore: t.isFull && !catalog.HasKeyedPartition, IsPartition: catalog.IsPartition,
+		FullBefore: t.isFull && !catalog.HasKeyedPartition, IsPartition: catalog.IsPart,
 	}
 
 	// A part of a key identifies no row. The rest is generated, or not in the publication.

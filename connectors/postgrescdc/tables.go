@@ -26,7 +26,7 @@ type copiedTable struct {
 }
 
 func (t copiedTable) nameAndKey() changes.Table {
-	return changes.Table{Name: t.Name, Key: t.keyNames()}
+	return changes.Table{Name: t.QuotedName, Key: t.keyNames()}
 }
 
 // copiedTables lists the tables of the publication in a stable order.
@@ -53,7 +53,7 @@ func (s *source) copiedTables(ctx context.Context, conn *pgx.Conn) ([]copiedTabl
 		table.selectColumns(table.selected, dial.MajorVersion(conn) >= 18)
 	}
 
-	slices.SortFunc(tables, func(a, b copiedTable) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(tables, func(a, b copiedTable) int { return strings.Compare(a.QuotedName, b.QuotedName) })
 	return tables, nil
 }
 
@@ -61,14 +61,14 @@ func (s *source) copiedTables(ctx context.Context, conn *pgx.Conn) ([]copiedTabl
 // shows, if it does. Older servers list generated columns, although they never send them.
 func (t *copiedTable) selectColumns(listed []string, sendsGenerated bool) {
 	t.selected = nil
-	for _, column := range t.Columns {
-		if listed != nil && !slices.Contains(listed, column.Name) || column.IsGenerated && !sendsGenerated {
+	for _, column := range t.Attributes {
+		if listed != nil && !slices.Contains(listed, column.Name) || column.Generated && !sendsGenerated {
 			continue
 		}
 
 		t.selected = append(t.selected, column.Name)
 		t.relation.columns = append(t.relation.columns, relationColumn{
-			ColumnType: dial.ColumnType{Name: column.Name, OID: column.Type, Modifier: column.Modifier}, baseType: column.BaseType,
+			ColumnType: dial.ColumnType{Name: column.Name, OID: column.Type, Modifier: column.Modifier}, baseType: t.typeOf(column.Name).Base,
 		})
 	}
 
@@ -85,10 +85,10 @@ var errAltered = errors.New("it was altered while the copy began")
 // lockTable checks that the role can read all rows of a table. Until the transaction ends, its lock
 // keeps ALTER TABLE and TRUNCATE away. After those, an older snapshot would see an empty table.
 func (s *source) lockTable(ctx context.Context, conn *pgx.Conn, table *copiedTable) error {
-	operation := "copy " + table.Name
+	operation := "copy " + table.QuotedName
 	switch {
 	case len(table.Key) == 0:
-		return connectors.Permanent(s.describe("copy the tables", fmt.Errorf("%s has no primary key, so the copy could not resume", table.Name)),
+		return connectors.Permanent(s.describe("copy the tables", fmt.Errorf("%s has no primary key, so the copy could not resume", table.QuotedName)),
 			"add one, or set consume: capture_new")
 	case table.HidesRows:
 		return connectors.Permanent(s.describe(operation, errors.New("row-level security may hide rows from the role")),
@@ -100,7 +100,7 @@ func (s *source) lockTable(ctx context.Context, conn *pgx.Conn, table *copiedTab
 	switch dial.Code(err) {
 	case dial.CodeNoRights:
 		return connectors.Permanent(s.describe(operation, err),
-			fmt.Sprintf("run GRANT SELECT ON %s TO %s; the role also needs USAGE on the schema", table.Name, dial.Quote(s.dial.User())))
+			fmt.Sprintf("run GRANT SELECT ON %s TO %s; the role also needs USAGE on the schema", table.QuotedName, dial.Quote(s.dial.User())))
 	case dial.CodeUndefinedTable, dial.CodeUndefinedColumn:
 		return s.describe(operation, errAltered)
 	}
@@ -113,7 +113,7 @@ func (s *source) lockTable(ctx context.Context, conn *pgx.Conn, table *copiedTab
 	var isAltered bool
 	err = conn.QueryRow(ctx, `SELECT to_regclass($2) IS DISTINCT FROM $1::oid OR EXISTS (SELECT FROM pg_class
 		WHERE oid = ANY (ARRAY(SELECT relid::oid FROM pg_partition_tree($1)) || $1) AND relkind = 'r' AND relfilenode IS DISTINCT FROM pg_relation_filenode(oid))`,
-		table.relation.oid, table.Name).Scan(&isAltered)
+		table.relation.oid, table.QuotedName).Scan(&isAltered)
 	if isAltered {
 		return s.describe(operation, errAltered)
 	}
@@ -155,11 +155,11 @@ func (t *copiedTable) pageQuery(last changes.RowKey) (query string, values [][]b
 
 // from names the table without the tables that inherit from it. They are published on their own.
 func (t *catalogTable) from() string {
-	if t.HasPartitions {
-		return t.Name
+	if t.IsPartitioned {
+		return t.QuotedName
 	}
 
-	return "ONLY " + t.Name
+	return "ONLY " + t.QuotedName
 }
 
 // afterKey returns the condition for the rows after the key in the first parameters.
@@ -171,12 +171,12 @@ func (t *catalogTable) compareKey(direction, comparison string, skipped int) str
 	columns, places := make([]string, len(t.Key)), make([]string, len(t.Key))
 	for i, column := range t.Key {
 		columns[i], places[i] = dial.Quote(column.Name), "$"+strconv.Itoa(skipped+i+1)
-		if enum := t.column(column.Name).BaseEnum; enum != "" {
-			columns[i] += "::" + enum // the domain has no operators
+		if facts := t.typeOf(column.Name); facts.Labels != nil && facts.Base != facts.OID {
+			columns[i] += "::" + facts.Cast // a domain over an enum has no operators
 		}
 	}
 
-	if !slices.ContainsFunc(t.Key, func(column keyColumn) bool { return column.OperatorSchema != "pg_catalog" }) {
+	if !slices.ContainsFunc(t.Key, func(column dial.KeyColumn) bool { return column.OperatorSchema != "pg_catalog" }) {
 		return "(" + strings.Join(columns, ", ") + ") " + comparison + " (" + strings.Join(places, ", ") + ")"
 	}
 
@@ -202,7 +202,7 @@ func (t *catalogTable) bindKey(key changes.RowKey) (values [][]byte, types []uin
 			return nil, nil, false
 		}
 
-		values, types = append(values, []byte(value)), append(types, t.column(column.Name).BaseType)
+		values, types = append(values, []byte(value)), append(types, t.typeOf(column.Name).Base)
 	}
 
 	return values, types, len(key) == len(t.Key) && len(key) > 0

@@ -6,14 +6,15 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"reflect"
 	"regexp"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/cdc"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
 )
 
@@ -135,6 +136,11 @@ func (r *reader) watchTables(ctx context.Context, conn *pgx.Conn) error {
 		return r.wrapError("read publication "+r.config.Publication, err)
 	}
 
+	outlined, err := readOutlines(ctx, conn, members)
+	if err != nil {
+		return r.wrapError("describe the tables", err)
+	}
+
 	now := tableList{publication: publicationRecord{NameHash: hashText(r.config.Publication), OID: oid}, isKnown: true}
 	for i := range members {
 		now.tables = append(now.tables, members[i].record())
@@ -149,6 +155,14 @@ func (r *reader) watchTables(ctx context.Context, conn *pgx.Conn) error {
 		}
 
 		now.tables = append(now.tables, absent...)
+	}
+
+	if r.firstOutlines == nil {
+		r.firstOutlines = r.outlines
+	}
+
+	if !reflect.DeepEqual(outlined, r.outlines) {
+		r.outlines, r.next.Outlines = outlined, outlined.encode()
 	}
 
 	r.warnAboutMembers(members, len(now.tables))
@@ -167,7 +181,7 @@ func (r *reader) warnAboutMembers(members []member, records int) {
 		r.claim.Log.Warn(noTablesWarning, "publication", r.config.Publication)
 	}
 
-	if records > maxStoredTables && (isFirst || len(r.tables.tables) <= maxStoredTables) {
+	if records > maxStoredTables && len(r.tables.tables) <= maxStoredTables || isFirst && r.next.Outlines == "" {
 		r.claim.Log.Warn("the publication has so many tables that a gap is only noticed while the route runs (split the publication)",
 			"tables", records, "limit", maxStoredTables)
 	}
@@ -195,7 +209,7 @@ func (r *reader) compareTables(ctx context.Context, conn *pgx.Conn, members []me
 		case isKnown:
 			err = r.compareTable(ctx, conn, m, known)
 		case m.isPublished:
-			err = r.reportJoined(ctx, conn, m, "joined the publication")
+			err = r.compareNewTable(ctx, conn, m)
 		}
 
 		if err != nil {
@@ -210,7 +224,9 @@ func (r *reader) compareTables(ctx context.Context, conn *pgx.Conn, members []me
 		}
 
 		if known.IsPublished && !present[known.OID] {
-			r.warnAboutLeaving(known.OID)
+			if err := r.reportLeaving(known.OID); err != nil {
+				return nil, err
+			}
 		}
 
 		if known.IsPublished = false; known.IsNamed {
@@ -247,7 +263,7 @@ func (r *reader) compareTable(ctx context.Context, conn *pgx.Conn, m *member, kn
 	switch {
 	case !m.isPublished:
 		if known.IsPublished {
-			r.warnAboutLeaving(m.oid)
+			return r.reportLeaving(m.oid)
 		}
 
 		return nil
@@ -258,14 +274,20 @@ func (r *reader) compareTable(ctx context.Context, conn *pgx.Conn, m *member, kn
 	case known.IsNamed && (!known.IsPublished || !hasPath):
 		return r.gap(fmt.Errorf("table %s was not in the publication for some time, so the server has not sent its changes: %w", m.name, connectors.ErrGap))
 	case !known.IsPublished:
-		return r.reportRows(ctx, conn, m, "is no longer unlogged", anyRow)
+		if found, err := m.mayHaveRow(ctx, conn, anyRow); err != nil || !found {
+			return err
+		}
+
+		return r.reportFact(cdc.Rewritten, m.name, "is no longer unlogged"+unsentRows)
 	case !hasPath:
-		return r.reportJoined(ctx, conn, m, "joined the publication again")
-	case now.File != known.File && now.Columns != known.Columns:
-		return r.reportRows(ctx, conn, m, "was rewritten by ALTER TABLE", rewrittenRow)
+		if err := r.reportJoined(ctx, conn, m, "joined the publication again"); err != nil {
+			return err
+		}
+
+		return r.reportFact(cdc.Suspected, m.name, "may have left the publication for some time, in which the server has sent no deletes")
 	}
 
-	return nil
+	return r.compareRows(ctx, conn, m, now.File != known.File, now.Columns != known.Columns)
 }
 
 // reportJoined reports the rows that a table had before it was published in any way.
@@ -280,23 +302,12 @@ func (r *reader) reportJoined(ctx context.Context, conn *pgx.Conn, m *member, ev
 		}
 	}
 
-	return r.reportMissingRows(m, event+unsentRows)
+	return r.reportFact(cdc.Rewritten, m.name, event+unsentRows)
 }
-
-// reportRows reports the rows that meet a condition.
-func (r *reader) reportRows(ctx context.Context, conn *pgx.Conn, m *member, event, condition string) error {
-	if found, err := m.mayHaveRow(ctx, conn, condition); err != nil || !found {
-		return err
-	}
-
-	return r.reportMissingRows(m, event+unsentRows)
-}
-
-const unsentRows = ", and the server sends no changes for the rows that it had"
 
 func (r *reader) reportReplaced(m *member, known tableRecord) error {
 	if !known.IsNamed {
-		return r.reportMissingRows(m, "was replaced, and the server sends no deletes for the rows of the old one")
+		return r.reportFact(cdc.Rewritten, m.name, "was replaced, and the server sends no deletes for the rows of the old one")
 	}
 
 	err := fmt.Errorf("table %s was replaced, and the server sends no changes for the new one until it is in the publication: %w", m.name, connectors.ErrGap)
@@ -305,24 +316,4 @@ func (r *reader) reportReplaced(m *member, known tableRecord) error {
 	}
 
 	return r.gapWithHint(err, fmt.Sprintf("run ALTER PUBLICATION %s ADD TABLE %s, and then mqbctl checkpoint reset %s", dial.Quote(r.config.Publication), m.name, r.spec.Name))
-}
-
-// reportMissingRows stops a route that promises all rows. One that promises only changes has lost none.
-func (r *reader) reportMissingRows(m *member, what string) error {
-	if r.config.Consume == "capture_new" {
-		r.claim.Log.Warn("the output may have a gap: a table "+what+" (copy the table again if the output needs its rows)", "table", m.name)
-		return nil
-	}
-
-	return r.gapWithHint(fmt.Errorf("table %s %s: %w", m.name, what, connectors.ErrGap),
-		"to copy all tables again, run mqbctl checkpoint reset "+r.spec.Name+"; to continue without these rows, set consume: capture_new and use --position keep")
-}
-
-func (r *reader) warnAboutLeaving(oid uint32) {
-	name := "with the OID " + strconv.FormatUint(uint64(oid), 10) // a position has no names
-	if i := slices.IndexFunc(r.members, func(m member) bool { return m.oid == oid }); i >= 0 {
-		name = r.members[i].name
-	}
-
-	r.claim.Log.Warn("a table was dropped or has left the publication; the output keeps its rows and gets no more changes", "table", name)
 }

@@ -83,8 +83,11 @@ const (
 	watchedTables = `CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1); ALTER TABLE t ADD w int DEFAULT 0;
 		CREATE TABLE other (id int PRIMARY KEY); INSERT INTO other VALUES (1); CREATE UNLOGGED TABLE scratch (id int PRIMARY KEY); INSERT INTO scratch VALUES (1);
 		CREATE TABLE days (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE SCHEMA sales;`
-	namedTables = "TABLE t, days"
-	replaceT    = "CREATE TABLE n (LIKE t INCLUDING ALL); INSERT INTO n TABLE t; DROP TABLE t; ALTER TABLE n RENAME TO t"
+	namedTables   = "TABLE t, days"
+	allViaRoot    = "ALL TABLES WITH (publish_via_partition_root)"
+	withEnum      = "CREATE TYPE mood AS ENUM ('ok'); ALTER TABLE t ADD m mood DEFAULT 'ok'|RUN|"
+	withPartition = "CREATE TABLE n PARTITION OF days DEFAULT; INSERT INTO days VALUES (1)|RUN|"
+	replaceT      = "CREATE TABLE n (LIKE t INCLUDING ALL); INSERT INTO n TABLE t; DROP TABLE t; ALTER TABLE n RENAME TO t"
 )
 
 // Two routes read the same publication. One promises all rows, and the other one only changes.
@@ -118,6 +121,19 @@ func TestWhatHappensToTablesIsFollowedOrReported(t *testing.T) {
 		"a wider filter":         {0, "TABLE t WHERE (id > 1)", "ALTER PUBLICATION p SET TABLE t", missingRows, "another filter"},
 		"rewritten":              {0, namedTables, "ALTER TABLE t ALTER v TYPE int USING v * 100|ALTER TABLE t ALTER v SET NOT NULL", missingRows, "rewritten"},
 		"altered and vacuumed":   {0, namedTables, "ALTER TABLE t RENAME v TO x|VACUUM FULL t|RUN|ALTER TABLE t ADD y int|TRUNCATE t|INSERT INTO t VALUES (2)", followed, ""},
+		"rewritten and vacuumed": {0, namedTables, "ALTER TABLE t ALTER v TYPE int8 USING 5|ALTER TABLE t ALTER v SET NOT NULL, ALTER w SET NOT NULL|VACUUM FULL t", missingRows, "rewritten"},
+		"created and rewritten":  {0, "ALL TABLES", "CREATE TABLE n (id int PRIMARY KEY); INSERT INTO n VALUES (1)|ALTER TABLE n ALTER id TYPE int USING 2", missingRows, "public.n"},
+		"created and dropped":    {0, "ALL TABLES", "CREATE TABLE n (id int PRIMARY KEY); INSERT INTO n VALUES (1)|DROP TABLE n", warning, "public.n"},
+		"a label added":          {0, namedTables, withEnum + "ALTER TYPE mood ADD VALUE 'glad' BEFORE 'ok'|UPDATE t SET m = 'glad'", followed, ""},
+		"a label renamed":        {0, namedTables, withEnum + "ALTER TYPE mood RENAME VALUE 'ok' TO 'fine'", missingRows, "label"},
+		"a column filled":        {0, namedTables, "ALTER TABLE t ADD x int DEFAULT 1", warning, "other columns"},
+		"a column made again":    {0, namedTables, "ALTER TABLE t DROP w, ADD w int", warning, "other columns"},
+		"a partition truncated":  {0, namedTables + " WITH (publish_via_partition_root)", withPartition + "TRUNCATE n", warning, "truncated"},
+		"a partition dropped":    {0, namedTables, withPartition + "DROP TABLE n", warning, "public.n"},
+		"a new label renamed":    {0, namedTables, withEnum + "ALTER TYPE mood ADD VALUE 'a'|UPDATE t SET m = 'a'|ALTER TYPE mood RENAME VALUE 'a' TO 'b'", missingRows, "label"},
+		"a new column redone":    {0, namedTables, "ALTER TABLE t ADD x int|UPDATE t SET x = 1|ALTER TABLE t DROP x, ADD x int", warning, "other columns"},
+		"attached among all":     {0, allViaRoot, "ALTER TABLE days ATTACH PARTITION other DEFAULT", missingRows, "attached"},
+		"detached among all":     {0, allViaRoot, withPartition + "ALTER TABLE days DETACH PARTITION n", warning, "detached"},
 		"renamed and back":       {0, namedTables, "ALTER TABLE t RENAME TO u|RUN|ALTER TABLE u RENAME TO t", followed, ""},
 		"replaced":               {0, namedTables, replaceT, gap, "ALTER PUBLICATION \"p\" ADD TABLE public.t"},
 		"replaced and added":     {0, namedTables, replaceT + "|ALTER PUBLICATION p ADD TABLE t", gap, "was replaced"},
@@ -158,6 +174,23 @@ func TestWhatHappensToTablesIsFollowedOrReported(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestOnRewriteDecidesWhetherTheRouteStops(t *testing.T) {
+	t.Parallel()
+	db := newDatabaseOn(t, harness.Postgres(t), watchedTables+"CREATE TABLE n PARTITION OF days DEFAULT; CREATE PUBLICATION p FOR "+namedTables)
+	lenient, strict := &repeatedRoute{db: db, keys: ", consume: capture_all, on_rewrite: warn"}, &repeatedRoute{db: db, keys: ", on_rewrite: stop"}
+	lenient.mustRun(t)
+	strict.mustRun(t)
+
+	db.exec(t, "DROP TABLE n; ALTER TABLE t ALTER v TYPE int USING 5")
+	if lenient.mustRun(t); !strings.Contains(lenient.log.String(), "rewritten") {
+		t.Error(lenient.log.String())
+	}
+
+	if _, err := strict.run(t); !errors.Is(err, connectors.ErrGap) || !strings.Contains(err.Error(), "public.n was dropped") {
+		t.Error(err)
 	}
 }
 

@@ -10,6 +10,8 @@ const (
 	Dropped
 	// Purged means that the rows of a partition are gone.
 	Purged
+	// Suspected means that the rows may have changed, but a harmless statement leaves the same traces.
+	Suspected
 	// Converted means that a statement such as ALTER TABLE may have changed stored values.
 	Converted
 	// Rewritten means that rows came or went, for example with a table that replaced another.
@@ -31,6 +33,7 @@ var rules = [...]struct{ unset, stop stopRule }{
 	Altered:   {noRoute, noRoute},
 	Dropped:   {noRoute, noRoute},
 	Purged:    {noRoute, allRoutes},
+	Suspected: {noRoute, copyingRoutes},
 	Converted: {copyingRoutes, copyingRoutes},
 	Rewritten: {copyingRoutes, allRoutes},
 }

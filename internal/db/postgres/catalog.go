@@ -25,6 +25,8 @@ type Relation struct {
 	Indexes    []Index
 	// Leaves has the partitions, if the query asks for them.
 	Leaves []Leaf
+	// Reading is set if the query asks for it.
+	Reading
 	// HasForeignKeys counts both directions.
 	HasForeignKeys bool
 
@@ -110,6 +112,7 @@ type CatalogQuery struct {
 	// HasDefinitions adds those of the indexes. That waits for an ALTER TABLE.
 	HasDefinitions bool
 	HasLeaves      bool
+	HasReading     bool
 }
 
 func ReadRelations(ctx context.Context, conn *pgx.Conn, query CatalogQuery) (relations []*Relation, err error) {
@@ -119,6 +122,12 @@ func ReadRelations(ctx context.Context, conn *pgx.Conn, query CatalogQuery) (rel
 
 	if query.HasLeaves {
 		if err := readLeaves(ctx, conn, relations); err != nil {
+			return nil, err
+		}
+	}
+
+	if query.HasReading {
+		if err := readReadings(ctx, conn, relations); err != nil {
 			return nil, err
 		}
 	}
