@@ -40,6 +40,10 @@ func (c *Converter) Value(from *Table, column int, value []byte) (convert.Value,
 		return c.Read(nil, described)
 	}
 
+	if from.Columns[column].Unit != "" {
+		return convert.Value{}, CheckUnit(from, column, "")
+	}
+
 	if from.Spell != nil {
 		c.spelled = from.Spell(c.spelled[:0], column, value)
 		value = c.spelled
@@ -62,6 +66,18 @@ func (c *Converter) ValueFor(from *Table, column int, value []byte, to *message.
 
 	fitted, err := c.Fit(read, to)
 	return fitted, nameColumn(from, column, err)
+}
+
+// CheckUnit returns an ErrValue unless a column has the Unit of the target's.
+func CheckUnit(from *Table, column int, unit string) error {
+	switch own := from.Columns[column].Unit; own {
+	case unit:
+		return nil
+	case "":
+		return nameColumn(from, column, fmt.Errorf("would get other values, since only the target has %s", unit))
+	default:
+		return nameColumn(from, column, fmt.Errorf("has %s, and needs the same type and setting in the target", own))
+	}
 }
 
 func nameColumn(from *Table, column int, err error) error {

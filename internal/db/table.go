@@ -77,6 +77,8 @@ type Column struct {
 	HasFill bool   `json:"-"`
 	// Details are for a target of the same system, such as a collation.
 	Details string `json:"details,omitempty"`
+	// Unit is set if its values mean the same only in a column of the same type with the same Unit.
+	Unit string `json:"unit,omitempty"`
 }
 
 // Index is an index other than the key.

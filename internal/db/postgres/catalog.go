@@ -210,7 +210,7 @@ func (r *Relation) Table(attributes []Attribute, key *Index) *db.Table {
 	table.Spell = encoder.AppendValue
 	for i, column := range attributes {
 		known := r.Types[TypeKey{column.Type, column.Modifier}]
-		table.Columns = append(table.Columns, db.Column{Column: described[i], Number: column.Number, Details: known.details(column.Collation)})
+		table.Columns = append(table.Columns, db.Column{Column: described[i], Number: column.Number, Details: known.details(column.Collation), Unit: known.unit})
 	}
 
 	if key != nil && !slices.ContainsFunc(key.Columns, func(name string) bool { return table.Find(name) < 0 }) {

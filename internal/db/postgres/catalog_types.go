@@ -29,6 +29,7 @@ type TypeFacts struct {
 	Labels map[string]uint32
 
 	column message.Column
+	unit   string
 }
 
 // NeededType is a type that a target may lack.
@@ -110,5 +111,5 @@ func DescribeTypes(ctx context.Context, conn *pgx.Conn, types map[TypeKey]TypeFa
 		types[TypeKey{column.OID, column.Modifier}] = known
 	}
 
-	return nil
+	return markMoney(ctx, conn, types)
 }

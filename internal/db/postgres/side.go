@@ -42,12 +42,13 @@ func (s *Side) Dial(ctx context.Context) (conn *pgx.Conn, defaultSchema string, 
 		return nil, "", s.WrapError("connect", err)
 	}
 
-	results, err := conn.PgConn().Exec(ctx, "SELECT coalesce(current_schema(), 'public'); "+SessionSettings).ReadAll()
+	results, err := conn.PgConn().Exec(ctx, "SELECT coalesce(current_schema(), 'public'), "+moneyDigitsSQL+"; "+SessionSettings).ReadAll()
 	if err != nil {
 		CloseConn(conn)
 		return nil, "", s.WrapError("connect", err)
 	}
 
+	conn.PgConn().CustomData()[moneyDigitsKey] = string(results[0].Rows[0][1])
 	return conn, string(results[0].Rows[0][0]), nil
 }
 

@@ -92,6 +92,12 @@ func (c *comparison) matchColumns(ctx context.Context) (err error) {
 		return problem("the target has no column " + strings.Join(missing, ", "))
 	}
 
+	for i, at := range c.positions {
+		if err := db.CheckUnit(c.From, i, c.described.Columns[at].Unit); err != nil {
+			return problem(err.Error())
+		}
+	}
+
 	c.source, c.target = newSides(c.From, project(c.described, c.positions, c.From.Key), c.Values)
 	return nil
 }

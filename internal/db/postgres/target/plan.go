@@ -111,12 +111,15 @@ type field struct {
 	// isSame means that the target reads the source's own text.
 	isSame  bool
 	isFixed bool
+	// refusal is the error for each value but NULL, if any.
+	refusal error
 }
 
 func newField(from *db.Table, column int, to *db.Table) *field {
 	at := to.Find(from.Columns[column].Name)
 	f := &field{from: from, column: column, to: &to.Columns[at].Column, quoted: postgres.Quote(to.Columns[at].Name), cast: postgres.DetailsOf(to, at).Cast}
-	f.isSame = from.System == message.SystemPostgres && f.to.Native == from.Columns[column].Native && db.HasSameBase(f.to, &from.Columns[column].Column)
+	f.refusal = db.CheckUnit(from, column, to.Columns[at].Unit)
+	f.isSame = f.refusal == nil && from.System == message.SystemPostgres && f.to.Native == from.Columns[column].Native && db.HasSameBase(f.to, &from.Columns[column].Column)
 	return f
 }
 
@@ -179,6 +182,8 @@ func (s *session) textOf(f *field, value []byte) ([]byte, error) {
 		return nil, nil
 	case f.isSame:
 		return value, nil
+	case f.refusal != nil:
+		return nil, f.refusal
 	}
 
 	fitted, err := s.converter.ValueFor(f.from, f.column, value, f.to)
