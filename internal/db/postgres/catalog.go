@@ -17,6 +17,8 @@ type Relation struct {
 	Schema, Name  string
 	IsPartitioned bool
 	IsUnlogged    bool
+	// Kind is relkind, such as r for a table and v for a view.
+	Kind string
 	// Identity is relreplident: d for the primary key, i for an index, f for the whole row, n for nothing.
 	Identity   string
 	Rows       float64
@@ -46,6 +48,10 @@ type Attribute struct {
 	// IsFixed means GENERATED ALWAYS AS IDENTITY, which no update may set.
 	IsFixed   bool
 	Collation string
+	// HasDefault is also set for an identity column.
+	HasDefault bool
+	// IsInKey means that a unique index or an exclusion constraint compares it, perhaps within an expression.
+	IsInKey bool
 	// Missing is the value of the rows that are older than the column.
 	Missing *string
 }
@@ -71,8 +77,10 @@ const UserTablesSQL = `SELECT c.oid::int8 AS oid, n.nspname AS schema, c.relname
 // relationsSQL describes the tables $1. $2 are the publications of the sync. Partitions are found without the
 // server's functions, which would wait for each ALTER TABLE. The oldest has the missing values, since one that was attached
 // after a new column may have its own.
+//
+// Routes also run it on PostgreSQL 11, where oid is a hidden column, and before12 supplies the columns that are missing.
 const relationsSQL = `SELECT c.oid::int8 AS oid, n.nspname AS schema, c.relname AS name, c.relkind = 'p' AS ispartitioned, c.relpersistence = 'u' AS isunlogged,
-		c.relreplident AS identity, leaves.rows,
+		c.relkind AS kind, c.relreplident AS identity, leaves.rows,
 		json_build_object('files', leaves.files, 'attached', leaves.attached, 'last_number', c.relnatts,
 			'publishes_updates', EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE r.prrelid = c.oid AND p.pubname = ($2::text[])[1]),
 			'columns', (SELECT hashtext(string_agg(xmin::text, ',' ORDER BY attnum)) FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0),
@@ -80,7 +88,9 @@ const relationsSQL = `SELECT c.oid::int8 AS oid, n.nspname AS schema, c.relname 
 		EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgconstrrelid <> 0 AND tgisinternal) AS hasforeignkeys,
 		(SELECT json_agg(a ORDER BY number) FROM (
 			SELECT attnum AS number, attname AS name, atttypid::int8 AS type, atttypmod AS modifier, attnotnull AS notnull, attgenerated <> '' AS generated, attidentity = 'a' AS isfixed,
-				attgenerated = 'v' AS isvirtual, a.xmin::text::int8 AS writer,
+				attgenerated = 'v' AS isvirtual, a.xmin::text::int8 AS writer, atthasdef OR attidentity <> '' AS hasdefault,
+				EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND (indisunique OR indisexclusion)
+					AND (attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]) OR indexprs::text LIKE '%:varattno ' || attnum || ' %')) AS isinkey,
 				(SELECT format('%I.%I', collnamespace::regnamespace::text, collname) FROM pg_collation WHERE oid = attcollation
 					AND oid <> (SELECT typcollation FROM pg_type WHERE oid = atttypid)) AS collation,
 				(SELECT CASE WHEN m.atthasmissing THEN m.attmissingval::text END FROM pg_attribute m WHERE m.attrelid = leaves.oldest AND m.attname = a.attname) AS missing
@@ -96,13 +106,13 @@ const relationsSQL = `SELECT c.oid::int8 AS oid, n.nspname AS schema, c.relname 
 					JOIN pg_attribute ON attrelid = c.oid AND attnum = number WHERE n <= indnkeyatts) END AS columns,
 				CASE WHEN $3 THEN substr(pg_get_indexdef(x.oid), strpos(pg_get_indexdef(x.oid), '.' || quote_ident(c.relname) || ' USING ') + length(quote_ident(c.relname)) + 2) END AS definition
 			FROM pg_index JOIN pg_class x ON x.oid = indexrelid WHERE indrelid = c.oid AND indisvalid) i) AS indexes
-	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, LATERAL (
+	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, (SELECT ''::text AS attgenerated, true AS collisdeterministic) before12, LATERAL (
 		WITH RECURSIVE tree(oid, attached, age) AS (SELECT c.oid, 0::int8, NULL::int8
 			UNION ALL SELECT inhrelid, attached + i.xmin::text::int8, least(age, age(i.xmin)::int8 & 4294967295)
-			FROM tree JOIN pg_inherits i ON inhparent = tree.oid WHERE c.relkind = 'p' AND ` + isAttachedSQL + `)
+			FROM tree JOIN pg_inherits i ON inhparent = tree.oid WHERE c.relkind = 'p' AND NOT $4 AND ` + isAttachedSQL + `)
 		SELECT (array_agg(oid ORDER BY age DESC, oid))[1] AS oldest, json_object_agg(oid, relfilenode::int8) AS files, json_object_agg(oid, attached) FILTER (WHERE c.relkind = 'p') AS attached,
 			sum(greatest(reltuples, pg_stat_get_live_tuples(oid))) AS rows
-		FROM (SELECT attached, age, (SELECT l FROM pg_class l WHERE l.oid = tree.oid) AS l FROM tree OFFSET 0) t, LATERAL (SELECT (l).oid, (l).relfilenode, (l).reltuples, (l).relkind) l WHERE relkind = 'r') leaves
+		FROM (SELECT tree.oid, attached, age, (SELECT l FROM pg_class l WHERE l.oid = tree.oid) AS l FROM tree OFFSET 0) t, LATERAL (SELECT (l).relfilenode, (l).reltuples, (l).relkind) l WHERE relkind = 'r') leaves
 	WHERE c.oid = ANY ($1::int8[]::oid[]) ORDER BY n.nspname, c.relname`
 
 // CatalogQuery says which tables to read, and how much of them.
@@ -112,11 +122,14 @@ type CatalogQuery struct {
 	// HasDefinitions adds those of the indexes. That waits for an ALTER TABLE.
 	HasDefinitions bool
 	HasLeaves      bool
-	HasReading     bool
+	// SkipsPartitions leaves out the Rows, Storage and Missing values of a partitioned table. If any table has thousands of
+	// partitions, a session with JIT would otherwise compile the query each time.
+	SkipsPartitions bool
+	HasReading      bool
 }
 
 func ReadRelations(ctx context.Context, conn *pgx.Conn, query CatalogQuery) (relations []*Relation, err error) {
-	if err := QueryJSON(ctx, conn, &relations, relationsSQL, query.OIDs, query.Publications, query.HasDefinitions); err != nil {
+	if err := QueryJSON(ctx, conn, &relations, relationsSQL, query.OIDs, query.Publications, query.HasDefinitions, query.SkipsPartitions); err != nil {
 		return nil, err
 	}
 
@@ -141,6 +154,21 @@ func ReadRelations(ctx context.Context, conn *pgx.Conn, query CatalogQuery) (rel
 	}
 
 	return relations, DescribeTypes(ctx, conn, types)
+}
+
+// FindRelation describes the table or view that a name means in the statements of this session, or returns nil.
+func FindRelation(ctx context.Context, conn *pgx.Conn, name string) (*Relation, error) {
+	var oid uint32
+	if err := conn.QueryRow(ctx, "SELECT coalesce(to_regclass($1)::oid, 0)", name).Scan(&oid); err != nil || oid == 0 {
+		return nil, err
+	}
+
+	found, err := ReadRelations(ctx, conn, CatalogQuery{OIDs: []uint32{oid}, SkipsPartitions: true})
+	if err != nil || len(found) == 0 {
+		return nil, err
+	}
+
+	return found[0], nil
 }
 
 func (r *Relation) FullName() db.Name { return db.Name{Schema: r.Schema, Table: r.Name} }
@@ -198,11 +226,8 @@ func (r *Relation) Table(attributes []Attribute, key *Index) *db.Table {
 	described := make([]message.Column, len(attributes))
 	for i, column := range attributes {
 		known := r.Types[TypeKey{column.Type, column.Modifier}]
-		encoded[i], described[i] = Column{Name: column.Name, Type: known.Base}, known.column
+		encoded[i], described[i] = Column{Name: column.Name, Type: known.Base}, known.Column()
 		described[i].Name, described[i].Nullable = column.Name, !column.NotNull
-		if element := known.column.Element; element != nil {
-			described[i].Element = new(*element) // its spelling is set below
-		}
 	}
 
 	encoder := NewSyncEncoder(encoded)

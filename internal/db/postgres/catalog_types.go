@@ -32,6 +32,16 @@ type TypeFacts struct {
 	unit   string
 }
 
+// Column returns a column of this type, without a name. The caller may change it and its Element.
+func (t TypeFacts) Column() message.Column {
+	column := t.column
+	if column.Element != nil {
+		column.Element = new(*column.Element)
+	}
+
+	return column
+}
+
 // NeededType is a type that a target may lack.
 type NeededType struct {
 	Name   string `json:"name"`
@@ -62,11 +72,12 @@ func DetailsOf(table *db.Table, column int) (found Details) {
 	return found
 }
 
-const typesSQL = `WITH RECURSIVE step(origin, depth, oid, is_element) AS (
+// typesSQL has no JOIN with pg_type, which would hide its oid in PostgreSQL 11.
+const typesSQL = `WITH RECURSIVE step(origin, depth, type, is_element) AS (
 		SELECT oid, 0, oid, false FROM pg_type WHERE oid = ANY ($1::int8[]::oid[])
 		UNION ALL
 		SELECT origin, depth + 1, CASE typtype WHEN 'd' THEN typbasetype ELSE typelem END, is_element OR typtype <> 'd'
-		FROM step JOIN pg_type USING (oid) WHERE typtype = 'd' OR typoutput = 'array_out'::regproc)
+		FROM step, pg_type WHERE oid = type AND (typtype = 'd' OR typoutput = 'array_out'::regproc))
 	SELECT origin::int8 AS oid, (array_agg(oid::int8 ORDER BY depth DESC) FILTER (WHERE NOT is_element))[1] AS base,
 		(array_agg(format_type(oid, -1) ORDER BY depth DESC) FILTER (WHERE NOT is_element))[1] AS cast,
 		(array_agg((SELECT json_object_agg(enumlabel, e.xmin::text::int8) FROM pg_enum e WHERE enumtypid = t.oid) ORDER BY depth DESC))[1] AS labels,
@@ -77,7 +88,7 @@ const typesSQL = `WITH RECURSIVE step(origin, depth, oid, is_element) AS (
 					(SELECT string_agg(quote_literal(enumlabel), ', ' ORDER BY enumsortorder) FROM pg_enum WHERE enumtypid = t.oid))
 				WHEN 'd' THEN concat_ws(' ', 'CREATE DOMAIN', format_type(oid, NULL), 'AS', format_type(typbasetype, typtypmod)) END)
 			ORDER BY depth DESC) FILTER (WHERE oid >= 16384 AND (typtype = 'd' OR typoutput <> 'array_out'::regproc)) AS needs
-	FROM step JOIN pg_type t USING (oid) GROUP BY origin`
+	FROM step, pg_type t WHERE oid = type GROUP BY origin`
 
 // DescribeTypes fills in the values of a map.
 func DescribeTypes(ctx context.Context, conn *pgx.Conn, types map[TypeKey]TypeFacts) error {
