@@ -27,7 +27,6 @@ type Column struct {
 // Table describes a table in the database.
 type Table struct {
 	Name    string // quoted, with its schema
-	oid     uint32
 	Columns []Column
 	Keys    []UniqueKey
 	Shape   Shape
@@ -39,6 +38,12 @@ type Table struct {
 // HasColumn reports whether a writable column has exactly this name.
 func (t *Table) HasColumn(column string) bool {
 	return slices.ContainsFunc(t.Columns, func(c Column) bool { return c.Name == column })
+}
+
+// IsUnique reports whether one of the Keys has exactly these columns, in any order.
+func (t *Table) IsUnique(columns ...string) bool {
+	sorted := slices.Sorted(slices.Values(columns))
+	return slices.ContainsFunc(t.Keys, func(key UniqueKey) bool { return slices.Equal(slices.Sorted(slices.Values(key.Columns)), sorted) })
 }
 
 // ColumnType has what the encoders need to know about a column, or about a value of a statement.

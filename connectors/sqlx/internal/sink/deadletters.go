@@ -108,12 +108,7 @@ func (s *PostgresSink) planDeadLetters(ctx context.Context, conn *pgx.Conn) (pla
 		return plan{}, s.WrapError(op, err)
 	}
 
-	unique, err := table.IsUnique(ctx, conn, []string{"id"})
-	if err != nil {
-		return plan{}, s.WrapError(op, err)
-	}
-
-	stmt, err := letters.Statement(&s.Output, table, unique)
+	stmt, err := letters.Statement(&s.Output, table, table.IsUnique("id"))
 	if err != nil {
 		return plan{}, err
 	}

@@ -270,12 +270,7 @@ func (s *PostgresSink) findTarget(ctx context.Context, conn *pgx.Conn) (*encode.
 		return x, s.checkCopy(ctx, conn, table.Name)
 	}
 
-	unique, err := table.IsUnique(ctx, conn, key)
-	if err != nil {
-		return nil, s.WrapError(op, err)
-	}
-
-	if !unique {
+	if !table.IsUnique(key...) {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: table %s has no unique index on exactly the key (%s)", s.Spec.Name, table.Name, strings.Join(key, ", ")),
 			fmt.Sprintf("CREATE UNIQUE INDEX ON %s (%s)", table.Name, dialect.Postgres.QuoteNames(key...)))
 	}

@@ -2,14 +2,11 @@ package source
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
@@ -55,7 +52,7 @@ func openPostgresTable(ctx context.Context, cfg *config.Endpoint, spec *route.Sp
 // describe finds the table and the key for equal values: the primary key, or the place on
 // disk.
 func (t *postgresTable) describe(ctx context.Context) error {
-	var version, kind string
+	var version string
 	if err := t.conn.QueryRow(ctx, dialect.VersionSQL).Scan(&version); err != nil {
 		return err
 	}
@@ -64,17 +61,25 @@ func (t *postgresTable) describe(ctx context.Context) error {
 		return err
 	}
 
-	err := t.conn.QueryRow(ctx, `SELECT c.oid, (SELECT nspname::text FROM pg_namespace WHERE oid = c.relnamespace), c.relname::text, c.relkind::text,
-		EXISTS (SELECT FROM pg_index i JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = i.indkey[0]
-			WHERE i.indrelid = c.oid AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indnkeyatts = 1 AND a.attname = $2),
-		ARRAY(SELECT a.attname::text FROM pg_index i CROSS JOIN unnest(i.indkey::int2[]) WITH ORDINALITY k(attnum, n) JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = k.attnum
-			WHERE i.indrelid = c.oid AND i.indisprimary AND k.n <= i.indnkeyatts ORDER BY k.n)
-		FROM pg_class c WHERE c.oid = to_regclass($1)`, t.from, t.cfg.CursorColumn).Scan(&t.oid, &t.schema, &t.name, &kind, &t.isUnique, &t.primaryKey)
-	switch {
-	case errors.Is(err, pgx.ErrNoRows):
-		return dialect.MissingTable(t.cfg.TableName())
-	case err != nil:
+	relation, err := postgres.FindRelation(ctx, t.conn, t.from)
+	if err != nil {
 		return err
+	}
+
+	if relation == nil {
+		return dialect.MissingTable(t.cfg.TableName())
+	}
+
+	t.oid, t.schema, t.name = relation.OID, relation.Schema, relation.Name
+	for _, index := range relation.Indexes {
+		t.isUnique = t.isUnique || index.IsUnique && slices.Equal(index.Columns, []string{t.cfg.CursorColumn})
+		if index.IsPrimary {
+			t.primaryKey = index.Columns
+		}
+	}
+
+	kind := relation.Kind
+	switch {
 	case t.cfg.SelectQuery != "":
 		t.from, t.primaryKey, t.isUnique = t.cfg.Subquery(), nil, false
 	case t.isUnique || kind != "r" && kind != "p":
