@@ -22,7 +22,9 @@ type Difference struct {
 	// Rewrite says why the rows have to be copied again, or is "".
 	Rewrite string
 
-	indexes []Index // of After, with what Before knows about them
+	// These are those of After, with what Before knows about them.
+	indexes    []Index
+	partitions []Partition
 }
 
 // IsEmpty reports whether a table of the earlier version can take the rows of the later one as it is.
@@ -101,6 +103,10 @@ func Diff(before, after *Table) *Difference {
 		}
 	}
 
+	if d.indexes, d.partitions = slices.Clone(after.Indexes), after.Partitions; after.Inherit != nil {
+		d.indexes, d.partitions = after.Inherit(d)
+	}
+
 	if d.knowsCatalog() {
 		d.compareIndexes()
 	}
@@ -175,6 +181,7 @@ func (d *Difference) compareColumn(i, origin int) {
 func (d *Difference) Completed() *Table {
 	table := *d.After
 	table.Columns, table.Indexes = slices.Clone(table.Columns), d.indexes
+	table.Partitions, table.Inherit = d.partitions, nil
 	if !d.knowsCatalog() {
 		table.Storage, table.Indexes = d.Before.Storage, d.Before.Indexes
 	}

@@ -10,7 +10,6 @@ func (i Index) TargetName() string { return cmp.Or(i.FirstName, i.Name) }
 
 // compareIndexes finds each index again by its definition, under its own name or under a new one.
 func (d *Difference) compareIndexes() {
-	d.indexes = slices.Clone(d.After.Indexes)
 	isFound := make([]bool, len(d.indexes))
 	for _, was := range d.Before.Indexes {
 		at := d.findIndex(was)

@@ -59,6 +59,8 @@ type Table struct {
 	Logged any `json:"-"`
 	// Rows is an estimate, for showing progress.
 	Rows int64 `json:"-"`
+	// Inherit is set if a log tells only the columns. It derives Indexes and Partitions from the previous version.
+	Inherit func(changes *Difference) ([]Index, []Partition) `json:"-"`
 	// Spell appends a value that isn't NULL as payloads spell it, which is JSON. It is nil if rows have
 	// this form already.
 	Spell func(dst []byte, column int, value []byte) []byte `json:"-"`

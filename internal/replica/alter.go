@@ -28,6 +28,10 @@ type alterer struct {
 // new key and types that aren't wider to a rebuild. The caller saves the state.
 func (r *run) alterTable(ctx context.Context, table *tableState, name db.Name, changes *db.Difference) (rewrite string, err error) {
 	a := &alterer{run: r, Difference: changes, table: db.Placement{From: changes.After, Name: name}, facts: &table.targetFacts}
+	if changes.After.Inherit != nil { // a target may have to create an index again
+		a.table.From = changes.Completed()
+	}
+
 	if name != table.Name {
 		a.facts = &targetFacts{IsCreated: true}
 	}

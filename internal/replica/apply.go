@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/db"
@@ -53,6 +54,7 @@ func (f *follower) applyChange(ctx context.Context, to *destination, c *change) 
 	case to.trace != nil:
 		next.old, next.new, err = f.project(ctx, to, c)
 	case to.From != c.table:
+		to.table.adoptedAt = time.Now()
 		err = f.adopt(ctx, to, c.table)
 	}
 

@@ -57,6 +57,8 @@ type followed struct {
 	live, staging *destination
 	// alteredAt is when the stream last brought a new version.
 	alteredAt time.Time
+	// adoptedAt also counts the versions with the same columns.
+	adoptedAt time.Time
 	hasWarned bool
 }
 

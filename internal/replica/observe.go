@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"reflect"
 	"slices"
 	"time"
 
@@ -77,7 +78,7 @@ func (f *follower) reconcile(ctx context.Context) error {
 			return errReplan
 		case table == nil || table.IsGone:
 			needsPlan = needsPlan || !f.isRefused(f.place(version, f.defaultSchema))
-		case table.alteredAt.After(seen.began) && !f.isSurveyed() || table.copy != nil:
+		case table.mayBeNewer(version, seen.began) && !f.isSurveyed() || table.copy != nil:
 			isPresent[table.tableState], isComplete = true, false
 		default:
 			isPresent[table.tableState] = true
@@ -116,6 +117,11 @@ func (f *follower) reconcile(ctx context.Context) error {
 	}
 
 	return nil
+}
+
+// mayBeNewer reports whether the stream may have brought a later version than one that was read from some time on.
+func (t *followed) mayBeNewer(observed *db.Table, began time.Time) bool {
+	return t.alteredAt.After(began) || t.adoptedAt.After(began) && t.Live != nil && !reflect.DeepEqual(t.Live.Partitions, observed.Partitions)
 }
 
 // adoptObserved is adopt for a version without rows. The stream's own version stays valid until it brings another,
