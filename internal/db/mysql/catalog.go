@@ -39,15 +39,17 @@ type Listed struct {
 	Engine string
 	// LacksTransactions is set for an engine such as MyISAM, and never for a view.
 	LacksTransactions bool
+	IsPartitioned     bool
 }
 
 // List returns the table or view with a name, or all of the schema if the name is empty.
 func (c Catalog) List(ctx context.Context, schema, table string) (tables []Listed, err error) {
 	var t Listed
 	rows := c.query(ctx, `SELECT table_schema, table_name, table_type, coalesce(engine, ''),
-		coalesce(engine NOT IN (SELECT e.engine FROM information_schema.engines e WHERE e.transactions = 'YES'), 0)
+		coalesce(engine NOT IN (SELECT e.engine FROM information_schema.engines e WHERE e.transactions = 'YES'), 0),
+		coalesce(create_options LIKE '%partitioned%', 0)
 		FROM information_schema.tables WHERE {match}`, schema, table)
-	err = rows.Each([]any{&t.Schema, &t.Table, &t.Kind, &t.Engine, &t.LacksTransactions}, func() { tables = append(tables, t) })
+	err = rows.Each([]any{&t.Schema, &t.Table, &t.Kind, &t.Engine, &t.LacksTransactions, &t.IsPartitioned}, func() { tables = append(tables, t) })
 
 	return tables, err
 }

@@ -123,6 +123,30 @@ func TestMySQLSchemaChangesAreFollowed(t *testing.T) {
 	})
 }
 
+func TestMySQLPartitionsAndIndexesAreFollowedFromABacklog(t *testing.T) {
+	t.Parallel()
+	fromMySQL(t, true, func(t *testing.T, p *mysqlPair) {
+		p.change(`CREATE TABLE days (at date PRIMARY KEY) PARTITION BY RANGE COLUMNS (at)
+				(PARTITION a VALUES LESS THAN ('2020-01-01'), PARTITION b VALUES LESS THAN ('2021-01-01'), PARTITION c VALUES LESS THAN (MAXVALUE));
+			CREATE TABLE shops (n int) PARTITION BY LIST (n) (PARTITION a VALUES IN (NULL, 1), PARTITION b VALUES IN (2));
+			CREATE TABLE seats (id int PRIMARY KEY, n int, UNIQUE u (n));
+			INSERT INTO days VALUES ('2019-12-31'), ('2020-01-01'); INSERT INTO shops VALUES (NULL), (1), (2); INSERT INTO seats VALUES (1, 1)`)
+		p.drain()
+
+		p.change(`INSERT INTO days VALUES ('2021-01-01'); ALTER TABLE days DROP PARTITION a; INSERT INTO days VALUES ('2018-01-01');
+			DROP INDEX u ON seats; INSERT INTO seats VALUES (2, 1);
+			ALTER TABLE days DROP PARTITION b; ALTER TABLE shops TRUNCATE PARTITION a; INSERT INTO shops VALUES (1);
+			DELETE FROM seats WHERE id = 1; CREATE UNIQUE INDEX again ON seats (n)`)
+		p.drain()
+		p.wantSame("days", "at")
+		p.wantSame("shops", "n")
+		p.wantSame("seats", "id, n")
+		if p.newCopies() > 0 {
+			t.Error("a table was copied again")
+		}
+	})
+}
+
 func TestMySQLTargetShowsOnlyWholeTransactions(t *testing.T) {
 	t.Parallel()
 	fromMySQL(t, true, func(t *testing.T, p *mysqlPair) {

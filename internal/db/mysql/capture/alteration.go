@@ -7,7 +7,9 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/message"
 )
 
 // alteration sums up the ALTER TABLE statements of a table whose result isn't known yet.
@@ -20,9 +22,10 @@ type alteration struct {
 	// Columns has what is known about the present columns. All keys and lists have lower-case names.
 	Columns map[string]columnHistory `json:"columns,omitempty"`
 	// Freed has the names that columns have lost.
-	Freed          []string `json:"freed,omitempty"`
-	DroppedIndexes []string `json:"dropped_indexes,omitempty"`
-	IsConverted    bool     `json:"converted,omitempty"`
+	Freed          []string         `json:"freed,omitempty"`
+	DroppedIndexes []string         `json:"dropped_indexes,omitempty"`
+	IsConverted    bool             `json:"converted,omitempty"`
+	Partitions     partitionHistory `json:"partitions,omitzero"`
 
 	// present is the table as it was at some moment after the last statement, and not after horizon.
 	present *Table
@@ -56,14 +59,28 @@ func (a *alteration) add(statement *binlog.Alteration, last *version) (rewrite s
 		a.DroppedIndexes = append(a.DroppedIndexes, strings.ToLower(name))
 	}
 
+	if !a.Partitions.add(&statement.Partitioning) {
+		return "a partition was emptied right after it got other bounds"
+	}
+
 	if reused := a.addNames(statement, last); reused != "" {
 		return "another column has got the name " + reused
 	}
 
+	return a.addTypes(statement)
+}
+
+// addTypes follows the columns that get a new definition.
+func (a *alteration) addTypes(statement *binlog.Alteration) (rewrite string) {
 	// A narrow type in between may have cut the values.
 	const twice = "a column was altered twice in a row"
 	for _, modified := range statement.Modified {
-		name := modified.Name
+		// Rows don't show that DOUBLE(5,1) rounds, and the catalog shows all emoji alike.
+		name, native := modified.Name, modified.Type.Native
+		if dial.DescribeColumn(name, native).Type == message.TypeFloat && strings.Contains(native, "(") || maskEmoji(native) != native {
+			return "column " + name + " got the type " + native
+		}
+
 		column := a.Columns[strings.ToLower(name)]
 		if column.IsModified || a.IsConverted {
 			return twice
@@ -155,10 +172,8 @@ func (a *alteration) annotate(table *db.Table) {
 		}
 	}
 
-	// An index with the same name may be another one, or be created again only after some duplicates.
-	table.Indexes = slices.DeleteFunc(slices.Clone(table.Indexes), func(index db.Index) bool {
-		return slices.Contains(a.DroppedIndexes, strings.ToLower(index.Name))
-	})
+	// A stored version may have no Rule, by which an index with the same name would differ.
+	table.Indexes = slices.DeleteFunc(table.Indexes, a.hasDropped)
 }
 
 func (s *stream) setPending(table *followed, pending *alteration) {
@@ -178,6 +193,10 @@ func (s *stream) observe(ctx context.Context, table *followed, pending *alterati
 	}
 
 	if pending.present, err = s.ReadTable(ctx, table.name); err != nil {
+		return err
+	}
+
+	if err := s.readPartitions(ctx, pending.present); err != nil {
 		return err
 	}
 
@@ -205,6 +224,24 @@ func (s *stream) reportAlterations() {
 			s.queue = append(s.queue, db.Event{Kind: db.EventAltered, Table: table.version.Table})
 		}
 	}
+}
+
+// mayHideConversion reports whether an unreported alteration may have changed values. The other tables must not get
+// ahead of it, so the transactions until its report count as one.
+func (s *stream) mayHideConversion() bool {
+	for _, table := range s.altered {
+		if table.pending.IsConverted {
+			return true
+		}
+
+		for _, column := range table.pending.Columns {
+			if column.IsModified {
+				return true
+			}
+		}
+	}
+
+	return false
 }
 
 // appendNote appends the pending alterations to a position.

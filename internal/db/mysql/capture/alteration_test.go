@@ -4,10 +4,12 @@ package capture_test
 
 import (
 	"fmt"
+	"reflect"
 	"strings"
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/test/harness"
 )
 
 func TestAlterationsArriveWithWhatTheStatementsProve(t *testing.T) {
@@ -24,6 +26,7 @@ func TestAlterationsArriveWithWhatTheStatementsProve(t *testing.T) {
 		f.expect("ALTER TABLE t DROP e; ALTER TABLE t ADD e int", "rewritten t")
 		f.expect("ALTER TABLE t RENAME COLUMN c TO e, RENAME COLUMN e TO c", "rewritten t")
 		f.expect("ALTER TABLE t MODIFY c tinyint; ALTER TABLE t MODIFY c int", "rewritten t")
+		f.expect("ALTER TABLE t MODIFY e double(5, 1)", "rewritten t")
 		f.expect("ALTER TABLE t ADD g int; ALTER TABLE t MODIFY g int NOT NULL DEFAULT 1", "altered t[id e c g]")
 		f.expect("SET NAMES latin1; ALTER TABLE t ADD h varchar(9) CHARACTER SET utf8mb4 DEFAULT 'ä'", "altered t[id e c g h]")
 
@@ -52,6 +55,50 @@ func TestUnreportedAlterationSurvivesARestart(t *testing.T) {
 		d.check(f.Close())
 		d.choose(db.Selection{})
 		d.follow(f.position).expect("", `altered t[id b<a c="x"]`)
+	})
+}
+
+func TestNoCommitPassesAnUnreportedNewType(t *testing.T) {
+	d := newDatabase(t, &harness.MariaDB(t).MySQLAccess)
+	d.exec("CREATE TABLE t (v decimal(5, 2)); CREATE TABLE other (n int)")
+	f := d.follow(d.now())
+	d.exec("ALTER TABLE t MODIFY v int; INSERT INTO other VALUES (1); INSERT INTO other VALUES (2)")
+	for _, want := range []string{"insert other[n] (1)", "insert other (2)", "altered t[v]", ""} {
+		if got := f.next(); got != want {
+			t.Fatalf("got %q, want %q", got, want)
+		}
+	}
+}
+
+// storeUntil completes each version from the previous one, as a sync does, until an event with a suffix.
+func (f *follower) storeUntil(stored *db.Table, suffix string) *db.Table {
+	for {
+		previous := f.versions["t"]
+		event := f.next()
+		if version := f.versions["t"]; version != previous {
+			stored = db.Diff(stored, version).Completed()
+		}
+
+		if strings.HasSuffix(event, suffix) {
+			return stored
+		}
+	}
+}
+
+func TestRowsHaveTheIndexesOfTheirTime(t *testing.T) {
+	onBoth(t, func(t *testing.T, d *database) {
+		d.exec("CREATE TABLE t (a int, b varchar(9), c int, UNIQUE u (a), UNIQUE p (b(3)), UNIQUE w (a, c))")
+		stored, f := d.tables()[0], d.follow(d.now())
+		d.exec(`ALTER TABLE t DROP INDEX u, RENAME COLUMN b TO x, RENAME COLUMN c TO y; INSERT INTO t VALUES (1, 'a', 1), (1, 'b', 2); DELETE FROM t;
+			ALTER TABLE t ADD UNIQUE again (a), RENAME COLUMN y TO z`)
+
+		want := []db.Index{
+			{Name: "p", IsUnique: true, Native: "(`x`(3))", Rule: "(`x`(3))"},
+			{Name: "w", IsUnique: true, Columns: []string{"a", "y"}, Native: "(`a`, `y`)", Rule: "columns"},
+		}
+		if got := f.storeUntil(stored, " 2)").Indexes; !reflect.DeepEqual(got, want) {
+			t.Errorf("got %+v", got)
+		}
 	})
 }
 

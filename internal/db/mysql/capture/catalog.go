@@ -16,7 +16,8 @@ import (
 // Listed is a table or a view that the user can see.
 type Listed struct {
 	binlog.Name
-	Kind, Engine string
+	Kind, Engine  string
+	isPartitioned bool
 }
 
 // HasRows reports whether it is a table, with or without system versioning.
@@ -35,7 +36,7 @@ func (s *Server) List(ctx context.Context, name binlog.Name) (tables []Listed, e
 	all, err := s.Catalog.List(ctx, name.Schema, name.Table)
 	for _, t := range all {
 		if found := (binlog.Name{Schema: t.Schema, Table: t.Table}); s.Fold(found).Schema == name.Schema {
-			tables = append(tables, Listed{found, t.Kind, t.Engine})
+			tables = append(tables, Listed{found, t.Kind, t.Engine, t.IsPartitioned})
 		}
 	}
 
@@ -72,6 +73,8 @@ type Table struct {
 	Indexes []dial.Index
 	// Hashes counts the hidden columns with which MariaDB keeps long values unique.
 	Hashes int
+
+	partitions []dial.Partition // only a sync reads them
 }
 
 // Column is a column of a Table.

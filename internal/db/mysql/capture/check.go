@@ -250,7 +250,7 @@ func (c *checker) readFilters(ctx context.Context) (filters logFilters) {
 // checkTables also returns the tables as they are now. If a session holds the tables, it has to be the one that
 // reads them. Another one would queue behind an ALTER TABLE that waits for the first.
 func (c *checker) checkTables(ctx context.Context, session dial.Querier, listed []Listed) ([]*Table, error) {
-	tables, err := c.ReadTables(ctx, namesOf(listed))
+	tables, err := c.readListed(ctx, listed)
 	if err != nil {
 		return nil, err
 	}

@@ -164,12 +164,14 @@ func TestCatalogAndLogDescribeTheSameTableAndRows(t *testing.T) {
 			t.Errorf("the log has %s, and the copy %s", events, rows)
 		}
 
-		if !reflect.DeepEqual(f.versions["t"], table) {
+		if !reflect.DeepEqual(db.Diff(table, f.versions["t"]).Completed(), table) {
 			t.Errorf("the log has\n%+v\nand the catalog\n%+v", f.versions["t"], table)
 		}
 
 		got := fmt.Sprint(table.Key, table.Columns[7].Details, table.Indexes[:3], table.Indexes[len(table.Indexes)-1])
-		if want := "[0]CHARACTER SET latin1 COLLATE latin1_bin[{a false [c0 c1] (`c0`, `c1` DESC)  } {b true [] (`c8`(3))  } {c false [] FULLTEXT (`c8`)  }] {d false [] SPATIAL (`c5`)  }"; got != want {
+		want := "[0]CHARACTER SET latin1 COLLATE latin1_bin[{a false [c0 c1] (`c0`, `c1` DESC) columns } {b true [] (`c8`(3)) (`c8`(3)) }" +
+			" {c false [] FULLTEXT (`c8`) FULLTEXT (`c8`) }] {d false [] SPATIAL (`c5`) SPATIAL (`c5`) }"
+		if got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	})

@@ -147,6 +147,8 @@ func (f *follower) next() string {
 	case db.EventCommit:
 		f.position = db.Position(event.Position)
 		return ""
+	case db.EventPurged:
+		return "purged " + event.Table.Name.Table + " " + event.Partition
 	case db.EventRewritten:
 		return "rewritten " + event.Table.Name.Table
 	}

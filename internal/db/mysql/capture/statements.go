@@ -18,7 +18,7 @@ const rolledBack = "the log has changes that were rolled back"
 func (s *stream) handleStatement(ctx context.Context, entry *Entry) error {
 	statement := &entry.Statement
 	for _, effect := range statement.Effects {
-		if err := s.handleEffect(ctx, effect.Kind, effect.Table, statement.IsConditional); err != nil {
+		if err := s.handleEffect(ctx, effect.Kind, effect.Table, statement); err != nil {
 			return err
 		}
 	}
@@ -46,7 +46,7 @@ var rewriteReasons = map[binlog.EffectKind]string{
 	binlog.Rewrite: "ALTER TABLE added or removed rows, such as those of a partition",
 }
 
-func (s *stream) handleEffect(ctx context.Context, kind binlog.EffectKind, name binlog.Name, isConditional bool) error {
+func (s *stream) handleEffect(ctx context.Context, kind binlog.EffectKind, name binlog.Name, statement *binlog.Statement) error {
 	switch {
 	case kind == binlog.Write:
 		return s.handleWrite(ctx, name)
@@ -56,8 +56,8 @@ func (s *stream) handleEffect(ctx context.Context, kind binlog.EffectKind, name 
 
 	table := s.find(name)
 	switch {
-	case table == nil, kind == binlog.Alter:
-	case kind == binlog.Create && isConditional: // if the table was missing, its DROP has asked for the copy
+	case table == nil, kind == binlog.Alter, kind == binlog.Rewrite && statement.Purges():
+	case kind == binlog.Create && statement.IsConditional: // if the table was missing, its DROP has asked for the copy
 	case kind == binlog.Truncate:
 		return s.truncate(ctx, table)
 	default:
@@ -129,7 +129,7 @@ func (s *stream) truncate(ctx context.Context, table *followed) error {
 			return nil
 		}
 
-		s.adopt(table, s.presentVersion(present))
+		s.adoptLogged(table, s.newVersion(table.name, present.Columns, present.KeyColumns()))
 	}
 
 	s.queue = append(s.queue, db.Event{Kind: db.EventChange, Table: table.version.Table, Op: message.OpTruncate})
@@ -155,6 +155,10 @@ func (s *stream) alter(ctx context.Context, statement *binlog.Alteration, query 
 	if reason != "" {
 		s.rewrite(table, reason)
 		return nil
+	}
+
+	for _, partition := range statement.Partitioning.Purged {
+		s.queue = append(s.queue, db.Event{Kind: db.EventPurged, Table: s.named(table), Partition: partition})
 	}
 
 	return s.observe(ctx, table, pending)

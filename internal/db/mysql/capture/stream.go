@@ -187,7 +187,10 @@ func (s *stream) receive(ctx context.Context) error {
 
 // endStep queues the alterations whose result is certain by now, and a commit.
 func (s *stream) endStep() {
-	s.reportAlterations()
+	if s.reportAlterations(); s.mayHideConversion() {
+		return
+	}
+
 	s.position = s.appendNote(s.appendPrepared(appendHistory(s.position[:0], s.history)))
 	s.queue = append(s.queue, db.Event{Kind: db.EventCommit, Position: s.position})
 }

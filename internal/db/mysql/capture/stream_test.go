@@ -52,7 +52,7 @@ func TestRowsThatChangeWithoutEventsAreRewritten(t *testing.T) {
 		f.expect("CREATE TABLE IF NOT EXISTS t (id int)")
 		f.expect("RENAME TABLE t TO old, spare TO t", "rewritten t")
 		f.expect("DROP TABLE t; CREATE TABLE IF NOT EXISTS t LIKE old", "rewritten t")
-		f.expect("ALTER TABLE p DROP PARTITION a", "rewritten p")
+		f.expect("ALTER TABLE p TRUNCATE PARTITION ALL", "rewritten p")
 		f.expect("ALTER TABLE t MODIFY id int AUTO_INCREMENT", "rewritten t")
 		f.expect("SET binlog_format = 'STATEMENT'; INSERT INTO t VALUES (1, 1)", "rewritten t")
 		f.expect("UPDATE w SET v = 2; SET binlog_format = 'ROW'", "rewritten p", "rewritten t")

@@ -2,7 +2,6 @@ package capture
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,7 +9,6 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/mqbridge/mqb/internal/db"
-	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
@@ -130,7 +128,7 @@ func (s *source) Tables(ctx context.Context) (tables []*db.Table, err error) {
 		return nil, err
 	}
 
-	present, err := server.ReadTables(ctx, namesOf(listed))
+	present, err := server.readListed(ctx, listed)
 	if err != nil {
 		return nil, err
 	}
@@ -155,12 +153,14 @@ type version struct {
 }
 
 func (s *server) presentVersion(present *Table) *version {
-	return s.newVersion(present.Name, present.Columns, present.KeyColumns(), s.describeIndexes(present))
+	v := s.newVersion(present.Name, present.Columns, present.KeyColumns())
+	v.Indexes, v.Partitions = s.describeIndexes(present), describePartitions(v.Table, present.partitions)
+	return v
 }
 
-func (s *server) newVersion(name binlog.Name, columns []Column, key []int, indexes []db.Index) *version {
+func (s *server) newVersion(name binlog.Name, columns []Column, key []int) *version {
 	v := &version{
-		Table: &db.Table{ID: name.String(), Name: db.Name(name), System: message.SystemMySQL, Indexes: indexes},
+		Table: &db.Table{ID: name.String(), Name: db.Name(name), System: message.SystemMySQL},
 		all:   columns,
 	}
 	storage := xxh3.New()
@@ -196,50 +196,4 @@ func describeColumn(from *Column) db.Column {
 	}
 
 	return column
-}
-
-// describeIndexes leaves out those on expressions and vectors, which only FinishingSteps creates.
-func (s *server) describeIndexes(table *Table) (indexes []db.Index) {
-	isMissing := func(part dial.KeyPart) bool {
-		return part.Column < 0 || !s.hasColumn(table.Name, table.Columns[part.Column].Name)
-	}
-	for _, index := range table.Indexes {
-		if index.Name != table.KeyIndex && index.Type != "VECTOR" && !slices.ContainsFunc(index.Parts, isMissing) {
-			indexes = append(indexes, describeIndex(table, index))
-		}
-	}
-
-	return indexes
-}
-
-func describeIndex(table *Table, index dial.Index) db.Index {
-	described := db.Index{Name: index.Name, IsUnique: index.IsUnique}
-	isSpecial := index.Type == "FULLTEXT" || index.Type == "SPATIAL"
-	isPortable := !isSpecial
-	var parts []string
-	for _, part := range index.Parts {
-		column := &table.Columns[part.Column]
-		text := dial.QuoteName(column.Name)
-		if part.Prefix > 0 && !isSpecial {
-			text, isPortable = fmt.Sprintf("%s(%d)", text, part.Prefix), false
-		}
-
-		if part.IsDescending {
-			text += " DESC"
-		}
-
-		// MariaDB keeps long values unique by their hashes. They may not fit into an index elsewhere.
-		isPortable = isPortable && blobBytes[dial.BaseType(column.ColumnType)] == 0
-		parts, described.Columns = append(parts, text), append(described.Columns, column.Name)
-	}
-
-	if described.Native = "(" + strings.Join(parts, ", ") + ")"; isSpecial {
-		described.Native = index.Type + " " + described.Native
-	}
-
-	if !isPortable {
-		described.Columns = nil
-	}
-
-	return described
 }

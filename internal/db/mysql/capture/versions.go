@@ -1,8 +1,8 @@
 package capture
 
 import (
+	"cmp"
 	"context"
-	"reflect"
 	"slices"
 
 	gomysql "github.com/go-mysql-org/go-mysql/mysql"
@@ -89,12 +89,7 @@ func (s *stream) describeLogged(ctx context.Context, table *followed) error {
 		columns, logged.Columns[i].Alias = append(columns, column), column.Alias
 	}
 
-	indexes := s.describeIndexes(present)
-	if len(present.Columns) == 0 && table.version != nil {
-		indexes = table.version.Indexes
-	}
-
-	s.adopt(table, s.newVersion(table.name, columns, logged.Key, indexes))
+	s.adoptLogged(table, s.newVersion(table.name, columns, logged.Key))
 	table.stored = logged.Columns
 	return nil
 }
@@ -139,6 +134,17 @@ func (s *stream) completeColumn(ctx context.Context, table *followed, present *T
 	return column, at >= 0 || !mayHaveAlias, err
 }
 
+// adoptLogged is adopt for a version of which only the columns are known. The catalog may be far ahead: it may have a
+// unique index that the next rows break, or lack a partition that the log has yet to drop.
+func (s *stream) adoptLogged(table *followed, next *version) {
+	since := cmp.Or(table.pending, &alteration{})
+	next.Inherit = func(changes *db.Difference) ([]db.Index, []db.Partition) {
+		return since.inheritIndexes(changes), since.Partitions.inherit(changes)
+	}
+
+	s.adopt(table, next)
+}
+
 // adopt makes a version the present one, with what the pending alteration knows about it. An equal Table keeps
 // its address.
 func (s *stream) adopt(table *followed, next *version) {
@@ -153,7 +159,7 @@ func (s *stream) adopt(table *followed, next *version) {
 }
 
 func isSameVersion(a, b *db.Table) bool {
-	return a.Storage == b.Storage && slices.Equal(a.Key, b.Key) && reflect.DeepEqual(a.Indexes, b.Indexes)
+	return a.Storage == b.Storage && slices.Equal(a.Key, b.Key)
 }
 
 // rewrite asks for a new copy of a table, and forgets its columns.
@@ -164,9 +170,11 @@ func (s *stream) rewrite(table *followed, reason string) {
 
 	s.setPending(table, nil)
 	table.version, table.stored, table.rewrittenIn = nil, nil, s.transaction.number
-	named := s.newVersion(table.name, nil, nil, nil).Table
-	s.queue = append(s.queue, db.Event{Kind: db.EventRewritten, Table: named, Reason: reason})
+	s.queue = append(s.queue, db.Event{Kind: db.EventRewritten, Table: s.named(table), Reason: reason})
 }
+
+// named returns a Table for an event without rows.
+func (s *stream) named(table *followed) *db.Table { return s.newVersion(table.name, nil, nil).Table }
 
 func (s *stream) rewriteEach(tables []*followed, reason string) {
 	for _, table := range tables {
