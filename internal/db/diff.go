@@ -67,6 +67,10 @@ func HasSameType(system message.System, a, b *Column) bool {
 		return false
 	}
 
+	if system == message.SystemMongoDB && a.Details != b.Details && a.Details != "" && b.Details != "" { // its log lacks the collation
+		return false
+	}
+
 	if system == message.SystemPostgres && !HasSameBase(&a.Column, &b.Column) {
 		return false
 	}

@@ -71,7 +71,7 @@ func doubtIndexes(table tableState, changes *db.Difference) tableState {
 	table.Live = new(*table.Live)
 	table.Live.Indexes = slices.Clone(table.Live.Indexes)
 	for i := range table.Live.Indexes {
-		table.Live.Indexes[i].Rule = "unknown"
+		table.Live.Indexes[i].Rule, table.Live.Indexes[i].Columns = "unknown", nil
 	}
 
 	return table
