@@ -132,6 +132,8 @@ type Event struct {
 	New Row
 	// Position is the text of the Position after an EventCommit.
 	Position []byte
+	// LacksColumns means that a table has new or renamed columns at an EventCommit, which only a later event tells.
+	LacksColumns bool
 	// Reason explains an EventRewritten, such as "a partition was dropped".
 	Reason string
 	// Partition is the ID for an EventPurged.

@@ -66,7 +66,7 @@ type followed struct {
 func (r *run) follow(ctx context.Context, copied <-chan struct{}) error {
 	f := &follower{run: r, copied: copied, byID: map[string]*followed{}, isJoining: copied == nil && r.Until != "", reached: r.Position}
 	if f.isJoining {
-		f.reached, f.waits = r.Rewind, r.has(isStale)
+		f.reached, f.waits = r.Rewind, r.has(isAwaited)
 	}
 
 	group, streaming := errgroup.WithContext(ctx)
@@ -77,6 +77,12 @@ func (r *run) follow(ctx context.Context, copied <-chan struct{}) error {
 	defer stream.Close()
 
 	f.inbox = newInbox(stream)
+
+	// Other targets can't alter a table that the open transaction has written, so they hold nothing back.
+	if r.Target.Traits().AltersInTransaction {
+		f.inbox.awaitsColumns, f.survey.mark = true, r.GoneAt
+	}
+
 	f.addTables()
 
 	observations := make(chan *observation)
@@ -270,6 +276,10 @@ func (f *follower) commitReached(ctx context.Context) error {
 
 	if f.Source.HasReached(f.reached, f.Position) {
 		f.Position = f.reached
+	}
+
+	if f.GoneAt != "" && f.Source.HasReached(f.Position, f.GoneAt) {
+		f.GoneAt = ""
 	}
 
 	if err := f.commit(ctx, f.rows); err != nil {

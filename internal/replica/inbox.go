@@ -86,6 +86,9 @@ type inbox struct {
 	copied map[string]db.View
 	// versions has the last version of each table that is of interest, by its ID.
 	versions map[string]*db.Table
+	// awaitsColumns joins transactions while the stream lacks columns, until heldBytes reaches maxHeldBytes.
+	awaitsColumns bool
+	heldBytes     int
 
 	// mu is held from the first event of a transaction to its last, unless the chunk is full.
 	mu      sync.Mutex
@@ -147,8 +150,12 @@ func (in *inbox) readTransaction(ctx context.Context, event *db.Event) (err erro
 		return err
 	}
 
-	for event.Kind != db.EventCommit {
-		in.add(event)
+	for !in.isBoundary(event) {
+		if size := in.filling.size(); event.Kind != db.EventCommit {
+			in.add(event)
+			in.heldBytes += in.filling.size() - size
+		}
+
 		if err := in.awaitRoom(ctx, 2*chunkBytes); err != nil {
 			return err
 		}
@@ -160,6 +167,19 @@ func (in *inbox) readTransaction(ctx context.Context, event *db.Event) (err erro
 
 	in.filling.last = boundary{len(in.filling.changes), append(in.filling.last.position[:0], event.Position...)}
 	return nil
+}
+
+func (in *inbox) isBoundary(event *db.Event) bool {
+	if event.Kind != db.EventCommit {
+		return false
+	}
+
+	if event.LacksColumns && in.awaitsColumns {
+		return in.heldBytes >= maxHeldBytes
+	}
+
+	in.heldBytes = 0
+	return true
 }
 
 // awaitRoom releases the lock while the chunk is full.

@@ -96,12 +96,13 @@ func (r *run) captureTables(ctx context.Context) ([]db.Placement, error) {
 		return nil, err
 	}
 
+	r.markSuccessors(placements)
 	placements = slices.DeleteFunc(placements, func(table db.Placement) bool { return r.isRefused(table.Name) })
 	if err := r.refuseBusy(r.capture(ctx, placements)); err != nil {
 		return nil, err
 	}
 
-	if r.has(isStale) || slices.ContainsFunc(placements, func(table db.Placement) bool { return table.From.Unlogged != nil }) {
+	if r.has(isAwaited) || slices.ContainsFunc(placements, func(table db.Placement) bool { return table.From.Unlogged != nil }) {
 		if err := r.describeCaptured(ctx, placements); err != nil {
 			return nil, err
 		}
@@ -173,7 +174,7 @@ func matchesAny(patterns []string, name db.Name) bool {
 
 // startOver gives up the position. The tables keep their rows until all new copies replace them together.
 func (r *run) startOver() {
-	r.Position, r.Rewind, r.Until, r.Request = "", "", "", r.request.ID
+	r.Position, r.Rewind, r.Until, r.GoneAt, r.Request = "", "", "", "", r.request.ID
 	for _, table := range r.tables {
 		if !table.IsGone {
 			r.markStale(table, "an operator asked for a new start")
@@ -240,7 +241,7 @@ func (r *run) checkStaging(ctx context.Context, table *tableState) error {
 // markRewritten finds all tables that need a new copy, once one does. A transaction may have rewritten several, and
 // their copies must appear together.
 func (r *run) markRewritten(placements []db.Placement) {
-	if !r.has(isStale) {
+	if !r.has(isAwaited) {
 		return
 	}
 
@@ -266,7 +267,7 @@ func (s *state) followedByID() map[string]*tableState {
 }
 
 // abandonCopy ends the copy of a table that the source no longer has.
-func (r *run) abandonCopy(ctx context.Context, table *tableState) error {
+func (r *run) abandonCopy(ctx context.Context, table *tableState) (err error) {
 	if err := r.session.Drop(ctx, r.stagingName(table)); err != nil {
 		return err
 	}
@@ -278,6 +279,9 @@ func (r *run) abandonCopy(ctx context.Context, table *tableState) error {
 		r.removeTable(table)
 	case isStale(table):
 		r.markGone(table)
+		if r.GoneAt, err = r.Source.Now(ctx); err != nil {
+			return err
+		}
 	default:
 		r.saveTable(table)
 	}

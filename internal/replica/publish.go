@@ -131,6 +131,9 @@ func (f *follower) publishTogether(ctx context.Context, p *publication) error {
 		}
 
 		published, p.rebuilt = append(published, p.rebuilt...), nil
+		if err := f.revealTogether(ctx, p); err != nil {
+			return err
+		}
 	}
 
 	for _, table := range published {
@@ -142,6 +145,22 @@ func (f *follower) publishTogether(ctx context.Context, p *publication) error {
 	}
 
 	return f.commitReached(ctx)
+}
+
+// revealTogether reveals the tables that readers know under another name.
+func (f *follower) revealTogether(ctx context.Context, p *publication) error {
+	for _, table := range p.revealed {
+		if table.IsSuccessor {
+			if err := f.reveal(ctx, table); err != nil {
+				return err
+			}
+
+			f.markPublished(table)
+		}
+	}
+
+	p.revealed = slices.DeleteFunc(p.revealed, func(table *tableState) bool { return table.copy == nil })
+	return nil
 }
 
 // takeNewName renames a table for which placeTables has kept its former name.
@@ -191,7 +210,8 @@ func (f *follower) reveal(ctx context.Context, table *tableState) error {
 }
 
 func (f *follower) markPublished(table *tableState) {
-	table.Base, table.Stale, table.IsRekeyed, table.IsUnsure = nil, "", false, false
+	table.Base, table.Stale = nil, ""
+	table.IsRekeyed, table.IsUnsure, table.IsSuccessor = false, false, false
 	f.removeCopy(table)
 	f.saveTable(table)
 }

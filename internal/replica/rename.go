@@ -82,3 +82,20 @@ func (r *run) placeTables(ctx context.Context) ([]db.Placement, error) {
 
 	return placements, nil
 }
+
+// markSuccessors finds the published tables that are copied under a new name.
+func (r *run) markSuccessors(placements []db.Placement) {
+	isPublished := map[string]bool{}
+	for _, table := range r.tables {
+		if table.Live != nil {
+			isPublished[table.Live.ID] = true
+		}
+	}
+
+	for _, placement := range placements {
+		if table := r.tables[placement.Name]; table != nil && table.Live == nil && isPublished[placement.From.ID] {
+			table.IsSuccessor = true
+			r.saveTable(table)
+		}
+	}
+}

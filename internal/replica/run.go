@@ -172,11 +172,18 @@ func (r *run) inspect(ctx context.Context, identity string) error {
 	}
 
 	grave, err := r.findProblems(ctx, session, placements)
-	if len(grave) > 0 {
-		return fault.Permanent(&ProblemsError{grave}, "")
+	if len(grave) == 0 {
+		return err
 	}
 
-	return err
+	// The owner may have begun meanwhile, and its rows would look like those of the user.
+	if later, err := loadState(ctx, session, headItem); err != nil {
+		return err
+	} else if later.Position != "" {
+		return r.inspect(ctx, identity)
+	}
+
+	return fault.Permanent(&ProblemsError{grave}, "")
 }
 
 // findProblems logs the warnings about some tables, and returns their other problems.
@@ -323,7 +330,7 @@ func (r *run) runRound(ctx context.Context) error {
 		copyErr = copier.run(ctx)
 	}()
 
-	if r.has((*tableState).isFollowed) && !r.has(isStale) {
+	if r.has((*tableState).isFollowed) && !r.has(isAwaited) {
 		if err = r.follow(ctx, copied); errors.Is(err, errReplan) {
 			err = r.session.Rollback(ctx) // the copy may need its locks
 		}

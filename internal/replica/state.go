@@ -56,6 +56,8 @@ type head struct {
 	Rewind db.Position `json:"rewind,omitempty"`
 	// Until is after the last snapshot. It is set when all staging tables are loaded.
 	Until db.Position `json:"until,omitempty"`
+	// GoneAt is after the drop of a stale table, until Position is there. That table lacks its last changes.
+	GoneAt db.Position `json:"gone_at,omitempty"`
 	// Request is the id of the last request that was taken.
 	Request    string `json:"request,omitempty"`
 	IsFinished bool   `json:"finished,omitempty"`
@@ -90,6 +92,8 @@ type tableState struct {
 	Base *db.Table `json:"base,omitempty"`
 	// Stale says why the published table can't follow the log. All others then wait for its new copy.
 	Stale string `json:"stale,omitempty"`
+	// IsSuccessor means that it is new, but that readers know it under another name. All others wait for it too.
+	IsSuccessor bool `json:"successor,omitempty"`
 	// NeedsCopy means that a copy has to begin, even if there is one.
 	NeedsCopy bool `json:"needs_copy,omitempty"`
 	// IsGone means that the source no longer has the table. The target keeps it.
@@ -229,6 +233,8 @@ func (s *state) has(condition func(*tableState) bool) bool {
 
 func hasCopy(table *tableState) bool { return table.copy != nil }
 func isStale(table *tableState) bool { return table.Stale != "" }
+
+func isAwaited(table *tableState) bool { return isStale(table) || table.IsSuccessor }
 
 func (s *state) saveTable(table *tableState) {
 	s.tables[table.Name] = table

@@ -9,7 +9,7 @@ import (
 )
 
 // maxHeldBytes bounds the changes that stay uncommitted only so that a new column appears at the right moment. After
-// them it appears early. Otherwise a long backlog would be one transaction, which locks the table against readers.
+// them it appears early or late. Otherwise a long backlog would be one transaction, which locks the table against readers.
 const maxHeldBytes = 16 << 20
 
 // survey is what a follower knows about the catalog of a db.Surveyor. The package comment has the rules.
@@ -20,7 +20,7 @@ type survey struct {
 	// took is the duration of the last look at the catalog.
 	took time.Duration
 
-	// mark is after all alterations that were seen. It is empty once the stream has passed it.
+	// mark is after all alterations that were seen, and for any source after GoneAt. It is empty once the stream has passed it.
 	mark      db.Position
 	needsMark bool
 	// isStrict means that no commit before the mark would be right. heldBytes counts the changes since it was set.

@@ -10,7 +10,11 @@ import (
 )
 
 // These are versions of mysql-server in conda-forge. Debian has only MariaDB.
-const mysqlVersion, mysql8Version = "9.6.0", "8.0.33"
+const (
+	mysqlVersion = "9.6.0"
+	// mysql8Version is of the oldest series that a sync reads.
+	mysql8Version = "8.0.33"
+)
 
 // MySQLServer is a MySQL server with GTIDs.
 type MySQLServer struct {

@@ -1,4 +1,4 @@
-// Package dbtest checks that a db.Target keeps its contract. It uses only the interface.
+// Package dbtest checks that a db.Target keeps its contract, and has a source and a target in memory.
 package dbtest
 
 import (

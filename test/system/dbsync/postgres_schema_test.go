@@ -42,7 +42,7 @@ func TestPostgresSchemaChangesAreFollowed(t *testing.T) {
 		},
 		"a column that replaces another": {
 			transactions: []string{"ALTER TABLE t ADD n text", "UPDATE t SET n = 'v' || a", "ALTER TABLE t DROP a; ALTER TABLE t RENAME n TO a"},
-			compared:     "SELECT id, a, b FROM t", inTarget: [2]string{"SELECT sum(a_dropped) FROM t", "3"},
+			compared:     "SELECT id, a, b FROM t", inTarget: [2]string{"SELECT sum(a_dropped) FROM t", "3"}, copiesAgain: 1,
 		},
 		"a migration that is taken back and runs again": {
 			transactions: []string{"ALTER TABLE t ADD c int DEFAULT 0", "UPDATE t SET c = 90", "ALTER TABLE t DROP c", "ALTER TABLE t ADD c int DEFAULT 0"}, copiesAgain: 1,

@@ -244,6 +244,16 @@ func (s *stream) mayHideConversion() bool {
 	return false
 }
 
+func (s *stream) hidesColumns() bool {
+	for _, table := range s.altered {
+		if len(table.pending.Columns) > 0 {
+			return true
+		}
+	}
+
+	return false
+}
+
 // appendNote appends the pending alterations to a position.
 func (s *stream) appendNote(position []byte) []byte {
 	if len(s.altered) == 0 {

@@ -192,7 +192,7 @@ func (s *stream) endStep() {
 	}
 
 	s.position = s.appendNote(s.appendPrepared(appendHistory(s.position[:0], s.history)))
-	s.queue = append(s.queue, db.Event{Kind: db.EventCommit, Position: s.position})
+	s.queue = append(s.queue, db.Event{Kind: db.EventCommit, Position: s.position, LacksColumns: s.hidesColumns()})
 }
 
 func (s *stream) handleRows(ctx context.Context, rows *Rows, isXA bool) error {
