@@ -17,7 +17,7 @@ const maxFileBytes = route.MaxFileBytes + 1
 
 // ReadFile reads a configuration; "-" is standard input.
 func (c *App) ReadFile(path string) (name string, text []byte, err error) {
-	var r io.Reader = c.In
+	r := c.In
 	name = "stdin"
 	if path != "-" {
 		f, err := os.Open(path)
