@@ -1,5 +1,5 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
-SOAK_PARTS := simulation load routes freezes stores brokers sqs files outboxes verify sync histories migrations rows pairs packaging upgrade
+SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files outboxes verify sync histories migrations rows pairs packaging upgrade
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -20,6 +20,10 @@ soak-load:
 # Generated routes in simulation, with new seeds.
 soak-routes:
 	MQB_SIM_SECONDS=$(SECONDS) $(SOAK_TEST) -run TestGeneratedRoutes ./test/simulation
+
+# The sync engine in simulation, with new seeds.
+soak-replica:
+	MQB_SIM_SECONDS=$(SECONDS) $(SOAK_TEST) -run TestSyncs ./test/simulation
 
 # Twenty freezes of a follower, with etcd and with raft.
 soak-freezes:

@@ -119,3 +119,17 @@ func TestHandlerContract(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestEachTableAndColumnGetsItsWarning(t *testing.T) {
+	t.Parallel()
+	l := newLog()
+	for range 2 {
+		l.Warn("m", "table", "t1")
+		l.Warn("m", "table", "t2")
+		l.Warn("m", "table", "t2", "column", "c")
+	}
+
+	if got := l.lines(); len(got) != 3 {
+		t.Errorf("%q", got)
+	}
+}

@@ -147,6 +147,18 @@ func TestMySQLPartitionsAndIndexesAreFollowedFromABacklog(t *testing.T) {
 	})
 }
 
+// The log tells the columns of a table only with its next row.
+func TestMySQLRenamedColumnIsNotBehindOtherTables(t *testing.T) {
+	t.Parallel()
+	p := newMySQLPair(t, &harness.StartMariaDB(t, "--binlog-row-metadata=FULL").MySQLAccess, true)
+	p.change("CREATE TABLE t (id int PRIMARY KEY, a int); INSERT INTO t VALUES (1, 1); CREATE TABLE current (name char(1)); INSERT INTO current VALUES ('a')")
+	p.drain()
+
+	p.change("ALTER TABLE t RENAME COLUMN a TO b; UPDATE current SET name = 'b'; UPDATE t SET b = 2")
+	p.drainKeeping("SELECT count(*) FROM t, current WHERE name = 'a' OR to_jsonb(t) ? 'b'", "1")
+	p.wantInTarget("SELECT b FROM t", "2")
+}
+
 func TestMySQLTargetShowsOnlyWholeTransactions(t *testing.T) {
 	t.Parallel()
 	fromMySQL(t, true, func(t *testing.T, p *mysqlPair) {

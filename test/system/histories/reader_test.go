@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -29,10 +30,18 @@ func (d *database) listTables() ([][]string, error) {
 }
 
 // read fails if a migration gets in its way.
-func (d *database) read() (view, error) {
+func (d *database) read(last view) (view, error) {
 	before, err := d.listTables()
 	if err != nil || len(before) == 0 {
 		return view{}, err
+	}
+
+	// MariaDB lists files, without waiting for a RENAME TABLE that swaps two of them. A SELECT does wait.
+	for name := range last {
+		isListed := slices.ContainsFunc(before, func(row []string) bool { return row[0] == name })
+		if !isListed && d.system == mariadb && d.exec("SELECT 1 FROM "+d.quote(name)+" LIMIT 0") == nil {
+			return nil, errors.New("a table was swapped during the read")
+		}
 	}
 
 	seen, err := d.readTables(before)
@@ -109,7 +118,7 @@ func (r *reader) look() (seen view, isNew bool, err error) {
 	r.session.Lock()
 	defer r.session.Unlock()
 
-	if seen, err = r.target.read(); err != nil || reflect.DeepEqual(seen, r.last) {
+	if seen, err = r.target.read(r.last); err != nil || reflect.DeepEqual(seen, r.last) {
 		return seen, false, err
 	}
 
