@@ -1,5 +1,7 @@
 // Package builtin is the registry of all connectors and middlewares of the mqb programs.
 // Other programs add their own types with Registry().With.
+//
+// The reference pages are generated from the Go types that the decoder uses, so they always match the code.
 package builtin
 
 import (

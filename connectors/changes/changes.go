@@ -1,5 +1,7 @@
 // Package changes has what the sources of database changes share: messages, their metadata and
 // the positions between them.
+//
+// A change notes the old value of each changed column, since the output's key need not be that of the source.
 package changes
 
 import (

@@ -1,5 +1,9 @@
 // Package format has the formats of files and objects: lines, envelopes, csv, Parquet and Avro. An Encoder or a
 // FileEncoder writes messages in them, and NewTextReader prepares text for reading. It knows no file system.
+//
+// The formats text and json are envelopes, and raw is plain lines, because mq-bridge writes its files that way.
+// csv.decimal_comma and csv.date_format describe cells, and don't rewrite them. Only the output knows whether
+// 1,5 is a number or a text.
 package format
 
 import (

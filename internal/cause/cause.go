@@ -1,5 +1,8 @@
 // Package cause says why a route fails, in a form that programs can read: the kind of trouble, the part of the
 // route that has it, and the names involved. It is for display only. fault.Classify decides what a run does.
+//
+// Connectors mark an error with its kind, by type or code. The API turns that into a sentence and a next step,
+// for mqbctl and the console.
 package cause
 
 import (

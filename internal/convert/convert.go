@@ -5,6 +5,9 @@
 // also rounds negligible digits.
 //
 // The errors continue a sentence that begins with the name of the field.
+//
+// A text column gets a value as the payload spells it, such as bytes in base64. Existing tables must
+// not get a second spelling.
 package convert
 
 import (

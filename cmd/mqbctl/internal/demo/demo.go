@@ -2,6 +2,8 @@
 // another while records flow, and counts the output.
 //
 // The script only acts. What the screen says comes from the kernel, the cluster's history and the output files.
+//
+// A node freezes itself after the gate's check, since only there the fence is needed.
 package demo
 
 import (
