@@ -16,7 +16,8 @@ const (
 	// idlePace is the same for commits that only move the position, and for commits during a backlog.
 	idlePace = 500 * time.Millisecond
 	// surveyShare slows the commits down if the catalog is large, so that a survey takes at most this part of the time.
-	surveyShare = 5
+	surveyShare   = 5
+	maxSurveyPace = 10 * time.Second
 )
 
 // errDrained ends a run with Job.Drains.
@@ -150,9 +151,11 @@ func (f *follower) applyAll(ctx context.Context, observations <-chan *observatio
 			select {
 			case <-pace.C:
 			case <-f.inbox.full:
+			case <-ctx.Done():
+				return ctx.Err()
 			}
 
-			pace.Reset(min(max(commitPace, surveyShare*f.survey.took), watchPace))
+			pace.Reset(min(max(commitPace, surveyShare*f.survey.took), maxSurveyPace))
 			taken = f.inbox.take(taken)
 			if err := f.applyChunk(ctx, taken); err != nil {
 				f.noteRewrites(taken)

@@ -71,6 +71,10 @@ func (r *run) takeFindings(ctx context.Context) error {
 		}
 
 		if reason := r.staleTables[table.copy.Table.ID]; reason != "" {
+			if err := r.noteSetback(table, reason); err != nil {
+				return err
+			}
+
 			r.markStale(table, reason)
 		}
 	}
@@ -273,6 +277,7 @@ func (r *run) abandonCopy(ctx context.Context, table *tableState) (err error) {
 	}
 
 	r.removeCopy(table)
+	delete(r.setbacks, table.Name)
 	table.NeedsCopy = false
 	switch {
 	case table.Live == nil:

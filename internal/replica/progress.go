@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/zeebo/xxh3"
 
@@ -33,4 +34,27 @@ func (r *run) checkProgress(placements []db.Placement) error {
 	cause := cmp.Or(strings.Join(waiting[:min(len(waiting), 3)], "; "), r.lastRefusal, "it doesn't get past "+string(r.Position))
 	return fault.Permanent(fmt.Errorf("the sync has repeated the same steps %d times without progress: %s", maxRepeats, cause),
 		"run mqbctl sync recopy SOURCE TARGET --all, and please report this")
+}
+
+// setbackPatience lets a long series of migrations outdate any number of quick copies.
+const setbackPatience = 30 * time.Minute
+
+type setback struct {
+	count int
+	since time.Time
+}
+
+// noteSetback returns an error if the source keeps rewriting a table faster than it can be copied.
+func (r *run) noteSetback(table *tableState, reason string) error {
+	known := r.setbacks[table.Name]
+	if known.count++; known.count == 1 {
+		known.since = time.Now()
+	}
+
+	if r.setbacks[table.Name] = known; known.count <= maxRepeats || time.Since(known.since) < setbackPatience {
+		return nil
+	}
+
+	return fault.Permanent(fmt.Errorf("%d copies of %s in a row were outdated before they ended: %s", known.count, table.Name, reason),
+		"pause the job that does this, or leave the table out")
 }

@@ -99,14 +99,18 @@ func (f *follower) needsRebuild(ctx context.Context, table *tableState) (bool, e
 		return false, err
 	}
 
-	if checkKey(db.Placement{From: table.Live}, existing) != nil || (table.IsRekeyed || table.IsUnsure) && !slices.Equal(keyNames(existing), keyNames(staging)) {
-		return true, nil
+	isRetyped := func(name string) bool {
+		has, wanted := existing.Find(name), staging.Find(name)
+		return isStale(table) && has >= 0 && wanted >= 0 && !db.HasSameType(existing.System, &existing.Columns[has], &staging.Columns[wanted])
 	}
 
-	return isStale(table) && slices.ContainsFunc(table.Live.Columns, func(column db.Column) bool {
-		has, wanted := existing.Find(column.Name), staging.Find(column.Name)
-		return has >= 0 && wanted >= 0 && !db.HasSameType(existing.System, &existing.Columns[has], &staging.Columns[wanted])
-	}), nil
+	hasNewKey := checkKey(db.Placement{From: table.Live}, existing) != nil || slices.ContainsFunc(keyNames(table.Live), isRetyped) ||
+		(table.IsRekeyed || table.IsUnsure) && !slices.Equal(keyNames(existing), keyNames(staging))
+	if hasNewKey && len(existing.Columns) > len(table.Live.Columns) {
+		f.Log.Warn("a table gets another key; rows whose key changes lose the values of columns that only the target has", "table", table.Name.String())
+	}
+
+	return hasNewKey || slices.ContainsFunc(table.Live.Columns, func(column db.Column) bool { return isRetyped(column.Name) }), nil
 }
 
 // publishTogether commits the position with all tables that the target can change in a transaction.
@@ -210,6 +214,7 @@ func (f *follower) reveal(ctx context.Context, table *tableState) error {
 }
 
 func (f *follower) markPublished(table *tableState) {
+	delete(f.setbacks, table.Name)
 	table.Base, table.Stale = nil, ""
 	table.IsRekeyed, table.IsUnsure, table.IsSuccessor = false, false, false
 	f.removeCopy(table)

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -23,12 +24,22 @@ func findRemovals(before, after *db.Table) (removed []removal) {
 	}
 
 	for _, partition := range before.Partitions {
-		if !stays[partition.ID] {
+		if !stays[partition.ID] && (len(removed) == 0 || !removed[len(removed)-1].extend(partition.Conditions)) {
 			removed = append(removed, removal{partition, before})
 		}
 	}
 
 	return removed
+}
+
+// extend adds a range that begins where this one ends, since each purge may scan the whole table.
+func (r *removal) extend(next []db.Condition) bool {
+	if len(r.Conditions) != 1 || len(next) != 1 || next[0].From == nil || !bytes.Equal(r.Conditions[0].To, next[0].From) {
+		return false
+	}
+
+	r.Conditions = []db.Condition{{Column: next[0].Column, From: r.Conditions[0].From, To: next[0].To}}
+	return true
 }
 
 // applyPurge follows a db.EventPurged.

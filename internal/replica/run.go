@@ -59,6 +59,8 @@ type run struct {
 	suspectsIndexes bool
 	// repeats counts the equal rounds since the last progress.
 	repeats map[uint64]int
+	// setbacks has the tables whose copies were outdated before they could be published.
+	setbacks map[db.Name]setback
 	// plannedAt is when the tables with problems were last checked, and recheckPace the time until the next check.
 	plannedAt   time.Time
 	recheckPace time.Duration
@@ -67,7 +69,7 @@ type run struct {
 // Run claims the sync, and then copies and follows until ctx ends or something fails. It makes no
 // retries. A later Run continues after the last commit.
 func (s *Sync) Run(ctx context.Context, job Job) error {
-	r := &run{Sync: s, Job: job, staleTables: map[string]string{}, repeats: map[uint64]int{}}
+	r := &run{Sync: s, Job: job, staleTables: map[string]string{}, repeats: map[uint64]int{}, setbacks: map[db.Name]setback{}}
 	defer r.closeSession()
 
 	err := r.claim(ctx)

@@ -49,6 +49,36 @@ func TestASyncWithoutProgressEnds(t *testing.T) {
 	})
 }
 
+// restlessSource rewrites a table after each snapshot.
+type restlessSource struct {
+	db.Source
+	app *application
+}
+
+func (s restlessSource) Snapshot(ctx context.Context, tables []*db.Table, readers int) (db.Snapshot, error) {
+	snapshot, err := s.Source.Snapshot(ctx, tables, readers)
+	s.app.define(db.EventRewritten, s.app.tables["a"].Edited(func(*db.Table) {}))
+	s.app.commit()
+	return snapshot, err
+}
+
+func TestASyncWhoseCopiesAreAlwaysOutdatedEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
+		defer cancel()
+
+		w := newSyncWorld(t, 1)
+		w.app.source = dbtest.NewSource(false)
+		w.app.commit()
+
+		slow := w.connect(func(ctx context.Context) error { return wait.Sleep(ctx, time.Second) }, 0)
+		slow.Source = restlessSource{slow.Source, &w.app}
+		if err := slow.Run(ctx, replica.Job{}); !strings.Contains(fmt.Sprint(err), "copies of a in a row") {
+			t.Errorf("got %v, want an error that names the table", err)
+		}
+	})
+}
+
 var errLostMessage = errors.New("the network has lost a message")
 
 type syncWorld struct {

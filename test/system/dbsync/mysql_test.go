@@ -150,13 +150,25 @@ func TestMySQLPartitionsAndIndexesAreFollowedFromABacklog(t *testing.T) {
 // The log tells the columns of a table only with its next row.
 func TestMySQLRenamedColumnIsNotBehindOtherTables(t *testing.T) {
 	t.Parallel()
-	p := newMySQLPair(t, &harness.StartMariaDB(t, "--binlog-row-metadata=FULL").MySQLAccess, true)
+	p := newMySQLPair(t, &harness.MariaDB(t).MySQLAccess, true)
 	p.change("CREATE TABLE t (id int PRIMARY KEY, a int); INSERT INTO t VALUES (1, 1); CREATE TABLE current (name char(1)); INSERT INTO current VALUES ('a')")
 	p.drain()
 
 	p.change("ALTER TABLE t RENAME COLUMN a TO b; UPDATE current SET name = 'b'; UPDATE t SET b = 2")
 	p.drainKeeping("SELECT count(*) FROM t, current WHERE name = 'a' OR to_jsonb(t) ? 'b'", "1")
 	p.wantInTarget("SELECT b FROM t", "2")
+}
+
+func TestMySQLDroppedIndexSparesOneWithASimilarName(t *testing.T) {
+	t.Parallel()
+	p := newMySQLPair(t, &harness.MariaDB(t).MySQLAccess, true)
+	p.change("CREATE TABLE customers (id int PRIMARY KEY, code int UNIQUE)")
+	p.drain()
+	p.inTarget("CREATE UNIQUE INDEX my_code ON customers (code, id)")
+
+	p.change("ALTER TABLE customers DROP INDEX code; INSERT INTO customers VALUES (1, 7), (2, 7)")
+	p.drain()
+	p.wantInTarget("SELECT to_regclass('my_code')", "my_code")
 }
 
 func TestMySQLTargetShowsOnlyWholeTransactions(t *testing.T) {

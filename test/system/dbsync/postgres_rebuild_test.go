@@ -4,6 +4,7 @@ package dbsync
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/replica"
@@ -134,4 +135,20 @@ func TestPostgresGeneratedColumnLeavesUpdatesWorking(t *testing.T) {
 	}
 
 	p.wantCopiesAgain(1)
+}
+
+func TestPostgresOwnColumnsAreNeverEmptiedSilently(t *testing.T) {
+	t.Parallel()
+	p := newPostgresPair(t, "CREATE TABLE t (id int PRIMARY KEY, seat int UNIQUE); INSERT INTO t VALUES (1, 1), (2, 2)")
+	p.drain()
+	p.inTarget("ALTER TABLE t ADD mine int; UPDATE t SET mine = id")
+
+	p.inSource("ALTER TABLE t ALTER seat TYPE int USING 3 - seat")
+	p.catchUp("SELECT id, seat FROM t")
+	p.wantInTarget("SELECT count(*) FROM t WHERE mine = id", "2")
+
+	p.inSource("ALTER TABLE t ALTER id TYPE text USING 'n' || id")
+	if p.catchUp("SELECT id, seat FROM t"); !strings.Contains(p.log.String(), "columns that only the target has") {
+		t.Error("no warning names the lost values")
+	}
 }

@@ -4,7 +4,10 @@ package dbsync
 
 import (
 	"context"
+	"errors"
 	"testing"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
@@ -84,4 +87,59 @@ func TestPostgresLongBacklogIsCommittedInPartsDespiteANewColumn(t *testing.T) {
 	// The next run begins with changes that are older than the version in the target.
 	p.catchUp("SELECT id, length(filler), c FROM t")
 	p.wantCopiesAgain(0)
+}
+
+func TestPostgresAttachedRowsArriveDespiteAWriterWithAnOlderID(t *testing.T) {
+	t.Parallel()
+	p := newPostgresPair(t, "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id)")
+	p.drain()
+
+	var sessions [2]*pgx.Conn
+	for i, statement := range []string{
+		"BEGIN; CREATE TABLE late (LIKE t)",
+		"BEGIN; SELECT txid_current()",
+		"SAVEPOINT s; INSERT INTO late VALUES (1); RELEASE s; ALTER TABLE t ATTACH PARTITION late FOR VALUES FROM (0) TO (9); COMMIT",
+		"INSERT INTO t VALUES (2); COMMIT",
+	} {
+		if sessions[i%2] == nil {
+			sessions[i%2] = harness.PostgresConnect(t, p.SourceURL)
+		}
+
+		if _, err := sessions[i%2].Exec(t.Context(), statement); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	p.catchUp("t")
+}
+
+// The source refuses the updates of such a table until the sync has noticed it.
+func TestPostgresLostKeyIsNoticedDuringABacklog(t *testing.T) {
+	t.Parallel()
+	p := newPostgresPair(t, "CREATE TABLE t (id int PRIMARY KEY)")
+	p.drain()
+
+	status := p.status()
+	err := p.with(func(s *replica.Sync) error {
+		unread, err := s.Source.Follow(t.Context(), status.Slot, status.Position)
+		if err != nil {
+			return err
+		}
+		defer unread.Close()
+
+		first, err := unread.(db.Stamper).Stamp(t.Context())
+		p.inSource("ALTER TABLE t DROP CONSTRAINT t_pkey")
+		harness.Eventually(t, patience, func() error {
+			if stamp, err := unread.(db.Stamper).Stamp(t.Context()); err != nil || stamp != first {
+				return err
+			}
+
+			return errors.New("the stamp has not changed")
+		})
+
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 }

@@ -79,17 +79,18 @@ func parseBoundValue(text string) []byte {
 
 // adoption is a partition that was a table of its own.
 type adoption struct {
-	// Attacher is the transaction that attached it, and Oldest the one that wrote its oldest row, if it HasRows.
-	Attacher, Oldest uint32
-	HasRows          bool
-	// HasOlderRows means that a row is no newer than the Attacher, or that the role can't tell.
+	// Oldest is the transaction that wrote its oldest row, if it HasRows.
+	Oldest  uint32
+	HasRows bool
+	// HasOlderRows means that a row is no newer than the attachment or lies before those of Oldest, or that the role can't tell.
 	HasOlderRows bool
 }
 
-// adoptionSQL continues with the name of a table. A negative age is that of a very old transaction.
+// adoptionSQL needs the name of a table. A negative age is that of a very old transaction.
 const adoptionSQL = `WITH RECURSIVE up AS (SELECT inhparent, xmin FROM pg_inherits WHERE inhrelid = $1::int8::oid
 		UNION ALL SELECT i.inhparent, i.xmin FROM up JOIN pg_inherits i ON i.inhrelid = up.inhparent)
-	SELECT a.xmin::text::int8 AS attacher, r.xmin::text::int8 AS oldest, r.xmin IS NOT NULL AS hasrows, age(r.xmin) NOT BETWEEN 0 AND age(a.xmin) - 1 AS hasolderrows
+	SELECT r.xmin::text::int8 AS oldest, r.xmin IS NOT NULL AS hasrows,
+		age(r.xmin) NOT BETWEEN 0 AND age(a.xmin) - 1 OR r.xmin <> (SELECT xmin FROM $table WHERE tableoid = $1::int8::oid ORDER BY ctid LIMIT 1) AS hasolderrows
 	FROM (SELECT xmin FROM up ORDER BY age(xmin) < 0, age(xmin) LIMIT 1) a
 	LEFT JOIN (SELECT xmin FROM $table WHERE tableoid = $1::int8::oid ORDER BY age(xmin) >= 0, age(xmin) DESC LIMIT 1) r ON true`
 
@@ -104,7 +105,7 @@ func (s *source) readAdoption(ctx context.Context, partition uint32) (adoption, 
 			return err
 		}
 
-		err = postgres.QueryJSON(ctx, conn, &found, strings.Replace(adoptionSQL, "$table", *name, 1), partition)
+		err = postgres.QueryJSON(ctx, conn, &found, strings.ReplaceAll(adoptionSQL, "$table", *name), partition)
 		if strings.HasPrefix(postgres.Code(err), "42") { // it is gone, or hidden from the role
 			return nil
 		}

@@ -3,6 +3,7 @@ package capture
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -12,9 +13,12 @@ import (
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
-// stampSQL sums up the transactions that have written the users' part of the catalog. Its second column is a db.View.
-const stampSQL = `WITH tables AS (SELECT oid, xmin FROM pg_class WHERE oid >= 16384 AND relkind IN ('r', 'p', 'i', 'I') AND relpersistence <> 't')
-	SELECT concat(count(*), ' ', sum(hashtext(xmin::text))), pg_current_wal_insert_lsn() || ' ' || pg_current_snapshot() FROM (
+// stampSQL sums up the transactions that have written the users' part of the catalog. Before the slash, it sums up
+// the replica identities of published tables. Its second column is a db.View.
+const stampSQL = `WITH tables AS (SELECT oid, xmin, relkind, relreplident FROM pg_class WHERE oid >= 16384 AND relkind IN ('r', 'p', 'i', 'I') AND relpersistence <> 't')
+	SELECT concat((SELECT sum(indexrelid::int8) FROM pg_index WHERE (indisprimary OR indisreplident) AND indrelid IN (SELECT prrelid FROM pg_publication_rel)), ' ',
+		(SELECT sum(oid::int8 * ascii(relreplident)) FROM tables WHERE relkind = 'r' AND relreplident <> 'd'),
+		'/', count(*), ' ', sum(hashtext(xmin::text))), pg_current_wal_insert_lsn() || ' ' || pg_current_snapshot() FROM (
 		SELECT xmin FROM tables
 		UNION ALL SELECT xmin FROM pg_attribute WHERE attrelid = ANY (ARRAY(SELECT prrelid FROM pg_publication_rel)) AND attnum > 0
 		UNION ALL SELECT xmin FROM pg_index WHERE indrelid >= 16384 AND indrelid IN (SELECT oid FROM tables)
@@ -68,8 +72,10 @@ func (s *stamper) read(ctx context.Context, conn *pgx.Conn) error {
 		return nil
 	}
 
+	// The source refuses the updates of a published table without an identity, so that news can't wait for a backlog.
 	stamp, seen, err := readStampAfter(ctx, conn, unseen)
-	if s.readAt = time.Now(); err != nil || holds && stamp != s.stamp {
+	identities, _, _ := strings.Cut(stamp, "/")
+	if s.readAt = time.Now(); err != nil || holds && stamp != s.stamp && strings.HasPrefix(s.stamp, identities+"/") {
 		return err
 	}
 

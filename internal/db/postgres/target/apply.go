@@ -391,7 +391,7 @@ func (s *session) Replace(ctx context.Context, tables []db.Staged) error {
 
 		// Rows that stay keep the columns that only the target has. But they may have swapped unique values.
 		if err = s.attempt(ctx, merge[:]...); postgres.Code(err) == postgres.CodeUnique {
-			err = s.exec(ctx, "DELETE FROM "+p.only, p.insertSQL(rows))
+			err = s.refill(ctx, table, "DELETE FROM "+p.only, p.insertSQL(rows))
 		}
 
 		if err != nil {

@@ -3,6 +3,7 @@ package target
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -132,11 +133,18 @@ func (s *session) dropIndex(ctx context.Context, table db.Placement, name string
 		suffix = "_" + name
 	}
 
+	var columns []string
+	if at := slices.IndexFunc(table.From.Indexes, func(index db.Index) bool { return index.TargetName() == name }); at >= 0 {
+		columns = table.From.Indexes[at].Columns
+	}
+
 	rows, _ := s.conn.Query(ctx, `SELECT coalesce((SELECT format('ALTER TABLE %s DROP CONSTRAINT %I', indrelid::regclass, conname) FROM pg_constraint WHERE conindid = indexrelid AND conrelid = indrelid AND contype = 'u'),
 			'DROP INDEX ' || indexrelid::regclass)
 		FROM pg_index JOIN pg_class c ON c.oid = indexrelid WHERE indrelid = $1::text::regclass AND NOT indisprimary
-		AND (relname = ANY ($2::text[]) OR relname ~ '_[0-9a-f]{8}$' AND left(relname, -9) = $4 OR indisunique AND $3 <> '' AND right(relname, length($3)) = $3) ORDER BY length(relname) LIMIT 1`,
-		s.quoted(table.Name), names[:], suffix, names[0])
+		AND (relname = ANY ($2::text[]) OR relname ~ '_[0-9a-f]{8}$' AND left(relname, -9) = $4 OR indisunique AND $3 <> '' AND right(relname, length($3)) = $3
+			AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = indrelid AND attnum = ANY (indkey) AND attname <> ALL ($5::text[])))
+		ORDER BY relname <> ALL ($2::text[]), length(relname) LIMIT 1`,
+		s.quoted(table.Name), names[:], suffix, names[0], columns)
 	statements, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
 		return err

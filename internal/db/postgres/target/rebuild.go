@@ -148,10 +148,25 @@ func (s *session) planRebuild(ctx context.Context, table db.Staged) (*reshaping,
 	return r, nil
 }
 
+// refill empties a table and fills it again. insert serves if the table has no columns of its own.
+func (s *session) refill(ctx context.Context, table db.Staged, empty, insert string) error {
+	existing, err := s.findExisting(ctx, table.Name)
+	if err != nil {
+		return err
+	}
+
+	if save, refill := s.refillStatements(table, existing); save != nil {
+		return s.exec(ctx, slices.Concat(save, []string{empty}, refill)...)
+	}
+
+	return s.exec(ctx, empty, insert)
+}
+
 // refillStatements returns those that save the columns which only the table has, and those that insert the new rows.
 // A row gets its saved values back if its former key has the same text.
 func (s *session) refillStatements(table db.Staged, existing *postgres.Relation) (save, refill []string) {
-	columns := postgres.QuoteColumns(table.From, postgres.AllColumns(table.From))
+	isGenerated := func(i int) bool { return existing.Attribute(table.From.Columns[i].Name).Generated }
+	columns := postgres.QuoteColumns(table.From, slices.DeleteFunc(postgres.AllColumns(table.From), isGenerated))
 	insert := func(columns, rest string) string {
 		return "INSERT INTO " + s.quoted(table.Name) + " (" + columns + ") OVERRIDING SYSTEM VALUE SELECT " + columns +
 			" FROM (SELECT " + postgres.QuoteColumns(table.From, postgres.AllColumns(table.From)) + " FROM " + s.quoted(table.Staging) + ") copied" + rest
