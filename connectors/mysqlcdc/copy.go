@@ -245,7 +245,7 @@ func (r *reader) closeCopier() {
 // CopyRows returns the next rows of the first copy.
 func (r *reader) CopyRows(ctx context.Context) (*message.Batch, error) {
 	for attempt := 1; r.copier == nil; attempt++ {
-		if err := r.openCopier(ctx); err != nil {
+		if err := r.UnlessBlocked(ctx, r.openCopier); err != nil {
 			r.closeCopier()
 			if !errors.Is(err, errTableCreated) || attempt == copyAttempts {
 				return nil, err

@@ -12,6 +12,7 @@ import (
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/wait"
 )
 
 // LockTimeout bounds the wait for transactions that have changed the tables. Later ones wait as well.
@@ -47,6 +48,35 @@ func Discard(conn *sql.Conn) {
 // LimitLockWaits makes a session wait for a table for at most LockTimeout.
 func LimitLockWaits(ctx context.Context, conn *sql.Conn) error {
 	_, err := conn.ExecContext(ctx, fmt.Sprintf("SET SESSION lock_wait_timeout = %d", LockTimeout/time.Second))
+	return err
+}
+
+const blockedSQL = `SELECT count(*) > 0 FROM information_schema.processlist
+	WHERE user = substring_index(user(), '@', 1) AND state LIKE 'Waiting for%metadata lock' AND info REGEXP 'information_schema|^SHOW' AND time >= 2`
+
+var errBlocked = errors.New("a table is being altered")
+
+// UnlessBlocked calls a function that holds tables in one session and reads the catalog in another. A statement for
+// two tables, such as RENAME, can wait for the first session and block the second. The server sees no deadlock
+// there, so the call is given up.
+func (s *Server) UnlessBlocked(ctx context.Context, call func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+
+	go func() {
+		for wait.Sleep(ctx, time.Second) == nil {
+			var isBlocked bool
+			if s.DB.QueryRowContext(ctx, blockedSQL).Scan(&isBlocked) == nil && isBlocked {
+				cancel(errBlocked)
+			}
+		}
+	}()
+
+	err := call(ctx)
+	if err != nil && errors.Is(context.Cause(ctx), errBlocked) {
+		return errBlocked
+	}
+
 	return err
 }
 

@@ -85,7 +85,7 @@ func (s *snapshot) open(ctx context.Context, server *server, tables []*db.Table,
 		return err
 	}
 
-	if err := s.describe(ctx, server, keeper, listed); err != nil {
+	if err := server.UnlessBlocked(ctx, func(ctx context.Context) error { return s.describe(ctx, server, keeper, listed) }); err != nil {
 		return err
 	}
 

@@ -7,10 +7,12 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -67,6 +69,34 @@ func TestSnapshotHasExactlyTheTransactionsOfItsView(t *testing.T) {
 		d.check(snapshot.Close())
 		d.check(<-done)
 	})
+}
+
+func TestSnapshotGivesWayToARenameOfTwoTables(t *testing.T) {
+	d := newDatabase(t, &harness.MariaDB(t).MySQLAccess)
+	d.exec("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b LIKE a; CREATE TABLE c LIKE a")
+	tables, migrator := d.tables()[1:], d.server.Connect(t, d.name)
+
+	// The snapshot gets b, and the rename gets a. Then the snapshot reads the columns of all tables.
+	d.exec("LOCK TABLES c WRITE")
+	var sessions sync.WaitGroup
+	defer sessions.Wait()
+
+	sessions.Go(func() {
+		if snapshot, err := d.Snapshot(t.Context(), tables, 1); err == nil {
+			_ = snapshot.Close()
+		} else if fault.Classify(err) == fault.ClassPermanent {
+			t.Errorf("the copy isn't tried again: %v", err)
+		}
+	})
+	d.awaitBlocked("SELECT")
+
+	sessions.Go(func() {
+		if _, err := migrator.ExecContext(t.Context(), "SET STATEMENT lock_wait_timeout = 30 FOR RENAME TABLE a TO x, b TO y"); err != nil {
+			t.Error(err)
+		}
+	})
+	d.awaitBlocked("SET STATEMENT")
+	d.exec("UNLOCK TABLES")
 }
 
 func TestSnapshotOfMySQLDoesNotWaitForTheWritersOfATableWithAKey(t *testing.T) {
