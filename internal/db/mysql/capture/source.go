@@ -24,7 +24,7 @@ type source struct {
 
 	mu     sync.Mutex
 	server *server
-	// reported has all tables that Tables has returned. A statement such as DROP DATABASE doesn't name them.
+	// reported has all tables that Tables has returned, with false if they are gone. DROP DATABASE doesn't name them.
 	reported map[binlog.Name]bool
 }
 

@@ -213,3 +213,23 @@ func (f *follower) expect(statements string, want ...string) {
 		f.d.t.Errorf("%s\n got: %q\nwant: %q", statements, got, want)
 	}
 }
+
+func TestTablesMissesNoneWhileItsFileIsReplaced(t *testing.T) {
+	d := newDatabase(t, &harness.MariaDB(t).MySQLAccess)
+	d.exec("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b LIKE a")
+	d.tables()
+
+	done := make(chan error, 1)
+	go func() {
+		_, err := d.conn.ExecContext(t.Context(), strings.Repeat("ALTER TABLE a FORCE, ALGORITHM = COPY; RENAME TABLE a TO __mqb_c, b TO a, __mqb_c TO b;", 40))
+		done <- err
+	}()
+
+	for len(done) == 0 && !t.Failed() {
+		if tables := d.tables(); len(tables) != 2 {
+			t.Errorf("%d of 2 tables", len(tables))
+		}
+	}
+
+	d.check(<-done)
+}

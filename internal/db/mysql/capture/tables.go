@@ -117,6 +117,24 @@ func namesOf(tables []Listed) []binlog.Name {
 	return lists.Map(tables, func(table Listed) binlog.Name { return table.Name })
 }
 
+// findMissing returns the tables that the last call of Tables had, and that are not among the present ones.
+func (s *source) findMissing(present []*Table) (missing []binlog.Name) {
+	isPresent := make(map[binlog.Name]bool, len(present))
+	for _, table := range present {
+		isPresent[table.Name] = len(table.Columns) > 0
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name, existed := range s.reported {
+		if existed && !isPresent[name] {
+			missing = append(missing, name)
+		}
+	}
+
+	return missing
+}
+
 func (s *source) Tables(ctx context.Context) (tables []*db.Table, err error) {
 	server, err := s.connect(ctx)
 	if err != nil {
@@ -133,8 +151,27 @@ func (s *source) Tables(ctx context.Context) (tables []*db.Table, err error) {
 		return nil, err
 	}
 
+	// MariaDB lists files, and misses a table at the moment when ALTER TABLE replaces its file. A query by name waits.
+	missing := s.findMissing(present)
+	for _, name := range missing {
+		if listed, err = server.List(ctx, name); err != nil {
+			return nil, err
+		}
+
+		found, err := server.readListed(ctx, server.keepSynced(listed))
+		if err != nil {
+			return nil, err
+		}
+
+		present = append(present, found...)
+	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	for _, name := range missing {
+		s.reported[name] = false
+	}
+
 	for _, table := range present {
 		if len(table.Columns) > 0 { // otherwise it was dropped a moment ago
 			tables, s.reported[table.Name] = append(tables, server.presentVersion(table).Table), true
