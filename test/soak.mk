@@ -68,7 +68,7 @@ soak-rows rows:
 	MQB_ROWS_TABLES=$(TABLES) MQB_ROWS_SEED=$(SEED) $(SOAK_TEST) -parallel 6 -run 'TestRandomTables/$(INPUTS)' ./test/system/rows -all
 
 # Random migrations through syncs and capture routes: 1,000 from PostgreSQL, and 500 from MySQL and MariaDB.
-# On two cores, each of the four takes about 20 minutes.
+# On two cores, each of the four takes up to 20 minutes. HISTORIES=mysql:250 runs one.
 HISTORIES := postgres:500 postgres18:500 mysql:250 mariadb:250
 soak-histories:
 	status=0; for run in $(HISTORIES); do \
