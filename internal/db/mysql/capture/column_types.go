@@ -104,8 +104,9 @@ func keepsFittingValues(was, is *message.Column) bool {
 		return isFrom(message.TypeEnum) && !slices.ContainsFunc(was.Labels, func(old string) bool {
 			return !slices.Contains(is.Labels, old) && slices.ContainsFunc(is.Labels, func(label string) bool { return strings.EqualFold(label, old) })
 		})
-	case message.TypeText: // CHAR drops spaces
-		return to != "set" && !isFrom(message.TypeBytes, message.TypeBits, message.TypeFloat, message.TypeInstant) && (!is.Padded || was.Padded || !isFrom(message.TypeText))
+	case message.TypeText: // CHAR drops spaces, and JSON gets some
+		return to != "set" && !isFrom(message.TypeBytes, message.TypeBits, message.TypeFloat, message.TypeInstant, message.TypeJSON) &&
+			(!is.Padded || was.Padded || !isFrom(message.TypeText))
 	case message.TypeJSON:
 		return isFrom(message.TypeText)
 	case message.TypeBytes:

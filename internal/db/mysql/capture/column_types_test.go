@@ -25,6 +25,7 @@ func TestFindsTheStatementsThatChangeValues(t *testing.T) {
 		{"enum('a', 'b')", "MODIFY v enum('b')", unlessStrict},
 		{"enum('a')", "MODIFY v enum('A')", always},
 		{"decimal(5, 2), ADD w int", "CHANGE v w int, CHANGE w v int", always},
+		{"json", "MODIFY v text", always},
 		{"double", "MODIFY v float", always},
 		{"datetime(3)", "MODIFY v datetime", always},
 		{"varchar(5)", "MODIFY v char(5)", always},
