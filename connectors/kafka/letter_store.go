@@ -187,7 +187,7 @@ func (s *sink) writeMarks(ctx context.Context, marks []*kgo.Record) error {
 	defer cancel()
 
 	topic := s.config.Topic + marksSuffix
-	client, err := dial.Client(s.settings.dial, kgo.DefaultProduceTopic(topic), kgo.AllowIdempotentProduceCancellation(), kgo.MetadataMinAge(100*time.Millisecond))
+	client, err := dial.Client(s.settings.dial, kgo.DefaultProduceTopic(topic), kgo.AllowIdempotentProduceCancellation())
 	if err != nil {
 		return s.wrapTopicError(topic, "connect", err)
 	}

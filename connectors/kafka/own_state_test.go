@@ -6,13 +6,16 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	ckpt "github.com/mqbridge/mqb/checkpoint/kafka"
 	"github.com/mqbridge/mqb/connectors"
+	dial "github.com/mqbridge/mqb/internal/dial/kafka"
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -67,7 +70,7 @@ func TestOwnTopicsAreAsDurableAsTheirData(t *testing.T) {
 	first.ReplicatedTopic(t, "strict-eu", 2, map[string]*string{"min.insync.replicas": new("3"), "flush.messages": new("1")})
 	wantPositions("strict-${metadata:region}", "2 flush.messages=1 min.insync.replicas=2")
 
-	dlq := newTestSink(t, first.Addr, "strict-eu")
+	dlq := newTestSink(t, first.Addr, "strict-eu", func(c *Config, _ *route.Spec) { c.ConnectTimeout = time.Minute })
 	if err := dlq.writeMarks(t.Context(), []*kgo.Record{{Key: []byte("key")}}); err != nil {
 		t.Fatal(err)
 	}
@@ -92,4 +95,39 @@ func TestOwnTopicsAreAsDurableAsTheirData(t *testing.T) {
 
 		return nil
 	})
+}
+
+type metadataCounter struct{ atomic.Int64 }
+
+func (c *metadataCounter) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, _ kgo.BrokerE2E) {
+	if key == kmsg.Metadata.Int16() {
+		c.Add(1)
+	}
+}
+
+// Marks and positions are written right after the creation of their topic.
+func TestAWriteWaitsUntilTheBrokerKnowsItsTopic(t *testing.T) {
+	t.Parallel()
+	broker, answers := harness.Kafka(t), &metadataCounter{}
+	topic := broker.Topic(t, 1) + marksSuffix
+	client, err := dial.Client(dial.Config{URL: broker.Addr, DialTimeout: time.Minute}, kgo.WithHooks(answers))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+
+	written := make(chan error, 1)
+	client.Produce(t.Context(), &kgo.Record{Topic: topic}, func(_ *kgo.Record, err error) { written <- err })
+	harness.Eventually(t, time.Minute, func() error {
+		if answers.Load() < 12 && len(written) == 0 {
+			return fmt.Errorf("the client has asked %d times", answers.Load())
+		}
+
+		return nil
+	})
+
+	broker.CreateTopic(t, topic, 1)
+	if err := <-written; err != nil {
+		t.Fatal(err)
+	}
 }

@@ -7,6 +7,9 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // Join starts another broker in the cluster of b, for one test. If the test kills it, its
@@ -65,7 +68,7 @@ func (b *KafkaBroker) Join(t testing.TB, node int, properties map[string]string)
 }
 
 // ReplicatedTopic creates a topic with one partition and several replicas. It waits until so many brokers have
-// joined, and until b knows the topic.
+// joined, and until each knows the topic.
 func (b *KafkaBroker) ReplicatedTopic(t testing.TB, name string, replicas int16, settings map[string]*string) {
 	t.Helper()
 	admin := b.Admin(t)
@@ -78,4 +81,17 @@ func (b *KafkaBroker) ReplicatedTopic(t testing.TB, name string, replicas int16,
 		return err
 	})
 	b.awaitLeaders(t, admin, name, 1)
+
+	client, request := b.Client(t), &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}}
+	Eventually(t, time.Minute, func() error {
+		cluster, err := request.RequestWith(t.Context(), client)
+		for i := 0; err == nil && i < len(cluster.Brokers); i++ {
+			var answer *kmsg.MetadataResponse
+			if answer, err = request.RequestWith(t.Context(), client.Broker(int(cluster.Brokers[i].NodeID))); err == nil {
+				err = kerr.ErrorForCode(answer.Topics[0].ErrorCode)
+			}
+		}
+
+		return err
+	})
 }

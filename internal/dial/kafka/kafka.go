@@ -115,8 +115,12 @@ func Client(c Config, opts ...kgo.Opt) (*kgo.Client, error) {
 		kgo.ClientID(id),
 		// The route decides about longer retries (give_up_after).
 		kgo.RetryTimeout(c.Timeout()),
-		// After a broker fails, look for the new leader this often.
-		kgo.MetadataMinAge(250 * time.Millisecond),
+		kgo.MetadataMinAge(metadataPace),
+		// A busy broker learns about a new topic seconds after its creation. The library would wait for one second.
+		kgo.UnknownTopicRetries(int(max(c.Timeout(), time.Second) / metadataPace)),
 		kgo.DisableClientMetrics(),
 	}, secure, opts)...)
 }
+
+// metadataPace is how often a client looks for a new leader or a new topic.
+const metadataPace = 250 * time.Millisecond
