@@ -35,7 +35,7 @@ func (r *reader) checkSent(ctx context.Context, relation *relation) error {
 		return nil
 	}
 
-	if r.matchSent(relation, sent) && relation.hasLabels(r.pending.New) {
+	if !r.isDetached(relation.leaf) && r.matchSent(relation, sent) && relation.hasLabels(r.pending.New) {
 		relation.isChecked = true
 		return nil
 	}
@@ -45,6 +45,8 @@ func (r *reader) checkSent(ctx context.Context, relation *relation) error {
 	case err != nil:
 	case !exists:
 		err = r.reportDropped(sent.Namespace+"."+sent.RelationName, relation.leaf != nil)
+	case r.isDetached(relation.leaf):
+		err = r.reportFact(cdc.Purged, known.Name, "was detached from its root"+unsentRows)
 	case !r.matchSent(relation, sent):
 		err = r.reportFact(cdc.Altered, known.Name, "has other columns"+unsentRows)
 	case !relation.hasLabels(r.pending.New):
@@ -55,6 +57,11 @@ func (r *reader) checkSent(ctx context.Context, relation *relation) error {
 
 	r.outdated[sent.RelationID] = err == nil
 	return err
+}
+
+// isDetached reports whether the partition of a change, if it has one, was without a root at the last look at the catalog.
+func (r *reader) isDetached(leaf *capture.SentTable) bool {
+	return leaf != nil && !r.outlines[leaf.RelationID].IsPartition
 }
 
 // matchSent reports whether the last look at the catalog has found the columns of the pending change. It takes their labels from there.

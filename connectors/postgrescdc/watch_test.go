@@ -134,6 +134,7 @@ func TestWhatHappensToTablesIsFollowedOrReported(t *testing.T) {
 		"a new column redone":    {0, namedTables, "ALTER TABLE t ADD x int|UPDATE t SET x = 1|ALTER TABLE t DROP x, ADD x int", warning, "other columns"},
 		"attached among all":     {0, allViaRoot, "ALTER TABLE days ATTACH PARTITION other DEFAULT", missingRows, "attached"},
 		"detached among all":     {0, allViaRoot, withPartition + "ALTER TABLE days DETACH PARTITION n", warning, "detached"},
+		"created and detached":   {0, allViaRoot, "CREATE TABLE n PARTITION OF days DEFAULT; INSERT INTO days VALUES (1)|ALTER TABLE days DETACH PARTITION n", warning, "detached"},
 		"renamed and back":       {0, namedTables, "ALTER TABLE t RENAME TO u|RUN|ALTER TABLE u RENAME TO t", followed, ""},
 		"replaced":               {0, namedTables, replaceT, gap, "ALTER PUBLICATION \"p\" ADD TABLE public.t"},
 		"replaced and added":     {0, namedTables, replaceT + "|ALTER PUBLICATION p ADD TABLE t", gap, "was replaced"},
