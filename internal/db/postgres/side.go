@@ -70,6 +70,7 @@ const (
 	CodeUndefinedColumn = "42703"
 	CodeUndefinedObject = "42704"
 	CodeInUse           = "55006"
+	CodeInternal        = "XX000"
 )
 
 const RecopyHint = "if the target's table was changed by hand, run mqbctl sync recopy SOURCE TARGET TABLE"

@@ -109,9 +109,7 @@ func (l *Log) Next() (*Entry, error) {
 			err = ErrNoPublication
 		}
 	case *pgproto3.ErrorResponse:
-		if err = pgconn.ErrorResponseToPgError(received); received.Code == postgres.CodeUndefinedObject {
-			err = ErrNoPublication
-		}
+		err = explainStreamError(pgconn.ErrorResponseToPgError(received))
 	case *pgproto3.CopyDone, *pgproto3.CommandComplete:
 		err = ErrDisconnected
 	}
@@ -122,6 +120,18 @@ func (l *Log) Next() (*Entry, error) {
 
 	l.decoder.entry.Kind = EntryOther
 	return &l.decoder.entry, err
+}
+
+func explainStreamError(err *pgconn.PgError) error {
+	switch err.Code {
+	case postgres.CodeUndefinedObject:
+		return ErrNoPublication
+	case postgres.CodeInternal:
+		// For example, the server's decoder may never get past a rewrite that was rolled back to a savepoint.
+		return fmt.Errorf("the server can't decode its log: %w (if this repeats, drop the slot with pg_drop_replication_slot, and copy all tables again)", err)
+	}
+
+	return err
 }
 
 // HasBuffered reports whether at least a part of the next entry has arrived.
