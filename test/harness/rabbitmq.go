@@ -18,6 +18,9 @@ type RabbitMQServer struct{ *Server }
 
 const rabbitScripts = "/usr/lib/rabbitmq/bin/"
 
+// rabbitStartLimit allows for two slow cores on which other packages compile and start their servers.
+const rabbitStartLimit = 10 * time.Minute
+
 var rabbitKind = ServerKind{
 	Name: "rabbitmq",
 	Install: func(t testing.TB) string {
@@ -44,7 +47,7 @@ var rabbitKind = ServerKind{
 
 		// Without RUNNING_UNDER_SYSTEMD, a shell stays between us and the server. epmd would leave the
 		// process group if the server started it.
-		return Spec{Path: "/bin/sh", Args: []string{"-c", `epmd & exec "$0" "$@"`, program}, Env: []string{
+		return Spec{Path: "/bin/sh", Args: []string{"-c", `epmd & exec "$0" "$@"`, program}, ReadyTimeout: rabbitStartLimit, Env: []string{
 			"RUNNING_UNDER_SYSTEMD=true",
 			"HOME=" + s.Dir,
 			"ERL_EPMD_ADDRESS=127.0.0.1", fmt.Sprint("ERL_EPMD_PORT=", names),
