@@ -103,10 +103,12 @@ func (n *node) reopen(moved bool) {
 		at = fmt.Sprintf("127.0.0.1:%d", harness.FreePort(n.t))
 	}
 
-	listener, err := net.Listen("tcp", at)
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	// A process that another test starts has a copy of the old listener until its exec.
+	var listener net.Listener
+	harness.Eventually(n.t, time.Minute, func() (err error) {
+		listener, err = net.Listen("tcp", at)
+		return err
+	})
 
 	n.options.Advertise = listener.Addr().String()
 	n.openMember(listener)

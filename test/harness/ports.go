@@ -54,18 +54,29 @@ func freePort() (int, error) {
 			return 0, err
 		}
 
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-		if err != nil {
+		if !canBind(port) {
 			_ = f.Close()
 			continue
 		}
 
-		_ = l.Close()
 		ports.held = append(ports.held, f)
 		return port, nil
 	}
 
 	return 0, errors.New("no free port")
+}
+
+// canBind doesn't listen. A process that another goroutine starts has a copy of the socket until its exec, and
+// a listening copy would keep the port from the caller.
+func canBind(port int) bool {
+	socket, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = syscall.Close(socket) }()
+
+	return syscall.SetsockoptInt(socket, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1) == nil &&
+		syscall.Bind(socket, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}, Port: port}) == nil
 }
 
 // reserve takes a name that only one process of the machine can have, or fails with EADDRINUSE. It is
