@@ -261,7 +261,8 @@ func (s *session) readAnswer(command string) string {
 func (s *session) waitUntil(condition string) {
 	s.t.Helper()
 	harness.Eventually(s.t, time.Minute, func() error {
-		if got := s.run("{ " + condition + "; } >/dev/null 2>&1; echo $?"); strings.TrimSpace(got) != "0" {
+		// Jobs in the background write into the answer too.
+		if got := s.run("{ " + condition + "; } >/dev/null 2>&1; echo status=$?"); !strings.Contains(got, "status=0") {
 			return fmt.Errorf("not yet: %s", condition)
 		}
 
