@@ -73,6 +73,7 @@ func canBind(port int) bool {
 	if err != nil {
 		return false
 	}
+
 	defer func() { _ = syscall.Close(socket) }()
 
 	return syscall.SetsockoptInt(socket, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1) == nil &&
