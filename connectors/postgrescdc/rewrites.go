@@ -70,7 +70,7 @@ func (r *reader) compareAttachment(ctx context.Context, conn *pgx.Conn, m *membe
 	}
 
 	if known.Attachment != 0 {
-		if err := r.reportFact(cdc.Purged, m.name, "was detached from its root"+unsentRows); err != nil {
+		if err := r.reportDetached(m.name); err != nil {
 			return err
 		}
 	}
@@ -117,6 +117,10 @@ func (r *reader) reportDropped(name string, isPartition bool) error {
 
 	r.claim.Log.Warn("a table was dropped or has left the publication; the output keeps its rows and gets no more changes", "table", name)
 	return nil
+}
+
+func (r *reader) reportDetached(name string) error {
+	return r.reportFact(cdc.Purged, name, "was detached from its root"+unsentRows)
 }
 
 // reportFact stops the route or warns, as its settings say.

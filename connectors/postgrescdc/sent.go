@@ -46,7 +46,7 @@ func (r *reader) checkSent(ctx context.Context, relation *relation) error {
 	case !exists:
 		err = r.reportDropped(sent.Namespace+"."+sent.RelationName, relation.leaf != nil)
 	case r.isDetached(relation.leaf):
-		err = r.reportFact(cdc.Purged, known.Name, "was detached from its root"+unsentRows)
+		err = r.reportDetached(known.Name)
 	case !r.matchSent(relation, sent):
 		err = r.reportFact(cdc.Altered, known.Name, "has other columns"+unsentRows)
 	case !relation.hasLabels(r.pending.New):
