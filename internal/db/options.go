@@ -16,6 +16,10 @@ var (
 	ErrOrder = errors.New("a constraint of the target refuses a change")
 	// ErrTouched means that a table can't be altered until the transaction ends.
 	ErrTouched = errors.New("the transaction has changed the table, or one that a foreign key links to it")
+	// ErrInterrupted means that a table has to be read again from its start, in a new Snapshot.
+	ErrInterrupted = errors.New("reading was interrupted")
+	// ErrDeadlock means that two loads have waited for each other. This one can be repeated after a Rollback.
+	ErrDeadlock = errors.New("two loads have the same rows")
 	// ErrValue means that the target can't hold a value.
 	ErrValue = errors.New("a value doesn't fit")
 )

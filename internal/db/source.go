@@ -46,7 +46,7 @@ type Source interface {
 	Follow(ctx context.Context, slot string, from Position) (Stream, error)
 
 	// Snapshot begins to read some tables, with up to that many concurrent readers. It sees each change of them
-	// that a Stream has returned and Now has reached. Until it is closed, they can't be altered.
+	// that a Stream has returned and Now has reached.
 	Snapshot(ctx context.Context, tables []*Table, readers int) (Snapshot, error)
 	// Lookup reads the present rows that have the keys of some rows.
 	Lookup(ctx context.Context, table *Table, keys []Row, each func(Row) error) error
@@ -61,22 +61,32 @@ func (e *BusyError) Error() string {
 	return "source: a transaction that has written " + e.Tables[0].Name.String() + " is still open"
 }
 
-// Range is a part of a table, as printable text. The empty Range is all of it. The ranges of a table with a
-// key divide the keys, so they also hold in a later Snapshot.
+// Range is a part of a table, as printable text. The empty Range is all of it. It also holds in a later Snapshot.
 type Range string
 
-// Snapshot reads tables as they were at one moment. A source without snapshots may return later rows, if all
-// its tables have a key and its changes have whole rows.
+// Snapshot reads tables from one moment on. It holds a lock or a transaction only while the server sends a chunk, and
+// gives way to sessions that wait for it. Package relay keeps the chunks, and limits their rate.
+//
+// A row that has not changed since the View is read exactly once. Any other may be read in any of its later states,
+// several times, or not at all. Applying the changes since the View corrects that, but only with a key. So a table
+// without one is read in a single transaction, and its rows may be ViewedRows.
 type Snapshot interface {
 	// Tables describes the tables at that moment. Those that were dropped are missing.
 	Tables() []*Table
-	// View has the transactions whose changes are in the rows.
+	// View has transactions whose changes are in all rows.
 	View() View
-	// Split divides a table into ranges of about that many rows.
+	// Split divides a table with a key into ranges of about that many rows.
 	Split(ctx context.Context, table *Table, rows int64) ([]Range, error)
-	// Rows returns the rows of a range. It reads nothing yet.
+	// Rows returns the rows of a range. It reads nothing yet. Reading may fail with ErrInterrupted.
 	Rows(table *Table, part Range) Rows
 	Close() error
+}
+
+// ViewedRows are Rows of a later moment than their Snapshot, at which the table still had the same version.
+type ViewedRows interface {
+	Rows
+	// View has exactly the transactions whose changes were read. It is known after reading, and empty if the table has a key.
+	View() View
 }
 
 // Rows are rows that can be read once. A target of the same system may know a faster way than Each.

@@ -30,6 +30,8 @@ type Settings struct {
 	Connections int
 	// Overwrite allows to replace rows that the target had before the sync.
 	Overwrite bool
+	// MaxRate limits the bytes per second that a copy or a comparison reads from the source. 0 means no limit.
+	MaxRate int64
 	// RangeRows is the size of a range of the copy. 0 means defaultRangeRows.
 	RangeRows int64
 }
