@@ -142,6 +142,8 @@ type Event struct {
 	New Row
 	// Position is the text of the Position after an EventCommit.
 	Position []byte
+	// Evidence is the text of a Prover's Evidence at an EventCommit. It is empty until the stream has some, and never afterwards.
+	Evidence []byte
 	// LacksColumns means that a table has new or renamed columns at an EventCommit, which only a later event tells.
 	LacksColumns bool
 	// Reason explains an EventRewritten, such as "a partition was dropped".

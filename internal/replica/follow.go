@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -41,6 +42,7 @@ type follower struct {
 
 	// reached is the position after the last whole transaction. isInside means that later changes were applied.
 	reached    db.Position
+	evidence   db.Evidence // of reached
 	isInside   bool
 	rows       int64 // since the last commit
 	lastCommit time.Time
@@ -187,7 +189,7 @@ func (f *follower) applyChunk(ctx context.Context, taken *chunk) error {
 
 		done, f.isInside = end.changes, false
 		if reached := db.Position(end.position); f.Source.HasReached(reached, f.reached) {
-			f.reached = reached
+			f.reached, f.evidence = reached, db.Evidence(end.evidence)
 		}
 
 		return nil
@@ -278,7 +280,7 @@ func (f *follower) commitReached(ctx context.Context) error {
 	}
 
 	if f.Source.HasReached(f.reached, f.Position) {
-		f.Position = f.reached
+		f.Position, f.Evidence = f.reached, cmp.Or(f.evidence, f.Evidence)
 	}
 
 	if f.GoneAt != "" && f.Source.HasReached(f.Position, f.GoneAt) {

@@ -29,6 +29,7 @@ type change struct {
 type boundary struct {
 	changes  int
 	position []byte
+	evidence []byte
 }
 
 // chunk has the events that are applied together. Its memory is reused.
@@ -51,7 +52,7 @@ func (c *chunk) size() int {
 
 func (c *chunk) reset() {
 	c.changes, c.cuts, c.values, c.arena = c.changes[:0], c.cuts[:0], c.values[:0], c.arena[:0]
-	c.last, c.hasAlteration = boundary{position: c.last.position[:0]}, false
+	c.last, c.hasAlteration = boundary{position: c.last.position[:0], evidence: c.last.evidence[:0]}, false
 	if cap(c.arena) > 4*chunkBytes { // after a very large row
 		*c = chunk{}
 	}
@@ -165,7 +166,8 @@ func (in *inbox) readTransaction(ctx context.Context, event *db.Event) (err erro
 		}
 	}
 
-	in.filling.last = boundary{len(in.filling.changes), append(in.filling.last.position[:0], event.Position...)}
+	last := &in.filling.last
+	*last = boundary{len(in.filling.changes), append(last.position[:0], event.Position...), append(last.evidence[:0], event.Evidence...)}
 	return nil
 }
 

@@ -202,6 +202,6 @@ func (s *Sync) End(ctx context.Context, isFinished bool) error {
 			return nil
 		}
 
-		return r.commitIn(ctx, r.session, r.term, map[string][]byte{headItem: nil, scopeItem: nil, refusedItem: nil, requestItem: nil})
+		return r.commitIn(ctx, r.session, r.term, map[string][]byte{headItem: nil, scopeItem: nil, refusedItem: nil, requestItem: nil, witnessItem: nil})
 	})
 }

@@ -82,6 +82,7 @@ func (s *Sync) Run(ctx context.Context, job Job) error {
 	}
 
 	if fault.Classify(err) == fault.ClassGap {
+		r.storeGap(ctx, err)
 		return &fault.Error{Class: fault.ClassGap, Err: err, Hint: "to copy all tables again, run mqbctl sync recopy SOURCE TARGET --all"}
 	}
 
@@ -220,7 +221,7 @@ func (r *run) begin(ctx context.Context, identity string) error {
 
 	r.Format, r.Identity, r.Route, r.Series = format, identity, r.Owner.ID, r.Owner.Series
 	r.unsaved[scopeItem] = encode(r.Scope)
-	return r.commit(ctx, 0)
+	return r.commitProven(ctx)
 }
 
 // connect opens another session of this term. A later owner ends the sessions that exist when it has claimed the

@@ -85,7 +85,8 @@ func (r *run) createSlot(ctx context.Context, tables []*db.Table) (err error) {
 		return err
 	}
 
-	return r.commit(ctx, 0)
+	r.Evidence = ""
+	return r.commitProven(ctx)
 }
 
 // releaseIfAbandoned releases the slot if a later run has given it up. That run may have looked for it before it

@@ -25,6 +25,7 @@ const (
 	refusedItem = "refused"
 	headItem    = "head"
 	requestItem = "request"
+	witnessItem = "witness"
 	tablePrefix = "table/"
 	copyPrefix  = "copy/"
 	rangePrefix = "range/"
@@ -52,6 +53,10 @@ type head struct {
 	FormerSlots []string `json:"former_slots,omitempty"`
 	// Position is that of all published tables. It is empty until the source keeps its log.
 	Position db.Position `json:"position,omitempty"`
+	// Evidence belongs to Position.
+	Evidence db.Evidence `json:"evidence,omitempty"`
+	// Gap is the error of the last run, if the source had lost changes.
+	Gap string `json:"gap,omitempty"`
 	// Rewind is the position of the staging tables, which is never later. It is empty if there are none.
 	Rewind db.Position `json:"rewind,omitempty"`
 	// Until is after the last snapshot. It is set when all staging tables are loaded.
@@ -155,6 +160,7 @@ type state struct {
 	owner   Owner
 	scope   Scope
 	request request
+	witness witness
 	// refused has the new tables that can't be synced yet.
 	refused []refusal
 	tables  map[db.Name]*tableState
@@ -184,6 +190,7 @@ func loadState(ctx context.Context, session db.Session, names ...string) (*state
 	decode(ownerItem, &s.owner)
 	decode(scopeItem, &s.scope)
 	decode(requestItem, &s.request)
+	decode(witnessItem, &s.witness)
 	decode(refusedItem, &s.refused)
 	for name := range items {
 		hash, isTable := strings.CutPrefix(name, tablePrefix)
