@@ -64,7 +64,8 @@ func (c *Config) NewClient(opt pool.Options) *Client {
 	maps.DeleteFunc(params, func(name, _ string) bool {
 		return name != "application_name" && (slices.Contains(clientSettings, name) || slices.Contains(sessionSettings, name))
 	})
-	client.setSession, client.setLocal = "RESET ALL; "+setConfigSQL(session, false), setConfigSQL(local, true)
+	client.setSession = "RESET ALL; " + setConfigSQL(session, false) + ", " + liftTimeoutsSQL(client.startup, false)
+	client.setLocal = setConfigSQL(local, true) + ", " + liftTimeoutsSQL(client.startup, true)
 
 	type login struct {
 		url         string

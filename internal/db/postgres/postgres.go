@@ -254,9 +254,9 @@ func formatMilliseconds(d time.Duration) string { return strconv.FormatInt(d.Mil
 
 // Connect opens one connection. The caller closes it.
 func (c *Config) Connect(ctx context.Context) (*pgx.Conn, error) {
-	conn, err := pgx.ConnectConfig(ctx, c.pool.ConnConfig.Copy())
+	conn, err := openSession(ctx, c.pool.ConnConfig.Copy())
 	if err != nil {
-		return nil, fmt.Errorf("postgres: connect to %s: %w", c.Address(), explainPooler(err))
+		return nil, fmt.Errorf("postgres: connect to %s: %w", c.Address(), err)
 	}
 
 	if err := setClientCheck(ctx, conn); err != nil {

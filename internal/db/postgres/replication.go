@@ -29,8 +29,8 @@ func (c *Config) ConnectReplication(ctx context.Context) (conn *pgx.Conn, buffer
 		return pgproto3.NewFrontend(buffer, w)
 	}
 
-	if conn, err = pgx.ConnectConfig(ctx, cfg); err != nil {
-		return nil, nil, fmt.Errorf("postgres: connect to %s for replication: %w", c.Address(), explainPooler(err))
+	if conn, err = openSession(ctx, cfg); err != nil {
+		return nil, nil, fmt.Errorf("postgres: connect to %s for replication: %w", c.Address(), err)
 	}
 
 	return conn, buffer, nil
