@@ -48,6 +48,8 @@ type Problem struct {
 	Fix string `json:"fix,omitempty"`
 	// IsWarning means that the sync can run.
 	IsWarning bool `json:"warning,omitempty"`
+	// SpoilsRows means that the target would get wrong rows without an error. That also stops a sync that has begun.
+	SpoilsRows bool `json:"-"`
 }
 
 // Problems collects what a check finds. Each fix is listed once.
@@ -57,6 +59,13 @@ type Problems []Problem
 func (p *Problems) Add(isThere bool, what, fix string) {
 	if isThere && !slices.ContainsFunc(*p, func(other Problem) bool { return other.What == what }) {
 		*p = append(*p, Problem{What: what, Fix: fix})
+	}
+}
+
+// AddSpoiling adds a problem with SpoilsRows, if it is there.
+func (p *Problems) AddSpoiling(isThere bool, what, fix string) {
+	if isThere {
+		*p = append(*p, Problem{What: what, Fix: fix, SpoilsRows: true})
 	}
 }
 
@@ -72,7 +81,7 @@ type Selection struct {
 	// Tables and ExcludedTables have patterns for "table" or "schema.table". Without Tables, all are included.
 	Tables         []string `json:"tables,omitempty"`
 	ExcludedTables []string `json:"exclude_tables,omitempty"`
-	// ExcludedColumns has patterns for "table.column" or "schema.table.column".
+	// ExcludedColumns has patterns for "table.column" or "schema.table.column". In MongoDB, the column may be a path.
 	ExcludedColumns []string `json:"exclude_columns,omitempty"`
 }
 
@@ -108,7 +117,7 @@ func Matches(pattern string, names ...string) bool {
 	}
 
 	for i, part := range parts {
-		if !matchesPart(part, names[len(names)-len(parts)+i]) {
+		if !MatchesName(part, names[len(names)-len(parts)+i]) {
 			return false
 		}
 	}
@@ -116,7 +125,8 @@ func Matches(pattern string, names ...string) bool {
 	return true
 }
 
-func matchesPart(pattern, name string) bool {
+// MatchesName reports whether a pattern matches a single name. A dot is an ordinary character.
+func MatchesName(pattern, name string) bool {
 	prefix, pattern, hasStar := strings.Cut(pattern, "*")
 	name, ok := strings.CutPrefix(name, prefix)
 	if !ok || !hasStar {

@@ -44,6 +44,8 @@ type Table struct {
 	System message.System `json:"system"`
 	// Columns are those that the Selection includes.
 	Columns []Column `json:"columns"`
+	// Excluded has the columns that the Selection leaves out.
+	Excluded []ExcludedColumn `json:"excluded,omitempty"`
 	// Key has the columns that identify a row, in the order of their index. Without a key, equal rows may
 	// occur several times, and updates and deletes have the whole old row.
 	Key     []int   `json:"key,omitempty"`
@@ -81,6 +83,13 @@ type Column struct {
 	Details string `json:"details,omitempty"`
 	// Unit is set if its values mean the same only in a column of the same type with the same Unit.
 	Unit string `json:"unit,omitempty"`
+}
+
+// ExcludedColumn is what it takes to recognize a column that is left out.
+type ExcludedColumn struct {
+	Name string `json:"name"`
+	// Number is as in Column.
+	Number int `json:"number,omitempty"`
 }
 
 // Index is an index other than the key.
