@@ -126,6 +126,7 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, relation *
 		r.addMetadata(batch, relation, operation)
 	}
 
+	r.next.Last = r.pending.Changed
 	r.positions.Add(transactionPart{lsn: r.transaction.lsn, version: r.next.version, backfill: r.next.backfill, notes: r.next.serverNotes}, number, r.transaction.changes)
 	r.transaction.changes++
 	r.next.lsn, r.next.changes, r.next.number = r.transaction.lsn, r.transaction.changes, number+1

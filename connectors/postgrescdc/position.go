@@ -36,8 +36,7 @@ type serverNotes struct {
 	Tables string `json:"tables,omitempty"`
 	// Outlines are encoded outlines.
 	Outlines string `json:"outlines,omitempty"`
-	// Timeline is 0 unless the slot is a failover slot.
-	Timeline int32 `json:"timeline,omitempty"`
+	capture.History
 }
 
 // readUntil returns the end of the log on which the output may depend.

@@ -1,6 +1,7 @@
 package postgrescdc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -148,9 +149,7 @@ func (r *reader) openLog(ctx context.Context) (err error) {
 		return err
 	}
 
-	log, err := capture.OpenLog(ctx, r.conn, r.buffer, capture.LogOptions{
-		Slot: r.slot(), Publications: []string{r.config.Publication}, From: r.next.lsn, ReportPace: r.config.StatusInterval,
-	})
+	log, err := capture.OpenLog(ctx, r.conn, r.buffer, r.logOptions(r.next.lsn))
 	if err != nil {
 		return r.slotError("start reading", err)
 	}
@@ -194,6 +193,7 @@ func (r *reader) handleEntry(entry *capture.Entry) {
 		r.transaction.isOpen, r.received = false, max(r.received, entry.End)
 		if entry.End > r.next.lsn {
 			r.next.lsn, r.next.changes, r.next.version = entry.End, 0, r.transaction.version
+			r.next.Last = cmp.Or(entry.Changed, r.next.Last)
 		}
 	case capture.EntryKeepalive:
 		r.received = max(r.received, entry.End)

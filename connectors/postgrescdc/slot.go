@@ -84,6 +84,10 @@ func (s *source) slot() capture.Slot {
 	return capture.Slot{Name: s.config.SlotName, MayBeForeign: true}
 }
 
+func (s *source) logOptions(from capture.LSN) capture.LogOptions {
+	return capture.LogOptions{Server: s.dial, Slot: s.slot(), Publications: []string{s.config.Publication}, From: from, ReportPace: s.config.StatusInterval}
+}
+
 // slotError is wrapError for what the slot and its log return. verb is what failed, such as "read".
 func (s *source) slotError(verb string, err error) error {
 	if err == nil {
@@ -138,12 +142,7 @@ func (s *session) prepareSlot(ctx context.Context, from *position) error {
 		*from = position{lsn: slot.Confirmed, number: int64(slot.Confirmed)}
 	}
 
-	err = s.slot().Check(ctx, s.conn, from.lsn)
-	if err == nil && (slot != nil && slot.IsFailover || from.Timeline != 0) {
-		from.Timeline, err = capture.CheckTimeline(ctx, s.conn, from.Timeline, from.readUntil())
-	}
-
-	return s.slotError("check", err)
+	return s.proveHistory(ctx, from)
 }
 
 func (s *session) createSlot(ctx context.Context) (*capture.SlotState, error) {

@@ -50,6 +50,7 @@ func (r *run) storeGap(ctx context.Context, gap error) {
 		return
 	}
 
-	r.Gap = gap.Error()
+	// The reset that closes the gap is noticed only if the head knows the route.
+	r.Gap, r.Route, r.Series = gap.Error(), r.Owner.ID, r.Owner.Series
 	_ = r.commitIn(ctx, r.session, r.term, map[string][]byte{headItem: encode(r.head)}) // the next run finds the gap again
 }

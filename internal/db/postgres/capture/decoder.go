@@ -48,6 +48,10 @@ type Entry struct {
 	// Transaction and Commit are the id of the last transaction that began, and the place of its commit.
 	Transaction uint32
 	Commit      LSN
+	// Time is that of the commit, as in a Transaction.
+	Time int64
+	// Changed is the last transaction that had a change or a truncate.
+	Changed Transaction
 	// At is the place of a change. The changes of transactions overlap in the log.
 	At LSN
 	// End is where the log continues. All transactions before it were sent.
@@ -106,7 +110,8 @@ func (d *Decoder) Decode(data []byte) (*Entry, error) {
 	switch kind := pglogrepl.MessageType(data[0]); {
 	case kind == pglogrepl.MessageTypeBegin && len(data) >= beginSize:
 		entry.Kind, entry.Commit, entry.Transaction = EntryBegin, readLSN(data[1:]), binary.BigEndian.Uint32(data[17:])
-		d.isInside, d.age = true, time.Duration(sentAt-binary.BigEndian.Uint64(data[9:]))*time.Microsecond // both by the clock of the server
+		entry.Time = int64(binary.BigEndian.Uint64(data[9:]))
+		d.isInside, d.age = true, time.Duration(int64(sentAt)-entry.Time)*time.Microsecond // both by the clock of the server
 	case kind == pglogrepl.MessageTypeCommit && len(data) >= commitSize:
 		entry.Kind, entry.End, d.isInside = EntryCommit, readLSN(data[10:]), false
 	case kind == pglogrepl.MessageTypeBegin || kind == pglogrepl.MessageTypeCommit:
@@ -157,6 +162,7 @@ func (d *Decoder) readTruncate(data []byte) error {
 		return errCutMessage
 	}
 
+	d.entry.noteChange()
 	d.entry.Kind, d.entry.Truncated, d.described = EntryTruncate, d.entry.Truncated[:0], nil
 	for data = data[fixedSize:]; len(data) > 0; data = data[4:] {
 		table := d.tables[binary.BigEndian.Uint32(data)]
@@ -178,6 +184,7 @@ func (d *Decoder) readChange(op message.Op, data []byte) error {
 		}
 	}
 
+	entry.noteChange()
 	entry.Kind, entry.Op, entry.Leaf, d.described = EntryChange, op, d.described, nil
 	if entry.Leaf == entry.Table {
 		entry.Leaf = nil
@@ -185,6 +192,8 @@ func (d *Decoder) readChange(op message.Op, data []byte) error {
 
 	return entry.readRows(data[changeSize:])
 }
+
+func (e *Entry) noteChange() { e.Changed = Transaction{e.Commit, e.Transaction, e.Time} }
 
 func (e *Entry) readRows(data []byte) (err error) {
 	columns := len(e.Table.Columns)

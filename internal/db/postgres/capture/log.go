@@ -3,6 +3,7 @@ package capture
 import (
 	"bufio"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -39,6 +40,7 @@ var (
 
 // LogOptions say what a Log reads.
 type LogOptions struct {
+	Server       *postgres.Config
 	Slot         Slot
 	Publications []string
 	From         LSN
@@ -54,13 +56,15 @@ type Log struct {
 	conn    *pgconn.PgConn
 	buffer  *bufio.Reader
 	decoder Decoder
+	monitor *monitor
 
 	writing    sync.Mutex
 	confirmed  atomic.Uint64
+	reported   LSN // under the monitor's limit
 	lastAnswer time.Time
 	// waits counts each start and each end of a wait for the server, so it is odd while the reader waits.
 	waits      atomic.Uint64
-	isSilent   atomic.Bool
+	cutBy      atomic.Pointer[error]
 	life       wait.Lifetime
 	background sync.WaitGroup
 }
@@ -68,21 +72,36 @@ type Log struct {
 // OpenLog ends the slot's previous reader, and returns fault.ErrGap unless the slot has all changes after From.
 // conn and buffer are from postgres.Config.ConnectReplication. After a success, they belong to the Log.
 func OpenLog(ctx context.Context, conn *pgx.Conn, buffer *bufio.Reader, options LogOptions) (*Log, error) {
+	return openLogAt(ctx, conn, buffer, options, options.From, false)
+}
+
+// openLogAt reads from another place than the one that it checks. withMessages adds the transactions that have only a message.
+func openLogAt(ctx context.Context, conn *pgx.Conn, buffer *bufio.Reader, options LogOptions, from LSN, withMessages bool) (*Log, error) {
+	watcher := &monitor{server: options.Server}
+	if err := watcher.inspect(ctx, conn); err != nil {
+		return nil, err
+	}
+
 	names := postgres.QuoteList(options.Publications)
 	start := pglogrepl.StartReplicationOptions{PluginArgs: []string{"proto_version '1'", "publication_names " + postgres.QuoteText(names)}}
+	if withMessages && postgres.MajorVersion(conn) >= 15 { // earlier versions send empty transactions anyway
+		start.PluginArgs = append(start.PluginArgs, "messages 'true'")
+	}
+
 	err := options.Slot.whenFree(ctx, conn, func() error {
 		if err := options.Slot.Check(ctx, conn, options.From); err != nil {
 			return err
 		}
 
-		return pglogrepl.StartReplication(ctx, conn.PgConn(), options.Slot.Name, options.From, start)
+		return pglogrepl.StartReplication(ctx, conn.PgConn(), options.Slot.Name, from, start)
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	log := &Log{options: options, conn: conn.PgConn(), buffer: buffer, life: wait.NewLifetime()}
+	log := &Log{options: options, conn: conn.PgConn(), buffer: buffer, monitor: watcher, life: wait.NewLifetime()}
 	log.background.Go(log.keepReporting)
+	log.background.Go(log.keepMonitoring)
 	return log, nil
 }
 
@@ -114,12 +133,8 @@ func (l *Log) Next() (*Entry, error) {
 		err = ErrDisconnected
 	}
 
-	if err != nil && l.isSilent.Load() {
-		err = fmt.Errorf("%w: it has sent nothing for %v", ErrDisconnected, l.options.SilenceLimit)
-	}
-
 	l.decoder.entry.Kind = EntryOther
-	return &l.decoder.entry, err
+	return &l.decoder.entry, l.explainCut(err)
 }
 
 func explainStreamError(err *pgconn.PgError) error {
@@ -161,7 +176,7 @@ func (l *Log) InterruptWith(ctx context.Context) (restore func()) {
 func (l *Log) Confirm(durable LSN) { l.confirmed.Store(uint64(durable)) }
 
 // Report tells the server at once what is confirmed.
-func (l *Log) Report() error { return l.sendReport(false) }
+func (l *Log) Report() error { return l.explainCut(l.sendReport(false)) }
 
 func (l *Log) answer() error {
 	time.Sleep(answerPause - min(answerPause, time.Since(l.lastAnswer)))
@@ -174,8 +189,35 @@ func (l *Log) sendReport(wantsAnswer bool) error {
 	defer l.writing.Unlock()
 
 	_ = l.conn.Conn().SetWriteDeadline(time.Now().Add(reportTimeout))
-	return pglogrepl.SendStandbyStatusUpdate(context.Background(), l.conn,
-		pglogrepl.StandbyStatusUpdate{WALWritePosition: LSN(l.confirmed.Load()), ReplyRequested: wantsAnswer})
+	confirmed, limit := LSN(l.confirmed.Load()), LSN(l.monitor.limit.Load())
+	var reports []byte
+	if limit != noLimit {
+		// The server doesn't count a standby whose last report names no place. One write has both reports, so that a
+		// process can't freeze between them.
+		if allowed := min(confirmed, limit); allowed > l.reported {
+			reports, l.reported = appendReport(reports, allowed, false), allowed
+		}
+
+		confirmed = 0
+	}
+
+	return l.conn.Frontend().SendUnbufferedEncodedCopyData(appendReport(reports, confirmed, wantsAnswer))
+}
+
+// appendReport appends a standby status update. pglogrepl can only send one at a time.
+func appendReport(dst []byte, durable LSN, wantsAnswer bool) []byte {
+	const length = 38
+	dst = append(dst, 'd', 0, 0, 0, length, pglogrepl.StandbyStatusUpdateByteID)
+	for range 3 { // written, flushed and applied
+		dst = binary.BigEndian.AppendUint64(dst, uint64(durable))
+	}
+
+	dst = binary.BigEndian.AppendUint64(dst, uint64(time.Since(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).Microseconds()))
+	if wantsAnswer {
+		return append(dst, 1)
+	}
+
+	return append(dst, 0)
 }
 
 // keepReporting keeps the connection alive while the reader is busy, and asks where the log ends while the tables are idle.
@@ -187,13 +229,37 @@ func (l *Log) keepReporting() {
 		}
 
 		if limit := l.options.SilenceLimit; limit > 0 && time.Since(since) > limit {
-			l.isSilent.Store(true)
-			_ = l.conn.Conn().Close()
+			l.cut(fmt.Errorf("%w: it has sent nothing for %v", ErrDisconnected, limit))
 			return
 		}
 
 		_ = l.sendReport(true) // Next fails too, and may have the server's reason
 	}
+}
+
+func (l *Log) keepMonitoring() {
+	defer l.monitor.close()
+
+	for wait.Sleep(l.life, monitorPace) == nil {
+		if l.monitor.poll(l.life) && l.life.Err() == nil {
+			l.cut(fmt.Errorf("%w: it is shutting down, or can't be reached", ErrDisconnected))
+			return
+		}
+	}
+}
+
+// cut closes the connection, even if the reader is busy.
+func (l *Log) cut(reason error) {
+	l.cutBy.Store(&reason)
+	_ = l.conn.Conn().Close()
+}
+
+func (l *Log) explainCut(err error) error {
+	if reason := l.cutBy.Load(); err != nil && reason != nil {
+		return *reason
+	}
+
+	return err
 }
 
 // Close waits up to a timeout until the server has taken the last report and has freed the slot. Next must have returned.
@@ -205,6 +271,15 @@ func (l *Log) Close(timeout time.Duration) {
 	defer socket.Close()
 
 	l.background.Wait()
+	if l.confirmed.Load() > l.monitor.limit.Load() { // otherwise short runs might never move the slot
+		ctx, cancel := context.WithTimeout(context.Background(), monitorPace)
+		defer cancel()
+		defer l.monitor.close()
+
+		cut.Reset(monitorPace + timeout)
+		l.monitor.poll(ctx)
+	}
+
 	if l.Report() != nil {
 		return
 	}

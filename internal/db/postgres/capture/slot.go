@@ -30,16 +30,15 @@ func (e ForeignReaderError) Error() string { return fmt.Sprintf("%q is reading i
 type SlotState struct {
 	Plugin, Database string
 	Confirmed        LSN
-	IsFailover       bool
 	isLost           bool
 }
 
 // Find returns nil if the slot doesn't exist.
 func (s Slot) Find(ctx context.Context, conn *pgx.Conn) (*SlotState, error) {
 	var state SlotState
-	err := conn.QueryRow(ctx, `SELECT coalesce(plugin, ''), coalesce(database, ''), coalesce(confirmed_flush_lsn, '0/0')::text, coalesce(wal_status = 'lost', false),
-		coalesce(to_jsonb(s) ->> 'failover' = 'true', false) FROM pg_replication_slots s WHERE slot_name = $1`, s.Name).
-		Scan(&state.Plugin, &state.Database, &state.Confirmed, &state.isLost, &state.IsFailover)
+	err := conn.QueryRow(ctx, `SELECT coalesce(plugin, ''), coalesce(database, ''), coalesce(confirmed_flush_lsn, '0/0')::text, coalesce(wal_status = 'lost', false)
+		FROM pg_replication_slots WHERE slot_name = $1`, s.Name).
+		Scan(&state.Plugin, &state.Database, &state.Confirmed, &state.isLost)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil, nil
@@ -83,9 +82,13 @@ func (s Slot) Check(ctx context.Context, conn *pgx.Conn, from LSN) error {
 		return fmt.Errorf("the slot is at %s, after the position %s: another program has read it, it was created again, or the target was restored: %w", state.Confirmed, from, fault.ErrGap)
 	}
 
+	return checkLogEnd(ctx, conn, from)
+}
+
+func checkLogEnd(ctx context.Context, conn *pgx.Conn, read LSN) error {
 	end, err := LogEnd(ctx, conn)
-	if err == nil && end < from {
-		return fmt.Errorf("the server's log ends at %s, before the position %s: a server without the last changes has taken over: %w", end, from, fault.ErrGap)
+	if err == nil && end < read {
+		return otherHistory("the server's log ends at %s, before the position %s", end, read)
 	}
 
 	return err

@@ -24,6 +24,8 @@ type source struct {
 	queries postgres.SharedConn
 	// slot is the one that Capture was last given.
 	slot atomic.Pointer[string]
+	// proven is nil before the first Prove.
+	proven atomic.Pointer[provenServer]
 }
 
 // NewSource returns a source that reads a logical replication slot.

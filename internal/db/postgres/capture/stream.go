@@ -21,6 +21,7 @@ const reportPace, silenceLimit, closeTimeout = 250 * time.Millisecond, 2 * time.
 type stream struct {
 	*source
 	slotName string
+	server   *provenServer
 	log      *Log
 	restore  func() // of Log.InterruptWith
 	entry    *Entry // the last one
@@ -35,6 +36,7 @@ type stream struct {
 	// hasChange means that entry is a change that has no event yet.
 	hasChange bool
 	position  []byte
+	evidence  []byte
 	received  LSN // everything before it was received
 }
 
@@ -49,18 +51,35 @@ func (s *source) Follow(ctx context.Context, slot string, from db.Position) (db.
 		relations: map[uint32]*db.Table{}, views: map[db.View]*view{},
 	}
 	if _, err = conn.Exec(ctx, postgres.SessionSettings); err == nil {
-		opened.log, err = OpenLog(ctx, conn, buffer, LogOptions{
-			Slot: Slot{Name: slot}, Publications: publicationNames(slot), From: opened.received, ReportPace: reportPace, SilenceLimit: silenceLimit,
-		})
+		opened.server, err = s.requireProven(ctx, conn)
+	}
+
+	if err == nil {
+		opened.log, err = OpenLog(ctx, conn, buffer, s.logOptions(slot, from))
 	}
 
 	if err != nil {
 		postgres.CloseConn(conn)
-		return nil, s.WrapError("read slot "+slot, err)
+		return nil, s.slotError(slot, err)
 	}
 
 	opened.restore = sync.OnceFunc(opened.log.InterruptWith(ctx))
 	return opened, nil
+}
+
+func (s *source) logOptions(slot string, from db.Position) LogOptions {
+	return LogOptions{
+		Server: s.Config, Slot: Slot{Name: slot}, Publications: publicationNames(slot), From: parseLSN(string(from)),
+		ReportPace: reportPace, SilenceLimit: silenceLimit,
+	}
+}
+
+func (s *source) slotError(slot string, err error) error {
+	if errors.Is(err, ErrDisconnected) {
+		return fault.Connection(fmt.Errorf("source: %w", err))
+	}
+
+	return s.WrapError("read slot "+slot, err)
 }
 
 func (s *stream) Confirm(position db.Position) { s.log.Confirm(parseLSN(string(position))) }
@@ -93,10 +112,8 @@ func (s *stream) Next(ctx context.Context) (*db.Event, error) {
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return nil, ctx.Err()
-		case errors.Is(err, ErrDisconnected):
-			return nil, fault.Connection(fmt.Errorf("source: %w", err))
 		case err != nil:
-			return nil, s.WrapError("read slot "+s.slotName, err)
+			return nil, s.slotError(s.slotName, err)
 		case isReady:
 			return &s.event, nil
 		}
@@ -152,7 +169,11 @@ func (s *stream) makeCommit(end LSN) bool {
 	s.received = max(s.received, end)
 	s.stamper.noteEnd(uint64(s.received))
 	s.position = AppendLSN(s.position[:0], s.received)
-	s.event = db.Event{Kind: db.EventCommit, Position: s.position}
+	if s.entry.Changed.ID != 0 {
+		s.evidence = appendEvidence(s.evidence[:0], s.server.timeline, s.entry.Changed)
+	}
+
+	s.event = db.Event{Kind: db.EventCommit, Position: s.position, Evidence: s.evidence}
 	return hasMoved
 }
 
