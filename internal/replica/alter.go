@@ -83,6 +83,7 @@ func (r *run) runAlteration(ctx context.Context, table db.Placement, change db.A
 	}
 
 	r.Log.Info("a table is altered", "statement", r.session.Explain(table, change))
+	r.audit.interrupt()
 	return r.session.Alter(ctx, table, change)
 }
 

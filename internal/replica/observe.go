@@ -101,6 +101,7 @@ func (f *follower) reconcile(ctx context.Context) error {
 		}
 	}
 
+	f.audit.noteObserved(seen.began)
 	if !needsPlan {
 		f.noteProgress()
 	}

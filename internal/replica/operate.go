@@ -54,6 +54,8 @@ type TableStatus struct {
 	Reason string `json:"reason,omitempty"`
 	// Unlogged says which of its changes can't be followed, in any phase.
 	Unlogged *db.Problem `json:"unlogged,omitempty"`
+	// Audit is nil if the table was not audited since its last copy or repair.
+	Audit *AuditResult `json:"audit,omitempty"`
 }
 
 // ReadStatus reads the status through a session of the target.
@@ -65,7 +67,7 @@ func ReadStatus(ctx context.Context, session db.Session) (Status, error) {
 
 	status := Status{Slot: known.Slot, Position: known.Position, IsFinished: known.IsFinished, Scope: known.scope}
 	for _, table := range known.sorted(func(*tableState) bool { return true }) {
-		status.Tables = append(status.Tables, table.status())
+		status.Tables = append(status.Tables, known.auditedStatus(table))
 	}
 
 	for _, table := range known.refused {
@@ -176,6 +178,7 @@ func (s *Sync) End(ctx context.Context, isFinished bool) error {
 
 		// The mark comes first, so that a route that is still there doesn't create the slot again.
 		r.IsFinished = true
+		r.removeAudits()
 		if err := r.commit(ctx, 0); err != nil {
 			return err
 		}

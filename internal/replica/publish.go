@@ -16,6 +16,7 @@ type publication struct{ replaced, rebuilt, revealed []*tableState }
 // publish makes the staging tables visible. They have reached the position of all others.
 func (f *follower) publish(ctx context.Context) error {
 	f.isPublishing = true
+	f.audit.interrupt()
 	if !f.waits {
 		if err := f.commitReached(ctx); err != nil {
 			return err
@@ -217,6 +218,7 @@ func (f *follower) markPublished(table *tableState) {
 	delete(f.setbacks, table.Name)
 	table.Base, table.Stale = nil, ""
 	table.IsRekeyed, table.IsUnsure, table.IsSuccessor = false, false, false
+	f.unsaved[table.auditItem()] = nil
 	f.removeCopy(table)
 	f.saveTable(table)
 }

@@ -35,6 +35,7 @@ func (f *follower) rename(ctx context.Context, table *followed, version *db.Tabl
 		return err
 	}
 
+	f.audit.interrupt()
 	if err := f.session.Alter(ctx, db.Placement{From: version, Name: name}, db.Alteration{Kind: db.RenameTable, Name: table.Name.Table}); err != nil {
 		return err
 	}

@@ -51,6 +51,7 @@ type run struct {
 	*state
 	session       db.Session
 	defaultSchema string
+	audit         Audit
 
 	// staleTables has what the last round found out, by the ID of the table.
 	staleTables map[string]string
@@ -73,6 +74,10 @@ func (s *Sync) Run(ctx context.Context, job Job) error {
 	defer r.closeSession()
 
 	err := r.claim(ctx)
+	if err == nil {
+		defer r.startAudit(ctx)()
+	}
+
 	for err == nil {
 		if err = r.runRound(ctx); !errors.Is(err, errReplan) {
 			break

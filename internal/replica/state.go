@@ -164,6 +164,8 @@ type state struct {
 	// refused has the new tables that can't be synced yet.
 	refused []refusal
 	tables  map[db.Name]*tableState
+	// audits has the results as they were loaded, by the name of their item.
+	audits map[string]*AuditResult
 	// unsaved has the items for the next commit.
 	unsaved map[string][]byte
 }
@@ -174,7 +176,7 @@ func loadState(ctx context.Context, session db.Session, names ...string) (*state
 		return nil, err
 	}
 
-	s := &state{term: term, tables: map[db.Name]*tableState{}, unsaved: map[string][]byte{}}
+	s := &state{term: term, tables: map[db.Name]*tableState{}, audits: loadAudits(items), unsaved: map[string][]byte{}}
 	decode := func(name string, into any) {
 		if data := items[name]; data != nil && err == nil {
 			if err = json.Unmarshal(data, into); err != nil {
@@ -251,6 +253,7 @@ func (s *state) saveTable(table *tableState) {
 func (s *state) removeTable(table *tableState) {
 	delete(s.tables, table.Name)
 	s.unsaved[tablePrefix+table.hash()] = nil
+	s.unsaved[table.auditItem()] = nil
 }
 
 func (s *state) saveCopy(table *tableState) { s.unsaved[copyPrefix+table.hash()] = encode(table.copy) }

@@ -19,6 +19,8 @@ type Sync struct {
 	Target db.Target
 	Settings
 	Log *slog.Logger
+	// Auditor runs beside each run, until ctx ends. It may be nil.
+	Auditor func(ctx context.Context, audit *Audit)
 }
 
 // Settings are what a user decides about a Sync.

@@ -3,6 +3,7 @@ package systems
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/convert"
@@ -25,6 +27,7 @@ import (
 	sqlitetarget "github.com/mqbridge/mqb/internal/db/sqlite/target"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/verify"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -99,6 +102,8 @@ type Config struct {
 	SetsIdentity         bool
 	Access               *access.Rules
 	Log                  *slog.Logger
+	// VerifyEvery is the time between two audits of a table. 0 means none.
+	VerifyEvery time.Duration
 }
 
 var (
@@ -152,5 +157,22 @@ func Open(config Config) (*replica.Sync, error) {
 		return nil, errors.Join(err, source.Close())
 	}
 
-	return &replica.Sync{Source: source, Target: target, Settings: config.Settings, Log: config.Log}, nil
+	sync := &replica.Sync{Source: source, Target: target, Settings: config.Settings, Log: config.Log}
+	if config.VerifyEvery > 0 {
+		sync.Auditor = config.runAuditor
+	}
+
+	return sync, nil
+}
+
+// runAuditor opens the sync a second time, so that the audit has its own connections.
+func (c Config) runAuditor(ctx context.Context, audit *replica.Audit) {
+	sync, err := Open(c)
+	if err != nil {
+		c.Log.Error("the audit can't start", "error", err)
+		return
+	}
+	defer sync.Close()
+
+	verify.Auditor{Sync: sync, Every: c.VerifyEvery, Values: c.Values}.Run(ctx, audit)
 }

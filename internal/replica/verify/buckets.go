@@ -2,9 +2,10 @@ package verify
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/mqbridge/mqb/internal/db"
 )
@@ -13,6 +14,8 @@ const (
 	rowsPerBucket = 16
 	// minBuckets also serves a large table whose size is unknown.
 	minBuckets, maxBuckets = 1 << 14, 1 << 19
+	// maxGroups and maxListedBytes limit the temporary files of one pass.
+	maxGroups, maxListedBytes = 128, 1 << 30
 )
 
 // checksum stands for a multiset of rows. A sum doesn't depend on their order, and unlike XOR it keeps pairs
@@ -51,8 +54,14 @@ func (s *side) addTo(buckets []bucket, row db.Row) {
 func (c *comparison) findBuckets(ctx context.Context) (*buckets, error) {
 	count := min(max(c.From.Rows/rowsPerBucket, minBuckets), maxBuckets)
 	b := &buckets{source: make([]bucket, count), target: make([]bucket, count)}
-	err := c.withSnapshot(ctx, func(rows db.Rows) error {
-		return c.scanBoth(ctx, rows, func(row db.Row) { c.source.addTo(b.source, row) }, func(row db.Row) { c.target.addTo(b.target, row) })
+	err := c.scanBoth(ctx, func(from *side) func(db.Row) {
+		sums := b.target
+		if from.isSource {
+			sums = b.source
+		}
+
+		clear(sums)
+		return func(row db.Row) { from.addTo(sums, row) }
 	})
 
 	for i := range b.source {
@@ -64,39 +73,91 @@ func (c *comparison) findBuckets(ctx context.Context) (*buckets, error) {
 	return b, err
 }
 
-// take marks the next open buckets, as many as fit into some memory but at least one.
-func (b *buckets) take(memory int64) (isTaken []bool) {
-	isTaken = make([]bool, len(b.source))
-	for memory > 0 && len(b.open) > 0 {
-		next := b.open[0]
-		isTaken[next], b.open = true, b.open[1:]
-		memory -= b.source[next].bytes + b.target[next].bytes
-	}
-
-	return isTaken
+// bucketGroup has as many open buckets as fit into memory, but at least one.
+type bucketGroup struct {
+	buckets        []int
+	source, target keyList
 }
 
-// findSuspects reads both sides again, and returns the keys in some buckets whose rows differ.
-func (c *comparison) findSuspects(ctx context.Context, isTaken []bool) ([]*suspect, error) {
-	var mu sync.Mutex
-	found := map[keyID]*suspect{}
-	collect := func(from *side) func(db.Row) {
-		return func(row db.Row) {
-			id := from.identify(row)
-			if !isTaken[bucketOf(id, len(isTaken))] {
-				return
-			}
+func (g *bucketGroup) on(from *side) *keyList {
+	if from.isSource {
+		return &g.source
+	}
 
-			mu.Lock()
-			defer mu.Unlock()
-			if found[id] == nil {
-				found[id] = &suspect{id: id}
-			}
+	return &g.target
+}
 
-			found[id].see(from, row)
+func (g *bucketGroup) close() {
+	g.source.close()
+	g.target.close()
+}
+
+// take returns the open buckets for one pass. groupOf has nil for all others.
+func (b *buckets) take(memory int64) (groups, groupOf []*bucketGroup) {
+	groupOf = make([]*bucketGroup, len(b.source))
+	for listed := int64(0); len(b.open) > 0 && len(groups) < maxGroups && listed < maxListedBytes; {
+		group := &bucketGroup{}
+		groups = append(groups, group)
+		for free := memory; free > 0 && len(b.open) > 0; b.open = b.open[1:] {
+			next := b.open[0]
+			groupOf[next], group.buckets = group, append(group.buckets, next)
+
+			bytes, rows := b.source[next].bytes+b.target[next].bytes, b.source[next].rows+b.target[next].rows
+			free, listed = free-bytes, listed+bytes-rows*(suspectBytes-entryBytes)
 		}
 	}
 
-	err := c.withSnapshot(ctx, func(rows db.Rows) error { return c.scanBoth(ctx, rows, collect(c.source), collect(c.target)) })
-	return slices.DeleteFunc(slices.Collect(maps.Values(found)), (*suspect).isEqual), err
+	return groups, groupOf
+}
+
+// searchBuckets reads both sides again, and finds the differences in open buckets. After a slow scan of a table that
+// is in use, most buckets are open. So all groups but the first wait in files, instead of taking a pass each.
+func (c *comparison) searchBuckets(ctx context.Context, b *buckets) error {
+	groups, groupOf := b.take(c.Memory)
+	for _, group := range groups {
+		defer group.close()
+	}
+
+	err := c.scanBoth(ctx, func(from *side) func(db.Row) {
+		for i, group := range groups {
+			group.on(from).reset(i == 0)
+		}
+
+		return func(row db.Row) {
+			id := from.identify(row)
+			if group := groupOf[bucketOf(id, len(groupOf))]; group != nil {
+				group.on(from).add(from, id, row)
+			}
+		}
+	})
+	if err != nil {
+		return err
+	}
+
+	for _, group := range groups {
+		if !c.hasRoom() || !group.source.isComplete() || !group.target.isComplete() {
+			b.open = append(b.open, group.buckets...)
+		} else if err := c.searchGroup(ctx, group); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+func (c *comparison) hasRoom() bool { return sizeOf(c.differences) < c.Memory/differenceShare }
+
+func (c *comparison) searchGroup(ctx context.Context, group *bucketGroup) error {
+	found := map[keyID]*suspect{}
+	if err := errors.Join(group.source.readInto(found, c.source), group.target.readInto(found, c.target)); err != nil {
+		return fmt.Errorf("read keys from a temporary file: %w", err)
+	}
+
+	group.close()
+	suspects := slices.DeleteFunc(slices.Collect(maps.Values(found)), (*suspect).isEqual)
+	c.translateKeys(suspects)
+
+	confirmed, err := c.confirm(ctx, suspects, stillRounds)
+	c.differences = append(c.differences, confirmed...)
+	return err
 }

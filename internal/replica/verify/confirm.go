@@ -12,15 +12,17 @@ import (
 const (
 	// A row is reported after stillRounds in a row without a change. It is busy if it changes after spareRounds.
 	stillRounds, spareRounds = 2, 2
-	// keylessRounds replaces stillRounds in a table without a key that is in use. Each look at it reads all of
-	// its rows, so a round has only one.
-	keylessRounds = 8
+	// manyRounds replaces stillRounds before an alert, and in a table without a key that is in use. Each look at such
+	// a table reads all of its rows, so a round has only one.
+	manyRounds = 8
 	// looksPerRound is how often a round reads the rows. A row that flips between two values can seem to be
 	// unchanged and to differ at one look, but hardly at all of them.
 	looksPerRound = 5
 	lookPause     = 15 * time.Millisecond
 	// manySuspects is the number from which one look is enough. So many flipping rows don't survive a look.
 	manySuspects = 20_000
+	// busyLooks and maxVersions limit how long busy rows are watched.
+	busyLooks, maxVersions = 200, 100_000
 	// suspectBytes is about the memory of a suspect without its key, with its entries in maps and slices.
 	suspectBytes = 200
 )
@@ -29,6 +31,8 @@ const (
 type suspect struct {
 	id             keyID
 	source, target sighting
+	// translatedKey is the target's key in the form of the source, or nil.
+	translatedKey []byte
 	// still counts the rounds since either side has changed.
 	still int
 }
@@ -82,22 +86,22 @@ func sizeOf(suspects []*suspect) (bytes int64) {
 
 // confirm returns the suspects that really differ, and counts the busy ones. The source's side of each suspect
 // was read before the call.
-func (c *comparison) confirm(ctx context.Context, suspects []*suspect) ([]*suspect, error) {
+func (c *comparison) confirm(ctx context.Context, suspects []*suspect, rounds int) ([]*suspect, error) {
 	// Those that need a scan go apart, so that the others don't have to stay unchanged for that long.
 	quick := slices.DeleteFunc(slices.Clone(suspects), func(s *suspect) bool { return !c.canLookUp(s) })
 	slow := slices.DeleteFunc(slices.Clone(suspects), c.canLookUp)
 
-	confirmed, err := c.runRounds(ctx, quick)
+	confirmed, err := c.runRounds(ctx, quick, rounds)
 	if err != nil {
 		return nil, err
 	}
 
-	others, err := c.runRounds(ctx, slow)
+	others, err := c.runRounds(ctx, slow, rounds)
 	return append(confirmed, others...), err
 }
 
-func (c *comparison) runRounds(ctx context.Context, open []*suspect) (confirmed []*suspect, err error) {
-	needed := stillRounds
+func (c *comparison) runRounds(ctx context.Context, open []*suspect, needed int) (confirmed []*suspect, err error) {
+	var busy []*suspect
 	for round := 1; len(open) > 0; round++ {
 		before := len(open)
 		if open, err = c.runRound(ctx, open); err != nil {
@@ -105,7 +109,7 @@ func (c *comparison) runRounds(ctx context.Context, open []*suspect) (confirmed 
 		}
 
 		if len(open) < before && !c.hasKey() {
-			needed = keylessRounds
+			needed = manyRounds
 		}
 
 		open = slices.DeleteFunc(open, func(s *suspect) bool {
@@ -113,7 +117,7 @@ func (c *comparison) runRounds(ctx context.Context, open []*suspect) (confirmed 
 			case s.still >= needed:
 				confirmed = append(confirmed, s)
 			case round-s.still > spareRounds:
-				c.report.Busy++
+				busy = append(busy, s)
 			default:
 				return false
 			}
@@ -122,7 +126,39 @@ func (c *comparison) runRounds(ctx context.Context, open []*suspect) (confirmed 
 		})
 	}
 
-	return confirmed, nil
+	if c.tracker.state == SyncCurrent && c.canLookUpAll(busy) && !c.scansTarget {
+		busy, err = c.watchBusy(ctx, busy)
+	}
+
+	c.report.Busy += int64(len(busy))
+	return confirmed, err
+}
+
+// watchBusy drops the rows for which the target shows a version that the source had a moment earlier. The two sides
+// may never agree on a row such as a counter at the same time.
+func (c *comparison) watchBusy(ctx context.Context, busy []*suspect) ([]*suspect, error) {
+	type version struct {
+		*suspect
+		checksum
+	}
+
+	wasInSource := map[version]bool{}
+	for look := 0; look < busyLooks && len(busy) > 0 && look*len(busy) < maxVersions; look++ {
+		if err := wait.Sleep(ctx, lookPause); err != nil {
+			return nil, err
+		}
+
+		if err := c.refreshBoth(ctx, busy); err != nil {
+			return nil, err
+		}
+
+		busy = slices.DeleteFunc(busy, func(s *suspect) bool {
+			wasInSource[version{s, s.source.checksum}] = true
+			return wasInSource[version{s, s.target.checksum}]
+		})
+	}
+
+	return busy, nil
 }
 
 // runRound waits until the target must have what the source had at the last read. It then reads the target, and
@@ -141,7 +177,7 @@ func (c *comparison) runRound(ctx context.Context, open []*suspect) ([]*suspect,
 		s.still++
 	}
 
-	isQuick := !slices.ContainsFunc(open, func(s *suspect) bool { return !c.canLookUp(s) })
+	isQuick := c.canLookUpAll(open)
 	for look := 1; len(open) > 0; look++ {
 		if err := wait.Sleep(ctx, lookPause); err != nil {
 			return nil, err
@@ -167,11 +203,19 @@ func (c *comparison) runRound(ctx context.Context, open []*suspect) ([]*suspect,
 	return open, nil
 }
 
+func (c *comparison) refreshBoth(ctx context.Context, suspects []*suspect) error {
+	if err := c.refresh(ctx, c.target, suspects); err != nil {
+		return err
+	}
+
+	return c.refresh(ctx, c.source, suspects)
+}
+
 // refresh reads one side of some suspects again.
 func (c *comparison) refresh(ctx context.Context, from *side, suspects []*suspect) error {
 	before := make([]checksum, len(suspects))
 	for i, s := range suspects {
-		before[i], s.on(from).checksum = s.on(from).checksum, checksum{}
+		before[i] = s.on(from).checksum
 	}
 
 	read := c.readTarget
@@ -179,7 +223,14 @@ func (c *comparison) refresh(ctx context.Context, from *side, suspects []*suspec
 		read = c.readSource
 	}
 
-	err := read(ctx, suspects, func(s *suspect, row db.Row) { s.see(from, row) })
+	err := retryScan(func() error {
+		for _, s := range suspects {
+			s.on(from).checksum = checksum{}
+		}
+
+		return read(ctx, suspects, func(s *suspect, row db.Row) { s.see(from, row) })
+	})
+
 	for i, s := range suspects {
 		if s.on(from).checksum != before[i] {
 			s.still = 0

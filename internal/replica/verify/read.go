@@ -6,24 +6,27 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/relay"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/message"
 )
 
-// lookupKeys is how many keys one call asks for.
-const lookupKeys = 5000
+// lookupKeys is how many keys one call asks for. The table can't be altered meanwhile.
+const lookupKeys = 1000
+
+// lookupError is the failure of a lookup. Its text may quote a key.
+type lookupError struct{ error }
+
+func (e lookupError) Unwrap() error { return e.error }
 
 // lockingSource is a source that locks tables to learn the View of a snapshot, which verify doesn't need.
 type lockingSource interface {
 	SnapshotWithoutView(ctx context.Context, tables []*db.Table, readers int) (db.Snapshot, error)
 }
 
-// withSnapshot calls a function with the rows of the source. A snapshot blocks ALTER TABLE, so it covers only
-// one table and one pass, and never a wait for the sync.
-func (c *comparison) withSnapshot(ctx context.Context, use func(db.Rows) error) error {
+// withSnapshot calls a function with a snapshot, and its version of the table. The first call decides which version is compared.
+func (c *comparison) withSnapshot(ctx context.Context, use func(db.Snapshot, *db.Table) error) error {
 	open := c.sync.Source.Snapshot
 	if source, ok := c.sync.Source.(lockingSource); ok {
 		open = source.SnapshotWithoutView
@@ -36,18 +39,34 @@ func (c *comparison) withSnapshot(ctx context.Context, use func(db.Rows) error) 
 	defer snapshot.Close()
 
 	tables := snapshot.Tables()
-	if len(tables) == 0 || c.source != nil && !hasSameColumns(tables[0], c.From) {
+	if len(tables) == 0 || c.hasVersion && !hasSameColumns(tables[0], c.From) {
 		return errAltered
 	}
 
-	if c.source == nil {
-		c.From = tables[0]
+	if !c.hasVersion {
+		c.From, c.hasVersion = tables[0], true
 		if err := c.matchColumns(ctx); err != nil {
 			return err
 		}
 	}
 
-	return use(snapshot.Rows(tables[0], ""))
+	return use(snapshot, tables[0])
+}
+
+// checkSourceVersion returns errAltered if the table has other columns now. Its snapshot also waits for commits that
+// the target may have, but that the source hides until a standby confirms them.
+func (c *comparison) checkSourceVersion(ctx context.Context) error {
+	return c.withSnapshot(ctx, func(db.Snapshot, *db.Table) error { return nil })
+}
+
+// checkTargetVersion returns errAltered if the sync has migrated the table since matchColumns.
+func (c *comparison) checkTargetVersion(ctx context.Context) error {
+	present, err := c.session.Describe(ctx, c.Name)
+	if err == nil && (present == nil || !hasSameColumns(present, c.described)) {
+		return errAltered
+	}
+
+	return err
 }
 
 func hasSameColumns(a, b *db.Table) bool {
@@ -89,7 +108,7 @@ func (c *comparison) matchColumns(ctx context.Context) (err error) {
 	}
 
 	if len(missing) > 0 {
-		return problem("the target has no column " + strings.Join(missing, ", "))
+		return shapeProblem("the target has no column " + strings.Join(missing, ", "))
 	}
 
 	for i, at := range c.positions {
@@ -118,27 +137,6 @@ func project(table *db.Table, positions, key []int) *db.Table {
 	return &projected
 }
 
-// scanTarget is Session.Scan, with rows in the order of the source's columns.
-func (c *comparison) scanTarget(ctx context.Context, from *db.Table, keys []db.Row, each func(db.Row)) error {
-	projected := make(db.Row, len(c.positions))
-	return c.session.Scan(ctx, c.described, from, keys, func(row db.Row) error {
-		for i, at := range c.positions {
-			projected[i] = row[at]
-		}
-
-		each(projected)
-		return nil
-	})
-}
-
-// scanBoth reads all rows of both sides at the same time.
-func (c *comparison) scanBoth(ctx context.Context, source db.Rows, ofSource, ofTarget func(db.Row)) error {
-	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return source.Each(ctx, neverFail(ofSource)) })
-	group.Go(func() error { return c.scanTarget(ctx, c.From, nil, ofTarget) })
-	return group.Wait()
-}
-
 func neverFail(each func(db.Row)) func(db.Row) error {
 	return func(row db.Row) error {
 		each(row)
@@ -149,27 +147,59 @@ func neverFail(each func(db.Row)) func(db.Row) error {
 func (c *comparison) hasKey() bool { return len(c.From.Key) > 0 }
 
 // canLookUp reports whether the source can find a row without reading the whole table.
-func (c *comparison) canLookUp(s *suspect) bool { return c.hasKey() && s.source.key != nil }
+func (c *comparison) canLookUp(s *suspect) bool {
+	return c.hasKey() && (s.source.key != nil || s.translatedKey != nil)
+}
+
+func (c *comparison) canLookUpAll(suspects []*suspect) bool {
+	return !slices.ContainsFunc(suspects, func(s *suspect) bool { return !c.canLookUp(s) })
+}
 
 // readSource calls a function for the rows that the source has for some suspects.
 func (c *comparison) readSource(ctx context.Context, suspects []*suspect, each func(*suspect, db.Row)) error {
-	visit := neverFail(onlySuspects(c.source, suspects, each))
-	if slices.ContainsFunc(suspects, func(s *suspect) bool { return !c.canLookUp(s) }) {
-		return c.withSnapshot(ctx, func(rows db.Rows) error { return rows.Each(ctx, visit) })
+	if !c.canLookUpAll(suspects) {
+		return c.scanSourceExactly(ctx, neverFail(onlySuspects(c.source, suspects, each)))
 	}
 
 	for some := range slices.Chunk(suspects, lookupKeys) {
-		keys := make([]db.Row, len(some))
-		for i, s := range some {
-			keys[i] = c.source.unpackKey(s.source.key)
+		err := c.lookUpSource(ctx, some, each)
+		if err == nil {
+			continue
 		}
 
-		if err := c.sync.Source.Lookup(ctx, c.From, keys, visit); err != nil {
-			return c.explainSourceError(ctx, err)
+		// The source may refuse a key that it never had, such as an unknown label. The next attempt is a scan.
+		isRefused := errors.Is(err, db.ErrValue) || fault.Classify(err) == fault.ClassPermanent
+		if isRefused && slices.ContainsFunc(some, func(s *suspect) bool { return s.source.key == nil }) {
+			for _, s := range some {
+				s.translatedKey = nil
+			}
+
+			return db.ErrInterrupted
 		}
+
+		return c.explainSourceError(ctx, lookupError{err})
 	}
 
 	return nil
+}
+
+func (c *comparison) lookUpSource(ctx context.Context, suspects []*suspect, each func(*suspect, db.Row)) error {
+	keys := make([]db.Row, len(suspects))
+	var bytes int64
+	for i, s := range suspects {
+		key := s.source.key
+		if key == nil {
+			key = s.translatedKey
+		}
+
+		keys[i], bytes = c.source.unpackKey(key), bytes+s.source.bytes
+	}
+
+	if err := c.sync.Source.Lookup(ctx, c.From, keys, neverFail(onlySuspects(c.source, suspects, each))); err != nil {
+		return err
+	}
+
+	return relay.ThrottleOf(ctx).Wait(ctx, bytes)
 }
 
 // readTarget calls a function for the rows that the target has for some suspects.
@@ -204,7 +234,7 @@ func (c *comparison) readTarget(ctx context.Context, suspects []*suspect, each f
 		return nil
 	}
 
-	return c.scanTarget(ctx, c.From, nil, onlySuspects(c.target, suspects, each))
+	return c.scanTarget(ctx, onlySuspects(c.target, suspects, each))
 }
 
 // lookUpTarget reads the whole table if a key of the source doesn't fit the target's column.
@@ -215,9 +245,11 @@ func (c *comparison) lookUpTarget(ctx context.Context, from *side, suspects []*s
 	}
 
 	visit := onlySuspects(c.target, suspects, each)
-	err := c.scanTarget(ctx, from.table, keys, visit)
-	if !errors.Is(err, db.ErrValue) && fault.Classify(err) != fault.ClassData {
-		return err
+	switch err := c.session.Scan(ctx, c.described, from.table, keys, c.inSourceOrder(visit)); {
+	case err == nil:
+		return nil
+	case !errors.Is(err, db.ErrValue) && fault.Classify(err) != fault.ClassData:
+		return lookupError{err}
 	}
 
 	if err := c.session.Rollback(ctx); err != nil {
@@ -225,7 +257,7 @@ func (c *comparison) lookUpTarget(ctx context.Context, from *side, suspects []*s
 	}
 
 	c.scansTarget = true
-	return c.scanTarget(ctx, c.From, nil, visit)
+	return c.scanTarget(ctx, visit)
 }
 
 // onlySuspects also filters the result of a lookup, since a server may take 'a' and 'A' for the same key.

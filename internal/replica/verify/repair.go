@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/replica"
 )
 
 const (
@@ -58,6 +59,21 @@ func (v *verifier) repairDamaged(ctx context.Context) error {
 	return nil
 }
 
+// endAlerts removes the differences that audits have found in tables that are equal now.
+func (v *verifier) endAlerts(ctx context.Context, tables []TableReport) error {
+	for _, table := range tables {
+		if !table.IsClean() {
+			continue
+		}
+
+		if err := replica.ForgetDifference(ctx, v.session, table.Name); err != nil {
+			return fmt.Errorf("note that %s is repaired: %w", table.Name, err)
+		}
+	}
+
+	return nil
+}
+
 // checkRepair keeps the differences that are left. It reads the source first, since the target may now have a
 // row that the source had before the repair and no longer has.
 func (c *comparison) checkRepair(ctx context.Context) (err error) {
@@ -69,7 +85,7 @@ func (c *comparison) checkRepair(ctx context.Context) (err error) {
 		s.still = 0
 	}
 
-	if c.differences, err = c.confirm(ctx, c.differences); err != nil {
+	if c.differences, err = c.confirm(ctx, c.differences, stillRounds); err != nil {
 		return err
 	}
 
@@ -105,8 +121,8 @@ type repairer struct {
 }
 
 func (r *repairer) addTable(ctx context.Context, c *comparison) error {
-	// Other tables were compared meanwhile. A row that the sync has written since then needs a new look.
-	if err := c.refresh(ctx, c.target, c.differences); err != nil {
+	// Other tables were compared meanwhile. A row that has changed since then needs a new look.
+	if err := c.refreshBoth(ctx, c.differences); err != nil {
 		return err
 	}
 

@@ -122,7 +122,10 @@ func rowBytes(row db.Row) (bytes int64) {
 
 // packKey copies the key of a row. A Row would need a slice for each column, also outside the key.
 func (s *side) packKey(row db.Row) []byte {
-	packed := make([]byte, 0, s.keyBytes(row))
+	return s.appendKey(make([]byte, 0, s.keyBytes(row)), row)
+}
+
+func (s *side) appendKey(packed []byte, row db.Row) []byte {
 	for _, i := range s.key {
 		if row[i] == nil {
 			packed = append(packed, 0)

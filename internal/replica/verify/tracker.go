@@ -71,7 +71,7 @@ func (t *tracker) await(ctx context.Context, goal db.Position) (SyncState, error
 			return SyncBehind, nil
 		}
 
-		if err := wait.Sleep(ctx, pollPace); err != nil {
+		if err := wait.Sleep(ctx, max(pollPace, time.Since(began)/200)); err != nil {
 			return "", err
 		}
 

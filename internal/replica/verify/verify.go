@@ -1,9 +1,11 @@
 // Package verify compares the tables of a source with those of its target, and repairs the rows that differ.
 //
 // Two systems sort keys differently, so rows are never merged in order. A first pass over both sides adds up
-// checksums in buckets, by a hash of the key. Further passes collect the keys of the buckets that differ. These
-// keys are only suspects, since the two sides were not read at the same moment. They are read again after the
-// sync has passed that moment, and only a row that stays the same and still differs is reported.
+// checksums in buckets, by a hash of the key. A second pass collects the keys of the buckets that differ.
+//
+// These keys are only suspects: the two sides were not read at the same moment, and a scan may miss or repeat a row
+// that changes. They are looked up after the sync has passed that moment, and only a row that stays the same and
+// still differs is reported.
 package verify
 
 import (
@@ -15,6 +17,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/relay"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -49,12 +52,13 @@ type Options struct {
 	OnTable func(name db.Name, done, all int)
 }
 
-// verifier is one call of Run.
+// verifier is one call of Run, or one audit of a table.
 type verifier struct {
 	Options
 	sync    *replica.Sync
 	session db.Session
 	tracker tracker
+	audit   *replica.Audit // nil in Run
 	phases  map[db.Name]replica.Phase
 	// damaged has the tables that wait for their repair. Linked tables have to be repaired together.
 	damaged []*comparison
@@ -65,6 +69,7 @@ type verifier struct {
 func Run(ctx context.Context, sync *replica.Sync, options Options) (Report, error) {
 	options.Listed, options.Patience = cmp.Or(options.Listed, DefaultListed), cmp.Or(options.Patience, DefaultPatience)
 	options.Memory = cmp.Or(options.Memory, defaultMemory)
+	ctx = relay.WithThrottle(ctx, relay.NewThrottle(sync.MaxRate))
 
 	placements, err := sync.Placements(ctx)
 	if err != nil {
@@ -95,6 +100,10 @@ func Run(ctx context.Context, sync *replica.Sync, options Options) (Report, erro
 	tables, err := v.compareAll(ctx, placements)
 	if err == nil {
 		err = v.repairDamaged(ctx)
+	}
+
+	if err == nil && v.Repairs {
+		err = v.endAlerts(ctx, tables)
 	}
 
 	return Report{Sync: cmp.Or(v.tracker.lapse, v.tracker.state), Tables: tables}, err
@@ -177,10 +186,16 @@ type problem string
 
 func (p problem) Error() string { return string(p) }
 
+// shapeProblem says that the target lacks a table or a column.
+type shapeProblem string
+
+func (p shapeProblem) Error() string { return string(p) }
+func (p shapeProblem) Unwrap() error { return problem(p) }
+
 const (
-	errCopying problem = "the sync is still copying it"
-	errAltered problem = "it was altered or dropped in the source meanwhile"
-	errNoTable problem = "the target has no such table"
+	errCopying problem      = "the sync is still copying it"
+	errAltered problem      = "it was altered or dropped in the source meanwhile"
+	errNoTable shapeProblem = "the target has no such table"
 )
 
 func (v *verifier) compareTable(ctx context.Context, placement db.Placement, report *TableReport) error {
@@ -191,6 +206,9 @@ func (v *verifier) compareTable(ctx context.Context, placement db.Placement, rep
 	switch err := c.compare(ctx); {
 	case errors.As(err, &found):
 		*report = TableReport{Name: placement.Name, Problem: string(found)}
+		return nil
+	case errors.Is(err, db.ErrInterrupted):
+		*report = TableReport{Name: placement.Name, Problem: err.Error()}
 		return nil
 	case err != nil:
 		return fmt.Errorf("compare %s: %w", placement.Name, err)
@@ -223,6 +241,8 @@ type comparison struct {
 	*verifier
 	db.Placement
 	report *TableReport
+	// hasVersion means that From is that of the first snapshot.
+	hasVersion bool
 
 	// described is the table of the target, and positions has its column for each one of the source.
 	described      *db.Table
@@ -251,22 +271,22 @@ func (c *comparison) compare(ctx context.Context) error {
 		return err
 	}
 
-	for len(buckets.open) > 0 && sizeOf(c.differences) < c.Memory/differenceShare {
-		suspects, err := c.findSuspects(ctx, buckets.take(c.Memory))
-		if err != nil {
+	for len(buckets.open) > 0 && c.hasRoom() {
+		if err := c.searchBuckets(ctx, buckets); err != nil {
 			return err
 		}
-
-		confirmed, err := c.confirm(ctx, suspects)
-		if err != nil {
-			return err
-		}
-
-		c.differences = append(c.differences, confirmed...)
 	}
 
 	if c.report.HasMore = len(buckets.open) > 0; len(c.differences) == 0 {
 		return nil
+	}
+
+	if err = c.checkSourceVersion(ctx); err == nil && c.audit != nil {
+		err = c.confirmForAlert(ctx)
+	}
+
+	if err != nil {
+		return err
 	}
 
 	// A statement such as ALTER TABLE may have changed rows in a way that only a new copy brings.
