@@ -13,6 +13,8 @@ import (
 
 // handleEntry follows the transactions. Changes of our tables become pending.
 func (r *reader) handleEntry(ctx context.Context, entry *capture.Entry) error {
+	r.transaction.mark = entry.Mark
+
 	switch entry.Kind {
 	case capture.EntryBegin:
 		return r.begin(entry.Transaction.GTID)
@@ -51,6 +53,7 @@ func (r *reader) begin(id binlog.GTID) error {
 }
 
 func (r *reader) commit() {
+	r.advanceMark()
 	r.next.history.Add(r.transaction.gtid)
 	r.next.version = r.lastVersion()
 	r.next.inside, r.next.changes, r.next.dropped = "", 0, r.transaction.dropped

@@ -33,6 +33,8 @@ type position struct {
 	// dropped has the tables that were dropped or renamed, and not created again. It is immutable.
 	dropped []string
 	types   knownTypes
+	// mark is the latest transaction that was delivered, in part or through the copy.
+	mark binlog.Mark
 }
 
 // firstNumber returns the lowest possible number of a change after some transactions.
@@ -45,6 +47,7 @@ func firstNumber(before binlog.History) int64 {
 type token struct {
 	Server string `json:"server"` // mysql or mariadb
 	GTIDs  string `json:"gtids"`
+	Mark   string `json:"mark,omitempty"`
 	// Inside is the transaction that was read in part, and Tables those whose changes were
 	// counted.
 	Inside  string `json:"inside,omitempty"`
@@ -65,7 +68,7 @@ type token struct {
 func (s *source) encodePosition(p position) message.Position {
 	t := token{
 		Server: "mysql", GTIDs: p.history.String(), Backfill: p.backfill, ByIndex: p.backfill != nil && !p.isByColumns,
-		Reads: s.tables.lists(), Dropped: p.dropped, Types: p.types.pack(),
+		Reads: s.tables.lists(), Dropped: p.dropped, Types: p.types.pack(), Mark: p.mark.String(),
 	}
 	if p.history.IsMariaDB() {
 		t.Server = "mariadb"
@@ -101,6 +104,10 @@ func decodePosition(encoded message.Position) (p position, t token, err error) {
 		return p, t, fmt.Errorf("position %q: %w: %w", encoded.Sort, err, checkpoint.ErrForeign)
 	}
 
+	if p.mark, err = binlog.ParseMark(t.Mark); err != nil {
+		return p, t, fmt.Errorf("position %q: %w: %w", encoded.Sort, err, checkpoint.ErrForeign)
+	}
+
 	if p.types, err = unpackTypes(t.Types); err != nil {
 		return p, t, fmt.Errorf("position %q: %w: %w", encoded.Sort, err, checkpoint.ErrForeign)
 	}
@@ -124,10 +131,11 @@ type batchTransaction struct {
 	dropped  []string
 	types    knownTypes
 	version  int64 // of its position
+	mark     binlog.Mark
 }
 
 func (p *batchPositions) begin(gtid binlog.GTID, at *position) {
-	p.transactions = append(p.transactions, batchTransaction{gtid, at.backfill, at.dropped, at.types, at.version})
+	p.transactions = append(p.transactions, batchTransaction{gtid, at.backfill, at.dropped, at.types, at.version, at.mark})
 }
 
 func (s *source) newBatchPositions(start position) *batchPositions {
@@ -141,7 +149,7 @@ func (s *source) newBatchPositions(start position) *batchPositions {
 		inside := p.transactions[transaction]
 		return s.encodePosition(position{
 			history: before, inside: inside.gtid.String(), changes: count, number: number, version: inside.version,
-			backfill: inside.backfill, isByColumns: start.isByColumns, dropped: inside.dropped, types: inside.types,
+			backfill: inside.backfill, isByColumns: start.isByColumns, dropped: inside.dropped, types: inside.types, mark: inside.mark,
 		})
 	}
 

@@ -24,6 +24,9 @@ type reader struct {
 	share changes.Share // of a snapshot
 
 	stream *capture.Log
+	tail   capture.Tail // while the tables are copied
+	// hasLearnedMark means that the stored position has none.
+	hasLearnedMark bool
 
 	entry         *capture.Entry // whose handling was interrupted
 	mapped        map[*capture.TableMap]*table
@@ -51,6 +54,7 @@ type reader struct {
 type transaction struct {
 	isOpen  bool
 	gtid    binlog.GTID
+	mark    binlog.Mark
 	text    string // of gtid, once it is needed
 	number  int64  // lowest number of its changes
 	changes int64  // received so far
@@ -105,7 +109,7 @@ func (r *reader) start(ctx context.Context, reads map[string][]string) error {
 	}
 
 	if isSnapshot || r.next.backfill.IsCopying() {
-		return nil
+		return r.CheckMark(ctx, r.next.mark)
 	}
 
 	return r.Follow(ctx)
@@ -159,6 +163,10 @@ func (r *reader) Follow(ctx context.Context) (err error) {
 		return nil
 	}
 
+	if err := r.checkHistory(ctx); err != nil {
+		return err
+	}
+
 	if err := r.readMissingTypes(ctx); err != nil {
 		return err
 	}
@@ -193,7 +201,7 @@ func (r *reader) HasLogGrown() bool { return firstNumber(r.next.history) > r.nex
 func (r *reader) SkipToEnd() { r.next.number = firstNumber(r.next.history) }
 
 func (r *reader) IsDrained(context.Context) (isDrained, mustSave bool, err error) {
-	return r.next.history.Contains(r.target), false, nil
+	return r.next.history.Contains(r.target), r.hasLearnedMark, nil
 }
 
 func (r *reader) BeginBatch(batch *message.Batch) (end func()) {
@@ -309,6 +317,8 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, row, befor
 		r.addMetadata(batch, operation, row, before)
 	}
 
+	r.advanceMark()
+	r.positions.transactions[len(r.positions.transactions)-1].mark = r.next.mark
 	r.positions.Add(len(r.positions.transactions)-1, number, r.transaction.changes)
 	r.transaction.changes++
 	r.next.inside, r.next.changes, r.next.number = r.transaction.text, r.transaction.changes, number+1
@@ -351,6 +361,7 @@ func (r *reader) Close() error {
 	r.Reading.Lock()
 	defer r.Reading.Unlock()
 	r.closeCopier()
+	r.tail.Close()
 	if r.stream != nil {
 		r.stream.Close()
 	}

@@ -59,5 +59,5 @@ func (s *server) check(ctx context.Context) error {
 		return err
 	}
 
-	return s.ProbeLog(ctx, s.config.StatusInterval, present)
+	return s.ProbeLog(ctx, present)
 }

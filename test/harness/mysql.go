@@ -14,6 +14,8 @@ const (
 	mysqlVersion = "9.6.0"
 	// mysql8Version is of the oldest series that a sync reads.
 	mysql8Version = "8.0.33"
+	// mysql84Version is of the series with long-term support.
+	mysql84Version = "8.4.2"
 )
 
 // MySQLServer is a MySQL server with GTIDs.
@@ -45,6 +47,8 @@ var mysqlKind = ServerKind{
 }
 
 var mysql8Kind = ServerKind{Name: "mysqld", Install: mysqlInstaller(mysql8Version), Prepare: mysqlKind.Prepare, Command: mysqlKind.Command}
+
+var mysql84Kind = ServerKind{Name: "mysqld", Install: mysqlInstaller(mysql84Version), Prepare: mysqlKind.Prepare, Command: mysqlKind.Command}
 
 func mysqlInstaller(version string) func(testing.TB) string {
 	return func(t testing.TB) string {
@@ -96,5 +100,11 @@ func StartMySQL(t testing.TB, args ...string) *MySQLServer {
 // StartMySQL8 is StartMySQL for version 8.0.
 func StartMySQL8(t testing.TB, args ...string) *MySQLServer {
 	server := mysql8Kind.Start(t, args...)
+	return &MySQLServer{MySQLAccess: MySQLAccess{Port: server.Port}, Server: server}
+}
+
+// StartMySQL84 is StartMySQL for version 8.4.
+func StartMySQL84(t testing.TB, args ...string) *MySQLServer {
+	server := mysql84Kind.Start(t, args...)
 	return &MySQLServer{MySQLAccess: MySQLAccess{Port: server.Port}, Server: server}
 }

@@ -180,7 +180,7 @@ func (c *checker) checkLog(ctx context.Context) error {
 		return err
 	}
 
-	if err := c.ProbeLog(ctx, heartbeat, present); isDenied(err) {
+	if err := c.ProbeLog(ctx, present); isDenied(err) {
 		c.refuse("the user may not read the binary log", "GRANT REPLICATION SLAVE ON *.* TO "+c.user+";")
 	} else if err != nil && len(c.settings.Unmet()) == 0 {
 		return err

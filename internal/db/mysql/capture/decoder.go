@@ -41,7 +41,9 @@ type Entry struct {
 	Kind EntryKind
 	// Transaction is the one that the entry belongs to.
 	Transaction binlog.Begin
-	Rows        Rows
+	// Mark is that of the transaction. It may still be zero at EntryBegin.
+	Mark binlog.Mark
+	Rows Rows
 	// Statement has folded names of tables. Query is its text in UTF-8.
 	Statement   binlog.Statement
 	Query       string
@@ -79,6 +81,7 @@ var errIncident = fmt.Errorf("the server reports that changes are missing in its
 // decodeNext reads the first received event. After an error, that event stays.
 func (d *decoder) decodeNext(ctx context.Context) (err error) {
 	event := d.received[0]
+	d.entry.Mark.Observe(event)
 	if sent, ok := event.Event.(*replication.TransactionPayloadEvent); ok {
 		d.entry.Kind = EntryNone
 		return d.unpack(sent)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/go-mysql-org/go-mysql/client"
+	gomysql "github.com/go-mysql-org/go-mysql/mysql"
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
@@ -18,6 +19,8 @@ const (
 	eventsAhead = 64
 	// closeTimeout bounds the attempt to end the session on the server.
 	closeTimeout = 500 * time.Millisecond
+	// allowPauses keeps the session while a slow output takes no events. The server would give up after a minute.
+	allowPauses = "SET SESSION net_write_timeout = 3600"
 )
 
 // Log is a session in which the server sends its binary log.
@@ -30,39 +33,65 @@ type Log struct {
 // OpenLog lets the server send everything after some transactions. isWanted picks the tables whose rows are read,
 // by their folded names.
 func (s *Server) OpenLog(ctx context.Context, serverID uint32, heartbeat time.Duration, after binlog.History, isWanted func(binlog.Name) bool) (*Log, error) {
-	config, err := s.config.Replication(ctx, s.DB, dial.ReplicationOptions{ServerID: serverID, IsMariaDB: s.IsMariaDB, Heartbeat: heartbeat, Events: eventsAhead})
-	if err != nil {
-		return nil, s.report.WrapError("connect", err)
-	}
-
 	set, err := after.Set()
 	if err != nil {
 		return nil, s.report.WrapError("start reading the binary log", err)
 	}
 
-	config.Option = allowPauses
-	log := &Log{
-		decoder: decoder{server: s, isWanted: isWanted, maps: map[string]*TableMap{}, savepoints: map[string]int{}},
+	log, err := s.newLog(ctx, serverID, heartbeat, allowPauses)
+	if err != nil {
+		return nil, err
+	}
+
+	log.isWanted = isWanted
+	return log.started(log.syncer.StartSyncGTID(set))
+}
+
+// openSideLog opens a log for nextMark. It has its own server id, so that it doesn't disconnect another reader.
+func (s *Server) openSideLog(ctx context.Context, after binlog.History) (*Log, error) {
+	serverID := 1<<31 | rand.Uint32() // #nosec G404 -- the number only has to be rare
+	if !s.IsMariaDB {
+		return s.OpenLog(ctx, serverID, heartbeat, after, nil)
+	}
+
+	// StartSyncGTID would ask for the strict mode, which refuses to start after a GTID that never existed.
+	log, err := s.newLog(ctx, serverID, heartbeat, allowPauses+", @slave_connect_state = '"+after.String()+"'")
+	if err != nil {
+		return nil, err
+	}
+
+	return log.started(log.syncer.StartSync(gomysql.Position{}))
+}
+
+func (s *Server) newLog(ctx context.Context, serverID uint32, heartbeat time.Duration, setup string) (*Log, error) {
+	config, err := s.config.Replication(ctx, s.DB, dial.ReplicationOptions{ServerID: serverID, IsMariaDB: s.IsMariaDB, Heartbeat: heartbeat, Events: eventsAhead})
+	if err != nil {
+		return nil, s.report.WrapError("connect", err)
+	}
+
+	config.Option = func(conn *client.Conn) error {
+		_, err := conn.Execute(setup)
+		return err
+	}
+
+	return &Log{
+		decoder: decoder{server: s, maps: map[string]*TableMap{}, savepoints: map[string]int{}},
 		syncer:  replication.NewBinlogSyncer(config),
-	}
-	if log.streamer, err = log.syncer.StartSyncGTID(set); err != nil {
-		log.Close()
-		return nil, s.report.WrapError("start reading the binary log", err)
-	}
-
-	return log, nil
+	}, nil
 }
 
-// allowPauses keeps the session while a slow output takes no events. The server would give up after a minute.
-func allowPauses(conn *client.Conn) error {
-	_, err := conn.Execute("SET SESSION net_write_timeout = 3600")
-	return err
+func (l *Log) started(streamer *replication.BinlogStreamer, err error) (*Log, error) {
+	if l.streamer = streamer; err != nil {
+		l.Close()
+		return nil, l.server.report.WrapError("start reading the binary log", err)
+	}
+
+	return l, nil
 }
 
-// ProbeLog checks the replication privilege, for which the only way is to start a reader. This one has its own
-// server id, so that it doesn't disconnect another reader.
-func (s *Server) ProbeLog(ctx context.Context, heartbeat time.Duration, after binlog.History) error {
-	log, err := s.OpenLog(ctx, 1<<31|rand.Uint32(), heartbeat, after, nil) // #nosec G404 -- the number only has to be rare
+// ProbeLog checks the replication privilege, for which the only way is to start a reader.
+func (s *Server) ProbeLog(ctx context.Context, after binlog.History) error {
+	log, err := s.openSideLog(ctx, after)
 	if err == nil {
 		log.Close()
 	}
@@ -75,7 +104,12 @@ func (l *Log) Close() {
 	if session := l.syncer.LastConnectionID(); session > 0 {
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
-		_, _ = l.server.DB.ExecContext(ctx, fmt.Sprintf("KILL %d", session))
+
+		// After a restart or a failover, the number may belong to a session of an application.
+		query := fmt.Sprintf("SELECT 1 FROM information_schema.processlist WHERE id = %d AND command LIKE 'Binlog Dump%%'", session)
+		if l.server.DB.QueryRowContext(ctx, query).Scan(new(int)) == nil {
+			_, _ = l.server.DB.ExecContext(ctx, fmt.Sprintf("KILL %d", session))
+		}
 	}
 
 	l.syncer.Close()
@@ -111,4 +145,18 @@ func (l *Log) Next(ctx context.Context) (*Entry, error) {
 	}
 
 	return &l.entry, nil
+}
+
+// nextMark skips to the next transaction. It is used instead of Next.
+func (l *Log) nextMark(ctx context.Context) (binlog.Mark, error) {
+	for {
+		event, err := l.streamer.GetEvent(ctx)
+		if err != nil {
+			return binlog.Mark{}, err
+		}
+
+		if l.entry.Mark.Observe(event) {
+			return l.entry.Mark, nil
+		}
+	}
 }

@@ -158,36 +158,3 @@ func hasTags(set string) bool {
 
 	return false
 }
-
-// CheckPosition makes sure that the server has everything after a position.
-func (s *Server) CheckPosition(ctx context.Context, from binlog.History) error {
-	if s.IsMariaDB { // it refuses a position whose logs are deleted
-		state, err := s.readVariable(ctx, "gtid_binlog_state")
-		if err != nil {
-			return err
-		}
-
-		if last, found := from.FindUnknown(state); found {
-			return s.report.Gap(fmt.Errorf("the server has never had transaction %s: it has another history, or a server without the last changes has taken over: %w", last, fault.ErrGap))
-		}
-
-		return nil
-	}
-
-	purged, err := s.readHistory(ctx, "gtid_purged")
-	if err != nil {
-		return err
-	}
-
-	executed, err := s.awaitExecuted(ctx, from)
-	switch {
-	case err != nil:
-		return err
-	case !executed.Contains(from):
-		return s.report.Gap(fmt.Errorf("the server has only the transactions %s, and the position is after %s: it has another history, or a server without the last changes has taken over: %w", executed, from, fault.ErrGap))
-	case !from.Contains(purged):
-		return s.report.Gap(fmt.Errorf("the server has deleted changes that were not read yet; binlog_expire_logs_seconds is too small: %w", fault.ErrGap))
-	}
-
-	return nil
-}
