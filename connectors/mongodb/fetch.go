@@ -32,6 +32,8 @@ type chunk struct {
 	isChanges bool
 	// view is the state that the documents are from.
 	view bson.Timestamp
+	// mark is position.Mark before the first row. It may be zero if the reader knows it.
+	mark bson.Timestamp
 	// collated has the collatedKey of each document, if the collection has a collation.
 	collated []string
 	// isLast: the first pass ends here.
@@ -55,6 +57,8 @@ type fetcher struct {
 	at position
 	// start is the time of the first view. The changes after it are read.
 	start bson.Timestamp
+	// searched is the time of the last markUntil.
+	searched bson.Timestamp
 }
 
 func (f *fetcher) run(ctx context.Context) {
@@ -105,6 +109,10 @@ func (f *fetcher) scanView(ctx context.Context) error {
 		}
 	}
 
+	if err := f.markUntil(ctx, view); err != nil {
+		return err
+	}
+
 	cursor, err := f.openCursor(ctx, view)
 	if err != nil {
 		return err
@@ -118,7 +126,7 @@ func (f *fetcher) scanView(ctx context.Context) error {
 	}
 
 	f.at.enterView(view)
-	c := &chunk{view: view}
+	c := &chunk{view: view, mark: f.at.Mark}
 	for cursor.Next(ctx) {
 		if err := f.addDocument(c, cursor.Current); err != nil {
 			return err
@@ -257,9 +265,26 @@ func (f *fetcher) follow(ctx context.Context) error {
 	}
 
 	defer dial.CleanUp(changes.Close)
-	c := &chunk{isChanges: true}
+	if err := f.markUntil(ctx, f.unmarkedUntil()); err != nil {
+		return err
+	}
+
+	return f.sendChanges(ctx, changes)
+}
+
+func (f *fetcher) sendChanges(ctx context.Context, changes *mongo.ChangeStream) error {
+	c, cursor := &chunk{isChanges: true, mark: f.at.Mark}, changes.ID()
 	for {
-		if !changes.TryNext(ctx) {
+		hasChange := changes.TryNext(ctx)
+		if changes.ID() != cursor && changes.Err() == nil { // the driver has resumed, perhaps on a restored server
+			if err := f.checkMark(ctx); err != nil {
+				return err
+			}
+
+			cursor = changes.ID()
+		}
+
+		if !hasChange {
 			if err := changes.Err(); err != nil {
 				return lostChanges(err)
 			}
@@ -289,6 +314,7 @@ func (f *fetcher) follow(ctx context.Context) error {
 
 func (f *fetcher) addChange(ctx context.Context, c *chunk, change bson.Raw) error {
 	c.add(change)
+	f.at.Mark = dial.Later(f.at.Mark, timeOf(change))
 	if !f.at.mayHaveCopied(change) {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 
 	"github.com/mqbridge/mqb/checkpoint"
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -26,6 +27,8 @@ type position struct {
 	Resume bson.Raw `bson:"resume,omitempty"`
 	// Version is that of the last change.
 	Version int64 `bson:"version,omitempty"`
+	// Mark is the time of the last change that was delivered, also through the first pass.
+	Mark bson.Timestamp `bson:"mark,omitempty"`
 
 	// number is the lowest possible number of the next change.
 	number int64
@@ -189,6 +192,8 @@ func (b *batchPositions) After(m *message.Message) message.Position {
 		}
 	} else {
 		p.Resume, p.number, p.Version = mark.Value, m.Next, b.versions[i]
+		at, _ := dial.TimeOfToken(p.Resume)
+		p.Mark = dial.Later(p.Mark, at)
 	}
 
 	return p.encode()

@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/delivery"
+	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -238,6 +239,7 @@ func (r *reader) receive(ctx context.Context) error {
 			return connectors.ErrEndOfInput
 		}
 
+		r.at.Mark = dial.Later(r.at.Mark, c.mark)
 		if c.idle != nil && len(c.rows) == 0 {
 			return r.idle(c.idle)
 		}
@@ -348,7 +350,7 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, positions 
 		return nil // such as a new index
 	}
 
-	r.at.Version = max(r.at.Version+1, firstVersion(at))
+	r.at.Version, r.at.Mark = max(r.at.Version+1, firstVersion(at)), dial.Later(r.at.Mark, at)
 	if r.at.covers(change) && !r.chunk.isGone[r.row] {
 		if r.at.mayHaveCopied(change) {
 			// It would take a number if it were passed on, as it may be when it is read again.

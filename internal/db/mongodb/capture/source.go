@@ -20,7 +20,10 @@ import (
 	"github.com/mqbridge/mqb/internal/fault"
 )
 
-type source struct{ mongodb.Server }
+type source struct {
+	mongodb.Server
+	read readMark
+}
 
 // NewSource returns the source at a URL that names a database of a replica set.
 func NewSource(options db.Options) (db.Source, error) {
@@ -28,7 +31,7 @@ func NewSource(options db.Options) (db.Source, error) {
 		return nil, err
 	}
 
-	return &source{mongodb.Server{Options: options}}, nil
+	return &source{Server: mongodb.Server{Options: options}}, nil
 }
 
 // Identify implements db.Source. Only administrators may read the id of a replica set. Another set with

@@ -33,12 +33,15 @@ type stream struct {
 	from, reached clusterTime
 	// at is the time of the current change, as a view.
 	at []byte
+	// cursor is the ID that changes had when the history was last checked. The driver resumes by itself.
+	cursor int64
 
 	collections map[string]*streamed // nil for those that aren't selected
 	// queue has the events of the current change. They are views into it.
 	queue     []db.Event
 	delivered int
 	position  []byte
+	evidence  []byte
 }
 
 type streamed struct {
@@ -111,7 +114,16 @@ func (s *stream) Next(ctx context.Context) (*db.Event, error) {
 
 // read queues the events of the next change or empty reply.
 func (s *stream) read(ctx context.Context) error {
-	if !s.changes.TryNext(ctx) {
+	hasChange := s.changes.TryNext(ctx)
+	if id := s.changes.ID(); id != s.cursor && s.changes.Err() == nil {
+		if err := s.source.read.check(ctx, s.db); err != nil {
+			return err
+		}
+
+		s.cursor = id
+	}
+
+	if !hasChange {
 		if err := errors.Join(s.changes.Err(), ctx.Err()); err != nil {
 			return err
 		}
@@ -142,6 +154,7 @@ func (s *stream) read(ctx context.Context) error {
 
 	if at > s.from {
 		s.at = at.append(s.at[:0])
+		s.source.read.advance(bson.Timestamp{T: seconds, I: counter}, bson.Timestamp{})
 		if err := s.queueChange(change, operation); err != nil {
 			return err
 		}
@@ -158,7 +171,8 @@ func (s *stream) read(ctx context.Context) error {
 func (s *stream) queueCommit(at clusterTime) {
 	s.reached = max(s.reached, at)
 	s.position = s.reached.append(s.position[:0])
-	s.queue = append(s.queue, db.Event{Kind: db.EventCommit, Position: s.position})
+	s.evidence = append(s.evidence[:0], s.at...)
+	s.queue = append(s.queue, db.Event{Kind: db.EventCommit, Position: s.position, Evidence: s.evidence})
 }
 
 func (s *stream) queueChange(change bsoncore.Document, operation []byte) (err error) {
