@@ -229,6 +229,11 @@ const cascading = `CREATE TABLE parent (n int PRIMARY KEY, at timestamp NULL ON 
 func TestWarnsOfWhatTheServerDoesNotLog(t *testing.T) {
 	server := harness.MariaDB(t)
 	db := newDatabase(t, server, cascading+"; CREATE TABLE plain (n int PRIMARY KEY) ENGINE = MyISAM")
+	if got := db.warnings(t, ""); !strings.Contains(got, "GRANT REPLICATION CLIENT") {
+		t.Errorf("a user who may not see the filters of the log: %s", got)
+	}
+
+	db.url = server.UserURL(t, db.name, harness.MySQLRights{Database: "SELECT", Server: "REPLICATION SLAVE, REPLICATION CLIENT"})
 	if got := db.warnings(t, ", tables: [parent, plain]"); got != "" {
 		t.Errorf("tables without a problem: %s", got)
 	}
@@ -250,11 +255,16 @@ func TestWarnsOfWhatTheServerDoesNotLog(t *testing.T) {
 	if got := db.warnings(t, ", consume: snapshot"); !strings.Contains(got, "leaves out the tables") {
 		t.Errorf("a user who may read one table: %s", got)
 	}
+
+	db.grantOnly(t, server, "SELECT (n) ON plain")
+	if got := db.warnings(t, ", tables: plain"); !strings.Contains(got, "plain can't be checked") {
+		t.Errorf("a user who may read one column: %s", got)
+	}
 }
 
 func TestCascadesArriveFromAServerThatLogsThem(t *testing.T) {
 	db := newDatabase(t, harness.MySQL(t), cascading)
-	if got := db.warnings(t, ""); got != "" {
+	if got := db.warnings(t, ""); strings.Contains(got, "CASCADE") {
 		t.Error(got)
 	}
 

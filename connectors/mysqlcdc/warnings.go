@@ -3,6 +3,8 @@ package mysqlcdc
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
@@ -63,16 +65,27 @@ func (s *source) TableColumns(ctx context.Context, name string) (columns []strin
 }
 
 func (s *server) warnings(ctx context.Context, listed []capture.Listed) (warnings []string, err error) {
-	if s.config.Consume != "capture_new" && len(s.config.Tables) == 0 && s.HidesTables(ctx) {
-		warnings = append(warnings, "the copy leaves out the tables that the user may not read (GRANT SELECT on the whole database, or set tables)")
+	if len(s.config.Tables) == 0 && s.HidesTables(ctx, s.dial.Database()) {
+		effect := "the copy leaves out"
+		if s.config.Consume == "capture_new" {
+			effect = "the check for unlogged cascades leaves out"
+		}
+
+		warnings = append(warnings, effect+" the tables that the user may not read (GRANT SELECT on the whole database, or set tables)")
 	}
 
-	if s.config.Consume != "snapshot" && s.Settings.OmitsReplicated() {
-		warnings = append(warnings, "the server doesn't log what it gets from its primary (start it with log_slave_updates)")
+	if s.config.Consume == "snapshot" {
+		return warnings, nil
 	}
 
+	unlogged, err := s.logWarnings(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	warnings = append(warnings, unlogged...)
 	for _, table := range listed {
-		if s.config.Consume == "snapshot" || table.Kind == dial.KindView {
+		if table.Kind == dial.KindView {
 			continue
 		}
 
@@ -87,6 +100,26 @@ func (s *server) warnings(ctx context.Context, listed []capture.Listed) (warning
 	return warnings, nil
 }
 
+// logWarnings returns what the options of the server keep out of the log.
+func (s *server) logWarnings(ctx context.Context) (warnings []string, err error) {
+	if s.Settings.OmitsReplicated() {
+		warnings = append(warnings, "the server doesn't log what it gets from its primary (start it with log_slave_updates)")
+	}
+
+	filters, err := s.ReadFilters(ctx)
+	if filters.IsHidden {
+		warnings = append(warnings, capture.HiddenFilters+" (GRANT REPLICATION CLIENT ON *.* to the user)")
+	}
+
+	for _, schema := range slices.Sorted(maps.Keys(s.tables)) {
+		if filters.Omits(schema) {
+			warnings = append(warnings, "the server doesn't log the database "+schema+" (start it without binlog_do_db and binlog_ignore_db)")
+		}
+	}
+
+	return warnings, err
+}
+
 // tableWarnings returns what the log lacks for a table.
 func (s *server) tableWarnings(ctx context.Context, table capture.Listed) (warnings []string, err error) {
 	create, err := s.ShowCreate(ctx, table.Name)
@@ -95,6 +128,10 @@ func (s *server) tableWarnings(ctx context.Context, table capture.Listed) (warni
 	}
 
 	warn := func(what string) { warnings = append(warnings, table.String()+" "+what) }
+	if create == "" {
+		warn("can't be checked for unlogged cascades, since the user may not read all its columns (GRANT SELECT on the table)")
+	}
+
 	if !s.Settings.LogsCascades() && binlog.HasCascade(create) {
 		warn("has a foreign key with CASCADE or SET NULL, and the server doesn't log the rows that it changes" +
 			" (change them in the application, or use MySQL 9.6 or later with innodb_native_foreign_keys = OFF)")

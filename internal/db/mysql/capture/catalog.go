@@ -49,11 +49,11 @@ func (s *Server) IsView(ctx context.Context, name binlog.Name) (bool, error) {
 	return found.Kind == dial.KindView, err
 }
 
-// HidesTables reports whether the database of the URL may have tables that the user can't see. Only a user who may
+// HidesTables reports whether a database may have tables that the user can't see. Only a user who may
 // read all of it learns that a table doesn't exist.
-func (s *Server) HidesTables(ctx context.Context) bool {
-	_, err := s.DB.ExecContext(ctx, "SELECT 1 FROM `mqb: no such table`")
-	return dial.Code(err) == dial.CodeTableDenied
+func (s *Server) HidesTables(ctx context.Context, schema string) bool {
+	_, err := s.DB.ExecContext(ctx, "SELECT 1 FROM "+dial.QuoteTable(schema, "mqb: no such table"))
+	return isDenied(err)
 }
 
 // ShowCreate returns the statement that creates a table, or "" if it is missing or hidden. information_schema of

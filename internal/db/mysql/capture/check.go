@@ -190,20 +190,23 @@ func (c *checker) checkLog(ctx context.Context) error {
 }
 
 func (c *checker) checkRights(ctx context.Context, tables []Listed) error {
-	grant := func(privilege, schema string) string {
-		return fmt.Sprintf("GRANT %s ON %s.* TO %s;", privilege, dial.QuoteName(schema), c.user)
-	}
-	if c.HidesTables(ctx) {
-		c.warn("the sync leaves out the tables of "+c.database+" that the user may not read", grant("SELECT", c.database))
+	c.checkHidden(ctx)
+
+	filters, err := c.ReadFilters(ctx)
+	if err != nil {
+		return err
 	}
 
-	filters := c.readFilters(ctx)
+	if filters.IsHidden {
+		c.warn(HiddenFilters, "GRANT REPLICATION CLIENT ON *.* TO "+c.user+";")
+	}
+
 	for i, table := range tables {
 		if i > 0 && tables[i-1].Schema == table.Schema {
 			continue
 		}
 
-		if !filters.logs(table.Schema) {
+		if filters.Omits(table.Schema) {
 			c.refuse("the server doesn't log the database "+table.Schema, "-- restart it without the options binlog_do_db and binlog_ignore_db")
 		}
 
@@ -211,7 +214,7 @@ func (c *checker) checkRights(ctx context.Context, tables []Listed) error {
 		missing := QuoteTable(binlog.Name{Schema: table.Schema, Table: db.OwnPrefix + "no such table"})
 		_, err := c.DB.ExecContext(ctx, "LOCK TABLES "+missing+" READ")
 		if dial.Code(err) == codeDatabaseDenied {
-			c.refuse("the user may not lock the tables of "+table.Schema+", which a copy does for a moment", grant("LOCK TABLES", table.Schema))
+			c.refuse("the user may not lock the tables of "+table.Schema+", which a copy does for a moment", c.grant("LOCK TABLES", table.Schema))
 		} else if dial.Code(err) == 0 && err != nil {
 			return err
 		}
@@ -220,31 +223,24 @@ func (c *checker) checkRights(ctx context.Context, tables []Listed) error {
 	return nil
 }
 
-// logFilters are the options binlog_do_db and binlog_ignore_db.
-type logFilters struct{ only, ignored string }
-
-func (f logFilters) logs(schema string) bool {
-	if f.only != "" {
-		return slices.Contains(strings.Split(f.only, ","), schema)
+// checkHidden warns of the tables that information_schema leaves out without a word.
+func (c *checker) checkHidden(ctx context.Context) {
+	schemas := []string{c.database}
+	for _, pattern := range c.selection.Tables {
+		if schema, _, isQualified := strings.Cut(pattern, "."); isQualified && strings.Contains(pattern, "*") && !slices.Contains(schemas, schema) {
+			schemas = append(schemas, schema)
+		}
 	}
 
-	return !slices.Contains(strings.Split(f.ignored, ","), schema)
+	for _, schema := range schemas {
+		if c.HidesTables(ctx, schema) {
+			c.warn("the sync leaves out the tables of "+schema+" that the user may not read", c.grant("SELECT", strings.ReplaceAll(schema, "*", "%")))
+		}
+	}
 }
 
-// readFilters finds nothing without the privilege REPLICATION CLIENT, which a sync doesn't need otherwise.
-func (c *checker) readFilters(ctx context.Context) (filters logFilters) {
-	for _, query := range []string{"SHOW BINARY LOG STATUS", "SHOW MASTER STATUS"} {
-		targets := []any{new(any), new(any), &filters.only, &filters.ignored}
-		if !c.IsMariaDB {
-			targets = append(targets, new(any))
-		}
-
-		if c.DB.QueryRowContext(ctx, query).Scan(targets...) == nil {
-			break
-		}
-	}
-
-	return filters
+func (c *checker) grant(privilege, schema string) string {
+	return fmt.Sprintf("GRANT %s ON %s.* TO %s;", privilege, dial.QuoteName(schema), c.user)
 }
 
 // checkTables also returns the tables as they are now. If a session holds the tables, it has to be the one that

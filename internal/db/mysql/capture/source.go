@@ -26,6 +26,10 @@ type source struct {
 	server *server
 	// reported has all tables that Tables has returned, with false if they are gone. DROP DATABASE doesn't name them.
 	reported map[binlog.Name]bool
+	// read is the latest transaction that a stream or a copy has read. The pool may connect to another server at any time.
+	read binlog.Mark
+
+	tail Tail
 }
 
 var _ db.Finisher = (*source)(nil)
@@ -122,6 +126,8 @@ func (s *source) Now(ctx context.Context) (db.Position, error) {
 }
 
 func (s *source) Close() error {
+	s.tail.Close()
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.server == nil {

@@ -29,6 +29,7 @@ type stream struct {
 	log    *Log
 
 	history     binlog.History // without the open transaction
+	last        binlog.Mark    // of history, once the stream has read a transaction
 	transaction transaction
 	views       map[db.View]*knownView
 
@@ -51,6 +52,7 @@ type stream struct {
 	before, after binlog.Row
 	old, new      db.Row
 	position      []byte
+	evidence      []byte
 }
 
 type transaction struct {
@@ -84,17 +86,13 @@ func (s *source) Follow(ctx context.Context, slot string, from db.Position) (db.
 		return nil, err
 	}
 
-	history, note, err := parsePosition(string(from))
-	if err == nil && history.IsMariaDB() != server.IsMariaDB {
-		err = fmt.Errorf("the position belongs to a server of %s: %w", flavor(history.IsMariaDB()), checkpoint.ErrForeign)
-	}
-
+	history, note, err := server.checkedPosition(ctx, from)
 	if err != nil {
-		return nil, report.Gap(err)
+		return nil, err
 	}
 
-	if err := server.CheckPosition(ctx, history); err != nil {
-		return nil, err
+	if err := server.CheckMark(ctx, s.lastRead()); err != nil {
+		return nil, leaveToProve(err)
 	}
 
 	st := &stream{
@@ -112,6 +110,20 @@ func (s *source) Follow(ctx context.Context, slot string, from db.Position) (db.
 	}
 
 	return st, nil
+}
+
+// checkedPosition parses a position after which the server has everything.
+func (s *server) checkedPosition(ctx context.Context, from db.Position) (history binlog.History, note string, err error) {
+	history, note, err = parsePosition(string(from))
+	if err == nil && history.IsMariaDB() != s.IsMariaDB {
+		err = fmt.Errorf("the position belongs to a server of %s: %w", flavor(history.IsMariaDB()), checkpoint.ErrForeign)
+	}
+
+	if err != nil {
+		return history, "", report.Gap(err)
+	}
+
+	return history, note, s.CheckPosition(ctx, history)
 }
 
 // resumeAlterations takes over what an earlier stream has read but not reported.
@@ -178,6 +190,7 @@ func (s *stream) receive(ctx context.Context) error {
 		s.prepareXA(entry.IsCommitted)
 	case EntryEnd:
 		s.transaction.isOpen = false
+		s.last = Advance(s.last, entry.Mark, s.history)
 		s.history.Add(s.transaction.gtid)
 		s.endStep()
 	}
@@ -192,7 +205,8 @@ func (s *stream) endStep() {
 	}
 
 	s.position = s.appendNote(s.appendPrepared(appendHistory(s.position[:0], s.history)))
-	s.queue = append(s.queue, db.Event{Kind: db.EventCommit, Position: s.position, LacksColumns: s.hidesColumns()})
+	s.evidence = s.last.Append(s.evidence[:0])
+	s.queue = append(s.queue, db.Event{Kind: db.EventCommit, Position: s.position, Evidence: s.evidence, LacksColumns: s.hidesColumns()})
 }
 
 func (s *stream) handleRows(ctx context.Context, rows *Rows, isXA bool) error {
@@ -292,6 +306,7 @@ func (s *stream) IsIn(view db.View) bool {
 func (*stream) Confirm(db.Position) {}
 
 func (s *stream) Close() error {
+	s.source.remember(Advance(s.source.lastRead(), s.last, s.history))
 	s.log.Close()
 	return nil
 }
