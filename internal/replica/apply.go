@@ -41,7 +41,11 @@ func (f *follower) applyChanges(ctx context.Context, changes []change) error {
 		}
 	}
 
-	return f.flush(ctx)
+	if err := f.flush(ctx); err != nil {
+		return err
+	}
+
+	return f.fetchIncomplete(ctx)
 }
 
 func (f *follower) applyChange(ctx context.Context, to *destination, c *change) (err error) {
@@ -85,9 +89,11 @@ func (f *follower) move(ctx context.Context, c write) error {
 	case to.isStaging && isWhole:
 		f.writes = append(f.writes, write{to: to, op: message.OpDelete, old: c.old}, write{to: to, op: message.OpInsert, new: c.new})
 		return nil
-	case to.isStaging && table.copy.IsMixed:
-		// The old key may be from a snapshot after the change, and the new one from a snapshot before it.
-		return f.copyAgain(table, "a row with a large value changed its key while the copy was interrupted")
+	case to.isStaging:
+		// The old key may have been read after the change, when it was missing or belonged to another row.
+		f.writes = append(f.writes, write{to: to, op: message.OpDelete, old: c.old})
+		f.noteIncomplete(to, c.new)
+		return nil
 	case !isWhole && !f.Target.Traits().IsAtomic:
 		if err := f.forbidRepeat(ctx, table); err != nil {
 			return err
@@ -99,12 +105,12 @@ func (f *follower) move(ctx context.Context, c write) error {
 	}
 
 	err := f.applySets(ctx, []*db.Set{{Placement: to.Placement, Moves: []db.Move{{Old: c.old, New: c.new}}}})
-	if errors.Is(err, db.ErrOrder) && !to.isStaging {
+	if errors.Is(err, db.ErrOrder) {
 		// A repair may have written the row with its new key already.
 		return f.copyAgain(table, "the target refuses the new key of a row")
 	}
 
-	return explainOrder(err)
+	return err
 }
 
 // forbidRepeat marks a table for a new copy until the next commit. A repeated move would take its unchanged
@@ -164,7 +170,11 @@ func (f *follower) applySets(ctx context.Context, sets []*db.Set) error {
 	}
 
 	for _, set := range sets {
-		if table := f.byID[set.From.ID]; set.Missing > 0 && (table.live != nil && table.live.isAltered || table.staging != nil && table.staging.isAltered) {
+		switch table := f.byID[set.From.ID]; {
+		case set.Missing == 0:
+		case len(set.Patches) > 0 && table.staging != nil && set.Name == table.staging.Name:
+			f.noteIncomplete(table.staging, set.Patches...)
+		case table.live != nil && table.live.isAltered || table.staging != nil && table.staging.isAltered:
 			return f.copyAgain(table, "it was altered, and the target lacks some of its rows")
 		}
 	}

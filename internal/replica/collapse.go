@@ -19,6 +19,8 @@ type destination struct {
 	isTouched bool
 	// set is the index of its Set in the collapser, if pass is the collapser's.
 	set, pass int
+	// incomplete has the values of the keys whose rows must be fetched.
+	incomplete [][]byte
 
 	traced
 }

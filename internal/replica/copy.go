@@ -3,6 +3,8 @@ package replica
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -10,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/relay"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/hook"
 )
@@ -17,7 +20,7 @@ import (
 const (
 	// defaultRangeRows is about how many rows a crash makes each connection copy again.
 	defaultRangeRows = 100_000
-	// snapshotTables bounds the locks that a snapshot holds. Each table has its own view, so the others get a later one.
+	// snapshotTables bounds the locks that a snapshot takes. Each table has its own view, so the others get a later one.
 	snapshotTables = 500
 )
 
@@ -79,11 +82,16 @@ func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copie
 			continue // it was renamed a moment ago
 		}
 
-		if err := r.prepareTable(ctx, c.snapshot, table, version); err != nil {
+		resumed, err := r.findResumable(ctx, table, version)
+		if err == nil && resumed == nil {
+			err = r.prepareTable(ctx, c.snapshot, table, version)
+		}
+
+		if err != nil {
 			return nil, err
 		}
 
-		c.add(table, r.staged(table, version))
+		c.add(table, r.staged(table, cmp.Or(resumed, version)))
 	}
 
 	return c, nil
@@ -127,20 +135,12 @@ func (c *copier) hasKeylessTable() bool {
 }
 
 func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *tableState, version *db.Table) error {
-	resumes, err := r.canResume(ctx, table, version)
-	if err != nil {
-		return err
-	}
-
-	if resumes {
-		table.copy.IsMixed = true
-		r.saveCopy(table)
-		return r.commit(ctx, 0)
-	}
-
-	ranges, err := snapshot.Split(ctx, version, cmp.Or(r.RangeRows, defaultRangeRows))
-	if err != nil {
-		return err
+	var err error
+	ranges := []db.Range{""}
+	if len(version.Key) > 0 {
+		if ranges, err = snapshot.Split(ctx, version, cmp.Or(r.RangeRows, defaultRangeRows)); err != nil {
+			return err
+		}
 	}
 
 	// Forget the earlier copy first, since the target may not undo Stage after a crash.
@@ -174,15 +174,29 @@ func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *tab
 	return r.commit(ctx, 0)
 }
 
-// canResume reports whether the loaded ranges of a table may stay. Changes that both they and the log have
-// are applied twice, which only a key makes harmless.
-func (r *run) canResume(ctx context.Context, table *tableState, version *db.Table) (bool, error) {
-	if table.NeedsCopy || len(version.Key) == 0 || !r.compare(table.copy.Table, version).IsEmpty() {
-		return false, nil
+// findResumable returns the version with which a copy continues, or nil if its loaded ranges can't stay. Changes that both
+// they and the log have are applied twice, which only a key makes harmless.
+func (r *run) findResumable(ctx context.Context, table *tableState, version *db.Table) (*db.Table, error) {
+	if table.NeedsCopy || len(version.Key) == 0 {
+		return nil, nil
 	}
 
-	staging, err := r.session.Describe(ctx, r.stagingName(table))
-	return staging != nil, err
+	// The first version tells the source in which files the ranges are. New columns come with the log.
+	if source, ok := r.Source.(db.Surveyor); ok && r.isExtended(table.copy.Table, version) {
+		if first := source.Restore(table.copy.Table); first.Spell != nil {
+			version = first
+		}
+	}
+
+	if !r.compare(table.copy.Table, version).IsEmpty() {
+		return nil, nil
+	}
+
+	if staging, err := r.session.Describe(ctx, r.stagingName(table)); staging == nil {
+		return nil, err
+	}
+
+	return version, nil
 }
 
 // run loads all ranges, and closes the snapshot.
@@ -190,7 +204,7 @@ func (c *copier) run(ctx context.Context) error {
 	defer c.snapshot.Close()
 
 	var next atomic.Int64
-	group, ctx := errgroup.WithContext(ctx)
+	group, ctx := errgroup.WithContext(relay.WithThrottle(ctx, relay.NewThrottle(c.owner.MaxRate)))
 	for range min(c.workers, len(c.tasks)) {
 		group.Go(func() error {
 			session, err := c.owner.connect(ctx, c.term)
@@ -214,9 +228,16 @@ func (c *copier) run(ctx context.Context) error {
 
 func (c *copier) runTask(ctx context.Context, session db.Session, task copyTask) error {
 	table := task.table
+	if _, isInterrupted := c.owner.interruptions.Load(table.Name); isInterrupted {
+		return nil
+	}
+
 	if task.number >= 0 {
-		rows, err := session.Load(ctx, table.Staged, c.snapshot.Rows(table.From, table.state.Ranges[task.number]))
-		if err != nil {
+		rows, err := c.load(ctx, session, task)
+		if errors.Is(err, db.ErrInterrupted) {
+			c.owner.interruptions.Store(table.Name, err)
+			return session.Rollback(ctx)
+		} else if err != nil {
 			return err
 		}
 
@@ -240,4 +261,39 @@ func (c *copier) runTask(ctx context.Context, session db.Session, task copyTask)
 
 	table.state.IsLoaded = true
 	return c.owner.commitIn(ctx, session, c.term, map[string][]byte{copyPrefix + table.items.hash(): encode(table.state)})
+}
+
+// maxDeadlocks is how often a range is loaded again before the run fails.
+const maxDeadlocks = 10
+
+func (c *copier) load(ctx context.Context, session db.Session, task copyTask) (int64, error) {
+	table := task.table
+	for deadlocks := 0; ; deadlocks++ {
+		rows := c.snapshot.Rows(table.From, table.state.Ranges[task.number])
+		count, err := session.Load(ctx, table.Staged, rows)
+		if viewed, ok := rows.(db.ViewedRows); ok && err == nil && viewed.View() != "" {
+			table.state.View = viewed.View()
+		}
+
+		if !errors.Is(err, db.ErrDeadlock) || deadlocks == maxDeadlocks {
+			return count, c.explainFailure(ctx, table, err)
+		}
+
+		if err := session.Rollback(ctx); err != nil {
+			return 0, err
+		}
+	}
+}
+
+// explainFailure finds rows that are newer than their staging table, such as those with a new label of an enum.
+func (c *copier) explainFailure(ctx context.Context, table *tableCopy, failure error) error {
+	if failure == nil || fault.Classify(failure) != fault.ClassPermanent {
+		return failure
+	}
+
+	if isAltered, _ := c.owner.isAlteredSince(ctx, table.From); isAltered {
+		return fmt.Errorf("%w: %s", db.ErrInterrupted, alteredDuringCopy)
+	}
+
+	return failure
 }

@@ -30,11 +30,11 @@
 // # Copying a table
 //
 //  1. The copy stores the view of its snapshot, which says what transactions it has. Each range is a commit.
-//  2. After a crash, the other ranges come from a later snapshot. Applying a change twice is harmless if there
-//     is a key. A table without one starts again.
+//  2. Rows are read in short transactions, also after a crash, so those that change meanwhile may be later or missing.
+//     With a key, step 4 corrects that. A table without one is read in one transaction, or starts again.
 //  3. The other tables follow meanwhile, but the source keeps its log from the start of the copy.
 //  4. The stream is read again from there. The staging table gets what its view lacks, and the others get only
-//     what is new to them.
+//     what is new to them. If a change lacks the large values of a missing row, the row is fetched from the source.
 //  5. When the stream has passed the end of the copy and the position of the others, the table is published.
 //
 // A snapshot must see all transactions before the position. But servers send a commit before a synchronous

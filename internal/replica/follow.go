@@ -47,11 +47,12 @@ type follower struct {
 	rows       int64 // since the last commit
 	lastCommit time.Time
 
-	writes    []write
-	projected [][]byte // the values of the rows that project has made
-	collapser collapser
-	touched   []*destination
-	observed  *observation // waits until the stream has passed it
+	writes     []write
+	projected  [][]byte // the values of the rows that project has made
+	collapser  collapser
+	touched    []*destination
+	incomplete []*destination
+	observed   *observation // waits until the stream has passed it
 }
 
 // followed is a table with its destinations. Each may be nil.

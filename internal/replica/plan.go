@@ -70,6 +70,10 @@ func (r *run) takeFindings(ctx context.Context) error {
 			r.markStale(other, "it was renamed to "+table.copy.Table.Name.String())
 		}
 
+		if err := r.takeInterruption(table); err != nil {
+			return err
+		}
+
 		if reason := r.staleTables[table.copy.Table.ID]; reason != "" {
 			if err := r.noteSetback(table, reason); err != nil {
 				return err
@@ -145,7 +149,7 @@ func (r *run) markPositions(ctx context.Context, isCopying bool) (err error) {
 		r.Until = ""
 	case !r.has(hasCopy):
 		r.Rewind, r.Until = "", ""
-	case r.Until == "":
+	case r.Until == "" || !r.Target.Traits().IsAtomic: // it may have rows that were fetched after the last commit
 		r.Until, err = r.Source.Now(ctx)
 	}
 

@@ -58,3 +58,17 @@ func (r *run) noteSetback(table *tableState, reason string) error {
 	return fault.Permanent(fmt.Errorf("%d copies of %s in a row were outdated before they ended: %s", known.count, table.Name, reason),
 		"pause the job that does this, or leave the table out")
 }
+
+// takeInterruption begins a copy again if the source couldn't finish it. Such rounds count as setbacks, not as repeats.
+func (r *run) takeInterruption(table *tableState) error {
+	reason, isInterrupted := r.interruptions.LoadAndDelete(table.Name)
+	if !isInterrupted {
+		return nil
+	}
+
+	r.Log.Warn("the copy of a table starts again", "table", table.Name.String(), "reason", reason)
+	table.NeedsCopy = true
+	r.saveTable(table)
+	r.noteProgress()
+	return r.noteSetback(table, fmt.Sprint(reason))
+}

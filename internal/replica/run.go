@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
@@ -55,6 +56,8 @@ type run struct {
 
 	// staleTables has what the last round found out, by the ID of the table.
 	staleTables map[string]string
+	// interruptions has an error for each table that the last copier has given up, by its name.
+	interruptions sync.Map
 	// lastRefusal is the text of the last error for which a round was repeated.
 	lastRefusal     string
 	suspectsIndexes bool

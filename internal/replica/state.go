@@ -129,10 +129,9 @@ type copyState struct {
 	Table *db.Table `json:"table"`
 	// Base is to Table what tableState.Base is to Live.
 	Base *db.Table `json:"base,omitempty"`
-	// View is that of the first snapshot. IsMixed means that some ranges are from later ones.
-	View    db.View    `json:"view"`
-	IsMixed bool       `json:"mixed,omitempty"`
-	Ranges  []db.Range `json:"ranges"`
+	// View is that of the first snapshot.
+	View   db.View    `json:"view"`
+	Ranges []db.Range `json:"ranges"`
 	// Estimate is the expected number of rows.
 	Estimate int64 `json:"estimate,omitempty"`
 	// IsLoaded means that it has all ranges and its key.

@@ -45,6 +45,7 @@ func aCopyAppearsWhenRevealed(f *fixture) {
 	f.must(f.writer.Stage(f.ctx, staged))
 	f.commit()
 	f.load(f.writer, staged, all...)
+	f.load(f.writer, staged, all[1], all[2], all[2]) // these rows have moved while the table was read
 	if f.describe(table.Name) != nil {
 		f.Fatal("the table exists before Reveal")
 	}

@@ -38,12 +38,7 @@ func (s *session) Load(ctx context.Context, table db.Staged, rows db.Rows) (int6
 
 	return int64(len(loaded)), s.write(ctx, func(tables State) error {
 		return tables.edit(table.Staging, func(c *Content) error {
-			err := c.checkColumns(table.From)
-			for i := 0; i < len(loaded) && err == nil; i++ {
-				err = c.put(-1, table.From, loaded[i])
-			}
-
-			return err
+			return c.apply(&db.Set{Placement: table.Placement, Inserts: loaded})
 		})
 	})
 }

@@ -2,9 +2,7 @@ package dbtest
 
 import (
 	"context"
-	"errors"
 	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -97,10 +95,6 @@ func (sourceClient) Check(context.Context, string, []*db.Table) ([]db.Problem, e
 	return nil, nil
 }
 
-func (sourceClient) Lookup(context.Context, *db.Table, []db.Row, func(db.Row) error) error {
-	return errors.ErrUnsupported
-}
-
 func (sourceClient) Capture(context.Context, string, []*db.Table) error { return nil }
 func (sourceClient) HasReached(position, goal db.Position) bool {
 	return numberOf(position) >= numberOf(goal)
@@ -145,55 +139,4 @@ func (c sourceClient) Follow(ctx context.Context, slot string, from db.Position)
 	}
 
 	return &stream{sourceClient: c, slot: slot, position: numberOf(from)}, nil
-}
-
-func (c sourceClient) Snapshot(ctx context.Context, tables []*db.Table, _ int) (db.Snapshot, error) {
-	taken := snapshot{state: State{}}
-	err := c.call(ctx, func(now int) {
-		taken.position = now
-		for _, table := range tables {
-			if content, exists := c.states[now][table.Name.Table]; exists && content.ID == table.ID {
-				taken.state[table.Name.Table] = content
-			}
-		}
-	})
-
-	return taken, err
-}
-
-// snapshot divides a table by the last byte of its key.
-type snapshot struct {
-	state    State
-	position int
-}
-
-func (s snapshot) View() db.View { return db.View(strconv.Itoa(s.position)) }
-func (snapshot) Close() error    { return nil }
-
-func (s snapshot) Tables() (tables []*db.Table) {
-	for _, name := range slices.Sorted(maps.Keys(s.state)) {
-		tables = append(tables, s.state[name].Table)
-	}
-
-	return tables
-}
-
-func (snapshot) Split(context.Context, *db.Table, int64) ([]db.Range, error) {
-	return []db.Range{"0", "1", "2"}, nil
-}
-
-func (s snapshot) Rows(table *db.Table, part db.Range) db.Rows {
-	var list rowList
-	for place, row := range s.state[table.Name.Table].Rows {
-		if len(table.Key) > 0 {
-			key := row[table.Key[0]]
-			place = int(key[len(key)-1])
-		}
-
-		if place%3 == numberOf(part) {
-			list = append(list, row)
-		}
-	}
-
-	return list
 }

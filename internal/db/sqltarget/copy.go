@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 // Load implements db.Session.
@@ -19,16 +21,31 @@ func (s *Session) Load(ctx context.Context, staged db.Staged, rows db.Rows) (cou
 	defer delete(s.Plans, staged.Staging)
 
 	// Errors of the source keep their own class.
-	inserts := s.newInserts(p, p.Table.Quoted, "")
+	inserts := s.newInserts(p, p.Table.Quoted, p.upsert)
 	err = rows.Each(ctx, func(row db.Row) error {
 		count++
-		return s.Wrap(s.insertRow(ctx, &inserts, p, row), "copy to table", staged.Name)
+		return s.wrapLoad(s.insertRow(ctx, &inserts, p, row), staged.Name)
 	})
 	if err != nil {
 		return 0, err
 	}
 
-	return count, s.Wrap(inserts.flush(ctx), "copy to table", staged.Name)
+	return count, s.wrapLoad(inserts.flush(ctx), staged.Name)
+}
+
+func (s *Session) wrapLoad(err error, table db.Name) error {
+	if err == nil {
+		return nil
+	}
+
+	switch mysql.Code(err) {
+	case mysql.CodeDeadlock, mysql.CodeLockTimeout:
+		err = fmt.Errorf("%w: %w", db.ErrDeadlock, err)
+	case CodeDivisionByZero: // see UpsertClause
+		err = fault.Permanent(errors.New("the target takes two keys of the source for equal"), "give the key's columns a binary collation")
+	}
+
+	return s.Wrap(err, "copy to table", table)
 }
 
 // Replace implements db.Session.

@@ -17,10 +17,21 @@ func publicationNames(slot string) []string { return []string{slot, slot + "_ins
 
 var publishedChanges = [...]string{"insert, update, delete, truncate", "insert, truncate"}
 
-// lockTimeout bounds how long the source's own statements queue up behind a lock that we wait for.
-const lockTimeout = "'1s'"
+// tryLockSQL is lockSQL for a mode behind which the application queues up. It gives up before the default deadlock_timeout
+// of a second could fail a waiter. lock_timeout would begin again for each partition.
+func tryLockSQL(table *db.Table, mode string) string {
+	return "SET LOCAL statement_timeout = '800ms'; " + lockSQL(table, mode) + "SET LOCAL statement_timeout = 0; "
+}
 
-const limitLockWait = "SET LOCAL lock_timeout = " + lockTimeout + "; "
+// alter runs statements whose locks stop only other migrations. They wait as long as no session waits for them.
+func (s *source) alter(ctx context.Context, conn *pgx.Conn, sql string) error {
+	return s.untilUnlocked(ctx, func() error {
+		return s.giveWay(ctx, conn, func(ctx context.Context) error {
+			_, err := conn.Exec(ctx, sql)
+			return err
+		})
+	})
+}
 
 // lockSQL begins a text of statements, which is one transaction. So a frozen process can't keep the lock. It divides by
 // zero if another table has taken the name.
@@ -44,7 +55,7 @@ func (s *source) Capture(ctx context.Context, slot string, tables []*db.Table) e
 		wanted, err := s.dividePublished(ctx, conn, tables)
 		for i, publication := range publicationNames(slot) {
 			if err == nil {
-				err = publish(ctx, conn, slot, publication, publishedChanges[i], wanted[i], &busy)
+				err = s.publish(ctx, conn, slot, publication, publishedChanges[i], wanted[i], &busy)
 			}
 		}
 
@@ -98,7 +109,7 @@ func endCopies(ctx context.Context, conn *pgx.Conn, slot string) error {
 }
 
 // publish gives a publication exactly some tables, except those that it adds to busy.
-func publish(ctx context.Context, conn *pgx.Conn, slot, publication, changes string, tables []*db.Table, busy *[]*db.Table) error {
+func (s *source) publish(ctx context.Context, conn *pgx.Conn, slot, publication, changes string, tables []*db.Table, busy *[]*db.Table) error {
 	var exists, hasSlot bool
 	err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_publication WHERE pubname = $1), EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $2)",
 		publication, slot).Scan(&exists, &hasSlot)
@@ -133,14 +144,15 @@ func publish(ctx context.Context, conn *pgx.Conn, slot, publication, changes str
 
 		// A transaction that has changed the table before would commit after the snapshot, and the log would lack
 		// these changes. A new slot waits for such transactions itself.
-		lock := lockSQL(table, "ACCESS SHARE")
+		add := "ALTER PUBLICATION " + postgres.Quote(publication) + " ADD TABLE ONLY " + postgres.QuoteName(table.Name)
 		if hasSlot {
-			lock = limitLockWait + lockSQL(table, "SHARE")
+			_, err = conn.Exec(ctx, tryLockSQL(table, "SHARE")+add)
+		} else {
+			err = s.alter(ctx, conn, lockSQL(table, "ACCESS SHARE")+add)
 		}
 
 		// The trace of a table notices if it is missing, or in the wrong publication.
-		_, err := conn.Exec(ctx, lock+"ALTER PUBLICATION "+postgres.Quote(publication)+" ADD TABLE ONLY "+postgres.QuoteName(table.Name))
-		if hasSlot && postgres.Code(err) == postgres.CodeLockTimeout {
+		if hasYielded(err) {
 			*busy = append(*busy, table)
 		} else if err != nil && !hasMoved(err) {
 			return fmt.Errorf("add %s: %w", table.Name, err)
@@ -148,7 +160,7 @@ func publish(ctx context.Context, conn *pgx.Conn, slot, publication, changes str
 	}
 
 	for _, name := range published {
-		if _, err := conn.Exec(ctx, "ALTER PUBLICATION "+postgres.Quote(publication)+" DROP TABLE ONLY "+name); err != nil && !hasMoved(err) {
+		if err := s.alter(ctx, conn, "ALTER PUBLICATION "+postgres.Quote(publication)+" DROP TABLE ONLY "+name); err != nil && !hasMoved(err) {
 			return err
 		}
 	}

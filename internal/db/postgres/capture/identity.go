@@ -89,10 +89,10 @@ func (s *source) setIdentity(ctx context.Context, conn *pgx.Conn, table *db.Tabl
 		return found[0].LogsUpdates(), nil
 	}
 
-	switch _, err = conn.Exec(ctx, limitLockWait+lockSQL(table, "ACCESS EXCLUSIVE")+sql); {
+	switch _, err = conn.Exec(ctx, tryLockSQL(table, "ACCESS EXCLUSIVE")+sql); {
 	case err == nil:
 		s.Log.Info("the replica identity of a table was set in the source", "statement", sql)
-	case postgres.Code(err) == postgres.CodeLockTimeout:
+	case hasYielded(err):
 		s.Log.Warn("a table is in use, so its replica identity was not set (run the statement, or start the sync again)", "statement", sql)
 	case postgres.Code(err) == postgres.CodeNoRights:
 		return false, fmt.Errorf("set the replica identity of %s: %w", table.Name, err)

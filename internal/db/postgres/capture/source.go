@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
@@ -22,6 +23,8 @@ var _ db.Surveyor = (*source)(nil)
 type source struct {
 	postgres.Side
 	queries postgres.SharedConn
+	// watcher looks for sessions that wait for the others.
+	watcher postgres.SharedConn
 	// slot is the one that Capture was last given.
 	slot atomic.Pointer[string]
 	// proven is nil before the first Prove.
@@ -44,6 +47,7 @@ func (s *source) query(ctx context.Context, operation string, run func(*pgx.Conn
 
 func (s *source) Close() error {
 	s.queries.Close()
+	s.watcher.Close()
 	return nil
 }
 
@@ -154,6 +158,11 @@ func (s *source) Lookup(ctx context.Context, table *db.Table, keys []db.Row, eac
 
 	return s.query(ctx, "read rows of "+table.Name.String(), func(conn *pgx.Conn) error {
 		sql := postgres.SelectRows(table, postgres.FromClause(table)) + postgres.WhereKeyIn(table, table.Key, &arrays)
-		return postgres.EachRow(conn.PgConn().ExecParams(ctx, sql, arrays.Params(), nil, postgres.BinaryFormat, nil), each)
+		return s.untilUnlocked(ctx, func() error {
+			var batch pgconn.Batch
+			batch.ExecParams("SELECT WHERE set_config('lock_timeout', "+briefLockWait+", true) IS NULL", nil, nil, nil, nil)
+			batch.ExecParams(sql, arrays.Params(), nil, postgres.BinaryFormat, nil)
+			return eachRowOfAll(conn.PgConn().ExecBatch(ctx, &batch), each)
+		})
 	})
 }

@@ -36,11 +36,7 @@ var errNotReplayed = errors.New("a transaction that has written a table is not v
 //
 // Nothing tells such a transaction from one that is simply open for an hour, so the wait for writers is bounded.
 func awaitLoggedCommits(ctx context.Context, conn *pgx.Conn, tables []*db.Table) error {
-	var leaves []uint32
-	for _, table := range tables {
-		leaves = append(leaves, leavesOf(table)...)
-	}
-
+	leaves := leavesOf(tables...)
 	open, err := awaitWriters(ctx, conn, leaves, nil)
 	if err != nil || len(open) == 0 {
 		return err

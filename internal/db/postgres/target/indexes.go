@@ -68,7 +68,40 @@ func (s *session) addKey(ctx context.Context, table db.Staged, isFinal bool) err
 		}
 	}
 
-	return s.exec(ctx, "ALTER TABLE "+s.quoted(table.Staging)+" ADD "+constraint+"PRIMARY KEY ("+postgres.QuoteColumns(table.From, table.From.Key)+")")
+	sql := "ALTER TABLE " + s.quoted(table.Staging) + " ADD " + constraint + "PRIMARY KEY (" + postgres.QuoteColumns(table.From, table.From.Key) + ")"
+	if err := s.attempt(ctx, sql); postgres.Code(err) != postgres.CodeUnique {
+		return err
+	}
+
+	if err := s.deleteRepeats(ctx, table); err != nil {
+		return err
+	}
+
+	return s.exec(ctx, sql)
+}
+
+// deleteRepeats keeps one row for each key of the source. Keys that only the target takes for equal stay, and fail.
+func (s *session) deleteRepeats(ctx context.Context, table db.Staged) error {
+	staging, err := s.Describe(ctx, table.Staging)
+	if staging == nil {
+		return err
+	}
+
+	key := postgres.JoinColumns(table.From.Key, ", ", func(i int) string {
+		from := &table.From.Columns[i]
+		to := &staging.Columns[staging.Find(from.Name)]
+		if table.From.System == message.SystemPostgres && from.Native == to.Native && from.Details == to.Details {
+			return postgres.Quote(from.Name)
+		}
+
+		return postgres.Quote(from.Name) + `::text COLLATE "C"`
+	})
+
+	// A target that publishes all of its tables refuses deletes without a replica identity.
+	name := s.quoted(table.Staging)
+	return s.exec(ctx, "ALTER TABLE "+name+" REPLICA IDENTITY FULL",
+		"DELETE FROM "+name+" WHERE ctid = ANY (ARRAY(SELECT place FROM (SELECT ctid, row_number() OVER (PARTITION BY "+key+") FROM "+name+") r(place, n) WHERE n > 1))",
+		"ALTER TABLE "+name+" REPLICA IDENTITY DEFAULT")
 }
 
 // indexSQL returns "" for an index that only the source's system can have.

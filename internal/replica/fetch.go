@@ -1,0 +1,133 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/message"
+)
+
+// fetchRows is how many rows are read at a time. Each has a large value.
+const fetchRows = 64
+
+// noteIncomplete remembers rows whose unchanged values a staging table may lack, or have from another row.
+func (f *follower) noteIncomplete(to *destination, rows ...db.Row) {
+	if len(to.incomplete) == 0 {
+		f.incomplete = append(f.incomplete, to)
+	}
+
+	// Only the key is kept, since the table may get other columns before the fetch.
+	for _, row := range rows {
+		for _, column := range to.From.Key {
+			to.incomplete = append(to.incomplete, row[column])
+		}
+	}
+}
+
+// fetchIncomplete reads those rows from the source. They may be ahead of the stream, like all rows of a copy, so their
+// tables are published later. If a row is gone, a later change deletes it or gives its new key.
+func (f *follower) fetchIncomplete(ctx context.Context) (err error) {
+	if len(f.incomplete) == 0 {
+		return nil
+	}
+
+	for _, to := range f.incomplete {
+		if err := f.adoptPending(ctx, to); err != nil {
+			return err
+		}
+
+		// Rows are read by the names of their columns, and a migration may have given those to others.
+		err := f.fetch(ctx, to)
+		if err := cmp.Or(f.checkUnaltered(ctx, to), err); err != nil {
+			return err
+		}
+
+		to.incomplete = nil
+	}
+
+	f.incomplete = f.incomplete[:0]
+	f.Until, err = f.Source.Now(ctx)
+	return err
+}
+
+func (f *follower) fetch(ctx context.Context, to *destination) error {
+	// A snapshot waits until the changes of the stream are visible. Before that, a lookup would undo them.
+	snapshot, err := f.Source.Snapshot(ctx, []*db.Table{to.From}, 1)
+	if err != nil {
+		return err
+	}
+	defer snapshot.Close()
+
+	var found chunk
+	for values := range slices.Chunk(to.incomplete, fetchRows*len(to.From.Key)) {
+		var writes []write
+		found.reset()
+		err := f.Source.Lookup(ctx, to.From, rowsWithKeys(to.From, values), func(row db.Row) error {
+			writes = append(writes, write{to: to, op: message.OpUpdate, new: found.keep(row)})
+			return nil
+		})
+		if err == nil && len(writes) > 0 {
+			err = f.applyWrites(ctx, writes)
+		}
+
+		if err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+func rowsWithKeys(table *db.Table, values [][]byte) (rows []db.Row) {
+	width := len(table.Columns)
+	cells := make(db.Row, len(values)/len(table.Key)*width)
+	for key := range slices.Chunk(values, len(table.Key)) {
+		for i, column := range table.Key {
+			cells[column] = key[i]
+		}
+
+		rows, cells = append(rows, cells[:width]), cells[width:]
+	}
+
+	return rows
+}
+
+// checkUnaltered ends the round unless the source still has the columns of a staging table.
+func (f *follower) checkUnaltered(ctx context.Context, to *destination) error {
+	if f.isSurveyed() {
+		if stamp, err := f.survey.stamper.Stamp(ctx); err != nil || stamp == f.survey.stamp && !to.isDropped {
+			return err
+		}
+	}
+
+	isAltered, err := f.isAlteredSince(ctx, to.From)
+	switch {
+	case !isAltered:
+		return err
+	case f.isSurveyed():
+		return errReplan // the next round knows the new version from its start
+	}
+
+	return f.copyAgain(to.table, alteredDuringCopy)
+}
+
+const alteredDuringCopy = "it was altered while it was copied"
+
+// isAlteredSince reports whether a table is gone, or has changed by more than new columns.
+func (s *Sync) isAlteredSince(ctx context.Context, version *db.Table) (bool, error) {
+	tables, err := s.Source.Tables(ctx)
+	return err == nil && !slices.ContainsFunc(tables, func(present *db.Table) bool { return s.isExtended(version, present) }), err
+}
+
+// isExtended reports whether a later version of a table has at most new columns.
+func (s *Sync) isExtended(before, after *db.Table) bool {
+	if before.ID != after.ID {
+		return false
+	}
+
+	changes := s.compare(before, after)
+	changes.Added = nil
+	return changes.IsEmpty()
+}
