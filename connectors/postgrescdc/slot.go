@@ -77,7 +77,7 @@ func (s *session) prepare(ctx context.Context, claim connectors.Claim, from *pos
 		from.backfill = &changes.Backfill{}
 	}
 
-	return nil
+	return s.slotError("check", s.slot().LogWarnings(ctx, s.conn, claim.Log))
 }
 
 func (s *source) slot() capture.Slot {

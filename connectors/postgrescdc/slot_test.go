@@ -5,6 +5,7 @@ package postgrescdc_test
 import (
 	"bytes"
 	"errors"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -31,7 +32,7 @@ func TestAFailoverIsAGapOnlyIfTheRouteWasAhead(t *testing.T) {
 	db := newDatabaseOn(t, server, "CREATE TABLE t (id int PRIMARY KEY); CREATE PUBLICATION p FOR TABLE t")
 	route := &repeatedRoute{db: db}
 	route.mustRun(t)
-	route.position.Token = bytes.Replace(route.position.Token, []byte("{"), []byte(`{"timeline":1,`), 1)
+	route.position.Token = regexp.MustCompile(`,"last":{.*?}`).ReplaceAll(route.position.Token, nil) // as earlier releases stored it
 
 	db.exec(t, "COPY (SELECT) TO '"+harness.PostgresValue[string](t, db.url, "SHOW data_directory")+"/standby.signal'")
 	server.Stop()

@@ -26,6 +26,10 @@ func (s *source) Warnings(ctx context.Context) (warnings []string, err error) {
 		warnings = append(warnings, fmt.Sprintf("route %s: postgres_cdc: %s", s.spec.Name, text))
 	}
 
+	if err := s.warnAboutSlot(ctx, conn, warn); err != nil {
+		return nil, err
+	}
+
 	var unpublished string
 	var isViaRoot bool
 	err = conn.QueryRow(ctx, `SELECT concat_ws(', ', CASE WHEN NOT pubinsert THEN 'inserts' END, CASE WHEN NOT pubupdate THEN 'updates' END,
@@ -77,6 +81,20 @@ func (s *source) Warnings(ctx context.Context) (warnings []string, err error) {
 	}
 
 	return warnings, nil
+}
+
+func (s *source) warnAboutSlot(ctx context.Context, conn *pgx.Conn, warn func(text string)) error {
+	if s.config.Consume == "snapshot" {
+		return nil
+	}
+
+	found, err := s.slot().Warnings(ctx, conn)
+	for _, warning := range found {
+		fix := strings.Trim(warning.Fix, "- .")
+		warn(warning.What + " (" + strings.ToLower(fix[:1]) + fix[1:] + ")")
+	}
+
+	return s.slotError("check", err)
 }
 
 // TableColumns implements connectors.ColumnLister. It ignores the publication, which may not exist yet.

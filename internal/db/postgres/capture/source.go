@@ -29,6 +29,8 @@ type source struct {
 	slot atomic.Pointer[string]
 	// proven is nil before the first Prove.
 	proven atomic.Pointer[provenServer]
+	// hasWarned means that Slot.Warnings were returned or logged.
+	hasWarned atomic.Bool
 }
 
 // NewSource returns a source that reads a logical replication slot.

@@ -31,6 +31,13 @@ func (s *source) Check(ctx context.Context, slot string, tables []*db.Table) ([]
 			return err
 		}
 
+		warnings, err := Slot{Name: slot}.Warnings(ctx, conn)
+		if err != nil {
+			return err
+		}
+
+		s.hasWarned.Store(true)
+		found = append(found, warnings...)
 		if err := checkSourceRights(ctx, conn, role, tables, &found); err != nil {
 			return err
 		}

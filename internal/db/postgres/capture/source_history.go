@@ -44,6 +44,10 @@ func (s *source) Prove(ctx context.Context, slot string, delivered db.Delivered)
 		err = conn.QueryRow(ctx, "SELECT "+startedSQL).Scan(&server.started)
 	}
 
+	if err == nil && !s.hasWarned.Swap(true) {
+		err = Slot{Name: slot}.LogWarnings(ctx, conn, s.Log)
+	}
+
 	if err != nil {
 		return "", "", s.slotError(slot, err)
 	}

@@ -2,6 +2,7 @@ package capture
 
 import (
 	"context"
+	"log/slog"
 	"regexp"
 	"strings"
 
@@ -65,4 +66,14 @@ func (s Slot) Warnings(ctx context.Context, conn *pgx.Conn) (found db.Problems, 
 	found.Warn(!mayWitness, "the source's role "+role+" may not mark the log, so mqb can't notice a restore or a failover during a copy",
 		"-- Grant EXECUTE on both functions pg_logical_emit_message to "+role+".")
 	return found, nil
+}
+
+// LogWarnings logs the Warnings at the start of a run.
+func (s Slot) LogWarnings(ctx context.Context, conn *pgx.Conn, log *slog.Logger) error {
+	found, err := s.Warnings(ctx, conn)
+	for _, warning := range found {
+		log.Warn(warning.What, "fix", warning.Fix)
+	}
+
+	return err
 }
