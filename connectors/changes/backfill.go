@@ -22,6 +22,22 @@ type Backfill struct {
 	Views []View `json:"views,omitempty"`
 	// Until is where the log ended when the last view began. No view sees later transactions.
 	Until string `json:"until,omitempty"`
+
+	// Stamp is that of Table when Key was read, if it is known.
+	Stamp KeyStamp `json:"stamp,omitzero"`
+	// Names has the names by which renamed and new tables are sorted, by the server's number of the table.
+	Names map[uint32]string `json:"names,omitempty"`
+	// Truncated has the tables whose copied rows a truncate has removed. None of their changes is left out.
+	Truncated []uint32 `json:"truncated,omitempty"`
+}
+
+// KeyStamp has hashes of what decides the order of a table's rows.
+type KeyStamp struct {
+	// Order changes with the table's identity, and with the types and collations of its key.
+	Order uint32 `json:"order"`
+	// If Columns and Files both change, a migration may have given the rows other keys.
+	Columns uint32 `json:"columns"`
+	Files   uint32 `json:"files"`
 }
 
 // RowKey has the columns of a key as text.
@@ -35,6 +51,8 @@ type View struct {
 	Snapshot string `json:"snapshot"` // in the server's format
 	// Version is that of its rows, if later changes need it to get higher ones.
 	Version int64 `json:"version,omitempty"`
+	// Order is the KeyStamp.Order of Table, if it is known.
+	Order uint32 `json:"order,omitempty"`
 }
 
 // IsCopying reports whether rows have to be copied before changes are read.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres/capture"
@@ -79,10 +78,6 @@ func (r *reader) addRow(ctx context.Context, batch *message.Batch) (added bool, 
 
 // addTruncate adds a change for each table that a TRUNCATE names.
 func (r *reader) addTruncate(ctx context.Context, batch *message.Batch) (added bool, err error) {
-	if r.transaction.isPartlyCopied {
-		return false, r.copyGap(fmt.Errorf("%s was truncated while the first copy was interrupted: %w", r.pending.Truncated[0].RelationName, connectors.ErrGap))
-	}
-
 	tables := r.pending.Truncated
 	if batch.Read > 0 && batch.Read+len(tables) > r.claim.Spec.BatchSize {
 		return false, nil
@@ -97,7 +92,7 @@ func (r *reader) addTruncate(ctx context.Context, batch *message.Batch) (added b
 
 	r.scratch.before, r.scratch.after = nil, nil
 	for _, table := range tables {
-		if r.transaction.changes < r.transaction.skip {
+		if r.transaction.changes < r.transaction.skip || r.wasTruncateCopied(r.relations[table.RelationID]) {
 			r.transaction.changes++
 			continue
 		}

@@ -1,6 +1,7 @@
 package postgrescdc
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/connectors/internal/cdc"
 	"github.com/mqbridge/mqb/internal/db"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
 )
@@ -56,6 +58,7 @@ func (r *reader) skipCopied(transactionNumber uint32) {
 		r.transaction.skip = math.MaxInt64
 	case sees(&state.Views[len(state.Views)-1], transactionNumber):
 		r.transaction.isPartlyCopied = true
+		r.transaction.firstView = slices.IndexFunc(state.Views, func(view changes.View) bool { return sees(&view, transactionNumber) })
 	}
 
 	r.transaction.number = transactionNumber
@@ -91,33 +94,58 @@ func (r *reader) wasCopied(ctx context.Context, relation *relation, operation *s
 	return remaining == "", nil
 }
 
+// wasTruncateCopied reports whether all copied rows of a table are newer than its truncate. If only some are, the
+// truncate removes them too, and the changes after it bring them back.
+func (r *reader) wasTruncateCopied(relation *relation) bool {
+	if !r.transaction.isPartlyCopied {
+		return false
+	}
+
+	_, order := r.locateTable(relation)
+	if order == 0 {
+		state := *r.next.backfill
+		state.Truncated = append(slices.Clip(state.Truncated), relation.oid)
+		r.next.backfill = &state
+	}
+
+	return order > 0
+}
+
+// locateTable returns the first view that sees the current transaction, as all later ones do. order is negative
+// if the output has no rows of the table from these views, positive if it has only such rows, and otherwise 0.
+func (r *reader) locateTable(relation *relation) (view *changes.View, order int) {
+	state := r.next.backfill
+	view = &state.Views[r.transaction.firstView]
+	if slices.Contains(state.Truncated, relation.oid) {
+		return view, -1
+	}
+
+	return view, strings.Compare(cmp.Or(state.Names[relation.oid], relation.quotedName), view.Table)
+}
+
 // isSeen reports whether the view that covers a row sees the current transaction.
 func (r *reader) isSeen(ctx context.Context, relation *relation, row db.Row) (bool, error) {
+	view, order := r.locateTable(relation)
+	if order != 0 {
+		return order > 0, nil
+	}
+
+	if relation.catalog.OID == 0 {
+		return true, nil // it was dropped, and the route has warned that it gets no more changes
+	}
+
 	key := changes.RowKey{}
 	for _, i := range relation.key {
 		key[relation.columns[i].Name] = string(row[i])
 	}
 
-	view, err := r.next.backfill.Covering(func(view *changes.View) (bool, error) { return r.isAfter(ctx, relation, key, view) })
-	return err == nil && sees(view, r.transaction.number), r.wrapError("compare a change with the copied rows", err)
+	isAfter, err := r.isAfter(ctx, relation.catalog, key, view)
+	return isAfter, r.wrapError("compare a change with the copied rows", err)
 }
 
-// isAfter reports whether a row comes after the beginning of a view. Only the server knows the
+// isAfter reports whether a row comes after the beginning of a view in its table. Only the server knows the
 // order of all types.
-func (r *reader) isAfter(ctx context.Context, relation *relation, key changes.RowKey, view *changes.View) (isAfter bool, err error) {
-	if relation.quotedName == "" {
-		if err := r.withCatalog(ctx, func(conn *pgx.Conn) error {
-			return conn.QueryRow(ctx, "SELECT format('%I.%I', $1::text, $2::text)", relation.description.Schema, relation.description.Name).Scan(&relation.quotedName)
-		}); err != nil {
-			return false, err
-		}
-	}
-
-	if relation.quotedName != view.Table {
-		return relation.quotedName > view.Table, nil
-	}
-
-	table := relation.catalog
+func (r *reader) isAfter(ctx context.Context, table *catalogTable, key changes.RowKey, view *changes.View) (isAfter bool, err error) {
 	start, types, isSameKey := table.bindKey(view.Key)
 	row, _, hasKey := table.bindKey(key)
 	if !isSameKey || !hasKey {
@@ -130,6 +158,14 @@ func (r *reader) isAfter(ctx context.Context, relation *relation, key changes.Ro
 		if err == nil && firstErr == nil {
 			return number > first, nil
 		}
+	}
+
+	if len(types) == 1 && types[0] == pgtype.UUIDOID {
+		return string(row[0]) > string(start[0]), nil
+	}
+
+	if view.Order != 0 && view.Order != table.keyStamp().Order && cdc.Rewritten.Stops(r.config.Consume, r.config.OnRewrite) {
+		return false, r.reportReordered(table)
 	}
 
 	// The empty half of the union gives the values the collations of the columns.

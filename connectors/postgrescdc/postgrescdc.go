@@ -31,6 +31,7 @@ type Config struct {
 	Consume        string        `yaml:"consume" default:"capture_new" enum:"capture_new|capture_all|snapshot" doc:"capture_new: all changes since the slot was created. capture_all: first the existing rows, then all changes. snapshot: only the existing rows."`
 	OnRewrite      string        `yaml:"on_rewrite" enum:"stop|warn" doc:"What happens if rows change without changes in the log. The table above has the default. warn makes capture_all behave like capture_new. stop also stops at a dropped partition and at rows that join, and capture_all at a possible rewrite."`
 	Partitions     int           `yaml:"partitions" default:"1" min:"1" max:"64" doc:"With consume: snapshot: split big tables into this many key ranges, which spread over the nodes. Ranges have no common order and no common snapshot. To change the number, the route must read all rows again."`
+	MaxRate        route.Bytes   `yaml:"max_rate" min:"1" doc:"With consume: capture_all or snapshot: the most bytes that the copy reads in a second, such as 20MB. Each of the partitions gets an equal share. Changes are not limited."`
 	StatusInterval time.Duration `yaml:"status_interval_ms" default:"10000" min:"10ms" doc:"How often to report to the server. It must be shorter than wal_sender_timeout of the server."`
 	SourceMetadata bool          `yaml:"source_metadata" default:"false" doc:"Add the metadata mqb.src.postgres_slot, mqb.src.postgres_lsn and mqb.src.postgres_ordinal."`
 	CursorID       string        `yaml:"cursor_id" doc:"Accepted for compatibility, without effect: each route has its own position."`
@@ -76,6 +77,7 @@ func (c *Config) Validate(route.Side) (errs []error) {
 	refuse(!slotName.MatchString(c.SlotName), "slot_name: must have 1 to 63 lower-case letters, digits and underscores")
 	refuse(len(c.PublicationTables) > 0 && !c.CreatePublication, "publication_tables: needs create_publication: true")
 	refuse(c.OnRewrite != "" && c.Consume == "snapshot", "on_rewrite: needs consume: capture_new or capture_all")
+	refuse(c.MaxRate > 0 && c.Consume == "capture_new", "max_rate: limits only a copy, so it needs consume: capture_all or snapshot")
 	errs = append(errs, changes.CheckPartitions(c.Partitions, c.Consume)...)
 	return append(errs, c.TLS.Validate()...)
 }

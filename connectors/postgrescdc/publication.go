@@ -57,7 +57,8 @@ func (s *session) preparePublication(ctx context.Context, log *slog.Logger, from
 		statement += "; COMMENT ON PUBLICATION " + name + " IS '" + publicationMark + "'"
 	}
 
-	if _, err := s.conn.Exec(ctx, statement); err != nil {
+	// The statement keeps its locks on some tables while it waits for the next one.
+	if err := s.giveWay(ctx, s.conn, func(ctx context.Context) error { return s.conn.PgConn().Exec(ctx, statement).Close() }); err != nil {
 		return s.wrapError("prepare publication "+s.config.Publication, err)
 	}
 

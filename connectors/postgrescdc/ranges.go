@@ -37,7 +37,16 @@ func (s *source) Split(ctx context.Context) ([]connectors.Partition, error) {
 		return nil, err
 	}
 
-	tables, err := s.copiedTables(ctx, session.conn)
+	var partitions []connectors.Partition
+	err = s.giveWay(ctx, session.conn, func(ctx context.Context) (err error) {
+		partitions, err = session.divideTables(ctx)
+		return err
+	})
+	return partitions, s.wrapError("split the tables", err)
+}
+
+func (s *session) divideTables(ctx context.Context) ([]connectors.Partition, error) {
+	tables, err := s.copiedTables(ctx, s.conn)
 	if err != nil {
 		return nil, err
 	}
@@ -45,20 +54,19 @@ func (s *source) Split(ctx context.Context) ([]connectors.Partition, error) {
 	candidates := make([]changes.SplitTable, len(tables))
 	for i := range tables {
 		table := &tables[i]
-		if err := s.lockTable(ctx, session.conn, table); err != nil {
+		if err := s.checkReadable(ctx, s.conn, table); err != nil {
 			return nil, err
 		}
 
-		estimate, err := dial.EstimateQuery(ctx, session.conn.PgConn(), fmt.Sprintf("SELECT %s FROM %s WHERE %s", dial.QuoteList(table.selected), table.from(), table.filter))
+		estimate, err := dial.EstimateQuery(ctx, s.conn.PgConn(), fmt.Sprintf("SELECT %s FROM %s WHERE %s", dial.QuoteList(table.selected), table.from(), table.filter))
 		if err != nil {
 			return nil, s.wrapError("split "+table.QuotedName, err)
 		}
 
-		candidates[i] = changes.SplitTable{Name: table.QuotedName, Order: table.keyOrder(), Rows: estimate.Rows, Sample: table.sampler(ctx, session.conn, estimate)}
+		candidates[i] = changes.SplitTable{Name: table.QuotedName, Order: table.keyOrder(), Rows: estimate.Rows, Sample: table.sampler(ctx, s.conn, estimate)}
 	}
 
-	partitions, err := s.split().Divide(candidates)
-	return partitions, s.wrapError("split the tables", err)
+	return s.split().Divide(candidates)
 }
 
 // sampler reads only some pages of the table.
@@ -83,25 +91,4 @@ func (t *catalogTable) keyOrder() (order string) {
 	}
 
 	return order
-}
-
-// restrictTable limits a locked table to the range of the partition, if it has one.
-func (r *reader) restrictTable(ctx context.Context, table *copiedTable) error {
-	if !r.share.IsSplit(table.QuotedName) {
-		return nil
-	}
-
-	// The transaction of the copy sees the catalog as it was before it waited for the lock. A new collation
-	// rewrites no rows, so lockTable doesn't notice it. The other connection sees the present.
-	present, err := lookUpTable(ctx, r.conn, table.relation.oid)
-	if err != nil {
-		return r.wrapError("describe table "+table.QuotedName, err)
-	}
-
-	if present.keyOrder() != table.keyOrder() {
-		return r.describe("copy "+table.QuotedName, errAltered)
-	}
-
-	table.bounds, err = r.split().Bounds(r.share, table.nameAndKey(), table.keyOrder())
-	return err
 }

@@ -16,3 +16,10 @@ func TestPartitionsNeedASnapshot(t *testing.T) {
 		}
 	}
 }
+
+func TestMaxRateNeedsACopy(t *testing.T) {
+	_, err := route.DecodeRoute("r", `input: {postgres_cdc: {url: "postgres://h/d", publication: p, max_rate: 1MB}}`, builtin.Registry())
+	if err == nil || !strings.Contains(err.Error(), "limits only a copy") {
+		t.Error(err)
+	}
+}

@@ -76,6 +76,7 @@ type transaction struct {
 	number uint32 // the server's transaction id
 	// isPartlyCopied means that only some runs of the initial copy saw this transaction.
 	isPartlyCopied bool
+	firstView      int // that saw it
 }
 
 func newReader(session *session, claim connectors.Claim, from position) *reader {

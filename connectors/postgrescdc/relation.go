@@ -38,7 +38,7 @@ type relation struct {
 	enums     []sentEnum
 	isChecked bool
 
-	quotedName string // with the schema, once isAfter has needed it
+	quotedName string // with the schema, if changes are compared with copied rows
 }
 
 type relationColumn struct {
@@ -82,6 +82,10 @@ func (r *reader) findRelation(ctx context.Context, oid uint32) (*relation, error
 
 	err := r.withCatalog(ctx, func(conn *pgx.Conn) error {
 		catalog, err := lookUpTable(ctx, conn, oid)
+		if err == nil && r.next.backfill != nil {
+			err = conn.QueryRow(ctx, "SELECT format('%I.%I', $1::text, $2::text)", string(relation.schema), string(relation.table)).Scan(&relation.quotedName)
+		}
+
 		if err != nil {
 			return err
 		}

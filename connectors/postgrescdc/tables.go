@@ -21,12 +21,15 @@ type copiedTable struct {
 	relation *relation // has the published columns
 	filter   string    // of the publication
 	// selected are the published columns, and then those of the key that are not among them.
-	selected []string
-	bounds   changes.Bounds // of the partition
+	selected   []string
+	keyColumns []int          // in selected
+	bounds     changes.Bounds // of the partition
+	// copyName is the name that positions and ranges have for it. It stays if the table is renamed.
+	copyName string
 }
 
 func (t copiedTable) nameAndKey() changes.Table {
-	return changes.Table{Name: t.QuotedName, Key: t.keyNames()}
+	return changes.Table{Name: t.copyName, Key: t.keyNames()}
 }
 
 // copiedTables lists the tables of the publication in a stable order.
@@ -76,15 +79,13 @@ func (t *copiedTable) selectColumns(listed []string, sendsGenerated bool) {
 		if !slices.Contains(t.selected, column.Name) {
 			t.selected = append(t.selected, column.Name)
 		}
+
+		t.keyColumns = append(t.keyColumns, slices.Index(t.selected, column.Name))
 	}
 }
 
-// errAltered means that a table was altered between a transaction's snapshot and its lock.
-var errAltered = errors.New("it was altered while the copy began")
-
-// lockTable checks that the role can read all rows of a table. Until the transaction ends, its lock
-// keeps ALTER TABLE and TRUNCATE away. After those, an older snapshot would see an empty table.
-func (s *source) lockTable(ctx context.Context, conn *pgx.Conn, table *copiedTable) error {
+// checkReadable checks that the role can read all rows of a table.
+func (s *source) checkReadable(ctx context.Context, conn *pgx.Conn, table *copiedTable) error {
 	operation := "copy " + table.QuotedName
 	switch {
 	case len(table.Key) == 0:
@@ -95,27 +96,24 @@ func (s *source) lockTable(ctx context.Context, conn *pgx.Conn, table *copiedTab
 			"run ALTER ROLE "+dial.Quote(s.dial.User())+" BYPASSRLS, or give it a policy with USING (true)")
 	}
 
-	// LOCK TABLE would need rights on all columns, also on those that are not published.
-	_, err := conn.Exec(ctx, "SELECT "+dial.QuoteList(table.selected)+" FROM "+table.from()+" LIMIT 0")
+	_, err := conn.Exec(ctx, table.lockSQL())
+	return s.explainRead(table, err)
+}
+
+// lockSQL takes the lock of a reader. LOCK TABLE would need rights on all columns, also on those that are not published.
+func (t *copiedTable) lockSQL() string {
+	return "SELECT " + dial.QuoteList(t.selected) + " FROM " + t.from() + " LIMIT 0"
+}
+
+// explainRead is wrapError for a query of a table.
+func (s *source) explainRead(table *copiedTable, err error) error {
+	operation := "copy " + table.QuotedName
 	switch dial.Code(err) {
 	case dial.CodeNoRights:
 		return connectors.Permanent(s.describe(operation, err),
 			fmt.Sprintf("run GRANT SELECT ON %s TO %s; the role also needs USAGE on the schema", table.QuotedName, dial.Quote(s.dial.User())))
 	case dial.CodeUndefinedTable, dial.CodeUndefinedColumn:
-		return s.describe(operation, errAltered)
-	}
-
-	if err != nil {
-		return s.wrapError(operation, err)
-	}
-
-	// The query sees pg_class as it was at the snapshot, and the functions see the present.
-	var isAltered bool
-	err = conn.QueryRow(ctx, `SELECT to_regclass($2) IS DISTINCT FROM $1::oid OR EXISTS (SELECT FROM pg_class
-		WHERE oid = ANY (ARRAY(SELECT relid::oid FROM pg_partition_tree($1)) || $1) AND relkind = 'r' AND relfilenode IS DISTINCT FROM pg_relation_filenode(oid))`,
-		table.relation.oid, table.QuotedName).Scan(&isAltered)
-	if isAltered {
-		return s.describe(operation, errAltered)
+		err = errAltered
 	}
 
 	return s.wrapError(operation, err)
@@ -123,20 +121,18 @@ func (s *source) lockTable(ctx context.Context, conn *pgx.Conn, table *copiedTab
 
 // checkCopy finds what would stop the first copy.
 func (s *source) checkCopy(ctx context.Context, conn *pgx.Conn) error {
-	tables, err := s.copiedTables(ctx, conn)
-	for i := 0; err == nil && i < len(tables); i++ {
-		err = s.lockTable(ctx, conn, &tables[i])
-	}
+	return s.wrapError("check the tables", s.giveWay(ctx, conn, func(ctx context.Context) error {
+		tables, err := s.copiedTables(ctx, conn)
+		for i := 0; err == nil && i < len(tables); i++ {
+			err = s.checkReadable(ctx, conn, &tables[i])
+		}
 
-	return err
+		return err
+	}))
 }
 
-// pageRows is how many rows one query returns. A limit makes the server use the index of the
-// key instead of sorting the table.
-const pageRows = 50_000
-
 // pageQuery reads the rows within the bounds that follow a key, or the first ones. It returns its parameters, too.
-func (t *copiedTable) pageQuery(last changes.RowKey) (query string, values [][]byte, types []uint32) {
+func (t *copiedTable) pageQuery(last changes.RowKey, limit int) (query string, values [][]byte, types []uint32) {
 	where := "(" + t.filter + ")"
 	if after := t.bounds.Start(last); after != nil {
 		where += " AND " + t.afterKey()
@@ -149,7 +145,7 @@ func (t *copiedTable) pageQuery(last changes.RowKey) (query string, values [][]b
 		values, types = append(values, untilValues...), append(types, untilTypes...)
 	}
 
-	query = fmt.Sprintf("SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d", dial.QuoteList(t.selected), t.from(), where, dial.QuoteList(t.keyNames()), pageRows)
+	query = fmt.Sprintf("SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d", dial.QuoteList(t.selected), t.from(), where, dial.QuoteList(t.keyNames()), limit)
 	return query, values, types
 }
 

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	dial "github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -91,21 +90,6 @@ func TestChangesAfterACompleteCopyStayChanges(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestCopyKeepsRewritesAwayFromTablesThatItHasNotReached(t *testing.T) {
-	t.Parallel()
-	db := newDatabase(t, `CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a SELECT generate_series(1, 2000);
-		CREATE TABLE b (id int PRIMARY KEY); INSERT INTO b VALUES (1)`)
-	reader := mustOpen(t, db.newSource(t, ", consume: snapshot"), message.Position{})
-	rows := readRows(t, reader, 1)
-
-	_, err := harness.PostgresConnect(t, db.url).Exec(t.Context(), "SET lock_timeout = 1; ALTER TABLE b ALTER id TYPE bigint")
-	if dial.Code(err) != dial.CodeLockTimeout {
-		t.Errorf("the rewrite did not wait: %v", err)
-	}
-
-	readRows(t, reader, 2001-len(rows))
 }
 
 func TestCopyBeginsAgainIfARewriteGetsInBeforeItsLock(t *testing.T) {

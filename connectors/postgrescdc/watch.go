@@ -1,6 +1,7 @@
 package postgrescdc
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/binary"
@@ -147,7 +148,11 @@ func (r *reader) watchTables(ctx context.Context, conn *pgx.Conn) error {
 	}
 
 	if r.tables.isKnown {
-		absent, err := r.compareTables(ctx, conn, members)
+		var absent []tableRecord
+		err := r.giveWay(ctx, conn, func(ctx context.Context) (err error) {
+			absent, err = r.compareTables(ctx, conn, members)
+			return err
+		})
 		if dial.Code(err) == dial.CodeUndefinedTable {
 			return r.describe("compare the tables", err) // dropped meanwhile, so a retry helps
 		} else if err != nil {
@@ -253,7 +258,7 @@ func (r *reader) compareTables(ctx context.Context, conn *pgx.Conn, members []me
 // under the name of its parent.
 func (r *reader) isStillToCopy(m *member) bool {
 	state := r.next.backfill
-	return state.IsCopying() && (state.Table == "" || !m.isPartition && m.name > state.Table)
+	return state.IsCopying() && (state.Table == "" || !m.isPartition && min(m.name, cmp.Or(state.Names[m.oid], m.name)) > state.Table)
 }
 
 // compareTable compares a table with what it was.
@@ -267,7 +272,7 @@ func (r *reader) compareTable(ctx context.Context, conn *pgx.Conn, m *member, kn
 		}
 
 		return nil
-	case now.NameHash != known.NameHash && r.next.backfill.IsCopying():
+	case now.NameHash != known.NameHash && r.next.backfill.IsCopying() && r.next.backfill.Names[m.oid] == "":
 		return r.copyGap(fmt.Errorf("a table was renamed to %s while the first copy was interrupted: %w", m.name, connectors.ErrGap))
 	case known.IsPublished && !hasPath && now.Definition != known.Definition:
 		return r.reportJoined(ctx, conn, m, "got another filter or other columns in the publication")
