@@ -60,3 +60,13 @@ func TestMistakesAreFoundBeforeTheRouteRuns(t *testing.T) {
 		}
 	}
 }
+
+func TestMaxRateNeedsACopy(t *testing.T) {
+	t.Parallel()
+	const endpoint = `{mongodb: {url: "mongodb://h", database: d, max_rate: 1MB`
+	for _, text := range []string{"input: " + endpoint + ", consume: capture_new}}", "input: " + endpoint + ", consume: consumer}}", "input: {static: x}\noutput: " + endpoint + "}}"} {
+		if _, err := route.DecodeRoute("orders", text, builtin.Registry()); err == nil || !strings.Contains(err.Error(), "limits only a copy") {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}

@@ -360,3 +360,15 @@ func TestARenamedOrReplacedCollectionIsAGap(t *testing.T) {
 		}
 	}
 }
+
+func TestMaxRateHoldsTheCopyBack(t *testing.T) {
+	t.Parallel()
+	o := newOrigin(t)
+	o.do(o.coll.InsertMany(t.Context(), slices.Repeat([]bson.D{document("filler", strings.Repeat("x", 500))}, 100)))
+
+	start := time.Now()
+	readBatches(t, openReader(t, o.source("max_rate: 16KB"), message.Position{}), 100)
+	if took := time.Since(start); took < 2*time.Second {
+		t.Errorf("50 KB took only %v", took)
+	}
+}

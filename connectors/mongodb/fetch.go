@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
+	"github.com/mqbridge/mqb/internal/db/relay"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -86,6 +87,9 @@ const (
 // scan reads the remaining documents. If the server no longer has the snapshot, scan continues
 // with a newer one.
 func (f *fetcher) scan(ctx context.Context) error {
+	shares := int64(max(1, f.source.config.Partitions))
+	ctx = relay.WithThrottle(ctx, relay.NewThrottle((int64(f.source.config.MaxRate)+shares-1)/shares))
+
 	for {
 		last := f.at.Last
 		err := f.scanView(ctx)
@@ -208,6 +212,10 @@ func (f *fetcher) addDocument(c *chunk, doc bson.Raw) error {
 }
 
 func (f *fetcher) sendDocuments(ctx context.Context, c *chunk) error {
+	if err := relay.ThrottleOf(ctx).Wait(ctx, int64(len(c.buf))); err != nil {
+		return err
+	}
+
 	if len(c.rows) > 0 {
 		id := c.at(len(c.rows) - 1).Lookup("_id")
 		f.at.Last = bson.RawValue{Type: id.Type, Value: slices.Clone(id.Value)}

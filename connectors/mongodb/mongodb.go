@@ -33,6 +33,7 @@ type Config struct {
 	Consume         string        `yaml:"consume" default:"capture_all" enum:"capture_all|capture_new|snapshot|consumer|delete" doc:"Input: what to read. capture_all: all documents, then their changes. capture_new: only changes. snapshot: all documents once, even without a replica set. consumer or delete: a queue; each document goes to one reader, which deletes it when it is written."`
 	ReceiveQuery    string        `yaml:"receive_query" doc:"Input, with snapshot and consumer: read only documents that match this query, such as {\"type\": \"mail\"}."`
 	Partitions      int           `yaml:"partitions" default:"1" min:"1" max:"64" doc:"Input, with snapshot: split the collection into this many ranges of _id, which spread over the nodes. Documents of different ranges have no common order. To change the number, the route must read all documents again. Not for views and time series."`
+	MaxRate         route.Bytes   `yaml:"max_rate" min:"1" doc:"Input, with capture_all and snapshot: the most bytes that the copy reads in a second, such as 20MB. Each of the partitions gets an equal share. Changes are not limited."`
 	PollingInterval time.Duration `yaml:"polling_interval_ms" default:"100" min:"1ms" doc:"Input, with consumer: how often to look for new documents."`
 	SourceMetadata  bool          `yaml:"source_metadata" default:"false" doc:"Input, except with consumer: add the metadata mqb.src.mongodb_namespace and mqb.src.mongodb_document_id, the _id as JSON. Changes also get mqb.src.mongodb_cluster_time, mqb.src.mongodb_ordinal and mqb.src.mongodb_resume_token."`
 	CursorID        string        `yaml:"cursor_id" doc:"Accepted for compatibility, without effect: the route keeps the position."`
@@ -81,6 +82,7 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 	_, err := dial.Hosts(c.URL)
 	refuse(err != nil, "url", "is not a list of hosts", "mongodb://host:27017")
 	refuse(c.SourceMetadata && (side == route.Output || c.isQueue()), "source_metadata", "needs an input with a position", "use it with capture_all, capture_new or snapshot")
+	refuse(c.MaxRate > 0 && (side == route.Output || c.isQueue() || c.Consume == consumeNew), "max_rate", "limits only a copy", "use it in an input with capture_all or snapshot")
 	refuse(c.Password != "" && c.Username == "", "username", "is missing, but there is a password", "")
 	if c.hasIDTemplate() {
 		_, err := route.CompileTemplate(c.IDField)
