@@ -42,6 +42,8 @@ type InputStatus struct {
 	RetainedLog int64
 	// PartialTables counts the tables of a sync whose changes can't all be followed. It is nil if they weren't counted.
 	PartialTables *int
+	// Sync is the last progress of a sync that runs here, or nil. It must not be changed.
+	Sync *connectors.SyncProgress
 }
 
 // lagMeters measures how far behind partitions are, whether they run or not. Each route has
@@ -276,8 +278,8 @@ func (m *lagMeter) measureLag(ctx context.Context, list []lagTarget) {
 		log.Debug("retained log not measured", "error", err)
 	}
 
-	if err := m.countPartialTables(ctx, list[0].view); err != nil { // a sync has one partition
-		log.Debug("partial tables not counted", "error", err)
+	if err := m.readSyncTables(ctx, list[0].view); err != nil { // a sync has one partition
+		log.Debug("tables of the sync not read", "error", err)
 	}
 
 	list, from := m.findPositions(ctx, list)

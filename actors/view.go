@@ -24,6 +24,7 @@ type partitionView struct {
 
 	rounded   roundedValues
 	isPartial atomic.Bool // see CausePartial
+	differs   atomic.Bool // see CauseDiffers
 
 	mu            sync.Mutex
 	state         lease.State
@@ -194,8 +195,12 @@ func (v *partitionView) status() lease.PartitionStatus {
 		status.Cause, status.WaitingSince = late, since
 	}
 
-	if status.Cause.Kind == "" && status.Error == "" && v.state == lease.StateRunning && v.isPartial.Load() {
-		status.Cause = cause.Cause{Kind: CausePartial, Side: cause.Input}
+	if status.Cause.Kind == "" && status.Error == "" && v.state == lease.StateRunning {
+		if v.isPartial.Load() {
+			status.Cause = cause.Cause{Kind: CausePartial, Side: cause.Input}
+		} else if v.differs.Load() {
+			status.Cause = cause.Cause{Kind: CauseDiffers, Side: cause.Output}
+		}
 	}
 
 	return status

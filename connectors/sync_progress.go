@@ -1,6 +1,9 @@
 package connectors
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // SyncReporter is a Source that keeps whole tables in sync (route.SourceCapabilities.Direct).
 type SyncReporter interface {
@@ -26,4 +29,16 @@ type SyncTable struct {
 	Reason string
 	// Unlogged says which changes of the table the log of the source lacks, and Fix what to do about it.
 	Unlogged, Fix string
+	// Audit is nil unless the sync audits this table.
+	Audit *SyncAudit
+}
+
+// SyncAudit is what the comparisons of a table with its source have found.
+type SyncAudit struct {
+	// Rows is the last count in the source; -1 is unknown.
+	Rows int64
+	// EqualAt is when it was last found equal. It is zero if that hasn't happened since its last copy or repair.
+	EqualAt time.Time
+	// Difference says how the target differs, and Problem why the last comparison gave no result.
+	Difference, Problem string
 }

@@ -204,6 +204,7 @@ func (c *nodeCollector) collectRoutes(ch chan<- prometheus.Metric, health member
 
 	for _, input := range c.Inputs() {
 		ch <- gauge(descLagAge, time.Since(input.Measured).Seconds(), input.Route)
+		collectAudits(ch, input)
 		if input.PartialTables != nil {
 			ch <- gauge(descPartialTables, float64(*input.PartialTables), input.Route)
 		}

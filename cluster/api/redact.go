@@ -186,6 +186,12 @@ func redactDoubt(d Doubt) Doubt {
 func redactTable(t SyncTable) SyncTable {
 	t.Error = replaceError(t.Error, "the table is refused, or must be copied again")
 	t.Unlogged, t.Fix = replaceError(t.Unlogged, "some changes of the table are not synced"), ""
+	if t.Audit != nil {
+		t.Audit = new(*t.Audit)
+		t.Audit.Difference = replaceError(t.Audit.Difference, "the target differs from the source")
+		t.Audit.Problem = replaceError(t.Audit.Problem, "some rows were not compared")
+	}
+
 	return t
 }
 

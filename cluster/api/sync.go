@@ -35,6 +35,19 @@ type SyncTable struct {
 	// Unlogged says which of its changes can't be followed, in any state. Fix is SQL for the source, or a comment.
 	Unlogged string `json:"unlogged,omitempty"`
 	Fix      string `json:"fix,omitempty"`
+	// Audit is nil unless the sync has verify_every, and the table was copied.
+	Audit *SyncAudit `json:"audit,omitempty"`
+}
+
+// SyncAudit is what the comparisons of a table with its source have found.
+type SyncAudit struct {
+	// Rows is the last count in the source; -1 is unknown.
+	Rows int64 `json:"rows"`
+	// EqualAt is when it was last found equal. It is zero if that hasn't happened since its last copy or repair.
+	EqualAt time.Time `json:"equal_at,omitzero"`
+	// Difference says how the target differs, and Problem why the last comparison gave no result.
+	Difference string `json:"difference,omitempty"`
+	Problem    string `json:"problem,omitempty"`
 }
 
 // getSync asks a node that runs the sync, unless local=true.
@@ -72,6 +85,7 @@ func (s *Server) readSync(ctx context.Context, name string) (SyncProgress, error
 	for _, table := range progress.Tables {
 		out.Tables = append(out.Tables, SyncTable{
 			Name: table.Name, State: table.Phase, Rows: table.Copied, Total: table.Estimate, Error: table.Reason, Unlogged: table.Unlogged, Fix: table.Fix,
+			Audit: (*SyncAudit)(table.Audit),
 		})
 	}
 

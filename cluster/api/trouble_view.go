@@ -31,12 +31,16 @@ type finding struct {
 	node string
 }
 
+func (f *finding) isAboutTables() bool {
+	return f.Kind == actors.CausePartial || f.Kind == actors.CauseDiffers
+}
+
 // rank orders findings by how much they explain.
 func (f *finding) rank() int {
 	switch {
 	case f.Kind == kindStale: // all else that its node has said is out of date
 		return 3
-	case f.Kind == actors.CausePartial: // it explains no failure
+	case f.isAboutTables(): // it explains no failure
 		return 0
 	case f.Kind.IsVague():
 		return 1
@@ -123,7 +127,7 @@ func (f *troubleFinder) ofRoute(name string, about About, rows []Lease) (finding
 			findings = append(findings, found)
 		}
 
-		if rows[i].State == lease.StateRunning && (found == nil || found.Kind == cause.Unacknowledged || found.Kind == actors.CausePartial) {
+		if rows[i].State == lease.StateRunning && (found == nil || found.Kind == cause.Unacknowledged || found.isAboutTables()) {
 			isFlowing = true
 			if rows[i].Since.After(lastStart) {
 				lastStart = rows[i].Since
@@ -193,6 +197,8 @@ func (f *finding) describe(route string) (sentence, next string) {
 			"Check its connection to the coordinator with `mqbctl doctor`. The route continues when the lease is renewed."
 	case actors.CausePartial:
 		return "The sync can't follow all changes of some tables.", "Run `mqbctl doctor`, which names each table and the statement that fixes it."
+	case actors.CauseDiffers:
+		return "The audit has found that the target differs from the source.", "Run `mqbctl verify SOURCE TARGET` to list the rows, and add `--repair` to fix them."
 	case kindUnassigned:
 		return "No node can run a partition: " + f.text + ".", "Look at `mqbctl nodes`. Start a node that can run the route, or take one back with `mqbctl undrain NODE`."
 	}

@@ -3,9 +3,11 @@
 package dbsync
 
 import (
+	"errors"
 	"log/slog"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/convert"
@@ -24,13 +26,15 @@ type Config struct {
 	ExcludeTables  []string `yaml:"exclude_tables" scalar:"true" doc:"Input: tables to leave out."`
 	ExcludeColumns []string `yaml:"exclude_columns" scalar:"true" doc:"Input: columns to leave out, such as users.password or *.notes."`
 
-	SetReplicaIdentity bool `yaml:"set_replica_identity" default:"false" doc:"Input: alter PostgreSQL tables without a key, so that their updates and deletes are synced."`
+	SetReplicaIdentity bool        `yaml:"set_replica_identity" default:"false" doc:"Input: alter PostgreSQL tables without a key, so that their updates and deletes are synced."`
+	MaxRate            route.Bytes `yaml:"max_rate" doc:"Input: how much a copy or an audit may read per second, such as 20MB. By default, a copy has no limit, and an audit reads 10MB."`
 
 	Name          string            `yaml:"name" doc:"Output: what the target calls this sync. By default, the name of the source's database."`
 	RenameSchemas map[string]string `yaml:"rename_schemas" doc:"Output: the target's name for a schema of the source."`
 	Connections   int               `yaml:"connections" default:"4" min:"1" max:"16" doc:"Output: how many ranges of rows are copied at the same time."`
 	Overwrite     bool              `yaml:"overwrite" default:"false" doc:"Output: replace the rows of tables that the target had before the sync."`
 	OnInexact     string            `yaml:"on_inexact" default:"fail" enum:"fail|round" doc:"Output: what to do with a value that its column would change. fail stops the sync."`
+	VerifyEvery   time.Duration     `yaml:"verify_every" min:"1s" doc:"Output: audit the sync. Each table is compared with the source this often, such as 24h."`
 
 	TLS connectors.TLS `yaml:"tls" doc:"TLS settings. They replace those of url."`
 
@@ -51,8 +55,8 @@ func (*Config) Summary() string {
 func (c *Config) NoteKey(key string) { c.keys = append(c.keys, key) }
 
 var keysBySide = map[route.Side][]string{
-	route.Input:  {"tables", "exclude_tables", "exclude_columns", "set_replica_identity"},
-	route.Output: {"name", "rename_schemas", "connections", "overwrite", "on_inexact"},
+	route.Input:  {"tables", "exclude_tables", "exclude_columns", "set_replica_identity", "max_rate"},
+	route.Output: {"name", "rename_schemas", "connections", "overwrite", "on_inexact", "verify_every"},
 }
 
 // Validate reports every mistake in the endpoint.
@@ -167,10 +171,14 @@ func open(spec *route.Spec, log *slog.Logger) (_ *replica.Sync, err error) {
 		return nil, errAlone
 	}
 
+	if output.VerifyEvery > 0 && spec.ExitOnEmpty {
+		return nil, connectors.Permanent(errors.New("verify_every needs a sync that keeps running"), "remove it or exit_on_empty")
+	}
+
 	config := systems.Config{
 		SourceURL: input.URL, TargetURL: output.URL, Values: convert.Settings{OnInexact: output.OnInexact}, Access: spec.Access, Log: log,
-		SetsIdentity: input.SetReplicaIdentity,
-		Settings: replica.Settings{Name: output.Name, Connections: output.Connections, Overwrite: output.Overwrite, Scope: replica.Scope{
+		SetsIdentity: input.SetReplicaIdentity, VerifyEvery: output.VerifyEvery,
+		Settings: replica.Settings{Name: output.Name, Connections: output.Connections, Overwrite: output.Overwrite, MaxRate: int64(input.MaxRate), Scope: replica.Scope{
 			Selection: db.Selection{Tables: input.Tables, ExcludedTables: input.ExcludeTables, ExcludedColumns: input.ExcludeColumns},
 			Schemas:   output.RenameSchemas,
 		}},

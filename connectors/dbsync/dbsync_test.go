@@ -25,6 +25,9 @@ func TestSettingsWithoutAnEffectAreRefused(t *testing.T) {
 		{source, `sync: {url: "postgres://h/b", name: "My Sync"}`, "", "lower-case letters"},
 		{`sync: {url: "mysql://h/a", set_replica_identity: true}`, target, "", "is only for a PostgreSQL source"},
 		{source, `sync: {url: "postgres://h/b", set_replica_identity: true}`, "", "is a setting of the input"},
+		{source, `sync: {url: "postgres://h/b", max_rate: 1MB}`, "", "is a setting of the input"},
+		{`sync: {url: "postgres://h/a", verify_every: 24h}`, target, "", "is a setting of the output"},
+		{source, `sync: {url: "postgres://h/b", verify_every: 24}`, "", "verify_every"},
 		{`sync: {url: "sqlite:///a.db"}`, target, "", "must begin with one of postgres://"},
 		{source, `sync: {url: "mongodb://h/b"}`, "", "MongoDB can only be synced with MongoDB"},
 	} {

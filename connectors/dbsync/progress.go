@@ -1,6 +1,7 @@
 package dbsync
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -23,7 +24,13 @@ func (s *source) SyncProgress(ctx context.Context) (connectors.SyncProgress, err
 	}
 
 	for _, table := range status.Tables {
-		progress.Tables = append(progress.Tables, describeTable(table))
+		described := describeTable(table)
+		if s.sync.Auditor != nil && (table.Audit != nil || table.IsFollowed()) {
+			last := cmp.Or(table.Audit, &replica.AuditResult{Rows: -1})
+			described.Audit = &connectors.SyncAudit{Rows: last.Rows, EqualAt: last.EqualAt, Difference: last.Difference, Problem: last.Problem}
+		}
+
+		progress.Tables = append(progress.Tables, described)
 	}
 
 	if _, hasSlots := s.sync.Source.(db.Retainer); hasSlots && status.Slot != "" && !status.IsFinished {

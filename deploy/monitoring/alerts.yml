@@ -88,6 +88,15 @@ groups:
           summary: The sync {{ $labels.route }} can't follow all changes of some tables, so their rows go out of date.
           action: Run mqbctl doctor, which names each table and the statement that fixes it.
 
+      # The series is missing for a moment while the sync moves to another node.
+      - alert: MqbSyncDiffers
+        expr: max by (job, route) (max_over_time(mqb_sync_table_differs[2m]) and on (job, instance) max_over_time(mqb_coordinator_up[2m]) == 1) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: The audit of sync {{ $labels.route }} has found that the target differs from the source.
+          action: Run mqbctl verify SOURCE TARGET to list the rows, and add --repair to fix them.
+
   - name: mqb-cluster
     rules:
       - alert: MqbCoordinatorAway

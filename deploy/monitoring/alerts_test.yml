@@ -169,6 +169,24 @@ tests:
         eval_time: 30m
         exp_samples: []
 
+  - name: different row that is repaired
+    interval: 30s
+    input_series:
+      - series: 'up{job="mqb", instance="n1"}'
+        values: 1+0x120
+      - series: 'mqb_coordinator_up{job="mqb", instance="n1"}'
+        values: 1+0x120
+      - series: 'mqb_sync_table_differs{job="mqb", instance="n1", route="audited", table="public.a"}'
+        values: 0 0 1 1 1 stale _ 1 0+0x30
+    promql_expr_test:
+      - expr: max by (alertname, route) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="MqbSyncDiffers", route="audited"}', value: 1}
+      - expr: max by (alertname, route) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples: []
+
   - name: short error
     interval: 30s
     input_series:

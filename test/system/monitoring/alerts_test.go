@@ -40,11 +40,17 @@ func TestEachRealFaultFiresItsAlert(t *testing.T) {
 	routes := fmt.Sprintf("routes:\n  slot:\n    input: {postgres_cdc: {url: %q, publication: slot}}\n    output: {\"null\": {}}\n", db)
 	healthy := []want{atLeast(0, "mqb_retained_log_bytes", ofRoute("slot")), atLeast(0, "mqb_lag_seconds", ofRoute("slot")), exactly(1, "mqb_scheduler_leader")}
 
-	// The sync has another server, since a new slot waits for all open transactions of its own.
-	shop := harness.StartPostgres(t).NewDatabase(t)
+	// The syncs have another server, since a new slot waits for all open transactions of its own.
+	syncs := harness.StartPostgres(t)
+	shop := syncs.NewDatabase(t)
 	harness.PostgresExec(t, shop, `CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)`)
 	routes += fmt.Sprintf("  keyless:\n    input: {sync: {url: %q}}\n    output: {sync: {url: %q}}\n", shop, "sqlite://"+filepath.Join(f.Dir, "shop.db"))
 	healthy = append(healthy, exactly(0, "mqb_sync_partial_tables", ofRoute("keyless")), exactly(1, "mqb_records_total", ofRoute("keyless"), `"written"`))
+
+	original, replica := syncs.NewDatabase(t), syncs.NewDatabase(t)
+	harness.PostgresExec(t, original, `CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1)`)
+	routes += fmt.Sprintf("  audited:\n    input: {sync: {url: %q}}\n    output: {sync: {url: %q, verify_every: 1s}}\n", original, replica)
+	healthy = append(healthy, atLeast(1, "mqb_sync_table_equal_timestamp_seconds", ofRoute("audited")))
 
 	topics := map[string]string{}
 	produce := func(route, payload string) {
@@ -75,6 +81,7 @@ func TestEachRealFaultFiresItsAlert(t *testing.T) {
 	_, err := harness.PostgresConnect(t, db).Exec(t.Context(), `BEGIN; LOCK TABLE locked`)
 	fleettest.Must(t, err)
 	harness.PostgresExec(t, shop, `ALTER TABLE t DROP CONSTRAINT t_pkey`)
+	harness.PostgresExec(t, replica, `DELETE FROM a`)
 	produce("locked", `{"id":2}`)
 	produce("password", `{"id":2}`)
 	produce("bad", `{"id":"two"}`)
@@ -92,10 +99,11 @@ func TestEachRealFaultFiresItsAlert(t *testing.T) {
 		exactly(1, "mqb_route_problem", ofRoute("deleted"), "does not exist"),
 		exactly(1, "mqb_partition_state", ofRoute("slot"), `state="paused"`),
 		exactly(1, "mqb_sync_partial_tables", ofRoute("keyless")),
+		exactly(1, "mqb_sync_table_differs", ofRoute("audited")),
 		atLeast(16<<20, "mqb_retained_log_bytes", ofRoute("slot")),
 		atLeast(0, "mqb_node_cpu_used"), atLeast(1, "mqb_nodes_wanted"),
 	)
-	failing := []string{"MqbRouteFailing password", "MqbRouteFailing locked", "MqbRouteFailing bad", "MqbRouteFailing deleted", "MqbSyncPartial keyless"}
+	failing := []string{"MqbRouteFailing password", "MqbRouteFailing locked", "MqbRouteFailing bad", "MqbRouteFailing deleted", "MqbSyncPartial keyless", "MqbSyncDiffers audited"}
 	tests := []object{
 		firing(3, append(slices.Clone(failing), "MqbRecordsRejected letters")...),
 		firing(100, append(slices.Clone(failing), "MqbSlotGrowing slot")...),
@@ -106,7 +114,7 @@ func TestEachRealFaultFiresItsAlert(t *testing.T) {
 
 	evaluate(t, before, faults, tests...)
 	expectMetricsExist(t, faults)
-	expectRealInput(t, faults, "wrong password", "locked table", "bad record", "bad record with a dlq", "deleted topic", "growing slot")
+	expectRealInput(t, faults, "wrong password", "locked table", "bad record", "bad record with a dlq", "deleted topic", "growing slot", "different row that is repaired")
 
 	// Without etcd, a node once exported neither a problem nor a state that the manual alerts on.
 	etcd.Kill()

@@ -23,8 +23,11 @@ func printTrouble(w io.Writer, r api.Route, now time.Time) {
 	}
 
 	summary := "it makes no progress"
-	if r.Trouble.Kind == actors.CausePartial {
+	switch r.Trouble.Kind {
+	case actors.CausePartial:
 		summary = "some tables are only partly synced"
+	case actors.CauseDiffers:
+		summary = "the target differs from the source"
 	}
 
 	// The error comes first, as with older nodes, because scripts look for it there.

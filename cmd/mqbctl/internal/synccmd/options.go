@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"regexp"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -43,6 +44,32 @@ func (o *syncOptions) addScopeFlags(cmd *cobra.Command) {
 	f.StringSliceVar(&o.Selection.ExcludedColumns, "exclude-columns", nil, "`columns` to leave out, such as users.password or '*.notes'")
 	f.StringToStringVar(&o.Schemas, "rename-schemas", nil, "the names of schemas in TARGET, as `old=new`")
 	f.StringVar(&o.Values.OnInexact, "on-inexact", "fail", "`action` for a value that its column would change: fail or round")
+	f.Var((*rateFlag)(&o.MaxRate), "max-rate", "how much a copy or a comparison may read from SOURCE per second, such as 20MB")
+}
+
+// rateFlag is a flag for bytes per second.
+type rateFlag route.Bytes
+
+func (r *rateFlag) String() string { return route.Bytes(*r).String() }
+func (*rateFlag) Type() string     { return "size" }
+
+func (r *rateFlag) Set(text string) error {
+	bytes, err := route.ParseBytes(text)
+	*r = rateFlag(bytes)
+	return err
+}
+
+// checkAudit refuses an audit that would never run, or never rest.
+func (o *syncOptions) checkAudit(drains bool) error {
+	switch {
+	case o.VerifyEvery == 0:
+	case o.VerifyEvery < time.Second:
+		return &api.Error{Message: "--verify-every must be at least 1s", Code: api.CodeUsage}
+	case drains:
+		return &api.Error{Message: "--verify-every needs a sync that keeps running", Code: api.CodeUsage, Hint: "remove --drain, or run mqbctl verify afterwards"}
+	}
+
+	return nil
 }
 
 func (o *syncOptions) check(args []string) error {
@@ -152,6 +179,7 @@ func printSyncConfig(c *cli.App, o *syncOptions, args []string, drains bool) err
 	add("exclude_tables", o.Selection.ExcludedTables, len(o.Selection.ExcludedTables) > 0)
 	add("exclude_columns", o.Selection.ExcludedColumns, len(o.Selection.ExcludedColumns) > 0)
 	add("set_replica_identity", true, o.SetsIdentity)
+	add("max_rate", route.Bytes(o.MaxRate).String(), o.MaxRate > 0)
 	text := "routes:\n  sync:\n    input:\n" + endpoint()
 
 	add("url", maskUnlessVariable(args[1]), true)
@@ -160,6 +188,7 @@ func printSyncConfig(c *cli.App, o *syncOptions, args []string, drains bool) err
 	add("connections", o.Connections, o.Connections != defaultConnections)
 	add("overwrite", true, o.Overwrite)
 	add("on_inexact", o.Values.OnInexact, o.Values.OnInexact == "round")
+	add("verify_every", o.VerifyEvery.String(), o.VerifyEvery > 0)
 	if text += "    output:\n" + endpoint(); drains {
 		text += "    exit_on_empty: true\n"
 	}

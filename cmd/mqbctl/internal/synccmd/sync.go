@@ -50,6 +50,10 @@ sync finish or sync drop, or the disk of SOURCE fills up.`,
   mqbctl sync postgres://app@old/shop postgres://app@new/shop --print-config > sync.yaml`,
 		Args: cli.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := o.checkAudit(drains); err != nil {
+				return err
+			}
+
 			if printsConfig {
 				return printSyncConfig(c, &o, args, drains)
 			}
@@ -78,6 +82,7 @@ sync finish or sync drop, or the disk of SOURCE fills up.`,
 	f.BoolVar(&o.Overwrite, "overwrite", false, "replace the rows of tables that TARGET had before")
 	f.BoolVar(&o.SetsIdentity, "set-replica-identity", false, "alter tables without a key in a PostgreSQL SOURCE, so that their updates and deletes are synced")
 	f.IntVar(&o.Connections, "connections", defaultConnections, "how many ranges of rows are copied at the same time")
+	f.DurationVar(&o.VerifyEvery, "verify-every", 0, "compare each table in the background this often, such as 24h, at --max-rate or else 10MB per second")
 	cmd.AddCommand(syncStatusCommand(c), syncRecopyCommand(c), syncFinishCommand(c), syncDropCommand(c))
 	return cmd
 }
