@@ -58,6 +58,8 @@ soak-verify:
 
 # sync from the newest PostgreSQL, and in long storms.
 soak-sync:
+	MQB_SYNC_POSTGRES=13 $(SOAK_TEST) -run TestPostgresCopy ./test/system/dbsync
+	MQB_COPY_BRANCHES=100 MQB_COPY_FREEZE=60 $(SOAK_TEST) -v -run TestACopyNeverHoldsUp ./test/system/dbsync/storm
 	MQB_SYNC_POSTGRES=18 $(SOAK_TEST) -run 'TestPostgres|TestTheCheck' ./test/system/dbsync
 	MQB_SYNC_STRIKES=10 MQB_SYNC_RATE=400 MQB_SYNC_BRANCHES=5 MQB_SYNC_READS=10 $(SOAK_TEST) -parallel 1 ./test/system/dbsync/storm
 

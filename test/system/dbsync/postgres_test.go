@@ -145,12 +145,11 @@ func TestPostgresCopyResumesByRangeWhileRowsChange(t *testing.T) {
 	p.inSource(changes)
 	p.wantInTarget("SELECT to_regclass('big')", "NULL")
 
-	// The rest of big, and a part of log, which has no key and must begin again.
-	second := p.interruptCopy(8)
-	p.inSource(changes)
-	last := p.interruptCopy(-1)
-	if first > 2000 || first+second >= 6000 || last != 2002 {
-		t.Errorf("the runs copied %d, %d and %d rows", first, second, last)
+	second := p.interruptCopy(3)
+	p.inSource(changes, "ALTER TABLE big ADD note text DEFAULT 'new'")
+	last := p.interruptCopy(-1) - 2002 // those of log
+	if first > 2000 || second > 2000 || last >= 3900 {
+		t.Errorf("the runs copied %d, %d and %d rows of big", first, second, last)
 	}
 
 	p.catchUp("big", "log")

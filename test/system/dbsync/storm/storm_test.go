@@ -36,18 +36,19 @@ type size struct {
 	reads int
 }
 
-func readSize(t *testing.T, branches int) size {
-	read := func(variable string, small int) int {
-		text := os.Getenv(variable)
-		if text == "" {
-			return small
-		}
-
-		number, err := strconv.Atoi(text)
-		fleettest.Must(t, err)
-		return number
+func readNumber(t *testing.T, variable string, small int) int {
+	text := os.Getenv(variable)
+	if text == "" {
+		return small
 	}
 
+	number, err := strconv.Atoi(text)
+	fleettest.Must(t, err)
+	return number
+}
+
+func readSize(t *testing.T, branches int) size {
+	read := func(variable string, small int) int { return readNumber(t, variable, small) }
 	return size{strikes: read("MQB_SYNC_STRIKES", 3), rate: read("MQB_SYNC_RATE", 50), branches: read("MQB_SYNC_BRANCHES", branches), reads: read("MQB_SYNC_READS", 3)}
 }
 

@@ -1,0 +1,181 @@
+//go:build servers
+
+package dbsync
+
+import (
+	"errors"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/relay"
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+// movingRows has room in its first and its last page, so that updates move rows in both directions.
+const movingRows = `CREATE TYPE mood AS ENUM ('good'); CREATE TABLE t (id int PRIMARY KEY, a text NOT NULL, b text, m mood, large text);
+	INSERT INTO t SELECT n, 'a' || n, 'b' || n, 'good', CASE WHEN n % 100 = 0 THEN n || ` + largeValue + ` END FROM generate_series(1, 2000) n;
+	DELETE FROM t WHERE id < 90`
+
+func TestPostgresCopyEndsEqualWhateverHappensBetweenItsRanges(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		sql         string
+		startsAgain bool
+	}{
+		"rows move":       {"UPDATE t SET a = a || repeat('x', 500) WHERE id % 100 = 0 AND id > 1500; UPDATE t SET b = repeat('y', 1500) WHERE id BETWEEN 300 AND 320", false},
+		"keys change":     {"UPDATE t SET id = -id WHERE id IN (100, 1900); UPDATE t SET id = 2000 + id WHERE id < 0", false},
+		"names swap":      {"ALTER TABLE t RENAME a TO c; ALTER TABLE t RENAME b TO a; ALTER TABLE t RENAME c TO b; ALTER TABLE t ADD c int DEFAULT 7", false},
+		"it is rewritten": {"VACUUM FULL t", true},
+		"a column goes":   {"ALTER TABLE t DROP b; ALTER TABLE t ADD b text", true},
+		"NULL is allowed": {"ALTER TABLE t ALTER a DROP NOT NULL; UPDATE t SET a = NULL WHERE id > 1500", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := newPostgresPair(t, movingRows)
+			p.inSource("VACUUM ANALYZE t")
+			p.RangeRows, p.Connections = 600, 1
+
+			migrate := sync.OnceFunc(func() { p.inSource(c.sql) })
+			err := p.run(t.Context(), replica.Job{Drains: true, OnCommit: func(rows int64, position db.Position) {
+				if rows > 0 && position == "" {
+					migrate()
+				}
+			}})
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			if err := p.comparePostgres("t"); err != nil {
+				t.Error(err)
+			}
+
+			if got := strings.Contains(p.log.String(), "starts again"); got != c.startsAgain {
+				t.Errorf("the copy started again: %v", got)
+			}
+		})
+	}
+}
+
+func TestPostgresCopyNoticesARewriteWhileItIsStopped(t *testing.T) {
+	t.Parallel()
+	p := newPostgresPair(t, movingRows+"; CREATE INDEX backwards ON t (id DESC); ANALYZE")
+	p.RangeRows, p.Connections = 600, 1
+	p.interruptCopy(1)
+	p.inSource("CLUSTER t USING backwards")
+	p.catchUp("t")
+}
+
+// readOnlyTable counts the rows in a range of the source's only table. It calls a function in place of a slow target.
+func (p *pair) readOnlyTable(part db.Range, bytesPerSecond int64, atFirstRow func()) (count int, err error) {
+	ctx := relay.WithThrottle(p.t.Context(), relay.NewThrottle(bytesPerSecond))
+	err = p.with(func(s *replica.Sync) error {
+		tables, err := s.Source.Tables(ctx)
+		if err != nil {
+			return err
+		}
+
+		snapshot, err := s.Source.Snapshot(ctx, tables, 1)
+		if err != nil {
+			return err
+		}
+		defer snapshot.Close()
+
+		return snapshot.Rows(snapshot.Tables()[0], part).Each(ctx, func(db.Row) error {
+			if count++; count == 1 {
+				atFirstRow()
+			}
+
+			return nil
+		})
+	})
+
+	return count, err
+}
+
+const (
+	wideRows      = "CREATE TABLE t AS SELECT md5(n::text)::uuid id, repeat('x', 1000) pad FROM generate_series(1, 20000) n; "
+	otherSessions = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()"
+)
+
+func TestPostgresCopyHoldsNothingWhileTheTargetWaitsAndReadsEachPageOnce(t *testing.T) {
+	t.Parallel()
+	for _, key := range []string{"ALTER TABLE t ADD PRIMARY KEY (id)", ""} {
+		p := newPostgresPair(t, wideRows+"ALTER TABLE t SET (autovacuum_enabled = false); "+key)
+		readPages := func() int {
+			p.awaitInSource(otherSessions, 0)
+			return harness.PostgresValue[int](t, p.SourceURL, "SELECT heap_blks_read + heap_blks_hit FROM pg_statio_user_tables")
+		}
+
+		before := readPages()
+		count, err := p.readOnlyTable("", 0, func() {
+			p.awaitInSource(otherSessions+" AND (state <> 'idle' OR state_change > now() - interval '500 ms')", 0)
+			p.inSource("ALTER TABLE t ADD note text")
+		})
+		if err != nil || count != 20000 {
+			t.Errorf("%q: got %d rows and %v", key, count, err)
+		}
+
+		// Version 13 counts a hit for each possible row of a page.
+		limit := harness.PostgresValue[int](t, p.SourceURL, "SELECT pg_relation_size('t') / 8192 * CASE WHEN version() ~ '^PostgreSQL 13' THEN 400 ELSE 2 END")
+		if pages := readPages() - before; pages >= limit {
+			t.Errorf("%q: %d pages were read, want fewer than %d", key, pages, limit)
+		}
+	}
+}
+
+func TestPostgresCopyWithoutAKeyGivesUpItsSnapshotOnlyIfItMust(t *testing.T) {
+	t.Parallel()
+	p := newPostgresPair(t, wideRows)
+	count, err := p.readOnlyTable("", 8<<20, func() { p.inSource("ALTER TABLE t RENAME pad TO filler; INSERT INTO t SELECT * FROM t LIMIT 1") })
+	if err != nil || count != 20000 {
+		t.Errorf("got %d rows and %v", count, err)
+	}
+
+	for _, sql := range []string{"CREATE INDEX CONCURRENTLY ON t (id)", "TRUNCATE t"} {
+		if _, err := p.readOnlyTable("", 100<<10, func() { p.inSource(sql) }); !errors.Is(err, db.ErrInterrupted) {
+			t.Errorf("%s: got %v", sql, err)
+		}
+	}
+}
+
+func TestPostgresCopyReadsTheKeyRangesOfEarlierReleases(t *testing.T) {
+	t.Parallel()
+	p := newPostgresPair(t, movingRows)
+	if count, err := p.readOnlyTable(`("id") >= ('100'::integer) AND ("id") < ('350'::integer)`, 0, func() {}); err != nil || count != 250 {
+		t.Errorf("got %d rows and %v", count, err)
+	}
+}
+
+// A copy that kept a while it waited for b would be in a deadlock with this migration, whose server looks for one at once.
+func TestPostgresCopyNeverMakesAMigrationTheVictimOfADeadlock(t *testing.T) {
+	t.Parallel()
+	p := newPostgresPair(t, "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY)")
+	migration := harness.PostgresConnect(t, p.SourceURL)
+	err := p.with(func(s *replica.Sync) error {
+		tables, err := s.Source.Tables(t.Context())
+		if err != nil {
+			return err
+		}
+
+		if _, err := migration.Exec(t.Context(), "SET deadlock_timeout = 1; BEGIN; LOCK b"); err != nil {
+			return err
+		}
+
+		taken := make(chan error, 1)
+		go func() {
+			snapshot, err := s.Source.Snapshot(t.Context(), tables, 1)
+			if taken <- err; err == nil {
+				_ = snapshot.Close()
+			}
+		}()
+
+		_, err = migration.Exec(t.Context(), "DO 'BEGIN FOR i IN 1..100 LOOP BEGIN PERFORM pg_sleep(0.02); LOCK a; RAISE no_data_found; EXCEPTION WHEN no_data_found THEN END; END LOOP; END'; COMMIT")
+		return errors.Join(err, <-taken)
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}
