@@ -61,6 +61,7 @@ soak-sync:
 	MQB_SYNC_POSTGRES=13 $(SOAK_TEST) -run TestPostgresCopy ./test/system/dbsync
 	MQB_COPY_BRANCHES=100 MQB_COPY_FREEZE=60 $(SOAK_TEST) -v -run TestACopyNeverHoldsUp ./test/system/dbsync/storm
 	MQB_SYNC_POSTGRES=18 $(SOAK_TEST) -run 'TestPostgres|TestTheCheck' ./test/system/dbsync
+	MQB_SOURCE_RESTARTS=50 $(SOAK_TEST) -run TestRestarts ./test/system/dbsync/failover
 	MQB_SYNC_STRIKES=10 MQB_SYNC_RATE=400 MQB_SYNC_BRANCHES=5 MQB_SYNC_READS=10 $(SOAK_TEST) -parallel 1 ./test/system/dbsync/storm
 
 # Random tables from each database input that matches INPUTS.

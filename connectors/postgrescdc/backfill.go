@@ -107,6 +107,11 @@ func (r *reader) openView(ctx context.Context) error {
 		return err
 	}
 
+	if err := r.witnessCopy(ctx); err != nil {
+		dial.CloseConn(conn)
+		return err
+	}
+
 	c, stamps := r.copier, keyStamps{}
 	for _, table := range c.tables {
 		stamps[table.copyName] = table.keyStamp()

@@ -20,7 +20,7 @@ func (s *session) proveHistory(ctx context.Context, from *position) (err error) 
 	return s.slotError("check", err)
 }
 
-// witnessCopy makes the position cover the rows that were read so far. It uses the connection of the proof, and
+// witnessCopy makes the position cover the rows of the latest view. It uses the connection of the proof, and
 // so fails if they may come from another server.
 func (r *reader) witnessCopy(ctx context.Context) error {
 	if r.config.Consume == "snapshot" {

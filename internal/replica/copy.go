@@ -29,9 +29,11 @@ const (
 type copier struct {
 	owner    *run
 	term     uint64
+	slot     string
 	snapshot db.Snapshot
 	workers  int
 	tasks    []copyTask
+	turn     chan struct{} // see commitRows
 }
 
 // copyTask is a range, or only the last step if all ranges of its table are loaded.
@@ -49,7 +51,7 @@ type tableCopy struct {
 
 // prepareCopy takes a snapshot, and creates or resumes the staging tables.
 func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copier, err error) {
-	c := &copier{owner: r, term: r.term, workers: min(max(r.Connections, 1), db.MaxSessions-1)}
+	c := &copier{owner: r, term: r.term, slot: r.Slot, turn: make(chan struct{}, 1), workers: min(max(r.Connections, 1), db.MaxSessions-1)}
 	if limit := r.Target.Traits().Writers; limit > 0 {
 		c.workers = min(c.workers, limit)
 	}
@@ -73,6 +75,10 @@ func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copie
 			_ = c.snapshot.Close()
 		}
 	}()
+
+	if err := c.addWitness(ctx, r.unsaved); err != nil { // for the view
+		return nil, err
+	}
 
 	// The largest table goes first, so that the others are copied while its indexes are built.
 	versions := slices.SortedStableFunc(slices.Values(c.snapshot.Tables()), func(a, b *db.Table) int { return cmp.Compare(b.Rows, a.Rows) })
@@ -241,7 +247,7 @@ func (c *copier) runTask(ctx context.Context, session db.Session, task copyTask)
 			return err
 		}
 
-		if err := c.owner.commitIn(ctx, session, c.term, map[string][]byte{table.items.rangeItem(task.number): strconv.AppendInt(nil, rows, 10)}); err != nil {
+		if err := c.commitRows(ctx, session, map[string][]byte{table.items.rangeItem(task.number): strconv.AppendInt(nil, rows, 10)}); err != nil {
 			return err
 		}
 
