@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/fault"
@@ -139,7 +140,7 @@ func (s *Sync) withState(ctx context.Context, use func(db.Session, *state) error
 	}
 
 	if known.Slot == "" {
-		return fault.Permanent(fmt.Errorf("%w: %s", ErrNoSync, s.Name), "check both URLs and --name")
+		return fault.Permanent(fmt.Errorf("%w: %s", ErrNoSync, s.Name), "check both URLs, their order, and --name")
 	}
 
 	return use(session, known)
@@ -149,6 +150,10 @@ func (s *Sync) withState(ctx context.Context, use func(db.Session, *state) error
 // patterns, it asks for all tables and a new start in the log, which closes a gap.
 func (s *Sync) Recopy(ctx context.Context, patterns []string) error {
 	return s.withState(ctx, func(session db.Session, known *state) error {
+		if err := s.checkRecopy(ctx, session, known, len(patterns) == 0); err != nil {
+			return err
+		}
+
 		for _, pattern := range patterns {
 			if !known.has(func(t *tableState) bool {
 				return t.Live != nil && !t.IsGone && matchesAny([]string{pattern}, t.Live.Name)
@@ -166,12 +171,48 @@ func (s *Sync) Recopy(ctx context.Context, patterns []string) error {
 	})
 }
 
+func (s *Sync) checkRecopy(ctx context.Context, session db.Session, known *state, startsOver bool) error {
+	if known.IsFinished {
+		return errAlreadyFinished
+	}
+
+	purpose := known.nextIntent()
+	if startsOver {
+		purpose = toStartOver
+	}
+
+	// The tables are those that the run will find. Only the target knows its scope.
+	scoped := &Sync{Source: s.Source, Target: s.Target, Settings: Settings{Scope: known.scope}}
+	tables, err := scoped.Placements(ctx)
+	if err != nil {
+		return err
+	}
+
+	tables = slices.DeleteFunc(tables, func(table db.Placement) bool { return known.tables[table.Name] == nil || known.tables[table.Name].IsGone })
+	_, err = s.requireSides(ctx, session, known, tables, purpose)
+	return err
+}
+
 // End ends a sync for good, and lets the source delete its log. The target keeps its tables. With isFinished,
 // it also keeps a mark that stops each later run. Otherwise a later run begins a new sync.
-func (s *Sync) End(ctx context.Context, isFinished bool) error {
-	return s.withState(ctx, func(_ db.Session, known *state) error {
+func (s *Sync) End(ctx context.Context, isFinished bool) error { return s.end(ctx, isFinished, true) }
+
+// Forget is End for a source that is gone. It doesn't connect to it.
+func (s *Sync) Forget(ctx context.Context) error { return s.end(ctx, false, false) }
+
+func (s *Sync) end(ctx context.Context, isFinished, hasSource bool) error {
+	return s.withState(ctx, func(session db.Session, known *state) error {
 		r := &run{Sync: s, Job: Job{Owner: Owner{ID: rand.Text()}}, state: known}
 		defer r.closeSession()
+
+		if hasSource {
+			if _, err := s.requireSides(ctx, session, known, s.ownedTables(known), toEnd); err != nil {
+				return err
+			}
+
+			r.warnOfMissingSlot(ctx)
+		}
+
 		if err := r.takeTerm(ctx); err != nil {
 			return err
 		}
@@ -183,8 +224,10 @@ func (s *Sync) End(ctx context.Context, isFinished bool) error {
 			return err
 		}
 
-		if err := errors.Join(r.releaseFormerSlots(ctx), s.Source.Release(ctx, r.Slot)); err != nil {
-			return err
+		if hasSource {
+			if err := errors.Join(r.releaseFormerSlots(ctx), s.Source.Release(ctx, r.Slot)); err != nil {
+				return err
+			}
 		}
 
 		for _, table := range r.sorted(func(*tableState) bool { return true }) {

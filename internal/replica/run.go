@@ -3,7 +3,6 @@ package replica
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"time"
 
@@ -53,6 +52,8 @@ type run struct {
 	session       db.Session
 	defaultSchema string
 	audit         Audit
+	// server is the db.Site.Server of the source.
+	server string
 
 	// staleTables has what the last round found out, by the ID of the table.
 	staleTables map[string]string
@@ -91,7 +92,7 @@ func (s *Sync) Run(ctx context.Context, job Job) error {
 
 	if fault.Classify(err) == fault.ClassGap {
 		r.storeGap(ctx, err)
-		return &fault.Error{Class: fault.ClassGap, Err: err, Hint: "to copy all tables again, run mqbctl sync recopy SOURCE TARGET --all"}
+		return &fault.Error{Class: fault.ClassGap, Err: err, Hint: gapHint}
 	}
 
 	return err
@@ -110,12 +111,20 @@ func (r *run) claim(ctx context.Context) error {
 	}
 
 	r.defaultSchema = defaultSchema
-	if err := r.inspect(ctx, identity); err != nil {
+	if err := r.inspect(ctx); err != nil {
 		return err
 	}
 
+	inspected := r.Slot
 	if err := r.takeTerm(ctx); err != nil {
 		return err
+	}
+
+	// The previous owner may have begun in between, with another source.
+	if r.Slot != inspected {
+		if _, err := r.requireOwnSides(ctx, r.session); err != nil {
+			return err
+		}
 	}
 
 	return r.begin(ctx, identity)
@@ -150,7 +159,7 @@ func (r *run) takeTerm(ctx context.Context) (err error) {
 }
 
 // inspect reads the state without disturbing its owner, and decides whether this run may claim it.
-func (r *run) inspect(ctx context.Context, identity string) error {
+func (r *run) inspect(ctx context.Context) error {
 	session, err := r.Target.Connect(ctx, 0)
 	if err != nil {
 		return err
@@ -168,17 +177,10 @@ func (r *run) inspect(ctx context.Context, identity string) error {
 		return &checkpoint.FencedError{Key: r.Name, Epoch: r.Owner.Epoch, Stored: last.Epoch}
 	case last.ID != r.Owner.ID && r.Yields:
 		return fault.Permanent(ErrTakenOver, "stop the other process, or pause its route")
-	case r.Identity != "" && r.Identity != identity && !r.startsOver():
-		return &fault.Error{
-			Class: fault.ClassForeign, Err: fmt.Errorf("the target follows %s, and the source is %s", r.Identity, identity),
-			Hint: "give this sync another name; or, to replace the rows, run mqbctl sync recopy SOURCE TARGET --all",
-		}
-	case r.Position != "":
-		return nil
 	}
 
-	placements, err := r.Placements(ctx)
-	if err != nil {
+	placements, err := r.requireOwnSides(ctx, session)
+	if err != nil || r.Position != "" {
 		return err
 	}
 
@@ -191,14 +193,41 @@ func (r *run) inspect(ctx context.Context, identity string) error {
 	if later, err := loadState(ctx, session, headItem); err != nil {
 		return err
 	} else if later.Position != "" {
-		return r.inspect(ctx, identity)
+		return r.inspect(ctx)
 	}
 
 	return fault.Permanent(&ProblemsError{grave}, "")
 }
 
+// requireOwnSides returns the tables that it has looked at. If the sync continues, new ones are left to admit.
+func (r *run) requireOwnSides(ctx context.Context, session db.Session) (tables []db.Placement, err error) {
+	purpose := toContinue
+	if r.startsOver() {
+		purpose = toStartOver
+	}
+
+	if r.Position != "" && purpose == toContinue {
+		tables = r.ownedTables(r.state)
+	} else if tables, err = r.Placements(ctx); err != nil {
+		return nil, err
+	}
+
+	found, err := r.requireSides(ctx, session, r.state, tables, purpose)
+	if err == nil {
+		r.server = found.source.Server
+	}
+
+	return tables, err
+}
+
 // findProblems logs the warnings about some tables, and returns their other problems.
 func (r *run) findProblems(ctx context.Context, session db.Session, placements []db.Placement) (grave []db.Problem, err error) {
+	if r.Position != "" {
+		if grave, err = r.findRivals(ctx, placements); err != nil || len(grave) > 0 {
+			return grave, err
+		}
+	}
+
 	problems, err := r.check(ctx, session, r.state, placements)
 	for _, problem := range problems {
 		if !problem.IsWarning {
@@ -214,12 +243,13 @@ func (r *run) findProblems(ctx context.Context, session db.Session, placements [
 // startsOver reports whether an operator has asked for a new start: with a request, or with a reset of the route.
 func (r *run) startsOver() bool {
 	isReset := r.Route == r.Owner.ID && r.Series != r.Owner.Series
-	return isReset || r.request.StartsOver && r.request.ID != r.Request
+	return isReset || r.nextIntent() == toStartOver
 }
 
 // begin stores the name of the slot before the source creates it.
 func (r *run) begin(ctx context.Context, identity string) error {
 	if r.startsOver() {
+		r.warnOfMissingSlot(ctx)
 		r.startOver()
 	}
 
@@ -227,7 +257,7 @@ func (r *run) begin(ctx context.Context, identity string) error {
 		r.renameSlot()
 	}
 
-	r.Format, r.Identity, r.Route, r.Series = format, identity, r.Owner.ID, r.Owner.Series
+	r.Format, r.Identity, r.Server, r.Route, r.Series = format, identity, r.server, r.Owner.ID, r.Owner.Series
 	r.unsaved[scopeItem] = encode(r.Scope)
 	return r.commitProven(ctx)
 }

@@ -42,6 +42,17 @@ func (r *run) releaseFormerSlots(ctx context.Context) error {
 	return r.commit(ctx, 0)
 }
 
+// warnOfMissingSlot comes before the sync gives its slot up. That may be in an earlier source, or in the original of a clone.
+func (r *run) warnOfMissingSlot(ctx context.Context) {
+	if _, hasSlots := r.Source.(db.Retainer); !hasSlots || r.Position == "" || r.IsFinished {
+		return
+	}
+
+	if bytes, err := r.MeasureSlot(ctx, r.Slot); err == nil && bytes < 0 {
+		r.Log.Warn("this source doesn't have the sync's slot; if another server has it, drop it there", "slot", r.Slot)
+	}
+}
+
 // capture makes the source log the changes of the tables, and stores the first position.
 func (r *run) capture(ctx context.Context, placements []db.Placement) error {
 	tables := make([]*db.Table, len(placements))
@@ -50,7 +61,7 @@ func (r *run) capture(ctx context.Context, placements []db.Placement) error {
 	}
 
 	// The commit shows that this run is still the owner, and stores a new start before the old slot is gone.
-	if err := r.commit(ctx, 0); err != nil {
+	if err := r.commitClaims(ctx, placements); err != nil {
 		return err
 	}
 

@@ -62,6 +62,7 @@ func finishSync(ctx context.Context, c *cli.App, sync *replica.Sync, options ver
 	})
 	if err == nil {
 		fmt.Fprintln(c.Err, "the sync is finished, and applications can use the target; views, functions, triggers and rights were not copied")
+		writeUnreadSlots(c.Err, findUnreadSlots(ctx, sync))
 	}
 
 	return err

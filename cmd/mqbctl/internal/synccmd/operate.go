@@ -1,6 +1,8 @@
 package synccmd
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"io"
 
@@ -9,14 +11,17 @@ import (
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/replica"
 )
 
 // syncStatus is what sync status prints.
 type syncStatus struct {
 	replica.Status
-	// LagBytes is the source's log after the position, or -1 if that is unknown.
-	LagBytes int64 `json:"lag_bytes"`
+	replica.Health
+	// Problem is the text of the Obstacle.
+	Problem     string          `json:"problem,omitempty"`
+	UnreadSlots []db.UnreadSlot `json:"unread_slots,omitempty"`
 }
 
 func syncStatusCommand(c *cli.App) *cobra.Command {
@@ -24,36 +29,52 @@ func syncStatusCommand(c *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status SOURCE TARGET",
 		Short: "Show how far each table of a sync is, wherever it runs",
-		Args:  cli.ExactArgs(2),
+		Long: `Show how far each table of a sync is, whether the sync is running, and how far it is behind.
+The exit code is 1 if SOURCE has lost changes that the sync needs, is another database, or
+can't be asked.`,
+		Args: cli.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return withSync(cmd.Context(), c, &o, args, func(_ *cli.App, sync *replica.Sync) (err error) {
-				status := syncStatus{LagBytes: -1}
-				if status.Status, err = sync.Status(cmd.Context()); err != nil {
-					return err
-				}
-
-				if status.Slot == "" {
-					return &api.Error{Message: replica.ErrNoSync.Error() + ": " + sync.Name, Code: api.CodeNotFound, Hint: "check both URLs and --name"}
-				}
-
-				if measurer, ok := sync.Source.(db.Measurer); ok && status.Position != "" && !status.IsFinished {
-					now, err := sync.Source.Now(cmd.Context())
-					if err != nil {
-						return err
-					}
-
-					status.LagBytes = measurer.Distance(status.Position, now)
-				}
-
-				return c.Print(status, status.write)
-			})
+			return withSync(cmd.Context(), c, &o, args, func(_ *cli.App, sync *replica.Sync) error { return printStatus(cmd.Context(), c, sync) })
 		},
 	}
 	o.addFlags(cmd)
 	return cmd
 }
 
+func printStatus(ctx context.Context, c *cli.App, sync *replica.Sync) (err error) {
+	var status syncStatus
+	if status.Status, err = sync.Status(ctx); err != nil {
+		return err
+	}
+
+	if status.Slot == "" {
+		writeUnreadSlots(cli.SafeWriter{Writer: c.Err}, findUnreadSlots(ctx, sync))
+		return &api.Error{Message: replica.ErrNoSync.Error() + ": " + sync.Name, Code: api.CodeNotFound, Hint: "check both URLs, their order, and --name"}
+	}
+
+	if status.Health, err = sync.Health(ctx); err != nil {
+		return err
+	}
+
+	switch class := fault.Classify(status.Obstacle); {
+	case status.Obstacle == nil:
+		status.UnreadSlots = findUnreadSlots(ctx, sync)
+	case class == fault.ClassGap || class == fault.ClassForeign:
+		status.Problem, status.UnreadSlots = "the sync can't continue with this source: "+status.Obstacle.Error(), findUnreadSlots(ctx, sync)
+	default:
+		status.Problem = "the source was not checked: " + status.Obstacle.Error()
+	}
+
+	if err := c.Print(status, status.write); err != nil || status.Problem == "" {
+		return err
+	}
+
+	return cli.ReportedError{Err: &api.Error{Message: status.Problem, Code: api.CodeFailed}}
+}
+
 func (s syncStatus) write(w io.Writer) {
+	defer writeUnreadSlots(cli.SafeWriter{Writer: w}, s.UnreadSlots)
+
 	if s.IsFinished {
 		fmt.Fprintln(w, replica.ErrFinished)
 		return
@@ -68,10 +89,32 @@ func (s syncStatus) write(w io.Writer) {
 	fmt.Fprintf(w, "\nposition %s", cli.SafeText(string(s.Position)))
 	if s.LagBytes >= 0 {
 		fmt.Fprintf(w, "; the source has %s of log after it, in slot %s", cli.FormatLag(s.LagBytes, true), s.Slot)
+	} else if s.Behind != "" {
+		fmt.Fprintf(w, "; the source's log has %s after it", s.Behind)
 	}
 
 	fmt.Fprintln(w)
+	s.writeHealth(cli.SafeWriter{Writer: w})
 	writeProblems(cli.SafeWriter{Writer: w}, unloggedChanges(s.Status))
+}
+
+func (s syncStatus) writeHealth(w io.Writer) {
+	switch {
+	case s.IsRunning == nil:
+		fmt.Fprintln(w, "the sync has committed nothing just now, and the servers don't show whether it is running")
+	case *s.IsRunning:
+		fmt.Fprintln(w, "the sync is running")
+	default:
+		fmt.Fprintln(w, "the sync is not running, so the target gets no changes")
+	}
+
+	if s.StartsOver {
+		fmt.Fprintln(w, "it was asked to copy all tables again")
+	}
+
+	if s.Problem != "" {
+		fmt.Fprintln(w, "problem:", s.Problem)
+	}
 }
 
 func syncRecopyCommand(c *cli.App) *cobra.Command {
@@ -107,6 +150,7 @@ With --all, the sync also gives up its position. Use that after SOURCE has lost 
 
 func syncDropCommand(c *cli.App) *cobra.Command {
 	var o syncOptions
+	var isTargetOnly bool
 	cmd := &cobra.Command{
 		Use:   "drop SOURCE TARGET",
 		Short: "End a sync, and remove its slot and publications",
@@ -115,9 +159,17 @@ Delete the route of the sync first, if it has one.`,
 		Args: cli.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withSync(cmd.Context(), c, &o, args, func(inner *cli.App, sync *replica.Sync) error {
+				if isTargetOnly {
+					return forgetSync(cmd.Context(), inner, sync)
+				}
+
 				err := sync.End(cmd.Context(), false)
 				if err == nil {
 					fmt.Fprintln(inner.Err, "the sync is removed; the target keeps its tables")
+				}
+
+				if err == nil || errors.Is(err, replica.ErrNoSync) {
+					writeUnreadSlots(inner.Err, findUnreadSlots(cmd.Context(), sync))
 				}
 
 				return err
@@ -125,5 +177,24 @@ Delete the route of the sync first, if it has one.`,
 		},
 	}
 	o.addFlags(cmd)
+	cmd.Flags().BoolVar(&isTargetOnly, "target-only", false, "remove the sync only from TARGET, because SOURCE is gone for good")
 	return cmd
+}
+
+func forgetSync(ctx context.Context, c *cli.App, sync *replica.Sync) error {
+	slot, err := sync.FindSlot(ctx)
+	if err != nil {
+		return err
+	}
+
+	if err := sync.Forget(ctx); err != nil {
+		return err
+	}
+
+	fmt.Fprintln(c.Err, "the sync is removed from the target, which keeps its tables")
+	if _, hasSlots := sync.Source.(db.Retainer); hasSlots {
+		fmt.Fprintf(c.Err, "if the source returns, drop its slot %s, for which it keeps its log\n", slot)
+	}
+
+	return nil
 }

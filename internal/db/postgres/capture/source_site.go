@@ -1,0 +1,69 @@
+package capture
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/fault"
+)
+
+var _ interface {
+	db.Locator
+	db.Recognizer
+	db.Inspector
+	db.SlotLister
+} = (*source)(nil)
+
+// queryValue is source.query with a result.
+func queryValue[T any](ctx context.Context, s *source, operation string, read func(*pgx.Conn) (T, error)) (value T, err error) {
+	err = s.query(ctx, operation, func(conn *pgx.Conn) (err error) {
+		value, err = read(conn)
+		return err
+	})
+	return value, err
+}
+
+func (s *source) Locate(ctx context.Context) (db.Site, error) {
+	return queryValue(ctx, s, "identify the server", func(conn *pgx.Conn) (db.Site, error) { return postgres.Locate(ctx, conn) })
+}
+
+func (s *source) Recognize(ctx context.Context, origin db.Origin) (db.Likeness, error) {
+	return queryValue(ctx, s, "identify the server", func(conn *pgx.Conn) (db.Likeness, error) { return postgres.Recognize(ctx, conn, origin) })
+}
+
+func (s *source) ReadSyncs(ctx context.Context, _ []string, each func(db.SyncItem)) ([]db.Problem, error) {
+	return queryValue(ctx, s, "look for other syncs", func(conn *pgx.Conn) ([]db.Problem, error) { return postgres.ReadSyncs(ctx, conn, "source", each) })
+}
+
+func (s *source) UnreadSlots(ctx context.Context) ([]db.UnreadSlot, error) {
+	return queryValue(ctx, s, "list the slots", func(conn *pgx.Conn) ([]db.UnreadSlot, error) { return postgres.UnreadSlots(ctx, conn) })
+}
+
+func (s *source) HasRows(ctx context.Context, name db.Name) (bool, error) {
+	return queryValue(ctx, s, "read "+name.String(), func(conn *pgx.Conn) (hasRows bool, err error) {
+		err = conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+postgres.QuoteName(name)+")").Scan(&hasRows)
+		return hasRows, err
+	})
+}
+
+func (s *source) InspectLog(ctx context.Context, slot string, delivered db.Delivered) (db.LogState, error) {
+	return queryValue(ctx, s, "check slot "+slot, func(conn *pgx.Conn) (log db.LogState, err error) {
+		var missing string
+		err = conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1 AND active),
+			(SELECT coalesce(min(name), '') FROM unnest($2::text[]) name WHERE name NOT IN (SELECT pubname FROM pg_publication))`, slot, publicationNames(slot)).
+			Scan(&log.IsRead, &missing)
+		if err != nil {
+			return log, err
+		}
+
+		if log.IsUnread = !log.IsRead; missing != "" {
+			return log, fmt.Errorf("publication %s was dropped: %w", missing, fault.ErrGap)
+		}
+
+		return log, Slot{Name: slot}.Check(ctx, conn, parseLSN(string(delivered.Position)))
+	})
+}

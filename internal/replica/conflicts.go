@@ -1,0 +1,212 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/wording"
+)
+
+// conflict says why a table must not be written. No flag overrides it. The zero value is none.
+type conflict struct {
+	reason, fix string
+	// isOnlyIfPresent means that it ends if the target has no such table.
+	isOnlyIfPresent bool
+}
+
+func (s *sides) findConflicts(ctx context.Context, session db.Session, tables []db.Placement) error {
+	isRead := map[db.Name]bool{}
+	for _, table := range tables {
+		isRead[s.source.Resolve(table.From.Name)] = true
+	}
+
+	for _, table := range tables {
+		var found conflict
+		if isRead[s.target.Resolve(table.Name)] {
+			found = s.findIdentical()
+		}
+
+		if s.intent != toEnd {
+			found = cmp.Or(found, s.findSwapped(table), s.findOwner(table), s.findFinished(table))
+		}
+
+		if found.isOnlyIfPresent {
+			if existing, err := session.Describe(ctx, table.Name); err != nil {
+				return err
+			} else if existing == nil {
+				continue
+			}
+		}
+
+		if found.reason != "" {
+			s.conflicts[table.Name] = found
+		}
+	}
+
+	return nil
+}
+
+// findIdentical is for a table whose name in the target is that of a table in the source.
+func (s *sides) findIdentical() conflict {
+	// A server that took over at the end of a sync has the target's transactions, but no longer gets any.
+	hasTakenOver := slices.ContainsFunc(s.source.neighbors, func(sync *neighbor) bool { return sync.IsFinished && sync.likeness != db.Foreign })
+
+	switch {
+	case s.isOneServer():
+		return conflict{reason: "the source and the target are the same database", fix: "-- Check both URLs. Within one database, rename the schemas, and select only the original tables."}
+	case !s.isNewPair() || !s.source.IsReplicaOf(s.target.Site):
+		return conflict{}
+	case s.source.ReplicaGrant == "":
+		return conflict{"the source is a replica of the target", "-- Check both URLs, and use a primary as the source.", true}
+	case hasTakenOver:
+		return conflict{}
+	}
+
+	return conflict{"the source has transactions of the target, and its user may not see whether it is still a replica of it", s.source.ReplicaGrant + " -- in the source", true}
+}
+
+// isEstablished reports whether this sync has already written a table from this source.
+func (s *sides) isEstablished(table db.Placement) bool {
+	owned := s.known.tables[table.Name]
+	return owned != nil && !owned.isOnlyClaimed() && !s.isNewPair()
+}
+
+func (s *sides) findSwapped(table db.Placement) conflict {
+	// A sync needs a flag to replace rows, and a repair doesn't. So a doubt is enough to stop it.
+	enough := db.Same
+	if s.intent == toRepair {
+		enough = db.Related
+	}
+
+	for _, sync := range s.source.neighbors {
+		owned := sync.tables[s.source.Resolve(table.From.Name)]
+		if owned != nil && !sync.IsFinished && sync.likeness >= enough && s.target.isReadInto(table.Name, owned) && !s.isEstablished(table) {
+			return conflict{
+				"the source and the target are swapped, since the sync " + sync.name + " copies in the opposite direction",
+				"-- Swap the two URLs. To reverse the direction, first end that sync with mqbctl sync finish or mqbctl sync drop.", true,
+			}
+		}
+	}
+
+	return conflict{}
+}
+
+func (s *sides) findOwner(table db.Placement) conflict {
+	for _, sync := range s.target.neighbors {
+		switch owned := sync.tables[s.target.Resolve(table.Name)]; {
+		case owned == nil || sync.IsFinished:
+		case owned.isOnlyClaimed() && s.isEstablished(table): // the other sync gives way
+		case s.intent == toRepair && sync.likeness == db.Same && s.source.isReadInto(table.From.Name, owned):
+		default:
+			owner := sync.name + " from " + sync.Identity
+			if !s.target.isHome(sync) {
+				owner += ", whose state is in " + sync.schema
+			}
+
+			return conflict{
+				reason: "the owner is another sync, " + owner,
+				fix:    "-- Leave such tables out, or rename their schema. Or end that sync with mqbctl sync drop ITS_SOURCE TARGET --name " + sync.name + ".",
+			}
+		}
+	}
+
+	return conflict{}
+}
+
+// findFinished protects what applications have written since they moved to the target.
+func (s *sides) findFinished(table db.Placement) conflict {
+	from := table.From.Name
+	for _, sync := range s.target.neighbors {
+		if !sync.IsFinished || sync.likeness == db.Foreign || !sync.scope.Selection.HasTable(from) || s.isEstablished(table) {
+			continue
+		}
+
+		// A finished sync has forgotten its tables, but both of its sides were of one system.
+		written := db.Name{Schema: from.Schema, Table: from.Table}
+		if renamed, ok := sync.scope.Schemas[from.Schema]; ok {
+			written.Schema = cmp.Or(renamed, sync.schema)
+		} else if from.Schema == s.source.DefaultSchema {
+			written.Schema = sync.schema
+		}
+
+		if s.target.Resolve(written) == s.target.Resolve(table.Name) {
+			return conflict{
+				"the sync " + sync.name + " from this source was finished, so the target may have newer rows",
+				"-- Check the order of the URLs. To discard these rows, first run mqbctl sync drop SOURCE TARGET --name " + sync.name + ".", true,
+			}
+		}
+	}
+
+	return conflict{}
+}
+
+// findWipes notices swapped sides before any sync has left a trace: the new database has the tables, but no rows yet.
+// A missing right is left to the checks, which name the grant.
+func (s *sides) findWipes(ctx context.Context, source db.Source, session db.Session, tables []db.Placement) error {
+	inspector, ok := source.(db.Inspector)
+	if !ok {
+		return nil
+	}
+
+	for _, table := range tables {
+		if hasRows, err := inspector.HasRows(ctx, table.From.Name); hasRows || err != nil {
+			return unlessPermanent(err)
+		}
+	}
+
+	for _, table := range tables {
+		existing, err := session.Describe(ctx, table.Name)
+		hasRows := false
+		if err == nil && existing != nil {
+			hasRows, err = session.HasRows(ctx, table.Name)
+		}
+
+		if err := unlessPermanent(err); err != nil {
+			return err
+		}
+
+		if hasRows {
+			s.conflicts[table.Name] = conflict{
+				reason: "the target has rows, and all selected tables of the source are empty",
+				fix:    "-- Check the order of the URLs: the source comes first. If it is right, empty the target's tables yourself.",
+			}
+		}
+	}
+
+	return nil
+}
+
+func unlessPermanent(err error) error {
+	if fault.Classify(err) == fault.ClassPermanent {
+		return nil
+	}
+
+	return err
+}
+
+// problems returns one problem for all tables with the same conflict.
+func (s *sides) problems(tables []db.Placement) (problems []db.Problem) {
+	var order []conflict
+	names := map[conflict][]db.Name{}
+	for _, table := range tables {
+		if found, ok := s.conflicts[table.Name]; ok {
+			if names[found] = append(names[found], table.Name); len(names[found]) == 1 {
+				order = append(order, found)
+			}
+		}
+	}
+
+	for _, found := range order {
+		subject := names[found][0].String()
+		if others := len(names[found]) - 1; others > 0 {
+			subject += " and " + wording.Count(others, "more table")
+		}
+
+		problems = append(problems, db.Problem{What: "can't write " + subject + ": " + found.reason, Fix: found.fix})
+	}
+
+	return problems
+}

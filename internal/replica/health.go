@@ -1,0 +1,163 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/wait"
+)
+
+const (
+	gapHint = "to copy all tables again, run mqbctl sync recopy SOURCE TARGET --all"
+	// sourceTimeout keeps a source that hangs from hiding what the target knows.
+	sourceTimeout = 30 * time.Second
+	// commitWatch is how long Health waits for a commit, if no server can tell whether the sync runs.
+	commitWatch = 2 * time.Second
+)
+
+// Health is what the two servers say about a sync at this moment.
+type Health struct {
+	// IsRunning is nil if they can't tell.
+	IsRunning *bool `json:"running"`
+	// LagBytes is the source's log after the position, or -1 if that is unknown. Behind measures it in another unit then.
+	LagBytes int64  `json:"lag_bytes"`
+	Behind   string `json:"behind,omitempty"`
+	// StartsOver means that the sync was asked to give up its position.
+	StartsOver bool `json:"starts_over,omitempty"`
+	// Obstacle says why the sync can't continue with this source, or why the source couldn't be asked.
+	Obstacle error `json:"-"`
+}
+
+// Health disturbs no running sync. Its error is about the target.
+func (s *Sync) Health(ctx context.Context) (health Health, err error) {
+	health.LagBytes = -1
+	err = s.withState(ctx, func(session db.Session, known *state) (err error) {
+		if known.IsFinished {
+			health.IsRunning = new(false)
+			return nil
+		}
+
+		asking, cancel := context.WithTimeout(ctx, sourceTimeout)
+		defer cancel()
+
+		log, obstacle := s.inspectLog(asking, session, known)
+		health.Behind, health.Obstacle, health.StartsOver = log.Behind, obstacle, known.nextIntent() == toStartOver
+		if measurer, ok := s.Source.(db.Measurer); ok && obstacle == nil && known.Position != "" {
+			var now db.Position
+			if now, health.Obstacle = s.Source.Now(asking); health.Obstacle == nil {
+				health.LagBytes = measurer.Distance(known.Position, now)
+			}
+		}
+
+		health.IsRunning, err = findRun(ctx, session, known, log)
+		return err
+	})
+
+	return health, err
+}
+
+// CheckLog returns an error if the sync has begun, and the source no longer has the changes that it needs.
+func (s *Sync) CheckLog(ctx context.Context) error {
+	err := s.withState(ctx, func(session db.Session, known *state) error {
+		_, err := s.inspectLog(ctx, session, known)
+		return err
+	})
+	if errors.Is(err, ErrNoSync) {
+		return nil
+	}
+
+	return err
+}
+
+func (s *Sync) inspectLog(ctx context.Context, session db.Session, known *state) (log db.LogState, err error) {
+	_, err = s.recognizeSource(ctx, known, known.nextIntent())
+	inspector, ok := s.Source.(db.Inspector)
+	if err != nil || !ok || known.Position == "" || known.nextIntent() == toStartOver {
+		return log, err
+	}
+
+	if log, err = inspector.InspectLog(ctx, known.Slot, known.delivered()); err == nil && known.Gap != "" {
+		return log, &fault.Error{Class: fault.ClassGap, Err: errors.New("the last run has stopped: " + known.Gap), Hint: gapHint}
+	}
+
+	if fault.Classify(err) != fault.ClassGap {
+		return log, err
+	}
+
+	// A running sync lets the source delete its log, perhaps just after the position was read.
+	if later, err := loadState(ctx, session, headItem); err != nil || later.Position != known.Position {
+		return log, err
+	}
+
+	return log, explainGap(err)
+}
+
+// explainGap adds the remedy, unless the source has done so.
+func explainGap(err error) error {
+	if explained, ok := errors.AsType[*fault.Error](err); ok && explained.Hint != "" {
+		return err
+	}
+
+	return &fault.Error{Class: fault.ClassGap, Err: err, Hint: gapHint}
+}
+
+// findRun asks the target for its sessions. Otherwise a stream or a commit shows a run.
+func findRun(ctx context.Context, session db.Session, known *state, log db.LogState) (isRunning *bool, err error) {
+	if finder, ok := session.(db.RunFinder); ok {
+		if hasRun, err := finder.HasRun(ctx); !errors.Is(err, errors.ErrUnsupported) {
+			return &hasRun, err
+		}
+	}
+
+	// A run has no stream during its first copy.
+	if log.IsRead || log.IsUnread && !known.has((*tableState).isPending) {
+		return &log.IsRead, nil
+	}
+
+	if err := wait.Sleep(ctx, commitWatch); err != nil {
+		return nil, err
+	}
+
+	later, err := loadState(ctx, session)
+	if err != nil {
+		return nil, err
+	}
+
+	hasCopied := later.has(func(table *tableState) bool {
+		before := known.tables[table.Name]
+		return before == nil || before.status().Copied != table.status().Copied
+	})
+	if hasCopied || later.Position != known.Position {
+		return new(true), nil
+	}
+
+	return nil, nil
+}
+
+// UnreadSlots returns the slots in the source that nobody reads, except that of this sync.
+func (s *Sync) UnreadSlots(ctx context.Context) ([]db.UnreadSlot, error) {
+	lister, ok := s.Source.(db.SlotLister)
+	if !ok {
+		return nil, nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
+	defer cancel()
+
+	slots, err := lister.UnreadSlots(ctx)
+	if err != nil || len(slots) == 0 {
+		return nil, err
+	}
+
+	// Without the target, the sync's own slot would look like any other.
+	status, err := s.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	return slices.DeleteFunc(slots, func(slot db.UnreadSlot) bool { return slot.Name == status.Slot && !status.IsFinished }), nil
+}

@@ -1,0 +1,199 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/lists"
+)
+
+// intent is what a command is going to do with the two sides.
+type intent uint8
+
+const (
+	// toContinue begins a sync, or continues it with its own source.
+	toContinue intent = iota
+	// toStartOver copies all tables again, from any source.
+	toStartOver
+	// toRepair writes rows, with or without a sync.
+	toRepair
+	// toEnd removes a sync from both sides.
+	toEnd
+)
+
+// sides says who the source and the target are, and why some tables must not be written.
+type sides struct {
+	intent intent
+	known  *state
+	// likeness compares the source with the one that the sync has followed. It is db.Foreign for a new sync.
+	likeness       db.Likeness
+	source, target *side
+	conflicts      map[db.Name]conflict
+}
+
+// establishSides comes before the first write of each command. It changes nothing. A foreign source is an error,
+// and all else is a conflict of some tables.
+func (s *Sync) establishSides(ctx context.Context, session db.Session, known *state, tables []db.Placement, purpose intent) (_ *sides, err error) {
+	found := &sides{intent: purpose, known: known, source: &side{}, target: &side{}, conflicts: map[db.Name]conflict{}}
+	if found.likeness, err = s.recognizeSource(ctx, known, purpose); err != nil {
+		return nil, err
+	}
+
+	source, isSourceKnown := s.Source.(db.Locator)
+	target, isTargetKnown := session.(db.Locator)
+	if !isSourceKnown || !isTargetKnown {
+		return found, nil
+	}
+
+	if err := found.read(ctx, source, target, s.Name, tables); err != nil {
+		return nil, err
+	}
+
+	if err := found.findConflicts(ctx, session, tables); err != nil || len(found.conflicts) > 0 || !found.isNewPair() {
+		return found, err
+	}
+
+	return found, found.findWipes(ctx, s.Source, session, tables)
+}
+
+func (s *Sync) recognizeSource(ctx context.Context, known *state, purpose intent) (db.Likeness, error) {
+	if known.Identity == "" || known.IsFinished {
+		return db.Foreign, nil
+	}
+
+	identity, _, err := s.Source.Identify(ctx)
+	if err != nil {
+		return db.Foreign, err
+	}
+
+	likeness, err := recognize(ctx, s.Source, identity, known.head, known.tables)
+	if err != nil || likeness != db.Foreign || purpose == toStartOver {
+		return likeness, err
+	}
+
+	if identity == known.Identity {
+		identity = "on another server"
+	}
+
+	hint := "check both URLs; a second sync needs another name; to replace all rows with those of this source, run mqbctl sync recopy SOURCE TARGET --all"
+	if purpose == toEnd {
+		hint = "check both URLs; if the source is gone for good, run mqbctl sync drop SOURCE TARGET --target-only"
+	}
+
+	return likeness, &fault.Error{Class: fault.ClassForeign, Err: fmt.Errorf("the target follows %s, and the source is %s", known.Identity, identity), Hint: hint}
+}
+
+func (s *sides) read(ctx context.Context, source, target db.Locator, name string, tables []db.Placement) (err error) {
+	if s.source, err = readSide(ctx, source, lists.Map(tables, func(table db.Placement) db.Name { return table.From.Name })); err != nil {
+		return err
+	}
+
+	if s.target, err = readSide(ctx, target, lists.Map(tables, func(table db.Placement) db.Name { return table.Name })); err != nil {
+		return err
+	}
+
+	if !s.isOneServer() {
+		forgetInherited(s.source, s.target)
+	}
+
+	s.target.neighbors = slices.DeleteFunc(s.target.neighbors, func(sync *neighbor) bool { return sync.name == name && s.target.isHome(sync) && !sync.IsFinished })
+	if err := s.source.recognizeAll(ctx, s.target.neighbors); err != nil {
+		return err
+	}
+
+	return s.target.recognizeAll(ctx, s.source.neighbors)
+}
+
+func (s *sides) isOneServer() bool {
+	return s.source.Instance != "" && s.source.Instance == s.target.Instance
+}
+
+// isNewPair reports whether the target is going to get its first rows from this source.
+func (s *sides) isNewPair() bool {
+	return s.intent != toEnd && (s.likeness == db.Foreign || s.intent == toStartOver && s.likeness != db.Same)
+}
+
+// requireSides is establishSides for a command that any conflict stops.
+func (s *Sync) requireSides(ctx context.Context, session db.Session, known *state, tables []db.Placement, purpose intent) (*sides, error) {
+	found, err := s.establishSides(ctx, session, known, tables, purpose)
+	if err != nil {
+		return nil, err
+	}
+
+	return found, stopFor(found.problems(tables))
+}
+
+// stopFor returns nil if there are no problems.
+func stopFor(problems []db.Problem) error {
+	if len(problems) > 0 {
+		return fault.Permanent(&ProblemsError{problems}, "")
+	}
+
+	return nil
+}
+
+// ownedTables returns the published tables that are still selected.
+func (s *Sync) ownedTables(known *state) []db.Placement {
+	tables := known.sorted(func(table *tableState) bool {
+		return table.Live != nil && !table.IsGone && s.Selection.HasTable(table.Live.Name)
+	})
+	return lists.Map(tables, func(table *tableState) db.Placement { return db.Placement{From: table.Live, Name: table.Name} })
+}
+
+// nextIntent is that of the next run.
+func (s *state) nextIntent() intent {
+	if s.request.StartsOver && s.request.ID != s.Request {
+		return toStartOver
+	}
+
+	return toContinue
+}
+
+// checkSidesFirst checks only the tables that the sync may write, so that no problem advises to overwrite the others.
+// Once the sync has begun, a new table stops only itself.
+func (s *Sync) checkSidesFirst(ctx context.Context, session db.Session, known *state, tables []db.Placement) ([]db.Problem, error) {
+	found, err := s.establishSides(ctx, session, known, tables, known.nextIntent())
+	if err != nil {
+		return nil, err
+	}
+
+	var free []db.Placement
+	conflicts := found.problems(tables)
+	for _, table := range tables {
+		if _, hasConflict := found.conflicts[table.Name]; !hasConflict {
+			free = append(free, table)
+		} else if known.Position == "" || found.intent == toStartOver || found.isEstablished(table) {
+			return conflicts, nil
+		}
+	}
+
+	for i := range conflicts {
+		conflicts[i].IsWarning = true
+	}
+
+	problems, err := s.checkTables(ctx, session, known, free)
+	return slices.Concat(conflicts, found.source.unread, found.target.unread, problems), err
+}
+
+// CheckRepair returns an error unless the rows of some tables may be made equal to those of the source.
+func (s *Sync) CheckRepair(ctx context.Context, session db.Session, tables []db.Placement) error {
+	known, err := loadState(ctx, session)
+	if err != nil {
+		return err
+	}
+
+	found, err := s.requireSides(ctx, session, known, tables, toRepair)
+	if err != nil {
+		return err
+	}
+
+	// Without a sync in this direction, the state that can't be read may be that of the opposite one.
+	if found.isNewPair() {
+		return stopFor(found.source.unread)
+	}
+
+	return nil
+}
