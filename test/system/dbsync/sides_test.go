@@ -1,0 +1,151 @@
+//go:build servers
+
+package dbsync
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+
+	"go.mongodb.org/mongo-driver/v2/bson"
+
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+func TestSidesThatAreSwappedOrIdenticalAreRefused(t *testing.T) {
+	forSystems(t, func(t *testing.T, source, target string) {
+		a, b := newTwoWayDatabase(t, source), newTwoWayDatabase(t, target)
+		a.fill("t", 1)
+		b.fill("t")
+		namedPair(t, "self", a, a.throughProxy(t)).wantWritesRefused("are the same database")
+
+		forth, back := namedPair(t, "forth", a, b, "t"), namedPair(t, "back", b, a, "t")
+		back.wantWritesRefused("of the source are empty")
+		forth.drain()
+		back.wantWritesRefused("are swapped")
+		forth.must(namedPair(t, "unnamed", a, b).tryRepair())
+
+		// Other tables may go in the opposite direction, and the same ones on to a third database.
+		b.fill("u", 1)
+		namedPair(t, "other", b, a, "u").drain()
+		namedPair(t, "forth", b, newTwoWayDatabase(t, source)).drain()
+		if source != target {
+			return
+		}
+
+		forth.must(forth.tryEnd(true))
+		forth.wantWritesRefused("was finished")
+		namedPair(t, "again", a, b, "t").wantWritesRefused("was finished")
+		back.drain()
+	}, "PostgreSQL to PostgreSQL", "MySQL to MySQL", "MongoDB to MongoDB", "MariaDB to PostgreSQL")
+}
+
+func TestSidesMayBeTwoSchemasOfOneDatabase(t *testing.T) {
+	t.Parallel()
+	a := newTwoWayDatabase(t, "PostgreSQL")
+	a.fill("t", 1)
+	forth, back := namedPair(t, "forth", a, a, "public.*"), namedPair(t, "back", a, a, "copy.*")
+	forth.Schemas, back.Schemas = map[string]string{"public": "copy"}, map[string]string{"copy": "public"}
+	forth.drain()
+	forth.recopy()
+	forth.drain()
+	forth.wantInTarget("SELECT id FROM copy.t", "1")
+	back.wantWritesRefused("are swapped")
+	forth.must(forth.tryEnd(false))
+}
+
+// wantForeign tries each command with a source that the target doesn't follow, and then adopts that source.
+func (p *pair) wantForeign() {
+	p.t.Helper()
+	p.wantWritesRefused("the target follows")
+	wantErrorWith(p.t, p.health().Obstacle, "the target follows")
+	wantErrorWith(p.t, p.tryEnd(false), "the target follows", "--target-only")
+	wantErrorWith(p.t, p.with(func(s *replica.Sync) error { return s.Recopy(p.t.Context(), []string{"t"}) }), "the target follows")
+
+	p.recopy()
+	p.drain()
+}
+
+func TestSidesOfAnotherMongoSetWithTheSameNameAreForeign(t *testing.T) {
+	p := newMongoPair(t)
+	p.command(`{"insert": "t", "documents": [{"_id": 1}]}`)
+	p.drain()
+
+	other := harness.Mongo(t)
+	p.check(other.NewDatabase(t).Client().Database(p.source.Name()).Collection("t").InsertOne(t.Context(), bson.M{"_id": 2}))
+	p.SourceURL = other.URL(p.source.Name())
+	p.wantForeign()
+}
+
+func TestSidesOfMySQLAreToldApartByTheirTransactions(t *testing.T) {
+	t.Parallel()
+	primary, other := harness.MySQL(t), harness.StartMySQL(t, "--server-id=77")
+	database, admin := primary.NewDatabase(t), other.Connect(t, "")
+	harness.MariaDBExec(t, admin, "CREATE DATABASE "+database)
+	a, b := newTwoWayMySQL(t, &primary.MySQLAccess, database), newTwoWayMySQL(t, &other.MySQLAccess, database)
+	a.fill("t", 1)
+	b.fill("t", 2)
+
+	target := newTwoWayDatabase(t, "SQLite")
+	namedPair(t, "shop", a, target).drain()
+	adopted := namedPair(t, "shop", b, target)
+	adopted.wantForeign()
+
+	// The other server becomes a replica that is stopped, as it is after loading a dump.
+	host, port, _ := net.SplitHostPort(primary.Addr)
+	harness.MariaDBExec(t, admin, fmt.Sprintf("SET GLOBAL gtid_purged = '+%s'; CHANGE REPLICATION SOURCE TO SOURCE_HOST = '%s', SOURCE_PORT = %s",
+		harness.MariaDBValue[string](t, primary.Connect(t, ""), "SELECT @@global.gtid_executed"), host, port))
+	wantErrorWith(t, adopted.health().Obstacle, "has deleted changes")
+
+	back := namedPair(t, "back", b, a)
+	back.wantWritesRefused("GRANT REPLICATION CLIENT")
+	problems, _ := errors.AsType[*replica.ProblemsError](back.tryDrain())
+	harness.MariaDBExec(t, admin, strings.Split(problems.Problems[0].Fix, ";")[0])
+	back.wantWritesRefused("is a replica of the target")
+
+	harness.MariaDBExec(t, admin, "RESET REPLICA ALL")
+	back.drain()
+}
+
+func TestSidesKeepOneOwnerForEachTable(t *testing.T) {
+	forSystems(t, func(t *testing.T, source, target string) {
+		a, c, b := newTwoWayDatabase(t, source), newTwoWayDatabase(t, source), newTwoWayDatabase(t, target)
+		a.fill("t", 1)
+		c.fill("u", 2)
+		first, second := namedPair(t, "first", a, b), namedPair(t, "second", c, b)
+		first.drain()
+		second.drain()
+
+		c.fill("t", 2)
+		second.Overwrite = true
+		wantErrorWith(t, second.tryDrain(), "t is not synced", "another sync, first")
+		namedPair(t, "third", c, b, "t").wantWritesRefused("another sync, first")
+
+		// The table is free while its owner leaves it out.
+		first.Selection.ExcludedTables = []string{"t"}
+		first.drain()
+		second.drain()
+		first.Selection.ExcludedTables = nil
+		wantErrorWith(t, first.tryDrain(), "another sync, second")
+		second.drain()
+	}, "PostgreSQL to PostgreSQL", "PostgreSQL to MariaDB", "PostgreSQL to SQLite", "PostgreSQL to ClickHouse", "MongoDB to MongoDB")
+}
+
+func TestSidesKeepOneOwnerIfTwoSyncsStartAtOnce(t *testing.T) {
+	t.Parallel()
+	a, c, b := newTwoWayDatabase(t, "PostgreSQL"), newTwoWayDatabase(t, "PostgreSQL"), newTwoWayDatabase(t, "PostgreSQL")
+	a.fill("t", 1)
+	c.fill("t", 2)
+
+	// The slow one has passed its checks when the other begins.
+	quick, slow := namedPair(t, "quick", a, b), namedPair(t, "slow", c, b)
+	wantErrorWith(t, slow.run(t.Context(), replica.Job{Drains: true, OnClaim: quick.drain}), "another sync, quick")
+	if tables := slow.status().Tables; len(tables) > 0 {
+		t.Errorf("the refused sync still claims %v", tables)
+	}
+
+	quick.catchUp("t")
+}
