@@ -9,9 +9,13 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// ownState implements connectors.Type.OwnState. The target has all state of a sync.
+// ownState implements connectors.Type.OwnState. The target has all state of a sync, except its slot.
 func ownState(config any, site connectors.Site) []connectors.StateServer {
 	c := config.(*Config)
+	if site.Leg == "" && sourceCapabilities(c).HoldsLog {
+		return []connectors.StateServer{postgres.Login{URL: c.URL, TLS: c.TLS, Access: site.Spec.Access}.Slots()}
+	}
+
 	if site.Leg == "" {
 		return nil
 	}

@@ -12,15 +12,19 @@ type witness struct {
 	Evidence db.Evidence `json:"evidence"`
 }
 
+func (s *state) delivered() db.Delivered {
+	delivered := db.Delivered{Position: s.Position, Evidence: s.Evidence}
+	if s.witness.Slot == s.Slot {
+		delivered.Copied = s.witness.Evidence
+	}
+
+	return delivered
+}
+
 // commitProven commits the head if the source still has all that the target has got.
 func (r *run) commitProven(ctx context.Context) error {
 	if prover, ok := r.Source.(db.Prover); ok && r.Position != "" {
-		delivered := db.Delivered{Position: r.Position, Evidence: r.Evidence}
-		if r.witness.Slot == r.Slot {
-			delivered.Copied = r.witness.Evidence
-		}
-
-		position, evidence, err := prover.Prove(ctx, r.Slot, delivered)
+		position, evidence, err := prover.Prove(ctx, r.Slot, r.delivered())
 		if err != nil {
 			return err
 		}

@@ -188,7 +188,9 @@ func (s *Sync) checkRecopy(ctx context.Context, session db.Session, known *state
 		return err
 	}
 
-	tables = slices.DeleteFunc(tables, func(table db.Placement) bool { return known.tables[table.Name] == nil || known.tables[table.Name].IsGone })
+	tables = slices.DeleteFunc(tables, func(table db.Placement) bool {
+		return known.tables[table.Name] == nil || known.tables[table.Name].IsGone
+	})
 	_, err = s.requireSides(ctx, session, known, tables, purpose)
 	return err
 }

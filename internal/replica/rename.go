@@ -24,7 +24,13 @@ func (f *follower) rename(ctx context.Context, table *followed, version *db.Tabl
 		return err
 	}
 
-	if existing != nil || !f.canRename(table.tableState, version) {
+	// Another sync may still be copying a table with that name.
+	rivals, err := f.findRivals(ctx, []db.Placement{{From: version, Name: name}})
+	if err != nil {
+		return err
+	}
+
+	if existing != nil || len(rivals) > 0 || !f.canRename(table.tableState, version) {
 		return f.copyAgain(table, "it was renamed to "+version.Name.String())
 	}
 

@@ -48,7 +48,9 @@ type head struct {
 	Series string `json:"series,omitempty"`
 	// Identity is that of the source.
 	Identity string `json:"source"`
-	Slot     string `json:"slot"`
+	// Server is its db.Site.Server at the last start.
+	Server string `json:"server,omitempty"`
+	Slot   string `json:"slot"`
 	// FormerSlots were given up, but a frozen run may still create them.
 	FormerSlots []string `json:"former_slots,omitempty"`
 	// Position is that of all published tables. It is empty until the source keeps its log.

@@ -115,6 +115,10 @@ func (s *Sync) Check(ctx context.Context) ([]db.Problem, error) {
 		return nil, errAlreadyFinished
 	}
 
+	return s.checkSidesFirst(ctx, session, known, placements)
+}
+
+func (s *Sync) checkTables(ctx context.Context, session db.Session, known *state, placements []db.Placement) ([]db.Problem, error) {
 	// Once the sync has begun, a new table with a problem stops only itself.
 	var followed, added []db.Placement
 	for _, placement := range placements {

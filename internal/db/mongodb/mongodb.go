@@ -208,6 +208,12 @@ type Hello struct {
 	// Time is that of the last write.
 	Time      bson.Timestamp `bson:"operationTime"`
 	LocalTime time.Time      `bson:"localTime"`
+
+	Hosts       []string `bson:"hosts"`
+	IsSecondary bool     `bson:"secondary"`
+	Topology    struct {
+		Process bson.ObjectID `bson:"processId"`
+	} `bson:"topologyVersion"`
 }
 
 // AskServer returns what the primary says about itself.

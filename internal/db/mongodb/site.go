@@ -29,22 +29,13 @@ func (s *Server) Locate(ctx context.Context) (db.Site, error) {
 	slices.Sort(answer.Hosts)
 	site := db.Site{
 		Identity: "mongodb:" + answer.SetName + "/" + database.Name(), Server: strings.Join(answer.Hosts, ","),
-		Instance: answer.Instance(), DefaultSchema: database.Name(),
+		Instance: answer.Topology.Process.Hex(), DefaultSchema: database.Name(),
 	}
 	if site.Written = map[string]uint64{answer.SetName + "/" + site.Server: 0}; answer.IsSecondary {
 		site.Replicated = site.Written
 	}
 
 	return site, WrapError("connect", err)
-}
-
-// Instance is db.Site.Instance. It is empty before version 4.4.
-func (h Hello) Instance() string {
-	if h.Topology.Process.IsZero() {
-		return ""
-	}
-
-	return "mongodb:" + h.Topology.Process.Hex()
 }
 
 // Recognize implements db.Recognizer. Many replica sets have the same name, but their collections have unique ids.

@@ -11,9 +11,9 @@ import (
 	"github.com/mqbridge/mqb/internal/db/sqlrows"
 )
 
-// InstanceSQL is db.Site.Instance. A copied disk keeps server_uuid, and MariaDB has none. The upper bits of UUID_SHORT
+// instanceSQL is db.Site.Instance. A copied disk keeps server_uuid, and MariaDB has none. The upper bits of UUID_SHORT
 // are the second in which the server has started.
-const InstanceSQL = "CONCAT_WS(':', 'mysql', @@hostname, @@port, @@datadir, @@server_id, UUID_SHORT() >> 24)"
+const instanceSQL = "CONCAT_WS(':', 'mysql', @@hostname, @@port, @@datadir, @@server_id, UUID_SHORT() >> 24)"
 
 const codeSyntaxError, codeRightNeeded = 1064, 1227
 
@@ -57,7 +57,7 @@ func (l Locator) writersOf(gtids string) map[string]uint64 {
 // Locate implements db.Locator.
 func (l Locator) Locate(ctx context.Context) (site db.Site, err error) {
 	var account string
-	err = l.DB.QueryRowContext(ctx, "SELECT "+InstanceSQL+", COALESCE(DATABASE(), ''), @@lower_case_table_names != 0,"+
+	err = l.DB.QueryRowContext(ctx, "SELECT "+instanceSQL+", COALESCE(DATABASE(), ''), @@lower_case_table_names != 0,"+
 		" CONCAT(QUOTE(SUBSTRING_INDEX(CURRENT_USER(), '@', 1)), '@', QUOTE(SUBSTRING_INDEX(CURRENT_USER(), '@', -1)))").
 		Scan(&site.Instance, &site.DefaultSchema, &site.IgnoresCase, &account)
 	if err != nil {

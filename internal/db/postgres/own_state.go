@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -27,8 +28,11 @@ func (l Login) Tables(states ...durable.State) durable.Server {
 
 // Slot returns the database as the server of a replication slot.
 func (l Login) Slot(name string) durable.Server {
-	return l.newServer("slots", []durable.State{{Name: name}}, findLocalSlots)
+	return l.newServer("slots", []durable.State{{Name: name}}, findWeakSlots)
 }
+
+// Slots is Slot for a route that doesn't know the name.
+func (l Login) Slots() durable.Server { return l.newServer("slots", nil, findWeakSlots) }
 
 // weaknessFinder gets the names of states, and what each of them guards.
 type weaknessFinder func(ctx context.Context, client *Client, names, guarded []string) ([]durable.Weakness, error)
@@ -89,7 +93,24 @@ const waitsForStandbysSQL = `(coalesce(current_setting('synchronized_standby_slo
 const localSlotsSQL = `SELECT slot_name::text, database::text FROM pg_replication_slots s
 	WHERE slot_name::text = ANY ($1::text[]) AND database = current_database() AND to_jsonb(s) ->> 'failover' = 'false' AND ` + waitsForStandbysSQL + ` ORDER BY 1`
 
-func findLocalSlots(ctx context.Context, client *Client, names, _ []string) (found []durable.Weakness, err error) {
+// findWeakSlots also names the slots that nobody reads, unless a route has them.
+func findWeakSlots(ctx context.Context, client *Client, names, _ []string) ([]durable.Weakness, error) {
+	found, err := findLocalSlots(ctx, client, names)
+	if err != nil {
+		return found, err
+	}
+
+	unread, err := UnreadSlots(ctx, client)
+	for _, slot := range unread {
+		if !slices.Contains(names, slot.Name) {
+			found = append(found, durable.Weakness{Problem: slot.Warning, Advice: slot.Advice, Fix: slot.Drop})
+		}
+	}
+
+	return found, err
+}
+
+func findLocalSlots(ctx context.Context, client *Client, names []string) (found []durable.Weakness, err error) {
 	_, err = client.Rows(ctx, func(rows pgx.Rows) error {
 		var slot, database string
 		err := rows.Scan(&slot, &database)

@@ -8,13 +8,13 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 )
 
-// InstanceSQL is db.Site.Instance. Clones share the system id, but don't start in the same microsecond.
-const InstanceSQL = `'postgres:' || extract(epoch FROM pg_postmaster_start_time()) || '/' || current_database()`
+// instanceSQL is db.Site.Instance. Clones share the system id, but don't start in the same microsecond.
+const instanceSQL = `'postgres:' || extract(epoch FROM pg_postmaster_start_time()) || '/' || current_database()`
 
 // Locate is db.Locator.Locate, without the default schema.
 func Locate(ctx context.Context, conn *pgx.Conn) (site db.Site, err error) {
 	var isStandby, mayIdentify bool
-	err = conn.QueryRow(ctx, "SELECT "+InstanceSQL+", pg_is_in_recovery(), has_function_privilege('pg_control_system()', 'EXECUTE')").
+	err = conn.QueryRow(ctx, "SELECT "+instanceSQL+", pg_is_in_recovery(), has_function_privilege('pg_control_system()', 'EXECUTE')").
 		Scan(&site.Instance, &isStandby, &mayIdentify)
 	if err != nil || !mayIdentify { // only a source needs that right
 		return site, err

@@ -86,6 +86,12 @@ func Run(ctx context.Context, sync *replica.Sync, options Options) (Report, erro
 	}
 	defer session.Close()
 
+	if options.Repairs {
+		if err := sync.CheckRepair(ctx, session, placements); err != nil {
+			return Report{}, err
+		}
+	}
+
 	v := &verifier{Options: options, sync: sync, session: session}
 	status, err := v.readPhases(ctx)
 	if err != nil {

@@ -9,10 +9,11 @@ import (
 	"github.com/mqbridge/mqb/internal/replica"
 )
 
-// findUnreadSlots never fails a command, since the slots belong to others.
+// findUnreadSlots never fails a command, since the slots belong to others. The command itself reports a server that
+// it can't reach or log in to.
 func findUnreadSlots(ctx context.Context, sync *replica.Sync) []db.UnreadSlot {
 	slots, err := sync.UnreadSlots(ctx)
-	if err != nil && ctx.Err() == nil && fault.Classify(err) != fault.ClassConnection {
+	if err != nil && ctx.Err() == nil && fault.Classify(err) == fault.ClassRetryable {
 		sync.Log.Warn("can't tell whether the source has slots that nobody reads", "error", err)
 	}
 

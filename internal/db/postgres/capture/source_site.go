@@ -64,6 +64,27 @@ func (s *source) InspectLog(ctx context.Context, slot string, delivered db.Deliv
 			return log, fmt.Errorf("publication %s was dropped: %w", missing, fault.ErrGap)
 		}
 
-		return log, Slot{Name: slot}.Check(ctx, conn, parseLSN(string(delivered.Position)))
+		return log, s.inspectSlot(ctx, slot, delivered)
 	})
+}
+
+// inspectSlot is the part of Prove that doesn't take the slot from its reader.
+func (s *source) inspectSlot(ctx context.Context, slot string, delivered db.Delivered) error {
+	known, err := decodeHistory(delivered)
+	if err != nil {
+		return err
+	}
+
+	conn, _, err := s.Config.ConnectReplication(ctx)
+	if err != nil {
+		return err
+	}
+	defer postgres.CloseConn(conn)
+
+	partial := &proof{LogOptions: s.logOptions(slot, delivered.Position), History: known, conn: conn}
+	if err := partial.followTimeline(ctx); err != nil {
+		return err
+	}
+
+	return partial.Slot.Check(ctx, conn, partial.From)
 }
