@@ -15,7 +15,7 @@ import (
 // are the second in which the server has started.
 const instanceSQL = "CONCAT_WS(':', 'mysql', @@hostname, @@port, @@datadir, @@server_id, UUID_SHORT() >> 24)"
 
-const codeSyntaxError, codeRightNeeded = 1064, 1227
+const codeUnknownDatabase, codeSyntaxError, codeRightNeeded = 1049, 1064, 1227
 
 // Locator is a db.Locator and a db.Recognizer with the errors of the driver.
 type Locator struct {
@@ -167,7 +167,7 @@ func (l Locator) ReadSyncs(ctx context.Context, names []string, each func(db.Syn
 		item := db.SyncItem{Schema: schema}
 		err := sqlrows.Query(ctx, l.DB, "SELECT sync, name, value FROM "+QuoteTable(schema, db.StateTable)+filter).
 			Each([]any{&item.Sync, &item.Name, &item.Value}, func() { each(item) })
-		if err != nil && !slices.Contains([]uint16{CodeTableDenied, CodeNoSuchTable, codeNoSuchDatabase}, Code(err)) {
+		if err != nil && !slices.Contains([]uint16{CodeTableDenied, CodeNoSuchTable, codeUnknownDatabase}, Code(err)) {
 			return err
 		}
 	}

@@ -31,7 +31,7 @@ func TestHealthSaysWhetherASyncRuns(t *testing.T) {
 		await(false)
 		p.follow()
 		await(true)
-	}, "PostgreSQL to PostgreSQL", "PostgreSQL to SQLite", "MySQL to MySQL", "MariaDB to SQLite", "MongoDB to MongoDB")
+	}, "PostgreSQL to PostgreSQL", "PostgreSQL to SQLite", "MariaDB to MariaDB", "MySQL to SQLite", "MongoDB to MongoDB")
 }
 
 func TestHealthFindsAPurgedLogOfMariaDB(t *testing.T) {

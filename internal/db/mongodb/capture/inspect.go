@@ -27,6 +27,12 @@ func (s *source) HasRows(ctx context.Context, name db.Name) (bool, error) {
 
 // InspectLog implements db.Inspector. Only a stream can tell whether the oplog still has a position.
 func (s *source) InspectLog(ctx context.Context, slot string, delivered db.Delivered) (log db.LogState, err error) {
+	if mark := max(delivered.Evidence, delivered.Copied); mark != "" {
+		if _, err := s.provenMark(ctx, mark, 0); err != nil {
+			return log, mongodb.WrapError("read the changes", err)
+		}
+	}
+
 	opened, err := s.Follow(ctx, "", delivered.Position)
 	if err != nil {
 		return log, err

@@ -25,6 +25,7 @@ const changeWait = 200 * time.Millisecond
 // may repeat that change, which is harmless with whole documents.
 type stream struct {
 	source  *source
+	slot    string // names the stream among the operations of the server
 	db      *mongo.Database
 	changes *mongo.ChangeStream
 	// openedAt is where changes begins. A token with this time doesn't say that the server has read anything.
@@ -50,7 +51,7 @@ type streamed struct {
 }
 
 // Follow implements db.Source. Streams don't disturb each other, so an earlier one may stay.
-func (s *source) Follow(ctx context.Context, _ string, from db.Position) (db.Stream, error) {
+func (s *source) Follow(ctx context.Context, slot string, from db.Position) (db.Stream, error) {
 	start, err := parseTime(string(from))
 	if err != nil {
 		return nil, err
@@ -61,7 +62,7 @@ func (s *source) Follow(ctx context.Context, _ string, from db.Position) (db.Str
 		return nil, mongodb.WrapError("connect", err)
 	}
 
-	opened := &stream{source: s, db: db, from: start, reached: start, collections: map[string]*streamed{}}
+	opened := &stream{source: s, slot: slot, db: db, from: start, reached: start, collections: map[string]*streamed{}}
 	if err := opened.open(ctx, start); err != nil {
 		return nil, mongodb.WrapError("read the changes", err)
 	}
@@ -88,7 +89,7 @@ func (s *stream) open(ctx context.Context, at clusterTime) error {
 		{"$unset": "updateDescription"},
 	}
 	settings := options.ChangeStream().SetFullDocument(options.UpdateLookup).SetStartAtOperationTime(at.timestamp()).
-		SetMaxAwaitTime(changeWait).SetBatchSize(mongodb.BatchRows)
+		SetMaxAwaitTime(changeWait).SetBatchSize(mongodb.BatchRows).SetComment(s.slot)
 	changes, err := s.db.Watch(ctx, stages, settings)
 	if err != nil {
 		return err

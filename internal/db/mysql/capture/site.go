@@ -5,6 +5,8 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db/sqlrows"
 	"github.com/mqbridge/mqb/internal/wording"
 )
 
@@ -47,12 +49,13 @@ func (s *source) HasRows(ctx context.Context, name db.Name) (bool, error) {
 
 func (s *source) InspectLog(ctx context.Context, slot string, delivered db.Delivered) (db.LogState, error) {
 	return askServer(ctx, s, "read the binary log", func(server *server) (log db.LogState, err error) {
-		history, _, err := parsePosition(string(delivered.Position))
-		if err != nil {
-			return log, err
+		log.IsRead, log.IsUnread = server.findReader(ctx, serverIDOf(slot))
+		history, _, err := server.checkedPosition(ctx, delivered.Position)
+		if err == nil && !log.IsRead { // a run has done that
+			err = server.tryLog(ctx, history, delivered)
 		}
 
-		if err := server.CheckPosition(ctx, history); err != nil {
+		if err != nil {
 			return log, err
 		}
 
@@ -60,4 +63,48 @@ func (s *source) InspectLog(ctx context.Context, slot string, delivered db.Deliv
 		log.Behind = wording.Count(max(0, present.Count()-history.Count()), "transaction")
 		return log, err
 	})
+}
+
+// tryLog compares the last transactions, and begins to read. Only then does MariaDB say that it has deleted a log.
+func (s *server) tryLog(ctx context.Context, after binlog.History, delivered db.Delivered) error {
+	for _, evidence := range []db.Evidence{delivered.Evidence, delivered.Copied} {
+		if _, err := s.checkedMark(ctx, evidence); err != nil {
+			return err
+		}
+	}
+
+	log, err := s.openSideLog(ctx, after)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+
+	_, err = log.streamer.GetEvent(ctx)
+	return err
+}
+
+// findReader returns false twice if the server doesn't list its readers. MariaDB needs REPLICATION MASTER ADMIN for that.
+func (s *server) findReader(ctx context.Context, serverID uint32) (isPresent, isAbsent bool) {
+	query := "SHOW REPLICAS"
+	if s.IsMariaDB {
+		query = "SHOW SLAVE HOSTS"
+	}
+
+	rows, err := s.DB.QueryContext(ctx, query)
+	if err != nil {
+		return false, false
+	}
+	defer rows.Close()
+
+	columns, err := rows.Columns()
+	_, targets := sqlrows.ScanTargets(len(columns))
+	for err == nil && rows.Next() {
+		var listed int64 // some versions show it with a sign
+		targets[0] = &listed
+		if err = rows.Scan(targets...); uint32(listed) == serverID {
+			return true, false
+		}
+	}
+
+	return false, err == nil && rows.Err() == nil
 }

@@ -104,8 +104,7 @@ func (s *source) Follow(ctx context.Context, slot string, from db.Position) (db.
 		return nil, err
 	}
 
-	// Real servers usually have small ids.
-	if st.log, err = server.OpenLog(ctx, uint32(xxh3.HashString(slot))|1<<31, heartbeat, history, server.hasTable); err != nil {
+	if st.log, err = server.OpenLog(ctx, serverIDOf(slot), heartbeat, history, server.hasTable); err != nil {
 		return nil, err
 	}
 
@@ -125,6 +124,9 @@ func (s *server) checkedPosition(ctx context.Context, from db.Position) (history
 
 	return history, note, s.CheckPosition(ctx, history)
 }
+
+// serverIDOf avoids the small ids that real servers usually have.
+func serverIDOf(slot string) uint32 { return uint32(xxh3.HashString(slot)) | 1<<31 }
 
 // resumeAlterations takes over what an earlier stream has read but not reported.
 func (s *stream) resumeAlterations(ctx context.Context, note string) error {
