@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/db"
+	dial "github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/capture"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -71,6 +73,11 @@ func (r *reader) addRow(ctx context.Context, batch *message.Batch) (added bool, 
 			r.transaction.changes++
 			return true, nil
 		}
+	}
+
+	if err := r.log.Load().CheckText(r.pending, db.Selection{}); err != nil {
+		return false, connectors.Permanent(r.describe("read slot "+r.config.SlotName, err),
+			fmt.Sprintf("%s; then run SELECT pg_drop_replication_slot('%s') and mqbctl checkpoint reset %s, which skips the unread changes", dial.EncodingRemedy, r.config.SlotName, r.spec.Name))
 	}
 
 	return r.addChange(ctx, batch, relation, operation)

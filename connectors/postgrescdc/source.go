@@ -172,6 +172,8 @@ func (s *source) gapWithHint(err error, hint string) error {
 
 // remedies are hints for errors of the server, by SQLSTATE.
 var remedies = map[string]string{
+	dial.CodeInvalidText: dial.EncodingHint,
+
 	"28000": "let the user connect for replication, in pg_hba.conf too",
 	"28P01": "check the user and the password in url",
 	"3D000": "create the database, or correct url",

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	dial "github.com/mqbridge/mqb/internal/db/postgres"
 )
 
 const (
@@ -28,6 +30,10 @@ func (s *source) Warnings(ctx context.Context) (warnings []string, err error) {
 
 	if err := s.warnAboutSlot(ctx, conn, warn); err != nil {
 		return nil, err
+	}
+
+	if dial.StoresAnyBytes(conn.PgConn()) {
+		warn(dial.EncodingWarning + " (" + dial.EncodingRemedy + ")")
 	}
 
 	var unpublished string

@@ -102,6 +102,8 @@ func (s *Side) WrapError(operation string, err error) error {
 	switch {
 	case errors.Is(err, db.ErrValue):
 		return fault.Permanent(err, "change the value in the source and copy the table again, give the target's column another type, or leave the column out")
+	case code == CodeInvalidText && s.side == "source":
+		return fault.Permanent(err, EncodingHint)
 	case isMissing && s.side == "source": // it was dropped a moment ago
 		return err
 	case isMissing || code == CodeNotNull:

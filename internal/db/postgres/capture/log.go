@@ -57,6 +57,8 @@ type Log struct {
 	buffer  *bufio.Reader
 	decoder Decoder
 	monitor *monitor
+	// hasAnyBytes means that the server sends text unchecked.
+	hasAnyBytes bool
 
 	writing    sync.Mutex
 	confirmed  atomic.Uint64
@@ -93,13 +95,14 @@ func openLogAt(ctx context.Context, conn *pgx.Conn, buffer *bufio.Reader, option
 			return err
 		}
 
-		return pglogrepl.StartReplication(ctx, conn.PgConn(), options.Slot.Name, from, start)
+		return startUnchecked(ctx, conn.PgConn(), func() error { return pglogrepl.StartReplication(ctx, conn.PgConn(), options.Slot.Name, from, start) })
 	})
 	if err != nil {
 		return nil, err
 	}
 
 	log := &Log{options: options, conn: conn.PgConn(), buffer: buffer, monitor: watcher, life: wait.NewLifetime()}
+	log.hasAnyBytes = postgres.StoresAnyBytes(log.conn)
 	log.background.Go(log.keepReporting)
 	log.background.Go(log.keepMonitoring)
 	return log, nil

@@ -76,6 +76,7 @@ func checkSourceServer(ctx context.Context, conn *pgx.Conn, slot string, found *
 	found.Add(!server.Creates && !server.HasSlot, "the source's role "+server.Role+" may not create a publication", "GRANT CREATE ON DATABASE "+server.Database+" TO "+server.Role+";")
 	found.Add(!server.HasSlot && server.Slots >= server.MaxSlots, "the source has no free replication slot",
 		fmt.Sprintf("ALTER SYSTEM SET max_replication_slots = %d; -- then restart the server", server.Slots+4))
+	found.Warn(postgres.StoresAnyBytes(conn.PgConn()), postgres.EncodingWarning, "-- If it has such text, "+postgres.EncodingRemedy+".")
 	return server.Role, nil
 }
 

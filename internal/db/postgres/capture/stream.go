@@ -144,6 +144,10 @@ func (s *stream) step() (isReady bool, err error) {
 	case EntryBegin:
 		s.stamper.noteBegin(uint64(entry.Commit), entry.Transaction)
 	case EntryChange:
+		if err := s.log.CheckText(entry, s.Selection); err != nil {
+			return false, fault.Permanent(fmt.Errorf("source: %w", err), postgres.EncodingRemedy+"; then run mqbctl sync recopy SOURCE TARGET --all")
+		}
+
 		// The partition may be a synced table of its own before and after, whose rows then miss this change.
 		if s.hasChange = entry.Leaf != nil; s.hasChange {
 			s.event = db.Event{Kind: db.EventRewritten, Table: s.newLogged(entry.Leaf, nil), Reason: "it was attached to another table"}
