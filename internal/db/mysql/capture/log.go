@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-mysql-org/go-mysql/client"
@@ -12,6 +13,7 @@ import (
 
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/wait"
 )
 
 const (
@@ -28,6 +30,11 @@ type Log struct {
 	decoder
 	syncer   *replication.BinlogSyncer
 	streamer *replication.BinlogStreamer
+
+	// life ends with Close, or when the server shuts down.
+	life wait.Lifetime
+	// isWaiting means that the reader has taken all events.
+	isWaiting atomic.Bool
 }
 
 // OpenLog lets the server send everything after some transactions. isWanted picks the tables whose rows are read,
@@ -77,6 +84,7 @@ func (s *Server) newLog(ctx context.Context, serverID uint32, heartbeat time.Dur
 	return &Log{
 		decoder: decoder{server: s, maps: map[string]*TableMap{}, savepoints: map[string]int{}},
 		syncer:  replication.NewBinlogSyncer(config),
+		life:    wait.NewLifetime(),
 	}, nil
 }
 
@@ -86,7 +94,38 @@ func (l *Log) started(streamer *replication.BinlogStreamer, err error) (*Log, er
 		return nil, l.server.report.WrapError("start reading the binary log", err)
 	}
 
+	if l.server.IsMariaDB {
+		go l.leaveAtShutdown()
+	}
+
 	return l, nil
+}
+
+// leaveAtShutdown disconnects once the server accepts no more sessions. MariaDB doesn't stop while it is
+// sending an event, and a reader with a blocked output takes none.
+func (l *Log) leaveAtShutdown() {
+	for wait.Sleep(l.life, time.Second) == nil {
+		if l.isWaiting.Load() {
+			continue
+		}
+
+		if err := l.server.DB.PingContext(l.life); err != nil && dial.Code(err) == 0 && l.life.Err() == nil {
+			l.life.End()
+			l.syncer.Close()
+		}
+	}
+}
+
+func (l *Log) awaitEvent(ctx context.Context) (*replication.BinlogEvent, error) {
+	l.isWaiting.Store(true)
+	defer l.isWaiting.Store(false)
+
+	event, err := l.streamer.GetEvent(ctx)
+	if err != nil && l.life.Err() != nil {
+		return nil, fmt.Errorf("the server has stopped: %w", gomysql.ErrBadConn)
+	}
+
+	return event, err
 }
 
 // ProbeLog checks the replication privilege, for which the only way is to start a reader.
@@ -101,6 +140,7 @@ func (s *Server) ProbeLog(ctx context.Context, after binlog.History) error {
 
 // Close also ends the session on the server, which would notice only at its next event.
 func (l *Log) Close() {
+	l.life.End()
 	if session := l.syncer.LastConnectionID(); session > 0 {
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
@@ -132,7 +172,7 @@ func (l *Log) Next(ctx context.Context) (*Entry, error) {
 	}
 
 	if !l.HasArrived() {
-		event, err := l.streamer.GetEvent(ctx)
+		event, err := l.awaitEvent(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -150,7 +190,7 @@ func (l *Log) Next(ctx context.Context) (*Entry, error) {
 // nextMark skips to the next transaction. It is used instead of Next.
 func (l *Log) nextMark(ctx context.Context) (binlog.Mark, error) {
 	for {
-		event, err := l.streamer.GetEvent(ctx)
+		event, err := l.awaitEvent(ctx)
 		if err != nil {
 			return binlog.Mark{}, err
 		}
