@@ -96,7 +96,7 @@ const adoptionSQL = `WITH RECURSIVE up AS (SELECT inhparent, xmin FROM pg_inheri
 
 func (s *source) readAdoption(ctx context.Context, partition uint32) (adoption, error) {
 	var found []adoption
-	err := s.query(ctx, "look at a partition", func(conn *pgx.Conn) error {
+	err := s.queryYielding(ctx, "look at a partition", func(ctx context.Context, conn *pgx.Conn) error {
 		// The role may have no right to a new table, and then reads it through its parent.
 		var name *string
 		err := conn.QueryRow(ctx, `SELECT (CASE WHEN has_table_privilege($1::int8::oid, 'SELECT') THEN $1::int8::oid::regclass

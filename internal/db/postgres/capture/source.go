@@ -104,7 +104,8 @@ func (s *source) publications() []string {
 }
 
 func (s *source) Tables(ctx context.Context) (tables []*db.Table, err error) {
-	err = s.query(ctx, "list the tables", func(conn *pgx.Conn) error {
+	err = s.queryYielding(ctx, "list the tables", func(ctx context.Context, conn *pgx.Conn) error {
+		tables = nil
 		relations, err := s.selectedRelations(ctx, conn)
 		for _, relation := range relations {
 			if !relation.IsUnlogged {

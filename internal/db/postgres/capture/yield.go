@@ -46,3 +46,12 @@ func (s *source) untilUnlocked(ctx context.Context, work func() error) error {
 		}
 	}
 }
+
+// queryYielding is query for work that takes locks, as functions that describe a table do. It may be repeated.
+func (s *source) queryYielding(ctx context.Context, operation string, work func(context.Context, *pgx.Conn) error) error {
+	return s.untilUnlocked(ctx, func() error {
+		return s.query(ctx, operation, func(conn *pgx.Conn) error {
+			return s.giveWay(ctx, conn, func(ctx context.Context) error { return work(ctx, conn) })
+		})
+	})
+}
