@@ -42,7 +42,7 @@ func (a Auditor) Run(ctx context.Context, audit *replica.Audit) {
 	for audit.AwaitMigrations(ctx) == nil {
 		began := time.Now()
 		due, err := a.findDue(ctx)
-		pause := max(min(a.Every, auditPace), min(20*time.Since(began), time.Minute)) // the state grows with the number of tables
+		pause := max(min(a.Every, auditPace), min(5*time.Since(began), time.Minute)) // the state grows with the number of tables
 		for i := 0; err == nil && i < len(due); i++ {
 			err = a.auditTable(ctx, audit, due[i])
 		}
