@@ -1,5 +1,5 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
-SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files outboxes verify sync histories migrations rows pairs packaging upgrade
+SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files outboxes verify audit sync histories migrations rows pairs packaging upgrade
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -55,6 +55,10 @@ soak-outboxes:
 # verify with a million rows, and between all systems.
 soak-verify:
 	MQB_VERIFY_ROWS=1000000 MQB_VERIFY_PAIRS=all $(SOAK_TEST) -run 'TestVerifyFindsAndRepairs|TestVerifyIsClean' ./test/system/dbsync
+
+# Audits of a million rows during ten minutes of load, and then one changed row.
+soak-audit:
+	MQB_AUDIT_ROWS=1000000 MQB_AUDIT_LOAD=10m $(SOAK_TEST) -v -run TestTheAuditUnderLoad ./test/system/dbsync
 
 # sync from the newest PostgreSQL, and in long storms.
 soak-sync:

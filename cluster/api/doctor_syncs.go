@@ -43,6 +43,10 @@ func (s *Server) checkSync(ctx context.Context, name string) (checks []Check) {
 	}
 
 	for _, table := range progress.Tables {
+		if table.Audit != nil && table.Audit.Difference != "" {
+			checks = append(checks, Check{VerdictWarn, checkTables, name, table.Name + " differs from the source", "run mqbctl verify SOURCE TARGET, and add --repair to fix the rows"})
+		}
+
 		if table.Unlogged == "" {
 			continue
 		}

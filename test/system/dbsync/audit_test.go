@@ -242,6 +242,8 @@ func TestTheAuditResumesWithTheNextOwnerAndEndsWithTheSync(t *testing.T) {
 
 	stop = p.follow()
 	p.awaitAudit("b", wasEqual)
+	p.inSource("CREATE TABLE c (id int PRIMARY KEY)") // its audit comes after all that were due
+	p.awaitAudit("c", wasEqual)
 	if later := p.awaitAudit("a", wasEqual); later != first {
 		t.Errorf("the first table was audited again: %+v", later)
 	}
@@ -254,7 +256,7 @@ func TestTheAuditResumesWithTheNextOwnerAndEndsWithTheSync(t *testing.T) {
 
 	const results = "SELECT count(*) FROM __mqb_sync WHERE item LIKE 'audit/%'"
 	p.drain()
-	p.wantInTarget(results, "1")
+	p.wantInTarget(results, "2")
 	if err := p.with(func(s *replica.Sync) error { return s.End(t.Context(), false) }); err != nil {
 		t.Fatal(err)
 	}

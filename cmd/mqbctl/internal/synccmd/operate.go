@@ -96,6 +96,7 @@ func (s syncStatus) write(w io.Writer) {
 	fmt.Fprintln(w)
 	s.writeHealth(cli.SafeWriter{Writer: w})
 	writeProblems(cli.SafeWriter{Writer: w}, unloggedChanges(s.Status))
+	writeAudits(w, s.Tables)
 }
 
 func (s syncStatus) writeHealth(w io.Writer) {
