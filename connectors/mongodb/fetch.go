@@ -253,6 +253,10 @@ var errNoChanges = &connectors.Error{
 
 // follow reads the changes after the position, or after the beginning of the first pass.
 func (f *fetcher) follow(ctx context.Context) error {
+	if err := f.markUntil(ctx, f.unmarkedUntil()); err != nil {
+		return err
+	}
+
 	o := options.ChangeStream().SetFullDocument(options.UpdateLookup).SetMaxAwaitTime(changeWait).SetBatchSize(fetchRows)
 	if f.at.Resume != nil {
 		o.SetResumeAfter(f.at.Resume)
@@ -273,10 +277,6 @@ func (f *fetcher) follow(ctx context.Context) error {
 	}
 
 	defer dial.CleanUp(changes.Close)
-	if err := f.markUntil(ctx, f.unmarkedUntil()); err != nil {
-		return err
-	}
-
 	return f.sendChanges(ctx, changes)
 }
 
