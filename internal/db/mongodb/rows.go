@@ -67,8 +67,10 @@ func FieldsOf(document []byte) iter.Seq[bsoncore.Element] {
 
 // RowMaker makes the rows of one collection. A row is valid until the next call.
 type RowMaker struct {
-	// KeepsField is nil if no field is excluded.
-	KeepsField   func(name string) bool
+	// Excluded has patterns for the paths of the fields to leave out.
+	Excluded []string
+	// paths is a stack with the rest of each path, for each open subdocument.
+	paths        []string
 	id, document []byte
 	row          [2][]byte
 }
@@ -80,16 +82,9 @@ func (m *RowMaker) MakeRow(key, document []byte) (db.Row, error) {
 		return nil, fmt.Errorf("a document has no _id: %w", err)
 	}
 
-	if m.KeepsField != nil && document != nil {
-		var start int32
-		start, m.document = bsoncore.AppendDocumentStart(m.document[:0])
-		for field := range FieldsOf(document) {
-			if name := field.Key(); name == "_id" || m.KeepsField(name) {
-				m.document = append(m.document, field...)
-			}
-		}
-
-		document, _ = bsoncore.AppendDocumentEnd(m.document, start)
+	if len(m.Excluded) > 0 && document != nil {
+		m.document = m.appendWithout(m.document[:0], document, false, m.Excluded)
+		document = m.document
 	}
 
 	m.id = append(append(m.id[:0], byte(id.Type)), id.Data...)

@@ -44,7 +44,7 @@ func (s *source) checkCollection(found *mongodb.Collection, table *db.Table) (pr
 		return []db.Problem{{What: "the collection " + found.Name + " is " + obstacle, Fix: "-- Exclude it from the sync."}}
 	}
 
-	if !s.Options.Selection.HasColumn(table.Name, "_id") {
+	if s.excludesID(table.Name) {
 		problems = append(problems, db.Problem{What: "the field _id of " + found.Name + " is excluded", Fix: "-- Exclude only other fields."})
 	}
 

@@ -82,33 +82,11 @@ func (s *source) describe(ctx context.Context, isWanted func(name string) bool) 
 			return nil, mongodb.WrapError("list the indexes of "+found.Name, err)
 		}
 
-		table.Storage = fmt.Sprintf("%x %q", found.Info.UUID.Data, s.excludedFields(table.Name))
+		table.Storage = fmt.Sprintf("%x %s", found.Info.UUID.Data, s.describeExcluded(table.Name))
 		tables = append(tables, table)
 	}
 
 	return tables, nil
-}
-
-// excludedFields returns the patterns for columns that are about a collection.
-func (s *source) excludedFields(name db.Name) (patterns []string) {
-	for _, pattern := range s.Options.Selection.ExcludedColumns {
-		parts := strings.SplitN(pattern, ".", 3)
-		if db.Matches(pattern, name.Schema, name.Table, parts[len(parts)-1]) {
-			patterns = append(patterns, pattern)
-		}
-	}
-
-	slices.Sort(patterns)
-	return patterns
-}
-
-func (s *source) newRowMaker(name db.Name) *mongodb.RowMaker {
-	excluded := db.Selection{ExcludedColumns: s.excludedFields(name)}
-	if excluded.ExcludedColumns == nil {
-		return &mongodb.RowMaker{}
-	}
-
-	return &mongodb.RowMaker{KeepsField: func(field string) bool { return excluded.HasColumn(name, field) }}
 }
 
 // Rewritten implements db.Source.
