@@ -80,12 +80,13 @@ func (s *source) dropSlot(ctx context.Context, ended connectors.EndedRoute) erro
 func (s *source) dropPublication(ctx context.Context, _ connectors.EndedRoute) error {
 	name := s.config.Publication
 	return s.withConnection(ctx, "drop publication "+name, func(conn *pgx.Conn) error {
-		var isMarked, hasSlot, isRead bool
+		var isMarked, hasSlot, isRead, hasHiddenReader bool
 		err := conn.QueryRow(ctx, `SELECT obj_description(oid, 'pg_publication') IS NOT DISTINCT FROM $2,
 				EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $3 AND database = current_database()),
-				EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'walsender' AND datname = current_database() AND strpos(query, $4) > 0)
+				EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'walsender' AND datname = current_database() AND strpos(query, $4) > 0),
+				EXISTS (SELECT FROM pg_replication_slots JOIN pg_stat_activity ON pid = active_pid WHERE database = current_database() AND backend_type IS NULL)
 			FROM pg_publication WHERE pubname = $1`, name, publicationMark, s.config.SlotName, strings.Trim(dial.QuoteText(dial.Quote(name)), "'"),
-		).Scan(&isMarked, &hasSlot, &isRead)
+		).Scan(&isMarked, &hasSlot, &isRead, &hasHiddenReader)
 
 		switch {
 		case errors.Is(err, pgx.ErrNoRows):
@@ -98,6 +99,8 @@ func (s *source) dropPublication(ctx context.Context, _ connectors.EndedRoute) e
 			return connectors.KeptError("slot " + s.config.SlotName + " still needs it")
 		case isRead:
 			return connectors.KeptError("another program is reading it")
+		case hasHiddenReader:
+			return connectors.KeptError("the role may not see whether another program is reading it, which needs GRANT pg_read_all_stats TO " + dial.Quote(s.dial.User()))
 		}
 
 		_, err = conn.Exec(ctx, "DROP PUBLICATION "+dial.Quote(name))

@@ -1,6 +1,7 @@
 package postgrescdc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -188,7 +189,7 @@ func (s *source) wrapError(operation string, err error) error {
 		return err
 	}
 
-	class, hint := dial.Classify(err), remedies[dial.Code(err)]
+	class, hint := dial.Classify(err), cmp.Or(dial.GrantHint(err, s.dial.User()), remedies[dial.Code(err)])
 	err = s.describe(operation, dial.ShortenConnectError(err))
 	switch class {
 	case dial.ClassConnection:

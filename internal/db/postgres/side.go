@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -95,7 +96,7 @@ func (s *Side) WrapError(operation string, err error) error {
 	}
 
 	class, code := Classify(err), Code(err)
-	hint := remedies[code]
+	hint := cmp.Or(GrantHint(err, s.Config.User()), remedies[code])
 	isMissing := code == CodeUndefinedTable || code == CodeUndefinedColumn
 	err = fmt.Errorf("%s: %s: %w%s", s.side, operation, ShortenConnectError(err), describePlace(err))
 	err = cause.At(routeSides[s.side], err)
