@@ -37,6 +37,8 @@ type replacing struct {
 	// key has the columns that the sorting key is made of. Rows need a value for those in required.
 	key, required []int
 	isDistributed bool
+	// expiresBy names a column outside the key by which a TTL removes rows, or is "".
+	expiresBy string
 }
 
 // describeOwnVersion says why a table with deletes needs the version of the change. The source's own counter
@@ -67,7 +69,7 @@ func (s *sink) inspectTable(ctx context.Context, table *target, columns []clickh
 
 	version, deleted := found.ReplacingColumns()
 	r := &replacing{version: slices.Index(table.names, version), deleted: slices.Index(table.names, deleted), isDistributed: isDistributed}
-	table.replacing = r
+	table.replacing, r.expiresBy = r, found.ChangingColumn(found.Expiry)
 	if r.version >= 0 {
 		column, template := &table.columns[r.version], s.findTemplate(version)
 		isWide := column.Type == message.TypeInt && column.Size >= 64

@@ -64,6 +64,8 @@ func (w *writer) readTarget(ctx context.Context) (*target, error) {
 		if !w.isStrict && (known == nil || known.obstacle != table.obstacle) {
 			w.logRating(table)
 		}
+
+		w.warnOfExpiry(known, table.replacing.expiresBy)
 	}
 
 	w.target.Store(table)
@@ -72,6 +74,15 @@ func (w *writer) readTarget(ctx context.Context) (*target, error) {
 
 // engineAge is how long a writer trusts the engine of a table with the same columns. EXCHANGE TABLES changes it.
 const engineAge = 10 * time.Second
+
+// warnOfExpiry warns once of a TTL that can remove the newest version of a row before an older one. known may be nil.
+func (w *writer) warnOfExpiry(known *target, column string) {
+	isKnown := known != nil && known.replacing != nil && known.replacing.expiresBy == column
+	if column != "" && !isKnown && (w.spec.InputCapabilities().Versioned || w.config.Operation != "") {
+		w.claim.Log.Warn("the TTL of the table depends on a column outside its key, so deleted rows and old values may return", "table", w.config.Table, "column", column,
+			"hint", "remove the TTL, or base it on the sorting key")
+	}
+}
 
 func (w *writer) logRating(table *target) {
 	if table.obstacle != "" {

@@ -11,6 +11,10 @@ type Engine struct {
 	Name                     string
 	arguments                [][]string
 	SortingKey, PartitionKey []string
+	// Expiry has the rules of the table's TTL that remove rows.
+	Expiry []string
+	// ExpiringColumns are those of the columns that have their own TTL.
+	columns, ExpiringColumns []string
 }
 
 var wordPattern = regexp.MustCompile(`(?s)'(?:[^'\\]|\\.)*'|` + "`(?:[^`\\\\]|\\\\.)*`" + `|\w+|\S`)
@@ -59,7 +63,8 @@ func ParseEngine(definition string) Engine {
 	}
 
 	expression := func(clause string) []string { return clauses[clause][min(1, len(clauses[clause])):] } // after BY or KEY
-	e := Engine{SortingKey: expression("ORDER"), PartitionKey: expression("PARTITION")}
+	e := Engine{SortingKey: expression("ORDER"), PartitionKey: expression("PARTITION"), Expiry: removingRules(clauses["TTL"])}
+	e.readColumnList(clauses[""])
 	if len(e.SortingKey) == 0 {
 		e.SortingKey = expression("PRIMARY")
 	}

@@ -16,6 +16,11 @@ func (p *Problems) Add(fix, format string, args ...any) {
 	*p = append(*p, db.Problem{What: fmt.Sprintf(format, args...), Fix: fix})
 }
 
+// AddSpoiling adds a problem that would cause wrong rows.
+func (p *Problems) AddSpoiling(fix, format string, args ...any) {
+	*p = append(*p, db.Problem{What: fmt.Sprintf(format, args...), Fix: fix, SpoilsRows: true})
+}
+
 // Warn adds a warning.
 func (p *Problems) Warn(fix, format string, args ...any) {
 	*p = append(*p, db.Problem{What: fmt.Sprintf(format, args...), Fix: fix, IsWarning: true})
@@ -51,11 +56,17 @@ func (s *Session) CheckExisting(ctx context.Context, found *Problems, placed db.
 
 	isView, err := s.db.IsView(ctx, placed.Name)
 	if isView {
-		found.Add("DROP VIEW "+existing.Quoted+";", "%s is a view in the target", placed.Name)
+		found.AddSpoiling("DROP VIEW "+existing.Quoted+";", "%s is a view in the target", placed.Name)
 	}
 
 	if isView || err != nil {
 		return nil, err
+	}
+
+	for _, column := range existing.Columns {
+		if column.IsComputed && placed.From.Find(column.Name) >= 0 {
+			found.Warn("-- unless the source computes it in the same way, make it an ordinary column", "column %s of table %s is generated, so it ignores the values of the source", column.Name, placed.Name)
+		}
 	}
 
 	if existing.HasKeyOf(placed.From) {

@@ -37,14 +37,31 @@ func (t *target) Check(ctx context.Context, tables []db.Placement) ([]db.Problem
 			}
 		}
 
-		if err != nil && clickhouse.Code(err) != codeAccessDenied {
+		switch {
+		case clickhouse.Code(err) == codeAccessDenied:
+			found = append(found, t.unchecked("table "+placement.Name.String(), "SELECT ON "+t.quoteTable(placement.Name)))
+		case err != nil:
 			return nil, wrapError("check table "+placement.Name.String(), err)
+		case existing != nil && found == nil:
+			found = t.checkMerges(placement.Name, placement.From, existing.engine)
 		}
 
 		problems = append(problems, found...)
 	}
 
-	return problems, nil
+	policies, err := t.checkPolicies(ctx, tables)
+	return append(problems, policies...), wrapError("check the row policies", err)
+}
+
+func (t *target) user() string { return cmp.Or(t.client.User, "default") }
+
+func (t *target) grantSQL(right string) string {
+	return "GRANT " + right + " TO " + clickhouse.QuoteName(t.user()) + ";"
+}
+
+// unchecked is the warning for a check that needs another right.
+func (t *target) unchecked(what, right string) db.Problem {
+	return db.Problem{What: "mqb can't check the target's " + what + ", because the user " + t.user() + " lacks a right", Fix: t.grantSQL(right), IsWarning: true}
 }
 
 func (t *target) checkDatabases(ctx context.Context, tables []db.Placement) (problems []db.Problem, err error) {
@@ -75,20 +92,15 @@ func (t *target) checkDatabases(ctx context.Context, tables []db.Placement) (pro
 }
 
 func (t *target) checkRights(ctx context.Context, rights []string) (problems []db.Problem, err error) {
-	user := t.client.User
-	if user == "" {
-		user = "default"
-	}
-
 	for _, right := range rights {
 		granted, err := t.queryNumber(ctx, "CHECK GRANT "+right)
 		switch {
 		case clickhouse.Code(err) == codeSyntax: // the statement is new in 24.12
-			return nil, nil
+			return []db.Problem{{What: "the rights of the user " + t.user() + " were not checked, because the target is too old to tell them", Fix: "-- It needs " + strings.Join(rights, ", and ") + ".", IsWarning: true}}, nil
 		case err != nil:
 			return nil, err
 		case granted == 0:
-			problems = append(problems, db.Problem{What: "the user " + user + " lacks " + right, Fix: "GRANT " + right + " TO " + clickhouse.QuoteName(user) + ";"})
+			problems = append(problems, db.Problem{What: "the user " + t.user() + " lacks " + right, Fix: t.grantSQL(right)})
 		}
 	}
 
@@ -115,7 +127,7 @@ func (t *target) checkTable(placement db.Placement, existing *table) (problems [
 	}
 
 	if existing != nil && !existing.isReplacing() {
-		problems = append(problems, db.Problem{What: fmt.Sprintf("table %s is not a %s", placement.Name, engine), Fix: t.moveAside(placement.Name)})
+		problems = append(problems, db.Problem{What: fmt.Sprintf("table %s is not a %s", placement.Name, engine), Fix: t.moveAside(placement.Name), SpoilsRows: true})
 	}
 
 	return problems

@@ -160,9 +160,14 @@ func TestAKeyColumnIsWidenedAndRenamed(t *testing.T) {
 	must(t, writer.Apply(t.Context(), []*db.Set{{Placement: table, Inserts: oneRow("5000000000", `"b"`)}}))
 	wantPeople(t, to, "`the id`, name", "1\ta\n5000000000\tb")
 
-	if problems, err := to.Check(t.Context(), []db.Placement{table}); err != nil || problems != nil {
+	if problems, err := to.Check(t.Context(), []db.Placement{table}); err != nil || len(withoutWarnings(problems)) > 0 {
 		t.Fatalf("Check finds %v, %v in the new table", problems, err)
 	}
+}
+
+// withoutWarnings is needed because the server of the tests doesn't show its row policies.
+func withoutWarnings(problems []db.Problem) []db.Problem {
+	return slices.DeleteFunc(slices.Clone(problems), func(problem db.Problem) bool { return problem.IsWarning })
 }
 
 func TestCheckReportsAllProblems(t *testing.T) {
@@ -191,13 +196,13 @@ func TestCheckReportsAllProblems(t *testing.T) {
 		}
 	}
 
-	for _, problem := range problems {
+	for _, problem := range withoutWarnings(problems) {
 		if !strings.HasPrefix(problem.Fix, "-- ") {
 			server.Query(t, problem.Fix)
 		}
 	}
 
-	if problems, err = to.Check(t.Context(), tables); err != nil || len(problems) != 1 {
+	if problems, err = to.Check(t.Context(), tables); err != nil || len(withoutWarnings(problems)) != 1 {
 		t.Errorf("after the fixes Check finds %v, %v, want only the missing key", problems, err)
 	}
 }

@@ -54,7 +54,9 @@ func (t *target) Check(ctx context.Context, tables []db.Placement) ([]db.Problem
 
 	for _, placement := range tables {
 		found, err := t.checkExisting(ctx, placement, terms == 0)
-		if err != nil && !mongodb.HasCode(err, mongodb.CodeUnauthorized) {
+		if mongodb.HasCode(err, mongodb.CodeUnauthorized) {
+			found = []db.Problem{{What: placement.Name.String() + " of the target was not checked, because the user may not look at it", Fix: "-- Grant the role readWrite on its database.", IsWarning: true}}
+		} else if err != nil {
 			return nil, mongodb.WrapError("check "+placement.Name.String(), err)
 		}
 
@@ -77,7 +79,7 @@ func (t *target) checkExisting(ctx context.Context, placement db.Placement, keep
 	}
 
 	if obstacle := found.Obstacle(); obstacle != "" {
-		return []db.Problem{{What: name.String() + " of the target is " + obstacle, Fix: "-- Drop it in the target, or exclude it from the sync."}}, nil
+		return []db.Problem{{What: name.String() + " of the target is " + obstacle, Fix: "-- Drop it in the target, or exclude it from the sync.", SpoilsRows: true}}, nil
 	}
 
 	existing, err := found.Describe(ctx, database, name)
@@ -85,8 +87,20 @@ func (t *target) checkExisting(ctx context.Context, placement db.Placement, keep
 		return nil, err
 	}
 
-	if keepsCollation && !hasSameCollation(&placement.From.Columns[mongodb.IDColumn], &existing.Columns[mongodb.IDColumn]) {
-		problems = append(problems, db.Problem{What: name.String() + " of the target has another collation, which would tell ids apart differently", Fix: moveAside(database.Collection(name.Table)) + ";"})
+	if !hasSameCollation(&placement.From.Columns[mongodb.IDColumn], &existing.Columns[mongodb.IDColumn]) {
+		problem := db.Problem{What: name.String() + " of the target has another collation, which would tell ids apart differently", Fix: moveAside(database.Collection(name.Table)) + ";"}
+		if !keepsCollation {
+			problem.IsWarning, problem.Fix = true, "-- Unless it has just changed in the source, drop the target's collection and run mqbctl sync recopy."
+		}
+
+		problems = append(problems, problem)
+	}
+
+	if found.Has("expireAfterSeconds") {
+		problems = append(problems, db.Problem{
+			What: name.String() + " of the target deletes its old documents", IsWarning: true,
+			Fix: fmt.Sprintf(`db.getSiblingDB(%q).runCommand({collMod: %q, expireAfterSeconds: "off"});`, database.Name(), name.Table),
+		})
 	}
 
 	for _, index := range existing.Indexes {

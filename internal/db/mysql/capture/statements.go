@@ -142,6 +142,10 @@ func (s *stream) alter(ctx context.Context, statement *binlog.Alteration, query 
 		return nil
 	}
 
+	if err := s.refuseLeak(statement); err != nil {
+		return err
+	}
+
 	if err := s.doubtDefaults(ctx, statement, session); err != nil {
 		return err
 	}

@@ -206,6 +206,8 @@ func (s *server) newVersion(name binlog.Name, columns []Column, key []int) *vers
 			column := describeColumn(&columns[i])
 			v.Columns, v.picks = append(v.Columns, column), append(v.picks, i)
 			_, _ = storage.WriteString(column.Name + "\x00" + column.Native + column.Details + strconv.FormatBool(column.Nullable))
+		} else {
+			v.Excluded = append(v.Excluded, db.ExcludedColumn{Name: columns[i].Name})
 		}
 	}
 

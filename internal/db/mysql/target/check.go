@@ -98,25 +98,42 @@ func (s *session) checkSettings(ctx context.Context, found *sqltarget.Problems, 
 		found.Add("SET GLOBAL read_only = OFF;", "the target is read-only")
 	}
 
-	found.CheckNames(tables, func(name db.Name) string {
-		if name.Schema = s.databaseOf(name); s.server.foldsNames {
-			return strings.ToLower(s.QuotePlaced(name))
-		}
-
-		return s.QuotePlaced(name)
-	})
+	found.CheckNames(tables, s.identify)
 	return nil
 }
 
-func (s *session) checkRights(ctx context.Context, found *sqltarget.Problems, tables []db.Placement) error {
-	var account string
-	if err := s.schema.QueryRowContext(ctx, "SELECT CURRENT_USER()").Scan(&account); err != nil {
-		return err
+// identify returns the same for all names of one table.
+func (s *session) identify(name db.Name) string {
+	if name.Schema = s.databaseOf(name); s.server.foldsNames {
+		return strings.ToLower(s.QuotePlaced(name))
 	}
 
-	at := max(strings.LastIndexByte(account, '@'), 0)
-	grantee := s.QuoteName(account[:at]) + "@" + s.QuoteName(strings.TrimPrefix(account[at:], "@"))
+	return s.QuotePlaced(name)
+}
 
+// grantSQL returns the statement that gives the session's user some rights.
+func (s *session) grantSQL(ctx context.Context, rights, database string) (string, error) {
+	var account string
+	err := s.schema.QueryRowContext(ctx, "SELECT CURRENT_USER()").Scan(&account)
+	at := max(strings.LastIndexByte(account, '@'), 0)
+	return fmt.Sprintf("GRANT %s ON %s.* TO %s@%s;", rights, s.QuoteName(database), s.QuoteName(account[:at]), s.QuoteName(strings.TrimPrefix(account[at:], "@"))), err
+}
+
+func isDenied(err error) bool {
+	code := mysql.Code(err)
+	return code == codeDatabaseDenied || code == mysql.CodeTableDenied || code == codeColumnDenied
+}
+
+func (s *session) lacks(ctx context.Context, needed probe, database string) (bool, error) {
+	_, err := s.schema.ExecContext(ctx, fmt.Sprintf(needed.statement, s.QuotePlaced(db.Name{Schema: database, Table: db.OwnPrefix + "never_created"})))
+	if mysql.Code(err) == 0 {
+		return false, err
+	}
+
+	return isDenied(err), nil
+}
+
+func (s *session) checkRights(ctx context.Context, found *sqltarget.Problems, tables []db.Placement) error {
 	own := s.target.config.Database()
 	databases := []string{own}
 	hasKeyless := false
@@ -133,19 +150,20 @@ func (s *session) checkRights(ctx context.Context, found *sqltarget.Problems, ta
 
 		var missing []string
 		for _, probe := range needed {
-			_, err := s.schema.ExecContext(ctx, fmt.Sprintf(probe.statement, s.QuotePlaced(db.Name{Schema: database, Table: db.OwnPrefix + "never_created"})))
-			switch mysql.Code(err) {
-			case codeDatabaseDenied, mysql.CodeTableDenied, codeColumnDenied:
+			if isMissing, err := s.lacks(ctx, probe, database); err != nil {
+				return err
+			} else if isMissing {
 				missing = append(missing, probe.right)
-			case 0:
-				if err != nil {
-					return err
-				}
 			}
 		}
 
 		if rights := strings.Join(missing, ", "); rights != "" {
-			found.Add(fmt.Sprintf("GRANT %s ON %s.* TO %s;", rights, s.QuoteName(database), grantee), "user %s lacks %s on the target's database %s", account, rights, database)
+			grant, err := s.grantSQL(ctx, rights, database)
+			if err != nil {
+				return err
+			}
+
+			found.Add(grant, "user %s lacks %s on the target's database %s", s.target.config.User(), rights, database)
 		}
 	}
 
@@ -153,6 +171,7 @@ func (s *session) checkRights(ctx context.Context, found *sqltarget.Problems, ta
 }
 
 func (s *session) checkTables(ctx context.Context, found *sqltarget.Problems, tables []db.Placement) error {
+	var present []db.Name
 	unknownCollations := map[string]bool{}
 	for _, placed := range tables {
 		checkName(found, "table "+placed.From.Name.String(), placed.Name.Table)
@@ -164,6 +183,7 @@ func (s *session) checkTables(ctx context.Context, found *sqltarget.Problems, ta
 		switch {
 		case err != nil:
 		case existing != nil:
+			present = append(present, placed.Name)
 			err = s.checkExistingTable(ctx, found, placed, existing)
 		case placed.From.System == s.System:
 			s.checkCollations(found, placed.From, unknownCollations)
@@ -174,7 +194,7 @@ func (s *session) checkTables(ctx context.Context, found *sqltarget.Problems, ta
 		}
 	}
 
-	return nil
+	return s.checkRows(ctx, found, present)
 }
 
 func checkName(found *sqltarget.Problems, what, name string) {
@@ -203,7 +223,7 @@ func (s *session) checkExistingTable(ctx context.Context, found *sqltarget.Probl
 	}
 
 	if listed.LacksTransactions {
-		found.Add("ALTER TABLE "+existing.Quoted+" ENGINE = InnoDB;", "table %s has the engine %s, which has no transactions", placed.Name, listed.Engine)
+		found.AddSpoiling("ALTER TABLE "+existing.Quoted+" ENGINE = InnoDB;", "table %s has the engine %s, which has no transactions", placed.Name, listed.Engine)
 	}
 
 	for _, i := range s.LenientKey(placed.From, existing) {

@@ -38,6 +38,10 @@ func (s *source) describe(from *postgres.Relation) *db.Table {
 		} else {
 			stored.Excluded = append(stored.Excluded, column.Number)
 		}
+
+		if !s.Selection.HasColumn(table.Name, column.Name) {
+			table.Excluded = append(table.Excluded, db.ExcludedColumn{Name: column.Name, Number: column.Number})
+		}
 	}
 
 	text, _ := json.Marshal(stored)

@@ -65,6 +65,8 @@ type session struct {
 	// skipsTriggers means that triggers and foreign keys of the target are off, as for the server's own replication.
 	skipsTriggers bool
 	hasStateTable bool
+	// isTrial means that nothing may be committed, not even a type.
+	isTrial bool
 
 	plans     map[db.Name]*plan
 	converter *db.Converter

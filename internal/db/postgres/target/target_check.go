@@ -13,9 +13,8 @@ const targetSchemasSQL = `SELECT quote_ident(current_user) AS role, quote_ident(
 		n.oid IS NOT NULL AS exists, coalesce(has_schema_privilege(n.oid, 'CREATE') AND has_schema_privilege(n.oid, 'USAGE'), has_database_privilege(current_database(), 'CREATE')) AS creates
 	FROM (SELECT DISTINCT unnest($1::text[]) AS name) u LEFT JOIN pg_namespace n ON nspname = name ORDER BY name`
 
-const targetTablesSQL = `SELECT format('%I.%I', nspname, relname) AS name, relkind IN ('r', 'p') AS istable, pg_has_role(relowner, 'USAGE') AS owns, row_security_active(c.oid) AS hidesrows,
-		(SELECT bool_and(has_table_privilege(c.oid, p)) FROM unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p) AS writes,
-		EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND NOT tgisinternal AND tgenabled = 'O') AS hastriggers
+const targetTablesSQL = `SELECT format('%I.%I', nspname, relname) AS name, relname = '` + db.StateTable + `' AS isstate, relkind IN ('r', 'p') AS istable, pg_has_role(relowner, 'USAGE') AS owns, row_security_active(c.oid) AS hidesrows,
+		(SELECT bool_and(has_table_privilege(c.oid, p)) FROM unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p) AS writes
 	FROM unnest($1::text[], $2::text[]) u(schema, name) JOIN pg_namespace n ON nspname = schema JOIN pg_class c ON relnamespace = n.oid AND relname = name::name ORDER BY 1`
 
 // cascadesSQL lists the foreign keys that change rows of their table. Deleting one twice is harmless.
@@ -32,7 +31,7 @@ func (t *target) Check(ctx context.Context, tables []db.Placement) ([]db.Problem
 
 	var found db.Problems
 	s := opened.(*session)
-	for _, check := range []func(context.Context, []db.Placement, *db.Problems) error{s.checkRights, s.checkColumns, s.checkCascades} {
+	for _, check := range []func(context.Context, []db.Placement, *db.Problems) error{s.checkRights, s.checkColumns, s.checkCollations, s.checkCascades, s.checkRows} {
 		if err := check(ctx, tables, &found); err != nil {
 			return nil, t.WrapError("check the server", err)
 		}
@@ -60,7 +59,7 @@ func (s *session) checkCascades(ctx context.Context, tables []db.Placement, foun
 	var cascades []struct{ Name, Key string }
 	err := postgres.QueryJSON(ctx, s.conn, &cascades, cascadesSQL, schemaNames, tableNames)
 	for _, cascade := range cascades {
-		found.Add(true, "the foreign key "+cascade.Key+" of the target would change rows of "+cascade.Name+", which has no key, so the sync would double them",
+		found.AddSpoiling(true, "the foreign key "+cascade.Key+" of the target would change rows of "+cascade.Name+", which has no key, so the sync would double them",
 			"ALTER TABLE "+cascade.Name+" DROP CONSTRAINT "+cascade.Key+"; -- sync finish adds it again")
 	}
 
@@ -86,25 +85,51 @@ func (s *session) checkRights(ctx context.Context, tables []db.Placement, found 
 	}
 
 	var existing []struct {
-		Name                                          string
-		IsTable, Owns, HidesRows, Writes, HasTriggers bool
+		Name                                      string
+		IsState, IsTable, Owns, HidesRows, Writes bool
 	}
-	if err := postgres.QueryJSON(ctx, s.conn, &existing, targetTablesSQL, schemaNames, tableNames); err != nil {
+	if err := postgres.QueryJSON(ctx, s.conn, &existing, targetTablesSQL, append(schemaNames, s.defaultSchema), append(tableNames, db.StateTable)); err != nil {
 		return err
 	}
 
 	for _, table := range existing {
 		name := table.Name
-		found.Add(!table.IsTable, name+" of the target is not a table", "-- Rename it, or leave the table out.")
+		found.AddSpoiling(!table.IsTable, name+" of the target is not a table", "-- Rename it, or leave the table out.")
 		found.Add(table.IsTable && !table.Writes, who+" may not write "+name, "GRANT SELECT, INSERT, UPDATE, DELETE ON "+name+" TO "+role+";")
-		found.Add(table.HidesRows, "row-level security hides rows of "+name+" from "+who, "ALTER ROLE "+role+" BYPASSRLS;")
-		found.Warn(table.IsTable && !table.Owns, who+" may not alter "+name+", so a new column will stop the sync", "ALTER TABLE "+name+" OWNER TO "+role+";")
-		found.Add(table.HasTriggers && !s.skipsTriggers, "the triggers of "+name+" in the target would run for each change, although they have run in the source",
-			"ALTER TABLE "+name+" DISABLE TRIGGER USER; -- or keep one with ENABLE ALWAYS TRIGGER")
+		found.AddSpoiling(table.HidesRows, "row-level security hides rows of "+name+" from "+who, "ALTER ROLE "+role+" BYPASSRLS;")
+		found.Warn(table.IsTable && !table.Owns && !table.IsState, who+" may not alter "+name+", so a new column will stop the sync", "ALTER TABLE "+name+" OWNER TO "+role+";")
 	}
 
 	return nil
 }
+
+// missingCollationsSQL returns those of the collations $3 that are missing, and whose tables have yet to be created.
+const missingCollationsSQL = `SELECT DISTINCT wanted FROM unnest($1::text[], $2::text[], $3::text[]) u(schema, name, wanted)
+	WHERE wanted NOT IN (SELECT format('%I.%I', collnamespace::regnamespace::text, collname) FROM pg_collation)
+	AND NOT EXISTS (SELECT FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = schema AND relname = name::name) ORDER BY 1`
+
+func (s *session) checkCollations(ctx context.Context, tables []db.Placement, found *db.Problems) error {
+	var users []db.Placement
+	var collations []string
+	for _, table := range tables {
+		for i := range table.From.Columns {
+			if collation := postgres.DetailsOf(table.From, i).Collation; collation != "" {
+				users, collations = append(users, table), append(collations, collation)
+			}
+		}
+	}
+
+	schemaNames, tableNames := s.splitNames(users)
+	var missing []struct{ Wanted string }
+	err := postgres.QueryJSON(ctx, s.conn, &missing, missingCollationsSQL, schemaNames, tableNames, collations)
+	for _, collation := range missing {
+		found.Add(true, "the target lacks the collation "+collation.Wanted, createAsInSource)
+	}
+
+	return err
+}
+
+const createAsInSource = "-- Create it as in the source, for example with pg_dump --schema-only."
 
 func (s *session) checkColumns(ctx context.Context, tables []db.Placement, found *db.Problems) error {
 	isChecked := map[string]bool{}
@@ -123,7 +148,7 @@ func (s *session) checkColumns(ctx context.Context, tables []db.Placement, found
 					return err
 				}
 
-				fix := "-- Create it as in the source, for example with pg_dump --schema-only."
+				fix := createAsInSource
 				if needed.Extension != "" {
 					fix = "CREATE EXTENSION " + postgres.Quote(needed.Extension) + " SCHEMA " + postgres.Quote(needed.Schema) + ";"
 				}

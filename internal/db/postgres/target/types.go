@@ -67,7 +67,7 @@ func (s *session) prepareType(ctx context.Context, from *db.Table, column int, r
 		return nil
 	}
 
-	return s.queries.Use(ctx, &s.Side, "create the type "+from.Columns[column].Native, func(conn *pgx.Conn) error {
+	prepare := func(conn *pgx.Conn) error {
 		for _, needed := range needs {
 			if replaces && needed.Create != "" && needed.Extension == "" {
 				if err := renameOtherType(ctx, conn, needed); err != nil {
@@ -88,7 +88,13 @@ func (s *session) prepareType(ctx context.Context, from *db.Table, column int, r
 		}
 
 		return addLabels(ctx, conn, needs[0].Name, db.LabelsOf(&from.Columns[column].Column))
-	})
+	}
+
+	if s.isTrial {
+		return prepare(s.conn)
+	}
+
+	return s.queries.Use(ctx, &s.Side, "create the type "+from.Columns[column].Native, prepare)
 }
 
 // otherTypeSQL frees the name $1, if the role's own domain or enum has it and isn't what $2 creates.

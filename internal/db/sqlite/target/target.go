@@ -9,11 +9,9 @@ import (
 	"io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	lib "modernc.org/sqlite/lib"
@@ -116,41 +114,6 @@ func (t *target) isMissing() bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-func (t *target) Check(ctx context.Context, tables []db.Placement) ([]db.Problem, error) {
-	var found sqltarget.Problems
-	found.CheckNames(tables, func(name db.Name) string { return strings.ToLower(sqltarget.FlatName(name)) })
-	for _, table := range tables {
-		if strings.HasPrefix(strings.ToLower(sqltarget.FlatName(table.Name)), "sqlite_") {
-			found.Add("-- leave it out of the sync, or rename it", "SQLite reserves the name of table %s", table.Name)
-		}
-	}
-
-	// Don't open the file to try it: closing it would drop the locks that this process has on it.
-	const writable = 2
-	directory := filepath.Dir(t.path)
-	if err := syscall.Access(directory, writable); err != nil {
-		found.Add("-- create the directory, and let the user of mqb write to it", "can't create files in %s: %v", directory, err)
-	}
-
-	switch err := syscall.Access(t.path, writable); {
-	case errors.Is(err, fs.ErrNotExist) && t.mayCreate:
-		return found, nil
-	case errors.Is(err, fs.ErrNotExist):
-		found.Add("-- remove the parameter mode from the URL", "the file %s doesn't exist", t.path)
-		return found, nil
-	case err != nil:
-		found.Add("-- let the user of mqb write to it", "can't write to %s: %v", t.path, err)
-	case strings.HasSuffix(t.options.URL, "mode=ro"):
-		found.Add("-- remove the parameter mode from the URL", "the URL allows only reading")
-	}
-
-	s := t.newSession(0)
-	defer s.Close()
-
-	err := s.checkFile(ctx, &found, tables)
-	return found, s.Wrap(err, "check "+t.path, db.Name{})
-}
-
 // session opens the file when it first needs it, so that looking at a missing one doesn't create it.
 type session struct {
 	*sqltarget.Session
@@ -162,37 +125,6 @@ type session struct {
 	mu      sync.Mutex
 	conn    *sql.Conn
 	hasTurn bool
-}
-
-func (s *session) checkFile(ctx context.Context, found *sqltarget.Problems, tables []db.Placement) error {
-	var mode string
-	var pages int
-	if err := s.readRows(ctx, "SELECT * FROM pragma_journal_mode, pragma_page_count").Each([]any{&mode, &pages}, func() {}); err != nil {
-		return err
-	}
-
-	if mode != "wal" && pages > 0 {
-		found.Warn("PRAGMA journal_mode = WAL;", "the journal mode is %s, so readers and the sync wait for each other", mode)
-	}
-
-	for _, table := range tables {
-		if _, err := s.CheckExisting(ctx, found, table); err != nil {
-			return err
-		}
-
-		_, dependents, err := sqlite.ReadDefinition(ctx, s, "", sqltarget.FlatName(table.Name))
-		if err != nil {
-			return err
-		}
-
-		for _, dependent := range dependents {
-			if dependent.Kind == "trigger" {
-				found.WarnOfTrigger(table.Name, s.QuoteName(dependent.Name))
-			}
-		}
-	}
-
-	return nil
 }
 
 func (s *session) isClosed() bool {
