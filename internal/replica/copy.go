@@ -141,7 +141,11 @@ func (c *copier) hasKeylessTable() bool {
 }
 
 func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *tableState, version *db.Table) error {
-	var err error
+	err := r.refuseLeak(table, version)
+	if err != nil {
+		return err
+	}
+
 	ranges := []db.Range{""}
 	if len(version.Key) > 0 {
 		if ranges, err = snapshot.Split(ctx, version, cmp.Or(r.RangeRows, defaultRangeRows)); err != nil {

@@ -187,6 +187,10 @@ func (r *run) checkUsersTables(ctx context.Context, placements []db.Placement) e
 				r.markStale(table, changes.Rewrite)
 			}
 
+			if err := r.refuseLeak(table, placement.From); err != nil {
+				return err
+			}
+
 			fitted, err := r.fitExisting(ctx, table, placement.From)
 			if err != nil {
 				return err

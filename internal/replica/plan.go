@@ -104,6 +104,8 @@ func (r *run) captureTables(ctx context.Context) ([]db.Placement, error) {
 		return nil, err
 	}
 
+	r.WarnOfPatterns(ctx, placements)
+	r.noteExcluded(placements)
 	r.markSuccessors(placements)
 	placements = slices.DeleteFunc(placements, func(table db.Placement) bool { return r.isRefused(table.Name) })
 	if err := r.refuseBusy(r.capture(ctx, placements)); err != nil {

@@ -127,6 +127,10 @@ func (r *run) claim(ctx context.Context) error {
 		}
 	}
 
+	if err := r.recheckTarget(ctx); err != nil {
+		return err
+	}
+
 	return r.begin(ctx, identity)
 }
 

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/fault"
@@ -21,6 +22,9 @@ type Sync struct {
 	Log *slog.Logger
 	// Auditor runs beside each run, until ctx ends. It may be nil.
 	Auditor func(ctx context.Context, audit *Audit)
+
+	// unusedPatterns has the patterns for columns of which the user was warned.
+	unusedPatterns sync.Map
 }
 
 // Settings are what a user decides about a Sync.
@@ -102,20 +106,38 @@ func (s *Sync) Check(ctx context.Context) ([]db.Problem, error) {
 
 	session, err := s.Target.Connect(ctx, 0)
 	if err != nil {
-		return nil, err
+		return s.explainRefusal(ctx, placements, err)
 	}
 	defer session.Close()
 
 	known, err := loadState(ctx, session)
 	if err != nil {
-		return nil, err
+		return s.explainRefusal(ctx, placements, err)
 	}
 
 	if known.IsFinished {
 		return nil, errAlreadyFinished
 	}
 
-	return s.checkSidesFirst(ctx, session, known, placements)
+	problems, err := s.checkSidesFirst(ctx, session, known, placements)
+	if err != nil {
+		return nil, err
+	}
+
+	return slices.Concat(problems, s.checkLeaks(known, placements), s.checkPatterns(ctx, s.Selection.ExcludedColumns, placements)), nil
+}
+
+// explainRefusal takes the error of a target whose state can't be read. The target's own check may know the missing grant.
+func (s *Sync) explainRefusal(ctx context.Context, placements []db.Placement, refusal error) ([]db.Problem, error) {
+	if fault.Classify(refusal) != fault.ClassPermanent {
+		return nil, refusal
+	}
+
+	if problems, err := s.Target.Check(ctx, placements); err == nil && slices.ContainsFunc(problems, isGrave) {
+		return problems, nil
+	}
+
+	return nil, refusal
 }
 
 func (s *Sync) checkTables(ctx context.Context, session db.Session, known *state, placements []db.Placement) ([]db.Problem, error) {
@@ -156,7 +178,7 @@ func (s *Sync) check(ctx context.Context, session db.Session, known *state, plac
 		return nil, err
 	}
 
-	ofTarget, err := s.Target.Check(ctx, placements)
+	ofTarget, err := s.checkTarget(ctx, session, known, placements)
 	if err != nil {
 		return nil, err
 	}

@@ -143,8 +143,16 @@ func TestTheCheckNamesPatternsThatMatchNothing(t *testing.T) {
 	p := newPostgresPair(t, "CREATE TABLE users (id int PRIMARY KEY, password text); CREATE TABLE user_logs (id int PRIMARY KEY)")
 	report := mqbctl.want(0, "sync", p.SourceURL, p.TargetURL, "--check", "--tables", "user*,order",
 		"--exclude-tables", "user_logs,tmp", "--exclude-columns", "users.password,users.Password")
-	wantText(t, report, "--tables: order matches no table", "--exclude-tables: tmp matches no", "--exclude-columns: users.Password matches no", "the sync can start")
+	wantText(t, report, "--tables: order matches no table", "--exclude-tables: tmp matches no", "--exclude-columns: users.Password matches no", "the sync can start", "accepts 1 table definition")
 	if strings.Count(report, "matches no") != 3 {
 		t.Errorf("want three warnings:\n%s", report)
 	}
+
+	p.inSource("INSERT INTO users VALUES (1, 'secret')")
+	p.inTarget("CREATE TABLE users (id int PRIMARY KEY, password text)")
+	p.Selection.ExcludedColumns = []string{"users.password", "users.typo"}
+	p.drain()
+	wantText(t, mqbctl.want(0, "verify", p.SourceURL, p.TargetURL), "users.typo matches no")
+	mqbctl.want(0, "verify", p.SourceURL, p.TargetURL, "--tables", "users", "--repair")
+	p.wantInTarget("SELECT password FROM users", "NULL")
 }

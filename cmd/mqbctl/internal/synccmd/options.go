@@ -127,7 +127,7 @@ func withSync(ctx context.Context, c *cli.App, o *syncOptions, args []string, ru
 		return err
 	}
 
-	if o.inheritsScope && reflect.ValueOf(o.Scope).IsZero() {
+	if o.inheritsScope && len(o.Selection.ExcludedColumns) == 0 {
 		if err := o.inheritScope(ctx); err != nil {
 			return err
 		}
@@ -150,7 +150,12 @@ func (o *syncOptions) inheritScope(ctx context.Context) error {
 	defer sync.Close()
 
 	status, err := sync.Status(ctx)
-	o.Scope = status.Scope
+	if reflect.ValueOf(o.Scope).IsZero() {
+		o.Scope = status.Scope
+	}
+
+	// Choosing other tables must not let a repair copy what the sync leaves out.
+	o.Selection.ExcludedColumns = status.Scope.Selection.ExcludedColumns
 	return err
 }
 

@@ -3,19 +3,19 @@ package synccmd
 import (
 	"context"
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/systems"
 	"github.com/mqbridge/mqb/message"
 )
 
-// unusedPatterns returns a warning for each pattern that matches nothing. A misspelt one would leave out a table,
-// or copy a column that should stay private. It ignores errors, since the check of the sync reports them.
+// unusedPatterns returns a warning for each pattern for tables that matches nothing. It ignores errors, since the check
+// of the sync reports them.
 func (o *syncOptions) unusedPatterns(ctx context.Context) (warnings []string) {
-	if reflect.ValueOf(o.Selection).IsZero() {
+	if len(o.Selection.Tables)+len(o.Selection.ExcludedTables) == 0 {
 		return nil
 	}
 
@@ -32,34 +32,35 @@ func (o *syncOptions) unusedPatterns(ctx context.Context) (warnings []string) {
 		return nil
 	}
 
-	// Only MySQL may ignore the case of names, and only MongoDB has no list of columns.
-	var tables, columns [][]string
+	// Only MySQL may ignore the case of names.
 	fold := func(name string) string { return name }
-	system := placements[0].From.System
-	if system == message.SystemMySQL {
+	if placements[0].From.System == message.SystemMySQL {
 		fold = strings.ToLower
 	}
 
-	for _, placement := range placements {
-		schema, table := fold(placement.From.Name.Schema), fold(placement.From.Name.Table)
-		tables = append(tables, []string{schema, table})
-		for _, column := range placement.From.Columns {
-			columns = append(columns, []string{schema, table, fold(column.Name)})
-		}
-	}
-
-	check := func(flag, kind string, patterns []string, names [][]string) {
+	check := func(flag, kind string, patterns []string) {
 		for _, pattern := range patterns {
-			if !slices.ContainsFunc(names, func(name []string) bool { return db.Matches(fold(pattern), name...) }) {
+			matches := func(table db.Placement) bool {
+				return db.Matches(fold(pattern), fold(table.From.Name.Schema), fold(table.From.Name.Table))
+			}
+			if !slices.ContainsFunc(placements, matches) {
 				warnings = append(warnings, fmt.Sprintf("%s: %s matches no %s (check its spelling)", flag, pattern, kind))
 			}
 		}
 	}
-	check("--tables", "table", o.Selection.Tables, tables)
-	check("--exclude-tables", "selected table", o.Selection.ExcludedTables, tables)
-	if system != message.SystemMongoDB {
-		check("--exclude-columns", "selected column", o.Selection.ExcludedColumns, columns)
-	}
+	check("--tables", "table", o.Selection.Tables)
+	check("--exclude-tables", "selected table", o.Selection.ExcludedTables)
 
 	return warnings
+}
+
+// warnOfColumnPatterns is for a command that doesn't check the sync. That command reports an error of the source itself.
+func warnOfColumnPatterns(ctx context.Context, sync *replica.Sync) {
+	if len(sync.Selection.ExcludedColumns) == 0 {
+		return
+	}
+
+	if placements, err := sync.Placements(ctx); err == nil {
+		sync.WarnOfPatterns(ctx, placements)
+	}
 }

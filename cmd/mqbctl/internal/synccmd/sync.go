@@ -70,8 +70,7 @@ sync finish or sync drop, or the disk of SOURCE fills up.`,
 						return err
 					}
 
-					fmt.Fprintln(inner.Err, "the sync can start")
-					return nil
+					return trySync(cmd.Context(), inner, sync)
 				}
 
 				return runSync(cmd.Context(), inner, sync, drains)

@@ -45,7 +45,13 @@ If the sync has --on-inexact round, give it here and to sync finish too.`,
 			}
 
 			options.Values = o.Values
+			// The patterns of the sync may be about tables that the flags leave out.
+			checksPatterns := len(o.Selection.ExcludedColumns) > 0 || len(o.Selection.Tables)+len(o.Selection.ExcludedTables) == 0
 			return withSync(cmd.Context(), c, &o, args, func(inner *cli.App, sync *replica.Sync) error {
+				if checksPatterns {
+					warnOfColumnPatterns(cmd.Context(), sync)
+				}
+
 				return runVerify(cmd.Context(), inner, sync, options)
 			})
 		},

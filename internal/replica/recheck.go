@@ -1,0 +1,85 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/message"
+)
+
+// recheckTarget finds what was done to the sync's tables since an earlier run. It follows the claim, since a frozen
+// owner may have locked them. Only wrong rows stop the run: any other problem causes its own error when it matters.
+func (r *run) recheckTarget(ctx context.Context) error {
+	if r.Position == "" || r.IsChecked && !r.Yields {
+		return nil
+	}
+
+	// A table that is left out now stops nothing.
+	placements, err := r.Placements(ctx)
+	if err != nil {
+		return err
+	}
+
+	var owned []db.Placement
+	followed := r.followedByID()
+	for _, placement := range placements {
+		if table := followed[placement.From.ID]; table != nil {
+			placement.Name = table.Name // the log has yet to tell of a rename
+		}
+
+		if r.tables[placement.Name] != nil {
+			owned = append(owned, placement)
+		}
+	}
+
+	problems, err := r.checkTarget(ctx, r.session, r.state, owned)
+	var spoiling []db.Problem
+	for _, problem := range problems {
+		if problem.SpoilsRows {
+			spoiling = append(spoiling, problem)
+		} else if !r.IsChecked {
+			r.Log.Warn(problem.What, "fix", problem.Fix)
+		}
+	}
+
+	return cmp.Or(stopFor(spoiling), err)
+}
+
+// checkTarget adds to the target's own problems the tables that have lost their key, where updates would add rows.
+// PostgreSQL refuses such writes itself, and a collection can't lose its _id.
+func (s *Sync) checkTarget(ctx context.Context, session db.Session, known *state, placements []db.Placement) (problems db.Problems, err error) {
+	problems, err = s.Target.Check(ctx, placements)
+	if system := s.Target.Traits().System; err != nil || system == message.SystemPostgres || system == message.SystemMongoDB {
+		return problems, err
+	}
+
+	for _, placement := range placements {
+		table := known.tables[placement.Name]
+		if table == nil || !known.keepsKey(table) {
+			continue
+		}
+
+		existing, err := session.Describe(ctx, table.Name)
+		if err != nil {
+			return nil, err
+		}
+
+		problems.AddSpoiling(existing != nil && checkKey(placement, existing) != nil && checkKey(db.Placement{From: table.Live}, existing) != nil,
+			fmt.Sprintf("%s of the target no longer has the key of the source (%s)", table.Name, strings.Join(keyNames(table.Live), ", ")),
+			"-- Restore its key, or run mqbctl sync recopy SOURCE TARGET "+table.Live.Name.String())
+	}
+
+	return problems, nil
+}
+
+// keepsKey reports whether a table follows the log, and no new copy is going to look at its key.
+func (s *state) keepsKey(table *tableState) bool {
+	if !table.isFollowed() || table.NeedsCopy || table.copy != nil || table.IsRekeyed || table.IsUnsure {
+		return false
+	}
+
+	return s.request.ID == s.Request || !s.request.StartsOver && !matchesAny(s.request.Patterns, table.Live.Name)
+}

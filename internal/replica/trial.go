@@ -1,0 +1,80 @@
+package replica
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+)
+
+// Try lets the target try the definitions of the tables that the sync has yet to create or alter, and counts those that
+// it has accepted. It follows a Check without problems, and changes nothing.
+func (s *Sync) Try(ctx context.Context) (accepted int, problems db.Problems, err error) {
+	session, err := s.Target.Connect(ctx, 0)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer session.Close()
+
+	trier, ok := session.(db.Trier)
+	if !ok {
+		return 0, nil, nil
+	}
+
+	pending, err := s.listUndefined(ctx, session)
+	if err != nil {
+		return 0, nil, err
+	}
+
+	staging := db.OwnPrefix + "trial_" + strings.ToLower(rand.Text())
+	for _, table := range pending {
+		err := trier.Try(ctx, db.Staged{Placement: table, Staging: db.Name{Schema: table.Name.Schema, Table: staging}})
+		switch hinted, hasHint := errors.AsType[*fault.Error](err); {
+		case err == nil:
+			accepted++
+		case hasHint && errors.Is(err, errors.ErrUnsupported):
+			problems.Warn(true, "the definitions of the tables were not tried, because the target's user lacks a right", hinted.Hint)
+			return accepted, problems, nil
+		case ctx.Err() != nil || fault.Classify(err) == fault.ClassConnection:
+			return accepted, problems, err
+		case fault.Classify(err) == fault.ClassPermanent:
+			problems.Add(true, fmt.Sprintf("the target refuses the definition of %s: %v", table.Name, err), "-- Fix this in the target, or leave the table out.")
+		default:
+			problems.Warn(true, fmt.Sprintf("the definition of %s was not tried: %v", table.Name, err), "")
+		}
+	}
+
+	return accepted, problems, nil
+}
+
+// listUndefined leaves out the tables that the sync has in their present form, and those that wait for a problem.
+func (s *Sync) listUndefined(ctx context.Context, session db.Session) ([]db.Placement, error) {
+	known, err := loadState(ctx, session)
+	if err != nil {
+		return nil, err
+	}
+
+	placements, err := s.Placements(ctx)
+	return slices.DeleteFunc(placements, func(placement db.Placement) bool {
+		table := known.tables[placement.Name]
+		if table == nil {
+			return known.isRefused(placement.Name)
+		}
+
+		return table.newest() != nil && db.HasSameColumns(table.newest(), placement.From)
+	}), err
+}
+
+// newest returns the version of its copy, else the published one, or nil.
+func (t *tableState) newest() *db.Table {
+	if t.copy != nil {
+		return t.copy.Table
+	}
+
+	return t.Live
+}
