@@ -281,7 +281,7 @@ func (c *copier) load(ctx context.Context, session db.Session, task copyTask) (i
 	for deadlocks := 0; ; deadlocks++ {
 		rows := c.snapshot.Rows(table.From, table.state.Ranges[task.number])
 		count, err := session.Load(ctx, table.Staged, rows)
-		if viewed, ok := rows.(db.ViewedRows); ok && err == nil && viewed.View() != "" {
+		if viewed, ok := rows.(db.ViewedRows); ok && err == nil && len(table.From.Key) == 0 && viewed.View() != "" {
 			table.state.View = viewed.View()
 		}
 
