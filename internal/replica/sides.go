@@ -190,9 +190,8 @@ func (s *Sync) CheckRepair(ctx context.Context, session db.Session, tables []db.
 		return err
 	}
 
-	// Without a sync in this direction, the state that can't be read may be that of the opposite one.
-	if found.isNewPair() {
-		return stopFor(found.source.unread)
+	for _, warning := range slices.Concat(found.source.unread, found.target.unread) {
+		s.Log.Warn(warning.What, "fix", warning.Fix)
 	}
 
 	return nil

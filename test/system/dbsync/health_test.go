@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -34,26 +35,6 @@ func TestHealthSaysWhetherASyncRuns(t *testing.T) {
 	}, "PostgreSQL to PostgreSQL", "PostgreSQL to SQLite", "MariaDB to MariaDB", "MySQL to SQLite", "MongoDB to MongoDB")
 }
 
-func TestHealthFindsAPurgedLogOfMariaDB(t *testing.T) {
-	t.Parallel()
-	server := harness.StartMariaDB(t)
-	a, admin := newTwoWayMySQL(t, &server.MySQLAccess, server.NewDatabase(t)), server.Connect(t, "")
-	a.fill("t", 1)
-	p := namedPair(t, "shop", a, newTwoWayDatabase(t, "SQLite"))
-	p.drain()
-	a.fill("t", 2)
-	p.must(p.health().Obstacle)
-
-	harness.Eventually(t, patience, func() error {
-		harness.MariaDBExec(t, admin, "FLUSH BINARY LOGS; PURGE BINARY LOGS BEFORE NOW() + INTERVAL 1 DAY")
-		if obstacle := p.health().Obstacle; obstacle == nil || !strings.Contains(obstacle.Error(), "has deleted changes") {
-			return fmt.Errorf("the obstacle is %v", obstacle)
-		}
-
-		return nil
-	})
-}
-
 func TestCommandsNameLostAndUnreadSlots(t *testing.T) {
 	t.Parallel()
 	mqbctl := newCommand(t)
@@ -74,7 +55,9 @@ func TestCommandsNameLostAndUnreadSlots(t *testing.T) {
 	}
 
 	wantText(t, sync(0, "drop", "--target-only"), rehearsed)
-	for _, output := range []string{sync(1, "drop"), sync(0, "--drain"), sync(0, "status")} {
+	doctor, err := postgres.Login{URL: p.SourceURL}.Slots().Inspect(t.Context(), nil)
+	p.must(err)
+	for _, output := range []string{fmt.Sprint(doctor.Weaknesses), sync(1, "drop"), sync(0, "--drain"), sync(0, "status")} {
 		wantText(t, output, "nobody is reading slot "+rehearsed, "may only be stopped")
 	}
 

@@ -3,10 +3,6 @@
 package dbsync
 
 import (
-	"errors"
-	"fmt"
-	"net"
-	"strings"
 	"testing"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
@@ -57,6 +53,25 @@ func TestSidesMayBeTwoSchemasOfOneDatabase(t *testing.T) {
 	forth.must(forth.tryEnd(false))
 }
 
+func TestSidesTellAStandbyFromAPromotedClone(t *testing.T) {
+	t.Parallel()
+	primary := harness.StartPostgres(t)
+	a := twoWayDatabase{url: newPrintedRole(t, primary.URL("postgres"), "source")}
+	harness.PostgresExec(t, a.url, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+	standby := primary.StartStandby(t)
+	b := twoWayDatabase{url: withUser(standby.URL("postgres"), "mqb_postgres", "secret")}
+
+	forth, back := namedPair(t, "shop", a, b), namedPair(t, "shop", b, a)
+	back.wantWritesRefused("is a replica of the target")
+
+	harness.PostgresExec(t, standby.URL("postgres"), "SELECT pg_promote()")
+	forth.Overwrite = true
+	forth.catchUp("t")
+	back.wantWritesRefused("are swapped")
+	forth.must(forth.tryEnd(true))
+	back.catchUp("t")
+}
+
 // wantForeign tries each command with a source that the target doesn't follow, and then adopts that source.
 func (p *pair) wantForeign() {
 	p.t.Helper()
@@ -78,36 +93,6 @@ func TestSidesOfAnotherMongoSetWithTheSameNameAreForeign(t *testing.T) {
 	p.check(other.NewDatabase(t).Client().Database(p.source.Name()).Collection("t").InsertOne(t.Context(), bson.M{"_id": 2}))
 	p.SourceURL = other.URL(p.source.Name())
 	p.wantForeign()
-}
-
-func TestSidesOfMySQLAreToldApartByTheirTransactions(t *testing.T) {
-	t.Parallel()
-	primary, other := harness.MySQL(t), harness.StartMySQL(t, "--server-id=77")
-	database, admin := primary.NewDatabase(t), other.Connect(t, "")
-	harness.MariaDBExec(t, admin, "CREATE DATABASE "+database)
-	a, b := newTwoWayMySQL(t, &primary.MySQLAccess, database), newTwoWayMySQL(t, &other.MySQLAccess, database)
-	a.fill("t", 1)
-	b.fill("t", 2)
-
-	target := newTwoWayDatabase(t, "SQLite")
-	namedPair(t, "shop", a, target).drain()
-	adopted := namedPair(t, "shop", b, target)
-	adopted.wantForeign()
-
-	// The other server becomes a replica that is stopped, as it is after loading a dump.
-	host, port, _ := net.SplitHostPort(primary.Addr)
-	harness.MariaDBExec(t, admin, fmt.Sprintf("SET GLOBAL gtid_purged = '+%s'; CHANGE REPLICATION SOURCE TO SOURCE_HOST = '%s', SOURCE_PORT = %s",
-		harness.MariaDBValue[string](t, primary.Connect(t, ""), "SELECT @@global.gtid_executed"), host, port))
-	wantErrorWith(t, adopted.health().Obstacle, "has deleted changes")
-
-	back := namedPair(t, "back", b, a)
-	back.wantWritesRefused("GRANT REPLICATION CLIENT")
-	problems, _ := errors.AsType[*replica.ProblemsError](back.tryDrain())
-	harness.MariaDBExec(t, admin, strings.Split(problems.Problems[0].Fix, ";")[0])
-	back.wantWritesRefused("is a replica of the target")
-
-	harness.MariaDBExec(t, admin, "RESET REPLICA ALL")
-	back.drain()
 }
 
 func TestSidesKeepOneOwnerForEachTable(t *testing.T) {

@@ -60,11 +60,12 @@ sync finish or sync drop, or the disk of SOURCE fills up.`,
 
 			return withSync(cmd.Context(), c, &o, args, func(inner *cli.App, sync *replica.Sync) error {
 				inner.Warn(o.unusedPatterns(cmd.Context()))
-				writeUnreadSlots(inner.Err, findUnreadSlots(cmd.Context(), sync))
 				if err := checkSync(cmd.Context(), inner, sync); err != nil {
 					return err
 				}
 
+				// This follows the check: with a wrong URL, it would name the slot of the right sync.
+				writeUnreadSlots(inner.Err, findUnreadSlots(cmd.Context(), sync))
 				if onlyChecks {
 					if err := sync.CheckLog(cmd.Context()); err != nil {
 						return err
