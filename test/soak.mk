@@ -1,5 +1,5 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
-SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files outboxes verify audit sync histories migrations rows pairs packaging upgrade
+SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files outboxes verify audit sync restores histories migrations rows pairs packaging upgrade
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -97,3 +97,7 @@ soak-packaging:
 # Three nodes go from the last release to this one and back, under load. It needs the git history.
 soak-upgrade:
 	$(SOAK_TEST) -run Upgrade ./test/system/e2e
+
+# MySQL 8.4, MariaDB and MongoDB as sources that are restarted, restored or replaced by a replica.
+soak-restores:
+	$(SOAK_TEST) -v ./test/system/restores
