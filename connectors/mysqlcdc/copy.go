@@ -2,18 +2,19 @@ package mysqlcdc
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/connectors/internal/cdc"
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/db/mysql/capture"
+	"github.com/mqbridge/mqb/internal/db/relay"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -24,7 +25,7 @@ func (s *server) checkCopy(ctx context.Context, listed []capture.Listed) error {
 			continue
 		}
 
-		if _, err := s.describeCopied(ctx, s.DB, table); err != nil {
+		if _, err := s.describeCopied(ctx, table); err != nil {
 			return err
 		}
 	}
@@ -53,54 +54,42 @@ func (r *reader) checkAdded(ctx context.Context, added []capture.Listed) error {
 	return nil
 }
 
-// describeCopied returns a table that can be copied. If db is in a transaction, the table can't be
-// altered or replaced until its end.
-func (s *server) describeCopied(ctx context.Context, db dial.Querier, table capture.Listed) (*capture.Table, error) {
+// describeCopied returns a table that can be copied.
+func (s *server) describeCopied(ctx context.Context, table capture.Listed) (*capture.Table, error) {
 	// This also fails if the user may read only some columns. information_schema would hide the others.
 	name := capture.QuoteTable(table.Name)
-	if _, err := db.ExecContext(ctx, "SELECT * FROM "+name+" LIMIT 0"); err != nil {
+	if _, err := s.DB.ExecContext(ctx, "SELECT * FROM "+name+" LIMIT 0"); err != nil {
 		return nil, s.WrapError("copy "+name, err)
 	}
 
 	present, err := s.ReadTable(ctx, table.Name)
-	if err != nil {
-		return nil, err
-	}
-
-	refuse := func(why, remedy string) (*capture.Table, error) {
-		return nil, connectors.Permanent(s.Describe("copy the tables", errors.New(name+" "+why)), remedy+", leave it out of tables, or set consume: capture_new")
-	}
 	switch {
+	case err != nil:
+		return nil, err
+	case len(present.Columns) == 0:
+		return nil, s.WrapError("copy "+name, capture.ErrDropped)
 	case table.Kind == dial.KindVersioned:
-		return refuse("has system versioning, so its changes include its history", "read it with the sqlx input")
-	case len(present.Key) == 0:
-		return refuse("has no primary key, so the copy could not resume", "add a primary key")
-	case present.HasGeometryInKey():
-		return refuse("has a geometry in its primary key, which has no order", "change its primary key")
+		return nil, s.refuseCopy(present, "has system versioning, so its changes include its history", "read it with the sqlx input")
 	}
 
-	return present, nil
+	return present, s.checkKey(present)
 }
 
-// copier reads the rows of the first copy, in one transaction.
-type copier struct {
-	life    wait.Lifetime // of its queries
-	conn    *sql.Conn
-	tables  []copiedTable // that were not finished when it began
-	batches changes.Copy
+func (s *server) checkKey(table *capture.Table) error {
+	switch {
+	case len(table.Key) == 0:
+		return s.refuseCopy(table, "has no primary key, so the copy could not resume", "add a primary key")
+	case table.HasGeometryInKey():
+		return s.refuseCopy(table, "has a geometry in its primary key, which has no order", "change its primary key")
+	}
 
-	page    *sql.Rows // the latest one
-	opened  int       // its table, in tables
-	table   *table
-	row     binlog.Row
-	targets []any
-	change  changes.Change
+	return nil
 }
 
-// copyAttempts is how often a copy begins again because a table was created at that moment.
-const copyAttempts = 5
-
-var errTableCreated = errors.New("a table was created while the copy began")
+func (s *server) refuseCopy(table *capture.Table, why, remedy string) error {
+	problem := errors.New(capture.QuoteTable(table.Name) + " " + why)
+	return connectors.Permanent(s.Describe("copy the tables", problem), remedy+", leave it out of tables, or set consume: capture_new")
+}
 
 // listCopied returns the tables of the copy, in its order.
 func (s *server) listCopied(ctx context.Context) ([]capture.Listed, error) {
@@ -116,31 +105,39 @@ func (s *server) listCopied(ctx context.Context) ([]capture.Listed, error) {
 	return slices.DeleteFunc(tables, func(t capture.Listed) bool { return !t.HasRows() }), nil
 }
 
-// openCopier begins a transaction and adds its view to the position.
+// listAtView returns the tables that exist after some transactions. The rows of later ones are read as changes.
+func (r *reader) listAtView(ctx context.Context) (tables []capture.Listed, seen binlog.History, err error) {
+	if tables, err = r.listCopied(ctx); r.config.Consume == "snapshot" {
+		return tables, r.next.history, err
+	}
+
+	for err == nil {
+		before := tables
+		if seen, err = r.Present(ctx); err != nil {
+			break
+		}
+
+		if tables, err = r.listCopied(ctx); slices.Equal(tables, before) {
+			break
+		}
+	}
+
+	return tables, seen, err
+}
+
+// openCopier finds the remaining tables, and adds the view of the run to the position.
 func (r *reader) openCopier(ctx context.Context) error {
-	tables, err := r.listCopied(ctx)
+	listed, seen, err := r.listAtView(ctx)
 	if err != nil {
 		return err
 	}
 
-	conn, err := r.DB.Conn(ctx)
+	if err := r.markCopied(ctx); err != nil {
+		return err
+	}
+
+	tables, err := r.remainingTables(ctx, listed)
 	if err != nil {
-		return r.WrapError("connect", err)
-	}
-
-	r.copier = &copier{conn: conn, life: wait.LifetimeWithin(r.Life)}
-	seen := r.next.history
-	if r.config.Consume == "snapshot" {
-		err = capture.BeginSnapshot(ctx, conn)
-	} else {
-		seen, err = r.beginKnownSnapshot(ctx, conn, tables)
-	}
-
-	if err != nil {
-		return r.WrapError("copy the tables", err)
-	}
-
-	if r.copier.tables, err = r.remainingTables(ctx, conn, tables); err != nil {
 		return err
 	}
 
@@ -149,44 +146,38 @@ func (r *reader) openCopier(ctx context.Context) error {
 	}
 
 	if len(r.next.backfill.Views) == 0 && r.config.watchesTypes() {
-		r.next.types = r.next.types.with(r.typesOf(lists.Map(r.copier.tables, func(t copiedTable) *capture.Table { return t.Table })))
+		r.next.types = r.next.types.with(r.typesOf(lists.Map(tables, func(t copiedTable) *capture.Table { return t.Table })))
 	}
 
 	r.next.backfill = r.next.backfill.Resume(seen.String(), "")
-	start := r.next
-	start.history = start.history.Clone() // the reader adds to its own while batches are in flight
-	r.copier.batches = changes.Copy{
-		Pages: r.copier, PageRows: pageRows, Pool: r.Pool, Adder: r.Adder, WrapError: r.wrapCopyError,
-		State: r.next.backfill, Number: r.next.number, Version: firstNumber(seen),
-		Tables: lists.Map(r.copier.tables, copiedTable.nameAndKey),
-		At: func(state *changes.Backfill, number int64) message.Position {
-			return r.encodePosition(position{history: start.history, number: number, backfill: state, isByColumns: start.isByColumns, types: start.types})
-		},
+	shares := int64(max(r.config.Partitions, 1))
+	r.copier = &copier{
+		reader: r, session: r.NewSession(r.claim.Log), tables: tables, views: r.next.backfill.Views,
+		throttle: relay.NewThrottle((int64(r.config.MaxRate) + shares - 1) / shares),
 	}
-
+	r.copier.resume()
 	return nil
 }
 
-// remainingTables holds and describes the tables of the partition that are not finished.
-func (r *reader) remainingTables(ctx context.Context, conn *sql.Conn, listed []capture.Listed) (tables []copiedTable, err error) {
-	split, state := r.split(), r.next.backfill
+// remainingTables describes the tables of the partition that are not finished.
+func (r *reader) remainingTables(ctx context.Context, listed []capture.Listed) (tables []copiedTable, err error) {
 	names := lists.Map(listed, func(table capture.Listed) string { return capture.QuoteTable(table.Name) })
-	if err := split.CheckTables(r.share, state, names); err != nil {
+	if err := r.split().CheckTables(r.share, r.next.backfill, names); err != nil {
 		return nil, err
 	}
 
 	for i, name := range names {
-		if name < state.Table || !r.share.Reads(name) {
+		if name < r.next.backfill.Table || !r.share.Reads(name) {
 			continue
 		}
 
-		present, err := r.describeCopied(ctx, conn, listed[i])
+		present, err := r.describeCopied(ctx, listed[i])
 		if err != nil {
 			return nil, err
 		}
 
-		table := newCopiedTable(present, r.next.isByColumns)
-		if table.bounds, err = split.Bounds(r.share, table.nameAndKey(), table.keyOrder()); err != nil {
+		table, err := r.shareOf(present)
+		if err != nil {
 			return nil, err
 		}
 
@@ -196,204 +187,65 @@ func (r *reader) remainingTables(ctx context.Context, conn *sql.Conn, listed []c
 	return tables, nil
 }
 
+// shareOf returns the part of a table that the partition reads.
+func (r *reader) shareOf(present *capture.Table) (table copiedTable, err error) {
+	table = newCopiedTable(present, r.next.isByColumns)
+	table.bounds, err = r.split().Bounds(r.share, table.nameAndKey(), table.keyOrder())
+	return table, err
+}
+
+// checkMigration judges what has happened to a table between two of its rows. With capture_all, the log tells
+// about its values later.
+func (r *reader) checkMigration(before, present *capture.Table) error {
+	if !present.HasOrderOf(before) {
+		return fmt.Errorf("the key of %s was altered while it was copied: %w", present.Name, connectors.ErrGap)
+	}
+
+	if conversion := before.Types().ConversionTo(present.Types()); conversion != "" && r.config.Consume == "snapshot" {
+		return r.applyOnRewrite(cdc.Converted, "rows of "+present.String()+" may have changed after they were copied, since "+conversion)
+	}
+
+	return nil
+}
+
 func (r *reader) wrapCopyError(operation string, err error) error {
-	if errors.Is(err, connectors.ErrGap) {
+	if _, hasHint := errors.AsType[*fault.Error](err); !hasHint && errors.Is(err, connectors.ErrGap) {
 		return r.Gap(err)
 	}
 
 	return r.WrapError(operation, err)
 }
 
-// beginKnownSnapshot begins a transaction, and returns the transactions that are visible to it.
-func (r *reader) beginKnownSnapshot(ctx context.Context, conn *sql.Conn, tables []capture.Listed) (seen binlog.History, err error) {
-	err = r.WhileLocked(ctx, lists.Map(tables, func(table capture.Listed) binlog.Name { return table.Name }), func() (err error) {
-		if err := capture.BeginSnapshot(ctx, conn); err != nil {
-			return err
-		}
-
-		if seen, err = r.Present(ctx); err != nil {
-			return err
-		}
-
-		// A table may have been created during the wait for the locks. Its first rows would be neither
-		// copied nor read as changes.
-		listed, err := r.listCopied(ctx)
-		if err == nil && !slices.Equal(listed, tables) {
-			err = errTableCreated
-		}
-
-		return err
-	})
-
-	return seen, err
-}
-
 func (r *reader) closeCopier() {
-	if r.copier == nil {
-		return
+	if r.copier != nil {
+		r.copier.interrupt()
+		r.copier.session.Close()
+		r.copier = nil
 	}
-
-	r.copier.life.End() // otherwise the driver reads the rest of the page
-	if r.copier.page != nil {
-		_ = r.copier.page.Close()
-	}
-
-	capture.Discard(r.copier.conn)
-	r.copier = nil
 }
 
 // CopyRows returns the next rows of the first copy.
 func (r *reader) CopyRows(ctx context.Context) (*message.Batch, error) {
-	for attempt := 1; r.copier == nil; attempt++ {
-		if err := r.UnlessBlocked(ctx, r.openCopier); err != nil {
-			r.closeCopier()
-			if !errors.Is(err, errTableCreated) || attempt == copyAttempts {
-				return nil, err
-			}
+	if r.copier == nil {
+		if err := r.openCopier(ctx); err != nil {
+			return nil, err
 		}
 	}
 
-	c := r.copier
-	defer func() {
-		if ctx.Err() != nil {
-			r.closeCopier() // the next call begins another one
-		}
-	}()
-	defer context.AfterFunc(ctx, c.life.End)()
-	batch, err := c.batches.Read(ctx)
-	r.next.backfill, r.next.number = c.batches.State, c.batches.Number
-	if c.batches.State.Done {
+	batch, err := r.copier.read(ctx)
+	for errors.Is(err, capture.ErrGaveWay) {
+		batch, err = r.copier.read(ctx)
+	}
+
+	if err != nil {
+		return nil, err
+	}
+
+	throttle := r.copier.throttle
+	if r.next.backfill.Done {
 		r.closeCopier()
 	}
 
-	return batch, err
-}
-
-func (c *copier) OpenPage(table int, after changes.RowKey) error {
-	copied := c.tables[table]
-	switch {
-	case c.table == nil || table != c.opened:
-		c.opened, c.table = table, tableOfPresent(copied.Table)
-		c.targets = c.row.Targets(c.table.columns)
-	case copied.IsOnePage():
-		return nil // the closed page has no more rows
-	}
-
-	if copied.NeedsSort() { // by default, the server sorts by only the first 1,024 bytes of a value
-		if _, err := c.conn.ExecContext(c.life, "SET SESSION max_sort_length = 65536, sort_buffer_size = 16777216"); err != nil {
-			return err
-		}
-	}
-
-	query, err := copied.pageQuery(after)
-	if err != nil {
-		return err
-	}
-
-	c.page, err = c.conn.QueryContext(c.life, query)
-	return err
-}
-
-func (c *copier) NextRow() (bool, error) {
-	if !c.page.Next() {
-		return false, c.page.Err()
-	}
-
-	return true, c.page.Scan(c.targets...)
-}
-
-func (c *copier) ClosePage() error { return errors.Join(c.page.Err(), c.page.Close()) }
-
-func (c *copier) AppendRow(dst []byte) []byte { return c.table.appendRow(dst, &c.row) }
-
-func (c *copier) AddKey(to *changes.RowPositions) {
-	for _, part := range c.tables[c.opened].Order {
-		to.AddValue(c.row.SortValue(part.Column))
-	}
-}
-
-func (c *copier) Change() changes.Change {
-	c.table.describeRow(&c.change, &c.row)
-	return c.change
-}
-
-// skipCopied decides what the next transaction means for the rows that were copied.
-func (r *reader) skipCopied() error {
-	state := r.next.backfill
-	if state == nil {
-		return nil
-	}
-
-	if r.views == nil {
-		for _, view := range state.Views {
-			seen, err := binlog.ParseHistory(view.Snapshot, r.IsMariaDB)
-			if err != nil {
-				return err
-			}
-
-			r.views = append(r.views, seen)
-		}
-	}
-
-	last := r.views[len(r.views)-1]
-	if r.next.history.Contains(last) {
-		r.next.backfill = nil
-		return nil
-	}
-
-	r.transaction.isPartlyCopied = last.Has(r.transaction.gtid) && !changes.RepeatsCopied(r.claim.Spec)
-	return nil
-}
-
-// remaining returns what is new in a change, or "" if the copied rows have all of it.
-func (r *reader) remaining(ctx context.Context, row, before *binlog.Row) (operation string, err error) {
-	operation = r.pending.Op.String()
-	if !r.transaction.isPartlyCopied {
-		return operation, nil
-	}
-
-	hasNew, err := r.isSeen(ctx, row)
-	hasOld := hasNew
-	if err == nil && before != nil {
-		hasOld, err = r.isSeen(ctx, before)
-	}
-
-	return changes.Remaining(operation, hasOld, hasNew), err
-}
-
-// isSeen reports whether the view that covers a row sees the current transaction.
-func (r *reader) isSeen(ctx context.Context, row *binlog.Row) (bool, error) {
-	view, err := r.next.backfill.Covering(func(view *changes.View) (bool, error) { return r.isAfter(ctx, row, view) })
-	if err != nil {
-		return false, err
-	}
-
-	at := slices.IndexFunc(r.next.backfill.Views, func(v changes.View) bool { return v.Snapshot == view.Snapshot })
-	return r.views[at].Has(r.transaction.gtid), nil
-}
-
-// isAfter reports whether a pending row comes after the beginning of a view.
-func (r *reader) isAfter(ctx context.Context, row *binlog.Row, view *changes.View) (bool, error) {
-	table := r.pending.table
-	name := binlog.Name{Schema: table.description.Schema, Table: table.description.Name}
-	if quoted := capture.QuoteTable(name); quoted != view.Table {
-		return quoted > view.Table, nil
-	}
-
-	present, err := r.presentTable(ctx, name)
-	if err != nil {
-		return false, err
-	}
-
-	if len(present.Key) != len(table.key) {
-		return false, r.Gap(fmt.Errorf("%s was altered or dropped while its first copy was interrupted: %w", name, connectors.ErrGap))
-	}
-
-	key := changes.RowKey{}
-	for _, i := range table.key {
-		key[table.columns[i].Name] = string(row.SortValue(i))
-	}
-
-	order, err := r.compareKeys(ctx, newCopiedTable(present, r.next.isByColumns), key, view.Key)
-	return order > 0, err
+	_ = throttle.Wait(ctx, int64(len(batch.Arena))) // the position is after the batch, even if ctx ends
+	return batch, nil
 }

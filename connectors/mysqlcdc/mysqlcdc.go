@@ -25,6 +25,7 @@ type Config struct {
 	ServerID       int64         `yaml:"server_id" min:"0" max:"4294967295" doc:"How the reader identifies itself. It must differ from the server_id of all servers and replicas. By default, it is derived from the route."`
 	Consume        string        `yaml:"consume" default:"capture_new" enum:"capture_new|capture_all|snapshot" doc:"capture_new: all changes since the first start. capture_all: first the existing rows, then all changes. snapshot: only the existing rows."`
 	Partitions     int           `yaml:"partitions" default:"1" min:"1" max:"64" doc:"With consume: snapshot: split big tables into this many key ranges, which spread over the nodes. Ranges have no common order and no common snapshot. To change the number, the route must read all rows again."`
+	MaxRate        route.Bytes   `yaml:"max_rate" min:"1" doc:"With consume: capture_all or snapshot: the most bytes that the copy reads in a second, such as 20MB. Each of the partitions gets an equal share. Changes are not limited."`
 	OnRewrite      string        `yaml:"on_rewrite" default:"stop" enum:"stop|warn" doc:"What happens if rows come or go without changes in the log: another table is renamed to one of the tables, a partition is dropped, truncated or exchanged, or the database is dropped. warn suits gh-ost and pt-online-schema-change, which keep the rows. ALTER IGNORE and replaced tablespaces count too. With capture_all, so does ALTER TABLE if it may round or cut values."`
 	StatusInterval time.Duration `yaml:"status_interval_ms" default:"10000" min:"10ms" doc:"How often an idle server sends a heartbeat. The position then advances past changes to other tables."`
 	SourceMetadata bool          `yaml:"source_metadata" default:"false" doc:"Add the metadata mqb.src.mysql_gtid and mqb.src.mysql_ordinal."`
@@ -45,7 +46,7 @@ func (*Config) Summary() string {
 		"| binary types, geometry, `vector` | the stored bytes in base64 |\n" +
 		"| `json` of MySQL | the value itself |\n" +
 		"| `json`, `uuid`, `inet4`, `inet6` of MariaDB | a string |\n\n" +
-		"`DROP TABLE` sends no messages, only a warning. `capture_all` briefly locks the tables, so it needs `LOCK TABLES`. The server must keep its logs until " +
+		"`DROP TABLE` sends no messages, only a warning. `capture_all` briefly locks each table, so it needs `LOCK TABLES`. The server must keep its logs until " +
 		"the copy ends. Tables with system versioning or with a geometry in their key can't be copied."
 }
 
@@ -64,6 +65,10 @@ func (c *Config) Validate(route.Side) (errs []error) {
 		if schema, name, found := strings.Cut(table, "."); schema == "" || found && name == "" {
 			errs = append(errs, errors.New("tables: write each one as table or schema.table"))
 		}
+	}
+
+	if c.MaxRate > 0 && c.Consume == "capture_new" {
+		errs = append(errs, errors.New("max_rate: limits only a copy, so it needs consume: capture_all or snapshot"))
 	}
 
 	errs = append(errs, changes.CheckPartitions(c.Partitions, c.Consume)...)

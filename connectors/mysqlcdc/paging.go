@@ -15,9 +15,6 @@ import (
 	"github.com/mqbridge/mqb/internal/lists"
 )
 
-// pageRows is how many rows one query returns.
-const pageRows = 10_000
-
 // copiedTable is a table whose existing rows are read.
 type copiedTable struct {
 	capture.Ordered
@@ -40,7 +37,7 @@ func (t copiedTable) nameAndKey() changes.Table {
 }
 
 // pageQuery reads the rows within the bounds that follow a key, or the first ones.
-func (t copiedTable) pageQuery(last changes.RowKey) (string, error) {
+func (t copiedTable) pageQuery(last changes.RowKey, rows int) (string, error) {
 	where, err := t.Between(t.bounds.Start(last), t.bounds.Until)
 	if err != nil {
 		return "", err
@@ -51,7 +48,7 @@ func (t copiedTable) pageQuery(last changes.RowKey) (string, error) {
 		return query, nil
 	}
 
-	return query + " LIMIT " + strconv.Itoa(pageRows), nil
+	return query + " LIMIT " + strconv.Itoa(rows), nil
 }
 
 func parseNumber(text string) *big.Rat {

@@ -196,22 +196,8 @@ func TestCopyOfAnEarlierVersionKeepsItsOrder(t *testing.T) {
 	}
 }
 
-func TestTablesCannotBeReplacedDuringTheCopy(t *testing.T) {
-	onBoth(t, func(t *testing.T, server server) {
-		db := newDatabase(t, server, "CREATE TABLE a (n int PRIMARY KEY); CREATE TABLE b LIKE a; CREATE TABLE c LIKE a; INSERT INTO a VALUES (1); INSERT INTO b VALUES (2)")
-		reader := mustOpen(t, db.newSource(t, ", consume: snapshot"), message.Position{})
-		wantChanges(t, reader, `a [1] {"n":1}`)
-		if _, err := db.conn.ExecContext(t.Context(), "SET lock_wait_timeout = 0; RENAME TABLE c TO d"); err == nil || !strings.Contains(err.Error(), "Lock wait timeout") {
-			t.Errorf("a rename of a later table: %v", err)
-		}
-
-		wantChanges(t, reader, `b [2] {"n":2}`)
-	})
-}
-
-// The snapshot has the rows of such a table, so they don't arrive as changes.
-func TestTableThatIsCreatedWhileTheCopyWaitsForItsLockIsCopied(t *testing.T) {
-	server := harness.MariaDB(t)
+func TestTableThatIsCreatedWhileTheCopyWaitsForItsLockArrives(t *testing.T) {
+	server := harness.MySQL(t)
 	db := newDatabase(t, server, "CREATE TABLE a (n int PRIMARY KEY)")
 	source := db.newSource(t, ", consume: capture_all")
 	reader := mustOpen(t, source, startPosition(t, source))
@@ -241,7 +227,7 @@ func TestTableThatIsCreatedWhileTheCopyWaitsForItsLockIsCopied(t *testing.T) {
 	}
 
 	db.exec(t, "INSERT INTO b VALUES (3)")
-	wantChanges(t, reader, `b [2] {"n":2}`, `insert b [3] {"n":3}`)
+	wantChanges(t, reader, `insert b [2] {"n":2}`, `insert b [3] {"n":3}`)
 }
 
 func TestKeyThatLosesAColumnDuringAnInterruptedCopyIsAGap(t *testing.T) {

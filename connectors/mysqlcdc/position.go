@@ -67,7 +67,7 @@ type token struct {
 
 func (s *source) encodePosition(p position) message.Position {
 	t := token{
-		Server: "mysql", GTIDs: p.history.String(), Backfill: p.backfill, ByIndex: p.backfill != nil && !p.isByColumns,
+		Server: "mysql", GTIDs: p.history.String(), Backfill: s.packer.pack(p.backfill), ByIndex: p.backfill != nil && !p.isByColumns,
 		Reads: s.tables.lists(), Dropped: p.dropped, Types: p.types.pack(), Mark: p.mark.String(),
 	}
 	if p.history.IsMariaDB() {
@@ -105,6 +105,10 @@ func decodePosition(encoded message.Position) (p position, t token, err error) {
 	}
 
 	if p.mark, err = binlog.ParseMark(t.Mark); err != nil {
+		return p, t, fmt.Errorf("position %q: %w: %w", encoded.Sort, err, checkpoint.ErrForeign)
+	}
+
+	if err := unpackViews(t.Backfill); err != nil {
 		return p, t, fmt.Errorf("position %q: %w: %w", encoded.Sort, err, checkpoint.ErrForeign)
 	}
 

@@ -2,14 +2,12 @@ package mysqlcdc
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
+	"log/slog"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
-	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/db/mysql/capture"
-	"github.com/mqbridge/mqb/internal/db/sqlrows"
 	"github.com/mqbridge/mqb/internal/lists"
 )
 
@@ -30,7 +28,10 @@ func (s *source) Split(ctx context.Context) ([]connectors.Partition, error) {
 	}
 	defer server.DB.Close()
 
-	candidates, err := server.splittableTables(ctx)
+	session := server.NewSession(slog.New(slog.DiscardHandler))
+	defer session.Close()
+
+	candidates, err := server.splittableTables(ctx, session)
 	if err != nil {
 		return nil, err
 	}
@@ -40,14 +41,14 @@ func (s *source) Split(ctx context.Context) ([]connectors.Partition, error) {
 }
 
 // splittableTables leaves out the tables in which the server can't seek to a key. Each range would read all rows.
-func (s *server) splittableTables(ctx context.Context) (tables []changes.SplitTable, err error) {
+func (s *server) splittableTables(ctx context.Context, session *capture.Session) (tables []changes.SplitTable, err error) {
 	listed, err := s.listCopied(ctx)
 	if err != nil {
 		return nil, err
 	}
 
 	for _, name := range listed {
-		present, err := s.describeCopied(ctx, s.DB, name)
+		present, err := s.describeCopied(ctx, name)
 		if err != nil {
 			return nil, err
 		}
@@ -57,50 +58,44 @@ func (s *server) splittableTables(ctx context.Context) (tables []changes.SplitTa
 			continue
 		}
 
-		rows, err := s.estimateRows(ctx, table)
+		rows, err := table.estimateRows(ctx, session)
 		if err != nil {
 			return nil, s.WrapError("split "+table.name, err)
 		}
 
-		tables = append(tables, changes.SplitTable{Name: table.name, Order: table.keyOrder(), Rows: rows, Sample: table.sampler(ctx, s.DB)})
+		tables = append(tables, changes.SplitTable{Name: table.name, Order: table.keyOrder(), Rows: float64(rows), Sample: table.sampler(ctx, session)})
 	}
 
 	return tables, nil
 }
 
-// estimateRows counts the rows of a table that seems small, because the statistics may be a day old.
-func (s *server) estimateRows(ctx context.Context, table copiedTable) (rows float64, err error) {
-	estimate, err := s.Catalog.EstimateRows(ctx, table.Name.Schema, table.Name.Table)
-	if rows = float64(estimate); err == nil && rows < changes.MinSplitRows {
-		err = s.DB.QueryRowContext(ctx, "SELECT count(*) FROM "+table.name).Scan(&rows)
-	}
+// estimateRows counts the rows of a table that seems small, because its statistics may be old.
+func (t copiedTable) estimateRows(ctx context.Context, session *capture.Session) (rows int64, err error) {
+	err = session.Read(ctx, t.Name, func(hold *capture.Hold) (err error) {
+		if rows, err = hold.EstimateRows("SELECT * FROM " + t.name); err != nil || rows >= changes.MinSplitRows {
+			return err
+		}
+
+		return hold.Conn.QueryRowContext(hold, "SELECT count(*) FROM "+t.name).Scan(&rows)
+	})
 
 	return rows, err
 }
 
-// sampler scans the index of the key, since the server can't sample pages.
-func (t copiedTable) sampler(ctx context.Context, db *sql.DB) changes.Sampler {
+// sampler lets the last key of a small range stand for all samples in it, since the server can't sample pages.
+func (t copiedTable) sampler(ctx context.Context, session *capture.Session) changes.Sampler {
+	const samplesPerKey = 20
 	return func(fraction float64, add func([]string)) error {
-		conn, err := db.Conn(ctx)
-		if err != nil {
-			return err
-		}
-		defer capture.Discard(conn)
-
-		if err := capture.PrepareReading(ctx, conn); err != nil {
-			return err
-		}
-
-		var row binlog.Row
-		columns := lists.Map(t.KeyColumns(), func(i int) capture.Column { return t.Columns[i] })
-		query := t.SortedQuery(columns, fmt.Sprintf("RAND() < %e", fraction))
-		return sqlrows.Query(ctx, conn, query).Each(row.Targets(capture.Stored(columns)), func() {
-			key := make([]string, len(columns))
-			for i := range key {
-				key[i] = string(row.SortValue(i))
+		var key []string
+		var due float64
+		return session.Divide(ctx, t.Ordered, int64(samplesPerKey/fraction), func(end map[string]string, rows int64) {
+			if end != nil {
+				key = lists.Map(t.nameAndKey().Key, func(column string) string { return end[column] })
 			}
 
-			add(key)
+			for due += float64(rows) * fraction; due >= 1 && key != nil; due-- {
+				add(key)
+			}
 		})
 	}
 }

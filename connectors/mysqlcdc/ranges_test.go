@@ -16,3 +16,10 @@ func TestPartitionsNeedASnapshot(t *testing.T) {
 		}
 	}
 }
+
+func TestMaxRateNeedsACopy(t *testing.T) {
+	_, err := route.DecodeRoute("r", `input: {mysql_cdc: {url: "mysql://h/d", max_rate: 1MB}}`, builtin.Registry())
+	if err == nil || !strings.Contains(err.Error(), "limits only a copy") {
+		t.Error(err)
+	}
+}

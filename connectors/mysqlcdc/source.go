@@ -26,6 +26,7 @@ type source struct {
 	dial   *dial.Config
 	tables tableFilter
 	trails lagtrail.Set[int64] // of Backlogs
+	packer viewPacker
 }
 
 var (

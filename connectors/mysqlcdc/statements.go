@@ -44,6 +44,10 @@ func (r *reader) handleEffect(ctx context.Context, kind binlog.EffectKind, name 
 		r.transaction.forgetDropped(name)
 	}
 
+	if kind != binlog.Drop && r.wasCopiedLater(name) {
+		return nil
+	}
+
 	switch kind {
 	case binlog.Truncate:
 		return r.truncate(ctx, name)
@@ -80,13 +84,13 @@ func (t *transaction) forgetDropped(name binlog.Name) {
 
 // truncate makes the deletion of all rows pending.
 func (r *reader) truncate(ctx context.Context, name binlog.Name) error {
-	if r.transaction.isPartlyCopied {
-		return r.Gap(fmt.Errorf("%s was truncated or replaced while its first copy was interrupted: %w", name, connectors.ErrGap))
-	}
-
 	present, err := r.presentTable(ctx, name)
 	if err != nil {
 		return err
+	}
+
+	if r.transaction.isPartlyCopied {
+		r.forgetViews(name)
 	}
 
 	r.pending = pendingRows{table: tableOfPresent(present), Rows: capture.Rows{Op: message.OpTruncate}}
@@ -95,7 +99,10 @@ func (r *reader) truncate(ctx context.Context, name binlog.Name) error {
 
 // reportRewrite applies on_rewrite to something that the transaction did.
 func (r *reader) reportRewrite(fact cdc.Fact, what string) error {
-	problem := fmt.Sprintf("transaction %s %s, and the log doesn't have these rows", r.transaction.gtid, what)
+	return r.applyOnRewrite(fact, fmt.Sprintf("transaction %s %s, and the log doesn't have these rows", r.transaction.gtid, what))
+}
+
+func (r *reader) applyOnRewrite(fact cdc.Fact, problem string) error {
 	if !fact.Stops(r.config.Consume, r.config.OnRewrite) {
 		r.claim.Log.Warn(problem)
 		return nil

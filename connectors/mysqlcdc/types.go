@@ -139,7 +139,7 @@ func (r *reader) followTypes(entry *capture.Entry) error {
 	if altered := entry.Statement.Alteration; altered != nil && r.isOurs(altered.Table) {
 		name := altered.Table.String()
 		types, conversion := r.transaction.types.tables[name].After(altered, entry.Session)
-		if conversion != "" {
+		if conversion != "" && !r.wasCopiedLater(altered.Table) {
 			return r.reportRewrite(cdc.Converted, "may have changed values of "+name+", since "+conversion)
 		}
 

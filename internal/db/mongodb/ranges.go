@@ -2,6 +2,7 @@ package mongodb
 
 import (
 	"context"
+	"time"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
@@ -27,12 +28,20 @@ func (r IDRange) Filter() bson.M {
 	return bson.M{"$expr": bson.M{"$and": conditions}}
 }
 
+// OpenLongCursor runs a command that the cluster's defaultMaxTimeMS doesn't end. The driver sends the deadline of a
+// command as its own limit, but not that of Find or Aggregate.
+func OpenLongCursor(ctx context.Context, database *mongo.Database, command bson.D) (*mongo.Cursor, error) {
+	ctx, cancel := context.WithTimeout(ctx, 20*24*time.Hour)
+	defer cancel()
+
+	return database.RunCommandCursor(ctx, command)
+}
+
 // SampleIDs returns at most size random ids of a collection, in rising order. The server sorts them, since
 // only it knows the order of mixed types under a collation.
 func SampleIDs(ctx context.Context, coll *mongo.Collection, size int64) ([]bson.RawValue, error) {
-	cursor, err := coll.Aggregate(ctx, []bson.M{
-		{"$sample": bson.M{"size": size}}, {"$project": bson.M{"_id": 1}}, {"$sort": bson.M{"_id": 1}},
-	})
+	pipeline := []bson.M{{"$sample": bson.M{"size": size}}, {"$project": bson.M{"_id": 1}}, {"$sort": bson.M{"_id": 1}}}
+	cursor, err := OpenLongCursor(ctx, coll.Database(), bson.D{{Key: "aggregate", Value: coll.Name()}, {Key: "pipeline", Value: pipeline}, {Key: "cursor", Value: bson.M{}}})
 	if err != nil {
 		return nil, err
 	}

@@ -1,9 +1,23 @@
 package mysql
 
-// WithAllRows returns a configuration for sessions whose results the server's sql_select_limit doesn't cut.
-func (c *Config) WithAllRows() *Config {
+const allRows = "18446744073709551615"
+
+// flavorTimeouts continues a SET statement. A server runs only the comments of its own flavor, from that version on.
+const flavorTimeouts = " /*!50708 , max_execution_time = 0 */ /*M!100101 , max_statement_time = 0 */" +
+	" /*M!100304 , idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0, idle_write_transaction_timeout = 0 */"
+
+// WithoutLimits returns a configuration for sessions that the time-outs and row limits of the server and the user
+// don't apply to.
+func (c *Config) WithoutLimits() *Config {
+	const longest = "2147483" // seconds, on Windows
 	cfg := c.cfg.Clone()
-	cfg.Params["sql_select_limit"] = "18446744073709551615"
+	cfg.Params["sql_select_limit"], cfg.Params["sql_big_selects"] = allRows, "1"
+	cfg.Params["net_read_timeout"], cfg.Params["net_write_timeout"] = "3600", "3600"
+	cfg.Params["wait_timeout"] = longest + flavorTimeouts
+	if c.opt.LockTimeout == 0 {
+		cfg.Params["lock_wait_timeout"] = longest
+	}
+
 	return &Config{url: c.url, cfg: cfg, opt: c.opt}
 }
 
@@ -17,8 +31,9 @@ func (c *Config) WithQuotedNames() *Config {
 // ForReading returns a configuration for sessions that read tables in pages. They return dates as the
 // server's text, since time.Time can't hold 2024-00-00, and they accept such dates in conditions.
 func (c *Config) ForReading() *Config {
-	cfg := c.WithAllRows().cfg
+	cfg := c.cfg.Clone()
 	cfg.ParseTime = false
+	cfg.Params["sql_select_limit"] = allRows
 	cfg.Params["sql_mode"] = "'ALLOW_INVALID_DATES'"
 	// ORDER BY ignores the rest of a longer value, but a condition doesn't. This covers any indexed value.
 	cfg.Params["max_sort_length"] = "16384"

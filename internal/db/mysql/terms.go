@@ -112,8 +112,7 @@ func lockHolders(ctx context.Context, db Querier, count int, token func(int) str
 // ForSync returns a configuration for sessions that write and read whole tables. They return dates as the
 // server's text, send packets as large as the server allows, and outlast long pauses.
 func (c *Config) ForSync() *Config {
-	cfg := c.WithAllRows().cfg
+	cfg := c.WithoutLimits().cfg
 	cfg.ParseTime, cfg.MaxAllowedPacket = false, 0
-	cfg.Params["wait_timeout"], cfg.Params["net_write_timeout"] = "2147483", "3600"
 	return &Config{cfg: cfg, opt: c.opt}
 }

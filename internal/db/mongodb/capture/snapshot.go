@@ -1,16 +1,17 @@
 package capture
 
 import (
+	"bytes"
 	"context"
 	"encoding/base64"
 	"fmt"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
-	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/mongodb"
+	"github.com/mqbridge/mqb/internal/db/relay"
 )
 
 // snapshot reads documents as they are at its time or later. The server would keep a real snapshot for
@@ -95,22 +96,21 @@ func encodeRange(ids mongodb.IDRange) db.Range {
 	return db.Range(base64.StdEncoding.EncodeToString(encoded))
 }
 
-func rangeFilter(part db.Range) (bson.M, error) {
+func decodeRange(part db.Range) (ids mongodb.IDRange, err error) {
 	if part == "" {
-		return bson.M{}, nil
+		return ids, nil
 	}
 
-	var ids mongodb.IDRange
 	encoded, err := base64.StdEncoding.DecodeString(string(part))
 	if err == nil {
 		err = bson.Unmarshal(encoded, &ids)
 	}
 
 	if err != nil {
-		return nil, fmt.Errorf("range %.40q is not one of MongoDB: %w", part, err)
+		return ids, fmt.Errorf("range %.40q is not one of MongoDB: %w", part, err)
 	}
 
-	return ids.Filter(), nil
+	return ids, nil
 }
 
 // Rows implements db.Snapshot.
@@ -124,26 +124,75 @@ type rangeRows struct {
 	part db.Range
 }
 
-// Each implements db.Rows.
+// Errors of the server for a cursor that it has ended.
+const (
+	codeCursorNotFound = 43
+	codePlanKilled     = 175 // the collection was dropped or renamed
+	codeCursorKilled   = 237
+)
+
+// Each implements db.Rows. Between two batches, a cursor holds no lock and no snapshot. The server ends one that is idle for
+// ten minutes, and another then resumes at the last document.
 func (r rangeRows) Each(ctx context.Context, each func(db.Row) error) error {
-	filter, err := rangeFilter(r.part)
+	ids, err := decodeRange(r.part)
 	if err != nil {
 		return mongodb.WrapError("read "+r.name.Table, err)
 	}
 
-	// The session makes the read wait until a majority has the changes of the view.
-	causal, err := r.db.Client().StartSession()
-	if err != nil {
-		return mongodb.WrapError("read "+r.name.Table, err)
+	var lastID []byte
+	for {
+		cursor, err := r.find(ctx, ids)
+		pace := pacer{cursor: cursor, throttle: relay.ThrottleOf(ctx)}
+		err = r.source.newRowMaker(r.name).ReadRows(ctx, r.name.Table, cursor, err, func(row db.Row) error {
+			if bytes.Equal(row[mongodb.IDColumn], lastID) {
+				return nil
+			}
+
+			lastID = append(lastID[:0], row[mongodb.IDColumn]...)
+			if err := each(row); err != nil {
+				return err
+			}
+
+			return pace.afterDocument(ctx)
+		})
+
+		switch {
+		case cursor == nil || lastID == nil:
+			return err
+		case mongodb.HasCode(cursor.Err(), codePlanKilled):
+			return fmt.Errorf("mongodb: read %s: %w: %w", r.name.Table, db.ErrInterrupted, cursor.Err())
+		case !mongodb.HasCode(cursor.Err(), codeCursorNotFound, codeCursorKilled):
+			return err
+		}
+
+		ids.From = bson.RawValue{Type: bson.Type(lastID[0]), Value: lastID[1:]}
+	}
+}
+
+// find waits until a majority has the changes of the view. In the order of the ids, a document that is deleted and
+// inserted again doesn't come twice.
+func (r rangeRows) find(ctx context.Context, ids mongodb.IDRange) (*mongo.Cursor, error) {
+	return mongodb.OpenLongCursor(ctx, r.db, bson.D{
+		{Key: "find", Value: r.name.Table}, {Key: "filter", Value: ids.Filter()}, {Key: "sort", Value: bson.M{"_id": 1}},
+		{Key: "readConcern", Value: bson.M{"level": "majority", "afterClusterTime": r.at.timestamp()}},
+	})
+}
+
+// pacer gives the batches of a cursor the size of a chunk, and pauses between them.
+type pacer struct {
+	cursor           *mongo.Cursor
+	throttle         *relay.Throttle
+	documents, bytes int64 // of the batch
+}
+
+func (p *pacer) afterDocument(ctx context.Context) error {
+	p.documents, p.bytes = p.documents+1, p.bytes+int64(len(p.cursor.Current))
+	if p.cursor.RemainingBatchLength() > 0 {
+		return nil
 	}
 
-	defer causal.EndSession(ctx)
-	if err := causal.AdvanceOperationTime(r.at.timestamp()); err != nil {
-		return mongodb.WrapError("read "+r.name.Table, err)
-	}
-
-	// In this order, a document that is deleted and inserted again doesn't come twice.
-	sorted := options.Find().SetSort(bson.M{"_id": 1}).SetBatchSize(mongodb.BatchRows)
-	cursor, err := r.db.Collection(r.name.Table).Find(mongo.NewSessionContext(ctx, causal), filter, sorted)
-	return r.source.newRowMaker(r.name).ReadRows(ctx, r.name.Table, cursor, err, each)
+	size := p.bytes
+	p.cursor.SetBatchSize(int32(min(p.documents*p.throttle.ChunkBytes()/size+1, mongodb.BatchRows)))
+	p.documents, p.bytes = 0, 0
+	return p.throttle.Wait(ctx, size)
 }

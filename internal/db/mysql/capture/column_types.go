@@ -51,6 +51,17 @@ func (t ColumnTypes) After(statement *binlog.Alteration, session binlog.Session)
 	return next, conversion
 }
 
+// ConversionTo says why later types may have changed stored values, or returns "".
+func (t ColumnTypes) ConversionTo(later ColumnTypes) (conversion string) {
+	for _, name := range slices.Sorted(maps.Keys(t)) {
+		if is, exists := later[name]; exists {
+			conversion = cmp.Or(conversion, findConversion(describeType(name, t[name]), describeType(name, is), true))
+		}
+	}
+
+	return conversion
+}
+
 // afterNames follows the columns that come, go or are renamed. One statement may swap names.
 func (t ColumnTypes) afterNames(statement *binlog.Alteration) ColumnTypes {
 	next := ColumnTypes{}

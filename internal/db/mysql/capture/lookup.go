@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/db/relay"
 )
 
 // lookupKeys is how many keys one query asks for.
@@ -19,45 +20,46 @@ func (s *source) Lookup(ctx context.Context, table *db.Table, keys []db.Row, eac
 		return err
 	}
 
-	present, err := server.ReadTable(ctx, binlog.Name(table.Name))
+	session := server.NewSession(s.log)
+	defer session.Close()
+
+	return relay.Each(ctx, each, func(ctx context.Context, queue *relay.Queue) error {
+		for some := range slices.Chunk(keys, lookupKeys) {
+			err := session.Read(ctx, binlog.Name(table.Name), func(hold *Hold) error {
+				queue.Discard()
+				return lookUp(hold, table, some, queue.WriteRow)
+			})
+			if err != nil {
+				return report.WrapError("look up rows of "+table.ID, err)
+			}
+
+			if err := queue.Flush(ctx); err != nil {
+				return err
+			}
+		}
+
+		return nil
+	})
+}
+
+func lookUp(hold *Hold, table *db.Table, keys []db.Row, each func(db.Row) error) error {
+	columns := make([]Column, len(table.Columns))
+	for i, column := range table.Columns {
+		at := hold.Table.Find(column.Name)
+		if at < 0 {
+			return fmt.Errorf("it no longer has the column %s", column.Name)
+		}
+
+		columns[i] = hold.Table.Columns[at]
+	}
+
+	where, err := matchKeys(hold.Table, columns, table.Key, keys)
 	if err != nil {
 		return err
 	}
 
-	operation := "look up rows of " + table.ID
-	columns := make([]Column, len(table.Columns))
-	for i, column := range table.Columns {
-		at := present.Find(column.Name)
-		if at < 0 {
-			return report.WrapError(operation, fmt.Errorf("it no longer has the column %s", column.Name))
-		}
-
-		columns[i] = present.Columns[at]
-	}
-
-	session, err := server.DB.Conn(ctx)
-	if err != nil {
-		return report.WrapError(operation, err)
-	}
-	defer Discard(session)
-
-	if err := PrepareReading(ctx, session); err != nil {
-		return report.WrapError(operation, err)
-	}
-
-	for some := range slices.Chunk(keys, lookupKeys) {
-		where, err := matchKeys(present, columns, table.Key, some)
-		if err != nil {
-			return report.WrapError(operation, err)
-		}
-
-		query := "SELECT " + Selected(columns) + " FROM " + QuoteTable(present.Name) + " WHERE " + where
-		if err := readRows(ctx, session, present.Name, columns, query, each); err != nil {
-			return err
-		}
-	}
-
-	return nil
+	_, _, err = hold.readRows(columns, "SELECT "+Selected(columns)+" FROM "+QuoteTable(hold.Table.Name)+" WHERE "+where, each)
+	return err
 }
 
 // matchKeys returns the condition for the keys of some rows.

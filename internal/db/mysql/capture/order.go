@@ -65,30 +65,43 @@ func (t Ordered) sorted(part dial.KeyPart) string {
 }
 
 // AfterKey returns a > 1 OR (a = 1 AND b > 2). The server would not seek in the index for (a, b) > (1, 2).
-func (t Ordered) AfterKey(key map[string]string) (string, error) {
+func (t Ordered) AfterKey(key map[string]string) (string, error) { return t.fromKey(key, false) }
+
+func (t Ordered) reversed() Ordered {
+	return Ordered{Table: t.Table, Order: lists.Map(t.Order, func(part dial.KeyPart) dial.KeyPart {
+		part.IsDescending = !part.IsDescending
+		return part
+	})}
+}
+
+func (t Ordered) fromKey(key map[string]string, isIncluded bool) (string, error) {
 	if len(key) != len(t.Order) {
 		return "", t.alteredKey()
 	}
 
 	var alternatives []string
 	equal := ""
-	for _, part := range t.Order {
+	for i, part := range t.Order {
 		column := &t.Columns[part.Column]
 		literal, err := t.Literal(column, key)
 		if err != nil {
 			return "", err
 		}
 
-		name, comparison := t.sorted(part), " > "
+		name, comparison := t.sorted(part), " >"
 		if column.HasLabels() {
 			name = "CAST(" + name + " AS UNSIGNED)" // they are sorted by their numbers
 		}
 
 		if part.IsDescending {
-			comparison = " < "
+			comparison = " <"
 		}
 
-		alternatives = append(alternatives, "("+equal+name+comparison+literal+")")
+		if isIncluded && i == len(t.Order)-1 {
+			comparison += "="
+		}
+
+		alternatives = append(alternatives, "("+equal+name+comparison+" "+literal+")")
 		equal += name + " = " + literal + " AND "
 	}
 
@@ -106,8 +119,9 @@ func (t Ordered) Between(after, through map[string]string) (condition string, er
 		return condition, err
 	}
 
-	beyond, err := t.AfterKey(through)
-	return "(" + condition + ") AND NOT (" + beyond + ")", err
+	// With NOT and AfterKey, the server would read on to the next value of the first column.
+	upTo, err := t.reversed().fromKey(through, true)
+	return "(" + condition + ") AND (" + upTo + ")", err
 }
 
 var (
@@ -209,4 +223,12 @@ func isNumber(text string) bool {
 // HasGeometryInKey reports whether the key has a column without an order.
 func (t *Table) HasGeometryInKey() bool {
 	return slices.ContainsFunc(t.Key, func(part dial.KeyPart) bool { return t.Columns[part.Column].Type == gomysql.MYSQL_TYPE_GEOMETRY })
+}
+
+// HasOrderOf reports whether the keys of an earlier version of the table still have the same places in its index.
+func (t *Table) HasOrderOf(earlier *Table) bool {
+	return t.KeyIndex == earlier.KeyIndex && slices.EqualFunc(earlier.Key, t.Key, func(a, b dial.KeyPart) bool {
+		was, is := describeColumn(&earlier.Columns[a.Column]), describeColumn(&t.Columns[b.Column])
+		return was.Name == is.Name && was.Details == is.Details && findLoss(&was, &is) == "" && a.Prefix == b.Prefix && a.IsDescending == b.IsDescending
+	})
 }

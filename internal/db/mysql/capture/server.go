@@ -36,7 +36,7 @@ type Server struct {
 
 // Connect reads the settings of a server. The caller closes DB.
 func Connect(ctx context.Context, config *dial.Config, report Reporter) (*Server, error) {
-	db, err := config.WithAllRows().Pool()
+	db, err := config.WithoutLimits().Pool()
 	if err != nil {
 		return nil, report.WrapError("connect", err)
 	}

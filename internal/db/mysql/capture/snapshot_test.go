@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -29,93 +28,76 @@ func (d *database) awaitBlocked(verb string) {
 	})
 }
 
-func TestSnapshotHasExactlyTheTransactionsOfItsView(t *testing.T) {
+func TestRowsWithoutAKeyHaveExactlyTheTransactionsOfTheirView(t *testing.T) {
 	onBoth(t, func(t *testing.T, d *database) {
-		d.exec("CREATE TABLE t (v int)")
-		f, tables := d.follow(d.now()), d.tables()
-		d.exec("BEGIN; INSERT INTO t VALUES (1)")
+		d.exec("CREATE TABLE t (v int); CREATE TABLE a LIKE t")
+		f, snapshot := d.follow(d.now()), d.snapshot(1)
+		d.exec("INSERT INTO t VALUES (0); BEGIN; INSERT INTO t VALUES (1)")
 
+		rows, copied := snapshot.Rows(snapshot.Tables()[1], "").(db.ViewedRows), map[string]bool{}
+		var reader sync.WaitGroup
+		reader.Go(func() {
+			for _, row := range d.read(rows) {
+				copied[row] = true
+			}
+		})
+
+		// Only MySQL needs a lock. Writers pass it while it waits.
+		if d.isMariaDB {
+			reader.Wait()
+		} else {
+			d.awaitBlocked("LOCK")
+		}
+
+		harness.MariaDBExec(t, d.server.Connect(t, d.name), "INSERT INTO t VALUES (2); DELETE FROM a")
+		d.exec("DELETE FROM a; COMMIT")
+		reader.Wait()
+		d.exec("INSERT INTO t VALUES (3)")
+		for range 4 {
+			event := f.next()
+			if want := copied[event[len(event)-3:]]; f.IsIn(rows.View()) != want || f.next() != "" || !copied["(0)"] {
+				t.Errorf("%s: the view doesn't match the rows %v", event, copied)
+			}
+		}
+	})
+}
+
+func TestSnapshotHasTheVersionsOfItsView(t *testing.T) {
+	onBoth(t, func(t *testing.T, d *database) {
+		d.exec("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b LIKE a; CREATE TABLE c LIKE a")
+		d.exec("LOCK TABLES c WRITE")
 		var snapshot db.Snapshot
-		done := make(chan error)
-		go func() {
-			var err error
-			snapshot, err = d.Snapshot(t.Context(), tables, 3)
-			done <- err
-		}()
-		d.awaitBlocked("LOCK")
-		d.exec("COMMIT")
-		d.check(<-done)
-		defer snapshot.Close()
+		var reader sync.WaitGroup
+		reader.Go(func() { snapshot = d.snapshot(1) })
+		d.awaitBlocked("SELECT")
 
-		d.exec("INSERT INTO t VALUES (2)")
+		harness.MariaDBExec(t, d.server.Connect(t, d.name), "SET lock_wait_timeout = 30; ALTER TABLE a ADD v int; DROP TABLE b")
+		d.exec("UNLOCK TABLES")
+		reader.Wait()
+		if tables := snapshot.Tables(); len(tables) != 2 || spellColumns(tables[0]) != "[id v]" {
+			t.Errorf("%d tables, the first with %s", len(tables), spellColumns(tables[0]))
+		}
+	})
+}
+
+func TestSnapshotDoesNotWaitForTheWritersOfATableWithAKey(t *testing.T) {
+	onBoth(t, func(t *testing.T, d *database) {
+		d.exec("CREATE TABLE t (id int PRIMARY KEY)")
+		f := d.follow(d.now())
+		d.exec("INSERT INTO t VALUES (1); BEGIN; INSERT INTO t VALUES (2)")
+
+		snapshot := d.snapshot(2)
+		if rows := d.read(snapshot.Rows(snapshot.Tables()[0], "")); !slices.Equal(rows, []string{"(1)"}) {
+			t.Errorf("the rows are %v", rows)
+		}
+
+		d.exec("COMMIT")
 		for _, want := range []bool{true, false} {
 			if event := f.next(); f.IsIn(snapshot.View()) != want || f.next() != "" {
 				t.Errorf("%s: in the view is not %v", event, want)
 			}
 		}
-
-		// Each reader can still read while an ALTER TABLE waits.
-		go func() {
-			_, err := d.conn.ExecContext(t.Context(), "ALTER TABLE t ADD w int")
-			done <- err
-		}()
-		d.awaitBlocked("ALTER")
-		for range 3 {
-			if rows := d.read(snapshot.Rows(tables[0], "")); !slices.Equal(rows, []string{"(1)"}) {
-				t.Errorf("the rows are %v", rows)
-			}
-		}
-
-		d.check(snapshot.Close())
-		d.check(<-done)
 	})
-}
-
-func TestSnapshotGivesWayToARenameOfTwoTables(t *testing.T) {
-	d := newDatabase(t, &harness.MariaDB(t).MySQLAccess)
-	d.exec("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b LIKE a; CREATE TABLE c LIKE a")
-	tables, migrator := d.tables()[1:], d.server.Connect(t, d.name)
-
-	// The snapshot gets b, and the rename gets a. Then the snapshot reads the columns of all tables.
-	d.exec("LOCK TABLES c WRITE")
-	var sessions sync.WaitGroup
-	defer sessions.Wait()
-
-	sessions.Go(func() {
-		if snapshot, err := d.Snapshot(t.Context(), tables, 1); err == nil {
-			_ = snapshot.Close()
-		} else if fault.Classify(err) == fault.ClassPermanent {
-			t.Errorf("the copy isn't tried again: %v", err)
-		}
-	})
-	d.awaitBlocked("SELECT")
-
-	sessions.Go(func() {
-		if _, err := migrator.ExecContext(t.Context(), "SET STATEMENT lock_wait_timeout = 30 FOR RENAME TABLE a TO x, b TO y"); err != nil {
-			t.Error(err)
-		}
-	})
-	d.awaitBlocked("SET STATEMENT")
-	d.exec("UNLOCK TABLES")
-}
-
-func TestSnapshotOfMySQLDoesNotWaitForTheWritersOfATableWithAKey(t *testing.T) {
-	d := newDatabase(t, &harness.MySQL(t).MySQLAccess)
-	d.exec("CREATE TABLE t (id int PRIMARY KEY)")
-	f := d.follow(d.now())
-	d.exec("INSERT INTO t VALUES (1); BEGIN; INSERT INTO t VALUES (2)")
-
-	snapshot := d.snapshot(2)
-	d.exec("COMMIT")
-	if rows := d.read(snapshot.Rows(snapshot.Tables()[0], "")); !slices.Equal(rows, []string{"(1)"}) {
-		t.Errorf("the rows are %v", rows)
-	}
-
-	for _, want := range []bool{true, false} {
-		if event := f.next(); f.IsIn(snapshot.View()) != want || f.next() != "" {
-			t.Errorf("%s: in the view is not %v", event, want)
-		}
-	}
 }
 
 // keys has types with values that are easy to compare in a wrong way.
