@@ -80,7 +80,8 @@ func (f *follower) alter(ctx context.Context, to *destination, changes *db.Diffe
 	}
 
 	// The target's table may be older than the staging table, and only numbers tell which of its columns is meant.
-	if to.isStaging && len(changes.Renamed) > 0 && (table.Live == nil && !table.IsCreated || isStale(table.tableState) && !f.isSurveyed()) {
+	// Without numbers, the copy may also have read another column that has taken the old name.
+	if to.isStaging && len(changes.Renamed) > 0 && (table.Live == nil && !table.IsCreated || !f.isSurveyed()) {
 		return f.copyAgain(table, "a column was renamed during its copy")
 	}
 
