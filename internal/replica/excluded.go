@@ -34,10 +34,25 @@ func (s *Sync) isUsed(ctx context.Context, pattern string, placements []db.Place
 	sampler, isSampled := s.Source.(db.Sampler)
 	for i := 0; i < len(placements) && !isUsed && err == nil; i++ {
 		if table := placements[i].From; isSampled {
-			isUsed, err = sampler.FindsExcluded(ctx, table, pattern)
+			isUsed, err = s.sampleOnce(ctx, sampler, table, pattern)
 		} else {
 			isUsed = slices.ContainsFunc(table.Excluded, func(column db.ExcludedColumn) bool { return isCause(pattern, table, column) })
 		}
+	}
+
+	return isUsed, err
+}
+
+// sampleOnce keeps each round from reading the same documents again.
+func (s *Sync) sampleOnce(ctx context.Context, sampler db.Sampler, table *db.Table, pattern string) (bool, error) {
+	key := [2]string{pattern, table.ID}
+	if isUsed, ok := s.samples.Load(key); ok {
+		return isUsed.(bool), nil
+	}
+
+	isUsed, err := sampler.FindsExcluded(ctx, table, pattern)
+	if err == nil {
+		s.samples.Store(key, isUsed)
 	}
 
 	return isUsed, err

@@ -25,6 +25,8 @@ type Sync struct {
 
 	// unusedPatterns has the patterns for columns of which the user was warned.
 	unusedPatterns sync.Map
+	// samples has the answers of a db.Sampler, by pattern and table.
+	samples sync.Map
 }
 
 // Settings are what a user decides about a Sync.

@@ -72,6 +72,10 @@ func TestMySQLRenameDoesNotRevealAnExcludedColumn(t *testing.T) {
 		p.drain()
 		p.wantInTarget("SELECT t FROM users t", "(2,3)")
 	}
+
+	p.change("RENAME TABLE users TO people")
+	p.drain()
+	wantText(t, p.log.String(), "users.b matches no")
 }
 
 func TestMongoLeavesOutNestedFields(t *testing.T) {

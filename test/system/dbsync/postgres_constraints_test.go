@@ -11,8 +11,7 @@ import (
 
 // newConstrainedPair returns a sync by an ordinary role, which can't switch the target's foreign keys off.
 func newConstrainedPair(t *testing.T, schema, rows string) *pair {
-	p := newPostgresPair(t, schema+";"+rows)
-	p.TargetURL = newOwner(t, p.TargetURL)
+	p, _ := newRolePair(t, schema+";"+rows)
 	p.inTarget(schema)
 	return p
 }
@@ -60,8 +59,7 @@ func TestPostgresCascadeIntoATableWithoutAKeyIsRefused(t *testing.T) {
 
 func TestPostgresMissingRightOnATableIsListedWithTheOtherProblems(t *testing.T) {
 	t.Parallel()
-	p := newPostgresPair(t, family)
-	p.inTarget(family + "; ALTER TABLE child DROP CONSTRAINT child_pkey")
-	p.TargetURL = newOwner(t, p.TargetURL)
+	p, admin := newRolePair(t, family)
+	admin.inTarget(family + "; ALTER TABLE child DROP CONSTRAINT child_pkey")
 	wantErrorWith(t, p.tryDrain(), "may not write public.parent", "may not write public.child", "public.child of the target doesn't have the key")
 }

@@ -190,7 +190,7 @@ func TestPostgresNewTableJoinsWhileTheOthersGoOn(t *testing.T) {
 
 func TestPostgresNewTableWithAProblemStopsOnlyItself(t *testing.T) {
 	t.Parallel()
-	p := newPostgresPair(t, "CREATE TABLE old (id int PRIMARY KEY)")
+	p, _ := newRolePair(t, "CREATE TABLE old (id int PRIMARY KEY)")
 	p.drain()
 	p.inTarget("CREATE TABLE taken AS SELECT 1 AS n")
 	p.inSource("CREATE TABLE taken (n int); CREATE TABLE free AS SELECT 2 AS n; INSERT INTO old VALUES (1)")
@@ -245,7 +245,7 @@ func TestPostgresRecopyKeepsViewsAndMendsRows(t *testing.T) {
 
 func TestPostgresLostSlotIsAGapUntilAllIsCopiedAgain(t *testing.T) {
 	t.Parallel()
-	p := newPostgresPair(t, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)")
+	p, _ := newRolePair(t, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)")
 	p.drain()
 	harness.Eventually(t, patience, func() error {
 		_, err := harness.PostgresConnect(t, p.SourceURL).Exec(t.Context(), "SELECT pg_drop_replication_slot($1)", p.status().Slot)
@@ -263,7 +263,7 @@ func TestPostgresLostSlotIsAGapUntilAllIsCopiedAgain(t *testing.T) {
 
 func TestPostgresRowsOfTheTargetAreOnlyReplacedOnRequest(t *testing.T) {
 	t.Parallel()
-	p := newPostgresPair(t, "CREATE TABLE t (id int PRIMARY KEY, v numeric); INSERT INTO t VALUES (1, 1.005); CREATE TABLE k (id int PRIMARY KEY)")
+	p, _ := newRolePair(t, "CREATE TABLE t (id int PRIMARY KEY, v numeric); INSERT INTO t VALUES (1, 1.005); CREATE TABLE k (id int PRIMARY KEY)")
 	p.inTarget("CREATE TABLE t (id int PRIMARY KEY, v numeric(5,2)); INSERT INTO t VALUES (7, 7); CREATE TABLE k (id int)")
 	wantErrorWith(t, p.tryDrain(), "public.t of the target has rows", "public.k of the target doesn't have the key")
 	if created := harness.PostgresValue[int](t, p.SourceURL, "SELECT count(*) FROM pg_publication"); created > 0 {
@@ -282,7 +282,7 @@ func TestPostgresRowsOfTheTargetAreOnlyReplacedOnRequest(t *testing.T) {
 
 func TestPostgresAnOldRunIsFenced(t *testing.T) {
 	t.Parallel()
-	p := newPostgresPair(t, "CREATE TABLE log (n int)")
+	p, _ := newRolePair(t, "CREATE TABLE log (n int)")
 	p.drain()
 	runAs := func(job replica.Job) error {
 		job.Drains = true
