@@ -68,8 +68,8 @@ type Range string
 // gives way to sessions that wait for it. Package relay keeps the chunks, and limits their rate.
 //
 // A row that has not changed since the View is read exactly once. Any other may be read in any of its later states,
-// several times, or not at all. Applying the changes since the View corrects that, but only with a key. So a table
-// without one is read in a single transaction, and its rows may be ViewedRows.
+// several times, or not at all. Applying the changes since the View corrects that. A table with
+// Table.NeedsOneSnapshot is read in a single transaction, and its rows may be ViewedRows.
 type Snapshot interface {
 	// Tables describes the tables at that moment. Those that were dropped are missing.
 	Tables() []*Table
@@ -85,7 +85,7 @@ type Snapshot interface {
 // ViewedRows are Rows of a later moment than their Snapshot, at which the table still had the same version.
 type ViewedRows interface {
 	Rows
-	// View has exactly the transactions whose changes were read. It is known after reading, and empty if the table has a key.
+	// View has exactly the transactions whose changes were read. It is known after reading a table that needs one snapshot.
 	View() View
 }
 

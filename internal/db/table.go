@@ -128,3 +128,6 @@ type Condition struct {
 func (t *Table) Find(name string) int {
 	return slices.IndexFunc(t.Columns, func(column Column) bool { return column.Name == name })
 }
+
+// NeedsOneSnapshot reports whether the log can't correct rows of different moments. That takes a key, and all changes.
+func (t *Table) NeedsOneSnapshot() bool { return len(t.Key) == 0 || t.Unlogged != nil }

@@ -117,7 +117,8 @@ type Writer interface {
 	// creates what the table needs, such as its schema. The key may be missing until Index. A Commit follows.
 	Stage(ctx context.Context, table Staged) error
 	// Load adds rows to a staging table, in the fastest way. It returns their number. A Commit follows. A key may
-	// come several times, see Snapshot. Any one of these rows is left after Index.
+	// come several times, see Snapshot. Any one of these rows is left after Index. Without Traits.IsAtomic,
+	// rows may call Commit between two rows.
 	Load(ctx context.Context, table Staged, rows Rows) (int64, error)
 	// Index gives a loaded staging table its key. If it is going to be revealed, it also gets the indexes that
 	// aren't unique. A Commit follows.

@@ -89,7 +89,7 @@ func (f *follower) move(ctx context.Context, c write) error {
 	case to.isStaging && isWhole:
 		f.writes = append(f.writes, write{to: to, op: message.OpDelete, old: c.old}, write{to: to, op: message.OpInsert, new: c.new})
 		return nil
-	case to.isStaging:
+	case to.isStaging && f.mayBeAhead(c):
 		// The old key may have been read after the change, when it was missing or belonged to another row.
 		f.writes = append(f.writes, write{to: to, op: message.OpDelete, old: c.old})
 		f.noteIncomplete(to, c.new)

@@ -76,7 +76,7 @@ func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copie
 		}
 	}()
 
-	if err := c.addWitness(ctx, r.unsaved); err != nil { // for the view
+	if err := r.addWitness(ctx, r.Slot, r.unsaved); err != nil { // for the view
 		return nil, err
 	}
 
@@ -100,7 +100,7 @@ func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copie
 		c.add(table, r.staged(table, cmp.Or(resumed, version)))
 	}
 
-	return c, nil
+	return c, r.commit(ctx, 0) // later, this witness would replace that of a range
 }
 
 // awaitVisible returns when the source shows the transactions before the position. A copy gets only later ones from
@@ -137,7 +137,7 @@ func (c *copier) add(table *tableState, staged db.Staged) {
 }
 
 func (c *copier) hasKeylessTable() bool {
-	return slices.ContainsFunc(c.tasks, func(task copyTask) bool { return len(task.table.From.Key) == 0 })
+	return slices.ContainsFunc(c.tasks, func(task copyTask) bool { return task.table.From.NeedsOneSnapshot() })
 }
 
 func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *tableState, version *db.Table) error {
@@ -147,7 +147,7 @@ func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *tab
 	}
 
 	ranges := []db.Range{""}
-	if len(version.Key) > 0 {
+	if !version.NeedsOneSnapshot() {
 		if ranges, err = snapshot.Split(ctx, version, cmp.Or(r.RangeRows, defaultRangeRows)); err != nil {
 			return err
 		}
@@ -187,7 +187,7 @@ func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *tab
 // findResumable returns the version with which a copy continues, or nil if its loaded ranges can't stay. Changes that both
 // they and the log have are applied twice, which only a key makes harmless.
 func (r *run) findResumable(ctx context.Context, table *tableState, version *db.Table) (*db.Table, error) {
-	if table.NeedsCopy || len(version.Key) == 0 {
+	if table.NeedsCopy || version.NeedsOneSnapshot() {
 		return nil, nil
 	}
 
@@ -280,8 +280,8 @@ func (c *copier) load(ctx context.Context, session db.Session, task copyTask) (i
 	table := task.table
 	for deadlocks := 0; ; deadlocks++ {
 		rows := c.snapshot.Rows(table.From, table.state.Ranges[task.number])
-		count, err := session.Load(ctx, table.Staged, rows)
-		if viewed, ok := rows.(db.ViewedRows); ok && err == nil && len(table.From.Key) == 0 && viewed.View() != "" {
+		count, err := session.Load(ctx, table.Staged, c.witnessed(session, rows))
+		if viewed, ok := rows.(db.ViewedRows); ok && err == nil && table.From.NeedsOneSnapshot() && viewed.View() != "" {
 			table.state.View = viewed.View()
 		}
 

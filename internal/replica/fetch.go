@@ -5,12 +5,41 @@ import (
 	"context"
 	"slices"
 
+	"github.com/zeebo/xxh3"
+
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/message"
 )
 
 // fetchRows is how many rows are read at a time. Each has a large value.
 const fetchRows = 64
+
+// aheadRows says which rows of the staging tables may be ahead of the stream. Each fetch delays their publication, so
+// a table whose keys change all the time must get by without fetches at last.
+type aheadRows struct {
+	// Before until, any row may be ahead. After it, only those with one of the hashed keys. These are
+	// collected once the stream has passed the copy itself, so they are few.
+	until db.Position
+	keys  map[uint64]bool
+}
+
+func hashKey(table *db.Table, row db.Row) (hash uint64) {
+	for _, column := range table.Key {
+		hash = xxh3.HashSeed(row[column], hash)
+	}
+
+	return hash
+}
+
+// mayBeAhead reports whether a staging table may have a later state of either key of a move.
+func (f *follower) mayBeAhead(move write) bool {
+	if f.ahead.keys == nil && len(f.incomplete) == 0 && f.Source.HasReached(f.reached, f.ahead.until) {
+		f.ahead = aheadRows{until: f.Until, keys: map[uint64]bool{}}
+	}
+
+	return f.ahead.keys == nil || !f.Source.HasReached(f.reached, f.ahead.until) ||
+		f.ahead.keys[hashKey(move.to.From, move.old)] || f.ahead.keys[hashKey(move.to.From, move.new)]
+}
 
 // noteIncomplete remembers rows whose unchanged values a staging table may lack, or have from another row.
 func (f *follower) noteIncomplete(to *destination, rows ...db.Row) {
@@ -20,6 +49,10 @@ func (f *follower) noteIncomplete(to *destination, rows ...db.Row) {
 
 	// Only the key is kept, since the table may get other columns before the fetch.
 	for _, row := range rows {
+		if f.ahead.keys != nil {
+			f.ahead.keys[hashKey(to.From, row)] = true
+		}
+
 		for _, column := range to.From.Key {
 			to.incomplete = append(to.incomplete, row[column])
 		}
@@ -48,6 +81,10 @@ func (f *follower) fetchIncomplete(ctx context.Context) (err error) {
 	}
 
 	f.incomplete = f.incomplete[:0]
+	if err := f.addWitness(ctx, f.Slot, f.unsaved); err != nil {
+		return err
+	}
+
 	f.Until, err = f.Source.Now(ctx)
 	return err
 }
@@ -69,7 +106,7 @@ func (f *follower) fetch(ctx context.Context, to *destination) error {
 			return nil
 		})
 		if err == nil && len(writes) > 0 {
-			err = f.applyWrites(ctx, writes)
+			err = f.applyFetched(ctx, writes)
 		}
 
 		if err != nil {
@@ -78,6 +115,21 @@ func (f *follower) fetch(ctx context.Context, to *destination) error {
 	}
 
 	return nil
+}
+
+func (f *follower) applyFetched(ctx context.Context, writes []write) error {
+	if f.needsWitnessFirst() {
+		items := map[string][]byte{}
+		if err := f.addWitness(ctx, f.Slot, items); err != nil {
+			return err
+		}
+
+		if err := f.commitIn(ctx, f.session, f.term, items); err != nil {
+			return err
+		}
+	}
+
+	return f.applyWrites(ctx, writes)
 }
 
 func rowsWithKeys(table *db.Table, values [][]byte) (rows []db.Row) {

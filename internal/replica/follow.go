@@ -51,6 +51,7 @@ type follower struct {
 	projected  [][]byte // the values of the rows that project has made
 	collapser  collapser
 	touched    []*destination
+	ahead      aheadRows
 	incomplete []*destination
 	observed   *observation // waits until the stream has passed it
 }
@@ -71,6 +72,7 @@ func (r *run) follow(ctx context.Context, copied <-chan struct{}) error {
 	f := &follower{run: r, copied: copied, byID: map[string]*followed{}, isJoining: copied == nil && r.Until != "", reached: r.Position}
 	if f.isJoining {
 		f.reached, f.waits = r.Rewind, r.has(isAwaited)
+		f.ahead.until = r.Until
 	}
 
 	group, streaming := errgroup.WithContext(ctx)

@@ -279,7 +279,7 @@ var mutants = []mutant{
 		`table.state.View = viewed.View()`, ``,
 		"test/simulation", "TestSyncs"},
 	{"sync: a copy without a key starts again", "internal/replica/copy.go",
-		` || len(version.Key) == 0`, ``,
+		` || version.NeedsOneSnapshot()`, ``,
 		"test/simulation", "TestSyncs"},
 	{"sync: a migration waits for the mark", "internal/replica/survey.go",
 		`isEarly := s.mark != ""`, `isEarly := s.mark == "never"`,

@@ -3,6 +3,7 @@
 package dbsync
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"sync"
@@ -178,4 +179,65 @@ func TestPostgresCopyNeverMakesAMigrationTheVictimOfADeadlock(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
+}
+
+func TestPostgresCopyMissesNoRowWhoseUpdateIsNotLogged(t *testing.T) {
+	t.Parallel()
+	p := newPostgresPair(t, movingRows+"; ALTER TABLE t REPLICA IDENTITY NOTHING; ANALYZE")
+	p.RangeRows, p.Connections = 600, 1
+	p.interruptCopy(1)
+	p.inSource("UPDATE t SET b = repeat('y', 1500)")
+	p.catchUp("SELECT id FROM t")
+}
+
+// restlessKeys changes a key whenever the source has answered a lookup, so each fetch is outdated at once.
+type restlessKeys struct {
+	db.Source
+	db.Surveyor
+	changeKey func()
+}
+
+func (r restlessKeys) Lookup(ctx context.Context, table *db.Table, keys []db.Row, each func(db.Row) error) error {
+	defer r.changeKey()
+	return r.Source.Lookup(ctx, table, keys, each)
+}
+
+func TestPostgresCopyEndsWhileKeysKeepChanging(t *testing.T) {
+	t.Parallel()
+	p, changes := newPostgresPair(t, movingRows), 0
+	changeKey := func() {
+		changes++
+		p.inSource("UPDATE t SET id = -id WHERE id = (SELECT max(id) FROM t WHERE id > 0 AND large IS NOT NULL)")
+	}
+
+	p.interruptCopy(1)
+	changeKey()
+	err := p.with(func(s *replica.Sync) error {
+		s.Source = restlessKeys{s.Source, s.Source.(db.Surveyor), changeKey}
+		return s.Run(t.Context(), replica.Job{Drains: true})
+	})
+	if err != nil || changes < 2 || changes > 10 {
+		t.Errorf("got %v after %d changes", err, changes)
+	}
+
+	p.catchUp("t")
+}
+
+func TestPostgresNewTableLetsItsMigrationEnd(t *testing.T) {
+	t.Parallel()
+	p := newPostgresPair(t, "CREATE TABLE old (id int PRIMARY KEY)")
+	p.drain()
+	p.inSource("CREATE TABLE t (id int PRIMARY KEY)")
+	migration := harness.PostgresConnect(t, p.SourceURL)
+	if _, err := migration.Exec(t.Context(), "SET deadlock_timeout = 1; BEGIN; CREATE INDEX ON t (id)"); err != nil {
+		t.Fatal(err)
+	}
+
+	p.follow()
+	p.awaitInSource(otherSessions+" AND wait_event = 'relation'", 1)
+	if _, err := migration.Exec(t.Context(), "INSERT INTO t VALUES (1); COMMIT"); err != nil {
+		t.Fatal(err)
+	}
+
+	p.awaitEqual("t")
 }

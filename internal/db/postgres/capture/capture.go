@@ -20,7 +20,7 @@ var publishedChanges = [...]string{"insert, update, delete, truncate", "insert, 
 // tryLockSQL is lockSQL for a mode behind which the application queues up. It gives up before the default deadlock_timeout
 // of a second could fail a waiter. lock_timeout would begin again for each partition.
 func tryLockSQL(table *db.Table, mode string) string {
-	return "SET LOCAL statement_timeout = '800ms'; " + lockSQL(table, mode) + "SET LOCAL statement_timeout = 0; "
+	return "SET LOCAL statement_timeout = '800ms'; " + lockSQL(table, mode) + "SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = " + briefLockWait + "; "
 }
 
 // alter runs statements whose locks stop only other migrations. They wait as long as no session waits for them.
@@ -146,7 +146,7 @@ func (s *source) publish(ctx context.Context, conn *pgx.Conn, slot, publication,
 		// these changes. A new slot waits for such transactions itself.
 		add := "ALTER PUBLICATION " + postgres.Quote(publication) + " ADD TABLE ONLY " + postgres.QuoteName(table.Name)
 		if hasSlot {
-			_, err = conn.Exec(ctx, tryLockSQL(table, "SHARE")+add)
+			_, err = conn.Exec(ctx, tryLockSQL(table, "SHARE ROW EXCLUSIVE")+add)
 		} else {
 			err = s.alter(ctx, conn, lockSQL(table, "ACCESS SHARE")+add)
 		}

@@ -21,7 +21,7 @@ var (
 	_ db.ViewedRows       = (*snapshotRows)(nil)
 
 	errAltered = fmt.Errorf("%w: the table was altered, truncated or rewritten", db.ErrInterrupted)
-	errAwaited = fmt.Errorf("%w: a table without a key needs one snapshot, and another session waited for its end", db.ErrInterrupted)
+	errAwaited = fmt.Errorf("%w: a table without a usable key needs one snapshot, and another session waited for its end", db.ErrInterrupted)
 )
 
 // snapshotRows reads a range in chunks of pages.
@@ -93,9 +93,9 @@ func (b bareRows) Write(sent []byte) (_ int, err error) {
 
 func (r *snapshotRows) produce(ctx context.Context, queue *relay.Queue) error {
 	r.queue, r.guard = queue, newGuard(r.table, r.snapshot.relations[postgres.OIDOf(r.table)])
-	read := r.readWithKey
-	if len(r.table.Key) == 0 {
-		read = r.readWithoutKey
+	read := r.readInManySnapshots
+	if r.table.NeedsOneSnapshot() {
+		read = r.readInOneSnapshot
 	}
 
 	err := read(ctx)
@@ -106,8 +106,8 @@ func (r *snapshotRows) produce(ctx context.Context, queue *relay.Queue) error {
 	return r.snapshot.WrapError("copy "+r.table.Name.String(), err)
 }
 
-// readWithKey reads each chunk in a transaction of its own.
-func (r *snapshotRows) readWithKey(ctx context.Context) error {
+// readInManySnapshots reads each chunk in a transaction of its own.
+func (r *snapshotRows) readInManySnapshots(ctx context.Context) error {
 	size := r.snapshot.sizeOf(r.table)
 	pages := pageRange{end: size.total().pages + sparePages}
 	if _, err := fmt.Sscanf(string(r.part), pageRangeFormat, &pages.first, &pages.end); err != nil && r.part != "" {
@@ -132,8 +132,8 @@ func (r *snapshotRows) readKeyRange(ctx context.Context) error {
 	return r.queue.Flush(ctx)
 }
 
-// readWithoutKey keeps one snapshot, but locks the table only for each chunk.
-func (r *snapshotRows) readWithoutKey(ctx context.Context) error {
+// readInOneSnapshot locks the table only for each chunk.
+func (r *snapshotRows) readInOneSnapshot(ctx context.Context) error {
 	r.queue.ReadsAhead = true
 	return r.snapshot.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		if r.view != "" {
