@@ -26,7 +26,7 @@ func writeAudits(w io.Writer, tables []replica.TableStatus) {
 
 	if isAudited {
 		fmt.Fprintln(w)
-		cli.WriteTable(w, "TABLE\tROWS\tFOUND EQUAL\tLAST AUDIT", rows)
+		cli.WriteTable(w, "TABLE\tROWS\tEQUAL\tAUDITED", rows)
 	}
 
 	if differs {
