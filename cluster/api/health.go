@@ -29,7 +29,8 @@ func (s *Snapshot) healthChecks(route *Route, about map[string]About) []HealthCh
 	}
 
 	for i, row := range rows {
-		if (row.State == lease.StateRunning || row.State == lease.StateDone) && finder.ofPartition(&rows[i]) == nil {
+		found := finder.ofPartition(&rows[i])
+		if (row.State == lease.StateRunning || row.State == lease.StateDone) && (found == nil || found.isAboutTables()) {
 			h.working++
 		}
 	}
