@@ -155,6 +155,8 @@ func TestTheAuditUnderLoadFindsOnlyTheChangedRow(t *testing.T) {
 		INSERT INTO history VALUES (1, clock_timestamp()); INSERT INTO jobs DEFAULT VALUES; DELETE FROM jobs WHERE id = (SELECT min(id) FROM jobs)`, rows)
 	if load == 0 {
 		transaction += "; SELECT pg_sleep(0.01)"
+	} else {
+		transaction += "; SET synchronous_commit = off"
 	}
 
 	p.keepWriting(transaction)
