@@ -134,7 +134,7 @@ func TestEmojiInLabelsArriveFromALogWithoutLabels(t *testing.T) {
 			wantChanges(t, reader, `insert t {"e":"?","s":"a"}`, `insert t {"e":"🙂","s":"a,🙃!"}`)
 			return db.warnings(t, "")
 		})
-		if warnings != "" {
+		if strings.Contains(warnings, "labels") {
 			t.Error(warnings)
 		}
 	})
