@@ -3,7 +3,6 @@
 package dbsync
 
 import (
-	"strings"
 	"sync"
 	"testing"
 
@@ -33,9 +32,11 @@ func TestMySQLCopyEndsEqualWhateverHappensWhileTheTargetIsBlocked(t *testing.T) 
 				CREATE TABLE without_key (v int); ANALYZE TABLE t; SET lock_wait_timeout = 30`)
 			p.RangeRows, p.Connections = 2, 1
 
+			var copied int64
 			migrate := sync.OnceFunc(func() { p.change(c.sql + "; INSERT INTO without_key VALUES (1)") })
 			err := p.run(t.Context(), replica.Job{Drains: true, OnCommit: func(rows int64, position db.Position) {
 				if rows > 0 && position == "" {
+					copied += rows
 					migrate()
 				}
 			}})
@@ -45,8 +46,9 @@ func TestMySQLCopyEndsEqualWhateverHappensWhileTheTargetIsBlocked(t *testing.T) 
 
 			p.wantSame("t", c.columns)
 			p.wantSame("without_key", "v")
-			if got := strings.Contains(p.log.String(), "starts again") || p.newCopies() > 0; got != c.startsAgain {
-				t.Errorf("the copy started again: %v", got)
+			const inOnePass = 7 // with a row that moves ahead of the copy
+			if copied > inOnePass != c.startsAgain {
+				t.Errorf("%d rows were copied", copied)
 			}
 		})
 	}

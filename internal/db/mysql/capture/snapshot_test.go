@@ -56,7 +56,7 @@ func TestRowsWithoutAKeyHaveExactlyTheTransactionsOfTheirView(t *testing.T) {
 		for range 4 {
 			event := f.next()
 			if want := copied[event[len(event)-3:]]; f.IsIn(rows.View()) != want || f.next() != "" || !copied["(0)"] {
-				t.Errorf("%s: the view doesn't match the rows %v", event, copied)
+				t.Fatalf("%s: the view doesn't match the rows %v", event, copied)
 			}
 		}
 	})
