@@ -1,5 +1,5 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
-SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files outboxes verify audit sync restores histories migrations rows pairs packaging upgrade
+SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files outboxes verify audit copy sync restores histories migrations rows pairs packaging upgrade
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -63,10 +63,7 @@ soak-audit:
 # sync from the newest PostgreSQL, and in long storms.
 soak-sync:
 	$(SOAK_TEST) -run 'TestSidesOfMySQL|TestHealthFinds' ./test/system/dbsync
-	MQB_SYNC_POSTGRES=13 $(SOAK_TEST) -run TestPostgresCopy ./test/system/dbsync
-	MQB_COPY_BRANCHES=100 MQB_COPY_FREEZE=60 $(SOAK_TEST) -v -run TestACopyNeverHoldsUp ./test/system/dbsync/storm
 	MQB_SYNC_POSTGRES=18 $(SOAK_TEST) -run 'TestPostgres|TestTheCheck' ./test/system/dbsync
-	MQB_SOURCE_RESTARTS=50 $(SOAK_TEST) -run TestRestarts ./test/system/dbsync/failover
 	MQB_SYNC_STRIKES=10 MQB_SYNC_RATE=400 MQB_SYNC_BRANCHES=5 MQB_SYNC_READS=10 $(SOAK_TEST) -parallel 1 ./test/system/dbsync/storm
 
 # Random tables from each database input that matches INPUTS.
@@ -99,6 +96,12 @@ soak-packaging:
 soak-upgrade:
 	$(SOAK_TEST) -run Upgrade ./test/system/e2e
 
-# MySQL 8.4, MariaDB and MongoDB as sources that are restarted, restored or replaced by a replica.
+# PostgreSQL 18, MySQL 8.4, MariaDB and MongoDB as sources that are restarted, restored or replaced by a replica.
 soak-restores:
+	MQB_SOURCE_RESTARTS=50 $(SOAK_TEST) -run TestRestarts ./test/system/dbsync/failover
 	$(SOAK_TEST) -v ./test/system/restores
+
+# First copies from the oldest PostgreSQL, and of ten million rows beside migrations and a frozen target.
+soak-copy:
+	MQB_SYNC_POSTGRES=13 $(SOAK_TEST) -run TestPostgresCopy ./test/system/dbsync
+	MQB_COPY_BRANCHES=100 MQB_COPY_FREEZE=60 $(SOAK_TEST) -v -run TestACopyNeverHoldsUp ./test/system/dbsync/storm

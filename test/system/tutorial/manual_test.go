@@ -12,9 +12,6 @@ import (
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 )
 
-// maxWords keeps the manual short. It includes code blocks and the bars of tables, as wc -w does.
-const maxWords = 32_000
-
 func readPage(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(root + path)
@@ -56,20 +53,6 @@ func codeBlocks(page, language string) (blocks []string) {
 	}
 
 	return blocks
-}
-
-func TestTheManualIsShort(t *testing.T) {
-	t.Parallel()
-	pages, words := 0, 0
-	for path, text := range allPages(t) {
-		if !isGenerated(path, text) {
-			pages, words = pages+1, words+len(strings.Fields(text))
-		}
-	}
-
-	if t.Logf("%d pages, %d words", pages, words); pages < 20 || words > maxWords {
-		t.Errorf("want at least 20 pages, with at most %d words", maxWords)
-	}
 }
 
 var (

@@ -31,7 +31,7 @@ const (
 	patience = 2 * time.Minute
 
 	grantsPage = "../../../../docs/sync.md"
-	recipePage = "testdata/recipe.md"
+	recipePage = "../../../../docs/failover.md"
 )
 
 // site is a source whose table t is read by a sync and a route, both as the user of the manual.
