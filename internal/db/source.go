@@ -45,9 +45,9 @@ type Source interface {
 	// no longer has them all, Follow or Next returns fault.ErrGap. It waits until Now has reached the position.
 	Follow(ctx context.Context, slot string, from Position) (Stream, error)
 
-	// Snapshot begins to read some tables, with up to that many concurrent readers. It sees each change of them
+	// Snapshot begins to read some tables, also concurrently. It sees each change of them
 	// that a Stream has returned and Now has reached.
-	Snapshot(ctx context.Context, tables []*Table, readers int) (Snapshot, error)
+	Snapshot(ctx context.Context, tables []*Table) (Snapshot, error)
 	// Lookup reads the present rows that have the keys of some rows.
 	Lookup(ctx context.Context, table *Table, keys []Row, each func(Row) error) error
 

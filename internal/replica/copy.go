@@ -66,7 +66,7 @@ func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copie
 		return nil, err
 	}
 
-	if c.snapshot, err = r.Source.Snapshot(ctx, tables, c.workers); err != nil {
+	if c.snapshot, err = r.Source.Snapshot(ctx, tables); err != nil {
 		return nil, err
 	}
 

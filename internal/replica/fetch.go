@@ -91,7 +91,7 @@ func (f *follower) fetchIncomplete(ctx context.Context) (err error) {
 
 func (f *follower) fetch(ctx context.Context, to *destination) error {
 	// A snapshot waits until the changes of the stream are visible. Before that, a lookup would undo them.
-	snapshot, err := f.Source.Snapshot(ctx, []*db.Table{to.From}, 1)
+	snapshot, err := f.Source.Snapshot(ctx, []*db.Table{to.From})
 	if err != nil {
 		return err
 	}

@@ -32,8 +32,8 @@ func TestSyncs(t *testing.T) {
 // blindSource finds no table in its snapshots.
 type blindSource struct{ db.Source }
 
-func (s blindSource) Snapshot(ctx context.Context, _ []*db.Table, readers int) (db.Snapshot, error) {
-	return s.Source.Snapshot(ctx, nil, readers)
+func (s blindSource) Snapshot(ctx context.Context, _ []*db.Table) (db.Snapshot, error) {
+	return s.Source.Snapshot(ctx, nil)
 }
 
 func TestASyncWithoutProgressEnds(t *testing.T) {
@@ -55,8 +55,8 @@ type restlessSource struct {
 	app *application
 }
 
-func (s restlessSource) Snapshot(ctx context.Context, tables []*db.Table, readers int) (db.Snapshot, error) {
-	snapshot, err := s.Source.Snapshot(ctx, tables, readers)
+func (s restlessSource) Snapshot(ctx context.Context, tables []*db.Table) (db.Snapshot, error) {
+	snapshot, err := s.Source.Snapshot(ctx, tables)
 	s.app.define(db.EventRewritten, s.app.tables["a"].Edited(func(*db.Table) {}))
 	s.app.commit()
 	return snapshot, err

@@ -12,7 +12,7 @@ import (
 	"github.com/mqbridge/mqb/internal/lists"
 )
 
-func (c sourceClient) Snapshot(ctx context.Context, tables []*db.Table, _ int) (db.Snapshot, error) {
+func (c sourceClient) Snapshot(ctx context.Context, tables []*db.Table) (db.Snapshot, error) {
 	taken := snapshot{client: c, state: State{}}
 	err := c.call(ctx, func(now int) {
 		taken.position = now

@@ -22,7 +22,7 @@ func (e lookupError) Unwrap() error { return e.error }
 
 // lockingSource is a source that locks tables to learn the View of a snapshot, which verify doesn't need.
 type lockingSource interface {
-	SnapshotWithoutView(ctx context.Context, tables []*db.Table, readers int) (db.Snapshot, error)
+	SnapshotWithoutView(ctx context.Context, tables []*db.Table) (db.Snapshot, error)
 }
 
 // withSnapshot calls a function with a snapshot, and its version of the table. The first call decides which version is compared.
@@ -32,7 +32,7 @@ func (c *comparison) withSnapshot(ctx context.Context, use func(db.Snapshot, *db
 		open = source.SnapshotWithoutView
 	}
 
-	snapshot, err := open(ctx, []*db.Table{c.From}, 1)
+	snapshot, err := open(ctx, []*db.Table{c.From})
 	if err != nil {
 		return c.explainSourceError(ctx, err)
 	}

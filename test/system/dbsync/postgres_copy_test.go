@@ -78,7 +78,7 @@ func (p *pair) readOnlyTable(part db.Range, bytesPerSecond int64, atFirstRow fun
 			return err
 		}
 
-		snapshot, err := s.Source.Snapshot(ctx, tables, 1)
+		snapshot, err := s.Source.Snapshot(ctx, tables)
 		if err != nil {
 			return err
 		}
@@ -167,7 +167,7 @@ func TestPostgresCopyNeverMakesAMigrationTheVictimOfADeadlock(t *testing.T) {
 
 		taken := make(chan error, 1)
 		go func() {
-			snapshot, err := s.Source.Snapshot(t.Context(), tables, 1)
+			snapshot, err := s.Source.Snapshot(t.Context(), tables)
 			if taken <- err; err == nil {
 				_ = snapshot.Close()
 			}

@@ -23,8 +23,8 @@ type unsteadySource struct {
 	chunkBytes        int64
 }
 
-func (s *unsteadySource) Snapshot(ctx context.Context, tables []*db.Table, readers int) (db.Snapshot, error) {
-	snapshot, err := s.Source.Snapshot(ctx, tables, readers)
+func (s *unsteadySource) Snapshot(ctx context.Context, tables []*db.Table) (db.Snapshot, error) {
+	snapshot, err := s.Source.Snapshot(ctx, tables)
 	return unsteadySnapshot{snapshot, s}, err
 }
 

@@ -73,7 +73,7 @@ func TestRangesCoverMixedIDsOnce(t *testing.T) {
 	}
 
 	f.insert("mixed", documents...)
-	taken := must(f.source.Snapshot(f.ctx, must(f.source.Tables(f.ctx)), 1))
+	taken := must(f.source.Snapshot(f.ctx, must(f.source.Tables(f.ctx))))
 	table, seen := taken.Tables()[0], map[string]bool{}
 	ranges := must(taken.Split(f.ctx, table, 10))
 	for _, part := range ranges {

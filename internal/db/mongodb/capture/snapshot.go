@@ -24,7 +24,7 @@ type snapshot struct {
 }
 
 // Snapshot implements db.Source.
-func (s *source) Snapshot(ctx context.Context, tables []*db.Table, _ int) (db.Snapshot, error) {
+func (s *source) Snapshot(ctx context.Context, tables []*db.Table) (db.Snapshot, error) {
 	db, err := s.Database("")
 	if err != nil {
 		return nil, mongodb.WrapError("connect", err)

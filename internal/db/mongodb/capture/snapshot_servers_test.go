@@ -21,7 +21,7 @@ func (f *fixture) rowsOfNumbers(count int) db.Rows {
 	}
 
 	f.insert("numbers", documents...)
-	taken := must(f.source.Snapshot(f.ctx, must(f.source.Tables(f.ctx)), 1))
+	taken := must(f.source.Snapshot(f.ctx, must(f.source.Tables(f.ctx))))
 	return taken.Rows(taken.Tables()[0], "")
 }
 

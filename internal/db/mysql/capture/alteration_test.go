@@ -130,7 +130,7 @@ func TestFillIsWhatTheOldRowsHave(t *testing.T) {
 		d.exec("ALTER TABLE t ADD (" + strings.Join(added, ", ") + ")")
 		f.catchUp()
 
-		snapshot := d.snapshot(1)
+		snapshot := d.snapshot()
 		d.check(snapshot.Rows(snapshot.Tables()[0], "").Each(t.Context(), func(row db.Row) error {
 			for i, column := range f.versions["t"].Columns[1:] {
 				fill, value := spellRow(db.Row{column.Fill}), spellRow(row[i+1:i+2])

@@ -100,7 +100,7 @@ func TestCascadeThatIsAddedLaterStopsTheCopy(t *testing.T) {
 	d := newDatabase(t, &harness.MariaDB(t).MySQLAccess)
 	d.exec("CREATE TABLE t (id int PRIMARY KEY, parent int)")
 	d.follow(d.now()).expect("ALTER TABLE t ADD FOREIGN KEY (parent) REFERENCES t (id) ON DELETE SET NULL", "rewritten t")
-	if _, err := d.Snapshot(t.Context(), d.tables(), 1); fault.Classify(err) != fault.ClassPermanent || !strings.Contains(err.Error(), "DROP FOREIGN KEY") {
+	if _, err := d.Snapshot(t.Context(), d.tables()); fault.Classify(err) != fault.ClassPermanent || !strings.Contains(err.Error(), "DROP FOREIGN KEY") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -27,7 +27,7 @@ func numbers(count int) string {
 
 // readBlocked counts the rows of the first table. The target does something else at the first one.
 func (d *database) readBlocked(ctx context.Context, meanwhile func()) (rows int, err error) {
-	snapshot := d.snapshot(1)
+	snapshot := d.snapshot()
 	err = snapshot.Rows(snapshot.Tables()[0], "").Each(ctx, func(db.Row) error {
 		if rows++; rows == 1 {
 			meanwhile()
@@ -94,7 +94,7 @@ func TestThrottledTableWithoutAKeyGivesWay(t *testing.T) {
 func TestViewsAreExactAndNoWriterFailsUnderLoad(t *testing.T) {
 	onBoth(t, func(t *testing.T, d *database) {
 		d.exec("CREATE TABLE a (n int); CREATE TABLE b LIKE a")
-		f, snapshot := d.follow(d.now()), d.snapshot(1)
+		f, snapshot := d.follow(d.now()), d.snapshot()
 
 		var writers sync.WaitGroup
 		var isOver atomic.Bool
@@ -136,7 +136,7 @@ func TestViewsAreExactAndNoWriterFailsUnderLoad(t *testing.T) {
 func TestTableWithoutAKeyIsNotReadInALaterVersion(t *testing.T) {
 	onBoth(t, func(t *testing.T, d *database) {
 		d.exec("CREATE TABLE t (n int)")
-		snapshot := d.snapshot(1)
+		snapshot := d.snapshot()
 		d.exec("ALTER TABLE t ADD w int")
 		if err := snapshot.Rows(snapshot.Tables()[0], "").Each(t.Context(), nil); !errors.Is(err, db.ErrInterrupted) {
 			t.Error(err)
@@ -167,7 +167,7 @@ func TestSplitAndCopyReadEachRowAboutOnce(t *testing.T) {
 
 		for _, key := range keys {
 			d.exec(fmt.Sprintf("DROP TABLE IF EXISTS t; CREATE TABLE t (n int, k %s, PRIMARY KEY (%s)) SELECT n, %s k FROM %s; ANALYZE TABLE t", key[0], key[1], key[2], numbers(rows)))
-			snapshot, before := d.snapshot(1), reads()
+			snapshot, before := d.snapshot(), reads()
 			ranges, err := snapshot.Split(t.Context(), snapshot.Tables()[0], rangeRows)
 			d.check(err)
 

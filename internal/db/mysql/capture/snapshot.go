@@ -31,12 +31,12 @@ type copiedTable struct {
 	columns []Column // that are synced
 }
 
-func (s *source) Snapshot(ctx context.Context, tables []*db.Table, _ int) (db.Snapshot, error) {
+func (s *source) Snapshot(ctx context.Context, tables []*db.Table) (db.Snapshot, error) {
 	return s.openSnapshot(ctx, tables, true)
 }
 
 // SnapshotWithoutView is Snapshot for a caller that doesn't use View. It waits for no writer.
-func (s *source) SnapshotWithoutView(ctx context.Context, tables []*db.Table, _ int) (db.Snapshot, error) {
+func (s *source) SnapshotWithoutView(ctx context.Context, tables []*db.Table) (db.Snapshot, error) {
 	return s.openSnapshot(ctx, tables, false)
 }
 

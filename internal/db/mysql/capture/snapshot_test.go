@@ -31,7 +31,7 @@ func (d *database) awaitBlocked(verb string) {
 func TestRowsWithoutAKeyHaveExactlyTheTransactionsOfTheirView(t *testing.T) {
 	onBoth(t, func(t *testing.T, d *database) {
 		d.exec("CREATE TABLE t (v int); CREATE TABLE a LIKE t")
-		f, snapshot := d.follow(d.now()), d.snapshot(1)
+		f, snapshot := d.follow(d.now()), d.snapshot()
 		d.exec("INSERT INTO t VALUES (0); BEGIN; INSERT INTO t VALUES (1)")
 
 		rows, copied := snapshot.Rows(snapshot.Tables()[1], "").(db.ViewedRows), map[string]bool{}
@@ -68,7 +68,7 @@ func TestSnapshotHasTheVersionsOfItsView(t *testing.T) {
 		d.exec("LOCK TABLES c WRITE")
 		var snapshot db.Snapshot
 		var reader sync.WaitGroup
-		reader.Go(func() { snapshot = d.snapshot(1) })
+		reader.Go(func() { snapshot = d.snapshot() })
 		d.awaitBlocked("SELECT")
 
 		harness.MariaDBExec(t, d.server.Connect(t, d.name), "SET lock_wait_timeout = 30; ALTER TABLE a ADD v int; DROP TABLE b")
@@ -86,7 +86,7 @@ func TestSnapshotDoesNotWaitForTheWritersOfATableWithAKey(t *testing.T) {
 		f := d.follow(d.now())
 		d.exec("INSERT INTO t VALUES (1); BEGIN; INSERT INTO t VALUES (2)")
 
-		snapshot := d.snapshot(2)
+		snapshot := d.snapshot()
 		if rows := d.read(snapshot.Rows(snapshot.Tables()[0], "")); !slices.Equal(rows, []string{"(1)"}) {
 			t.Errorf("the rows are %v", rows)
 		}
@@ -124,7 +124,7 @@ func TestRangesAndLookupsFindEachKeyOnce(t *testing.T) {
 				i, key[0], []string{"ASC", "DESC"}[i%2], strings.Join(values, "), (1, "), strings.Join(values, "), (2, ")))
 		}
 
-		first, later := d.snapshot(1), d.snapshot(1)
+		first, later := d.snapshot(), d.snapshot()
 		for i, table := range first.Tables() {
 			all := d.read(first.Rows(table, ""))
 			ranges, err := first.Split(t.Context(), table, 1)
@@ -170,7 +170,7 @@ func TestCatalogAndLogDescribeTheSameTableAndRows(t *testing.T) {
 		d.exec("CREATE TABLE t (id int NOT NULL" + definitions + ", UNIQUE k (id), KEY a (c0, c1 DESC), UNIQUE b (c8(3)), FULLTEXT c (c8), SPATIAL d (c5))")
 		f := d.follow(d.now())
 		d.exec("INSERT INTO t VALUES (1" + values + ")")
-		events, snapshot := f.catchUp(), d.snapshot(1)
+		events, snapshot := f.catchUp(), d.snapshot()
 		table := d.tables()[0]
 		if rows := d.read(snapshot.Rows(table, "")); len(events) != 1 || !strings.HasSuffix(events[0], rows[0]) {
 			t.Errorf("the log has %s, and the copy %s", events, rows)
@@ -198,7 +198,7 @@ func TestDroppedUUIDIsNotTakenForBytes(t *testing.T) {
 func BenchmarkSnapshot(b *testing.B) {
 	d := newDatabase(b, &harness.MariaDB(b).MySQLAccess)
 	d.check(fill(d, b.N).Close())
-	snapshot := d.snapshot(1)
+	snapshot := d.snapshot()
 	table := snapshot.Tables()[0]
 	b.ReportAllocs()
 	b.ResetTimer()
@@ -234,7 +234,7 @@ func TestSnapshotOfOneTableReadsNothingAboutTheOthers(t *testing.T) {
 		}
 		measure := func() int {
 			before := sentBytes()
-			snapshot, err := d.Snapshot(t.Context(), tables, 1)
+			snapshot, err := d.Snapshot(t.Context(), tables)
 			d.check(err)
 			defer snapshot.Close()
 

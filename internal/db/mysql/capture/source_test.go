@@ -87,9 +87,9 @@ func (d *database) tables() []*db.Table {
 	return tables
 }
 
-func (d *database) snapshot(readers int) db.Snapshot {
+func (d *database) snapshot() db.Snapshot {
 	d.t.Helper()
-	snapshot, err := d.Snapshot(d.t.Context(), d.tables(), readers)
+	snapshot, err := d.Snapshot(d.t.Context(), d.tables())
 	d.check(err)
 	d.t.Cleanup(func() { _ = snapshot.Close() })
 	return snapshot

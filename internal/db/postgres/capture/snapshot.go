@@ -45,7 +45,7 @@ func lockForReading(table *db.Table) string {
 	return "LOCK TABLE " + postgres.FromClause(table) + " IN ACCESS SHARE MODE NOWAIT; "
 }
 
-func (s *source) Snapshot(ctx context.Context, tables []*db.Table, _ int) (db.Snapshot, error) {
+func (s *source) Snapshot(ctx context.Context, tables []*db.Table) (db.Snapshot, error) {
 	taken := &snapshot{source: s}
 	conn, err := taken.takeConn(ctx)
 	if err != nil {

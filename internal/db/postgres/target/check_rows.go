@@ -58,7 +58,7 @@ func (s *session) judge(i influence, from *db.Table, found *db.Problems) {
 	case "rule":
 		found.Warn(firesByDefault || firesOnRequest, "the rule "+of+" runs for the changes of the sync", "DROP RULE "+quoted+" ON "+i.Table+";")
 	case "unlogged":
-		found.AddSpoiling(true, i.Table+" of the target is unlogged, so a crash would empty it while the sync keeps its position", alter+" SET LOGGED;")
+		found.Warn(true, i.Table+" of the target is unlogged, so a crash would empty it while the sync keeps its position", alter+" SET LOGGED;")
 	case "generated":
 		found.Add(from.Find(i.Name) >= 0, "the column "+of+" is generated, so it can't take the values of the source", alter+" ALTER COLUMN "+quoted+" DROP EXPRESSION; -- or leave the column out")
 	case "child":
