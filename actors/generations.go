@@ -120,6 +120,10 @@ func (a *attempt) claimFor(ctx context.Context, c *claimedRun, generation uint64
 		return cause.At(cause.Input, err)
 	}
 
+	if err := a.checkLoops(ctx, c.rt, generation); err != nil {
+		return cause.At(cause.Output, err)
+	}
+
 	c.claim = a.newClaim(connectors.LegOut, connectorPartition(a.want.Partition), spec, gate)
 	c.claim.Rounded = c.rt.newRoundingReport(&a.view.rounded, c.claim.Log)
 	c.claim.Generation = generation

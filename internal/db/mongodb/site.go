@@ -25,12 +25,21 @@ func (s *Server) Locate(ctx context.Context) (db.Site, error) {
 		return db.Site{}, WrapError("connect", err)
 	}
 
+	return Locate(ctx, database)
+}
+
+// Locate is db.Locator.Locate.
+func Locate(ctx context.Context, database *mongo.Database) (db.Site, error) {
 	answer, err := AskServer(ctx, database.Client())
 	slices.Sort(answer.Hosts)
 	site := db.Site{
 		Identity: "mongodb:" + answer.SetName + "/" + database.Name(), Server: strings.Join(answer.Hosts, ","),
-		Instance: answer.Topology.Process.Hex(), DefaultSchema: database.Name(),
+		DefaultSchema: database.Name(),
 	}
+	if process := answer.Topology.Process; !process.IsZero() { // since MongoDB 4.4
+		site.Instance = process.Hex()
+	}
+
 	if site.Written = map[string]uint64{answer.SetName + "/" + site.Server: 0}; answer.IsSecondary {
 		site.Replicated = site.Written
 	}

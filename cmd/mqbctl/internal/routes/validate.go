@@ -181,7 +181,7 @@ func checkInput(ctx context.Context, c *cli.App, spec *route.Spec) error {
 
 	if err == nil {
 		warnOfSingleFile(ctx, c, spec, s)
-		err = warnOfSteps(ctx, c, spec, s)
+		err = errors.Join(warnOfSteps(ctx, c, spec, s), checkLoops(ctx, c, spec, s))
 	}
 
 	return errors.Join(err, s.Close())
