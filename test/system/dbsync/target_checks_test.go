@@ -65,12 +65,12 @@ func TestPostgresRunFindsWhatWasDoneToItsTables(t *testing.T) {
 		ALTER TABLE kept ENABLE ALWAYS TRIGGER wanted, ENABLE REPLICA TRIGGER mirror; CREATE TABLE heir () INHERITS (kept);
 		CREATE TABLE outside (id int PRIMARY KEY); ALTER TABLE kept ADD FOREIGN KEY (id) REFERENCES outside ON DELETE CASCADE, ADD FOREIGN KEY (id) REFERENCES t ON DELETE CASCADE`)
 	p.inSource("INSERT INTO split VALUES (1); INSERT INTO t VALUES (1)")
-	for _, problem := range p.wantRunToStopFor("trigger skip of public.leaf", "public.leaf of the target is unlogged", "rule keep", "row-level security") {
+	for _, problem := range p.wantRunToStopFor("trigger skip of public.leaf", "rule keep", "row-level security") {
 		admin.inTarget(problem.Fix)
 	}
 
 	p.catchUp("split", "t")
-	warnings := []string{"trigger wanted", "rows of heir", "when outside changes"}
+	warnings := []string{"trigger wanted", "rows of heir", "when outside changes", "public.leaf of the target is unlogged"}
 	wantText(t, p.log.String(), warnings...)
 	p.wantCheckToFind(warnings...)
 
