@@ -107,6 +107,7 @@ func (l Locator) isReplica(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	defer rows.Close()
 
 	return rows.Next(), rows.Err()

@@ -110,6 +110,7 @@ func (s *tailSession) read(ctx context.Context, log *Log) {
 			s.history.Add(mark.GTID)
 			s.last = mark
 		}
+
 		s.mu.Unlock()
 	}
 }
