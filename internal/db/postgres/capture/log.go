@@ -244,8 +244,8 @@ func (l *Log) keepMonitoring() {
 	defer l.monitor.close()
 
 	for wait.Sleep(l.life, monitorPace) == nil {
-		if l.monitor.poll(l.life) && l.life.Err() == nil {
-			l.cut(fmt.Errorf("%w: it is shutting down, or can't be reached", ErrDisconnected))
+		if err := l.monitor.poll(l.life); err != nil && l.life.Err() == nil {
+			l.cut(err)
 			return
 		}
 	}
@@ -280,7 +280,7 @@ func (l *Log) Close(timeout time.Duration) {
 		defer l.monitor.close()
 
 		cut.Reset(monitorPace + timeout)
-		l.monitor.poll(ctx)
+		_ = l.monitor.poll(ctx)
 	}
 
 	if l.Report() != nil {

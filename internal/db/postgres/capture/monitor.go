@@ -3,6 +3,7 @@ package capture
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"sync/atomic"
 	"time"
@@ -14,11 +15,15 @@ import (
 
 const (
 	monitorPace = time.Second
+	// maxFailedPolls in a row end a Log that has a limit. Otherwise the server would keep its log forever.
+	maxFailedPolls = 30
 	// noLimit is the limit while the server doesn't take a Log for a synchronous standby by accident.
 	noLimit = LSN(math.MaxUint64)
 
 	codeShuttingDown = "57P03"
 )
+
+var errServerGone = fmt.Errorf("%w: it is shutting down, or can't be reached", ErrDisconnected)
 
 // openWritersSQL lists the transactions that have an id. They keep this lock while they wait for a standby.
 // $1 restricts them, unless it is empty.
@@ -31,9 +36,10 @@ const openWritersSQL = `SELECT coalesce(string_agg(transactionid::text, ','), ''
 // A server that shuts down ends ordinary sessions at once, but waits until each stream has confirmed all of the log.
 // And it may take a confirmation for that of a synchronous standby, and release commits that no standby has.
 type monitor struct {
-	server  *postgres.Config
-	conn    *pgx.Conn
-	started int64
+	server   *postgres.Config
+	conn     *pgx.Conn
+	started  int64
+	failures int
 
 	// limit is the place up to which no commit waits for a standby. nextLimit replaces it when all writers have ended.
 	limit     atomic.Uint64
@@ -41,20 +47,30 @@ type monitor struct {
 	writers   string
 }
 
-// poll reports whether the server of the Log is shutting down or gone.
-func (m *monitor) poll(ctx context.Context) (isGone bool) {
+// poll returns an error if the Log must end: its server is shutting down or gone, or its limit can't be raised.
+func (m *monitor) poll(ctx context.Context) (err error) {
 	if m.conn != nil && m.inspect(ctx, m.conn) == nil {
-		return false
+		m.failures = 0
+		return nil
 	}
 
 	m.close()
-	conn, err := m.server.Connect(ctx)
-	if err != nil { // another refusal, such as for too many connections, comes from a running server
-		return postgres.Code(err) == "" || postgres.Code(err) == codeShuttingDown
+	if m.conn, err = m.server.Connect(ctx); err == nil {
+		err = m.inspect(ctx, m.conn)
+	} else if code := postgres.Code(err); code == "" || code == codeShuttingDown {
+		return errServerGone // another refusal, such as for too many connections, comes from a running server
 	}
 
-	m.conn = conn
-	return errors.Is(m.inspect(ctx, conn), errOtherServer)
+	switch m.failures++; {
+	case errors.Is(err, errOtherServer):
+		return errServerGone
+	case err == nil || LSN(m.limit.Load()) == noLimit:
+		m.failures = 0
+	case m.failures >= maxFailedPolls:
+		return fmt.Errorf("the slot can't advance without a second connection, since synchronous_standby_names has *: %w", err)
+	}
+
+	return nil
 }
 
 // inspect updates the limit. Its first call is on the connection of the Log.
