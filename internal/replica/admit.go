@@ -29,8 +29,10 @@ func (r *run) admit(ctx context.Context, added []db.Placement) error {
 // admitChecked halves a list with problems until it has found the tables that have them.
 func (r *run) admitChecked(ctx context.Context, tables []db.Placement) (err error) {
 	var problems []db.Problem
-	if len(tables) > 0 && r.Position != "" { // those of the start were checked before the claim
-		problems, err = r.findProblems(ctx, r.session, tables)
+	if slices.ContainsFunc(tables, func(table db.Placement) bool { return r.Position != "" || !r.isInspected[table.Name] }) {
+		if problems, err = r.findRivals(ctx, tables); err == nil && len(problems) == 0 {
+			problems, err = r.findProblems(ctx, r.session, tables)
+		}
 	}
 
 	switch half := len(tables) / 2; {

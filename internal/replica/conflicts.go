@@ -57,6 +57,8 @@ func (s *sides) findIdentical() conflict {
 	switch {
 	case s.isOneServer():
 		return conflict{reason: "the source and the target are the same database", fix: "-- Check both URLs. Within one database, rename the schemas, and select only the original tables."}
+	case s.isNewPair() && s.target.ReplicaGrant == "" && s.target.IsReplicaOf(s.source.Site):
+		return conflict{"the target is a replica of the source", "-- Check both URLs, or promote the target first. In MySQL, that ends with RESET REPLICA ALL.", true}
 	case !s.isNewPair() || !s.source.IsReplicaOf(s.target.Site):
 		return conflict{}
 	case s.source.ReplicaGrant == "":
@@ -143,23 +145,28 @@ func (s *sides) findFinished(table db.Placement) conflict {
 	return conflict{}
 }
 
-// findWipes notices swapped sides before any sync has left a trace: the new database has the tables, but no rows yet.
-// A missing right is left to the checks, which name the grant.
+// findWipes notices swapped sides before any sync has left a trace: the new database has the tables, but only a few have
+// rows, such as a list of migrations. A missing right is left to the checks, which name the grant.
 func (s *sides) findWipes(ctx context.Context, source db.Source, session db.Session, tables []db.Placement) error {
 	inspector, ok := source.(db.Inspector)
 	if !ok {
 		return nil
 	}
 
+	var wiped []db.Name
+	filled := 0
 	for _, table := range tables {
-		if hasRows, err := inspector.HasRows(ctx, table.From.Name); hasRows || err != nil {
+		hasRows, err := inspector.HasRows(ctx, table.From.Name)
+		if err != nil {
 			return unlessPermanent(err)
 		}
-	}
 
-	for _, table := range tables {
+		if hasRows {
+			filled++
+			continue
+		}
+
 		existing, err := session.Describe(ctx, table.Name)
-		hasRows := false
 		if err == nil && existing != nil {
 			hasRows, err = session.HasRows(ctx, table.Name)
 		}
@@ -169,10 +176,18 @@ func (s *sides) findWipes(ctx context.Context, source db.Source, session db.Sess
 		}
 
 		if hasRows {
-			s.conflicts[table.Name] = conflict{
-				reason: "the target has rows, and all selected tables of the source are empty",
-				fix:    "-- Check the order of the URLs: the source comes first. If it is right, empty the target's tables yourself.",
-			}
+			wiped = append(wiped, table.Name)
+		}
+	}
+
+	if len(wiped) <= filled {
+		return nil
+	}
+
+	for _, name := range wiped {
+		s.conflicts[name] = conflict{
+			reason: "the target has rows, and most selected tables of the source are empty",
+			fix:    "-- Check the order of the URLs: the source comes first. If it is right, empty the target's tables yourself.",
 		}
 	}
 

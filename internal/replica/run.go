@@ -54,6 +54,8 @@ type run struct {
 	audit         Audit
 	// server is the db.Site.Server of the source.
 	server string
+	// isInspected has the tables that were checked before the claim.
+	isInspected map[db.Name]bool
 
 	// staleTables has what the last round found out, by the ID of the table.
 	staleTables map[string]string
@@ -188,6 +190,11 @@ func (r *run) inspect(ctx context.Context) error {
 		return err
 	}
 
+	r.isInspected = map[db.Name]bool{}
+	for _, table := range placements {
+		r.isInspected[table.Name] = true
+	}
+
 	grave, err := r.findProblems(ctx, session, placements)
 	if len(grave) == 0 {
 		return err
@@ -217,21 +224,16 @@ func (r *run) requireOwnSides(ctx context.Context, session db.Session) (tables [
 	}
 
 	found, err := r.requireSides(ctx, session, r.state, tables, purpose)
-	if err == nil {
-		r.server = found.source.Server
+	if err != nil {
+		return nil, err
 	}
 
-	return tables, err
+	r.server = found.source.Server
+	return tables, r.proveRelated(ctx, found)
 }
 
 // findProblems logs the warnings about some tables, and returns their other problems.
 func (r *run) findProblems(ctx context.Context, session db.Session, placements []db.Placement) (grave []db.Problem, err error) {
-	if r.Position != "" {
-		if grave, err = r.findRivals(ctx, placements); err != nil || len(grave) > 0 {
-			return grave, err
-		}
-	}
-
 	problems, err := r.check(ctx, session, r.state, placements)
 	for _, problem := range problems {
 		if !problem.IsWarning {

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -86,6 +87,24 @@ func (s *Sync) recognizeSource(ctx context.Context, known *state, purpose intent
 	return likeness, &fault.Error{Class: fault.ClassForeign, Err: fmt.Errorf("the target follows %s, and the source is %s", known.Identity, identity), Hint: hint}
 }
 
+// proveRelated returns an error if the source only resembles that of the sync, and its log doesn't have the position.
+func (s *Sync) proveRelated(ctx context.Context, found *sides) (err error) {
+	inspector, ok := s.Source.(db.Inspector)
+	switch known := found.known; {
+	case !ok || found.likeness != db.Related || found.intent == toStartOver:
+	case known.Position != "":
+		_, err = inspector.InspectLog(ctx, known.Slot, known.delivered())
+	case found.intent == toRepair:
+		err = fault.Permanent(errors.New("the sync has no position yet"), "check both URLs, and run the sync first")
+	}
+
+	if err != nil {
+		return fmt.Errorf("can't confirm that the target follows this source: %w", err)
+	}
+
+	return nil
+}
+
 func (s *sides) read(ctx context.Context, source, target db.Locator, name string, tables []db.Placement) (err error) {
 	if s.source, err = readSide(ctx, source, lists.Map(tables, func(table db.Placement) db.Name { return table.From.Name })); err != nil {
 		return err
@@ -116,11 +135,20 @@ func (s *sides) isNewPair() bool {
 	return s.intent != toEnd && (s.likeness == db.Foreign || s.intent == toStartOver && s.likeness != db.Same)
 }
 
-// requireSides is establishSides for a command that any conflict stops.
+// waitsAlone reports whether a table is new to a sync that has begun with this source, so that its conflict stops no other.
+func (s *sides) waitsAlone(table db.Placement) bool {
+	return s.known.Position != "" && !s.isNewPair() && !s.isEstablished(table)
+}
+
+// requireSides is establishSides for a command that a conflict stops.
 func (s *Sync) requireSides(ctx context.Context, session db.Session, known *state, tables []db.Placement, purpose intent) (*sides, error) {
 	found, err := s.establishSides(ctx, session, known, tables, purpose)
 	if err != nil {
 		return nil, err
+	}
+
+	if purpose == toStartOver {
+		tables = slices.DeleteFunc(slices.Clone(tables), found.waitsAlone)
 	}
 
 	return found, stopFor(found.problems(tables))
@@ -165,7 +193,7 @@ func (s *Sync) checkSidesFirst(ctx context.Context, session db.Session, known *s
 	for _, table := range tables {
 		if _, hasConflict := found.conflicts[table.Name]; !hasConflict {
 			free = append(free, table)
-		} else if known.Position == "" || found.intent == toStartOver || found.isEstablished(table) {
+		} else if !found.waitsAlone(table) {
 			return conflicts, nil
 		}
 	}
@@ -194,5 +222,5 @@ func (s *Sync) CheckRepair(ctx context.Context, session db.Session, tables []db.
 		s.Log.Warn(warning.What, "fix", warning.Fix)
 	}
 
-	return nil
+	return s.proveRelated(ctx, found)
 }

@@ -70,8 +70,13 @@ func (s *Server) Recognize(ctx context.Context, origin db.Origin) (db.Likeness, 
 		}
 	}
 
-	// All collections may have been replaced.
+	// Until the sync has published a collection, the hosts are its only trace.
 	site, err := s.Locate(ctx)
+	if len(origin.Tables) == 0 && origin.Server != "" && origin.Server == site.Server {
+		return db.Same, err
+	}
+
+	// All collections may have been replaced.
 	if len(origin.Tables) == 0 || origin.Server == "" || origin.Server == site.Server {
 		return db.Related, err
 	}

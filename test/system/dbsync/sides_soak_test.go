@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"strings"
 	"testing"
 
@@ -33,11 +34,14 @@ func TestSidesOfMySQLAreToldApartByTheirTransactions(t *testing.T) {
 		harness.MariaDBValue[string](t, primary.Connect(t, ""), "SELECT @@global.gtid_executed"), host, port))
 	wantErrorWith(t, adopted.health().Obstacle, "has deleted changes")
 
+	account, _ := url.Parse(b.url)
+	harness.MariaDBExec(t, admin, "REVOKE REPLICATION CLIENT ON *.* FROM "+account.User.Username())
 	back := namedPair(t, "back", b, a)
 	back.wantWritesRefused("GRANT REPLICATION CLIENT")
 	problems, _ := errors.AsType[*replica.ProblemsError](back.tryDrain())
 	harness.MariaDBExec(t, admin, strings.Split(problems.Problems[0].Fix, ";")[0])
 	back.wantWritesRefused("is a replica of the target")
+	namedPair(t, "forth", a, b).wantWritesRefused("is a replica of the source")
 
 	harness.MariaDBExec(t, admin, "RESET REPLICA ALL")
 	back.drain()

@@ -3,10 +3,12 @@
 package dbsync
 
 import (
+	"context"
 	"testing"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -39,6 +41,54 @@ func TestSidesThatAreSwappedOrIdenticalAreRefused(t *testing.T) {
 	}, "PostgreSQL to PostgreSQL", "MySQL to MySQL", "MongoDB to MongoDB", "MariaDB to PostgreSQL")
 }
 
+func TestSidesAreSwappedIfMostTablesWouldBeEmptied(t *testing.T) {
+	t.Parallel()
+	a, b := newTwoWayDatabase(t, "PostgreSQL"), newTwoWayDatabase(t, "PostgreSQL")
+	for _, table := range []string{"migrations", "t", "u"} {
+		a.fill(table)
+		b.fill(table, 1)
+	}
+
+	a.fill("migrations", 1)
+	p := namedPair(t, "shop", a, b)
+	p.wantWritesRefused("of the source are empty")
+
+	a.fill("t", 2)
+	p.catchUp("u")
+}
+
+func TestSidesOfMongoAreSwappedBeforeAnythingIsPublished(t *testing.T) {
+	t.Parallel()
+	a, b := newTwoWayDatabase(t, "MongoDB"), newTwoWayDatabase(t, "MongoDB")
+	a.fill("t", 1)
+	b.fill("t", 2)
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+
+	forth := namedPair(t, "shop", a, b)
+	forth.Overwrite = true
+	_ = forth.run(ctx, replica.Job{OnCommit: func(_ int64, position db.Position) {
+		if position != "" {
+			interrupt()
+		}
+	}})
+	namedPair(t, "shop", b, a).wantWritesRefused("are swapped")
+}
+
+func TestSidesKeepARefusedTableAfterANewStart(t *testing.T) {
+	t.Parallel()
+	a, b := newTwoWayDatabase(t, "PostgreSQL"), newTwoWayDatabase(t, "PostgreSQL")
+	a.fill("u", 1)
+	p := namedPair(t, "shop", a, b)
+	p.drain()
+
+	a.fill("t", 1)
+	b.fill("t", 2)
+	p.recopy()
+	wantErrorWith(t, p.tryDrain(), "t is not synced", "has rows")
+	p.wantInTarget("SELECT id FROM t", "2")
+}
+
 func TestSidesMayBeTwoSchemasOfOneDatabase(t *testing.T) {
 	t.Parallel()
 	a := newTwoWayDatabase(t, "PostgreSQL")
@@ -65,6 +115,14 @@ func TestSidesTellAStandbyFromAPromotedClone(t *testing.T) {
 	back.wantWritesRefused("is a replica of the target")
 
 	harness.PostgresExec(t, standby.URL("postgres"), "SELECT pg_promote()")
+	target := newTwoWayDatabase(t, "SQLite")
+	right, wrong := namedPair(t, "copy", a, target), namedPair(t, "copy", b, target)
+	right.drain()
+	refusal := wrong.run(t.Context(), replica.Job{Drains: true, OnClaim: func() { t.Error("the clone has claimed the sync") }})
+	wantErrorWith(t, wrong.tryRepair(), "can't confirm")
+	wantErrorWith(t, refusal, "can't confirm")
+	right.must(right.health().Obstacle)
+
 	forth.Overwrite = true
 	forth.catchUp("t")
 	back.wantWritesRefused("are swapped")
@@ -108,6 +166,9 @@ func TestSidesKeepOneOwnerForEachTable(t *testing.T) {
 		second.Overwrite = true
 		wantErrorWith(t, second.tryDrain(), "t is not synced", "another sync, first")
 		namedPair(t, "third", c, b, "t").wantWritesRefused("another sync, first")
+
+		second.recopy()
+		wantErrorWith(t, second.tryDrain(), "t is not synced", "another sync, first")
 
 		// The table is free while its owner leaves it out.
 		first.Selection.ExcludedTables = []string{"t"}
