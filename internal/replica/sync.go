@@ -187,7 +187,7 @@ func (s *Sync) check(ctx context.Context, session db.Session, known *state, plac
 
 	problems = append(problems, ofTarget...)
 	if len(placements) == 0 && known.Position == "" {
-		problems = append(problems, db.Problem{What: "no table of the source is selected, or the user can't see any", Fix: "-- Check the patterns for tables, and the database in the URL."})
+		problems = append(problems, db.Problem{What: "no table of the source is selected, or the user can't see any", Fix: "-- Check the patterns for tables, the database in the URL, and that the source comes first."})
 	}
 
 	sources := map[db.Name]db.Name{}

@@ -30,8 +30,8 @@ func syncStatusCommand(c *cli.App) *cobra.Command {
 		Use:   "status SOURCE TARGET",
 		Short: "Show how far each table of a sync is, wherever it runs",
 		Long: `Show how far each table of a sync is, whether the sync is running, and how far it is behind.
-The exit code is 1 if SOURCE has lost changes that the sync needs, is another database, or
-can't be asked.`,
+The exit code is 1 if SOURCE has lost changes that the sync needs, or is another database.
+It is 4 if a side is unreachable.`,
 		Args: cli.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withSync(cmd.Context(), c, &o, args, func(_ *cli.App, sync *replica.Sync) error { return printStatus(cmd.Context(), c, sync) })
@@ -69,7 +69,12 @@ func printStatus(ctx context.Context, c *cli.App, sync *replica.Sync) (err error
 		return err
 	}
 
-	return cli.ReportedError{Err: &api.Error{Message: status.Problem, Code: api.CodeFailed}}
+	code := api.CodeFailed
+	if fault.Classify(status.Obstacle) == fault.ClassConnection {
+		code = api.CodeUnreachable
+	}
+
+	return cli.ReportedError{Err: &api.Error{Message: status.Problem, Code: code}}
 }
 
 func (s syncStatus) write(w io.Writer) {
@@ -87,7 +92,7 @@ func (s syncStatus) write(w io.Writer) {
 
 	cli.WriteTable(w, "TABLE\tPHASE\tCOPIED\tREASON", rows)
 	fmt.Fprintf(w, "\nposition %s", cli.SafeText(string(s.Position)))
-	if s.LagBytes >= 0 {
+	if s.LagBytes >= 0 && !s.StartsOver {
 		fmt.Fprintf(w, "; the source has %s of log after it, in slot %s", cli.FormatLag(s.LagBytes, true), s.Slot)
 	} else if s.Behind != "" {
 		fmt.Fprintf(w, "; the source's log has %s after it", s.Behind)
@@ -106,7 +111,7 @@ func (s syncStatus) writeHealth(w io.Writer) {
 	case *s.IsRunning:
 		fmt.Fprintln(w, "the sync is running")
 	default:
-		fmt.Fprintln(w, "the sync is not running, so the target gets no changes")
+		fmt.Fprintln(w, "the sync is not running, or waits to retry, so the target gets no changes")
 	}
 
 	if s.StartsOver {

@@ -3,6 +3,7 @@ package synccmd
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
 	"regexp"
@@ -53,10 +54,17 @@ type rateFlag route.Bytes
 func (r *rateFlag) String() string { return route.Bytes(*r).String() }
 func (*rateFlag) Type() string     { return "size" }
 
+// minRate catches a number whose unit was forgotten.
+const minRate = 1000
+
 func (r *rateFlag) Set(text string) error {
-	bytes, err := route.ParseBytes(text)
+	bytes, err := route.ParseBytes(strings.TrimSuffix(text, "/s"))
+	if err != nil || bytes < minRate && text != "0" {
+		return errors.New("give at least 1KB per second, such as 20MB, or 0 for no limit")
+	}
+
 	*r = rateFlag(bytes)
-	return err
+	return nil
 }
 
 // checkAudit refuses an audit that would never run, or never rest.
