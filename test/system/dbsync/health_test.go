@@ -54,7 +54,7 @@ func TestCommandsNameLostAndUnreadSlots(t *testing.T) {
 		t.Errorf("the status advises to drop the sync's own slot:\n%s", status)
 	}
 
-	wantText(t, mqbctl.want(4, "sync", "status", fmt.Sprintf("postgres://mqb@127.0.0.1:%d/shop", harness.Port(t)), p.TargetURL), "public.t", "was not checked")
+	wantText(t, mqbctl.want(4, "sync", "status", fmt.Sprintf("postgres://mqb@127.0.0.1:%d/shop", harness.FreePort(t)), p.TargetURL), "public.t", "was not checked")
 	wantText(t, sync(2, "--max-rate", "20"), "such as 20MB")
 	wantText(t, sync(0, "drop", "--target-only"), rehearsed)
 	doctor, err := postgres.Login{URL: p.SourceURL}.Slots().Inspect(t.Context(), nil)
