@@ -4,6 +4,7 @@ package dbsync
 
 import (
 	"fmt"
+	"path"
 	"regexp"
 	"strings"
 	"testing"
@@ -54,7 +55,7 @@ func TestCommandsNameLostAndUnreadSlots(t *testing.T) {
 		t.Errorf("the status advises to drop the sync's own slot:\n%s", status)
 	}
 
-	wantText(t, mqbctl.want(4, "sync", "status", fmt.Sprintf("postgres://mqb@127.0.0.1:%d/shop", harness.FreePort(t)), p.TargetURL), "public.t", "was not checked")
+	wantText(t, mqbctl.want(4, "sync", "status", fmt.Sprintf("postgres://mqb@127.0.0.1:%d/%s", harness.FreePort(t), path.Base(p.SourceURL)), p.TargetURL), "public.t", "was not checked")
 	wantText(t, sync(2, "--max-rate", "20"), "such as 20MB")
 	wantText(t, sync(0, "drop", "--target-only"), rehearsed)
 	doctor, err := postgres.Login{URL: p.SourceURL}.Slots().Inspect(t.Context(), nil)

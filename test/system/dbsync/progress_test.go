@@ -94,14 +94,14 @@ func TestEachNodeTellsTheProgressOfAPostgresSync(t *testing.T) {
 		}})
 	}()
 
-	await("[{public.t indexing 500 500   }]")
+	await("[{public.t indexing 500 500    <nil>}]")
 	if resume(); <-done != nil {
 		t.Fatal("the copy has failed")
 	}
 
 	apply(true)
 	p.inSource("INSERT INTO t VALUES (501)")
-	await("[{public.t following -1 -1   }]")
+	await("[{public.t following -1 -1    <nil>}]")
 	harness.Eventually(t, patience, func() error {
 		if got, err := nodes[1].Steps(t.Context(), "r"); err != nil || len(got.Steps) != 2 || got.Steps[0].In != 1 || got.Steps[1].Out != 1 {
 			return fmt.Errorf("%v: %+v", err, got)
@@ -109,7 +109,7 @@ func TestEachNodeTellsTheProgressOfAPostgresSync(t *testing.T) {
 
 		return nil
 	})
-	await("[{public.t following -1 -1   }]") // one of the nodes asks the owner
+	await("[{public.t following -1 -1    <nil>}]") // one of the nodes asks the owner
 
 	if routes, err := nodes[1].Routes(t.Context()); err != nil || routes.Routes[0].IsSync || !routes.Routes[1].IsSync {
 		t.Errorf("%v: %+v", err, routes)
