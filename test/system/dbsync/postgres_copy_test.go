@@ -190,16 +190,16 @@ func TestPostgresCopyMissesNoRowWhoseUpdateIsNotLogged(t *testing.T) {
 	p.catchUp("SELECT id FROM t")
 }
 
-// restlessKeys changes a key whenever the source has answered a lookup, so each fetch is outdated at once.
-type restlessKeys struct {
+// busySource runs a transaction before each lookup.
+type busySource struct {
 	db.Source
 	db.Surveyor
-	changeKey func()
+	write func()
 }
 
-func (r restlessKeys) Lookup(ctx context.Context, table *db.Table, keys []db.Row, each func(db.Row) error) error {
-	defer r.changeKey()
-	return r.Source.Lookup(ctx, table, keys, each)
+func (b busySource) Lookup(ctx context.Context, table *db.Table, keys []db.Row, each func(db.Row) error) error {
+	b.write()
+	return b.Source.Lookup(ctx, table, keys, each)
 }
 
 func TestPostgresCopyEndsWhileKeysKeepChanging(t *testing.T) {
@@ -213,7 +213,7 @@ func TestPostgresCopyEndsWhileKeysKeepChanging(t *testing.T) {
 	p.interruptCopy(1)
 	changeKey()
 	err := p.with(func(s *replica.Sync) error {
-		s.Source = restlessKeys{s.Source, s.Source.(db.Surveyor), changeKey}
+		s.Source = busySource{s.Source, s.Source.(db.Surveyor), changeKey}
 		return s.Run(t.Context(), replica.Job{Drains: true})
 	})
 	if err != nil || changes < 2 || changes > 10 {
@@ -221,6 +221,29 @@ func TestPostgresCopyEndsWhileKeysKeepChanging(t *testing.T) {
 	}
 
 	p.catchUp("t")
+}
+
+func TestPostgresCopyAppearsOnlyAfterTheRowsThatItHasFetched(t *testing.T) {
+	t.Parallel()
+	p := newPostgresPair(t, movingRows)
+	p.interruptCopy(1)
+	p.inSource("UPDATE t SET id = -id WHERE id = 100")
+
+	// The transaction is too large for one chunk, so the sync could commit before it.
+	write := sync.OnceFunc(func() {
+		p.inSource("UPDATE t SET b = '' WHERE id = 101", "UPDATE t SET a = 'later', b = repeat('y', 10000)")
+	})
+	err := p.with(func(s *replica.Sync) error {
+		s.Source = busySource{s.Source, s.Source.(db.Surveyor), write}
+		return s.Run(t.Context(), replica.Job{Drains: true, OnCommit: func(int64, db.Position) {
+			if harness.PostgresValue[bool](t, p.TargetURL, "SELECT to_regclass('t') IS NOT NULL") {
+				p.wantInTarget("SELECT count(DISTINCT a) FROM t", "1")
+			}
+		}})
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func TestPostgresNewTableLetsItsMigrationEnd(t *testing.T) {
