@@ -9,7 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -78,4 +80,21 @@ func TestCommandsNameLostAndUnreadSlots(t *testing.T) {
 	if left := harness.PostgresValue[int](t, p.SourceURL, "SELECT count(*) FROM pg_publication"); left > 0 {
 		t.Errorf("the printed statement has left %d publications", left)
 	}
+}
+
+func TestATableThatWasJustDroppedHasNoRows(t *testing.T) {
+	forSystems(t, func(t *testing.T, source, target string) {
+		p := namedPair(t, "shop", newTwoWayDatabase(t, source), newTwoWayDatabase(t, target))
+		p.must(p.with(func(s *replica.Sync) error {
+			_, schema, err := s.Source.Identify(t.Context())
+			p.must(err)
+
+			hasRows, err := s.Source.(db.Inspector).HasRows(t.Context(), db.Name{Schema: schema, Table: "dropped"})
+			if hasRows {
+				t.Error("it has rows")
+			}
+
+			return err
+		}))
+	}, "PostgreSQL to SQLite", "MariaDB to SQLite")
 }

@@ -43,6 +43,10 @@ func (s *source) ReadSyncs(ctx context.Context, names []string, each func(db.Syn
 func (s *source) HasRows(ctx context.Context, name db.Name) (bool, error) {
 	return askServer(ctx, s, "read "+name.String(), func(server *server) (hasRows bool, err error) {
 		err = server.DB.QueryRowContext(ctx, "SELECT EXISTS (SELECT 1 FROM "+dial.QuoteTable(name.Schema, name.Table)+")").Scan(&hasRows)
+		if dial.Code(err) == dial.CodeNoSuchTable { // it was renamed or dropped a moment ago
+			return false, nil
+		}
+
 		return hasRows, err
 	})
 }

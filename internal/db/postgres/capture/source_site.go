@@ -43,11 +43,15 @@ func (s *source) UnreadSlots(ctx context.Context) ([]db.UnreadSlot, error) {
 	return queryValue(ctx, s, "list the slots", func(conn *pgx.Conn) ([]db.UnreadSlot, error) { return postgres.UnreadSlots(ctx, conn) })
 }
 
-func (s *source) HasRows(ctx context.Context, name db.Name) (bool, error) {
-	return queryValue(ctx, s, "read "+name.String(), func(conn *pgx.Conn) (hasRows bool, err error) {
-		err = conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+postgres.QuoteName(name)+")").Scan(&hasRows)
-		return hasRows, err
+func (s *source) HasRows(ctx context.Context, name db.Name) (hasRows bool, err error) {
+	err = s.queryYielding(ctx, "read "+name.String(), func(ctx context.Context, conn *pgx.Conn) error {
+		return conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+postgres.QuoteName(name)+")").Scan(&hasRows)
 	})
+	if hasMoved(err) {
+		return false, nil
+	}
+
+	return hasRows, err
 }
 
 func (s *source) InspectLog(ctx context.Context, slot string, delivered db.Delivered) (db.LogState, error) {
