@@ -13,7 +13,7 @@ import (
 const maxAttempts = 5
 
 // giveWay runs statements that lock tables. If another session waits for them, it lets that one pass and runs them
-// again. A transaction can't do that, so whoever has begun one must watch for waiters.
+// again. A transaction can't do that, so a caller that has begun one must watch for waiters.
 func (s *source) giveWay(ctx context.Context, conn *pgx.Conn, work func(context.Context) error) error {
 	if conn.PgConn().TxStatus() != 'I' {
 		return work(ctx)

@@ -24,7 +24,7 @@ const (
 	snapshotTables = 500
 )
 
-// copier loads staging tables from one snapshot. It owns their items until it ends, and touches nothing
+// copier loads staging tables from one db.Snapshot. It owns their items until it ends, and touches nothing
 // else of the state, so the other tables can follow the log meanwhile.
 type copier struct {
 	owner    *run
@@ -100,7 +100,7 @@ func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copie
 		c.add(table, r.staged(table, cmp.Or(resumed, version)))
 	}
 
-	return c, r.commit(ctx, 0) // later, this witness would replace that of a range
+	return c, r.commit(ctx, 0) // a later commit of this witness would replace the newer one of a range
 }
 
 // awaitVisible returns when the source shows the transactions before the position. A copy gets only later ones from
@@ -136,7 +136,7 @@ func (c *copier) add(table *tableState, staged db.Staged) {
 	copied.missing.Store(int32(len(c.tasks) - before))
 }
 
-func (c *copier) hasKeylessTable() bool {
+func (c *copier) hasUnresumableTable() bool {
 	return slices.ContainsFunc(c.tasks, func(task copyTask) bool { return task.table.From.NeedsOneSnapshot() })
 }
 

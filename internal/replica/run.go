@@ -362,7 +362,7 @@ func (r *run) runRound(ctx context.Context) error {
 		return err
 	}
 
-	if r.SetUnresumable != nil && copier.hasKeylessTable() {
+	if r.SetUnresumable != nil && copier.hasUnresumableTable() {
 		r.SetUnresumable(true)
 		defer r.SetUnresumable(false)
 	}

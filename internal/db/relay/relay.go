@@ -1,4 +1,4 @@
-// Package relay stands between a source that must not wait and a target that may. The source writes a chunk as fast
+// Package relay is a buffer between a source that must not wait and a target that may. The source writes a chunk as fast
 // as its server sends it, ends its transaction, and only then waits until the chunk is taken.
 package relay
 

@@ -17,7 +17,7 @@ import (
 var _ db.Sampler = (*source)(nil)
 
 // pathsOf returns the paths that a pattern names in a collection. It is collection.path or database.collection.path. If
-// it has three parts or more, a wildcard that matches the database stands only for that.
+// it has three parts or more, a wildcard that matches the database applies only to it.
 func pathsOf(pattern string, name db.Name) (paths []string) {
 	first, rest, _ := strings.Cut(pattern, ".")
 	if strings.Contains(rest, ".") && db.MatchesName(first, name.Schema) {

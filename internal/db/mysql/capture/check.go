@@ -223,7 +223,7 @@ func (c *checker) checkRights(ctx context.Context, tables []Listed) error {
 	return nil
 }
 
-// checkHidden warns of the tables that information_schema leaves out without a word.
+// checkHidden warns of the tables that information_schema silently leaves out.
 func (c *checker) checkHidden(ctx context.Context) {
 	schemas := []string{c.database}
 	for _, pattern := range c.selection.Tables {
