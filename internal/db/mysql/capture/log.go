@@ -145,11 +145,7 @@ func (l *Log) Close() {
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
 
-		// After a restart or a failover, the number may belong to a session of an application.
-		query := fmt.Sprintf("SELECT 1 FROM information_schema.processlist WHERE id = %d AND command LIKE 'Binlog Dump%%'", session)
-		if l.server.DB.QueryRowContext(ctx, query).Scan(new(int)) == nil {
-			_, _ = l.server.DB.ExecContext(ctx, fmt.Sprintf("KILL %d", session))
-		}
+		l.server.kill(ctx, uint64(session), "command LIKE 'Binlog Dump%'")
 	}
 
 	l.syncer.Close()

@@ -23,6 +23,7 @@ const (
 	// quietWait is how long a session waits for a table before it logs that.
 	quietWait   = 10 * time.Second
 	killTimeout = 2 * time.Second
+	killPause   = 20 * time.Millisecond
 )
 
 // Errors of the server for a statement that has used up its time.
@@ -45,7 +46,9 @@ type Session struct {
 	server *Server
 	log    *slog.Logger
 	conn   *sql.Conn
-	id     uint64
+	// id and host, which includes the port, identify conn in the process list.
+	id   uint64
+	host string
 }
 
 // NewSession returns a session, which the caller closes.
@@ -69,7 +72,18 @@ func (s *Session) connect(ctx context.Context) (err error) {
 		}
 	}
 
-	return s.conn.QueryRowContext(ctx, "SELECT CONNECTION_ID()").Scan(&s.id)
+	const identity = "SELECT CONNECTION_ID(), COALESCE(MAX(host), '') FROM information_schema.processlist WHERE id = CONNECTION_ID()"
+	return s.conn.QueryRowContext(ctx, identity).Scan(&s.id, &s.host)
+}
+
+// kill ends the session on the server. It takes two requests if a query is running.
+func (s *Session) kill(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
+	defer cancel()
+
+	for s.server.kill(ctx, s.id, "host = ?", s.host) {
+		_ = wait.Sleep(ctx, killPause)
+	}
 }
 
 // Close may be repeated.
@@ -220,9 +234,7 @@ func (h *Hold) watch(ctx context.Context, table binlog.Name) {
 
 	// The context ends only a query that is running, and a server that sorts doesn't notice even that.
 	if h.Err() != nil {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
-		defer cancel()
-		_, _ = server.DB.ExecContext(ctx, fmt.Sprintf("KILL %d", h.session.id))
+		h.session.kill(ctx)
 	}
 }
 
@@ -235,7 +247,9 @@ func (h *Hold) Release(err error) error {
 
 	h.stopWatching()
 	<-h.watched
-	if _, rollbackErr := h.Conn.ExecContext(h, "ROLLBACK"); rollbackErr != nil {
+
+	// If the context ends just as the reply arrives, the driver closes the connection without an error.
+	if _, rollbackErr := h.Conn.ExecContext(h, "ROLLBACK"); rollbackErr != nil || h.Err() != nil {
 		if h.session.Close(); h.Err() == nil {
 			return cmp.Or(err, rollbackErr)
 		}

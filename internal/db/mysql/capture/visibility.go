@@ -128,7 +128,12 @@ func (s *Session) beginWithView(ctx context.Context, table binlog.Name, logged b
 	}
 	defer Discard(guard)
 
+	began := time.Now()
 	isLocked, err := s.server.guardTable(ctx, guard, table)
+	if err != nil && time.Since(began) >= time.Second && guard.PingContext(ctx) != nil {
+		return nil, fmt.Errorf("%w: the server has ended an idle session: %v", ErrGaveWay, err)
+	}
+
 	if err != nil {
 		return nil, err
 	}
