@@ -130,7 +130,13 @@ func TestPostgresCopyHoldsNothingWhileTheTargetWaitsAndReadsEachPageOnce(t *test
 func TestPostgresCopyWithoutAKeyGivesUpItsSnapshotOnlyIfItMust(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, wideRows)
-	count, err := p.readOnlyTable("", 8<<20, func() { p.inSource("ALTER TABLE t RENAME pad TO filler; INSERT INTO t SELECT * FROM t LIMIT 1") })
+	migrate := func() { p.inSource("ALTER TABLE t RENAME pad TO filler; INSERT INTO t SELECT * FROM t LIMIT 1") }
+	count, err := p.readOnlyTable("", 8<<20, migrate)
+	if err != nil && strings.Contains(err.Error(), "waited for its end") { // it must if the server stalls during the cancel request
+		p = newPostgresPair(t, wideRows)
+		count, err = p.readOnlyTable("", 8<<20, migrate)
+	}
+
 	if err != nil || count != 20000 {
 		t.Errorf("got %d rows and %v", count, err)
 	}
@@ -178,6 +184,42 @@ func TestPostgresCopyNeverMakesAMigrationTheVictimOfADeadlock(t *testing.T) {
 	})
 	if err != nil {
 		t.Error(err)
+	}
+}
+
+// The trigger makes the first ALTER PUBLICATION outlast a cancel request, as on an overloaded server.
+func TestPostgresSyncStartsAfterItDisconnectedForAMigration(t *testing.T) {
+	t.Parallel()
+	p := newPostgresPair(t, `CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); CREATE SEQUENCE calls;
+		CREATE FUNCTION stall() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN
+			IF current_query() LIKE '%ADD TABLE%' AND nextval('public.calls') = 1 THEN PERFORM pg_sleep(600); END IF;
+			EXCEPTION WHEN query_canceled THEN PERFORM pg_sleep(600); END $$;
+		CREATE EVENT TRIGGER stall ON ddl_command_end WHEN TAG IN ('ALTER PUBLICATION') EXECUTE FUNCTION stall()`)
+
+	captured := make(chan error, 1)
+	go func() {
+		captured <- p.with(func(s *replica.Sync) error {
+			tables, err := s.Source.Tables(t.Context())
+			if err != nil {
+				return err
+			}
+
+			return s.Source.Capture(t.Context(), "mqb_stalled", tables)
+		})
+	}()
+
+	harness.Eventually(t, patience, func() error {
+		if !harness.PostgresValue[bool](t, p.SourceURL, "SELECT is_called FROM calls") {
+			return errors.New("the trigger hasn't fired")
+		}
+
+		return nil
+	})
+	p.inSource("ALTER TABLE t ADD v int")
+	p.must(<-captured)
+
+	if published := harness.PostgresValue[int](t, p.SourceURL, "SELECT count(*) FROM pg_publication_rel"); published != 1 {
+		t.Errorf("%d tables are published", published)
 	}
 }
 

@@ -2,6 +2,7 @@ package capture
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -23,13 +24,21 @@ func tryLockSQL(table *db.Table, mode string) string {
 	return "SET LOCAL statement_timeout = '800ms'; " + lockSQL(table, mode) + "SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = " + briefLockWait + "; "
 }
 
+// errDisconnected means that a statement was slow to give way, so its connection was closed.
+var errDisconnected = errors.New("disconnected to let another session pass")
+
 // alter runs statements whose locks stop only other migrations. They wait as long as no session waits for them.
 func (s *source) alter(ctx context.Context, conn *pgx.Conn, sql string) error {
 	return s.untilUnlocked(ctx, func() error {
-		return s.giveWay(ctx, conn, func(ctx context.Context) error {
+		err := s.giveWay(ctx, conn, func(ctx context.Context) error {
 			_, err := conn.Exec(ctx, sql)
 			return err
 		})
+		if conn.IsClosed() && (err == nil || hasYielded(err)) {
+			return errDisconnected
+		}
+
+		return err
 	})
 }
 
@@ -61,6 +70,10 @@ func (s *source) Capture(ctx context.Context, slot string, tables []*db.Table) e
 
 		return err
 	})
+	if errors.Is(err, errDisconnected) {
+		return s.Capture(ctx, slot, tables)
+	}
+
 	if err == nil && len(busy) > 0 {
 		return &db.BusyError{Tables: busy}
 	}
