@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mqbridge/mqb/actors"
@@ -103,6 +104,7 @@ func TestPartitionsThatStartAreAnnouncedOnlyAFewTimes(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
 		go mirrors.run(ctx)
+		synctest.Wait() // until the assignments are listed, no partition counts as waiting
 
 		announced := 0
 		for i := range partitions {

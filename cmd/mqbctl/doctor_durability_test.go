@@ -166,6 +166,14 @@ func TestDoctorFindsMySQLTablesWithoutTransactions(t *testing.T) {
 	n.runAll(routes)
 	n.wantWeak()
 
+	// A route counts as running before its sync follows the log.
+	for id := range 2 { // the first row may be copied, but the second one comes from the log
+		harness.PostgresExec(t, source, fmt.Sprintf("INSERT INTO synced VALUES (%d)", id))
+		harness.Eventually(t, 2*time.Minute, func() error {
+			return conn.QueryRowContext(t.Context(), "SELECT id FROM synced WHERE id = ?", id).Scan(new(int))
+		})
+	}
+
 	var texts []string
 	for _, table := range []string{"__mqb_inbox", "mqb_aggregate_sums", "__mqb_outbox", "__mqb_outbox_partitions", "__mqb_sync"} {
 		harness.Eventually(t, time.Minute, func() error {
@@ -175,13 +183,15 @@ func TestDoctorFindsMySQLTablesWithoutTransactions(t *testing.T) {
 		texts = append(texts, "."+table+" has the engine Aria")
 	}
 
-	harness.MariaDBExec(t, conn, "SET GLOBAL innodb_flush_log_at_trx_commit = 2")
-	for _, fix := range n.wantWeak(append(texts, "innodb_flush_log_at_trx_commit is 2")...) {
+	for _, fix := range n.wantWeak(texts...) {
 		harness.MariaDBExec(t, conn, fix)
 	}
 
-	n.wantWeak()
+	// A sync that connects under this setting stops, and doctor would also name its unread slot.
 	wantOutput(t, n.run("delete", "copy", "--purge"), 0)
+	harness.MariaDBExec(t, conn, "SET GLOBAL innodb_flush_log_at_trx_commit = 2")
+	harness.MariaDBExec(t, conn, n.wantWeak("innodb_flush_log_at_trx_commit is 2")[0])
+	n.wantWeak()
 }
 
 func TestDoctorFindsARedisThatForgetsKeys(t *testing.T) {

@@ -162,12 +162,12 @@ func TestPositionKeepsTheViewsOfManyTables(t *testing.T) {
 
 	source := db.newSource(t, ", consume: capture_all")
 	reader := mustOpen(t, source, message.Position{})
-	readChanges(t, reader, 1024)
+	first, _ := readChanges(t, reader, 1)
 	for i := range tables {
 		db.exec(t, fmt.Sprintf("INSERT INTO t%d VALUES (1)", i))
 	}
 
-	_, end := readChanges(t, reader, 1+tables)
+	_, end := readChanges(t, reader, 1025-len(first)+tables)
 	if strings.Count(string(end.Token), "snapshot") != 1 {
 		t.Errorf("the views aren't packed: %s", end.Token)
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -194,7 +195,8 @@ func (s *PostgresServer) Stop() { s.Process().Stop() }
 // the disk's cache.
 func (s *PostgresServer) Kill() {
 	// Backends have their own process groups. List them before the postmaster dies, since they
-	// get another parent then.
+	// get another parent then. It must not start another one meanwhile.
+	s.Process().Signal(syscall.SIGSTOP)
 	children := childPIDs(s.Process().Pid())
 	s.Process().Kill()
 	for _, pid := range children {
@@ -286,7 +288,7 @@ func killAndWait(pid int) {
 	}
 
 	_ = p.Kill()
-	for range 500 {
+	for range 30_000 {
 		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 		// A zombie has already released its memory and locks.
 		if err != nil || strings.Contains(string(b), ") Z ") {

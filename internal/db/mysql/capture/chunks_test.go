@@ -210,6 +210,8 @@ func TestLimitsOfTheServerDoNotApply(t *testing.T) {
 		d.check(err)
 		defer target.Close()
 
+		// The driver's first query comes before the settings, and may take more than 7 ms.
+		harness.Eventually(t, time.Minute, func() error { return target.PingContext(t.Context()) })
 		for _, name := range timeouts {
 			var value float64
 			if d.check(target.QueryRowContext(t.Context(), "SELECT @@"+name).Scan(&value)); value == 7 {
