@@ -123,7 +123,7 @@ func (b *loadBalancer) relieveNodes() {
 		}
 
 		move, found := b.findRelief(donor, true, mayTake)
-		if !found {
+		if !found || !b.isGiving[donor] && b.bypassesIdleNode(donor, move) {
 			exhausted[donor] = true
 			continue
 		}
@@ -139,6 +139,15 @@ func (b *loadBalancer) relieveNodes() {
 			b.isGiving[move.to], exhausted[move.to] = true, false
 		}
 	}
+}
+
+// bypassesIdleNode reports whether a move adds to a node's work, although a node without work has more room. The
+// partition would then rest on the wrong node, so it waits until its donor may give to any.
+func (b *loadBalancer) bypassesIdleNode(donor int, move relief) bool {
+	part := &b.partitions[b.movable[donor][move.index]]
+	return b.working[move.to] > 0 && slices.ContainsFunc(part.candidates.receivers, func(node int) bool {
+		return b.isMeasured(node) && b.working[node] == 0 && b.loadWith(node, part.Cost) < b.loadWith(move.to, part.Cost)
+	})
 }
 
 func (b *loadBalancer) describe(donor int, move relief) string {

@@ -148,6 +148,27 @@ func TestBusyPartitionsSpreadWhateverTheirNamesAndTheOrderOfJoining(t *testing.T
 	})
 }
 
+func TestANewNodeGetsNoSecondBusyPartitionWhileAnOldOneHasNone(t *testing.T) {
+	t.Parallel()
+	cluster := newLoadedCluster(nil, 1, 1, 1)
+	var keys []plan.Key
+	for i := range 12 {
+		keys = append(keys, cluster.place(i/4, 0))
+	}
+
+	cluster.run(5 * time.Minute)
+	for _, key := range keys[:4] {
+		cluster.demands[key] = 0.1
+	}
+
+	cluster.run(interval)
+	cluster.join(1)
+	cluster.run(45 * time.Second)
+	if working := cluster.workingOn(); len(working) != 4 {
+		t.Fatalf("the busy partitions are on %v after %+v", working, cluster.moves)
+	}
+}
+
 func TestANodeThatJoinsDuringHandOffsGetsWorkRightAfterThem(t *testing.T) {
 	t.Parallel()
 	cluster := newLoadedCluster(nil, 1, 1)
