@@ -21,9 +21,7 @@ const (
 	probeTimeout  = 400 * time.Millisecond
 	retryPause    = 100 * time.Millisecond
 	// quietWait is how long a session waits for a table before it logs that.
-	quietWait   = 10 * time.Second
-	killTimeout = 2 * time.Second
-	killPause   = 20 * time.Millisecond
+	quietWait = 10 * time.Second
 )
 
 // Errors of the server for a statement that has used up its time.
@@ -74,16 +72,6 @@ func (s *Session) connect(ctx context.Context) (err error) {
 
 	const identity = "SELECT CONNECTION_ID(), COALESCE(MAX(host), '') FROM information_schema.processlist WHERE id = CONNECTION_ID()"
 	return s.conn.QueryRowContext(ctx, identity).Scan(&s.id, &s.host)
-}
-
-// kill ends the session on the server. It takes two requests if a query is running.
-func (s *Session) kill(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
-	defer cancel()
-
-	for s.server.kill(ctx, s.id, "host = ?", s.host) {
-		_ = wait.Sleep(ctx, killPause)
-	}
 }
 
 // Close may be repeated.
@@ -234,7 +222,7 @@ func (h *Hold) watch(ctx context.Context, table binlog.Name) {
 
 	// The context ends only a query that is running, and a server that sorts doesn't notice even that.
 	if h.Err() != nil {
-		h.session.kill(ctx)
+		h.session.endOnServer(ctx)
 	}
 }
 

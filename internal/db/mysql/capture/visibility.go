@@ -117,6 +117,9 @@ func readSnapshotOfMariaDB(ctx context.Context, conn *sql.Conn) (binlog.History,
 	return binlog.ParseHistory(seen.String, true)
 }
 
+// guardTimeout is how long the server lets the guard of a table be idle, in whole seconds.
+const guardTimeout = time.Second
+
 // viewFinder returns Hold.View. It may take a while, so it is called once the Hold can give way.
 type viewFinder func(context.Context) (binlog.History, error)
 
@@ -130,7 +133,7 @@ func (s *Session) beginWithView(ctx context.Context, table binlog.Name, logged b
 
 	began := time.Now()
 	isLocked, err := s.server.guardTable(ctx, guard, table)
-	if err != nil && time.Since(began) >= time.Second && guard.PingContext(ctx) != nil {
+	if err != nil && time.Since(began) >= guardTimeout && guard.PingContext(ctx) != nil {
 		return nil, fmt.Errorf("%w: the server has ended an idle session: %v", ErrGaveWay, err)
 	}
 
@@ -170,12 +173,12 @@ func (s *Session) beginWithView(ctx context.Context, table binlog.Name, logged b
 	}, nil
 }
 
-// guardTable keeps a table from being altered, and from being changed if isLocked is true. The server ends that after an
-// idle second, in case this process freezes.
+// guardTable keeps a table from being altered, and from being changed if isLocked is true. The server ends that after
+// guardTimeout, in case this process freezes.
 //
 // MySQL lets writers overtake a lock that waits. MariaDB would wait with a weaker lock, which can deadlock with ALTER TABLE.
 func (s *Server) guardTable(ctx context.Context, guard *sql.Conn, table binlog.Name) (isLocked bool, err error) {
-	if _, err := guard.ExecContext(ctx, "SET SESSION wait_timeout = 1, lock_wait_timeout = 1"); err != nil {
+	if _, err := guard.ExecContext(ctx, "SET SESSION wait_timeout = ?, lock_wait_timeout = 1", int(guardTimeout.Seconds())); err != nil {
 		return false, err
 	}
 
