@@ -187,10 +187,16 @@ func TestDoctorFindsMySQLTablesWithoutTransactions(t *testing.T) {
 		harness.MariaDBExec(t, conn, fix)
 	}
 
+	n.wantWeak()
+
 	// A sync that connects under this setting stops, and doctor would also name its unread slot.
 	wantOutput(t, n.run("delete", "copy", "--purge"), 0)
 	harness.MariaDBExec(t, conn, "SET GLOBAL innodb_flush_log_at_trx_commit = 2")
-	harness.MariaDBExec(t, conn, n.wantWeak("innodb_flush_log_at_trx_commit is 2")[0])
+	harness.MariaDBExec(t, conn, "ALTER TABLE __mqb_inbox ENGINE = Aria ROW_FORMAT = PAGE")
+	for _, fix := range n.wantWeak(texts[0], "innodb_flush_log_at_trx_commit is 2") {
+		harness.MariaDBExec(t, conn, fix)
+	}
+
 	n.wantWeak()
 }
 

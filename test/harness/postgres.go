@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -196,7 +195,7 @@ func (s *PostgresServer) Stop() { s.Process().Stop() }
 func (s *PostgresServer) Kill() {
 	// Backends have their own process groups. List them before the postmaster dies, since they
 	// get another parent then. It must not start another one meanwhile.
-	s.Process().Signal(syscall.SIGSTOP)
+	s.Process().Freeze()
 	children := childPIDs(s.Process().Pid())
 	s.Process().Kill()
 	for _, pid := range children {

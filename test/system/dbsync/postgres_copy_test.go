@@ -208,13 +208,7 @@ func TestPostgresSyncStartsAfterItDisconnectedForAMigration(t *testing.T) {
 		})
 	}()
 
-	harness.Eventually(t, patience, func() error {
-		if !harness.PostgresValue[bool](t, p.SourceURL, "SELECT is_called FROM calls") {
-			return errors.New("the trigger hasn't fired")
-		}
-
-		return nil
-	})
+	p.awaitInSource("SELECT count(*) FROM calls WHERE is_called", 1)
 	p.inSource("ALTER TABLE t ADD v int")
 	p.must(<-captured)
 
