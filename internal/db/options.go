@@ -38,6 +38,7 @@ type Options struct {
 	Values    convert.Settings
 	// SetsIdentity lets a source alter a table so that the log has its updates and deletes.
 	SetsIdentity bool
+	Choices      Choices
 }
 
 // Problem is something that a check has found.

@@ -152,27 +152,8 @@ type Event struct {
 	Partition string
 }
 
-// Finisher is a Source that can hand its database over to a target of the same system.
-type Finisher interface {
-	// FinishingSteps returns what the target still needs before applications can write to it: defaults,
-	// sequences, indexes, checks and foreign keys. It changes nothing, and leaves out what the target has.
-	FinishingSteps(ctx context.Context, target Session, tables []Placement) ([]string, error)
-}
-
-// Executor is the Session of a target whose system has a Finisher.
-type Executor interface {
-	// Execute runs one of the FinishingSteps, and commits it.
-	Execute(ctx context.Context, statement string) error
-}
-
 // Measurer is a Source that can tell how much of its log is between two positions.
 type Measurer interface {
 	// Distance is in bytes.
 	Distance(from, to Position) int64
-}
-
-// Definer is an Executor whose Finisher compares the statements that would create the tables.
-type Definer interface {
-	// Definition returns the server's own CREATE TABLE for a table that exists.
-	Definition(ctx context.Context, name Name) (string, error)
 }

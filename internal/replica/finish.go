@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 
@@ -13,81 +14,136 @@ import (
 // ErrStillWritten means that the source got changes while the sync was being finished.
 var ErrStillWritten = errors.New("the source is still being written")
 
-// Handover has the steps of Finish that the caller provides.
-type Handover struct {
+// SchemaError means that a sync was not ended, because the schemas would differ.
+type SchemaError struct{ Mismatches []db.Mismatch }
+
+func (e *SchemaError) Error() string {
+	return "the schemas have " + wording.Count(len(e.Mismatches), "difference")
+}
+
+// Finishing has what the caller of Finish provides.
+type Finishing struct {
 	// Drain runs the sync until the target has caught up, and returns the rows that it has copied or changed.
 	Drain func(ctx context.Context) (int64, error)
 	// Verify returns an error unless both sides are equal.
 	Verify func(ctx context.Context) error
 	// OnStep is called before each statement.
 	OnStep func(statement string)
+	// NeedsEqualSchemas makes a remaining difference a *SchemaError.
+	NeedsEqualSchemas bool
 }
 
-// FinishingSteps returns the statements that make the target ready for applications.
-func (s *Sync) FinishingSteps(ctx context.Context) (steps []string, err error) {
-	err = s.withState(ctx, func(session db.Session, _ *state) error {
-		steps, err = s.finishingSteps(ctx, session)
+// Finish makes the target a database of its own, ends the sync for good, and returns how the schemas still differ. It may be
+// repeated after an error. Until its last step, the sync can also just continue.
+func (s *Sync) Finish(ctx context.Context, with Finishing) (mismatches []db.Mismatch, err error) {
+	isFinished := false
+	err = s.withState(ctx, func(_ db.Session, known *state) error {
+		isFinished = known.IsFinished
+		_, _, err := s.handover(ctx, known)
 		return err
 	})
-	return steps, err
-}
 
-func (s *Sync) finishingSteps(ctx context.Context, session db.Session) ([]string, error) {
-	placements, err := s.Placements(ctx)
+	switch {
+	case err != nil:
+	case isFinished: // the slot may still be there
+		mismatches, err = s.CompareSchemas(ctx)
+	default:
+		mismatches, err = s.handOver(ctx, with)
+	}
+
 	if err != nil {
 		return nil, err
 	}
 
-	if err := s.checkSameSystem(placements); err != nil {
+	return mismatches, s.End(ctx, true)
+}
+
+func (s *Sync) handOver(ctx context.Context, with Finishing) ([]db.Mismatch, error) {
+	if _, err := with.Drain(ctx); err != nil {
 		return nil, err
 	}
 
-	return s.Source.(db.Finisher).FinishingSteps(ctx, session, placements)
-}
-
-func (s *Sync) checkSameSystem(placements []db.Placement) error {
-	if _, ok := s.Source.(db.Finisher); !ok || len(placements) > 0 && placements[0].From.System != s.Target.Traits().System {
-		return fault.Permanent(errors.New("a sync can only be finished within PostgreSQL, MySQL or MongoDB"), "run sync --drain, verify and sync drop instead")
+	if err := with.requireSilence(ctx); err != nil {
+		return nil, err
 	}
 
-	return nil
+	if err := s.buildSchema(ctx, with); err != nil {
+		return nil, err
+	}
+
+	if err := with.Verify(ctx); err != nil {
+		return nil, err
+	}
+
+	return s.sealTarget(ctx, with)
 }
 
-// Finish makes the target a database of its own, and ends the sync for good. It may be repeated after an error.
-// Until its last step, the sync can also just continue.
-func (s *Sync) Finish(ctx context.Context, with Handover) error {
-	return s.withState(ctx, func(session db.Session, known *state) error {
-		if known.IsFinished { // the slot may still be there
-			return s.End(ctx, true)
-		}
+// buildSchema does the slow work on the target's schema. Nothing follows the source meanwhile.
+func (s *Sync) buildSchema(ctx context.Context, with Finishing) error {
+	return s.withTerm(ctx, func(r *run) error {
+		if with.NeedsEqualSchemas {
+			mismatches, err := r.compareSchemas(ctx, r.session, r.state)
+			if err != nil {
+				return err
+			}
 
-		placements, err := s.Placements(ctx)
-		if err == nil {
-			err = s.checkSameSystem(placements)
-		}
-
-		if err == nil {
-			_, err = with.Drain(ctx)
-		}
-
-		for _, step := range []func(context.Context) error{
-			with.requireSilence, func(ctx context.Context) error { return s.complete(ctx, session, with.OnStep) }, with.Verify, with.requireSilence,
-		} {
-			if err == nil {
-				err = step(ctx)
+			if err := with.requireEqual(Unplanned(mismatches)); err != nil {
+				return err
 			}
 		}
 
-		if err != nil {
-			return err
-		}
-
-		return s.End(ctx, true)
+		_, err := r.runEarlySteps(ctx, with.OnStep)
+		return err
 	})
 }
 
-func (h Handover) requireSilence(ctx context.Context) error {
-	rows, err := h.Drain(ctx)
+// sealTarget runs the final steps and marks the sync as finished. Both have one term, so no run can undo a step in between.
+func (s *Sync) sealTarget(ctx context.Context, with Finishing) (mismatches []db.Mismatch, err error) {
+	if err := with.requireSilence(ctx); err != nil {
+		return nil, err
+	}
+
+	err = s.withTerm(ctx, func(r *run) error {
+		if mismatches, err = r.runAllSteps(ctx, with.OnStep); err != nil {
+			return err
+		}
+
+		if err := with.requireEqual(mismatches); err != nil {
+			return err
+		}
+
+		return r.markFinished(ctx)
+	})
+	return mismatches, err
+}
+
+// withTerm calls a function with a run that has fenced all others.
+func (s *Sync) withTerm(ctx context.Context, use func(*run) error) error {
+	return s.withState(ctx, func(_ db.Session, known *state) error {
+		if known.IsFinished {
+			return errAlreadyFinished
+		}
+
+		r := &run{Sync: s, Job: Job{Owner: Owner{ID: rand.Text()}}, state: known}
+		defer r.closeSession()
+
+		if err := r.takeTerm(ctx); err != nil {
+			return err
+		}
+
+		return use(r)
+	})
+}
+
+// markFinished stops each later run.
+func (r *run) markFinished(ctx context.Context) error {
+	r.IsFinished, r.unsaved[undoItem] = true, nil
+	r.removeAudits()
+	return r.commit(ctx, 0)
+}
+
+func (f Finishing) requireSilence(ctx context.Context) error {
+	rows, err := f.Drain(ctx)
 	if err == nil && rows > 0 {
 		return fault.Permanent(fmt.Errorf("%w: %s changed just now", ErrStillWritten, wording.Count(rows, "row")), "stop the applications that write to it, and run the command again")
 	}
@@ -95,12 +151,10 @@ func (h Handover) requireSilence(ctx context.Context) error {
 	return err
 }
 
-func (s *Sync) complete(ctx context.Context, session db.Session, onStep func(string)) error {
-	steps, err := s.finishingSteps(ctx, session)
-	for i := 0; err == nil && i < len(steps); i++ {
-		onStep(steps[i])
-		err = session.(db.Executor).Execute(ctx, steps[i])
+func (f Finishing) requireEqual(mismatches []db.Mismatch) error {
+	if f.NeedsEqualSchemas && len(mismatches) > 0 {
+		return fault.Permanent(&SchemaError{mismatches}, "")
 	}
 
-	return err
+	return nil
 }

@@ -220,9 +220,7 @@ func (s *Sync) end(ctx context.Context, isFinished, hasSource bool) error {
 		}
 
 		// The mark comes first, so that a route that is still there doesn't create the slot again.
-		r.IsFinished = true
-		r.removeAudits()
-		if err := r.commit(ctx, 0); err != nil {
+		if err := r.markFinished(ctx); err != nil {
 			return err
 		}
 
@@ -250,6 +248,6 @@ func (s *Sync) end(ctx context.Context, isFinished, hasSource bool) error {
 			return nil
 		}
 
-		return r.commitIn(ctx, r.session, r.term, map[string][]byte{headItem: nil, scopeItem: nil, refusedItem: nil, requestItem: nil, witnessItem: nil})
+		return r.commitIn(ctx, r.session, r.term, map[string][]byte{headItem: nil, scopeItem: nil, choicesItem: nil, refusedItem: nil, requestItem: nil, witnessItem: nil})
 	})
 }

@@ -129,6 +129,10 @@ func (r *run) claim(ctx context.Context) error {
 		}
 	}
 
+	if err := r.undoFinalSteps(ctx); err != nil {
+		return err
+	}
+
 	if err := r.recheckTarget(ctx); err != nil {
 		return err
 	}

@@ -26,6 +26,8 @@ const (
 	headItem    = "head"
 	requestItem = "request"
 	witnessItem = "witness"
+	choicesItem = "choices"
+	undoItem    = "undo"
 	tablePrefix = "table/"
 	copyPrefix  = "copy/"
 	rangePrefix = "range/"
@@ -162,6 +164,9 @@ type state struct {
 	scope   Scope
 	request request
 	witness witness
+	choices db.Choices
+	// undo has the db.Step.Undo of the final steps that may have run.
+	undo []string
 	// refused has the new tables that can't be synced yet.
 	refused []refusal
 	tables  map[db.Name]*tableState
@@ -194,6 +199,8 @@ func loadState(ctx context.Context, session db.Session, names ...string) (*state
 	decode(scopeItem, &s.scope)
 	decode(requestItem, &s.request)
 	decode(witnessItem, &s.witness)
+	decode(choicesItem, &s.choices)
+	decode(undoItem, &s.undo)
 	decode(refusedItem, &s.refused)
 	for name := range items {
 		hash, isTable := strings.CutPrefix(name, tablePrefix)

@@ -34,6 +34,8 @@ type Settings struct {
 	// Name is db.Options.Sync.
 	Name string
 	Scope
+	// Choices is db.Options.Choices.
+	Choices db.Choices
 	// Connections is how many ranges are copied at the same time.
 	Connections int
 	// Overwrite allows to replace rows that the target had before the sync.

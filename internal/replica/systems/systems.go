@@ -142,7 +142,10 @@ func Open(config Config) (*replica.Sync, error) {
 	}
 
 	config.Name = cmp.Or(config.Name, defaultName(config.SourceURL))
-	options := db.Options{Sync: config.Name, Access: config.Access, Log: config.Log, Selection: config.Selection, Values: config.Values, SetsIdentity: config.SetsIdentity}
+	options := db.Options{
+		Sync: config.Name, Access: config.Access, Log: config.Log,
+		Selection: config.Selection, Values: config.Values, SetsIdentity: config.SetsIdentity, Choices: config.Choices,
+	}
 	system, _ := FindSource(config.SourceURL)
 	options.URL, options.TLS = config.SourceURL, config.SourceTLS
 	source, err := system.NewSource(options)

@@ -244,9 +244,9 @@ func (p *mongoPair) finishSteps() (count int) {
 		p.check(nil, err)
 		defer session.Close()
 
-		steps, err := s.Source.(db.Finisher).FinishingSteps(ctx, session, placements)
+		steps, err := s.Source.(db.Finisher).FinishingSteps(ctx, session, db.Handover{Tables: placements})
 		for _, step := range steps {
-			p.check(nil, session.(db.Executor).Execute(ctx, step))
+			p.check(nil, session.(db.Executor).Execute(ctx, step.Statement))
 		}
 
 		count = len(steps)

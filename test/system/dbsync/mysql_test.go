@@ -264,17 +264,17 @@ func runFinishingSteps(ctx context.Context, s *replica.Sync) error {
 	}
 	defer session.Close()
 
-	steps, err := s.Source.(db.Finisher).FinishingSteps(ctx, session, placements)
+	steps, err := s.Source.(db.Finisher).FinishingSteps(ctx, session, db.Handover{Tables: placements})
 	for i := 0; err == nil && i < len(steps); i++ {
-		err = session.(db.Executor).Execute(ctx, steps[i])
+		err = session.(db.Executor).Execute(ctx, steps[i].Statement)
 	}
 
 	if err != nil {
 		return err
 	}
 
-	if steps, err = s.Source.(db.Finisher).FinishingSteps(ctx, session, placements); len(steps) > 0 {
-		return fmt.Errorf("these steps are left: %q", steps)
+	if steps, err = s.Source.(db.Finisher).FinishingSteps(ctx, session, db.Handover{Tables: placements}); len(steps) > 0 {
+		return fmt.Errorf("these steps are left: %v", steps)
 	}
 
 	return err

@@ -206,7 +206,7 @@ func TestPostgresFinishMakesTheTargetADatabaseOfItsOwn(t *testing.T) {
 
 	finish := func(duringVerify string) error {
 		return p.with(func(s *replica.Sync) error {
-			return s.Finish(t.Context(), replica.Handover{
+			_, err := s.Finish(t.Context(), replica.Finishing{
 				Drain: func(ctx context.Context) (rows int64, err error) {
 					err = p.run(ctx, replica.Job{Drains: true, OnCommit: func(n int64, _ db.Position) { rows += n }})
 					return rows, err
@@ -214,6 +214,7 @@ func TestPostgresFinishMakesTheTargetADatabaseOfItsOwn(t *testing.T) {
 				Verify: func(context.Context) error { p.inSource(duringVerify); return nil },
 				OnStep: func(string) {},
 			})
+			return err
 		})
 	}
 	if err := finish("INSERT INTO s.users (mail) VALUES ('c'); INSERT INTO s.orders (users) VALUES (102)"); !errors.Is(err, replica.ErrStillWritten) {

@@ -55,7 +55,7 @@ func printFinishingSteps(ctx context.Context, c *cli.App, sync *replica.Sync) er
 }
 
 func finishSync(ctx context.Context, c *cli.App, sync *replica.Sync, options verify.Options) error {
-	err := sync.Finish(ctx, replica.Handover{
+	_, err := sync.Finish(ctx, replica.Finishing{
 		Drain:  func(ctx context.Context) (int64, error) { return followSource(ctx, c, sync, true) },
 		Verify: func(ctx context.Context) error { return runVerify(ctx, c, sync, options) },
 		OnStep: func(statement string) { fmt.Fprintln(c.Err, statement+";") },

@@ -20,8 +20,8 @@ type finder interface {
 	Find(ctx context.Context, name db.Name) (*mongo.Database, *mongodb.Collection, error)
 }
 
-// FinishingSteps implements db.Finisher. A step is a command in extended JSON, with its database in $db.
-func (s *source) FinishingSteps(ctx context.Context, target db.Session, tables []db.Placement) ([]string, error) {
+// finishingStatements implements db.Finisher. A step is a command in extended JSON, with its database in $db.
+func (s *source) finishingStatements(ctx context.Context, target db.Session, tables []db.Placement) ([]string, error) {
 	to, ok := target.(finder)
 	if !ok {
 		return nil, fault.Permanent(errors.New("mongodb: the target is another system"), "")
@@ -102,4 +102,15 @@ func finishingCommands(ctx context.Context, database *mongo.Database, from, exis
 	}
 
 	return commands, nil
+}
+
+// FinishingSteps implements db.Finisher.
+func (s *source) FinishingSteps(ctx context.Context, target db.Session, handover db.Handover) ([]db.Step, error) {
+	statements, err := s.finishingStatements(ctx, target, handover.Tables)
+	return db.StepsOf(statements...), err
+}
+
+// CompareSchemas implements db.Finisher.
+func (*source) CompareSchemas(context.Context, db.Session, db.Handover) ([]db.Mismatch, error) {
+	return []db.Mismatch{{Object: "the schema", What: "was not compared"}}, nil
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/mqbridge/mqb/internal/lists"
 )
 
-// FinishingSteps compares SHOW CREATE TABLE of both sides. Each table gets one ALTER TABLE, so that it is rebuilt at
+// finishingStatements compares SHOW CREATE TABLE of both sides. Each table gets one ALTER TABLE, so that it is rebuilt at
 // most once for its columns and indexes. The foreign keys follow, since they need the indexes of other tables.
-func (s *source) FinishingSteps(ctx context.Context, target db.Session, tables []db.Placement) ([]string, error) {
+func (s *source) finishingStatements(ctx context.Context, target db.Session, tables []db.Placement) ([]string, error) {
 	server, err := s.connect(ctx)
 	if err != nil {
 		return nil, err
@@ -196,4 +196,15 @@ func foreignKeyText(key binlog.Item) string {
 	quote := func(names []string) string { return strings.Join(lists.Map(names, dial.QuoteName), ", ") }
 	return fmt.Sprintf("CONSTRAINT %s FOREIGN KEY (%s) REFERENCES %s (%s)%s",
 		dial.QuoteName(key.Name), quote(key.Uses), quotePlaced(db.Name(key.Parent)), quote(key.ParentColumns), key.Actions)
+}
+
+// FinishingSteps implements db.Finisher.
+func (s *source) FinishingSteps(ctx context.Context, target db.Session, handover db.Handover) ([]db.Step, error) {
+	statements, err := s.finishingStatements(ctx, target, handover.Tables)
+	return db.StepsOf(statements...), err
+}
+
+// CompareSchemas implements db.Finisher.
+func (*source) CompareSchemas(context.Context, db.Session, db.Handover) ([]db.Mismatch, error) {
+	return []db.Mismatch{{Object: "the schema", What: "was not compared"}}, nil
 }

@@ -40,12 +40,14 @@ func TestFinishingStepsGiveTheTargetTheSameDefinitions(t *testing.T) {
 		}
 
 		finisher := d.Source.(db.Finisher)
-		steps, err := finisher.FinishingSteps(t.Context(), definer{d: target}, placements)
+		steps, err := finisher.FinishingSteps(t.Context(), definer{d: target}, db.Handover{Tables: placements})
 		d.check(err)
-		target.exec(strings.Join(steps, "; "))
+		for _, step := range steps {
+			target.exec(step.Statement)
+		}
 
-		if steps, err = finisher.FinishingSteps(t.Context(), definer{d: target}, placements); err != nil || len(steps) > 0 {
-			t.Errorf("the second time: %q, %v", steps, err)
+		if steps, err = finisher.FinishingSteps(t.Context(), definer{d: target}, db.Handover{Tables: placements}); err != nil || len(steps) > 0 {
+			t.Errorf("the second time: %v, %v", steps, err)
 		}
 
 		d.exec("ALTER TABLE a DROP secret")

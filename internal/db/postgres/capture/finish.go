@@ -97,8 +97,8 @@ type finisher struct {
 	sequenceNames map[uint32]string
 }
 
-// FinishingSteps implements db.Finisher.
-func (s *source) FinishingSteps(ctx context.Context, target db.Session, tables []db.Placement) (steps []string, err error) {
+// finishingStatements implements db.Finisher.
+func (s *source) finishingStatements(ctx context.Context, target db.Session, tables []db.Placement) (steps []string, err error) {
 	own, ok := target.(targetSession)
 	if !ok {
 		return nil, errors.New("the target is not PostgreSQL")
@@ -295,4 +295,15 @@ func (f *finisher) featureSQL(wanted feature, sequences []sequence) string {
 	}
 
 	return alter + " ADD CONSTRAINT " + name + " " + definition
+}
+
+// FinishingSteps implements db.Finisher.
+func (s *source) FinishingSteps(ctx context.Context, target db.Session, handover db.Handover) ([]db.Step, error) {
+	statements, err := s.finishingStatements(ctx, target, handover.Tables)
+	return db.StepsOf(statements...), err
+}
+
+// CompareSchemas implements db.Finisher.
+func (*source) CompareSchemas(context.Context, db.Session, db.Handover) ([]db.Mismatch, error) {
+	return []db.Mismatch{{Object: "the schema", What: "was not compared"}}, nil
 }

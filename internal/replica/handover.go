@@ -1,0 +1,178 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/hook"
+)
+
+// handover describes the sync as it is now, and finds the Finisher of its systems.
+func (s *Sync) handover(ctx context.Context, known *state) (db.Finisher, db.Handover, error) {
+	placements, err := s.Placements(ctx)
+	if err != nil {
+		return nil, db.Handover{}, err
+	}
+
+	handover := db.Handover{Tables: placements, Schemas: s.Schemas, Owned: map[db.Name]db.OwnedTable{}, IsFull: s.Choices.IsFull()}
+	for name, table := range known.tables {
+		handover.Owned[name] = db.OwnedTable{IsCreated: table.IsCreated, IsGone: table.IsGone, Kept: table.Kept}
+	}
+
+	finisher, err := s.findFinisher(placements)
+	return finisher, handover, err
+}
+
+func (s *Sync) findFinisher(placements []db.Placement) (db.Finisher, error) {
+	if finisher, ok := s.Source.(db.Finisher); ok && s.isWithinSystem(placements) {
+		return finisher, nil
+	}
+
+	return nil, fault.Permanent(errors.New("a sync can only be finished within PostgreSQL, MySQL or MongoDB"), "run sync --drain, verify and sync drop instead")
+}
+
+func (s *Sync) isWithinSystem(placements []db.Placement) bool {
+	return len(placements) == 0 || placements[0].From.System == s.Target.Traits().System
+}
+
+// FinishingSteps returns the statements that make the target ready for applications.
+func (s *Sync) FinishingSteps(ctx context.Context) (statements []string, err error) {
+	err = s.withState(ctx, func(session db.Session, known *state) error {
+		early, final, err := s.planSteps(ctx, session, known)
+		for _, step := range slices.Concat(early, final) {
+			statements = append(statements, step.Statement)
+		}
+
+		return err
+	})
+	return statements, err
+}
+
+func (s *Sync) planSteps(ctx context.Context, session db.Session, known *state) (early, final []db.Step, err error) {
+	finisher, handover, err := s.handover(ctx, known)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	steps, err := finisher.FinishingSteps(ctx, session, handover)
+	for _, step := range steps {
+		if step.IsFinal {
+			final = append(final, step)
+		} else {
+			early = append(early, step)
+		}
+	}
+
+	return early, final, err
+}
+
+// CompareSchemas returns all differences between the schemas. It changes nothing, and doesn't disturb a running sync.
+func (s *Sync) CompareSchemas(ctx context.Context) (mismatches []db.Mismatch, err error) {
+	err = s.withState(ctx, func(session db.Session, known *state) error {
+		mismatches, err = s.compareSchemas(ctx, session, known)
+		if known.IsFinished {
+			unplan(mismatches)
+		}
+
+		return err
+	})
+	return mismatches, err
+}
+
+func (s *Sync) compareSchemas(ctx context.Context, session db.Session, known *state) ([]db.Mismatch, error) {
+	finisher, handover, err := s.handover(ctx, known)
+	if err != nil {
+		return nil, err
+	}
+
+	return finisher.CompareSchemas(ctx, session, handover)
+}
+
+// unplan is for mismatches after which no step runs.
+func unplan(mismatches []db.Mismatch) {
+	for i := range mismatches {
+		mismatches[i].IsPlanned = false
+	}
+}
+
+// Unplanned returns the mismatches that remain after the finishing steps.
+func Unplanned(mismatches []db.Mismatch) []db.Mismatch {
+	return slices.DeleteFunc(slices.Clone(mismatches), func(mismatch db.Mismatch) bool { return mismatch.IsPlanned })
+}
+
+// runEarlySteps runs the steps after which the sync can still follow, and returns the others.
+func (r *run) runEarlySteps(ctx context.Context, onStep func(string)) (final []db.Step, err error) {
+	early, final, err := r.planSteps(ctx, r.session, r.state)
+	if err != nil {
+		return nil, err
+	}
+
+	return final, runSteps(ctx, r.session, early, onStep)
+}
+
+// runAllSteps makes the target ready for applications, and returns how the schemas still differ. Unless the sync ends,
+// its next run undoes the final steps.
+func (r *run) runAllSteps(ctx context.Context, onStep func(string)) ([]db.Mismatch, error) {
+	final, err := r.runEarlySteps(ctx, onStep)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, step := range final {
+		if step.Undo != "" {
+			r.undo = append(r.undo, step.Undo)
+		}
+	}
+
+	r.unsaved[undoItem] = encode(r.undo)
+	if err := r.commit(ctx, 0); err != nil {
+		return nil, err
+	}
+
+	if err := runSteps(ctx, r.session, final, onStep); err != nil {
+		return nil, err
+	}
+
+	mismatches, err := r.compareSchemas(ctx, r.session, r.state)
+	unplan(mismatches)
+	return mismatches, err
+}
+
+// undoFinalSteps lets the sync follow again after a handover that didn't end. Otherwise triggers would fire on its rows.
+func (r *run) undoFinalSteps(ctx context.Context) error {
+	if len(r.undo) == 0 {
+		return nil
+	}
+
+	for _, statement := range slices.Backward(r.undo) {
+		if err := r.session.(db.Executor).Execute(ctx, statement); err != nil {
+			return fmt.Errorf("undo a step of an interrupted finish: %w", err)
+		}
+	}
+
+	r.undo, r.unsaved[undoItem] = nil, nil
+	return r.commit(ctx, 0)
+}
+
+func runSteps(ctx context.Context, session db.Session, steps []db.Step, onStep func(string)) (err error) {
+	for _, step := range steps {
+		onStep(step.Statement)
+		if step.Run != nil {
+			err = step.Run(ctx)
+		} else {
+			err = session.(db.Executor).Execute(ctx, step.Statement)
+		}
+
+		if err != nil {
+			return err
+		}
+
+		hook.At("sync.after-step")
+	}
+
+	return nil
+}
