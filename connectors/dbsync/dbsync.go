@@ -3,6 +3,7 @@
 package dbsync
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
 	"slices"
@@ -31,6 +32,7 @@ type Config struct {
 
 	Name          string            `yaml:"name" doc:"Output: what the target calls this sync. By default, the name of the source's database."`
 	RenameSchemas map[string]string `yaml:"rename_schemas" doc:"Output: the target's name for a schema of the source."`
+	Schema        string            `yaml:"schema" enum:"tables|full" doc:"Output: how much of the schema mqbctl sync finish gives the target. The target remembers it. At first, it is tables."`
 	Connections   int               `yaml:"connections" default:"4" min:"1" max:"16" doc:"Output: how many ranges of rows are copied at the same time."`
 	Overwrite     bool              `yaml:"overwrite" default:"false" doc:"Output: replace the rows of tables that the target had before the sync."`
 	OnInexact     string            `yaml:"on_inexact" default:"fail" enum:"fail|round" doc:"Output: what to do with a value that its column would change. fail stops the sync."`
@@ -56,7 +58,7 @@ func (c *Config) NoteKey(key string) { c.keys = append(c.keys, key) }
 
 var keysBySide = map[route.Side][]string{
 	route.Input:  {"tables", "exclude_tables", "exclude_columns", "set_replica_identity", "max_rate"},
-	route.Output: {"name", "rename_schemas", "connections", "overwrite", "on_inexact", "verify_every"},
+	route.Output: {"name", "rename_schemas", "schema", "connections", "overwrite", "on_inexact", "verify_every"},
 }
 
 // Validate reports every mistake in the endpoint.
@@ -119,7 +121,12 @@ func (c *Config) checkURL(side route.Side) error {
 }
 
 // CheckOutput refuses a pair of systems between which there is no sync.
-func (c *Config) CheckOutput(output any) error { return systems.CheckPair(c.URL, output.(*Config).URL) }
+func (c *Config) CheckOutput(output any) error {
+	target := output.(*Config)
+	return cmp.Or(systems.CheckPair(c.URL, target.URL), systems.CheckChoices(c.URL, target.URL, target.choices()))
+}
+
+func (c *Config) choices() db.Choices { return db.Choices{Schema: c.Schema} }
 
 // Type is the endpoint type.
 func Type() connectors.Type {
@@ -163,19 +170,19 @@ func sinkCapabilities(config any) route.SinkCapabilities {
 	return capabilities
 }
 
-// open returns the sync of a route.
-func open(spec *route.Spec, log *slog.Logger) (_ *replica.Sync, err error) {
+// syncConfig describes the sync of a route.
+func syncConfig(spec *route.Spec, log *slog.Logger) (config systems.Config, err error) {
 	input, isInput := spec.Input.Config.(*Config)
 	output, isOutput := spec.Output.Config.(*Config)
 	if !isInput || !isOutput {
-		return nil, errAlone
+		return config, errAlone
 	}
 
 	if output.VerifyEvery > 0 && spec.ExitOnEmpty {
-		return nil, connectors.Permanent(errors.New("verify_every needs a sync that keeps running"), "remove it or exit_on_empty")
+		return config, connectors.Permanent(errors.New("verify_every needs a sync that keeps running"), "remove it or exit_on_empty")
 	}
 
-	config := systems.Config{
+	config = systems.Config{
 		SourceURL: input.URL, TargetURL: output.URL, Values: convert.Settings{OnInexact: output.OnInexact}, Access: spec.Access, Log: log,
 		SetsIdentity: input.SetReplicaIdentity, VerifyEvery: output.VerifyEvery,
 		Settings: replica.Settings{Name: output.Name, Connections: output.Connections, Overwrite: output.Overwrite, MaxRate: int64(input.MaxRate), Scope: replica.Scope{
@@ -183,13 +190,15 @@ func open(spec *route.Spec, log *slog.Logger) (_ *replica.Sync, err error) {
 			Schemas:   output.RenameSchemas,
 		}},
 	}
+	config.Choices = output.choices()
+
 	if config.SourceTLS, err = input.TLS.ClientIfGiven(spec.Access); err == nil {
 		config.TargetTLS, err = output.TLS.ClientIfGiven(spec.Access)
 	}
 
 	if err != nil {
-		return nil, connectors.Permanent(err, "")
+		return config, connectors.Permanent(err, "")
 	}
 
-	return systems.Open(config)
+	return config, nil
 }

@@ -28,6 +28,7 @@ func TestSettingsWithoutAnEffectAreRefused(t *testing.T) {
 		{source, `sync: {url: "postgres://h/b", max_rate: 1MB}`, "", "is a setting of the input"},
 		{`sync: {url: "postgres://h/a", verify_every: 24h}`, target, "", "is a setting of the output"},
 		{source, `sync: {url: "postgres://h/b", verify_every: 24}`, "", "verify_every"},
+		{source, `sync: {url: "mysql://h/b", schema: full}`, "", "the full schema can only move"},
 		{`sync: {url: "sqlite:///a.db"}`, target, "", "must begin with one of postgres://"},
 		{source, `sync: {url: "mongodb://h/b"}`, "", "MongoDB can only be synced with MongoDB"},
 	} {

@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/lagtrail"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/systems"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -36,7 +37,12 @@ func newSource(_ any, site connectors.Site) (connectors.Source, error) {
 		return nil, errAlone
 	}
 
-	sync, err := open(site.Spec, slog.New(slog.DiscardHandler))
+	config, err := syncConfig(site.Spec, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return nil, err
+	}
+
+	sync, err := systems.Open(config)
 	if err != nil {
 		return nil, err
 	}
@@ -98,8 +104,13 @@ func newSink(_ any, site connectors.Site) (connectors.Sink, error) {
 		return nil, errAlone
 	}
 
-	return connectors.OpenFunc(func(_ context.Context, claim connectors.Claim) (connectors.Writer, error) {
-		sync, err := open(site.Spec, claim.Log)
+	return connectors.OpenFunc(func(ctx context.Context, claim connectors.Claim) (connectors.Writer, error) {
+		config, err := syncConfig(site.Spec, claim.Log)
+		if err != nil {
+			return nil, err
+		}
+
+		sync, err := systems.Resume(ctx, config)
 		if err != nil {
 			return nil, err
 		}

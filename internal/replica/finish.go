@@ -59,6 +59,10 @@ func (s *Sync) Finish(ctx context.Context, with Finishing) (mismatches []db.Mism
 }
 
 func (s *Sync) handOver(ctx context.Context, with Finishing) ([]db.Mismatch, error) {
+	if err := s.Prepare(ctx, with.OnStep); err != nil {
+		return nil, err
+	}
+
 	if _, err := with.Drain(ctx); err != nil {
 		return nil, err
 	}

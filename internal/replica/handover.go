@@ -154,7 +154,7 @@ func (r *run) undoFinalSteps(ctx context.Context) error {
 		}
 	}
 
-	r.undo, r.unsaved[undoItem] = nil, nil
+	r.undo, r.unsaved[undoItem], r.IsChecked = nil, nil, false
 	return r.commit(ctx, 0)
 }
 

@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -200,6 +201,11 @@ func (r *run) inspect(ctx context.Context) error {
 	}
 
 	grave, err := r.findProblems(ctx, session, placements)
+	if err == nil && len(grave) == 0 && !r.IsChecked {
+		grave, err = r.checkSchema(ctx, session, r.state)
+		grave = slices.DeleteFunc(grave, func(problem db.Problem) bool { return problem.IsWarning })
+	}
+
 	if len(grave) == 0 {
 		return err
 	}
@@ -258,6 +264,10 @@ func (r *run) startsOver() bool {
 
 // begin stores the name of the slot before the source creates it.
 func (r *run) begin(ctx context.Context, identity string) error {
+	if err := r.saveChoices(); err != nil {
+		return err
+	}
+
 	if r.startsOver() {
 		r.warnOfMissingSlot(ctx)
 		r.startOver()

@@ -123,12 +123,27 @@ func (s *Sync) Check(ctx context.Context) ([]db.Problem, error) {
 		return nil, errAlreadyFinished
 	}
 
+	if err := s.checkChoices(known); err != nil {
+		return nil, err
+	}
+
 	problems, err := s.checkSidesFirst(ctx, session, known, placements)
 	if err != nil {
 		return nil, err
 	}
 
-	return slices.Concat(problems, s.checkLeaks(known, placements), s.checkPatterns(ctx, s.Selection.ExcludedColumns, placements)), nil
+	// The run undoes an interrupted finish first, and then checks the target again.
+	if len(known.undo) > 0 {
+		problems = slices.DeleteFunc(problems, func(problem db.Problem) bool { return problem.SpoilsRows })
+	}
+
+	// A missing right is among the problems already.
+	ofSchema, err := s.checkSchema(ctx, session, known)
+	if err != nil && !slices.ContainsFunc(problems, isGrave) {
+		return nil, err
+	}
+
+	return slices.Concat(problems, ofSchema, s.checkLeaks(known, placements), s.checkPatterns(ctx, s.Selection.ExcludedColumns, placements)), nil
 }
 
 // explainRefusal takes the error of a target whose state can't be read. The target's own check may know the missing grant.

@@ -15,6 +15,11 @@ import (
 // Try lets the target try the definitions of the tables that the sync has yet to create or alter, and counts those that
 // it has accepted. It follows a Check without problems, and changes nothing.
 func (s *Sync) Try(ctx context.Context) (accepted int, problems db.Problems, err error) {
+	// The tables may need types that only Prepare creates.
+	if isPrepared, err := s.IsPrepared(ctx); err != nil || !isPrepared {
+		return 0, nil, err
+	}
+
 	session, err := s.Target.Connect(ctx, 0)
 	if err != nil {
 		return 0, nil, err

@@ -9,21 +9,28 @@ import (
 
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/systems"
 	"github.com/mqbridge/mqb/internal/replica/verify"
+	"github.com/mqbridge/mqb/internal/wording"
 )
 
 func syncFinishCommand(c *cli.App) *cobra.Command {
 	o := syncOptions{inheritsScope: true}
-	var isDry bool
+	var isDry, onlyChecks, acceptsDifferences bool
 	cmd := &cobra.Command{
 		Use:   "finish SOURCE TARGET",
 		Short: "End a sync for good, so that applications can move to TARGET",
-		Long: `End a sync within PostgreSQL, MySQL or MongoDB for good. Stop the applications that write to
-SOURCE first, and delete the route of the sync if it has one.
+		Long: `End a sync within PostgreSQL, MySQL or MongoDB, or from MySQL to PostgreSQL, for good. Stop the
+applications that write to SOURCE first, and delete the route of the sync if it has one.
 
-The command catches up, adds defaults, missing indexes, checks and foreign keys, sets the
-sequences, verifies all rows, and drops the slot. If a step fails, fix its cause and run the
-command again. Views, functions, triggers, roles and rights are not copied.`,
+The command catches up, brings keys, indexes, defaults and constraints up to date, verifies all
+rows, sets the sequences, and drops the slot. It lists each difference that remains between the
+schemas. If a step fails, fix its cause and run the command again.
+
+A sync with --schema full also gets views, functions, triggers, rights and all other objects, if
+both sides are the same system. It then ends only if the schemas are equal.
+
+Run --check first, while the applications still use SOURCE.`,
 		Args: cli.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withSync(cmd.Context(), c, &o, args, func(inner *cli.App, sync *replica.Sync) error {
@@ -31,13 +38,21 @@ command again. Views, functions, triggers, roles and rights are not copied.`,
 					return printFinishingSteps(cmd.Context(), inner, sync)
 				}
 
-				return finishSync(cmd.Context(), inner, sync, verify.Options{Values: o.Values})
+				if onlyChecks {
+					return checkSchemas(cmd.Context(), inner, sync)
+				}
+
+				needsEqualSchemas := sync.Choices.IsFull() && systems.IsWithinSystem(o.SourceURL, o.TargetURL) && !acceptsDifferences
+				return finishSync(cmd.Context(), inner, sync, verify.Options{Values: o.Values}, needsEqualSchemas)
 			})
 		},
 	}
 	o.addFlags(cmd)
 	o.addScopeFlags(cmd)
 	cmd.Flags().BoolVar(&isDry, "dry-run", false, "print the statements for TARGET, and change nothing")
+	cmd.Flags().BoolVar(&onlyChecks, "check", false, "list the differences that would remain between the schemas, and change nothing")
+	cmd.Flags().BoolVar(&acceptsDifferences, "accept-differences", false, "end a sync with --schema full even if differences remain")
+	cmd.MarkFlagsMutuallyExclusive("dry-run", "check", "accept-differences")
 	return cmd
 }
 
@@ -54,16 +69,24 @@ func printFinishingSteps(ctx context.Context, c *cli.App, sync *replica.Sync) er
 	})
 }
 
-func finishSync(ctx context.Context, c *cli.App, sync *replica.Sync, options verify.Options) error {
-	_, err := sync.Finish(ctx, replica.Finishing{
+func finishSync(ctx context.Context, c *cli.App, sync *replica.Sync, options verify.Options, needsEqualSchemas bool) error {
+	mismatches, err := sync.Finish(ctx, replica.Finishing{
 		Drain:  func(ctx context.Context) (int64, error) { return followSource(ctx, c, sync, true) },
 		Verify: func(ctx context.Context) error { return runVerify(ctx, c, sync, options) },
-		OnStep: func(statement string) { fmt.Fprintln(c.Err, statement+";") },
+		OnStep: printStep(c), NeedsEqualSchemas: needsEqualSchemas,
 	})
-	if err == nil {
-		fmt.Fprintln(c.Err, "the sync is finished, and applications can use the target; views, functions, triggers and rights were not copied")
-		writeUnreadSlots(c.Err, findUnreadSlots(ctx, sync))
+	if err != nil {
+		return explainSchemaError(c, err)
 	}
 
-	return err
+	writeMismatches(c.Err, mismatches)
+	if len(mismatches) == 0 {
+		fmt.Fprintln(c.Err, "the sync is finished, and applications can use the target; the schemas have no differences")
+	} else {
+		fmt.Fprintf(c.Err, "the sync is finished, but the schemas have %s; review the list before applications move (sync finish --check compares again)\n",
+			wording.Count(len(mismatches), "difference"))
+	}
+
+	writeUnreadSlots(c.Err, findUnreadSlots(ctx, sync))
+	return nil
 }

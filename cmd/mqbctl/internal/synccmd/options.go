@@ -104,6 +104,12 @@ func (o *syncOptions) check(args []string) error {
 		return usage("--connections must be between 1 and %d", db.MaxSessions-1)
 	case o.Values.OnInexact != "" && o.Values.OnInexact != "fail" && o.Values.OnInexact != "round":
 		return usage("--on-inexact must be fail or round")
+	case o.Choices.Schema != "" && o.Choices.Schema != db.SchemaTables && !o.Choices.IsFull():
+		return usage("--schema must be tables or full; to select a schema, write --tables '%s.*'", o.Choices.Schema)
+	}
+
+	if err := systems.CheckChoices(args[0], args[1], o.Choices); err != nil {
+		return usage("%v", err)
 	}
 
 	return nil
@@ -141,12 +147,13 @@ func withSync(ctx context.Context, c *cli.App, o *syncOptions, args []string, ru
 		}
 	}
 
-	sync, err := systems.Open(o.Config)
+	sync, err := systems.Resume(ctx, o.Config)
 	if err != nil {
 		return err
 	}
 	defer sync.Close()
 
+	o.Choices = sync.Choices
 	return run(&inner, sync)
 }
 
@@ -198,6 +205,7 @@ func printSyncConfig(c *cli.App, o *syncOptions, args []string, drains bool) err
 	add("url", maskUnlessVariable(args[1]), true)
 	add("name", o.Name, o.Name != "")
 	add("rename_schemas", o.Schemas, len(o.Schemas) > 0)
+	add("schema", o.Choices.Schema, o.Choices.Schema != "")
 	add("connections", o.Connections, o.Connections != defaultConnections)
 	add("overwrite", true, o.Overwrite)
 	add("on_inexact", o.Values.OnInexact, o.Values.OnInexact == "round")

@@ -1,0 +1,52 @@
+package replica
+
+import (
+	"context"
+	"errors"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+)
+
+// StoredChoices returns what the target remembers.
+func (s *Sync) StoredChoices(ctx context.Context) (db.Choices, error) {
+	session, err := s.Target.Connect(ctx, 0)
+	if err != nil {
+		return db.Choices{}, err
+	}
+	defer session.Close()
+
+	known, err := loadState(ctx, session, choicesItem)
+	if err != nil {
+		return db.Choices{}, err
+	}
+
+	return known.choices, nil
+}
+
+// checkChoices refuses to continue a sync with other types than its tables have.
+func (s *Sync) checkChoices(known *state) error {
+	isTranslated := func(table *tableState) bool {
+		return table.newest() != nil && table.newest().System != s.Target.Traits().System
+	}
+	if s.Choices.Or(known.choices).IsFull() != known.choices.IsFull() && known.has(isTranslated) {
+		return fault.Permanent(errors.New("the setting schema decides the types of the columns, so it can't change after the copy has begun"),
+			"leave it out, or run mqbctl sync drop and begin again with an empty target")
+	}
+
+	return nil
+}
+
+// saveChoices adds them to the next commit. Both sides got theirs when they were opened, and can't take later ones.
+func (r *run) saveChoices() error {
+	if r.Choices.Or(r.choices) != r.Choices {
+		return fault.Permanent(errors.New("another process has changed the settings of the sync"), "start the sync again")
+	}
+
+	if err := r.checkChoices(r.state); err != nil || r.Choices == r.choices {
+		return err
+	}
+
+	r.choices, r.unsaved[choicesItem] = r.Choices, encode(r.Choices)
+	return nil
+}
