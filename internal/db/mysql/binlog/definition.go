@@ -10,6 +10,8 @@ type Definition struct {
 	Items []Item
 	// Charset, Collation and AutoIncrement are options of the table. Each may be "".
 	Charset, Collation, AutoIncrement string
+	// Options is the text of all options, and Partitioning that of the clause PARTITION BY.
+	Options, Partitioning string
 }
 
 // ItemKind says what an Item defines.
@@ -48,6 +50,7 @@ func ParseDefinition(create, schema string) (d Definition) {
 		d.Items = append(d.Items, parseItem(strings.TrimSpace(text), schema))
 	}
 
+	d.Options, d.Partitioning, _ = strings.Cut(options, "\n")
 	for p := (&parser{tokens: tokenize(options, Session{})}); len(p.tokens) > 0 && !p.peek().is("PARTITION"); p.next() {
 		switch {
 		case p.accept("CHARSET", "="):

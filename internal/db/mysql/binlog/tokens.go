@@ -24,10 +24,16 @@ func isWordByte(b byte) bool {
 	return b >= 0x80 || b == '_' || b == '$' || '0' <= b && b <= '9' || 'a' <= b|0x20 && b|0x20 <= 'z'
 }
 
-// tokenize splits a statement. Comments are left out, except those that the server runs: /*!50100 … */.
 func tokenize(query string, session Session) (tokens []token) {
+	scanTokens(query, session, func(next token, _, _ int) { tokens = append(tokens, next) })
+	return tokens
+}
+
+// scanTokens splits a statement. Comments are left out, except those that the server runs: /*!50100 … */.
+func scanTokens(query string, session Session, use func(next token, start, end int)) {
 	isInCode := false // of such a comment
-	for query != "" {
+	for size := len(query); query != ""; {
+		start := size - len(query)
 		switch first := query[0]; {
 		case first <= ' ':
 			query = query[1:]
@@ -43,18 +49,17 @@ func tokenize(query string, session Session) (tokens []token) {
 		case first == '`' || first == '"' || first == '\'':
 			var text string
 			text, query = cutQuoted(query, !session.noEscapes && (first == '\'' || first == '"' && !session.ansiQuotes))
-			tokens = append(tokens, token{text: text, quote: first})
+			use(token{text: text, quote: first}, start, size-len(query))
 		default:
 			end := 1
 			for isWordByte(first) && end < len(query) && isWordByte(query[end]) {
 				end++
 			}
 
-			tokens, query = append(tokens, token{text: query[:end]}), query[end:]
+			use(token{text: query[:end]}, start, start+end)
+			query = query[end:]
 		}
 	}
-
-	return tokens
 }
 
 // cutQuoted returns what is between the quotes at the start of a query, and the rest.
