@@ -1,0 +1,132 @@
+//go:build servers
+
+package schema_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres/schema"
+	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/test/pgschema"
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }
+
+// side is a database, and the part of a target's session that the package uses.
+type side struct {
+	db.Session
+	t      *testing.T
+	server *harness.PostgresServer
+	url    string
+	conn   *pgx.Conn
+	parsed sync.Map
+}
+
+func newSide(t *testing.T, version int, statements string) *side {
+	s := &side{t: t, server: harness.PostgresVersion(t, version)}
+	s.url = s.server.NewDatabase(t)
+	harness.PostgresExec(t, s.url, statements)
+	s.conn = harness.PostgresConnect(t, s.url)
+	s.exec(postgres.SessionSettings)
+	return s
+}
+
+func (s *side) Conn() *pgx.Conn                   { return s.conn }
+func (*side) Resolve(name db.Name) db.Name        { return name }
+func (*side) WrapError(_ string, err error) error { return err }
+
+func (s *side) exec(statements string) {
+	s.t.Helper()
+	if _, err := s.conn.Exec(s.t.Context(), statements); err != nil {
+		s.t.Fatalf("%s: %v", statements, err)
+	}
+}
+
+var dumpNoise = regexp.MustCompile(`(?m)^(\\|--).*\n`)
+
+func (s *side) dump(flags ...string) string {
+	s.t.Helper()
+	text, err := exec.Command(s.server.Program("pg_dump"), append(flags, "--quote-all-identifiers", s.url)...).CombinedOutput()
+	if err != nil {
+		s.t.Fatalf("pg_dump: %v: %s", err, text)
+	}
+
+	return dumpNoise.ReplaceAllString(string(text), "")
+}
+
+func (s *side) asSource(selection db.Selection) schema.Source {
+	return schema.Source{Selection: selection, Parsed: &s.parsed, Query: func(ctx context.Context, _ string, work func(context.Context, *pgx.Conn) error) error {
+		return work(ctx, s.conn)
+	}}
+}
+
+// differences has a line for each.
+func (s *side) differences(target *side) (lines string) {
+	s.t.Helper()
+	c, err := s.asSource(db.Selection{}).Compare(s.t.Context(), target, db.Handover{})
+	if err == nil {
+		err = c.ReadRows(s.t.Context())
+	}
+
+	if err != nil {
+		s.t.Fatal(err)
+	}
+
+	for _, difference := range c.Differences() {
+		lines += lineOf(difference.Mismatch())
+	}
+
+	return lines
+}
+
+func lineOf(m db.Mismatch) string {
+	return strings.TrimSuffix(fmt.Sprintf("%s %s: %s / %s", m.Object, m.What, m.Source, m.Target), ":  / ") + "\n"
+}
+
+func TestSchemasDifferExactlyIfTheirDumpsDo(t *testing.T) { checkMutations(t, 0, 18) }
+
+func checkMutations(t *testing.T, from, to int) {
+	t.Parallel()
+	const sameInAllVersions = "ALTER SCHEMA public OWNER TO CURRENT_USER; GRANT ALL ON SCHEMA public TO PUBLIC;"
+	source := newSide(t, from, sameInAllVersions+pgschema.Application+pgschema.Administrator)
+	target := newSide(t, to, sameInAllVersions+source.dump("--inserts"))
+	if found := source.differences(target); found != "" {
+		t.Fatalf("a restored dump differs:\n%s", found)
+	}
+
+	mutations, err := os.ReadFile("testdata/mutations.sql")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	before := source.dump("--schema-only")
+	for mutation := range strings.Lines(string(mutations)) {
+		if postgres.MajorVersion(source.conn) < 15 && strings.Contains(mutation, "since 15") {
+			continue
+		}
+
+		source.exec(mutation)
+		after, found := source.dump("--schema-only"), source.differences(target)
+		if (after != before) != (found != "") || strings.Contains(found, "hidden") {
+			t.Errorf("%sthe dump has changed: %t, and the differences are:\n%s", mutation, after != before, found)
+		}
+
+		target.exec(mutation)
+		before = after
+	}
+
+	if found := source.differences(target); found != "" {
+		t.Errorf("after the same changes, the sides differ:\n%s", found)
+	}
+}

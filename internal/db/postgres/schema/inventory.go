@@ -1,0 +1,228 @@
+// Package schema compares the schemas of two PostgreSQL databases, and brings that of a sync's target up to date.
+//
+// Each side is read into an Inventory, with a fixed number of queries. All names in it are qualified and quoted, so that
+// neither the search path nor the keywords of a version change a text. If two texts still differ, the target parses both.
+package schema
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/postgres"
+)
+
+// The kinds that code refers to. The others are named as by pg_identify_object.
+const (
+	KindSchema           = "schema"
+	KindTable            = "table"
+	KindView             = "view"
+	KindMaterializedView = "materialized view"
+	KindSequence         = "sequence"
+	KindColumn           = "column"
+	KindIndex            = "index"
+	KindConstraint       = "constraint"
+	KindTrigger          = "trigger"
+	KindType             = "type"
+	KindDomainConstraint = "domain constraint"
+	KindSetting          = "setting"
+	// KindRows is the content of a table that no sync carries.
+	KindRows = "content of table"
+)
+
+// Address is how pg_depend and the archives of pg_dump name an object. Number is that of a column.
+type Address struct {
+	Class, OID uint32
+	Number     int
+}
+
+// Key names an object on both sides. It is what users read, so it has few quotes.
+type Key string
+
+// Object is anything in a database that has a definition.
+type Object struct {
+	Address
+	Kind string
+	// Identity names it in SQL, such as `"audit" on "public"."orders"`. Schema and Name are not quoted, and may be empty.
+	Identity, Schema, Name string
+	// Properties are compared, and Facts are not. Both leave out what is empty or false.
+	Properties, Facts map[string]string
+
+	// Parent is the relation or the domain of which it is one of the Members.
+	Parent  *Object   `json:"-"`
+	Members []*Object `json:"-"`
+	// Needs has the objects on which it depends. An extension stands for its objects.
+	Needs []*Object `json:"-"`
+
+	key Key
+	// parsed has some Properties as the target writes them. A text that the target has refused is empty.
+	parsed map[string]string
+}
+
+// Key returns the kind and the name, such as "trigger audit on public.orders".
+func (o *Object) Key() Key { return o.key }
+
+func keyOf(kind, identity string) Key { return Key(kind + " " + unquote(identity)) }
+
+// FullName is the name of a relation.
+func (o *Object) FullName() db.Name { return db.Name{Schema: o.Schema, Table: o.Name} }
+
+// Is reports whether a fact holds.
+func (o *Object) Is(fact string) bool { return o.Facts[fact] != "" }
+
+// Bases returns the tables from which a table inherits, or of which it is a partition.
+func (o *Object) Bases() []*Object {
+	if o.Properties["parents"] == "" {
+		return nil
+	}
+
+	return slices.DeleteFunc(slices.Clone(o.Needs), func(needed *Object) bool { return needed.Kind != KindTable })
+}
+
+// Root returns the table that a sync reads for a partition, and otherwise the object itself.
+func (o *Object) Root() *Object {
+	if bases := o.Bases(); len(bases) == 1 && o.Properties["partition bound"] != "" {
+		return bases[0].Root()
+	}
+
+	return o
+}
+
+// Inventory has the objects of a database, without those that come with the server or with an extension.
+type Inventory struct {
+	// Objects has each parent before its members, and columns in their order.
+	Objects []*Object
+	// Version is the major version of the server, and Role is the one that has read it.
+	Version int
+	Role    string
+
+	byKey     map[Key]*Object
+	byAddress map[Address]*Object
+	// wholes has the object that an unlisted one is a part of.
+	wholes map[Address]Address
+}
+
+// Find returns an object, or nil.
+func (v *Inventory) Find(key Key) *Object { return v.byKey[key] }
+
+// Table returns a table, or nil.
+func (v *Inventory) Table(name db.Name) *Object {
+	return v.Find(keyOf(KindTable, postgres.QuoteName(name)))
+}
+
+// At returns the object at an address, or nil. For a part, such as a default, an array type or the index of a key, it
+// returns the whole.
+func (v *Inventory) At(address Address) *Object {
+	if found := v.byAddress[address]; found != nil {
+		return found
+	}
+
+	address.Number = 0
+	if whole, isPart := v.wholes[address]; isPart && v.byAddress[address] == nil {
+		return v.At(whole)
+	}
+
+	return v.byAddress[address]
+}
+
+// remove takes out some objects with their members.
+func (v *Inventory) remove(isRemoved func(*Object) bool) {
+	removed := map[*Object]bool{}
+	for _, object := range v.Objects {
+		if removed[object.Parent] || isRemoved(object) {
+			removed[object] = true
+			delete(v.wholes, object.Address)
+		}
+	}
+
+	v.Objects = slices.DeleteFunc(v.Objects, func(object *Object) bool { return removed[object] })
+	v.index()
+}
+
+func (v *Inventory) index() {
+	v.byKey, v.byAddress = make(map[Key]*Object, len(v.Objects)), make(map[Address]*Object, len(v.Objects))
+	for _, object := range v.Objects {
+		v.byKey[object.key], object.Members = object, nil
+		if object.Class != 0 {
+			v.byAddress[object.Address] = object
+		}
+
+		if object.Parent != nil {
+			object.Parent.Members = append(object.Parent.Members, object)
+		}
+	}
+}
+
+const (
+	exactNames   = "SET LOCAL search_path = ''; SET LOCAL quote_all_identifiers = on; SET LOCAL idle_in_transaction_session_timeout = '30s'"
+	beginReading = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; " + exactNames
+)
+
+// Read lists the objects of a database. It takes the locks of a reader, and needs no rights.
+func Read(ctx context.Context, conn *pgx.Conn) (*Inventory, error) {
+	v := &Inventory{Version: postgres.MajorVersion(conn), byAddress: map[Address]*Object{}, wholes: map[Address]Address{}}
+	return v, pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{BeginQuery: beginReading}, func(pgx.Tx) error {
+		if err := conn.QueryRow(ctx, "SELECT current_user").Scan(&v.Role); err != nil {
+			return err
+		}
+
+		if err := v.readObjects(ctx, conn); err != nil {
+			return err
+		}
+
+		return v.readDependencies(ctx, conn)
+	})
+}
+
+func (v *Inventory) readObjects(ctx context.Context, conn *pgx.Conn) error {
+	var row Object
+	var parent Address
+	rows, _ := conn.Query(ctx, objectsSQL())
+	fields := []any{&row.Class, &row.OID, &row.Number, &row.Kind, &row.Identity, &row.Schema, &row.Name, &parent.Class, &parent.OID, &row.Properties, &row.Facts}
+	_, err := pgx.ForEachRow(rows, fields, func() error {
+		object := row
+		row, object.key = Object{}, keyOf(object.Kind, object.Identity)
+		if parent.OID != 0 {
+			if object.Parent = v.byAddress[parent]; object.Parent == nil {
+				return nil
+			}
+
+			object.Schema = object.Parent.Schema
+		}
+
+		v.Objects, v.byAddress[object.Address] = append(v.Objects, &object), &object
+		return nil
+	})
+
+	v.index()
+	return err
+}
+
+const dependenciesSQL = `SELECT classid, objid, objsubid, refclassid, refobjid, refobjsubid, deptype IN ('i', 'e') AND objsubid = 0 AND classid <> 'pg_attrdef'::regclass
+	FROM pg_depend WHERE objid >= 16384
+	UNION ALL SELECT tableoid, oid, 0, 'pg_class'::regclass, adrelid, adnum, true FROM pg_attrdef`
+
+func (v *Inventory) readDependencies(ctx context.Context, conn *pgx.Conn) error {
+	var edges [][2]Address
+	var from, to Address
+	var isPart bool
+	rows, _ := conn.Query(ctx, dependenciesSQL)
+	_, err := pgx.ForEachRow(rows, []any{&from.Class, &from.OID, &from.Number, &to.Class, &to.OID, &to.Number, &isPart}, func() error {
+		if edges = append(edges, [2]Address{from, to}); isPart {
+			v.wholes[from] = to
+		}
+
+		return nil
+	})
+
+	for _, edge := range edges {
+		object, needed := v.At(edge[0]), v.At(edge[1])
+		if object != nil && needed != nil && object != needed && !slices.Contains(object.Needs, needed) {
+			object.Needs = append(object.Needs, needed)
+		}
+	}
+
+	return err
+}
