@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres/schema"
 )
 
 // feature is something of a table that only applications which write need.
@@ -306,4 +307,8 @@ func (s *source) FinishingSteps(ctx context.Context, target db.Session, handover
 // CompareSchemas implements db.Finisher.
 func (*source) CompareSchemas(context.Context, db.Session, db.Handover) ([]db.Mismatch, error) {
 	return []db.Mismatch{{Object: "the schema", What: "was not compared"}}, nil
+}
+
+func (s *source) schemaSource() schema.Source {
+	return schema.Source{Query: s.queryYielding, Selection: s.Selection, Parsed: &s.parsed}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/jackc/pglogrepl"
@@ -31,6 +32,8 @@ type source struct {
 	proven atomic.Pointer[provenServer]
 	// hasWarned means that Slot.Warnings were returned or logged.
 	hasWarned atomic.Bool
+	// parsed is schema.Source.Parsed.
+	parsed sync.Map
 }
 
 // NewSource returns a source that reads a logical replication slot.
