@@ -36,6 +36,8 @@ type Config struct {
 	Connections   int               `yaml:"connections" default:"4" min:"1" max:"16" doc:"Output: how many ranges of rows are copied at the same time."`
 	Overwrite     bool              `yaml:"overwrite" default:"false" doc:"Output: replace the rows of tables that the target had before the sync."`
 	OnInexact     string            `yaml:"on_inexact" default:"fail" enum:"fail|round" doc:"Output: what to do with a value that its column would change. fail stops the sync."`
+	ZeroDates     string            `yaml:"zero_dates" enum:"fail|null" doc:"Output: what to do with a date of MySQL that PostgreSQL or ClickHouse can't hold, such as 0000-00-00. The target remembers it. At first, it is fail."`
+	NULChars      string            `yaml:"nul_chars" enum:"fail|strip|replace" doc:"Output: what to do with a NUL character from MySQL, which PostgreSQL can't hold. replace stores U+FFFD. The target remembers it. At first, it is fail."`
 	VerifyEvery   time.Duration     `yaml:"verify_every" min:"1s" doc:"Output: audit the sync. Each table is compared with the source this often, such as 24h."`
 
 	TLS connectors.TLS `yaml:"tls" doc:"TLS settings. They replace those of url."`
@@ -58,7 +60,7 @@ func (c *Config) NoteKey(key string) { c.keys = append(c.keys, key) }
 
 var keysBySide = map[route.Side][]string{
 	route.Input:  {"tables", "exclude_tables", "exclude_columns", "set_replica_identity", "max_rate"},
-	route.Output: {"name", "rename_schemas", "schema", "connections", "overwrite", "on_inexact", "verify_every"},
+	route.Output: {"name", "rename_schemas", "schema", "connections", "overwrite", "on_inexact", "zero_dates", "nul_chars", "verify_every"},
 }
 
 // Validate reports every mistake in the endpoint.
@@ -126,7 +128,9 @@ func (c *Config) CheckOutput(output any) error {
 	return cmp.Or(systems.CheckPair(c.URL, target.URL), systems.CheckChoices(c.URL, target.URL, target.choices()))
 }
 
-func (c *Config) choices() db.Choices { return db.Choices{Schema: c.Schema} }
+func (c *Config) choices() db.Choices {
+	return db.Choices{Schema: c.Schema, ZeroDates: c.ZeroDates, NULChars: c.NULChars}
+}
 
 // Type is the endpoint type.
 func Type() connectors.Type {

@@ -11,7 +11,6 @@
 package convert
 
 import (
-	"fmt"
 	"strings"
 	"unicode/utf8"
 
@@ -135,9 +134,9 @@ type Converter struct {
 	// Rounded has the values that FitField has rounded.
 	Rounded RoundedFields
 
-	tolerance                                 tolerance
-	content, decoded, fitted, digits, printed []byte
-	inner                                     *Converter // see forParts
+	tolerance                                           tolerance
+	content, decoded, fitted, digits, printed, replaced []byte
+	inner                                               *Converter // see forParts
 }
 
 // Convert is Read and Fit.
@@ -190,10 +189,10 @@ func typeName(column *message.Column) string {
 
 // Unfit returns the error for a value that a column can't hold, even if it is rounded.
 func Unfit(v Value, to *message.Column) error {
-	return fmt.Errorf("has the value %s, which doesn't fit %s (change the column's type, or the value with transform)", v.shown(), typeName(to))
+	return v.refuse("change the column's type, or the value with transform", "which doesn't fit %s", typeName(to))
 }
 
 // Inexact returns the error for a value that a column would change.
 func Inexact(v Value, to *message.Column) error {
-	return fmt.Errorf("has the value %s, which %s can't hold exactly (widen the column, or set on_inexact: round)", v.shown(), typeName(to))
+	return v.refuseInexact("widen the column, or set on_inexact: round", "which %s can't hold exactly", typeName(to))
 }

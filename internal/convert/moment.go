@@ -2,7 +2,6 @@ package convert
 
 import (
 	"bytes"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,6 +23,21 @@ type Moment struct {
 
 // Moment returns the parts of a Date, Timestamp or Instant. It returns false for infinity.
 func (v Value) Moment() (Moment, bool) { return parseMoment(v.Text, "") }
+
+// IsZeroDate reports whether the calendar lacks the day of a Date, Timestamp or Instant, such as 0000-00-00 or 2024-02-31.
+func (v Value) IsZeroDate() bool {
+	if len(v.Text) < len(time.DateOnly) {
+		return false
+	}
+
+	if month, day := v.Text[5:7], v.Text[8:10]; string(month) != "00" && string(day) != "00" && string(day) <= "28" {
+		return false
+	}
+
+	at, ok := v.Moment()
+	_, isDay := at.Time()
+	return ok && !isDay
+}
 
 func momentOf(t time.Time) Moment {
 	year, month, day := t.Date()
@@ -253,7 +267,7 @@ func (c *Converter) fitMoment(v Value, to *message.Column) (Value, error) {
 	text := bytes.TrimSpace(v.Text)
 	switch {
 	case (v.isNumber() || v.isText()) && c.guessesDate(text, to):
-		return Value{}, fmt.Errorf("has the value %s, which is a number and not a date (convert it with transform, or write dates as YYYY-MM-DD)", v.shown())
+		return Value{}, v.refuse("convert it with transform, or write dates as YYYY-MM-DD", "which is a number and not a date")
 	case v.isNumber():
 		return v.forServer(), nil // such as seconds since 1970 in ClickHouse
 	case !isMoment && !v.isText(), isInfinite(text) && c.Target != message.SystemPostgres:
@@ -358,9 +372,9 @@ func (c *Converter) fitOddMoment(v Value, text []byte, to *message.Column) (Valu
 
 	switch order := v.notation().DateOrder; {
 	case needsOrder(text) && order != "":
-		return Value{}, fmt.Errorf("has the value %s, which is not a date with a year of four digits in the order %s (correct it, or csv.date_format)", v.shown(), order)
+		return Value{}, v.refuse("correct it, or csv.date_format", "which is not a date with a year of four digits in the order %s", order)
 	case needsOrder(text) && !c.HasDateOrder && !isClear:
-		return Value{}, fmt.Errorf("has the value %s, in which day and month could be swapped (set csv.date_format on the input, such as DD.MM.YYYY, or write dates as YYYY-MM-DD)", v.shown())
+		return Value{}, v.refuse("set csv.date_format on the input, such as DD.MM.YYYY, or write dates as YYYY-MM-DD", "in which day and month could be swapped")
 	case c.rounds():
 	case to.Type == message.TypeDate && hasClockText(text), writtenFraction(text) > to.Scale && !c.tolerateSeconds(to.Scale):
 		return Value{}, Inexact(v, to)
@@ -372,7 +386,7 @@ func (c *Converter) fitOddMoment(v Value, text []byte, to *message.Column) (Valu
 }
 
 func lostOffset(v Value, to *message.Column) error {
-	return fmt.Errorf("has the value %s, whose offset %s would lose (use a column with a time zone, or drop the offset with on_inexact: round)", v.shown(), typeName(to))
+	return v.refuseInexact("use a column with a time zone, or drop the offset with on_inexact: round", "whose offset %s would lose", typeName(to))
 }
 
 // hasClockText reports whether a text has a time such as 10:30 or 20240131T1030, other than midnight.

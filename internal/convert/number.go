@@ -2,7 +2,6 @@ package convert
 
 import (
 	"bytes"
-	"fmt"
 	"math"
 	"math/big"
 	"strconv"
@@ -198,7 +197,7 @@ func (c *Converter) numberText(v Value, to *message.Column) ([]byte, error) {
 
 	var ok bool
 	if c.printed, ok = appendWithPoint(c.printed[:0], text); !ok {
-		return nil, fmt.Errorf("has the value %s, which is not a number with a decimal comma (correct it, or remove csv.decimal_comma)", v.shown())
+		return nil, v.refuse("correct it, or remove csv.decimal_comma", "which is not a number with a decimal comma")
 	}
 
 	return c.printed, nil
@@ -260,7 +259,7 @@ func (c *Converter) fitWord(v Value, text []byte, to *message.Column) (Value, er
 	case isBool && (to.Native == mysqlBoolean || to.Type == message.TypeInt && bytes.EqualFold(text, truth)):
 		return v.as(to.Type, boolDigit(Value{Text: truth})), nil
 	case bytes.IndexByte(text, ',') > 0 && len(bytes.Trim(text, "+-0123456789.,")) == 0 && !v.notation().DecimalComma:
-		return Value{}, fmt.Errorf("has the value %s, which is not a number (if the comma is the decimal sign, set csv.decimal_comma: true on the input)", v.shown())
+		return Value{}, v.refuse("if the comma is the decimal sign, set csv.decimal_comma: true on the input", "which is not a number")
 	}
 
 	return v.forServer(), nil

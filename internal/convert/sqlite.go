@@ -2,7 +2,6 @@ package convert
 
 import (
 	"bytes"
-	"fmt"
 	"strconv"
 	"strings"
 
@@ -79,7 +78,7 @@ func (c *Converter) keepText(v Value, to *message.Column) (Value, error) {
 
 	hasPrefix := len(text) < len(v.spelled) || text[0] == '+' || len(text) > 1 && text[0] == '0' && text[1] != '.'
 	if hasPrefix && to.Type != message.TypeJSON && !c.rounds() {
-		return Value{}, fmt.Errorf("has the value %s, which SQLite would store as a number in a column of type %s (use the type text, or set on_inexact: round)", v.shown(), typeName(to))
+		return Value{}, v.refuseInexact("use the type text, or set on_inexact: round", "which SQLite would store as a number in a column of type %s", typeName(to))
 	}
 
 	return c.storeNumber(v, text, number, to)
@@ -122,7 +121,7 @@ func (c *Converter) storeNumber(v Value, text []byte, number decimal, to *messag
 
 	isStrict := !c.rounds() || c.needsExactInteger(v, to) && !bytes.ContainsAny(text, ".eE")
 	if !isFloat && to.Type == message.TypeInt && v.Type != message.TypeFloat && number.fraction() <= 0 && isStrict {
-		return Value{}, fmt.Errorf("has the value %s, which is larger than the 64 bits of SQLite's integers (use the type text, or set on_inexact: round)", v.shown())
+		return Value{}, v.refuseInexact("use the type text, or set on_inexact: round", "which is larger than the 64 bits of SQLite's integers")
 	}
 
 	return c.fitFloat(v, text, number, &message.Column{Type: to.Type, Size: 64, Native: sqliteNumberName(to)})

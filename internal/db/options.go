@@ -39,6 +39,8 @@ type Options struct {
 	// SetsIdentity lets a source alter a table so that the log has its updates and deletes.
 	SetsIdentity bool
 	Choices      Choices
+	// OnSubstitute gets each value that the Choices change, perhaps several times and from several goroutines. It may be nil.
+	OnSubstitute func(table Name, column, change string)
 }
 
 // Problem is something that a check has found.
@@ -51,6 +53,8 @@ type Problem struct {
 	IsWarning bool `json:"warning,omitempty"`
 	// SpoilsRows means that the target would get wrong rows without an error. That also stops a sync that has begun.
 	SpoilsRows bool `json:"-"`
+	// MayBeUndone means that a final Step may have caused it, although it spoils no rows.
+	MayBeUndone bool `json:"-"`
 }
 
 // Problems collects what a check finds. Each fix is listed once.

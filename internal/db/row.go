@@ -25,12 +25,22 @@ func IsUnchanged(value []byte) bool { return len(value) == 1 && &value[0] == &un
 // not safe for concurrent use. A result is valid until the next call.
 type Converter struct {
 	convert.Converter
-	spelled []byte
+	Choices Choices
+
+	onSubstitute func(table Name, column, change string)
+	spelled      []byte
 }
 
 // NewConverter returns a converter for a target of a system.
 func NewConverter(target message.System, settings convert.Settings) *Converter {
 	return &Converter{Converter: convert.Converter{Settings: settings, Target: target}}
+}
+
+// NewConverter returns the converter of a sync's target.
+func (o Options) NewConverter(target message.System) *Converter {
+	c := NewConverter(target, o.Values)
+	c.Choices, c.onSubstitute = o.Choices, o.OnSubstitute
+	return c
 }
 
 // Value returns a value of a row in the type of its own column.
@@ -54,7 +64,7 @@ func (c *Converter) Value(from *Table, column int, value []byte) (convert.Value,
 	}
 
 	read, err := c.Read(value, described)
-	return read, nameColumn(from, column, err)
+	return read, WrapUnfit(from, column, err)
 }
 
 // ValueFor returns a value of a row in the type of a target's column.
@@ -64,8 +74,22 @@ func (c *Converter) ValueFor(from *Table, column int, value []byte, to *message.
 		return read, err
 	}
 
-	fitted, err := c.Fit(read, to)
-	return fitted, nameColumn(from, column, err)
+	return c.FitValue(from, column, read, to)
+}
+
+// FitValue gives a result of Value the type of a target's column.
+func (c *Converter) FitValue(from *Table, column int, value convert.Value, to *message.Column) (convert.Value, error) {
+	if value.Type == message.TypeEnum && to.Type == message.TypeEnum && len(value.Text) == 0 && from.System == message.SystemMySQL && c.Target == from.System {
+		return value, nil // each enum of MySQL holds this invalid value
+	}
+
+	value, err := c.Substitute(from, column, value, to)
+	if err != nil {
+		return convert.Value{}, err
+	}
+
+	fitted, err := c.Fit(value, to)
+	return fitted, WrapUnfit(from, column, err)
 }
 
 // CheckUnit returns an ErrValue unless a column has the Unit of the target's.
@@ -74,16 +98,8 @@ func CheckUnit(from *Table, column int, unit string) error {
 	case unit:
 		return nil
 	case "":
-		return nameColumn(from, column, fmt.Errorf("would get other values, since only the target has %s", unit))
+		return WrapUnfit(from, column, fmt.Errorf("would get other values, since only the target has %s", unit))
 	default:
-		return nameColumn(from, column, fmt.Errorf("has %s, and needs the same type and setting in the target", own))
+		return WrapUnfit(from, column, fmt.Errorf("has %s, and needs the same type and setting in the target", own))
 	}
-}
-
-func nameColumn(from *Table, column int, err error) error {
-	if err == nil {
-		return nil
-	}
-
-	return fmt.Errorf("%w: column %s of %s %w", ErrValue, from.Columns[column].Name, from.Name, err)
 }

@@ -276,6 +276,7 @@ func (a *alterer) allowNulls(ctx context.Context) error {
 	for at, column := range a.existing.Columns {
 		i := a.After.Find(column.Name)
 		isRelaxed := slices.Contains(a.Relaxed, i) || a.facts.IsCreated && a.facts.IsUnsure && (i < 0 || a.After.Columns[i].Nullable)
+		isRelaxed = isRelaxed || a.facts.IsCreated && i >= 0 && a.Choices.MayBecomeNull(a.After, i)
 		if isRelaxed && !column.Nullable && !slices.Contains(a.existing.Key, at) {
 			if err := a.alter(ctx, a.table, db.Alteration{Kind: db.AllowNull, Column: max(i, 0), Name: column.Name}); err != nil {
 				return err

@@ -172,7 +172,7 @@ func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *tab
 		return fault.Permanent(&ProblemsError{[]db.Problem{*fitted.problem}}, "")
 	}
 
-	staged := r.staged(table, version)
+	staged := r.staged(table, r.withNullDates(version))
 	staged.Lenders = fitted.lenders
 	if err := r.session.Stage(ctx, staged); err != nil {
 		return err

@@ -138,7 +138,11 @@ func (r *run) claim(ctx context.Context) error {
 		return err
 	}
 
-	return r.begin(ctx, identity)
+	if err := r.begin(ctx, identity); err != nil {
+		return err
+	}
+
+	return r.allowNullDates(ctx)
 }
 
 // takeTerm begins the next term. From then on, the target refuses the commits of all earlier ones.

@@ -134,7 +134,7 @@ func (s *Sync) Check(ctx context.Context) ([]db.Problem, error) {
 
 	// The run undoes an interrupted finish first, and then checks the target again.
 	if len(known.undo) > 0 {
-		problems = slices.DeleteFunc(problems, func(problem db.Problem) bool { return problem.SpoilsRows })
+		problems = slices.DeleteFunc(problems, func(problem db.Problem) bool { return problem.SpoilsRows || problem.MayBeUndone })
 	}
 
 	// A missing right is among the problems already.

@@ -102,12 +102,14 @@ func (s *Side) WrapError(operation string, err error) error {
 	err = cause.At(routeSides[s.side], err)
 	switch {
 	case errors.Is(err, db.ErrValue):
-		return fault.Permanent(err, "change the value in the source and copy the table again, give the target's column another type, or leave the column out")
+		return fault.Permanent(err, db.ValueRemedy(err))
 	case code == CodeInvalidText && s.side == "source":
 		return fault.Permanent(err, EncodingHint)
 	case isMissing && s.side == "source": // it was dropped a moment ago
 		return err
-	case isMissing || code == CodeNotNull:
+	case code == CodeNotNull:
+		return fault.Permanent(err, db.AllowNullRemedy+"; "+RecopyHint)
+	case isMissing:
 		return fault.Permanent(err, RecopyHint)
 	case class == ClassConnection || class == ClassSuspect:
 		return fault.Connection(err)

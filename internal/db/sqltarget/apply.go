@@ -73,7 +73,7 @@ func (s *Session) moveRow(ctx context.Context, p *Plan, move db.Move) (err error
 	}
 
 	update := batch{session: s}
-	if err := update.addRow(ctx, p.From, move.New); err != nil {
+	if err := update.addWrite(ctx, p, move.New); err != nil {
 		return err
 	}
 
@@ -155,5 +155,5 @@ func (s *Session) insertRow(ctx context.Context, inserts *batch, p *Plan, row db
 		return err
 	}
 
-	return inserts.addRow(ctx, p.From, row)
+	return inserts.addWrite(ctx, p, row)
 }

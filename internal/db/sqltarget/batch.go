@@ -28,6 +28,8 @@ type batch struct {
 	run func(statement string) error
 
 	items int
+	// invalidEnums has a column's name for each such value in the statement, see EnumWriter.
+	invalidEnums []string
 	// matched counts the rows that the written statements have matched.
 	matched int64
 }
@@ -71,7 +73,7 @@ func (b *batch) flush(ctx context.Context) error {
 		return b.run(statement)
 	}
 
-	matched, err := s.db.Write(ctx, statement)
+	matched, err := b.write(ctx, statement)
 	b.matched += matched
 	return err
 }
@@ -95,8 +97,8 @@ func (b *batch) addRow(ctx context.Context, from *db.Table, row db.Row) error {
 		hint = "raise max_allowed_packet, or " + hint
 	}
 
-	return fault.Permanent(valueError(from, longest,
-		fmt.Sprintf("has the value %.40q…, whose row takes %d bytes, but the target accepts only %d", row[longest], len(s.item), s.MaxStatement)), hint)
+	return fault.Permanent(db.RefuseValue(from, longest,
+		fmt.Sprintf("has the value %.40q…, whose row takes %d bytes, but the target accepts only %d", row[longest], len(s.item), s.MaxStatement), hint), hint)
 }
 
 // forKeys runs statements that begin with head and continue with a condition for the keys of some rows. It

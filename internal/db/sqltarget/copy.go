@@ -107,7 +107,7 @@ func (s *Session) checkNulls(ctx context.Context, p *Plan, staging db.Name) erro
 		if hasNull, err := s.HasRowWith(ctx, staging, p.To[i].Quoted+" IS NULL"); err != nil {
 			return err
 		} else if hasNull {
-			return valueError(p.From, i, refusedNull)
+			return refuseNull(p.From, i)
 		}
 	}
 

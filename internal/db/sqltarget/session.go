@@ -77,7 +77,7 @@ func NewSession(server Database, dialect Syntax, options db.Options) *Session {
 
 	return &Session{
 		Syntax: dialect, db: server, Sync: options.Sync, Log: log,
-		Converter: db.NewConverter(dialect.System, options.Values), Plans: map[db.Name]*Plan{},
+		Converter: options.NewConverter(dialect.System), Plans: map[db.Name]*Plan{},
 	}
 }
 
@@ -99,7 +99,9 @@ func Classified(err error, classify func(error) error) error {
 	switch {
 	case err == nil, errors.As(err, new(*fault.Error)), errors.Is(err, checkpoint.ErrFenced), errors.Is(err, context.Canceled):
 		return err
-	case errors.Is(err, db.ErrValue), errors.Is(err, db.ErrOrder):
+	case errors.Is(err, db.ErrValue):
+		return fault.Permanent(err, db.ValueRemedy(err))
+	case errors.Is(err, db.ErrOrder):
 		return fault.Permanent(err, "")
 	}
 

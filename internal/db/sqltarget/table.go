@@ -166,6 +166,7 @@ type Plan struct {
 	upsert string
 	// LenientKey has the key's columns in which the target takes texts for equal that the source may tell apart.
 	LenientKey []int
+	enums      []int // see findEnums
 }
 
 // planWrites returns the plan for a table that the transaction is going to use.
@@ -196,6 +197,7 @@ func (s *Session) planWrites(ctx context.Context, from *db.Table, name db.Name) 
 		return nil, fault.Permanent(fmt.Errorf("the target has no unique index on the key (%s)", s.QuoteColumns(from, from.Key)), "create one")
 	}
 
+	p.enums = p.findEnums()
 	p.ColumnList = JoinEach(p.Written, ", ", func(i int) string { return p.To[i].Quoted })
 	if len(from.Key) > 0 {
 		p.upsert, p.LenientKey = s.db.UpsertClause(p), s.LenientKey(p.From, existing)
@@ -215,18 +217,16 @@ func (s *Session) appendValue(dst []byte, from *db.Table, i int, raw []byte, to 
 	case err != nil:
 		return dst, err
 	case value.IsNull() && !to.Nullable: // for NULL, some columns would make up a number or a time
-		return dst, valueError(from, i, refusedNull)
+		return dst, refuseNull(from, i)
 	case to.MaxBytes > 0 && len(value.Text) > to.MaxBytes: // the server's error wouldn't show the value
-		return dst, valueError(from, i, convert.Unfit(value, &to.Column.Column).Error())
+		return dst, db.WrapUnfit(from, i, convert.Unfit(value, &to.Column.Column))
 	}
 
 	return s.AppendLiteral(dst, value, &to.Column.Column), nil
 }
 
-const refusedNull = "has the value NULL, which the target doesn't allow (remove NOT NULL from the column)"
-
-func valueError(from *db.Table, column int, predicate string) error {
-	return fmt.Errorf("%w: column %s of %s %s", db.ErrValue, from.Columns[column].Name, from.Name, predicate)
+func refuseNull(from *db.Table, column int) error {
+	return db.RefuseValue(from, column, "has the value NULL, which the target doesn't allow", "remove NOT NULL from the column")
 }
 
 // appendRow appends the written values of a row, in parentheses.

@@ -26,7 +26,7 @@ func CheckChoices(sourceURL, targetURL string, choices db.Choices) error {
 		return errors.New("the full schema can only move within PostgreSQL, within MySQL, or from MySQL to PostgreSQL")
 	}
 
-	return nil
+	return checkSubstitutes(source.Name, target.Name, choices)
 }
 
 // Resume is Open with the choices that the target remembers, where config has none.

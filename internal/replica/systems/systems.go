@@ -143,7 +143,7 @@ func Open(config Config) (*replica.Sync, error) {
 
 	config.Name = cmp.Or(config.Name, defaultName(config.SourceURL))
 	options := db.Options{
-		Sync: config.Name, Access: config.Access, Log: config.Log,
+		Sync: config.Name, Access: config.Access, Log: config.Log, OnSubstitute: warnOfSubstitutes(config.Log),
 		Selection: config.Selection, Values: config.Values, SetsIdentity: config.SetsIdentity, Choices: config.Choices,
 	}
 	system, _ := FindSource(config.SourceURL)

@@ -118,6 +118,7 @@ func (c *comparison) matchColumns(ctx context.Context) (err error) {
 	}
 
 	c.source, c.target = newSides(c.From, project(c.described, c.positions, c.From.Key), c.Values)
+	c.source.converter.Choices = c.sync.Choices
 	return nil
 }
 

@@ -95,7 +95,7 @@ func (s *side) appendValue(dst []byte, column int, raw []byte) []byte {
 	}
 
 	if s.isSource && !rule.isSameType {
-		if value, err = s.converter.Fit(value, rule.to); err != nil {
+		if value, err = s.converter.FitValue(s.table, column, value, rule.to); err != nil {
 			return append(append(dst, tagUnfit), raw...)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,6 +46,8 @@ func (o *syncOptions) addScopeFlags(cmd *cobra.Command) {
 	f.StringSliceVar(&o.Selection.ExcludedColumns, "exclude-columns", nil, "`columns` to leave out, such as users.password or '*.notes'")
 	f.StringToStringVar(&o.Schemas, "rename-schemas", nil, "the names of schemas in TARGET, as `old=new`")
 	f.StringVar(&o.Values.OnInexact, "on-inexact", "fail", "`action` for a value that its column would change: fail or round")
+	f.StringVar(&o.Choices.ZeroDates, "zero-dates", "", "`action` for a date such as 0000-00-00 that TARGET can't hold: fail or null (default: as before, at first fail)")
+	f.StringVar(&o.Choices.NULChars, "nul-chars", "", "`action` for a NUL character that TARGET can't hold: fail, strip or replace (default: as before, at first fail)")
 	f.Var((*rateFlag)(&o.MaxRate), "max-rate", "how much a copy or a comparison may read from SOURCE per second, such as 20MB")
 }
 
@@ -104,6 +107,10 @@ func (o *syncOptions) check(args []string) error {
 		return usage("--connections must be between 1 and %d", db.MaxSessions-1)
 	case o.Values.OnInexact != "" && o.Values.OnInexact != "fail" && o.Values.OnInexact != "round":
 		return usage("--on-inexact must be fail or round")
+	case !slices.Contains([]string{"", db.ChoiceFail, db.ZeroDatesNull}, o.Choices.ZeroDates):
+		return usage("--zero-dates must be fail or null")
+	case !slices.Contains([]string{"", db.ChoiceFail, db.NULStrip, db.NULReplace}, o.Choices.NULChars):
+		return usage("--nul-chars must be fail, strip or replace")
 	case o.Choices.Schema != "" && o.Choices.Schema != db.SchemaTables && !o.Choices.IsFull():
 		return usage("--schema must be tables or full; to select a schema, write --tables '%s.*'", o.Choices.Schema)
 	}
@@ -118,6 +125,8 @@ func (o *syncOptions) check(args []string) error {
 // withSync calls a function with the sync between the first two arguments. The messages of its App go above
 // the line of progress.
 func withSync(ctx context.Context, c *cli.App, o *syncOptions, args []string, run func(*cli.App, *replica.Sync) error) (err error) {
+	defer func() { err = withoutClusterHint(err) }()
+
 	if o.SourceURL, err = expandVariables(args[0]); err == nil {
 		o.TargetURL, err = expandVariables(args[1])
 	}
@@ -155,6 +164,15 @@ func withSync(ctx context.Context, c *cli.App, o *syncOptions, args []string, ru
 
 	o.Choices = sync.Choices
 	return run(&inner, sync)
+}
+
+// withoutClusterHint keeps the timeout of a database from getting the advice for a missing node.
+func withoutClusterHint(err error) error {
+	if errors.Is(err, context.DeadlineExceeded) && !errors.As(err, new(*api.Error)) {
+		return &api.Error{Message: err.Error(), Code: api.CodeUnreachable, Hint: "check that both databases run, and their addresses"}
+	}
+
+	return err
 }
 
 func (o *syncOptions) inheritScope(ctx context.Context) error {
@@ -209,6 +227,8 @@ func printSyncConfig(c *cli.App, o *syncOptions, args []string, drains bool) err
 	add("connections", o.Connections, o.Connections != defaultConnections)
 	add("overwrite", true, o.Overwrite)
 	add("on_inexact", o.Values.OnInexact, o.Values.OnInexact == "round")
+	add("zero_dates", o.Choices.ZeroDates, o.Choices.ZeroDates != "")
+	add("nul_chars", o.Choices.NULChars, o.Choices.NULChars != "")
 	add("verify_every", o.VerifyEvery.String(), o.VerifyEvery > 0)
 	if text += "    output:\n" + endpoint(); drains {
 		text += "    exit_on_empty: true\n"

@@ -21,6 +21,16 @@ type Encoder struct {
 	IsFromClickHouse bool
 	// Field is the place of the next value in the output of a route. It is nil in a sync.
 	Field *convert.Field
+	Wide  WideTypes
+}
+
+// WideTypes says which types of a server are known to hold the years 1 to 9999.
+type WideTypes struct{ Date32, DateTime64 bool }
+
+func (w WideTypes) has(column *message.Column) bool {
+	const maxScale = 7 // with more digits, 64 bits end earlier
+	base := clickhouse.BaseType(column)
+	return w.Date32 && base == "Date32" || w.DateTime64 && base == "DateTime64" && column.Scale <= maxScale
 }
 
 func (e *Encoder) fit(value convert.Value, to *message.Column) (convert.Value, error) {
@@ -51,7 +61,10 @@ func (e *Encoder) AppendValue(dst []byte, value convert.Value, to *message.Colum
 	case err != nil:
 		return dst, err
 	case fitted.IsNull() && !to.Nullable && e.OnInexact != "round":
-		return dst, fmt.Errorf("is null, which %s would store as its default (make the column Nullable, give it a DEFAULT, or set on_inexact: round)", to.Native)
+		return dst, &convert.RefusalError{
+			Reason: "is null, which " + to.Native + " would store as its default", IsInexact: true,
+			Remedy: "make the column Nullable, give it a DEFAULT, or set on_inexact: round",
+		}
 	case fitted.IsNull():
 		return append(dst, "null"...), nil
 	}
@@ -170,7 +183,7 @@ func (e *Encoder) appendMoment(dst []byte, value convert.Value, to *message.Colu
 	moment, _ := value.Moment()
 	at, _ := moment.Time()
 	isOwn := e.IsFromClickHouse && value.From != nil && value.From.Native == to.Native // newer servers have wider ranges
-	if first, last := TimeRange(to); !isOwn && (at.Unix() < first || at.Unix() > last) {
+	if first, last := TimeRange(to); !isOwn && (at.Unix() < first || at.Unix() > last) && !e.Wide.has(to) {
 		return dst, convert.Unfit(value, to)
 	}
 

@@ -126,8 +126,8 @@ func (s *session) defineAddedColumn(from *db.Table, index int) (string, error) {
 // literalOf returns an expression for a value of the source, in the type of a column.
 func (s *session) literalOf(from *db.Table, index int, raw []byte, to *message.Column) (string, error) {
 	value, err := s.encoder.appendValue(nil, from, index, raw, to)
-	if err != nil {
-		return "", err
+	if err != nil || string(value) == "null" { // a zero date may become NULL
+		return "NULL", err
 	}
 
 	literal := string(value) // a float stays a number, since the server would round a text badly

@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/clickhouse"
 	"github.com/mqbridge/mqb/internal/db/clickhouse/clickhousejson"
@@ -67,14 +66,18 @@ type encoder struct {
 	writer clickhousejson.Encoder
 }
 
-func newEncoder(settings convert.Settings) *encoder {
-	e := &encoder{reader: db.NewConverter(message.SystemClickHouse, settings)}
-	e.writer.Target, e.writer.Settings = message.SystemClickHouse, settings
+func newEncoder(options db.Options, wide clickhousejson.WideTypes) *encoder {
+	e := &encoder{reader: options.NewConverter(message.SystemClickHouse)}
+	e.writer.Target, e.writer.Settings, e.writer.Wide = message.SystemClickHouse, options.Values, wide
 	return e
 }
 
 func (e *encoder) appendValue(dst []byte, from *db.Table, column int, raw []byte, to *message.Column) ([]byte, error) {
 	value, err := e.reader.Value(from, column, raw)
+	if err == nil {
+		value, err = e.reader.Substitute(from, column, value, to)
+	}
+
 	if err != nil {
 		return dst, err
 	}
@@ -84,16 +87,11 @@ func (e *encoder) appendValue(dst []byte, from *db.Table, column int, raw []byte
 	}
 
 	if value.IsNull() && !to.Nullable {
-		err = fmt.Errorf("is NULL, which %s can't hold", to.Native)
-	} else {
-		dst, err = e.writer.AppendValue(dst, value, to, 0)
+		return dst, db.RefuseValue(from, column, "is NULL, which "+to.Native+" can't hold", db.AllowNullRemedy)
 	}
 
-	if err != nil {
-		return dst, fmt.Errorf("%w: column %s of %s %w", db.ErrValue, to.Name, from.Name, err)
-	}
-
-	return dst, nil
+	dst, err = e.writer.AppendValue(dst, value, to, 0)
+	return dst, db.WrapUnfit(from, column, err)
 }
 
 // appendRow appends the shared columns of a row. With the stored row that it replaces, it appends all

@@ -141,7 +141,7 @@ func wrapError(operation string, err error) error {
 	case fault.Classify(err) != fault.ClassRetryable:
 		return err
 	case errors.Is(err, db.ErrValue):
-		return fault.Permanent(err, "give the target's column a type that holds the value, such as String, or exclude the column")
+		return fault.Permanent(err, db.ValueRemedy(err))
 	case code != 0:
 		return &fault.Error{Class: fault.ClassRetryable, Err: err, Hint: remedies[code]}
 	}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/clickhouse"
+	"github.com/mqbridge/mqb/internal/db/clickhouse/clickhousejson"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/message"
@@ -42,7 +43,8 @@ type target struct {
 	client   clickhouse.Client
 	database string
 	// counter is shared by the sessions of a term, since several may write to one table.
-	counter atomic.Uint64
+	counter   atomic.Uint64
+	wideTypes atomic.Pointer[clickhousejson.WideTypes]
 }
 
 // New returns the target at clickhouse://user:password@host:8123/database, which is the HTTP
@@ -81,13 +83,18 @@ func New(options db.Options) (db.Target, error) {
 // Traits implements db.Target.
 func (*target) Traits() db.Traits { return db.Traits{System: message.SystemClickHouse} }
 
-// Connect implements db.Target. HTTP has no lasting session, so it sends nothing.
-func (t *target) Connect(_ context.Context, term uint64) (db.Session, error) {
+// Connect implements db.Target. HTTP has no lasting session, so only the first call sends something.
+func (t *target) Connect(ctx context.Context, term uint64) (db.Session, error) {
 	if term > maxTerm {
 		return nil, fault.Permanent(fmt.Errorf("clickhouse: term %d doesn't fit into the version of a row", term), "sync into a new database")
 	}
 
-	return &session{target: t, term: term, encoder: newEncoder(t.options.Values)}, nil
+	wide, err := t.findWideTypes(ctx)
+	if err != nil {
+		return nil, wrapError("connect", err)
+	}
+
+	return &session{target: t, term: term, encoder: newEncoder(t.options, wide)}, nil
 }
 
 // EndSessions implements db.Target. It waits for the end of the statements that are running. The

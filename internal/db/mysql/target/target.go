@@ -146,7 +146,7 @@ func (s *session) open(ctx context.Context) (err error) {
 }
 
 func (s *session) configure(ctx context.Context, conn *sql.Conn) error {
-	if err := mysql.KeepWrittenValues(ctx, conn); err != nil {
+	if _, err := conn.ExecContext(ctx, "SET sql_mode = ?", mysql.SyncMode); err != nil {
 		return err
 	}
 
@@ -181,6 +181,16 @@ func (s *session) Write(ctx context.Context, statements string) (matched int64, 
 		}
 
 		return nil
+	})
+
+	return matched, err
+}
+
+// WriteInvalidEnums implements sqltarget.EnumWriter.
+func (s *session) WriteInvalidEnums(ctx context.Context, statement string, columns []string) (matched int64, err error) {
+	err = mysql.WriteInvalidEnums(ctx, s.rows, columns, func() (err error) {
+		matched, err = s.Write(ctx, statement)
+		return err
 	})
 
 	return matched, err
@@ -233,13 +243,16 @@ func (s *session) UpsertClause(p *sqltarget.Plan) string {
 	// The guard comes first, since later assignments see the new values. It prefers a type that IF leaves alone.
 	guarded := p.Written[max(0, slices.IndexFunc(p.Written, func(i int) bool { return p.To[i].Type == message.TypeInt || p.To[i].Type == message.TypeText }))]
 	value := inserted(guarded)
-	if typ := p.To[guarded].Type; typ == message.TypeBits || typ == message.TypeInt {
+	switch p.To[guarded].Type {
+	case message.TypeBits, message.TypeInt:
 		value += " + 0"
+	case message.TypeEnum: // only a plain assignment keeps its invalid value, so one follows
+		value = "1"
 	}
 
 	assignments = append(assignments, fmt.Sprintf("%s = IF(1 / (%s), %s, NULL)", stored(guarded), strings.Join(append(conditions, "1"), " AND "), value))
 	for _, i := range p.Written {
-		if i != guarded {
+		if i != guarded || p.To[i].Type == message.TypeEnum {
 			assignments = append(assignments, stored(i)+" = "+inserted(i))
 		}
 	}
@@ -283,11 +296,9 @@ func classifyMySQL(err error) error {
 		return fault.Permanent(err, "end that session, or use the same user as the earlier run")
 	case mysql.CodeDuplicate, codeDuplicateInName, sqltarget.CodeDivisionByZero:
 		return fault.Permanent(err, "the target takes two rows of the source for equal: drop its unique index, or give the column a binary collation")
-	case 1292: // a date or a time
-		return fault.Permanent(fmt.Errorf("%w: %w", db.ErrValue, err), changeColumn+"; dates such as 0000-00-00 need a sql_mode without NO_ZERO_DATE and NO_ZERO_IN_DATE")
 	case 1364:
 		return fault.Permanent(err, "give the target's column a default, or allow NULL")
-	case 1300, 1366, 1411, 1526, 1918, 3819, 3854, 3988: // wrong text or value, no partition, CHECK
+	case 1292, 1300, 1366, 1411, 1526, 1918, 3819, 3854, 3988: // wrong text or value, no partition, CHECK
 		return fault.Permanent(fmt.Errorf("%w: %w", db.ErrValue, err), changeColumn)
 	case 1267, 1553, 1665, 1709, 1832, 1833, 3750, 3780: // collations, foreign keys in the way, settings of the server
 		return fault.Permanent(err, "")

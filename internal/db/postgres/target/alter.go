@@ -75,6 +75,10 @@ func (s *session) addColumn(ctx context.Context, table db.Placement, column int,
 		return err
 	}
 
+	if text == nil { // a zero date
+		return s.exec(ctx, "RELEASE attempt")
+	}
+
 	return s.exec(ctx, "ROLLBACK TO attempt", "RELEASE attempt", sql+" DEFAULT "+postgres.QuoteText(string(text)),
 		"ALTER TABLE "+s.quoted(table.Name)+" ALTER COLUMN "+postgres.Quote(added.Name)+" DROP DEFAULT")
 }

@@ -196,7 +196,7 @@ func (s *session) textOf(f *field, value []byte) ([]byte, error) {
 	}
 
 	if s.text, err = s.appendText(s.text[:0], fitted, f.to); err != nil {
-		return nil, fmt.Errorf("%w: column %s of %s %w", db.ErrValue, f.to.Name, f.from.Name, err)
+		return nil, db.WrapUnfit(f.from, f.column, err)
 	}
 
 	return s.text, nil

@@ -33,9 +33,9 @@ func (s *session) Purge(ctx context.Context, table db.Placement, conditions []db
 	return tag.RowsAffected(), s.WrapError("delete a partition of "+table.Name.String(), err)
 }
 
-// conditionSQL fails if the column can't hold one of the values.
+// conditionSQL fails if the column can't hold one of the values, or may have others than the source.
 func (s *session) conditionSQL(f *field, condition db.Condition) (sql string, ok bool) {
-	ok = true
+	ok = !s.converter.Choices.MaySubstitute(f.from, f.column)
 	compare := func(operator string, value []byte, withoutValue string) string {
 		if value == nil {
 			return f.quoted + withoutValue

@@ -86,7 +86,7 @@ func (t *target) Connect(ctx context.Context, term uint64) (db.Session, error) {
 		return nil, err
 	}
 
-	s := &session{target: t, conn: conn, defaultSchema: defaultSchema, plans: map[db.Name]*plan{}, converter: db.NewConverter(message.SystemPostgres, t.Values)}
+	s := &session{target: t, conn: conn, defaultSchema: defaultSchema, plans: map[db.Name]*plan{}, converter: t.NewConverter(message.SystemPostgres)}
 	if _, err = conn.Exec(ctx, preferKeys+"SET application_name = "+postgres.QuoteText(t.sessionPrefix()+strconv.FormatUint(term, 10))); err == nil && !t.runsTriggers.Load() {
 		_, err = conn.Exec(ctx, "SET session_replication_role = replica")
 		if s.skipsTriggers = err == nil; postgres.Code(err) == postgres.CodeNoRights {
