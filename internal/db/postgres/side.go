@@ -43,7 +43,12 @@ func (s *Side) Dial(ctx context.Context) (conn *pgx.Conn, defaultSchema string, 
 		return nil, "", s.WrapError("connect", err)
 	}
 
-	results, err := conn.PgConn().Exec(ctx, "SELECT coalesce(current_schema(), 'public'), "+moneyDigitsSQL+"; "+SessionSettings).ReadAll()
+	settings := SessionSettings
+	if s.side == "source" { // users stop their applications with this setting, and the sync still has to drop its publications
+		settings += "; SET default_transaction_read_only = off"
+	}
+
+	results, err := conn.PgConn().Exec(ctx, "SELECT coalesce(current_schema(), 'public'), "+moneyDigitsSQL+"; "+settings).ReadAll()
 	if err != nil {
 		CloseConn(conn)
 		return nil, "", s.WrapError("connect", err)
