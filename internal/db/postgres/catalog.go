@@ -29,8 +29,6 @@ type Relation struct {
 	Leaves []Leaf
 	// Reading is set if the query asks for it.
 	Reading
-	// HasForeignKeys counts both directions.
-	HasForeignKeys bool
 
 	Types map[TypeKey]TypeFacts
 }
@@ -85,7 +83,6 @@ const relationsSQL = `SELECT c.oid::int8 AS oid, n.nspname AS schema, c.relname 
 			'publishes_updates', EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE r.prrelid = c.oid AND p.pubname = ($2::text[])[1]),
 			'columns', (SELECT hashtext(string_agg(xmin::text, ',' ORDER BY attnum)) FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0),
 			'published', (SELECT sum(r.oid::int8) FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE r.prrelid = c.oid AND p.pubname = ANY ($2::text[]))) AS storage,
-		EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgconstrrelid <> 0 AND tgisinternal) AS hasforeignkeys,
 		(SELECT json_agg(a ORDER BY number) FROM (
 			SELECT attnum AS number, attname AS name, atttypid::int8 AS type, atttypmod AS modifier, attnotnull AS notnull, attgenerated <> '' AS generated, attidentity = 'a' AS isfixed,
 				attgenerated = 'v' AS isvirtual, a.xmin::text::int8 AS writer, atthasdef OR attidentity <> '' AS hasdefault,

@@ -32,8 +32,22 @@ func (s *session) Explain(table db.Placement, change db.Alteration) string {
 	return alter + " ALTER COLUMN " + column + " TYPE " + typeOf(table.From, change.Column)
 }
 
+// ancestorSQL finds the table from which $1 inherits the column $2, or $1 itself. The server alters the column only there.
+const ancestorSQL = `WITH RECURSIVE line(oid, depth) AS (SELECT $1::text::regclass::oid, 0
+		UNION ALL SELECT inhparent, depth + 1 FROM line JOIN pg_inherits ON inhrelid = oid JOIN pg_attribute ON attrelid = inhparent AND attname = $2)
+	SELECT nspname::text, relname::text FROM line JOIN pg_class USING (oid) JOIN pg_namespace n ON n.oid = relnamespace ORDER BY depth DESC LIMIT 1`
+
 func (s *session) Alter(ctx context.Context, table db.Placement, change db.Alteration) (err error) {
-	clear(s.plans)
+	if err := s.prepareAlter(ctx); err != nil {
+		return err
+	}
+
+	if change.Kind == db.RenameColumn || change.Kind == db.ChangeType {
+		if err := s.conn.QueryRow(ctx, ancestorSQL, s.quoted(table.Name), change.Name).Scan(&table.Name.Schema, &table.Name.Table); err != nil {
+			return s.WrapError("describe "+table.Name.String(), err)
+		}
+	}
+
 	sql := s.Explain(table, change)
 	switch change.Kind {
 	case db.AddColumn:

@@ -37,6 +37,14 @@ func (s *session) Apply(ctx context.Context, sets []*db.Set) error {
 		if plans[i], err = s.planFor(ctx, set.Name, set.From); err != nil {
 			return err
 		}
+
+		if err := s.checkOrder(ctx, set, plans[i]); err != nil {
+			return err
+		}
+
+		if err := s.allowIdentities(ctx, set, plans[i]); err != nil {
+			return err
+		}
 	}
 
 	mayRefuse := len(sets[0].Moves) > 0 || slices.ContainsFunc(plans, func(p *plan) bool { return p.mayRefuse })
@@ -188,7 +196,12 @@ func (s *session) makeStatements(set *db.Set, p *plan, add func(statement)) erro
 		missingDeletes = &set.Missing
 	}
 
-	updates := p.plainUpdates(set)
+	updates, overwrites := p.plainUpdates(set), 0
+	upserts := len(set.Updates) - len(updates) + len(set.Inserts)
+	if p.lacksUpsert && len(p.updatable()) > 0 {
+		overwrites = upserts
+	}
+
 	for _, step := range [...]struct {
 		rows    int
 		missing *int
@@ -200,7 +213,8 @@ func (s *session) makeStatements(set *db.Set, p *plan, add func(statement)) erro
 		{len(set.Moves), &set.Missing, s.makeMove, ""},
 		{len(set.Patches), &set.Missing, s.makePatch, ""},
 		{len(updates), &s.missedUpdates, s.makeUpdate, p.denseRange(updates)},
-		{len(set.Updates) - len(updates) + len(set.Inserts), nil, s.makeUpsert, ""},
+		{overwrites, nil, s.makeOverwrite, ""},
+		{upserts, nil, s.makeUpsert, ""},
 	} {
 		if step.rows == 0 {
 			continue
@@ -309,19 +323,49 @@ func (s *session) upsertUpdates(ctx context.Context, sets []*db.Set, plans []*pl
 }
 
 func (s *session) makeUpsert(set *db.Set, p *plan) (string, error) {
+	rows, err := s.addUpserts(set, p)
+	return p.insertSQL(rows), err
+}
+
+func (s *session) makeOverwrite(set *db.Set, p *plan) (string, error) {
+	rows, err := s.addUpserts(set, p)
+	return p.overwriteSQL(rows), err
+}
+
+// addUpserts adds the rows that may be missing as parameters, and returns a query for them.
+func (s *session) addUpserts(set *db.Set, p *plan) (string, error) {
 	columns := postgres.AllColumns(p.from)
 	values, err := s.addValues(p, columns, append(set.Updates[len(p.plainUpdates(set)):], set.Inserts...))
-	return p.insertSQL("SELECT " + postgres.JoinColumns(columns, ", ", p.value) + " FROM " + values), err
+	return "SELECT " + postgres.JoinColumns(columns, ", ", p.value) + " FROM " + values, err
+}
+
+// named makes the table s of a query that has all columns.
+func (p *plan) named(query string) string {
+	return "(" + query + ") s(" + postgres.JoinColumns(postgres.AllColumns(p.from), ", ", p.name) + ")"
+}
+
+// areEqual compares some columns of the tables s and t.
+func (p *plan) areEqual(columns []int) string {
+	return postgres.JoinColumns(columns, " AND ", func(i int) string { return "s." + p.name(i) + " = t." + p.name(i) })
+}
+
+// overwriteSQL updates the rows that insertSQL skips if the table lacks upserts.
+func (p *plan) overwriteSQL(query string) string {
+	return "UPDATE " + p.only + " t SET " + postgres.JoinColumns(p.updatable(), ", ", func(i int) string { return p.name(i) + " = s." + p.name(i) }) +
+		" FROM " + p.named(query) + " WHERE " + p.areEqual(p.from.Key)
 }
 
 // insertSQL inserts the rows of a query, or updates those whose key is there.
 func (p *plan) insertSQL(query string) string {
-	sql := "INSERT INTO " + p.quoted + " AS t (" + postgres.JoinColumns(postgres.AllColumns(p.from), ", ", p.name) + ") OVERRIDING SYSTEM VALUE " + query
-	if len(p.from.Key) == 0 {
-		return sql
+	sql := "INSERT INTO " + p.quoted + " AS t (" + postgres.JoinColumns(postgres.AllColumns(p.from), ", ", p.name) + ") OVERRIDING SYSTEM VALUE "
+	switch {
+	case len(p.from.Key) == 0:
+		return sql + query
+	case p.lacksUpsert:
+		return sql + "SELECT * FROM " + p.named(query) + " WHERE NOT EXISTS (SELECT FROM " + p.only + " t WHERE " + p.areEqual(p.from.Key) + ")"
 	}
 
-	sql += " ON CONFLICT (" + postgres.JoinColumns(p.from.Key, ", ", p.name) + ") DO "
+	sql += query + " ON CONFLICT (" + postgres.JoinColumns(p.from.Key, ", ", p.name) + ") DO "
 	if updated := p.updatable(); len(updated) > 0 {
 		return sql + "UPDATE SET " + postgres.JoinColumns(updated, ", ", func(i int) string { return p.name(i) + " = excluded." + p.name(i) })
 	}
@@ -382,15 +426,22 @@ func (s *session) Replace(ctx context.Context, tables []db.Staged) error {
 			return err
 		}
 
+		if err := s.allowStagedIdentities(ctx, p, s.quoted(table.Staging)); err != nil {
+			return s.WrapError("change an identity column of "+table.Name.String(), err)
+		}
+
 		rows := "SELECT " + postgres.JoinColumns(postgres.AllColumns(p.from), ", ", p.name) + " FROM " + s.quoted(table.Staging)
 		merge := p.mergeStatements(rows, s.quoted(table.Staging))
 		if p.hasForeignKeys {
-			linked = append(linked, statement{sql: merge[0]}, statement{sql: merge[1]})
+			for _, sql := range merge {
+				linked = append(linked, statement{sql: sql})
+			}
+
 			continue
 		}
 
 		// Rows that stay keep the columns that only the target has. But they may have swapped unique values.
-		if err = s.attempt(ctx, merge[:]...); postgres.Code(err) == postgres.CodeUnique {
+		if err = s.attempt(ctx, merge...); postgres.Code(err) == postgres.CodeUnique {
 			err = s.refill(ctx, table, "DELETE FROM "+p.only, p.insertSQL(rows))
 		}
 
@@ -407,16 +458,20 @@ func (s *session) Replace(ctx context.Context, tables []db.Staged) error {
 }
 
 // mergeStatements deletes only the rows that the staging table lacks, so that no foreign key cascades for others.
-func (p *plan) mergeStatements(rows, staging string) [2]string {
+func (p *plan) mergeStatements(rows, staging string) []string {
 	remove, insert := "DELETE FROM "+p.only+" t", p.insertSQL(rows)
 	if len(p.from.Key) == 0 {
-		return [2]string{remove, insert}
+		return []string{remove, insert}
 	}
 
-	remove += " WHERE NOT EXISTS (SELECT FROM " + staging + " s WHERE " + postgres.JoinColumns(p.from.Key, " AND ", func(i int) string { return "s." + p.name(i) + " = t." + p.name(i) }) + ")"
-	if len(p.updatable()) > 0 {
+	remove += " WHERE NOT EXISTS (SELECT FROM " + staging + " s WHERE " + p.areEqual(p.from.Key) + ")"
+	switch {
+	case len(p.updatable()) == 0:
+	case p.lacksUpsert:
+		return []string{remove, p.overwriteSQL(rows), insert}
+	default:
 		insert += " WHERE " + p.rowText(func(i int) string { return "t." + p.name(i) }) + " <> " + p.rowText(func(i int) string { return "excluded." + p.name(i) })
 	}
 
-	return [2]string{remove, insert}
+	return []string{remove, insert}
 }

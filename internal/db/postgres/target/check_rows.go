@@ -15,6 +15,7 @@ const influencesSQL = `WITH RECURSIVE tree(place, oid, parent) AS (
 		UNION ALL SELECT place, inhrelid, inhparent FROM tree JOIN pg_inherits ON inhparent = tree.oid JOIN pg_class c ON c.oid = inhrelid WHERE relispartition),
 	influence(place, oid, kind, name, mode) AS (
 		SELECT place, t.oid, 'trigger', tgname::text, tgenabled::text FROM tree t JOIN pg_trigger g ON tgrelid = t.oid WHERE NOT tgisinternal AND (parent = 0 OR tgtype & 1 = 1)
+			AND NOT starts_with(tgname, '` + db.OwnPrefix + `')
 			AND NOT EXISTS (SELECT FROM pg_trigger p WHERE p.tgrelid = parent AND p.tgname = g.tgname AND p.tgenabled = g.tgenabled)
 		UNION SELECT place, t.oid, CASE WHEN is_instead THEN 'instead' ELSE 'rule' END, rulename, ev_enabled::text FROM tree t JOIN pg_rewrite ON ev_class = t.oid WHERE parent = 0
 		UNION SELECT place, t.oid, 'unlogged', '', '' FROM tree t JOIN pg_class c ON c.oid = t.oid WHERE relpersistence = 'u' AND relkind = 'r'

@@ -99,6 +99,10 @@ type plan struct {
 	fields []field
 	// hasForeignKeys means that the server checks some. mayRefuse also counts second unique indexes.
 	hasForeignKeys, mayRefuse bool
+	// lacksUpsert means that the table has a rule for updates. The server then refuses ON CONFLICT, even if the rule is disabled.
+	lacksUpsert bool
+	// cascading has the columns, other than the key, to which foreign keys with actions refer.
+	cascading [][]int
 }
 
 // field carries a column of the source to the one with its name.
@@ -134,7 +138,7 @@ func (s *session) planFor(ctx context.Context, name db.Name, from *db.Table) (*p
 	}
 
 	table := targetTable(found)
-	p := &plan{from: from, quoted: postgres.QuoteName(table.Name), only: postgres.FromClause(table), hasForeignKeys: found.HasForeignKeys && !s.skipsTriggers}
+	p := &plan{from: from, quoted: postgres.QuoteName(table.Name), only: postgres.FromClause(table)}
 	for i, column := range from.Columns {
 		if table.Find(column.Name) < 0 {
 			return nil, fault.Permanent(fmt.Errorf("target: table %s has no column %s", name, column.Name), postgres.RecopyHint)
@@ -144,8 +148,10 @@ func (s *session) planFor(ctx context.Context, name db.Name, from *db.Table) (*p
 		p.fields[i].isFixed = found.Attribute(column.Name).IsFixed
 	}
 
-	constraints := slices.DeleteFunc(found.Indexes, func(i postgres.Index) bool { return !i.IsUnique && !i.IsLate })
-	p.mayRefuse = p.hasForeignKeys || len(constraints) > min(len(from.Key), 1)
+	if err := s.readConstraints(ctx, p, found); err != nil {
+		return nil, err
+	}
+
 	s.plans[name] = p
 	return p, nil
 }

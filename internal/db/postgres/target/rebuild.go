@@ -106,7 +106,10 @@ func (s *session) ExplainRebuild(ctx context.Context, table db.Placement, retype
 }
 
 func (s *session) Rebuild(ctx context.Context, table db.Staged) error {
-	clear(s.plans)
+	if err := s.prepareAlter(ctx); err != nil {
+		return err
+	}
+
 	r, err := s.planRebuild(ctx, table)
 	if err != nil {
 		return err

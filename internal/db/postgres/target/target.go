@@ -74,11 +74,16 @@ type session struct {
 	text      []byte // of one value
 	// missedUpdates counts the rows that the plain updates of an Apply didn't find.
 	missedUpdates int
+	// refix has the statements that undo unfixIdentities.
+	refix []string
 }
 
 // preferKeys makes the planner find the rows of a set by their keys. By default, it would read a table of a
 // million rows for ten thousand of them.
 const preferKeys = "SET random_page_cost = 0.1; "
+
+// skipTriggersSQL needs no right if an administrator has given the role this setting.
+const skipTriggersSQL = "SELECT set_config('session_replication_role', 'replica', false) WHERE current_setting('session_replication_role') <> 'replica'"
 
 func (t *target) Connect(ctx context.Context, term uint64) (db.Session, error) {
 	conn, defaultSchema, err := t.Dial(ctx)
@@ -88,7 +93,7 @@ func (t *target) Connect(ctx context.Context, term uint64) (db.Session, error) {
 
 	s := &session{target: t, conn: conn, defaultSchema: defaultSchema, plans: map[db.Name]*plan{}, converter: t.NewConverter(message.SystemPostgres)}
 	if _, err = conn.Exec(ctx, preferKeys+"SET application_name = "+postgres.QuoteText(t.sessionPrefix()+strconv.FormatUint(term, 10))); err == nil && !t.runsTriggers.Load() {
-		_, err = conn.Exec(ctx, "SET session_replication_role = replica")
+		_, err = conn.Exec(ctx, skipTriggersSQL)
 		if s.skipsTriggers = err == nil; postgres.Code(err) == postgres.CodeNoRights {
 			t.runsTriggers.Store(true)
 			err = nil
@@ -166,7 +171,7 @@ func (s *session) undoAttempt(ctx context.Context) error {
 
 func (s *session) Rollback(ctx context.Context) (err error) {
 	if clear(s.plans); s.isInTransaction() {
-		s.hasStateTable = false
+		s.hasStateTable, s.refix = false, nil
 		_, err = s.conn.Exec(ctx, "ROLLBACK")
 	}
 
@@ -223,6 +228,12 @@ func (s *session) createStateTable(ctx context.Context) error {
 }
 
 func (s *session) Commit(ctx context.Context, update db.Update) error {
+	if len(s.refix) > 0 {
+		if err := s.prepareAlter(ctx); err != nil {
+			return err
+		}
+	}
+
 	if err := s.createStateTable(ctx); err != nil {
 		return s.WrapError("create "+db.StateTable, err)
 	}
