@@ -40,6 +40,8 @@ type OwnedTable struct {
 	IsCreated, IsGone bool
 	// Kept has the columns that the source has dropped.
 	Kept []string
+	// ObsoleteIndexes has those that the sync has created, and that the source has dropped or redefined since.
+	ObsoleteIndexes []string
 }
 
 // Step is a change of the target. After a crash at any point, the next plan has what is left of it.
