@@ -55,10 +55,25 @@ func (s *Sync) Finish(ctx context.Context, with Finishing) (mismatches []db.Mism
 		return nil, err
 	}
 
-	return mismatches, s.End(ctx, true)
+	return mismatches, s.endFinished(ctx)
+}
+
+// endFinished leaves alone a new sync that has got the same name while this process was frozen.
+func (s *Sync) endFinished(ctx context.Context) error {
+	return s.withState(ctx, func(session db.Session, known *state) error {
+		if !known.IsFinished {
+			return nil
+		}
+
+		return s.endKnown(ctx, session, known, true, true)
+	})
 }
 
 func (s *Sync) handOver(ctx context.Context, with Finishing) ([]db.Mismatch, error) {
+	if _, err := s.undoEarlierSwitch(ctx); err != nil {
+		return nil, err
+	}
+
 	if err := s.Prepare(ctx, with.OnStep); err != nil {
 		return nil, err
 	}
@@ -71,7 +86,7 @@ func (s *Sync) handOver(ctx context.Context, with Finishing) ([]db.Mismatch, err
 		return nil, err
 	}
 
-	if err := s.buildSchema(ctx, with); err != nil {
+	if err := s.withTerm(ctx, func(r *run) error { return r.buildSchema(ctx, with) }); err != nil {
 		return nil, err
 	}
 
@@ -83,22 +98,27 @@ func (s *Sync) handOver(ctx context.Context, with Finishing) ([]db.Mismatch, err
 }
 
 // buildSchema does the slow work on the target's schema. Nothing follows the source meanwhile.
-func (s *Sync) buildSchema(ctx context.Context, with Finishing) error {
-	return s.withTerm(ctx, func(r *run) error {
-		if with.NeedsEqualSchemas {
-			mismatches, err := r.compareSchemas(ctx, r.session, r.state)
-			if err != nil {
-				return err
-			}
-
-			if err := with.requireEqual(Unplanned(mismatches)); err != nil {
-				return err
-			}
-		}
-
-		_, err := r.runEarlySteps(ctx, with.OnStep)
+func (r *run) buildSchema(ctx context.Context, with Finishing) error {
+	if err := r.requirePlanned(ctx, r.session, r.state, with); err != nil {
 		return err
-	})
+	}
+
+	_, err := r.runEarlySteps(ctx, with.OnStep)
+	return err
+}
+
+// requirePlanned refuses the differences that no step removes, if the schemas must be equal.
+func (s *Sync) requirePlanned(ctx context.Context, session db.Session, known *state, with Finishing) error {
+	if !with.NeedsEqualSchemas {
+		return nil
+	}
+
+	mismatches, err := s.compareSchemas(ctx, session, known)
+	if err != nil {
+		return err
+	}
+
+	return with.requireEqual(Unplanned(mismatches))
 }
 
 // sealTarget runs the final steps and marks the sync as finished. Both have one term, so no run can undo a step in between.
@@ -123,20 +143,37 @@ func (s *Sync) sealTarget(ctx context.Context, with Finishing) (mismatches []db.
 
 // withTerm calls a function with a run that has fenced all others.
 func (s *Sync) withTerm(ctx context.Context, use func(*run) error) error {
+	return s.withTermOf(ctx, Job{Owner: Owner{ID: rand.Text()}}, use)
+}
+
+func (s *Sync) withTermOf(ctx context.Context, job Job, use func(*run) error) error {
 	return s.withState(ctx, func(_ db.Session, known *state) error {
 		if known.IsFinished {
 			return errAlreadyFinished
 		}
 
-		r := &run{Sync: s, Job: Job{Owner: Owner{ID: rand.Text()}}, state: known}
+		if job.Yields && known.owner.ID != job.Owner.ID {
+			return errOtherOwner
+		}
+
+		r := &run{Sync: s, Job: job, state: known}
 		defer r.closeSession()
 
-		if err := r.takeTerm(ctx); err != nil {
+		if err := r.takeUnfinished(ctx); err != nil {
 			return err
 		}
 
 		return use(r)
 	})
+}
+
+// takeUnfinished is takeTerm for a run that is going to write. The previous owner may have finished the sync just before the claim.
+func (r *run) takeUnfinished(ctx context.Context) error {
+	if err := r.takeTerm(ctx); err != nil || !r.IsFinished {
+		return err
+	}
+
+	return errAlreadyFinished
 }
 
 // markFinished stops each later run.

@@ -16,6 +16,8 @@ type observation struct {
 	tables  []*db.Table
 	request string
 	mark    db.Position
+	// endsDrain means that the run may end at the mark.
+	endsDrain bool
 }
 
 // watchPace is the shortest time between two observations. With many tables it is longer, to leave the
@@ -32,8 +34,8 @@ func (r *run) watch(ctx context.Context, observations chan<- *observation) error
 	}
 	defer session.Close()
 
-	for {
-		seen := &observation{began: time.Now()}
+	for drains, drainsAfter := r.Drains, r.DrainsAfter; ; {
+		seen := &observation{began: time.Now(), endsDrain: drains}
 		asked, err := loadState(ctx, session, requestItem)
 		if err != nil {
 			return err
@@ -55,8 +57,12 @@ func (r *run) watch(ctx context.Context, observations chan<- *observation) error
 			return err
 		}
 
-		if err := wait.Sleep(ctx, watchPause(took)); err != nil {
-			return err
+		select {
+		case <-time.After(watchPause(took)):
+		case <-drainsAfter:
+			drains, drainsAfter = true, nil
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 	}
 }
@@ -110,7 +116,7 @@ func (f *follower) reconcile(ctx context.Context) error {
 	case f.copied != nil: // the plan follows the copy
 	case needsPlan:
 		return errReplan
-	case f.Drains && isComplete && drained != nil:
+	case seen.endsDrain && isComplete && drained != nil:
 		f.isDrained = true
 		return drained
 	case len(f.refused) > 0 && time.Since(f.plannedAt) > f.recheckPace:

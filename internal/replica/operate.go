@@ -204,50 +204,61 @@ func (s *Sync) Forget(ctx context.Context) error { return s.end(ctx, false, fals
 
 func (s *Sync) end(ctx context.Context, isFinished, hasSource bool) error {
 	return s.withState(ctx, func(session db.Session, known *state) error {
-		r := &run{Sync: s, Job: Job{Owner: Owner{ID: rand.Text()}}, state: known}
-		defer r.closeSession()
+		return s.endKnown(ctx, session, known, isFinished, hasSource)
+	})
+}
 
-		if hasSource {
-			if _, err := s.requireSides(ctx, session, known, s.ownedTables(known), toEnd); err != nil {
-				return err
-			}
+func (s *Sync) endKnown(ctx context.Context, session db.Session, known *state, isFinished, hasSource bool) error {
+	r := &run{Sync: s, Job: Job{Owner: Owner{ID: rand.Text()}}, state: known}
+	defer r.closeSession()
 
-			r.warnOfMissingSlot(ctx)
-		}
-
-		if err := r.takeTerm(ctx); err != nil {
+	if hasSource {
+		if _, err := s.requireSides(ctx, session, known, s.ownedTables(known), toEnd); err != nil {
 			return err
 		}
 
-		// The mark comes first, so that a route that is still there doesn't create the slot again.
-		if err := r.markFinished(ctx); err != nil {
+		r.warnOfMissingSlot(ctx)
+	}
+
+	if err := r.takeTerm(ctx); err != nil {
+		return err
+	}
+
+	if err := r.settleSwitch(ctx, hasSource); err != nil {
+		return err
+	}
+
+	// The mark comes first, so that a route that is still there doesn't create the slot again.
+	if err := r.markFinished(ctx); err != nil {
+		return err
+	}
+
+	if hasSource {
+		if err := errors.Join(r.releaseFormerSlots(ctx), s.Source.Release(ctx, r.Slot)); err != nil {
 			return err
 		}
+	}
 
-		if hasSource {
-			if err := errors.Join(r.releaseFormerSlots(ctx), s.Source.Release(ctx, r.Slot)); err != nil {
+	for _, table := range r.sorted(func(*tableState) bool { return true }) {
+		if table.copy != nil || table.HasLeftover {
+			if err := r.session.Drop(ctx, s.stagingName(table)); err != nil {
 				return err
 			}
 		}
 
-		for _, table := range r.sorted(func(*tableState) bool { return true }) {
-			if table.copy != nil || table.HasLeftover {
-				if err := r.session.Drop(ctx, s.stagingName(table)); err != nil {
-					return err
-				}
-			}
-
-			r.removeCopy(table)
-			r.removeTable(table)
-			if err := r.commit(ctx, 0); err != nil {
-				return err
-			}
+		r.removeCopy(table)
+		r.removeTable(table)
+		if err := r.commit(ctx, 0); err != nil {
+			return err
 		}
+	}
 
-		if isFinished {
-			return nil
-		}
+	if isFinished {
+		return r.removeTargetFence(ctx)
+	}
 
-		return r.commitIn(ctx, r.session, r.term, map[string][]byte{headItem: nil, scopeItem: nil, choicesItem: nil, refusedItem: nil, requestItem: nil, witnessItem: nil})
+	r.warnOfFences(ctx, hasSource)
+	return r.commitIn(ctx, r.session, r.term, map[string][]byte{
+		headItem: nil, scopeItem: nil, choicesItem: nil, refusedItem: nil, requestItem: nil, witnessItem: nil, switchItem: nil, fenceItem: nil,
 	})
 }

@@ -21,6 +21,7 @@ var (
 	ErrFinished = errors.New("this sync was finished, and the target no longer follows the source")
 
 	errAlreadyFinished = fault.Permanent(ErrFinished, "to begin a new one, run mqbctl sync drop first")
+	errOtherOwner      = fault.Permanent(ErrTakenOver, "stop the other process, or pause its route")
 	// errReplan ends a round. The next one begins with what was committed.
 	errReplan = errors.New("the tables have changed")
 )
@@ -32,6 +33,8 @@ type Job struct {
 	Yields bool
 	// Drains makes the run end when the target has everything that the source had at its start.
 	Drains bool
+	// DrainsAfter does the same for the moment at which it is closed.
+	DrainsAfter <-chan struct{}
 	// IsChecked means that the caller has shown the warnings of Sync.Check.
 	IsChecked bool
 	// Gate returns an error if this process may no longer write. It may be nil, like the others.
@@ -119,8 +122,12 @@ func (r *run) claim(ctx context.Context) error {
 	}
 
 	inspected := r.Slot
-	if err := r.takeTerm(ctx); err != nil {
+	if err := r.takeUnfinished(ctx); err != nil {
 		return err
+	}
+
+	if r.switching.isOpen() && r.switching.ID != r.Owner.ID {
+		r.warnOfFences(ctx, true)
 	}
 
 	// The previous owner may have begun in between, with another source.
@@ -191,7 +198,7 @@ func (r *run) inspect(ctx context.Context) error {
 	case last.ID == r.Owner.ID && last.Epoch > r.Owner.Epoch:
 		return &checkpoint.FencedError{Key: r.Name, Epoch: r.Owner.Epoch, Stored: last.Epoch}
 	case last.ID != r.Owner.ID && r.Yields:
-		return fault.Permanent(ErrTakenOver, "stop the other process, or pause its route")
+		return errOtherOwner
 	}
 
 	placements, err := r.requireOwnSides(ctx, session)

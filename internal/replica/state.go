@@ -28,6 +28,8 @@ const (
 	witnessItem = "witness"
 	choicesItem = "choices"
 	undoItem    = "undo"
+	switchItem  = "switch"
+	fenceItem   = "fence"
 	tablePrefix = "table/"
 	copyPrefix  = "copy/"
 	rangePrefix = "range/"
@@ -166,7 +168,10 @@ type state struct {
 	witness witness
 	choices db.Choices
 	// undo has the db.Step.Undo of the final steps that may have run.
-	undo []string
+	undo      []string
+	switching switchState
+	// targetFence is the ID of the fence that the target has, if the sync is the way back of a switch.
+	targetFence string
 	// refused has the new tables that can't be synced yet.
 	refused []refusal
 	tables  map[db.Name]*tableState
@@ -201,6 +206,8 @@ func loadState(ctx context.Context, session db.Session, names ...string) (*state
 	decode(witnessItem, &s.witness)
 	decode(choicesItem, &s.choices)
 	decode(undoItem, &s.undo)
+	decode(switchItem, &s.switching)
+	decode(fenceItem, &s.targetFence)
 	decode(refusedItem, &s.refused)
 	for name := range items {
 		hash, isTable := strings.CutPrefix(name, tablePrefix)

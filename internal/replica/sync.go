@@ -22,6 +22,8 @@ type Sync struct {
 	Log *slog.Logger
 	// Auditor runs beside each run, until ctx ends. It may be nil.
 	Auditor func(ctx context.Context, audit *Audit)
+	// OpenOpposite opens the sync from the target to the source, under its usual name if name is "". Only a switch needs it.
+	OpenOpposite func(name string) (*Sync, error)
 
 	// unusedPatterns has the patterns for columns of which the user was warned.
 	unusedPatterns sync.Map

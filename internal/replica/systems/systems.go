@@ -141,6 +141,7 @@ func Open(config Config) (*replica.Sync, error) {
 		return nil, fault.Permanent(err, "")
 	}
 
+	given := config
 	config.Name = cmp.Or(config.Name, defaultName(config.SourceURL))
 	options := db.Options{
 		Sync: config.Name, Access: config.Access, Log: config.Log, OnSubstitute: warnOfSubstitutes(config.Log),
@@ -160,12 +161,19 @@ func Open(config Config) (*replica.Sync, error) {
 		return nil, errors.Join(err, source.Close())
 	}
 
-	sync := &replica.Sync{Source: source, Target: target, Settings: config.Settings, Log: config.Log}
+	sync := &replica.Sync{Source: source, Target: target, Settings: config.Settings, Log: config.Log, OpenOpposite: given.openOpposite}
 	if config.VerifyEvery > 0 {
 		sync.Auditor = config.runAuditor
 	}
 
 	return sync, nil
+}
+
+func (c Config) openOpposite(name string) (*replica.Sync, error) {
+	c.Name = cmp.Or(name, c.Name)
+	c.SourceURL, c.TargetURL = c.TargetURL, c.SourceURL
+	c.SourceTLS, c.TargetTLS = c.TargetTLS, c.SourceTLS
+	return Open(c)
 }
 
 // runAuditor opens the sync a second time, so that the audit has its own connections.

@@ -22,6 +22,7 @@ type syncStatus struct {
 	// Problem is the text of the Obstacle.
 	Problem     string          `json:"problem,omitempty"`
 	UnreadSlots []db.UnreadSlot `json:"unread_slots,omitempty"`
+	Fences      []db.Problem    `json:"fences,omitempty"`
 }
 
 func syncStatusCommand(c *cli.App) *cobra.Command {
@@ -56,6 +57,10 @@ func printStatus(ctx context.Context, c *cli.App, sync *replica.Sync) (err error
 		return err
 	}
 
+	if status.Fences, err = sync.Fences(ctx); err != nil {
+		return err
+	}
+
 	switch class := fault.Classify(status.Obstacle); {
 	case status.Obstacle == nil:
 		status.UnreadSlots = findUnreadSlots(ctx, sync)
@@ -79,6 +84,7 @@ func printStatus(ctx context.Context, c *cli.App, sync *replica.Sync) (err error
 
 func (s syncStatus) write(w io.Writer) {
 	defer writeUnreadSlots(cli.SafeWriter{Writer: w}, s.UnreadSlots)
+	defer writeProblems(cli.SafeWriter{Writer: w}, s.Fences)
 
 	if s.IsFinished {
 		fmt.Fprintln(w, replica.ErrFinished)

@@ -93,7 +93,7 @@ sync finish or sync drop, or the disk of SOURCE fills up.`,
 	f.StringVar(&o.Choices.Schema, "schema", "", "`extent` of the schema that sync finish gives TARGET: tables or full (default: as before, at first tables)")
 	f.IntVar(&o.Connections, "connections", defaultConnections, "how many ranges of rows are copied at the same time")
 	f.DurationVar(&o.VerifyEvery, "verify-every", 0, "compare each table in the background this often, such as 24h, at --max-rate or else 10MB per second")
-	cmd.AddCommand(syncStatusCommand(c), syncRecopyCommand(c), syncFinishCommand(c), syncDropCommand(c))
+	cmd.AddCommand(syncStatusCommand(c), syncRecopyCommand(c), syncFinishCommand(c), syncSwitchCommand(c), syncDropCommand(c))
 	return cmd
 }
 

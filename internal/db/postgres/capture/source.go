@@ -76,22 +76,27 @@ const beginCatalog = beginSnapshot + "SET LOCAL idle_in_transaction_session_time
 // selectedRelations also returns unlogged tables, which can't be synced. All are of one moment.
 func (s *source) selectedRelations(ctx context.Context, conn *pgx.Conn) (relations []*postgres.Relation, err error) {
 	err = pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{BeginQuery: beginCatalog}, func(pgx.Tx) error {
-		var listed []*postgres.Relation
-		if err := postgres.QueryJSON(ctx, conn, &listed, postgres.UserTablesSQL); err != nil {
+		oids, err := s.selectedOIDs(ctx, conn)
+		if err != nil {
 			return err
-		}
-
-		var oids []uint32
-		for _, table := range listed {
-			if s.Selection.HasTable(table.FullName()) {
-				oids = append(oids, table.OID)
-			}
 		}
 
 		relations, err = postgres.ReadRelations(ctx, conn, s.catalogQuery(oids...))
 		return err
 	})
 	return relations, err
+}
+
+func (s *source) selectedOIDs(ctx context.Context, conn *pgx.Conn) (oids []uint32, err error) {
+	var listed []*postgres.Relation
+	err = postgres.QueryJSON(ctx, conn, &listed, postgres.UserTablesSQL)
+	for _, table := range listed {
+		if s.Selection.HasTable(table.FullName()) {
+			oids = append(oids, table.OID)
+		}
+	}
+
+	return oids, err
 }
 
 func (s *source) catalogQuery(oids ...uint32) postgres.CatalogQuery {

@@ -1,0 +1,167 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/wait"
+)
+
+var errLongPause = errors.New("the pause has reached --max-pause")
+
+// job is for the terms of the attempt after its first.
+func (a *attempt) job() Job { return Job{Owner: Owner{ID: a.ID}, Yields: true, IsChecked: true} }
+
+// followAndPause keeps one stream open into the pause. For a new one, the source would decode a part of its log again.
+func (a *attempt) followAndPause(ctx context.Context) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	job, fenced, drained := a.job(), make(chan struct{}), make(chan struct{})
+	job.DrainsAfter = fenced
+	go func() {
+		defer close(drained)
+		if err := a.Run(ctx, job); err != nil {
+			cancel(err)
+		}
+	}()
+	defer func() {
+		cancel(nil)
+		<-drained
+	}()
+
+	if err := a.preparePause(ctx); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+
+	a.OnPhase("pausing the writes to the source")
+	a.pausedAt = time.Now()
+	defer time.AfterFunc(a.MaxPause, func() { cancel(errLongPause) }).Stop()
+
+	if err := a.fence.Raise(ctx, a.MaxPause); err != nil {
+		return explainPause(ctx, err, err.Error())
+	}
+
+	hook.At("switch.after-raise")
+	close(fenced)
+	if <-drained; ctx.Err() != nil {
+		return explainPause(ctx, ctx.Err(), "the target has not caught up")
+	}
+
+	return explainPause(ctx, a.withTermOf(ctx, a.job(), func(r *run) error { return a.takeOver(ctx, r) }), "the final steps have not ended")
+}
+
+// explainPause replaces the error of a canceled step with its cause.
+func explainPause(ctx context.Context, err error, unfinished string) error {
+	switch cause := context.Cause(ctx); {
+	case err == nil || cause == nil:
+		return err
+	case errors.Is(cause, errLongPause):
+		return fmt.Errorf("%w: %s", cause, unfinished)
+	default:
+		return cause
+	}
+}
+
+// preparePause does the slow work for which the sync has to follow.
+func (a *attempt) preparePause(ctx context.Context) error {
+	if err := a.getClose(ctx); err != nil {
+		return err
+	}
+
+	a.OnPhase("comparing all rows")
+	if err := a.Verify(ctx); err != nil {
+		return err
+	}
+
+	if err := a.prepareReverse(ctx); err != nil {
+		return err
+	}
+
+	a.OnPhase("installing the fence; if you ever have to remove it by hand, end this command and run in the source: " + a.fence.RemovalSQL())
+	if err := a.fence.Install(ctx); err != nil {
+		return err
+	}
+
+	hook.At("switch.after-install")
+	return a.getClose(ctx)
+}
+
+// The target is close if it is behind by less than closeLag. After closeTries, half of the pause has to do.
+const closeLag, closeTries = 3 * idlePace, 10
+
+func (a *attempt) getClose(ctx context.Context) error {
+	for try := 1; ; try++ {
+		began := time.Now()
+		err := a.awaitPresent(ctx)
+		switch lag := time.Since(began); {
+		case err != nil || lag < closeLag || try == closeTries && lag < a.MaxPause/2:
+			return err
+		case try == closeTries:
+			return fault.Permanent(fmt.Errorf("the target stays %.1f s behind the source", lag.Seconds()), "switch when there are fewer writes, or raise --max-pause")
+		}
+	}
+}
+
+// awaitPresent waits until the target has all that the source has now.
+func (a *attempt) awaitPresent(ctx context.Context) error {
+	session, err := a.Target.Connect(ctx, 0)
+	if err != nil {
+		return err
+	}
+	defer session.Close()
+
+	goal, err := a.Source.Now(ctx)
+	if err != nil {
+		return err
+	}
+
+	for range wait.Poll(ctx, 2*commitPace) {
+		if position, err := ReadPosition(ctx, session); err != nil || a.Source.HasReached(position, goal) {
+			return err
+		}
+	}
+
+	return ctx.Err()
+}
+
+// takeOver runs when the target has the last change of the source.
+func (a *attempt) takeOver(ctx context.Context, r *run) (err error) {
+	if err := stopFor(findPartial(a.ownedTables(r.state))); err != nil {
+		return err
+	}
+
+	decided := a.switchState
+	if decided.Mismatches, err = r.runAllSteps(ctx, a.OnStep); err != nil {
+		return err
+	}
+
+	if err := a.requireEqual(decided.Mismatches); err != nil {
+		return err
+	}
+
+	if decided.Seed, err = a.makeSeed(ctx, r.state); err != nil {
+		return err
+	}
+
+	hook.At("switch.before-seal")
+	if err := a.fence.Seal(ctx); err != nil {
+		return err
+	}
+
+	hook.At("switch.after-seal")
+	a.mayBeDecided, decided.IsDecided = true, true
+	r.unsaved[switchItem] = encode(decided)
+	err = r.markFinished(ctx)
+	hook.At("switch.after-decision")
+	return err
+}
+
+// fenceOf returns the fence of an attempt in the source.
+func (s *Sync) fenceOf(attempt switchState) db.WriteFence {
+	return s.Source.(db.Switcher).WriteFence(attempt.ID, attempt.Reverse)
+}

@@ -1,0 +1,247 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/lists"
+)
+
+// seed is the first state of the way back, which is an ordinary sync whose tables are published already. The source gets
+// it only after the switch is decided, so the two directions never run at the same time.
+type seed struct {
+	// Term is the last one that the source had for this name.
+	Term  uint64            `json:"term"`
+	Items map[string][]byte `json:"items"`
+}
+
+func (s *Sync) withOpposite(name string, use func(*Sync) error) error {
+	opposite, err := s.OpenOpposite(name)
+	if err != nil {
+		return err
+	}
+	defer opposite.Close()
+
+	return use(opposite)
+}
+
+func (s switchState) reverseSlot(opposite *Sync) string { return opposite.slotPrefix() + s.ID }
+
+// checkReverse returns the problems of the way back that show before the target has its whole schema.
+func (a *attempt) checkReverse(ctx context.Context, tables []db.Placement) ([]db.Problem, error) {
+	if !a.Reverses {
+		return nil, nil
+	}
+
+	if len(a.Schemas) > 0 || len(a.Selection.ExcludedColumns) > 0 {
+		return nil, fault.Permanent(errors.New("a sync that renames schemas or leaves columns out can't be reversed"), "switch without --reverse")
+	}
+
+	session, err := a.opposite.Target.Connect(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer session.Close()
+
+	// The usual check would advise to disable the triggers that applications still need.
+	ofTarget, targetErr := session.(db.Standby).CheckTriggers(ctx, tables)
+	if targetErr == nil && len(ofTarget) == 0 {
+		ofTarget, targetErr = a.opposite.Target.Check(ctx, tables)
+	}
+
+	ofSource, sourceErr := a.opposite.Source.Check(ctx, "", nil)
+	return reverseProblems(ofSource, ofTarget), cmp.Or(sourceErr, targetErr)
+}
+
+// reverseProblems keeps the grave ones, and says where to fix them.
+func reverseProblems(ofSource, ofTarget []db.Problem) (problems db.Problems) {
+	for _, problem := range ofSource {
+		problems.Add(isGrave(problem), "in TARGET, as the source of the way back: "+problem.What, problem.Fix)
+	}
+
+	for _, problem := range ofTarget {
+		problems.Add(isGrave(problem), "in SOURCE, as the target of the way back: "+problem.What, problem.Fix)
+	}
+
+	return problems
+}
+
+// reverseTables returns the tables that the sync writes, as the way back reads them now.
+func (a *attempt) reverseTables(ctx context.Context, known *state) ([]db.Placement, error) {
+	tables, err := a.opposite.Placements(ctx)
+	return slices.DeleteFunc(tables, func(table db.Placement) bool {
+		return known.tables[table.Name] == nil || !known.tables[table.Name].isFollowed()
+	}), err
+}
+
+// captureReverse makes the target log the changes of its tables, if the source can take them all.
+func (a *attempt) captureReverse(ctx context.Context, known *state) error {
+	tables, err := a.reverseTables(ctx, known)
+	if err != nil {
+		return err
+	}
+
+	var misfits db.Problems
+	for _, table := range tables {
+		original := known.tables[table.Name].Live
+		if problem := checkKey(table, original); problem != nil {
+			misfits.Add(true, problem.What, "-- Give both sides the same key.")
+		}
+
+		for _, column := range table.From.Columns {
+			misfits.Add(original.Find(column.Name) < 0, table.Name.String()+" has no column "+column.Name, "-- Give both sides the same columns.")
+		}
+	}
+
+	slot, versions := a.reverseSlot(a.opposite), lists.Map(tables, func(table db.Placement) *db.Table { return table.From })
+	problems, err := a.opposite.Source.Check(ctx, slot, versions)
+	if err := cmp.Or(err, stopFor(reverseProblems(append(problems, findPartial(tables)...), misfits))); err != nil {
+		return err
+	}
+
+	return a.opposite.Source.Capture(ctx, slot, versions)
+}
+
+// prepareReverse creates the slot, which waits for open transactions. It also tries the rest, so that a problem shows before the pause.
+func (a *attempt) prepareReverse(ctx context.Context) error {
+	if !a.Reverses {
+		return nil
+	}
+
+	a.OnPhase("creating the slot for the way back; this waits for the open transactions of the target's server")
+	return a.withState(ctx, func(_ db.Session, known *state) error {
+		if err := a.captureReverse(ctx, known); err != nil {
+			return err
+		}
+
+		if _, err := a.opposite.Source.Start(ctx, a.reverseSlot(a.opposite)); err != nil {
+			return err
+		}
+
+		_, err := a.makeSeed(ctx, known)
+		return err
+	})
+}
+
+// makeSeed returns nil without Reverses.
+func (a *attempt) makeSeed(ctx context.Context, known *state) (*seed, error) {
+	if !a.Reverses {
+		return nil, nil
+	}
+
+	first, err := a.describeReverse(ctx, known)
+	if err != nil {
+		return nil, err
+	}
+
+	session, err := a.opposite.Target.Connect(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer session.Close()
+
+	if _, err := a.opposite.requireSides(ctx, session, first, a.ownedTables(first), toContinue); err != nil {
+		return nil, err
+	}
+
+	return a.replaceEarlier(ctx, session, first)
+}
+
+// describeReverse returns a state whose position is after all that the sync has written to the target.
+func (a *attempt) describeReverse(ctx context.Context, known *state) (*state, error) {
+	if err := a.captureReverse(ctx, known); err != nil {
+		return nil, err
+	}
+
+	source := a.opposite.Source
+	tables, tablesErr := a.reverseTables(ctx, known)
+	identity, _, identityErr := source.Identify(ctx)
+	now, err := source.Now(ctx)
+	if err := cmp.Or(tablesErr, identityErr, err); err != nil {
+		return nil, err
+	}
+
+	first := &state{
+		head: head{Format: format, Identity: identity, Slot: a.reverseSlot(a.opposite)}, tables: map[db.Name]*tableState{},
+		unsaved: map[string][]byte{scopeItem: encode(a.Scope), choicesItem: encode(a.Choices), fenceItem: encode(a.ID)},
+	}
+	for _, table := range tables {
+		first.saveTable(&tableState{Name: table.Name, Live: table.From})
+	}
+
+	first.Position, first.Evidence, err = source.(db.Prover).Prove(ctx, first.Slot, db.Delivered{Position: now})
+	return first, err
+}
+
+// replaceEarlier returns a seed that also removes what a finished sync with the same name has left in the source.
+func (a *attempt) replaceEarlier(ctx context.Context, session db.Session, first *state) (*seed, error) {
+	earlier, err := loadState(ctx, session, headItem)
+	if err != nil {
+		return nil, err
+	}
+
+	if earlier.Slot != "" && !earlier.IsFinished {
+		return nil, fault.Permanent(errors.New("the way back needs the name "+a.Reverse+", which another sync into the source has"), "end that sync, or switch without --reverse")
+	}
+
+	if earlier.Identity == first.Identity { // its end may have been interrupted
+		first.FormerSlots = []string{earlier.Slot}
+	}
+
+	first.unsaved[headItem] = encode(first.head)
+	_, items, err := session.State(ctx)
+	for name := range items {
+		if _, isReplaced := first.unsaved[name]; !isReplaced {
+			first.unsaved[name] = nil
+		}
+	}
+
+	return &seed{Term: earlier.term, Items: first.unsaved}, err
+}
+
+// plantSeed stores the seed in the source, at most once. It returns Switched.Reverse.
+func (s *Sync) plantSeed(ctx context.Context, decided switchState) (reverse string, err error) {
+	if reverse = decided.Reverse; decided.Seed == nil {
+		return reverse, nil
+	}
+
+	err = s.withOpposite(reverse, func(opposite *Sync) error {
+		session, err := opposite.Target.Connect(ctx, 0)
+		if err != nil {
+			return err
+		}
+		defer session.Close()
+
+		known, err := loadState(ctx, session, headItem)
+		if err != nil || known.Slot == decided.reverseSlot(opposite) {
+			return err
+		}
+
+		// Only the fence shows that this is the right source, and that it has not changed.
+		isSealed, err := s.fenceOf(decided).IsSealed(ctx)
+		if err != nil {
+			return err
+		}
+
+		if isSealed && known.term == decided.Seed.Term {
+			return session.Commit(ctx, db.Update{Term: known.term, IsClaim: true, Items: decided.Seed.Items})
+		}
+
+		s.Log.Warn("the way back is given up, since the source has lost its fence or has got another sync")
+		reverse = ""
+		return s.releaseReverse(ctx, decided)
+	})
+	return reverse, err
+}
+
+func (s *Sync) releaseReverse(ctx context.Context, attempt switchState) error {
+	if attempt.Reverse == "" {
+		return nil
+	}
+
+	return s.withOpposite(attempt.Reverse, func(opposite *Sync) error { return opposite.Source.Release(ctx, attempt.reverseSlot(opposite)) })
+}
