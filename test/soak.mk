@@ -72,9 +72,9 @@ SEED ?= $(shell date +%s)
 soak-rows rows:
 	MQB_ROWS_TABLES=$(TABLES) MQB_ROWS_SEED=$(SEED) $(SOAK_TEST) -parallel 6 -run 'TestRandomTables/$(INPUTS)' ./test/system/rows -all
 
-# Random migrations through syncs and capture routes: 1,000 from PostgreSQL, and 500 from MySQL and MariaDB.
-# On two cores, each of the four takes up to 20 minutes. HISTORIES=mysql:250 runs one.
-HISTORIES := postgres:500 postgres18:500 mysql:250 mariadb:250
+# Random migrations through syncs and capture routes: 1,000 from PostgreSQL, and 750 from MySQL and MariaDB.
+# On two cores, each of the five takes up to 20 minutes. HISTORIES=mysql:250 runs one.
+HISTORIES := postgres:500 postgres18:500 mysql:250 mysql84:250 mariadb:250
 soak-histories:
 	status=0; for run in $(HISTORIES); do \
 		MQB_HISTORY_SEEDS=$$(date +%s)000+$${run#*:} $(SOAK_TEST) -v -run "TestHistories/$${run%:*}$$" ./test/system/histories || status=1; \

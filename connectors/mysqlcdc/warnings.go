@@ -134,7 +134,7 @@ func (s *server) tableWarnings(ctx context.Context, table capture.Listed) (warni
 
 	if !s.Settings.LogsCascades() && binlog.HasCascade(create) {
 		warn("has a foreign key with CASCADE or SET NULL, and the server doesn't log the rows that it changes" +
-			" (change them in the application, or use MySQL 9.6 or later with innodb_native_foreign_keys = OFF)")
+			" (use mqbctl sync, which applies them, or MySQL 9.6 or later with innodb_native_foreign_keys = OFF)")
 	}
 
 	if table.Kind == dial.KindVersioned {

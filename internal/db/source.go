@@ -125,6 +125,8 @@ const (
 	// EventPurged says that the rows of Partition are gone. Only Table.ID is used. The table is copied again unless its
 	// last version has this partition.
 	EventPurged
+	// EventReferenced is a delete or an update that may set off a watched Cascade. Table has only the referenced columns.
+	EventReferenced
 )
 
 // Event is a step of a Stream.
@@ -140,6 +142,8 @@ type Event struct {
 	// New is the row after an insert or an update. An update may have Unchanged values, but not in the key
 	// or in a table without one.
 	New Row
+	// HasChange means that the EventChange of the same row follows an EventReferenced.
+	HasChange bool
 	// Position is the text of the Position after an EventCommit.
 	Position []byte
 	// Evidence is the text of a Prover's Evidence at an EventCommit. It is empty until the stream has some, and never afterwards.

@@ -61,6 +61,8 @@ type Table struct {
 	Logged any `json:"-"`
 	// Rows is an estimate, for showing progress.
 	Rows int64 `json:"-"`
+	// IsReadWhole asks the Snapshot of a Cascader for the rows of one moment, although the table has a key.
+	IsReadWhole bool `json:"-"`
 	// Inherit is set if a log tells only the columns. It derives Indexes and Partitions from the previous version.
 	Inherit func(changes *Difference) ([]Index, []Partition) `json:"-"`
 	// Spell appends a value that isn't NULL as payloads spell it, which is JSON. It is nil if rows have
@@ -130,4 +132,4 @@ func (t *Table) Find(name string) int {
 }
 
 // NeedsOneSnapshot reports whether the log can't correct rows of different moments. That takes a key, and all changes.
-func (t *Table) NeedsOneSnapshot() bool { return len(t.Key) == 0 || t.Unlogged != nil }
+func (t *Table) NeedsOneSnapshot() bool { return len(t.Key) == 0 || t.Unlogged != nil || t.IsReadWhole }

@@ -17,6 +17,20 @@ func (f *follower) applyChanges(ctx context.Context, changes []change) error {
 	f.projected = f.projected[:0]
 	for i := range changes {
 		c := &changes[i]
+		if c.kind == db.EventReferenced {
+			if err := f.queueCascade(ctx, c); err != nil {
+				return err
+			}
+
+			continue
+		}
+
+		if f.cascading.rows > 0 && !c.isReferenced && !f.mayOvertakeCascades(c) {
+			if err := f.flush(ctx); err != nil {
+				return err
+			}
+		}
+
 		table := f.byID[c.table.ID]
 		if table.IsGone && c.kind == db.EventRewritten {
 			if err := f.noticeReturn(ctx, table); err != nil {
@@ -67,6 +81,7 @@ func (f *follower) applyChange(ctx context.Context, to *destination, c *change) 
 	}
 
 	f.touch(to)
+	to.noteTexts(next.new)
 	if key := to.From.Key; c.op == message.OpUpdate && len(key) > 0 && len(next.old) > 0 && !isSameRow(key, next.old, next.new) {
 		return f.move(ctx, next)
 	}
@@ -100,14 +115,14 @@ func (f *follower) move(ctx context.Context, c write) error {
 		}
 	}
 
-	if err := f.flush(ctx); err != nil {
-		return err
-	}
+	return f.flushWith(ctx, func() error { return f.applyMove(ctx, c) })
+}
 
-	err := f.applySets(ctx, []*db.Set{{Placement: to.Placement, Moves: []db.Move{{Old: c.old, New: c.new}}}})
+func (f *follower) applyMove(ctx context.Context, c write) error {
+	err := f.applySets(ctx, []*db.Set{{Placement: c.to.Placement, Moves: []db.Move{{Old: c.old, New: c.new}}}})
 	if errors.Is(err, db.ErrOrder) {
 		// A repair may have written the row with its new key already.
-		return f.copyAgain(table, "the target refuses the new key of a row")
+		return f.copyAgain(c.to.table, "the target refuses the new key of a row")
 	}
 
 	return err
@@ -150,13 +165,17 @@ func (f *follower) noteRewrites(taken *chunk) {
 	}
 }
 
-func (f *follower) flush(ctx context.Context) error {
-	writes := f.writes
-	if f.writes = f.writes[:0]; len(writes) == 0 {
+func (f *follower) flush(ctx context.Context) error { return f.flushWith(ctx, nil) }
+
+// flushFirst applies some of the waiting writes.
+func (f *follower) flushFirst(ctx context.Context, count int) error {
+	if count == 0 {
 		return nil
 	}
 
-	return f.applyWrites(ctx, writes)
+	err := f.applyWrites(ctx, f.writes[:count])
+	f.writes = append(f.writes[:0], f.writes[count:]...)
+	return err
 }
 
 // applySets lets a route notice a target that doesn't answer.

@@ -23,6 +23,7 @@ type destination struct {
 	incomplete [][]byte
 
 	traced
+	cascaded
 }
 
 // write is a change for one destination. Only moves and tables without a key have both rows.

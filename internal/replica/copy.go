@@ -31,6 +31,7 @@ type copier struct {
 	term     uint64
 	slot     string
 	snapshot db.Snapshot
+	cascades map[string][]db.Cascade // in the view of snapshot
 	workers  int
 	tasks    []copyTask
 	turn     chan struct{} // see commitRows
@@ -66,7 +67,7 @@ func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copie
 		return nil, err
 	}
 
-	if c.snapshot, err = r.Source.Snapshot(ctx, tables); err != nil {
+	if err := c.openSnapshot(ctx, tables); err != nil {
 		return nil, err
 	}
 
@@ -88,9 +89,14 @@ func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copie
 			continue // it was renamed a moment ago
 		}
 
+		if table.IsReadWhole {
+			version = new(*version)
+			version.IsReadWhole = true
+		}
+
 		resumed, err := r.findResumable(ctx, table, version)
 		if err == nil && resumed == nil {
-			err = r.prepareTable(ctx, c.snapshot, table, version)
+			err = r.prepareTable(ctx, c.snapshot, table, version, c.cascades[version.ID])
 		}
 
 		if err != nil {
@@ -140,7 +146,7 @@ func (c *copier) hasUnresumableTable() bool {
 	return slices.ContainsFunc(c.tasks, func(task copyTask) bool { return task.table.From.NeedsOneSnapshot() })
 }
 
-func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *tableState, version *db.Table) error {
+func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *tableState, version *db.Table, cascades []db.Cascade) error {
 	err := r.refuseLeak(table, version)
 	if err != nil {
 		return err
@@ -178,7 +184,7 @@ func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *tab
 		return err
 	}
 
-	table.NeedsCopy, table.copy = false, &copyState{Table: version, View: snapshot.View(), Ranges: ranges, Estimate: version.Rows}
+	table.NeedsCopy, table.copy = false, &copyState{Table: version, View: snapshot.View(), Ranges: ranges, Cascades: cascades, Estimate: version.Rows}
 	r.saveTable(table)
 	r.saveCopy(table)
 	return r.commit(ctx, 0)
@@ -269,6 +275,10 @@ func (c *copier) runTask(ctx context.Context, session db.Session, task copyTask)
 		return err
 	}
 
+	if err := c.noteLastView(ctx, table); err != nil {
+		return err
+	}
+
 	table.state.IsLoaded = true
 	return c.owner.commitIn(ctx, session, c.term, map[string][]byte{copyPrefix + table.items.hash(): encode(table.state)})
 }
@@ -282,7 +292,7 @@ func (c *copier) load(ctx context.Context, session db.Session, task copyTask) (i
 		rows := c.snapshot.Rows(table.From, table.state.Ranges[task.number])
 		count, err := session.Load(ctx, table.Staged, c.witnessed(session, rows))
 		if viewed, ok := rows.(db.ViewedRows); ok && err == nil && table.From.NeedsOneSnapshot() && viewed.View() != "" {
-			table.state.View = viewed.View()
+			err = c.adoptView(ctx, session, table, viewed.View())
 		}
 
 		if !errors.Is(err, db.ErrDeadlock) || deadlocks == maxDeadlocks {

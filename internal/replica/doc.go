@@ -49,6 +49,19 @@
 // The table gets its new columns in that transaction too. If the sync has created it, it also takes the types and the key
 // of its staging table. A table of the user stops the sync instead, before the copy.
 //
+// # A log without cascades
+//
+// MySQL before 9.6 and MariaDB log the change of a parent, but not what its foreign keys do. So each table stores the
+// cascades that can reach it, as they were in the view of its copy. If one of them changes, the table is stale.
+//
+// The follower deletes or updates the rows that refer to the parent. For the next level, it first reads their keys from
+// the target. That needs a middle table with exactly the rows of that moment, so tables are copied level by level: a
+// table's view is after the last row that was read of those above it.
+//
+// A row of a copy may be later than a cascade. Deleting it or setting it to NULL is harmless: if it refers to that value
+// afterwards, a later change in the log brings it back. But the log lacks the rows of ON UPDATE CASCADE, and a cycle has no
+// first level. If these meet a copy, the table is read again in one snapshot. All else that can't be proved makes it stale.
+//
 // # A log without migrations
 //
 // PostgreSQL doesn't log what ALTER TABLE does, and its catalog shows only the present. So a follower surveys the

@@ -54,6 +54,10 @@ type follower struct {
 	ahead      aheadRows
 	incomplete []*destination
 	observed   *observation // waits until the stream has passed it
+
+	// edges has the cascades that the log lacks, by their parents.
+	edges     map[db.Name][]*edge
+	cascading cascadeBatch
 }
 
 // followed is a table with its destinations. Each may be nil.
@@ -90,6 +94,7 @@ func (r *run) follow(ctx context.Context, copied <-chan struct{}) error {
 	}
 
 	f.addTables()
+	f.watchCascades()
 
 	observations := make(chan *observation)
 	group.Go(func() error { return f.inbox.read(streaming) })

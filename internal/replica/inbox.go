@@ -3,6 +3,7 @@ package replica
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"unsafe"
 
@@ -23,6 +24,15 @@ type change struct {
 	detail   string // the Reason or the Partition
 	// isForLive and isForStaging say which tables don't have its transaction yet.
 	isForLive, isForStaging bool
+	// isReferenced means that the previous change is the db.EventReferenced of its row. Only that one has views.
+	isReferenced bool
+	views        *viewSet
+}
+
+// viewSet says which views have a transaction. Transactions share it for as long as it holds.
+type viewSet struct {
+	isApplied bool
+	has       map[db.View]bool
 }
 
 // boundary is the end of a transaction: the number of changes before it, and the position there.
@@ -90,6 +100,11 @@ type inbox struct {
 	// awaitsColumns joins transactions while the stream lacks columns, until heldBytes reaches maxHeldBytes.
 	awaitsColumns bool
 	heldBytes     int
+	// watched has the views that matter to cascades. views is the last answer for them.
+	watched []db.View
+	views   *viewSet
+	// awaitsChange is the HasChange of the last event. A chunk doesn't end there.
+	awaitsChange bool
 
 	// mu is held from the first event of a transaction to its last, unless the chunk is full.
 	mu      sync.Mutex
@@ -157,8 +172,10 @@ func (in *inbox) readTransaction(ctx context.Context, event *db.Event) (err erro
 			in.heldBytes += in.filling.size() - size
 		}
 
-		if err := in.awaitRoom(ctx, 2*chunkBytes); err != nil {
-			return err
+		if in.awaitsChange = event.HasChange; !in.awaitsChange {
+			if err := in.awaitRoom(ctx, 2*chunkBytes); err != nil {
+				return err
+			}
 		}
 
 		if event, err = in.stream.Next(ctx); err != nil {
@@ -197,7 +214,25 @@ func (in *inbox) awaitRoom(ctx context.Context, limit int) (err error) {
 	return err
 }
 
+func (in *inbox) findViews() *viewSet {
+	isApplied := in.applied != "" && in.stream.IsIn(in.applied)
+	differs := func(view db.View) bool { return in.views.has[view] != in.stream.IsIn(view) }
+	if in.views == nil || in.views.isApplied != isApplied || slices.ContainsFunc(in.watched, differs) {
+		in.views = &viewSet{isApplied: isApplied, has: map[db.View]bool{}}
+		for _, view := range in.watched {
+			in.views.has[view] = in.stream.IsIn(view)
+		}
+	}
+
+	return in.views
+}
+
 func (in *inbox) add(event *db.Event) {
+	if c := in.filling; event.Kind == db.EventReferenced {
+		c.changes = append(c.changes, change{kind: event.Kind, op: event.Op, table: event.Table, old: c.keep(event.Old), new: c.keep(event.New), views: in.findViews()})
+		return
+	}
+
 	known := in.versions[event.Table.ID]
 	if known == nil {
 		return
@@ -205,7 +240,7 @@ func (in *inbox) add(event *db.Event) {
 
 	view, isStaged := in.copied[event.Table.ID]
 	added := change{
-		kind: event.Kind, op: event.Op, table: event.Table, detail: cmp.Or(event.Partition, event.Reason),
+		kind: event.Kind, op: event.Op, table: event.Table, detail: cmp.Or(event.Partition, event.Reason), isReferenced: in.awaitsChange,
 		isForLive: in.applied == "" || !in.stream.IsIn(in.applied), isForStaging: isStaged && !in.stream.IsIn(view),
 	}
 	if !added.isForLive && !added.isForStaging {

@@ -57,6 +57,8 @@ type TableStatus struct {
 	Unlogged *db.Problem `json:"unlogged,omitempty"`
 	// Audit is nil if the table was not audited since its last copy or repair.
 	Audit *AuditResult `json:"audit,omitempty"`
+	// HasCascades means that the sync derives some changes from the rows that the target has.
+	HasCascades bool `json:"-"`
 }
 
 // ReadStatus reads the status through a session of the target.
@@ -100,7 +102,7 @@ func ReadPosition(ctx context.Context, session db.Session) (db.Position, error) 
 }
 
 func (t *tableState) status() TableStatus {
-	status := TableStatus{Name: t.Name, Phase: PhaseFollowing, Reason: t.Stale, Unlogged: t.Unlogged}
+	status := TableStatus{Name: t.Name, Phase: PhaseFollowing, Reason: t.Stale, Unlogged: t.Unlogged, HasCascades: len(t.Cascades) > 0}
 	switch {
 	case t.IsGone:
 		status.Phase, status.Unlogged = PhaseGone, nil

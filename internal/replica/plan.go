@@ -90,6 +90,7 @@ func (r *run) takeFindings(ctx context.Context) error {
 	}
 
 	clear(r.staleTables)
+	r.takeDoubts()
 	return nil
 }
 
@@ -120,7 +121,7 @@ func (r *run) captureTables(ctx context.Context) ([]db.Placement, error) {
 
 	r.markRewritten(placements)
 	r.noteUnlogged(placements)
-	return placements, nil
+	return placements, r.recheckCascades(ctx, placements)
 }
 
 // describeCaptured renews the versions, since a Capture may change them.

@@ -218,6 +218,7 @@ func (f *follower) markPublished(table *tableState) {
 	delete(f.setbacks, table.Name)
 	table.Base, table.Stale = nil, ""
 	table.IsRekeyed, table.IsUnsure, table.IsSuccessor = false, false, false
+	table.Cascades, table.HoldsOthers, table.IsReadWhole = table.copy.Cascades, false, false
 	f.unsaved[table.auditItem()] = nil
 	f.removeCopy(table)
 	f.saveTable(table)

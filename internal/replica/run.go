@@ -63,6 +63,9 @@ type run struct {
 
 	// staleTables has what the last round found out, by the ID of the table.
 	staleTables map[string]string
+	// doubtedTables has those of them that a cascade has outdated, and wholeTables those that need one snapshot, by name.
+	doubtedTables, wholeTables map[db.Name]bool
+	hasCheckedCascades         bool
 	// interruptions has an error for each table that the last copier has given up, by its name.
 	interruptions sync.Map
 	// lastRefusal is the text of the last error for which a round was repeated.
@@ -81,6 +84,7 @@ type run struct {
 // retries. A later Run continues after the last commit.
 func (s *Sync) Run(ctx context.Context, job Job) error {
 	r := &run{Sync: s, Job: job, staleTables: map[string]string{}, repeats: map[uint64]int{}, setbacks: map[db.Name]setback{}}
+	r.doubtedTables, r.wholeTables = map[db.Name]bool{}, map[db.Name]bool{}
 	defer r.closeSession()
 
 	err := r.claim(ctx)

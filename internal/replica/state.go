@@ -113,6 +113,11 @@ type tableState struct {
 	HasLeftover bool `json:"leftover,omitempty"`
 	// Unlogged says which of its changes the log lacks.
 	Unlogged *db.Problem `json:"unlogged,omitempty"`
+	// Cascades can change the published table without changes in the log.
+	Cascades []db.Cascade `json:"cascades,omitempty"`
+	// After a cascade has outdated a copy, the others may have to wait for the next one, and it may need one snapshot.
+	HoldsOthers bool `json:"holds_others,omitempty"`
+	IsReadWhole bool `json:"read_whole,omitempty"`
 	targetFacts
 
 	copy *copyState
@@ -138,6 +143,9 @@ type copyState struct {
 	// View is that of the first snapshot.
 	View   db.View    `json:"view"`
 	Ranges []db.Range `json:"ranges"`
+	// Cascades are those in View. If there are some, and the rows are of different moments, none is later than LastView.
+	Cascades []db.Cascade `json:"cascades,omitempty"`
+	LastView db.View      `json:"last_view,omitempty"`
 	// Estimate is the expected number of rows.
 	Estimate int64 `json:"estimate,omitempty"`
 	// IsLoaded means that it has all ranges and its key.
@@ -258,7 +266,9 @@ func (s *state) has(condition func(*tableState) bool) bool {
 func hasCopy(table *tableState) bool { return table.copy != nil }
 func isStale(table *tableState) bool { return table.Stale != "" }
 
-func isAwaited(table *tableState) bool { return isStale(table) || table.IsSuccessor }
+func isAwaited(table *tableState) bool {
+	return isStale(table) || table.IsSuccessor || table.HoldsOthers
+}
 
 func (s *state) saveTable(table *tableState) {
 	s.tables[table.Name] = table

@@ -109,6 +109,15 @@ func (s *Session) patchRows(ctx context.Context, p *Plan, set *db.Set) (err erro
 
 // appendUpdate appends a statement that gives the row with the key of old the values of row.
 func (s *Session) appendUpdate(dst []byte, p *Plan, old, row db.Row, setsKey bool) (_ []byte, err error) {
+	if dst, err = s.appendAssignments(dst, p, row, setsKey); err != nil {
+		return dst, err
+	}
+
+	return s.appendKeyCondition(append(dst, " WHERE "...), p, old)
+}
+
+// appendAssignments appends an UPDATE without its condition.
+func (s *Session) appendAssignments(dst []byte, p *Plan, row db.Row, setsKey bool) (_ []byte, err error) {
 	dst = append(append(append(dst, s.update...), p.Table.Quoted...), " SET "...)
 	start := len(dst)
 	for _, i := range p.Written {
@@ -130,7 +139,7 @@ func (s *Session) appendUpdate(dst []byte, p *Plan, old, row db.Row, setsKey boo
 		dst = append(append(append(dst, first...), '='), first...)
 	}
 
-	return s.appendKeyCondition(append(dst, " WHERE "...), p, old)
+	return dst, nil
 }
 
 func (s *Session) upsertRows(ctx context.Context, p *Plan, lists ...[]db.Row) error {

@@ -26,6 +26,8 @@ func (c *comparison) refuseRepair() string {
 		return "the sync may still bring these changes; let it catch up"
 	case c.lapse == SyncStopped && !c.hasKey():
 		return "the table has no key, so the sync might apply the same changes again; start the sync first"
+	case c.lapse == SyncStopped && c.hasCascades[c.Name]:
+		return "the sync needs its present rows to apply cascades; start the sync first"
 	}
 
 	return ""

@@ -60,6 +60,8 @@ type verifier struct {
 	tracker tracker
 	audit   *replica.Audit // nil in Run
 	phases  map[db.Name]replica.Phase
+	// hasCascades is replica.TableStatus.HasCascades.
+	hasCascades map[db.Name]bool
 	// damaged has the tables that wait for their repair. Linked tables have to be repaired together.
 	damaged []*comparison
 }
@@ -117,10 +119,10 @@ func Run(ctx context.Context, sync *replica.Sync, options Options) (Report, erro
 
 func (v *verifier) readPhases(ctx context.Context) (replica.Status, error) {
 	status, err := replica.ReadStatus(ctx, v.session)
-	v.phases = map[db.Name]replica.Phase{}
+	v.phases, v.hasCascades = map[db.Name]replica.Phase{}, map[db.Name]bool{}
 	for _, table := range status.Tables {
 		if !status.IsFinished {
-			v.phases[table.Name] = table.Phase
+			v.phases[table.Name], v.hasCascades[table.Name] = table.Phase, table.HasCascades
 		}
 	}
 

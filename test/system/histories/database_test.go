@@ -24,6 +24,7 @@ const (
 	postgres   system = "postgres"
 	postgres18 system = "postgres18"
 	mysql      system = "mysql"
+	mysql84    system = "mysql84"
 	mariadb    system = "mariadb"
 	sqlite     system = "sqlite"
 	// captureRoute is a target that a route writes, and not a sync.
@@ -31,7 +32,7 @@ const (
 )
 
 func (s system) isPostgres() bool { return s == postgres || s == postgres18 }
-func (s system) isMySQL() bool    { return s == mysql || s == mariadb }
+func (s system) isMySQL() bool    { return s == mysql || s == mysql84 || s == mariadb }
 
 // quiet keeps the logs of servers out of reports. They are full of refused statements.
 type quiet struct{ testing.TB }
@@ -78,8 +79,12 @@ func startMySQL(t testing.TB, kind system) *harness.MySQLAccess {
 	}
 
 	// MySQL needs a file for each partition.
-	return &harness.StartMySQL8(t, append(args, "--innodb-file-per-table=1", "--innodb-log-writer-threads=OFF", "--tls-version=",
-		"--default-authentication-plugin=mysql_native_password")...).MySQLAccess
+	args = append(args, "--innodb-file-per-table=1", "--innodb-log-writer-threads=OFF")
+	if kind == mysql84 {
+		return &harness.StartMySQL84(t, args...).MySQLAccess
+	}
+
+	return &harness.StartMySQL8(t, append(args, "--tls-version=", "--default-authentication-plugin=mysql_native_password")...).MySQLAccess
 }
 
 // database is a source or a target, with one session. It serves one history after another.
@@ -190,7 +195,7 @@ func (d *database) clear() error {
 	case d.isPostgres():
 		return d.exec(clearPostgres)
 	case d.isMySQL():
-		return d.exec(strings.ReplaceAll("DROP DATABASE @; CREATE DATABASE @; USE @", "@", d.name))
+		return d.exec(strings.ReplaceAll("SET foreign_key_checks = 1; DROP DATABASE @; CREATE DATABASE @; USE @", "@", d.name))
 	}
 
 	d.close()

@@ -9,7 +9,8 @@
 //
 //	MQB_HISTORY_SEEDS     seeds such as 7,20-29, or 500+100 for a hundred from 500
 //	MQB_HISTORY_FILES     a pattern of files with histories to play
-//	MQB_HISTORY_TARGETS   some of postgres, postgres18, mysql, mariadb, sqlite and route
+//	MQB_HISTORY_TARGETS   some of postgres, postgres18, mysql, mysql84, mariadb, sqlite and route
+//	MQB_HISTORY_CASCADES  if set, each history of MySQL or MariaDB has foreign keys, instead of every third
 //	MQB_HISTORY_SHRINK    seconds for shrinking each kind of failure; 0 turns it off
 //	MQB_HISTORY_PATIENCE  seconds that mqbctl may take to catch up
 //	MQB_HISTORY_WORKERS   how many histories run at the same time

@@ -24,12 +24,19 @@ type generator struct {
 	undo, redo string
 	indexes    []index
 	partitions bool
+	// cascades means that the tables have foreignKeys.
+	cascades    bool
+	foreignKeys []foreignKey
 }
 
 func generate(seed uint64) func(*player) {
 	return func(p *player) {
 		g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), system: p.source.system, player: p}
-		g.setUp()
+		if g.cascades = g.isMySQL() && (seed%3 == 0 || setting("CASCADES", "") != ""); g.cascades {
+			g.setUpCascades()
+		} else {
+			g.setUp()
+		}
 
 		for range 1 + g.IntN(2) {
 			g.episode()
@@ -143,6 +150,9 @@ func (g *generator) action() {
 	switch {
 	case !exists:
 		g.createTable(current)
+		return
+	case g.cascades && (len(g.migrations) == 0 || g.chance(75)):
+		g.changeLinkedRows()
 		return
 	case g.chance(30):
 		g.changeRows(current)

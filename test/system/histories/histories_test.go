@@ -23,15 +23,22 @@ func TestMain(m *testing.M) { harness.Main(m) }
 func TestHistories(t *testing.T) {
 	program := findProgram(t)
 
-	for _, run := range []struct {
+	type run struct {
 		source         system
 		targets, seeds string
-	}{
+	}
+
+	runs := []run{
 		{postgres, "postgres,sqlite,route", "1-12"},
 		{postgres18, "postgres18,sqlite,route", "13-24"},
 		{mysql, "mysql,postgres,route", "1-6"},
 		{mariadb, "mariadb,postgres,route", "7-12"},
-	} {
+	}
+	if setting("SEEDS", "")+setting("FILES", "") != "" {
+		runs = append(runs, run{source: mysql84, targets: "mysql84,sqlite,route"})
+	}
+
+	for _, run := range runs {
 		t.Run(string(run.source), func(t *testing.T) {
 			histories := listHistories(t, run.source, run.seeds)
 			stages := newStages(t, program, run.source, setting("TARGETS", run.targets), min(len(histories), number(t, setting("WORKERS", "8"))))

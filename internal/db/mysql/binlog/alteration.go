@@ -18,6 +18,8 @@ type Alteration struct {
 	Partitioning Partitioning
 	// NewDefaults has the columns of ALTER COLUMN.
 	Dropped, NewDefaults, DroppedIndexes []string
+	// DroppedConstraints may be foreign keys.
+	DroppedConstraints []string
 	// Rewrite says why values may change in a way that the types of the columns don't show, or is "".
 	Rewrite string
 }
@@ -124,9 +126,15 @@ func (a *Alteration) parseDrop(p *parser) {
 		a.Rewrite = changedKey
 	case p.accept("SYSTEM", "VERSIONING"):
 		a.Rewrite = "its history was removed"
-	case p.accept("INDEX"), p.accept("KEY"), p.accept("CONSTRAINT"):
+	case p.accept("INDEX"), p.accept("KEY"):
 		a.dropIndex(p.column())
-	case !p.peek().is("FOREIGN", "CHECK", "PARTITION"):
+	case p.accept("CONSTRAINT"):
+		name := p.column()
+		a.dropIndex(name)
+		a.DroppedConstraints = append(a.DroppedConstraints, name)
+	case p.accept("FOREIGN", "KEY"):
+		a.DroppedConstraints = append(a.DroppedConstraints, p.column())
+	case !p.peek().is("CHECK", "PARTITION"):
 		a.Dropped = append(a.Dropped, p.column())
 	}
 }

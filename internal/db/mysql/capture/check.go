@@ -1,7 +1,6 @@
 package capture
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -267,7 +266,6 @@ func (c *checker) checkTables(ctx context.Context, session dial.Querier, listed 
 
 		c.checkColumns(table)
 		c.checkStorage(table, listed[i])
-		c.checkForeignKeys(table.Name, create)
 	}
 
 	return tables, nil
@@ -305,28 +303,5 @@ func (c *checker) checkStorage(table *Table, listed Listed) {
 		c.refuse(hasEngine+" and no key, so changes during its copy would arrive twice", toInnoDB)
 	case listed.IgnoresSnapshots():
 		c.warn(hasEngine+", which has no transactions, so the target may briefly be ahead of the other tables", toInnoDB)
-	}
-}
-
-func (c *checker) checkForeignKeys(table binlog.Name, create string) {
-	if c.settings.LogsCascades() || !binlog.HasCascade(create) {
-		return
-	}
-
-	for _, key := range binlog.ParseDefinition(create, table.Schema).Items {
-		if key.Kind != binlog.ItemForeignKey || !binlog.HasCascade(key.Actions) {
-			continue
-		}
-
-		key.Actions = ""
-		alter := "ALTER TABLE " + QuoteTable(table)
-		fix := fmt.Sprintf("%s DROP FOREIGN KEY %s; %[1]s ADD %[3]s;", alter, dial.QuoteName(key.Name), foreignKeyText(key))
-		restart := ""
-		if c.settings["innodb_native_foreign_keys"] != "" {
-			restart = "-- restart the server with innodb_native_foreign_keys = OFF"
-		}
-
-		c.refuse(fmt.Sprintf("foreign key %s of %s has CASCADE or SET NULL, and the server doesn't log the rows that it changes."+
-			" Leave out the table, use MySQL 9.6 or later, or let the application change these rows", key.Name, table), cmp.Or(restart, fix))
 	}
 }

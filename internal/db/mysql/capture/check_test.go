@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -27,11 +26,7 @@ func TestCheckNamesAllProblemsWithFixesThatWork(t *testing.T) {
 		d.url = d.server.UserURL(t, d.name, harness.MySQLRights{Database: "SELECT", Server: "REPLICATION CLIENT"})
 		d.choose(db.Selection{})
 
-		want := []string{"binlog_row_image", "binlog_row_metadata", "read the binary log", "lock the tables", "CASCADE", "MyISAM"}
-		if !d.isMariaDB { // it logs cascades
-			want = append(want[:4], want[5])
-		}
-
+		want := []string{"binlog_row_image", "binlog_row_metadata", "read the binary log", "lock the tables", "MyISAM"}
 		problems := d.problems()
 		if len(problems) != len(want) {
 			t.Fatalf("got %+v", problems)
@@ -94,13 +89,4 @@ func TestCheckThatLacksARightNamesTheGrant(t *testing.T) {
 			t.Errorf("after the grants: %+v", problems)
 		}
 	})
-}
-
-func TestCascadeThatIsAddedLaterStopsTheCopy(t *testing.T) {
-	d := newDatabase(t, &harness.MariaDB(t).MySQLAccess)
-	d.exec("CREATE TABLE t (id int PRIMARY KEY, parent int)")
-	d.follow(d.now()).expect("ALTER TABLE t ADD FOREIGN KEY (parent) REFERENCES t (id) ON DELETE SET NULL", "rewritten t")
-	if _, err := d.Snapshot(t.Context(), d.tables()); fault.Classify(err) != fault.ClassPermanent || !strings.Contains(err.Error(), "DROP FOREIGN KEY") {
-		t.Errorf("got %v", err)
-	}
 }

@@ -37,7 +37,7 @@ func (r *rangeRows) Each(ctx context.Context, each func(db.Row) error) error {
 
 	return relay.Each(ctx, each, func(ctx context.Context, queue *relay.Queue) error {
 		return r.snapshot.use(r.table, func(session *Session, table *copiedTable) error {
-			if r.part == "" && !table.hasChunks() {
+			if r.part == "" && (!table.hasChunks() || r.table.IsReadWhole) {
 				return r.readWhole(ctx, session, table, queue)
 			}
 
@@ -92,7 +92,7 @@ func (t *copiedTable) readChunks(ctx context.Context, session *Session, part key
 
 // readWhole reads a table with one query, ahead of the target. It can't resume after it has given way.
 func (r *rangeRows) readWhole(ctx context.Context, session *Session, table *copiedTable, queue *relay.Queue) error {
-	needsView := r.snapshot.needsView && len(table.Key) == 0
+	needsView := r.snapshot.needsView && (len(table.Key) == 0 || r.table.IsReadWhole)
 	hold, err := session.Hold(ctx, table.Name, needsView)
 	if err != nil {
 		return err

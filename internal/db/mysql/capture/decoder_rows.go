@@ -70,10 +70,15 @@ type Rows struct {
 	Data []byte
 	// HasPartialJSON means that the log has only the changed parts of JSON values. They can't be decoded.
 	HasPartialJSON bool
+	// SkipsForeignKeys means that the session had foreign_key_checks = 0, so nothing has cascaded.
+	SkipsForeignKeys bool
 
 	// logged has a bit for each column of the rows, and loggedAfter for those after an update.
 	logged, loggedAfter []byte
 }
+
+// noForeignKeyChecks is a flag of an event with rows.
+const noForeignKeyChecks = 2
 
 var operations = map[replication.EnumRowsEventType]message.Op{
 	replication.EnumRowsEventTypeInsert: message.OpInsert,
@@ -91,7 +96,7 @@ func (d *decoder) decodeRows(kind replication.EventType, sent *replication.RowsE
 	d.rowEntries++
 	d.entry.Rows = Rows{
 		Map: mapped, Op: operations[sent.Type()], Data: data, HasPartialJSON: kind == replication.PARTIAL_UPDATE_ROWS_EVENT,
-		logged: sent.ColumnBitmap1, loggedAfter: sent.ColumnBitmap2,
+		logged: sent.ColumnBitmap1, loggedAfter: sent.ColumnBitmap2, SkipsForeignKeys: sent.Flags&noForeignKeyChecks != 0,
 	}
 
 	return EntryRows, err

@@ -18,6 +18,7 @@ const rolledBack = "the log has changes that were rolled back"
 func (s *stream) handleStatement(ctx context.Context, entry *Entry) error {
 	statement := &entry.Statement
 	for _, effect := range statement.Effects {
+		s.noteParentEffect(effect, statement)
 		if err := s.handleEffect(ctx, effect.Kind, effect.Table, statement); err != nil {
 			return err
 		}
@@ -137,6 +138,8 @@ func (s *stream) truncate(ctx context.Context, table *followed) error {
 }
 
 func (s *stream) alter(ctx context.Context, statement *binlog.Alteration, query string, session binlog.Session) error {
+	defer s.alterLinks(statement, query) // afterwards, so that a table that is copied again is still checked for leaks
+
 	table := s.find(statement.Table)
 	if table == nil || table.rewrittenIn == s.transaction.number {
 		return nil
@@ -152,8 +155,8 @@ func (s *stream) alter(ctx context.Context, statement *binlog.Alteration, query 
 
 	pending := cmp.Or(table.pending, &alteration{Table: db.Name(table.name)})
 	reason := cmp.Or(statement.Rewrite, pending.add(statement, table.version))
-	if binlog.HasCascade(query) && !s.Settings.LogsCascades() { // the copy refuses the table while it has this key
-		reason = "it got a foreign key whose changes the server doesn't log"
+	if binlog.HasCascade(query) && !s.Settings.LogsCascades() {
+		reason = changedCascades
 	}
 
 	if reason != "" {

@@ -41,6 +41,9 @@ type stream struct {
 	prepared  map[string][]*followed
 	scope     string
 	hasWarned bool
+	// These have the watched cascades.
+	parents      map[binlog.Name]*parent
+	linksByChild map[binlog.Name][]link
 
 	// Next returns the queued events first, and then the rows.
 	queue    []db.Event
@@ -51,6 +54,7 @@ type stream struct {
 	event         db.Event
 	before, after binlog.Row
 	old, new      db.Row
+	referenced    db.Row
 	position      []byte
 	evidence      []byte
 }
@@ -75,7 +79,10 @@ type knownView struct {
 
 // pendingRows are the rows of an event that Next hasn't returned yet.
 type pendingRows struct {
-	table *followed
+	// table is nil if they aren't synced, and parent if they don't cascade.
+	table  *followed
+	parent *parent
+	isXA   bool
 	Rows
 }
 
@@ -98,13 +105,14 @@ func (s *source) Follow(ctx context.Context, slot string, from db.Position) (db.
 	st := &stream{
 		server: server, source: s, history: history, views: map[db.View]*knownView{}, tables: map[binlog.Name]*followed{},
 		altered: map[binlog.Name]*followed{}, prepared: map[string][]*followed{}, scope: scopeOf(server),
+		parents: map[binlog.Name]*parent{}, linksByChild: map[binlog.Name][]link{},
 	}
 	st.resumePrepared(from)
 	if err := st.resumeAlterations(ctx, note); err != nil {
 		return nil, err
 	}
 
-	if st.log, err = server.OpenLog(ctx, serverIDOf(slot), heartbeat, history, server.hasTable); err != nil {
+	if st.log, err = server.OpenLog(ctx, serverIDOf(slot), heartbeat, history, st.isWanted); err != nil {
 		return nil, err
 	}
 
@@ -160,7 +168,11 @@ func (s *stream) Next(ctx context.Context) (*db.Event, error) {
 
 		s.queue, s.returned = s.queue[:0], 0
 		if len(s.rows.Data) > 0 {
-			return s.nextChange()
+			if event, err := s.nextChange(); event != nil || err != nil {
+				return event, err
+			}
+
+			continue
 		}
 
 		if err := s.receive(ctx); err != nil {
@@ -212,39 +224,70 @@ func (s *stream) endStep() {
 }
 
 func (s *stream) handleRows(ctx context.Context, rows *Rows, isXA bool) error {
+	parent, err := s.findParent(ctx, rows)
+	if err != nil {
+		return err
+	}
+
+	table, err := s.findChanged(ctx, rows, isXA)
+	if table != nil || parent != nil {
+		s.rows = pendingRows{table, parent, isXA, *rows}
+	}
+
+	return err
+}
+
+// findChanged returns the table of some rows if they become changes.
+func (s *stream) findChanged(ctx context.Context, rows *Rows, isXA bool) (*followed, error) {
 	table := s.find(rows.Map.Folded)
-	if table.rewrittenIn == s.transaction.number {
-		return nil
+	if table == nil || table.rewrittenIn == s.transaction.number {
+		return nil, nil
 	}
 
-	if table.touchedIn != s.transaction.number {
-		table.touchedIn, s.transaction.touched = s.transaction.number, append(s.transaction.touched, table)
-	}
-
-	if isXA { // it may still be rolled back
-		return nil
+	if s.touch(table); isXA { // it may still be rolled back
+		return nil, nil
 	}
 
 	if table.setMap(rows.Map); table.stored == nil {
 		if err := s.describeLogged(ctx, table); err != nil || table.stored == nil {
-			return err
+			return nil, err
 		}
 	}
 
 	if rows.HasPartialJSON || rows.LacksValues(len(table.version.all)) || rows.Op != message.OpInsert && !table.identifies(rows.logged) {
-		return s.rewriteUnlessMisconfigured(ctx, table, "a session logged only a part of its rows")
+		return nil, s.rewriteUnlessMisconfigured(ctx, table, "a session logged only a part of its rows")
 	}
 
-	s.rows = pendingRows{table, *rows}
-	return nil
+	return table, nil
 }
 
+func (s *stream) touch(table *followed) {
+	if table.touchedIn != s.transaction.number {
+		table.touchedIn, s.transaction.touched = s.transaction.number, append(s.transaction.touched, table)
+	}
+}
+
+func (r *pendingRows) columns() []binlog.Column {
+	if r.table != nil {
+		return r.table.stored
+	}
+
+	return r.parent.stored
+}
+
+// nextChange decodes a row. It returns nil if the row has no event, or if its events are queued.
 func (s *stream) nextChange() (_ *db.Event, err error) {
-	rows, version := &s.rows, s.rows.table.version
-	if rows.Data, err = s.log.DecodeChange(&rows.Rows, rows.table.stored, &s.before, &s.after); err != nil {
+	rows := &s.rows
+	if rows.Data, err = s.log.DecodeChange(&rows.Rows, rows.columns(), &s.before, &s.after); err != nil {
 		return nil, err
 	}
 
+	isQueued := rows.parent != nil && s.queueReferenced(rows)
+	if rows.table == nil {
+		return nil, nil
+	}
+
+	version := rows.table.version
 	s.event = db.Event{Kind: db.EventChange, Table: version.Table, Op: rows.Op}
 	if rows.Op != message.OpDelete {
 		s.new = appendValues(s.new[:0], &s.after, version.picks)
@@ -254,6 +297,11 @@ func (s *stream) nextChange() (_ *db.Event, err error) {
 	if rows.Op == message.OpDelete || rows.Op == message.OpUpdate && s.mayMove(version) {
 		s.old = appendValues(s.old[:0], &s.before, version.picks)
 		s.event.Old = s.old
+	}
+
+	if isQueued {
+		s.queue = append(s.queue, s.event)
+		return nil, nil
 	}
 
 	return &s.event, nil
