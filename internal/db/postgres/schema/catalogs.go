@@ -30,6 +30,9 @@ const isOfUser = "x.oid >= 16384"
 const indexProperties = `'clustered', i.indisclustered, 'replica identity', i.indisreplident, 'tablespace', (SELECT spcname FROM pg_tablespace WHERE oid = c.reltablespace),
 	'statistics', (SELECT string_agg(attnum || ': ' || attstattarget, ', ' ORDER BY attnum) FROM pg_attribute WHERE attrelid = c.oid AND attstattarget >= 0)`
 
+// indexDefinition is what follows the table in CREATE INDEX.
+const indexDefinition = `(SELECT substr(d, strpos(d, t || ' USING ') + length(t) + 1) FROM pg_get_indexdef(c.oid) d, concat(i.indrelid::regclass) t)`
+
 // relationCatalogs have the relations and their members.
 var relationCatalogs = []catalog{
 	{
@@ -49,7 +52,7 @@ var relationCatalogs = []catalog{
 		properties: `'type', format_type(seqtypid, NULL), 'unlogged', relpersistence = 'u',
 			'options', format('INCREMENT %s MINVALUE %s MAXVALUE %s START %s CACHE %s %sCYCLE', seqincrement, seqmin, seqmax, seqstart, seqcache, CASE WHEN NOT seqcycle THEN 'NO ' END),
 			'column', (SELECT (pg_identify_object(refclassid, refobjid, refobjsubid)).identity FROM pg_depend WHERE classid = x.tableoid AND objid = x.oid AND refobjsubid > 0 LIMIT 1)`,
-		facts: `'identity', (SELECT bool_or(deptype = 'i') FROM pg_depend WHERE classid = x.tableoid AND objid = x.oid), 'origin', x.oid::regclass`,
+		facts: `'identity', (SELECT bool_or(deptype = 'i') FROM pg_depend WHERE classid = x.tableoid AND objid = x.oid), 'origin', x.oid::regclass, 'readable', ` + isReadable,
 	},
 	{
 		table: "pg_attribute", class: "c.tableoid", oid: "attrelid", number: "attnum", kind: "'column'", name: "attname", parent: "attrelid",
@@ -72,7 +75,7 @@ var relationCatalogs = []catalog{
 		where: `c.oid >= 16384 AND c.relnamespace <> 'pg_toast'::regnamespace AND c.relpersistence <> 't' AND (i.indisvalid OR c.relkind = 'I')
 			AND (SELECT count(*) FROM pg_constraint WHERE conrelid = i.indrelid AND conindid = c.oid AND contype <> 'f') = 0`,
 		properties: `'table', i.indrelid::regclass, 'unique', i.indisunique, 'invalid', NOT i.indisvalid,
-			'definition', (SELECT substr(d, strpos(d, t || ' USING ') + length(t) + 1) FROM pg_get_indexdef(c.oid) d, concat(i.indrelid::regclass) t), ` + indexProperties,
+			'definition', ` + indexDefinition + `, ` + indexProperties,
 		facts: `'inherited', c.relispartition`,
 	},
 	{
@@ -81,7 +84,7 @@ var relationCatalogs = []catalog{
 		where: "conrelid >= 16384 AND contype NOT IN ('n', 't') AND (contype <> 'f' OR conparentid = 0)",
 		properties: `'definition', pg_get_constraintdef(x.oid), 'index comment', obj_description(c.oid, 'pg_class'),
 			'options', CASE WHEN contype <> 'x' THEN ` + sorted("c.reloptions") + ` END, ` + indexProperties,
-		facts: `'type', contype, 'inherited', coninhcount > 0, 'local', conislocal`,
+		facts: `'type', contype, 'inherited', coninhcount > 0, 'local', conislocal, 'index', ` + indexDefinition,
 	},
 	{
 		// Before version 15, the copy of a trigger in a partition counts as internal.

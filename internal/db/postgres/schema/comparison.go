@@ -36,7 +36,12 @@ type Comparison struct {
 	Handover       db.Handover
 
 	from Source
+	// synced has Handover.Tables by their names in the target.
+	synced map[db.Name]*db.Table
 }
+
+// syncedAs returns how the sync sees a table or a partition, or nil.
+func (c *Comparison) syncedAs(table *Object) *db.Table { return c.synced[table.Root().FullName()] }
 
 // Compare reads both sides.
 func (s Source) Compare(ctx context.Context, target db.Session, handover db.Handover) (*Comparison, error) {
@@ -45,7 +50,11 @@ func (s Source) Compare(ctx context.Context, target db.Session, handover db.Hand
 		return nil, errors.New("the target is not PostgreSQL")
 	}
 
-	c := &Comparison{Session: session, Handover: handover, from: s}
+	c := &Comparison{Session: session, Handover: handover, from: s, synced: map[db.Name]*db.Table{}}
+	for _, table := range handover.Tables {
+		c.synced[session.Resolve(table.Name)] = table.From
+	}
+
 	err := c.onBothSides(ctx, "read the schema", func(ctx context.Context, conn *pgx.Conn, side **Inventory) (err error) {
 		*side, err = Read(ctx, conn)
 		return err

@@ -188,10 +188,12 @@ func (d Difference) describe(value string) string {
 // fix returns a statement for the most common differences that no step removes.
 func (d Difference) fix() string {
 	switch object := d.Object(); {
-	case d.Source == nil && (object.Kind == KindIndex || object.Kind == KindConstraint) && !object.Is("inherited"):
+	case d.Source == nil && isIndexOrConstraint(object) && !object.Is("inherited"):
 		return dropSQL(object) + ";"
 	case d.Property == "owner" && (object.Is("relation") || slices.Contains([]string{KindSchema, KindType, KindSequence, "function"}, object.Kind)) && ownerColumn(object) == nil:
-		return "ALTER " + strings.ToUpper(object.Kind) + " " + object.Identity + " OWNER TO " + d.Wanted + ";"
+		return alterSQL(object) + " OWNER TO " + d.Wanted + ";"
+	case (d.Property == "default" || d.Property == "not null") && d.Wanted == "":
+		return alterSQL(object) + " DROP " + strings.ToUpper(d.Property) + ";"
 	case d.Property == "state" && object.Parent != nil:
 		return firingSQL(d.Source) + ";"
 	}

@@ -127,13 +127,16 @@ func (v *Inventory) At(address Address) *Object {
 	return v.byAddress[address]
 }
 
-// remove takes out some objects with their members.
+// remove takes out some objects with their members. What they need is pinned: it can't be dropped.
 func (v *Inventory) remove(isRemoved func(*Object) bool) {
 	removed := map[*Object]bool{}
 	for _, object := range v.Objects {
 		if removed[object.Parent] || isRemoved(object) {
 			removed[object] = true
 			delete(v.wholes, object.Address)
+			for _, needed := range object.Needs {
+				needed.Facts["pinned"] = "true"
+			}
 		}
 	}
 
@@ -200,8 +203,9 @@ func (v *Inventory) readObjects(ctx context.Context, conn *pgx.Conn) error {
 	return err
 }
 
+// dependenciesSQL leaves out the copies that a foreign key has for partitions.
 const dependenciesSQL = `SELECT classid, objid, objsubid, refclassid, refobjid, refobjsubid, deptype IN ('i', 'e') AND objsubid = 0 AND classid <> 'pg_attrdef'::regclass
-	FROM pg_depend WHERE objid >= 16384
+	FROM pg_depend WHERE objid >= 16384 AND (classid, objid) NOT IN (SELECT tableoid, oid FROM pg_constraint WHERE contype = 'f' AND conparentid <> 0)
 	UNION ALL SELECT tableoid, oid, 0, 'pg_class'::regclass, adrelid, adnum, true FROM pg_attrdef`
 
 func (v *Inventory) readDependencies(ctx context.Context, conn *pgx.Conn) error {

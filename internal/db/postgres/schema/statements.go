@@ -6,13 +6,43 @@ import (
 	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
-// alterSQL begins a statement about a table or a domain.
+// alterSQL begins a statement about a relation, a column or a domain.
 func alterSQL(object *Object) string {
-	if object.Kind == KindType {
+	switch {
+	case isDomain(object):
 		return "ALTER DOMAIN " + object.Identity
+	case isColumn(object):
+		return alterSQL(object.Parent) + " ALTER COLUMN " + postgres.Quote(object.Name)
 	}
 
-	return "ALTER TABLE " + object.Identity
+	return "ALTER " + strings.ToUpper(object.Kind) + " " + object.Identity
+}
+
+func renameSQL(object *Object, name string) string {
+	switch object.Kind {
+	case KindIndex, KindSequence:
+		return alterSQL(object) + " RENAME TO " + postgres.Quote(name)
+	case KindColumn:
+		return alterSQL(object.Parent) + " RENAME COLUMN " + postgres.Quote(object.Name) + " TO " + postgres.Quote(name)
+	}
+
+	return alterSQL(object.Parent) + " RENAME CONSTRAINT " + postgres.Quote(object.Name) + " TO " + postgres.Quote(name)
+}
+
+// promoteSQL makes a key of a unique index.
+func promoteSQL(key, index *Object) string {
+	kind, definition := " UNIQUE", key.Properties["definition"]
+	if isPrimaryKey(key) {
+		kind = " PRIMARY KEY"
+	}
+
+	timing := definition[strings.LastIndexByte(definition, ')')+1:]
+	return alterSQL(key.Parent) + " ADD CONSTRAINT " + postgres.Quote(key.Name) + kind + " USING INDEX " + postgres.Quote(index.Name) + timing
+}
+
+// ifPresent lets a statement succeed if its object is gone.
+func ifPresent(statement string) string {
+	return "DO " + postgres.QuoteText("BEGIN "+statement+"; EXCEPTION WHEN undefined_table OR undefined_object THEN NULL; END")
 }
 
 // createSQL creates an index or a constraint.
