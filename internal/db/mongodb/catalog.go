@@ -80,10 +80,19 @@ func (c *Collection) Obstacle() string {
 	return ""
 }
 
+var copiedOptions = []string{"collation", "clusteredIndex"}
+
+// AsCopied returns the collection with the options that a sync gives to its copy.
+func (c *Collection) AsCopied() *Collection {
+	copied := *c
+	copied.Options, _ = bson.Marshal(c.Pick(copiedOptions...)) // its values come from the server
+	return &copied
+}
+
 // Describe returns a collection as a table. The Details of _id have the options that can't be changed later.
 func (c *Collection) Describe(ctx context.Context, database *mongo.Database, name db.Name) (table *db.Table, err error) {
 	table = NewTable(name)
-	table.Columns[IDColumn].Details = FormatJSON(c.Pick("collation", "clusteredIndex"))
+	table.Columns[IDColumn].Details = FormatJSON(c.Pick(copiedOptions...))
 	if c.Obstacle() == "" {
 		table.Indexes, err = c.ListIndexes(ctx, database)
 	}
@@ -128,6 +137,10 @@ func (c *Collection) ListIndexes(ctx context.Context, database *mongo.Database) 
 
 	return indexes, err
 }
+
+// DeferredOptions are left out of indexes until the sync is finished. A document may arrive ahead of its time,
+// and collide with one whose change is still to come. And expired documents are deleted by the source.
+var DeferredOptions = []string{"unique", "prepareUnique", "expireAfterSeconds"}
 
 // ruleOf leaves out the options of an index that refuse no document.
 func ruleOf(definition bson.D) string {

@@ -3,6 +3,8 @@ package capture
 import (
 	"context"
 	"errors"
+	"fmt"
+	"regexp"
 	"slices"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
@@ -15,102 +17,160 @@ import (
 
 var _ db.Finisher = (*source)(nil)
 
-// finder is a session of a target in MongoDB.
-type finder interface {
-	Find(ctx context.Context, name db.Name) (*mongo.Database, *mongodb.Collection, error)
+// FinishingSteps implements db.Finisher. A step is a command in extended JSON, with its database in $db.
+func (s *source) FinishingSteps(ctx context.Context, target db.Session, handover db.Handover) ([]db.Step, error) {
+	c, err := s.compare(ctx, target, handover)
+	if err != nil {
+		return nil, mongodb.WrapError("compare the schemas", err)
+	}
+
+	return slices.Concat(c.drops, c.steps), nil
 }
 
-// finishingStatements implements db.Finisher. A step is a command in extended JSON, with its database in $db.
-func (s *source) finishingStatements(ctx context.Context, target db.Session, tables []db.Placement) ([]string, error) {
-	to, ok := target.(finder)
-	if !ok {
-		return nil, fault.Permanent(errors.New("mongodb: the target is another system"), "")
+// CompareSchemas implements db.Finisher.
+func (s *source) CompareSchemas(ctx context.Context, target db.Session, handover db.Handover) ([]db.Mismatch, error) {
+	c, err := s.compare(ctx, target, handover)
+	if err != nil {
+		return nil, mongodb.WrapError("compare the schemas", err)
 	}
 
-	_, collections, err := s.listSelected(ctx)
-	if err != nil || len(tables) == 0 {
-		return nil, mongodb.WrapError("list the collections", err)
-	}
-
-	var steps []string
-	for _, found := range collections {
-		placement := db.Placement{Name: db.Name{Schema: tables[0].Name.Schema, Table: found.Name}}
-		if at := slices.IndexFunc(tables, func(table db.Placement) bool { return table.From.Name.Table == found.Name }); at >= 0 {
-			placement = tables[at]
-		} else if !found.IsView() {
-			continue
-		}
-
-		database, existing, err := to.Find(ctx, placement.Name)
-		if err != nil {
-			return nil, mongodb.WrapError("look at "+placement.Name.String(), err)
-		}
-
-		commands, err := finishingCommands(ctx, database, &found, existing, placement)
-		if err != nil {
-			return nil, mongodb.WrapError("look at "+placement.Name.String(), err)
-		}
-
-		for _, command := range commands {
-			steps = append(steps, mongodb.FormatJSON(append(command, bson.E{Key: "$db", Value: database.Name()})))
-		}
-	}
-
-	return steps, nil
+	return c.mismatches, nil
 }
 
-// finishingCommands returns what the target lacks of a collection or a view. For a view, placement has only the name.
-func finishingCommands(ctx context.Context, database *mongo.Database, from, existing *mongodb.Collection, placement db.Placement) (commands []bson.D, err error) {
-	name := placement.Name
-	switch {
-	case from.IsView() && existing != nil:
-		return nil, nil
-	case from.IsView():
-		return []bson.D{append(bson.D{{Key: "create", Value: name.Table}}, from.Pick("viewOn", "pipeline", "collation")...)}, nil
-	case existing == nil:
-		return nil, errors.New("the target doesn't have it")
-	}
+// comparison finds each mismatch together with its steps, so that the two agree.
+type comparison struct {
+	source, target *mongo.Database
+	// collModGrant is the statement for the right to change options, if the target's user lacks it.
+	collModGrant string
 
-	present, err := existing.ListIndexes(ctx, database)
+	mismatches []db.Mismatch
+	// drops come before the other steps, since an old index or view may be in the way of a new one with another name.
+	drops, steps []db.Step
+}
+
+// targetSession is a session of a target in MongoDB.
+type targetSession interface {
+	Database(name string) (*mongo.Database, error)
+}
+
+func (s *source) compare(ctx context.Context, target db.Session, handover db.Handover) (*comparison, error) {
+	database, wanted, err := s.listSelected(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	for _, index := range placement.From.Indexes {
-		at := slices.IndexFunc(present, func(other db.Index) bool { return other.Name == index.Name })
-		if slices.ContainsFunc(present, func(other db.Index) bool { return other.Native == index.Native }) {
-			continue
-		} else if at >= 0 {
-			commands = append(commands, mongodb.DropIndex(name, index.Name))
-		}
-
-		definition, err := mongodb.ParseJSON(index.Native)
-		if err != nil {
-			return nil, err
-		}
-
-		definition = append(definition, bson.E{Key: "name", Value: index.Name})
-		commands = append(commands, bson.D{{Key: "createIndexes", Value: name.Table}, {Key: "indexes", Value: bson.A{definition}}})
+	schema := handover.Schemas[database.Name()]
+	c, err := newComparison(ctx, database, target, schema)
+	if err != nil {
+		return nil, err
 	}
 
-	changed := slices.DeleteFunc(from.Pick("validator", "validationLevel", "validationAction", "expireAfterSeconds", "changeStreamPreAndPostImages"),
-		func(option bson.E) bool {
-			return from.Options.Lookup(option.Key).Equal(existing.Options.Lookup(option.Key))
-		})
-	if len(changed) > 0 {
-		commands = append(commands, append(bson.D{{Key: "collMod", Value: name.Table}}, changed...))
+	present, err := mongodb.ListCollections(ctx, c.target, bson.M{})
+	if err != nil {
+		return nil, err
 	}
 
-	return commands, nil
+	unmatched := map[string]*mongodb.Collection{}
+	for i := range present {
+		unmatched[present[i].Name] = &present[i]
+	}
+
+	for _, from := range wanted {
+		if err := c.compareCollection(ctx, &from, unmatched[from.Name], handover.Owned[db.Name{Schema: schema, Table: from.Name}].IsCreated); err != nil {
+			return nil, fmt.Errorf("%s: %w", from.Name, err)
+		}
+
+		delete(unmatched, from.Name)
+	}
+
+	for _, extra := range present {
+		if unmatched[extra.Name] != nil && s.isSelected(db.Name{Schema: database.Name(), Table: extra.Name}) {
+			c.note(db.Mismatch{Object: objectName(&extra), What: db.Extra, Fix: c.inShell(dropCommand(extra.Name))})
+		}
+	}
+
+	return c, nil
 }
 
-// FinishingSteps implements db.Finisher.
-func (s *source) FinishingSteps(ctx context.Context, target db.Session, handover db.Handover) ([]db.Step, error) {
-	statements, err := s.finishingStatements(ctx, target, handover.Tables)
-	return db.StepsOf(statements...), err
+func newComparison(ctx context.Context, source *mongo.Database, target db.Session, schema string) (*comparison, error) {
+	session, ok := target.(targetSession)
+	if !ok {
+		return nil, fault.Permanent(errors.New("the target is another system"), "")
+	}
+
+	database, err := session.Database(schema)
+	if err != nil {
+		return nil, err
+	}
+
+	c := &comparison{source: source, target: database}
+	missing, err := mongodb.CheckRole(ctx, database, "dbAdmin", "collMod")
+	if len(missing) > 0 {
+		c.collModGrant = missing[0].Fix
+	}
+
+	return c, err
 }
 
-// CompareSchemas implements db.Finisher.
-func (*source) CompareSchemas(context.Context, db.Session, db.Handover) ([]db.Mismatch, error) {
-	return []db.Mismatch{{Object: "the schema", What: "was not compared"}}, nil
+// compareCollection also takes views. existing may be nil, and isCreated means that the sync has created it.
+func (c *comparison) compareCollection(ctx context.Context, from, existing *mongodb.Collection, isCreated bool) error {
+	switch {
+	case existing != nil && existing.Type != from.Type:
+		c.note(db.Mismatch{Object: objectName(from), What: db.Different, Source: from.Type, Target: existing.Type, Fix: c.inShell(dropCommand(from.Name))})
+	case from.IsView():
+		c.compareView(from, existing)
+	case existing == nil && from.Obstacle() != "":
+		c.note(db.Mismatch{Object: objectName(from), What: db.Missing, Fix: "-- It is " + from.Obstacle() + ". Leave it out, and copy it with mongodump."})
+	case existing == nil: // the sync copies it before the first step
+		c.note(db.Mismatch{Object: objectName(from), What: db.Missing, IsPlanned: true})
+		c.compareOptions(from, from.AsCopied(), true)
+	default:
+		c.compareOptions(from, existing, isCreated)
+		return c.compareIndexes(ctx, from, existing, isCreated)
+	}
+
+	return nil
+}
+
+// compareView creates a view again, since collMod needs another right and can't change a collation.
+func (c *comparison) compareView(from, existing *mongodb.Collection) {
+	definition := from.Pick(viewOptions...)
+	mismatch := db.Mismatch{Object: objectName(from), What: db.Missing, IsPlanned: true}
+	if existing != nil {
+		mismatch.What, mismatch.Source, mismatch.Target = db.Different, describe(definition), describe(existing.Pick(viewOptions...))
+		if mismatch.Source == mismatch.Target {
+			return
+		}
+
+		c.drops = append(c.drops, db.Step{Statement: c.statement(dropCommand(from.Name))})
+	}
+
+	c.note(mismatch)
+	c.steps = append(c.steps, db.Step{Statement: c.statement(append(bson.D{{Key: "create", Value: from.Name}}, definition...))})
+}
+
+var viewOptions = []string{"viewOn", "pipeline", "collation"}
+
+func (c *comparison) note(mismatch db.Mismatch) { c.mismatches = append(c.mismatches, mismatch) }
+
+func (c *comparison) statement(command bson.D) string {
+	return mongodb.FormatJSON(append(slices.Clip(command), bson.E{Key: "$db", Value: c.target.Name()}))
+}
+
+// inShell returns a command with plain values for mongosh.
+func (c *comparison) inShell(command bson.D) string {
+	return fmt.Sprintf("db.getSiblingDB(%q).runCommand(%s);", c.target.Name(), describe(command))
+}
+
+func dropCommand(name string) bson.D { return bson.D{{Key: "drop", Value: name}} }
+
+func objectName(collection *mongodb.Collection) string {
+	return collection.Type + " " + collection.Name
+}
+
+var wholeNumber = regexp.MustCompile(`\{"\$number(?:Int|Long|Double)":"(-?\d+)(?:\.0)?"\}`)
+
+// describe returns a definition for comparing and showing it. Drivers and servers give the same number different types.
+func describe(definition bson.D) string {
+	return wholeNumber.ReplaceAllString(mongodb.FormatJSON(definition), "$1")
 }

@@ -106,7 +106,7 @@ func (t *target) checkExisting(ctx context.Context, placement db.Placement, keep
 	for _, index := range existing.Indexes {
 		drop := inShell(database.Collection(name.Table)) + ".dropIndex(" + strconv.Quote(index.Name) + ");"
 		if index.IsUnique {
-			problems = append(problems, db.Problem{What: fmt.Sprintf("the unique index %s of %s would refuse documents that arrive in another order", index.Name, name), Fix: drop})
+			problems = append(problems, db.Problem{What: fmt.Sprintf("the unique index %s of %s would refuse documents that arrive in another order", index.Name, name), Fix: drop, MayBeUndone: true})
 		} else if mongodb.Expires(index) {
 			problems = append(problems, db.Problem{What: fmt.Sprintf("the index %s of %s deletes documents in the target", index.Name, name), Fix: drop, IsWarning: true})
 		}

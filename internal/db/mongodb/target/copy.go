@@ -62,10 +62,6 @@ func (s *session) Load(ctx context.Context, staged db.Staged, rows db.Rows) (cou
 	return count, err
 }
 
-// deferredOptions are left out of indexes until the sync is finished. A document may arrive ahead of its time,
-// and collide with one whose change is still to come. And expired documents are deleted by the source.
-var deferredOptions = []string{"unique", "prepareUnique", "expireAfterSeconds"}
-
 // Index implements db.Session.
 func (s *session) Index(ctx context.Context, staged db.Staged) error {
 	return mongodb.WrapError("create the indexes of "+staged.Name.String(), s.index(ctx, staged))
@@ -85,7 +81,7 @@ func (s *session) index(ctx context.Context, staged db.Staged) error {
 			return err
 		}
 
-		definition = slices.DeleteFunc(definition, func(option bson.E) bool { return slices.Contains(deferredOptions, option.Key) })
+		definition = slices.DeleteFunc(definition, func(option bson.E) bool { return slices.Contains(mongodb.DeferredOptions, option.Key) })
 		if text := mongodb.FormatJSON(definition); !isCreated[text] {
 			indexes, isCreated[text] = append(indexes, append(definition, bson.E{Key: "name", Value: index.Name})), true
 		}

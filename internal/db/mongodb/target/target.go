@@ -157,6 +157,10 @@ func (s *session) Execute(ctx context.Context, statement string) error {
 	last := len(command) - 1
 	database, _ := command[last].Value.(string)
 	err = s.runDDL(ctx, s.state.Database().Client().Database(database), command[:last])
+	if mongodb.HasCode(err, mongodb.CodeNoIndex, mongodb.CodeNoNamespace) { // an Undo may find nothing to remove
+		return nil
+	}
+
 	if mongodb.HasCode(err, mongodb.CodeUnauthorized) {
 		err = fault.Permanent(err, "give the user the role dbAdmin in the target")
 	}
