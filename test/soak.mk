@@ -62,6 +62,7 @@ soak-audit:
 
 # sync from the newest PostgreSQL, and in long storms.
 soak-sync:
+	MQB_ODD_ROUNDS=20 $(SOAK_TEST) -run 'TestOddValues|TestMongoFinishKeeps' ./test/system/dbsync
 	$(SOAK_TEST) -run 'TestSidesOfMySQL|TestHealthFinds' ./test/system/dbsync
 	MQB_SYNC_POSTGRES=18 $(SOAK_TEST) -run 'TestPostgres|TestTheCheck' ./test/system/dbsync
 	MQB_SYNC_STRIKES=10 MQB_SYNC_RATE=400 MQB_SYNC_BRANCHES=5 MQB_SYNC_READS=10 $(SOAK_TEST) -parallel 1 ./test/system/dbsync/storm

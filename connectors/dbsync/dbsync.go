@@ -36,13 +36,15 @@ type Config struct {
 	Connections   int               `yaml:"connections" default:"4" min:"1" max:"16" doc:"Output: how many ranges of rows are copied at the same time."`
 	Overwrite     bool              `yaml:"overwrite" default:"false" doc:"Output: replace the rows of tables that the target had before the sync."`
 	OnInexact     string            `yaml:"on_inexact" default:"fail" enum:"fail|round" doc:"Output: what to do with a value that its column would change. fail stops the sync."`
-	ZeroDates     string            `yaml:"zero_dates" enum:"fail|null" doc:"Output: what to do with a date of MySQL that PostgreSQL or ClickHouse can't hold, such as 0000-00-00. The target remembers it. At first, it is fail."`
+	ZeroDates     string            `yaml:"zero_dates" enum:"fail|null" doc:"Output: what to do with a date of MySQL that PostgreSQL or ClickHouse can't hold, such as 0000-00-00. Write null in quotes. The target remembers it. At first, it is fail."`
 	NULChars      string            `yaml:"nul_chars" enum:"fail|strip|replace" doc:"Output: what to do with a NUL character from MySQL, which PostgreSQL can't hold. replace stores U+FFFD. The target remembers it. At first, it is fail."`
 	VerifyEvery   time.Duration     `yaml:"verify_every" min:"1s" doc:"Output: audit the sync. Each table is compared with the source this often, such as 24h."`
 
 	TLS connectors.TLS `yaml:"tls" doc:"TLS settings. They replace those of url."`
 
 	keys []string
+	// hasBareNull means that zero_dates has the null of YAML, which is no value.
+	hasBareNull bool
 }
 
 var (
@@ -57,6 +59,11 @@ func (*Config) Summary() string {
 
 // NoteKey remembers the keys that were written.
 func (c *Config) NoteKey(key string) { c.keys = append(c.keys, key) }
+
+// NoteEmptyKey implements route.EmptyKeyNoter.
+func (c *Config) NoteEmptyKey(key string, isVariable bool) {
+	c.hasBareNull = c.hasBareNull || key == "zero_dates" && !isVariable
+}
 
 var keysBySide = map[route.Side][]string{
 	route.Input:  {"tables", "exclude_tables", "exclude_columns", "set_replica_identity", "max_rate"},
@@ -75,6 +82,7 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 		refuse(slices.Contains(keysBySide[other], key), key, "is a setting of the "+string(other), "move it there")
 	}
 
+	refuse(c.hasBareNull, "zero_dates", "has no value", `write "null" in quotes`)
 	for _, pattern := range c.ExcludeColumns {
 		refuse(!strings.Contains(pattern, "."), "exclude_columns", pattern+" names no table", "write table.column, or *.column for all tables")
 	}

@@ -29,6 +29,9 @@ func TestSettingsWithoutAnEffectAreRefused(t *testing.T) {
 		{`sync: {url: "postgres://h/a", verify_every: 24h}`, target, "", "is a setting of the output"},
 		{source, `sync: {url: "postgres://h/b", verify_every: 24}`, "", "verify_every"},
 		{source, `sync: {url: "mysql://h/b", schema: full}`, "", "the full schema can only move"},
+		{source, `sync: {url: "postgres://h/b", nul_chars: strip}`, "", "only for a sync from MySQL to PostgreSQL"},
+		{`sync: {url: "mysql://h/a"}`, `sync: {url: "mysql://h/b", zero_dates: "null"}`, "", "only for a sync from MySQL to PostgreSQL or ClickHouse"},
+		{`sync: {url: "mysql://h/a"}`, `sync: {url: "postgres://h/b", zero_dates: null}`, "", `write "null" in quotes`},
 		{`sync: {url: "sqlite:///a.db"}`, target, "", "must begin with one of postgres://"},
 		{source, `sync: {url: "mongodb://h/b"}`, "", "MongoDB can only be synced with MongoDB"},
 	} {

@@ -208,11 +208,30 @@ func (r *run) findResumable(ctx context.Context, table *tableState, version *db.
 		return nil, nil
 	}
 
-	if staging, err := r.session.Describe(ctx, r.stagingName(table)); staging == nil {
+	staging, err := r.session.Describe(ctx, r.stagingName(table))
+	if staging == nil {
+		return nil, err
+	}
+
+	if isRetyped, err := r.isRetypedByUser(ctx, table, staging); isRetyped || err != nil {
 		return nil, err
 	}
 
 	return version, nil
+}
+
+// isRetypedByUser reports whether the user has created a table or changed its types since its first copy began. That is
+// a remedy for a value that doesn't fit.
+func (r *run) isRetypedByUser(ctx context.Context, table *tableState, staging *db.Table) (bool, error) {
+	if table.Live != nil {
+		return false, nil
+	}
+
+	existing, err := r.session.Describe(ctx, table.Name)
+	return existing != nil && slices.ContainsFunc(existing.Columns, func(is db.Column) bool {
+		at := staging.Find(is.Name)
+		return at >= 0 && (is.Type != staging.Columns[at].Type || is.Size != staging.Columns[at].Size || is.Scale != staging.Columns[at].Scale)
+	}), err
 }
 
 // run loads all ranges, and closes the snapshot.

@@ -3,6 +3,7 @@ package mysql
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/mqbridge/mqb/internal/db/sqlrows"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 const (
@@ -18,8 +20,9 @@ const (
 	SyncMode = "STRICT_ALL_TABLES," + lenientMode
 )
 
-// MaxInvalidEnums is about how many a statement may have, so that the server can list all of its warnings.
-const MaxInvalidEnums = 10_000
+// MaxInvalidEnums is about how many a statement may have, so that the server can list all of its warnings. MySQL
+// lists 1024, and only an administrator may change that.
+const MaxInvalidEnums = 400
 
 const codeTruncated = 1265
 
@@ -32,7 +35,7 @@ var harmlessWarnings = []uint16{1287, 1592, 1681}
 // No strict mode takes that value, so the statement runs without one, and each other warning becomes its error. After an
 // error, the caller must undo the statement. The session has the SyncMode before and afterwards.
 func WriteInvalidEnums(ctx context.Context, conn *sql.Conn, columns []string, write func() error) error {
-	if _, err := conn.ExecContext(ctx, "SET sql_mode = ?, max_error_count = 65535", lenientMode); err != nil {
+	if _, err := conn.ExecContext(ctx, "SET sql_mode = ? /*M!100000 , max_error_count = 65535 */", lenientMode); err != nil {
 		return fmt.Errorf("mysql: set sql_mode: %w", err)
 	}
 
@@ -54,8 +57,9 @@ func checkWarnings(ctx context.Context, conn *sql.Conn, columns []string) (refus
 	isNamed := func(name string) bool { return strings.Contains(warning.Message, name) }
 
 	var level string
+	var listed, total int
 	err := sqlrows.Query(ctx, conn, "SHOW WARNINGS").Each([]any{&level, &warning.Number, &warning.Message}, func() {
-		switch {
+		switch listed++; {
 		case refusal != nil, level == "Note", slices.Contains(harmlessWarnings, warning.Number):
 		case warning.Number == codeTruncated && expected > 0 && slices.ContainsFunc(names, isNamed):
 			expected--
@@ -63,8 +67,16 @@ func checkWarnings(ctx context.Context, conn *sql.Conn, columns []string) (refus
 			refusal = new(warning)
 		}
 	})
+	if err == nil {
+		err = conn.QueryRowContext(ctx, "SELECT @@warning_count").Scan(&total)
+	}
+
 	if err != nil {
 		return fmt.Errorf("mysql: read the warnings: %w", err)
+	}
+
+	if refusal == nil && total-listed > expected {
+		return fault.Permanent(errors.New("mysql: a statement may have changed values, and the server doesn't list all of its warnings"), "raise max_error_count in the target")
 	}
 
 	return refusal

@@ -111,7 +111,7 @@ func TestClickHouseGetsValuesExactlyOrNotAtAll(t *testing.T) {
 	p.server.Query(t, "INSERT INTO "+p.database+".kinds (id, b, t, __mqb_version) SELECT id * id, b, 'wrong', __mqb_version FROM "+p.database+".kinds FINAL WHERE id < 3")
 	wantRepair(p.pair, `changed 1, missing 0, extra 1`)
 
-	p.change(`UPDATE kinds SET d = '9999-12-31' WHERE id = 1`)
+	p.change(`UPDATE kinds SET d = '10000-01-01' WHERE id = 1`)
 	err := p.tryDrain()
 	if !errors.Is(err, db.ErrValue) || connectors.Classify(err) != connectors.ClassPermanent || !strings.Contains(err.Error(), "column d of public.kinds has the value") {
 		t.Fatalf("the sync returned %v, want an error that names the value", err)
