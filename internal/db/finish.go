@@ -36,6 +36,8 @@ type Handover struct {
 
 // OwnedTable is the history of a table in the target.
 type OwnedTable struct {
+	// From is the last name that it had in the source.
+	From Name
 	// IsCreated means that the sync has created it, and IsGone that it is no longer among the selected tables of the source.
 	IsCreated, IsGone bool
 	// Kept has the columns that the source has dropped.
@@ -94,10 +96,4 @@ const (
 type Executor interface {
 	// Execute runs the statement of a Step, and commits it.
 	Execute(ctx context.Context, statement string) error
-}
-
-// Definer is an Executor whose Finisher compares the statements that would create the tables.
-type Definer interface {
-	// Definition returns the server's own CREATE TABLE for a table that exists.
-	Definition(ctx context.Context, name Name) (string, error)
 }

@@ -20,7 +20,12 @@ func (s *Sync) handover(ctx context.Context, known *state) (db.Finisher, db.Hand
 
 	handover := db.Handover{Tables: placements, Schemas: s.Schemas, Owned: map[db.Name]db.OwnedTable{}, IsFull: s.Choices.IsFull()}
 	for name, table := range known.tables {
-		handover.Owned[name] = db.OwnedTable{IsCreated: table.IsCreated, IsGone: table.IsGone, Kept: table.Kept, ObsoleteIndexes: table.ObsoleteIndexes}
+		owned := db.OwnedTable{IsCreated: table.IsCreated, IsGone: table.IsGone, Kept: table.Kept, ObsoleteIndexes: table.ObsoleteIndexes}
+		if table.Live != nil {
+			owned.From = table.Live.Name
+		}
+
+		handover.Owned[name] = owned
 	}
 
 	finisher, err := s.findFinisher(placements)

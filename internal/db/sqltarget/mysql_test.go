@@ -20,7 +20,11 @@ import (
 )
 
 func (f *fixture) definition(name string) string {
-	return must(f.session.(db.Definer).Definition(f.ctx, db.Name{Table: name}))(f)
+	type definer interface {
+		Definition(context.Context, db.Name) (string, error)
+	}
+
+	return must(f.session.(definer).Definition(f.ctx, db.Name{Table: name}))(f)
 }
 
 func TestMySQLCheckNamesAllProblemsWithTheirFixes(t *testing.T) {

@@ -137,19 +137,3 @@ func (p *parser) quotedNames(until ...string) (names []string) {
 
 	return names
 }
-
-// IsLike reports whether two items say the same, apart from character sets and collations. The server shows
-// these or not, depending on how the column was created.
-func (i *Item) IsLike(other *Item) bool {
-	essence := func(text string) (kept []token) {
-		for p := (&parser{tokens: tokenize(text, Session{})}); len(p.tokens) > 0; p.next() {
-			if !p.accept("CHARACTER", "SET") && !p.accept("COLLATE") {
-				kept = append(kept, p.peek())
-			}
-		}
-
-		return kept
-	}
-
-	return slices.Equal(essence(i.Text), essence(other.Text))
-}

@@ -4,6 +4,7 @@ package capture_test
 
 import (
 	"context"
+	"database/sql"
 	"slices"
 	"strings"
 	"testing"
@@ -18,9 +19,8 @@ type definer struct {
 	d *database
 }
 
-func (d definer) Definition(ctx context.Context, name db.Name) (create string, err error) {
-	err = d.d.conn.QueryRowContext(ctx, "SHOW CREATE TABLE "+name.Table).Scan(new(string), &create)
-	return create, err
+func (d definer) OpenConn(context.Context) (*sql.Conn, error) {
+	return d.d.server.Connect(d.d.t, d.d.name), nil
 }
 
 func TestFinishingStepsGiveTheTargetTheSameDefinitions(t *testing.T) {
@@ -61,8 +61,8 @@ func TestFinishingStepsGiveTheTargetTheSameDefinitions(t *testing.T) {
 
 // definition returns the sorted items and the options of a table.
 func (d *database) definition(name db.Name) (lines []string) {
-	create, err := definer{d: d}.Definition(d.t.Context(), name)
-	d.check(err)
+	var create string
+	d.check(d.conn.QueryRowContext(d.t.Context(), "SHOW CREATE TABLE "+name.Table).Scan(new(string), &create))
 	for _, item := range binlog.ParseDefinition(create, "").Items {
 		lines = append(lines, strings.Replace(item.Text, "CHARACTER SET latin1 ", "", 1))
 	}

@@ -107,12 +107,7 @@ func (s *session) define(ctx context.Context, table db.Name, statements ...strin
 	return nil
 }
 
-// Execute implements db.Executor.
-func (s *session) Execute(ctx context.Context, statement string) error {
-	return s.changeSchema(ctx, "run "+statement, db.Name{}, func() error { return s.define(ctx, db.Name{}, statement) })
-}
-
-// Definition implements db.Definer.
+// Definition returns the server's own CREATE TABLE for a table that exists.
 func (s *session) Definition(ctx context.Context, name db.Name) (string, error) {
 	definition, err := s.catalog().ShowCreate(ctx, name.Schema, name.Table)
 	if err == nil && definition == "" {

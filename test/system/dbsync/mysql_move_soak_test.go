@@ -1,0 +1,32 @@
+//go:build servers && soak
+
+package dbsync
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+func TestMySQLMovesBetweenVersions(t *testing.T) {
+	start := map[string]func(*testing.T) *harness.MySQLAccess{
+		"8.0":     func(t *testing.T) *harness.MySQLAccess { return &harness.StartMySQL8(t).MySQLAccess },
+		"8.4":     func(t *testing.T) *harness.MySQLAccess { return &harness.StartMySQL84(t).MySQLAccess },
+		"9":       func(t *testing.T) *harness.MySQLAccess { return &harness.MySQL(t).MySQLAccess },
+		"MariaDB": func(t *testing.T) *harness.MySQLAccess { return &harness.MariaDB(t).MySQLAccess },
+	}
+
+	for _, versions := range [][2]string{{"8.0", "8.0"}, {"8.0", "8.4"}, {"8.4", "9"}, {"MariaDB", "MariaDB"}} {
+		t.Run(versions[0]+" to "+versions[1], func(t *testing.T) {
+			from, to := start[versions[0]](t), start[versions[1]](t)
+			t.Run("objects", func(t *testing.T) { moveEachKindOfMySQLObject(t, newMySQLMove(t, from, to)) })
+			for seed := range uint64(30) {
+				t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+					t.Parallel()
+					moveAfterMySQLMigrations(newMySQLMove(t, from, to), seed)
+				})
+			}
+		})
+	}
+}
