@@ -69,7 +69,7 @@ func TestPostgresFinishListsWhatItDoesNotCreate(t *testing.T) {
 	remaining := strings.Join(p.finishAsPredicted("UPDATE events SET what = 'late'"), "\n")
 	wantText(t, remaining, `policy own on "Back Office"."Notes" is missing`, `"Notes" differs row-level security`, "table public.locks (unlogged) is missing",
 		"table public.visits differs partition key", "index public.doubled differs comment", "table public.customers differs column order", "trigger touch on")
-	if found := regexp.MustCompile(`.*(constraint|mqb|(index|column|sequence) .* missing|default$|locks\.).*`).FindString(remaining); found != "" {
+	if found := regexp.MustCompile(`.*(mqb|definition|(constraint|index|column|sequence) .* missing|default$|locks\.).*`).FindString(remaining); found != "" {
 		t.Errorf("finish has listed %q", found)
 	}
 

@@ -44,7 +44,7 @@ func (c *Comparison) differencesTo(target *Inventory) (found []Difference) {
 
 // hasPlaceFor reports whether a side has what an object is a part of.
 func hasPlaceFor(side *Inventory, object *Object) bool {
-	if column := ownerColumn(object); column != nil {
+	if column := OwnerColumn(object); column != nil {
 		object = column
 	}
 
@@ -189,11 +189,11 @@ func (d Difference) describe(value string) string {
 func (d Difference) fix() string {
 	switch object := d.Object(); {
 	case d.Source == nil && isIndexOrConstraint(object) && !object.Is("inherited"):
-		return dropSQL(object) + ";"
-	case d.Property == "owner" && (object.Is("relation") || slices.Contains([]string{KindSchema, KindType, KindSequence, "function"}, object.Kind)) && ownerColumn(object) == nil:
-		return alterSQL(object) + " OWNER TO " + d.Wanted + ";"
+		return DropSQL(object) + ";"
+	case d.Property == "owner" && (object.Is("relation") || slices.Contains([]string{KindSchema, KindType, KindSequence, "function"}, object.Kind)) && OwnerColumn(object) == nil:
+		return AlterSQL(object) + " OWNER TO " + d.Wanted + ";"
 	case (d.Property == "default" || d.Property == "not null") && d.Wanted == "":
-		return alterSQL(object) + " DROP " + strings.ToUpper(d.Property) + ";"
+		return AlterSQL(object) + " DROP " + strings.ToUpper(d.Property) + ";"
 	case d.Property == "state" && object.Parent != nil:
 		return firingSQL(d.Source) + ";"
 	}

@@ -184,7 +184,7 @@ func (c *Comparison) standIn(table *Object) (name, create string) {
 		if found := side.Find(table.key); found != nil {
 			for _, member := range found.Members {
 				if member.Kind == KindColumn && (side == c.Target || c.Target.Find(member.key) == nil) {
-					columns = append(columns, postgres.Quote(member.Name)+" "+typeSQL(member))
+					columns = append(columns, postgres.Quote(member.Name)+" "+TypeSQL(member))
 				}
 			}
 		}

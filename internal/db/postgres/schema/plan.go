@@ -161,8 +161,8 @@ func (p *planner) add(wanted *Object, properties ...string) *Object {
 }
 
 // history says what the sync knows about the table of an object in the target.
-func (p *planner) history(present *Object) db.OwnedTable {
-	return p.Handover.Owned[ownerOf(present).FullName()]
+func (c *Comparison) history(present *Object) db.OwnedTable {
+	return c.Handover.Owned[ownerOf(present).FullName()]
 }
 
 // ownerOf returns the parent of a member, and otherwise the object itself.

@@ -25,7 +25,7 @@ func (p *planner) planColumns(wanted, _ *Object) {
 
 // change runs an action on a column or a domain, which gives it a property of the source's.
 func (p *planner) change(wanted, present *Object, property, action string) {
-	p.run(alterSQL(present) + " " + action)
+	p.run(AlterSQL(present) + " " + action)
 	for _, each := range p.future.withHeirs(present) {
 		each.take(wanted, property)
 	}
@@ -45,13 +45,13 @@ func (p *planner) planGenerated(wanted, present *Object) {
 		p.change(wanted, present, "expression", "SET EXPRESSION AS "+expression)
 		return
 	case p.release(present):
-		p.pending = append(p.pending, alterSQL(present.Parent)+" DROP COLUMN "+postgres.Quote(present.Name))
+		p.pending = append(p.pending, AlterSQL(present.Parent)+" DROP COLUMN "+postgres.Quote(present.Name))
 		p.future.drop(present)
 	default:
 		return
 	}
 
-	p.run(alterSQL(wanted.Parent) + " ADD COLUMN " + postgres.Quote(wanted.Name) + " " + typeSQL(wanted) + " GENERATED ALWAYS AS " + expression + " " + storage)
+	p.run(AlterSQL(wanted.Parent) + " ADD COLUMN " + postgres.Quote(wanted.Name) + " " + TypeSQL(wanted) + " GENERATED ALWAYS AS " + expression + " " + storage)
 	if !p.lacks(wanted) {
 		p.add(wanted, "type", "collation", "expression", "generated")
 	}
@@ -59,7 +59,7 @@ func (p *planner) planGenerated(wanted, present *Object) {
 
 // planNotNull never drops one. The sync does that when the source does, so any other is the user's.
 func (p *planner) planNotNull(wanted, present *Object) {
-	name, table := postgres.Quote(wanted.Properties["not null name"]), alterSQL(present.Parent)
+	name, table := postgres.Quote(wanted.Properties["not null name"]), AlterSQL(present.Parent)
 	isMissing := wanted.Properties["not null"] != "" && present.Properties["not null"] == ""
 	isFree := func() bool {
 		return first(present.Parent.Members, func(member *Object) bool {
@@ -86,7 +86,7 @@ func (p *planner) planDefault(wanted, present *Object) {
 	switch {
 	case from == to || present.Properties["identity"] != "" || present.Properties["generated"] != "" || p.lacksData(wanted):
 	case to == "" && p.lacks(wanted):
-		p.run(alterSQL(present) + " SET DEFAULT " + from)
+		p.run(AlterSQL(present) + " SET DEFAULT " + from)
 	case to == "":
 		p.change(wanted, present, "default", "SET DEFAULT "+from)
 	case !isAlterable(present) || !p.isSame(wanted, present, "type"):

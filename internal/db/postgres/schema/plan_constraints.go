@@ -30,8 +30,8 @@ func (p *planner) planKeys(wanted, present *Object) {
 	rules = append(rules, filter(wanted.Members, isPrimaryKey)...)
 
 	for _, extra := range p.reconcile(rules, p.future.members(present, isLocal)) {
-		if (p.isObsolete(extra) || p.isSpareKey(extra)) && p.release(extra) {
-			p.run(dropSQL(extra))
+		if (p.IsObsolete(extra) || p.IsSpareKey(extra)) && p.release(extra) {
+			p.run(DropSQL(extra))
 			p.future.drop(extra)
 		}
 	}
@@ -81,16 +81,16 @@ func (p *planner) serves(wanted, present *Object) bool {
 }
 
 func (p *planner) create(wanted, index *Object) {
-	statement := createSQL(wanted)
+	statement := CreateSQL(wanted)
 	if index != nil {
-		statement = promoteSQL(wanted, index)
+		statement = PromoteSQL(wanted, index)
 		p.future.drop(index)
 	}
 
 	p.run(statement)
 	if isForeignKey(wanted) && p.IsFinalKey(wanted) {
 		last := &p.steps[len(p.steps)-1]
-		last.IsFinal, last.Undo = true, ifPresent(dropSQL(wanted))
+		last.IsFinal, last.Undo = true, ifPresent(DropSQL(wanted))
 	}
 
 	if p.lacks(wanted) {
@@ -108,7 +108,7 @@ func (p *planner) create(wanted, index *Object) {
 func (p *planner) makeRoom(wanted, match *Object, unmatched []*Object) bool {
 	var replaced []*Object
 	if key := first(unmatched, isPrimaryKey); key != nil && p.future.has(key) && isPrimaryKey(wanted) {
-		if replaced = append(replaced, key); !p.isSpareKey(key) {
+		if replaced = append(replaced, key); !p.IsSpareKey(key) {
 			return false
 		}
 	}
@@ -132,7 +132,7 @@ func (p *planner) makeRoom(wanted, match *Object, unmatched []*Object) bool {
 	}
 
 	for _, rule := range replaced {
-		p.pending = append(p.pending, dropSQL(rule))
+		p.pending = append(p.pending, DropSQL(rule))
 		p.future.drop(rule)
 	}
 
@@ -178,7 +178,7 @@ func (p *planner) release(members ...*Object) bool {
 	}
 
 	for _, other := range dependents {
-		p.pending = append(p.pending, dropSQL(other))
+		p.pending = append(p.pending, DropSQL(other))
 		p.future.drop(other)
 	}
 
@@ -188,18 +188,18 @@ func (p *planner) release(members ...*Object) bool {
 // spareSuffix ends the name of an index whose own was taken, during the copy or by moveAside.
 var spareSuffix = regexp.MustCompile(`_[0-9a-f]{8}$`)
 
-// isObsolete reports whether the sync has created an index that the source has dropped since.
-func (p *planner) isObsolete(present *Object) bool {
-	names, wanted := p.history(present).ObsoleteIndexes, p.Source.Find(present.key)
+// IsObsolete reports whether the sync has created an index that the source has dropped since.
+func (c *Comparison) IsObsolete(present *Object) bool {
+	names, wanted := c.history(present).ObsoleteIndexes, c.Source.Find(present.key)
 	return present.Kind == KindIndex && (wanted == nil || wanted.Parent.key != present.Parent.key) &&
 		(slices.Contains(names, present.Name) || slices.Contains(names, spareSuffix.ReplaceAllString(present.Name, "")))
 }
 
-// isSpareKey reports whether a primary key that the source lacks is the sync's own. The sync makes one of the plain columns
+// IsSpareKey reports whether a primary key that the source lacks is the sync's own. The sync makes one of the plain columns
 // of the source's key, which may be a unique index.
-func (p *planner) isSpareKey(present *Object) bool {
-	table := p.syncedAs(present.Parent)
-	return p.history(present).IsCreated && present.Properties["definition"] == "PRIMARY KEY ("+postgres.QuoteColumns(table, table.Key)+")"
+func (c *Comparison) IsSpareKey(present *Object) bool {
+	table := c.syncedAs(present.Parent)
+	return table != nil && c.history(present).IsCreated && present.Properties["definition"] == "PRIMARY KEY ("+postgres.QuoteColumns(table, table.Key)+")"
 }
 
 // isOfSync reports whether an object belongs to a table that the sync writes or has written, or to one of its domains.
@@ -214,7 +214,7 @@ func canRename(present *Object) bool {
 
 // rename changes the model, and returns the statement.
 func (p *planner) rename(present *Object, name string) string {
-	statement := renameSQL(present, name)
+	statement := RenameSQL(present, name)
 	p.future.rename(present, name)
 	return statement
 }

@@ -23,7 +23,7 @@ func (p *planner) planSequences() {
 	}
 
 	for _, wanted := range filter(p.Source.Objects, isSequence) {
-		column, present := ownerColumn(wanted), p.future.Find(wanted.key)
+		column, present := OwnerColumn(wanted), p.future.Find(wanted.key)
 		isNeeded := p.used[wanted] || p.used[column] || column == nil && schemas[wanted.Schema]
 		switch {
 		case wanted.Is("identity") && p.used[column]:
@@ -52,7 +52,7 @@ func (p *planner) findOrCreate(wanted *Object) *Object {
 	statement := "CREATE SEQUENCE " + wanted.Identity + " AS " + wanted.Properties["type"] + " " + wanted.Properties["options"]
 	if column != nil && column.Parent.Properties["owner"] != role {
 		role = column.Parent.Properties["owner"]
-		statement += "; " + alterSQL(wanted) + " OWNER TO " + role
+		statement += "; " + AlterSQL(wanted) + " OWNER TO " + role
 	}
 
 	p.run(statement)
@@ -63,7 +63,7 @@ func (p *planner) findOrCreate(wanted *Object) *Object {
 
 // columnFor returns the column of the target that should own a sequence, or nil.
 func (p *planner) columnFor(wanted *Object) *Object {
-	if column := ownerColumn(wanted); column != nil {
+	if column := OwnerColumn(wanted); column != nil {
 		return p.future.Find(column.key)
 	}
 
@@ -81,14 +81,14 @@ func (p *planner) updateSequence(wanted, present *Object) {
 
 	// A user who has made a column wider wants its sequence wider, too. The old value may be outside of the new limits.
 	column := p.columnFor(wanted)
-	isRetyped := column != nil && !p.isSame(ownerColumn(wanted), column, "type")
+	isRetyped := column != nil && !p.isSame(OwnerColumn(wanted), column, "type")
 	if !isRetyped && !(p.isSame(wanted, present, "type") && p.isSame(wanted, present, "options")) {
-		p.run(alterSQL(present) + " AS " + wanted.Properties["type"] + " " + wanted.Properties["options"] + " RESTART")
+		p.run(AlterSQL(present) + " AS " + wanted.Properties["type"] + " " + wanted.Properties["options"] + " RESTART")
 		present.take(wanted, "type", "options")
 	}
 
 	if column != nil && !p.isSame(wanted, present, "column") && !present.Is("identity") && p.isSame(column.Parent, present, "owner") {
-		p.run(alterSQL(present) + " OWNED BY " + column.Identity)
+		p.run(AlterSQL(present) + " OWNED BY " + column.Identity)
 		present.take(wanted, "column")
 	}
 }
@@ -96,7 +96,7 @@ func (p *planner) updateSequence(wanted, present *Object) {
 // freeSequenceName takes a name from the sequence of another column of the sync, such as one of a dropped table.
 func (p *planner) freeSequenceName(wanted *Object) bool {
 	holder := p.future.holder(wanted)
-	if holder != nil && ownerColumn(holder) != nil && p.isOfSync(ownerColumn(holder)) && isAlterable(holder) {
+	if holder != nil && OwnerColumn(holder) != nil && p.isOfSync(OwnerColumn(holder)) && isAlterable(holder) {
 		p.moveAside(holder)
 	}
 
@@ -111,7 +111,7 @@ func (p *planner) planIdentity(wanted, present *Object) {
 
 	if existing := first(p.future.dependents[present], func(other *Object) bool { return other.Is("identity") }); existing != nil {
 		if !p.isSame(wanted, present, "identity") && isAlterable(present) {
-			p.run(alterSQL(present) + " SET GENERATED " + mode)
+			p.run(AlterSQL(present) + " SET GENERATED " + mode)
 			present.take(wanted, "identity")
 		}
 
@@ -126,7 +126,7 @@ func (p *planner) planIdentity(wanted, present *Object) {
 		named.key = keyOf(KindSequence, named.Identity)
 	}
 
-	p.run(alterSQL(present) + " ADD GENERATED " + mode + " AS IDENTITY (SEQUENCE NAME " + named.Identity + " " + sequence.Properties["options"] + ")")
+	p.run(AlterSQL(present) + " ADD GENERATED " + mode + " AS IDENTITY (SEQUENCE NAME " + named.Identity + " " + sequence.Properties["options"] + ")")
 	present.take(wanted, "identity")
 
 	added := p.future.add(&named, "options", "column")

@@ -20,11 +20,11 @@ func (p *planner) releaseLeftovers() {
 	for _, object := range filter(p.future.Objects, isAlterable) {
 		switch {
 		case isForeignKey(object) && p.isOfSync(object) && slices.ContainsFunc(filter(object.Needs, isColumn), isLeftover) && slices.ContainsFunc(object.Needs, isSynced):
-			p.run(dropSQL(object))
+			p.run(DropSQL(object))
 			p.future.drop(object)
 		case object.Kind == KindTable && object.Root() == object && isLeftover(object):
 			for _, base := range filter(object.Bases(), isSynced) {
-				p.run(alterSQL(object) + " NO INHERIT " + base.Identity)
+				p.run(AlterSQL(object) + " NO INHERIT " + base.Identity)
 			}
 		}
 	}
@@ -39,11 +39,11 @@ func (p *planner) planReplicaIdentity(wanted, present *Object) {
 
 	if index := first(wanted.Members, hasIdentity); index != nil {
 		if found := p.future.Find(index.key); found != nil && found.Parent == present && p.serves(index, found) {
-			p.run(alterSQL(present) + " REPLICA IDENTITY USING INDEX " + postgres.Quote(index.Name))
+			p.run(AlterSQL(present) + " REPLICA IDENTITY USING INDEX " + postgres.Quote(index.Name))
 			found.take(index, "replica identity")
 		}
 	} else if hasIdentity(wanted) {
-		p.run(alterSQL(present) + " REPLICA IDENTITY " + wanted.Properties["replica identity"])
+		p.run(AlterSQL(present) + " REPLICA IDENTITY " + wanted.Properties["replica identity"])
 		present.take(wanted, "replica identity")
 	}
 }
@@ -60,7 +60,7 @@ func (p *planner) planInheritance(wanted, present *Object) {
 	}
 
 	for _, base := range bases {
-		p.steps = append(p.steps, db.Step{Statement: alterSQL(present) + " INHERIT " + base.Identity, IsFinal: true, Undo: ifPresent(alterSQL(present) + " NO INHERIT " + base.Identity)})
+		p.steps = append(p.steps, db.Step{Statement: AlterSQL(present) + " INHERIT " + base.Identity, IsFinal: true, Undo: ifPresent(AlterSQL(present) + " NO INHERIT " + base.Identity)})
 		for _, member := range p.future.members(base, isInheritable) {
 			p.counterpart(present, member).Facts["inherited"] = "true"
 		}
@@ -96,7 +96,7 @@ func (p *planner) canInherit(child, base *Object) bool {
 		}
 
 		if isColumn(member) {
-			return typeSQL(own) != typeSQL(member) || !p.isSame(member, own, "generated") || member.Properties["not null"] != "" && own.Properties["not null"] == ""
+			return TypeSQL(own) != TypeSQL(member) || !p.isSame(member, own, "generated") || member.Properties["not null"] != "" && own.Properties["not null"] == ""
 		}
 
 		return !p.isAsInSource(member) || !p.isAsInSource(own)

@@ -29,8 +29,8 @@ func (c *Comparison) narrow() {
 	excluded := findLeftOut(c.Target, db.Selection{ExcludedTables: c.from.Selection.ExcludedTables})
 	c.Target.remove(func(object *Object) bool {
 		_, isOwned := c.Handover.Owned[object.Root().FullName()]
-		isForeign := isShared && object.Parent == nil && !isOwned && ownerColumn(object) == nil
-		if column := ownerColumn(object); column != nil {
+		isForeign := isShared && object.Parent == nil && !isOwned && OwnerColumn(object) == nil
+		if column := OwnerColumn(object); column != nil {
 			isForeign = isShared && c.Source.Find(column.Parent.key) == nil
 		}
 
@@ -75,7 +75,7 @@ func findLeftOut(v *Inventory, selection db.Selection) map[*Object]bool {
 	for _, object := range v.Objects {
 		if !kept[object] {
 			leftOut[object] = true
-		} else if column := ownerColumn(object); column != nil && !kept[column] {
+		} else if column := OwnerColumn(object); column != nil && !kept[column] {
 			delete(object.Properties, "column")
 		}
 	}
@@ -121,8 +121,8 @@ func schemaOf(object *Object) string {
 	return object.Schema
 }
 
-// ownerColumn returns the column that owns a sequence, or nil.
-func ownerColumn(object *Object) *Object {
+// OwnerColumn returns the column that owns a sequence, or nil.
+func OwnerColumn(object *Object) *Object {
 	if object.Kind != KindSequence || object.Properties["column"] == "" {
 		return nil
 	}
