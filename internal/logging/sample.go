@@ -25,7 +25,7 @@ const maxKinds = 1024
 // first record of a kind to next, then one per interval with the number of suppressed
 // ones. Records below warnings always pass.
 //
-// Records are of the same kind if level, message, route, partition, table, column and error are equal.
+// Records are of the same kind if level, message, route, partition, table, column, index and error are equal.
 // Numbers in the error are ignored, since attempts, offsets and times change each time.
 //
 // now is the clock; nil uses the time of the records. Safe for concurrent use.
@@ -57,7 +57,7 @@ type sampleState struct {
 type recordKind struct {
 	level                           slog.Level
 	message, route, partition, text string
-	table, column                   string
+	table, column, index            string
 }
 
 type kindState struct {
@@ -132,6 +132,8 @@ func (k *recordKind) addAttr(a slog.Attr) {
 		k.table = a.Value.Resolve().String()
 	case "column":
 		k.column = a.Value.Resolve().String()
+	case "index":
+		k.index = a.Value.Resolve().String()
 	case "error":
 		k.text = withoutNumbers(a.Value.Resolve().String())
 	}

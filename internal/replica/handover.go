@@ -33,11 +33,15 @@ func (s *Sync) handover(ctx context.Context, known *state) (db.Finisher, db.Hand
 }
 
 func (s *Sync) findFinisher(placements []db.Placement) (db.Finisher, error) {
+	if s.PairFinisher != nil {
+		return s.PairFinisher, nil
+	}
+
 	if finisher, ok := s.Source.(db.Finisher); ok && s.isWithinSystem(placements) {
 		return finisher, nil
 	}
 
-	return nil, fault.Permanent(errors.New("a sync can only be finished within PostgreSQL, MySQL or MongoDB"), "run sync --drain, verify and sync drop instead")
+	return nil, fault.Permanent(errors.New("a sync can only be finished within PostgreSQL, MySQL or MongoDB, or from MySQL into PostgreSQL"), "run sync --drain, verify and sync drop instead")
 }
 
 func (s *Sync) isWithinSystem(placements []db.Placement) bool {

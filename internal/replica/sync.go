@@ -20,6 +20,8 @@ type Sync struct {
 	Target db.Target
 	Settings
 	Log *slog.Logger
+	// PairFinisher hands the source over to a target of another system. It may be nil.
+	PairFinisher db.Finisher
 	// Auditor runs beside each run, until ctx ends. It may be nil.
 	Auditor func(ctx context.Context, audit *Audit)
 	// OpenOpposite opens the sync from the target to the source, under its usual name if name is "". Only a switch needs it.

@@ -22,7 +22,7 @@ var floors = [][]string{
 	{"db", "sqlconns"},
 	{"lease"},
 	{"checkpoint"},
-	{"db/*/capture", "db/*/target", "db/dbtest", "db/sqltarget"},
+	{"db/*/capture", "db/*/target", "db/dbtest", "db/mysqlpg", "db/sqltarget"},
 	{"crypt", "folders", "replica", "tracing", "typed"},
 	{"connectors", "middleware"},
 	{"actors"},

@@ -22,6 +22,7 @@ import (
 	mongotarget "github.com/mqbridge/mqb/internal/db/mongodb/target"
 	mysqlcapture "github.com/mqbridge/mqb/internal/db/mysql/capture"
 	mysqltarget "github.com/mqbridge/mqb/internal/db/mysql/target"
+	"github.com/mqbridge/mqb/internal/db/mysqlpg"
 	pgcapture "github.com/mqbridge/mqb/internal/db/postgres/capture"
 	pgtarget "github.com/mqbridge/mqb/internal/db/postgres/target"
 	sqlitetarget "github.com/mqbridge/mqb/internal/db/sqlite/target"
@@ -162,6 +163,10 @@ func Open(config Config) (*replica.Sync, error) {
 	}
 
 	sync := &replica.Sync{Source: source, Target: target, Settings: config.Settings, Log: config.Log, OpenOpposite: given.openOpposite}
+	if from, _ := FindSource(config.SourceURL); from.Name == message.SystemMySQL && system.Name == message.SystemPostgres {
+		sync.PairFinisher = mysqlpg.NewFinisher(source, options)
+	}
+
 	if config.VerifyEvery > 0 {
 		sync.Auditor = config.runAuditor
 	}

@@ -1,8 +1,10 @@
 package target
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 
@@ -120,7 +122,13 @@ func (s *session) Load(ctx context.Context, staged db.Staged, rows db.Rows) (cou
 }
 
 // Index implements db.Session. A table is sorted by its key from the start, and gets no other indexes.
-func (*session) Index(context.Context, db.Staged) error { return nil }
+func (s *session) Index(_ context.Context, staged db.Staged) error {
+	for _, index := range staged.From.Indexes {
+		cmp.Or(s.options.Log, slog.Default()).Warn("an index is left out", "table", staged.Name.String(), "index", index.Name, "reason", "ClickHouse tables get only their key")
+	}
+
+	return nil
+}
 
 // Reveal implements db.Session.
 func (s *session) Reveal(ctx context.Context, staged db.Staged) error {

@@ -26,6 +26,15 @@ func (s *server) describeIndexes(table *Table) (indexes []db.Index) {
 	return indexes
 }
 
+// warnOfIndexes names those that describeIndexes has left out of a copy, since no target learns of them.
+func (s *snapshot) warnOfIndexes(table *Table, described []db.Index) {
+	for _, index := range table.Indexes {
+		if s.needsView && index.Name != table.KeyIndex && !slices.ContainsFunc(described, func(kept db.Index) bool { return kept.Name == index.Name }) {
+			s.log.Warn("an index is left out", "table", table.String(), "index", index.Name, "reason", "it is on an expression, a vector or an excluded column")
+		}
+	}
+}
+
 func describeIndex(table *Table, index dial.Index) db.Index {
 	described := db.Index{Name: index.Name, IsUnique: index.IsUnique, Rule: wholeColumns}
 	isSpecial := index.Type == "FULLTEXT" || index.Type == "SPATIAL"

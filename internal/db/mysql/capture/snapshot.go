@@ -68,6 +68,7 @@ func (s *snapshot) open(ctx context.Context, tables []*db.Table) error {
 
 	for _, table := range present {
 		version := s.server.presentVersion(table)
+		s.warnOfIndexes(table, version.Indexes)
 		version.Rows = estimates[table.Name]
 		s.tables = append(s.tables, version.Table)
 		s.copied[version.ID] = &copiedTable{Ordered: Ordered{Table: table, Order: table.Key}, columns: version.picked()}

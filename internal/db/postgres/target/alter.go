@@ -26,10 +26,10 @@ func (s *session) Explain(table db.Placement, change db.Alteration) string {
 	case db.RenameColumn:
 		return alter + " RENAME COLUMN " + postgres.Quote(change.Name) + " TO " + column
 	case db.AddColumn:
-		return alter + " ADD COLUMN " + column + " " + typeOf(table.From, change.Column)
+		return alter + " ADD COLUMN " + column + " " + s.usualType(table.From, change.Column)
 	}
 
-	return alter + " ALTER COLUMN " + column + " TYPE " + typeOf(table.From, change.Column)
+	return alter + " ALTER COLUMN " + column + " TYPE " + s.usualType(table.From, change.Column)
 }
 
 // ancestorSQL finds the table from which $1 inherits the column $2, or $1 itself. The server alters the column only there.
@@ -56,6 +56,8 @@ func (s *session) Alter(ctx context.Context, table db.Placement, change db.Alter
 		err = s.changeType(ctx, table, change.Column, sql)
 	case db.DropIndex:
 		err = s.dropIndex(ctx, table, change.Name)
+	case db.RenameTable:
+		err = s.takeName(ctx, table.Name, sql)
 	default:
 		err = s.exec(ctx, sql)
 	}
@@ -110,6 +112,15 @@ func (s *session) changeType(ctx context.Context, table db.Placement, column int
 	changed := &table.From.Columns[column]
 	if len(db.LabelsOf(&changed.Column)) > 0 && table.From.System == message.SystemPostgres { // there is no cast between two enums
 		sql += " USING " + postgres.Quote(changed.Name) + "::text::" + postgres.DetailsOf(table.From, column).Cast
+	}
+
+	if has := &existing.Columns[existing.Find(changed.Name)].Column; table.From.System == message.SystemMySQL {
+		wider := s.usualType(table.From, column)
+		if has.Type == message.TypeInterval { // a time would drop its days
+			wider = typeOf(table.From, column)
+		}
+
+		sql = s.widenSQL(table.Name, has, wider)
 	}
 
 	dropViews, createViews, err := s.findDependents(ctx, viewsSQL, table.Name, []string{changed.Name}, false)

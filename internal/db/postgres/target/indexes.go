@@ -2,38 +2,57 @@ package target
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/zeebo/xxh3"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/message"
 )
 
-// indexNames returns the name for an index of the source, and one to use if that is taken. In other systems,
-// each table has names of its own.
-func indexNames(table db.Placement, name string) [2]string {
+// indexNames returns the name for an index of the source, one to use if that is taken, and the one that it gets from
+// takeName. In other systems, each table has names of its own.
+func indexNames(table db.Placement, name string) [3]string {
 	if table.From.System != message.SystemPostgres {
 		name = table.Name.Table + "_" + name
 	}
 
-	spare := fmt.Sprintf("%s_%08x", strings.ToValidUTF8(name[:min(len(name), maxNameBytes-9)], ""), uint32(xxh3.HashString(table.From.ID+"."+name)))
+	spare := postgres.SpareName(name, table.From.ID)
 	if len(name) > maxNameBytes {
 		name = spare
 	}
 
-	return [2]string{name, spare}
+	return [3]string{name, spare, postgres.SpareName(name, "")}
 }
 
 // freeName returns the first of some names that the schema doesn't have, quoted. It is "" if all are taken.
-func (s *session) freeName(ctx context.Context, schema string, names [2]string) (name string, err error) {
+func (s *session) freeName(ctx context.Context, schema string, names [3]string) (name string, err error) {
 	err = s.conn.QueryRow(ctx, `SELECT coalesce((SELECT quote_ident(name) FROM unnest($2::text[]) WITH ORDINALITY u(name, n) WHERE NOT EXISTS
 		(SELECT FROM pg_class c JOIN pg_namespace s ON s.oid = relnamespace WHERE nspname = $1 AND relname = name::name) ORDER BY n LIMIT 1), '')`, schema, names[:]).Scan(&name)
 	return name, err
+}
+
+// givesWaySQL holds if the relation c is an index that a sync may have named.
+const givesWaySQL = `EXISTS (SELECT FROM pg_index JOIN pg_class t ON t.oid = indrelid WHERE indexrelid = c.oid AND pg_has_role(t.relowner, 'USAGE')
+	AND (starts_with(t.relname, '` + db.OwnPrefix + `') OR starts_with(c.relname, t.relname || '_')))`
+
+// takeName runs a statement that gives a table its name. An index with that name gets another one, since no choice of
+// names could foresee later tables.
+func (s *session) takeName(ctx context.Context, name db.Name, sql string) error {
+	var isTaken bool
+	if err := s.conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_class c WHERE oid = to_regclass($1) AND "+givesWaySQL+")", s.quoted(name)).Scan(&isTaken); err != nil {
+		return err
+	}
+
+	if !isTaken {
+		return s.exec(ctx, sql)
+	}
+
+	spare := postgres.SpareName(name.Table, "")
+	s.Log.Info("an index is renamed, since a table needs its name", "index", name.String(), "to", spare)
+	return s.exec(ctx, "ALTER INDEX "+s.quoted(name)+" RENAME TO "+postgres.Quote(spare), sql)
 }
 
 func (s *session) Index(ctx context.Context, table db.Staged) error {
@@ -139,7 +158,7 @@ func (s *session) createIndexes(ctx context.Context, table db.Staged, areUnique 
 			return err
 		}
 
-		reason := "only the source's system has this kind"
+		reason := "it is not a plain index; sync finish adds or lists it"
 		if sql := indexSQL(table.From, index, name, s.quoted(table.Staging)); sql != "" {
 			err = s.attempt(ctx, sql)
 			if code := postgres.Code(err); !strings.HasPrefix(code, "42") && !strings.HasPrefix(code, "54") && code != postgres.CodeNoSchema {

@@ -109,6 +109,7 @@ type plan struct {
 type field struct {
 	from   *db.Table
 	column int
+	table  db.Name
 	to     *message.Column
 	quoted string
 	cast   string
@@ -121,7 +122,7 @@ type field struct {
 
 func newField(from *db.Table, column int, to *db.Table) *field {
 	at := to.Find(from.Columns[column].Name)
-	f := &field{from: from, column: column, to: &to.Columns[at].Column, quoted: postgres.Quote(to.Columns[at].Name), cast: postgres.DetailsOf(to, at).Cast}
+	f := &field{from: from, column: column, table: to.Name, to: &to.Columns[at].Column, quoted: postgres.Quote(to.Columns[at].Name), cast: postgres.DetailsOf(to, at).Cast}
 	f.refusal = db.CheckUnit(from, column, to.Columns[at].Unit)
 	f.isSame = f.refusal == nil && from.System == message.SystemPostgres && f.to.Native == from.Columns[column].Native && db.HasSameBase(f.to, &from.Columns[column].Column)
 	return f
@@ -192,7 +193,7 @@ func (s *session) textOf(f *field, value []byte) ([]byte, error) {
 		return nil, f.refusal
 	}
 
-	fitted, err := s.converter.ValueFor(f.from, f.column, value, f.to)
+	fitted, err := s.fit(f, value)
 	if err != nil || fitted.IsNull() {
 		return nil, err
 	}

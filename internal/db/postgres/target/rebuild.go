@@ -92,7 +92,7 @@ func (s *session) ExplainRebuild(ctx context.Context, table db.Placement, retype
 		}
 
 		name := table.From.Columns[i].Name
-		r.retyped, r.types = append(r.retyped, name), append(r.types, typeOf(table.From, i))
+		r.retyped, r.types = append(r.retyped, name), append(r.types, s.usualType(table.From, i))
 		isEmptied = isEmptied || slices.ContainsFunc(existing.Indexes, func(index postgres.Index) bool {
 			return (index.IsPrimary || index.IsIdentity) && slices.Contains(index.Columns, name)
 		})

@@ -2,17 +2,22 @@ package target
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
-// maxNameBytes is the longest name that the server doesn't cut.
-const maxNameBytes = 63
+const maxNameBytes = postgres.MaxNameBytes
 
 func (s *session) Stage(ctx context.Context, table db.Staged) error {
 	existing, err := s.Describe(ctx, table.Name)
+	if err != nil {
+		return err
+	}
+
+	widened, err := s.findWidened(ctx, table)
 	if err != nil {
 		return err
 	}
@@ -23,8 +28,10 @@ func (s *session) Stage(ctx context.Context, table db.Staged) error {
 			return err
 		}
 
-		columns[i] = postgres.Quote(column.Name) + " " + typeOf(table.From, i)
-		if existing != nil && existing.Find(table.Lender(i)) >= 0 {
+		columns[i] = postgres.Quote(column.Name) + " " + s.usualType(table.From, i)
+		if slices.Contains(widened, i) {
+			columns[i] = postgres.Quote(column.Name) + " " + typeOf(table.From, i)
+		} else if existing != nil && existing.Find(table.Lender(i)) >= 0 {
 			columns[i] = postgres.Quote(column.Name) + " " + typeOf(existing, existing.Find(table.Lender(i)))
 		}
 
@@ -63,7 +70,7 @@ func (s *session) Reveal(ctx context.Context, table db.Staged) error {
 	delete(s.plans, table.Staging)
 	err := s.createIndexes(ctx, table, true)
 	if err == nil {
-		err = s.exec(ctx, "ALTER TABLE "+s.quoted(table.Staging)+" RENAME TO "+postgres.Quote(table.Name.Table))
+		err = s.takeName(ctx, table.Name, "ALTER TABLE "+s.quoted(table.Staging)+" RENAME TO "+postgres.Quote(table.Name.Table))
 	}
 
 	return s.WrapError("publish "+table.Name.String(), err)

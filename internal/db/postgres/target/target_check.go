@@ -15,7 +15,8 @@ const targetSchemasSQL = `SELECT quote_ident(current_user) AS role, quote_ident(
 
 const targetTablesSQL = `SELECT format('%I.%I', nspname, relname) AS name, relname = '` + db.StateTable + `' AS isstate, relkind IN ('r', 'p') AS istable, pg_has_role(relowner, 'USAGE') AS owns, row_security_active(c.oid) AS hidesrows,
 		(SELECT bool_and(has_table_privilege(c.oid, p)) FROM unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p) AS writes
-	FROM unnest($1::text[], $2::text[]) u(schema, name) JOIN pg_namespace n ON nspname = schema JOIN pg_class c ON relnamespace = n.oid AND relname = name::name ORDER BY 1`
+	FROM unnest($1::text[], $2::text[]) u(schema, name) JOIN pg_namespace n ON nspname = schema JOIN pg_class c ON relnamespace = n.oid AND relname = name::name
+	WHERE NOT ` + givesWaySQL + ` ORDER BY 1`
 
 // cascadesSQL lists the foreign keys that change rows of their table. Deleting one twice is harmless.
 const cascadesSQL = `SELECT format('%I.%I', nspname, relname) AS name, quote_ident(conname) AS key

@@ -26,7 +26,7 @@ func typeOf(from *db.Table, column int) string {
 // formattedTypes turn the names that postgres.TypeOf uses into those of the catalog.
 var formattedTypes = strings.NewReplacer("character varying", "varchar", "bit varying", "varbit", " without time zone", "")
 
-func (*session) Holds(from *db.Table, column int, existing *db.Column) bool {
+func (s *session) Holds(from *db.Table, column int, existing *db.Column) bool {
 	wanted := from.Columns[column].Column
 	if from.System == message.SystemPostgres {
 		labels, has := db.LabelsOf(&wanted), db.LabelsOf(&existing.Column)
@@ -34,12 +34,18 @@ func (*session) Holds(from *db.Table, column int, existing *db.Column) bool {
 			!slices.ContainsFunc(labels, func(label string) bool { return !slices.Contains(has, label) })
 	}
 
-	native := formattedTypes.Replace(existing.Native)
+	native := shortType(&existing.Column)
+	return native == typeOf(from, column) || native == s.usualType(from, column)
+}
+
+// shortType returns the type of a column of the target as postgres.TypeOf writes it.
+func shortType(column *message.Column) string {
+	native := formattedTypes.Replace(column.Native)
 	if size, isInstant := strings.CutSuffix(strings.TrimPrefix(native, "timestamp"), " with time zone"); isInstant {
 		native = "timestamptz" + size
 	}
 
-	return typeOf(from, column) == native
+	return native
 }
 
 // createSchema looks first, since even CREATE SCHEMA IF NOT EXISTS needs a right.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/sqlite"
+	"github.com/mqbridge/mqb/internal/db/sqlrows"
 	"github.com/mqbridge/mqb/internal/db/sqltarget"
 )
 
@@ -110,6 +111,10 @@ func (s *session) Reveal(ctx context.Context, staged db.Staged) error {
 			return err
 		}
 
+		if err := s.freeTableName(ctx, staged.Name); err != nil {
+			return err
+		}
+
 		return s.Exec(ctx, renameQuietly(s.QuotePlaced(staged.Staging), s.QuotePlaced(staged.Name))...)
 	})
 }
@@ -131,6 +136,26 @@ func (s *session) freeIndexName(ctx context.Context, index string, table db.Name
 			return name, err
 		}
 	}
+}
+
+// freeTableName creates an index of the sync again under another name, if a table needs its present one.
+func (s *session) freeTableName(ctx context.Context, table db.Name) error {
+	if !strings.Contains(sqltarget.FlatName(table), "@") {
+		return nil
+	}
+
+	var name, owner, create string
+	rows := sqlrows.Query(ctx, s, "SELECT name, tbl_name, sql FROM sqlite_schema WHERE type = 'index' AND name = ? COLLATE NOCASE", sqltarget.FlatName(table))
+	if err := rows.Each([]any{&name, &owner, &create}, func() {}); err != nil || name == "" {
+		return err
+	}
+
+	spare, err := s.freeIndexName(ctx, sqltarget.SourceIndexName(name), db.Name{Table: owner})
+	if err != nil {
+		return err
+	}
+
+	return s.Exec(ctx, strings.Replace(create, s.QuoteName(name), s.QuoteName(spare), 1), "DROP INDEX "+s.QuoteName(name))
 }
 
 func findSourceIndex(t *sqltarget.Table, name string) int {
@@ -175,6 +200,12 @@ func (s *session) Alter(ctx context.Context, placed db.Placement, change db.Alte
 		existing, err := s.TableToAlter(ctx, placed, change)
 		if existing == nil {
 			return err
+		}
+
+		if change.Kind == db.RenameTable {
+			if err := s.freeTableName(ctx, placed.Name); err != nil {
+				return err
+			}
 		}
 
 		statements, err := s.AlterStatements(ctx, existing, placed, change)

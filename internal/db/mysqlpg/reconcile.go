@@ -1,0 +1,155 @@
+package mysqlpg
+
+import (
+	"context"
+	"slices"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/postgres"
+)
+
+// wantedFeature is the translation of a part of the source's table.
+type wantedFeature struct {
+	feature
+	// object and source name and show it in messages.
+	object, source string
+	// create returns its step, for a name that is free.
+	create func(name string) db.Step
+	// violators is a query for the rows that break it, if there can be any.
+	violators string
+}
+
+const (
+	isViolated     = "holds only for new and changed rows in the target, since some rows break it"
+	violatedFix    = "-- Correct these rows in the source. After the move, correct them in the target and run VALIDATE CONSTRAINT."
+	notTranslated  = "can't be translated"
+	writeByHandFix = "-- Write it for PostgreSQL after the move, if the application needs it."
+)
+
+// reconcile plans the wanted features that the target lacks, and lists those that only the target has.
+func (t *table) reconcile(ctx context.Context) error {
+	var missing []wantedFeature
+	for _, wanted := range t.wanted {
+		if err := t.normalize(ctx, &wanted.feature); isRefusal(err) {
+			t.listUntranslated(wanted.object, wanted.source)
+			continue
+		} else if err != nil {
+			return err
+		}
+
+		if found := t.takePresent(func(has presentFeature) bool { return has.equals(wanted.feature) }); found == nil {
+			missing = append(missing, wanted)
+		} else if found.IsUnproven {
+			t.list(wanted.object, isViolated, violatedFix)
+		}
+	}
+
+	for _, wanted := range missing {
+		if err := t.planFeature(ctx, wanted); err != nil {
+			return err
+		}
+	}
+
+	for _, extra := range t.present {
+		if extra.Drop != "" {
+			t.list(t.object(extra.Kind, extra.Name), db.Extra, extra.Drop+";")
+		} else if extra.Kind != kindComment {
+			t.list(t.object(extra.Kind, extra.Name), db.Extra, "")
+		}
+	}
+
+	return nil
+}
+
+// takePresent removes a feature from those that are still unexplained. It returns nil if none matches.
+func (t *table) takePresent(matches func(presentFeature) bool) *presentFeature {
+	at := slices.IndexFunc(t.present, matches)
+	if at < 0 {
+		return nil
+	}
+
+	found := t.present[at]
+	t.present = slices.Delete(t.present, at, at+1)
+	return &found
+}
+
+func (t *table) planFeature(ctx context.Context, wanted wantedFeature) error {
+	mismatch := db.Mismatch{Object: wanted.object, What: db.Missing, IsPlanned: true}
+	names := []string{wanted.Name, postgres.SpareName(wanted.Name, t.From.ID), postgres.SpareName(wanted.Name, "")}
+	other := t.takePresent(func(has presentFeature) bool { return has.Kind == wanted.Kind && slices.Contains(names, has.Name) })
+	if other != nil {
+		mismatch.What, mismatch.Source, mismatch.Target = db.Different, wanted.source, other.Definition
+	}
+
+	// The copy creates indexes, and the source may have redefined them since. All else is the user's, and stays.
+	switch {
+	case other == nil:
+		t.addStep(wanted, wanted.create(t.claimName(wanted.feature)))
+	case wanted.Kind == kindIndex && t.isCreated && other.Drop != "":
+		step := wanted.create(other.Name)
+		step.Statement = other.Drop + "; " + step.Statement
+		t.addStep(wanted, step)
+	default:
+		if mismatch.IsPlanned = false; other.Drop != "" {
+			mismatch.Fix = other.Drop + ";"
+		}
+	}
+
+	t.mismatches = append(t.mismatches, mismatch)
+	if !t.predicts || !mismatch.IsPlanned || wanted.violators == "" {
+		return nil
+	}
+
+	isBroken, err := t.hasRows(ctx, wanted.violators)
+	if isBroken {
+		t.mismatches[len(t.mismatches)-1] = db.Mismatch{Object: wanted.object, What: isViolated, Fix: violatedFix}
+	}
+
+	return err
+}
+
+// hasRows also counts a row for which the condition fails.
+func (p *plan) hasRows(ctx context.Context, query string) (exists bool, err error) {
+	// EXISTS would make the planner expect an early row, and look up each row's parent separately.
+	if err = p.target.Conn().QueryRow(ctx, "SELECT count(*) > 0 FROM ("+query+") found").Scan(&exists); isRefusal(err) {
+		return true, nil
+	}
+
+	return exists, err
+}
+
+// addStep keeps rows from stopping the move. A constraint that they break becomes NOT VALID, and an index for which they
+// are too long is left out. The next comparison lists both.
+func (p *plan) addStep(wanted wantedFeature, step db.Step) {
+	if wanted.violators != "" || wanted.Kind == kindIndex {
+		step.Run = func(ctx context.Context) error {
+			switch err := p.target.Execute(ctx, step.Statement); {
+			case !isRefusal(err):
+				return err
+			case wanted.Kind == kindIndex:
+				p.options.Log.Warn("an index is left out", "index", wanted.object, "reason", err.Error())
+				return nil
+			}
+
+			return p.target.Execute(ctx, step.Statement+" NOT VALID")
+		}
+	}
+
+	if wanted.Kind == kindForeignKey {
+		p.lastSteps = append(p.lastSteps, step)
+	} else {
+		p.steps = append(p.steps, step)
+	}
+}
+
+func (p *plan) list(object, what, fix string) {
+	p.mismatches = append(p.mismatches, db.Mismatch{Object: object, What: what, Fix: fix})
+}
+
+func (p *plan) listUntranslated(object, source string) {
+	p.mismatches = append(p.mismatches, db.Mismatch{Object: object, What: notTranslated, Source: source, Fix: writeByHandFix})
+}
+
+func (p *plan) listPlanned(object, what string) {
+	p.mismatches = append(p.mismatches, db.Mismatch{Object: object, What: what, IsPlanned: true})
+}
