@@ -26,7 +26,8 @@ type feature struct {
 	Kind string
 	// Name is that of the column, if the feature belongs to one.
 	Name string
-	// Two features are equal if they have the same Expressions and Options.
+	// Two features are equal if they have the same Expressions and Options. Those of an index end with a digit for each
+	// column, which is 1 if it descends.
 	Expressions []string
 	Options     string
 }

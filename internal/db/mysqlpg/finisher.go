@@ -4,7 +4,7 @@
 // definition. One pass yields both the steps and the mismatches, so they agree. Whatever has no sure translation is listed.
 //
 // Each step that could refuse a row or a migration is final, and has an undo. So a sync continues after a handover that
-// didn't end, and the next handover finds nothing outdated. It drops nothing else, except an index that it creates again.
+// didn't end, and the next handover finds nothing outdated. It drops only indexes that the sync has created.
 package mysqlpg
 
 import (

@@ -3,6 +3,7 @@ package mysqlpg
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
@@ -51,14 +52,33 @@ func (t *table) reconcile(ctx context.Context) error {
 	}
 
 	for _, extra := range t.present {
-		if extra.Drop != "" {
-			t.list(t.object(extra.Kind, extra.Name), db.Extra, extra.Drop+";")
-		} else if extra.Kind != kindComment {
-			t.list(t.object(extra.Kind, extra.Name), db.Extra, "")
-		}
+		t.planExtra(extra)
 	}
 
 	return nil
+}
+
+func (t *table) planExtra(extra presentFeature) {
+	switch object := t.object(extra.Kind, extra.Name); {
+	case t.isObsolete(extra):
+		t.listPlanned(object, db.Extra)
+		t.steps = append(t.steps, db.Step{Statement: extra.Drop})
+	case extra.Drop != "":
+		t.list(object, db.Extra, extra.Drop+";")
+	default:
+		t.list(object, db.Extra, "")
+	}
+}
+
+// isObsolete reports whether the sync has created an index that the source has dropped or redefined since.
+func (t *table) isObsolete(has presentFeature) bool {
+	return has.Kind == kindIndex && has.Drop != "" &&
+		slices.ContainsFunc(t.owned.ObsoleteIndexes, func(name string) bool { return t.isNamedAfter(has, t.Name.Table+"_"+name) })
+}
+
+// isNamedAfter also knows the spare names that the target gives to an index.
+func (t *table) isNamedAfter(has presentFeature, name string) bool {
+	return has.Name == name || has.Name == postgres.SpareName(name, t.From.ID) || has.Name == postgres.SpareName(name, "")
 }
 
 // takePresent removes a feature from those that are still unexplained. It returns nil if none matches.
@@ -75,21 +95,21 @@ func (t *table) takePresent(matches func(presentFeature) bool) *presentFeature {
 
 func (t *table) planFeature(ctx context.Context, wanted wantedFeature) error {
 	mismatch := db.Mismatch{Object: wanted.object, What: db.Missing, IsPlanned: true}
-	names := []string{wanted.Name, postgres.SpareName(wanted.Name, t.From.ID), postgres.SpareName(wanted.Name, "")}
-	other := t.takePresent(func(has presentFeature) bool { return has.Kind == wanted.Kind && slices.Contains(names, has.Name) })
+	other := t.takePresent(func(has presentFeature) bool {
+		return has.Kind == wanted.Kind && t.isNamedAfter(has, wanted.Name) && (has.Kind != kindIndex || t.isObsolete(has) || t.lacksDirections(has, wanted.feature))
+	})
 	if other != nil {
 		mismatch.What, mismatch.Source, mismatch.Target = db.Different, wanted.source, other.Definition
 	}
 
-	// The copy creates indexes, and the source may have redefined them since. All else is the user's, and stays.
 	switch {
 	case other == nil:
 		t.addStep(wanted, wanted.create(t.claimName(wanted.feature)))
-	case wanted.Kind == kindIndex && t.isCreated && other.Drop != "":
+	case wanted.Kind == kindIndex:
 		step := wanted.create(other.Name)
 		step.Statement = other.Drop + "; " + step.Statement
 		t.addStep(wanted, step)
-	default:
+	default: // it is the user's
 		if mismatch.IsPlanned = false; other.Drop != "" {
 			mismatch.Fix = other.Drop + ";"
 		}
@@ -106,6 +126,12 @@ func (t *table) planFeature(ctx context.Context, wanted wantedFeature) error {
 	}
 
 	return err
+}
+
+// lacksDirections reports whether an index is the copy's version of a wanted one, in which all columns ascend.
+func (t *table) lacksDirections(has presentFeature, wanted feature) bool {
+	wanted.Options = strings.ReplaceAll(wanted.Options, "1", "0")
+	return t.owned.IsCreated && has.Drop != "" && has.equals(wanted)
 }
 
 // hasRows also counts a row for which the condition fails.

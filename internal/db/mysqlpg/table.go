@@ -17,8 +17,8 @@ type table struct {
 	*plan
 	db.Placement
 	translator
-	quoted    string
-	isCreated bool
+	quoted string
+	owned  db.OwnedTable
 	// otherOwner is the role that owns it in the target, if that isn't ours.
 	otherOwner string
 
@@ -46,7 +46,7 @@ func (p *plan) readTable(ctx context.Context, placed db.Placement) (*table, erro
 
 	t := &table{
 		plan: p, Placement: db.Placement{From: placed.From, Name: existing.Name}, translator: translator{from: placed.From, to: existing},
-		quoted: postgres.QuoteName(existing.Name), isCreated: p.handover.Owned[placed.Name].IsCreated,
+		quoted: postgres.QuoteName(existing.Name), owned: p.handover.Owned[placed.Name],
 		definition: binlog.ParseDefinition(create, placed.From.Name.Schema), clauses: binlog.ParseClauses(create),
 	}
 	return t, t.readColumns(ctx)
@@ -107,7 +107,7 @@ func (t *table) wantComment(column, subject, text string) {
 		t.wanted = append(t.wanted, wantedFeature{
 			feature: feature{Kind: kindComment, Name: column, Options: text}, object: t.object(kindComment, column), source: text,
 			create: func(string) db.Step {
-				return db.Step{Statement: "COMMENT ON " + subject + " IS " + postgres.QuoteText(text)}
+				return db.Step{Statement: "COMMENT ON " + subject + " IS " + postgres.QuoteText(text), Undo: "COMMENT ON " + subject + " IS NULL", IsFinal: true}
 			},
 		})
 	}
