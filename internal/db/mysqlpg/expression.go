@@ -109,7 +109,11 @@ func (t translator) translate(e binlog.Expression) term {
 	case binlog.OpColumn:
 		return t.column(e.Text)
 	case binlog.OpNumber:
-		return termIf(!strings.Contains(e.Text, "e"), exactValue, "("+e.Text+")")
+		if e.Text[0] == '-' {
+			e.Text = "(" + e.Text + ")"
+		}
+
+		return termIf(!strings.Contains(e.Text, "e"), exactValue, e.Text)
 	case binlog.OpText:
 		return termIf(isShownExactly(e.Text), textValue, postgres.QuoteText(e.Text))
 	case "and", "or":
@@ -221,14 +225,16 @@ func comparison(op string, args []term) string {
 		first += "::double precision" // IN would round its list to a real
 	}
 
-	switch isBetween := strings.HasSuffix(op, "BETWEEN"); {
+	switch {
 	case len(args) < 2:
 		return ""
-	case isBetween:
+	case strings.HasSuffix(op, "IN"):
+		return "(" + first + " " + op + " " + joinTerms(args[1:], ", ") + ")"
+	case strings.HasSuffix(op, "BETWEEN"):
 		return "(" + first + " " + op + " " + args[1].sql + " AND " + args[2].sql + ")"
 	}
 
-	return "(" + first + " " + op + " " + joinTerms(args[1:], ", ") + ")"
+	return "(" + first + " " + op + " " + args[1].sql + ")"
 }
 
 func termIf(isSame bool, kind valueKind, sql string) term {

@@ -41,7 +41,7 @@ func (p *parser) group() *parser {
 
 // expression takes all remaining tokens.
 func (p *parser) expression() Expression {
-	parsed := p.chain(func() Expression { return p.chain(p.predicate, "and") }, "or")
+	parsed := p.chain(func() Expression { return p.chain(p.comparison, "and") }, "or")
 	if len(p.tokens) > 0 {
 		return Expression{}
 	}
@@ -58,39 +58,49 @@ func (p *parser) chain(operand func() Expression, operators ...string) Expressio
 	return left
 }
 
-// predicate reads at most one comparison. The servers don't agree on the order of several.
-func (p *parser) predicate() Expression {
+func (p *parser) comparison() Expression {
 	if p.accept("not") {
-		return operation("not", p.predicate())
+		return operation("not", p.comparison())
 	}
 
-	left := p.sum()
-	for _, operator := range []string{"<>", "<=", ">=", "=", "<", ">"} {
-		if p.accept(strings.Split(operator, "")...) {
-			return operation(operator, left, p.sum())
+	left := p.membership()
+	for {
+		if signs := p.acceptOne("< >", "< =", "> =", "=", "<", ">"); signs != "" {
+			left = operation(strings.ReplaceAll(signs, " ", ""), left, p.membership())
+		} else if test := p.acceptOne("is null", "is not null"); test != "" {
+			left = operation(test, left)
+		} else {
+			return left
 		}
 	}
-
-	for _, operator := range []string{"is null", "is not null", "in", "not in", "between", "not between"} {
-		if p.accept(strings.Fields(operator)...) {
-			return operation(operator, append([]Expression{left}, p.operandsAfter(operator)...)...)
-		}
-	}
-
-	return left
 }
 
-func (p *parser) operandsAfter(operator string) []Expression {
-	switch strings.TrimPrefix(operator, "not ") {
-	case "in":
-		return p.arguments()
-	case "between":
+// membership reads at most one IN or BETWEEN. The servers don't agree on the order of several.
+func (p *parser) membership() Expression {
+	left := p.sum()
+	switch operator := p.acceptOne("in", "not in", "between", "not between"); operator {
+	case "":
+		return left
+	case "in", "not in":
+		return operation(operator, append([]Expression{left}, p.arguments()...)...)
+	default:
 		if low := p.sum(); p.accept("and") {
-			return []Expression{low, p.sum()}
+			return operation(operator, left, low, p.sum())
 		}
 	}
 
-	return nil
+	return Expression{}
+}
+
+// acceptOne returns the first phrase that comes next, or "".
+func (p *parser) acceptOne(phrases ...string) string {
+	for _, phrase := range phrases {
+		if p.accept(strings.Fields(phrase)...) {
+			return phrase
+		}
+	}
+
+	return ""
 }
 
 func (p *parser) arguments() (args []Expression) {
