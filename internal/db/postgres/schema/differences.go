@@ -167,7 +167,22 @@ func (d Difference) Mismatch() db.Mismatch {
 		mismatch.What, mismatch.Source, mismatch.Target = db.Different, d.describe(d.Wanted), d.describe(d.Found)
 	}
 
+	if d.isUnproven() {
+		mismatch.What += " in its text, which the target could not parse"
+		mismatch.Fix = "-- Both may mean the same. To find out, give the target's role TEMPORARY on the database and USAGE on the schemas."
+	}
+
 	return mismatch
+}
+
+// isUnproven reports whether the target has refused even its own definition.
+func (d Difference) isUnproven() bool {
+	if d.Target == nil {
+		return false
+	}
+
+	parsed, wasTried := d.Target.parsed[d.Property]
+	return wasTried && parsed == ""
 }
 
 func (d Difference) describe(value string) string {

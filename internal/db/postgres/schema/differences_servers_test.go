@@ -130,3 +130,46 @@ func checkMutations(t *testing.T, from, to int) {
 		t.Errorf("after the same changes, the sides differ:\n%s", found)
 	}
 }
+
+func TestWhatNoDumpOfTheSchemaShowsIsCompared(t *testing.T) {
+	t.Parallel()
+	const both = `CREATE UNLOGGED TABLE locks (name text); CREATE MATERIALIZED VIEW one AS SELECT 1 AS n WITH NO DATA; CREATE EXTENSION tablefunc; CREATE TABLE jobs (id int);
+		ALTER EXTENSION tablefunc ADD TABLE jobs; UPDATE pg_extension SET extconfig = ARRAY['jobs'::regclass::oid], extcondition = '{WHERE id > 0}' WHERE extname = 'tablefunc';`
+	source, target := newSide(t, 0, both+"INSERT INTO jobs VALUES (0)"), newSide(t, 0, both)
+
+	const set = "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET "
+	for _, c := range []struct{ change, want string }{
+		{set + "default_transaction_read_only = on', current_database()); END $$", ""},
+		{set + "work_mem = 999', current_database()); END $$", "setting work_mem is missing"},
+		{"INSERT INTO locks VALUES ('a')", "content of table public.locks differs"},
+		{"UPDATE locks SET name = 'b'", "content of table public.locks differs"},
+		{"INSERT INTO jobs VALUES (1)", "content of table public.jobs differs"},
+		{"SELECT lo_create(7)", "the set of large objects is missing"},
+		{"REFRESH MATERIALIZED VIEW one", "materialized view public.one differs"},
+		{"CREATE TABLE t (id serial PRIMARY KEY, v text UNIQUE)", "table public.t is missing"},
+	} {
+		source.exec(c.change)
+		if found := source.differences(target); !strings.HasPrefix(found, c.want) || strings.Count(found, "\n") != min(len(c.want), 1) {
+			t.Errorf("after %s, the differences are:\n%s", c.change, found)
+		}
+
+		target.exec(c.change)
+	}
+}
+
+func TestARoleWithoutRightsCanCompare(t *testing.T) {
+	t.Parallel()
+	source := newSide(t, 0, pgschema.Application+pgschema.Administrator)
+	target := newSide(t, 0, source.dump("--inserts")+`GRANT CREATE ON SCHEMA public TO pg_signal_backend; GRANT USAGE ON SCHEMA "Back Office" TO pg_signal_backend`)
+	source.exec("SET ROLE pg_signal_backend")
+	target.exec("SET ROLE pg_signal_backend")
+	if found := source.differences(target); !strings.Contains(found, "public.locks is not synced, and was not compared") || strings.Count(found, "\n") != 1 {
+		t.Errorf("the differences are:\n%s", found)
+	}
+
+	source.parsed.Clear()
+	target.exec("RESET ROLE; DO $$ BEGIN EXECUTE format('REVOKE TEMPORARY ON DATABASE %I FROM PUBLIC', current_database()); END $$; SET ROLE pg_signal_backend")
+	if found := source.differences(target); !strings.Contains(found, "known_state on public.orders differs in its text, which the target could not parse") {
+		t.Errorf("without temporary tables, the differences are:\n%s", found)
+	}
+}
