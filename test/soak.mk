@@ -62,6 +62,7 @@ soak-audit:
 
 # sync from the newest PostgreSQL, and in long storms.
 soak-sync:
+	$(SOAK_TEST) -v -run 'TestOtherVersions|TestThousands' ./internal/db/postgres/schema
 	MQB_ODD_ROUNDS=20 $(SOAK_TEST) -run 'TestOddValues|TestMongoFinishKeeps' ./test/system/dbsync
 	$(SOAK_TEST) -run 'TestSidesOfMySQL|TestHealthFinds' ./test/system/dbsync
 	MQB_SYNC_POSTGRES=18 $(SOAK_TEST) -run 'TestPostgres|TestTheCheck' ./test/system/dbsync
