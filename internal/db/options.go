@@ -55,6 +55,8 @@ type Problem struct {
 	SpoilsRows bool `json:"-"`
 	// MayBeUndone means that a final Step may have caused it, although it spoils no rows.
 	MayBeUndone bool `json:"-"`
+	// IsPreparable means that the steps of a Preparer remove it. It stops only a run that begins without them.
+	IsPreparable bool `json:"-"`
 }
 
 // Problems collects what a check finds. Each fix is listed once.

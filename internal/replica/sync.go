@@ -141,6 +141,8 @@ func (s *Sync) Check(ctx context.Context) ([]db.Problem, error) {
 		problems = slices.DeleteFunc(problems, func(problem db.Problem) bool { return problem.SpoilsRows || problem.MayBeUndone })
 	}
 
+	problems = slices.DeleteFunc(problems, func(problem db.Problem) bool { return problem.IsPreparable })
+
 	// A missing right is among the problems already.
 	ofSchema, err := s.checkSchema(ctx, session, known)
 	if err != nil && !slices.ContainsFunc(problems, isGrave) {

@@ -4,11 +4,16 @@ import (
 	"context"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/postgres/restore"
 	"github.com/mqbridge/mqb/internal/db/postgres/schema"
 )
 
 // FinishingSteps implements db.Finisher.
 func (s *source) FinishingSteps(ctx context.Context, target db.Session, handover db.Handover) ([]db.Step, error) {
+	if handover.IsFull {
+		return s.restorer().FinishingSteps(ctx, target, handover)
+	}
+
 	comparison, err := s.schemaSource().Compare(ctx, target, handover)
 	if err != nil {
 		return nil, err
@@ -19,12 +24,30 @@ func (s *source) FinishingSteps(ctx context.Context, target db.Session, handover
 
 // CompareSchemas implements db.Finisher.
 func (s *source) CompareSchemas(ctx context.Context, target db.Session, handover db.Handover) ([]db.Mismatch, error) {
+	if handover.IsFull {
+		return s.restorer().CompareSchemas(ctx, target, handover)
+	}
+
 	comparison, err := s.schemaSource().Compare(ctx, target, handover)
 	if err != nil {
 		return nil, err
 	}
 
 	return comparison.Mismatches(ctx)
+}
+
+// CheckSchema implements db.Preparer.
+func (s *source) CheckSchema(ctx context.Context, target db.Session, handover db.Handover) ([]db.Problem, error) {
+	return s.restorer().CheckSchema(ctx, target, handover)
+}
+
+// PreparingSteps implements db.Preparer.
+func (s *source) PreparingSteps(ctx context.Context, target db.Session, handover db.Handover) ([]db.Step, error) {
+	return s.restorer().PreparingSteps(ctx, target, handover)
+}
+
+func (s *source) restorer() restore.Restorer {
+	return restore.Restorer{Source: s.schemaSource(), Side: &s.Side, Cache: &s.restored}
 }
 
 func (s *source) schemaSource() schema.Source {

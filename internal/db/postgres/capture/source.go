@@ -15,6 +15,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres/restore"
 	"github.com/mqbridge/mqb/internal/fault"
 )
 
@@ -34,6 +35,8 @@ type source struct {
 	hasWarned atomic.Bool
 	// parsed is schema.Source.Parsed.
 	parsed sync.Map
+	// restored is restore.Restorer.Cache.
+	restored restore.Cache
 }
 
 // NewSource returns a source that reads a logical replication slot.

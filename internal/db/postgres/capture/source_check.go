@@ -109,7 +109,12 @@ func checkSourceRights(ctx context.Context, conn *pgx.Conn, role string, tables 
 func (s *source) checkTable(table *postgres.Relation, found *db.Problems) {
 	name, quoted := table.FullName().String(), postgres.QuoteName(table.FullName())
 	if table.IsUnlogged {
-		found.Warn(true, name+" is unlogged, so it is not synced", "ALTER TABLE "+quoted+" SET LOGGED;")
+		effect := "it is not synced"
+		if s.Choices.IsFull() {
+			effect = "its rows are copied only at the end, while applications wait"
+		}
+
+		found.Warn(true, name+" is unlogged, so "+effect, "ALTER TABLE "+quoted+" SET LOGGED;")
 		return
 	}
 

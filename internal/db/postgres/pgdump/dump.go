@@ -34,7 +34,8 @@ func (p Program) Dump(ctx context.Context, login Login, excluded []string) ([]*E
 		return nil, err
 	}
 
-	args := []string{"--format=custom", "--schema-only", "--no-subscriptions", "--no-password", "--encoding=UTF8", "--lock-wait-timeout=" + lockWait, "--dbname=" + address}
+	// A name may be a keyword in the target's version.
+	args := []string{"--format=custom", "--schema-only", "--quote-all-identifiers", "--no-subscriptions", "--no-password", "--encoding=UTF8", "--lock-wait-timeout=" + lockWait, "--dbname=" + address}
 	for _, pattern := range excluded {
 		args = append(args, "--exclude-table="+pattern)
 	}
@@ -77,7 +78,7 @@ var sharedParameters = []string{
 }
 
 // textOptions make the dump's constants independent of the database's settings.
-const textOptions = " -c standard_conforming_strings=on -c quote_all_identifiers=off -c lc_monetary=C"
+const textOptions = " -c standard_conforming_strings=on -c lc_monetary=C"
 
 // address returns the URL without secrets, since other users of the machine can see the arguments of a program.
 func (l Login) address() (string, error) {

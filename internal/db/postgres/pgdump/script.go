@@ -86,7 +86,7 @@ func (p *parser) settings() (settings []string) {
 		settings = append(settings, "default_tablespace = "+p.tablespace)
 	}
 
-	if p.accessMethod != "" && p.accessMethod != "heap" {
+	if p.accessMethod != "" && p.accessMethod != `"heap"` {
 		settings = append(settings, "default_table_access_method = "+p.accessMethod)
 	}
 

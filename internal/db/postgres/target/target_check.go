@@ -124,13 +124,21 @@ func (s *session) checkCollations(ctx context.Context, tables []db.Placement, fo
 	var missing []struct{ Wanted string }
 	err := postgres.QueryJSON(ctx, s.conn, &missing, missingCollationsSQL, schemaNames, tableNames, collations)
 	for _, collation := range missing {
-		found.Add(true, "the target lacks the collation "+collation.Wanted, createAsInSource)
+		*found = append(*found, s.lackOf("collation "+collation.Wanted, createAsInSource))
 	}
 
 	return err
 }
 
 const createAsInSource = "-- Create it as in the source, for example with pg_dump --schema-only."
+
+func (s *session) lackOf(object, fix string) db.Problem {
+	if s.Choices.IsFull() {
+		fix = "-- Start mqbctl sync with --schema full, which creates it, or create it as in the source."
+	}
+
+	return db.Problem{What: "the target lacks the " + object, Fix: fix, IsPreparable: s.Choices.IsFull()}
+}
 
 func (s *session) checkColumns(ctx context.Context, tables []db.Placement, found *db.Problems) error {
 	isChecked := map[string]bool{}
@@ -154,7 +162,9 @@ func (s *session) checkColumns(ctx context.Context, tables []db.Placement, found
 					fix = "CREATE EXTENSION " + postgres.Quote(needed.Extension) + " SCHEMA " + postgres.Quote(needed.Schema) + ";"
 				}
 
-				found.Add(!exists, "the target lacks the type "+needed.Name, fix)
+				if !exists {
+					*found = append(*found, s.lackOf("type "+needed.Name, fix))
+				}
 			}
 		}
 	}

@@ -1,0 +1,131 @@
+package restore
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres/schema"
+)
+
+// originsItem is the item of the target's state that has the origins.
+const originsItem = "schema"
+
+// origins has a hash for the name of each object that a command has seen in the source. If only the target has such
+// an object later, the source has dropped it.
+type origins map[string]bool
+
+// originOf leaves out the table of a member, which the sync may rename. The sync makes an index of a unique constraint.
+func originOf(o *object) string {
+	name := string(o.Key())
+	if o.Parent != nil && o.Name != "" {
+		name = strings.Replace(o.Kind, schema.KindConstraint, schema.KindIndex, 1) + " " + postgres.Quote(o.Schema, o.Name)
+	}
+
+	sum := sha256.Sum256([]byte(name))
+	return hex.EncodeToString(sum[:8])
+}
+
+func (p *plan) readOrigins(ctx context.Context) error {
+	stored, err := p.storedOrigins(ctx)
+	p.origins = origins{}
+	for _, o := range p.Source.Objects {
+		if o.Class != 0 && !hasValues(o) {
+			p.origins[originOf(o)] = true
+		}
+	}
+
+	for _, origin := range stored {
+		p.origins[origin] = true
+	}
+
+	p.storedCount = len(stored)
+	return err
+}
+
+// storedOrigins ignores what a dropped sync has left.
+func (p *plan) storedOrigins(ctx context.Context) ([]string, error) {
+	if len(p.Handover.Owned) == 0 {
+		return nil, nil
+	}
+
+	_, items, err := p.session.State(ctx, originsItem)
+	return strings.Fields(string(items[originsItem])), err
+}
+
+// originSteps also stores the leftovers, since the steps remove what shows that they are.
+func (p *plan) originSteps() []db.Step {
+	for o := range p.stale {
+		if o.Parent == nil {
+			p.origins[originOf(o)] = true
+		}
+	}
+
+	if len(p.origins) == p.storedCount {
+		return nil
+	}
+
+	items := map[string][]byte{originsItem: []byte(strings.Join(slices.Sorted(maps.Keys(p.origins)), " "))}
+	return []db.Step{{
+		Statement: advice("Note in " + db.StateTable + " which objects come from the source"),
+		Run:       func(ctx context.Context) error { return p.session.Commit(ctx, db.Update{Items: items}) },
+	}}
+}
+
+// retiredName matches the name of an object that has given way to another.
+var retiredName = regexp.MustCompile(`_dropped_\d+$`)
+
+// isLeftover reports whether an object that only the target has is not the user's own.
+func (p *plan) isLeftover(o *object) bool {
+	top := topOf(o)
+	table, isOwned := p.Handover.Owned[top.FullName()]
+	isOwned = isOwned && top.Kind == schema.KindTable
+
+	switch {
+	case o.Class == 0, o.Kind == "extension", o.Kind == schema.KindSchema && o.Name == "public":
+		return false
+	case o.Parent != nil && p.wanted(o.Parent) == nil:
+		return p.isLeftover(o.Parent)
+	case isSynced(o):
+		return table.IsGone
+	case hasValues(o) && isOwned:
+		return slices.Contains(table.Kept, o.Name)
+	case o.Kind == schema.KindColumn && !isOwned, o.Is("inherited"), isPartition(o) && isOwned, p.origins[originOf(o)]:
+		return true
+	case isKind(o, schema.KindIndex, schema.KindConstraint):
+		return o.Name == retiredAs(o) || table.IsCreated && p.isSyncsIndex(o, table)
+	}
+
+	return shapesValues(o) && retiredName.MatchString(o.Name) || p.wasMadeForTables(o)
+}
+
+// wasMadeForTables recognizes the schemas, enums and domains that the sync has created while it was following. They
+// belong to its role. If the application has that role too, only their use by a synced table tells.
+func (p *plan) wasMadeForTables(o *object) bool {
+	if o.Kind != schema.KindSchema && !isType(o, "de") || o.Properties["owner"] != p.abilities.Role {
+		return false
+	}
+
+	return !p.abilities.ownsInSource || slices.ContainsFunc(p.dependents[o], func(user *object) bool {
+		_, isOwned := p.Handover.Owned[topOf(user).FullName()]
+		return isOwned
+	})
+}
+
+// spareSuffix ends the name that the sync gives an index if its own is taken.
+var spareSuffix = regexp.MustCompile(`_[0-9a-f]{8}$`)
+
+// isSyncsIndex takes an index or a constraint of a table that the sync has created.
+func (p *plan) isSyncsIndex(o *object, table db.OwnedTable) bool {
+	plain := *o
+	plain.Name = spareSuffix.ReplaceAllString(o.Name, "")
+	isRenamed := slices.ContainsFunc(p.wanted(o.Parent).Members, func(wanted *object) bool { return p.present(wanted) == nil && canBecome(o, wanted) })
+
+	return isConstraint(o, "p") || isRenamed || p.origins[originOf(&plain)] || slices.Contains(table.ObsoleteIndexes, o.Name) || slices.Contains(table.ObsoleteIndexes, plain.Name)
+}

@@ -1,0 +1,113 @@
+//go:build servers
+
+package dbsync
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/test/pgschema"
+)
+
+func TestFullSchemaHasEachKindOfObject(t *testing.T) {
+	t.Parallel()
+	m := newFullMove(t, pgschema.Application+"GRANT USAGE ON SCHEMA public TO pg_monitor; REVOKE UPDATE, DELETE ON events FROM @app; RESET ROLE; ALTER TABLE orders OWNER TO @staff")
+	if problems := m.problems(); slices.ContainsFunc(problems, func(problem db.Problem) bool {
+		return !problem.IsWarning || strings.Contains(problem.What, "not synced")
+	}) {
+		t.Errorf("the check has found %v", problems)
+	}
+
+	m.sync()
+	const filesSQL = "SELECT ARRAY[pg_relation_filenode('orders'), pg_relation_filenode('orders_pkey')]::text"
+	files := harness.PostgresValue[string](t, m.TargetURL, filesSQL)
+
+	// The triggers are there by now, and must not see the next rows.
+	m.interrupt(func(statement string) bool { return strings.HasPrefix(statement, `CREATE TRIGGER "watch"`) })
+	m.migrate("UPDATE customers SET name = 'cy'; INSERT INTO orders (customer, total) VALUES (1, 3); INSERT INTO locks VALUES ('hourly'); REFRESH MATERIALIZED VIEW totals; RESET ROLE; DELETE FROM events")
+	m.finish()
+
+	m.wantInTarget(filesSQL, files)
+	m.require(m.comparePostgres("totals"))
+	for _, step := range m.steps[slices.Index(m.steps, ""):] {
+		if strings.Contains(step, "CREATE TABLE") || strings.Contains(step, "INDEX") || strings.Contains(step, "VIEW") {
+			t.Errorf("applications have waited for %s", step)
+		}
+	}
+}
+
+func TestFullSchemaWithASuperuser(t *testing.T) {
+	t.Parallel()
+	m := newFullMove(t, pgschema.Application+"ALTER TABLE events ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; RESET ROLE;"+pgschema.Administrator)
+	m.Config = m.admin.Config
+	m.sync()
+	m.finish()
+
+	if steps := strings.Join(m.steps, "\n"); strings.Contains(steps, "hidden") {
+		t.Error("the steps show the password of a user mapping")
+	}
+}
+
+func TestFullSchemaCopiesTheRowsOfExtensions(t *testing.T) {
+	t.Parallel()
+	m := newFullMove(t, "CREATE TABLE items (id int PRIMARY KEY)")
+	extension := m.roles.Replace(`CREATE EXTENSION citext; CREATE TABLE jobs (id serial PRIMARY KEY); ALTER TABLE jobs OWNER TO @app; INSERT INTO jobs VALUES (0);
+		ALTER EXTENSION citext ADD TABLE jobs; ALTER EXTENSION citext ADD SEQUENCE jobs_id_seq;
+		UPDATE pg_extension SET extconfig = '{jobs,jobs_id_seq}'::regclass[]::oid[], extcondition = ARRAY['WHERE id > 0', ''] WHERE extname = 'citext';`)
+	m.admin.inSource(extension + "INSERT INTO jobs DEFAULT VALUES")
+	m.admin.inTarget(extension)
+
+	m.sync()
+	m.finish()
+	m.require(m.comparePostgres("jobs"))
+}
+
+func TestFullSchemaNamesWhatIsMissingBeforeTheCopy(t *testing.T) {
+	t.Parallel()
+	m := newFullMove(t, `CREATE TABLE items (id int PRIMARY KEY); SELECT lo_create(7); RESET ROLE; CREATE EXTENSION pgrowlocks;
+		CREATE ROLE @guest; CREATE VIEW shown AS TABLE items; ALTER VIEW shown OWNER TO @guest;
+		CREATE FUNCTION notice() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'; ALTER FUNCTION notice OWNER TO @app; CREATE EVENT TRIGGER on_drop ON sql_drop EXECUTE FUNCTION notice()`)
+	wantErrorWith(t, m.tryDrain(), m.roles.Replace("@guest"), "pgrowlocks")
+	m.wantInTarget("SELECT to_regclass('items')", "NULL")
+
+	problems := m.problems()
+	wantText(t, fmt.Sprint(problems), "large objects", "event trigger on_drop needs a superuser")
+	for _, problem := range problems {
+		if !problem.IsWarning {
+			m.admin.inTarget(problem.Fix)
+		}
+	}
+
+	m.Schemas, m.Selection.ExcludedColumns = map[string]string{"public": "other"}, []string{"items.name"}
+	wantText(t, fmt.Sprint(m.problems()), "can't rename schemas", "can't leave out columns")
+
+	m.Schemas, m.Selection.ExcludedColumns = nil, nil
+	m.admin.inSource("SELECT lo_unlink(7); DROP EVENT TRIGGER on_drop")
+	m.sync()
+	m.finish()
+}
+
+func TestFullSchemaKeepsWhatTheUserHasAdded(t *testing.T) {
+	t.Parallel()
+	m := newFullMove(t, `CREATE TABLE items (id int PRIMARY KEY, old int, name text); CREATE TABLE parts (id int PRIMARY KEY) PARTITION BY HASH (id);
+		RESET ROLE; CREATE TABLE secrets (id int PRIMARY KEY); CREATE VIEW leaks AS TABLE secrets`)
+	m.Selection.ExcludedTables = []string{"secrets"}
+	m.sync()
+	m.inTarget("CREATE VIEW report AS SELECT old FROM items; CREATE INDEX by_name ON items (name); ALTER TABLE parts ADD remark text; CREATE TABLE mine ()")
+	m.migrate("ALTER TABLE items DROP old")
+
+	failure, ok := errors.AsType[*replica.SchemaError](m.tryFinish(nil))
+	if !ok {
+		t.Fatal("the user's objects were not listed")
+	}
+
+	wantText(t, fmt.Sprint(failure.Mismatches), "view public.report", "index public.by_name", "column public.items.old", "column public.parts.remark", "partition key", "table public.mine")
+	m.inTarget("DROP VIEW report; DROP INDEX by_name; ALTER TABLE parts DROP remark; DROP TABLE mine")
+	m.finish("--exclude-table", "secrets|leaks")
+}
