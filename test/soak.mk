@@ -64,6 +64,8 @@ soak-audit:
 soak-sync:
 	$(SOAK_TEST) -v -run 'TestOtherVersions|TestThousands' ./internal/db/postgres/schema
 	MQB_ODD_ROUNDS=20 $(SOAK_TEST) -run 'TestOddValues|TestMongoFinishKeeps' ./test/system/dbsync
+	MQB_SYNC_MYSQL8=1 $(SOAK_TEST) -run TestTranslated ./test/system/dbsync
+	$(SOAK_TEST) -count 30 -run TestTranslatedExpressions ./test/system/dbsync
 	$(SOAK_TEST) -run 'TestSidesOfMySQL|TestHealthFinds' ./test/system/dbsync
 	MQB_SYNC_POSTGRES=18 $(SOAK_TEST) -run 'TestPostgres|TestTheCheck' ./test/system/dbsync
 	MQB_SYNC_STRIKES=10 MQB_SYNC_RATE=400 MQB_SYNC_BRANCHES=5 MQB_SYNC_READS=10 $(SOAK_TEST) -parallel 1 ./test/system/dbsync/storm

@@ -41,8 +41,8 @@ func drawExpression(random *rand.Rand, symbol string, depth int) string {
 }
 
 func TestTranslatedExpressionsHaveTheValuesOfTheSource(t *testing.T) {
+	seed := expressionSeeds.Add(1)
 	intoPostgres(t, db.SchemaFull, func(t *testing.T, p translatedPair) {
-		seed := expressionSeeds.Add(1)
 		t.Log("seed", seed)
 		random := rand.New(rand.NewPCG(seed, 0))
 

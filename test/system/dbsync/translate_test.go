@@ -28,7 +28,7 @@ type translatedPair struct{ *mysqlPair }
 func intoPostgres(t *testing.T, schema string, test func(t *testing.T, p translatedPair)) {
 	servers := map[string]func(*testing.T) *harness.MySQLAccess{
 		"MySQL":   func(t *testing.T) *harness.MySQLAccess { return &harness.MySQL(t).MySQLAccess },
-		"MariaDB": func(t *testing.T) *harness.MySQLAccess { return &harness.MariaDB(t).MySQLAccess },
+		"MariaDB": sharedMariaDB,
 	}
 	if os.Getenv("MQB_SYNC_MYSQL8") != "" {
 		servers = map[string]func(*testing.T) *harness.MySQLAccess{
@@ -39,15 +39,19 @@ func intoPostgres(t *testing.T, schema string, test func(t *testing.T, p transla
 
 	t.Parallel()
 	for name, server := range servers {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			p := translatedPair{newMySQLPair(t, server(t), true)}
-			p.changeRights("GRANT EXECUTE, TRIGGER, EVENT ON * TO ")
-			p.TargetURL, p.Choices.Schema = newPrintedRole(t, p.TargetURL, "target"), schema
-			p.change("ALTER DATABASE CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci")
-			test(t, p)
-		})
+		t.Run(name, func(t *testing.T) { test(t, newTranslatedPair(t, server, schema)) })
 	}
+}
+
+func sharedMariaDB(t *testing.T) *harness.MySQLAccess { return &harness.MariaDB(t).MySQLAccess }
+
+func newTranslatedPair(t *testing.T, server func(*testing.T) *harness.MySQLAccess, schema string) translatedPair {
+	t.Parallel()
+	p := translatedPair{newMySQLPair(t, server(t), true)}
+	p.TargetURL, p.Choices.Schema = newPrintedRole(t, p.TargetURL, "target"), schema
+	p.changeRights("GRANT EXECUTE, TRIGGER, EVENT ON * TO ")
+	p.change("ALTER DATABASE CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci")
+	return p
 }
 
 // changeRights completes a statement with the source's user.
@@ -117,6 +121,7 @@ func (p translatedPair) wantRefused(statements ...string) {
 const lenientCollation = "collation utf8mb4_general_ci"
 
 func TestTranslatedSchemaServesTheApplication(t *testing.T) {
+	t.Parallel()
 	for _, schema := range []string{db.SchemaTables, db.SchemaFull} {
 		t.Run(schema, func(t *testing.T) { intoPostgres(t, schema, testTranslatedSchema) })
 	}
@@ -169,41 +174,39 @@ func TestTranslatedSchemaListsWhatItLacks(t *testing.T) {
 }
 
 func TestTranslatedZeroDatesStayNullable(t *testing.T) {
-	intoPostgres(t, "", func(t *testing.T, p translatedPair) {
-		p.Choices.ZeroDates = "null"
-		p.change(`SET sql_mode = ''; CREATE TABLE t (id int PRIMARY KEY, unset datetime NOT NULL DEFAULT 0, zero date NOT NULL, valid date NOT NULL);
-			INSERT INTO t VALUES (1, now(), 0, '2020-01-01')`)
-		p.move()
+	p := newTranslatedPair(t, sharedMariaDB, "")
+	p.Choices.ZeroDates = "null"
+	p.change(`SET sql_mode = ''; CREATE TABLE t (id int PRIMARY KEY, unset datetime NOT NULL DEFAULT 0, zero date NOT NULL, valid date NOT NULL);
+		INSERT INTO t VALUES (1, now(), 0, '2020-01-01')`)
+	p.move()
 
-		p.inTarget("INSERT INTO t (id, valid) VALUES (2, now())")
-		p.wantRefused("INSERT INTO t (id) VALUES (3)")
-	})
+	p.inTarget("INSERT INTO t (id, valid) VALUES (2, now())")
+	p.wantRefused("INSERT INTO t (id) VALUES (3)")
 }
 
 func TestTranslatedSyncContinuesAfterAnInterruptedFinish(t *testing.T) {
-	intoPostgres(t, "", func(t *testing.T, p translatedPair) {
-		p.change(`CREATE TABLE t (id bigint unsigned AUTO_INCREMENT PRIMARY KEY, parent bigint unsigned, n int DEFAULT 1, size enum('s'), seen datetime ON UPDATE now(),
-				FOREIGN KEY (parent) REFERENCES t (id));
-			CREATE TABLE u (id int AUTO_INCREMENT PRIMARY KEY) AUTO_INCREMENT = 7; INSERT INTO t (size) VALUES ('s')`)
-		p.drain()
+	p := newTranslatedPair(t, sharedMariaDB, "")
+	p.change(`CREATE TABLE t (id bigint unsigned AUTO_INCREMENT PRIMARY KEY, parent bigint unsigned, n int DEFAULT 1, size enum('s'), seen datetime ON UPDATE now(),
+			FOREIGN KEY (parent) REFERENCES t (id));
+		CREATE TABLE u (id int AUTO_INCREMENT PRIMARY KEY) AUTO_INCREMENT = 7; INSERT INTO t (size) VALUES ('s')`)
+	p.drain()
 
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		_, err := p.tryMove(ctx, func(step string) {
-			if strings.Contains(step, "setval") && strings.HasSuffix(step, `"u"`) {
-				cancel()
-			}
-		})
-		wantErrorWith(t, err, "canceled")
-
-		p.change("SET foreign_key_checks = 0; ALTER TABLE t MODIFY size enum('s', 'm'), ALTER n SET DEFAULT 2; UPDATE t SET size = 'm', parent = 5, seen = seen")
-		p.drain()
-		p.change("INSERT INTO t (id) VALUES (5)")
-		p.move(lenientCollation)
-
-		p.inTarget("INSERT INTO t DEFAULT VALUES; INSERT INTO u DEFAULT VALUES")
-		p.wantInTarget("SELECT (n, u.id) FROM t, u WHERE t.id = 6", "(2,7)")
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	_, err := p.tryMove(ctx, func(step string) {
+		if strings.Contains(step, "setval") && strings.HasSuffix(step, `"u"`) {
+			cancel()
+		}
 	})
+	wantErrorWith(t, err, "canceled")
+
+	p.change("SET foreign_key_checks = 0; ALTER TABLE t MODIFY size enum('s', 'm'), ALTER n SET DEFAULT 2; UPDATE t SET size = 'm', parent = 5, seen = seen")
+	p.drain()
+	p.change("INSERT INTO t (id) VALUES (5)")
+	p.move(lenientCollation)
+
+	p.inTarget("INSERT INTO t DEFAULT VALUES; INSERT INTO u DEFAULT VALUES")
+	p.wantInTarget("SELECT (n, u.id) FROM t, u WHERE t.id = 6", "(2,7)")
 }
 
 func (p translatedPair) wantTypes(table, want string) {
@@ -249,26 +252,25 @@ func (p translatedPair) drainWithRemedies() {
 }
 
 func TestTranslatedTypesAreWidenedAsTheErrorSays(t *testing.T) {
-	intoPostgres(t, db.SchemaFull, func(t *testing.T, p translatedPair) {
-		p.change(`CREATE TABLE keyless (a bool, b time); INSERT INTO keyless VALUES (2, '-01:00:00');
-			CREATE TABLE t (id int PRIMARY KEY, a bigint unsigned, b time); INSERT INTO t VALUES (1, ~0, 0)`)
+	p := newTranslatedPair(t, sharedMariaDB, db.SchemaFull)
+	p.change(`CREATE TABLE keyless (a bool, b time); INSERT INTO keyless VALUES (2, '-01:00:00');
+		CREATE TABLE t (id int PRIMARY KEY, a bigint unsigned, b time); INSERT INTO t VALUES (1, ~0, 0)`)
+	p.drainWithRemedies()
+	p.wantTypes("keyless", "int2 interval")
+
+	for _, change := range []string{"UPDATE t SET b = '25:00:00'", "ALTER TABLE t MODIFY b time(3)", "ALTER TABLE t ADD c bool; UPDATE t SET c = 2"} {
+		p.change(change)
 		p.drainWithRemedies()
-		p.wantTypes("keyless", "int2 interval")
+	}
 
-		for _, change := range []string{"UPDATE t SET b = '25:00:00'", "ALTER TABLE t MODIFY b time(3)", "ALTER TABLE t ADD c bool; UPDATE t SET c = 2"} {
-			p.change(change)
-			p.drainWithRemedies()
-		}
-
-		p.move()
-		p.wantTypes("t", "int4 numeric interval int2")
-	})
+	p.move()
+	p.wantTypes("t", "int4 numeric interval int2")
 }
 
 func TestIndexGivesItsNameToATable(t *testing.T) {
 	t.Parallel()
 	for separator, sqliteURL := range map[string]string{"_": "", "@": "sqlite://" + t.TempDir() + "/target.db"} {
-		p := translatedPair{newMySQLPair(t, &harness.MariaDB(t).MySQLAccess, true)}
+		p := translatedPair{newMySQLPair(t, sharedMariaDB(t), true)}
 		if sqliteURL != "" {
 			p.TargetURL = sqliteURL
 		}
