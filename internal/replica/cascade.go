@@ -28,6 +28,7 @@ type cascaded struct {
 	existing, describedAt *db.Table
 	// alphabets has what is known about the texts of some columns, by their names.
 	alphabets map[string]alphabet
+	scans     int
 }
 
 // effect has the new values of an update, by the lower-case names of their columns. It is nil for a delete.

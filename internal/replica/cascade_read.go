@@ -178,9 +178,23 @@ func (r *columnReader) appendValue(dst []byte, column int, raw []byte) ([]byte, 
 		return append(dst, value.Text...), nil
 	case to.Type == message.TypeBytes:
 		return append(base64.StdEncoding.AppendEncode(append(dst, '"'), value.Text), '"'), nil
+	case to.Scale > 0:
+		return append(appendScaled(append(dst, '"'), value.Text, to.Scale), '"'), nil
 	case r.target.Columns[column].Padded:
 		value.Text = bytes.TrimRight(value.Text, " ")
 	}
 
 	return jsontext.AppendString(dst, value.Text), nil
+}
+
+// appendScaled appends a number or a time with all digits of its scale, as the source writes it. SQLite compares that text.
+func appendScaled(dst, text []byte, scale int) []byte {
+	whole, fraction, _ := bytes.Cut(text, []byte("."))
+	fraction = bytes.TrimRight(fraction, "0")
+	dst = append(append(append(dst, whole...), '.'), fraction...)
+	for range scale - len(fraction) {
+		dst = append(dst, '0')
+	}
+
+	return dst
 }

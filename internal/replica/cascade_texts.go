@@ -24,8 +24,12 @@ const (
 	hasOther
 )
 
-// comparedRows is how many spellings the source compares at a time.
-const comparedRows = 500
+const (
+	// comparedRows is how many spellings the source compares at a time.
+	comparedRows = 500
+	// manyScans of one table cause a warning.
+	manyScans = 20
+)
 
 // alphabetOf takes JSON.
 func alphabetOf(value []byte) (found alphabet) {
@@ -74,13 +78,13 @@ func (p *cascadePlanner) addSpellings(ctx context.Context, step *cascadeStep) er
 		return err
 	}
 
-	if slices.ContainsFunc(reader.source.Columns, func(column db.Column) bool { return column.Scale > 0 }) { // a target may drop zeros
-		return unprovable("has values that only the source can compare")
-	}
-
 	search := newSpellingSearch(p.Source.(db.Cascader), step, reader.source, folding)
 	if err := p.session.Scan(ctx, reader.target, nil, nil, reader.translating(func(row db.Row) error { return search.add(ctx, row) })); err != nil {
 		return err
+	}
+
+	if step.to.scans++; step.to.scans == manyScans {
+		p.Log.Warn("each cascade scans a table, since the target doesn't compare its texts as the source does", "table", step.to.table.Name.String(), "key", step.Name)
 	}
 
 	if step.to.alphabets == nil {

@@ -68,7 +68,7 @@ func (s *stream) findParent(ctx context.Context, rows *Rows) (*parent, error) {
 		return nil, nil
 	}
 
-	if p.tableMap != rows.Map {
+	if p.tableMap == nil || !p.tableMap.hasContent(rows.Map.raw) {
 		if err := s.describeParent(ctx, p, rows.Map); err != nil {
 			return nil, err
 		}
