@@ -97,7 +97,7 @@ func TestMySQLFinishUpdatesDefinitionsAndListsTheRest(t *testing.T) {
 		m.useOrdinaryUsers()
 		m.changeTarget(tables)
 		m.change(tables + `SET sql_mode = ''; INSERT INTO pages (id) VALUES (1); INSERT INTO picks VALUES (1);
-			CREATE TABLE posts (id int NOT NULL UNIQUE, at datetime NOT NULL DEFAULT '0000-00-00 00:00:00', old int, KEY a (at), KEY b (at, id)) COMMENT 'x'`)
+			CREATE TABLE posts (id int NOT NULL UNIQUE, at datetime NOT NULL DEFAULT '0000-00-00 00:00:00', old int, KEY old (old), KEY a (at), KEY b (at, id)) COMMENT 'x'`)
 		m.drain()
 
 		m.changeTarget("CREATE INDEX mine ON posts (id DESC)")

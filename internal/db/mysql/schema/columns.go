@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
@@ -84,6 +85,24 @@ func (t *tablePlan) compareColumn(column, existing binlog.Item, place string, is
 		t.clauses = append(t.clauses, "MODIFY COLUMN "+text)
 	case column.Text != existing.Text:
 		t.cosmetics = append(t.cosmetics, "MODIFY COLUMN "+text)
+	}
+}
+
+// addsColumn matches a clause that adds a column. An index on an expression has a hidden one.
+var addsColumn = regexp.MustCompile(`^ADD (COLUMN |(UNIQUE )?KEY .*[(,]\()`)
+
+// postponeDefaults moves defaults such as (uuid()) to the last statement. MySQL refuses them in one that adds any column.
+func (t *tablePlan) postponeDefaults() {
+	if t.target.isMariaDB || !slices.ContainsFunc(t.clauses, addsColumn.MatchString) {
+		return
+	}
+
+	for i, clause := range t.clauses {
+		words := binlog.SplitWords(clause, "")
+		if at := indexOf(words, "DEFAULT"); words[0].Is("MODIFY") && wordAt(words, at+1).Is("(") {
+			start, end := words[at].Start, words[findClosing(words, at+1)].End
+			t.clauses[i], t.later = clause[:start]+clause[end:], append(t.later, "ALTER COLUMN "+mysql.QuoteName(words[2].Text)+" SET "+clause[start:end])
+		}
 	}
 }
 

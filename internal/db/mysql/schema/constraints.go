@@ -71,7 +71,7 @@ func (t *tablePlan) compareForeignKeys() {
 			continue
 		}
 
-		if t.links = append(t.links, "ADD "+t.foreignKeyText(&key)); existing != nil {
+		if t.later = append(t.later, "ADD "+t.foreignKeyText(&key)); existing != nil {
 			t.drops = append(t.drops, t.dropClause(*existing))
 		}
 	}

@@ -13,7 +13,7 @@ import (
 func (t *tablePlan) compareIndexes() {
 	for _, extra := range t.extras(binlog.ItemIndex) {
 		isRequired := extra.Name == mysql.PrimaryKey && (t.target.isOn("sql_require_primary_key") || t.target.isOn("innodb_force_primary_key"))
-		isDropped := !isRequired && (t.mayDrop(extra) || t.IsCreated && t.hasSuccessor(extra))
+		isDropped := !isRequired && (t.mayDrop(extra) || t.isObsolete(extra) || t.IsCreated && t.hasSuccessor(extra))
 		if t.differs(describeIndex(extra), "", extra.Text, t.byHand(t.dropClause(extra)).when(!isDropped)) {
 			t.clauses = append(t.clauses, t.dropClause(extra))
 		} else if overlap(extra.Uses, t.replaced) {
@@ -71,6 +71,12 @@ func (t *tablePlan) mayReplace(index binlog.Item, existing *binlog.Item) bool {
 	}
 
 	return !t.isMixed() || !slices.Equal(index.Uses, existing.Uses) || overlap(existing.Uses, t.replaced)
+}
+
+// isObsolete reports whether the sync has created an index that the source has dropped, and that no foreign key may need.
+func (t *tablePlan) isObsolete(extra binlog.Item) bool {
+	mayNeed := func(key binlog.Item) bool { return overlap(key.Uses, extra.Uses) }
+	return slices.Contains(t.ObsoleteIndexes, extra.Name) && !slices.ContainsFunc(t.existing.items(binlog.ItemForeignKey), mayNeed)
 }
 
 // hasSuccessor reports whether the target gets an index of its own under another name. That happens if the source has

@@ -21,7 +21,7 @@ type tablePlan struct {
 
 	// These are the parts of three statements. Constraints are dropped first, since their names are unique in a database.
 	// Foreign keys are added last, since they need the indexes of other tables.
-	drops, clauses, links []string
+	drops, clauses, later []string
 	partitioning          string
 	// cosmetics change only how the server shows the table, which isn't worth a statement of its own.
 	cosmetics []string
@@ -46,6 +46,7 @@ func (p *planner) compareTables() {
 		t.compareChecks()
 		t.compareOptions()
 		t.compareIndexes()
+		t.postponeDefaults()
 		t.copyCounter()
 	}
 
@@ -64,7 +65,7 @@ func (p *planner) compareTables() {
 	}
 
 	for _, t := range plans {
-		p.addAlteration(t.name, t.links, "")
+		p.addAlteration(t.name, t.later, "")
 	}
 }
 

@@ -23,6 +23,20 @@ func indexOf(words []binlog.Word, keywords ...string) int {
 	return slices.IndexFunc(words, func(word binlog.Word) bool { return word.Is(keywords...) })
 }
 
+// findClosing returns the index of the parenthesis that closes another one.
+func findClosing(words []binlog.Word, opening int) int {
+	i := opening
+	for depth := 1; depth > 0 && i+1 < len(words); {
+		if i++; words[i].Is("(") {
+			depth++
+		} else if words[i].Is(")") {
+			depth--
+		}
+	}
+
+	return i
+}
+
 // modernName returns the name that newer servers have for utf8 or one of its collations.
 func modernName(name string) string {
 	if name == "utf8" || strings.HasPrefix(name, "utf8_") {

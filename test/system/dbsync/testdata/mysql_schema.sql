@@ -15,6 +15,7 @@ CREATE TABLE customers (
   label varchar(30) AS (concat(name, '🙂')),
   notes text,
   doc json,
+  token char(36) DEFAULT (uuid()),
   hidden int INVISIBLE,
   KEY z (code DESC) COMMENT 'first', KEY a (label), UNIQUE KEY name (name) USING BTREE, FULLTEXT words (notes), FULLTEXT more_words (name, notes),
   /*!80013 KEY lowered ((lower(name))) INVISIBLE, */
