@@ -1,5 +1,5 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
-SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files outboxes verify audit copy sync restores histories migrations rows pairs packaging upgrade
+SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files outboxes verify audit copy sync mysql-moves restores histories migrations rows pairs packaging upgrade
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -69,6 +69,10 @@ soak-sync:
 	$(SOAK_TEST) -run 'TestSidesOfMySQL|TestHealthFinds' ./test/system/dbsync
 	MQB_SYNC_POSTGRES=18 $(SOAK_TEST) -run 'TestPostgres|TestTheCheck' ./test/system/dbsync
 	MQB_SYNC_STRIKES=10 MQB_SYNC_RATE=400 MQB_SYNC_BRANCHES=5 MQB_SYNC_READS=10 $(SOAK_TEST) -parallel 1 ./test/system/dbsync/storm
+
+# Moves of whole schemas between versions of MySQL, with more generated migrations.
+soak-mysql-moves:
+	$(SOAK_TEST) -run TestMySQLMovesBetweenVersions ./test/system/dbsync
 
 # Random tables from each database input that matches INPUTS.
 TABLES ?= 200

@@ -68,6 +68,8 @@ type side struct {
 	// listed has all objects in a stable order, and objects has them by key.
 	listed  []*object
 	objects map[objectID]*object
+	// allDatabases also has those outside of the sync.
+	allDatabases []string
 	// zones says whether the server knows the time zones of the other side's events.
 	zones map[string]bool
 	privileges
@@ -125,7 +127,11 @@ func (s *side) key(id objectID) objectID {
 
 func (s *side) find(id objectID) *object { return s.objects[s.key(id)] }
 
-func (s *side) read(ctx context.Context, databases []string, isSelected func(db.Name) bool) error {
+func (s *side) read(ctx context.Context, databases []string, isSelected func(db.Name) bool) (err error) {
+	if s.allDatabases, err = (mysql.Catalog{DB: s.conn}).Schemas(ctx); err != nil && !isHidden(err) {
+		return fmt.Errorf("list the databases: %w", err)
+	}
+
 	if err := s.readPrivileges(ctx, databases); err != nil {
 		return fmt.Errorf("read the rights: %w", err)
 	}
@@ -176,7 +182,7 @@ func (s *side) list(ctx context.Context, database string) (listed []*object, err
 // isHidden reports whether an error means that the user lacks a right, or that the object was dropped a moment ago.
 func isHidden(err error) bool {
 	switch mysql.Code(err) {
-	case 1044, mysql.CodeTableDenied, 1143, 1227, 1345, 1370: // rights
+	case 1044, mysql.CodeTableDenied, 1143, 1227, 1290, 1345, 1370: // rights, or a server without them
 		return true
 	case mysql.CodeNoSuchTable, 1305, 1360, 1539: // no such table, routine, trigger or event
 		return true
@@ -199,7 +205,7 @@ func (s *side) readObject(ctx context.Context, o *object) error {
 	}
 
 	switch err := s.showCreate(ctx, o, name); {
-	case isHidden(err):
+	case isHidden(err), mysql.Code(err) != 0 && o.kind != kindTable: // such as a view that the server can't open
 		return nil
 	case err != nil:
 		return err

@@ -109,7 +109,7 @@ func parseRights(words []binlog.Word, isRevoked bool) (rights []right) {
 
 func (s *side) readPrivileges(ctx context.Context, databases []string) error {
 	own := map[objectID]map[string]grant{}
-	if err := s.showGrants(ctx, "", append(slices.Clone(databases), "mysql"), own); err != nil {
+	if err := s.showGrants(ctx, "", append(slices.Clone(databases), "mysql"), own); err != nil && !isHidden(err) {
 		return err
 	}
 

@@ -101,7 +101,7 @@ func (t *tablePlan) postponeDefaults() {
 		words := binlog.SplitWords(clause, "")
 		if at := indexOf(words, "DEFAULT"); words[0].Is("MODIFY") && wordAt(words, at+1).Is("(") {
 			start, end := words[at].Start, words[findClosing(words, at+1)].End
-			t.clauses[i], t.later = clause[:start]+clause[end:], append(t.later, "ALTER COLUMN "+mysql.QuoteName(words[2].Text)+" SET "+clause[start:end])
+			t.clauses[i], t.later = clause[:start]+clause[end:], append(t.later, clause)
 		}
 	}
 }

@@ -25,13 +25,10 @@ func (p *planner) compareObjects() {
 		}
 	}
 
-	// An event may run at once, so it comes after the objects of all databases.
-	for _, isEvent := range []bool{false, true} {
-		for _, wanted := range p.source.listed {
-			if (wanted.kind == kindEvent) == isEvent {
-				p.visit(wanted)
-			}
-		}
+	// A view may need rights in any database, and an event may run at once.
+	order := map[string]int{kindDatabase: -1, kindEvent: 1}
+	for _, wanted := range slices.SortedStableFunc(slices.Values(p.source.listed), func(a, b *object) int { return order[a.kind] - order[b.kind] }) {
+		p.visit(wanted)
 	}
 }
 
@@ -181,5 +178,17 @@ func (p *planner) lacksParts(wanted *object) (lacks bool) {
 		}
 	}
 
-	return lacks
+	return lacks || p.lacksDatabase(words)
+}
+
+// lacksDatabase reports whether a statement uses a database outside of the sync that only the source has.
+func (p *planner) lacksDatabase(words []binlog.Word) bool {
+	for i, word := range words {
+		if name := word.Text; wordAt(words, i+1).Is(".") && !wordAt(words, i-1).Is(".") && p.databases[name] == "" &&
+			slices.Contains(p.source.allDatabases, name) && !slices.Contains(p.target.allDatabases, name) && isAtObject(words, i) {
+			return true
+		}
+	}
+
+	return false
 }

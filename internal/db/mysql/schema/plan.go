@@ -78,7 +78,7 @@ func (m Move) Compare(ctx context.Context) (Plan, error) {
 	if p.isMixed() {
 		p.IsFull = false
 		p.report(db.Mismatch{Object: "the definitions", What: notCompared},
-			refusal("MySQL and MariaDB write their definitions differently", "-- Use --schema tables, and compare them by hand."))
+			refusal("MySQL and MariaDB write their definitions differently", "-- Compare them by hand. --schema full needs the same system on both sides."))
 	}
 
 	p.compareDatabases()

@@ -13,7 +13,7 @@ CREATE TABLE customers (
   joined datetime NOT NULL DEFAULT '0000-00-00 00:00:00',
   changed timestamp NOT NULL DEFAULT CURRENT_TIMESTAMP ON UPDATE CURRENT_TIMESTAMP,
   label varchar(30) AS (concat(name, '🙂')),
-  notes text,
+  notes text DEFAULT ('none'),
   doc json,
   token char(36) DEFAULT (uuid()),
   hidden int INVISIBLE,
