@@ -65,7 +65,7 @@ var relationCatalogs = []catalog{
 			CASE attgenerated WHEN '' THEN 'default' ELSE 'expression' END, pg_get_expr(adbin, adrelid), 'generated', CASE attgenerated WHEN 's' THEN 'STORED' WHEN 'v' THEN 'VIRTUAL' END,
 			'identity', CASE WHEN NOT relispartition THEN CASE attidentity WHEN 'a' THEN 'ALWAYS' WHEN 'd' THEN 'BY DEFAULT' END END,
 			'storage', CASE nullif(attstorage, typstorage) WHEN 'p' THEN 'PLAIN' WHEN 'e' THEN 'EXTERNAL' WHEN 'm' THEN 'MAIN' WHEN 'x' THEN 'EXTENDED' END,
-			'compression', CASE j ->> 'attcompression' WHEN 'p' THEN 'pglz' WHEN 'l' THEN 'lz4' END, 'statistics', nullif(attstattarget, -1),
+			'compression', CASE ` + ifKnown("attcompression", "text") + ` WHEN 'p' THEN 'pglz' WHEN 'l' THEN 'lz4' END, 'statistics', nullif(attstattarget, -1),
 			'options', ` + sorted("attoptions || attfdwoptions") + `, 'rights', ` + rights("attacl", "relowner"),
 		facts: `'inherited', attinhcount > 0, 'local', attislocal`,
 	},
@@ -106,8 +106,7 @@ var relationCatalogs = []catalog{
 	},
 	{
 		table: "pg_publication_rel", parent: "prrelid",
-		join: "CROSS JOIN (SELECT NULL::pg_node_tree AS prqual, NULL::int2vector AS prattrs) before15",
-		properties: `'condition', (SELECT (SELECT pg_get_expr(prqual, prrelid) FROM pg_publication_rel WHERE oid = x.oid) FROM (SELECT before15.*) b),
+		properties: `'condition', pg_get_expr(` + ifKnown("prqual", "pg_node_tree") + `, prrelid),
 			'columns', (SELECT string_agg(quote_ident(attname), ', ' ORDER BY attname) FROM pg_attribute WHERE attrelid = prrelid AND j -> 'prattrs' @> to_jsonb(attnum))`,
 	},
 }

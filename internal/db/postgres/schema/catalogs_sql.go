@@ -52,7 +52,12 @@ func (c catalog) selectSQL() string {
 
 // texts turns the values of a JSON object into text, and leaves out those that are empty or false.
 func texts(object string) string {
-	return `(SELECT coalesce(json_object_agg(key, value #>> '{}'), '{}') FROM jsonb_each(` + object + `) WHERE value NOT IN ('null', 'false', '""'))`
+	return `(SELECT coalesce(json_object_agg(key, value #>> '{}'), '{}') FROM jsonb_each(jsonb_strip_nulls(` + object + `)) WHERE value NOT IN ('false', '""'))`
+}
+
+// ifKnown is a column of x, or NULL in a version without it. Unlike j, it keeps the type and costs little.
+func ifKnown(column, ofType string) string {
+	return "(SELECT (SELECT " + column + " FROM (SELECT x.*) known) FROM (SELECT NULL::" + ofType + " AS " + column + ") absent)"
 }
 
 func isOfExtension(class, oid string) string {

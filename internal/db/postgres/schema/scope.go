@@ -29,7 +29,7 @@ func (c *Comparison) narrow() {
 	excluded := findLeftOut(c.Target, db.Selection{ExcludedTables: c.from.Selection.ExcludedTables})
 	c.Target.remove(func(object *Object) bool {
 		_, isOwned := c.Handover.Owned[object.Root().FullName()]
-		isForeign := isShared && object.Parent == nil && !isOwned && OwnerColumn(object) == nil
+		isForeign := isShared && object.Parent == nil && !isOwned
 		if column := OwnerColumn(object); column != nil {
 			isForeign = isShared && c.Source.Find(column.Parent.key) == nil
 		}
