@@ -17,7 +17,9 @@ import (
 
 func TestFullSchemaHasEachKindOfObject(t *testing.T) {
 	t.Parallel()
-	m := newFullMove(t, pgschema.Application+"GRANT USAGE ON SCHEMA public TO pg_monitor; REVOKE UPDATE, DELETE ON events FROM @app; RESET ROLE; ALTER TABLE orders OWNER TO @staff")
+	m := newFullMove(t, pgschema.Application+`GRANT USAGE ON SCHEMA public TO pg_monitor; REVOKE UPDATE, DELETE ON events FROM @app;
+		CREATE TABLE subscriptions_to_the_comments_of_a_page (time_of_the_latest_notification_sent int PRIMARY KEY, time_of_the_latest_notification_read int NOT NULL);
+		RESET ROLE; ALTER TABLE orders OWNER TO @staff`)
 	if problems := m.problems(); slices.ContainsFunc(problems, func(problem db.Problem) bool {
 		return !problem.IsWarning || strings.Contains(problem.What, "not synced")
 	}) {
@@ -71,9 +73,12 @@ func TestFullSchemaCopiesTheRowsOfExtensions(t *testing.T) {
 func TestFullSchemaNamesWhatIsMissingBeforeTheCopy(t *testing.T) {
 	t.Parallel()
 	m := newFullMove(t, `CREATE TABLE items (id int PRIMARY KEY); SELECT lo_create(7); RESET ROLE; CREATE EXTENSION pgrowlocks;
+		CREATE UNLOGGED TABLE cache (id int); ALTER TABLE cache OWNER TO @app;
 		CREATE ROLE @guest; CREATE VIEW shown AS TABLE items; ALTER VIEW shown OWNER TO @guest;
 		CREATE FUNCTION notice() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'; ALTER FUNCTION notice OWNER TO @app; CREATE EVENT TRIGGER on_drop ON sql_drop EXECUTE FUNCTION notice()`)
-	wantErrorWith(t, m.tryDrain(), m.roles.Replace("@guest"), "pgrowlocks")
+	m.inTarget("CREATE TABLE cache (id int)")
+	wantErrorWith(t, m.tryDrain(), m.roles.Replace("@guest"), "pgrowlocks", "public.cache of the target is not the sync's")
+	m.inTarget("DROP TABLE cache")
 	m.wantInTarget("SELECT to_regclass('items')", "NULL")
 
 	problems := m.problems()

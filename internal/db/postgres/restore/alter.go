@@ -5,7 +5,6 @@ import (
 	"maps"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/db/postgres"
@@ -124,40 +123,6 @@ func (p *plan) alterColumn(column *object, property, value string) []string {
 	}
 
 	return nil
-}
-
-func inheritsNotNull(column *object) bool {
-	return slices.ContainsFunc(column.Parent.Bases(), func(base *object) bool {
-		return slices.ContainsFunc(base.Members, func(other *object) bool { return other.Name == column.Name && has(other, "not null") })
-	})
-}
-
-// notNullName returns the name that a restored dump would give the constraint, or "" if that is up to the server.
-func (p *plan) notNullName(column *object) string {
-	const maxNameBytes = 63
-	name := cmp.Or(column.Properties["not null name"], column.Parent.Name+"_"+column.Name+"_not_null")
-	if p.Target.Version < 18 || !has(column, "not null") || len(name) > maxNameBytes {
-		return ""
-	}
-
-	return name
-}
-
-// nameNotNull renames the constraints that have the former name of a table or a column. Two may swap their names.
-func (p *plan) nameNotNull(table *object) []string {
-	var away, back []string
-	for _, column := range table.Members {
-		present, name := p.present(column), p.notNullName(column)
-		if present == nil || name == "" || !mayAlter(present) || inheritsNotNull(column) || !has(present, "not null name") || present.Properties["not null name"] == name {
-			continue
-		}
-
-		rename, spare := "ALTER TABLE "+table.Identity+" RENAME CONSTRAINT ", postgres.Quote("__mqb_"+strconv.Itoa(column.Number))
-		away = append(away, rename+postgres.Quote(present.Properties["not null name"])+" TO "+spare)
-		back = append(back, rename+spare+" TO "+postgres.Quote(name))
-	}
-
-	return append(away, back...)
 }
 
 // complete returns the statements for an object that stays, and for its members without an entry of their own.

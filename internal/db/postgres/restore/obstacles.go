@@ -51,10 +51,7 @@ func (p *plan) obstruct(o *object, problems db.Problems) {
 	}
 }
 
-var (
-	quotedName   = regexp.MustCompile(`(?:"[^"]*")+`)
-	languageName = regexp.MustCompile(`\n LANGUAGE "?(\w+)`)
-)
+var quotedName = regexp.MustCompile(`(?:"[^"]*")+`)
 
 // checkRoles needs all roles that an object names. The sync's role must be able to act as those that own or grant.
 func (p *plan) checkRoles(o *object) (found db.Problems) {
@@ -110,13 +107,19 @@ func (p *plan) checkOwner(o *object) (found db.Problems) {
 // schemaOf returns nil for a member, and for an object outside of schemas.
 func schemaOf(o *object) *object { return cmp.Or(ofKind(o.Needs, schema.KindSchema)...) }
 
-// checkPlace needs the tablespace of an object, and the tables that it is made from.
+// checkPlace needs the tablespace and the name of an object, and the tables that it is made from.
 func (p *plan) checkPlace(o *object) (found db.Problems) {
 	if name := o.Properties["tablespace"]; name != "" {
 		mayUse, exists := p.abilities.Tablespaces[name]
 		name = postgres.Quote(name)
 		found.Add(!exists, "the target lacks the tablespace "+name, advice("Run CREATE TABLESPACE "+name+" LOCATION '…' with an empty directory of its server."))
 		found.Add(!mayUse && !p.abilities.IsSuper, "the target's role "+p.abilities.Role+" may not use the tablespace "+name, "GRANT CREATE ON TABLESPACE "+name+" TO "+p.abilities.Role+";")
+	}
+
+	found.Add(isPartition(o) && o.Kind != schema.KindTable, string(o.Key())+" is a partition, so moving the rows would write to its server", advice("Leave its parent out."))
+	if present := p.present(o); isSynced(present) && !isSynced(o) {
+		_, isOwned := p.Handover.Owned[present.FullName()]
+		found.Add(!isOwned, string(o.Key())+" of the target is not the sync's, and has the name of a partition or an unlogged table", advice("Rename or drop it."))
 	}
 
 	for _, needed := range o.Needs {
@@ -145,9 +148,9 @@ var superuserKinds = []string{
 
 func (p *plan) needsSuperuser(o *object) bool {
 	if isKind(o, "function", "procedure") {
-		header, _, _ := strings.Cut(o.Properties["definition"], "\nAS ")
-		language := languageName.FindStringSubmatch(header)
-		isTrusted, isKnown := p.abilities.Languages[language[1]]
+		_, rest, _ := strings.Cut(o.Properties["definition"], "\n LANGUAGE ")
+		header, _, _ := strings.Cut(rest, "\nAS ")
+		isTrusted, isKnown := p.abilities.Languages[strings.Trim(quotedName.FindString(header), `"`)]
 		return isKnown && !isTrusted || strings.Contains(header, " LEAKPROOF")
 	}
 

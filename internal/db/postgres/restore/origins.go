@@ -1,9 +1,11 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -21,15 +23,31 @@ const originsItem = "schema"
 // an object later, the source has dropped it.
 type origins map[string]bool
 
-// originOf leaves out the table of a member, which the sync may rename. The sync makes an index of a unique constraint.
-func originOf(o *object) string {
-	name := string(o.Key())
-	if o.Parent != nil && o.Name != "" {
-		name = strings.Replace(o.Kind, schema.KindConstraint, schema.KindIndex, 1) + " " + postgres.Quote(o.Schema, o.Name)
+func hashOf(name ...any) string {
+	sum := sha256.Sum256(fmt.Appendln(nil, name...))
+	return hex.EncodeToString(sum[:8])
+}
+
+// originsOf also recognizes a member after its table was renamed. The sync makes an index of a unique constraint.
+func (p *plan) originsOf(o *object) []string {
+	switch {
+	case o.Kind == schema.KindIndex || isConstraint(o, "pux"):
+		return []string{hashOf(postgres.QuoteName(o.FullName()))}
+	case o.Parent == nil || p.wanted(o.Parent) == nil:
+		return []string{hashOf(o.Key())}
 	}
 
-	sum := sha256.Sum256([]byte(name))
-	return hex.EncodeToString(sum[:8])
+	return []string{hashOf(o.Key()), hashOf(p.wanted(o.Parent).OID, o.Kind, cmp.Or(o.Name, strings.TrimPrefix(o.Identity, o.Parent.Identity)))}
+}
+
+func (p *plan) addOrigins(hashes []string) {
+	for _, hash := range hashes {
+		p.origins[hash] = true
+	}
+}
+
+func (p *plan) isFromSource(o *object) bool {
+	return slices.ContainsFunc(p.originsOf(o), func(hash string) bool { return p.origins[hash] })
 }
 
 func (p *plan) readOrigins(ctx context.Context) error {
@@ -37,14 +55,11 @@ func (p *plan) readOrigins(ctx context.Context) error {
 	p.origins = origins{}
 	for _, o := range p.Source.Objects {
 		if o.Class != 0 && !hasValues(o) {
-			p.origins[originOf(o)] = true
+			p.addOrigins(p.originsOf(o))
 		}
 	}
 
-	for _, origin := range stored {
-		p.origins[origin] = true
-	}
-
+	p.addOrigins(stored)
 	p.storedCount = len(stored)
 	return err
 }
@@ -63,7 +78,7 @@ func (p *plan) storedOrigins(ctx context.Context) ([]string, error) {
 func (p *plan) originSteps() []db.Step {
 	for o := range p.stale {
 		if o.Parent == nil {
-			p.origins[originOf(o)] = true
+			p.addOrigins(p.originsOf(o))
 		}
 	}
 
@@ -96,7 +111,7 @@ func (p *plan) isLeftover(o *object) bool {
 		return table.IsGone
 	case hasValues(o) && isOwned:
 		return slices.Contains(table.Kept, o.Name)
-	case o.Kind == schema.KindColumn && !isOwned, o.Is("inherited"), isPartition(o) && isOwned, p.origins[originOf(o)]:
+	case o.Kind == schema.KindColumn && !isOwned, o.Is("inherited"), isPartition(o) && isOwned, p.isFromSource(o):
 		return true
 	case isKind(o, schema.KindIndex, schema.KindConstraint):
 		return o.Name == retiredAs(o) || table.IsCreated && p.isSyncsIndex(o, table)
@@ -127,5 +142,5 @@ func (p *plan) isSyncsIndex(o *object, table db.OwnedTable) bool {
 	plain.Name = spareSuffix.ReplaceAllString(o.Name, "")
 	isRenamed := slices.ContainsFunc(p.wanted(o.Parent).Members, func(wanted *object) bool { return p.present(wanted) == nil && canBecome(o, wanted) })
 
-	return isConstraint(o, "p") || isRenamed || p.origins[originOf(&plain)] || slices.Contains(table.ObsoleteIndexes, o.Name) || slices.Contains(table.ObsoleteIndexes, plain.Name)
+	return isConstraint(o, "p") || isRenamed || p.isFromSource(&plain) || slices.Contains(table.ObsoleteIndexes, o.Name) || slices.Contains(table.ObsoleteIndexes, plain.Name)
 }

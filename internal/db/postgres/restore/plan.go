@@ -126,6 +126,8 @@ func (p *plan) resolve(d schema.Difference) db.Problems {
 	case d.Property == "rights":
 		p.regranted[holderOf(d.Source)] = true
 		return nil
+	case d.Property == "parents" && isPartition(d.Source):
+		return p.markStale(d.Target, p.present(d.Source.Root()))
 	case d.Property == "identity":
 		return p.markStale(ofKind(p.dependents[d.Target], schema.KindSequence)...)
 	case !p.canAlter(d):

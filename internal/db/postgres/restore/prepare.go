@@ -83,7 +83,7 @@ func (r Restorer) PreparingSteps(ctx context.Context, target db.Session, handove
 		return nil, err
 	}
 
-	return slices.Concat(p.originSteps(), p.relaxSteps(), p.prerequisiteSteps(needed)), nil
+	return slices.Concat(p.originSteps(), p.relaxSteps(), p.sparePartitionSteps(), p.prerequisiteSteps(needed)), nil
 }
 
 // findPrerequisites returns the missing objects that rows need. The sync itself creates enums and domains.
@@ -123,20 +123,28 @@ func (p *plan) prerequisiteSteps(needed map[*object]bool) (steps []db.Step) {
 
 var ownerChange = regexp.MustCompile(`(?s)^ALTER .* OWNER TO `)
 
-// relaxSteps drops the constraints that the source has dropped or changed. It gives a partitioned table a place for
-// the rows of new partitions, which the handover moves there.
+// relaxSteps drops the constraints that the source has dropped or changed.
 func (p *plan) relaxSteps() (steps []db.Step) {
+	var outdated []*object
 	for _, d := range p.differences {
-		if o := d.Target; o != nil && (d.Source == nil || d.Property == "definition") {
-			for _, rule := range append([]*object{o}, o.Members...) {
-				isOutdated := rule == o && p.stale[o] || rule != o && isSynced(o) && isConstraint(rule, "f") && p.origins[originOf(o)] && p.origins[originOf(rule)] && mayAlter(o)
-				if isOutdated && isConstraint(rule, "cfx") && !rule.Is("inherited") {
-					steps = append(steps, p.step(rule, dropSQL(rule)...))
-				}
-			}
+		if d.Source == nil && isSynced(d.Target) && p.isFromSource(d.Target) {
+			outdated = append(outdated, filter(d.Target.Members, p.isFromSource)...)
+		} else if p.stale[d.Target] && (d.Source == nil || d.Property == "definition") {
+			outdated = append(outdated, d.Target)
 		}
 	}
 
+	for _, o := range outdated {
+		if isConstraint(o, "cfx") && !o.Is("inherited") && mayAlter(o) {
+			steps = append(steps, p.step(o, dropSQL(o)...))
+		}
+	}
+
+	return steps
+}
+
+// sparePartitionSteps gives a partitioned table a place for the rows of new partitions, until the handover replaces it.
+func (p *plan) sparePartitionSteps() (steps []db.Step) {
 	for _, table := range p.Target.Objects {
 		if p.lacksPartition(table) {
 			spare := postgres.Quote(table.Schema, fmt.Sprintf("mqb_new_rows_%d", table.OID))

@@ -133,7 +133,7 @@ func (p *plan) lendSchemas() map[*object][]string {
 		}
 
 		present := p.present(place)
-		isNeeded := owner != place.Properties["owner"] && (present == nil || mayAlter(present) && !mayCreate(owner, present))
+		isNeeded := owner != place.Properties["owner"] && (present == nil || mayAlter(present) && !grants(present, "CREATE", owner, toPublic))
 		if isNeeded && !p.abilities.IsSuper && p.obstacles[place] == nil && !slices.Contains(borrowers[place], owner) {
 			borrowers[place], p.regranted[place] = append(borrowers[place], owner), true
 		}

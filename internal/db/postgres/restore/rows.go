@@ -23,7 +23,7 @@ func (p *plan) rowSteps() (steps []db.Step) {
 			return p.present(o) != nil && p.isPlanned(o)
 		}
 
-		return isContent(o) && p.obstacles[o] == nil && p.willExist(o.Parent)
+		return isContent(o) && p.obstacles[o] == nil && p.willExist(o.Parent) && (p.missing[o.Parent] || p.present(o) != nil)
 	})
 
 	// An extension creates a table before those that refer to it.
