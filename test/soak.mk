@@ -1,5 +1,5 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
-SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files outboxes verify audit copy sync mysql-moves restores histories migrations rows pairs packaging upgrade
+SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files outboxes verify audit copy sync mysql-moves restores histories schemas migrations rows pairs packaging upgrade
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -113,3 +113,8 @@ soak-restores:
 soak-copy:
 	MQB_SYNC_POSTGRES=13 $(SOAK_TEST) -run TestPostgresCopy ./test/system/dbsync
 	MQB_COPY_BRANCHES=100 MQB_COPY_FREEZE=60 $(SOAK_TEST) -v -run TestACopyNeverHoldsUp ./test/system/dbsync/storm
+
+# Moves with the whole PostgreSQL schema, after generated migrations.
+FULL_SEEDS ?= 1-60
+soak-schemas:
+	MQB_FULL_SEEDS=$(FULL_SEEDS) $(SOAK_TEST) -run 'TestFullSchema(After|Catches)' ./test/system/dbsync

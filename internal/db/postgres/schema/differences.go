@@ -115,6 +115,8 @@ func (c *Comparison) isSame(wanted, present *Object, property string) bool {
 		return true
 	case property == "not null name" || property == "multirange": // older versions have none
 		return from == "" || to == ""
+	case property == "definition" && wanted.Facts["type"] == "c" && wanted.Is("inherited") && !wanted.Is("local") && present.Is("inherited"):
+		return true // the parent's check is compared, and no dump says whether a child has validated it
 	case property == "rights":
 		return c.hasSameRights(wanted, present)
 	case c.straddles(17) && strings.ReplaceAll(from, `"json"`, "json") == strings.ReplaceAll(to, `"json"`, "json"): // the type became a keyword

@@ -11,7 +11,8 @@ DROP SCHEMA s@i CASCADE
 DROP TABLE u@i
 DROP TABLE t@i CASCADE -- reshapes
 DROP TABLE "Back Office"."Notes" CASCADE
-ALTER TABLE t@i RENAME TO renamed@n
+ALTER TABLE t@i RENAME TO renamed@n -- reshapes
+ALTER TABLE "Back Office"."Notes" RENAME TO notes@n
 ALTER TABLE visits_early RENAME TO visits@n
 ALTER TABLE old_events NO INHERIT events -- reshapes
 ALTER TABLE @t ADD @c int
