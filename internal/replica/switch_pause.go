@@ -156,7 +156,7 @@ func (a *attempt) takeOver(ctx context.Context, r *run) (err error) {
 	hook.At("switch.after-seal")
 	a.mayBeDecided, decided.IsDecided = true, true
 	r.unsaved[switchItem] = encode(decided)
-	err = r.markFinished(ctx)
+	err = cmp.Or(r.markFinished(ctx), hook.Fault("switch.answer"))
 	hook.At("switch.after-decision")
 	return err
 }

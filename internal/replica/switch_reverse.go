@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/mqbridge/mqb/internal/db"
@@ -110,6 +111,11 @@ func (a *attempt) captureReverse(ctx context.Context, known *state) error {
 func (a *attempt) prepareReverse(ctx context.Context) error {
 	if !a.Reverses {
 		return nil
+	}
+
+	// A newer server needs a newer program for its schema.
+	if _, err := a.opposite.IsPrepared(ctx); err != nil {
+		return fmt.Errorf("check the way back: %w", err)
 	}
 
 	a.OnPhase("creating the slot for the way back; this waits for the open transactions of the target's server")
