@@ -1,5 +1,5 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
-SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files outboxes verify audit copy sync mysql-moves restores histories schemas migrations rows pairs packaging upgrade
+SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files outboxes verify audit copy sync switch mysql-moves restores histories schemas migrations rows pairs packaging upgrade
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -118,3 +118,9 @@ soak-copy:
 FULL_SEEDS ?= 1-60
 soak-schemas:
 	MQB_FULL_SEEDS=$(FULL_SEEDS) $(SOAK_TEST) -run 'TestFullSchema(After|Catches)' ./test/system/dbsync
+
+# sync switch there and back: under pgbench with ROWS accounts, and with each kind of object between two versions.
+ROWS ?= 1000000
+soak-switch:
+	MQB_SWITCH_ROWS=$(ROWS) $(SOAK_TEST) -v -run TestASwitchPauses ./test/system/dbsync/storm
+	$(SOAK_TEST) -run TestSwitchKeepsEachKind ./test/system/dbsync
