@@ -31,6 +31,15 @@ func (c *column) isSet() bool { return mysql.BaseType(c.from.Native) == "set" }
 
 func (c *column) hasLabels() bool { return c.isSet() || c.from.Type == message.TypeEnum }
 
+// firstLabel returns it as a literal, or "" if it isn't certain.
+func (c *column) firstLabel() string {
+	if c.labels != nil {
+		return postgres.QuoteText(c.labels[0])
+	}
+
+	return literalFor(binlog.Expression{Op: binlog.OpText, Text: c.from.Labels[0]}, c.from, c.to)
+}
+
 func (t *table) readColumns(ctx context.Context) error {
 	for _, item := range t.definition.Items {
 		at := t.From.Find(item.Name)
@@ -86,7 +95,7 @@ func (t *table) compareType(c *column) {
 	case !t.target.Holds(t.From, c.index, c.to):
 		t.mismatches = append(t.mismatches, db.Mismatch{Object: "type of " + c.path, What: db.Different, Source: c.from.Native, Target: c.to.Native})
 	case c.from.Type == message.TypeBytes && !strings.HasSuffix(base, "binary") && !strings.HasSuffix(base, "blob"):
-		t.list("column "+c.path, "has the bytes of MySQL's "+base+" in the target", "-- Convert it after the move, with an extension such as PostGIS or pgvector.")
+		t.list("column "+c.path, "has the bytes of MySQL's "+base+" in the target", "-- Convert it after the move, with an extension that has this type.")
 	}
 
 	if c.IsInvisible {
@@ -122,8 +131,8 @@ func (t *table) compareNulls(ctx context.Context, c *column) error {
 func (t *table) wantDefault(c *column) {
 	object, value := t.object(kindDefault, c.Name), ""
 	switch {
-	case c.Default == nil && c.Generated == nil && !c.from.Nullable && !c.isSet() && len(c.labels) > 0: // also in strict mode
-		value = postgres.QuoteText(c.labels[0])
+	case c.Default == nil && c.Generated == nil && !c.from.Nullable && len(c.from.Labels) > 0: // also in strict mode
+		value = c.firstLabel()
 	case c.Default == nil || c.Default.Op == binlog.OpNull, c.hasZeroDefault() && t.options.Choices.MayBecomeNull(t.From, c.index):
 		return
 	case c.hasZeroDefault() && !slices.Contains(t.From.Key, c.index):

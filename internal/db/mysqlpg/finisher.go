@@ -146,6 +146,10 @@ func (p *plan) listCollations() {
 
 		columns := p.collations[name]
 		shown := strings.Join(columns[:min(len(columns), examples)], ", ")
-		p.list("collation "+name, "ignores "+ignored+" only in the source, in "+wording.Count(len(columns), "column")+" such as "+shown, fix)
+		if len(columns) > examples {
+			shown += " and " + wording.Count(len(columns)-examples, "other column")
+		}
+
+		p.list("collation "+name, "ignores "+ignored+" in "+shown+", but the target compares exactly", fix)
 	}
 }

@@ -130,7 +130,7 @@ func TestTranslatedSchemaServesTheApplication(t *testing.T) {
 func testTranslatedSchema(t *testing.T, p translatedPair) {
 	p.change(`CREATE TABLE users (id bigint unsigned AUTO_INCREMENT PRIMARY KEY, mail varchar(200), bio text, state varchar(9) NOT NULL DEFAULT 'it''s \\' COMMENT 'a''b',
 			active tinyint(1) DEFAULT 1, flags bit(3) DEFAULT 1, raw varbinary(3) DEFAULT 'a\0', price decimal(5, 2) DEFAULT -1.5, wakes time DEFAULT '07:00:00',
-			mood enum('🙂', 'sad') NOT NULL, tags set('a', 'b') DEFAULT '', seen timestamp NOT NULL DEFAULT CURRENT_TIMESTAMP ON UPDATE CURRENT_TIMESTAMP,
+			mood enum('glad', 'sad') NOT NULL, tags set('a', 'b') DEFAULT '', seen timestamp NOT NULL DEFAULT CURRENT_TIMESTAMP ON UPDATE CURRENT_TIMESTAMP,
 			UNIQUE mail (mail(3)), KEY bio (bio(9)), KEY recent (seen DESC, price), CONSTRAINT sane CHECK (price < 100 AND state NOT IN ('', 'x'))) COMMENT 'people';
 		CREATE TABLE posts (id int AUTO_INCREMENT PRIMARY KEY, author bigint unsigned, KEY old (id, author), KEY redone (id),
 			FOREIGN KEY (author) REFERENCES users (id) ON DELETE CASCADE);
@@ -141,12 +141,12 @@ func testTranslatedSchema(t *testing.T, p translatedPair) {
 	p.move(lenientCollation)
 
 	p.inTarget("INSERT INTO users (mail) VALUES ('new'); INSERT INTO posts (author) VALUES (3); UPDATE users SET mail = mail")
-	p.wantInTarget("SELECT concat_ws('|', id, state, active::int, flags, raw, price, wakes, mood, tags, seen <= now()) FROM users WHERE mail = 'new'", `3|it's \|1|001|\x6100|-1.50|07:00:00|🙂||t`)
+	p.wantInTarget("SELECT concat_ws('|', id, state, active::int, flags, raw, price, wakes, mood, tags, seen <= now()) FROM users WHERE mail = 'new'", `3|it's \|1|001|\x6100|-1.50|07:00:00|glad||t`)
 	p.wantInTarget("SELECT posts FROM posts", "(1,3,3)")
 	p.wantInTarget("SELECT obj_description('users'::regclass) || col_description('users'::regclass, 4)", "peoplea'b")
 	p.wantInTarget("SELECT string_agg(split_part(indexdef, 'btree ', 2), ' ' ORDER BY indexname) FROM pg_indexes WHERE tablename = 'users'",
 		`("left"(bio, 9)) (mail) ("left"((mail)::text, 3)) (id) (seen DESC, price)`)
-	p.wantRefused("INSERT INTO users (mail) VALUES ('abc2')", "UPDATE users SET price = 100", "UPDATE users SET state = 'x'", "UPDATE users SET mood = '?'",
+	p.wantRefused("INSERT INTO users (mail) VALUES ('abc2')", "UPDATE users SET price = 100", "UPDATE users SET state = 'x'", "UPDATE users SET mood = 'mad'",
 		"UPDATE users SET tags = 'a,c'", "UPDATE posts SET author = 2", "UPDATE posts SET votes = NULL")
 
 	p.wantInTarget("SELECT seen < '2002-01-01' FROM users WHERE id = 1", "true")
