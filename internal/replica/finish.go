@@ -1,18 +1,15 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/wording"
 )
-
-// ErrStillWritten means that the source got changes while the sync was being finished.
-var ErrStillWritten = errors.New("the source is still being written")
 
 // SchemaError means that a sync was not ended, because the schemas would differ.
 type SchemaError struct{ Mismatches []db.Mismatch }
@@ -132,8 +129,9 @@ func (s *Sync) sealTarget(ctx context.Context, with Finishing) (mismatches []db.
 			return err
 		}
 
-		if err := with.requireEqual(mismatches); err != nil {
-			return err
+		// Scheduled events and expiry must not change the rows until the next run.
+		if err := cmp.Or(r.requireSilentLog(ctx), with.requireEqual(mismatches)); err != nil {
+			return errors.Join(err, r.undoFinalSteps(ctx))
 		}
 
 		return r.markFinished(ctx)
@@ -181,15 +179,6 @@ func (r *run) markFinished(ctx context.Context) error {
 	r.IsFinished, r.unsaved[undoItem] = true, nil
 	r.removeAudits()
 	return r.commit(ctx, 0)
-}
-
-func (f Finishing) requireSilence(ctx context.Context) error {
-	rows, err := f.Drain(ctx)
-	if err == nil && rows > 0 {
-		return fault.Permanent(fmt.Errorf("%w: %s changed just now", ErrStillWritten, wording.Count(rows, "row")), "stop the applications that write to it, and run the command again")
-	}
-
-	return err
 }
 
 func (f Finishing) requireEqual(mismatches []db.Mismatch) error {

@@ -5,6 +5,7 @@ package dbsync
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/db"
@@ -204,6 +205,7 @@ func TestPostgresFinishMakesTheTargetADatabaseOfItsOwn(t *testing.T) {
 	p.drain()
 	p.inSource("CREATE INDEX late ON s.orders (at)")
 
+	onStep := func(string) {}
 	finish := func(duringVerify string) error {
 		return p.with(func(s *replica.Sync) error {
 			_, err := s.Finish(t.Context(), replica.Finishing{
@@ -212,7 +214,7 @@ func TestPostgresFinishMakesTheTargetADatabaseOfItsOwn(t *testing.T) {
 					return rows, err
 				},
 				Verify: func(context.Context) error { p.inSource(duringVerify); return nil },
-				OnStep: func(string) {},
+				OnStep: onStep,
 			})
 			return err
 		})
@@ -221,6 +223,16 @@ func TestPostgresFinishMakesTheTargetADatabaseOfItsOwn(t *testing.T) {
 		t.Fatalf("a source that is still written got %v", err)
 	}
 
+	onStep = func(statement string) {
+		if strings.Contains(statement, "setval") {
+			p.inSource("UPDATE s.users SET mail = mail")
+		}
+	}
+	if err := finish("SELECT"); !errors.Is(err, replica.ErrStillWritten) {
+		t.Fatalf("a source that is written during the final steps got %v", err)
+	}
+
+	onStep = func(string) {}
 	if err := finish("SELECT"); err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,55 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/wording"
+)
+
+// ErrStillWritten means that the source got changes while the sync was being finished.
+var ErrStillWritten = errors.New("the source is still being written")
+
+func stillWritten(what string) error {
+	return fault.Permanent(fmt.Errorf("%w: %s changed just now", ErrStillWritten, what), "stop the applications that write to it, and run the command again")
+}
+
+func (f Finishing) requireSilence(ctx context.Context) error {
+	rows, err := f.Drain(ctx)
+	if err == nil && rows > 0 {
+		return stillWritten(wording.Count(rows, "row"))
+	}
+
+	return err
+}
+
+// requireSilentLog is requireSilence after the final steps, when the target can't take changes. It only reads the log.
+func (r *run) requireSilentLog(ctx context.Context) error {
+	goal, err := r.Source.Now(ctx)
+	if err != nil || r.Source.HasReached(r.Position, goal) {
+		return err
+	}
+
+	stream, err := r.Source.Follow(ctx, r.Slot, r.Position)
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+
+	followed := r.followedByID()
+	for {
+		switch event, err := stream.Next(ctx); {
+		case err != nil:
+			return err
+		case event.Kind == db.EventCommit:
+			if r.Source.HasReached(db.Position(event.Position), goal) {
+				return nil
+			}
+		case event.Kind != db.EventAltered && followed[event.Table.ID] != nil:
+			return stillWritten(followed[event.Table.ID].Live.Name.String())
+		}
+	}
+}
