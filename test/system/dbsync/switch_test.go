@@ -143,6 +143,12 @@ func switchWithOpenTransactions(t *testing.T, m *move) {
 		t.Error("an idle transaction has survived")
 	}
 
+	// The role may not end the superuser's session, so the fence keeps looking at it.
+	for range 3 {
+		awaitTrue(t, m.admin.SourceURL, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE usename = $1 AND query LIKE '%pg_prepared_xacts%' AND query_start > $2::text::timestamptz)",
+			m.role, harness.PostgresValue[string](t, m.admin.SourceURL, "SELECT now()::text"))
+	}
+
 	if err := errors.Join(slow("COMMIT"), process.Wait()); err != nil {
 		t.Fatal(err)
 	}
