@@ -71,6 +71,7 @@ func playFullHistory(t *testing.T, seed uint64) {
 			return
 		}
 
+		h.wantInTarget("SELECT count(*) FROM pg_index WHERE indisprimary AND NOT indisvalid", "0")
 		h.keepsShapes = true
 	}
 

@@ -74,7 +74,7 @@ func TestFullSchemaNamesWhatIsMissingBeforeTheCopy(t *testing.T) {
 	t.Parallel()
 	m := newFullMove(t, `CREATE TABLE items (id int PRIMARY KEY); SELECT lo_create(7); RESET ROLE; CREATE EXTENSION pgrowlocks;
 		CREATE UNLOGGED TABLE cache (id int); ALTER TABLE cache OWNER TO @app;
-		CREATE ROLE @guest; CREATE VIEW shown AS TABLE items; ALTER VIEW shown OWNER TO @guest;
+		CREATE ROLE @guest LOGIN; CREATE VIEW shown AS TABLE items; ALTER VIEW shown OWNER TO @guest;
 		CREATE FUNCTION notice() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'; ALTER FUNCTION notice OWNER TO @app; CREATE EVENT TRIGGER on_drop ON sql_drop EXECUTE FUNCTION notice()`)
 	m.inTarget("CREATE TABLE cache (id int)")
 	wantErrorWith(t, m.tryDrain(), m.roles.Replace("@guest"), "pgrowlocks", "public.cache of the target is not the sync's")
@@ -82,7 +82,7 @@ func TestFullSchemaNamesWhatIsMissingBeforeTheCopy(t *testing.T) {
 	m.wantInTarget("SELECT to_regclass('items')", "NULL")
 
 	problems := m.problems()
-	wantText(t, fmt.Sprint(problems), "large objects", "event trigger on_drop needs a superuser")
+	wantText(t, fmt.Sprint(problems), " LOGIN;", "large objects", "event trigger on_drop needs a superuser")
 	for _, problem := range problems {
 		if !problem.IsWarning {
 			m.admin.inTarget(problem.Fix)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
@@ -23,6 +25,8 @@ type abilities struct {
 
 	// ownsInSource means that a role with this name owns objects of the source.
 	ownsInSource bool
+	// logins has the roles that may log in to the source.
+	logins []string
 }
 
 func quotedSQL(name string) string { return `'"' || replace(` + name + `, '"', '""') || '"'` }
@@ -54,7 +58,9 @@ func (p *plan) readAbilities(ctx context.Context) error {
 
 	p.abilities = rows[0]
 	p.abilities.ownsInSource = slices.ContainsFunc(p.Source.Objects, func(o *object) bool { return o.Properties["owner"] == p.abilities.Role })
-	return nil
+	return p.from.Query(ctx, "read the roles", func(ctx context.Context, conn *pgx.Conn) error {
+		return conn.QueryRow(ctx, "SELECT array_agg("+quotedSQL("rolname")+") FROM pg_roles WHERE rolcanlogin").Scan(&p.abilities.logins)
+	})
 }
 
 // mayAlter reports whether the sync's role has the rights of the owner of an object of the target.

@@ -17,6 +17,8 @@ func (p *plan) canAlter(d schema.Difference) bool {
 	case isKind(d.Source, "function", "procedure") && d.Property == "definition":
 		wanted, _, _ := strings.Cut(d.Wanted, "\n LANGUAGE ")
 		return strings.HasPrefix(d.Found, wanted+"\n LANGUAGE ")
+	case d.Property == "not null" && d.Source.Parent != nil && isPartition(d.Source.Parent):
+		return p.notNullName(d.Source) == "" || p.Source.Version >= 18 // it would get the name of its parent's
 	case d.Source.Kind == schema.KindType && d.Property == "not null":
 		return !p.isNested(d.Target)
 	}
@@ -127,7 +129,11 @@ func (p *plan) alterColumn(column *object, property, value string) []string {
 
 // complete returns the statements for an object that stays, and for its members without an entry of their own.
 func (p *plan) complete(wanted *object) []string {
-	statements := p.nameNotNull(wanted)
+	var statements []string
+	if !p.hasChildren(p.present(wanted)) {
+		statements = p.nameNotNull(wanted)
+	}
+
 	for _, property := range p.altered[wanted] {
 		statements = append(statements, p.alterSQL(wanted, property)...)
 	}

@@ -127,8 +127,12 @@ func (p *plan) entrySQL(entry *pgdump.Entry) []string {
 		return nil
 	case isDefinition && p.reused[o] != nil:
 		return append([]string{reuseSQL(p.reused[o], o)}, entry.Statements[1:]...)
-	case p.missing[o], entry.Type == "INDEX ATTACH" && p.missing[p.dump.objects[entry.Needs[1]]] && p.willExist(o):
+	case p.missing[o]:
 		return statementsOf(entry)
+	case entry.Type == "INDEX ATTACH":
+		if whole, _ := p.dump.attached(entry); p.missing[whole] && p.willExist(o) {
+			return entry.Statements
+		}
 	case isDefinition && p.present(o) != nil:
 		return p.complete(o)
 	}

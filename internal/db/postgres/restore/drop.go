@@ -73,6 +73,8 @@ func (p *plan) removeSQL(o *object) []string {
 		return nil
 	case o.Kind == schema.KindSchema, isKind(o.Parent, "operator family"), p.isRetired(o) && o.Name == retiredAs(o):
 		return nil
+	case isPartitionedIdentity(o):
+		return nil
 	case shapesValues(o):
 		return []string{"ALTER " + sqlName(o) + " RENAME TO " + postgres.Quote(retiredAs(o))}
 	case p.isRetired(o):

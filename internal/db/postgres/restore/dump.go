@@ -26,6 +26,18 @@ type dump struct {
 	objects map[*pgdump.Entry]*object
 	// definitions has the entry that creates an object. That of a column only sets its default.
 	definitions map[*object]*pgdump.Entry
+	// indexes has these and the constraints with one, by their quoted names.
+	indexes map[string]*object
+}
+
+// attached returns the indexes of an entry INDEX ATTACH. Its Needs don't tell them if they belong to constraints.
+func (d dump) attached(entry *pgdump.Entry) (whole, part *object) {
+	names := quotedName.FindAllString(strings.Join(entry.Statements, " "), 4)
+	if len(names) < 4 {
+		return nil, nil
+	}
+
+	return d.indexes[names[0]+"."+names[1]], d.indexes[names[2]+"."+names[3]]
 }
 
 // undumpedSQL lists the tables that pg_dump can't lock, and those of mqb.
@@ -53,15 +65,22 @@ func (p *plan) readDump(ctx context.Context) error {
 		p.from.Cache.dumps.Store(fingerprint, entries)
 	}
 
-	p.dump = dump{entries: entries.([]*pgdump.Entry), objects: map[*pgdump.Entry]*object{}, definitions: map[*object]*pgdump.Entry{}}
+	p.assignEntries(entries.([]*pgdump.Entry))
+	return p.requireDumpedTables()
+}
+
+func (p *plan) assignEntries(entries []*pgdump.Entry) {
+	p.dump = dump{entries: entries, objects: map[*pgdump.Entry]*object{}, definitions: map[*object]*pgdump.Entry{}, indexes: map[string]*object{}}
+	for _, o := range filter(p.Source.Objects, hasIndex) {
+		p.dump.indexes[postgres.QuoteName(o.FullName())] = o
+	}
+
 	for _, entry := range p.dump.entries {
 		o := p.objectOf(entry)
 		if p.dump.objects[entry] = o; o != nil && entry.Class != 0 && p.dump.definitions[o] == nil {
 			p.dump.definitions[o] = entry
 		}
 	}
-
-	return p.requireDumpedTables()
 }
 
 func (p *plan) runDump(ctx context.Context) ([]*pgdump.Entry, error) {
@@ -102,6 +121,9 @@ func (p *plan) objectOf(entry *pgdump.Entry) *object {
 	switch {
 	case entry.Class != 0:
 		return p.Source.At(schema.Address{Class: entry.Class, OID: entry.OID})
+	case entry.Type == "INDEX ATTACH":
+		_, part := p.dump.attached(entry)
+		return part
 	case entry.Name == `SCHEMA "public"`:
 		return p.Source.Find("schema public")
 	case entry.Type == "USER MAPPING": // it has no address

@@ -40,9 +40,17 @@ func isType(o *object, types string) bool {
 	return isKind(o, schema.KindType) && strings.Contains(types, o.Facts["type"])
 }
 
+func hasIndex(o *object) bool { return o.Kind == schema.KindIndex || isConstraint(o, "pux") }
+
 // isKey reports whether the sync may need an index to find rows.
 func isKey(o *object) bool {
 	return isConstraint(o, "p") || o.Parent != nil && has(o, "replica identity")
+}
+
+// isPartitionedIdentity reports whether a sequence goes only with its table. After a restore, deeper partitions
+// don't know of it, and make DROP IDENTITY fail.
+func isPartitionedIdentity(o *object) bool {
+	return o.Is("identity") && schema.OwnerColumn(o) != nil && has(schema.OwnerColumn(o).Parent, "partition key")
 }
 
 // shapesValues reports whether an object can't be dropped without the columns that use it.

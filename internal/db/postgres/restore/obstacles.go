@@ -66,7 +66,10 @@ func (p *plan) checkRoles(o *object) (found db.Problems) {
 
 	for _, name := range quotedName.FindAllString(actors[0]+" "+o.Properties["rights"]+" "+o.Properties["roles"], -1) {
 		role, exists := p.abilities.Roles[name]
-		found.Add(!exists, "the target lacks the role "+name, "CREATE ROLE "+name+"; -- pg_dumpall --roles-only prints its attributes and members")
+		if !exists {
+			found.Add(true, "the target lacks the role "+name, p.createRoleSQL(name))
+		}
+
 		if role.IsJoined || p.abilities.IsSuper || !slices.Contains(actors, name) {
 			continue
 		}
@@ -82,6 +85,15 @@ func (p *plan) checkRoles(o *object) (found db.Problems) {
 	}
 
 	return found
+}
+
+func (p *plan) createRoleSQL(name string) string {
+	const rest = "pg_dumpall --roles-only prints its other attributes and its members"
+	if slices.Contains(p.abilities.logins, name) {
+		return "CREATE ROLE " + name + " LOGIN; -- set its password; " + rest
+	}
+
+	return "CREATE ROLE " + name + "; -- " + rest
 }
 
 // checkOwner needs the right to create an object in its schema, for the sync's role and for the owner.

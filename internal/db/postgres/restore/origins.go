@@ -31,7 +31,7 @@ func hashOf(name ...any) string {
 // originsOf also recognizes a member after its table was renamed. The sync makes an index of a unique constraint.
 func (p *plan) originsOf(o *object) []string {
 	switch {
-	case o.Kind == schema.KindIndex || isConstraint(o, "pux"):
+	case hasIndex(o):
 		return []string{hashOf(postgres.QuoteName(o.FullName()))}
 	case o.Parent == nil || p.wanted(o.Parent) == nil:
 		return []string{hashOf(o.Key())}

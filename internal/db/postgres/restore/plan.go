@@ -89,13 +89,7 @@ func (p *plan) decide() {
 		}
 	}
 
-	// The rows of an unlogged table arrive last and in any order, so nothing may check or watch them until then.
-	for _, o := range p.Target.Objects {
-		if (isConstraint(o, "f") || isKind(o, schema.KindTrigger, "rule")) && has(topOf(o), "unlogged") {
-			p.markStale(o)
-		}
-	}
-
+	p.markHindrances()
 	for _, o := range p.Source.Objects {
 		present := p.present(o)
 		p.missing[o] = p.stale[present] || present == nil && p.obstacles[o] == nil
@@ -168,8 +162,12 @@ func (p *plan) makeRoom(wanted *object) db.Problems {
 // canAppend reports whether ADD COLUMN gives a column its values and its place.
 func (p *plan) canAppend(column *object) bool {
 	columns := ofKind(column.Parent.Members, schema.KindColumn)
-	return has(column, "generated") && !has(column.Parent, "parents") && len(ofKind(p.dependents[column.Parent], schema.KindTable)) == 0 &&
+	return has(column, "generated") && !has(column.Parent, "parents") && !p.hasChildren(column.Parent) &&
 		!slices.ContainsFunc(columns, func(later *object) bool { return later.Number > column.Number && p.present(later) != nil })
+}
+
+func (p *plan) hasChildren(o *object) bool {
+	return isKind(o, schema.KindTable) && len(ofKind(p.dependents[o], schema.KindTable)) > 0
 }
 
 // isNested reports whether a domain is within an array or another type, where the server can't check a new rule.

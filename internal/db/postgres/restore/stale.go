@@ -30,6 +30,23 @@ func (p *plan) markStale(objects ...*object) db.Problems {
 	return nil
 }
 
+// markHindrances marks what has to be created again, although it may not differ.
+func (p *plan) markHindrances() {
+	// The rows of an unlogged table arrive last and in any order, so nothing may check or watch them until then.
+	for _, o := range p.Target.Objects {
+		if (isConstraint(o, "f") || isKind(o, schema.KindTrigger, "rule")) && has(topOf(o), "unlogged") {
+			p.markStale(o)
+		}
+	}
+
+	// Renaming a constraint fails if a child has another name for it.
+	for _, o := range p.Source.Objects {
+		if p.hasChildren(p.present(o)) && p.nameNotNull(o) != nil {
+			p.markStale(p.present(o))
+		}
+	}
+}
+
 // isInDefault reports whether only the default of a column needs an object.
 func isInDefault(o, column *object) bool {
 	return hasValues(column) && has(column, "default") && !shapesValues(o) && o != column.Parent
@@ -45,6 +62,8 @@ func (p *plan) casualties(o *object) []*object {
 	}
 
 	switch isColumn := o.Kind == schema.KindColumn; {
+	case isPartitionedIdentity(o):
+		return append(lost, schema.OwnerColumn(o).Parent)
 	case isPartition(o):
 		return append(lost, o.Root())
 	case isColumn && (p.wanted(o) != nil || o.Parent.Kind != schema.KindTable), o.Is("inherited") && o.Is("local") && isInline(o), isKind(o.Parent, "operator family"):
