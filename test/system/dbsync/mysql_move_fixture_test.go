@@ -147,10 +147,11 @@ func (m *mysqlMove) wantMismatches(mismatches []db.Mismatch, want ...string) {
 func (m *mysqlMove) wantSameDumps() {
 	m.t.Helper()
 	if source, target := m.dump(m.from, m.fromName), m.dump(m.to, m.toName); !slices.Equal(source, target) {
-		without := func(lines, others []string) []string {
-			return slices.DeleteFunc(slices.Clone(lines), func(line string) bool { return slices.Contains(others, line) })
+		for min(len(source), len(target)) > 0 && source[0] == target[0] {
+			source, target = source[1:], target[1:]
 		}
-		m.t.Errorf("the dumps differ in their order, or in these lines:\nsource %q\ntarget %q", without(source, target), without(target, source))
+
+		m.t.Errorf("the dumps differ from here:\nsource %.900q\ntarget %.900q", strings.Join(source, "\n"), strings.Join(target, "\n"))
 	}
 
 	const rights = `(SELECT db, user, concat(select_priv, insert_priv, execute_priv, grant_priv) AS held FROM mysql.db

@@ -15,10 +15,12 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-func TestMySQLMovesWithEachKindOfObject(t *testing.T) { withinMySQL(t, moveEachKindOfMySQLObject) }
+func TestMySQLMovesWithEachKindOfObject(t *testing.T) {
+	withinMySQL(t, func(t *testing.T, m *mysqlMove) { moveEachKindOfMySQLObject(t, m, mysqlSchema) })
+}
 
-func moveEachKindOfMySQLObject(t *testing.T, m *mysqlMove) {
-	m.change("SET GLOBAL log_bin_trust_function_creators = ON;" + strings.ReplaceAll(mysqlSchema, "{db}", m.fromName))
+func moveEachKindOfMySQLObject(t *testing.T, m *mysqlMove, schema string) {
+	m.change("SET GLOBAL log_bin_trust_function_creators = ON;" + strings.ReplaceAll(schema, "{db}", m.fromName))
 	m.askForFullSchema()
 	m.drain()
 

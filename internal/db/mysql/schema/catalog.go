@@ -65,6 +65,9 @@ type side struct {
 	isMariaDB           bool
 	settings            map[string]string
 
+	// getsAll is set for the target of a whole schema.
+	getsAll bool
+
 	// listed has all objects in a stable order, and objects has them by key.
 	listed  []*object
 	objects map[objectID]*object

@@ -20,7 +20,7 @@ type table struct {
 	// collation is that of the table, and collations has those of the columns. The texts may leave them out.
 	collation  string
 	collations map[string]string
-	// unsure has the columns whose default may have emoji where the text has ?.
+	// unsure has the columns whose labels or default may have emoji where the text has ?.
 	unsure []string
 }
 
@@ -87,7 +87,8 @@ func (s *side) restoreEmoji(ctx context.Context, o *object, column *binlog.Item)
 			return err
 		}
 
-		if !exact.Valid {
+		// MySQL 8.0 answers with the number of a label.
+		if strings.Trim(exact.String, "0123456789") == "" {
 			o.definition.unsure = append(o.definition.unsure, column.Name)
 		} else if strings.ContainsFunc(exact.String, func(char rune) bool { return char > 0xFFFF }) {
 			column.Text = column.Text[:word.Start] + sqltext.MySQL.QuoteText(exact.String) + column.Text[word.End:]

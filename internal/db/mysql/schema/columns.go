@@ -35,10 +35,10 @@ func (t *tablePlan) compareColumns() {
 		}
 	}
 
-	for _, name := range slices.Compact(t.wanted.unsure) {
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(t.wanted.unsure, t.existing.unsure)))) {
 		if !t.isLeftOut(name) {
-			t.report(db.Mismatch{Object: "the default of column " + name + " of " + t.name.String(), What: notCompared},
-				leftToUser("-- It has a ?, which is also how the server shows emoji. Compare it by hand."))
+			t.report(db.Mismatch{Object: "column " + name + " of " + t.name.String(), What: notCompared},
+				leftToUser("-- Its labels or its default have a ?, which is also how the server shows emoji. Define it in the target by hand."))
 		}
 	}
 }
@@ -58,14 +58,19 @@ func (t *tablePlan) compareOrder() bool {
 }
 
 func (t *tablePlan) compareColumn(column, existing binlog.Item, place string, isMoved bool) {
+	at := t.from.Find(column.Name)
+	hasMaskedLabels := at >= 0 && strings.Contains(t.from.Columns[at].Native, "?")
+	if slices.Contains(t.existing.unsure, existing.Name) || hasMaskedLabels && slices.Contains(t.wanted.unsure, column.Name) {
+		return
+	}
+
 	column.Text = t.translate(column.Text, "")
 	text, isPlanned := t.wanted.inheritCollation(column), false
 	isLike := columnEssence(column.Text) == columnEssence(existing.Text)
 
 	if !isLike || t.wanted.collations[column.Name] != t.existing.collations[existing.Name] {
 		// The user may have chosen another collation. An enum with a ? is a text in the target, and may have other values.
-		at := t.from.Find(column.Name)
-		isOptional := isLike || at >= 0 && strings.Contains(t.from.Columns[at].Native, "?")
+		isOptional := isLike || hasMaskedLabels
 		isPlanned = t.differs("column "+column.Name, t.wanted.spellCollation(column), t.existing.spellCollation(existing),
 			t.checkUses(column), t.byHand("MODIFY COLUMN "+t.wanted.spellCollation(column)).when(isOptional && !t.IsFull))
 		if isPlanned {

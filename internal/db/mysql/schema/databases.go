@@ -39,10 +39,27 @@ func (p *planner) reportHidden(object string, obstacles ...obstacle) {
 	}
 }
 
+// purposes says why the sync asks for a privilege.
+var purposes = map[string]string{
+	"SELECT": "see all tables", "SHOW VIEW": "read views", "TRIGGER": "see triggers", "EVENT": "see events", "SHOW_ROUTINE": "read routines",
+	"SET USER": "keep definers", "SET_USER_ID": "keep definers", "SET_ANY_DEFINER": "keep definers", "SYSTEM_USER": "keep definers such as root",
+}
+
 // lacks returns an obstacle unless the sync's user has a privilege on a database or the server.
 func (s *side) lacks(privilege string, on objectID) obstacle {
-	return refusal(fmt.Sprintf("the user of the %s lacks %s on %s", s.role, privilege, quoteLevel(on)),
-		fmt.Sprintf("GRANT %s ON %s TO %s;", privilege, quoteLevel(on), s.account)).when(!s.may(privilege, on))
+	purpose, fix := purposes[privilege], fmt.Sprintf("GRANT %s ON %s TO %s;", privilege, quoteLevel(on), s.account)
+	if on.Schema == "mysql" {
+		purpose = "see the rights and routines of other accounts"
+	} else if s.getsAll && on.kind == kindDatabase {
+		return s.lacksAll(on).when(!s.may(privilege, on))
+	}
+
+	return refusal(fmt.Sprintf("the user of the %s needs %s on %s to %s", s.role, privilege, quoteLevel(on), purpose), fix).when(!s.may(privilege, on))
+}
+
+func (s *side) lacksAll(database objectID) obstacle {
+	return refusal(fmt.Sprintf("the user of the %s needs all rights on %s to create its objects and pass on rights", s.role, quoteLevel(database)),
+		fmt.Sprintf("GRANT ALL ON %s TO %s WITH GRANT OPTION;", quoteLevel(database), s.account))
 }
 
 // hides returns an obstacle if the server may silently leave out objects of a kind.

@@ -1,7 +1,6 @@
 package schema
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -55,8 +54,7 @@ func (p *planner) needs(privilege, database string) obstacle {
 		has = !slices.ContainsFunc(databasePrivileges, func(each string) bool { return !p.target.may(each, id) })
 	}
 
-	return refusal("the user of the target may not create and grant everything in "+id.String(),
-		fmt.Sprintf("GRANT ALL ON %s TO %s WITH GRANT OPTION;", quoteLevel(id), p.target.account)).when(!has)
+	return p.target.lacksAll(id).when(!has)
 }
 
 var databasePrivileges = []string{

@@ -81,12 +81,17 @@ func (m Move) Compare(ctx context.Context) (Plan, error) {
 			refusal("MySQL and MariaDB write their definitions differently", "-- Compare them by hand. --schema full needs the same system on both sides."))
 	}
 
+	p.target.getsAll = p.IsFull
 	p.compareDatabases()
 	p.compareTables()
 	p.compareObjects()
 	p.compareDefiners()
 	p.checkActiveObjects()
 
+	// The fixes for the source come first. The others keep their order, since a GRANT may need a CREATE USER.
+	isOfSource := func(problem db.Problem) bool { return strings.HasPrefix(problem.What, "the user of the source") }
+	ofSource := slices.DeleteFunc(slices.Clone(p.Problems), func(problem db.Problem) bool { return !isOfSource(problem) })
+	p.Problems = append(ofSource, slices.DeleteFunc(p.Problems, isOfSource)...)
 	return p.Plan, nil
 }
 
