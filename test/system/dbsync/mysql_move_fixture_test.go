@@ -158,6 +158,7 @@ func (m *mysqlMove) wantSameDumps() {
 		UNION SELECT db, user, concat(table_name, table_priv) FROM mysql.tables_priv UNION SELECT db, user, concat(column_name, column_priv) FROM mysql.columns_priv
 		UNION SELECT db, user, concat(routine_name, proc_priv) FROM mysql.procs_priv) rights WHERE db = DATABASE() AND user LIKE '%app'`
 	m.wantSame(rights, "user, held")
+	m.wantSame("information_schema.triggers WHERE trigger_schema = DATABASE()", "trigger_name, action_order")
 }
 
 func (m *mysqlMove) dump(server *harness.MySQLAccess, database string) []string {

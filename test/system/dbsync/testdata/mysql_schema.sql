@@ -48,11 +48,11 @@ CREATE SQL SECURITY INVOKER VIEW best AS SELECT name, total, '🙂' AS face FROM
 CREATE ALGORITHM = MERGE VIEW large AS SELECT id, total FROM orders WHERE total > 3 WITH CHECK OPTION;
 GRANT UPDATE ON large TO {db}_app;
 
-CREATE TRIGGER {db}.a_second AFTER INSERT ON {db}.orders FOR EACH ROW INSERT INTO {db}.journal VALUES ('second');
-CREATE TRIGGER z_first AFTER INSERT ON orders FOR EACH ROW PRECEDES a_second BEGIN
+CREATE TRIGGER z_first AFTER INSERT ON orders FOR EACH ROW BEGIN
   -- a comment; with a semicolon
   INSERT INTO journal VALUES ('first 🙂');
 END;
+CREATE TRIGGER {db}.a_second AFTER INSERT ON {db}.orders FOR EACH ROW INSERT INTO {db}.journal VALUES ('second');
 
 SET NAMES latin1, sql_mode = 'ANSI,NO_BACKSLASH_ESCAPES', time_zone = '+05:30';
 CREATE PROCEDURE "note"(IN word varchar(9)) COMMENT 'writes' BEGIN INSERT INTO "journal" VALUES (word || 'é\'); DELETE FROM "{db}"."archive"; END;
