@@ -242,6 +242,10 @@ func (p *cascadePlanner) addStep(ctx context.Context, step *cascadeStep, from or
 		return unprovable("has values that only the source can compare")
 	}
 
+	if err := p.requireExactChild(ctx, step, from.table); err != nil {
+		return err
+	}
+
 	for _, other := range p.stepsOf[step.to] {
 		if step.disturbs(other) || other.disturbs(step) {
 			return unprovable("competes with " + other.Name + " for the same columns")

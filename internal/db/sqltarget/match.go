@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/message"
 )
 
 var _ db.Matcher = (*Session)(nil)
@@ -45,6 +46,8 @@ func (s *Session) ChangeMatching(ctx context.Context, match db.Match, patch db.R
 		if head, err = s.appendAssignments(nil, p, patch, true); err != nil {
 			return 0, s.Wrap(err, "write to table", match.Name)
 		}
+
+		head = p.appendKeptTimes(head, patch)
 	}
 
 	err = s.forKeys(ctx, p, match.Rows, string(head)+" WHERE ", func(statement string) error {
@@ -57,4 +60,15 @@ func (s *Session) ChangeMatching(ctx context.Context, match db.Match, patch db.R
 	}
 
 	return total, s.Wrap(err, "write to table", match.Name)
+}
+
+// appendKeptTimes appends assignments that prevent ON UPDATE CURRENT_TIMESTAMP, which a cascade doesn't set off in the source.
+func (p *Plan) appendKeptTimes(dst []byte, patch db.Row) []byte {
+	for _, i := range p.Written {
+		if to := p.To[i]; db.IsUnchanged(patch[i]) && (to.Type == message.TypeTimestamp || to.Type == message.TypeInstant) {
+			dst = fmt.Appendf(dst, ",%s=%[1]s", to.Quoted)
+		}
+	}
+
+	return dst
 }

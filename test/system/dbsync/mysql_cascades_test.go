@@ -40,7 +40,7 @@ const (
 func (p *verifiedPair) wantCaughtUp() {
 	p.t.Helper()
 	p.drain()
-	if report := p.verify(verify.Options{Patience: time.Millisecond}); !report.IsClean() {
+	if report := p.verify(verify.Options{Patience: time.Millisecond, Values: p.Values}); !report.IsClean() {
 		p.t.Fatalf("the sides differ: %+v", report)
 	}
 }
@@ -102,6 +102,56 @@ func TestCascadesPassThroughKeysOfEachType(t *testing.T) {
 		p.wantCaughtUp()
 		p.wantNewCopy(false)
 	})
+}
+
+func TestCascadesAreExactWhereTheTargetHasOtherColumnsOrValues(t *testing.T) {
+	t.Parallel()
+	const exactText = "varchar(5) COLLATE utf8mb4_bin"
+	for name, c := range map[string]struct {
+		target, sqlType, gone, kept, usersColumns string
+		needsCopy                                 bool
+	}{
+		"citext":         {"PostgreSQL", exactText, "'a'", "'A'", "code citext, at timestamp", false},
+		"NOCASE":         {"SQLite", exactText, "'a'", "'A'", "code text COLLATE NOCASE, at text", false},
+		"automatic time": {"MariaDB", exactText, "'a'", "'A'", "code varchar(5), at datetime ON UPDATE current_timestamp", false},
+		"rounded":        {"PostgreSQL", "decimal(5, 2)", "1.51", "1.52", "code numeric(5, 1), at timestamp", true},
+		"zero date":      {"PostgreSQL", "date", "'0000-00-00'", "'2024-01-01'", "code date, at timestamp", true},
+		"NUL":            {"PostgreSQL", exactText, "'ab'", `'a\0b'`, "code text, at timestamp", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newVerifiedPair(t, "MariaDB to "+c.target)
+			if c.needsCopy {
+				p.Values.OnInexact, p.Choices = "round", db.Choices{ZeroDates: db.ZeroDatesNull, NULChars: db.NULStrip}
+			} else if c.target == "PostgreSQL" {
+				p.target.exec("CREATE EXTENSION citext")
+			}
+
+			p.source.exec(fmt.Sprintf(`CREATE TABLE roots (id int PRIMARY KEY); INSERT INTO roots VALUES (1), (2);
+				CREATE TABLE middle (id int PRIMARY KEY, code %s, KEY (code), FOREIGN KEY (id) REFERENCES roots (id) ON DELETE CASCADE);
+				INSERT INTO middle VALUES (1, %s), (2, %s)`, c.sqlType, c.gone, c.kept))
+			for table, action := range map[string]string{"deleted": "CASCADE", "cleared": "SET NULL"} {
+				p.target.exec("CREATE TABLE " + table + " (id int PRIMARY KEY, " + c.usersColumns + ")")
+				p.source.exec(fmt.Sprintf(`CREATE TABLE %s (id int PRIMARY KEY, code %s, at datetime ON UPDATE current_timestamp,
+					FOREIGN KEY (code) REFERENCES middle (code) ON DELETE %s); INSERT INTO %[1]s SELECT id, code, NULL FROM middle`, table, c.sqlType, action))
+			}
+
+			p.drain()
+			p.source.exec("DELETE FROM roots WHERE id = 1")
+			p.wantCaughtUp()
+			p.wantNewCopy(c.needsCopy)
+		})
+	}
+}
+
+func TestCascadesFromAPrimaryKeyNeedNoCopyIfNULIsStripped(t *testing.T) {
+	p := newVerifiedPair(t, "MariaDB to PostgreSQL")
+	p.Choices.NULChars = db.NULStrip
+	p.source.exec(strings.ReplaceAll(chainTables, " int", " varchar(5)") + chainRows)
+	p.drain()
+
+	p.source.exec("DELETE FROM shops WHERE id = '1'")
+	p.wantCaughtUp()
+	p.wantNewCopy(false)
 }
 
 func TestCascadesFromABacklogAreAppliedOrCopied(t *testing.T) {
@@ -202,6 +252,10 @@ func TestCascadesArriveInATargetThatEnforcesSomeOfTheKeys(t *testing.T) {
 	p.source.exec("DELETE FROM shops WHERE id < 3; UPDATE shops SET id = id + 1 ORDER BY id DESC; REPLACE INTO shops VALUES (5, 5)")
 	p.wantCaughtUp()
 	p.wantNewCopy(false)
+
+	if !strings.Contains(p.log.String(), "foreign_key_checks = 0") {
+		t.Error("no warning says that the target's key acts where that of the source doesn't")
+	}
 }
 
 func TestRepairLeavesTheRowsThatAStoppedSyncNeedsForCascades(t *testing.T) {

@@ -3,10 +3,10 @@ package target
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/message"
 )
 
 const targetSchemasSQL = `SELECT quote_ident(current_user) AS role, quote_ident(current_database()) AS database, pg_is_in_recovery() AS isstandby, quote_ident(name) AS schema,
@@ -18,10 +18,12 @@ const targetTablesSQL = `SELECT format('%I.%I', nspname, relname) AS name, relna
 	FROM unnest($1::text[], $2::text[]) u(schema, name) JOIN pg_namespace n ON nspname = schema JOIN pg_class c ON relnamespace = n.oid AND relname = name::name
 	WHERE NOT ` + givesWaySQL + ` ORDER BY 1`
 
-// cascadesSQL lists the foreign keys that change rows of their table. Deleting one twice is harmless.
-const cascadesSQL = `SELECT format('%I.%I', nspname, relname) AS name, quote_ident(conname) AS key
-	FROM unnest($1::text[], $2::text[]) u(schema, name) JOIN pg_namespace n ON nspname = schema JOIN pg_class c ON relnamespace = n.oid AND relname = name::name
-	JOIN pg_constraint k ON conrelid = c.oid WHERE contype = 'f' AND conparentid = 0 AND (confupdtype IN ('c', 'n', 'd') OR confdeltype IN ('n', 'd')) ORDER BY 1, 2`
+// cascadesSQL lists the foreign keys that change rows of their table.
+const cascadesSQL = `SELECT format('%I.%I', nspname, relname) AS name, quote_ident(conname) AS key, place - 1 AS place,
+		confupdtype IN ('c', 'n', 'd') OR confdeltype IN ('n', 'd') AS updates
+	FROM unnest($1::text[], $2::text[]) WITH ORDINALITY u(schema, name, place)
+	JOIN pg_namespace n ON nspname = schema JOIN pg_class c ON relnamespace = n.oid AND relname = name::name
+	JOIN pg_constraint k ON conrelid = c.oid WHERE contype = 'f' AND conparentid = 0 AND (confupdtype IN ('c', 'n', 'd') OR confdeltype IN ('c', 'n', 'd')) ORDER BY 1, 2`
 
 func (t *target) Check(ctx context.Context, tables []db.Placement) ([]db.Problem, error) {
 	opened, err := t.Connect(ctx, 0)
@@ -50,18 +52,25 @@ func (s *session) splitNames(tables []db.Placement) (schemaNames, tableNames []s
 }
 
 // checkCascades finds foreign keys that change a row before the logged change does. Without a key, that one
-// can't find the row, and adds a second.
+// can't find the row, and adds a second. A session of MySQL may also have skipped the action.
 func (s *session) checkCascades(ctx context.Context, tables []db.Placement, found *db.Problems) error {
 	if s.skipsTriggers {
 		return nil
 	}
 
-	schemaNames, tableNames := s.splitNames(slices.DeleteFunc(slices.Clone(tables), func(table db.Placement) bool { return len(table.From.Key) > 0 }))
-	var cascades []struct{ Name, Key string }
+	schemaNames, tableNames := s.splitNames(tables)
+	var cascades []struct {
+		Place     int
+		Name, Key string
+		Updates   bool
+	}
 	err := postgres.QueryJSON(ctx, s.conn, &cascades, cascadesSQL, schemaNames, tableNames)
 	for _, cascade := range cascades {
-		found.AddSpoiling(true, "the foreign key "+cascade.Key+" of the target would change rows of "+cascade.Name+", which has no key, so the sync would double them",
-			"ALTER TABLE "+cascade.Name+" DROP CONSTRAINT "+cascade.Key+"; -- sync finish adds it again")
+		from, what := tables[cascade.Place].From, "the foreign key "+cascade.Key+" of the target would change rows of "+cascade.Name
+		fix := "ALTER TABLE " + cascade.Name + " DROP CONSTRAINT " + cascade.Key + "; -- sync finish adds it again"
+		doubles := cascade.Updates && len(from.Key) == 0 // deleting a row twice is harmless
+		found.AddSpoiling(doubles, what+", which has no key, so the sync would double them", fix)
+		found.Warn(!doubles && from.System == message.SystemMySQL, what+" that the source keeps in a session with foreign_key_checks = 0", fix)
 	}
 
 	return err

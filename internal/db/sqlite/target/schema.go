@@ -36,6 +36,13 @@ func (s *session) ReadTable(ctx context.Context, name db.Name) (*sqltarget.Table
 		}
 	}
 
+	for i, column := range t.Columns { // only an index tells the collation of a column
+		isIndexed := slices.ContainsFunc(t.Indexes, func(index sqltarget.Index) bool { return slices.Contains(index.Columns, column.Name) })
+		if !isIndexed && !slices.Contains(found.Key, column.Name) {
+			t.Columns[i].Compared += " COLLATE BINARY"
+		}
+	}
+
 	return t, nil
 }
 
