@@ -37,7 +37,7 @@ func (s *Sync) Finish(ctx context.Context, with Finishing) (mismatches []db.Mism
 	err = s.withState(ctx, func(_ db.Session, known *state) error {
 		isFinished = known.IsFinished
 		_, _, err := s.handover(ctx, known)
-		return err
+		return cmp.Or(err, s.requireSealed(ctx, known.switching))
 	})
 
 	switch {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -209,10 +208,8 @@ func (a *attempt) announce(ctx context.Context, known *state) error {
 		return errAlreadyFinished
 	}
 
-	if isSealed, err := a.fenceOf(decided).IsSealed(ctx); err != nil {
+	if err := a.requireSealed(ctx, decided); err != nil {
 		return err
-	} else if !isSealed {
-		return fault.Permanent(fmt.Errorf("%w, but the source doesn't have the fence of that switch, and may have newer rows", ErrFinished), "check both URLs and their order")
 	}
 
 	reverse, err := a.plantSeed(ctx, decided)

@@ -2,8 +2,10 @@ package replica
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 // Fences returns a warning for each side that a switch may have fenced.
@@ -43,6 +45,35 @@ func (r *run) warnOfFences(ctx context.Context, hasSource bool) {
 	for _, warning := range r.describeFences(ctx, r.state, hasSource) {
 		r.Log.Warn(warning.What, "fix", warning.Fix)
 	}
+}
+
+// requireSealed refuses to call the target ready if applications may have returned to the source after a switch.
+func (s *Sync) requireSealed(ctx context.Context, last switchState) error {
+	if _, ok := s.Source.(db.Switcher); !ok || !last.IsDecided {
+		return nil
+	}
+
+	if isSealed, err := s.fenceOf(last).IsSealed(ctx); err != nil || isSealed {
+		return err
+	}
+
+	return fault.Permanent(fmt.Errorf("%w, but the source doesn't have the fence of that switch, and may have newer rows", ErrFinished),
+		"check both URLs and their order; mqbctl sync drop removes what is left of the sync")
+}
+
+// fenceFinder is the Session of a target that may have been the source of a switch.
+type fenceFinder interface {
+	// CheckFences returns a problem for each fence on some tables.
+	CheckFences(ctx context.Context, tables []db.Placement) ([]db.Problem, error)
+}
+
+// checkOldFences keeps a new sync out of fenced tables. Its end would not remove that fence, so no side might take writes.
+func checkOldFences(ctx context.Context, session db.Session, known *state, tables []db.Placement) ([]db.Problem, error) {
+	if finder, ok := session.(fenceFinder); ok && known.Position == "" && known.targetFence == "" {
+		return finder.CheckFences(ctx, tables)
+	}
+
+	return nil, nil
 }
 
 // settleSwitch comes before a sync ends. It leaves no slot for a way back that doesn't exist.

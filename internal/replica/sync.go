@@ -213,7 +213,12 @@ func (s *Sync) check(ctx context.Context, session db.Session, known *state, plac
 		return nil, err
 	}
 
-	problems = slices.Concat(problems, ofCascades, ofTarget)
+	ofFences, err := checkOldFences(ctx, session, known, placements)
+	if err != nil {
+		return nil, err
+	}
+
+	problems = slices.Concat(problems, ofCascades, ofTarget, ofFences)
 	if len(placements) == 0 && known.Position == "" {
 		problems = append(problems, db.Problem{What: "no table of the source is selected, or the user can't see any", Fix: "-- Check the patterns for tables, the database in the URL, and that the source comes first."})
 	}

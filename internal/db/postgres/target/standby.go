@@ -20,7 +20,13 @@ func (s *session) CheckTriggers(ctx context.Context, tables []db.Placement) ([]d
 		grant = "ALTER ROLE " + role + " SET session_replication_role = replica; -- only for a role that no application uses"
 	}
 
+	var isReadOnly bool
+	if err := s.conn.QueryRow(ctx, "SELECT current_setting('default_transaction_read_only')::bool").Scan(&isReadOnly); err != nil {
+		return nil, s.WrapError("check the server", err)
+	}
+
 	var found db.Problems
+	found.Add(isReadOnly, "the sessions of the target's role "+role+" are read-only", "ALTER ROLE "+role+" SET default_transaction_read_only = off;")
 	found.Add(!s.skipsTriggers, "the target's role "+role+" may not skip triggers", grant)
 
 	schemaNames, tableNames := s.splitNames(tables)
@@ -38,4 +44,21 @@ func (s *session) CheckTriggers(ctx context.Context, tables []db.Placement) ([]d
 	}
 
 	return found, s.WrapError("list the triggers", err)
+}
+
+// fencesSQL lists the fences on some tables. The triggers of each have the name of its schema.
+const fencesSQL = `SELECT DISTINCT quote_ident(tgname) AS name FROM unnest($1::text[], $2::text[]) u(schema, name) JOIN pg_namespace n ON nspname = schema
+	JOIN pg_class c ON relnamespace = n.oid AND relname = name::name JOIN pg_trigger ON tgrelid = c.oid WHERE starts_with(tgname, '` + db.OwnPrefix + `fence_') ORDER BY 1`
+
+func (s *session) CheckFences(ctx context.Context, tables []db.Placement) ([]db.Problem, error) {
+	schemaNames, tableNames := s.splitNames(tables)
+	var fences []struct{ Name string }
+	err := postgres.QueryJSON(ctx, s.conn, &fences, fencesSQL, schemaNames, tableNames)
+
+	var found db.Problems
+	for _, fence := range fences {
+		found.Add(true, "a switch has left the fence "+fence.Name+" in the target", "DROP SCHEMA "+fence.Name+" CASCADE; -- in the target, when no application tries to write to it")
+	}
+
+	return found, s.WrapError("look for fences", err)
 }
