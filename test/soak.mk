@@ -119,8 +119,8 @@ FULL_SEEDS ?= 1-60
 soak-schemas:
 	MQB_FULL_SEEDS=$(FULL_SEEDS) $(SOAK_TEST) -run 'TestFullSchema(After|Catches)' ./test/system/dbsync
 
-# sync switch there and back: under pgbench with ROWS accounts, and with each kind of object between two versions.
+# sync switch there and back: under pgbench with ROWS accounts, with each kind of object between two versions, and killed at each step.
 ROWS ?= 1000000
 soak-switch:
 	MQB_SWITCH_ROWS=$(ROWS) $(SOAK_TEST) -v -run TestASwitchPauses ./test/system/dbsync/storm
-	$(SOAK_TEST) -run TestSwitchKeepsEachKind ./test/system/dbsync
+	$(SOAK_TEST) -run 'TestSwitch(KeepsEachKind|Survives)' ./test/system/dbsync

@@ -33,3 +33,22 @@ func TestSwitchKeepsEachKindOfObjectBetweenVersions(t *testing.T) {
 
 	m.wantSameLines(m.definitions(admins[0]), before)
 }
+
+func TestSwitchSurvivesAKillAtEachStep(t *testing.T) {
+	t.Parallel()
+	switchKilledAt(t, newMove(t, newHookedCommand(t)),
+		"sync.after-step", "switch.after-install", "switch.after-raise", "switch.after-seal", "switch.after-decision", "switch.after-seed", "switch.after-ready")
+}
+
+func TestSwitchSurvivesAFreezeBeyondItsPause(t *testing.T) {
+	t.Parallel()
+	m := newMove(t, newHookedCommand(t))
+	load := startWriters(t, m.admin.SourceURL)
+	expired := m.freezeAt("switch.after-raise", switchArgs(m.old, m.new, "--max-pause", "20s"))
+	load.moveTo(m.admin.SourceURL)
+
+	m.want(0, switchArgs(m.old, m.new)...)
+	wantFailure(t, expired, "taken the sync over")
+	wantFenced(t, m.admin.SourceURL, true)
+	load.wantEachOnce(m.admin.TargetURL)
+}

@@ -4,13 +4,16 @@ package dbsync
 
 import (
 	"cmp"
+	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
@@ -23,7 +26,7 @@ func TestSwitch(t *testing.T) {
 	mqbctl := newHookedCommand(t)
 	for name, test := range map[string]func(*testing.T, *move){
 		"there and back":            switchThereAndBack,
-		"killed at each step":       switchKilledAtEachStep,
+		"killed":                    func(t *testing.T, m *move) { switchKilledAt(t, m, "switch.after-seal", "switch.after-decision") },
 		"frozen":                    switchFrozen,
 		"open transactions":         switchWithOpenTransactions,
 		"interrupted and dropped":   switchInterruptedAndDropped,
@@ -70,6 +73,7 @@ func switchThereAndBack(t *testing.T, m *move) {
 	}
 
 	wantText(t, m.want(5, switchArgs(m.old, m.new)...), "may have newer rows")
+	wantText(t, m.want(5, "sync", "finish", m.old, m.new), "may have newer rows")
 }
 
 func awaitTrue(t *testing.T, url, query string, args ...any) {
@@ -83,14 +87,12 @@ func awaitTrue(t *testing.T, url, query string, args ...any) {
 	})
 }
 
-func switchKilledAtEachStep(t *testing.T, m *move) {
+func switchKilledAt(t *testing.T, m *move, points ...string) {
 	m.allowReverse()
 	load, args := startWriters(t, m.admin.SourceURL), switchArgs(m.old, m.new, "--reverse")
-	for i, point := range []string{
-		"sync.after-step", "switch.after-install", "switch.after-raise", "switch.after-seal", "switch.after-decision", "switch.after-seed", "switch.after-ready",
-	} {
+	for _, point := range points {
 		m.freezeAt(point, args).Kill()
-		wantFenced(t, m.admin.SourceURL, i >= 2)
+		wantFenced(t, m.admin.SourceURL, point != "sync.after-step" && point != "switch.after-install")
 		wantText(t, m.want(0, "sync", "status", m.old, m.new), "a switch has not ended")
 	}
 
@@ -107,12 +109,8 @@ func switchKilledAtEachStep(t *testing.T, m *move) {
 
 func switchFrozen(t *testing.T, m *move) {
 	load := startWriters(t, m.admin.SourceURL)
-	expired := m.freezeAt("switch.after-raise", switchArgs(m.old, m.new, "--max-pause", "4s"))
-	load.moveTo(m.admin.SourceURL)
-
 	sealed := m.freezeAt("switch.after-seal", switchArgs(m.old, m.new))
 	m.want(0, switchArgs(m.old, m.new)...)
-	wantFailure(t, expired, "taken the sync over")
 	wantFailure(t, sealed, "taken the sync over")
 
 	wantFenced(t, m.admin.SourceURL, true)
@@ -162,7 +160,11 @@ func switchWithOpenTransactions(t *testing.T, m *move) {
 		}
 	}
 
-	m.admin.inSource(regexp.MustCompile(`DROP SCHEMA \w+ CASCADE`).FindString(m.want(0, "sync", "drop", m.old, m.new)))
+	removal := regexp.MustCompile(`DROP SCHEMA \w+ CASCADE`).FindString(m.want(0, "sync", "drop", m.old, m.new))
+	m.allowReverse()
+	wantText(t, m.want(5, "sync", m.new, m.old, "--overwrite", "--check"), "has left the fence", removal)
+
+	m.admin.inSource(removal)
 	wantFenced(t, m.admin.SourceURL, false)
 }
 
@@ -180,8 +182,24 @@ func TestSwitchGivesUpAfterItsPause(t *testing.T) {
 	awaitTrue(t, p.SourceURL, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE query LIKE 'SET LOCAL%DROP TRIGGER%')")
 	p.inSource("INSERT INTO entries VALUES (2)", "COMMIT PREPARED 'payment'")
 
-	wantFailure(t, process, "--max-pause", "prepared transaction 'payment'", "the source is writable")
+	wantFailure(t, process, "--max-pause", "the source is writable")
 	p.catchUp("entries")
+
+	// On a slow machine, the pause may end before the fence has looked for writers.
+	wantErrorWith(t, p.with(func(s *replica.Sync) error {
+		fence := s.Source.(db.Switcher).WriteFence("held", "")
+		err := fence.Install(t.Context())
+		p.inSource("BEGIN; INSERT INTO entries VALUES (3); PREPARE TRANSACTION 'payment'")
+		defer p.inSource("ROLLBACK PREPARED 'payment'")
+
+		for pause := time.Second / 4; pause < patience && !strings.Contains(fmt.Sprint(err), "prepared"); pause *= 2 {
+			ctx, cancel := context.WithTimeout(t.Context(), pause)
+			err = fence.Raise(ctx, pause)
+			cancel()
+		}
+
+		return err
+	}), "prepared transaction 'payment'")
 }
 
 func TestSwitchYieldsToARouteAndSurvivesALostAnswer(t *testing.T) {
@@ -211,7 +229,9 @@ func TestSwitchCannotSealAFenceThatHasExpired(t *testing.T) {
 	p := newPostgresPair(t, "CREATE TABLE entries ()")
 	wantErrorWith(t, p.with(func(s *replica.Sync) error {
 		fence := s.Source.(db.Switcher).WriteFence("brief", "")
-		return cmp.Or(fence.Install(t.Context()), fence.Raise(t.Context(), 0), fence.Seal(t.Context()))
+		err := cmp.Or(fence.Install(t.Context()), fence.Raise(t.Context(), 0))
+		wantFenced(t, p.SourceURL, false)
+		return cmp.Or(err, fence.Seal(t.Context()))
 	}), "expired")
 }
 
@@ -264,7 +284,9 @@ func switchRefused(t *testing.T, m *move) {
 	wantTraces(t, m.admin.SourceURL, 0, 1)
 
 	m.admin.inTarget("DELETE FROM entries")
-	m.admin.inSource("ALTER DATABASE " + filepath.Base(m.old) + " SET default_transaction_read_only = on")
+	m.allowReverse()
+	m.admin.inSource("ALTER TABLE entries ENABLE TRIGGER note; ALTER DATABASE " + filepath.Base(m.old) + " SET default_transaction_read_only = on")
+	wantText(t, m.want(5, switchArgs(m.old, m.new, "--accept-differences", "--reverse")...), "are read-only")
 	wantText(t, m.want(0, switchArgs(m.old, m.new, "--accept-differences")...), "accepted difference")
 	wantTraces(t, m.admin.SourceURL, 1, 0)
 }
