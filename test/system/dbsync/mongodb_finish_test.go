@@ -54,7 +54,7 @@ func TestMongoFinishUpdatesItsObjectsAndListsTheOthers(t *testing.T) {
 	p := newMongoPair(t)
 	p.TargetURL, p.Selection.ExcludedTables = mongoUserURL(t, p.target, mongoWriting+" collMod"), []string{"private"}
 	p.command(`{"create": "users"}`, `{"create": "mine"}`, `{"insert": "sessions", "documents": [{"_id": 1}]}`, `{"create": "report"}`,
-		`{"create": "adults", "viewOn": "users", "pipeline": [{"$match": {"age": {"$gte": 18}}}]}`,
+		`{"create": "adults", "viewOn": "users", "pipeline": [{"$match": {"age": {"$gte": 18}}}]}`, `{"create": "all", "viewOn": "users"}`,
 		`{"create": "events", "clusteredIndex": {"key": {"_id": 1}, "unique": true}, "expireAfterSeconds": 60}`)
 	p.commandInTarget(`{"create": "mine", "validator": {"n": 1}}`, `{"create": "private"}`, `{"create": "adults", "viewOn": "users", "collation": {"locale": "fr"}}`)
 	p.drain()
@@ -64,20 +64,18 @@ func TestMongoFinishUpdatesItsObjectsAndListsTheOthers(t *testing.T) {
 	p.commandInTarget(`{"collMod": "users", "validator": {"n": 1}}`, `{"createIndexes": "users", "indexes": [{"name": "added", "key": {"n": 1}}]}`)
 
 	want := []string{
-		"option validator of mine differs", "option storageEngine of packed differs", "view report differs",
-		"index added on users is only in the target", "collection sessions is only in the target",
+		"view adults differs", "option validator of mine differs", "option storageEngine of packed differs", "view report differs",
+		"option validator of users differs", "index added on users is only in the target", "collection sessions is only in the target",
 	}
 	if got := p.finishAsPredicted(); !slices.Equal(got, want) {
 		t.Errorf("these remain:\n%q, want\n%q", got, want)
 	}
 
-	for _, name := range []string{"adults", "events"} {
+	for _, name := range []string{"all", "events"} {
 		if got, want := p.options(p.target, name), p.options(p.source, name); got != want {
 			t.Errorf("%s has %s, want %s", name, got, want)
 		}
 	}
-
-	p.check(p.target.Collection("users").InsertOne(t.Context(), bson.M{"n": 2}))
 }
 
 func TestMongoFollowsAgainAfterAnInterruptedFinish(t *testing.T) {

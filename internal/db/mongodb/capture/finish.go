@@ -44,7 +44,7 @@ type comparison struct {
 	collModGrant string
 
 	mismatches []db.Mismatch
-	// drops come before the other steps, since an old index or view may be in the way of a new one with another name.
+	// drops come before the other steps, since an old index may be in the way of a new one with another name.
 	drops, steps []db.Step
 }
 
@@ -123,30 +123,24 @@ func (c *comparison) compareCollection(ctx context.Context, from, existing *mong
 		c.note(db.Mismatch{Object: objectName(from), What: db.Missing, Fix: "-- It is " + from.Obstacle() + ". Leave it out, and copy it with mongodump."})
 	case existing == nil: // the sync copies it before the first step
 		c.note(db.Mismatch{Object: objectName(from), What: db.Missing, IsPlanned: true})
-		c.compareOptions(from, from.AsCopied(), true)
+		c.compareOptions(from, from.AsCopied())
 	default:
-		c.compareOptions(from, existing, isCreated)
+		c.compareOptions(from, existing)
 		return c.compareIndexes(ctx, from, existing, isCreated)
 	}
 
 	return nil
 }
 
-// compareView creates a view again, since collMod needs another right and can't change a collation.
+// compareView replaces no view, since the user may have made it.
 func (c *comparison) compareView(from, existing *mongodb.Collection) {
 	definition := from.Pick(viewOptions...)
-	mismatch := db.Mismatch{Object: objectName(from), What: db.Missing, IsPlanned: true}
-	if existing != nil {
-		mismatch.What, mismatch.Source, mismatch.Target = db.Different, describe(definition), describe(existing.Pick(viewOptions...))
-		if mismatch.Source == mismatch.Target {
-			return
-		}
-
-		c.drops = append(c.drops, db.Step{Statement: c.statement(dropCommand(from.Name))})
+	if existing == nil {
+		c.note(db.Mismatch{Object: objectName(from), What: db.Missing, IsPlanned: true})
+		c.steps = append(c.steps, db.Step{Statement: c.statement(append(bson.D{{Key: "create", Value: from.Name}}, definition...))})
+	} else if wanted, present := describe(definition), describe(existing.Pick(viewOptions...)); wanted != present {
+		c.note(db.Mismatch{Object: objectName(from), What: db.Different, Source: wanted, Target: present})
 	}
-
-	c.note(mismatch)
-	c.steps = append(c.steps, db.Step{Statement: c.statement(append(bson.D{{Key: "create", Value: from.Name}}, definition...))})
 }
 
 var viewOptions = []string{"viewOn", "pipeline", "collation"}

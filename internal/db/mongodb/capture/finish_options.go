@@ -39,8 +39,8 @@ func optionNames(collections ...*mongodb.Collection) (names []string) {
 }
 
 // compareOptions plans a final step, since a validator may refuse old documents of the source, and an expiry deletes some.
-// It removes no option from a collection of the user.
-func (c *comparison) compareOptions(from, existing *mongodb.Collection, isCreated bool) {
+// It removes no option, since a copy gets none of these and the user may have added it.
+func (c *comparison) compareOptions(from, existing *mongodb.Collection) {
 	collMod, mayChange := bson.D{{Key: "collMod", Value: from.Name}}, c.collModGrant == ""
 	var changed, former bson.D
 	for _, name := range optionNames(from, existing) {
@@ -51,7 +51,7 @@ func (c *comparison) compareOptions(from, existing *mongodb.Collection, isCreate
 			continue
 		case optionDefaults[name] == nil, name == "expireAfterSeconds" && !existing.Has("clusteredIndex"):
 			mismatch.Fix = "-- Create the collection in the target with the options of the source, and run mqbctl sync recopy."
-		case !from.Has(name) && (!isCreated || !mayChange):
+		case !from.Has(name):
 			mismatch.Fix = c.inShell(slices.Concat(collMod, wanted))
 		default:
 			mismatch.IsPlanned, mismatch.Fix = mayChange, c.collModGrant
