@@ -72,7 +72,7 @@ soak-sync:
 
 # Moves of whole schemas between versions of MySQL, with more generated migrations.
 soak-mysql-moves:
-	$(SOAK_TEST) -run TestMySQLMovesBetweenVersions ./test/system/dbsync
+	$(SOAK_TEST) -run 'TestMySQLMoves(BetweenVersions|WithAKey)' ./test/system/dbsync
 
 # Random tables from each database input that matches INPUTS.
 TABLES ?= 200

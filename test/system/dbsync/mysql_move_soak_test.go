@@ -41,3 +41,10 @@ func TestMySQLMovesBetweenVersions(t *testing.T) {
 		})
 	}
 }
+
+func TestMySQLMovesWithAKeyThatTheTargetRequires(t *testing.T) {
+	server := &harness.StartMySQL8(t).MySQLAccess
+	m := newMySQLMove(t, server, server)
+	m.change("CREATE TABLE t (id int NOT NULL UNIQUE); SET GLOBAL sql_generate_invisible_primary_key = ON")
+	m.finishLeaving("the primary key of db.t is only in the target")
+}

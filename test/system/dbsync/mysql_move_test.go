@@ -127,12 +127,17 @@ func TestMySQLFullSchemaReplacesWhatDiffersAndSparesTheRest(t *testing.T) {
 		m.changeTarget(fmt.Sprintf(schema, "old", account) + "ALTER TABLE t ADD mine int, ADD KEY mine (mine); CREATE TABLE mine (id int); CREATE PROCEDURE mine() DO 1")
 
 		m.Selection.ExcludedTables = []string{"never"}
+		m.changeTarget("CREATE TABLE history (id int PRIMARY KEY); CREATE TABLE parts (id int PRIMARY KEY) PARTITION BY HASH (id)")
+		m.change("CREATE TABLE history (id int PRIMARY KEY); CREATE TABLE parts (id int PRIMARY KEY); CREATE TABLE u (id int PRIMARY KEY, n int)")
 		m.askForFullSchema()
 		m.drain()
 
+		m.change("DROP TABLE history")
+		m.changeTarget("ALTER TABLE u ADD KEY mine (n), ADD CONSTRAINT small CHECK (n < 9); CREATE TRIGGER mine BEFORE INSERT ON u FOR EACH ROW DO 1")
 		m.Selection = db.Selection{ExcludedTables: []string{"never", "later"}, ExcludedColumns: []string{"t.secret"}}
 		m.finishLeaving("view db.on_never "+db.Missing, "view db.above "+db.Missing, "view db.broken "+db.Missing,
-			"column mine of db.t "+db.Extra, "index mine of db.t "+db.Extra, "table db.mine "+db.Extra, "procedure db.mine "+db.Extra)
+			"column mine of db.t "+db.Extra, "index mine of db.t "+db.Extra, "table db.mine "+db.Extra, "procedure db.mine "+db.Extra,
+			"index mine of db.u "+db.Extra, "check small of db.u "+db.Extra, "trigger db.mine "+db.Extra, "table db.history "+db.Extra, "the partitioning of db.parts "+db.Extra)
 		m.wantSame("t JOIN v LEFT JOIN later USING (id)", "secret, n, a")
 	})
 }

@@ -88,7 +88,7 @@ func openSide(ctx context.Context, conn *sql.Conn, role string) (*side, error) {
 
 	var name, value string
 	err := sqlrows.Query(ctx, conn, `SHOW VARIABLES WHERE variable_name IN ('version', 'lower_case_table_names', 'log_bin', 'partial_revokes',
-		'log_bin_trust_function_creators', 'sql_require_primary_key', 'innodb_force_primary_key', 'event_scheduler')`).
+		'log_bin_trust_function_creators', 'sql_require_primary_key', 'sql_generate_invisible_primary_key', 'innodb_force_primary_key', 'event_scheduler')`).
 		Each([]any{&name, &value}, func() { s.settings[name] = value })
 	if err != nil {
 		return nil, err

@@ -51,7 +51,7 @@ var withoutDefaultActions = strings.NewReplacer(" ON DELETE RESTRICT", "", " ON 
 // compareForeignKeys needs the plans for the columns of all tables.
 func (t *tablePlan) compareForeignKeys() {
 	for _, extra := range t.extras(binlog.ItemForeignKey) {
-		t.dropConstraint("foreign key", extra, t.mayDrop(extra) || t.dropped[t.target.key(objectID{kindTable, db.Name(extra.Parent)})])
+		t.dropConstraint("foreign key", extra, t.mayDrop(extra) || t.dropped[t.target.key(objectID{kindTable, db.Name(extra.Parent)})].IsGone)
 	}
 
 	for _, key := range t.wanted.items(binlog.ItemForeignKey) {

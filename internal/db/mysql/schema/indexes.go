@@ -9,10 +9,13 @@ import (
 	"github.com/mqbridge/mqb/internal/lists"
 )
 
+// keySettings make a server refuse to drop a primary key.
+var keySettings = []string{"sql_require_primary_key", "sql_generate_invisible_primary_key", "innodb_force_primary_key"}
+
 // compareIndexes is the last to add clauses that rebuild the table.
 func (t *tablePlan) compareIndexes() {
 	for _, extra := range t.extras(binlog.ItemIndex) {
-		isRequired := extra.Name == mysql.PrimaryKey && (t.target.isOn("sql_require_primary_key") || t.target.isOn("innodb_force_primary_key"))
+		isRequired := extra.Name == mysql.PrimaryKey && slices.ContainsFunc(keySettings, t.target.isOn)
 		isDropped := !isRequired && (t.mayDrop(extra) || t.isObsolete(extra) || t.IsCreated && t.hasSuccessor(extra))
 		if t.differs(describeIndex(extra), "", extra.Text, t.byHand(t.dropClause(extra)).when(!isDropped)) {
 			t.clauses = append(t.clauses, t.dropClause(extra))
@@ -67,7 +70,7 @@ func (t *tablePlan) mayReplace(index binlog.Item, existing *binlog.Item) bool {
 
 	isOwn := t.IsCreated && slices.Equal(slices.Sorted(slices.Values(index.Uses)), slices.Sorted(slices.Values(existing.Uses)))
 	if index.Name == mysql.PrimaryKey {
-		return isOwn || t.mayDrop(*existing)
+		return isOwn || t.IsFull && !overlap(existing.Uses, t.foreign)
 	}
 
 	return !t.isMixed() || !slices.Equal(index.Uses, existing.Uses) || overlap(existing.Uses, t.replaced)

@@ -50,10 +50,7 @@ func (p *planner) compareExtra(extra *object) {
 		return
 	}
 
-	drop := dropStatement(extra.objectID)
-	if p.report(db.Mismatch{Object: extra.String(), What: db.Extra}, leftToUser(drop+";").when(!p.IsFull || !isOnSyncedTable)) {
-		p.addStep(drop)
-	}
+	p.report(db.Mismatch{Object: extra.String(), What: db.Extra}, leftToUser(dropStatement(extra.objectID)+";"))
 }
 
 // visit compares an object of the source once, and reports whether the target has it in the end.

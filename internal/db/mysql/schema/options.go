@@ -100,7 +100,7 @@ func (t *tablePlan) comparePartitioning() string {
 	isLeftOut := func(word binlog.Word) bool {
 		return t.wanted.Find(binlog.ItemColumn, word.Text) != nil && t.isLeftOut(word.Text)
 	}
-	if !t.differs("the partitioning", wanted, existing, needsLeftOut.when(slices.ContainsFunc(words, isLeftOut)), t.byHand(clause).when(!t.IsFull),
+	if !t.differs("the partitioning", wanted, existing, needsLeftOut.when(slices.ContainsFunc(words, isLeftOut)), t.byHand(clause).when(!t.IsFull || wanted == ""),
 		t.unsupported("partitions in other directories").when(indexOf(words, "DIRECTORY") >= 0)) {
 		return ""
 	}

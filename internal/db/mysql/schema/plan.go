@@ -54,8 +54,8 @@ type planner struct {
 	databases map[string]string
 	// tables has the synced tables, by their key in the source.
 	tables map[objectID]*tablePlan
-	// dropped has the keys in the target of the tables that the source has dropped.
-	dropped map[objectID]bool
+	// dropped has the tables that the source has dropped, by their key in the target.
+	dropped map[objectID]db.OwnedTable
 	// arrives says for each compared object of the source whether the target has it in the end.
 	arrives map[objectID]bool
 	// matched has the objects of the target that the source has too.
@@ -68,7 +68,7 @@ type planner struct {
 // Compare reads both sides. It changes neither.
 func (m Move) Compare(ctx context.Context) (Plan, error) {
 	p := &planner{
-		Move: m, tables: map[objectID]*tablePlan{}, dropped: map[objectID]bool{}, arrives: map[objectID]bool{},
+		Move: m, tables: map[objectID]*tablePlan{}, dropped: map[objectID]db.OwnedTable{}, arrives: map[objectID]bool{},
 		matched: map[*object]bool{}, reordered: map[db.Name]bool{}, reported: map[db.Problem]bool{},
 	}
 	if err := p.read(ctx); err != nil {

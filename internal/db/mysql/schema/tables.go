@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 )
 
@@ -127,8 +128,11 @@ func (t *tablePlan) extras(kind binlog.ItemKind) []binlog.Item {
 	return slices.DeleteFunc(t.existing.items(kind), func(item binlog.Item) bool { return t.wanted.Find(kind, item.Name) != nil })
 }
 
-// mayDrop reports whether an index or a constraint that only the target has must go.
-func (t *tablePlan) mayDrop(item binlog.Item) bool { return t.IsFull && !overlap(item.Uses, t.foreign) }
+// mayDrop reports whether an index or a constraint that only the target has must go. The user may have added any other.
+func (t *tablePlan) mayDrop(item binlog.Item) bool {
+	isOwn := item.Kind == binlog.ItemIndex && t.IsCreated && (item.Name == mysql.PrimaryKey || slices.Contains(t.ObsoleteIndexes, item.Name))
+	return t.IsFull && (isOwn || overlap(item.Uses, t.Kept)) && !overlap(item.Uses, t.foreign)
+}
 
 // overlap reports whether two lists have a column in common.
 func overlap(a, b []string) bool {
@@ -153,7 +157,7 @@ func (p *planner) findDroppedTables() {
 		}
 
 		if found := p.source.find(objectID{kindTable, owned.From}); found == nil || found.kind != kindTable {
-			p.dropped[p.target.key(objectID{kindTable, p.qualify(name)})] = true
+			p.dropped[p.target.key(objectID{kindTable, p.qualify(name)})] = owned
 		}
 	}
 }
@@ -172,10 +176,10 @@ func (p *planner) compareExtraTables(plans []*tablePlan) {
 		}
 
 		key, drop := p.target.key(extra.objectID), "DROP TABLE "+p.quote(extra.Name)
-		if p.report(db.Mismatch{Object: extra.String(), What: db.Extra}, leftToUser(drop+";").when(!p.IsFull || !p.dropped[key])) {
+		if p.report(db.Mismatch{Object: extra.String(), What: db.Extra}, leftToUser(drop+";").when(!p.IsFull || !p.dropped[key].IsCreated)) {
 			p.addStep(drop)
 			delete(p.target.objects, key)
-		} else if p.dropped[key] && extra.definition != nil {
+		} else if p.dropped[key].IsGone && extra.definition != nil {
 			p.detach(extra, wantedChecks)
 		}
 	}
