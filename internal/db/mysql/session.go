@@ -46,8 +46,17 @@ func Session(ctx context.Context, conn *sql.Conn) (string, error) {
 	return fmt.Sprintf("%d:%s", id, token), nil
 }
 
-// writtenValuesMode returns the sql_mode of a session that writes the rows of a route. A 0 for an AUTO_INCREMENT
+// KeepWrittenValues sets the sql_mode of a session that writes users' rows. A 0 for an AUTO_INCREMENT
 // column stays 0. Dates such as 0000-00-00 are stored if the server's own mode allows them.
+func KeepWrittenValues(ctx context.Context, conn *sql.Conn) error {
+	mode, err := writtenValuesMode(ctx, conn)
+	if err != nil {
+		return err
+	}
+
+	return setMode(ctx, conn, mode)
+}
+
 func writtenValuesMode(ctx context.Context, conn *sql.Conn) (string, error) {
 	var global string
 	if err := conn.QueryRowContext(ctx, `SELECT @@GLOBAL.sql_mode`).Scan(&global); err != nil {

@@ -16,7 +16,7 @@ import (
 
 const (
 	lenientMode = "NO_ENGINE_SUBSTITUTION,ERROR_FOR_DIVISION_BY_ZERO,NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES"
-	// SyncMode is the sql_mode of a sync's target. It takes each date and id that a source can hold, and truncates nothing.
+	// SyncMode is the sql_mode of a sync within MySQL. It takes each date and id that a source can hold, and truncates nothing.
 	SyncMode = "STRICT_ALL_TABLES," + lenientMode
 )
 

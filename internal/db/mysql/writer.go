@@ -36,7 +36,7 @@ func NewWriter(ctx context.Context, conn *sql.Conn) (*Writer, error) {
 // Session returns the name for EndSession.
 func (w *Writer) Session() string { return anyConnection + ":" + w.token }
 
-// Enter marks a connection as that of the writer, and sets the writtenValuesMode. It waits for a lost
+// Enter marks a connection as that of the writer, and sets the mode of KeepWrittenValues. It waits for a lost
 // connection of the writer that the server hasn't noticed yet.
 func (w *Writer) Enter(ctx context.Context, conn *sql.Conn) error {
 	_, err := conn.ExecContext(ctx, `SET SESSION sql_mode = ?, @mqb_writer = GET_LOCK(?, 10)`, w.mode, lockName(w.token))

@@ -15,10 +15,11 @@ type EnumWriter interface {
 	WriteInvalidEnums(ctx context.Context, statement string, columns []string) (int64, error)
 }
 
-// findEnums returns the written columns in which an empty text is the invalid value.
+// findEnums returns the written columns in which an empty text is the invalid value on both sides.
 func (p *Plan) findEnums() []int {
 	return slices.DeleteFunc(slices.Clone(p.Written), func(i int) bool {
-		return p.To[i].Type != message.TypeEnum || slices.Contains(p.To[i].Labels, "")
+		return p.From.System != message.SystemMySQL || p.To[i].Type != message.TypeEnum ||
+			slices.Contains(p.From.Columns[i].Labels, "") || slices.Contains(p.To[i].Labels, "")
 	})
 }
 

@@ -148,22 +148,26 @@ func Open(config Config) (*replica.Sync, error) {
 		Sync: config.Name, Access: config.Access, Log: config.Log, OnSubstitute: warnOfSubstitutes(config.Log),
 		Selection: config.Selection, Values: config.Values, SetsIdentity: config.SetsIdentity, Choices: config.Choices,
 	}
-	system, _ := FindSource(config.SourceURL)
+	from, _ := FindSource(config.SourceURL)
 	options.URL, options.TLS = config.SourceURL, config.SourceTLS
-	source, err := system.NewSource(options)
+	source, err := from.NewSource(options)
 	if err != nil {
 		return nil, err
 	}
 
-	system, _ = FindTarget(config.TargetURL)
+	to, _ := FindTarget(config.TargetURL)
+	if from.Name == message.SystemMySQL && to.Name == from.Name {
+		to.NewTarget = mysqltarget.NewFromMySQL
+	}
+
 	options.URL, options.TLS = config.TargetURL, config.TargetTLS
-	target, err := system.NewTarget(options)
+	target, err := to.NewTarget(options)
 	if err != nil {
 		return nil, errors.Join(err, source.Close())
 	}
 
 	sync := &replica.Sync{Source: source, Target: target, Settings: config.Settings, Log: config.Log, OpenOpposite: given.openOpposite}
-	if from, _ := FindSource(config.SourceURL); from.Name == message.SystemMySQL && system.Name == message.SystemPostgres {
+	if from.Name == message.SystemMySQL && to.Name == message.SystemPostgres {
 		sync.PairFinisher = mysqlpg.NewFinisher(source, options)
 	}
 

@@ -27,7 +27,10 @@ func oddRounds() int {
 
 func newOddRandom(t *testing.T) *rand.Rand {
 	seed, _ := strconv.ParseUint(os.Getenv("MQB_ODD_SEED"), 10, 64)
-	seed = cmp.Or(seed, rand.Uint64())
+	if oddRounds() > 1 { // only a soak draws new cases
+		seed = cmp.Or(seed, rand.Uint64())
+	}
+
 	t.Logf("MQB_ODD_SEED=%d", seed)
 	return rand.New(rand.NewPCG(seed, 0))
 }
@@ -182,7 +185,18 @@ func (h oddHistory) compare(phase string) {
 	}
 }
 
-// Only the server knows that these values don't fit, and the invalid enum beside them needs its lenient mode.
+func TestOddDatesOfOtherSystemsObeyTheModeOfMySQL(t *testing.T) {
+	p := newVerifiedPair(t, "PostgreSQL to MySQL")
+	p.source.exec("CREATE TABLE t (id int PRIMARY KEY, d text); INSERT INTO t VALUES (1, NULL)")
+	p.target.exec("CREATE TABLE t (id int PRIMARY KEY, d date)")
+
+	for _, date := range []string{"2024-02-31", "0000-00-00"} {
+		p.source.exec("UPDATE t SET d = '" + date + "'")
+		p.wantUnfit(date)
+	}
+}
+
+// These values don't fit, and the invalid enum beside them needs the server's lenient mode.
 func TestOddValuesHideNoTruncation(t *testing.T) {
 	t.Parallel()
 	fromMySQL(t, false, func(t *testing.T, p *mysqlPair) {
@@ -191,6 +205,7 @@ func TestOddValuesHideNoTruncation(t *testing.T) {
 			{"text", "tinytext CHARACTER SET latin1", "repeat('x', 300)"},
 			{"datetime", "timestamp NULL", "'2023-02-31'"},
 			{"datetime", "timestamp NULL", "'2024-00-00'"},
+			{"enum('', 'a')", "enum('a')", "''"},
 			{"enum('🙂') CHARACTER SET utf8mb4", "enum('🙃') CHARACTER SET utf8mb4", "'🙂'"},
 		} {
 			table := fmt.Sprint("t", i)

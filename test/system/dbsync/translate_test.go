@@ -240,7 +240,7 @@ func (p translatedPair) drainWithRemedies() {
 	var tried []string
 	for err := p.tryDrain(); err != nil; err = p.tryDrain() {
 		remedy := regexp.MustCompile(`ALTER TABLE .*;`).FindString(err.Error())
-		if remedy == "" || slices.Contains(tried, remedy) {
+		if remedy == "" || slices.Contains(tried, remedy) || routeRemedies.MatchString(err.Error()) {
 			p.t.Fatal(err)
 		}
 

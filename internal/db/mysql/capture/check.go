@@ -288,6 +288,12 @@ func (c *checker) checkColumns(table *Table) {
 			c.refuse("column "+column.Name+" of "+table.String()+" has the format of MariaDB 5.3, whose size the log doesn't say",
 				"ALTER TABLE "+QuoteTable(table.Name)+" FORCE;")
 		}
+
+		// A row has only the text of an enum, which is empty for both.
+		if isSynced(column) && dial.BaseType(column.ColumnType) == "enum" && slices.Contains(column.Labels, "") {
+			c.warn("column "+column.Name+" of "+table.String()+" has the label '', so any invalid value (number 0) arrives as that label",
+				"-- to find such rows, run SELECT * FROM "+QuoteTable(table.Name)+" WHERE "+dial.QuoteName(column.Name)+" = 0")
+		}
 	}
 }
 

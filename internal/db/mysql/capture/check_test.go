@@ -3,6 +3,7 @@
 package capture_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -48,6 +49,18 @@ func TestCheckNamesAllProblemsWithFixesThatWork(t *testing.T) {
 		d.choose(db.Selection{ExcludedColumns: []string{"parent.id"}})
 		if problems := d.problems(); len(problems) != 1 || !strings.Contains(problems[0].What, "belongs to its key") {
 			t.Errorf("without the key: %+v", problems)
+		}
+	})
+}
+
+func TestCheckWarnsOfAnEnumWithAnEmptyLabel(t *testing.T) {
+	onBoth(t, func(t *testing.T, d *database) {
+		d.exec("CREATE TABLE t (id int PRIMARY KEY, plain enum('a'), blank enum('a', ''), tags set('a', ''))")
+		d.choose(db.Selection{})
+
+		problems := slices.DeleteFunc(d.problems(), func(problem db.Problem) bool { return !strings.Contains(problem.What, "label") })
+		if len(problems) != 1 || !problems[0].IsWarning || !strings.Contains(problems[0].What, "blank") {
+			t.Errorf("got %+v", problems)
 		}
 	})
 }

@@ -38,10 +38,17 @@ type target struct {
 	config  *mysql.Config
 	pool    *sql.DB
 	group   mysql.Group
+	// isFromMySQL means that the sessions have the mysql.SyncMode.
+	isFromMySQL bool
 }
 
 // New returns the target for a mysql:// or mariadb:// URL. Its sessions are also db.Executors.
-func New(options db.Options) (db.Target, error) {
+func New(options db.Options) (db.Target, error) { return newTarget(options, false) }
+
+// NewFromMySQL is New for a source in MySQL or MariaDB. It takes dates such as 0000-00-00 in any sql_mode of the server.
+func NewFromMySQL(options db.Options) (db.Target, error) { return newTarget(options, true) }
+
+func newTarget(options db.Options, isFromMySQL bool) (db.Target, error) {
 	config, err := mysql.Parse(options.URL, mysql.Options{TLS: options.TLS, Access: options.Access, LockTimeout: mysqlLockTimeout, MultiStatements: true})
 	if err != nil {
 		return nil, fault.Permanent(err, "")
@@ -53,7 +60,7 @@ func New(options db.Options) (db.Target, error) {
 	}
 
 	pool.SetMaxIdleConns(0) // closing a connection ends its transaction and its locks
-	return &target{options: options, config: config, pool: pool, group: mysql.NewGroup(config.Database() + "/" + options.Sync)}, nil
+	return &target{options: options, config: config, pool: pool, group: mysql.NewGroup(config.Database() + "/" + options.Sync), isFromMySQL: isFromMySQL}, nil
 }
 
 func (t *target) Traits() db.Traits {
@@ -146,7 +153,7 @@ func (s *session) open(ctx context.Context) (err error) {
 }
 
 func (s *session) configure(ctx context.Context, conn *sql.Conn) error {
-	if _, err := conn.ExecContext(ctx, "SET sql_mode = ?", mysql.SyncMode); err != nil {
+	if err := s.setMode(ctx, conn); err != nil {
 		return err
 	}
 
@@ -156,6 +163,15 @@ func (s *session) configure(ctx context.Context, conn *sql.Conn) error {
 	}
 
 	return s.target.group.Join(ctx, conn, s.term)
+}
+
+func (s *session) setMode(ctx context.Context, conn *sql.Conn) error {
+	if !s.target.isFromMySQL {
+		return mysql.KeepWrittenValues(ctx, conn)
+	}
+
+	_, err := conn.ExecContext(ctx, "SET sql_mode = ?", mysql.SyncMode)
+	return err
 }
 
 func (s *session) Close() error {

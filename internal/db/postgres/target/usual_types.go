@@ -55,7 +55,7 @@ func (s *session) findWidened(ctx context.Context, table db.Staged) ([]int, erro
 func (s *session) fit(f *field, value []byte) (convert.Value, error) {
 	fitted, err := s.converter.ValueFor(f.from, f.column, value, f.to)
 	if err == nil && fitted.Type == message.TypeTime && f.from.System == message.SystemMySQL && s.Choices.IsFull() && !isTimeOfDay(fitted.Text) {
-		err = fmt.Errorf("%w: column %s of %s %w", db.ErrValue, f.to.Name, f.from.Name, convert.Unfit(fitted, f.to))
+		err = db.WrapUnfit(f.from, f.column, convert.Unfit(fitted, f.to))
 	}
 
 	if err == nil || !s.isNarrowed(f.from, f.column) || shortType(f.to) != s.usualType(f.from, f.column) {
