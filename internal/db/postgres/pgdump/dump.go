@@ -82,17 +82,17 @@ const textOptions = " -c standard_conforming_strings=on -c lc_monetary=C"
 
 // address returns the URL without secrets, since other users of the machine can see the arguments of a program.
 func (l Login) address() (string, error) {
-	// A list of hosts is more than net/url accepts. To both drivers, + is not a space.
-	address, rawQuery, _ := strings.Cut(l.URL, "?")
+	// Unlike net/url, both drivers accept a list of hosts and a ? in a password, and don't take + for a space.
+	_, place, _ := strings.Cut(l.URL, "://")
+	if end := strings.IndexAny(place, "@/"); end >= 0 && place[end] == '@' {
+		user, _, _ := strings.Cut(place[:end], ":")
+		place = user + place[end:]
+	}
+
+	place, rawQuery, _ := strings.Cut(place, "?")
 	query, _ := url.ParseQuery(strings.ReplaceAll(rawQuery, "+", "%2B"))
 	if query.Has("sslpassword") {
 		return "", fault.Permanent(errors.New("pg_dump can't be given sslpassword safely"), "use a client key without a password")
-	}
-
-	_, place, _ := strings.Cut(address, "://")
-	if login, hosts, hasLogin := strings.Cut(place, "@"); hasLogin {
-		user, _, _ := strings.Cut(login, ":")
-		place = user + "@" + hosts
 	}
 
 	kept := url.Values{"options": {query.Get("options") + textOptions}}

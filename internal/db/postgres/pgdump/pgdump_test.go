@@ -42,7 +42,7 @@ func FuzzQuotedTextNeverEndsAnEntry(f *testing.F) {
 }
 
 func TestArgumentsKeepTLSAndHaveNoSecret(t *testing.T) {
-	address, err := Login{URL: "postgres://ann:se%40cret@a:1,b:2/shop?password=secret&sslmode=verify-full&sslrootcert=a+b&work_mem=1MB"}.address()
+	address, err := Login{URL: "postgres://ann:se%40cret?@a:1,b:2/shop?password=secret&sslmode=verify-full&sslrootcert=a+b&work_mem=1MB"}.address()
 	if err != nil || strings.Contains(address, "cret") || !strings.HasPrefix(address, "postgresql://ann@a:1,b:2/shop?") || !strings.HasSuffix(address, "&sslmode=verify-full&sslrootcert=a%2Bb") {
 		t.Errorf("got %s and the error %v", address, err)
 	}
