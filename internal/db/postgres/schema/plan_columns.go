@@ -79,8 +79,7 @@ func (p *planner) planNotNull(wanted, present *Object) {
 	}
 }
 
-// planDefault is for a column or a domain. The sync creates both without a default, so it leaves one that only the target
-// has, unless the table came from an earlier schema of the source.
+// planDefault is for a column or a domain. A default that only the target has may be the user's, so it gives way only to an identity.
 func (p *planner) planDefault(wanted, present *Object) {
 	from, to := wanted.Properties["default"], present.Properties["default"]
 	switch {
@@ -92,7 +91,7 @@ func (p *planner) planDefault(wanted, present *Object) {
 	case !isAlterable(present) || !p.isSame(wanted, present, "type"):
 	case from != "" && p.isOutdated(wanted, present, "default"):
 		p.change(wanted, present, "default", "SET DEFAULT "+from)
-	case from == "" && isColumn(present) && (!p.history(present).IsCreated || wanted.Properties["identity"] != ""):
+	case wanted.Properties["identity"] != "":
 		p.change(wanted, present, "default", "DROP DEFAULT")
 	}
 }
