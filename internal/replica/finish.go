@@ -34,9 +34,9 @@ type Finishing struct {
 // repeated after an error. Until its last step, the sync can also just continue.
 func (s *Sync) Finish(ctx context.Context, with Finishing) (mismatches []db.Mismatch, err error) {
 	isFinished := false
-	err = s.withState(ctx, func(_ db.Session, known *state) error {
+	err = s.withState(ctx, func(session db.Session, known *state) error {
 		isFinished = known.IsFinished
-		_, _, err := s.handover(ctx, known)
+		_, _, err := s.handover(ctx, session, known)
 		return cmp.Or(err, s.requireSealed(ctx, known.switching))
 	})
 

@@ -12,7 +12,7 @@ import (
 )
 
 // handover describes the sync as it is now, and finds the Finisher of its systems.
-func (s *Sync) handover(ctx context.Context, known *state) (db.Finisher, db.Handover, error) {
+func (s *Sync) handover(ctx context.Context, session db.Session, known *state) (db.Finisher, db.Handover, error) {
 	placements, err := s.Placements(ctx)
 	if err != nil {
 		return nil, db.Handover{}, err
@@ -26,6 +26,10 @@ func (s *Sync) handover(ctx context.Context, known *state) (db.Finisher, db.Hand
 		}
 
 		handover.Owned[name] = owned
+	}
+
+	if err := disownTaken(ctx, session, handover.Owned); err != nil {
+		return nil, db.Handover{}, err
 	}
 
 	finisher, err := s.findFinisher(placements)
@@ -62,7 +66,7 @@ func (s *Sync) FinishingSteps(ctx context.Context) (statements []string, err err
 }
 
 func (s *Sync) planSteps(ctx context.Context, session db.Session, known *state) (early, final []db.Step, err error) {
-	finisher, handover, err := s.handover(ctx, known)
+	finisher, handover, err := s.handover(ctx, session, known)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -93,7 +97,7 @@ func (s *Sync) CompareSchemas(ctx context.Context) (mismatches []db.Mismatch, er
 }
 
 func (s *Sync) compareSchemas(ctx context.Context, session db.Session, known *state) ([]db.Mismatch, error) {
-	finisher, handover, err := s.handover(ctx, known)
+	finisher, handover, err := s.handover(ctx, session, known)
 	if err != nil {
 		return nil, err
 	}

@@ -7,19 +7,19 @@ import (
 )
 
 // findPreparer returns nil unless there is work for the whole schema.
-func (s *Sync) findPreparer(ctx context.Context, known *state) (db.Preparer, db.Handover, error) {
+func (s *Sync) findPreparer(ctx context.Context, session db.Session, known *state) (db.Preparer, db.Handover, error) {
 	if !s.Choices.IsFull() || known.IsFinished {
 		return nil, db.Handover{}, nil
 	}
 
-	finisher, handover, err := s.handover(ctx, known)
+	finisher, handover, err := s.handover(ctx, session, known)
 	preparer, _ := finisher.(db.Preparer)
 	return preparer, handover, err
 }
 
 // checkSchema returns what would keep the schemas from becoming equal. That doesn't stop a sync which has begun with this goal.
 func (s *Sync) checkSchema(ctx context.Context, session db.Session, known *state) ([]db.Problem, error) {
-	preparer, handover, err := s.findPreparer(ctx, known)
+	preparer, handover, err := s.findPreparer(ctx, session, known)
 	if err != nil || preparer == nil {
 		return nil, err
 	}
@@ -65,7 +65,7 @@ func (s *Sync) withPreparingSteps(ctx context.Context, use func(db.Session, []db
 		return err
 	}
 
-	preparer, handover, err := s.findPreparer(ctx, known)
+	preparer, handover, err := s.findPreparer(ctx, session, known)
 	if err != nil || preparer == nil {
 		return err
 	}
