@@ -3,14 +3,12 @@
 package dbsync
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/test/harness"
 	"github.com/mqbridge/mqb/test/pgschema"
 )
@@ -56,12 +54,14 @@ func TestFullSchemaWithASuperuser(t *testing.T) {
 	}
 }
 
+const extensionWithRows = `CREATE EXTENSION citext; CREATE TABLE jobs (id serial PRIMARY KEY); ALTER TABLE jobs OWNER TO @app; INSERT INTO jobs VALUES (0);
+	ALTER EXTENSION citext ADD TABLE jobs; ALTER EXTENSION citext ADD SEQUENCE jobs_id_seq;
+	UPDATE pg_extension SET extconfig = '{jobs,jobs_id_seq}'::regclass[]::oid[], extcondition = ARRAY['WHERE id > 0', ''] WHERE extname = 'citext';`
+
 func TestFullSchemaCopiesTheRowsOfExtensions(t *testing.T) {
 	t.Parallel()
 	m := newFullMove(t, "CREATE TABLE items (id int PRIMARY KEY)")
-	extension := m.roles.Replace(`CREATE EXTENSION citext; CREATE TABLE jobs (id serial PRIMARY KEY); ALTER TABLE jobs OWNER TO @app; INSERT INTO jobs VALUES (0);
-		ALTER EXTENSION citext ADD TABLE jobs; ALTER EXTENSION citext ADD SEQUENCE jobs_id_seq;
-		UPDATE pg_extension SET extconfig = '{jobs,jobs_id_seq}'::regclass[]::oid[], extcondition = ARRAY['WHERE id > 0', ''] WHERE extname = 'citext';`)
+	extension := m.roles.Replace(extensionWithRows)
 	m.admin.inSource(extension + "INSERT INTO jobs DEFAULT VALUES")
 	m.admin.inTarget(extension)
 
@@ -81,6 +81,7 @@ func TestFullSchemaNamesWhatIsMissingBeforeTheCopy(t *testing.T) {
 	m.inTarget("DROP TABLE cache")
 	m.wantInTarget("SELECT to_regclass('items')", "NULL")
 
+	m.admin.inTarget(m.roles.Replace("GRANT CREATE ON SCHEMA public TO @mqb; ALTER DATABASE " + harness.PostgresValue[string](t, m.TargetURL, "SELECT current_database()") + " OWNER TO CURRENT_USER"))
 	problems := m.problems()
 	wantText(t, fmt.Sprint(problems), " LOGIN;", "large objects", "event trigger on_drop needs a superuser")
 	for _, problem := range problems {
@@ -94,6 +95,7 @@ func TestFullSchemaNamesWhatIsMissingBeforeTheCopy(t *testing.T) {
 
 	m.Schemas, m.Selection.ExcludedColumns = nil, nil
 	m.admin.inSource("SELECT lo_unlink(7); DROP EVENT TRIGGER on_drop")
+	m.admin.inTarget(m.roles.Replace("REVOKE ALL ON SCHEMA public FROM @mqb"))
 	m.sync()
 	m.finish()
 }
@@ -106,13 +108,9 @@ func TestFullSchemaKeepsWhatTheUserHasAdded(t *testing.T) {
 	m.sync()
 	m.inTarget("CREATE VIEW report AS SELECT old FROM items; CREATE INDEX by_name ON items (name); ALTER TABLE parts ADD remark text; CREATE TABLE mine ()")
 	m.migrate("ALTER TABLE items DROP old")
+	m.inTarget("CREATE SCHEMA drafts; CREATE TYPE grade AS ENUM (); GRANT SELECT ON items TO pg_monitor")
 
-	failure, ok := errors.AsType[*replica.SchemaError](m.tryFinish(nil))
-	if !ok {
-		t.Fatal("the user's objects were not listed")
-	}
-
-	wantText(t, fmt.Sprint(failure.Mismatches), "view public.report", "index public.by_name", "column public.items.old", "column public.parts.remark", "partition key", "table public.mine")
-	m.inTarget("DROP VIEW report; DROP INDEX by_name; ALTER TABLE parts DROP remark; DROP TABLE mine")
+	m.wantListed("schema drafts", "type public.grade", "pg_monitor", "view public.report", "index public.by_name", "column public.items.old", "column public.parts.remark", "partition key", "table public.mine")
+	m.inTarget("DROP VIEW report; DROP INDEX by_name; ALTER TABLE parts DROP remark; DROP TABLE mine; DROP SCHEMA drafts; DROP TYPE grade; REVOKE ALL ON items FROM pg_monitor")
 	m.finish("--exclude-table", "secrets|leaks")
 }

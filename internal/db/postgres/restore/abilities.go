@@ -23,10 +23,10 @@ type abilities struct {
 	// Writable has the configuration tables of extensions whose rows the role may replace.
 	Writable []uint32
 
-	// ownsInSource means that a role with this name owns objects of the source.
-	ownsInSource bool
 	// logins has the roles that may log in to the source.
 	logins []string
+	// sourceOwner owns the source's database. It is empty for a superuser.
+	sourceOwner string
 }
 
 func quotedSQL(name string) string { return `'"' || replace(` + name + `, '"', '""') || '"'` }
@@ -43,6 +43,9 @@ var abilitiesSQL = `SELECT ` + quotedSQL("current_user") + ` AS role, quote_iden
 		ARRAY(SELECT t::int8 FROM pg_extension, unnest(extconfig) t WHERE has_table_privilege(t, 'INSERT') AND has_table_privilege(t, 'DELETE')) AS writable
 	FROM pg_roles me WHERE rolname = current_user`
 
+var sourceRolesSQL = `SELECT ARRAY(SELECT ` + quotedSQL("rolname") + ` FROM pg_roles WHERE rolcanlogin), CASE WHEN rolsuper THEN '' ELSE ` + quotedSQL("rolname") + ` END
+	FROM pg_database JOIN pg_roles r ON r.oid = datdba WHERE datname = current_database()`
+
 func (p *plan) readAbilities(ctx context.Context) error {
 	membership := "SET"
 	if p.Target.Version < 16 {
@@ -57,9 +60,8 @@ func (p *plan) readAbilities(ctx context.Context) error {
 	}
 
 	p.abilities = rows[0]
-	p.abilities.ownsInSource = slices.ContainsFunc(p.Source.Objects, func(o *object) bool { return o.Properties["owner"] == p.abilities.Role })
 	return p.from.Query(ctx, "read the roles", func(ctx context.Context, conn *pgx.Conn) error {
-		return conn.QueryRow(ctx, "SELECT array_agg("+quotedSQL("rolname")+") FROM pg_roles WHERE rolcanlogin").Scan(&p.abilities.logins)
+		return conn.QueryRow(ctx, sourceRolesSQL).Scan(&p.abilities.logins, &p.abilities.sourceOwner)
 	})
 }
 

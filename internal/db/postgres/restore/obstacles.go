@@ -75,8 +75,8 @@ func (p *plan) checkRoles(o *object) (found db.Problems) {
 		}
 
 		fix := "GRANT " + name + " TO " + p.abilities.Role + ";"
-		if name == `"pg_database_owner"` {
-			fix = "ALTER DATABASE " + p.abilities.Database + " OWNER TO " + p.abilities.Role + "; -- or grant it the owner's role"
+		if name == databaseOwner {
+			fix = p.ownDatabaseSQL()
 		} else if role.IsSuper {
 			fix = advice("That is a superuser. Give " + string(o.Key()) + " and its other objects another owner in the source, or use a superuser in the target's URL.")
 		}
@@ -85,6 +85,27 @@ func (p *plan) checkRoles(o *object) (found db.Problems) {
 	}
 
 	return found
+}
+
+// databaseOwner owns the schema public since version 15.
+const databaseOwner = `"pg_database_owner"`
+
+// needsDatabase reports whether the sync's role could update an object of the target if it owned the database.
+func (p *plan) needsDatabase(o *object) bool {
+	return o.Properties["owner"] == databaseOwner && p.wanted(o) != nil && !p.abilities.Roles[p.wanted(o).Properties["owner"]].IsSuper
+}
+
+// ownDatabaseSQL prefers the owner that the source has, if the target needs that role anyway.
+func (p *plan) ownDatabaseSQL() string {
+	owner, alter := p.abilities.sourceOwner, "ALTER DATABASE "+p.abilities.Database+" OWNER TO "
+	switch {
+	case !p.origins[hashOf("role", owner)]:
+		return alter + p.abilities.Role + ";"
+	case !p.abilities.Roles[owner].IsJoined:
+		return alter + owner + "; GRANT " + owner + " TO " + p.abilities.Role + ";"
+	}
+
+	return alter + owner + ";"
 }
 
 func (p *plan) createRoleSQL(name string) string {
@@ -101,10 +122,16 @@ func (p *plan) checkOwner(o *object) (found db.Problems) {
 	if place := schemaOf(o); has(o, "owner") && place != nil && p.present(place) != nil && !mayAlter(p.present(place)) {
 		for _, role := range []string{p.abilities.Role, o.Properties["owner"]} {
 			fix := "GRANT USAGE, CREATE ON SCHEMA " + place.Identity + " TO " + role + ";"
-			if role != p.abilities.Role && !mayCreate(role, place) {
-				fix += " -- in the source too; or let " + p.abilities.Role + " own the target's database"
-			} else if role != p.abilities.Role {
+			switch {
+			case role == p.abilities.Role:
+			case grants(place, "CREATE", role):
 				fix = "GRANT CREATE ON SCHEMA " + place.Identity + " TO " + role + ";"
+			case grants(place, "CREATE", toPublic):
+				fix = "GRANT CREATE ON SCHEMA " + place.Identity + " TO PUBLIC;"
+			case p.needsDatabase(p.present(place)): // a grant would be a difference
+				fix = p.ownDatabaseSQL()
+			default:
+				fix += " -- in the source too"
 			}
 
 			found.Add(!slices.Contains(p.abilities.Roles[role].Schemas, place.Name), "the target's role "+role+" may not own objects in "+string(place.Key()), fix)
@@ -226,9 +253,12 @@ func (p *plan) checkContent(o *object) db.Problems {
 func (p *plan) notOwned(d schema.Difference) db.Problems {
 	o := cmp.Or(d.Target.Parent, d.Target)
 	fix := []string{"ALTER " + sqlName(o) + " OWNER TO " + p.abilities.Role}
-	if d.Property == "rights" && d.Target == o {
+	switch {
+	case p.needsDatabase(o) && p.wanted(o).Properties["owner"] != databaseOwner:
+		fix[0] = strings.TrimSuffix(p.ownDatabaseSQL(), ";")
+	case d.Property == "rights" && d.Target == o:
 		fix = p.changeRights(d.Source, d.Target)
-	} else if d.Property == "owner" || d.Property == "comment" {
+	case d.Property == "owner" || d.Property == "comment":
 		fix = p.alterSQL(d.Source, d.Property)
 	}
 

@@ -19,7 +19,7 @@ import (
 // originsItem is the item of the target's state that has the origins.
 const originsItem = "schema"
 
-// origins has a hash for the name of each object that a command has seen in the source. If only the target has such
+// origins has a hash for the name of each object and role that a command has seen in the source. If only the target has such
 // an object later, the source has dropped it.
 type origins map[string]bool
 
@@ -57,6 +57,10 @@ func (p *plan) readOrigins(ctx context.Context) error {
 		if o.Class != 0 && !hasValues(o) {
 			p.addOrigins(p.originsOf(o))
 		}
+
+		for _, role := range quotedName.FindAllString(o.Properties["owner"]+" "+o.Properties["rights"], -1) {
+			p.origins[hashOf("role", role)] = true
+		}
 	}
 
 	p.addOrigins(stored)
@@ -88,7 +92,7 @@ func (p *plan) originSteps() []db.Step {
 
 	items := map[string][]byte{originsItem: []byte(strings.Join(slices.Sorted(maps.Keys(p.origins)), " "))}
 	return []db.Step{{
-		Statement: advice("Note in " + db.StateTable + " which objects come from the source"),
+		Statement: advice("Remember the objects of the source, to tell them from your own later"),
 		Run:       func(ctx context.Context) error { return p.session.Commit(ctx, db.Update{Items: items}) },
 	}}
 }
@@ -121,13 +125,13 @@ func (p *plan) isLeftover(o *object) bool {
 }
 
 // wasMadeForTables recognizes the schemas, enums and domains that the sync has created while it was following. They
-// belong to its role. If the application has that role too, only their use by a synced table tells.
+// belong to its role. The user may have that role too, so only their use by a synced table tells.
 func (p *plan) wasMadeForTables(o *object) bool {
 	if o.Kind != schema.KindSchema && !isType(o, "de") || o.Properties["owner"] != p.abilities.Role {
 		return false
 	}
 
-	return !p.abilities.ownsInSource || slices.ContainsFunc(p.dependents[o], func(user *object) bool {
+	return slices.ContainsFunc(p.dependents[o], func(user *object) bool {
 		_, isOwned := p.Handover.Owned[topOf(user).FullName()]
 		return isOwned
 	})

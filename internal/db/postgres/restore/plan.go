@@ -119,7 +119,7 @@ func (p *plan) resolve(d schema.Difference) db.Problems {
 		return p.makeRoom(d.Source)
 	case d.Property == "rights":
 		p.regranted[holderOf(d.Source)] = true
-		return nil
+		return p.checkGrantees(d.Target)
 	case d.Property == "parents" && isPartition(d.Source):
 		return p.markStale(d.Target, p.present(d.Source.Root()))
 	case d.Property == "identity":

@@ -25,7 +25,11 @@ func (r Restorer) CheckSchema(ctx context.Context, target db.Session, handover d
 		return nil, err
 	}
 
-	var found []db.Problem
+	found, err := p.checkRowsToReplace(ctx)
+	if err != nil {
+		return nil, err
+	}
+
 	for _, difference := range p.differences {
 		if difference.Source != nil {
 			found = append(found, p.unplanned[difference]...)

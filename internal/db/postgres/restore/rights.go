@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres/schema"
 )
 
@@ -30,11 +31,6 @@ func grants(o *object, privilege string, grantees ...string) bool {
 	return slices.ContainsFunc(rightsOf(o), func(r right) bool { return r.privilege == privilege && slices.Contains(grantees, r.grantee) })
 }
 
-// mayCreate doesn't know what a role inherits from others.
-func mayCreate(role string, place *object) bool {
-	return place.Properties["owner"] == role || grants(place, "CREATE", role, toPublic)
-}
-
 // limitsOwner reports whether the rights of a table would stop the sync, which has those of the owner.
 func limitsOwner(o *object) bool {
 	return o.Kind == schema.KindTable && has(o, "rights") &&
@@ -55,9 +51,25 @@ func grantName(o *object) string {
 	return sqlName(o)
 }
 
-// isRevocable spares the owner, and what lets the sync create tables.
+// isUsersGrantee reports whether no object of the source has ever named a role, so that the user has given it its rights.
+func (p *plan) isUsersGrantee(grantee string) bool {
+	return grantee != toOwner && grantee != toPublic && grantee != p.abilities.Role && !p.origins[hashOf("role", grantee)]
+}
+
+// checkGrantees returns a problem if an object of the target has rights that the user has granted.
+func (p *plan) checkGrantees(o *object) db.Problems {
+	for _, r := range rightsOf(o) {
+		if p.isUsersGrantee(r.grantee) {
+			return warning(o, "has rights for "+r.grantee+" only in the target", advice("Revoke the rights of "+r.grantee+" on "+string(o.Key())+" until after the move, or grant them in the source too."))
+		}
+	}
+
+	return nil
+}
+
+// isRevocable spares the owner, what the user has granted, and what lets the sync create tables.
 func (p *plan) isRevocable(o *object, grantee string) bool {
-	return grantee != toOwner && (o.Kind != schema.KindSchema || grantee != p.abilities.Role)
+	return grantee != toOwner && !p.isUsersGrantee(grantee) && (o.Kind != schema.KindSchema || grantee != p.abilities.Role)
 }
 
 // resetRights gives an object the rights of a new one, on which the entries of pg_dump build. borrowers lose theirs too.

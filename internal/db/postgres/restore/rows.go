@@ -29,7 +29,7 @@ func (p *plan) rowSteps() (steps []db.Step) {
 	// An extension creates a table before those that refer to it.
 	slices.SortFunc(contents, func(a, b *object) int { return cmp.Compare(a.OID, b.OID) })
 	for _, o := range slices.Backward(contents) {
-		steps = append(steps, final(p.step(o, "DELETE FROM ONLY "+o.Identity+" "+o.Facts["condition"])))
+		steps = append(steps, final(p.step(o, "DELETE FROM ONLY "+o.Identity+" "+cmp.Or(p.present(o), o).Facts["condition"])))
 	}
 
 	for _, o := range contents {
@@ -37,6 +37,21 @@ func (p *plan) rowSteps() (steps []db.Step) {
 	}
 
 	return steps
+}
+
+// checkRowsToReplace returns a problem for each table from which rowSteps would delete rows.
+func (p *plan) checkRowsToReplace(ctx context.Context) (found db.Problems, err error) {
+	for _, o := range filter(p.Target.Objects, func(o *object) bool { return isContent(o) && o.Is("readable") && p.wanted(o) != nil }) {
+		var hasRows bool
+		rows := "FROM ONLY " + o.Identity + " " + o.Facts["condition"]
+		if err := p.Session.Conn().QueryRow(ctx, "SELECT EXISTS (SELECT "+rows+"\n)").Scan(&hasRows); err != nil {
+			return nil, p.Session.WrapError("read the "+string(o.Key()), err)
+		}
+
+		found.Add(hasRows, "the target's "+string(o.Key())+" would be replaced at the end of the move", advice("Keep it with --exclude-tables, or run: DELETE "+rows))
+	}
+
+	return found, nil
 }
 
 const copiedColumnsSQL = `SELECT array_agg(attname::text ORDER BY attnum) FROM pg_attribute WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped AND attgenerated = ''`
@@ -102,8 +117,8 @@ func (p *plan) refreshSteps() (steps []db.Step) {
 	return steps
 }
 
-// extensionSequencesSQL lists those that an extension marks as configuration, and that have been used.
-const extensionSequencesSQL = `SELECT format('%I.%I', nspname, relname) AS identity FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig)
+// extensionSequencesSQL lists those that an extension marks as configuration, and that have been used. The name is that of the extension.
+const extensionSequencesSQL = `SELECT format('%I.%I', nspname, relname) AS identity, extname AS name FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig)
 	JOIN pg_namespace n ON n.oid = relnamespace
 	WHERE CASE WHEN relkind = 'S' AND has_table_privilege(c.oid, 'SELECT') THEN pg_sequence_last_value(c.oid) IS NOT NULL END`
 
@@ -116,6 +131,8 @@ func (p *plan) sequenceSteps(ctx context.Context) ([]db.Step, error) {
 		return nil, err
 	}
 
+	// The rows that stay in the target may have numbers from any sequence of their extension.
+	sequences = filter(sequences, func(sequence *object) bool { return !p.PartialExtensions[sequence.Name] })
 	for _, sequence := range sequences {
 		sequence.Facts = map[string]string{"origin": sequence.Identity}
 	}

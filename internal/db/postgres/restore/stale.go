@@ -89,6 +89,10 @@ func (p *plan) checkDrop(o, cause *object) db.Problems {
 		return warning(o, db.Extra, "")
 	case isUsers:
 		return warning(cause, "can't be replaced, because that would remove "+string(o.Key())+", which only the target has", advice("Drop "+string(o.Key())+", and create it again after the move."))
+	case o.Is("pinned") && (shapesValues(o) || isKind(o, schema.KindColumn, schema.KindSchema)): // the server itself protects the other kinds
+		return warning(cause, "can't be replaced, because an object outside of the sync needs it", advice("In the target, something outside of the sync uses "+string(o.Key())+". Select that too, or remove it until after the move."))
+	case wanted != nil && p.checkGrantees(o) != nil:
+		return p.checkGrantees(o)
 	case o.Kind == "extension":
 		return warning(o, "has another schema in the target", advice("Move it with ALTER EXTENSION … SET SCHEMA."))
 	case !mayAlter(o):

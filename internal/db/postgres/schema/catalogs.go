@@ -223,7 +223,7 @@ var databaseCatalogs = []catalog{
 	{
 		table: "pg_class", join: "JOIN (SELECT extname, unnest(extconfig) AS oid, unnest(extcondition) AS condition FROM pg_extension) e ON e.oid = x.oid", where: "relkind = 'r'",
 		class: "0", kind: "'content of table'", identity: "x.oid::regclass", name: "relname",
-		facts: `'origin', x.oid::regclass, 'extension', extname, 'condition', condition, 'readable', ` + isReadable,
+		facts: `'origin', x.oid::regclass, 'schema', (parse_ident(relnamespace::regnamespace::text))[1], 'extension', extname, 'condition', condition, 'readable', ` + isReadable,
 	},
 	changedRights("pg_class", "relacl", "relowner", "relnamespace", `CASE relkind WHEN 'S' THEN 's' ELSE 'r' END::"char"`),
 	changedRights("pg_proc", "proacl", "proowner", "pronamespace", "'f'"),

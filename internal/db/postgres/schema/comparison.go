@@ -34,6 +34,8 @@ type Comparison struct {
 	Source, Target *Inventory
 	Session        Session
 	Handover       db.Handover
+	// PartialExtensions has the names of those that are left out, or of which a table is.
+	PartialExtensions map[string]bool
 
 	from Source
 	// synced has Handover.Tables by their names in the target.
@@ -50,7 +52,7 @@ func (s Source) Compare(ctx context.Context, target db.Session, handover db.Hand
 		return nil, errors.New("the target is not PostgreSQL")
 	}
 
-	c := &Comparison{Session: session, Handover: handover, from: s, synced: map[db.Name]*db.Table{}}
+	c := &Comparison{Session: session, Handover: handover, PartialExtensions: map[string]bool{}, from: s, synced: map[db.Name]*db.Table{}}
 	for _, table := range handover.Tables {
 		c.synced[session.Resolve(table.Name)] = table.From
 	}

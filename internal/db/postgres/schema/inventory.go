@@ -7,6 +7,7 @@ package schema
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -134,6 +135,10 @@ func (v *Inventory) remove(isRemoved func(*Object) bool) {
 		if removed[object.Parent] || isRemoved(object) {
 			removed[object] = true
 			delete(v.wholes, object.Address)
+			if object.Parent != nil && strings.HasPrefix(object.Parent.Name, db.OwnPrefix) { // a staging table doesn't last
+				continue
+			}
+
 			for _, needed := range object.Needs {
 				needed.Facts["pinned"] = "true"
 			}

@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,6 +21,9 @@ func (c *Comparison) narrow() {
 	keys := map[Key]bool{}
 	for object := range leftOut {
 		keys[object.key] = true
+		if object.Kind == "extension" || object.Is("extension") {
+			c.PartialExtensions[cmp.Or(object.Facts["extension"], object.Name)] = true
+		}
 	}
 
 	c.Source.remove(func(object *Object) bool { return leftOut[object] })
@@ -28,11 +32,9 @@ func (c *Comparison) narrow() {
 	isShared := len(c.from.Selection.Tables) > 0 || len(c.Handover.Schemas) > 0
 	excluded := findLeftOut(c.Target, db.Selection{ExcludedTables: c.from.Selection.ExcludedTables})
 	c.Target.remove(func(object *Object) bool {
-		_, isOwned := c.Handover.Owned[object.Root().FullName()]
-		isForeign := isShared && object.Parent == nil && !isOwned
-		if column := OwnerColumn(object); column != nil {
-			isForeign = isShared && c.Source.Find(column.Parent.key) == nil
-		}
+		whole := ownerOf(cmp.Or(OwnerColumn(object), object))
+		table, isOwned := c.Handover.Owned[whole.Root().FullName()]
+		isForeign := isShared && c.Source.Find(whole.key) == nil && !(isOwned && c.from.Selection.HasTable(table.From))
 
 		return c.Source.Find(object.key) == nil && (keys[object.key] || excluded[object] || isForeign)
 	})
@@ -102,6 +104,8 @@ func isUnselected(object *Object, selection db.Selection) bool {
 	switch {
 	case object.Kind == KindTable:
 		return !selection.HasTable(object.Root().FullName())
+	case object.Kind == KindRows && object.Parent == nil:
+		return !selection.HasTable(db.Name{Schema: object.Facts["schema"], Table: object.Name})
 	case object.Kind == KindColumn:
 		return object.Parent.Kind == KindTable && !selection.HasColumn(object.Parent.Root().FullName(), object.Name)
 	case object.Is("relation"):
