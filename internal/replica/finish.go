@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/fault"
@@ -125,16 +124,25 @@ func (s *Sync) sealTarget(ctx context.Context, with Finishing) (mismatches []db.
 	}
 
 	err = s.withTerm(ctx, func(r *run) error {
-		if mismatches, err = r.runAllSteps(ctx, with.OnStep); err != nil {
-			return err
+		if mismatches, err = r.runAllSteps(ctx, with.OnStep); err == nil {
+			err = cmp.Or(r.requireSilentLog(ctx), with.requireEqual(mismatches))
+		}
+
+		if err == nil {
+			return r.markFinished(ctx)
 		}
 
 		// Scheduled events and expiry must not change the rows until the next run.
-		if err := cmp.Or(r.requireSilentLog(ctx), with.requireEqual(mismatches)); err != nil {
-			return errors.Join(err, r.undoFinalSteps(ctx))
+		undoErr := r.reload(ctx)
+		if undoErr == nil {
+			undoErr = r.undoFinalSteps(ctx)
 		}
 
-		return r.markFinished(ctx)
+		if undoErr != nil && len(r.undo) > 0 {
+			r.Log.Warn("triggers, events or expiry may be active in the target until the sync or this command runs again", "error", undoErr)
+		}
+
+		return err
 	})
 	return mismatches, err
 }

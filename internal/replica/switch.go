@@ -105,6 +105,7 @@ func (a *attempt) decide(ctx context.Context) (err error) {
 		if a.opposite, err = a.OpenOpposite(""); err != nil {
 			return err
 		}
+
 		defer a.opposite.Close()
 
 		a.Reverse = a.opposite.Name

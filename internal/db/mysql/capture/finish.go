@@ -57,11 +57,13 @@ func (s *source) planMove(ctx context.Context, session db.Session, handover db.H
 	if move.Source, err = server.DB.Conn(ctx); err != nil {
 		return plan, report.WrapError("connect", err)
 	}
+
 	defer Discard(move.Source)
 
 	if move.Target, err = target.OpenConn(ctx); err != nil {
 		return plan, err
 	}
+
 	defer Discard(move.Target)
 
 	if plan, err = move.Compare(ctx); err != nil {
