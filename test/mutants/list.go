@@ -276,7 +276,7 @@ var mutants = []mutant{
 		`f.Until, err =`, `_, err =`,
 		"test/system/dbsync", "TestPostgresCopyAppearsOnlyAfterTheRowsThatItHasFetched"},
 	{"sync: a copy without a key has its own view", "internal/replica/copy.go",
-		`table.state.View = viewed.View()`, ``,
+		`err = c.adoptView(ctx, session, table, viewed.View())`, ``,
 		"test/simulation", "TestSyncs"},
 	{"sync: a copy without a key starts again", "internal/replica/copy.go",
 		` || version.NeedsOneSnapshot()`, ``,
