@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/go-sql-driver/mysql"
 
@@ -54,8 +55,26 @@ func Diagnose(err error) cause.Cause {
 	return found
 }
 
-// A user always sees its own sessions. These are those whose statement names a table and has run for some time.
-const waitingSQL = `FROM information_schema.processlist w WHERE w.id <> CONNECTION_ID() AND w.db = DATABASE() AND w.time >= 1 AND INSTR(w.info, ?) > 0`
+// findWaiting returns the session whose statement names a table and has run longest, or the zero Process. It prefers one
+// that says that it waits for a lock.
+func findWaiting(ctx context.Context, db *sql.DB, table string) (found Process, isLocked bool, err error) {
+	var database sql.NullString
+	if err := db.QueryRowContext(ctx, "SELECT DATABASE()").Scan(&database); err != nil {
+		return found, false, err
+	}
+
+	err = eachProcess(ctx, db, "SHOW FULL PROCESSLIST", func(process Process) {
+		if process.Database != database || process.Seconds.Int64 < 1 || !strings.Contains(strings.ToLower(process.Statement.String), strings.ToLower(table)) {
+			return
+		}
+
+		waits := strings.HasPrefix(process.State.String, "Waiting for ") && strings.HasSuffix(process.State.String, " lock")
+		if waits && !isLocked || waits == isLocked && process.Seconds.Int64 > found.Seconds.Int64 {
+			found, isLocked = process, waits
+		}
+	})
+	return found, isLocked, err
+}
 
 // holderSQL lists the ways to find the session that blocks another one: on a row, and on a table. They need
 // rights and features that a server may lack.
@@ -74,26 +93,24 @@ func (c *Client) FindLock(ctx context.Context, table string) (cause.Cause, error
 	db := c.BorrowedDB()
 	defer db.Close()
 
-	var waiting, holder int64
-	var isLocked bool
-	err := db.QueryRowContext(ctx, `SELECT w.id, COALESCE(w.state LIKE 'Waiting for % lock', 0) `+waitingSQL+` ORDER BY 2 DESC, w.time DESC LIMIT 1`, table).Scan(&waiting, &isLocked)
-	if errors.Is(err, sql.ErrNoRows) {
-		return cause.Cause{}, nil
-	}
-
+	waiting, isLocked, err := findWaiting(ctx, db, table)
 	if err != nil {
 		return cause.Cause{}, fmt.Errorf("mysql: look for locks: %w", err)
 	}
 
+	if waiting.ID == 0 {
+		return cause.Cause{}, nil
+	}
+
+	var holder int64
 	lock := cause.Cause{Kind: cause.Locked, Object: cause.Named("table", table)}
 	for _, query := range holderSQL {
-		if db.QueryRowContext(ctx, query, waiting).Scan(&holder) != nil {
+		if db.QueryRowContext(ctx, query, waiting.ID).Scan(&holder) != nil {
 			continue
 		}
 
-		var user string // stays empty without the right PROCESS
-		_ = db.QueryRowContext(ctx, `SELECT user FROM information_schema.processlist WHERE id = ?`, holder).Scan(&user)
-		lock.Holder, lock.Hint = cause.Session(holder, user, ""), fmt.Sprintf("let it release the lock, or end it with `KILL %d`", holder)
+		process, _ := FindProcess(ctx, db, uint64(holder))
+		lock.Holder, lock.Hint = cause.Session(holder, process.User.String, ""), fmt.Sprintf("let it release the lock, or end it with `KILL %d`", holder)
 		return lock, nil
 	}
 

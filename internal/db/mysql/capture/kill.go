@@ -3,8 +3,10 @@ package capture
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
+	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -19,20 +21,23 @@ const (
 //
 // Only an idle session gets KILL CONNECTION. MySQL closes the socket at once, and a new client may get the same file
 // descriptor. A session that was about to send then writes into that client's connection.
-func (s *Server) requestKill(ctx context.Context, id uint64, condition string, args ...any) bool {
-	var isIdle bool
-	query := fmt.Sprintf("SELECT command = 'Sleep' FROM information_schema.processlist WHERE id = %d AND %s", id, condition)
-	if s.DB.QueryRowContext(ctx, query, args...).Scan(&isIdle) != nil {
+func (s *Server) requestKill(ctx context.Context, id uint64, isOurs func(dial.Process) bool) bool {
+	process, err := dial.FindProcess(ctx, s.DB, id)
+	if err != nil || process.ID == 0 || !isOurs(process) {
 		return false
 	}
 
 	scope := "QUERY"
-	if isIdle {
+	if process.Command.String == "Sleep" {
 		scope = "CONNECTION"
 	}
 
-	_, err := s.DB.ExecContext(ctx, fmt.Sprintf("KILL %s %d", scope, id))
+	_, err = s.DB.ExecContext(ctx, fmt.Sprintf("KILL %s %d", scope, id))
 	return err == nil
+}
+
+func isSendingLog(process dial.Process) bool {
+	return strings.HasPrefix(process.Command.String, "Binlog Dump")
 }
 
 // endOnServer repeats its request until the session is gone, since KILL QUERY may leave it idle.
@@ -40,7 +45,8 @@ func (s *Session) endOnServer(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
 	defer cancel()
 
-	for s.server.requestKill(ctx, s.id, "host = ?", s.host) {
+	hasOurHost := func(process dial.Process) bool { return process.Host.String == s.host }
+	for s.server.requestKill(ctx, s.id, hasOurHost) {
 		_ = wait.Sleep(ctx, killPause)
 	}
 }

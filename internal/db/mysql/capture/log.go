@@ -145,7 +145,7 @@ func (l *Log) Close() {
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
 
-		l.server.requestKill(ctx, uint64(session), "command LIKE 'Binlog Dump%'")
+		l.server.requestKill(ctx, uint64(session), isSendingLog)
 	}
 
 	l.syncer.Close()

@@ -70,8 +70,13 @@ func (s *Session) connect(ctx context.Context) (err error) {
 		}
 	}
 
-	const identity = "SELECT CONNECTION_ID(), COALESCE(MAX(host), '') FROM information_schema.processlist WHERE id = CONNECTION_ID()"
-	return s.conn.QueryRowContext(ctx, identity).Scan(&s.id, &s.host)
+	if err := s.conn.QueryRowContext(ctx, "SELECT CONNECTION_ID()").Scan(&s.id); err != nil {
+		return err
+	}
+
+	process, err := dial.FindProcess(ctx, s.conn, s.id)
+	s.host = process.Host.String
+	return err
 }
 
 // Close may be repeated.

@@ -139,3 +139,35 @@ func TestHoldBeginsAgainAfterAStallBeforeItsLock(t *testing.T) {
 		}
 	})
 }
+
+// It doesn't run in parallel, since other tests query information_schema.processlist.
+func TestHoldBeginsWhileAnotherStatementHasAnEmoji(t *testing.T) {
+	d := newDatabase(t, &harness.MySQL(t).MySQLAccess)
+	d.exec("CREATE TABLE t (n int); DO GET_LOCK('emoji', 0)")
+	server := d.connect(d.url)
+	other, err := server.DB.Conn(t.Context())
+	d.check(err)
+	defer capture.Discard(other)
+
+	var id uint64
+	var waiter errgroup.Group
+	d.check(other.QueryRowContext(t.Context(), "SELECT CONNECTION_ID()").Scan(&id))
+	waiter.Go(func() error {
+		_, err := other.ExecContext(t.Context(), "DO GET_LOCK('emoji', 120), '🙂'")
+		return err
+	})
+	harness.Eventually(t, time.Minute, func() error {
+		if process, err := dial.FindProcess(t.Context(), server.DB, id); process.State.String != "User lock" {
+			return errors.Join(err, errors.New("the statement has not begun"))
+		}
+
+		return nil
+	})
+
+	session := server.NewSession(slog.New(slog.DiscardHandler))
+	defer session.Close()
+
+	err = session.Read(t.Context(), binlog.Name{Schema: d.name, Table: "t"}, func(*capture.Hold) error { return nil })
+	d.exec("DO RELEASE_LOCK('emoji')")
+	d.check(errors.Join(err, waiter.Wait()))
+}
