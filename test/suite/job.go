@@ -28,7 +28,7 @@ type result struct {
 
 func (j job) run(ctx context.Context, eventsDir string) result {
 	// The linter runs go vet. Go's cache of results knows nothing of servers, or of programs that a test builds.
-	cmd := exec.CommandContext(ctx, "go", "test", "./"+j.dir, "-json", "-vet=off", "-count=1", "-timeout=30m", "-run=^("+strings.Join(j.tests, "|")+")$")
+	cmd := exec.CommandContext(ctx, "go", "test", "./"+j.dir, "-json", "-vet=off", "-count=1", "-timeout=45m", "-run=^("+strings.Join(j.tests, "|")+")$")
 	if j.stage == "servers" {
 		cmd.Args = append(cmd.Args, "-tags=servers")
 	}

@@ -3,6 +3,7 @@
 package dbsync
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -96,7 +97,21 @@ func TestMongoFollowsAgainAfterAnInterruptedFinish(t *testing.T) {
 			p.commandInTarget(`{"createIndexes": "seats", "indexes": [{"name": "two", "key": {"other": 1}}]}`)
 		}
 	})
-	wantText(t, fmt.Sprint(err, p.indexes(p.target, "seats")), "same name", `one {"unique"`, `old {"expire`)
+	wantText(t, fmt.Sprint(err), "same name")
+	if left := fmt.Sprint(p.indexes(p.target, "seats")); strings.Contains(left, "expire") {
+		t.Errorf("documents expire after a failure: %s", left)
+	}
+
+	// An interrupted finish can't undo its steps.
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+
+	_, err = p.finishUntil(ctx, func(step string) {
+		if strings.Contains(step, `"name":"two"`) && strings.Contains(step, "unique") {
+			interrupt()
+		}
+	})
+	wantText(t, fmt.Sprint(err, p.indexes(p.target, "seats")), "canceled", `one {"unique"`, `old {"expire`)
 
 	p.check(nil, p.with(func(s *replica.Sync) error {
 		problems, err := s.Check(t.Context())
@@ -107,7 +122,6 @@ func TestMongoFollowsAgainAfterAnInterruptedFinish(t *testing.T) {
 		return err
 	}))
 
-	p.commandInTarget(`{"dropIndexes": "seats", "index": "two"}`)
 	p.command(`{"insert": "seats", "documents": [{"seat": -1}], "bypassDocumentValidation": true}`)
 	p.catchUp("seats")
 	if after := p.indexes(p.target, "seats"); !slices.Equal(after, before) {

@@ -38,9 +38,13 @@ func newOddRandom(t *testing.T) *rand.Rand {
 func drawOne[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
 
 // finishUnverified leaves the comparison of the rows to the test.
-func (p *pair) finishUnverified(onStep func(string)) (remaining []db.Mismatch, err error) {
+func (p *pair) finishUnverified(onStep func(string)) ([]db.Mismatch, error) {
+	return p.finishUntil(p.t.Context(), onStep)
+}
+
+func (p *pair) finishUntil(ctx context.Context, onStep func(string)) (remaining []db.Mismatch, err error) {
 	err = p.with(func(s *replica.Sync) error {
-		remaining, err = s.Finish(p.t.Context(), replica.Finishing{
+		remaining, err = s.Finish(ctx, replica.Finishing{
 			Drain:  func(context.Context) (int64, error) { return 0, p.tryDrain() },
 			Verify: func(context.Context) error { return nil },
 			OnStep: onStep,
