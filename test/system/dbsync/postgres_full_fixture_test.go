@@ -114,7 +114,16 @@ func (m *fullMove) finish(dumpFlags ...string) {
 	// A server writes some definitions in another way than it has read them, so the model is a restored dump.
 	model := m.newest.NewDatabase(m.t)
 	harness.PostgresExec(m.t, model, m.dump(m.admin.SourceURL, append(dumpFlags, "--schema-only")...))
-	m.wantSameLines(m.definitions(m.admin.TargetURL), m.definitions(model))
+	got, want, original := m.definitions(m.admin.TargetURL), m.definitions(model), m.definitions(m.admin.SourceURL)
+
+	// The source's own text is right too. A restore moves a child's column that its parent got later.
+	for i := range min(len(got), len(want), len(original)) {
+		if got[i] == original[i] {
+			want[i] = original[i]
+		}
+	}
+
+	m.wantSameLines(got, want)
 	m.wantSameLines(m.contents(m.admin.TargetURL, nil), m.contents(m.admin.SourceURL, dumpFlags))
 }
 
@@ -133,7 +142,7 @@ func (m *fullMove) dump(url string, flags ...string) string {
 // definitions ignores MAINTAIN. Whether ALL of an older source includes that right depends on the installed pg_dump.
 func (m *fullMove) definitions(url string) []string {
 	text := strings.ReplaceAll(m.dump(url, "--schema-only"), ",MAINTAIN", "")
-	return strings.Split(strings.ReplaceAll(text, "SELECT,INSERT,REFERENCES,DELETE,TRIGGER,TRUNCATE,UPDATE", "ALL"), "\n")
+	return strings.Split(strings.ReplaceAll(text, "SELECT,INSERT,REFERENCES,DELETE,TRIGGER,TRUNCATE,UPDATE", "ALL"), ";\n")
 }
 
 // contents has a line for each row and each sequence. The order of inherited columns doesn't matter.
