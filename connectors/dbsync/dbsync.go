@@ -32,12 +32,12 @@ type Config struct {
 
 	Name          string            `yaml:"name" doc:"Output: what the target calls this sync. By default, the name of the source's database."`
 	RenameSchemas map[string]string `yaml:"rename_schemas" doc:"Output: the target's name for a schema of the source."`
-	Schema        string            `yaml:"schema" enum:"tables|full" doc:"Output: how much of the schema mqbctl sync finish gives the target. The target remembers it. At first, it is tables."`
+	Schema        string            `yaml:"schema" enum:"tables|full" doc:"Output: how much of the schema mqbctl sync finish gives the target. The default is tables, and the target remembers your choice."`
 	Connections   int               `yaml:"connections" default:"4" min:"1" max:"16" doc:"Output: how many ranges of rows are copied at the same time."`
 	Overwrite     bool              `yaml:"overwrite" default:"false" doc:"Output: replace the rows of tables that the target had before the sync."`
 	OnInexact     string            `yaml:"on_inexact" default:"fail" enum:"fail|round" doc:"Output: what to do with a value that its column would change. fail stops the sync."`
-	ZeroDates     string            `yaml:"zero_dates" enum:"fail|null" doc:"Output: what to do with a date of MySQL that PostgreSQL or ClickHouse can't hold, such as 0000-00-00. Write null in quotes. The target remembers it. At first, it is fail."`
-	NULChars      string            `yaml:"nul_chars" enum:"fail|strip|replace" doc:"Output: what to do with a NUL character from MySQL, which PostgreSQL can't hold. replace stores U+FFFD. The target remembers it. At first, it is fail."`
+	ZeroDates     string            `yaml:"zero_dates" enum:"fail|null" doc:"Output: what to do with a date of MySQL that PostgreSQL or ClickHouse can't hold, such as 0000-00-00. Write null in quotes. The default is fail, and the target remembers your choice."`
+	NULChars      string            `yaml:"nul_chars" enum:"fail|strip|replace" doc:"Output: what to do with a NUL character from MySQL, which PostgreSQL can't hold. replace stores U+FFFD. The default is fail, and the target remembers your choice."`
 	VerifyEvery   time.Duration     `yaml:"verify_every" min:"1s" doc:"Output: audit the sync. Each table is compared with the source this often, such as 24h."`
 
 	TLS connectors.TLS `yaml:"tls" doc:"TLS settings. They replace those of url."`

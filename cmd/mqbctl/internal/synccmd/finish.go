@@ -27,8 +27,8 @@ The command catches up, brings keys, indexes, defaults and constraints up to dat
 rows, sets the sequences, and drops the slot. It lists each difference that remains between the
 schemas. If a step fails, fix its cause and run the command again.
 
-A sync with --schema full also gets views, functions, triggers, rights and all other objects, if
-both sides are the same system. It then ends only if the schemas are equal.
+A sync with --schema full also gets views, functions, triggers and rights, if both sides are the
+same system. It then ends only if the schemas are equal.
 
 Run --check first, while the applications still use SOURCE.`,
 		Args: cli.ExactArgs(2),

@@ -46,8 +46,8 @@ func (o *syncOptions) addScopeFlags(cmd *cobra.Command) {
 	f.StringSliceVar(&o.Selection.ExcludedColumns, "exclude-columns", nil, "`columns` to leave out, such as users.password or '*.notes'")
 	f.StringToStringVar(&o.Schemas, "rename-schemas", nil, "the names of schemas in TARGET, as `old=new`")
 	f.StringVar(&o.Values.OnInexact, "on-inexact", "fail", "`action` for a value that its column would change: fail or round")
-	f.StringVar(&o.Choices.ZeroDates, "zero-dates", "", "`action` for a date such as 0000-00-00 that TARGET can't hold: fail or null (default: as before, at first fail)")
-	f.StringVar(&o.Choices.NULChars, "nul-chars", "", "`action` for a NUL character that TARGET can't hold: fail, strip or replace (default: as before, at first fail)")
+	f.StringVar(&o.Choices.ZeroDates, "zero-dates", "", "`action` for a date such as 0000-00-00 that TARGET can't hold: fail or null (default fail; TARGET remembers your choice)")
+	f.StringVar(&o.Choices.NULChars, "nul-chars", "", "`action` for a NUL character that TARGET can't hold: fail, strip or replace (default fail; TARGET remembers your choice)")
 	f.Var((*rateFlag)(&o.MaxRate), "max-rate", "how much a copy or a comparison may read from SOURCE per second, such as 20MB")
 }
 

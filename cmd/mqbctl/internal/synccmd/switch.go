@@ -34,8 +34,9 @@ The command completes the schema and compares all rows. Then it fences the table
 against writes, catches up, sets the sequences, and says that TARGET is ready. Point the
 applications to TARGET then. SOURCE stays fenced, and can still be read.
 
-After an error, an interrupt or --max-pause, SOURCE is writable again. If the command was
-killed, run it again. The fence doesn't stop migrations, nextval or writes to large objects.
+After an error, an interrupt or --max-pause, SOURCE is writable again, unless the command says
+that TARGET may have taken over. In that case, or if it was killed, run it again.
+The fence doesn't stop migrations, nextval or writes to large objects.
 
 With --reverse, mqbctl sync TARGET SOURCE then keeps SOURCE up to date without a copy, and
 mqbctl sync switch TARGET SOURCE goes back.`,

@@ -90,7 +90,7 @@ sync finish or sync drop, or the disk of SOURCE fills up.`,
 	f.BoolVar(&printsConfig, "print-config", false, "print the same sync as a route for a cluster, with masked passwords")
 	f.BoolVar(&o.Overwrite, "overwrite", false, "replace the rows of tables that TARGET had before")
 	f.BoolVar(&o.SetsIdentity, "set-replica-identity", false, "alter tables without a key in a PostgreSQL SOURCE, so that their updates and deletes are synced")
-	f.StringVar(&o.Choices.Schema, "schema", "", "`extent` of the schema that sync finish gives TARGET: tables or full (default: as before, at first tables)")
+	f.StringVar(&o.Choices.Schema, "schema", "", "`extent` of the schema that sync finish gives TARGET: tables or full (default tables; TARGET remembers your choice)")
 	f.IntVar(&o.Connections, "connections", defaultConnections, "how many ranges of rows are copied at the same time")
 	f.DurationVar(&o.VerifyEvery, "verify-every", 0, "compare each table in the background this often, such as 24h, at --max-rate or else 10MB per second")
 	cmd.AddCommand(syncStatusCommand(c), syncRecopyCommand(c), syncFinishCommand(c), syncSwitchCommand(c), syncDropCommand(c))
