@@ -79,11 +79,11 @@ type AggregateConfig struct {
 
 // AggregateEntry is one aggregate.
 type AggregateEntry struct {
-	Key        string            `yaml:"key" doc:"A template that selects the state, for example ${payload:sensor_id}."`
-	Fields     map[string]string `yaml:"fields" doc:"What to compute, see above."`
-	Expression string            `yaml:"expression" doc:"An expression that returns the new state, instead of fields. state is the old one, or null."`
+	Key        string            `yaml:"key" template:"true" doc:"A template that selects the state, for example ${payload:sensor_id}."`
+	Fields     map[string]string `yaml:"fields" template:"literal" doc:"What to compute, see above."`
+	Expression string            `yaml:"expression" template:"literal" doc:"An expression that returns the new state, instead of fields. state is the old one, or null."`
 	Into       string            `yaml:"into" doc:"The field for the result."`
-	Output     string            `yaml:"output" doc:"An expression for the result. The default is the state itself."`
+	Output     string            `yaml:"output" template:"literal" doc:"An expression for the result. The default is the state itself."`
 	Emit       string            `yaml:"emit" default:"updated" enum:"updated|previous" doc:"updated: the result includes this message. previous: it doesn't."`
 
 	key                *route.Template

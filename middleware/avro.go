@@ -44,7 +44,7 @@ func avroType() connectors.MiddlewareType {
 
 type avroConfig struct {
 	SchemaFile   string `yaml:"schema_file" names:"file" doc:"An .avsc file. Each node reads it when the route starts."`
-	Schema       any    `yaml:"schema" doc:"The schema itself, as JSON text or YAML."`
+	Schema       any    `yaml:"schema" template:"literal" doc:"The schema itself, as JSON text or YAML."`
 	SingleObject bool   `yaml:"single_object" default:"false" doc:"Outputs: begin each message with the fingerprint of the schema (single-object encoding). Inputs read both forms."`
 
 	fixedSchema

@@ -55,7 +55,7 @@ type DeduplicationConfig struct {
 	Store        string        `yaml:"store" names:"url" doc:"Where the keys are kept: output, postgres://…/database[/table], mysql://…, mongodb://…, redis://…/0[/prefix], sqlite:///file.db, sled:///directory or memory://name?max_keys=N."`
 	SledPath     string        `yaml:"sled_path" names:"file" doc:"The same as store: sled://<path>."`
 	TTL          time.Duration `yaml:"ttl_seconds" required:"true" min:"1s" doc:"How long a key is remembered."`
-	Key          string        `yaml:"key" doc:"A template, for example ${payload:order_id}. The default is the id that the producer gave to the message."`
+	Key          string        `yaml:"key" template:"true" doc:"A template, for example ${payload:order_id}. The default is the id that the producer gave to the message."`
 	OnMissingKey string        `yaml:"on_missing_key" default:"fail" enum:"fail|message_id" doc:"If a field of the key is missing, or the whole key is empty. fail: the route's on_error applies. message_id: use the id of the message."`
 
 	key *route.Template

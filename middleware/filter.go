@@ -30,7 +30,7 @@ func filterType() connectors.MiddlewareType {
 
 // FilterConfig configures filter.
 type FilterConfig struct {
-	Expression string `yaml:"expression" doc:"Keep the messages for which this expression is true."`
+	Expression string `yaml:"expression" template:"literal" doc:"Keep the messages for which this expression is true."`
 	OnError    string `yaml:"on_error" default:"fail" enum:"fail|drop" doc:"If the expression fails for a message. fail: the route's on_error applies. drop: skip the message."`
 
 	filter *route.Filter

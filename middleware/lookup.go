@@ -48,8 +48,8 @@ type LookupConfig struct {
 type LookupEntry struct {
 	From     *route.Endpoint   `yaml:"from" doc:"An output that answers, such as http, or sqlx with a lookup_query."`
 	Into     string            `yaml:"into" doc:"The field for the answer, such as customer or features.user. $ replaces the whole payload."`
-	Metadata map[string]string `yaml:"metadata" doc:"Templates for the metadata of the request, for example {http_path: \"/users/${payload:user_id}\"}."`
-	Payload  string            `yaml:"payload" doc:"A template for the payload of the request. By default it is the payload of the message. It may have generated values such as ${gen:uuid}, and so may metadata."`
+	Metadata map[string]string `yaml:"metadata" template:"true" doc:"Templates for the metadata of the request, for example {http_path: \"/users/${payload:user_id}\"}."`
+	Payload  string            `yaml:"payload" template:"true" doc:"A template for the payload of the request. By default it is the payload of the message. It may have generated values such as ${gen:uuid}, and so may metadata."`
 
 	path     payloadPath
 	metadata []metadataTemplate

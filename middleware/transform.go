@@ -56,9 +56,9 @@ const transformError = "mqb.transform_error"
 
 // TransformConfig configures transform.
 type TransformConfig struct {
-	Mapping    route.Ordered  `yaml:"mapping" doc:"The fields of the new payload, see above."`
-	Expression string         `yaml:"expression" doc:"An expression that returns the new payload, for example {id: number(id), tier: attributes.tier ?? \"none\"}."`
-	Schema     map[string]any `yaml:"schema" doc:"A JSON schema that the payload must match. It can only reference itself."`
+	Mapping    route.Ordered  `yaml:"mapping" template:"true" doc:"The fields of the new payload, see above."`
+	Expression string         `yaml:"expression" template:"literal" doc:"An expression that returns the new payload, for example {id: number(id), tier: attributes.tier ?? \"none\"}."`
+	Schema     map[string]any `yaml:"schema" template:"literal" doc:"A JSON schema that the payload must match. It can only reference itself."`
 	SchemaFile string         `yaml:"schema_file" names:"file" doc:"A JSON or YAML file with the schema. Each node reads it when the route starts."`
 	Coerce     bool           `yaml:"coerce" default:"true" doc:"Convert values to the types of the schema if no information is lost, for example \"12\" to 12."`
 	Defaults   bool           `yaml:"apply_defaults" default:"true" doc:"Add the defaults of the schema for missing fields, and for null if the schema does not allow it."`

@@ -37,6 +37,7 @@ func TypesWithState(open StateOpener) []connectors.MiddlewareType {
 	types := listTypes(open)
 	for i, isolated := range listTypes(openInMemory) {
 		types[i].NewPreview = isolated.New
+		types[i].TagsTemplates = true
 	}
 
 	return types

@@ -313,6 +313,9 @@ type EndpointType struct {
 	// Reserved lists keys of mq-bridge that are not supported yet. A value without an
 	// effect is accepted: "server_protocol=auto". "shared=*" accepts all values.
 	Reserved []string
+	// TagsTemplates means that each setting which takes templates has the tag template:"true". All
+	// others then refuse a text such as ${payload:id}.
+	TagsTemplates bool
 }
 
 // Example is an endpoint as written in a route.
@@ -348,6 +351,8 @@ type MiddlewareType struct {
 	// Yields means that another type with this name replaces it in a registry. New built-in types yield,
 	// because programs may already use their names.
 	Yields bool
+	// TagsTemplates is like that of EndpointType.
+	TagsTemplates bool
 }
 
 // Types is how the decoder finds endpoint and middleware types.

@@ -242,7 +242,8 @@ func OutputCapabilities(spec *Spec, types Types) SinkCapabilities {
 func ComposedTypes() []EndpointType {
 	compose := func(name string, config func() any, example string) EndpointType {
 		return EndpointType{
-			Name: name, NewConfig: config, Outputs: []Example{{YAML: name + ": " + example}}, ManualPage: "routes.md",
+			TagsTemplates: true,
+			Name:          name, NewConfig: config, Outputs: []Example{{YAML: name + ": " + example}}, ManualPage: "routes.md",
 			Sink: func(any) SinkCapabilities { return SinkCapabilities{Locality: Shared} },
 		}
 	}
@@ -297,7 +298,7 @@ type SwitchConfig struct {
 
 // SwitchCase is one condition of a switch.
 type SwitchCase struct {
-	If string   `yaml:"if" required:"true" doc:"An expression, as in a filter."`
+	If string   `yaml:"if" template:"literal" required:"true" doc:"An expression, as in a filter."`
 	To Endpoint `yaml:"to" required:"true" doc:"The output for messages that match."`
 
 	filter *Filter

@@ -61,7 +61,7 @@ func DecodeRoute(name string, text string, types Types) (*Spec, error) {
 
 // decodeStored is DecodeRoute with the values of secrets, or nil for placeholders.
 func decodeStored(name, text string, types Types, secrets map[secretReference]string, hasFirstDefaults bool) (*Spec, error) {
-	d := &decoder{types: types, file: "route " + name, access: accessOf(types), secretValues: secrets, hasFirstDefaults: hasFirstDefaults}
+	d := &decoder{types: types, file: "route " + name, access: accessOf(types), secretValues: secrets, hasFirstDefaults: hasFirstDefaults, isStored: true}
 	if root := d.parseYAML([]byte(text)); root != nil {
 		d.decodeRoute(writtenName(name, root), root)
 	}
@@ -102,6 +102,8 @@ type decoder struct {
 	// hasFirstDefaults: the route keeps the defaults of the first release. keptDefaults are those that apply.
 	hasFirstDefaults bool
 	keptDefaults     []string
+	// isStored: the text is that of a route which was accepted earlier.
+	isStored bool
 	// dlqDepth counts the dlqs that are being decoded.
 	dlqDepth int
 }

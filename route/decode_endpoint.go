@@ -132,6 +132,10 @@ func (d *decoder) endpointConfig(e *entry, side Side, path string) Endpoint {
 	out.Config = t.NewConfig()
 	before := len(d.errs)
 	d.decodeConfig(e, out.Config, side, path, t.Reserved)
+	if t.TagsTemplates && len(d.errs) == before {
+		d.refuseTemplates(e.value, out.Config, side, path)
+	}
+
 	if side == Output && len(d.errs) == before && !d.lacksVariable(e.value) {
 		out.sink = t.Sink(out.Config)
 	}
@@ -226,6 +230,10 @@ func (d *decoder) decodeMiddleware(e *entry, t MiddlewareType, side Side, path s
 	m := Middleware{Type: e.key, Config: t.NewConfig(), Where: d.locationOf(e), source: e.value}
 	before := len(d.errs)
 	d.decodeConfig(e, m.Config, side, path, t.Reserved)
+	if t.TagsTemplates && len(d.errs) == before {
+		d.refuseTemplates(e.value, m.Config, side, path)
+	}
+
 	if len(d.errs) == before && !d.lacksVariable(e.value) {
 		m.capabilities = t.Capabilities(m.Config)
 	}

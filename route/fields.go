@@ -30,6 +30,8 @@ import (
 //	scalar    "true": a list that may be written as its only entry
 //	names     what the value names: "file", "certificate", "url", "address" or "options";
 //	          the access rules of the node apply to it ("nothing": they don't)
+//	template  "true": the type fills in templates; "output": only on an output; "literal": the text
+//	          is in a language of its own, and may quote one. See EndpointType.TagsTemplates.
 type field struct {
 	name, alias string
 	index       []int
@@ -45,6 +47,7 @@ type field struct {
 	enum, later []string
 	min, max    string
 	names       string
+	template    string
 }
 
 var (
@@ -90,7 +93,7 @@ func readFields(t reflect.Type) []field {
 			name: name, alias: f.Tag.Get("alias"), index: []int{i}, typ: f.Type,
 			doc: f.Tag.Get("doc"), def: def, hasDefault: hasDefault,
 			required: f.Tag.Get("required") == "true", secret: f.Tag.Get("secret") == "true" || holdsSecret(f.Type), scalar: f.Tag.Get("scalar") == "true",
-			min: f.Tag.Get("min"), max: f.Tag.Get("max"), names: f.Tag.Get("names"),
+			min: f.Tag.Get("min"), max: f.Tag.Get("max"), names: f.Tag.Get("names"), template: f.Tag.Get("template"),
 			public: f.Tag.Get("secret") == "false", short: f.Tag.Get("short") == "true",
 		}
 		if e := f.Tag.Get("enum"); e != "" {

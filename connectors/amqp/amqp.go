@@ -25,15 +25,15 @@ type Config struct {
 	Password string         `yaml:"password" secret:"true" doc:"The password of username."`
 	TLS      connectors.TLS `yaml:"tls" doc:"TLS settings."`
 
-	Queue          string `yaml:"queue" doc:"The queue to read or write. It is created if it doesn't exist. With exchange, an output uses the name as the routing key. On an output, it may be a template."`
+	Queue          string `yaml:"queue" template:"output" doc:"The queue to read or write. It is created if it doesn't exist. With exchange, an output uses the name as the routing key. On an output, it may be a template."`
 	Stream         bool   `yaml:"stream" default:"false" doc:"The queue is a stream. An input reads it as a log from its oldest message, with the offset as the position. An output creates a missing queue as a stream. The server may drop headers that are lists or tables. Without this key, an input still recognizes a stream, but has the guarantee of a queue and reads with one partition."`
-	Exchange       string `yaml:"exchange" doc:"Output: the exchange to publish to. It must exist, with a binding, and may be a template. Input: the exchange of subscribe_mode."`
+	Exchange       string `yaml:"exchange" template:"output" doc:"Output: the exchange to publish to. It must exist, with a binding, and may be a template. Input: the exchange of subscribe_mode."`
 	NoPersistence  bool   `yaml:"no_persistence" default:"false" doc:"Keep messages only in the server's memory. They are lost when it restarts."`
 	NoDeclareQueue bool   `yaml:"no_declare_queue" default:"false" doc:"Output: don't create a missing queue."`
 	DelayedAck     bool   `yaml:"delayed_ack" default:"false" doc:"Output: accepted for compatibility, without effect. The input always waits for the server to confirm the messages."`
 
-	RoutingKey      string                 `yaml:"routing_key" doc:"Output: the routing key for exchange, instead of queue. It may be a template, such as orders.${payload:country}. To tell a missing binding from an unmatched header, the user needs the right to configure the exchange. Without it, both may make dead letters."`
-	Headers         *destination.Templates `yaml:"headers" doc:"Output: headers to add, by name. The values are templates. They replace metadata with the same name."`
+	RoutingKey      string                 `yaml:"routing_key" template:"true" doc:"Output: the routing key for exchange, instead of queue. It may be a template, such as orders.${payload:country}. To tell a missing binding from an unmatched header, the user needs the right to configure the exchange. Without it, both may make dead letters."`
+	Headers         *destination.Templates `yaml:"headers" template:"true" doc:"Output: headers to add, by name. The values are templates. They replace metadata with the same name."`
 	MaxDestinations *int                   `yaml:"max_destinations" min:"0" doc:"Output: how many different names a template may give on one node. A message for one more is a bad record. 0 means no limit. The default is 1,000 for queues and exchanges, and no limit for routing keys."`
 
 	ConsumerTimeout time.Duration `yaml:"consumer_timeout" min:"100ms" doc:"Input: how long the server waits for an acknowledgement, usually 30m. With it, the prefetch begins at 1 and grows as far as the speed of the route allows. Without it, the route learns the limit from the first timeout."`

@@ -21,8 +21,8 @@ import (
 
 // Config is the endpoint as written in a spec.
 type Config struct {
-	QueueURL     string `yaml:"queue_url" names:"address" doc:"The queue to read or write: https://sqs.REGION.amazonaws.com/ACCOUNT/NAME. On an output, NAME may be a template, such as orders-${payload:tenant}."`
-	TopicARN     string `yaml:"topic_arn" doc:"Output: the SNS topic to publish to. Its name may be a template. To read a topic, subscribe a queue to it."`
+	QueueURL     string `yaml:"queue_url" template:"output" names:"address" doc:"The queue to read or write: https://sqs.REGION.amazonaws.com/ACCOUNT/NAME. On an output, NAME may be a template, such as orders-${payload:tenant}."`
+	TopicARN     string `yaml:"topic_arn" template:"true" doc:"Output: the SNS topic to publish to. Its name may be a template. To read a topic, subscribe a queue to it."`
 	Region       string `yaml:"region" doc:"The AWS region. The default is the one in queue_url or topic_arn."`
 	EndpointURL  string `yaml:"endpoint_url" names:"address" doc:"Address of another server with the same protocol, such as http://localhost:4566. The default is AWS, or the server in queue_url."`
 	AccessKey    string `yaml:"access_key" secret:"true" doc:"The access key id. The default is the identity of the node: AWS_ACCESS_KEY_ID, the shared configuration, or the role of the machine."`
@@ -33,10 +33,10 @@ type Config struct {
 	WaitTimeSeconds int32 `yaml:"wait_time_seconds" default:"20" min:"0" max:"20" doc:"Input: how long one request waits for messages. Short waits cost more requests."`
 
 	BinaryPayload  bool   `yaml:"binary_payload_mode" default:"false" doc:"Output: encode payloads as base64, because messages can only contain text. The attribute aws_binary_encoded tells readers, and the input decodes them."`
-	MessageGroupID string `yaml:"message_group_id" doc:"Output: template for the message group, such as ${payload:customer}. A FIFO queue keeps the order within a group. The default is the key of the message, else one group for the route. An invalid value is replaced by its hash."`
+	MessageGroupID string `yaml:"message_group_id" template:"true" doc:"Output: template for the message group, such as ${payload:customer}. A FIFO queue keeps the order within a group. The default is the key of the message, else one group for the route. An invalid value is replaced by its hash."`
 
-	DeduplicationID string                 `yaml:"message_deduplication_id" doc:"Output, FIFO: template for the id by which AWS drops repeats for five minutes, such as ${payload:event_id}. The default is an id of the record. A missing value makes a bad record, and an invalid one is replaced by its hash."`
-	Headers         *destination.Templates `yaml:"headers" doc:"Output: more message attributes. Values may be templates, such as {tenant: \"${payload:tenant}\"}. They replace metadata with the same name."`
+	DeduplicationID string                 `yaml:"message_deduplication_id" template:"true" doc:"Output, FIFO: template for the id by which AWS drops repeats for five minutes, such as ${payload:event_id}. The default is an id of the record. A missing value makes a bad record, and an invalid one is replaced by its hash."`
+	Headers         *destination.Templates `yaml:"headers" template:"true" doc:"Output: more message attributes. Values may be templates, such as {tenant: \"${payload:tenant}\"}. They replace metadata with the same name."`
 	MaxDestinations int                    `yaml:"max_destinations" min:"0" doc:"Output: how many queues or topics a template may name on a node. A record for one more is a bad record. The default is no limit, since mqb creates none."`
 
 	// silence replaces answerTimeout in tests.

@@ -21,6 +21,7 @@ var manualPages = map[string][]string{
 func withDocs(types []connectors.Type) []connectors.Type {
 	for i := range types {
 		types[i].TestedAgainst = testedServers[types[i].Name]
+		types[i].TagsTemplates = true
 		for page, names := range manualPages {
 			if slices.Contains(names, types[i].Name) {
 				types[i].ManualPage = page

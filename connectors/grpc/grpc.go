@@ -25,7 +25,7 @@ import (
 type Config struct {
 	URL        string         `yaml:"url" names:"nothing" required:"true" doc:"The server: http://host:50051, or https:// for TLS. With server_mode: the address to listen on, such as 0.0.0.0:50051."`
 	ServerMode bool           `yaml:"server_mode" default:"false" doc:"Input: be the server, instead of calling one."`
-	Topic      string         `yaml:"topic" doc:"The topic of the Bridge protocol. An output takes a template. The default is the topic named default. With server_mode, the default is every topic."`
+	Topic      string         `yaml:"topic" template:"output" doc:"The topic of the Bridge protocol. An output takes a template. The default is the topic named default. With server_mode, the default is every topic."`
 	ConsumerID string         `yaml:"consumer_id" doc:"Input: the name of a subscription of the Bridge protocol. By default, it is derived from the route."`
 	TLS        connectors.TLS `yaml:"tls" doc:"TLS settings."`
 
@@ -34,7 +34,7 @@ type Config struct {
 	DescriptorSetPath  string            `yaml:"descriptor_set_path" names:"file" doc:"The description of the service: a file made by protoc --include_imports --descriptor_set_out."`
 	DescriptorSetBytes []int             `yaml:"descriptor_set_bytes" doc:"The content of such a file, as a list of numbers."`
 	Reflection         bool              `yaml:"reflection" default:"false" doc:"Ask the server for the description of the service."`
-	Request            any               `yaml:"request" doc:"Input: the request, as JSON. The default is an empty one."`
+	Request            any               `yaml:"request" template:"literal" doc:"Input: the request, as JSON. The default is an empty one."`
 	Metadata           map[string]string `yaml:"metadata" doc:"Metadata of each call of a method."`
 	BinaryMetadata     map[string][]int  `yaml:"binary_metadata" doc:"Metadata whose values are lists of bytes. The names end in -bin."`
 	BadRecordCodes     []string          `yaml:"bad_record_codes" doc:"Output: statuses that always mean a bad record, such as [NOT_FOUND]. It is refused at once, even if no other one passes."`

@@ -21,14 +21,14 @@ import (
 
 // Config is the endpoint as written in a spec.
 type Config struct {
-	URL    string `yaml:"url" names:"nothing" required:"true" doc:"Input: the address to listen on, such as 0.0.0.0:8080. Output: the URL of the service. Its path and query may have templates, such as /users/${payload:id}. If it has no path, http_path and http_query of the message are appended."`
+	URL    string `yaml:"url" template:"output" names:"nothing" required:"true" doc:"Input: the address to listen on, such as 0.0.0.0:8080. Output: the URL of the service. Its path and query may have templates, such as /users/${payload:id}. If it has no path, http_path and http_query of the message are appended."`
 	Path   string `yaml:"path" names:"nothing" doc:"Input: the exact path of the requests. Without it, the route gets all requests that no other route gets."`
 	Method string `yaml:"method" doc:"Input: the only method to accept. Output: the method for messages without http_method (default POST)."`
 
 	RequestTimeout time.Duration     `yaml:"request_timeout_ms" default:"30000" min:"1ms" doc:"The timeout for a request and its response."`
 	BasicAuth      []string          `yaml:"basic_auth" secret:"true" doc:"[user, password]. Input: what clients must send. Output: what to send."`
 	BearerToken    []string          `yaml:"bearer_token" min:"1" scalar:"true" secret:"true" doc:"Input: the token that clients must send, or a list of such tokens. Output: the token to send."`
-	CustomHeaders  map[string]string `yaml:"custom_headers" secret:"true" doc:"Headers to add to each answer (input) or request (output)."`
+	CustomHeaders  map[string]string `yaml:"custom_headers" template:"output" secret:"true" doc:"Headers to add to each answer (input) or request (output)."`
 	TLS            connectors.TLS    `yaml:"tls" doc:"TLS settings."`
 	Threshold      route.Bytes       `yaml:"compression_threshold_bytes" default:"1024" min:"0" doc:"Smaller bodies are not compressed."`
 
@@ -41,7 +41,7 @@ type Config struct {
 	FireAndForget      bool          `yaml:"fire_and_forget" default:"false" doc:"Input: answer 202 before the message is processed. A crash then loses it."`
 	CompressionEnabled bool          `yaml:"compression_enabled" default:"false" doc:"Input: compress answers for clients that accept gzip."`
 
-	Headers           map[string]string `yaml:"headers" secret:"true" doc:"Output: templates for headers, such as {X-Tenant: \"${payload:tenant}\"}. A missing value or a line break makes the record bad."`
+	Headers           map[string]string `yaml:"headers" template:"true" secret:"true" doc:"Output: templates for headers, such as {X-Tenant: \"${payload:tenant}\"}. A missing value or a line break makes the record bad."`
 	BatchConcurrency  int               `yaml:"batch_concurrency" default:"20" min:"1" doc:"Output: how many requests of a batch to send at once. Messages with the same key keep their order. With 1 all do, except one that retry sends again."`
 	PassThroughStatus bool              `yaml:"pass_through_status" default:"false" doc:"Output: accept every status as an answer, including 404 and 500. The status is in the metadata http_status_code."`
 	BadRecordStatuses []int             `yaml:"bad_record_statuses" doc:"Output: statuses that always mean a bad record, such as [404, 500]. It is refused at once, even if no other one passes."`

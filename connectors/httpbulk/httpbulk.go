@@ -26,7 +26,7 @@ type Config struct {
 	Upsert       *Upsert     `yaml:"upsert" doc:"The request that writes documents."`
 	Delete       *Delete     `yaml:"delete" doc:"The request that deletes documents."`
 	Query        *Query      `yaml:"query" doc:"The request for the lookup middleware. Use it instead of upsert and delete."`
-	Operation    string      `yaml:"operation" doc:"A template that says what to do with a message, such as ${metadata:postgres.operation}. Without it, each message is a document to write."`
+	Operation    string      `yaml:"operation" template:"true" doc:"A template that says what to do with a message, such as ${metadata:postgres.operation}. Without it, each message is a document to write."`
 	DeleteValues []string    `yaml:"delete_values" default:"delete,d" doc:"The operations that delete."`
 	MaxBytes     route.Bytes `yaml:"max_request_bytes" default:"10MiB" min:"1" doc:"The largest body. A larger batch is sent as several requests."`
 	Compression  string      `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"How to compress bodies. Meilisearch and Elasticsearch accept gzip only."`
@@ -76,9 +76,9 @@ type Upsert struct {
 	Method        string `yaml:"method" default:"POST" doc:"The HTTP method."`
 	Format        string `yaml:"format" default:"ndjson" enum:"ndjson|json_array" doc:"One document per line, or one JSON array."`
 	ContentType   string `yaml:"content_type" doc:"The default is application/x-ndjson or application/json."`
-	Action        string `yaml:"action" doc:"A template for a line before each document. It needs format: ndjson."`
+	Action        string `yaml:"action" template:"true" doc:"A template for a line before each document. It needs format: ndjson."`
 	Envelope      string `yaml:"envelope" doc:"A template for the body. {documents} is replaced by the array. It needs format: json_array."`
-	Document      string `yaml:"document" doc:"A template that wraps each document. {document} is replaced by the document."`
+	Document      string `yaml:"document" template:"true" doc:"A template that wraps each document. {document} is replaced by the document."`
 	Result        Result `yaml:"result" doc:"How to read the result for each document. Without it, the HTTP status applies to all. A web page is no success, unless headers has Accept: text/html."`
 	SplitOnReject bool   `yaml:"split_on_reject" default:"false" doc:"400, 409, 422 and a failed job always mean bad documents. Without it, the route waits if the service refuses all of several documents."`
 }

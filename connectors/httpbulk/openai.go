@@ -39,7 +39,7 @@ func (m *model) config(scheme string, query *Query) *Config {
 // Embeddings is the endpoint "openai_embeddings".
 type Embeddings struct {
 	model
-	Input      string `yaml:"input" required:"true" doc:"A template for the text of a message."`
+	Input      string `yaml:"input" template:"true" required:"true" doc:"A template for the text of a message."`
 	Dimensions int    `yaml:"dimensions" min:"1" doc:"The length of the vectors, for models that can shorten them."`
 
 	forLookup bool
@@ -85,11 +85,11 @@ func (c *Embeddings) resolve() *Config {
 // Chat is the endpoint "openai_chat".
 type Chat struct {
 	model
-	Prompt       string         `yaml:"prompt" doc:"A template for the user message."`
-	System       string         `yaml:"system" doc:"A template for the system prompt."`
+	Prompt       string         `yaml:"prompt" template:"true" doc:"A template for the user message."`
+	System       string         `yaml:"system" template:"true" doc:"A template for the system prompt."`
 	Conversation bool           `yaml:"messages_from_payload" default:"false" doc:"The payload is a whole conversation: the API's messages array. It replaces prompt and system."`
 	JSON         bool           `yaml:"json" default:"false" doc:"Ask for a JSON object, and refuse the message if the reply isn't one."`
-	Options      map[string]any `yaml:"options" names:"nothing" doc:"Other fields of the request, such as temperature and max_tokens."`
+	Options      map[string]any `yaml:"options" template:"literal" names:"nothing" doc:"Other fields of the request, such as temperature and max_tokens."`
 	Concurrency  int            `yaml:"concurrency" default:"8" min:"1" doc:"How many requests to send at once. A lookup uses its own concurrency."`
 
 	forLookup bool

@@ -13,7 +13,7 @@ import (
 type service struct {
 	URL            string         `yaml:"url" names:"nothing" required:"true" doc:"The URL of the server. A user and password in it are sent with basic authentication."`
 	APIKey         string         `yaml:"api_key" secret:"true" doc:"The key to send with each request."`
-	Operation      string         `yaml:"operation" doc:"A template that says what to do with a message, such as ${metadata:postgres.operation}. delete and d delete the document."`
+	Operation      string         `yaml:"operation" template:"true" doc:"A template that says what to do with a message, such as ${metadata:postgres.operation}. delete and d delete the document."`
 	Compression    string         `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"How to compress bodies."`
 	RequestTimeout time.Duration  `yaml:"request_timeout_ms" default:"300000" min:"0s" doc:"The timeout for a request and its response. 0 means no limit."`
 	TLS            connectors.TLS `yaml:"tls" doc:"TLS settings."`
@@ -86,7 +86,7 @@ type Elasticsearch struct {
 	service
 	Username        string `yaml:"username" doc:"The user to log in as, instead of the one in url."`
 	Password        string `yaml:"password" secret:"true" doc:"The password, instead of the one in url. Special characters need no escapes."`
-	Index           string `yaml:"index" required:"true" doc:"The index, or a template such as logs-${payload:app}."`
+	Index           string `yaml:"index" template:"true" required:"true" doc:"The index, or a template such as logs-${payload:app}."`
 	MaxDestinations int    `yaml:"max_destinations" default:"1000" min:"0" doc:"With a template in index: how many different names a node writes to. Records with further names are refused. 0 means no limit."`
 	IDField         string `yaml:"id_field" default:"id" doc:"The field that becomes the _id."`
 	Mode            string `yaml:"mode" default:"index" enum:"index|update" doc:"index replaces a document. update changes the fields that the message has."`
@@ -143,7 +143,7 @@ func (c *Elasticsearch) resolve() *Config {
 // Meilisearch is the endpoint "meilisearch".
 type Meilisearch struct {
 	service
-	Index           string `yaml:"index" required:"true" doc:"The index, or a template such as books-${payload:language}."`
+	Index           string `yaml:"index" template:"true" required:"true" doc:"The index, or a template such as books-${payload:language}."`
 	MaxDestinations int    `yaml:"max_destinations" default:"1000" min:"0" doc:"With a template in index: how many different names a node writes to. Records with further names are refused. 0 means no limit."`
 	PrimaryKey      string `yaml:"primary_key" default:"id" doc:"The field with the id of a document."`
 }
@@ -181,7 +181,7 @@ func (c *Meilisearch) resolve() *Config {
 // Qdrant is the endpoint "qdrant".
 type Qdrant struct {
 	service
-	Collection      string `yaml:"collection" required:"true" doc:"The collection, or a template such as docs-${payload:payload.tenant}. Its points have the fields id, vector and payload."`
+	Collection      string `yaml:"collection" template:"true" required:"true" doc:"The collection, or a template such as docs-${payload:payload.tenant}. Its points have the fields id, vector and payload."`
 	MaxDestinations int    `yaml:"max_destinations" default:"1000" min:"0" doc:"With a template in collection: how many different names a node writes to. Records with further names are refused. 0 means no limit."`
 }
 
@@ -211,7 +211,7 @@ func (c *Qdrant) resolve() *Config {
 // Typesense is the endpoint "typesense".
 type Typesense struct {
 	service
-	Collection      string `yaml:"collection" required:"true" doc:"The collection, or a template such as books-${payload:language}."`
+	Collection      string `yaml:"collection" template:"true" required:"true" doc:"The collection, or a template such as books-${payload:language}."`
 	MaxDestinations int    `yaml:"max_destinations" default:"1000" min:"0" doc:"With a template in collection: how many different names a node writes to. Records with further names are refused. 0 means no limit."`
 }
 

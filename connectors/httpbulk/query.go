@@ -25,7 +25,7 @@ type Query struct {
 	Method      string `yaml:"method" default:"POST" doc:"The HTTP method."`
 	Format      string `yaml:"format" default:"ndjson" enum:"ndjson|json_array" doc:"Each query is one or more lines, or an entry of an array."`
 	ContentType string `yaml:"content_type" doc:"The default is application/x-ndjson or application/json."`
-	Request     string `yaml:"request" required:"true" doc:"A template for each message's query."`
+	Request     string `yaml:"request" template:"true" required:"true" doc:"A template for each message's query."`
 	Envelope    string `yaml:"envelope" doc:"A template for the body. {requests} is replaced by the array. It needs format: json_array."`
 	Responses   string `yaml:"responses" doc:"JSON pointer to the array with one answer per query. The default is the whole answer."`
 	Value       string `yaml:"value" doc:"JSON pointer to the result within an answer. The default is the whole answer."`

@@ -26,12 +26,12 @@ type Config struct {
 	Password string    `yaml:"password" secret:"true" doc:"The password of username."`
 	TLS      tlsConfig `yaml:"tls" doc:"TLS settings."`
 
-	Queue string `yaml:"queue" doc:"The queue to read or write. It must exist. An output may use a template, such as ORDERS.${payload:country}."`
-	Topic string `yaml:"topic" doc:"The topic to read or write, instead of a queue. An output may use a template. An input gets only what is published while the route runs. To get everything, let a subscription of the queue manager fill a queue, and read that."`
+	Queue string `yaml:"queue" template:"output" doc:"The queue to read or write. It must exist. An output may use a template, such as ORDERS.${payload:country}."`
+	Topic string `yaml:"topic" template:"output" doc:"The topic to read or write, instead of a queue. An output may use a template. An input gets only what is published while the route runs. To get everything, let a subscription of the queue manager fill a queue, and read that."`
 
 	BufferSize int `yaml:"internal_buffer_size" default:"100" min:"1" max:"65535" doc:"Input: maximum number of unacknowledged messages. They are in the memory of the node."`
 
-	Headers         *destination.Templates `yaml:"headers" doc:"Output: properties to add, by name. The values are templates. They replace metadata with the same name."`
+	Headers         *destination.Templates `yaml:"headers" template:"true" doc:"Output: properties to add, by name. The values are templates. They replace metadata with the same name."`
 	MaxDestinations int                    `yaml:"max_destinations" default:"1000" min:"1" doc:"Output: how many different queues or topics a template may give on one node. Each needs a link. A message for one more is a bad record."`
 
 	QueueManager    string `yaml:"queue_manager" doc:"Accepted for compatibility, without effect: an AMQP channel belongs to one queue manager."`

@@ -36,7 +36,7 @@ import (
 // Config is the configuration of the endpoint.
 type Config struct {
 	URL   string `yaml:"url" alias:"brokers" names:"address" required:"true" doc:"Bootstrap brokers: host:port, separated by commas."`
-	Topic string `yaml:"topic" required:"true" doc:"Name of the topic. An output may choose it for each message with a template, such as orders.${metadata:aggregate_type}. A message is bad if a value is missing, or if its topic is invalid, internal or the input of the route."`
+	Topic string `yaml:"topic" template:"output" required:"true" doc:"Name of the topic. An output may choose it for each message with a template, such as orders.${metadata:aggregate_type}. A message is bad if a value is missing, or if its topic is invalid, internal or the input of the route."`
 
 	ClientID       string         `yaml:"client_id" doc:"Client id for the logs and quotas of the brokers. The default is mqb."`
 	ConnectTimeout time.Duration  `yaml:"connect_timeout" doc:"Maximum time for one attempt to connect." default:"5s"`
@@ -52,8 +52,8 @@ type Config struct {
 	SourceMetadata  bool        `yaml:"source_metadata" doc:"Inputs: add the topic, partition, offset and timestamp as metadata named mqb.src.*." default:"false"`
 	ConsumerOptions [][2]string `yaml:"consumer_options" names:"options" doc:"Inputs: a list of [name, value] pairs with the names of librdkafka: auto.offset.reset, isolation.level, security.protocol, sasl.*, ssl.*. An identity provider also takes sasl.oauthbearer.scope, sasl.oauthbearer.extensions (such as logicalCluster=lkc-1,identityPoolId=pool-1) and https.ca.location."`
 
-	PartitionKey    string                 `yaml:"partition_key" doc:"Outputs: the record key: the name of a metadata field, or a template such as ${payload:customer}. A message without a value of the template is bad. The default is the original key of the message, else its id, or no key with faithful_copy."`
-	Headers         *destination.Templates `yaml:"headers" doc:"Outputs: headers to set, by name. A value may be a template such as ${payload:tenant}. It replaces metadata with the same name."`
+	PartitionKey    string                 `yaml:"partition_key" template:"true" doc:"Outputs: the record key: the name of a metadata field, or a template such as ${payload:customer}. A message without a value of the template is bad. The default is the original key of the message, else its id, or no key with faithful_copy."`
+	Headers         *destination.Templates `yaml:"headers" template:"true" doc:"Outputs: headers to set, by name. A value may be a template such as ${payload:tenant}. It replaces metadata with the same name."`
 	MaxDestinations int                    `yaml:"max_destinations" min:"0" default:"1000" doc:"Outputs: the number of topics that a template may choose on one node. A message for one more is bad. 0 means no limit."`
 	CreateTopic     *bool                  `yaml:"create_topic" default:"true" doc:"Outputs: create the topic if it does not exist. With false, the route waits for it, but a message is bad if a template has chosen the topic and other topics exist."`
 	Partitions      *int32                 `yaml:"partitions" min:"1" doc:"Outputs: number of partitions if the topic is created. The default is 6, or that of a Kafka input with faithful_copy."`

@@ -31,7 +31,7 @@ type Config struct {
 	TLS        connectors.TLS `yaml:"tls" doc:"TLS settings. They replace those of url."`
 
 	Consume         string        `yaml:"consume" default:"capture_all" enum:"capture_all|capture_new|snapshot|consumer|delete" doc:"Input: what to read. capture_all: all documents, then their changes. capture_new: only changes. snapshot: all documents once, even without a replica set. consumer or delete: a queue; each document goes to one reader, which deletes it when it is written."`
-	ReceiveQuery    string        `yaml:"receive_query" doc:"Input, with snapshot and consumer: read only documents that match this query, such as {\"type\": \"mail\"}."`
+	ReceiveQuery    string        `yaml:"receive_query" template:"literal" doc:"Input, with snapshot and consumer: read only documents that match this query, such as {\"type\": \"mail\"}."`
 	Partitions      int           `yaml:"partitions" default:"1" min:"1" max:"64" doc:"Input, with snapshot: split the collection into this many ranges of _id, which spread over the nodes. Documents of different ranges have no common order. To change the number, the route must read all documents again. Not for views and time series."`
 	MaxRate         route.Bytes   `yaml:"max_rate" min:"1" doc:"Input, with capture_all and snapshot: the most bytes that the copy reads in a second, such as 20MB. Each of the partitions gets an equal share. Changes are not limited."`
 	PollingInterval time.Duration `yaml:"polling_interval_ms" default:"100" min:"1ms" doc:"Input, with consumer: how often to look for new documents."`
@@ -39,10 +39,10 @@ type Config struct {
 	CursorID        string        `yaml:"cursor_id" doc:"Accepted for compatibility, without effect: the route keeps the position."`
 
 	Format        string        `yaml:"format" default:"normal" enum:"normal|json|text|raw" doc:"Output: what a document looks like. raw: the payload itself, which must be a JSON object. json, text and normal: {_id, payload, metadata, created_at}, where the payload is a JSON value, text or binary. A payload that does not fit is stored like normal. Input: with raw, only documents with a binary payload are unwrapped."`
-	IDField       string        `yaml:"id_field" doc:"Output: the top-level field of the payload that becomes the _id, with its type; or a template such as ${metadata:mqb.id}, which gives text. By default, the _id is derived from the record's identity, or is the payload's own _id with format: raw. Rows and changes of a database replace or delete the document with their _id."`
+	IDField       string        `yaml:"id_field" template:"true" doc:"Output: the top-level field of the payload that becomes the _id, with its type; or a template such as ${metadata:mqb.id}, which gives text. By default, the _id is derived from the record's identity, or is the payload's own _id with format: raw. Rows and changes of a database replace or delete the document with their _id."`
 	ReportOutcome bool          `yaml:"report_outcome" default:"false" doc:"Output: answer with the message and the metadata mongodb.outcome: inserted or existed. Use it in request. A record that is read again after a crash counts as inserted, because the document names it in the field record. With format: raw and id_field, it counts as existed."`
-	Find          string        `yaml:"find" doc:"In request or lookup: answer with the first document that matches this query, such as {\"_id\": \"${payload:customer_id}\"}. A value that is only a token keeps its type. If one field equals the only token, a batch needs one query."`
-	Aggregate     string        `yaml:"aggregate_query" doc:"In request or lookup: answer with the first result of this list of aggregation stages, written like find."`
+	Find          string        `yaml:"find" template:"true" doc:"In request or lookup: answer with the first document that matches this query, such as {\"_id\": \"${payload:customer_id}\"}. A value that is only a token keeps its type. If one field equals the only token, a batch needs one query."`
+	Aggregate     string        `yaml:"aggregate_query" template:"true" doc:"In request or lookup: answer with the first result of this list of aggregation stages, written like find."`
 	TTL           time.Duration `yaml:"ttl_seconds" min:"1s" doc:"Output: create an index that deletes documents this long after they were written. Not with format: raw."`
 	CappedSize    int64         `yaml:"capped_size_bytes" min:"1" doc:"Output: create a missing collection with this size. The server then deletes the oldest documents."`
 

@@ -26,7 +26,7 @@ type Config struct {
 	TLS      connectors.TLS `yaml:"tls" doc:"TLS settings."`
 	Protocol string         `yaml:"protocol" default:"v5" enum:"v5|v3|V5|V3" doc:"MQTT 5 or 3.1.1. Messages of 3.1.1 have no metadata."`
 
-	Topic            string `yaml:"topic" required:"true" doc:"The topic. An input may use the wildcards + and #. An output may use a template, such as sensors/${payload:device}."`
+	Topic            string `yaml:"topic" template:"output" required:"true" doc:"The topic. An input may use the wildcards + and #. An output may use a template, such as sensors/${payload:device}."`
 	QoS              int    `yaml:"qos" default:"1" min:"0" max:"2" doc:"0: messages may get lost. 1 and 2: they are acknowledged. The route stops if the broker supports less."`
 	ClientID         string `yaml:"client_id" doc:"Input: the name of the session, which no other client may use. Change it together with the topic, and only then. The default is derived from the route and the topic. Output: a prefix for the client id."`
 	KeepAliveSeconds int    `yaml:"keep_alive_seconds" default:"20" min:"1" max:"65535" doc:"How often to check an idle connection."`
@@ -38,7 +38,7 @@ type Config struct {
 	DelayedAck     bool `yaml:"delayed_ack" default:"false" doc:"Input: acknowledge messages when they arrive, so that a crash loses them."`
 	SourceMetadata bool `yaml:"source_metadata" default:"false" doc:"Input: add the topic of each message as metadata mqb.src.mqtt_topic."`
 
-	Headers         *destination.Templates `yaml:"headers" doc:"Output: user properties to add, by name. The values are templates. They replace metadata with the same name."`
+	Headers         *destination.Templates `yaml:"headers" template:"true" doc:"Output: user properties to add, by name. The values are templates. They replace metadata with the same name."`
 	MaxDestinations int                    `yaml:"max_destinations" default:"0" min:"0" doc:"Output: how many different topics a template may give on one node. A message for one more is a bad record. 0 means no limit."`
 }
 

@@ -21,7 +21,7 @@ import (
 type Config struct {
 	URL         string `yaml:"url" names:"address" required:"true" doc:"Servers to try, comma separated: nats://host:4222, or tls://host:4222."`
 	Stream      string `yaml:"stream" doc:"The JetStream stream. The default is the one that takes the subject. An output creates a missing stream, for its subject and for all that begin with the name of the stream and a dot. Its default name is the first word of the subject."`
-	Subject     string `yaml:"subject" doc:"Output: where to publish. It may be a template, such as orders.${payload:region}; a record whose subject no stream takes is refused. Input: what to read, with wildcards if you like; the default is the whole stream. Without JetStream, a record with a forbidden subject waits for the permission."`
+	Subject     string `yaml:"subject" template:"output" doc:"Output: where to publish. It may be a template, such as orders.${payload:region}; a record whose subject no stream takes is refused. Input: what to read, with wildcards if you like; the default is the whole stream. Without JetStream, a record with a forbidden subject waits for the permission."`
 	Domain      string `yaml:"domain" doc:"The JetStream domain of the stream, if the server in url has another one, as a leaf node does."`
 	NoJetStream bool   `yaml:"no_jetstream" default:"false" doc:"Use core NATS. It stores nothing: a message reaches only current subscribers."`
 
@@ -43,7 +43,7 @@ type Config struct {
 	SourceMetadata bool   `yaml:"source_metadata" default:"false" doc:"Input: add the metadata mqb.src.nats_subject and mqb.src.nats_stream_sequence."`
 
 	Deduplicate       bool                   `yaml:"deduplicate" default:"false" doc:"Output: send message ids, so that the stream drops repeats. This makes the route effectively-once."`
-	Headers           *destination.Templates `yaml:"headers" doc:"Output: headers to set, as templates by name. They replace metadata with the same name, and may instruct the stream, as Nats-TTL does."`
+	Headers           *destination.Templates `yaml:"headers" template:"true" doc:"Output: headers to set, as templates by name. They replace metadata with the same name, and may instruct the stream, as Nats-TTL does."`
 	MaxDestinations   int                    `yaml:"max_destinations" default:"0" min:"0" doc:"Output: maximum number of subjects that a template may give on one node. Records with further subjects are refused. 0 means no limit."`
 	DelayedAck        bool                   `yaml:"delayed_ack" default:"false" doc:"Output: accepted for compatibility, without effect. The input always waits for the server to confirm the messages."`
 	DuplicateWindow   time.Duration          `yaml:"duplicate_window" default:"2m" min:"100ms" doc:"Output: how long the stream must remember message ids. Choose more than your longest outage."`

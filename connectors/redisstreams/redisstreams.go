@@ -24,7 +24,7 @@ type Config struct {
 	SentinelUsername string `yaml:"sentinel_username" doc:"The user of the Sentinels. username and password are for the primary."`
 	SentinelPassword string `yaml:"sentinel_password" secret:"true" doc:"The password of the Sentinels."`
 
-	Stream string `yaml:"stream" doc:"The stream. The default is the name of the route. On an output it may be a template, such as orders:${payload:country}."`
+	Stream string `yaml:"stream" template:"output" doc:"The stream. The default is the name of the route. On an output it may be a template, such as orders:${payload:country}."`
 
 	Group             string        `yaml:"group" doc:"Input: the consumer group, which is created if it doesn't exist. The default is mq-bridge- and the name of the stream."`
 	ConsumerName      string        `yaml:"consumer_name" doc:"Accepted for compatibility, without effect: each partition is a consumer of its own."`
@@ -38,7 +38,7 @@ type Config struct {
 	MaxLen     int64 `yaml:"maxlen" min:"1" doc:"Output: delete the oldest entries beyond this number. The default keeps all."`
 	ApproxTrim bool  `yaml:"approx_trim" default:"true" doc:"Output: let the server keep slightly more than maxlen, which is much faster."`
 
-	Headers         *destination.Templates `yaml:"headers" doc:"Output: more fields for each entry, as names with templates. They replace metadata with the same name."`
+	Headers         *destination.Templates `yaml:"headers" template:"true" doc:"Output: more fields for each entry, as names with templates. They replace metadata with the same name."`
 	MaxDestinations int                    `yaml:"max_destinations" default:"1000" min:"0" doc:"Output: how many streams a template may name on one node. A record that names one more is bad. 0 means no limit."`
 	AssumeDurable   bool                   `yaml:"assume_durable" default:"false" doc:"Output: trust that the server keeps what it has acknowledged, for example a managed one that has no CONFIG command."`
 }

@@ -20,7 +20,7 @@ import (
 
 // Config is the configuration of the endpoint. A plain string is the body.
 type Config struct {
-	Body string `yaml:"body" doc:"Payload of every record. ${gen:counter}, ${gen:uuid}, ${gen:now}, ${gen:timestamp} (milliseconds) and ${gen:random(1,100)} are new in each record. ${env:NAME} is an environment variable. An output also has the values of the message: ${payload:id}, ${metadata:key} and ${message:payload}. ${… | base64} encodes a value. Write $${…} for the text ${…}."`
+	Body string `yaml:"body" template:"true" doc:"Payload of every record. ${gen:counter}, ${gen:uuid}, ${gen:now}, ${gen:timestamp} (milliseconds) and ${gen:random(1,100)} are new in each record. ${env:NAME} is an environment variable. An output also has the values of the message: ${payload:id}, ${metadata:key} and ${message:payload}. ${… | base64} encodes a value. Write $${…} for the text ${…}."`
 	// Raw only affects replies, where any other body becomes a JSON string.
 	Raw      bool              `yaml:"raw" doc:"In a reply: send the body unchanged instead of as a JSON string; inputs ignore it"`
 	Metadata map[string]string `yaml:"metadata" doc:"Metadata of every record"`

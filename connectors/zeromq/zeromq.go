@@ -22,14 +22,14 @@ type Config struct {
 	URL        string `yaml:"url" names:"nothing" required:"true" doc:"The address to connect to or to listen on: tcp://host:5555. With bind, tcp://*:5555 is all addresses of the machine."`
 	SocketType string `yaml:"socket_type" names:"nothing" enum:"pull|sub|rep|push|pub|req" doc:"Input: pull (the default), sub or rep, which answers requests. Output: push (the default), pub or req, which sends requests."`
 	Bind       bool   `yaml:"bind" default:"false" doc:"Listen on url instead of connecting to it."`
-	Topic      string `yaml:"topic" doc:"With sub: read only topics that begin with this text. With pub: the topic to publish to, which may be a template such as orders.${payload:country}."`
+	Topic      string `yaml:"topic" template:"output" doc:"With sub: read only topics that begin with this text. With pub: the topic to publish to, which may be a template such as orders.${payload:country}."`
 	Format     string `yaml:"format" default:"raw_framed" enum:"raw_framed|raw|json" doc:"The wire format. raw_framed: a frame of JSON with the metadata, and a frame with the payload. raw: only the payload. json: an array with one JSON object, which has both. An input reads additional payload frames as messages of their own."`
 
 	RequestTimeout time.Duration `yaml:"request_timeout_ms" default:"30000" min:"1ms" doc:"With req and rep: the timeout for a request and its response."`
 	BufferSize     int           `yaml:"internal_buffer_size" default:"128" min:"1" max:"1000000" doc:"Input: maximum number of messages that wait for the route. Then senders have to wait."`
 	SourceMetadata bool          `yaml:"source_metadata" default:"false" doc:"Input: with sub, add the metadata mqb.src.zeromq_topic."`
 
-	Headers         *destination.Templates `yaml:"headers" doc:"Output: metadata to add, by name. The values are templates. They replace metadata with the same name."`
+	Headers         *destination.Templates `yaml:"headers" template:"true" doc:"Output: metadata to add, by name. The values are templates. They replace metadata with the same name."`
 	MaxDestinations int                    `yaml:"max_destinations" default:"0" min:"0" doc:"Output: how many different topics a template may give on one node. A message for one more is a bad record. 0 means no limit."`
 }
 

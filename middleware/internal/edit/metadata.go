@@ -51,7 +51,7 @@ func checkMetadataNames(names []string) error {
 }
 
 type setMetadataConfig struct {
-	Values route.Ordered `yaml:"values" min:"1" short:"true" doc:"The value of each name."`
+	Values route.Ordered `yaml:"values" template:"true" min:"1" short:"true" doc:"The value of each name."`
 
 	sources []source
 }
@@ -156,8 +156,8 @@ func (c *removeMetadataConfig) matches(text []byte) bool {
 }
 
 type setKeyConfig struct {
-	From       string `yaml:"from" doc:"A field, or a template."`
-	Expression string `yaml:"expression" doc:"An expression, in place of from."`
+	From       string `yaml:"from" template:"true" doc:"A field, or a template."`
+	Expression string `yaml:"expression" template:"literal" doc:"An expression, in place of from."`
 	inPlace
 
 	source source

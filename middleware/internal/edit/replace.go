@@ -12,8 +12,8 @@ import (
 
 type replaceConfig struct {
 	FieldList
-	Pattern string `yaml:"pattern" required:"true" doc:"A regular expression in the syntax of RE2."`
-	With    string `yaml:"with" doc:"The text in place of each match. $1 is the first group, $name a named one, and $$ a dollar sign. Without it, matches are removed."`
+	Pattern string `yaml:"pattern" template:"literal" required:"true" doc:"A regular expression in the syntax of RE2."`
+	With    string `yaml:"with" template:"literal" doc:"The text in place of each match. $1 is the first group, $name a named one, and $$ a dollar sign. Without it, matches are removed."`
 
 	pattern  *regexp.Regexp
 	template []byte

@@ -12,7 +12,7 @@ import (
 )
 
 type setConfig struct {
-	Values route.Ordered `yaml:"values" min:"1" short:"true" doc:"The value of each field."`
+	Values route.Ordered `yaml:"values" template:"true" min:"1" short:"true" doc:"The value of each field."`
 
 	targets []target
 	sources []source

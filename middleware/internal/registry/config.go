@@ -57,10 +57,10 @@ type OAuth2 struct {
 
 // Choice chooses the schema that an output writes, or the reader's schema of an input.
 type Choice struct {
-	Subject     string      `yaml:"subject" doc:"The subject, instead of one by subject_strategy. On an output it may be a template."`
+	Subject     string      `yaml:"subject" template:"output" doc:"The subject, instead of one by subject_strategy. On an output it may be a template."`
 	Strategy    string      `yaml:"subject_strategy" default:"topic" enum:"topic|record|topic_record" doc:"How subjects are named. topic: TOPIC-value or TOPIC-key. record: the full name of the record. topic_record: TOPIC-NAME."`
 	Version     any         `yaml:"version" doc:"A version of the subject: a number or latest. On an input, all records get the form of this version. An output looks for a newer latest version when it starts, and before it refuses a record."`
-	Schema      any         `yaml:"schema" doc:"A schema, as text or YAML. On an input, all records get its form."`
+	Schema      any         `yaml:"schema" template:"literal" doc:"A schema, as text or YAML. On an input, all records get its form."`
 	SchemaFile  string      `yaml:"schema_file" names:"file" doc:"A file with the schema. Each node reads it when the route starts."`
 	Type        string      `yaml:"type" default:"auto" enum:"auto|avro|protobuf|json" doc:"The type of schema or schema_file."`
 	References  []Reference `yaml:"references" doc:"The schemas in the registry that schema or schema_file refers to."`

@@ -20,8 +20,8 @@ type Config struct {
 	Username    string `yaml:"username" doc:"The user to log in as, instead of the one in url."`
 	Password    string `yaml:"password" secret:"true" doc:"The password, instead of the one in url. Special characters need no escapes."`
 	Table       string `yaml:"table" doc:"Name of the table, such as orders or sales.orders, in the spelling of the database. Put names that contain a dot in double quotes. Without columns and insert_query, the whole payload is written to the column payload; for a dlq see docs/databases.md."`
-	InsertQuery string `yaml:"insert_query" doc:"An INSERT with the values ${payload:field}, ${metadata:key} or ${message:id}. Each becomes a typed value, or NULL if the message doesn't have it. Casts, functions, ON CONFLICT and ON DUPLICATE KEY are allowed."`
-	LookupQuery string `yaml:"lookup_query" doc:"A query that answers messages, for the middleware lookup: SELECT name, tier FROM customers WHERE id = ${payload:customer_id}. The answer is its first row, as an object."`
+	InsertQuery string `yaml:"insert_query" template:"true" doc:"An INSERT with the values ${payload:field}, ${metadata:key} or ${message:id}. Each becomes a typed value, or NULL if the message doesn't have it. Casts, functions, ON CONFLICT and ON DUPLICATE KEY are allowed."`
+	LookupQuery string `yaml:"lookup_query" template:"true" doc:"A query that answers messages, for the middleware lookup: SELECT name, tier FROM customers WHERE id = ${payload:customer_id}. The answer is its first row, as an object."`
 	BulkCopy    bool   `yaml:"bulk_copy" default:"false" doc:"PostgreSQL with insert_query: write with COPY, which is faster. The query must have the form INSERT INTO t (a, b) VALUES (${payload:a}, ${payload:b}), without functions or ON CONFLICT. Without insert_query, COPY is always used."`
 
 	Columns         string   `yaml:"columns" enum:"auto" doc:"auto: write each top-level field of a JSON payload to the column with the same name, or with one that differs only in letter case and spaces. Missing fields get the column's default, or NULL. When key updates a row, columns with a default keep their value if the field is missing."`
@@ -35,8 +35,8 @@ type Config struct {
 	convert.Settings
 
 	LoadMode   string `yaml:"load_mode" default:"append" enum:"append|atomic_append|replace" doc:"append: rows become visible in each transaction. atomic_append: all rows of the input become visible together at its end, or none. replace: the same, and they replace all earlier rows. Both need exit_on_empty: true and an input with one partition."`
-	BeforeLoad string `yaml:"before_load" doc:"With load_mode: SQL statements that run before the first row, in the transaction of the load. They can only change rows."`
-	AfterLoad  string `yaml:"after_load" doc:"With load_mode: SQL statements that run after the last row, in the transaction of the load, such as a MERGE into another table."`
+	BeforeLoad string `yaml:"before_load" template:"literal" doc:"With load_mode: SQL statements that run before the first row, in the transaction of the load. They can only change rows."`
+	AfterLoad  string `yaml:"after_load" template:"literal" doc:"With load_mode: SQL statements that run after the last row, in the transaction of the load, such as a MERGE into another table."`
 
 	TLS connectors.TLS `yaml:"tls" doc:"TLS settings. They replace sslmode and similar parameters of url."`
 
@@ -49,7 +49,7 @@ type Config struct {
 
 	CursorColumn       string        `yaml:"cursor_column" doc:"Input: read the rows in the order of this column, which must only grow, such as an id. It needs an index, and a type that sorts: not json, vector or a geometry. Without it and order_column, the table is a queue with the columns id, payload and locked_until."`
 	OrderColumn        string        `yaml:"order_column" doc:"Input: read any table with a primary key, such as an outbox, in the order of this column, and delete each row when it is durable in the output. Rows that commit late are not missed. It needs delete_after_read: true, and should have an index. Rows with NULL in it are not read. Not with load_mode, name_by: source_position, sequence or reader."`
-	SelectQuery        string        `yaml:"select_query" doc:"Input: read the result of this SELECT instead of the table. cursor_column must be unique in it. table names the table whose writers to wait for."`
+	SelectQuery        string        `yaml:"select_query" template:"literal" doc:"Input: read the result of this SELECT instead of the table. cursor_column must be unique in it. table names the table whose writers to wait for."`
 	Partitions         int           `yaml:"partitions" default:"1" min:"1" max:"64" doc:"Input with cursor_column, or with order_column and exit_on_empty: split the table into this many key ranges, which spread over the nodes. Rows of different ranges have no common order. To change the number, the route must read all rows again. Not for SQLite."`
 	PollingInterval    time.Duration `yaml:"polling_interval_ms" default:"100" min:"1ms" doc:"Input: how often to look for new rows."`
 	MaxPollingInterval time.Duration `yaml:"max_polling_interval_ms" default:"0" min:"0s" doc:"Input: while there are no new rows, increase the polling interval up to this value. 0 keeps polling_interval_ms."`
