@@ -145,6 +145,8 @@ type SinkCapabilities struct {
 	Updates bool
 	// Typed: it converts the fields of rows to the types of its columns (message.Table).
 	Typed bool
+	// AddsColumns: it adds a column for a new field, in which its earlier rows have NULL.
+	AddsColumns bool
 	// Schemaless: it has no columns. If it is Typed, values keep the types of the input, and texts stay texts.
 	Schemaless bool
 	// Inbox: the sink's transactions can store the ids of messages, so that a source may
@@ -307,6 +309,8 @@ type EndpointType struct {
 	URIs []URI
 	// CompleteURI adds the keys that a URI implies, such as the format of a file. It may be nil.
 	CompleteURI func(*URIConfig)
+	// CreateKeys are the keys with which an output creates its table (Copy.Create). It is nil if it can't.
+	CreateKeys map[string]string
 	// StoreIsPath: a checkpoint_store of this input that starts with a slash is a file. For other
 	// inputs, it would name a table.
 	StoreIsPath bool

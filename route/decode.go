@@ -94,6 +94,8 @@ type decoder struct {
 	strict bool
 	// inDeadLetters: the URI is that of Copy.DeadLetters.
 	inDeadLetters bool
+	// createsTables is Copy.Create.
+	createsTables bool
 	// withoutValue has the places, as line and column, whose variable is not set.
 	withoutValue map[[2]int]bool
 	// secrets are the references of the route being decoded. secretValues is nil if they aren't read.

@@ -33,6 +33,8 @@ type Copy struct {
 	DeadLetters string
 	// Strict refuses records with fields that an endpoint would omit.
 	Strict bool
+	// Create makes each output create its table, with the types of the records. An output that can't is an error.
+	Create bool
 	// Keys of the route beside input and output.
 	Keys map[string]string
 	// LookupEnv replaces ${VAR} and ${VAR:-default}; nil leaves them.
@@ -48,7 +50,7 @@ const (
 
 // Spec builds and decodes the route. The error is an Errors.
 func (c Copy) Spec(types Types) (*Spec, error) {
-	d := &decoder{file: "copy", types: types, opts: Options{LookupEnv: c.LookupEnv}, strict: c.Strict}
+	d := &decoder{file: "copy", types: types, opts: Options{LookupEnv: c.LookupEnv}, strict: c.Strict, createsTables: c.Create}
 	source, destination := d.addOrigin(sourceName), d.addOrigin(destinationName)
 	flags := d.addOrigin("copy")
 	input, output := d.parseURI(c.Source, Input, source), d.parseURI(c.Destination, Output, destination)

@@ -43,6 +43,10 @@ func (c *URIConfig) SetDefault(key, value string) {
 
 // completeURI lets the type add the keys that its URI implies.
 func (d *decoder) completeURI(t EndpointType, config *node, side Side) entry {
+	if d.createsTables && side == Output && !d.inDeadLetters {
+		d.addCreateKeys(t, config)
+	}
+
 	if t.CompleteURI != nil {
 		t.CompleteURI(&URIConfig{Side: side, Strict: d.strict, DeadLetters: d.inDeadLetters, decoder: d, config: config})
 	}
