@@ -57,6 +57,8 @@ type Table struct {
 	// Unlogged says which changes of its rows the log lacks, or is nil.
 	Unlogged *Problem `json:"unlogged,omitempty"`
 
+	// WholeRowsFix is set if its updates are likely to have Unchanged values. It is the SQL after which they have none.
+	WholeRowsFix string `json:"-"`
 	// Logged is what the log of a Surveyor says about the table, for its Trace.
 	Logged any `json:"-"`
 	// Rows is an estimate, for showing progress.

@@ -2,6 +2,7 @@ package capture
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
@@ -54,7 +55,7 @@ func (s *Server) OpenLog(ctx context.Context, serverID uint32, heartbeat time.Du
 	return log.started(log.syncer.StartSyncGTID(set))
 }
 
-// openSideLog opens a log for nextMark. It has its own server id, so that it doesn't disconnect another reader.
+// openSideLog opens a log beside that of a stream. It has its own server id, so that it doesn't disconnect another reader.
 func (s *Server) openSideLog(ctx context.Context, after binlog.History) (*Log, error) {
 	serverID := 1<<31 | rand.Uint32() // #nosec G404 -- the number only has to be rare
 	if !s.IsMariaDB {
@@ -123,6 +124,10 @@ func (l *Log) awaitEvent(ctx context.Context) (*replication.BinlogEvent, error) 
 	event, err := l.streamer.GetEvent(ctx)
 	if err != nil && l.life.Err() != nil {
 		return nil, fmt.Errorf("the server has stopped: %w", gomysql.ErrBadConn)
+	}
+
+	if malformed, ok := errors.AsType[*replication.EventError](err); ok { // its text quotes the event, with all values
+		return nil, fmt.Errorf("the %s before offset %d can't be decoded", malformed.Header.EventType, malformed.Header.LogPos)
 	}
 
 	return event, err

@@ -17,6 +17,8 @@ const rolledBack = "the log has changes that were rolled back"
 // handleStatement finds what happens to tables without rows in the log.
 func (s *stream) handleStatement(ctx context.Context, entry *Entry) error {
 	statement := &entry.Statement
+	s.noteRenames(statement)
+
 	for _, effect := range statement.Effects {
 		s.noteParentEffect(effect, statement)
 		if err := s.handleEffect(ctx, effect.Kind, effect.Table, statement); err != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -41,6 +42,8 @@ type stream struct {
 	prepared  map[string][]*followed
 	scope     string
 	hasWarned bool
+	// lastRename has a db.Position.
+	lastRename atomic.Value
 	// These have the watched cascades.
 	parents      map[binlog.Name]*parent
 	linksByChild map[binlog.Name][]link
