@@ -19,3 +19,21 @@ func (r *Registry) WithSources(wrap func(build NewSource) NewSource) *Registry {
 
 	return &out
 }
+
+// NewSink is the type of Type.NewSink.
+type NewSink func(config any, site Site) (Sink, error)
+
+// WithSinks returns a registry in which wrap has replaced the constructor of each sink. A run doesn't
+// unwrap a sink, so the new constructor should return one of the same type.
+func (r *Registry) WithSinks(wrap func(build NewSink) NewSink) *Registry {
+	out := *r
+	out.endpoints = maps.Clone(r.endpoints)
+	for name, t := range out.endpoints {
+		if t.NewSink != nil {
+			t.NewSink = wrap(t.NewSink)
+			out.endpoints[name] = t
+		}
+	}
+
+	return &out
+}

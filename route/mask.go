@@ -123,7 +123,7 @@ func secretName(key string) bool {
 
 // literalQuotes are the keys whose values are expressions or SQL, with the quotes that
 // texts have there. In SQL, double quotes are for names.
-var literalQuotes = map[string]string{filterShorthand: `"'` + "`", "expression": `"'` + "`", "insert_query": "'"}
+var literalQuotes = map[string]string{filterShorthand: `"'` + "`", "expression": `"'` + "`", "insert_query": "'", "query": "'"}
 
 // encrypts are parts of the names of SQL functions that take a key.
 var encrypts = regexp.MustCompile(`(?i)crypt|hmac|digest`)
