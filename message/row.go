@@ -45,6 +45,7 @@ const (
 	noteKeyBefore
 	noteOriginal
 	noteComputedWithout
+	noteLacksBefore
 )
 
 // MaxBefore is the longest old value that Batch.NoteBefore keeps for a column outside the table's key.
@@ -70,6 +71,12 @@ func (r Row) IsJSONNull(column int) bool {
 // Without Table.FullBefore, only columns of the key have one.
 func (r Row) Before(column int) (value []byte, ok bool) {
 	return r.findNote(r.Table.origin(column), noteBefore, noteKeyBefore)
+}
+
+// LacksBefore reports whether an old value is missing despite Table.FullBefore, for example a long one.
+func (r Row) LacksBefore() bool {
+	_, ok := r.findNote(anyColumn, noteLacksBefore, noteLacksBefore)
+	return ok
 }
 
 // KeyChanged reports whether an update changed the key of the input's table, even if a middleware has
@@ -149,13 +156,17 @@ func (b *Batch) DescribeAll(table *Table) {
 func (b *Batch) Describe(table *Table, op Op) { b.SetRow(len(b.msgs)-1, Row{Table: table, Op: op}) }
 
 // Redescribe is Describe for a middleware that makes the notes of a row again, for a result of
-// Table.WithColumns. Only the operation and ComputedWithout stay, and KeyChanged if the key is gone.
+// Table.WithColumns. Only the operation, ComputedWithout and LacksBefore stay, and KeyChanged if the key is gone.
 func (b *Batch) Redescribe(table *Table) {
 	old := b.Row(len(b.msgs) - 1)
 	b.Describe(table, old.Op)
 
 	if name, ok := old.ComputedWithout(); ok {
 		b.addNote(noteComputedWithout, 0, name)
+	}
+
+	if old.LacksBefore() {
+		b.NoteLacksBefore()
 	}
 
 	if table.Key == nil && old.KeyChanged() {
@@ -189,8 +200,13 @@ func (b *Batch) NoteBefore(column int, value []byte) {
 		b.addNote(noteKeyBefore, column, value)
 	case len(value) <= MaxBefore:
 		b.addNote(noteBefore, column, value)
+	default:
+		b.NoteLacksBefore()
 	}
 }
+
+// NoteLacksBefore says that an old value of the last message is missing.
+func (b *Batch) NoteLacksBefore() { b.addNote(noteLacksBefore, 0, nil) }
 
 // NoteOriginal keeps fields of the last message in the source's own encoding. See Row.Original.
 func (b *Batch) NoteOriginal(fields []byte) { b.addNote(noteOriginal, 0, fields) }

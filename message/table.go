@@ -1,6 +1,7 @@
 package message
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"sync"
@@ -22,6 +23,8 @@ type Table struct {
 	FullBefore bool
 	// IsPartition means that the table holds only a part of the rows of a larger table.
 	IsPartition bool
+
+	source *Table // see Source
 
 	mu      sync.Mutex
 	subsets map[string]*Table // by the columns that are left; see subset
@@ -172,7 +175,7 @@ type Field struct {
 func (t *Table) Project(fields []Field) *Table {
 	out := &Table{
 		System: t.System, Schema: t.Schema, Name: t.Name, Rest: t.Rest, FullBefore: t.FullBefore, IsPartition: t.IsPartition,
-		Columns: make([]Column, len(fields)),
+		Columns: make([]Column, len(fields)), source: t.Source(),
 	}
 	for i, field := range fields {
 		out.Columns[i] = t.Columns[field.From]
@@ -204,6 +207,9 @@ func (t *Table) WithColumns(columns []Column, key []int) *Table {
 
 	return out
 }
+
+// Source returns the table as the input has described it, before any middleware.
+func (t *Table) Source() *Table { return cmp.Or(t.source, t) }
 
 // origin returns the index that a column has in the input's table.
 func (t *Table) origin(column int) int {

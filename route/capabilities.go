@@ -51,6 +51,10 @@ type SourceCapabilities struct {
 	Random bool
 	// Versioned: the records are rows of a database and their changes, with the metadata VersionKey.
 	Versioned bool
+	// PartialRows: depending on its table, a change may have only a part of its row. See PartialTable.
+	PartialRows bool
+	// DeleteKey is the only field that deletes have, or "".
+	DeleteKey string
 	// CountsRows: positions may be ordered by the number of rows before them. If rows are deleted
 	// before they are read again, later ones take their numbers.
 	// It is also set if rows that are read again may include changes that never arrive separately.
@@ -217,6 +221,8 @@ type MiddlewareCapabilities struct {
 	Binary bool
 	// Codec: it makes JSON from a binary format on an input, and that format from JSON on an output.
 	Codec bool
+	// MakesChanges: it turns events into changes of rows (message.Row).
+	MakesChanges bool
 	// SetsID: it sets the id of each message (IDKey or InboxKey) from its content.
 	SetsID bool
 	// NeedsID: it tells messages apart by the metadata IDKey, so it belongs after the middleware that sets it.

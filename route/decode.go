@@ -399,6 +399,7 @@ func (d *decoder) checkOutputs(spec *Spec, output *entry) {
 	}
 
 	d.checkCodecs(spec)
+	d.warnOfChanges(spec, source, output)
 	d.warnUnusedNotation(spec, output)
 	for _, conflict := range Infer(spec, d.types).Conflicts {
 		d.failAt(output.line, output.col, "output", conflict, "")

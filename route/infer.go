@@ -122,6 +122,7 @@ func Infer(spec *Spec, types Types) Inference {
 		return Inference{Guarantee: AtMostOnce, Conflicts: []string{"an endpoint of the route is not known"}}
 	}
 
+	changeLegs := spec.changeLegs()
 	for _, leg := range spec.Outputs() {
 		output, ok := types.Endpoint(leg.Endpoint.Type)
 		if !ok || output.Sink == nil {
@@ -131,6 +132,7 @@ func Infer(spec *Spec, types Types) Inference {
 		j := newLegJudge(spec, leg, input, output, types)
 		j.judgeLeg()
 		j.checkSkipping(types)
+		j.checkChanges(changeLegs)
 		name, letters := "output", "dlq"
 		if leg.Through != nil {
 			name, letters = leg.Name, leg.Name+" dlq"

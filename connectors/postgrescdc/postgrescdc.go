@@ -122,6 +122,7 @@ func capabilities(config any) route.SourceCapabilities {
 	capabilities.LagInBytes, capabilities.HoldsLog = true, config.(*Config).Consume != "snapshot"
 	capabilities.Previewable = config.(*Config).Consume == "snapshot" && !config.(*Config).CreatePublication
 	capabilities.TimeHint = "a slot has no times: read the table with sqlx and a cursor_column that is a time"
+	capabilities.PartialRows = true
 	capabilities.Split = config.(*Config).splitName()
 	return capabilities
 }

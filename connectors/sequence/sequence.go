@@ -101,6 +101,7 @@ func (c *Config) capabilities() route.SourceCapabilities {
 		out.Mutable = out.Mutable || e.Capabilities.Mutable
 		out.Random = out.Random || e.Capabilities.Random
 		out.Versioned = out.Versioned || e.Capabilities.Versioned
+		out.PartialRows, out.DeleteKey = e.Capabilities.PartialRows, e.Capabilities.DeleteKey
 		out.EndsItself, out.LagInBytes = e.Capabilities.EndsItself, e.Capabilities.LagInBytes // of the last one
 		if e.Capabilities.Locality != route.Shared {
 			out.Locality = e.Capabilities.Locality

@@ -22,6 +22,8 @@ type Expression struct {
 	varies  bool
 	lineage Lineage
 	origins origins
+	reads   Origin
+	source  string
 }
 
 // emitFunc appends the JSON text of a value.
@@ -44,14 +46,14 @@ func compileExpression(parser *expressionParser) (*Expression, error) {
 		return nil, err
 	}
 
-	lineage, origins := lineageOf(root), originsOf(root) // before the compiler rewrites the tree
+	lineage, origins, reads := lineageOf(root), originsOf(root), originOf(root) // before the compiler rewrites the tree
 	c := expressionCompiler{source: parser.source}
 	emit := c.compileEmit(root)
 	if c.err != nil {
 		return nil, c.err
 	}
 
-	return &Expression{emit: emit, payload: c.usesPayload(), varies: varies(root), lineage: lineage, origins: origins}, nil
+	return &Expression{emit: emit, payload: c.usesPayload(), varies: varies(root), lineage: lineage, origins: origins, reads: reads, source: parser.source}, nil
 }
 
 // UsesPayload reports whether the expression reads fields of the payload.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/expr-lang/expr/ast"
 	"github.com/tidwall/gjson"
@@ -31,6 +32,9 @@ type Filter struct {
 	payload bool
 	varies  bool
 	fields  []programField
+
+	reads    Origin
+	outcomes func() outcomesFunc
 }
 
 // CompileFilter compiles an expression.
@@ -47,12 +51,16 @@ func CompileFilter(expression string) (*Filter, error) {
 
 	c := expressionCompiler{source: expression, numeric: numericFields{}}
 	ast.Walk(&root, c.numeric)
+	reads := originOf(root) // before the compiler rewrites the tree
 	eval := c.compileValue(root)
 	if c.err != nil {
 		return nil, fmt.Errorf("expression: %w", c.err)
 	}
 
-	return &Filter{eval: eval, payload: c.usesPayload(), varies: varies(root), fields: c.fields}, nil
+	return &Filter{
+		eval: eval, payload: c.usesPayload(), varies: varies(root), fields: c.fields,
+		reads: reads, outcomes: sync.OnceValue(func() outcomesFunc { return compileOutcomes(expression, c.numeric) }),
+	}, nil
 }
 
 // numericFields are the fields that a filter compares with a number literal. Their strings count as
