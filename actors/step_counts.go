@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -53,6 +54,7 @@ type partitionSteps struct {
 
 type countedStep struct {
 	pipeline.StepCount
+	title     string
 	isCounted bool
 	// dlq is the index of the step that takes the records that this one refuses, or -1. It is also -1 for the
 	// steps before the write of a leg, because the stats of the leg include their letters.
@@ -86,6 +88,7 @@ func (v *partitionView) countSteps(rt *runtime, run *pipeline.Config) {
 	binder := stepBinder{listed: ListSteps(rt.spec), counts: v.steps.Load()}
 	if c := binder.counts; c == nil || c.uid != rt.key.uid || c.generation != rt.key.generation || len(c.steps) != len(binder.listed) {
 		binder.begin(rt.key)
+		v.stats.DroppedFields.Forget()
 	}
 
 	run.InputCount = binder.bindEndpoint(&rt.spec.Input, nil)
@@ -112,6 +115,7 @@ func (b *stepBinder) begin(key runtimeKey) {
 	for i, step := range b.listed {
 		counted := &b.counts.steps[i]
 		counted.isCounted, counted.dlq = step.Kind == StepDLQ, -1
+		counted.title, counted.Fields = cmp.Or(step.Title, step.Type), pipeline.NewFieldWatch(step.config())
 		if step.dlq != nil && (step.leg == nil || step.leg == step.endpoint) {
 			counted.dlq = slices.IndexFunc(b.listed, func(other Step) bool { return other.endpoint == step.dlq })
 		}

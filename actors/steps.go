@@ -21,6 +21,8 @@ const (
 type Step struct {
 	Kind        StepKind
 	Type, Label string
+	// Title is what people call the system of an endpoint. A middleware has none.
+	Title string
 	// Branch is the condition or the name of the branch that begins at this step, or "".
 	Branch string
 	// Depth is the number of composed outputs above the step.
@@ -48,7 +50,7 @@ func ListSteps(spec *route.Spec) []Step {
 }
 
 func (s Step) atEndpoint(kind StepKind, e *route.Endpoint) Step {
-	s.Kind, s.Type, s.Label, s.endpoint = kind, e.Type, e.Label(), e
+	s.Kind, s.Type, s.Title, s.Label, s.endpoint = kind, e.Type, e.Title(), e.Label(), e
 	return s
 }
 

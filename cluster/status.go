@@ -49,6 +49,11 @@ func (n *Node) FailedListings() (failed []lease.RouteStatus) {
 	return failed
 }
 
+// fieldReporter is a Runner that knows which fields its routes drop or miss.
+type fieldReporter interface {
+	FieldReports() map[string]lease.FieldReport
+}
+
 // nodeStatus collects the status of all parts of the node.
 func (n *Node) nodeStatus(runner Runner) lease.NodeStatus {
 	nodeStatus := lease.NodeStatus{Node: n.cfg.Name}
@@ -58,6 +63,10 @@ func (n *Node) nodeStatus(runner Runner) lease.NodeStatus {
 
 	if meter, ok := runner.(lagMeter); ok {
 		nodeStatus.Idle = meter.Idle()
+	}
+
+	if reporter, ok := runner.(fieldReporter); ok {
+		nodeStatus.Fields = reporter.FieldReports()
 	}
 
 	for _, list := range [][]lease.PartitionStatus{nodeStatus.Partitions, nodeStatus.Idle} {
@@ -95,7 +104,7 @@ func encodeStatus(nodeStatus lease.NodeStatus) []byte {
 
 	// Their lag is also in this node's metrics.
 	nodeStatus.Omitted += len(nodeStatus.Idle)
-	nodeStatus.Idle = nil
+	nodeStatus.Idle, nodeStatus.Fields = nil, limitFieldReports(nodeStatus.Fields)
 	value, size = tryEncode(nodeStatus)
 	loudFirst := func(a, b lease.PartitionStatus) int {
 		quiet := func(partition lease.PartitionStatus) int {
@@ -118,6 +127,18 @@ func encodeStatus(nodeStatus lease.NodeStatus) []byte {
 	}
 
 	return value
+}
+
+// limitFieldReports leaves most of a status to its partitions.
+func limitFieldReports(reports map[string]lease.FieldReport) map[string]lease.FieldReport {
+	kept, room := map[string]lease.FieldReport{}, maxStatusBytes/8
+	for _, name := range slices.Sorted(maps.Keys(reports)) {
+		if room -= len(name) + len(lease.Encode(reports[name])); room >= 0 {
+			kept[name] = reports[name]
+		}
+	}
+
+	return kept
 }
 
 // tryEncode returns an encoded status and its size. If a sample of the partitions shows that it is far too

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -64,7 +65,7 @@ func (r *Registry) Diagnose(err error) cause.Cause {
 		found.Kind = cmp.Or(found.Kind, cause.Refused)
 	}
 
-	found.Kind = cmp.Or(found.Kind, cause.Failing)
+	found.Kind, found.Object = cmp.Or(found.Kind, cause.Failing), fault.RewordPart(err, found.Object)
 	if found.Kind != cause.BadRecord { // its hint may quote the record
 		found.Hint = cmp.Or(found.Hint, findHint(err))
 	}

@@ -394,6 +394,8 @@ type NodeStatus struct {
 	Node       string            `json:"node"`
 	Partitions []PartitionStatus `json:"partitions"`
 	Routes     []RouteStatus     `json:"routes,omitempty"`
+	// Fields has a report for each route that drops or misses fields on this node.
+	Fields map[string]FieldReport `json:"fields,omitempty"`
 	// Unplaced lists partitions that no node can run, with the reason as error. The
 	// scheduler's leader fills it.
 	Unplaced []PartitionStatus `json:"unplaced,omitempty"`

@@ -125,7 +125,7 @@ func countUnknownFields(dropped *connectors.DroppedFields) func(string, int32) e
 				clear(counters)
 			}
 
-			counters[field] = dropped.Counter(fmt.Sprint(messageName, ".", number))
+			counters[field] = dropped.CounterAt(connectors.DropSite{IsIntended: true}, fmt.Sprint(messageName, ".", number))
 		}
 
 		counters[field].Add(1)

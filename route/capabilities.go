@@ -292,6 +292,8 @@ type EndpointType struct {
 	//   - TakesLetters(output any) *ConfigError, of an output: says why it cannot be
 	//     the dlq of a route with this output.
 	//   - RecordKey() *RecordKey, of an output: see KeyedOutput.
+	//   - NeededFields() []NeededField, of an output: see FieldNeeder.
+	//   - SystemTitle() string replaces Title, if the type serves several systems.
 	//   - ForPreview() (any, string), of an input: see PreviewConfig.
 	//   - Remarks(side Side) []string returns warnings about settings without an
 	//     effect.
@@ -308,6 +310,8 @@ type EndpointType struct {
 	// TestedAgainst completes the sentence "Tested against …" on the page of the endpoint. It names each server
 	// with its version, and says which are stand-ins. It is "" if the endpoint needs no other system.
 	TestedAgainst string
+	// Title is what people call the system, such as "Kafka". Without it, they read Name.
+	Title string
 	// ManualPage is the page below docs/ that shows how to use the endpoint, such as "brokers.md". It may be "".
 	ManualPage string
 	// URIs are the schemes of the endpoint on a command line. Without a scheme, the

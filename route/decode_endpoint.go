@@ -129,6 +129,7 @@ func (d *decoder) endpointConfig(e *entry, side Side, path string) Endpoint {
 		return out
 	}
 
+	out.title = t.Title
 	out.Config = t.NewConfig()
 	before := len(d.errs)
 	d.decodeConfig(e, out.Config, side, path, t.Reserved)

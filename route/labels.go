@@ -1,6 +1,7 @@
 package route
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -11,6 +12,27 @@ const maxLabelRunes = 80
 var labelKeys = []string{
 	"expression", "topic", "topics", "table", "tables", "collection", "queue", "subject", "stream", "index", "fields", "names", "key",
 	"metadata_key", "url", "queue_url", "address", "path",
+}
+
+// Title returns what people call the system of the endpoint, such as "PostgreSQL" for sqlx.
+func (e *Endpoint) Title() string {
+	if config, ok := e.Config.(interface{ SystemTitle() string }); ok {
+		return cmp.Or(config.SystemTitle(), e.title, e.Type)
+	}
+
+	return cmp.Or(e.title, e.Type)
+}
+
+// OutputTitle lists the systems that the route writes to.
+func (s *Spec) OutputTitle() string {
+	var titles []string
+	for _, leg := range s.Outputs() {
+		if title := leg.Endpoint.Title(); !slices.Contains(titles, title) {
+			titles = append(titles, title)
+		}
+	}
+
+	return strings.Join(titles, ", ")
 }
 
 // Label returns a short text without secrets that tells the endpoint from others of its type, such as its

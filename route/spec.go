@@ -77,6 +77,7 @@ type Endpoint struct {
 	Name string
 
 	source *node
+	title  string
 	sink   SinkCapabilities
 	// sendsTo is the drainer, if the endpoint writes to an outbox.
 	sendsTo *Spec

@@ -181,7 +181,7 @@ func (d *directCalls) processBranch(ctx context.Context, branch *Branch, batch *
 func (d *directCalls) process(ctx context.Context, chain []connectors.Middleware, entries Entries, batch *message.Batch, dlq *DeadLetters, c *call) error {
 	for i, middleware := range chain {
 		count := entries.Counts.ofMiddleware(i)
-		count.addIn(batch.Len())
+		count.enter(batch)
 		if err := d.refuse(ctx, middleware.Process(ctx, batch), entries.at(i), batch, dlq, c); err != nil {
 			return err
 		}
@@ -266,7 +266,7 @@ func (d *directCalls) deliver(ctx context.Context, branch *Branch, batch *messag
 		return nil
 	}
 
-	branch.Entries.Counts.End.addIn(batch.Len())
+	branch.Entries.Counts.End.enter(batch)
 	if leg := branch.Leg; leg != nil {
 		writer, ok := branch.writers.Get().(*retrier)
 		if !ok {

@@ -56,7 +56,7 @@ type refusedCaller interface {
 func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middleware, it *item) (stop error) {
 	for i, middleware := range chain {
 		count := r.entries.Counts.ofMiddleware(i)
-		count.addIn(it.batch.Len())
+		count.enter(it.batch)
 		err := middleware.Process(ctx, it.batch)
 		r.passReplies(middleware)
 		if halt, ok := errors.AsType[*connectors.HaltError](err); ok {
@@ -87,7 +87,7 @@ func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middlew
 		}
 	}
 
-	r.entries.Counts.End.addIn(it.batch.Len())
+	r.entries.Counts.End.enter(it.batch)
 	return cause.At(cause.Step, stop)
 }
 

@@ -8,7 +8,18 @@ import (
 
 // StepCount counts the messages at one step of a route, for display. It changes once per batch, and for each
 // refused record. A record that is read again counts again. A nil *StepCount counts nothing.
-type StepCount struct{ In, Out, Refused atomic.Int64 }
+type StepCount struct {
+	In, Out, Refused atomic.Int64
+	Fields           *FieldWatch
+}
+
+// enter counts a batch that reaches the step.
+func (c *StepCount) enter(batch *message.Batch) {
+	if c != nil {
+		c.In.Add(int64(batch.Len()))
+		c.Fields.eachUnseen(func(field *watchedField) { field.lookIn(batch) })
+	}
+}
 
 func (c *StepCount) addIn(n int) {
 	if c != nil {

@@ -180,6 +180,7 @@ const (
 	checkStore       = "checkpoint-store"
 	checkDurability  = "durability"
 	checkRoute       = "route"
+	checkFields      = "fields"
 	checkSlot        = "slot"
 	checkTables      = "tables"
 	checkDefaults    = "defaults"
@@ -188,7 +189,7 @@ const (
 
 var checkOrder = []string{
 	checkQuorum, checkCoordinator, checkSize, checkAlarm, checkCompaction, checkWrite, checkScheduler, checkNode, checkAddress,
-	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkDurability, checkRoutesFile, checkRoute, checkSlot,
+	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkDurability, checkRoutesFile, checkRoute, checkFields, checkSlot,
 	checkTables, checkDefaults, checkScale,
 }
 

@@ -31,7 +31,7 @@ func (s *Server) checkRoutes(ctx context.Context) []Check {
 
 	leases := snap.Leases(about)
 	return slices.Concat(routeChecks(leases, slices.Sorted(maps.Keys(snap.Routes)), time.Now()), slotChecks(leases, about), s.checkSyncs(ctx, about),
-		s.checkKeptDefaults(snap.Routes), snap.scaleChecks())
+		s.checkKeptDefaults(snap.Routes), snap.scaleChecks(), snap.fieldChecks())
 }
 
 // slotBound is the size of a source's unread log at which the doctor warns.

@@ -128,6 +128,12 @@ func (h *routeHealth) part(name string, side cause.Side, healthy string) HealthC
 		return check
 	}
 
+	for _, warning := range h.route.Warnings() {
+		if warning.side() == side {
+			return HealthCheck{name, HealthWarning, warning.Cause}
+		}
+	}
+
 	if h.working == 0 {
 		return HealthCheck{name, HealthUnknown, "Not known, since no partition is working."}
 	}
@@ -142,6 +148,8 @@ func (h *routeHealth) guarantee() HealthCheck {
 		return HealthCheck{name, HealthUnknown, "Not known without a valid configuration."}
 	case actual != planned:
 		return HealthCheck{name, HealthWarning, "A node reports " + actual + ", but the configuration gives " + planned + "."}
+	case h.route.DropsFields():
+		return HealthCheck{name, HealthWarning, "Records arrive " + actual + ", but without the dropped fields."}
 	}
 
 	return HealthCheck{name, HealthOK, "The route is " + h.route.Guarantee + "."}

@@ -212,7 +212,7 @@ func redactLetters(all WaitingLetters) WaitingLetters {
 // plainChecks have no text of a connector. Those about routes use a redacted Snapshot, and checkSync redacts its own.
 var plainChecks = []string{
 	checkQuorum, checkCoordinator, checkSize, checkAlarm, checkCompaction, checkWrite, checkScheduler, checkNode, checkAddress,
-	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkRoute, checkSlot, checkTables, checkDefaults, checkScale,
+	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkRoute, checkFields, checkSlot, checkTables, checkDefaults, checkScale,
 }
 
 // redactCheck keeps the advice, so a check must put errors only into its detail.

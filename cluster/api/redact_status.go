@@ -14,6 +14,7 @@ import (
 // redact replaces all that connectors have put into the statuses. Views build their sentences from these texts, so
 // this comes before any view. The reasons in Unplaced are the scheduler's own.
 func (s *Snapshot) redact() {
+	s.isRedacted = true
 	byName, byUID := map[string]*statusRedactor{}, map[string]*statusRedactor{}
 	for name, stored := range s.Routes {
 		byName[name] = &statusRedactor{spec: stored.Spec}
@@ -79,7 +80,7 @@ func (r *statusRedactor) redactProblem(problem lease.RouteStatus) lease.RouteSta
 }
 
 // objectNouns are the words with which connectors say what kind of thing an Object is.
-var objectNouns = strings.Fields("bucket checkpoint collection column consumer database exchange group id index method or path queue record schema " +
+var objectNouns = strings.Fields("bucket checkpoint collection column consumer database exchange file group id index method or path queue record schema " +
 	"stream subject table topic transactional user")
 
 // redactCause adds to the outline what kind of thing the object is. Its name may come from a record, through

@@ -27,7 +27,8 @@ type Snapshot struct {
 	loads  map[string]lease.Load
 	totals map[partitionKey]lease.Totals // by the uid of the route, not its name
 
-	details *detailCache // may be nil
+	details    *detailCache // may be nil
+	isRedacted bool
 }
 
 // Read reads a Snapshot. It skips values that it cannot decode, since a newer version may have

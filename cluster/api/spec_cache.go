@@ -55,7 +55,7 @@ func describeRoute(cat *catalog.Catalog, entry catalog.Entry) About {
 
 	spec, inferred := explained.Spec, explained.Inference
 	return About{
-		Enabled: spec.Enabled, Input: spec.Input.Type, Output: spec.Output.Type,
+		Enabled: spec.Enabled, Input: spec.Input.Type, Output: spec.Output.Type, InputTitle: spec.Input.Title(), OutputTitle: spec.OutputTitle(),
 		Guarantee: string(inferred.Guarantee), LagInBytes: cat.LagInBytes(spec), HoldsLog: cat.HoldsLog(spec),
 		HasDLQ: spec.HasAnyDLQ(), IsSync: cat.IsSync(spec),
 	}

@@ -27,6 +27,8 @@ type Step struct {
 	Kind string `json:"kind"`
 	// Type is the name in the route, such as kafka or filter.
 	Type string `json:"type"`
+	// Title names the system of an endpoint for people, such as PostgreSQL.
+	Title string `json:"title,omitempty"`
 	// Label is a short text without secrets, such as a topic, a table or an expression.
 	Label string `json:"label,omitempty"`
 	// Branch is the condition or the name of the branch that begins at this step, if it has one.
@@ -61,7 +63,7 @@ func (s *Server) listSteps(r *http.Request) (any, error) {
 	}
 
 	out := Steps{Generation: entry.Route.Generation, Steps: lists.Map(actors.ListSteps(spec), func(step actors.Step) Step {
-		return Step{Kind: string(step.Kind), Type: step.Type, Label: step.Label, Branch: step.Branch, Depth: step.Depth, In: -1, Out: -1, Refused: -1}
+		return Step{Kind: string(step.Kind), Type: step.Type, Title: step.Title, Label: step.Label, Branch: step.Branch, Depth: step.Depth, In: -1, Out: -1, Refused: -1}
 	})}
 	owners, err := s.listOwners(ctx, name)
 	if err != nil {

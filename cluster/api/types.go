@@ -116,6 +116,11 @@ type Route struct {
 	Trouble *Trouble `json:"trouble,omitempty"`
 	// Health is set only by GET /v1/routes/{route}.
 	Health *Health `json:"health,omitempty"`
+	// Fields is nil unless the route drops or misses fields.
+	Fields *FieldWarnings `json:"fields,omitempty"`
+	// InputTitle and OutputTitle name the systems for people, such as PostgreSQL.
+	InputTitle  string `json:"input_title,omitempty"`
+	OutputTitle string `json:"output_title,omitempty"`
 }
 
 // RecentRates has the records written per second during the last two minutes, oldest first and 4 seconds apart.

@@ -22,6 +22,8 @@ type About struct {
 	HoldsLog       bool
 	HasDLQ, IsSync bool
 	Error          string
+
+	InputTitle, OutputTitle string
 }
 
 // Leases lists all partitions that are discovered, assigned or owned, with their reported
@@ -370,7 +372,7 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 		letters[p.route] += totals.DeadLettered
 	}
 
-	problems, troubles := s.routeErrors(), s.newTroubleFinder()
+	problems, troubles, fields := s.routeErrors(), s.newTroubleFinder(), s.fieldWarnings()
 	out := Routes{Routes: make([]Route, 0, len(s.Routes))}
 	for _, name := range slices.Sorted(maps.Keys(s.Routes)) {
 		r, a := s.Routes[name], about[name]
@@ -379,6 +381,7 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 			Input: a.Input, Output: a.Output, Guarantee: a.Guarantee, Lag: -1, LagInBytes: a.LagInBytes, LagSeconds: -1, Error: cmp.Or(a.Error, problems[name].Error),
 			State: lease.StateUnassigned, Written: written[r.UID], FailingSince: problems[name].FailingSince,
 			DeadLettered: letters[r.UID], HasDLQ: a.HasDLQ, IsSync: a.IsSync, Disabled: !a.Enabled,
+			Fields: fields[name], InputTitle: a.InputTitle, OutputTitle: a.OutputTitle,
 		}
 		if r.Paused || !a.Enabled {
 			v.State = lease.StatePaused

@@ -282,7 +282,7 @@ func (c *Catalog) adoptRecord(ctx context.Context, store checkpoint.Store, entry
 // move.
 func (c *Catalog) moveStore(ctx context.Context, entry Entry, def definition, opts AdoptOptions) ([]Adoption, error) {
 	if def.sink.Repeat == route.RepeatByTransaction {
-		return nil, &Refusal{Route: entry.Name, Reason: def.Spec.Output.Type + " stores its position in its own transaction", Hint: "its positions cannot be moved"}
+		return nil, &Refusal{Route: entry.Name, Reason: def.Spec.Output.Title() + " stores its position in its own transaction", Hint: "its positions cannot be moved"}
 	}
 
 	spec, err := c.decodeStored(entry, withKey(def.YAML, "checkpoint_store", strconv.Quote(opts.Store)))

@@ -215,7 +215,7 @@ func (c *Catalog) resetPartition(ctx context.Context, store checkpoint.Store, en
 	if caps := def.sink; caps.Repeat == route.RepeatByName && !caps.MatchesParts || caps.Window != "" {
 		return nil, &Refusal{
 			Route:  entry.Name,
-			Reason: fmt.Sprintf("cannot reset only partition %s: %s detects repeated records by the series of the whole route", partition, def.Spec.Output.Type),
+			Reason: fmt.Sprintf("cannot reset only partition %s: %s detects repeated records by the series of the whole route", partition, def.Spec.Output.Title()),
 			Hint:   "reset all partitions of the route",
 		}
 	}

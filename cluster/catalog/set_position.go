@@ -155,7 +155,7 @@ func checkPosition(entry Entry, def definition, old checkpoint.Record, at messag
 	}
 
 	if last := old.PromisedEnd(); at.Compare(last) < 0 {
-		return refuseBefore(entry, def.Spec.Output.Type+" detects repeated records by the series of the whole route", last)
+		return refuseBefore(entry, def.Spec.Output.Title()+" detects repeated records by the series of the whole route", last)
 	}
 
 	return nil
@@ -234,7 +234,7 @@ func (c *Catalog) seek(ctx context.Context, spec *route.Spec, source connectors.
 
 	seeker, ok := connectors.As[connectors.Seeker](source)
 	if !ok {
-		return message.Position{}, &Refusal{Route: spec.Name, Reason: fmt.Sprintf("%s does not support setting a position", spec.Input.Type),
+		return message.Position{}, &Refusal{Route: spec.Name, Reason: fmt.Sprintf("%s does not support setting a position", spec.Input.Title()),
 			Hint: "mqbctl checkpoint reset starts at the beginning"}
 	}
 

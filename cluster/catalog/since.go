@@ -44,7 +44,7 @@ func CheckTimed(registry *connectors.Registry, spec *route.Spec) error {
 	}
 
 	return &Refusal{
-		Route: spec.Name, Reason: "this " + spec.Input.Type + " input cannot start or end at a time",
+		Route: spec.Name, Reason: "this " + spec.Input.Title() + " input cannot start or end at a time",
 		Hint: cmp.Or(source.TimeHint, "select the records with a filter on a field that has their time"),
 	}
 }
@@ -121,7 +121,7 @@ func (c *Catalog) timeSeeker(spec *route.Spec, source connectors.Source, since t
 	seeker, ok := connectors.As[connectors.TimeSeeker](source)
 	if !ok {
 		return nil, &Refusal{
-			Route: spec.Name, Reason: spec.Input.Type + " cannot move a single partition to a time",
+			Route: spec.Name, Reason: spec.Input.Title() + " cannot move a single partition to a time",
 			Hint: "move the whole route: mqbctl checkpoint set " + spec.Name + " " + FormatTime(since),
 		}
 	}

@@ -112,7 +112,7 @@ func (q *Queue) addPlace(e *route.Endpoint) error {
 	}
 
 	if err != nil {
-		q.notes = append(q.notes, fmt.Sprintf("cannot read the %s dlq: %v", e.Type, err))
+		q.notes = append(q.notes, fmt.Sprintf("cannot read the %s dlq: %v", e.Title(), err))
 		return sink.Close()
 	}
 
@@ -132,7 +132,7 @@ func (q *Queue) addPlace(e *route.Endpoint) error {
 	}
 
 	if q.isOnNode(e) && (len(q.cfg.Hosts) != 1 || q.cfg.Hosts[0] != q.cfg.Env.Node) {
-		q.notes = append(q.notes, "each node that has run the route has its own "+e.Type+" dlq; choose another node with --server"+q.describeHosts())
+		q.notes = append(q.notes, "each node that has run the route has its own "+e.Title()+" dlq; choose another node with --server"+q.describeHosts())
 	}
 
 	q.places = append(q.places, p)

@@ -88,7 +88,7 @@ func newPreviewer(spec *route.Spec, o Options) (*previewer, error) {
 
 	if !p.Registry.DeclaredInput(p.spec).Source.Previewable {
 		return nil, &catalog.Refusal{
-			Route: spec.Name, Reason: "a preview of this " + spec.Input.Type + " input could take records from the route, or disturb it",
+			Route: spec.Name, Reason: "a preview of this " + spec.Input.Title() + " input could take records from the route, or disturb it",
 			Hint: "put sample records into a file, and preview the route with that file as its input",
 		}
 	}
@@ -153,7 +153,7 @@ func (p *previewer) run(ctx context.Context) error {
 	case ctx.Err() != nil || reading.Err() == nil:
 		return err
 	case len(p.report.Records) == 0:
-		return connectors.Connection(fmt.Errorf("route %s: %s sent no record within %s (%s)", p.spec.Name, p.spec.Input.Type, p.Timeout,
+		return connectors.Connection(fmt.Errorf("route %s: %s sent no record within %s (%s)", p.spec.Name, p.spec.Input.Title(), p.Timeout,
 			p.advise("check its address, or raise --timeout", "check its address, or try again")))
 	default:
 		p.note(fmt.Sprintf("no more records arrived within %s%s", p.Timeout, p.advise(" (--timeout)", "")))

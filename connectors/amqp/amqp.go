@@ -170,6 +170,7 @@ func Type() connectors.Type {
 	return connectors.Type{
 		EndpointType: route.EndpointType{
 			Name:      "amqp",
+			Title:     "AMQP",
 			NewConfig: func() any { return new(Config) },
 			Inputs: []route.Example{
 				{YAML: `amqp: {url: "amqp://h:5672/%2f", queue: a}`},

@@ -223,6 +223,7 @@ func Type() connectors.Type {
 	return connectors.Type{
 		EndpointType: route.EndpointType{
 			Name:      "aws",
+			Title:     "Amazon SQS/SNS",
 			NewConfig: func() any { return new(Config) },
 			Inputs:    []route.Example{{YAML: `aws: {queue_url: "https://sqs.us-east-1.amazonaws.com/123456789012/a"}`}},
 			Outputs: []route.Example{

@@ -98,7 +98,7 @@ func (d decoder) addProperties(m *delivery.Message[*receipt], received *types.Me
 	dataTypes := map[string]string{}
 	for name, attribute := range received.MessageAttributes {
 		if strings.HasPrefix(name, route.SourcePrefix) {
-			d.dropped.Counter(name).Add(1) // no input accepts such names
+			d.dropped.CounterAt(connectors.DropSite{IsInput: true, Hint: "let the sender rename the attribute"}, name).Add(1) // no input accepts such names
 		} else if dataType := aws.ToString(attribute.DataType); dataType != textType {
 			dataTypes[name] = dataType
 		}

@@ -196,7 +196,7 @@ func (e *encoder) addMetadata(out *outgoing, pairs []destination.Pair, batch *me
 		}
 
 		if !utf8.Valid(value) {
-			e.dropped.Counter("metadata " + name).Add(1)
+			e.dropped.CounterAt(connectors.MetadataSite(), "metadata "+name).Add(1)
 			continue
 		}
 

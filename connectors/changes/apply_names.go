@@ -6,6 +6,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/mqbridge/mqb/message"
 )
 
 // ColumnNames finds the column of a field. It is safe for concurrent use.
@@ -45,6 +47,12 @@ func (n *ColumnNames) Find(field string) (column int, isExact bool) {
 	return -1, false
 }
 
+// Has reports whether Find finds a column.
+func (n *ColumnNames) Has(field string) bool {
+	column, _ := n.Find(field)
+	return column >= 0
+}
+
 // SameName reports whether two names differ at most in letter case, in spaces around them, and in
 // spaces in place of underscores, such as " Order ID" and "order_id".
 func SameName(a, b string) bool {
@@ -65,9 +73,17 @@ func appendFolded(dst []byte, name string) []byte {
 }
 
 // NoColumnError returns the error of a record of which no field has a column.
-func NoColumnError(fields, columns []string) error {
-	hint := "rename the fields or the columns; in a CSV file, check that the first row is the header"
-	if len(fields) == 1 {
+func NoColumnError(fields, columns []string) error { return NoColumnErrorFrom(nil, fields, columns) }
+
+// NoColumnErrorFrom is NoColumnError with advice that fits the record's table, which may be nil.
+func NoColumnErrorFrom(source *message.Table, fields, columns []string) error {
+	hint := "rename the fields or the columns"
+	isCSV := source != nil && source.Rest != nil && source.Rest.Spelling == message.SpellingCell
+	if isCSV {
+		hint += "; in a CSV file, check that the first row is the header"
+	}
+
+	if isCSV && len(fields) == 1 {
 		if at := strings.IndexAny(fields[0], ";,\t|"); at >= 0 {
 			hint = fmt.Sprintf("if this is the header of a CSV file, set its separator to %q; if it is a title, skip that row", fields[0][at:at+1])
 		}

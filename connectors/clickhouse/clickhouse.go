@@ -100,6 +100,7 @@ func Type() connectors.Type {
 	return connectors.Type{
 		EndpointType: route.EndpointType{
 			Name:      "clickhouse",
+			Title:     "ClickHouse",
 			NewConfig: func() any { return new(Config) },
 			Inputs:    []route.Example{{YAML: `clickhouse: {url: "http://h:8123", table: t, cursor_column: id}`}},
 			Outputs:   []route.Example{{YAML: `clickhouse: {url: "http://h:8123", table: o}`}},

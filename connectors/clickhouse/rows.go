@@ -68,6 +68,7 @@ func (w *writer) readTarget(ctx context.Context) (*target, error) {
 		w.warnOfExpiry(known, table.replacing.expiresBy)
 	}
 
+	w.claim.NoteColumns(w.config.Table, table.finder.Has)
 	w.target.Store(table)
 	return table, nil
 }
@@ -328,7 +329,7 @@ func (e *rowEncoder) dropFields(fields []fieldRoute, matched int) error {
 			names = append(names, unmatched.name)
 		}
 
-		return changes.NoColumnError(names, e.target.names)
+		return changes.NoColumnErrorFrom(e.table, names, e.target.names)
 	}
 
 	for i := range fields {

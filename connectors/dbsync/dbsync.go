@@ -158,6 +158,12 @@ func Type() connectors.Type {
 	}
 }
 
+// SystemTitle names the database for people.
+func (c *Config) SystemTitle() string {
+	system, _ := systems.FindTarget(c.URL) // each source can also be a target
+	return string(system.Name)
+}
+
 func sourceCapabilities(config any) route.SourceCapabilities {
 	system, _ := systems.FindSource(config.(*Config).URL)
 	return route.SourceCapabilities{

@@ -113,7 +113,9 @@ func (l *Losses) AddBytes(name []byte) {
 	counter := l.counters[string(name)]
 	if counter == nil {
 		shown := strings.TrimPrefix(string(name), Prefix)
-		counter = l.claim.Dropped.Counter(shown)
+		site := connectors.MetadataSite()
+		site.Leg, site.IsIntended = l.claim.Leg, shown == route.MessageIDKey // the user has not set it
+		counter = l.claim.Dropped.CounterAt(site, shown)
 		if len(l.counters) < maxLoggedNames {
 			l.counters[string(name)] = counter
 			l.claim.Log.Warn("field dropped: the output has no place for it", "field", shown)

@@ -471,7 +471,10 @@ func (e *csvEncoder) dropField(name, v []byte) error {
 
 	dropped := e.dropCounters[string(name)]
 	if dropped == nil {
-		dropped = e.droppedFields.Counter(string(name))
+		dropped = e.droppedFields.CounterAt(connectors.DropSite{
+			Object: "file", Hint: "list the columns that you want in `csv.columns`, and write to a new file",
+			IsIntended: len(e.configured) > 0 && !slices.Contains(e.configured, string(name)),
+		}, string(name))
 		if len(e.dropCounters) < maxDropCounters {
 			e.dropCounters[string(name)] = dropped
 		}

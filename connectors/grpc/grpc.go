@@ -291,6 +291,7 @@ func Type() connectors.Type {
 	return connectors.Type{
 		EndpointType: route.EndpointType{
 			Name:      "grpc",
+			Title:     "gRPC",
 			NewConfig: func() any { return new(Config) },
 			Inputs: []route.Example{
 				{Title: "`server_mode`", YAML: `grpc: {url: "0.0.0.0:50051", server_mode: true, topic: orders}`},

@@ -188,6 +188,7 @@ func Type() connectors.Type {
 	return connectors.Type{
 		EndpointType: route.EndpointType{
 			Name:      "http",
+			Title:     "HTTP",
 			NewConfig: func() any { return new(Config) },
 			Inputs: []route.Example{
 				{YAML: `http: {url: "0.0.0.0:8080"}`},

@@ -133,7 +133,7 @@ func (w *writer) fillRequest(r *request, batch *message.Batch, i int) (err error
 	clear(req.Header)
 	r.headers.begin(req.Header)
 	for _, name := range r.headers.setMetadata(batch, i, false) {
-		w.claim.Dropped.Counter("metadata " + name).Add(1)
+		w.claim.Dropped.CounterAt(connectors.MetadataSite(), "metadata "+name).Add(1)
 	}
 
 	if id, ok := batch.Meta(i, route.MessageIDKey); ok {

@@ -166,6 +166,7 @@ func Type() connectors.Type {
 	return connectors.Type{
 		EndpointType: route.EndpointType{
 			Name:      "ibmmq",
+			Title:     "IBM MQ",
 			NewConfig: func() any { return new(Config) },
 			Inputs: []route.Example{
 				{YAML: `ibmmq: {url: "h:5672", queue: A}`},

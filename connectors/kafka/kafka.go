@@ -101,6 +101,15 @@ func (c *Config) Validate(side route.Side) []error {
 	return errs
 }
 
+// NeededFields implements route.FieldNeeder. A template needs no warning, since a message without its value is bad.
+func (c *Config) NeededFields() []route.NeededField {
+	if strings.Contains(c.PartitionKey, "${") {
+		return nil
+	}
+
+	return route.NeededMetadata(c.PartitionKey)
+}
+
 // Remarks lists accepted options that have no effect.
 func (c *Config) Remarks(side route.Side) (remarks []string) {
 	if c.DelayedAck {
@@ -186,6 +195,7 @@ func Type() connectors.Type {
 	return connectors.Type{
 		EndpointType: route.EndpointType{
 			Name:      "kafka",
+			Title:     "Kafka",
 			NewConfig: func() any { return new(Config) },
 			Inputs:    []route.Example{{YAML: `kafka: {url: "b:9092", topic: t, group_id: g}`}},
 			Outputs: []route.Example{

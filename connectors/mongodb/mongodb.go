@@ -183,6 +183,7 @@ func Type() connectors.Type {
 	return connectors.Type{
 		EndpointType: route.EndpointType{
 			Name:      "mongodb",
+			Title:     "MongoDB",
 			NewConfig: func() any { return new(Config) },
 			Inputs: []route.Example{
 				{Title: "`capture_all`", YAML: `mongodb: {url: "mongodb://h", database: d, collection: c}`},

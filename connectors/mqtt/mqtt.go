@@ -224,6 +224,7 @@ func Type() connectors.Type {
 	return connectors.Type{
 		EndpointType: route.EndpointType{
 			Name:      "mqtt",
+			Title:     "MQTT",
 			NewConfig: func() any { return new(Config) },
 			Inputs: []route.Example{
 				{YAML: `mqtt: {url: "mqtt://h", topic: a/#}`},

@@ -89,6 +89,7 @@ func Type() connectors.Type {
 	return connectors.Type{
 		EndpointType: route.EndpointType{
 			Name:      "mysql_cdc",
+			Title:     "MySQL",
 			NewConfig: func() any { return new(Config) },
 			Inputs: []route.Example{
 				{YAML: `mysql_cdc: {url: "mysql://h/d", tables: orders}`},

@@ -271,7 +271,7 @@ func newReporter(route string, config *Config) capture.Reporter {
 	}
 
 	return capture.Reporter{
-		Prefix: "route " + route + ": mysql_cdc", GapHint: hint, RivalHint: "if no other run of this route has taken over, set another server_id",
+		Prefix: "route " + route + ": MySQL", GapHint: hint, RivalHint: "if no other run of this route has taken over, set another server_id",
 	}
 }
 

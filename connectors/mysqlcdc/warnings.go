@@ -27,7 +27,7 @@ func (s *source) Warnings(ctx context.Context) ([]string, error) {
 
 	warnings, err := server.warnings(ctx, listed)
 	for i, warning := range warnings {
-		warnings[i] = fmt.Sprintf("route %s: mysql_cdc: %s", s.spec.Name, warning)
+		warnings[i] = fmt.Sprintf("route %s: MySQL: %s", s.spec.Name, warning)
 	}
 
 	return warnings, err

@@ -176,6 +176,7 @@ func Type() connectors.Type {
 	return connectors.Type{
 		EndpointType: route.EndpointType{
 			Name:      "nats",
+			Title:     "NATS",
 			NewConfig: func() any { return new(Config) },
 			Inputs: []route.Example{
 				{Title: "JetStream", YAML: `nats: {url: "nats://h:4222", stream: s}`},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -48,6 +49,12 @@ var (
 
 // EncryptionConfig holds the keys of encrypted objects.
 type EncryptionConfig = crypt.Config
+
+// SystemTitle names the store for people.
+func (c *Config) SystemTitle() string {
+	scheme, _, _ := strings.Cut(c.URL, "://")
+	return map[string]string{"s3": "S3", "gs": "Google Cloud Storage", "az": "Azure Blob Storage"}[scheme]
+}
 
 // Remarks warns about keys with which the route can't start, and settings without an effect.
 func (c *Config) Remarks(side route.Side) []string {
@@ -127,6 +134,7 @@ func Type() connectors.Type {
 	return connectors.Type{
 		EndpointType: route.EndpointType{
 			Name:      "object_store",
+			Title:     "object store",
 			NewConfig: func() any { return new(Config) },
 			Inputs:    []route.Example{{YAML: `object_store: {url: "s3://b/in"}`}},
 			Outputs: []route.Example{

@@ -98,6 +98,7 @@ func Type() connectors.Type {
 	return connectors.Type{
 		EndpointType: route.EndpointType{
 			Name:      "postgres_cdc",
+			Title:     "PostgreSQL",
 			NewConfig: func() any { return new(Config) },
 			Inputs: []route.Example{
 				{YAML: `postgres_cdc: {url: "postgres://h/d", publication: p}`},

@@ -150,7 +150,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 func (s *source) Close() error { return nil }
 
 func (s *source) describe(operation string, err error) error {
-	return fmt.Errorf("route %s: postgres_cdc: %s: %w", s.spec.Name, operation, err)
+	return fmt.Errorf("route %s: PostgreSQL: %s: %w", s.spec.Name, operation, err)
 }
 
 // gap says what to do about lost changes.

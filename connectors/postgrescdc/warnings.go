@@ -25,7 +25,7 @@ func (s *source) Warnings(ctx context.Context) (warnings []string, err error) {
 	defer conn.Close(ctx)
 
 	warn := func(text string) {
-		warnings = append(warnings, fmt.Sprintf("route %s: postgres_cdc: %s", s.spec.Name, text))
+		warnings = append(warnings, fmt.Sprintf("route %s: PostgreSQL: %s", s.spec.Name, text))
 	}
 
 	if err := s.warnAboutSlot(ctx, conn, warn); err != nil {

@@ -62,6 +62,7 @@ func Type() connectors.Type {
 	return connectors.Type{
 		EndpointType: route.EndpointType{
 			Name:      "redis_streams",
+			Title:     "Redis",
 			NewConfig: func() any { return new(Config) },
 			Inputs: []route.Example{
 				{YAML: `redis_streams: {url: "redis://h:6379", stream: a}`},

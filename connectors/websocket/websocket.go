@@ -89,6 +89,7 @@ func Type() connectors.Type {
 	return connectors.Type{
 		EndpointType: route.EndpointType{
 			Name:      "websocket",
+			Title:     "WebSocket",
 			NewConfig: func() any { return new(Config) },
 			Inputs:    []route.Example{{YAML: `websocket: {url: "0.0.0.0:9000"}`}},
 			Outputs:   []route.Example{{YAML: `websocket: {url: "wss://h/events"}`}},

@@ -165,6 +165,7 @@ func Type() connectors.Type {
 	return connectors.Type{
 		EndpointType: route.EndpointType{
 			Name:      "zeromq",
+			Title:     "ZeroMQ",
 			NewConfig: func() any { return new(Config) },
 			Inputs:    []route.Example{{YAML: `zeromq: {url: "tcp://127.0.0.1:5555", bind: true}`}},
 			Outputs:   []route.Example{{YAML: `zeromq: {url: "tcp://127.0.0.1:5556"}`}},

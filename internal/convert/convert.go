@@ -121,6 +121,15 @@ func (v Value) notation() message.Notation {
 	return *v.From.Notation
 }
 
+// advise chooses a hint. The settings of CSV help only with a value that was read as a cell.
+func (v Value) advise(forCell, forOthers string) string {
+	if v.From != nil && v.From.Spelling == message.SpellingCell {
+		return forCell
+	}
+
+	return forOthers
+}
+
 // Converter converts values for one output. It allocates nothing once its buffers have grown. It is not
 // safe for concurrent use.
 type Converter struct {

@@ -374,7 +374,8 @@ func (c *Converter) fitOddMoment(v Value, text []byte, to *message.Column) (Valu
 	case needsOrder(text) && order != "":
 		return Value{}, v.refuse("correct it, or csv.date_format", "which is not a date with a year of four digits in the order %s", order)
 	case needsOrder(text) && !c.HasDateOrder && !isClear:
-		return Value{}, v.refuse("set csv.date_format on the input, such as DD.MM.YYYY, or write dates as YYYY-MM-DD", "in which day and month could be swapped")
+		hint := v.advise("set csv.date_format on the input, such as DD.MM.YYYY", "add the step parse_date")
+		return Value{}, v.refuse(hint+", or write dates as YYYY-MM-DD", "in which day and month could be swapped")
 	case c.rounds():
 	case to.Type == message.TypeDate && hasClockText(text), writtenFraction(text) > to.Scale && !c.tolerateSeconds(to.Scale):
 		return Value{}, Inexact(v, to)

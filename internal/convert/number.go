@@ -259,7 +259,7 @@ func (c *Converter) fitWord(v Value, text []byte, to *message.Column) (Value, er
 	case isBool && (to.Native == mysqlBoolean || to.Type == message.TypeInt && bytes.EqualFold(text, truth)):
 		return v.as(to.Type, boolDigit(Value{Text: truth})), nil
 	case bytes.IndexByte(text, ',') > 0 && len(bytes.Trim(text, "+-0123456789.,")) == 0 && !v.notation().DecimalComma:
-		return Value{}, v.refuse("if the comma is the decimal sign, set csv.decimal_comma: true on the input", "which is not a number")
+		return Value{}, v.refuse("if the comma is the decimal sign, "+v.advise("set csv.decimal_comma: true on the input", "make it a point with the step replace"), "which is not a number")
 	}
 
 	return v.forServer(), nil

@@ -193,7 +193,7 @@ func (f *follower) rebuild(ctx context.Context, table *tableState) error {
 
 	f.Log.Info("a table is rebuilt with new types or a new key", "table", table.Name.String())
 	table.HasLeftover = true
-	return explainOrder(f.session.(db.Rebuilder).Rebuild(ctx, f.staged(table, f.withNullDates(table.Live))))
+	return nameTable(explainOrder(f.session.(db.Rebuilder).Rebuild(ctx, f.staged(table, f.withNullDates(table.Live)))), table.Name)
 }
 
 func (f *follower) reveal(ctx context.Context, table *tableState) error {

@@ -105,7 +105,7 @@ func (s *Sync) Run(ctx context.Context, job Job) error {
 		return &fault.Error{Class: fault.ClassGap, Err: err, Hint: gapHint}
 	}
 
-	return err
+	return r.nameTables(err)
 }
 
 func (r *run) closeSession() {

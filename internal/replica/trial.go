@@ -39,6 +39,7 @@ func (s *Sync) Try(ctx context.Context) (accepted int, problems db.Problems, err
 	staging := db.OwnPrefix + "trial_" + strings.ToLower(rand.Text())
 	for _, table := range pending {
 		err := trier.Try(ctx, db.Staged{Placement: table, Staging: db.Name{Schema: table.Name.Schema, Table: staging}})
+		err = nameTable(err, table.Name)
 		switch hinted, hasHint := errors.AsType[*fault.Error](err); {
 		case err == nil:
 			accepted++

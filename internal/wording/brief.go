@@ -46,6 +46,9 @@ func replace(pattern, template string) shortening {
 	return shortening{compiled, func(_ string, groups []string) string { return compiled.ReplaceAllString(groups[0], template) }}
 }
 
+// sqlSystem begins the errors of a SQL endpoint. Older releases name its type.
+const sqlSystem = `(?:sqlx|PostgreSQL:|MySQL:|SQLite:) `
+
 // shortenings remove steps that only a developer needs, and what is said twice. Their order matters.
 var shortenings = []shortening{
 	replace(`\b(prepare sink|open sink|file sink): `, "output: "),
@@ -57,10 +60,10 @@ var shortenings = []shortening{
 
 		return groups[0]
 	}},
-	replace(`\b(open (the )?checkpoint store: )?sqlx open the checkpoint table: (checkpoint table )`, "$3"),
+	replace(`\b(open (the )?checkpoint store: )?`+sqlSystem+`open the checkpoint table: (checkpoint table )`, "$3"),
 	// The table is not to blame for a failed login.
 	replace(`\bcheckpoint table \S+ in (\S+): (mysql: durability settings: )?(dial tcp |FATAL: )`, "$1: $3"),
-	replace(`\b(checkpoint table \S+ in \S+: |(sqlx |postgres_cdc: )?connect: )(postgres: connect to )`, "$3"),
+	replace(`\b(checkpoint table \S+ in \S+: |(`+sqlSystem+`|postgres_cdc: )?connect: )(postgres: connect to )`, "$3"),
 	{regexp.MustCompile(`\bopen (\S+): open(?:at)? (\S+): `), func(_ string, groups []string) string {
 		if groups[1] != groups[2] {
 			return groups[0]
@@ -68,7 +71,7 @@ var shortenings = []shortening{
 
 		return "open " + groups[1] + ": "
 	}},
-	replace(`\bsqlx look at (table )`, "$1"),
+	replace(`\b`+sqlSystem+`look at (table )`, "$1"),
 	replace(`: (FATAL|ERROR|unable to dial): `, ": "),
 	{regexp.MustCompile(`\bdial tcp (\S+): (connect: )?`), func(before string, groups []string) string {
 		if address := groups[1]; !strings.Contains(before, address) {

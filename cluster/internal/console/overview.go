@@ -107,8 +107,17 @@ func summarizeRoutes(rows []routeRow) headline {
 		}
 	}
 
-	if n := countIf(rows, func(row routeRow) bool { return row.Letters.Count > 0 }); n > 0 {
-		return headline{Tone: toneWarning, Text: "Nothing is stopped, but " + strings.ToLower(shareOf(n, len(rows), "has", "have")) + " dead letters"}
+	for _, kind := range []struct {
+		object  string
+		matches func(routeRow) bool
+	}{
+		{"dropped fields", routeRow.DropsFields},
+		{"dead letters", func(row routeRow) bool { return row.Letters.Count > 0 }},
+		{"a step that doesn't find its field", func(row routeRow) bool { return row.Fields != nil }},
+	} {
+		if n := countIf(rows, kind.matches); n > 0 {
+			return headline{Tone: toneWarning, Text: "Nothing is stopped, but " + strings.ToLower(shareOf(n, len(rows), "has", "have")) + " " + kind.object}
+		}
 	}
 
 	return summarizeHealthyRoutes(rows)

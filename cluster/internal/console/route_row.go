@@ -51,6 +51,10 @@ func newRouteRow(route api.Route, letters api.WaitingLetters) routeRow {
 		row.Label, row.Tone = "Stopped", toneFailed
 	case route.Trouble != nil:
 		row.Label, row.Tone = "Degraded", toneWarning
+	case row.Tone == toneOK && route.DropsFields():
+		row.Label, row.Tone = "Drops fields", toneWarning
+	case row.Tone == toneOK && route.Fields != nil:
+		row.Label, row.Tone = "Field not found", toneWarning
 	}
 
 	return row
@@ -65,7 +69,7 @@ func (r routeRow) urgency() int {
 		return 0
 	case r.Trouble != nil:
 		return 1
-	case r.Letters.Count > 0:
+	case r.Letters.Count > 0, r.Fields != nil:
 		return 2
 	case r.Tone != toneIdle:
 		return 3

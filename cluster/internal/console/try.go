@@ -9,6 +9,7 @@ import (
 )
 
 type tryPage struct {
+	OutputTitle  string
 	Routes       []string
 	Route, Since string
 	// Preview is nil until the records have been read.
@@ -53,6 +54,10 @@ func (v *visit) renderTry(readsRecords bool) error {
 
 	content := tryPage{Route: v.routeName(), Since: v.query("since")}
 	for _, route := range routes.Routes {
+		if route.Name == content.Route {
+			content.OutputTitle = route.OutputTitle
+		}
+
 		if !route.IsSync {
 			content.Routes = append(content.Routes, route.Name)
 		}

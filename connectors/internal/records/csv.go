@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/format/csvjson"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
@@ -189,7 +190,8 @@ func (c *csvRecords) handleMismatch(res csvjson.Result, row []byte) error {
 		values, _ := c.scanner.Fields(beyond, true)
 		for i, v := range values {
 			if v != "" {
-				c.claim.Dropped.Counter(fmt.Sprintf("column %d", columns+i+1)).Add(1)
+				site := connectors.DropSite{IsInput: true, Object: "file", Hint: "name all columns in `csv.columns`, or refuse such records with `csv.on_mismatch: fail`"}
+				c.claim.Dropped.CounterAt(site, fmt.Sprintf("column %d", columns+i+1)).Add(1)
 			}
 		}
 	}

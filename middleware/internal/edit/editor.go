@@ -192,25 +192,12 @@ func (e *editor) checkMissing(r *record) error {
 func (e *editor) warnOfMissing(sample []byte) {
 	for k, field := range e.fields {
 		if !e.seen[k] {
-			hint := cmp.Or(wording.DidYouMean(field, listFields(nil, "", sample)), "check its spelling")
+			hint := cmp.Or(wording.DidYouMean(field, jsontext.SomePaths(sample)), "check its spelling")
 			e.warn("field "+field, fmt.Sprintf("the first records have no field %s (%s)", field, hint))
 		}
 	}
 
 	e.seen = nil
-}
-
-// listFields appends some paths of an object, for suggestions.
-func listFields(fields []string, prefix string, object []byte) []string {
-	const maxFields, maxLength = 200, 100
-	for members, _ := jsontext.NewMembers(object); len(fields) < maxFields && members.Next(); {
-		if len(prefix)+len(members.Name) < maxLength {
-			field := prefix + string(members.Name)
-			fields = listFields(append(fields, field), field+".", members.Value)
-		}
-	}
-
-	return fields
 }
 
 // oneLine removes the line ends from the JSON in dst[start:], so that it fits into a file of lines.

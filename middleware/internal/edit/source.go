@@ -12,9 +12,10 @@ import (
 
 // source computes a value for a message. It has a constant, a template or an expression.
 type source struct {
-	constant   []byte // JSON
-	template   *route.Template
-	expression *route.Expression
+	constant       []byte // JSON
+	template       *route.Template
+	expression     *route.Expression
+	expressionText string
 
 	copies path // set if the template is only a field, which then keeps its type
 	reads  []route.KeyPart
@@ -74,7 +75,7 @@ func compileExpression(text string) (source, error) {
 		return source{}, err
 	}
 
-	s, origin := source{expression: expression, varies: expression.Varies()}, expression.Origin("")
+	s, origin := source{expression: expression, expressionText: text, varies: expression.Varies()}, expression.Origin("")
 	for _, name := range origin.Fields {
 		s.reads = append(s.reads, route.KeyPart{Namespace: "payload", Name: name})
 	}

@@ -145,6 +145,10 @@ func RoutesCommand(c *cli.App) *cobra.Command {
 				return cl.Route(ctx, args[0])
 			}, func(w io.Writer, v api.Route) {
 				RoutesTable(w, briefRoutes(c, v))
+				if v.InputTitle != "" {
+					fmt.Fprintf(w, "\n%s → %s", cli.SafeText(v.InputTitle), cli.SafeText(v.OutputTitle))
+				}
+
 				fmt.Fprintf(w, "\nuid %s, series %s\n\n%s", v.UID, v.Series, v.Spec)
 			})
 		}),
@@ -170,6 +174,9 @@ func RoutesTable(w io.Writer, routes []api.Route) {
 
 	for _, r := range routes {
 		printTrouble(w, r, time.Now())
+		for _, warning := range r.Warnings() {
+			fmt.Fprintf(w, "\nwarning: %s: %s\n  next:  %s\n", cli.SafeText(r.Name), cli.SafeText(warning.Cause), cli.SafeText(warning.Next))
+		}
 	}
 }
 

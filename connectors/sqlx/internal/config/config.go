@@ -116,6 +116,9 @@ func (c *Config) RecordKey() *route.RecordKey {
 	return nil
 }
 
+// SystemTitle names the database for people.
+func (c *Config) SystemTitle() string { return (*Endpoint)(c).Dialect().String() }
+
 // Remarks warns about a query that takes the changes of one transaction for the same.
 func (c *Config) Remarks(side route.Side) (remarks []string) {
 	if side == route.Input || c.InsertQuery == "" || c.stmt == nil {

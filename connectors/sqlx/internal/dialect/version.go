@@ -19,7 +19,7 @@ type LowestVersions struct {
 }
 
 var (
-	CursorVersions = LowestVersions{Feature: "the sqlx input", Postgres: "11", MySQL: "5.7", MariaDB: "10.3"}
+	CursorVersions = LowestVersions{Feature: "this input", Postgres: "11", MySQL: "5.7", MariaDB: "10.3"}
 	// QueueVersions have SKIP LOCKED.
 	QueueVersions = LowestVersions{Feature: "a queue table", Postgres: "11", MySQL: "8.0", MariaDB: "10.6"}
 )

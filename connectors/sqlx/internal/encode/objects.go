@@ -73,6 +73,7 @@ func NewRowEncoder(x *Target, cfg *config.Endpoint, claim *connectors.Claim, dro
 	e := newObjectEncoder(x, func(name string) *atomic.Int64 {
 		return dropped.Counter(claim, x.Table.Name, name, "add the column, or set extra_column")
 	})
+	claim.NoteColumns(x.Table.Name, x.names.Has)
 	e.Configure(cfg, claim.Rounded)
 	if cfg.Dialect() != dialect.Postgres {
 		e.copy, e.literals = false, cfg.Dialect().Literals()
@@ -146,7 +147,7 @@ func (e *objectEncoder) readObject(payload []byte) error {
 func (e *objectEncoder) checkFields(payload []byte) error {
 	target := e.target
 	if !e.hasColumn && (e.unmatched != nil || len(e.dropped) > 0) {
-		return changes.NoColumnError(namesOfFields(payload), target.allNames())
+		return changes.NoColumnErrorFrom(e.row.Table, namesOfFields(payload), target.allNames())
 	}
 
 	if e.unmatched != nil {

@@ -25,7 +25,7 @@ var letterColumns = []struct{ name, token string }{
 
 // TableError refuses the table of a dlq, and shows one that would do.
 func TableError(out *output.Output, err error) error {
-	return connectors.Permanent(fmt.Errorf("route %s: sqlx look at table %s: %w", out.Spec.Name, out.Config.QuotedTable(), err),
+	return connectors.Permanent(fmt.Errorf("route %s: %s: look at table %s: %w", out.Spec.Name, out.Dialect, out.Config.QuotedTable(), err),
 		"create a table for dead letters: CREATE TABLE "+out.Config.QuotedTable()+out.Dialect.Phrases().LetterTable)
 }
 

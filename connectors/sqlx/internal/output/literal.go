@@ -59,7 +59,7 @@ func NewLiteral(cfg *config.Endpoint, site connectors.Site) (*Literal, error) {
 	}
 
 	if err != nil {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", site.Spec.Name, err), "")
+		return nil, connectors.Permanent(fmt.Errorf("route %s: %s: %w", site.Spec.Name, cfg.Dialect(), err), "")
 	}
 
 	return o, nil

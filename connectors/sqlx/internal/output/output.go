@@ -29,7 +29,7 @@ func (o *Output) WrapError(op string, err error) error {
 		return nil
 	}
 
-	wrapped := fmt.Errorf("route %s: sqlx %s: %w", o.Spec.Name, op, WithDetail(postgres.ShortenConnectError(err)))
+	wrapped := fmt.Errorf("route %s: %s: %s: %w", o.Spec.Name, o.Dialect, op, WithDetail(postgres.ShortenConnectError(err)))
 	switch o.Dialect.Classify(err) {
 	case connectors.ClassConnection:
 		return connectors.Connection(wrapped)

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"regexp"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -19,6 +20,7 @@ import (
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/db/pool"
 	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 // Postgres is a database of PostgreSQL.
@@ -34,12 +36,12 @@ type Postgres struct {
 func NewPostgres(cfg *config.Endpoint, site connectors.Site) (*Postgres, error) {
 	spec := site.Spec
 	if err := cfg.Parse(); err != nil {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", spec.Name, err), "")
+		return nil, connectors.Permanent(fmt.Errorf("route %s: PostgreSQL: %w", spec.Name, err), "")
 	}
 
 	settings, err := cfg.TLS.ClientIfGiven(spec.Access)
 	if err != nil {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", spec.Name, err), "")
+		return nil, connectors.Permanent(fmt.Errorf("route %s: PostgreSQL: %w", spec.Name, err), "")
 	}
 
 	o := &Postgres{Output: Output{Config: cfg, Spec: spec, Dialect: dialect.Postgres}, tls: settings, sharing: cfg.Sharing(site)}
@@ -56,7 +58,7 @@ func NewPostgres(cfg *config.Endpoint, site connectors.Site) (*Postgres, error) 
 		LockTimeout: config.LockTimeout, StatementTimeout: timeout, IdleInTransaction: silence,
 	})
 	if err != nil {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", spec.Name, err), "")
+		return nil, connectors.Permanent(fmt.Errorf("route %s: PostgreSQL: %w", spec.Name, err), "")
 	}
 
 	o.Client = o.Server.NewClient(cfg.WriterSharing(o.sharing))
@@ -87,14 +89,20 @@ func (o *Postgres) Inspect(ctx context.Context, look func(*pgx.Conn) error) erro
 
 // WithDetail adds the details that the server sent with its message.
 func WithDetail(err error) error {
-	var pg *pgconn.PgError
-	if !errors.As(err, &pg) || pg.Detail == "" && pg.Where == "" {
-		return err
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Detail+pg.Where != "" {
+		err = fmt.Errorf("%w: %s", err, cmp.Or(pg.Detail, pg.Where))
 	}
 
-	detail := cmp.Or(pg.Detail, pg.Where)
-	return fmt.Errorf("%w: %s", err, detail)
+	return fault.Reword(err, func(text string) string {
+		return stageTable.ReplaceAllString(stageLine.ReplaceAllString(text, ""), "(temporary table)")
+	})
 }
+
+// Rows with a key pass a temporary table. Its name and its line numbers tell the user nothing.
+var (
+	stageLine  = regexp.MustCompile(`(: |\n)COPY mqb_stage_\w+, line \d+`)
+	stageTable = regexp.MustCompile(`(pg_temp\w*\.)?mqb_stage_\w+`)
+)
 
 // wholePayload reports whether the output writes each payload unchanged into one column.
 func (o *Postgres) wholePayload() bool { return o.Config.InsertQuery == "" && o.Config.Columns == "" }

@@ -44,7 +44,7 @@ func (c *committer) findRefusedRows(ctx context.Context, txn *tx.Txn, swap *conn
 		return c.checkTakeover(ctx, swap, "find the refused row", searchErr)
 	case len(bad) == 0:
 		// Another session caused the error, for example with a row that is gone now.
-		return fmt.Errorf("route %s: sqlx %s of partition %s: the server refused the rows once, then accepted them: %w", c.claim.Route, op, c.claim.Partition.ID, output.WithDetail(err))
+		return fmt.Errorf("route %s: %s: %s of partition %s: the server refused the rows once, then accepted them: %w", c.claim.Route, c.out.Dialect, op, c.claim.Partition.ID, output.WithDetail(err))
 	}
 
 	return &connectors.RowsError{Rows: bad}

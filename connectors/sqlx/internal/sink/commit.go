@@ -255,7 +255,7 @@ func (c *committer) checkTakeover(ctx context.Context, swap *connectors.Swap, op
 
 func (c *committer) wrapError(op string, err error) error {
 	if c.state.closed.Load() {
-		return fmt.Errorf("route %s: sqlx %s: closed: %w", c.claim.Route, op, context.Canceled)
+		return fmt.Errorf("route %s: %s: %s: closed: %w", c.claim.Route, c.out.Dialect, op, context.Canceled)
 	}
 
 	return c.out.WrapError(op+" of partition "+c.claim.Partition.ID, err)

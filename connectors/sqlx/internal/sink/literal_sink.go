@@ -44,7 +44,7 @@ func newLiteralSink(cfg *config.Endpoint, site connectors.Site) (connectors.Sink
 	}
 
 	if input := config.Of(site.Spec.Input.Config); input != nil && cfg.Loads() && sink.Dialect == dialect.SQLite && input.SystemName() == cfg.SystemName() {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: load_mode locks the SQLite file until the input has ended, but the input reads the same file", site.Spec.Name),
+		return nil, connectors.Permanent(fmt.Errorf("route %s: load_mode locks the SQLite file until the input has ended, but the input reads the same file", site.Spec.Name),
 			"write to another file, or remove load_mode")
 	}
 
@@ -262,7 +262,7 @@ func (s *literalSink) newPlan(ctx context.Context, conn *sql.Conn) (*literalPlan
 			hint = "create the table, correct its name, or set auto_create_table"
 		}
 
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx %s: %w", s.Spec.Name, op, err), hint)
+		return nil, connectors.Permanent(fmt.Errorf("route %s: %s: %s: %w", s.Spec.Name, s.Dialect, op, err), hint)
 	case err != nil:
 		return nil, s.WrapError(op, err)
 	}
@@ -278,7 +278,7 @@ func (s *literalSink) newPlan(ctx context.Context, conn *sql.Conn) (*literalPlan
 	}
 
 	if strings.Contains(strings.ToUpper(stmt.Tail), "ON DUPLICATE KEY") && !slices.ContainsFunc(t.Keys, func(key catalog.UniqueKey) bool { return !key.Generated }) {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: table %s has no unique index whose values come from messages, so ON DUPLICATE KEY would never find a row", s.Spec.Name, t.Name),
+		return nil, connectors.Permanent(fmt.Errorf("route %s: %s: table %s has no unique index whose values come from messages, so ON DUPLICATE KEY would never find a row", s.Spec.Name, s.Dialect, t.Name),
 			"CREATE UNIQUE INDEX … ON "+t.Name+" (…)")
 	}
 
@@ -303,7 +303,7 @@ func (s *literalSink) planStatement(ctx context.Context, conn *sql.Conn, stmt *s
 	plan := &literalPlan{table: t, stmt: stmt, types: catalog.ValueTypes(stmt, t, s.Dialect)}
 	plan.insertion, plan.around = syntax.NewInsertion(stmt, s.Dialect)
 	if t.Name != "" && stmt.Tokens == nil && !t.HasColumn("payload") {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: table %s has no column payload", s.Spec.Name, t.Name),
+		return nil, connectors.Permanent(fmt.Errorf("route %s: %s: table %s has no column payload", s.Spec.Name, s.Dialect, t.Name),
 			"set columns: auto to write each field to the column of its name, or add the column payload for whole records")
 	}
 
@@ -319,7 +319,7 @@ func (s *literalSink) planStatement(ctx context.Context, conn *sql.Conn, stmt *s
 func (s *literalSink) planColumns(ctx context.Context, conn *sql.Conn, t *catalog.Table) (*literalPlan, error) {
 	target, err := encode.NewTarget(t, s.Config)
 	if err != nil {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", s.Spec.Name, err), "")
+		return nil, connectors.Permanent(fmt.Errorf("route %s: %s: %w", s.Spec.Name, s.Dialect, err), "")
 	}
 
 	target.Codecs = nil // rows are text
@@ -334,7 +334,7 @@ func (s *literalSink) planColumns(ctx context.Context, conn *sql.Conn, t *catalo
 	}
 
 	if !slices.ContainsFunc(t.Keys, func(index catalog.UniqueKey) bool { return sameColumns(index.Covered, key) }) {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: table %s has no unique index on exactly the key (%s)", s.Spec.Name, t.Name, strings.Join(key, ", ")),
+		return nil, connectors.Permanent(fmt.Errorf("route %s: %s: table %s has no unique index on exactly the key (%s)", s.Spec.Name, s.Dialect, t.Name, strings.Join(key, ", ")),
 			"CREATE UNIQUE INDEX "+s.Dialect.QuoteNames(s.Config.TableName().Table+"_key")+" ON "+t.Name+" ("+s.Dialect.QuoteNames(key...)+")")
 	}
 

@@ -165,7 +165,7 @@ func (w *literalWriter) keepInLoad(ctx context.Context, txn *tx.Txn, swap *conne
 func (w *literalWriter) returnToSavepoint(ctx context.Context) error {
 	if err := w.exec(ctx, returnToLoadSavepoint); err != nil && w.sink.Dialect.Classify(err) != connectors.ClassConnection {
 		w.life.End()
-		return fmt.Errorf("route %s: sqlx: the server ended the transaction of the load, so the load starts again: %v", w.claim.Route, err)
+		return fmt.Errorf("route %s: %s: the server ended the transaction of the load, so the load starts again: %v", w.claim.Route, w.out.Dialect, err)
 	}
 
 	return nil

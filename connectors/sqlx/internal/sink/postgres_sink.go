@@ -168,7 +168,7 @@ func (p *postgresPrepared) readTables(ctx context.Context, conn *pgx.Conn) error
 		p.unsafe = "fsync = " + fsync
 		// Never lower a guarantee silently (invariant 9).
 		if p.sink.Spec.RequiredDelivery == route.ExactlyOnce {
-			return connectors.Permanent(fmt.Errorf("route %s: sqlx: the server runs with %s, so a crash may lose a commit", p.sink.Spec.Name, p.unsafe),
+			return connectors.Permanent(fmt.Errorf("route %s: PostgreSQL: the server runs with %s, so a crash may lose a commit", p.sink.Spec.Name, p.unsafe),
 				"required_delivery: exactly-once needs fsync = on")
 		}
 	}
@@ -216,7 +216,7 @@ func (s *PostgresSink) planStatement(ctx context.Context, conn *pgx.Conn, stmt *
 	}
 
 	if len(oids) != stmt.ValueCount() {
-		return plan{}, connectors.Permanent(fmt.Errorf("route %s: sqlx: insert_query has %d values for %d columns of table %s", s.Spec.Name, stmt.ValueCount(), len(oids), stmt.Table),
+		return plan{}, connectors.Permanent(fmt.Errorf("route %s: PostgreSQL: insert_query has %d values for %d columns of table %s", s.Spec.Name, stmt.ValueCount(), len(oids), stmt.Table),
 			"list the columns in insert_query")
 	}
 
@@ -251,7 +251,7 @@ func (s *PostgresSink) findTarget(ctx context.Context, conn *pgx.Conn) (*encode.
 	case errors.Is(err, dialect.ErrNoTable) && s.Config.AutoCreateTable:
 		return nil, nil
 	case errors.Is(err, dialect.ErrNoTable):
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx %s: %w", s.Spec.Name, op, err), "create the table, correct its name, or set auto_create_table")
+		return nil, connectors.Permanent(fmt.Errorf("route %s: PostgreSQL: %s: %w", s.Spec.Name, op, err), "create the table, correct its name, or set auto_create_table")
 	case err != nil:
 		return nil, s.WrapError(op, err)
 	}
@@ -262,7 +262,7 @@ func (s *PostgresSink) findTarget(ctx context.Context, conn *pgx.Conn) (*encode.
 
 	x, err := encode.NewTarget(table, s.Config)
 	if err != nil {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", s.Spec.Name, err), "")
+		return nil, connectors.Permanent(fmt.Errorf("route %s: PostgreSQL: %w", s.Spec.Name, err), "")
 	}
 
 	key := s.Config.Key
@@ -271,7 +271,7 @@ func (s *PostgresSink) findTarget(ctx context.Context, conn *pgx.Conn) (*encode.
 	}
 
 	if !table.IsUnique(key...) {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: table %s has no unique index on exactly the key (%s)", s.Spec.Name, table.Name, strings.Join(key, ", ")),
+		return nil, connectors.Permanent(fmt.Errorf("route %s: PostgreSQL: table %s has no unique index on exactly the key (%s)", s.Spec.Name, table.Name, strings.Join(key, ", ")),
 			fmt.Sprintf("CREATE UNIQUE INDEX ON %s (%s)", table.Name, dialect.Postgres.QuoteNames(key...)))
 	}
 
@@ -285,7 +285,7 @@ func (s *PostgresSink) checkCopy(ctx context.Context, conn *pgx.Conn, table stri
 	case err != nil:
 		return s.WrapError("look at table "+table, err)
 	case why != "":
-		return connectors.Permanent(fmt.Errorf("route %s: sqlx: COPY cannot write to %s, which %s", s.Spec.Name, table, why), "use an insert_query without bulk_copy")
+		return connectors.Permanent(fmt.Errorf("route %s: PostgreSQL: COPY cannot write to %s, which %s", s.Spec.Name, table, why), "use an insert_query without bulk_copy")
 	}
 
 	return nil

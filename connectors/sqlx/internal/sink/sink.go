@@ -27,12 +27,12 @@ import (
 )
 
 // outputVersions are the oldest servers to write to. PostgreSQL's catalog must know generated columns.
-var outputVersions = dialect.LowestVersions{Feature: "the sqlx output", Postgres: "12", MySQL: "5.7", MariaDB: "10.3"}
+var outputVersions = dialect.LowestVersions{Feature: "this output", Postgres: "12", MySQL: "5.7", MariaDB: "10.3"}
 
 // New returns the output that writes to a table.
 func New(cfg *config.Endpoint, site connectors.Site) (connectors.Sink, error) {
 	if site.Leg == connectors.LegDeadLetters && cfg.CheckApply("key", nil) != nil {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: a dlq stores each dead letter as a row, and applies no changes", site.Spec.Name),
+		return nil, connectors.Permanent(fmt.Errorf("route %s: a dlq stores each dead letter as a row, and applies no changes", site.Spec.Name),
 			"remove operation, on_delete, deleted_column and on_truncate from the dlq")
 	}
 

@@ -43,11 +43,11 @@ type drainSource struct {
 
 func newDrainSource(rows *source, site connectors.Site) (connectors.Source, error) {
 	if site.IsNested {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: order_column cannot be used inside another input", site.Spec.Name), "use a route of its own for the table")
+		return nil, connectors.Permanent(fmt.Errorf("route %s: order_column cannot be used inside another input", site.Spec.Name), "use a route of its own for the table")
 	}
 
 	if rows.cfg.Partitions > 1 && !site.Spec.ExitOnEmpty {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: partitions with order_column needs a route that ends, since all new rows would be in the last range", site.Spec.Name),
+		return nil, connectors.Permanent(fmt.Errorf("route %s: partitions with order_column needs a route that ends, since all new rows would be in the last range", site.Spec.Name),
 			"set exit_on_empty: true (in a copy, --drain), or remove partitions")
 	}
 
@@ -255,7 +255,7 @@ func (r *drainReader) inheritSent() error {
 	if !bytes.HasPrefix(token, sent.token) {
 		return &connectors.Error{
 			Class: connectors.ClassForeign,
-			Err:   fmt.Errorf("route %s: sqlx: the stored position is not for this order_column and primary key: %w", r.claim.Spec.Name, checkpoint.ErrForeign),
+			Err:   fmt.Errorf("route %s: %s: the stored position is not for this order_column and primary key: %w", r.claim.Spec.Name, r.source.rows.cfg.Dialect(), checkpoint.ErrForeign),
 			Hint:  "undo the change, or send all rows of the table with mqbctl checkpoint reset " + r.claim.Spec.Name,
 		}
 	}
@@ -481,7 +481,7 @@ func (r *drainReader) fillBatch(ctx context.Context, batch *message.Batch) (err 
 func (r *drainReader) checkPlace(place []byte) error {
 	config := r.source.rows.cfg
 	refuse := func(problem, hint string) error {
-		return connectors.Permanent(fmt.Errorf("route %s: sqlx: read %s: the row with %s = %s %s", r.claim.Spec.Name, config.Table, config.OrderColumn, firstText(place), problem), hint)
+		return connectors.Permanent(fmt.Errorf("route %s: %s: read %s: the row with %s = %s %s", r.claim.Spec.Name, r.source.rows.cfg.Dialect(), config.Table, config.OrderColumn, firstText(place), problem), hint)
 	}
 
 	if _, isBack := r.deleted[maphash.Bytes(r.seed, place)]; isBack {

@@ -93,7 +93,7 @@ func (s *queueSource) openQueue(ctx context.Context) (*tableQueue, error) {
 			return nil, s.wrapError("open "+s.cfg.Table, err)
 		}
 
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: open %s as a queue: %w", s.spec.Name, s.cfg.Table, err),
+		return nil, connectors.Permanent(fmt.Errorf("route %s: %s: open %s as a queue: %w", s.spec.Name, s.cfg.Dialect(), s.cfg.Table, err),
 			"a queue has the columns id, payload and locked_until; to read any other table, set cursor_column")
 	}
 

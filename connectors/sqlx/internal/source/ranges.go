@@ -109,12 +109,12 @@ func (s *source) Split(ctx context.Context) ([]connectors.Partition, error) {
 func (s *source) rangeOf(partition connectors.Partition) (keys keyRange, err error) {
 	if text, ok := partition.Attributes[rangeAttribute]; ok {
 		if err := json.Unmarshal([]byte(text), &keys); err != nil {
-			return keys, connectors.Permanent(fmt.Errorf("route %s: sqlx: read the range of partition %s: %w", s.spec.Name, partition.ID, err), "")
+			return keys, connectors.Permanent(fmt.Errorf("route %s: %s: read the range of partition %s: %w", s.spec.Name, s.cfg.Dialect(), partition.ID, err), "")
 		}
 	}
 
 	if keys.Split != s.cfg.SplitName() {
-		return keys, fmt.Errorf("route %s: sqlx: partition %s belongs to an earlier version of the route, and will be replaced", s.spec.Name, partition.ID)
+		return keys, fmt.Errorf("route %s: %s: partition %s belongs to an earlier version of the route, and will be replaced", s.spec.Name, s.cfg.Dialect(), partition.ID)
 	}
 
 	return keys, nil
@@ -129,7 +129,7 @@ func (s *source) checkSameRange(keys keyRange, recorded string) error {
 
 	return &connectors.Error{
 		Class: connectors.ClassForeign,
-		Err:   fmt.Errorf("route %s: sqlx: the stored position is for another range of table %s: %w", s.spec.Name, s.cfg.Table, checkpoint.ErrForeign),
+		Err:   fmt.Errorf("route %s: %s: the stored position is for another range of table %s: %w", s.spec.Name, s.cfg.Dialect(), s.cfg.Table, checkpoint.ErrForeign),
 		Hint:  "to read all of its rows again, run mqbctl checkpoint reset " + s.spec.Name,
 	}
 }

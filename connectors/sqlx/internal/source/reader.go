@@ -450,7 +450,7 @@ func (r *cursorReader) checkNextPlace(previous []byte) error {
 
 func (r *cursorReader) refuseEqualRows(value string) error {
 	r.held = false
-	r.failed = connectors.Permanent(fmt.Errorf("route %s: sqlx: read %s: several rows have %s = %s, and no key tells them apart", r.spec.Name, r.cfg.Table, r.cfg.CursorColumn, value),
+	r.failed = connectors.Permanent(fmt.Errorf("route %s: %s: read %s: several rows have %s = %s, and no key tells them apart", r.spec.Name, r.cfg.Dialect(), r.cfg.Table, r.cfg.CursorColumn, value),
 		"use a unique cursor_column, or read a table with a primary key")
 	return r.failed
 }

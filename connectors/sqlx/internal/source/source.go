@@ -45,7 +45,7 @@ func New(keys any, site connectors.Site) (connectors.Source, error) {
 	}
 
 	fail := func(err error) (connectors.Source, error) {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: %w", site.Spec.Name, err), "")
+		return nil, connectors.Permanent(fmt.Errorf("route %s: %s: %w", site.Spec.Name, s.cfg.Dialect(), err), "")
 	}
 
 	if errs := s.cfg.ValidateInput(); len(errs) > 0 {
@@ -95,7 +95,7 @@ func (s *source) openTable(ctx context.Context) (cursorTable, error) {
 // wrapOpenError is wrapError for errors that may have a class already, but don't name the route yet.
 func (s *source) wrapOpenError(err error) error {
 	if classified, ok := errors.AsType[*connectors.Error](err); ok {
-		return connectors.Permanent(fmt.Errorf("route %s: sqlx: open %s: %w", s.spec.Name, s.cfg.Table, classified.Err), classified.Hint)
+		return connectors.Permanent(fmt.Errorf("route %s: %s: open %s: %w", s.spec.Name, s.cfg.Dialect(), s.cfg.Table, classified.Err), classified.Hint)
 	}
 
 	return s.wrapError("open "+s.cfg.Table, err)
@@ -132,7 +132,9 @@ func (s *source) Warnings(ctx context.Context) ([]string, error) {
 		warnings = append(warnings, nullWarning(s.cfg))
 	}
 
-	warnings = lists.Map(warnings, func(warning string) string { return "route " + s.spec.Name + ": sqlx: " + warning })
+	warnings = lists.Map(warnings, func(warning string) string {
+		return "route " + s.spec.Name + ": " + s.cfg.Dialect().String() + ": " + warning
+	})
 	return warnings, s.wrapError("read "+s.cfg.Table, err)
 }
 
@@ -176,7 +178,7 @@ func (s *source) Identify(ctx context.Context, partition connectors.Partition, r
 	identity := table.identity() + keys.identity()
 	if recorded != "" && identity != recorded {
 		return "", &connectors.Error{
-			Class: connectors.ClassGap, Err: fmt.Errorf("route %s: sqlx: table %s was created again since it was read: %w", s.spec.Name, s.cfg.Table, connectors.ErrGap),
+			Class: connectors.ClassGap, Err: fmt.Errorf("route %s: %s: table %s was created again since it was read: %w", s.spec.Name, s.cfg.Dialect(), s.cfg.Table, connectors.ErrGap),
 			Hint: "to read all of its rows, run mqbctl checkpoint reset " + s.spec.Name,
 		}
 	}
@@ -188,7 +190,7 @@ func (s *source) Identify(ctx context.Context, partition connectors.Partition, r
 func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
 	last, next, err := decodeRowPosition(claim.Record.Position)
 	if err != nil {
-		return nil, fmt.Errorf("route %s: sqlx: %w", s.spec.Name, err)
+		return nil, fmt.Errorf("route %s: %s: %w", s.spec.Name, s.cfg.Dialect(), err)
 	}
 
 	keys, err := s.rangeOf(claim.Partition)
@@ -222,7 +224,7 @@ func (s *source) wrapError(operation string, err error) error {
 	}
 
 	class, hint := postgres.Classify(err), ""
-	err = fmt.Errorf("route %s: sqlx: %s: %w", s.spec.Name, operation, postgres.ShortenConnectError(err))
+	err = fmt.Errorf("route %s: %s: %s: %w", s.spec.Name, s.cfg.Dialect(), operation, postgres.ShortenConnectError(err))
 	switch {
 	case errors.Is(err, dialect.ErrNoTable), postgres.Code(err) == postgres.CodeUndefinedTable, mysql.Code(err) == mysql.CodeNoSuchTable:
 		return connectors.Permanent(err, "create the table, or correct its name")
