@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/aside"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -56,6 +57,7 @@ type attempt struct {
 	owned           *lease.Owned // set once acquired
 	hasClaimed      bool         // the records are claimed
 	couldNotConnect bool
+	aside           aside.State // when the run began
 }
 
 // outcome is the result of an attempt.
@@ -313,7 +315,10 @@ func (a *attempt) claimAndRun(ctx, opening context.Context, gate func() error, o
 	}
 
 	a.hasClaimed = true
-	return c.describeError(a.openAndRun(ctx, opening, c, started, out))
+	err := a.openAndRun(ctx, opening, c, started, out)
+	a.reportBlocker(ctx, c.rt, err)
+
+	return c.describeError(err)
 }
 
 func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, started time.Time, out *outcome) error {
@@ -337,6 +342,10 @@ func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, starte
 
 	run := pipeline.Config{Claim: claim, DeadLetters: letters, Store: rt.store, FinishOnly: c.finishOnly, Until: c.until,
 		Varies: rt.varies, Stats: &a.view.stats, Drain: a.drain}
+	if err := a.loadAside(opening, rt, &run, hasPromise); err != nil {
+		return err
+	}
+
 	if err := a.openRun(opening, rt, legs, &run); err != nil {
 		return err
 	}
@@ -370,7 +379,7 @@ func (a *attempt) openRun(ctx context.Context, rt *runtime, legs []*openLeg, run
 		return err
 	}
 
-	if run.Reader, err = a.node.cfg.Registry.OpenReader(ctx, rt.spec, rt.source, run.Claim); err != nil {
+	if run.Reader, err = a.node.cfg.Registry.OpenReader(ctx, rt.spec, rt.source, run.Aside.ReaderClaim(run.Claim)); err != nil {
 		run.Output.Close()
 		closeChains(run.Middlewares)
 		return cause.At(cause.Input, fmt.Errorf("open source: %w", err))
@@ -574,8 +583,7 @@ func (a *attempt) newRejecter(spec *route.Spec) func(context.Context, connectors
 		if spec.OnError != route.OnErrorDrop {
 			place, _, _ := strings.Cut(bad.Place, ", ")
 			refused := cause.Mark(fmt.Errorf("%s: %w", bad.Place, bad.Err), cause.Cause{Kind: cause.BadRecord, Place: place})
-			return &connectors.Error{Class: connectors.ClassData, Err: refused,
-				Hint: "send bad records to a dlq, or skip them with on_error: drop; in a copy, --dlq FILE or --on-error drop"}
+			return &connectors.Error{Class: connectors.ClassData, Err: refused, Hint: a.badRecordHint(spec)}
 		}
 
 		mu.Lock()

@@ -64,6 +64,8 @@ type Config struct {
 	// MeasureLag is the interval at which the lag of each input is measured. If it is zero,
 	// the lag comes from the readers, and doesn't change while a partition is stopped.
 	MeasureLag time.Duration
+	// HasAPI means that mqbctl can reach the node. It only affects hints.
+	HasAPI bool
 }
 
 // Timing holds the deadlines of supervision. Zero values mean the defaults.

@@ -42,6 +42,8 @@ type ReplayConfig struct {
 	// LacksInput means that the input of Spec isn't the one that has read the records.
 	LacksInput bool
 	Log        *slog.Logger
+	// Fallback takes the letters that a step without a dlq refuses. If it is nil, on_error applies.
+	Fallback connectors.Sink
 }
 
 // Replayer sends dead letters through the rest of their route (see doc.go). It runs beside
@@ -92,6 +94,10 @@ func NewReplayer(ctx context.Context, cfg ReplayConfig) (*Replayer, error) {
 	spec.ExitOnEmpty = false // a round ends at its last letter, and must not wait for an outbox
 
 	owner := newRuntimes(Config{Registry: cfg.Registry, Env: cfg.Env, Coordinator: cfg.Coordinator, Keys: cfg.Keys, Log: cfg.Log})
+	if cfg.Fallback != nil {
+		owner.fallback = deadLetterSink{Sink: cfg.Fallback, endpoint: new(route.Endpoint)}
+	}
+
 	rt, err := owner.buildRuntime(ctx, &spec)
 	if err != nil {
 		return nil, err

@@ -88,6 +88,8 @@ type runtimeKey struct {
 type runtimes struct {
 	cfg     Config
 	flushes sync.Map // see flushTraces
+	// fallback is the dlq of the steps that have none. Only a replay may have it.
+	fallback deadLetterSink
 
 	mu   sync.Mutex
 	open map[runtimeKey]*runtimeEntry
@@ -156,7 +158,7 @@ func (rs *runtimes) acquire(ctx context.Context, uid string, generation uint64, 
 }
 
 func (rs *runtimes) buildRuntime(ctx context.Context, spec *route.Spec) (*runtime, error) {
-	b := runtimeBuilder{cfg: &rs.cfg, rt: &runtime{loggedRounding: new(roundedValues), spec: spec}}
+	b := runtimeBuilder{cfg: &rs.cfg, fallback: rs.fallback, rt: &runtime{loggedRounding: new(roundedValues), spec: spec}}
 	b.rt.close = sync.OnceFunc(func() {
 		rs.flushTraces(b.rt.tracer)
 		b.closeAll()
@@ -179,6 +181,8 @@ type runtimeBuilder struct {
 	rt     *runtime
 	opened []interface{ Close() error }
 	names  []string // of uniqueName
+	// fallback is that of runtimes.
+	fallback deadLetterSink
 	// traceStep has the settings of the traces, if the route has any.
 	traceStep *route.Middleware
 }
@@ -401,7 +405,7 @@ func (b *runtimeBuilder) uniqueName(name string) string {
 func (b *runtimeBuilder) openStages(list []route.Middleware, dlq *route.Endpoint) ([]connectors.Stage, error) {
 	var stages []connectors.Stage
 	for i := range slices.Backward(list) {
-		opened, err := b.cfg.Registry.Stages(b.rt.spec, list[i:i+1], dlq, b.cfg.Env)
+		opened, err := b.cfg.Registry.Stages(b.rt.spec, list[i:i+1], cmp.Or(dlq, b.fallback.endpoint), b.cfg.Env)
 		for _, stage := range opened {
 			b.opened, stages = append(b.opened, stage), append(stages, listedStage{stage, &list[i]})
 		}
@@ -416,7 +420,7 @@ func (b *runtimeBuilder) openStages(list []route.Middleware, dlq *route.Endpoint
 
 func (b *runtimeBuilder) openDeadLetters(e *route.Endpoint) (deadLetterSink, error) {
 	if e == nil {
-		return deadLetterSink{}, nil
+		return b.fallback, nil
 	}
 
 	sink, err := b.cfg.Registry.DeadLetterSink(*e, b.rt.spec, b.cfg.Env)

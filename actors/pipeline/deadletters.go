@@ -66,6 +66,8 @@ type deadLetter struct {
 	// needsVerdict: another run might accept the record, so the decision is committed
 	// before the letter is written.
 	needsVerdict bool
+	// isKept: the record was set aside, so its letter is durable and only has to be counted.
+	isKept bool
 	// record holds one message, with payload, key and metadata.
 	record *message.Batch
 }
@@ -89,10 +91,14 @@ func (it *item) cutLettersAfter(last int64) int {
 func (d *DeadLetters) Reject(_ context.Context, bad connectors.BadRecord) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.rejected = append(d.rejected, unreadableLetter(bad))
+	return nil
+}
+
+func unreadableLetter(bad connectors.BadRecord) deadLetter {
 	dead := deadLetter{Verdict: checkpoint.Verdict{Ordinal: bad.Ordinal}, place: bad.Place, cause: bad.Err.Error(), entry: letter.EntryRead, record: message.NewBatch()}
 	dead.record.Append(bad.Payload, bad.Ordinal, bad.Ordinal+1)
-	d.rejected = append(d.rejected, dead)
-	return nil
+	return dead
 }
 
 // takeRejected returns the reader's letters since the last call. d may be nil.

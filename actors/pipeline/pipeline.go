@@ -32,6 +32,8 @@ type Config struct {
 	// DeadLetters takes the records that can't be processed. It is nil if the route
 	// has no dlq.
 	DeadLetters *DeadLetters
+	// Aside is nil unless an operator has asked for the record that blocks the run, or has set one aside.
+	Aside *Aside
 	// Store keeps the checkpoint record, unless the writer is transactional.
 	Store checkpoint.Store
 	Stats *Stats
@@ -239,6 +241,11 @@ func (r *run) newOutputRun() *outputRun {
 		WritePolicy: r.WritePolicy, Store: r.Store, FinishOnly: r.FinishOnly, Unpositioned: r.Unpositioned, Varies: r.Varies,
 		drain: r.Drain, markDurable: r.markDurable,
 	}
+	if r.Aside != nil {
+		r.Aside.begin(&r.Config)
+		out.aside, out.entries = r.Aside, r.Aside.entries
+	}
+
 	out.entries.Counts = r.Counts
 	if reader, ok := connectors.As[connectors.CallReader](r.Reader); ok {
 		out.caller = reader
@@ -378,6 +385,10 @@ func (r *run) readLoop(ctx context.Context, out chan<- item) error {
 // newItem joins a batch that was just read with the letters of its unreadable records, and starts their spans.
 func (r *run) newItem(batch *message.Batch) item {
 	it := item{batch: batch, letters: r.DeadLetters.takeRejected()}
+	if r.Aside != nil {
+		it.letters = append(it.letters, r.Aside.noteRead(batch)...)
+	}
+
 	r.Trace.Read(batch)
 	for _, letter := range it.letters {
 		r.Trace.Unreadable(batch, letter.Ordinal, letter.entry)

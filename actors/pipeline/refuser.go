@@ -21,6 +21,7 @@ type refuser struct {
 	Stats *Stats
 	// DeadLetters is nil without a dlq.
 	DeadLetters *DeadLetters
+	aside       *Aside // of the run
 	// caller learns of refused records. It is nil unless all records come from callers.
 	caller refusedCaller
 	// answer passes replies of the handler and the output to the reader. It is nil if nobody wants them.
@@ -55,6 +56,10 @@ type refusedCaller interface {
 // chain, too.
 func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middleware, it *item) (stop error) {
 	for i, middleware := range chain {
+		if err := r.setAsideBefore(ctx, i, len(chain), it); err != nil {
+			return err
+		}
+
 		count := r.entries.Counts.ofMiddleware(i)
 		count.enter(it.batch)
 		err := middleware.Process(ctx, it.batch)
@@ -73,12 +78,7 @@ func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middlew
 		if isRefusal {
 			err = r.atEntry(r.entries.at(i)).handleRefused(it.batch, rows.Rows, &it.letters, false)
 		} else if err != nil {
-			// None of the batch is passed on, so its dead letters aren't written either.
-			n := len(it.letters)
-			it.letters = nil
-			it.batch.Read -= n
-			it.batch.Dropped -= n
-			r.Stats.Returned.Add(int64(n + it.batch.CutBefore(0)))
+			r.returnAll(it)
 		}
 
 		count.addOut(it.batch.Len())
@@ -87,8 +87,21 @@ func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middlew
 		}
 	}
 
+	if err := r.setAsideBefore(ctx, len(chain), len(chain), it); err != nil {
+		return err
+	}
+
 	r.entries.Counts.End.enter(it.batch)
 	return cause.At(cause.Step, stop)
+}
+
+// returnAll empties a batch. None of it is passed on, so its dead letters aren't written either.
+func (r *refuser) returnAll(it *item) {
+	n := len(it.letters)
+	it.letters = nil
+	it.batch.Read -= n
+	it.batch.Dropped -= n
+	r.Stats.Returned.Add(int64(n + it.batch.CutBefore(0)))
 }
 
 // haltBatch counts what a middleware has cut off a batch. The letters of those records go back with
@@ -124,6 +137,7 @@ func (r *refuser) handleRefused(batch *message.Batch, rows []connectors.RowError
 		if r.DeadLetters != nil {
 			*letters = append(*letters, r.copyDeadLetter(batch, row.Index, row.Err, verdict))
 		} else if err := r.rejectRecord(batch.Msg(row.Index).Ordinal, batch.Payload(row.Index), row.Err); err != nil {
+			err = r.describeBlocker(err, batch, row.Index, row.Err)
 			batch.DropRows(drop)
 			r.Stats.Returned.Add(int64(batch.CutBefore(row.Index - len(drop))))
 			return err
@@ -177,12 +191,21 @@ func (r *refuser) recordPlace(ordinal int64) string {
 // copyDeadLetter makes a dead letter of message i.
 func (r *refuser) copyDeadLetter(batch *message.Batch, i int, err error, verdict bool) deadLetter {
 	err = r.hintAtRegistry(err, wire.LooksEncoded(batch, i))
-	n := batch.Msg(i).Ordinal
-	letter := deadLetter{Verdict: verdictOn(batch, i), place: r.recordPlace(n), cause: err.Error(), entry: r.entries.End, idSuffix: r.entries.IDSuffix,
-		needsVerdict: verdict || r.varies, record: message.NewBatch()}
-	letter.record.AppendFrom(batch, i)
-	r.trace.Refused(n, tracing.DeadLettered, letter.entry)
+	letter := r.newLetter(batch, i, err.Error())
+	letter.needsVerdict = verdict || r.varies
+	r.countLetter(&letter)
+	return letter
+}
+
+func (r *refuser) countLetter(letter *deadLetter) {
+	r.trace.Refused(letter.Ordinal, tracing.DeadLettered, letter.entry)
 	r.entries.Counts.End.addRefused(1)
-	r.ledger.noteRefused(n, true)
+	r.ledger.noteRefused(letter.Ordinal, true)
+}
+
+func (r *refuser) newLetter(batch *message.Batch, i int, reason string) deadLetter {
+	letter := deadLetter{Verdict: verdictOn(batch, i), place: r.recordPlace(batch.Msg(i).Ordinal), cause: reason, entry: r.entries.End,
+		idSuffix: r.entries.IDSuffix, record: message.NewBatch()}
+	letter.record.AppendFrom(batch, i)
 	return letter
 }

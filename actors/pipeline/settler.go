@@ -39,6 +39,10 @@ func (r *run) settle(ctx context.Context, position message.Position) error {
 		}
 	}
 
+	if r.Aside != nil {
+		return r.Aside.settle(ctx, r.Reader, position)
+	}
+
 	return r.Reader.Settle(ctx, position)
 }
 

@@ -52,7 +52,7 @@ type openTxn struct {
 	tally tally
 	// deadLetters are those among its records. copies holds the other messages, because
 	// txn can't return what it encoded, and the sink may refuse them. It is nil if the
-	// route has no dlq.
+	// route has no dlq, and nobody has asked for its blocker.
 	deadLetters pendingLetters
 	copies      *message.Batch
 	stopError   error         // returned after the commit
@@ -154,7 +154,7 @@ func (c *txCommitter) takeBatch(ctx context.Context, batch *message.Batch, lette
 		open.spans = append(open.spans, batchRows{from: len(open.rows), positions: batch.Positions, limit: batch.Limit})
 	}
 
-	if c.out.DeadLetters != nil && open.copies == nil {
+	if open.copies == nil && (c.out.DeadLetters != nil || c.out.aside.wantsCopies()) {
 		open.copies = message.NewBatch()
 	}
 
@@ -353,9 +353,11 @@ func (c *txCommitter) dropRefused(open *openTxn, rows *connectors.RowsError) boo
 		mark := open.rows[row.Index]
 		if errors.Is(row.Err, connectors.ErrCovered) {
 			covered++
-		} else if open.copies != nil {
+		} else if c.out.DeadLetters != nil {
 			open.deadLetters.add([]deadLetter{c.out.copyDeadLetter(open.copies, int(mark.copy), row.Err, true)})
 		} else if open.stopError = c.out.rejectRecord(mark.ordinal, nil, c.out.hintAtRegistry(row.Err, mark.looksEncoded)); open.stopError != nil {
+			open.stopError = c.out.describeBlocker(open.stopError, open.copies, int(mark.copy), row.Err)
+
 			// Stop before this row and commit everything before it.
 			at := row.Index
 			for at > 0 && open.rows[at-1].ordinal == mark.ordinal { // of the same record
@@ -386,7 +388,7 @@ func (c *txCommitter) dropRefused(open *openTxn, rows *connectors.RowsError) boo
 		open.tally.covered += covered
 	}
 
-	if open.copies != nil {
+	if c.out.DeadLetters != nil {
 		open.tally.deadLettered += n
 	} else {
 		open.tally.dropped += n

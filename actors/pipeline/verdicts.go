@@ -67,9 +67,9 @@ func (s *verdictSet) add(letters []deadLetter, all bool) (hasNew bool) {
 	return hasNew
 }
 
-// without removes the letters of the set's messages, in place.
+// without removes the letters of the set's messages, and those that are kept already, in place.
 func (s *verdictSet) without(letters []deadLetter) []deadLetter {
-	return slices.DeleteFunc(letters, func(letter deadLetter) bool { return s.has(letter.Verdict) })
+	return slices.DeleteFunc(letters, func(letter deadLetter) bool { return letter.isKept || s.has(letter.Verdict) })
 }
 
 // dropThrough removes the verdicts on records up to ordinal.

@@ -50,10 +50,12 @@ var roleOf = map[string]auth.Role{
 	"POST /v1/routes/{route}/once/resolve":      auth.Operate,
 
 	// Letters and previews contain records, so the role Read is not enough.
-	"POST /v1/routes/{route}/dlq/list":   auth.Operate,
-	"POST /v1/routes/{route}/dlq/show":   auth.Operate,
-	"POST /v1/routes/{route}/dlq/replay": auth.Operate,
-	"POST /v1/routes/{route}/preview":    auth.Operate,
+	"POST /v1/routes/{route}/dlq/list":      auth.Operate,
+	"POST /v1/routes/{route}/dlq/show":      auth.Operate,
+	"POST /v1/routes/{route}/dlq/replay":    auth.Operate,
+	"POST /v1/routes/{route}/dlq/blocking":  auth.Operate,
+	"POST /v1/routes/{route}/dlq/set-aside": auth.Operate,
+	"POST /v1/routes/{route}/preview":       auth.Operate,
 }
 
 // lifelinePattern needs Admin, like all that only nodes do. It changes nothing, so it isn't audited.

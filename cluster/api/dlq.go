@@ -21,6 +21,8 @@ func (s *Server) handleDLQ(mux *http.ServeMux) {
 	mux.HandleFunc("POST /v1/routes/{route}/dlq/replay", serveDLQ(s, (*dlq.Queue).Replay))
 	mux.HandleFunc("POST /v1/routes/{route}/dlq/edit", serveDLQ(s, (*dlq.Queue).Edit))
 	mux.HandleFunc("POST /v1/routes/{route}/dlq/purge", serveDLQ(s, (*dlq.Queue).Purge))
+	mux.HandleFunc("POST /v1/routes/{route}/dlq/blocking", s.handleJSON(withBody(s.showBlocking)))
+	mux.HandleFunc("POST /v1/routes/{route}/dlq/set-aside", s.handleJSON(withBody(s.setAside)))
 }
 
 func serveDLQ[Request, Answer any](s *Server, call func(*dlq.Queue, context.Context, Request) (Answer, error)) http.HandlerFunc {

@@ -30,6 +30,7 @@ func (s *Server) checkRoutes(ctx context.Context) []Check {
 	}
 
 	leases := snap.Leases(about)
+	snap.markBlocked(leases.Leases, about)
 	return slices.Concat(routeChecks(leases, slices.Sorted(maps.Keys(snap.Routes)), time.Now()), slotChecks(leases, about), s.checkSyncs(ctx, about),
 		s.checkKeptDefaults(snap.Routes), snap.scaleChecks(), snap.fieldChecks())
 }
@@ -140,6 +141,10 @@ func partitionNames(list []Lease) string {
 func nextStep(name string, l Lease, now time.Time) string {
 	if l.Stale {
 		return "restart or stop that node; mqbctl nodes shows how long it has been silent"
+	}
+
+	if l.isBlocked {
+		return fmt.Sprintf("look at the record and set it aside with mqbctl dlq set-aside %s; or fix the cause, and run mqbctl resume %s", name, name)
 	}
 
 	switch l.State {

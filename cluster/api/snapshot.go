@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/mqbridge/mqb/internal/aside"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -26,6 +27,8 @@ type Snapshot struct {
 	pulses map[string]nodePulse
 	loads  map[string]lease.Load
 	totals map[partitionKey]lease.Totals // by the uid of the route, not its name
+
+	setAside map[string]bool // routes that have ever set a record aside
 
 	details    *detailCache // may be nil
 	isRedacted bool
@@ -61,6 +64,7 @@ func Read(ctx context.Context, c lease.Coordinator, k lease.Keys) (*Snapshot, er
 		return
 	})
 	load("owners", func() (e error) { s.Owners, e = listByPartition[lease.Owner](ctx, c, k, k.Owners()); return })
+	load("dead letters", func() (e error) { s.setAside, e = listByName[bool](ctx, c, k, aside.RoutesPrefix(k)); return })
 	load("scheduler", func() error {
 		kv, _, e := c.Get(ctx, k.Scheduler())
 		if e == nil && kv != nil {

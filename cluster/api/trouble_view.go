@@ -167,6 +167,10 @@ func (f *troubleFinder) trouble(name string, about About, rows []Lease) *Trouble
 	chief := mostTelling(findings)
 	trouble := &Trouble{Kind: string(chief.Kind), Stopped: !isFlowing}
 	trouble.Cause, trouble.Next = chief.describe(name)
+	if chief.isBlocking(about) {
+		trouble.Next = adviseSetAside(name) + trouble.Next
+	}
+
 	if chief.Kind != kindUnassigned {
 		trouble.Detail = f.details.brief(name, chief.text)
 	}

@@ -42,6 +42,8 @@ type Lease struct {
 	// Load is the share of its owner's CPUs that the partition uses, from 0 to 1. It is nil if the owner reports none.
 	Load *float64 `json:"load,omitempty"`
 	Freshness
+
+	isBlocked bool // see Snapshot.markBlocked
 }
 
 // Leases is the answer of GET /v1/leases.
@@ -96,7 +98,8 @@ type Route struct {
 	Spec       string `json:"spec,omitempty"`
 	// DeadLettered counts the dead letters that all owners have made. Replays don't lower it.
 	DeadLettered int64 `json:"dead_lettered"`
-	HasDLQ       bool  `json:"has_dlq,omitempty"`
+	// HasDLQ is also true once a record of the route was set aside.
+	HasDLQ bool `json:"has_dlq,omitempty"`
 	// Disabled is true if the route is paused by enabled: false, which resuming doesn't change.
 	Disabled bool `json:"disabled,omitempty"`
 	// IsSync is true if GET /v1/routes/{route}/sync has the progress of its tables.

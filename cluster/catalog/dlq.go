@@ -30,8 +30,13 @@ func (c *Catalog) OpenDLQ(ctx context.Context, name string, log *slog.Logger) (*
 		}
 	}
 
+	hasSetAside, err := c.asideStore(name).Exists(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("read the dead letters of route %s: %w", name, err)
+	}
+
 	def.Spec.BindOutbox(entry.Route.UID)
-	return dlq.Open(dlq.Config{Hosts: hosts, ReplayConfig: actors.ReplayConfig{
+	return dlq.Open(dlq.Config{Hosts: hosts, HasSetAside: hasSetAside, ReplayConfig: actors.ReplayConfig{
 		Registry: c.cfg.Registry, Env: c.cfg.Env, Coordinator: c.cfg.Coordinator, Keys: c.cfg.Keys,
 		Spec: def.Spec, RouteUID: entry.Route.UID, Series: entry.Route.Series, Log: log.With("route", name),
 	}})

@@ -36,6 +36,8 @@ type Config struct {
 	Store string
 	// Hosts has the nodes to which the partitions of the route are bound.
 	Hosts []string
+	// HasSetAside includes the records that were set aside, which Coordinator keeps.
+	HasSetAside bool
 }
 
 // Queue is all dlqs of a route. One goroutine uses it.
@@ -55,6 +57,8 @@ type place struct {
 	node string
 	// editor is a middleware of the dlq that changes letters, or "".
 	editor string
+	// fallback is that of actors.ReplayConfig.
+	fallback connectors.Sink
 }
 
 // Open doesn't connect. It fails if the route has no dlq that can be read. The caller closes the Queue.
@@ -71,6 +75,10 @@ func Open(cfg Config) (q *Queue, err error) {
 		}
 	}
 
+	if cfg.HasSetAside {
+		q.addSetAside()
+	}
+
 	switch {
 	case len(q.places) > 0:
 		return q, nil
@@ -78,7 +86,7 @@ func Open(cfg Config) (q *Queue, err error) {
 		return nil, errors.New(strings.Join(q.notes, "; "))
 	}
 
-	return nil, fmt.Errorf("route %s has no dlq (add the middleware dlq to its output)", cfg.Spec.Name)
+	return nil, fmt.Errorf("route %s has no dlq (add the middleware dlq to its output; in a cluster, mqbctl dlq set-aside takes a record that blocks it)", cfg.Spec.Name)
 }
 
 func deadLetterEndpoints(spec *route.Spec) (endpoints []*route.Endpoint) {
@@ -232,25 +240,32 @@ func (q *Queue) Replay(ctx context.Context, req ReplayRequest) (actors.ReplayRes
 		spec.CheckpointStore, cfg.Spec = q.cfg.Store, &spec
 	}
 
+	var total actors.ReplayResult
+	for _, p := range q.places {
+		result, err := q.replayPlace(ctx, cfg, p, req)
+		if total.Add(result); err != nil {
+			return total, err
+		}
+	}
+
+	return total, nil
+}
+
+func (q *Queue) replayPlace(ctx context.Context, cfg actors.ReplayConfig, p *place, req ReplayRequest) (actors.ReplayResult, error) {
+	cfg.Fallback = p.fallback
 	replayer, err := actors.NewReplayer(ctx, cfg)
 	if err != nil {
 		return actors.ReplayResult{}, err
 	}
 	defer replayer.Close()
 
-	for _, p := range q.places {
-		id, err := p.identify(ctx)
-		if err != nil {
-			return replayer.Result, fmt.Errorf("identify the dlq %s: %w", p.name, err)
-		}
-
-		err = replayer.Replay(ctx, actors.ReplayRequest{DLQ: p, Place: id, Keys: req.IDs, At: req.At, Belongs: q.belongs})
-		if err != nil {
-			return replayer.Result, err
-		}
+	id, err := p.identify(ctx)
+	if err != nil {
+		return actors.ReplayResult{}, fmt.Errorf("identify the dlq %s: %w", p.name, err)
 	}
 
-	return replayer.Result, nil
+	err = replayer.Replay(ctx, actors.ReplayRequest{DLQ: p, Place: id, Keys: req.IDs, At: req.At, Belongs: q.belongs})
+	return replayer.Result, err
 }
 
 // identify returns the name under which a replay finds an interrupted one, even that of another node.

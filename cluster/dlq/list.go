@@ -203,19 +203,12 @@ func (q *Queue) Show(ctx context.Context, req ShowRequest) (shown Shown, err err
 	var restorer letter.Restorer
 	batch, size := message.NewBatch(), 0
 	shown.Letters = []Letter{}
-	shown.Notes, err = q.scan(ctx, req.Selection, func(key letter.Key, l *letter.Letter) bool {
+	shown.Notes, err = q.scan(ctx, req.Selection, func(_ letter.Key, l *letter.Letter) bool {
 		if shown.More = len(shown.Letters) == req.Limit || size >= maxShownBytes; shown.More {
 			return false
 		}
 
-		view := Letter{ID: key, Reason: l.Reason(), Entry: l.Entry(), Route: l.Route(), Place: l.Metadata[letter.MetaPlace], Time: l.Time(), Payload: newValue(l.Payload)}
-		batch.Clear()
-		if err := restorer.Restore(batch, l, 0); err != nil {
-			view.Damage = err.Error()
-		} else {
-			view.describe(batch)
-		}
-
+		view := viewLetter(l, &restorer, batch)
 		shown.Letters, size = append(shown.Letters, view), size+max(batch.Bytes(), len(l.Payload))+len(view.Reason)
 		return true
 	})

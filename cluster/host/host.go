@@ -261,6 +261,7 @@ func (n *Node) createMember() (err error) {
 		Coordinator: coordinator, Registry: c.Registry, DataDir: c.DataDir, Budget: n.env.Budget, Scope: n.env.Scope, Log: c.Log,
 		LeaseTTL: c.LeaseTTL, Moves: c.Moves, NewRunner: n.runner.create,
 	}
+	n.runner.hasAPI = n.listener != nil
 	if n.hasServers() {
 		n.cpu.MayProfile = c.MayProfile
 		member.MeasureLag, member.MeasureCPU = lagInterval, n.cpu.Measure

@@ -10,13 +10,14 @@ import (
 
 // partitionRunner runs the partitions of the node. It has none until the node creates the runner.
 type partitionRunner struct {
+	hasAPI  bool
 	onLeave func(actors.Run)
 	node    atomic.Pointer[actors.Node]
 	created chan struct{} // closed when node is set
 }
 
 func (r *partitionRunner) create(c actors.Config) (cluster.Runner, error) {
-	c.OnLeave = r.onLeave
+	c.OnLeave, c.HasAPI = r.onLeave, r.hasAPI
 	n, err := actors.New(c)
 	if err == nil {
 		r.node.Store(n)

@@ -47,3 +47,13 @@ func (d DLQ) Edit(ctx context.Context, req dlq.EditRequest) (v dlq.Changed, err 
 func (d DLQ) Purge(ctx context.Context, req dlq.PurgeRequest) (v dlq.Changed, err error) {
 	return v, d.client.call(ctx, http.MethodPost, d.path+"purge", req, &v)
 }
+
+// Blocking returns the record that blocks the route.
+func (d DLQ) Blocking(ctx context.Context, req dlq.BlockingRequest) (v dlq.Blocking, err error) {
+	return v, d.client.call(ctx, http.MethodPost, d.path+"blocking", req, &v)
+}
+
+// SetAside makes a dead letter of a record that Blocking has returned.
+func (d DLQ) SetAside(ctx context.Context, req dlq.SetAsideRequest) (v dlq.SetAside, err error) {
+	return v, d.client.call(ctx, http.MethodPost, d.path+"set-aside", req, &v)
+}

@@ -128,6 +128,7 @@ var (
 	pagesForAll = []string{"GET /", "GET /routes/orders000", "GET /leases", "GET /cluster", "GET /dead-letters", "GET /try"}
 	forOperate  = []string{
 		"POST /routes/orders000/pause", "POST /routes/orders000/resume", "POST /nodes/n1/drain", "POST /nodes/n1/undrain", "POST /try?route=orders000",
+		"POST /routes/orders000/blocking", "POST /routes/orders000/set-aside?id=0123456789ab",
 		"GET /dead-letters?route=orders000", "GET /dead-letters/confirm?route=orders000", "POST /dead-letters/replay?" + someLetter,
 	}
 	forAdmin = []string{"GET /routes/orders000/rollback?to=1", "POST /routes/orders000/rollback?to=1", "POST /dead-letters/purge?" + someLetter}

@@ -110,6 +110,22 @@ func TestMarkupStaysTextAndEachClientGetsOnlyItsShare(t *testing.T) {
 		}
 	})
 
+	t.Run("set aside", func(t *testing.T) {
+		b := openConsole(t, node.Fleet)
+		b.open("/routes/stopped")
+		b.activate("#blocking button")
+		if text := b.await("#record", secretValue); b.count(".injected") > 0 || !strings.Contains(text, "<img class=injected") {
+			t.Errorf("the markup of the blocking record is not text:\n%s", text)
+		}
+
+		b.activate("#set-aside")
+		b.await("body", "The record is set aside")
+		node.awaitRoute(t, "stopped", "it has continued", func(r api.Route) bool { return r.Trouble == nil && r.DeadLettered == 1 })
+		node.awaitLetters(t, "stopped", `1 on ""`)
+		b.open("/dead-letters?route=stopped")
+		b.await("#letters", secretValue)
+	})
+
 	t.Run("another origin", func(t *testing.T) {
 		b := openConsole(t, node.Fleet)
 

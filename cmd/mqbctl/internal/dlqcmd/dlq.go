@@ -54,14 +54,16 @@ Name the dlq in one of three ways:
   [ROUTE] --file FILE   a route of mqbctl run
   --dlq DST             the --dlq of mqbctl copy
 
-A command takes all letters, unless you select some with --reason, --filter or --id.`,
+A command takes all letters, unless you select some with --reason, --filter or --id.
+
+A route without a dlq stops at a bad record. In a cluster, set-aside makes a dead letter of it.`,
 		Example: `  mqbctl dlq list orders
   mqbctl dlq show orders --filter 'amount == "lots"'
   mqbctl dlq replay orders --reason 'violates check constraint'
   mqbctl dlq replay --dlq rejected.jsonl --to 'postgres://localhost/shop?table=orders&columns=auto' --edit
   mqbctl dlq purge --file routes.yaml --id 3fa9c2d41b07`,
 		RunE: func(*cobra.Command, []string) error {
-			return dlqUsageError("dlq needs list, show, replay or purge")
+			return dlqUsageError("dlq needs list, show, replay, purge, blocking or set-aside")
 		},
 	}
 
@@ -71,7 +73,7 @@ A command takes all letters, unless you select some with --reason, --filter or -
 	f.StringVar(&d.selection.Reason, "reason", "", "only letters whose error contains this `text`, or has this id in dlq list")
 	f.StringVar(&d.selection.Filter, "filter", "", "only letters that match this `expression`")
 	f.StringSliceVar(&d.selection.IDs, "id", nil, "only the letters with these `ids`; the first 6 digits are enough")
-	cmd.AddCommand(d.listCommand(), d.showCommand(), d.replayCommand(), d.purgeCommand())
+	cmd.AddCommand(d.listCommand(), d.showCommand(), d.replayCommand(), d.purgeCommand(), d.blockingCommand(), d.setAsideCommand())
 
 	return cmd
 }

@@ -1,0 +1,115 @@
+package actors
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mqbridge/mqb/actors/pipeline"
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/letter"
+	"github.com/mqbridge/mqb/internal/aside"
+	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/lease"
+	"github.com/mqbridge/mqb/route"
+)
+
+// answerTimeout limits reportBlocker, which delays the release of the partition.
+const answerTimeout = 5 * time.Second
+
+func (a *attempt) asidePartition() aside.Partition {
+	cfg, id := &a.node.cfg, a.want.Partition.ID
+	partition := aside.Store{Coordinator: cfg.Coordinator, Keys: cfg.Keys, Route: a.route.Name}.Partition(a.route.UID, a.route.Series, id, a.route.Restarts[id])
+	partition.Fence = []lease.Compare{cfg.Owners.Fence(*a.owned)}
+
+	return partition
+}
+
+// loadAside gives a run what operators want of it. It comes after the acquire, so no earlier run can still keep a letter.
+func (a *attempt) loadAside(ctx context.Context, rt *runtime, run *pipeline.Config, hasPromise bool) (err error) {
+	partition := a.asidePartition()
+	if a.aside, err = partition.Load(ctx); err != nil {
+		return cause.At(cause.Coordinator, fmt.Errorf("read which records are set aside: %w", err))
+	}
+
+	state := aside.State{Question: a.aside.Question}
+	for _, order := range a.aside.Orders {
+		isOutdated := order.Generation != rt.key.generation
+		switch {
+		case !order.IsKept && (isOutdated || hasPromise): // the promised part may have the record
+			continue
+		case isOutdated && order.Part == 0 && !strings.HasPrefix(order.Entry, letter.EntryOutput+"/"):
+			order.Entry = letter.EntryRead // its step may be gone, and no output needs the record
+		case rt.asideObstacle(order.Entry) != "":
+			continue
+		}
+
+		state.Orders = append(state.Orders, order)
+	}
+
+	if state.Question != nil || state.Orders != nil {
+		run.Aside = pipeline.NewAside(run, partition, state, rt.deadLetters.entries)
+	}
+
+	return nil
+}
+
+// asideObstacle says why no message can be set aside at a step, or returns "".
+func (rt *runtime) asideObstacle(name string) string {
+	entry := rt.findEntry(name)
+	if entry == nil {
+		return ""
+	}
+
+	ahead := rt.from(entry).middlewares()
+	for _, m := range rt.middlewares() {
+		if c := m.Capabilities(); (c.Packs || c.Shape == route.ShapeHold) && !slices.Contains(ahead, m) {
+			return m.Type + " joins several records, and may join others in the next run"
+		}
+	}
+
+	return ""
+}
+
+// reportBlocker tells a waiting operator that a bad record has ended the run.
+func (a *attempt) reportBlocker(ctx context.Context, rt *runtime, stop error) {
+	if connectors.Classify(stop) != connectors.ClassData {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+
+	var err error
+	if slices.ContainsFunc(a.aside.Orders, func(o aside.Order) bool { return !o.IsKept }) {
+		// If the order is still pending, the run has stopped at another record.
+		err = a.asidePartition().Remove(ctx, func(o aside.Order) bool { return !o.IsKept && a.aside.Pending(o.Key) != nil })
+	}
+
+	if a.aside.Question != nil {
+		blocker := cmp.Or(pipeline.BlockerOf(stop), &aside.Blocker{Obstacle: "the error is not that of a single record: " + shortError(stop)})
+		blocker.Partition, blocker.Order.Generation = a.want.Partition.ID, rt.key.generation
+		blocker.Obstacle = cmp.Or(blocker.Obstacle, rt.asideObstacle(blocker.Order.Entry))
+		err = cmp.Or(a.asidePartition().Answer(ctx, a.aside.Question, blocker), err)
+	}
+
+	if err != nil {
+		a.log.Warn("cannot report the record that blocks the partition", "error", err)
+	}
+}
+
+// badRecordHint says what to do about a record that stops a route.
+func (a *attempt) badRecordHint(spec *route.Spec) string {
+	const byRule = "send bad records to a dlq, or skip them with on_error: drop"
+	switch {
+	case !a.node.cfg.HasAPI:
+		return byRule + "; in a copy, --dlq FILE or --on-error drop"
+	case a.sourceCapabilities(spec).Resume == route.ResumeNever:
+		return byRule
+	}
+
+	return "run mqbctl dlq set-aside " + a.route.Name + ", " + byRule
+}
