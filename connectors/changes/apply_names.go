@@ -60,6 +60,9 @@ func SameName(a, b string) bool {
 	return string(appendFolded(first[:0], a)) == string(appendFolded(second[:0], b))
 }
 
+// FoldName returns the form that all names share for which SameName is true.
+func FoldName(name string) string { return string(appendFolded(nil, name)) }
+
 func appendFolded(dst []byte, name string) []byte {
 	for _, letter := range strings.TrimSpace(name) {
 		if unicode.IsSpace(letter) {

@@ -130,6 +130,11 @@ func (r *reader) noteLoggedTypes(name binlog.Name, logged *table) {
 	r.setTypes(name, types)
 }
 
+// fillsRows reports whether the existing rows get a value other than NULL.
+func fillsRows(added binlog.AddedColumn) bool {
+	return added.Type.IsNotNull || added.Default.Kind != binlog.DefaultMissing && added.Default.Kind != binlog.DefaultNull
+}
+
 // followTypes reports a statement that may have changed stored values.
 func (r *reader) followTypes(entry *capture.Entry) error {
 	if !r.config.watchesTypes() {
@@ -139,6 +144,10 @@ func (r *reader) followTypes(entry *capture.Entry) error {
 	if altered := entry.Statement.Alteration; altered != nil && r.isOurs(altered.Table) {
 		name := altered.Table.String()
 		types, conversion := r.transaction.types.tables[name].After(altered, entry.Session)
+		if at := slices.IndexFunc(altered.Added, fillsRows); at >= 0 && cdc.FollowsColumns(r.spec) {
+			conversion = "column " + altered.Added[at].Name + " was added with a default"
+		}
+
 		if conversion != "" && !r.wasCopiedLater(altered.Table) {
 			return r.reportRewrite(cdc.Converted, "may have changed values of "+name+", since "+conversion)
 		}

@@ -39,6 +39,7 @@ func (r *reader) compareRows(ctx context.Context, conn *pgx.Conn, m *member, has
 		{hasNewFile && isAltered, rewrittenRow, cdc.Converted, "was rewritten by ALTER TABLE"},
 		{hasNewFile && changed.IsRetyped, rowBeforeAlter, cdc.Converted, "was rewritten by ALTER TABLE"},
 		{changed.HasRenamedLabel, anyRow, cdc.Converted, "has an enum whose label was renamed"},
+		{changed.IsFilled && cdc.FollowsColumns(r.spec), anyRow, cdc.Converted, "got a column with a default"},
 		{hasNewFile && m.isPartition && m.isViaRoot, "", cdc.Suspected, "may have been truncated without its root"},
 		{hasNewFile && changed.IsTouched, "", cdc.Suspected, "may have been rewritten by ALTER TABLE"},
 		{hasNewFile && isAltered, rowBeforeAlter, cdc.Suspected, "may have been rewritten by ALTER TABLE"},

@@ -19,7 +19,9 @@ type mirror struct {
 	t      *testing.T
 	system string
 	url    string
-	exec   func(statement string)
+	// ownerURL may also alter tables.
+	ownerURL string
+	exec     func(statement string)
 	// list returns the values of an expression for all rows of table t, sorted and separated by spaces.
 	list func(expression, order string) string
 }
@@ -41,6 +43,7 @@ func newMirror(t *testing.T, system string) mirror {
 	switch system {
 	case "PostgreSQL":
 		admin := harness.Postgres(t).NewDatabase(t)
+		db.ownerURL = admin
 		db.url = harness.PostgresRole(t, admin, harness.PostgresWriter)
 		db.exec = func(statement string) { harness.PostgresExec(t, admin, statement) }
 		db.list = func(expression, order string) string {
@@ -50,12 +53,14 @@ func newMirror(t *testing.T, system string) mirror {
 		return db
 	case "SQLite":
 		file := databases[system](t)
-		db.url, conn = file.url, file.open(t)
+		db.url, db.ownerURL, conn = file.url, file.url, file.open(t)
 	case "MySQL":
 		name := harness.MySQL(t).NewDatabase(t)
+		db.ownerURL = harness.MySQL(t).UserURL(t, name, harness.MySQLRights{Database: harness.MySQLWriter.Database + ", ALTER"})
 		db.url, conn = harness.MySQL(t).UserURL(t, name, harness.MySQLWriter), harness.MySQL(t).Connect(t, name)
 	case "MariaDB":
 		name := harness.MariaDB(t).NewDatabase(t)
+		db.ownerURL = harness.MariaDB(t).UserURL(t, name, harness.MySQLRights{Database: harness.MySQLWriter.Database + ", ALTER"})
 		db.url, conn = harness.MariaDB(t).UserURL(t, name, harness.MySQLWriter), harness.MariaDB(t).Connect(t, name)
 	}
 

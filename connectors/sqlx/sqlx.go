@@ -55,8 +55,9 @@ func Type() connectors.Type {
 				{Title: "MySQL and MariaDB", YAML: `sqlx: {url: "mysql://h/d", table: t, columns: auto}`},
 				{Title: "SQLite", YAML: `sqlx: {url: "sqlite:///f.db", table: t, columns: auto}`},
 			},
-			Source: func(keys any) route.SourceCapabilities { return config.Of(keys).SourceCapabilities() },
-			Sink:   func(keys any) route.SinkCapabilities { return config.Of(keys).SinkCapabilities() },
+			Source:     func(keys any) route.SourceCapabilities { return config.Of(keys).SourceCapabilities() },
+			Sink:       func(keys any) route.SinkCapabilities { return config.Of(keys).SinkCapabilities() },
+			CreateKeys: map[string]string{"columns": "auto", "auto_create_table": "true", "column_types": "infer"},
 			CompleteURI: func(uri *route.URIConfig) {
 				if _, hasColumns := uri.Get("columns"); hasColumns && uri.Strict {
 					uri.SetDefault("on_mismatch", "fail")

@@ -56,6 +56,7 @@ type copyOptions struct {
 	// resumesItself: the output needs the state of the last copy to recognize what a queue repeats.
 	// Files are excluded, because resuming cuts off what others have appended.
 	resumesItself bool
+	createsTable  bool
 }
 
 // Command returns mqbctl copy.
@@ -146,6 +147,7 @@ other messages go to standard error. The exit code is 1 if a record was not deli
 		},
 	}
 	o.AddFlags(cmd)
+	o.addCreateFlag(cmd)
 	f := cmd.Flags()
 	f.StringVar(&o.from, "from", "", "SRC")
 	f.StringVar(&o.to, "to", "", "DST")
@@ -447,7 +449,7 @@ func (o *copyOptions) buildSpec(id string, types route.Types) (*route.Spec, erro
 	}
 
 	return route.Copy{
-		Name: id, Source: o.from, Destination: o.to, Filter: o.filter, DeadLetters: o.deadLetters, Strict: o.strict, LookupEnv: os.LookupEnv, Keys: keys,
+		Name: id, Source: o.from, Destination: o.to, Filter: o.filter, DeadLetters: o.deadLetters, Strict: o.strict, Create: o.createsTable, LookupEnv: os.LookupEnv, Keys: keys,
 	}.Spec(types)
 }
 

@@ -124,6 +124,9 @@ func (b *statementBuilder) build(form statementForm) *Statement {
 // buildRestore returns the INSERT of a row that was selected as literals, under the key of the change.
 func (b *statementBuilder) buildRestore(literals []string) *Statement {
 	b.write(b.target.InsertInto(b.target.ColumnsOf(0), b.dialect), "VALUES ")
+	for len(literals) < len(b.target.Columns) { // the table has got columns since the row was taken out
+		literals = append(slices.Clip(literals), "NULL")
+	}
 
 	separator := "("
 	for column, literal := range literals {

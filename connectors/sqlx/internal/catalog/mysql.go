@@ -74,7 +74,7 @@ func MySQLColumn(c mysql.Column) Column {
 	}
 
 	return Column{
-		Name: c.Name, Type: ColumnType{Column: &c.Column},
+		Name: c.Name, Type: ColumnType{Column: &c.Column}, IsRequired: !c.Nullable,
 		NoDefault: isNoDefault(c.Default) && !c.IsAutoIncrement, isComputed: c.IsComputed, isInvisible: c.IsInvisible,
 	}
 }

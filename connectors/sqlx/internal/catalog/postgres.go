@@ -3,7 +3,6 @@ package catalog
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -44,7 +43,7 @@ func ReadPostgresTable(ctx context.Context, conn *pgx.Conn, name dialect.TableNa
 	}
 
 	t.Columns, err = columnsOf(ctx, conn, relation)
-	t.Columns = slices.DeleteFunc(t.Columns, func(column Column) bool { return column.isComputed })
+	t.LeaveToServer(func(column Column) bool { return column.isComputed })
 	return t, err
 }
 
@@ -57,7 +56,7 @@ func columnsOf(ctx context.Context, conn *pgx.Conn, relation *postgres.Relation)
 		}
 
 		typ.Column.Name, typ.Field.Name, typ.Field.IsKey = attribute.Name, attribute.Name, attribute.IsInKey
-		columns[i] = Column{Name: attribute.Name, Type: typ, NoDefault: !attribute.HasDefault, IsIdentity: attribute.IsFixed, isComputed: attribute.Generated}
+		columns[i] = Column{Name: attribute.Name, Type: typ, NoDefault: !attribute.HasDefault, IsRequired: attribute.NotNull, IsIdentity: attribute.IsFixed, isComputed: attribute.Generated}
 	}
 
 	return columns, nil

@@ -24,9 +24,9 @@ func newLiteralTable(d dialect.Dialect, name dialect.TableName, columns []Column
 		field.IsKey = slices.ContainsFunc(keys, func(key UniqueKey) bool { return slices.Contains(key.Covered, field.Name) })
 	}
 
-	t := &Table{Name: d.QuoteTable(name), Source: name, Keys: keys, insertColumns: columns}
+	t := &Table{Name: d.QuoteTable(name), Source: name, Keys: keys, Columns: columns, insertColumns: columns}
 	t.Shape = Shape{Table: t.Name, Digest: int64(digest)}
-	t.Columns = slices.DeleteFunc(slices.Clone(columns), func(c Column) bool { return c.isComputed })
+	t.LeaveToServer(func(c Column) bool { return c.isComputed })
 	if len(t.Columns) == 0 {
 		return nil, dialect.MissingTable(name)
 	}

@@ -40,11 +40,14 @@ func sqliteTable(name dialect.TableName, found *sqlite.Table) (*Table, error) {
 	}
 
 	var columns []Column
+	var generated []string
 	digest := fnv.New64a()
 	for _, c := range found.Columns {
 		fmt.Fprintf(digest, "%q %q %q %t %t %d\n", c.Name, c.Native, c.Default.String, c.IsComputed, c.IsRequired, slices.Index(found.Key, c.Name))
-		if !c.IsComputed {
-			columns = append(columns, Column{Name: c.Name, Type: ColumnType{Column: &c.Column}, NoDefault: isNoDefault(c.Default)})
+		if c.IsComputed {
+			generated = append(generated, c.Name)
+		} else {
+			columns = append(columns, Column{Name: c.Name, Type: ColumnType{Column: &c.Column}, NoDefault: isNoDefault(c.Default), IsRequired: c.IsRequired})
 		}
 	}
 
@@ -55,5 +58,10 @@ func sqliteTable(name dialect.TableName, found *sqlite.Table) (*Table, error) {
 		}
 	}
 
-	return newLiteralTable(dialect.SQLite, name, columns, keys, digest.Sum64())
+	table, err := newLiteralTable(dialect.SQLite, name, columns, keys, digest.Sum64())
+	if err == nil {
+		table.Generated = generated
+	}
+
+	return table, err
 }

@@ -17,6 +17,8 @@ type Column struct {
 	// NoDefault means that the column has neither a default nor a sequence. If it is
 	// omitted, it gets NULL.
 	NoDefault bool
+	// IsRequired means NOT NULL.
+	IsRequired bool
 	// IsIdentity means GENERATED ALWAYS AS IDENTITY: an INSERT may override the value, but no UPDATE can set it.
 	IsIdentity bool
 	isComputed bool
@@ -31,8 +33,21 @@ type Table struct {
 	Keys    []UniqueKey
 	Shape   Shape
 	Source  dialect.TableName // of MySQL and SQLite
+	// Generated has the names of the columns that only the server fills.
+	Generated []string
 	// insertColumns are those that an INSERT of MySQL or SQLite may list. In MySQL, a computed one takes DEFAULT.
 	insertColumns []Column
+}
+
+// LeaveToServer moves columns from Columns to Generated.
+func (t *Table) LeaveToServer(isGenerated func(Column) bool) {
+	for _, column := range t.Columns {
+		if isGenerated(column) {
+			t.Generated = append(t.Generated, column.Name)
+		}
+	}
+
+	t.Columns = slices.DeleteFunc(slices.Clone(t.Columns), isGenerated)
 }
 
 // HasColumn reports whether a writable column has exactly this name.

@@ -25,6 +25,7 @@ func (c *Endpoint) SinkCapabilities() route.SinkCapabilities {
 		Why:         c.Dialect().Phrases().Commit,
 	}
 	out.Rows, out.Updates = c.sharedTable()
+	out.AddsColumns = c.FitsTable()
 	out.Typed = c.Columns == "auto" || c.InsertQuery != ""
 
 	return out

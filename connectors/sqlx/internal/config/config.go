@@ -31,6 +31,10 @@ type Config struct {
 	IdentityColumns string   `yaml:"identity_columns" default:"write" enum:"write|generate" doc:"PostgreSQL with columns: auto. write stores a field in its GENERATED ALWAYS AS IDENTITY column. generate treats it as a field without a column."`
 	AutoCreateTable bool     `yaml:"auto_create_table" default:"false" doc:"Create a missing table. With columns: auto, rows of a database input get their own types, or the closest exact ones in another system. Other fields of the first transaction get bigint, numeric, double precision, boolean, jsonb or text. key becomes the primary key. Without columns, the table is a queue for an input without cursor_column. Defaults, NOT NULL and collations aren't copied. After a broker, create the table yourself if the first message may be an update without its large values."`
 
+	ColumnTypes    string `yaml:"column_types" default:"json" enum:"json|infer" doc:"With auto_create_table. json: each string and CSV cell gets a text column. infer: columns get the types that a Parquet file would get, and an empty cell is NULL. For later records, the route that created the table adds and widens columns, or makes them text. mqbctl copy --create sets it."`
+	OnSchemaChange string `yaml:"on_schema_change" default:"keep" enum:"keep|evolve" doc:"With columns: auto. evolve alters the table when a record needs it: it adds columns, widens integers, decimals, texts and times, and allows NULL outside of unique indexes. It never drops, renames or narrows a column. The user must own the table, or have ALTER in MySQL. Not with load_mode."`
+	MaxColumns     int    `yaml:"max_columns" default:"500" min:"1" max:"1600" doc:"With on_schema_change: evolve or column_types: infer. Add no column to a table that has this many. Further fields go to extra_column, or else on_error applies to their record."`
+
 	changes.ApplySettings
 	convert.Settings
 

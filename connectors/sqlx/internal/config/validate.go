@@ -216,8 +216,9 @@ func (c *Endpoint) checkPartitions(side route.Side) (errs []error) {
 	return errs
 }
 
-// checkConversion refuses the settings for values where they would have no effect.
-func (c *Endpoint) checkConversion(side route.Side) (errs []error) {
+// checkConversion refuses the settings for values and columns where they would have no effect.
+func (c *Endpoint) checkConversion(side route.Side) []error {
+	errs := c.checkEvolution(side)
 	refuse := route.NewRefuser(&errs)
 	refuse(c.IdentityColumns == "generate" && (side == route.Input || c.Columns == "" || c.Dialect() != dialect.Postgres), "identity_columns",
 		"needs a PostgreSQL output with columns: auto", "remove it")

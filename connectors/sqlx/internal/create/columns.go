@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/typed/tabular"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -26,6 +27,10 @@ type inferredColumn struct {
 	kind   inferredKind
 
 	hasTypedValue, hasPlainValue bool
+
+	// Only a Plan sets these.
+	guess             tabular.Guess
+	hasUnguessedValue bool
 }
 
 type inferredKind uint8
@@ -50,16 +55,17 @@ var systemColumns = []string{"tableoid", "ctid", "xmin", "cmin", "xmax", "cmax"}
 // columnFinder collects the columns for some messages.
 type columnFinder struct {
 	dialect   dialect.Dialect
+	plan      *Plan // nil unless it has chosen the names
 	columns   []*inferredColumn
 	byName    map[string]*inferredColumn
 	tables    map[*message.Table]map[string]*message.Column // with their columns by name
 	converter convert.Converter
 }
 
-// inferColumns returns the columns of the rows' tables and the other fields of the payloads, in the order of
+// findColumns returns the columns of the rows' tables and the other fields of the payloads, in the order of
 // their first use. Other strings become text even if they look like dates, since later ones may not.
-func inferColumns(cfg *config.Endpoint, messages *message.Batch) ([]inferredColumn, error) {
-	finder := columnFinder{dialect: cfg.Dialect(), byName: map[string]*inferredColumn{}, tables: map[*message.Table]map[string]*message.Column{}}
+func findColumns(cfg *config.Endpoint, messages *message.Batch, plan *Plan) []*inferredColumn {
+	finder := columnFinder{dialect: cfg.Dialect(), plan: plan, byName: map[string]*inferredColumn{}, tables: map[*message.Table]map[string]*message.Column{}}
 	for i := range messages.Len() {
 		table := messages.Row(i).Table
 		described := finder.addTable(table)
@@ -76,11 +82,18 @@ func inferColumns(cfg *config.Endpoint, messages *message.Batch) ([]inferredColu
 		})
 	}
 
+	return finder.columns
+}
+
+// inferColumns returns the columns of a new table. plan may be nil.
+func inferColumns(cfg *config.Endpoint, messages *message.Batch, plan *Plan) ([]inferredColumn, error) {
+	found := findColumns(cfg, messages, plan)
+
 	var columns []inferredColumn
 	for _, name := range cfg.Key {
-		i := slices.IndexFunc(finder.columns, func(column *inferredColumn) bool { return column.name == name })
+		i := slices.IndexFunc(found, func(column *inferredColumn) bool { return column.name == name })
 		if i < 0 {
-			i = slices.IndexFunc(finder.columns, func(column *inferredColumn) bool { return changes.SameName(column.name, name) })
+			i = slices.IndexFunc(found, func(column *inferredColumn) bool { return changes.SameName(column.name, name) })
 		}
 
 		if i < 0 {
@@ -88,26 +101,35 @@ func inferColumns(cfg *config.Endpoint, messages *message.Batch) ([]inferredColu
 		}
 
 		// The key comes first, unless a table has decided the order.
-		key := finder.columns[i]
+		key := found[i]
 		if key.name, key.isKey = name, true; key.system == "" {
 			columns = append(columns, *key)
 		}
 	}
 
-	for _, column := range finder.columns {
+	for _, column := range found {
 		if (!column.isKey || column.system != "") && column.name != cfg.ExtraColumn && column.name != cfg.DeletedColumn {
 			columns = append(columns, *column)
 		}
 	}
 
-	// A middleware has changed some values, which may not fit the source's type.
 	for i := range columns {
-		if column := &columns[i]; column.hasPlainValue && column.source.Type != message.TypeBytes {
-			column.source, column.system = message.Column{}, ""
-		}
+		columns[i].settleType(plan)
 	}
 
 	return columns, nil
+}
+
+// settleType comes after the last value. plan may be nil.
+func (c *inferredColumn) settleType(plan *Plan) {
+	// A middleware has changed some values, which may not fit the source's type.
+	if c.hasPlainValue && c.source.Type != message.TypeBytes {
+		c.source, c.system = message.Column{}, ""
+	}
+
+	if plan != nil {
+		plan.useGuess(c)
+	}
 }
 
 // addTable adds all columns of a table, since a delete or an update may lack their fields.
@@ -135,6 +157,10 @@ func (f *columnFinder) addTable(table *message.Table) map[string]*message.Column
 
 // column returns the column for a field, or nil if the table can't have one.
 func (f *columnFinder) column(field string, isDescribed bool) *inferredColumn {
+	if f.plan != nil {
+		return f.plannedColumn(field)
+	}
+
 	name := field
 	if f.dialect != dialect.Postgres {
 		name = strings.ToLower(name) // "id" and "ID" would be one column
@@ -160,6 +186,10 @@ func (f *columnFinder) column(field string, isDescribed bool) *inferredColumn {
 
 // addValue widens a column for a value that isn't null. source is nil if the table has no column for it.
 func (f *columnFinder) addValue(column *inferredColumn, value gjson.Result, table *message.Table, source *message.Column) {
+	if f.plan != nil {
+		f.plan.guessValue(column, value.Raw, table, source)
+	}
+
 	if source != nil && source.Type == message.TypeUnknown && source.Spelling == message.SpellingExtendedJSON {
 		source = nil // the _id of a document has a column, but only its values have types
 	}

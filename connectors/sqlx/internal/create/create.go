@@ -1,4 +1,5 @@
-// Package create chooses the columns and types of a missing table from the first messages.
+// Package create chooses the columns and types of a missing table from the first messages. A Plan also alters
+// a table, so that it holds later ones.
 package create
 
 import (
@@ -16,14 +17,27 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// PostgresSQL returns the statement that creates a table for the messages. A domain, an enum or the type of
-// an extension is replaced if this database lacks it.
-func PostgresSQL(ctx context.Context, conn *pgx.Conn, cfg *config.Endpoint, messages *message.Batch) (string, error) {
-	columns, err := inferColumns(cfg, messages)
+// PostgresSQL returns the statement that creates a table for the messages. plan may be nil.
+func PostgresSQL(ctx context.Context, conn *pgx.Conn, cfg *config.Endpoint, messages *message.Batch, plan *Plan) (string, error) {
+	columns, err := inferColumns(cfg, messages, plan)
 	if err != nil {
 		return "", refuseCreate(err)
 	}
 
+	if err := forgetMissingTypes(ctx, conn, columns); err != nil {
+		return "", err
+	}
+
+	sql, err := createSQL(cfg, columns, postgresTypeOf)
+	if err != nil {
+		return "", refuseCreate(err)
+	}
+
+	return plan.withComment(sql), nil
+}
+
+// forgetMissingTypes replaces a domain, an enum or the type of an extension if this database lacks it.
+func forgetMissingTypes(ctx context.Context, conn *pgx.Conn, columns []inferredColumn) (err error) {
 	hasType := map[string]bool{}
 	for i := range columns {
 		source := &columns[i].source
@@ -33,7 +47,7 @@ func PostgresSQL(ctx context.Context, conn *pgx.Conn, cfg *config.Endpoint, mess
 
 		if _, isKnown := hasType[source.Native]; !isKnown {
 			if hasType[source.Native], err = postgres.HasType(ctx, conn, source.Native); err != nil {
-				return "", err
+				return err
 			}
 		}
 
@@ -42,12 +56,7 @@ func PostgresSQL(ctx context.Context, conn *pgx.Conn, cfg *config.Endpoint, mess
 		}
 	}
 
-	sql, err := createSQL(cfg, columns, postgresTypeOf)
-	if err != nil {
-		return "", refuseCreate(err)
-	}
-
-	return sql, nil
+	return nil
 }
 
 func postgresTypeOf(column *inferredColumn) string {

@@ -16,8 +16,8 @@ import (
 )
 
 // LiteralTable creates a table of MySQL or SQLite for the messages. It calls exec with each statement that it tries.
-func LiteralTable(ctx context.Context, conn *sql.Conn, cfg *config.Endpoint, messages *message.Batch, exec func(statement string) error) error {
-	columns, err := inferColumns(cfg, messages)
+func LiteralTable(ctx context.Context, conn *sql.Conn, cfg *config.Endpoint, messages *message.Batch, plan *Plan, exec func(statement string) error) error {
+	columns, err := inferColumns(cfg, messages, plan)
 	if err != nil {
 		return refuseCreate(err)
 	}
@@ -37,7 +37,7 @@ func LiteralTable(ctx context.Context, conn *sql.Conn, cfg *config.Endpoint, mes
 			return refuseCreate(err)
 		}
 
-		if err = exec(statement); err == nil || !types.yieldTo(err) {
+		if err = exec(plan.withComment(statement)); err == nil || !types.yieldTo(err) {
 			return err
 		}
 	}

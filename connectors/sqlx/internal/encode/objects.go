@@ -25,6 +25,11 @@ type objectEncoder struct {
 	// countDropped returns the counter of a field that has no column.
 	countDropped func(name string) *atomic.Int64
 
+	// skipsNulls means that a null needs no column, since a later value adds it.
+	skipsNulls bool
+	// isEmptyCellNull also applies to text columns, as in Parquet.
+	isEmptyCellNull bool
+
 	// edits says how to apply messages. It is nil without a key, and for dead letters.
 	edits *changes.Reader
 
@@ -71,10 +76,11 @@ var errNoColumns = errors.New("no field of the payload has a column")
 // NewRowEncoder returns the encoder of a transaction with columns: auto. edits is nil if each message is a new row.
 func NewRowEncoder(x *Target, cfg *config.Endpoint, claim *connectors.Claim, dropped *connectors.DroppedLog, edits *changes.Reader) tx.Encoder {
 	e := newObjectEncoder(x, func(name string) *atomic.Int64 {
-		return dropped.Counter(claim, x.Table.Name, name, "add the column, or set extra_column")
+		return dropped.Counter(claim, x.Table.Name, name, "add the column, or set on_schema_change: evolve or extra_column")
 	})
 	claim.NoteColumns(x.Table.Name, x.names.Has)
 	e.Configure(cfg, claim.Rounded)
+	e.skipsNulls, e.isEmptyCellNull = cfg.FitsTable(), cfg.InfersTypes()
 	if cfg.Dialect() != dialect.Postgres {
 		e.copy, e.literals = false, cfg.Dialect().Literals()
 	}
@@ -151,7 +157,7 @@ func (e *objectEncoder) checkFields(payload []byte) error {
 	}
 
 	if e.unmatched != nil {
-		return fmt.Errorf("field %s has no column in table %s (add the column, set extra_column, or drop such fields with on_mismatch: warn)", e.unmatched, target.Table.Name)
+		return fmt.Errorf("field %s has no column in table %s (add the column, set on_schema_change: evolve or extra_column, or drop such fields with on_mismatch: warn)", e.unmatched, target.Table.Name)
 	}
 
 	if k := e.missingKey(payload); k >= 0 {
@@ -226,6 +232,10 @@ func (e *objectEncoder) valueOf(payload []byte, c int) fieldValue {
 	value := fieldValue{raw: payload[e.found[c].from:e.found[c].to]}
 	if e.sources != nil {
 		e.describe(&value, c)
+	}
+
+	if e.isEmptyCellNull && value.isEmptyCell() && !e.target.Columns[c].IsRequired && !e.target.Columns[c].Type.Field.IsKey {
+		value.raw = nil
 	}
 
 	return value
@@ -404,9 +414,14 @@ func (e *objectEncoder) findFields(p []byte) bool {
 // setAside handles a field without a column.
 func (e *objectEncoder) setAside(name, value []byte, at *fieldTarget) {
 	switch {
+	case e.skipsNulls && value[0] == 'n' && e.target.extra < 0:
 	case e.target.extra >= 0:
 		e.extra = append(append(append(append(e.extra, extraSeparator(e.extra)), name...), ':'), value...)
 	case !e.target.strict:
+		if at.dropped == nil {
+			at.dropped = e.countDropped(string(appendUnescaped(nil, name[1:len(name)-1])))
+		}
+
 		e.dropped = append(e.dropped, at.dropped)
 	case e.unmatched == nil:
 		e.unmatched = name
@@ -504,7 +519,7 @@ func (e *objectEncoder) matchName(name string) *fieldTarget {
 // ignoredField returns the target of a field without a column. It is valid until the next call.
 func (e *objectEncoder) ignoredField(name string) *fieldTarget {
 	e.uncached = fieldTarget{column: -1}
-	if e.target.extra < 0 && !e.target.strict {
+	if e.target.extra < 0 && !e.target.strict && !e.skipsNulls {
 		e.uncached.dropped = e.countDropped(name)
 	}
 

@@ -63,3 +63,8 @@ func (e *objectEncoder) describe(value *fieldValue, c int) {
 	value.from = &table.Columns[at]
 	value.isJSONNull = e.row.HasNotes() && len(value.raw) > 0 && value.raw[0] == 'n' && e.row.IsJSONNull(at)
 }
+
+// isEmptyCell reports an empty cell, unless its file writes NULL in another way.
+func (v fieldValue) isEmptyCell() bool {
+	return string(v.raw) == `""` && v.from != nil && v.from.Spelling == message.SpellingCell && !v.from.Nullable
+}

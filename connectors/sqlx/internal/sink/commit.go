@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/apply"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/create"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/output"
 	"github.com/mqbridge/mqb/connectors/tx"
@@ -48,7 +49,9 @@ type driver interface {
 	Rollback(ctx context.Context) error
 
 	// ensureTarget creates a missing table. It returns nil if the transaction needs none (see waitsForRows).
-	ensureTarget(ctx context.Context, txn *tx.Txn) (*encode.Target, error)
+	// columns may be nil.
+	ensureTarget(ctx context.Context, txn *tx.Txn, columns *create.Plan) (*encode.Target, error)
+	alterer
 	// prepareTxn does what must happen before the transaction begins.
 	prepareTxn(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error
 	// sendTxn begins the transaction, unless a load has. It writes the ids of the messages, the rows and the dead letters.
@@ -88,6 +91,8 @@ type committer struct {
 	edits        *changes.Reader     // nil without a key, and for dead letters
 	applier      *apply.Applier      // nil until the first change; guarded by connLock
 	displaced    apply.DisplacedRows // guarded by connLock
+
+	hasNotedTable bool // the log says that the table was not created; guarded by connLock
 }
 
 func (c *committer) newRowEncoder(to *encode.Target) tx.Encoder {
@@ -120,7 +125,7 @@ func (c *committer) withConnection(ctx context.Context, use func(ctx context.Con
 
 // Commit implements tx.Session. It sends the rows first, then the fence and COMMIT, so the record is locked only briefly.
 func (c *committer) Commit(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
-	return c.withConnection(ctx, func(ctx context.Context) error { return c.commit(ctx, txn, swap) })
+	return c.withConnection(ctx, func(ctx context.Context) error { return c.commitRefitting(ctx, txn, swap) })
 }
 
 // deadlockTries is how often a transaction is written if the server ends it because of a
@@ -169,7 +174,7 @@ func (c *committer) encodePayloads(ctx context.Context, txn *tx.Txn) error {
 		return nil
 	}
 
-	to, err := c.driver.ensureTarget(ctx, txn)
+	to, err := c.fitTable(ctx, txn)
 	if err != nil {
 		return err
 	}

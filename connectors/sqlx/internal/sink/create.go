@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
 	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -38,18 +39,18 @@ func waitsForRows(cfg *config.Endpoint, claim *connectors.Claim, txn *tx.Txn) bo
 	return true
 }
 
-func (w *postgresWriter) ensureTarget(ctx context.Context, txn *tx.Txn) (*encode.Target, error) {
+func (w *postgresWriter) ensureTarget(ctx context.Context, txn *tx.Txn, columns *create.Plan) (*encode.Target, error) {
 	if found := w.target.Load(); found != nil {
 		return found, nil
 	}
 
-	created, err := w.createTable(ctx, txn)
+	created, err := w.createTable(ctx, txn, columns)
 	w.target.Store(created)
 	return created, err
 }
 
 // createTable returns the table, or nil if the transaction needs none (see waitsForRows).
-func (w *postgresWriter) createTable(ctx context.Context, txn *tx.Txn) (*encode.Target, error) {
+func (w *postgresWriter) createTable(ctx context.Context, txn *tx.Txn, columns *create.Plan) (*encode.Target, error) {
 	op := "create table " + w.sink.Config.QuotedTable()
 	for try := 1; ; try++ {
 		target, err := w.sink.findTarget(ctx, w.conn)
@@ -65,7 +66,7 @@ func (w *postgresWriter) createTable(ctx context.Context, txn *tx.Txn) (*encode.
 			return nil, nil
 		}
 
-		sql, err := create.PostgresSQL(ctx, w.conn, w.sink.Config, txn.Messages())
+		sql, err := create.PostgresSQL(ctx, w.conn, w.sink.Config, txn.Messages(), columns)
 		if err != nil {
 			return nil, w.wrapError(op, err)
 		}
@@ -81,12 +82,12 @@ func (w *postgresWriter) createTable(ctx context.Context, txn *tx.Txn) (*encode.
 		}
 
 		if err == nil {
-			w.claim.Log.Info("table created", "sql", sql)
+			w.logCreated(sql, txn.Messages())
 		}
 	}
 }
 
-func (w *literalWriter) ensureTarget(ctx context.Context, txn *tx.Txn) (_ *encode.Target, err error) {
+func (w *literalWriter) ensureTarget(ctx context.Context, txn *tx.Txn, columns *create.Plan) (_ *encode.Target, err error) {
 	plan := w.plan.Load()
 	if plan == nil {
 		// Another partition may have created it.
@@ -100,7 +101,7 @@ func (w *literalWriter) ensureTarget(ctx context.Context, txn *tx.Txn) (_ *encod
 			return nil, nil
 		}
 
-		if err := w.createTable(ctx, txn.Messages()); err != nil {
+		if err := w.createTable(ctx, txn.Messages(), columns); err != nil {
 			return nil, err
 		}
 
@@ -113,13 +114,13 @@ func (w *literalWriter) ensureTarget(ctx context.Context, txn *tx.Txn) (_ *encod
 	return plan.target, nil
 }
 
-func (w *literalWriter) createTable(ctx context.Context, messages *message.Batch) error {
+func (w *literalWriter) createTable(ctx context.Context, messages *message.Batch, columns *create.Plan) error {
 	if err := w.claim.Gate(); err != nil {
 		return err
 	}
 
 	var tried string
-	err := create.LiteralTable(ctx, w.conn, w.sink.Config, messages, func(statement string) error {
+	err := create.LiteralTable(ctx, w.conn, w.sink.Config, messages, columns, func(statement string) error {
 		tried = statement
 		return w.retryBusy(ctx, statement)
 	})
@@ -127,6 +128,14 @@ func (w *literalWriter) createTable(ctx context.Context, messages *message.Batch
 		return w.wrapError("create table "+w.sink.Config.QuotedTable(), err)
 	}
 
-	w.claim.Log.Info("table created", "sql", tried)
+	w.logCreated(tried, messages)
 	return nil
+}
+
+func (c *committer) logCreated(sql string, messages *message.Batch) {
+	c.claim.Log.Info("table created", "sql", sql)
+	if cfg := c.out.Config; !cfg.InfersTypes() && create.HasOnlyCells(messages) {
+		c.claim.Log.Info("the columns for CSV cells are text", "file", "table "+cfg.QuotedTable(), logging.Assumed,
+			"CSV cells get text columns (for numbers and dates, create it with copy --create, or column_types: infer)")
+	}
 }

@@ -55,7 +55,7 @@ func newLiteralWriter(p *literalPrepared, to *literalSink, plan *literalPlan, cl
 func (w *literalWriter) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 	plan := w.plan.Load()
 	switch {
-	case plan == nil:
+	case plan == nil, w.sink.Config.FitsTable():
 		return encode.PayloadEncoder{}, true
 	case plan.target != nil:
 		return encode.TableEncoder{Encoder: w.newRowEncoder(plan.target), Table: plan.table.Name}, false

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -251,13 +250,13 @@ func (s *PostgresSink) findTarget(ctx context.Context, conn *pgx.Conn) (*encode.
 	case errors.Is(err, dialect.ErrNoTable) && s.Config.AutoCreateTable:
 		return nil, nil
 	case errors.Is(err, dialect.ErrNoTable):
-		return nil, connectors.Permanent(fmt.Errorf("route %s: PostgreSQL: %s: %w", s.Spec.Name, op, err), "create the table, correct its name, or set auto_create_table")
+		return nil, connectors.Permanent(fmt.Errorf("route %s: PostgreSQL: %s: %w", s.Spec.Name, op, err), "correct its name, create it with copy --create, or set auto_create_table")
 	case err != nil:
 		return nil, s.WrapError(op, err)
 	}
 
 	if s.Config.IdentityColumns == "generate" {
-		table.Columns = slices.DeleteFunc(table.Columns, func(column catalog.Column) bool { return column.IsIdentity })
+		table.LeaveToServer(func(column catalog.Column) bool { return column.IsIdentity })
 	}
 
 	x, err := encode.NewTarget(table, s.Config)

@@ -61,7 +61,7 @@ func (w *postgresWriter) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 		return encode.TableEncoder{Encoder: encoder, Table: w.stmt.Table}, false
 	}
 
-	if target := w.target.Load(); target != nil {
+	if target := w.target.Load(); target != nil && !w.sink.Config.FitsTable() {
 		return encode.TableEncoder{Encoder: w.newRowEncoder(target), Table: target.Table.Name}, false
 	}
 

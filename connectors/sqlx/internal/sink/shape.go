@@ -63,7 +63,7 @@ const opCheckTable = "look at the table"
 // CheckTable implements tx.TableChecker. Close interrupts it.
 func (w *postgresWriter) CheckTable() error {
 	shape := w.tableShape()
-	if shape.Table == "" {
+	if shape.Table == "" || w.sink.Config.FitsTable() {
 		return nil
 	}
 
@@ -97,6 +97,10 @@ func (w *literalWriter) checkShapes(ctx context.Context, txn *tx.Txn) error {
 
 // CheckTable implements tx.TableChecker.
 func (w *literalWriter) CheckTable() error {
+	if w.sink.Config.FitsTable() {
+		return nil // only the commit looks at the columns
+	}
+
 	return w.withConnection(context.Background(), func(ctx context.Context) error {
 		if err := w.whileBusy(func() error { return w.checkShape(ctx) }); err != nil {
 			return w.wrapError(opCheckTable, err)

@@ -36,6 +36,10 @@ func New(cfg *config.Endpoint, site connectors.Site) (connectors.Sink, error) {
 			"remove operation, on_delete, deleted_column and on_truncate from the dlq")
 	}
 
+	if letters := cfg.LetterConfig(site); site.Leg == connectors.LegDeadLetters && cfg.FitsTable() || letters != nil && letters.FitsTable() {
+		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: a dlq doesn't alter its table", site.Spec.Name), "remove on_schema_change and column_types from the dlq")
+	}
+
 	if cfg.Dialect() != dialect.Postgres {
 		return newLiteralSink(cfg, site)
 	}
