@@ -3,6 +3,7 @@ package sink
 import (
 	"cmp"
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 
@@ -41,6 +42,23 @@ func (w *literalWriter) presentTarget(ctx context.Context, isStale bool) (*encod
 	}
 
 	return plan.target, nil
+}
+
+// newPlan is readPlan for a table that other partitions may be altering. The catalog of MariaDB lacks a table and its
+// indexes while ALTER TABLE replaces its files. A query of the table waits for that.
+func (s *literalSink) newPlan(ctx context.Context, conn *sql.Conn) (*literalPlan, error) {
+	const maxTries = 8
+
+	for try := 1; ; try++ {
+		plan, err := s.readPlan(ctx, conn)
+		if plan != nil || try == maxTries || s.Dialect != dialect.MySQL || !s.Config.FitsTable() {
+			return plan, err
+		}
+
+		if _, missing := conn.ExecContext(ctx, "SELECT 1 FROM "+s.Config.QuotedTable()+" LIMIT 0"); missing != nil {
+			return nil, err
+		}
+	}
 }
 
 func (w *literalWriter) alterTable(ctx context.Context, plan *create.Plan) ([]string, error) {

@@ -238,8 +238,8 @@ type literalPlan struct {
 	around    []string
 }
 
-// newPlan looks at the table. It returns nil if the table is missing and has to be created.
-func (s *literalSink) newPlan(ctx context.Context, conn *sql.Conn) (*literalPlan, error) {
+// readPlan looks at the table. It returns nil if the table is missing and has to be created.
+func (s *literalSink) readPlan(ctx context.Context, conn *sql.Conn) (*literalPlan, error) {
 	stmt, name := s.Config.Statement(), s.Config.TableName()
 	if s.Config.InsertQuery != "" {
 		if name = s.statementTable(stmt); name.Table == "" {
