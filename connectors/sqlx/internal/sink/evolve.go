@@ -148,7 +148,7 @@ func (c *committer) explainAlterError(ctx context.Context, sql string, err error
 		err = fmt.Errorf("other sessions have held it for %s, so the route tries again later: %w", config.AlterLockTimeout, err)
 	case sql == "", ctx.Err() != nil:
 	case class == connectors.ClassPermanent, class == connectors.ClassData, postgres.Code(err) == postgres.CodeCanceled:
-		return connectors.Permanent(fmt.Errorf("route %s: sqlx %s: %v", c.claim.Route, op, err), "remove the cause, or run this as the table's owner: "+sql)
+		return connectors.Permanent(fmt.Errorf("route %s: %s: %s: %v", c.claim.Route, c.out.Dialect, op, err), "remove the cause, or run this as the table's owner: "+sql)
 	}
 
 	return c.wrapError(op, err)

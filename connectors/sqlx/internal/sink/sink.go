@@ -37,7 +37,7 @@ func New(cfg *config.Endpoint, site connectors.Site) (connectors.Sink, error) {
 	}
 
 	if letters := cfg.LetterConfig(site); site.Leg == connectors.LegDeadLetters && cfg.FitsTable() || letters != nil && letters.FitsTable() {
-		return nil, connectors.Permanent(fmt.Errorf("route %s: sqlx: a dlq doesn't alter its table", site.Spec.Name), "remove on_schema_change and column_types from the dlq")
+		return nil, connectors.Permanent(fmt.Errorf("route %s: %s: a dlq doesn't alter its table", site.Spec.Name, cfg.Dialect()), "remove on_schema_change and column_types from the dlq")
 	}
 
 	if cfg.Dialect() != dialect.Postgres {
