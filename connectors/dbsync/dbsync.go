@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/rules"
 	"github.com/mqbridge/mqb/internal/replica/systems"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -26,6 +27,10 @@ type Config struct {
 	Tables         []string `yaml:"tables" scalar:"true" doc:"Input: the tables, such as orders or sales.*. Without them, all tables."`
 	ExcludeTables  []string `yaml:"exclude_tables" scalar:"true" doc:"Input: tables to leave out."`
 	ExcludeColumns []string `yaml:"exclude_columns" scalar:"true" doc:"Input: columns to leave out, such as users.password or *.notes."`
+
+	Where   []string `yaml:"where" scalar:"true" doc:"Input: filters for rows, each in quotes, such as 'orders: tenant == 7'. The target remembers them, and 'orders: true' ends one."`
+	Mask    []string `yaml:"mask" scalar:"true" doc:"Input: masks for columns, such as users.email=hash or users.phone=null. The target remembers them, and users.email=keep ends one."`
+	MaskKey string   `yaml:"mask_key" secret:"true" doc:"Input: the key of all hashes, with at least 16 characters. With another key, the hashed tables are copied again."`
 
 	SetReplicaIdentity bool        `yaml:"set_replica_identity" default:"false" doc:"Input: alter PostgreSQL tables without a key, so that their updates and deletes are synced."`
 	MaxRate            route.Bytes `yaml:"max_rate" doc:"Input: how much a copy or an audit may read per second, such as 20MB. By default, a copy has no limit, and an audit reads 10MB."`
@@ -66,7 +71,7 @@ func (c *Config) NoteEmptyKey(key string, isVariable bool) {
 }
 
 var keysBySide = map[route.Side][]string{
-	route.Input:  {"tables", "exclude_tables", "exclude_columns", "set_replica_identity", "max_rate"},
+	route.Input:  {"tables", "exclude_tables", "exclude_columns", "where", "mask", "mask_key", "set_replica_identity", "max_rate"},
 	route.Output: {"name", "rename_schemas", "schema", "connections", "overwrite", "on_inexact", "zero_dates", "nul_chars", "verify_every"},
 }
 
@@ -95,9 +100,30 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 		refuse(true, "url", err.Error(), "")
 	} else if side == route.Input {
 		refuse(c.SetReplicaIdentity && !systems.HasReplicaIdentity(c.URL), "set_replica_identity", "is only for a PostgreSQL source", "remove it")
+		errs = append(errs, c.validateRules()...)
 	}
 
 	return append(errs, c.TLS.Validate()...)
+}
+
+func (c *Config) rules() rules.Settings {
+	return rules.Settings{Where: c.Where, Masks: c.Mask, Key: c.MaskKey}
+}
+
+func (c *Config) validateRules() (errs []error) {
+	refuse := route.NewRefuser(&errs)
+	if err := systems.CheckRules(c.URL, rules.Settings{Where: c.Where}); err != nil {
+		refuse(true, "where", err.Error(), "")
+	}
+
+	if err := systems.CheckRules(c.URL, rules.Settings{Masks: c.Mask}); err != nil {
+		refuse(true, "mask", err.Error(), "")
+	}
+
+	given, _ := c.rules().Parse()
+	refuse(given.NeedsKey() && c.MaskKey == "", "mask_key", "is needed for a hash", "write mask_key: ${"+rules.KeyVariable+"}, and make a key with openssl rand -hex 16")
+
+	return errs
 }
 
 // checkURL lets the system parse its URL.
@@ -208,7 +234,7 @@ func syncConfig(spec *route.Spec, log *slog.Logger) (config systems.Config, err 
 			Schemas:   output.RenameSchemas,
 		}},
 	}
-	config.Choices = output.choices()
+	config.Choices, config.Rules = output.choices(), input.rules()
 
 	if config.SourceTLS, err = input.TLS.ClientIfGiven(spec.Access); err == nil {
 		config.TargetTLS, err = output.TLS.ClientIfGiven(spec.Access)

@@ -35,6 +35,10 @@ func (r *run) admitChecked(ctx context.Context, tables []db.Placement) (err erro
 		}
 	}
 
+	if err == nil && len(problems) == 0 {
+		problems, err = r.checkNewTables(ctx, tables)
+	}
+
 	switch half := len(tables) / 2; {
 	case err != nil:
 		return err

@@ -82,6 +82,7 @@ func (r *run) runAlteration(ctx context.Context, table db.Placement, change db.A
 		return err
 	}
 
+	table.From = r.rules.Bind(table.From).MaskFills(r.Rules.Key)
 	r.Log.Info("a table is altered", "statement", r.session.Explain(table, change))
 	r.audit.interrupt()
 	return r.session.Alter(ctx, table, change)

@@ -15,6 +15,9 @@ import (
 // applyChanges writes changes to the tables that lack them. It commits nothing.
 func (f *follower) applyChanges(ctx context.Context, changes []change) error {
 	f.projected = f.projected[:0]
+	f.masked.reset()
+	clear(f.plainKeys)
+
 	for i := range changes {
 		c := &changes[i]
 		if c.kind == db.EventReferenced {
@@ -80,9 +83,13 @@ func (f *follower) applyChange(ctx context.Context, to *destination, c *change) 
 		return err
 	}
 
+	if next, err = f.applyRules(next); err != nil || next.op == message.OpRead {
+		return err
+	}
+
 	f.touch(to)
 	to.noteTexts(next.new)
-	if key := to.From.Key; c.op == message.OpUpdate && len(key) > 0 && len(next.old) > 0 && !isSameRow(key, next.old, next.new) {
+	if key := to.From.Key; next.op == message.OpUpdate && len(key) > 0 && len(next.old) > 0 && !isSameRow(key, next.old, next.new) {
 		return f.move(ctx, next)
 	}
 
@@ -198,7 +205,7 @@ func (f *follower) applySets(ctx context.Context, sets []*db.Set) error {
 		}
 	}
 
-	return nil
+	return f.checkLostPatches(sets)
 }
 
 // applyWrites applies writes as sets. If a constraint refuses that, it halves them until their order is that of

@@ -242,6 +242,10 @@ func (p *cascadePlanner) addStep(ctx context.Context, step *cascadeStep, from or
 		return unprovable("has values that only the source can compare")
 	}
 
+	if err := p.requireUnruledStep(step, from.table); err != nil {
+		return err
+	}
+
 	if err := p.requireExactChild(ctx, step, from.table); err != nil {
 		return err
 	}

@@ -52,6 +52,10 @@ func (p *cascadePlanner) addOrigin(ctx context.Context, step *cascadeStep, next 
 		names = append(names, e.ParentColumns...)
 	}
 
+	if err := p.requireUnruledParent(step.to.version(), names); err != nil {
+		return err
+	}
+
 	if err := p.requireExactParent(ctx, step.to, names); err != nil {
 		return err
 	}

@@ -24,6 +24,7 @@ type destination struct {
 
 	traced
 	cascaded
+	ruled
 }
 
 // write is a change for one destination. Only moves and tables without a key have both rows.
@@ -172,6 +173,8 @@ func (c *collapser) add(w *write) {
 	case last.op == message.OpDelete:
 		if !slices.ContainsFunc(row, db.IsUnchanged) {
 			last.op, last.row = message.OpUpdate, row
+		} else {
+			w.to.lostPatch = true
 		}
 	default:
 		for i, value := range row {

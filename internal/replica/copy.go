@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db/relay"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/replica/rules"
 )
 
 const (
@@ -32,6 +33,7 @@ type copier struct {
 	slot     string
 	snapshot db.Snapshot
 	cascades map[string][]db.Cascade // in the view of snapshot
+	guard    renameGuard
 	workers  int
 	tasks    []copyTask
 	turn     chan struct{} // see commitRows
@@ -47,6 +49,7 @@ type tableCopy struct {
 	db.Staged
 	items   *tableState // only for the names of its items
 	state   copyState
+	rules   *rules.Binding
 	missing atomic.Int32 // tasks that aren't done
 }
 
@@ -76,6 +79,10 @@ func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copie
 			_ = c.snapshot.Close()
 		}
 	}()
+
+	if err := c.prepareRules(ctx); err != nil {
+		return nil, err
+	}
 
 	if err := r.addWitness(ctx, r.Slot, r.unsaved); err != nil { // for the view
 		return nil, err
@@ -127,7 +134,7 @@ func (r *run) awaitVisible(ctx context.Context) error {
 }
 
 func (c *copier) add(table *tableState, staged db.Staged) {
-	copied := &tableCopy{Staged: staged, items: &tableState{Name: table.Name}, state: *table.copy}
+	copied := &tableCopy{Staged: staged, items: &tableState{Name: table.Name}, state: *table.copy, rules: c.owner.rules.Bind(staged.From)}
 	before := len(c.tasks)
 	for number := range table.copy.Ranges {
 		if _, isDone := table.copy.done[number]; !isDone {
@@ -153,7 +160,7 @@ func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *tab
 	}
 
 	ranges := []db.Range{""}
-	if !version.NeedsOneSnapshot() {
+	if !version.NeedsOneSnapshot() && r.mayStoreRanges(version) {
 		if ranges, err = snapshot.Split(ctx, version, cmp.Or(r.RangeRows, defaultRangeRows)); err != nil {
 			return err
 		}
@@ -237,6 +244,7 @@ func (r *run) isRetypedByUser(ctx context.Context, table *tableState, staging *d
 // run loads all ranges, and closes the snapshot.
 func (c *copier) run(ctx context.Context) error {
 	defer c.snapshot.Close()
+	defer c.guard.close()
 
 	var next atomic.Int64
 	group, ctx := errgroup.WithContext(relay.WithThrottle(ctx, relay.NewThrottle(c.owner.MaxRate)))
@@ -309,7 +317,8 @@ func (c *copier) load(ctx context.Context, session db.Session, task copyTask) (i
 	table := task.table
 	for deadlocks := 0; ; deadlocks++ {
 		rows := c.snapshot.Rows(table.From, table.state.Ranges[task.number])
-		count, err := session.Load(ctx, table.Staged, c.witnessed(session, rows))
+		edited := table.rules.NewEditor(c.owner.Rules.Key).Rows(c.guard.hold(table.From, rows))
+		count, err := session.Load(ctx, table.Staged, c.witnessed(session, edited))
 		if viewed, ok := rows.(db.ViewedRows); ok && err == nil && table.From.NeedsOneSnapshot() && viewed.View() != "" {
 			err = c.adoptView(ctx, session, table, viewed.View())
 		}

@@ -49,6 +49,15 @@
 // The table gets its new columns in that transaction too. If the sync has created it, it also takes the types and the key
 // of its staging table. A table of the user stops the sync instead, before the copy.
 //
+// # Filters and masks
+//
+// The target stores the rules, so no run or repair can forget them. They are applied wherever rows leave the source: to
+// copies, lookups, the fills of new columns, and changes. They can't wrap the source, because only a db.Trace knows the
+// columns of a change. If they come to mean something else for a stored version, that table is stale in the same commit.
+//
+// Rules follow a rename before any row with the new name is used. In PostgreSQL, they remember IDs and numbers. In
+// MySQL, a copy is ahead of the stream, so a second reader looks for renames in the log up to the present.
+//
 // # A log without cascades
 //
 // MySQL before 9.6 and MariaDB log the change of a parent, but not what its foreign keys do. So each table stores the

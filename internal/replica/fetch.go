@@ -53,8 +53,8 @@ func (f *follower) noteIncomplete(to *destination, rows ...db.Row) {
 			f.ahead.keys[hashKey(to.From, row)] = true
 		}
 
-		for _, column := range to.From.Key {
-			to.incomplete = append(to.incomplete, row[column])
+		for n, column := range to.From.Key {
+			to.incomplete = append(to.incomplete, f.sourceKey(to, n, row[column]))
 		}
 	}
 }
@@ -90,6 +90,10 @@ func (f *follower) fetchIncomplete(ctx context.Context) (err error) {
 }
 
 func (f *follower) fetch(ctx context.Context, to *destination) error {
+	if err := f.bind(to); err != nil {
+		return err
+	}
+
 	// A snapshot waits until the changes of the stream are visible. Before that, a lookup would undo them.
 	snapshot, err := f.Source.Snapshot(ctx, []*db.Table{to.From})
 	if err != nil {
@@ -101,10 +105,14 @@ func (f *follower) fetch(ctx context.Context, to *destination) error {
 	for values := range slices.Chunk(to.incomplete, fetchRows*len(to.From.Key)) {
 		var writes []write
 		found.reset()
-		err := f.Source.Lookup(ctx, to.From, rowsWithKeys(to.From, values), func(row db.Row) error {
+		err := f.Source.Lookup(ctx, to.From, rowsWithKeys(to.From, values), to.editor.Passing(func(row db.Row) error {
 			writes = append(writes, write{to: to, op: message.OpUpdate, new: found.keep(row)})
 			return nil
-		})
+		}))
+		if err == nil && f.rules.IsActive() { // masked values may have got one of these names
+			err = f.checkUnaltered(ctx, to)
+		}
+
 		if err == nil && len(writes) > 0 {
 			err = f.applyFetched(ctx, writes)
 		}

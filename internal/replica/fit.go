@@ -191,6 +191,10 @@ func (r *run) checkUsersTables(ctx context.Context, placements []db.Placement) e
 				return err
 			}
 
+			if err := r.requireBindings(ctx, []*db.Table{placement.From}); err != nil {
+				return err
+			}
+
 			fitted, err := r.fitExisting(ctx, table, placement.From)
 			if err != nil {
 				return err

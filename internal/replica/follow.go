@@ -55,6 +55,11 @@ type follower struct {
 	incomplete []*destination
 	observed   *observation // waits until the stream has passed it
 
+	// masked has the rows that the rules have made of the present changes, and plainKeys some of their keys in the source.
+	masked     chunk
+	plainKeys  map[maskedKey][]byte
+	lastRename db.Position
+
 	// edges has the cascades that the log lacks, by their parents.
 	edges     map[db.Name][]*edge
 	cascading cascadeBatch
@@ -74,6 +79,7 @@ type followed struct {
 // follow applies changes until the tables change, or until copied is closed. It returns nil only if the run drains.
 func (r *run) follow(ctx context.Context, copied <-chan struct{}) error {
 	f := &follower{run: r, copied: copied, byID: map[string]*followed{}, isJoining: copied == nil && r.Until != "", reached: r.Position}
+	f.plainKeys = map[maskedKey][]byte{}
 	if f.isJoining {
 		f.reached, f.waits = r.Rewind, r.has(isAwaited)
 		f.ahead.until = r.Until
@@ -182,6 +188,10 @@ func (f *follower) applyAll(ctx context.Context, observations <-chan *observatio
 }
 
 func (f *follower) applyChunk(ctx context.Context, taken *chunk) error {
+	if err := f.followStreamedRenames(ctx); err != nil {
+		return err
+	}
+
 	if len(taken.changes) > 0 {
 		if err := f.surveyCatalog(ctx); err != nil {
 			return err

@@ -13,6 +13,10 @@ import (
 
 // handover describes the sync as it is now, and finds the Finisher of its systems.
 func (s *Sync) handover(ctx context.Context, session db.Session, known *state) (db.Finisher, db.Handover, error) {
+	if known.rules.IsActive() {
+		return nil, db.Handover{}, errHasRules
+	}
+
 	placements, err := s.Placements(ctx)
 	if err != nil {
 		return nil, db.Handover{}, err

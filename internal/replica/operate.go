@@ -41,6 +41,8 @@ type Status struct {
 	IsFinished bool          `json:"finished"`
 	Scope      Scope         `json:"scope"`
 	Tables     []TableStatus `json:"tables"`
+	// Rules describes the filters and masks.
+	Rules []string `json:"rules,omitempty"`
 }
 
 // TableStatus is a table in a Status.
@@ -69,6 +71,10 @@ func ReadStatus(ctx context.Context, session db.Session) (Status, error) {
 	}
 
 	status := Status{Slot: known.Slot, Position: known.Position, IsFinished: known.IsFinished, Scope: known.scope}
+	for _, rule := range known.rules.Active() {
+		status.Rules = append(status.Rules, rule.String())
+	}
+
 	for _, table := range known.sorted(func(*tableState) bool { return true }) {
 		status.Tables = append(status.Tables, known.auditedStatus(table))
 	}
@@ -229,6 +235,8 @@ func (s *Sync) endKnown(ctx context.Context, session db.Session, known *state, i
 	if err := r.settleSwitch(ctx, hasSource); err != nil {
 		return err
 	}
+
+	r.keepRenamePosition()
 
 	// The mark comes first, so that a route that is still there doesn't create the slot again.
 	if err := r.markFinished(ctx); err != nil {

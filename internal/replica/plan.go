@@ -101,6 +101,10 @@ func (r *run) captureTables(ctx context.Context) ([]db.Placement, error) {
 		return nil, err
 	}
 
+	if err := r.planRules(ctx, placements); err != nil {
+		return nil, err
+	}
+
 	if err := r.addTables(ctx, placements); err != nil {
 		return nil, err
 	}
@@ -185,6 +189,7 @@ func matchesAny(patterns []string, name db.Name) bool {
 
 // startOver gives up the position. The tables keep their rows until all new copies replace them together.
 func (r *run) startOver() {
+	r.keepRenamePosition()
 	r.Position, r.Rewind, r.Until, r.GoneAt, r.Request = "", "", "", "", r.request.ID
 	for _, table := range r.tables {
 		if !table.IsGone {

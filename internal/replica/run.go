@@ -61,6 +61,8 @@ type run struct {
 	// isInspected has the tables that were checked before the claim.
 	isInspected map[db.Name]bool
 
+	// listed has the tables of the last plan, if there are rules.
+	listed []*db.Table
 	// staleTables has what the last round found out, by the ID of the table.
 	staleTables map[string]string
 	// doubtedTables has those of them that a cascade has outdated, and wholeTables those that need one snapshot, by name.
@@ -288,11 +290,19 @@ func (r *run) begin(ctx context.Context, identity string) error {
 		r.startOver()
 	}
 
+	if err := r.beginRules(ctx); err != nil {
+		return err
+	}
+
 	if r.Position == "" {
 		r.renameSlot()
 	}
 
 	r.Format, r.Identity, r.Server, r.Route, r.Series = format, identity, r.server, r.Owner.ID, r.Owner.Series
+	if r.rules.IsActive() {
+		r.Format = ruledFormat
+	}
+
 	r.unsaved[scopeItem] = encode(r.Scope)
 	return r.commitProven(ctx)
 }

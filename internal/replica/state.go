@@ -13,10 +13,12 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/replica/rules"
 )
 
-// format is the version of the items. A later one is refused.
-const format = 1
+// format is the version of the items. A sync with rules has ruledFormat, so that a release which would ignore them
+// refuses it. A later one is refused.
+const format, ruledFormat = 1, 2
 
 // The names of the items. Those of a table continue with the hash of its name, and a range also with its number.
 const (
@@ -27,6 +29,7 @@ const (
 	requestItem = "request"
 	witnessItem = "witness"
 	choicesItem = "choices"
+	rulesItem   = "rules"
 	undoItem    = "undo"
 	switchItem  = "switch"
 	fenceItem   = "fence"
@@ -175,6 +178,8 @@ type state struct {
 	request request
 	witness witness
 	choices db.Choices
+	// rules outlast the sync, since its tables do.
+	rules rules.Set
 	// undo has the db.Step.Undo of the final steps that may have run.
 	undo      []string
 	switching switchState
@@ -204,7 +209,7 @@ func loadState(ctx context.Context, session db.Session, names ...string) (*state
 		}
 	}
 
-	if decode(headItem, &s.head); s.Format > format {
+	if decode(headItem, &s.head); s.Format > ruledFormat {
 		return nil, fmt.Errorf("a later version of mqb has written %s (upgrade this one): %w", db.StateTable, checkpoint.ErrForeign)
 	}
 
@@ -213,6 +218,7 @@ func loadState(ctx context.Context, session db.Session, names ...string) (*state
 	decode(requestItem, &s.request)
 	decode(witnessItem, &s.witness)
 	decode(choicesItem, &s.choices)
+	decode(rulesItem, &s.rules)
 	decode(undoItem, &s.undo)
 	decode(switchItem, &s.switching)
 	decode(fenceItem, &s.targetFence)

@@ -93,6 +93,10 @@ func (f *follower) surveyCatalog(ctx context.Context) error {
 		return err
 	}
 
+	if err := f.extendRules(f.rules.Seeing(s.tables)); err != nil {
+		return err
+	}
+
 	// The first survey sets a mark in any case, since what was done and undone may have left no trace.
 	s.needsMark = s.needsMark || s.stamp == ""
 	s.stamp, s.took = stamp, time.Since(began)

@@ -137,6 +137,10 @@ func (a *attempt) decide(ctx context.Context) (err error) {
 
 // checkSwitch changes nothing, and disturbs no running sync.
 func (a *attempt) checkSwitch(ctx context.Context, session db.Session, known *state) error {
+	if known.rules.IsActive() {
+		return errHasRules
+	}
+
 	_, canFence := a.Source.(db.Switcher)
 	if _, canStandBy := session.(db.Standby); !canFence || !canStandBy {
 		return fault.Permanent(errors.New("a switch is only possible within PostgreSQL"), "stop the applications, and run mqbctl sync finish")

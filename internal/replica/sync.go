@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/replica/rules"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -40,6 +41,8 @@ type Settings struct {
 	Scope
 	// Choices is db.Options.Choices.
 	Choices db.Choices
+	// Rules are added to those that the target remembers.
+	Rules rules.Settings
 	// Connections is how many ranges are copied at the same time.
 	Connections int
 	// Overwrite allows to replace rows that the target had before the sync.
@@ -131,6 +134,11 @@ func (s *Sync) Check(ctx context.Context) ([]db.Problem, error) {
 		return nil, err
 	}
 
+	ofRules, err := s.checkRules(ctx, known, placements)
+	if err != nil {
+		return nil, err
+	}
+
 	problems, err := s.checkSidesFirst(ctx, session, known, placements)
 	if err != nil {
 		return nil, err
@@ -149,7 +157,7 @@ func (s *Sync) Check(ctx context.Context) ([]db.Problem, error) {
 		return nil, err
 	}
 
-	return slices.Concat(problems, ofSchema, s.checkLeaks(known, placements), s.checkPatterns(ctx, s.Selection.ExcludedColumns, placements)), nil
+	return slices.Concat(problems, ofRules, ofSchema, s.checkLeaks(known, placements), s.checkPatterns(ctx, s.Selection.ExcludedColumns, placements)), nil
 }
 
 // explainRefusal takes the error of a target whose state can't be read. The target's own check may know the missing grant.
@@ -193,11 +201,7 @@ func (s *Sync) checkTables(ctx context.Context, session db.Session, known *state
 }
 
 func (s *Sync) check(ctx context.Context, session db.Session, known *state, placements []db.Placement) ([]db.Problem, error) {
-	tables := make([]*db.Table, len(placements))
-	for i, placement := range placements {
-		tables[i] = placement.From
-	}
-
+	tables := versionsOf(placements)
 	problems, err := s.Source.Check(ctx, known.Slot, tables)
 	if err != nil {
 		return nil, err

@@ -65,7 +65,16 @@ func (s *Sync) listUndefined(ctx context.Context, session db.Session) ([]db.Plac
 		return nil, err
 	}
 
+	set, err := known.rules.With(s.Rules)
+	if err != nil {
+		return nil, err
+	}
+
 	placements, err := s.Placements(ctx)
+	for i, placement := range placements {
+		placements[i].From = set.Bind(placement.From).MaskFills(s.Rules.Key)
+	}
+
 	return slices.DeleteFunc(placements, func(placement db.Placement) bool {
 		table := known.tables[placement.Name]
 		if table == nil {

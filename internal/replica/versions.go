@@ -42,6 +42,10 @@ func (f *follower) adopt(ctx context.Context, to *destination, version *db.Table
 }
 
 func (f *follower) adoptChanges(ctx context.Context, to *destination, changes *db.Difference) error {
+	if err := f.checkRuledChanges(to, changes); err != nil {
+		return err
+	}
+
 	// The writes so far have the previous version. If that has the same columns, they may need the next ones: a
 	// TRUNCATE of several tables brings a new version of each.
 	if to.From != nil && (!changes.IsEmpty() || !db.HasSameColumns(to.From, changes.After)) {

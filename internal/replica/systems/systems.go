@@ -138,7 +138,7 @@ func defaultName(sourceURL string) string {
 
 // Open returns a sync, which hasn't connected yet. The caller closes it.
 func Open(config Config) (*replica.Sync, error) {
-	if err := CheckPair(config.SourceURL, config.TargetURL); err != nil {
+	if err := cmp.Or(CheckPair(config.SourceURL, config.TargetURL), CheckRules(config.SourceURL, config.Rules)); err != nil {
 		return nil, fault.Permanent(err, "")
 	}
 

@@ -124,6 +124,12 @@ func (a Auditor) compare(ctx context.Context, audit *replica.Audit, table db.Pla
 		Options: Options{Values: a.Values, Memory: defaultMemory}, sync: a.Sync, session: session, audit: audit,
 		tracker: tracker{source: a.Sync.Source, session: session, patience: auditPatience, state: SyncCurrent},
 	}
+	if v.rules, err = a.Sync.OpenRules(ctx, session); err != nil {
+		return report, err
+	}
+
+	defer v.rules.Close()
+
 	first := &comparison{verifier: v, Placement: table, report: &report}
 	if err = first.compare(ctx); !errors.As(err, new(shapeProblem)) {
 		return report, err

@@ -43,6 +43,10 @@ func (c *comparison) withSnapshot(ctx context.Context, use func(db.Snapshot, *db
 		return errAltered
 	}
 
+	if err := c.bindRules(ctx, tables[0]); err != nil {
+		return err
+	}
+
 	if !c.hasVersion {
 		c.From, c.hasVersion = tables[0], true
 		if err := c.matchColumns(ctx); err != nil {
@@ -149,7 +153,7 @@ func (c *comparison) hasKey() bool { return len(c.From.Key) > 0 }
 
 // canLookUp reports whether the source can find a row without reading the whole table.
 func (c *comparison) canLookUp(s *suspect) bool {
-	return c.hasKey() && (s.source.key != nil || s.translatedKey != nil)
+	return c.hasKey() && !c.binding.Masks(c.From.Key...) && (s.source.key != nil || s.translatedKey != nil)
 }
 
 func (c *comparison) canLookUpAll(suspects []*suspect) bool {
@@ -196,7 +200,7 @@ func (c *comparison) lookUpSource(ctx context.Context, suspects []*suspect, each
 		keys[i], bytes = c.source.unpackKey(key), bytes+s.source.bytes
 	}
 
-	if err := c.sync.Source.Lookup(ctx, c.From, keys, neverFail(onlySuspects(c.source, suspects, each))); err != nil {
+	if err := c.sync.Source.Lookup(ctx, c.From, keys, c.newEditor().Passing(neverFail(onlySuspects(c.source, suspects, each)))); err != nil {
 		return err
 	}
 

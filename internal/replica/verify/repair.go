@@ -202,6 +202,10 @@ func cloneRow(row db.Row) db.Row {
 func (r *repairer) flush(ctx context.Context) (err error) {
 	deletes, upserts := r.deletes, r.upserts
 	r.deletes, r.upserts, r.bytes, r.refusals = nil, nil, 0, 0
+	if err := r.recheckRules(ctx, upserts); err != nil {
+		return err
+	}
+
 	for before := -1; len(deletes)+len(upserts) != before; {
 		before = len(deletes) + len(upserts)
 		if deletes, err = r.apply(ctx, deletes, true); err != nil {

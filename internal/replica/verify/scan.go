@@ -28,7 +28,7 @@ func (c *comparison) scanBoth(ctx context.Context, begin func(*side) func(db.Row
 	return c.withSnapshot(ctx, func(snapshot db.Snapshot, table *db.Table) error {
 		group, ctx := errgroup.WithContext(ctx)
 		scanSource := func(snapshot db.Snapshot, table *db.Table) error {
-			return snapshot.Rows(table, "").Each(ctx, neverFail(begin(c.source)))
+			return snapshot.Rows(table, "").Each(ctx, c.newEditor().Passing(neverFail(begin(c.source))))
 		}
 
 		group.Go(func() error {
@@ -53,7 +53,7 @@ func (c *comparison) scanSourceExactly(ctx context.Context, each func(db.Row) er
 			table.Key = nil
 		}
 
-		return snapshot.Rows(table, "").Each(ctx, each)
+		return snapshot.Rows(table, "").Each(ctx, c.newEditor().Passing(each))
 	})
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db/relay"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/rules"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -58,6 +59,7 @@ type verifier struct {
 	sync    *replica.Sync
 	session db.Session
 	tracker tracker
+	rules   *replica.StoredRules
 	audit   *replica.Audit // nil in Run
 	phases  map[db.Name]replica.Phase
 	// hasCascades is replica.TableStatus.HasCascades.
@@ -95,6 +97,12 @@ func Run(ctx context.Context, sync *replica.Sync, options Options) (Report, erro
 	}
 
 	v := &verifier{Options: options, sync: sync, session: session}
+	if v.rules, err = sync.OpenRules(ctx, session); err != nil {
+		return Report{}, err
+	}
+
+	defer v.rules.Close()
+
 	status, err := v.readPhases(ctx)
 	if err != nil {
 		return Report{}, err
@@ -251,6 +259,7 @@ type comparison struct {
 	report *TableReport
 	// hasVersion means that From is that of the first snapshot.
 	hasVersion bool
+	binding    *rules.Binding
 
 	// described is the table of the target, and positions has its column for each one of the source.
 	described      *db.Table

@@ -45,7 +45,7 @@ func (g *generator) setUpCascades() {
 func (g *generator) createLinked(table) {
 	name := g.freeTable("tab")
 	key := pick(g, "PRIMARY KEY (id)", "PRIMARY KEY (id)", "PRIMARY KEY (id), UNIQUE (c3)", "PRIMARY KEY (id), UNIQUE (c1)", "PRIMARY KEY (c1, id)", "UNIQUE (id)", "KEY (id)")
-	g.do("CREATE TABLE %s (id int, c1 int, c2 int, c3 varchar(4), %s, %s (c1, id), KEY (c3))", name, key, pick(g, "KEY", "UNIQUE"))
+	g.do("CREATE TABLE %s (id int, c1 int, c2 int, c3 varchar(4), %s, %s (c1, id), KEY (c3))", name, g.ruled()+key, pick(g, "KEY", "UNIQUE"))
 
 	if created, exists := g.find(name); exists {
 		for range 1 + g.IntN(2) {
@@ -92,7 +92,7 @@ func (g *generator) linkedValue(of column) string {
 		return null
 	case of.isInteger():
 		return fmt.Sprint(g.IntN(linkedRange))
-	case of.is("varchar"):
+	case of.is("varchar") && !of.isMasked():
 		return pick(g, "'a'", "'A'", "'ä'", "'a '", "'b'", "'B'", "'c'", "'d'")
 	}
 

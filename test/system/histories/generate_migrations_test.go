@@ -29,7 +29,7 @@ func (g *generator) alter(changed table, format string, args ...any) bool {
 
 func (g *generator) createTable(table) {
 	name := g.freeTable("tab")
-	definition := fmt.Sprintf("id int NOT NULL, c1 %s, c2 %s", pick(g, g.types...), pick(g, g.types...))
+	definition := fmt.Sprintf("id int NOT NULL, %sc1 %s, c2 %s", g.ruled(), pick(g, g.types...), pick(g, g.types...))
 	if g.chance(15) {
 		definition += ", c3 int NOT NULL, PRIMARY KEY (id, c3)"
 	} else if g.chance(88) {

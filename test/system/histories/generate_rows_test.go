@@ -46,6 +46,8 @@ func (g *generator) constant(of column) string {
 	number := g.IntN(valueRange)
 
 	switch {
+	case of.isMasked():
+		return fmt.Sprintf("'%s%d'", secretMark, number)
 	case of.isInteger():
 		return fmt.Sprint(number)
 	case of.is("numeric", "decimal"):

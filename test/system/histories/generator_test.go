@@ -3,6 +3,7 @@
 package histories
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -29,8 +30,13 @@ type generator struct {
 	foreignKeys []foreignKey
 }
 
-func generate(seed uint64) func(*player) {
+func generate(seed uint64, hasRules bool) func(*player) {
 	return func(p *player) {
+		if hasRules && !p.do(withRules) {
+			p.err = cmp.Or(p.err, errRefused)
+			return
+		}
+
 		g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), system: p.source.system, player: p}
 		if g.cascades = g.isMySQL() && (seed%3 == 0 || setting("CASCADES", "") != ""); g.cascades {
 			g.setUpCascades()
@@ -147,6 +153,10 @@ func (g *generator) transaction() {
 
 func (g *generator) action() {
 	current, exists := g.table()
+	if exists && g.player.writer.hasRules {
+		g.changeRuled(current)
+	}
+
 	switch {
 	case !exists:
 		g.createTable(current)
@@ -161,7 +171,7 @@ func (g *generator) action() {
 
 	g.undo = ""
 	pick(g, g.migrations...)(g, current)
-	if migrated, exists := g.find(g.focusTable); exists && len(migrated.stored()) > 0 && g.chance(50) {
+	if migrated, exists := g.find(g.focusTable); exists && slices.ContainsFunc(migrated.stored(), column.isUnruled) && g.chance(50) {
 		g.update(migrated)
 	}
 
@@ -191,7 +201,9 @@ func (g *generator) reversible(statement, undo string) {
 }
 
 func (g *generator) tables() []table {
-	return filter(g.player.writer.tables, func(t table) bool { return t.parent == "" && t.name != "ticks" && len(t.stored()) > 0 })
+	return filter(g.player.writer.tables, func(t table) bool {
+		return t.parent == "" && !startsWith(t.name, "ticks", "people") && slices.ContainsFunc(t.stored(), column.isUnruled)
+	})
 }
 
 func (g *generator) find(name string) (table, bool) {
@@ -221,7 +233,7 @@ func (g *generator) table() (table, bool) {
 
 // column prefers those outside the key.
 func (g *generator) column(of table) column {
-	columns := of.stored()
+	columns := filter(of.stored(), column.isUnruled)
 	if others := filter(columns, func(c column) bool { return !c.isKey }); len(others) > 0 && g.chance(85) {
 		columns = others
 	}

@@ -54,6 +54,9 @@ func TestHistories(t *testing.T) {
 			})
 
 			summarize(t, histories)
+			if setting("RULES", "") != "" {
+				searchDisks(t, stages[0])
+			}
 
 			limit := seconds(t, "SHRINK", "60")
 			distribute(stages, groupFailures(histories), func(s stage, group []*history) { report(t, s, group, limit) })
@@ -103,6 +106,9 @@ func listHistories(t *testing.T, source system, defaultSeeds string) (histories 
 	seeds, pattern := setting("SEEDS", ""), setting("FILES", "")
 	if seeds == "" && pattern == "" {
 		seeds, pattern = defaultSeeds, filepath.Join("testdata", string(source), "*.sql")
+		if source == postgres || source == mariadb {
+			histories = append(histories, &history{name: "rules", selector: "MQB_HISTORY_RULES=1 MQB_HISTORY_SEEDS=1", script: generate(1, true)})
+		}
 	}
 
 	paths, _ := filepath.Glob(pattern)
@@ -123,7 +129,7 @@ func listHistories(t *testing.T, source system, defaultSeeds string) (histories 
 		}
 
 		for seed := first; seed <= last; seed++ {
-			histories = append(histories, &history{name: fmt.Sprint(seed), selector: fmt.Sprint("MQB_HISTORY_SEEDS=", seed), script: generate(uint64(seed))})
+			histories = append(histories, &history{name: fmt.Sprint(seed), selector: fmt.Sprint("MQB_HISTORY_SEEDS=", seed), script: generate(uint64(seed), setting("RULES", "") != "")})
 		}
 	}
 

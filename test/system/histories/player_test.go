@@ -26,8 +26,10 @@ const (
 	// leaveIdentities, as the first step, gives the syncs --set-replica-identity. Without it, each
 	// PostgreSQL table gets REPLICA IDENTITY FULL in the transaction that leaves it without a key.
 	leaveIdentities = "-- set-replica-identity"
-	drainRoute      = "-- drain route"
-	startRoute      = "-- start route"
+	// withRules, as the first step, gives the syncs filters and masks.
+	withRules  = "-- rules"
+	drainRoute = "-- drain route"
+	startRoute = "-- start route"
 )
 
 const (
@@ -145,7 +147,11 @@ func (p *player) do(step string) bool {
 		return false
 	}
 
-	err := act(step)
+	err := errRefused
+	if !p.writer.hasRules || !breaksRules(step) && step != drainRoute && step != startRoute {
+		err = act(step)
+	}
+
 	if errors.Is(err, errRefused) {
 		p.refused++
 		return false
@@ -213,6 +219,8 @@ func (p *player) control(step string) error {
 		for _, follower := range p.followers {
 			follower.args = append(follower.args, "--set-replica-identity")
 		}
+	case withRules:
+		return p.addRules()
 	case drainRoute, startRoute:
 		return p.controlRoute(step)
 	default:
@@ -304,6 +312,12 @@ func (p *player) drain() error {
 
 		if err := cmp.Or(err, p.inspect(f)); err != nil {
 			return err
+		}
+
+		if p.writer.hasRules {
+			if err := f.findLeak(seen); err != nil {
+				return err
+			}
 		}
 
 		if difference := p.writer.latest().compare(seen); difference != "" {

@@ -42,7 +42,7 @@ func (p *process) start(flags ...string) error {
 
 	cmd, done := exec.Command(p.program, slices.Concat(p.args, flags)...), make(chan struct{})
 	cmd.Dir, cmd.Stdout, cmd.Stderr = filepath.Dir(p.logPath), log, log
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // idle threads would spin
+	cmd.Env = append(os.Environ(), "MQB_MASK_KEY="+maskKey, "GOMAXPROCS=1") // idle threads would spin
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		return err

@@ -45,6 +45,7 @@ type writer struct {
 	*database
 	// leavesIdentities leaves it to mqb to give tables a replica identity.
 	leavesIdentities bool
+	hasRules         bool
 	tables           []table
 	// catalogs has each earlier value of tables, also from within transactions.
 	catalogs [][]table
@@ -196,7 +197,7 @@ func (w *writer) commit() error {
 	}
 
 	for _, table := range filter(w.tables, func(t table) bool { return t.parent == "" }) {
-		rows, err := w.query("SELECT * FROM " + w.quote(table.name))
+		rows, err := w.readExpected(table)
 		if err != nil {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -105,6 +106,10 @@ func (s syncStatus) write(w io.Writer) {
 	}
 
 	fmt.Fprintln(w)
+	if len(s.Rules) > 0 {
+		fmt.Fprintln(w, "the sync applies", cli.SafeText(strings.Join(s.Rules, ", ")))
+	}
+
 	s.writeHealth(cli.SafeWriter{Writer: w})
 	writeProblems(cli.SafeWriter{Writer: w}, unloggedChanges(s.Status))
 	writeAudits(w, s.Tables)

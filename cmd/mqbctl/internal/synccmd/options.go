@@ -1,10 +1,12 @@
 package synccmd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"reflect"
 	"regexp"
 	"slices"
@@ -17,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/rules"
 	"github.com/mqbridge/mqb/internal/replica/systems"
 	"github.com/mqbridge/mqb/route"
 )
@@ -49,6 +52,12 @@ func (o *syncOptions) addScopeFlags(cmd *cobra.Command) {
 	f.StringVar(&o.Choices.ZeroDates, "zero-dates", "", "`action` for a date such as 0000-00-00 that TARGET can't hold: fail or null (default fail; TARGET remembers your choice)")
 	f.StringVar(&o.Choices.NULChars, "nul-chars", "", "`action` for a NUL character that TARGET can't hold: fail, strip or replace (default fail; TARGET remembers your choice)")
 	f.Var((*rateFlag)(&o.MaxRate), "max-rate", "how much a copy or a comparison may read from SOURCE per second, such as 20MB")
+}
+
+func (o *syncOptions) addRuleFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringArrayVar(&o.Rules.Where, "where", nil, "only the rows that pass a `filter`, such as 'orders: tenant == 7' (TARGET remembers it; 'orders: true' ends it)")
+	f.StringSliceVar(&o.Rules.Masks, "mask", nil, "hide values, as `table.column=action` with hash or null (TARGET remembers it; keep ends it); a hash takes its key from "+rules.KeyVariable)
 }
 
 // rateFlag is a flag for bytes per second.
@@ -115,7 +124,7 @@ func (o *syncOptions) check(args []string) error {
 		return usage("--schema must be tables or full; to select a schema, write --tables '%s.*'", o.Choices.Schema)
 	}
 
-	if err := systems.CheckChoices(args[0], args[1], o.Choices); err != nil {
+	if err := cmp.Or(systems.CheckChoices(args[0], args[1], o.Choices), systems.CheckRules(args[0], o.Rules)); err != nil {
 		return usage("%v", err)
 	}
 
@@ -138,6 +147,8 @@ func withSync(ctx context.Context, c *cli.App, o *syncOptions, args []string, ru
 	if err != nil {
 		return err
 	}
+
+	o.Rules.Key = os.Getenv(rules.KeyVariable)
 
 	inner := *c
 	inner.Err = cli.NewScreen(c.Err)
@@ -201,10 +212,15 @@ func printSyncConfig(c *cli.App, o *syncOptions, args []string, drains bool) err
 		}
 	}
 
+	given, err := o.Rules.Parse()
+	if err != nil {
+		return &api.Error{Message: err.Error(), Code: api.CodeUsage}
+	}
+
 	var keys []string
 	add := func(key string, value any, isSet bool) {
 		if text, _ := json.Marshal(value); isSet {
-			keys = append(keys, key+": "+strings.NewReplacer(`\u0026`, "&", `":"`, `": "`, `","`, `", "`).Replace(string(text)))
+			keys = append(keys, key+": "+strings.NewReplacer(`\u0026`, "&", `\u003c`, "<", `\u003e`, ">", `":"`, `": "`, `","`, `", "`).Replace(string(text)))
 		}
 	}
 	endpoint := func() string {
@@ -216,6 +232,9 @@ func printSyncConfig(c *cli.App, o *syncOptions, args []string, drains bool) err
 	add("tables", o.Selection.Tables, len(o.Selection.Tables) > 0)
 	add("exclude_tables", o.Selection.ExcludedTables, len(o.Selection.ExcludedTables) > 0)
 	add("exclude_columns", o.Selection.ExcludedColumns, len(o.Selection.ExcludedColumns) > 0)
+	add("where", o.Rules.Where, len(o.Rules.Where) > 0)
+	add("mask", o.Rules.Masks, len(o.Rules.Masks) > 0)
+	add("mask_key", "${"+rules.KeyVariable+"}", given.NeedsKey())
 	add("set_replica_identity", true, o.SetsIdentity)
 	add("max_rate", route.Bytes(o.MaxRate).String(), o.MaxRate > 0)
 	text := "routes:\n  sync:\n    input:\n" + endpoint()
@@ -234,7 +253,7 @@ func printSyncConfig(c *cli.App, o *syncOptions, args []string, drains bool) err
 		text += "    exit_on_empty: true\n"
 	}
 
-	_, err := fmt.Fprint(c.Out, text)
+	_, err = fmt.Fprint(c.Out, text)
 	return err
 }
 

@@ -47,6 +47,7 @@ PostgreSQL keeps its log for a sync until it is read. End one that you no longer
 sync finish or sync drop, or the disk of SOURCE fills up.`,
 		Example: `  mqbctl sync postgres://app@old/shop postgres://app@new/shop
   mqbctl sync mysql://app@db/shop sqlite:///tmp/shop.db --tables 'order*' --drain
+  mqbctl sync postgres://app@prod/shop postgres://app@staging/shop --where 'orders: tenant == 7' --mask users.email=hash
   mqbctl sync postgres://app@old/shop postgres://app@new/shop --print-config > sync.yaml`,
 		Args: cli.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -84,6 +85,7 @@ sync finish or sync drop, or the disk of SOURCE fills up.`,
 	}
 	o.addFlags(cmd)
 	o.addScopeFlags(cmd)
+	o.addRuleFlags(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&drains, "drain", false, "end when TARGET has caught up")
 	f.BoolVar(&onlyChecks, "check", false, "print all problems of both sides, and change nothing")

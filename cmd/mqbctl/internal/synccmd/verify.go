@@ -31,7 +31,8 @@ Both sides may be in use. A row that differs is read again after the sync has pa
 moment. Rows that change all the time are counted as too busy to compare.
 
 Without flags for tables, verify takes those of the sync. It also works without a sync.
-It ignores tables and columns that only TARGET has.
+It ignores tables and columns that only TARGET has. It always applies the filters and masks of
+the sync, and needs the same MQB_MASK_KEY for a hash.
 
 A row that keeps flipping between two values can cause a false alarm. After about 160,000
 differences in a table, or with swapped unique values, use sync recopy instead of --repair.
@@ -58,6 +59,7 @@ If the sync has --on-inexact round, give it here and to sync finish too.`,
 	}
 	o.addFlags(cmd)
 	o.addScopeFlags(cmd)
+	o.addRuleFlags(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&options.Repairs, "repair", false, "write and delete the rows of TARGET that differ, and compare them again")
 	f.IntVar(&options.Listed, "limit", verify.DefaultListed, "how many keys to print for each table")

@@ -119,6 +119,8 @@ type storm struct {
 	fleet  *fleet.Fleet
 	reader *reader
 
+	// inputKeys follow the URL of the route's input.
+	inputKeys string
 	// orders is the directory of the strikes at hooks that are still to come.
 	orders string
 	// hooksFired counts the strikes at hooks that were handled, and struck all strikes.
@@ -183,10 +185,10 @@ func (s *storm) apply() {
 	fleettest.Apply(s.t, s.fleet, fmt.Sprintf(`routes:
   bank:
     input:
-      sync: {url: %q}
+      sync: {url: %q%s}
     output:
       sync: {url: %q, connections: 2}
-`, s.bank.url(), s.to))
+`, s.bank.url(), s.inputKeys, s.to))
 }
 
 // await waits for a condition, and ends the test as soon as the reader has seen a wrong state.

@@ -1,0 +1,176 @@
+package replica
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/replica/rules"
+	"github.com/mqbridge/mqb/internal/wait"
+)
+
+const changedRules = "its filters, its masks or the key of their hash have changed"
+
+var errHasRules = fault.Permanent(errors.New("a sync with filters or masks can't be finished, switched or given the full schema, since its target lacks data of the source"),
+	"mqbctl sync drop ends it and keeps the tables")
+
+func versionsOf(placements []db.Placement) []*db.Table {
+	return lists.Map(placements, func(placement db.Placement) *db.Table { return placement.From })
+}
+
+// beginRules adds the given rules to the stored ones. It stores none that has a problem, since it would stay.
+func (r *run) beginRules(ctx context.Context) error {
+	if r.Rules.IsEmpty() && !r.rules.IsActive() {
+		return nil
+	}
+
+	next, err := r.rules.With(r.Rules)
+	if err != nil {
+		return err
+	}
+
+	if next, err = r.followRenames(ctx, next, ""); err != nil {
+		return err
+	}
+
+	placements, err := r.Placements(ctx)
+	if err != nil {
+		return err
+	}
+
+	problems, err := r.checkRules(ctx, r.state, placements)
+	if err := cmp.Or(err, stopFor(r.logWarnings(problems))); err != nil {
+		return err
+	}
+
+	// A new mask may name a column that has another name in the changes that are still to be applied.
+	unchanged := next.Without(next.Without(r.rules))
+	for _, placement := range placements {
+		if table := r.tables[placement.Name]; table != nil && table.isFollowed() && !next.Bind(placement.From).Continues(unchanged.Bind(placement.From)) {
+			r.markStale(table, changedRules)
+		}
+	}
+
+	r.adoptRules(next.Seeing(versionsOf(placements)))
+	return nil
+}
+
+// logWarnings returns the other problems.
+func (r *run) logWarnings(problems []db.Problem) (grave []db.Problem) {
+	for _, problem := range problems {
+		if !problem.IsWarning {
+			grave = append(grave, problem)
+		} else if !r.IsChecked {
+			r.Log.Warn(problem.What, "fix", problem.Fix)
+		}
+	}
+
+	return grave
+}
+
+// A catalog may show a rename a moment before the log has it, so a rule without a match is tried again.
+const maxUnmatchedRounds, unmatchedPause = 3, 200 * time.Millisecond
+
+// planRules lets the rules reach the tables that were just listed.
+func (r *run) planRules(ctx context.Context, placements []db.Placement) error {
+	if !r.rules.IsActive() {
+		return nil
+	}
+
+	next, err := r.followRenames(ctx, r.rules, "")
+	if err != nil {
+		return err
+	}
+
+	r.listed = versionsOf(placements)
+	if next, err = r.requireMatches(ctx, next); err == nil {
+		r.adoptRules(next.Seeing(r.listed))
+	}
+
+	return err
+}
+
+// requireMatches stops the sync if a rule matches nothing, since its values may have got a name that it doesn't know.
+func (r *run) requireMatches(ctx context.Context, next rules.Set) (rules.Set, error) {
+	for problems, round := next.CheckMatches(r.listed), 1; len(problems) > 0; round++ {
+		if round > maxUnmatchedRounds {
+			return next, stopFor(problems)
+		}
+
+		if err := wait.Sleep(ctx, unmatchedPause); err != nil {
+			return next, err
+		}
+
+		tables, err := r.Source.Tables(ctx)
+		if err != nil {
+			return next, err
+		}
+
+		if next, err = r.followRenames(ctx, next, ""); err != nil {
+			return next, err
+		}
+
+		problems = next.CheckMatches(tables)
+	}
+
+	return next, nil
+}
+
+// adoptRules stores rules in the same commit as the need to copy the tables for which they mean something else.
+func (r *run) adoptRules(next rules.Set) {
+	for _, table := range r.findOutdated(next) {
+		r.markStale(table, changedRules)
+	}
+
+	r.rules, r.unsaved[rulesItem] = next, encode(next)
+}
+
+// extendRules is adoptRules inside a round. It leaves new copies to the next plan, which finds the same renames.
+func (r *run) extendRules(next rules.Set) error {
+	switch {
+	case bytes.Equal(encode(next), encode(r.rules)):
+	case len(r.findOutdated(next)) > 0:
+		return errReplan
+	default:
+		r.rules, r.unsaved[rulesItem] = next, encode(next)
+	}
+
+	return nil
+}
+
+func (s *state) findOutdated(next rules.Set) []*tableState {
+	differs := func(version *db.Table) bool { return !next.Bind(version).Continues(s.rules.Bind(version)) }
+	return s.sorted(func(table *tableState) bool {
+		return table.isFollowed() && differs(table.Live) || table.copy != nil && !table.NeedsCopy && differs(table.copy.Table)
+	})
+}
+
+// bindRules returns the binding for a version whose rows are about to be read. earlier may be nil.
+func (s *Sync) bindRules(ctx context.Context, set rules.Set, earlier, version *db.Table) (*rules.Binding, []db.Problem, error) {
+	binding := set.Bind(version)
+	deriver, ok := s.Source.(db.Deriver)
+	if !ok || !binding.IsMasked() {
+		return binding, binding.Problems, nil
+	}
+
+	derived, err := deriver.FindDerived(ctx, earlier, version)
+	return binding, slices.Concat(binding.Problems, set.CheckDerived(version, derived)), err
+}
+
+// knownVersions returns the oldest version of each table, by its ID.
+func (s *state) knownVersions() map[string]*db.Table {
+	versions := map[string]*db.Table{}
+	for _, table := range s.tables {
+		if version := cmp.Or(table.Live, table.newest()); version != nil {
+			versions[version.ID] = version
+		}
+	}
+
+	return versions
+}

@@ -1,0 +1,97 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/replica/rules"
+)
+
+// checkRules returns the problems of the given and the stored rules.
+func (s *Sync) checkRules(ctx context.Context, known *state, placements []db.Placement) (problems db.Problems, err error) {
+	all, err := known.rules.With(s.Rules)
+	if err != nil || !all.IsActive() {
+		return nil, err
+	}
+
+	if s.Choices.IsFull() {
+		return nil, errHasRules
+	}
+
+	tables, earlier := versionsOf(placements), known.knownVersions()
+	all = all.Seeing(tables)
+
+	// Only a run reads the renames that stored rules have yet to follow, so it checks these rules itself.
+	added, checked := all.Without(known.rules), all
+	if _, ok := s.Source.(db.Renamer); ok {
+		checked = added
+	}
+
+	problems = checked.CheckMatches(tables)
+	for _, table := range tables {
+		concerned := checked
+		if known.Position != "" && earlier[table.ID] == nil { // a new table with a problem waits alone
+			concerned = added
+		}
+
+		if binding := concerned.Bind(table); binding.IsFiltered() || binding.IsMasked() {
+			_, found, err := s.bindRules(ctx, all, earlier[table.ID], table)
+			if err != nil {
+				return nil, err
+			}
+
+			problems = append(problems, found...)
+		}
+	}
+
+	problems = append(problems, s.warnOfRules(all, tables)...)
+	if !added.IsActive() {
+		return problems, nil
+	}
+
+	for _, problem := range all.CheckCopies(tables, tables) {
+		problems.Warn(true, problem.What, problem.Fix)
+	}
+
+	ofCascades, err := s.warnOfRuledCascades(ctx, all, tables)
+	return append(problems, ofCascades...), err
+}
+
+func (s *Sync) warnOfRules(all rules.Set, tables []*db.Table) (problems db.Problems) {
+	given, _ := s.Rules.Parse() // all has them
+	for _, rule := range all.Without(given).Active() {
+		problems.Warn(true, fmt.Sprintf("%s still applies, since the target remembers it", rule), "-- To end it, give "+rule.Removal()+".")
+	}
+
+	for _, table := range tables {
+		problems = append(problems, all.CheckOverruled(given, table)...)
+		problems.Warn(table.WholeRowsFix != "" && all.Bind(table).IsFiltered(),
+			table.Name.String()+" is copied again whenever a row with a large value enters its filter, since the log lacks that value", table.WholeRowsFix)
+	}
+
+	return problems
+}
+
+// checkNewTables returns the problems that the rules have with tables that the sync doesn't know yet.
+func (r *run) checkNewTables(ctx context.Context, placements []db.Placement) (problems []db.Problem, err error) {
+	if !r.rules.IsActive() || len(placements) == 0 {
+		return nil, nil
+	}
+
+	earlier, tables := r.knownVersions(), versionsOf(placements)
+	for _, table := range tables {
+		_, found, err := r.bindRules(ctx, r.rules, earlier[table.ID], table)
+		if err != nil {
+			return nil, err
+		}
+
+		problems = append(problems, found...)
+	}
+
+	// The user has chosen the rules for the tables of the first start, and got a warning.
+	tables = slices.DeleteFunc(tables, func(table *db.Table) bool { return len(earlier) == 0 || earlier[table.ID] != nil })
+	return append(problems, r.rules.CheckCopies(tables, append(slices.Collect(maps.Values(earlier)), r.listed...))...), nil
+}

@@ -1,0 +1,101 @@
+package replica
+
+import (
+	"context"
+	"slices"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/replica/rules"
+)
+
+// renameReader reads the renames that some rules have yet to follow. It finds none unless the source is a db.Renamer.
+type renameReader struct {
+	sync *Sync
+	// position is that of the sync. The stored rules have followed all renames before it.
+	position db.Position
+	log      db.RenameLog
+}
+
+// renamedUntil returns the position after which rules may lack a rename.
+func (s *Sync) renamedUntil(set rules.Set, position db.Position) db.Position {
+	if position == "" || set.Renamed != "" && s.Source.HasReached(set.Renamed, position) {
+		return set.Renamed
+	}
+
+	return position
+}
+
+// follow returns the rules at a goal, or at the present for "". A later call takes that result.
+func (r *renameReader) follow(ctx context.Context, set rules.Set, goal db.Position) (_ rules.Set, renames []db.Rename, err error) {
+	source, ok := r.sync.Source.(db.Renamer)
+	if !ok || !set.IsActive() {
+		return set, nil, nil
+	}
+
+	if goal == "" {
+		if goal, err = r.sync.Source.Now(ctx); err != nil {
+			return set, nil, err
+		}
+	}
+
+	if from := r.sync.renamedUntil(set, r.position); from == "" {
+		return set.Following(nil, goal), nil, nil
+	} else if r.log == nil {
+		r.log = source.Renames(from)
+	}
+
+	renames, reached, err := r.log.ReadUntil(ctx, goal)
+	if err == nil {
+		return set.Following(renames, reached), renames, nil
+	}
+
+	// A new start is the remedy for a log that can't be read.
+	if r.position != "" || !slices.Contains([]fault.Class{fault.ClassGap, fault.ClassForeign, fault.ClassPermanent}, fault.Classify(err)) {
+		return set, nil, err
+	}
+
+	r.sync.Log.Warn("filters and masks can't follow the renames in a lost part of the log, and go by the names that they know")
+	r.close()
+
+	return set.Following(nil, goal), nil, nil
+}
+
+func (r *renameReader) close() {
+	if r.log != nil {
+		r.log.Close()
+		r.log = nil
+	}
+}
+
+func (r *run) followRenames(ctx context.Context, set rules.Set, goal db.Position) (rules.Set, error) {
+	reader := renameReader{sync: r.Sync, position: r.Position}
+	defer reader.close()
+
+	next, _, err := reader.follow(ctx, set, goal)
+	return next, err
+}
+
+// keepRenamePosition comes before the sync gives up its position.
+func (r *run) keepRenamePosition() {
+	if r.rules.Renamed != "" {
+		r.rules.Renamed = r.renamedUntil(r.rules, r.Position)
+		r.unsaved[rulesItem] = encode(r.rules)
+	}
+}
+
+// followStreamedRenames keeps the rules ahead of all changes that have arrived.
+func (f *follower) followStreamedRenames(ctx context.Context) error {
+	stream, ok := f.inbox.stream.(db.RenameStream)
+	if !ok || !f.rules.IsActive() || stream.LastRename() == f.lastRename {
+		return nil
+	}
+
+	f.lastRename = stream.LastRename()
+	next, err := f.followRenames(ctx, f.rules, f.lastRename)
+	if err != nil {
+		return err
+	}
+
+	return f.extendRules(next)
+}

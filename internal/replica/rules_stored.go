@@ -1,0 +1,66 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/replica/rules"
+)
+
+// StoredRules are the rules of a sync for somebody who doesn't own it, such as verify. They are for one goroutine at a time.
+type StoredRules struct {
+	renames renameReader
+	rules   rules.Set
+}
+
+// OpenRules reads the rules from the target. It refuses other rules and another key. The caller closes the result.
+func (s *Sync) OpenRules(ctx context.Context, session db.Session) (*StoredRules, error) {
+	known, err := loadState(ctx, session, headItem, rulesItem)
+	if err != nil {
+		return nil, err
+	}
+
+	switch given, err := known.rules.With(s.Rules); {
+	case err != nil:
+		return nil, err
+	case len(given.Without(known.rules).Rules) > 0:
+		return nil, fault.Permanent(fmt.Errorf("%s is not among the rules of the sync", given.Without(known.rules).Rules[0]), "leave it out, or give it to mqbctl sync first")
+	case given.KeyID != known.rules.KeyID:
+		return nil, fault.Permanent(errors.New("the target's hashes were made with another key"), "set "+rules.KeyVariable+" to the key of the sync")
+	}
+
+	return &StoredRules{renames: renameReader{sync: s, position: known.Position}, rules: known.rules}, nil
+}
+
+// Bind returns the rules for a version that was just read. A *ProblemsError says why they can't be applied.
+func (r *StoredRules) Bind(ctx context.Context, version *db.Table) (_ *rules.Binding, err error) {
+	if r.rules, _, err = r.renames.follow(ctx, r.rules, ""); err != nil {
+		return nil, err
+	}
+
+	binding, problems, err := r.renames.sync.bindRules(ctx, r.rules, nil, version)
+	if err != nil {
+		return nil, err
+	}
+
+	return binding, stopFor(problems)
+}
+
+// IsActive reports whether any rule filters or masks.
+func (r *StoredRules) IsActive() bool { return r.rules.IsActive() }
+
+// RequireCurrent fails if the sync has got other rules since OpenRules.
+func (r *StoredRules) RequireCurrent(ctx context.Context, session db.Session) error {
+	known, err := loadState(ctx, session, rulesItem)
+	if err == nil && (len(known.rules.Without(r.rules).Rules) > 0 || known.rules.KeyID != r.rules.KeyID) {
+		return fault.Permanent(errors.New("the sync has got other filters or masks meanwhile"), "run the command again")
+	}
+
+	return err
+}
+
+// Close ends the reading of renames.
+func (r *StoredRules) Close() { r.renames.close() }
