@@ -1,5 +1,5 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
-SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files outboxes verify audit copy sync switch mysql-moves restores histories schemas migrations rows pairs packaging upgrade
+SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files outboxes verify audit copy sync switch mysql-moves restores histories rules schemas migrations rows pairs packaging upgrade
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -124,3 +124,8 @@ ROWS ?= 1000000
 soak-switch:
 	MQB_SWITCH_ROWS=$(ROWS) $(SOAK_TEST) -v -run TestASwitchPauses ./test/system/dbsync/storm
 	$(SOAK_TEST) -run 'TestSwitch(KeepsEachKind|Survives)' ./test/system/dbsync
+
+# Syncs with filters and masks in 200 histories and two storms. No masked value may be in a target or a log.
+soak-rules:
+	MQB_HISTORY_RULES=1 $(MAKE) soak-histories HISTORIES='postgres:60 postgres18:60 mysql:40 mariadb:40'
+	MQB_SYNC_STRIKES=10 $(SOAK_TEST) -v -parallel 1 -run TestRulesHold ./test/system/dbsync/storm
