@@ -19,6 +19,12 @@ func (b *branchRuntime) open(ctx context.Context, legs []*openLeg, claim connect
 	branch = &pipeline.Branch{Entries: b.entries, Choose: b.choose, ChoiceKey: b.choiceKey, Varies: b.varies, RequestPolicy: b.requestPolicy, Traced: b.tracedRequest,
 		RefusesFailures: b.answersCaller || b.hasRequestDLQ, DeadLetters: b.deadLetters.newLetters(claim)}
 	branch.Entries.IDSuffix = b.letterSuffix(legs)
+	if b.newRouter != nil {
+		if branch.Changes = b.newRouter(); branch.Changes.IsSwitch() {
+			branch.Choose = branch.Changes.Choose
+		}
+	}
+
 	for _, leg := range legs {
 		if leg.legRuntime == b.leg {
 			branch.Leg = &pipeline.Leg{Name: leg.Name, Claim: leg.claim, Writer: leg.writer, WritePolicy: leg.writePolicy,

@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -76,6 +77,7 @@ type branchRuntime struct {
 	choiceKey     string
 	varies        bool
 	choose        func(batch *message.Batch, i int) (int, error)
+	newRouter     func() *changes.Router // nil for a leg
 	to            []*branchRuntime
 }
 
@@ -333,6 +335,7 @@ func (b *runtimeBuilder) openBranch(e *route.Endpoint, through []*route.Endpoint
 		}
 	}
 
+	branch.newRouter = func() *changes.Router { return changes.NewRouter(spec, e.Config.(route.Composed)) }
 	if chooser, ok := e.Config.(route.Chooser); ok {
 		branch.choose = chooser.Choose
 		if route.ChoiceKindOf(spec, path, registry) == route.ChoiceStored {

@@ -24,7 +24,7 @@ func debeziumType() connectors.MiddlewareType {
 					return route.MiddlewareCapabilities{Shape: route.ShapeSplit, Drops: !c.Truncates, Edits: true, Varies: true, ReplaySame: true, ReadsFields: true}
 				}
 
-				return route.MiddlewareCapabilities{Shape: route.ShapeDrop, Drops: true, Edits: true, ReplaySame: true, ReadsFields: true}
+				return route.MiddlewareCapabilities{Shape: route.ShapeDrop, Drops: true, Edits: true, ReplaySame: true, ReadsFields: true, MakesChanges: true}
 			},
 			Input: true, Output: true,
 		},
@@ -48,6 +48,7 @@ type DebeziumConfig struct {
 	Intervals       string `yaml:"intervals" default:"numeric" enum:"numeric|string" doc:"Outputs: as in interval.handling.mode."`
 	UnsignedBigints string `yaml:"unsigned_bigints" default:"long" enum:"long|precise" doc:"Outputs: as in bigint.unsigned.handling.mode."`
 	OnInexact       string `yaml:"on_inexact" default:"fail" enum:"fail|round" doc:"Outputs: what to do with a value that its type in Debezium would change, such as NaN in a Decimal. fail applies on_error to the record. round sends what Debezium sends."`
+	OnFiltered      string `yaml:"on_filtered" default:"skip" enum:"skip|delete" doc:"Outputs: what becomes of a change that an earlier filter or switch refuses. delete sends a delete if its row may have matched before, so that consumers end with the matching rows. Without whole old rows, they then also see the keys of other rows."`
 
 	side        route.Side
 	columnTypes map[string]debezium.ColumnType
@@ -78,6 +79,7 @@ func (c *DebeziumConfig) Validate(side route.Side) (errs []error) {
 	}{
 		{"name", c.Name != ""}, {"database", c.Database != ""}, {"tombstones", !c.Tombstones}, {"truncates", !c.Truncates},
 		{"decimals", c.Decimals != "precise"}, {"intervals", c.Intervals != "numeric"}, {"unsigned_bigints", c.UnsignedBigints != "long"}, {"on_inexact", c.OnInexact != "fail"},
+		{"on_filtered", c.OnFiltered == "delete"},
 	} {
 		refuse(key.isChanged, key.name, "is only for outputs", "remove it")
 	}
@@ -91,6 +93,20 @@ func (c *DebeziumConfig) Validate(side route.Side) (errs []error) {
 	}
 
 	return errs
+}
+
+// ChangeTarget implements route.ChangeApplier. Events have the key of their table, so they need no other fields.
+func (c *DebeziumConfig) ChangeTarget() *route.ChangeTarget {
+	if c.side != route.Output {
+		return nil
+	}
+
+	target := &route.ChangeTarget{Key: []route.KeyPart{}}
+	if c.OnFiltered != "delete" {
+		target.OptIn = "on_filtered: delete in debezium"
+	}
+
+	return target
 }
 
 // Remarks warns that values stay encoded.

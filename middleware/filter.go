@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -21,8 +22,11 @@ func filterType() connectors.MiddlewareType {
 		},
 		New: func(config any, site connectors.Site) (connectors.Stage, error) {
 			c := config.(*FilterConfig)
+			path := site.Spec.ChangePathAt(config, nil)
+
 			return connectors.StageFunc(func() connectors.Middleware {
-				return &filter{expression: c.filter, drop: c.OnError == "drop", stop: site.OnError == route.OnErrorStop}
+				selector := changes.NewSelector(path, c.filter.Outcomes, c.SelectsBy())
+				return &filter{expression: c.filter, selector: selector, drop: c.OnError == "drop", stop: site.OnError == route.OnErrorStop}
 			}), nil
 		},
 	}
@@ -40,7 +44,7 @@ type FilterConfig struct {
 func (*FilterConfig) Summary() string {
 	return "Keeps the messages for which an expression is true, for example `filter: country == \"DE\" && amount > 100`. To skip messages for which the expression fails, write `filter: {expression: …, on_error: drop}`.\n\n" +
 		"If you compare a field with a number, strings such as `\"150\"` count as numbers. A message does not match if it lacks a field that the expression needs, or if that field is null, a list or an object. " +
-		"The payload must be a JSON object, unless the expression reads only metadata.\n\n" + expressionHelp
+		"The payload must be a JSON object, unless the expression reads only metadata. If the output applies changes by key, a row that stops matching is deleted there.\n\n" + expressionHelp
 }
 
 // expressionHelp describes what filter and transform share.
@@ -74,7 +78,17 @@ func (c *FilterConfig) Validate(route.Side) []error {
 	return nil
 }
 
+// SelectsBy implements route.RowSelector.
+func (c *FilterConfig) SelectsBy() route.Origin {
+	if c.filter == nil {
+		return route.Origin{}
+	}
+
+	return c.filter.Reads()
+}
+
 type filter struct {
+	selector   *changes.Selector // nil unless an output applies changes by key
 	expression *route.Filter
 	drop       bool // on_error: drop
 	// stop is true if the route stops at the first bad record. Later messages are then
@@ -91,7 +105,15 @@ func (m *filter) Process(_ context.Context, b *message.Batch) error {
 		}
 
 		keep, err := m.expression.Match(b, i)
-		if err != nil && !m.drop {
+		if m.drop {
+			err = nil
+		}
+
+		if m.selector != nil {
+			keep, err = m.selector.Select(b, i, keep, err)
+		}
+
+		if err != nil {
 			// Keep the bad record for the on_error of the route. Its index is its place
 			// after Keep.
 			bad.Add(kept, err)

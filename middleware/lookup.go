@@ -158,6 +158,7 @@ func (e *LookupEntry) compile() (err error) {
 
 // lookupStage holds the connections of a lookup.
 type lookupStage struct {
+	path   *route.ChangePath // nil unless an output applies changes by key
 	config *LookupConfig
 	sinks  []connectors.Sink // of each entry
 	stop   bool
@@ -166,6 +167,8 @@ type lookupStage struct {
 
 func newLookupStage(config any, site connectors.Site) (connectors.Stage, error) {
 	stage := &lookupStage{config: config.(*LookupConfig), stop: site.OnError == route.OnErrorStop, inRows: site.Spec.WritesCSV()}
+	stage.path = site.Spec.ChangePathAt(config, nil)
+
 	for _, entry := range stage.config.entries {
 		sink, err := site.NewSink(*entry.From)
 		if err != nil {
@@ -190,6 +193,11 @@ func (s *lookupStage) Close() (err error) {
 // Open implements connectors.Stage.
 func (s *lookupStage) Open(ctx context.Context, claim connectors.Claim) (connectors.Middleware, error) {
 	m := &lookup{stop: s.stop, inRows: s.inRows}
+	if s.path != nil {
+		m.reads = s.config.ComputesFrom()
+	}
+
+	skipsRemovals := s.path != nil && !s.path.Key.Varies
 	for i, entry := range s.config.entries {
 		// The answers depend on this use of the service, so its requests have their own ids.
 		own := claim
@@ -200,7 +208,7 @@ func (s *lookupStage) Open(ctx context.Context, claim connectors.Claim) (connect
 			return nil, errors.Join(err, m.Close())
 		}
 
-		m.questions = append(m.questions, &question{entry: entry, writer: writer, identity: own.Identity(), request: message.NewBatch(), replies: message.NewBatch()})
+		m.questions = append(m.questions, &question{entry: entry, skipsRemovals: skipsRemovals, writer: writer, identity: own.Identity(), request: message.NewBatch(), replies: message.NewBatch()})
 	}
 
 	return m, nil
@@ -208,6 +216,7 @@ func (s *lookupStage) Open(ctx context.Context, claim connectors.Claim) (connect
 
 type lookup struct {
 	questions []*question
+	reads     []string // see noteUnchangedReads
 	inRows    bool
 	stop      bool // the route stops at a bad record; see filter
 	spare     []byte
@@ -223,6 +232,8 @@ func (m *lookup) Process(ctx context.Context, b *message.Batch) error {
 	if err := m.askAll(ctx, b); err != nil {
 		return err
 	}
+
+	m.noteUnchangedReads(b)
 
 	var bad connectors.RowsError
 	m.spare = b.Rewrite(m.spare, func(dst []byte, i int) []byte {
@@ -321,6 +332,8 @@ type question struct {
 	entry    *LookupEntry
 	writer   connectors.ReplyWriter
 	identity message.Identity
+	// skipsRemovals means that no key needs the answer. The service must not see rows that a filter has refused.
+	skipsRemovals bool
 
 	request, replies *message.Batch
 	asked            []int    // the message of each request
@@ -393,6 +406,10 @@ func (q *question) buildRequest(b *message.Batch) {
 	q.asked = q.asked[:0]
 	options := route.RenderOptions{ShortNumbers: true, Identity: q.identity}
 	for i := range b.Len() {
+		if q.skipsRemovals && route.IsRemoval(b, i) {
+			continue
+		}
+
 		var err error
 		if q.path, err = q.entry.target.path.AppendPath(q.path[:0], b, i, options); err != nil {
 			if !errors.Is(err, urltemplate.ErrMissing) {

@@ -40,7 +40,7 @@ func transformType() connectors.MiddlewareType {
 			}
 
 			stop := site.OnError == route.OnErrorStop
-			return transformStage(func() *transform { return newTransform(c, compiled, stop) }), nil
+			return transformStage{config: c, schema: compiled, stop: stop, path: site.Spec.ChangePathAt(config, nil)}, nil
 		},
 	}
 }
@@ -189,6 +189,10 @@ type transform struct {
 	mapped, made []byte // results of mapping and expression
 
 	mappedColumns, madeColumns columnTracer
+
+	path     *route.ChangePath // nil unless an output applies changes by key
+	partial  *route.Expression // see transformPartial
+	compiled *schema.Schema    // of schema
 }
 
 func newTransform(c *TransformConfig, compiled *schema.Schema, stop bool) *transform {
@@ -202,7 +206,7 @@ func newTransform(c *TransformConfig, compiled *schema.Schema, stop bool) *trans
 	}
 
 	if compiled != nil {
-		t.schema = compiled.NewConverter()
+		t.compiled, t.schema = compiled, compiled.NewConverter()
 	}
 
 	return t
@@ -220,7 +224,7 @@ func (t *transform) Process(_ context.Context, b *message.Batch) error {
 	t.spare = b.RewriteDescribed(t.spare, func(dst []byte, i int) []byte {
 		mark := len(dst)
 		if bad == nil || !t.stop {
-			out, err := t.transformRecord(dst, b, i)
+			out, err := t.transformChange(dst, b, i)
 			if err == nil {
 				if hasRows {
 					t.traceColumns(b, i, out[mark:])

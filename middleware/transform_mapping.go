@@ -38,6 +38,9 @@ type addition struct {
 
 // mappingState applies a mapping for one worker. Not safe for concurrent use.
 type mappingState struct {
+	// clearsMissing makes a computed top-level field null instead of leaving it out.
+	clearsMissing bool
+
 	*mapping
 	names   jsonfield.Names
 	found   []jsonfield.Range
@@ -388,7 +391,10 @@ func (m *mappingState) appendNode(dst []byte, n *mapNode) (_ []byte, ok bool) {
 			}
 
 			dst = append(dst, x.key...)
-			if dst, ok = m.appendNode(dst, &x.value); !ok {
+			valueAt := len(dst)
+			if dst, ok = m.appendNode(dst, &x.value); !ok && m.clearsMissing && n == &m.root && !(x.value.bare && x.value.field >= 0) {
+				dst = append(dst[:valueAt], "null"...)
+			} else if !ok {
 				dst = dst[:mark]
 				continue
 			}

@@ -8,7 +8,9 @@ import (
 	"sync/atomic"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/middleware/internal/schema"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -40,15 +42,21 @@ func (p *plainPath) observe(isFound bool, log *slog.Logger) {
 }
 
 // transformStage gives each worker the log of its run.
-type transformStage func() *transform
+type transformStage struct {
+	config *TransformConfig
+	schema *schema.Schema
+	stop   bool
+	path   *route.ChangePath
+}
 
 func (s transformStage) Open(_ context.Context, claim connectors.Claim) (connectors.Middleware, error) {
-	t := s()
+	t := newTransform(s.config, s.schema, s.stop)
+	t.path = s.path
 	if t.mapping != nil {
 		t.mapping.log = claim.Log
 	}
 
-	return t, nil
+	return changes.TrackKeys(t, s.config, s.path), nil
 }
 
 func (transformStage) Close() error { return nil }

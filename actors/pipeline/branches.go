@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/message"
@@ -72,6 +73,8 @@ type Branch struct {
 	DeadLetters *DeadLetters
 	// Choose selects one of To, or -1. If it is nil, each of To gets every message.
 	Choose func(batch *message.Batch, i int) (int, error)
+	// Changes divides updates and deletes. It is nil unless one of To applies them by key.
+	Changes *changes.Router
 	// ChoiceKey is set if Choose may decide differently after a crash. The route's record keeps the
 	// choices under this name.
 	ChoiceKey string
@@ -180,11 +183,15 @@ func (r *refuser) split(ctx context.Context, branch *Branch, batch *message.Batc
 		}
 	case branch.Choose != nil:
 		choices, err = r.choose(branch, batch, &out.letters)
-		unmatched = r.countUnmatched(branch, choices)
+		unmatched = r.countUnmatched(branch, batch, choices)
 	}
 
 	branch.Entries.Counts.End.addOut(batch.Len() - int(unmatched))
-	isFor := func(m, i int) bool { return choices == nil || choices[m] == i }
+	share := shareMessages
+	if branch.Changes.Concerns(batch) {
+		share = branch.Changes.Share
+	}
+
 	last := len(branch.To) - 1
 	for i := range last {
 		part, getErr := copies.Get(ctx)
@@ -193,20 +200,30 @@ func (r *refuser) split(ctx context.Context, branch *Branch, batch *message.Batc
 		}
 
 		part.From, part.End, part.Positions, part.Limit = batch.From, batch.End, batch.Positions, batch.Limit
-		for m := range batch.Len() {
-			if isFor(m, i) {
-				part.AppendFrom(batch, m)
-			}
-		}
-
+		share(part, batch, choices, i)
 		part.Read = part.Len()
 		out.batches = append(out.batches, part)
 	}
 
-	batch.Keep(func(m int) bool { return isFor(m, last) })
+	share(batch, batch, choices, last)
 	resetCounters(batch)
 	out.batches = append(out.batches, batch)
 	return out, err
+}
+
+// shareMessages gives part the messages for a branch. part is empty, or the batch itself.
+func shareMessages(part, batch *message.Batch, choices []int, branch int) {
+	isChosen := func(m int) bool { return choices == nil || choices[m] == branch }
+	if part == batch {
+		batch.Keep(isChosen)
+		return
+	}
+
+	for m := range batch.Len() {
+		if isChosen(m) {
+			part.AppendFrom(batch, m)
+		}
+	}
 }
 
 // resetCounters makes a batch count only its messages. The ledger has counted the others.
@@ -215,9 +232,9 @@ func resetCounters(batch *message.Batch) {
 }
 
 // countUnmatched counts the messages that match no case. It logs the first and every thousandth one.
-func (r *refuser) countUnmatched(branch *Branch, choices []int) (n int64) {
-	for _, choice := range choices {
-		if choice < 0 {
+func (r *refuser) countUnmatched(branch *Branch, batch *message.Batch, choices []int) (n int64) {
+	for m, choice := range choices {
+		if choice < 0 && !branch.Changes.Removes(batch, m) {
 			n++
 		}
 	}

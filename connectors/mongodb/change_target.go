@@ -5,8 +5,12 @@ import "github.com/mqbridge/mqb/route"
 // ChangeTarget implements route.ChangeApplier.
 func (c *Config) ChangeTarget() *route.ChangeTarget {
 	target := c.TargetWithKey(c.changeKey())
-	if target != nil {
-		target.NeedsWholeRows = c.Format != formatRaw
+	if target == nil {
+		return nil
+	}
+
+	if target.NeedsWholeRows = c.Format != formatRaw; c.hasIDTemplate() {
+		target.Key = c.RecordKey().Parts
 	}
 
 	return target

@@ -140,6 +140,9 @@ func (e *encoder) appendEdit(dst []byte, batch *message.Batch, i int, out *span)
 		if change, err = e.changes.Read(batch, i); err != nil {
 			return dst, err
 		}
+	} else if route.IsRemoval(batch, i) {
+		out.action, out.end = actionSkip, len(dst)
+		return dst, nil
 	} else if row.Op > message.OpInsert && e.warnOfLog != nil {
 		e.warnOfLog()
 	}

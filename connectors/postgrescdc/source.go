@@ -133,7 +133,10 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 		return reader, nil
 	}
 
-	err = reader.watchNow(ctx)
+	if err = reader.watchNow(ctx); err == nil {
+		err = reader.warnOfPartialTables(ctx, claim.Log)
+	}
+
 	if err == nil && !from.backfill.IsCopying() {
 		err = reader.openLog(ctx)
 	}

@@ -36,6 +36,15 @@ func (s *source) Warnings(ctx context.Context) (warnings []string, err error) {
 		warn(dial.EncodingWarning + " (" + dial.EncodingRemedy + ")")
 	}
 
+	partial, err := s.checkPartialTables(ctx, conn)
+	if err != nil {
+		return nil, s.wrapError("check the replica identities", err)
+	}
+
+	for _, text := range partial {
+		warn(text)
+	}
+
 	var unpublished string
 	var isViaRoot bool
 	err = conn.QueryRow(ctx, `SELECT concat_ws(', ', CASE WHEN NOT pubinsert THEN 'inserts' END, CASE WHEN NOT pubupdate THEN 'updates' END,

@@ -87,6 +87,10 @@ func (d *Decoder) Decode(out, in *message.Batch, i int) error {
 		return fmt.Errorf("table %s: %w", table.described.QualifiedName(), err)
 	}
 
+	if _, ok := in.Meta(i, headerLacksBefore); ok {
+		out.NoteLacksBefore()
+	}
+
 	out.SetKey(in.Key(i))
 	copyMetadata(out, in, i)
 	addSourceMetadata(out, table.described)
@@ -340,6 +344,10 @@ func (d *Decoder) appendRow(dst []byte, table *eventTable, op message.Op) (_ []b
 func (d *Decoder) noteBefore(out *message.Batch, table *eventTable, before []byte) (err error) {
 	d.before.read(before, table.columns, table.indexes)
 	for i, value := range d.before.values {
+		if (value == nil || d.placeholders.match(value)) && !isNull(before) && !slices.Contains(d.unchanged, i) {
+			out.NoteLacksBefore()
+		}
+
 		if value == nil || bytes.Equal(value, d.row.values[i]) || d.placeholders.match(value) || slices.Contains(d.unchanged, i) {
 			continue
 		}
@@ -365,6 +373,10 @@ func (d *Decoder) clearFillers(table *eventTable) {
 	key, isFilled := table.described.Key, true
 	for i, value := range d.row.values {
 		isFilled = isFilled && (slices.Contains(key, i) || table.columns[i].isFiller(value))
+	}
+
+	if isFilled {
+		table.described = table.withoutBefore
 	}
 
 	for i, value := range d.row.values {

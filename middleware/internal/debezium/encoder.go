@@ -82,6 +82,9 @@ type cell struct {
 // The headers with which Debezium links the delete and the create of a changed key.
 const headerNewKey, headerOldKey = "__debezium.newkey", "__debezium.oldkey"
 
+// headerLacksBefore marks an event whose before isn't the whole old row: see message.Row.LacksBefore.
+const headerLacksBefore = "mqb.lacks_before"
+
 // Encode appends the events of message i to out: none for a skipped truncate, and up to three for a changed
 // key. After an error, it appends nothing.
 func (e *Encoder) Encode(out, in *message.Batch, i int) error {
@@ -333,6 +336,11 @@ func (e *Encoder) addMessage(out *message.Batch, start int, key []byte) {
 	out.Add(start, len(out.Arena)-start, record.Ordinal, record.Next)
 	out.SetKey(key)
 	copyMetadata(out, e.in, e.index)
+	out.RemoveMeta(out.Len()-1, func(name []byte) bool { return string(name) == route.RemovalKey })
+
+	if e.row.LacksBefore() && e.row.Table.FullBefore {
+		out.PutMeta(out.Len()-1, headerLacksBefore, []byte("true"))
+	}
 }
 
 func (e *Encoder) appendRow(dst []byte, cells []cell, isDeleted bool) (_ []byte, err error) {

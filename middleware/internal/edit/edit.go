@@ -48,7 +48,7 @@ func typeOf[C any, P interface {
 			Input:        true, Output: true, Yields: true,
 		},
 		New: func(config any, site connectors.Site) (connectors.Stage, error) {
-			return &stage{name: name, config: config.(P), stops: site.OnError == route.OnErrorStop}, nil
+			return &stage{name: name, config: config.(P), stops: site.OnError == route.OnErrorStop, path: site.Spec.ChangePathAt(config, nil)}, nil
 		},
 	}
 }
@@ -61,8 +61,9 @@ func editCapabilities(readsFields, varies bool) route.MiddlewareCapabilities {
 type stage struct {
 	name   string
 	config stepConfig
-	stops  bool     // the route stops at a bad record, and reads the later ones again
-	warned sync.Map // by subject
+	path   *route.ChangePath // nil unless an output applies changes by key
+	stops  bool              // the route stops at a bad record, and reads the later ones again
+	warned sync.Map          // by subject
 }
 
 func (s *stage) Open(_ context.Context, claim connectors.Claim) (connectors.Middleware, error) {

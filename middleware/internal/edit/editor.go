@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/message"
@@ -155,6 +156,7 @@ func (e *editor) editMessage(dst []byte, b *message.Batch, i int) ([]byte, error
 		return dst, err
 	}
 
+	r.isLenient = r.isLenient || changes.IsPartial(e.stage.path, b, i)
 	out, err := e.operation.apply(dst, r)
 	if err = cmp.Or(err, e.checkMissing(r)); err != nil {
 		return out, err
@@ -180,7 +182,7 @@ func (e *editor) checkMissing(r *record) error {
 		isFound = isFound || row.HasNotes() && isUnchanged(row, e.fields[k])
 		if e.seen != nil {
 			e.seen[k] = e.seen[k] || isFound
-		} else if !isFound && row.Op != message.OpDelete {
+		} else if !isFound && row.Op != message.OpDelete && !r.isLenient {
 			return jsonfield.Error(e.fields[k], "is missing")
 		}
 	}

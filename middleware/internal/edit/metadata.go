@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -89,7 +90,7 @@ func (c *setMetadataConfig) open(w worker) connectors.Middleware {
 	return &eachMessage{w, func(b *message.Batch, i int) error {
 		for k := range c.sources {
 			text, ok, err := values.asText(&c.sources[k], b, i)
-			if err != nil && b.Row(i).Op != message.OpDelete { // a delete may have only its key
+			if err != nil && b.Row(i).Op != message.OpDelete && !changes.IsPartial(w.stage.path, b, i) { // a delete may have only its key
 				return fmt.Errorf("%s: %w", c.Values[k].Key, err)
 			}
 

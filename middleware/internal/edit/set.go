@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/lists"
@@ -40,7 +41,11 @@ func (c *setConfig) capabilities() route.MiddlewareCapabilities {
 
 // TraceKey implements route.KeyTracer.
 func (c *setConfig) TraceKey(part route.KeyPart) (from []route.KeyPart, ok bool) {
-	from, ok = []route.KeyPart{part}, true
+	isReplaced := part.Namespace == "payload" && slices.ContainsFunc(c.targets, func(t target) bool { return len(t.nested) == 1 && t.text == part.Name })
+	if ok = true; !isReplaced {
+		from = []route.KeyPart{part}
+	}
+
 	for k, s := range c.sources {
 		if c.targets[k].mayChange(part) {
 			from, ok = append(from, s.reads...), ok && !s.varies
@@ -50,11 +55,24 @@ func (c *setConfig) TraceKey(part route.KeyPart) (from []route.KeyPart, ok bool)
 	return from, ok
 }
 
+// ComputesFrom implements route.FieldComputer.
+func (c *setConfig) ComputesFrom() (fields []string) {
+	for _, s := range c.sources {
+		for _, part := range s.reads {
+			if part.Namespace == "payload" && len(s.copies) != 1 {
+				fields = append(fields, part.Name)
+			}
+		}
+	}
+
+	return fields
+}
+
 func (c *setConfig) open(w worker) connectors.Middleware {
 	s := &setter{setConfig: c, putter: putter{overwrites: true}, evaluator: evaluator{identity: w.identity}}
 	needs := lists.Map(c.Values, func(entry route.OrderedEntry) string { return "for the template of " + entry.Key })
 
-	return newEditor(w, s, needs, onWarn)
+	return changes.TrackKeys(newEditor(w, s, needs, onWarn), c, w.stage.path)
 }
 
 type setter struct {

@@ -75,7 +75,7 @@ func compileExpression(text string) (source, error) {
 		return source{}, err
 	}
 
-	s, origin := source{expression: expression, expressionText: text, varies: expression.Varies()}, expression.Origin("")
+	s, origin := source{expression: expression, expressionText: text, varies: expression.Varies()}, expression.Reads()
 	for _, name := range origin.Fields {
 		s.reads = append(s.reads, route.KeyPart{Namespace: "payload", Name: name})
 	}

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"strings"
+	"sync"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
@@ -26,6 +27,8 @@ type Options struct {
 type Schema struct {
 	tree *treeSchema
 	flat *flatSchema // nil if the schema needs the tree
+
+	partial func() *Schema // see AppendPartial
 }
 
 // Compile compiles a schema in JSON. It can only reference itself.
@@ -36,7 +39,7 @@ func Compile(text []byte, options Options) (*Schema, error) {
 	}
 
 	// The library validates all schemas, including those that flatSchema can apply.
-	s := &Schema{}
+	s := &Schema{partial: sync.OnceValue(func() *Schema { return compilePartial(text, options) })}
 	if s.tree, err = compileTree(doc, options); err != nil {
 		return nil, errors.New(strings.ReplaceAll(err.Error(), "\n", " "))
 	}

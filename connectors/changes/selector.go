@@ -1,0 +1,205 @@
+package changes
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
+)
+
+// Selector applies a condition to the changes for an output with a key. It has one rule: a change that doesn't
+// match removes its old row, unless that row can't have matched either. See route.RemovalKey.
+//
+// Only one goroutine at a time uses it.
+type Selector struct {
+	evidence
+	condition              route.Condition
+	reads                  route.Origin
+	isOldKnown, isNewKnown func(*route.Origin) bool
+	// ignoresRows means that the condition reads only metadata, such as the table or the operation.
+	ignoresRows bool
+
+	omittedKeys map[*message.Table]string
+}
+
+// NewSelector returns the selector of a condition, or nil if path is nil.
+func NewSelector(path *route.ChangePath, condition route.Condition, reads route.Origin) *Selector {
+	if path == nil {
+		return nil
+	}
+
+	s := &Selector{evidence: newEvidence(path), condition: condition, reads: reads, omittedKeys: map[*message.Table]string{}}
+	s.isOldKnown = func(reads *route.Origin) bool { return !reads.Varies && allParts(reads, s.knowsOld) }
+	s.isNewKnown = func(reads *route.Origin) bool { return allParts(reads, s.knowsNew) }
+	s.ignoresRows = reads.Fields == nil && !reads.Varies && allParts(&reads, s.isIndependent)
+
+	return s
+}
+
+// Select reports whether message i stays, perhaps as a removal. It gets the result of the condition for the
+// message as it is. An error means that the record is bad.
+func (s *Selector) Select(batch *message.Batch, i int, matches bool, failure error) (stays bool, err error) {
+	if !s.judges(batch, i) {
+		return matches, failure
+	}
+
+	if err := s.checkUpdate(failure); err != nil || matches && !s.isRemoval {
+		return matches, err
+	}
+
+	if stays, err = s.buildRemoval(); stays {
+		replacePayload(batch, i, s.old.Payload(0))
+		copyDescription(batch, i, s.old, 0)
+	}
+
+	return stays, err
+}
+
+// judges loads message i, and reports whether the plain result of the condition may be wrong for it. s may be nil.
+func (s *Selector) judges(batch *message.Batch, i int) bool {
+	return s != nil && (!s.ignoresRows || route.IsRemoval(batch, i)) && s.load(batch, i)
+}
+
+var (
+	errUnchangedValue = errors.New("the condition reads a large value that the update left out because it is unchanged (set REPLICA IDENTITY FULL on the source table)")
+	errTruncateField  = errors.New("the condition reads a field that a step makes from metadata, but a truncate has no fields (compare the metadata itself, such as meta.postgres.table)")
+)
+
+// checkUpdate refuses an update whose new row can't be judged. For other changes, a failure doesn't count.
+func (s *Selector) checkUpdate(failure error) error {
+	if s.op != message.OpUpdate || s.isRemoval {
+		return nil
+	}
+
+	if !s.isNewKnown(&s.reads) {
+		if mayMatch, mayMiss := s.condition(s.batch, s.index, s.isNewKnown); mayMatch && mayMiss {
+			return errUnchangedValue
+		}
+	}
+
+	return failure
+}
+
+// buildRemoval reports whether the output may have the old row of the loaded change. s.old then removes it.
+func (s *Selector) buildRemoval() (isNeeded bool, err error) {
+	isUpdate := s.op == message.OpUpdate
+	if isUpdate && s.path.IsContested && !s.isRemoval {
+		return false, nil
+	}
+
+	hasKey := s.buildOldRow()
+	mayMatch, mayMiss := s.judgeOldRow()
+
+	switch {
+	case !mayMatch, isUpdate && s.hasNullKey(), mayMiss && s.hasShortKeyAfterBroker():
+		return false, nil
+	case !hasKey:
+		return false, s.lostKeyError()
+	case !mayMiss:
+		return true, nil
+	case isUpdate:
+		s.clearValues()
+	}
+
+	err = s.checkGuess()
+
+	return err == nil, err
+}
+
+// judgeOldRow tests the old row of an update with both operations. So a condition that leaves out updates or
+// deletes on purpose causes no removal.
+func (s *Selector) judgeOldRow() (mayMatch, mayMiss bool) {
+	if s.op != message.OpUpdate {
+		return s.condition(s.old, 0, s.isOldKnown)
+	}
+
+	s.setOperation(message.OpUpdate)
+	if mayMatch, mayMiss = s.condition(s.old, 0, s.isOldKnown); mayMatch {
+		s.setOperation(message.OpDelete)
+		mayMatch, _ = s.condition(s.old, 0, s.isOldKnown)
+	}
+
+	return mayMatch, mayMiss
+}
+
+// hasNullKey reports whether the old row has no key, so that no output has stored it.
+func (s *Selector) hasNullKey() bool {
+	key := s.path.Key
+	if key.Fields == nil || key.IsOpen || key.HasMetadata || key.Varies || s.path.HasUnknownKey || !jsontext.Valid(s.old.Payload(0)) {
+		return false
+	}
+
+	for members, _ := jsontext.NewMembers(s.old.Payload(0)); members.Next(); {
+		if !isNull(members.Value) && s.isKeyField(s.fieldName(members.Name)) {
+			return false
+		}
+	}
+
+	return true
+}
+
+// hasShortKeyAfterBroker reports whether the source's key has more columns than that of the output. Their names
+// are unknown, so the condition may be all that tells two rows apart.
+func (s *Selector) hasShortKeyAfterBroker() bool {
+	key, columns := s.meta(s.names.key), 0
+	if s.row.Table != nil || s.path.Key.Fields == nil || !jsontext.Valid(key) {
+		return false
+	}
+
+	for values, _ := jsontext.NewElements(key); values.Next(); {
+		columns++
+	}
+
+	for members, _ := jsontext.NewMembers(s.validPayload()); members.Next(); {
+		if s.isKeyField(s.fieldName(members.Name)) {
+			columns--
+		}
+	}
+
+	return columns > 0
+}
+
+func (s *Selector) validPayload() []byte {
+	if payload := s.old.Payload(0); jsontext.Valid(payload) {
+		return payload
+	}
+
+	return jsonNull
+}
+
+// checkGuess refuses the removal of a row that may never have matched, if it could hit other rows.
+func (s *Selector) checkGuess() error {
+	if s.op == message.OpTruncate {
+		if slices.ContainsFunc(s.reads.Fields, func(field string) bool { return s.sourceOf(fieldPart(field)).HasMetadata }) {
+			return errTruncateField
+		}
+
+		return nil
+	}
+
+	if s.row.Table == nil {
+		return nil
+	}
+
+	table := s.row.Table.Source()
+	column, ok := s.omittedKeys[table]
+	if !ok {
+		if len(s.omittedKeys) == maxSources {
+			clear(s.omittedKeys)
+		}
+
+		column = s.path.OmittedKey(lists.Map(table.Key, func(at int) string { return table.Columns[at].Name }))
+		s.omittedKeys[table] = column
+	}
+
+	if column == "" {
+		return nil
+	}
+
+	return fmt.Errorf("the change doesn't tell whether its row matched before, and the output's key lacks column %q, so a delete could hit another row "+
+		"(add it to the key, or set REPLICA IDENTITY FULL on %s in PostgreSQL)", column, table.QualifiedName())
+}

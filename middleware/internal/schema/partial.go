@@ -1,0 +1,42 @@
+package schema
+
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/mqbridge/mqb/internal/jsontext"
+)
+
+// compilePartial returns the schema without required fields and defaults, or nil.
+func compilePartial(text []byte, options Options) *Schema {
+	var keywords map[string]json.RawMessage
+	if json.Unmarshal(text, &keywords) != nil {
+		return nil
+	}
+
+	delete(keywords, "required")
+	text, _ = json.Marshal(keywords)
+	options.Defaults = false
+	partial, _ := Compile(text, options)
+
+	return partial
+}
+
+// AppendPartial converts each field of a valid object by itself, and leaves out those that don't match. It is for
+// a delete that has only its key.
+func (s *Schema) AppendPartial(dst, src []byte) []byte {
+	partial, start := s.partial(), len(dst)
+	if partial == nil {
+		return append(dst, src...)
+	}
+
+	converter := partial.NewConverter()
+	for members, _ := jsontext.NewMembers(src); members.Next(); {
+		field, err := converter.Append(nil, slices.Concat([]byte(`{"`), members.Name, []byte(`":`), members.Value, []byte("}")))
+		if err == nil && len(field) > len("{}") {
+			dst = append(append(dst, ','), field[1:len(field)-1]...)
+		}
+	}
+
+	return jsontext.CloseObject(dst, start)
+}
