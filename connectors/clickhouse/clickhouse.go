@@ -17,7 +17,7 @@ import (
 type Config struct {
 	URL      string         `yaml:"url" names:"url" required:"true" doc:"http://host:8123, or https://host:8443."`
 	Database string         `yaml:"database" default:"default" doc:"The database."`
-	Table    string         `yaml:"table" required:"true" doc:"The table, such as orders or sales.orders."`
+	Table    string         `yaml:"table" template:"output" required:"true" doc:"The table, such as orders or sales.orders. An output takes a template, such as sales.${metadata:postgres.table}."`
 	Username string         `yaml:"username" doc:"The user to log in as, instead of that in url."`
 	Password string         `yaml:"password" secret:"true" doc:"The password of username."`
 	TLS      connectors.TLS `yaml:"tls" doc:"TLS settings for https."`
@@ -39,6 +39,8 @@ type Config struct {
 	WaitForAsync   bool              `yaml:"wait_for_async_insert" default:"true" doc:"Output, with async_insert: wait until the server has written the rows. Without it, a crash of the server loses rows, and bad rows aren't reported."`
 	ConnectTimeout time.Duration     `yaml:"connect_timeout_ms" default:"10000" min:"1ms" doc:"Timeout of one attempt to connect."`
 	RequestTimeout time.Duration     `yaml:"request_timeout_ms" min:"1ms" doc:"Timeout of one request. The default is 5 minutes for outputs, and an hour for inputs."`
+
+	MaxDestinations int `yaml:"max_destinations" default:"1000" min:"1" max:"10000" doc:"Output: how many tables a template may name on one node. A record for one more is bad."`
 
 	// waitsForever: requests have no timeout, as in the first release.
 	waitsForever bool
@@ -74,7 +76,8 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 	isURL := err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https")
 	refuse(!isURL, "url", "is not the URL of an HTTP interface", "http://host:8123")
 	refuse(isURL && u.Scheme == "http" && c.TLS.Given(), "tls", "does nothing with http://", "use https:// in url")
-	refuse(!tablePattern.MatchString(c.Table), "table", "has characters that a name can't have", "orders, or sales.orders")
+	isTemplate := side == route.Output && route.IsTemplate(c.Table)
+	refuse(!isTemplate && !tablePattern.MatchString(c.Table), "table", "has characters that a name can't have", "orders, or sales.orders")
 	refuse(c.Password != "" && c.Username == "", "username", "is missing, but there is a password", "")
 	refuse(side == route.Input && !namePattern.MatchString(c.CursorColumn), "cursor_column", "is not the name of a column", "a column with rising values, such as id")
 	if c.LookupQuery != "" {
@@ -87,6 +90,12 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 	for name, value := range c.Columns {
 		_, err := route.CompileTemplate(value)
 		refuse(err != nil, "columns."+name, fmt.Sprint(err), "")
+	}
+
+	if isTemplate {
+		if _, _, err := c.compileTable(); err != nil {
+			errs = append(errs, err)
+		}
 	}
 
 	return append(errs, c.TLS.Validate()...)

@@ -115,7 +115,7 @@ func isTooLarge(err error) bool {
 // remedies are errors that say nothing about the rows, and what to do about them.
 var remedies = map[int]string{
 	codeNoColumn:     "add the column, or remove it from columns",
-	60:               "create the table, or correct its name",
+	codeNoTable:      "create the table, or correct its name",
 	81:               "create the database, or correct its name",
 	115:              "mqb needs ClickHouse 23.8 or later; if it is, remove unknown settings from url",
 	164:              "the user or the server is read-only",

@@ -49,6 +49,10 @@ func newSink(config any, site connectors.Site) (connectors.Sink, error) {
 		return nil, err
 	}
 
+	if route.IsTemplate(s.config.Table) {
+		return newTablesSink(s)
+	}
+
 	return s, nil
 }
 
@@ -134,8 +138,8 @@ const (
 )
 
 // BulkRows implements connectors.BulkWriter. A route that lowers batch_size wants small inserts.
-func (w *writer) BulkRows() int {
-	if w.spec.BatchSize < usualRows {
+func (s *sink) BulkRows() int {
+	if s.spec.BatchSize < usualRows {
 		return 0
 	}
 

@@ -52,6 +52,7 @@ type documents struct {
 // span is where a document is in the buffer, and the message that it was made from.
 type span struct {
 	from, end, message int
+	part               int // in txn.parts
 	edit
 }
 

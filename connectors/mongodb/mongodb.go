@@ -16,6 +16,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/connectors/internal/tables"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/route"
@@ -25,7 +26,7 @@ import (
 type Config struct {
 	URL        string         `yaml:"url" names:"url" required:"true" doc:"mongodb://host:27017, or mongodb+srv://cluster. Name the replica set, as in mongodb://a,b,c/?replicaSet=rs0: then outputs use transactions."`
 	Database   string         `yaml:"database" required:"true" doc:"The database."`
-	Collection string         `yaml:"collection" doc:"The collection. The default is the name of the route."`
+	Collection string         `yaml:"collection" template:"output" doc:"The collection. The default is the name of the route. An output takes a template, such as ${metadata:postgres.table}."`
 	Username   string         `yaml:"username" doc:"The user to log in as, instead of that in url."`
 	Password   string         `yaml:"password" secret:"true" doc:"The password of username."`
 	TLS        connectors.TLS `yaml:"tls" doc:"TLS settings. They replace those of url."`
@@ -47,10 +48,12 @@ type Config struct {
 	CappedSize    int64         `yaml:"capped_size_bytes" min:"1" doc:"Output: create a missing collection with this size. The server then deletes the oldest documents."`
 
 	// Key is a pointer so that Config stays comparable.
-	Key *[]string `yaml:"key" scalar:"true" doc:"Output, with format: raw. One or more top-level fields that identify a document, instead of its _id. The last message of a key wins. A missing unique index on them is created."`
+	Key *[]string `yaml:"key" scalar:"true" doc:"Output, with format: raw. One or more top-level fields that identify a document, instead of its _id. The last message of a key wins. A missing unique index on them is created. With a template in collection, auto means the key of each source table."`
 	changes.ApplySettings
 	ValueTypes string `yaml:"value_types" default:"native" enum:"native|json" doc:"Output, with format: raw: how values of SQL columns are stored. native: as dates, decimals, binary data and so on. json: as the payload spells them, so mostly as strings. An _id or a key of one field keeps the spelling that the collection has."`
 	OnInexact  string `yaml:"on_inexact" enum:"fail|round" doc:"Output, with format: raw: what to do with a time that has microseconds, or a decimal with more than 34 digits. fail applies on_error to the record. round stores the nearest value. Unset, times outside keys are cut to milliseconds."`
+
+	MaxDestinations int `yaml:"max_destinations" default:"1000" min:"1" max:"10000" doc:"Output: how many collections a template may name on one node. A record for one more is bad."`
 
 	// onlyInserts: rows and their changes are messages like any other, as in the first release.
 	onlyInserts bool
@@ -103,6 +106,12 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 		refuse(!c.isQueue() && c.Consume != consumeSnapshot, "receive_query", "does not work with changes", "use the middleware filter")
 	}
 
+	if side == route.Output && route.IsTemplate(c.Collection) {
+		if _, err := c.compileCollection(); err != nil {
+			errs = append(errs, err)
+		}
+	}
+
 	return slices.Concat(errs, c.validatePartitions(side), c.validateChanges(side), c.TLS.Validate())
 }
 
@@ -151,7 +160,7 @@ func isPlainName(name string) bool {
 // TakesLetters refuses settings that a dlq can't follow.
 func (c *Config) TakesLetters(any) *route.ConfigError {
 	if !c.hasChangeSettings() {
-		return nil
+		return tables.RefuseInDLQ("collection", c.Collection)
 	}
 
 	return &route.ConfigError{Msg: "a dlq stores each dead letter as a new document", Hint: "remove key, operation, on_delete and on_truncate"}
@@ -259,7 +268,12 @@ var errNoAnswer = errors.New("find and aggregate_query answer questions, and wri
 
 func newSink(config any, site connectors.Site) (connectors.Sink, error) {
 	c := config.(*Config)
-	sink := &sink{client{config: c, spec: site.Spec}}
+	template, err := newCollectionTemplate(c, site)
+	if err != nil {
+		return nil, err
+	}
+
+	sink := &sink{client: client{config: c, spec: site.Spec}, template: template}
 	switch {
 	case c.answers() && site.Leg != "":
 		return nil, connectors.Permanent(fmt.Errorf("route %s: mongodb: %w", site.Spec.Name, errNoAnswer), "use this output in request.to")

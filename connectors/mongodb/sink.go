@@ -14,6 +14,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/x/bsonx/bsoncore"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/tables"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/lists"
@@ -22,7 +23,10 @@ import (
 )
 
 // sink is an output without transactions.
-type sink struct{ client }
+type sink struct {
+	client
+	template *collectionTemplate // nil if the collection is fixed
+}
 
 // Check implements connectors.Sink.
 func (s *sink) Check(ctx context.Context) error {
@@ -43,29 +47,30 @@ func (s *sink) openWriter(ctx context.Context, coll *mongo.Collection, claim con
 		return s.newFinder(coll, claim)
 	}
 
-	if err := s.createCollection(ctx, coll); err != nil {
+	if s.template != nil {
+		return tables.NewWriter(newTargets(s, coll.Database(), claim, func(to *target) connectors.PlainWriter { return to.newWriter(claim) })), nil
+	}
+
+	to, err := s.openTarget(ctx, coll, claim)
+	if err != nil {
 		return nil, err
 	}
 
-	encoder, err := newEncoder(s.config, coll, claim)
-	if err != nil {
-		return nil, connectors.Permanent(s.wrapError("id_field", err), "")
+	if s.config.ReportOutcome && !to.encoder.isLetters {
+		return &reportingWriter{to.newWriter(claim)}, nil
 	}
 
-	if err := encoder.findExactFields(ctx, coll); err != nil {
-		return nil, s.wrapError("list the indexes of "+coll.Name(), err)
-	}
+	return to.newWriter(claim), nil
+}
 
-	w := &writer{sink: s, coll: coll, encoder: encoder, gate: claim.Gate, life: wait.NewLifetime()}
+func (t *target) newWriter(claim connectors.Claim) *writer {
+	w := &writer{sink: t.sink, coll: t.coll, encoder: t.encoder, gate: claim.Gate, life: wait.NewLifetime()}
 	w.warnOfPart = sync.OnceFunc(func() {
 		claim.Log.Warn("an update had only a part of a document that the collection lacks, so the document has only that part",
-			"collection", coll.Name(), "hint", "unless the update was repeated after a crash, copy the existing rows with consume: capture_all")
+			"collection", t.coll.Name(), "hint", "unless the update was repeated after a crash, copy the existing rows with consume: capture_all")
 	})
-	if s.config.ReportOutcome && !encoder.isLetters {
-		return &reportingWriter{w}, nil
-	}
 
-	return w, nil
+	return w
 }
 
 // createCollection creates what key, ttl_seconds and capped_size_bytes ask for. The first insert

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sort"
 	"sync"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	ckpt "github.com/mqbridge/mqb/checkpoint/mongodb"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/tables"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -81,34 +83,28 @@ func (*txPrepared) Close() error { return nil }
 
 // Open implements connectors.Prepared.
 func (p *txPrepared) Open(ctx context.Context, claim connectors.Claim) (connectors.Writer, error) {
-	if err := p.sink.createCollection(ctx, p.coll); err != nil {
-		return nil, err
-	}
-
-	encoder, err := newEncoder(p.sink.config, p.coll, claim)
-	if err != nil {
-		return nil, connectors.Permanent(p.sink.wrapError("id_field", err), "")
-	}
-
-	if err := encoder.findExactFields(ctx, p.coll); err != nil {
-		return nil, p.sink.wrapError("list the indexes of "+p.coll.Name(), err)
-	}
-
 	store, err := p.sink.store.Get(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	return &txWriter{sink: p.sink, coll: p.coll, session: p.session, store: store, encoder: encoder, gate: claim.Gate, displaced: &displaced{}, life: wait.NewLifetime()}, nil
+	w := &txWriter{sink: p.sink, session: p.session, store: store, gate: claim.Gate, life: wait.NewLifetime()}
+	if p.sink.template != nil {
+		w.targets = newTargets(p.sink.sink, p.coll.Database(), claim, func(to *target) *target { return to })
+	} else if w.fixed, err = p.sink.openTarget(ctx, p.coll, claim); err != nil {
+		return nil, err
+	}
+
+	return w, nil
 }
 
 // txWriter is a connectors.TxWriter.
 type txWriter struct {
 	sink    *txSink
-	coll    *mongo.Collection
+	fixed   *target              // nil with a template
+	targets *tables.Set[*target] // nil without
 	session *mongo.Session
 	store   *ckpt.Store
-	encoder *encoder
 	gate    func() error
 	spare   sync.Pool // of *txn
 
@@ -116,7 +112,6 @@ type txWriter struct {
 	// searching counts the transactions that look for existing documents before they
 	// insert. Guarded by committing.
 	searching int
-	displaced *displaced // guarded by committing
 
 	life wait.Lifetime
 }
@@ -125,7 +120,7 @@ type txWriter struct {
 func (w *txWriter) Begin() connectors.Txn {
 	t, _ := w.spare.Get().(*txn)
 	if t == nil {
-		t = &txn{writer: w, encoder: w.encoder.clone()}
+		t = &txn{writer: w, indexes: map[*target]int{}}
 	}
 
 	t.docs.reset()
@@ -142,21 +137,91 @@ func (w *txWriter) Close() error {
 
 // txn is a connectors.Txn.
 type txn struct {
-	writer  *txWriter
+	writer *txWriter
+	docs   documents
+	// parts and their indexes stay when the transaction is used again.
+	parts   []txnPart
+	indexes map[*target]int
+}
+
+// txnPart is what a transaction has for one collection.
+type txnPart struct {
+	target  *target
 	encoder *encoder
-	docs    documents
-	// displaced is that of the writer after the commit.
+	// displaced is that of the target after the commit. It is nil if the transaction has no rows for it.
 	displaced *displaced
 }
 
 // Add implements connectors.Txn.
 func (t *txn) Add(batch *message.Batch, i, j int) error {
-	refused, err := t.encoder.add(t.writer.life, &t.docs, batch, i, j)
+	w := t.writer
+	if w.targets == nil {
+		return t.addTo(w.fixed, batch, i, j)
+	}
+
+	var refused connectors.RowsError
+	before := t.Rows()
+	err := w.targets.Split(w.life, batch, i, j, &refused, func(to *target, from, end int) error {
+		return tables.AddRefused(&refused, t.addTo(to, batch, from, end), nil)
+	})
 	if err != nil {
-		return t.writer.sink.wrapError("read ids of "+t.writer.coll.Name(), err)
+		t.Truncate(before)
+		return err
 	}
 
 	return refused.AsError()
+}
+
+func (t *txn) addTo(to *target, batch *message.Batch, i, j int) error {
+	part, ok := t.indexes[to]
+	if !ok {
+		part = len(t.parts)
+		t.indexes[to], t.parts = part, append(t.parts, txnPart{target: to, encoder: to.encoder.clone()})
+	}
+
+	before := t.Rows()
+	refused, err := t.parts[part].encoder.add(t.writer.life, &t.docs, batch, i, j)
+	if err != nil {
+		return to.sink.wrapError("read ids of "+to.coll.Name(), err)
+	}
+
+	for row := before; row < t.Rows(); row++ {
+		t.docs.rows[row].part = part
+	}
+
+	return refused.AsError()
+}
+
+// apply applies rows, which are sorted by their part. After an error, it returns the applier that has failed.
+func (t *txn) apply(ctx context.Context, rows []int) (*applier, error) {
+	for i := range t.parts {
+		t.parts[i].displaced = nil
+	}
+
+	for len(rows) > 0 {
+		index := t.docs.rows[rows[0]].part
+		n := sort.Search(len(rows), func(i int) bool { return t.docs.rows[rows[i]].part > index })
+
+		part := &t.parts[index]
+		part.displaced = part.target.displaced.clone()
+		a := &applier{sink: part.target.sink, coll: part.target.coll, docs: &t.docs, inTransaction: true, expectsExisting: t.writer.searching > 0, displaced: part.displaced}
+		if err := a.apply(ctx, rows[:n]); err != nil {
+			return a, err
+		}
+
+		rows = rows[n:]
+	}
+
+	return nil, nil
+}
+
+// keepDisplaced is called after the commit.
+func (t *txn) keepDisplaced() {
+	for _, part := range t.parts {
+		if part.displaced != nil {
+			part.target.displaced = part.displaced
+		}
+	}
 }
 
 // Rows implements connectors.Txn.
@@ -192,7 +257,10 @@ func (t *txn) Commit(ctx context.Context, swap connectors.Swap) error {
 	ctx, cancel := w.life.Limit(ctx)
 	defer cancel()
 
+	// Collections have no foreign keys, so each gets its rows together.
 	rows := t.docs.all()
+	slices.SortStableFunc(rows, func(a, b int) int { return t.docs.rows[a].part - t.docs.rows[b].part })
+
 	w.searching = max(0, w.searching-1)
 	for try := 0; ; {
 		repeated, err := w.commit(ctx, t, &rows, swap)
@@ -201,7 +269,7 @@ func (t *txn) Commit(ctx context.Context, swap connectors.Swap) error {
 		case repeated:
 			w.searching = searchAfterRepeat
 		case err == nil:
-			w.displaced = t.displaced
+			t.keepDisplaced()
 			return nil
 		case errors.As(err, &labels) && labels.HasErrorLabel("TransientTransactionError") && try < conflictTries && ctx.Err() == nil:
 			_ = wait.Sleep(ctx, time.Millisecond<<try)
@@ -209,7 +277,7 @@ func (t *txn) Commit(ctx context.Context, swap connectors.Swap) error {
 			try++
 		default:
 			if err = w.resolve(ctx, swap, err); err == nil {
-				w.displaced = t.displaced
+				t.keepDisplaced()
 			}
 
 			return err
@@ -238,8 +306,7 @@ func (w *txWriter) commit(ctx context.Context, t *txn, rows *[]int, swap connect
 	}()
 
 	within := mongo.NewSessionContext(ctx, w.session)
-	a := applier{sink: w.sink.sink, coll: w.coll, docs: &t.docs, inTransaction: true, expectsExisting: w.searching > 0, displaced: w.displaced.clone()}
-	switch err := a.apply(within, *rows); {
+	switch a, err := t.apply(within, *rows); {
 	case errors.Is(err, errExists):
 		*rows = slices.DeleteFunc(*rows, func(row int) bool { return slices.Contains(a.existed, row) })
 		return true, nil
@@ -259,7 +326,6 @@ func (w *txWriter) commit(ctx context.Context, t *txn, rows *[]int, swap connect
 		return false, err
 	}
 
-	t.displaced = a.displaced
 	if err := w.session.CommitTransaction(ctx); err != nil {
 		return false, fmt.Errorf("%w: %w", errUnconfirmed, err)
 	}

@@ -60,6 +60,12 @@ const timeout = 10 * time.Second
 
 // Check returns an error if a leg certainly loops, and a warning if it may. sink is that of the leg.
 func Check(ctx context.Context, spec *route.Spec, leg route.OutputLeg, input Input, sink any) (warning string, err error) {
+	if watcher, ok := sink.(Watcher); ok && watcher.LoopWatch() != nil {
+		check := func(ctx context.Context, table Output) (string, error) { return Check(ctx, spec, leg, input, table) }
+		watcher.LoopWatch().check.Store(&check)
+		return "", nil
+	}
+
 	output, ok := sink.(Output)
 	if !ok {
 		return "", nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/connectors/destination"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/syntax"
 	"github.com/mqbridge/mqb/internal/convert"
@@ -19,13 +20,13 @@ type Config struct {
 	URL         string `yaml:"url" names:"url" required:"true" doc:"postgres://user:password@host:5432/database, mysql:// or mariadb:// in the same form, or sqlite:///path/file.db (?mode=rwc creates a missing file). PostgreSQL may be behind PgBouncer."`
 	Username    string `yaml:"username" doc:"The user to log in as, instead of the one in url."`
 	Password    string `yaml:"password" secret:"true" doc:"The password, instead of the one in url. Special characters need no escapes."`
-	Table       string `yaml:"table" doc:"Name of the table, such as orders or sales.orders, in the spelling of the database. Put names that contain a dot in double quotes. Without columns and insert_query, the whole payload is written to the column payload; for a dlq see docs/databases.md."`
+	Table       string `yaml:"table" template:"output" doc:"Name of the table, such as orders or sales.orders, in the spelling of the database. Put names that contain a dot in double quotes. With columns: auto, it may be a template, such as sales.${metadata:postgres.table}. Without columns and insert_query, the whole payload is written to the column payload; for a dlq see docs/databases.md."`
 	InsertQuery string `yaml:"insert_query" template:"true" doc:"An INSERT with the values ${payload:field}, ${metadata:key} or ${message:id}. Each becomes a typed value, or NULL if the message doesn't have it. Casts, functions, ON CONFLICT and ON DUPLICATE KEY are allowed."`
 	LookupQuery string `yaml:"lookup_query" template:"true" doc:"A query that answers messages, for the middleware lookup: SELECT name, tier FROM customers WHERE id = ${payload:customer_id}. The answer is its first row, as an object."`
 	BulkCopy    bool   `yaml:"bulk_copy" default:"false" doc:"PostgreSQL with insert_query: write with COPY, which is faster. The query must have the form INSERT INTO t (a, b) VALUES (${payload:a}, ${payload:b}), without functions or ON CONFLICT. Without insert_query, COPY is always used."`
 
 	Columns         string   `yaml:"columns" enum:"auto" doc:"auto: write each top-level field of a JSON payload to the column with the same name, or with one that differs only in letter case and spaces. Missing fields get the column's default, or NULL. When key updates a row, columns with a default keep their value if the field is missing."`
-	Key             []string `yaml:"key" scalar:"true" doc:"With columns: auto. One or more columns with a unique index. If a row with the same key exists, it is updated. The last message of a key wins. Changes of a database are applied: a delete deletes, and a changed key moves the row. A record fails if it lacks its key, or collides with another row in a second unique index."`
+	Key             []string `yaml:"key" scalar:"true" doc:"With columns: auto. One or more columns with a unique index. If a row with the same key exists, it is updated. The last message of a key wins. Changes of a database are applied: a delete deletes, and a changed key moves the row. A record fails if it lacks its key, or collides with another row in a second unique index. With a template in table, auto means the key of each source table."`
 	ExtraColumn     string   `yaml:"extra_column" doc:"With columns: auto. A json, jsonb or text column for all fields without a column, as one object. Without it, on_mismatch applies. After a broker, an update replaces the whole object."`
 	OnMismatch      string   `yaml:"on_mismatch" default:"warn" enum:"warn|fail" doc:"With columns: auto. What to do with a field without a column: warn drops the field, logs its name once and counts it (mqb_dropped_fields_total); fail applies on_error to the record."`
 	IdentityColumns string   `yaml:"identity_columns" default:"write" enum:"write|generate" doc:"PostgreSQL with columns: auto. write stores a field in its GENERATED ALWAYS AS IDENTITY column. generate treats it as a field without a column."`
@@ -41,6 +42,8 @@ type Config struct {
 	LoadMode   string `yaml:"load_mode" default:"append" enum:"append|atomic_append|replace" doc:"append: rows become visible in each transaction. atomic_append: all rows of the input become visible together at its end, or none. replace: the same, and they replace all earlier rows. Both need exit_on_empty: true and an input with one partition."`
 	BeforeLoad string `yaml:"before_load" template:"literal" doc:"With load_mode: SQL statements that run before the first row, in the transaction of the load. They can only change rows."`
 	AfterLoad  string `yaml:"after_load" template:"literal" doc:"With load_mode: SQL statements that run after the last row, in the transaction of the load, such as a MERGE into another table."`
+
+	MaxDestinations int `yaml:"max_destinations" default:"1000" min:"1" max:"10000" doc:"Output: how many tables a template may name on one node. A record for one more is bad."`
 
 	TLS connectors.TLS `yaml:"tls" doc:"TLS settings. They replace sslmode and similar parameters of url."`
 
@@ -64,8 +67,9 @@ type Config struct {
 	SourceMetadata     bool          `yaml:"source_metadata" default:"false" doc:"Input with cursor_column or order_column: add the metadata mqb.src.sqlx_table, and the value of that column as mqb.src.sqlx_cursor."`
 	CursorID           string        `yaml:"cursor_id" doc:"Input: accepted for compatibility, without effect. Each route has its own position."`
 
-	stmt  *syntax.Statement // nil with columns: auto
-	table dialect.TableName // "" parts with an insert_query
+	stmt     *syntax.Statement     // nil with columns: auto
+	table    dialect.TableName     // "" parts with an insert_query
+	template *destination.Template // nil if the table is fixed
 
 	// usesServerDateOrder: the server decides how to read 03/04/2026, as in the first release.
 	usesServerDateOrder bool

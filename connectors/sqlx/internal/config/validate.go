@@ -88,6 +88,10 @@ func (c *Endpoint) Parse() error {
 }
 
 func (c *Endpoint) parseTarget() error {
+	if route.IsTemplate(c.Table) {
+		return c.parseTemplate()
+	}
+
 	if c.LookupQuery != "" {
 		return c.parseLookup()
 	}

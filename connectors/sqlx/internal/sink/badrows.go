@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/apply"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/output"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/cause"
@@ -45,6 +46,8 @@ func (c *committer) findRefusedRows(ctx context.Context, txn *tx.Txn, swap *conn
 	case len(bad) == 0:
 		// Another session caused the error, for example with a row that is gone now.
 		return fmt.Errorf("route %s: %s: %s of partition %s: the server refused the rows once, then accepted them: %w", c.claim.Route, c.out.Dialect, op, c.claim.Partition.ID, output.WithDetail(err))
+	case c.tables != nil:
+		return c.tables.refuse(bad)
 	}
 
 	return &connectors.RowsError{Rows: bad}
@@ -79,7 +82,7 @@ func (w *postgresWriter) nameField(err error) error {
 // COMMIT, from a deferred constraint.
 func (w *postgresWriter) findBadRows(ctx context.Context, txn *tx.Txn, deferred bool) (bad []connectors.RowError, err error) {
 	w.singleRowTxns = max(w.singleRowTxns, 1) // find a bad row, not a repeated key
-	w.displaced.RollBack()
+	w.eachDisplaced((*apply.DisplacedRows).RollBack)
 	defer func() {
 		if e := w.Rollback(ctx); err == nil {
 			err = e
@@ -103,7 +106,7 @@ func (w *postgresWriter) findBadRows(ctx context.Context, txn *tx.Txn, deferred 
 
 	// try writes rows [i, j) after the good ones. refusal is the server's error.
 	try := func(i, j int) (refusal, err error) {
-		displaced := w.displaced.Clone()
+		restoreDisplaced := w.saveDisplaced()
 		err = w.sendRows(ctx, txn, i, j, savepoint)
 		if err == nil {
 			_, err = w.pg.Exec(ctx, "RELEASE mqb").ReadAll()
@@ -114,7 +117,7 @@ func (w *postgresWriter) findBadRows(ctx context.Context, txn *tx.Txn, deferred 
 			return nil, err
 		}
 
-		w.displaced.DisplacedState = displaced
+		restoreDisplaced()
 		refusal = w.nameField(output.WithDetail(err))
 		_, err = w.pg.Exec(ctx, "ROLLBACK TO mqb; RELEASE mqb").ReadAll()
 		return refusal, err
@@ -160,20 +163,20 @@ func (w *literalWriter) findBadRows(ctx context.Context, txn *tx.Txn, _ bool) (b
 	}
 
 	defer func() { err = errors.Join(err, w.Rollback(ctx)) }()
-	w.displaced.RollBack()
+	w.eachDisplaced((*apply.DisplacedRows).RollBack)
 	return tx.FindRefused(txn.Rows(), func(i, j int) (refusal, err error) {
 		if err := w.exec(ctx, savepoint); err != nil {
 			return nil, err
 		}
 
-		displaced := w.displaced.Clone()
+		restoreDisplaced := w.saveDisplaced()
 		refusal = w.writeRows(ctx, txn, i, j)
 		if refusal != nil {
 			if !w.isRefusal(refusal) {
 				return nil, refusal
 			}
 
-			w.displaced.DisplacedState = displaced
+			restoreDisplaced()
 			if err := w.exec(ctx, "ROLLBACK TO SAVEPOINT mqb"); err != nil {
 				return nil, err
 			}

@@ -86,6 +86,7 @@ type committer struct {
 	out    *output.Output
 	claim  connectors.Claim
 	store  checkpoint.Store // nil for dead letters
+	tables *tableSet        // nil if the table is fixed
 
 	loggedFields connectors.DroppedLog
 	edits        *changes.Reader     // nil without a key, and for dead letters
@@ -125,6 +126,10 @@ func (c *committer) withConnection(ctx context.Context, use func(ctx context.Con
 
 // Commit implements tx.Session. It sends the rows first, then the fence and COMMIT, so the record is locked only briefly.
 func (c *committer) Commit(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
+	if c.tables != nil {
+		return c.tables.commit(ctx, txn, swap)
+	}
+
 	return c.withConnection(ctx, func(ctx context.Context) error { return c.commitRefitting(ctx, txn, swap) })
 }
 
@@ -154,10 +159,10 @@ func (c *committer) commit(ctx context.Context, txn *tx.Txn, swap *connectors.Sw
 	}
 
 	for try := 1; ; try++ {
-		c.displaced.RollBack()
+		c.eachDisplaced((*apply.DisplacedRows).RollBack)
 		err := c.writeOnce(ctx, txn, swap)
 		if err == nil {
-			c.displaced.Commit()
+			c.eachDisplaced((*apply.DisplacedRows).Commit)
 			return nil
 		}
 
@@ -170,7 +175,7 @@ func (c *committer) commit(ctx context.Context, txn *tx.Txn, swap *connectors.Sw
 // encodePayloads converts the payloads of a transaction to rows, if it began before the table existed.
 // After an error, the transaction is unchanged.
 func (c *committer) encodePayloads(ctx context.Context, txn *tx.Txn) error {
-	if !txn.Unencoded() {
+	if !txn.Unencoded() || c.tables != nil {
 		return nil
 	}
 

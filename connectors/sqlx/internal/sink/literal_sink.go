@@ -27,6 +27,7 @@ import (
 type literalSink struct {
 	*output.Literal
 	letters.Archive
+	*tableTemplate
 	// deadLetters is the route's dlq, if it is in the same database.
 	deadLetters *literalSink
 	// isDeadLetters means that this is the endpoint of the dlq.
@@ -66,7 +67,7 @@ func openLiteralSink(cfg *config.Endpoint, site connectors.Site) (*literalSink, 
 		return nil, err
 	}
 
-	s := &literalSink{Literal: out, Archive: letters.InLiteral(out)}
+	s := &literalSink{Literal: out, Archive: letters.InLiteral(out), tableTemplate: newTableTemplate(cfg, site)}
 	s.store.Open = out.DB.OpenStore
 	return s, nil
 }
@@ -218,6 +219,10 @@ func (p *literalPrepared) Open(ctx context.Context, claim connectors.Claim) (con
 		letters = newLiteralWriter(p, p.sink.deadLetters, p.letters, claim)
 	}
 
+	if err := writer.useTemplate(ctx, p.sink.tableTemplate); err != nil {
+		return nil, err
+	}
+
 	if p.sink.Config.Loads() {
 		return tx.NewLoadWriter(writer, claim), nil
 	}
@@ -240,6 +245,10 @@ type literalPlan struct {
 
 // readPlan looks at the table. It returns nil if the table is missing and has to be created.
 func (s *literalSink) readPlan(ctx context.Context, conn *sql.Conn) (*literalPlan, error) {
+	if s.tableTemplate != nil {
+		return nil, nil // each table is read at its first record
+	}
+
 	stmt, name := s.Config.Statement(), s.Config.TableName()
 	if s.Config.InsertQuery != "" {
 		if name = s.statementTable(stmt); name.Table == "" {

@@ -53,6 +53,10 @@ func newLiteralWriter(p *literalPrepared, to *literalSink, plan *literalPlan, cl
 
 // NewEncoder implements tx.Session.
 func (w *literalWriter) NewEncoder() (encoder tx.Encoder, unencoded bool) {
+	if w.tables != nil {
+		return messageKeeper{}, true
+	}
+
 	plan := w.plan.Load()
 	switch {
 	case plan == nil, w.sink.Config.FitsTable():
@@ -67,7 +71,11 @@ func (w *literalWriter) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 	return encode.TableEncoder{Encoder: enc, Table: plan.table.Name}, false
 }
 
-func (w *literalWriter) prepareTxn(_ context.Context, txn *tx.Txn, _ *connectors.Swap) error {
+func (w *literalWriter) prepareTxn(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
+	if w.tables != nil {
+		return w.prepareTables(ctx, swap)
+	}
+
 	if err := w.checkSizes(txn); err != nil {
 		return err
 	}
@@ -200,6 +208,10 @@ func (w *literalWriter) checkSizes(txn *tx.Txn) error {
 
 // writeRows writes rows [i, j) of a transaction.
 func (w *literalWriter) writeRows(ctx context.Context, txn *tx.Txn, i, j int) error {
+	if w.tables != nil {
+		return w.writeTables(ctx, i, j)
+	}
+
 	if w.sink.Config.Key != nil && apply.HasChanges(txn, i, j) {
 		return w.applyRows(ctx, txn, i, j)
 	}

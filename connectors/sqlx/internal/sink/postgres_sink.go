@@ -30,6 +30,7 @@ import (
 type PostgresSink struct {
 	*output.Postgres
 	letters.Archive
+	*tableTemplate
 	deadLetters *PostgresSink // the route's dlq, if it is in the same database
 	// isDeadLetters means that this is the endpoint of the dlq.
 	isDeadLetters bool
@@ -45,7 +46,7 @@ func openPostgresSink(cfg *config.Endpoint, site connectors.Site) (*PostgresSink
 		return nil, err
 	}
 
-	s := &PostgresSink{Postgres: out, Archive: letters.InPostgres(out)}
+	s := &PostgresSink{Postgres: out, Archive: letters.InPostgres(out), tableTemplate: newTableTemplate(cfg, site)}
 	s.store.Open = out.OpenStore
 	return s, nil
 }
@@ -142,6 +143,7 @@ func (p *postgresPrepared) readTables(ctx context.Context, conn *pgx.Conn) error
 	switch cfg := p.sink.Config; {
 	case p.sink.isDeadLetters:
 		p.deadLetters, err = p.sink.prepareDeadLetters(ctx, conn)
+	case p.sink.tableTemplate != nil: // each table is read at its first record
 	case cfg.Columns == "auto":
 		p.target, err = p.sink.findTarget(ctx, conn)
 	default:
@@ -334,6 +336,10 @@ func (p *postgresPrepared) Open(ctx context.Context, claim connectors.Claim) (co
 
 	run.fence = postgres.NewStatement(ckpt.FenceSQL(ckpt.DefaultTable), nil, nil)
 	if err := writer.start(ctx); err != nil {
+		return nil, err
+	}
+
+	if err := writer.useTemplate(ctx, p.sink.tableTemplate); err != nil {
 		return nil, err
 	}
 

@@ -38,6 +38,7 @@ type postgresWriter struct {
 	stagedRows    int                         // rows since the temporary tables were truncated; guarded by connLock
 	singleRowTxns int                         // transactions to write row by row; guarded by connLock
 
+	isNamed    bool // it writes one table of a template
 	keepsOrder bool // the upserts of this transaction are written one by one; guarded by connLock
 }
 
@@ -45,6 +46,10 @@ var _ tx.Session = (*postgresWriter)(nil)
 
 // NewEncoder implements tx.Session.
 func (w *postgresWriter) NewEncoder() (encoder tx.Encoder, unencoded bool) {
+	if w.tables != nil {
+		return messageKeeper{}, true
+	}
+
 	if w.stmt != nil {
 		if w.copy && w.stmt.Tokens == nil {
 			if c := encode.WholeCodec(w.types[0]); c != pgbinary.None {
@@ -69,6 +74,8 @@ func (w *postgresWriter) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 }
 
 func (w *postgresWriter) prepareTxn(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
+	w.chooseStages()
+
 	if err := w.equip(ctx, txn.Rows()); err != nil {
 		return w.checkTakeover(ctx, swap, opPrepare, err)
 	}
@@ -241,6 +248,8 @@ func (w *postgresWriter) sendRows(ctx context.Context, txn *tx.Txn, i, j int, fi
 	switch target := w.target.Load(); {
 	case i == j: // only the position moves
 		return w.exec(ctx, first)
+	case w.tables != nil:
+		return w.sendTables(ctx, i, j, first)
 	case target != nil && target.Key != nil && (w.keepsOrder || !w.hasStage(target) || apply.HasChanges(txn, i, j)):
 		return w.applyRows(ctx, target, txn, i, j, first)
 	case target != nil:

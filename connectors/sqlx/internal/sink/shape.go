@@ -31,6 +31,10 @@ func (w *postgresWriter) writtenShapes(txn *tx.Txn) []catalog.Shape {
 		all = append(all, letters.Session().(*postgresWriter).writtenShapes(letters)...)
 	}
 
+	for _, table := range w.writtenTables() {
+		all = append(all, table.driver.(*postgresWriter).writtenShapes(table.txn)...)
+	}
+
 	return all
 }
 
@@ -84,6 +88,12 @@ func (w *postgresWriter) CheckTable() error {
 func (w *literalWriter) checkShapes(ctx context.Context, txn *tx.Txn) error {
 	if letters := txn.DeadLetters(); letters != nil {
 		if err := letters.Session().(*literalWriter).checkShape(ctx); err != nil {
+			return err
+		}
+	}
+
+	for _, table := range w.writtenTables() {
+		if err := table.driver.checkShapes(ctx, table.txn); err != nil {
 			return err
 		}
 	}
