@@ -2,6 +2,7 @@ package mongodb
 
 import (
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/connectors/internal/tables"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -23,11 +24,9 @@ func (c *Config) RecordKey() *route.RecordKey {
 			key.Obstacle = "id_field is the same for all records"
 		}
 	case c.Key != nil:
-		for _, field := range *c.Key {
-			key.Parts = append(key.Parts, route.KeyPart{Namespace: "payload", Name: field})
-		}
+		key.Parts = tables.KeyParts(c.Collection, *c.Key)
 	default:
-		key.Parts = []route.KeyPart{{Namespace: "payload", Name: c.IDField}}
+		key.Parts = tables.KeyParts(c.Collection, []string{c.IDField})
 	}
 
 	return key
@@ -36,7 +35,7 @@ func (c *Config) RecordKey() *route.RecordKey {
 // Remarks warns about an id_field that takes the changes of one transaction for the same.
 func (c *Config) Remarks(side route.Side) []string {
 	if key := c.RecordKey(); key != nil && side == route.Output {
-		return changes.KeyRemarks("id_field", key.Parts)
+		return append(changes.KeyRemarks("id_field", key.Parts), tables.Remarks("collection", c.Collection)...)
 	}
 
 	return nil

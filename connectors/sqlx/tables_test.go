@@ -1,6 +1,7 @@
 package sqlx_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,7 +11,9 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/sqlx"
+	"github.com/mqbridge/mqb/internal/db/loop"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -166,4 +169,35 @@ func TestATemplateFillsManyTablesAtOnce(t *testing.T) {
 		db.viewTotals(names...)
 		db.expect("total", strings.TrimSpace(strings.Repeat("256 ", len(names))))
 	})
+}
+
+func TestATemplateEvolvesEachTable(t *testing.T) {
+	harness.LocalCases(t, "SQLite")
+	eachMirror(t, func(t *testing.T, db mirror) {
+		cfg := sqlx.Config{URL: db.ownerURL, Table: "${metadata:postgres.table}", Columns: "auto", Key: []string{"id"}, AutoCreateTable: true, OnSchemaChange: "evolve"}
+		r, f := start(t, cfg, 1), newFeed()
+		r.apply(t, f.brokered(`{"id":1}`, "table", "a").brokered(`{"id":1}`, "table", "b"))
+		r.apply(t, f.brokered(`{"id":2,"v":3}`, "table", "a").brokered(`{"id":1,"v":4}`, "table", "b"))
+		db.viewTotals("a", "b")
+		db.expect("name, n, total", "a|2|3 b|1|4")
+	})
+}
+
+// capturesAll is an input that captures whatever an output writes.
+type capturesAll struct{}
+
+func (capturesAll) FindLoop(context.Context, loop.Output) (loop.Finding, error) {
+	return loop.Finding{IsCertain: true}, nil
+}
+
+func TestATemplateNeverWritesACapturedTable(t *testing.T) {
+	t.Parallel()
+	r := newMirror(t, "SQLite").startTables(sqlx.Config{AutoCreateTable: true}, 1)
+	if _, err := loop.Check(t.Context(), r.claim.Spec, route.OutputLeg{Endpoint: &route.Endpoint{}}, capturesAll{}, r.sink); err != nil {
+		t.Fatal(err)
+	}
+
+	if err := r.commit(t.Context(), newFeed().change("a", message.OpInsert, 1, 1).Batch); !strings.Contains(fmt.Sprint(err), "loop forever") {
+		t.Errorf("got %v", err)
+	}
 }

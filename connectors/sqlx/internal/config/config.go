@@ -8,10 +8,10 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/destination"
+	"github.com/mqbridge/mqb/connectors/internal/tables"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/syntax"
 	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -108,7 +108,7 @@ var _ route.KeyedOutput = (*Config)(nil)
 func (c *Config) RecordKey() *route.RecordKey {
 	if c.Key != nil {
 		return &route.RecordKey{
-			Parts:    lists.Map(c.Key, func(column string) route.KeyPart { return route.KeyPart{Namespace: "payload", Name: column} }),
+			Parts:    tables.KeyParts(c.Table, c.Key),
 			Replaces: true, Why: "a row replaces the one with its key", Condition: "each record has a value for the key",
 		}
 	}
@@ -127,8 +127,12 @@ func (c *Config) RecordKey() *route.RecordKey {
 // SystemTitle names the database for people.
 func (c *Config) SystemTitle() string { return (*Endpoint)(c).Dialect().String() }
 
-// Remarks warns about a query that takes the changes of one transaction for the same.
+// Remarks warns about rows that may change their table, and about a query that takes the changes of one transaction for the same.
 func (c *Config) Remarks(side route.Side) (remarks []string) {
+	if c.template != nil && c.Key != nil {
+		return tables.Remarks("table", c.Table)
+	}
+
 	if side == route.Input || c.InsertQuery == "" || c.stmt == nil {
 		return nil
 	}

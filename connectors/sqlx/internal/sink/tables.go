@@ -58,9 +58,19 @@ func (messageKeeper) AppendRow(dst []byte, _ *message.Batch, _ int) ([]byte, tx.
 	return dst, 0, nil
 }
 
+// commit starts again if another partition has altered a table that the output may alter too.
 func (s *tableSet) commit(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
 	ctx, cancel := s.root.state.life.Limit(ctx)
 	defer cancel()
+
+	for try := 1; ; try++ {
+		if err := s.commitOnce(ctx, txn, swap); !errors.Is(err, errAltered) || !s.root.out.Config.FitsTable() || try == maxRefits {
+			return err
+		}
+	}
+}
+
+func (s *tableSet) commitOnce(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
 	defer s.reset()
 
 	if err := s.split(ctx, txn); err != nil {
@@ -103,7 +113,7 @@ func (s *tableSet) split(ctx context.Context, txn *tx.Txn) error {
 	return refused.AsError()
 }
 
-// encode creates the missing tables, and encodes their rows.
+// encode creates or alters the tables, and encodes their rows.
 func (s *tableSet) encode(ctx context.Context) error {
 	var refused connectors.RowsError
 	for _, table := range s.written {
