@@ -29,7 +29,16 @@ func (c Config) IsTyped() bool { return c.Format == Parquet || c.Format == Avro 
 
 // NewFileEncoder returns the FileEncoder of a run. state is the State of an earlier one, or nil.
 func NewFileEncoder(cfg Config, claim connectors.Claim, state []byte) (FileEncoder, error) {
-	options := container.Options{Format: container.Format(cfg.Format), Compression: cfg.Compression, Settings: cfg.schema(), Log: claim.Log, Rounded: claim.Rounded}
+	return newFileEncoder(cfg, claim, state, false)
+}
+
+// NewFolderEncoder is NewFileEncoder for files in folders. Tables in different folders keep their own schemas.
+func NewFolderEncoder(cfg Config, claim connectors.Claim, state []byte) (FileEncoder, error) {
+	return newFileEncoder(cfg, claim, state, true)
+}
+
+func newFileEncoder(cfg Config, claim connectors.Claim, state []byte, perTable bool) (FileEncoder, error) {
+	options := container.Options{Format: container.Format(cfg.Format), Compression: cfg.Compression, Settings: cfg.schema(), Log: claim.Log, Rounded: claim.Rounded, PerTable: perTable}
 	encoder, err := options.NewEncoder(state)
 	if err != nil {
 		return nil, connectors.Permanent(fmt.Errorf("format %s: %w", cfg.Format, err), "")

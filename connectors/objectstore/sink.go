@@ -78,10 +78,13 @@ func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connecto
 	}
 
 	w := &batchWriter{sink: s, bucket: bucket.bucket, claim: claim, life: wait.NewLifetime()}
-	if s.options.Format.IsTyped() {
-		w.files, err = format.NewFileEncoder(s.options.Format, claim, nil)
-	} else {
+	switch {
+	case !s.options.Format.IsTyped():
 		w.encoder, err = format.NewEncoder(s.options.Format, claim)
+	case len(s.config.Folders) > 0:
+		w.files, err = format.NewFolderEncoder(s.options.Format, claim, nil)
+	default:
+		w.files, err = format.NewFileEncoder(s.options.Format, claim, nil)
 	}
 
 	if err != nil {

@@ -134,7 +134,7 @@ func (w *setWriter) openSet() (err error) {
 	case w.open != nil:
 		return nil
 	case w.encoder == nil:
-		if w.encoder, err = newFileEncoder(w.options.Format, w.claim, w.schema); err != nil {
+		if w.encoder, err = w.newFileEncoder(); err != nil {
 			return err
 		}
 	}

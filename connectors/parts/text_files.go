@@ -19,12 +19,15 @@ type textFiles struct {
 	text     []byte
 }
 
-func newFileEncoder(config format.Config, claim connectors.Claim, schema []byte) (typed.FileEncoder, error) {
-	if config.IsTyped() {
-		return format.NewFileEncoder(config, claim, schema)
+func (w *setWriter) newFileEncoder() (typed.FileEncoder, error) {
+	switch config := w.options.Format; {
+	case !config.IsTyped():
+		return &textFiles{config: config, claim: w.claim}, nil
+	case w.namer != nil:
+		return format.NewFolderEncoder(config, w.claim, w.schema)
+	default:
+		return format.NewFileEncoder(config, w.claim, w.schema)
 	}
-
-	return &textFiles{config: config, claim: claim}, nil
 }
 
 func (t *textFiles) AddFile(w io.Writer) int {

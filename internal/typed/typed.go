@@ -60,8 +60,8 @@ type FileReader interface {
 // ErrWiderSchema says that a record needs a wider schema than the open files have.
 var ErrWiderSchema = errors.New("the record needs a wider schema")
 
-// FileEncoder writes the records of one run into sets of files. The files of a set are open together, have
-// one schema, and share one bound on memory. Only one goroutine may use it.
+// FileEncoder writes the records of one run into sets of files. The files of a set are open together, and
+// share one bound on memory. Only one goroutine may use it.
 //
 // A promised part may have to be made again. So which records it takes, and their schema, depend only on
 // its State before the set and on the sequence of records, never on batches or on time.

@@ -27,6 +27,8 @@ type Options struct {
 	Log *slog.Logger
 	// Rounded is connectors.Claim.Rounded.
 	Rounded func(column string)
+	// PerTable gives each source table a schema of its own.
+	PerTable bool
 
 	avroSchema *avro.Schema // of an existing file, or nil
 }
@@ -40,6 +42,14 @@ func (o Options) NewEncoder(state []byte) (typed.FileEncoder, error) {
 		return encoder, err
 	}
 
+	if o.PerTable {
+		return tabular.NewTables(o.newReporting, state)
+	}
+
+	return o.newReporting(state)
+}
+
+func (o Options) newReporting(state []byte) (*tabular.Encoder, error) {
 	encoder, err := o.newTabular(state)
 	if err != nil {
 		return nil, err
@@ -69,7 +79,7 @@ func (o Options) newTabular(state []byte) (*tabular.Encoder, error) {
 func (o Options) newRecoder(state []byte) (typed.FileEncoder, error) {
 	o.Settings.OnInexact, o.Log = "fail", slog.New(slog.DiscardHandler)
 	encoder, err := o.NewEncoder(state)
-	if widening, ok := encoder.(*tabular.Encoder); ok {
+	if widening, ok := encoder.(*tabular.Encoder); ok && err == nil {
 		widening.Freeze()
 	}
 

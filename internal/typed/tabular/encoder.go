@@ -33,8 +33,11 @@ type Encoder struct {
 	hasBegun       bool // the backend has the schema
 	isFrozen       bool
 
-	warnedDeleted, warnedUnchanged bool
+	warned *warnings
 }
+
+// warnings are those that were logged.
+type warnings struct{ deleted, unchanged bool }
 
 var _ typed.FileEncoder = (*Encoder)(nil)
 
@@ -74,7 +77,7 @@ func NewEncoder(backend Backend, settings Settings, state []byte) (*Encoder, err
 	initial := &schema{root: root}
 	parser := newParser(convert.Settings{Bytes: settings.Bytes, OnInexact: settings.OnInexact})
 
-	return &Encoder{backend: backend, parser: parser, ended: initial, current: initial}, nil
+	return &Encoder{backend: backend, parser: parser, ended: initial, current: initial, warned: new(warnings)}, nil
 }
 
 // ReportRounded sets the function that gets the column of each value that is rounded without on_inexact.
@@ -107,8 +110,17 @@ func (e *Encoder) Append(file int, batch *message.Batch, i, j int) (int, error) 
 var errNoColumns = errors.New("the record has no fields, and a file needs a column (name one with the setting schema)")
 
 func (e *Encoder) appendRecord(file int, payload []byte, row message.Row) error {
-	if err := e.parse(e.current, payload, row.Table, !e.isFrozen); err != nil {
-		if err := e.widenFor(payload, row.Table, err); err != nil {
+	if err := e.accept(payload, row.Table); err != nil {
+		return err
+	}
+
+	return e.appendAccepted(file, payload, row)
+}
+
+// accept parses a record, and widens the schema for it.
+func (e *Encoder) accept(payload []byte, table *message.Table) error {
+	if err := e.parse(e.current, payload, table, !e.isFrozen); err != nil {
+		if err := e.widenFor(payload, table, err); err != nil {
 			return err
 		}
 	}
@@ -117,6 +129,10 @@ func (e *Encoder) appendRecord(file int, payload []byte, row message.Row) error 
 		return &typed.RecordError{Err: errNoColumns}
 	}
 
+	return nil
+}
+
+func (e *Encoder) appendAccepted(file int, payload []byte, row message.Row) error {
 	e.parser.given.Rounded().End(nil)
 	jsonNulls := e.readNotes(row)
 	if e.hasBegun {
@@ -194,7 +210,7 @@ func (e *Encoder) sampleFits(wider *schema) bool {
 // readNotes warns about what a row of a file can't say. It returns the columns with JSON's null.
 func (e *Encoder) readNotes(row message.Row) (jsonNulls []uint32) {
 	if row.Op == message.OpDelete || row.Op == message.OpTruncate {
-		e.warnOnce(&e.warnedDeleted, "a delete or truncate is written like any other row (copy the operation from the metadata into a field, or filter these changes)")
+		e.warnOnce(&e.warned.deleted, "a delete or truncate is written like any other row (add the step change_columns, or filter these changes)")
 	}
 
 	if !row.HasNotes() || row.Table == nil {
@@ -204,8 +220,8 @@ func (e *Encoder) readNotes(row message.Row) (jsonNulls []uint32) {
 	root := e.current.root
 	for i := range row.Table.Columns {
 		column := &row.Table.Columns[i]
-		if !e.warnedUnchanged && row.IsUnchanged(i) {
-			e.warnOnce(&e.warnedUnchanged, "an update lacks a column that it didn't change, so its row has null there (make the source log whole rows)", "column", column.Name)
+		if !e.warned.unchanged && row.IsUnchanged(i) {
+			e.warnOnce(&e.warned.unchanged, "an update lacks a column that it didn't change, so its row has null there (make the source log whole rows)", "column", column.Name)
 		}
 
 		if column.Type != message.TypeJSON || !row.IsJSONNull(i) {
