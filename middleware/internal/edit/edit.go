@@ -26,6 +26,7 @@ func Types() []connectors.MiddlewareType {
 		typeOf[parseDateConfig]("parse_date"), typeOf[formatDateConfig]("format_date"),
 		typeOf[setMetadataConfig]("set_metadata"), typeOf[removeMetadataConfig]("remove_metadata"),
 		typeOf[setKeyConfig]("set_key"), typeOf[removeKeyConfig]("remove_key"), typeOf[splitConfig]("split"),
+		typeOf[changeColumnsConfig]("change_columns"),
 	}
 }
 

@@ -83,38 +83,43 @@ type splitter struct {
 
 // Process implements connectors.Middleware. A bad record stays whole.
 func (s *splitter) Process(_ context.Context, b *message.Batch) error {
+	return s.expand(b, &s.out, s.splitMessage)
+}
+
+// expand replaces each message by those that appendResults adds to the spare batch.
+func (w *worker) expand(b *message.Batch, spare **message.Batch, appendResults func(b *message.Batch, i int) error) error {
 	var bad []connectors.RowError
-	filtered := 0
-	s.out.Clear()
+	out, filtered := *spare, 0
+	out.Clear()
 
 	for i := range b.Len() {
-		first, size := s.out.Len(), len(s.out.Arena)
-		if bad != nil && s.stage.stops {
-			s.out.AppendFrom(b, i)
+		first, size := out.Len(), len(out.Arena)
+		if bad != nil && w.stage.stops {
+			out.AppendFrom(b, i)
 			continue
 		}
 
-		if err := s.splitMessage(b, i); err != nil {
-			s.out.Truncate(first)
-			s.out.Arena = s.out.Arena[:size]
-			s.out.AppendFrom(b, i)
-			bad = s.refuse(bad, first, err)
+		if err := appendResults(b, i); err != nil {
+			out.Truncate(first)
+			out.Arena = out.Arena[:size]
+			out.AppendFrom(b, i)
+			bad = w.refuse(bad, first, err)
 		}
 
-		if s.out.Len() == first {
+		if out.Len() == first {
 			filtered++
 		}
 
-		if s.out.Bytes()+s.out.Len()*messageOverhead > b.Bytes()+maxGrowth {
-			s.out = message.NewBatch()
-			return s.growthError()
+		if out.Bytes()+out.Len()*messageOverhead > b.Bytes()+maxGrowth {
+			*spare = message.NewBatch()
+			return w.growthError()
 		}
 	}
 
-	b.Exchange(s.out)
+	b.Exchange(out)
 	b.ChargeGrowth()
-	if b.Filtered += filtered; cap(s.out.Arena) > maxSpareBytes {
-		s.out = message.NewBatch()
+	if b.Filtered += filtered; cap(out.Arena) > maxSpareBytes {
+		*spare = message.NewBatch()
 	}
 
 	return rowsError(bad)
