@@ -248,3 +248,31 @@ func ExampleNode_Apply() {
 	runRoute(`input: {words: {list: [tea]}}, output: {print: {prefx: "- "}}`, words, printLines)
 	// Output: routes:1:80: route example: output.print.prefx: unknown key (did you mean "prefix"?)
 }
+
+// A test of a handler needs no node and no files. This one fails.
+func ExampleTest() {
+	charges := 0
+	charge := mqb.Handler("charge", func(ctx context.Context, _ *struct{}, m mqb.Message) error {
+		receipt, err := mqb.Once(ctx, string(m.Payload()), func(context.Context, string) ([]byte, error) {
+			charges++
+			return fmt.Appendf(nil, `{"charge":%d}`, charges), nil
+		})
+		m.SetPayload(receipt)
+
+		return err
+	})
+
+	fmt.Println(mqb.Test(context.Background(), `
+routes:
+  orders: {input: {file: {path: orders.txt}}, handler: charge}
+tests:
+  - given: [A-1, A-1, A-2]
+    expect: [{charge: 1}, {charge: 1}, {charge: 3}]
+`, charge, mqb.Advanced(file.Type())))
+	// Output:
+	// FAIL  orders: test 1 (routes:5)
+	//       output (- expected, + actual):
+	//       - {"charge":3}
+	//       + {"charge":2}
+	//         the field charge differs
+}

@@ -46,8 +46,10 @@ func Schema(types Types) map[string]any {
 		application[key] = true
 	}
 
+	tests := object{"type": "array", "description": "Sample records and their results, for mqbctl test."}
+	testsOrRoute := object{testsKey: object{"anyOf": []any{tests, object{"$ref": "#/$defs/route"}}}}
 	named := object{
-		"properties": application, "additionalProperties": object{"$ref": "#/$defs/route"},
+		"properties": mergeSchemas(application, testsOrRoute), "additionalProperties": object{"$ref": "#/$defs/route"},
 		"propertyNames": object{"minLength": 1, "maxLength": MaxNameBytes},
 		"not":           object{"propertyNames": object{"enum": anyList(missingNames(applicationKeys, []string{"consumers"}))}},
 	}
@@ -55,7 +57,7 @@ func Schema(types Types) map[string]any {
 		"properties":           mergeSchemas(application, object{"routes": object{"$ref": "#/$defs/routes"}}),
 		"additionalProperties": object{"not": looksLikeRoute},
 	}
-	bare := mergeSchemas(route, object{"properties": mergeSchemas(application, properties)})
+	bare := mergeSchemas(route, object{"properties": mergeSchemas(mergeSchemas(application, properties), object{testsKey: tests})})
 	return object{
 		"$schema": SchemaDialect, "title": "mqb", "description": "Routes of mqb: a map under routes:, the same map at top level, or one bare route.",
 		"$defs": s.defs, "type": "object",

@@ -347,6 +347,20 @@ func (c *converter) convertNode(a ast.Node, depth int) *node {
 	return n
 }
 
+// convertValue converts the value of a key. The records of tests have no variables.
+func (c *converter) convertValue(key string, value ast.Node, depth int) *node {
+	env := c.d.opts.LookupEnv
+	if _, isList := value.(*ast.SequenceNode); isList && depth == 1 && key == testsKey {
+		c.d.opts.LookupEnv = nil
+	}
+
+	c.key = key
+	n := c.convertNode(value, depth)
+	c.key, c.d.opts.LookupEnv = "", env
+
+	return n
+}
+
 func (c *converter) convertText(n *node, s string) {
 	out, used, err := expandValue(c.key, s, c.d.opts.LookupEnv)
 	if err != nil {
@@ -416,9 +430,7 @@ func (c *converter) convertMapping(n *node, values []*ast.MappingValueNode, dept
 		}
 
 		seen[e.key] = e.line
-		c.key = e.key
-		e.value = c.convertNode(v.Value, depth+1)
-		c.key = ""
+		e.value = c.convertValue(e.key, v.Value, depth+1)
 		n.entries = append(n.entries, e)
 	}
 

@@ -43,8 +43,14 @@ type Options struct {
 // Run previews a route. After an error, the report has the records before it, which may explain it. The error
 // is a *catalog.Refusal if the input can't be previewed.
 func Run(ctx context.Context, spec *route.Spec, o Options) (Report, error) {
-	p, err := newPreviewer(spec, o)
+	// Reading the secrets decodes the route again. If the registry did it later, that would undo the preview's changes.
+	spec, err := connectors.WithSecrets(spec)
 	if err != nil {
+		return Report{}, err
+	}
+
+	p := newPreviewer(spec, o)
+	if err := p.prepareInput(); err != nil {
 		return Report{}, err
 	}
 
@@ -59,16 +65,12 @@ type previewer struct {
 	report   Report
 	// The bytes that are left, with Options.Trace.
 	readRoom, beforeRoom, traceRoom int
+	// Of RunSamples.
+	hasSamples bool
+	skipped    []string
 }
 
-// newPreviewer refuses an input that a preview could disturb. It doesn't connect.
-func newPreviewer(spec *route.Spec, o Options) (*previewer, error) {
-	// Reading the secrets decodes the route again. If the registry did it later, that would undo the changes below.
-	spec, err := connectors.WithSecrets(spec)
-	if err != nil {
-		return nil, err
-	}
-
+func newPreviewer(spec *route.Spec, o Options) *previewer {
 	changed := *spec
 	changed.ExitOnEmpty, changed.BatchSize = true, o.Limit
 	if spec.Outbox != nil {
@@ -80,24 +82,31 @@ func newPreviewer(spec *route.Spec, o Options) (*previewer, error) {
 		readRoom: maxReadBytes, beforeRoom: maxBeforeBytes, traceRoom: maxTraceBytes,
 	}
 	p.Env.Scope = new(connectors.Scope)
+
+	return p
+}
+
+// prepareInput refuses an input that a preview could disturb. It doesn't connect.
+func (p *previewer) prepareInput() error {
+	spec := p.spec
 	if config, ok := spec.Input.Config.(route.PreviewConfig); ok {
 		var note string
-		changed.Input.Config, note = config.ForPreview()
+		spec.Input.Config, note = config.ForPreview()
 		p.note(note)
 	}
 
 	if !p.Registry.DeclaredInput(p.spec).Source.Previewable {
-		return nil, &catalog.Refusal{
+		return &catalog.Refusal{
 			Route: spec.Name, Reason: "a preview of this " + spec.Input.Title() + " input could take records from the route, or disturb it",
 			Hint: "put sample records into a file, and preview the route with that file as its input",
 		}
 	}
 
-	if !o.Since.IsZero() {
-		return p, catalog.CheckTimed(p.Registry, p.spec)
+	if !p.Since.IsZero() {
+		return catalog.CheckTimed(p.Registry, p.spec)
 	}
 
-	return p, nil
+	return nil
 }
 
 func (p *previewer) note(text string) {
@@ -182,13 +191,17 @@ type partitionPreview struct {
 	records map[int64]*Record // by ordinal
 }
 
-// read collects the records that the preview still lacks. After an error, it keeps those that it has.
-func (p *partitionPreview) read(ctx context.Context, source connectors.Source, partition connectors.Partition) (err error) {
-	p.claim = connectors.Claim{
+func (p *partitionPreview) newClaim(partition connectors.Partition) connectors.Claim {
+	return connectors.Claim{
 		Route: p.spec.Name, RouteUID: "preview", Series: "preview", Generation: 1, Leg: connectors.LegOut, Node: p.Env.Node,
 		Partition: partition, Epoch: 1, Run: "preview", Late: true, Rewound: true, Times: connectors.TimeRange{Since: p.Since},
 		Spec: p.spec, Budget: p.Env.Budget, Gate: func() error { return nil }, Reject: p.reject, Dropped: new(connectors.DroppedFields), Log: p.Log,
 	}
+}
+
+// read collects the records that the preview still lacks. After an error, it keeps those that it has.
+func (p *partitionPreview) read(ctx context.Context, source connectors.Source, partition connectors.Partition) (err error) {
+	p.claim = p.newClaim(partition)
 	if p.claim.Record.Source, err = source.Identify(ctx, partition, ""); err != nil {
 		return err
 	}

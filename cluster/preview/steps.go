@@ -142,12 +142,13 @@ func (p *partitionPreview) runMiddlewares(ctx context.Context, batch *message.Ba
 		switch {
 		case batch.Len() == 0:
 			return nil
+		case p.skipsForSamples(m.Type, capabilities):
 		case capabilities.CallsOut && !p.Lookups:
 			stop("its requests may have effects" + p.advise(" (--lookups sends them)", ""))
 		case capabilities.Codec && capabilities.Binary:
 			stop("a preview doesn't encode, and registers no schema")
 		case !capabilities.Edits && !capabilities.Drops: // it only sets the pace, or controls writes
-		case !isIsolated:
+		case !isIsolated && !p.hasSamples:
 			stop("it is code of your own program, which may have effects")
 		default:
 			if err := p.runMiddleware(ctx, batch, m, capabilities, place); err != nil {
@@ -162,11 +163,11 @@ func (p *partitionPreview) runMiddlewares(ctx context.Context, batch *message.Ba
 // runMiddleware notes the messages that a middleware refuses or removes.
 func (p *partitionPreview) runMiddleware(ctx context.Context, batch *message.Batch, m route.Middleware, capabilities route.MiddlewareCapabilities, place stepPlace) error {
 	registry := p.isolated
-	if capabilities.CallsOut {
+	if _, isIsolated := registry.Middleware(m.Type); capabilities.CallsOut || !isIsolated {
 		registry = p.Registry
 	}
 
-	if capabilities.Remembers || capabilities.InboxTTL > 0 {
+	if !p.hasSamples && (capabilities.Remembers || capabilities.InboxTTL > 0) {
 		p.note(m.Type + " knows nothing of the records that the route has seen")
 	}
 

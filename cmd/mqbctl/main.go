@@ -124,7 +124,7 @@ Exit codes:
 	nodes.AddCommand(operate.NodesRemoveCommand(c))
 	root.AddCommand(
 		routes.ApplyCommand(c), routes.DeleteCommand(c), routes.VersionsCommand(c), routes.RollbackCommand(c),
-		routes.ValidateCommand(c), routes.ExplainCommand(c), routes.PreviewCommand(c), routes.SchemaCommand(c),
+		routes.ValidateCommand(c), routes.ExplainCommand(c), routes.PreviewCommand(c), routes.TestCommand(c), routes.SchemaCommand(c),
 		run.Command(c), copycmd.Command(c), synccmd.Command(c), synccmd.VerifyCommand(c),
 		inspect.RoutesCommand(c), inspect.LeasesCommand(c), nodes, inspect.EventsCommand(c), inspect.TopCommand(c), inspect.DoctorCommand(c),
 		operate.DrainCommand(c), operate.UndrainCommand(c), operate.ExcludeCommand(c), operate.IncludeCommand(c),

@@ -9,6 +9,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -54,6 +55,9 @@ func (c *Config) fileConfig() *fileconfig.Config {
 
 // NotationKeys returns the keys of an input that have an effect only on outputs with typed columns.
 func (c *Config) NotationKeys() []string { return c.CSV.NotationKeys() }
+
+// CellTable implements route.CellReporter.
+func (c *Config) CellTable() *message.Table { return c.fileConfig().CellTable() }
 
 // HasBlankLines reports whether an input treats blank lines as records.
 func (c *Config) HasBlankLines() bool { return c.fileConfig().HasBlankLines() }

@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/parts"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -58,6 +59,15 @@ func (c *Config) IsRaw() bool { return c.Format == format.Raw }
 
 // IsCSV tells transform that the order of fields matters.
 func (c *Config) IsCSV() bool { return c.Format == format.CSV }
+
+// CellTable implements route.CellReporter.
+func (c *Config) CellTable() *message.Table {
+	if !c.IsCSV() {
+		return nil
+	}
+
+	return c.CSV.Table()
+}
 
 // NotationKeys returns the keys of an input that have an effect only on outputs with typed columns.
 func (c *Config) NotationKeys() []string { return c.CSV.NotationKeys() }

@@ -65,10 +65,7 @@ func (s *Input) BytesAfter(name string, at Position) int64 {
 
 // prepareDecoding derives what all readers share from the configuration.
 func (s *Input) prepareDecoding() (err error) {
-	if s.Config.IsCSV() {
-		s.table = s.Config.CSV.Table()
-	}
-
+	s.table = s.Config.CellTable()
 	s.keys, err = s.Config.Encryption.Keys()
 	return err
 }
