@@ -38,6 +38,11 @@ func (e example) write(name, text string) {
 func (e example) produce(topic string, values ...string) {
 	e.t.Helper()
 	e.kafka.CreateTopic(e.t, topic, 1)
+	e.send(topic, values...)
+}
+
+func (e example) send(topic string, values ...string) {
+	e.t.Helper()
 	for _, v := range values {
 		e.kafka.Produce(e.t, &kgo.Record{Topic: topic, Value: []byte(v)})
 	}
@@ -195,12 +200,13 @@ func (e example) consume(topic string, n int) string {
 // Each file of examples/ runs as its first lines say.
 func TestEveryExampleDoesWhatItSays(t *testing.T) {
 	t.Parallel()
-	found, err := filepath.Glob("../../../examples/*.yaml")
+	found, err := filepath.Glob("../../../examples/*.*")
 	fleettest.Must(t, err)
 	for i := range found {
 		found[i] = filepath.Base(found[i])
 	}
 
+	found = slices.DeleteFunc(found, func(name string) bool { return recipes[name] != nil })
 	if want := slices.Sorted(maps.Keys(examples)); !slices.Equal(found, want) {
 		t.Fatalf("files %v, tests %v", found, want)
 	}
