@@ -30,10 +30,15 @@ func RunSamples(ctx context.Context, spec *route.Spec, samples *message.Batch, s
 	coordinator := memory.New()
 	defer coordinator.Close()
 
+	fence := lease.ValueIs("owner", []byte("samples"))
+	if _, err := coordinator.Txn(ctx, nil, []lease.Op{lease.Put(fence.Key, fence.Value)}); err != nil {
+		return Report{}, err
+	}
+
 	p.claim = p.newClaim(connectors.Partition{ID: "samples"})
 	p.claim.Effects = &once.Journal{
 		Store:     once.Store{Coordinator: coordinator, Keys: lease.NewKeys("preview"), Route: spec.Name, Lineage: once.Lineage(p.claim.RouteUID, p.claim.Series)},
-		Partition: p.claim.Partition.ID, Epoch: p.claim.Epoch, Fence: lease.Absent("owner"), Gate: p.claim.Gate, Log: o.Log,
+		Partition: p.claim.Partition.ID, Epoch: p.claim.Epoch, Fence: fence, Gate: p.claim.Gate, Log: o.Log,
 	}
 
 	samples.Read, samples.Positions = samples.Len(), samplePositions{}
