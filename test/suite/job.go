@@ -29,6 +29,9 @@ type result struct {
 func (j job) run(ctx context.Context, eventsDir string) result {
 	// The linter runs go vet. Go's cache of results knows nothing of servers, or of programs that a test builds.
 	cmd := exec.CommandContext(ctx, "go", "test", "./"+j.dir, "-json", "-vet=off", "-count=1", "-timeout=45m", "-run=^("+strings.Join(j.tests, "|")+")$")
+
+	// Fewer collections make the compiler and the linker faster. The tests keep the default.
+	cmd.Args = append(cmd.Args, "-toolexec=env GOGC=400")
 	if j.stage == "servers" {
 		cmd.Args = append(cmd.Args, "-tags=servers")
 	}

@@ -25,8 +25,8 @@ var withoutRace = []string{
 
 // slowest start first, so that none of them runs alone at the end.
 var slowest = []string{
-	"test/system/e2e", "connectors/sqlx", "connectors/kafka", "cmd/mqbctl", "connectors/amqp", "test/system/seeds",
-	"test/system/scenarios", "connectors/aws", "lease/raft", "test/system/dbsync", "test/release",
+	"test/system/dbsync", "test/system/e2e", "connectors/sqlx", "connectors/kafka", "cmd/mqbctl", "connectors/amqp", "test/system/seeds",
+	"test/system/scenarios", "connectors/aws", "lease/raft", "test/release",
 	"test/system/pairs", "test/system/rows", "test/system/console", "test/simulation", "test/system/tutorial", "test/system/histories",
 }
 

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -21,9 +22,14 @@ type command struct {
 	dir string
 }
 
-func newCommand(t *testing.T) command {
+func newCommand(t *testing.T) command { return newCommandWith(t, "") }
+
+func newCommandWith(t *testing.T, tags string) command {
 	c := command{t, t.TempDir()}
-	harness.BuildPrograms(t, "", c.dir)
+	for _, name := range []string{"mqbd", "mqbctl"} {
+		fleettest.Must(t, os.Symlink(filepath.Join(fleettest.Build(t, tags), name), filepath.Join(c.dir, name)))
+	}
+
 	return c
 }
 

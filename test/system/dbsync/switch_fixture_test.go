@@ -40,11 +40,7 @@ type move struct {
 }
 
 // newHookedCommand is newCommand for a program that tests can kill or freeze at a step.
-func newHookedCommand(t *testing.T) command {
-	c := command{t, t.TempDir()}
-	harness.BuildPrograms(t, "mqbhooks", c.dir)
-	return c
-}
+func newHookedCommand(t *testing.T) command { return newCommandWith(t, "mqbhooks") }
 
 func newMove(t *testing.T, mqbctl command) *move {
 	p, admin := newRolePair(t, ledger)
