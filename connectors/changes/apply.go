@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -84,6 +85,9 @@ type Edit struct {
 	Unchanged []string
 	// MayLackFields means that fields may have been left out like this, but a broker has lost their names.
 	MayLackFields bool
+	// Omitted is Unchanged, or else the names that such columns had before a broker. Steps may have
+	// renamed or dropped those since.
+	Omitted []string
 
 	// OldKey is nil unless the update has changed the output's key. Then it has an entry for each key column.
 	OldKey []OldValue
@@ -101,6 +105,24 @@ type OldValue struct {
 	JSON []byte
 	// Column describes JSON. It is nil if the change came through a broker.
 	Column *message.Column
+}
+
+// WithOldKey returns a batch with a copy of message i, in whose payload the key has its old values.
+func WithOldKey(batch *message.Batch, i int, key []string, oldKey []OldValue) *message.Batch {
+	var payload []byte
+	for members, _ := jsontext.NewMembers(batch.Payload(i)); members.Next(); {
+		value := members.Value
+		if k := slices.Index(key, string(jsontext.AppendUnescaped(nil, members.Name))); k >= 0 && oldKey[k].JSON != nil {
+			value = oldKey[k].JSON
+		}
+
+		payload = fmt.Appendf(payload, `,"%s":%s`, members.Name, value)
+	}
+
+	old := message.NewBatch()
+	old.AppendFrom(batch, i)
+	old.SetPayload(0, jsontext.CloseObject(payload, 0))
+	return old
 }
 
 // ErrNoRow is the error of an update that can only be applied to an existing row.
@@ -270,6 +292,8 @@ func (r *Reader) readUpdate(row message.Row) error {
 		}
 	}
 
+	r.edit.Omitted = r.edit.Unchanged
+
 	computed := slices.Index(r.keyColumns, -1)
 	if computed >= 0 && row.KeyChanged() {
 		if !r.hasSourceKey(table) {
@@ -324,7 +348,10 @@ func (r *Reader) warnOfHiddenKey(table *message.Table) {
 }
 
 // Transaction identifies the source's transaction of message i. It is nil if the metadata doesn't tell.
-func (r *Reader) Transaction(batch *message.Batch, i int) []byte {
+func (r *Reader) Transaction(batch *message.Batch, i int) []byte { return TransactionOf(batch, i) }
+
+// TransactionOf is Reader.Transaction without a reader.
+func TransactionOf(batch *message.Batch, i int) []byte {
 	for j := range batch.MetaLen(i) {
 		if name, value := batch.MetaAt(i, j); bytes.Equal(name, []byte("postgres.lsn")) || bytes.Equal(name, []byte("mysql.gtid")) {
 			return value

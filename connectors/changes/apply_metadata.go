@@ -13,7 +13,7 @@ import (
 
 // metadataNames are the names of the metadata that describes a change sent through a broker. See Adder.
 type metadataNames struct {
-	schema, table, key, oldKey, keyColumns string
+	schema, table, key, oldKey, keyColumns, unchanged string
 	// hasDocuments means that each update has the whole document, so a missing field was removed.
 	hasDocuments bool
 }
@@ -26,7 +26,7 @@ func newMetadataNames(operation string) metadataNames {
 
 	return metadataNames{
 		schema: prefix + "schema", table: prefix + "table",
-		key: prefix + "key", oldKey: prefix + "old_key", keyColumns: prefix + "key_columns",
+		key: prefix + "key", oldKey: prefix + "old_key", keyColumns: prefix + "key_columns", unchanged: prefix + "unchanged",
 		hasDocuments: prefix == "mongodb.",
 	}
 }
@@ -86,6 +86,10 @@ func (r *Reader) readMetadata(batch *message.Batch, i int) error {
 		return r.checkTruncate(string(r.source), false)
 	case r.edit.Op == message.OpUpdate && !r.metadata.hasDocuments:
 		r.edit.KeepsMissing, r.edit.MayLackFields = true, true
+		if names, ok := batch.Meta(i, r.metadata.unchanged); ok && json.Unmarshal(names, &r.edit.Omitted) != nil {
+			return fmt.Errorf("metadata %s is %.80q, not a JSON array of names (pass it on unchanged)", r.metadata.unchanged, names)
+		}
+
 		return r.readOldKey(batch, i)
 	}
 

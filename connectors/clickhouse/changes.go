@@ -2,6 +2,7 @@ package clickhouse
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -27,14 +28,13 @@ func (w *writer) newChangeReader(table *target) *changes.Reader {
 		return w.config.Columns[table.names[at]] // computed: no field has this name
 	})
 
-	return changes.NewReader(changes.ApplySettings{Operation: w.config.Operation}, key, w.claim.Log)
+	return changes.NewReader(changes.ApplySettings{Operation: w.config.Operation, OnTruncate: w.config.OnTruncate}, key, w.claim.Log)
 }
 
-var (
-	errTruncate     = errors.New("the source table was truncated, which a ReplacingMergeTree can't apply (truncate it yourself, and leave the change out with a filter)")
-	errNoDeleteMark = errors.New("the change deletes a row or changes its key, but the table has no column that marks deleted rows " +
-		"(use ENGINE = ReplacingMergeTree(version, is_deleted), or leave deletes out with a filter)")
-)
+var errNoDeleteMark = errors.New("the change deletes a row or changes its key, but the table has no column that marks deleted rows " +
+	"(use ENGINE = ReplacingMergeTree(version, is_deleted), or leave deletes out with a filter)")
+
+var errMayLoseValues = errors.New("the update lacks large, unchanged values, and a new row can't keep them (set REPLICA IDENTITY FULL on the source table)")
 
 var markDeleted = []byte("1")
 
@@ -42,9 +42,15 @@ var markDeleted = []byte("1")
 // required_delivery, a change that can't be applied becomes one row as it is, with a warning.
 func (e *rowEncoder) appendReplacing(dst []byte, batch *message.Batch, i int, row message.Row) ([]byte, error) {
 	edit, problem := e.changes.Read(batch, i)
-	if problem == nil {
+	switch {
+	case problem != nil:
+	case edit.Op == message.OpTruncate:
+		if problem = e.noteTruncate(batch, i); problem == nil {
+			return dst, nil
+		}
+	default:
 		row.Op = edit.Op
-		problem = e.completeRow(batch, i, edit)
+		problem = cmp.Or(e.completeRow(batch, i, edit), e.checkOmitted(edit))
 	}
 
 	switch {
@@ -73,10 +79,6 @@ func (w *writer) warnOfProblem(problem error) {
 // completeRow sets the version and the mark of a change. An error says why the row would be wrong.
 func (e *rowEncoder) completeRow(batch *message.Batch, i int, edit *changes.Edit) error {
 	r, isDelete := e.target.replacing, edit.Op == message.OpDelete
-	if edit.Op == message.OpTruncate {
-		return errTruncate
-	}
-
 	version, isVersioned := batch.Meta(i, route.VersionKey)
 	switch {
 	case !isVersioned || r.version < 0 || r.mapsVersion:
@@ -96,11 +98,30 @@ func (e *rowEncoder) completeRow(batch *message.Batch, i int, edit *changes.Edit
 		return err
 	}
 
-	switch {
-	case r.deleted < 0 && (isDelete && !e.writer.keepsOperation || edit.OldKey != nil):
+	if r.deleted < 0 && (isDelete && !e.writer.keepsOperation || edit.OldKey != nil) {
 		return errNoDeleteMark
-	case slices.ContainsFunc(edit.Unchanged, e.isStored):
-		return fmt.Errorf("the update lacks the large, unchanged values of %q, and a new row can't keep them (set REPLICA IDENTITY FULL on the source table)", edit.Unchanged)
+	}
+
+	return nil
+}
+
+// checkOmitted refuses an update whose row would erase large values.
+func (e *rowEncoder) checkOmitted(edit *changes.Edit) error {
+	if len(edit.Omitted) == 0 {
+		return nil
+	}
+
+	r, lacksValue := e.target.replacing, false
+	for at := range e.found {
+		lacksValue = lacksValue || !e.hasValue(at) && at != r.version && at != r.deleted
+	}
+
+	switch {
+	case edit.MayLackFields && !lacksValue:
+	case slices.ContainsFunc(edit.Omitted, e.isStored):
+		return fmt.Errorf("the update lacks the large, unchanged values of %q, and a new row can't keep them (set REPLICA IDENTITY FULL on the source table)", edit.Omitted)
+	case edit.MayLackFields:
+		e.writer.warnOfProblem(errMayLoseValues) // a step may have renamed the column
 	}
 
 	return nil

@@ -32,6 +32,7 @@ type Config struct {
 
 	Columns        map[string]string `yaml:"columns" template:"true" min:"1" doc:"Output: a value for each column, such as {id: \"${payload:order.id}\", topic: \"${metadata:topic}\"}. A value that is only a token keeps its type; a missing one gets the column's default. Without columns, the fields of a JSON payload go to the columns with their names."`
 	Operation      string            `yaml:"operation" doc:"Output, for changes that come through a broker or a file into a ReplacingMergeTree: the metadata that has the operation, such as postgres.operation. Changes straight from a database input don't need it."`
+	OnTruncate     string            `yaml:"on_truncate" enum:"delete|ignore" doc:"Output into a ReplacingMergeTree: what a truncate of the input does. delete: mark all older rows as deleted, also those of other writers. ignore: nothing. Unset, it is a change that can't be applied."`
 	OnMismatch     string            `yaml:"on_mismatch" default:"warn" enum:"warn|fail" doc:"Output: what to do with a field without a column. warn drops the field, logs its name once and counts it (mqb_dropped_fields_total). fail applies on_error to the record. A record of which no field has a column always fails."`
 	OnInexact      string            `yaml:"on_inexact" enum:"fail|round" doc:"Output: what to do with a value that its column would change, such as 1.005 in Decimal(12, 2), or null in a column that is not Nullable and has no DEFAULT. fail applies on_error to the record. round stores the nearest value, or the type's default. Unset, only negligible digits are rounded."`
 	Compression    string            `yaml:"compression" default:"gzip" enum:"none|gzip" later:"lz4|zstd" doc:"How to compress what is sent and received."`
@@ -86,6 +87,8 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 	}
 
 	refuse(c.Operation != "" && (side == route.Input || c.LookupQuery != ""), "operation", "has an effect only on an output that writes rows", "remove it")
+	refuse(c.takesTruncates() && (side == route.Input || c.LookupQuery != ""), "on_truncate", "has an effect only on an output that writes rows", "remove it")
+	refuse(c.OnTruncate == "delete" && c.AsyncInsert && !c.WaitForAsync, "on_truncate", "would miss the rows that the server hasn't written yet", "remove wait_for_async_insert: false")
 	refuse(c.Columns != nil && c.OnMismatch == "fail", "on_mismatch", "has no effect with columns, which names each value", "remove one of them")
 	for name, value := range c.Columns {
 		_, err := route.CompileTemplate(value)

@@ -128,6 +128,8 @@ func (s *sink) newTarget(ctx context.Context, description []byte) (*target, erro
 		return nil, s.refuseTable(table.obstacle)
 	case s.config.Operation != "" && table.replacing == nil:
 		return nil, connectors.Permanent(errors.New("operation needs a table that applies changes, but "+table.obstacle), "remove operation")
+	case s.config.takesTruncates() && table.replacing == nil:
+		return nil, connectors.Permanent(errors.New("on_truncate needs a table that applies changes, but "+table.obstacle), "remove on_truncate")
 	}
 
 	return table, nil
@@ -139,6 +141,8 @@ type rowEncoder struct {
 	writer  *writer
 	target  *target
 	changes *changes.Reader // for a ReplacingMergeTree
+	// truncatedAt is the version of the last truncate in the present write, or 0.
+	truncatedAt uint64
 
 	found  []field // by column
 	saved  []field // scratch

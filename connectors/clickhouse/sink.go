@@ -42,6 +42,8 @@ func newSink(config any, site connectors.Site) (connectors.Sink, error) {
 		return nil, connectors.Permanent(client.wrapError("lookup_query", errors.New("it only answers requests and writes nothing")), "use this output in request.to")
 	case client.config.Operation != "" && !s.isOutput():
 		return nil, connectors.Permanent(client.wrapError("operation", errors.New("only an output of the route applies changes")), "remove operation")
+	case client.config.takesTruncates() && !s.isOutput():
+		return nil, connectors.Permanent(client.wrapError("on_truncate", errors.New("only an output of the route applies changes")), "remove on_truncate")
 	}
 
 	s.isStrict = s.isOutput() && site.Spec.RequiredDelivery.Compare(route.EffectivelyOnce) >= 0
@@ -61,7 +63,7 @@ func (s *sink) isOutput() bool { return s.site.Leg != "" && s.site.Leg != connec
 
 // Check implements connectors.Sink. It refuses a table that can't give the required guarantee.
 func (s *sink) Check(ctx context.Context) error {
-	if !s.isStrict && s.config.Operation == "" {
+	if !s.isStrict && s.config.Operation == "" && !s.config.takesTruncates() {
 		return s.client.Check(ctx)
 	}
 
@@ -170,7 +172,7 @@ func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) erro
 
 	defer w.spare.Put(r)
 	r.encoder.useTarget(table)
-	r.text, r.ends, r.messages = r.text[:0], r.ends[:0], r.messages[:0]
+	r.text, r.ends, r.messages, r.encoder.truncatedAt = r.text[:0], r.ends[:0], r.messages[:0], 0
 
 	var refused connectors.RowsError
 	for ; i < j; i++ {
@@ -183,13 +185,21 @@ func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) erro
 			continue
 		}
 
-		r.text = append(text, '\n')
-		r.ends, r.messages = append(r.ends, len(r.text)), append(r.messages, i)
+		if len(text) > from {
+			r.text = append(text, '\n')
+			r.ends, r.messages = append(r.ends, len(r.text)), append(r.messages, i)
+		}
 	}
 
 	hook.At("keyed.before-send")
 	if err := w.insertAll(ctx, batch, r, &refused); err != nil {
 		return err
+	}
+
+	if version := r.encoder.truncatedAt; version > 0 {
+		if err := w.markOlderRows(ctx, table, version); err != nil {
+			return err
+		}
 	}
 
 	w.tooLarge.Clear()

@@ -5,12 +5,15 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/url"
 	"slices"
 	"strings"
 
 	"github.com/tidwall/gjson"
 
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/destination"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
@@ -22,16 +25,22 @@ type change int
 
 const (
 	changeWrite change = iota
+	changeMerge        // sets some fields
 	changeDelete
 	changeDeleteAlone // in a request of its own (Config.deleteOnePath)
+	changeRewrite
+	changeTruncate
+	changeNothing
 )
 
 // entry is the part of a request that comes from one message.
 type entry struct {
 	index       int // of the message
 	change      change
-	destination string // "" without a template
-	from, to    int    // in encoder.text
+	destination string   // "" without a template
+	from, to    int      // in encoder.text
+	round       int      // see groupMerges
+	rewrite     *rewrite // of changeRewrite
 }
 
 func (e entry) size() int { return e.to - e.from }
@@ -86,16 +95,29 @@ type encoder struct {
 	render route.RenderOptions
 	names  *destination.Names // nil: the paths are fixed
 
-	// Templates are nil if they are not set. before and after are those around each document.
-	operation, action, before, after, nestedID *route.Template
+	// Templates are nil if they are not set.
+	operation, nestedID *route.Template
+	wrappers            [changeMerge + 1]wrapper
+
+	key      []string // see Config.changeKey
+	settings changes.ApplySettings
+	readers  map[string]*changes.Reader // by destination
+	log      *slog.Logger
+	warned   map[string]bool
 
 	text    []byte // of all entries since reset
 	scratch []byte
 }
 
-func newEncoder(s *sink, identity message.Identity) (*encoder, error) {
-	c := s.config
-	e := &encoder{config: c, render: route.RenderOptions{JSON: true, Identity: identity}}
+// wrapper has the templates around each document.
+type wrapper struct{ action, before, after *route.Template }
+
+func newEncoder(s *sink, claim connectors.Claim) (*encoder, error) {
+	c, identity := s.config, claim.Identity()
+	e := &encoder{
+		config: c, render: route.RenderOptions{JSON: true, Identity: identity}, log: claim.Log, warned: map[string]bool{},
+		key: c.changeKey(), settings: changes.ApplySettings{Operation: c.capturedOperation()}, readers: map[string]*changes.Reader{},
+	}
 	if s.destinations != nil {
 		e.names = s.destinations.NewNames(identity, s.limit)
 	}
@@ -111,9 +133,13 @@ func newEncoder(s *sink, identity message.Identity) (*encoder, error) {
 		return template
 	}
 
-	before, after, _ := strings.Cut(c.Upsert.Document, "{document}")
-	e.operation, e.action, e.before, e.after = compile(c.Operation), compile(c.Upsert.Action), compile(before), compile(after)
-	e.frames[changeWrite] = c.Upsert.frame()
+	e.operation = compile(c.Operation)
+	for change, upsert := range [...]*Upsert{changeWrite: c.Upsert, changeMerge: c.requests.merge} {
+		if upsert != nil {
+			before, after, _ := strings.Cut(upsert.Document, "{document}")
+			e.frames[change], e.wrappers[change] = upsert.frame(), wrapper{compile(upsert.Action), compile(before), compile(after)}
+		}
+	}
 
 	if c.Delete != nil {
 		e.frames[changeDelete] = c.Delete.frame()
@@ -144,51 +170,48 @@ func (e *encoder) appendRequest(dst []byte, entries []entry) []byte {
 // encode returns the entry of message m. An error means that the message is bad.
 func (e *encoder) encode(batch *message.Batch, m int) (result entry, err error) {
 	result = entry{index: m, from: len(e.text)}
-	if result.change, err = e.changeOf(batch, m); err != nil {
+	if result.change, err = e.changeOf(batch, m); err != nil || result.change == changeNothing {
 		return result, err
 	}
 
-	if result.change == changeWrite {
-		err = e.appendDocument(batch, m)
-	} else {
-		result.change, err = e.appendID(e.findID(batch, m))
+	payload := bytes.TrimSpace(batch.Payload(m))
+	if result.change == changeWrite && (len(payload) == 0 || payload[0] != '{' || !jsontext.Valid(payload)) {
+		return result, errors.New("the payload is not a JSON object")
 	}
 
-	if err == nil && e.names != nil {
-		result.destination, _, err = e.names.Of(batch, m)
+	if result.destination, err = e.destinationOf(batch, m); err != nil {
+		if batch.Row(m).Op == message.OpDelete {
+			err = fmt.Errorf("%w (if the delete has only a key: in PostgreSQL, %s)", err, wholeRowsHint)
+		}
+
+		return result, err
+	}
+
+	edit, err := e.readEdit(batch, m, result.destination)
+	switch {
+	case result.change == changeDelete:
+		result.change, err = e.appendID(e.findID(batch, m))
+	case err != nil || result.change == changeTruncate:
+	case edit != nil && (edit.OldKey != nil || len(edit.Omitted) > 0):
+		err = e.appendUpdate(&result, batch, edit)
+	default:
+		err = e.appendDocument(changeWrite, payload, batch, m)
 	}
 
 	result.to = len(e.text)
 	return result, err
 }
 
-func (e *encoder) changeOf(batch *message.Batch, m int) (change, error) {
-	if e.operation == nil {
-		return changeWrite, nil
+func (e *encoder) destinationOf(batch *message.Batch, m int) (name string, err error) {
+	if e.names != nil {
+		name, _, err = e.names.Of(batch, m)
 	}
 
-	e.scratch, _ = e.operation.Append(e.scratch[:0], batch, m, route.RenderOptions{Identity: e.render.Identity})
-	operation := bytes.TrimSpace(e.scratch)
-	isOperation := func(name string) bool { return bytes.EqualFold(operation, []byte(name)) }
-
-	switch isDelete := slices.ContainsFunc(e.config.DeleteValues, isOperation); {
-	case isDelete && e.config.Delete == nil:
-		return 0, errors.New("the operation deletes a document, but the endpoint has no delete")
-	case isDelete:
-		return changeDelete, nil
-	case isOperation("truncate"):
-		return 0, errors.New("a truncated table changes no documents: delete them yourself")
-	}
-
-	return changeWrite, nil
+	return name, err
 }
 
-func (e *encoder) appendDocument(batch *message.Batch, m int) error {
-	payload := bytes.TrimSpace(batch.Payload(m))
-	if len(payload) == 0 || payload[0] != '{' || !jsontext.Valid(payload) {
-		return errors.New("the payload is not a JSON object")
-	}
-
+// appendDocument appends a JSON object that stands for message m.
+func (e *encoder) appendDocument(change change, payload []byte, batch *message.Batch, m int) error {
 	render := func(template *route.Template) (ok bool) {
 		if template == nil {
 			return true
@@ -198,23 +221,23 @@ func (e *encoder) appendDocument(batch *message.Batch, m int) error {
 		return ok
 	}
 
-	upsert := e.config.Upsert
-	if e.action != nil {
-		if !render(e.action) {
+	upsert, around := e.config.Upsert, e.wrappers[change]
+	if around.action != nil {
+		if !render(around.action) {
 			return fmt.Errorf("a value of upsert.action is missing: %s", upsert.Action)
 		}
 
 		e.text = append(e.text, '\n')
 	}
 
-	isLine, isComplete := upsert.Format != "json_array", render(e.before)
+	isLine, isComplete := upsert.Format != "json_array", render(around.before)
 	if isLine && bytes.ContainsAny(payload, "\r\n") {
 		e.text = jsontext.AppendCompact(e.text, payload)
 	} else {
 		e.text = append(e.text, payload...)
 	}
 
-	if !render(e.after) || !isComplete {
+	if !render(around.after) || !isComplete {
 		return fmt.Errorf("a value of upsert.document is missing: %s", upsert.Document)
 	}
 
@@ -228,7 +251,7 @@ func (e *encoder) appendDocument(batch *message.Batch, m int) error {
 // findID returns the field delete.id_field of message m. A name with dots may lead into objects.
 func (e *encoder) findID(batch *message.Batch, m int) (id gjson.Result) {
 	payload := batch.Payload(m)
-	if !jsontext.Valid(payload) {
+	if e.config.Delete == nil || !jsontext.Valid(payload) {
 		return id
 	}
 
@@ -243,6 +266,8 @@ func (e *encoder) findID(batch *message.Batch, m int) (id gjson.Result) {
 	return id
 }
 
+func isID(value gjson.Result) bool { return value.Type == gjson.String || value.Type == gjson.Number }
+
 // idText returns an id without quotes. A number keeps its spelling.
 func idText(id gjson.Result) string {
 	if id.Type == gjson.String {
@@ -255,7 +280,7 @@ func idText(id gjson.Result) string {
 // appendID appends an id that is to be deleted.
 func (e *encoder) appendID(id gjson.Result) (change, error) {
 	remove := e.config.Delete
-	if id.Type != gjson.String && id.Type != gjson.Number {
+	if !isID(id) {
 		return 0, fmt.Errorf("the field %s has no id to delete", remove.IDField)
 	}
 
@@ -297,11 +322,15 @@ func (e *encoder) appendBareID(id string) (change, error) {
 	case at >= 0:
 		return 0, fmt.Errorf("the id %.100q has %q, which could address other documents (quote the ids with delete.line, or send them in the body)", id, id[at:at+1])
 	case !strings.Contains(before, "?") && leavesDirectory(id):
-		return 0, fmt.Errorf("the id %.100q would change the path of the request", id)
+		return 0, pathError(id)
 	}
 
 	e.text = append(e.text, escapeValue(id)...)
 	return change, nil
+}
+
+func pathError(id string) error {
+	return fmt.Errorf("the id %.100q would change the path of the request", id)
 }
 
 // leavesDirectory reports whether a value in a path could lead to its parent. Escaping doesn't prevent

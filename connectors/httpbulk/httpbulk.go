@@ -43,6 +43,8 @@ type Config struct {
 	dialect            dialect
 	target             target
 	username, password string
+	requests           changeRequests
+	onTruncate         string
 	// deleteOnePath deletes an id that isn't safe in the filter of Delete.Path.
 	deleteOnePath string
 }

@@ -13,7 +13,8 @@ import (
 type service struct {
 	URL            string         `yaml:"url" names:"nothing" required:"true" doc:"The URL of the server. A user and password in it are sent with basic authentication."`
 	APIKey         string         `yaml:"api_key" secret:"true" doc:"The key to send with each request."`
-	Operation      string         `yaml:"operation" template:"true" doc:"A template that says what to do with a message, such as ${metadata:postgres.operation}. delete and d delete the document."`
+	Operation      string         `yaml:"operation" template:"true" doc:"A template that says what to do with a message, such as ${metadata:postgres.operation}. delete and d delete the document. Set it for the changes of a database, so that updates also keep unchanged large values and follow changed ids."`
+	OnTruncate     string         `yaml:"on_truncate" default:"fail" enum:"fail|delete|ignore" doc:"With operation: what a truncate of the input does. fail: it is a bad record. delete: delete all documents, also those of other writers. ignore: nothing."`
 	Compression    string         `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"How to compress bodies."`
 	RequestTimeout time.Duration  `yaml:"request_timeout_ms" default:"300000" min:"0s" doc:"The timeout for a request and its response. 0 means no limit."`
 	TLS            connectors.TLS `yaml:"tls" doc:"TLS settings."`
@@ -24,7 +25,7 @@ type service struct {
 func (s *service) config(name, keyHeader, keyPrefix string) *Config {
 	c := &Config{
 		URL: s.URL, Operation: s.Operation, Compression: s.Compression, RequestTimeout: s.RequestTimeout, TLS: s.TLS,
-		DeleteValues: defaultDeleteValues, MaxBytes: 10 << 20, ConnectTimeout: 10 * time.Second,
+		DeleteValues: defaultDeleteValues, MaxBytes: 10 << 20, ConnectTimeout: 10 * time.Second, onTruncate: s.OnTruncate,
 	}
 	for prefix, scheme := range map[string]string{name + "://": "http://", name + "s://": "https://", name + "+https://": "https://"} {
 		if rest, ok := strings.CutPrefix(s.URL, prefix); ok {
@@ -59,6 +60,10 @@ func validate(r resolver) (errs []error) {
 	} else if target.setting != "" {
 		refuse(!isFixedName(target.text), target.setting, "is not a plain name", "letters, digits, - and _, or a template such as logs-${payload:app}")
 	}
+
+	refuse((bulk.onTruncate == "delete" || bulk.onTruncate == "ignore") && bulk.Operation == "", "on_truncate", "needs operation", `such as operation: "${metadata:postgres.operation}"`)
+	refuse(bulk.onTruncate == "delete" && len(bulk.target.fields()) > 0, "on_truncate",
+		"can't delete, because a truncate has no fields for the template in "+bulk.target.setting, "use a switch with fixed names, or on_truncate: ignore")
 
 	if len(errs) > 0 {
 		return errs // the paths that have the names would be wrong too
@@ -124,20 +129,34 @@ func (c *Elasticsearch) resolve() *Config {
 	bulk.Auth, bulk.username, bulk.password = c.Auth, c.Username, c.Password
 	bulk.dialect, bulk.target = elasticsearchDialect{}, target{"index", c.Index, elasticsearchNames, c.MaxDestinations}
 
-	path := "/" + bulk.target.inPath() + "/_bulk"
-	bulk.Upsert = &Upsert{
-		Path: path, Method: "POST", Format: "ndjson", Action: `{"` + c.Mode + `":{"_id":"${payload:` + c.IDField + `}"}}`,
-		Result: Result{Items: &ItemResults{Path: "/items", Error: "/" + c.Mode + "/error/reason"}},
-	}
-	if c.Mode == "update" {
-		bulk.Upsert.Document = `{"doc":{document},"doc_as_upsert":true}`
-	}
-
+	index := "/" + bulk.target.inPath()
+	path := index + "/_bulk"
+	bulk.Upsert = c.upsert(path, c.Mode)
 	bulk.Delete = &Delete{
 		Path: path, Method: "POST", IDField: c.IDField, MaxIDs: 1000, Line: `{"delete":{"_id":{id}}}`,
 		Result: Result{Items: &ItemResults{Path: "/items", Error: "/delete/error/reason"}},
 	}
+	bulk.requests = changeRequests{
+		merge: c.upsert(path, "update"), mergesObjects: c.Mode != "update", created: `"result":"created"`, readPath: index + "/_doc/", source: "/_source",
+		truncate: []frame{
+			{method: "POST", path: index + "/_refresh?ignore_unavailable=true"}, // a query doesn't see the latest writes
+			{method: "POST", path: index + "/_delete_by_query?ignore_unavailable=true", head: `{"query":{"match_all":{}}}`},
+		},
+	}
+
 	return bulk
+}
+
+func (c *Elasticsearch) upsert(path, mode string) *Upsert {
+	upsert := &Upsert{
+		Path: path, Method: "POST", Format: "ndjson", Action: `{"` + mode + `":{"_id":"${payload:` + c.IDField + `}"}}`,
+		Result: Result{Items: &ItemResults{Path: "/items", Error: "/" + mode + "/error/reason"}},
+	}
+	if mode == "update" {
+		upsert.Document = `{"doc":{document},"doc_as_upsert":true}`
+	}
+
+	return upsert
 }
 
 // Meilisearch is the endpoint "meilisearch".
@@ -175,6 +194,11 @@ func (c *Meilisearch) resolve() *Config {
 	path := "/indexes/" + bulk.target.inPath() + "/documents"
 	bulk.Upsert = &Upsert{Path: path + "?primaryKey=" + c.PrimaryKey, Method: "POST", Format: "ndjson", Result: task}
 	bulk.Delete = &Delete{Path: path + "/delete-batch", Method: "POST", IDField: c.PrimaryKey, MaxIDs: 1000, Result: task}
+
+	merge := *bulk.Upsert
+	merge.Method = "PUT"
+	bulk.requests = changeRequests{merge: &merge, readPath: path + "/", truncate: []frame{{method: "DELETE", path: path, result: task}}}
+
 	return bulk
 }
 
@@ -205,6 +229,8 @@ func (c *Qdrant) resolve() *Config {
 	path := "/collections/" + bulk.target.inPath() + "/points"
 	bulk.Upsert = &Upsert{Path: path + "?wait=true", Method: "PUT", Format: "json_array", Envelope: `{"points":{documents}}`}
 	bulk.Delete = &Delete{Path: path + "/delete?wait=true", Method: "POST", IDField: "id", MaxIDs: 1000, Envelope: `{"points":{ids}}`}
+	bulk.requests = changeRequests{readPath: path + "/", truncate: []frame{{method: "POST", path: bulk.Delete.Path, head: `{"filter":{}}`}}}
+
 	return bulk
 }
 
@@ -239,6 +265,11 @@ func (c *Typesense) resolve() *Config {
 	}
 	bulk.Delete = &Delete{Path: path + "?filter_by=id:[{ids}]", Method: "DELETE", IDField: "id", MaxIDs: 100}
 	bulk.deleteOnePath = path + "/{ids}?ignore_not_found=true" // in a filter, * means all documents
+
+	merge := *bulk.Upsert
+	merge.Path = path + "/import?action=emplace"
+	bulk.requests = changeRequests{merge: &merge, mergesObjects: true, readPath: path + "/", truncate: []frame{{method: "DELETE", path: path + "?truncate=true"}}}
+
 	return bulk
 }
 

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/connectors/destination"
+	"github.com/mqbridge/mqb/route"
 )
 
 const (
@@ -33,6 +34,26 @@ func (t target) inPath() string {
 	}
 
 	return t.text
+}
+
+func withDestination(path, name string) string {
+	return strings.Replace(path, destinationMark, escapeValue(name), 1)
+}
+
+// fields returns the paths in the payload that the name is made of.
+func (t target) fields() (paths []string) {
+	template, err := route.CompileTemplate(t.text)
+	if err != nil {
+		return nil
+	}
+
+	for _, token := range template.Tokens() {
+		if token.Namespace == "payload" {
+			paths = append(paths, token.Selector)
+		}
+	}
+
+	return paths
 }
 
 // compile also checks the text around the tokens, so that a typo doesn't refuse each record.

@@ -1,11 +1,10 @@
 package httpbulk
 
 import (
-	"cmp"
+	"bytes"
 	"context"
 	"errors"
 	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -66,10 +65,15 @@ type writer struct {
 	batch   *message.Batch // of the current Write
 	entries []entry        // its valid messages, in the order in which they are sent
 	body    []byte
+
+	// displaced has the addresses that a move has taken from another row, in a transaction of the source that
+	// swaps keys. The change of that row follows, and must not delete the document.
+	displaced   map[address]bool
+	transaction string
 }
 
 func newWriter(s *sink, claim connectors.Claim) (*writer, error) {
-	encoder, err := newEncoder(s, claim.Identity())
+	encoder, err := newEncoder(s, claim)
 	if err != nil {
 		return nil, connectors.Permanent(s.wrap(err), "")
 	}
@@ -108,15 +112,12 @@ func (w *writer) encodeEntries(batch *message.Batch, i, j int) (invalid connecto
 	for m := i; m < j; m++ {
 		if e, err := w.encoder.encode(batch, m); err != nil {
 			invalid.Add(m, w.dataError(err))
-		} else {
+		} else if e.change != changeNothing {
 			w.entries = append(w.entries, e)
 		}
 	}
 
-	// A request has one destination. The documents of each keep their order.
-	if w.destinations != nil {
-		slices.SortStableFunc(w.entries, func(a, b entry) int { return cmp.Compare(a.destination, b.destination) })
-	}
+	w.groupEntries()
 
 	return invalid
 }
@@ -125,17 +126,20 @@ func (w *writer) encodeEntries(batch *message.Batch, i, j int) (invalid connecto
 func (w *writer) requestEnd(i, j int) int {
 	first := w.entries[i]
 	switch first.change {
-	case changeDeleteAlone:
+	case changeDeleteAlone, changeRewrite, changeTruncate:
 		return i + 1
 	case changeDelete:
 		j = min(j, i+w.config.Delete.MaxIDs)
-	case changeWrite:
 	}
 
 	frame := w.encoder.frames[first.change]
 	size := len(frame.head) + first.size() + len(frame.tail)
 	for n := i + 1; n < j; n++ {
 		next := w.entries[n]
+		if w.deletesDisplaced(first) || w.deletesDisplaced(next) {
+			return n
+		}
+
 		if size += len(frame.separator) + next.size(); size > w.maxBytes || next.change != first.change || next.destination != first.destination {
 			return n
 		}
@@ -144,17 +148,34 @@ func (w *writer) requestEnd(i, j int) int {
 	return j
 }
 
-// send sends the entries [i, j) in one request.
+// send applies the entries [i, j), which requestEnd has chosen.
 func (w *writer) send(ctx context.Context, i, j int) error {
+	switch first := w.entries[i]; {
+	case first.change == changeRewrite:
+		return w.sendRewrite(ctx, i)
+	case first.change == changeTruncate:
+		return w.sendTruncate(ctx, first.destination)
+	case w.deletesDisplaced(first):
+		delete(w.displaced, w.encoder.addressOf(w.batch, first))
+		return nil
+	case first.change == changeMerge && w.config.requests.created == "":
+		w.lookForMissing(ctx, w.entries[i:j])
+	}
+
+	return w.sendEntries(ctx, w.entries[i:j], i)
+}
+
+// sendEntries sends entries in one request. Errors count them from i.
+func (w *writer) sendEntries(ctx context.Context, entries []entry, i int) error {
 	if err := w.claim.Gate(); err != nil {
 		return err
 	}
 
-	first := w.entries[i]
+	first, j := entries[0], i+len(entries)
 	frame := w.encoder.frames[first.change]
-	w.body = w.encoder.appendRequest(w.body[:0], w.entries[i:j])
+	w.body = w.encoder.appendRequest(w.body[:0], entries)
 
-	path, body := strings.Replace(frame.path, destinationMark, escapeValue(first.destination), 1), w.body
+	path, body := withDestination(frame.path, first.destination), w.body
 	if frame.isInPath {
 		path, body = strings.Replace(path, "{ids}", string(body), 1), nil
 	}
@@ -172,6 +193,10 @@ func (w *writer) send(ctx context.Context, i, j int) error {
 		w.maxBytes = len(body) / 2
 	}
 
+	if created := w.config.requests.created; first.change == changeMerge && created != "" && bytes.Contains(a.body, []byte(created)) {
+		w.warnOfPart()
+	}
+
 	switch result := frame.result; {
 	case frame.namesDocument && w.config.dialect == nil && (a.status == http.StatusNotFound || a.status == http.StatusGone):
 		return w.answerError(plainDialect(w.config).rejectionOf(a.status), a) // for example, it was deleted before a crash
@@ -182,7 +207,7 @@ func (w *writer) send(ctx context.Context, i, j int) error {
 	case result.Items != nil:
 		return w.readItems(result.Items, a, i, j)
 	default:
-		return w.awaitJob(ctx, result.Job, a, first.change != changeWrite)
+		return w.awaitJob(ctx, result.Job, a, first.change == changeDelete)
 	}
 }
 
@@ -190,11 +215,6 @@ func (w *writer) send(ctx context.Context, i, j int) error {
 // unknown, any entry may have the same.
 func (w *writer) keepOrder(failed []connectors.RowError, end int) []connectors.RowError {
 	return batches.KeepOrder(failed, end, func(n int) []byte {
-		key := []byte{}
-		if w.config.Delete != nil {
-			key = append(key, idText(w.encoder.findID(w.batch, w.entries[n].index))...)
-		}
-
-		return key
+		return append([]byte{}, idText(w.encoder.findID(w.batch, w.entries[n].index))...)
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
-	"slices"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
@@ -245,29 +244,11 @@ func (e *encoder) appendFilters(dst []byte, batch *message.Batch, i int, isJSON 
 	case change.OldKey == nil:
 		dst = append(dst, dst[out.end:out.filterEnd]...)
 	default:
-		dst, err = e.appendFilter(dst, e.withOldKey(batch, i, change.OldKey), 0, isJSON)
+		dst, err = e.appendFilter(dst, changes.WithOldKey(batch, i, e.key, change.OldKey), 0, isJSON)
 	}
 
 	out.oldEnd = len(dst)
 	return dst, err
-}
-
-// withOldKey returns a batch with a copy of message i, in whose payload the key has its old values.
-func (e *encoder) withOldKey(batch *message.Batch, i int, oldKey []changes.OldValue) *message.Batch {
-	var payload []byte
-	for members, _ := jsontext.NewMembers(batch.Payload(i)); members.Next(); {
-		value := members.Value
-		if k := slices.Index(e.key, string(jsontext.AppendUnescaped(nil, members.Name))); k >= 0 && oldKey[k].JSON != nil {
-			value = oldKey[k].JSON
-		}
-
-		payload = fmt.Appendf(payload, `,"%s":%s`, members.Name, value)
-	}
-
-	old := message.NewBatch()
-	old.AppendFrom(batch, i)
-	old.SetPayload(0, jsontext.CloseObject(payload, 0))
-	return old
 }
 
 // appendFilter appends the filter that selects the document of message i.

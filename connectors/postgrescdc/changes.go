@@ -19,6 +19,7 @@ type changeRows struct {
 	before, after db.Row
 	key, oldKey   []byte
 	old           []byte // one value of before, as JSON
+	unchanged     []byte // names, as a JSON array
 	jsonNulls     []int
 }
 

@@ -193,16 +193,25 @@ func (t *relation) change(operation string, rows *changeRows) changes.Change {
 
 // addNotes says which columns the last message lacks, and which ones it has changed.
 func (t *relation) addNotes(batch *message.Batch, rows *changeRows) {
+	rows.unchanged = rows.unchanged[:0]
 	for i, after := range rows.after {
 		switch {
 		case db.IsUnchanged(after):
 			batch.NoteUnchanged(i)
+			rows.unchanged = jsontext.AppendString(append(rows.unchanged, ','), []byte(t.description.Columns[i].Name))
 		case len(rows.before) == 0 || db.IsUnchanged(rows.before[i]):
 		case bytes.Equal(after, rows.before[i]) && (after == nil) == (rows.before[i] == nil):
 		case t.description.FullBefore || slices.Contains(t.key, i): // otherwise its null means "not logged"
 			rows.old = t.encoder.AppendValue(rows.old[:0], i, rows.before[i])
 			batch.NoteBefore(i, rows.old)
 		}
+	}
+
+	// Notes don't pass a broker, but metadata does.
+	if len(rows.unchanged) > 0 {
+		rows.unchanged[0] = '['
+		rows.unchanged = append(rows.unchanged, ']')
+		batch.AddMeta("postgres.unchanged", rows.unchanged)
 	}
 }
 

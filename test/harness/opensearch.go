@@ -90,7 +90,7 @@ func installOpenSearch(t testing.TB) string {
 	installed := filepath.Join(CondaProgram(t, "opensearch", "opensearch="+openSearchVersion, "--no-deps"), "../../libexec/opensearch")
 	plugins := filepath.Dir(JavaClasspath(t, "opensearch-security", openSearchVersion))
 
-	return Cached(t, "opensearch-"+openSearchVersion, func(dir string) error {
+	return Cached(t, "opensearch-with-reindex-"+openSearchVersion, func(dir string) error {
 		plugin, err := zip.OpenReader(filepath.Join(plugins, "opensearch-security-"+openSearchVersion+".0.zip"))
 		if err != nil {
 			return err
@@ -100,6 +100,7 @@ func installOpenSearch(t testing.TB) string {
 		return errors.Join(
 			os.CopyFS(dir+"/lib", os.DirFS(installed+"/lib")),
 			os.CopyFS(dir+"/modules/transport-netty4", os.DirFS(installed+"/modules/transport-netty4")),
+			os.CopyFS(dir+"/modules/reindex", os.DirFS(installed+"/modules/reindex")),
 			os.CopyFS(dir+"/plugins/opensearch-security", plugin),
 		)
 	})
