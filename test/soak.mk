@@ -1,5 +1,5 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
-SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files outboxes verify audit copy sync switch mysql-moves restores histories rules schemas migrations rows pairs packaging upgrade
+SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files outboxes verify audit copy sync switch mysql-moves restores histories rules schemas migrations rows changes pairs packaging upgrade
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -79,6 +79,11 @@ TABLES ?= 200
 SEED ?= $(shell date +%s)
 soak-rows rows:
 	MQB_ROWS_TABLES=$(TABLES) MQB_ROWS_SEED=$(SEED) $(SOAK_TEST) -parallel 6 -run 'TestRandomTables/$(INPUTS)' ./test/system/rows -all
+
+# Generated changes, steps and outputs, with ten routes for each seed. Each target must equal a fresh copy.
+CHANGE_SEEDS ?= 200
+soak-changes:
+	MQB_CHANGES_SEEDS=$(CHANGE_SEEDS) MQB_CHANGES_SEED=$(SEED) $(SOAK_TEST) -v -parallel 3 -run TestChangesEnd ./test/system/rows -all
 
 # Random migrations through syncs and capture routes: 1,000 from PostgreSQL, and 750 from MySQL and MariaDB.
 # On two cores, each of the five takes up to 20 minutes. HISTORIES=mysql:250 runs one.

@@ -15,6 +15,36 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
+// ChangeTarget implements route.ChangeApplier. Only the server knows the key, and whether the table applies changes.
+func (c *Config) ChangeTarget() *route.ChangeTarget {
+	if c.LookupQuery != "" {
+		return nil
+	}
+
+	return &route.ChangeTarget{Operation: c.Operation, NeedsWholeRows: true}
+}
+
+// skipsRemovals reports whether the table can't remove a row that has left a filter, or keeps all changes.
+func (e *rowEncoder) skipsRemovals() bool {
+	r := e.target.replacing
+	if r == nil || r.version >= 0 && e.target.columns[r.version].field.IsKey {
+		return true
+	}
+
+	hasNoMark := r.deleted < 0 && !e.writer.keepsOperation
+	if hasNoMark {
+		e.writer.warnOfRemoval(errNoDeleteMark)
+	}
+
+	return hasNoMark
+}
+
+func (w *writer) warnOfRemoval(problem error) {
+	if !w.hasKeptRow.Swap(true) {
+		w.claim.Log.Warn("a row that was deleted or no longer matches a condition may stay in the table", "table", w.config.Table, "error", problem)
+	}
+}
+
 // newChangeReader returns what reads the changes for a ReplacingMergeTree.
 func (w *writer) newChangeReader(table *target) *changes.Reader {
 	key := lists.Map(table.replacing.key, func(at int) string {
@@ -56,6 +86,9 @@ func (e *rowEncoder) appendReplacing(dst []byte, batch *message.Batch, i int, ro
 	switch {
 	case problem != nil && e.writer.isStrict:
 		return dst, problem
+	case problem != nil && route.IsRemoval(batch, i):
+		e.writer.warnOfRemoval(problem)
+		return dst, nil
 	case problem != nil:
 		e.writer.warnOfProblem(problem)
 	case edit.OldKey != nil && e.target.replacing.deleted >= 0:

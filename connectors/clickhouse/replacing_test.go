@@ -143,3 +143,36 @@ func TestARepeatedCopyWithNewerRowsIsNotDropped(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestARepeatedTruncateSparesNewerRows(t *testing.T) {
+	t.Parallel()
+	server := harness.ClickHouse(t)
+	table := server.NewTable(t, "(id UInt64, ver UInt64, gone UInt8) ENGINE = ReplacingMergeTree(ver, gone) ORDER BY id")
+	writer := openWriter(t, newStrictSink(t, fromQueue, server.URL(), table, "operation: postgres.operation, on_truncate: delete"))
+
+	batch := changeBatch(`insert 1 {"id":1}`, `insert 2 {"id":2}`, `truncate 3 {}`, `insert 4 {"id":2}`)
+	for _, end := range []int{4, 3, 2} {
+		if err := writer.Write(t.Context(), batch, 0, end); err != nil {
+			t.Fatal(err)
+		}
+
+		if got := server.Query(t, "SELECT id, ver FROM "+table+" FINAL"); got != "2\t4" {
+			t.Errorf("after %d changes: %q", end, got)
+		}
+	}
+}
+
+func TestATableWithoutDeletesGetsNoRemovals(t *testing.T) {
+	t.Parallel()
+	server := harness.ClickHouse(t)
+	batch := changeBatch(`insert 1 {"id":1}`, `delete 2 {"id":2}`)
+	batch.AddText(route.RemovalKey, "update")
+
+	for _, engine := range []string{"MergeTree", "ReplacingMergeTree(ver)"} {
+		table := server.NewTable(t, "(id UInt64, ver UInt64) ENGINE = "+engine+" ORDER BY id")
+		err := openWriter(t, newSink(t, server.URL(), table, "")).Write(t.Context(), batch, 0, 2)
+		if got := server.Query(t, "SELECT id FROM "+table); got != "1" || err != nil {
+			t.Errorf("%s: %q, %v", engine, got, err)
+		}
+	}
+}

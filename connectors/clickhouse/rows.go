@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db/clickhouse/clickhousejson"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 // target has the columns that an insert can write. It is immutable.
@@ -187,8 +188,12 @@ func (e *rowEncoder) forgetRoutes() {
 	clear(e.routes)
 }
 
-// appendRow appends message i.
+// appendRow appends message i, or nothing if it needs no row.
 func (e *rowEncoder) appendRow(dst []byte, batch *message.Batch, i int) (_ []byte, err error) {
+	if route.IsRemoval(batch, i) && e.skipsRemovals() {
+		return dst, nil
+	}
+
 	row := batch.Row(i)
 	if e.table != row.Table {
 		e.table = row.Table

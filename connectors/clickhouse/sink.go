@@ -95,12 +95,13 @@ func (s *sink) openWriter(_ context.Context, claim connectors.Claim) (connectors
 // writer is a connectors.BulkWriter and a connectors.ConcurrentWriter.
 type writer struct {
 	*sink
-	claim     connectors.Claim
-	identity  message.Identity
-	spare     sync.Pool // of *rows
-	target    atomic.Pointer[target]
-	dropped   connectors.DroppedLog
-	hasWarned atomic.Bool // of a change that it can't apply
+	claim      connectors.Claim
+	identity   message.Identity
+	spare      sync.Pool // of *rows
+	target     atomic.Pointer[target]
+	dropped    connectors.DroppedLog
+	hasWarned  atomic.Bool // of a change that it can't apply
+	hasKeptRow atomic.Bool // despite a removal
 	// tooLarge has the tokens of inserts that the present write has split. A retry must split them too,
 	// or it would repeat the parts that have arrived under another token.
 	tooLarge sync.Map

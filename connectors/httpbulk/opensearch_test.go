@@ -33,6 +33,7 @@ func TestOpenSearch(t *testing.T) {
 	t.Run("refuses only bad documents", server.refusesBadDocuments)
 	t.Run("waits for an index that can't be written", server.waitsForIndex)
 	t.Run("takes the index from the record", server.takesIndexFromRecord)
+	t.Run("ends with the rows of the table", server.endsWithTheRowsOfTheTable)
 }
 
 func (s openSearch) writer(t *testing.T, config string) connectors.PlainWriter {

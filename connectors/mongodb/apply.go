@@ -172,10 +172,10 @@ func (a *applier) update(ctx context.Context, rows []int) error {
 }
 
 // lacksOld handles an update with only a part of a document that the collection doesn't have. Without
-// transactions this is not an error, because the update may be a repeat, and a later change has deleted the
-// document.
+// transactions or after a broker this is not an error, because the update may be a repeat, and a later change
+// has deleted the document.
 func (a *applier) lacksOld(row int) error {
-	if !a.inTransaction {
+	if !a.inTransaction || a.docs.rows[row].isRelayed {
 		a.warnOfPart()
 		return nil
 	}

@@ -25,7 +25,7 @@ const (
 	// actionReplace replaces or inserts the document, and actionMerge sets its fields or inserts it.
 	actionReplace
 	actionMerge
-	// actionRewrite reads the old document first: to give it another key, or to merge into an envelope.
+	// actionRewrite reads the old document first: to give it another key, to merge into an envelope, or to see its mark.
 	actionRewrite
 	actionDelete
 	actionMark
@@ -198,7 +198,7 @@ func (e *encoder) actionOf(change *changes.Edit) (action, error) {
 	switch format := e.config.Format; {
 	case lacksFields && format != formatRaw && format != formatJSON:
 		return 0, fmt.Errorf("the update lacks the unchanged fields %q, and format: %s can't keep their values (use format: raw or json)", change.Unchanged, format)
-	case change.OldKey != nil || lacksFields && format == formatJSON:
+	case change.OldKey != nil || lacksFields && format == formatJSON || len(change.Omitted) > 0 && e.config.Marks():
 		return actionRewrite, nil
 	case change.KeepsMissing && format == formatRaw:
 		return actionMerge, nil
@@ -231,7 +231,7 @@ func (e *encoder) appendFilters(dst []byte, batch *message.Batch, i int, isJSON 
 	}
 
 	out.filterEnd = len(dst)
-	out.needsOld, out.isRelayed, out.maySwap = len(change.Unchanged) > 0 || change.NeedsOldRow, change.MayLackFields, change.MaySwap
+	out.needsOld, out.isRelayed, out.maySwap = len(change.Omitted) > 0 || change.NeedsOldRow, change.MayLackFields, change.MaySwap
 	out.keepsMissing = change.KeepsMissing && (e.config.Format == formatRaw || e.config.Format == formatJSON)
 	if out.action == actionRewrite || out.action == actionDelete || out.action == actionMark {
 		if id := e.changes.Transaction(batch, i); id != nil {

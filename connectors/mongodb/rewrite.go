@@ -93,7 +93,10 @@ func (a *applier) rewrite(ctx context.Context, row int) error {
 	doc := a.docs.at(row)
 	if base != nil && edit.keepsMissing {
 		doc = a.keepFields(base, doc)
-	} else if base == nil && edit.needsOld {
+	}
+
+	// A row that was marked when it left a filter has missed the updates since.
+	if edit.needsOld && (base == nil || a.isMarked(base)) {
 		if err := a.lacksOld(row); err != nil {
 			return err
 		}

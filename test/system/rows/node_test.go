@@ -5,6 +5,7 @@ package rows_test
 import (
 	"context"
 	"encoding/json"
+	"io"
 	"log/slog"
 	"os"
 	"testing"
@@ -36,6 +37,8 @@ type localCluster struct {
 	coordinator lease.Coordinator
 	env         connectors.Env
 	routes      int
+	// log gets the warnings of all runs as JSON lines, unless it is nil.
+	log io.Writer
 }
 
 func newLocalCluster(t *testing.T, routes settings) *localCluster {
@@ -60,7 +63,7 @@ func newLocalCluster(t *testing.T, routes settings) *localCluster {
 		must(t, result.Err)
 	}
 
-	return &localCluster{coordinator, env, len(routes)}
+	return &localCluster{coordinator: coordinator, env: env, routes: len(routes)}
 }
 
 // run starts a node, calls meanwhile, and stops the node when all routes have ended. It returns the errors of
@@ -68,7 +71,9 @@ func newLocalCluster(t *testing.T, routes settings) *localCluster {
 func (c *localCluster) run(t *testing.T, meanwhile func()) (failures map[string]string) {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
-	if os.Getenv("MQB_TEST_LOG") != "" {
+	if c.log != nil {
+		log = slog.New(slog.NewJSONHandler(c.log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	} else if os.Getenv("MQB_TEST_LOG") != "" {
 		log = slog.New(slog.NewTextHandler(t.Output(), nil))
 	}
 

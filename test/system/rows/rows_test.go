@@ -32,7 +32,7 @@ import (
 )
 
 var (
-	allVersions = flag.Bool("all", false, "also use PostgreSQL 18")
+	allVersions = flag.Bool("all", false, "also use PostgreSQL 18 and OpenSearch")
 	writesPage  = flag.Bool("write", false, "write docs/types.md")
 )
 

@@ -192,6 +192,8 @@ func (a *Applier) oldKey() [][]byte {
 // write updates the row with the change's key, or inserts it.
 func (a *Applier) write(ctx context.Context) error {
 	switch {
+	case a.change.Has(encode.FlagNeedsUnmarked):
+		return a.run(ctx, formUpdateUnmarked, true)
 	case a.change.Has(encode.FlagNeedsRow):
 		return a.run(ctx, formUpdate, true)
 	case !a.change.Has(encode.FlagTwoSteps):
@@ -218,6 +220,10 @@ func (a *Applier) move(ctx context.Context) error {
 
 	if err := a.makeRoom(ctx, formSelectOccupant, formDeleteOccupant); err != nil {
 		return err
+	}
+
+	if change.Has(encode.FlagNeedsUnmarked) {
+		return a.run(ctx, formMoveUnmarked, change.Has(encode.FlagNeedsOldRow))
 	}
 
 	return a.run(ctx, formMove, change.Has(encode.FlagNeedsOldRow))

@@ -30,6 +30,8 @@ const (
 	formUpdate
 	formInsertMissing // the second step after formUpdate
 	formMove          // an update of the row with the old key
+	formUpdateUnmarked
+	formMoveUnmarked
 	formDelete
 	formDeleteOld
 	formDeleteOccupant // of the new key, if the row with the old key is another one
@@ -87,10 +89,10 @@ func (b *statementBuilder) build(form statementForm) *Statement {
 		b.write(" FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM ", table)
 		b.writeKey(" WHERE ", key)
 		b.write(")")
-	case formUpdate:
+	case formUpdate, formUpdateUnmarked:
 		b.writeUpdate(false)
 		b.writeKey(" WHERE ", key)
-	case formMove:
+	case formMove, formMoveUnmarked:
 		b.writeUpdate(true)
 		b.writeKey(" WHERE ", oldKey)
 	case formDelete:
@@ -114,6 +116,10 @@ func (b *statementBuilder) build(form statementForm) *Statement {
 	case formSelectOccupant:
 		b.write(b.selectLiterals())
 		b.writeOccupant(key, oldKey)
+		b.write(" AND ", b.isUnmarked())
+	}
+
+	if form == formUpdateUnmarked || form == formMoveUnmarked {
 		b.write(" AND ", b.isUnmarked())
 	}
 

@@ -34,11 +34,12 @@ type Change struct {
 type ChangeFlags uint8
 
 const (
-	FlagMoves       ChangeFlags = 1 << iota // the key has changed
-	FlagMaySwap                             // see changes.Edit
-	FlagNeedsOldRow                         // see changes.Edit
-	FlagNeedsRow                            // the change has too few columns for a new row
-	FlagTwoSteps                            // see objectEncoder.needsTwoSteps
+	FlagMoves         ChangeFlags = 1 << iota // the key has changed
+	FlagMaySwap                               // see changes.Edit
+	FlagNeedsOldRow                           // see changes.Edit
+	FlagNeedsRow                              // the change has too few columns for a new row
+	FlagTwoSteps                              // see objectEncoder.needsTwoSteps
+	FlagNeedsUnmarked                         // a row that was marked when it left a filter has missed the updates since
 )
 
 // Decode reads an encoded change. The result shares the memory of row. It returns scratch for the next call.
@@ -121,6 +122,10 @@ func (e *objectEncoder) appendUpdate(dst, payload []byte, edit *changes.Edit, tr
 		}
 	}
 
+	if flags&FlagNeedsRow != 0 && len(edit.Omitted) > 0 && e.target.Deleted >= 0 {
+		flags |= FlagNeedsUnmarked
+	}
+
 	if isWhole && flags == 0 {
 		return e.appendFound(dst, payload)
 	}
@@ -139,6 +144,12 @@ func (e *objectEncoder) updateFlags(payload []byte, edit *changes.Edit) (flags C
 				"(add a column for it, or set REPLICA IDENTITY FULL on the source table)", name)
 		case e.target.extra >= 0:
 			flags |= FlagNeedsRow
+		}
+	}
+
+	for _, name := range edit.Omitted {
+		if c, _ := e.target.findColumn(name); c >= 0 && e.found[c].to == 0 {
+			flags |= FlagNeedsRow // after a broker too, and also if the column has a default
 		}
 	}
 

@@ -1,0 +1,40 @@
+package httpbulk
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/route"
+)
+
+// ChangeTarget implements route.ChangeApplier. A removal says delete in the metadata of its operation, so the
+// output must read that.
+func (c *Config) ChangeTarget() *route.ChangeTarget {
+	template, err := route.CompileTemplate(c.Operation)
+	if err != nil || c.Delete == nil || !slices.ContainsFunc(c.DeleteValues, func(value string) bool { return strings.EqualFold(value, "delete") }) {
+		return nil
+	}
+
+	namespace, name, _ := template.Single()
+	if namespace != "metadata" {
+		return nil
+	}
+
+	return &route.ChangeTarget{
+		Key:       lists.Map(c.changeKey(), func(field string) route.KeyPart { return route.KeyPart{Namespace: "payload", Name: field} }),
+		Operation: name, NeedsWholeRows: c.requests.merge == nil,
+	}
+}
+
+// ChangeTarget implements route.ChangeApplier.
+func (c *Elasticsearch) ChangeTarget() *route.ChangeTarget { return c.resolve().ChangeTarget() }
+
+// ChangeTarget implements route.ChangeApplier.
+func (c *Meilisearch) ChangeTarget() *route.ChangeTarget { return c.resolve().ChangeTarget() }
+
+// ChangeTarget implements route.ChangeApplier.
+func (c *Qdrant) ChangeTarget() *route.ChangeTarget { return c.resolve().ChangeTarget() }
+
+// ChangeTarget implements route.ChangeApplier.
+func (c *Typesense) ChangeTarget() *route.ChangeTarget { return c.resolve().ChangeTarget() }

@@ -1,0 +1,237 @@
+//go:build servers
+
+package rows_test
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/tidwall/gjson"
+
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+const (
+	routesPerSeed = 10
+	// seedsAtOnce keeps the routes within the connections of the shared servers.
+	seedsAtOnce = 3
+	// announcement is in the warning of a route that can't promise the right rows.
+	announcement = "may differ from a fresh copy"
+)
+
+// The ways in which a route may end.
+const (
+	endsEqual   = "equal"
+	endsStopped = "stopped, as announced"
+	endsWarned  = "different, as announced and logged at the record"
+	endsWrong   = "WRONG"
+)
+
+// An output that applies changes by key ends with the rows that the same steps make of a fresh copy. PostgreSQL
+// computes those with a SELECT. Any other end must be announced when the route starts. To repeat a seed of make soak:
+//
+//	make soak-changes SEED=17 CHANGE_SEEDS=1
+func TestChangesEndAsAFreshCopy(t *testing.T) {
+	stores := []store{
+		databaseStore(postgresSystem), databaseStore(mysqlSystem), databaseStore(sqliteSystem), databaseStore(mongoSystem),
+		clickHouseStore, meilisearchStore(harness.Meilisearch(t)),
+	}
+	if *allVersions {
+		stores = append(stores, openSearchStore(harness.StartOpenSearch(t)))
+	}
+
+	counts, places := &tally{counts: map[string]int{}}, make(chan struct{}, seedsAtOnce)
+	t.Cleanup(func() { counts.report(t) })
+
+	first := numberFromEnv(t, "MQB_CHANGES_SEED", 1)
+	for i := range numberFromEnv(t, "MQB_CHANGES_SEEDS", 5) {
+		t.Run(fmt.Sprint(first+i), func(t *testing.T) {
+			t.Parallel()
+			places <- struct{}{}
+			t.Cleanup(func() { <-places })
+
+			runHistory(t, newHistory(rand.New(rand.NewPCG(uint64(first+i), 0))), stores, counts)
+		})
+	}
+}
+
+// runHistory copies a table and changes it twice. It judges the routes after each of these runs.
+func runHistory(t *testing.T, h *history, stores []store, counts *tally) {
+	h.create(t)
+
+	var routes []*lawRoute
+	captures, applies := settings{}, settings{}
+	for i := range routesPerSeed {
+		r := drawRoute(t, h, fmt.Sprint(h.name, "_", i), stores)
+		if routes, captures[r.route] = append(routes, r), r.capture; r.apply != nil {
+			applies[r.route] = r.apply
+		}
+	}
+
+	clusters := []*localCluster{newLocalCluster(t, captures)}
+	if len(applies) > 0 {
+		clusters = append(clusters, newLocalCluster(t, applies))
+	}
+
+	start, ends := runClusters(t, clusters), map[*lawRoute]string{}
+	for round, last := 0, start; round < 3; round++ {
+		if round > 0 {
+			h.advance(t)
+			last = runClusters(t, clusters)
+		}
+
+		for _, r := range routes {
+			if round == 0 || ends[r] == endsEqual {
+				ends[r] = r.judge(t, start, last)
+			}
+		}
+	}
+
+	for r, end := range ends {
+		counts.add(append(r.traits, "routes", end)...)
+		if start.announces(r.route) {
+			counts.add("with an announcement")
+		}
+	}
+
+	if t.Failed() {
+		t.Logf("the history:\n%s", strings.Join(h.statements, "\n"))
+	}
+}
+
+// runReport has the errors and warnings of one run, by route.
+type runReport struct {
+	failures map[string]string
+	warnings map[string][]string
+}
+
+func runClusters(t *testing.T, clusters []*localCluster) *runReport {
+	report := &runReport{map[string]string{}, map[string][]string{}}
+	for _, cluster := range clusters {
+		cluster.log = report
+		maps.Copy(report.failures, cluster.run(t, func() {}))
+	}
+
+	return report
+}
+
+// Write takes a line of the log.
+func (r *runReport) Write(line []byte) (int, error) {
+	route := gjson.GetBytes(line, "route").Str
+	r.warnings[route] = append(r.warnings[route], string(line))
+
+	return len(line), nil
+}
+
+func (r *runReport) announces(route string) bool { return r.hasWarned(route, announcement) }
+
+func (r *runReport) hasWarned(route string, texts ...string) bool {
+	all := strings.Join(r.warnings[route], "")
+	return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(all, text) })
+}
+
+// recordWarnings are those of outputs that can't tell an incomplete row from a repeat, or promise no more.
+var recordWarnings = []string{"stored without", "written as it is", "the old row stays"}
+
+func (r *lawRoute) judge(t *testing.T, start, last *runReport) string {
+	failure, difference := last.failures[r.route], ""
+	for _, to := range r.replicas {
+		difference = cmp.Or(difference, to.compare(t))
+	}
+
+	// The copy has whole rows, so nothing excuses a failure there.
+	switch isExcused := start.announces(r.route) && last != start; {
+	case failure == "" && difference == "":
+		return endsEqual
+	case isExcused && strings.HasPrefix(failure, "quarantined") && strings.Contains(failure, "REPLICA IDENTITY FULL"):
+		return endsStopped
+	case isExcused && failure == "" && last.hasWarned(r.route, recordWarnings...):
+		return endsWarned
+	}
+
+	text, _ := json.Marshal([]settings{r.capture, r.apply})
+	t.Errorf("%s, old rows %t, announced %t, after %d commits: %s\nroutes: %s\nlog: %s", strings.Join(r.traits, " "), r.logsOldRows, start.announces(r.route),
+		len(r.statements), cmp.Or(failure, difference), text, last.warnings[r.route])
+
+	return endsWrong
+}
+
+// compare returns "" if the replica has the rows of its query.
+func (to *replica) compare(t *testing.T) string {
+	var want []string
+	for _, result := range judgeDatabase(t).query(t, to.query) {
+		want = append(want, describeRow(parseRow(t, result[0].String)))
+	}
+
+	var extra []string
+	for _, got := range describeEach(to.read(), describeRow) {
+		if at := slices.Index(want, got); at >= 0 {
+			want = slices.Delete(want, at, at+1)
+		} else {
+			extra = append(extra, got)
+		}
+	}
+
+	if len(want)+len(extra) == 0 {
+		return ""
+	}
+
+	return fmt.Sprintf("%s lacks %s, and has %s", to.name, want, extra)
+}
+
+// describeRow returns the same text in each system. A null counts as a missing field.
+func describeRow(values row) string {
+	var texts []string
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		v := values[name]
+		if object, ok := parseJSON(v.text); ok && v.fields == nil && object.fields != nil {
+			v = object
+		}
+
+		switch {
+		case v.kind == kindNull || name == "_id" || name == markColumn:
+		case v.fields != nil:
+			texts = append(texts, name+"="+describeRow(v.fields))
+		case len(v.text) > 20:
+			texts = append(texts, fmt.Sprintf("%s=%.5s…%08x", name, v.text, crc32.ChecksumIEEE([]byte(v.text))))
+		default:
+			texts = append(texts, name+"="+v.text)
+		}
+	}
+
+	return "{" + strings.Join(texts, " ") + "}"
+}
+
+// tally counts routes by their traits and their ends.
+type tally struct {
+	mu     sync.Mutex
+	counts map[string]int
+}
+
+func (c *tally) add(names ...string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	for _, name := range names {
+		c.counts[name]++
+	}
+}
+
+func (c *tally) report(t *testing.T) {
+	for _, name := range slices.Sorted(maps.Keys(c.counts)) {
+		t.Logf("%5d %s", c.counts[name], name)
+	}
+
+	// One seed may have a table that suits few routes.
+	if excused := c.counts[endsStopped] + c.counts[endsWarned]; excused > max(routesPerSeed, c.counts["routes"]/10) {
+		t.Errorf("%d of %d routes didn't end with the right rows, which is too many even if they announced it", excused, c.counts["routes"])
+	}
+}
