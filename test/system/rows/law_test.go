@@ -139,7 +139,7 @@ func (r *runReport) hasWarned(route string, texts ...string) bool {
 }
 
 // recordWarnings are those of outputs that can't tell an incomplete row from a repeat, or promise no more.
-var recordWarnings = []string{"stored without", "written as it is", "the old row stays"}
+var recordWarnings = []string{"stored without", "only that part", "written as it is", "the old row stays"}
 
 func (r *lawRoute) judge(t *testing.T, start, last *runReport) string {
 	failure, difference := last.failures[r.route], ""
