@@ -20,7 +20,9 @@ type lawRoute struct {
 	operation string
 	isRelayed bool
 	replicas  []*replica
-	traits    []string
+	// isExplained means that explain names a condition for the right rows.
+	isExplained bool
+	traits      []string
 }
 
 func drawRoute(t *testing.T, h *history, name string, stores []store) *lawRoute {

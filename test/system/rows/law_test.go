@@ -16,6 +16,8 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -31,8 +33,10 @@ const (
 const (
 	endsEqual   = "equal"
 	endsStopped = "stopped, as announced"
-	endsWarned  = "different, as announced and logged at the record"
-	endsWrong   = "WRONG"
+	// A route after a topic can't ask the source whether it sends whole rows.
+	endsExplained = "stopped or logged after a topic, as explain said"
+	endsWarned    = "different, as announced and logged at the record"
+	endsWrong     = "WRONG"
 )
 
 // An output that applies changes by key ends with the rows that the same steps make of a fresh copy. PostgreSQL
@@ -82,6 +86,10 @@ func runHistory(t *testing.T, h *history, stores []store, counts *tally) {
 	}
 
 	start, ends := runClusters(t, clusters), map[*lawRoute]string{}
+	for _, r := range routes {
+		start.warnings[r.route] = append(start.warnings[r.route], r.explain(t)...)
+	}
+
 	for round, last := 0, start; round < 3; round++ {
 		if round > 0 {
 			h.advance(t)
@@ -105,6 +113,28 @@ func runHistory(t *testing.T, h *history, stores []store, counts *tally) {
 	if t.Failed() {
 		t.Logf("the history:\n%s", strings.Join(h.statements, "\n"))
 	}
+}
+
+// explain sets isExplained, and returns the warnings that a command prints when it reads the route.
+func (r *lawRoute) explain(t *testing.T) (warnings []string) {
+	for _, part := range []settings{r.capture, r.apply} {
+		if part == nil {
+			continue
+		}
+
+		text, _ := json.Marshal(settings{"routes": settings{r.route: part}})
+		file, err := route.Decode("routes.json", text, builtin.Registry(), route.Options{})
+		must(t, err)
+
+		for _, spec := range file.Routes {
+			explanation := fmt.Sprint(route.Infer(spec, builtin.Registry()))
+			r.isExplained = r.isExplained || strings.Contains(explanation, "REPLICA IDENTITY FULL") || strings.Contains(explanation, "fresh copy")
+		}
+
+		warnings = append(warnings, fmt.Sprint(file.Warnings))
+	}
+
+	return warnings
 }
 
 // runReport has the errors and warnings of one run, by route.
@@ -148,18 +178,24 @@ func (r *lawRoute) judge(t *testing.T, start, last *runReport) string {
 	}
 
 	// The copy has whole rows, so nothing excuses a failure there.
-	switch isExcused := start.announces(r.route) && last != start; {
+	isExcused := last != start && r.isExplained
+	hasStopped := strings.HasPrefix(failure, "quarantined") && strings.Contains(failure, "REPLICA IDENTITY FULL")
+	hasLogged := failure == "" && last.hasWarned(r.route, recordWarnings...)
+
+	switch {
 	case failure == "" && difference == "":
 		return endsEqual
-	case isExcused && strings.HasPrefix(failure, "quarantined") && strings.Contains(failure, "REPLICA IDENTITY FULL"):
+	case isExcused && start.announces(r.route) && hasStopped:
 		return endsStopped
-	case isExcused && failure == "" && last.hasWarned(r.route, recordWarnings...):
+	case isExcused && start.announces(r.route) && hasLogged:
 		return endsWarned
+	case isExcused && r.apply != nil && r.source == postgresSystem && !r.logsOldRows && (hasStopped || hasLogged):
+		return endsExplained
 	}
 
 	text, _ := json.Marshal([]settings{r.capture, r.apply})
-	t.Errorf("%s, old rows %t, announced %t, after %d commits: %s\nroutes: %s\nlog: %s", strings.Join(r.traits, " "), r.logsOldRows, start.announces(r.route),
-		len(r.statements), cmp.Or(failure, difference), text, last.warnings[r.route])
+	t.Errorf("%s, old rows %t, announced %t, explained %t, after %d commits: %s\nroutes: %s\nlog: %s", strings.Join(r.traits, " "), r.logsOldRows, start.announces(r.route),
+		r.isExplained, len(r.statements), cmp.Or(failure, difference), text, last.warnings[r.route])
 
 	return endsWrong
 }
@@ -231,7 +267,7 @@ func (c *tally) report(t *testing.T) {
 	}
 
 	// One seed may have a table that suits few routes.
-	if excused := c.counts[endsStopped] + c.counts[endsWarned]; excused > max(routesPerSeed, c.counts["routes"]/10) {
+	if excused := c.counts[endsStopped] + c.counts[endsWarned] + c.counts[endsExplained]; excused > max(routesPerSeed, c.counts["routes"]/10) {
 		t.Errorf("%d of %d routes didn't end with the right rows, which is too many even if they announced it", excused, c.counts["routes"])
 	}
 }
