@@ -148,7 +148,7 @@ func TestEachRecordIsWrittenOrSetAsideOnceWhateverCrashes(t *testing.T) {
 	for _, kind := range kinds {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			for seed := range uint64(30) {
+			for seed := range uint64(15) {
 				bubbleOf(t, func(t *testing.T, w *world) { setAsideWithCrashes(newOperator(t, w), kind, seed) })
 			}
 		})

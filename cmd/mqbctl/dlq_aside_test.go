@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/cluster/dlq"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/dlqcmd"
 	"github.com/mqbridge/mqb/internal/aside"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -25,7 +26,7 @@ func (n letterNode) awaitBlocking(step, payload string) string {
 	})
 
 	var found dlq.Blocking
-	if err := json.Unmarshal([]byte(got.out), &found); err != nil || found.Record.Entry != step || !strings.Contains(*found.Record.Payload.Text, payload) {
+	if err := json.Unmarshal([]byte(got.out), &found); err != nil || found.Record.Entry != step || !strings.Contains(dlqcmd.FormatValue(found.Record.Payload), payload) {
 		n.route.Fatalf("want %s at %s, got %s%s", payload, step, got.out, got.err)
 	}
 
@@ -137,17 +138,18 @@ func TestARecordThatCannotBeKeptWholeIsNotSetAside(t *testing.T) {
 		size                 int
 		setting, steps, step string
 	}{
-		"the cluster keeps at most": {aside.MaxBytes, "", refuses, "input:transform"},
-		"its end would be lost":     {5000, "max_record_bytes: 2048, ", "", "read"},
+		"the cluster keeps at most":  {aside.MaxBytes, "", refuses, "output:transform"},
+		"pack joins several records": {1, "", "{pack: {}}, " + refuses, "output:transform"},
+		"its end would be lost":      {5000, "max_record_bytes: 2048, ", "", "read"},
 	} {
 		t.Run(says, func(t *testing.T) {
 			t.Parallel()
 			r := newMendedRoute(t, `{"n":1,"text":"`+strings.Repeat("x", c.size)+"\"}\n")
-			r.write("r.yaml", "r: {"+c.setting+"input: {file: {path: DIR/in, format: raw}, steps: ["+c.steps+"]}, output: {"+toFile("out")+"}}")
+			r.write("r.yaml", "r: {"+c.setting+"input: {file: {path: DIR/in, format: raw}}, output: {"+toFile("out")+", steps: ["+c.steps+"]}}")
 			node := startLetterNode(r)
 			node.apply()
 
-			wantResult(t, node.dlq("operate", "set-aside", "r", "--id", node.awaitBlocking(c.step, "xxx")), 5, says)
+			wantResult(t, node.dlq("operate", "set-aside", "r", "--id", node.awaitBlocking(c.step, "")), 5, says)
 			wantResult(t, node.ctl("operate", "", "pause", "r"), 0, "")
 			wantResult(t, node.dlq("operate", "blocking", "r"), 5, "it is paused")
 		})

@@ -3,6 +3,7 @@ package aside
 import (
 	"context"
 	"fmt"
+	"math"
 	"net/url"
 	"slices"
 
@@ -19,7 +20,7 @@ const (
 )
 
 // Unnumbered is the Ordinal of a record that gets another number in each run, as in a queue.
-const Unnumbered = -1
+const Unnumbered = math.MinInt64
 
 // ErrTooManyOrders refuses an order.
 var ErrTooManyOrders = fmt.Errorf("%d records in a row were set aside", maxOrders)
