@@ -57,6 +57,10 @@ const TimeHint = "read with a cursor_column that is a time, such as created_at"
 
 // SourceCapabilities returns what the endpoint guarantees as an input.
 func (c *Endpoint) SourceCapabilities() route.SourceCapabilities {
+	if c.Query != "" {
+		return queryCapabilities(c.Dialect().Locality())
+	}
+
 	out := route.SourceCapabilities{Resume: route.ResumeAtPosition, StableIdentity: true, Mutable: c.CursorColumn != "", CountsRows: c.CursorColumn != "", Locality: c.Dialect().Locality()}
 	if c.OrderColumn != "" {
 		return drainCapabilities(out.Locality, c.SplitName())

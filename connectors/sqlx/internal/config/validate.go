@@ -34,6 +34,7 @@ func (c *Endpoint) validate(side route.Side) []error {
 	errs := append(c.ValidateURL(), c.checkConversion(side)...)
 	errs = append(errs, c.checkPartitions(side)...)
 	route.NewRefuser(&errs)(c.SourceMetadata, "source_metadata", "has no effect on an output", "set it on the input")
+	route.NewRefuser(&errs)(c.Query != "", "query", "has no effect on an output", "use insert_query or lookup_query")
 	if err := c.Parse(); err != nil {
 		errs = append(errs, err)
 	}
@@ -183,9 +184,13 @@ func (c *Endpoint) prepareAuto() error {
 
 // ValidateInput checks the configuration of an input.
 func (c *Endpoint) ValidateInput() []error {
+	if c.Query != "" {
+		return c.validateQuery()
+	}
+
 	errs := append(c.ValidateURL(), c.checkPartitions(route.Input)...)
 	refuse := route.NewRefuser(&errs)
-	refuse(c.CursorColumn == "" && c.SelectQuery != "", "select_query", "needs cursor_column", "name a column that only grows, such as id")
+	refuse(c.CursorColumn == "" && c.SelectQuery != "", "select_query", "needs cursor_column", "name a column that only grows, such as id; "+QueryHint)
 	refuse(c.CursorColumn != "" && c.DeleteAfterRead, "delete_after_read", "excludes cursor_column", "keep one of them")
 	refuse(c.OrderColumn != "" && c.CursorColumn != "", "order_column", "excludes cursor_column", "keep one of them")
 	refuse(c.OrderColumn != "" && !c.DeleteAfterRead, "order_column", "needs delete_after_read: true", "to keep the rows, use cursor_column")
@@ -193,7 +198,7 @@ func (c *Endpoint) ValidateInput() []error {
 	refuse(c.CursorColumn == "" && c.OrderColumn == "" && c.IsText(), "value_format", "needs cursor_column", "remove it: a queue has payloads, not rows")
 	refuse(c.CursorColumn == "" && c.OrderColumn == "" && c.SourceMetadata, "source_metadata", "needs cursor_column or order_column", "remove it: a queue has no position")
 	refuse(c.IsText() && c.Timestamps == "rfc3339", "timestamps", "excludes value_format: text", "keep one of them")
-	refuse(c.Table == "", "table", "is missing", "the table to read, such as ?table=orders")
+	refuse(c.Table == "", "table", "is missing", "the table to read, such as ?table=orders; "+QueryHint)
 	refuse(strings.Contains(c.SelectQuery, "$1"), "select_query", "has a parameter", "remove LIMIT $1: cursor_column limits the rows")
 	if c.Table != "" {
 		name, err := dialect.ParseTableName(c.Table)

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/mqbridge/mqb/connectors/internal/repeated"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/output"
@@ -71,6 +72,10 @@ func (l *postgresLookup) askTogether(ctx context.Context, batch *message.Batch, 
 		}
 
 		for n, row := range result.Rows {
+			if repeated.CheckRow(row[0]) != nil {
+				return i + n
+			}
+
 			if msg := batch.Msg(i + n); len(row[0]) > 0 {
 				replies.Append(row[0], msg.Ordinal, msg.Next)
 			}

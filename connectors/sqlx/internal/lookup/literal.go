@@ -2,6 +2,7 @@ package lookup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/repeated"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/output"
@@ -96,7 +98,7 @@ func (l *literalLookup) WriteReply(ctx context.Context, batch *message.Batch, i,
 	for n := l.askTogether(ctx, batch, i, j, replies); n < j; n++ {
 		found, err := l.ask(ctx, batch, n)
 		switch {
-		case errors.Is(err, errUnencodable), l.out.DB.IsRefusal(err):
+		case errors.Is(err, errUnencodable), errors.Is(err, repeated.ErrName), l.out.DB.IsRefusal(err):
 			errs[n-i] = err
 		case err != nil:
 			return l.out.WrapError("look up", err)
@@ -144,7 +146,7 @@ func (l *literalLookup) ask(ctx context.Context, batch *message.Batch, i int) (f
 	for rows.Next() { // a query that writes has to end
 	}
 
-	return true, rows.Err()
+	return true, cmp.Or(rows.Err(), repeated.CheckRow(l.answer))
 }
 
 // errUnencodable marks the error of a message whose values can't be in a query.

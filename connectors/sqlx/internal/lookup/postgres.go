@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/repeated"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/output"
@@ -166,7 +167,9 @@ func readAnswer(pipeline *pgconn.Pipeline, msg *message.Message, replies *messag
 			return refusal, nil
 		case *pgconn.ResultReader:
 			if result.NextRow() {
-				replies.Append(result.Values()[0], msg.Ordinal, msg.Next)
+				if refusal = repeated.CheckRow(result.Values()[0]); refusal == nil {
+					replies.Append(result.Values()[0], msg.Ordinal, msg.Next)
+				}
 			}
 
 			_, err = result.Close()

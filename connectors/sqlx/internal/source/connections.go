@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/pool"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/sqlite"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -21,6 +22,11 @@ func (s *source) connectInput(site connectors.Site, settings *tls.Config) error 
 	// A queue waits for nothing while it has a connection.
 	sharing := s.cfg.Sharing(site)
 	sharing.IsInput = s.cfg.CursorColumn != "" || s.cfg.OrderColumn != ""
+	if s.cfg.Query != "" {
+		// A result holds its connection while the output needs another, and leaves its session read-only.
+		sharing = pool.Options{}
+	}
+
 	s.open = func(ctx context.Context) (cursorTable, error) { return openSQLTable(ctx, s.cfg, s.spec, s.connect) }
 
 	switch s.cfg.Dialect() {
@@ -45,6 +51,8 @@ func (s *source) connectInput(site connectors.Site, settings *tls.Config) error 
 
 		if sharing.IsInput {
 			server = server.ForReading()
+		} else if s.cfg.Query != "" {
+			server = server.ForReading().WithoutLimits() // a slow output pauses the result
 		}
 
 		purpose := "delete"

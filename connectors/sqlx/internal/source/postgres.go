@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mqbridge/mqb/connectors/internal/repeated"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/db/postgres"
@@ -254,7 +255,13 @@ func (t *postgresTable) next() (bool, error) {
 }
 
 func (t *postgresTable) appendRow(dst []byte) ([]byte, error) {
-	return t.encoder.AppendRow(dst, t.result.Values()[:len(t.table.Columns)]), nil
+	start := len(dst)
+	dst = t.encoder.AppendRow(dst, t.result.Values()[:len(t.table.Columns)])
+	if t.repeatsName {
+		return dst, repeated.CheckRow(dst[start:])
+	}
+
+	return dst, nil
 }
 
 func (t *postgresTable) describeRow(batch *message.Batch) {

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/repeated"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/message"
@@ -22,6 +23,8 @@ type postgresShape struct {
 	encoder   *postgres.RowEncoder
 	place     []postgresPlaceColumn // the cursor column, then the key
 	isInteger bool                  // the cursor column
+
+	repeatsName bool // two columns have one name
 }
 
 // postgresPlaceColumn is a column by which the rows are sorted.
@@ -50,27 +53,10 @@ func (t *postgresTable) describeShape(ctx context.Context) error {
 		return err
 	}
 
-	shape, fields := postgresShape{fields: statement.Fields}, statement.Fields
-	if slices.Contains(t.key, "ctid") {
-		fields = fields[:len(fields)-1]
-	}
-
-	shape.table = &message.Table{System: message.SystemPostgres, Schema: t.schema, Name: t.name}
-	if shape.table.Columns, err = t.describeFields(ctx, fields); err != nil {
+	shape, err := t.describeRows(ctx, statement.Fields)
+	if err != nil {
 		return err
 	}
-
-	shape.table.Key = keyIndexes(shape.table, t.primaryKey)
-	encoded := make([]postgres.Column, len(fields))
-	for i, field := range fields {
-		encoded[i] = postgres.Column{Name: field.Name, Type: field.DataTypeOID}
-		if t.cfg.IsText() {
-			encoded[i].Type = pgtype.TextOID
-		}
-	}
-
-	shape.encoder = postgres.NewRowEncoder(encoded, postgres.RowFormat{RFC3339: t.cfg.Timestamps == "rfc3339", KeepsLineBreaks: t.spec.MayKeepLineBreaks()})
-	shape.encoder.SetSpellings(shape.table.Columns)
 
 	for _, name := range append([]string{t.cfg.CursorColumn}, t.key...) {
 		column, err := t.describePlaceColumn(ctx, shape.fields, name)
@@ -84,6 +70,34 @@ func (t *postgresTable) describeShape(ctx context.Context) error {
 	shape.isInteger = slices.Contains([]uint32{pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID}, shape.place[0].oid)
 	t.postgresShape = shape
 	return nil
+}
+
+// describeRows returns the shape of a result, without its place.
+func (t *postgresTable) describeRows(ctx context.Context, fields []pgconn.FieldDescription) (shape postgresShape, err error) {
+	shape.fields = fields
+	if slices.Contains(t.key, "ctid") {
+		fields = fields[:len(fields)-1]
+	}
+
+	shape.table = &message.Table{System: message.SystemPostgres, Schema: t.schema, Name: t.name}
+	if shape.table.Columns, err = t.describeFields(ctx, fields); err != nil {
+		return shape, err
+	}
+
+	shape.table.Key = keyIndexes(shape.table, t.primaryKey)
+	encoded := make([]postgres.Column, len(fields))
+	for i, field := range fields {
+		encoded[i] = postgres.Column{Name: field.Name, Type: field.DataTypeOID}
+		if t.cfg.IsText() {
+			encoded[i].Type = pgtype.TextOID
+		}
+	}
+
+	shape.encoder = postgres.NewRowEncoder(encoded, postgres.RowFormat{RFC3339: t.cfg.Timestamps == "rfc3339", KeepsLineBreaks: t.spec.MayKeepLineBreaks()})
+	shape.encoder.SetSpellings(shape.table.Columns)
+	shape.repeatsName = repeated.CheckColumns(shape.table.Columns) != nil
+
+	return shape, nil
 }
 
 // describeFields describes the columns of a result. A result has the base type in place of a domain, so
@@ -104,7 +118,7 @@ func (t *postgresTable) describeFields(ctx context.Context, fields []pgconn.Fiel
 	isRequired := make([]bool, len(fields))
 	_, err := pgx.ForEachRow(rows, []any{&i, &declared.OID, &declared.Modifier, &isNotNull}, func() error {
 		types[i].OID, types[i].Modifier = declared.OID, declared.Modifier
-		isRequired[i] = isNotNull && t.cfg.SelectQuery == "" // an outer join makes any column NULL
+		isRequired[i] = isNotNull && t.cfg.SelectQuery == "" && t.cfg.Query == "" // an outer join makes any column NULL
 		return nil
 	})
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/delivery"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -94,7 +95,7 @@ func (s *queueSource) openQueue(ctx context.Context) (*tableQueue, error) {
 		}
 
 		return nil, connectors.Permanent(fmt.Errorf("route %s: %s: open %s as a queue: %w", s.spec.Name, s.cfg.Dialect(), s.cfg.Table, err),
-			"a queue has the columns id, payload and locked_until; to read any other table, set cursor_column")
+			"a queue has the columns id, payload and locked_until; to read any other table, set cursor_column; "+config.QueryHint)
 	}
 
 	q.background.Go(q.extendClaims)

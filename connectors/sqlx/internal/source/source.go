@@ -1,4 +1,5 @@
 // Package source reads a table: with a cursor, by deleting its oldest rows, or as a queue of several consumers.
+// It also reads the result of a query once.
 //
 // An input with order_column has one batch in flight, and its position lists the keys of that batch. A run
 // deletes the rows of the stored position before it reads, so a crash between commit and delete repeats
@@ -15,6 +16,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/repeated"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/db/mysql"
@@ -59,6 +61,10 @@ func New(keys any, site connectors.Site) (connectors.Source, error) {
 
 	if err := s.connectInput(site, settings); err != nil {
 		return fail(err)
+	}
+
+	if s.cfg.Query != "" {
+		return &querySource{database: s}, nil
 	}
 
 	if s.cfg.OrderColumn != "" {
@@ -217,6 +223,9 @@ func (s *source) Close() error {
 	return s.client.Close()
 }
 
+// codeRepeatedColumn is the error of MySQL for a subquery with two columns of one name.
+const codeRepeatedColumn = 1060
+
 // wrapError adds the class, the route and the operation to an error.
 func (s *source) wrapError(operation string, err error) error {
 	if _, ok := errors.AsType[*connectors.Error](err); err == nil || ok || errors.Is(err, context.Canceled) {
@@ -230,6 +239,8 @@ func (s *source) wrapError(operation string, err error) error {
 		return connectors.Permanent(err, "create the table, or correct its name")
 	case mysql.Code(err) == dialect.CodeNoTableRight, mysql.Code(err) == dialect.CodeNoColumnRight:
 		return connectors.Permanent(err, "grant the user its rights on the whole table")
+	case mysql.Code(err) == codeRepeatedColumn:
+		return connectors.Permanent(err, repeated.Hint)
 	case postgres.Code(err) == "42501":
 		hint = "grant SELECT on the table"
 	case postgres.Code(err) == "28P01", postgres.Code(err) == "28000":

@@ -80,7 +80,7 @@ func openSQLTable(ctx context.Context, cfg *config.Endpoint, spec *route.Spec, c
 	}
 
 	if t.dialect == dialect.SQLite {
-		err = t.describeSQLite(ctx, cfg.IsText() || cfg.Timestamps != "rfc3339" && writesOnlySQLite(spec))
+		err = t.describeSQLite(ctx, keepsSQLiteTimes(cfg, spec))
 		t.marksStrayBytes = spec.HasOnlyTypedOutputs()
 	} else {
 		err = t.describeMySQL(ctx)

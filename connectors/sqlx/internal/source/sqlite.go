@@ -48,10 +48,7 @@ func (t *sqlTable) describeSQLite(ctx context.Context, keepsTimes bool) error {
 
 	table := &message.Table{System: message.SystemSQLite, Name: t.name.Table}
 	for _, field := range fields {
-		column := sqlite.DescribeColumn(field.Name(), field.DatabaseTypeName())
-		column.Nullable = !slices.Contains(catalog.required, field.Name())
-		column.Spelling = sqliteSpelling(column.Type, t.cfg.IsText())
-		table.Columns = append(table.Columns, column)
+		table.Columns = append(table.Columns, t.describeSQLiteField(field, catalog.required))
 	}
 
 	table.Key = keyIndexes(table, catalog.primaryKey)
@@ -61,9 +58,8 @@ func (t *sqlTable) describeSQLite(ctx context.Context, keepsTimes bool) error {
 		t.place = append(t.place, sqlitePlaceColumn(t.column(names[i]), field))
 	}
 
-	// The driver parses the texts in columns of these types, and + hides the type.
 	for i, field := range fields {
-		if keepsTimes && slices.Contains([]string{"DATE", "DATETIME", "TIMESTAMP"}, field.DatabaseTypeName()) {
+		if keepsTimes && isParsedTime(field) {
 			t.fields[i].index = len(fields) + len(t.place) + len(t.extras)
 			t.extras = append(t.extras, "+"+t.column(field.Name()))
 		}
@@ -72,6 +68,24 @@ func (t *sqlTable) describeSQLite(ctx context.Context, keepsTimes bool) error {
 	t.isInteger = strings.Contains(placeFields[0].DatabaseTypeName(), "INT")
 	t.isNullable, t.mayBeEqual = true, key == nil && !t.isInteger
 	return nil
+}
+
+func (t *sqlTable) describeSQLiteField(field *sql.ColumnType, required []string) message.Column {
+	column := sqlite.DescribeColumn(field.Name(), field.DatabaseTypeName())
+	column.Nullable = !slices.Contains(required, field.Name())
+	column.Spelling = sqliteSpelling(column.Type, t.cfg.IsText())
+
+	return column
+}
+
+// keepsSQLiteTimes reports whether times are read as they are spelled.
+func keepsSQLiteTimes(cfg *config.Endpoint, spec *route.Spec) bool {
+	return cfg.IsText() || cfg.Timestamps != "rfc3339" && writesOnlySQLite(spec)
+}
+
+// isParsedTime reports whether the driver parses the texts of a column. A + before the column hides its type.
+func isParsedTime(field *sql.ColumnType) bool {
+	return slices.Contains([]string{"DATE", "DATETIME", "TIMESTAMP"}, field.DatabaseTypeName())
 }
 
 func sqliteSpelling(typ message.Type, isText bool) message.Spelling {

@@ -54,8 +54,8 @@ func (w Word) NestingChange() int {
 	return 0
 }
 
-// SplitWords splits a query into words, without white space and comments. route.ParseSQL has
-// accepted the query, so all quotes and comments of PostgreSQL are closed.
+// SplitWords splits a query into words, without white space and comments. A quote or comment that
+// is never closed reaches to the end.
 func SplitWords(s string, d dialect.Dialect) []Word {
 	var words []Word
 	for at := 0; at < len(s); {
@@ -79,7 +79,11 @@ func wordAt(s string, d dialect.Dialect) (WordKind, int) {
 	case strings.IndexByte(" \t\r\n\f\v", c) >= 0:
 		return 0, -1
 	case strings.HasPrefix(s, "--"), strings.HasPrefix(s, "/*"):
-		end, _ := route.SkipQuoted(s, 0)
+		end, err := route.SkipQuoted(s, 0)
+		if err != nil {
+			end = len(s)
+		}
+
 		return 0, -end
 	case d == dialect.MySQL && c == '#':
 		return 0, -len(s[:strings.IndexAny(s+"\n", "\r\n")])
