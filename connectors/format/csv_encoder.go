@@ -206,15 +206,7 @@ func (e *csvEncoder) appendRecord(dst, p []byte) ([]byte, error) {
 	headed := e.headerDone
 	e.output = dst
 	if !headed {
-		for i, c := range e.columns {
-			if i > 0 {
-				e.output = append(e.output, e.separator)
-			}
-
-			e.output = e.appendName(e.output, c)
-		}
-
-		e.endRow(at)
+		e.appendHeader()
 		e.headerDone = true
 	}
 
@@ -256,6 +248,19 @@ func (e *csvEncoder) appendRecord(dst, p []byte) ([]byte, error) {
 	}
 
 	return dst, err
+}
+
+func (e *csvEncoder) appendHeader() {
+	at := len(e.output)
+	for i, c := range e.columns {
+		if i > 0 {
+			e.output = append(e.output, e.separator)
+		}
+
+		e.output = e.appendName(e.output, c)
+	}
+
+	e.endRow(at)
 }
 
 // endRow ends the row that began at from. An empty row gets quotes, because readers skip blank
@@ -439,6 +444,10 @@ func (e *csvEncoder) addField(name, v []byte) error {
 		e.matched++
 		from := len(e.values)
 		e.values = e.appendValue(e.values, name, v)
+		if e.collides(name, e.spans[i], e.values[from:]) {
+			return cause.InField(string(name), fmt.Errorf("two fields would both become the column %q (rename one, or set csv.nested: json)", name))
+		}
+
 		e.spans[i] = span{from, len(e.values)} // if a name is repeated, the last field wins
 	case discoverColumns:
 		if _, twice := e.index[string(name)]; !twice {
@@ -448,6 +457,12 @@ func (e *csvEncoder) addField(name, v []byte) error {
 	}
 
 	return nil
+}
+
+// collides reports whether flattening has given a column two different values, as in {"a.b": 1, "a": {"b": 2}}.
+func (e *csvEncoder) collides(name []byte, earlier span, cell []byte) bool {
+	return earlier != span{} && e.flatten && e.version == csvCurrent && bytes.IndexByte(name, '.') >= 0 &&
+		!bytes.Equal(e.values[earlier.from:earlier.to], cell)
 }
 
 // emptyObject reports whether v is an empty object, which needs no column.

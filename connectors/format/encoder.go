@@ -5,6 +5,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/message/envelope"
 	"github.com/mqbridge/mqb/route"
@@ -135,6 +136,23 @@ func (e *Encoder) messageID(b *message.Batch, m int) []byte {
 
 // HasHeader reports whether the file has its header, or needs none.
 func (e *Encoder) HasHeader() bool { return e.csv == nil || e.csv.headerDone }
+
+// EmptyFile returns the content of a file without records: a csv header, if csv.columns or the table has the names.
+func (e *Encoder) EmptyFile(table *message.Table) []byte {
+	if e.HasHeader() {
+		return nil
+	}
+
+	if len(e.csv.columns) == 0 && table != nil {
+		e.csv.setColumns(lists.Map(table.Columns, func(column message.Column) string { return column.Name }))
+	}
+
+	if len(e.csv.columns) > 0 {
+		e.csv.appendHeader()
+	}
+
+	return e.csv.output
+}
 
 // StartFile forgets the header of the previous file.
 func (e *Encoder) StartFile() {

@@ -56,7 +56,7 @@ var mistakes = []struct {
 	{`mqbctl copy missing.csv -`, []string{"stat …: no such file or directory"}},
 	{`mqbctl copy 'missing*.csv' -`, []string{"no file matches …"}},
 	{`mqbctl copy orders.csv out.jsonl && mqbctl copy orders.csv out.jsonl`, []string{"… was written by an earlier copy, …"}},
-	{`mqbctl copy '*.csv' all.jsonl`, []string{"only one partition can append to a file, …"}},
+	{`mqbctl copy '*.csv' all.jsonl --drain=false`, []string{"only one partition can append to a file, …"}},
 
 	{`mqbctl copy kafka://127.0.0.1:1/orders - --connect-timeout 1s`, []string{"not reachable within …"}},
 	{`mqbctl copy "kafka://$KAFKA/missing" - --drain`, []string{"the topic does not exist (…"}},

@@ -18,6 +18,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/file/internal/filesource"
 	"github.com/mqbridge/mqb/connectors/file/internal/partdir"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
@@ -116,6 +117,10 @@ func (s *sink) openAppend(ctx context.Context, claim connectors.Claim, spec *rou
 	var err error
 	if w.encoder, err = format.NewEncoder(s.cfg.ContentFormat(), claim); err != nil {
 		return nil, err
+	}
+
+	if filesource.IsJoined(claim.Partition) {
+		w.encoder.KeepFields() // a later file may have more columns than the header
 	}
 
 	own := ownership{
@@ -401,7 +406,7 @@ func (w *ownedFile) claimFile(own ownership, resumed bool, size int64, skip bool
 		return w.writeOwner(own)
 	}
 
-	hint := "write to another file, delete this one, or append to it with copy --append or existing_parts: skip"
+	hint := "write to another file, replace this one with copy --overwrite, or append to it with copy --append or existing_parts: skip"
 	if resumed {
 		hint = "write to another file"
 	}

@@ -36,6 +36,8 @@ type sink struct {
 	shared *sharedStream // of the writers to a pipe
 
 	hasPiped atomic.Bool // a pipe has got its Parquet or Avro file
+
+	replacement *Replacement // if the path is its hidden file
 }
 
 func New(config any, site connectors.Site) (connectors.Sink, error) {
@@ -121,6 +123,10 @@ func isDirectoryError(path string) error {
 
 // openWriter returns the writer that the path, the claim and name_by ask for.
 func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connectors.Writer, error) {
+	if s.replacement != nil {
+		s.replacement.opened.Store(s)
+	}
+
 	spec := cmp.Or(claim.Spec, s.spec)
 	switch {
 	case s.cfg.IsTyped() && (s.cfg.NameBy != "source_position" || disk.IsStream(s.cfg.Path)):

@@ -127,7 +127,7 @@ func (w *TypedWriter) Write(ctx context.Context, batch *message.Batch, i, j int)
 		}
 
 		defer hook.At("append.written")
-		return w.spool.Write(batch, i, j)
+		return w.nameInputFiles(w.spool.Write(batch, i, j), batch)
 	})
 }
 
@@ -242,7 +242,7 @@ func (w *TypedWriter) Complete(ctx context.Context, commit func(state []byte) er
 }
 
 func (w *TypedWriter) warnIfEmpty() {
-	if w.stat.Size == 0 && !w.sink.hasPiped.Load() && w.claim.Spec.ExitOnEmpty && !w.warned && w.claim.Log != nil {
+	if w.stat.Size == 0 && !w.sink.hasPiped.Load() && w.claim.Spec.ExitOnEmpty && w.sink.replacement == nil && !w.warned && w.claim.Log != nil {
 		w.warned = true
 		w.claim.Log.Warn("no record has arrived, so "+w.path+" is not written", logging.Surprise)
 	}

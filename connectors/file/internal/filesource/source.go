@@ -47,6 +47,7 @@ type Source struct {
 	opened    atomic.Bool // by an earlier run
 	knownLogs sync.Map    // names of logs that were listed; see withoutRotated
 	listings  listings
+	isNested  bool // in another input
 }
 
 func New(config any, site connectors.Site) (connectors.Source, error) {
@@ -56,7 +57,7 @@ func New(config any, site connectors.Site) (connectors.Source, error) {
 		return nil, fmt.Errorf("file source: %w", err)
 	}
 
-	s := &Source{Input: input, node: site.Env.Node}
+	s := &Source{Input: input, node: site.Env.Node, isNested: site.IsNested}
 	p := filepath.ToSlash(filepath.Clean(cfg.Path))
 	if s.IsPipe {
 		s.root = path.Dir(p)
@@ -76,9 +77,9 @@ func New(config any, site connectors.Site) (connectors.Source, error) {
 	return s, nil
 }
 
-// Partitions implements connectors.Source. It skips hidden files, as shells do, and the manifests
+// listFiles returns a partition for each file. It skips hidden files, as shells do, and the manifests
 // of part directories. So a directory of parts can be read while it is written.
-func (s *Source) Partitions(ctx context.Context) ([]connectors.Partition, error) {
+func (s *Source) listFiles(ctx context.Context) ([]connectors.Partition, error) {
 	if s.IsPipe {
 		name := path.Base(filepath.ToSlash(s.Config.Path))
 		if disk.IsStdin(s.Config.Path) {
@@ -204,7 +205,7 @@ func (s *Source) Identify(_ context.Context, p connectors.Partition, recorded st
 		return "", err
 	}
 
-	if s.IsPipe || s.Config.IsTyped() { // the positions of a TypedReader identify its file
+	if s.IsPipe || s.Config.IsTyped() || IsJoined(p) { // the positions of these readers identify their files
 		return "", nil
 	}
 
@@ -246,6 +247,10 @@ func (s *Source) Identify(_ context.Context, p connectors.Partition, recorded st
 
 // Open implements connectors.Source.
 func (s *Source) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
+	if IsJoined(claim.Partition) {
+		return s.openJoined(ctx, claim)
+	}
+
 	if claim.Record.Position.IsZero() && s.Config.StartsAtEnd() && !claim.Late && !claim.Rewound {
 		return s.openAtEnd(ctx, claim)
 	}
@@ -335,7 +340,7 @@ func (s *Source) openPipe(claim connectors.Claim, at records.Position) (connecto
 
 // Check implements connectors.Source. It opens each file.
 func (s *Source) Check(ctx context.Context) error {
-	parts, err := s.Partitions(ctx)
+	parts, err := s.listFiles(ctx)
 	if err != nil {
 		return err
 	}

@@ -139,5 +139,6 @@ func TestLakeOfDuckDBKeepsItsFolders(t *testing.T) {
 	s.peer("sql", "COPY (SELECT i AS id, ['a/b c', NULL, 'ü'][i % 3 + 1] AS city, i % 7 AS n FROM range(100) r(i)) TO 'lake' (FORMAT parquet, PARTITION_BY (city, n))")
 	s.copy("lake/**/*.parquet", "out/?format=parquet")
 	s.equal(s.peer("sql", "SELECT count(*) FROM 'out/*.parquet' WHERE city IS NOT DISTINCT FROM ['a/b c', NULL, 'ü'][id % 3 + 1] AND n::int = id % 7"), "[[100]]")
-	s.copyFails("only one partition", "lake/**/*.parquet", "file:-?format=parquet")
+	s.write("all.parquet", s.copy("lake/**/*.parquet", "file:-?format=parquet"))
+	s.equal(s.peer("sql", "SELECT count(DISTINCT id) FROM 'all.parquet' WHERE n::int = id % 7"), "[[100]]")
 }
