@@ -40,6 +40,8 @@ type copyOptions struct {
 	limit       int64
 	times       Times
 	filter      string
+	query       string
+	overwrite   bool
 	resume      bool
 	noResume    bool
 	concurrency int
@@ -98,6 +100,14 @@ Text is UTF-8, or UTF-16 with a byte order mark. For another encoding, write
 Files named .parquet or .avro have those formats. Types come from the input, or from
 'out.parquet?schema={"id":"int64"}'. For a directory, write 'out/?format=parquet'.
 
+If DST is one file, the files of a pattern are read in the order of their names.
+
+--query copies the result of a SELECT, in a read-only transaction. It needs no table or
+cursor_column. To resume, the query runs again, and must begin with the same rows.
+
+--overwrite replaces a file only when the new one is complete. After a failure, the old
+file is unchanged, and the next copy starts at the beginning.
+
 Steps run from left to right: 'orders.csv|filter?amount > 10|limiter?messages_per_second=5'.
 
 DST can have several outputs, each of which is a URI. Write %26 for & and %7C for | in them:
@@ -135,12 +145,20 @@ other messages go to standard error. The exit code is 1 if a record was not deli
   mqbctl copy orders.csv 'postgres://app:${PGPASSWORD}@localhost/shop?table=orders&columns=auto&key=id'
   mqbctl copy orders.csv 'postgres://localhost/shop?table=orders&columns=auto' --dlq rejected.jsonl
   mqbctl copy 'kafka://localhost:9092/orders' march.jsonl --since 2026-03-01 --until 2026-04-01
+  mqbctl copy 'months/*.csv' year.parquet
+  mqbctl copy postgres://localhost/shop report.parquet --query 'select * from orders' --overwrite
   mqbctl copy orders.csv out/ --print-config`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.drainGiven = cmd.Flags().Changed("drain")
 			if err := o.parseArguments(args); err != nil {
 				return err
+			}
+
+			if cmd.Flags().Changed("query") {
+				if err := o.addQuery(); err != nil {
+					return err
+				}
 			}
 
 			return runCopy(cmd.Context(), c, o)
@@ -157,6 +175,8 @@ other messages go to standard error. The exit code is 1 if a record was not deli
 	f.Var(&o.times.Since, "since", "start with the records at this time: "+catalog.TimeForms)
 	f.Var(&o.times.Until, "until", "end before the records at this time; implies --drain")
 	f.StringVar(&o.filter, "filter", "", "copy only records that match this `expression`")
+	f.StringVar(&o.query, "query", "", "copy the result of this `SELECT` from PostgreSQL, MySQL, MariaDB or SQLite")
+	f.BoolVar(&o.overwrite, "overwrite", false, "replace the file DST when the new one is complete")
 	f.BoolVar(&o.resume, "resume", false, "continue where the last copy with the same SRC, DST and --filter ended")
 	f.BoolVar(&o.noResume, "no-resume", false, "start at the beginning, even if an earlier copy can be continued")
 	f.StringVar(&o.existing, "existing-parts", "fail", "if another copy wrote DST: `fail`, or skip to append to the file or add parts")
@@ -227,6 +247,10 @@ func runCopy(ctx context.Context, c *cli.App, o copyOptions) error {
 		return err
 	}
 
+	if err := o.checkOverwrite(spec, t.Source(spec.Input.Config)); err != nil {
+		return err
+	}
+
 	if o.printConfig {
 		return printConfig(c, spec, o)
 	}
@@ -245,6 +269,11 @@ func runCopy(ctx context.Context, c *cli.App, o copyOptions) error {
 
 	if err := datadir.CheckCopyFormat(ctx, root, id); err != nil {
 		return err
+	}
+
+	if o.overwrite {
+		defer removeEmptyRoot(root, keepRoot)
+		return hideRouteName(runOverwrite(ctx, c, o, spec, registry, root), id)
 	}
 
 	began, finished := datadir.HasState(o.DataDir), datadir.IsFinished(o.DataDir)
@@ -311,8 +340,8 @@ func runCopy(ctx context.Context, c *cli.App, o copyOptions) error {
 		// A copy that is complete or never started needs no state.
 		if err := removeState(ctx, o.DataDir, id, inDestination && (moved || complete)); err != nil {
 			fmt.Fprintln(c.Err, "warning:", err)
-		} else if os.Remove(filepath.Join(root, datadir.CopiesDir)) == nil && !keepRoot {
-			_ = os.Remove(root) // fails unless it is empty
+		} else {
+			removeEmptyRoot(root, keepRoot)
 		}
 	}
 
@@ -398,6 +427,13 @@ func removeState(ctx context.Context, dir, id string, inDestination bool) error 
 	}
 
 	return os.RemoveAll(dir)
+}
+
+// removeEmptyRoot removes the directories above the state of a copy.
+func removeEmptyRoot(root string, keepRoot bool) {
+	if os.Remove(filepath.Join(root, datadir.CopiesDir)) == nil && !keepRoot {
+		_ = os.Remove(root) // fails unless it is empty
+	}
 }
 
 // checkCopyFile refuses a directory as the output file.
@@ -500,6 +536,10 @@ func printConfig(c *cli.App, spec *route.Spec, o copyOptions) error {
 
 	if o.limit > 0 || o.wait > 0 {
 		fmt.Fprintln(c.Err, "the configuration leaves out --limit and --wait, which only copy has")
+	}
+
+	if o.overwrite {
+		fmt.Fprintln(c.Err, "the configuration leaves out --overwrite, which only copy has")
 	}
 
 	if o.times.isSet() {

@@ -28,7 +28,7 @@ func IsJoined(p connectors.Partition) bool { return p.Attributes[attrJoined] != 
 // Partitions implements connectors.Source. Each file is one. But an output that is a single file takes only
 // one partition, so a route that ends reads its files one after another.
 func (s *Source) Partitions(ctx context.Context) ([]connectors.Partition, error) {
-	files, err := s.listFiles(ctx)
+	files, err := s.listFiles(ctx, true)
 	output, isFile := s.Spec.Output.Config.(*fileconfig.Config)
 	if len(files) < 2 || !isFile || !output.OnePartition() || !s.Spec.ExitOnEmpty || s.Config.Delete || s.isNested {
 		return files, err
@@ -87,9 +87,10 @@ type joinedFile struct {
 	path, earlier string
 }
 
-// listJoined returns the files in the order in which they are read.
+// listJoined returns the files in the order in which they are read. Rotated logs count as files of their own,
+// since looking for them would list the directory once for each file.
 func (s *Source) listJoined(ctx context.Context) ([]joinedFile, error) {
-	partitions, err := s.listFiles(ctx)
+	partitions, err := s.listFiles(ctx, false)
 	if err != nil {
 		return nil, err
 	}
@@ -171,13 +172,6 @@ func (r *joinedReader) openFile(ctx context.Context, at joinedPosition) error {
 	claim.Reject = func(ctx context.Context, bad connectors.BadRecord) error {
 		bad.Ordinal += at.First
 		return r.claim.Reject(ctx, bad)
-	}
-
-	var err error
-	if at.Inner.IsZero() {
-		if claim.Record.Source, err = r.source.Identify(ctx, file.partition, ""); err != nil {
-			return err
-		}
 	}
 
 	next, err := r.source.Open(ctx, claim)

@@ -78,8 +78,9 @@ func New(config any, site connectors.Site) (connectors.Source, error) {
 }
 
 // listFiles returns a partition for each file. It skips hidden files, as shells do, and the manifests
-// of part directories. So a directory of parts can be read while it is written.
-func (s *Source) listFiles(ctx context.Context) ([]connectors.Partition, error) {
+// of part directories. So a directory of parts can be read while it is written. With groupsLogs, a log
+// and its rotated files are one partition.
+func (s *Source) listFiles(ctx context.Context, groupsLogs bool) ([]connectors.Partition, error) {
 	if s.IsPipe {
 		name := path.Base(filepath.ToSlash(s.Config.Path))
 		if disk.IsStdin(s.Config.Path) {
@@ -140,7 +141,7 @@ func (s *Source) listFiles(ctx context.Context) ([]connectors.Partition, error) 
 		return nil, fmt.Errorf("file source: list %s: %w", s.Config.Path, err)
 	}
 
-	if !s.Config.IsTyped() {
+	if groupsLogs && !s.Config.IsTyped() {
 		names = s.withoutRotated(names)
 	}
 
@@ -340,7 +341,7 @@ func (s *Source) openPipe(claim connectors.Claim, at records.Position) (connecto
 
 // Check implements connectors.Source. It opens each file.
 func (s *Source) Check(ctx context.Context) error {
-	parts, err := s.listFiles(ctx)
+	parts, err := s.listFiles(ctx, true)
 	if err != nil {
 		return err
 	}
