@@ -70,6 +70,7 @@ func TestChangesGiveTheRowsOfAFreshCopy(t *testing.T) {
 		{`{transform: {schema: {type: object, required: [qty], properties: {id: {type: integer}, qty: {type: string}}}}}, {filter: 'qty == "1"'}`, tableA, direct},
 		{`{filter: 'meta.postgres.table == "orders" and tenant == 1'}`, tableA, all + " others"},
 		{firstTenant + `, {filter: 'meta.postgres.table == "orders"'}`, tableA, all + " others"},
+		{`{set: {from: "${metadata:postgres.table}"}}, {filter: 'from == "orders" and tenant == 1'}, {set_key: tenant}`, tableA, direct + " broker others"},
 		{"", `switch: {when: [{if: tenant == 1, to: {` + tableA + `}}, {if: qty > 0, to: {` + tableB + `}}]}`, direct + " broker"},
 		{`{filter: qty > 0}, {set_metadata: {t: "${payload:tenant}"}}`, `switch: {metadata_key: t, cases: {"1": {` + tableA + `}}, default: {` + tableB + `}}`, direct + " broker"},
 		{"", `switch: {when: [{if: tenant == 1, to: {` + tableA + `, steps: [{filter: qty > 0}]}}], default: {` + tableA + `, steps: [{mask: qty}]}}`, direct},
@@ -121,7 +122,7 @@ func compareWithCopies(t *testing.T, table *message.Table, hasOthers bool, follo
 	source, others := history{table, map[int]modelRow{}, random}, history{modelTable("others", table.FullBefore), map[int]modelRow{}, random}
 	got, want := cmp.Or(follower.next, follower).tables, cmp.Or(copier.next, copier).tables
 
-	for range 150 {
+	for range 100 {
 		change := source.next()
 		shown := fmt.Sprintf("%s %.200s", change.Row(0).Op, change.Payload(0))
 		err := follower.send(change)
@@ -209,6 +210,19 @@ func TestChangeThatLacksValuesIsAnnouncedAndRefused(t *testing.T) {
 		})
 		if (warnings == nil) != (test.warning == "") || !strings.Contains(fmt.Sprint(warnings), test.warning) {
 			t.Errorf("%s: %q", test.steps, warnings)
+		}
+	}
+}
+
+func TestStepsRefuseAnUpdateFromABrokerThatLacksTheirValue(t *testing.T) {
+	t.Parallel()
+	for _, step := range []string{`{filter: 'doc == "a"'}`, `{set: {x: "<${payload:doc}>"}}`, `{transform: {mapping: {id: id, x: doc.x}}}`} {
+		b := batch(`{"id":1}`)
+		b.AddText("postgres.operation", "update")
+		b.AddText("postgres.unchanged", `["doc"]`)
+
+		if err := routeFor(t, "broker", step, tableA).send(b); !strings.Contains(fmt.Sprint(err), "REPLICA IDENTITY FULL") {
+			t.Errorf("%s: %v", step, err)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
@@ -193,6 +194,7 @@ type transform struct {
 	path     *route.ChangePath // nil unless an output applies changes by key
 	partial  *route.Expression // see transformPartial
 	compiled *schema.Schema    // of schema
+	inputs   *changes.InputCheck
 }
 
 func newTransform(c *TransformConfig, compiled *schema.Schema, stop bool) *transform {

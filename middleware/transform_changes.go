@@ -42,6 +42,10 @@ func (t *transform) transformChange(dst []byte, b *message.Batch, i int) ([]byte
 		return t.transformRecord(dst, b, i)
 	}
 
+	if err := t.inputs.Check(b, i); err != nil {
+		return dst, err
+	}
+
 	if t.mapping != nil {
 		t.mapping.clearsMissing = !t.path.IsMixed && t.schema == nil && t.mayLoseFields(b.Row(i))
 	}
@@ -51,13 +55,13 @@ func (t *transform) transformChange(dst []byte, b *message.Batch, i int) ([]byte
 		return out, err
 	}
 
+	if partial, ok := t.transformPartial(dst, b, i); ok {
+		return partial, nil
+	}
+
 	if changes.OpOf(t.path, b, i) == message.OpTruncate {
 		t.mapped, t.made = append(t.mapped[:0], "{}"...), append(t.made[:0], "{}"...)
 		return append(dst, "{}"...), nil
-	}
-
-	if partial, ok := t.transformPartial(dst, b, i); ok {
-		return partial, nil
 	}
 
 	return dst, err

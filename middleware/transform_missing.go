@@ -51,7 +51,7 @@ type transformStage struct {
 
 func (s transformStage) Open(_ context.Context, claim connectors.Claim) (connectors.Middleware, error) {
 	t := newTransform(s.config, s.schema, s.stop)
-	t.path = s.path
+	t.path, t.inputs = s.path, changes.NewInputCheck(s.path, s.config)
 	if t.mapping != nil {
 		t.mapping.log = claim.Log
 	}

@@ -145,7 +145,7 @@ func (e *evidence) knowsOld(part route.KeyPart) bool {
 	case source.Varies:
 		return false
 	case e.isIndependent(part):
-		return !isField || e.op != message.OpTruncate
+		return !isField || e.op != message.OpTruncate || member(e.batch.Payload(e.index), part.Name) != nil
 	case table == nil:
 		return isField && e.op != message.OpTruncate && e.knowsOldAfterBroker(part.Name, source)
 	case e.op == message.OpDelete && e.hasOldRow:

@@ -174,7 +174,9 @@ func (s *Selector) validPayload() []byte {
 // checkGuess refuses the removal of a row that may never have matched, if it could hit other rows.
 func (s *Selector) checkGuess() error {
 	if s.op == message.OpTruncate {
-		if slices.ContainsFunc(s.reads.Fields, func(field string) bool { return s.sourceOf(fieldPart(field)).HasMetadata }) {
+		if slices.ContainsFunc(s.reads.Fields, func(field string) bool {
+			return s.sourceOf(fieldPart(field)).HasMetadata && !s.knowsOld(fieldPart(field))
+		}) {
 			return errTruncateField
 		}
 

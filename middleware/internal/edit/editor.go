@@ -147,7 +147,10 @@ func (e *editor) Process(_ context.Context, b *message.Batch) error {
 func (e *editor) editMessage(dst []byte, b *message.Batch, i int) ([]byte, error) {
 	r := &e.record
 	r.plan = e.rows.planFor(b.Row(i).Table)
-	if hasNoFields(b, i) {
+
+	// A truncate gets fields only for later conditions, such as one on a copy of the table's name.
+	getsFields := e.stage.path != nil && !e.stage.path.IsMixed && len(b.Payload(i)) > 0
+	if hasNoFields(b, i) && !getsFields {
 		e.rows.describeEmpty(b, i, r.plan)
 		return append(dst, b.Payload(i)...), nil
 	}

@@ -204,6 +204,8 @@ func (c *setKeyConfig) open(w worker) connectors.Middleware {
 		switch {
 		case ok:
 			b.PutKey(i, key)
+		case route.IsRemoval(b, i):
+			return nil
 		case err == nil && !hasNoFields(b, i):
 			return fmt.Errorf("%s is missing or null", c.From+c.Expression)
 		}

@@ -69,7 +69,7 @@ func (c *setConfig) ComputesFrom() (fields []string) {
 }
 
 func (c *setConfig) open(w worker) connectors.Middleware {
-	s := &setter{setConfig: c, putter: putter{overwrites: true}, evaluator: evaluator{identity: w.identity}}
+	s := &setter{setConfig: c, putter: putter{overwrites: true}, evaluator: evaluator{identity: w.identity}, inputs: changes.NewInputCheck(w.stage.path, c)}
 	needs := lists.Map(c.Values, func(entry route.OrderedEntry) string { return "for the template of " + entry.Key })
 
 	return changes.TrackKeys(newEditor(w, s, needs, onWarn), c, w.stage.path)
@@ -79,9 +79,14 @@ type setter struct {
 	*setConfig
 	putter    putter
 	evaluator evaluator
+	inputs    *changes.InputCheck
 }
 
 func (s *setter) apply(dst []byte, r *record) ([]byte, error) {
+	if err := s.inputs.Check(r.batch, r.index); err != nil {
+		return dst, err
+	}
+
 	out := append(dst, r.payload...)
 	for k := range s.sources {
 		value, err := s.evaluator.asJSON(&s.sources[k], r.batch, r.index)
