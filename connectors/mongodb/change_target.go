@@ -13,5 +13,9 @@ func (c *Config) ChangeTarget() *route.ChangeTarget {
 		target.Key = c.RecordKey().Parts
 	}
 
+	if c.hasAutoKey() { // each collection has its own
+		target.Key = nil
+	}
+
 	return target
 }

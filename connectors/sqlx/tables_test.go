@@ -103,6 +103,7 @@ func TestATemplateSatisfiesForeignKeys(t *testing.T) {
 		r.apply(t, f)
 		db.expect("name, n, total", "a|1|0 b|1|40")
 		r.apply(t, f.change("a", message.OpTruncate, 0, 0).change("b", message.OpTruncate, 0, 0))
+		r.apply(t, f.change("b", message.OpRead, 1, 1), "after the copy")
 		db.expect("name, n", "a|0 b|0")
 	})
 }

@@ -47,7 +47,7 @@ func (c *committer) findRefusedRows(ctx context.Context, txn *tx.Txn, swap *conn
 		// Another session caused the error, for example with a row that is gone now.
 		return fmt.Errorf("route %s: %s: %s of partition %s: the server refused the rows once, then accepted them: %w", c.claim.Route, c.out.Dialect, op, c.claim.Partition.ID, output.WithDetail(err))
 	case c.tables != nil:
-		return c.tables.refuse(bad)
+		return c.tables.refuse(txn, bad)
 	}
 
 	return &connectors.RowsError{Rows: bad}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/tables"
@@ -195,11 +196,16 @@ func (s *tableSet) eachRun(i, j int, send func(table *namedTable, from, end int)
 }
 
 // refuse returns the error for rows that the server has refused, which are numbered like s.rows.
-func (s *tableSet) refuse(bad []connectors.RowError) error {
+func (s *tableSet) refuse(txn *tx.Txn, bad []connectors.RowError) error {
 	var refused connectors.RowsError
 	for _, failure := range bad {
-		row := s.rows[failure.Index]
-		refused.Add(row.message(), tables.BadRecord("table %s: %w", row.table.name, failure.Err))
+		row, hint := s.rows[failure.Index], ""
+		source := txn.Messages().Row(row.message())
+		if source.Op == message.OpRead && source.Table != nil && strings.Contains(strings.ToLower(failure.Err.Error()), "foreign key") {
+			hint = " (a copy may read children before their parents: add the foreign key after the copy, or use mqbctl sync)"
+		}
+
+		refused.Add(row.message(), tables.BadRecord("table %s: %w%s", row.table.name, failure.Err, hint))
 	}
 
 	return refused.AsError()
