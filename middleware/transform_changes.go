@@ -51,8 +51,12 @@ func (t *transform) transformChange(dst []byte, b *message.Batch, i int) ([]byte
 	}
 
 	out, err := t.transformRecord(dst, b, i)
-	if err == nil || !changes.IsPartial(t.path, b, i) {
-		return out, err
+	if err == nil {
+		return out, nil
+	}
+
+	if !changes.IsPartial(t.path, b, i) {
+		return out, t.inputs.Explain(b, i, err)
 	}
 
 	if partial, ok := t.transformPartial(dst, b, i); ok {

@@ -87,6 +87,8 @@ func (t *keyTracker) Process(ctx context.Context, batch *message.Batch) error {
 		case isRefusal && slices.ContainsFunc(refused.Rows, func(row connectors.RowError) bool { return row.Index == i }):
 		case batch.Row(i).Op == message.OpUpdate:
 			t.noteOldKey(batch, i, result)
+		case OpOf(t.path, batch, i) == message.OpUpdate:
+			t.putOldKey(batch, i, result)
 		default:
 			t.clearField(batch, i, string(result))
 		}
@@ -96,7 +98,8 @@ func (t *keyTracker) Process(ctx context.Context, batch *message.Batch) error {
 }
 
 func (t *keyTracker) prepare(ctx context.Context) {
-	if t.row.Op == message.OpUpdate && t.row.HasNotes() && t.mayMove() {
+	movesAfterBroker := t.row.Op == message.OpRead && t.op == message.OpUpdate && t.meta(t.names.oldKey) != nil && !t.path.Key.HasMetadata
+	if movesAfterBroker || t.row.Op == message.OpUpdate && t.row.HasNotes() && t.mayMove() {
 		if t.buildOldRow(); t.Middleware.Process(ctx, t.old) == nil {
 			t.results.Append(t.old.Payload(0), int64(t.index), 0)
 		}

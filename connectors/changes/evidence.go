@@ -63,13 +63,13 @@ type evidence struct {
 // systemNames names the metadata of changes from one system.
 type systemNames struct {
 	metadataNames
-	operation, omitted string
+	operation string
 }
 
 func newEvidence(path *route.ChangePath) evidence {
 	e := evidence{path: path, sources: map[route.KeyPart]*route.ValueSource{}, old: message.NewBatch()}
 	for _, name := range slices.Concat(path.Operations, inputOperations) {
-		e.systems = append(e.systems, systemNames{newMetadataNames(name), name, strings.TrimSuffix(name, "operation") + "unchanged"})
+		e.systems = append(e.systems, systemNames{newMetadataNames(name), name})
 	}
 
 	return e
@@ -200,7 +200,7 @@ func (e *evidence) knowsNew(part route.KeyPart) bool {
 func (e *evidence) isUnchanged(field string) bool {
 	if e.row.Table == nil {
 		e.buffer = jsontext.AppendString(e.buffer[:0], []byte(field))
-		return bytes.Contains(e.meta(e.names.omitted), e.buffer)
+		return bytes.Contains(e.meta(e.names.unchanged), e.buffer)
 	}
 
 	at := e.row.Table.Index(field)

@@ -17,7 +17,7 @@ type InputCheck struct {
 
 // NewInputCheck returns the check of a step, or nil if it needs none. path may be nil.
 func NewInputCheck(path *route.ChangePath, step route.FieldComputer) *InputCheck {
-	if path == nil || path.Operations == nil {
+	if path == nil {
 		return nil
 	}
 
@@ -26,13 +26,22 @@ func NewInputCheck(path *route.ChangePath, step route.FieldComputer) *InputCheck
 
 // Check returns the error of message i. c may be nil.
 func (c *InputCheck) Check(batch *message.Batch, i int) error {
-	if c == nil || !c.load(batch, i) || c.row.Table != nil || c.isRemoval || c.op != message.OpUpdate {
+	if c == nil || batch.Row(i).Op != message.OpRead {
 		return nil
+	}
+
+	return c.Explain(batch, i, nil)
+}
+
+// Explain replaces the error of a step if the message is an update that lacks a value for it. c may be nil.
+func (c *InputCheck) Explain(batch *message.Batch, i int, err error) error {
+	if c == nil || !c.load(batch, i) || c.isRemoval || c.op != message.OpUpdate {
+		return err
 	}
 
 	if at := slices.IndexFunc(c.fields, func(field string) bool { return !c.knowsNew(fieldPart(field)) }); at >= 0 {
 		return fmt.Errorf("the update left out %q because it is large and unchanged (set REPLICA IDENTITY FULL on the source table)", c.fields[at])
 	}
 
-	return nil
+	return err
 }

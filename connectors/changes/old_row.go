@@ -93,6 +93,10 @@ func (e *evidence) restoreKeyAfterBroker() (hasKey bool) {
 	hasKey = true
 	e.editFields(e.old, 0, func(field string, value []byte) []byte {
 		at, isKey := slices.Index(columns, field), e.isKeyField(field) && !e.isIndependent(fieldPart(field))
+		if source := e.sourceOf(fieldPart(field)); at < 0 && !source.IsComputed {
+			at = slices.IndexFunc(columns, func(column string) bool { return slices.Contains(source.Fields, column) })
+		}
+
 		if at < 0 && isKey && len(columns) == 1 {
 			at = 0
 		}

@@ -91,7 +91,7 @@ func (s *setter) apply(dst []byte, r *record) ([]byte, error) {
 	for k := range s.sources {
 		value, err := s.evaluator.asJSON(&s.sources[k], r.batch, r.index)
 		if err != nil && !r.isLenient {
-			return out, cause.InField(s.targets[k].text, fmt.Errorf("field %s: %w", s.targets[k].text, err))
+			return out, cause.InField(s.targets[k].text, fmt.Errorf("field %s: %w", s.targets[k].text, s.inputs.Explain(r.batch, r.index, err)))
 		}
 
 		if r.found[k] = value != nil; value == nil || err != nil {

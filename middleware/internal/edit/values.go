@@ -2,6 +2,7 @@ package edit
 
 import (
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
@@ -31,8 +32,21 @@ func (c *FieldList) openConversion(w worker, with conversion) connectors.Middlew
 	e := &valueEditor{conversion: with, fields: c.Fields}
 	e.walker = walker{root: selectFields(c.Fields), visitor: e}
 
-	return newEditor(w, e, c.Fields, c.OnMissing)
+	step := newEditor(w, e, c.Fields, c.OnMissing)
+	if path := w.stage.path; path != nil && path.Operations != nil { // the editor converts old keys only in rows
+		return changes.TrackKeys(step, convertedFields{fields: c.Fields}, path)
+	}
+
+	return step
 }
+
+// convertedFields is the changes.KeyComputer of a conversion.
+type convertedFields struct {
+	inPlace
+	fields []string
+}
+
+func (c convertedFields) ComputesFrom() []string { return c.fields }
 
 func (e *valueEditor) visit(dst []byte, r *record, m match) ([]byte, outcome, error) {
 	r.found[m.rule] = true

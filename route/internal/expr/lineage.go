@@ -1,6 +1,10 @@
 package expr
 
-import "github.com/expr-lang/expr/ast"
+import (
+	"strings"
+
+	"github.com/expr-lang/expr/ast"
+)
 
 // Lineage says where the top-level fields of a new payload come from.
 type Lineage struct {
@@ -57,7 +61,7 @@ func lineageOf(root ast.Node) Lineage {
 // fieldsIn returns the top-level fields that a tree may read.
 func fieldsIn(root ast.Node) (names []string) {
 	ast.Find(root, func(node ast.Node) bool {
-		if field, ok := fieldOf(node); ok && len(field.path) > 0 {
+		if field, ok := fieldOf(node); ok && len(field.path) > 0 && !strings.HasSuffix(field.path[0].name, callee) {
 			names = append(names, field.path[0].name)
 		}
 
