@@ -121,9 +121,10 @@ func (l changeLeg) findProblems(source SourceCapabilities, legs []changeLeg) (pr
 		}
 	}
 
-	key := l.steps.trace(l.target.Key...)
-	if source.DeleteKey != "" && key.Fields != nil && !key.IsOpen && !slices.Contains(key.Fields, source.DeleteKey) {
-		problems = append(problems, fmt.Sprintf("its key needs field %q, which deletes lack (make the key from %s)", key.Fields[0], source.DeleteKey))
+	for _, part := range l.target.Key {
+		if key := l.steps.trace(part); source.DeleteKey != "" && key.Fields != nil && !key.IsOpen && !slices.Contains(key.Fields, source.DeleteKey) {
+			problems = append(problems, fmt.Sprintf("its key needs field %q, which deletes lack (make the key from %s)", key.Fields[0], source.DeleteKey))
+		}
 	}
 
 	return slices.Compact(problems)
@@ -197,12 +198,18 @@ func (j *legJudge) checkChanges(legs []changeLeg) {
 		j.addCondition("no two rows of the input have the same key in the output, even if the " + leg.steps[first].name + " passes only one (otherwise one may delete the other)")
 	}
 
+	if leg.target.TruncateHint != "" && source.DeleteKey == "" {
+		j.addCondition("no source table is truncated (" + leg.target.TruncateHint + ")")
+	}
+
 	if source.Versioned && !source.PartialRows {
 		return
 	}
 
 	const otherwise = ", or the source sends whole rows (in PostgreSQL: REPLICA IDENTITY FULL)"
-	if len(leg.target.Key) > 0 {
+	if len(leg.target.Key) > 0 && !source.Versioned && !leg.isDecoded {
+		j.addCondition("the output's key is made of the source's key, or never changes: metadata has no other old values")
+	} else if len(leg.target.Key) > 0 {
 		j.addCondition("the output's key is made of the source's key" + otherwise)
 	}
 

@@ -11,6 +11,8 @@ type ChangeTarget struct {
 	Operation string
 	// NeedsWholeRows means that a write replaces the row, so an update can't leave out unchanged values.
 	NeedsWholeRows bool
+	// TruncateHint says how to make the output apply truncates. It is "" if it does, or ignores them on purpose.
+	TruncateHint string
 	// OptIn is the setting without which it gets no removals. It is "" if it gets them.
 	OptIn string
 }

@@ -273,7 +273,7 @@ func (s *readerState) checkTruncate(table string, isPartition bool) error {
 func (r *Reader) readUpdate(row message.Row) error {
 	table := row.Table
 	r.edit.KeepsMissing = table.Rest == nil // a document is always whole
-	if table.Rest == nil && !table.FullBefore {
+	if !table.FullBefore {
 		r.warnOfHiddenKey(table)
 	}
 
@@ -340,10 +340,25 @@ func lostKeyError(column string) error {
 // warnOfHiddenKey warns once if updates can change a key column without reporting its old value.
 func (r *Reader) warnOfHiddenKey(table *message.Table) {
 	for k, c := range r.keyColumns {
-		if c >= 0 && table.Key != nil && !slices.Contains(table.Key, c) && !r.warnedKey.Swap(true) {
-			r.log.Warn("the input doesn't report old values of a key column: if an update changes it, the old row stays",
-				"table", table.QualifiedName(), "column", r.key[k], "hint", "use the key of the source table, or set REPLICA IDENTITY FULL on it")
+		isHidden := c >= 0 && table.Key != nil && !slices.Contains(table.Key, c)
+		if table.Rest != nil {
+			isHidden = len(r.key) > 1 && r.key[k] != "_id" && (c < 0 || isHidden) // a document has only its _id
 		}
+
+		if isHidden && !r.warnedKey.Swap(true) {
+			r.log.Warn(hiddenKeyWarning, "table", table.QualifiedName(), "column", r.key[k], "hint", "use the key of the source table, or set REPLICA IDENTITY FULL on it in PostgreSQL")
+		}
+	}
+}
+
+const hiddenKeyWarning = "the input doesn't report old values of a key column: if an update changes it, the old row stays"
+
+// WarnOfTruncates is for the start of an output that can't apply the truncates that it may get. operation is
+// its setting for changes after a broker.
+func WarnOfTruncates(log *slog.Logger, spec *route.Spec, operation, hint string) {
+	source := spec.InputCapabilities()
+	if hint != "" && source.DeleteKey == "" && !source.EndsItself && (source.Versioned || operation != "mongodb.operation" && slices.Contains(inputOperations, operation)) {
+		log.Warn("the output may differ from a fresh copy: it can't apply a truncate of the source table", "hint", hint)
 	}
 }
 

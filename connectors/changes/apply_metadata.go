@@ -90,6 +90,8 @@ func (r *Reader) readMetadata(batch *message.Batch, i int) error {
 			return fmt.Errorf("metadata %s is %.80q, not a JSON array of names (pass it on unchanged)", r.metadata.unchanged, names)
 		}
 
+		r.warnOfLongKey(batch, i)
+
 		return r.readOldKey(batch, i)
 	}
 
@@ -112,6 +114,23 @@ func (r *Reader) warnOfOperation(batch *message.Batch, i int) {
 			r.log.Warn("these messages are changes of a database, but the output writes each as a whole row: deletes don't delete, and changed keys leave their old rows",
 				"hint", "set operation: "+string(name)+" on the output")
 		}
+	}
+}
+
+// warnOfLongKey warns once if the output's key has more columns than that of the source. Only those have old values.
+func (r *Reader) warnOfLongKey(batch *message.Batch, i int) {
+	key, _ := batch.Meta(i, r.metadata.key)
+	if len(r.key) < 2 || r.warnedKey.Load() || !jsontext.Valid(key) {
+		return
+	}
+
+	columns := 0
+	for values, _ := jsontext.NewElements(key); values.Next(); {
+		columns++
+	}
+
+	if columns < len(r.key) && !r.warnedKey.Swap(true) {
+		r.log.Warn(hiddenKeyWarning, "key", r.key, "hint", "use the key of the source table, or send whole rows with the step debezium")
 	}
 }
 

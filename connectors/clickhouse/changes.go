@@ -21,7 +21,7 @@ func (c *Config) ChangeTarget() *route.ChangeTarget {
 		return nil
 	}
 
-	return &route.ChangeTarget{Operation: c.Operation, NeedsWholeRows: true}
+	return &route.ChangeTarget{Operation: c.Operation, NeedsWholeRows: true, TruncateHint: c.truncateHint()}
 }
 
 // skipsRemovals reports whether the table can't remove a row that has left a filter, or keeps all changes.

@@ -66,6 +66,10 @@ func (w *writer) readTarget(ctx context.Context) (*target, error) {
 			w.logRating(table)
 		}
 
+		if known == nil {
+			changes.WarnOfTruncates(w.claim.Log, w.spec, w.config.Operation, w.config.truncateHint())
+		}
+
 		w.warnOfExpiry(known, table.replacing.expiresBy)
 	}
 

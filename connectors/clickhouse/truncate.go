@@ -44,6 +44,14 @@ func (e *rowEncoder) noteTruncate(batch *message.Batch, i int) error {
 
 func (c *Config) takesTruncates() bool { return c.OnTruncate == "delete" || c.OnTruncate == "ignore" }
 
+func (c *Config) truncateHint() string {
+	if c.takesTruncates() {
+		return ""
+	}
+
+	return "set on_truncate: delete for a ReplacingMergeTree(version, is_deleted)"
+}
+
 // markOlderRows marks the rows before a version as deleted. Unlike TRUNCATE, this spares newer rows if it is
 // repeated, and a late repeat of an older row doesn't bring that back.
 func (w *writer) markOlderRows(ctx context.Context, table *target, version uint64) error {

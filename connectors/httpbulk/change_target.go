@@ -23,8 +23,21 @@ func (c *Config) ChangeTarget() *route.ChangeTarget {
 
 	return &route.ChangeTarget{
 		Key:       lists.Map(c.changeKey(), func(field string) route.KeyPart { return route.KeyPart{Namespace: "payload", Name: field} }),
-		Operation: name, NeedsWholeRows: c.requests.merge == nil,
+		Operation: name, NeedsWholeRows: c.requests.merge == nil, TruncateHint: c.truncateHint(),
 	}
+}
+
+func (c *Config) truncateHint() string {
+	switch {
+	case c.onTruncate != "":
+		return ""
+	case c.dialect == nil:
+		return "use DELETE instead"
+	case len(c.target.fields()) > 0:
+		return "use DELETE instead, and set on_truncate: fail"
+	}
+
+	return "set on_truncate: delete"
 }
 
 // ChangeTarget implements route.ChangeApplier.

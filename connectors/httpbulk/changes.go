@@ -60,9 +60,8 @@ func (c *Config) capturedOperation() string {
 func (e *encoder) changeOf(batch *message.Batch, m int) (change, error) {
 	op := batch.Row(m).Op
 	if e.operation == nil {
-		if op > message.OpInsert && e.config.dialect != nil {
-			e.warn("the output writes each change as a whole document: deletes don't delete, and updates can lose large values",
-				`set operation, such as "${metadata:postgres.operation}"`)
+		if op > message.OpInsert {
+			e.warnOfMissingOperation()
 		}
 
 		return changeWrite, nil
@@ -204,6 +203,13 @@ func appendWithout(dst, object []byte, names []string) (_ []byte, hasObjects boo
 
 func appendMember(dst, name, value []byte) []byte {
 	return append(append(append(append(dst, `,"`...), name...), `":`...), value...)
+}
+
+func (e *encoder) warnOfMissingOperation() {
+	if e.operation == nil && e.config.dialect != nil {
+		e.warn("the output may differ from a fresh copy: it writes each change as a whole document, so deletes don't delete, and updates can lose large values",
+			`set operation, such as "${metadata:postgres.operation}"`)
+	}
 }
 
 // warn logs each problem once in a run.

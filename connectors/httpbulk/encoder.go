@@ -180,7 +180,7 @@ func (e *encoder) encode(batch *message.Batch, m int) (result entry, err error) 
 	}
 
 	if result.destination, err = e.destinationOf(batch, m); err != nil {
-		if batch.Row(m).Op == message.OpDelete {
+		if result.change == changeDelete {
 			err = fmt.Errorf("%w (if the delete has only a key: in PostgreSQL, %s)", err, wholeRowsHint)
 		}
 

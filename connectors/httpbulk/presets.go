@@ -14,7 +14,7 @@ type service struct {
 	URL            string         `yaml:"url" names:"nothing" required:"true" doc:"The URL of the server. A user and password in it are sent with basic authentication."`
 	APIKey         string         `yaml:"api_key" secret:"true" doc:"The key to send with each request."`
 	Operation      string         `yaml:"operation" template:"true" doc:"A template that says what to do with a message, such as ${metadata:postgres.operation}. delete and d delete the document. Set it for the changes of a database, so that updates also keep unchanged large values and follow changed ids."`
-	OnTruncate     string         `yaml:"on_truncate" default:"fail" enum:"fail|delete|ignore" doc:"With operation: what a truncate of the input does. fail: it is a bad record. delete: delete all documents, also those of other writers. ignore: nothing."`
+	OnTruncate     string         `yaml:"on_truncate" enum:"fail|delete|ignore" doc:"With operation: what a truncate of the input does. fail: it is a bad record. delete: delete all documents, also those of other writers. ignore: nothing. Unset, it fails, and the route warns of that at its start."`
 	Compression    string         `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"How to compress bodies."`
 	RequestTimeout time.Duration  `yaml:"request_timeout_ms" default:"300000" min:"0s" doc:"The timeout for a request and its response. 0 means no limit."`
 	TLS            connectors.TLS `yaml:"tls" doc:"TLS settings."`
@@ -61,7 +61,7 @@ func validate(r resolver) (errs []error) {
 		refuse(!isFixedName(target.text), target.setting, "is not a plain name", "letters, digits, - and _, or a template such as logs-${payload:app}")
 	}
 
-	refuse((bulk.onTruncate == "delete" || bulk.onTruncate == "ignore") && bulk.Operation == "", "on_truncate", "needs operation", `such as operation: "${metadata:postgres.operation}"`)
+	refuse(bulk.onTruncate != "" && bulk.Operation == "", "on_truncate", "needs operation", `such as operation: "${metadata:postgres.operation}"`)
 	refuse(bulk.onTruncate == "delete" && len(bulk.target.fields()) > 0, "on_truncate",
 		"can't delete, because a truncate has no fields for the template in "+bulk.target.setting, "use a switch with fixed names, or on_truncate: ignore")
 

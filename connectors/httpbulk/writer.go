@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -76,6 +77,12 @@ func newWriter(s *sink, claim connectors.Claim) (*writer, error) {
 	encoder, err := newEncoder(s, claim)
 	if err != nil {
 		return nil, connectors.Permanent(s.wrap(err), "")
+	}
+
+	if target := s.config.ChangeTarget(); target != nil {
+		changes.WarnOfTruncates(claim.Log, s.spec, target.Operation, target.TruncateHint)
+	} else if source := s.spec.InputCapabilities(); source.Versioned && !source.EndsItself {
+		encoder.warnOfMissingOperation()
 	}
 
 	w := &writer{caller: newCaller(s, claim), encoder: encoder, maxBytes: int(s.config.MaxBytes)}

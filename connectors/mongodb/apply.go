@@ -175,7 +175,7 @@ func (a *applier) update(ctx context.Context, rows []int) error {
 // transactions or after a broker this is not an error, because the update may be a repeat, and a later change
 // has deleted the document.
 func (a *applier) lacksOld(row int) error {
-	if !a.inTransaction || a.docs.rows[row].isRelayed && a.warnOfPart != nil {
+	if !a.inTransaction || a.docs.rows[row].isRelayed {
 		a.warnOfPart()
 		return nil
 	}

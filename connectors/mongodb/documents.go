@@ -90,7 +90,8 @@ type encoding struct {
 	readsQueue bool
 	identity   message.Identity
 	// warnOfLog reports that updates and deletes become new documents. It is nil if that is certainly wanted.
-	warnOfLog func()
+	warnOfLog  func()
+	warnOfPart func() // see applier
 	// ids is nil if an _id has only one spelling.
 	ids *collectionIDs
 
@@ -114,6 +115,11 @@ func newEncoder(c *Config, coll *mongo.Collection, claim connectors.Claim) (*enc
 	if e.key = c.changeKey(); e.key != nil {
 		e.changes = changes.NewReader(c.ApplySettings, e.key, claim.Log)
 	}
+
+	e.warnOfPart = sync.OnceFunc(func() {
+		claim.Log.Warn("an update had only a part of a document that the collection lacks, so the document has only that part",
+			"collection", coll.Name(), "hint", "unless the update was repeated after a crash, copy the existing rows with consume: capture_all")
+	})
 
 	if c.Format == formatRaw && c.IDField == "" {
 		e.warnOfLog = sync.OnceFunc(func() {

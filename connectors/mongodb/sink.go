@@ -64,13 +64,7 @@ func (s *sink) openWriter(ctx context.Context, coll *mongo.Collection, claim con
 }
 
 func (t *target) newWriter(claim connectors.Claim) *writer {
-	w := &writer{sink: t.sink, coll: t.coll, encoder: t.encoder, gate: claim.Gate, life: wait.NewLifetime()}
-	w.warnOfPart = sync.OnceFunc(func() {
-		claim.Log.Warn("an update had only a part of a document that the collection lacks, so the document has only that part",
-			"collection", t.coll.Name(), "hint", "unless the update was repeated after a crash, copy the existing rows with consume: capture_all")
-	})
-
-	return w
+	return &writer{sink: t.sink, coll: t.coll, encoder: t.encoder, gate: claim.Gate, life: wait.NewLifetime()}
 }
 
 // createCollection creates what key, ttl_seconds and capped_size_bytes ask for. The first insert
@@ -131,13 +125,12 @@ func (s *sink) createKeyIndex(ctx context.Context, coll *mongo.Collection, key [
 
 // writer is a connectors.PlainWriter and a connectors.ConcurrentWriter.
 type writer struct {
-	sink       *sink
-	coll       *mongo.Collection
-	encoder    *encoder
-	gate       func() error
-	spare      sync.Pool // of *workspace
-	displaced  displaced
-	warnOfPart func()
+	sink      *sink
+	coll      *mongo.Collection
+	encoder   *encoder
+	gate      func() error
+	spare     sync.Pool // of *workspace
+	displaced displaced
 
 	life wait.Lifetime
 }
@@ -188,7 +181,7 @@ func (w *writer) writeDocuments(ctx context.Context, docs *workspace, batch *mes
 	}
 
 	hook.At("keyed.before-send")
-	a := applier{sink: w.sink, coll: w.coll, docs: &docs.documents, displaced: &w.displaced, warnOfPart: w.warnOfPart}
+	a := applier{sink: w.sink, coll: w.coll, docs: &docs.documents, displaced: &w.displaced, warnOfPart: w.encoder.warnOfPart}
 	err = a.apply(ctx, docs.all())
 	hook.At("keyed.answered")
 	if err != nil {

@@ -204,7 +204,10 @@ func (t *txn) apply(ctx context.Context, rows []int) (*applier, error) {
 
 		part := &t.parts[index]
 		part.displaced = part.target.displaced.clone()
-		a := &applier{sink: part.target.sink, coll: part.target.coll, docs: &t.docs, inTransaction: true, expectsExisting: t.writer.searching > 0, displaced: part.displaced}
+		a := &applier{
+			sink: part.target.sink, coll: part.target.coll, docs: &t.docs, inTransaction: true, expectsExisting: t.writer.searching > 0,
+			displaced: part.displaced, warnOfPart: part.target.encoder.warnOfPart,
+		}
 		if err := a.apply(ctx, rows[:n]); err != nil {
 			return a, err
 		}

@@ -43,7 +43,12 @@ func (s *source) checkPartialTables(ctx context.Context, conn *pgx.Conn) (warnin
 
 	oids := lists.Map(members, func(m member) int64 { return int64(m.oid) })
 	names := lists.Map(s.config.PublicationTables, func(name string) string { return dial.Quote(strings.Split(name, ".")...) })
-	rows, _ := conn.Query(ctx, partialTablesSQL, oids, names, s.config.CreatePublication && len(oids)+len(names) == 0)
+	selection := []any{oids, names, s.config.CreatePublication && len(oids)+len(names) == 0}
+	if warnings, err = checkDeferredKeys(ctx, conn, selection); err != nil {
+		return nil, err
+	}
+
+	rows, _ := conn.Query(ctx, partialTablesSQL, selection...)
 
 	var table route.PartialTable
 	_, err = pgx.ForEachRow(rows, []any{&table.Name, &table.Columns, &table.Key, &table.Large}, func() error {

@@ -16,13 +16,15 @@ import (
 func TestWarningsNameTheTablesThatNeedWholeRows(t *testing.T) {
 	t.Parallel()
 	db := newDatabaseOn(t, harness.Postgres(t), `CREATE TABLE small (id int PRIMARY KEY, n int); CREATE TABLE large (id int PRIMARY KEY, n int, body text);
-		CREATE TABLE whole (LIKE large INCLUDING ALL); ALTER TABLE whole REPLICA IDENTITY FULL`)
+		CREATE TABLE whole (LIKE large INCLUDING ALL); ALTER TABLE whole REPLICA IDENTITY FULL;
+		CREATE TABLE swaps (id int PRIMARY KEY DEFERRABLE); ALTER TABLE swaps REPLICA IDENTITY FULL`)
 
 	for _, test := range []struct{ table, steps, key, want string }{
 		{"small", "{filter: n == 1}", "id", ""},
 		{"small", "{rename: {n: k}}", "k", `needs column "n", which deletes lack`},
 		{"large", "{mask: body}", "id", ""},
 		{"large", "{filter: n == 1}", "id", "must be whole (run ALTER TABLE public.large REPLICA IDENTITY FULL)"},
+		{"swaps", "", "id", "swaps: the primary key is DEFERRABLE"},
 		{"whole", "{filter: n == 1}", "n", ""},
 	} {
 		spec, err := route.DecodeRoute("r", fmt.Sprintf(`

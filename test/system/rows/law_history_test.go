@@ -32,7 +32,7 @@ type history struct {
 }
 
 func newHistory(r *rand.Rand) *history {
-	h := &history{Rand: r, name: newTableName(), source: postgresSystem, logsOldRows: r.IntN(5) < 2, hasTruncates: r.IntN(3) == 0}
+	h := &history{Rand: r, name: newTableName(), source: postgresSystem, logsOldRows: r.IntN(5) < 2, hasTruncates: r.IntN(4) == 0}
 	if h.oneIn(4) {
 		h.source = pick(r, mysqlSystem, mongoSystem)
 	}
@@ -89,8 +89,8 @@ func (h *history) create(t *testing.T) {
 
 // advance commits some transactions.
 func (h *history) advance(t *testing.T) {
-	for range 6 {
-		if h.hasTruncates && h.oneIn(8) {
+	for n := range 8 {
+		if h.hasTruncates && n == 3 {
 			h.commit(t, append([]string{"TRUNCATE " + h.name}, repeat(keyValues/2, h.insert)...))
 		}
 

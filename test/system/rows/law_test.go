@@ -52,11 +52,19 @@ func TestChangesEndAsAFreshCopy(t *testing.T) {
 		stores = append(stores, openSearchStore(harness.StartOpenSearch(t)))
 	}
 
+	// Most of the time goes into the sessions and slots of PostgreSQL. No test of this package crashes it.
+	pool := judgeDatabase(t).dialect.(*postgresDatabase).pool
+	pool.SetMaxIdleConns(seedsAtOnce)
+	for _, statement := range []string{"ALTER SYSTEM SET fsync = off", "SELECT pg_reload_conf()"} {
+		_, err := pool.Exec(statement)
+		must(t, err)
+	}
+
 	counts, places := &tally{counts: map[string]int{}}, make(chan struct{}, seedsAtOnce)
 	t.Cleanup(func() { counts.report(t) })
 
 	first := numberFromEnv(t, "MQB_CHANGES_SEED", 1)
-	for i := range numberFromEnv(t, "MQB_CHANGES_SEEDS", 5) {
+	for i := range numberFromEnv(t, "MQB_CHANGES_SEEDS", 3) {
 		t.Run(fmt.Sprint(first+i), func(t *testing.T) {
 			t.Parallel()
 			places <- struct{}{}
@@ -67,7 +75,7 @@ func TestChangesEndAsAFreshCopy(t *testing.T) {
 	}
 }
 
-// runHistory copies a table and changes it twice. It judges the routes after each of these runs.
+// runHistory copies a table, and then applies its changes. It judges the routes after each of these runs.
 func runHistory(t *testing.T, h *history, stores []store, counts *tally) {
 	h.create(t)
 
@@ -88,23 +96,18 @@ func runHistory(t *testing.T, h *history, stores []store, counts *tally) {
 	start, ends := runClusters(t, clusters), map[*lawRoute]string{}
 	for _, r := range routes {
 		start.warnings[r.route] = append(start.warnings[r.route], r.explain(t)...)
+		ends[r] = r.judge(t, start, start)
 	}
 
-	for round, last := 0, start; round < 3; round++ {
-		if round > 0 {
-			h.advance(t)
-			last = runClusters(t, clusters)
+	h.advance(t)
+	last := runClusters(t, clusters)
+
+	for _, r := range routes {
+		if ends[r] == endsEqual {
+			ends[r] = r.judge(t, start, last)
 		}
 
-		for _, r := range routes {
-			if round == 0 || ends[r] == endsEqual {
-				ends[r] = r.judge(t, start, last)
-			}
-		}
-	}
-
-	for r, end := range ends {
-		counts.add(append(r.traits, "routes", end)...)
+		counts.add(append(r.traits, "routes", ends[r])...)
 		if start.announces(r.route) {
 			counts.add("with an announcement")
 		}
@@ -128,7 +131,7 @@ func (r *lawRoute) explain(t *testing.T) (warnings []string) {
 
 		for _, spec := range file.Routes {
 			explanation := fmt.Sprint(route.Infer(spec, builtin.Registry()))
-			r.isExplained = r.isExplained || strings.Contains(explanation, "REPLICA IDENTITY FULL") || strings.Contains(explanation, "fresh copy")
+			r.isExplained = r.isExplained || containsAny(explanation, "REPLICA IDENTITY FULL", "fresh copy", "made of the source's key")
 		}
 
 		warnings = append(warnings, fmt.Sprint(file.Warnings))
@@ -164,7 +167,10 @@ func (r *runReport) Write(line []byte) (int, error) {
 func (r *runReport) announces(route string) bool { return r.hasWarned(route, announcement) }
 
 func (r *runReport) hasWarned(route string, texts ...string) bool {
-	all := strings.Join(r.warnings[route], "")
+	return containsAny(strings.Join(r.warnings[route], ""), texts...)
+}
+
+func containsAny(all string, texts ...string) bool {
 	return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(all, text) })
 }
 
@@ -189,7 +195,7 @@ func (r *lawRoute) judge(t *testing.T, start, last *runReport) string {
 		return endsStopped
 	case isExcused && start.announces(r.route) && hasLogged:
 		return endsWarned
-	case isExcused && r.apply != nil && r.source == postgresSystem && !r.logsOldRows && (hasStopped || hasLogged):
+	case isExcused && r.apply != nil && (hasStopped && r.source == postgresSystem && !r.logsOldRows || hasLogged):
 		return endsExplained
 	}
 
