@@ -3,6 +3,7 @@
 package mysqlcdc_test
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
@@ -32,6 +33,8 @@ type database struct {
 	url, copyURL string
 	name         string
 	conn         *sql.Conn
+	// output is that of the route, if it matters.
+	output string
 }
 
 func newDatabase(t testing.TB, server server, query string) *database {
@@ -64,7 +67,7 @@ func (db *database) newSource(t testing.TB, keys string) connectors.Source {
 	}
 
 	input := fmt.Sprintf("mysql_cdc: {url: %q%s}", url, keys)
-	spec, err := route.DecodeRoute("orders", fmt.Sprintf("input: {%s}\noutput: {\"null\": {}}\n", input), builtin.Registry())
+	spec, err := route.DecodeRoute("orders", fmt.Sprintf("input: {%s}\noutput: {%s}\n", input, cmp.Or(db.output, `"null": {}`)), builtin.Registry())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -125,6 +125,20 @@ func TestAlterationThatRoundsCopiedValuesIsAGap(t *testing.T) {
 	})
 }
 
+func TestANewColumnWithADefaultIsAGapIfTheOutputEvolves(t *testing.T) {
+	onBoth(t, func(t *testing.T, server server) {
+		db := newDatabase(t, server, "CREATE TABLE t (n int PRIMARY KEY); INSERT INTO t VALUES (1)")
+		db.output = `sqlx: {url: "sqlite:///unused.db", table: t, columns: auto, on_schema_change: evolve}`
+		source := db.newSource(t, ", consume: capture_all")
+		position := finishCopy(t, source, 1)
+
+		db.exec(t, "ALTER TABLE t ADD unset int; ALTER TABLE t ADD filled int DEFAULT 5")
+		if err := wantError(t, source, position, "column filled was added with a default"); !errors.Is(err, connectors.ErrGap) {
+			t.Error(err)
+		}
+	})
+}
+
 func TestEmojiInLabelsArriveFromALogWithoutLabels(t *testing.T) {
 	onBoth(t, func(t *testing.T, server server) {
 		db := newDatabase(t, server, "CREATE TABLE t (e enum('?', '🙂') NOT NULL, s set('a', 'b', '🙃!')) CHARACTER SET utf8mb4")

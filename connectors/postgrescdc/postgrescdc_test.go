@@ -3,6 +3,7 @@
 package postgrescdc_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path"
@@ -22,6 +23,8 @@ type database struct {
 	url, slot string
 	// readerURL has the rights that the docs name. url is the superuser, which only prepares tests.
 	readerURL string
+	// output is that of the route, if it matters.
+	output string
 }
 
 var slots atomic.Int64
@@ -80,7 +83,7 @@ func (db *database) dropSlot(t testing.TB) {
 func (db *database) newSource(t testing.TB, keys string) connectors.Source {
 	t.Helper()
 	input := fmt.Sprintf("postgres_cdc: {url: %q, publication: p, slot_name: %s%s}", db.readerURL, db.slot, keys)
-	spec, err := route.DecodeRoute("orders", fmt.Sprintf("input: {%s}\noutput: {\"null\": {}}\n", input), builtin.Registry())
+	spec, err := route.DecodeRoute("orders", fmt.Sprintf("input: {%s}\noutput: {%s}\n", input, cmp.Or(db.output, `"null": {}`)), builtin.Registry())
 	if err != nil {
 		t.Fatal(err)
 	}

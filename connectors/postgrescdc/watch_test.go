@@ -195,6 +195,22 @@ func TestOnRewriteDecidesWhetherTheRouteStops(t *testing.T) {
 	}
 }
 
+func TestANewColumnWithADefaultIsAGapIfTheOutputEvolves(t *testing.T) {
+	t.Parallel()
+	db := newDatabaseOn(t, harness.Postgres(t), watchedTables+"CREATE PUBLICATION p FOR TABLE t")
+	db.output = `sqlx: {url: "sqlite:///unused.db", table: t, columns: auto, on_schema_change: evolve}`
+	route := &repeatedRoute{db: db, keys: ", consume: capture_all"}
+	route.mustRun(t)
+
+	db.exec(t, "ALTER TABLE t ADD unset int")
+	route.mustRun(t)
+
+	db.exec(t, "ALTER TABLE t ADD filled int DEFAULT 5")
+	if _, err := route.run(t); !errors.Is(err, connectors.ErrGap) || !strings.Contains(err.Error(), "got a column with a default") {
+		t.Error(err)
+	}
+}
+
 // A server that replays its log, as a standby does, doesn't restore all system columns of the catalog.
 func TestRecoveryOfTheServerIsNoGap(t *testing.T) {
 	t.Parallel()

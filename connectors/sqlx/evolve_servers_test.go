@@ -61,24 +61,35 @@ func TestAFrozenPartitionAndItsNeighbourNeverNarrowAColumn(t *testing.T) {
 		frozen, neighbour := db.startOwner(evolving, 0, 1), db.startOwner(evolving, 1, 1)
 		const waiting = "(SELECT count(*) FROM information_schema.processlist WHERE db = database() AND state = 'User lock')"
 
-		done := make(chan error, 1)
-		frozen.freezeBeforeAlter(func() {
-			go func() { done <- neighbour.commit(t.Context(), plainEvents(wide).Batch) }()
-			harness.Eventually(t, time.Minute, func() error {
-				if len(done) == 0 && (db.system == "PostgreSQL" || db.list(waiting, "id") != "1") {
-					return errors.New("the neighbour neither waits nor has finished")
-				}
+		for _, events := range [][2]string{{narrow, wide}, {wide, narrow}} {
+			done := make(chan error, 1)
+			frozen.freezeBeforeAlter(func() {
+				go func() { done <- neighbour.commit(t.Context(), plainEvents(events[1]).Batch) }()
+				harness.Eventually(t, time.Minute, func() error {
+					if len(done) == 0 && (db.system == "PostgreSQL" || db.list(waiting, "id") != "1") {
+						return errors.New("the neighbour neither waits nor has finished")
+					}
 
-				return nil
+					return nil
+				})
 			})
-		})
 
-		commitAll(t, frozen, narrow)
-		if err := <-done; err != nil {
-			t.Fatal(err)
+			// A neighbour that has waited for the lock may alter the table only after the other's row is in it.
+			committed := make(chan struct{})
+			if db.system != "PostgreSQL" && events[0] == wide {
+				neighbour.freezeBeforeAlter(func() { <-committed })
+			}
+
+			err := frozen.commit(t.Context(), plainEvents(events[0]).Batch)
+			close(committed)
+			if err := errors.Join(err, <-done); err != nil {
+				t.Fatal(err)
+			}
+
+			db.expect("id, v", "0|- 1|5000000000"+db.choose(" ", ".000 ", "")+"2|1.125")
+			db.exec("DELETE FROM t WHERE id > 0")
+			db.exec("ALTER TABLE t " + db.choose("ALTER v TYPE int", "MODIFY v int", ""))
 		}
-
-		db.expect("id, v", "0|- 1|5000000000"+db.choose(" ", ".000 ", "")+"2|1.125")
 	})
 }
 

@@ -308,6 +308,10 @@ func runCopy(ctx context.Context, c *cli.App, o copyOptions) error {
 		return hideRouteName(err, id) // and keep the state
 	}
 
+	if o.createsTable && err == nil && !moved && !began {
+		fmt.Fprintln(c.Err, "note: SRC has no records, so --create has created no table")
+	}
+
 	if e := api.AsError(err); err != nil && o.resume && began && e.Hint == "" {
 		e.Hint = j.Resume // this attempt read nothing, and the position is still there
 		err = e

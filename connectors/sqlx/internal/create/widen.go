@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/message"
@@ -15,6 +16,10 @@ import (
 // fitValue changes the type of a column if a value needs that. The value isn't null.
 func (p *Plan) fitValue(c int, raw []byte, from *message.Column) error {
 	column := &p.columns[c]
+	if !isBoolean(column.Type.Column) && encode.FitsAsWritten(&column.Type, raw, from) {
+		return nil
+	}
+
 	if p.settles(column, raw, from) {
 		p.edit(c).change = settled
 		return nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/internal/db/postgres/pgbinary"
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -61,6 +62,27 @@ func keeps(t *catalog.ColumnType, text []byte) bool {
 	case message.TypeTimestamp, message.TypeInstant:
 		_, hasZone, ok := pgbinary.ParseTimestamp(text)
 		return ok && hasZone == (column.Type == message.TypeInstant) && (column.Scale == microDigits || bytes.IndexByte(text, '.') < 0)
+	}
+
+	return false
+}
+
+// FitsAsWritten reports whether a value is a plain number, date or timestamp that its column holds exactly. Like the
+// other checks, it may miss one.
+func FitsAsWritten(t *catalog.ColumnType, raw []byte, from *message.Column) bool {
+	if t.Column.Unsigned || from != nil && !readsPlainly(t, from) {
+		return false
+	}
+
+	if raw[0] == '"' && from != nil { // a string of plain JSON is text
+		raw = raw[1 : len(raw)-1]
+	}
+
+	switch t.Column.Type {
+	case message.TypeInt, message.TypeDecimal, message.TypeFloat:
+		return jsontext.IsNumber(raw) && keeps(t, raw)
+	case message.TypeDate, message.TypeTimestamp:
+		return keeps(t, raw)
 	}
 
 	return false
