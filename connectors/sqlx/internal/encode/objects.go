@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -76,6 +77,10 @@ var errNoColumns = errors.New("no field of the payload has a column")
 // NewRowEncoder returns the encoder of a transaction with columns: auto. edits is nil if each message is a new row.
 func NewRowEncoder(x *Target, cfg *config.Endpoint, claim *connectors.Claim, dropped *connectors.DroppedLog, edits *changes.Reader) tx.Encoder {
 	e := newObjectEncoder(x, func(name string) *atomic.Int64 {
+		if slices.Contains(x.Table.Generated, name) {
+			return claim.Dropped.CounterAt(connectors.DropSite{IsIntended: true}, name)
+		}
+
 		return dropped.Counter(claim, x.Table.Name, name, "add the column, or set on_schema_change: evolve or extra_column")
 	})
 	claim.NoteColumns(x.Table.Name, x.names.Has)
