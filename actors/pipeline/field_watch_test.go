@@ -36,14 +36,14 @@ func watchStep(t *testing.T, step string) *StepCount {
 
 func TestAStepMissesOnlyTheFieldsThatItNeeds(t *testing.T) {
 	batch := message.NewBatch()
-	for i, payload := range []string{`not JSON: gone`, `{"gone`, `{"rare": 1}`, `{"id": 1, "none": null, "a.b": 1, "user": {"email": "gone"}, "items": [{"sku": 1}]}`} {
+	for i, payload := range []string{`not JSON: gone`, `{"gone`, `{"rare": 1}`, `{"id": 1, "blank": null, "a.b": 1, "user": {"email": "gone"}, "items": [{"sku": 1}]}`} {
 		batch.Append([]byte(payload), int64(i), 0)
 	}
 
 	batch.AddText("kind", "order")
 
 	for step, want := range map[string]string{
-		`filter: 'id == 1 and rare > 0 and none == 1 and gone > 1 and gone < 5'`:     "gone",
+		`filter: 'id == 1 and rare > 0 and blank == 1 and gone > 1 and gone < 5'`:    "gone",
 		`filter: 'upper(user.emial) == user.phone or ID == 1'`:                       "user.emial user.email, user.phone, ID id",
 		`filter: '(x ?? 0) > 1 or y != null and y.z > 1 or (w[0].a ?? false)'`:       "",
 		`filter: 'total = id * 2; total > 1 and some(items, #.qty > 1)'`:             "",

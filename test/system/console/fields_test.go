@@ -43,10 +43,9 @@ func TestDroppedAndMissingFieldsShowEverywhereUntilTheyAreFixed(t *testing.T) {
 	findings := []string{`has no column: "coupon" \(1 record\)\.`, "Add the column", `mask needs the field "emial"`, `Did you mean "email"`}
 	for _, command := range []string{"routes", "doctor"} {
 		text, err := node.Ctl(t.Context(), command)
-		t.Logf("%s", text)
 		for _, want := range findings {
 			if err != nil || !strings.Contains(string(text), strings.ReplaceAll(want, `\`, "")) {
-				t.Errorf("%s lacks %s: %v", command, want, err)
+				t.Errorf("%s lacks %s: %v\n%s", command, want, err, text)
 			}
 		}
 	}
