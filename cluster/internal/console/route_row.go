@@ -51,10 +51,8 @@ func newRouteRow(route api.Route, letters api.WaitingLetters) routeRow {
 		row.Label, row.Tone = "Stopped", toneFailed
 	case route.Trouble != nil:
 		row.Label, row.Tone = "Degraded", toneWarning
-	case row.Tone == toneOK && route.DropsFields():
-		row.Label, row.Tone = "Drops fields", toneWarning
 	case row.Tone == toneOK && route.Fields != nil:
-		row.Label, row.Tone = "Field not found", toneWarning
+		row.Label, row.Tone = "Warning", toneWarning
 	}
 
 	return row

@@ -53,7 +53,7 @@ func TestDroppedAndMissingFieldsShowEverywhereUntilTheyAreFixed(t *testing.T) {
 	b := openConsole(t, node.Fleet)
 	for name, path := range map[string]string{"fields-overview": "/", "fields-route": "/routes/orders"} {
 		b.open(path)
-		for _, want := range append(findings, "file → PostgreSQL", "Drops fields") {
+		for _, want := range append(findings, "file → PostgreSQL", "Warning") {
 			b.await("main", want)
 		}
 
