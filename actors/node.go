@@ -197,6 +197,8 @@ type Run struct {
 	Input, Output *pipeline.CallCounts
 	// DroppedFields counts fields that were left out of records, by name.
 	DroppedFields map[string]int64
+	// RecentDrops has those of them that deserve a warning, with what to do.
+	RecentDrops []lease.DroppedField
 	// RoundedValues counts values that outputs rounded without on_inexact, by column.
 	RoundedValues map[string]int64
 }

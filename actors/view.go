@@ -240,5 +240,6 @@ func (v *partitionView) runInfo() Run {
 		Output:    v.stats.Output.Counts(),
 
 		DroppedFields: v.stats.DroppedFields.Counts(), RoundedValues: v.rounded.snapshot(),
+		RecentDrops: v.stats.DroppedFields.Report(time.Now(), v.stats.Read.Load()),
 	}
 }

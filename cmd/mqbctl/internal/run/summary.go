@@ -25,9 +25,10 @@ type Summary struct {
 	Counters lease.Counters `json:"counters"`
 	// DroppedFields counts the fields that were dropped from records, by name.
 	DroppedFields map[string]int64 `json:"dropped_fields,omitempty"`
-	Bytes         int64            `json:"bytes"`
-	Seconds       float64          `json:"seconds"`
-	Rate          float64          `json:"records_per_second"`
+	dropHint      string
+	Bytes         int64   `json:"bytes"`
+	Seconds       float64 `json:"seconds"`
+	Rate          float64 `json:"records_per_second"`
 	// FenceSeconds is how long writers waited for claims and commits. RunSeconds is how
 	// long they ran. Both are sums over all partitions.
 	FenceSeconds float64  `json:"fence_seconds"`
@@ -53,6 +54,10 @@ func SummarizeRuns(runs []actors.Run, elapsed time.Duration) Summary {
 		s.Records += n.Written
 		s.Read += n.Read
 		s.Counters = addCounters(s.Counters, n)
+		for _, field := range r.RecentDrops {
+			s.dropHint = max(s.dropHint, field.Hint) // any one, but always the same
+		}
+
 		for field, n := range r.DroppedFields {
 			if s.DroppedFields == nil {
 				s.DroppedFields = map[string]int64{}
@@ -187,6 +192,10 @@ func (l *LocalRun) reportResult(s Summary, end endReason) error {
 			fmt.Fprintf(w, "dropped fields without a place in the output: %s\n", cli.SafeText(s.DescribeDropped()))
 		}
 	})
+	if s.dropHint != "" {
+		fmt.Fprintln(l.Err, "hint: to keep a dropped field,", s.dropHint)
+	}
+
 	if s.Counters.Unmatched > 0 {
 		fmt.Fprintf(l.Err, "note: %s matched no case of the switch (add a default)\n", wording.Count(s.Counters.Unmatched, "message"))
 	} else if s.Read > 0 && s.Counters.Filtered == s.Read {
