@@ -192,7 +192,7 @@ func TestTimesAreRefusedBeforeAnythingConnects(t *testing.T) {
 		want string
 	}{
 		{"in.csv --since 1h", 5, "filter on a field"},
-		{"amqp://127.0.0.1:1?queue=q --until 1h", 5, "amqp input cannot start or end at a time"},
+		{"amqp://127.0.0.1:1?queue=q --until 1h", 5, "AMQP input cannot start or end at a time"},
 		{"redis://127.0.0.1:1?stream=s --since 1h", 5, "no_group=true"},
 		{"nats://127.0.0.1:1/a?stream=s&consumer=c --since 1h", 5, "remove consumer"},
 		{"kafka://127.0.0.1:1/t --since yesterday", 2, "a duration ago such as"},
