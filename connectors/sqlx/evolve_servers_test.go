@@ -3,6 +3,7 @@
 package sqlx_test
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"sync"
@@ -75,13 +76,13 @@ func TestAFrozenPartitionAndItsNeighbourNeverNarrowAColumn(t *testing.T) {
 			})
 
 			// A neighbour that has waited for the lock may alter the table only after the other's row is in it.
-			committed := make(chan struct{})
+			committing, endCommit := context.WithCancel(t.Context())
 			if db.system != "PostgreSQL" && events[0] == wide {
-				neighbour.freezeBeforeAlter(func() { <-committed })
+				neighbour.freezeBeforeAlter(func() { <-committing.Done() })
 			}
 
 			err := frozen.commit(t.Context(), plainEvents(events[0]).Batch)
-			close(committed)
+			endCommit()
 			if err := errors.Join(err, <-done); err != nil {
 				t.Fatal(err)
 			}
