@@ -308,7 +308,7 @@ func runCopy(ctx context.Context, c *cli.App, o copyOptions) error {
 		return hideRouteName(err, id) // and keep the state
 	}
 
-	if o.createsTable && err == nil && !moved && !began {
+	if o.createsTable && err == nil && !moved && !o.resume {
 		fmt.Fprintln(c.Err, "note: SRC has no records, so --create has created no table")
 	}
 
