@@ -147,6 +147,9 @@ func TestNewTablesNeverMerge(t *testing.T) {
 
 	f.change("t", message.OpInsert, 1, 3).table.Key = []int{1}
 	r.apply(t, f.brokered(`{"v":1}`, "table", "u"), "earlier rows", "finds no key")
+
+	f.change("t", message.OpInsert, 1, 4).table.Schema = "archive"
+	r.apply(t, f, "would replace each other")
 	db.expect("t_id, v", "1|1")
 }
 

@@ -104,16 +104,30 @@ func (s *Set[T]) find(ctx context.Context, batch *message.Batch, m int, failures
 		return none, failures[name]
 	}
 
-	if source != found.source {
-		if key := keyOf(source); key != nil && found.key != nil && !slices.Equal(slices.Sorted(slices.Values(key)), found.key) {
-			return none, BadRecord("%s has the key %q, but earlier rows for %q had %q (use one table for each source table; after changing a key, restart the route)",
-				source.QualifiedName(), key, name, found.key)
+	if source != nil && source != found.source {
+		if err := found.checkSource(name, source); err != nil {
+			return none, err
 		}
 
 		found.source = source
 	}
 
 	return found.table, nil
+}
+
+// checkSource refuses rows whose key doesn't identify them among the earlier ones. A key is unique only in its
+// own table, or among the partitions of one.
+func (t *openTable[T]) checkSource(name string, source *message.Table) error {
+	if earlier := t.source; earlier != nil && (!source.IsPartition || !earlier.IsPartition) && source.QualifiedName() != earlier.QualifiedName() {
+		return BadRecord("%s and %s both go to %q, where rows with equal keys would replace each other (put schema and table into the template; to merge them, name the columns in key)",
+			earlier.QualifiedName(), source.QualifiedName(), name)
+	}
+
+	if key := keyOf(source); key != nil && t.key != nil && !slices.Equal(slices.Sorted(slices.Values(key)), t.key) {
+		return BadRecord("%s has the key %q, but earlier rows for %q had %q (after changing a key, restart the route)", source.QualifiedName(), key, name, t.key)
+	}
+
+	return nil
 }
 
 func (s *Set[T]) open(ctx context.Context, name string, key []string) error {
