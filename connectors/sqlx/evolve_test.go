@@ -92,7 +92,8 @@ func TestEvolveFollowsTheTablesOfASource(t *testing.T) {
 		db.expect("id, body, born, seen", "1|a|-|2026-01-02 03:04:05.123456")
 		db.expectColumns("id integer, body text, seen timestamp without time zone, born date", "id int, body text, seen datetime, born date", "id int, body text, seen text, born text")
 
-		// Neither the delete nor the unchanged value was a NULL.
+		// Neither the delete, the unchanged value nor a stray record removes NOT NULL.
+		db.startOwner(evolving, 2, 1).apply(t, plainEvents(`{}`, `{"body":null,"ping":1}`), "no value for any", "no value for any")
 		db.startOwner(sqlx.Config{}, 1, 1).apply(t, plainEvents(`{"id":9}`), "body")
 		r.apply(t, newFeed("id").update(`{"id":3}`))
 		db.expect("id, body", "1|a 3|-")
@@ -183,6 +184,7 @@ func TestCreateAndEvolveAreRefusedWhereTheyCannotWork(t *testing.T) {
 		{table + "&on_schema_change=evolve", "needs an output with columns: auto", false},
 		{table + "&on_schema_change=evolve&load_mode=replace", "cannot be combined with load_mode", true},
 		{table + "&columns=auto&column_types=infer", "and auto_create_table", false},
+		{table + "_${partition}", "doesn't take ${partition}", true},
 		{table + "&columns=auto&max_columns=5", "needs on_schema_change", false},
 	} {
 		spec, err := route.Copy{Name: "r", Source: "static:x", Destination: c.to, Create: c.create}.Spec(types)

@@ -89,6 +89,10 @@ func (c *Endpoint) Parse() error {
 }
 
 func (c *Endpoint) parseTarget() error {
+	if strings.Contains(c.Table, "${partition}") {
+		return &route.ConfigError{Field: "table", Msg: "doesn't take ${partition}", Hint: "remove it: all partitions can write one table"}
+	}
+
 	if route.IsTemplate(c.Table) {
 		return c.parseTemplate()
 	}

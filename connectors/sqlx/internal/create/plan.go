@@ -56,6 +56,8 @@ type Plan struct {
 	// record counts from 1. undo has the columns as they were before it.
 	record int
 	undo   []savedColumn
+	// hasKnownValue means that the record has a value for a column of the table.
+	hasKnownValue bool
 	// source is the table of the last record, and fields caches its names as the payloads spell them.
 	source *message.Table
 	fields map[string]*plannedField
@@ -111,7 +113,7 @@ func NewPlan(request Request) (*Plan, error) {
 	var bad connectors.RowsError
 	for i := range p.Messages.Len() {
 		count := len(p.columns)
-		p.record, p.undo = i+1, p.undo[:0]
+		p.record, p.undo, p.hasKnownValue = i+1, p.undo[:0], false
 		if err := p.addRecord(i); err != nil {
 			p.rollBack(count)
 			bad.Add(i, fmt.Errorf("table %s: %w", p.Config.QuotedTable(), err))
@@ -178,6 +180,11 @@ func (p *Plan) addRecord(i int) (err error) {
 		if column := &p.columns[c]; column.lastRecord != p.record && (!edit.KeepsMissing || lacksColumn(row.Table, column.Name)) {
 			p.allowNull(c)
 		}
+	}
+
+	// A stray record, such as {}, must not remove each NOT NULL of the table.
+	if !p.hasKnownValue && len(p.undo) > 0 {
+		return fmt.Errorf("the record has no value for any of its columns, and %q is NOT NULL", p.undo[0].column.Name)
 	}
 
 	return p.checkKey(edit)
@@ -274,12 +281,15 @@ func (p *Plan) addValue(field *plannedField, raw []byte, row message.Row) error 
 
 	column.lastRecord, column.lastField = p.record, field.name
 	switch {
-	case column.change == isNew, column.change == settled:
+	case column.change == isNew:
+	case column.change == settled:
+		p.hasKnownValue = true
 	case isNull, isCell(field.from) && string(raw) == `""` && !column.Type.IsText():
 		if column.NoDefault || isDeclared(field.from) && !column.IsIdentity {
 			p.allowNull(field.column)
 		}
 	case raw[0] != 'n':
+		p.hasKnownValue = true
 		return p.fitValue(field.column, raw, field.from)
 	}
 
