@@ -154,7 +154,7 @@ type readerState struct {
 	log      *slog.Logger
 	metadata metadataNames
 
-	warnedOperation, warnedKey atomic.Bool
+	warnedOperation, warnedKey, hasRemovals atomic.Bool
 
 	mu      sync.Mutex
 	sources []string // the first two tables that rows came from
@@ -189,6 +189,10 @@ func (r *Reader) Read(batch *message.Batch, i int) (*Edit, error) {
 
 	if err != nil {
 		return nil, err
+	}
+
+	if r.edit.Op == message.OpDelete && route.IsRemoval(batch, i) {
+		r.hasRemovals.Store(true)
 	}
 
 	r.edit.Action = r.settings.actionOf(r.edit.Op)
@@ -343,6 +347,8 @@ func (r *Reader) warnOfHiddenKey(table *message.Table) {
 		isHidden := c >= 0 && table.Key != nil && !slices.Contains(table.Key, c)
 		if table.Rest != nil {
 			isHidden = len(r.key) > 1 && r.key[k] != "_id" && (c < 0 || isHidden) // a document has only its _id
+		} else if table.Source().Key == nil {
+			isHidden = k > 0 // such as Debezium's events without their keys
 		}
 
 		if isHidden && !r.warnedKey.Swap(true) {

@@ -117,6 +117,13 @@ func (r *Reader) warnOfOperation(batch *message.Batch, i int) {
 	}
 }
 
+// MayBeRepeat reports whether a repeat is the likely reason if the row of update i is deleted. A broker repeats
+// the delete too, so that heals itself. After a removal, the row may instead be one that enters a filter.
+func (r *Reader) MayBeRepeat(batch *message.Batch, i int) bool {
+	_, isEvent := batch.Meta(i, "debezium.operation")
+	return (isEvent || batch.Row(i).Op == message.OpRead) && !r.hasRemovals.Load()
+}
+
 // warnOfLongKey warns once if the output's key has more columns than that of the source. Only those have old values.
 func (r *Reader) warnOfLongKey(batch *message.Batch, i int) {
 	key, _ := batch.Meta(i, r.metadata.key)

@@ -116,10 +116,13 @@ func (w *writer) warnOfPart() {
 	w.encoder.warn(storedInPart, "this is harmless right after a crash; otherwise "+wholeRowsHint+", and copy it again")
 }
 
+// maxLookups is how many documents of a request lookForMissing tries, since each takes a round trip.
+const maxLookups = 16
+
 // lookForMissing warns if the service lacks a document that entries merge into. A key may allow only writes,
 // so an error just ends the search.
 func (w *writer) lookForMissing(ctx context.Context, entries []entry) {
-	for n := 0; n < len(entries) && !w.encoder.warned[storedInPart]; n++ {
+	for n := 0; n < min(len(entries), maxLookups) && !w.encoder.warned[storedInPart]; n++ {
 		stored, err := w.readDocument(ctx, w.encoder.addressOf(w.batch, entries[n]))
 		if err != nil {
 			return

@@ -78,6 +78,10 @@ func (e *objectEncoder) appendEdit(dst []byte, batch *message.Batch, i int) ([]b
 			return e.appendObject(dst, payload)
 		}
 
+		if len(edit.Omitted) > 0 && e.edits.MayBeRepeat(batch, i) {
+			edit.Omitted = nil // so a deleted row is no error
+		}
+
 		return e.appendUpdate(dst, payload, edit, e.edits.Transaction(batch, i))
 	case changes.ActionDelete, changes.ActionMark:
 		if err := e.readObject(payload); err != nil {
